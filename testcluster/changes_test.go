@@ -2,13 +2,16 @@ package testcluster_test
 
 import (
 	"context"
+	"net/url"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/lsnode/lsnode/node/events"
 	"github.com/lsnode/lsnode/testcluster"
+	"github.com/lsnode/lsnode/testcluster/app"
 	"github.com/lsnode/lsnode/testcluster/mirror"
 	"github.com/lsnode/lsnode/walstream"
 )
@@ -69,6 +72,59 @@ func TestRowChanges(t *testing.T) {
 	w.must(err)
 	if both == 0 {
 		t.Error("they have nothing in common")
+	}
+}
+
+// Whoever reads rows at a follower is told of a rollback row by row. After another page size all rows follow, which is said.
+func TestRowChangesOfRollback(t *testing.T) {
+	t.Parallel()
+	a := newArchived(t, 3*time.Minute, testcluster.Options{Size: 2, Args: append([]string{"--changes", "*"}, calm...)})
+	a.beginAll()
+	primary := a.primary()
+	reader := mirror.New(testcluster.DatabaseName)
+	// caughtUp has the reader go on until it has all that the primary has now, and compares.
+	caughtUp := func(begins int) {
+		t.Helper()
+		status, err := a.primary().Status(a.ctx)
+		a.must(err)
+		end, err := walstream.ParseBookmark(status.Database(testcluster.DatabaseName).Bookmark)
+		a.must(err)
+		a.must(reader.Follow(a.ctx, a.Nodes[1:], 0, func() walstream.Position { return end }))
+		a.must(reader.Check(a.ctx, primary.DB(testcluster.DatabaseName)))
+		if reader.Begins != begins {
+			t.Fatalf("it had to read all rows %d times, want %d: %q", reader.Begins, begins, reader.Why)
+		}
+	}
+	written := func() {
+		t.Helper()
+		bank := a.writer(primary, "bank", "--count", "50")
+		_, err := bank.Wait()
+		a.must(err)
+	}
+	written()
+	point := a.covered(primary)
+	written()
+	caughtUp(1)
+	before := len(reader.Events)
+	a.rollback(primary, url.Values{"txid": {point}})
+	caughtUp(1)
+	if len(reader.Events) == before {
+		t.Error("no row was changed back")
+	}
+
+	a.must(primary.Terminate(20 * time.Second))
+	c, err := app.Open(primary.DB(testcluster.DatabaseName), app.Settings{})
+	a.must(err)
+	for _, sql := range []string{"PRAGMA journal_mode=DELETE", "PRAGMA page_size=8192", "VACUUM", "PRAGMA journal_mode=WAL"} {
+		a.must(c.Exec(sql))
+	}
+	a.must(c.Close())
+	a.must(a.StartNode(primary))
+	a.must(a.WaitSettled(a.ctx))
+	written()
+	caughtUp(2)
+	if why := reader.Why[1]; !strings.Contains(why, "pages of another size") {
+		t.Errorf("it is told %q", why)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -20,18 +21,16 @@ import (
 const chunkBytes = 1 << 20
 
 // anew makes the private copy of the database as it is, from which the list begins, for a reason that its readers are
-// told.
-func (f *Feed) anew(ctx context.Context, l *list, reason string) error {
-	if err := f.shut(); err != nil {
+// told. The copy is from after a position: where a follower has yet to apply what the list can't take in, that would
+// come again.
+func (f *Feed) anew(ctx context.Context, l *list, after walstream.Position, reason string) error {
+	s, err := f.snapshot(ctx, after)
+	if err != nil {
 		return err
 	}
 	f.tell(errors.New("the private copy is made"))
-	if err := errors.Join(durable.Remove(f.notedPath()), durable.Remove(f.copyPath())); err != nil {
-		return err
-	}
-	s, err := f.cfg.Database.Snapshot(ctx)
-	if err != nil {
-		return err
+	if err := errors.Join(f.shut(), durable.Remove(f.notedPath()), durable.Remove(f.copyPath())); err != nil {
+		return errors.Join(err, s.Close())
 	}
 	file, err := os.OpenFile(f.copyPath(), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
@@ -61,6 +60,24 @@ func (f *Feed) anew(ctx context.Context, l *list, reason string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.note()
+}
+
+// snapshot begins a snapshot of the database as soon as that is beyond a position.
+func (f *Feed) snapshot(ctx context.Context, after walstream.Position) (*pull.Snapshot, error) {
+	for {
+		s, err := f.cfg.Database.Snapshot(ctx)
+		if err != nil || after.IsZero() || s.Position.Compare(after) > 0 {
+			return s, err
+		}
+		if err := s.Close(); err != nil {
+			return nil, err
+		}
+		select {
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-time.After(writeAfter):
+		}
+	}
 }
 
 // fill writes a snapshot into a new copy. Where the file system can share blocks only what differs is written.
@@ -138,7 +155,7 @@ func (f *Feed) takeDifference(ctx context.Context) error {
 		return err
 	}
 	if int(s.PageSize) != f.copy.size {
-		return errors.Join(s.Close(), f.anew(ctx, f.list, "the database has pages of another size"))
+		return errors.Join(s.Close(), f.anew(ctx, f.list, walstream.Position{}, "the database has pages of another size"))
 	}
 	found := spool{dir: f.cfg.Dir}
 	defer found.reset()
@@ -168,7 +185,7 @@ func (f *Feed) takeDifference(ctx context.Context) error {
 	f.cfg.Logger.Info("the log does not say what has changed: all pages were compared", "database", f.cfg.Name,
 		"from", f.at, "to", s.Position, "pages", len(numbers))
 	if err := f.transaction(txn, true); err != nil {
-		return f.anew(ctx, f.list, err.Error())
+		return f.anew(ctx, f.list, walstream.Position{}, err.Error())
 	}
 	return f.write(true) // the log has nothing from before, by which to make the copy whole after a crash
 }

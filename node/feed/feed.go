@@ -190,7 +190,7 @@ func (f *Feed) open(ctx context.Context) error {
 	}
 	if listErr == io.EOF {
 		l = &list{dir: f.cfg.Dir, more: make(chan struct{})}
-		return f.anew(ctx, l, "the list of changes begins here")
+		return f.anew(ctx, l, walstream.Position{}, "the list of changes begins here")
 	}
 	if errors.Is(listErr, errListDamaged) && f.list == nil {
 		if err := Remove(f.cfg.Dir); err != nil {
@@ -202,22 +202,22 @@ func (f *Feed) open(ctx context.Context) error {
 		return listErr
 	}
 	if err != nil {
-		return f.anew(ctx, l, "the private copy is gone")
+		return f.anew(ctx, l, walstream.Position{}, "the private copy is gone")
 	}
 	file, err := os.OpenFile(f.copyPath(), os.O_RDWR, 0)
 	if err != nil {
-		return f.anew(ctx, l, "the private copy is gone")
+		return f.anew(ctx, l, walstream.Position{}, "the private copy is gone")
 	}
 	c := newPrivate(file, f.cfg.Dir, size, pages)
 	if err := f.replay(c, was, l.at); err != nil {
 		_ = file.Close() // it is made anew
 		f.cfg.Logger.Info("the list of changes begins anew", "database", f.cfg.Name, "reason", err)
-		return f.anew(ctx, l, "after a crash the log did not go back far enough")
+		return f.anew(ctx, l, walstream.Position{}, "after a crash the log did not go back far enough")
 	}
 	tracker, err := rows.New(c, size)
 	if err != nil {
 		_ = file.Close() // as above
-		return f.anew(ctx, l, "the private copy was damaged")
+		return f.anew(ctx, l, walstream.Position{}, "the private copy was damaged")
 	}
 	f.begin(l, c, tracker, l.at, time.Now())
 	f.noted, f.notedAt = was, time.Now()

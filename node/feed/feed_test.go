@@ -1,6 +1,7 @@
 package feed
 
 import (
+	"context"
 	"fmt"
 	"iter"
 	"math/rand/v2"
@@ -8,12 +9,14 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/lsnode/lsnode/node/feed/feedtest"
 	"github.com/lsnode/lsnode/node/nodetest"
 	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/pull"
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
@@ -178,6 +181,40 @@ func TestLogTooShort(t *testing.T) {
 		if got := feedtest.Dump(t, c.Conn); got != want {
 			t.Errorf("reader %d has\n%.2000s\nwant\n%.2000s", i, got, want)
 		}
+	}
+}
+
+// late is a database that a follower applies later than its log has it.
+type late struct {
+	*world
+	was  *pull.Snapshot
+	left atomic.Int32 // how often it is still what it was
+}
+
+func (l *late) Snapshot(ctx context.Context) (*pull.Snapshot, error) {
+	if l.left.Add(-1) >= 0 {
+		return l.was, nil
+	}
+	return l.world.Snapshot(ctx)
+}
+
+// What a list can't take in has its readers read all rows once, also where the database does not have it yet.
+func TestBeginsOnce(t *testing.T) {
+	w := &late{world: newWorld(t)}
+	w.Commit(feedtest.Tables, false)
+	f := New(Config{Dir: t.TempDir(), Name: "app", Log: w.Log, Database: w, KeepBytes: 2000, KeepFor: time.Hour})
+	go f.Run(t.Context())
+	c := newConsumer(t)
+	c.last = Start
+	c.until(f, w.At())
+	var err error
+	w.was, err = w.world.Snapshot(t.Context())
+	nodetest.Must(t, err)
+	w.left.Store(2)
+	w.Commit("INSERT INTO loose VALUES(printf('%.*c',3000,'x'))", false)
+	c.until(f, w.At())
+	if got, want := feedtest.Dump(t, c.Conn), feedtest.Dump(t, w.Conn); got != want || len(c.Begins) != 2 {
+		t.Errorf("it had to begin %d times: %s; and has\n%.500s", len(c.Begins), c.Begins, got)
 	}
 }
 

@@ -27,10 +27,10 @@ func (f *Feed) take(ctx context.Context, final walstream.Position) error {
 	case errors.Is(err, txlog.ErrTruncated), errors.Is(err, txlog.ErrNotOnLine):
 		return f.takeDifference(ctx)
 	case errors.Is(err, rows.ErrAnew):
-		return f.anew(ctx, f.list, "the database has pages of another size")
+		return f.anew(ctx, f.list, f.at, "the database has pages of another size")
 	case errors.Is(err, rows.ErrCorrupt), errors.Is(err, rows.ErrMany), errors.Is(err, errLarge),
 		errors.Is(err, rows.ErrDefault):
-		return f.anew(ctx, f.list, err.Error())
+		return f.anew(ctx, f.list, f.at, err.Error())
 	}
 	return err
 }
