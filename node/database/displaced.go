@@ -89,6 +89,9 @@ func (r *Primary) giveWay(ctx context.Context, c *capture.Capture, err error) er
 		if failed == nil {
 			break
 		}
+		if _, ferr := c.Flush(ctx); errors.Is(ferr, capture.ErrRewritten) { // then its last commits can't go along
+			return errors.Join(err, ferr, d.Replica.NoteOdd())
+		}
 		if time.Since(began) > cmp.Or(r.Session.HandOverWithin, handOverWithin) {
 			// Who has the file open that was captured is told, and nothing of it left behind.
 			if lock, lerr := c.Drain(ctx); lerr != nil || d.Replica.FenceHeld(ctx, lock) != nil {

@@ -128,13 +128,7 @@ func (s comparison) changed(ctx context.Context, no uint32) (bool, error) {
 	if frame, err := s.db.Index().Lookup(no, now.MaxFrame); frame > s.frame || err != nil {
 		return true, err
 	}
-	for frame := s.frame + 1; frame <= now.MaxFrame; frame++ {
-		f, err := frameHeader(s.db, frame)
-		if err != nil || f.IsCommit() && f.PageCount < no {
-			return true, err
-		}
-	}
-	return false, nil
+	return cutOff(s.db, no, s.frame, now.MaxFrame)
 }
 
 // Ignore has capture go on over pages of which it has told as [Rewritten]. What is committed on top of one is
@@ -155,11 +149,13 @@ func (c *Capture) Ignored() []uint32 {
 	return slices.Clone(c.ignored)
 }
 
-// rewrittenLocked returns what is wrong with the file as an error, but for what is ignored.
-func (c *Capture) rewrittenLocked(ctx context.Context, wrong []uint32) error {
-	built, err := c.builtOnLocked(ctx)
-	if err != nil {
-		return err
+// rewrittenLocked returns what is wrong with the file as an error, but for what is ignored. built says that a commit is known
+// to rest on a wrong page.
+func (c *Capture) rewrittenLocked(ctx context.Context, wrong []uint32, built bool) (err error) {
+	if !built { // one may have come while pages were compared
+		if built, err = c.builtOnLocked(ctx); err != nil {
+			return err
+		}
 	}
 	wrong = slices.DeleteFunc(wrong, func(no uint32) bool { return slices.Contains(c.ignored, no) })
 	if len(wrong) == 0 && !built {
@@ -172,7 +168,11 @@ func (c *Capture) rewrittenLocked(ctx context.Context, wrong []uint32) error {
 		}
 		update.Set(no, pagesum.Page(no, buf))
 	}
-	return &Rewritten{Pages: wrong, Built: built, Sum: update.Checksum()}
+	found := &Rewritten{Pages: wrong, Built: built, Sum: update.Checksum()}
+	if built { // the next checkpoint takes the proof away
+		c.built = found
+	}
+	return found
 }
 
 // builtOnLocked tells whether a commit that is not captured yet has changed a page which somebody had written
@@ -190,7 +190,7 @@ func (c *Capture) builtOnLocked(ctx context.Context) (bool, error) {
 	for frame := captured + 1; frame <= h.MaxFrame; frame++ {
 		no := index.PageNo(frame)
 		want := c.table.Get(no)
-		if seen[no] || want == 0 {
+		if want == 0 || seen[no] {
 			continue
 		}
 		seen[no] = true
@@ -198,12 +198,32 @@ func (c *Capture) builtOnLocked(ctx context.Context) (bool, error) {
 			return false, err
 		} else if before > index.Backfill() {
 			continue // it was read in the WAL
+		} else if before > 0 && !c.hold.mayRestart() && !c.suspect && !slices.Contains(c.ignored, no) {
+			continue // a checkpoint that ends before a page's newest frame copies none of its frames
+		}
+		if index.Attempted() >= frame { // a checkpoint may have copied the new one
+			continue
 		}
 		if err := readImage(c.db, ref{no: no}, buf); err != nil {
 			return false, err
 		}
-		if pagesum.Page(no, buf) != want && index.Attempted() < frame { // else a checkpoint may have copied it
-			return true, nil
+		if pagesum.Page(no, buf) == want || index.Attempted() >= frame {
+			continue
+		}
+		if cut, err := cutOff(c.db, no, captured, frame); err != nil || !cut {
+			return err == nil, err
+		}
+	}
+	return false, nil
+}
+
+// cutOff tells whether a commit after one frame and up to another one has left the database without a page: then a
+// checkpoint may have cut it off the file.
+func cutOff(db *sqlitedb.DB, no, after, last uint32) (bool, error) {
+	for frame := after + 1; frame <= last; frame++ {
+		f, err := frameHeader(db, frame)
+		if err != nil || f.IsCommit() && f.PageCount < no {
+			return true, err
 		}
 	}
 	return false, nil

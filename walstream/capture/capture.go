@@ -39,6 +39,8 @@ type Capture struct {
 	forcing     backoff
 	cut         time.Time              // when it was looked last whether the WAL is too long
 	quiet       quiet                  // at the last look for who writes past SQLite
+	suspect     bool                   // somebody has, and the file was not found intact since
+	built       *Rewritten             // a commit rests on a wrong page: nothing more is captured
 	ignored     []uint32               // pages that are wrong in the file, over which capture goes on
 	forced      sqlitefile.Salt        // of the generation that was last forced to its end; zero: none
 	checkpoints sync.WaitGroup         // begun by Run

@@ -279,6 +279,9 @@ func (c *Capture) detachLocked(ctx context.Context) (bool, error) {
 	if err != nil {
 		return false, err
 	}
+	if err := c.intactLocked(ctx, h); err != nil {
+		return false, err
+	}
 	b, err := c.readLocked(h)
 	if err != nil || !b.inMemory {
 		return false, err

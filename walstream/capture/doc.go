@@ -63,6 +63,7 @@
 //     database has one, and its salts are 0.
 //
 // Content that is changed past SQLite is noticed by a write to the database file that no
-// checkpoint has made, and by samples of its pages; then it says which ones differ. It does not
-// open or close the database, decide what a difference means, write a mark, or know of other nodes.
+// checkpoint has made, by the pages that new commits replace, and by samples; then it says which ones
+// differ, to everybody who asks, until they are ignored. It does not open or close the database, decide
+// what a difference means, write a mark, or know of other nodes.
 package capture

@@ -2,7 +2,6 @@ package capture
 
 import (
 	"context"
-	"errors"
 	"math/rand/v2"
 	"time"
 
@@ -28,64 +27,59 @@ const (
 )
 
 // intactLocked returns a [*Rewritten] if the database file is not what was captured: an application that goes on
-// after cp reads a mixture, and commits what rests on it. It is asked before anything is captured, and reads pages
-// only if somebody has written to the file who ran no checkpoint, or now and then.
+// after cp reads a mixture, and commits what rests on it. It is asked before anything is captured. It always reads the
+// pages that new commits replace, since a checkpoint hides in the file's times that somebody else has written too; all
+// pages only if there is a sign of that.
 func (c *Capture) intactLocked(ctx context.Context, h sqlitefile.IndexHeader) error {
+	if c.built != nil {
+		return c.built
+	}
 	if c.table.PageCount() == 0 {
 		return nil
 	}
+	built, err := c.builtOnLocked(ctx)
+	if err != nil {
+		return err
+	}
 	pages := comparison{c.db, c.table, c.at.frame}
+	suspect, err := c.suspectLocked(ctx, h, pages)
+	if c.suspect = c.suspect || suspect || built; err != nil || !c.suspect {
+		return err
+	}
+	wrong, err := pages.each(ctx, h, 1, 1, c.reader.buffer())
+	if err == nil {
+		err = c.rewrittenLocked(ctx, wrong, built)
+	}
+	c.suspect = err != nil
+	return err
+}
+
+// suspectLocked tells, once, whether somebody has written to the file who ran no checkpoint. Now and then it reads a few
+// pages to know.
+func (c *Capture) suspectLocked(ctx context.Context, h sqlitefile.IndexHeader, pages comparison) (bool, error) {
 	if c.hold.mayRestart() { // nobody may write to the file
 		now, err := c.db.Stamp()
 		if err != nil || now == c.hold.file {
-			return errors.Join(err, c.goneOnLocked(ctx))
+			return false, err
 		}
-		var wrong []uint32
-		if now, err = c.written(ctx, now); err == nil {
-			wrong, err = pages.each(ctx, h, 1, 1, c.reader.buffer())
-		}
-		if err == nil {
-			err = c.rewrittenLocked(ctx, wrong)
-		}
-		if err == nil {
-			c.hold.file = now
-		}
-		return err
+		c.hold.file, err = c.written(ctx, now)
+		return true, err
 	}
 	last := c.quiet
 	now, err := c.quietNow(h)
 	if err != nil {
-		return err
+		return false, err
 	}
 	due, written := time.Since(last.at) >= c.cfg.Poll, now.written(last)
 	if !due {
 		now.at = last.at
 	}
-	c.quiet = now
-	if due && !written {
-		step := max(c.table.PageCount()/someInUse, 1)
-		some, err := pages.each(ctx, h, 1+rand.Uint32N(step), step, c.reader.buffer())
-		if err != nil {
-			return err
-		}
-		written = len(some) > 0
+	if c.quiet = now; written || !due {
+		return written, nil
 	}
-	if !written {
-		return c.goneOnLocked(ctx)
-	}
-	wrong, err := pages.each(ctx, h, 1, 1, c.reader.buffer())
-	if err != nil {
-		return err
-	}
-	return c.rewrittenLocked(ctx, wrong)
-}
-
-// goneOnLocked returns an error if somebody has gone on with a page that is ignored.
-func (c *Capture) goneOnLocked(ctx context.Context) error {
-	if len(c.ignored) == 0 {
-		return nil
-	}
-	return c.rewrittenLocked(ctx, nil)
+	step := max(c.table.PageCount()/someInUse, 1)
+	some, err := pages.each(ctx, h, 1+rand.Uint32N(step), step, c.reader.buffer())
+	return len(some) > 0, err
 }
 
 // written tells whether somebody has written to the file since, who ran no checkpoint.
@@ -136,5 +130,6 @@ func (c *Capture) sampleLocked(ctx context.Context, h sqlitefile.IndexHeader) er
 	if err != nil || len(wrong) == 0 {
 		return err
 	}
-	return c.rewrittenLocked(ctx, wrong)
+	c.suspect = true
+	return c.rewrittenLocked(ctx, wrong, false)
 }

@@ -89,7 +89,7 @@ func (c *Capture) start(ctx context.Context, snapshot bool, begin beginFunc) (er
 	if err := c.releaseLocked(); err != nil {
 		return err
 	}
-	c.pending = nil
+	c.pending, c.suspect, c.built = nil, false, nil
 	c.hold, c.ckpt = newWALHold(c.db), &checkpointer{db: c.db}
 	err = c.holdLocked(ctx, snapshot, begin)
 	if err == nil {

@@ -1,6 +1,7 @@
 package capture_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"os"
@@ -122,11 +123,50 @@ func TestOlderPageIsBuiltOn(t *testing.T) {
 		before := w.c.Position()
 		run("cp", w.path+".old", w.path)
 		shell(t, w.path, commit)
-		_, err := w.c.Flush(t.Context())
-		var found *capture.Rewritten
-		if built := strings.Contains(commit, "log"); !errors.As(err, &found) || found.Built != built || w.c.Position() != before {
-			t.Errorf("%s: %v, at %s after %s", commit, err, w.c.Position(), before)
+		for _, asked := range []string{"first", "again", "after a checkpoint"} {
+			if asked == "after a checkpoint" {
+				shell(t, w.path, "pragma wal_checkpoint(passive)")
+			}
+			_, err := w.c.Flush(t.Context())
+			var found *capture.Rewritten
+			if built := strings.Contains(commit, "log"); !errors.As(err, &found) || found.Built != built || w.c.Position() != before {
+				t.Errorf("%s, asked %s: %v, at %s after %s", commit, asked, err, w.c.Position(), before)
+			}
 		}
+	}
+}
+
+// A checkpoint just before the cp explains why the file's times have changed. What rests on an older page is not
+// captured all the same.
+func TestOlderPageAfterCheckpoint(t *testing.T) {
+	w := newWorld(t, newDatabase(t))
+	shell(t, w.path, "insert into log values(1)", "pragma wal_checkpoint(truncate)")
+	older, err := exec.Command("cat", w.path).Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	shell(t, w.path, "insert into log values(2)", "pragma wal_checkpoint(truncate)")
+	w.make(func(c *capture.Config) { c.Poll, c.NoCheckpoint = time.Hour, true })
+	if _, err := w.c.Rebase(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	for _, value := range []string{"2", "3"} {
+		shell(t, w.path, "update t set v="+value)
+		if _, err := w.c.Flush(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	before := w.c.Position()
+	shell(t, w.path, "pragma wal_checkpoint(passive)")
+	put := exec.Command("dd", "of="+w.path)
+	put.Stdin = bytes.NewReader(older)
+	if out, err := put.CombinedOutput(); err != nil {
+		t.Fatalf("dd: %v: %s", err, out)
+	}
+	shell(t, w.path, "insert into log values(4)")
+	var found *capture.Rewritten
+	if _, err := w.c.Flush(t.Context()); !errors.As(err, &found) || !found.Built || w.c.Position() != before {
+		t.Errorf("%v, at %s after %s", err, w.c.Position(), before)
 	}
 }
 
