@@ -21,7 +21,10 @@ import (
 func TestRowChanges(t *testing.T) {
 	t.Parallel()
 	w := started(t, 3*time.Minute, testcluster.Options{Args: append([]string{"--changes", "*"}, calm...)})
-	banks := w.everywhere(100)
+	banks := map[*testcluster.Node]*app.Child{}
+	for _, n := range w.Nodes {
+		banks[n] = w.writer(n, "proof", "--reopen", "--rate", "100")
+	}
 	old := w.ready(banks)
 	mirrors := []*mirror.Mirror{mirror.New(testcluster.DatabaseName), mirror.New(testcluster.DatabaseName)}
 	ctx, stop := context.WithCancel(w.ctx)
@@ -64,8 +67,8 @@ func TestRowChanges(t *testing.T) {
 		w.must(m.Follow(ctx, w.Nodes, i, func() walstream.Position { return end }))
 		w.must(m.Check(w.ctx, heir.DB(testcluster.DatabaseName)))
 		t.Logf("%d changes, from %d nodes, %d times all rows: %q", len(m.Events), m.Moves, m.Begins, m.Why)
-		if m.Begins != 1 || len(m.Events) == 0 {
-			t.Errorf("reader %d had to read all rows %d times: %q", i, m.Begins, m.Why)
+		if m.Begins != 1 || m.Proved == 0 {
+			t.Errorf("reader %d has compared %d checksums, and had to read all rows %d times: %q", i, m.Proved, m.Begins, m.Why)
 		}
 	}
 	both, err := mirrors[0].Same(mirrors[1])

@@ -21,7 +21,7 @@ func Main(args []string, out, errs io.Writer) int {
 		"checkpoint": runCheckpoint, "digest": runDigest, "stamp": runStamp, "watch": runWatch,
 		"insert": runInsert, "load": runLoad, "lookup": runLookup, "requests": runRequests, "spread": runSpread,
 		"claim": runClaim, "web": runWeb,
-		"mark": runMark, "carry": runCarry, "land": runLand, "spot": runSpot, "exec": runExec,
+		"mark": runMark, "carry": runCarry, "land": runLand, "spot": runSpot, "exec": runExec, "proof": runProof,
 	}
 	if len(args) == 0 || apps[args[0]] == nil {
 		fmt.Fprintln(errs, "name one of the test applications")

@@ -208,7 +208,7 @@ func (d *Digest) readContent(ctx context.Context, path string) (err error) {
 	}
 	d.Rows = map[string]int64{}
 	for _, name := range tables {
-		if d.Rows[name], err = hashRows(c, h, fmt.Sprintf("SELECT * FROM %q ORDER BY rowid", name)); err != nil {
+		if d.Rows[name], err = hashRows(c, h, fmt.Sprintf("SELECT * FROM %q NOT INDEXED", name)); err != nil {
 			return fmt.Errorf("read table %s: %w", name, err)
 		}
 	}

@@ -14,6 +14,7 @@
 //	register  appends rows of all sizes; registers each commit
 //	exec      appends rows by lsnode_exec, also where it may not write itself
 //	mixed     as the bank, mixed with updates, deletes, schema changes, VACUUM, large blobs
+//	proof     changes rows of all kinds of tables, and keeps their checksums in one more
 //	reader    checks the sum and that nothing goes back, through one of four clients
 //	hold      holds one read transaction open and checks that it sees the same for ever
 //	prober    tries to write, all the time, and notes when a node took it

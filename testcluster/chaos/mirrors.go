@@ -74,6 +74,9 @@ func (s *scene) collectMirrors(ctx context.Context) error {
 			if err == nil {
 				err = errors.Join(ctx.Err(), m.Check(ctx, primary.DB(name)))
 			}
+			if err == nil && m.Proved == 0 && s.work.writers[0].app == "proof" {
+				err = errors.New("it was told of no checksum")
+			}
 			s.mirrors.note(err)
 		}
 		_, err = pair[0].Same(pair[1])

@@ -60,6 +60,11 @@ var workloads = []workload{
 		more:      []writer{{app: "checkpoint", rate: 10}},
 	},
 	{
+		name: "rows", does: "REPLACE, cascades, triggers, new keys and schema changes, with checksums for readers of changed rows",
+		databases: []string{"app"},
+		writers:   []writer{{app: "proof", rate: 60}},
+	},
+	{
 		name:      "sql",
 		does:      "writes on any node: rows by lsnode_exec(), and transfers of which each statement is sent to another node",
 		databases: []string{"app"},

@@ -2,11 +2,12 @@
 // rows of events alone, whichever node it reads them from.
 //
 // The stream proves itself. What was there before a change must be what the mirror has, the money must add up at the
-// end of each transaction, and in the end there must be just the rows that the copies have: so none was missed, and
-// none was told that a failover took back.
+// end of each transaction, and so must the checksums of tables where a writer keeps them. In the end there must be just
+// the rows that the copies have: so none was missed, and none was told that a failover took back.
 package mirror
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -33,12 +34,14 @@ type Mirror struct {
 	Begins   int               // times that it was told to read all rows
 	Why      []string          // reasons for that
 	Events   map[string]uint32 // check sums of changes, by ID
+	Proved   int               // times that a table had the checksum that its writer keeps
 
 	last    string // ID
 	at      walstream.Position
-	reading bool // all rows are read
-	rows    map[string]uint32
-	money   map[string]int64 // of the accounts
+	reading bool                             // all rows are read
+	rows    map[string]map[string]oracle.Row // by table and key
+	proofs  map[string]uint32                // what the writer says of tables
+	money   map[string]int64                 // of the accounts
 	sum     int64
 	total   int64
 	told    map[oracle.Key]uint32
@@ -52,7 +55,8 @@ func New(database string) *Mirror {
 }
 
 func (m *Mirror) forget() {
-	m.rows, m.money, m.told, m.sum, m.total = map[string]uint32{}, map[string]int64{}, map[oracle.Key]uint32{}, 0, 0
+	m.rows, m.proofs = map[string]map[string]oracle.Row{}, map[string]uint32{}
+	m.money, m.told, m.sum, m.total = map[string]int64{}, map[oracle.Key]uint32{}, 0, 0
 }
 
 // ErrWrong says that the stream is not what it promises.
@@ -107,13 +111,23 @@ type event struct {
 	Before, After json.RawMessage
 	Reason        string
 	Source        struct{ Table string }
+	TableChanges  []tableChange
 }
+
+// tableChange is what it reads of what has happened to a table.
+type tableChange struct {
+	Type, ID string
+	Table    struct{ Columns []column }
+}
+
+type column struct{ Name string }
 
 // row is what it reads of rows that it knows.
 type row struct {
 	Balance     int64
 	Name        string
 	Value       int64
+	Sum         uint32
 	Worker, Seq int64
 	CRC         uint32
 }
@@ -143,6 +157,10 @@ func (m *Mirror) Take(c api.Change) error {
 	case "complete":
 		m.reading = false
 		return m.addsUp()
+	case "schema":
+		for _, change := range e.TableChanges {
+			m.alter(change)
+		}
 	case "transaction":
 		return m.addsUp()
 	case "change":
@@ -156,13 +174,17 @@ func (m *Mirror) Take(c api.Change) error {
 
 func (m *Mirror) change(e event) error {
 	key := e.Source.Table + string(e.Key)
-	was, there := m.rows[key]
-	if !m.reading && (there != (e.Op != "c") || there && was != crc32.ChecksumIEEE(e.Before)) {
+	if m.rows[e.Source.Table] == nil {
+		m.rows[e.Source.Table] = map[string]oracle.Row{}
+	}
+	rows := m.rows[e.Source.Table]
+	was, there := rows[key]
+	if !m.reading && (there != (e.Op != "c") || there && !maps.Equal(was, rowOf(e.Before))) {
 		return fmt.Errorf("%s of %s, which it has: %t, before: %.300s", e.Op, key, there, e.Before)
 	}
 	m.sum -= m.money[key]
 	delete(m.money, key)
-	delete(m.rows, key)
+	delete(rows, key)
 	known := e.After
 	if e.Op == "d" {
 		known = e.Before
@@ -177,11 +199,13 @@ func (m *Mirror) change(e event) error {
 	if e.Op == "d" {
 		return nil
 	}
-	m.rows[key] = crc32.ChecksumIEEE(e.After)
+	rows[key] = rowOf(e.After)
 	switch e.Source.Table {
 	case "account":
 		m.money[key] = r.Balance
 		m.sum += r.Balance
+	case oracle.ProofTable:
+		m.proofs[r.Name] = r.Sum
 	case "meta":
 		m.total = r.Value
 	case "register":
@@ -190,10 +214,43 @@ func (m *Mirror) change(e event) error {
 	return nil
 }
 
-// addsUp checks the money.
+// alter does to the rows of a table what has happened to it. No column gets another name or a default.
+func (m *Mirror) alter(change tableChange) {
+	if change.Type == "DROP" {
+		delete(m.rows, change.ID)
+	}
+	for _, row := range m.rows[change.ID] {
+		maps.DeleteFunc(row, func(name string, _ uint32) bool { return !slices.Contains(change.Table.Columns, column{name}) })
+	}
+}
+
+// rowOf returns the checksums of a row in an event.
+func rowOf(text json.RawMessage) oracle.Row {
+	var row map[string]any
+	decoder := json.NewDecoder(bytes.NewReader(text))
+	decoder.UseNumber()
+	_ = decoder.Decode(&row) // what is no row has the sum of none
+	return oracle.RowOf(row)
+}
+
+// addsUp checks the money, and the tables of which a writer keeps checksums.
 func (m *Mirror) addsUp() error {
-	if !m.reading && m.sum != m.total {
+	if m.reading {
+		return nil
+	}
+	if m.sum != m.total {
 		return fmt.Errorf("the accounts have %d, and not %d", m.sum, m.total)
+	}
+	for table, want := range m.proofs {
+		var sum uint32
+		for _, row := range m.rows[table] {
+			sum += row.Sum()
+		}
+		if sum != want {
+			return fmt.Errorf("the %d rows of %s have the checksum %d, and its writer says %d", len(m.rows[table]), table, sum,
+				want)
+		}
+		m.Proved++
 	}
 	return nil
 }
