@@ -31,7 +31,8 @@ func TestLoggedTailOfAReplacedFileIsKept(t *testing.T) {
 				return
 			}
 			entry, copied := s.kept()
-			if entry.Logged != 2 || entry.Uncaptured != 0 || entry.From != s.at(2).String() {
+			// Nobody has said yet whether the cluster has these two.
+			if entry.Commits() != 1 || entry.Exact || entry.Uncaptured != 0 || entry.From != s.at(2).String() {
 				t.Errorf("kept %+v", entry)
 			}
 			nodetest.WantRows(t, copied, "1 2 3")

@@ -30,6 +30,9 @@ func (d *Database) keepCopy(ctx context.Context, from walstream.Position, s *sig
 	if err := d.date(&entry, from); err != nil {
 		return err
 	}
+	if logged > 0 && from != s.cut { // no line says yet which of them the cluster has: perhaps all but one
+		entry.Logged, entry.Exact = uint64(1-min(s.commits, 1)), false
+	}
 	path, err := d.Quarantine.Keep(entry, snapshot, d.File.PageSize())
 	if err != nil {
 		return err
