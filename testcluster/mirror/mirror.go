@@ -117,10 +117,9 @@ type event struct {
 // tableChange is what it reads of what has happened to a table.
 type tableChange struct {
 	Type, ID string
-	Table    struct{ Columns []column }
+	Table    struct{ Columns []struct{ Name string } }
+	From     struct{ Columns []string } // which column each one was; empty: none
 }
-
-type column struct{ Name string }
 
 // row is what it reads of rows that it knows.
 type row struct {
@@ -214,13 +213,19 @@ func (m *Mirror) change(e event) error {
 	return nil
 }
 
-// alter does to the rows of a table what has happened to it. No column gets another name or a default.
+// alter does to the rows of a table what has happened to it. It keeps its name, and no column gets a default.
 func (m *Mirror) alter(change tableChange) {
-	if change.Type == "DROP" {
+	if change.Type != "ALTER" {
 		delete(m.rows, change.ID)
 	}
-	for _, row := range m.rows[change.ID] {
-		maps.DeleteFunc(row, func(name string, _ uint32) bool { return !slices.Contains(change.Table.Columns, column{name}) })
+	for key, was := range m.rows[change.ID] {
+		row := oracle.Row{}
+		for i, from := range change.From.Columns {
+			if value, has := was[from]; has {
+				row[change.Table.Columns[i].Name] = value
+			}
+		}
+		m.rows[change.ID][key] = row
 	}
 }
 

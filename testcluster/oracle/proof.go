@@ -21,7 +21,7 @@ func RowOf(values map[string]any) Row {
 			value = base64.StdEncoding.EncodeToString(blob)
 		}
 		if value != nil {
-			row[column] = crc32.ChecksumIEEE(fmt.Append(nil, column, "=", value))
+			row[column] = crc32.ChecksumIEEE(fmt.Append(nil, value))
 		}
 	}
 	return row
@@ -29,8 +29,8 @@ func RowOf(values map[string]any) Row {
 
 // Sum returns the checksum of the whole row.
 func (r Row) Sum() (sum uint32) {
-	for _, value := range r {
-		sum += value
+	for column, value := range r {
+		sum += crc32.ChecksumIEEE(fmt.Append(nil, column, "=", value))
 	}
 	return crc32.ChecksumIEEE(fmt.Append(nil, sum)) // else two rows could swap values unseen
 }
