@@ -1,0 +1,151 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/sql/hrana"
+	"github.com/lsnode/lsnode/testcluster"
+	"github.com/lsnode/lsnode/testcluster/app"
+)
+
+// remoteReaders is how many clients read beside the application.
+const remoteReaders = 16
+
+// sql measures a write that is sent to a follower beside one that is sent to the primary, and what clients that read
+// cost the primary's application.
+func (b *bench) sql(ctx context.Context) error {
+	if why := b.lacks("sql", "--csv"); why != "" {
+		return &unfit{why}
+	}
+	c, err := b.started(ctx, "cluster", testcluster.Options{})
+	if err != nil {
+		return err
+	}
+	defer c.Close() //nolint:errcheck // the processes are gone with this one at the latest
+	token, err := api.ReadToken(filepath.Join(c.Nodes[0].DataDir, api.TokenFile))
+	if err != nil {
+		return err
+	}
+	kept := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: remoteReaders}}
+	defer kept.CloseIdleConnections()
+	primary := &api.Client{Address: c.Nodes[0].HTTP, Token: token, HTTP: kept}
+	follower := &api.Client{Address: c.Nodes[1].HTTP, Token: token, HTTP: kept}
+	if err := b.sqlWrites(ctx, primary, follower); err != nil {
+		return err
+	}
+	return b.besideReaders(ctx, primary, first(c))
+}
+
+// sqlWrites compares how long a write lasts at two nodes, until a majority has it.
+func (b *bench) sqlWrites(ctx context.Context, primary, follower *api.Client) error {
+	var p50 [2][]float64
+	err := b.rounds(2, func(_, i int) error {
+		var took []int64
+		for end := time.Now().Add(b.Time); time.Now().Before(end); {
+			begun := app.Clock()
+			if err := execute(ctx, []*api.Client{primary, follower}[i], "INSERT INTO item(n) VALUES(1)"); err != nil {
+				return err
+			}
+			took = append(took, app.Clock()-begun)
+		}
+		p50[i] = append(p50[i], spread(took, time.Millisecond)["p50"])
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	b.add(typical("median write sent to the primary", "ms", p50[0]))
+	b.add(typical("median write sent to a follower", "ms", p50[1]))
+	b.add(compared("median write, sent to a follower ÷ to the primary", p50[1], p50[0]))
+	return nil
+}
+
+// besideReaders compares the commits of an application at full speed without readers, and beside some that send their
+// queries to its node: after a pause each time, or without any.
+func (b *bench) besideReaders(ctx context.Context, node *api.Client, db string) error {
+	kinds := []struct {
+		name    string
+		readers int
+		pause   time.Duration
+	}{{}, {"that pause for 20 ms", remoteReaders, 20 * time.Millisecond}, {"that never pause", remoteReaders, 0}}
+	commits, reads := make([][]float64, len(kinds)), make([][]float64, len(kinds))
+	err := b.rounds(len(kinds), func(_, i int) error {
+		stop := startReaders(ctx, node, kinds[i].readers, kinds[i].pause)
+		r, err := b.do("insert", "--db", db, "--for", b.Time.String())
+		read, readErr := stop()
+		if err := errors.Join(err, readErr); err != nil {
+			return err
+		}
+		rate, err := perSecond(r)
+		commits[i], reads[i] = append(commits[i], rate), append(reads[i], read)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	for i := 1; i < len(kinds); i++ {
+		name := fmt.Sprintf("%d remote readers %s", remoteReaders, kinds[i].name)
+		b.add(compared("commits beside "+name+" ÷ without", commits[i], commits[0]))
+		b.add(typical("reads of "+name, "/s", reads[i]))
+	}
+	return nil
+}
+
+// startReaders has clients read single rows until stop, which returns how many they have read in a second.
+func startReaders(ctx context.Context, node *api.Client, n int, pause time.Duration) (stop func() (float64, error)) {
+	reading, end := context.WithCancel(ctx)
+	var group errgroup.Group
+	counts, begun := make([]int, n), time.Now()
+	for i := range counts {
+		group.Go(func() error {
+			for ; reading.Err() == nil; time.Sleep(pause) {
+				if err := execute(ctx, node, fmt.Sprint("SELECT * FROM account WHERE id = ", 1+rand.IntN(200))); err != nil {
+					return err
+				}
+				counts[i]++
+			}
+			return nil
+		})
+	}
+	return func() (all float64, err error) {
+		end()
+		err = group.Wait()
+		for _, count := range counts {
+			all += float64(count)
+		}
+		return all / time.Since(begun).Seconds(), err
+	}
+}
+
+// execute has a node run one statement.
+func execute(ctx context.Context, node *api.Client, statement string) error {
+	pipeline, err := json.Marshal(hrana.Pipeline{Requests: []hrana.Request{
+		{Type: "execute", Stmt: &hrana.Stmt{SQL: &statement}}, {Type: "close"}}})
+	if err != nil {
+		return err
+	}
+	var answer struct {
+		Results []struct{ Error *hrana.Error }
+	}
+	body, err := node.SQL(ctx, testcluster.DatabaseName, pipeline, "majority", 0)
+	if err == nil {
+		err = json.Unmarshal(body, &answer)
+	}
+	if err == nil && (len(answer.Results) == 0 || answer.Results[0].Error != nil) {
+		err = fmt.Errorf("the answer is %s", body)
+	}
+	if err != nil {
+		return fmt.Errorf("run %q at %s: %w", statement, node.Address, err)
+	}
+	return nil
+}
