@@ -18,6 +18,7 @@ import (
 	"github.com/lsnode/lsnode/node/archives"
 	"github.com/lsnode/lsnode/node/damage"
 	"github.com/lsnode/lsnode/node/database"
+	"github.com/lsnode/lsnode/node/database/local"
 	"github.com/lsnode/lsnode/node/livestream"
 	"github.com/lsnode/lsnode/node/roles"
 	"github.com/lsnode/lsnode/walstream"
@@ -40,6 +41,10 @@ func New(r *roles.Roles, a *archives.Archives, stream *livestream.Link) *Role {
 
 // seedPatience is how long a copy's beginning is looked for in a place of the archive once another has some.
 const seedPatience = 10 * time.Second
+
+// pullsAtOnce is how many databases pull at a time: enough for a long round trip, and few enough for the handshakes not
+// to keep the primary from renewing its lease.
+const pullsAtOnce = 16
 
 // Replication is this node's work as follower of one primary: the live stream, and a
 // worker for each database.
@@ -66,7 +71,7 @@ func (r *Role) Follow(ctx context.Context, t cluster.FollowerTerm,
 		Epoch: walstream.Epoch(t.Epoch), Line: t.Line, Primary: t.Primary,
 		Now:  func() state.Line { return r.Cluster.State().Line() },
 		Dial: r.Pull, Sources: func() []string { return r.seedSources(t.Primary) },
-		Examine: examine, Stood: r.stood(t.Primary),
+		Examine: examine, Stood: r.stood(t.Primary), Pulls: make(local.Turns, pullsAtOnce),
 	}}
 	if r.Config.Archive != "" {
 		l.upstream.Archive = func(ctx context.Context, name string) (*restore.Point, error) {

@@ -10,7 +10,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// The pull protocol runs over one connection for each request. Both sides send
+// The pull protocol runs over a connection of its own. Both sides send
 // frames (see link); the client begins:
 //
 //	client                              server
@@ -31,7 +31,8 @@ import (
 //	                                ◀─  pages …, settled ┘
 //	                                ◀─  end
 //
-// Instead of any of its frames the server may send error, and closes.
+// Instead of any of its frames the server may send error, and closes. After the end of a since that does not follow, the
+// client may begin again with hello; servers of earlier versions have closed by then.
 type frameType uint8
 
 const (

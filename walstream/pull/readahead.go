@@ -1,7 +1,5 @@
 package pull
 
-import ()
-
 // ReadAhead reads the pages of a snapshot in order, many at a time.
 type ReadAhead struct {
 	s     *Snapshot
@@ -9,6 +7,7 @@ type ReadAhead struct {
 	first uint32 // the page with which buf begins
 }
 
+// NewReadAhead returns one that has read nothing of a snapshot yet.
 func NewReadAhead(s *Snapshot) *ReadAhead { return &ReadAhead{s: s} }
 
 const readAheadBytes = 256 << 10

@@ -118,15 +118,18 @@ func NewServer(cfg ServerConfig) (*Server, error) {
 	return &Server{cfg: cfg, repairs: make(chan struct{}, cfg.MaxRepairs)}, nil
 }
 
-// Serve answers the one request of an accepted connection and closes it. It
-// returns when the request is answered, the peer has gone or stalls, or ctx
+// Serve answers the requests of an accepted connection and closes it. It
+// returns when the last one is answered, the peer has gone or stalls, or ctx
 // ends. An error that the peer was told is returned too.
 func (s *Server) Serve(ctx context.Context, conn net.Conn) error {
 	defer conn.Close()
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
 	defer stop()
 	l := newLink(conn, s.cfg.Stall)
-	err := s.answer(ctx, l)
+	more, err := s.answer(ctx, l)
+	for more && err == nil {
+		more, err = s.answer(ctx, l)
+	}
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
@@ -143,31 +146,32 @@ func gone(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed)
 }
 
-func (s *Server) answer(ctx context.Context, l *link) error {
+// answer answers one request. more: another one may follow.
+func (s *Server) answer(ctx context.Context, l *link) (more bool, err error) {
 	if err := greet(l); err != nil {
-		return err
+		return false, err
 	}
 	t, payload, err := l.receive(maxControl)
 	if err != nil {
-		return err
+		return false, err
 	}
 	switch t {
 	case frameHeads:
-		return s.heads(l)
+		return false, s.heads(l)
 	case frameSince:
 		q, err := decodeSince(payload)
 		if err != nil {
-			return fmt.Errorf("%w: %w", ErrRefused, err)
+			return false, fmt.Errorf("%w: %w", ErrRefused, err)
 		}
-		return s.since(ctx, l, q)
+		return !q.follow, s.since(ctx, l, q)
 	case frameRepair:
 		q, err := decodeRepair(payload)
 		if err != nil {
-			return fmt.Errorf("%w: %w", ErrRefused, err)
+			return false, fmt.Errorf("%w: %w", ErrRefused, err)
 		}
-		return s.repair(ctx, l, q)
+		return false, s.repair(ctx, l, q)
 	default:
-		return fmt.Errorf("%w: frame of type %d is no request", ErrRefused, t)
+		return false, fmt.Errorf("%w: frame of type %d is no request", ErrRefused, t)
 	}
 }
 

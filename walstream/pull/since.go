@@ -55,7 +55,11 @@ func (p *Pulled) Records() iter.Seq2[[]byte, error] {
 func (c *Client) Since(ctx context.Context, q Since) iter.Seq2[*Pulled, error] {
 	return func(yield func(*Pulled, error) bool) {
 		request := sinceRequest{database: q.Database, after: q.After, until: q.Until, follow: q.Follow}
-		err := c.request(ctx, frameSince, request.encode(), func(l *link) error {
+		send := c.requestAgain
+		if q.Follow {
+			send = c.request
+		}
+		err := send(ctx, frameSince, request.encode(), func(l *link) error {
 			p := &puller{l: l, at: q.After}
 			return p.run(func(x *Pulled) bool { return yield(x, nil) })
 		})

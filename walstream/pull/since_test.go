@@ -82,6 +82,33 @@ func TestSinceSaysWhatItHas(t *testing.T) {
 	}
 }
 
+// One pull after the other needs one connection, and works as well where each is closed after its answer.
+func TestPullsShareAConnection(t *testing.T) {
+	log := wiretest.NewMemLog("db")
+	log.Append(t, wiretest.Txn(wiretest.Seeded(t), "db", 1, 4096, 1, 2))
+	for closes, want := range map[bool]int{false: 1, true: 5} {
+		port, _ := serve(t, ServerConfig{Log: log})
+		var conns []net.Conn
+		c := NewClient(ClientConfig{Dial: func(ctx context.Context) (net.Conn, error) {
+			conn, err := port.Dial(ctx)
+			conns = append(conns, conn)
+			return conn, err
+		}})
+		for range 5 {
+			if got, err := pull(wiretest.Soon(t), c, Since{Database: "db", After: log.First("db")}); err != nil || len(got) != 1 {
+				t.Fatalf("pulled %v: %v", got, err)
+			}
+			if closes {
+				conns[len(conns)-1].Close()
+			}
+		}
+		// On a busy machine one may have waited for too long.
+		if len(conns) < want || len(conns) > want+2 {
+			t.Errorf("closed after each answer: %t: %d connections, want %d", closes, len(conns), want)
+		}
+	}
+}
+
 func TestHeads(t *testing.T) {
 	r := wiretest.Seeded(t)
 	log := wiretest.NewMemLog("db")
@@ -393,7 +420,7 @@ func TestServerOfLaterVersion(t *testing.T) {
 			ours.Close() // the client says what it got instead
 		}
 	}()
-	err := exchange(newLink(theirs, wiretest.Patience), frameHeads, nil, func(*link) error { return nil })
+	err := begin(newLink(theirs, wiretest.Patience), frameHeads, nil)
 	if !errors.Is(err, walstream.ErrVersion) || !strings.Contains(err.Error(), "node speaks pull protocol 3 to 4, this program 1: upgrade the older one") {
 		t.Errorf("got %v", err)
 	}
