@@ -22,6 +22,9 @@ type handover struct {
 // undoWait bounds how long it takes to let writers in again.
 const undoWait = 5 * time.Second
 
+// fenceAtOnce is how many databases are closed at a time: each waits for the disk.
+const fenceAtOnce = 8
+
 // NewHandover returns one that keeps nobody out yet.
 func NewHandover() *handover { return &handover{held: map[*Database]*sqlitedb.WriteLock{}} }
 
@@ -51,11 +54,12 @@ func (h *handover) Drain(ctx context.Context, all []*Database) error {
 // Fence closes all databases to writers, durably. After an error some may be closed, and nobody
 // can write to the others either. spread says that another node has everything too.
 func (h *handover) Fence(ctx context.Context, spread bool) error {
-	var errs []error
+	var group errgroup.Group
+	group.SetLimit(fenceAtOnce)
 	for d, lock := range h.held {
-		errs = append(errs, d.ShutHeld(ctx, lock))
+		group.Go(func() error { return d.ShutHeld(ctx, lock) })
 	}
-	if err := errors.Join(errs...); err != nil {
+	if err := group.Wait(); err != nil {
 		return err
 	}
 	for d := range h.held {
