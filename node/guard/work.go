@@ -101,7 +101,7 @@ func (w *work) fence(ctx context.Context, j *job) outcome {
 	j.await(ctx)
 	warned := ""
 	for j.held != 0 || ctx.Err() == nil {
-		err := w.shoot(ctx, j)
+		err := w.putUp(ctx, j)
 		switch {
 		case err == nil:
 			return fencedAll
@@ -143,8 +143,8 @@ func (j *job) await(ctx context.Context) {
 	j.here()
 }
 
-// shoot puts the fence up.
-func (w *work) shoot(ctx context.Context, j *job) error {
+// putUp puts the fence up.
+func (w *work) putUp(ctx context.Context, j *job) error {
 	if j.held == 0 {
 		if err := within(w.opening, func() error { return j.fence.Open(ctx) }); err != nil {
 			return err
