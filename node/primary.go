@@ -130,10 +130,8 @@ func (n *Node) keepPrimary(ctx context.Context, group *errgroup.Group, current *
 		n.registerAnew(ctx, vacant)
 		n.databases.TakeBack()
 		names := n.databases.Names()
-		for _, name := range names {
-			if begun[name] != nil {
-				continue
-			}
+		waiting := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return begun[name] != nil })
+		for _, name := range databases.InUseFirst(waiting, n.shared.TXLog.LastHeader, n.shared.Clock.Now()) {
 			d, err := n.databases.Get(name)
 			if err != nil {
 				return err

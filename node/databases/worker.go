@@ -3,8 +3,10 @@ package databases
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/lsnode/lsnode/node/database"
+	"github.com/lsnode/lsnode/walstream"
 )
 
 // Worker is what moves one database in a role.
@@ -24,6 +26,24 @@ func NewWorker(ctx context.Context, d *database.Database) (*Worker, context.Cont
 func (w *Worker) End() {
 	w.stop()
 	<-w.Done
+}
+
+// inUse is for how long after an application's last commit a database counts as in use.
+const inUse = time.Minute
+
+// InUseFirst returns names in the order in which a new primary opens their databases: those that applications have
+// written lately come first, since the last of a thousand waits for seconds. last returns a log's newest header.
+func InUseFirst(names []string, last func(name string) (walstream.Header, bool), now time.Time) []string {
+	var used, idle []string
+	for _, name := range names {
+		// What lsnode itself has logged has no place in a WAL, or no pages.
+		if h, _ := last(name); h.Kind == walstream.KindPages && h.Place != (walstream.Place{}) && now.Sub(h.Time) < inUse {
+			used = append(used, name)
+		} else {
+			idle = append(idle, name)
+		}
+	}
+	return append(used, idle...)
 }
 
 // DropUnregistered drops what this node has of databases that were unregistered, and has no worker:
