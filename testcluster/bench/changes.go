@@ -2,9 +2,13 @@ package main
 
 import (
 	"context"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -23,30 +27,17 @@ func (b *bench) changes(ctx context.Context) error {
 		b.skip("changes", why)
 		return nil
 	}
-	lists := []string{"--changes", "*"}
-	for _, kind := range []struct {
-		name string
-		size int
-		aim  float64
-	}{{"alone", 1, 0.9}, {"with two followers on the same machine", 3, 0.98}} {
-		var all []contender
-		var primaries []*testcluster.Node
-		for i, args := range [][]string{nil, lists} {
-			c, err := b.started(ctx, fmt.Sprintf("changes-%d-%d", kind.size, i),
-				testcluster.Options{Size: kind.size, Args: args})
-			if err != nil {
-				return err
-			}
-			defer c.Close() //nolint:errcheck // the processes are gone with this one at the latest
-			primaries = append(primaries, c.Nodes[0])
-			all = append(all, contender{name: []string{"without lists, ", "with lists of changed rows, "}[i] + kind.name,
-				db: first(c), aims: []aim{atLeast("ratio", kind.aim)}})
-		}
-		if err := errors.Join(b.rates(all), b.shares(kind.name, primaries)); err != nil {
+	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body) // what is cut off comes again
+	}))
+	defer receiver.Close()
+	hook := "hook=" + receiver.URL + "#secret=whsec_" + base64.StdEncoding.EncodeToString(make([]byte, 32))
+	for _, size := range []int{1, 3} {
+		if err := b.listsCost(ctx, size, hook); err != nil {
 			return err
 		}
 	}
-	c, err := b.started(ctx, "changes", testcluster.Options{Args: lists})
+	c, err := b.started(ctx, "changes", testcluster.Options{Args: []string{"--changes", "*"}})
 	if err != nil {
 		return err
 	}
@@ -65,22 +56,51 @@ func (b *bench) changes(ctx context.Context) error {
 	return nil
 }
 
-// shares compares what the primaries' lsnode takes of a processor at 1,000 commits a second. Unlike the writer's speed
-// that is what it would be if the followers were on hosts of their own.
-func (b *bench) shares(name string, primaries []*testcluster.Node) error {
-	shares := make([][]float64, len(primaries))
-	err := b.rounds(len(primaries), func(_, i int) error {
-		before := use(primaries[i].PID()).cpu
-		_, err := b.do("insert", "--db", primaries[i].DB(testcluster.DatabaseName), "--rate", "1000", "--for",
-			b.Time.String())
-		shares[i] = append(shares[i], 100*float64(use(primaries[i].PID()).cpu-before)/float64(b.Time))
+// listsCost compares an application's speed in clusters of a size: without lists, with them, and with a webhook too.
+func (b *bench) listsCost(ctx context.Context, size int, hook string) (err error) {
+	name, least := "alone", 0.9
+	if size > 1 {
+		name, least = "with followers on another processor", 0.98
+	}
+	all := []contender{{name: "without lists, " + name},
+		{name: "with lists of changed rows, " + name, aims: []aim{atLeast("ratio", least)}},
+		{name: "with lists and a webhook, " + name}}
+	var primaries, followers []int
+	for i, args := range [][]string{nil, {"--changes", "*"}, {"--changes", "*", "--changes-to", hook}} {
+		c, err := b.started(ctx, fmt.Sprintf("changes-%d-%d", size, i), testcluster.Options{Size: size, Args: args})
+		if err != nil {
+			return err
+		}
+		defer c.Close() //nolint:errcheck // the processes are gone with this one at the latest
+		all[i].db, primaries = first(c), append(primaries, c.Nodes[0].PID())
+		for _, n := range c.Nodes[1:] {
+			followers = append(followers, n.PID())
+		}
+	}
+	if size > 1 { // as if they had hosts of their own; applications are children of this process
+		together, err := apart(append(primaries, os.Getpid()), followers)
+		if err != nil {
+			return err
+		}
+		defer together()
+	}
+	return errors.Join(b.rates(all), b.shares(all, primaries))
+}
+
+// shares compares what the contenders' lsnode uses of a processor at 1,000 commits a second.
+func (b *bench) shares(all []contender, pids []int) error {
+	shares := make([][]float64, len(all))
+	err := b.rounds(len(all), func(_, i int) error {
+		before := use(pids[i]).cpu
+		_, err := b.do("insert", "--db", all[i].db, "--rate", "1000", "--for", b.Time.String())
+		shares[i] = append(shares[i], 100*float64(use(pids[i]).cpu-before)/float64(b.Time))
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	for i, what := range []string{"without lists", "with lists of changed rows"} {
-		b.add(typical("lsnode on the primary at 1,000 commits/s, "+what+", "+name, "% of a core", shares[i]))
+	for i, c := range all {
+		b.add(typical("lsnode on the primary at 1,000 commits/s, "+c.name, "% of a core", shares[i]))
 	}
 	return nil
 }
