@@ -8,6 +8,7 @@ import (
 	"hash/crc64"
 
 	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/pagesum"
 )
 
 // Frames reads chunks of files with one header's page size, one after the other:
@@ -79,7 +80,7 @@ func (f *Frames) Page(dst []byte) (walstream.Checksum, error) {
 		return 0, fmt.Errorf("at %d: %w", f.at-f.frame.length(), err)
 	}
 	// The content is gone over once, for both checksums.
-	content := crc64.Update(0, isoTable, dst)
+	content := pagesum.ISO(0, dst)
 	f.sums.content = f.shift.mul(crc64.Update(f.sums.content, isoTable, f.frame.head)) ^ content
 	f.sums.contentLength += int64(len(f.frame.head) + len(dst))
 	var no [4]byte

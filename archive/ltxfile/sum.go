@@ -3,6 +3,8 @@ package ltxfile
 import (
 	"hash/crc32"
 	"hash/crc64"
+
+	"github.com/lsnode/lsnode/walstream/pagesum"
 )
 
 var (
@@ -42,7 +44,7 @@ func (s *Sums) add(b []byte) {
 }
 
 func (s *Sums) addContent(b []byte) {
-	s.content = crc64.Update(s.content, isoTable, b)
+	s.content = pagesum.ISO(s.content, b)
 	s.contentLength += int64(len(b))
 }
 

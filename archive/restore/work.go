@@ -4,10 +4,12 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"os"
 	"sync/atomic"
 
 	"github.com/lsnode/lsnode/archive/ltxfile"
 	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/durable"
 	"github.com/lsnode/lsnode/walstream/pagesum"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
@@ -167,7 +169,11 @@ func (r *run) flush() error {
 	if len(r.buf) == 0 {
 		return nil
 	}
-	_, err := r.w.WriteAt(r.buf, int64(r.first-1)*int64(r.pageSize))
+	offset := int64(r.first-1) * int64(r.pageSize)
+	_, err := r.w.WriteAt(r.buf, offset)
+	if file, is := r.w.(*os.File); is && len(r.buf) == runSize { // the disk works while the network does
+		durable.BeginSync(file, offset, runSize)
+	}
 	r.buf = r.buf[:0]
 	if err != nil {
 		return fmt.Errorf("write pages from %d on: %w", r.first, err)

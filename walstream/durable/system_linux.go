@@ -15,6 +15,12 @@ func renameNew(built, path string) error {
 	return unix.Renameat2(unix.AT_FDCWD, built, unix.AT_FDCWD, path, unix.RENAME_NOREPLACE)
 }
 
+// BeginSync has the kernel begin to write a part of a file to its disk, so that the sync in the end finds less to do. That
+// one tells of errors too.
+func BeginSync(f *os.File, offset, length int64) {
+	_ = unix.SyncFileRange(int(f.Fd()), offset, length, unix.SYNC_FILE_RANGE_WRITE)
+}
+
 // owner returns whose a file is.
 func owner(info fs.FileInfo) (uid, gid int, ok bool) {
 	st, ok := info.Sys().(*syscall.Stat_t)

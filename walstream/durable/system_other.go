@@ -12,6 +12,9 @@ import (
 // renameNew has Place go on by a second name.
 func renameNew(string, string) error { return errors.ErrUnsupported }
 
+// BeginSync does nothing: the sync in the end does it all.
+func BeginSync(*os.File, int64, int64) {}
+
 func owner(fs.FileInfo) (uid, gid int, ok bool) { return 0, 0, false }
 
 // Inode returns 0: it is not known.
