@@ -5,10 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
+	"strings"
 	"time"
 
+	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/archive/store/open"
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/s3server"
 )
@@ -57,14 +61,20 @@ func (b *bench) restore(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	names := []string{"litestream", "lsnode", "cp"}
+	names := []string{"litestream", "lsnode", "cp", "cp and sync"}
 	commands := [][]string{
 		{program, "restore", "-o", b.place("restored.db"), litestreamed},
 		{b.binary, "restore", s3server.URL(endpoint, "lsnode/"+testcluster.DatabaseName), "-o", b.place("restored.db")},
 		{"cp", b.place("litestream/bank.db"), b.place("restored.db")},
+		{"sh", "-c", `cp "$0" "$1" && sync "$1"`, b.place("litestream/bank.db"), b.place("restored.db")},
 	}
-	var took, peaks [3][]float64
-	err = b.rounds(3, func(round, i int) error {
+	var took, peaks [5][]float64
+	err = b.rounds(len(took), func(round, i int) error {
+		if i == len(commands) {
+			seconds, err := download(ctx, s3server.URL(endpoint, "lsnode"))
+			took[i] = append(took[i], seconds)
+			return err
+		}
 		seconds, peak, err := b.restoreOnce(ctx, commands[i])
 		took[i], peaks[i] = append(took[i], seconds), append(peaks[i], float64(peak)/mega)
 		note("restore: round %d, %s: %.2f s, %d MB of memory", round+1, names[i], seconds, peak/mega)
@@ -73,14 +83,53 @@ func (b *bench) restore(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	b.add(typical(fmt.Sprintf("litestream restore of %d MB from S3", b.SizeMB), "s", took[0]))
-	b.add(typical(fmt.Sprintf("lsnode restore of %d MB from S3", b.SizeMB), "s", took[1]))
-	b.add(compared(fmt.Sprintf("restore of %d MB from S3, lsnode ÷ litestream", b.SizeMB), took[1], took[0],
-		atMost("ratio", 0.45)))
-	b.add(compared(fmt.Sprintf("restore of %d MB from S3, lsnode ÷ cp", b.SizeMB), took[1], took[2]))
+	b.addRestores(took, peaks)
+	return nil
+}
+
+// addRestores adds the seconds and the memory of Litestream, lsnode, cp, cp and sync, and the download.
+func (b *bench) addRestores(took, peaks [5][]float64) {
+	restore := fmt.Sprintf("restore of %d MB from S3", b.SizeMB)
+	b.add(typical("litestream "+restore, "s", took[0]))
+	b.add(typical("lsnode "+restore, "s", took[1]))
+	b.add(compared(restore+", lsnode ÷ litestream", took[1], took[0], atMost("ratio", 0.45)))
+	b.add(compared(restore+", lsnode ÷ cp", took[1], took[2], atMost("ratio", 5)))
+	b.add(typical("cp of the database", "s", took[2]))
+	b.add(typical("the disk alone: cp and sync", "s", took[3]))
+	b.add(typical("the network alone: download of the archive", "s", took[4]))
 	b.add(typical("memory of litestream restore", "MB", peaks[0]))
 	b.add(typical("memory of lsnode restore", "MB", peaks[1], atMost("max", 128)))
-	return nil
+}
+
+// download returns the seconds that it needs to read all objects of a store, and to do nothing with them.
+func download(ctx context.Context, url string) (float64, error) {
+	for _, setting := range s3server.Env() {
+		name, value, _ := strings.Cut(setting, "=")
+		if err := os.Setenv(name, value); err != nil {
+			return 0, err
+		}
+	}
+	st, err := open.Open(ctx, url, open.Options{})
+	if err != nil {
+		return 0, err
+	}
+	begun := time.Now()
+	for object, err := range st.List(ctx, "", "", false) {
+		if err != nil {
+			return 0, err
+		}
+		body, _, err := st.Get(ctx, object.Key, 0, -1)
+		if errors.Is(err, store.ErrNotFound) { // it was merged meanwhile
+			continue
+		} else if err != nil {
+			return 0, err
+		}
+		_, err = io.Copy(io.Discard, body)
+		if err := errors.Join(err, body.Close()); err != nil {
+			return 0, err
+		}
+	}
+	return time.Since(begun).Seconds(), nil
 }
 
 // archive has lsnode archive a snapshot, and then commits on top of it.
