@@ -340,6 +340,9 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 	stop := context.AfterFunc(ctx, func() {
 		began := time.Now()
 		n.stopping.Store(&began)
+		if n.cfg.Exec != "" {
+			n.proxies.Spare(life)
+		}
 		_ = endApp() // said below
 		left <- n.handOver()
 		closeDoors()

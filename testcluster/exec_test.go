@@ -3,6 +3,7 @@ package testcluster_test
 import (
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -234,5 +235,45 @@ func TestExecMakesDatabases(t *testing.T) {
 		})
 		w.must(err)
 		told.await("started " + n.Name)
+	}
+}
+
+// slowApplication answers a write after a moment, and knows nothing of signals, as small applications do.
+const slowApplication = `
+import http.server, sys, time
+class Page(http.server.BaseHTTPRequestHandler):
+    def do_POST(self):
+        with open(sys.argv[2], "a") as notes:
+            notes.write("got\n")
+        time.sleep(0.7)
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(b"{}")
+http.server.ThreadingHTTPServer(("127.0.0.1", int(sys.argv[1].split(":")[1])), Page).serve_forever()
+`
+
+// A primary that stops ends its application only when that has answered the writes that it has got.
+func TestExecAnswersBeforeStop(t *testing.T) {
+	t.Parallel()
+	w := plannedWebs(t, 2*time.Minute)
+	told, program := w.notes(), filepath.Join(w.Dir, "app.py")
+	w.must(os.WriteFile(program, []byte(slowApplication), 0o644))
+	for _, n := range w.Nodes {
+		n.Args = append(n.Args, "--exec", fmt.Sprintf("exec python3 %s %s %s", program, w.targets[n], told.path))
+	}
+	w.must(w.Start(w.ctx))
+	old := w.primary()
+	answer := make(chan error, 1)
+	go func() { // waited for below
+		_, err := w.ask(&http.Client{Timeout: 30 * time.Second}, http.MethodPost, w.fronts[old], 1)
+		answer <- err
+	}()
+	told.await("got")
+	w.must(old.Signal(syscall.SIGTERM))
+	if err := <-answer; err != nil {
+		t.Error(err)
+	}
+	if status := w.exitStatus(old); status != 0 {
+		t.Errorf("it ends with status %d", status)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
@@ -27,7 +28,8 @@ type Proxies struct {
 	Sync   func(ctx context.Context, database string) (api.Synced, error)
 	Writes func(epoch uint64) bool // the application here can write in this node's term of an epoch
 
-	all []*proxy.Proxy
+	all    []*proxy.Proxy
+	ending atomic.Bool // the application here is about to be ended, and gets no more writes
 }
 
 // writesWait bounds how long a switchover waits for the writes that proxies have
@@ -81,12 +83,24 @@ func (p *Proxies) Halt(ctx context.Context) (resume func()) {
 		return func() {}
 	}
 	r.Leaving.Store(true)
+	p.settle(ctx)
+	return func() { r.Leaving.Store(false) }
+}
+
+// Spare is Halt for good, before the application here is ended. It holds back only what comes
+// through the proxies: the application may want to write while it ends.
+func (p *Proxies) Spare(ctx context.Context) {
+	p.ending.Store(true)
+	p.settle(ctx)
+}
+
+// settle waits, within bounds, until no write is under way at an application here.
+func (p *Proxies) settle(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, writesWait)
 	defer cancel()
 	for _, one := range p.all {
 		one.Settle(ctx)
 	}
-	return func() { r.Leaving.Store(false) }
 }
 
 // router tells proxies what they ask of this node.
@@ -110,7 +124,7 @@ func (r *router) View() proxy.View {
 	v := proxy.View{Changed: r.Cluster.Changed(), Primary: r.Roles.Primary()}
 	term := r.Roles.Session()
 	if term != nil && r.Roles.Now() == cluster.RolePrimary && !term.Leaving.Load() && term.Valid() && r.Roles.Opened() &&
-		r.Writes(uint64(term.Epoch)) {
+		!r.ending.Load() && r.Writes(uint64(term.Epoch)) {
 		v.Writable = uint64(term.Epoch)
 	}
 	v.Readable = r.readable()
