@@ -6,6 +6,10 @@ if ! getent passwd lsnode >/dev/null; then
 	getent group lsnode >/dev/null || groupadd --system lsnode
 	useradd --system --gid lsnode --home-dir /var/lib/lsnode --no-create-home --shell /usr/sbin/nologin lsnode
 fi
+# rpm puts the configuration aside at a removal. A node that is still a member needs it again, as dpkg keeps it.
+if [ "$1" = 1 ] && [ -e /var/lib/lsnode/identity.json ] && [ -e /etc/lsnode/lsnode.yml.rpmsave ]; then
+	mv /etc/lsnode/lsnode.yml.rpmsave /etc/lsnode/lsnode.yml
+fi
 [ -d /run/systemd/system ] || exit 0
 systemctl daemon-reload
 case "$1:$2" in
