@@ -47,6 +47,26 @@ func application(t *testing.T) string {
 	return ""
 }
 
+// notCommand is what a block has beside the first lines of commands: texts, the insides and ends of loops, and
+// lines that only set variables.
+var notCommand = regexp.MustCompile(`(?ms)<<'END'\n.*?^END$|^( |done|[A-Z0-9]+=)[^\n]*$`)
+
+// The tutorial has as many commands as it says.
+func TestTutorialCounts(t *testing.T) {
+	commands := 0
+	for _, s := range tutorial(t, strings.NewReplacer()) {
+		for line := range strings.Lines(notCommand.ReplaceAllString(s.commands, "")) {
+			if line != "\n" {
+				commands++
+			}
+		}
+	}
+	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "tutorial.md"))
+	if want := fmt.Sprintf("It is %d commands.", commands); err != nil || !strings.Contains(string(page), want) {
+		t.Errorf("the tutorial doesn't say %q: %v", want, err)
+	}
+}
+
 // The tutorial's commands, as they stand there, do what it says: on three bare hosts, with a bucket of a
 // real S3 server.
 func TestTutorial(t *testing.T) {
