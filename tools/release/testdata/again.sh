@@ -2,6 +2,7 @@
 # lsnode was given up. Host 3 has RPM in place of dpkg, as openSUSE does.
 app() { curl -sS --max-time 20 --fail-with-body "$@"; }
 rows() { runs=$1; ssh root@$runs "runuser -u app -- sqlite3 $db 'SELECT count(*) FROM notes'"; }
+has() { [ "$(rows "$1")" = "$2" ]; }
 set_up() { sh /old/hosts.sh --db app=$db --user app --port 3000 --exec 'exec python3 /srv/app/app.py' $hosts; }
 # refused gives a command that has to end with an error, which says something.
 refused() { want=$1; shift; ! said=$("$@" 2>&1) || fail "it says ready: $said"; case $said in *"$want"*) ;; *) fail "no '$want' in: $said" ;; esac; }
@@ -65,14 +66,16 @@ ssh root@$HOST1 dpkg -r lsnode >/dev/null
 ssh root@$HOST2 dpkg -r lsnode >/dev/null
 set_up
 [ "$(rows "$(primary)")" = $sent ] || fail "$sent writes were answered, and there are $(rows "$(primary)")"
+each 'grep -q /data/more/more.db /etc/lsnode/lsnode.yml && grep -q file:///backup/lsnode /etc/lsnode/lsnode.yml'
 
-echo "== given up, and begun again"
-each 'systemctl disable --now lsnode' 2>/dev/null
-ssh root@$HOST3 "lsnode release $db && rpm -e lsnode"
-for host in $HOST1 $HOST2; do ssh root@$host dpkg -r lsnode >/dev/null; done
+echo "== given up, and begun again, as docs/install.md has it"
+[ "$(primary)" = $HOST3 ] || until_true ssh root@$HOST3 lsnode switchover --data-dir /var/lib/lsnode --to host3
+each 'systemctl --quiet disable --now lsnode' # the primary last
+ssh root@$HOST3 "lsnode release $db /data/more/more.db && rpm -e lsnode && rm -r /var/lib/lsnode /etc/lsnode"
+for host in $HOST1 $HOST2; do ssh root@$host "dpkg --purge lsnode && rm -rf /var/lib/lsnode /etc/lsnode $db* /data/more" >/dev/null; done
 ssh root@$HOST3 "runuser -u app -- sqlite3 $db 'INSERT INTO notes(text) VALUES(1)'" || fail "the released database can't be written to"
 set_up
-[ "$(rows "$(primary)")" = $((sent + 1)) ] || fail "there are $(rows "$(primary)") notes, not $((sent + 1))"
+for host in $HOST1 $HOST2 $HOST3; do until_true has $host $((sent + 1)); done
 
 echo "== a host leaves, and comes back"
 ssh root@$HOST2 'lsnode leave --data-dir /var/lib/lsnode && dpkg -r lsnode' >/dev/null
