@@ -29,5 +29,7 @@ each "for _ in \$(seq 100); do [ \"\$(runuser -u app -- sqlite3 $db 'SELECT coun
 
 ssh root@$HOST1 dpkg -r lsnode | grep -q "lsnode release" || fail "the package doesn't say how a copy can be written to without it"
 each "[ \"\$(runuser -u app -- sqlite3 $db 'SELECT count(*) FROM t')\" = $all ]"
-! ssh root@$HOST1 pgrep -f "[l]snode.run.|[l]snode.join" || fail "the removed lsnode still runs"
+runs() { ssh root@$1 "pgrep -f '[l]snode.(run|join)'" >/dev/null; }
+runs $HOST2 || fail "the lsnode that runs on host 2 is not seen"
+! runs $HOST1 || fail "the removed lsnode still runs"
 echo "upgraded under load: $all commits by $writers hosts, none lost"
