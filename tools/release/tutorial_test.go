@@ -90,11 +90,11 @@ func TestTutorial(t *testing.T) {
 		case strings.Contains(steps[max(0, i-1)].commands, "--archive"):
 			script.WriteString("archived=$SECONDS; rm *.deb; cp /new/*.deb .\n")
 		case strings.Contains(s.commands, "DELETE") && !strings.Contains(s.commands, "END"):
-			script.WriteString("while [ $SECONDS -lt $((archived + 310)) ]; do sleep 1; done\n")
+			script.WriteString("idle=$SECONDS; while [ $SECONDS -lt $((archived + 310)) ]; do sleep 1; done; idle=$((SECONDS - idle))\n")
 		}
 		fmt.Fprintf(script, "echo '@@@' $SECONDS s\n%s", s.commands)
 	}
-	script.WriteString("echo '@@@' $SECONDS s\n")
+	script.WriteString("echo '@@@' $SECONDS s in all, $((SECONDS - idle)) s of them for commands\n")
 	path := filepath.Join(t.TempDir(), "script")
 	if err := os.WriteFile(path, []byte(script.String()), 0o600); err != nil {
 		t.Fatal(err)
