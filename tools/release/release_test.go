@@ -150,7 +150,8 @@ func TestAddress(t *testing.T) {
 	if err := copyFile(filepath.Join("..", "..", "docs", "address.md"), filepath.Join(next, "address.md")); err != nil {
 		t.Fatal(err)
 	}
-	t.Log(runOnHosts(t, filepath.Join("testdata", "address.sh"), "chromium", "haproxy", "caddy", "keepalived", "dnsmasq-base", "openssl"))
+	t.Log(runOnHosts(t, filepath.Join("testdata", "address.sh"),
+		"chromium", "haproxy", "caddy", "nginx", "keepalived", "dnsmasq-base", "openssl"))
 }
 
 // runOnHosts runs a script beside three hosts with systemd, and with more of Debian's packages.

@@ -1,19 +1,33 @@
 // Command visit uses a page as somebody in a browser does: it opens the page, sends its form, and sees
-// on the next page what it wrote, again and again. An error page is reloaded after a second. In the end
-// it prints how many pages there were, how many of them errors, and the longest time without a good one.
+// on the next page what it wrote, again and again. It reloads an error page after a second, and a page
+// that hangs after ten.
 //
 //	visit URL DURATION
+//
+// It prints "begun" after the first good page. From SIGUSR1 on it counts, for DURATION. In the end it
+// prints how many visits there were, how many ended in an error page or hung, and the longest time without
+// a good one.
 package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
+	"os/signal"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/chromedp/chromedp"
 )
+
+const (
+	patience = 10 * time.Second // for how long somebody looks at a page that is loading
+	prelude  = 5 * time.Minute  // for how long the browser's start is waited for, and then the signal
+)
+
+var errHangs = errors.New("the page hangs")
 
 func main() {
 	if err := run(os.Args[1:]); err != nil {
@@ -24,14 +38,14 @@ func main() {
 
 func run(args []string) error {
 	if len(args) != 2 {
-		return fmt.Errorf("want URL DURATION")
+		return errors.New("want URL DURATION")
 	}
 	length, err := time.ParseDuration(args[1])
 	if err != nil {
 		return err
 	}
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath("/usr/bin/chromium"), chromedp.NoSandbox,
-		chromedp.Flag("ignore-certificate-errors", true))
+		chromedp.Flag("ignore-certificate-errors", true), chromedp.WSURLReadTimeout(prelude))
 	ctx, end := chromedp.NewExecAllocator(context.Background(), options...)
 	defer end()
 	ctx, end = chromedp.NewContext(ctx)
@@ -39,55 +53,87 @@ func run(args []string) error {
 	if err := chromedp.Do(ctx, chromedp.Navigate("about:blank")); err != nil {
 		return fmt.Errorf("start the browser: %w", err)
 	}
-	var pages, errors int
-	var longest time.Duration
-	begun := false
-	begin := time.Now()
-	good := begin
-	for visit := 0; time.Since(begin) < length; visit++ {
-		pages++
-		if err := use(ctx, args[0], fmt.Sprintf("visit %d of %d", visit, os.Getpid())); err != nil {
-			errors++
-			fmt.Printf("after %.1f s: %v\n", time.Since(begin).Seconds(), err)
-			time.Sleep(time.Second)
-			continue
-		}
-		if !begun {
-			fmt.Println("begun") // from here on it counts
-			begun, begin, good, pages, errors = true, time.Now(), time.Now(), 1, 0
-		}
-		longest = max(longest, time.Since(good))
-		good = time.Now()
-		time.Sleep(100 * time.Millisecond)
-	}
-	fmt.Printf("%d pages, %d errors, longest time without a page %.1f s\n", pages, errors,
-		max(longest, time.Since(good)).Seconds())
+	fmt.Println(watch(ctx, args[0], length))
 	return nil
 }
 
+// tally is what the user has seen since a moment.
+type tally struct {
+	begin, good           time.Time // good: when the last good page came
+	visits, errors, hangs int
+	longest               time.Duration
+}
+
+func (t tally) String() string {
+	return fmt.Sprintf("%d visits, %d error pages, %d hung, longest wait %.1f s", t.visits, t.errors, t.hangs,
+		max(t.longest, time.Since(t.good)).Seconds())
+}
+
+// watch uses the page for some time.
+func watch(ctx context.Context, url string, length time.Duration) tally {
+	anew := make(chan os.Signal, 1)
+	signal.Notify(anew, syscall.SIGUSR1)
+	t, begun := tally{begin: time.Now(), good: time.Now()}, false
+	for visit, end := 0, time.Now().Add(prelude); time.Now().Before(end); visit++ {
+		select {
+		case <-anew:
+			t, end = tally{begin: time.Now(), good: time.Now()}, time.Now().Add(length)
+			fmt.Println("counting")
+		default:
+		}
+		t.visits++
+		err := use(ctx, url, fmt.Sprintf("visit %d of %d.", visit, os.Getpid()))
+		if err != nil {
+			fmt.Printf("after %.1f s: %v\n", time.Since(t.begin).Seconds(), err)
+		}
+		switch {
+		case errors.Is(err, errHangs):
+			t.hangs++
+		case err != nil:
+			t.errors++
+			time.Sleep(time.Second)
+		default:
+			if !begun {
+				begun = true
+				fmt.Println("begun")
+			}
+			t.longest, t.good = max(t.longest, time.Since(t.good)), time.Now()
+			time.Sleep(100 * time.Millisecond)
+		}
+	}
+	return t
+}
+
 // use opens the page and writes a text there.
-func use(ctx context.Context, url, text string) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
+func use(ctx context.Context, url, text string) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
+	defer func() {
+		if err != nil && ctx.Err() != nil {
+			err = fmt.Errorf("%w: %w", errHangs, err)
+		}
+	}()
 	if err := chromedp.Do(ctx, chromedp.Navigate(url)); err != nil {
 		return fmt.Errorf("open the page: %w", err)
 	}
-	const submit = `document.forms.length ? (document.forms[0].elements[0].value = %q, document.forms[0].submit(), "") : document.body.innerText`
-	instead, err := chromedp.Run(ctx, chromedp.Evaluate[string](fmt.Sprintf(submit, text)))
+	// Whatever page follows the one with this mark is the answer.
+	const sentMark = "form-was-sent"
+	const submit = `document.forms.length ? (document.forms[0].elements[0].value = %q, document.body.append(%q),
+		document.forms[0].submit(), "") : "no form: " + document.body.innerText`
+	instead, err := chromedp.Run(ctx, chromedp.Evaluate[string](fmt.Sprintf(submit, text, sentMark)))
 	if err != nil || instead != "" {
-		return fmt.Errorf("open the page: it has no form: %.120s, %v", instead, err)
+		return fmt.Errorf("open the page: %.120q, %v", instead, err)
 	}
 	for {
 		shown, err := chromedp.Run(ctx,
 			chromedp.Evaluate[string](`document.readyState + " " + location.href + " " + (document.body ? document.body.innerText : "")`))
 		switch {
 		case ctx.Err() != nil:
-			return fmt.Errorf("write: no answer")
+			return errors.New("write: no answer")
 		case err != nil: // the page changes
 		case strings.HasPrefix(shown, "complete") && strings.Contains(shown, text):
 			return nil
-		case strings.Contains(shown, "chrome-error:") || strings.Contains(shown, "lsnode: ") ||
-			strings.Contains(shown, "50"+"2 Bad") || strings.Contains(shown, "504 Gateway"):
+		case strings.HasPrefix(shown, "complete") && !strings.Contains(shown, sentMark):
 			return fmt.Errorf("write: %.120s", strings.Join(strings.Fields(shown), " "))
 		}
 		time.Sleep(20 * time.Millisecond)

@@ -1,5 +1,5 @@
 # Measures what somebody with a browser sees when the host that he uses restarts, and when it vanishes
-# without a word, for each kind of address. The host is away for 20 s.
+# without a word, for each kind of address. That host is the primary too, and is away for 30 s.
 page=$(cat /new/address.md)
 # snippet prints the first block of docs/address.md in a language, with this network's addresses.
 snippet() {
@@ -17,59 +17,66 @@ printf '%s site.test\n' $HOST1 $HOST2 $HOST3 >/root/names
 dnsmasq --no-resolv --no-hosts --addn-hosts=/root/names --listen-address=127.0.0.1 --bind-interfaces --user=root
 echo 'nameserver 127.0.0.1' >/etc/resolv.conf
 
-# An address that moves.
-for host in $HOST1 $HOST2 $HOST3; do
-	snippet keepalived | ssh root@$host 'cat >/etc/keepalived/keepalived.conf; systemctl --quiet unmask keepalived; systemctl --quiet enable --now keepalived'
-done
-
-# A load balancer on a machine of its own.
-cat >/root/haproxy.cfg <<END
-defaults
-    mode http
-    timeout connect 2s
-    timeout client 30s
-    timeout server 30s
-    retries 3
-    option redispatch
-frontend site
-    bind 127.0.0.1:80
-    default_backend hosts
-backend hosts
-    default-server check inter 500ms fall 1 rise 2
-    server n1 $HOST1:80
-    server n2 $HOST2:80
-    server n3 $HOST3:80
-END
-haproxy -D -f /root/haproxy.cfg
-
 # used prints the host that the browser is connected to.
-used() { ss -tnH state established | awk '{print $4}' | grep -E ":(80|443)\$" | cut -d: -f1 | grep -E "^($HOST1|$HOST2|$HOST3|$MOVES)\$" | sort | uniq -c | sort -rn | awk 'NR==1 {print $2}'; }
+used() { ss -tnpH state established | grep chromium | awk '{print $4}' | cut -d: -f1 | grep -E "^($HOST1|$HOST2|$HOST3)\$" | sort | uniq -c | sort -rn | awk 'NR==1 {print $2}' | grep .; }
 # holder prints the host that has the address that moves.
 holder() { for host in $HOST1 $HOST2 $HOST3; do ! ssh root@$host ip -4 addr | grep -q "inet $MOVES/" || echo $host; done; }
+one_holder() { [ "$(holder | wc -l)" = 1 ]; }
+with_primary() { one_holder && [ "$(holder)" = "$(primary)" ]; }
+# lead makes a host the primary.
+lead() { [ "$(primary)" = "$1" ] || ssh root@"$1" 'lsnode switchover --data-dir /var/lib/lsnode --to $(hostname)'; }
+wrong=''
 
+# measure NAME URL VICTIM LEAST MOST: the command VICTIM prints the host that goes away. The user's longest
+# wait for a host that restarts must be between LEAST and MOST seconds.
 measure() {
 	for how in restarts vanishes; do
-		/new/visit "$2" 50s >/root/seen 2>&1 &
+		: >/root/seen
+		/new/visit "$2" 40s >>/root/seen 2>&1 &
 		browser=$!
 		until_true grep -q begun /root/seen
-		sleep 5
-		victim=$(used)
-		case $2 in *"$MOVES"*) victim=$(holder) ;; *127.0.0.1*) victim=$(primary) ;; esac
+		until_true $3
+		victim=$($3 | head -1)
+		until_true lead "$victim"
+		until_true ssh root@"$victim" lsnode setup --await
+		kill -USR1 $browser || fail "the browser has ended: $(cat /root/seen)"
+		until_true grep -q counting /root/seen
 		case $how in
-		restarts) ssh root@"$victim" 'echo 20 >/boot-takes; reboot' || true ;;
-		vanishes) ssh root@"$victim" 'setsid sh -c "sleep 1; ip link set eth0 down; sleep 20; ip link set eth0 up" >/dev/null 2>&1 </dev/null &' ;;
+		restarts) ssh root@"$victim" 'echo 30 >/boot-takes; reboot' || true ;;
+		vanishes) ssh root@"$victim" 'setsid sh -c "sleep 1; ip link set eth0 down; sleep 30; ip link set eth0 up" >/dev/null 2>&1 </dev/null &' ;;
 		esac
-		wait $browser || true
-		grep after /root/seen | head -5
+		wait $browser || fail "$(cat /root/seen)"
+		sed -n '/^counting/,$p' /root/seen | grep '^after' | head -4
 		echo "$1 | $how | $(tail -1 /root/seen)"
-		for host in $HOST1 $HOST2 $HOST3; do until_true ssh root@$host lsnode health --data-dir /var/lib/lsnode; done
-		sleep 3
+		waited=$(sed -n '$s/.*longest wait \([0-9]*\).*/\1/p' /root/seen)
+		if [ "$waited" -lt "$4" ] || { [ $how = restarts ] && [ "$waited" -ge "$5" ]; }; then wrong="$wrong; $1, $how: $waited s"; fi
+		for host in $HOST1 $HOST2 $HOST3; do until_true ssh root@$host lsnode setup --await; done
 	done
 }
-measure "one host's address" http://$HOST1/
-measure "a name with three addresses" http://site.test/
-measure "an address that moves" http://$MOVES/
-measure "a load balancer" http://127.0.0.1/
+
+for host in $HOST1 $HOST2 $HOST3; do
+	snippet keepalived | sed "/^ *$host\$/d" |
+		ssh root@$host 'cat >/etc/keepalived/keepalived.conf; systemctl --quiet unmask keepalived; systemctl --quiet enable --now keepalived'
+done
+until_true one_holder
+measure "an address that moves" http://$MOVES/ holder 0 25
+until_true one_holder
+
+each 'sed -i s,/livez,/primary, /etc/keepalived/keepalived.conf && systemctl restart keepalived'
+until_true with_primary
+measure "an address that moves with the primary" http://$MOVES/ holder 0 25
+until_true with_primary
+each 'systemctl --quiet disable --now keepalived'
+
+# With one host's address the user waits for as long as the host is away: that shows that it is.
+measure "one host's address" http://$HOST1/ "echo $HOST1" 25 99
+measure "a name with three addresses" http://site.test/ used 0 25
+
+# A load balancer on a machine of its own.
+snippet haproxy >/root/haproxy.cfg
+haproxy -D -p /root/haproxy.pid -f /root/haproxy.cfg
+measure "a load balancer" http://127.0.0.1/ primary 0 25
+kill "$(cat /root/haproxy.pid)"
 
 # HTTPS beside lsnode.
 sh /old/hosts.sh --port 8080=3000 $hosts >/dev/null
@@ -81,4 +88,12 @@ for host in $HOST1 $HOST2 $HOST3; do
 		ssh root@$host 'cat >/etc/caddy/Caddyfile; chown caddy /etc/caddy/site.key; systemctl --quiet unmask caddy; systemctl --quiet enable --now caddy'
 done
 until_true curl -fsS --cacert /root/site.crt https://site.test/
-measure "a name with three addresses, HTTPS" https://site.test/
+measure "a name with three addresses, HTTPS by Caddy" https://site.test/ used 0 25
+each 'systemctl --quiet disable --now caddy; mkdir -p /etc/nginx/tls; cp /etc/caddy/site.* /etc/nginx/tls/'
+for host in $HOST1 $HOST2 $HOST3; do
+	snippet nginx | sed 's/app.example.com/site.test/' |
+		ssh root@$host 'cat >/etc/nginx/sites-available/default; systemctl --quiet unmask nginx; systemctl --quiet enable --now nginx'
+done
+until_true curl -fsS --cacert /root/site.crt https://site.test/
+measure "a name with three addresses, HTTPS by nginx" https://site.test/ used 0 25
+[ -z "$wrong" ] || fail "the user has waited too long, or not at all$wrong"

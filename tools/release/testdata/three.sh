@@ -30,7 +30,7 @@ away='[ ! -s /boot-takes ] || { ip link set eth0 down; sleep $(cat /boot-takes);
 cgroups='umount -R /sys/fs/cgroup; mount -t cgroup2 cgroup2 /sys/fs/cgroup'
 # shellcheck disable=SC2016
 # What was installed for a script is its own to start.
-first='[ -e /booted ] || { touch /booted; mkdir -p /var/log/journal; for one in caddy haproxy keepalived; do ln -sf /dev/null /etc/systemd/system/$one.service; done; }'
+first='[ -e /booted ] || { touch /booted; mkdir -p /var/log/journal; for one in caddy haproxy keepalived nginx; do ln -sf /dev/null /etc/systemd/system/$one.service; done; }'
 boot="$first; $away; $cgroups; mkdir -p /sys/fs/cgroup/$name-\$HOSTNAME && echo 1 >/sys/fs/cgroup/$name-\$HOSTNAME/cgroup.procs && exec unshare --cgroup sh -c '$cgroups && exec /sbin/init'"
 hosts=''
 for i in 1 2 3; do
