@@ -47,6 +47,26 @@ func application(t *testing.T) string {
 	return ""
 }
 
+// notCommand is what a block has beside the first lines of commands: texts, the insides and ends of loops, and
+// lines that only set variables.
+var notCommand = regexp.MustCompile(`(?ms)<<'END'\n.*?^END$|^( |done|[A-Z0-9]+=)[^\n]*$`)
+
+// The tutorial has as many commands as it says.
+func TestTutorialCounts(t *testing.T) {
+	commands := 0
+	for _, s := range tutorial(t, strings.NewReplacer()) {
+		for line := range strings.Lines(notCommand.ReplaceAllString(s.commands, "")) {
+			if line != "\n" {
+				commands++
+			}
+		}
+	}
+	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "tutorial.md"))
+	if want := fmt.Sprintf("It is %d commands.", commands); err != nil || !strings.Contains(string(page), want) {
+		t.Errorf("the tutorial doesn't say %q: %v", want, err)
+	}
+}
+
 // The tutorial's commands, as they stand there, do what it says: on three bare hosts, with a bucket of a
 // real S3 server.
 func TestTutorial(t *testing.T) {
@@ -70,11 +90,11 @@ func TestTutorial(t *testing.T) {
 		case strings.Contains(steps[max(0, i-1)].commands, "--archive"):
 			script.WriteString("archived=$SECONDS; rm *.deb; cp /new/*.deb .\n")
 		case strings.Contains(s.commands, "DELETE") && !strings.Contains(s.commands, "END"):
-			script.WriteString("while [ $SECONDS -lt $((archived + 310)) ]; do sleep 1; done\n")
+			script.WriteString("idle=$SECONDS; while [ $SECONDS -lt $((archived + 310)) ]; do sleep 1; done; idle=$((SECONDS - idle))\n")
 		}
 		fmt.Fprintf(script, "echo '@@@' $SECONDS s\n%s", s.commands)
 	}
-	script.WriteString("echo '@@@' $SECONDS s\n")
+	script.WriteString("echo '@@@' $SECONDS s in all, $((SECONDS - idle)) s of them for commands\n")
 	path := filepath.Join(t.TempDir(), "script")
 	if err := os.WriteFile(path, []byte(script.String()), 0o600); err != nil {
 		t.Fatal(err)
