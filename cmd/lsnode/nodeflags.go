@@ -31,8 +31,8 @@ type nodeFlags struct {
 	HTTPReadTokenFile       string          `name:"http-read-token-file" help:"Tokens that may read on --http, one in each line. From then on reading needs one, except /primary, /replica, /readyz and /livez. Read again on SIGHUP." placeholder:"FILE" group:"HTTP endpoints:"`
 	HTTPSQLTokenFile        string          `name:"http-sql-token-file" help:"Tokens that open databases for SQL clients on --http. A line is TOKEN DATABASE:read or TOKEN DATABASE:write, where * stands for any text. Read again on SIGHUP." placeholder:"FILE" group:"HTTP endpoints:"`
 	SQLIdle                 time.Duration   `name:"sql-idle" help:"When to roll back a transaction of an SQL client that has written and falls silent. The application on the primary can't write meanwhile." default:"2s" group:"HTTP endpoints:"`
-	SQLTime                 time.Duration   `name:"sql-time" help:"How long a write of an SQL client may take, or a transaction with one." default:"10s" group:"HTTP endpoints:"`
-	SQLMemory               int64           `name:"sql-memory" help:"How many bytes SQLite may take for all SQL clients of this node." placeholder:"N" default:"268435456" group:"HTTP endpoints:"`
+	SQLTime                 time.Duration   `name:"sql-time" help:"How long a write of an SQL client may last, or a transaction with one." default:"10s" group:"HTTP endpoints:"`
+	SQLMemory               int64           `name:"sql-memory" help:"How many bytes SQLite may use for all SQL clients of this node." placeholder:"N" default:"268435456" group:"HTTP endpoints:"`
 	HTTPCert                string          `name:"http-cert" help:"Serve --http over TLS with this certificate, PEM. Read again when it changes." placeholder:"FILE" group:"HTTP endpoints:"`
 	HTTPKey                 string          `name:"http-key" help:"The key of --http-cert, PEM." placeholder:"FILE" group:"HTTP endpoints:"`
 	HTTPClientCA            string          `name:"http-client-ca" help:"Answer only clients that have a certificate of one of these authorities, PEM. Commands with --data-dir on this host need none." placeholder:"FILE" group:"HTTP endpoints:"`
@@ -62,7 +62,7 @@ type nodeFlags struct {
 	AuditInterval           time.Duration   `help:"How often every page is read from disk and compared with its checksum; 0: never." default:"24h" group:"Files:"`
 	Exec                    string          `help:"Run this shell command as long as the node. If the command ends by itself, the node ends too, with the same exit status." placeholder:"CMD" group:"Application and hooks:"`
 	Extension               bool            `help:"Answer applications that have loaded lsnode.so, on a socket beside each database: DATABASE-lsnode." group:"Application and hooks:"`
-	Changes                 []string        `help:"Keep a list of the rows that change in this database, for lsnode changes; * stands for any text. It takes a private copy of the database, and what the next two say." placeholder:"NAME" group:"Files:"`
+	Changes                 []string        `help:"Keep a list of the rows that change in this database, for lsnode changes; * stands for any text. The list needs room for a private copy of the database, and for --changes-bytes." placeholder:"NAME" group:"Files:"`
 	ChangesKeep             time.Duration   `help:"How far back each of these lists goes. A reader who was away for longer gets all rows." default:"168h" group:"Files:"`
 	ChangesBytes            int64           `help:"How many bytes each of these lists may have on disk." placeholder:"N" default:"1073741824" group:"Files:"`
 	ChangesTo               []string        `help:"Send these changes, from the primary, to a webhook: NAME=https://HOST/PATH#secret=FILE, or to a stream of NATS: NAME=nats://HOST:PORT/SUBJECT; repeat for more. Give the same on every node. Read again on SIGHUP." placeholder:"NAME=URL" sep:"none" group:"Files:"`

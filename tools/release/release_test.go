@@ -176,6 +176,9 @@ func debian(t *testing.T, packages string, later ...string) string {
 	if _, err := os.Stat(filepath.Join(root, "etc", "debian_version")); err == nil {
 		return root
 	}
+	if _, err := exec.LookPath("debootstrap"); err != nil {
+		t.Fatalf("make a bare Debian: %v: install it (apt-get install debootstrap)", err)
+	}
 	command(t, "debootstrap", "--variant=minbase", "--include="+packages, "stable", root)
 	if len(later) > 0 {
 		install := []string{"chroot", root, "env", "DEBIAN_FRONTEND=noninteractive", "apt-get", "install", "-y", "--no-install-recommends"}
