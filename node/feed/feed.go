@@ -87,6 +87,7 @@ type Feed struct {
 	noted    walstream.Position // where the copy was durable
 	notedAt  time.Time
 	unsynced int64     // bytes written to the copy since
+	spare    spare     // of the last transaction's writer
 	pending  time.Time // since when pages wait to be written; zero: none do
 }
 
@@ -170,10 +171,12 @@ func (f *Feed) run(ctx context.Context) (err error) {
 		case <-more:
 		case <-f.came:
 		case <-time.After(restLook):
+			err = f.write(false)
 		case <-late:
-			if err := f.write(false); err != nil {
-				return err
-			}
+			err = f.write(false)
+		}
+		if err != nil {
+			return err
 		}
 	}
 }
@@ -324,6 +327,8 @@ func (f *Feed) write(note bool) error {
 		}
 		f.unsynced += n
 		f.pending = time.Time{}
+	} else {
+		f.copy.fresh.reset() // at rest its memory is given back
 	}
 	if f.noted == f.at || !note && f.unsynced < noteBytes && time.Since(f.notedAt) < noteAfter {
 		return nil

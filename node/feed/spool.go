@@ -56,13 +56,13 @@ func (s *spool) read(at int64, n int) ([]byte, error) {
 	return b, err
 }
 
-// reset forgets everything. What was read before may change from then on.
+// reset forgets everything. What was read before may change from then on. Much memory is kept only while it is needed.
 func (s *spool) reset() {
 	if s.file != nil {
 		_ = s.file.Close() // it has no name
 	}
-	s.file, s.mem, s.size = nil, s.mem[:0], 0
-	if cap(s.mem) > 1<<20 {
+	if cap(s.mem) > 1<<20 && len(s.mem) == 0 {
 		s.mem = nil
 	}
+	s.file, s.mem, s.size = nil, s.mem[:0], 0
 }

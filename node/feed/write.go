@@ -28,16 +28,25 @@ type writer struct {
 	source debezium.Source
 	begun  bool
 	table  *rows.Table
-	later  spool // events of the table that are no deletions, each with its length before it
+	names  []byte // of table, as its rows' lines have them; nil: not made yet
 	counts []debezium.Count
 	total  int
 	bytes  int64
-	part   []byte
 	row    []byte
+	*spare
+}
+
+// spare is the memory that one writer after the other uses.
+type spare struct {
+	later spool // events of the table that are no deletions, each with its length before it
+	part  []byte
 }
 
 func newWriter(f *Feed, txn *walstream.Txn) *writer {
-	w := &writer{feed: f, later: spool{dir: f.cfg.Dir},
+	if f.spare.later.dir, f.spare.part = f.cfg.Dir, f.spare.part[:0]; cap(f.spare.part) > 1<<20 {
+		f.spare.part = nil
+	}
+	w := &writer{feed: f, spare: &f.spare,
 		head: head{Pre: txn.Pre, Post: txn.Post, Time: txn.Time.UnixMilli()}}
 	w.source = debezium.Source{Database: f.cfg.Name, TXID: uint64(txn.Post.TXID), Time: txn.Time}
 	if !txn.Uncounted {
@@ -55,7 +64,7 @@ func (w *writer) emit(e rows.Event) error {
 		if err := w.endTable(); err != nil {
 			return err
 		}
-		w.table = e.Table
+		w.table, w.names = e.Table, nil
 	}
 	switch e.Op {
 	case rows.TableCreated, rows.TableDropped, rows.TableAltered:
@@ -121,9 +130,12 @@ func (w *writer) line(kind, was string, data []byte) error {
 			return err
 		}
 	}
-	names, err := json.Marshal([2]string{w.table.Name, was})
-	if err != nil {
-		return err
+	names := w.names
+	if names == nil || was != "" {
+		names, _ = json.Marshal([2]string{w.table.Name, was}) // strings can't fail
+	}
+	if was == "" {
+		w.names = names
 	}
 	from := len(w.part)
 	w.part = append(append(append(append(append(append(w.part, kind...), '\t'), names...), '\t'), data...), '\n')
