@@ -70,6 +70,9 @@ func (c *Capture) suspectLocked(ctx context.Context, h sqlitefile.IndexHeader, p
 	if err != nil {
 		return false, err
 	}
+	if now.file == (sqlitedb.Stamp{}) && now.copiedAs(last) { // a checkpoint is about to begin
+		now.file = last.file
+	}
 	due, written := time.Since(last.at) >= c.cfg.Poll, now.written(last)
 	if !due {
 		now.at = last.at
@@ -84,9 +87,12 @@ func (c *Capture) suspectLocked(ctx context.Context, h sqlitefile.IndexHeader, p
 
 // written tells whether somebody has written to the file since, who ran no checkpoint.
 func (q quiet) written(since quiet) bool {
-	same := since
-	same.at, same.file = q.at, q.file
-	return q.file != since.file && same == q && since.file != (sqlitedb.Stamp{})
+	return q.file != since.file && q.copiedAs(since) && since.file != (sqlitedb.Stamp{})
+}
+
+// copiedAs tells whether no checkpoint has copied anything between two moments.
+func (q quiet) copiedAs(other quiet) bool {
+	return q.salt == other.salt && q.attempted == other.attempted && q.backfill == other.backfill
 }
 
 // quietNow returns how things are now, without a stamp if somebody is copying.
