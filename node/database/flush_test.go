@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"time"
 
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/database/local"
 	"github.com/lsnode/lsnode/node/nodetest"
 )
 
@@ -44,4 +46,40 @@ func TestFlushOfAReplacedFile(t *testing.T) {
 	}
 	cancel()
 	nodetest.Must(t, ended())
+}
+
+// Somebody removes the WAL and copies a backup over the file, while an application goes on with both. What it commits
+// on top is in no log, however often a switchover asks for it, and the term ends without waiting for one.
+func TestBackupUnderAnApplicationWithoutItsWAL(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	nodetest.Table(t, s.path)
+	nodetest.Run(t, "cp", s.path, s.path+".backup")
+	nodetest.SQLite(t, s.path, "INSERT INTO t VALUES(1); PRAGMA wal_checkpoint(TRUNCATE)")
+	asked, restored := make(chan struct{}, 1), make(chan struct{})
+	cancel, ended := s.begin(&Session{
+		Epoch: 1, Valid: func() bool { return true }, Sole: func() bool { return false }, HandOverWithin: time.Hour,
+		HandOver: func(ctx context.Context) error {
+			select {
+			case asked <- struct{}{}:
+			default:
+			}
+			<-restored
+			return NewHandover().Drain(ctx, []*Database{s.d})
+		},
+	})
+	defer cancel()
+	defer time.AfterFunc(nodetest.Soon, cancel).Stop()
+	s.until("capture", func() bool { return s.status().State == api.StatePrimary })
+	app := nodetest.NewApplication(t, s.path)
+	app.Run("CREATE TABLE other(a);")
+	last := s.reach(2)
+	nodetest.Run(t, "rm", s.path+"-wal", s.path+"-shm")
+	<-asked
+	nodetest.Run(t, "cp", s.path+".backup", s.path)
+	app.Insert(2)
+	close(restored)
+	if err := ended(); !errors.Is(err, local.ErrDisplaced) || s.d.TXLog.Last("app") != last {
+		t.Errorf("the term has ended with %v, and its log at %s, not %s", err, s.d.TXLog.Last("app"), last)
+	}
 }
