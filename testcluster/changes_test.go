@@ -115,15 +115,7 @@ func TestRowChangesOfRollback(t *testing.T) {
 		t.Error("no row was changed back")
 	}
 
-	a.must(primary.Terminate(20 * time.Second))
-	c, err := app.Open(primary.DB(testcluster.DatabaseName), app.Settings{})
-	a.must(err)
-	for _, sql := range []string{"PRAGMA journal_mode=DELETE", "PRAGMA page_size=8192", "VACUUM", "PRAGMA journal_mode=WAL"} {
-		a.must(c.Exec(sql))
-	}
-	a.must(c.Close())
-	a.must(a.StartNode(primary))
-	a.must(a.WaitSettled(a.ctx))
+	a.changePageSize(primary)
 	written()
 	caughtUp(2)
 	if why := reader.Why[1]; !strings.Contains(why, "pages of another size") {

@@ -254,17 +254,23 @@ func TestRollbackRefuses(t *testing.T) {
 	}
 	// Another page size is another file for SQLite: this can't be done under the
 	// application.
-	a.must(first.Terminate(20 * time.Second))
-	c, err := app.Open(first.DB(testcluster.DatabaseName), app.Settings{})
-	a.must(err)
-	for _, sql := range []string{"PRAGMA journal_mode=DELETE", "PRAGMA page_size=8192", "VACUUM", "PRAGMA journal_mode=WAL"} {
-		a.must(c.Exec(sql))
-	}
-	a.must(c.Close())
-	a.must(first.Start())
-	a.must(a.WaitSettled(a.ctx))
+	a.changePageSize(first)
 	a.covered(first)
 	if _, err := first.Run(a.ctx, "rollback", "app", "--yes", "--txid", point); err == nil || !strings.Contains(err.Error(), "page size was 4096 then and is 8192 now") {
 		t.Errorf("to another page size: %v", err)
 	}
+}
+
+// changePageSize stops a node, gives its database pages of 8 KiB, and waits until the cluster is whole with it again.
+func (w *world) changePageSize(n *testcluster.Node) {
+	w.t.Helper()
+	w.must(n.Terminate(20 * time.Second))
+	c, err := app.Open(n.DB(testcluster.DatabaseName), app.Settings{})
+	w.must(err)
+	for _, sql := range []string{"PRAGMA journal_mode=DELETE", "PRAGMA page_size=8192", "VACUUM", "PRAGMA journal_mode=WAL"} {
+		w.must(c.Exec(sql))
+	}
+	w.must(c.Close())
+	w.must(w.StartNode(n))
+	w.must(w.WaitSettled(w.ctx))
 }
