@@ -26,22 +26,27 @@ const (
 
 // place is how far a receiver is.
 type place struct {
-	id     string // of the last event that was taken; "": none; [feed.Start]: the receiver needs all rows
-	begins int    // how often it was told to begin
+	id       string // of the last event that was taken; "": none; [feed.Start]: the receiver needs all rows
+	begins   int    // how often it was told to begin
+	complete bool   // it has all rows, and is yet to be told so
 }
 
 // String writes a place as the cluster keeps it.
 func (p place) String() string {
-	if p.begins == 0 {
-		return p.id
+	switch {
+	case p.complete:
+		return p.id + "/" + strconv.Itoa(p.begins) + "/" + feed.Complete
+	case p.begins > 0:
+		return p.id + "/" + strconv.Itoa(p.begins)
 	}
-	return p.id + "/" + strconv.Itoa(p.begins)
+	return p.id
 }
 
 func parsePlace(s string) place {
+	s, complete := strings.CutSuffix(s, "/"+feed.Complete)
 	id, begins, _ := strings.Cut(s, "/")
 	n, _ := strconv.Atoi(begins) // none: 0
-	return place{id, n}
+	return place{id, n, complete}
 }
 
 // delivery takes the changes of one database to one receiver.
@@ -65,12 +70,8 @@ func (d *delivery) run(ctx context.Context) {
 		}
 	}()
 	for failed := 0; ctx.Err() == nil; failed++ {
-		at, began := d.at(), time.Now()
-		since := at.id
-		if since == "" && d.to.start {
-			since = feed.Start
-		}
-		err := d.sender.cfg.Node.Follow(ctx, d.database, since, d.to.tables, d.taker(ctx, at.begins))
+		began := time.Now()
+		err := d.follow(ctx, d.at())
 		if ctx.Err() != nil {
 			return
 		}
@@ -82,18 +83,50 @@ func (d *delivery) run(ctx context.Context) {
 	}
 }
 
+// follow sends what comes after a place.
+func (d *delivery) follow(ctx context.Context, at place) error {
+	take := d.taker(ctx, at.begins)
+	if at.complete {
+		if err := take(feed.Event{ID: at.id, Type: feed.Complete, Data: []byte("{}")}); err != nil {
+			return err
+		}
+	}
+	if at.id == "" && d.to.start {
+		at.id = feed.Start
+	}
+	return d.sender.cfg.Node.Follow(ctx, d.database, at.id, d.to.tables, take)
+}
+
 // taker returns what takes events from the list: a transaction at once, or a part of a large one. So what is sent again
 // after a failover is the same, and not only its parts.
 //
-// Who is told to begin forgets all that it had. So the cluster has to know before that the receiver needs all rows,
-// else another node could go on with changes; and while they are read, that a table has begun before its first row is
-// sent: changes of later tables are left out then, so that a row which is deleted meanwhile could stay with the
-// receiver for ever.
+// While all rows are read, the cluster has to know three things before the receiver does:
+//   - that the receiver needs all rows. It forgets all that it had, so no other node may go on with changes.
+//   - that a table has begun. Changes of later tables are left out, so a row that is deleted meanwhile could stay with
+//     the receiver for ever.
+//   - that all rows were sent. Changes have other IDs from then on, so a node that went on reading would send them again
+//     as if they were new.
 func (d *delivery) taker(ctx context.Context, begins int) func(feed.Event) error {
 	var held []message
 	size, names := 0, namer{database: d.database, begins: begins}
-	return func(e feed.Event) error {
+	flush := func() error {
+		messages := held
+		held, size = nil, 0
+		return d.deliver(ctx, messages)
+	}
+	return func(e feed.Event) (err error) {
 		key := names.name(e)
+		switch e.Type {
+		case feed.Begin:
+			err = d.keep(ctx, place{id: feed.Start, begins: names.begins - 1})
+		case feed.Complete:
+			if err = flush(); err == nil {
+				err = d.keep(ctx, place{e.ID, names.begins, true})
+			}
+		}
+		if err != nil {
+			return err
+		}
 		if e.Type != "" {
 			held = append(held, message{d.database, key, e.ID, e.Type, bytes.Clone(e.Data)})
 			size += len(e.Data)
@@ -101,22 +134,15 @@ func (d *delivery) taker(ctx context.Context, begins int) func(feed.Event) error
 		if e.Type == feed.Change && len(held) < d.to.atOnce && size < softBytes {
 			return nil
 		}
-		if e.Type == feed.Begin {
-			if err := d.keep(ctx, place{feed.Start, names.begins - 1}); err != nil {
-				return err
-			}
-		}
-		if len(held) > 0 {
-			if err := d.deliver(ctx, held); err != nil {
-				return err
-			}
+		if err := flush(); err != nil {
+			return err
 		}
 		d.tell(nil)
-		held, size = nil, 0
+		at := place{id: e.ID, begins: names.begins}
 		if e.Type == feed.Begin || e.Type == feed.Schema {
-			return d.keep(ctx, place{e.ID, names.begins})
+			return d.keep(ctx, at)
 		}
-		d.reach(place{e.ID, names.begins})
+		d.reach(at)
 		return nil
 	}
 }
@@ -140,6 +166,9 @@ func (d *delivery) keep(ctx context.Context, at place) error {
 
 // deliver returns nil once the receiver has taken messages, however long that takes.
 func (d *delivery) deliver(ctx context.Context, messages []message) error {
+	if len(messages) == 0 {
+		return nil
+	}
 	for failed := 0; ; failed++ {
 		err := d.to.carry(ctx, messages)
 		if errors.Is(err, errGone) {

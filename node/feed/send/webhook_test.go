@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -57,6 +58,48 @@ func TestWebhook(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// A node dies right after it has told a receiver that it has all rows, or has tried to. The next one sends no row
+// again, and no change under another ID.
+func TestDeathAfterAllRows(t *testing.T) {
+	for _, told := range []bool{true, false} {
+		w := feedtest.New(t)
+		w.Commit(feedtest.Tables+"; INSERT INTO orders VALUES(1,'first',2)", false)
+		c := &cluster{places: map[Pair]string{}}
+		old, heir := c.newMember(t, w), c.newMember(t, w)
+		until(t, "the other list", func() bool { return heir.feed.State().At == w.Log.Last("app") })
+		var dead, away atomic.Bool
+		var shop *shop
+		shop = newShop(t, func(http.ResponseWriter) int {
+			if strings.HasSuffix(shop.id, "/complete") && !dead.Load() {
+				c.dies(errDead)
+				away.Store(!told)
+				dead.Store(true)
+			}
+			return map[bool]int{false: 200, true: 503}[away.Load()]
+		})
+		receiver := "shop=" + shop.url + "#from=start&secret=" + secret
+		_, end := send(t, old, receiver)
+		until(t, "all rows", dead.Load)
+		w.Commit("UPDATE orders SET status='second'", false)
+		until(t, "a change", func() bool { return !told || shop.has(w) })
+		end()
+		w.Commit("UPDATE orders SET status='third'", false)
+		away.Store(false)
+		c.dies(nil)
+		_, end = send(t, heir, receiver)
+		until(t, "all changes", func() bool { return shop.has(w) })
+		end()
+		shop.mu.Lock()
+		got := strings.Join(shop.copy.Stream, "\n")
+		shop.mu.Unlock()
+		for what, want := range map[string]int{` complete {}`: 1, `"op":"r"`: 1, `"op":"u"`: 2} {
+			if n := strings.Count(got, what); n != want {
+				t.Errorf("told %t: %d times %s, want %d:\n%s", told, n, what, want, got)
+			}
+		}
 	}
 }
 
