@@ -28,7 +28,7 @@ func (n *Node) followers() (all []metrics.Follower) {
 	if n.roles.Now() != cluster.RolePrimary {
 		return nil
 	}
-	own, s := n.heartbeats.Standing().Positions, n.cluster.State()
+	own, s := n.heartbeats.Ends().Positions, n.cluster.State()
 	for id, positions := range n.heartbeats.Followers() {
 		name := s.Nodes[id].Name
 		if name == "" { // removed meanwhile

@@ -16,7 +16,6 @@ import (
 	"github.com/lsnode/lsnode/node/application"
 	"github.com/lsnode/lsnode/node/archives"
 	"github.com/lsnode/lsnode/node/archivevoter"
-	"github.com/lsnode/lsnode/node/barrier"
 	"github.com/lsnode/lsnode/node/bootstrap"
 	"github.com/lsnode/lsnode/node/changes"
 	"github.com/lsnode/lsnode/node/config"
@@ -32,6 +31,7 @@ import (
 	"github.com/lsnode/lsnode/node/following"
 	"github.com/lsnode/lsnode/node/livestream"
 	"github.com/lsnode/lsnode/node/overview"
+	"github.com/lsnode/lsnode/node/positions"
 	"github.com/lsnode/lsnode/node/promise"
 	"github.com/lsnode/lsnode/node/proxies"
 	"github.com/lsnode/lsnode/node/quarantine"
@@ -262,13 +262,11 @@ func (n *Node) handle() error {
 	if err != nil {
 		return err
 	}
-	voter := &barrier.Voter{Shared: n.shared}
-	n.cluster.Server.Handle(following.MethodTip, n.heartbeats.Answer)
-	n.cluster.Server.Handle(barrier.MethodReach, voter.AnswerReach)
+	ends := &positions.Answerer{Shared: n.shared, Ends: n.heartbeats.Ends, Hear: n.heartbeats.Hear,
+		Inventory: n.others.Inventory}
+	ends.Handle(n.cluster.Server)
 	n.cluster.Server.Handle(verify.MethodPages, n.verifier.AnswerPages)
 	n.cluster.Server.Handle(verify.MethodVerify, n.verifier.AnswerVerify)
-	n.cluster.Server.Handle(barrier.MethodDurable, voter.AnswerDurable)
-	n.cluster.Server.Handle(survey.MethodStanding, n.others.AnswerStanding)
 	n.cluster.Server.Handle(drill.MethodDrill, drill.New(n.roles, n.CaughtUp).Answer)
 	n.cluster.Server.Handle(confirm.MethodFinal, n.confirmer.AnswerFinal)
 	n.cluster.Server.Handle(overview.MethodOverview, n.overviews.Answer)

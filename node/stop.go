@@ -134,7 +134,7 @@ func (n *Node) closeAlone() (left, err error) {
 func (n *Node) replicateTail(ctx context.Context, r *roles.Session) (behind []string) {
 	ctx, cancel := context.WithTimeout(ctx, tailWait)
 	defer cancel()
-	for name, pos := range n.heartbeats.Standing().Positions {
+	for name, pos := range n.heartbeats.Ends().Positions {
 		r.Barrier.Has(n.cluster.Self(), map[string]walstream.Position{name: pos})
 		if _, err := r.Barrier.Wait(ctx, r.Ctx, name, pos); err != nil {
 			behind = append(behind, name)

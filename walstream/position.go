@@ -147,15 +147,6 @@ func CommitsBetween(from, to Position) uint64 {
 	return uint64(to.TXID - from.TXID)
 }
 
-// Texts returns positions as other nodes are told them.
-func Texts(positions map[string]Position) map[string]string {
-	texts := make(map[string]string, len(positions))
-	for name, pos := range positions {
-		texts[name] = pos.String()
-	}
-	return texts
-}
-
 // ErrBookmark is wrapped by what [ParseBookmark] returns for text that no node
 // has made.
 var ErrBookmark = errors.New("not a bookmark")

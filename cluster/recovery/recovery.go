@@ -122,13 +122,13 @@ func (r *Recovery) ownVote() []string {
 // Promised returns the highest epoch that this node has answered or heard of.
 func (r *Recovery) Promised() uint64 { return max(r.promised, r.state.Epoch) }
 
-// Call calls a method of another member.
-func (r *Recovery) Call(ctx context.Context, node, method string, in, out any) error {
+// CallParts calls a method of another member.
+func (r *Recovery) CallParts(ctx context.Context, node, method string, in any, part func([]byte), out any) error {
 	n, ok := r.state.Nodes[node]
 	if !ok {
 		return fmt.Errorf("call %s of node %s: %w", method, node, member.ErrUnknownNode)
 	}
-	return member.DecodeError(r.client.Call(ctx, member.At(n), method, in, out))
+	return member.DecodeError(r.client.CallParts(ctx, member.At(n), method, in, part, out))
 }
 
 // GoOnAlone makes this node the cluster's only member from its next start on,

@@ -207,7 +207,7 @@ func (h *holding) ask(ctx context.Context, positions map[string]walstream.Positi
 	has(there)
 	h.sweep(held)
 	if !holdings.Covers(held, positions) {
-		return barrier.ErrNotHere
+		return errors.New("the archive voter does not hold all positions yet")
 	}
 	return nil
 }
@@ -261,7 +261,7 @@ const slowDisk = time.Second
 // Asker returns what asks any voter in a term that begins, and what waits until one can be asked: the
 // archive is one where it votes.
 func (v *Archive) Asker(r *roles.Session) (ask barrier.Asker, await func(context.Context, string) error) {
-	hosts, h := barrier.AskHosts(v.Cluster, r.Epoch, v.Shared.Logger), &holding{Archive: v, term: r}
+	hosts, h := barrier.AskHosts(v.Cluster, r.Epoch), &holding{Archive: v, term: r}
 	v.holding.Store(h)
 	ask = func(ctx context.Context, voter string, positions map[string]walstream.Position, more int,
 		has func(map[string]walstream.Position)) error {

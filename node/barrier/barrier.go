@@ -11,6 +11,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 	"github.com/lsnode/lsnode/node/backoff"
 	"github.com/lsnode/lsnode/node/database/local"
+	"github.com/lsnode/lsnode/node/positions"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -60,6 +61,17 @@ type Barrier struct {
 type Asker func(ctx context.Context, voter string, positions map[string]walstream.Position, more int,
 	has func(map[string]walstream.Position)) error
 
+// AskHosts returns what asks voters that are hosts, for the primary of an epoch.
+func AskHosts(c positions.Caller, epoch walstream.Epoch) Asker {
+	return func(ctx context.Context, voter string, await map[string]walstream.Position, more int,
+		has func(map[string]walstream.Position)) error {
+		_, err := positions.Ask(ctx, c, voter, positions.Question{Epoch: uint64(epoch), Await: await, More: more},
+			func(a positions.Answer) { has(a.Positions) })
+		return err
+	}
+}
+
+// New returns the barrier of a term.
 func New(epoch walstream.Epoch, self string, voters func() ([]string, bool), ask Asker) *Barrier {
 	return &Barrier{
 		epoch: epoch, self: self, voters: voters, ask: ask,

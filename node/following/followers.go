@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/barrier"
+	"github.com/lsnode/lsnode/node/positions"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -26,7 +27,7 @@ type followers struct {
 // follower is one follower as its last answer showed it.
 type follower struct {
 	at        time.Time
-	caughtUp  bool // it had everything that the tip before the last said
+	caughtUp  bool // it had everything that the heartbeat before the last said
 	behind    bool // its last answer was not "equal": it gets positions next time
 	sent      map[string]walstream.Position
 	positions map[string]walstream.Position
@@ -69,10 +70,10 @@ func (t *followers) wantsPositions(id string) bool {
 	return f == nil || f.behind
 }
 
-// answered takes a follower's answer to a tip that said the given positions,
+// answered takes a follower's answer to a heartbeat that said the given positions,
 // and returns where the follower has each database on disk.
-func (t *followers) answered(id string, sent map[string]walstream.Position, synced map[string]walstream.TXID, a answer,
-	now time.Time) map[string]walstream.Position {
+func (t *followers) answered(id string, sent map[string]walstream.Position, synced map[string]walstream.TXID,
+	a positions.Answer, now time.Time) map[string]walstream.Position {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	f := t.nodes[id]
@@ -80,12 +81,7 @@ func (t *followers) answered(id string, sent map[string]walstream.Position, sync
 		f = &follower{}
 		t.nodes[id] = f
 	}
-	f.positions = map[string]walstream.Position{}
-	for name, text := range a.Positions {
-		if pos, err := walstream.ParsePosition(text); err == nil {
-			f.positions[name] = pos
-		}
-	}
+	f.positions = a.Positions
 	if a.Equal {
 		f.positions = sent
 	}

@@ -9,33 +9,16 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/node/nodetest"
+	"github.com/lsnode/lsnode/node/positions"
 	"github.com/lsnode/lsnode/walstream"
 )
 
 type standings = map[string]walstream.Position
 
-func TestDigest(t *testing.T) {
-	base := standings{"a": nodetest.At(1, 1), "b": nodetest.At(1, 2)}
-	same := standings{"b": nodetest.At(1, 2), "a": nodetest.At(1, 1)}
-	if digest(base) != digest(same) {
-		t.Error("two digests of the same")
-	}
-	for what, other := range map[string]standings{
-		"one is missing":   {"a": nodetest.At(1, 1)},
-		"swapped":          {"a": nodetest.At(1, 2), "b": nodetest.At(1, 1)},
-		"another epoch":    {"a": nodetest.At(2, 1), "b": nodetest.At(1, 2)},
-		"another checksum": {"a": {Epoch: 1, TXID: 1, Checksum: walstream.ChecksumFlag | 77}, "b": nodetest.At(1, 2)},
-		"another name":     {"a": nodetest.At(1, 1), "c": nodetest.At(1, 2)},
-		"nothing":          {},
-	} {
-		if digest(base) == digest(other) {
-			t.Errorf("%s: the same digest", what)
-		}
-	}
-}
+type answer = positions.Answer
 
 // stands is the answer of a follower that stands there.
-func stands(positions standings) answer { return answer{Positions: walstream.Texts(positions)} }
+func stands(at standings) answer { return answer{Positions: at} }
 
 // A node counts as caught up if it has what the tip before the last said: what
 // the last one said may be on its way.
@@ -106,7 +89,7 @@ func TestAnswerSaysWhatIsOnDisk(t *testing.T) {
 	if got := tips.answered("n2", sent, nil, answer{Equal: true}, time.Now()); got["app"] != nodetest.At(3, 9) {
 		t.Errorf("equal: %v", got)
 	}
-	if got := tips.answered("n2", sent, nil, answer{Positions: map[string]string{"app": "rubbish"}}, time.Now()); len(got) != 0 {
+	if got := tips.answered("n2", sent, nil, answer{}, time.Now()); len(got) != 0 {
 		t.Errorf("an answer that can't be read: %v", got)
 	}
 }

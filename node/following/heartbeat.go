@@ -4,12 +4,12 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/aligned"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/node/livestream"
+	"github.com/lsnode/lsnode/node/positions"
 	"github.com/lsnode/lsnode/node/roles"
 	"github.com/lsnode/lsnode/walstream"
 )
@@ -19,15 +19,17 @@ import (
 // knows who keeps up. It is both sides of that. It is safe for concurrent use.
 type Heartbeats struct {
 	*roles.Roles
+	Ends func() *positions.Ends // of this node
+
 	stream    *livestream.Link
 	following *Role
 	followers *followers
-	stood     atomic.Pointer[Standing] // as found last
 }
 
 // NewHeartbeats returns the heartbeats of a node.
 func NewHeartbeats(r *roles.Roles, stream *livestream.Link, following *Role) *Heartbeats {
-	return &Heartbeats{Roles: r, stream: stream, following: following, followers: newFollowers()}
+	return &Heartbeats{Roles: r, stream: stream, following: following, followers: newFollowers(),
+		Ends: positions.EndsOf(r.Shared.TXLog, r.Cluster.State)}
 }
 
 // CaughtUp tells whether a node has answered lately and keeps up.
@@ -37,11 +39,6 @@ func (h *Heartbeats) CaughtUp(id string) bool { return h.followers.caughtUp(id) 
 func (h *Heartbeats) Followers() map[string]map[string]walstream.Position {
 	return h.followers.standings()
 }
-
-// MethodTip tells a follower where the primary stands, and is answered with
-// where the follower does. It finds the lost last message of a stream that then
-// falls silent, and makes lag known while nothing is written.
-const MethodTip = "node.tip"
 
 // interval is how often the primary tells where it stands.
 const interval = 200 * time.Millisecond
@@ -54,59 +51,31 @@ const (
 	replicaTurns   = 3
 )
 
-// request says where all databases of the primary stand: in short by a
-// digest, at length when the follower has asked for it.
-type request struct {
-	Epoch     uint64            `json:"epoch"`
-	Digest    uint64            `json:"digest"`
-	Positions map[string]string `json:"positions,omitempty"`
-	// Synced says up to which TXID a majority has each database on disk, where
-	// that is news to the follower.
-	Synced map[string]walstream.TXID `json:"synced,omitempty"`
-	// Silent says that live messages do not get through: what is missing is not on its
-	// way, and is to be pulled at once.
-	Silent bool `json:"silent,omitempty"`
-	// Clock is the time that the primary gives to commits, in milliseconds; 0: an earlier version.
-	Clock int64 `json:"clock,omitempty"`
-}
-
-// answer says whether the follower stands where the primary does; if not,
-// where it stands.
-type answer struct {
-	Equal     bool              `json:"equal"`
-	Positions map[string]string `json:"positions,omitempty"`
-	Clock     int64             `json:"clock,omitempty"` // what the follower's shows, in milliseconds; 0: an earlier version
-}
-
 // Send tells all other nodes where this primary stands, until ctx ends.
 func (h *Heartbeats) Send(ctx context.Context, r *roles.Session) {
 	h.followers.reset()
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	var busy sync.Map // node IDs with a call under way
-	var last *Standing
+	var last *positions.Ends
 	for turn := 0; ; turn++ {
 		if err := h.Shared.TXLog.Sync(ctx); err != nil && ctx.Err() == nil {
 			h.Shared.Logger.Error("the log can't be made durable", "error", err)
 		}
-		own := h.Standing()
+		own := h.Ends()
 		if own != last {
 			r.Barrier.Has(h.Cluster.Self(), own.Positions)
 			last = own
 		}
 		h.ShowSynced(r)
 		nodes := h.Cluster.State().Nodes
-		var sum uint64
-		if len(nodes) > 1 {
-			sum = own.digest()
-		}
 		for _, id := range listeners(nodes, h.Cluster.Self(), turn) {
 			if _, underWay := busy.LoadOrStore(id, true); underWay {
 				continue
 			}
 			calls.Go(func() {
 				defer busy.Delete(id)
-				h.send(ctx, r, id, own.Positions, sum)
+				h.send(ctx, r, id, own)
 			})
 		}
 		select {
@@ -138,25 +107,24 @@ func listeners(nodes map[string]state.Node, self string, turn int) []string {
 	return now
 }
 
-func (h *Heartbeats) send(ctx context.Context, r *roles.Session, id string, positions map[string]walstream.Position,
-	sum uint64) {
+func (h *Heartbeats) send(ctx context.Context, r *roles.Session, id string, own *positions.Ends) {
 	ctx, cancel := context.WithTimeout(ctx, 10*interval)
 	defer cancel()
 	synced := r.Barrier.Majority().TXIDs
-	request := request{Epoch: uint64(r.Epoch), Digest: sum, Synced: h.followers.news(id, synced),
-		Silent: h.stream.Silent(), Clock: h.Shared.Clock.Now().UnixMilli()}
-	if request.Silent || h.followers.wantsPositions(id) {
-		request.Positions = walstream.Texts(positions)
+	beat := &positions.Heartbeat{Digest: own.Digest(), Synced: h.followers.news(id, synced), Silent: h.stream.Silent(),
+		Clock: h.Shared.Clock.Now().UnixMilli()}
+	if beat.Silent || h.followers.wantsPositions(id) {
+		beat.Positions = own.Positions
 	}
-	var answer answer
-	if err := h.Cluster.Call(ctx, id, MethodTip, request, &answer); err != nil {
+	answer, err := positions.Ask(ctx, h.Cluster, id, positions.Question{Epoch: uint64(r.Epoch), Heartbeat: beat}, nil)
+	if err != nil {
 		h.Shared.Logger.Debug("tell where the primary stands", "node", id, "error", err)
 		return
 	}
 	if answer.Clock != 0 {
 		h.Shared.Clock.Heard(h.Cluster.State().Nodes[id].Name, time.UnixMilli(answer.Clock))
 	}
-	r.Barrier.Has(id, h.followers.answered(id, positions, synced, answer, time.Now()))
+	r.Barrier.Has(id, h.followers.answered(id, own.Positions, synced, answer, time.Now()))
 	h.ShowSynced(r)
 }
 
@@ -167,7 +135,7 @@ const showEvery = 20 * time.Millisecond
 func (h *Heartbeats) ShowSynced(r *roles.Session) {
 	now := time.Now()
 	if last := h.followers.shownAt.Load(); last != nil && now.Sub(*last) < showEvery {
-		return // the next tip is soon
+		return // the next heartbeat is soon
 	}
 	h.followers.shownAt.Store(&now)
 	m := r.Barrier.Majority()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/positions"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -49,7 +50,7 @@ func (o *Others) NobodyHasFile(ctx context.Context, name string) bool {
 }
 
 // newer says which node has more of a database than this one, which stands at own, and what to do.
-func newer(nodes map[string]state.Node, name string, own Standing, all map[string]standingAnswer) error {
+func newer(nodes map[string]state.Node, name string, own Standing, all map[string]positions.Inventory) error {
 	for _, id := range slices.Sorted(maps.Keys(all)) {
 		has, node := all[id], nodes[id].Name
 		there := fmt.Sprintf("lsnode switchover --to %s, and register it there", node)
@@ -57,7 +58,7 @@ func newer(nodes map[string]state.Node, name string, own Standing, all map[strin
 		case slices.Contains(has.Used, name):
 			return fmt.Errorf("%w: node %s has an ordinary file of it, to which applications may have written since it was released: "+
 				"to go on with that, %s; to go on with the one here, move that file away first", api.ErrRefused, node, there)
-		case has.Databases[name].ahead(own) && !slices.Contains(has.Lacks, name):
+		case ahead(has.Databases[name], own) && !slices.Contains(has.Lacks, name):
 			return fmt.Errorf("%w: node %s has a newer copy (commit %d of epoch %d, here %d of epoch %d): %s",
 				api.ErrRefused, node, has.Databases[name].TXID, has.Databases[name].Epoch, own.TXID, own.Epoch, there)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/node/database"
+	"github.com/lsnode/lsnode/node/positions"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -99,7 +100,7 @@ func (o *Others) takingIn(ctx context.Context) string {
 
 // fetchBegun gets a database that the cluster knows from the node that has most of it.
 func (o *Others) fetchBegun(ctx context.Context, d *database.Database, r cluster.PrimaryTerm,
-	all map[string]standingAnswer) error {
+	all map[string]positions.Inventory) error {
 	var ids []string
 	for id, s := range all {
 		if _, ok := s.Databases[d.Name]; ok {
@@ -108,9 +109,9 @@ func (o *Others) fetchBegun(ctx context.Context, d *database.Database, r cluster
 	}
 	slices.SortFunc(ids, func(a, b string) int {
 		switch one, other := all[a].Databases[d.Name], all[b].Databases[d.Name]; {
-		case one.ahead(other):
+		case ahead(one, other):
 			return -1
-		case other.ahead(one):
+		case ahead(other, one):
 			return 1
 		}
 		return strings.Compare(a, b)

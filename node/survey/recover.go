@@ -12,6 +12,7 @@ import (
 	"sync"
 
 	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/node/positions"
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
@@ -40,7 +41,7 @@ func (s Survey) Ahead() []string {
 	var names []string
 	for _, other := range s.Nodes[1:] {
 		for db, has := range other.Databases {
-			if has.ahead(s.Nodes[0].Databases[db]) && !slices.Contains(names, other.Name) {
+			if ahead(has, s.Nodes[0].Databases[db]) && !slices.Contains(names, other.Name) {
 				names = append(names, other.Name)
 			}
 		}
@@ -127,9 +128,8 @@ func look(ctx context.Context, r *cluster.Recovery, dataDir string, logger *slog
 	for i := range s.Nodes[1:] {
 		n := &s.Nodes[i+1]
 		asking.Go(func() {
-			var answer standingAnswer
-			n.Err = r.Call(ctx, n.ID, MethodStanding, struct{}{}, &answer)
-			n.Databases, n.epoch = answer.Databases, answer.Epoch
+			answer, err := positions.Ask(ctx, r, n.ID, positions.Question{Survey: true}, nil)
+			n.Databases, n.epoch, n.Err = answer.Databases, answer.Epoch, err
 		})
 	}
 	asking.Wait()

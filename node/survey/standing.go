@@ -7,49 +7,28 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lsnode/lsnode/node/positions"
 	"github.com/lsnode/lsnode/node/roles"
-	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
 // Others asks the other nodes of a cluster.
 type Others struct{ *roles.Roles }
 
-// MethodStanding asks a node where its databases stand, for a recovery.
-const MethodStanding = "node.standing"
-
 // Standing is where a node's log of a database ends.
-type Standing struct {
-	TXID  walstream.TXID  `json:"txid"`
-	Epoch walstream.Epoch `json:"epoch"`
-	At    time.Time       `json:"at"` // when that transaction was made
-}
+type Standing = positions.Last
 
 // ahead tells whether a node has more than another.
-func (s Standing) ahead(of Standing) bool {
+func ahead(s, of Standing) bool {
 	return s.Epoch > of.Epoch || s.Epoch == of.Epoch && s.TXID > of.TXID
 }
 
-// standingAnswer is what a node answers.
-type standingAnswer struct {
-	Epoch     uint64              `json:"epoch"` // the highest that it knows of
-	Databases map[string]Standing `json:"databases"`
-	// Files are databases of which it has a file with rows that no cluster has taken in.
-	Files []string `json:"files,omitempty"`
-	// Lacks are databases of whose log it has something, and no copy to go on from. Earlier versions
-	// don't say it.
-	Lacks []string `json:"lacks,omitempty"`
-	// Used are unregistered databases of which it has an ordinary file, to which applications may have
-	// written since. Earlier versions don't say it.
-	Used []string `json:"used,omitempty"`
-}
-
-// AnswerStanding implements MethodStanding.
-func (o *Others) AnswerStanding(ctx context.Context, _ string, _ []byte) (any, error) {
-	return standingAnswer{
+// Inventory returns what this node has.
+func (o *Others) Inventory(ctx context.Context) positions.Inventory {
+	return positions.Inventory{
 		Epoch: max(o.Cluster.Promised(), o.Cluster.State().Epoch), Databases: standingOf(o.Shared.TXLog),
 		Files: o.Databases.Unadopted(ctx), Lacks: o.Databases.Lacking(), Used: o.Databases.Used(ctx),
-	}, nil
+	}
 }
 
 func standingOf(log *txlog.Log) map[string]Standing {
@@ -66,12 +45,12 @@ func standingOf(log *txlog.Log) map[string]Standing {
 const surveyTime = 5 * time.Second
 
 // standings asks all other nodes that answer what they have.
-func (o *Others) standings(ctx context.Context) map[string]standingAnswer {
+func (o *Others) standings(ctx context.Context) map[string]positions.Inventory {
 	ctx, cancel := context.WithTimeout(ctx, surveyTime)
 	defer cancel()
 	var (
 		mu     sync.Mutex
-		all    = map[string]standingAnswer{}
+		all    = map[string]positions.Inventory{}
 		asking sync.WaitGroup
 	)
 	for id := range o.Cluster.State().Nodes {
@@ -79,14 +58,14 @@ func (o *Others) standings(ctx context.Context) map[string]standingAnswer {
 			continue
 		}
 		asking.Go(func() {
-			var answer standingAnswer
-			if err := o.Cluster.Call(ctx, id, MethodStanding, struct{}{}, &answer); err != nil {
+			answer, err := positions.Ask(ctx, o.Cluster, id, positions.Question{Survey: true}, nil)
+			if err != nil {
 				o.Shared.Logger.Debug("ask a node for its databases", "node", id, "error", err)
 				return
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			all[id] = answer
+			all[id] = answer.Inventory
 		})
 	}
 	asking.Wait()
