@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
@@ -114,6 +116,29 @@ func TestReplaced(t *testing.T) {
 	}
 	if r, err := db.Replaced(); !r || err != nil {
 		t.Fatal(r, err)
+	}
+}
+
+// An application that makes its database anew removes the old WAL itself, and fails if that is gone in that moment.
+func TestStaleWALBesideEmptyFile(t *testing.T) {
+	path := database(t)
+	db := open(t, path)
+	if err := errors.Join(os.Remove(path), os.WriteFile(path, nil, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		removed := make(chan error, 1)
+		go func() { removed <- db.RemoveStaleWAL() }()
+		synctest.Wait()
+		if _, err := os.Stat(path + "-wal"); err != nil {
+			t.Errorf("the application gets no time to remove the WAL: %v", err)
+		}
+		if err := <-removed; err != nil {
+			t.Error(err)
+		}
+	})
+	if left, _ := filepath.Glob(path + "-*"); len(left) > 0 {
+		t.Errorf("a file that stays empty keeps %s", left)
 	}
 }
 

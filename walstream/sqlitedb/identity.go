@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -93,17 +94,27 @@ func (db *DB) RemoveStaleWAL() error {
 	if same, err := sameFile(db.path, db.main); same || err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return db.RemoveWAL()
+	err := removeOpen(db.shm)
+	// SQLite removes the WAL beside an empty file itself, and reports an I/O error if somebody else is quicker.
+	for end := time.Now().Add(emptyWait); time.Now().Before(end); time.Sleep(time.Millisecond) {
+		if st, err := os.Stat(db.path); err != nil || st.Size() > 0 {
+			break
+		}
+	}
+	return errors.Join(err, removeOpen(db.wal))
 }
+
+// emptyWait is how long an application that has made an empty file gets to begin its database.
+const emptyWait = 100 * time.Millisecond
 
 // RemoveWAL removes the -wal and the -shm that this DB has open, if they are in their places: whoever
 // opens the database then has the file alone.
-func (db *DB) RemoveWAL() error {
-	var errs []error
-	for _, f := range []*os.File{db.wal, db.shm} {
-		if same, err := sameFile(f.Name(), f); same && err == nil {
-			errs = append(errs, os.Remove(f.Name()))
-		}
+func (db *DB) RemoveWAL() error { return errors.Join(removeOpen(db.wal), removeOpen(db.shm)) }
+
+// removeOpen removes an open file's name, unless that is another file's by now.
+func removeOpen(f *os.File) error {
+	if same, err := sameFile(f.Name(), f); !same || err != nil {
+		return nil //nolint:nilerr // it has no name
 	}
-	return errors.Join(errs...)
+	return os.Remove(f.Name())
 }
