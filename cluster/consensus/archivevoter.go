@@ -42,6 +42,8 @@ const (
 	stalled = time.Second
 	// remembered is for how long a candidate's heartbeats are answered by the last write.
 	remembered = 2 * time.Second
+	// standing is how long a new leader needs as a rule to log its candidacy.
+	standing = 20 * time.Millisecond
 	// longLog is how many entries the voter's record gets before they become a snapshot.
 	longLog = 256
 	// archivePatience bounds what Raft asks of the voter, which knows no context.
@@ -109,6 +111,9 @@ func (a *archiveVoter) append(id raft.ServerID, req *raft.AppendEntriesRequest,
 		return nil
 	}
 	upTo := req.PrevLogEntry + uint64(len(req.Entries))
+	if n := len(req.Entries); n > 0 && req.Entries[n-1].Type == raft.LogNoop {
+		a.awaitEntry(upTo, standing) // one write takes a new leader's first entry and its candidacy
+	}
 	ctx, cancel := a.context()
 	defer cancel()
 	record, err := v.Write(ctx, req.Term, a.c.Disk(req.Term), func(r *archivevoter.Record) bool {
@@ -122,16 +127,20 @@ func (a *archiveVoter) append(id raft.ServerID, req *raft.AppendEntriesRequest,
 	*resp = raft.AppendEntriesResponse{RPCHeader: req.RPCHeader, Term: record.Raft.Term, LastLog: last,
 		Success: record.Raft.Term == req.Term && last >= upTo}
 	if len(req.Entries) == 0 && !isHeartbeat(req) {
-		a.rest() // it says only how far all is committed
+		a.awaitEntry(upTo, a.transport.rest) // it says only how far all is committed
 	}
 	return nil
 }
 
-// rest waits for news of the log, as long as Raft can do without a message.
-func (a *archiveVoter) rest() {
+// awaitEntry waits a while for news of the log, unless it has entries after an index already.
+func (a *archiveVoter) awaitEntry(after uint64, atMost time.Duration) {
+	news := a.transport.news.Next()
+	if last, err := a.c.log.LastIndex(); err == nil && last > after {
+		return
+	}
 	select {
-	case <-a.transport.news.Next():
-	case <-time.After(a.transport.rest):
+	case <-news:
+	case <-time.After(atMost):
 	case <-a.closed:
 	}
 }

@@ -9,10 +9,12 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/lsnode/lsnode/cluster/internal/notify"
 	"github.com/lsnode/lsnode/cluster/mux"
 	"github.com/lsnode/lsnode/cluster/secure"
 )
@@ -158,4 +160,21 @@ func TestTiming(t *testing.T) {
 			t.Errorf("opened with %+v", bad)
 		}
 	}
+}
+
+// An entry that comes between Raft's look at the log and the wait for news is not kept waiting.
+func TestEntryBeforeTheWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log := toldLog{raft.NewInmemStore(), new(notify.Notifier)}
+		a := &archiveVoter{c: &Consensus{log: log}, transport: &patientTransport{news: log.news}}
+		if err := log.StoreLog(&raft.Log{Index: 8}); err != nil {
+			t.Fatal(err)
+		}
+		for sent, want := range map[uint64]time.Duration{7: 0, 8: time.Hour} {
+			began := time.Now()
+			if a.awaitEntry(sent, time.Hour); time.Since(began) != want {
+				t.Errorf("with %d of 8 entries sent it waits for %v, want %v", sent, time.Since(began), want)
+			}
+		}
+	})
 }

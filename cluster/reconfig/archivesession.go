@@ -115,6 +115,9 @@ func (h *holding) step(ctx context.Context, quiet time.Duration) time.Duration {
 		h.t.owes.Store(true)
 		h.v.Claim(&archivevoter.Claimant{Epoch: h.t.epoch, Held: h.t.heldNow, Renewed: h.t.keeper.ArchivePromised(h.v.ID())})
 		h.t.logger.Info("the archive holds the lease with this node: it is needed", "epoch", h.t.epoch, "silent", quiet)
+		if !h.t.began.Load() { // the promotion is about to be written, and takes the claim along
+			return silent / 8
+		}
 	case calm && h.t.othersCaughtUp():
 		h.claims = false
 		h.t.keeper.Strike(h.v.ID())
