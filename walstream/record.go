@@ -93,11 +93,7 @@ type Record struct {
 	pages  []byte
 	minNo  uint32 // lowest and highest page number; 0: no pages
 	maxNo  uint32
-	nPages int
 }
-
-// PageCountIn returns how many pages the part holds.
-func (r *Record) PageCountIn() int { return r.nPages }
 
 // DecodeRecord checks length, CRC and structure of exactly one record. Errors
 // wrap [ErrTorn], [ErrCorrupt] or [ErrVersion]. It allocates little, whatever
@@ -147,7 +143,7 @@ func (r *Record) decode(b []byte) error {
 
 // checkPages walks over the page headers without decoding any data.
 func (r *Record) checkPages() error {
-	for b := r.pages; len(b) > 0; r.nPages++ {
+	for b := r.pages; len(b) > 0; {
 		if len(b) < pageHeader {
 			return fmt.Errorf("%w: page header is cut", ErrCorrupt)
 		}

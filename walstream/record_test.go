@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"reflect"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -381,7 +382,7 @@ func FuzzDecodeRecord(f *testing.F) {
 			t.Fatal(err)
 		}
 		s, err := DecodeRecord(again)
-		if err != nil || s.Header != r.Header || s.nPages != r.nPages {
+		if err != nil || s.Header != r.Header || !slices.Equal(s.AppendNumbers(nil), r.AppendNumbers(nil)) {
 			t.Fatalf("encoded again: %v", err)
 		}
 	})

@@ -41,16 +41,12 @@ type Header struct {
 	PageCount uint32    // database size after it, in pages
 	Time      time.Time // of the newest commit in it as the primary saw it, to the millisecond
 	Pre       Position  // position before it; zero for KindBase
-	Post      Position  // position after it; Post.TXID is its MaxTXID
+	Post      Position  // position after it; under load it holds several commits, up to Post.TXID
 	Place     Place
 	// Uncounted tells that it may hold more commits than its positions say: nobody captured
 	// while they were made, and it was found by the pages that they changed.
 	Uncounted bool
 }
-
-// MinTXID is the first commit that the transaction holds. Under load it
-// coalesces several: MinTXID..Post.TXID.
-func (h *Header) MinTXID() TXID { return h.Pre.TXID + 1 }
 
 // Page is the newest image of one page. Page 1 is normalised (byte 18 is 2).
 type Page struct {

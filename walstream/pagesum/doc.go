@@ -22,7 +22,7 @@
 // The checksum of a database, as LTX defines it, is the XOR of its pages'
 // checksums. CRC is linear: the same change of the same bytes in two pages
 // cancels out in it. So it is a check against mishaps, and comparing two
-// databases goes by the entries: [Table.Ranges] hashes them with SHA-256.
+// databases goes by the entries, which package pull hashes with SHA-256.
 //
 // Nothing here reads a database; nothing is shared between processes.
 package pagesum

@@ -1,8 +1,6 @@
 package pagesum
 
 import (
-	"crypto/sha256"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"sync"
@@ -113,7 +111,10 @@ func (t *Table) Checksum() walstream.Checksum {
 func (t *Table) Get(no uint32) walstream.Checksum {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	return t.getLocked(no)
+	if no == 0 || int(no) > len(t.mu.sums) {
+		return 0
+	}
+	return t.mu.sums[no-1]
 }
 
 // Entries copies the checksums of the pages from first on into sums and returns
@@ -162,45 +163,6 @@ func (t *Table) Clone() *Table {
 
 // Reset makes the table empty, as before the first page.
 func (t *Table) Reset() { t.Resize(0) }
-
-// Range is a part of a table: pages First to Last, and a hash of their
-// checksums.
-type Range struct {
-	First, Last uint32
-	Hash        [16]byte
-}
-
-// Ranges divides pages 1 to pageCount into parts of size pages, the last one
-// shorter, and hashes each. Pages beyond the end of the table count as having
-// no checksum, so that tables of different length can be compared. Equal hashes
-// mean equal content.
-func (t *Table) Ranges(pageCount, size uint32) []Range {
-	size = max(size, 1)
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	var ranges []Range
-	buf := make([]byte, 0, 4096)
-	for first := uint64(1); first <= uint64(pageCount); first += uint64(size) {
-		last := min(first+uint64(size)-1, uint64(pageCount))
-		hash := sha256.New()
-		for no := first; no <= last; no++ {
-			buf = binary.BigEndian.AppendUint64(buf, uint64(t.getLocked(uint32(no))))
-			if len(buf) == cap(buf) || no == last {
-				hash.Write(buf)
-				buf = buf[:0]
-			}
-		}
-		ranges = append(ranges, Range{uint32(first), uint32(last), [16]byte(hash.Sum(nil)[:16])})
-	}
-	return ranges
-}
-
-func (t *Table) getLocked(no uint32) walstream.Checksum {
-	if no == 0 || int(no) > len(t.mu.sums) {
-		return 0
-	}
-	return t.mu.sums[no-1]
-}
 
 func (t *Table) setLocked(no uint32, sum walstream.Checksum) {
 	old := t.mu.sums[no-1]

@@ -188,7 +188,7 @@ func TestUpdateDropped(t *testing.T) {
 	if table.Checksum() != sum || table.PageCount() != 3 || table.Get(1) != 5 {
 		t.Error("the table changed")
 	}
-	u.Restart()
+	u = table.Begin(2, u)
 	u.Set(1, 5)
 	if want := walstream.ChecksumFlag | 5; u.Checksum() != want {
 		t.Errorf("checksum %s, want %s", u.Checksum(), want)
@@ -303,8 +303,8 @@ func TestFlushWaitsForLog(t *testing.T) {
 	}
 }
 
-// Tables are compared by ranges; a change that cancels out in the XOR shows.
-func TestRanges(t *testing.T) {
+// Tables are compared by their entries: changes may cancel out in the XOR.
+func TestEntries(t *testing.T) {
 	a, b := pagesum.New(4096), pagesum.New(4096)
 	for no := uint32(1); no <= 1000; no++ {
 		a.Set(no, walstream.Checksum(no)<<20)
@@ -315,20 +315,7 @@ func TestRanges(t *testing.T) {
 	if a.Checksum() != b.Checksum() {
 		t.Fatal("the changes should cancel out in the checksum")
 	}
-	var differ []uint32
-	ra, rb := a.Ranges(1000, 100), b.Ranges(1000, 100)
-	for i := range ra {
-		if ra[i] != rb[i] {
-			differ = append(differ, ra[i].First, ra[i].Last)
-		}
-	}
-	if want := []uint32{101, 200, 901, 1000}; len(ra) != 10 || len(differ) != 4 || differ[0] != want[0] || differ[3] != want[3] {
-		t.Errorf("%d ranges, %v differ", len(ra), differ)
-	}
 	b.Resize(949)
-	if r := b.Ranges(1000, 1000); r[0] == a.Ranges(1000, 1000)[0] {
-		t.Error("a shorter table is taken for equal")
-	}
 	sums := make([]walstream.Checksum, 10)
 	if n := b.Entries(945, sums); n != 5 || sums[4] != b.Get(949) || b.Entries(0, sums) != 0 || b.Entries(950, sums) != 0 {
 		t.Errorf("%d entries: %v", n, sums)

@@ -47,9 +47,6 @@ func (u *Update) Set(no uint32, sum walstream.Checksum) {
 	u.sums = append(u.sums, entry{no, sum})
 }
 
-// Restart forgets what was set, so that the pages can be walked again.
-func (u *Update) Restart() { u.t.Begin(u.pageCount, u) }
-
 // Checksum returns the checksum of the whole database after the change.
 func (u *Update) Checksum() walstream.Checksum { return u.checksum }
 

@@ -56,7 +56,7 @@ func (db *DB) TryLockWrite() (*WriteLock, error) {
 // WriteLock is the write lock of a database, held. It is used by one goroutine.
 type WriteLock struct{ db *DB }
 
-// Release lets writers in again. After Release or HandOver it does nothing.
+// Release lets writers in again. A second Release does nothing.
 func (l *WriteLock) Release() error {
 	if l.db == nil {
 		return nil
@@ -66,16 +66,4 @@ func (l *WriteLock) Release() error {
 	err := sqlitefile.Unlock(db.shm, sqlitefile.LockWrite, 1)
 	<-db.writing
 	return err
-}
-
-// HandOver leaves the lock taken, to another user of [DB.Shm] that has taken it
-// through the same descriptor meanwhile and will give it up. As long as that
-// user has it, nobody calls LockWrite: it would be granted, and Release would
-// take the lock away from both.
-func (l *WriteLock) HandOver() {
-	if l.db == nil {
-		return
-	}
-	<-l.db.writing
-	l.db = nil
 }

@@ -117,10 +117,6 @@ func (b *Broker) ServeConn(ctx context.Context, conn net.Conn) error {
 	return nil
 }
 
-// Slow returns how many connections were dropped because more than MaxPending
-// waited for them, or a write took longer than the server allows.
-func (b *Broker) Slow() int64 { return b.srv.NumSlowConsumers() }
-
 // Close ends all connections and the server, and waits for both: for a moment,
 // or for as long as a connection takes to close. A second Close does nothing.
 func (b *Broker) Close() error {

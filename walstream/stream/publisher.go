@@ -31,7 +31,7 @@ type Publisher struct {
 	nc      *nats.Conn // to the broker in this process, whose pipe is always drained; nil: outside
 	outside *outside   // a server of somebody else; nil: in process
 
-	sent, dropped atomic.Uint64
+	dropped atomic.Uint64
 }
 
 // Publisher returns a publisher for a cluster that hands messages to b in the
@@ -82,9 +82,6 @@ func (p *Publisher) Standing(db string, at walstream.Position) error {
 	h := &walstream.Header{Database: db, Kind: walstream.KindBase, Time: time.Now(), Post: at}
 	return p.send(h, encodeNotice(nil, Standing, h))
 }
-
-// Sent returns how many messages were handed to NATS.
-func (p *Publisher) Sent() uint64 { return p.sent.Load() }
 
 // Dropped returns how many messages were lost before NATS had them.
 func (p *Publisher) Dropped() uint64 { return p.dropped.Load() }
@@ -139,6 +136,5 @@ func (p *Publisher) hand(nc *nats.Conn, subj string, data []byte) error {
 		p.dropped.Add(1)
 		return fmt.Errorf("publish to %s: %w: %w", subj, ErrDropped, err)
 	}
-	p.sent.Add(1)
 	return nil
 }

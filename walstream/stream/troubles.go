@@ -45,9 +45,6 @@ func NewTroubles(url string, log *slog.Logger) *Troubles {
 	return &Troubles{server: PublicURL(url), log: log, all: map[string]trouble{}}
 }
 
-// Server returns the server's URL without a password.
-func (t *Troubles) Server() string { return t.server }
-
 // String says what was tried, on which server, why it failed and what to do. It is
 // empty if nothing is wrong.
 func (t *Troubles) String() string {

@@ -66,7 +66,7 @@ func (x *Index) All() iter.Seq[*State] { return maps.Values(x.dbs) }
 
 // Add takes a complete transaction: its first record is at start, its last one
 // at last and ends at end.
-func (x *Index) Add(h *walstream.Header, start, last, end format.Location) *State {
+func (x *Index) Add(h *walstream.Header, start, last, end format.Location) {
 	st := x.dbs[h.Database]
 	if st == nil {
 		st = &State{Name: h.Database, BaseAt: start}
@@ -87,11 +87,10 @@ func (x *Index) Add(h *walstream.Header, start, last, end format.Location) *Stat
 	if n := len(sp.Anchors); n > 0 {
 		prev := sp.Anchors[n-1].At
 		if prev.Seg == start.Seg && start.Off-prev.Off < anchorEvery {
-			return st
+			return
 		}
 	}
 	sp.Anchors = append(sp.Anchors, format.Anchor{Pre: h.Pre, At: start})
-	return st
 }
 
 func (x *Index) span(seg uint64, name string) *format.Span {
@@ -110,7 +109,7 @@ func (x *Index) span(seg uint64, name string) *format.Span {
 
 // Rebase starts a database anew after the position of h, of which no pages are
 // here. Nothing before at counts any more.
-func (x *Index) Rebase(h *walstream.Header, at, end format.Location) *State {
+func (x *Index) Rebase(h *walstream.Header, at, end format.Location) {
 	x.Moves++
 	st := x.dbs[h.Database]
 	if st == nil {
@@ -121,11 +120,10 @@ func (x *Index) Rebase(h *walstream.Header, at, end format.Location) *State {
 	st.Base, st.Last, st.BaseAt, st.End, st.Voids = *h, *h, at, end, nil
 	st.Line++
 	st.Durable, st.pending = walstream.Position{}, walstream.Position{}
-	return st
 }
 
 // Void takes a void frame at the given location, which ends at end.
-func (x *Index) Void(v *format.Void, at, end format.Location) *State {
+func (x *Index) Void(v *format.Void, at, end format.Location) {
 	x.Moves++
 	st := x.dbs[v.Database]
 	if v.Forget {
@@ -134,7 +132,7 @@ func (x *Index) Void(v *format.Void, at, end format.Location) *State {
 		if st != nil {
 			st.Line++
 		}
-		return nil
+		return
 	}
 	if st == nil {
 		st = &State{Name: v.Database, BaseAt: at}
@@ -154,7 +152,6 @@ func (x *Index) Void(v *format.Void, at, end format.Location) *State {
 	if v.Last.Post.Compare(st.pending) < 0 {
 		st.pending = v.Last.Post
 	}
-	return st
 }
 
 // prune forgets the anchors of a database from a location on.
