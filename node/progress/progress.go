@@ -263,11 +263,3 @@ func (p *Progress) Following(now time.Time) float64 {
 	}
 	return float64(p.agoLocked(now).Microseconds()) / 1000
 }
-
-// lag returns how long ago the database was known to be at the primary's
-// position, and whether it ever was.
-func (p *Progress) lag(now time.Time) (time.Duration, bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.agoLocked(now), !p.Current.IsZero()
-}

@@ -121,3 +121,10 @@ func TestLagIsNeverNegative(t *testing.T) {
 		t.Errorf("it lags by %v ms", s.LagMS)
 	}
 }
+
+// lag returns how long ago the database was known to be at the primary's position, and whether it ever was.
+func (p *Progress) lag(now time.Time) (time.Duration, bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.agoLocked(now), !p.Current.IsZero()
+}

@@ -155,19 +155,6 @@ func (l *Log) Void(db string, after walstream.Position) error {
 	return l.Sync(context.Background())
 }
 
-// Forget removes everything of one database. It is durable on return.
-func (l *Log) Forget(db string) error {
-	defer l.lockWriter(db).Unlock()
-	err := l.putVoid(&format.Void{Database: db, Forget: true})
-	if err == nil {
-		err = l.Sync(context.Background())
-	}
-	if err != nil {
-		return fmt.Errorf("forget log of %s: %w", db, err)
-	}
-	return nil
-}
-
 func (l *Log) putVoid(v *format.Void) error {
 	if !walstream.ValidName(v.Database) {
 		return fmt.Errorf("%w: database name %q", walstream.ErrHeader, v.Database)

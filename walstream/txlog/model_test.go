@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/txlog/format"
 )
 
 var seedFlag = flag.Uint64("seed", 0, "seed of the random tests; 0: another each time")
@@ -307,4 +308,13 @@ func (m *model) checkAt(t *testing.T, name string, l *line) {
 	if got, ok := m.log.Floor(name, limit); ok != floorOK || got != floor {
 		t.Errorf("%s: floor of %v is %v, %v, want %v", name, limit, got, ok, floor)
 	}
+}
+
+// Forget removes everything of one database. It is durable on return.
+func (l *Log) Forget(db string) error {
+	defer l.lockWriter(db).Unlock()
+	if err := l.putVoid(&format.Void{Database: db, Forget: true}); err != nil {
+		return err
+	}
+	return l.Sync(context.Background())
 }
