@@ -82,8 +82,8 @@ func AppendHeader(b []byte, h *Header) []byte {
 	b = be.AppendUint32(b, h.PageSize)
 	b = be.AppendUint32(b, h.PageCount)
 	b = be.AppendUint64(b, uint64(h.Time.UnixMilli()))
-	b = appendPosition(b, h.Pre)
-	b = appendPosition(b, h.Post)
+	b = AppendPosition(b, h.Pre)
+	b = AppendPosition(b, h.Post)
 	p := &h.Place
 	b = append(b, p.BootID[:]...)
 	device := p.Device &^ flagUncounted
@@ -99,7 +99,9 @@ func AppendHeader(b []byte, h *Header) []byte {
 	return be.AppendUint32(b, p.FrameCk[1])
 }
 
-func appendPosition(b []byte, p Position) []byte {
+// AppendPosition appends the 24 bytes of a position, as all formats have them: epoch, TXID and checksum,
+// big-endian.
+func AppendPosition(b []byte, p Position) []byte {
 	b = binary.BigEndian.AppendUint64(b, uint64(p.Epoch))
 	b = binary.BigEndian.AppendUint64(b, uint64(p.TXID))
 	return binary.BigEndian.AppendUint64(b, uint64(p.Checksum))
@@ -124,8 +126,8 @@ func parseHeader(b []byte, h *Header) error {
 	h.PageSize = be.Uint32(b[1:])
 	h.PageCount = be.Uint32(b[5:])
 	h.Time = time.UnixMilli(int64(be.Uint64(b[9:]))).UTC()
-	h.Pre = parsePosition(b[17:])
-	h.Post = parsePosition(b[41:])
+	h.Pre = DecodePosition(b[17:])
+	h.Post = DecodePosition(b[41:])
 	b = b[65:]
 	p := &h.Place
 	copy(p.BootID[:], b)
@@ -141,7 +143,8 @@ func parseHeader(b []byte, h *Header) error {
 	return nil
 }
 
-func parsePosition(b []byte) Position {
+// DecodePosition is the inverse of [AppendPosition]. b must have these bytes at its beginning.
+func DecodePosition(b []byte) Position {
 	be := binary.BigEndian
 	return Position{Epoch(be.Uint64(b)), TXID(be.Uint64(b[8:])), Checksum(be.Uint64(b[16:]))}
 }

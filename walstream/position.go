@@ -159,11 +159,8 @@ var bookmarkEncoding = base32.HexEncoding.WithPadding(base32.NoPadding)
 // around to read its own writes on another node. It carries a check sum of its
 // own, so that a cut or mistyped one is refused.
 func (p Position) Bookmark() string {
-	b := make([]byte, 0, 28)
-	b = binary.BigEndian.AppendUint64(b, uint64(p.Epoch))
-	b = binary.BigEndian.AppendUint64(b, uint64(p.TXID))
-	b = binary.BigEndian.AppendUint64(b, uint64(p.Checksum))
-	b = binary.BigEndian.AppendUint32(b, crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)))
+	b := AppendPosition(make([]byte, 0, 28), p)
+	b = binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 	return bookmarkPrefix + strings.ToLower(bookmarkEncoding.EncodeToString(b))
 }
 
@@ -178,14 +175,10 @@ func ParseBookmark(s string) (Position, error) {
 	if err != nil || len(b) != 28 {
 		return Position{}, fmt.Errorf("parse %q: %w: wrong length or letters", s, ErrBookmark)
 	}
-	if crc32.Checksum(b[:24], crc32.MakeTable(crc32.Castagnoli)) != binary.BigEndian.Uint32(b[24:]) {
+	if crc32.Checksum(b[:24], castagnoli) != binary.BigEndian.Uint32(b[24:]) {
 		return Position{}, fmt.Errorf("parse %q: %w: check sum differs", s, ErrBookmark)
 	}
-	return Position{
-		Epoch:    Epoch(binary.BigEndian.Uint64(b)),
-		TXID:     TXID(binary.BigEndian.Uint64(b[8:])),
-		Checksum: Checksum(binary.BigEndian.Uint64(b[16:])),
-	}, nil
+	return DecodePosition(b), nil
 }
 
 const nameCharacters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-"
@@ -205,11 +198,8 @@ func NameFits(name string, patterns []string) bool {
 }
 
 func parseHex16(s string) (uint64, error) {
-	if len(s) != 16 {
-		return 0, fmt.Errorf("parse %q: want 16 hex digits", s)
-	}
 	n, err := strconv.ParseUint(s, 16, 64)
-	if err != nil {
+	if err != nil || len(s) != 16 {
 		return 0, fmt.Errorf("parse %q: want 16 hex digits", s)
 	}
 	return n, nil

@@ -60,10 +60,8 @@ func (s *slot) append(b []byte) []byte {
 	b = binary.BigEndian.AppendUint16(b, 0)
 	b = binary.BigEndian.AppendUint32(b, s.pageSize)
 	b = binary.BigEndian.AppendUint32(b, s.pageCount)
-	for _, v := range [...]uint64{s.sequence, uint64(s.position.Epoch), uint64(s.position.TXID),
-		uint64(s.position.Checksum)} {
-		b = binary.BigEndian.AppendUint64(b, v)
-	}
+	b = binary.BigEndian.AppendUint64(b, s.sequence)
+	b = walstream.AppendPosition(b, s.position)
 	b = binary.BigEndian.AppendUint32(b, 0)
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b[start:], castagnoli))
 }
@@ -83,11 +81,7 @@ func parseSlot(b []byte) (slot, error) {
 		pageSize:  binary.BigEndian.Uint32(b[12:]),
 		pageCount: binary.BigEndian.Uint32(b[16:]),
 		sequence:  binary.BigEndian.Uint64(b[20:]),
-		position: walstream.Position{
-			Epoch:    walstream.Epoch(binary.BigEndian.Uint64(b[28:])),
-			TXID:     walstream.TXID(binary.BigEndian.Uint64(b[36:])),
-			Checksum: walstream.Checksum(binary.BigEndian.Uint64(b[44:])),
-		},
+		position:  walstream.DecodePosition(b[28:]),
 	}, nil
 }
 

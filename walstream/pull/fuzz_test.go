@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/walstream"
-	"github.com/lsnode/lsnode/walstream/internal/wire"
 	"github.com/lsnode/lsnode/walstream/internal/wiretest"
 )
 
@@ -130,7 +129,7 @@ func FuzzClient(f *testing.F) {
 	f.Add(frames(func(l *link) error {
 		_ = l.send(frameHello, encodeHello(1, 1))
 		_ = l.send(frameRecord, wiretest.Records(f, x)[0])
-		return l.sendNow(frameEnd, wire.AppendPosition(nil, wiretest.At(1, 1)))
+		return l.sendNow(frameEnd, walstream.AppendPosition(nil, wiretest.At(1, 1)))
 	}))
 	f.Add(frames(func(l *link) error {
 		_ = l.send(frameHello, encodeHello(1, 1))
@@ -138,7 +137,7 @@ func FuzzClient(f *testing.F) {
 		_ = l.send(frameDiffer, []byte{1})
 		_ = l.send(framePages, new(walstream.Packer).Append(nil, 2, make([]byte, 512)))
 		_ = l.send(frameSettled, nil)
-		return l.sendNow(frameEnd, wire.AppendPosition(nil, wiretest.At(1, 1)))
+		return l.sendNow(frameEnd, walstream.AppendPosition(nil, wiretest.At(1, 1)))
 	}))
 	dir := f.TempDir()
 	f.Fuzz(func(t *testing.T, b []byte) {

@@ -169,8 +169,8 @@ type sinceRequest struct {
 }
 
 func (q *sinceRequest) encode() []byte {
-	b := wire.AppendPosition(wire.AppendName(nil, q.database), q.after)
-	b = wire.AppendPosition(b, q.until)
+	b := walstream.AppendPosition(wire.AppendName(nil, q.database), q.after)
+	b = walstream.AppendPosition(b, q.until)
 	if q.follow {
 		return append(b, 1)
 	}
@@ -214,8 +214,8 @@ type Head struct {
 }
 
 func (h *Head) encode() []byte {
-	b := wire.AppendPosition(wire.AppendName(nil, h.Database), h.First)
-	return wire.AppendPosition(wire.AppendPosition(b, h.Last), h.Durable)
+	b := walstream.AppendPosition(wire.AppendName(nil, h.Database), h.First)
+	return walstream.AppendPosition(walstream.AppendPosition(b, h.Last), h.Durable)
 }
 
 func decodeHead(b []byte) (Head, error) {

@@ -79,7 +79,7 @@ func (d *donor) run(ctx context.Context, db string) error {
 		}
 		first += n
 	}
-	return d.l.sendNow(frameEnd, wire.AppendPosition(nil, d.snap.Position))
+	return d.l.sendNow(frameEnd, walstream.AppendPosition(nil, d.snap.Position))
 }
 
 // window settles n ranges from first on: hashes, then sums, then pages.

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/walstream"
-	"github.com/lsnode/lsnode/walstream/internal/wire"
 )
 
 // since sends all records after a position, and, if the client follows, those
@@ -54,7 +53,7 @@ func (f *feed) run(ctx context.Context) error {
 			return err
 		}
 		if done || !f.q.follow {
-			return f.l.sendNow(frameEnd, wire.AppendPosition(nil, f.after))
+			return f.l.sendNow(frameEnd, walstream.AppendPosition(nil, f.after))
 		}
 		if err := f.l.flush(); err != nil {
 			return err

@@ -87,7 +87,7 @@ func (s *Sealer) seal(b []byte, db string, post walstream.Position, plain []byte
 	start := len(b)
 	b = append(b, messageVersion, byte(sealedKind))
 	b = binary.BigEndian.AppendUint32(b, keys.newest)
-	b = wire.AppendPosition(b, post)
+	b = walstream.AppendPosition(b, post)
 	aad := s.associated(b[start:], db)
 	nonce := make([]byte, aead.NonceSize())
 	_, _ = rand.Read(nonce) // crypto/rand ends the program rather than fail

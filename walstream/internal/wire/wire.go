@@ -1,5 +1,5 @@
 // Package wire holds what the live stream's messages and the pull protocol's frames are
-// made of.
+// made of. All numbers are big-endian.
 package wire
 
 import (
@@ -19,14 +19,6 @@ const MaxMessage = walstream.MaxRecordSize + 1024
 
 // CRC returns the CRC-32C of some bytes.
 func CRC(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)) }
-
-// AppendPosition appends 24 bytes: epoch, TXID, checksum, big-endian like all
-// numbers of this package.
-func AppendPosition(b []byte, p walstream.Position) []byte {
-	b = binary.BigEndian.AppendUint64(b, uint64(p.Epoch))
-	b = binary.BigEndian.AppendUint64(b, uint64(p.TXID))
-	return binary.BigEndian.AppendUint64(b, uint64(p.Checksum))
-}
 
 // AppendName appends a string of at most 255 bytes, its length before it.
 func AppendName(b []byte, s string) []byte {
@@ -86,7 +78,7 @@ func (r *Reader) U64() uint64 {
 	return 0
 }
 
-// Position takes what [AppendPosition] wrote.
+// Position takes what [walstream.AppendPosition] wrote.
 func (r *Reader) Position() walstream.Position {
 	return walstream.Position{
 		Epoch:    walstream.Epoch(r.U64()),

@@ -100,10 +100,7 @@ func appendEntry(b []byte, e *Entry) []byte {
 	b = be.AppendUint32(appendLocation(b, e.Open.Start), e.Open.Parts)
 	b = be.AppendUint32(b, uint32(len(e.Span.Anchors)))
 	for _, a := range e.Span.Anchors {
-		b = be.AppendUint64(b, uint64(a.Pre.Epoch))
-		b = be.AppendUint64(b, uint64(a.Pre.TXID))
-		b = be.AppendUint64(b, uint64(a.Pre.Checksum))
-		b = appendLocation(b, a.At)
+		b = appendLocation(walstream.AppendPosition(b, a.Pre), a.At)
 	}
 	b = be.AppendUint32(b, uint32(len(e.Voids)))
 	for i := range e.Voids {
@@ -164,13 +161,7 @@ func (r *footerReader) entry() Entry {
 	e.BaseAt, e.End = r.location(), r.location()
 	e.Open.Start, e.Open.Parts = r.location(), be.Uint32(r.take(4))
 	for n := r.count(40); n > 0; n-- {
-		p := r.take(24)
-		pre := walstream.Position{
-			Epoch:    walstream.Epoch(be.Uint64(p)),
-			TXID:     walstream.TXID(be.Uint64(p[8:])),
-			Checksum: walstream.Checksum(be.Uint64(p[16:])),
-		}
-		e.Span.Anchors = append(e.Span.Anchors, Anchor{pre, r.location()})
+		e.Span.Anchors = append(e.Span.Anchors, Anchor{walstream.DecodePosition(r.take(24)), r.location()})
 	}
 	for n := r.count(34); n > 0; n-- {
 		e.Voids = append(e.Voids, Interval{r.location(), r.location(), r.header()})
