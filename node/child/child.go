@@ -2,6 +2,7 @@ package child
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -58,14 +59,10 @@ type Child struct {
 
 // New returns an application that is not running.
 func New(config Config) *Child {
-	if config.Grace == 0 {
-		config.Grace = 5 * time.Second
-	}
+	config.Grace = cmp.Or(config.Grace, 5*time.Second)
+	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
 	if config.Group == nil {
 		config.Group = func(int) {}
-	}
-	if config.Logger == nil {
-		config.Logger = slog.New(slog.DiscardHandler)
 	}
 	return &Child{config: config, change: make(chan struct{})}
 }

@@ -1,6 +1,7 @@
 package events
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"sync"
@@ -14,19 +15,6 @@ type Options struct {
 	Notable int          // events other than commits that are kept; default 2048
 	Commits int          // commits that are kept; default 1024
 	Logger  *slog.Logger // gets what goes wrong with the file; default none
-}
-
-func (o Options) withDefaults() Options {
-	if o.Notable == 0 {
-		o.Notable = 2048
-	}
-	if o.Commits == 0 {
-		o.Commits = 1024
-	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
-	return o
 }
 
 // Log is the events of one node. A nil *Log takes events and keeps none. It is
@@ -47,7 +35,9 @@ type Log struct {
 // damaged costs events, never the start; only one that can't be written to, or
 // that a later version has written, is an error.
 func Open(o Options) (*Log, error) {
-	o = o.withDefaults()
+	o.Notable = cmp.Or(o.Notable, 2048)
+	o.Commits = cmp.Or(o.Commits, 1024)
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	l := &Log{options: o, next: 1, more: make(chan struct{}), audience: audience{came: make(chan struct{}, 1)}}
 	l.notable.size, l.commits.size = o.Notable, o.Commits
 	if o.Path == "" {

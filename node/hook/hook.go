@@ -1,6 +1,7 @@
 package hook
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,14 +67,10 @@ func New(config Config, demote Event) (*Runner, error) {
 	if !some {
 		return nil, nil
 	}
-	if config.Timeout == 0 {
-		config.Timeout = 30 * time.Second
-	}
+	config.Timeout = cmp.Or(config.Timeout, 30*time.Second)
+	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
 	if config.Failed == nil {
 		config.Failed = func(Kind, error) {}
-	}
-	if config.Logger == nil {
-		config.Logger = slog.New(slog.DiscardHandler)
 	}
 	r := &Runner{config: config, more: make(chan struct{}, 1), last: Demote}
 	if config.Marker == "" {

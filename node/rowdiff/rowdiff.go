@@ -1,6 +1,7 @@
 package rowdiff
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -49,9 +50,7 @@ func (r Report) Equal() bool { return r.Schema == 0 && len(r.Tables) == 0 }
 // the report, and keeps nothing else from being compared. Errors: a database
 // can't be read or copied, or out can't be written, or ctx ends.
 func Compare(ctx context.Context, kept, now string, out Out, o Options) (report Report, err error) {
-	if o.Limit == 0 {
-		o.Limit = 100
-	}
+	o.Limit = cmp.Or(o.Limit, 100)
 	if o.Dir == "" && os.Getenv("TMPDIR") == "" {
 		if info, err := os.Stat("/var/tmp"); err == nil && info.IsDir() {
 			o.Dir = "/var/tmp"

@@ -1,6 +1,7 @@
 package pull
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,16 +28,6 @@ type ClientConfig struct {
 	Logger *slog.Logger
 }
 
-func (c ClientConfig) withDefaults() ClientConfig {
-	if c.Stall <= 0 {
-		c.Stall = 30 * time.Second
-	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
-	return c
-}
-
 // Client pulls from one node. Many calls may run at once, each on a connection of its own. After a
 // [Client.Since] that does not follow, the connection stays for a moment, for the next one: a follower of a thousand
 // databases asks for each when a term begins, and a handshake costs more than the answer.
@@ -52,7 +43,9 @@ const idleFor = 500 * time.Millisecond
 
 // NewClient returns a client; it doesn't connect. cfg.Dial must be set.
 func NewClient(cfg ClientConfig) *Client {
-	return &Client{cfg: cfg.withDefaults(), idle: map[*link]*time.Timer{}}
+	cfg.Stall = cmp.Or(cfg.Stall, 30*time.Second)
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	return &Client{cfg: cfg, idle: map[*link]*time.Timer{}}
 }
 
 // Heads returns where the node's log stands, for all its databases.

@@ -1,6 +1,7 @@
 package pull
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -80,28 +81,6 @@ type ServerConfig struct {
 	Logger *slog.Logger
 }
 
-func (c ServerConfig) withDefaults() (ServerConfig, error) {
-	if c.Stall <= 0 {
-		c.Stall = 30 * time.Second
-	}
-	if c.PingInterval <= 0 {
-		c.PingInterval = 5 * time.Second
-	}
-	if c.MaxRepairs <= 0 {
-		c.MaxRepairs = 4
-	}
-	if c.SnapshotAge <= 0 {
-		c.SnapshotAge = time.Minute
-	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
-	if c.Log == nil || c.Snapshot == nil {
-		return c, errors.New("make pull server: log or snapshots missing")
-	}
-	return c, nil
-}
-
 // Server answers the pull requests of other nodes from this node's log and
 // databases. It keeps no state between requests.
 type Server struct {
@@ -111,10 +90,14 @@ type Server struct {
 
 // NewServer returns a server; it starts nothing.
 func NewServer(cfg ServerConfig) (*Server, error) {
-	cfg, err := cfg.withDefaults()
-	if err != nil {
-		return nil, err
+	if cfg.Log == nil || cfg.Snapshot == nil {
+		return nil, errors.New("make pull server: log or snapshots missing")
 	}
+	cfg.Stall = cmp.Or(cfg.Stall, 30*time.Second)
+	cfg.PingInterval = cmp.Or(cfg.PingInterval, 5*time.Second)
+	cfg.MaxRepairs = cmp.Or(cfg.MaxRepairs, 4)
+	cfg.SnapshotAge = cmp.Or(cfg.SnapshotAge, time.Minute)
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	return &Server{cfg: cfg, repairs: make(chan struct{}, cfg.MaxRepairs)}, nil
 }
 

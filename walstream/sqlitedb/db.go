@@ -1,6 +1,7 @@
 package sqlitedb
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,13 +36,6 @@ type Options struct {
 	Shared bool
 }
 
-func (o Options) withDefaults() Options {
-	if o.BusyTimeout <= 0 {
-		o.BusyTimeout = 2 * time.Second
-	}
-	return o
-}
-
 // DB is the one owner of what this process has open of a database. Its methods
 // may be called by several goroutines.
 type DB struct {
@@ -71,7 +65,7 @@ type DB struct {
 // nothing else open of it, and has opened nothing of it outside SQLite while
 // SQLite had.
 func Open(ctx context.Context, path string, o Options) (_ *DB, err error) {
-	o = o.withDefaults()
+	o.BusyTimeout = cmp.Or(o.BusyTimeout, 2*time.Second)
 	db := &DB{path: path, busy: o.BusyTimeout, shared: o.Shared, writing: make(chan struct{}, 1)}
 	db.mu.conns = map[*Conn]struct{}{}
 	defer func() {

@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,28 +24,13 @@ type BrokerConfig struct {
 	// StallTimeout is how long one write to a follower may take before its
 	// connection is closed. Default 5s.
 	StallTimeout time.Duration
-	// PingInterval is how often an idle follower is asked for a sign of life;
-	// two missing answers close its connection. Default 2s.
-	PingInterval time.Duration
 	// Logger gets what the broker has to say. Default: nothing is logged.
 	Logger *slog.Logger
 }
 
-func (c BrokerConfig) withDefaults() BrokerConfig {
-	if c.MaxPending <= 0 {
-		c.MaxPending = 32 << 20
-	}
-	if c.StallTimeout <= 0 {
-		c.StallTimeout = 5 * time.Second
-	}
-	if c.PingInterval <= 0 {
-		c.PingInterval = 2 * time.Second
-	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
-	return c
-}
+// brokerPing is how often an idle follower is asked for a sign of life; two missing answers close its
+// connection.
+const brokerPing = 2 * time.Second
 
 // ErrClosed says that a broker, publisher or client was closed.
 var ErrClosed = errors.New("closed")
@@ -65,7 +51,9 @@ type Broker struct {
 
 // NewBroker starts a NATS server that listens nowhere. It runs until Close.
 func NewBroker(cfg BrokerConfig) (*Broker, error) {
-	cfg = cfg.withDefaults()
+	cfg.MaxPending = cmp.Or(cfg.MaxPending, 32<<20)
+	cfg.StallTimeout = cmp.Or(cfg.StallTimeout, 5*time.Second)
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	srv, err := server.NewServer(&server.Options{
 		ServerName:          "lsnode",
 		DontListen:          true,
@@ -76,7 +64,7 @@ func NewBroker(cfg BrokerConfig) (*Broker, error) {
 		MaxPayload:          wire.MaxMessage,
 		MaxPending:          cfg.MaxPending,
 		WriteDeadline:       cfg.StallTimeout,
-		PingInterval:        cfg.PingInterval,
+		PingInterval:        brokerPing,
 		MaxPingsOut:         2,
 		MaxClosedClients:    16,
 		NoFastProducerStall: true, // a slow follower must not slow the publisher

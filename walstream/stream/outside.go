@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,11 +29,6 @@ type ExternalConfig struct {
 	Cluster string
 	// Sealer seals and opens messages. Required: others may use that server.
 	Sealer *Sealer
-	// Timeout bounds one attempt to connect and one write. Default 5s.
-	Timeout time.Duration
-	// Queue is how many bytes wait for a slow server before messages are
-	// dropped. Default 16 MiB.
-	Queue int
 	// Logger gets when the connection is lost and found. Default: nothing is logged.
 	Logger *slog.Logger
 	// Troubles are told what goes wrong. Default: new ones, which only Logger gets.
@@ -42,21 +38,11 @@ type ExternalConfig struct {
 }
 
 func (c ExternalConfig) withDefaults() (ExternalConfig, error) {
-	if c.Timeout <= 0 {
-		c.Timeout = 5 * time.Second
-	}
-	if c.Queue <= 0 {
-		c.Queue = 16 << 20
-	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.Troubles == nil {
 		c.Troubles = NewTroubles(c.URL, c.Logger)
 	}
-	if c.look <= 0 {
-		c.look = 2 * time.Second
-	}
+	c.look = cmp.Or(c.look, 2*time.Second)
 	switch {
 	case c.URL == "":
 		return c, errors.New("no URL")
@@ -82,6 +68,10 @@ func ConnectPublisher(cfg ExternalConfig) (*Publisher, error) {
 }
 
 const (
+	// outsideTimeout bounds one attempt to connect and one write.
+	outsideTimeout = 5 * time.Second
+	// queueBytes is how much waits for a slow server before messages are dropped.
+	queueBytes = 16 << 20
 	// redialWait is between two attempts to connect.
 	redialWait = 500 * time.Millisecond
 	// reconnects is how often the client tries each server that it knows, also those
@@ -114,7 +104,7 @@ type outside struct {
 func newOutside(cfg ExternalConfig, hand func(*nats.Conn, string, []byte) error) *outside {
 	ctx, stop := context.WithCancel(context.Background())
 	o := &outside{cfg: cfg, stop: stop, done: make(chan struct{}), tried: make(chan struct{}), denied: map[string]bool{}}
-	o.queue = newSendQueue(cfg.Queue, func(subj string, data []byte) error {
+	o.queue = newSendQueue(queueBytes, func(subj string, data []byte) error {
 		<-o.tried
 		o.sending.Lock()
 		defer o.sending.Unlock()
@@ -187,8 +177,8 @@ func (o *outside) replace(nc *nats.Conn) {
 // connect connects once. lost is closed when the client has given up for good: after the
 // same refusal twice, or when none of its servers can be reached for a while.
 func (o *outside) connect(ctx context.Context, lost chan struct{}) (*nats.Conn, error) {
-	return o.cfg.Login.Dial(ctx, o.cfg.URL, o.cfg.Timeout,
-		nats.Name("lsnode publisher"), nats.FlusherTimeout(o.cfg.Timeout),
+	return o.cfg.Login.Dial(ctx, o.cfg.URL, outsideTimeout,
+		nats.Name("lsnode publisher"), nats.FlusherTimeout(outsideTimeout),
 		nats.MaxReconnects(reconnects), nats.ReconnectWait(redialWait),
 		nats.ReconnectBufSize(-1), // a late message is a useless one
 		nats.NoCallbacksAfterClientClose(),
@@ -269,7 +259,7 @@ func (o *outside) tryDenied(nc *nats.Conn) {
 		nowhere := &walstream.Header{Database: db, Kind: walstream.KindBase, Time: time.Now()}
 		message := o.cfg.Sealer.seal(nil, db, nowhere.Post, encodeNotice(nil, Standing, nowhere))
 		before := nc.LastError()
-		if nc.Publish(subj, message) != nil || nc.FlushTimeout(o.cfg.Timeout) != nil || nc.LastError() != before {
+		if nc.Publish(subj, message) != nil || nc.FlushTimeout(outsideTimeout) != nil || nc.LastError() != before {
 			return // denied still, or nothing can be said
 		}
 		o.mu.Lock()

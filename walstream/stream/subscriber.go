@@ -54,18 +54,10 @@ type SubscriberConfig struct {
 }
 
 func (c SubscriberConfig) withDefaults() (SubscriberConfig, error) {
-	if c.Pending <= 0 {
-		c.Pending = 64 << 20
-	}
-	if c.Timeout <= 0 {
-		c.Timeout = 5 * time.Second
-	}
-	if c.PingInterval <= 0 {
-		c.PingInterval = 2 * time.Second
-	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Pending = cmp.Or(c.Pending, 64<<20)
+	c.Timeout = cmp.Or(c.Timeout, 5*time.Second)
+	c.PingInterval = cmp.Or(c.PingInterval, 2*time.Second)
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.Troubles == nil {
 		c.Troubles = NewTroubles(c.URL, c.Logger)
 	}

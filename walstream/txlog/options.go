@@ -1,6 +1,7 @@
 package txlog
 
 import (
+	"cmp"
 	"errors"
 	"log/slog"
 	"time"
@@ -26,9 +27,7 @@ func (o Options) withDefaults(dir string) Options {
 	if o.SegmentSize <= 0 {
 		o.SegmentSize = 64 << 20
 	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if o.Synced == nil {
 		o.Synced = func(time.Duration) {}
 	}
