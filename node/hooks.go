@@ -10,6 +10,7 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/node/events"
 	"github.com/lsnode/lsnode/node/hook"
+	"github.com/lsnode/lsnode/walstream/nudge"
 )
 
 // stepDownWait bounds an attempt to hand over after a hook has failed.
@@ -47,10 +48,7 @@ func (n *Node) hookEvent(kind hook.Kind, primary string, epoch uint64) hook.Even
 func (n *Node) hookFailed(kind hook.Kind, err error) {
 	n.shared.Events.Add(events.Event{Type: events.Hook, Change: events.ChangeFailed, Reason: err.Error()})
 	if kind == hook.Promote && n.cfg.Hooks.Failure == HookStepDown {
-		select {
-		case n.promoteFailed <- struct{}{}:
-		default:
-		}
+		nudge.Send(n.promoteFailed)
 	}
 }
 

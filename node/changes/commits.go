@@ -8,6 +8,7 @@ import (
 	"github.com/lsnode/lsnode/node/database"
 	"github.com/lsnode/lsnode/node/events"
 	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/nudge"
 )
 
 // Movers are the databases that have moved since that was last told. It is safe
@@ -30,10 +31,7 @@ func (m *Movers) Add(d *database.Database) {
 	m.mu.Lock()
 	m.all = append(m.all, d)
 	m.mu.Unlock()
-	select {
-	case m.wake <- struct{}{}:
-	default:
-	}
+	nudge.Send(m.wake)
 }
 
 // take returns those that have moved; whoever moves from now on is told anew.

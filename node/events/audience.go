@@ -3,6 +3,8 @@ package events
 import (
 	"sync"
 	"time"
+
+	"github.com/lsnode/lsnode/walstream/nudge"
 )
 
 // audience is who follows commits. What they touch takes some work to find out, which nobody does for
@@ -24,10 +26,7 @@ func (l *Log) Attend() (leave func()) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.present++; a.present == 1 {
-		select {
-		case a.came <- struct{}{}:
-		default:
-		}
+		nudge.Send(a.came)
 	}
 	return sync.OnceFunc(func() {
 		a.mu.Lock()

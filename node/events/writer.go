@@ -3,6 +3,8 @@ package events
 import (
 	"log/slog"
 	"sync"
+
+	"github.com/lsnode/lsnode/walstream/nudge"
 )
 
 // keeper is where events are kept over a restart. One goroutine uses it.
@@ -56,10 +58,7 @@ func (w *writer) take(e Event) {
 		// A disk that takes so long has lost the older ones: they are not kept then.
 		w.pending = w.pending[max(0, len(w.pending)-w.most):]
 	}
-	select {
-	case w.wake <- struct{}{}:
-	default:
-	}
+	nudge.Send(w.wake)
 }
 
 func (w *writer) next() (events []Event, newest uint64, closed bool) {
@@ -116,10 +115,7 @@ func (w *writer) close() error {
 	w.mu.Lock()
 	w.closed = true
 	w.mu.Unlock()
-	select {
-	case w.wake <- struct{}{}:
-	default:
-	}
+	nudge.Send(w.wake)
 	<-w.done
 	return w.err
 }

@@ -10,6 +10,8 @@ import (
 	"os"
 	"sync"
 	"time"
+
+	"github.com/lsnode/lsnode/walstream/nudge"
 )
 
 // Kind is what has happened.
@@ -106,10 +108,7 @@ func (r *Runner) Tell(e Event) {
 		r.config.Logger.Warn("commands take too long: some are not run", "event", r.queue[0].Kind)
 		r.queue = r.queue[excess:]
 	}
-	select {
-	case r.more <- struct{}{}:
-	default:
-	}
+	nudge.Send(r.more)
 }
 
 // next takes an event from the queue.

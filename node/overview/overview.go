@@ -12,6 +12,7 @@ import (
 	"github.com/lsnode/lsnode/node/archives"
 	"github.com/lsnode/lsnode/node/database"
 	"github.com/lsnode/lsnode/node/roles"
+	"github.com/lsnode/lsnode/walstream/nudge"
 )
 
 // New returns overviews of which nothing was gathered yet.
@@ -108,10 +109,7 @@ type Overviews struct {
 
 // Overview returns what all nodes say, beside what this one knows.
 func (o *Overviews) Overview(ctx context.Context, status func(context.Context) api.Status) api.Overview {
-	select {
-	case o.wanted <- struct{}{}:
-	default:
-	}
+	nudge.Send(o.wanted)
 	o.gathering.Lock()
 	if time.Since(o.at) > overviewFresh {
 		o.nodes, o.at = o.gather(context.WithoutCancel(ctx)), time.Now()

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lsnode/lsnode/walstream/nudge"
 )
 
 // What wakes a capture. A file that goes on telling of writes though its capture knows is
@@ -221,12 +223,7 @@ func (w *Watcher) Watch(wal, db *os.File) *Target {
 }
 
 // Wake makes a value ready in C.
-func (t *Target) Wake() {
-	select {
-	case t.C <- struct{}{}:
-	default:
-	}
-}
+func (t *Target) Wake() { nudge.Send(t.C) }
 
 // Nap sleeps for less than a millisecond, in the kernel: a timer of the runtime
 // takes a whole one when the process is idle, which is most of the time that a

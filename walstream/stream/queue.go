@@ -1,6 +1,10 @@
 package stream
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/lsnode/lsnode/walstream/nudge"
+)
 
 // sendQueue holds messages for a NATS server outside the process, whose writes
 // may block, and drops what would make it hold too many bytes. It owns one
@@ -40,7 +44,7 @@ func (q *sendQueue) put(subject string, data []byte) bool {
 	q.mu.waiting = append(q.mu.waiting, queued{subject, data})
 	q.mu.bytes += len(data)
 	q.mu.Unlock()
-	q.signal()
+	nudge.Send(q.wake)
 	return true
 }
 
@@ -49,15 +53,8 @@ func (q *sendQueue) close() {
 	q.mu.Lock()
 	q.mu.closed = true
 	q.mu.Unlock()
-	q.signal()
+	nudge.Send(q.wake)
 	<-q.done
-}
-
-func (q *sendQueue) signal() {
-	select {
-	case q.wake <- struct{}{}:
-	default:
-	}
 }
 
 func (q *sendQueue) loop() {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/lsnode/lsnode/walstream/nudge"
 	"github.com/lsnode/lsnode/walstream/txlog/format"
 )
 
@@ -33,7 +34,7 @@ func (l *Log) Sync(ctx context.Context) error {
 	}
 	r := l.mu.round
 	l.mu.Unlock()
-	l.wake()
+	nudge.Send(l.kick)
 	select {
 	case <-r.done:
 		return r.err
@@ -46,13 +47,6 @@ func (l *Log) Sync(ctx context.Context) error {
 func (l *Log) syncedLocked() bool {
 	tail := l.tailLocked()
 	return format.Location{Seg: tail.no, Off: tail.end} == l.mu.durable
-}
-
-func (l *Log) wake() {
-	select {
-	case l.kick <- struct{}{}:
-	default:
-	}
 }
 
 // syncLoop syncs for all who wait, and seals segments. Open starts it; Close

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/lsnode/lsnode/walstream/nudge"
 	"github.com/lsnode/lsnode/walstream/txlog/format"
 )
 
@@ -94,7 +95,7 @@ func (l *Log) rotate(old *segment) (*segment, error) {
 	// A new slice: readers keep stretches of the old one.
 	l.mu.segs = append(slices.Clip(l.mu.segs), s)
 	l.mu.Unlock()
-	l.wake()
+	nudge.Send(l.kick)
 	return s, nil
 }
 
