@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/aligned"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/backoff"
 	"github.com/lsnode/lsnode/node/events"
 	"github.com/lsnode/lsnode/node/guard"
 )
@@ -77,9 +77,7 @@ func (n *Node) tellGuard(ctx context.Context) {
 // nil when ctx ends.
 func (n *Node) heedGuard(ctx context.Context, epoch uint64) error {
 	for !n.shared.Guard.Fenced(epoch) {
-		select {
-		case <-aligned.After(guardLook):
-		case <-ctx.Done():
+		if !backoff.SleepAligned(ctx, guardLook) {
 			return nil
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/backoff"
 	"github.com/lsnode/lsnode/node/databases"
 	"github.com/lsnode/lsnode/node/following"
 	"github.com/lsnode/lsnode/node/roles"
@@ -128,12 +129,8 @@ func (n *Node) Unregister(ctx context.Context, name string) error {
 	if err := n.cluster.RemoveDatabase(ctx, name); err != nil {
 		return fmt.Errorf("unregister %s: %w", name, translate(err))
 	}
-	tick := time.NewTicker(maintainLook)
-	defer tick.Stop()
 	for n.databases.Known(name) != nil {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, maintainLook) {
 			return fmt.Errorf("unregister %s: it is, and wait until it is closed here: %w", name, ctx.Err())
 		}
 	}

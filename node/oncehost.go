@@ -11,6 +11,7 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/backoff"
 	"github.com/lsnode/lsnode/node/databases"
 	"github.com/lsnode/lsnode/node/once"
 	"github.com/lsnode/lsnode/walstream"
@@ -98,9 +99,7 @@ func (h onceHost) Mark(ctx context.Context, db string) (string, error) {
 		} else if st, there := os.Stat(path); errors.Is(there, os.ErrNotExist) || there == nil && st.Size() == 0 {
 			return "", nil // a reader makes an empty one
 		}
-		select {
-		case <-time.After(databases.OpenLook):
-		case <-wait.Done():
+		if !backoff.Sleep(wait, databases.OpenLook) {
 			return "", err
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/aligned"
+	"github.com/lsnode/lsnode/node/backoff"
 	"github.com/lsnode/lsnode/node/database/local"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/txlog"
@@ -24,12 +24,7 @@ const (
 func (n *Node) upkeep(ctx context.Context) error {
 	var moves uint64
 	var movedAt time.Time
-	for round := 0; ; round++ {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-aligned.After(upkeepInterval):
-		}
+	for round := 0; backoff.SleepAligned(ctx, upkeepInterval); round++ {
 		if now := n.shared.TXLog.Moves(); now != moves {
 			moves, movedAt = now, time.Now()
 		}
@@ -47,6 +42,7 @@ func (n *Node) upkeep(ctx context.Context) error {
 		}
 		n.trimLog(ctx)
 	}
+	return nil
 }
 
 // trimLog drops what the log's bound on bytes does not leave room for, the oldest

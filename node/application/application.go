@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/node/backoff"
 	"github.com/lsnode/lsnode/node/child"
 	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/databases"
@@ -102,8 +103,6 @@ func (a *Application) startOnceThere(ctx context.Context) {
 	if a.Config.ExecRestart == config.RestartPromote && !a.awaitPart(ctx) {
 		return
 	}
-	tick := time.NewTicker(databases.OpenLook)
-	defer tick.Stop()
 	for told := false; a.Cluster.Role() != cluster.RolePrimary; told = true {
 		missing := a.Databases.Missing()
 		if len(missing) == 0 && (a.Config.DBDir == "" || len(a.Databases.Names()) > 0) {
@@ -112,9 +111,7 @@ func (a *Application) startOnceThere(ctx context.Context) {
 		if !told {
 			a.Shared.Logger.Info("the application is started once its databases' copies are there", "databases", missing)
 		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, databases.OpenLook) {
 			return
 		}
 	}
@@ -128,12 +125,8 @@ func (a *Application) startOnceThere(ctx context.Context) {
 func (a *Application) awaitPart(ctx context.Context) bool {
 	wait, cancel := context.WithTimeout(ctx, partWait)
 	defer cancel()
-	tick := time.NewTicker(databases.OpenLook)
-	defer tick.Stop()
 	for a.Cluster.Role() != cluster.RoleFollower && !a.Roles.Opened() {
-		select {
-		case <-tick.C:
-		case <-wait.Done():
+		if !backoff.Sleep(wait, databases.OpenLook) {
 			return ctx.Err() == nil
 		}
 	}

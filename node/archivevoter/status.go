@@ -8,6 +8,7 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/backoff"
 	"github.com/lsnode/lsnode/node/config"
 )
 
@@ -25,9 +26,7 @@ func (v *Archive) Wish(ctx context.Context) {
 			v.Shared.Logger.Info("the archive's vote is not changed yet", "wanted", *v.Config.ArchiveVotes, "reason", err)
 			last = text
 		}
-		select {
-		case <-time.After(wishAgain):
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, wishAgain) {
 			return
 		}
 	}

@@ -8,12 +8,7 @@ import (
 
 // Wait waits, unless ctx ends first, and returns the next wait.
 func Wait(ctx context.Context, wait time.Duration) time.Duration {
-	timer := time.NewTimer(wait)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-	case <-timer.C:
-	}
+	Sleep(ctx, wait)
 	return min(2*wait, Longest)
 }
 

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lsnode/lsnode/node/backoff"
 	"github.com/lsnode/lsnode/node/database"
 	"github.com/lsnode/lsnode/node/events"
 	"github.com/lsnode/lsnode/walstream"
@@ -88,10 +89,8 @@ func (m *Movers) Run(ctx context.Context, log *events.Log) error {
 			}
 			log.Add(e)
 		}
-		select {
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, max(commitInterval, tablesShare*time.Since(begun))) {
 			return nil
-		case <-time.After(max(commitInterval, tablesShare*time.Since(begun))):
 		}
 	}
 }

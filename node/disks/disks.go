@@ -16,9 +16,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/aligned"
-	"github.com/lsnode/lsnode/node/api"
 	"golang.org/x/sys/unix"
+
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/backoff"
 )
 
 const (
@@ -55,10 +56,7 @@ func New(dirs func() []string) *Disks { return &Disks{dirs: dirs, try: try} }
 func (d *Disks) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		d.look()
-		select {
-		case <-ctx.Done():
-		case <-aligned.After(Every):
-		}
+		backoff.SleepAligned(ctx, Every)
 	}
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/backoff"
 	"github.com/lsnode/lsnode/node/roles"
 )
 
@@ -79,16 +80,8 @@ func (d *Driller) Answer(ctx context.Context, from string, body []byte) (any, er
 func (d *Driller) awaitExpendable(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, drillPatience)
 	defer cancel()
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
 	for {
-		err := d.expendable()
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if err := d.expendable(); err == nil || !backoff.Sleep(ctx, time.Millisecond) {
 			return err
 		}
 	}

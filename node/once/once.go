@@ -9,6 +9,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/backoff"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -104,9 +105,7 @@ func follow(ctx context.Context, h Host, ask api.Once, tell func(api.OnceStep) e
 		if err == nil {
 			break
 		}
-		select {
-		case <-time.After(look):
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, look) {
 			return err
 		}
 	}
@@ -124,9 +123,7 @@ func follow(ctx context.Context, h Host, ask api.Once, tell func(api.OnceStep) e
 			if err == nil {
 				break
 			}
-			select { // this node does not know the database yet
-			case <-time.After(look):
-			case <-ctx.Done():
+			if !backoff.Sleep(ctx, look) { // this node does not know the database yet
 				return err
 			}
 		}

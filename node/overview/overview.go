@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/aligned"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/archives"
+	"github.com/lsnode/lsnode/node/backoff"
 	"github.com/lsnode/lsnode/node/database"
 	"github.com/lsnode/lsnode/node/roles"
 	"github.com/lsnode/lsnode/walstream/nudge"
@@ -68,14 +68,10 @@ func worstLag(databases []*database.Database, now time.Time) float64 {
 
 // KeepLag notes this node's lag every lagStep, until ctx ends.
 func (o *Overviews) KeepLag(ctx context.Context) error {
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-aligned.After(lagStep):
-			o.lags.add(worstLag(o.Databases.All(), time.Now()))
-		}
+	for backoff.SleepAligned(ctx, lagStep) {
+		o.lags.add(worstLag(o.Databases.All(), time.Now()))
 	}
+	return nil
 }
 
 // own is what this node says of itself.
@@ -170,10 +166,8 @@ func (o *Overviews) KeepRestorable(ctx context.Context) error {
 		if slices.ContainsFunc(now, func(r api.Restorable) bool { return r.To.IsZero() }) {
 			again = restorableSoon
 		}
-		select {
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, again) {
 			return nil
-		case <-time.After(again):
 		}
 	}
 	return nil

@@ -10,9 +10,10 @@ import (
 	"os"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/aligned"
-	"github.com/lsnode/lsnode/node/config"
 	"golang.org/x/sys/unix"
+
+	"github.com/lsnode/lsnode/node/backoff"
+	"github.com/lsnode/lsnode/node/config"
 )
 
 const (
@@ -29,9 +30,7 @@ const (
 func pollDirectory(ctx context.Context, changed func() []string) error {
 	for {
 		changed()
-		select {
-		case <-aligned.After(directoryPoll):
-		case <-ctx.Done():
+		if !backoff.SleepAligned(ctx, directoryPoll) {
 			return nil
 		}
 	}
@@ -72,9 +71,7 @@ func watchDirectory(ctx context.Context, dir string, changed func() []string) (e
 				return err
 			}
 		}
-		select {
-		case <-time.After(min(directoryRest*time.Since(began), directoryPoll)):
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, min(directoryRest*time.Since(began), directoryPoll)) {
 			return nil
 		}
 		for news := false; !news; {

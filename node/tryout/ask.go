@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/node/backoff"
 )
 
 // ErrNobody: no other node could restore it, for reasons that need not be the archive's.
@@ -57,9 +58,7 @@ func askOne(ctx context.Context, node string, call Call, q Request) (restore.Res
 		case heard.IsZero() || time.Since(heard) > patience:
 			return restore.Result{}, err
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, pause) {
 			return restore.Result{}, ctx.Err()
 		}
 	}

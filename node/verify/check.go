@@ -87,12 +87,7 @@ func (v *Verifier) Audit(ctx context.Context) error {
 		}
 		// Small databases are read at once; the round takes its time all the same.
 		wait := max(auditIdle, v.Config.AuditInterval-time.Since(began))
-		timer := time.NewTimer(min(wait, v.Config.AuditInterval+auditIdle))
-		select {
-		case <-ctx.Done():
-		case <-timer.C:
-		}
-		timer.Stop()
+		backoff.Sleep(ctx, min(wait, v.Config.AuditInterval+auditIdle))
 	}
 	return nil
 }
@@ -109,12 +104,7 @@ func (v *Verifier) slowly(ctx context.Context, _ time.Duration) {
 	if bytes <= local.ExamineBytes {
 		return
 	}
-	timer := time.NewTimer(time.Duration(float64(v.Config.AuditInterval) * local.ExamineBytes / float64(bytes)))
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-	case <-timer.C:
-	}
+	backoff.Sleep(ctx, time.Duration(float64(v.Config.AuditInterval)*local.ExamineBytes/float64(bytes)))
 }
 
 // ExamineWritten looks at a file that somebody has written to, and has it repaired.

@@ -1,0 +1,23 @@
+package backoff
+
+import (
+	"context"
+	"time"
+
+	"github.com/lsnode/lsnode/cluster/aligned"
+)
+
+// Sleep waits for d. It returns false if ctx ends first.
+func Sleep(ctx context.Context, d time.Duration) bool { return until(ctx, time.After(d)) }
+
+// SleepAligned is [Sleep] for what is done every d: see [aligned.After].
+func SleepAligned(ctx context.Context, d time.Duration) bool { return until(ctx, aligned.After(d)) }
+
+func until(ctx context.Context, due <-chan time.Time) bool {
+	select {
+	case <-due:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
