@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/durable"
 	"github.com/lsnode/lsnode/walstream/internal/wire"
 	"github.com/lsnode/lsnode/walstream/pagesum"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
@@ -263,25 +264,21 @@ func (s *Spool) flush() error {
 	for i, sum := range sums {
 		s.hold(s.first+uint32(i), sum)
 	}
-	return s.writeOut(off, int64(len(run)))
+	s.writeOut(off, int64(len(run)))
+	return nil
 }
 
 // writeOut lets the kernel begin to write what will have to be on disk in the end,
 // if many pages in a row make up a new copy.
-func (s *Spool) writeOut(off, length int64) error {
+func (s *Spool) writeOut(off, length int64) {
 	if off != s.outTo {
 		s.outFrom = off
 	}
 	s.outTo = off + length
-	if s.outTo-s.outFrom < writeOutBytes {
-		return nil
+	if s.outTo-s.outFrom >= writeOutBytes {
+		durable.BeginSync(s.pages, s.outFrom, s.outTo-s.outFrom)
+		s.outFrom = s.outTo
 	}
-	err := unix.SyncFileRange(int(s.pages.Fd()), s.outFrom, s.outTo-s.outFrom, unix.SYNC_FILE_RANGE_WRITE)
-	s.outFrom = s.outTo
-	if err != nil {
-		return fmt.Errorf("write out pages: %w", err)
-	}
-	return nil
 }
 
 // hold notes the checksum of a page that is held; 0: it is not.
