@@ -86,7 +86,7 @@ func (l Login) Dial(ctx context.Context, servers string, timeout time.Duration,
 		return nil, err
 	}
 	options = append(options, nats.Timeout(timeout), nats.PingInterval(2*time.Second), nats.MaxPingsOutstanding(2),
-		nats.SkipHostLookup(), nats.SetCustomDialer(boundDialer{ctx, timeout}))
+		nats.SkipHostLookup(), nats.SetCustomDialer(boundDialer{ctx, timeout, new(net.Dialer).DialContext}))
 	nc, err := nats.Connect(servers, append(options, more...)...)
 	var bad *url.Error
 	if errors.As(err, &bad) {
@@ -95,25 +95,23 @@ func (l Login) Dial(ctx context.Context, servers string, timeout time.Duration,
 	return nc, err
 }
 
-// boundDialer makes connections that end with ctx.
+// boundDialer makes connections that end with ctx: the client itself waits for a silent server until its
+// timeout, whoever wants to end it.
 type boundDialer struct {
 	ctx     context.Context
 	timeout time.Duration
+	dial    func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
 // Dial implements nats.CustomDialer.
 func (d boundDialer) Dial(network, address string) (net.Conn, error) {
-	conn, err := (&net.Dialer{Timeout: d.timeout}).DialContext(d.ctx, network, address)
+	ctx, cancel := context.WithTimeout(d.ctx, d.timeout)
+	defer cancel()
+	conn, err := d.dial(ctx, network, address)
 	if err != nil {
 		return nil, err
 	}
-	return bound(d.ctx, conn), nil
-}
-
-// bound has a connection end with ctx: the client itself waits for a silent server until its
-// timeout, whoever wants to end it.
-func bound(ctx context.Context, conn net.Conn) net.Conn {
-	return &boundConn{Conn: conn, unbind: context.AfterFunc(ctx, func() { conn.Close() })}
+	return &boundConn{Conn: conn, unbind: context.AfterFunc(d.ctx, func() { conn.Close() })}, nil
 }
 
 type boundConn struct {

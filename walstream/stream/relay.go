@@ -24,21 +24,19 @@ const relayBuffer = 64 << 10
 // has a write deadline too, but its closing the pipe doesn't end a write to the
 // follower.)
 func relay(ctx context.Context, conn, inner net.Conn, stall time.Duration) error {
-	stop := context.AfterFunc(ctx, func() {
+	closeBoth := func() {
 		conn.Close()
 		inner.Close()
-	})
-	defer stop()
+	}
+	defer context.AfterFunc(ctx, closeBoth)()
 	var in error
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		in = pump(inner, conn, stall, func([]byte) bool { return true })
-		conn.Close()
-		inner.Close()
+		closeBoth()
 	})
 	out := pump(conn, inner, stall, new(framer).complete)
-	conn.Close()
-	inner.Close()
+	closeBoth()
 	wg.Wait()
 	if ctx.Err() != nil {
 		return context.Cause(ctx)

@@ -14,17 +14,8 @@ const (
 
 // validCluster tells whether id can be one token of a NATS subject.
 func validCluster(id string) bool {
-	if id == "" || len(id) > maxClusterLen {
-		return false
-	}
-	for _, r := range id {
-		switch {
-		case r >= 'a' && r <= 'z', r >= 'A' && r <= 'Z', r >= '0' && r <= '9', r == '-', r == '_':
-		default:
-			return false
-		}
-	}
-	return true
+	const allowed = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
+	return id != "" && len(id) <= maxClusterLen && strings.TrimLeft(id, allowed) == ""
 }
 
 // subject returns lsnode.CLUSTER.DB. A dot in a database's name would separate

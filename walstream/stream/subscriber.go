@@ -142,7 +142,8 @@ func (s *Subscriber) connect(ctx context.Context) (*nats.Conn, error) {
 		return s.cfg.Login.Dial(ctx, s.cfg.URL, s.cfg.Timeout, opts...)
 	}
 	// The dialer decides whom this is. To ask a name server could take longer than a failover may.
-	opts = append(opts, nats.SkipHostLookup(), nats.SetCustomDialer(natsDialer{ctx, s.cfg.Timeout, s.cfg.Dial}))
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) { return s.cfg.Dial(ctx) }
+	opts = append(opts, nats.SkipHostLookup(), nats.SetCustomDialer(boundDialer{ctx, s.cfg.Timeout, dial}))
 	return nats.Connect("nats://node", opts...)
 }
 
@@ -227,22 +228,4 @@ func (s *Subscriber) read(msg *nats.Msg) (*Message, error) {
 		return nil, fmt.Errorf("read message: %w: it is of database %s", walstream.ErrCorrupt, m.Header.Database)
 	}
 	return m, nil
-}
-
-// natsDialer lets the NATS client use a Dialer for its one connection.
-type natsDialer struct {
-	ctx     context.Context
-	timeout time.Duration
-	dial    pull.Dialer
-}
-
-// Dial implements nats.CustomDialer.
-func (d natsDialer) Dial(_, _ string) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(d.ctx, d.timeout)
-	defer cancel()
-	conn, err := d.dial(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return bound(d.ctx, conn), nil
 }
