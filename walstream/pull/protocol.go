@@ -112,9 +112,7 @@ func encodeError(err error) []byte {
 		}
 	}
 	text := err.Error()
-	if len(text) > maxErrorText {
-		text = text[:maxErrorText]
-	}
+	text = text[:min(len(text), maxErrorText)]
 	return append(binary.BigEndian.AppendUint16(nil, uint16(code)), text...)
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/lsnode/lsnode/walstream"
@@ -58,9 +59,6 @@ func (c *Client) Repair(ctx context.Context, q Repair) (*walstream.Txn, error) {
 	if q.Spool == nil || q.Spool.database != q.Database {
 		return nil, fmt.Errorf("repair %s: no spool for it", q.Database)
 	}
-	if q.Have == nil {
-		q.Have = noSums{}
-	}
 	a := &acceptor{q: q}
 	request := repairRequest{database: q.Database}
 	for barren := 0; ; barren++ {
@@ -80,35 +78,24 @@ func (c *Client) Repair(ctx context.Context, q Repair) (*walstream.Txn, error) {
 		}
 		c.cfg.Logger.Info("repair goes on after an interruption", "database", q.Database,
 			"received", a.received, "error", err)
-		pause(ctx, 50*time.Millisecond<<barren)
+		select {
+		case <-time.After(50 * time.Millisecond << barren):
+		case <-ctx.Done():
+		}
 	}
 }
 
 // again tells whether another attempt may do better.
 func again(err error) bool {
-	var remote *RemoteError
-	if errors.As(err, &remote) {
+	if _, remote := errors.AsType[*RemoteError](err); remote {
 		return errors.Is(err, ErrExpired)
 	}
-	for _, final := range []error{ErrChecksum, ErrProtocol, ErrLocal, walstream.ErrVersion} {
-		if errors.Is(err, final) {
-			return false
-		}
-	}
-	return true
+	final := []error{ErrChecksum, ErrProtocol, ErrLocal, walstream.ErrVersion}
+	return !slices.ContainsFunc(final, func(one error) bool { return errors.Is(err, one) })
 }
 
 // ErrLocal says that the spool could not be written.
 var ErrLocal = errors.New("spool fails")
-
-func pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
-}
 
 // acceptor is the client's side of repairs, over one connection after another.
 type acceptor struct {
@@ -118,7 +105,6 @@ type acceptor struct {
 	// Of the attempt under way:
 	l      *link
 	header walstream.Header // the node's database
-	own    Sums             // the caller's, if its page size is the node's
 	have   overlay          // what the caller and the spool have
 	buf    []byte           // one page
 	last   uint32           // the page received last
@@ -165,11 +151,11 @@ func (a *acceptor) begin() error {
 			return fmt.Errorf("%w: %w", ErrLocal, err)
 		}
 	}
-	a.own = a.q.Have
-	if a.q.PageSize != h.PageSize {
-		a.own = noSums{}
+	own := a.q.Have
+	if own == nil || a.q.PageSize != h.PageSize {
+		own = noSums{}
 	}
-	a.have = a.q.Spool.over(a.own, h.PageCount)
+	a.have = overlay{own, a.q.Spool, h.PageCount}
 	a.buf = make([]byte, h.PageSize)
 	a.last = 0
 	return nil

@@ -12,8 +12,8 @@ import (
 // since sends all records after a position, and, if the client follows, those
 // appended later, until it has what it wants or goes.
 func (s *Server) since(ctx context.Context, l *link, q *sinceRequest) error {
-	if err := s.knows(q.database); err != nil {
-		return err
+	if s.cfg.Log.Last(q.database).IsZero() {
+		return fmt.Errorf("%w: %s", ErrUnknownDatabase, q.database)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

@@ -184,11 +184,3 @@ func (s *Server) heads(l *link) error {
 	}
 	return l.sendNow(frameEnd, nil)
 }
-
-// knows tells whether the log has the database.
-func (s *Server) knows(db string) error {
-	if s.cfg.Log.Last(db).IsZero() {
-		return fmt.Errorf("%w: %s", ErrUnknownDatabase, db)
-	}
-	return nil
-}

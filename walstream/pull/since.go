@@ -81,8 +81,8 @@ func (p *puller) run(yield func(*Pulled) bool) error {
 		if err != nil || rec == nil {
 			return err
 		}
-		if err := p.follows(&rec.Header); err != nil {
-			return err
+		if rec.Kind == walstream.KindBase || rec.Pre != p.at {
+			return fmt.Errorf("%w: transaction from %v to %v follows %v", ErrProtocol, rec.Pre, rec.Post, p.at)
 		}
 		if rec.First && rec.Last {
 			p.at = rec.Post
@@ -95,14 +95,6 @@ func (p *puller) run(yield func(*Pulled) bool) error {
 			return err
 		}
 	}
-}
-
-// follows tells whether a transaction joins up with the one before.
-func (p *puller) follows(h *walstream.Header) error {
-	if h.Kind == walstream.KindBase || h.Pre != p.at {
-		return fmt.Errorf("%w: transaction from %v to %v follows %v", ErrProtocol, h.Pre, h.Post, p.at)
-	}
-	return nil
 }
 
 // record returns the next record, or nil at the end. It answers pings.
@@ -208,7 +200,7 @@ func (s *parts) each(f func() bool) error {
 			s.txn.Post = s.rec.Post
 			return nil
 		}
-		if s.next(); s.err != nil {
+		if s.err = s.next(); s.err != nil {
 			return s.err
 		}
 	}
@@ -216,28 +208,26 @@ func (s *parts) each(f func() bool) error {
 }
 
 // next receives the next part.
-func (s *parts) next() {
+func (s *parts) next() error {
 	rec, raw, err := s.p.record()
 	switch {
 	case err != nil:
-		s.err = err
-		return
+		return err
 	case rec == nil:
-		s.err = fmt.Errorf("%w: the end within a transaction", ErrProtocol)
-		return
+		return fmt.Errorf("%w: the end within a transaction", ErrProtocol)
 	}
 	if _, err := s.seq.Add(rec); err != nil {
-		s.err = err
-		return
+		return err
 	}
 	s.rec, s.raw = rec, raw
+	return nil
 }
 
 // finish skips what the consumer left.
 func (s *parts) finish() error {
 	s.walked = true
 	for s.err == nil && !s.rec.Last {
-		s.next()
+		s.err = s.next()
 	}
 	if s.err != nil {
 		return s.err

@@ -343,12 +343,6 @@ type overlay struct {
 	count uint32
 }
 
-// over returns the sums of a database of so many pages that has the pages held
-// in place of its own.
-func (s *Spool) over(own Sums, pageCount uint32) overlay {
-	return overlay{own, s, pageCount}
-}
-
 // PageCount implements Sums.
 func (o overlay) PageCount() uint32 { return o.count }
 

@@ -200,11 +200,8 @@ func (c *Conn) text(sql string) (string, error) {
 }
 
 func code(err error) sqlite3.ErrNo {
-	var e sqlite3.Error
-	if errors.As(err, &e) {
-		return e.Code
-	}
-	return 0
+	e, _ := errors.AsType[sqlite3.Error](err) // any other error has code 0
+	return e.Code
 }
 
 func isBusy(err error) bool {

@@ -57,14 +57,9 @@ func lies(files []string) (now [2]lying) {
 // Still tells whether nobody has changed any of these files for [PlacedFor]. An empty one, and none, count as still.
 func Still(files ...string) bool {
 	for _, path := range files {
-		info, err := os.Lstat(path)
-		if err != nil || info.Size() == 0 {
-			continue
-		}
-		if st, ok := info.Sys().(*syscall.Stat_t); ok {
-			if since := time.Since(time.Unix(st.Ctim.Unix())); since >= 0 && since < PlacedFor {
-				return false
-			}
+		changed := lies([]string{path})[0].changed // of none it is zero, which is long ago
+		if since := time.Since(time.Unix(changed.Unix())); since >= 0 && since < PlacedFor {
+			return false
 		}
 	}
 	return true

@@ -54,8 +54,7 @@ func (r *Refusal) Unwrap() error { return r.Err }
 
 // Refused returns why [Open] refused, or "" if err is no refusal.
 func Refused(err error) Reason {
-	var r *Refusal
-	if errors.As(err, &r) {
+	if r, ok := errors.AsType[*Refusal](err); ok {
 		return r.Reason
 	}
 	return ""
@@ -63,8 +62,7 @@ func Refused(err error) Reason {
 
 // exhausted tells whether a file could not be opened since too many are, whoever tried.
 func exhausted(err error) bool {
-	var e sqlite3.Error
-	if errors.As(err, &e) && e.SystemErrno != 0 {
+	if e, ok := errors.AsType[sqlite3.Error](err); ok && e.SystemErrno != 0 {
 		err = e.SystemErrno
 	}
 	return errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE)

@@ -89,8 +89,7 @@ func (db *DB) failedLocked(err error, main bool) {
 // noteSync takes what a checkpoint has returned: its syncs are of the same open files, and the
 // kernel tells of a failure once.
 func (db *DB) noteSync(err error) {
-	var failed *sqlitefile.SyncError
-	if errors.As(err, &failed) {
+	if failed, ok := errors.AsType[*sqlitefile.SyncError](err); ok {
 		db.unsynced.Lock()
 		defer db.unsynced.Unlock()
 		db.failedLocked(failed.Err, failed.Main)

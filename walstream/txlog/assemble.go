@@ -19,8 +19,6 @@ type piece struct {
 type entryAt struct {
 	header walstream.Header
 	start  format.Location // of its first record
-	last   format.Location // of its last record
-	end    format.Location // after that
 	parts  []piece         // nil where one record holds all
 	only   raw             // that record
 	buf    *[]byte         // memory for one part, until the next transaction is looked for
@@ -81,12 +79,7 @@ func (a *assembler) isMine(f *frame) (bool, error) {
 }
 
 func (a *assembler) isVoid(at format.Location) bool {
-	for _, v := range a.voids {
-		if !at.Before(v.From) && at.Before(v.To) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(a.voids, func(v format.Interval) bool { return !at.Before(v.From) && at.Before(v.To) })
 }
 
 // add takes a record of this database; it returns the transaction that is
@@ -114,7 +107,7 @@ func (a *assembler) add(f frame) (*entryAt, error) {
 	if err != nil {
 		return nil, corrupt(f.at, err)
 	}
-	e := &entryAt{header: r.Header, start: f.at, last: f.at, end: f.end(), parts: a.parts, buf: &a.piece}
+	e := &entryAt{header: r.Header, start: f.at, parts: a.parts, buf: &a.piece}
 	if n == 0 {
 		e.only = raw{b, r}
 	} else {

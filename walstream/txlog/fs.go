@@ -47,16 +47,12 @@ var (
 	_ file       = osFile{}
 )
 
-func (d osDir) Create(name string) (file, error) {
-	f, err := os.OpenFile(filepath.Join(string(d), name), os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
-		return nil, err
-	}
-	return osFile{f}, nil
-}
+func (d osDir) Create(name string) (file, error) { return d.open(name, os.O_CREATE|os.O_EXCL) }
 
-func (d osDir) Open(name string) (file, error) {
-	f, err := os.OpenFile(filepath.Join(string(d), name), os.O_RDWR, 0)
+func (d osDir) Open(name string) (file, error) { return d.open(name, 0) }
+
+func (d osDir) open(name string, flags int) (file, error) {
+	f, err := os.OpenFile(filepath.Join(string(d), name), os.O_RDWR|flags, 0o600)
 	if err != nil {
 		return nil, err
 	}

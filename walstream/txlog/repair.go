@@ -76,8 +76,7 @@ func (r *recovery) cutAt(i int, at format.Location, cause error) error {
 		size += f.size - from
 	}
 	if beyond {
-		var e *CorruptError
-		if errors.As(cause, &e) {
+		if _, located := errors.AsType[*CorruptError](cause); located {
 			return cause
 		}
 		return corrupt(at, cause)
@@ -180,14 +179,12 @@ func (r *recovery) begin(n int) error {
 // rewrite writes a segment once more with the same bytes, from where it is not
 // known to be durable, and syncs it.
 func (r *recovery) rewrite(s *segment) error {
-	from := s.begin
 	if r.mark.Seg > s.no {
 		return nil
 	}
+	from := int64(0)
 	if r.mark.Seg == s.no {
-		from = max(from, r.mark.Off)
-	} else {
-		from = 0
+		from = max(s.begin, r.mark.Off)
 	}
 	buf := make([]byte, min(1<<20, s.end-from))
 	for from < s.end {

@@ -11,15 +11,10 @@ import (
 // the databases of which something ended in the segment, open the transactions
 // that go on in the next one.
 func (x *Index) Entries(seg uint64, touched map[string]struct{}, open map[string]format.Partial) []format.Entry {
-	names := slices.Collect(maps.Keys(touched))
-	for name := range open {
-		if _, ok := touched[name]; !ok {
-			names = append(names, name)
-		}
-	}
+	names := slices.AppendSeq(slices.Collect(maps.Keys(touched)), maps.Keys(open))
 	slices.Sort(names)
 	var out []format.Entry
-	for _, name := range names {
+	for _, name := range slices.Compact(names) {
 		e := format.Entry{Name: name, Open: open[name]}
 		if st := x.dbs[name]; st != nil {
 			e.Exists, e.Base, e.Last, e.BaseAt, e.End = true, st.Base, st.Last, st.BaseAt, st.End

@@ -291,10 +291,7 @@ func (x *Index) LastAnchor(name string, within func(walstream.Position) bool) wa
 
 // Names returns the names of all databases, sorted.
 func (x *Index) Names() []string {
-	names := make([]string, 0, len(x.dbs))
-	for name := range x.dbs {
-		names = append(names, name)
-	}
+	names := slices.AppendSeq(make([]string, 0, len(x.dbs)), maps.Keys(x.dbs))
 	slices.Sort(names)
 	return names
 }
