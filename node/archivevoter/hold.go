@@ -187,7 +187,7 @@ func (h *holding) await(ctx context.Context) error {
 // barrier's call for the archive voter.
 func (h *holding) ask(ctx context.Context, positions map[string]walstream.Position,
 	has func(map[string]walstream.Position)) error {
-	lacking := h.prepare(ctx, holdings.Of(positions))
+	lacking := h.prepare(ctx, slices.Sorted(maps.Keys(positions)))
 	if len(lacking) == len(positions) {
 		return errors.Join(slices.Collect(maps.Values(lacking))...)
 	}

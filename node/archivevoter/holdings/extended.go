@@ -46,11 +46,7 @@ func (s *Extended) extend(ctx context.Context, source *Source, at walstream.Posi
 	c := ltxfile.NewCollector(dir)
 	defer func() { err = errors.Join(err, c.Close()) }()
 	from, next := at, at // of the segment, of the transaction
-	for b, err := range source.records(ctx) {
-		if err != nil {
-			return err
-		}
-		r, err := walstream.DecodeRecord(b)
+	for r, err := range source.records(ctx) {
 		if err != nil {
 			return err
 		}
@@ -125,11 +121,7 @@ func (s *Extended) manifest(ctx context.Context, source *Source, at walstream.Po
 		return folder.Manifest, nil
 	}
 	m = layout.Epoch{Version: layout.Version, Database: source.Database, Epoch: first(source.Tail).Epoch}
-	for b, err := range source.records(ctx) {
-		if err != nil {
-			return m, err
-		}
-		r, err := walstream.DecodeRecord(b)
+	for r, err := range source.records(ctx) {
 		if err != nil {
 			return m, err
 		}

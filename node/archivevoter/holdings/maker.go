@@ -246,9 +246,7 @@ func (m *Maker) Held(old archivevoter.Held) archivevoter.Held {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	next := make(archivevoter.Held, len(old)+len(m.tails))
-	for db, t := range old {
-		next[db] = t
-	}
+	maps.Copy(next, old)
 	for db, t := range m.tails {
 		if t.End().Compare(next[db].End()) >= 0 {
 			next[db] = t
@@ -282,13 +280,4 @@ func Covers(held archivevoter.Held, positions map[string]walstream.Position) boo
 		}
 	}
 	return true
-}
-
-// Of returns the databases of positions, sorted.
-func Of(positions map[string]walstream.Position) (names []string) {
-	for db := range positions {
-		names = append(names, db)
-	}
-	slices.Sort(names)
-	return names
 }

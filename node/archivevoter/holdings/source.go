@@ -85,11 +85,7 @@ func (s *Source) snapshot(ctx context.Context) (_ *pull.Snapshot, err error) {
 	// An epoch that has begun changes no page.
 	same := func(p walstream.Position) bool { return p.TXID == at.TXID && p.Checksum == at.Checksum }
 	follows := same(s.Tail.Archived)
-	for b, err := range s.records(ctx) {
-		if err != nil {
-			return nil, err
-		}
-		r, err := walstream.DecodeRecord(b)
+	for r, err := range s.records(ctx) {
 		if err != nil {
 			return nil, err
 		}
@@ -152,9 +148,15 @@ func (c *Copy) write(h walstream.Header, pages walstream.Pages) error {
 	return nil
 }
 
-// records walks over all records of the tail.
-func (s *Source) records(ctx context.Context) iter.Seq2[[]byte, error] {
-	return func(yield func([]byte, error) bool) {
+// record is one of a tail, decoded.
+type record struct {
+	*walstream.Record
+	encoded []byte
+}
+
+// records walks over all records of the tail. It ends with the first error.
+func (s *Source) records(ctx context.Context) iter.Seq2[record, error] {
+	return func(yield func(record, error) bool) {
 		for _, part := range s.Tail.Parts {
 			data, err := s.read(ctx, part)
 			for err == nil && len(data) > 0 {
@@ -165,13 +167,13 @@ func (s *Source) records(ctx context.Context) iter.Seq2[[]byte, error] {
 				if err != nil {
 					break
 				}
-				if !yield(data[:size], nil) {
+				if r, err := walstream.DecodeRecord(data[:size]); !yield(record{r, data[:size]}, err) || err != nil {
 					return
 				}
 				data = data[size:]
 			}
 			if err != nil {
-				yield(nil, fmt.Errorf("read what the archive's vote holds of %s: %w", s.Database, err))
+				yield(record{}, fmt.Errorf("read what the archive's vote holds of %s: %w", s.Database, err))
 				return
 			}
 		}
@@ -227,12 +229,7 @@ func (r *reader) Records(db string, after walstream.Position) iter.Seq2[[]byte, 
 			return
 		}
 		at, skipping := r.First(db), false
-		for b, err := range r.s.records(r.ctx) {
-			if err != nil {
-				yield(nil, err)
-				return
-			}
-			record, err := walstream.DecodeRecord(b)
+		for record, err := range r.s.records(r.ctx) {
 			if err != nil {
 				yield(nil, err)
 				return
@@ -250,7 +247,7 @@ func (r *reader) Records(db string, after walstream.Position) iter.Seq2[[]byte, 
 				yield(nil, txlog.ErrNotOnLine)
 				return
 			}
-			if !yield(b, nil) {
+			if !yield(record.encoded, nil) {
 				return
 			}
 		}
