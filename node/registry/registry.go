@@ -67,6 +67,8 @@ func Open(cfg config.Config) (*Registry, error) {
 		watched: cfg.DBDir,
 		nested:  cfg.DBDirNested,
 		flags:   map[string]string{},
+		placed:  map[string]string{},
+		added:   map[string]string{},
 		left:    map[string]bool{},
 		found:   map[string]string{},
 		log:     cmp.Or(cfg.Logger, slog.Default()),
@@ -79,13 +81,8 @@ func Open(cfg config.Config) (*Registry, error) {
 	if err := durable.ReadJSON(r.file, registryVersion, &stored); err != nil {
 		return nil, err
 	}
-	r.placed = stored.Paths
-	if r.placed == nil {
-		r.placed = map[string]string{}
-	}
-	if r.added = stored.Registered; r.added == nil {
-		r.added = map[string]string{}
-	}
+	maps.Copy(r.placed, stored.Paths)
+	maps.Copy(r.added, stored.Registered)
 	for _, name := range stored.Unregistered {
 		r.left[name] = true
 	}
@@ -137,8 +134,7 @@ func (r *Registry) Declare(databases []config.Database) (added, moved, gone []st
 	}
 	slices.Sort(gone)
 	if len(added) > 0 {
-		close(r.fresh)
-		r.fresh = make(chan struct{})
+		r.tellLocked()
 	}
 	return added, moved, gone, errors.Join(errs...)
 }
@@ -199,9 +195,7 @@ func (r *Registry) Place(name, file string) (string, error) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return "", fmt.Errorf("make directory for copies: %w", err)
 	}
-	r.placed[name] = path
-	if err := r.storeLocked(); err != nil {
-		delete(r.placed, name)
+	if err := r.changeLocked(func() { r.placed[name] = path }); err != nil {
 		return "", err
 	}
 	return path, nil
@@ -221,6 +215,17 @@ func (r *Registry) Misnamed(name string) (at, want string, ok bool) {
 	return at, want, file != "" && known && !flag && !added && at != want && filepath.Dir(at) == filepath.Dir(want)
 }
 
+// changeLocked changes what is stored, durably. After an error all is as it was.
+func (r *Registry) changeLocked(change func()) error {
+	placed, added, left := maps.Clone(r.placed), maps.Clone(r.added), maps.Clone(r.left)
+	change()
+	err := r.storeLocked()
+	if err != nil {
+		r.placed, r.added, r.left = placed, added, left
+	}
+	return err
+}
+
 func (r *Registry) storeLocked() error {
 	return durable.WriteJSON(r.file, registryFile{
 		Version: registryVersion, Paths: r.placed, Registered: r.added, Unregistered: slices.Sorted(maps.Keys(r.left)),
@@ -237,19 +242,14 @@ func (r *Registry) TakeBack(name string) error { return r.setLeft(name, false) }
 func (r *Registry) setLeft(name string, left bool) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	before := r.left
-	if before[name] == left {
+	if r.left[name] == left {
 		return nil
 	}
-	r.left = maps.Clone(before)
-	if r.left[name] = left; !left {
-		delete(r.left, name)
-	}
-	if err := r.storeLocked(); err != nil {
-		r.left = before
-		return err
-	}
-	return nil
+	return r.changeLocked(func() {
+		if r.left[name] = left; !left {
+			delete(r.left, name)
+		}
+	})
 }
 
 // Left tells whether this node has let go of a database.
@@ -279,12 +279,7 @@ func (r *Registry) Register(name, path string) error {
 			}
 		}
 	}
-	before, had := r.added[name]
-	r.added[name] = path
-	if err := r.storeLocked(); err != nil {
-		if delete(r.added, name); had {
-			r.added[name] = before
-		}
+	if err := r.changeLocked(func() { r.added[name] = path }); err != nil {
 		return err
 	}
 	r.tellLocked()
@@ -300,14 +295,11 @@ func (r *Registry) Forget(name string) error {
 	if !ok {
 		return nil
 	}
-	delete(r.added, name)
-	before, had := r.placed[name]
-	r.placed[name] = path
-	if err := r.storeLocked(); err != nil {
-		r.added[name] = path
-		if delete(r.placed, name); had {
-			r.placed[name] = before
-		}
+	err := r.changeLocked(func() {
+		delete(r.added, name)
+		r.placed[name] = path
+	})
+	if err != nil {
 		return err
 	}
 	r.tellLocked()
