@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -82,10 +83,8 @@ type Running struct {
 	done    chan struct{} // closed when the node has ended
 	err     error         // how; valid once done is closed
 	changes chan Change   // the newest that was not received
-	retry   time.Duration
 
-	mu   sync.Mutex
-	node *Node // of its present life; guarded by mu
+	node atomic.Pointer[Node] // of its present life; nil: none serves
 }
 
 // Start begins a node in this process, as [Run] does, with a guard that is this
@@ -101,13 +100,13 @@ func Start(ctx context.Context, cfg Config) (*Running, error) {
 		cfg.Worker = []string{"/proc/self/exe", workerArgument}
 	}
 	life, stop := context.WithCancel(context.WithoutCancel(ctx))
-	r := &Running{stop: stop, done: make(chan struct{}), changes: make(chan Change, 1), retry: databases.OpenLook}
+	r := &Running{stop: stop, done: make(chan struct{}), changes: make(chan Change, 1)}
 	began := make(chan struct{})
 	var once sync.Once
 	go func() { // Stop waits for it
 		defer close(r.done)
 		r.err = runTelling(life, cfg, func(n *Node) {
-			r.set(n)
+			r.node.Store(n)
 			once.Do(func() { close(began) })
 		})
 	}()
@@ -122,18 +121,6 @@ func Start(ctx context.Context, cfg Config) (*Running, error) {
 		err = errors.Join(context.Cause(ctx), r.Stop())
 	}
 	return nil, fmt.Errorf("start node %s: %w", cfg.Name, err)
-}
-
-func (r *Running) set(n *Node) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.node = n
-}
-
-func (r *Running) current() *Node {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.node
 }
 
 // Stop ends the node: a primary hands over first, so that nothing is lost, and
@@ -157,11 +144,11 @@ func (r *Running) Changes() <-chan Change { return r.changes }
 func (r *Running) watch() {
 	defer close(r.changes)
 	var last *Change
-	tick := time.NewTicker(r.retry) // whether databases are open, nobody is told
+	tick := time.NewTicker(databases.OpenLook) // whether databases are open, nobody is told
 	defer tick.Stop()
 	for {
 		var changed <-chan struct{}
-		if n := r.current(); n != nil {
+		if n := r.node.Load(); n != nil {
 			changed = n.cluster.Changed()
 			if now := n.change(); last == nil || *last != now {
 				last = &now
@@ -189,7 +176,7 @@ func (n *Node) change() Change {
 
 // Status returns what the node knows, as GET /v1/status does.
 func (r *Running) Status(ctx context.Context) api.Status {
-	if n := r.current(); n != nil {
+	if n := r.node.Load(); n != nil {
 		return n.Status(ctx)
 	}
 	return api.Status{}
@@ -199,7 +186,7 @@ func (r *Running) Status(ctx context.Context) api.Status {
 // is durable on a majority of the voters, with a bookmark of it: no failover loses
 // it then. Only the primary can do it. Errors are those of [api.Backend].
 func (r *Running) Sync(ctx context.Context, database string) (bookmark string, err error) {
-	n := r.current()
+	n := r.node.Load()
 	if n == nil {
 		return "", fmt.Errorf("sync %s: %w", database, ErrStopped)
 	}
@@ -214,7 +201,7 @@ func (r *Running) Wait(ctx context.Context, database, bookmark string) error {
 	if err != nil {
 		return fmt.Errorf("wait for %s: %w", database, err)
 	}
-	n := r.current()
+	n := r.node.Load()
 	if n == nil {
 		return fmt.Errorf("wait for %s: %w", database, ErrStopped)
 	}
@@ -225,7 +212,7 @@ func (r *Running) Wait(ctx context.Context, database, bookmark string) error {
 // random one, and returns its key ID once every node goes by it alone. It is then in
 // the data dir of each. After ctx's error the change goes on.
 func (r *Running) RotateToken(ctx context.Context, token string) (keyID string, err error) {
-	n := r.current()
+	n := r.node.Load()
 	if n == nil {
 		return "", fmt.Errorf("change the cluster's token: %w", ErrStopped)
 	}

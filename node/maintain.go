@@ -144,8 +144,7 @@ func (n *Node) Reseed(ctx context.Context, node string) error {
 		return fmt.Errorf("%w: %s", api.ErrUnknownNode, node)
 	}
 	if err := n.cluster.Call(ctx, m.ID, following.MethodReseed, struct{}{}, nil); err != nil {
-		var answer *rpc.Error
-		if errors.As(err, &answer) {
+		if answer, ok := errors.AsType[*rpc.Error](err); ok {
 			return fmt.Errorf("%s: %w: %s", m.Name, api.ErrRefused, answer.Message)
 		}
 		return fmt.Errorf("ask %s: %w", m.Name, err)

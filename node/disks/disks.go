@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -203,11 +204,6 @@ func only(err error) error {
 }
 
 func failed(err error) bool {
-	for _, one := range []error{unix.EROFS, unix.EIO, unix.EUCLEAN, unix.ENODEV, unix.ENXIO, unix.ENOMEDIUM,
-		unix.ESHUTDOWN} {
-		if errors.Is(err, one) {
-			return true
-		}
-	}
-	return false
+	faults := []error{unix.EROFS, unix.EIO, unix.EUCLEAN, unix.ENODEV, unix.ENXIO, unix.ENOMEDIUM, unix.ESHUTDOWN}
+	return slices.ContainsFunc(faults, func(one error) bool { return errors.Is(err, one) })
 }

@@ -1,6 +1,9 @@
 package events
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // ring keeps the newest events of a kind, oldest first. It is not safe for
 // concurrent use.
@@ -23,15 +26,7 @@ func (r *ring) add(e Event) {
 
 // since returns the events with a higher ID. They are never changed.
 func (r *ring) since(id uint64) []Event {
-	i, _ := slices.BinarySearchFunc(r.events, id+1, func(e Event, id uint64) int {
-		switch {
-		case e.ID < id:
-			return -1
-		case e.ID > id:
-			return 1
-		}
-		return 0
-	})
+	i, _ := slices.BinarySearchFunc(r.events, id+1, func(e Event, id uint64) int { return cmp.Compare(e.ID, id) })
 	return r.events[i:]
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -275,15 +276,9 @@ func End(ctx context.Context, h Host, e api.OnceEnd) (map[string]string, error) 
 	if e.Status == 0 {
 		r, databases := run{h: h}, e.Databases
 		if len(databases) == 0 {
-			for db := range t.Before {
-				databases = append(databases, db)
-			}
-			for _, db := range h.Databases() { // also what the command has made
-				if _, known := t.Before[db]; !known {
-					databases = append(databases, db)
-				}
-			}
+			databases = append(slices.Collect(maps.Keys(t.Before)), h.Databases()...) // also what the command has made
 			slices.Sort(databases)
+			databases = slices.Compact(databases)
 		}
 		after, err := r.bookmarks(ctx, databases)
 		if err != nil {

@@ -66,8 +66,9 @@ func ReleaseOf(dir string, command, more []string) (Release, error) {
 		if path = within(dir, path); seen[path] || path == filepath.Clean(dir) || path == "/" {
 			continue
 		}
-		if seen[path] = true; r.add(path) != nil {
-			return Release{}, fmt.Errorf("read what the release is made of: %w: name it with --id", r.err)
+		seen[path] = true
+		if err := r.add(path); err != nil {
+			return Release{}, fmt.Errorf("read what the release is made of: %w: name it with --id", err)
 		}
 	}
 	return Release{ID: hex.EncodeToString(r.sum.Sum(nil)[:8]), Files: r.files}, nil
@@ -107,13 +108,12 @@ type reader struct {
 	sum   hash.Hash
 	files int
 	bytes int64
-	err   error
 }
 
 // add adds a file, or all below a directory, in the order of their names. A path that is not
 // there is a word of the command.
 func (r *reader) add(path string) error {
-	r.err = filepath.WalkDir(path, func(file string, d fs.DirEntry, err error) error {
+	return filepath.WalkDir(path, func(file string, d fs.DirEntry, err error) error {
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrInvalid) || err != nil && file == path {
 			return nil
 		}
@@ -132,7 +132,6 @@ func (r *reader) add(path string) error {
 		}
 		return r.addFile(file, name)
 	})
-	return r.err
 }
 
 func (r *reader) addFile(path, name string) (err error) {

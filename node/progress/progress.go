@@ -3,6 +3,7 @@
 package progress
 
 import (
+	"cmp"
 	"errors"
 	"sync"
 	"time"
@@ -140,14 +141,6 @@ func (p *Progress) Heard(pos walstream.Position, at time.Time) {
 	}
 }
 
-// behindLocked returns how many commits of the primary are known and not visible.
-func (p *Progress) behindLocked() uint64 {
-	if p.tip.TXID <= p.visible.TXID {
-		return 0
-	}
-	return uint64(p.tip.TXID - p.visible.TXID)
-}
-
 // SetSynced says up to which commit a majority has acknowledged to have the database on disk in an epoch.
 func (p *Progress) SetSynced(epoch walstream.Epoch, t walstream.TXID) {
 	p.mu.Lock()
@@ -224,11 +217,8 @@ func (p *Progress) Status(name, path string, now time.Time) api.Database {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	d := api.Database{
-		Name: name, Path: path, State: p.state, Error: p.err,
+		Name: name, Path: path, State: p.state, Error: cmp.Or(p.err, p.uncopied),
 		Epoch: uint64(p.visible.Epoch), WALBytes: p.wal, Quarantined: p.kept, DamagedPages: p.damaged,
-	}
-	if d.Error == "" {
-		d.Error = p.uncopied
 	}
 	if copied := p.copied; copied.Total > 0 && (p.state == api.StateSeeding || p.state == api.StateRepairing) {
 		d.Progress = &copied
@@ -240,7 +230,7 @@ func (p *Progress) Status(name, path string, now time.Time) api.Database {
 		d.SyncedTXID = p.synced.String()
 	}
 	if p.state != api.StatePrimary {
-		d.LagTXIDs = p.behindLocked()
+		d.LagTXIDs = walstream.CommitsBetween(p.visible, p.tip)
 		if !p.Current.IsZero() {
 			d.LagMS = float64(p.agoLocked(now).Microseconds()) / 1000
 		}

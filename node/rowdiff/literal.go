@@ -155,10 +155,7 @@ func same(a, b any) bool {
 		w, ok := b.(float64)
 		return ok && math.Float64bits(v) == math.Float64bits(w)
 	}
-	if _, ok := b.([]byte); ok {
-		return false
-	}
-	return a == b
+	return a == b // values of different types differ, also where b is a blob
 }
 
 // sameRow tells whether two rows are the same, or both not there.

@@ -27,12 +27,7 @@ func (o object) virtual() bool {
 
 // withoutShadows leaves out what virtual tables keep for themselves.
 func withoutShadows(all []object) []object {
-	var virtual []object
-	for _, o := range all {
-		if o.virtual() {
-			virtual = append(virtual, o)
-		}
-	}
+	virtual := slices.DeleteFunc(slices.Clone(all), func(o object) bool { return !o.virtual() })
 	return slices.DeleteFunc(slices.Clone(all), func(o object) bool {
 		return !o.virtual() && slices.ContainsFunc(virtual, func(v object) bool { return rows.Keeps(v.name, v.sql, o.table) })
 	})

@@ -99,12 +99,7 @@ func (t *trial) run(ctx context.Context) error {
 	before := t.orphans(ctx)
 	var done []*step
 	for at := firstly; at <= lastly; at++ {
-		var these []*step
-		for _, s := range t.steps {
-			if s.when == at {
-				these = append(these, s)
-			}
-		}
+		these := slices.DeleteFunc(slices.Clone(t.steps), func(s *step) bool { return s.when != at })
 		these, err := t.some(ctx, these)
 		if err != nil {
 			return err

@@ -3,6 +3,7 @@
 package verify
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -135,12 +136,7 @@ func (v *Verifier) Verify(ctx context.Context, name string, deep bool) (api.Veri
 		})
 	}
 	wg.Wait()
-	slices.SortFunc(verified.Nodes, func(a, b api.VerifiedNode) int {
-		if a.Node < b.Node {
-			return -1
-		}
-		return 1
-	})
+	slices.SortFunc(verified.Nodes, func(a, b api.VerifiedNode) int { return cmp.Compare(a.Node, b.Node) })
 	return verified, nil
 }
 
