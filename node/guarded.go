@@ -48,10 +48,16 @@ func (n *Node) guarded() (end func()) {
 	if n.shared.Guard == nil {
 		return func() {}
 	}
+	return background(func(ctx context.Context) { _ = n.shared.Guard.Run(ctx) }, n.tellGuard)
+}
+
+// background runs loops until the returned function is called, which waits for their ends.
+func background(loops ...func(context.Context)) (end func()) {
 	ctx, stop := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
-	wg.Go(func() { _ = n.shared.Guard.Run(ctx) })
-	wg.Go(func() { n.tellGuard(ctx) })
+	for _, loop := range loops {
+		wg.Go(func() { loop(ctx) })
+	}
 	return func() {
 		stop()
 		wg.Wait()

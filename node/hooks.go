@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
-	"sync"
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
@@ -54,16 +53,7 @@ func (n *Node) hookFailed(kind hook.Kind, err error) {
 
 // runHooks runs commands until the returned function is called, and then those
 // that are still to be run.
-func (n *Node) runHooks() (end func()) {
-	ctx, stop := context.WithCancel(context.Background())
-	var wg sync.WaitGroup
-	wg.Go(func() { n.hooks.Run(ctx) })
-	wg.Go(func() { n.heedHooks(ctx) })
-	return func() {
-		stop()
-		wg.Wait()
-	}
-}
+func (n *Node) runHooks() (end func()) { return background(n.hooks.Run, n.heedHooks) }
 
 // stepDownAgain is how long a node that handed over since its command for a promotion failed does not do
 // so again: where it fails on every node they would pass the role round without an end.

@@ -30,11 +30,10 @@ func (n *Node) reload(next Config) {
 	if err == nil {
 		err = errors.Join(next.Validate(), next.CheckFolders())
 	}
-	if err != nil {
-		n.log.Error("the new configuration can't work: this node goes on with the one that it has", "error", err)
-		return
+	if err == nil {
+		err = n.http.Reload(next)
 	}
-	if err := n.http.Reload(next); err != nil {
+	if err != nil {
 		n.log.Error("the new configuration can't work: this node goes on with the one that it has", "error", err)
 		return
 	}

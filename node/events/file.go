@@ -86,15 +86,6 @@ func parse(in io.Reader) (events []Event, reserved uint64, err error) {
 	}
 }
 
-// create makes the file anew with what is still kept.
-func create(path string, events []Event, reserved uint64) (*file, error) {
-	f := &file{path: path, reserved: reserved}
-	if err := f.rewrite(events); err != nil {
-		return nil, err
-	}
-	return f, nil
-}
-
 // rewrite puts a file with the given events in place of this one, durably.
 func (f *file) rewrite(events []Event) (err error) {
 	tmp, err := os.CreateTemp(filepath.Dir(f.path), filepath.Base(f.path)+".*")

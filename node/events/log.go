@@ -51,8 +51,8 @@ func Open(o Options) (*Log, error) {
 		l.notable.add(e)
 	}
 	l.next = reserved + 1
-	f, err := create(o.Path, l.notable.events, reserved+block)
-	if err != nil {
+	f := &file{path: o.Path, reserved: reserved + block}
+	if err := f.rewrite(l.notable.events); err != nil {
 		return nil, fmt.Errorf("open events: %w", err)
 	}
 	l.writer = startWriter(f, l.kept, 2*o.Notable, o.Logger)

@@ -25,16 +25,26 @@ import (
 type Verifier struct {
 	*roles.Roles
 	following *following.Role
-	looks     *deepLooks
+
+	life context.Context // of deep looks: it ends when the node stops
+	end  context.CancelFunc
+	work sync.WaitGroup
+
+	mu    sync.Mutex
+	looks map[string]*deepLook // one a database at a time; guarded by mu
 }
 
 // New returns what looks after the files of a node.
 func New(r *roles.Roles, following *following.Role) *Verifier {
-	return &Verifier{Roles: r, following: following, looks: newDeepLooks()}
+	life, end := context.WithCancel(context.Background())
+	return &Verifier{Roles: r, following: following, life: life, end: end, looks: map[string]*deepLook{}}
 }
 
-// Close ends the examinations that are under way.
-func (v *Verifier) Close() { v.looks.close() }
+// Close ends the examinations that are under way. Nothing begins any more.
+func (v *Verifier) Close() {
+	v.end()
+	v.work.Wait()
+}
 
 // MethodVerify asks a node what it has of a database at a position. A deep look
 // takes long: the same request is sent again until the answer is done.
@@ -77,28 +87,6 @@ type deepLook struct {
 	run    string
 	done   chan struct{}
 	answer verifyAnswer // valid once done is closed
-}
-
-// deepLooks are the examinations of a node, one a database at a time.
-type deepLooks struct {
-	life context.Context // ends when the node stops
-	end  context.CancelFunc
-	work sync.WaitGroup
-
-	mu    sync.Mutex
-	looks map[string]*deepLook // by database; guarded by mu
-}
-
-func newDeepLooks() *deepLooks {
-	l := &deepLooks{looks: map[string]*deepLook{}}
-	l.life, l.end = context.WithCancel(context.Background())
-	return l
-}
-
-// close ends what is under way. Nothing begins any more.
-func (l *deepLooks) close() {
-	l.end()
-	l.work.Wait()
 }
 
 // Verify implements [api.Backend].
@@ -217,7 +205,7 @@ func (v *Verifier) verified(ctx context.Context, request verifyRequest) (verifyA
 	}
 	answer := verifyAnswer{Done: true}
 	if request.Deep {
-		look := v.looks.begin(v, d, request.Run)
+		look := v.begin(d, request.Run)
 		select {
 		case <-look.done:
 		case <-ctx.Done():
@@ -242,17 +230,17 @@ func (v *Verifier) verified(ctx context.Context, request verifyRequest) (verifyA
 
 // begin starts an examination of a database, or returns the one of that name
 // that was started before.
-func (l *deepLooks) begin(v *Verifier, d *database.Database, run string) *deepLook {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if look := l.looks[d.Name]; look != nil && look.run == run {
+func (v *Verifier) begin(d *database.Database, run string) *deepLook {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if look := v.looks[d.Name]; look != nil && look.run == run {
 		return look
 	}
 	look := &deepLook{run: run, done: make(chan struct{})}
-	l.looks[d.Name] = look
-	l.work.Go(func() {
+	v.looks[d.Name] = look
+	v.work.Go(func() {
 		defer close(look.done)
-		ctx, cancel := context.WithTimeout(l.life, verifyLife)
+		ctx, cancel := context.WithTimeout(v.life, verifyLife)
 		defer cancel()
 		look.answer = v.lookDeep(ctx, d)
 	})
