@@ -134,7 +134,7 @@ func TestExternalNATSSeesNothingAndChangesNothing(t *testing.T) {
 	}
 
 	// Whatever is sent in its place is refused.
-	rejected := sub.Refused()
+	rejected := sub.refused.Load()
 	try := func(what, subj string, data []byte) {
 		t.Helper()
 		before := in.count()
@@ -142,7 +142,7 @@ func TestExternalNATSSeesNothingAndChangesNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		rejected++
-		wiretest.Eventually(t, what+" refused", func() bool { return sub.Refused() == rejected })
+		wiretest.Eventually(t, what+" refused", func() bool { return sub.refused.Load() == rejected })
 		if in.count() != before {
 			t.Errorf("%s was taken", what)
 		}
@@ -213,7 +213,7 @@ func TestExternalNATSGoneAndBack(t *testing.T) {
 	for range 1000 {
 		_ = p.Standing("db", wiretest.At(1, 2)) // dropped, and says so or not: nothing waits for NATS
 	}
-	wiretest.Eventually(t, "drops counted", func() bool { return p.Dropped() > 0 })
+	wiretest.Eventually(t, "drops counted", func() bool { return p.dropped.Load() > 0 })
 
 	natsServer(t, port)
 	go func() { ended <- sub.Run(t.Context()) }()

@@ -231,8 +231,8 @@ func TestSlowHandlerSeesAGap(t *testing.T) {
 		_ = p.Standing("db", wiretest.At(1, n))
 		return in.count() > 0 && in.last().Kind == Standing
 	})
-	if s.Dropped() == 0 || in.count() >= n {
-		t.Errorf("%d drops, %d messages", s.Dropped(), in.count())
+	if s.dropped.Load() == 0 || in.count() >= n {
+		t.Errorf("%d drops, %d messages", s.dropped.Load(), in.count())
 	}
 }
 
@@ -367,4 +367,10 @@ func BenchmarkLive(b *testing.B) {
 	b.ReportMetric(float64(first[len(first)/2].Microseconds()), "µs-p50-first")
 	b.ReportMetric(float64(both[len(both)/2].Microseconds()), "µs-p50-both")
 	b.ReportMetric(float64(both[len(both)*99/100].Microseconds()), "µs-p99-both")
+}
+
+// Standing says where a node stands with a database: the smallest message that there is.
+func (p *Publisher) Standing(db string, at walstream.Position) error {
+	h := &walstream.Header{Database: db, Kind: walstream.KindBase, Time: time.Now(), Post: at}
+	return p.send(h, encodeNotice(nil, Standing, h))
 }

@@ -31,7 +31,7 @@ type Publisher struct {
 	nc      *nats.Conn // to the broker in this process, whose pipe is always drained; nil: outside
 	outside *outside   // a server of somebody else; nil: in process
 
-	dropped atomic.Uint64
+	dropped atomic.Uint64 // messages that were lost before NATS had them
 }
 
 // Publisher returns a publisher for a cluster that hands messages to b in the
@@ -75,16 +75,6 @@ var messages = sync.Pool{New: func() any { return new([]byte) }}
 func (p *Publisher) Announce(h *walstream.Header) error {
 	return p.send(h, encodeNotice(nil, Announced, h))
 }
-
-// Standing says where this node stands with a database. Call it now and then
-// while there is nothing to publish.
-func (p *Publisher) Standing(db string, at walstream.Position) error {
-	h := &walstream.Header{Database: db, Kind: walstream.KindBase, Time: time.Now(), Post: at}
-	return p.send(h, encodeNotice(nil, Standing, h))
-}
-
-// Dropped returns how many messages were lost before NATS had them.
-func (p *Publisher) Dropped() uint64 { return p.dropped.Load() }
 
 // Close flushes what is on its way for a moment, and ends the connection.
 func (p *Publisher) Close() error {

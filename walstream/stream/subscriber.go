@@ -76,8 +76,9 @@ func (c SubscriberConfig) withDefaults() (SubscriberConfig, error) {
 
 // Subscriber receives the live stream of one broker.
 type Subscriber struct {
-	cfg              SubscriberConfig
-	refused, dropped atomic.Uint64
+	cfg     SubscriberConfig
+	refused atomic.Uint64 // messages that were damaged, did not open or were not ours
+	dropped atomic.Uint64 // messages for which Handle was too slow: they show as a gap
 }
 
 // NewSubscriber checks cfg. It doesn't connect.
@@ -88,13 +89,6 @@ func NewSubscriber(cfg SubscriberConfig) (*Subscriber, error) {
 	}
 	return &Subscriber{cfg: cfg}, nil
 }
-
-// Refused returns how many messages were damaged, did not open or were not ours.
-func (s *Subscriber) Refused() uint64 { return s.refused.Load() }
-
-// Dropped returns how many messages were dropped because Handle did not keep up.
-// What was dropped shows as a gap.
-func (s *Subscriber) Dropped() uint64 { return s.dropped.Load() }
 
 // Run connects, subscribes, and hands messages to Handle until ctx ends (it
 // returns nil), Handle fails (its error), or the connection can't be made or is
