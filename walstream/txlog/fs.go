@@ -1,12 +1,13 @@
 package txlog
 
 import (
-	"errors"
 	"io"
 	"os"
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lsnode/lsnode/walstream/durable"
 )
 
 // fileSystem is the directory that the log lives in, as far as the log sees it.
@@ -73,13 +74,7 @@ func (d osDir) List() ([]string, error) {
 	return names, nil
 }
 
-func (d osDir) SyncDir() error {
-	f, err := os.Open(string(d))
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
-}
+func (d osDir) SyncDir() error { return durable.SyncDir(string(d)) }
 
 type osFile struct{ *os.File }
 

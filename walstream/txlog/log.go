@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/durable"
 	"github.com/lsnode/lsnode/walstream/txlog/format"
 	"github.com/lsnode/lsnode/walstream/txlog/index"
 )
@@ -92,7 +93,7 @@ func makeDir(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	return osDir(filepath.Dir(dir)).SyncDir()
+	return durable.SyncDir(filepath.Dir(dir))
 }
 
 // Close makes durable what was appended and closes the files. Calls under way

@@ -133,7 +133,7 @@ func (l *Log) syncFiles(segs []*segment, tail bool) error {
 	last := segs[len(segs)-1]
 	if !last.named {
 		if err := l.fs.SyncDir(); err != nil {
-			return l.fail(fmt.Errorf("sync directory: %w", err))
+			return l.fail(err)
 		}
 		last.named = true
 	}
