@@ -137,17 +137,27 @@ func (t *tableDiff) chooseKey(ctx context.Context, all []having) error {
 // all takes every row of a table that only the kept copy has.
 func (t *tableDiff) all(ctx context.Context, of having) error {
 	t.columns, t.gone, t.blind = of.columns, false, false
-	rows, err := of.conn.QueryContext(ctx, selection(of.table, of.columns))
+	return of.each(ctx, of.columns, func(row []any) error {
+		t.decide(nil, row, nil, nil)
+		return nil
+	})
+}
+
+// each calls do with some columns of each row of the table.
+func (h having) each(ctx context.Context, columns []string, do func(row []any) error) error {
+	rows, err := h.conn.QueryContext(ctx, selection(h.table, columns))
 	if err != nil {
 		return err
 	}
 	defer rows.Close()
 	for rows.Next() {
-		row, err := scanRow(rows, len(of.columns))
+		row, err := scanRow(rows, len(columns))
 		if err != nil {
 			return err
 		}
-		t.decide(nil, row, nil, nil)
+		if err := do(row); err != nil {
+			return err
+		}
 	}
 	return rows.Err()
 }
@@ -240,27 +250,14 @@ func (t *tableDiff) lookUp(ctx context.Context, of, other having, each func(key,
 		return err
 	}
 	defer stmt.Close()
-	columns := slices.Concat(of.primary, t.columns)
-	rows, err := of.conn.QueryContext(ctx, selection(of.table, columns))
-	if err != nil {
-		return err
-	}
-	defer rows.Close()
-	for rows.Next() {
-		row, err := scanRow(rows, len(columns))
-		if err != nil {
-			return err
-		}
+	return of.each(ctx, slices.Concat(of.primary, t.columns), func(row []any) error {
 		key := row[:len(t.key)]
 		found, err := t.lookUpOne(ctx, stmt, key)
 		if err != nil {
 			return err
 		}
-		if err := each(key, row[len(t.key):], found); err != nil {
-			return err
-		}
-	}
-	return rows.Err()
+		return each(key, row[len(t.key):], found)
+	})
 }
 
 // finder prepares a query for the row of a key.
