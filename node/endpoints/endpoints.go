@@ -26,14 +26,12 @@ type Endpoints struct {
 	cert    *api.Certificate // nil: plain HTTP
 
 	mu         sync.Mutex
-	dataDir    string       // guarded by mu, as all below
-	said       api.Endpoint // what the data dir says; no address: nothing yet
-	tokenFiles TokenFiles   // that hold now
+	said       api.Endpoint // what the data dir says; no address: nothing yet; guarded by mu
+	tokenFiles TokenFiles   // that hold now; guarded by mu
 }
 
 // Open reads the files that the endpoints need. The data dir is there by then.
 func (h *Endpoints) Open() error {
-	h.dataDir = h.Config.DataDir
 	if err := h.allow(filesOf(*h.Config)); err != nil {
 		return err
 	}
@@ -105,7 +103,7 @@ func (h *Endpoints) say(change func(*api.Endpoint)) error {
 	next := h.said
 	change(&next)
 	if next.Address != "" && next != h.said {
-		if err := api.WriteEndpoint(h.dataDir, next); err != nil {
+		if err := api.WriteEndpoint(h.Config.DataDir, next); err != nil {
 			return err
 		}
 	}

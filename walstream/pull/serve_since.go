@@ -17,7 +17,7 @@ func (s *Server) since(ctx context.Context, l *link, q *sinceRequest) error {
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	f := &feed{log: s.cfg.Log, l: l, q: q, after: q.after, interval: s.cfg.PingInterval, patience: 2 * s.cfg.Stall}
+	f := &feed{cfg: &s.cfg, l: l, q: q, after: q.after}
 	if q.follow {
 		ended := make(chan struct{})
 		go func() {
@@ -34,11 +34,9 @@ func (s *Server) since(ctx context.Context, l *link, q *sinceRequest) error {
 
 // feed is one client that gets records.
 type feed struct {
-	log      Log
-	l        *link
-	q        *sinceRequest
-	interval time.Duration
-	patience time.Duration // how long an answer to a ping may take
+	cfg *ServerConfig
+	l   *link
+	q   *sinceRequest
 
 	after   walstream.Position        // what the client has when all that was sent arrives
 	pinged  time.Time                 // when the last ping was sent
@@ -47,7 +45,7 @@ type feed struct {
 
 func (f *feed) run(ctx context.Context) error {
 	for {
-		appended := f.log.Notify(f.q.database) // before reading, so that no append is missed
+		appended := f.cfg.Log.Notify(f.q.database) // before reading, so that no append is missed
 		done, err := f.sendRecords(ctx)
 		if err != nil {
 			return err
@@ -70,7 +68,7 @@ func (f *feed) sendRecords(ctx context.Context) (done bool, err error) {
 	if f.reached() {
 		return true, nil
 	}
-	for b, err := range f.log.Records(f.q.database, f.after) {
+	for b, err := range f.cfg.Log.Records(f.q.database, f.after) {
 		if err != nil {
 			return false, err
 		}
@@ -104,7 +102,7 @@ func (f *feed) reached() bool {
 
 // wait returns at the next append. Meanwhile it pings.
 func (f *feed) wait(ctx context.Context, appended <-chan struct{}) error {
-	tick := time.NewTicker(f.interval)
+	tick := time.NewTicker(f.cfg.PingInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -125,11 +123,11 @@ func (f *feed) wait(ctx context.Context, appended <-chan struct{}) error {
 
 // ping asks a following client for a sign of life if it is time to.
 func (f *feed) ping(now time.Time) error {
-	if !f.q.follow || now.Sub(f.pinged) < f.interval {
+	if !f.q.follow || now.Sub(f.pinged) < f.cfg.PingInterval {
 		return nil
 	}
-	if since := f.pending.Load(); since != nil && now.Sub(*since) > f.patience {
-		return fmt.Errorf("%w: no sign of life for %v", ErrProtocol, f.patience)
+	if since, patience := f.pending.Load(), 2*f.cfg.Stall; since != nil && now.Sub(*since) > patience {
+		return fmt.Errorf("%w: no sign of life for %v", ErrProtocol, patience)
 	}
 	f.pinged = now
 	f.pending.CompareAndSwap(nil, &now)
