@@ -52,3 +52,22 @@ func (p *Packer) Append(b []byte, no uint32, data []byte) []byte {
 	copy(b[start:], data)
 	return b
 }
+
+// Unpack calls f for each page that a [Packer] has appended to b; data is valid during the call. Page
+// numbers must ascend from after on, up to count. It returns the last one. Errors are f's, or wrap
+// [ErrCorrupt].
+func Unpack(b []byte, pageSize, after, count uint32, f func(no uint32, data []byte) error) (uint32, error) {
+	r := Record{Header: Header{PageSize: pageSize, PageCount: count}, pages: b, maxNo: after}
+	if err := r.checkPages(); err != nil {
+		return 0, err
+	}
+	for p, err := range r.Pages {
+		if err == nil {
+			err = f(p.No, p.Data)
+		}
+		if err != nil {
+			return 0, err
+		}
+	}
+	return r.maxNo, nil
+}

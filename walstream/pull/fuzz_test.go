@@ -48,7 +48,7 @@ func FuzzPages(f *testing.F) {
 	f.Add(c.Append(one, 7, bytes.Repeat([]byte("random?!"), 64)), uint32(10))
 	f.Fuzz(func(t *testing.T, b []byte, count uint32) {
 		after := uint32(0)
-		last, err := decodePages(b, make([]byte, 512), 0, count, func(no uint32, data []byte) error {
+		last, err := walstream.Unpack(b, 512, 0, count, func(no uint32, data []byte) error {
 			if no <= after || no > count || len(data) != 512 {
 				t.Errorf("page %d after %d, %d bytes", no, after, len(data))
 			}

@@ -106,7 +106,6 @@ type acceptor struct {
 	l      *link
 	header walstream.Header // the node's database
 	have   overlay          // what the caller and the spool have
-	buf    []byte           // one page
 	last   uint32           // the page received last
 }
 
@@ -156,7 +155,6 @@ func (a *acceptor) begin() error {
 		own = noSums{}
 	}
 	a.have = overlay{own, a.q.Spool, h.PageCount}
-	a.buf = make([]byte, h.PageSize)
 	a.last = 0
 	return nil
 }
@@ -215,7 +213,7 @@ func (a *acceptor) takePages(upTo uint32) (err error) {
 		case t != framePages:
 			return fmt.Errorf("%w: frame of type %d among pages", ErrProtocol, t)
 		}
-		a.last, err = decodePages(payload, a.buf, a.last, upTo, a.keep)
+		a.last, err = walstream.Unpack(payload, a.header.PageSize, a.last, upTo, a.keep)
 		if err != nil {
 			return err
 		}
