@@ -53,24 +53,30 @@ func (s *side) close() error {
 	return errors.Join(err, s.db.Close())
 }
 
-// objects returns the schema: tables first, then what refers to them.
-func (s *side) objects(ctx context.Context) ([]object, error) {
-	rows, err := s.conn.QueryContext(ctx, `SELECT type, name, tbl_name, sql FROM sqlite_schema
-		WHERE sql IS NOT NULL AND name NOT LIKE 'sqlite\_%' ESCAPE '\'
-		ORDER BY type <> 'table', name`)
+// scan puts each row of a query into some variables, and calls took. what names the rows in errors.
+func (s *side) scan(ctx context.Context, what string, into []any, took func(), query string, args ...any) error {
+	rows, err := s.conn.QueryContext(ctx, query, args...)
 	if err != nil {
-		return nil, fmt.Errorf("read schema: %w", err)
+		return unreadable(what, err)
 	}
 	defer rows.Close()
-	var all []object
 	for rows.Next() {
-		var o object
-		if err := rows.Scan(&o.kind, &o.name, &o.table, &o.sql); err != nil {
-			return nil, fmt.Errorf("read schema: %w", err)
+		if err := rows.Scan(into...); err != nil {
+			return unreadable(what, err)
 		}
-		all = append(all, o)
+		took()
 	}
-	return withoutShadows(all), rows.Err()
+	return rows.Err()
+}
+
+// objects returns the schema: tables first, then what refers to them.
+func (s *side) objects(ctx context.Context) (all []object, err error) {
+	const query = `SELECT type, name, tbl_name, sql FROM sqlite_schema
+		WHERE sql IS NOT NULL AND name NOT LIKE 'sqlite\_%' ESCAPE '\'
+		ORDER BY type <> 'table', name`
+	var o object
+	err = s.scan(ctx, "schema", []any{&o.kind, &o.name, &o.table, &o.sql}, func() { all = append(all, o) }, query)
+	return withoutShadows(all), err
 }
 
 // table is a table as one side has it.
@@ -85,19 +91,11 @@ type table struct {
 // table reads what columns and keys a table has.
 func (s *side) table(ctx context.Context, name string) (t table, err error) {
 	t.name = name
-	rows, err := s.conn.QueryContext(ctx, "SELECT name, pk, hidden FROM pragma_table_xinfo(?)", name)
-	if err != nil {
-		return t, fmt.Errorf("read columns: %w", err)
-	}
-	defer rows.Close()
 	at := map[int]string{}
 	var taken []string
-	for rows.Next() {
-		var column string
-		var pk, hidden int
-		if err := rows.Scan(&column, &pk, &hidden); err != nil {
-			return t, fmt.Errorf("read columns: %w", err)
-		}
+	var column string
+	var pk, hidden int
+	err = s.scan(ctx, "columns", []any{&column, &pk, &hidden}, func() {
 		taken = append(taken, folded(column))
 		if hidden == 0 {
 			t.columns = append(t.columns, column)
@@ -105,12 +103,12 @@ func (s *side) table(ctx context.Context, name string) (t table, err error) {
 		if pk > 0 {
 			at[pk] = column
 		}
+	}, "SELECT name, pk, hidden FROM pragma_table_xinfo(?)", name)
+	if err != nil {
+		return t, err
 	}
 	for i := 1; i <= len(at); i++ {
 		t.primary = append(t.primary, at[i])
-	}
-	if err := errors.Join(rows.Err(), rows.Close()); err != nil {
-		return t, err
 	}
 	for _, alias := range []string{"rowid", "_rowid_", "oid"} {
 		if !slices.Contains(taken, alias) && s.prepares(ctx, fmt.Sprintf("SELECT %s FROM %s", alias, identifier(name))) {
@@ -129,23 +127,14 @@ func (s *side) table(ctx context.Context, name string) (t table, err error) {
 // links returns which columns of a table refer to the primary key of another one. Keys of
 // several columns are left out.
 func (s *side) links(ctx context.Context, name string) (map[string]string, error) {
-	rows, err := s.conn.QueryContext(ctx, `SELECT f."from", f."table" FROM pragma_foreign_key_list(?1) AS f
+	const query = `SELECT f."from", f."table" FROM pragma_foreign_key_list(?1) AS f
 		WHERE (SELECT count(*) FROM pragma_foreign_key_list(?1) AS g WHERE g.id = f.id) = 1
-		AND (f."to" IS NULL OR EXISTS(SELECT 1 FROM pragma_table_info(f."table") AS p WHERE p.pk = 1 AND p.name = f."to" COLLATE NOCASE))`,
-		name)
-	if err != nil {
-		return nil, fmt.Errorf("read foreign keys: %w", err)
-	}
-	defer rows.Close()
+		AND (f."to" IS NULL OR EXISTS(SELECT 1 FROM pragma_table_info(f."table") AS p
+			WHERE p.pk = 1 AND p.name = f."to" COLLATE NOCASE))`
 	links := map[string]string{}
-	for rows.Next() {
-		var column, parent string
-		if err := rows.Scan(&column, &parent); err != nil {
-			return nil, fmt.Errorf("read foreign keys: %w", err)
-		}
-		links[folded(column)] = folded(parent)
-	}
-	return links, rows.Err()
+	var column, parent string
+	took := func() { links[folded(column)] = folded(parent) }
+	return links, s.scan(ctx, "foreign keys", []any{&column, &parent}, took, query, name)
 }
 
 // prepares tells whether a statement means something here.
