@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
-	"sync"
 	"syscall"
 	"time"
 )
@@ -53,19 +52,15 @@ func run(ctx context.Context, command string, env []string, timeout time.Duratio
 	return err
 }
 
-// lines passes on what is written to it line by line. It is safe for concurrent
-// use.
+// lines passes on what is written to it line by line. As both outputs of a command it is written to by one
+// goroutine, for which [exec.Cmd.Run] waits.
 type lines struct {
-	say func(string)
-
-	mu   sync.Mutex
-	rest []byte // guarded by mu
+	say  func(string)
+	rest []byte
 }
 
 // Write implements io.Writer; it takes everything.
 func (l *lines) Write(b []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
 	l.rest = append(l.rest, b...)
 	for {
 		advance, line, _ := bufio.ScanLines(l.rest, false)
@@ -81,8 +76,6 @@ func (l *lines) Write(b []byte) (int, error) {
 }
 
 func (l *lines) flush() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
 	if len(bytes.TrimSpace(l.rest)) > 0 {
 		l.say(string(l.rest))
 	}
