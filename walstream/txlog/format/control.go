@@ -83,9 +83,7 @@ func ParseControl(b []byte) (kind byte, body []byte, err error) {
 
 // AppendMark appends the frame which says that the log is durable up to a location.
 func AppendMark(b []byte, durable Location) []byte {
-	var body [16]byte
-	putLocation(body[:], durable)
-	return appendControl(b, KindMark, body[:])
+	return appendControl(b, KindMark, appendLocation(make([]byte, 0, MarkSize-controlHeader), durable))
 }
 
 // ParseMark reads the body of a mark; false if it is none.
@@ -125,11 +123,6 @@ func ParseRoster(body []byte) (last walstream.Header, ok bool) {
 	return last, err == nil && len(rest) == 0 && last.Kind != 0
 }
 
-func putLocation(b []byte, l Location) {
-	be.PutUint64(b, l.Seg)
-	be.PutUint64(b[8:], uint64(l.Off))
-}
-
 func parseLocation(b []byte) Location {
 	return Location{be.Uint64(b), int64(be.Uint64(b[8:]))}
 }
@@ -144,13 +137,11 @@ type Void struct {
 
 // AppendVoid appends a void frame.
 func AppendVoid(b []byte, v *Void) []byte {
-	var loc [16]byte
-	putLocation(loc[:], v.From)
 	flags := byte(0)
 	if v.Forget {
 		flags = 1
 	}
-	body := append(loc[:], flags, byte(len(v.Database)))
+	body := append(appendLocation(nil, v.From), flags, byte(len(v.Database)))
 	body = append(body, v.Database...)
 	body = appendOptionalHeader(body, &v.Last)
 	return appendControl(b, KindVoid, body)
