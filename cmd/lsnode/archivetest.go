@@ -29,9 +29,6 @@ func (c *archiveTestCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	return c.show(a, tested, func() error {
-		_, err := fmt.Fprintf(a.out, "%s can be restored up to commit %s: all of that was read and compared\n", c.DB,
-			decimal(tested.TXID))
-		return err
-	})
+	return c.showLine(a, tested,
+		fmt.Sprintf("%s can be restored up to commit %s: all of that was read and compared", c.DB, decimal(tested.TXID)))
 }

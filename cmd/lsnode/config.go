@@ -5,7 +5,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"os"
 	"path/filepath"
@@ -31,14 +30,11 @@ func (c *configCheckCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	return c.show(a, map[string]any{"file": c.File, "keys": checked.keys, "missing": checked.missing}, func() error {
-		text := fmt.Sprintf("%s is right. It sets: %s.\n", c.File, strings.Join(checked.keys, ", "))
-		if len(checked.missing) > 0 {
-			text += fmt.Sprintf("\"lsnode %s\" also needs --%s.\n", checked.command, strings.Join(checked.missing, ", --"))
-		}
-		_, err := io.WriteString(a.out, text)
-		return err
-	})
+	text := fmt.Sprintf("%s is right. It sets: %s.", c.File, strings.Join(checked.keys, ", "))
+	if len(checked.missing) > 0 {
+		text += fmt.Sprintf("\n\"lsnode %s\" also needs --%s.", checked.command, strings.Join(checked.missing, ", --"))
+	}
+	return c.showLine(a, map[string]any{"file": c.File, "keys": checked.keys, "missing": checked.missing}, text)
 }
 
 // checkedFile is a configuration file that a node can run with.

@@ -36,10 +36,7 @@ func (c *extensionCmd) Run(a *app) error {
 			return fmt.Errorf("write extension: %w", err)
 		}
 	}
-	return c.show(a, map[string]string{"path": path}, func() error {
-		_, err := fmt.Fprintln(a.out, path)
-		return err
-	})
+	return c.showLine(a, map[string]string{"path": path}, path)
 }
 
 // path returns where the file is to be.

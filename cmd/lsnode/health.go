@@ -34,10 +34,7 @@ func (c *healthCmd) Run(a *app) error {
 		Status string   `json:"status"`
 		Unmade []string `json:"unmade,omitempty"`
 	}{"ready", unmade}
-	return c.show(a, answer, func() error {
-		_, err := fmt.Fprintln(a.out, said)
-		return err
-	})
+	return c.showLine(a, answer, said)
 }
 
 // ready asks a node whether it serves its databases. unmade are those that it waits for an

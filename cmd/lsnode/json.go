@@ -23,6 +23,23 @@ func (f jsonFlag) show(a *app, result any, people func() error) error {
 	return a.printJSON(result)
 }
 
+// showLine is show where people get a line on standard output.
+func (f jsonFlag) showLine(a *app, result any, line string) error {
+	return f.show(a, result, func() error {
+		_, err := fmt.Fprintln(a.out, line)
+		return err
+	})
+}
+
+// showTold is show where people get a message only, see [app.tell].
+func (f jsonFlag) showTold(a *app, result any, format string, values ...any) error {
+	if !f.JSON {
+		a.tell(format, values...)
+		return nil
+	}
+	return a.printJSON(result)
+}
+
 // printJSON writes one value to standard output.
 func (a *app) printJSON(value any) error {
 	enc := json.NewEncoder(a.out)

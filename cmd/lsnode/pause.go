@@ -22,10 +22,8 @@ func (c *pauseCmd) Run(a *app) error {
 	if err != nil {
 		return fmt.Errorf("pause failover: %w", err)
 	}
-	return c.show(a, map[string]bool{"paused": true}, func() error {
-		a.tell("Failover is paused: if the primary dies, no other node takes over until lsnode resume.\n")
-		return nil
-	})
+	return c.showTold(a, map[string]bool{"paused": true},
+		"Failover is paused: if the primary dies, no other node takes over until lsnode resume.\n")
 }
 
 type resumeCmd struct {

@@ -226,11 +226,8 @@ func (c *quarantineExportCmd) Run(a *app) error {
 	if err := q.Export(entry, c.Out, c.Force); err != nil {
 		return err
 	}
-	return c.show(a, map[string]string{"id": entry.ID, "database": entry.Database, "node": entry.Node, "path": c.Out},
-		func() error {
-			a.tell("%s is %s as %s had it, an ordinary database.\n", c.Out, entry.Database, entry.Node)
-			return nil
-		})
+	return c.showTold(a, map[string]string{"id": entry.ID, "database": entry.Database, "node": entry.Node, "path": c.Out},
+		"%s is %s as %s had it, an ordinary database.\n", c.Out, entry.Database, entry.Node)
 }
 
 type quarantineDropCmd struct {
@@ -256,8 +253,6 @@ func (c *quarantineDropCmd) Run(a *app) error {
 	if err := q.Drop(entry); err != nil {
 		return err
 	}
-	return c.show(a, map[string]string{"id": entry.ID, "database": entry.Database, "node": entry.Node}, func() error {
-		a.tell("%s is removed.\n", entry.ID)
-		return nil
-	})
+	return c.showTold(a, map[string]string{"id": entry.ID, "database": entry.Database, "node": entry.Node},
+		"%s is removed.\n", entry.ID)
 }

@@ -41,12 +41,10 @@ func (c *recoverCmd) Run(a *app) error {
 	if err != nil {
 		return fmt.Errorf("recover: %w", err)
 	}
-	return c.show(a, all, func() error {
-		a.tell("%s is the cluster's only member. Start it as before (lsnode run); then let new nodes join.\n"+
+	return c.showTold(a, all,
+		"%s is the cluster's only member. Start it as before (lsnode run); then let new nodes join.\n"+
 			"Members of before that come back join anew by themselves; what they have more will be in their quarantine.\n",
-			alone.Name)
-		return nil
-	})
+		alone.Name)
 }
 
 // recovered is what "recover --json" prints: which node goes on alone, and what

@@ -34,8 +34,5 @@ func (c *registerCmd) Run(a *app) error {
 	if err != nil {
 		return fmt.Errorf("register %s: %w", c.DB, err)
 	}
-	return c.show(a, fileOf{db.Name, db.Path}, func() error {
-		_, err := fmt.Fprintln(a.out, db.Name)
-		return err
-	})
+	return c.showLine(a, fileOf{db.Name, db.Path}, db.Name)
 }

@@ -34,10 +34,8 @@ func (c *removeCmd) Run(a *app) error {
 	if err != nil {
 		return fmt.Errorf("remove node %s: %w", c.Node, err)
 	}
-	return c.show(a, map[string]string{"node": c.Node}, func() error {
-		a.tell("%s is no member any more. Its copies stay read-only until \"lsnode release PATH\" on its host.\n", c.Node)
-		return nil
-	})
+	return c.showTold(a, map[string]string{"node": c.Node},
+		"%s is no member any more. Its copies stay read-only until \"lsnode release PATH\" on its host.\n", c.Node)
 }
 
 // askIfAlive has a person confirm that a node is to go which is alive and votes. It returns

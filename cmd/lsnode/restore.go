@@ -96,11 +96,7 @@ func (c *restoreCmd) Run(a *app) error {
 		Time:     r.Time,
 		PageSize: r.PageSize, Pages: r.Pages, Objects: r.Objects, Bytes: r.Bytes, Seconds: time.Since(began).Seconds(),
 	}
-	if c.JSON {
-		return a.printJSON(done)
-	}
-	_, err = fmt.Fprintf(a.out, "%s is the database after transaction %d of %s: %s, from %s of %s, in %.1f s.\n",
-		printable(c.Out), done.TXID, done.Time.UTC().Format(time.RFC3339Nano), size(int64(done.Pages)*int64(done.PageSize)),
-		counted(done.Objects, "object"), size(done.Bytes), done.Seconds)
-	return err
+	return c.showLine(a, done, fmt.Sprintf("%s is the database after transaction %d of %s: %s, from %s of %s, in %.1f s.",
+		printable(c.Out), done.TXID, exactly(done.Time), size(int64(done.Pages)*int64(done.PageSize)),
+		counted(done.Objects, "object"), size(done.Bytes), done.Seconds))
 }

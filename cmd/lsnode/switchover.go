@@ -29,8 +29,5 @@ func (c *switchoverCmd) Run(a *app) error {
 	if err != nil {
 		return fmt.Errorf("switch over: %w", err)
 	}
-	return c.show(a, switched, func() error {
-		_, err := fmt.Fprintln(a.out, switched.Primary)
-		return err
-	})
+	return c.showLine(a, switched, switched.Primary)
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
@@ -34,8 +33,5 @@ func (c *syncCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	return c.show(a, synced, func() error {
-		_, err := fmt.Fprintln(a.out, synced.Bookmark)
-		return err
-	})
+	return c.showLine(a, synced, synced.Bookmark)
 }

@@ -3,8 +3,6 @@
 package main
 
 import (
-	"fmt"
-
 	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/config"
 )
@@ -25,10 +23,7 @@ func (c *tokenNewCmd) addSQL(a *app) error {
 	if err != nil {
 		return err
 	}
-	return c.show(a, map[string]string{"token": token, "path": c.Output}, func() error {
-		_, err := fmt.Fprintln(a.out, token)
-		return err
-	})
+	return c.showLine(a, map[string]string{"token": token, "path": c.Output}, token)
 }
 
 // Run implements "lsnode token new".
@@ -42,10 +37,7 @@ func (c *tokenNewCmd) Run(a *app) error {
 	}
 	if c.Output == "" {
 		token := fresh()
-		return c.show(a, map[string]string{"token": token}, func() error {
-			_, err := fmt.Fprintln(a.out, token)
-			return err
-		})
+		return c.showLine(a, map[string]string{"token": token}, token)
 	}
 	made, err := ensure(c.Output)
 	if err != nil {

@@ -13,11 +13,8 @@ func (c versionCmd) Run(a *app) error {
 	sqlite := sqliteVersion()
 	all := map[string]string{"version": version(), "sqlite": sqlite, "go": runtime.Version(), "os": runtime.GOOS,
 		"arch": runtime.GOARCH}
-	return c.show(a, all, func() error {
-		_, err := fmt.Fprintf(a.out, "lsnode %s\nSQLite %s, %s, %s/%s\n", version(), sqlite, runtime.Version(), runtime.GOOS,
-			runtime.GOARCH)
-		return err
-	})
+	return c.showLine(a, all,
+		fmt.Sprintf("lsnode %s\nSQLite %s, %s, %s/%s", version(), sqlite, runtime.Version(), runtime.GOOS, runtime.GOARCH))
 }
 
 // versionFlag is "lsnode version" as most other programs know it.
