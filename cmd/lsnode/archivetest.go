@@ -17,12 +17,8 @@ type archiveTestCmd struct {
 
 // Run implements "lsnode archive test".
 func (c *archiveTestCmd) Run(a *app) error {
-	client, err := c.changer()
-	if err != nil {
-		return err
-	}
 	var tested api.ArchiveTested
-	err = a.ask(&c.localFlags, c.Timeout, func(ctx context.Context) (err error) {
+	err := a.changed(&c.localFlags, c.Timeout, func(ctx context.Context, client *api.Client) (err error) {
 		tested, err = client.TestArchive(ctx, c.DB, c.Timeout)
 		return err
 	})

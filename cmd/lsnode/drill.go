@@ -46,11 +46,7 @@ func (c *drillCmd) Run(a *app) error {
 	}
 	ctx, cancel := context.WithTimeout(a.ctx, c.Timeout)
 	defer cancel()
-	var before api.Status
-	err = a.ask(&c.localFlags, 5*time.Second, func(ctx context.Context) error {
-		before, err = client.Status(ctx)
-		return err
-	})
+	before, err := answerTo(a, &c.localFlags, 5*time.Second, client.Status)
 	if err != nil {
 		return fmt.Errorf("drill: %w", err)
 	}

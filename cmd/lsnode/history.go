@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"io"
 	"maps"
@@ -26,11 +25,7 @@ func (c *historyCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	var h api.History
-	err = a.ask(&c.localFlags, 5*time.Second, func(ctx context.Context) error {
-		h, err = client.History(ctx)
-		return err
-	})
+	h, err := answerTo(a, &c.localFlags, 5*time.Second, client.History)
 	if err != nil {
 		return fmt.Errorf("get history: %w", err)
 	}

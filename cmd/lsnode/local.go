@@ -138,6 +138,25 @@ func (a *app) ask(f *localFlags, timeout time.Duration, do func(ctx context.Cont
 	return withTLSAdvice(err)
 }
 
+// answerTo is [app.ask] for a request that has an answer.
+func answerTo[T any](a *app, f *localFlags, timeout time.Duration,
+	do func(context.Context) (T, error)) (answer T, err error) {
+	err = a.ask(f, timeout, func(ctx context.Context) (err error) {
+		answer, err = do(ctx)
+		return err
+	})
+	return answer, err
+}
+
+// changed lets a client that has the token do something.
+func (a *app) changed(f *localFlags, timeout time.Duration, do func(context.Context, *api.Client) error) error {
+	client, err := f.changer()
+	if err != nil {
+		return err
+	}
+	return a.ask(f, timeout, func(ctx context.Context) error { return do(ctx, client) })
+}
+
 // refused says why a node may have refused the token, or that there was none.
 func (f *localFlags) refused() string {
 	switch {

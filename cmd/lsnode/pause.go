@@ -42,12 +42,3 @@ func (c *resumeCmd) Run(a *app) error {
 	}
 	return c.show(a, map[string]bool{"paused": false}, func() error { return nil })
 }
-
-// changed lets a client that has the token do something.
-func (a *app) changed(f *localFlags, timeout time.Duration, do func(context.Context, *api.Client) error) error {
-	client, err := f.changer()
-	if err != nil {
-		return err
-	}
-	return a.ask(f, timeout, func(ctx context.Context) error { return do(ctx, client) })
-}

@@ -41,11 +41,7 @@ func (c *removeCmd) Run(a *app) error {
 // askIfAlive has a person confirm that a node is to go which is alive and votes. It returns
 // whether that was asked.
 func (c *removeCmd) askIfAlive(a *app, client *api.Client) (asked bool, err error) {
-	var st api.Status
-	err = a.ask(&c.localFlags, c.Timeout, func(ctx context.Context) error {
-		st, err = client.Status(ctx)
-		return err
-	})
+	st, err := answerTo(a, &c.localFlags, c.Timeout, client.Status)
 	if err != nil {
 		return false, err
 	}

@@ -33,12 +33,10 @@ func (c *rollbackCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	ask := func(preview bool) (back api.RolledBack, err error) {
-		err = a.ask(&c.localFlags, c.Timeout, func(ctx context.Context) (err error) {
-			back, err = client.Rollback(ctx, c.DB, to, preview, c.Timeout)
-			return err
+	ask := func(preview bool) (api.RolledBack, error) {
+		return answerTo(a, &c.localFlags, c.Timeout, func(ctx context.Context) (api.RolledBack, error) {
+			return client.Rollback(ctx, c.DB, to, preview, c.Timeout)
 		})
-		return back, err
 	}
 	if !c.Yes {
 		would, err := ask(true)

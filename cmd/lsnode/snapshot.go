@@ -18,12 +18,8 @@ type snapshotCmd struct {
 // Run implements "lsnode snapshot": it prints the boundary, in the form that
 // --txid takes.
 func (c *snapshotCmd) Run(a *app) error {
-	client, err := c.changer()
-	if err != nil {
-		return err
-	}
 	var made api.Snapshotted
-	err = a.ask(&c.localFlags, c.Timeout, func(ctx context.Context) (err error) {
+	err := a.changed(&c.localFlags, c.Timeout, func(ctx context.Context, client *api.Client) (err error) {
 		made, err = client.Snapshot(ctx, c.DB, c.Timeout)
 		return err
 	})

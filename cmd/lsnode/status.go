@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"time"
 
@@ -20,11 +19,8 @@ func (c *statusCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	get := func() (st api.Status, err error) {
-		err = a.ask(&c.localFlags, 5*time.Second, func(ctx context.Context) error {
-			st, err = client.Status(ctx)
-			return err
-		})
+	get := func() (api.Status, error) {
+		st, err := answerTo(a, &c.localFlags, 5*time.Second, client.Status)
 		if err != nil {
 			err = fmt.Errorf("get status: %w", err)
 		}

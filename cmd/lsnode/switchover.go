@@ -21,10 +21,8 @@ func (c *switchoverCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	var switched api.Switched
-	err = a.ask(&c.localFlags, c.Timeout, func(ctx context.Context) error {
-		switched, err = client.Switchover(ctx, c.To, c.Timeout)
-		return err
+	switched, err := answerTo(a, &c.localFlags, c.Timeout, func(ctx context.Context) (api.Switched, error) {
+		return client.Switchover(ctx, c.To, c.Timeout)
 	})
 	if err != nil {
 		return fmt.Errorf("switch over: %w", err)

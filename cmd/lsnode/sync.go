@@ -21,14 +21,12 @@ func (c *syncCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	var synced api.Synced
-	err = a.ask(&c.localFlags, c.Timeout, func(ctx context.Context) (err error) {
-		ask := client.Sync
-		if c.Archived {
-			ask = client.SyncArchived
-		}
-		synced, err = ask(ctx, c.DB, c.Timeout)
-		return err
+	ask := client.Sync
+	if c.Archived {
+		ask = client.SyncArchived
+	}
+	synced, err := answerTo(a, &c.localFlags, c.Timeout, func(ctx context.Context) (api.Synced, error) {
+		return ask(ctx, c.DB, c.Timeout)
 	})
 	if err != nil {
 		return err

@@ -33,44 +33,31 @@ func (c *verifyCmd) Run(a *app) error {
 	}
 	names := []string{c.DB}
 	if c.DB == "" {
-		if names, err = c.databases(a, client); err != nil {
+		st, err := answerTo(a, &c.localFlags, 5*time.Second, client.Status)
+		if err != nil {
 			return err
+		}
+		names = nil
+		for _, db := range st.Databases {
+			names = append(names, db.Name)
 		}
 	}
 	all := []api.Verified{}
 	var errs []error
 	for _, name := range names {
-		err := a.ask(&c.localFlags, c.Timeout, func(ctx context.Context) error {
-			v, err := client.Verify(ctx, name, c.Deep, c.Timeout)
-			if err == nil {
-				all = append(all, v)
-			}
-			return err
+		v, err := answerTo(a, &c.localFlags, c.Timeout, func(ctx context.Context) (api.Verified, error) {
+			return client.Verify(ctx, name, c.Deep, c.Timeout)
 		})
+		if err == nil {
+			all = append(all, v)
+		}
 		errs = append(errs, err)
 	}
-	if c.JSON {
-		err = a.printJSON(all)
-	} else {
-		err = writeVerified(a.out, a.palette(a.out), all)
-	}
-	errs = append(errs, err)
+	errs = append(errs, c.show(a, all, func() error { return writeVerified(a.out, a.palette(a.out), all) }))
 	if slices.ContainsFunc(all, func(v api.Verified) bool { return !v.Equal() }) {
 		errs = append(errs, errDiffers)
 	}
 	return errors.Join(errs...)
-}
-
-// databases returns the names of all databases of the node.
-func (c *verifyCmd) databases(a *app, client *api.Client) (names []string, err error) {
-	err = a.ask(&c.localFlags, 5*time.Second, func(ctx context.Context) error {
-		st, err := client.Status(ctx)
-		for _, db := range st.Databases {
-			names = append(names, db.Name)
-		}
-		return err
-	})
-	return names, err
 }
 
 // writeVerified writes a row for each database and node.

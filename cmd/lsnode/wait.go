@@ -26,10 +26,8 @@ func (c *waitCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	var reached api.Reached
-	err = a.ask(&c.localFlags, c.Timeout, func(ctx context.Context) (err error) {
-		reached, err = client.Wait(ctx, c.DB, c.Bookmark, c.Timeout)
-		return err
+	reached, err := answerTo(a, &c.localFlags, c.Timeout, func(ctx context.Context) (api.Reached, error) {
+		return client.Wait(ctx, c.DB, c.Bookmark, c.Timeout)
 	})
 	if err != nil {
 		return fmt.Errorf("wait for %s: %w", c.DB, err)
