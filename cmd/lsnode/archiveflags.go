@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/lsnode/lsnode/archive/restore"
@@ -161,16 +160,4 @@ func (f *archiveFlags) findOne(a *app, named string, target restore.Target) (*pl
 		return nil, usagef("the archive holds several databases: name one: %s", strings.Join(names, ", "))
 	}
 	return all[0], nil
-}
-
-// withoutWaiting returns the places without what grows by itself.
-func withoutWaiting(places []api.ArchivePlace) []api.ArchivePlace {
-	places = slices.Clone(places)
-	for i := range places {
-		places[i].Databases = slices.Clone(places[i].Databases)
-		for j := range places[i].Databases {
-			places[i].Databases[j].BacklogSeconds = 0
-		}
-	}
-	return places
 }

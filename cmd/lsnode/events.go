@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -34,10 +35,6 @@ func (c *eventsCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	wanted := map[events.Type]bool{}
-	for _, t := range c.Types {
-		wanted[events.Type(t)] = true
-	}
 	since := int64(-1)
 	if c.Since != nil {
 		since = max(0, *c.Since)
@@ -50,7 +47,7 @@ func (c *eventsCmd) Run(a *app) error {
 			a.tell("lsnode: some events before the next one are not kept any more\n")
 			return nil
 		}
-		if len(wanted) > 0 && !wanted[e.Type] {
+		if len(c.Types) > 0 && !slices.Contains(c.Types, string(e.Type)) {
 			return nil
 		}
 		return c.print(a.out, e)
@@ -142,11 +139,6 @@ func describeEvent(e events.Event) string {
 		printable(string(e.Type)), printable(what))
 }
 
-func nonEmpty(all ...string) (some []string) {
-	for _, s := range all {
-		if s != "" {
-			some = append(some, s)
-		}
-	}
-	return some
+func nonEmpty(all ...string) []string {
+	return slices.DeleteFunc(all, func(s string) bool { return s == "" })
 }

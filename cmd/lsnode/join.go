@@ -31,11 +31,4 @@ func (c *joinCmd) node(a *app) (node.Config, error) {
 }
 
 // Run implements "lsnode join".
-func (c *joinCmd) Run(a *app, k *kong.Kong) error {
-	a.detach()
-	cfg, err := c.node(a)
-	if err != nil {
-		return err
-	}
-	return a.run(cfg, a.settings.misspelt(k.Model))
-}
+func (c *joinCmd) Run(a *app, k *kong.Kong) error { return a.run(c.node, k.Model) }

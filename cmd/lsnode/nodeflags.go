@@ -12,6 +12,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/alecthomas/kong"
+
 	"github.com/lsnode/lsnode/node"
 	"github.com/lsnode/lsnode/node/proxy"
 )
@@ -123,12 +125,8 @@ func (f *nodeFlags) config(a *app) (node.Config, error) {
 	if f.ArchiveTestInterval <= 0 {
 		cfg.ArchivePolicy.Test = -1 // as above
 	}
-	for i, url := range texts(f.Archive) {
-		if i == 0 {
-			cfg.Archive = url
-		} else {
-			cfg.ArchiveAlso = append(cfg.ArchiveAlso, url)
-		}
+	if urls := texts(f.Archive); len(urls) > 0 {
+		cfg.Archive, cfg.ArchiveAlso = urls[0], append(cfg.ArchiveAlso, urls[1:]...)
 	}
 	if err := f.proxies(&cfg); err != nil {
 		return node.Config{}, err
@@ -163,8 +161,13 @@ func (f *nodeFlags) proxies(cfg *node.Config) error {
 	return nil
 }
 
-// run runs a node until it is told to stop.
-func (a *app) run(cfg node.Config, warnings []string) error {
+// run runs a node, as a command configures it, until it is told to stop.
+func (a *app) run(configure func(*app) (node.Config, error), model *kong.Application) error {
+	a.detach()
+	cfg, err := configure(a)
+	if err != nil {
+		return err
+	}
 	if err := cfg.Validate(); err != nil {
 		return err
 	}
@@ -172,7 +175,7 @@ func (a *app) run(cfg node.Config, warnings []string) error {
 	if err != nil {
 		return err
 	}
-	for _, w := range append(warnings, a.seenByAll()...) {
+	for _, w := range append(a.settings.misspelt(model), a.seenByAll()...) {
 		cfg.Logger.Warn(w)
 	}
 	ctx, leave := context.WithCancel(a.ctx)

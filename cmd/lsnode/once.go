@@ -50,8 +50,7 @@ func (c *onceCmd) Run(a *app) error {
 	}
 	ctx, cancel := context.WithCancel(a.ctx)
 	defer cancel()
-	o := &onceRun{cmd: c, app: a, ask: ask, late: time.AfterFunc(c.Timeout, cancel),
-		client: func() (*api.Client, error) { return c.changer() }}
+	o := &onceRun{cmd: c, app: a, ask: ask, late: time.AfterFunc(c.Timeout, cancel)}
 	defer o.late.Stop()
 	for {
 		err := o.attempt(ctx)
@@ -107,7 +106,6 @@ type onceRun struct {
 	cmd     *onceCmd
 	app     *app
 	ask     api.Once
-	client  func() (*api.Client, error)
 	late    *time.Timer // ends the waiting
 	waiting string      // for what
 	ran     bool        // the command has run here
@@ -124,7 +122,7 @@ func (o *onceRun) waits(why string) {
 // attempt asks the node and does what it says, until that is over. It wraps errNoNode if the
 // node is not there, or goes away while nothing runs here.
 func (o *onceRun) attempt(ctx context.Context) error {
-	client, err := o.client()
+	client, err := o.cmd.changer()
 	if errors.Is(err, api.ErrNoAddress) || errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%w: %w", errNoNode, err)
 	}

@@ -98,9 +98,7 @@ var errCutOff = errors.New("it was ended: this host's node is not primary any mo
 // first, nobody keeps other hosts from running it: it is ended.
 func (c *command) outcome() error {
 	select {
-	case <-c.done:
-		return c.err
-	case <-c.exited: // its end is being told
+	case <-c.exited: // its end is being told, or was
 		<-c.done
 		return c.err
 	default:

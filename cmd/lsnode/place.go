@@ -90,26 +90,19 @@ func (p *place) source() (*restore.Source, error) {
 	return restore.NewSource(p.store, p.name), nil
 }
 
-// sources returns all databases, with their names.
-func (p *place) sources() (names []string, sources []*restore.Source) {
-	if p.replica {
-		return []string{p.url}, []*restore.Source{restore.NewReplica(p.store)}
-	}
-	names = p.databases
-	if p.name != "" {
-		names = []string{p.name}
-	}
-	for _, name := range names {
-		sources = append(sources, restore.NewSource(p.store, name))
-	}
-	return names, sources
-}
-
-// sourcesOf returns the databases of several places.
+// sourcesOf returns all databases of some places, with their names.
 func sourcesOf(places []*place) (names []string, sources []*restore.Source) {
 	for _, p := range places {
-		n, s := p.sources()
-		names, sources = append(names, n...), append(sources, s...)
+		switch {
+		case p.replica:
+			names, sources = append(names, p.url), append(sources, restore.NewReplica(p.store))
+		case p.name != "":
+			names, sources = append(names, p.name), append(sources, restore.NewSource(p.store, p.name))
+		default:
+			for _, name := range p.databases {
+				names, sources = append(names, name), append(sources, restore.NewSource(p.store, name))
+			}
+		}
 	}
 	return names, sources
 }

@@ -23,11 +23,4 @@ func (c *runCmd) node(a *app) (node.Config, error) {
 }
 
 // Run implements "lsnode run".
-func (c *runCmd) Run(a *app, k *kong.Kong) error {
-	a.detach()
-	cfg, err := c.node(a)
-	if err != nil {
-		return err
-	}
-	return a.run(cfg, a.settings.misspelt(k.Model))
-}
+func (c *runCmd) Run(a *app, k *kong.Kong) error { return a.run(c.node, k.Model) }

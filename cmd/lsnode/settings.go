@@ -98,18 +98,12 @@ func configPath(args []string) string {
 // flagNames returns the names that a file may use as keys.
 func flagNames(model *kong.Application) []string {
 	var names []string
-	var walk func(n *kong.Node)
-	walk = func(n *kong.Node) {
-		for _, flag := range n.Flags {
-			if configurable(flag) && flag.Name != "config" {
-				names = append(names, flag.Name)
-			}
+	_ = kong.Visit(model, func(n kong.Visitable, next kong.Next) error { // only next could fail
+		if flag, ok := n.(*kong.Flag); ok && configurable(flag) && flag.Name != "config" {
+			names = append(names, flag.Name)
 		}
-		for _, child := range n.Children {
-			walk(child)
-		}
-	}
-	walk(model.Node)
+		return next(nil)
+	})
 	slices.Sort(names)
 	return slices.Compact(names)
 }

@@ -108,22 +108,18 @@ func (v *changes) show(st api.Status) error {
 		return nil
 	}
 	v.last = key
+	var b bytes.Buffer
 	if v.json {
-		line, err := json.Marshal(st)
-		if err == nil {
-			_, err = fmt.Fprintf(v.w, "%s\n", line)
-		}
-		if err != nil {
-			return fmt.Errorf("write status: %w", err)
-		}
-		return nil
+		err = json.NewEncoder(&b).Encode(st)
+	} else {
+		fmt.Fprintf(&b, "%s\n", time.Now().Format("2006-01-02 15:04:05.000"))
+		err = writeStatus(&b, false, st)
+		b.WriteByte('\n')
 	}
-	var b strings.Builder
-	fmt.Fprintf(&b, "%s\n", time.Now().Format("2006-01-02 15:04:05.000"))
-	if err := writeStatus(&b, false, st); err != nil {
-		return err
+	if err == nil {
+		_, err = b.WriteTo(v.w)
 	}
-	if _, err := fmt.Fprintln(v.w, b.String()); err != nil {
+	if err != nil {
 		return fmt.Errorf("write status: %w", err)
 	}
 	return nil
@@ -145,12 +141,21 @@ func withoutClocks(st api.Status) api.Status {
 	for i := range st.Databases {
 		st.Databases[i].LagMS = 0
 	}
-	st.Archive.Databases = slices.Clone(st.Archive.Databases)
-	for i := range st.Archive.Databases {
-		st.Archive.Databases[i].BacklogSeconds = 0
+	st.Archive.Databases = withoutWaiting(st.Archive.Databases)
+	st.Archive.Places = slices.Clone(st.Archive.Places)
+	for i, p := range st.Archive.Places {
+		st.Archive.Places[i].Databases = withoutWaiting(p.Databases)
 	}
-	st.Archive.Places = withoutWaiting(st.Archive.Places)
 	return st
+}
+
+// withoutWaiting returns archived databases without what grows by itself.
+func withoutWaiting(databases []api.ArchiveDatabase) []api.ArchiveDatabase {
+	databases = slices.Clone(databases)
+	for i := range databases {
+		databases[i].BacklogSeconds = 0
+	}
+	return databases
 }
 
 // screen redraws a terminal in place, without a flicker. Long lines are cut off
