@@ -57,15 +57,13 @@ func (e *Error) Is(target error) bool {
 
 // Status returns what the node knows.
 func (c *Client) Status(ctx context.Context) (Status, error) {
-	var st Status
-	err := c.do(ctx, http.MethodGet, "/v1/status", nil, &st)
-	return st, err
+	return getAs[Status](ctx, c, "/v1/status", nil)
 }
 
 // Ready returns nil when the node serves every database, and an [*Error]
 // otherwise.
 func (c *Client) Ready(ctx context.Context) error {
-	return c.do(ctx, http.MethodGet, "/readyz", nil, nil)
+	return c.do(ctx, http.MethodGet, "/readyz", nil)
 }
 
 // Wait returns once the database shows the bookmark's commit on that node.
@@ -73,27 +71,21 @@ func (c *Client) Ready(ctx context.Context) error {
 // the timeout comes first.
 func (c *Client) Wait(ctx context.Context, db, bookmark string, timeout time.Duration) (Reached, error) {
 	query := url.Values{"bookmark": {bookmark}, "timeout": {timeout.String()}}
-	var reached Reached
-	err := c.do(ctx, http.MethodGet, "/v1/databases/"+url.PathEscape(db)+"/wait", query, &reached)
-	return reached, err
+	return getAs[Reached](ctx, c, pathOf(db, "wait"), query)
 }
 
 // Sync returns once everything that was committed to the database before the
 // call is durable on a majority. The node must be the primary. Errors: an
 // [*Error], with code 504 when the timeout comes first.
 func (c *Client) Sync(ctx context.Context, db string, timeout time.Duration) (Synced, error) {
-	var synced Synced
-	err := c.do(ctx, http.MethodPost, "/v1/databases/"+url.PathEscape(db)+"/sync",
-		url.Values{"timeout": {timeout.String()}}, &synced)
-	return synced, err
+	return postAs[Synced](ctx, c, pathOf(db, "sync"), within(timeout))
 }
 
 // SyncArchived is Sync that also waits until the archive has all of it. Errors: also one if the
 // node is of a version that does not know this.
 func (c *Client) SyncArchived(ctx context.Context, db string, timeout time.Duration) (Synced, error) {
-	var synced Synced
 	query := url.Values{"timeout": {timeout.String()}, "archived": {"true"}}
-	err := c.do(ctx, http.MethodPost, "/v1/databases/"+url.PathEscape(db)+"/sync", query, &synced)
+	synced, err := postAs[Synced](ctx, c, pathOf(db, "sync"), query)
 	if err == nil && !synced.Archived {
 		err = fmt.Errorf("sync %s: a majority has it, and the node at %s can't tell whether the archive has: it runs an earlier version of lsnode",
 			db, c.Address)
@@ -104,13 +96,11 @@ func (c *Client) SyncArchived(ctx context.Context, db string, timeout time.Durat
 // Verify compares what all nodes have of a database, on the primary. deep: each
 // node reads every page from disk, and has repaired what is damaged.
 func (c *Client) Verify(ctx context.Context, db string, deep bool, timeout time.Duration) (Verified, error) {
-	query := url.Values{"timeout": {timeout.String()}}
+	query := within(timeout)
 	if deep {
 		query.Set("deep", "true")
 	}
-	var verified Verified
-	err := c.do(ctx, http.MethodPost, "/v1/databases/"+url.PathEscape(db)+"/verify", query, &verified)
-	return verified, err
+	return postAs[Verified](ctx, c, pathOf(db, "verify"), query)
 }
 
 // SQL runs a pipeline of libSQL's protocol, as JSON, and returns the answer to it. waits is what commits
@@ -121,43 +111,34 @@ func (c *Client) SQL(ctx context.Context, db string, pipeline []byte, waits stri
 	if transaction > 0 {
 		h.Set(headerTime, transaction.String())
 	}
-	resp, err := c.sendRequest(ctx, request{method: http.MethodPost, path: "/db/" + url.PathEscape(db) + "/v3/pipeline",
-		body: pipeline, header: h})
-	if err != nil {
-		return nil, err
-	}
-	var answer json.RawMessage
-	err = c.answer(resp, &answer)
-	return answer, err
+	return call[json.RawMessage](ctx, c,
+		request{method: http.MethodPost, path: "/db/" + url.PathEscape(db) + "/v3/pipeline", body: pipeline, header: h})
 }
 
 // Switchover hands the primary's role to the named node, or to the best placed
 // one, and returns once that is open for writing.
 func (c *Client) Switchover(ctx context.Context, to string, timeout time.Duration) (Switched, error) {
-	query := url.Values{"timeout": {timeout.String()}}
+	query := within(timeout)
 	if to != "" {
 		query.Set("to", to)
 	}
-	var switched Switched
-	err := c.do(ctx, http.MethodPost, "/v1/switchover", query, &switched)
-	return switched, err
+	return postAs[Switched](ctx, c, "/v1/switchover", query)
 }
 
 // Leave takes the node out of its cluster and stops it.
 func (c *Client) Leave(ctx context.Context, timeout time.Duration) error {
-	return c.do(ctx, http.MethodPost, "/v1/leave", url.Values{"timeout": {timeout.String()}}, nil)
+	return c.do(ctx, http.MethodPost, "/v1/leave", within(timeout))
 }
 
 // Remove takes another, dead node out of the cluster.
 func (c *Client) Remove(ctx context.Context, node string, timeout time.Duration) error {
-	query := url.Values{"node": {node}, "timeout": {timeout.String()}}
-	return c.do(ctx, http.MethodPost, "/v1/remove", query, nil)
+	return c.do(ctx, http.MethodPost, "/v1/remove", url.Values{"node": {node}, "timeout": {timeout.String()}})
 }
 
 // ForceRemove is Remove also of a node that is alive and votes.
 func (c *Client) ForceRemove(ctx context.Context, node string, timeout time.Duration) error {
 	query := url.Values{"node": {node}, "timeout": {timeout.String()}, "force": {"true"}}
-	return c.do(ctx, http.MethodPost, "/v1/remove", query, nil)
+	return c.do(ctx, http.MethodPost, "/v1/remove", query)
 }
 
 // request is what a node is asked.
@@ -169,11 +150,15 @@ type request struct {
 	header       http.Header
 }
 
-// send sends a request without a body and returns the answer, whose body is the caller's.
-func (c *Client) send(ctx context.Context, method, path string, query url.Values) (*http.Response, error) {
-	return c.sendRequest(ctx, request{method: method, path: path, query: query})
+// pathOf returns the path of an endpoint of a database.
+func pathOf(db, endpoint string) string {
+	return "/v1/databases/" + url.PathEscape(db) + "/" + endpoint
 }
 
+// within returns the query of a request that may take so long.
+func within(timeout time.Duration) url.Values { return url.Values{"timeout": {timeout.String()}} }
+
+// sendRequest returns the answer to a request, whose body is the caller's.
 func (c *Client) sendRequest(ctx context.Context, q request) (*http.Response, error) {
 	resp, err := c.sendWith(ctx, c.Token, q)
 	if err != nil || resp.StatusCode != http.StatusUnauthorized || c.Token != "" || c.Reserve == nil {
@@ -227,13 +212,39 @@ func (c *Client) sendWith(ctx context.Context, token string, q request) (*http.R
 	return resp, nil
 }
 
-// do sends a request and decodes the answer into result, if that is not nil.
-func (c *Client) do(ctx context.Context, method, path string, query url.Values, result any) error {
-	resp, err := c.send(ctx, method, path, query)
+// open is sendRequest to which every answer but 200 is an error.
+func (c *Client) open(ctx context.Context, q request) (*http.Response, error) {
+	resp, err := c.sendRequest(ctx, q)
+	if err == nil && resp.StatusCode != http.StatusOK {
+		return nil, c.answer(resp, nil)
+	}
+	return resp, err
+}
+
+// do sends a request of whose answer only the code matters.
+func (c *Client) do(ctx context.Context, method, path string, query url.Values) error {
+	resp, err := c.sendRequest(ctx, request{method: method, path: path, query: query})
 	if err != nil {
 		return err
 	}
-	return c.answer(resp, result)
+	return c.answer(resp, nil)
+}
+
+// call sends a request and decodes its answer.
+func call[T any](ctx context.Context, c *Client, q request) (result T, err error) {
+	resp, err := c.sendRequest(ctx, q)
+	if err == nil {
+		err = c.answer(resp, &result)
+	}
+	return result, err
+}
+
+func getAs[T any](ctx context.Context, c *Client, path string, query url.Values) (T, error) {
+	return call[T](ctx, c, request{method: http.MethodGet, path: path, query: query})
+}
+
+func postAs[T any](ctx context.Context, c *Client, path string, query url.Values) (T, error) {
+	return call[T](ctx, c, request{method: http.MethodPost, path: path, query: query})
 }
 
 // answer decodes an answer into result, if that is not nil.

@@ -206,17 +206,9 @@ func (c *Client) Events(ctx context.Context, since int64, each func(events.Event
 
 // openEvents has the node begin a stream of events.
 func (c *Client) openEvents(ctx context.Context, query url.Values) (io.ReadCloser, error) {
-	resp, err := c.send(ctx, http.MethodGet, "/v1/events", query)
+	resp, err := c.open(ctx, request{method: http.MethodGet, path: "/v1/events", query: query})
 	if err != nil {
 		return nil, err
 	}
-	if resp.StatusCode == http.StatusOK {
-		return resp.Body, nil
-	}
-	defer resp.Body.Close() // only read from: nothing is lost
-	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
-	if err != nil {
-		return nil, fmt.Errorf("read answer of node at %s: %w", c.Address, err)
-	}
-	return nil, answerError(c.Address, resp.StatusCode, body)
+	return resp.Body, nil
 }

@@ -75,9 +75,7 @@ func (s *Server) history(w http.ResponseWriter, r *http.Request) {
 
 // History returns the changes of primary that the node knows of.
 func (c *Client) History(ctx context.Context) (History, error) {
-	var h History
-	err := c.do(ctx, http.MethodGet, "/v1/history", nil, &h)
-	return h, err
+	return getAs[History](ctx, c, "/v1/history", nil)
 }
 
 // Killed is the answer to a drill that ends the primary.
@@ -101,7 +99,5 @@ func (s *Server) drill(w http.ResponseWriter, r *http.Request) {
 // Drill ends the primary's lsnode as if it had crashed. The node that is asked
 // must be another one to answer for sure.
 func (c *Client) Drill(ctx context.Context, timeout time.Duration) (Killed, error) {
-	var killed Killed
-	err := c.do(ctx, http.MethodPost, "/v1/drill", url.Values{"kind": {"kill"}, "timeout": {timeout.String()}}, &killed)
-	return killed, err
+	return postAs[Killed](ctx, c, "/v1/drill", url.Values{"kind": {"kill"}, "timeout": {timeout.String()}})
 }

@@ -69,27 +69,25 @@ func (s *Server) maintain(change func(path string, h http.HandlerFunc)) {
 
 // Pause lets no failover happen by itself; Resume lets them again.
 func (c *Client) Pause(ctx context.Context, timeout time.Duration) error {
-	return c.do(ctx, http.MethodPost, "/v1/pause", url.Values{"timeout": {timeout.String()}}, nil)
+	return c.do(ctx, http.MethodPost, "/v1/pause", within(timeout))
 }
 
 // Resume lets failovers happen by themselves again.
 func (c *Client) Resume(ctx context.Context, timeout time.Duration) error {
-	return c.do(ctx, http.MethodPost, "/v1/resume", url.Values{"timeout": {timeout.String()}}, nil)
+	return c.do(ctx, http.MethodPost, "/v1/resume", within(timeout))
 }
 
 // Reseed lets a follower compare its copies with the primary's and take what differs.
 func (c *Client) Reseed(ctx context.Context, node string, timeout time.Duration) error {
-	return c.do(ctx, http.MethodPost, "/v1/reseed", url.Values{"node": {node}, "timeout": {timeout.String()}}, nil)
+	return c.do(ctx, http.MethodPost, "/v1/reseed", url.Values{"node": {node}, "timeout": {timeout.String()}})
 }
 
 // Register takes a database of the primary's host in.
 func (c *Client) Register(ctx context.Context, db, path string, timeout time.Duration) error {
-	query := url.Values{"path": {path}, "timeout": {timeout.String()}}
-	return c.do(ctx, http.MethodPost, "/v1/databases/"+url.PathEscape(db)+"/register", query, nil)
+	return c.do(ctx, http.MethodPost, pathOf(db, "register"), url.Values{"path": {path}, "timeout": {timeout.String()}})
 }
 
 // Unregister lets all nodes leave a database alone.
 func (c *Client) Unregister(ctx context.Context, db string, timeout time.Duration) error {
-	return c.do(ctx, http.MethodPost, "/v1/databases/"+url.PathEscape(db)+"/unregister",
-		url.Values{"timeout": {timeout.String()}}, nil)
+	return c.do(ctx, http.MethodPost, pathOf(db, "unregister"), within(timeout))
 }

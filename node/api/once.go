@@ -164,14 +164,11 @@ func (c *Client) Once(ctx context.Context, ask Once, each func(OnceStep) error) 
 	defer silence.Stop()
 	query := url.Values{"id": {ask.ID}, "command": {ask.Command}, "digest": {ask.Digest}, "db": ask.Databases,
 		"retry": {strconv.FormatBool(ask.Retry)}}
-	resp, err := c.send(ctx, http.MethodPost, "/v1/once", query)
+	resp, err := c.open(ctx, request{method: http.MethodPost, path: "/v1/once", query: query})
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close() // only read from: nothing is lost
-	if resp.StatusCode != http.StatusOK {
-		return c.answer(resp, nil)
-	}
 	in := bufio.NewReader(io.LimitReader(resp.Body, maxAnswer))
 	for {
 		line, err := in.ReadBytes('\n')
@@ -202,7 +199,6 @@ func (c *Client) EndOnce(ctx context.Context, e OnceEnd, timeout time.Duration) 
 		"id": {e.ID}, "attempt": {strconv.FormatUint(e.Attempt, 10)}, "status": {strconv.Itoa(e.Status)}, "db": e.Databases,
 		"timeout": {timeout.String()},
 	}
-	var ended OnceEnded
-	err := c.do(ctx, http.MethodPost, "/v1/once/end", query, &ended)
+	ended, err := postAs[OnceEnded](ctx, c, "/v1/once/end", query)
 	return ended.Bookmarks, err
 }

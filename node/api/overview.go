@@ -59,7 +59,5 @@ func (s *Server) overview(w http.ResponseWriter, r *http.Request) {
 
 // Overview returns what the node knows, and what the others say.
 func (c *Client) Overview(ctx context.Context) (Overview, error) {
-	var o Overview
-	err := c.do(ctx, http.MethodGet, "/v1/overview", nil, &o)
-	return o, err
+	return getAs[Overview](ctx, c, "/v1/overview", nil)
 }

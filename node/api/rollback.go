@@ -87,7 +87,5 @@ func (c *Client) Rollback(ctx context.Context, db string, to Point, preview bool
 	if preview {
 		query.Set("preview", "true")
 	}
-	var back RolledBack
-	err := c.do(ctx, http.MethodPost, "/v1/databases/"+url.PathEscape(db)+"/rollback", query, &back)
-	return back, err
+	return postAs[RolledBack](ctx, c, pathOf(db, "rollback"), query)
 }

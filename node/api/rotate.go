@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
 	"time"
 )
 
@@ -75,7 +74,7 @@ func (s *Server) rotate(change func(path string, h http.HandlerFunc)) {
 // RotateToken changes the cluster's token, and returns once every node goes by the new
 // one alone.
 func (c *Client) RotateToken(ctx context.Context, r Rotate, timeout time.Duration) (Rotated, error) {
-	query := url.Values{"timeout": {timeout.String()}}
+	query := within(timeout)
 	if r.Force {
 		query.Set("force", "true")
 	}
@@ -90,10 +89,5 @@ func (c *Client) RotateToken(ctx context.Context, r Rotate, timeout time.Duratio
 			return Rotated{}, fmt.Errorf("change the cluster's token: %w", err)
 		}
 	}
-	var done Rotated
-	resp, err := c.sendRequest(ctx, request{method: http.MethodPost, path: "/v1/token/rotate", query: query, body: body})
-	if err == nil {
-		err = c.answer(resp, &done)
-	}
-	return done, err
+	return call[Rotated](ctx, c, request{method: http.MethodPost, path: "/v1/token/rotate", query: query, body: body})
 }

@@ -3,7 +3,6 @@ package api
 import (
 	"context"
 	"net/http"
-	"net/url"
 	"time"
 )
 
@@ -27,8 +26,5 @@ func (s *Server) snapshot(w http.ResponseWriter, r *http.Request) {
 // Snapshot writes a database whole to the archive, on the primary, with
 // everything that was committed before the call.
 func (c *Client) Snapshot(ctx context.Context, db string, timeout time.Duration) (Snapshotted, error) {
-	var made Snapshotted
-	err := c.do(ctx, http.MethodPost, "/v1/databases/"+url.PathEscape(db)+"/snapshot",
-		url.Values{"timeout": {timeout.String()}}, &made)
-	return made, err
+	return postAs[Snapshotted](ctx, c, pathOf(db, "snapshot"), within(timeout))
 }

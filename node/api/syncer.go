@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
 	"strconv"
 	"time"
 
@@ -34,10 +33,7 @@ type line struct {
 // Syncer returns a syncer for a database, whose syncs take so long at most. It connects
 // when it is first used, and anew where that is needed. Close it.
 func (c *Client) Syncer(db string, timeout time.Duration) *Syncer {
-	return &Syncer{
-		client: c, path: "/v1/databases/" + url.PathEscape(db) + "/sync", timeout: timeout,
-		shared: batch.Group[Synced]{Gather: true},
-	}
+	return &Syncer{client: c, path: pathOf(db, "sync"), timeout: timeout, shared: batch.Group[Synced]{Gather: true}}
 }
 
 // Close ends the connection. No call is under way, and none follows.
@@ -83,9 +79,8 @@ func (s *Syncer) sync() (Synced, error) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), s.timeout+answerGrace)
 	defer cancel()
-	resp, err := s.client.sendRequest(ctx, request{
-		method: http.MethodPost, path: s.path, query: url.Values{"timeout": {s.timeout.String()}}, upgrade: syncLine,
-	})
+	resp, err := s.client.sendRequest(ctx,
+		request{method: http.MethodPost, path: s.path, query: within(s.timeout), upgrade: syncLine})
 	if err != nil {
 		return Synced{}, err
 	}

@@ -3,7 +3,6 @@ package api
 import (
 	"context"
 	"net/http"
-	"net/url"
 	"time"
 )
 
@@ -40,8 +39,5 @@ func (s *Server) testArchive(w http.ResponseWriter, r *http.Request) {
 // TestArchive restores the newest archived state of a database for real, into nothing.
 // The node must be the primary.
 func (c *Client) TestArchive(ctx context.Context, db string, timeout time.Duration) (ArchiveTested, error) {
-	var tested ArchiveTested
-	err := c.do(ctx, http.MethodPost, "/v1/databases/"+url.PathEscape(db)+"/test-archive",
-		url.Values{"timeout": {timeout.String()}}, &tested)
-	return tested, err
+	return postAs[ArchiveTested](ctx, c, pathOf(db, "test-archive"), within(timeout))
 }
