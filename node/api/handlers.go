@@ -152,23 +152,19 @@ type Switched struct {
 }
 
 func (s *Server) switchover(w http.ResponseWriter, r *http.Request) {
-	s.change(w, r, func(ctx context.Context) error { return s.cfg.Backend.Switchover(ctx, r.URL.Query().Get("to")) },
-		func() any {
-			st := s.cfg.Backend.Status(r.Context())
-			return Switched{Primary: st.Primary, Epoch: st.Epoch}
-		})
+	s.change(w, r, func(ctx context.Context) (any, error) {
+		if err := s.cfg.Backend.Switchover(ctx, r.URL.Query().Get("to")); err != nil {
+			return nil, err
+		}
+		st := s.cfg.Backend.Status(r.Context())
+		return Switched{Primary: st.Primary, Epoch: st.Epoch}, nil
+	})
 }
 
 func (s *Server) verify(w http.ResponseWriter, r *http.Request) {
-	var verified Verified
-	s.change(w, r, func(ctx context.Context) (err error) {
-		verified, err = s.cfg.Backend.Verify(ctx, r.PathValue("name"), r.URL.Query().Get("deep") == "true")
-		return err
-	}, func() any { return verified })
-}
-
-func (s *Server) leave(w http.ResponseWriter, r *http.Request) {
-	s.change(w, r, s.cfg.Backend.Leave, func() any { return struct{}{} })
+	s.change(w, r, func(ctx context.Context) (any, error) {
+		return s.cfg.Backend.Verify(ctx, r.PathValue("name"), r.URL.Query().Get("deep") == "true")
+	})
 }
 
 func (s *Server) remove(w http.ResponseWriter, r *http.Request) {
@@ -186,14 +182,13 @@ func (s *Server) remove(w http.ResponseWriter, r *http.Request) {
 			}
 		}
 	}
-	s.change(w, r, func(ctx context.Context) error { return s.cfg.Backend.Remove(ctx, node) },
-		func() any { return struct{}{} })
+	s.change(w, r, func(ctx context.Context) (any, error) { return struct{}{}, s.cfg.Backend.Remove(ctx, node) })
 }
 
 // change does what changes the cluster, within the request's timeout. It goes
 // on when the client hangs up: half a switchover is worse than one that nobody
 // waits for.
-func (s *Server) change(w http.ResponseWriter, r *http.Request, do func(context.Context) error, answer func() any) {
+func (s *Server) change(w http.ResponseWriter, r *http.Request, do func(context.Context) (answer any, err error)) {
 	timeout, err := durationParam(r, "timeout", changeTimeout)
 	if err != nil {
 		writeError(w, http.StatusBadRequest, err.Error())
@@ -201,11 +196,12 @@ func (s *Server) change(w http.ResponseWriter, r *http.Request, do func(context.
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), timeout)
 	defer cancel()
-	if err := do(ctx); err != nil {
+	answer, err := do(ctx)
+	if err != nil {
 		writeError(w, codeOf(err), err.Error())
 		return
 	}
-	writeJSON(w, http.StatusOK, answer())
+	writeJSON(w, http.StatusOK, answer)
 }
 
 // durationParam reads a duration such as "1.5s" from the query, up to an hour.

@@ -89,11 +89,7 @@ func (s *Server) drill(w http.ResponseWriter, r *http.Request) {
 		writeError(w, http.StatusBadRequest, "drill: name it with ?kind=kill; a switchover is POST /v1/switchover")
 		return
 	}
-	var killed Killed
-	s.change(w, r, func(ctx context.Context) (err error) {
-		killed, err = s.cfg.Backend.Drill(ctx)
-		return err
-	}, func() any { return killed })
+	s.change(w, r, func(ctx context.Context) (any, error) { return s.cfg.Backend.Drill(ctx) })
 }
 
 // Drill ends the primary's lsnode as if it had crashed. The node that is asked

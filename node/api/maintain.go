@@ -47,18 +47,18 @@ type Pause struct {
 	By    string `json:"by"`    // name of the node on which it was asked for
 }
 
-// maintain sets the endpoints of a [Maintenance].
+// maintain sets the endpoints that change something and have nothing to answer.
 func (s *Server) maintain(change func(path string, h http.HandlerFunc)) {
 	act := func(path string, do func(ctx context.Context, r *http.Request) error) {
 		change(path, func(w http.ResponseWriter, r *http.Request) {
-			s.change(w, r, func(ctx context.Context) error { return do(ctx, r) }, func() any { return struct{}{} })
+			s.change(w, r, func(ctx context.Context) (any, error) { return struct{}{}, do(ctx, r) })
 		})
 	}
 	b := s.cfg.Backend
 	act("/v1/pause", func(ctx context.Context, _ *http.Request) error { return b.Pause(ctx) })
 	act("/v1/resume", func(ctx context.Context, _ *http.Request) error { return b.Resume(ctx) })
 	act("/v1/reseed", func(ctx context.Context, r *http.Request) error { return b.Reseed(ctx, r.URL.Query().Get("node")) })
-	s.rotate(change)
+	act("/v1/leave", func(ctx context.Context, _ *http.Request) error { return b.Leave(ctx) })
 	act("/v1/databases/{name}/register", func(ctx context.Context, r *http.Request) error {
 		return b.Register(ctx, r.PathValue("name"), r.URL.Query().Get("path"))
 	})

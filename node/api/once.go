@@ -146,12 +146,11 @@ func (s *Server) endOnce(w http.ResponseWriter, r *http.Request) {
 		writeError(w, http.StatusBadRequest, "once: say which one has ended, and how, with ?id=, ?attempt= and ?status=")
 		return
 	}
-	var ended OnceEnded
-	s.change(w, r, func(ctx context.Context) (err error) {
-		ended.Bookmarks, err = runner.EndOnce(ctx, OnceEnd{ID: query.Get("id"), Attempt: attempt, Status: status,
-			Databases: query["db"]})
-		return err
-	}, func() any { return ended })
+	end := OnceEnd{ID: query.Get("id"), Attempt: attempt, Status: status, Databases: query["db"]}
+	s.change(w, r, func(ctx context.Context) (any, error) {
+		bookmarks, err := runner.EndOnce(ctx, end)
+		return OnceEnded{Bookmarks: bookmarks}, err
+	})
 }
 
 // Once asks for a command to be run once in the cluster, and calls each with every step

@@ -70,11 +70,9 @@ func (s *Server) rollback(w http.ResponseWriter, r *http.Request) {
 		writeError(w, http.StatusBadRequest, "rollback: "+err.Error())
 		return
 	}
-	var back RolledBack
-	s.change(w, r, func(ctx context.Context) (err error) {
-		back, err = s.cfg.Backend.Rollback(ctx, r.PathValue("name"), to, query.Get("preview") == "true")
-		return err
-	}, func() any { return back })
+	s.change(w, r, func(ctx context.Context) (any, error) {
+		return s.cfg.Backend.Rollback(ctx, r.PathValue("name"), to, query.Get("preview") == "true")
+	})
 }
 
 // Rollback puts a database back to an earlier point, on the primary, as a new

@@ -52,23 +52,16 @@ type rotateBody struct {
 	Token string `json:"token"`
 }
 
-// rotate sets the endpoint.
-func (s *Server) rotate(change func(path string, h http.HandlerFunc)) {
-	change("/v1/token/rotate", func(w http.ResponseWriter, r *http.Request) {
-		var body rotateBody
-		if err := json.NewDecoder(r.Body).Decode(&body); err != nil && !errors.Is(err, io.EOF) {
-			// the cause may show the secret
-			writeError(w, http.StatusBadRequest, `token: the body is to be JSON: {"token":"lsn1-…"}, or nothing`)
-			return
-		}
-		query := r.URL.Query()
-		want := Rotate{Token: body.Token, Force: query.Get("force") == "true", Cancel: query.Get("cancel") == "true"}
-		var done Rotated
-		s.change(w, r, func(ctx context.Context) (err error) {
-			done, err = s.cfg.Backend.RotateToken(ctx, want)
-			return err
-		}, func() any { return done })
-	})
+func (s *Server) rotate(w http.ResponseWriter, r *http.Request) {
+	var body rotateBody
+	if err := json.NewDecoder(r.Body).Decode(&body); err != nil && !errors.Is(err, io.EOF) {
+		// the cause may show the secret
+		writeError(w, http.StatusBadRequest, `token: the body is to be JSON: {"token":"lsn1-…"}, or nothing`)
+		return
+	}
+	query := r.URL.Query()
+	want := Rotate{Token: body.Token, Force: query.Get("force") == "true", Cancel: query.Get("cancel") == "true"}
+	s.change(w, r, func(ctx context.Context) (any, error) { return s.cfg.Backend.RotateToken(ctx, want) })
 }
 
 // RotateToken changes the cluster's token, and returns once every node goes by the new

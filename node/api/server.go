@@ -152,7 +152,7 @@ func (s *Server) routes() []route {
 		{path: "/v1/once/end", methods: change, need: needAdmin, do: s.endOnce},
 		{path: "/v1/switchover", methods: change, need: needAdmin, do: s.switchover},
 		{path: "/v1/drill", methods: change, need: needAdmin, do: s.drill},
-		{path: "/v1/leave", methods: change, need: needAdmin, do: s.leave},
+		{path: "/v1/token/rotate", methods: change, need: needAdmin, do: s.rotate},
 		{path: "/v1/remove", methods: change, need: needAdmin, do: s.remove},
 	}
 	if s.cfg.Page != nil { // it holds nothing of the cluster's, and asks for a token itself

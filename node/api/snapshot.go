@@ -16,11 +16,7 @@ type Snapshotted struct {
 }
 
 func (s *Server) snapshot(w http.ResponseWriter, r *http.Request) {
-	var made Snapshotted
-	s.change(w, r, func(ctx context.Context) (err error) {
-		made, err = s.cfg.Backend.Snapshot(ctx, r.PathValue("name"))
-		return err
-	}, func() any { return made })
+	s.change(w, r, func(ctx context.Context) (any, error) { return s.cfg.Backend.Snapshot(ctx, r.PathValue("name")) })
 }
 
 // Snapshot writes a database whole to the archive, on the primary, with

@@ -29,11 +29,7 @@ func (s *Server) testArchive(w http.ResponseWriter, r *http.Request) {
 		writeError(w, http.StatusConflict, "there is no archive here to try out")
 		return
 	}
-	var tested ArchiveTested
-	s.change(w, r, func(ctx context.Context) (err error) {
-		tested, err = b.TestArchive(ctx, r.PathValue("name"))
-		return err
-	}, func() any { return tested })
+	s.change(w, r, func(ctx context.Context) (any, error) { return b.TestArchive(ctx, r.PathValue("name")) })
 }
 
 // TestArchive restores the newest archived state of a database for real, into nothing.
