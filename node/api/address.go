@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -114,11 +115,7 @@ func ParseURL(text string) (address string, secure bool, err error) {
 			u.User != nil {
 			return "", false, fmt.Errorf("read address %q: want HOST:PORT or https://HOST:PORT", text)
 		}
-		port := u.Port()
-		if port == "" {
-			port = map[bool]string{false: "80", true: "443"}[secure]
-		}
-		rest = net.JoinHostPort(u.Hostname(), port)
+		rest = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), map[bool]string{false: "80", true: "443"}[secure]))
 	} else if strings.Contains(text, "/") {
 		return "", false, fmt.Errorf("read address %q: want HOST:PORT or https://HOST:PORT", text)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/lsnode/lsnode/walstream"
@@ -145,12 +146,7 @@ type Verified struct {
 
 // Equal tells whether all nodes have what the primary has, undamaged.
 func (v Verified) Equal() bool {
-	for _, n := range v.Nodes {
-		if !n.Equal {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(v.Nodes, func(n VerifiedNode) bool { return !n.Equal })
 }
 
 // VerifiedNode is what one node has.

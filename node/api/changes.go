@@ -67,12 +67,9 @@ func (s *Server) changes(w http.ResponseWriter, r *http.Request) {
 	defer leave()
 	query := r.URL.Query()
 	since := cmp.Or(r.Header.Get("Last-Event-ID"), query.Get("since")) // a browser that connects again has both
-	var tables []string
-	if list := query.Get("tables"); list != "" {
-		tables = strings.Split(list, ",")
-	}
+
 	var out *eventStream // nil: it isn't clear yet that there will be changes
-	err := s.cfg.Changes.Changes(r.Context(), query.Get("changes"), since, tables, func(c Change) error {
+	err := s.cfg.Changes.Changes(r.Context(), query.Get("changes"), since, listOf(r, "tables"), func(c Change) error {
 		if out == nil {
 			out = beginEvents(w)
 		}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -45,11 +46,8 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer leave()
-	out := &eventWriter{eventStream: beginEvents(w), types: typesOf(r)}
-	if tables := r.URL.Query().Get("tables"); tables != "" {
-		out.tables = strings.Split(tables, ",")
-	}
-	if out.types == nil || out.types[events.Commit] {
+	out := &eventWriter{eventStream: beginEvents(w), types: listOf(r, "types"), tables: listOf(r, "tables")}
+	if out.wants(events.Commit) {
 		defer s.cfg.Events.Attend()()
 	}
 	if out.flush() != nil || r.Method == http.MethodHead {
@@ -76,24 +74,23 @@ func sinceOf(r *http.Request, log *events.Log) (uint64, error) {
 	return log.Newest(), nil
 }
 
-// typesOf returns which types are wanted; nil for all.
-func typesOf(r *http.Request) map[events.Type]bool {
-	list := r.URL.Query().Get("types")
-	if list == "" {
-		return nil
+// listOf returns what a parameter lists with commas; nil if it is empty.
+func listOf(r *http.Request, name string) []string {
+	if list := r.URL.Query().Get(name); list != "" {
+		return strings.Split(list, ",")
 	}
-	types := map[events.Type]bool{events.Gap: true}
-	for t := range strings.SplitSeq(list, ",") {
-		types[events.Type(t)] = true
-	}
-	return types
+	return nil
 }
 
 // eventWriter writes what happens on a node.
 type eventWriter struct {
 	*eventStream
-	types  map[events.Type]bool
-	tables []string // nil: all
+	types, tables []string // nil: all
+}
+
+// wants tells whether events of a type are written. A gap always is.
+func (o *eventWriter) wants(t events.Type) bool {
+	return o.types == nil || t == events.Gap || slices.Contains(o.types, string(t))
 }
 
 // follow writes events until ctx ends or the reader takes nothing any more.
@@ -132,7 +129,7 @@ func (o *eventWriter) follow(ctx context.Context, log *events.Log, since uint64)
 }
 
 func (o *eventWriter) write(e events.Event) (err error) {
-	if o.types != nil && !o.types[e.Type] || o.tables != nil && e.Type == events.Commit && !e.Tables.Touch(o.tables) {
+	if !o.wants(e.Type) || o.tables != nil && e.Type == events.Commit && !e.Tables.Touch(o.tables) {
 		return nil
 	}
 	if o.buf, err = events.AppendSSE(o.buf, e); err != nil || len(o.buf) < eventBuffer {

@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"net/http"
+	"slices"
 	"time"
 )
 
@@ -40,19 +41,9 @@ type Restorable struct {
 func (s *Server) overview(w http.ResponseWriter, r *http.Request) {
 	o := s.cfg.Backend.Overview(r.Context())
 	o.Status = o.Status.normalised()
+	o.Nodes, o.Restorable = orEmpty(slices.Clone(o.Nodes)), orEmpty(o.Restorable)
 	for i, n := range o.Nodes {
-		if n.Databases == nil {
-			o.Nodes[i].Databases = []Database{}
-		}
-		if n.Lag.MS == nil {
-			o.Nodes[i].Lag.MS = []float64{}
-		}
-	}
-	if o.Nodes == nil {
-		o.Nodes = []NodeOverview{}
-	}
-	if o.Restorable == nil {
-		o.Restorable = []Restorable{}
+		o.Nodes[i].Databases, o.Nodes[i].Lag.MS = orEmpty(n.Databases), orEmpty(n.Lag.MS)
 	}
 	writeJSON(w, http.StatusOK, o)
 }

@@ -1,5 +1,7 @@
 package api
 
+import "cmp"
+
 // Role says what a node is in its cluster.
 type Role string
 
@@ -262,28 +264,22 @@ type ArchiveDatabase struct {
 // normalised returns the status with empty lists in place of nil ones, so that
 // none is written as null, and with an archive that is off if none was set.
 func (s Status) normalised() Status {
-	if s.Disks == nil {
-		s.Disks = []Disk{}
-	}
-	if s.Nodes == nil {
-		s.Nodes = []Node{}
-	}
-	if s.Databases == nil {
-		s.Databases = []Database{}
-	}
-	if s.Archive.Databases == nil {
-		s.Archive.Databases = []ArchiveDatabase{}
-	}
-	for i := range s.Archive.Places {
-		if s.Archive.Places[i].Databases == nil {
+	s.Disks, s.Nodes, s.Databases = orEmpty(s.Disks), orEmpty(s.Nodes), orEmpty(s.Databases)
+	s.Archive.Databases = orEmpty(s.Archive.Databases)
+	for i, p := range s.Archive.Places {
+		if p.Databases == nil { // the backend may share its places
 			s.Archive.Places[i].Databases = []ArchiveDatabase{}
 		}
 	}
-	if s.Archive.State == "" {
-		s.Archive.State = ArchiveOff
-	}
-	if s.Guard.State == "" {
-		s.Guard.State = GuardOff
-	}
+	s.Archive.State = cmp.Or(s.Archive.State, ArchiveOff)
+	s.Guard.State = cmp.Or(s.Guard.State, GuardOff)
 	return s
+}
+
+// orEmpty returns a list that is not written as null.
+func orEmpty[T any](list []T) []T {
+	if list == nil {
+		return []T{}
+	}
+	return list
 }

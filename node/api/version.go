@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,12 +16,7 @@ func (s Status) Versions() []string {
 			all = append(all, n.Version)
 		}
 	}
-	slices.SortFunc(all, func(a, b string) int {
-		if order := CompareVersions(a, b); order != 0 {
-			return order
-		}
-		return strings.Compare(a, b)
-	})
+	slices.SortFunc(all, func(a, b string) int { return cmp.Or(CompareVersions(a, b), strings.Compare(a, b)) })
 	return all
 }
 
@@ -91,12 +87,8 @@ func comparePart(a, b string) int {
 	na, errA := strconv.ParseUint(a, 10, 64)
 	nb, errB := strconv.ParseUint(b, 10, 64)
 	switch {
-	case errA == nil && errB == nil && na < nb:
-		return -1
-	case errA == nil && errB == nil && na > nb:
-		return 1
 	case errA == nil && errB == nil:
-		return 0
+		return cmp.Compare(na, nb)
 	case errA == nil:
 		return -1
 	case errB == nil:

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"slices"
 	"sync"
 	"time"
 )
@@ -60,10 +61,7 @@ func (s stamp) same(t stamp) bool {
 func Open(files Files, local *x509.Certificate, changed func(pin string) error,
 	log *slog.Logger) (*Certificate, error) {
 	c := &Certificate{files: files, local: local, changed: changed, log: log}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.stamps, c.looked = c.stampsLocked(), time.Now()
-	if err := c.readLocked(); err != nil {
+	if err := c.Reload(); err != nil {
 		return nil, err
 	}
 	return c, nil
@@ -135,11 +133,7 @@ func verifyClient(chain []*x509.Certificate, pool *x509.CertPool, local *x509.Ce
 // wrong with them.
 func (c *Certificate) lookLocked() {
 	now := c.stampsLocked()
-	same := true
-	for i := range now {
-		same = same && now[i].same(c.stamps[i])
-	}
-	if same {
+	if slices.EqualFunc(now[:], c.stamps[:], stamp.same) {
 		return
 	}
 	c.stamps = now
