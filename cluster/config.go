@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -95,18 +96,12 @@ func ParseTiming(profile string) (Timing, error) { return member.ParseTiming(pro
 var namePattern = regexp.MustCompile(`^[A-Za-z0-9._-]{1,64}$`)
 
 func (c Config) withDefaults() Config {
-	if c.Listen == "" {
-		c.Listen = "0.0.0.0:7400"
-	}
-	if c.Timing == (Timing{}) {
-		c.Timing = TimingLAN()
-	}
+	c.Listen = cmp.Or(c.Listen, "0.0.0.0:7400")
+	c.Timing = cmp.Or(c.Timing, TimingLAN())
 	if c.Resolver == nil {
 		c.Resolver = net.DefaultResolver
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c
 }
 

@@ -1,6 +1,7 @@
 package livecopy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -79,9 +80,7 @@ func New(cfg Config) *Follower {
 	if cfg.Interval <= 0 {
 		cfg.Interval = time.Second
 	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.Default()
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.Default())
 	f := &Follower{cfg: cfg, changed: make(chan struct{}), status: Status{Path: cfg.Path}}
 	for _, p := range cfg.Places {
 		f.places = append(f.places, &watched{Place: p})

@@ -2,6 +2,7 @@
 package policy
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -44,21 +45,12 @@ type Policy struct {
 
 // WithDefaults returns the policy with each field that is zero set to its default.
 func (p Policy) WithDefaults() Policy {
-	for _, f := range []struct {
-		field *time.Duration
-		value time.Duration
-	}{
-		{&p.Segment, time.Second},
-		{&p.Snapshot, 24 * time.Hour},
-		{&p.Retention, 30 * 24 * time.Hour},
-		{&p.Grace, 10 * time.Minute},
-		{&p.Progress, 10 * time.Second},
-		{&p.Test, 7 * 24 * time.Hour},
-	} {
-		if *f.field == 0 {
-			*f.field = f.value
-		}
-	}
+	p.Segment = cmp.Or(p.Segment, time.Second)
+	p.Snapshot = cmp.Or(p.Snapshot, 24*time.Hour)
+	p.Retention = cmp.Or(p.Retention, 30*24*time.Hour)
+	p.Grace = cmp.Or(p.Grace, 10*time.Minute)
+	p.Progress = cmp.Or(p.Progress, 10*time.Second)
+	p.Test = cmp.Or(p.Test, 7*24*time.Hour)
 	if p.Compaction == nil {
 		p.Compaction = []time.Duration{30 * time.Second, 5 * time.Minute, time.Hour}
 	}
@@ -66,12 +58,8 @@ func (p Policy) WithDefaults() Policy {
 		p.Detail = []time.Duration{24 * time.Hour, 7 * 24 * time.Hour}
 		p.Detail = p.Detail[:min(len(p.Detail), len(p.Compaction))]
 	}
-	if p.SegmentBytes == 0 {
-		p.SegmentBytes = 64 << 20
-	}
-	if p.TestRate == 0 {
-		p.TestRate = 10_000_000
-	}
+	p.SegmentBytes = cmp.Or(p.SegmentBytes, 64<<20)
+	p.TestRate = cmp.Or(p.TestRate, 10_000_000)
 	return p
 }
 

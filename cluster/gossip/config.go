@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"log"
@@ -59,15 +60,9 @@ func (c Config) withDefaults() (Config, error) {
 	if c.Known == nil {
 		c.Known = func() []string { return nil }
 	}
-	if c.Probe == 0 {
-		c.Probe = 500 * time.Millisecond
-	}
-	if c.Rejoin == 0 {
-		c.Rejoin = 2 * time.Second
-	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Probe = cmp.Or(c.Probe, 500*time.Millisecond)
+	c.Rejoin = cmp.Or(c.Rejoin, 2*time.Second)
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c, nil
 }
 

@@ -1,6 +1,7 @@
 package identity
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -70,10 +71,7 @@ func refusal(f *os.File, dataDir string, err error) error {
 		return fmt.Errorf("lock data dir %s: %w", dataDir, err)
 	}
 	text, _ := io.ReadAll(io.LimitReader(f, 4096))
-	holder := strings.TrimSpace(string(text))
-	if holder == "" {
-		holder = "another process"
-	}
+	holder := cmp.Or(strings.TrimSpace(string(text)), "another process")
 	return fmt.Errorf("lock data dir %s: %w by %s", dataDir, ErrLocked, holder)
 }
 

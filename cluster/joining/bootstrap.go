@@ -1,6 +1,7 @@
 package joining
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -37,13 +38,7 @@ func (j *Joining) Bootstrap(ctx context.Context, from Origin) error {
 	if err := j.member.Raft.Barrier(ctx); err != nil {
 		return err
 	}
-	id := from.ID
-	if id == "" {
-		id = j.member.State().ClusterID
-	}
-	if id == "" {
-		id = identity.NewID()
-	}
+	id := cmp.Or(from.ID, j.member.State().ClusterID, identity.NewID())
 	if _, err := j.member.Apply(ctx, state.Command{Init: &state.Init{ClusterID: id}}); err != nil {
 		return err
 	}

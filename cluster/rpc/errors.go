@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 )
@@ -35,12 +36,7 @@ type Error struct {
 }
 
 // Error returns the message.
-func (e *Error) Error() string {
-	if e.Message == "" {
-		return e.Code
-	}
-	return e.Message
-}
+func (e *Error) Error() string { return cmp.Or(e.Message, e.Code) }
 
 // Errorf makes an [Error].
 func Errorf(code, format string, args ...any) *Error {

@@ -53,10 +53,7 @@ func (c *archiveListCmd) Run(a *app) error {
 
 // writeListing writes a database's part of an archive for people.
 func writeListing(w io.Writer, p palette, l *restore.Listing) error {
-	name := l.Database
-	if name == "" {
-		name = "Litestream replica"
-	}
+	name := cmp.Or(l.Database, "Litestream replica")
 	fmt.Fprintf(w, "%s: %s, %s\n", printable(name), counted(l.Objects, "object"), size(l.Bytes))
 	for _, r := range l.Ranges {
 		fmt.Fprintf(w, "  can be restored from transaction %d (%s) to %d (%s), at %s\n",

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -56,10 +57,7 @@ func (s *settings) env(name string) string {
 // load reads the file that --config or LSNODE_CONFIG names, if any, and refuses
 // keys that are no flag of any command.
 func (s *settings) load(args []string, model *kong.Application) error {
-	s.path = configPath(args)
-	if s.path == "" {
-		s.path = s.env(envName("config"))
-	}
+	s.path = cmp.Or(configPath(args), s.env(envName("config")))
 	if s.path == "" {
 		return nil
 	}

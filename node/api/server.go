@@ -41,15 +41,9 @@ func (c Config) withDefaults() Config {
 	if c.Metrics == nil {
 		c.Metrics = http.HandlerFunc(notFound)
 	}
-	if c.MaxWaits == 0 {
-		c.MaxWaits = 1024
-	}
-	if c.MaxConns == 0 {
-		c.MaxConns = min(2048, connlimit.OfFiles(8))
-	}
-	if c.Logger == nil {
-		c.Logger = slog.Default()
-	}
+	c.MaxWaits = cmp.Or(c.MaxWaits, 1024)
+	c.MaxConns = cmp.Or(c.MaxConns, min(2048, connlimit.OfFiles(8)))
+	c.Logger = cmp.Or(c.Logger, slog.Default())
 	if c.Tokens == nil {
 		c.Tokens = func() []string { return nil }
 	}

@@ -138,30 +138,22 @@ func (c Config) WithDefaults() (Config, error) {
 		}
 		c.Name = host
 	}
-	setDefault(&c.Listen, "0.0.0.0:7400")
-	setDefault(&c.HTTP, "127.0.0.1:7480")
-	setDefault(&c.Timing, "lan")
-	setDefault(&c.ExecOn, ExecAlways)
-	setDefault(&c.ExecRestart, RestartNever)
-	setDefault(&c.Hooks.Failure, HookIgnore)
-	if c.Hooks.Timeout == 0 {
-		c.Hooks.Timeout = 30 * time.Second
-	}
-	setDefault(&c.Version, moduleVersion())
-	if c.AuditInterval == 0 {
-		c.AuditInterval = 24 * time.Hour
-	}
+	c.Listen = cmp.Or(c.Listen, "0.0.0.0:7400")
+	c.HTTP = cmp.Or(c.HTTP, "127.0.0.1:7480")
+	c.Timing = cmp.Or(c.Timing, "lan")
+	c.ExecOn = cmp.Or(c.ExecOn, ExecAlways)
+	c.ExecRestart = cmp.Or(c.ExecRestart, RestartNever)
+	c.Hooks.Failure = cmp.Or(c.Hooks.Failure, HookIgnore)
+	c.Hooks.Timeout = cmp.Or(c.Hooks.Timeout, 30*time.Second)
+	c.Version = cmp.Or(c.Version, moduleVersion())
+	c.AuditInterval = cmp.Or(c.AuditInterval, 24*time.Hour)
 	c.ArchivePolicy = c.ArchivePolicy.WithDefaults()
 	c.SQLIdle, c.SQLTime, c.SQLMemory = cmp.Or(c.SQLIdle, 2*time.Second), cmp.Or(c.SQLTime, 10*time.Second),
 		cmp.Or(c.SQLMemory, 256<<20)
 	c.LogBytes, c.ChangesBytes = cmp.Or(c.LogBytes, 1<<30), cmp.Or(c.ChangesBytes, 1<<30)
 	c.ChangesKeep = cmp.Or(c.ChangesKeep, 7*24*time.Hour)
-	if c.FileMode == 0 {
-		c.FileMode = DefaultFileMode
-	}
-	if c.Logger == nil {
-		c.Logger = slog.Default()
-	}
+	c.FileMode = cmp.Or(c.FileMode, DefaultFileMode)
+	c.Logger = cmp.Or(c.Logger, slog.Default())
 	var err error
 	for _, p := range []*string{&c.DataDir, &c.DBDir} {
 		if *p != "" && err == nil {
@@ -170,9 +162,7 @@ func (c Config) WithDefaults() (Config, error) {
 	}
 	databases := make([]Database, len(c.Databases))
 	for i, db := range c.Databases {
-		if db.Name == "" {
-			db.Name = DatabaseName(db.Path)
-		}
+		db.Name = cmp.Or(db.Name, DatabaseName(db.Path))
 		if db.Path != "" && err == nil {
 			db.Path, err = filepath.Abs(db.Path)
 		}
@@ -183,12 +173,6 @@ func (c Config) WithDefaults() (Config, error) {
 		return c, fmt.Errorf("make paths absolute: %w", err)
 	}
 	return c, nil
-}
-
-func setDefault(field *string, value string) {
-	if *field == "" {
-		*field = value
-	}
 }
 
 // ErrConfig is wrapped by everything that [Config.Validate] returns: the
@@ -242,9 +226,7 @@ func (c Config) Validate() error {
 	if c.ArchiveVotes != nil && *c.ArchiveVotes {
 		errs = append(errs, c.validateVote())
 	}
-	if err := c.ArchivePolicy.Validate(); err != nil {
-		errs = append(errs, err)
-	}
+	errs = append(errs, c.ArchivePolicy.Validate())
 	errs = append(errs, c.validateTenants()...)
 	errs = append(errs, c.validateProxies()...)
 	errs = append(errs, c.validateHTTP()...)
@@ -369,10 +351,7 @@ var fileExtension = regexp.MustCompile(`^\.[A-Za-z0-9]{1,16}$`)
 // without extension.
 func DatabaseName(path string) string {
 	base := filepath.Base(path)
-	if name := strings.TrimSuffix(base, filepath.Ext(base)); name != "" {
-		return name
-	}
-	return base
+	return cmp.Or(strings.TrimSuffix(base, filepath.Ext(base)), base)
 }
 
 // ParseDatabase reads "[NAME=]PATH". What stands before the first "=" is a name

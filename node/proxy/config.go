@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -74,12 +75,8 @@ type Rules struct {
 }
 
 func (r Rules) withDefaults() Rules {
-	if r.Wait == 0 {
-		r.Wait = 250 * time.Millisecond
-	}
-	if r.Hold == 0 {
-		r.Hold = 10 * time.Second
-	}
+	r.Wait = cmp.Or(r.Wait, 250*time.Millisecond)
+	r.Hold = cmp.Or(r.Hold, 10*time.Second)
 	return r
 }
 
@@ -129,18 +126,12 @@ type Config struct {
 
 func (c Config) withDefaults() Config {
 	c.Rules = c.Rules.withDefaults()
-	if c.MaxHeld == 0 {
-		c.MaxHeld = 1024
-	}
-	if c.MaxConns == 0 {
-		c.MaxConns = connlimit.OfFiles(4)
-	}
+	c.MaxHeld = cmp.Or(c.MaxHeld, 1024)
+	c.MaxConns = cmp.Or(c.MaxConns, connlimit.OfFiles(4))
 	if c.Count == nil {
 		c.Count = func(Outcome) {}
 	}
-	if c.Logger == nil {
-		c.Logger = slog.Default()
-	}
+	c.Logger = cmp.Or(c.Logger, slog.Default())
 	return c
 }
 

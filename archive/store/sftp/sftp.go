@@ -1,6 +1,7 @@
 package sftp
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -57,18 +58,10 @@ func (o Options) withDefaults() (Options, error) {
 		}
 		o.User = u.Username
 	}
-	if o.Attempts == 0 {
-		o.Attempts = 6
-	}
-	if o.MaxBackoff == 0 {
-		o.MaxBackoff = 5 * time.Second
-	}
-	if o.Timeout == 0 {
-		o.Timeout = time.Minute
-	}
-	if o.Patience == 0 {
-		o.Patience = 10 * time.Second
-	}
+	o.Attempts = cmp.Or(o.Attempts, 6)
+	o.MaxBackoff = cmp.Or(o.MaxBackoff, 5*time.Second)
+	o.Timeout = cmp.Or(o.Timeout, time.Minute)
+	o.Patience = cmp.Or(o.Patience, 10*time.Second)
 	return o, nil
 }
 
