@@ -26,11 +26,11 @@ func (a *Archiver) compact(ctx context.Context, s store.Store, d *Database) erro
 			return lost
 		}
 		err := a.mending(ctx, s, d, func() error { return a.merge(ctx, s, d, inputs) })
-		var hole *restore.Hole
+		hole, isHole := errors.AsType[*restore.Hole](err)
 		switch {
 		case err == nil:
 			return lost
-		case !errors.As(err, &hole):
+		case !isHole:
 			return errors.Join(lost, fmt.Errorf("merge segments of %s: %w", d.name, err))
 		}
 		lost, d.heal = fmt.Errorf("merge segments of %s: the archive is damaged, and goes on from a new snapshot: %w", d.name,

@@ -45,8 +45,7 @@ func Errorf(code, format string, args ...any) *Error {
 
 // Code returns the code of the [Error] that err wraps, or "" if it wraps none.
 func Code(err error) string {
-	var e *Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		return e.Code
 	}
 	return ""

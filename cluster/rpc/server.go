@@ -189,10 +189,8 @@ func (c *served) send(f frame) error {
 
 // errorText returns the code and the text with which an error travels.
 func errorText(err error) (code string, text []byte) {
-	code = CodeInternal
-	var e *Error
-	if errors.As(err, &e) && e.Code != "" && len(e.Code) <= maxName {
-		code = e.Code
+	if code = Code(err); code == "" || len(code) > maxName {
+		code = CodeInternal
 	}
 	text = []byte(err.Error())
 	return code, text[:min(len(text), 64<<10)]

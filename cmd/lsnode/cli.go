@@ -92,8 +92,7 @@ func (a *app) main(args []string) int {
 	if status, ended := childStatus(err); ended {
 		return status
 	}
-	var usage usageError
-	if errors.As(err, &usage) || misconfigured(err) {
+	if _, usage := errors.AsType[usageError](err); usage || misconfigured(err) {
 		a.tell("%q says what there is to give.\n", strings.TrimSpace("lsnode "+command)+" --help")
 		return 2
 	}

@@ -97,8 +97,7 @@ func (c *drillCmd) do(ctx context.Context, a *app, client *api.Client, before ap
 		})
 	}
 	_, err := client.Drill(ctx, c.Timeout)
-	answer := new(api.Error)
-	if err != nil && before.Node == before.Primary && !errors.As(err, &answer) {
+	if _, answered := errors.AsType[*api.Error](err); !answered && before.Node == before.Primary {
 		return nil // who was asked is dead, as it should be
 	}
 	return err

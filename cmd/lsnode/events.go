@@ -66,11 +66,10 @@ func (a *app) follow(f *localFlags, what string, stream func(heard func()) error
 	lost, some := false, false
 	for first := true; ; first = false {
 		err := stream(func() { lost, some = false, true })
-		answer := new(api.Error)
-		switch {
+		switch _, refused := errors.AsType[*api.Error](err); {
 		case a.ctx.Err() != nil:
 			return nil
-		case errors.Is(err, errOutput), errors.As(err, &answer), first && !some && !errors.Is(err, io.EOF):
+		case errors.Is(err, errOutput), refused, first && !some && !errors.Is(err, io.EOF):
 			return a.ask(f, 0, func(context.Context) error { return fmt.Errorf("follow %s: %w", what, err) })
 		case !lost:
 			lost = true

@@ -42,11 +42,10 @@ func (p *parsed) node(a *app) (node.Config, error) {
 // childStatus returns the exit status of the application under --exec, if it is its end
 // that err tells of.
 func childStatus(err error) (status int, ended bool) {
-	var child *child.Ended
-	if !errors.As(err, &child) {
-		return 0, false
+	if e, ok := errors.AsType[*child.Ended](err); ok {
+		return e.Status, true
 	}
-	return child.Status, true
+	return 0, false
 }
 
 // misconfigured tells whether err is about what a node was told.

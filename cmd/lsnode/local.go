@@ -126,13 +126,12 @@ func (a *app) ask(f *localFlags, timeout time.Duration, do func(ctx context.Cont
 	ctx, cancel := context.WithTimeout(a.ctx, timeout+grace)
 	defer cancel()
 	err := do(ctx)
-	answer := new(api.Error)
-	switch {
+	switch answer, answered := errors.AsType[*api.Error](err); {
 	case errors.Is(err, syscall.ECONNREFUSED) && f.DataDir != "":
 		return fmt.Errorf("%w: the node of %s is not running", err, f.DataDir)
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return fmt.Errorf("%w: no node listens there: give its --data-dir, or its address with --http", err)
-	case errors.As(err, &answer) && answer.Code == http.StatusUnauthorized:
+	case answered && answer.Code == http.StatusUnauthorized:
 		return fmt.Errorf("%w: %s", err, f.refused())
 	}
 	return withTLSAdvice(err)
@@ -175,17 +174,14 @@ func (f *localFlags) refused() string {
 
 // withTLSAdvice adds to an error of TLS what to do about it.
 func withTLSAdvice(err error) error {
-	var (
-		authority x509.UnknownAuthorityError
-		record    tls.RecordHeaderError
-		remote    *net.OpError
-	)
-	switch {
-	case errors.As(err, &authority):
+	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
 		return fmt.Errorf("%w: give the authority that has signed it with --http-ca", err)
-	case errors.As(err, &record):
+	}
+	if _, ok := errors.AsType[tls.RecordHeaderError](err); ok {
 		return fmt.Errorf("%w: it speaks no TLS: name it without https://", err)
-	case errors.As(err, &remote) && remote.Op == "remote error": // an alert of TLS, whose type is not exported
+	}
+	// An alert of TLS has a type that is not exported.
+	if remote, ok := errors.AsType[*net.OpError](err); ok && remote.Op == "remote error" {
 		return fmt.Errorf("%w: if the node wants a certificate of its clients, give --http-client-cert and --http-client-key",
 			err)
 	}

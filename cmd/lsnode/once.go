@@ -162,8 +162,7 @@ func (o *onceRun) attempt(ctx context.Context) error {
 	if running != nil {
 		return running.outcome()
 	}
-	answer := new(api.Error)
-	if errors.As(err, &answer) && answer.Code == 404 {
+	if answer, ok := errors.AsType[*api.Error](err); ok && answer.Code == 404 {
 		return fmt.Errorf("run %q once: the node at %s runs an earlier version of lsnode, which can't: upgrade it first",
 			o.ask.Command, client.Address)
 	}

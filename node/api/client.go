@@ -203,8 +203,7 @@ func (c *Client) sendWith(ctx context.Context, token string, q request) (*http.R
 	}
 	resp, err := client.Do(r)
 	if err != nil {
-		var u *url.Error // its text repeats the whole address with the query
-		if errors.As(err, &u) {
+		if u, ok := errors.AsType[*url.Error](err); ok { // its text repeats the whole address with the query
 			err = u.Err
 		}
 		return nil, fmt.Errorf("ask node at %s: %w", c.Address, err)

@@ -51,8 +51,7 @@ func (s *Server) syncOnce(ctx context.Context, name string, timeout time.Duratio
 		return http.StatusOK, synced
 	}
 	failed := errorBody{Error: err.Error()}
-	var not *NotSynced
-	if errors.As(err, &not) && not.Reached != 0 {
+	if not, ok := errors.AsType[*NotSynced](err); ok && not.Reached != 0 {
 		failed.SyncedTXID = not.Reached.String()
 	}
 	return codeOf(err), failed

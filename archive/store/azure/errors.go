@@ -38,8 +38,7 @@ func (e answerError) Unwrap() error { return e.ResponseError }
 
 // code returns the service's name of an error, or "".
 func code(err error) bloberror.Code {
-	var answer *azcore.ResponseError
-	if errors.As(err, &answer) {
+	if answer, ok := errors.AsType[*azcore.ResponseError](err); ok {
 		return bloberror.Code(answer.ErrorCode)
 	}
 	return ""

@@ -29,8 +29,7 @@ var denied = map[string]bool{
 
 // status returns the status of the answer that an error comes from, or 0.
 func status(err error) int {
-	var answer *smithyhttp.ResponseError
-	if errors.As(err, &answer) {
+	if answer, ok := errors.AsType[*smithyhttp.ResponseError](err); ok {
 		return answer.HTTPStatusCode()
 	}
 	return 0
@@ -38,8 +37,7 @@ func status(err error) int {
 
 // code returns the server's name of an error, or "".
 func code(err error) string {
-	var answer smithy.APIError
-	if errors.As(err, &answer) {
+	if answer, ok := errors.AsType[smithy.APIError](err); ok {
 		return answer.ErrorCode()
 	}
 	return ""
@@ -83,11 +81,10 @@ func (s *Store) classify(err error) error {
 
 // retryAfter is how long a server says that it wants to be left alone; 0: it does not.
 func retryAfter(err error) time.Duration {
-	var answer *smithyhttp.ResponseError
-	if !errors.As(err, &answer) || answer.Response == nil {
-		return 0
+	if answer, ok := errors.AsType[*smithyhttp.ResponseError](err); ok && answer.Response != nil {
+		return exchange.RetryAfter(answer.Response.Header)
 	}
-	return exchange.RetryAfter(answer.Response.Header)
+	return 0
 }
 
 // created is classify for a write that must create.

@@ -123,8 +123,7 @@ func openHeader(raw []byte, name string, identities []age.Identity) (*header, er
 		return nil, store.ErrSealed
 	}
 	fileKey, err := age.DecryptHeader(raw, identities...)
-	var none *age.NoIdentityMatchError
-	if errors.As(err, &none) {
+	if _, none := errors.AsType[*age.NoIdentityMatchError](err); none {
 		return nil, store.ErrSealed
 	}
 	if err != nil {

@@ -176,8 +176,7 @@ func parseIdentities(text []byte) ([]age.Identity, error) {
 		return nil, fmt.Errorf("%w: %s (age -d)", ErrIdentity, locked)
 	case bytes.HasPrefix(start, []byte("-----BEGIN ")):
 		key, err := agessh.ParseIdentity(start)
-		var passphrase *ssh.PassphraseMissingError
-		if errors.As(err, &passphrase) {
+		if _, ok := errors.AsType[*ssh.PassphraseMissingError](err); ok {
 			return nil, fmt.Errorf("%w: %s (ssh-keygen -p)", ErrIdentity, locked)
 		}
 		if err != nil {

@@ -84,8 +84,7 @@ func (k *keys) read(file string) error {
 		return err
 	}
 	signer, err := ssh.ParsePrivateKey(text)
-	var locked *ssh.PassphraseMissingError
-	if errors.As(err, &locked) {
+	if _, locked := errors.AsType[*ssh.PassphraseMissingError](err); locked {
 		return fmt.Errorf("%s has a passphrase: give it to an agent by ssh-add, and leave it out of the URL", file)
 	}
 	if err != nil {
