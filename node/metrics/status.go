@@ -26,6 +26,7 @@ var (
 type statusCollector struct {
 	version string
 	status  func() api.Status
+	all     []*prometheus.Desc // of the fields below
 
 	paused, rotating                                     *prometheus.Desc
 	info, role, epoch, hasPrimary, nodes                 *prometheus.Desc
@@ -36,17 +37,20 @@ type statusCollector struct {
 	archiveState, archived, archivedAt                   *prometheus.Desc
 	backlog, backlogBytes, backlogAge                    *prometheus.Desc
 	proven, tested                                       *prometheus.Desc
-	places                                               placeGauges
+	placeState, placeTXID, placeBacklog, placeBacklogAge *prometheus.Desc
 	vote, mayFail                                        *prometheus.Desc
 	changesTXID, changesBytes, changesSent, changesWait  *prometheus.Desc
 }
 
 func newStatusCollector(version string, status func() api.Status) *statusCollector {
+	var all []*prometheus.Desc
 	d := func(name, help string, labels ...string) *prometheus.Desc {
-		return prometheus.NewDesc("lsnode_"+name, help, labels, nil)
+		desc := prometheus.NewDesc("lsnode_"+name, help, labels, nil)
+		all = append(all, desc)
+		return desc
 	}
-	return &statusCollector{
-		version: version, status: status, places: newPlaceGauges(d),
+	c := &statusCollector{
+		version: version, status: status,
 		info:       d("info", "Always 1; its labels say which node this is.", "cluster", "node", "id", "version"),
 		role:       d("role", "1 for the role that this node has, 0 for the others.", "role"),
 		epoch:      d("epoch", "The highest epoch that this node knows of; each election takes the next one."),
@@ -101,18 +105,41 @@ func newStatusCollector(version string, status func() api.Status) *statusCollect
 		changesWait: d("changes_waiting_seconds",
 			"Time since when changed rows can't be sent to a receiver; 0 while they can, and on nodes that are not primary.",
 			"database", "receiver"),
+
+		// These are about each place of an archive that has several; the others, about all of them together.
+		placeState: d("archive_place_state",
+			"1 for the state that one of several places of the archive has, 0 for the others.", "place", "state"),
+		placeTXID: d("archive_place_txid", "TXID up to which the database is in that place, as far as known here.",
+			"database", "place"),
+		placeBacklog: d("archive_place_backlog_transactions", "Commits that are not in that place, as far as known here.",
+			"database", "place"),
+		placeBacklogAge: d("archive_place_backlog_seconds",
+			"Time for which the oldest commit has been waiting to get there; on the primary.", "database", "place"),
+	}
+	c.all = all
+	return c
+}
+
+// gauges takes the values of one scrape.
+type gauges func(d *prometheus.Desc, value float64, labels ...string)
+
+// txid sets a gauge to a TXID of the status, if there is one.
+func (set gauges) txid(d *prometheus.Desc, txid string, labels ...string) {
+	if n, err := strconv.ParseUint(txid, 16, 64); err == nil {
+		set(d, float64(n), labels...)
+	}
+}
+
+// time sets a gauge to a time of the status, if there is one.
+func (set gauges) time(d *prometheus.Desc, text string, labels ...string) {
+	if at, err := time.Parse(time.RFC3339Nano, text); err == nil {
+		set(d, float64(at.UnixMilli())/1000, labels...)
 	}
 }
 
 // Describe implements [prometheus.Collector].
 func (c *statusCollector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range append(c.places.all(), []*prometheus.Desc{
-		c.info, c.role, c.epoch, c.hasPrimary, c.paused, c.rotating, c.guard, c.restarts, c.guardLate, c.guardLateWorst,
-		c.diskFree, c.diskSize, c.diskFailing, c.nodes,
-		c.state, c.failing, c.dbEpoch, c.txid, c.synced, c.lag, c.lagTxids, c.walSize, c.quarantined, c.damaged,
-		c.archiveState, c.archived, c.archivedAt, c.backlog, c.backlogBytes, c.backlogAge, c.proven, c.tested, c.vote,
-		c.mayFail, c.changesTXID, c.changesBytes, c.changesSent, c.changesWait,
-	}...) {
+	for _, d := range c.all {
 		ch <- d
 	}
 }
@@ -146,7 +173,9 @@ func (c *statusCollector) Collect(ch chan<- prometheus.Metric) {
 	for _, db := range st.Archive.Databases {
 		c.collectArchive(db, set)
 	}
-	c.places.collect(st.Archive.Places, set)
+	for _, p := range st.Archive.Places {
+		c.collectPlace(p, set)
+	}
 	if vote := st.Archive.Vote; vote != nil {
 		for _, state := range voteStates {
 			set(c.vote, truth(vote.State == state), string(state))
@@ -171,32 +200,24 @@ func (c *statusCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-func (c *statusCollector) collectDatabase(db api.Database, set func(*prometheus.Desc, float64, ...string)) {
+func (c *statusCollector) collectDatabase(db api.Database, set gauges) {
 	for _, state := range states {
 		set(c.state, truth(db.State == state), db.Name, string(state))
 	}
 	set(c.failing, truth(db.Error != ""), db.Name)
 	set(c.dbEpoch, float64(db.Epoch), db.Name)
-	if n, err := strconv.ParseUint(db.TXID, 16, 64); err == nil {
-		set(c.txid, float64(n), db.Name)
-	}
-	if n, err := strconv.ParseUint(db.SyncedTXID, 16, 64); err == nil {
-		set(c.synced, float64(n), db.Name)
-	}
+	set.txid(c.txid, db.TXID, db.Name)
+	set.txid(c.synced, db.SyncedTXID, db.Name)
 	set(c.lag, db.LagMS/1000, db.Name)
 	set(c.lagTxids, float64(db.LagTXIDs), db.Name)
 	set(c.walSize, float64(db.WALBytes), db.Name)
 	set(c.damaged, float64(db.DamagedPages), db.Name)
 	set(c.quarantined, float64(db.Quarantined), db.Name)
 	if list := db.Changes; list != nil {
-		if n, err := strconv.ParseUint(list.TXID, 16, 64); err == nil {
-			set(c.changesTXID, float64(n), db.Name)
-		}
+		set.txid(c.changesTXID, list.TXID, db.Name)
 		set(c.changesBytes, float64(list.Bytes), db.Name)
 		for _, r := range list.Receivers {
-			if n, err := strconv.ParseUint(r.TXID, 16, 64); err == nil {
-				set(c.changesSent, float64(n), db.Name, r.Name)
-			}
+			set.txid(c.changesSent, r.TXID, db.Name, r.Name)
 			waiting := 0.0
 			if since, err := time.Parse(time.RFC3339, r.Since); err == nil {
 				waiting = time.Since(since).Seconds()
@@ -206,21 +227,25 @@ func (c *statusCollector) collectDatabase(db api.Database, set func(*prometheus.
 	}
 }
 
-func (c *statusCollector) collectArchive(db api.ArchiveDatabase, set func(*prometheus.Desc, float64, ...string)) {
-	if n, err := strconv.ParseUint(db.TXID, 16, 64); err == nil {
-		set(c.archived, float64(n), db.Name)
-	}
-	for _, t := range []struct {
-		desc *prometheus.Desc
-		at   string
-	}{{c.archivedAt, db.At}, {c.proven, db.ProvenAt}, {c.tested, db.TestedAt}} {
-		if at, err := time.Parse(time.RFC3339Nano, t.at); err == nil {
-			set(t.desc, float64(at.UnixMilli())/1000, db.Name)
-		}
-	}
+func (c *statusCollector) collectArchive(db api.ArchiveDatabase, set gauges) {
+	set.txid(c.archived, db.TXID, db.Name)
+	set.time(c.archivedAt, db.At, db.Name)
+	set.time(c.proven, db.ProvenAt, db.Name)
+	set.time(c.tested, db.TestedAt, db.Name)
 	set(c.backlog, float64(db.Backlog), db.Name)
 	set(c.backlogBytes, float64(db.BacklogBytes), db.Name)
 	set(c.backlogAge, db.BacklogSeconds, db.Name)
+}
+
+func (c *statusCollector) collectPlace(p api.ArchivePlace, set gauges) {
+	for _, state := range archiveStates {
+		set(c.placeState, truth(p.State == state), p.URL, string(state))
+	}
+	for _, db := range p.Databases {
+		set.txid(c.placeTXID, db.TXID, db.Name, p.URL)
+		set(c.placeBacklog, float64(db.Backlog), db.Name, p.URL)
+		set(c.placeBacklogAge, db.BacklogSeconds, db.Name, p.URL)
+	}
 }
 
 func truth(b bool) float64 {
