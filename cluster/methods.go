@@ -35,8 +35,11 @@ func (c *Cluster) handleMethods() {
 	c.founding.Answer()
 	c.archive.Answer()
 	c.handleVoter()
-	c.handleMembers()
-	c.handleLeader()
+	c.Know(methodTasks)
+	c.Know(methodSent)
+	c.Server.Handle(methodRemoved, member.Method(c.answerRemoved))
+	member.AnswerAtLeader(c.Member, methodRemove, c.expel)
+	member.AnswerAtLeader(c.Member, methodSwitchover, c.switchover)
 }
 
 // handleVoter sets what a voter answers who is primary, or would be.
@@ -86,29 +89,10 @@ func (c *Cluster) handleVoter() {
 		}))
 }
 
-// handleMembers sets what nodes ask each other about themselves.
-func (c *Cluster) handleMembers() {
-	c.Server.Handle(methodTasks,
-		member.Method(func(context.Context, string, member.Empty) (member.Empty, error) { return member.Empty{}, nil }))
-	c.Server.Handle(methodSent,
-		member.Method(func(context.Context, string, member.Empty) (member.Empty, error) { return member.Empty{}, nil }))
-	c.Server.Handle(methodRemoved,
-		member.Method(func(_ context.Context, _ string, r member.IDRequest) (member.Empty, error) {
-			if r.ID == c.Self() {
-				c.SetRemoved(member.ErrRemoved)
-			}
-			return member.Empty{}, nil
-		}))
-}
-
-// handleLeader sets what the leader does for others, to whom this node passes it on.
-func (c *Cluster) handleLeader() {
-	c.Server.Handle(methodRemove,
-		member.Method(func(ctx context.Context, from string, r member.IDRequest) (member.Empty, error) {
-			return member.AtLeader(ctx, c.Member, from, methodRemove, r, c.expel)
-		}))
-	c.Server.Handle(methodSwitchover,
-		member.Method(func(ctx context.Context, from string, r member.IDRequest) (member.Empty, error) {
-			return member.AtLeader(ctx, c.Member, from, methodSwitchover, r, c.switchover)
-		}))
+// answerRemoved takes the leader's word that this node is no member any more.
+func (c *Cluster) answerRemoved(_ context.Context, _ string, r member.IDRequest) (member.Empty, error) {
+	if r.ID == c.Self() {
+		c.SetRemoved(member.ErrRemoved)
+	}
+	return member.Empty{}, nil
 }

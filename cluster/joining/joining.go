@@ -85,8 +85,7 @@ func (j *Joining) Answer() {
 			}
 			return member.Empty{}, j.answerGreeting(ctx, r)
 		}))
-	j.member.Server.Handle(methodKnowsWitness,
-		member.Method(func(context.Context, string, member.Empty) (member.Empty, error) { return member.Empty{}, nil }))
+	j.member.Know(methodKnowsWitness)
 	j.member.Server.Handle(methodLived,
 		member.Method(func(_ context.Context, _ string, r livedRequest) (livedAnswer, error) {
 			return j.answerLived(r), nil
@@ -95,23 +94,14 @@ func (j *Joining) Answer() {
 		member.Method(func(_ context.Context, _ string, r droppedRequest) (member.Empty, error) {
 			return member.Empty{}, j.answerDropped(r)
 		}))
-	j.member.Server.Handle(methodJoin,
-		member.Method(func(ctx context.Context, from string, r nodeRequest) (joinResponse, error) {
-			return member.AtLeader(ctx, j.member, from, methodJoin, r, j.admit)
-		}))
+	member.AnswerAtLeader(j.member, methodJoin, j.admit)
 	j.member.Server.Handle(methodJoinWitness,
 		member.Method(func(ctx context.Context, from string, r nodeRequest) (joinResponse, error) {
 			response, err := member.AtLeader(ctx, j.member, from, methodJoinWitness, r, j.admitWitness)
 			return response, joinedOld(err, "the primary")
 		}))
-	j.member.Server.Handle(methodAnnounce,
-		member.Method(func(ctx context.Context, from string, r nodeRequest) (member.Progress, error) {
-			return member.AtLeader(ctx, j.member, from, methodAnnounce, r, j.readdress)
-		}))
-	j.member.Server.Handle(methodForget,
-		member.Method(func(ctx context.Context, from string, r member.IDRequest) (member.Empty, error) {
-			return member.AtLeader(ctx, j.member, from, methodForget, r, j.forget)
-		}))
+	member.AnswerAtLeader(j.member, methodAnnounce, j.readdress)
+	member.AnswerAtLeader(j.member, methodForget, j.forget)
 }
 
 // MayVote returns a channel that is closed once this node may vote and promise.

@@ -69,6 +69,11 @@ func Method[In, Out any](f func(ctx context.Context, from string, in In) (Out, e
 	}
 }
 
+// Know has this node answer a method by which others only ask whether its program knows it.
+func (m *Member) Know(method string) {
+	m.Server.Handle(method, Method(func(context.Context, string, Empty) (Empty, error) { return Empty{}, nil }))
+}
+
 // Empty is a request or an answer that says nothing.
 type Empty struct{}
 

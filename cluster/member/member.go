@@ -88,7 +88,7 @@ func (m *Member) Start(ctx context.Context, keys *secure.Keyring, ready <-chan s
 	m.Client = rpc.NewMuxClient(m.Mux)
 	m.Server = rpc.NewServer(m.logger)
 	m.answerPing()
-	m.answerPropose()
+	AnswerAtLeader(m, methodPropose, m.propose)
 	m.Raft, err = consensus.Open(consensus.Config{
 		Dir:       filepath.Join(m.config.DataDir, "raft"),
 		Mux:       m.Mux,

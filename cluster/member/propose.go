@@ -104,6 +104,13 @@ func AtLeader[In, Out any](ctx context.Context, m *Member, from, name string, in
 	return out, err
 }
 
+// AnswerAtLeader has this node answer a method by [AtLeader].
+func AnswerAtLeader[In, Out any](m *Member, name string, do func(context.Context, In) (Out, error)) {
+	m.Server.Handle(name, Method(func(ctx context.Context, from string, in In) (Out, error) {
+		return AtLeader(ctx, m, from, name, in, do)
+	}))
+}
+
 // Lead asks the leader to do something, wherever that is, again and again until
 // it is done, refused, or ctx ends. It must be something that may be done twice.
 func Lead[In, Out any](ctx context.Context, m *Member, name string, in In,
@@ -159,11 +166,4 @@ func (m *Member) mayWishArchiveVote(ctx context.Context, wanted bool) (done bool
 
 type proposeResponse struct {
 	Epoch uint64 `json:"epoch"`
-}
-
-func (m *Member) answerPropose() {
-	m.Server.Handle(methodPropose,
-		Method(func(ctx context.Context, from string, r state.Command) (proposeResponse, error) {
-			return AtLeader(ctx, m, from, methodPropose, r, m.propose)
-		}))
 }

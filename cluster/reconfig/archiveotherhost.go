@@ -19,7 +19,7 @@ type otherAnswer struct {
 }
 
 // answerOther is the other host's side.
-func (a *ArchiveVoter) answerOther(ctx context.Context, r otherRequest) (otherAnswer, error) {
+func (a *ArchiveVoter) answerOther(ctx context.Context, _ string, r otherRequest) (otherAnswer, error) {
 	if !r.Sign {
 		return otherAnswer{Lost: a.lost(r.ID)}, nil
 	}
@@ -36,8 +36,5 @@ func (a *ArchiveVoter) answerOther(ctx context.Context, r otherRequest) (otherAn
 
 // Answer sets what this node answers the other host.
 func (a *ArchiveVoter) Answer() {
-	a.member.Server.Handle(member.MethodAbsent,
-		member.Method(func(ctx context.Context, _ string, r otherRequest) (otherAnswer, error) {
-			return a.answerOther(ctx, r)
-		}))
+	a.member.Server.Handle(member.MethodAbsent, member.Method(a.answerOther))
 }

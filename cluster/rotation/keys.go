@@ -79,10 +79,7 @@ func (k *Keys) Load(create bool) (_ *secure.Keyring, err error) {
 func (k *Keys) Given() bool { return k.given }
 
 // Answer sets what this node answers those who would change the token.
-func (k *Keys) Answer() {
-	k.member.Server.Handle(methodTokens,
-		member.Method(func(context.Context, string, member.Empty) (member.Empty, error) { return member.Empty{}, nil }))
-}
+func (k *Keys) Answer() { k.member.Know(methodTokens) }
 
 // loadToken returns the token that this node uses, which is in the data dir on
 // return.
