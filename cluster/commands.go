@@ -90,15 +90,8 @@ func (c *Cluster) NoteSent(ctx context.Context, sent state.Sent) error {
 	if err := c.Ask(ctx, state.Command{Sent: &sent}); err != nil {
 		return err
 	}
-	for {
-		changed := c.Changed()
-		if c.State().Knows(sent) {
-			return nil
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return fmt.Errorf("wait until it is known here how far changed rows were sent: %w", ctx.Err())
-		}
+	if err := c.Await(ctx, func(s *state.State) bool { return s.Knows(sent) }); err != nil {
+		return fmt.Errorf("wait until it is known here how far changed rows were sent: %w", err)
 	}
+	return nil
 }

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/state"
@@ -31,17 +32,10 @@ func (c *Cluster) setPause(ctx context.Context, p *state.Pause) error {
 	if err := c.Ask(ctx, state.Command{SetPause: &state.SetPause{Pause: p}}); err != nil {
 		return fmt.Errorf("set pause: %w", err)
 	}
-	for {
-		changed := c.Changed()
-		if (c.State().Paused != nil) == (p != nil) {
-			return nil
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return fmt.Errorf("wait for the pause to be known here: %w", ctx.Err())
-		}
+	if err := c.Await(ctx, func(s *state.State) bool { return (s.Paused != nil) == (p != nil) }); err != nil {
+		return fmt.Errorf("wait for the pause to be known here: %w", err)
 	}
+	return nil
 }
 
 // standBack leads without being primary, while the cluster is paused and another
@@ -105,12 +99,5 @@ func (c *Cluster) nameHeir(ctx context.Context, target string) (undo func(), err
 
 // barred returns the voters that a pause keeps from being primary.
 func (c *Cluster) barred(voters []string) []string {
-	var out []string
-	s := c.State()
-	for _, v := range voters {
-		if !s.MayBePrimary(v) {
-			out = append(out, v)
-		}
-	}
-	return out
+	return slices.DeleteFunc(slices.Clone(voters), c.State().MayBePrimary)
 }

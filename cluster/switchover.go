@@ -10,6 +10,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/promise"
+	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/cluster/succession"
 )
 
@@ -46,22 +47,16 @@ func (c *Cluster) Switchover(ctx context.Context, to string) error {
 
 // awaitSuccessor returns when a newer primary is known here.
 func (c *Cluster) awaitSuccessor(ctx context.Context, epoch uint64, target string) error {
-	for {
-		changed := c.Changed()
-		switch p := c.State().Primary; {
-		case p.Epoch > epoch && (target == "" || p.Node == target):
-			return nil
-		case p.Epoch > epoch:
-			return fmt.Errorf("switch over to %s: leadership was handed over, but %s became primary", c.NameOf(target),
-				c.NameOf(p.Node))
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return fmt.Errorf("switch over to %s: leadership was handed over, but it is not primary yet: %w", c.NameOf(target),
-				ctx.Err())
-		}
+	var p state.Primary
+	if err := c.Await(ctx, func(s *state.State) bool { p = s.Primary; return p.Epoch > epoch }); err != nil {
+		return fmt.Errorf("switch over to %s: leadership was handed over, but it is not primary yet: %w", c.NameOf(target),
+			err)
 	}
+	if target != "" && p.Node != target {
+		return fmt.Errorf("switch over to %s: leadership was handed over, but %s became primary", c.NameOf(target),
+			c.NameOf(p.Node))
+	}
+	return nil
 }
 
 // switchover hands over, at the primary.

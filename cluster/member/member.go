@@ -164,6 +164,18 @@ func (m *Member) State() *state.State { return m.Machine.State() }
 // members or their liveness. Get it before looking.
 func (m *Member) Changed() <-chan struct{} { return m.changed.Next() }
 
+// Await returns once done says so, which is asked at each change, or with ctx's error.
+func (m *Member) Await(ctx context.Context, done func(*state.State) bool) error {
+	for changed := m.Changed(); !done(m.State()); changed = m.Changed() {
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
 // NameOf returns a member's name, for people; its ID if it has none.
 func (m *Member) NameOf(id string) string {
 	if n, ok := m.State().Nodes[id]; ok {

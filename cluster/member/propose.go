@@ -42,17 +42,11 @@ func (m *Member) Ask(ctx context.Context, command state.Command) error {
 	if err != nil || command.AddDatabase == nil || command.AddDatabase.Epoch == 0 && command.AddDatabase.File != "" {
 		return err
 	}
-	for {
-		changed := m.changed.Next()
-		if slices.Contains(m.State().Databases, command.AddDatabase.Name) {
-			return nil
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return fmt.Errorf("wait for database %s to be known here: %w", command.AddDatabase.Name, ctx.Err())
-		}
+	name := command.AddDatabase.Name
+	if err := m.Await(ctx, func(s *state.State) bool { return slices.Contains(s.Databases, name) }); err != nil {
+		return fmt.Errorf("wait for database %s to be known here: %w", name, err)
 	}
+	return nil
 }
 
 // propose is apply for what other nodes may ask for: nothing that makes a primary
