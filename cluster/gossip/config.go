@@ -3,8 +3,6 @@ package gossip
 import (
 	"cmp"
 	"errors"
-	"io"
-	"log"
 	"log/slog"
 	"net/netip"
 	"time"
@@ -77,7 +75,9 @@ func (c Config) options(name string, t *transport, m *members, keys *memberlist.
 	o.Delegate = m
 	o.Events = m
 	o.LogOutput = nil
-	o.Logger = newLogger(c.Logger)
+	// All its lines are for debugging: it reports as errors what any stranger can cause with a UDP
+	// packet, and what matters, who comes and goes, is logged by this package.
+	o.Logger = slog.NewLogLogger(c.Logger.With("part", "gossip").Handler(), slog.LevelDebug)
 	o.ProbeInterval = c.Probe
 	o.ProbeTimeout = c.Probe / 2
 	o.SuspicionMult = 3
@@ -92,26 +92,3 @@ func (c Config) options(name string, t *transport, m *members, keys *memberlist.
 
 // streamTimeout bounds a whole exchange over a stream.
 const streamTimeout = 3 * time.Second
-
-// logLines turns memberlist's text lines into slog records. All are for
-// debugging: it reports as errors what any stranger can cause with a UDP packet,
-// and what matters, who comes and goes, is logged by this package.
-type logLines struct {
-	logger *slog.Logger
-}
-
-func newLogger(to *slog.Logger) *log.Logger {
-	return log.New(&logLines{logger: to.With("part", "gossip")}, "", 0)
-}
-
-// Write implements [io.Writer]: p is one line.
-func (l *logLines) Write(p []byte) (int, error) {
-	n := len(p)
-	for n > 0 && p[n-1] == '\n' {
-		n--
-	}
-	l.logger.Debug(string(p[:n]))
-	return len(p), nil
-}
-
-var _ io.Writer = (*logLines)(nil)

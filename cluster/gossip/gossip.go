@@ -84,7 +84,7 @@ func (g *Gossip) Alive(nodeID string) bool {
 
 // Changed returns a channel that is closed at the next change of Members. Get it
 // before looking.
-func (g *Gossip) Changed() <-chan struct{} { return g.members.next() }
+func (g *Gossip) Changed() <-chan struct{} { return g.members.changed.Next() }
 
 // Announce tells the others, soon, what this node does now. A role has at most
 // 32 bytes. It does not block.
@@ -167,15 +167,8 @@ func (g *Gossip) call(address string) {
 
 // isKnown tells whether a node that is alive, or this one, has the address.
 func (g *Gossip) isKnown(hostport string) bool {
-	if hostport == g.config.Advertise {
-		return true
-	}
-	for _, m := range g.members.get() {
-		if m.Alive && m.Address == hostport {
-			return true
-		}
-	}
-	return false
+	return hostport == g.config.Advertise ||
+		slices.ContainsFunc(g.Members(), func(m Member) bool { return m.Alive && m.Address == hostport })
 }
 
 // Leave says goodbye, so that the others need not find out, and ends gossip. It
@@ -233,12 +226,6 @@ func resolve(ctx context.Context, hostport string, own netip.Addr) (netip.AddrPo
 	if err != nil {
 		return netip.AddrPort{}, err
 	}
-	best := addresses[0].Unmap()
-	for _, a := range addresses {
-		if a.Unmap().Is4() {
-			best = a.Unmap()
-			break
-		}
-	}
-	return netip.AddrPortFrom(best, uint16(port)), nil
+	best := max(0, slices.IndexFunc(addresses, func(a netip.Addr) bool { return a.Unmap().Is4() }))
+	return netip.AddrPortFrom(addresses[best].Unmap(), uint16(port)), nil
 }

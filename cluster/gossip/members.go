@@ -5,12 +5,15 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/lsnode/lsnode/cluster/internal/notify"
 )
 
 // Member is what is known of a node.
@@ -39,14 +42,14 @@ type meta struct {
 // members collects what memberlist tells, and tells it what this node says about
 // itself. memberlist calls it with its own lock held, so it calls nobody.
 type members struct {
-	nodeID string // this node's
-	logger *slog.Logger
+	nodeID  string // this node's
+	logger  *slog.Logger
+	changed notify.Notifier
 
-	mu      sync.Mutex
-	self    meta              // guarded by mu
-	alive   map[string]start  // by memberlist's name; guarded by mu
-	last    map[string]Member // by node ID: the last that was heard of it; guarded by mu
-	changed chan struct{}     // closed at the next change; guarded by mu
+	mu    sync.Mutex
+	self  meta              // guarded by mu
+	alive map[string]start  // by memberlist's name; guarded by mu
+	last  map[string]Member // by node ID: the last that was heard of it; guarded by mu
 }
 
 // start is one start of a node's process.
@@ -62,12 +65,11 @@ var (
 
 func newMembers(nodeID string, self meta, logger *slog.Logger) *members {
 	return &members{
-		nodeID:  nodeID,
-		logger:  logger,
-		self:    self,
-		alive:   make(map[string]start),
-		last:    make(map[string]Member),
-		changed: make(chan struct{}),
+		nodeID: nodeID,
+		logger: logger,
+		self:   self,
+		alive:  make(map[string]start),
+		last:   make(map[string]Member),
 	}
 }
 
@@ -107,7 +109,7 @@ func (m *members) heard(node *memberlist.Node, line string) {
 	m.mu.Lock()
 	m.alive[node.Name] = s
 	m.last[s.member.ID] = m.newestLocked(s.member.ID)
-	m.notifyLocked()
+	m.changed.Notify()
 	m.mu.Unlock()
 	if line != "" && s.member.ID != m.nodeID {
 		m.logger.Info(line, "node", s.member.Name, "id", s.member.ID, "address", s.member.Address)
@@ -125,7 +127,7 @@ func (m *members) NotifyLeave(node *memberlist.Node) {
 	delete(m.alive, node.Name)
 	newest := m.newestLocked(s.member.ID)
 	m.last[s.member.ID] = newest
-	m.notifyLocked()
+	m.changed.Notify()
 	m.mu.Unlock()
 	if !newest.Alive {
 		m.logger.Info("node is not alive", "node", s.member.Name, "id", s.member.ID, "address", s.member.Address)
@@ -153,12 +155,7 @@ func (m *members) newestLocked(id string) Member {
 func (m *members) get() []Member {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	all := make([]Member, 0, len(m.last))
-	for _, member := range m.last {
-		all = append(all, member)
-	}
-	slices.SortFunc(all, func(a, b Member) int { return cmp.Compare(a.ID, b.ID) })
-	return all
+	return slices.SortedFunc(maps.Values(m.last), func(a, b Member) int { return cmp.Compare(a.ID, b.ID) })
 }
 
 func (m *members) one(id string) (Member, bool) {
@@ -166,17 +163,6 @@ func (m *members) one(id string) (Member, bool) {
 	defer m.mu.Unlock()
 	member, ok := m.last[id]
 	return member, ok
-}
-
-func (m *members) next() <-chan struct{} {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.changed
-}
-
-func (m *members) notifyLocked() {
-	close(m.changed)
-	m.changed = make(chan struct{})
 }
 
 // say changes what this node says about itself, and tells whether that is new.
