@@ -49,17 +49,15 @@ type file struct {
 // Load reads the identity of a data dir, or makes it in one that has none. The
 // caller holds the [Lock]. On return the identity is durable.
 func Load(dataDir string) (*Identity, error) {
-	path := filepath.Join(dataDir, fileName)
-	data, err := readSmall(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return create(path)
-	}
+	f, err := peek(dataDir)
 	if err != nil {
-		return nil, fmt.Errorf("read identity: %w", err)
+		return nil, err
 	}
-	id := &Identity{path: path}
-	if id.file, err = parse(data); err != nil {
-		return nil, fmt.Errorf("read identity %s: %w", path, err)
+	id := &Identity{path: filepath.Join(dataDir, fileName), file: f}
+	if f.Node == "" { // a file that is there has one
+		if err := id.save("make identity", file{Version: fileVersion, Node: NewID(), Created: time.Now().UTC()}); err != nil {
+			return nil, err
+		}
 	}
 	return id, nil
 }
@@ -89,12 +87,13 @@ func peek(dataDir string) (file, error) {
 	return f, nil
 }
 
-func create(path string) (*Identity, error) {
-	id := &Identity{path: path, file: file{Version: fileVersion, Node: NewID(), Created: time.Now().UTC()}}
-	if err := durable.WriteJSON(path, id.file, 0o600); err != nil {
-		return nil, fmt.Errorf("make identity: %w", err)
+// save makes a file the identity's, once it is durable.
+func (id *Identity) save(doing string, next file) error {
+	if err := durable.WriteJSON(id.path, next, 0o600); err != nil {
+		return fmt.Errorf("%s: %w", doing, err)
 	}
-	return id, nil
+	id.file = next
+	return nil
 }
 
 // Node returns the node's ID.
@@ -125,11 +124,7 @@ func (id *Identity) SetWitness(witness bool) error {
 	if witness {
 		next.Version = witnessVersion
 	}
-	if err := durable.WriteJSON(id.path, next, 0o600); err != nil {
-		return fmt.Errorf("set witness: %w", err)
-	}
-	id.file = next
-	return nil
+	return id.save("set witness", next)
 }
 
 // SetCluster records the cluster that the data dir belongs to from now on;
@@ -147,22 +142,14 @@ func (id *Identity) SetCluster(cluster string) error {
 	}
 	next := id.file
 	next.Cluster = cluster
-	if err := durable.WriteJSON(id.path, next, 0o600); err != nil {
-		return fmt.Errorf("set cluster: %w", err)
-	}
-	id.file = next
-	return nil
+	return id.save("set cluster", next)
 }
 
 // ClearCluster makes the data dir belong to no cluster; durable on return.
 func (id *Identity) ClearCluster() error {
 	next := id.file
 	next.Cluster = ""
-	if err := durable.WriteJSON(id.path, next, 0o600); err != nil {
-		return fmt.Errorf("clear cluster: %w", err)
-	}
-	id.file = next
-	return nil
+	return id.save("clear cluster", next)
 }
 
 var (
