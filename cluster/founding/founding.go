@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -168,15 +170,7 @@ func (f *founder) stands(met map[string]string) bool {
 	if vote != "" {
 		return vote == f.member.Self()
 	}
-	if len(met) < f.expect {
-		return false
-	}
-	for id := range met {
-		if id < f.member.Self() {
-			return false
-		}
-	}
-	return true
+	return len(met) >= f.expect && slices.Min(slices.Collect(maps.Keys(met))) == f.member.Self()
 }
 
 // elect asks for votes, its own first.

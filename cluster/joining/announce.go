@@ -77,9 +77,8 @@ func (j *Joining) awaitForsaken(ctx context.Context) {
 	for ctx.Err() == nil {
 		changed := j.member.Raft.Changed()
 		var forsaken <-chan time.Time // never, as long as there is a leader
-		timer := time.NewTimer(limit)
 		if j.member.Raft.Leader() == "" {
-			forsaken = timer.C
+			forsaken = time.After(limit)
 		}
 		select {
 		case <-forsaken:
@@ -87,7 +86,6 @@ func (j *Joining) awaitForsaken(ctx context.Context) {
 		case <-changed:
 		case <-ctx.Done():
 		}
-		timer.Stop()
 	}
 }
 

@@ -8,7 +8,10 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net"
+	"slices"
+	"strconv"
 	"sync"
 	"time"
 
@@ -136,10 +139,7 @@ func (m *Mux) Handle(alpn string, h Handler) {
 func (m *Mux) Close() error {
 	m.mu.Lock()
 	m.closed = true
-	conns := make([]*Conn, 0, len(m.conns))
-	for c := range m.conns {
-		conns = append(conns, c)
-	}
+	conns := slices.Collect(maps.Keys(m.conns))
 	m.mu.Unlock()
 
 	m.cancel()
@@ -159,11 +159,7 @@ func (m *Mux) Close() error {
 func (m *Mux) protocols() []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	names := make([]string, 0, len(m.handlers))
-	for name := range m.handlers {
-		names = append(names, name)
-	}
-	return names
+	return slices.Collect(maps.Keys(m.handlers))
 }
 
 // acceptLoop accepts until the listener is closed. Other errors (no more file
@@ -306,7 +302,7 @@ func (m *Mux) forget(c *Conn) {
 // bind takes a port for TCP and UDP both. If any free one will do, the one that
 // TCP got may be taken for UDP: then another is tried.
 func bind(ctx context.Context, address string) (net.Listener, net.PacketConn, error) {
-	_, port, err := net.SplitHostPort(address)
+	host, port, err := net.SplitHostPort(address)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -316,7 +312,7 @@ func bind(ctx context.Context, address string) (net.Listener, net.PacketConn, er
 		if err != nil {
 			return nil, nil, err
 		}
-		udp, err := listen.ListenPacket(ctx, "udp", withPort(address, tcp.Addr()))
+		udp, err := listen.ListenPacket(ctx, "udp", net.JoinHostPort(host, strconv.Itoa(tcp.Addr().(*net.TCPAddr).Port)))
 		if err == nil {
 			return tcp, udp, nil
 		}
@@ -324,12 +320,6 @@ func bind(ctx context.Context, address string) (net.Listener, net.PacketConn, er
 			return nil, nil, err
 		}
 	}
-}
-
-func withPort(address string, bound net.Addr) string {
-	host, _, _ := net.SplitHostPort(address)
-	_, port, _ := net.SplitHostPort(bound.String())
-	return net.JoinHostPort(host, port)
 }
 
 // keepAlive finds out within about six seconds that the host at the other end

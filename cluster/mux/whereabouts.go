@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"os"
 	"slices"
@@ -41,16 +42,11 @@ type placesFile struct {
 
 // recall reads the file. It holds hints only, so that one that can't be read is as good as none.
 func recall(path string) *whereabouts {
-	w := &whereabouts{path: path}
+	w := &whereabouts{path: path, calls: map[string]string{}, hosts: map[string]string{}}
 	var f placesFile
 	if text, err := os.ReadFile(path); err == nil && json.Unmarshal(text, &f) == nil && f.Version == placesVersion {
-		w.calls, w.hosts = f.Calls, f.Hosts
-	}
-	if w.calls == nil {
-		w.calls = map[string]string{}
-	}
-	if w.hosts == nil {
-		w.hosts = map[string]string{}
+		maps.Copy(w.calls, f.Calls)
+		maps.Copy(w.hosts, f.Hosts)
 	}
 	return w
 }

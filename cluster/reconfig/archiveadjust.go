@@ -115,11 +115,7 @@ func (t *ArchiveSession) add(ctx context.Context, hosts []string, ready []consen
 
 // others returns the hosts but this one.
 func (t *ArchiveSession) others(hosts []string, ready []consensus.Member) (ids []string) {
-	for _, id := range hosts {
-		if id != t.member.Self() {
-			ids = append(ids, id)
-		}
-	}
+	ids = slices.DeleteFunc(slices.Clone(hosts), func(id string) bool { return id == t.member.Self() })
 	for _, m := range ready {
 		ids = append(ids, m.ID)
 	}

@@ -106,18 +106,7 @@ func (r *Recovery) Self() string { return r.identity.Node() }
 func (r *Recovery) State() *state.State { return r.state }
 
 // Voters returns the IDs of the voters as far as this node knows.
-func (r *Recovery) Voters() []string {
-	return append(member.VotersBut(r.members, r.Self()), r.ownVote()...)
-}
-
-func (r *Recovery) ownVote() []string {
-	for _, m := range r.members {
-		if m.ID == r.Self() && m.Voter {
-			return []string{m.ID}
-		}
-	}
-	return nil
-}
+func (r *Recovery) Voters() []string { return member.VotersBut(r.members, "") }
 
 // Promised returns the highest epoch that this node has answered or heard of.
 func (r *Recovery) Promised() uint64 { return max(r.promised, r.state.Epoch) }

@@ -48,7 +48,8 @@ func (k *Keys) beginRotation(ctx context.Context, next secure.Token) (to string,
 	if next.Equal(old) {
 		return "", fmt.Errorf("to %v: %w: that is the cluster's token already", next, member.ErrInvalid)
 	}
-	if err := k.allCanRotate(ctx); err != nil {
+	// A program that does not know how would not go along, and its state would differ from then on.
+	if err := k.member.AllKnow(ctx, methodTokens, "can't"); err != nil {
 		return "", err
 	}
 	to = next.KeyID()
@@ -62,12 +63,6 @@ func (k *Keys) beginRotation(ctx context.Context, next secure.Token) (to string,
 	}
 	k.logger.Info("the cluster's token is being changed", "from", old, "to", next)
 	return to, nil
-}
-
-// allCanRotate refuses where a node runs a program that does not know how: it would
-// not go along, and its state would differ from then on.
-func (k *Keys) allCanRotate(ctx context.Context) error {
-	return k.member.AllKnow(ctx, methodTokens, "can't")
 }
 
 // leaveBehind lets the change go on without those who have not confirmed and don't

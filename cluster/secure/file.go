@@ -68,7 +68,7 @@ func SaveToken(dataDir string, t Token) error {
 	return nil
 }
 
-// ReplaceToken has a data dir that belongs to no cluster yet go by another token; durable on return.
+// ReplaceToken has a data dir go by another token; durable on return. That of a member changes by [Held.Take].
 func ReplaceToken(dataDir string, t Token) error {
 	if err := durable.WriteFile(filepath.Join(dataDir, TokenFile), []byte(t.Reveal()+"\n"), 0o600); err != nil {
 		return fmt.Errorf("replace token: %w", err)

@@ -102,8 +102,8 @@ func (h Held) Take(dataDir string, old, use Token, accept []Token, serial uint64
 		if err := both.Save(dataDir); err != nil {
 			return h, err
 		}
-		if err := durable.WriteFile(filepath.Join(dataDir, TokenFile), []byte(use.Reveal()+"\n"), 0o600); err != nil {
-			return h, fmt.Errorf("replace token: %w", err)
+		if err := ReplaceToken(dataDir, use); err != nil {
+			return h, err
 		}
 		h = both
 	}

@@ -185,8 +185,8 @@ func decodeCommand(entry []byte) (Command, error) {
 var kinds = commandKinds()
 
 func commandKinds() (names []string) {
-	for t, i := reflect.TypeFor[Command](), 0; i < t.NumField(); i++ {
-		if name, _, _ := strings.Cut(t.Field(i).Tag.Get("json"), ","); name != "v" {
+	for field := range reflect.TypeFor[Command]().Fields() {
+		if name, _, _ := strings.Cut(field.Tag.Get("json"), ","); name != "v" {
 			names = append(names, name)
 		}
 	}

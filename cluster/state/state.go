@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -121,15 +122,7 @@ func (s *State) Find(idOrName string) (Node, bool) {
 
 // Members returns the nodes in the order of their names.
 func (s *State) Members() []Node {
-	return slices.SortedFunc(maps.Values(s.Nodes), func(a, b Node) int {
-		if a.Name != b.Name {
-			if a.Name < b.Name {
-				return -1
-			}
-			return 1
-		}
-		return 0
-	})
+	return slices.SortedFunc(maps.Values(s.Nodes), func(a, b Node) int { return cmp.Compare(a.Name, b.Name) })
 }
 
 // IsUnregistered tells whether a database was taken out and not registered again.

@@ -175,17 +175,19 @@ func (p *Proxy) toPrimary(r *httputil.ProxyRequest) {
 	r.Out.Header.Set(headerNumber, strconv.Itoa(p.cfg.Number))
 }
 
-// forwardedHeaders say for whom a request is made.
-var forwardedHeaders = []string{"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto"}
-
-// forwardedFor says for whom the request is made. What stands in front of this
-// proxy, and may have ended TLS, has said it better.
-func (p *Proxy) forwardedFor(r *httputil.ProxyRequest) {
-	for _, name := range forwardedHeaders {
+// keepForwarded passes on the headers that say for whom a request is made.
+func keepForwarded(r *httputil.ProxyRequest) {
+	for _, name := range []string{"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto"} {
 		if v, ok := r.In.Header[name]; ok {
 			r.Out.Header[name] = v
 		}
 	}
+}
+
+// forwardedFor says for whom the request is made. What stands in front of this
+// proxy, and may have ended TLS, has said it better.
+func (p *Proxy) forwardedFor(r *httputil.ProxyRequest) {
+	keepForwarded(r)
 	host, proto := r.Out.Header["X-Forwarded-Host"], r.Out.Header["X-Forwarded-Proto"]
 	r.SetXForwarded()
 	if host != nil {

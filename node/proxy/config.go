@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -82,7 +83,7 @@ func (r Rules) withDefaults() Rules {
 
 // Validate says what is wrong with the rules.
 func (r Rules) Validate() error {
-	for _, pattern := range append(append([]string{}, r.AlwaysPrimary...), r.Passthrough...) {
+	for _, pattern := range slices.Concat(r.AlwaysPrimary, r.Passthrough) {
 		if !strings.HasPrefix(pattern, "/") && !strings.HasPrefix(pattern, "*") {
 			return fmt.Errorf("path pattern %q: want it to begin with / or *", pattern)
 		}

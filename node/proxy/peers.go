@@ -32,11 +32,7 @@ func NewPeers(proxies []*Proxy, logger *slog.Logger) *Peers {
 	s := &Peers{proxies: proxies, logger: logger, linger: lingerTime, conns: inbox.New()}
 	for _, p := range proxies {
 		s.through = append(s.through, p.reverse(p.here, func(r *httputil.ProxyRequest) {
-			for _, name := range forwardedHeaders { // the other node's proxy has said it
-				if v, ok := r.In.Header[name]; ok {
-					r.Out.Header[name] = v
-				}
-			}
+			keepForwarded(r) // the other node's proxy has said it
 			p.via(r)
 		}))
 	}

@@ -63,14 +63,12 @@ func (t *trip) run(r *http.Request) (Outcome, error) {
 			}
 			release = func() { t.p.held.Add(-1) }
 		}
-		timer := time.NewTimer(look)
 		select {
 		case <-view.Changed:
-		case <-timer.C:
+		case <-time.After(look):
 			look = min(2*look, lookLongest)
 		case <-hold.Done():
 		}
-		timer.Stop()
 		if hold.Err() != nil {
 			return Failed, err
 		}

@@ -23,14 +23,12 @@ func (p *Pause) Reset() { p.next = 0 }
 // that say that something has changed is closed.
 func (p *Pause) Wait(ctx context.Context, changed ...<-chan struct{}) {
 	p.next = min(max(2*p.next, minPause), maxPause)
-	timer := time.NewTimer(p.next)
-	defer timer.Stop()
 	var any <-chan struct{}
 	if len(changed) > 0 {
 		any = changed[0]
 	}
 	select {
-	case <-timer.C:
+	case <-time.After(p.next):
 	case <-any:
 	case <-ctx.Done():
 	}
