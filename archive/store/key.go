@@ -2,6 +2,7 @@ package store
 
 import (
 	"fmt"
+	"path"
 	"strings"
 )
 
@@ -31,15 +32,25 @@ func CheckKey(key string) error {
 	return nil
 }
 
+// CheckKeys is [CheckKey] for each of several.
+func CheckKeys(keys []string) error {
+	for _, key := range keys {
+		if err := CheckKey(key); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // CheckPrefix is [CheckKey] for the beginning of a key, which may be empty or end
 // in a "/".
 func CheckPrefix(prefix string) error {
 	if prefix == "" {
 		return nil
 	}
-	dir, last, found := cutLast(prefix)
-	if found {
-		if err := CheckKey(dir); err != nil {
+	dir, last := path.Split(prefix)
+	if dir != "" {
+		if err := CheckKey(strings.TrimSuffix(dir, "/")); err != nil {
 			return err
 		}
 	}
@@ -86,12 +97,4 @@ func CheckReplace(content []byte) error {
 
 func notInKey(r rune) bool {
 	return r != '.' && r != '_' && r != '-' && (r < '0' || r > '9') && (r < 'A' || r > 'Z') && (r < 'a' || r > 'z')
-}
-
-// cutLast cuts s at its last "/".
-func cutLast(s string) (before, after string, found bool) {
-	if i := strings.LastIndexByte(s, '/'); i >= 0 {
-		return s[:i], s[i+1:], true
-	}
-	return "", s, false
 }

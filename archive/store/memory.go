@@ -213,10 +213,8 @@ func (m *Memory) page(ctx context.Context, prefix, after string, delimited bool,
 
 // Delete implements [Store].
 func (m *Memory) Delete(ctx context.Context, keys ...string) (err error) {
-	for _, key := range keys {
-		if err := CheckKey(key); err != nil {
-			return err
-		}
+	if err := CheckKeys(keys); err != nil {
+		return err
 	}
 	defer m.observed(KindDelete, &err)(0, 0)
 	fault, err := m.begin(ctx, KindDelete, keys...)
@@ -241,10 +239,8 @@ func (m *Memory) Directory() bool { return false }
 func (m *Memory) begin(ctx context.Context, kind Kind, keys ...string) (Fault, error) {
 	fault := m.faults.match(kind, keys...)
 	if fault.Delay > 0 {
-		t := time.NewTimer(fault.Delay)
-		defer t.Stop()
 		select {
-		case <-t.C:
+		case <-time.After(fault.Delay):
 		case <-ctx.Done():
 		}
 	}
@@ -291,10 +287,7 @@ func (r *memoryReader) Read(p []byte) (int, error) {
 		return 0, err
 	}
 	if len(r.rest) == 0 {
-		if r.end != nil {
-			return 0, r.end
-		}
-		return 0, io.EOF
+		return 0, cmp.Or(r.end, io.EOF)
 	}
 	n := copy(p, r.rest)
 	r.rest = r.rest[n:]

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"io"
 	"iter"
+	"math/rand/v2"
+	"net/url"
 	"time"
 )
 
@@ -50,6 +52,16 @@ func (e *BusyError) Error() string { return e.Err.Error() }
 // Unwrap returns the error that it adds to.
 func (e *BusyError) Unwrap() error { return e.Err }
 
+// Pause waits about so long before another attempt, or returns the cause of ctx's end.
+func Pause(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d/2 + rand.N(d/2+1)):
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
 // Meta is what is kept with an object: keys of lower-case letters, digits and
 // hyphens; values of printable ASCII. 2 KiB all together at most.
 type Meta map[string]string
@@ -65,6 +77,17 @@ type Object struct {
 	Modified time.Time // when it was written, by the store's clock; in a directory: its MetaTime
 	Version  string    // changes with the content, for Replace; may be empty in a List
 	Meta     Meta      // nil in a List
+}
+
+// Query returns the query of a store's URL, without the parameters that are empty.
+func Query(parameters map[string]string) string {
+	q := url.Values{}
+	for name, value := range parameters {
+		if value != "" {
+			q.Set(name, value)
+		}
+	}
+	return q.Encode()
 }
 
 // Body is what is put: it can be read again when a request has to be repeated.

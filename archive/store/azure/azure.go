@@ -145,14 +145,7 @@ func kindOf(r *http.Request) store.Kind {
 // URL implements [store.Store].
 func (s *Store) URL() string {
 	u := url.URL{Scheme: "az", Host: s.options.Container, Path: "/" + s.options.Prefix}
-	q := url.Values{}
-	if s.options.Account != "" {
-		q.Set("account", s.options.Account)
-	}
-	if s.options.Endpoint != "" {
-		q.Set("endpoint", s.options.Endpoint)
-	}
-	u.RawQuery = q.Encode()
+	u.RawQuery = store.Query(map[string]string{"account": s.options.Account, "endpoint": s.options.Endpoint})
 	return u.String()
 }
 

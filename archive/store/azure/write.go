@@ -118,10 +118,8 @@ func (s *Store) putBlocks(ctx context.Context, key string, body store.Body, meta
 // Delete implements [store.Store], with a request for each object. Snapshots of a blob would
 // keep it from being deleted: they go with it.
 func (s *Store) Delete(ctx context.Context, keys ...string) error {
-	for _, key := range keys {
-		if err := store.CheckKey(key); err != nil {
-			return err
-		}
+	if err := store.CheckKeys(keys); err != nil {
+		return err
 	}
 	snapshots := blob.DeleteSnapshotsOptionTypeInclude
 	return exchange.Each(ctx, len(keys), func(ctx context.Context, i int) error {

@@ -86,7 +86,7 @@ func (s *Store) Get(ctx context.Context, key string, offset,
 	if length >= 0 {
 		size = min(size, length)
 	}
-	return &reader{ctx: ctx, f: f, r: io.NewSectionReader(f, offset, size)}, o, nil
+	return reader{&contextReader{ctx: ctx, r: io.NewSectionReader(f, offset, size)}, f}, o, nil
 }
 
 // Stat implements [store.Store].
@@ -165,21 +165,11 @@ func same(root *os.Root, key string, f *os.File) bool {
 	return err == nil && os.SameFile(opened, named)
 }
 
-// reader reads a part of one file until the context ends.
+// reader reads a part of one file, and closes the file.
 type reader struct {
-	ctx context.Context
-	f   *os.File
-	r   *io.SectionReader
+	io.Reader
+	io.Closer
 }
-
-func (r *reader) Read(p []byte) (int, error) {
-	if err := context.Cause(r.ctx); err != nil {
-		return 0, err
-	}
-	return r.r.Read(p)
-}
-
-func (r *reader) Close() error { return r.f.Close() }
 
 // classify turns the ways in which a file system says that there is no such file
 // into the one of stores.

@@ -51,11 +51,9 @@ func (w *writing) lock(ctx context.Context, key string) (unlock func() error, er
 		if err != nil {
 			return nil, errors.Join(err, f.Close())
 		}
-		t := time.NewTimer(wait/2 + rand.N(wait))
 		select {
-		case <-t.C:
+		case <-time.After(wait/2 + rand.N(wait)):
 		case <-ctx.Done():
-			t.Stop()
 			return nil, errors.Join(fmt.Errorf("lock %s: %w", f.Name(), context.Cause(ctx)), f.Close())
 		}
 	}

@@ -3,11 +3,9 @@ package dir
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"iter"
 	"os"
-	"time"
 
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/files"
@@ -16,32 +14,18 @@ import (
 // List implements [store.Store]. A folder is read whole before its first object
 // comes.
 func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
-	return func(yield func(store.Object, error) bool) {
-		if err := store.CheckPrefix(prefix); err != nil {
-			yield(store.Object{}, err)
-			return
+	return files.Listing(prefix, s.observer, func(yield func(store.Object, error) bool) (err error) {
+		root, err := s.openRoot("")
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
 		}
-		start := time.Now()
-		err := s.list(ctx, prefix, after, delimited, yield)
-		s.observer.Observe(store.KindList, 0, 0, start, err)
 		if err != nil {
-			yield(store.Object{}, fmt.Errorf("list %s: %w", prefix, err))
+			return classify(err)
 		}
-	}
-}
-
-func (s *Store) list(ctx context.Context, prefix, after string, delimited bool,
-	yield func(store.Object, error) bool) (err error) {
-	root, err := s.openRoot("")
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return classify(err)
-	}
-	defer func() { err = errors.Join(err, root.Close()) }()
-	read := func(dir string) ([]fs.DirEntry, error) { return readDir(root, dir) }
-	return files.List(ctx, read, prefix, after, delimited, yield)
+		defer func() { err = errors.Join(err, root.Close()) }()
+		read := func(dir string) ([]fs.DirEntry, error) { return readDir(root, dir) }
+		return files.List(ctx, read, prefix, after, delimited, yield)
+	})
 }
 
 // readDir returns what a folder holds. One that is gone meanwhile holds nothing.

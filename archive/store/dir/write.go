@@ -131,10 +131,8 @@ func (s *Store) replace(ctx context.Context, key, old string, content []byte, me
 
 // Delete implements [store.Store]. Folders that become empty are removed.
 func (s *Store) Delete(ctx context.Context, keys ...string) (err error) {
-	for _, key := range keys {
-		if err := store.CheckKey(key); err != nil {
-			return err
-		}
+	if err := store.CheckKeys(keys); err != nil {
+		return err
 	}
 	defer func(start time.Time) { s.observer.Observe(store.KindDelete, 0, 0, start, err) }(time.Now())
 	if _, err := os.Stat(s.path); errors.Is(err, fs.ErrNotExist) && s.anchor == "" {

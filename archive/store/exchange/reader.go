@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"strconv"
 	"strings"
 	"time"
@@ -96,13 +95,8 @@ func (r *Reader) resume(broke error) error {
 	if r.broken++; r.broken >= r.retries.Attempts {
 		return broke
 	}
-	wait := min(r.retries.MaxBackoff, 100*time.Millisecond<<r.broken)
-	t := time.NewTimer(wait/2 + rand.N(wait/2+1))
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-r.ctx.Done():
-		return context.Cause(r.ctx)
+	if err := store.Pause(r.ctx, min(r.retries.MaxBackoff, 100*time.Millisecond<<r.broken)); err != nil {
+		return err
 	}
 	part, err := r.ask(r.ctx, r.at, r.end)
 	if err != nil {

@@ -155,20 +155,11 @@ func (l Location) String() string {
 	case "sftp":
 		return l.sftp()
 	}
-	q := url.Values{}
-	if l.Endpoint != "" {
-		q.Set("endpoint", l.Endpoint)
-	}
-	if l.Region != "" {
-		q.Set("region", l.Region)
-	}
-	if l.Account != "" {
-		q.Set("account", l.Account)
-	}
+	q := map[string]string{"endpoint": l.Endpoint, "region": l.Region, "account": l.Account}
 	if l.Scheme == "s3" && l.PathStyle != (l.Endpoint != "") {
-		q.Set("path-style", strconv.FormatBool(l.PathStyle))
+		q["path-style"] = strconv.FormatBool(l.PathStyle)
 	}
-	u := url.URL{Scheme: l.Scheme, Host: l.Bucket, RawQuery: q.Encode()}
+	u := url.URL{Scheme: l.Scheme, Host: l.Bucket, RawQuery: store.Query(q)}
 	if l.Path != "" {
 		u.Path = "/" + l.Path
 	}

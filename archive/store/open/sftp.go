@@ -6,6 +6,8 @@ import (
 	"path"
 	"strconv"
 	"strings"
+
+	"github.com/lsnode/lsnode/archive/store"
 )
 
 const insteadOfPassword = "use a key, of the SSH agent, in ~/.ssh, or in a file that ?key=FILE names"
@@ -67,13 +69,6 @@ func (l Location) sftp() string {
 	if l.User != "" {
 		u.User = url.User(l.User)
 	}
-	q := url.Values{}
-	if l.Key != "" {
-		q.Set("key", l.Key)
-	}
-	if l.KnownHosts != "" {
-		q.Set("known-hosts", l.KnownHosts)
-	}
-	u.RawQuery = q.Encode()
+	u.RawQuery = store.Query(map[string]string{"key": l.Key, "known-hosts": l.KnownHosts})
 	return u.String()
 }

@@ -22,10 +22,8 @@ const deletes = 1000
 
 // Delete implements [store.Store].
 func (s *Store) Delete(ctx context.Context, keys ...string) error {
-	for _, key := range keys {
-		if err := store.CheckKey(key); err != nil {
-			return err
-		}
+	if err := store.CheckKeys(keys); err != nil {
+		return err
 	}
 	if len(keys) == 1 {
 		return s.deleteOne(ctx, keys[0])

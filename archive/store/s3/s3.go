@@ -157,14 +157,7 @@ func retryer(o Options) aws.Retryer {
 // URL implements [store.Store].
 func (s *Store) URL() string {
 	u := url.URL{Scheme: "s3", Host: s.options.Bucket, Path: "/" + s.options.Prefix}
-	q := url.Values{}
-	if s.options.Endpoint != "" {
-		q.Set("endpoint", s.options.Endpoint)
-	}
-	if s.options.Region != "" {
-		q.Set("region", s.options.Region)
-	}
-	u.RawQuery = q.Encode()
+	u.RawQuery = store.Query(map[string]string{"endpoint": s.options.Endpoint, "region": s.options.Region})
 	return u.String()
 }
 

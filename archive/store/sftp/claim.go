@@ -9,6 +9,7 @@ import (
 	"path"
 	"time"
 
+	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/files"
 )
 
@@ -112,7 +113,7 @@ func (k *claim) take(ctx context.Context, key string) error {
 			since = time.Now()
 			broken++
 		}
-		if err := pause(ctx, 20*time.Millisecond); err != nil {
+		if err := store.Pause(ctx, 20*time.Millisecond); err != nil {
 			return err
 		}
 	}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"iter"
-	"time"
 
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/archive/store/files"
@@ -14,19 +13,10 @@ import (
 // List implements [store.Store]. A folder is read whole before its first object
 // comes.
 func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
-	return func(yield func(store.Object, error) bool) {
-		if err := store.CheckPrefix(prefix); err != nil {
-			yield(store.Object{}, err)
-			return
-		}
-		start := time.Now()
+	return files.Listing(prefix, s.options.Observer, func(yield func(store.Object, error) bool) error {
 		read := func(dir string) ([]fs.DirEntry, error) { return s.readDir(ctx, dir) }
-		err := files.List(ctx, read, prefix, after, delimited, yield)
-		s.options.Observer.Observe(store.KindList, 0, 0, start, err)
-		if err != nil {
-			yield(store.Object{}, fmt.Errorf("list %s: %w", prefix, s.classify(err)))
-		}
-	}
+		return s.classify(files.List(ctx, read, prefix, after, delimited, yield))
+	})
 }
 
 // readDir returns what a folder holds. One that is not there holds nothing.

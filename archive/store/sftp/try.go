@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"math/rand/v2"
 	"net"
 	"os"
 	"time"
@@ -32,7 +31,7 @@ func try[T any](ctx context.Context, s *Store, f func(*session) (T, error), late
 		if err == nil || !transient(err) || failed >= s.options.Attempts {
 			return v, err
 		}
-		if err := pause(ctx, min(s.options.MaxBackoff, 100*time.Millisecond<<failed)); err != nil {
+		if err := store.Pause(ctx, min(s.options.MaxBackoff, 100*time.Millisecond<<failed)); err != nil {
 			return v, err
 		}
 	}
@@ -64,18 +63,6 @@ func await[T any](ctx context.Context, f func() (T, error), late func(T)) (v T, 
 		return r.v, r.err
 	case <-ctx.Done():
 		return v, context.Cause(ctx)
-	}
-}
-
-// pause waits about so long.
-func pause(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d/2 + rand.N(d/2+1))
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
 	}
 }
 

@@ -137,10 +137,8 @@ func (s *Store) current(c *session, key string) (string, time.Time, error) {
 
 // Delete implements [store.Store]. Folders that become empty are removed.
 func (s *Store) Delete(ctx context.Context, keys ...string) (err error) {
-	for _, key := range keys {
-		if err := store.CheckKey(key); err != nil {
-			return err
-		}
+	if err := store.CheckKeys(keys); err != nil {
+		return err
 	}
 	defer func(start time.Time) { s.options.Observer.Observe(store.KindDelete, 0, 0, start, err) }(time.Now())
 	all, ctx := errgroup.WithContext(ctx)
