@@ -47,9 +47,9 @@ type Database struct {
 	seen    time.Time // when touched was set
 	written int64     // of logged, what is archived
 	errs    [lanes]error
-	waiting []chan error     // who wants a snapshot
-	flushes []chan error     // who waits for an upload to end
-	testers []chan error     // who waits for a test to end
+	waiting waiters          // who wants a snapshot
+	flushes waiters          // who waits for an upload to end
+	testers waiters          // who waits for a test to end
 	sent    map[string]int64 // sizes by key of what was put since it was last looked whether all can be restored
 
 	// Of the upload lane's job:
@@ -131,7 +131,7 @@ func (a *Archiver) Forget(name string) {
 		a.starved[l] = slices.DeleteFunc(a.starved[l], func(s *task) bool { return s == t })
 		t.starved = false
 	}
-	d.answerLocked(ErrUnknown)
+	d.waiting.answer(ErrUnknown)
 }
 
 // Touch says that a transaction of that many bytes was logged. It costs next to
@@ -163,15 +163,12 @@ func (a *Archiver) Run(ctx context.Context) error {
 	var jobs sync.WaitGroup
 	defer jobs.Wait()
 	for {
-		timer := time.NewTimer(a.startDue(ctx, &jobs))
 		select {
-		case <-ctx.Done():
-			timer.Stop()
-			return nil
+		case <-time.After(a.startDue(ctx, &jobs)):
 		case <-a.wake:
-		case <-timer.C:
+		case <-ctx.Done():
+			return nil
 		}
-		timer.Stop()
 	}
 }
 
@@ -221,24 +218,24 @@ func (a *Archiver) run(ctx context.Context, t *task, j job) {
 	a.running[t.lane]--
 	switch {
 	case t.lane == laneTest: // has taken it in itself
-		t.d.testedLocked(err)
+		t.d.testers.answer(err)
 	case err == nil:
 		if t.d.plan.succeeded(t.lane, j) {
 			t.d.errs[t.lane] = nil
 		}
 		if !t.d.plan.wanted {
-			t.d.answerLocked(nil)
+			t.d.waiting.answer(nil)
 		}
 	case ctx.Err() == nil:
 		t.d.plan.failed(t.lane, j, now)
 		t.d.errs[t.lane] = err
-		t.d.answerLocked(err)
+		t.d.waiting.answer(err)
 		a.cfg.Observe(Event{Database: t.d.name, Kind: KindError, Time: now})
 		a.cfg.Logger.Warn("archiving goes on later", "database", t.d.name, "error", err,
 			"retry_in", t.d.plan.retry[t.lane].Sub(now))
 	}
 	if t.lane == laneUpload {
-		t.d.flushedLocked(err)
+		t.d.flushes.answer(err)
 	}
 	a.scheduleLocked(t.d, now)
 	a.wakeUp()
@@ -408,12 +405,15 @@ func (a *Archiver) Snapshot(ctx context.Context, name string) (walstream.Positio
 	return d.plan.snapshotPos, nil
 }
 
-// answerLocked tells who waits for a snapshot.
-func (d *Database) answerLocked(err error) {
-	for _, c := range d.waiting {
+// waiters wait for a job to end. Each channel has room for its answer.
+type waiters []chan error
+
+// answer tells all of them how it has ended.
+func (w *waiters) answer(err error) {
+	for _, c := range *w {
 		c <- err
 	}
-	d.waiting = nil
+	*w = nil
 }
 
 // ErrUnknown: the database is not one that is archived here.

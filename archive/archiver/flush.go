@@ -44,11 +44,3 @@ func (a *Archiver) Flush(ctx context.Context, name string) error {
 		}
 	}
 }
-
-// flushedLocked tells who waits that a job of the upload lane has ended.
-func (d *Database) flushedLocked(err error) {
-	for _, c := range d.flushes {
-		c <- err
-	}
-	d.flushes = nil
-}

@@ -47,7 +47,7 @@ func (s *planner) adopt(p Policy, now time.Time) {
 			s.due[l] = s.boundary(l, now)
 		}
 	}
-	if at := now.Add(p.SweepEvery()); !s.sweepAt.IsZero() && at.Before(s.sweepAt) {
-		s.sweepAt = at
+	if !s.sweepAt.IsZero() {
+		s.sweepBy(now.Add(p.SweepEvery()))
 	}
 }

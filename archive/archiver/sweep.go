@@ -74,16 +74,13 @@ func chain(folders []*epochFolder) {
 func sweepable(p Policy, folders []*epochFolder, now time.Time) (ranges []Range, next time.Time) {
 	w := &sweep{policy: p, now: now}
 	based := false
-	for i, f := range slices.Backward(folders) {
-		switch {
-		case f.limit == 0 || based:
+	for _, f := range slices.Backward(folders) {
+		if f.limit == 0 || based {
 			w.folder(f, based && f.limit != 0)
-		case w.base(f, i == len(folders)-1):
-			based = true
-			w.merged(f)
-		default:
-			w.merged(f)
+			continue
 		}
+		based = w.base(f)
+		w.merged(f)
 	}
 	return w.ranges, w.next
 }
@@ -110,13 +107,9 @@ func (w *sweep) old(t time.Time, limit time.Duration) bool {
 }
 
 // base finds the base snapshot in a folder, and lets go of what is before it.
-func (w *sweep) base(f *epochFolder, newest bool) bool {
-	all := f.levels[layout.LevelSnapshot]
-	for i, sn := range slices.Backward(all) {
-		if sn.Max > f.limit || i == len(all)-1 && newest && !w.old(sn.Written, w.policy.Retention) {
-			continue
-		}
-		if !w.old(sn.Written, w.policy.Retention) {
+func (w *sweep) base(f *epochFolder) bool {
+	for _, sn := range slices.Backward(f.levels[layout.LevelSnapshot]) {
+		if sn.Max > f.limit || !w.old(sn.Written, w.policy.Retention) {
 			continue
 		}
 		for _, l := range layout.Levels() {
@@ -185,9 +178,7 @@ func (w *sweep) folder(f *epochFolder, based bool) {
 	newest := f.Created
 	for _, level := range f.levels {
 		for _, o := range level {
-			if o.Written.After(newest) {
-				newest = o.Written
-			}
+			newest = later(newest, o.Written)
 		}
 	}
 	if based || w.old(newest, w.policy.Retention) {

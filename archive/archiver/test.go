@@ -162,11 +162,3 @@ func (a *Archiver) Test(ctx context.Context, name string) (Proof, error) {
 	}
 	return d.plan.tests.last, nil
 }
-
-// testedLocked tells who waits that a test has ended.
-func (d *Database) testedLocked(err error) {
-	for _, c := range d.testers {
-		c <- err
-	}
-	d.testers = nil
-}
