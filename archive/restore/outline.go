@@ -106,14 +106,6 @@ func (s *Source) leadOn(ctx context.Context, before *Outline) (*Plan, error) {
 	}
 	var chain Chain
 	for _, x := range before.folders {
-		if x.count < outlineAbove {
-			f, err := s.Folder(ctx, x.epoch)
-			if err != nil {
-				return nil, err
-			}
-			chain = append(chain, f)
-			continue
-		}
 		f, err := s.part(ctx, x)
 		if err != nil {
 			return nil, err
@@ -123,15 +115,14 @@ func (s *Source) leadOn(ctx context.Context, before *Outline) (*Plan, error) {
 	if !chain.suffices(math.MaxUint64) {
 		return nil, ErrMissing
 	}
-	plan, err := MakePlan(s.database, chain, math.MaxUint64)
-	if err != nil {
-		return nil, err
-	}
-	return plan, nil
+	return MakePlan(s.database, chain, math.MaxUint64)
 }
 
-// part reads what matters of a folder.
+// part reads what matters of a folder; of a small one all.
 func (s *Source) part(ctx context.Context, x outlined) (*Folder, error) {
+	if x.count < outlineAbove {
+		return s.Folder(ctx, x.epoch)
+	}
 	f := &Folder{Folder: layout.EpochFolder(s.database, x.epoch, s.store.Directory())}
 	if err := s.manifest(ctx, f, x.epoch); err != nil {
 		return nil, err

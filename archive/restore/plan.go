@@ -81,15 +81,19 @@ func (s Step) better(than Step) bool {
 		cmp.Compare(than.Size, s.Size)) > 0
 }
 
-// tooEarly is the error that there is no base for a target.
-func (c Chain) tooEarly(target walstream.TXID) error {
-	var first walstream.TXID
+// oldestBase returns the oldest object that holds the whole database; the zero value if there is none.
+func (c Chain) oldestBase() (first Step) {
 	for _, s := range c.until(c.limit(0)) {
-		if s.Min == 1 && (first == 0 || s.Max < first) {
-			first = s.Max
+		if s.Min == 1 && (first.Folder == nil || s.Max < first.Max) {
+			first = s
 		}
 	}
-	where := c.last().Level(9)
+	return first
+}
+
+// tooEarly is the error that there is no base for a target.
+func (c Chain) tooEarly(target walstream.TXID) error {
+	first, where := c.oldestBase().Max, c.last().Level(9)
 	if first == 0 {
 		return fmt.Errorf("%w: %s…: there is no snapshot", ErrMissing, where)
 	}

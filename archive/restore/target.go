@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -64,9 +65,7 @@ func (s *Source) reaches(ctx context.Context, chain Chain, t Target) error {
 	if end == 0 || t.TXID <= end && !t.Time.After(time.Now()) {
 		return nil
 	}
-	steps := chain.until(end)
-	last := steps[slices.IndexFunc(steps, func(step Step) bool { return step.Max == end })]
-	at, err := s.timeOf(ctx, last)
+	at, err := s.timeAt(ctx, chain, end)
 	if err != nil {
 		return err
 	}
@@ -118,12 +117,7 @@ func (f *Folder) ends(limit walstream.TXID) []Step {
 	for _, o := range byEnd {
 		ends = append(ends, Step{f, o})
 	}
-	slices.SortFunc(ends, func(a, b Step) int {
-		if a.Max < b.Max {
-			return -1
-		}
-		return 1
-	})
+	slices.SortFunc(ends, func(a, b Step) int { return cmp.Compare(a.Max, b.Max) })
 	return ends
 }
 
@@ -149,12 +143,7 @@ func (s *Source) timeOf(ctx context.Context, step Step) (time.Time, error) {
 
 // beforeAll is the error that a time is before everything.
 func (s *Source) beforeAll(ctx context.Context, chain Chain, t time.Time) error {
-	var first Step
-	for _, step := range chain.until(chain.limit(0)) {
-		if step.Min == 1 && (first.Folder == nil || step.Max < first.Max) {
-			first = step
-		}
-	}
+	first := chain.oldestBase()
 	if first.Folder == nil {
 		return chain.tooEarly(0)
 	}
