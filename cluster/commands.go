@@ -36,12 +36,6 @@ func (c *Cluster) RemoveDatabase(ctx context.Context, name string) error {
 	return c.Ask(ctx, state.Command{RemoveDatabase: &state.RemoveDatabase{Name: name}})
 }
 
-// RaiseEpoch sets the epoch counter to at least floor, committed on return: for a
-// cluster that is made from data that has epochs already.
-func (c *Cluster) RaiseEpoch(ctx context.Context, floor uint64) error {
-	return c.Ask(ctx, state.Command{RaiseEpoch: &state.RaiseEpoch{Floor: floor}})
-}
-
 // SetArchive keeps the coarse progress of archiving a database, committed on
 // return.
 func (c *Cluster) SetArchive(ctx context.Context, database string, progress json.RawMessage) error {

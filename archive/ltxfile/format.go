@@ -57,9 +57,6 @@ type Header struct {
 	Checksums bool
 }
 
-// Snapshot tells whether the file has all pages of the database.
-func (h Header) Snapshot() bool { return h.Min == 1 }
-
 // ParseHeader reads the first [HeaderSize] bytes of a file. Errors wrap one of
 // the package's.
 func ParseHeader(b []byte) (Header, error) {

@@ -32,7 +32,7 @@ type Gossip struct {
 	wg       sync.WaitGroup // the two loops
 
 	mu     sync.Mutex
-	closed bool // guarded by mu, which is held during a goodbye
+	closed bool // guarded by mu, which is held during Close
 }
 
 // Open begins to gossip, with the nodes that config.Known names.
@@ -171,25 +171,10 @@ func (g *Gossip) isKnown(hostport string) bool {
 		slices.ContainsFunc(g.Members(), func(m Member) bool { return m.Alive && m.Address == hostport })
 }
 
-// Leave says goodbye, so that the others need not find out, and ends gossip. It
-// waits until one node has heard it, for the given time at most.
-func (g *Gossip) Leave(timeout time.Duration) error {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.closed {
-		return nil
-	}
-	return errors.Join(g.list.Leave(timeout), g.closeLocked())
-}
-
 // Close ends gossip without a goodbye. The port stays open.
 func (g *Gossip) Close() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.closeLocked()
-}
-
-func (g *Gossip) closeLocked() error {
 	if g.closed {
 		return nil
 	}

@@ -158,23 +158,6 @@ func TestQuickRestart(t *testing.T) {
 	a.until(t, "b, still at its new address", atNew)
 }
 
-func TestLeave(t *testing.T) {
-	t.Parallel()
-	w := &world{t: t, token: secure.NewToken()}
-	a, b := w.start("a", ""), w.start("b", "")
-	a.until(t, "b", func() bool { return a.Alive("b") })
-	b.until(t, "a", func() bool { return b.Alive("a") })
-	begin := time.Now()
-	if err := b.Leave(10 * time.Second); err != nil {
-		t.Error(err)
-	}
-	a.until(t, "the goodbye", func() bool { return !a.Alive("b") })
-	t.Logf("a goodbye was heard after %v", time.Since(begin))
-	if err := b.Leave(time.Second); err != nil {
-		t.Errorf("second goodbye: %v", err)
-	}
-}
-
 // TestOthersAreIgnored: another cluster with the same token, another token, and
 // noise.
 func TestOthersAreIgnored(t *testing.T) {

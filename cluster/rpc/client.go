@@ -99,17 +99,6 @@ func (c *Client) Renew(outdated func(net.Conn) bool) {
 	}
 }
 
-// Forget closes the connection to an address that is not used any more.
-func (c *Client) Forget(address string) {
-	c.mu.Lock()
-	p := c.peers[address]
-	delete(c.peers, address)
-	c.mu.Unlock()
-	if p != nil {
-		p.close()
-	}
-}
-
 // Close ends all calls and waits for the client's goroutines.
 func (c *Client) Close() error {
 	c.mu.Lock()

@@ -3,7 +3,6 @@ package rpc
 import (
 	"context"
 	"errors"
-	"io"
 	"log/slog"
 	"net"
 	"sync"
@@ -175,26 +174,6 @@ func TestStrangeAnswers(t *testing.T) {
 	send(conn, frame{kind: kindRequest, call: request.call})
 	if err := <-result; !errors.Is(err, ErrLost) || !errors.Is(err, ErrFrame) {
 		t.Errorf("a request as an answer: %v", err)
-	}
-}
-
-func TestForget(t *testing.T) {
-	p := &pipes{accept: make(chan net.Conn)}
-	client := NewClient(p.dial)
-	defer client.Close()
-	result := make(chan error, 1)
-	go func() { result <- client.Call(t.Context(), "b", "x", nil, nil) }()
-	conn := <-p.accept
-	if _, err := readFrame(conn); err != nil {
-		t.Fatal(err)
-	}
-	client.Forget("b")
-	client.Forget("nobody")
-	if err := <-result; !errors.Is(err, ErrLost) {
-		t.Errorf("call: %v", err)
-	}
-	if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
-		t.Errorf("the connection: %v", err)
 	}
 }
 

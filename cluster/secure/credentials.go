@@ -37,12 +37,6 @@ func NewCredentials(t Token, nodeID string) (*Credentials, error) {
 	return &Credentials{nodeID: nodeID, keyID: keyID, certificate: certificate, pool: pool}, nil
 }
 
-// NodeID returns the node that the certificate names.
-func (c *Credentials) NodeID() string { return c.nodeID }
-
-// KeyID returns the public name of the token.
-func (c *Credentials) KeyID() string { return c.keyID }
-
 // ClientConfig returns a new configuration for a connection that speaks the
 // given protocol. The handshake succeeds only with a server that has the token;
 // [PeerID] then says which node it is.

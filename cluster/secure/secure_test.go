@@ -114,22 +114,6 @@ func print(verb string, args ...any) (text string) {
 	return text
 }
 
-func TestCheckBearer(t *testing.T) {
-	token := parse(t, sample)
-	for header, want := range map[string]bool{
-		"Bearer " + sample: true, "bearer  " + sample: true, "Bearer " + strings.ToUpper(sample): true,
-		"": false, "Bearer": false, "Bearer ": false, sample: false, "Basic " + sample: false,
-		"Bearer " + secure.NewToken().Reveal(): false, "Bearer " + sample + "x": false,
-	} {
-		if got := token.CheckBearer(header); got != want {
-			t.Errorf("%q: %v", header, got)
-		}
-	}
-	if (secure.Token{}).CheckBearer("Bearer " + (secure.Token{}).Reveal()) {
-		t.Error("no token was accepted as a token")
-	}
-}
-
 func TestTokenFile(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, secure.TokenFile)

@@ -1,9 +1,7 @@
 package secure
 
 import (
-	"bytes"
 	"crypto/rand"
-	"crypto/sha256"
 	"crypto/subtle"
 	"encoding/base32"
 	"errors"
@@ -109,17 +107,3 @@ func (t Token) LogValue() slog.Value { return slog.StringValue(t.String()) }
 // MarshalText is [Token.String]: a token that is marshalled by accident is not
 // given away, and can't be read back.
 func (t Token) MarshalText() ([]byte, error) { return []byte(t.String()), nil }
-
-// CheckBearer tells whether the value of an HTTP Authorization header is
-// "Bearer TOKEN" with this token. The time that it takes says nothing about the
-// token. It is false for the zero token.
-func (t Token) CheckBearer(header string) bool {
-	scheme, text, ok := strings.Cut(strings.TrimSpace(header), " ")
-	if !ok || !strings.EqualFold(scheme, "Bearer") || t.IsZero() {
-		return false
-	}
-	// Hashing makes both sides of equal length, whatever was sent.
-	got := sha256.Sum256(bytes.ToLower([]byte(strings.TrimSpace(text))))
-	want := sha256.Sum256([]byte(t.Reveal()))
-	return subtle.ConstantTimeCompare(got[:], want[:]) == 1
-}

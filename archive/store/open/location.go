@@ -166,14 +166,8 @@ func (l Location) String() string {
 	return u.String()
 }
 
-// Join returns the place below l.
-func (l Location) Join(name string) Location {
-	l.Path = path.Join(l.Path, name)
-	return l
-}
-
-// Split returns the place above l and the last part of its path, the inverse of
-// [Location.Join]. The name is empty if l is as high as it gets.
+// Split returns the place above l and the last part of its path. The name is empty if l
+// is as high as it gets.
 func (l Location) Split() (above Location, name string) {
 	above = l
 	switch dir, last := path.Split(l.Path); {

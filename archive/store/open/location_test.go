@@ -2,6 +2,7 @@ package open
 
 import (
 	"errors"
+	"path"
 	"strings"
 	"testing"
 )
@@ -159,4 +160,10 @@ func FuzzParse(f *testing.F) {
 			t.Errorf("%q is %+v, written %q is %+v, %v", raw, l, l, again, err)
 		}
 	})
+}
+
+// Join returns the place below l: the inverse of Split.
+func (l Location) Join(name string) Location {
+	l.Path = path.Join(l.Path, name)
+	return l
 }
