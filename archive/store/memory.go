@@ -158,28 +158,20 @@ func (m *Memory) Stat(ctx context.Context, key string) (_ Object, err error) {
 // List implements [Store].
 func (m *Memory) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[Object, error] {
 	const page = 1000
-	return func(yield func(Object, error) bool) {
-		if err := CheckPrefix(prefix); err != nil {
-			yield(Object{}, err)
-			return
-		}
+	return Listing(prefix, nil, func(yield func(Object, error) bool) error {
 		for {
 			objects, err := m.page(ctx, prefix, after, delimited, page)
-			if err != nil {
-				yield(Object{}, fmt.Errorf("list %s: %w", prefix, err))
-				return
-			}
 			for _, o := range objects {
 				if !yield(o, nil) {
-					return
+					return nil
 				}
 				after = o.Key
 			}
-			if len(objects) < page {
-				return
+			if err != nil || len(objects) < page {
+				return err
 			}
 		}
-	}
+	})
 }
 
 // page is one request of a list.

@@ -2,6 +2,8 @@ package store
 
 import (
 	"errors"
+	"fmt"
+	"iter"
 	"time"
 )
 
@@ -48,5 +50,22 @@ func unexpected(err error) error {
 func (o Observer) Observe(kind Kind, sent, received int64, start time.Time, err error) {
 	if o != nil {
 		o(Request{Kind: kind, Sent: sent, Received: received, Duration: time.Since(start), Err: unexpected(err)})
+	}
+}
+
+// Listing implements [Store].List by a function that walks until yield says no, or it fails. An observer is told
+// of the whole walk as of one request: a store that counts its requests itself gives none.
+func Listing(prefix string, o Observer, walk func(yield func(Object, error) bool) error) iter.Seq2[Object, error] {
+	return func(yield func(Object, error) bool) {
+		if err := CheckPrefix(prefix); err != nil {
+			yield(Object{}, err)
+			return
+		}
+		start := time.Now()
+		err := walk(yield)
+		o.Observe(KindList, 0, 0, start, err)
+		if err != nil {
+			yield(Object{}, fmt.Errorf("list %s: %w", prefix, err))
+		}
 	}
 }

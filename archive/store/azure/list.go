@@ -26,11 +26,7 @@ var errDisorder = errors.New("the service does not list in the order of names: l
 // services, or what stands in for one, ignore it. So a list is read from its beginning until an answer has shown that
 // the parameter does what is wanted, see learn.
 func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
-	return func(yield func(store.Object, error) bool) {
-		if err := store.CheckPrefix(prefix); err != nil {
-			yield(store.Object{}, err)
-			return
-		}
+	return store.Listing(prefix, nil, func(yield func(store.Object, error) bool) error {
 		l := listing{prefix: prefix, delimited: delimited}
 		if s.starts[l.form()].Load() {
 			l.from = l.within(after)
@@ -38,27 +34,26 @@ func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) 
 		last, seen, skipped := "", 0, 0
 		for page, err := range s.pages(ctx, l) {
 			if err != nil {
-				yield(store.Object{}, fmt.Errorf("list %s: %w", prefix, err))
-				return
+				return err
 			}
 			for _, o := range page {
 				if o.Key <= last {
-					yield(store.Object{}, fmt.Errorf("list %s: %s comes after %s: %w", prefix, o.Key, last, errDisorder))
-					return
+					return fmt.Errorf("%s comes after %s: %w", o.Key, last, errDisorder)
 				}
 				last = o.Key
 				seen++
 				if o.Key <= after {
 					skipped++
 				} else if !yield(o, nil) {
-					return
+					return nil
 				}
 			}
 		}
 		if skipped > 0 && seen > 1 && l.from == "" {
 			s.learn(ctx, l, last)
 		}
-	}
+		return nil
+	})
 }
 
 // listing is what is asked for.

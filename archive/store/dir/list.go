@@ -14,7 +14,7 @@ import (
 // List implements [store.Store]. A folder is read whole before its first object
 // comes.
 func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
-	return files.Listing(prefix, s.observer, func(yield func(store.Object, error) bool) (err error) {
+	return store.Listing(prefix, s.observer, func(yield func(store.Object, error) bool) (err error) {
 		root, err := s.openRoot("")
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil

@@ -1,6 +1,7 @@
 package exchange
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,7 +21,7 @@ type Part struct {
 
 // Ask asks for the bytes of an object from one offset up to another one, which is below
 // zero for all that follow. Its errors are those of [store.Store].
-type Ask func(ctx context.Context, from, to int64) (Part, error)
+type Ask func(ctx context.Context, key string, from, to int64) (Part, error)
 
 // Retries say how hard to try.
 type Retries struct {
@@ -39,15 +40,19 @@ type Reader struct {
 	broken  int           // requests in a row that brought nothing
 }
 
-// Open opens length bytes of an object from an offset on; a length below zero means to its end.
-func Open(ctx context.Context, ask Ask, offset, length int64, retries Retries) (*Reader, store.Object, error) {
+// Get implements [store.Store].Get by requests for parts of an object.
+func Get(ctx context.Context, key string, offset, length int64, ask Ask,
+	retries Retries) (io.ReadCloser, store.Object, error) {
+	if err := cmp.Or(store.CheckKey(key), store.CheckRange(offset)); err != nil {
+		return nil, store.Object{}, err
+	}
 	r := &Reader{ctx: ctx, ask: ask, retries: retries, at: offset, end: -1}
 	if length >= 0 {
 		r.end = offset + length
 	}
-	part, err := ask(ctx, r.at, r.end)
+	part, err := ask(ctx, key, r.at, r.end)
 	if err != nil {
-		return nil, store.Object{}, err
+		return nil, store.Object{}, fmt.Errorf("get %s: %w", key, err)
 	}
 	r.object, r.body = part.Object, part.Body
 	switch {
@@ -98,7 +103,7 @@ func (r *Reader) resume(broke error) error {
 	if err := store.Pause(r.ctx, min(r.retries.MaxBackoff, 100*time.Millisecond<<r.broken)); err != nil {
 		return err
 	}
-	part, err := r.ask(r.ctx, r.at, r.end)
+	part, err := r.ask(r.ctx, r.object.Key, r.at, r.end)
 	if err != nil {
 		return errors.Join(err, broke)
 	}

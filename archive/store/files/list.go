@@ -4,34 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
-	"iter"
 	"path"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/lsnode/lsnode/archive/store"
 )
-
-// Listing implements [store.Store].List by a function that walks, as [List] does. An observer is told of it as of
-// one request.
-func Listing(prefix string, observer store.Observer,
-	walk func(yield func(store.Object, error) bool) error) iter.Seq2[store.Object, error] {
-	return func(yield func(store.Object, error) bool) {
-		if err := store.CheckPrefix(prefix); err != nil {
-			yield(store.Object{}, err)
-			return
-		}
-		start := time.Now()
-		err := walk(yield)
-		observer.Observe(store.KindList, 0, 0, start, err)
-		if err != nil {
-			yield(store.Object{}, fmt.Errorf("list %s: %w", prefix, err))
-		}
-	}
-}
 
 // List walks over the objects of a directory as [store.Store] has it. read returns
 // what a folder holds, whole and in any order; "." is the top, and a folder that is

@@ -22,11 +22,7 @@ var errEmpty = errors.New("the server's answer is empty: is the endpoint one of 
 
 // List implements [store.Store]. One request brings up to 1000 objects.
 func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
-	return func(yield func(store.Object, error) bool) {
-		if err := store.CheckPrefix(prefix); err != nil {
-			yield(store.Object{}, err)
-			return
-		}
+	return store.Listing(prefix, nil, func(yield func(store.Object, error) bool) error {
 		l := listing{store: s, prefix: s.name(prefix)}
 		if after != "" {
 			l.after = s.name(after)
@@ -37,8 +33,7 @@ func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) 
 		for last := after; !l.done; {
 			page, err := l.next(ctx)
 			if err != nil {
-				yield(store.Object{}, fmt.Errorf("list %s: %w", prefix, s.noList(s.classify(err))))
-				return
+				return s.noList(s.classify(err))
 			}
 			for _, o := range page {
 				// Servers differ in whether a folder is after its own name, and some begin
@@ -47,15 +42,15 @@ func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) 
 					continue
 				}
 				if last = o.Key; !yield(o, nil) {
-					return
+					return nil
 				}
 			}
 			if err := context.Cause(ctx); err != nil {
-				yield(store.Object{}, fmt.Errorf("list %s: %w", prefix, err))
-				return
+				return err
 			}
 		}
-	}
+		return nil
+	})
 }
 
 // noList says what it means that there is no list although a bucket that does not exist is told otherwise:

@@ -1,7 +1,6 @@
 package s3
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,16 +39,8 @@ func (s *Store) head(ctx context.Context, key string) (store.Object, error) {
 
 // Get implements [store.Store].
 func (s *Store) Get(ctx context.Context, key string, offset, length int64) (io.ReadCloser, store.Object, error) {
-	if err := cmp.Or(store.CheckKey(key), store.CheckRange(offset)); err != nil {
-		return nil, store.Object{}, err
-	}
-	ask := func(ctx context.Context, from, to int64) (exchange.Part, error) { return s.part(ctx, key, from, to) }
-	r, o, err := exchange.Open(ctx, ask, offset, length,
+	return exchange.Get(ctx, key, offset, length, s.part,
 		exchange.Retries{Attempts: s.options.Attempts, MaxBackoff: s.options.MaxBackoff})
-	if err != nil {
-		return nil, store.Object{}, fmt.Errorf("get %s: %w", key, err)
-	}
-	return r, o, nil
 }
 
 // part is an [exchange.Ask].

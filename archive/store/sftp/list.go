@@ -13,7 +13,7 @@ import (
 // List implements [store.Store]. A folder is read whole before its first object
 // comes.
 func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
-	return files.Listing(prefix, s.options.Observer, func(yield func(store.Object, error) bool) error {
+	return store.Listing(prefix, s.options.Observer, func(yield func(store.Object, error) bool) error {
 		read := func(dir string) ([]fs.DirEntry, error) { return s.readDir(ctx, dir) }
 		return s.classify(files.List(ctx, read, prefix, after, delimited, yield))
 	})
