@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -60,24 +61,7 @@ func (c *changesCmd) between(a *app) (err error) {
 
 // restored makes a file of the database as it was.
 func (c *changesCmd) restored(a *app, target restore.Target, path string) (*os.File, restore.Result, error) {
-	var r restore.Result
-	c.spool = filepath.Dir(path)
-	p, err := c.findOne(a, c.Database, target)
-	if err != nil {
-		return nil, r, err
-	}
-	point, err := p.plan(a.ctx, target)
-	if err != nil {
-		return nil, r, err
-	}
-	told := func(why error) { a.tell("another place is read, since one does not serve: %v\n", why) }
-	err = point.Use(a.ctx, told, func(from *restore.Point) (err error) {
-		bar := newBar(a.err)
-		defer bar.end()
-		r, err = restore.File(a.ctx, from.Store, from.Plan, path,
-			restore.FileOptions{Force: true, Options: restore.Options{Progress: bar.show}})
-		return err
-	})
+	_, _, r, err := c.restoreTo(a, path, c.Database, target, restore.FileOptions{Force: true})
 	if err != nil {
 		return nil, r, err
 	}
@@ -117,12 +101,7 @@ func (c *changesCmd) differences(a *app, before, after filePages, txid uint64) (
 }
 
 func (c *changesCmd) wants(table string) bool {
-	for _, name := range c.Table {
-		if strings.EqualFold(name, table) {
-			return true
-		}
-	}
-	return len(c.Table) == 0
+	return len(c.Table) == 0 || slices.ContainsFunc(c.Table, func(t string) bool { return strings.EqualFold(t, table) })
 }
 
 // filePages are the pages of a database file that nobody writes to. It implements [rows.Pages].

@@ -54,25 +54,12 @@ func (c *changesCmd) print(w io.Writer, change api.Change) error {
 	if change.Type == "" {
 		return nil
 	}
-	line := describeChange(change.Type, change.Data)
-	if c.JSON {
-		b, err := json.Marshal(struct {
-			ID   string          `json:"id"`
-			Type string          `json:"type"`
-			Data json.RawMessage `json:"data"`
-		}{change.ID, change.Type, change.Data})
-		if err != nil {
-			return fmt.Errorf("%w: %w", errOutput, err)
-		}
-		line = string(b)
-	}
-	if line == "" {
-		return nil
-	}
-	if _, err := fmt.Fprintln(w, line); err != nil {
-		return fmt.Errorf("%w: %w", errOutput, err)
-	}
-	return nil
+	event := struct {
+		ID   string          `json:"id"`
+		Type string          `json:"type"`
+		Data json.RawMessage `json:"data"`
+	}{change.ID, change.Type, change.Data}
+	return printEvent(w, c.JSON, event, describeChange(change.Type, change.Data))
 }
 
 // changed is what people are told of an event.

@@ -84,15 +84,17 @@ func (a *app) follow(f *localFlags, what string, stream func(heard func()) error
 }
 
 func (c *eventsCmd) print(w io.Writer, e events.Event) error {
-	line := describeEvent(e)
-	if c.JSON {
-		b, err := json.Marshal(e)
-		if err != nil {
-			return fmt.Errorf("%w: %w", errOutput, err)
-		}
-		line = string(b)
+	return printEvent(w, c.JSON, e, describeEvent(e))
+}
+
+// printEvent writes a line of what is followed: the event as JSON, or else its text, if it has one.
+func printEvent(w io.Writer, asJSON bool, event any, text string) (err error) {
+	if asJSON {
+		err = json.NewEncoder(w).Encode(event)
+	} else if text != "" {
+		_, err = fmt.Fprintln(w, text)
 	}
-	if _, err := fmt.Fprintln(w, line); err != nil {
+	if err != nil {
 		return fmt.Errorf("%w: %w", errOutput, err)
 	}
 	return nil

@@ -58,25 +58,8 @@ func (c *restoreCmd) Run(a *app) error {
 		return c.follow(a)
 	}
 	began := time.Now()
-	c.spool = filepath.Dir(c.Out)
-	p, err := c.findOne(a, c.URL, target)
-	if err != nil {
-		return err
-	}
-	point, err := p.plan(a.ctx, target)
-	if err != nil {
-		return err
-	}
-	var r restore.Result
-	told := func(why error) { a.tell("another place is read, since one does not serve: %v\n", why) }
-	err = point.Use(a.ctx, told, func(from *restore.Point) (err error) {
-		point = from
-		bar := newBar(a.err)
-		defer bar.end()
-		o := restore.FileOptions{Force: c.Force, Options: restore.Options{Parallelism: c.Parallelism, Progress: bar.show}}
-		r, err = restore.File(a.ctx, from.Store, from.Plan, c.Out, o)
-		return err
-	})
+	options := restore.FileOptions{Force: c.Force, Options: restore.Options{Parallelism: c.Parallelism}}
+	name, point, r, err := c.restoreTo(a, c.Out, c.URL, target, options)
 	if errors.Is(err, restore.ErrExists) && !c.Force {
 		return fmt.Errorf("%w (--force replaces it)", err)
 	}
@@ -92,11 +75,33 @@ func (c *restoreCmd) Run(a *app) error {
 			point.Plan.TXID, r.Time.UTC().Format(time.RFC3339Nano), target.Time.UTC().Format(time.RFC3339Nano))
 	}
 	done := restored{
-		Database: p.name, Path: c.Out, TXID: r.Position.TXID, Epoch: r.Position.Epoch, Checksum: r.Position.Checksum,
+		Database: name, Path: c.Out, TXID: r.Position.TXID, Epoch: r.Position.Epoch, Checksum: r.Position.Checksum,
 		Time:     r.Time,
 		PageSize: r.PageSize, Pages: r.Pages, Objects: r.Objects, Bytes: r.Bytes, Seconds: time.Since(began).Seconds(),
 	}
 	return c.showLine(a, done, fmt.Sprintf("%s is the database after transaction %d of %s: %s, from %s of %s, in %.1f s.",
 		printable(c.Out), done.TXID, exactly(done.Time), size(int64(done.Pages)*int64(done.PageSize)),
 		counted(done.Objects, "object"), size(done.Bytes), done.Seconds))
+}
+
+// restoreTo makes a file of the one database that is meant, and returns its name and the point that was read.
+func (f *archiveFlags) restoreTo(a *app, path, named string, target restore.Target,
+	o restore.FileOptions) (name string, point *restore.Point, r restore.Result, err error) {
+	f.spool = filepath.Dir(path)
+	p, err := f.findOne(a, named, target)
+	if err != nil {
+		return "", nil, r, err
+	}
+	if point, err = p.plan(a.ctx, target); err != nil {
+		return "", nil, r, err
+	}
+	told := func(why error) { a.tell("another place is read, since one does not serve: %v\n", why) }
+	err = point.Use(a.ctx, told, func(from *restore.Point) (err error) {
+		bar := newBar(a.err)
+		defer bar.end()
+		point, o.Progress = from, bar.show
+		r, err = restore.File(a.ctx, from.Store, from.Plan, path, o)
+		return err
+	})
+	return p.name, point, r, err
 }
