@@ -81,8 +81,7 @@ func New(sources Sources) *Metrics {
 			"Time for which this node may write still; 0 when it is not primary, +Inf when no other node could be.",
 			sources.Lease),
 		gauge("log_bytes", "Size of the node's log on disk.", func() float64 { return float64(sources.LogBytes()) }))
-	m.registry.MustRegister(m.databases, logSync, m.GuardFences, newFollowerCollector(sources.Followers))
-	m.registry.MustRegister(newStatusCollector(sources.Version, sources.Status),
+	m.registry.MustRegister(m.databases, logSync, m.GuardFences, newStatusCollector(sources),
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
 }

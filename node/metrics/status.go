@@ -22,11 +22,12 @@ var (
 	archiveStates = [...]api.ArchiveState{api.ArchiveOK, api.ArchiveLagging, api.ArchiveFailing, api.ArchiveOff}
 )
 
-// statusCollector makes gauges of a node's status at each scrape.
+// statusCollector makes gauges of a node's status, and of what it knows of its followers, at each scrape.
 type statusCollector struct {
-	version string
-	status  func() api.Status
-	all     []*prometheus.Desc // of the fields below
+	version   string
+	status    func() api.Status
+	followers func() []Follower
+	all       []*prometheus.Desc // of the fields below
 
 	paused, rotating                                     *prometheus.Desc
 	info, role, epoch, hasPrimary, nodes                 *prometheus.Desc
@@ -38,11 +39,11 @@ type statusCollector struct {
 	backlog, backlogBytes, backlogAge                    *prometheus.Desc
 	proven, tested                                       *prometheus.Desc
 	placeState, placeTXID, placeBacklog, placeBacklogAge *prometheus.Desc
-	vote, mayFail                                        *prometheus.Desc
+	vote, mayFail, followerTXID, followerLag             *prometheus.Desc
 	changesTXID, changesBytes, changesSent, changesWait  *prometheus.Desc
 }
 
-func newStatusCollector(version string, status func() api.Status) *statusCollector {
+func newStatusCollector(sources Sources) *statusCollector {
 	var all []*prometheus.Desc
 	d := func(name, help string, labels ...string) *prometheus.Desc {
 		desc := prometheus.NewDesc("lsnode_"+name, help, labels, nil)
@@ -50,7 +51,7 @@ func newStatusCollector(version string, status func() api.Status) *statusCollect
 		return desc
 	}
 	c := &statusCollector{
-		version: version, status: status,
+		version: sources.Version, status: sources.Status, followers: sources.Followers,
 		info:       d("info", "Always 1; its labels say which node this is.", "cluster", "node", "id", "version"),
 		role:       d("role", "1 for the role that this node has, 0 for the others.", "role"),
 		epoch:      d("epoch", "The highest epoch that this node knows of; each election takes the next one."),
@@ -106,18 +107,28 @@ func newStatusCollector(version string, status func() api.Status) *statusCollect
 			"Time since when changed rows can't be sent to a receiver; 0 while they can, and on nodes that are not primary.",
 			"database", "receiver"),
 
-		// These are about each place of an archive that has several; the others, about all of them together.
-		placeState: d("archive_place_state",
-			"1 for the state that one of several places of the archive has, 0 for the others.", "place", "state"),
-		placeTXID: d("archive_place_txid", "TXID up to which the database is in that place, as far as known here.",
-			"database", "place"),
-		placeBacklog: d("archive_place_backlog_transactions", "Commits that are not in that place, as far as known here.",
-			"database", "place"),
-		placeBacklogAge: d("archive_place_backlog_seconds",
-			"Time for which the oldest commit has been waiting to get there; on the primary.", "database", "place"),
+		followerTXID: d("follower_txid", "TXID up to which a follower has the database on disk; on the primary.",
+			"database", "follower"),
+		followerLag: d("follower_lag_transactions",
+			"Commits that the primary has on disk and the follower has not, when it last answered; on the primary.",
+			"database", "follower"),
 	}
+	c.describePlaces(d)
 	c.all = all
 	return c
+}
+
+// describePlaces makes the gauges about each place of an archive that has several. The others are about all of them
+// together.
+func (c *statusCollector) describePlaces(d func(name, help string, labels ...string) *prometheus.Desc) {
+	c.placeState = d("archive_place_state",
+		"1 for the state that one of several places of the archive has, 0 for the others.", "place", "state")
+	c.placeTXID = d("archive_place_txid", "TXID up to which the database is in that place, as far as known here.",
+		"database", "place")
+	c.placeBacklog = d("archive_place_backlog_transactions", "Commits that are not in that place, as far as known here.",
+		"database", "place")
+	c.placeBacklogAge = d("archive_place_backlog_seconds",
+		"Time for which the oldest commit has been waiting to get there; on the primary.", "database", "place")
 }
 
 // gauges takes the values of one scrape.
@@ -182,6 +193,7 @@ func (c *statusCollector) Collect(ch chan<- prometheus.Metric) {
 		}
 	}
 	set(c.mayFail, float64(st.Voters.MayFail))
+	c.collectFollowers(set)
 	var count [2][2]int // by voter, by alive
 	for _, n := range st.Nodes {
 		count[int(truth(n.Voter))][int(truth(n.Alive))]++
@@ -245,6 +257,17 @@ func (c *statusCollector) collectPlace(p api.ArchivePlace, set gauges) {
 		set.txid(c.placeTXID, db.TXID, db.Name, p.URL)
 		set(c.placeBacklog, float64(db.Backlog), db.Name, p.URL)
 		set(c.placeBacklogAge, db.BacklogSeconds, db.Name, p.URL)
+	}
+}
+
+func (c *statusCollector) collectFollowers(set gauges) {
+	seen := map[[2]string]bool{} // two rows of one name would void the whole scrape
+	for _, f := range c.followers() {
+		if key := [2]string{f.Database, f.Node}; !seen[key] {
+			seen[key] = true
+			set(c.followerTXID, float64(f.TXID), f.Database, f.Node)
+			set(c.followerLag, float64(f.Lag), f.Database, f.Node)
+		}
 	}
 }
 
