@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"maps"
 	"strconv"
 	"time"
 
@@ -114,13 +115,8 @@ const (
 // ManifestMeta is what is kept with a manifest: the primary's name, for people, and how the database's
 // file is called. What is empty is left out.
 func ManifestMeta(node, file string) store.Meta {
-	m := store.Meta{}
-	if node != "" {
-		m[metaNode] = node
-	}
-	if file != "" {
-		m[metaFile] = file
-	}
+	m := store.Meta{metaNode: node, metaFile: file}
+	maps.DeleteFunc(m, func(_, value string) bool { return value == "" })
 	return m
 }
 

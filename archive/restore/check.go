@@ -49,16 +49,10 @@ func (s *Source) Check(ctx context.Context, parallelism int, progress func(Progr
 	c := &checker{source: s, progress: progress, posts: map[walstream.TXID]Step{}, contents: map[Step]layout.Contents{}}
 	c.checked = Checked{Database: s.database, Problems: []Problem{}}
 	var steps []checkStep
-	for i, f := range all.chain {
-		for _, o := range f.Objects {
-			steps = append(steps, checkStep{Step{f, o}, o.Max > all.chain.limit(i)})
-		}
-		c.checked.Strays = append(c.checked.Strays, f.Strays...)
-	}
 	chain := all.chain
-	for _, f := range all.others {
+	for i, f := range slices.Concat(chain, all.others) {
 		for _, o := range f.Objects {
-			steps = append(steps, checkStep{Step{f, o}, true})
+			steps = append(steps, checkStep{Step{f, o}, i >= len(chain) || o.Max > chain.limit(i)})
 		}
 		c.checked.Strays = append(c.checked.Strays, f.Strays...)
 	}

@@ -141,12 +141,7 @@ func (m *Member) Close() error {
 func (m *Member) Fresh() bool { return m.ID() == "" }
 
 // ID returns the cluster's ID, "" while the data dir is fresh.
-func (m *Member) ID() string {
-	if id := m.id.Load(); id != nil {
-		return *id
-	}
-	return ""
-}
+func (m *Member) ID() string { return *m.id.Load() }
 
 // Self returns this node's ID.
 func (m *Member) Self() string { return m.self }

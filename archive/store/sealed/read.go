@@ -133,15 +133,10 @@ func (s *Store) first(ctx context.Context, key string, f *folder,
 		return nil, plain, nil, err
 	}
 	body := newReader(ctx, buffered, r, o.payload, plain.Size, want)
-	if err := discard(buffered, body.i*sealedChunk); err != nil {
+	if _, err := buffered.Discard(int(body.i * sealedChunk)); err != nil { // at most nearStart, and what that takes
 		return nil, plain, nil, err
 	}
 	return body, plain, o, nil
-}
-
-func discard(r *bufio.Reader, n int64) error {
-	_, err := r.Discard(int(n)) // at most nearStart, and what that takes
-	return err
 }
 
 // open opens the header of an object that was read.
