@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/lsnode/lsnode/archive/layout"
@@ -104,16 +105,10 @@ func proofOf(cluster string, key []byte) []byte {
 
 // ProvedBy tells whether the owner was written with the key of any of these tokens.
 func (o Owner) ProvedBy(keys ...[]byte) bool {
-	for _, key := range keys {
-		if o.Cluster == "" || len(key) == 0 {
-			continue
-		}
+	return o.Cluster != "" && slices.ContainsFunc(keys, func(key []byte) bool {
 		proof := proofOf(o.Cluster, key)
-		if hmac.Equal(o.proof, proof) || hmac.Equal(o.also, proof) {
-			return true
-		}
-	}
-	return false
+		return len(key) > 0 && (hmac.Equal(o.proof, proof) || hmac.Equal(o.also, proof))
+	})
 }
 
 // Read returns whose the archive is. Errors: [ErrNone]; [layout.ErrVersion] or

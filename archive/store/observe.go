@@ -38,10 +38,8 @@ type Observer func(Request)
 
 // unexpected is err, unless it is one of the answers that callers ask for.
 func unexpected(err error) error {
-	for _, answer := range []error{ErrNotFound, ErrExists, ErrChanged} {
-		if errors.Is(err, answer) {
-			return nil
-		}
+	if errors.Is(err, ErrNotFound) || errors.Is(err, ErrExists) || errors.Is(err, ErrChanged) {
+		return nil
 	}
 	return err
 }

@@ -87,11 +87,8 @@ func (m *Member) Version(node string) string {
 // Alive tells whether a member seems to be alive; this node is. Nothing that must
 // be right may rest on it.
 func (m *Member) Alive(node string) bool {
-	if node == m.Self() {
-		return true
-	}
 	other, _ := m.Gossip(node)
-	return other.Alive
+	return node == m.Self() || other.Alive
 }
 
 func gossipKeys(tokens []secure.Token) (keys [][]byte) {

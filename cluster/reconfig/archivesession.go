@@ -187,12 +187,8 @@ func (t *ArchiveSession) heldNow(old archivevoter.Held) archivevoter.Held {
 
 // othersCaughtUp tells whether all other hosts that vote have what was acknowledged.
 func (t *ArchiveSession) othersCaughtUp() bool {
-	for _, id := range t.member.VotingHosts() {
-		if id != t.member.Self() && !t.copies.CaughtUp(id) {
-			return false
-		}
-	}
-	return true
+	behind := func(id string) bool { return id != t.member.Self() && !t.copies.CaughtUp(id) }
+	return !slices.ContainsFunc(t.member.VotingHosts(), behind)
 }
 
 // AwaitNeeded returns once this primary needs the archive voter for its syncs: no

@@ -113,16 +113,11 @@ func (c *drillCmd) watchers(ctx context.Context, asked *api.Client, st api.Statu
 		if n.HTTP == "" || n.Name == st.Node || n.Name == st.Primary || !n.Alive {
 			continue
 		}
-		other, err := c.other(n.HTTP)
-		if err != nil {
-			continue
-		}
 		look, cancel := context.WithTimeout(ctx, time.Second)
-		seen, err := other.Status(look)
-		cancel()
-		if err == nil && seen.Node == n.Name && seen.Cluster == st.Cluster { // another host's loopback may be this one's
+		if other, _, err := c.reach(look, st.Cluster, n); err == nil {
 			all = append(all, other)
 		}
+		cancel()
 	}
 	return all
 }

@@ -109,15 +109,22 @@ func (f *localFlags) at(address string) (*api.Client, error) {
 	return c, err
 }
 
-// other returns a client that reads from another node, by what the one that was
-// asked says of its address. The cluster's token is not told there: another host's
+// reach returns a client that reads from another node of a cluster, by what the one that was
+// asked says of its address, and that node's status. The cluster's token is not told there: another host's
 // loopback may be this one's, and somebody else's.
-func (f *localFlags) other(address string) (*api.Client, error) {
-	c, err := f.at(address)
+func (f *localFlags) reach(ctx context.Context, cluster string, n api.Node) (*api.Client, api.Status, error) {
+	c, err := f.at(n.HTTP)
 	if err == nil && f.HTTPTokenFile != "" {
 		c.Token, err = firstToken(f.HTTPTokenFile)
 	}
-	return c, err
+	if err != nil {
+		return nil, api.Status{}, err
+	}
+	st, err := c.Status(ctx)
+	if err == nil && (st.Node != n.Name || st.Cluster != cluster) {
+		err = fmt.Errorf("ask %s at %s: %s is there", n.Name, n.HTTP, st.Node)
+	}
+	return c, st, err
 }
 
 // ask calls do with the time that a request may take, and says what to do about

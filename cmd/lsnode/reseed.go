@@ -65,18 +65,10 @@ func (f *localFlags) statusOf(ctx context.Context, asked *api.Client, name strin
 		return st, err
 	}
 	for _, n := range st.Nodes {
-		if n.Name != name || n.HTTP == "" {
-			continue
+		if n.Name == name && n.HTTP != "" {
+			_, there, err := f.reach(ctx, st.Cluster, n)
+			return there, err
 		}
-		other, err := f.other(n.HTTP)
-		if err != nil {
-			return st, err
-		}
-		there, err := other.Status(ctx)
-		if err == nil && (there.Node != name || there.Cluster != st.Cluster) { // another host's loopback may be this one's
-			err = fmt.Errorf("ask %s at %s: %s is there", name, n.HTTP, there.Node)
-		}
-		return there, err
 	}
 	return st, fmt.Errorf("ask %s: %w", name, errNoEndpoints)
 }

@@ -38,7 +38,9 @@ func writeStatus(w io.Writer, p palette, st api.Status) error {
 		fmt.Fprintf(&b, "\n%s\n", p.paint(red, printable(st.Voters.Note)))
 	}
 	writeVersions(&b, p, st)
-	writeClock(&b, p, st)
+	if st.Clock != "" {
+		fmt.Fprintf(&b, "\n%s: %s\n", p.paint(red, "CLOCK"), printable(st.Clock))
+	}
 
 	b.WriteByte('\n')
 	if len(st.Databases) == 0 {
@@ -114,13 +116,6 @@ func writeVersions(b *strings.Builder, p palette, st api.Status) {
 	if len(st.Newer) > 0 {
 		fmt.Fprintf(b, "%s: %s has a newer one. What it writes this node may not be able to read, and then it stops.\n",
 			p.paint(red, "UPGRADE THIS NODE"), printable(strings.Join(st.Newer, ", ")))
-	}
-}
-
-// writeClock says that clocks disagree.
-func writeClock(b *strings.Builder, p palette, st api.Status) {
-	if st.Clock != "" {
-		fmt.Fprintf(b, "\n%s: %s\n", p.paint(red, "CLOCK"), printable(st.Clock))
 	}
 }
 

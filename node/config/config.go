@@ -201,18 +201,10 @@ func (c Config) Validate() error {
 			fmt.Errorf("expected nodes %d: to begin a cluster together all nodes need peers by which they find each other (--peers), "+
 				"one token (--token-file), and votes (no --nonvoter)", c.Expect))
 	}
-	if c.Timing != "lan" && c.Timing != "wan" {
-		errs = append(errs, fmt.Errorf("timing %q: want lan or wan", c.Timing))
-	}
-	if c.ExecOn != ExecAlways && c.ExecOn != ExecPrimary {
-		errs = append(errs, fmt.Errorf("exec on %q: want %s or %s", c.ExecOn, ExecAlways, ExecPrimary))
-	}
-	if c.ExecRestart != RestartNever && c.ExecRestart != RestartPromote {
-		errs = append(errs, fmt.Errorf("exec restart %q: want %s or %s", c.ExecRestart, RestartNever, RestartPromote))
-	}
-	if c.Hooks.Failure != HookIgnore && c.Hooks.Failure != HookStepDown {
-		errs = append(errs, fmt.Errorf("hook failure %q: want %s or %s", c.Hooks.Failure, HookIgnore, HookStepDown))
-	}
+	errs = append(errs, either("timing", c.Timing, "lan", "wan"),
+		either("exec on", c.ExecOn, ExecAlways, ExecPrimary),
+		either("exec restart", c.ExecRestart, RestartNever, RestartPromote),
+		either("hook failure", c.Hooks.Failure, HookIgnore, HookStepDown))
 	if c.Hooks.Timeout < 0 {
 		errs = append(errs, fmt.Errorf("hook timeout %s: want more than none", c.Hooks.Timeout))
 	}
@@ -242,6 +234,14 @@ func (c Config) Validate() error {
 	}
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("%w: %w", ErrConfig, err)
+	}
+	return nil
+}
+
+// either refuses a setting that is neither of two words.
+func either(what, value, one, other string) error {
+	if value != one && value != other {
+		return fmt.Errorf("%s %q: want %s or %s", what, value, one, other)
 	}
 	return nil
 }

@@ -34,12 +34,8 @@ func UnfitPart(name string) string {
 // extension. A name that no file in a folder can have is one path element.
 func tenantPath(name string) string {
 	parts := strings.Split(name, FolderMark)
-	for _, part := range parts {
-		if part == "" || strings.HasPrefix(part, ".") || UnfitPart(part) != "" {
-			return name
-		}
-	}
-	if len(parts) > MaxNesting+1 {
+	unfit := func(part string) bool { return part == "" || strings.HasPrefix(part, ".") || UnfitPart(part) != "" }
+	if slices.ContainsFunc(parts, unfit) || len(parts) > MaxNesting+1 {
 		return name
 	}
 	return filepath.Join(parts...)

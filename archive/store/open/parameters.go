@@ -2,6 +2,7 @@ package open
 
 import (
 	"net/url"
+	"slices"
 	"strings"
 )
 
@@ -37,11 +38,6 @@ func parameters(u *url.URL, secrets string, known ...parameter) error {
 
 // secret tells whether a parameter's name sounds as if its value should not be repeated.
 func secret(name string) bool {
-	lower := strings.ToLower(name)
-	for _, word := range []string{"key", "secret", "token", "password", "credential", "signature"} {
-		if strings.Contains(lower, word) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc([]string{"key", "secret", "token", "password", "credential", "signature"},
+		func(word string) bool { return strings.Contains(strings.ToLower(name), word) })
 }

@@ -31,7 +31,7 @@ func (s *Store) Delete(ctx context.Context, keys ...string) error {
 	for batch := range slices.Chunk(keys, deletes) {
 		err := s.deleteMany(ctx, batch)
 		if singly(err) {
-			err = s.deleteEach(ctx, batch)
+			err = exchange.Each(ctx, len(batch), func(ctx context.Context, i int) error { return s.deleteOne(ctx, batch[i]) })
 		}
 		if err != nil {
 			return fmt.Errorf("delete %d objects: %w", len(batch), err)
@@ -56,11 +56,6 @@ func singly(err error) bool {
 		return !errors.Is(err, store.ErrDenied)
 	}
 	return false
-}
-
-// deleteEach deletes with a request for each object, a few at once.
-func (s *Store) deleteEach(ctx context.Context, keys []string) error {
-	return exchange.Each(ctx, len(keys), func(ctx context.Context, i int) error { return s.deleteOne(ctx, keys[i]) })
 }
 
 func (s *Store) deleteMany(ctx context.Context, keys []string) error {
