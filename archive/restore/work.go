@@ -170,9 +170,11 @@ func (r *run) flush() error {
 		return nil
 	}
 	offset := int64(r.first-1) * int64(r.pageSize)
-	_, err := r.w.WriteAt(r.buf, offset)
-	if file, is := r.w.(*os.File); is && len(r.buf) == runSize { // the disk works while the network does
-		durable.BeginSync(file, offset, runSize)
+	var err error
+	if file, is := r.w.(*os.File); is && len(r.buf) >= runSize/8 { // the disk works while the network does
+		err = durable.WriteThrough(file, r.buf, offset)
+	} else {
+		_, err = r.w.WriteAt(r.buf, offset)
 	}
 	r.buf = r.buf[:0]
 	if err != nil {

@@ -21,6 +21,18 @@ func BeginSync(f *os.File, offset, length int64) {
 	_ = unix.SyncFileRange(int(f.Fd()), offset, length, unix.SYNC_FILE_RANGE_WRITE)
 }
 
+// WriteThrough writes a part of a large file, and has the kernel begin to write it to its disk at once. Where kernel and
+// file system can, they use its memory again after that, and so neither find new memory nor push other files out.
+func WriteThrough(f *os.File, b []byte, offset int64) error {
+	n, err := unix.Pwritev2(int(f.Fd()), [][]byte{b}, offset, unix.RWF_DONTCACHE)
+	if err == nil && n == len(b) {
+		return nil
+	}
+	_, err = f.WriteAt(b, offset) // it tells what is wrong, unless that was the flag
+	BeginSync(f, offset, int64(len(b)))
+	return err
+}
+
 // owner returns whose a file is.
 func owner(info fs.FileInfo) (uid, gid int, ok bool) {
 	st, ok := info.Sys().(*syscall.Stat_t)

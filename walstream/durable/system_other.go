@@ -15,6 +15,12 @@ func renameNew(string, string) error { return errors.ErrUnsupported }
 // BeginSync does nothing: the sync in the end does it all.
 func BeginSync(*os.File, int64, int64) {}
 
+// WriteThrough is an ordinary write.
+func WriteThrough(f *os.File, b []byte, offset int64) error {
+	_, err := f.WriteAt(b, offset)
+	return err
+}
+
 func owner(fs.FileInfo) (uid, gid int, ok bool) { return 0, 0, false }
 
 // Inode returns 0: it is not known.
