@@ -110,10 +110,16 @@ func (r *Replica) frames() uint32 {
 }
 
 // checkpoint copies the WAL into the database, lets it restart if it can, and
-// records the position. kept: readers did not let it restart.
+// records the position. kept: the WAL has to wait, as a rule for readers.
 func (r *Replica) checkpoint(ctx context.Context, quiet bool) (kept bool, err error) {
 	if !r.Fenced() {
 		return false, nil
+	}
+	// Another file may have been copied over this one. With the WAL's pages or the mark in it, it would pass for a
+	// damaged copy, and not be kept. So it is left as it is until it was compared, unless the WAL grows too long.
+	if touched, err := r.c.DB.StillTouched(); err != nil || (touched || r.distrusted()) &&
+		r.frames() < 8*r.c.CheckpointFrames {
+		return true, err
 	}
 	start := time.Now()
 	behind, err := r.copyBeside(ctx)
@@ -133,6 +139,9 @@ func (r *Replica) checkpoint(ctx context.Context, quiet bool) (kept bool, err er
 	}
 	return kept, r.recordPosition(ctx, false)
 }
+
+// distrusted tells whether a copy whose position is known has to be compared all the same.
+func (r *Replica) distrusted() bool { return r.Doubt() == DoubtAll && !r.Applied().IsZero() }
 
 // copyBeside copies while applying goes on. It tells how many of the frames that were in
 // the WAL when it began readers kept it from copying.

@@ -1,11 +1,14 @@
 package apply_test
 
 import (
+	"bytes"
 	"errors"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/lsnode/lsnode/walstream/apply"
 	"github.com/lsnode/lsnode/walstream/durable/durabletest"
@@ -44,6 +47,38 @@ func TestCreateLikeTheFileBefore(t *testing.T) {
 		}
 		if st := info.Sys().(*syscall.Stat_t); int(st.Uid) != uid || int(st.Gid) != gid || info.Mode() != 0o640 {
 			t.Errorf("put aside: %v: %d:%d %o, want %d:%d 640", aside, st.Uid, st.Gid, info.Mode(), uid, gid)
+		}
+	}
+}
+
+// A file that somebody has copied over the copy gets neither the WAL's pages nor the mark, before it is compared or
+// while that is awaited: it would pass for a damaged copy.
+func TestWrittenOverIsLeftAlone(t *testing.T) {
+	for _, noticed := range []bool{false, true} {
+		s, first := newSource(t, 4096, "create table t(v)")
+		var rounds atomic.Int32
+		c := open(t, create(t, t.TempDir(), first), func(c *apply.Config) {
+			c.IdleAfter, c.Checkpointed = time.Millisecond, func(error) { rounds.Add(1) }
+		})
+		c.mustApply(t, s.step(t, "insert into t values(1)"))
+		path := filepath.Join(t.TempDir(), "other.db")
+		shell(t, path, "pragma journal_mode=wal; create table other(v); insert into other values(zeroblob(20000))")
+		other, err := os.ReadFile(path)
+		_, err2 := c.db.Touched()
+		if err := errors.Join(err, err2, os.WriteFile(c.path, other, 0o600)); err != nil {
+			t.Fatal(err)
+		}
+		if noticed {
+			if touched, err := c.db.Touched(); !touched || err != nil {
+				t.Fatalf("touched: %t, %v", touched, err)
+			}
+			c.Distrust()
+		}
+		stop := c.run(t)
+		eventually(t, "a time for a checkpoint", func() bool { return rounds.Load() > 0 })
+		stop()
+		if now, err := os.ReadFile(c.path); err != nil || !bytes.Equal(now, other) {
+			t.Errorf("noticed %t: the other file was changed; error %v", noticed, err)
 		}
 	}
 }

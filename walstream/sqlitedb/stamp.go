@@ -28,7 +28,12 @@ func (db *DB) Written() (Written, error) {
 
 // Touched tells, once, whether anybody but [DB.Checkpoint] has written to the database file
 // since the last call. It is for a copy, to which nobody else has to.
-func (db *DB) Touched() (bool, error) {
+func (db *DB) Touched() (bool, error) { return db.touched(true) }
+
+// StillTouched tells whether [DB.Touched] has something to tell, and leaves that to it.
+func (db *DB) StillTouched() (bool, error) { return db.touched(false) }
+
+func (db *DB) touched(told bool) (bool, error) {
 	if !db.ckpt.TryLock() {
 		return false, nil
 	}
@@ -38,6 +43,8 @@ func (db *DB) Touched() (bool, error) {
 		return false, err
 	}
 	last := db.ckpt.stamp
-	db.ckpt.stamp = now
+	if told {
+		db.ckpt.stamp = now
+	}
 	return last != now && last != Stamp{}, nil
 }
