@@ -139,3 +139,15 @@ func pageChanged(t *testing.T, w *trio) {
 		w.settled()
 	}
 }
+
+// The only voter finds no database in its file when it starts, and its status says so.
+func TestNoDatabaseAtTheStart(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	n1, path := startPrimary(t, dir)
+	n1.stop()
+	nodetest.Must(t, os.RemoveAll(path+"-wal"))
+	nodetest.Must(t, os.WriteFile(path, []byte(strings.Repeat("no database ", 1000)), 0o600))
+	n1 = start(t, Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Path: path}}})
+	n1.until("the reason", func() bool { return strings.Contains(n1.get("/v1/status"), `"error":"open `) })
+}

@@ -154,7 +154,7 @@ func tableStatus() api.Status {
 					{Name: "crm", URL: "https://crm.example", TXID: "0000000000000100", Error: "it answered 500 Internal Server Error", Since: time.Date(2026, 5, 6, 7, 8, 9, 0, time.Local).Format(time.RFC3339)},
 					{Name: "shop", URL: "nats://nats.example:4222/shop"},
 				}}},
-			{Name: "b", Path: "/srv/b.db", Epoch: 2, TXID: "000000000000000a", State: api.StateStreaming, LagMS: 0.44, WALBytes: 4_152_000, Quarantined: 2},
+			{Name: "b", Path: "/srv/b.db", Epoch: 2, TXID: "000000000000000a", State: api.StateStreaming, LagMS: 0.44, WALBytes: 4_152_000, Quarantined: 2, DamagedPages: 3},
 			{Name: "c", Path: "/srv/c.db", State: api.StateCatchingUp, LagMS: 75_250, LagTXIDs: 9000, WALBytes: 12_300_000_000},
 			{Name: "d", Path: "/srv/d.db", State: api.StateRefused, Error: "it is encrypted,\nor no database"},
 		},

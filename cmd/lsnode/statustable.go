@@ -130,6 +130,10 @@ func writeDatabases(b *strings.Builder, p palette, databases []api.Database) {
 		if db.Error != "" {
 			fmt.Fprintf(b, "\n%s: %s\n", printable(db.Name), printable(db.Error))
 		}
+		if db.DamagedPages > 0 {
+			fmt.Fprintf(b, "\n%s: %d pages are damaged: another node repairs them; if there is none, lsnode rollback does\n",
+				printable(db.Name), db.DamagedPages)
+		}
 		if db.Changes != nil && db.Changes.Error != "" {
 			fmt.Fprintf(b, "\n%s: the list of changed rows stands still: %s\n", printable(db.Name), printable(db.Changes.Error))
 		}

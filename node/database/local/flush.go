@@ -13,9 +13,13 @@ import (
 )
 
 // OpenIfThere opens a file that the application may write to; without one nothing is
-// done.
+// done. The status says why one can't be opened.
 func (d *Database) OpenIfThere(ctx context.Context) error {
-	return ignore(d.Open(ctx, true), ErrAbsent)
+	err := ignore(d.Open(ctx, true), ErrAbsent)
+	if err != nil && ctx.Err() == nil {
+		d.Progress.Become(api.StateRefused, err)
+	}
+	return err
 }
 
 // Flush captures what is committed now and returns where that ends. Where clients open another
