@@ -15,6 +15,7 @@ import (
 	"github.com/lsnode/lsnode/node/backoff"
 	"github.com/lsnode/lsnode/node/database/local"
 	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/nudge"
 	"github.com/lsnode/lsnode/walstream/pull"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 	"github.com/lsnode/lsnode/walstream/stream"
@@ -94,12 +95,7 @@ func (f *Follower) Offer(m *stream.Message) {
 }
 
 // Nudge makes the follower ask the primary for what it lacks.
-func (f *Follower) Nudge() {
-	select {
-	case f.missed <- struct{}{}:
-	default:
-	}
-}
+func (f *Follower) Nudge() { nudge.Send(f.missed) }
 
 // Run follows until ctx ends. What goes wrong is reported and tried again with
 // growing waits; readers keep the last good state meanwhile.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/lsnode/lsnode/node/damage"
 	"github.com/lsnode/lsnode/node/database/local"
+	"github.com/lsnode/lsnode/walstream/nudge"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
@@ -26,10 +27,7 @@ func (f *Follower) Distrust(found *damage.Report) <-chan struct{} {
 	f.renewal.Lock()
 	f.renewals = append(f.renewals, request{found, done})
 	f.renewal.Unlock()
-	select {
-	case f.anew <- struct{}{}:
-	default:
-	}
+	nudge.Send(f.anew)
 	return done
 }
 

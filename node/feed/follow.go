@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/nudge"
 	"github.com/lsnode/lsnode/walstream/rows"
 )
 
@@ -44,10 +45,7 @@ func (f *Feed) Follow(ctx context.Context, since string, tables []string, send f
 		return fmt.Errorf("%w: %s", ErrNoList, cmp.Or(f.State().Err, "it waits for the database"))
 	}
 	f.readers.Add(1)
-	select {
-	case f.came <- struct{}{}:
-	default:
-	}
+	nudge.Send(f.came)
 	defer f.readers.Add(-1)
 	defer func() { r.at.close() }()
 	r.at = f.list.end()

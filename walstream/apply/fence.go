@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/nudge"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
@@ -226,7 +227,7 @@ func (r *Replica) setFenced(fenced bool) {
 	r.mu.fenced = fenced
 	r.mu.Unlock()
 	if fenced {
-		r.wake() // Run has slept while it could do nothing
+		nudge.Send(r.kick) // Run has slept while it could do nothing
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/nudge"
 	"github.com/lsnode/lsnode/walstream/pagesum"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
@@ -49,7 +50,7 @@ func (r *Replica) applyTxn(ctx context.Context, t *walstream.Txn, repair bool) e
 		r.apply.doubt = DoubtNothing
 	}
 	r.setApplied(t.Post)
-	r.wake()
+	nudge.Send(r.kick)
 	return nil
 }
 
@@ -187,12 +188,4 @@ func (r *Replica) page1Locked() error {
 		return err
 	}
 	return r.apply.w.Page(1, page1)
-}
-
-// wake tells Run that something was applied.
-func (r *Replica) wake() {
-	select {
-	case r.kick <- struct{}{}:
-	default:
-	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/lsnode/lsnode/node/events"
 	"github.com/lsnode/lsnode/node/quarantine"
 	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/nudge"
 )
 
 // keepCopy keeps the database as it is in quarantine, with what is known of its
@@ -45,10 +46,7 @@ func (d *Database) keepCopy(ctx context.Context, from walstream.Position, s *sig
 		d.Logger.Warn("it is not kept what the database was before these commits", "database", d.Name, "error", err)
 	}
 	d.ShowQuarantined()
-	select {
-	case d.Quarantined <- struct{}{}:
-	default:
-	}
+	nudge.Send(d.Quarantined)
 	d.Counts.Quarantined.Add(float64(entry.Commits()))
 	d.Events.Add(events.Event{
 		Type: events.Quarantine, Database: d.Name, Epoch: entry.Epoch, Commits: entry.Commits(), Reason: "kept in " + path,
