@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
-	"github.com/lsnode/lsnode/cluster/aligned"
 	"github.com/lsnode/lsnode/node/backoff"
 	"github.com/lsnode/lsnode/node/barrier"
 	"github.com/lsnode/lsnode/node/database"
@@ -114,10 +113,8 @@ func (n *Node) heedDisks(ctx context.Context, abandon func(context.Context) bool
 		if err := n.disks.Err(); err != nil && abandon != nil && abandon(ctx) {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !backoff.SleepAligned(ctx, disks.Every) {
 			return nil
-		case <-aligned.After(disks.Every):
 		}
 	}
 }
@@ -208,12 +205,7 @@ func (n *Node) endTerm() error {
 // flushTables makes the tables of page checksums durable now and then, and at
 // the end.
 func (n *Node) flushTables(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-aligned.After(flushInterval):
-		}
+	for backoff.SleepAligned(ctx, flushInterval) {
 		for _, d := range n.databases.All() {
 			if err := d.FlushTable(ctx); err != nil && ctx.Err() == nil {
 				n.log.Warn("flush page checksums", "database", d.Name, "error", err)

@@ -65,9 +65,6 @@ func (p *pace) Await(ctx context.Context, now func() time.Duration) (waited bool
 	if wait <= 0 {
 		return false
 	}
-	select {
-	case <-time.After(wait):
-	case <-ctx.Done():
-	}
+	sleep(ctx, wait)
 	return true
 }

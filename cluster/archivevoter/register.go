@@ -81,7 +81,7 @@ func (r *register) change(ctx context.Context,
 				return nil, 0, 0, errors.Join(err, failed)
 			} else if err != nil {
 				failed = err
-				rest(ctx)
+				sleep(ctx, pause)
 				continue
 			}
 			if mark != "" && r.record.Write == mark {
@@ -110,7 +110,7 @@ func (r *register) change(ctx context.Context,
 		}
 		if !errors.Is(err, ErrChanged) {
 			failed = err
-			rest(ctx)
+			sleep(ctx, pause)
 		}
 	}
 	if failed == nil {
@@ -119,10 +119,13 @@ func (r *register) change(ctx context.Context,
 	return nil, 0, 0, fmt.Errorf("change the voter's record: %w", failed)
 }
 
-func rest(ctx context.Context) {
+// sleep waits for d. It returns false if ctx ends first.
+func sleep(ctx context.Context, d time.Duration) bool {
 	select {
-	case <-time.After(pause):
+	case <-time.After(d):
+		return true
 	case <-ctx.Done():
+		return false
 	}
 }
 
@@ -179,7 +182,7 @@ func (r *register) read(ctx context.Context) error {
 			r.lost = ErrLost
 			return r.lost
 		}
-		rest(ctx)
+		sleep(ctx, pause)
 	}
 }
 

@@ -178,13 +178,8 @@ func (v *Voter) AwaitVote(ctx context.Context, c Candidate,
 	worth func() bool) (verdict Verdict, term uint64, err error) {
 	for {
 		verdict, term, err = v.Vote(ctx, c)
-		if err != nil || verdict != Claimed && verdict != Electing || !worth() {
+		if err != nil || verdict != Claimed && verdict != Electing || !worth() || !sleep(ctx, askAgain) {
 			return verdict, term, err
-		}
-		select {
-		case <-time.After(askAgain):
-		case <-ctx.Done():
-			return verdict, term, nil
 		}
 	}
 }

@@ -94,15 +94,12 @@ func (v *Voter) Ask(ctx context.Context, epoch, newest uint64, alone bool) error
 		case d.Answer:
 			return v.save(epoch)
 		}
-		timer := time.NewTimer(d.Wait)
 		select {
-		case <-timer.C:
+		case <-time.After(d.Wait):
 		case <-changed:
 		case <-ctx.Done():
-			timer.Stop()
 			return fmt.Errorf("wait for promises to end: %w", ctx.Err())
 		}
-		timer.Stop()
 	}
 }
 

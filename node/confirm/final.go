@@ -6,7 +6,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/aligned"
 	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/node/backoff"
 	"github.com/lsnode/lsnode/node/database"
@@ -81,10 +80,8 @@ func (c *Confirmer) sayFinal(ctx context.Context, t *roles.Session, d *database.
 			return nil
 		}
 		told = pos
-		select {
-		case <-ctx.Done():
+		if !backoff.SleepAligned(ctx, every) { // with those of other databases, which share the fsyncs
 			return nil
-		case <-aligned.After(every): // with those of other databases, which share the fsyncs
 		}
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/aligned"
+	"github.com/lsnode/lsnode/node/backoff"
 )
 
 // quarantineLook is how often it is looked whether the quarantine has changed.
@@ -43,10 +43,8 @@ func (s *Set) WatchQuarantine(ctx context.Context) error {
 				d.ShowQuarantined()
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !backoff.SleepAligned(ctx, quarantineLook) {
 			return nil
-		case <-aligned.After(quarantineLook):
 		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/backoff"
 	"github.com/lsnode/lsnode/walstream"
 	"golang.org/x/sys/unix"
 )
@@ -163,10 +164,7 @@ func (s *Server) Serve(ctx context.Context) error {
 			return err
 		}
 		if err != nil { // no file descriptor is left: others are closed in time
-			select {
-			case <-ctx.Done():
-			case <-time.After(100 * time.Millisecond):
-			}
+			backoff.Sleep(ctx, 100*time.Millisecond)
 			continue
 		}
 		all.Go(func() { s.talk(ctx, conn) })

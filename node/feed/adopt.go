@@ -6,10 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lsnode/lsnode/node/backoff"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/durable"
 	"github.com/lsnode/lsnode/walstream/pull"
@@ -72,10 +72,8 @@ func (f *Feed) snapshot(ctx context.Context, after walstream.Position) (*pull.Sn
 		if err := s.Close(); err != nil {
 			return nil, err
 		}
-		select {
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, writeAfter) {
 			return nil, ctx.Err()
-		case <-time.After(writeAfter):
 		}
 	}
 }

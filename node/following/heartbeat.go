@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lsnode/lsnode/cluster/aligned"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/node/backoff"
 	"github.com/lsnode/lsnode/node/livestream"
 	"github.com/lsnode/lsnode/node/positions"
 	"github.com/lsnode/lsnode/node/roles"
@@ -78,10 +78,8 @@ func (h *Heartbeats) Send(ctx context.Context, r *roles.Session) {
 				h.send(ctx, r, id, own)
 			})
 		}
-		select {
-		case <-ctx.Done():
+		if !backoff.SleepAligned(ctx, interval) {
 			return
-		case <-aligned.After(interval):
 		}
 	}
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/aligned"
+	"github.com/lsnode/lsnode/node/backoff"
 )
 
 const (
@@ -260,10 +261,7 @@ func (c *Client) Run(ctx context.Context) error {
 		c.config.Logger.Warn("the guard is gone; another one is started: until then, should this node die, the others wait until its lease ends",
 			"error", err, "retry_in", pause)
 		c.setStatus(func(s *Status) { s.PID, s.Err = 0, err.Error(); s.Restarts++ })
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-		}
+		backoff.Sleep(ctx, pause)
 		pause = min(2*pause, lastRestart)
 	}
 	return nil

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lsnode/lsnode/node/backoff"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
@@ -121,10 +122,7 @@ func (w *work) fence(ctx context.Context, j *job) outcome {
 			warned = text
 			w.g.log.Error("guard can't close a database to writers yet", "database", j.Name, "error", err)
 		}
-		select {
-		case <-time.After(retryEvery):
-		case <-ctx.Done():
-		}
+		backoff.Sleep(ctx, retryEvery)
 	}
 	return fencedByNode
 }

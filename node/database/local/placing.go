@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/lsnode/lsnode/node/backoff"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
@@ -34,9 +35,7 @@ func (d *Database) AwaitPlaced(ctx context.Context) error {
 
 func (d *Database) awaitPlace(ctx context.Context, ended func() bool) error {
 	for !ended() {
-		select {
-		case <-time.After(placeLook):
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, placeLook) {
 			return fmt.Errorf("wait until %s is in its place: %w", d.Path, ctx.Err())
 		}
 	}
