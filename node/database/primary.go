@@ -50,12 +50,8 @@ func (t *Session) mayWrite() bool { return !t.Handed.Load() && t.Valid() }
 // goesOn returns true if the term turns out not to be over: a renewal may arrive just after
 // the lease's end was seen, and a switchover may fail. It returns false once ctx ends.
 func (t *Session) goesOn(ctx context.Context) bool {
-	tick := time.NewTicker(termLook)
-	defer tick.Stop()
 	for !t.mayWrite() {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, termLook) {
 			return false
 		}
 	}

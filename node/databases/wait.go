@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/backoff"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -50,13 +51,9 @@ func (s *Set) Wait(ctx context.Context, name string, pos walstream.Position) err
 // AwaitWritable returns true once every database that can be is open for writing,
 // false when ctx ends.
 func (s *Set) AwaitWritable(ctx context.Context) bool {
-	tick := time.NewTicker(OpenLook)
-	defer tick.Stop()
 	closed, listed := s.lastClosed(), time.Now()
 	for closed != "" {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, OpenLook) {
 			return false
 		}
 		if !s.isClosed(closed) || time.Since(listed) > listAgain {

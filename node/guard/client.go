@@ -224,15 +224,11 @@ func (c *Client) Await(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, startWait)
 	defer cancel()
-	tick := time.NewTicker(2 * time.Millisecond) // a page of memory notifies nobody
-	defer tick.Stop()
 	for {
 		if s := c.now(); s.Alive || s.Err != "" {
 			return
 		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, 2*time.Millisecond) { // a page of memory notifies nobody
 			return
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/backoff"
 	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/node/database/local"
 	"github.com/lsnode/lsnode/node/databases"
@@ -131,15 +132,11 @@ func (r *Roles) Opened() bool {
 // Serving returns this node's term. One that is elected and hasn't opened its
 // databases yet, or not closed them, is waited for.
 func (r *Roles) Serving(ctx context.Context) (*Session, error) {
-	tick := time.NewTicker(look)
-	defer tick.Stop()
 	for r.Now() == cluster.RolePrimary {
 		if t := r.session.Load(); t != nil {
 			return t, nil
 		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, look) {
 			return nil, fmt.Errorf("%w: this node is about to be, or has just been: %w", api.ErrNotPrimary, ctx.Err())
 		}
 	}
