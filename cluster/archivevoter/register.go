@@ -1,6 +1,7 @@
 package archivevoter
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -113,9 +114,7 @@ func (r *register) change(ctx context.Context,
 			sleep(ctx, pause)
 		}
 	}
-	if failed == nil {
-		failed = errors.New("somebody else writes it all the time")
-	}
+	failed = cmp.Or(failed, errors.New("somebody else writes it all the time"))
 	return nil, 0, 0, fmt.Errorf("change the voter's record: %w", failed)
 }
 

@@ -1,6 +1,9 @@
 package archivevoter
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // Timing is how long a claim to the lease holds, and how often it is renewed. All hosts
 // use the same: a request to a store takes longer than one to a host.
@@ -12,14 +15,9 @@ type Timing struct {
 }
 
 func (t Timing) withDefaults() Timing {
-	set := func(d *time.Duration, value time.Duration) {
-		if *d == 0 {
-			*d = value
-		}
-	}
-	set(&t.Renewal, 3*time.Second)
-	set(&t.Lease, 10*time.Second)
-	set(&t.Margin, time.Second)
-	set(&t.Request, 4*time.Second)
+	t.Renewal = cmp.Or(t.Renewal, 3*time.Second)
+	t.Lease = cmp.Or(t.Lease, 10*time.Second)
+	t.Margin = cmp.Or(t.Margin, time.Second)
+	t.Request = cmp.Or(t.Request, 4*time.Second)
 	return t
 }

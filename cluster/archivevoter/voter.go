@@ -1,6 +1,7 @@
 package archivevoter
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -281,9 +282,7 @@ func (v *Voter) Write(ctx context.Context, term uint64, log Log, enough func(*Re
 		claim, held := primary.part(v.cfg.Self, r.Held)
 		return r.Lead(next, claim, held)
 	})
-	if err == nil {
-		err = broken
-	}
+	err = cmp.Or(err, broken)
 	v.answered(err)
 	if err != nil {
 		return nil, fmt.Errorf("write the voter's record: %w", err)

@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"errors"
 	"log/slog"
 	"time"
@@ -33,17 +34,12 @@ type Timing struct {
 }
 
 func (t Timing) withDefaults() Timing {
-	set := func(d *time.Duration, value time.Duration) {
-		if *d == 0 {
-			*d = value
-		}
-	}
-	set(&t.Heartbeat, 400*time.Millisecond)
-	set(&t.Election, t.Heartbeat)
-	set(&t.LeaderLease, t.Heartbeat)
-	set(&t.Commit, 10*time.Millisecond)
-	set(&t.Silence, 200*time.Millisecond)
-	set(&t.Network, 2*time.Second)
+	t.Heartbeat = cmp.Or(t.Heartbeat, 400*time.Millisecond)
+	t.Election = cmp.Or(t.Election, t.Heartbeat)
+	t.LeaderLease = cmp.Or(t.LeaderLease, t.Heartbeat)
+	t.Commit = cmp.Or(t.Commit, 10*time.Millisecond)
+	t.Silence = cmp.Or(t.Silence, 200*time.Millisecond)
+	t.Network = cmp.Or(t.Network, 2*time.Second)
 	return t
 }
 
@@ -111,9 +107,7 @@ func (c Config) withDefaults() (Config, error) {
 		close(ready)
 		c.Ready = ready
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.Timing = c.Timing.withDefaults()
 	return c, nil
 }

@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -259,11 +260,7 @@ func (t *patientTransport) heard(id raft.ServerID) {
 func (t *patientTransport) silence(id raft.ServerID) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	last := t.last[id]
-	if last.IsZero() {
-		last = t.began
-	}
-	return time.Since(last)
+	return time.Since(cmp.Or(t.last[id], t.began))
 }
 
 // answers tells whether a peer has answered within the given time.

@@ -1,6 +1,7 @@
 package succession
 
 import (
+	"cmp"
 	"sync"
 	"time"
 
@@ -76,10 +77,7 @@ func (c *Contacts) Before(was state.Primary, self string) (f state.Failover, sto
 		f.Cause, f.Contact = state.CauseRestart, state.Wall(heard) // the end of its own term
 		return f, stopped
 	case words.epoch == was.Epoch:
-		f.Cause, f.Fenced = words.Reason, state.Wall(words.at)
-		if f.Cause == "" {
-			f.Cause = state.CauseFenced
-		}
+		f.Cause, f.Fenced = cmp.Or(words.Reason, state.CauseFenced), state.Wall(words.at)
 		stopped = heard
 		if words.Held > 0 { // until then everything could be written
 			stopped = words.at.Add(-words.Held)

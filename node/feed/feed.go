@@ -1,6 +1,7 @@
 package feed
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -59,13 +60,6 @@ type Config struct {
 	KeepFor   time.Duration // how old; required
 }
 
-func (c Config) withDefaults() Config {
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
-	return c
-}
-
 // Feed keeps the list of one database. [Feed.Run] makes it, any number of readers [Feed.Follow] it.
 type Feed struct {
 	cfg   Config
@@ -93,7 +87,8 @@ type Feed struct {
 
 // New returns a feed that holds nothing until [Feed.Run].
 func New(cfg Config) *Feed {
-	return &Feed{cfg: cfg.withDefaults(), began: make(chan struct{}), came: make(chan struct{}, 1)}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	return &Feed{cfg: cfg, began: make(chan struct{}), came: make(chan struct{}, 1)}
 }
 
 const (

@@ -1,6 +1,7 @@
 package roles
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -145,10 +146,7 @@ func (r *Roles) Serving(ctx context.Context) (*Session, error) {
 
 // NotPrimary says who is primary instead of this node.
 func (r *Roles) NotPrimary() error {
-	primary := r.Cluster.State().Nodes[r.Primary()].Name
-	if primary == "" {
-		primary = "not known at the moment"
-	}
+	primary := cmp.Or(r.Cluster.State().Nodes[r.Primary()].Name, "not known at the moment")
 	return fmt.Errorf("%w: that is %s", api.ErrNotPrimary, primary)
 }
 

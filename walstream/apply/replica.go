@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -78,24 +79,14 @@ func (c Config) withDefaults() Config {
 	if c.SyncLog == nil {
 		c.SyncLog = func(context.Context) error { return nil }
 	}
-	if c.CheckpointFrames == 0 {
-		c.CheckpointFrames = 1000
-	}
-	if c.IdleAfter <= 0 {
-		c.IdleAfter = 3 * time.Second
-	}
-	if c.MaxPause <= 0 {
-		c.MaxPause = 5 * time.Millisecond
-	}
-	if c.KeepWAL <= 0 {
-		c.KeepWAL = sqlitefile.FrameOffset(8*c.CheckpointFrames, c.DB.PageSize())
-	}
+	c.CheckpointFrames = cmp.Or(c.CheckpointFrames, 1000)
+	c.IdleAfter = cmp.Or(max(c.IdleAfter, 0), 3*time.Second)
+	c.MaxPause = cmp.Or(max(c.MaxPause, 0), 5*time.Millisecond)
+	c.KeepWAL = cmp.Or(max(c.KeepWAL, 0), sqlitefile.FrameOffset(8*c.CheckpointFrames, c.DB.PageSize()))
 	if c.Checkpointed == nil {
 		c.Checkpointed = func(error) {}
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c
 }
 

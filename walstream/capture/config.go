@@ -1,6 +1,7 @@
 package capture
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -72,30 +73,16 @@ type Config struct {
 }
 
 func (c Config) withDefaults() Config {
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.Later == nil {
 		c.Later = func(d time.Duration) time.Duration { return d }
 	}
-	if c.Interval <= 0 {
-		c.Interval = 500 * time.Microsecond
-	}
-	if c.Poll <= 0 {
-		c.Poll = time.Second
-	}
-	if c.RestAfter <= 0 {
-		c.RestAfter = 5 * time.Second
-	}
-	if c.MemoryBytes <= 0 {
-		c.MemoryBytes = 4 << 20
-	}
-	if c.CheckpointFrames == 0 {
-		c.CheckpointFrames = 600
-	}
-	if c.ForceFrames == 0 {
-		c.ForceFrames = 900
-	}
+	c.Interval = cmp.Or(max(c.Interval, 0), 500*time.Microsecond)
+	c.Poll = cmp.Or(max(c.Poll, 0), time.Second)
+	c.RestAfter = cmp.Or(max(c.RestAfter, 0), 5*time.Second)
+	c.MemoryBytes = cmp.Or(max(c.MemoryBytes, 0), 4<<20)
+	c.CheckpointFrames = cmp.Or(c.CheckpointFrames, 600)
+	c.ForceFrames = cmp.Or(c.ForceFrames, 900)
 	return c
 }
 

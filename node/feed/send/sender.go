@@ -1,6 +1,7 @@
 package send
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync"
@@ -66,9 +67,7 @@ const (
 
 // New returns a sender.
 func New(cfg Config) *Sender {
-	if cfg.Wait == 0 {
-		cfg.Wait = time.Second
-	}
+	cfg.Wait = cmp.Or(cfg.Wait, time.Second)
 	return &Sender{cfg: cfg, all: map[Pair]*delivery{}}
 }
 
