@@ -72,10 +72,8 @@ func (s *state) append(b []byte, sequence uint64) []byte {
 	}
 	b = binary.BigEndian.AppendUint16(b, flags)
 	b = append(b, 0, 0, 0, 0)
-	p := s.position
-	for _, v := range [...]uint64{sequence, uint64(p.Epoch), uint64(p.TXID), uint64(p.Checksum)} {
-		b = binary.BigEndian.AppendUint64(b, v)
-	}
+	b = binary.BigEndian.AppendUint64(b, sequence)
+	b = walstream.AppendPosition(b, s.position)
 	b = append(b, s.file.BootID[:]...)
 	b = binary.BigEndian.AppendUint64(b, s.file.Device)
 	b = binary.BigEndian.AppendUint64(b, s.file.Inode)
@@ -100,14 +98,10 @@ func parseState(b []byte) (s state, sequence uint64, ok bool, err error) {
 	}
 	flags := binary.BigEndian.Uint16(b[10:])
 	s = state{
-		clean: flags&flagClean != 0,
-		open:  flags&flagOpen != 0,
-		odd:   flags&flagOdd != 0,
-		position: walstream.Position{
-			Epoch:    walstream.Epoch(binary.BigEndian.Uint64(b[24:])),
-			TXID:     walstream.TXID(binary.BigEndian.Uint64(b[32:])),
-			Checksum: walstream.Checksum(binary.BigEndian.Uint64(b[40:])),
-		},
+		clean:    flags&flagClean != 0,
+		open:     flags&flagOpen != 0,
+		odd:      flags&flagOdd != 0,
+		position: walstream.DecodePosition(b[24:]),
 		file: sqlitedb.Identity{
 			BootID: [16]byte(b[48:64]),
 			Device: binary.BigEndian.Uint64(b[64:]),
