@@ -188,11 +188,8 @@ func (r *Replica) unfenceLocked(ctx context.Context) (walstream.Place, error) {
 	if err := r.markLocked(sqlitefile.MarkWAL); err != nil {
 		return walstream.Place{}, fmt.Errorf("write mark: %w", err)
 	}
-	h, id := r.apply.w.Header(), r.c.DB.Identity()
-	place := walstream.Place{
-		BootID: id.BootID, Device: id.Device, Inode: id.Inode,
-		Salt: h.Salt, Frame: h.MaxFrame, FrameCk: h.Cksum,
-	}
+	h := r.apply.w.Header()
+	place := r.c.DB.Place(h.Salt, h.MaxFrame, h.Cksum)
 	r.apply.doubt = DoubtAll
 	r.setApplied(walstream.Position{})
 	return place, r.releaseLocked()

@@ -312,15 +312,7 @@ func (c *Capture) header(pageCount uint32, commits int, sum walstream.Checksum, 
 		Time:      time.Now().Truncate(time.Millisecond),
 		Pre:       pre,
 		Post:      walstream.Position{Epoch: c.cfg.Epoch, TXID: pre.TXID + walstream.TXID(commits), Checksum: sum},
-		Place:     placeOf(c.db, to),
-	}
-}
-
-func placeOf(db *sqlitedb.DB, p point) walstream.Place {
-	id := db.Identity()
-	return walstream.Place{
-		BootID: id.BootID, Device: id.Device, Inode: id.Inode,
-		Salt: [2]uint32(p.salt), Frame: p.frame, FrameCk: [2]uint32(p.cksum),
+		Place:     c.db.Place(to.salt, to.frame, to.cksum),
 	}
 }
 
@@ -334,7 +326,7 @@ func (c *Capture) reachedLocked(to point, pos walstream.Position) {
 	c.at = to
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.mu.pos, c.mu.place = pos, placeOf(c.db, to)
+	c.mu.pos, c.mu.place = pos, c.db.Place(to.salt, to.frame, to.cksum)
 	if restarted {
 		c.mu.stats.Restarts++
 	}

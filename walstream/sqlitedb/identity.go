@@ -10,6 +10,9 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
 // Identity tells a file, in one boot of this host, from every other. It is
@@ -27,6 +30,14 @@ func (id Identity) SameFile(other Identity) bool {
 
 // Identity returns which file was opened, in which boot.
 func (db *DB) Identity() Identity { return db.identity }
+
+// Place returns the place in this file's WAL after a frame, which has a salt and a checksum.
+func (db *DB) Place(salt sqlitefile.Salt, frame uint32, cksum sqlitefile.Cksum) walstream.Place {
+	id := db.identity
+	return walstream.Place{
+		BootID: id.BootID, Device: id.Device, Inode: id.Inode, Salt: salt, Frame: frame, FrameCk: cksum,
+	}
+}
 
 // Replaced tells whether the path leads to another file by now, or to none:
 // then err wraps [fs.ErrNotExist]. A -wal or -shm that is another file or gone

@@ -14,7 +14,6 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/apply"
 	"github.com/lsnode/lsnode/walstream/capture"
-	"github.com/lsnode/lsnode/walstream/sqlitedb"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
@@ -56,12 +55,12 @@ func (d *Database) Adopt(ctx context.Context, epoch walstream.Epoch,
 	if err != nil {
 		return err
 	}
-	update := found.Update()
+	update, end := found.Update(), snapshot.Header()
 	h := walstream.Header{
 		Database: d.Name, Kind: walstream.KindBase, Time: d.Now(),
 		PageSize: d.File.PageSize(), PageCount: snapshot.PageCount(),
 		Post:  walstream.Position{Epoch: epoch, TXID: 1, Checksum: update.Checksum()},
-		Place: placeOf(d.File, snapshot.Header()),
+		Place: d.File.Place(end.Salt, end.MaxFrame, end.Cksum),
 	}
 	update.Commit(h.Post)
 	if err := d.TXLog.Base(&h); err != nil {
@@ -93,22 +92,13 @@ func (d *Database) TakeAsIs(ctx context.Context) error {
 	return apply.RecordOpen(d.AppliedPath(), d.Path)
 }
 
-// placeOf says where in the WAL a header of the wal-index is.
-func placeOf(file *sqlitedb.DB, h sqlitefile.IndexHeader) walstream.Place {
-	id := file.Identity()
-	return walstream.Place{
-		BootID: id.BootID, Device: id.Device, Inode: id.Inode,
-		Salt: h.Salt, Frame: h.MaxFrame, FrameCk: h.Cksum,
-	}
-}
-
 // WALEnd returns where the WAL ends now.
 func (d *Database) WALEnd(ctx context.Context) (walstream.Place, error) {
 	header, err := d.File.Header(ctx)
 	if err != nil {
 		return walstream.Place{}, err
 	}
-	return placeOf(d.File, header), nil
+	return d.File.Place(header.Salt, header.MaxFrame, header.Cksum), nil
 }
 
 // Writing is a time in which applications write to the file, as capture has to know it.
