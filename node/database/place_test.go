@@ -217,7 +217,7 @@ func TestOlderPageBelowTheWAL(t *testing.T) {
 		time.Sleep(nodetest.Briefly) // or the file's times are those of the checkpoint
 		file, err := os.OpenFile(s.path, os.O_RDWR, 0)
 		nodetest.Must(t, err)
-		last := len(before) - int(s.d.PageSize())
+		last := len(before) - int(s.d.File.PageSize())
 		_, err = file.WriteAt(before[last:], int64(last))
 		nodetest.Must(t, errors.Join(err, file.Close()))
 		s.until("the later page", func() bool { return nodetest.SQLite(t, s.path, "SELECT a FROM u") == "later" })
@@ -299,7 +299,7 @@ func TestOverwrittenCopyIsNotShipped(t *testing.T) {
 	}
 	file, err := os.OpenFile(s.path, os.O_RDWR, 0)
 	nodetest.Must(t, err)
-	_, err = file.WriteAt([]byte{78}, 3*int64(primary.d.PageSize())-1) // the row of u
+	_, err = file.WriteAt([]byte{78}, 3*int64(primary.d.File.PageSize())-1) // the row of u
 	nodetest.Must(t, errors.Join(err, file.Close()))
 	before := s.d.TXLog.Last("app").TXID
 	cancel, ended := s.begin(&Session{Epoch: 2, Chosen: true, Valid: func() bool { return true }, Sole: func() bool { return false }})

@@ -26,12 +26,8 @@ var ErrExists = errors.New("a file is in the way")
 // leftoverPrefix begins the names of copies that are being built.
 const leftoverPrefix = ".lsnode-new-"
 
-// CreateOptions say how [Create] builds a copy.
+// CreateOptions say how [Create] builds a copy: beside its path, under a name that begins with a dot.
 type CreateOptions struct {
-	// Dir is where the copy is built, on the same file system as the path.
-	// Otherwise, and by default, it is built beside the path, under a name that
-	// begins with a dot.
-	Dir string
 	// From, if not empty, is a file that becomes the copy, in place of a new one: fill
 	// finds in it what it holds. Unless the copy could be created, it stays where it
 	// is. The error wraps [unix.EXDEV] if the path is on another file system.
@@ -112,7 +108,7 @@ func CreateWith(ctx context.Context, path string, o CreateOptions,
 // begin opens the file that is to be the copy.
 func begin(path string, o CreateOptions) (*os.File, error) {
 	if o.From == "" {
-		return os.CreateTemp(buildDir(o.Dir, path), leftoverPrefix+filepath.Base(path)+"-*")
+		return os.CreateTemp(filepath.Dir(path), leftoverPrefix+filepath.Base(path)+"-*")
 	}
 	if !sameDevice(o.From, filepath.Dir(path)) {
 		return nil, fmt.Errorf("rename %s: %w", o.From, unix.EXDEV)
@@ -210,15 +206,6 @@ func clearWay(path string) error {
 		}
 	}
 	return nil
-}
-
-// buildDir returns dir if a file can be renamed from there to path.
-func buildDir(dir, path string) string {
-	beside := filepath.Dir(path)
-	if dir == "" || !sameDevice(dir, beside) {
-		return beside
-	}
-	return dir
 }
 
 func sameDevice(one, other string) bool {

@@ -37,16 +37,16 @@ func names(t testing.TB, dir string) string {
 func TestCreate(t *testing.T) {
 	s, first := newSource(t, 4096, "create table t(k integer primary key, v)", "insert into t values(1,'one')")
 	_ = s
-	dir, aside := t.TempDir(), t.TempDir()
+	dir := t.TempDir()
 	path := filepath.Join(dir, "copy.db")
 	table := pagesum.New(4096)
 	err := apply.Create(t.Context(), path, &first.Header, first.Pages, apply.CreateOptions{
-		Dir: aside, FileMode: 0o660, FileGroup: os.Getgid(), Table: table,
+		FileMode: 0o660, FileGroup: os.Getgid(), Table: table,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := names(t, dir) + "/" + names(t, aside); got != "copy.db/" {
+	if got := names(t, dir); got != "copy.db" {
 		t.Fatalf("left: %s", got)
 	}
 	if table.Current() != first.Post || table.Checksum() != first.Post.Checksum {

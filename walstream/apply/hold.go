@@ -37,7 +37,7 @@ func hold(path string, own func(*os.File) error) error {
 			return err
 		}
 	}
-	f, err := os.CreateTemp(buildDir("", path), leftoverPrefix+filepath.Base(path)+"-*")
+	f, err := os.CreateTemp(filepath.Dir(path), leftoverPrefix+filepath.Base(path)+"-*")
 	if err != nil {
 		return fmt.Errorf("hold the place of copy %s: %w", path, err)
 	}

@@ -179,7 +179,6 @@ type Replica struct {
 		applied walstream.Position // visible; zero: what the copy holds is not known
 		durable walstream.Position // recorded
 		fenced  bool               // the write lock is held, see apply.lock
-		changed chan struct{}      // closed at the next change of applied; nil: no one waits
 		stats   Stats
 	}
 }
@@ -290,17 +289,6 @@ func (r *Replica) Durable() walstream.Position {
 	return r.mu.durable
 }
 
-// Changed returns a channel that is closed when the applied position next
-// changes.
-func (r *Replica) Changed() <-chan struct{} {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.mu.changed == nil {
-		r.mu.changed = make(chan struct{})
-	}
-	return r.mu.changed
-}
-
 // Settle declares that the copy's content is that of pos, as the caller knows
 // from elsewhere: it was captured, seeded or scanned. The table has the
 // checksums of that content.
@@ -316,10 +304,6 @@ func (r *Replica) setApplied(pos walstream.Position) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.mu.applied = pos
-	if r.mu.changed != nil {
-		close(r.mu.changed)
-		r.mu.changed = nil
-	}
 }
 
 // Sync makes what is applied durable and records its position. It waits for no

@@ -143,19 +143,6 @@ func TestRepair(t *testing.T) {
 	same(t, other, c.path, "select * from t")
 }
 
-func TestChanged(t *testing.T) {
-	s, first := newSource(t, 512, "create table t(k)")
-	c := open(t, create(t, t.TempDir(), first), nil)
-	changed := c.Changed()
-	select {
-	case <-changed:
-		t.Fatal("nothing has changed")
-	default:
-	}
-	c.mustApply(t, s.step(t, "insert into t values(1)"))
-	<-changed
-}
-
 // A clean end is known as such; anything else is not.
 func TestStart(t *testing.T) {
 	s, first := newSource(t, 1024, "create table t(k)")

@@ -67,7 +67,6 @@ type Stats struct {
 	LongestHold  time.Duration // of them
 	Rests        uint64        // times that what only a database in use needs was given back
 	WALFrames    uint32        // in the WAL now
-	Uncopied     uint32        // of them not in the database file
 }
 
 // New makes a Capture. Nothing is opened or held before Resume.
@@ -111,7 +110,6 @@ func (c *Capture) Stats() Stats {
 	s := c.mu.stats
 	if h, ok := c.db.Index().Header(); ok {
 		s.WALFrames = h.MaxFrame
-		s.Uncopied = h.MaxFrame - min(c.db.Index().Backfill(), h.MaxFrame)
 	}
 	return s
 }

@@ -112,9 +112,6 @@ func New(s *Shared, name, path, dir string, counts *metrics.Database, moved func
 	return d
 }
 
-// PageSize returns the size of a page. The database is open.
-func (d *Database) PageSize() uint32 { return d.File.PageSize() }
-
 // opened is what exists while a database is open.
 type opened struct {
 	stop context.CancelFunc // ends the replica's upkeep
