@@ -100,11 +100,10 @@ func (r *register) change(ctx context.Context,
 		if mark, err = r.write(ctx, next); err == nil {
 			return old, sent, Write, nil
 		}
-		busy := new(BusyError)
-		if errors.As(err, &busy) && ctx.Err() != nil {
-			return nil, 0, 0, err
-		}
-		if errors.As(err, &busy) {
+		if busy, ok := errors.AsType[*BusyError](err); ok {
+			if ctx.Err() != nil {
+				return nil, 0, 0, err
+			}
 			r.pace.Refused(r.now(), busy.After, r.timing.Request)
 			failed = err
 			continue

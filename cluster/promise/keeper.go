@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -85,9 +86,7 @@ func (k *Keeper) Run(ctx context.Context) {
 		k.mu.Lock()
 		members := k.members
 		k.mu.Unlock()
-		wanted := map[string]bool{}
 		for _, m := range members {
-			wanted[m] = true
 			if running[m] == nil {
 				renewing, cancel := context.WithCancel(ctx)
 				running[m] = cancel
@@ -95,17 +94,14 @@ func (k *Keeper) Run(ctx context.Context) {
 			}
 		}
 		for m, cancel := range running {
-			if !wanted[m] {
+			if !slices.Contains(members, m) {
 				cancel()
 				delete(running, m)
 			}
 		}
 		select {
 		case <-changed:
-		case <-ctx.Done():
-			for _, cancel := range running {
-				cancel()
-			}
+		case <-ctx.Done(): // which ends all renewals
 			return
 		}
 	}

@@ -28,8 +28,7 @@ func displaced(err error) bool {
 // on.
 func (r *Primary) leave(ctx context.Context, c *capture.Capture, reason error) error {
 	d := r.Database
-	var wrong *capture.Rewritten
-	rewritten := errors.As(reason, &wrong)
+	wrong, rewritten := errors.AsType[*capture.Rewritten](reason)
 	switch decision.DecidePrimary(d.Seen(reason), r.Session.Sole()) {
 	case decision.Report:
 		d.ReportDamage(wrong.Pages)

@@ -207,11 +207,6 @@ func (f *Follower) stream(ctx context.Context) error {
 			err = f.fill(ctx)
 		case errors.Is(err, errAnnounced):
 			err = f.pull(ctx, pull.Since{Follow: true})
-		default:
-			if err != nil {
-				return err
-			}
-			continue
 		}
 		if err != nil {
 			return err

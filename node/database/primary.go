@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -225,14 +226,9 @@ const tailWait = 100 * time.Millisecond
 
 // final tells whether a capture can't go on by being run again.
 func final(err error) bool {
-	for _, end := range []error{
+	return slices.ContainsFunc([]error{
 		capture.ErrFenced, capture.ErrReplaced, capture.ErrPageSize, capture.ErrRewritten, capture.ErrDiscontinuous,
-	} {
-		if errors.Is(err, end) {
-			return true
-		}
-	}
-	return false
+	}, func(end error) bool { return errors.Is(err, end) })
 }
 
 // begin makes the database ready to be captured: adopted if it is new, its

@@ -50,17 +50,14 @@ func InUseFirst(names []string, last func(name string) (walstream.Header, bool),
 // it was away then, or its log had it before the state was known.
 func (s *Set) DropUnregistered(ctx context.Context, begun map[string]*Worker) {
 	for _, name := range s.Cluster.State().Unregistered {
-		d := s.Known(name)
-		if begun[name] != nil || ctx.Err() != nil || d == nil &&
+		if begun[name] != nil || ctx.Err() != nil || s.Known(name) == nil &&
 			(s.Registry.Left(name) || s.Shared.TXLog.Last(name).IsZero()) {
 			continue
 		}
-		if d == nil {
-			var err error
-			if d, err = s.Get(name); err != nil {
-				s.Shared.Logger.Warn("close a database that was unregistered", "database", name, "error", err)
-				continue
-			}
+		d, err := s.Get(name)
+		if err != nil {
+			s.Shared.Logger.Warn("close a database that was unregistered", "database", name, "error", err)
+			continue
 		}
 		s.Drop(d)
 	}

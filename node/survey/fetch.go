@@ -108,13 +108,8 @@ func (o *Others) fetchBegun(ctx context.Context, d *database.Database, r cluster
 		}
 	}
 	slices.SortFunc(ids, func(a, b string) int {
-		switch one, other := all[a].Databases[d.Name], all[b].Databases[d.Name]; {
-		case ahead(one, other):
-			return -1
-		case ahead(other, one):
-			return 1
-		}
-		return strings.Compare(a, b)
+		one, other := all[a].Databases[d.Name], all[b].Databases[d.Name]
+		return cmp.Or(cmp.Compare(other.Epoch, one.Epoch), cmp.Compare(other.TXID, one.TXID), strings.Compare(a, b))
 	})
 	err := database.ErrNobodyHas
 	for _, from := range ids {

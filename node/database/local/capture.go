@@ -129,8 +129,7 @@ func (d *Database) Resume(ctx context.Context, w Writing, last walstream.Header)
 	default:
 		err = c.Resume(ctx)
 	}
-	var wrong *capture.Rewritten
-	if errors.As(err, &wrong) {
+	if wrong, ok := errors.AsType[*capture.Rewritten](err); ok {
 		switch decision.DecidePrimary(d.Seen(err), w.Sole) {
 		case decision.Report:
 			d.ReportDamage(wrong.Pages)

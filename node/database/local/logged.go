@@ -45,13 +45,9 @@ func (d *Database) mend(ctx context.Context, s *sight) (repair bool, err error) 
 
 // lost tells whether an error says that the log can't bring a file to its end.
 func lost(err error) bool {
-	for _, why := range []error{txlog.ErrNotOnLine, txlog.ErrTruncated, apply.ErrChecksum, apply.ErrPageSize,
-		apply.ErrNotOneLine} {
-		if errors.Is(err, why) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc([]error{
+		txlog.ErrNotOnLine, txlog.ErrTruncated, apply.ErrChecksum, apply.ErrPageSize, apply.ErrNotOneLine,
+	}, func(why error) bool { return errors.Is(err, why) })
 }
 
 // applyRest applies what the log has beyond the file's position as one transaction, so that no reader sees an older

@@ -57,11 +57,9 @@ func (d *Database) replayInto(table *pagesum.Table) error {
 		if err != nil {
 			return fmt.Errorf("bring page checksums up to the log: %w", err)
 		}
-		var pages uint32
+		pages := table.PageCount()
 		if txn.Kind == walstream.KindPages {
 			pages = txn.PageCount
-		} else {
-			pages = table.PageCount()
 		}
 		update := table.Begin(pages, nil)
 		for page, err := range txn.Pages {

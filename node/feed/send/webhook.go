@@ -123,8 +123,7 @@ func sign(keys [][]byte, id, timestamp string, body []byte) string {
 
 // withoutURL leaves out where a request went: URLs of webhooks often are secrets.
 func withoutURL(err error) error {
-	var where *url.Error
-	if errors.As(err, &where) {
+	if where, ok := errors.AsType[*url.Error](err); ok {
 		return where.Err
 	}
 	return err
