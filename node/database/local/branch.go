@@ -47,7 +47,7 @@ func (d *Database) branch(ctx context.Context, from, last walstream.Position,
 			changed[page.No] = true
 		}
 	}
-	wanted := func(no uint32) bool { return !known || changed[no] || no > snapshot.PageCount() }
+	wanted := func(p walstream.Page) bool { return !known || changed[p.No] || p.No > snapshot.PageCount() }
 	images, err := apply.Coalesce(picked(upTo(d.TXLog.Since(d.Name, d.TXLog.First(d.Name)), from), wanted), 0)
 	if err != nil {
 		return quarantine.Branch{}, err
@@ -89,19 +89,23 @@ func upTo(txns iter.Seq2[*walstream.Txn, error], end walstream.Position) iter.Se
 	}
 }
 
-// picked leaves out the pages that are not wanted.
-func picked(txns iter.Seq2[*walstream.Txn, error], wanted func(no uint32) bool) iter.Seq2[*walstream.Txn, error] {
+// only leaves out the pages that are not wanted.
+func only(pages walstream.Pages, wanted func(walstream.Page) bool) walstream.Pages {
+	return func(yield func(walstream.Page, error) bool) {
+		for page, err := range pages {
+			if (err != nil || wanted(page)) && !yield(page, err) {
+				return
+			}
+		}
+	}
+}
+
+// picked is [only] of each transaction.
+func picked(txns iter.Seq2[*walstream.Txn, error], wanted func(walstream.Page) bool) iter.Seq2[*walstream.Txn, error] {
 	return func(yield func(*walstream.Txn, error) bool) {
 		for txn, err := range txns {
 			if err == nil {
-				all := *txn
-				txn = &walstream.Txn{Header: all.Header, Pages: func(yield func(walstream.Page, error) bool) {
-					for page, err := range all.Pages {
-						if (err != nil || wanted(page.No)) && !yield(page, err) {
-							return
-						}
-					}
-				}}
+				txn = &walstream.Txn{Header: txn.Header, Pages: only(txn.Pages, wanted)}
 			}
 			if !yield(txn, err) {
 				return

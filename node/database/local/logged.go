@@ -149,7 +149,9 @@ func (d *Database) rest(ctx context.Context) (*walstream.Txn, error) {
 	case err != nil:
 		return nil, err
 	case all != nil && all.Kind == walstream.KindPages:
-		rest.PageCount, rest.Pages = all.PageCount, differing(all.Pages, d.Table.Clone())
+		have := d.Table.Clone()
+		differs := func(p walstream.Page) bool { return pagesum.Page(p.No, p.Data) != have.Get(p.No) }
+		rest.PageCount, rest.Pages = all.PageCount, only(all.Pages, differs)
 	}
 	update := d.Table.Begin(rest.PageCount, nil)
 	for page, err := range rest.Pages {
@@ -162,18 +164,4 @@ func (d *Database) rest(ctx context.Context) (*walstream.Txn, error) {
 		return nil, fmt.Errorf("%w: with those it has the checksum is %s, at the log's end %s", ErrNotInLog, got, last.Post)
 	}
 	return rest, nil
-}
-
-// differing leaves out the pages that are as a table says.
-func differing(pages walstream.Pages, have *pagesum.Table) walstream.Pages {
-	return func(yield func(walstream.Page, error) bool) {
-		for page, err := range pages {
-			if err == nil && pagesum.Page(page.No, page.Data) == have.Get(page.No) {
-				continue
-			}
-			if !yield(page, err) {
-				return
-			}
-		}
-	}
 }
