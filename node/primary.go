@@ -140,15 +140,7 @@ func (n *Node) keepPrimary(ctx context.Context, group *errgroup.Group, current *
 				return database.NewPrimary(d, current.Session).Run(ctx)
 			})
 		}
-		for name, w := range begun {
-			if _, still := slices.BinarySearch(names, name); !still && ctx.Err() == nil {
-				w.End()
-				delete(begun, name)
-				current.Archiver.Forget(name)
-				n.databases.Drop(w.D)
-			}
-		}
-		n.databases.DropUnregistered(ctx, begun)
+		n.databases.KeepOnly(ctx, names, begun, current.Archiver.Forget)
 		backoff.Rest(ctx, time.Since(looked))
 		select {
 		case <-ctx.Done():

@@ -22,12 +22,6 @@ func NewWorker(ctx context.Context, d *database.Database) (*Worker, context.Cont
 	return &Worker{D: d, stop: stop, Done: make(chan struct{})}, ctx
 }
 
-// End stops it and waits for its end.
-func (w *Worker) End() {
-	w.stop()
-	<-w.Done
-}
-
 // inUse is for how long after an application's last commit a database counts as in use.
 const inUse = time.Minute
 
@@ -46,9 +40,24 @@ func InUseFirst(names []string, last func(name string) (walstream.Header, bool),
 	return append(used, idle...)
 }
 
-// DropUnregistered drops what this node has of databases that were unregistered, and has no worker:
+// KeepOnly ends the workers of databases that are not among names, which are sorted, and drops those
+// databases. forget is told of each in between.
+func (s *Set) KeepOnly(ctx context.Context, names []string, begun map[string]*Worker, forget func(name string)) {
+	for name, w := range begun {
+		if _, still := slices.BinarySearch(names, name); !still && ctx.Err() == nil {
+			w.stop()
+			<-w.Done
+			delete(begun, name)
+			forget(name)
+			s.Drop(w.D)
+		}
+	}
+	s.dropUnregistered(ctx, begun)
+}
+
+// dropUnregistered drops what this node has of databases that were unregistered, and has no worker:
 // it was away then, or its log had it before the state was known.
-func (s *Set) DropUnregistered(ctx context.Context, begun map[string]*Worker) {
+func (s *Set) dropUnregistered(ctx context.Context, begun map[string]*Worker) {
 	for _, name := range s.Cluster.State().Unregistered {
 		if begun[name] != nil || ctx.Err() != nil || s.Known(name) == nil &&
 			(s.Registry.Left(name) || s.Shared.TXLog.Last(name).IsZero()) {

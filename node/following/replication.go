@@ -51,15 +51,7 @@ func (l *Replication) run(ctx context.Context) error {
 				})
 			}
 		}
-		for name, w := range begun {
-			if _, still := slices.BinarySearch(names, name); !still && ctx.Err() == nil {
-				w.End()
-				delete(begun, name)
-				l.end(name)
-				l.role.Databases.Drop(w.D)
-			}
-		}
-		l.role.Databases.DropUnregistered(ctx, begun)
+		l.role.Databases.KeepOnly(ctx, names, begun, l.end)
 		backoff.Rest(ctx, time.Since(looked))
 		select {
 		case <-ctx.Done():
