@@ -25,7 +25,7 @@ type Consensus struct {
 	stream     *streamLayer
 	addresses  *addresses
 	transport  *patientTransport
-	leadership *leadership
+	leadership leadership
 	fsm        fsm
 	log        raft.LogStore
 	snapshots  *raft.FileSnapshotStore
@@ -53,11 +53,10 @@ func Open(config Config) (_ *Consensus, err error) {
 		return nil, fmt.Errorf("open raft: %w", err)
 	}
 	c := &Consensus{
-		config:     config,
-		leadership: newLeadership(),
-		closed:     make(chan struct{}),
-		own:        make(chan bool),
-		seen:       make(chan raft.Observation, 16),
+		config: config,
+		closed: make(chan struct{}),
+		own:    make(chan bool),
+		seen:   make(chan raft.Observation, 16),
 	}
 	if err := c.open(); err != nil {
 		return nil, fmt.Errorf("open raft: %w", err)
@@ -161,7 +160,7 @@ func (c *Consensus) watch() {
 				c.transport.setLeading(ctx)
 			}
 		case <-c.seen:
-			c.leadership.notify()
+			c.leadership.changed.Notify()
 		case <-c.closed:
 			c.leadership.set(false)
 			return

@@ -46,10 +46,7 @@ func (c *Consensus) Leader() string {
 }
 
 // IsLeader tells whether this node leads as far as it knows.
-func (c *Consensus) IsLeader() bool {
-	current, _ := c.leadership.get()
-	return current != nil
-}
+func (c *Consensus) IsLeader() bool { return c.Leading() != nil }
 
 // Changed returns a channel that is closed at the next change of [Consensus.Leader]
 // or [Consensus.IsLeader]. Get it before looking at them.

@@ -3,6 +3,8 @@ package consensus
 import (
 	"context"
 	"sync"
+
+	"github.com/lsnode/lsnode/cluster/internal/notify"
 )
 
 // leadership is whether this node leads, so that no change is lost: whoever
@@ -11,11 +13,7 @@ type leadership struct {
 	mu      sync.Mutex
 	current context.Context    // ends with the leadership; nil while not leading; guarded by mu
 	end     context.CancelFunc // of current; guarded by mu
-	changed chan struct{}      // closed at the next change of any node's leadership; guarded by mu
-}
-
-func newLeadership() *leadership {
-	return &leadership{changed: make(chan struct{})}
+	changed notify.Notifier    // of any node's leadership
 }
 
 // set records that this node leads, or not any more, and returns the context of
@@ -30,20 +28,8 @@ func (l *leadership) set(leads bool) context.Context {
 	if leads {
 		l.current, l.end = context.WithCancel(context.Background())
 	}
-	l.notifyLocked()
+	l.changed.Notify()
 	return l.current
-}
-
-// notify wakes those who wait for a change.
-func (l *leadership) notify() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.notifyLocked()
-}
-
-func (l *leadership) notifyLocked() {
-	close(l.changed)
-	l.changed = make(chan struct{})
 }
 
 // get returns the current leadership, nil if there is none, and what is closed
@@ -51,5 +37,5 @@ func (l *leadership) notifyLocked() {
 func (l *leadership) get() (current context.Context, changed <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.current, l.changed
+	return l.current, l.changed.Next()
 }

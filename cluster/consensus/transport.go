@@ -154,7 +154,7 @@ type patientTransport struct {
 
 	mu       sync.Mutex
 	leading  context.Context                    // ends with the leadership; guarded by mu
-	answered map[raft.ServerID]chan struct{}    // closed by the next answer; guarded by mu
+	answered map[raft.ServerID]*notify.Notifier // a peer has answered, or was removed; guarded by mu
 	last     map[raft.ServerID]time.Time        // of the last answer; guarded by mu
 	misses   map[raft.ServerID]*notify.Notifier // a heartbeat was not answered; guarded by mu
 }
@@ -175,7 +175,7 @@ func newPatientTransport(member func(raft.ServerID) (Member, bool), rest time.Du
 		news:             news,
 		beats:            beats{loop: make(chan raft.RPC), closed: closed},
 		leading:          none,
-		answered:         make(map[raft.ServerID]chan struct{}),
+		answered:         make(map[raft.ServerID]*notify.Notifier),
 		last:             make(map[raft.ServerID]time.Time),
 		misses:           make(map[raft.ServerID]*notify.Notifier),
 	}
@@ -218,13 +218,16 @@ func (t *patientTransport) InstallSnapshot(id raft.ServerID, target raft.ServerA
 }
 
 // missOf returns what tells that a peer has not answered a heartbeat.
-func (t *patientTransport) missOf(id raft.ServerID) *notify.Notifier {
+func (t *patientTransport) missOf(id raft.ServerID) *notify.Notifier { return t.notifier(t.misses, id) }
+
+// notifier returns that of a peer in answered or misses, made if need be.
+func (t *patientTransport) notifier(all map[raft.ServerID]*notify.Notifier, id raft.ServerID) *notify.Notifier {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.misses[id] == nil {
-		t.misses[id] = new(notify.Notifier)
+	if all[id] == nil {
+		all[id] = new(notify.Notifier)
 	}
-	return t.misses[id]
+	return all[id]
 }
 
 // spare holds a heartbeat back if it is for a node without a vote: no election rests
@@ -272,23 +275,12 @@ func (t *patientTransport) answers(id raft.ServerID, within time.Duration) bool 
 }
 
 // wake ends the waits for a peer.
-func (t *patientTransport) wake(id raft.ServerID) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if ch := t.answered[id]; ch != nil {
-		close(ch)
-		delete(t.answered, id)
-	}
-}
+func (t *patientTransport) wake(id raft.ServerID) { t.notifier(t.answered, id).Notify() }
 
 // wait returns when the peer answers, or the leadership ends.
 func (t *patientTransport) wait(id raft.ServerID) {
+	answered := t.notifier(t.answered, id).Next()
 	t.mu.Lock()
-	answered := t.answered[id]
-	if answered == nil {
-		answered = make(chan struct{})
-		t.answered[id] = answered
-	}
 	leading := t.leading
 	t.mu.Unlock()
 	if _, ok := t.member(id); !ok { // asked after the channel is made, so that a removal can't be missed
