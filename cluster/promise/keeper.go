@@ -68,9 +68,13 @@ func NewKeeper(epoch uint64, self string, timing lease.Timing, logger *slog.Logg
 // lease that counts voters of two changes ago excludes nobody. Once they may be a
 // later leader's the lease is over.
 func (k *Keeper) SetMembers(voters func() ([]string, bool), all []string) {
+	k.change(func() { k.voters, k.members = voters, all })
+}
+
+// change does something under mu that may move the lease's end, passes that on, and wakes who waits.
+func (k *Keeper) change(do func()) {
 	k.mu.Lock()
-	k.voters = voters
-	k.members = all
+	do()
 	k.untilLocked()
 	k.mu.Unlock()
 	k.changed.Notify()
@@ -177,25 +181,21 @@ func (k *Keeper) ArchivePromised(id string) func(until time.Duration) {
 	k.struck = false
 	k.mu.Unlock()
 	return func(until time.Duration) {
-		k.mu.Lock()
-		if !k.struck {
-			k.holder.Promised(id, until)
-		}
-		k.untilLocked()
-		k.mu.Unlock()
-		k.changed.Notify()
+		k.change(func() {
+			if !k.struck {
+				k.holder.Promised(id, until)
+			}
+		})
 	}
 }
 
 // Strike has the lease rest on other voters alone, also for those who were told of its end,
 // before that one's promise is given up.
 func (k *Keeper) Strike(id string) {
-	k.mu.Lock()
-	k.struck = true
-	k.holder.Strike(id)
-	k.untilLocked()
-	k.mu.Unlock()
-	k.changed.Notify()
+	k.change(func() {
+		k.struck = true
+		k.holder.Strike(id)
+	})
 }
 
 // Fresh tells whether a member has promised lately.
@@ -207,9 +207,14 @@ func (k *Keeper) Fresh(node string) bool {
 
 // AwaitFresh returns once a member has promised lately, or ctx's error.
 func (k *Keeper) AwaitFresh(ctx context.Context, node string) error {
+	return k.await(ctx, func() bool { return k.Fresh(node) })
+}
+
+// await returns once something holds that is looked at after each change, or ctx's error.
+func (k *Keeper) await(ctx context.Context, holds func() bool) error {
 	for {
 		changed := k.changed.Next()
-		if k.Fresh(node) {
+		if holds() {
 			return nil
 		}
 		select {
@@ -228,13 +233,7 @@ func (k *Keeper) Silent(node string) bool {
 }
 
 // Resign ends the lease for good.
-func (k *Keeper) Resign() {
-	k.mu.Lock()
-	k.holder.Resign()
-	k.untilLocked()
-	k.mu.Unlock()
-	k.changed.Notify()
-}
+func (k *Keeper) Resign() { k.change(func() { k.holder.Resign() }) }
 
 // Until returns the lease's end on the clock of leases.
 func (k *Keeper) Until() time.Duration {
@@ -266,17 +265,10 @@ func (k *Keeper) untilLocked() time.Duration {
 
 // AwaitValid returns once the lease is held.
 func (k *Keeper) AwaitValid(ctx context.Context) error {
-	for {
-		changed := k.changed.Next()
-		if k.Until() > clock.Now() {
-			return nil
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return fmt.Errorf("wait for the lease of epoch %d: %w", k.epoch, ctx.Err())
-		}
+	if err := k.await(ctx, func() bool { return k.Until() > clock.Now() }); err != nil {
+		return fmt.Errorf("wait for the lease of epoch %d: %w", k.epoch, err)
 	}
+	return nil
 }
 
 // AwaitLost returns ErrLeaseLost once the lease is over, or ctx's error.
