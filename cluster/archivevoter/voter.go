@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/state"
@@ -31,8 +32,9 @@ type Voter struct {
 	turn chan struct{} // holds a token while the register is used
 	reg  register      // of who has the turn
 
+	primary atomic.Pointer[Claimant] // nil: this host claims nothing
+
 	mu      sync.Mutex
-	primary *Claimant     // guarded by mu; nil: this host claims nothing
 	number  uint64        // guarded by mu; of the newest record that was seen
 	record  *Record       // guarded by mu; the one that this host knows; nil: none yet
 	led     uint64        // guarded by mu; term in which this host has written as leader last
@@ -243,11 +245,7 @@ func (v *Voter) Signed(ctx context.Context, mark string) error {
 
 // Claim has all that this host writes as leader from now on claim the lease for a term,
 // or, with nil, claim it no more: that gives nothing up that is written.
-func (v *Voter) Claim(r *Claimant) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.primary = r
-}
+func (v *Voter) Claim(r *Claimant) { v.primary.Store(r) }
 
 // Log returns what Raft's leader of a term has, for its voter.
 type Log func(old Raft) (Raft, error)
@@ -266,9 +264,7 @@ func (v *Voter) Write(ctx context.Context, term uint64, log Log, enough func(*Re
 		v.answered(nil)
 		return v.reg.record, nil
 	}
-	v.mu.Lock()
-	primary := v.primary
-	v.mu.Unlock()
+	primary := v.primary.Load()
 	var broken error
 	_, sent, verdict, err := v.reg.change(ctx, func(r *Record) (*Record, Verdict) {
 		if r.Raft.Term > term { // before anything is made: this host may not lead any more
@@ -339,11 +335,7 @@ func (v *Voter) Written(term uint64) (ago time.Duration, ok bool) {
 }
 
 // Claims tells whether this host claims the lease with all that it writes.
-func (v *Voter) Claims() bool {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return v.primary != nil
-}
+func (v *Voter) Claims() bool { return v.primary.Load() != nil }
 
 // Promise asks the voter to accept nothing below a candidate's epoch any more, and
 // returns what it holds. The candidate leads in the term, its databases are closed.

@@ -89,7 +89,8 @@ func (r *Replica) acquireLocked(ctx context.Context, held *sqlitedb.WriteLock) (
 		}
 		if err = r.apply.w.Acquire(ctx); err == nil {
 			r.apply.lock = lock
-			r.setFenced(true)
+			r.fenced.Store(true)
+			nudge.Send(r.kick) // Run has slept while it could do nothing
 			return nil
 		}
 		// The writer has given the lock up already, so a held one is of no use now.
@@ -112,7 +113,7 @@ func (r *Replica) releaseLocked() error {
 	}
 	err := errors.Join(r.apply.w.Release(), r.apply.lock.Release())
 	r.apply.lock, r.apply.marked = nil, false
-	r.setFenced(false)
+	r.fenced.Store(false)
 	return err
 }
 
@@ -213,20 +214,7 @@ func (r *Replica) Retire() error {
 }
 
 // Fenced tells whether this Replica holds the write lock. It never waits.
-func (r *Replica) Fenced() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.mu.fenced
-}
-
-func (r *Replica) setFenced(fenced bool) {
-	r.mu.Lock()
-	r.mu.fenced = fenced
-	r.mu.Unlock()
-	if fenced {
-		nudge.Send(r.kick) // Run has slept while it could do nothing
-	}
-}
+func (r *Replica) Fenced() bool { return r.fenced.Load() }
 
 // Mark returns the mark that page 1 carries now, whoever put it there.
 func (r *Replica) Mark() (byte, error) { return sqlitefile.CurrentMark(r.files) }

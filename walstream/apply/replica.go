@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -160,6 +161,8 @@ type Replica struct {
 	start Start
 	kick  chan struct{} // tells Run that the WAL is long or something was applied
 
+	fenced atomic.Bool // the write lock is held, see apply.lock
+
 	apply struct {
 		sync.Mutex                     // held while frames are written; the fields below
 		w          *sqlitefile.Writer  // holds the write lock while fenced
@@ -178,7 +181,6 @@ type Replica struct {
 		sync.Mutex
 		applied walstream.Position // visible; zero: what the copy holds is not known
 		durable walstream.Position // recorded
-		fenced  bool               // the write lock is held, see apply.lock
 		stats   Stats
 	}
 }
