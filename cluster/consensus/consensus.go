@@ -58,20 +58,13 @@ func Open(config Config) (_ *Consensus, err error) {
 		own:    make(chan bool),
 		seen:   make(chan raft.Observation, 16),
 	}
-	if err := c.open(); err != nil {
+	if c.store, err = openStore(config.Dir); err != nil {
 		return nil, fmt.Errorf("open raft: %w", err)
 	}
-	return c, nil
-}
-
-func (c *Consensus) open() (err error) {
-	if c.store, err = openStore(c.config.Dir); err != nil {
-		return err
-	}
 	if err := c.start(); err != nil {
-		return errors.Join(err, c.store.Close())
+		return nil, fmt.Errorf("open raft: %w", errors.Join(err, c.store.Close()))
 	}
-	return nil
+	return c, nil
 }
 
 // start makes the Raft out of its parts. Whatever was begun is ended on an error.

@@ -70,7 +70,10 @@ func (d *Database) makePastOnce(ctx context.Context, authority walstream.Epoch, 
 		sums.Into(table)
 		made = *h
 		// Only now: what was fetched has taken long, and a promise waits for this.
-		release, err = d.enterGate(authority)
+		leave, err := d.Gate.Enter(authority)
+		if err == nil {
+			release = leave
+		}
 		return h, table, err
 	})
 	if table != nil {
@@ -83,14 +86,6 @@ func (d *Database) makePastOnce(ctx context.Context, authority walstream.Epoch, 
 		return err
 	}
 	return d.Fence(ctx)
-}
-
-// enterGate is the gate's enter, whose release may always be called.
-func (d *Database) enterGate(authority walstream.Epoch) (release func(), err error) {
-	if release, err = d.Gate.Enter(authority); err != nil {
-		return func() {}, err
-	}
-	return release, nil
 }
 
 // clearCopy makes room for a new copy's file, table and record.

@@ -16,16 +16,12 @@ import (
 // already being written, puts the mark on page 1, and makes it durable. If the
 // mark can't be written (a full disk) the error says so and the lock is kept all the
 // same; Fence can be tried again. Fencing a fenced Replica does nothing.
-func (r *Replica) Fence(ctx context.Context) error { return r.fence(ctx, nil) }
+func (r *Replica) Fence(ctx context.Context) error { return r.FenceHeld(ctx, nil) }
 
 // FenceHeld is Fence for a caller that holds the write lock of the DB already:
 // the Replica takes it over, so that no one can write in between. It is given
 // up if the Replica can't be locked at all, which only a damaged WAL or index does.
-func (r *Replica) FenceHeld(ctx context.Context, lock *sqlitedb.WriteLock) error {
-	return r.fence(ctx, lock)
-}
-
-func (r *Replica) fence(ctx context.Context, held *sqlitedb.WriteLock) error {
+func (r *Replica) FenceHeld(ctx context.Context, held *sqlitedb.WriteLock) error {
 	r.record.Lock()
 	defer r.record.Unlock()
 	r.apply.Lock()

@@ -56,17 +56,6 @@ func (k *checkpointer) idleFor(d time.Duration) bool {
 	return time.Since(k.last.at) > d
 }
 
-// run checkpoints, unless somebody does already, and calls done.
-func (k *checkpointer) run(ctx context.Context, done func(time.Duration, error)) {
-	if !k.TryLock() {
-		return
-	}
-	start := time.Now()
-	err := k.passes(ctx)
-	k.Unlock()
-	done(time.Since(start), err)
-}
-
 // due tells whether a checkpoint is wanted: the WAL is long, and there is
 // something that can be copied. It is false while one runs.
 func (k *checkpointer) due(h sqlitefile.IndexHeader, copied, threshold uint32) bool {
@@ -304,17 +293,20 @@ func (c *Capture) noteHold(d time.Duration) {
 func (c *Capture) checkpoint(ctx context.Context, t *filewatch.Target) {
 	k := c.ckpt
 	c.checkpoints.Go(func() {
-		k.run(ctx, func(took time.Duration, err error) { c.checkpointDone(took, err); t.Wake() })
+		if !k.TryLock() { // somebody does already
+			return
+		}
+		start := time.Now()
+		err := k.passes(ctx)
+		k.Unlock()
+		took := time.Since(start)
+		c.mu.Lock()
+		c.mu.stats.Checkpoints++
+		c.mu.stats.Copying += took
+		c.mu.Unlock()
+		if err != nil {
+			c.log.Warn("checkpoint", "error", fmt.Sprint(err))
+		}
+		t.Wake()
 	})
-}
-
-// checkpointDone is told of each checkpoint beside the capture.
-func (c *Capture) checkpointDone(took time.Duration, err error) {
-	c.mu.Lock()
-	c.mu.stats.Checkpoints++
-	c.mu.stats.Copying += took
-	c.mu.Unlock()
-	if err != nil {
-		c.log.Warn("checkpoint", "error", fmt.Sprint(err))
-	}
 }

@@ -60,7 +60,7 @@ func Unlock(shm *os.File, off, n int64) error {
 // process: -1 if it is an OFD lock, as lsnode's own are.
 func Holder(shm *os.File, off int64) (pid int, held bool, err error) {
 	lk := flock(off, 1, true)
-	if err := fcntlGet(shm, &lk); err != nil {
+	if err := unix.FcntlFlock(shm.Fd(), unix.F_OFD_GETLK, &lk); err != nil {
 		return 0, false, fmt.Errorf("find holder of byte %d of %s: %w", off, shm.Name(), err)
 	}
 	return int(lk.Pid), lk.Type != unix.F_UNLCK, nil
@@ -76,8 +76,4 @@ func flock(off, n int64, exclusive bool) unix.Flock_t {
 
 func fcntl(f *os.File, cmd int, lk unix.Flock_t) error {
 	return unix.FcntlFlock(f.Fd(), cmd, &lk)
-}
-
-func fcntlGet(f *os.File, lk *unix.Flock_t) error {
-	return unix.FcntlFlock(f.Fd(), unix.F_OFD_GETLK, lk)
 }

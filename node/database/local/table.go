@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 
 	"github.com/lsnode/lsnode/walstream"
-	"github.com/lsnode/lsnode/walstream/capture"
 	"github.com/lsnode/lsnode/walstream/durable"
 	"github.com/lsnode/lsnode/walstream/pagesum"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
@@ -93,13 +92,8 @@ func (d *Database) Rescan(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, snapshot.Close()) }()
-	d.Counts.Scans.Inc()
-	return fillTable(ctx, snapshot, d.Table, d.Replica.Applied())
-}
-
-// fillTable makes the table that of a snapshot, at a position.
-func fillTable(ctx context.Context, snapshot *sqlitedb.Snapshot, table *pagesum.Table, at walstream.Position) error {
-	found, err := capture.Scan(ctx, snapshot, table)
+	at := d.Replica.Applied()
+	found, err := d.scan(ctx, snapshot)
 	if err != nil {
 		return fmt.Errorf("read the pages of the database: %w", err)
 	}
