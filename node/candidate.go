@@ -33,18 +33,12 @@ func (n *Node) Positions(ctx context.Context, epoch uint64, line state.Line) (ma
 	positions := map[string]state.Position{}
 	for _, name := range n.shared.TXLog.Databases() {
 		last := n.shared.TXLog.Durable(name)
-		cut := line.Cut(name, last, n.lookup(name))
+		cut := n.shared.CutOf(line, name, last)
 		if !cut.IsZero() {
 			positions[name] = cut
 		}
 	}
 	return positions, nil
-}
-
-func (n *Node) lookup(name string) state.Lookup {
-	return func(epoch walstream.Epoch, txid walstream.TXID) (state.Position, bool) {
-		return n.shared.TXLog.Floor(name, walstream.Position{Epoch: epoch, TXID: txid})
-	}
 }
 
 // Prepare does nothing any more. It stays for programs that call it.

@@ -300,10 +300,12 @@ func (d *Database) loggedHeader() (h sqlitefile.DBHeader, err error) {
 
 // Cut returns up to where the log is on a line.
 func (d *Database) Cut(line state.Line) walstream.Position {
-	return line.Cut(d.Name, d.TXLog.Last(d.Name), d.lookup)
+	return d.CutOf(line, d.Name, d.TXLog.Last(d.Name))
 }
 
-// lookup answers from the log for [state.Line.Cut].
-func (d *Database) lookup(epoch walstream.Epoch, txid walstream.TXID) (walstream.Position, bool) {
-	return d.TXLog.Floor(d.Name, walstream.Position{Epoch: epoch, TXID: txid})
+// CutOf returns up to where the log of a database, as far as last, is on a line.
+func (s *Shared) CutOf(line state.Line, name string, last walstream.Position) walstream.Position {
+	return line.Cut(name, last, func(epoch walstream.Epoch, txid walstream.TXID) (walstream.Position, bool) {
+		return s.TXLog.Floor(name, walstream.Position{Epoch: epoch, TXID: txid})
+	})
 }
