@@ -304,3 +304,7 @@ func (l Lease) Valid() bool { return clock.Now() < l.keeper.Until() }
 // Until returns when the lease ends unless it is renewed before: a wall time that
 // can be compared with time.Now. A sole voter's is far in the future.
 func (l Lease) Until() time.Time { return clock.Wall(l.keeper.Until()) }
+
+// Deadline is [Lease.Until] on CLOCK_BOOTTIME, which all processes of a host
+// share; the largest Duration for a sole voter, zero once it is over for good.
+func (l Lease) Deadline() time.Duration { return l.keeper.Until() }
