@@ -55,7 +55,7 @@ var allowed = []struct {
 // nodeLayers says how the packages of a node rest on each other: each may import those above it in
 // the list, and what is not listed, which rests on none of them.
 var nodeLayers = [][]string{
-	{"archiving"}, {"config", "database/local"}, {"registry", "database", "livestream", "endpoints", "joincommand"}, {"databases"}, {"barrier"}, {"roles"}, {"archives"}, {"overview"},
+	{"archiving"}, {"config", "database/local"}, {"registry", "database", "livestream", "endpoints", "joincommand"}, {"databases", "positions"}, {"barrier"}, {"roles"}, {"archives"}, {"overview"},
 	{"application", "bootstrap", "changes", "drill", "extension", "following", "proxies", "rollback", "sql", "survey", "archivevoter"}, {"verify", "confirm"}, {"feeds"}, {""},
 }
 
