@@ -169,7 +169,10 @@ func clearBlock(b *block, n int, idx uint32) {
 		last = firstFrames
 	}
 	for i := idx + 1; i <= last; i++ {
-		atomic.StoreUint32(&b[pageWord(n, i)], 0)
+		// Most are zero already, and a store would have the kernel note and write a whole page for nothing.
+		if word := &b[pageWord(n, i)]; atomic.LoadUint32(word) != 0 {
+			atomic.StoreUint32(word, 0)
+		}
 	}
 }
 
