@@ -63,7 +63,16 @@ type Shared struct {
 	Replace     bool // files in the way of copies are put aside
 	Turns       Turns
 	Fetches     Turns // of whole copies, or of what differs
+
+	openCount atomic.Int64 // how many databases are open
 }
+
+// A copy is checkpointed when nothing was applied for a while. A change of primary writes to all copies at once, and
+// their checkpoints would keep it from its end: so each copy waits a little longer than the one opened before.
+const (
+	idleAfter = 3 * time.Second
+	idleApart = 10 * time.Millisecond
+)
 
 // Database is one database on this node: its file, its table of page checksums
 // and what is known of both. One role at a time moves it; the server of pulls
@@ -152,6 +161,7 @@ func (d *Database) Open(ctx context.Context, convert bool) (err error) {
 	replica, err := apply.Open(apply.Config{
 		DB: file, Table: table, SyncLog: d.TXLog.Sync, Logger: d.Logger,
 		StatePath: d.AppliedPath(), FileMode: d.FileMode, FileGroup: d.FileGroup, Checkpointed: d.Progress.Checkpointed,
+		IdleAfter: idleAfter + time.Duration(d.openCount.Load())*idleApart,
 	})
 	if err == nil {
 		err = d.takeDoubt(ctx, replica)
@@ -175,6 +185,7 @@ func (d *Database) startUpkeep() {
 		_ = replica.Run(ctx) // ends with ctx only
 	}()
 	d.opened = o
+	d.openCount.Add(1)
 }
 
 // Close closes everything, in the order that keeps SQLite's locks whole until
@@ -193,6 +204,7 @@ func (d *Database) Close(ctx context.Context) error {
 	d.counted.replica = apply.Stats{}
 	err := errors.Join(d.Replica.Close(ctx), d.Table.Close(), d.File.Close())
 	d.opened, d.Parts = nil, Parts{}
+	d.openCount.Add(-1)
 	return err
 }
 
