@@ -56,11 +56,18 @@ func (h *handover) Drain(ctx context.Context, all []*Database) error {
 func (h *handover) Fence(ctx context.Context, spread bool) error {
 	var group errgroup.Group
 	group.SetLimit(fenceAtOnce)
+	failed := make([]error, 0, len(h.held))
 	for d, lock := range h.held {
-		group.Go(func() error { return d.ShutHeld(ctx, lock) })
+		group.Go(func() error {
+			err := d.ShutHeld(ctx, lock)
+			h.mu.Lock()
+			defer h.mu.Unlock()
+			failed = append(failed, err)
+			return err
+		})
 	}
-	if err := group.Wait(); err != nil {
-		return err
+	if group.Wait() != nil {
+		return errors.Join(failed...)
 	}
 	for d := range h.held {
 		if spread {
