@@ -149,7 +149,7 @@ func (n *Node) fetchTarget(ctx context.Context, d *database.Database, epoch wals
 				err = &cluster.SourceError{Node: from, Err: err}
 			}
 		case repair:
-			err = d.RollForward(ctx)
+			err = d.RepairFromLog(ctx)
 			repair = err != nil
 		default:
 			err = nil

@@ -16,8 +16,9 @@ var ErrOutlived = errors.New("this cluster was begun anew from its archive, whic
 
 // Expect is what a primary expects of an archive. The zero value is nothing.
 type Expect struct {
-	There bool          // it has written there, so that the archive must be somebody's
-	Fresh time.Duration // an owner that was written longer ago is written anew, since a store's own rules may delete what is old; 0: never
+	There bool // it has written there, so that the archive must be somebody's
+	// Fresh is the age at which an owner is written anew, since a store's own rules may delete what is old; 0: never.
+	Fresh time.Duration
 	// Recovery is the last one of the primary's cluster.
 	Recovery Recovery
 }

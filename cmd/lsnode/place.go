@@ -52,7 +52,7 @@ func findPlace(ctx context.Context, raw string, options open.Options) (*place, e
 			return nil, err
 		}
 		held := false
-		if len(epochs) == 0 { // one that is new may be in the hands of the archive's vote alone
+		if len(epochs) == 0 { // one that is new may be held by the archive voter alone
 			if held, err = (voted{}).Holds(ctx, p.store, name); err != nil {
 				return nil, err
 			}

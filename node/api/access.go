@@ -18,10 +18,11 @@ import (
 type need int
 
 const (
-	needCluster need = iota // the cluster's token: for what is in the databases, which the node's own tokens were not given out for
-	needAdmin               // that, or an admin token
-	needRead                // one of those or a read token, if there are any read tokens
-	needNothing             // for load balancers and supervisors, which have no token
+	// needCluster wants the cluster's token: the node's own ones were not given out for what is in the databases.
+	needCluster need = iota
+	needAdmin        // that, or an admin token
+	needRead         // one of those or a read token, if there are any read tokens
+	needNothing      // for load balancers and supervisors, which have no token
 )
 
 // Tokens are what opens a node's endpoints beside the cluster's token. Several of a

@@ -20,9 +20,10 @@ func ID(url string) string {
 
 // told is what the cluster was told of a database's archive.
 type told struct {
-	archiver.Report                            // of one place: earlier versions know this much
-	Place           string                     `json:"place,omitempty"` // ID of that one; "": an earlier version has told it, of its only one
-	Others          map[string]archiver.Report `json:"others,omitempty"`
+	archiver.Report // of one place: earlier versions know this much
+	// Place is the ID of that one; "": an earlier version has told it, of its only one
+	Place  string                     `json:"place,omitempty"`
+	Others map[string]archiver.Report `json:"others,omitempty"`
 }
 
 // parse reads what [Reports.Tell] has told, or an earlier version.

@@ -39,19 +39,21 @@ type Barrier struct {
 	// Hopeless says why no majority will have what some have, if that is known.
 	Hopeless func(have, voters []string) error
 
-	mu      sync.Mutex
-	wanted  map[string]walstream.Position            // by database; guarded by mu
-	wants   uint64                                   // how often wanted has grown; guarded by mu
-	extra   map[string]int                           // nodes without which nothing is answered, and how often so; guarded by mu
+	mu     sync.Mutex
+	wanted map[string]walstream.Position // by database; guarded by mu
+	wants  uint64                        // how often wanted has grown; guarded by mu
+	// extra has the nodes without which nothing is answered, and how often so; guarded by mu
+	extra   map[string]int
 	durable map[string]map[string]walstream.Position // by node and database; guarded by mu
 	acked   map[string]walstream.Position            // what some sync has answered; guarded by mu
 	asking  map[string]bool                          // nodes with a call under way; guarded by mu
-	late    map[string]time.Time                     // when others were there before a voter last, though it took long; guarded by mu
-	askAll  time.Time                                // until then all voters are asked; guarded by mu
-	moved   chan struct{}                            // guarded by mu; closed and replaced when durable grows
-	known   *Majority                                // guarded by mu; what majority found last
-	waiting int                                      // guarded by mu
-	closed  bool                                     // guarded by mu; nobody is asked any more
+	// late says when others were there before a voter last, though it took long; guarded by mu
+	late    map[string]time.Time
+	askAll  time.Time     // until then all voters are asked; guarded by mu
+	moved   chan struct{} // guarded by mu; closed and replaced when durable grows
+	known   *Majority     // guarded by mu; what majority found last
+	waiting int           // guarded by mu
+	closed  bool          // guarded by mu; nobody is asked any more
 	calls   sync.WaitGroup
 }
 

@@ -44,47 +44,70 @@ const DefaultFileMode = 0o644
 // Config is all that a node is told. [Run] takes it as it is, fills in the
 // defaults and validates it once.
 type Config struct {
-	Name          string        // label for people, unique among live nodes; default the host's name
-	DataDir       string        // this node's state: ID, token, Raft, log; made if absent; required
-	Databases     []Database    // files to replicate; default none
-	DBDir         string        // directory watched for databases, and home of new copies; default none watched, copies in DataDir/db
-	Listen        string        // node-to-node, HOST:PORT, TCP and UDP; default 0.0.0.0:7400
-	Advertise     string        // HOST:PORT by which other nodes reach Listen; default Listen, or this host's address if that is unspecified
-	HTTP          string        // HOST:PORT of the endpoints for people and probes; default 127.0.0.1:7480
-	HTTPCert      string        // file of the certificate with which HTTP is served over TLS; read again when it changes; default none: plain HTTP
-	HTTPKey       string        // file of its key; required with it
-	HTTPClientCA  string        // file of authorities of which clients need a certificate; default none: they need none
-	Archive       string        // URL of the archive; default none
-	ArchiveAlso   []string      // URLs of further places that get all that Archive gets, each by itself; default none
-	ArchiveVotes  *bool         // have Archive vote where two hosts do, or not any more; one node that says so is enough; default as the cluster has it
+	Name      string     // label for people, unique among live nodes; default the host's name
+	DataDir   string     // this node's state: ID, token, Raft, log; made if absent; required
+	Databases []Database // files to replicate; default none
+	// DBDir is watched for databases, and is the home of new copies; default none watched, copies in DataDir/db
+	DBDir  string
+	Listen string // node-to-node, HOST:PORT, TCP and UDP; default 0.0.0.0:7400
+	// Advertise is the HOST:PORT by which other nodes reach Listen; default Listen, or this host's address if that is
+	// unspecified
+	Advertise string
+	HTTP      string // HOST:PORT of the endpoints for people and probes; default 127.0.0.1:7480
+	// HTTPCert is the file of the certificate with which HTTP is served over TLS; read again when it changes; default
+	// none: plain HTTP
+	HTTPCert     string
+	HTTPKey      string   // file of its key; required with it
+	HTTPClientCA string   // file of authorities of which clients need a certificate; default none: they need none
+	Archive      string   // URL of the archive; default none
+	ArchiveAlso  []string // URLs of further places that get all that Archive gets, each by itself; default none
+	// ArchiveVotes has Archive vote where two hosts do, or not any more; one node that says so is enough; default as
+	// the cluster has it
+	ArchiveVotes  *bool
 	ArchivePolicy policy.Policy // default each field's
-	Adopt         bool          // a new cluster takes an archive over that is another's, with the databases in it; default false
-	NATS          string        // URL of an external NATS server; default embedded
-	Token         string        // the cluster's secret; default the one in DataDir, or a new one for a new cluster
-	Nonvoter      bool          // stay a read replica that is never primary; default false
-	NoPromote     bool          // vote, and never be primary; default false
-	Witness       bool          // vote, keep no databases and never be primary; what joined as a witness stays one; default false
-	Priority      int           // of nodes that have everything the one with the highest becomes primary; default 0
-	Peers         []string      // HOST:PORT of members to join through, dns:NAME:PORT or srv:NAME; default none: a new cluster of one, or resume
-	OrJoin        bool          // where the cluster of the archive lives a new node joins it; default false: it ends
-	Expect        int           // nodes started alike that begin a cluster together, if their peers know none; default 0: none begins one
-	Timing        string        // lease and election times fit for "lan" or "wan"; default lan
-	FileMode      os.FileMode   // permission bits of copies, their -wal and -shm; default 0644
-	FileGroup     string        // group of copies, name or number; default the process's
-	LogBytes      int64         // bytes that the log of transactions may take on disk; default 1 GiB
-	Replace       bool          // put aside an existing file where a copy is to be, or a database to be restored; default false
-	Exec          string        // shell command of an application to run; default none
-	ExecOn        string        // when it runs: "always" the node does, or while it is "primary" with its databases open; default always
-	ExecRestart   string        // when it is restarted: "never", or at a "promote", once the databases are open; default never
-	Changes       []string      // names of databases, with * for any text, of which a list of changed rows is kept; default none
-	ChangesKeep   time.Duration // how far back each of these lists goes; default 7 days
-	ChangesBytes  int64         // how many bytes each may have on disk; default 1 GiB
-	ChangesTo     []string      // receivers of what is in these lists, each NAME=URL#OPTIONS as [send.ParseReceiver] reads it; default none
-	Extension     bool          // listen beside each database for applications that load lsnode.so; default false
-	Hooks         Hooks         // commands to run when roles change; default none
-	Guard         []string      // program and arguments of the guard, which calls guard.Watch; default none: this node is not guarded
-	Worker        []string      // program and arguments of the process that runs clients' SQL, which calls engine.Main; default none: only other nodes run it
-	Reload        <-chan Config // brings whole configurations: new databases, ArchivePolicy and the files that HTTP needs hold from then on, other changes are said in the log; default none
+	// Adopt has a new cluster take an archive over that is another's, with the databases in it; default false
+	Adopt     bool
+	NATS      string // URL of an external NATS server; default embedded
+	Token     string // the cluster's secret; default the one in DataDir, or a new one for a new cluster
+	Nonvoter  bool   // stay a read replica that is never primary; default false
+	NoPromote bool   // vote, and never be primary; default false
+	// Witness has the node vote, keep no databases and never be primary; what joined as a witness stays one; default false
+	Witness  bool
+	Priority int // of nodes that have everything the one with the highest becomes primary; default 0
+	// Peers are HOST:PORT of members to join through, dns:NAME:PORT or srv:NAME; default none: a new cluster of one, or
+	// resume
+	Peers  []string
+	OrJoin bool // where the cluster of the archive lives a new node joins it; default false: it ends
+	// Expect is how many nodes begin a cluster together, if their peers know none; default 0: none begins one
+	Expect    int
+	Timing    string      // lease and election times fit for "lan" or "wan"; default lan
+	FileMode  os.FileMode // permission bits of copies, their -wal and -shm; default 0644
+	FileGroup string      // group of copies, name or number; default the process's
+	LogBytes  int64       // bytes that the log of transactions may take on disk; default 1 GiB
+	// Replace puts aside an existing file where a copy is to be, or a database to be restored; default false
+	Replace bool
+	Exec    string // shell command of an application to run; default none
+	// ExecOn says when it runs: "always" the node does, or while it is "primary" with its databases open; default always
+	ExecOn string
+	// ExecRestart says when it is restarted: "never", or at a "promote", once the databases are open; default never
+	ExecRestart string
+	// Changes names the databases, with * for any text, of which a list of changed rows is kept; default none
+	Changes      []string
+	ChangesKeep  time.Duration // how far back each of these lists goes; default 7 days
+	ChangesBytes int64         // how many bytes each may have on disk; default 1 GiB
+	// ChangesTo are the receivers of these lists, each NAME=URL#OPTIONS as [send.ParseReceiver] reads it; default
+	// none
+	ChangesTo []string
+	Extension bool  // listen beside each database for applications that load lsnode.so; default false
+	Hooks     Hooks // commands to run when roles change; default none
+	// Guard is the program and arguments of the guard, which calls guard.Watch; default none: this node is not guarded
+	Guard []string
+	// Worker is the program and arguments of the process that runs clients' SQL, which calls engine.Main; default none:
+	// only other nodes run it
+	Worker []string
+	// Reload brings whole configurations: new databases, ArchivePolicy and the files that HTTP needs hold from then on,
+	// other changes are said in the log; default none
+	Reload <-chan Config
 	// AuditInterval is how long a round takes in which every page of all databases
 	// is read from disk and compared with its checksum; negative: never; default 24h.
 	AuditInterval time.Duration

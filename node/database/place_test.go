@@ -264,7 +264,7 @@ func TestCandidateLooksAtItsPlace(t *testing.T) {
 				if !errors.Is(err, local.ErrAbsent) {
 					t.Errorf("a candidate without a file has settled: %v", err)
 				}
-				if err := s.d.RollForward(t.Context()); !errors.Is(err, local.ErrAbsent) {
+				if err := s.d.RepairFromLog(t.Context()); !errors.Is(err, local.ErrAbsent) {
 					t.Errorf("without a file its log has brought it forward: %v", err)
 				}
 				return

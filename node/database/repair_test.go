@@ -267,7 +267,7 @@ func TestRollForward(t *testing.T) {
 	nodetest.WantRows(t, s.path, "1 2 3")
 	nodetest.Must(t, s.d.Fence(t.Context()))
 	nodetest.Must(t, s.d.Replica.Forget(t.Context()))
-	nodetest.Must(t, s.d.RollForward(t.Context()))
+	nodetest.Must(t, s.d.RepairFromLog(t.Context()))
 	nodetest.WantRows(t, s.path, "1 2 3 4")
 	s.wantRecord("a copy")
 	if got := s.d.Replica.Applied(); got != last {

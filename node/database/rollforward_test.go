@@ -129,7 +129,7 @@ func TestLogDoesNotSuffice(t *testing.T) {
 	}
 	nodetest.WantRows(t, copied, "7")
 	s.wantRecord("of no use")
-	if err := s.d.RollForward(t.Context()); err == nil || !strings.Contains(err.Error(), local.ErrNotInLog.Error()) {
+	if err := s.d.RepairFromLog(t.Context()); err == nil || !strings.Contains(err.Error(), local.ErrNotInLog.Error()) {
 		t.Errorf("rolled forward: %v", err)
 	}
 }

@@ -14,8 +14,8 @@ import (
 //
 //	lsb1-…             the transaction is whole
 //	lsb1-…-17          its 17th event
-//	lsb1-…-0.17        the 17th event after it of what this node has merged: other nodes have several transactions there, so whoever
-//	                   is cut off begins after the one that the ID names
+//	lsb1-…-0.17        the 17th event after it of what this node has merged: other nodes have several transactions
+//	                   there, so whoever is cut off begins after the one that the ID names
 //	lsb1-…-17-6f726465-800000000000002a    the same, when the rows up to 42 of a table had been read
 type id struct {
 	at    walstream.Position

@@ -16,8 +16,9 @@ import (
 // how far behind it is. Roles write it, status and waiters read it. It is safe
 // for concurrent use.
 type Progress struct {
-	Tell  func(was, now api.State, err string) // of each change of state; nil: nobody is told; set before use
-	Moved func()                               // readers see something newer; must not block; nil: nobody is told; set before use
+	Tell func(was, now api.State, err string) // of each change of state; nil: nobody is told; set before use
+	// Moved is told when readers see something newer; must not block; nil: nobody is told; set before use
+	Moved func()
 
 	mu       sync.Mutex
 	state    api.State

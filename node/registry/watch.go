@@ -19,7 +19,8 @@ import (
 const (
 	// directoryEvents are what may make a file in a watched directory a database:
 	// it is made, moved there, or written and closed; and what ends one.
-	directoryEvents = unix.IN_CREATE | unix.IN_MOVED_TO | unix.IN_CLOSE_WRITE | unix.IN_DELETE | unix.IN_MOVED_FROM | unix.IN_ONLYDIR
+	directoryEvents = unix.IN_CREATE | unix.IN_MOVED_TO | unix.IN_CLOSE_WRITE | unix.IN_DELETE |
+		unix.IN_MOVED_FROM | unix.IN_ONLYDIR
 	// directoryPoll is how often a directory is looked at of which nothing tells.
 	directoryPoll = 2 * time.Second
 	// directoryRest is how many times longer than a look the rest after it is, up to

@@ -7,7 +7,7 @@
 //
 // With one processor all wait for whatever holds it, be it a write to a slow disk. So little use
 // alone doesn't say that it is enough: hardly any goroutine may have had to wait for it. And where
-// thousands of databases change hands, the lease can't wait until that was seen: see [Rush].
+// thousands of databases change role, the lease can't wait until that was seen: see [Rush].
 package threads
 
 import (
@@ -30,7 +30,8 @@ const (
 	fewBelow = 0.4                    // of a processor used, below which one is enough
 	fewAfter = 10                     // looks in a row that found so little
 	longWait = 0.01                   // seconds that a goroutine was ready before it ran
-	fewLate  = 3                      // goroutines that waited so long since the last look, of which Go counts one in eight
+	// fewLate is how many goroutines waited so long since the last look, of which Go counts one in eight
+	fewLate = 3
 )
 
 // process is what was decided for this process, of which GOMAXPROCS is a property as well.

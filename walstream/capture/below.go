@@ -149,8 +149,8 @@ func (c *Capture) Ignored() []uint32 {
 	return slices.Clone(c.ignored)
 }
 
-// rewrittenLocked returns what is wrong with the file as an error, but for what is ignored. built says that a commit is known
-// to rest on a wrong page.
+// rewrittenLocked returns what is wrong with the file as an error, but for what is ignored. built says that a commit
+// is known to rest on a wrong page.
 func (c *Capture) rewrittenLocked(ctx context.Context, wrong []uint32, built bool) (err error) {
 	if !built { // one may have come while pages were compared
 		if built, err = c.builtOnLocked(ctx); err != nil {

@@ -54,8 +54,8 @@ func (c *Capture) intactLocked(ctx context.Context, h sqlitefile.IndexHeader) er
 	return err
 }
 
-// suspectLocked tells, once, whether somebody has written to the file who ran no checkpoint. Now and then it reads a few
-// pages to know.
+// suspectLocked tells, once, whether somebody has written to the file who ran no checkpoint. Now and then it reads a
+// few pages to know.
 func (c *Capture) suspectLocked(ctx context.Context, h sqlitefile.IndexHeader, pages comparison) (bool, error) {
 	if c.hold.mayRestart() { // nobody may write to the file
 		now, err := c.db.Stamp()

@@ -15,14 +15,14 @@ func renameNew(built, path string) error {
 	return unix.Renameat2(unix.AT_FDCWD, built, unix.AT_FDCWD, path, unix.RENAME_NOREPLACE)
 }
 
-// BeginSync has the kernel begin to write a part of a file to its disk, so that the sync in the end finds less to do. That
-// one tells of errors too.
+// BeginSync has the kernel begin to write a part of a file to its disk, so that the sync in the end finds less to do.
+// That one tells of errors too.
 func BeginSync(f *os.File, offset, length int64) {
 	_ = unix.SyncFileRange(int(f.Fd()), offset, length, unix.SYNC_FILE_RANGE_WRITE)
 }
 
-// WriteThrough writes a part of a large file, and has the kernel begin to write it to its disk at once. Where kernel and
-// file system can, they use its memory again after that, and so neither find new memory nor push other files out.
+// WriteThrough writes a part of a large file, and has the kernel begin to write it to its disk at once. Where kernel
+// and file system can, they use its memory again after that, and so neither find new memory nor push other files out.
 func WriteThrough(f *os.File, b []byte, offset int64) error {
 	n, err := unix.Pwritev2(int(f.Fd()), [][]byte{b}, offset, unix.RWF_DONTCACHE)
 	if err == nil && n == len(b) {

@@ -92,7 +92,7 @@ func (c *Client) request(ctx context.Context, t frameType, payload []byte, answe
 }
 
 // requestAgain is request on a connection that an earlier one has left, if there is one, and leaves it in turn.
-func (c *Client) requestAgain(ctx context.Context, t frameType, payload []byte, answer func(l *link) error) (err error) {
+func (c *Client) requestAgain(ctx context.Context, t frameType, payload []byte, answer func(*link) error) (err error) {
 	l := c.takeIdle()
 	if l != nil && within(ctx, l, func(l *link) error { return begin(l, t, payload) }) != nil {
 		l.conn.Close() // as a node of an earlier version has done after its one answer

@@ -31,8 +31,8 @@ import (
 //	                                ◀─  pages …, settled ┘
 //	                                ◀─  end
 //
-// Instead of any of its frames the server may send error, and closes. After the end of a since that does not follow, the
-// client may begin again with hello; servers of earlier versions have closed by then.
+// Instead of any of its frames the server may send error, and closes. After the end of a since that does not follow,
+// the client may begin again with hello; servers of earlier versions have closed by then.
 type frameType uint8
 
 const (

@@ -182,9 +182,10 @@ func (l Location) Split() (above Location, name string) {
 // Options are what a URL does not say.
 type Options struct {
 	Observer store.Observer // may be nil
-	Attempts int            // of each request of S3, Azure or SFTP; default as in [s3.Options], [azure.Options] and [sftp.Options]
-	Keys     *sealed.Keys   // with which all is encrypted; default none
-	Anchor   string         // key of an object without which a directory is not the one that is meant; default any is
+	// Attempts bounds each request of S3, Azure or SFTP; default as in [s3.Options], [azure.Options] and [sftp.Options]
+	Attempts int
+	Keys     *sealed.Keys // with which all is encrypted; default none
+	Anchor   string       // key of an object without which a directory is not the one that is meant; default any is
 }
 
 // Open returns the store at l. It asks nothing of it yet.

@@ -26,11 +26,13 @@ var _ store.Store = (*Store)(nil)
 
 // Options say where objects are and how hard to try.
 type Options struct {
-	Bucket    string
-	Prefix    string // of all keys, without "/" at either end; may be empty
-	Endpoint  string // URL; default Amazon's, or that of AWS_ENDPOINT_URL_S3
-	Region    string // default that of the environment, or else us-east-1
-	PathStyle bool   // the bucket is in the path, not in the name of the host; always so with an endpoint of the environment
+	Bucket   string
+	Prefix   string // of all keys, without "/" at either end; may be empty
+	Endpoint string // URL; default Amazon's, or that of AWS_ENDPOINT_URL_S3
+	Region   string // default that of the environment, or else us-east-1
+	// PathStyle says that the bucket is in the path, not in the name of the host; always so with an endpoint of the
+	// environment
+	PathStyle bool
 
 	// Attempts is how often a request is sent before its error is returned.
 	// Default 6, which takes about 10 s with the waits between.

@@ -98,8 +98,9 @@ type Database struct {
 
 	writable atomic.Bool               // the fence was lifted here, and not put up again
 	OpenedAt atomic.Pointer[time.Time] // when that was; nil: never
-	ClosedAt atomic.Int64              // by [Clock], when it was closed to writers last, as far as it was opened since; 0: it never was
-	handed   atomic.Pointer[handed]    // since it was opened; nil: to nobody
+	// ClosedAt says, by [Clock], when it was closed to writers last, as far as it was opened since; 0: it never was
+	ClosedAt atomic.Int64
+	handed   atomic.Pointer[handed] // since it was opened; nil: to nobody
 
 	Parts
 }

@@ -21,7 +21,7 @@ func (d *Database) mend(ctx context.Context, s *sight) (repair bool, err error) 
 	case !s.Suffices:
 		return true, nil
 	case s.stood.IsZero():
-		err = d.RollForward(ctx)
+		err = d.RepairFromLog(ctx)
 	default:
 		if d.Replica.Applied() != s.stood {
 			d.Replica.Settle(s.stood)
@@ -83,9 +83,9 @@ func (d *Database) ApplyLogged(ctx context.Context, txn *walstream.Txn) error {
 	return nil
 }
 
-// RollForward brings a copy, whatever it holds, to the log's end with nothing but the log. Another node's help is
+// RepairFromLog brings a copy, whatever it holds, to the log's end with nothing but the log. Another node's help is
 // needed if it returns ErrNotInLog, or ErrAbsent where there is no file.
-func (d *Database) RollForward(ctx context.Context) error {
+func (d *Database) RepairFromLog(ctx context.Context) error {
 	if d.File == nil {
 		return fmt.Errorf("roll %s forward: %w", d.Path, ErrAbsent)
 	}

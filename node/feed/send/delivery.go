@@ -104,8 +104,8 @@ func (d *delivery) follow(ctx context.Context, at place) error {
 //   - that the receiver needs all rows. It forgets all that it had, so no other node may go on with changes.
 //   - that a table has begun. Changes of later tables are left out, so a row that is deleted meanwhile could stay with
 //     the receiver for ever.
-//   - that all rows were sent. Changes have other IDs from then on, so a node that went on reading would send them again
-//     as if they were new.
+//   - that all rows were sent. Changes have other IDs from then on, so a node that went on reading would send them
+//     again as if they were new.
 func (d *delivery) taker(ctx context.Context, begins int) func(feed.Event) error {
 	var held []message
 	size, names := 0, namer{database: d.database, begins: begins}

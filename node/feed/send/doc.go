@@ -3,7 +3,7 @@
 //
 //	list of changes ── feed.Follow ──▶ delivery ── some events at once ──▶ webhook or NATS
 //	                                      │ place                              │
-//	                                      └────────── each second ──▶ state of the cluster ◀── where the next primary goes on
+//	                                      └────────── each second ──▶ state of the cluster ◀── the next primary reads it
 //
 // One node sends, the primary, and has one delivery for each receiver and database. A delivery has no queue: it stands
 // in the list until the receiver has taken what was sent last, for days if need be. So nothing overtakes, nobody waits

@@ -42,8 +42,9 @@ func newWebhook(r *Receiver) *webhook {
 }
 
 type webhookBody struct {
-	Type      string    `json:"type"`
-	Timestamp time.Time `json:"timestamp,omitzero"` // of the newest commit in it; zero: all rows are about to come, or have
+	Type string `json:"type"`
+	// Timestamp is that of the newest commit in it; zero: all rows are about to come, or have
+	Timestamp time.Time `json:"timestamp,omitzero"`
 	Data      struct {
 		Database string    `json:"database"`
 		Events   []message `json:"events"`

@@ -62,7 +62,7 @@ var acts = []act{
 	{name: "recover", does: "all hosts but one are lost; it goes on alone, and others join",
 		do: (*life).recover, can: spare},
 	{name: "anew", does: "all hosts are lost, and others begin anew from the archive",
-		do: (*life).anew, can: func(l *life) bool { return withArchive(l) && spare(l) && len(l.shelf) == 0 }},
+		do: (*life).anew, can: func(l *life) bool { return withArchive(l) && spare(l) && len(l.unregistered) == 0 }},
 	// The cluster is looked after.
 	{name: "token", does: "the cluster's token is changed",
 		do: (*life).rotate, can: whole},
@@ -76,11 +76,11 @@ var acts = []act{
 		do: (*life).quarantine},
 	// Databases come and go, and change.
 	{name: "register", does: "a database is added",
-		do: (*life).register, can: func(l *life) bool { return len(l.books)+len(l.shelf) < 3 && whole(l) }},
+		do: (*life).register, can: func(l *life) bool { return len(l.books)+len(l.unregistered) < 3 && whole(l) }},
 	{name: "unregister", does: "a database is taken out",
 		do: (*life).unregister, can: func(l *life) bool { return len(l.books) > 1 && whole(l) }},
 	{name: "register-again", does: "and comes back, from a host that has had it",
-		do: (*life).registerAgain, can: func(l *life) bool { return len(l.shelf) > 0 && whole(l) }},
+		do: (*life).registerAgain, can: func(l *life) bool { return len(l.unregistered) > 0 && whole(l) }},
 	{name: "once", does: "all hosts call the same migration",
 		do: (*life).once},
 	{name: "schema", does: "the schema changes",

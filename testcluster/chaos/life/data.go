@@ -122,14 +122,14 @@ func (l *life) unregister(ctx context.Context) error {
 		return err
 	}
 	l.books = slices.Delete(l.books, i, i+1)
-	l.shelf = append(l.shelf, b)
+	l.unregistered = append(l.unregistered, b)
 	return nil
 }
 
 // registerAgain has a database go on that was unregistered, from a host that has had it.
 func (l *life) registerAgain(ctx context.Context) error {
-	i := l.rng.IntN(len(l.shelf))
-	b := l.shelf[i]
+	i := l.rng.IntN(len(l.unregistered))
+	b := l.unregistered[i]
 	primary, err := l.WaitPrimary(ctx)
 	if err != nil {
 		return err
@@ -138,7 +138,7 @@ func (l *life) registerAgain(ctx context.Context) error {
 		had := slices.IndexFunc(l.Nodes, func(n *testcluster.Node) bool { return b.paths[n] != "" })
 		if had < 0 {
 			l.note("no host has %s any more", b.name)
-			l.shelf = slices.Delete(l.shelf, i, i+1)
+			l.unregistered = slices.Delete(l.unregistered, i, i+1)
 			return nil
 		}
 		if _, err := l.tell(ctx, "switchover", "--to", l.Nodes[had].Name); err != nil {
@@ -151,7 +151,7 @@ func (l *life) registerAgain(ctx context.Context) error {
 	if _, err := primary.Run(ctx, "register", b.name+"="+b.paths[primary]); err != nil {
 		return err
 	}
-	l.books, l.shelf = append(l.books, b), slices.Delete(l.shelf, i, i+1)
+	l.books, l.unregistered = append(l.books, b), slices.Delete(l.unregistered, i, i+1)
 	return nil
 }
 

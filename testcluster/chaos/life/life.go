@@ -53,18 +53,18 @@ type life struct {
 	rng     *rand.Rand // of the acts: which one comes. In an act: its own
 	token   string     // file with the cluster's token
 
-	writers    map[*testcluster.Node]*app.Child
-	workers    int64                 // how many writers there were
-	made       int                   // hosts that there were
-	books      []*book               // of the databases; the first one is always there, and written to by all
-	shelf      []*book               // of those that were unregistered
-	saved      map[oracle.Key]uint32 // what is in the backup; nil: there is none
-	onces      int                   // migrations that there were
-	registered int                   // databases that there were beside the first
-	paused     bool
-	away       *testcluster.Node    // a member that does not run; nil: all do
-	logs       map[string]*logWatch // by path
-	notes      []string             // what was odd and no fault
+	writers      map[*testcluster.Node]*app.Child
+	workers      int64                 // how many writers there were
+	made         int                   // hosts that there were
+	books        []*book               // of the databases; the first one is always there, and written to by all
+	unregistered []*book               // of those that were unregistered
+	saved        map[oracle.Key]uint32 // what is in the backup; nil: there is none
+	onces        int                   // migrations that there were
+	registered   int                   // databases that there were beside the first
+	paused       bool
+	away         *testcluster.Node    // a member that does not run; nil: all do
+	logs         map[string]*logWatch // by path
+	notes        []string             // what was odd and no fault
 }
 
 // Result is what came of a life.
