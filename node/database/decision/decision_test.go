@@ -64,6 +64,12 @@ func (r random) pick(n int) int { return r.IntN(n) }
 func chance(seed uint64, r *rules, story func(string)) *world {
 	c := random{rand.New(rand.NewPCG(seed, 11))}
 	w := newWorld(r, c, seed%3 == 0, story)
+	w.begin()
+	return w.draw(c)
+}
+
+// draw lets steps and events happen by chance, and then all settle.
+func (w *world) draw(c random) *world {
 	length, often := 20+c.IntN(120), 2+c.IntN(8)
 	favourite := c.IntN(3) // one node gets most of the trouble
 	for range length {

@@ -18,7 +18,7 @@
 //   - A file is repaired only while no application can write to it.
 //
 // Everything here is pure. Its tests try it against people, applications, crashes and disks in a model of
-// three nodes, and each rule is taken out once, so that the model finds what it is for.
+// three nodes, also with a database that is new. Each rule is taken out once, so that the model finds what it is for.
 //
 // What it does not do: read files, know of elections, or choose from where a copy is fetched.
 package decision

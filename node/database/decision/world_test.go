@@ -91,7 +91,7 @@ func (w *world) say(n *node, o Observation, a Action, c content) {
 	}
 }
 
-// newWorld has three nodes with one database, and a primary. The third may be a witness.
+// newWorld has three nodes with one database. The third may be a witness.
 func newWorld(r *rules, c chooser, witness bool, story func(string)) *world {
 	w := &world{rules: r, chooser: c, byContent: map[content]int32{}, counters: map[int32]int32{}, primary: none, standing: none, story: story}
 	w.states, w.entries = make([]state, 1), make([]entry, 1)
@@ -110,10 +110,14 @@ func newWorld(r *rules, c chooser, witness bool, story func(string)) *world {
 			n.witness, n.at, n.log = true, nothing, logFile{}
 		}
 	}
+	return w
+}
+
+// begin lets the nodes elect a primary, and follow it.
+func (w *world) begin() {
 	for i := range 90 {
 		w.turnOf(w.nodes[i%3])
 	}
-	return w
 }
 
 // turnOf gives a node one step.

@@ -54,10 +54,10 @@ type life struct {
 	token   string     // file with the cluster's token
 
 	writers      map[*testcluster.Node]*app.Child
-	workers      int64                 // how many writers there were
-	made         int                   // hosts that there were
-	books        []*book               // of the databases; the first one is always there, and written to by all
-	unregistered []*book               // of those that were unregistered
+	workers      int64   // how many writers there were
+	made         int     // hosts that there were
+	books        []*book // of the databases; the first one is always there, and written to by all
+	unregistered []*book
 	saved        map[oracle.Key]uint32 // what is in the backup; nil: there is none
 	onces        int                   // migrations that there were
 	registered   int                   // databases that there were beside the first
