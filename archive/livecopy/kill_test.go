@@ -48,8 +48,8 @@ func TestFollowKilled(t *testing.T) {
 	}
 	stop, reading := make(chan struct{}), sync.WaitGroup{}
 	reading.Go(func() { readOn(t, path, stop) })
-	defer reading.Wait()
-	defer close(stop)
+	endReading := sync.OnceFunc(func() { close(stop); reading.Wait() })
+	defer endReading()
 	for range rounds {
 		cmd := process(t, path, archive)
 		end := time.After(time.Duration(w.rng.Int64N(int64(300 * time.Millisecond))))
@@ -77,6 +77,7 @@ func TestFollowKilled(t *testing.T) {
 	}
 	last := follow(t, path, w.places()...)
 	last.reaches(w)
+	endReading() // a read that is under way keeps the last pages in the WAL, and only the file is compared
 	must(t, last.end())
 	w.equals(path)
 }
