@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 
+	"github.com/lsnode/lsnode/node/positions"
 	"github.com/lsnode/lsnode/node/survey"
 )
 
@@ -12,7 +13,7 @@ var ErrMajority = survey.ErrMajority
 
 // What a recovery finds: see package survey.
 type (
-	Standing = survey.Standing
+	Standing = positions.Standing
 	Surveyed = survey.Surveyed
 	Survey   = survey.Survey
 )

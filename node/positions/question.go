@@ -59,8 +59,8 @@ type Answer struct {
 
 // Inventory is all that a node has of databases.
 type Inventory struct {
-	Epoch     uint64          `json:"epoch,omitempty"` // the highest that it knows of
-	Databases map[string]Last `json:"databases,omitempty"`
+	Epoch     uint64              `json:"epoch,omitempty"` // the highest that it knows of
+	Databases map[string]Standing `json:"databases,omitempty"`
 	// Files are databases of which it has a file with rows that no cluster has taken in.
 	Files []string `json:"files,omitempty"`
 	// Lacks are databases of whose log it has something, and no copy to go on from. Earlier versions don't say it.
@@ -70,8 +70,8 @@ type Inventory struct {
 	Used []string `json:"used,omitempty"`
 }
 
-// Last is the last transaction in a node's log of a database.
-type Last struct {
+// Standing is the last transaction in a node's log of a database.
+type Standing struct {
 	TXID  walstream.TXID  `json:"txid"`
 	Epoch walstream.Epoch `json:"epoch"`
 	At    time.Time       `json:"at"` // when that transaction was made

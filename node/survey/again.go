@@ -50,7 +50,7 @@ func (o *Others) NobodyHasFile(ctx context.Context, name string) bool {
 }
 
 // newer says which node has more of a database than this one, which stands at own, and what to do.
-func newer(nodes map[string]state.Node, name string, own Standing, all map[string]positions.Inventory) error {
+func newer(nodes map[string]state.Node, name string, own positions.Standing, all map[string]positions.Inventory) error {
 	for _, id := range slices.Sorted(maps.Keys(all)) {
 		has, node := all[id], nodes[id].Name
 		there := fmt.Sprintf("lsnode switchover --to %s, and register it there", node)

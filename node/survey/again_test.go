@@ -15,7 +15,7 @@ import (
 func TestWhoHasANewerCopy(t *testing.T) {
 	nodes := map[string]state.Node{"b": {Name: "n2"}, "c": {Name: "n3"}}
 	at := func(epoch, txid int) positions.Inventory {
-		return positions.Inventory{Databases: map[string]Standing{"app": {Epoch: walstream.Epoch(epoch), TXID: walstream.TXID(txid)}}}
+		return positions.Inventory{Databases: map[string]positions.Standing{"app": {Epoch: walstream.Epoch(epoch), TXID: walstream.TXID(txid)}}}
 	}
 	lacking, used := at(2, 9), at(1, 1)
 	lacking.Lacks, used.Used = []string{"app"}, []string{"app"}

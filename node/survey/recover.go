@@ -23,9 +23,9 @@ var ErrMajority = errors.New("a majority of the voters is there: nothing has to 
 type Surveyed struct {
 	ID, Name, Address string
 	Voter             bool
-	Self              bool                // the node that is to go on alone
-	Err               error               // why it did not answer
-	Databases         map[string]Standing // if it did
+	Self              bool                          // the node that is to go on alone
+	Err               error                         // why it did not answer
+	Databases         map[string]positions.Standing // if it did
 	epoch             uint64
 }
 

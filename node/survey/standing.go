@@ -15,11 +15,8 @@ import (
 // Others asks the other nodes of a cluster.
 type Others struct{ *roles.Roles }
 
-// Standing is where a node's log of a database ends.
-type Standing = positions.Last
-
 // ahead tells whether a node has more than another.
-func ahead(s, of Standing) bool {
+func ahead(s, of positions.Standing) bool {
 	return s.Epoch > of.Epoch || s.Epoch == of.Epoch && s.TXID > of.TXID
 }
 
@@ -31,11 +28,11 @@ func (o *Others) Inventory(ctx context.Context) positions.Inventory {
 	}
 }
 
-func standingOf(log *txlog.Log) map[string]Standing {
-	all := map[string]Standing{}
+func standingOf(log *txlog.Log) map[string]positions.Standing {
+	all := map[string]positions.Standing{}
 	for _, name := range log.Databases() {
 		if h, ok := log.LastHeader(name); ok {
-			all[name] = Standing{TXID: h.Post.TXID, Epoch: h.Post.Epoch, At: h.Time}
+			all[name] = positions.Standing{TXID: h.Post.TXID, Epoch: h.Post.Epoch, At: h.Time}
 		}
 	}
 	return all
