@@ -110,22 +110,31 @@ func tell(t *testing.T, seed uint64, r *rules) {
 // Whatever people, applications, crashes and disks do: no accepted commit vanishes, nothing foreign enters the
 // cluster, readers see no mixture, and every node is ready soon after the trouble has ended.
 func TestNoViolation(t *testing.T) {
-	n := uint64(10_000)
+	if total := tryMany(t, chance, 10_000, 3_000_000); total.terms < total.schedules {
+		t.Errorf("there were few terms: %+v", total)
+	}
+}
+
+// tryMany tries so many schedules of a kind, in the short selection or in the long one.
+func tryMany(t *testing.T, schedule func(uint64, *rules, func(string)) *world, short, many uint64) counts {
+	t.Helper()
+	n := short
 	if long() {
-		n = 3_000_000
+		n = many
 	}
 	var total counts
 	for seed := range n {
-		w := chance(seed, &rules{}, nil)
+		w := schedule(seed, &rules{}, nil)
 		if total.add(w.counts); w.violation != "" {
-			tell(t, seed, &rules{})
+			schedule(seed, &rules{}, func(line string) { t.Log(line) })
 			t.Fatalf("seed %d: %s", seed, w.violation)
 		}
 	}
 	t.Logf("%+v", total)
-	if total.captured == 0 || total.kept == 0 || total.terms < total.schedules {
+	if total.captured == 0 || total.kept == 0 || total.terms == 0 {
 		t.Errorf("little has happened: %+v", total)
 	}
+	return total
 }
 
 // TestTell tells the story of the schedule that LSNODE_SEED names.

@@ -29,21 +29,4 @@ func chanceOfNew(seed uint64, r *rules, story func(string)) *world {
 
 // The same holds while a database has its first copies made: its only node may die, and applications on the others may
 // make files of their own where the copies are to be.
-func TestNewDatabase(t *testing.T) {
-	n := uint64(5000)
-	if long() {
-		n = 1_000_000
-	}
-	var total counts
-	for seed := range n {
-		w := chanceOfNew(seed, &rules{}, nil)
-		if total.add(w.counts); w.violation != "" {
-			chanceOfNew(seed, &rules{}, func(line string) { t.Log(line) })
-			t.Fatalf("seed %d: %s", seed, w.violation)
-		}
-	}
-	t.Logf("%+v", total)
-	if total.captured == 0 || total.kept == 0 || total.terms == 0 {
-		t.Errorf("little has happened: %+v", total)
-	}
-}
+func TestNewDatabase(t *testing.T) { tryMany(t, chanceOfNew, 5000, 1_000_000) }
