@@ -118,6 +118,18 @@ func TestReleasedNodeIsAsked(t *testing.T) {
 	}
 }
 
+// An answer with a position that can't be read counts for nothing.
+func TestRubbishIsNoAnswer(t *testing.T) {
+	server := rpc.NewServer(slog.New(slog.DiscardHandler))
+	server.Handle(Method, func(context.Context, string, []byte) (any, error) {
+		return json.RawMessage(`{"positions":{"app":"rubbish"}}`), nil
+	})
+	got, err := Ask(t.Context(), connect(t, server), "n", Question{Epoch: 3, Heartbeat: &Heartbeat{}}, nil)
+	if err == nil || len(got.Positions) != 0 {
+		t.Errorf("got %+v, %v; want an error", got, err)
+	}
+}
+
 func TestReleasedNodeIsAnswered(t *testing.T) {
 	client, _ := follower(t)
 	for _, c := range released {
