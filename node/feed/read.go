@@ -67,8 +67,11 @@ func (r *reader) read(ctx context.Context) error {
 		return nil
 	}
 	r.id.place = nil
-	return r.send(Event{ID: r.id.String(), Type: Complete, Data: []byte("{}")})
+	return r.send(Completed(r.id.String()))
 }
+
+// Completed returns the event that says, at an ID, that all rows were read.
+func Completed(id string) Event { return Event{ID: id, Type: Complete, Data: []byte("{}")} }
 
 // errResting says that there is no copy to read from at the moment.
 var errResting = errors.New("the private copy is being made")

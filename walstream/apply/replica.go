@@ -76,12 +76,15 @@ type Config struct {
 	Logger *slog.Logger // Default: none
 }
 
+// DefaultIdleAfter is the default of [Config.IdleAfter].
+const DefaultIdleAfter = 3 * time.Second
+
 func (c Config) withDefaults() Config {
 	if c.SyncLog == nil {
 		c.SyncLog = func(context.Context) error { return nil }
 	}
 	c.CheckpointFrames = cmp.Or(c.CheckpointFrames, 1000)
-	c.IdleAfter = cmp.Or(max(c.IdleAfter, 0), 3*time.Second)
+	c.IdleAfter = cmp.Or(max(c.IdleAfter, 0), DefaultIdleAfter)
 	c.MaxPause = cmp.Or(max(c.MaxPause, 0), 5*time.Millisecond)
 	c.KeepWAL = cmp.Or(max(c.KeepWAL, 0), sqlitefile.FrameOffset(8*c.CheckpointFrames, c.DB.PageSize()))
 	if c.Checkpointed == nil {

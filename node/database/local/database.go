@@ -69,10 +69,7 @@ type Shared struct {
 
 // A copy is checkpointed when nothing was applied for a while. A change of primary writes to all copies at once, and
 // their checkpoints would keep it from its end: so each copy waits a little longer than the one opened before.
-const (
-	idleAfter = 3 * time.Second
-	idleApart = 10 * time.Millisecond
-)
+const idleApart = 10 * time.Millisecond
 
 // Database is one database on this node: its file, its table of page checksums
 // and what is known of both. One role at a time moves it; the server of pulls
@@ -162,7 +159,7 @@ func (d *Database) Open(ctx context.Context, convert bool) (err error) {
 	replica, err := apply.Open(apply.Config{
 		DB: file, Table: table, SyncLog: d.TXLog.Sync, Logger: d.Logger,
 		StatePath: d.AppliedPath(), FileMode: d.FileMode, FileGroup: d.FileGroup, Checkpointed: d.Progress.Checkpointed,
-		IdleAfter: idleAfter + time.Duration(d.openCount.Load())*idleApart,
+		IdleAfter: apply.DefaultIdleAfter + time.Duration(d.openCount.Load())*idleApart,
 	})
 	if err == nil {
 		err = d.takeDoubt(ctx, replica)

@@ -87,7 +87,7 @@ func (d *delivery) run(ctx context.Context) {
 func (d *delivery) follow(ctx context.Context, at place) error {
 	take := d.taker(ctx, at.begins)
 	if at.complete {
-		if err := take(feed.Event{ID: at.id, Type: feed.Complete, Data: []byte("{}")}); err != nil {
+		if err := take(feed.Completed(at.id)); err != nil {
 			return err
 		}
 	}
