@@ -117,10 +117,10 @@ func TestSnapshotOfLaterVersion(t *testing.T) {
 	n.kill()
 	silent := slog.New(slog.DiscardHandler)
 	self := consensus.Member{ID: n.id, Address: "127.0.0.1:7400", Voter: true}
-	if err := consensus.Recover(filepath.Join(n.dir, "raft"), self, stateOf(`{"version":4,"nodes":["n1"]}`), silent); err != nil {
+	if err := consensus.Recover(filepath.Join(n.dir, "raft"), self, stateOf(`{"version":99,"nodes":["n1"]}`), silent); err != nil {
 		t.Fatal(err)
 	}
-	says := []string{"read snapshot of the cluster's state", "it is of version 4, this program knows 3"}
+	says := []string{"read snapshot of the cluster's state", "it is of version 99, this program knows"}
 	checkUpgrade(t, n.tryStart(), says...)
 	_, err := cluster.OpenRecovery(t.Context(), n.dir, silent)
 	checkUpgrade(t, err, says...)

@@ -20,6 +20,12 @@
 // between the two any more. So if that term is fenced, no primary below the
 // request's epoch can write, and promises to any of them are void.
 //
+// L varies with the [Level], which an [Adapter] chooses. Safety never depends on nodes agreeing about the level:
+//   - Each renewal states its L. The primary credits each response with the L that was granted, and its margin.
+//   - A voter promises no more than its durable record, and a primary asks for no more than its own.
+//   - A restarted voter and a deposed primary wait for the recorded duration.
+//   - A voter lowers its record only after its longer promises and those waits have expired on its own clock.
+//
 // What it does not do: make anything durable. A voter's highest answered epoch
-// has to be on disk before the answer leaves, which is its caller's part.
+// has to be on disk before the answer leaves, which is its caller's part. So is storing the record.
 package lease

@@ -18,13 +18,14 @@ type Holder struct {
 	voters []string                 // of the newest configuration, committed or not
 	sent   map[string]time.Duration // by node: send time of its newest answered renewal
 	ends   map[string]time.Duration // by node: when what it has promised is over, margin taken off
+	grants map[string]Timing        // by node: the timing of the renewal that set its end; none for the archive voter
 	over   bool
 }
 
 // NewHolder returns the holder of an epoch's lease on node self.
 func NewHolder(epoch uint64, self string, timing Timing) *Holder {
 	return &Holder{epoch: epoch, self: self, timing: timing, sent: map[string]time.Duration{},
-		ends: map[string]time.Duration{}}
+		ends: map[string]time.Duration{}, grants: map[string]Timing{}}
 }
 
 // Epoch returns the epoch whose lease it is.
@@ -40,11 +41,18 @@ func (h *Holder) SetVoters(ids []string) {
 	}
 }
 
-// Answered records that a node, voter or not, has promised in answer to a renewal
-// sent at a time. The node itself is asked like any other.
-func (h *Holder) Answered(node string, sent time.Duration) {
+// Answered is [Holder.Granted] for a renewal with the timing that was passed to [NewHolder].
+func (h *Holder) Answered(node string, sent time.Duration) { h.Granted(node, sent, h.timing) }
+
+// Granted records that a node, voter or not, has promised in response to a renewal sent at the given time. The
+// response is credited with the lease and margin of that renewal, whatever the level is by now. An earlier promise
+// that ends later still holds. The node itself is asked like any other.
+func (h *Holder) Granted(node string, sent time.Duration, timing Timing) {
 	h.sent[node] = max(h.sent[node], sent)
-	h.Promised(node, sent+h.timing.Lease-h.timing.Margin)
+	until := sent + timing.Lease - timing.Margin
+	if h.Promised(node, until); h.ends[node] == until {
+		h.grants[node] = timing
+	}
 }
 
 // Promised records until when a voter has promised that goes by other times than these,
@@ -79,10 +87,10 @@ func (h *Holder) Resign() { h.over = true }
 func (h *Holder) Sole() bool { return len(h.voters) == 1 && h.voters[0] == h.self }
 
 // Until returns when the lease ends, which is when the promises of a majority do:
-// Lease − Margin after the send time of the last renewal that it has answered;
-// [Forever] for a sole voter; zero if there is none. At most one voter promises for
-// longer than the others, and no majority is that one alone: so no lease ends later than
-// L from now, and who left something open waits no longer than that ([Voter.Deposed]).
+// Lease − Margin after the send time of a renewal that it has answered; [Forever] for a
+// sole voter; zero if there is none. Only the archive voter promises for longer than this
+// node's own record, and it is no majority alone. So no lease ends later than the recorded
+// duration from now, which is how long [Voter.Deposed] waits.
 func (h *Holder) Until() time.Duration {
 	if h.over || !slices.Contains(h.voters, h.self) {
 		return 0
@@ -103,6 +111,18 @@ func (h *Holder) Until() time.Duration {
 	}
 	slices.Sort(times)
 	return times[len(times)-need]
+}
+
+// Timing returns the timing that belongs to [Holder.Until]: that of the shortest lease among the promises on which
+// the deadline rests. No other primary can start until its margin after the deadline.
+func (h *Holder) Timing() Timing {
+	until, timing, found := h.Until(), h.timing, false
+	for _, v := range h.voters {
+		if t, ok := h.grants[v]; ok && h.ends[v] >= until && (!found || t.Lease < timing.Lease) {
+			timing, found = t, true
+		}
+	}
+	return timing
 }
 
 // Valid tells whether the primary may write at a time.

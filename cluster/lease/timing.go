@@ -6,11 +6,26 @@ import (
 	"time"
 )
 
-// Timing is the one timing table. All nodes of a cluster use the same.
+// Timing is the duration of a lease, with its renewal interval and margin. Nodes need not agree on it: each renewal
+// states its duration.
 type Timing struct {
 	Renewal time.Duration // how often a primary renews. Default 100 ms.
 	Lease   time.Duration // L: how long a promise holds. Default 600 ms.
 	Margin  time.Duration // how long before its end a primary stops. Default 100 ms.
+}
+
+// Shortened returns the timing of a renewal that asked for t and was granted the given lease: t itself unless the
+// lease is shorter, and otherwise the margin and renewal interval of that lease's level.
+func (t Timing) Shortened(lease time.Duration) Timing {
+	if lease >= t.Lease {
+		return t
+	}
+	short := LevelOf(lease).Timing()
+	if lease < short.Lease { // below the lowest level: keep its proportions
+		short.Renewal, short.Margin = lease/6, lease/6
+	}
+	short.Lease = lease
+	return short
 }
 
 // ErrTiming is wrapped by what is said of timings that don't fit together.

@@ -1,22 +1,82 @@
 package lease
 
-import "time"
+import (
+	"maps"
+	"time"
+)
 
 // Voter is the promising side, on every node, on the primary too. It lives as
 // long as its process.
+//
+// Its record is the longest lease that it may promise. The record is on disk before the first such promise, because
+// a restarted voter has forgotten its promises and waits for that long instead. The caller stores the record: see
+// [Voter.NextRecord].
 type Voter struct {
-	timing    Timing
+	timing    Timing        // as configured: the record is never below its lease
 	promised  uint64        // highest epoch of a position request it agreed to answer
 	started   time.Duration // of the process
-	held      time.Duration // end of the last promise
+	held      time.Duration // end of the last promise or of the startup wait
 	fenced    uint64        // highest term known to be fenced
 	primaryIn uint64        // this node's own term while it may write; 0: none
+
+	record time.Duration                   // the longest lease that it may promise now
+	needed map[time.Duration]time.Duration // by lease duration: until when the record should cover it
 }
 
 // NewVoter returns the voter of a process started at a time. promised is the
 // highest epoch that it ever answered, kept on disk.
 func NewVoter(timing Timing, promised uint64, started time.Duration) *Voter {
-	return &Voter{timing: timing, promised: promised, started: started, held: started}
+	return &Voter{timing: timing, promised: promised, started: started, held: started + timing.Lease,
+		record: timing.Lease, needed: map[time.Duration]time.Duration{}}
+}
+
+// Restore sets the record that the process found on disk, and extends the startup wait to it. Call it before any
+// other method.
+func (v *Voter) Restore(record time.Duration) {
+	v.Recorded(record)
+	v.hold(v.started, v.record)
+}
+
+// Record returns the longest lease that the voter may promise now.
+func (v *Voter) Record() time.Duration { return v.record }
+
+// Limit returns how much of a lease the record covers, and notes that the record should cover all of it. A voter
+// calls it for each renewal that it receives. A primary calls it on its own voter for each renewal that it sends and
+// asks for no more, so that [Voter.Deposed] and a restart outlast its lease.
+func (v *Voter) Limit(now, lease time.Duration) time.Duration {
+	covered := min(lease, v.record)
+	v.need(now, lease)
+	v.need(now, covered)
+	return covered
+}
+
+// NextRecord returns the record that the disk should hold: at least floor, and enough for every promise, request
+// and wait that has not expired. A lower record takes effect immediately, before it is stored. A higher one takes
+// effect when the caller has stored it and calls [Voter.Recorded]. Only one write may be in progress at a time.
+func (v *Voter) NextRecord(now, floor time.Duration) time.Duration {
+	maps.DeleteFunc(v.needed, func(_, until time.Duration) bool { return now >= until })
+	next := max(v.timing.Lease, floor)
+	for lease := range v.needed {
+		next = max(next, lease)
+	}
+	v.record = min(v.record, next)
+	return next
+}
+
+// Recorded reports that the result of the last [Voter.NextRecord] is durable.
+func (v *Voter) Recorded(record time.Duration) { v.record = max(v.timing.Lease, record) }
+
+// need keeps the record from falling below a lease that starts now, until that lease has expired.
+func (v *Voter) need(now, lease time.Duration) {
+	if lease > v.timing.Lease {
+		v.needed[lease] = max(v.needed[lease], now+lease)
+	}
+}
+
+// hold delays answers to candidates for the duration of a lease that starts now.
+func (v *Voter) hold(now, lease time.Duration) {
+	v.held = max(v.held, now+lease)
+	v.need(now, lease)
 }
 
 // Promised returns the highest epoch that it answered: nothing of a lower epoch
@@ -25,12 +85,12 @@ func (v *Voter) Promised() uint64 { return v.promised }
 
 // Renew answers a primary's renewal and reports whether it promises. It does not
 // promise to a lower epoch than it has answered, to one that is fenced, nor for
-// longer than it would wait itself after a restart (the primary's lease).
+// longer than its record, which is how long it would wait after a restart.
 func (v *Voter) Renew(now time.Duration, epoch uint64, lease time.Duration) bool {
-	if epoch < v.promised || epoch <= v.fenced || lease > v.timing.Lease {
+	if epoch < v.promised || epoch <= v.fenced || lease > v.record {
 		return false
 	}
-	v.held = max(v.held, now+v.timing.Lease)
+	v.hold(now, max(lease, v.timing.Lease))
 	return true
 }
 
@@ -39,10 +99,10 @@ func (v *Voter) Renew(now time.Duration, epoch uint64, lease time.Duration) bool
 func (v *Voter) BecomePrimary(epoch uint64) { v.primaryIn = epoch }
 
 // Deposed says that this node's term is over although not all is fenced: it
-// waits like any voter.
+// waits for its recorded duration, which outlasts every lease that it has asked for.
 func (v *Voter) Deposed(now time.Duration) {
 	v.primaryIn = 0
-	v.held = max(v.held, now+v.timing.Lease)
+	v.hold(now, v.record)
 }
 
 // Fenced records the primary's word that it can't write any more in an epoch, nor
@@ -75,9 +135,8 @@ func (v *Voter) Ask(now time.Duration, epoch, term uint64) Decision {
 	if v.primaryIn != 0 {
 		return Decision{Wait: v.timing.Renewal}
 	}
-	end := max(v.held, v.started+v.timing.Lease)
-	if v.fenced < term && now < end {
-		return Decision{Wait: end - now}
+	if v.fenced < term && now < v.held {
+		return Decision{Wait: v.held - now}
 	}
 	v.promised = epoch
 	return Decision{Answer: true}

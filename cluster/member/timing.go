@@ -8,20 +8,44 @@ import (
 	"github.com/lsnode/lsnode/cluster/lease"
 )
 
-// Timing is all that decides how fast a cluster fails over, set together. All
-// nodes of a cluster use the same.
+// Timing is all that decides how fast a cluster fails over, set together.
 type Timing struct {
 	lease.Timing
 	// Raft is the heartbeat and election timeout of Raft. Default 400 ms.
 	Raft time.Duration
 	// Archive is how long the archive's promises hold, where it votes.
 	Archive archivevoter.Timing
+	// Auto makes the node follow the cluster's timing level, which replaces all values but Archive above
+	// [lease.LevelLAN]. Otherwise the values are fixed.
+	Auto bool
 }
 
-// TimingLAN is the default: for hosts a few milliseconds apart.
+// Level returns the level that the lease corresponds to.
+func (t Timing) Level() lease.Level { return lease.LevelOf(t.Lease) }
+
+// At returns the values of a node that is configured with t while the cluster is at the given level.
+func (t Timing) At(level lease.Level) Timing {
+	if !t.Auto || level <= lease.LevelLAN {
+		return t
+	}
+	t.Timing, t.Raft = level.Timing(), TimingWAN().Raft
+	if level == lease.LevelMedium {
+		t.Raft = 1500 * time.Millisecond
+	}
+	return t
+}
+
+// TimingAuto starts with the values of [TimingLAN] and adapts them, up to those of [TimingWAN].
+func TimingAuto() Timing {
+	t := TimingLAN()
+	t.Auto = true
+	return t
+}
+
+// TimingLAN is for hosts a few milliseconds apart.
 func TimingLAN() Timing {
 	return Timing{
-		Timing: lease.Timing{Renewal: 100 * time.Millisecond, Lease: 600 * time.Millisecond, Margin: 100 * time.Millisecond},
+		Timing: lease.LevelLAN.Timing(),
 		Raft:   400 * time.Millisecond,
 	}
 }
@@ -29,20 +53,22 @@ func TimingLAN() Timing {
 // TimingWAN is for hosts up to a few hundred milliseconds apart.
 func TimingWAN() Timing {
 	return Timing{
-		Timing: lease.Timing{Renewal: 500 * time.Millisecond, Lease: 4 * time.Second, Margin: 500 * time.Millisecond},
+		Timing: lease.LevelWAN.Timing(),
 		Raft:   2 * time.Second,
 	}
 }
 
-// ParseTiming returns the timing of a profile: "lan" (also "") or "wan".
+// ParseTiming returns the timing of a profile: "auto", "lan" (also "") or "wan".
 func ParseTiming(profile string) (Timing, error) {
 	switch profile {
+	case "auto":
+		return TimingAuto(), nil
 	case "", "lan":
 		return TimingLAN(), nil
 	case "wan":
 		return TimingWAN(), nil
 	}
-	return Timing{}, fmt.Errorf("parse timing %q: it is lan or wan", profile)
+	return Timing{}, fmt.Errorf("parse timing %q: it is auto, lan or wan", profile)
 }
 
 // StartTogether is how much earlier than the node that was primary others may start after all were

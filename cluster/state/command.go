@@ -68,6 +68,8 @@ type Command struct {
 	MakeVoter      *MakeVoter      `json:"makeVoter,omitempty"`
 
 	Sent *Sent `json:"sent,omitempty"`
+
+	SetTiming *TimingChange `json:"setTiming,omitempty"`
 }
 
 // Init names a new cluster. Repeated with the same ID it does nothing.
@@ -238,6 +240,8 @@ func (s *State) apply(c Command) error {
 		return s.makeVoter(*c.MakeVoter)
 	case c.Sent != nil:
 		return s.noteSent(*c.Sent)
+	case c.SetTiming != nil:
+		return s.setTiming(*c.SetTiming)
 	}
 	return fmt.Errorf("apply command: %w: it is empty", ErrInvalid)
 }

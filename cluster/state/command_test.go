@@ -242,8 +242,8 @@ func TestSnapshotRoundTrip(t *testing.T) {
 	if err != nil || fmt.Sprint(back) != fmt.Sprint(s) {
 		t.Errorf("got  %v, %v\nwant %v", back, err, s)
 	}
-	for _, later := range []string{`{"version":4}`, `{"version":4,"nodes":["n1"]}`} {
-		if _, err := Decode([]byte(later)); !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "version 4, this program knows 3") {
+	for _, later := range []string{`{"version":99}`, `{"version":99,"nodes":["n1"]}`} {
+		if _, err := Decode([]byte(later)); !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "version 99, this program knows") {
 			t.Errorf("a later version: %v", err)
 		}
 	}

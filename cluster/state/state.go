@@ -10,12 +10,13 @@ import (
 )
 
 // Version is the version of the state as it is kept in Raft's snapshots, unless there is in it
-// what an older program would leave out: tasks, which would run again, or places of receivers, which
-// would miss changes. A state of a higher version than versionSent is refused.
+// what an older program would leave out: tasks, which would run again, places of receivers, which
+// would miss changes, or a timing level. A state of a higher version than versionTiming is refused.
 const (
-	Version      = 1
-	versionTasks = 2
-	versionSent  = 3
+	Version       = 1
+	versionTasks  = 2
+	versionSent   = 3
+	versionTiming = 4
 )
 
 // State is everything that Raft replicates. A State that was handed out is never
@@ -69,6 +70,9 @@ type State struct {
 
 	// Sent is how far changed rows were sent: the ID of the last change that was taken, by [SentKey].
 	Sent map[string]string `json:"sent,omitempty"`
+
+	// TimingChanges are the newest changes of the timing level, oldest first. The last one is in force.
+	TimingChanges []TimingChange `json:"timingChanges,omitempty"`
 }
 
 // Node is a member, dead or alive.
@@ -140,6 +144,9 @@ func (s *State) Encode() ([]byte, error) {
 	if len(s.Sent) > 0 {
 		kept.Version = versionSent
 	}
+	if len(s.TimingChanges) > 0 {
+		kept.Version = versionTiming
+	}
 	b, err := json.Marshal(&kept)
 	if err != nil {
 		return nil, fmt.Errorf("encode cluster state: %w", err)
@@ -156,9 +163,9 @@ func Decode(b []byte) (*State, error) {
 		return nil, fmt.Errorf("decode cluster state: %w", err)
 	}
 	switch v := version.Version; {
-	case v > versionSent:
+	case v > versionTiming:
 		return nil, fmt.Errorf("decode cluster state: %w: it is of version %d, this program knows %d", ErrVersion, v,
-			versionSent)
+			versionTiming)
 	case v < 1:
 		return nil, fmt.Errorf("decode cluster state: %w: version %d", ErrInvalid, v)
 	}
