@@ -74,7 +74,7 @@ func (d *candidate) plan(ctx context.Context) (targets map[string]promote.Target
 	}
 	d.record.Answered, d.record.Candidates = state.Wall(time.Now()), d.candidates(answers)
 	in := promote.Input{Self: d.c.Self(), Voters: d.voters, Databases: d.c.State().Databases, Line: d.line,
-		Answers: answers, Chosen: d.chosen, Excluded: append(d.c.barred(d.voters), d.c.failed()...)}
+		Answers: answers, Chosen: d.chosen, Former: d.was.Node, Excluded: append(d.c.barred(d.voters), d.c.failed()...)}
 	for {
 		p, err := promote.Choose(in)
 		if err != nil {
@@ -107,7 +107,7 @@ type handOver struct {
 }
 
 // failed returns the nodes to which this one has handed a candidacy over lately and that have not
-// become primary. Something keeps them from it, such as a full disk, whatever their logs have.
+// become primary. Something keeps them from it, such as a damaged file, whatever their logs have.
 func (c *Cluster) failed() (nodes []string) {
 	terms := c.State().History
 	for id, h := range c.tried {
@@ -259,8 +259,8 @@ func (c *Cluster) answerPosition(ctx context.Context, r positionRequest, alone b
 	if err != nil {
 		return promote.Answer{}, fmt.Errorf("answer position in epoch %d: %w", r.Epoch, err)
 	}
-	return promote.Answer{Node: c.Self(), Positions: positions, NoPromote: data.NoPromote(), Priority: c.config.Priority},
-		nil
+	return promote.Answer{Node: c.Self(), Positions: positions, NoPromote: data.NoPromote(), Priority: c.config.Priority,
+		Full: c.diskFull()}, nil
 }
 
 // candidates returns where the voters stand that have answered, as it is

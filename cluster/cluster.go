@@ -101,6 +101,7 @@ func Open(ctx context.Context, config Config) (_ *Cluster, err error) {
 	}
 	c.succession = succession.New(c.Member, succession.Config{
 		Timing: config.Timing, Priority: config.Priority, Abstains: c.abstains, Archive: c.archive, Logger: config.Logger,
+		Full: c.diskFull,
 	})
 	c.joining = joining.New(c.Member, joining.Config{
 		DataDir: config.DataDir, Node: c.record(), Identity: c.identity, Keys: c.Keys, Promised: c.voter.Promised,
@@ -194,6 +195,12 @@ func (c *Cluster) currentData() Data {
 func (c *Cluster) abstains() bool {
 	data := c.currentData()
 	return data == nil || data.NoPromote()
+}
+
+// diskFull reports whether a disk of this node is known to be full.
+func (c *Cluster) diskFull() bool {
+	data, ok := c.currentData().(DiskData)
+	return ok && data.DiskFull()
 }
 
 func (c *Cluster) setTerm(t *primary) {

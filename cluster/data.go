@@ -64,6 +64,13 @@ type Data interface {
 	NoPromote() bool
 }
 
+// DiskData is optionally implemented by a [Data] that knows how much room its disks have.
+type DiskData interface {
+	// DiskFull reports whether a disk that holds the data directory or a database is full. Elections wait for
+	// it, so it must return promptly even if a disk hangs.
+	DiskFull() bool
+}
+
 // PrimaryTerm is a primary's time in one epoch.
 type PrimaryTerm struct {
 	Epoch uint64

@@ -118,6 +118,7 @@ type memData struct {
 	promised  uint64          // nothing lower is accepted; guarded by mu
 	caughtUp  map[string]bool // what members have said; guarded by mu
 	noPromote bool            // guarded by mu
+	full      bool            // a disk is full; guarded by mu
 	advanced  int             // how often Advance was called; guarded by mu
 	advancing func()          // called with it; guarded by mu
 	zombie    bool            // the application goes on after lsnode: RunPrimary can't fence; guarded by mu
@@ -468,6 +469,12 @@ func (m *memData) NoPromote() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.noPromote
+}
+
+func (m *memData) DiskFull() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.full
 }
 
 var _ cluster.Data = (*memData)(nil)

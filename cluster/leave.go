@@ -4,8 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
+	"github.com/lsnode/lsnode/cluster/consensus"
 	"github.com/lsnode/lsnode/cluster/member"
+	"github.com/lsnode/lsnode/cluster/promote"
 )
 
 // Remove takes a member out, by name or ID, at the primary, committed on return.
@@ -35,7 +38,7 @@ func (c *Cluster) Leave(ctx context.Context) error {
 		defer stay() // it has left, or could not
 	}
 	if c.State().Primary.Node == c.Self() {
-		if err := c.Switchover(ctx, ""); err != nil && !errors.Is(err, member.ErrNoPrimary) {
+		if err := c.StepDown(ctx); err != nil && !errors.Is(err, member.ErrNoPrimary) {
 			return fmt.Errorf("leave cluster: %w", err)
 		}
 	}
@@ -55,10 +58,7 @@ func (c *Cluster) addHeir(ctx context.Context) (stay func(), err error) {
 	}
 	stay = t.voters.Leave()
 	errs := []error{member.ErrSoleVoter}
-	for _, m := range c.Raft.Configuration() {
-		if n := c.State().Nodes[m.ID]; m.ID == c.Self() || n.Nonvoter || n.NoPromote {
-			continue
-		}
+	for _, m := range c.heirs(ctx) {
 		err := t.voters.AwaitCaughtUp(ctx, func() error { return t.voters.AddVoter(ctx, m) })
 		if err == nil {
 			return stay, nil
@@ -67,6 +67,23 @@ func (c *Cluster) addHeir(ctx context.Context) (stay func(), err error) {
 	}
 	stay()
 	return nil, errors.Join(errs...)
+}
+
+// heirs returns the other members that may become voter and primary, the best first.
+func (c *Cluster) heirs(ctx context.Context) (heirs []consensus.Member) {
+	nodes := c.State().Nodes
+	var ids []string
+	for _, m := range c.Raft.Configuration() {
+		if n := nodes[m.ID]; m.ID != c.Self() && !n.Nonvoter && !n.NoPromote {
+			heirs, ids = append(heirs, m), append(ids, m.ID)
+		}
+	}
+	fitness := c.succession.Survey(ctx, ids)
+	merit := func(m consensus.Member) promote.Merit {
+		return promote.Merit{Full: fitness[m.ID].Full, Priority: nodes[m.ID].Priority}
+	}
+	slices.SortStableFunc(heirs, func(a, b consensus.Member) int { return merit(b).Compare(merit(a)) })
+	return heirs
 }
 
 // expel removes a member, at the primary.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
@@ -21,8 +20,23 @@ const preferredWithin = 2 * time.Second
 // Switchover makes another voter primary without losing a commit: the one of a
 // name or ID, or with "" the one with the highest priority of those that keep up.
 // It may be called on any node. It returns when the other is primary. The old one
-// goes on if it could not hand over.
+// goes on if it could not hand over. A node whose disk is full is refused while the primary or another
+// eligible voter has room.
 func (c *Cluster) Switchover(ctx context.Context, to string) error {
+	return c.requestSwitchover(ctx, to, c.switchover)
+}
+
+// StepDown is [Cluster.Switchover] to the best voter, for a primary that is about to stop or leave. Such a primary
+// is not eligible itself, so it hands over to a voter whose disk is full if no other voter has room.
+func (c *Cluster) StepDown(ctx context.Context) error {
+	return c.requestSwitchover(ctx, "", func(ctx context.Context, _ member.IDRequest) (member.Empty, error) {
+		return c.switchTo(ctx, "", true)
+	})
+}
+
+// requestSwitchover calls local if this node leads, and otherwise forwards the request to the leader.
+func (c *Cluster) requestSwitchover(ctx context.Context, to string,
+	local func(context.Context, member.IDRequest) (member.Empty, error)) error {
 	target := ""
 	if to != "" {
 		n, ok := c.State().Find(to)
@@ -39,7 +53,7 @@ func (c *Cluster) Switchover(ctx context.Context, to string) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	if _, err := member.AtLeader(ctx, c.Member, "", methodSwitchover, member.IDRequest{ID: target},
-		c.switchover); err != nil {
+		local); err != nil {
 		return err
 	}
 	return c.awaitSuccessor(ctx, before.Epoch, target)
@@ -61,14 +75,20 @@ func (c *Cluster) awaitSuccessor(ctx context.Context, epoch uint64, target strin
 
 // switchover hands over, at the primary.
 func (c *Cluster) switchover(ctx context.Context, r member.IDRequest) (member.Empty, error) {
+	return c.switchTo(ctx, r.ID, false)
+}
+
+// switchTo hands over to the wanted node, or with "" to the best one. leaving means that this node does not stay.
+func (c *Cluster) switchTo(ctx context.Context, wanted string, leaving bool) (member.Empty, error) {
 	term, err := c.currentTerm()
 	if err != nil {
 		return member.Empty{}, fmt.Errorf("switch over: %w", err)
 	}
-	target := ""
+	target, search := "", &successorSearch{term: term, leaving: leaving, full: map[string]bool{}}
 	patient := time.Now().Add(c.config.Timing.Lease + preferredWithin)
 	err = term.voters.AwaitCaughtUp(ctx, func() error {
-		target, err = term.successor(r.ID, time.Now().Before(patient))
+		search.survey(ctx)
+		target, err = search.choose(wanted, time.Now().Before(patient))
 		return err
 	})
 	if err != nil {
@@ -104,61 +124,6 @@ func (c *Cluster) prepareHeir(ctx context.Context, target string) {
 	if err := c.Call(ctx, target, methodPrepare, member.Empty{}, nil); err != nil {
 		c.logger.Debug("have a node prepare to be primary", "node", c.NameOf(target), "error", err)
 	}
-}
-
-// successor checks the node that is wanted, or picks one. If patient it picks none of a
-// lower priority than one that answers and only lacks something: a new primary hears of
-// its followers one after the other.
-func (t *primary) successor(wanted string, patient bool) (string, error) {
-	voters := t.c.VotingHosts()
-	if wanted == t.c.Self() {
-		return "", fmt.Errorf("node %s: %w already", t.c.NameOf(wanted), member.ErrIsPrimary)
-	}
-	if wanted != "" {
-		return wanted, t.fit(wanted, voters)
-	}
-	nodes := t.c.State().Nodes
-	slices.SortStableFunc(voters, func(a, b string) int { return nodes[b].Priority - nodes[a].Priority })
-	var errs []error
-	var late []string
-	for _, v := range voters {
-		if v == t.c.Self() {
-			continue
-		}
-		if patient && len(late) > 0 && nodes[late[0]].Priority > nodes[v].Priority {
-			break
-		}
-		err := t.fit(v, voters)
-		if err == nil {
-			return v, nil
-		}
-		errs = append(errs, err)
-		if errors.Is(err, member.ErrNotCaughtUp) {
-			late = append(late, v)
-		}
-	}
-	if len(errs) == 0 {
-		return "", member.ErrSoleVoter
-	}
-	return "", errors.Join(errs...)
-}
-
-func (t *primary) fit(node string, voters []string) error {
-	name := t.c.NameOf(node)
-	switch {
-	case t.c.State().IsWitness(node):
-		return fmt.Errorf("node %s: %w: it is a witness, which keeps no databases and is never primary", name,
-			member.ErrInvalid)
-	case t.c.State().Nodes[node].NoPromote:
-		return fmt.Errorf("node %s: %w: it runs with --no-promote", name, member.ErrInvalid)
-	case !slices.Contains(voters, node):
-		return fmt.Errorf("node %s: %w", name, member.ErrNotVoter)
-	case !t.keeper.Fresh(node):
-		return fmt.Errorf("node %s: %w", name, member.ErrUnreachable)
-	case !t.data.CaughtUp(node):
-		return fmt.Errorf("node %s: %w", name, member.ErrNotCaughtUp)
-	}
-	return nil
 }
 
 // errReplica is returned for a read replica, whose promise would count for nothing.

@@ -207,7 +207,13 @@ func (n *Node) NoPromote() bool {
 	return n.cfg.NoPromote || !n.cluster.SoleVoter() && n.disks.Err() != nil
 }
 
-var _ cluster.Data = (*Node)(nil)
+// DiskFull implements [cluster.DiskData].
+func (n *Node) DiskFull() bool { return n.disks.Full() }
+
+var (
+	_ cluster.Data     = (*Node)(nil)
+	_ cluster.DiskData = (*Node)(nil)
+)
 
 // Follow implements [cluster.Data].
 func (n *Node) Follow(ctx context.Context, t cluster.Term) error {

@@ -90,7 +90,7 @@ func (n *Node) handOverToAny() error {
 	defer cancel()
 	wait := backoff.First
 	for began := time.Now(); ; wait = backoff.Wait(ctx, wait) {
-		err := n.cluster.Switchover(ctx, "")
+		err := n.cluster.StepDown(ctx)
 		alone := errors.Is(err, cluster.ErrUnreachable) && !errors.Is(err, cluster.ErrNotCaughtUp) &&
 			time.Since(began) > stopAlone
 		if err == nil || alone || ctx.Err() != nil || n.cluster.Role() != cluster.RolePrimary {

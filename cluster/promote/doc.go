@@ -13,4 +13,5 @@
 //     data.
 //   - Wishes (priority, no promotion) choose among nodes that have everything;
 //     they never choose a position.
+//   - A node whose disk is full hands over to any eligible node that has room ([Merit]).
 package promote

@@ -24,6 +24,7 @@ type Answer struct {
 	Positions map[string]state.Position `json:"positions,omitempty"` // durable, cut back to the line
 	NoPromote bool                      `json:"noPromote,omitempty"` // it abstains from being primary
 	Priority  int                       `json:"priority,omitempty"`  // breaks ties: the higher one first
+	Full      bool                      `json:"full,omitempty"`      // see [Merit]
 }
 
 // Target is what a database has to stand at before its term begins.
@@ -52,6 +53,9 @@ type Input struct {
 	// Chosen says that the primary before has handed over to this node on purpose:
 	// a higher priority is no reason then to hand over to another one.
 	Chosen bool
+	// Former is the ID of the previous primary. If it has handed over on purpose, it is not eligible in place
+	// of a node whose disk is full: it may be stopping.
+	Former string
 	// Excluded are nodes that it can't hand over to: it was tried.
 	Excluded []string
 }
@@ -133,11 +137,12 @@ func (in Input) holders(db string, p state.Position, answers []Answer) []string 
 	return out
 }
 
-// better returns a node that should be candidate instead, and why. Unless this
-// node abstains it has to stand at every target, so that the next candidate has
-// no reason to hand back.
+// better returns a node that should be candidate instead, and why. Unless this node abstains or its disk is
+// full, the other node has to be at every target, so that the next candidate has no reason to hand back.
 func (in Input) better(self Answer, answers []Answer, targets map[string]Target) (string, string) {
-	var others []Answer // the one that lacks least first, then the highest priority
+	merit := func(a Answer) Merit { return Merit{Full: a.Full, Behind: in.lacks(a, targets), Priority: a.Priority} }
+	own := merit(self)
+	var others []Answer // the best first
 	for _, a := range answers {
 		if a.Node != in.Self && !a.NoPromote && !slices.Contains(in.Excluded, a.Node) {
 			others = append(others, a)
@@ -146,18 +151,22 @@ func (in Input) better(self Answer, answers []Answer, targets map[string]Target)
 	if len(others) == 0 {
 		return "", ""
 	}
-	slices.SortStableFunc(others, func(a, b Answer) int {
-		return cmp.Or(cmp.Compare(in.lacks(a, targets), in.lacks(b, targets)), cmp.Compare(b.Priority, a.Priority))
+	slices.SortStableFunc(others, func(a, b Answer) int { return merit(b).Compare(merit(a)) })
+	first, best := others[0].Node, merit(others[0])
+	withRoom := slices.IndexFunc(others, func(a Answer) bool {
+		return own.YieldsTo(merit(a)) && !(in.Chosen && a.Node == in.Former)
 	})
-	first := others[0]
-	complete := in.lacks(first, targets) == 0
 	switch {
 	case self.NoPromote:
-		return first.Node, "this node abstains from being primary"
-	case complete && in.seeds(self, targets):
-		return first.Node, "this node would have to fetch a whole database and that one has everything"
-	case complete && !in.Chosen && in.lacks(self, targets) == 0 && first.Priority > self.Priority:
-		return first.Node, "that node has everything too and a higher priority"
+		return first, "this node abstains from being primary"
+	case withRoom >= 0:
+		return others[withRoom].Node, "a disk of this node is full and that node has room"
+	case best.Behind > 0 || best.YieldsTo(own):
+		return "", ""
+	case in.seeds(self, targets):
+		return first, "this node would have to fetch a whole database and that one has everything"
+	case !in.Chosen && own.Behind == 0 && best.Compare(own) > 0:
+		return first, "that node has everything too and a higher priority"
 	}
 	return "", ""
 }

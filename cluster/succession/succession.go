@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -52,6 +53,7 @@ type Config struct {
 	Timing   member.Timing
 	Priority int
 	Abstains func() bool // whether the databases don't want this node to be primary now
+	Full     func() bool // whether a disk of this node is full; nil: never
 	Archive  Archive
 	Logger   *slog.Logger
 }
@@ -194,6 +196,7 @@ func (s *Succession) judgeQuiet(voters []string, answers []quietAnswer) (rank in
 func (s *Succession) Fitness() Fitness {
 	return Fitness{
 		LastIndex: s.member.Raft.LastIndex(), Priority: s.config.Priority,
+		Full: s.config.Full != nil && s.config.Full(),
 		Abstains: s.config.Abstains() || !s.member.IsVoter(s.member.Self()) ||
 			!s.member.State().MayBePrimary(s.member.Self()),
 	}
@@ -219,38 +222,37 @@ func (s *Succession) Willing(ctx context.Context, id string) bool {
 
 // Fittest returns the other voters that keep databases and answer, the fittest first.
 func (s *Succession) Fittest(ctx context.Context) []string {
+	others := slices.DeleteFunc(slices.Clone(s.member.State().Keepers(s.member.Voters())),
+		func(id string) bool { return id == s.member.Self() })
+	fitness := s.Survey(ctx, others)
+	return slices.SortedFunc(maps.Keys(fitness), func(a, b string) int {
+		return cmp.Or(fitness[b].compare(fitness[a]), cmp.Compare(a, b))
+	})
+}
+
+// Survey queries the fitness of other members concurrently, and returns it by ID. A member that does not respond
+// within a lease is left out.
+func (s *Succession) Survey(ctx context.Context, ids []string) map[string]Fitness {
 	ctx, cancel := context.WithTimeout(ctx, s.config.Timing.Lease)
 	defer cancel()
-	type heir struct {
-		id string
-		quietAnswer
-	}
 	var (
 		mu     sync.Mutex
-		heirs  []heir
 		asking sync.WaitGroup
 	)
-	for _, id := range s.member.State().Keepers(s.member.Voters()) {
-		if id == s.member.Self() {
-			continue
-		}
+	fitness := map[string]Fitness{}
+	for _, id := range ids {
 		asking.Go(func() {
-			h := heir{id: id}
-			if err := s.member.Call(ctx, id, methodQuiet, member.Empty{}, &h.quietAnswer); err != nil {
+			var answer quietAnswer
+			if err := s.member.Call(ctx, id, methodQuiet, member.Empty{}, &answer); err != nil {
 				return
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			heirs = append(heirs, h)
+			fitness[id] = answer.Fitness
 		})
 	}
 	asking.Wait()
-	slices.SortFunc(heirs, func(a, b heir) int { return cmp.Or(b.compare(a.Fitness), cmp.Compare(a.id, b.id)) })
-	ids := make([]string, len(heirs))
-	for i, h := range heirs {
-		ids[i] = h.id
-	}
-	return ids
+	return fitness
 }
 
 // Answer sets what this node answers those who hear no primary.

@@ -54,5 +54,11 @@ func (s *Set) Dirs() []string {
 	for _, d := range s.All() {
 		dirs = append(dirs, filepath.Dir(d.Path))
 	}
+	// The first election after a start may come before any database is opened.
+	for _, name := range s.Names() {
+		if path, ok := s.Registry.Where(name); ok && s.Known(name) == nil {
+			dirs = append(dirs, filepath.Dir(path))
+		}
+	}
 	return dirs
 }

@@ -30,6 +30,8 @@ const (
 	hangs = 10 * time.Second
 	// moment is how long disks are waited for that answer.
 	moment = 200 * time.Millisecond
+	// measureWait is how long an election waits for the free space to be measured.
+	measureWait = 20 * time.Millisecond
 )
 
 // Disks are the file systems that a node writes to. Safe for concurrent use.
@@ -39,6 +41,9 @@ type Disks struct {
 
 	mu    sync.Mutex
 	tries map[uint64]*trial // by device, the last one of each; guarded by mu
+
+	measuring chan struct{} // closed when the running measurement ends; nil: none runs; guarded by mu
+	full      bool          // result of the last measurement; guarded by mu
 }
 
 // trial is one try of a file system.
@@ -57,6 +62,7 @@ func New(dirs func() []string) *Disks { return &Disks{dirs: dirs, try: try} }
 func (d *Disks) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		d.look()
+		d.Full() // keeps the result that a slow measurement falls back on recent
 		backoff.SleepAligned(ctx, Every)
 	}
 	return nil
@@ -131,6 +137,33 @@ func (d *Disks) Status() (all []api.Disk) {
 		all = append(all, one)
 	}
 	return all
+}
+
+// Full reports whether any of the file systems is full, by the threshold that status uses ([api.Disk.Full]). If
+// measuring takes too long, because a disk hangs, it returns the result of the previous measurement.
+func (d *Disks) Full() bool {
+	d.mu.Lock()
+	if d.measuring == nil {
+		d.measuring = make(chan struct{})
+		go d.measure() // ends when the disks respond
+	}
+	measured := d.measuring
+	d.mu.Unlock()
+	select {
+	case <-measured:
+	case <-time.After(measureWait):
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.full
+}
+
+func (d *Disks) measure() {
+	full := slices.ContainsFunc(d.Status(), api.Disk.Full)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	close(d.measuring)
+	d.full, d.measuring = full, nil
 }
 
 func (t *trial) ended() bool {

@@ -74,3 +74,29 @@ func TestReadOnly(t *testing.T) {
 		}
 	}
 }
+
+// Full follows the free space of every file system, and does not wait for a measurement that hangs.
+func TestFull(t *testing.T) {
+	dir := t.TempDir()
+	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=4m"); err != nil {
+		t.Skipf("mount a small file system: %v", err)
+	}
+	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
+	synctest.Test(t, func(t *testing.T) { // the clock stands still during system calls
+		responds := make(chan struct{}, 1)
+		d := New(func() []string { <-responds; return []string{"/", dir} })
+		for _, used := range []int{0, 4 << 20, 0, 4 << 20} {
+			if err := os.WriteFile(filepath.Join(dir, "filler"), make([]byte, used), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			responds <- struct{}{}
+			if got := d.Full(); got != (used > 0) {
+				t.Errorf("with %d bytes used: full is %t", used, got)
+			}
+		}
+		if !d.Full() {
+			t.Error("a hanging measurement does not return the previous result")
+		}
+		close(responds)
+	})
+}

@@ -1,0 +1,115 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/lsnode/lsnode/cluster/member"
+	"github.com/lsnode/lsnode/cluster/promote"
+)
+
+// successorSearch selects the target of one switchover, on the primary.
+type successorSearch struct {
+	term    *primary
+	leaving bool            // the primary stops or leaves, so it is not eligible
+	full    map[string]bool // by ID, for each voter that was queried: whether a disk of it is full
+}
+
+// survey queries each reachable voter for its disks, once per search. A voter that does not respond counts as having
+// room; if it is chosen and its disk is full, it hands over as candidate.
+func (s *successorSearch) survey(ctx context.Context) {
+	c := s.term.c
+	var pending []string
+	for _, v := range c.VotingHosts() {
+		switch _, queried := s.full[v]; {
+		case queried:
+		case v == c.Self():
+			s.full[v] = c.diskFull()
+		case s.term.keeper.Fresh(v):
+			pending = append(pending, v)
+		}
+	}
+	fitness := c.succession.Survey(ctx, pending)
+	for _, v := range pending {
+		s.full[v] = fitness[v].Full
+	}
+}
+
+func (s *successorSearch) merit(node string) promote.Merit {
+	return promote.Merit{Full: s.full[node], Priority: s.term.c.State().Nodes[node].Priority}
+}
+
+// choose checks the wanted node, or with "" picks the best one. If patient, it picks no node that ranks below one
+// which responds and has not caught up yet: a new primary hears from its followers one after the other.
+func (s *successorSearch) choose(wanted string, patient bool) (string, error) {
+	c := s.term.c
+	voters := c.VotingHosts()
+	if wanted == c.Self() {
+		return "", fmt.Errorf("node %s: %w already", c.NameOf(wanted), member.ErrIsPrimary)
+	}
+	if wanted != "" {
+		return wanted, s.check(wanted, voters)
+	}
+	slices.SortStableFunc(voters, func(a, b string) int { return s.merit(b).Compare(s.merit(a)) })
+	var errs []error
+	var late []string
+	for _, v := range voters {
+		if v == c.Self() {
+			continue
+		}
+		if patient && len(late) > 0 && s.merit(late[0]).Compare(s.merit(v)) > 0 {
+			break
+		}
+		err := s.check(v, voters)
+		if err == nil {
+			return v, nil
+		}
+		errs = append(errs, err)
+		if errors.Is(err, member.ErrNotCaughtUp) {
+			late = append(late, v)
+		}
+	}
+	if len(errs) == 0 {
+		return "", member.ErrSoleVoter
+	}
+	return "", errors.Join(errs...)
+}
+
+// check returns an error if a node is not eligible, or has to yield to an eligible node that has room.
+func (s *successorSearch) check(node string, voters []string) error {
+	c := s.term.c
+	if err := s.term.fit(node, voters); err != nil {
+		return err
+	}
+	for _, v := range voters {
+		if !s.merit(node).YieldsTo(s.merit(v)) {
+			continue
+		}
+		if v == c.Self() && !s.leaving || v != c.Self() && s.term.fit(v, voters) == nil {
+			return fmt.Errorf("node %s: %w: a disk there is full and %s has room: free some space first",
+				c.NameOf(node), member.ErrInvalid, c.NameOf(v))
+		}
+	}
+	return nil
+}
+
+// fit returns an error if another node is not eligible to take over now.
+func (t *primary) fit(node string, voters []string) error {
+	name := t.c.NameOf(node)
+	switch {
+	case t.c.State().IsWitness(node):
+		return fmt.Errorf("node %s: %w: it is a witness, which keeps no databases and is never primary", name,
+			member.ErrInvalid)
+	case t.c.State().Nodes[node].NoPromote:
+		return fmt.Errorf("node %s: %w: it runs with --no-promote", name, member.ErrInvalid)
+	case !slices.Contains(voters, node):
+		return fmt.Errorf("node %s: %w", name, member.ErrNotVoter)
+	case !t.keeper.Fresh(node):
+		return fmt.Errorf("node %s: %w", name, member.ErrUnreachable)
+	case !t.data.CaughtUp(node):
+		return fmt.Errorf("node %s: %w", name, member.ErrNotCaughtUp)
+	}
+	return nil
+}
