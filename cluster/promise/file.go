@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"time"
 
 	"github.com/lsnode/lsnode/walstream/durable"
 )
@@ -17,10 +18,16 @@ import (
 // this node has agreed to answer. It is durable before the answer leaves, and every
 // change of primary waits for that: so the file has two lines of one length, of which
 // the one with the lower epoch is written over. A line that is torn leaves the other.
+//
+// Both lines also hold the record of the longest lease that this node may promise. The record
+// rarely changes, and then the whole file is replaced.
 const (
 	promiseFile    = "promise.json"
 	promiseVersion = 2 // 1 was one object without a sum
-	promiseLine    = 128
+	// raisedVersion marks a record above the configured lease. An older binary would wait only for the
+	// configured lease after a restart, so it must refuse the file.
+	raisedVersion = 3
+	promiseLine   = 128
 )
 
 // promise is one line.
@@ -28,16 +35,36 @@ type promise struct {
 	Version int    `json:"version"`
 	Epoch   uint64 `json:"epoch"`
 	Sum     uint32 `json:"sum"` // CRC-32 of the epoch's decimal digits
+
+	Lease    time.Duration `json:"lease,omitempty"`
+	LeaseSum uint32        `json:"leaseSum,omitempty"` // CRC-32 of the lease's decimal digits
 }
 
-func newPromise(epoch uint64) promise {
-	return promise{Version: promiseVersion, Epoch: epoch, Sum: crc32.ChecksumIEEE(strconv.AppendUint(nil, epoch, 10))}
+// record is the longest lease that this node may promise. The zero value is no record.
+type record struct {
+	lease  time.Duration
+	raised bool // above the configured lease
 }
+
+func newPromise(epoch uint64, r record) promise {
+	p := promise{Version: promiseVersion, Epoch: epoch, Sum: crc32.ChecksumIEEE(strconv.AppendUint(nil, epoch, 10))}
+	if r.lease > 0 {
+		p.Lease, p.LeaseSum = r.lease, crc32.ChecksumIEEE(strconv.AppendInt(nil, int64(r.lease), 10))
+	}
+	if r.raised {
+		p.Version = raisedVersion
+	}
+	return p
+}
+
+func (p promise) record() record { return record{lease: p.Lease, raised: p.Version == raisedVersion} }
 
 // promises is the file. It is used by one goroutine at a time.
 type promises struct {
-	path  string
-	lines [2]uint64 // their epochs
+	path   string
+	lines  [2]uint64 // their epochs
+	record record
+	unsure bool // a line may hold another record: a write failed, or an older binary overwrote it
 }
 
 // openPromises reads what was promised; nothing if there is no file.
@@ -67,10 +94,14 @@ func (p *promises) parse(text []byte) error {
 		var one promise
 		switch err := json.Unmarshal(durable.Line(text, promiseLine, i), &one); {
 		case err != nil:
-		case one.Version != promiseVersion:
+		case one.Version != promiseVersion && one.Version != raisedVersion:
 			return fmt.Errorf("version is %d, this program knows %d: a later lsnode wrote it, upgrade this one", one.Version,
-				promiseVersion)
-		case one == newPromise(one.Epoch):
+				raisedVersion)
+		case one == newPromise(one.Epoch, one.record()):
+			p.unsure = valid && one.record() != p.record
+			if one.Lease >= p.record.lease {
+				p.record = one.record()
+			}
 			p.lines[i], valid = one.Epoch, true
 		}
 	}
@@ -91,17 +122,39 @@ func (p *promises) keep(epoch uint64) error {
 	}
 	epochs := p.lines
 	epochs[i] = epoch
-	var lines [2][]byte
-	for i, epoch := range epochs {
-		line, err := json.Marshal(newPromise(epoch))
-		if err != nil {
-			return fmt.Errorf("keep promise: %w", err)
-		}
-		lines[i] = line
+	lines, err := encodeLines(epochs, p.record)
+	if err != nil {
+		return fmt.Errorf("keep promise: %w", err)
 	}
 	if err := durable.WriteLine(p.path, lines, promiseLine, i); err != nil {
 		return fmt.Errorf("keep promise: %w", err)
 	}
 	p.lines = epochs
 	return nil
+}
+
+// setRecord makes a record durable, unless it is already. After an error the file holds the old or the new one.
+func (p *promises) setRecord(r record) error {
+	if r == p.record && !p.unsure {
+		return nil
+	}
+	lines, err := encodeLines(p.lines, r)
+	if err == nil {
+		text := fmt.Appendf(nil, "%-*s\n%-*s\n", promiseLine-1, lines[0], promiseLine-1, lines[1])
+		err = durable.WriteFile(p.path, text, 0o600)
+	}
+	if p.unsure = err != nil; p.unsure {
+		return fmt.Errorf("record the longest lease in %s: %w", p.path, err)
+	}
+	p.record = r
+	return nil
+}
+
+func encodeLines(epochs [2]uint64, r record) (lines [2][]byte, err error) {
+	for i, epoch := range epochs {
+		if lines[i], err = json.Marshal(newPromise(epoch, r)); err != nil {
+			return lines, err
+		}
+	}
+	return lines, nil
 }

@@ -23,19 +23,22 @@ var ErrLeaseLost = errors.New("no majority of the voters has renewed the lease i
 // may become one, so that it counts at once when it does. Its methods are safe for
 // concurrent use.
 type Keeper struct {
-	epoch  uint64
-	self   string
-	began  time.Duration
-	timing lease.Timing
-	logger *slog.Logger
-	// renew asks one member for a promise, unless none is wanted of it; it returns nil if
-	// that was given.
-	renew   func(ctx context.Context, node string) error
+	epoch   uint64
+	self    string
+	began   time.Duration
+	timing  func() lease.Timing // of the current level
+	logger  *slog.Logger
+	renew   RenewFunc
 	changed notify.Notifier // the lease's end moved, or the members changed
 	// Publish is told of the lease's end each time that it moves, with locks held, and of
 	// [lease.Forever] for a sole voter, also when its term has ended. Set before the first
 	// member is; nil: nobody is told.
 	Publish func(epoch uint64, deadline time.Duration)
+	// PublishTiming is like Publish, and also receives the lease and margin that belong to the deadline.
+	PublishTiming func(epoch uint64, deadline time.Duration, timing lease.Timing)
+	// Delayed receives, for each extension of the lease, how much later than planned it came. It is called with locks
+	// held. Set it before the first member; it may be nil.
+	Delayed func(delay time.Duration)
 
 	mu     sync.Mutex
 	holder *lease.Holder // guarded by mu
@@ -49,15 +52,29 @@ type Keeper struct {
 	// What was passed on last, if anything was; guarded by mu.
 	published  time.Duration
 	publishing bool
+	delays     delays
 }
 
+// RenewFunc asks one member to promise a lease of the given length, and returns the length that was granted, which
+// may be shorter.
+type RenewFunc func(ctx context.Context, node string, length time.Duration) (granted time.Duration, err error)
+
 // NewKeeper returns the keeper of an epoch whose candidate is self. It renews nothing before
-// Run.
+// Run. Its timing is fixed, and renew returns nil if a member has promised the whole lease.
 func NewKeeper(epoch uint64, self string, timing lease.Timing, logger *slog.Logger,
 	renew func(context.Context, string) error) *Keeper {
+	return NewAdaptiveKeeper(epoch, self, func() lease.Timing { return timing }, logger,
+		func(ctx context.Context, node string, length time.Duration) (time.Duration, error) {
+			return length, renew(ctx, node)
+		})
+}
+
+// NewAdaptiveKeeper is [NewKeeper] for a timing that may change between renewals. timing is called with locks held.
+func NewAdaptiveKeeper(epoch uint64, self string, timing func() lease.Timing, logger *slog.Logger,
+	renew RenewFunc) *Keeper {
 	return &Keeper{
 		epoch: epoch, self: self, began: clock.Now(), timing: timing, logger: logger, renew: renew,
-		holder:       lease.NewHolder(epoch, self, timing),
+		holder:       lease.NewHolder(epoch, self, timing()),
 		unheardSince: clock.Now(),
 	}
 }
@@ -113,20 +130,22 @@ func (k *Keeper) Run(ctx context.Context) {
 
 func (k *Keeper) renewLoop(ctx context.Context, node string) {
 	warned := false
+	granted := k.timing() // sets the pace: a member that grants a shorter lease needs renewals more often
 	for {
-		sent := clock.Now()
-		call, cancel := context.WithTimeout(ctx, k.timing.Lease)
-		err := k.renew(call, node)
+		sent, asked := clock.Now(), k.timing()
+		call, cancel := context.WithTimeout(ctx, asked.Lease)
+		length, err := k.renew(call, node, asked.Lease)
 		cancel()
 		switch {
 		case err == nil:
-			k.answered(node, sent)
+			granted = asked.Shortened(length)
+			k.answered(node, sent, granted)
 		case errors.Is(err, state.ErrInvalid) && !warned:
 			k.logger.Warn("renew lease", "epoch", k.epoch, "error", err)
 			warned = true
 		}
 		select {
-		case <-aligned.After(k.pace()):
+		case <-aligned.After(k.pace(min(asked.Renewal, granted.Renewal))):
 		case <-ctx.Done():
 			return
 		}
@@ -135,19 +154,19 @@ func (k *Keeper) renewLoop(ctx context.Context, node string) {
 
 // pace returns how often the lease is renewed and looked at. A sole voter's doesn't
 // end.
-func (k *Keeper) pace() time.Duration {
+func (k *Keeper) pace(renewal time.Duration) time.Duration {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.holder.Sole() {
-		return 2 * k.timing.Renewal
+		return 2 * renewal
 	}
-	return k.timing.Renewal
+	return renewal
 }
 
-func (k *Keeper) answered(node string, sent time.Duration) {
+func (k *Keeper) answered(node string, sent time.Duration, timing lease.Timing) {
 	k.mu.Lock()
 	before := k.untilLocked()
-	k.holder.Answered(node, sent)
+	k.holder.Granted(node, sent, timing)
 	moved := k.untilLocked() != before
 	k.mu.Unlock()
 	if moved {
@@ -172,7 +191,7 @@ func (k *Keeper) HeardOther() time.Duration {
 func (k *Keeper) Unheard(length time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.unheardSince -= min(length, k.timing.Lease)
+	k.unheardSince -= min(length, k.timing().Lease)
 }
 
 // ArchivePromised returns what takes the promises of the archive voter, until it is struck.
@@ -229,7 +248,7 @@ func (k *Keeper) await(ctx context.Context, holds func() bool) error {
 func (k *Keeper) Silent(node string) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return clock.Now()-max(k.began, k.holder.Heard(node)) > 2*k.timing.Lease
+	return clock.Now()-max(k.began, k.holder.Heard(node)) > 2*k.timing().Lease
 }
 
 // Resign ends the lease for good.
@@ -256,9 +275,17 @@ func (k *Keeper) untilLocked() time.Duration {
 	if k.holder.Sole() {
 		deadline = lease.Forever // also after its term: see Publish
 	}
-	if k.Publish != nil && (deadline != k.published || !k.publishing) {
-		k.publishing, k.published = true, deadline
+	if deadline == k.published && k.publishing {
+		return until
+	}
+	k.publishing, k.published = true, deadline
+	timing := k.holder.Timing()
+	k.measureLocked(deadline, timing)
+	if k.Publish != nil {
 		k.Publish(k.epoch, deadline)
+	}
+	if k.PublishTiming != nil {
+		k.PublishTiming(k.epoch, deadline, timing)
 	}
 	return until
 }
@@ -282,7 +309,7 @@ func (k *Keeper) AwaitLost(ctx context.Context) error {
 		}
 		select {
 		case <-time.After(left):
-		case <-aligned.After(k.pace()): // nothing tells when the voters change
+		case <-aligned.After(k.pace(k.timing().Renewal)): // nothing tells when the voters change
 		case <-changed:
 		case <-ctx.Done():
 			return ctx.Err()

@@ -17,7 +17,9 @@ var ErrPromised = errors.New("a higher epoch has been answered")
 
 // Voter does what lease.Voter decides. Safe for concurrent use.
 type Voter struct {
-	changed notify.Notifier // something was fenced, or a term ended
+	changed    notify.Notifier // something was fenced, or a term ended
+	short      notify.Notifier // a renewal asked for more than the record covers
+	configured time.Duration   // the lease of the node's own timing
 
 	mu   sync.Mutex
 	core *lease.Voter // guarded by mu
@@ -32,7 +34,9 @@ func OpenVoter(dataDir string, timing lease.Timing) (*Voter, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Voter{core: lease.NewVoter(timing, saved.highest(), clock.Now()), saved: saved}, nil
+	core := lease.NewVoter(timing, saved.highest(), clock.Now())
+	core.Restore(saved.record.lease)
+	return &Voter{core: core, saved: saved, configured: timing.Lease}, nil
 }
 
 // Promised returns the highest epoch answered: nothing lower may be accepted.

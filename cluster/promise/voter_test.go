@@ -160,11 +160,11 @@ func TestTornPromise(t *testing.T) {
 // with the words for what to do.
 func TestFileOfLaterVersion(t *testing.T) {
 	dir := t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, promiseFile), []byte(`{"version":3}`), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, promiseFile), []byte(`{"version":4}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	_, err := OpenVoter(dir, lease.Timing{})
-	for _, text := range []string{promiseFile, "is 3, this program knows ", ": a later lsnode wrote it, upgrade this one"} {
+	for _, text := range []string{promiseFile, "is 4, this program knows ", ": a later lsnode wrote it, upgrade this one"} {
 		if err == nil || !strings.Contains(err.Error(), text) {
 			t.Errorf("%v does not say %q", err, text)
 		}

@@ -19,6 +19,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/aligned"
+	"github.com/lsnode/lsnode/cluster/lease"
 	"github.com/lsnode/lsnode/node/backoff"
 )
 
@@ -40,7 +41,7 @@ type Config struct {
 	Command []string       // the program and arguments that call [Watch]; required
 	Node    string         // the node's ID
 	DataDir string         // the node's, where guards leave word; required
-	Timing  cluster.Timing // the node's
+	Timing  cluster.Timing // the node's, as configured
 	Output  io.Writer      // of the guard's standard error; default none
 	Logger  *slog.Logger   // default none
 }
@@ -85,8 +86,14 @@ func Open(config Config) (_ *Client, err error) {
 	return c, nil
 }
 
-// Lease says until when the node may write in an epoch: [cluster.Config.Lease].
+// Lease is [Client.LeaseTiming] for a lease with the configured timing.
 func (c *Client) Lease(epoch uint64, deadline time.Duration) {
+	c.LeaseTiming(epoch, deadline, lease.Timing{})
+}
+
+// LeaseTiming says until when the node may write in an epoch, and with which lease and margin:
+// [cluster.Config.LeaseTiming].
+func (c *Client) LeaseTiming(epoch uint64, deadline time.Duration, timing lease.Timing) {
 	if c == nil {
 		return
 	}
@@ -94,6 +101,7 @@ func (c *Client) Lease(epoch uint64, deadline time.Duration) {
 	defer c.mu.Unlock()
 	begins := c.slot.deadline == forever && deadline != forever
 	c.slot.epoch, c.slot.deadline = epoch, deadline
+	c.slot.lease, c.slot.margin = timing.Lease, timing.Margin
 	c.page.put(c.slot)
 	if begins { // nothing could end before, and the guard hardly looked
 		c.callLocked()

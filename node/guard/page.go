@@ -19,24 +19,24 @@ import (
 //	 0  magic
 //	 1  version
 //	 2  turn: slot turn%2 holds
-//	 8  slot 0: epoch, deadline, leaving, group, and the table's offset, length, CRC32, number
-//	16  slot 1
-//	24  the guard's: the epoch it has fenced, its last sign of life
-//	26  the node's again: the process group that runs clients' SQL; 0: none
+//	 8  slot 0: epoch, deadline, leaving, group, and the table's offset, length, CRC32, number, lease, margin
+//	18  slot 1
+//	28  the guard's: the epoch it has fenced, its last sign of life
+//	30  the node's again: the process group that runs clients' SQL; 0: none
 //
 // Tables lie behind the page in the same file, at places that take turns too.
 const (
 	pageMagic   = 0x4452_4155_474e_534c // "LSNGUARD"
-	pageVersion = 2
+	pageVersion = 3
 	pageSize    = 4096
 	pageWords   = pageSize / 8
 
 	wordTurn   = 2
 	wordSlots  = 8
-	slotWords  = 8
-	wordFenced = 24
-	wordBeat   = 25
-	wordWorker = 26
+	slotWords  = 10
+	wordFenced = 28
+	wordBeat   = 29
+	wordWorker = 30
 
 	// maxTable bounds a table, in bytes.
 	maxTable = 64 << 20
@@ -58,6 +58,8 @@ type slot struct {
 	length   int
 	sum      uint32
 	number   uint64 // of tables written
+	// lease and margin belong to the deadline, and replace those of the table unless lease is zero.
+	lease, margin time.Duration
 }
 
 // page is the shared memory. Its words are read and written whole.
@@ -139,7 +141,7 @@ func (p *page) put(s slot) {
 		leaving = 1
 	}
 	for i, v := range [...]uint64{s.epoch, uint64(s.deadline), leaving, uint64(s.group), uint64(s.offset),
-		uint64(s.length), uint64(s.sum), s.number} {
+		uint64(s.length), uint64(s.sum), s.number, uint64(s.lease), uint64(s.margin)} {
 		p.store(at+i, v)
 	}
 	p.store(wordTurn, turn)
@@ -153,6 +155,7 @@ func (p *page) get() slot {
 		s := slot{
 			epoch: p.load(at), deadline: time.Duration(p.load(at + 1)), leaving: p.load(at+2) != 0, group: int(p.load(at + 3)),
 			offset: int64(p.load(at + 4)), length: int(p.load(at + 5)), sum: uint32(p.load(at + 6)), number: p.load(at + 7),
+			lease: time.Duration(p.load(at + 8)), margin: time.Duration(p.load(at + 9)),
 		}
 		if p.load(wordTurn) == turn { // the next one to be written is the other
 			return s
@@ -197,6 +200,14 @@ type view struct {
 	table table
 }
 
+// newView combines a slot with its table.
+func newView(s slot, t table) view {
+	if s.lease > 0 {
+		t.Lease, t.Margin = s.lease, s.margin
+	}
+	return view{slot: s, table: t}
+}
+
 // read returns what the node has said last. Tables of two views may be the same
 // memory: nobody changes it.
 func (p *page) read() (view, error) {
@@ -208,8 +219,7 @@ func (p *page) read() (view, error) {
 			return v, nil // nothing was said yet
 		}
 		if s.number == p.number {
-			v.table = p.known
-			return v, nil
+			return newView(s, p.known), nil
 		}
 		b, err := p.readTable(s)
 		if err == nil {
@@ -217,7 +227,7 @@ func (p *page) read() (view, error) {
 		}
 		if err == nil {
 			p.known, p.number = v.table, s.number
-			return v, nil
+			return newView(s, v.table), nil
 		}
 		if p.load(wordTurn) == turn { // it was not written over meanwhile
 			return view{slot: s}, err

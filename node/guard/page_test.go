@@ -194,6 +194,29 @@ func TestDecide(t *testing.T) {
 }
 
 // A lease that was given up lasts for others as long as it was promised.
+// The guard acts on the margin of the current deadline, not on the configured one.
+func TestMarginFollowsDeadline(t *testing.T) {
+	c, err := Open(Config{Timing: cluster.TimingLAN()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if err := c.Opening(Database{Name: "app"}); err != nil {
+		t.Fatal(err)
+	}
+	for _, timing := range []cluster.Timing{cluster.TimingWAN(), cluster.TimingLAN()} {
+		c.LeaseTiming(1, time.Hour, timing.Timing)
+		v, err := c.page.read()
+		if err != nil {
+			t.Fatal(err)
+		}
+		hold := time.Hour - timing.Margin
+		if decide(hold-1, false, false, false, v).step != stepWait || decide(hold, false, false, false, v).step != stepHold {
+			t.Errorf("writers are not held from %v before the deadline: %+v", timing.Margin, v)
+		}
+	}
+}
+
 func TestLastLease(t *testing.T) {
 	var l lastLease
 	for _, s := range []slot{{epoch: 1, deadline: 50}, {epoch: 2, deadline: 10}, {epoch: 2, deadline: 30}, {epoch: 2, deadline: forever}, {epoch: 2}} {

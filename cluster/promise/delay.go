@@ -1,0 +1,66 @@
+package promise
+
+import (
+	"time"
+
+	"github.com/lsnode/lsnode/cluster/internal/clock"
+	"github.com/lsnode/lsnode/cluster/lease"
+)
+
+// delays measures how much later than planned a quorum renews the lease.
+type delays struct {
+	deadline time.Duration // the newest one; zero: none, or a sole voter's
+	timing   lease.Timing  // of that deadline
+	slow     time.Duration // the longest delay of the latest stall
+	slowAt   time.Duration // when that stall was last observed
+}
+
+// pending returns how overdue the next renewal is. It returns false if the deadline was granted with a timing other
+// than the current one: after a change of level it says nothing about the hosts.
+func (d *delays) pending(now time.Duration, current lease.Timing) (time.Duration, bool) {
+	if d.deadline == 0 || d.timing != current {
+		return 0, false
+	}
+	sent := d.deadline - (current.Lease - current.Margin)
+	return max(now-sent-current.Renewal, 0), true
+}
+
+// recent returns the delay of a stall that has only just ended, or zero.
+func (d *delays) recent(now time.Duration) time.Duration {
+	if now-d.slowAt > d.timing.Lease {
+		return 0
+	}
+	return d.slow
+}
+
+// measureLocked takes a new deadline and reports the delay of the renewal that extended the lease.
+func (k *Keeper) measureLocked(deadline time.Duration, timing lease.Timing) {
+	d, now := &k.delays, clock.Now()
+	switch deadline {
+	case 0: // the lease is over; Stall still needs its last deadline
+		return
+	case lease.Forever:
+		*d = delays{}
+		return
+	}
+	if delay, ok := d.pending(now, k.timing()); ok && deadline > d.deadline {
+		if d.timing.Slow(delay) {
+			d.slow, d.slowAt = max(delay, d.recent(now)), now
+		}
+		if k.Delayed != nil {
+			k.Delayed(delay)
+		}
+	}
+	d.deadline, d.timing = deadline, timing
+}
+
+// Stall reports whether renewals are slow at this moment or were just before, and by how much they were delayed. At
+// the end of a term it distinguishes a stall from other causes.
+func (k *Keeper) Stall() (delay time.Duration, stalled bool) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	now, timing := clock.Now(), k.timing()
+	delay, ok := k.delays.pending(now, timing)
+	delay = max(delay, k.delays.recent(now))
+	return delay, ok && timing.Slow(delay)
+}

@@ -1,0 +1,69 @@
+package promise
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/lsnode/lsnode/cluster/aligned"
+	"github.com/lsnode/lsnode/cluster/internal/clock"
+	"github.com/lsnode/lsnode/cluster/lease"
+)
+
+// recordInterval is how often a voter checks whether its record can be lowered, and retries a failed write.
+const recordInterval = time.Second
+
+// Limit returns how much of a lease this voter's durable record covers; see [lease.Voter.Limit]. It never waits for
+// the disk: if the record is too short, [Voter.KeepRecord] raises it for a later renewal.
+func (v *Voter) Limit(length time.Duration) time.Duration {
+	v.mu.Lock()
+	covered := v.core.Limit(clock.Now(), length)
+	v.mu.Unlock()
+	if covered < length {
+		v.short.Notify()
+	}
+	return covered
+}
+
+// KeepRecord calls [Voter.StoreRecord] whenever the record may have to change, until ctx ends. floor returns the
+// lease of the node's current timing level.
+func (v *Voter) KeepRecord(ctx context.Context, floor func() time.Duration, logger *slog.Logger) {
+	for failing := false; ; {
+		short := v.short.Next()
+		err := v.StoreRecord(floor())
+		if err != nil {
+			short = nil // every renewal would retry
+			if !failing {
+				logger.Warn("this node grants no longer lease until its data directory is writable", "error", err)
+			}
+		}
+		failing = err != nil
+		select {
+		case <-short:
+		case <-aligned.After(recordInterval):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// StoreRecord raises or lowers the durable record of the longest lease that this voter may promise, keeping it at
+// floor or above. After an error the voter grants only what both the old and the new record cover.
+func (v *Voter) StoreRecord(floor time.Duration) error {
+	v.saveMu.Lock()
+	defer v.saveMu.Unlock()
+	v.mu.Lock()
+	length := v.core.NextRecord(clock.Now(), floor)
+	v.mu.Unlock()
+	next := record{lease: length, raised: length > v.configured}
+	if !next.raised && length <= lease.LevelLAN.Timing().Lease {
+		next = record{} // every timing waits this long after a restart
+	}
+	if err := v.saved.setRecord(next); err != nil {
+		return err
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.core.Recorded(length)
+	return nil
+}
