@@ -205,7 +205,7 @@ func (d *candidate) askLoop(ctx context.Context, node string, results chan<- res
 }
 
 func (d *candidate) ask(ctx context.Context, node string) (promote.Answer, error) {
-	request := positionRequest{Epoch: d.epoch, Line: d.line}
+	request := positionRequest{Epoch: d.epoch, Line: d.line, Recovered: &d.c.State().Recovered}
 	switch {
 	case node == d.c.Self():
 		answer, err := d.c.answerPosition(ctx, request, d.c.SoleVoter())
@@ -224,6 +224,9 @@ func (d *candidate) ask(ctx context.Context, node string) (promote.Answer, error
 	if err := d.c.Call(ctx, node, methodPosition, request, &answer); err != nil {
 		return promote.Answer{}, err
 	}
+	if err := d.checkRecovered(ctx, node, answer); err != nil {
+		return promote.Answer{}, err
+	}
 	if answer.Promised > d.epoch {
 		d.c.raiseFloor(answer.Promised)
 		return promote.Answer{}, fmt.Errorf("ask node %s: %w: %d", d.c.NameOf(node), promise.ErrPromised, answer.Promised)
@@ -236,6 +239,8 @@ func (d *candidate) ask(ctx context.Context, node string) (promote.Answer, error
 type positionRequest struct {
 	Epoch uint64     `json:"epoch"`
 	Line  state.Line `json:"line"`
+	// Recovered is the epoch of the recovery that the candidate continues from. Earlier versions omit it.
+	Recovered *uint64 `json:"recovered,omitempty"`
 }
 
 // positionAnswer is what a voter answers. A Promised above the request's epoch is
@@ -243,6 +248,8 @@ type positionRequest struct {
 type positionAnswer struct {
 	promote.Answer
 	Promised uint64 `json:"promised"`
+	// Recovery is a refusal too: the voter continues from this recovery, and the candidate does not.
+	Recovery *state.Recovery `json:"recovery,omitempty"`
 }
 
 // answerPosition is the voter's side: it waits until its promises allow it, and

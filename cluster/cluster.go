@@ -31,6 +31,7 @@ type Cluster struct {
 	rejoinPeers []string // set by Open
 	contacts    *succession.Contacts
 	tried       map[string]handOver // to whom this node has handed a candidacy over last, by ID; of Run's goroutine
+	delayed     delays
 
 	// Set by Open once the data dir is read, and not changed afterwards.
 	*member.Member                // this node as the others know it
@@ -105,7 +106,7 @@ func Open(ctx context.Context, config Config) (_ *Cluster, err error) {
 	})
 	c.joining = joining.New(c.Member, joining.Config{
 		DataDir: config.DataDir, Node: c.record(), Identity: c.identity, Keys: c.Keys, Promised: c.voter.Promised,
-		Opened: c.opened, Primaries: primaries{c},
+		Opened: c.opened, Primaries: primaries{c}, ArchivedRecovery: config.ArchivedRecovery,
 		Timing: config.Timing, Resolver: config.Resolver, Logger: config.Logger,
 	})
 	if !c.Fresh() {

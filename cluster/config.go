@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -70,6 +71,9 @@ type Config struct {
 	// Archive is what the node's archive does where it votes as the third of two hosts.
 	// Default none: it can't.
 	Archive Archive
+	// ArchivedRecovery reads from the archive whether a recovery on another node has replaced
+	// this cluster. It is called only within Run. Default none.
+	ArchivedRecovery func(context.Context) (ArchivedRecovery, error)
 	// Observe is told of each change of this node's role, in order, once it has
 	// taken effect. It must not block. Default none.
 	Observe func(RoleChange)

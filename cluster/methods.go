@@ -66,9 +66,14 @@ func (c *Cluster) handleVoter() {
 			return member.Empty{}, nil
 		}))
 	c.Server.Handle(methodPosition,
-		member.Method(func(ctx context.Context, _ string, r positionRequest) (positionAnswer, error) {
+		member.Method(func(ctx context.Context, from string, r positionRequest) (positionAnswer, error) {
 			if err := c.joining.AwaitGreeted(ctx); err != nil {
 				return positionAnswer{}, err
+			}
+			if rejection, err := c.rejectDropped(from, r); err != nil {
+				return positionAnswer{}, err
+			} else if rejection != nil {
+				return *rejection, nil
 			}
 			answer, err := c.answerPosition(ctx, r, false)
 			if err != nil && c.voter.Promised() > r.Epoch {

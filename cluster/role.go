@@ -183,6 +183,9 @@ func (c *Cluster) lead(ctx context.Context, data Data) error {
 		return c.standBack(ctx, d.epoch)
 	}
 	c.setRole(RoleCandidate, d.epoch, "elected by Raft")
+	if err := c.joining.AwaitCurrent(ctx); err != nil {
+		return c.unlessLost(ctx, err)
+	}
 	targets, answered, err := d.plan(ctx)
 	if err != nil {
 		if answered {
@@ -299,7 +302,8 @@ func (c *Cluster) afterTerm(ctx context.Context, epoch uint64, switched *switchR
 	// Leadership that was lost and won again since is the next term's: to hand that over could be to
 	// whoever has just woken up, with everything to catch up on.
 	reelected := errors.Is(context.Cause(ctx), errLeadershipLost)
-	if c.Raft.IsLeader() && !reelected && len(c.Voters()) > 1 {
+	// If a recovery has replaced this cluster, another leader might not know that yet.
+	if c.Raft.IsLeader() && !reelected && len(c.Voters()) > 1 && !c.joining.Replaced() {
 		if transferErr := c.transfer(context.WithoutCancel(ctx), ""); transferErr != nil {
 			c.logger.Info("keep leading", "reason", transferErr)
 		}

@@ -13,6 +13,9 @@ type Recovery struct {
 	// Lived tells whether the cluster has had its primaries through a moment, and so was not lost
 	// when somebody else took it for that. nil: it can't tell.
 	Lived func(time.Time) bool
+	// Joined reports whether all the named nodes are members of the cluster and joined it at or after a
+	// time. nil means that this is unknown.
+	Joined func(names []string, since time.Time) bool
 }
 
 // BeyondError says that the archive has an epoch of a node that was recovered alone while the cluster
@@ -30,12 +33,20 @@ func (e *BeyondError) Error() string {
 // none has. It returns what the archive is to say; with a [*BeyondError] that holds as well.
 func (o Owner) settle(r Recovery, epoch uint64) (next Owner, err error) {
 	next = o
+	refused := r.Epoch > 0 && r.Epoch == o.Refused
 	switch {
-	case r.Epoch > 0 && r.Epoch == o.Refused:
+	case refused && o.joined(r, time.Time{}):
+		// The nodes that held the archive have joined the recovered cluster, so the refusal protects nobody.
+		if o.Epoch >= epoch {
+			return o, &BeyondError{o.Epoch}
+		}
+		next.Refused = 0
+	case refused:
 		return o,
 			fmt.Errorf("%w: this node was recovered alone while the others lived on, %s. Once it reaches them it joins them, "+
-				"and keeps in quarantine what only it has", ErrOutlived, o.where())
-	case r.Epoch < o.Recovered && o.Epoch > epoch && (r.Lived == nil || !r.Lived(o.RecoveredAt)):
+				"and keeps in quarantine what only it has. If they are permanently lost, stop all nodes and run "+
+				"lsnode recover on the primary", ErrOutlived, o.where())
+	case o.Supersedes(r, epoch):
 		return o,
 			fmt.Errorf("%w: a node was recovered alone after this one's cluster had lost its majority, %s. Once that reaches this node it has it join",
 				ErrOutlived, o.where())
@@ -47,6 +58,25 @@ func (o Owner) settle(r Recovery, epoch uint64) (next Owner, err error) {
 		err = &BeyondError{next.Epoch}
 	}
 	return next, err
+}
+
+// Supersedes reports whether the archive belongs to a recovery that has replaced a cluster. r and epoch
+// describe that cluster. It is not replaced if it had a primary during the recovery, or if the recovered
+// nodes have joined it since. A high epoch alone proves neither.
+func (o Owner) Supersedes(r Recovery, epoch uint64) bool {
+	if r.Epoch >= o.Recovered || r.Lived != nil && r.Lived(o.RecoveredAt) {
+		return false
+	}
+	return epoch < o.Epoch || !o.joined(r, o.RecoveredAt)
+}
+
+// joined reports whether all members that the archive names have joined the cluster of r since a time.
+func (o Owner) joined(r Recovery, since time.Time) bool {
+	var names []string
+	for _, m := range o.Members {
+		names = append(names, m.Name)
+	}
+	return len(names) > 0 && r.Joined != nil && r.Joined(names, since)
 }
 
 // where tells people with whom the archive goes on.

@@ -89,7 +89,7 @@ func (c *Consensus) start() error {
 	defer close(begun)
 	c.stream = &streamLayer{
 		Listener: c.config.Mux.Listener(Protocol), mux: c.config.Mux, peerTimeout: c.config.Timing.Network,
-		refuse: c.config.Refuse, begun: begun, ready: c.config.Ready, closed: make(chan struct{}),
+		refuse: c.refuses, begun: begun, ready: c.config.Ready, closed: make(chan struct{}),
 	}
 	c.addresses = &addresses{config: c.config, fallback: c.configured}
 	c.transport = newPatientTransport(c.member, c.config.Timing.Heartbeat/2, &c.fsm.news, c.closed,
@@ -124,6 +124,13 @@ func (c *Consensus) start() error {
 	}))
 	c.transport.beats.raft.Store(c.raft)
 	return nil
+}
+
+// refuses reports whether a node's connections are rejected. A node in the newest configuration is always
+// accepted: after a restart, the state behind Config.Refuse is stale until a leader gets through.
+func (c *Consensus) refuses(id string) bool {
+	_, member := c.member(raft.ServerID(id))
+	return !member && c.config.Refuse(id)
 }
 
 func (c *Consensus) options() *raft.Config {

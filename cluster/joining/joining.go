@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -20,6 +21,8 @@ const (
 	methodKnowsWitness = "cluster.knowsWitness" // anyone to anyone: whether it knows what a witness is
 	methodLived        = "cluster.lived"        // the primary to who was dropped by a recovery, first
 	methodDropped      = "cluster.dropped"      // the same, then
+	methodRecovery     = "cluster.recovery"     // a candidate to anyone: which recovery it continues from
+	methodMissed       = "cluster.missed"       // a candidate to the members: the archive records a recovery
 	methodJoin         = "cluster.join"         // the rest: to the leader, passed on by others
 	methodJoinWitness  = "cluster.joinWitness"  // as methodJoin, of which older programs would take the witness for a copy
 	methodAnnounce     = "cluster.announce"     //
@@ -38,6 +41,9 @@ type Config struct {
 	Timing    member.Timing
 	Resolver  discover.Resolver
 	Logger    *slog.Logger
+
+	// ArchivedRecovery reads from the archive whether a recovery has replaced this cluster; nil: no archive.
+	ArchivedRecovery func(context.Context) (ArchivedRecovery, error)
 }
 
 // Primaries is what this node knows of who is primary.
@@ -69,6 +75,8 @@ type Joining struct {
 	primaries Primaries
 	greeted   chan struct{} // closed once this node may vote and promise
 	refused   atomic.Bool   // see Refused
+	replaced  atomic.Bool   // see Replaced
+	missedMu  sync.Mutex    // held while the missed recovery is stored
 }
 
 // New returns that of a member.
@@ -86,6 +94,8 @@ func (j *Joining) Answer() {
 			return member.Empty{}, j.answerGreeting(ctx, r)
 		}))
 	j.member.Know(methodKnowsWitness)
+	j.member.Server.Handle(methodRecovery, member.Method(j.answerRecovery))
+	j.member.Server.Handle(methodMissed, member.Method(j.answerMissed))
 	j.member.Server.Handle(methodLived,
 		member.Method(func(_ context.Context, _ string, r livedRequest) (livedAnswer, error) {
 			return j.answerLived(r), nil

@@ -124,7 +124,11 @@ func (r *Recovery) CallParts(ctx context.Context, node, method string, in any, p
 // with epochs above floor; the others are dropped ([member.ErrDropped]). It is durable on
 // return. After a crash in the middle it can be repeated.
 func (r *Recovery) GoOnAlone(floor uint64) error {
-	next, err := r.state.Recover(r.Self(), max(floor, r.Promised()))
+	missed, err := LoadMissed(r.dataDir)
+	if err != nil {
+		return err
+	}
+	next, err := r.state.Recover(r.Self(), max(floor, r.Promised(), missed.Epoch))
 	if err != nil {
 		return err
 	}

@@ -57,6 +57,9 @@ func (s *Place) get(ctx context.Context) (_ store.Store, err error) {
 		if beyond := new(owner.BeyondError); errors.As(err, &beyond) {
 			return nil, errors.Join(err, s.all.Cluster.GoBeyond(ctx, beyond.Epoch))
 		}
+		if errors.Is(err, owner.ErrOutlived) {
+			s.all.Cluster.CheckRecovery(ctx)
+		}
 		if err = unexpected(s.store, known, err); err != nil {
 			return nil, err
 		}

@@ -78,7 +78,7 @@ func (a *Archives) unserved(name string, why error) {
 // recovery returns what the cluster knows of its last recovery, for the archive's record of its owner.
 func (a *Archives) recovery() owner.Recovery {
 	s := a.Cluster.State()
-	return owner.Recovery{Epoch: s.Recovered, At: s.RecoveredAt, Lived: a.Cluster.LivedThrough}
+	return owner.Recovery{Epoch: s.Recovered, At: s.RecoveredAt, Lived: a.Cluster.LivedThrough, Joined: s.HasJoined}
 }
 
 // shareFloor has a place that was away when the cluster began anew from another one go on above the

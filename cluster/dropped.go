@@ -1,0 +1,97 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/lsnode/lsnode/cluster/joining"
+	"github.com/lsnode/lsnode/cluster/member"
+	"github.com/lsnode/lsnode/cluster/promise"
+	"github.com/lsnode/lsnode/cluster/state"
+)
+
+// A candidate must never adopt the epoch of a recovery that dropped it: its commits would then supersede
+// those of the recovered cluster, in the archive too. This file has both sides of that rule.
+
+// ArchivedRecovery is a recovery that the archive records, by another part of this cluster.
+type ArchivedRecovery = joining.ArchivedRecovery
+
+// errRecoveredVoter means that a voter has left this node's cluster through a recovery.
+var errRecoveredVoter = errors.New("it belongs to a cluster that was recovered without this node")
+
+// CheckRecovery ends this node's term as primary if a recovery on another node has replaced its cluster. The
+// archiver calls it when the archive rejects this cluster.
+func (c *Cluster) CheckRecovery(ctx context.Context) {
+	if t, err := c.currentTerm(); err == nil && c.joining.CheckRecovery(ctx) {
+		t.finish(member.ErrDropped)
+	}
+}
+
+// rejectDropped returns the response to a position request from a candidate that does not continue from this
+// node's last recovery. For any other candidate it returns nil, nil.
+func (c *Cluster) rejectDropped(from string, r positionRequest) (*positionAnswer, error) {
+	last := c.State().LastRecovery()
+	switch {
+	case r.Recovered != nil && *r.Recovered < last.Epoch:
+		return &positionAnswer{Recovery: &last}, nil
+	case r.Recovered != nil || !c.Dropped(from) || c.IsVoter(from):
+		return nil, nil
+	case c.delayed.within(from, time.Now()):
+		// An earlier version knows one rejection only, a higher promise. The lowest one makes it campaign
+		// again without gaining anything, until this cluster's primary drops it.
+		return &positionAnswer{Promised: r.Epoch + 1}, nil
+	}
+	// The candidate was not dropped in time, so its cluster is probably alive and needs its failover.
+	return nil, fmt.Errorf("answer position in epoch %d: %w", r.Epoch, member.ErrDropped)
+}
+
+// checkRecovered returns an error if a voter's response comes from a recovered cluster. The error wraps
+// [promise.ErrPromised] if the candidacy must end; otherwise the voter merely does not count.
+func (d *candidate) checkRecovered(ctx context.Context, node string, answer positionAnswer) error {
+	c := d.c
+	var end bool
+	switch {
+	case answer.Recovery != nil:
+		end = c.joining.Rejoin(context.WithoutCancel(ctx), *answer.Recovery, c.HostPort(node))
+	case state.FromRecovery(answer.Promised, d.epoch):
+		// The voter runs an earlier version, which does not report when it was recovered. Its primary
+		// drops this node shortly, unless this cluster is alive.
+		end = c.joining.Interrupted() && c.delayed.within(node, time.Now())
+	default:
+		return nil
+	}
+	if end {
+		return fmt.Errorf("ask node %s: %w: %w", c.NameOf(node), promise.ErrPromised, errRecoveredVoter)
+	}
+	return fmt.Errorf("ask node %s: %w", c.NameOf(node), errRecoveredVoter)
+}
+
+// delays limits how long an election is delayed because of a node that runs an earlier version. The zero
+// value is ready to use. It is safe for concurrent use.
+type delays struct {
+	mu     sync.Mutex
+	byNode map[string]delay // guarded by mu
+}
+
+// delay is a series of election attempts.
+type delay struct{ first, last time.Time }
+
+// within records an attempt that involves a node, and reports whether the present series of attempts is
+// younger than [joining.NoticeTime]. A pause of that length starts a new series.
+func (d *delays) within(node string, now time.Time) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.byNode == nil {
+		d.byNode = map[string]delay{}
+	}
+	series := d.byNode[node]
+	if now.Sub(series.last) > joining.NoticeTime {
+		series.first = now
+	}
+	series.last = now
+	d.byNode[node] = series
+	return now.Sub(series.first) < joining.NoticeTime
+}

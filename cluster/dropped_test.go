@@ -1,0 +1,138 @@
+package cluster_test
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync/atomic"
+	"testing"
+
+	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/cluster/state"
+)
+
+// splitByRecovery stops three voters, recovers the last one and starts it. It returns that node and the two
+// that it dropped. Every node keeps its address.
+func splitByRecovery(t *testing.T, change func(*cluster.Config)) (w *world, recovered *node, old []*node) {
+	t.Helper()
+	w = newWorld(t)
+	w.three()
+	for _, n := range w.nodes {
+		address := n.c.Address()
+		n.change = func(c *cluster.Config) {
+			c.Listen, c.Timing = address, cluster.TimingLAN()
+			if change != nil {
+				change(c)
+			}
+		}
+		n.end()
+	}
+	recovered, old = w.nodes[2], w.nodes[:2]
+	recovered.recover()
+	w.referee = newReferee(t) // a recovery may lose acknowledged commits
+	recovered.start()
+	w.primary()
+	return w, recovered, old
+}
+
+func (n *node) recover() {
+	n.w.t.Helper()
+	r, err := cluster.OpenRecovery(n.w.t.Context(), n.dir, slog.New(slog.DiscardHandler))
+	if err != nil {
+		n.w.t.Fatal(err)
+	}
+	if err := errors.Join(r.GoOnAlone(0), r.Close()); err != nil {
+		n.w.t.Fatal(err)
+	}
+}
+
+// rejoin waits until each node has learned that it was dropped, and starts it again, as package node does.
+func rejoin(w *world, recovered *node, old []*node) {
+	w.t.Helper()
+	for _, n := range old {
+		w.eventually(n.name+" learns that it was dropped", func() bool { return errors.Is(n.c.Removal(), cluster.ErrDropped) })
+	}
+	for _, n := range old {
+		n.end()
+		n.start(recovered.c.Address())
+	}
+	w.voters(3)
+}
+
+// neverPrimary fails the test if one of the nodes became primary since startTogether.
+func neverPrimary(t *testing.T, old []*node, before []int) {
+	t.Helper()
+	for i, n := range old {
+		if n.log.Count(" role=primary ") > before[i] {
+			t.Errorf("%s became primary although the cluster was recovered without it", n.name)
+		}
+	}
+}
+
+// startTogether starts the nodes and returns how often each was primary before.
+func startTogether(old []*node) (terms []int) {
+	for _, n := range old {
+		terms = append(terms, n.log.Count(" role=primary "))
+		n.start()
+	}
+	return terms
+}
+
+// Two dropped nodes, a quorum of the old configuration, start together. They join the recovered node without
+// electing a primary. Afterwards the recovered node follows either of them, even when a restart takes its
+// state back to the snapshot in which they are dropped.
+func TestDroppedNodesReturnTogether(t *testing.T) {
+	t.Parallel()
+	w, recovered, old := splitByRecovery(t, nil)
+	terms := startTogether(old)
+	rejoin(w, recovered, old)
+	neverPrimary(t, old, terms)
+
+	recovered.end()
+	primary := w.primary()
+	recovered.start()
+	w.eventually("the recovered node follows", func() bool {
+		s, current := recovered.c.Current()
+		return current && s.Primary.Epoch >= primary.c.State().Primary.Epoch && len(s.Dropped) == 0
+	})
+}
+
+// The recovered node is down, so only the archive reports the recovery. The dropped nodes wait, also after a
+// restart without the archive. A second recovery on one of them then starts above the first.
+func TestDroppedNodesLearnFromArchive(t *testing.T) {
+	t.Parallel()
+	var archived atomic.Pointer[cluster.ArchivedRecovery] // nil: the archive is unreachable
+	w, recovered, old := splitByRecovery(t, func(c *cluster.Config) {
+		c.ArchivedRecovery = func(context.Context) (cluster.ArchivedRecovery, error) {
+			if r := archived.Load(); r != nil {
+				return *r, nil
+			}
+			return cluster.ArchivedRecovery{}, errors.New("unreachable")
+		}
+	})
+	first := recovered.c.State().LastRecovery()
+	recovered.end()
+	awaitCandidate := func() {
+		const warning = "the cluster was recovered without this node"
+		before := old[0].log.Count(warning) + old[1].log.Count(warning)
+		terms := startTogether(old)
+		w.eventually("a candidate waits or is promoted", func() bool {
+			return old[0].log.Count(warning)+old[1].log.Count(warning) > before || w.presentPrimary() != nil
+		})
+		neverPrimary(t, old, terms)
+		for _, n := range old {
+			n.end()
+		}
+	}
+	archived.Store(&cluster.ArchivedRecovery{Recovery: first})
+	awaitCandidate()
+	archived.Store(nil)
+	awaitCandidate()
+
+	old[0].recover()
+	w.referee = newReferee(t)
+	old[0].start()
+	if second := w.primary().c.State().Recovered; !state.FromRecovery(second, first.Epoch) {
+		t.Errorf("the second recovery has epoch %d, the first %d", second, first.Epoch)
+	}
+}

@@ -1,0 +1,261 @@
+package joining
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/lsnode/lsnode/cluster/member"
+	"github.com/lsnode/lsnode/cluster/recovery"
+	"github.com/lsnode/lsnode/cluster/state"
+)
+
+// The nodes that a recovery dropped can still be a quorum of the old configuration. If they return together,
+// Raft elects one of them. Before that candidate becomes primary, it looks for a recovery:
+//
+//	a node of the recovered cluster responds ─▶ discard the Raft state and join through that node
+//	only the archive records a recovery      ─▶ keep everything and wait
+//	neither can be reached                   ─▶ become primary; TellDropped ends that later
+//
+// The second case discards nothing because the recovered node may be lost as well. The operator then runs
+// "lsnode recover" on an old host, which needs its Raft state.
+
+const (
+	peerTimeout    = time.Second     // for asking other nodes about a recovery
+	archiveTimeout = 3 * time.Second // for reading the archive's owner
+	recheckPause   = time.Second     // between checks while the recovered cluster is unreachable
+	warnInterval   = time.Minute     // between warnings during that wait
+)
+
+// NoticeTime is how long the primary of a recovered cluster may need to drop a node that has just started,
+// if one of the two runs a version without [Joining.AwaitCurrent].
+const NoticeTime = member.StartTogether + 3*droppedInterval
+
+// ArchivedRecovery is a recovery that the archive records, by another part of this cluster.
+type ArchivedRecovery struct {
+	state.Recovery
+	Addresses []string // of the recovered cluster's members
+}
+
+// recoveryAnswer is the response to methodRecovery.
+type recoveryAnswer struct {
+	Cluster  string         `json:"cluster"`
+	Recovery state.Recovery `json:"recovery"`
+	Address  string         `json:"address"` // of the responding node, to join through
+}
+
+func (j *Joining) answerRecovery(context.Context, string, member.Empty) (recoveryAnswer, error) {
+	return recoveryAnswer{Cluster: j.member.ID(), Recovery: j.member.State().LastRecovery(),
+		Address: j.member.Address()}, nil
+}
+
+// Interrupted reports whether this node has been without a primary for longer than a failover takes, or
+// since it started. Only then can it have missed a legitimate recovery.
+func (j *Joining) Interrupted() bool {
+	return time.Since(j.primaries.Heard(j.member.State())) > j.config.Timing.Lease+2*state.ClocksDiffer
+}
+
+// AwaitCurrent blocks a candidate while a recovery has replaced its cluster. The state must be up to date.
+// An ordinary failover returns immediately, without a request to the archive or to another node.
+func (j *Joining) AwaitCurrent(ctx context.Context) error {
+	s := j.member.State()
+	if s.Primary.Node == "" || len(s.Nodes)+len(s.Dropped) < 2 || !j.Interrupted() && !j.Replaced() {
+		return nil
+	}
+	var warned time.Time
+	for j.CheckRecovery(ctx) {
+		if j.member.Removal() == nil && time.Since(warned) > warnInterval {
+			warned = time.Now()
+			j.config.Logger.Warn("the cluster was recovered without this node, and the recovered node is unreachable: " +
+				"start it, and this node joins it. If it is permanently lost, stop all nodes and run lsnode recover on one")
+		}
+		select {
+		case <-time.After(recheckPause):
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	return ctx.Err()
+}
+
+// Replaced returns the result of the last [Joining.CheckRecovery], or true if another member has reported a
+// recovery since.
+func (j *Joining) Replaced() bool { return j.replaced.Load() }
+
+// CheckRecovery asks the archive and the other nodes whether a recovery has replaced this node's cluster. If
+// a node of the recovered cluster responds, this node is dropped ([member.ErrDropped]) and joins it.
+func (j *Joining) CheckRecovery(ctx context.Context) (replaced bool) {
+	defer func() { j.replaced.Store(replaced) }()
+	s := j.member.State()
+	var (
+		wg       sync.WaitGroup
+		archived ArchivedRecovery
+	)
+	wg.Go(func() { archived = j.archivedRecovery(ctx) })
+	var addresses []string
+	for _, n := range slices.Concat(s.Members(), slices.Collect(maps.Values(s.Dropped))) {
+		if n.ID != j.member.Self() {
+			addresses = append(addresses, member.At(n))
+		}
+	}
+	found := j.newestRecovery(ctx, addresses)
+	wg.Wait()
+	if found.Recovery.Epoch <= s.Recovered && archived.Epoch > s.Recovered {
+		found = j.newestRecovery(ctx, archived.Addresses)
+	}
+	if j.Rejoin(ctx, found.Recovery, found.Address) {
+		return true
+	}
+	if ctx.Err() != nil {
+		return j.Replaced()
+	}
+	// An operator who recovers this node later than the archive's recovery has decided against that one.
+	if archived.At.Before(s.RecoveredAt) || !j.droppedBy(ctx, archived.Recovery) {
+		archived = ArchivedRecovery{}
+	}
+	if err := j.saveMissed(archived.Recovery); err != nil {
+		j.config.Logger.Warn("record the archive's recovery", "error", err)
+	}
+	if archived.Epoch == 0 {
+		return false
+	}
+	j.shareMissed(ctx, archived.Recovery)
+	return true
+}
+
+// shareMissed passes the archive's recovery on to the other members. Any of them may be the next candidate,
+// or the node that the operator recovers.
+func (j *Joining) shareMissed(ctx context.Context, r state.Recovery) {
+	j.eachOtherMember(ctx, func(ctx context.Context, n state.Node) {
+		if err := j.member.CallAddress(ctx, member.At(n), methodMissed, r, nil); err != nil {
+			j.config.Logger.Debug("report the archive's recovery", "node", n.Name, "error", err)
+		}
+	})
+}
+
+func (j *Joining) answerMissed(_ context.Context, _ string, r state.Recovery) (member.Empty, error) {
+	if r.Epoch <= j.member.State().Recovered {
+		return member.Empty{}, nil
+	}
+	j.replaced.Store(true)
+	return member.Empty{}, j.saveMissed(r)
+}
+
+func (j *Joining) saveMissed(r state.Recovery) error {
+	j.missedMu.Lock()
+	defer j.missedMu.Unlock()
+	return recovery.SaveMissed(j.config.DataDir, r)
+}
+
+// eachOtherMember runs ask concurrently for each member but this node, within peerTimeout.
+func (j *Joining) eachOtherMember(ctx context.Context, ask func(context.Context, state.Node)) {
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	defer cancel()
+	var wg sync.WaitGroup
+	for _, n := range j.member.State().Nodes {
+		if n.ID != j.member.Self() {
+			wg.Go(func() { ask(ctx, n) })
+		}
+	}
+	wg.Wait()
+}
+
+// archivedRecovery returns the recovery that the archive records. If the archive is unreachable, it returns
+// the result of the last check, which survives a restart.
+func (j *Joining) archivedRecovery(ctx context.Context) ArchivedRecovery {
+	if j.config.ArchivedRecovery == nil {
+		return ArchivedRecovery{}
+	}
+	ctx, cancel := context.WithTimeout(ctx, archiveTimeout)
+	defer cancel()
+	found, err := j.config.ArchivedRecovery(ctx)
+	if err == nil {
+		return found
+	}
+	j.config.Logger.Info("check the archive for a recovery", "error", err)
+	missed, err := recovery.LoadMissed(j.config.DataDir)
+	if err != nil {
+		j.config.Logger.Warn("check for a recovery", "error", err)
+	}
+	return ArchivedRecovery{Recovery: missed}
+}
+
+// newestRecovery returns the response with the highest recovery among the nodes at the addresses.
+func (j *Joining) newestRecovery(ctx context.Context, addresses []string) (newest recoveryAnswer) {
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	defer cancel()
+	answers := make([]recoveryAnswer, len(addresses))
+	var wg sync.WaitGroup
+	for i, address := range addresses {
+		wg.Go(func() {
+			if err := j.member.CallAddress(ctx, address, methodRecovery, member.Empty{}, &answers[i]); err != nil {
+				j.config.Logger.Debug("ask for the last recovery", "address", address, "error", err)
+			}
+		})
+	}
+	wg.Wait()
+	for _, a := range answers {
+		if a.Cluster == j.member.ID() && a.Recovery.Epoch > newest.Recovery.Epoch {
+			newest = a
+		}
+	}
+	return newest
+}
+
+// Rejoin handles a recovery that the node at an address has reported. If that recovery has replaced this
+// node's cluster, Rejoin returns true, and this node is dropped ([member.ErrDropped]) and joins that node.
+func (j *Joining) Rejoin(ctx context.Context, r state.Recovery, address string) bool {
+	if !j.droppedBy(ctx, r) {
+		return false
+	}
+	if err := j.setDropped(append([]string{address}, j.member.Acquaintances()...)); err != nil {
+		j.config.Logger.Error("join the recovered cluster", "error", err)
+	}
+	return true
+}
+
+// droppedBy reports whether a recovery has replaced this node's cluster. A node that has restarted does not
+// know whether the cluster had a primary during the recovery, so the other members are asked too.
+func (j *Joining) droppedBy(ctx context.Context, r state.Recovery) bool {
+	s := j.member.State()
+	if !s.DroppedBy(r, j.primaries.Heard(s), time.Now()) {
+		return false
+	}
+	var lived atomic.Bool
+	j.eachOtherMember(ctx, func(ctx context.Context, n state.Node) {
+		if j.sawPrimaryThrough(ctx, n, r) {
+			lived.Store(true)
+		}
+	})
+	// A cancelled caller has heard nobody, which is no evidence.
+	return !lived.Load() && ctx.Err() == nil
+}
+
+// sawPrimaryThrough reports whether a member of this node's cluster knows that it had a primary during a
+// recovery.
+func (j *Joining) sawPrimaryThrough(ctx context.Context, n state.Node, r state.Recovery) bool {
+	// A member that has joined the recovered cluster would respond for that cluster.
+	var theirs recoveryAnswer
+	if j.member.CallAddress(ctx, member.At(n), methodRecovery, member.Empty{}, &theirs) == nil &&
+		theirs.Recovery.Epoch > j.member.State().Recovered {
+		return false
+	}
+	lived := func(at time.Time) (bool, error) {
+		var answer livedAnswer
+		if err := j.member.CallAddress(ctx, member.At(n), methodLived, livedRequest{At: at}, &answer); err != nil {
+			return false, fmt.Errorf("ask node %s: %w", n.Name, err)
+		}
+		return answer.Lived, nil
+	}
+	// A node that has just started responds "lived" for any time, even one in the future. In every version,
+	// that distinguishes it from a node that knows.
+	if unknown, err := lived(time.Now().AddDate(1, 0, 0)); err != nil || unknown {
+		return false
+	}
+	known, err := lived(r.At)
+	return err == nil && known
+}

@@ -1,0 +1,42 @@
+package recovery
+
+import (
+	"fmt"
+	"path/filepath"
+
+	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/walstream/durable"
+)
+
+// missedFile, in the data directory, holds a recovery that dropped this node and that the node knows of only
+// from the archive. A later recovery on this node starts above its epoch, and so takes the archive over.
+const (
+	missedFile    = "missed-recovery.json"
+	missedVersion = 1
+)
+
+type missed struct {
+	Version  int            `json:"version"`
+	Recovery state.Recovery `json:"recovery"`
+}
+
+// LoadMissed returns the recovery that [SaveMissed] stored, or the zero value.
+func LoadMissed(dataDir string) (state.Recovery, error) {
+	var m missed
+	if err := durable.ReadJSON(filepath.Join(dataDir, missedFile), missedVersion, &m); err != nil {
+		return state.Recovery{}, fmt.Errorf("load missed recovery: %w", err)
+	}
+	return m.Recovery, nil
+}
+
+// SaveMissed durably stores a recovery that dropped this node. The zero value removes the record.
+func SaveMissed(dataDir string, r state.Recovery) error {
+	if stored, err := LoadMissed(dataDir); err == nil && stored.Epoch == r.Epoch {
+		return nil
+	}
+	path := filepath.Join(dataDir, missedFile)
+	if r.Epoch == 0 {
+		return durable.Remove(path)
+	}
+	return durable.WriteJSON(path, missed{Version: missedVersion, Recovery: r}, 0o600)
+}

@@ -1,0 +1,335 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/owner"
+	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/cluster/state"
+)
+
+// split models a cluster that "lsnode recover" has split in two: the recovered host, and the old hosts, which
+// are still a quorum of the old configuration. An election is one event. The replicated state, the decisions
+// of package state and the archive's cluster.json are real.
+type split struct {
+	ctx    context.Context
+	rules  recoveryRules
+	rand   *rand.Rand
+	now    time.Time
+	store  *store.Memory
+	counts *recoveryCounts
+
+	old, recovered *side // nil once it has joined the other side or is permanently lost
+	mistake        bool  // the old hosts had a primary during the recovery and ever since
+	linked         bool  // the two sides can reach each other
+	archiveUp      bool
+	newest         *side // which side wrote the archive's highest epoch, the one that a restore uses
+	newestEpoch    uint64
+
+	violation string
+	story     []string
+}
+
+// side is one of the two clusters.
+type side struct {
+	name    string
+	host    string // the one that becomes primary
+	state   *state.State
+	up      bool
+	primary bool
+	heard   time.Time      // last contact with its primary; zero after a restart
+	missed  state.Recovery // known from the archive only
+	// released means that it runs a version that never looks for a recovery, and adopts any promised epoch.
+	released bool
+	// epochOnly means that it also takes the archive on the strength of its epoch, as those versions do.
+	epochOnly bool
+}
+
+func newSplit(ctx context.Context, seed uint64, r recoveryRules, counts *recoveryCounts) *split {
+	s := &split{ctx: ctx, rules: r, rand: rand.New(rand.NewPCG(seed, 5)), store: store.NewMemory(nil), counts: counts,
+		now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), archiveUp: true}
+	s.old = &side{name: "old", state: state.New(), up: true}
+	var hosts []string
+	for range 3 + 2*s.rand.IntN(2) {
+		s.old.host = fmt.Sprintf("n%08x", s.rand.Uint32())
+		hosts = append(hosts, s.old.host)
+		s.admit(s.old, s.old.host)
+	}
+	s.promote(s.old, 0)
+	s.archive(s.old)
+	s.pass()
+	if s.mistake = s.rand.IntN(3) == 0; !s.mistake {
+		s.crash(s.old)
+		s.pass()
+	}
+	s.recovered = s.recover("recovered", s.old, hosts[0], 0)
+	// The old hosts can be upgraded between an election and their next write to the archive.
+	s.old.released = s.rand.IntN(3) == 0
+	s.old.epochOnly = s.old.released && s.rand.IntN(2) == 0
+	s.recovered.released = s.old.released && s.rand.IntN(2) == 0
+	return s
+}
+
+// run returns the first violation of a schedule, or "".
+func (s *split) run() string {
+	for i := 0; i < 25 && s.old != nil && s.recovered != nil && s.violation == ""; i++ {
+		s.pass()
+		x := []*side{s.old, s.recovered}[s.rand.IntN(2)]
+		switch s.rand.IntN(12) {
+		case 0, 1, 2:
+			s.elect(x)
+		case 3, 4, 5, 6:
+			s.archive(x)
+		case 7:
+			s.crash(x)
+		case 8:
+			s.linked = !s.linked
+		case 9:
+			s.archiveUp = !s.archiveUp
+		case 10:
+			s.tellDropped()
+		case 11:
+			s.recoverAgain()
+		}
+	}
+	s.heal()
+	return s.violation
+}
+
+// heal upgrades and connects all hosts. One cluster must remain, and it must own the archive.
+func (s *split) heal() {
+	s.pass()
+	s.linked, s.archiveUp = true, true
+	if s.old != nil && s.recovered != nil {
+		s.promote(s.recovered, 0)
+		s.tellDropped()
+	}
+	left := s.old
+	if left == nil {
+		left = s.recovered
+	}
+	left.released, left.epochOnly = false, false
+	if !left.primary {
+		s.elect(left)
+	}
+	for range 3 {
+		s.archive(left)
+	}
+	if !left.primary || s.newest != left || s.newestEpoch != left.state.Primary.Epoch {
+		s.violate("the %s side remains in epoch %d, and a restore uses epoch %d of the %s side", left.name,
+			left.state.Primary.Epoch, s.newestEpoch, s.newest.name)
+	}
+}
+
+// elect starts a side's hosts together, or fails over. It mirrors joining.AwaitCurrent and the position request.
+func (s *split) elect(x *side) {
+	x.up, x.primary = true, false
+	var floor uint64
+	if r := s.recovered; x == s.old && r != nil {
+		reachable := s.linked && r.up
+		switch {
+		case x.released && r.released, s.rules.noPeerCheck:
+			if reachable {
+				floor = r.state.Epoch
+			}
+		case x.released && reachable && !s.mistake: // delayed until the recovered primary drops it
+			return
+		case !x.released && reachable && s.droppedBy(x, r.state.LastRecovery()):
+			s.counts.dropped++
+			s.merge(x, r)
+			return
+		}
+		if !x.released && s.waitsForArchived(x) {
+			s.counts.waited++
+			return
+		}
+		if !s.mistake && !x.released {
+			s.counts.unaware++
+			if reachable || s.archiveUp && s.owner().Recovered > 0 {
+				s.violate("the old hosts elect a primary although they can learn of the recovery")
+			}
+		}
+	}
+	s.promote(x, floor)
+}
+
+// waitsForArchived reports whether the archive, now or when it was last read, keeps a side from electing.
+func (s *split) waitsForArchived(x *side) bool {
+	if s.rules.noArchiveCheck {
+		return false
+	}
+	if s.archiveUp {
+		x.missed = state.Recovery{}
+		if o := s.owner(); o.Supersedes(s.recoveryOf(x), x.state.Epoch) {
+			x.missed = state.Recovery{Epoch: o.Recovered, At: o.RecoveredAt}
+		}
+	}
+	waits := s.droppedBy(x, x.missed)
+	if waits && s.mistake {
+		s.violate("the old hosts had a primary all the time, and wait for the recovered host")
+	}
+	return waits
+}
+
+func (s *split) droppedBy(x *side, r state.Recovery) bool {
+	if s.rules.ignoreLived {
+		return r.Epoch > x.state.Recovered
+	}
+	return x.state.DroppedBy(r, x.heard, s.now)
+}
+
+// tellDropped mirrors joining.TellDropped: the old hosts join the recovered primary, or it joins them.
+func (s *split) tellDropped() {
+	switch old, r := s.old, s.recovered; {
+	case !s.linked || !r.primary:
+	case s.droppedBy(old, r.state.LastRecovery()):
+		s.merge(old, r)
+	default:
+		s.counts.yielded++
+		s.merge(r, old)
+	}
+}
+
+// merge makes the hosts of one side join the other, which moves above the epochs that they have promised.
+func (s *split) merge(from, to *side) {
+	s.tell("the %s side joins the %s side", from.name, to.name)
+	if from == s.old && s.mistake {
+		s.violate("the old hosts had a primary all the time, and are dropped")
+	}
+	if !to.primary || from.state.Epoch > to.state.Primary.Epoch {
+		s.promote(to, from.state.Epoch)
+	}
+	for _, n := range from.state.Members() {
+		if n.ID != to.host {
+			if _, known := to.state.Nodes[n.ID]; known {
+				s.apply(to, state.Command{RemoveNode: &state.RemoveNode{ID: n.ID}})
+			}
+			s.admit(to, n.ID)
+		}
+	}
+	if from == s.old {
+		s.old = nil
+	} else {
+		s.recovered = nil
+	}
+}
+
+// recoverAgain loses the recovered host permanently while the old hosts wait for it, and recovers one of them.
+func (s *split) recoverAgain() {
+	if s.old.missed.Epoch == 0 {
+		return
+	}
+	s.counts.again++
+	floor := s.old.missed.Epoch
+	if s.rules.forgetMissed {
+		floor = 0
+	}
+	s.old, s.recovered = nil, s.recover("second", s.old, s.old.host, floor)
+}
+
+func (s *split) recover(name string, from *side, host string, floor uint64) *side {
+	next, err := from.state.Recover(host, floor)
+	if err != nil {
+		panic(err)
+	}
+	next.RecoveredAt = s.now
+	s.tell("the %s side starts above epoch %d; by mistake: %v", name, next.Epoch, s.mistake)
+	return &side{name: name, host: host, state: next}
+}
+
+// archive lets a side's primary write to the archive, if cluster.json allows it.
+func (s *split) archive(x *side) {
+	if !x.primary || !s.archiveUp {
+		return
+	}
+	var members []owner.Member
+	for _, n := range x.state.Members() {
+		members = append(members, owner.Member{Name: n.Name, Address: n.Address})
+	}
+	before, epoch := s.owner(), x.state.Primary.Epoch
+	err := owner.Keep(s.ctx, s.store, clusterID, x.state.Began(), epoch, members,
+		owner.Expect{Recovery: s.recoveryOf(x)}, []byte("key"))
+	s.tell("the %s side archives in epoch %d: %v", x.name, epoch, err)
+	if s.owner().Refused > before.Refused {
+		s.counts.refused++
+		if !s.mistake && !x.epochOnly && s.recovered != nil {
+			s.violate("the old hosts were down during the recovery, and take the archive from it")
+		}
+	}
+	if beyond := new(owner.BeyondError); errors.As(err, &beyond) {
+		s.promote(x, beyond.Epoch)
+	} else if err == nil && epoch >= s.newestEpoch {
+		s.newest, s.newestEpoch = x, epoch
+	}
+}
+
+// recoveryOf returns what a side presents to the archive.
+func (s *split) recoveryOf(x *side) owner.Recovery {
+	return owner.Recovery{
+		Epoch: x.state.Recovered, At: x.state.RecoveredAt,
+		Lived: func(at time.Time) bool { return x.state.LivedThrough(at, x.heard) },
+		Joined: func(names []string, since time.Time) bool {
+			if since.IsZero() { // the question is whether a refusal has ended
+				return !s.rules.refusalStays && x.state.HasJoined(names, since)
+			}
+			return s.rules.epochDecides || x.epochOnly || x.state.HasJoined(names, since)
+		},
+	}
+}
+
+func (s *split) owner() owner.Owner {
+	o, err := owner.Read(s.ctx, s.store)
+	if err != nil && !errors.Is(err, owner.ErrNone) {
+		panic(err)
+	}
+	return o
+}
+
+func (s *split) promote(x *side, floor uint64) {
+	s.apply(x, state.Command{Candidacy: &state.Candidacy{Node: x.host, Floor: floor}})
+	s.apply(x, state.Command{Promote: &state.Promote{Epoch: x.state.Epoch, Node: x.host, At: s.now,
+		Record: &state.Failover{Stopped: x.heard}}})
+	x.up, x.primary, x.heard = true, true, s.now
+	s.tell("the %s side has a primary in epoch %d", x.name, x.state.Epoch)
+}
+
+// crash stops all hosts of a side. After that, the old hosts can no longer show that they had a primary.
+func (s *split) crash(x *side) {
+	s.tell("the %s side stops", x.name)
+	x.up, x.primary, x.heard = false, false, time.Time{}
+	s.mistake = s.mistake && x != s.old
+}
+
+// pass advances the time by more than the clocks may differ.
+func (s *split) pass() {
+	s.now = s.now.Add(2*state.ClocksDiffer + time.Duration(s.rand.IntN(30))*time.Second)
+	for _, x := range []*side{s.old, s.recovered} {
+		if x != nil && x.primary {
+			x.heard = s.now
+		}
+	}
+}
+
+func (s *split) admit(x *side, host string) {
+	s.apply(x, state.Command{PutNode: &state.Node{ID: host, Name: host, Address: "sim:1", Joined: s.now}})
+}
+
+func (s *split) apply(x *side, c state.Command) {
+	l := life{state: x.state}
+	l.apply(c)
+	x.state = l.state
+}
+
+func (s *split) tell(format string, args ...any) {
+	s.story = append(s.story, fmt.Sprintf(format, args...))
+}
+
+func (s *split) violate(format string, args ...any) {
+	if s.violation == "" {
+		s.violation = fmt.Sprintf(format, args...)
+	}
+}
