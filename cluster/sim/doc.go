@@ -35,6 +35,11 @@
 // are replaced: as a voter that is another one each time, and that begins with nothing.
 // By which rules it decides is tried in package two.
 //
+// Adaptive timing has a smaller model of its own (levels_test.go) around the same lease code. The level changes at
+// any time, nodes learn of it late or never, writes of a voter's record are slow, fail or are cut off by a crash, and
+// nodes restart with another setting or an older binary. Each of its safety rules is removed once as well. Raft's
+// timers and the rule that chooses the level affect only availability, and are not modelled.
+//
 // What it leaves out: Raft's snapshots, several databases, fences that fail, and
 // everything that package cluster's own tests try with real sockets.
 package sim

@@ -1,0 +1,194 @@
+package sim
+
+import (
+	"time"
+
+	"github.com/lsnode/lsnode/cluster/archivevoter"
+	"github.com/lsnode/lsnode/cluster/lease"
+)
+
+// levelPrimary is the state of a [levelNode] as candidate and primary.
+type levelPrimary struct {
+	epoch    uint64 // of the candidacy or term; 0: none
+	answered set
+	holder   *lease.Holder // nil before the promotion
+	open     bool
+}
+
+// levelArchive is the archive voter's object in the store.
+type levelArchive struct {
+	claim    archivevoter.Claim
+	version  int // grows with each renewal
+	promised uint64
+}
+
+// archiveVoterIndex is the archive's position among the voters of two hosts.
+const archiveVoterIndex = 2
+
+// campaign commits a candidacy and requests the voters' positions.
+func (n *levelNode) campaign() {
+	if !n.up || n.holder != nil {
+		return
+	}
+	n.w.epoch++
+	epoch, term := n.w.epoch, n.w.term
+	n.levelPrimary = levelPrimary{epoch: epoch}
+	for _, v := range n.w.hosts {
+		n.call(v, func() {
+			v.answer(epoch, term, func() { v.call(n, func() { n.collect(epoch, v.i) }) })
+		})
+	}
+	if n.w.archive != nil {
+		n.askArchive(epoch, n.w.archive.version, n.clock())
+	}
+}
+
+// collect counts an answer, and promotes the candidate once it has a quorum that includes itself.
+func (n *levelNode) collect(epoch uint64, voter int) {
+	if n.epoch != epoch || n.w.epoch != epoch || n.holder != nil {
+		return
+	}
+	n.answered |= set(0).toggle(voter)
+	if !n.answered.has(n.i) || !n.answered.majority(n.w.voters) {
+		return
+	}
+	n.w.term = epoch
+	n.holder = lease.NewHolder(epoch, id(n.i), n.setting.base.Timing())
+	n.holder.SetVoters(n.w.voters.ids())
+	n.renew(epoch)
+	n.in(2000*ms, func() {
+		if n.epoch == epoch && !n.open {
+			n.levelPrimary = levelPrimary{}
+		}
+	})
+}
+
+// renew sends one round of renewals and schedules the next, until the term ends.
+func (n *levelNode) renew(epoch uint64) {
+	if n.epoch != epoch {
+		return
+	}
+	sent := n.clock()
+	if n.open && !n.holder.Valid(sent) {
+		n.endTerm()
+		return
+	}
+	asked, acceptsShorter := n.level.Timing(), !n.setting.old
+	if !n.w.without.askUnrecorded {
+		asked = asked.Shortened(n.voter.Limit(sent, asked.Lease))
+	}
+	for _, v := range n.w.hosts {
+		n.call(v, func() {
+			if granted := v.grant(epoch, asked.Lease, acceptsShorter); granted > 0 {
+				v.call(n, func() { n.credit(epoch, v.i, sent, asked, granted) })
+			}
+		})
+	}
+	if n.w.archive != nil {
+		n.renewArchive(epoch)
+	}
+	n.in(asked.Renewal, func() { n.renew(epoch) })
+}
+
+// credit handles a voter's response to a renewal.
+func (n *levelNode) credit(epoch uint64, voter int, sent time.Duration, asked lease.Timing, granted time.Duration) {
+	if n.epoch != epoch {
+		return
+	}
+	t := asked.Shortened(granted)
+	switch without := n.w.without; {
+	case without.creditCurrent && granted == asked.Lease:
+		t = n.level.Timing().Shortened(n.voter.Record())
+	case without.creditAsked:
+		t = asked
+	case without.creditMargin:
+		t.Margin = timing.Margin
+	}
+	n.holder.Granted(id(voter), sent, t)
+	n.publish()
+}
+
+// publish opens the databases once the lease is held, and passes the deadline to the guard. The guard may take a
+// quarter of the margin beyond the deadline to fence.
+func (n *levelNode) publish() {
+	if !n.holder.Valid(n.clock()) || !n.open && n.voter.Promised() > n.epoch {
+		return
+	}
+	if !n.open {
+		n.open = true
+		n.voter.BecomePrimary(n.epoch)
+		n.w.totals.terms++
+		if n.level > lease.LevelLAN {
+			n.w.totals.longTerms++
+		}
+	}
+	margin := n.holder.Timing().Margin
+	if n.w.without.guardMargin {
+		margin = n.level.Timing().Margin
+	}
+	n.writable = n.holder.Until() + margin/4
+	n.w.checkOneWriter(n)
+}
+
+// endTerm either fences the databases and reports that to the voters, or fails to and leaves them to the guard.
+func (n *levelNode) endTerm() {
+	epoch := n.epoch
+	n.levelPrimary = levelPrimary{}
+	if n.w.chance(0.3) {
+		n.writable = 0
+		n.voter.Fenced(epoch)
+		for _, v := range n.w.hosts {
+			n.call(v, func() { v.voter.Fenced(epoch) })
+		}
+		return
+	}
+	now := n.clock()
+	if n.w.without.shortDeposed {
+		now -= n.voter.Record() - n.setting.base.Timing().Lease
+	}
+	n.voter.Deposed(now)
+}
+
+// archiveTiming returns the timing that this host applies to claims in the store.
+func (n *levelNode) archiveTiming() archivevoter.Timing {
+	if t := n.level.Timing(); n.w.without.archiveFollows {
+		return archivevoter.Timing{Lease: t.Lease, Margin: t.Margin}
+	}
+	return archivevoter.Timing{Lease: 10 * time.Second, Margin: time.Second}
+}
+
+// renewArchive writes this primary's claim to the store, unless the archive has answered a higher epoch.
+func (n *levelNode) renewArchive(epoch uint64) {
+	a, t, sent := n.w.archive, n.archiveTiming(), n.clock()
+	n.w.transmit(n.i, archiveVoterIndex, func() {
+		if epoch < a.promised {
+			return
+		}
+		a.claim = archivevoter.Claim{Node: id(n.i), Epoch: epoch}
+		a.version++
+		n.w.transmit(archiveVoterIndex, n.i, func() {
+			if n.epoch == epoch {
+				n.holder.Promised(id(archiveVoterIndex), sent+t.Lease-t.Margin)
+				n.publish()
+			}
+		})
+	})
+}
+
+// askArchive polls the store until the other host's claim has stayed unchanged for the archive's lease. The candidate
+// first saw the given version at since.
+func (n *levelNode) askArchive(epoch uint64, version int, since time.Duration) {
+	a := n.w.archive
+	if n.w.epoch != epoch {
+		return
+	}
+	if a.version != version {
+		version, since = a.version, n.clock()
+	}
+	if a.claim.Stands(id(n.i), n.voter.FencedUpTo(), n.clock()-since, n.archiveTiming()) {
+		n.in(50*ms, func() { n.askArchive(epoch, version, since) })
+		return
+	}
+	a.promised = epoch
+	n.collect(epoch, archiveVoterIndex)
+}

@@ -1,0 +1,244 @@
+package sim
+
+import (
+	"time"
+
+	"github.com/lsnode/lsnode/cluster/lease"
+)
+
+// levelNode is a host of a [levelWorld]: the real lease.Voter and lease.Holder, with a model of the code that
+// connects them to the disk, the network and the guard. This file has the voter's side.
+type levelNode struct {
+	w         *levelWorld
+	i         int
+	offset    time.Duration
+	rate      float64
+	diskFails bool // writes of the record report an error, whether or not they reach the disk
+
+	// On disk.
+	promised uint64
+	record   levelRecord
+
+	// The process.
+	up       bool
+	life     int
+	setting  levelSetting
+	level    lease.Level // the level in force here, which may not be the replicated one
+	voter    *lease.Voter
+	stored   time.Duration // the record that is known to be on disk; zero: unknown
+	writing  *levelRecord  // the write in progress
+	waitEnd  time.Duration // when the startup wait ends
+	heldLong time.Duration // when the last promise above the current level ends
+	levelPrimary
+
+	// writable is until when applications can write, on the node's clock. It outlives the process, as the guard does.
+	writable time.Duration
+}
+
+// levelRecord is the longest lease that a voter may have promised.
+type levelRecord struct {
+	lease  time.Duration
+	raised bool // the lease is above the configured one, so the file has a version that older binaries refuse
+}
+
+// levelSetting is how an operator started a node. The zero value is --timing auto.
+type levelSetting struct {
+	fixed bool
+	base  lease.Level
+	old   bool // a released binary with --timing lan: it has no record, and refuses longer renewals
+}
+
+func (n *levelNode) clock() time.Duration { return n.offset + time.Duration(float64(n.w.now)*n.rate) }
+
+func (n *levelNode) mayWrite() bool { return n.clock() < n.writable }
+
+// in schedules do, unless the process ends first.
+func (n *levelNode) in(d time.Duration, do func()) { n.w.after(d, n.whileAlive(do)) }
+
+func (n *levelNode) whileAlive(do func()) func() {
+	life := n.life
+	return func() {
+		if n.up && n.life == life {
+			do()
+		}
+	}
+}
+
+// call delivers a request to whichever process runs on a host when it arrives.
+func (n *levelNode) call(to *levelNode, handle func()) {
+	n.w.transmit(n.i, to.i, func() {
+		if to.up {
+			handle()
+		}
+	})
+}
+
+// chooseSetting usually returns auto. The other settings stand for rolling changes and downgrades.
+func (n *levelNode) chooseSetting() levelSetting {
+	switch n.w.rand.IntN(12) {
+	case 0:
+		return levelSetting{fixed: true}
+	case 1:
+		// A released binary does not record an explicit wan either, so a downgrade must keep that setting.
+		if n.record.raised || n.record.lease <= timing.Lease {
+			return levelSetting{fixed: true, old: true}
+		}
+	case 2:
+		return levelSetting{fixed: true, base: lease.LevelWAN}
+	}
+	return levelSetting{}
+}
+
+func (n *levelNode) start() {
+	n.setting = n.chooseSetting()
+	base := n.setting.base.Timing()
+	if n.setting.old && n.record.raised && !n.w.without.oldStarts {
+		n.w.totals.refusedStarts++
+		n.w.after(n.w.between(0, 100*ms), n.start)
+		return
+	}
+	if base.Lease > n.record.lease && !n.w.without.settingUnsaved {
+		n.record = levelRecord{lease: base.Lease}
+	}
+	n.up, n.level, n.stored = true, n.setting.base, n.record.lease
+	n.life++
+	n.writable = 0 // a start fences the databases
+	n.voter = lease.NewVoter(base, n.promised, n.clock())
+	n.waitEnd, n.heldLong = n.clock()+n.record.lease, 0
+	switch {
+	case n.setting.old:
+		return
+	case n.w.without.shortStartWait:
+		n.voter.Recorded(n.record.lease)
+	default:
+		n.voter.Restore(n.record.lease)
+	}
+	n.in(n.w.delay(300*ms, 5000*ms), n.learnLevel)
+	n.maintainRecord()
+}
+
+// restart crashes the process and starts another. A write in progress may or may not have reached the disk.
+func (n *levelNode) restart() {
+	if !n.up {
+		return
+	}
+	if n.writing != nil {
+		n.w.totals.crashedWrites++
+		if n.w.chance(0.5) {
+			n.record = *n.writing
+		}
+	}
+	n.up, n.writing, n.levelPrimary = false, nil, levelPrimary{}
+	n.w.after(n.w.delay(200*ms, 3000*ms), n.start)
+}
+
+func (n *levelNode) learnLevel() {
+	if !n.setting.fixed {
+		n.level = n.w.level
+	}
+}
+
+// maintainRecord writes the record whenever the voter needs another one, one write at a time.
+func (n *levelNode) maintainRecord() {
+	again := func() { n.in(n.w.between(0, 200*ms), n.maintainRecord) }
+	before, next := n.voter.Record(), n.nextRecord()
+	if next == n.stored {
+		n.voter.Recorded(next)
+		again()
+		return
+	}
+	switch without := n.w.without; {
+	case without.grantEarly:
+		n.voter.Recorded(next)
+	case without.grantLowering:
+		n.voter.Recorded(before)
+	}
+	write := levelRecord{lease: next, raised: next > n.setting.base.Timing().Lease}
+	if n.w.without.settingUnsaved && !write.raised {
+		write.lease = 0
+	}
+	n.writing, n.stored = &write, 0
+	n.in(n.w.delay(30*ms, 2000*ms), func() {
+		n.writing = nil
+		if !n.diskFails || n.w.chance(0.2) {
+			n.record = write
+		}
+		n.finishWrite(before, next)
+		again()
+	})
+}
+
+// finishWrite reports the result of a write to the voter.
+func (n *levelNode) finishWrite(before, next time.Duration) {
+	switch {
+	case n.diskFails:
+		n.w.totals.failedWrites++
+		if n.w.without.grantEarly {
+			n.voter.Recorded(min(before, next))
+		}
+		if !n.w.without.grantUnstored {
+			return
+		}
+	case next > before:
+		n.w.totals.raised++
+	case next < before:
+		n.w.totals.lowered++
+	}
+	n.stored = next
+	n.voter.Recorded(next)
+}
+
+// nextRecord returns the voter's decision, unless a rule about lowering is removed.
+func (n *levelNode) nextRecord() time.Duration {
+	now, floor := n.clock(), n.level.Timing().Lease
+	next := n.voter.NextRecord(now, floor)
+	if n.w.without.lowerPromised && now >= n.waitEnd || n.w.without.lowerStarting && now >= n.heldLong {
+		n.voter.Recorded(min(floor, n.voter.Record()))
+		return floor
+	}
+	return next
+}
+
+// grant handles a renewal and returns the duration that the voter promised, or zero.
+func (n *levelNode) grant(epoch uint64, asked time.Duration, acceptsShorter bool) time.Duration {
+	now, granted := n.clock(), asked
+	if n.setting.fixed && acceptsShorter && !n.setting.old {
+		granted = min(granted, n.setting.base.Timing().Lease)
+	}
+	if acceptsShorter && !n.setting.old {
+		granted = n.voter.Limit(now, granted)
+	}
+	promise := granted
+	if n.w.without.unstated {
+		promise = min(promise, n.level.Timing().Lease)
+	}
+	if !n.voter.Renew(now, epoch, promise) {
+		return 0
+	}
+	if granted > n.setting.base.Timing().Lease {
+		n.heldLong = max(n.heldLong, now+granted)
+	}
+	if granted < asked {
+		n.w.totals.shortened++
+	}
+	if n.level != lease.LevelOf(asked) {
+		n.w.totals.disagreed++
+	}
+	return granted
+}
+
+// answer handles a candidate's position request, and calls respond once the voter no longer has to wait.
+func (n *levelNode) answer(epoch, term uint64, respond func()) {
+	d := n.voter.Ask(n.clock(), epoch, term)
+	if d.Wait > 0 && epoch == n.w.epoch {
+		n.in(max(time.Duration(float64(d.Wait)/n.rate), ms), func() { n.answer(epoch, term, respond) })
+	}
+	if !d.Answer {
+		return
+	}
+	if n.mayWrite() {
+		n.w.violate("%s answers epoch %d at %v while its applications may write", id(n.i), epoch, n.w.now)
+	}
+	n.promised = epoch
+	respond()
+}
