@@ -77,9 +77,12 @@ const recordWait = 5 * time.Second
 
 // History implements [api.Backend].
 func (n *Node) History(context.Context) api.History {
-	h := api.History{Failovers: []api.Failover{}}
-	for _, f := range n.cluster.State().Failovers {
+	s, h := n.cluster.State(), api.History{Failovers: []api.Failover{}}
+	for _, f := range s.Failovers {
 		h.Failovers = append(h.Failovers, changes.Failover(f))
+	}
+	for _, c := range s.TimingChanges {
+		h.Timing = append(h.Timing, changes.TimingChange(c))
 	}
 	return h
 }

@@ -19,7 +19,7 @@ type eventsCmd struct {
 	localFlags
 	JSON  bool     `name:"json" help:"Print each event as a line of JSON, for programs."`
 	Since *int64   `help:"Begin after the event of this ID; 0: with the oldest that is kept. Default: with what comes next." placeholder:"ID"`
-	Types []string `help:"Only events of these types: ${enum}." enum:"started,stopped,role,primary,member,database,commit,fence,guard,archive,quarantine,repair,hook" placeholder:"TYPE"`
+	Types []string `help:"Only events of these types: ${enum}." enum:"started,stopped,role,primary,member,database,commit,fence,guard,archive,quarantine,repair,hook,timing" placeholder:"TYPE"`
 }
 
 // eventsRetry is how long it takes between attempts to reach a node again.
@@ -122,6 +122,8 @@ func describeEvent(e events.Event) string {
 		what = fmt.Sprintf("%s is %s", e.Database, map[string]string{
 			events.ChangeOpened: "open for writing", events.ChangeClosed: "closed to writing",
 		}[e.Change])
+	case events.Timing:
+		what = fmt.Sprintf("the level is %s, was %s", e.State, e.Was)
 	case events.Quarantine:
 		what = fmt.Sprintf("%s: %d commits are in quarantine", e.Database, e.Commits)
 	default:

@@ -34,7 +34,7 @@ func (c *historyCmd) Run(a *app) error {
 		if i < 0 {
 			return fmt.Errorf("get history: no change of primary to epoch %d is kept", c.Epoch)
 		}
-		h.Failovers = h.Failovers[i : i+1]
+		h = api.History{Failovers: h.Failovers[i : i+1]}
 	}
 	if c.JSON {
 		return a.printJSON(h)
@@ -42,6 +42,7 @@ func (c *historyCmd) Run(a *app) error {
 	var b strings.Builder
 	if c.Epoch == 0 {
 		writeHistory(&b, a.palette(a.out), h)
+		writeTimingChanges(&b, a.palette(a.out), h.Timing)
 	}
 	if n := len(h.Failovers); n > 0 {
 		writeFailover(&b, h.Failovers[n-1])

@@ -15,8 +15,12 @@ import (
 // take the JSON.
 func writeStatus(w io.Writer, p palette, st api.Status) error {
 	var b strings.Builder
-	fmt.Fprintf(&b, "cluster %s   epoch %d   primary %s   this node %s (%s)\n\n",
+	fmt.Fprintf(&b, "cluster %s   epoch %d   primary %s   this node %s (%s)\n",
 		st.Cluster, st.Epoch, cmp.Or(printable(st.Primary), "none"), printable(st.Node), p.state(string(st.Role)))
+	if st.Timing != nil {
+		b.WriteString(describeTiming(*st.Timing) + "\n")
+	}
+	b.WriteByte('\n')
 
 	if paused := st.Paused; paused != nil {
 		fmt.Fprintf(&b, "%s since %s, on %s: no node takes over if the primary dies; lsnode resume ends it\n\n",

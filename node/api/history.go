@@ -10,6 +10,8 @@ import (
 // History is the changes of primary that the cluster has kept, oldest first.
 type History struct {
 	Failovers []Failover `json:"failovers"`
+	// Timing is the newest changes of the timing level, oldest first. It is left out if there were none.
+	Timing []TimingChange `json:"timing,omitempty"`
 }
 
 // Failover is how one primary came after another. All times are by the new

@@ -52,6 +52,8 @@ type Status struct {
 	Archive   Archive    `json:"archive"`
 	Guard     Guard      `json:"guard"`
 	Disks     []Disk     `json:"disks"` // that the node writes to, each once
+	// Timing is the timing level and the reason for it; left out by older versions.
+	Timing *Timing `json:"timing,omitempty"`
 	// NATS is the external NATS server; left out where the embedded one ships.
 	NATS *NATS `json:"nats,omitempty"`
 	// Paused says that no failover happens by itself; left out when they do.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/events"
 )
@@ -22,6 +23,7 @@ type view struct {
 	votes     bool      // the archive does
 	guard     api.Guard
 	token     tokenView
+	timing    []state.TimingChange // oldest first
 }
 
 type tokenView struct {
@@ -74,6 +76,7 @@ func (v view) since(was *view) []events.Event {
 		all = append(all, events.Event{Type: events.Member, Member: "archive", Change: change})
 	}
 	all = append(all, v.primaryChanges(*was)...)
+	all = append(all, v.timingEvents(*was)...)
 	all = append(all, v.databaseChanges(*was)...)
 	if v.archive != was.archive {
 		all = append(all, events.Event{Type: events.Archive, Change: events.ChangeState, State: string(v.archive),

@@ -39,7 +39,7 @@ const (
 func (w *Watcher) look(now time.Time, was *view) view {
 	s := w.Cluster.State()
 	v := view{members: map[string]memberView{}, databases: s.Databases, votes: w.Cluster.ArchiveVote().Votes,
-		guard: w.Guard()}
+		guard: w.Guard(), timing: s.TimingChanges}
 	if was != nil && now.Sub(was.archiveAt) < archiveLook {
 		v.archive, v.archiveAt = was.archive, was.archiveAt
 	} else {

@@ -45,6 +45,9 @@ const (
 	Hook Type = "hook"
 	// Token: the cluster's token is changed; Change and State say how far that is.
 	Token Type = "token"
+	// Timing: the cluster's timing level changed from Was to State. Change is the cause ("stall", "slow", "quiet" or
+	// "setting"), and Reason explains it.
+	Timing Type = "timing"
 	// Gap: events before this one are lost to this reader. It has no ID.
 	Gap Type = "gap"
 )

@@ -20,7 +20,8 @@ import (
 func status() api.Status {
 	return api.Status{
 		Cluster: "c1", Node: "n2", ID: "id2", Role: api.RoleFollower, Epoch: 3, Primary: "n1", Paused: &api.Pause{},
-		Nodes: []api.Node{{Voter: true, Alive: true}, {Voter: true, Alive: true}, {Voter: true}, {Alive: true}},
+		Timing: &api.Timing{Level: "medium", LeaseMS: 2000},
+		Nodes:  []api.Node{{Voter: true, Alive: true}, {Voter: true, Alive: true}, {Voter: true}, {Alive: true}},
 		Databases: []api.Database{
 			{Name: "app", Epoch: 3, TXID: "0000000000000123", State: api.StateStreaming, LagMS: 1500, LagTXIDs: 4, SyncedTXID: "0000000000000120", WALBytes: 4152, Quarantined: 2},
 			{Name: "new", State: api.StateSeeding},

@@ -6,6 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/lsnode/lsnode/cluster/lease"
 	"github.com/lsnode/lsnode/node/api"
 )
 
@@ -29,7 +30,7 @@ type statusCollector struct {
 	followers func() []Follower
 	all       []*prometheus.Desc // of the fields below
 
-	paused, rotating                                     *prometheus.Desc
+	paused, rotating, timing, timingLease                *prometheus.Desc
 	info, role, epoch, hasPrimary, nodes                 *prometheus.Desc
 	state, dbEpoch, txid, synced, lag, lagTxids, walSize *prometheus.Desc
 	quarantined, damaged, guard, restarts, failing       *prometheus.Desc
@@ -113,6 +114,8 @@ func newStatusCollector(sources Sources) *statusCollector {
 			"Commits that the primary has on disk and the follower has not, when it last answered; on the primary.",
 			"database", "follower"),
 	}
+	c.timing = d("timing_level", "1 for the timing level in force on this node, 0 for the others.", "level")
+	c.timingLease = d("timing_lease_seconds", "Length of the lease at this node's timing level.")
 	c.describePlaces(d)
 	c.all = all
 	return c
@@ -168,6 +171,7 @@ func (c *statusCollector) Collect(ch chan<- prometheus.Metric) {
 	set(c.epoch, float64(st.Epoch))
 	set(c.hasPrimary, truth(st.Primary != ""))
 	set(c.paused, truth(st.Paused != nil))
+	c.collectTiming(st.Timing, set)
 	set(c.rotating, truth(st.Token.Rotation != nil))
 	set(c.guard, truth(st.Guard.State == api.GuardAlive))
 	set(c.guardLate, float64(st.Guard.Late))
@@ -210,6 +214,16 @@ func (c *statusCollector) Collect(ch chan<- prometheus.Metric) {
 			c.collectDatabase(db, set)
 		}
 	}
+}
+
+func (c *statusCollector) collectTiming(t *api.Timing, set gauges) {
+	if t == nil {
+		return
+	}
+	for level := lease.LevelLAN; level <= lease.LevelWAN; level++ {
+		set(c.timing, truth(t.Level == level.String()), level.String())
+	}
+	set(c.timingLease, t.LeaseMS/1000)
 }
 
 func (c *statusCollector) collectDatabase(db api.Database, set gauges) {

@@ -133,6 +133,14 @@ function showNodes(st) {
   $("nodes").replaceChildren(...rows, ...voteRow(st.archive));
   set($("vote"), voteText(st.archive.vote), noneMayFail(st.archive.vote) ? "bad" : "ok");
   $("vote").hidden = !st.archive.vote;
+  set($("timing"), timingText(st.timing));
+}
+
+// timingText describes the timing level and the reason for it.
+function timingText(t) {
+  if (!t) return "";
+  const level = `Timing ${t.level} (${t.fixed ? "fixed" : "auto"}), lease ${duration(t.lease_ms)}`;
+  return level + (t.since ? `, since ${stamp(t.since)}` : "") + (t.reason ? `: ${t.reason}` : "") + ".";
 }
 
 // votes says what the archive does as the third voter of two hosts, for each state that "lsnode status" knows.
@@ -315,6 +323,7 @@ function describe(e) {
     case "member": return [`${e.member}: ${e.change}`, e.change === "dead" ? "bad" : e.change === "alive" ? "ok" : ""];
     case "fence": return [`${e.database} is ${e.change === "opened" ? "open for writing" : "closed to writing"}`, ""];
     case "quarantine": return [`${plural(e.commits || 0, "commit")} of ${e.database} ${reason.slice(2) || "kept"}`, "bad"];
+    case "timing": return [`the level is ${e.state}, was ${e.was}${reason}`, e.change === "stall" || e.change === "slow" ? "warn" : ""];
     case "gap": return ["Some events before are not kept any more", ""];
   }
   const mark = e.change === "failed" || e.change === "damaged" || e.change === "late" || e.change === "fenced" || e.state === "failing" ? "bad" : e.state === "refused" || e.change === "dead" ? "warn" : "";

@@ -1,0 +1,28 @@
+package api
+
+import "time"
+
+// Timing is the timing level in force on the responding node.
+type Timing struct {
+	Level   string  `json:"level"`    // "lan", "medium" or "wan"
+	LeaseMS float64 `json:"lease_ms"` // the length of the lease at that level
+	// Fixed is true if a --timing setting determines the level, and false if the level adapts.
+	Fixed bool `json:"fixed"`
+	// Since is when the cluster changed to the level. It is left out if no recorded change led to it.
+	Since time.Time `json:"since,omitzero"`
+	// Reason explains the level to people. It is left out for the default level of a cluster that never changed it.
+	Reason string `json:"reason,omitempty"`
+}
+
+// TimingChange is one change of the cluster's timing level.
+type TimingChange struct {
+	At    time.Time `json:"at"`
+	Epoch uint64    `json:"epoch"`
+	Level string    `json:"level"`
+	Was   string    `json:"was"`
+	Fixed bool      `json:"fixed"` // as in [Timing]
+	// Cause is "stall" (a deposed primary returned without having restarted), "slow" (lease renewals were slow),
+	// "quiet" (neither happened for a long time) or "setting" (a voter's --timing changed).
+	Cause  string `json:"cause"`
+	Reason string `json:"reason"` // for people
+}
