@@ -69,6 +69,12 @@ func (n *Node) tokenStatus() api.Token {
 	return t
 }
 
+// tokensChanged rekeys the live stream and ends the HTTP requests whose token is no longer accepted.
+func (n *Node) tokensChanged(tokens []secure.Token) {
+	n.stream.Rekeyed(tokens)
+	n.http.Access.Recheck()
+}
+
 // tokens returns those that open what changes the cluster.
 func (n *Node) tokens() (all []string) {
 	for _, t := range n.cluster.Tokens() {

@@ -11,7 +11,6 @@ import (
 
 	"github.com/lsnode/lsnode/archive/store/sealed"
 	"github.com/lsnode/lsnode/cluster"
-	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/application"
 	"github.com/lsnode/lsnode/node/archives"
@@ -144,7 +143,7 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 		Lease: func(epoch uint64, deadline time.Duration) {
 			n.shared.Guard.Lease(epoch, deadline)
 		}, // within Run only: guard is set by then
-		Observe: n.changedRole, Rekeyed: func(tokens []secure.Token) { n.stream.Rekeyed(tokens) },
+		Observe: n.changedRole, Rekeyed: n.tokensChanged,
 		CloseIdle: func() { n.proxies.CloseIdle(); n.sql.CloseIdle() }, Restartable: []string{roles.ProtocolNATS},
 	})
 	if err != nil {

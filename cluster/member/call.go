@@ -32,6 +32,16 @@ func (m *Member) CallParts(ctx context.Context, node, method string, in any, par
 	return DecodeError(m.Client.CallParts(ctx, mux.At(node, address), method, in, part, out))
 }
 
+// Subscribe calls a long-running method of a member, as [rpc.Client.Subscribe] does. Unlike CallParts, it does not
+// delay a token rotation.
+func (m *Member) Subscribe(ctx context.Context, node, method string, in any, part func(body []byte)) error {
+	address := m.HostPort(node)
+	if address == "" {
+		return fmt.Errorf("call %s of node %s: %w: its address is not known", method, node, ErrUnreachable)
+	}
+	return DecodeError(m.Client.Subscribe(ctx, mux.At(node, address), method, in, part))
+}
+
 // CallAddress calls a method of the node at an address, "host:port" or
 // "ID@host:port".
 func (m *Member) CallAddress(ctx context.Context, address, method string, in, out any) error {

@@ -48,7 +48,7 @@ func (c *Client) CallParts(ctx context.Context, address, method string, in any, 
 	if err != nil {
 		return fmt.Errorf("call %s: %w", method, err)
 	}
-	body, err = c.roundTrip(ctx, address, method, body, part)
+	body, err = c.roundTrip(ctx, address, method, body, part, false)
 	if err != nil {
 		return fmt.Errorf("call %s at %s: %w", method, address, err)
 	}
@@ -61,23 +61,40 @@ func (c *Client) CallParts(ctx context.Context, address, method string, in any, 
 	return nil
 }
 
-func (c *Client) roundTrip(ctx context.Context, address, method string, body []byte,
-	part func([]byte)) ([]byte, error) {
-	request := frame{kind: kindRequest, name: method, body: body}
-	if deadline, ok := ctx.Deadline(); ok {
-		request.timeout = time.Until(deadline)
+// Subscribe is CallParts for a long-running method that only reports and may be called again at any time. When
+// [Client.Renew] replaces the connection, the call restarts on the new one instead of keeping the old one open.
+func (c *Client) Subscribe(ctx context.Context, address, method string, in any, part func(body []byte)) error {
+	body, err := json.Marshal(in)
+	if err == nil {
+		_, err = c.roundTrip(ctx, address, method, body, part, true)
 	}
+	if err != nil {
+		return fmt.Errorf("call %s at %s: %w", method, address, err)
+	}
+	return nil
+}
+
+func (c *Client) roundTrip(ctx context.Context, address, method string, body []byte,
+	part func([]byte), restartable bool) ([]byte, error) {
+	request := frame{kind: kindRequest, name: method, body: body}
 	peer, err := c.peer(address)
 	if err != nil {
 		return nil, err
 	}
 	var response frame
-	for retry := true; retry; retry = errors.Is(err, errRetired) { // nothing was sent then
+	for retry := true; retry; retry = errors.Is(err, errRetired) { // nothing was sent, or the call is restartable
 		link, cerr := peer.connected(ctx)
 		if cerr != nil {
 			return nil, cerr
 		}
-		response, err = link.call(ctx, request, part)
+		if deadline, ok := ctx.Deadline(); ok {
+			request.timeout = time.Until(deadline)
+		}
+		if restartable {
+			response, err = link.callUntilRetired(ctx, request, part)
+		} else {
+			response, err = link.call(ctx, request, part)
+		}
 	}
 	if err != nil {
 		return nil, err

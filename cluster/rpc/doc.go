@@ -23,8 +23,8 @@
 // one request after the other. Earlier versions of the program know none, so a method
 // sends them only if the request asks for that.
 //
-// A call is sent at most once and never repeated here: whether it may be is its
-// method's matter. The errors tell what is known: [ErrUnreachable] means that
+// Except for [Client.Subscribe], a call is sent at most once: only the caller knows
+// whether it is safe to repeat. The errors tell what is known: [ErrUnreachable] means that
 // the peer has not got the request; [ErrLost] that it may have; an [Error] is
 // the peer's own answer. The next call after a lost connection dials anew.
 //

@@ -17,6 +17,9 @@ type link struct {
 	ctx   context.Context
 	lose  context.CancelCauseFunc // ends ctx, and with it everything
 
+	current context.Context // ends when the link is retired
+	outdate context.CancelFunc
+
 	mu    sync.Mutex
 	last  uint64             // the newest call's number; guarded by mu
 	calls map[uint64]waiting // guarded by mu
@@ -31,7 +34,7 @@ type waiting struct {
 	part     func(body []byte) // gets each part before it; nil: there are none
 }
 
-// errRetired says that a call has not begun on a link, since that was retired.
+// errRetired says that a call was not started, or was given up, because its link was retired.
 var errRetired = errors.New("the connection was replaced")
 
 // newLink uses conn until ctx ends. Its reader, writer and closer are counted in
@@ -39,6 +42,7 @@ var errRetired = errors.New("the connection was replaced")
 func newLink(ctx context.Context, wg *sync.WaitGroup, conn net.Conn) *link {
 	l := &link{conn: conn, queue: make(chan []byte, 64), calls: make(map[uint64]waiting)}
 	l.ctx, l.lose = context.WithCancelCause(ctx)
+	l.current, l.outdate = context.WithCancel(context.Background())
 	wg.Go(func() { l.lose(l.readLoop()) })
 	wg.Go(func() { l.lose(l.writeLoop()) })
 	wg.Go(func() {
@@ -97,11 +101,24 @@ func (l *link) call(ctx context.Context, request frame, part func(body []byte)) 
 	}
 }
 
+// callUntilRetired is call, except that it gives up with errRetired as soon as the link is retired.
+func (l *link) callUntilRetired(ctx context.Context, request frame, part func(body []byte)) (frame, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(l.current, func() { cancel(errRetired) })()
+	response, err := l.call(ctx, request, part)
+	if err != nil && errors.Is(context.Cause(ctx), errRetired) {
+		return frame{}, errRetired
+	}
+	return response, err
+}
+
 // retire lets the calls that are under way be answered, and then ends.
 func (l *link) retire() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.retired = true
+	l.outdate()
 	l.endRetiredLocked()
 }
 

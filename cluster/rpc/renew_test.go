@@ -56,3 +56,36 @@ func TestRenew(t *testing.T) {
 		t.Errorf("afterwards: %v, %d connections", err, len(dialled))
 	}
 }
+
+// A subscription moves to the new connection instead of keeping the outdated one open.
+func TestRenewRestartsSubscription(t *testing.T) {
+	token := secure.NewToken()
+	a, b := newNode(t, token, "a", "127.0.0.1:0"), newNode(t, token, "b", "127.0.0.1:0")
+	client := rpc.NewClient(rpc.MuxDialer(a.Mux))
+	defer client.Close()
+	ended := make(chan struct{}, 2)
+	b.server.Handle("watch", func(ctx context.Context, _ string, _ []byte) (any, error) {
+		return rpc.Parts(func(yield func(any, error) bool) {
+			yield(greeting{}, nil)
+			<-ctx.Done()
+			ended <- struct{}{}
+		}), nil
+	})
+	parts, result := make(chan struct{}, 2), make(chan error, 1)
+	ctx := within(t, 20*time.Second)
+	go func() {
+		result <- client.Subscribe(ctx, b.address(), "watch", greeting{}, func([]byte) { parts <- struct{}{} })
+	}()
+	await := func(what string, c chan struct{}) {
+		t.Helper()
+		select {
+		case <-c:
+		case err := <-result:
+			t.Fatalf("wait for %s: the subscription ended: %v", what, err)
+		}
+	}
+	await("the first part", parts)
+	client.Renew(func(net.Conn) bool { return true })
+	await("the old connection to close", ended)
+	await("a part on the new connection", parts)
+}

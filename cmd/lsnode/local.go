@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"net"
 	"net/http"
+	"os"
 	"path/filepath"
 	"syscall"
 	"time"
@@ -45,9 +46,18 @@ func (f *localFlags) reader() (*api.Client, error) {
 	case f.HTTPTokenFile != "":
 		c.Token, err = firstToken(f.HTTPTokenFile)
 	case f.DataDir == "":
-		c.Token, err = tokenOf(f.Token, f.TokenFile)
+		err = f.setToken(c)
 	}
 	return c, err
+}
+
+// setToken passes the token of --token or --token-file to a client.
+func (f *localFlags) setToken(c *api.Client) (err error) {
+	c.Token, err = tokenOf(f.Token, f.TokenFile)
+	if st, statErr := os.Stat(f.TokenFile); statErr == nil && st.Mode().IsRegular() { // a pipe can be read only once
+		c.TokenFile = f.TokenFile
+	}
+	return err
 }
 
 // changer returns a client that has a token.
@@ -56,14 +66,15 @@ func (f *localFlags) changer() (*api.Client, error) {
 	if err != nil || c.Token != "" {
 		return c, err
 	}
-	if c.Token, err = tokenOf(f.Token, f.TokenFile); err != nil || c.Token != "" {
+	if err = f.setToken(c); err != nil || c.Token != "" {
 		return c, err
 	}
 	if f.DataDir == "" {
 		return nil,
 			usagef("this needs the cluster's token: give --data-dir of a node on this host, or --token-file, or --http-token-file with an admin token")
 	}
-	c.Token, err = api.ReadToken(filepath.Join(f.DataDir, api.TokenFile))
+	c.TokenFile = filepath.Join(f.DataDir, api.TokenFile)
+	c.Token, err = api.ReadToken(c.TokenFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = fmt.Errorf("%w: %s is the data dir of no node", err, f.DataDir)
 	}

@@ -55,6 +55,7 @@ type sqlSession struct {
 	app    *app
 	client *api.Client
 	baton  string
+	token  string // content of the token file at the last request
 }
 
 // run runs statements, and shows what each has given, until one fails.
@@ -97,6 +98,7 @@ func (s *sqlSession) send(q hrana.Request) (none hrana.BatchResult, err error) {
 	if err != nil {
 		return none, err
 	}
+	s.token = s.fileToken()
 	err = s.app.ask(&s.localFlags, max(s.Time, sqlPatience), func(ctx context.Context) (err error) {
 		body, err = s.client.SQL(ctx, s.DB, body, string(s.Commit), s.Time)
 		return err

@@ -43,7 +43,7 @@ func (s *sqlSession) shell() (done bool, err error) {
 func (s *sqlSession) read(line func() (string, error), prompt func(string)) error {
 	for text := ""; ; {
 		prompt(map[bool]string{true: s.DB + "> ", false: strings.Repeat(" ", len(s.DB)-1) + "-> "}[text == ""])
-		next, err := line()
+		next, err := s.awaitLine(line)
 		if errors.Is(err, io.EOF) || s.app.ctx.Err() != nil {
 			return nil
 		}

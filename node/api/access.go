@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"strings"
+	"sync"
 	"sync/atomic"
 )
 
@@ -37,6 +38,7 @@ type Tokens struct {
 // concurrent use.
 type Access struct {
 	grants atomic.Pointer[grants]
+	active sync.Map // set of *authorization
 }
 
 type digest [sha256.Size]byte
@@ -48,9 +50,10 @@ type grants struct {
 	sql         SQLTokens
 }
 
-// Set lets these tokens hold from now on, and no others.
+// Set replaces the valid tokens and ends the requests that they do not authorize.
 func (a *Access) Set(t Tokens) {
 	a.grants.Store(&grants{admin: digests(t.Admin), read: digests(t.Read), sql: t.SQL})
+	a.Recheck()
 }
 
 // current returns what holds now.
@@ -80,27 +83,35 @@ func (d digest) among(all []digest) bool {
 	return same == 1
 }
 
-// guarded answers with h what carries what is needed, and else 401, or 403 if its
-// token is good and only reads.
+// authorized reports whether a token meets an endpoint's requirement now.
+func (s *Server) authorized(needed need, sum digest, given bool) bool {
+	g := s.cfg.Access.current()
+	cluster := sum.among(digests(s.cfg.Tokens())) && given
+	admin := sum.among(g.admin) && given
+	read := sum.among(g.read) && given
+	return cluster || needed != needCluster && admin || needed == needRead && (read || len(g.read) == 0)
+}
+
+// guarded passes authorized requests to h, and cancels their context if they cease to be authorized. It responds
+// to other requests with 401, or with 403 if the token is valid but may only read.
 func (s *Server) guarded(needed need, h http.Handler) http.Handler {
 	if needed == needNothing {
 		return h
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		g := s.cfg.Access.current()
 		sum, given := bearer(r)
-		cluster := sum.among(digests(s.cfg.Tokens())) && given
-		admin := sum.among(g.admin) && given || cluster
-		read := sum.among(g.read) && given
+		valid := func() bool { return s.authorized(needed, sum, given) }
 		switch {
-		case cluster, needed != needCluster && admin, needed == needRead && (read || len(g.read) == 0):
-			h.ServeHTTP(w, r)
+		case valid():
+			ctx, done := s.cfg.Access.whileValid(r.Context(), valid)
+			defer done()
+			h.ServeHTTP(w, r.WithContext(ctx))
 		case needed == needCluster:
 			w.Header().Set("WWW-Authenticate", `Bearer realm="lsnode"`)
 			writeError(w, http.StatusUnauthorized,
 				fmt.Sprintf("%s: what is in the databases needs the header Authorization: Bearer TOKEN with the cluster's token, on this host too",
 					r.URL.Path))
-		case read:
+		case given && sum.among(s.cfg.Access.current().read):
 			w.Header().Set("WWW-Authenticate", `Bearer realm="lsnode", error="insufficient_scope"`)
 			writeError(w, http.StatusForbidden,
 				fmt.Sprintf("%s: this changes the cluster, and the given token may only read: give the cluster's token or an admin token",

@@ -70,12 +70,15 @@ func (s *Server) changes(w http.ResponseWriter, r *http.Request) {
 
 	var out *eventStream // nil: it isn't clear yet that there will be changes
 	err := s.cfg.Changes.Changes(r.Context(), query.Get("changes"), since, listOf(r, "tables"), func(c Change) error {
+		if revoked(r.Context()) { // a reader that is catching up may never wait, and so never notice
+			return ErrRevoked
+		}
 		if out == nil {
 			out = beginEvents(w)
 		}
 		return out.change(c)
 	})
-	if out == nil && err != nil {
+	if out == nil && err != nil && !rejectRevoked(w, r) {
 		writeError(w, codeOf(err), err.Error())
 	}
 }
@@ -100,6 +103,18 @@ const maxChange = 128 << 20
 // "start": with all rows first, "": with what comes next. It needs the cluster's token. It ends as [Client.Events]
 // does.
 func (c *Client) Changes(ctx context.Context, db, since string, tables []string, each func(Change) error) error {
+	return c.acrossRotations(func() (lost bool, err error) {
+		var stopped error
+		err = c.streamChanges(ctx, db, since, tables, func(change Change) error {
+			since, stopped = change.ID, each(change)
+			return stopped
+		})
+		return stopped == nil && ctx.Err() == nil, err
+	})
+}
+
+// streamChanges reads changes from one connection.
+func (c *Client) streamChanges(ctx context.Context, db, since string, tables []string, each func(Change) error) error {
 	query := url.Values{"changes": {db}}
 	if since != "" {
 		query.Set("since", since)

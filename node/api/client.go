@@ -26,6 +26,9 @@ type Client struct {
 	// Reserve returns a token to ask again with where one is needed and Token is empty,
 	// or none; default: there is none.
 	Reserve func() string
+	// TokenFile is read for every request, and its token replaces Token. The client therefore follows a
+	// rotation: it repeats rejected requests and resumes streams. Token is used if the file cannot be read.
+	TokenFile string
 }
 
 // Error is a node's answer that was not 200. With [errors.Is] it is the
@@ -157,20 +160,6 @@ func pathOf(db, endpoint string) string {
 
 // within returns the query of a request that may take so long.
 func within(timeout time.Duration) url.Values { return url.Values{"timeout": {timeout.String()}} }
-
-// sendRequest returns the answer to a request, whose body is the caller's.
-func (c *Client) sendRequest(ctx context.Context, q request) (*http.Response, error) {
-	resp, err := c.sendWith(ctx, c.Token, q)
-	if err != nil || resp.StatusCode != http.StatusUnauthorized || c.Token != "" || c.Reserve == nil {
-		return resp, err
-	}
-	token := c.Reserve()
-	if token == "" {
-		return resp, nil
-	}
-	_ = resp.Body.Close() // only read from: nothing is lost
-	return c.sendWith(ctx, token, q)
-}
 
 func (c *Client) sendWith(ctx context.Context, token string, q request) (*http.Response, error) {
 	u := url.URL{Scheme: "http", Host: c.Address}

@@ -13,6 +13,9 @@
 // balancers are open always. Errors are {"error":"…"} with a status code that says
 // of which kind they are, on unknown paths too.
 //
+// The check that admits a request is repeated whenever the tokens change, and a request
+// that no longer passes it is cancelled ([Access.Recheck]). SQL gets a short grace period.
+//
 // With a [Certificate] all is over TLS. Then the data dir names the digest of its
 // key, by which clients of the host know the node ([LocalClient]), whatever name the
 // certificate has.

@@ -99,6 +99,9 @@ func (o *eventWriter) follow(ctx context.Context, log *events.Log, since uint64)
 	defer tick.Stop()
 	for {
 		all, gap, more := log.Since(since)
+		if revoked(ctx) {
+			return
+		}
 		if gap {
 			all = append([]events.Event{{Type: events.Gap, Time: time.Now().UTC(),
 				Reason: "events before this one are not kept any more"}}, all...)
@@ -179,7 +182,23 @@ func (o sender) send(part []byte) error {
 // Events calls each with every event that comes after the one of an ID, until ctx
 // ends, each returns an error, or the node ends the stream: then it returns
 // io.EOF or the connection's error. A negative since begins with what comes next.
+// If the stream ends because the token was rotated and the client has the new one, it resumes automatically.
 func (c *Client) Events(ctx context.Context, since int64, each func(events.Event) error) error {
+	return c.acrossRotations(func() (lost bool, err error) {
+		var stopped error
+		err = c.streamEvents(ctx, since, func(e events.Event) error {
+			if e.ID != 0 {
+				since = int64(e.ID)
+			}
+			stopped = each(e)
+			return stopped
+		})
+		return stopped == nil && ctx.Err() == nil, err
+	})
+}
+
+// streamEvents reads events from one connection.
+func (c *Client) streamEvents(ctx context.Context, since int64, each func(events.Event) error) error {
 	query := url.Values{}
 	if since >= 0 {
 		query.Set("since", strconv.FormatInt(since, 10))

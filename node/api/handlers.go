@@ -126,6 +126,7 @@ func (s *Server) wait(w http.ResponseWriter, r *http.Request) {
 	switch err := s.cfg.Backend.Wait(ctx, name, pos); {
 	case err == nil:
 		writeJSON(w, http.StatusOK, Reached{Bookmark: pos.Bookmark(), TXID: pos.TXID.String()})
+	case rejectRevoked(w, r):
 	case errors.Is(err, context.DeadlineExceeded):
 		writeError(w, http.StatusGatewayTimeout, fmt.Sprintf("transaction %s of %s is not visible within %s", pos.TXID, name,
 			timeout))
@@ -187,11 +188,14 @@ func (s *Server) remove(w http.ResponseWriter, r *http.Request) {
 
 // change does what changes the cluster, within the request's timeout. It goes
 // on when the client hangs up: half a switchover is worse than one that nobody
-// waits for.
+// waits for. For the same reason a change that has started outlives its token.
 func (s *Server) change(w http.ResponseWriter, r *http.Request, do func(context.Context) (answer any, err error)) {
 	timeout, err := durationParam(r, "timeout", changeTimeout)
 	if err != nil {
 		writeError(w, http.StatusBadRequest, err.Error())
+		return
+	}
+	if rejectRevoked(w, r) { // while its body was read
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), timeout)

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -90,6 +91,11 @@ func (s *Server) once(w http.ResponseWriter, r *http.Request) {
 	steps, ended := make(chan OnceStep), make(chan error, 1)
 	go func() { // waited for below
 		ended <- runner.Once(ctx, ask, func(step OnceStep) error {
+			// From here on the stream only shows that the command is running. Ending it would abort a migration
+			// halfway, so it outlives its token. Reporting the result needs a valid token again.
+			if step.Step == OnceRun && !exempt(ctx) {
+				return ErrRevoked
+			}
 			select {
 			case steps <- step:
 				return nil
@@ -110,7 +116,7 @@ func (s *Server) once(w http.ResponseWriter, r *http.Request) {
 		case <-tick.C:
 			err = out.send([]byte{'\n'})
 		case why := <-ended:
-			if why != nil && ctx.Err() == nil {
+			if why != nil && ctx.Err() == nil && !errors.Is(why, ErrRevoked) {
 				_ = out.writeLine(OnceStep{Step: OnceFailed, Text: why.Error()}) // nobody is left to tell if that fails
 			}
 			return

@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -25,7 +26,7 @@ type Config struct {
 	Page    http.Handler // answers GET / and GET /web/…; default: 404
 	Metrics http.Handler // answers GET /metrics; default: 404
 	// Tokens returns the cluster's tokens, each of which opens everything. It is asked
-	// at every request, concurrently. Default: there are none.
+	// at every request, concurrently. After a change, call [Access.Recheck]. Default: there are none.
 	Tokens   func() []string
 	Access   *Access      // what opens endpoints beside it; default: nothing, and reading is open
 	SQL      SQL          // answers libSQL's protocol; default: 404
@@ -44,6 +45,9 @@ func (c Config) withDefaults() Config {
 	c.MaxWaits = cmp.Or(c.MaxWaits, 1024)
 	c.MaxConns = cmp.Or(c.MaxConns, min(2048, connlimit.OfFiles(8)))
 	c.Logger = cmp.Or(c.Logger, slog.Default())
+	if c.Access == nil {
+		c.Access = new(Access)
+	}
 	if c.Tokens == nil {
 		c.Tokens = func() []string { return nil }
 	}
@@ -65,11 +69,15 @@ type Server struct {
 	cfg         Config
 	readTimeout time.Duration // within which a request must have come
 	waiting     atomic.Int64  // requests that wait now
+
+	statementGrace, transactionGrace time.Duration // see the constants
+	transactions                     sync.Map      // by baton, the func() that ends the watch of an open transaction
 }
 
 // New returns a server; it holds nothing until [Server.Run].
 func New(cfg Config) *Server {
-	return &Server{cfg: cfg.withDefaults(), readTimeout: readTimeout}
+	return &Server{cfg: cfg.withDefaults(), readTimeout: readTimeout,
+		statementGrace: statementGrace, transactionGrace: transactionGrace}
 }
 
 // Run answers requests that come in on ln until ctx ends, then lets those that

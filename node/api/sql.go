@@ -39,6 +39,10 @@ type SQLAnswer struct {
 	Body []byte             // JSON, or lines of it
 	Rows io.ReadCloser      // in place of Body, of a cursor whose rows are passed on as they come; the caller closes it
 	At   walstream.Position // that the client has seen with it
+
+	Continued string        // the baton that the request has used up, if any
+	Open      string        // the baton of the transaction that the request has left open, if any
+	OpenFor   time.Duration // how long that transaction can stay open at most without another request
 }
 
 // SQLError says that a pipeline was not begun, with a code for programs.
@@ -91,7 +95,13 @@ func (s *Server) pipeline(w http.ResponseWriter, r *http.Request) {
 func version(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "SQLite\n") }
 
 func (s *Server) answerSQL(w http.ResponseWriter, r *http.Request, form hrana.Form) {
-	answer, err := s.runSQL(w, r, SQLRequest{Form: form})
+	q, valid, err := s.readSQL(w, r, form)
+	if err != nil {
+		failSQL(w, err)
+		return
+	}
+	answer, done, err := s.doSQL(r.Context(), q, valid)
+	defer done()
 	if err != nil {
 		failSQL(w, err)
 		return
@@ -129,13 +139,16 @@ func passOn(w http.ResponseWriter, rows io.ReadCloser) {
 	}
 }
 
-func (s *Server) runSQL(w http.ResponseWriter, r *http.Request, q SQLRequest) (none SQLAnswer, err error) {
+// readSQL authorizes and reads a request. valid reports whether its token still authorizes it.
+func (s *Server) readSQL(w http.ResponseWriter, r *http.Request,
+	form hrana.Form) (q SQLRequest, valid func() bool, err error) {
+	q.Form = form
 	if err := q.read(r.Header); err != nil {
-		return none, &SQLError{http.StatusBadRequest, "BAD_REQUEST", err.Error()}
+		return q, nil, &SQLError{http.StatusBadRequest, "BAD_REQUEST", err.Error()}
 	}
-	if err := s.allow(r, &q); err != nil {
+	if valid, err = s.allow(r, &q); err != nil {
 		w.Header().Set("WWW-Authenticate", `Bearer realm="lsnode"`)
-		return none, err
+		return q, nil, err
 	}
 	reading := http.NewResponseController(w)
 	_ = reading.SetReadDeadline(time.Now().Add(sqlTimeout))
@@ -145,10 +158,15 @@ func (s *Server) runSQL(w http.ResponseWriter, r *http.Request, q SQLRequest) (n
 			status = http.StatusRequestEntityTooLarge
 			err = fmt.Errorf("the request has more than %d bytes: send it in parts", tooLarge.Limit)
 		}
-		return none, &SQLError{status, "BAD_REQUEST", err.Error()}
+		return q, nil, &SQLError{status, "BAD_REQUEST", err.Error()}
 	}
 	_ = reading.SetReadDeadline(time.Time{}) // else the request's context ends with it
-	return s.cfg.SQL.Do(r.Context(), q)
+
+	if !valid() { // the body can take long to arrive
+		w.Header().Set("WWW-Authenticate", `Bearer realm="lsnode"`)
+		return q, nil, &SQLError{http.StatusUnauthorized, "UNAUTHORIZED", ErrRevoked.Error()}
+	}
+	return q, valid, nil
 }
 
 // read takes from the headers what they say.

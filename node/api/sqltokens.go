@@ -87,12 +87,13 @@ func (t SQLTokens) may(token digest, database string) (read, write bool) {
 
 // allow sets which database a request is for, and whether it may write there. The cluster's token may do
 // everything. Where the address names no database it is the only one that the token opens.
-func (s *Server) allow(r *http.Request, q *SQLRequest) error {
-	refuse := func(status int, code, text string) error { return &SQLError{status, code, text} }
+// valid repeats the check with the tokens of the time at which it is called.
+func (s *Server) allow(r *http.Request, q *SQLRequest) (valid func() bool, err error) {
+	refuse := func(status int, code, text string) (func() bool, error) { return nil, &SQLError{status, code, text} }
 	sum, given := bearer(r)
-	all := given && sum.among(digests(s.cfg.Tokens()))
+	all := func() bool { return given && sum.among(digests(s.cfg.Tokens())) }
 	may := func(name string) (read, write bool) {
-		if all {
+		if all() {
 			return true, true
 		}
 		return s.cfg.Access.current().sql.may(sum, name)
@@ -101,7 +102,7 @@ func (s *Server) allow(r *http.Request, q *SQLRequest) error {
 		return refuse(http.StatusUnauthorized, "UNAUTHORIZED",
 			"SQL needs the header Authorization: Bearer TOKEN, with a token of --http-sql-token-file or the cluster's")
 	}
-	if q.Time > 0 && !all {
+	if q.Time > 0 && !all() {
 		return refuse(http.StatusForbidden, "FORBIDDEN",
 			headerTime+": only the cluster's token may keep a transaction open for longer")
 	}
@@ -127,5 +128,9 @@ func (s *Server) allow(r *http.Request, q *SQLRequest) error {
 			"the token opens no such database here for SQL: see --http-sql-token-file")
 	}
 	q.Database, q.Write = database, write && r.Header.Get(headerReadOnly) == ""
-	return nil
+	writes := q.Write
+	return func() bool {
+		read, write := may(database)
+		return read && (write || !writes)
+	}, nil
 }

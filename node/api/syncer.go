@@ -71,12 +71,21 @@ const openedTries = 10
 
 // sync does one for all who wait. A connection that was kept may have ended meanwhile:
 // then another one is made.
-func (s *Syncer) sync() (Synced, error) {
+func (s *Syncer) sync() (synced Synced, err error) {
 	if s.line != nil {
 		if synced, err := s.ask(); s.line != nil {
 			return synced, err
 		}
 	}
+	err = s.client.acrossRotations(func() (lost bool, err error) {
+		synced, err = s.connect()
+		return err != nil && s.line == nil, err
+	})
+	return synced, err
+}
+
+// connect opens a connection and syncs once.
+func (s *Syncer) connect() (Synced, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), s.timeout+answerGrace)
 	defer cancel()
 	resp, err := s.client.sendRequest(ctx,

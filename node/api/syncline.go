@@ -35,7 +35,9 @@ func (s *Server) sync(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	code, answer := s.syncOnce(r.Context(), name, timeout, archived)
-	writeJSON(w, code, answer)
+	if code == http.StatusOK || !rejectRevoked(w, r) {
+		writeJSON(w, code, answer)
+	}
 }
 
 func (s *Server) syncOnce(ctx context.Context, name string, timeout time.Duration,
@@ -66,7 +68,7 @@ func (s *Server) archived(ctx context.Context, name string) error {
 	return b.Archived(ctx, name)
 }
 
-// syncLines answers lines until the client has none any more, or the node stops.
+// syncLines answers lines until the client disconnects, its token is revoked, or the node stops.
 func (s *Server) syncLines(w http.ResponseWriter, r *http.Request, name string, timeout time.Duration, archived bool) {
 	conn, both, err := http.NewResponseController(w).Hijack()
 	if err != nil {
@@ -81,6 +83,9 @@ func (s *Server) syncLines(w http.ResponseWriter, r *http.Request, name string, 
 	line := []byte("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " + syncLine + "\r\n\r\n")
 	for sendLine(conn, line) == nil && skipLine(both.Reader) == nil {
 		code, answer := s.syncOnce(r.Context(), name, timeout, archived)
+		if revoked(r.Context()) {
+			return // a client reconnects and repeats the sync after a closed connection, but not after an error
+		}
 		body, err := json.Marshal(answer)
 		if err != nil {
 			return

@@ -121,11 +121,11 @@ func (c *Confirmer) hearOnce(ctx context.Context, name string, read func() bool)
 	}
 	ctx, cancel := context.WithTimeout(ctx, finalCall+time.Second)
 	defer cancel()
-	return c.Cluster.CallParts(ctx, follows.Primary(), MethodFinal, finalRequest{uint64(follows.Epoch()), name},
+	return c.Cluster.Subscribe(ctx, follows.Primary(), MethodFinal, finalRequest{uint64(follows.Epoch()), name},
 		func(body []byte) {
 			var txid walstream.TXID
 			if json.Unmarshal(body, &txid) == nil {
 				d.Progress.SetSynced(follows.Epoch(), txid)
 			}
-		}, nil)
+		})
 }

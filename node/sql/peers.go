@@ -25,6 +25,7 @@ import (
 //
 //	POST /run     a pipeline; its number comes with it, and it is run once for that
 //	POST /again   the answer to the pipeline of a number, of which the connection broke; none comes after that
+//	POST /cancel  like /again, but interrupts the pipeline first; earlier versions treat it as /again
 //	GET  /keeps   whether a commit is part of what this primary goes on from
 //
 // The answer to a pipeline has its body first. Then the primary waits for a majority, and says in the trailer
@@ -46,6 +47,8 @@ const (
 	remembered = time.Minute
 	// endWait is how long a handover waits for open transactions.
 	endWait = 2 * time.Second
+	// interruptWait bounds the attempt to interrupt a request on another node.
+	interruptWait = time.Second
 	// aliveLook is how often it is looked whether a node that was asked is alive.
 	aliveLook = 100 * time.Millisecond
 )
@@ -55,6 +58,8 @@ type handled struct {
 	done chan struct{} // closed when it has ended
 	out  *outcome      // valid then
 	err  error         // valid then
+
+	cancel context.CancelFunc // interrupts the request
 }
 
 // errBroken says that a connection broke after the request was sent.
@@ -89,15 +94,17 @@ func (s *SQL) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		_, _ = fmt.Fprint(w, kept)
 		return
 	}
-	var run func() (*outcome, error)
+	if r.URL.Path == "/cancel" {
+		s.cancel(v.Get("number"))
+	}
+	var run func(context.Context) (*outcome, error)
 	if r.URL.Path == "/run" {
 		body, err := io.ReadAll(r.Body)
 		if err != nil {
 			return // it has not come whole, and nobody is there
 		}
 		q := requestOf(v, body)
-		ctx := context.WithoutCancel(r.Context()) // who has asked may come again
-		run = func() (*outcome, error) { return s.here(ctx, q, v.Get("open") == "true") }
+		run = func(ctx context.Context) (*outcome, error) { return s.here(ctx, q, v.Get("open") == "true") }
 	} else if age, _ := time.ParseDuration(v.Get("age")); time.Since(s.began) < age+time.Second {
 		http.Error(w, "lsnode was started since", http.StatusInternalServerError)
 		return
@@ -106,13 +113,24 @@ func (s *SQL) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	answer(w, r, out, err)
 }
 
+// cancel interrupts the request of a number if it is running.
+func (s *SQL) cancel(number string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if h := s.handled[number]; h != nil {
+		h.cancel()
+	}
+}
+
 // once runs a request, unless one of its number has come before: then it returns what that has come to.
 // Without run it sees to it that none of that number is run from now on.
-func (s *SQL) once(number string, run func() (*outcome, error)) (*outcome, error) {
+func (s *SQL) once(number string, run func(context.Context) (*outcome, error)) (*outcome, error) {
+	ctx := context.Background() // not the connection's: the sender may reconnect and ask for the result
 	s.mu.Lock()
 	h, known := s.handled[number]
 	if !known {
 		h = &handled{done: make(chan struct{}), err: errRefused}
+		ctx, h.cancel = context.WithCancel(ctx)
 		s.handled[number] = h
 	}
 	s.mu.Unlock()
@@ -124,7 +142,7 @@ func (s *SQL) once(number string, run func() (*outcome, error)) (*outcome, error
 		return h.out, h.err
 	}
 	if run != nil {
-		h.out, h.err = run()
+		h.out, h.err = run(ctx)
 	}
 	close(h.done)
 	keep := remembered
@@ -214,7 +232,17 @@ func (s *SQL) at(ctx context.Context, node string, q api.SQLRequest, open bool) 
 		}
 		time.Sleep(look)
 	}
+	if err != nil && errors.Is(context.Cause(ctx), api.ErrRevoked) {
+		s.interrupt(ctx, node, v)
+	}
 	return out, err
+}
+
+// interrupt stops a request that another node is running. If that fails, the request ends at its time limit.
+func (s *SQL) interrupt(ctx context.Context, node string, v url.Values) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), interruptWait)
+	defer cancel()
+	_, _ = s.send(ctx, node, "/cancel", v, nil) // cancel releases the connection
 }
 
 // errUnsent says that a node was not reached.

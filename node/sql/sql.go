@@ -37,6 +37,8 @@ const (
 	look = 20 * time.Millisecond
 	// keptConns is how many connections to another node are kept without a request.
 	keptConns = 16
+	// maxReadIdle is an upper bound on how long the worker keeps an idle read transaction by default.
+	maxReadIdle = time.Minute
 )
 
 // Host is what the node does with a commit. Its methods are those of [extension.Node].
@@ -138,7 +140,24 @@ func (s *SQL) Do(ctx context.Context, q api.SQLRequest) (none api.SQLAnswer, err
 		return api.SQLAnswer{Rows: out.rows, At: out.at}, nil
 	}
 	was, is := hrana.IndexText(uint64(out.at.TXID))
-	return api.SQLAnswer{Body: bytes.ReplaceAll(out.body, was, is), At: out.at}, nil
+	return api.SQLAnswer{
+		Body: bytes.ReplaceAll(out.body, was, is), At: out.at,
+		Continued: p.Baton, Open: openBaton(out.body), OpenFor: max(q.Time, s.Config.SQLIdle, maxReadIdle),
+	}, nil
+}
+
+// openBaton returns the baton of a response if it belongs to an open transaction, and "" otherwise. The baton is the
+// first field of the response, so the rows are not parsed.
+func openBaton(body []byte) string {
+	rest, found := bytes.CutPrefix(body, []byte(`{"baton":"`))
+	if !found {
+		return ""
+	}
+	baton, _, _ := bytes.Cut(rest, []byte(`"`))
+	if !hrana.ParseBaton(string(baton)).Transaction {
+		return ""
+	}
+	return string(baton)
 }
 
 // fail answers each part of a pipeline with the same error.

@@ -1,0 +1,79 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"net/http"
+)
+
+// ErrRevoked is the cause with which a request's context is cancelled when the request's token is rotated or
+// removed.
+var ErrRevoked = errors.New("the token of this request was rotated or removed: repeat the request with a valid token")
+
+// authorization is a request or an open SQL transaction that may continue only while its token is valid.
+type authorization struct {
+	valid  func() bool // repeats the check that admitted the request
+	revoke func()      // must not block
+}
+
+// watch calls revoke once, as soon as valid returns false, possibly before watch returns. release ends the watch
+// and reports whether it did so in time: after true, revoke is never called.
+func (a *Access) watch(valid func() bool, revoke func()) (release func() bool) {
+	auth := &authorization{valid: valid, revoke: revoke}
+	a.active.Store(auth, struct{}{})
+	a.recheck(auth) // the tokens may have changed since the request was admitted
+	return func() bool { return a.remove(auth) }
+}
+
+// Recheck ends every request whose token is no longer valid. Call it after the result of [Config.Tokens] has
+// changed. [Access.Set] calls it itself.
+func (a *Access) Recheck() {
+	for auth := range a.active.Range {
+		a.recheck(auth.(*authorization))
+	}
+}
+
+func (a *Access) recheck(auth *authorization) {
+	if !auth.valid() && a.remove(auth) {
+		auth.revoke()
+	}
+}
+
+func (a *Access) remove(auth *authorization) bool {
+	_, found := a.active.LoadAndDelete(auth)
+	return found
+}
+
+// releaseKey is the context key of the function that ends the watch of a request.
+type releaseKey struct{}
+
+// whileValid returns a context that is cancelled with [ErrRevoked] as soon as valid returns false. The caller
+// calls done when the request has ended.
+func (a *Access) whileValid(ctx context.Context, valid func() bool) (_ context.Context, done func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	release := a.watch(valid, func() { cancel(ErrRevoked) })
+	return context.WithValue(ctx, releaseKey{}, release), func() {
+		release()
+		cancel(nil)
+	}
+}
+
+// exempt lets a guarded request outlive its token. It returns false if the token is revoked already.
+func exempt(ctx context.Context) bool {
+	release, watched := ctx.Value(releaseKey{}).(func() bool)
+	return !watched || release()
+}
+
+// revoked reports whether ctx was cancelled because the request's token is no longer valid.
+func revoked(ctx context.Context) bool { return errors.Is(context.Cause(ctx), ErrRevoked) }
+
+// rejectRevoked responds with 401 and returns true if the request's token is no longer valid. Clients repeat the
+// request after a 401, so call it only if the request has changed nothing or is idempotent.
+func rejectRevoked(w http.ResponseWriter, r *http.Request) bool {
+	if !revoked(r.Context()) {
+		return false
+	}
+	w.Header().Set("WWW-Authenticate", `Bearer realm="lsnode", error="invalid_token"`)
+	writeError(w, http.StatusUnauthorized, r.URL.Path+": "+ErrRevoked.Error())
+	return true
+}

@@ -1,0 +1,325 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/node/events"
+	"github.com/lsnode/lsnode/node/sql/hrana"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+// rotatingNode is a server whose cluster token a test can rotate. Its long-lived requests report their start on
+// started and then block until they are cancelled.
+type rotatingNode struct {
+	*fakeBackend
+	t       *testing.T
+	ctx     context.Context
+	server  *Server
+	address string
+	file    string // holds the cluster token, as in a data dir
+	token   atomic.Value
+	started chan string
+	closed  chan string // batons of the SQL streams that were closed
+}
+
+func newRotatingNode(t *testing.T, statementGrace time.Duration) *rotatingNode {
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	t.Cleanup(cancel)
+	n := &rotatingNode{t: t, ctx: ctx, file: filepath.Join(t.TempDir(), TokenFile), started: make(chan string, 16),
+		closed: make(chan string, 16)}
+	n.fakeBackend = &fakeBackend{
+		wait: func(ctx context.Context, _ string, _ walstream.Position) error { return n.block(ctx, "wait") },
+		change: func(ctx context.Context, what string) error {
+			if what == "sync slow" || what == "once waiting" {
+				return n.block(ctx, what)
+			}
+			return nil
+		},
+	}
+	n.server = New(Config{Backend: n, SQL: n, Changes: n, Events: eventLog(t, 1), Logger: slog.New(slog.DiscardHandler),
+		Tokens: func() []string { return []string{n.token.Load().(string)} }})
+	n.server.statementGrace, n.server.transactionGrace = statementGrace, 0
+	n.rotate(testToken)
+	n.server.cfg.Access.Set(Tokens{Read: []string{readToken}})
+	c, stop := startServer(t, n.server)
+	t.Cleanup(func() { _ = stop() })
+	n.address = c.Address
+	return n
+}
+
+// rotate replaces the cluster token in the order in which a node does: first the file, then the accepted tokens.
+func (n *rotatingNode) rotate(token string) {
+	if err := replaceFile(n.file, []byte(token), 0o600); err != nil {
+		n.t.Error(err)
+	}
+	n.token.Store(token)
+	n.server.cfg.Access.Recheck()
+}
+
+func (n *rotatingNode) block(ctx context.Context, what string) error {
+	n.started <- what
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+func (n *rotatingNode) next(from chan string) string {
+	n.t.Helper()
+	select {
+	case text := <-from:
+		return text
+	case <-n.ctx.Done():
+		n.t.Fatal("timed out")
+		return ""
+	}
+}
+
+// Changes sends changes without a pause and ignores ctx, like a feed whose reader is far behind.
+func (n *rotatingNode) Changes(_ context.Context, _, since string, _ []string, send func(Change) error) (err error) {
+	var id int
+	_, _ = fmt.Sscan(since, &id)
+	for err == nil {
+		id++
+		err = send(Change{ID: fmt.Sprint(id), Type: "transaction", Data: []byte("{}")})
+	}
+	return err
+}
+
+// zeros is an endless cursor.
+type zeros struct{}
+
+func (zeros) Read(p []byte) (int, error) { return len(p), nil }
+
+// Do treats a baton as the instruction: "slow" blocks, and any other is continued as baton+"+".
+func (n *rotatingNode) Do(ctx context.Context, q SQLRequest) (SQLAnswer, error) {
+	p, err := q.Form.Read(q.Pipeline)
+	switch {
+	case err != nil:
+		return SQLAnswer{}, err
+	case q.Form == hrana.FormCursor:
+		n.started <- "cursor"
+		return SQLAnswer{Rows: io.NopCloser(zeros{})}, nil
+	case p.Baton == "slow":
+		return SQLAnswer{}, n.block(ctx, "statement")
+	case p.Baton == "rotate":
+		n.rotate("lsn1-rotated-meanwhile")
+		return SQLAnswer{Body: []byte("{}")}, ctx.Err()
+	case len(p.Requests) > 0:
+		n.closed <- fmt.Sprint(q.Database, " ", q.Write, " ", p.Baton, " ", p.Requests[0].Type)
+		return SQLAnswer{}, nil
+	}
+	return SQLAnswer{Body: []byte("{}"), Continued: p.Baton, Open: p.Baton + "+", OpenFor: time.Minute}, nil
+}
+
+func (n *rotatingNode) sql(c *Client, baton string) error {
+	_, err := c.SQL(n.ctx, "app", fmt.Appendf(nil, `{"baton":%q}`, baton), "", 0)
+	return err
+}
+
+func TestRevokedTokenEndsRequests(t *testing.T) {
+	bookmark := walstream.Position{Epoch: 1, TXID: 1}.Bookmark()
+	requests := map[string]func(*rotatingNode, *Client) error{
+		"events": func(n *rotatingNode, c *Client) error {
+			return c.Events(n.ctx, 0, func(events.Event) error { n.started <- ""; return nil })
+		},
+		"changes": func(n *rotatingNode, c *Client) error {
+			var first sync.Once
+			return c.Changes(n.ctx, "app", "", nil, func(Change) error { first.Do(func() { n.started <- "" }); return nil })
+		},
+		"wait": func(n *rotatingNode, c *Client) error {
+			_, err := c.Wait(n.ctx, "app", bookmark, time.Hour)
+			return err
+		},
+		"sync": func(n *rotatingNode, c *Client) error {
+			_, err := c.Sync(n.ctx, "slow", time.Hour)
+			return err
+		},
+		"sync connection": func(n *rotatingNode, c *Client) error {
+			resp, err := c.sendRequest(n.ctx, request{method: http.MethodPost, path: pathOf("app", "sync"), upgrade: syncLine})
+			if err != nil {
+				return err
+			}
+			defer context.AfterFunc(n.ctx, func() { _ = resp.Body.Close() })()
+			n.started <- ""
+			_, err = resp.Body.Read(make([]byte, 1))
+			return errors.Join(err, resp.Body.Close())
+		},
+		"once": func(n *rotatingNode, c *Client) error {
+			return c.Once(n.ctx, Once{ID: "waiting", Digest: "d"}, func(OnceStep) error { return nil })
+		},
+		"statement": func(n *rotatingNode, c *Client) error { return n.sql(c, "slow") },
+		"cursor": func(n *rotatingNode, c *Client) error {
+			resp, err := c.open(n.ctx, request{method: http.MethodPost, path: "/db/app/v3/cursor", body: []byte("{}")})
+			if err != nil {
+				return err
+			}
+			defer resp.Body.Close()
+			_, err = io.Copy(io.Discard, resp.Body)
+			return err
+		},
+	}
+	const ownToken = "lsh1-a-token-of-this-node"
+	own := Tokens{Admin: []string{ownToken}, Read: []string{readToken},
+		SQL: SQLTokens{{token: digests([]string{ownToken})[0], rules: []sqlRule{{pattern: "*", write: true}}}}}
+	for name, send := range requests {
+		for how, token := range map[string]string{"rotated": testToken, "removed": ownToken} {
+			if name == "changes" && token != testToken {
+				continue // only the cluster token opens it
+			}
+			t.Run(name+" "+how, func(t *testing.T) {
+				n := newRotatingNode(t, 0)
+				n.server.cfg.Access.Set(own)
+				ended := make(chan string, 1)
+				go func() { ended <- fmt.Sprint(send(n, &Client{Address: n.address, Token: token})) }()
+				n.next(n.started)
+				if token == testToken {
+					n.rotate("lsn1-next")
+				} else {
+					n.server.cfg.Access.Set(Tokens{Read: []string{readToken}})
+				}
+				if got := n.next(ended); got == "<nil>" || n.ctx.Err() != nil {
+					t.Errorf("the request ended with %s", got)
+				}
+			})
+		}
+	}
+}
+
+func TestRevocationSparesOtherTokens(t *testing.T) {
+	n := newRotatingNode(t, 0)
+	enough := errors.New("enough")
+	err := (&Client{Address: n.address, Token: readToken}).Events(n.ctx, 0, func(e events.Event) error {
+		if e.Type == events.Stopped {
+			return enough
+		}
+		n.rotate("lsn1-next")
+		n.server.cfg.Access.Set(Tokens{Read: []string{"lsh1-one-more-reader", readToken}})
+		n.server.cfg.Events.Add(events.Event{Type: events.Stopped})
+		return nil
+	})
+	if err != enough {
+		t.Errorf("the stream of a token that is still valid ended with %v", err)
+	}
+}
+
+// Only the newest baton of a transaction is rolled back, and only if its own token is revoked.
+func TestRevokedTokenRollsBackTransaction(t *testing.T) {
+	n := newRotatingNode(t, 0)
+	c := &Client{Address: n.address, Token: testToken}
+	if err := errors.Join(n.sql(c, "t"), n.sql(c, "t+")); err != nil {
+		t.Fatal(err)
+	}
+	watched := 0
+	for range n.server.transactions.Range {
+		watched++
+	}
+	if watched != 1 {
+		t.Errorf("%d batons of one transaction are watched", watched)
+	}
+	n.rotate("lsn1-next")
+	if got, want := n.next(n.closed), "app true t++ close"; got != want {
+		t.Errorf("the worker received %q, want %q", got, want)
+	}
+}
+
+func TestTokenFileFollowsRotation(t *testing.T) {
+	n := newRotatingNode(t, time.Hour)
+	c := &Client{Address: n.address, Token: testToken, TokenFile: n.file}
+	syncer := c.Syncer("app", time.Minute)
+	defer syncer.Close()
+	for i := range 3 {
+		if _, err := syncer.Sync(n.ctx); err != nil {
+			t.Errorf("sync after %d rotations: %v", i, err)
+		}
+		n.rotate(fmt.Sprint("lsn1-sync-", i))
+	}
+	if err := n.sql(c, "rotate"); err != nil {
+		t.Errorf("a statement during a rotation: %v", err)
+	}
+
+	// The token is rotated between reading the file and checking the request.
+	var once sync.Once
+	racing := &Client{Address: n.address, TokenFile: n.file, HTTP: &http.Client{Transport: roundTripFunc(
+		func(r *http.Request) (*http.Response, error) {
+			once.Do(func() { n.rotate("lsn1-raced") })
+			return (&http.Transport{DisableKeepAlives: true}).RoundTrip(r)
+		})}}
+	if err := n.sql(racing, "t"); err != nil {
+		t.Errorf("a statement that was sent with the retired token: %v", err)
+	}
+
+	enough, seen := errors.New("enough"), 0
+	err := c.Events(n.ctx, 0, func(e events.Event) error {
+		if seen++; e.ID != uint64(seen) {
+			t.Errorf("event %d has ID %d", seen, e.ID)
+		}
+		if seen == 3 {
+			return enough
+		}
+		n.rotate(fmt.Sprint("lsn1-events-", seen))
+		n.server.cfg.Events.Add(events.Event{Type: events.Role})
+		return nil
+	})
+	if err != enough {
+		t.Errorf("the event stream ended after %d events: %v", seen, err)
+	}
+}
+
+type roundTripFunc func(*http.Request) (*http.Response, error)
+
+func (f roundTripFunc) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
+
+func TestChangesResumeAfterRotation(t *testing.T) {
+	n := newRotatingNode(t, 0)
+	connections, seen, enough := 0, 0, errors.New("enough")
+	c := &Client{Address: n.address, TokenFile: n.file, HTTP: &http.Client{Transport: roundTripFunc(
+		func(r *http.Request) (*http.Response, error) {
+			connections++
+			return (&http.Transport{DisableKeepAlives: true}).RoundTrip(r)
+		})}}
+	err := c.Changes(n.ctx, "app", "", nil, func(change Change) error {
+		if seen++; change.ID != fmt.Sprint(seen) {
+			return fmt.Errorf("change %d has ID %s", seen, change.ID)
+		}
+		if seen == 1 {
+			n.rotate("lsn1-next")
+		}
+		if connections > 1 {
+			return enough
+		}
+		return nil
+	})
+	if err != enough {
+		t.Errorf("the stream ended with %v", err)
+	}
+}
+
+// A rotation must not abort a migration that is running.
+func TestRunningOnceOutlivesItsToken(t *testing.T) {
+	n := newRotatingNode(t, 0)
+	c := &Client{Address: n.address, Token: testToken, TokenFile: n.file}
+	err := c.Once(n.ctx, Once{ID: "run", Digest: "d"}, func(step OnceStep) error {
+		if step.Step != OnceRun {
+			return nil
+		}
+		for range n.server.cfg.Access.active.Range {
+			t.Error("a rotation would cancel the running command")
+		}
+		n.rotate("lsn1-next")
+		_, err := c.EndOnce(n.ctx, OnceEnd{ID: "run", Attempt: step.Attempt}, time.Minute)
+		return errors.Join(errors.New("reported"), err)
+	})
+	if got := fmt.Sprint(err); !strings.HasSuffix(got, "reported") {
+		t.Error(got)
+	}
+}
