@@ -137,7 +137,7 @@ func (d *candidate) gather(ctx context.Context) ([]promote.Answer, error) {
 		silent  = slices.DeleteFunc(slices.Clone(d.voters), archivevoter.Is) // neither answered nor failed once
 		grace   <-chan time.Time
 		asked   = time.Now()
-		moment  = d.c.config.Timing.Renewal / 2
+		moment  = d.c.config.Timing.Renewal / 2 // as configured: a higher level must not delay a failover
 		late    = time.After(d.c.Patience())
 	)
 	for {
@@ -218,7 +218,7 @@ func (d *candidate) ask(ctx context.Context, node string) (promote.Answer, error
 	}
 	// A voter holds the request for as long as its promise lasts; an answer that
 	// was lost is asked for again.
-	ctx, cancel := context.WithTimeout(ctx, 2*d.c.config.Timing.Lease+2*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, 2*d.c.Timing().Lease+2*time.Second)
 	defer cancel()
 	var answer positionAnswer
 	if err := d.c.Call(ctx, node, methodPosition, request, &answer); err != nil {

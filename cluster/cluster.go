@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lsnode/lsnode/cluster/adaptive"
 	"github.com/lsnode/lsnode/cluster/founding"
 	"github.com/lsnode/lsnode/cluster/identity"
 	"github.com/lsnode/lsnode/cluster/joining"
@@ -41,6 +42,7 @@ type Cluster struct {
 	voter          *promise.Voter
 	archive        *reconfig.ArchiveVoter
 	succession     *succession.Succession
+	adaptive       *adaptive.Controller
 
 	mu         sync.Mutex
 	role       Role     // guarded by mu
@@ -90,7 +92,7 @@ func Open(ctx context.Context, config Config) (_ *Cluster, err error) {
 	if err := c.settleWitness(); err != nil {
 		return nil, fmt.Errorf("open cluster: %w", err)
 	}
-	if c.voter, err = promise.OpenVoter(config.DataDir, config.Timing.Timing); err != nil {
+	if err := c.openVoter(); err != nil {
 		return nil, fmt.Errorf("open cluster: %w", err)
 	}
 	c.archive, err = reconfig.OpenArchiveVoter(c.Member, reconfig.ArchiveConfig{
@@ -131,6 +133,9 @@ func (c *Cluster) start(ctx context.Context, create bool) error {
 		return err
 	}
 	c.archive.Speak()
+	if err := c.voter.StoreRecord(c.Timing().Lease); err != nil { // retried in Run
+		c.logger.Warn("record the configured lease", "error", err)
+	}
 	c.handleMethods()
 	c.Serve()
 	if c.Fresh() {

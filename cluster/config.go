@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/discover"
+	"github.com/lsnode/lsnode/cluster/lease"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/secure"
 )
@@ -50,8 +51,10 @@ type Config struct {
 	Peers []string
 	// Resolver looks up names among peers. Default [net.DefaultResolver].
 	Resolver discover.Resolver
-	// Timing. Default [TimingLAN].
+	// Timing is fixed, or adapts if it is [TimingAuto]. Default [TimingLAN].
 	Timing Timing
+	// TimingQuiet is how long no renewal must be slow before automatic timing falls by one level. Default 30 minutes.
+	TimingQuiet time.Duration
 	// Nonvoter keeps the node a read replica. Default false.
 	Nonvoter bool
 	// Priority breaks ties in a promotion: the higher one first. Default 0.
@@ -68,6 +71,8 @@ type Config struct {
 	// can be primary then. A change of voters goes on only once it has returned. It
 	// is called with locks held and must not block. Default none.
 	Lease func(epoch uint64, deadline time.Duration)
+	// LeaseTiming is like Lease, and also receives the lease and margin that belong to the deadline. Default none.
+	LeaseTiming func(epoch uint64, deadline time.Duration, timing lease.Timing)
 	// Archive is what the node's archive does where it votes as the third of two hosts.
 	// Default none: it can't.
 	Archive Archive
@@ -84,17 +89,19 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// Timing is all that decides how fast a cluster fails over, set together. All
-// nodes of a cluster use the same.
+// Timing is all that decides how fast a cluster fails over, set together.
 type Timing = member.Timing
 
-// TimingLAN is the default: for hosts a few milliseconds apart.
+// TimingAuto starts with the values of [TimingLAN] and adapts them, up to those of [TimingWAN].
+func TimingAuto() Timing { return member.TimingAuto() }
+
+// TimingLAN is for hosts a few milliseconds apart.
 func TimingLAN() Timing { return member.TimingLAN() }
 
 // TimingWAN is for hosts up to a few hundred milliseconds apart.
 func TimingWAN() Timing { return member.TimingWAN() }
 
-// ParseTiming returns the timing of a profile: "lan" (also "") or "wan".
+// ParseTiming returns the timing of a profile: "auto", "lan" (also "") or "wan".
 func ParseTiming(profile string) (Timing, error) { return member.ParseTiming(profile) }
 
 var namePattern = regexp.MustCompile(`^[A-Za-z0-9._-]{1,64}$`)
@@ -102,6 +109,7 @@ var namePattern = regexp.MustCompile(`^[A-Za-z0-9._-]{1,64}$`)
 func (c Config) withDefaults() Config {
 	c.Listen = cmp.Or(c.Listen, "0.0.0.0:7400")
 	c.Timing = cmp.Or(c.Timing, TimingLAN())
+	c.TimingQuiet = cmp.Or(c.TimingQuiet, 30*time.Minute)
 	if c.Resolver == nil {
 		c.Resolver = net.DefaultResolver
 	}
@@ -133,5 +141,5 @@ func (c Config) validate() error {
 	return nil
 }
 
-// Timing returns the timing table that this node goes by.
-func (c *Cluster) Timing() Timing { return c.config.Timing }
+// Timing returns the timing that is in force on this node now.
+func (c *Cluster) Timing() Timing { return c.Member.Timing() }

@@ -105,7 +105,7 @@ func (c *Cluster) expel(ctx context.Context, r member.IDRequest) (member.Empty, 
 	}
 	c.logger.Info("node was removed", "node", n.Name, "id", n.ID)
 	// It may be gone; if not, it finds out when it starts again.
-	tell, cancel := context.WithTimeout(ctx, c.config.Timing.Lease)
+	tell, cancel := context.WithTimeout(ctx, c.Timing().Lease)
 	defer cancel()
 	if err := c.CallAddress(tell, member.At(n), methodRemoved, member.IDRequest{ID: r.ID}, nil); err != nil {
 		c.logger.Debug("tell a node that it was removed", "node", n.Name, "error", err)

@@ -2,11 +2,9 @@ package cluster
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/member"
-	"github.com/lsnode/lsnode/cluster/promise"
 	"github.com/lsnode/lsnode/cluster/succession"
 )
 
@@ -22,11 +20,6 @@ const (
 	methodRemoved    = "cluster.removed"    // the leader to who was removed
 )
 
-type renewRequest struct {
-	Epoch uint64        `json:"epoch"`
-	Lease time.Duration `json:"lease"` // L, which must not be longer than the voter's
-}
-
 // handleMethods sets what this node answers.
 func (c *Cluster) handleMethods() {
 	c.Keys.Answer()
@@ -34,6 +27,7 @@ func (c *Cluster) handleMethods() {
 	c.succession.Answer()
 	c.founding.Answer()
 	c.archive.Answer()
+	c.adaptive.Answer()
 	c.handleVoter()
 	c.Know(methodTasks)
 	c.Know(methodSent)
@@ -45,25 +39,20 @@ func (c *Cluster) handleMethods() {
 // handleVoter sets what a voter answers who is primary, or would be.
 func (c *Cluster) handleVoter() {
 	c.Server.Handle(methodRenew,
-		member.Method(func(ctx context.Context, from string, r renewRequest) (member.Empty, error) {
+		member.Method(func(ctx context.Context, from string, r renewRequest) (renewResponse, error) {
 			if err := c.joining.AwaitGreeted(ctx); err != nil {
-				return member.Empty{}, err
+				return renewResponse{}, err
 			}
-			if own := c.config.Timing.Lease; r.Lease > own {
-				return member.Empty{},
-					fmt.Errorf("renew lease for %v on node %s: %w: its own timing has %v; all nodes need the same timing", r.Lease,
-						c.config.Name, member.ErrInvalid, own)
-			}
-			if !c.voter.Renew(r.Epoch, r.Lease) {
-				return member.Empty{}, fmt.Errorf("renew lease of epoch %d for %v: %w: %d", r.Epoch, r.Lease, promise.ErrPromised,
-					c.voter.Promised())
+			granted, err := c.grant(r)
+			if err != nil {
+				return renewResponse{}, err
 			}
 			c.contacts.Hear(from, time.Now())
 			if was := c.State().Primary; was.Node == from && was.Epoch == r.Epoch { // no mere candidate
 				c.contacts.Follow(was)
 			}
-			c.succession.Renewed(from)
-			return member.Empty{}, nil
+			c.succession.RenewedFor(from, granted)
+			return renewResponse{Lease: granted}, nil
 		}))
 	c.Server.Handle(methodPosition,
 		member.Method(func(ctx context.Context, from string, r positionRequest) (positionAnswer, error) {

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lsnode/lsnode/cluster/adaptive"
 	"github.com/lsnode/lsnode/cluster/internal/clock"
 	"github.com/lsnode/lsnode/cluster/joining"
 	"github.com/lsnode/lsnode/cluster/member"
@@ -31,6 +32,7 @@ type primary struct {
 	epoch    uint64
 	term     uint64 // of Raft
 	keeper   *promise.Keeper
+	timing   *adaptive.Term
 	stopped  time.Time // see PrimaryTerm.Stopped
 	chosen   bool      // see PrimaryTerm.Chosen
 	switches chan *switchRequest
@@ -62,6 +64,9 @@ func (t *primary) run(ctx context.Context, start map[string]state.Position) (_ *
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		<-ctx.Done()
+		if delay, stalled := t.keeper.Stall(); stalled && !errors.Is(context.Cause(ctx), errSwitchedOver) {
+			t.c.adaptive.Deposed(delay)
+		}
 		if t.c.SoleVoter() {
 			// A sole voter leaves its databases open. So it must not become one
 			// of several in the same moment: wait for a change that is under
@@ -76,6 +81,7 @@ func (t *primary) run(ctx context.Context, start map[string]state.Position) (_ *
 		}
 	})
 	wg.Go(func() { t.voters.Run(ctx) })
+	wg.Go(func() { t.timing.Run(ctx) })
 	wg.Go(func() { t.c.joining.TellDropped(ctx) })
 	wg.Go(func() {
 		if switched = t.switchLoop(ctx); switched != nil {

@@ -56,6 +56,7 @@ func (c *Cluster) Run(ctx context.Context, data Data) error {
 	wg.Go(func() { c.Keys.Run(ctx) })
 	wg.Go(func() { c.succession.Run(ctx) })
 	wg.Go(func() { c.archive.Run(ctx) })
+	wg.Go(func() { c.adaptive.Run(ctx) })
 	wg.Go(func() {
 		select {
 		case <-c.Removed():
@@ -198,8 +199,8 @@ func (c *Cluster) lead(ctx context.Context, data Data) error {
 	}
 	t := &primary{c: c, data: data, epoch: d.epoch, term: d.term, switches: make(chan *switchRequest)}
 	t.stopped, t.chosen = d.stopped, d.chosen
-	t.keeper = promise.NewKeeper(d.epoch, c.Self(), c.config.Timing.Timing, c.logger, c.renew(d.epoch))
-	t.keeper.Publish = c.config.Lease
+	t.keeper, t.timing = c.newKeeper(d.epoch), c.adaptive.NewTerm()
+	t.keeper.Delayed = t.timing.Observe
 	return c.serveTerm(ctx, d, t, targets, began)
 }
 
@@ -334,7 +335,7 @@ func (c *Cluster) giveUp(ctx context.Context, err error) error {
 
 // transfer hands Raft leadership to a voter, or to whichever is best.
 func (c *Cluster) transfer(ctx context.Context, target string) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*c.config.Timing.Raft+time.Second)
+	ctx, cancel := context.WithTimeout(ctx, 2*c.Timing().Raft+time.Second)
 	defer cancel()
 	if err := c.Raft.TransferTo(ctx, target); err != nil {
 		return fmt.Errorf("hand over leadership: %w", err)
@@ -345,7 +346,7 @@ func (c *Cluster) transfer(ctx context.Context, target string) error {
 // awaitOther waits a moment after a hand-over until this node doesn't lead any
 // more, so that it does not stand against the node it has chosen.
 func (c *Cluster) awaitOther(ctx context.Context) error {
-	timer := time.NewTimer(c.config.Timing.Raft)
+	timer := time.NewTimer(c.Timing().Raft)
 	defer timer.Stop()
 	select {
 	case <-ctx.Done(): // leadership is gone

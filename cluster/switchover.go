@@ -2,13 +2,11 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/member"
-	"github.com/lsnode/lsnode/cluster/promise"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/cluster/succession"
 )
@@ -85,7 +83,7 @@ func (c *Cluster) switchTo(ctx context.Context, wanted string, leaving bool) (me
 		return member.Empty{}, fmt.Errorf("switch over: %w", err)
 	}
 	target, search := "", &successorSearch{term: term, leaving: leaving, full: map[string]bool{}}
-	patient := time.Now().Add(c.config.Timing.Lease + preferredWithin)
+	patient := time.Now().Add(c.Timing().Lease + preferredWithin)
 	err = term.voters.AwaitCaughtUp(ctx, func() error {
 		search.survey(ctx)
 		target, err = search.choose(wanted, time.Now().Before(patient))
@@ -119,32 +117,10 @@ func (c *Cluster) switchTo(ctx context.Context, wanted string, leaving bool) (me
 // prepareHeir has a node do in time what it would do otherwise while nobody can write. It
 // can do without: so does one of an earlier version.
 func (c *Cluster) prepareHeir(ctx context.Context, target string) {
-	ctx, cancel := context.WithTimeout(ctx, c.config.Timing.Lease)
+	ctx, cancel := context.WithTimeout(ctx, c.Timing().Lease)
 	defer cancel()
 	if err := c.Call(ctx, target, methodPrepare, member.Empty{}, nil); err != nil {
 		c.logger.Debug("have a node prepare to be primary", "node", c.NameOf(target), "error", err)
-	}
-}
-
-// errReplica is returned for a read replica, whose promise would count for nothing.
-var errReplica = errors.New("no promise is asked of a read replica")
-
-// renew returns the function with which a keeper renews an epoch's lease: here
-// without a detour, elsewhere over the network. A node that wishes to stay a read
-// replica, of which there may be many, is left alone.
-func (c *Cluster) renew(epoch uint64) func(context.Context, string) error {
-	length := c.config.Timing.Lease
-	return func(ctx context.Context, node string) error {
-		switch {
-		case node == c.Self():
-			if !c.voter.Renew(epoch, length) {
-				return promise.ErrPromised
-			}
-			return nil
-		case c.State().Nodes[node].Nonvoter && !c.IsVoter(node):
-			return errReplica
-		}
-		return c.Call(ctx, node, methodRenew, renewRequest{Epoch: epoch, Lease: length}, nil)
 	}
 }
 
@@ -153,7 +129,7 @@ func (c *Cluster) renew(epoch uint64) func(context.Context, string) error {
 // one that does not waits until its promises end.
 func (c *Cluster) tellFenced(ctx context.Context, epoch uint64, last succession.TermEnd) {
 	c.voter.Fenced(epoch)
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.config.Timing.Renewal)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.Timing().Renewal)
 	defer cancel()
 	var wg sync.WaitGroup
 	defer wg.Wait()

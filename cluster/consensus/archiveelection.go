@@ -15,7 +15,7 @@ import (
 // awaitSilence waits for a moment whether another host answers, and returns the voter if
 // none does.
 func (a *archiveVoter) awaitSilence(id raft.ServerID) (*archivevoter.Voter, error) {
-	limit := a.c.config.Timing.Silence
+	limit := a.c.timing().Silence
 	for begun := time.Now(); a.c.Silence() < limit; {
 		if time.Since(begun) > limit+limit/8 {
 			return nil, errNotNeeded
@@ -52,7 +52,7 @@ func (a *archiveVoter) vote(id raft.ServerID, term, lastIndex, lastTerm uint64,
 	if pre {
 		ask = func(ctx context.Context, c archivevoter.Candidate) (archivevoter.Verdict, uint64, error) {
 			return v.AwaitVote(ctx, c, func() bool {
-				return time.Since(begun) < longestElection && a.c.Silence() >= a.c.config.Timing.Silence
+				return time.Since(begun) < longestElection && a.c.Silence() >= a.c.timing().Silence
 			})
 		}
 	}

@@ -84,7 +84,7 @@ func (a *archiveVoter) await(id raft.ServerID, term uint64) (*archivevoter.Voter
 		} else if since.IsZero() {
 			since = time.Now()
 		}
-		silent, limit := a.c.Silence(), a.c.config.Timing.Silence
+		silent, limit := a.c.Silence(), a.c.timing().Silence
 		v := a.voter.Load()
 		if v != nil && v.ID() == string(id) && (silent >= limit || v.Claims() || !since.IsZero() &&
 			time.Since(since) > stalled) {

@@ -59,16 +59,10 @@ func (c *Consensus) header(to raft.ServerID) (raft.RPCHeader, raft.ServerAddress
 // Unhurried gives an election the time that the vote of the archive takes, which is a read
 // and a write there: one that comes later is lost. Otherwise it is as configured.
 func (c *Consensus) Unhurried(on bool) error {
-	now := c.raft.ReloadableConfig()
-	wanted := now
-	wanted.ElectionTimeout = c.config.Timing.Election
-	if on {
-		wanted.ElectionTimeout = max(wanted.ElectionTimeout, archiveVote)
-	}
-	if wanted == now {
-		return nil
-	}
-	return c.raft.ReloadConfig(wanted)
+	c.timers.mu.Lock()
+	defer c.timers.mu.Unlock()
+	c.timers.unhurried = on
+	return c.reloadLocked()
 }
 
 // archiveVote is how long an election lasts at least where the archive votes.
@@ -80,6 +74,8 @@ func (c *Consensus) StandAlone() error {
 	if !slices.Equal(c.Voters(), []string{c.config.Mux.NodeID()}) {
 		return nil
 	}
+	c.timers.mu.Lock()
+	defer c.timers.mu.Unlock()
 	// Raft looks at once whether there is a leader when the timeout becomes shorter.
 	now := c.raft.ReloadableConfig()
 	longer := now

@@ -31,6 +31,7 @@ type Consensus struct {
 	snapshots  *raft.FileSnapshotStore
 	archive    *archiveVoter
 	hasState   bool
+	timers     timers
 
 	closed chan struct{} // closed by Close
 	once   sync.Once

@@ -166,12 +166,12 @@ func (c *Consensus) target(ctx context.Context, nodeID string) (Member, error) {
 	if !c.IsLeader() {
 		return Member{}, ErrNotLeader
 	}
-	timeout := time.After(c.config.Timing.Heartbeat)
+	timeout := time.After(c.timing().Heartbeat)
 	for {
 		beat := c.transport.beat.Next()
 		possible := c.others(nodeID)
 		for _, m := range possible {
-			if c.transport.answers(raft.ServerID(m.ID), c.config.Timing.Heartbeat) {
+			if c.transport.answers(raft.ServerID(m.ID), c.timing().Heartbeat) {
 				return m, nil
 			}
 		}

@@ -13,7 +13,7 @@ import (
 
 // Answers asks a member for a sign of life, which takes a moment at most.
 func (m *Member) Answers(ctx context.Context, node string) bool {
-	ctx, cancel := context.WithTimeout(ctx, m.config.Timing.Lease+time.Second)
+	ctx, cancel := context.WithTimeout(ctx, m.Timing().Lease+time.Second)
 	defer cancel()
 	return m.Call(ctx, node, MethodPing, Empty{}, nil) == nil
 }

@@ -49,6 +49,7 @@ type Member struct {
 	removed   chan struct{}             // closed once this node is no member any more, or can't be one
 	joinedBy  atomic.Pointer[[]string]  // peers through which it has joined in this life
 	gossiping atomic.Pointer[gossiping] // set once, when the cluster's ID is known
+	adopted   atomic.Int32              // a lease.Level; see AdoptLease
 
 	// Set by Start, and not changed afterwards.
 	keys      *secure.Keyring
@@ -98,9 +99,8 @@ func (m *Member) Start(ctx context.Context, keys *secure.Keyring, ready <-chan s
 		Witness:   func(id string) bool { return m.State().IsWitness(id) },
 		Ready:     ready,
 		Machine:   m.Machine,
-		Timing: consensus.Timing{Heartbeat: m.config.Timing.Raft, Election: m.config.Timing.Raft,
-			LeaderLease: m.config.Timing.Raft, Silence: m.Silence()},
-		Logger: m.logger,
+		Timing:    m.config.Timing.raft(),
+		Logger:    m.logger,
 	})
 	if why := m.Machine.Failure(); why != nil { // Raft itself only says that it found no snapshot
 		return why
@@ -183,7 +183,7 @@ func (m *Member) NameOf(id string) string {
 }
 
 // Patience is how long a candidate waits for answers, and others for a leader.
-func (m *Member) Patience() time.Duration { return 4*m.config.Timing.Lease + 10*time.Second }
+func (m *Member) Patience() time.Duration { return 4*m.Timing().Lease + 10*time.Second }
 
 // Removed returns a channel that is closed once this node is no member any more, or
 // can't go on as one.
@@ -208,7 +208,7 @@ func (m *Member) Removal() error {
 }
 
 // Silence is how long no other host has answered when the voter without one is asked.
-func (m *Member) Silence() time.Duration { return 2 * m.config.Timing.Renewal }
+func (m *Member) Silence() time.Duration { return 2 * m.Timing().Renewal }
 
 // Token returns the cluster's secret as this node uses it.
 func (m *Member) Token() secure.Token {

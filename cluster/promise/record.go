@@ -13,6 +13,13 @@ import (
 // recordInterval is how often a voter checks whether its record can be lowered, and retries a failed write.
 const recordInterval = time.Second
 
+// Record returns the longest lease that this voter may promise now.
+func (v *Voter) Record() time.Duration {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.core.Record()
+}
+
 // Limit returns how much of a lease this voter's durable record covers; see [lease.Voter.Limit]. It never waits for
 // the disk: if the record is too short, [Voter.KeepRecord] raises it for a later renewal.
 func (v *Voter) Limit(length time.Duration) time.Duration {

@@ -161,7 +161,7 @@ func (t *ArchiveSession) otherLost(ctx context.Context, hosts []string, all bool
 	t.asked = time.Now()
 	for _, other := range t.others(hosts, nil) {
 		var answer otherAnswer
-		ctx, cancel := context.WithTimeout(ctx, t.vote.config.Timing.Lease)
+		ctx, cancel := context.WithTimeout(ctx, t.member.Timing().Lease)
 		err := t.member.Call(ctx, other, member.MethodAbsent, otherRequest{ID: t.member.ArchiveVoter()}, &answer)
 		cancel()
 		if err == nil && answer.Lost {

@@ -55,6 +55,9 @@ type Voters struct {
 	gathered time.Time       // when syncs last waited for voters to be; of Run's goroutine
 }
 
+// currentTiming returns the configured timing at the cluster's level.
+func (vs *Voters) currentTiming() member.Timing { return vs.timing.At(vs.member.Timing().Level()) }
+
 // New returns the voters as the keeper of the lease is to count them from now on.
 func New(m *member.Member, config Config) *Voters {
 	vs := &Voters{member: m, term: config.Term, keeper: config.Keeper, copies: config.Copies, timing: config.Timing,
@@ -174,9 +177,9 @@ func (vs *Voters) MajorityOf(voters []string) error {
 // not caught up: under load every node lacks something at most moments. One that
 // has just come back is given a lease's length to be heard of.
 func (vs *Voters) AwaitCaughtUp(ctx context.Context, check func() error) error {
-	ctx, cancel := context.WithTimeout(ctx, vs.timing.Lease+3*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, vs.currentTiming().Lease+3*time.Second)
 	defer cancel()
-	heard := time.Now().Add(vs.timing.Lease)
+	heard := time.Now().Add(vs.currentTiming().Lease)
 	ticker := time.NewTicker(10 * time.Millisecond)
 	defer ticker.Stop()
 	for {
@@ -200,7 +203,7 @@ func (vs *Voters) Run(ctx context.Context) {
 	// What a node has durable changes all the time and is not notified here.
 	for {
 		select {
-		case <-aligned.After(max(2*vs.timing.Renewal, 100*time.Millisecond)):
+		case <-aligned.After(max(2*vs.currentTiming().Renewal, 100*time.Millisecond)):
 		case <-ctx.Done():
 			return
 		}

@@ -11,19 +11,20 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 	"github.com/lsnode/lsnode/cluster/internal/clock"
+	"github.com/lsnode/lsnode/cluster/lease"
 	"github.com/lsnode/lsnode/cluster/member"
 )
 
 // quiet is for how long no primary has renewed its lease here. It is safe for
 // concurrent use.
 type quiet struct {
-	after time.Duration // when a lease is over of which no majority has heard
-	over  *time.Timer   // fires then, unless there is another renewal before
+	over *time.Timer // fires when the lease is over, unless there is another renewal before
 
-	mu   sync.Mutex
-	last time.Duration // guarded by mu; the clock of leases
-	from string        // guarded by mu; the primary's ID
-	term uint64        // guarded by mu; Raft's at that time
+	mu    sync.Mutex
+	after time.Duration // guarded by mu; how long the primary may write after the last renewal
+	last  time.Duration // guarded by mu; the clock of leases
+	from  string        // guarded by mu; the primary's ID
+	term  uint64        // guarded by mu; Raft's at that time
 }
 
 func newQuiet(after time.Duration) *quiet {
@@ -33,11 +34,18 @@ func newQuiet(after time.Duration) *quiet {
 }
 
 // end takes a renewal.
-func (q *quiet) end(from string, term uint64) {
+func (q *quiet) end(from string, term uint64, after time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.last, q.from, q.term = clock.Now(), from, term
+	q.last, q.from, q.term, q.after = clock.Now(), from, term, after
 	q.over.Reset(q.after)
+}
+
+// limit returns for how long it has to be quiet before the primary's lease is over.
+func (q *quiet) limit() time.Duration {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.after
 }
 
 // since returns for how long it has been quiet, and whose renewals have stopped.
@@ -78,8 +86,14 @@ func New(m *member.Member, config Config) *Succession {
 	return &Succession{member: m, config: config, quiet: newQuiet(config.Timing.Lease - config.Timing.Margin)}
 }
 
-// Renewed takes the renewal of a primary's lease.
-func (s *Succession) Renewed(primary string) { s.quiet.end(primary, s.member.Raft.Status().Term) }
+// Renewed is [Succession.RenewedFor] with the configured lease.
+func (s *Succession) Renewed(primary string) { s.RenewedFor(primary, s.config.Timing.Lease) }
+
+// RenewedFor records that this node has granted the primary a lease of the given length.
+func (s *Succession) RenewedFor(primary string, length time.Duration) {
+	t := s.config.Timing.At(lease.LevelOf(length))
+	s.quiet.end(primary, s.member.Raft.Status().Term, t.Lease-t.Margin)
+}
 
 // quietAnswer is what a voter says to one that doesn't hear the primary any more.
 type quietAnswer struct {
@@ -111,7 +125,7 @@ func (s *Succession) succeed(ctx context.Context) {
 		// Who was elected since, or is candidate still, is at work: whether it lives is for Raft to say.
 		busy := leader != "" && (leader != primary || s.member.Raft.Status().Term != term ||
 			s.member.State().Candidate == leader)
-		if length < s.quiet.after || busy || !s.member.IsVoter(s.member.Self()) {
+		if length < s.quiet.limit() || busy || !s.member.IsVoter(s.member.Self()) {
 			return
 		}
 		rank, wait := s.askQuiet(ctx, primary)
@@ -124,7 +138,7 @@ func (s *Succession) succeed(ctx context.Context) {
 				}
 			}
 			turn++
-			wait = s.config.Timing.Lease / 2
+			wait = s.member.Timing().Lease / 2
 		}
 		select {
 		case <-time.After(wait):
@@ -137,7 +151,7 @@ func (s *Succession) succeed(ctx context.Context) {
 // majority does, and otherwise when to ask again. rank is how many of those that don't
 // are fitter to be elected than this node; -1: it is not to be.
 func (s *Succession) askQuiet(ctx context.Context, primary string) (rank int, wait time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, s.config.Timing.Renewal)
+	ctx, cancel := context.WithTimeout(ctx, s.member.Timing().Renewal)
 	defer cancel()
 	voters := s.member.Voters() // in the same order everywhere
 	answers := make([]quietAnswer, len(voters))
@@ -146,7 +160,7 @@ func (s *Succession) askQuiet(ctx context.Context, primary string) (rank int, wa
 		switch {
 		case v == primary:
 		case v == s.member.Self():
-			answers[i] = quietAnswer{Fitness: s.Fitness(), Quiet: s.quiet.after}
+			answers[i] = quietAnswer{Fitness: s.Fitness(), Quiet: s.quiet.limit()}
 		case archivevoter.Is(v):
 			wg.Go(func() { answers[i] = s.askArchive(context.WithoutCancel(ctx), v) })
 		default:
@@ -165,7 +179,7 @@ func (s *Succession) askQuiet(ctx context.Context, primary string) (rank int, wa
 func (s *Succession) askArchive(ctx context.Context, id string) quietAnswer {
 	answer := quietAnswer{Fitness: Fitness{Abstains: true}}
 	if s.config.Archive.Quiet(ctx, id) {
-		answer.Quiet = s.quiet.after
+		answer.Quiet = s.quiet.limit()
 	}
 	return answer
 }
@@ -174,14 +188,14 @@ func (s *Succession) askArchive(ctx context.Context, id string) quietAnswer {
 func (s *Succession) judgeQuiet(voters []string, answers []quietAnswer) (rank int, wait time.Duration) {
 	self := slices.Index(voters, s.member.Self())
 	if self < 0 {
-		return -1, s.config.Timing.Lease
+		return -1, s.member.Timing().Lease
 	}
 	own := answers[self]
 	var lengths []time.Duration
 	for i, a := range answers {
 		lengths = append(lengths, a.Quiet)
 		order := cmp.Or(a.compare(own.Fitness), cmp.Compare(self, i))
-		if a.Quiet >= s.quiet.after && order > 0 {
+		if a.Quiet >= s.quiet.limit() && order > 0 {
 			rank++
 		}
 	}
@@ -189,7 +203,7 @@ func (s *Succession) judgeQuiet(voters []string, answers []quietAnswer) (rank in
 		rank = -1
 	}
 	slices.Sort(lengths)
-	return rank, max(s.quiet.after-lengths[(len(lengths)-1)/2], 0)
+	return rank, max(s.quiet.limit()-lengths[(len(lengths)-1)/2], 0)
 }
 
 // Fitness returns that of this node.
@@ -213,7 +227,7 @@ func (s *Succession) campaign(ctx context.Context, from string) (began bool, err
 
 // Willing tells whether another voter answers that it can be primary now.
 func (s *Succession) Willing(ctx context.Context, id string) bool {
-	ctx, cancel := context.WithTimeout(ctx, s.config.Timing.Lease)
+	ctx, cancel := context.WithTimeout(ctx, s.member.Timing().Lease)
 	defer cancel()
 	var answer quietAnswer
 	return !s.member.State().IsWitness(id) && s.member.Call(ctx, id, methodQuiet, member.Empty{}, &answer) == nil &&
@@ -233,7 +247,7 @@ func (s *Succession) Fittest(ctx context.Context) []string {
 // Survey queries the fitness of other members concurrently, and returns it by ID. A member that does not respond
 // within a lease is left out.
 func (s *Succession) Survey(ctx context.Context, ids []string) map[string]Fitness {
-	ctx, cancel := context.WithTimeout(ctx, s.config.Timing.Lease)
+	ctx, cancel := context.WithTimeout(ctx, s.member.Timing().Lease)
 	defer cancel()
 	var (
 		mu     sync.Mutex

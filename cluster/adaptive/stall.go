@@ -1,0 +1,96 @@
+package adaptive
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/lsnode/lsnode/cluster/archivevoter"
+	"github.com/lsnode/lsnode/cluster/internal/clock"
+	"github.com/lsnode/lsnode/cluster/internal/retry"
+	"github.com/lsnode/lsnode/cluster/lease"
+	"github.com/lsnode/lsnode/cluster/member"
+	"github.com/lsnode/lsnode/cluster/rpc"
+	"github.com/lsnode/lsnode/cluster/state"
+)
+
+// stall is a deposed primary's report. It exists only in that node's memory, so a crash leaves no evidence.
+type stall struct {
+	Name  string        `json:"name"`  // of the node
+	Level lease.Level   `json:"level"` // at the time
+	Delay time.Duration `json:"delay"` // of the renewal, when the term ended
+	Age   time.Duration `json:"age"`   // time since the stall began, when the report was sent
+	began time.Duration
+}
+
+// Deposed records that this node's term ended while a renewal was late by delay. The leader is informed as soon as
+// there is one.
+func (c *Controller) Deposed(delay time.Duration) {
+	level := c.member.Timing().Level()
+	if !c.config.Timing.Auto || level == lease.LevelWAN {
+		return
+	}
+	select {
+	case c.stalls <- stall{Name: c.member.Name(), Level: level, Delay: delay, began: clock.Now() - delay}:
+	default: // an earlier report is still waiting
+	}
+}
+
+func (c *Controller) reportStalls(ctx context.Context) {
+	for {
+		select {
+		case s := <-c.stalls:
+			c.report(ctx, s)
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// report retries until the leader has accepted or rejected a stall, or a quiet period has made it obsolete.
+func (c *Controller) report(ctx context.Context, s stall) {
+	ctx, cancel := context.WithTimeout(ctx, max(c.config.Quiet, time.Minute))
+	defer cancel()
+	for p := new(retry.Pause); ctx.Err() == nil; {
+		changed := c.member.Raft.Changed()
+		s.Age = clock.Now() - s.began
+		_, err := member.Attempt(ctx, c.member, methodStalled, s, c.raiseAfter)
+		if !member.Retryable(err) || rpc.Code(err) == rpc.CodeUnknownMethod { // an older leader has no levels
+			c.config.Logger.Debug("reported a stall to the leader", "delay", s.Delay, "error", err)
+			return
+		}
+		p.Wait(ctx, changed)
+	}
+}
+
+// raiseAfter handles a stall report at the leader. A repeated report changes nothing, because the new level is
+// derived from the level at the time of the stall.
+func (c *Controller) raiseAfter(ctx context.Context, s stall) (member.Empty, error) {
+	if err := c.member.Raft.Barrier(ctx); err != nil { // a new leader's state may lag behind
+		return member.Empty{}, err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	from, next := c.level(), lease.AfterStall(s.Level, s.Delay)
+	if next <= from {
+		return member.Empty{}, nil
+	}
+	if c.pollLocked(ctx); !quorumSurvived(c.member.Voters(), c.settings, s.Age) {
+		return member.Empty{}, nil
+	}
+	return member.Empty{}, c.changeLocked(ctx, from, &state.TimingChange{Level: next, Cause: state.TimingStall,
+		Reason: fmt.Sprintf("%s lost the primary role after a delay of %v and returned without a restart", s.Name,
+			s.Delay.Round(10*time.Millisecond))})
+}
+
+// quorumSurvived reports whether a quorum of the voters has been running for at least age. If not, the primary was
+// deposed because the other nodes were down, which no longer lease prevents.
+func quorumSurvived(voters []string, settings map[string]setting, age time.Duration) bool {
+	running := 0
+	for _, id := range voters {
+		if own := settings[id]; archivevoter.Is(id) || own.older || own.Uptime > age {
+			running++
+		}
+	}
+	return running > len(voters)/2
+}

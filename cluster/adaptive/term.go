@@ -1,0 +1,89 @@
+package adaptive
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/lsnode/lsnode/cluster/aligned"
+	"github.com/lsnode/lsnode/cluster/internal/clock"
+	"github.com/lsnode/lsnode/cluster/lease"
+	"github.com/lsnode/lsnode/cluster/state"
+)
+
+const (
+	// checkInterval is how often a primary evaluates its renewals.
+	checkInterval = time.Second
+	// pollInterval is how often a primary polls the members' settings, which change when a member restarts.
+	pollInterval = 15 * time.Second
+)
+
+// Term adapts the level to the renewals of one primary's term. It is safe for concurrent use.
+type Term struct {
+	c *Controller
+
+	mu      sync.Mutex
+	adapter *lease.Adapter // guarded by mu
+}
+
+// NewTerm starts observing a term.
+func (c *Controller) NewTerm() *Term {
+	return &Term{c: c, adapter: lease.NewAdapter(clock.Now(), c.config.Quiet)}
+}
+
+// Observe records the delay of a renewal. It does not block.
+func (t *Term) Observe(delay time.Duration) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.adapter.Observe(clock.Now(), t.c.member.Timing().Level(), delay)
+}
+
+// Run changes the level when the renewals or the members' settings call for it, until ctx ends.
+func (t *Term) Run(ctx context.Context) {
+	var (
+		polled   []string // the members at the last poll
+		nextPoll time.Duration
+		refused  bool // the last poll did not lead to the change that was wanted
+	)
+	for {
+		select {
+		case <-aligned.After(checkInterval):
+		case <-ctx.Done():
+			return
+		}
+		members := slices.Sorted(maps.Keys(t.c.member.State().Nodes))
+		from, wanted := t.wanted()
+		if clock.Now() < nextPoll && slices.Equal(members, polled) && (wanted == nil || refused) {
+			continue
+		}
+		t.c.mu.Lock()
+		t.c.pollLocked(ctx)
+		err := t.c.changeLocked(ctx, from, wanted)
+		t.c.mu.Unlock()
+		if err != nil {
+			t.c.config.Logger.Debug("adapt timing", "error", err)
+		}
+		polled, nextPoll, refused = members, clock.Now()+pollInterval, wanted != nil && t.c.level() == from
+	}
+}
+
+// wanted returns the current level and the change that the renewals call for, or nil.
+func (t *Term) wanted() (lease.Level, *state.TimingChange) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	level := t.c.member.Timing().Level()
+	next, delay := t.adapter.Next(clock.Now(), level)
+	switch newest, _ := t.c.member.State().Timing(); {
+	case next == level || newest.Fixed || !t.c.config.Timing.Auto:
+		return level, nil
+	case next < level:
+		return level, &state.TimingChange{Level: next, Cause: state.TimingQuiet,
+			Reason: fmt.Sprintf("no slow renewal for %v", t.c.config.Quiet)}
+	}
+	return level, &state.TimingChange{Level: next, Cause: state.TimingSlow,
+		Reason: fmt.Sprintf("renewals repeatedly used more than half the lease, with delays of up to %v",
+			delay.Round(10*time.Millisecond))}
+}

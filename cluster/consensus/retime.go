@@ -1,0 +1,84 @@
+package consensus
+
+import (
+	"errors"
+	"fmt"
+	"reflect"
+	"sync"
+	"sync/atomic"
+	"time"
+	"unsafe"
+
+	"github.com/hashicorp/raft"
+)
+
+// timers holds the part of the timing that changes while Raft runs.
+type timers struct {
+	current atomic.Pointer[Timing] // nil: as configured
+
+	mu        sync.Mutex // held while Raft's configuration changes
+	unhurried bool       // guarded by mu; see [Consensus.Unhurried]
+}
+
+// timing returns the timing that is in force.
+func (c *Consensus) timing() Timing {
+	if t := c.timers.current.Load(); t != nil {
+		return *t
+	}
+	return c.config.Timing
+}
+
+// Retime changes Heartbeat, Election, LeaderLease and Silence while Raft runs. The other fields keep their
+// configured values.
+func (c *Consensus) Retime(t Timing) error {
+	t = t.withDefaults()
+	if t.LeaderLease > t.Heartbeat || t.Heartbeat > t.Election {
+		return fmt.Errorf("change Raft's timers: leader lease %v, heartbeat %v and election timeout %v must not decrease",
+			t.LeaderLease, t.Heartbeat, t.Election)
+	}
+	c.timers.mu.Lock()
+	defer c.timers.mu.Unlock()
+	// Raft rejects a heartbeat timeout below the leader lease, so the lease shrinks first and grows last.
+	err := setLeaderLease(c.raft, min(t.LeaderLease, c.timing().LeaderLease))
+	c.timers.current.Store(&t)
+	if err = errors.Join(err, c.reloadLocked()); err == nil {
+		err = setLeaderLease(c.raft, t.LeaderLease)
+	}
+	if err != nil {
+		return fmt.Errorf("change Raft's timers: %w", err)
+	}
+	return nil
+}
+
+// reloadLocked passes the current heartbeat and election timeouts to Raft.
+func (c *Consensus) reloadLocked() error {
+	now, t := c.raft.ReloadableConfig(), c.timing()
+	wanted := now
+	wanted.HeartbeatTimeout, wanted.ElectionTimeout = t.Heartbeat, t.Election
+	if c.timers.unhurried {
+		wanted.ElectionTimeout = max(t.Election, archiveVote)
+	}
+	if wanted == now {
+		return nil
+	}
+	return c.raft.ReloadConfig(wanted)
+}
+
+// setLeaderLease changes LeaderLeaseTimeout, which hashicorp/raft leaves out of its ReloadableConfig. With the
+// original value a leader would step down after every stall of that length, however long the other timers are.
+//
+// Raft keeps its Config in an unexported atomic.Value and loads it for every check of the leader lease, so storing
+// a modified copy is what ReloadConfig does for the other timers. The caller excludes concurrent reloads. The field's
+// type is checked here, and a test fails if another version of the library ignores the value.
+func setLeaderLease(r *raft.Raft, timeout time.Duration) error {
+	field := reflect.ValueOf(r).Elem().FieldByName("conf")
+	if field.IsValid() && field.Type() == reflect.TypeFor[atomic.Value]() {
+		value := (*atomic.Value)(unsafe.Pointer(field.UnsafeAddr()))
+		if config, ok := value.Load().(raft.Config); ok {
+			config.LeaderLeaseTimeout = timeout
+			value.Store(config)
+			return nil
+		}
+	}
+	return errors.New("this version of hashicorp/raft does not allow changing the leader lease")
+}

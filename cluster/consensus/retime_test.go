@@ -1,0 +1,38 @@
+package consensus_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/cluster/consensus"
+)
+
+// A leader whose timers were raised outlasts a silence of many times its original leader lease.
+func TestRetimeExtendsLeaderLease(t *testing.T) {
+	t.Parallel()
+	const original = 50 * time.Millisecond
+	w := newWorld(t)
+	w.heartbeat = original
+	leader := w.start("a")
+	if err := leader.Bootstrap(w.ctx()); err != nil {
+		t.Fatal(err)
+	}
+	leading := leader.alone()
+	if err := leader.Retime(consensus.Timing{Heartbeat: 20 * time.Second}); err != nil {
+		t.Fatal(err)
+	}
+	w.heartbeat = 20 * time.Second
+	follower := w.start("b")
+	if err := leader.AddVoter(w.ctx(), follower.id, w.resolve(follower.id), 0); err != nil {
+		t.Fatal(err)
+	}
+	follower.stop()
+	select {
+	case <-leading.Done():
+		t.Error("the leader stepped down after its original leader lease")
+	case <-time.After(10 * original):
+	}
+	if err := leader.Retime(consensus.Timing{Heartbeat: original}); err != nil {
+		t.Errorf("lower the timers again: %v", err)
+	}
+}

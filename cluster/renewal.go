@@ -1,0 +1,90 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/lsnode/lsnode/cluster/adaptive"
+	"github.com/lsnode/lsnode/cluster/lease"
+	"github.com/lsnode/lsnode/cluster/member"
+	"github.com/lsnode/lsnode/cluster/promise"
+)
+
+type renewRequest struct {
+	Epoch uint64        `json:"epoch"`
+	Lease time.Duration `json:"lease"`
+	// Shorter means that the primary accepts a shorter lease. Older binaries ignore the response and credit all of
+	// Lease, so a voter must grant all of it or refuse.
+	Shorter bool `json:"shorter,omitempty"`
+}
+
+type renewResponse struct {
+	Lease time.Duration `json:"lease"` // as granted; zero from older binaries, which grant all or refuse
+}
+
+// errReplica is returned for a read replica, whose promise would count for nothing.
+var errReplica = errors.New("no promise is asked of a read replica")
+
+// openVoter reads this node's promises and creates its timing controller.
+func (c *Cluster) openVoter() (err error) {
+	if c.voter, err = promise.OpenVoter(c.config.DataDir, c.config.Timing.Timing); err != nil {
+		return err
+	}
+	// Until the state or a renewal provides the level, the record is the best evidence of it.
+	c.AdoptLease(c.voter.Record())
+	c.adaptive = adaptive.New(c.Member, adaptive.Config{Timing: c.config.Timing, Quiet: c.config.TimingQuiet,
+		Voter: c.voter, Logger: c.logger})
+	return nil
+}
+
+// newKeeper returns the keeper of an epoch's lease, which follows the timing level.
+func (c *Cluster) newKeeper(epoch uint64) *promise.Keeper {
+	k := promise.NewAdaptiveKeeper(epoch, c.Self(), func() lease.Timing { return c.Timing().Timing }, c.logger,
+		c.renew(epoch))
+	k.Publish, k.PublishTiming = c.config.Lease, c.config.LeaseTiming
+	return k
+}
+
+// renew returns the function with which a keeper renews an epoch's lease: here
+// without a detour, elsewhere over the network. A node that wishes to stay a read
+// replica, of which there may be many, is left alone.
+func (c *Cluster) renew(epoch uint64) promise.RenewFunc {
+	return func(ctx context.Context, node string, length time.Duration) (time.Duration, error) {
+		length = c.voter.Limit(length) // after its term this node waits only for its own record
+		switch {
+		case node == c.Self():
+			if !c.voter.Renew(epoch, length) {
+				return 0, promise.ErrPromised
+			}
+			return length, nil
+		case c.State().Nodes[node].Nonvoter && !c.IsVoter(node):
+			return 0, errReplica
+		}
+		var response renewResponse
+		err := c.Call(ctx, node, methodRenew, renewRequest{Epoch: epoch, Lease: length, Shorter: true}, &response)
+		return min(cmp.Or(response.Lease, length), length), err
+	}
+}
+
+// grant is the voter's side of a renewal. It promises as much of the lease as its setting and its record allow, and
+// returns that length.
+func (c *Cluster) grant(r renewRequest) (time.Duration, error) {
+	longest := c.config.Timing.At(lease.LevelWAN).Lease
+	if r.Lease > longest && !r.Shorter {
+		return 0, fmt.Errorf("renew lease for %v on node %s: %w: its timing allows %v; start it with the primary's --timing",
+			r.Lease, c.config.Name, member.ErrInvalid, longest)
+	}
+	length := c.voter.Limit(min(r.Lease, longest))
+	if length < r.Lease && !r.Shorter {
+		return 0, fmt.Errorf("renew lease for %v on node %s: it has recorded only %v so far", r.Lease, c.config.Name, length)
+	}
+	if !c.voter.Renew(r.Epoch, length) {
+		return 0, fmt.Errorf("renew lease of epoch %d for %v: %w: %d", r.Epoch, length, promise.ErrPromised,
+			c.voter.Promised())
+	}
+	c.AdoptLease(r.Lease)
+	return length, nil
+}

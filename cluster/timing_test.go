@@ -1,0 +1,95 @@
+package cluster_test
+
+import (
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/cluster/lease"
+	"github.com/lsnode/lsnode/cluster/state"
+)
+
+// stallable is a cluster of three nodes with automatic timing whose primary can be stalled.
+type stallable struct {
+	*world
+	stall  atomic.Int64 // for how long the next renewal blocks
+	margin atomic.Int64 // the longest that came with a deadline
+}
+
+func newStallable(t *testing.T, quiet time.Duration) *stallable {
+	w := &stallable{world: newWorld(t)}
+	w.timing = cluster.TimingAuto()
+	configure := func(c *cluster.Config) {
+		c.TimingQuiet = quiet
+		c.LeaseTiming = func(_ uint64, _ time.Duration, timing lease.Timing) {
+			w.margin.Store(max(w.margin.Load(), int64(timing.Margin)))
+			time.Sleep(time.Duration(w.stall.Swap(0))) // holds the keeper's lock
+		}
+	}
+	first := w.add("n1", configure)
+	beginApp(w.world, first)
+	for _, name := range []string{"n2", "n3"} {
+		w.add(name, configure).start(first.c.Address())
+	}
+	w.voters(3)
+	return w
+}
+
+// changed reports whether all nodes know of a change of level with the given cause.
+func (w *stallable) changed(cause state.TimingCause) bool {
+	return !slices.ContainsFunc(w.nodes, func(n *node) bool {
+		return !slices.ContainsFunc(n.c.State().TimingChanges, func(c state.TimingChange) bool { return c.Cause == cause })
+	})
+}
+
+// stallUntil stalls the primary at lan level, once per interval, until the level has changed for the given cause.
+func (w *stallable) stallUntil(cause state.TimingCause, length, interval time.Duration) {
+	var last time.Time
+	w.eventually("a change of level because of "+string(cause), func() bool {
+		if time.Since(last) > interval && w.nodes[0].c.Timing().Level() == lease.LevelLAN {
+			last = time.Now()
+			w.stall.Store(int64(length))
+		}
+		return w.changed(cause)
+	})
+}
+
+func TestTimingRisesAfterStallAndFalls(t *testing.T) {
+	t.Parallel()
+	w := newStallable(t, 2*time.Second)
+	w.stallUntil(state.TimingStall, 700*time.Millisecond, 5*time.Second)
+	w.eventually("a deadline with a longer margin", func() bool { return w.margin.Load() > int64(w.timing.Margin) })
+	w.eventually("all nodes are back at lan", func() bool {
+		return w.changed(state.TimingQuiet) &&
+			!slices.ContainsFunc(w.nodes, func(n *node) bool { return n.c.Timing() != w.timing })
+	})
+	w.checkAcked(w.primary())
+}
+
+func TestTimingRisesAfterSlowRenewals(t *testing.T) {
+	t.Parallel()
+	w := newStallable(t, 2*time.Second)
+	w.stallUntil(state.TimingSlow, 330*time.Millisecond, 800*time.Millisecond)
+}
+
+// A node without an explicit setting votes in a fixed cluster, and takes that timing from the state.
+func TestAutoNodeAdoptsFixedTiming(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.timing = cluster.TimingWAN()
+	first := w.add("n1", nil)
+	beginApp(w, first)
+	w.add("n2", nil).start(first.c.Address())
+	auto := w.add("n3", func(c *cluster.Config) { c.Timing = cluster.TimingAuto() })
+	auto.start(first.c.Address())
+	w.voters(3)
+	w.eventually("the fixed level is recorded", func() bool {
+		newest, _ := auto.c.State().Timing()
+		return newest.Fixed
+	})
+	if got := auto.c.Timing(); got.Timing != w.timing.Timing || got.Raft != w.timing.Raft {
+		t.Errorf("the node runs with %+v", got)
+	}
+}
