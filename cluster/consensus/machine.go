@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
@@ -21,6 +22,9 @@ type fsm struct {
 	// since the start; 0: none was.
 	configured atomic.Uint64
 	news       notify.Notifier // something was stored in the log, or committed
+
+	mu      sync.Mutex // held while the machine changes
+	applied uint64     // index of the last command applied since the start; guarded by mu
 }
 
 var _ raft.ConfigurationStore = (*fsm)(nil)
@@ -37,6 +41,9 @@ func (f *fsm) Apply(entry *raft.Log) any {
 	if entry.Type != raft.LogCommand {
 		return nil
 	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.applied = entry.Index
 	return f.machine.Apply(entry.Index, entry.Data)
 }
 
@@ -60,6 +67,8 @@ func (f *fsm) Restore(r io.ReadCloser) (err error) {
 		return fmt.Errorf("read snapshot of the cluster's state: more than %d bytes", maxSnapshot)
 	}
 	f.configured.Store(0) // a snapshot's configuration is newer, and Raft does not say its index
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	return f.machine.Restore(data)
 }
 

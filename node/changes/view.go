@@ -15,6 +15,8 @@ import (
 
 // view is what a node sees of its cluster at one instant.
 type view struct {
+	replaying bool // Raft may still be replaying its log after a start
+
 	terms     []termView // oldest first
 	members   map[string]memberView
 	databases []string

@@ -37,9 +37,11 @@ const (
 // look returns what this node sees now. The archive's state costs a look at each
 // database: it is not taken anew for a while.
 func (w *Watcher) look(now time.Time, was *view) view {
+	replaying := (was == nil || was.replaying) && !w.caughtUp() // checked before the state is read
 	s := w.Cluster.State()
 	v := view{members: map[string]memberView{}, databases: s.Databases, votes: w.Cluster.ArchiveVote().Votes,
 		guard: w.Guard(), timing: s.TimingChanges}
+	v.replaying = replaying
 	if was != nil && now.Sub(was.archiveAt) < archiveLook {
 		v.archive, v.archiveAt = was.archive, was.archiveAt
 	} else {
@@ -61,12 +63,20 @@ func (w *Watcher) look(now time.Time, was *view) view {
 	return v
 }
 
+// caughtUp reports whether the replicated state is at least as new as it was when this node started.
+func (w *Watcher) caughtUp() bool {
+	_, current := w.Cluster.Current()
+	return current && w.Cluster.Raft.CaughtUp()
+}
+
 // Run makes events of what changes in the cluster, until ctx ends.
 func (w *Watcher) Run(ctx context.Context) error {
 	var (
 		was   *view
 		known uint64 // epoch of the newest primary that was told of
 	)
+	stored, _, _ := w.Events.Since(0)
+	reported := lastReported(stored)
 	for {
 		changed, begun := w.Cluster.Changed(), time.Now()
 		now := w.look(begun, was)
@@ -75,10 +85,10 @@ func (w *Watcher) Run(ctx context.Context) error {
 				w.Events.Add(now.lateGuard())
 			}
 		}
-		for _, e := range now.since(was) {
+		for _, e := range now.next(was, reported) {
 			w.Events.Add(e)
 		}
-		if newest := now.newest(); newest.epoch > known {
+		if newest := now.newest(); !now.replaying && newest.epoch > known {
 			w.Primary(newest.node, newest.epoch)
 			known = newest.epoch
 		}

@@ -1,0 +1,33 @@
+package consensus_test
+
+import (
+	"fmt"
+	"testing"
+)
+
+// After a restart, CaughtUp is false until the whole log has been replayed.
+func TestCaughtUpAfterReplay(t *testing.T) {
+	const commands = 20
+	w := steady(t)
+	n := w.start("a")
+	if err := n.Bootstrap(w.ctx()); err != nil {
+		t.Fatal(err)
+	}
+	n.alone()
+	for i := range commands {
+		w.apply(fmt.Sprint(i), n)
+	}
+	n.stop()
+
+	n = w.start("a")
+	if n.CaughtUp() {
+		t.Error("caught up before any entry is known to be committed")
+	}
+	if err := n.StandAlone(); err != nil {
+		t.Fatal(err)
+	}
+	w.eventually("the replay", n.CaughtUp)
+	if got := len(n.list.get()); got != commands {
+		t.Errorf("caught up after %d of %d commands", got, commands)
+	}
+}
