@@ -31,6 +31,7 @@ func (c *Cluster) handleMethods() {
 	c.handleVoter()
 	c.Know(methodTasks)
 	c.Know(methodSent)
+	c.Know(methodResume)
 	c.Server.Handle(methodRemoved, member.Method(c.answerRemoved))
 	member.AnswerAtLeader(c.Member, methodRemove, c.expel)
 	member.AnswerAtLeader(c.Member, methodSwitchover, c.switchover)

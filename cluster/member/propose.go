@@ -53,7 +53,7 @@ func (m *Member) Ask(ctx context.Context, command state.Command) error {
 // or changes who is a member.
 func (m *Member) propose(ctx context.Context, command state.Command) (proposeResponse, error) {
 	if command.AddDatabase == nil && command.RemoveDatabase == nil && command.Archive == nil &&
-		command.RaiseEpoch == nil &&
+		command.RaiseEpoch == nil && command.ResumeDatabase == nil &&
 		command.Opened == nil && command.Quarantined == nil && command.SetPause == nil && command.SetArchiveVote == nil &&
 		command.BeginRotation == nil && command.ConfirmRotation == nil && command.LeaveBehind == nil &&
 		command.CancelRotation == nil &&

@@ -48,6 +48,7 @@ type Command struct {
 	RemoveNode     *RemoveNode     `json:"removeNode,omitempty"`
 	AddDatabase    *AddDatabase    `json:"addDatabase,omitempty"`
 	RemoveDatabase *RemoveDatabase `json:"removeDatabase,omitempty"`
+	ResumeDatabase *ResumeDatabase `json:"resumeDatabase,omitempty"`
 	Candidacy      *Candidacy      `json:"candidacy,omitempty"`
 	Promote        *Promote        `json:"promote,omitempty"`
 	RaiseEpoch     *RaiseEpoch     `json:"raiseEpoch,omitempty"`
@@ -207,6 +208,8 @@ func (s *State) apply(c Command) error {
 		return s.addDatabase(*c.AddDatabase)
 	case c.RemoveDatabase != nil:
 		return s.removeDatabase(*c.RemoveDatabase)
+	case c.ResumeDatabase != nil:
+		return s.resumeDatabase(*c.ResumeDatabase)
 	case c.Candidacy != nil:
 		return s.candidacy(*c.Candidacy)
 	case c.Promote != nil:

@@ -1,0 +1,32 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/lsnode/lsnode/cluster/state"
+)
+
+// methodResume is answered by every node that supports [state.ResumeDatabase].
+const methodResume = "cluster.resume"
+
+// ResumeDatabase records that this node's term continues a database from a position, if the term was promoted
+// without that database. The primary calls it before it logs the database's epoch record.
+//
+// A node of an earlier version would stop at the command, so it is skipped unless every member confirms support.
+// Skipping is safe, but a replica that then misses the whole term quarantines commits that the cluster has.
+func (c *Cluster) ResumeDatabase(ctx context.Context, name string, epoch uint64, from state.Position) error {
+	if !c.State().Line().Resumable(name, epoch, from) {
+		return nil
+	}
+	if err := c.EachKnows(ctx, methodResume); err != nil {
+		c.logger.Info("not recording where a database continues: a replica that misses this term may quarantine "+
+			"commits that the cluster has", "database", name, "reason", err)
+		return ctx.Err()
+	}
+	resume := &state.ResumeDatabase{Name: name, Epoch: epoch, From: from}
+	if err := c.Ask(ctx, state.Command{ResumeDatabase: resume}); err != nil {
+		return fmt.Errorf("record where database %s continues: %w", name, err)
+	}
+	return nil
+}

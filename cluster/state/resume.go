@@ -1,0 +1,39 @@
+package state
+
+import (
+	"fmt"
+	"maps"
+)
+
+// ResumeDatabase records the position from which a term continues a database that it was promoted without, for
+// example because the database was unregistered at that time. Without this record the line would end at that
+// term, and every position of an earlier epoch would count as diverged. Earlier versions stop at this command.
+type ResumeDatabase struct {
+	Name  string   `json:"name"`
+	Epoch uint64   `json:"epoch"`
+	From  Position `json:"from"` // the last position before the term's epoch record
+}
+
+// Resumable reports whether a term lacks the start of a database and can continue the line from a position.
+func (l Line) Resumable(db string, epoch uint64, from Position) bool {
+	_, begun := l.Start(db, epoch)
+	return !begun && !from.IsZero() && uint64(from.Epoch) < epoch && len(l.Segments(db)) > 0 && l.OnLine(db, from)
+}
+
+// resumeDatabase does nothing if the term has a start for the database already.
+func (s *State) resumeDatabase(c ResumeDatabase) error {
+	line, last := s.Line(), len(s.History)-1
+	if last < 0 || line.Newest() != c.Epoch {
+		return fmt.Errorf("resume database %s in epoch %d: %w: that is %d", c.Name, c.Epoch, ErrStaleEpoch, line.Newest())
+	}
+	if _, begun := line.Start(c.Name, c.Epoch); begun {
+		return nil
+	}
+	if !line.Resumable(c.Name, c.Epoch, c.From) {
+		return fmt.Errorf("resume database %s in epoch %d at %s: %w", c.Name, c.Epoch, c.From, ErrOffLine)
+	}
+	start := map[string]Position{c.Name: c.From}
+	maps.Copy(start, s.History[last].Start)
+	s.History[last].Start = start
+	return nil
+}
