@@ -31,6 +31,9 @@
 // the old one lives on (lives_test.go): there a change of primary is one event, and what
 // is tried is the archive's owner, the lives' epochs, and what a restore takes.
 //
+// A third is a recovery after which the dropped hosts return together (split_test.go), while the
+// recovered host and the archive come and go. There too an election is one event.
+//
 // So is an archive that votes beside two hosts (absent_test.go), while hosts come, go and
 // are replaced: as a voter that is another one each time, and that begins with nothing.
 // By which rules it decides is tried in package two.
