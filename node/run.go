@@ -11,6 +11,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/store/sealed"
 	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/cluster/lease"
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/application"
 	"github.com/lsnode/lsnode/node/archives"
@@ -140,8 +141,8 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 		DataDir: cfg.DataDir, Name: cfg.Name, Listen: cfg.Listen, Advertise: cfg.Advertise, HTTPAddr: n.http.URL(),
 		Token: ready.Token, Peers: cfg.Peers, Timing: ready.Timing, Nonvoter: cfg.Nonvoter, Witness: cfg.Witness,
 		Priority: cfg.Priority, NoPromote: cfg.NoPromote, Version: cfg.Version, Logger: cfg.Logger,
-		Lease: func(epoch uint64, deadline time.Duration) {
-			n.shared.Guard.Lease(epoch, deadline)
+		LeaseTiming: func(epoch uint64, deadline time.Duration, timing lease.Timing) {
+			n.shared.Guard.LeaseTiming(epoch, deadline, timing)
 		}, // within Run only: guard is set by then
 		Observe: n.changedRole, Rekeyed: n.tokensChanged,
 		CloseIdle: func() { n.proxies.CloseIdle(); n.sql.CloseIdle() }, Restartable: []string{roles.ProtocolNATS},

@@ -117,7 +117,7 @@ func (m *Member) EachKnows(ctx context.Context, method string) error {
 // makes of their answers.
 func (m *Member) AskMembers(ctx context.Context, nodes []state.Node, method string,
 	verdict func(state.Node, error) error) error {
-	ctx, cancel := context.WithTimeout(ctx, m.config.Timing.Lease+time.Second)
+	ctx, cancel := context.WithTimeout(ctx, m.Timing().Lease+time.Second)
 	defer cancel()
 	errs := make([]error, len(nodes))
 	var wg sync.WaitGroup

@@ -86,7 +86,7 @@ func TestExitStatus(t *testing.T) {
 		{"run --data-dri d", 2, `unknown flag --data-dri, did you mean`},
 		{"run --data-dir d --adopt-archive", 2, "an archive is to be adopted and none is named: name it with --archive"},
 		{"run", 2, "data dir is missing"},
-		{"run --data-dir d --timing fast", 2, `--timing must be one of "lan","wan" but got "fast"`},
+		{"run --data-dir d --timing fast", 2, `--timing must be one of "auto","lan","wan" but got "fast"`},
 		{"run --data-dir d --log-level loud", 2, "--log-level must be one of"},
 		{"run --data-dir d --file-mode 0888", 2, "--file-mode: want permission bits in octal, such as 0660"},
 		{"run --data-dir d --file-mode 0755", 2, "file mode 0755"},

@@ -20,11 +20,11 @@ func TestComplete(t *testing.T) {
 		{"quarantine ", "list show export drop"},
 		{"quarantine e", "export"},
 		{"gua", ""}, // hidden
-		{"run --timing ", "lan wan"},
+		{"run --timing ", "auto lan wan"},
 		{"run --timing w", "wan"},
-		{"run --timing=", "--timing=lan --timing=wan"},
+		{"run --timing=", "--timing=auto --timing=lan --timing=wan"},
 		{"run --timing = w", "--timing=wan"}, // as bash splits it
-		{"run --timing =", "--timing=lan --timing=wan"},
+		{"run --timing =", "--timing=auto --timing=lan --timing=wan"},
 		{"run --data-", "--data-dir"},
 		{"run --data-dir ", ":directory"},
 		{"run --data-dir d --db ", ":file"},
@@ -117,9 +117,9 @@ func TestCompletionInBash(t *testing.T) {
 	}{
 		{[]string{"stat"}, []string{"status"}},
 		{[]string{"archive", ""}, []string{"list", "check", "test", "keygen"}},
-		{[]string{"run", "--timing", ""}, []string{"lan", "wan"}},
+		{[]string{"run", "--timing", ""}, []string{"auto", "lan", "wan"}},
 		{[]string{"run", "--timing", "=", "l"}, []string{"lan"}},
-		{[]string{"run", "--timing", "="}, []string{"lan", "wan"}},
+		{[]string{"run", "--timing", "="}, []string{"auto", "lan", "wan"}},
 		{[]string{"run", "--db", "da"}, []string{"data dir", "data.db"}},
 		{[]string{"run", "--data-dir", "da"}, []string{"data dir"}},
 		{[]string{"status", "--wat"}, []string{"--watch"}},
@@ -148,7 +148,7 @@ func TestCompletionInFish(t *testing.T) {
 	for line, want := range map[string]string{
 		"lsnode stat":             "status",
 		"lsnode archive ":         "check keygen list test",
-		"lsnode run --timing ":    "lan wan",
+		"lsnode run --timing ":    "auto lan wan",
 		"lsnode run --timing=l":   "--timing=lan",
 		"lsnode events --types p": "primary",
 	} {

@@ -57,7 +57,7 @@ func TestConfigCheck(t *testing.T) {
 		{"empty", "", " is right. It sets: .\n\"lsnode run\" also needs --data-dir, --db.\n"},
 		{"unknown key", "name: n1\nlisen: :7400\n", `:2: unknown key "lisen"; did you mean "listen"?`},
 		{"value of a flag", "\n\narchive-interval: soon\n", `:3: --archive-interval: `},
-		{"word of a few", "timing: fast\n", `:1: --timing must be one of "lan","wan" but got "fast"`},
+		{"word of a few", "timing: fast\n", `:1: --timing must be one of "auto","lan","wan" but got "fast"`},
 		{"missing variable", "archive: s3://${NO_BUCKET}/x\n", `:1: archive: ${NO_BUCKET}: no such variable is set in the environment`},
 		{"what can't work together", "archive-compaction: [1h, 5m]\n", `archive compaction [1h0m0s 5m0s]: want intervals that ascend`},
 		{"address", "listen: somewhere\n", `listen address "somewhere": want HOST:PORT`},

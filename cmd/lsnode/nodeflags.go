@@ -59,7 +59,7 @@ type nodeFlags struct {
 	Nonvoter                bool            `help:"Be a read replica: never vote, and never be primary." group:"Role:"`
 	NoPromote               bool            `help:"Vote, but never be primary: for a small host that helps to make a majority." group:"Role:"`
 	Priority                int             `help:"If several nodes have everything, the one with the highest priority becomes primary." default:"0" placeholder:"N" group:"Role:"`
-	Timing                  word            `help:"How long leases and elections last: lan, or wan for hosts that are far apart or stall: ${enum}." enum:"lan,wan" default:"lan" group:"Between the nodes:"`
+	Timing                  word            `help:"How long leases and elections last. auto adapts to hosts that stall or are far apart; lan and wan are fixed: ${enum}." enum:"auto,lan,wan" default:"auto" group:"Between the nodes:"`
 	LogBytes                int64           `help:"How many bytes the log of commits may have on disk. If a node was away for longer than the log reaches back, it compares pages instead." placeholder:"N" default:"1073741824" group:"Files:"`
 	AuditInterval           time.Duration   `help:"How often every page is read from disk and compared with its checksum; 0: never." default:"24h" group:"Files:"`
 	Exec                    string          `help:"Run this shell command as long as the node. If the command ends by itself, the node ends too, with the same exit status." placeholder:"CMD" group:"Application and hooks:"`

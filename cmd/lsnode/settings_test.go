@@ -21,7 +21,7 @@ func plain(cfg node.Config) node.Config {
 
 // byDefault is what "run --name n1 --data-dir d" gives.
 func byDefault() node.Config {
-	return node.Config{Name: "n1", DataDir: "d", Listen: "0.0.0.0:7400", HTTP: "127.0.0.1:7480", Timing: "lan", ExecOn: "always", ExecRestart: "never", Hooks: node.Hooks{Timeout: 30 * time.Second, Failure: "ignore"}, LogBytes: 1 << 30, ChangesKeep: 168 * time.Hour, ChangesBytes: 1 << 30, SQLIdle: 2 * time.Second, SQLTime: 10 * time.Second, SQLMemory: 256 << 20, AuditInterval: 24 * time.Hour, FileMode: 0o644, ProxyRules: proxy.Rules{Wait: 250 * time.Millisecond, Hold: 10 * time.Second},
+	return node.Config{Name: "n1", DataDir: "d", Listen: "0.0.0.0:7400", HTTP: "127.0.0.1:7480", Timing: "auto", ExecOn: "always", ExecRestart: "never", Hooks: node.Hooks{Timeout: 30 * time.Second, Failure: "ignore"}, LogBytes: 1 << 30, ChangesKeep: 168 * time.Hour, ChangesBytes: 1 << 30, SQLIdle: 2 * time.Second, SQLTime: 10 * time.Second, SQLMemory: 256 << 20, AuditInterval: 24 * time.Hour, FileMode: 0o644, ProxyRules: proxy.Rules{Wait: 250 * time.Millisecond, Hold: 10 * time.Second},
 		ArchivePolicy: node.ArchivePolicy{
 			Segment: time.Second, Compaction: []time.Duration{30 * time.Second, 5 * time.Minute, time.Hour}, Snapshot: 24 * time.Hour,
 			Retention: 720 * time.Hour, Detail: []time.Duration{24 * time.Hour, 168 * time.Hour}, Grace: 10 * time.Minute,
@@ -63,7 +63,7 @@ func TestConfig(t *testing.T) {
 			c.Databases, c.Timing = []node.Database{{Name: "env", Path: "env.db"}}, "wan"
 		}},
 		{"flag over both", "run --name n1 --db flag.db --timing lan", []string{"LSNODE_NAME=n8", "LSNODE_DB=env.db"}, "name: n9\ndata-dir: d\ndb: [a.db]\ntiming: wan\n", func(c *node.Config) {
-			c.Databases = []node.Database{{Name: "flag", Path: "flag.db"}}
+			c.Databases, c.Timing = []node.Database{{Name: "flag", Path: "flag.db"}}, "lan"
 		}},
 		{"false in the environment", "run", []string{"LSNODE_NONVOTER=false"}, "name: n1\ndata-dir: d\nnonvoter: true\n", func(*node.Config) {}},
 		{"other programs' variables", "run --name n1 --data-dir d", []string{"LSNODE_SERVICE_HOST=10.0.0.1", "LSNODE_PORT=tcp://10.0.0.1:7400"}, "", func(*node.Config) {}},

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -80,7 +81,7 @@ type Config struct {
 	OrJoin bool // where the cluster of the archive lives a new node joins it; default false: it ends
 	// Expect is how many nodes begin a cluster together, if their peers know none; default 0: none begins one
 	Expect    int
-	Timing    string      // lease and election times fit for "lan" or "wan"; default lan
+	Timing    string      // lease and election times that adapt ("auto") or are fixed ("lan", "wan"); default auto
 	FileMode  os.FileMode // permission bits of copies, their -wal and -shm; default 0644
 	FileGroup string      // group of copies, name or number; default the process's
 	LogBytes  int64       // bytes that the log of transactions may take on disk; default 1 GiB
@@ -163,7 +164,7 @@ func (c Config) WithDefaults() (Config, error) {
 	}
 	c.Listen = cmp.Or(c.Listen, "0.0.0.0:7400")
 	c.HTTP = cmp.Or(c.HTTP, "127.0.0.1:7480")
-	c.Timing = cmp.Or(c.Timing, "lan")
+	c.Timing = cmp.Or(c.Timing, "auto")
 	c.ExecOn = cmp.Or(c.ExecOn, ExecAlways)
 	c.ExecRestart = cmp.Or(c.ExecRestart, RestartNever)
 	c.Hooks.Failure = cmp.Or(c.Hooks.Failure, HookIgnore)
@@ -224,10 +225,10 @@ func (c Config) Validate() error {
 			fmt.Errorf("expected nodes %d: to begin a cluster together all nodes need peers by which they find each other (--peers), "+
 				"one token (--token-file), and votes (no --nonvoter)", c.Expect))
 	}
-	errs = append(errs, either("timing", c.Timing, "lan", "wan"),
-		either("exec on", c.ExecOn, ExecAlways, ExecPrimary),
-		either("exec restart", c.ExecRestart, RestartNever, RestartPromote),
-		either("hook failure", c.Hooks.Failure, HookIgnore, HookStepDown))
+	errs = append(errs, oneOf("timing", c.Timing, "auto", "lan", "wan"),
+		oneOf("exec on", c.ExecOn, ExecAlways, ExecPrimary),
+		oneOf("exec restart", c.ExecRestart, RestartNever, RestartPromote),
+		oneOf("hook failure", c.Hooks.Failure, HookIgnore, HookStepDown))
 	if c.Hooks.Timeout < 0 {
 		errs = append(errs, fmt.Errorf("hook timeout %s: want more than none", c.Hooks.Timeout))
 	}
@@ -261,10 +262,10 @@ func (c Config) Validate() error {
 	return nil
 }
 
-// either refuses a setting that is neither of two words.
-func either(what, value, one, other string) error {
-	if value != one && value != other {
-		return fmt.Errorf("%s %q: want %s or %s", what, value, one, other)
+// oneOf rejects a setting that is none of two or more words.
+func oneOf(what, value string, words ...string) error {
+	if last := len(words) - 1; !slices.Contains(words, value) {
+		return fmt.Errorf("%s %q: want %s or %s", what, value, strings.Join(words[:last], ", "), words[last])
 	}
 	return nil
 }

@@ -85,7 +85,7 @@ func TestValidate(t *testing.T) {
 		{"nats files", func(c *Config) { c.NATS, c.NATSCredentials, c.NATSCA = "tls://n:4222", "/c", "/a" }, ""},
 		{"nats files alone", func(c *Config) { c.NATSCA = "/a" }, `files for a NATS server are given and no server: name it with --nats`},
 		{"nats users", func(c *Config) { c.NATS, c.NATSNkey = "nats://u:geheim@n:4222", "/k" }, `give a name and a password in --nats, or --nats-credentials, or --nats-nkey`},
-		{"timing", func(c *Config) { c.Timing = "fast" }, `timing "fast": want lan or wan`},
+		{"timing", func(c *Config) { c.Timing = "fast" }, `timing "fast": want auto, lan or wan`},
 		{"exec on", func(c *Config) { c.Exec, c.ExecOn = "app", "follower" }, `exec on "follower": want always or primary`},
 		{"executable", func(c *Config) { c.FileMode = 0o755 }, `file mode 0755: want permission bits such as 0660`},
 		{"unreadable", func(c *Config) { c.FileMode = 0o060 }, `file mode 060: want permission bits such as 0660`},
@@ -131,7 +131,7 @@ func TestDefaults(t *testing.T) {
 	host, _ := os.Hostname()
 	wd, _ := os.Getwd()
 	want := Config{
-		Name: host, DataDir: filepath.Join(wd, "x"), Listen: "0.0.0.0:7400", HTTP: "127.0.0.1:7480", Timing: "lan",
+		Name: host, DataDir: filepath.Join(wd, "x"), Listen: "0.0.0.0:7400", HTTP: "127.0.0.1:7480", Timing: "auto",
 		FileMode: 0o644, Version: "devel",
 	}
 	if c.Name != want.Name || c.DataDir != want.DataDir || c.Listen != want.Listen || c.HTTP != want.HTTP || c.Timing != want.Timing ||
