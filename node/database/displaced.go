@@ -48,6 +48,9 @@ func (r *Primary) leave(ctx context.Context, c *capture.Capture, reason error) e
 		return r.refuse(reason)
 	}
 	d.RemoveStaleWAL()
+	if d.File.Check() != nil { // the last commits cannot be captured, so there is nothing to hand over
+		return r.refuse(reason)
+	}
 	return r.giveWay(ctx, c, r.refuse(reason))
 }
 
@@ -96,7 +99,6 @@ func (r *Primary) giveWay(ctx context.Context, c *capture.Capture, err error) er
 			if lock, lerr := c.Drain(ctx); lerr != nil || d.Replica.FenceHeld(ctx, lock) != nil {
 				d.Logger.Warn("an application may go on with a file that has no name any more", "database", d.Name, "path", d.Path)
 			}
-			d.CloseReplaced(ctx)
 			return fmt.Errorf("%w; no other node could take over: %w", err, failed)
 		}
 		d.Logger.Warn("no other node can take over yet", "database", d.Name, "error", failed, "retry_in", wait)

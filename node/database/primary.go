@@ -152,10 +152,13 @@ func (r *Primary) once(ctx context.Context) (err error) {
 	if err == nil {
 		err = r.keep(ctx, c)
 	}
-	if ctx.Err() == nil && !errors.Is(err, local.ErrDeposed) && !errors.Is(err, capture.ErrFenced) {
-		err = errors.Join(err, r.Database.Close(ctx))
+	switch {
+	case ctx.Err() != nil, errors.Is(err, local.ErrDeposed), errors.Is(err, capture.ErrFenced):
+		return err
+	case errors.Is(err, local.ErrDisplaced):
+		return errors.Join(err, r.Database.CloseDisplaced(ctx))
 	}
-	return err
+	return errors.Join(err, r.Database.Close(ctx))
 }
 
 // keep captures. Capture holds the WAL over what passes by itself (a full

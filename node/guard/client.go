@@ -114,6 +114,13 @@ func (c *Client) Opening(db Database) error {
 	return c.change(func(t *table) { t.Databases = t.with(db) })
 }
 
+// Locked reports that the node keeps writers out of a database by its write lock, because the disk has no room for the
+// mark. The guard does not kill the node for that, and takes the lock over if the node dies.
+func (c *Client) Locked(db Database) error {
+	db.Locked = true
+	return c.change(func(t *table) { t.Databases = t.with(db) })
+}
+
 // Closed says that a database is fenced, durable.
 func (c *Client) Closed(name string) error {
 	return c.change(func(t *table) { t.Databases = t.without(name) })

@@ -39,6 +39,10 @@
 //   - A node that holds a write lock past its lease's end is killed by the guard
 //     if it is stopped, or if it does not come to its senses within another lease's
 //     length: not before it was seen that it is this node that holds the lock.
+//     A node that has reported the database as locked for lack of disk space is spared.
+//   - Writers are kept out whatever state the files are in. If the mark cannot be
+//     committed, the guard holds the write lock or revokes the wal-index, does not
+//     report to the voters, and stays until the mark is written or the node takes over.
 //
 // The page is memory that both processes share; a description of the databases
 // lies beside it in the same file. The node alone writes both, in two slots that

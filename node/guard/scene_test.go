@@ -86,6 +86,11 @@ func beNode(what, dir, path string) error {
 	if err := c.Opening(Database{Name: "app", Path: path}); err != nil {
 		return err
 	}
+	if strings.Contains(what, "disk full") {
+		if err := c.Locked(Database{Name: "app", Path: path}); err != nil {
+			return err
+		}
+	}
 	fmt.Println("ready")
 	if err := n.obey(os.Stdin); err != nil {
 		return err

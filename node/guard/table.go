@@ -12,6 +12,8 @@ import (
 type Database struct {
 	Name string `json:"name"`
 	Path string `json:"path"`
+	// Locked means that the node could not write the mark, and holds the write lock on purpose.
+	Locked bool `json:"locked,omitempty"`
 }
 
 // table is what changes seldom.
@@ -26,6 +28,11 @@ type table struct {
 
 func (t table) has(name string) bool {
 	return slices.ContainsFunc(t.Databases, func(d Database) bool { return d.Name == name })
+}
+
+// locked reports whether the node holds a database's write lock on purpose.
+func (t table) locked(name string) bool {
+	return slices.ContainsFunc(t.Databases, func(d Database) bool { return d.Name == name && d.Locked })
 }
 
 // with returns the table's databases with one more, or another path for it.

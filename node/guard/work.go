@@ -2,11 +2,13 @@ package guard
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
 	"github.com/lsnode/lsnode/node/backoff"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
+	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
 // How a guard's work has ended.
@@ -15,7 +17,7 @@ type outcome int
 const (
 	fencedAll    outcome = iota // every database is fenced, durable
 	fencedByNode                // the node has done it, of some or all, and says so itself
-	unable                      // a file is none that can be fenced, nor written by SQLite
+	unable                      // the path is not a regular file: SQLite cannot write to it either
 	superseded                  // the data dir has another life, which fences
 )
 
@@ -97,7 +99,9 @@ func (w *work) run() outcome {
 }
 
 // fence fences one database, however long that takes, until ctx ends. If writers
-// are kept out already it is done whatever ctx says.
+// are kept out already it is done whatever ctx says. Without the mark, writers stay
+// out only while this process has the files open, so the job continues until the
+// mark is durable or the node takes over.
 func (w *work) fence(ctx context.Context, j *job) outcome {
 	j.await(ctx)
 	warned := ""
@@ -113,14 +117,18 @@ func (w *work) fence(ctx context.Context, j *job) outcome {
 		case sqlitedb.NotFound: // no file, no writer
 			j.closed = bootTime()
 			return fencedAll
-		case sqlitedb.NotRegular, sqlitedb.Empty, sqlitedb.NotDatabase, sqlitedb.Encrypted, sqlitedb.TooNew, sqlitedb.NotWAL:
+		case sqlitedb.NotRegular:
 			w.g.log.Error("guard can't close a file to writers that is no such database any more", "database", j.Name,
 				"error", err)
 			return unable
 		}
 		if text := err.Error(); text != warned {
 			warned = text
-			w.g.log.Error("guard can't close a database to writers yet", "database", j.Name, "error", err)
+			message := "guard can't close a database to writers yet"
+			if errors.Is(err, sqlitefile.ErrRevoked) {
+				message = "guard cannot mark a database read-only: it locks all clients out until the node repairs the file"
+			}
+			w.g.log.Error(message, "database", j.Name, "error", err)
 		}
 		backoff.Sleep(ctx, retryEvery)
 	}
@@ -145,7 +153,7 @@ func (j *job) await(ctx context.Context) {
 func (w *work) putUp(ctx context.Context, j *job) error {
 	if j.held == 0 {
 		if err := within(w.opening, func() error { return j.fence.Open(ctx) }); err != nil {
-			return err
+			return j.fence.Fence(ctx) // which also handles files that cannot be opened
 		}
 		if err := j.fence.Hold(ctx); err != nil {
 			return err
@@ -184,6 +192,9 @@ func (w *work) supervise() (superseded bool) {
 		}
 		if !current.table.has(j.Name) {
 			j.stop()
+			continue
+		}
+		if current.table.locked(j.Name) {
 			continue
 		}
 		if now < w.began+superviseEvery || !w.hangs(now) || !g.node.holdsWriters(j.Path) {

@@ -23,6 +23,7 @@ type displacement struct {
 	what   string
 	idle   bool // while no application runs on the host
 	down   bool // while nothing does
+	busy   bool // while applications keep their connections
 	copies bool // to a follower's file only: on the primary an application commits to what it finds
 	// mixed: the WAL of the file before goes with it, or an application has one of the two open and
 	// writes to the other's WAL. Whatever SQLite reads then is neither, so that what the file had of
@@ -58,6 +59,13 @@ var (
 	fileCopiedOver = displacement{what: "overwritten by cp while its WAL is in use", copies: true, mixed: true,
 		make: (*act).makeOther, do: func(_ *act, d displaced) error {
 			return command("cp", d.other, d.path)
+		}}
+	// The -shm stays in use in these two, so its index lists frames that the WAL at the path lacks.
+	walRemoved = displacement{what: "left with an index whose WAL was removed", busy: true, mixed: true,
+		do: func(_ *act, d displaced) error { return removeSuffixed(d.path, "-wal") }}
+	fileCopiedSlowly = displacement{what: "overwritten slowly, as by scp", busy: true, mixed: true, make: (*act).makeOther,
+		do: func(_ *act, d displaced) error { // SQLite deletes the WAL when it opens the empty file
+			return command("sh", "-c", `{ sqlite3 "$1" .tables >&2; sleep 1.2; cat "$2"; } >"$1"`, "sh", d.path, d.other)
 		}}
 	fileAnew = displacement{what: "removed and made anew by an application", do: func(a *act, d displaced) error {
 		err := removeDatabase(d.path)
@@ -199,7 +207,7 @@ func (a *act) displaceNow(how *displacement, d displaced, role string) (int64, e
 	if err := a.pause(0, 300*time.Millisecond); err != nil {
 		return 0, err
 	}
-	ended := how.down || how.idle || a.rng.IntN(2) == 0
+	ended := how.down || how.idle || !how.busy && a.rng.IntN(2) == 0
 	how.mixed = how.mixed || !ended
 	at := a.fault(fmt.Sprintf("%s of %s is %s, applications running: %v", d.name, role, how.what, !ended), d.node,
 		role == "the primary")

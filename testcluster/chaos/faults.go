@@ -91,6 +91,8 @@ var faults = []fault{
 		prepare: (*setup).withSupervisor, inject: displace(fileCopied, fileCopiedOver)},
 	{name: "file-copied-down", does: "the same while nothing runs",
 		prepare: (*setup).withSupervisor, inject: displace(fileCopiedDown)},
+	{name: "wal-disagrees", does: "WAL and index disagree: the `-wal` is removed, or the file is overwritten slowly",
+		prepare: (*setup).withSupervisor, inject: displace(walRemoved, fileCopiedSlowly)},
 	{name: "file-anew", does: "the file is removed, and an application makes a new one",
 		prepare: (*setup).withSupervisor, inject: displace(fileAnew)},
 	{name: "file-restored", does: "somebody puts an old backup in its place",

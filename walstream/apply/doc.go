@@ -16,6 +16,8 @@
 //   - While a Replica is fenced, it holds the write lock, and page 1 carries the
 //     mark that makes every SQLite client treat the copy as read-only. The lock
 //     ends with the process; the mark does not.
+//   - Fencing keeps writers out whatever state the files are in. If they cannot take
+//     the mark, their wal-index is revoked, and the caller treats them as replaced.
 //   - The WAL restarts only when all of it is in the database file, durably.
 //
 // # What is durable

@@ -13,31 +13,47 @@ import (
 
 // Fence makes the database one that only this Replica writes, and keeps it so:
 // it takes the write lock, waiting until ctx ends for a transaction that is
-// already being written, puts the mark on page 1, and makes it durable. If the
-// mark can't be written (a full disk) the error says so and the lock is kept all the
-// same; Fence can be tried again. Fencing a fenced Replica does nothing.
+// already being written, puts the mark on page 1, and makes it durable. Fencing a
+// fenced Replica does nothing.
+//
+// Writers are kept out even if the mark cannot be committed. If the disk rejects the write (it is
+// full), Fence returns that error, keeps the lock, and can be retried. If the files are in no state
+// to take a commit, Fence does what [Replica.Revoke] does and returns an error that wraps
+// [sqlitefile.ErrRevoked].
 func (r *Replica) Fence(ctx context.Context) error { return r.FenceHeld(ctx, nil) }
 
 // FenceHeld is Fence for a caller that holds the write lock of the DB already:
-// the Replica takes it over, so that no one can write in between. It is given
-// up if the Replica can't be locked at all, which only a damaged WAL or index does.
+// the Replica takes it over, so that no one can write in between.
 func (r *Replica) FenceHeld(ctx context.Context, held *sqlitedb.WriteLock) error {
 	r.record.Lock()
 	defer r.record.Unlock()
 	r.apply.Lock()
 	defer r.apply.Unlock()
-	if err := r.acquireLocked(ctx, held); err != nil {
-		return fmt.Errorf("fence %s: %w", r.c.DB.Path(), err)
-	}
-	// The mark matters most: it is tried whatever else fails.
-	err := errors.Join(r.undoCleanLocked(), r.c.DB.AdmitReaders())
-	if merr := r.markDurablyLocked(); merr != nil {
-		err = errors.Join(err, fmt.Errorf("write mark: %w", merr))
-	}
-	if err != nil {
+	if err := r.fenceLocked(ctx, held); err != nil {
 		return fmt.Errorf("fence %s: %w", r.c.DB.Path(), err)
 	}
 	return nil
+}
+
+func (r *Replica) fenceLocked(ctx context.Context, held *sqlitedb.WriteLock) error {
+	err := r.acquireLocked(ctx, held)
+	if err != nil && ctx.Err() != nil {
+		return err
+	}
+	if err == nil {
+		err = r.checkFilesLocked()
+	}
+	if err != nil {
+		return r.revokeInsteadLocked(ctx, err)
+	}
+	// The mark matters most: it is tried whatever else fails.
+	err = errors.Join(r.undoCleanLocked(), r.c.DB.AdmitReaders())
+	if merr := r.markDurablyLocked(); merr != nil {
+		if err = errors.Join(err, fmt.Errorf("write mark: %w", merr)); !diskError(merr) {
+			return r.revokeInsteadLocked(ctx, err)
+		}
+	}
+	return err
 }
 
 // markDurablyLocked sees to it that page 1 says read-only, also after a power loss.
@@ -76,6 +92,9 @@ func (r *Replica) acquireLocked(ctx context.Context, held *sqlitedb.WriteLock) (
 	if r.apply.w.Held() {
 		return nil
 	}
+	if held == nil { // a revocation that failed has kept the lock
+		held, r.apply.lock = r.apply.lock, nil
+	}
 	for range 10 {
 		lock := held
 		if lock == nil {
@@ -104,7 +123,7 @@ func (r *Replica) acquireLocked(ctx context.Context, held *sqlitedb.WriteLock) (
 
 // releaseLocked gives up the write lock, if it is held.
 func (r *Replica) releaseLocked() error {
-	if !r.apply.w.Held() {
+	if r.apply.lock == nil {
 		return nil
 	}
 	err := errors.Join(r.apply.w.Release(), r.apply.lock.Release())
@@ -126,6 +145,9 @@ func writeMark(w *sqlitefile.Writer, buf []byte, mark byte) error {
 	}
 	if sqlitefile.Mark(buf) == mark {
 		return nil
+	}
+	if _, err := sqlitefile.ParseDBHeader(buf); err != nil {
+		return err // in the WAL this page would hide the header of a file that is still being written
 	}
 	sqlitefile.SetMark(buf, mark)
 	return writePage1(w, buf)

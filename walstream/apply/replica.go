@@ -331,6 +331,26 @@ func (r *Replica) Close(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
+// Overwritten reports whether another program has overwritten the replica's file with a different one.
+func (r *Replica) Overwritten() bool {
+	r.record.Lock()
+	defer r.record.Unlock()
+	return r.overwrittenLocked()
+}
+
+// overwrittenLocked relies on the order in recordPosition: a file is marked before it is recorded as a replica, so a
+// recorded replica without the mark has another file's content. r.record is held.
+func (r *Replica) overwrittenLocked() bool {
+	if last := r.record.state.last; !last.of(r.c.DB.Identity()) || last.open || last.position.IsZero() {
+		return false
+	}
+	if mark, err := sqlitefile.FileMark(r.files); err == nil && mark == sqlitefile.MarkFenced {
+		return false
+	}
+	touched, err := r.c.DB.StillTouched()
+	return err != nil || touched || r.Doubt() != DoubtNothing // otherwise the caller has settled this content
+}
+
 // recordPosition makes the applied position durable, in the order that the
 // package comment gives. clean: nothing will be written any more.
 func (r *Replica) recordPosition(ctx context.Context, clean bool) (err error) {
@@ -346,8 +366,9 @@ func (r *Replica) recordPosition(ctx context.Context, clean bool) (err error) {
 		return nil // what was recorded is still the best that is known
 	}
 	s := state{position: pos, clean: clean, file: r.c.DB.Identity()}
+	overwritten := r.overwrittenLocked()
 	switch {
-	case doubt == DoubtAll:
+	case doubt == DoubtAll, overwritten:
 		s.end = uncompared
 	case clean && doubt == DoubtNothing:
 		if s.end, err = r.endLocked(ctx); err != nil {
@@ -363,8 +384,10 @@ func (r *Replica) recordPosition(ctx context.Context, clean bool) (err error) {
 	if err := unix.Fdatasync(int(r.files.Wal.Fd())); err != nil {
 		return fmt.Errorf("record position of %s: sync WAL: %w", r.c.DB.Path(), err)
 	}
-	if err := r.c.DB.MarkFile(ctx, sqlitefile.MarkFenced); err != nil { // what the record calls a copy says so itself
-		return fmt.Errorf("record position of %s: %w", r.c.DB.Path(), err)
+	if !overwritten { // with the mark, another database would pass for a damaged replica and not be quarantined
+		if err := r.c.DB.MarkFile(ctx, sqlitefile.MarkFenced); err != nil { // what the record calls a copy says so itself
+			return fmt.Errorf("record position of %s: %w", r.c.DB.Path(), err)
+		}
 	}
 	// Others may go on applying: then the table is flushed at a later position.
 	if err := r.c.Table.FlushCurrent(func(walstream.Position) error { return r.c.SyncLog(ctx) }); err != nil {

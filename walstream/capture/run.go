@@ -1,6 +1,7 @@
 package capture
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -49,6 +50,9 @@ func (c *Capture) Run(ctx context.Context) (err error) {
 	err = errors.Join(err, c.db.AllowCheckpoints())
 	if ctx.Err() != nil && (err == nil || errors.Is(err, context.Cause(ctx)) || errors.Is(err, ctx.Err())) {
 		return nil
+	}
+	if !errors.Is(err, ErrReplaced) { // a damaged WAL causes many kinds of errors, and a retry fixes none of them
+		err = cmp.Or(c.checkWAL(), err)
 	}
 	return fmt.Errorf("capture %s: %w", c.cfg.Name, err)
 }
@@ -355,7 +359,16 @@ func (c *Capture) checkName(t *filewatch.Target, p *pace) error {
 	case replaced:
 		return fmt.Errorf("%w: another one has the path %s", ErrReplaced, c.db.Path())
 	}
-	return nil
+	return c.checkWAL()
+}
+
+// checkWAL returns an error that wraps [ErrReplaced] if the WAL and its index disagree, or if the index is revoked.
+func (c *Capture) checkWAL() error {
+	err := sqlitefile.CheckWAL(c.db.Wal(), c.db.Index())
+	if errors.Is(err, sqlitefile.ErrWALDiffers) || errors.Is(err, sqlitefile.ErrRevoked) {
+		return fmt.Errorf("%w: %w", ErrReplaced, err)
+	}
+	return err
 }
 
 // checkFileLocked sees whether somebody wrote to the database file past SQLite,

@@ -66,6 +66,9 @@ func (db *DB) Conn(ctx context.Context) (*Conn, error) {
 		if moved, err := db.Replaced(); moved {
 			return nil, errors.Join(fmt.Errorf("connect to %s: %w", db.path, ErrMoved), err)
 		}
+		if db.Emptied() { // SQLite would delete the WAL, with commits that exist nowhere else
+			return nil, db.refuse(Malformed, ErrEmptied)
+		}
 		var err error
 		if c, err = dial(db.real, db.busy); err != nil {
 			if code(err) == sqlite3.ErrCorrupt || code(err) == sqlite3.ErrNotADB {

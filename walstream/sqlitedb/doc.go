@@ -21,6 +21,7 @@
 //     one descriptor do not exclude each other, so those who share a DB take it
 //     with [DB.LockWrite], one after the other.
 //
-// It changes nothing in a database, except that it puts one in WAL mode when
-// told to. It knows nothing of transactions, positions or other nodes.
+// It changes nothing in a database unless asked to: it can put one in WAL mode,
+// mark it, or lock writers out of it ([Lockout]). It knows nothing of
+// transactions, positions or other nodes.
 package sqlitedb

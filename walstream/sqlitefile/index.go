@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -86,8 +87,8 @@ type Index struct {
 
 // MapIndex maps the -shm file of a database. The caller keeps shm open, and
 // holds a lock on its DMS byte (or keeps a SQLite connection open), for as long
-// as the Index is used: otherwise another process may cut the file, and reading
-// it would raise SIGBUS.
+// as the Index is used: otherwise SQLite may truncate the file, and the index
+// then reads as torn.
 func MapIndex(shm *os.File) (*Index, error) { return mapIndex(shm, os.Getpagesize()) }
 
 // mapIndex is MapIndex where memory has pages of a size. Where they are of 64 KiB, as some
@@ -219,6 +220,7 @@ func (x *Index) block(n int) (*block, error) {
 // doing so. Read it again; if it stays so while the write lock is held, SQLite
 // must recover the index.
 func (x *Index) Header() (h IndexHeader, ok bool) {
+	defer recoverFault(debug.SetPanicOnFault(true), nil)
 	b, err := x.first()
 	if b == nil || err != nil {
 		return IndexHeader{}, false
@@ -258,6 +260,7 @@ func (x *Index) ReadMark(i int) (mark uint32, ok bool) {
 }
 
 func (x *Index) word(i int) uint32 {
+	defer recoverFault(debug.SetPanicOnFault(true), nil)
 	b, err := x.first()
 	if b == nil || err != nil {
 		return 0
@@ -269,6 +272,7 @@ func (x *Index) word(i int) uint32 {
 // It is right for frames up to the MaxFrame of a header for as long as the WAL
 // can't restart.
 func (x *Index) PageNo(frame uint32) uint32 {
+	defer recoverFault(debug.SetPanicOnFault(true), nil)
 	if frame == 0 {
 		return 0
 	}
@@ -284,6 +288,7 @@ func (x *Index) PageNo(frame uint32) uint32 {
 // the page is in the database file. The caller holds a read transaction (or the
 // write lock), so that the WAL can't restart.
 func (x *Index) Lookup(page, maxFrame uint32) (frame uint32, err error) {
+	defer recoverFault(debug.SetPanicOnFault(true), &err)
 	if page == 0 || maxFrame == 0 {
 		return 0, nil
 	}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime/debug"
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
@@ -22,7 +23,8 @@ var errIndexDamaged = errors.New("wal-index is damaged")
 
 // publish makes a header visible: the second copy, then the first, so that a
 // reader that finds both equal knows them to be whole.
-func (x *Index) publish(h IndexHeader) error {
+func (x *Index) publish(h IndexHeader) (err error) {
+	defer recoverFault(debug.SetPanicOnFault(true), &err)
 	b, err := x.block(0)
 	if err != nil {
 		return err
@@ -30,7 +32,7 @@ func (x *Index) publish(h IndexHeader) error {
 	if b == nil {
 		return errIndexDamaged
 	}
-	w := encodeIndexHeader(h)
+	w := encodeIndexHeader(h, indexVersion)
 	for i, v := range w {
 		atomic.StoreUint32(&b[headerWords+i], v)
 	}
@@ -44,7 +46,8 @@ func (x *Index) publish(h IndexHeader) error {
 // one. The count of copied frames goes first: should the process die before the header is
 // there, the frames are merely copied again. (SQLite resets it last; a death in between leaves
 // a count that hides the first frames of the new generation: see fixBackfill.)
-func (x *Index) restart(h IndexHeader) error {
+func (x *Index) restart(h IndexHeader) (err error) {
+	defer recoverFault(debug.SetPanicOnFault(true), &err)
 	b, err := x.block(0)
 	if err != nil {
 		return err
@@ -78,6 +81,7 @@ func (x *Index) setReadMark(i int, mark uint32) { x.setWord(wordReadMark+i, mark
 
 // setWord changes a word of the header. The caller holds the lock that it takes.
 func (x *Index) setWord(i int, v uint32) {
+	defer recoverFault(debug.SetPanicOnFault(true), nil)
 	if b, err := x.first(); b != nil && err == nil {
 		atomic.StoreUint32(&b[i], v)
 	}
@@ -114,7 +118,8 @@ func (x *Index) grow(frame uint32) error {
 // add notes that a frame holds a page. Frames are added in order; grow was
 // called. The number goes before the slot, so that whoever finds the slot finds
 // the number.
-func (x *Index) add(frame, page uint32) error {
+func (x *Index) add(frame, page uint32) (err error) {
+	defer recoverFault(debug.SetPanicOnFault(true), &err)
 	n, idx := frameBlock(frame)
 	b, err := x.block(n)
 	if err != nil {
@@ -141,7 +146,8 @@ func (x *Index) add(frame, page uint32) error {
 // cleanup removes what is noted of frames after maxFrame: left by a writer that
 // died, or by our own transaction that is given up. Later blocks are cleared
 // when their first frame is added.
-func (x *Index) cleanup(maxFrame uint32) error {
+func (x *Index) cleanup(maxFrame uint32) (err error) {
+	defer recoverFault(debug.SetPanicOnFault(true), &err)
 	if maxFrame == 0 {
 		return nil
 	}
@@ -184,10 +190,10 @@ func storeSlot(b *block, slot uint32, v uint16) {
 	atomic.StoreUint32(&b[word], old&^(0xffff<<shift)|uint32(v)<<shift)
 }
 
-func encodeIndexHeader(h IndexHeader) [headerWords]uint32 {
+func encodeIndexHeader(h IndexHeader, version uint32) [headerWords]uint32 {
 	var b [headerWords * 4]byte
 	put := func(i int, v uint32) { binary.NativeEndian.PutUint32(b[4*i:], v) }
-	put(0, indexVersion)
+	put(0, version)
 	put(2, h.Change)
 	b[12] = 1
 	if h.BigEndian {

@@ -69,7 +69,7 @@ func NewWriter(f Files) *Writer { return &Writer{f: f} }
 
 // Acquire takes the write lock, waiting for a transaction that is being
 // written until ctx ends, and makes sure that the index is whole. Errors:
-// [ErrTornIndex], [ErrWALDiffers], ctx's. On error the lock is not held.
+// [ErrTornIndex], [ErrWALDiffers], [ErrRevoked], ctx's. On error the lock is not held.
 func (w *Writer) Acquire(ctx context.Context) error {
 	if w.held {
 		return nil
@@ -106,6 +106,9 @@ func (w *Writer) begin() (err error) {
 	h, ok := w.f.Index.Header()
 	if !ok {
 		return fmt.Errorf("read wal-index of %s: %w", w.f.Main.Name(), ErrTornIndex)
+	}
+	if h.Version == revokedVersion {
+		return fmt.Errorf("read wal-index of %s: %w", w.f.Main.Name(), ErrRevoked)
 	}
 	if h.Version != indexVersion {
 		return fmt.Errorf("read wal-index of %s: unknown version %d", w.f.Main.Name(), h.Version)

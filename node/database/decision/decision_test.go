@@ -84,7 +84,7 @@ func (w *world) draw(c random) *world {
 		if c.IntN(2) == 0 {
 			id = favourite
 		}
-		e := c.IntN(len(events))
+		e := c.IntN(len(w.events))
 		if c.IntN(3) == 0 {
 			if e = c.IntN(busy); w.primary >= 0 && c.IntN(2) == 0 {
 				id = w.primary

@@ -38,6 +38,10 @@ type walFile struct {
 	copied  int // of commits, into the database file
 	synced  int // of commits
 	of      int // for the judge alone: the file that it was made for; none: people have mixed it
+
+	disagrees bool // the index lists frames that the WAL lacks: the mark cannot be committed
+	revoked   bool // no connection can use the index
+	fenced    bool // for the judge alone: a node or guard has fenced it while it disagreed
 }
 
 // commit is what one transaction has put into a WAL.
@@ -98,7 +102,7 @@ func (w *world) checkpoint(p pair) bool {
 			to = min(to, n.mark)
 		}
 	}
-	if to <= l.copied {
+	if to <= l.copied || l.revoked {
 		return false
 	}
 	f.mixed = f.mixed || l.of != p.file

@@ -25,7 +25,7 @@ func (w *world) application(n *node, page int, header, ends bool) bool {
 		n.app = nothing
 		return false
 	}
-	if _, closed := w.viewOf(p); closed {
+	if _, closed := w.viewOf(p); closed || w.wals[p.wal].revoked {
 		n.app = nothing // it connects again
 		return false
 	}
@@ -35,6 +35,9 @@ func (w *world) application(n *node, page int, header, ends bool) bool {
 			return false // lsnode has the write lock
 		}
 		keep = keep || o.up && o.role == primary && o.has.wal == p.wal && o.captured != w.endOf(o)
+	}
+	if w.wals[p.wal].fenced {
+		w.fail("two writers: an application commits on n%d after it was fenced", n.id)
 	}
 	was := w.wals[p.wal].salt
 	w.commit(p, page, header, keep)
@@ -54,6 +57,9 @@ func (w *world) disconnect(n *node) bool {
 	p := n.app
 	n.app = nothing
 	if n.up && n.has.file == p.file || n.guard && n.guarded.file == p.file || n.reader.wal == p.wal { // it was not the last one
+		return true
+	}
+	if w.wals[p.wal].revoked { // it can neither checkpoint nor remove the WAL
 		return true
 	}
 	w.checkpoint(p)

@@ -83,6 +83,10 @@ func (w *world) observe(n *node) (o Observation, c content, marked bool) {
 		}
 		n.has, n.locked = n.at, false
 	}
+	if w.wals[n.has.wal].disagrees {
+		o.Place = Another
+		return o, c, false
+	}
 	f := &w.files[n.has.file]
 	c, marked = w.viewOf(n.has)
 	o.Closed = marked && (f.closed || w.rules.markInWAL)
@@ -282,6 +286,10 @@ func (w *world) recordOf(n *node, open bool) record {
 // mark commits page 0 with or without the mark. That is written into the file itself as well, so that a file
 // that is put there later is told from it.
 func (w *world) mark(p pair, closed bool) {
+	if w.wals[p.wal].disagrees {
+		w.revoke(p.wal)
+		return
+	}
 	if closed && !w.rules.markInWALAlone {
 		w.files[p.file].closed = true
 	}
@@ -293,10 +301,12 @@ func (w *world) mark(p pair, closed bool) {
 // leave closes what is open and has lost its name, or its WAL's.
 func (w *world) leave(n *node) {
 	c, closed := w.viewOf(n.has)
-	switch {
+	switch l := &w.wals[n.has.wal]; {
+	case l.disagrees && n.at == n.has:
+		w.leaveDisagreeing(n)
 	case n.at.file != n.has.file && n.at.wal == n.has.wal && !w.rules.staleWAL:
 		n.at.wal = none
-	case !closed && n.at.file != n.has.file:
+	case !closed && n.at.file != n.has.file && !l.fenced:
 		w.mark(n.has, true)
 	case n.rec.open && n.rec.file == n.has.file && n.kept != c && !w.elsewhere(n, c) && !w.rules.dropNameless:
 		n.quarantine = append(n.quarantine, c)

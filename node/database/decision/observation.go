@@ -10,7 +10,7 @@ const (
 	Same    Place = iota // the file that this node has open, or one that can be opened
 	Nothing              // no file, or an empty one
 	Held                 // an empty database that lsnode has put there, and that nobody can write to
-	Another              // another file than the one that is open, or another -wal
+	Another              // another file than the one that is open, another -wal, or a WAL that disagrees with its index
 )
 
 // Content is what SQLite reads in a file, compared with this node's log.

@@ -7,6 +7,8 @@ type rules struct {
 
 	anySalt, anyFrame, notBelow, markInWAL, keepWAL                                  bool // of what is seen
 	dropNameless, bareWAL, trustDead, staleWAL, closeAny, repairOpen, markInWALAlone bool // of the steps
+
+	noRevoke bool // fencing gives up if the mark cannot be committed
 }
 
 // see leaves out of an observation what a rule that is taken out would have noticed.

@@ -12,6 +12,7 @@ type chooser interface{ pick(n int) int }
 type world struct {
 	rules *rules
 	chooser
+	events []event // that can happen
 
 	files     []databaseFile
 	wals      []walFile
@@ -94,6 +95,7 @@ func (w *world) say(n *node, o Observation, a Action, c content) {
 // newWorld has three nodes with one database. The third may be a witness.
 func newWorld(r *rules, c chooser, witness bool, story func(string)) *world {
 	w := &world{rules: r, chooser: c, byContent: map[content]int32{}, counters: map[int32]int32{}, primary: none, standing: none, story: story}
+	w.events = events
 	w.states, w.entries = make([]state, 1), make([]entry, 1)
 	begun := content{1, 2, 3}
 	w.images, w.counters[1] = 3, 10
@@ -139,8 +141,8 @@ func (w *world) turnOf(n *node) {
 // happen lets an event happen to a node.
 func (w *world) happen(e, id int) {
 	n := w.nodes[id]
-	if !n.witness && events[e].do(w, n) {
-		w.tell("n%d ! %s", id, events[e].name)
+	if !n.witness && w.events[e].do(w, n) {
+		w.tell("n%d ! %s", id, w.events[e].name)
 		w.counts.events++
 	}
 	w.lookFor(true) // also what was made for it is nowhere

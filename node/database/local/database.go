@@ -99,6 +99,8 @@ type Database struct {
 	ClosedAt atomic.Int64
 	handed   atomic.Pointer[handed] // since it was opened; nil: to nobody
 
+	unusable *unusable // set while all clients are locked out of the open files; used by the role
+
 	Parts
 }
 
@@ -189,6 +191,9 @@ func (d *Database) startUpkeep() {
 // Close closes everything, in the order that keeps SQLite's locks whole until
 // its connections are gone. It may be opened again.
 func (d *Database) Close(ctx context.Context) error {
+	if d.unusable != nil {
+		return d.closeUnusable(ctx, d.keepLeftBehind(ctx))
+	}
 	d.content.Lock()
 	defer d.content.Unlock()
 	if d.opened == nil {
@@ -200,7 +205,11 @@ func (d *Database) Close(ctx context.Context) error {
 	d.lent.Wait()
 	d.countLocked()
 	d.counted.replica = apply.Stats{}
-	err := errors.Join(d.Replica.Close(ctx), d.Table.Close(), d.File.Close())
+	var err error
+	if d.Replica.Overwritten() { // too recently for a periodic check to have noticed
+		err = d.noteOverwritten(ctx)
+	}
+	err = errors.Join(err, d.Replica.Close(ctx), d.Table.Close(), d.File.Close())
 	d.opened, d.Parts = nil, Parts{}
 	d.openCount.Add(-1)
 	return err
@@ -217,25 +226,54 @@ func (d *Database) IsOpen() bool {
 func (d *Database) AppliedPath() string { return filepath.Join(d.Dir, "applied") }
 
 // Fence closes the database to writers, if its file is there: it waits for a
-// write transaction that is under way, until ctx ends.
+// write transaction that is under way, until ctx ends. It succeeds whatever state
+// the file, its -wal and its -shm are in.
 //
-// Another file that took its place is none of the cluster's, and looked at when the node is to follow.
-func (d *Database) Fence(ctx context.Context) error {
+// Another file that took its place is none of the cluster's. It is fenced if applications could write here until now.
+// Otherwise it is left alone until the node is to follow.
+func (d *Database) Fence(ctx context.Context) (err error) {
+	for range maxSteps {
+		// A revoked wal-index makes the next attempt treat the files as replaced.
+		if err = d.fenceOnce(ctx); !errors.Is(err, sqlitefile.ErrRevoked) {
+			break
+		}
+	}
+	return err
+}
+
+func (d *Database) fenceOnce(ctx context.Context) error {
+	if d.writable.Load() && d.needsLockout() {
+		// The next primary waits for this call, so the slow steps are left to the next Fence, Settle or Close.
+		// The guard stays responsible until then.
+		if err := d.lockOut(ctx); err != nil {
+			return err
+		}
+		d.Counts.Fences.Inc()
+		d.tellFence(false)
+		return nil
+	}
 	if err := d.leaveReplaced(ctx); err != nil {
 		return err
 	}
-	if !d.TXLog.Last(d.Name).IsZero() && !d.recorded() {
+	if err := d.resetUnusable(ctx); err != nil {
+		return err
+	}
+	logged := !d.TXLog.Last(d.Name).IsZero()
+	if logged && !d.recorded() && !d.writable.Load() {
 		return d.Guard.Closed(d.Name)
 	}
 	err := d.openCopy(ctx)
+	if unreadable(err) && logged && d.writable.Load() {
+		return d.evictUnreadable(ctx)
+	}
 	if errors.Is(err, ErrAbsent) {
 		return d.Guard.Closed(d.Name)
 	}
 	if err != nil {
 		return err
 	}
-	mark, err := d.Replica.Mark()
-	if err == nil && mark <= sqlitefile.MarkWAL && !d.Replica.Record().Open && !d.TXLog.Last(d.Name).IsZero() {
+	mark, err := d.readMark(ctx)
+	if err == nil && mark <= sqlitefile.MarkWAL && !d.Replica.Record().Open && logged {
 		err = d.suspect(ctx)
 	}
 	if err != nil {
@@ -245,6 +283,16 @@ func (d *Database) Fence(ctx context.Context) error {
 		return d.Guard.Closed(d.Name)
 	}
 	return d.shut(ctx)
+}
+
+// CloseDisplaced closes a primary's database whose content was replaced, but only once the mark is committed: the open
+// files may be the only way to reach the applications' connections. Otherwise the database stays open for
+// [Database.Fence].
+func (d *Database) CloseDisplaced(ctx context.Context) error {
+	if !d.IsOpen() || d.inPlace() != nil || d.shutWithin(ctx, leaveWait) != nil {
+		return nil //nolint:nilerr // Fence retries and reports
+	}
+	return d.Close(ctx)
 }
 
 // shutWithin is shut with a limit: an error names the process whose transaction is in the way. 0: as long as ctx
@@ -267,6 +315,9 @@ func (d *Database) shutWithin(ctx context.Context, limit time.Duration) error {
 func (d *Database) shut(ctx context.Context) error {
 	open := !d.Replica.Fenced()
 	if err := d.Replica.Fence(ctx); err != nil && !(d.Replica.Fenced() && errors.Is(err, unix.EROFS)) {
+		if d.Replica.Fenced() && d.writable.Load() { // the disk is full: the lock keeps writers out until a retry succeeds
+			err = errors.Join(err, d.Guard.Locked(guard.Database{Name: d.Name, Path: d.Path}))
+		}
 		return err
 	}
 	if open {

@@ -59,7 +59,8 @@ func (d *Database) HandedSince(begun int64) (end walstream.Position, ok bool) {
 // the log.
 func (d *Database) ShutHeld(ctx context.Context, lock *sqlitedb.WriteLock) error {
 	if err := d.Replica.FenceHeld(ctx, lock); err != nil {
-		return err
+		// A revoked wal-index keeps writers out too. The guard stays responsible until Fence has made that durable.
+		return ignore(err, sqlitefile.ErrRevoked)
 	}
 	if end := d.TXLog.Last(d.Name); d.knownTable(end) != nil && !d.Replica.Record().Odd {
 		d.Replica.Settle(end)

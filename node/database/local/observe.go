@@ -33,6 +33,9 @@ type sight struct {
 func (d *Database) observe(ctx context.Context, q *query) (s sight, err error) {
 	s = sight{last: d.TXLog.Last(d.Name), cut: d.Cut(q.line), exact: true}
 	s.Still, s.Readable, s.Newest, s.Tail = true, true, q.alone != nil, s.cut != s.last
+	if err := d.resetUnusable(ctx); err != nil {
+		return s, err
+	}
 	if !d.IsOpen() {
 		switch {
 		case d.Missing():
@@ -70,7 +73,7 @@ func (d *Database) recorded() bool {
 func (d *Database) observeFile(ctx context.Context, q *query, s *sight) error {
 	record := d.Replica.Record()
 	s.Mine, s.Open, s.Odd = record.Mine, record.Open, record.Odd
-	mark, err := d.Replica.Mark()
+	mark, err := d.readMark(ctx)
 	if err != nil {
 		return err
 	}

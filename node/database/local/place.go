@@ -18,10 +18,14 @@ import (
 // errReplaced says that what is open is not what clients of the database open.
 var errReplaced = errors.New("the copy's file, or its -wal or -shm, was removed or replaced while it was open")
 
-// inPlace returns errReplaced if the path leads to something else than what is open.
+// inPlace returns errReplaced if the path leads to something else than what is open, or if clients cannot
+// continue with the open files.
 func (d *Database) inPlace() error {
 	if replaced, err := d.File.Replaced(); replaced {
 		return errors.Join(errReplaced, err)
+	}
+	if err := d.Replica.Check(); err != nil {
+		return fmt.Errorf("%w: %w", errReplaced, err)
 	}
 	return nil
 }
@@ -36,26 +40,45 @@ func (d *Database) CloseReplaced(ctx context.Context) {
 	if d.TXLog.Last(d.Name).IsZero() {
 		return
 	}
-	record := d.Replica.Record()
 	ctx, cancel := context.WithTimeout(ctx, leaveWait)
 	defer cancel()
 	// Also where it is a copy: who has opened another file beside its WAL writes to that WAL, and would
 	// go on after it has lost its name.
-	err := d.Replica.Fence(ctx)
-	if err == nil && record.Open {
-		d.File.StandStill()
-		s := sight{last: d.TXLog.Last(d.Name), exact: true}
-		s.Odd = record.Odd
-		from := d.spread(s.last)
-		if err = d.observeWritten(ctx, new(query), &s, record); err == nil &&
-			(s.commits > 0 || d.lostCommits(from, s.last) > 0) {
-			err = d.keepCopy(ctx, from, &s)
-		}
+	err := ignore(d.Replica.Fence(ctx), sqlitefile.ErrRevoked)
+	if err != nil && d.Replica.Fenced() { // the disk is full, and the write lock ends when the file is closed
+		err = d.Replica.Revoke(ctx)
+	}
+	if err == nil {
+		err = d.keepLeftBehind(ctx)
 	}
 	if err != nil {
-		d.Logger.Warn("what applications committed last to the file that was replaced may be lost with it",
-			"database", d.Name, "path", d.Path, "error", err)
+		d.warnUnkept(err)
 	}
+}
+
+// keepLeftBehind quarantines the open files if they may have commits that no other node has. No client can write to
+// them any more, and they are about to be closed.
+func (d *Database) keepLeftBehind(ctx context.Context) error {
+	record := d.Replica.Record()
+	if !record.Open {
+		return nil
+	}
+	d.File.StandStill()
+	s := sight{last: d.TXLog.Last(d.Name), exact: true}
+	s.Odd = record.Odd
+	if err := d.observeWritten(ctx, new(query), &s, record); err != nil {
+		d.Logger.Debug("count the commits in a file that was replaced", "database", d.Name, "error", err)
+		s.commits, s.exact = 1, false // unknown: keep whatever is readable
+	}
+	if from := d.spread(s.last); s.commits > 0 || d.lostCommits(from, s.last) > 0 {
+		return d.keepCopy(ctx, from, &s)
+	}
+	return nil
+}
+
+func (d *Database) warnUnkept(err error) {
+	d.Logger.Warn("what applications committed last to the file that was replaced may be lost with it",
+		"database", d.Name, "path", d.Path, "error", err)
 }
 
 // spread returns up to where other nodes are known to have what this one's log has up to last.
@@ -91,6 +114,9 @@ func (d *Database) leaveReplaced(ctx context.Context) error {
 	}
 	d.Logger.Warn("what lies in the copy's place is compared with the log, and replaced by the copy", "database", d.Name,
 		"path", d.Path, "reason", reason)
+	if d.unusable != nil || d.needsLockout() {
+		return d.leaveUnusable(ctx)
+	}
 	d.CloseReplaced(ctx)
 	d.RemoveStaleWAL()
 	// What was put into the file that is there is no copy, and nothing may be noted in it.

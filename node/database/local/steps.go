@@ -9,6 +9,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/node/database/decision"
 	"github.com/lsnode/lsnode/walstream/apply"
+	"github.com/lsnode/lsnode/walstream/sqlitedb"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
@@ -46,6 +47,9 @@ var errRestless = errors.New("the file was another one each time it was looked a
 func (d *Database) settle(ctx context.Context, q query) (repair bool, err error) {
 	for range maxSteps {
 		s, err := d.observe(ctx, &q)
+		if errors.Is(err, sqlitefile.ErrRevoked) { // the next observation finds the files replaced
+			continue
+		}
 		if err != nil {
 			return false, err
 		}
@@ -80,11 +84,11 @@ func (d *Database) step(ctx context.Context, a decision.Action, q *query, s *sig
 	case decision.Leave:
 		return d.leaveReplaced(ctx)
 	case decision.Aside:
-		return d.putUnreadableAside(ctx)
+		return d.evictUnreadable(ctx)
 	case decision.Suspect:
 		return d.suspect(ctx)
 	case decision.Close:
-		return d.shutWithin(ctx, q.limit)
+		return ignore(d.shutWithin(ctx, q.limit), sqlitefile.ErrRevoked)
 	case decision.Keep:
 		return d.keep(ctx, s)
 	case decision.Settle:
@@ -113,27 +117,49 @@ func (d *Database) goOn(ctx context.Context, s *sight) error {
 // suspect records that an application can have written to what was a copy: somebody has taken its mark away, with
 // lsnode release or by hand, or put another file there. Then the WAL of the copy is none of that file's.
 func (d *Database) suspect(ctx context.Context) error {
+	stray, err := d.recordSuspect(ctx)
+	if stray {
+		err = errors.Join(err, d.Close(ctx))
+	}
+	return err
+}
+
+// noteOverwritten records, while the database is being closed, that another file was copied over the replica. The next
+// start then quarantines it, even if a reader checkpoints the replica's WAL into it meanwhile.
+func (d *Database) noteOverwritten(ctx context.Context) error {
+	var err error
+	// SQLite would recover even checkpointed frames at the next start, and lay them over the new content.
+	if h, ok := d.File.Index().Header(); ok && d.File.Index().Backfill() == h.MaxFrame {
+		err = d.File.RemoveWAL()
+	}
+	if _, serr := d.recordSuspect(ctx); serr != nil { // the new content may be incomplete or no database
+		err = errors.Join(err, d.Replica.Suspect())
+	}
+	return err
+}
+
+// recordSuspect is suspect without closing. stray reports that it has unlinked the WAL, so the file must be reopened.
+func (d *Database) recordSuspect(ctx context.Context) (stray bool, err error) {
 	d.Logger.Warn("what lies in the copy's place is not closed to writers: it is compared with the log",
 		"database", d.Name, "path", d.Path)
 	last, _ := d.TXLog.LastHeader(d.Name)
 	header, err := d.File.Header(ctx)
 	if err != nil {
-		return err
+		return false, err
 	}
-	stray, err := sqlitefile.Stray(d.File.Files())
-	if err != nil {
-		return err
+	if stray, err = sqlitefile.Stray(d.File.Files()); err != nil {
+		return false, err
 	}
 	if salt := sqlitefile.Salt(last.Place.Salt); salt != (sqlitefile.Salt{}) && header.Salt == salt &&
 		last.Place.Inode != d.File.Identity().Inode {
 		stray = true // it was captured from another file
 	}
 	if !stray {
-		return d.Replica.Suspect()
+		return false, d.Replica.Suspect()
 	}
 	d.Logger.Warn("the WAL of the file that was there before is taken away from the new one", "database", d.Name,
 		"path", d.Path)
-	return errors.Join(d.File.RemoveWAL(), d.Replica.Suspect(), d.Close(ctx))
+	return true, errors.Join(d.File.RemoveWAL(), d.Replica.Suspect())
 }
 
 // keep keeps the whole database in quarantine if the cluster has not got all of it. Then the log's tail is cut off,
@@ -197,18 +223,22 @@ func (d *Database) settleWritten(ctx context.Context, s *sight) error {
 	return d.Replica.Sync(ctx)
 }
 
-// putUnreadableAside makes room for a copy where nobody can read what lies there.
-func (d *Database) putUnreadableAside(ctx context.Context) error {
+// evictUnreadable renames a file that SQLite cannot read, to make room for a replica. It locks out the applications
+// that have the file open: they could otherwise continue to commit from their page caches.
+func (d *Database) evictUnreadable(ctx context.Context) error {
 	d.Logger.Warn("what is in the copy's place is no database: it is put aside and the copy made anew", "database", d.Name,
 		"path", d.Path)
 	if err := d.Close(ctx); err != nil {
 		return err
 	}
-	if used, err := d.used(); used && err == nil {
-		d.Logger.Error("an application has the unreadable file open: restart it, or what it goes on to commit there is lost",
-			"database", d.Name, "path", d.Path)
+	lockout, err := sqlitedb.LockOut(ctx, d.Path, d.Embedded)
+	if err != nil {
+		return err
 	}
-	return d.PutAside()
+	if err := errors.Join(d.PutAside(), lockout.Close()); err != nil {
+		return err
+	}
+	return d.Guard.Closed(d.Name)
 }
 
 // ignore returns err unless it is expected.

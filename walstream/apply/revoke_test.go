@@ -1,0 +1,32 @@
+package apply_test
+
+import (
+	"errors"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/lsnode/lsnode/walstream/sqlitefile"
+)
+
+// If the WAL and its index disagree, the mark cannot be committed. Fence locks clients out all the same.
+func TestFenceRevokesIndexThatDisagreesWithWAL(t *testing.T) {
+	_, first := newSource(t, 4096)
+	c := open(t, create(t, t.TempDir(), first), nil)
+	if _, err := c.Unfence(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	shell(t, c.path, "insert into first values(1); pragma wal_checkpoint")
+	if err := os.Truncate(c.path+"-wal", 0); err != nil {
+		t.Fatal(err)
+	}
+	shell(t, c.path, "select * from first") // the checkpointed file is still usable
+	for range 2 {
+		if err := c.Fence(t.Context()); !errors.Is(err, sqlitefile.ErrRevoked) {
+			t.Errorf("Fence returned %v", err)
+		}
+	}
+	if out, _ := tryShell(c.path, "insert into first values(2)"); !strings.Contains(out, "unable to open") {
+		t.Errorf("a write gets %q", out)
+	}
+}

@@ -1,0 +1,170 @@
+package sqlitedb
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lsnode/lsnode/walstream/durable"
+	"github.com/lsnode/lsnode/walstream/sqlitefile"
+)
+
+// ErrEmptied is wrapped by errors about an open database whose file was truncated, typically by a program that is
+// about to overwrite it.
+var ErrEmptied = errors.New("the database file was emptied")
+
+// Check returns an error if SQLite clients cannot continue with the open files: [ErrEmptied],
+// [sqlitefile.ErrWALDiffers] or [sqlitefile.ErrRevoked]. It takes no lock.
+func (db *DB) Check() error {
+	if db.Emptied() {
+		return ErrEmptied
+	}
+	return sqlitefile.CheckWAL(db.wal, db.index)
+}
+
+// Emptied reports whether the open database file is too short to hold a page.
+func (db *DB) Emptied() bool {
+	st, err := db.main.Stat()
+	return err == nil && st.Size() < sqlitefile.MinPageSize
+}
+
+// AtPath reports whether the path still leads to the open database file, regardless of -wal and -shm.
+func (db *DB) AtPath() bool {
+	same, err := sameFile(db.path, db.main)
+	return same && err == nil
+}
+
+// RemoveOwnWAL unlinks the -wal that this DB has open, if it is still at its path. The -shm stays.
+func (db *DB) RemoveOwnWAL() error { return removeOpen(db.wal) }
+
+// Lockout keeps SQLite writers away from a file without opening it as a database, so it works whatever the file, its
+// -wal and its -shm contain. Clients in WAL mode meet a revoked wal-index (see [sqlitefile.RevokeIndex]), which the
+// Lockout keeps SQLite from resetting. Clients in other journal modes cannot commit, because it holds a read lock on
+// the file. A Lockout is used by one goroutine at a time.
+type Lockout struct {
+	files *DB // only main, shm and index are open
+}
+
+// LockOut locks writers out of the file at path until [Lockout.Close]. It creates the -shm file if there is none, and
+// waits for an open write transaction until ctx ends. shared is as in [Options].
+func LockOut(ctx context.Context, path string, shared bool) (*Lockout, error) {
+	db := &DB{path: path, shared: shared}
+	if err := db.lockOut(ctx); err != nil {
+		return nil, errors.Join(fmt.Errorf("lock writers out of %s: %w", path, err), db.Close())
+	}
+	return &Lockout{files: db}, nil
+}
+
+func (db *DB) lockOut(ctx context.Context) (err error) {
+	if db.real, err = filepath.EvalSymlinks(db.path); err != nil {
+		return err
+	}
+	if db.main, err = db.openFile(db.real); err != nil {
+		return err
+	}
+	if err := sqlitefile.Lock(ctx, db.main, sharedFirst, sharedSize, false); err != nil {
+		return err
+	}
+	if err := db.createIndex(); err != nil {
+		return err
+	}
+	if err := db.openIndex(); err != nil {
+		return err
+	}
+	if err := sqlitefile.Lock(ctx, db.shm, sqlitefile.LockDMS, 1, false); err != nil {
+		return err
+	}
+	if db.index.Revoked() {
+		return nil
+	}
+	if err := sqlitefile.Lock(ctx, db.shm, sqlitefile.LockWrite, 1, true); err != nil {
+		return err
+	}
+	if err := sqlitefile.RevokeIndex(db.shm, db.index); err != nil {
+		return nil //nolint:nilerr // the write lock stays held instead, for example on a full disk
+	}
+	return sqlitefile.Unlock(db.shm, sqlitefile.LockWrite, 1)
+}
+
+// createIndex creates a missing -shm file with the owner and mode of the database file, as SQLite does.
+func (db *DB) createIndex() error {
+	like, err := db.main.Stat()
+	if err != nil {
+		return err
+	}
+	f, err := os.OpenFile(db.real+"-shm", os.O_RDWR|os.O_CREATE|os.O_EXCL|unix.O_CLOEXEC, 0o600)
+	if errors.Is(err, fs.ErrExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return errors.Join(durable.TakeOver(f, like), db.closeFile(f))
+}
+
+// openIndex opens and maps the -shm file without locking it.
+func (db *DB) openIndex() (err error) {
+	if db.shm, err = db.openFile(db.real + "-shm"); err == nil {
+		db.index, err = sqlitefile.MapIndex(db.shm)
+	}
+	return err
+}
+
+// AtPath reports whether the path still leads to the locked database file.
+func (l *Lockout) AtPath() bool { return l.files.AtPath() }
+
+// Effective reports whether the lockout applies to a client that opens the path now.
+func (l *Lockout) Effective() bool {
+	same, err := sameFile(l.files.shm.Name(), l.files.shm)
+	return same && err == nil && l.AtPath()
+}
+
+// Header parses the header of the locked file. An error wraps [sqlitefile.ErrNotDatabase] if the file is empty or is
+// not a database.
+func (l *Lockout) Header() (sqlitefile.DBHeader, error) {
+	var b [sqlitefile.DBHeaderSize]byte
+	n, err := unix.Pread(int(l.files.main.Fd()), b[:], 0)
+	if err != nil {
+		return sqlitefile.DBHeader{}, fmt.Errorf("read header of %s: %w", l.files.path, err)
+	}
+	return sqlitefile.ParseDBHeader(b[:n])
+}
+
+// Mark durably writes the read-only mark into the locked file itself, which has a valid header.
+func (l *Lockout) Mark() error {
+	if err := errors.Join(sqlitefile.WriteMark(l.files.main, sqlitefile.MarkFenced), l.files.main.Sync()); err != nil {
+		return fmt.Errorf("mark %s: %w", l.files.path, err)
+	}
+	return nil
+}
+
+// RemoveIndex unlinks the revoked -shm file. The next connection rebuilds the index from the WAL; existing connections
+// stay locked out.
+func (l *Lockout) RemoveIndex() error { return removeOpen(l.files.shm) }
+
+// Close releases all locks and closes the files. No SQLite connection of a [DB] may be open on them.
+func (l *Lockout) Close() error { return l.files.Close() }
+
+// CheckIndex is [sqlitefile.CheckWAL] for a database that this process does not have open. It returns nil if no process
+// uses the wal-index, because SQLite then rebuilds it, and if the files cannot be opened, which [Open] reports. shared
+// is as in [Options].
+func CheckIndex(path string, shared bool) error {
+	db := &DB{path: path, shared: shared}
+	defer db.Close() // nothing is written
+	var err error
+	if db.real, err = filepath.EvalSymlinks(path); err != nil || db.openIndex() != nil {
+		return nil //nolint:nilerr // see above
+	}
+	if _, used, err := sqlitefile.Holder(db.shm, sqlitefile.LockDMS); err != nil || !used {
+		return err
+	}
+	if db.wal, err = db.openFile(db.real + "-wal"); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return sqlitefile.CheckWAL(db.wal, db.index)
+}

@@ -1,0 +1,28 @@
+//go:build linux && cgo
+
+package sqlitefile
+
+import (
+	"fmt"
+	"runtime/debug"
+)
+
+// recoverFault keeps the process alive when another process truncates a mapped -shm file, which turns every access
+// into a SIGBUS. Methods that access the mapping start with
+//
+//	defer recoverFault(debug.SetPanicOnFault(true), &err)
+//
+// After a fault they return zero values and, unless err is nil, an error that wraps [ErrTornIndex].
+func recoverFault(previous bool, err *error) {
+	debug.SetPanicOnFault(previous)
+	p := recover()
+	if p == nil {
+		return
+	}
+	if _, fault := p.(interface{ Addr() uintptr }); !fault {
+		panic(p)
+	}
+	if err != nil {
+		*err = fmt.Errorf("the -shm file was truncated: %w", ErrTornIndex)
+	}
+}
