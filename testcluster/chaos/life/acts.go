@@ -61,6 +61,8 @@ var acts = []act{
 		do: (*life).replace, can: spare},
 	{name: "recover", does: "all hosts but one are lost; it goes on alone, and others join",
 		do: (*life).recover, can: spare},
+	{name: "return", does: "one host is recovered alone, and the others return together",
+		do: (*life).returnTogether, can: spare},
 	{name: "anew", does: "all hosts are lost, and others begin anew from the archive",
 		do: (*life).anew, can: func(l *life) bool { return withArchive(l) && spare(l) && len(l.unregistered) == 0 }},
 	// The cluster is looked after.

@@ -1,0 +1,126 @@
+package life
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/lsnode/lsnode/node/events"
+	"github.com/lsnode/lsnode/testcluster"
+)
+
+// returnTogether stops all hosts but one, recovers that one, and then starts the others together. They are a
+// quorum of the old configuration, but must join the recovered host without electing a primary. With an
+// archive, the recovered host may be down when they start, so that only the archive reports the recovery.
+func (l *life) returnTogether(ctx context.Context) error {
+	survivor, err := l.any(ctx)
+	if err != nil {
+		return err
+	}
+	all := l.Nodes
+	old := slices.DeleteFunc(slices.Clone(all), func(n *testcluster.Node) bool { return n == survivor })
+	for _, n := range old {
+		l.kill(n)
+	}
+	l.Nodes = []*testcluster.Node{survivor}
+	if err := l.recoverAlone(ctx, survivor); err != nil {
+		return err
+	}
+	down := l.setting == archived && l.rng.IntN(2) == 0
+	if down {
+		survivor.Kill()
+	}
+	l.Nodes = all
+	before := map[*testcluster.Node][]events.Event{}
+	for _, n := range old {
+		if before[n], err = recordedEvents(n); err != nil {
+			return err
+		}
+		if err := l.start(n); err != nil {
+			return err
+		}
+	}
+	if down {
+		if err := l.startAfterElection(ctx, survivor, old); err != nil {
+			return err
+		}
+	}
+	if _, err := l.whole(ctx); err != nil {
+		return err
+	}
+	for _, n := range old {
+		if err := checkNeverPrimary(n, before[n]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// recoverAlone recovers a node, and waits until it is primary and the archive records the recovery.
+func (l *life) recoverAlone(ctx context.Context, n *testcluster.Node) error {
+	if err := n.Terminate(stopLimit); errors.Is(err, testcluster.ErrKilled) {
+		return err // any other error only says that nothing could be handed over
+	}
+	if _, err := n.Run(ctx, "recover", "--yes"); err != nil {
+		return err
+	}
+	if err := l.start(n); err != nil {
+		return err
+	}
+	if _, err := l.WaitPrimary(ctx); err != nil || l.setting != archived {
+		return err
+	}
+	_, err := client(n).SyncArchived(ctx, testcluster.DatabaseName, checkLimit)
+	return err
+}
+
+// startAfterElection starts the recovered node up to some seconds after Raft has elected one of the old nodes.
+func (l *life) startAfterElection(ctx context.Context, recovered *testcluster.Node, old []*testcluster.Node) error {
+	elected := func(n *testcluster.Node) bool {
+		s, err := n.Status(ctx)
+		return err == nil && (s.Role == "candidate" || s.Role == "primary")
+	}
+	for !slices.ContainsFunc(old, elected) {
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("wait for an election among the old hosts: %w", ctx.Err())
+		case <-time.After(poll):
+		}
+	}
+	time.Sleep(time.Duration(l.rng.Int64N(int64(6 * time.Second))))
+	return l.start(recovered)
+}
+
+// checkNeverPrimary fails if a dropped node became primary after the events in before, and before it stopped
+// to join again.
+func checkNeverPrimary(n *testcluster.Node, before []events.Event) error {
+	all, err := recordedEvents(n)
+	for _, e := range all {
+		switch {
+		case len(before) > 0 && e.ID <= before[len(before)-1].ID:
+		case e.Type == events.Stopped:
+			return nil
+		case e.Type == events.Role && e.Role == "primary":
+			return fmt.Errorf("%s became primary in epoch %d although the cluster was recovered without it", n, e.Epoch)
+		}
+	}
+	return err
+}
+
+// recordedEvents returns the events in a node's data directory. It skips a line that a crash has cut short.
+func recordedEvents(n *testcluster.Node) (all []events.Event, err error) {
+	text, err := os.ReadFile(filepath.Join(n.DataDir, "events.jsonl"))
+	for line := range bytes.Lines(text) {
+		var e events.Event
+		if json.Unmarshal(line, &e) == nil {
+			all = append(all, e)
+		}
+	}
+	return all, err
+}
