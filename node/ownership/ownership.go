@@ -1,0 +1,148 @@
+// Package ownership adds a chown command to "permission denied" errors that are caused by files which belong to
+// root. A node that has run once as root leaves such files in its data directory and beside its databases.
+//
+// The package changes no file. It suggests nothing for files of other users: they may be the application's.
+package ownership
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/user"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lsnode/lsnode/walstream/sqlitedb"
+)
+
+// Advisor suggests chown commands for one node. It is safe for concurrent use.
+type Advisor struct {
+	dataDir string
+	uid     int // of this process
+	root    int // uid whose files are reported; tests use their own
+}
+
+// New returns the advisor of a node with the given data directory.
+func New(dataDir string) Advisor { return Advisor{dataDir: dataDir, uid: os.Geteuid()} }
+
+// Explain returns err with a suggestion if files of root have caused it, and otherwise err itself.
+func (a Advisor) Explain(err error) error {
+	if advice := a.advice(err); advice != "" {
+		return fmt.Errorf("%w; %s", err, advice)
+	}
+	return err
+}
+
+// ExplainDatabase is Explain for the error text in the status of a database, whose file is at path and whose state
+// is in stateDir.
+func (a Advisor) ExplainDatabase(text, path, stateDir string) string {
+	if !strings.Contains(text, syscall.EACCES.Error()) && !strings.Contains(text, string(sqlitedb.NoAccess)) {
+		return text
+	}
+	state, _ := filepath.Glob(filepath.Join(stateDir, "*")) // if that fails, stateDir is checked all the same
+	if advice := a.suggest(append(state, stateDir), path); advice != "" {
+		return text + "; " + advice
+	}
+	return text
+}
+
+// advice returns the suggestion for an error, or "".
+func (a Advisor) advice(err error) string {
+	if r, ok := errors.AsType[*sqlitedb.Refusal](err); ok && r.Reason == sqlitedb.NoAccess {
+		return a.suggest(nil, r.Path)
+	}
+	if !errors.Is(err, fs.ErrPermission) {
+		return ""
+	}
+	if e, ok := errors.AsType[*fs.PathError](err); ok {
+		return a.suggest([]string{e.Path}, "")
+	}
+	if e, ok := errors.AsType[*os.LinkError](err); ok {
+		return a.suggest([]string{e.Old, e.New}, "")
+	}
+	return ""
+}
+
+// suggest returns the commands that give this process access to some paths, and to the files of a database unless
+// that is "". It returns "" if none of them belongs to root.
+func (a Advisor) suggest(paths []string, database string) string {
+	if a.uid == a.root {
+		return ""
+	}
+	if database != "" {
+		paths = append(paths, database, database+"-wal", database+"-shm")
+		// SQLite creates the -wal and the -shm in the directory.
+		if dir := filepath.Dir(database); unix.Access(dir, unix.W_OK|unix.X_OK) != nil {
+			paths = append(paths, dir)
+		}
+	}
+	var inDataDir bool
+	var files, commands []string
+	for _, path := range paths {
+		if rel, inside := a.inDataDir(path); inside {
+			inDataDir = inDataDir || a.belowRoots(rel)
+		} else if a.isRoots(path) {
+			files = append(files, quote(path))
+		}
+	}
+	name := a.userName()
+	if inDataDir {
+		commands = append(commands, "chown -R "+name+" "+quote(a.dataDir))
+	}
+	if len(files) > 0 {
+		commands = append(commands, "chown "+name+" "+strings.Join(files, " "))
+	}
+	if len(commands) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("lsnode runs as %s, but files belong to root; if lsnode has run as root before, run as root: %s",
+		name, strings.Join(commands, " && "))
+}
+
+// inDataDir returns a path relative to the data directory, and whether it is that directory or inside it.
+func (a Advisor) inDataDir(path string) (rel string, inside bool) {
+	dir, dirErr := filepath.Abs(a.dataDir)
+	path, pathErr := filepath.Abs(path)
+	rel, err := filepath.Rel(dir, path)
+	return rel, a.dataDir != "" && errors.Join(dirErr, pathErr, err) == nil && filepath.IsLocal(rel)
+}
+
+// belowRoots reports whether root owns a path in the data directory, or a directory above it up to the data directory.
+func (a Advisor) belowRoots(rel string) bool {
+	for ; rel != "."; rel = filepath.Dir(rel) {
+		if a.isRoots(filepath.Join(a.dataDir, rel)) {
+			return true
+		}
+	}
+	return a.isRoots(a.dataDir)
+}
+
+func (a Advisor) isRoots(path string) bool {
+	var st unix.Stat_t
+	return unix.Stat(path, &st) == nil && int(st.Uid) == a.root
+}
+
+// userName returns the name of this process's user, or its number if it has no name, as in a container.
+func (a Advisor) userName() string {
+	id := strconv.Itoa(a.uid)
+	if u, err := user.LookupId(id); err == nil {
+		return u.Username
+	}
+	return id
+}
+
+var plain = regexp.MustCompile(`^[\w./@%+=:,-]+$`)
+
+// quote returns a path as one word for a shell.
+func quote(path string) string {
+	if plain.MatchString(path) {
+		return path
+	}
+	return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'"
+}
