@@ -31,6 +31,7 @@ import (
 	"github.com/lsnode/lsnode/node/following"
 	"github.com/lsnode/lsnode/node/livestream"
 	"github.com/lsnode/lsnode/node/overview"
+	"github.com/lsnode/lsnode/node/ownership"
 	"github.com/lsnode/lsnode/node/positions"
 	"github.com/lsnode/lsnode/node/promise"
 	"github.com/lsnode/lsnode/node/proxies"
@@ -65,11 +66,13 @@ func Run(ctx context.Context, cfg Config) error {
 
 // runTelling is Run that tells of each life's node once it serves, and of its end,
 // by nil.
-func runTelling(ctx context.Context, cfg Config, tell func(*Node)) error {
-	cfg, err := cfg.WithDefaults()
-	if err != nil {
+func runTelling(ctx context.Context, cfg Config, tell func(*Node)) (err error) {
+	if cfg, err = cfg.WithDefaults(); err != nil {
 		return err
 	}
+	advisor := ownership.New(cfg.DataDir)
+	cfg.Logger = advisor.Logger(cfg.Logger)
+	defer func() { err = advisor.Explain(err) }()
 	if cfg, err = cfg.SettleWitness(); err != nil {
 		return err
 	}
@@ -273,6 +276,7 @@ func (n *Node) handle() error {
 	n.cluster.Server.Handle(following.MethodReseed, n.following.AnswerReseed)
 	n.cluster.Server.Handle(following.MethodStood, n.following.AnswerStood)
 	n.cluster.Server.Handle(archives.MethodTryOut, n.archives.AnswerTryOut)
+	n.cluster.Server.Handle(archives.MethodVerdict, n.archives.AnswerVerdict)
 	n.cluster.Handle(roles.ProtocolPull, func(conn net.Conn, from string) {
 		if err := pulls.Serve(context.Background(), conn); err != nil {
 			n.log.Debug("serve a pull", "node", from, "error", err)
@@ -319,6 +323,7 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 	group.Go(func() error { return n.watcher().Run(life) })
 	group.Go(func() error { return n.tellReady(life) })
 	group.Go(func() error { return n.disks.Run(life) })
+	group.Go(func() error { return n.archives.WatchPrimary(life) })
 	if !n.cfg.Witness {
 		n.keepDatabases(life, group)
 	}

@@ -349,6 +349,9 @@ type Status struct {
 	ProvenAt     time.Time          // when that was
 	Tested       Proof              // the last real restore that went well
 	Err          error              // of the last try, if it failed
+	// Found means that this archiver has found or written TXID in the store. Otherwise TXID is only what an
+	// earlier term has reported.
+	Found bool
 }
 
 // Status returns how the archive of a database stands; the zero value for one
@@ -362,7 +365,7 @@ func (a *Archiver) Status(name string) Status {
 	}
 	s := Status{TXID: d.plan.archived.TXID, Checksum: d.plan.archived.Checksum, Time: d.plan.at, Since: d.plan.dirty,
 		Proven: d.plan.proven.TXID, ProvenAt: d.plan.proven.At, Tested: d.plan.tests.last,
-		Err: errors.Join(append(d.errs[:], d.plan.expired(time.Now()))...)}
+		Found: !d.plan.archived.IsZero(), Err: errors.Join(append(d.errs[:], d.plan.expired(time.Now()))...)}
 	if s.TXID == 0 {
 		s.TXID, s.Checksum, s.Time = d.plan.told.TXID, d.plan.told.Checksum, d.plan.told.Time
 	}

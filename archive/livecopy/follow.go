@@ -52,8 +52,9 @@ type Status struct {
 
 // PlaceStatus says whether a place of the archive can be read.
 type PlaceStatus struct {
-	URL string
-	Err error // of the last look; nil: it went well
+	URL    string
+	Err    error // of the last poll; nil: it succeeded, or there was none
+	Polled bool  // at least one poll has ended
 }
 
 // Follower keeps a copy at an archive's newest state. One Run at a time may be called; all else at any time.
@@ -215,7 +216,8 @@ func (f *Follower) note(l *live, w *watched, began time.Time, was error) {
 		f.cfg.Logger.Info("the copy follows the archive again", "path", l.path, "archive", w.URL)
 	}
 	f.update(func(s *Status) {
-		s.Places[slices.Index(f.places, w)].Err = w.err
+		place := &s.Places[slices.Index(f.places, w)]
+		place.Err, place.Polled = w.err, true
 		if s.Position = l.at(); w.err == nil {
 			s.Current = began
 		}

@@ -45,7 +45,7 @@ func archivePlaces(a api.Archive) []api.ArchivePlace {
 	if len(a.Places) > 0 {
 		return a.Places
 	}
-	return []api.ArchivePlace{{URL: a.URL, State: a.State, Databases: a.Databases}}
+	return []api.ArchivePlace{{URL: a.URL, State: a.State, Reason: a.Reason, Databases: a.Databases}}
 }
 
 // archiveFlags say where the archive is for commands to which no URL is given.

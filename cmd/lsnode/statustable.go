@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -178,6 +179,10 @@ func writeArchive(b *strings.Builder, p palette, a api.ArchivePlace, encrypted b
 		how = ", encrypted"
 	}
 	fmt.Fprintf(b, "\narchive %s: %s%s\n", printable(a.URL), p.state(string(a.State)), how)
+	if a.Reason != "" && !slices.ContainsFunc(a.Databases,
+		func(db api.ArchiveDatabase) bool { return strings.Contains(db.Error, a.Reason) }) {
+		fmt.Fprintf(b, "%s\n", printable(a.Reason))
+	}
 	if len(a.Databases) == 0 {
 		return
 	}
@@ -270,6 +275,8 @@ func lag(db api.Database) string {
 	switch {
 	case db.State == api.StatePrimary, !db.State.Replicated():
 		return "-"
+	case db.LagUnknown:
+		return "unknown"
 	case db.LagMS < 10:
 		return fmt.Sprintf("%.1f ms", db.LagMS)
 	case db.LagMS < 1000:

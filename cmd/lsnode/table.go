@@ -48,7 +48,7 @@ func colourOf(word string) string {
 	switch word {
 	case "primary", "follower", "streaming", "ok", "alive", "equal":
 		return green
-	case "candidate", "catching-up", "seeding", "repairing", "lagging", "damaged, repaired", notMade:
+	case "candidate", "catching-up", "seeding", "repairing", "lagging", "unknown", "damaged, repaired", notMade:
 		return yellow
 	case "fenced", "refused", "failing", "absent", "DAMAGED", "DIFFERS":
 		return red

@@ -83,6 +83,9 @@ func notReplica(st Status, maxLag time.Duration) string {
 		if db.State != StateStreaming {
 			return fmt.Sprintf("database %s is %s, not streaming", db.Name, db.State)
 		}
+		if db.LagUnknown && maxLag >= 0 {
+			return fmt.Sprintf("the lag of database %s is not known yet", db.Name)
+		}
 		if lag := time.Duration(db.LagMS * float64(time.Millisecond)); maxLag >= 0 && lag > maxLag {
 			return fmt.Sprintf("database %s lags by %s, more than %s", db.Name, lag.Round(time.Millisecond), maxLag)
 		}

@@ -133,6 +133,7 @@ func TestReading(t *testing.T) {
 		{"replica", &fakeBackend{status: follower(streaming(900))}, "GET", "/replica", 200, `{"lag_ms":900,"node":"n2"}`},
 		{"replica within lag", &fakeBackend{status: follower(streaming(900))}, "GET", "/replica?max_lag=1s", 200, `{"lag_ms":900,"node":"n2"}`},
 		{"replica lags", &fakeBackend{status: follower(streaming(1100))}, "GET", "/replica?max_lag=1s", 503, `{"error":"database app lags by 1.1s, more than 1s"}`},
+		{"replica with unknown lag", &fakeBackend{status: follower(Database{Name: "app", State: StateStreaming, LagUnknown: true})}, "GET", "/replica?max_lag=1s", 503, `{"error":"the lag of database app is not known yet"}`},
 		{"replica lags in one", &fakeBackend{status: follower(streaming(0), streaming(11))}, "GET", "/replica?max_lag=10ms", 503, `{"error":"database app lags by 11ms, more than 10ms"}`},
 		{"replica repairs", &fakeBackend{status: follower(repairing)}, "GET", "/replica?max_lag=1s", 503, `{"error":"database app is repairing, not streaming"}`},
 		{"replica is empty", &fakeBackend{status: follower()}, "GET", "/replica", 503, `{"error":"n2 has no database yet"}`},

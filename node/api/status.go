@@ -96,6 +96,8 @@ type Database struct {
 	// LagMS is the time in milliseconds since this node last knew itself to be
 	// at the primary's position. It needs no clock in common. 0 on the primary.
 	LagMS float64 `json:"lag_ms"`
+	// LagUnknown means that this node has not been at the primary's position since it started. LagMS is 0 then.
+	LagUnknown bool `json:"lag_unknown,omitempty"`
 	// LagTXIDs is how many commits of the primary are known here and not applied.
 	LagTXIDs   uint64 `json:"lag_txids"`
 	SyncedTXID string `json:"synced_txid"` // durable on a majority; empty: not known here
@@ -197,6 +199,8 @@ const (
 	ArchiveLagging ArchiveState = "lagging"
 	ArchiveFailing ArchiveState = "failing"
 	ArchiveOff     ArchiveState = "off" // none is configured
+	// ArchiveUnknown means that the answering node has no evidence that archiving works, and none that it fails.
+	ArchiveUnknown ArchiveState = "unknown"
 )
 
 // Archive is the state of the archive as the answering node knows it.
@@ -205,6 +209,9 @@ type Archive struct {
 	State     ArchiveState      `json:"state"`
 	Encrypted bool              `json:"encrypted,omitempty"`
 	Databases []ArchiveDatabase `json:"databases"`
+	// Reason says why State is unknown, or why the destination fails as a whole. With several destinations, each
+	// of Places has its own.
+	Reason string `json:"reason,omitempty"`
 	// Places are the places of an archive that has several; left out of one that has not. URL is the
 	// first one's then, State that of the place which does worst, and a database is archived as far as
 	// the place has it that has most.
@@ -240,6 +247,7 @@ type ArchivePlace struct {
 	URL       string            `json:"url"`
 	State     ArchiveState      `json:"state"`
 	Databases []ArchiveDatabase `json:"databases"`
+	Reason    string            `json:"reason,omitempty"` // see [Archive]
 }
 
 // ArchiveDatabase is how far one database has been archived.

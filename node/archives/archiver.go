@@ -105,7 +105,9 @@ type archived struct {
 }
 
 // Store implements [archiver.Node].
-func (a *archived) Store(ctx context.Context) (store.Store, error) { return a.place.get(ctx) }
+func (a *archived) Store(ctx context.Context) (store.Store, error) {
+	return a.all.use(ctx, a.place, uint64(a.term.Epoch))
+}
 
 // Majority implements [archiver.Node].
 func (a *archived) Majority(ctx context.Context, db string) (walstream.Position, error) {

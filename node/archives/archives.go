@@ -23,12 +23,17 @@ type Archives struct {
 	tryouts *tryout.Runner
 	proving atomic.Pointer[string] // why the archive's proof could not be renewed; nil: nothing is wrong
 	born    time.Time
+
+	accesses []atomic.Pointer[access] // by destination; nil: not tried yet
+	received atomic.Pointer[verdicts] // the primary's last verdict; nil: none yet
+	given    verdictCache             // on the primary
 }
 
 // New returns the archive in the places that the configuration names. None is asked for anything yet.
 func New(r *roles.Roles, seals *sealed.Keys) *Archives {
 	a := &Archives{Roles: r, seals: seals, born: time.Now()}
 	a.places, a.tryouts = a.openPlaces(), tryout.NewRunner(a.restoreNowhere, damagedArchive)
+	a.accesses = make([]atomic.Pointer[access], len(a.places))
 	return a
 }
 

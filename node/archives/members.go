@@ -26,20 +26,27 @@ func (a *Archives) Keep(ctx context.Context) error {
 	return all.Wait()
 }
 
+// keepRetry is the first pause after a destination has failed. It doubles up to ownedFor.
+const keepRetry = 2 * time.Second
+
+// keep accesses one destination at the start of the term and whenever the members change. It records a failure for
+// status, since an archiver that has nothing to upload does not notice, and retries.
 func (a *Archives) keep(ctx context.Context, s *Place) error {
 	var named []owner.Member
+	epoch, retry := a.Cluster.State().Primary.Epoch, keepRetry
 	for {
-		changed := a.Cluster.Changed()
+		changed, wait := a.Cluster.Changed(), ownedFor
 		if members := a.members(); !slices.Equal(named, members) {
-			if _, err := s.get(ctx); err == nil {
-				named = members
-			} else { // archiving fails as well, and says so
-				changed = nil
+			if _, err := a.use(ctx, s, epoch); err == nil {
+				named, retry = members, keepRetry
+			} else if ctx.Err() == nil {
+				a.accesses[s.number].Store(&access{epoch: epoch, err: err})
+				named, changed, wait, retry = nil, nil, retry, min(2*retry, ownedFor)
 			}
 		}
 		select {
 		case <-changed:
-		case <-time.After(ownedFor):
+		case <-time.After(wait):
 		case <-ctx.Done():
 			return nil
 		}

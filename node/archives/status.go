@@ -1,6 +1,7 @@
 package archives
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/lsnode/lsnode/archive/archiver"
@@ -14,46 +15,64 @@ import (
 // as lagging.
 const lagsAfter = 10 * time.Second
 
-// Status describes the archive as this node knows it: on the primary as it
-// is, elsewhere as the cluster was told.
+// Status describes the archive: on the primary from its archivers, elsewhere from the primary's verdict and the
+// replicated progress. It reports "ok" only on evidence, and otherwise "unknown" with a reason.
 func (a *Archives) Status(now time.Time) api.Archive {
 	if a.Config.Archive == "" {
 		return api.Archive{State: api.ArchiveOff}
 	}
-	var writer *archiving.Archiver
-	if r := a.Roles.Session(); r != nil {
-		writer = r.Archiver
-	}
-	reports := a.reports()
-	var places []api.ArchivePlace
-	for _, s := range a.places {
-		places = append(places, api.ArchivePlace{URL: s.url, State: api.ArchiveOK})
-	}
-	for _, d := range a.Databases.All() {
-		var here []archiver.Status
-		if writer != nil {
-			here = writer.Status(d.Name)
-		}
-		for i := range places {
-			var db api.ArchiveDatabase
-			var state api.ArchiveState
-			if writer != nil {
-				db, state = archiveOf(d, here[i], a.Policy().Segment, now)
-			} else {
-				db, state = reportedOf(d, a.report(reports, d.Name, i), a.Policy(), a.born, now)
-			}
-			archiving.Add(&places[i], db, state)
-		}
-	}
-	all := archiving.Overall(places)
+	all := archiving.Overall(a.placeStatus(now))
 	all.Encrypted = a.seals != nil
 	return all
 }
 
-// archiveOf describes one database on the primary.
-func archiveOf(d *database.Database, s archiver.Status, interval time.Duration,
+// placeStatus describes each destination.
+func (a *Archives) placeStatus(now time.Time) []api.ArchivePlace {
+	session := a.Roles.Session()
+	if session == nil || session.Archiver == nil {
+		return a.reportedStatus(session != nil, now)
+	}
+	var places []api.ArchivePlace
+	for _, s := range a.places {
+		v := a.accesses[s.number].Load().verdict(uint64(session.Epoch))
+		places = append(places, api.ArchivePlace{URL: s.url, State: v.State, Reason: v.Reason})
+	}
+	for _, d := range a.Databases.All() {
+		empty := a.Shared.TXLog.Last(d.Name).TXID == 0
+		for i, s := range session.Archiver.Status(d.Name) {
+			db, state := archiveOf(d.Name, s, empty, a.Policy().Segment, now)
+			archiving.Add(&places[i], db, state)
+			if places[i].State == api.ArchiveUnknown && places[i].Reason == "" {
+				places[i].Reason = "nothing shows yet that " + d.Name + " is archived here"
+			}
+		}
+	}
+	return places
+}
+
+// reportedStatus describes each destination on a node that runs no archiver.
+func (a *Archives) reportedStatus(primary bool, now time.Time) (places []api.ArchivePlace) {
+	reports, received := a.reports(), a.received.Load()
+	for i, s := range a.places {
+		v := received.of(s.url, len(a.places), a.Cluster.State().Primary, now)
+		if primary {
+			v = verdict{State: api.ArchiveFailing, Reason: "the primary could not start archiving: its log says why"}
+		}
+		place := api.ArchivePlace{URL: s.url, State: v.State, Reason: v.Reason}
+		for _, d := range a.Databases.All() {
+			db, state := reportedOf(d, a.report(reports, d.Name, i), a.Policy(), a.born, now)
+			db.Error = cmp.Or(v.Errors[d.Name], db.Error)
+			archiving.Add(&place, db, state)
+		}
+		places = append(places, place)
+	}
+	return places
+}
+
+// archiveOf describes one database on the primary. An empty database has no commit to archive yet.
+func archiveOf(name string, s archiver.Status, empty bool, interval time.Duration,
 	now time.Time) (api.ArchiveDatabase, api.ArchiveState) {
-	db := api.ArchiveDatabase{Name: d.Name, Backlog: s.Transactions, BacklogBytes: s.Bytes}
+	db := api.ArchiveDatabase{Name: name, Backlog: s.Transactions, BacklogBytes: s.Bytes}
 	if s.TXID != 0 {
 		db.TXID, db.At = s.TXID.String(), s.Time.UTC().Format(time.RFC3339Nano)
 	}
@@ -69,11 +88,14 @@ func archiveOf(d *database.Database, s archiver.Status, interval time.Duration,
 		return db, api.ArchiveFailing
 	case age > max(lagsAfter, 3*interval):
 		return db, api.ArchiveLagging
+	case !empty && !s.Found: // an earlier term may have reported on another store
+		return db, api.ArchiveUnknown
 	}
 	return db, api.ArchiveOK
 }
 
-// reportedOf describes one database elsewhere, on a node that was started at a time.
+// reportedOf describes one database from the replicated progress, on a node that was started at born. That progress
+// can only make the primary's verdict worse: "ok" means that it shows no problem.
 func reportedOf(d *database.Database, r archiver.Report, p archiver.Policy, born,
 	now time.Time) (api.ArchiveDatabase, api.ArchiveState) {
 	db := api.ArchiveDatabase{Name: d.Name}

@@ -14,7 +14,7 @@ import (
 func Overall(places []api.ArchivePlace) api.Archive {
 	first := places[0]
 	if len(places) == 1 {
-		return api.Archive{URL: first.URL, State: first.State, Databases: first.Databases}
+		return api.Archive{URL: first.URL, State: first.State, Reason: first.Reason, Databases: first.Databases}
 	}
 	all := api.Archive{URL: first.URL, State: first.State, Places: places}
 	for _, p := range places[1:] {
@@ -30,14 +30,18 @@ func Overall(places []api.ArchivePlace) api.Archive {
 	return all
 }
 
-// Add takes a database in that does as state says.
+// Add adds a database in the given state to a destination. If that state is worse than the destination's, it
+// replaces the destination's state, and the reason for that is dropped.
 func Add(p *api.ArchivePlace, db api.ArchiveDatabase, state api.ArchiveState) {
+	if worse(p.State, state) != p.State {
+		p.Reason = ""
+	}
 	p.Databases, p.State = append(p.Databases, db), worse(p.State, state)
 }
 
 // worse returns the state that needs more attention.
 func worse(a, b api.ArchiveState) api.ArchiveState {
-	order := []api.ArchiveState{api.ArchiveOff, api.ArchiveOK, api.ArchiveLagging, api.ArchiveFailing}
+	order := []api.ArchiveState{api.ArchiveOff, api.ArchiveOK, api.ArchiveUnknown, api.ArchiveLagging, api.ArchiveFailing}
 	return slices.MaxFunc([]api.ArchiveState{a, b}, func(a, b api.ArchiveState) int {
 		return cmp.Compare(slices.Index(order, a), slices.Index(order, b))
 	})

@@ -24,7 +24,7 @@ func status() api.Status {
 		Nodes:  []api.Node{{Voter: true, Alive: true}, {Voter: true, Alive: true}, {Voter: true}, {Alive: true}},
 		Databases: []api.Database{
 			{Name: "app", Epoch: 3, TXID: "0000000000000123", State: api.StateStreaming, LagMS: 1500, LagTXIDs: 4, SyncedTXID: "0000000000000120", WALBytes: 4152, Quarantined: 2},
-			{Name: "new", State: api.StateSeeding},
+			{Name: "new", State: api.StateSeeding, LagUnknown: true},
 			{Name: "new", State: api.StateRefused}, // a second file of that name, refused
 		},
 		Guard: api.Guard{State: api.GuardAlive, Restarts: 26, Late: 3, LateMS: 250},

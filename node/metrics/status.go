@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"math"
 	"strconv"
 	"time"
 
@@ -20,7 +21,8 @@ var (
 	}
 	voteStates = [...]api.VoteState{api.VotePossible, api.VoteWaiting, api.VoteUnneeded, api.VoteReady, api.VoteNeeded,
 		api.VoteUnreachable}
-	archiveStates = [...]api.ArchiveState{api.ArchiveOK, api.ArchiveLagging, api.ArchiveFailing, api.ArchiveOff}
+	archiveStates = [...]api.ArchiveState{api.ArchiveOK, api.ArchiveLagging, api.ArchiveFailing, api.ArchiveOff,
+		api.ArchiveUnknown}
 )
 
 // statusCollector makes gauges of a node's status, and of what it knows of its followers, at each scrape.
@@ -234,7 +236,11 @@ func (c *statusCollector) collectDatabase(db api.Database, set gauges) {
 	set(c.dbEpoch, float64(db.Epoch), db.Name)
 	set.txid(c.txid, db.TXID, db.Name)
 	set.txid(c.synced, db.SyncedTXID, db.Name)
-	set(c.lag, db.LagMS/1000, db.Name)
+	lag := db.LagMS / 1000
+	if db.LagUnknown {
+		lag = math.NaN()
+	}
+	set(c.lag, lag, db.Name)
 	set(c.lagTxids, float64(db.LagTXIDs), db.Name)
 	set(c.walSize, float64(db.WALBytes), db.Name)
 	set(c.damaged, float64(db.DamagedPages), db.Name)

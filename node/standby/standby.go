@@ -66,9 +66,9 @@ func (s *Standby) Status(context.Context) api.Status {
 	}
 	switch {
 	case p.IsZero():
-		db.State, db.LagMS = api.StateSeeding, 0
+		db.State, db.LagMS, db.LagUnknown = api.StateSeeding, 0, true
 	case f.Current.IsZero(): // how old it is, is not known yet
-		db.State, db.LagMS = api.StateCatchingUp, 0
+		db.State, db.LagMS, db.LagUnknown = api.StateCatchingUp, 0, true
 	}
 	archive := api.Archive{State: api.ArchiveOK}
 	for _, place := range f.Places {
@@ -77,7 +77,12 @@ func (s *Standby) Status(context.Context) api.Status {
 			in.At = f.Time.UTC().Format(time.RFC3339Nano)
 		}
 		state := api.ArchiveOK
-		if place.Err != nil {
+		switch {
+		case !place.Polled:
+			if state = api.ArchiveUnknown; archive.State == api.ArchiveOK {
+				archive.State = state
+			}
+		case place.Err != nil:
 			state, in.Error = api.ArchiveFailing, place.Err.Error()
 			archive.State, db.Error = state, in.Error
 		}

@@ -36,6 +36,8 @@ func TestAnswers(t *testing.T) {
 		{"GET", "/replica", 503, "seeding"},
 		{"GET", "/primary", 503, "no primary is known"},
 		{"GET", "/v1/status", 200, `"state":"seeding"`},
+		{"GET", "/v1/status", 200, `"state":"unknown"`}, // the archive has not been polled
+		{"GET", "/v1/status", 200, `"lag_unknown":true`},
 		{"GET", "/v1/overview", 200, `"state":"seeding"`},
 		{"GET", "/v1/history", 200, `"failovers":[]`},
 		{"GET", "/v1/events", 404, "no such path"},

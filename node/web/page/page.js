@@ -95,7 +95,7 @@ function summarise() {
   else if (dead.length) { parts.push(`${dead.join(", ")} ${dead.length === 1 ? "is" : "are"} not alive`); worse(); }
   else parts.push(st.nodes.length === 1 ? "it is alone" : `all ${st.nodes.length} nodes are alive`);
   if (bad.length) { parts.push(`${bad.join(", ")} not replicated on ${st.node}`); worse(); }
-  if (st.archive.state === "failing" || st.archive.state === "lagging") { parts.push(`the archive is ${st.archive.state}`); worse(); }
+  for (const text of concerns(o)) { parts.push(text); worse(); }
   for (const d of st.disks.filter((d) => d.error)) { parts.push(`nothing can be written to the disk of ${d.path} on ${st.node}`); mark = "bad"; }
   if (noneMayFail(st.archive.vote)) { parts.push("no host may fail now"); worse(); }
   if (st.nats && st.nats.error) { parts.push(`the NATS server does not serve ${st.node}`); worse(); }
@@ -105,18 +105,49 @@ function summarise() {
   set($("summary"), parts.join("; ") + ".", mark);
 }
 
-// lagOf returns a node's worst lag in milliseconds, negative if it has none.
+// fullBelow is the free space below which a disk counts as full, as in "lsnode status".
+const fullBelow = 1 << 20;
+
+// concerns lists further reasons why the headline is not green: whatever is wrong, or not known to be right.
+function concerns(o) {
+  const st = o.status, all = [];
+  if (st.archive.state === "unknown") all.push("the state of the archive is unknown");
+  else if (st.archive.state !== "ok" && st.archive.state !== "off") all.push(`the archive is ${st.archive.state}`);
+  for (const d of st.disks) if (d.free_bytes < fullBelow) all.push(`the disk of ${d.path} on ${st.node} is full`);
+  if (st.paused) all.push("failover is paused");
+  if (st.clock) all.push("the clocks disagree");
+  if (st.token && st.token.error) all.push(`the other nodes refuse the token of ${st.node}`);
+  const stalled = (c) => c && (c.error || (c.receivers || []).some((r) => r.error));
+  if (st.databases.some((d) => stalled(d.changes))) all.push(`change data capture has stalled on ${st.node}`);
+  for (const n of st.nodes.filter((n) => n.alive && st.primary)) {
+    const why = problemOf(n);
+    if (why) all.push(`${n.name} ${why}`);
+  }
+  return all;
+}
+
+// problemOf says why a live node is not known to serve all its databases; "" if it does.
+function problemOf(n) {
+  const o = state.overview;
+  const seen = n.name === o.status.node ? o.status : o.nodes.find((s) => s.name === n.name);
+  if (!seen) return "does not respond";
+  const databases = seen.databases.filter((d) => d.state !== "unmade");
+  if (databases.some((d) => d.damaged_pages)) return "has damaged pages";
+  const served = (d) => (d.state === "primary" || d.state === "streaming") && !d.error;
+  return databases.every(served) ? "" : "does not serve all its databases";
+}
+
+// lagOf returns a node's worst lag in milliseconds, negative if it has none or the lag is unknown.
 function lagOf(name) {
   const n = state.overview.nodes.find((n) => n.name === name);
   if (!n || n.role === "primary" || !n.databases.length) return -1;
+  if (n.databases.some((d) => d.lag_unknown && d.state !== "unmade")) return -1;
   return Math.max(...n.databases.map((d) => d.lag_ms));
 }
 
 function stateOf(n) {
-  const seen = state.overview.nodes.find((s) => s.name === n.name);
   if (!n.alive) return "bad";
-  if (n.role === "primary" || n.role === "witness") return "ok";
-  return seen && n.role === "follower" && seen.databases.every((d) => d.state === "streaming") ? "ok" : "warn";
+  return ["primary", "follower", "witness"].includes(n.role) && !problemOf(n) ? "ok" : "warn";
 }
 
 function showNodes(st) {
@@ -211,7 +242,8 @@ function showDatabases(st) {
   const rows = st.databases.map((d) => {
     const a = st.archive.databases.find((a) => a.name === d.name);
     const r = state.overview.restorable.find((r) => r.database === d.name);
-    const what = [make("span", d.state === "unmade" ? "not made yet" : d.state, { class: "state", "data-state": marks[d.state] || "warn" })];
+    const mark = marks[d.state] === "ok" && (d.error || d.damaged_pages) ? "warn" : marks[d.state] || "warn";
+    const what = [make("span", d.state === "unmade" ? "not made yet" : d.state, { class: "state", "data-state": mark })];
     if (d.progress) what.push(make("span", progress(d.progress), { class: "why" }));
     if (d.error) what.push(make("span", d.error, { class: "why" }));
     if (d.quarantined) what.push(make("span", `${plural(d.quarantined, "commit")} in quarantine`, { class: "why" }));
@@ -226,7 +258,7 @@ function showDatabases(st) {
   if (!rows.length) rows.push(make("tr", [make("td", "No database yet.", { colspan: "8" })]));
   $("databases").replaceChildren(...rows);
   const places = st.archive.places || [st.archive];
-  set($("archive"), st.archive.state === "off" ? "No archive is configured on this node." : places.map((p) => `Archive ${p.url}: ${p.state}.`).join(" "));
+  set($("archive"), st.archive.state === "off" ? "No archive is configured on this node." : places.map((p) => `Archive ${p.url}: ${p.state}${p.reason ? ` (${p.reason})` : ""}.`).join(" "));
 }
 
 // progress says how far a copy is: pages compared and received, or bytes read.
@@ -238,8 +270,8 @@ function progress(p) {
 
 function archived(archive, a) {
   if (archive.state === "off") return "off";
+  if (a && a.error) return a.error;
   if (!a || !a.txid) return "nothing yet";
-  if (a.error) return a.error;
   return a.backlog ? `up to ${number(a.txid)}, ${plural(a.backlog, "commit")} to come` : `up to ${number(a.txid)}`;
 }
 

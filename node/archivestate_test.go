@@ -1,0 +1,50 @@
+package node
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/nodetest"
+)
+
+// A follower's status and metrics follow the primary's view of the archive, also while nothing is written.
+func TestFollowerReportsArchiveState(t *testing.T) {
+	t.Parallel()
+	k := newKept(t)
+	cfg := k.config()
+	cfg.Listen, cfg.HTTP = freeAddress(t), "127.0.0.1:0" // the follower finds the primary again after its restart
+	nodetest.Table(t, cfg.Databases[0].Path)
+	n1 := startWith(t, cfg)
+	reports := func(n *running, want api.ArchiveState) api.Archive {
+		t.Helper()
+		var got api.Archive
+		n.until("an archive that is "+string(want), func() bool {
+			got = n.status().Archive
+			return got.State == want && len(got.Databases) == 1 && n.metric(`lsnode_archive_state{state="`+string(want)+`"}`) == 1
+		})
+		return got
+	}
+	reports(n1, api.ArchiveOK)
+	n2 := start(t, Config{Name: "n2", DataDir: filepath.Join(t.TempDir(), "n2"), Nonvoter: true, Token: cfg.Token,
+		Peers: []string{cfg.Listen}, Archive: cfg.Archive})
+	reports(n2, api.ArchiveOK)
+
+	n1.stop()
+	back := k.away()
+	n1 = startWith(t, cfg)
+	if got := reports(n2, api.ArchiveFailing); !strings.Contains(got.Reason+got.Databases[0].Error, k.dir) {
+		t.Errorf("the follower does not show the primary's error: %+v", got)
+	}
+	back()
+	nodetest.SQLite(t, cfg.Databases[0].Path, "INSERT INTO t VALUES(1)")
+	reports(n2, api.ArchiveOK)
+
+	n1.stop()
+	cfg.Archive = ""
+	startWith(t, cfg)
+	if got := reports(n2, api.ArchiveUnknown); got.Reason == "" {
+		t.Errorf("no reason is given: %+v", got)
+	}
+}
