@@ -141,6 +141,9 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	}
 	n.cluster, err = cluster.Open(ctx, cluster.Config{
 		Archive: voting,
+		ArchivedRecovery: func(ctx context.Context) (cluster.ArchivedRecovery, error) {
+			return n.archives.ArchivedRecovery(ctx) // within Run only: archives is set by then
+		},
 		DataDir: cfg.DataDir, Name: cfg.Name, Listen: cfg.Listen, Advertise: cfg.Advertise, HTTPAddr: n.http.URL(),
 		Token: ready.Token, Peers: cfg.Peers, Timing: ready.Timing, Nonvoter: cfg.Nonvoter, Witness: cfg.Witness,
 		Priority: cfg.Priority, NoPromote: cfg.NoPromote, Version: cfg.Version, Logger: cfg.Logger,
