@@ -28,6 +28,9 @@ func (j *Joining) admit(ctx context.Context, r nodeRequest) (joinResponse, error
 	if err != nil {
 		return joinResponse{}, fmt.Errorf("admit node %s: %w", r.Node.Name, err)
 	}
+	if err := checkTiming(j.member.State(), j.member.Timing(), r); err != nil {
+		return joinResponse{}, fmt.Errorf("admit node %s: %w", r.Node.Name, err)
+	}
 	if r.Promised > term.Epoch() { // else it would follow nobody
 		return joinResponse{}, fmt.Errorf("admit node %s: %w", r.Node.Name, term.GoBeyond(ctx, r.Promised))
 	}

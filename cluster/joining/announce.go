@@ -73,7 +73,7 @@ const refusedInterval = time.Minute
 // awaitForsaken returns when this node has not known a leader for so long that
 // the others would have elected one.
 func (j *Joining) awaitForsaken(ctx context.Context) {
-	limit := 5*j.config.Timing.Raft + time.Second
+	limit := 5*j.member.Timing().Raft + time.Second
 	for ctx.Err() == nil {
 		changed := j.member.Raft.Changed()
 		var forsaken <-chan time.Time // never, as long as there is a leader

@@ -56,7 +56,7 @@ func (j *Joining) answerRecovery(context.Context, string, member.Empty) (recover
 // Interrupted reports whether this node has been without a primary for longer than a failover takes, or
 // since it started. Only then can it have missed a legitimate recovery.
 func (j *Joining) Interrupted() bool {
-	return time.Since(j.primaries.Heard(j.member.State())) > j.config.Timing.Lease+2*state.ClocksDiffer
+	return time.Since(j.primaries.Heard(j.member.State())) > j.member.Timing().Lease+2*state.ClocksDiffer
 }
 
 // AwaitCurrent blocks a candidate while a recovery has replaced its cluster. The state must be up to date.

@@ -20,7 +20,7 @@ import (
 // Who does not answer within a lease is not waited for: whoever leads looks again when this node
 // announces itself.
 func (j *Joining) Greet(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, j.config.Timing.Lease)
+	ctx, cancel := context.WithTimeout(ctx, j.member.Timing().Lease)
 	defer cancel()
 	own := nodeRequest{Node: j.record(), Life: j.member.Life}
 	var asking sync.WaitGroup
@@ -66,7 +66,7 @@ func (j *Joining) AwaitGreeted(ctx context.Context) error {
 // alone returns [ErrTwin] if a member that announces itself is alive where it was, as another
 // process: one identity has one body.
 func (j *Joining) alone(ctx context.Context, known state.Node, r nodeRequest) error {
-	ctx, cancel := context.WithTimeout(ctx, j.config.Timing.Lease+time.Second)
+	ctx, cancel := context.WithTimeout(ctx, j.member.Timing().Lease+time.Second)
 	defer cancel()
 	var there member.PingAnswer
 	if err := j.member.CallAddress(ctx, member.At(known), member.MethodPing, member.Empty{}, &there); err != nil ||

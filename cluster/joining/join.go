@@ -63,7 +63,8 @@ func (j *Joining) askToJoin(ctx context.Context, peers []string, self state.Node
 		ctx, cancel := context.WithTimeout(ctx, j.member.Patience())
 		var response joinResponse
 		err := j.member.CallAddress(ctx, peer, method,
-			nodeRequest{Node: self, Promised: j.config.Promised(), KnowsArchiveVote: true}, &response)
+			nodeRequest{Node: self, Promised: j.config.Promised(), KnowsArchiveVote: true,
+				KnowsTimingLevels: true, FixedLease: j.fixedLease()}, &response)
 		cancel()
 		if err == nil {
 			return response.ClusterID, nil
@@ -100,6 +101,10 @@ type nodeRequest struct {
 	Promised uint64 `json:"promised,omitempty"`
 	// KnowsArchiveVote says, of one that joins, that its program knows voters without a host.
 	KnowsArchiveVote bool `json:"knowsArchiveVote,omitempty"`
+	// KnowsTimingLevels is set by a joining node whose binary can read changes of the timing level.
+	KnowsTimingLevels bool `json:"knowsTimingLevels,omitempty"`
+	// FixedLease is the lease of a joining node's explicit timing. It is zero if the node adopts the cluster's.
+	FixedLease time.Duration `json:"fixedLease,omitempty"`
 }
 
 type joinResponse struct {

@@ -48,7 +48,7 @@ func (j *Joining) answerLived(r livedRequest) livedAnswer {
 	if heard.IsZero() && time.Since(j.config.Opened) < member.StartTogether {
 		return livedAnswer{Lived: true}
 	}
-	return livedAnswer{Lived: j.LivedThrough(r.At), Primary: time.Since(heard) < j.config.Timing.Lease}
+	return livedAnswer{Lived: j.LivedThrough(r.At), Primary: time.Since(heard) < j.member.Timing().Lease}
 }
 
 // livedOn asks the nodes that a recovery has gone on without whether they were away at all. by is one of
@@ -58,7 +58,7 @@ func (j *Joining) livedOn(ctx context.Context, s *state.State) (lived bool, by *
 	if s.RecoveredAt.IsZero() {
 		return false, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, j.config.Timing.Lease)
+	ctx, cancel := context.WithTimeout(ctx, j.member.Timing().Lease)
 	defer cancel()
 	var (
 		wg sync.WaitGroup

@@ -73,7 +73,7 @@ func (j *Joining) drop(ctx context.Context, s *state.State) {
 		if !j.member.Dropped(id) {
 			continue // it has joined meanwhile
 		}
-		tell, cancel := context.WithTimeout(ctx, j.config.Timing.Lease)
+		tell, cancel := context.WithTimeout(ctx, j.member.Timing().Lease)
 		request := droppedRequest{ID: id, Recovered: s.Recovered, Address: j.member.Address(), At: s.RecoveredAt}
 		if err := j.member.CallAddress(tell, member.At(n), methodDropped, request, nil); err != nil {
 			j.config.Logger.Debug("tell a node that the cluster was recovered without it", "node", n.Name, "error", err)

@@ -20,8 +20,8 @@ func Timing(current cluster.Timing, s *state.State) *api.Timing {
 	case changed:
 		t.Fixed, t.Since, t.Reason = newest.Fixed, newest.At, newest.Reason
 	case current.Level() != lease.LevelLAN:
-		// Only a primary with an explicit setting requests a longer lease than the replicated state has.
-		t.Fixed, t.Reason = true, "adopted from the primary"
+		// Beside older binaries the level is not replicated, and this node knows only the length of their leases.
+		t.Reason = "adopted from the primary's lease"
 	}
 	return t
 }

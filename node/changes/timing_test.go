@@ -27,7 +27,7 @@ func TestTiming(t *testing.T) {
 		"fixed by another node": {auto.At(lease.LevelWAN), pinned,
 			api.Timing{Level: "wan", LeaseMS: 4000, Fixed: true, Since: at, Reason: "n2 has wan"}},
 		"adopted from renewals": {auto.At(lease.LevelWAN), nil,
-			api.Timing{Level: "wan", LeaseMS: 4000, Fixed: true, Reason: "adopted from the primary"}},
+			api.Timing{Level: "wan", LeaseMS: 4000, Reason: "adopted from the primary's lease"}},
 		"an explicit setting ignores the cluster's level": {member.TimingLAN(), raised,
 			api.Timing{Level: "lan", LeaseMS: 600, Fixed: true, Reason: "set by --timing on this node"}},
 	} {

@@ -77,7 +77,7 @@ func (j Command) shared() (words []string) {
 		words = append(words, "--archive-identity", file)
 	}
 	timing := c.Timing
-	if timing == "lan" {
+	if timing == "auto" {
 		timing = ""
 	}
 	for _, f := range []struct{ flag, value string }{

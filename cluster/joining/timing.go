@@ -1,0 +1,39 @@
+package joining
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/lsnode/lsnode/cluster/member"
+	"github.com/lsnode/lsnode/cluster/state"
+)
+
+// fixedLease returns this node's lease if its timing is set explicitly, and zero if it adopts the cluster's.
+func (j *Joining) fixedLease() time.Duration {
+	if j.config.Timing.Auto {
+		return 0
+	}
+	return j.config.Timing.Lease
+}
+
+// checkTiming returns an error if a joining node could not work with the cluster's timing. current is the timing in
+// force on the primary.
+//
+// A new member is rejected if its explicit lease is shorter than the lease of a cluster with fixed timing, because it
+// would never grant the lease that the primary requests. A node that the cluster already knows is not rejected for its
+// setting: it is repeating an interrupted join or returning after a recovery, and may be part of a rolling change.
+func checkTiming(s *state.State, current member.Timing, r nodeRequest) error {
+	newest, changed := s.Timing()
+	if changed && !r.KnowsTimingLevels {
+		return fmt.Errorf("%w: it runs an older lsnode, which cannot read this cluster's timing level: upgrade it, then join",
+			member.ErrInvalid)
+	}
+	_, known := s.Nodes[r.Node.ID]
+	_, dropped := s.Dropped[r.Node.ID]
+	fixed := !current.Auto || newest.Fixed
+	if known || dropped || !fixed || r.FixedLease <= 0 || r.FixedLease >= current.Lease {
+		return nil
+	}
+	return fmt.Errorf("%w: its --timing sets a lease of %v, but the cluster's timing is fixed at %s with a lease of %v: "+
+		"join without --timing to adopt the cluster's", member.ErrInvalid, r.FixedLease, current.Level(), current.Lease)
+}

@@ -1,0 +1,64 @@
+package cluster_test
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/cluster/lease"
+	"github.com/lsnode/lsnode/cluster/member"
+)
+
+// In a cluster that is fixed at wan, a new member with lan is rejected, and one without a setting adopts wan and
+// keeps it over a restart.
+func TestJoinFixedTiming(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.timing = cluster.TimingWAN()
+	lan := func(c *cluster.Config) { c.Timing = cluster.TimingLAN() }
+	first, second := w.add("n1", nil), w.add("n2", nil)
+	beginApp(w, first)
+	second.start(first.c.Address())
+
+	err := w.add("n2", lan).tryStart(first.c.Address())
+	if !errors.Is(err, member.ErrInvalid) || !strings.Contains(err.Error(), "join without --timing") {
+		t.Fatalf("joining with a shorter lease: %v", err)
+	}
+	if n := len(first.c.State().Nodes); n != 2 {
+		t.Fatalf("the cluster has %d members after the rejection", n)
+	}
+
+	auto := w.add("n3", func(c *cluster.Config) { c.Timing = member.TimingAuto() })
+	auto.start(second.c.Address())
+	w.voters(3)
+	w.eventually("n3 has recorded the longer lease", func() bool {
+		text, _ := os.ReadFile(filepath.Join(auto.dir, "promise.json")) // it may not exist yet
+		return strings.Contains(string(text), `"lease":4000000000`)
+	})
+
+	for _, n := range []*node{first, second, auto} {
+		n.end()
+	}
+	auto.start()
+	if got := auto.c.Timing().Level(); got != lease.LevelWAN {
+		t.Errorf("restarted alone, n3 has timing %v", got)
+	}
+}
+
+// A member may restart with a shorter lease than the cluster's, as in a rolling change.
+func TestRestartWithShorterTiming(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.timing = cluster.TimingWAN()
+	w.three()
+	n := w.others(w.primary())[0]
+	n.end()
+	n.change = func(c *cluster.Config) { c.Timing = cluster.TimingLAN() }
+	n.start()
+	w.eventually("the node has a role again", func() bool {
+		return n.c.Role() == cluster.RoleFollower || n.c.Role() == cluster.RolePrimary
+	})
+}
