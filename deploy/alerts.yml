@@ -87,7 +87,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The primary has changed {{ $value | humanize }} times in half an hour"
-          description: "Hosts that stall or a network that loses packets make nodes miss their lease: --timing wan gives them more time."
+          description: "Hosts that stall or a network that loses packets make nodes miss their lease. lsnode status shows the timing level: unless it is fixed, it rises automatically up to wan."
 
       - alert: LsnodeQuarantine
         expr: lsnode_quarantine_commits > 0
