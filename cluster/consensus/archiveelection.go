@@ -78,7 +78,7 @@ func (a *archiveVoter) vote(id raft.ServerID, term, lastIndex, lastTerm uint64,
 func (t *patientTransport) RequestVote(id raft.ServerID, target raft.ServerAddress, req *raft.RequestVoteRequest,
 	resp *raft.RequestVoteResponse) error {
 	if !archivevoter.Is(string(id)) {
-		err := t.NetworkTransport.RequestVote(id, target, req, resp)
+		err := retryStale(func() error { return t.NetworkTransport.RequestVote(id, target, req, resp) })
 		if err == nil {
 			t.heard(id)
 		}
@@ -93,7 +93,7 @@ func (t *patientTransport) RequestVote(id raft.ServerID, target raft.ServerAddre
 func (t *patientTransport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, req *raft.RequestPreVoteRequest,
 	resp *raft.RequestPreVoteResponse) error {
 	if !archivevoter.Is(string(id)) {
-		err := t.NetworkTransport.RequestPreVote(id, target, req, resp)
+		err := retryStale(func() error { return t.NetworkTransport.RequestPreVote(id, target, req, resp) })
 		if err == nil {
 			t.heard(id)
 		}

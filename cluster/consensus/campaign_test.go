@@ -85,3 +85,27 @@ func TestStandAlone(t *testing.T) {
 	a = w.start("a")
 	a.alone()
 }
+
+// A candidate whose pooled connections date from before a voter's restart gets that vote in its first election.
+func TestCampaignAfterVoterRestart(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.heartbeat = time.Hour // no election is repeated
+	nodes := w.three()
+	a, b, c := nodes[0], nodes[1], nodes[2]
+	w.apply("all have the same log", nodes...)
+	w.haveAll([]string{"all have the same log"}, nodes...)
+	if err := a.TransferTo(w.ctx(), "b"); err != nil { // a retains its connections
+		t.Fatal(err)
+	}
+	w.apply("b leads", b)
+	w.haveAll([]string{"all have the same log", "b leads"}, nodes...)
+	b.stop()
+	c.stop()
+	w.listen = w.resolve("c")
+	w.start("c")
+	if began, err := a.Campaign(w.ctx()); !began || err != nil {
+		t.Fatal(began, err)
+	}
+	w.leader(a)
+}

@@ -97,7 +97,7 @@ func (c *Consensus) start() error {
 		raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			ServerAddressProvider: c.addresses,
 			Stream:                c.stream,
-			MaxPool:               3,
+			MaxPool:               pooledEach,
 			Timeout:               c.config.Timing.Network,
 			Logger:                logger,
 		}))

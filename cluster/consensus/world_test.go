@@ -2,6 +2,7 @@ package consensus_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -71,6 +72,7 @@ type world struct {
 	// not depose a leader that a test relies on; most so where nobody waits for its end.
 	heartbeat time.Duration
 	ready     chan struct{} // of the nodes that are started; nil: they take part at once
+	listen    string        // address of the nodes that are started; "": a free port
 
 	mu        sync.Mutex
 	addresses map[string]string // by node ID; guarded by mu
@@ -105,7 +107,7 @@ func (w *world) start(id string) *node {
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	m, err := mux.Listen(w.t.Context(), mux.Config{Listen: "127.0.0.1:0", Credentials: credentials})
+	m, err := mux.Listen(w.t.Context(), mux.Config{Listen: cmp.Or(w.listen, "127.0.0.1:0"), Credentials: credentials})
 	if err != nil {
 		w.t.Fatal(err)
 	}

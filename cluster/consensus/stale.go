@@ -1,0 +1,22 @@
+package consensus
+
+import "time"
+
+const (
+	// pooledEach is how many idle connections Raft's transport retains for each peer.
+	pooledEach = 3
+	// staleWithin is how soon a request fails on a connection that the peer has closed.
+	staleWithin = 500 * time.Millisecond
+)
+
+// retryStale repeats an idempotent request that fails quickly, until it must have used a new connection. Idle
+// connections to a peer that has restarted fail on first use. Raft asks for each vote only once, so the election
+// would otherwise wait for its timeout, which is seconds at the higher timing levels.
+func retryStale(request func() error) error {
+	began := time.Now()
+	err := request()
+	for left := pooledEach + sparesEach; err != nil && left > 0 && time.Since(began) < staleWithin; left-- {
+		err = request()
+	}
+	return err
+}
