@@ -232,8 +232,10 @@ func (s *SQL) at(ctx context.Context, node string, q api.SQLRequest, open bool) 
 		}
 		time.Sleep(look)
 	}
-	if err != nil && errors.Is(context.Cause(ctx), api.ErrRevoked) {
-		s.interrupt(ctx, node, v)
+	// A rotation that closes the connection, or revokes the client's token, must not leave the request running.
+	abandoned := errors.Is(err, errBroken) && !errors.Is(err, errUnsent)
+	if abandoned && (ctx.Err() == nil || errors.Is(context.Cause(ctx), api.ErrRevoked)) {
+		go s.interrupt(ctx, node, v) // ends within interruptWait
 	}
 	return out, err
 }
