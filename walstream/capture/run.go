@@ -1,7 +1,6 @@
 package capture
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -51,8 +50,12 @@ func (c *Capture) Run(ctx context.Context) (err error) {
 	if ctx.Err() != nil && (err == nil || errors.Is(err, context.Cause(ctx)) || errors.Is(err, ctx.Err())) {
 		return nil
 	}
-	if !errors.Is(err, ErrReplaced) { // a damaged WAL causes many kinds of errors, and a retry fixes none of them
-		err = cmp.Or(c.checkWAL(), err)
+	// A damaged WAL causes many kinds of errors, and a retry fixes none of them.
+	if damaged := c.checkWAL(); errors.Is(damaged, ErrReplaced) && !errors.Is(err, ErrReplaced) {
+		if errors.Is(err, ErrRewritten) {
+			err = nil // pages that were compared through this WAL prove nothing about the file
+		}
+		err = errors.Join(damaged, err)
 	}
 	return fmt.Errorf("capture %s: %w", c.cfg.Name, err)
 }
