@@ -1,0 +1,38 @@
+package node
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/nodetest"
+)
+
+// After a run as root, a run as another user fails with the chown command for the data directory.
+func TestRunSuggestsChown(t *testing.T) {
+	const env = "TEST_DATA_DIR_OF_ROOT"
+	if dir := os.Getenv(env); dir != "" { // the child process
+		err := Run(t.Context(), Config{Name: "n1", DataDir: dir, Listen: "127.0.0.1:0", HTTP: "127.0.0.1:0"})
+		if err == nil || !strings.Contains(err.Error(), "chown -R ") || !strings.HasSuffix(err.Error(), dir) {
+			t.Fatalf("run: %v", err)
+		}
+		return
+	}
+	if os.Geteuid() != 0 {
+		t.Skip("changing the user needs root")
+	}
+	t.Parallel()
+	dir := t.TempDir()
+	nodetest.Must(t, os.Chmod(filepath.Dir(dir), 0o755))
+	n1, _ := startPrimary(t, dir)
+	n1.stop()
+	child := exec.CommandContext(t.Context(), "/proc/self/exe", "-test.run=^TestRunSuggestsChown$")
+	child.Env, child.Dir = append(os.Environ(), env+"="+filepath.Join(dir, "n1")), dir
+	child.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
+	if out, err := child.CombinedOutput(); err != nil {
+		t.Errorf("%v: %s", err, out)
+	}
+}
