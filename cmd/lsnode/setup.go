@@ -64,8 +64,14 @@ func (c *setupCmd) given(k *kong.Context) (all []setup.Setting, err error) {
 	has := func(key string) bool {
 		return slices.ContainsFunc(all, func(s setup.Setting) bool { return s.Key == key })
 	}
-	own := []string{"help", "config", "user", "port", "env", "await", "token", "token-file", "replace"}
+	own := []string{"help", "user", "port", "env", "await", "token", "token-file"} // Run handles these
 	for _, p := range k.Path {
+		if p.Flag != nil && p.Flag.Name == "config" {
+			if p.Resolved {
+				continue
+			}
+			return nil, usagef("setup does not read --config: pass the settings as flags, or edit %s", serviceConfig)
+		}
 		if p.Flag != nil && !p.Resolved && !slices.Contains(own, p.Flag.Name) && !has(p.Flag.Name) {
 			all = append(all, settingOf(p.Flag))
 		}

@@ -1,12 +1,17 @@
 package main
 
 import (
+	"cmp"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/alecthomas/kong"
+
+	"github.com/lsnode/lsnode/node/setup"
 )
 
 // What is to be replicated is added to what is; a database that is somewhere else is not moved.
@@ -49,6 +54,46 @@ func TestPortNotForAll(t *testing.T) {
 		out, err := cmd.CombinedOutput()
 		if allowed := as[0] == "env"; (err == nil) != allowed || !allowed && !strings.Contains(string(out), "--proxy :80: ") || !allowed && !strings.Contains(string(out), "CAP_NET_BIND_SERVICE") {
 			t.Errorf("%s: %v: %s", as[0], err, out)
+		}
+	}
+}
+
+// Every flag of setup reaches the node's configuration, is handled by setup itself, or is rejected.
+func TestSetupDropsNoFlag(t *testing.T) {
+	a := &app{settings: new(settings)}
+	parse := func(args ...string) (*cli, *kong.Context) {
+		c := new(cli)
+		parser, err := a.parser(c)
+		if err != nil {
+			t.Fatal(err)
+		}
+		k, _ := parser.Parse(append([]string{"setup"}, args...))
+		return c, k
+	}
+	handled := []string{"help", "version", "user", "port", "env", "await", "token", "token-file"}
+	_, k := parse()
+	for _, flag := range k.Flags() {
+		if slices.Contains(handled, flag.Name) {
+			continue
+		}
+		arg := "--" + flag.Name
+		if !flag.IsBool() {
+			arg += "=" + cmp.Or(flag.Default, flag.EnumSlice()[0], "1")
+		}
+		c, k := parse(arg)
+		if k == nil {
+			c, k = parse(arg + "s") // a duration
+		}
+		if k == nil {
+			t.Errorf("%s: the test has no valid value", arg)
+			continue
+		}
+		given, err := c.Setup.given(k)
+		if err == nil && !slices.ContainsFunc(given, func(s setup.Setting) bool { return s.Key == flag.Name }) {
+			t.Errorf("%s is silently dropped", arg)
+		}
+		if err != nil && flag.Name != "config" {
+			t.Errorf("%s: %v", arg, err)
 		}
 	}
 }
