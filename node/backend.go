@@ -69,6 +69,10 @@ func (n *Node) Ready() error {
 			errs = append(errs, fmt.Errorf("%s is not opened yet", name))
 			continue
 		}
+		if u := d.Progress.Undecided(); u != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", d.Name, u))
+			continue
+		}
 		if n.unmade(d) {
 			unmade = append(unmade, d.Name)
 			continue
@@ -122,6 +126,9 @@ func (n *Node) owed() map[string]bool {
 
 // Switchover implements [api.Backend].
 func (n *Node) Switchover(ctx context.Context, to string) error {
+	if err := n.initial.Choose(ctx, to); err != nil {
+		return fmt.Errorf("choose the files of node %s: %w", to, err)
+	}
 	if err := n.cluster.Switchover(ctx, to); err != nil {
 		return translate(err)
 	}

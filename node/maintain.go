@@ -54,6 +54,7 @@ func (n *Node) Register(ctx context.Context, name, path string) (err error) {
 			return fmt.Errorf("register %s: %w", name, err)
 		}
 	}
+	defer n.initial.Prefer(name)() // the operator has named the file
 	if err := n.registry.Register(name, path); err != nil {
 		return fmt.Errorf("register %s: %w", name, err)
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/lsnode/lsnode/node/feeds"
 	"github.com/lsnode/lsnode/node/following"
 	"github.com/lsnode/lsnode/node/hook"
+	"github.com/lsnode/lsnode/node/initial"
 	"github.com/lsnode/lsnode/node/livestream"
 	"github.com/lsnode/lsnode/node/metrics"
 	"github.com/lsnode/lsnode/node/overview"
@@ -63,6 +64,7 @@ type Node struct {
 	verifier *verify.Verifier
 	archives *archives.Archives
 	others   *survey.Others
+	initial  *initial.Files
 	vote     *archivevoter.Archive // what the archive does where it votes
 
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/lsnode/lsnode/node/database"
 	"github.com/lsnode/lsnode/node/databases"
 	"github.com/lsnode/lsnode/node/disks"
+	"github.com/lsnode/lsnode/node/progress"
 	"github.com/lsnode/lsnode/node/roles"
 	"github.com/lsnode/lsnode/node/threads"
 	"github.com/lsnode/lsnode/walstream"
@@ -60,6 +61,7 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 			return n.others.NobodyIsAhead(ctx, db)
 		},
 		Sole:     n.cluster.SoleVoter,
+		Compare:  n.compareFiles,
 		HandOver: func(ctx context.Context) error { return n.others.LeaveTo(ctx, "") },
 		Fetch:    func(ctx context.Context, d *database.Database) error { return n.others.FetchFirst(ctx, d, r) },
 	}}
@@ -105,6 +107,16 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 		current.End(err)
 	}
 	return n.endTerm()
+}
+
+// compareFiles implements [database.Session].Compare.
+func (n *Node) compareFiles(ctx context.Context, d *database.Database) error {
+	holder, err := n.initial.Compare(ctx, d)
+	if err != nil || holder.ID == "" {
+		return err
+	}
+	return &progress.Undecided{Reason: n.others.LeaveToHolder(ctx, d, holder.ID, holder.Chosen).Error(),
+		Blocking: len(n.cluster.State().Databases) == 0}
 }
 
 // heedDisks ends the term while this node can't write to one of its disks and another one can take over.

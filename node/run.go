@@ -29,6 +29,7 @@ import (
 	"github.com/lsnode/lsnode/node/extension"
 	"github.com/lsnode/lsnode/node/feeds"
 	"github.com/lsnode/lsnode/node/following"
+	"github.com/lsnode/lsnode/node/initial"
 	"github.com/lsnode/lsnode/node/livestream"
 	"github.com/lsnode/lsnode/node/overview"
 	"github.com/lsnode/lsnode/node/ownership"
@@ -208,6 +209,7 @@ func (n *Node) assemble(seals *sealed.Keys) {
 	n.confirmer = confirm.New(n.roles, n.heartbeats, n.following)
 	n.feeds = feeds.New(n.roles, n.confirmer)
 	n.others = &survey.Others{Roles: n.roles}
+	n.initial = initial.New(n.roles)
 }
 
 // enter makes this node a member, if it is none yet.
@@ -237,7 +239,10 @@ func (n *Node) enter(ctx context.Context) (err error) {
 			peers = n.cfg.Peers
 			if n.cfg.Expect > 0 {
 				var err error
-				if begin, err = n.cluster.Found(ctx, peers, n.cfg.Expect); err != nil {
+				if begin, err = n.cluster.Found(ctx, peers, n.cfg.Expect); err == nil && begin {
+					err = n.initial.Expect(n.cfg.Expect)
+				}
+				if err != nil {
 					return err
 				}
 			}
@@ -268,6 +273,7 @@ func (n *Node) handle() error {
 	if err != nil {
 		return err
 	}
+	n.initial.Handle()
 	ends := &positions.Answerer{Shared: n.shared, Ends: n.heartbeats.Ends, Hear: n.heartbeats.Hear,
 		Inventory: n.others.Inventory}
 	ends.Handle(n.cluster.Server)
@@ -395,6 +401,7 @@ func (n *Node) close() error {
 	var errs []error
 	ctx, cancel := context.WithTimeout(context.Background(), databases.FenceWait)
 	defer cancel()
+	n.initial.Close() // first: closing the cluster waits for requests
 	if n.cluster != nil {
 		errs = append(errs, n.cluster.Close())
 	}
@@ -406,7 +413,7 @@ func (n *Node) close() error {
 		n.archives.Close()
 	}
 	for _, d := range n.databases.All() {
-		errs = append(errs, d.Close(ctx))
+		errs = append(errs, d.Thaw(), d.Close(ctx))
 	}
 	if n.shared.TXLog != nil {
 		errs = append(errs, n.shared.TXLog.Close())

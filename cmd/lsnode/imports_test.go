@@ -56,7 +56,7 @@ var allowed = []struct {
 // the list, and what is not listed, which rests on none of them.
 var nodeLayers = [][]string{
 	{"archiving"}, {"config", "database/local"}, {"registry", "database", "livestream", "endpoints", "joincommand"}, {"databases", "positions"}, {"barrier"}, {"roles"}, {"archives"}, {"overview"},
-	{"application", "bootstrap", "changes", "drill", "extension", "following", "proxies", "rollback", "sql", "survey", "archivevoter"}, {"verify", "confirm"}, {"feeds"}, {""},
+	{"application", "bootstrap", "changes", "drill", "extension", "following", "initial", "proxies", "rollback", "sql", "survey", "archivevoter"}, {"verify", "confirm"}, {"feeds"}, {""},
 }
 
 // layer returns the place of a package of node in them; -1: it rests on none.

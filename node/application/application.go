@@ -4,6 +4,7 @@ package application
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -103,9 +104,9 @@ func (a *Application) startOnceThere(ctx context.Context) {
 	if a.Config.ExecRestart == config.RestartPromote && !a.awaitPart(ctx) {
 		return
 	}
-	for told := false; a.Cluster.Role() != cluster.RolePrimary; told = true {
+	for told := false; !a.mayCreate(); told = true {
 		missing := a.Databases.Missing()
-		if len(missing) == 0 && (a.Config.DBDir == "" || len(a.Databases.Names()) > 0) {
+		if len(missing) == 0 && !a.awaitsComparison() && (a.Config.DBDir == "" || len(a.Databases.Names()) > 0) {
 			break
 		}
 		if !told {
@@ -117,6 +118,20 @@ func (a *Application) startOnceThere(ctx context.Context) {
 	}
 	a.child.Want(a.born())
 	close(a.begun)
+}
+
+// mayCreate reports whether this node is the primary and the application may create databases. When hosts bootstrap
+// together, their files are compared first.
+func (a *Application) mayCreate() bool {
+	return a.Cluster.Role() == cluster.RolePrimary && (a.Config.Expect < 2 || a.Roles.Opened())
+}
+
+// awaitsComparison reports whether the hosts bootstrap together and a file here is not part of the cluster yet. A write
+// would make equal files differ, or fail because the file is locked.
+func (a *Application) awaitsComparison() bool {
+	return a.Config.Expect > 1 && slices.ContainsFunc(a.Databases.Names(), func(name string) bool {
+		return a.Shared.TXLog.Last(name).IsZero()
+	})
 }
 
 // awaitPart waits for a moment until this node is a follower, or primary with its databases

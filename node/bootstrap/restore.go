@@ -189,7 +189,7 @@ func (r *restoration) make(ctx context.Context, b restored) error {
 			}
 		}
 	case database.Foreign:
-		if err := b.d.PutAside(); err != nil {
+		if err := b.d.ReplaceForeign(ctx); err != nil {
 			return err
 		}
 	}

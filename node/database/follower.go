@@ -132,6 +132,9 @@ func (f *Follower) Run(ctx context.Context) {
 
 // once settles, repairs if need be, and streams until something goes wrong.
 func (f *Follower) once(ctx context.Context) error {
+	if err := f.Database.ResolveComparison(ctx, f.stood); err != nil {
+		return err
+	}
 	found, anew := f.takeRenewals()
 	turn := f.Database.Turns.Take(ctx)
 	repair, err := f.Database.Settle(ctx, f.Upstream.now())
@@ -165,15 +168,21 @@ func (f *Follower) recognise(ctx context.Context) bool {
 	if f.asked || f.Upstream.Stood == nil {
 		return false
 	}
-	known, err := f.Database.Recognise(ctx, func(ctx context.Context, sum walstream.Checksum) (walstream.Position, error) {
-		return f.Upstream.Stood(ctx, f.Database.Name, sum)
-	})
+	known, err := f.Database.Recognise(ctx, f.stood)
 	f.asked = err == nil // it takes reading the whole file
 	if err != nil && ctx.Err() == nil {
 		f.Database.Logger.Warn("it is not known whether the file in the copy's place is an earlier state of the database",
 			"database", f.Database.Name, "error", err)
 	}
 	return known
+}
+
+// stood asks the primary at which position the database had a checksum.
+func (f *Follower) stood(ctx context.Context, sum walstream.Checksum) (walstream.Position, error) {
+	if f.Upstream.Stood == nil {
+		return walstream.Position{}, nil
+	}
+	return f.Upstream.Stood(ctx, f.Database.Name, sum)
 }
 
 // stream takes what the primary ships, in order, until it can't go on.

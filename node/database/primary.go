@@ -39,6 +39,9 @@ type Session struct {
 	// no other node can take over.
 	HandOver       func(ctx context.Context) error
 	HandOverWithin time.Duration // how long that is tried where it has to be; 0: a while
+	// Compare returns an error while this node may not adopt its file of a new database, because other hosts have, or
+	// may have, another file; nil: there is no comparison.
+	Compare func(ctx context.Context, d *Database) error
 	// Fetch gets a database of which this node has no row from one that has some. An error
 	// wraps [ErrNobodyHas], or says why that has to be waited for.
 	Fetch    func(ctx context.Context, d *Database) error
@@ -125,6 +128,10 @@ func (r *Primary) tellRefused(err error) {
 	if r.unmade(err) {
 		d.Logger.Info("waiting for the application to make its database: it is replicated from its first commit on",
 			"database", d.Name, "path", d.Path)
+		return
+	}
+	if u, ok := errors.AsType[*progress.Undecided](err); ok && !u.Conflict {
+		d.Logger.Info("the database is not replicated yet", "database", d.Name, "path", d.Path, "reason", err)
 		return
 	}
 	// one line for all of them, which a log can hold back
@@ -246,6 +253,9 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 		if err := d.Adopt(ctx, r.Session.Epoch, r.Session.Register); err != nil {
 			return nil, fmt.Errorf("adopt %s: %w", d.Path, err)
 		}
+		if err := d.EndComparison(); err != nil {
+			return nil, err
+		}
 	} else if err := r.newest(ctx); err != nil {
 		return nil, err
 	} else if r.Session.Registered != nil && !r.Session.Registered(d.Name) { // it was adopted by a process that died then
@@ -302,6 +312,11 @@ func (r *Primary) newest(ctx context.Context) error {
 // may.
 func (r *Primary) openFirst(ctx context.Context) error {
 	d := r.Database
+	if r.Session.Compare != nil && d.TXLog.Last(d.Name).IsZero() {
+		if err := r.Session.Compare(ctx, d); err != nil {
+			return err
+		}
+	}
 	if d.Lacking() && !r.Session.Sole() {
 		if err := r.findCopy(ctx); err != nil {
 			return err

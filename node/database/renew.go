@@ -41,7 +41,7 @@ func (d *Database) makeWay(ctx context.Context, err error) error {
 		return err
 	}
 	d.Logger.Warn("a copy can't be opened and is fetched whole", "database", d.Name, "error", err)
-	if err := errors.Join(d.Close(ctx), d.PutAside()); err != nil {
+	if err := errors.Join(d.Close(ctx), d.ReplaceForeign(ctx)); err != nil {
 		return err
 	}
 	return fmt.Errorf("open %s: %w", d.Path, local.ErrAbsent)

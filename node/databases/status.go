@@ -43,6 +43,9 @@ func (s *Set) isClosed(name string) bool {
 	if d == nil {
 		return true
 	}
+	if u := d.Progress.Undecided(); u != nil {
+		return u.Blocking
+	}
 	state := d.Progress.Status(name, d.Path, time.Now()).State
 	return state != api.StatePrimary && state.Replicated()
 }

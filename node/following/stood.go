@@ -2,6 +2,7 @@ package following
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/walstream"
@@ -24,6 +25,9 @@ func (r *Role) AnswerStood(_ context.Context, _ string, body []byte) (any, error
 	var request stoodRequest
 	if err := rpc.Decode(body, &request); err != nil {
 		return nil, err
+	}
+	if r.Shared.TXLog.Last(request.Database).IsZero() { // "nowhere" would make the caller discard an equal file
+		return nil, fmt.Errorf("look up a checksum of %s: this node has not received the database yet", request.Database)
 	}
 	at, err := r.Shared.TXLog.Stood(request.Database, request.Checksum)
 	return stoodAnswer{At: at}, err

@@ -20,26 +20,27 @@ type Progress struct {
 	// Moved is told when readers see something newer; must not block; nil: nobody is told; set before use
 	Moved func()
 
-	mu       sync.Mutex
-	state    api.State
-	err      string
-	uncopied string             // why the copy's WAL can't be copied into its file
-	visible  walstream.Position // what readers here see
-	coming   walstream.Position // what they may see already, if it is newer
-	synced   walstream.TXID     // durable on a majority, as far as known here
-	final    walstream.Position // the same with its epoch, without a checksum: never taken back
-	finals   chan struct{}      // closed and replaced when final grows
-	tip      walstream.Position // the newest position of the primary that was heard of
-	mark     walstream.Position // the tip that, once visible, proves currency as of markAt
-	markAt   time.Time          // when mark was heard of
-	Current  time.Time          // when this node last knew itself to be at the primary's position
-	wal      int64              // bytes
-	kept     int                // commits in quarantine
-	damaged  int                // pages found damaged and not repaired yet
-	copied   api.Progress       // of the seed or repair that goes on; zero: nothing is known
-	advanced chan struct{}      // closed and replaced when visible changes
-	beyond   walstream.TXID     // what the archive was known to hold when its follower last looked
-	beyondAt time.Time          // when readers were first seen to see more than that
+	mu        sync.Mutex
+	state     api.State
+	err       string
+	undecided *Undecided         // the error, if it is one
+	uncopied  string             // why the copy's WAL can't be copied into its file
+	visible   walstream.Position // what readers here see
+	coming    walstream.Position // what they may see already, if it is newer
+	synced    walstream.TXID     // durable on a majority, as far as known here
+	final     walstream.Position // the same with its epoch, without a checksum: never taken back
+	finals    chan struct{}      // closed and replaced when final grows
+	tip       walstream.Position // the newest position of the primary that was heard of
+	mark      walstream.Position // the tip that, once visible, proves currency as of markAt
+	markAt    time.Time          // when mark was heard of
+	Current   time.Time          // when this node last knew itself to be at the primary's position
+	wal       int64              // bytes
+	kept      int                // commits in quarantine
+	damaged   int                // pages found damaged and not repaired yet
+	copied    api.Progress       // of the seed or repair that goes on; zero: nothing is known
+	advanced  chan struct{}      // closed and replaced when visible changes
+	beyond    walstream.TXID     // what the archive was known to hold when its follower last looked
+	beyondAt  time.Time          // when readers were first seen to see more than that
 }
 
 func New() *Progress {
@@ -50,10 +51,16 @@ func New() *Progress {
 var ErrUnmade = errors.New("no application has made it yet")
 
 // Become sets what the database does, and why it does not serve, if so. What is refused with
-// [ErrUnmade] is unmade.
+// [ErrUnmade] is unmade. An [Undecided] error determines the state.
 func (p *Progress) Become(state api.State, err error) {
 	if errors.Is(err, ErrUnmade) {
 		state = api.StateUnmade
+	}
+	undecided, _ := errors.AsType[*Undecided](err)
+	if undecided != nil {
+		if state = api.StateFenced; undecided.Conflict {
+			state = api.StateRefused
+		}
 	}
 	text := ""
 	if err != nil {
@@ -61,7 +68,7 @@ func (p *Progress) Become(state api.State, err error) {
 	}
 	p.mu.Lock()
 	was := p.state
-	p.state, p.err, p.copied = state, text, api.Progress{}
+	p.state, p.err, p.copied, p.undecided = state, text, api.Progress{}, undecided
 	p.mu.Unlock()
 	if was != state && p.Tell != nil {
 		p.Tell(was, state, text)

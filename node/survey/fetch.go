@@ -37,14 +37,7 @@ func (o *Others) FetchFirst(ctx context.Context, d *database.Database, r cluster
 	case 0:
 		return database.ErrNobodyHas
 	case 1:
-		name := o.Cluster.State().Nodes[with[0]].Name
-		if own := o.takingIn(ctx); own != "" {
-			return fmt.Errorf("node %s has a file of %s with rows, and this one has none: it is to be primary once this one has taken in %s",
-				name, d.Name, own)
-		}
-		failed := cmp.Or(o.LeaveTo(ctx, with[0]), ctx.Err())
-		return fmt.Errorf("node %s has a file of %s with rows, and this one has none: it is to be primary: %w", name, d.Name,
-			failed)
+		return o.LeaveToHolder(ctx, d, with[0], false)
 	}
 	var names []string
 	for _, id := range with {
@@ -53,6 +46,24 @@ func (o *Others) FetchFirst(ctx context.Context, d *database.Database, r cluster
 	slices.Sort(names)
 	return fmt.Errorf("nodes %s have files of %s with rows of their own: choose one with lsnode switchover --to %s",
 		strings.Join(names, " and "), d.Name, names[0])
+}
+
+// LeaveToHolder switches over to the node that has the file of a new database, since only a primary adopts a file. It
+// always returns an error, because this node cannot proceed with the database. A sole voter that already serves
+// databases keeps its role, unless the operator has chosen the holder.
+func (o *Others) LeaveToHolder(ctx context.Context, d *database.Database, holder string, chosen bool) error {
+	name := o.Cluster.State().Nodes[holder].Name
+	if own := o.takingIn(ctx); own != "" {
+		return fmt.Errorf("node %s has a file of %s with rows: it becomes primary once this node has adopted %s",
+			name, d.Name, own)
+	}
+	switchover := o.Cluster.Switchover
+	if chosen || len(o.Cluster.State().Databases) == 0 {
+		switchover = o.Cluster.TransferPrimary
+	}
+	failed := cmp.Or(leave(ctx, holder, switchover), ctx.Err())
+	return fmt.Errorf("node %s has a file of %s with rows and must become primary: %w", name, d.Name,
+		failed)
 }
 
 // NobodyHas tells whether this node and all others that answer lack a copy of a database, which its log
@@ -126,9 +137,13 @@ func (o *Others) fetchBegun(ctx context.Context, d *database.Database, r cluster
 // node's term has ended, with ctx, or why the other one can't take over. The switchover waits for
 // the end of whoever calls this, so it is not waited for.
 func (o *Others) LeaveTo(ctx context.Context, node string) error {
+	return leave(ctx, node, o.Cluster.Switchover)
+}
+
+func leave(ctx context.Context, node string, switchover func(context.Context, string) error) error {
 	failed := make(chan error, 1)
 	go func() { // ends by itself within the time of a switchover
-		if err := o.Cluster.Switchover(context.WithoutCancel(ctx), node); err != nil {
+		if err := switchover(context.WithoutCancel(ctx), node); err != nil {
 			failed <- err
 		}
 	}()

@@ -87,6 +87,7 @@ type Database struct {
 	// follower, and while a snapshot begins.
 	content    sync.Mutex
 	opened     *opened               // guarded by content; nil: not open
+	frozen     *frozenFile           // guarded by content; set while a file that is not open is being compared
 	capture    *capture.Capture      // guarded by content; set while primary
 	counted    counted               // guarded by content
 	captureEnd chan struct{}         // guarded by content; closed when that capture ends
@@ -136,6 +137,9 @@ func (d *Database) Open(ctx context.Context, convert bool) (err error) {
 	defer d.content.Unlock()
 	if d.opened != nil {
 		return nil
+	}
+	if err := d.thawLocked(); err != nil {
+		return err
 	}
 	st, err := os.Stat(d.Path)
 	if err == nil && apply.Held(d.Path) {
@@ -344,9 +348,7 @@ func (d *Database) openCopy(ctx context.Context) error {
 		if rerr == nil && rowless && !replace {
 			return d.Replica.Forget(ctx) // there is nothing to keep: it becomes the copy, and whoever reads it sees that
 		}
-		if err = errors.Join(rerr, d.Close(ctx)); err == nil && replace {
-			err = d.closeUsed(ctx)
-		}
+		err = errors.Join(rerr, d.Close(ctx))
 	case d.strange(err):
 		err = nil // whatever is wrong with it
 	case unreadable(err) && d.TXLog.Last(d.Name).IsZero():
@@ -361,7 +363,7 @@ func (d *Database) openCopy(ctx context.Context) error {
 	if !replace {
 		return fmt.Errorf("take %s: %w", d.Path, ErrForeign)
 	}
-	if err := d.PutAside(); err != nil {
+	if err := d.ReplaceForeign(ctx); err != nil {
 		return err
 	}
 	return fmt.Errorf("open %s: %w", d.Path, ErrAbsent)
@@ -409,12 +411,13 @@ func (d *Database) Aside() string {
 
 // PutAside renames the file and what SQLite has beside it, so that it stays a
 // whole database. Its place is held for a copy, which gets its owner, group and mode.
-func (d *Database) PutAside() error {
+func (d *Database) PutAside() error { return d.renameAside(d.newAside()) }
+
+func (d *Database) renameAside(aside string) error {
 	old, err := os.Stat(d.Path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("put the file aside: %w", err)
 	}
-	aside := d.newAside()
 	for _, suffix := range []string{"", "-wal"} {
 		if err := os.Rename(d.Path+suffix, aside+suffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("put the file aside: %w", err)

@@ -168,20 +168,6 @@ func (d *Database) closeRowless(ctx context.Context) (bool, error) {
 	return true, nil
 }
 
-// closeUsed closes a file that is to be put aside to writers if anybody has it open: he would go
-// on with it under its new name, and the cluster never know of that. Who is refused opens the
-// path again.
-func (d *Database) closeUsed(ctx context.Context) error {
-	if used, err := d.used(); err != nil || !used {
-		return err
-	}
-	err := d.Open(ctx, false)
-	if err == nil {
-		err = errors.Join(d.Replica.Fence(ctx), d.Close(ctx))
-	}
-	return err
-}
-
 // used tells whether an application has the file open. This node has not.
 func (d *Database) used() (bool, error) {
 	if d.Embedded { // closing any descriptor of it would end the application's locks
@@ -235,15 +221,18 @@ func (d *Database) Missing() bool {
 func (d *Database) Unadopted(ctx context.Context) bool {
 	d.content.Lock()
 	defer d.content.Unlock()
-	if !d.TXLog.Last(d.Name).IsZero() || d.Missing() {
+	if frozen := d.frozenLocked(); !d.TXLog.Last(d.Name).IsZero() || d.Missing() {
 		return false
+	} else if frozen {
+		return true
 	}
 	file := d.File
 	if file == nil {
 		var err error
 		file, err = sqlitedb.Open(ctx, d.Path, sqlitedb.Options{Shared: d.Embedded})
 		if err != nil {
-			return sqlitedb.Refused(err) == sqlitedb.NotWAL && !sqlitedb.Rowless(d.Path)
+			reason := sqlitedb.Refused(err) // a file that an application has locked may have rows
+			return reason == sqlitedb.Exclusive || reason == sqlitedb.NotWAL && !sqlitedb.Rowless(d.Path)
 		}
 		defer file.Close() // nothing was written
 	}

@@ -6,17 +6,22 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/apply"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Recognise takes the file at the copy's place for the cluster's where this node knows nothing of
-// it, since its data dir was lost or emptied. It has to be a copy by its mark, so that nobody writes to
-// it, and the cluster to have had just its content: stood tells where, zero if it had not. Then
-// nothing is lost by bringing it up from there. Any other file is left as it is.
-func (d *Database) Recognise(ctx context.Context,
-	stood func(context.Context, walstream.Checksum) (walstream.Position, error)) (known bool, err error) {
+// Recognise makes a file that this node has no record of the replica, if the cluster's database once had exactly its
+// content: stood returns that position. Nothing is lost by catching up from there. Such a file is a replica whose data
+// directory was lost, or an ordinary file that was copied to several hosts. Any other file is left unchanged.
+func (d *Database) Recognise(ctx context.Context, stood Stood) (known bool, err error) {
 	if !d.TXLog.Last(d.Name).IsZero() {
 		return false, nil
+	}
+	if ordinary, _ := apply.Ordinary(ctx, d.Path, d.Embedded); ordinary {
+		if known, _, err = d.recogniseOrdinary(ctx, stood); !known {
+			err = errors.Join(err, d.Thaw())
+		}
+		return known, err
 	}
 	if err := d.Open(ctx, false); err != nil {
 		return false, err
@@ -32,12 +37,17 @@ func (d *Database) Recognise(ctx context.Context,
 	if err != nil || at.IsZero() {
 		return false, err
 	}
-	base := walstream.Header{Database: d.Name, Kind: walstream.KindBase, PageSize: d.File.PageSize(),
-		PageCount: d.Table.PageCount(), Time: time.Now(), Post: at}
+	return true, d.beginLogAt(ctx, at, d.File.PageSize(), d.Table.PageCount())
+}
+
+// beginLogAt durably starts the log at the position of a recognised file.
+func (d *Database) beginLogAt(ctx context.Context, at walstream.Position, pageSize, pageCount uint32) error {
+	base := walstream.Header{Database: d.Name, Kind: walstream.KindBase, PageSize: pageSize, PageCount: pageCount,
+		Time: time.Now(), Post: at}
 	if err := d.TXLog.Base(&base); err != nil {
-		return false, err
+		return err
 	}
-	d.Logger.Info("the copy that lies here is an earlier state of the database: it is brought up from there",
+	d.Logger.Info("the existing file matches the cluster's database and becomes the replica",
 		"database", d.Name, "path", d.Path, "position", at)
-	return true, d.TXLog.Sync(ctx)
+	return d.TXLog.Sync(ctx)
 }

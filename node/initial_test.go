@@ -1,0 +1,165 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/nodetest"
+)
+
+// founders are hosts that bootstrap a cluster together.
+type founders struct {
+	t       *testing.T
+	configs []Config
+	nodes   []*Running
+}
+
+// startFounders starts one host for each row. Each has a copy of the same file, to which a row other than 1 is added.
+func startFounders(t *testing.T, rows ...int) *founders {
+	f, dir := &founders{t: t, nodes: make([]*Running, len(rows))}, t.TempDir()
+	original := filepath.Join(dir, "app.db")
+	nodetest.SQLite(t, original, "CREATE TABLE t(a); INSERT INTO t VALUES(1)")
+	var peers []string
+	for range rows {
+		peers = append(peers, freeAddress(t))
+	}
+	for i, row := range rows {
+		name := fmt.Sprint("n", i)
+		path := filepath.Join(dir, name, "app.db")
+		nodetest.Must(t, os.Mkdir(filepath.Dir(path), 0o755))
+		if nodetest.Run(t, "cp", original, path); row != 1 {
+			nodetest.SQLite(t, path, fmt.Sprintf("INSERT INTO t VALUES(%d)", row))
+		}
+		f.configs = append(f.configs, Config{Name: name, DataDir: filepath.Join(dir, name, "data"), Listen: peers[i],
+			HTTP: "127.0.0.1:0", Databases: []Database{{Path: path}}, Peers: peers, Expect: len(rows),
+			Token: "lsn1-" + strings.Repeat("a", 52), Guard: []string{}, AuditInterval: -1,
+			Logger: slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelError}))})
+	}
+	var starting sync.WaitGroup
+	for i := range rows {
+		starting.Go(func() { f.start(i) })
+	}
+	starting.Wait()
+	t.Cleanup(func() {
+		var stopping sync.WaitGroup
+		for i := range rows {
+			stopping.Go(func() { f.stop(i) })
+		}
+		stopping.Wait()
+	})
+	if t.Failed() {
+		t.FailNow()
+	}
+	return f
+}
+
+func (f *founders) start(i int) {
+	var err error
+	if f.nodes[i], err = Start(context.WithoutCancel(f.t.Context()), f.configs[i]); err != nil {
+		f.t.Error(err)
+	}
+}
+
+func (f *founders) stop(i int) {
+	if f.nodes[i] != nil {
+		_ = f.nodes[i].Stop() // the last nodes cannot hand over
+		f.nodes[i] = nil
+	}
+}
+
+func (f *founders) path(i int) string { return f.configs[i].Databases[0].Path }
+
+// await waits until the database's status satisfies a condition on every running host.
+func (f *founders) await(what string, is func(api.Database) bool) {
+	f.t.Helper()
+	end := time.Now().Add(nodetest.Soon)
+	for _, n := range slices.DeleteFunc(slices.Clone(f.nodes), func(n *Running) bool { return n == nil }) {
+		for !slices.ContainsFunc(n.Status(f.t.Context()).Databases, is) {
+			if time.Sleep(20 * time.Millisecond); time.Now().After(end) {
+				f.t.Fatalf("%s: %+v", what, n.Status(f.t.Context()))
+			}
+		}
+	}
+}
+
+// awaitConflict waits until every host offers the choice, and checks that none accepts writes.
+func (f *founders) awaitConflict() {
+	f.t.Helper()
+	f.await("the choice", func(d api.Database) bool {
+		return strings.Count(d.Error, "lsnode switchover --to n") == len(f.nodes) && strings.Contains(d.Error, "8192 bytes")
+	})
+	for i, n := range f.nodes {
+		said, _ := exec.Command("sqlite3", f.path(i), "INSERT INTO t VALUES(9)").CombinedOutput()
+		if role := n.Status(f.t.Context()).Role; role == api.RolePrimary || !strings.Contains(string(said), "locked") {
+			f.t.Errorf("n%d is %s, and a write there says %q", i, role, said)
+		}
+	}
+}
+
+// choose switches over to a host, and checks that all hosts then have its rows and how many files were renamed.
+func (f *founders) choose(i int, rows string, renamed int) {
+	f.t.Helper()
+	client, err := api.LocalClient(f.configs[0].DataDir)
+	nodetest.Must(f.t, err)
+	client.Token = f.configs[0].Token
+	_, err = client.Switchover(f.t.Context(), f.configs[i].Name, nodetest.Soon)
+	nodetest.Must(f.t, err)
+	f.wantEverywhere(rows, renamed)
+}
+
+func (f *founders) wantEverywhere(rows string, renamed int) {
+	f.t.Helper()
+	f.await("replication", func(d api.Database) bool { return d.State.Served() && d.Quarantined == 0 })
+	for i := range f.nodes {
+		nodetest.WantRows(f.t, f.path(i), rows)
+		aside, err := filepath.Glob(f.path(i) + ".replaced-*[0-9]")
+		nodetest.Must(f.t, err)
+		renamed -= len(aside)
+	}
+	if renamed != 0 {
+		f.t.Errorf("%d files too few were renamed", renamed)
+	}
+}
+
+func TestBootstrapWithEqualFiles(t *testing.T) {
+	t.Parallel()
+	startFounders(t, 1, 1, 1).wantEverywhere("1", 0)
+}
+
+// The two old files do not win while the host with the current file is down, not even after a restart.
+func TestBootstrapWithDifferentFiles(t *testing.T) {
+	t.Parallel()
+	f := startFounders(t, 1, 1, 2)
+	f.awaitConflict()
+	f.stop(2)
+	f.stop(1)
+	f.start(1)
+	f.await("the absent host", func(d api.Database) bool { return strings.Contains(d.Error, "node n2: ") })
+	f.start(2)
+	f.awaitConflict()
+	f.choose(2, "1 2", 2)
+}
+
+// The choice works for the host that is primary already, and for the other one of two.
+func TestBootstrapChoiceOfTwo(t *testing.T) {
+	t.Parallel()
+	for _, primary := range []bool{true, false} {
+		f := startFounders(t, 2, 3)
+		f.awaitConflict()
+		i := 0
+		if (f.nodes[1].Status(t.Context()).Primary == "n1") == primary {
+			i = 1
+		}
+		f.choose(i, fmt.Sprint("1 ", i+2), 1)
+	}
+}
