@@ -12,6 +12,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/changes"
 	"github.com/lsnode/lsnode/node/database"
 	"github.com/lsnode/lsnode/node/drill"
 	"github.com/lsnode/lsnode/node/rollback"
@@ -35,6 +36,7 @@ func (n *Node) Status(context.Context) api.Status {
 			Version: n.cluster.Version(m.ID),
 		})
 	}
+	status.Timing = changes.Timing(n.cluster.Timing(), s)
 	status.Newer = status.NewerThan(n.cfg.Version)
 	if err := n.shared.Clock.Doubt(); err != nil {
 		status.Clock = err.Error()

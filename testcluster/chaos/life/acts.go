@@ -35,6 +35,8 @@ var acts = []act{
 		do: (*life).killAll},
 	{name: "stall", does: "a node stands still for a while",
 		do: (*life).stall},
+	{name: "raise-timing", does: "the primary's host stalls for longer than the lease, until the timing level rises",
+		do: (*life).raiseTiming, can: canRaiseTiming},
 	{name: "readdress", does: "a host comes up at another address",
 		do: (*life).readdress},
 	{name: "away", does: "a node stays away while other things happen",

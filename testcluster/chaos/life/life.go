@@ -1,7 +1,6 @@
 package life
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,7 +30,7 @@ type Options struct {
 	Binary string       // the lsnode program
 	Apps   app.Launcher // how applications are started
 	Dir    string       // where files go; must be there
-	Timing string       // of the nodes: lan, wan; lan
+	Timing string       // --timing of the nodes; empty: none, which is auto
 	Keep   bool         // keep the files of all lives; those of lives that end with a fault are kept anyway
 	Tell   func(string) // is called with each act, once it is checked, and how long both took; nil: nobody
 }
@@ -160,7 +159,10 @@ func (l *life) begin(ctx context.Context) (err error) {
 	if err := l.configure("info"); err != nil {
 		return err
 	}
-	args := []string{"--config", l.config(), "--timing", cmp.Or(l.opts.Timing, "lan")}
+	args := []string{"--config", l.config()}
+	if l.opts.Timing != "" {
+		args = append(args, "--timing", l.opts.Timing)
+	}
 	if l.setting == archived {
 		if err := os.Mkdir(l.archive(), 0o755); err != nil {
 			return err

@@ -42,7 +42,7 @@ func run(ctx context.Context) error {
 	text := flag.String("life", "", "the one life to live, as a fault prints it: SETTING:ACT.N,ACT.N…")
 	only := flag.String("only", "", "names of acts to choose from, with commas between; empty: the selection")
 	dir := flag.String("dir", "", "where files go; default a new directory")
-	timing := flag.String("timing", "lan", "--timing of the nodes; wan on a crowded machine")
+	timing := flag.String("timing", "", "--timing of the nodes; empty: auto, which the act raise-timing needs")
 	keep := flag.Bool("keep", false, "keep the files of all lives")
 	quiet := flag.Bool("quiet", false, "print no single acts")
 	flag.Parse()

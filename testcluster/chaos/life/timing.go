@@ -1,0 +1,135 @@
+package life
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/testcluster"
+)
+
+// maxStalls is how many stalls of the primary's host may be needed to raise the timing level.
+const maxStalls = 4
+
+// canRaiseTiming reports whether the nodes adapt their timing, and whether any primary can be replaced. All members
+// must be running, because the level changes only after each has confirmed that it supports levels.
+func canRaiseTiming(l *life) bool {
+	return l.opts.Timing == "" && spare(l)
+}
+
+// raiseTiming stalls the primary's host for longer than the lease until the cluster raises its timing level. It then
+// checks that every node reports the longer lease and has the change in its history. If the level is already the
+// highest, it is lowered first.
+func (l *life) raiseTiming(ctx context.Context) error {
+	before, err := l.timing(ctx)
+	if err != nil {
+		return err
+	}
+	if before.Level == "wan" {
+		if before, err = l.resetTiming(ctx); err != nil {
+			return fmt.Errorf("lower the timing level: %w", err)
+		}
+	}
+	for range maxStalls {
+		if err := l.stallPrimary(ctx, time.Duration(before.LeaseMS)*time.Millisecond); err != nil {
+			return err
+		}
+		if _, err := l.whole(ctx); err != nil {
+			return err
+		}
+		now, err := l.timing(ctx)
+		if err != nil {
+			return err
+		}
+		if now.LeaseMS > before.LeaseMS {
+			return l.checkTiming(ctx, now)
+		}
+	}
+	return fmt.Errorf("the timing level is still %s after %d stalls of the primary", before.Level, maxStalls)
+}
+
+// resetTiming returns the cluster to the lowest level without waiting for the quiet period: a voter restarts with
+// --timing lan, which fixes that level, and then without the setting. It returns the timing after that.
+func (l *life) resetTiming(ctx context.Context) (now api.Timing, err error) {
+	primary, err := l.WaitPrimary(ctx)
+	if err != nil {
+		return now, err
+	}
+	n := l.other(primary)
+	for _, setting := range [][]string{{"--timing", "lan"}, nil} {
+		if err := n.Terminate(stopLimit); err != nil {
+			return now, err
+		}
+		n.Args = slices.Concat(l.Args, setting)
+		if err := l.start(n); err != nil {
+			return now, err
+		}
+		fixed := setting != nil
+		now, err = awaitTiming(ctx, primary, func(t api.Timing) bool { return t.Fixed == fixed })
+		if err != nil {
+			return now, err
+		}
+	}
+	return now, nil
+}
+
+// timing returns the timing in force on the primary.
+func (l *life) timing(ctx context.Context) (api.Timing, error) {
+	primary, err := l.WaitPrimary(ctx)
+	if err != nil {
+		return api.Timing{}, err
+	}
+	return awaitTiming(ctx, primary, func(api.Timing) bool { return true })
+}
+
+// awaitTiming polls a node until it reports a timing that satisfies ok.
+func awaitTiming(ctx context.Context, n *testcluster.Node, ok func(api.Timing) bool) (api.Timing, error) {
+	for {
+		s, err := client(n).Status(ctx)
+		if err == nil && s.Timing != nil && ok(*s.Timing) {
+			return *s.Timing, nil
+		}
+		select {
+		case <-ctx.Done():
+			return api.Timing{}, fmt.Errorf("wait for the timing of %s, which is %+v: %w", n, s.Timing,
+				errors.Join(err, ctx.Err()))
+		case <-time.After(poll):
+		}
+	}
+}
+
+// stallPrimary suspends the primary, its guard and its application for one to two leases, as a hypervisor would.
+func (l *life) stallPrimary(ctx context.Context, lease time.Duration) error {
+	n, err := l.WaitPrimary(ctx)
+	if err != nil {
+		return err
+	}
+	l.writers[n].Pause()
+	defer l.writers[n].Resume()
+	if err := errors.Join(n.SignalGuards(syscall.SIGSTOP), n.Stop()); err != nil {
+		return err
+	}
+	time.Sleep(lease + time.Duration(l.rng.Int64N(int64(lease))))
+	return errors.Join(n.SignalGuards(syscall.SIGCONT), n.Cont())
+}
+
+// checkTiming waits until every node uses at least a timing's lease, and checks that its history explains the level.
+func (l *life) checkTiming(ctx context.Context, want api.Timing) error {
+	for _, n := range l.Nodes {
+		if _, err := awaitTiming(ctx, n, func(t api.Timing) bool { return t.LeaseMS >= want.LeaseMS }); err != nil {
+			return err
+		}
+		h, err := client(n).History(ctx)
+		if err != nil {
+			return err
+		}
+		if !slices.ContainsFunc(h.Timing, func(c api.TimingChange) bool { return c.Level == want.Level && c.Reason != "" }) {
+			return fmt.Errorf("the history of %s has no change to timing %s: %+v", n, want.Level, h.Timing)
+		}
+	}
+	return nil
+}
