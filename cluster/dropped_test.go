@@ -50,7 +50,7 @@ func (n *node) recover() {
 func rejoin(w *world, recovered *node, old []*node) {
 	w.t.Helper()
 	for _, n := range old {
-		w.eventually(n.name+" learns that it was dropped", func() bool { return errors.Is(n.c.Removal(), cluster.ErrDropped) })
+		w.eventually(n.name+" is dropped", func() bool { return errors.Is(n.c.Removal(), cluster.ErrDropped) })
 	}
 	for _, n := range old {
 		n.end()
