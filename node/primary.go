@@ -58,7 +58,10 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 			if _, promoted := r.Start[db]; promoted || n.shared.TXLog.Last(db).Epoch == walstream.Epoch(r.Epoch) {
 				return nil
 			}
-			return n.others.NobodyIsAhead(ctx, db)
+			if err := n.others.NobodyIsAhead(ctx, db); err != nil {
+				return err
+			}
+			return n.cluster.ResumeDatabase(ctx, db, r.Epoch, n.shared.TXLog.Last(db))
 		},
 		Sole:     n.cluster.SoleVoter,
 		Compare:  n.compareFiles,

@@ -1,0 +1,54 @@
+package node
+
+import (
+	"context"
+	"log/slog"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/nodetest"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+// A database that is registered again in a later term continues its line, so that a replica which still ends in the
+// first term has not diverged once a third term has started.
+func TestRegisteredAgainContinuesLine(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	dir := t.TempDir()
+	path := filepath.Join(dir, "app.db")
+	nodetest.Table(t, path)
+	term := func(do func(n *Node)) {
+		r, err := Start(ctx, Config{
+			Name: "n1", DataDir: filepath.Join(dir, "n1"), Listen: freeAddress(t), HTTP: "127.0.0.1:0",
+			Databases: []Database{{Path: path}}, Guard: []string{}, AuditInterval: -1, Logger: slog.New(slog.DiscardHandler),
+		})
+		nodetest.Must(t, err)
+		defer func() { nodetest.Must(t, r.Stop()) }()
+		for role := api.Role(""); role != api.RolePrimary; {
+			select {
+			case change := <-r.Changes():
+				role = change.Role
+			case <-ctx.Done():
+				t.Fatal("the node has not become primary")
+			}
+		}
+		do(r.node.Load())
+	}
+	var first walstream.Position
+	term(func(n *Node) {
+		_, err := n.Sync(ctx, "app")
+		nodetest.Must(t, err)
+		first = n.shared.TXLog.Last("app")
+		nodetest.Must(t, n.Unregister(ctx, "app"))
+	})
+	term(func(n *Node) { nodetest.Must(t, n.Register(ctx, "app", path)) })
+	term(func(n *Node) {
+		if line := n.cluster.State().Line(); first.IsZero() || !line.OnLine("app", first) {
+			t.Errorf("%s is not on the line %+v", first, line)
+		}
+	})
+}
