@@ -6,12 +6,15 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/ownership"
 )
 
 // Status describes all databases of this node.
 func (s *Set) Status(now time.Time) (all []api.Database) {
+	advisor := ownership.New(s.Config.DataDir)
 	for _, d := range s.All() {
 		one := d.Progress.Status(d.Name, d.Path, now)
+		one.Error = advisor.ExplainDatabase(one.Error, d.Path, d.Dir)
 		if h, ok := s.Shared.TXLog.LastHeader(d.Name); ok {
 			one.SizeBytes = int64(h.PageCount) * int64(h.PageSize)
 		}

@@ -239,7 +239,7 @@ func (p *Progress) Status(name, path string, now time.Time) api.Database {
 	}
 	if p.state != api.StatePrimary {
 		d.LagTXIDs = walstream.CommitsBetween(p.visible, p.tip)
-		if !p.Current.IsZero() {
+		if d.LagUnknown = p.Current.IsZero(); !d.LagUnknown {
 			d.LagMS = float64(p.agoLocked(now).Microseconds()) / 1000
 		}
 	}

@@ -16,13 +16,13 @@ func TestLag(t *testing.T) {
 	start := time.Now()
 	second := func(n int) time.Time { return start.Add(time.Duration(n) * time.Second) }
 	p.Become(api.StateStreaming, nil)
-	if _, known := p.lag(second(0)); known {
+	if _, known := p.lag(second(0)); known || !p.Status("app", "", second(0)).LagUnknown {
 		t.Error("current before anything was heard")
 	}
 	check := func(when string, now time.Time, want time.Duration, txids uint64) {
 		t.Helper()
 		got, known := p.lag(now)
-		if s := p.Status("app", "", now); !known || got != want || s.LagTXIDs != txids || s.LagMS != float64(want.Milliseconds()) {
+		if s := p.Status("app", "", now); !known || s.LagUnknown || got != want || s.LagTXIDs != txids || s.LagMS != float64(want.Milliseconds()) {
 			t.Errorf("%s: lag %s and %d commits (status %v ms), want %s and %d", when, got, s.LagTXIDs, s.LagMS, want, txids)
 		}
 	}
@@ -94,7 +94,7 @@ func TestProgressStatus(t *testing.T) {
 	p.SetWAL(4152)
 	p.SetQuarantined(3)
 	want := api.Database{
-		Name: "app", Path: "/p", State: api.StateRefused, Error: "why", Epoch: 2, TXID: "000000000000001f",
+		Name: "app", Path: "/p", State: api.StateRefused, Error: "why", LagUnknown: true, Epoch: 2, TXID: "000000000000001f",
 		Checksum: nodetest.At(2, 0x1f).Checksum.String(), Bookmark: nodetest.At(2, 0x1f).Bookmark(), SyncedTXID: "000000000000001e", WALBytes: 4152, Quarantined: 3,
 	}
 	if got := p.Status("app", "/p", time.Now()); got != want {
