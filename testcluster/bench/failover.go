@@ -119,7 +119,8 @@ type failure struct {
 }
 
 func (b *bench) failovers(ctx context.Context, f failure) error {
-	g, err := b.group(ctx, testcluster.Options{Namespace: f.namespace}, "cluster")
+	// Automatic timing would rise after the first host returns. Each run is to measure a quiet cluster.
+	g, err := b.group(ctx, testcluster.Options{Namespace: f.namespace, Args: []string{"--timing", "lan"}}, "cluster")
 	if err != nil {
 		return err
 	}
