@@ -51,7 +51,7 @@ type Config struct {
 	Peers []string
 	// Resolver looks up names among peers. Default [net.DefaultResolver].
 	Resolver discover.Resolver
-	// Timing is fixed, or adapts if it is [TimingAuto]. Default [TimingLAN].
+	// Timing is fixed, or adapts if it is [TimingAuto], which is the default.
 	Timing Timing
 	// TimingQuiet is how long no renewal must be slow before automatic timing falls by one level. Default 30 minutes.
 	TimingQuiet time.Duration
@@ -108,7 +108,7 @@ var namePattern = regexp.MustCompile(`^[A-Za-z0-9._-]{1,64}$`)
 
 func (c Config) withDefaults() Config {
 	c.Listen = cmp.Or(c.Listen, "0.0.0.0:7400")
-	c.Timing = cmp.Or(c.Timing, TimingLAN())
+	c.Timing = cmp.Or(c.Timing, TimingAuto())
 	c.TimingQuiet = cmp.Or(c.TimingQuiet, 30*time.Minute)
 	if c.Resolver == nil {
 		c.Resolver = net.DefaultResolver
