@@ -42,7 +42,7 @@ var allowed = []struct {
 	{"cluster/founding", above("cluster/member")},
 	{"cluster/succession", above("cluster/member", "cluster/founding")},
 	{"cluster/reconfig", above("cluster/member", "cluster/promise")},
-	{"cluster/joining", above("cluster/member", "cluster/founding", "cluster/reconfig", "cluster/rotation")},
+	{"cluster/joining", above("cluster/member", "cluster/founding", "cluster/reconfig", "cluster/rotation", "cluster/recovery")},
 	{"cluster", []string{"cluster", "walstream itself", "walstream/durable"}}, // positions, and files that last
 	{"archive", []string{"archive", "walstream"}},
 	{"walstream/sqlitefile", nil},
