@@ -24,8 +24,8 @@ import (
 //
 // Against lsnode a client commits to the database and then syncs it; all share one
 // connection to each, as the threads of an application do; or each has a connection to the
-// database that has loaded lsnode.so, and just commits. Against rqlite, or what speaks its
-// API, a client sends the insert.
+// database that has loaded lsnode.so, and just commits. Against rqlite a client
+// sends the insert.
 func runRequests(ctx context.Context, r *run) error {
 	switch r.client {
 	case "rqlite":

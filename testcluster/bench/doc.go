@@ -43,7 +43,7 @@
 // because of commits, half a minute, five minutes and an hour after them, is part of
 // what these cost, and comes once.
 //
-// Without -rqlited, three processes of package standin take rqlite's place and
-// are named so. Litestream and the S3 server are built from the modules below
+// The comparison with rqlite needs an rqlited binary, and is skipped without
+// -rqlited. Litestream and the S3 server are built from the modules below
 // tools. Timings are measured here and never asserted in tests.
 package main

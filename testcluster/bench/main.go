@@ -15,7 +15,6 @@ import (
 
 	"github.com/lsnode/lsnode/testcluster"
 	"github.com/lsnode/lsnode/testcluster/app"
-	"github.com/lsnode/lsnode/testcluster/bench/standin"
 )
 
 func main() {
@@ -43,13 +42,6 @@ func begin(ctx context.Context) error {
 			return fmt.Errorf("read configuration of the stand-in: %w", err)
 		}
 		return n.run(ctx)
-	}
-	if text := os.Getenv(standinEnv); text != "" {
-		var cfg standin.Config
-		if err := json.Unmarshal([]byte(text), &cfg); err != nil {
-			return fmt.Errorf("read configuration of the stand-in: %w", err)
-		}
-		return standin.Run(ctx, cfg)
 	}
 	s, err := parseSettings(os.Args[1:])
 	if errors.Is(err, flag.ErrHelp) {
@@ -104,7 +96,7 @@ func parseSettings(args []string) (settings, error) {
 	f.BoolVar(&s.Quick, "quick", false, "see that all works: few short rounds, small sizes")
 	f.BoolVar(&s.Long, "long", false, "also what takes long: 5,000 databases, 4 GB")
 	f.StringVar(&s.Args, "args", "", "more flags for every lsnode, separated by blanks")
-	f.StringVar(&s.Rqlited, "rqlited", "", "the rqlited program; without it a stand-in is measured")
+	f.StringVar(&s.Rqlited, "rqlited", "", "path of the rqlited binary; without it the comparison with rqlite is skipped")
 	f.StringVar(&s.Litestream, "litestream", "", "the litestream program; without it one is built")
 	f.StringVar(&s.S3Server, "s3", "", "the versitygw program; without it one is built")
 	f.StringVar(&s.Dir, "dir", "", "where everything goes; without it a temporary directory")

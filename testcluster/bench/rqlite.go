@@ -2,24 +2,16 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strings"
-
-	"github.com/lsnode/lsnode/testcluster/bench/standin"
 )
 
-// standinEnv holds the configuration of a node of the stand-in, as JSON.
-const standinEnv = "LSNODE_BENCH_STANDIN"
-
-// rqlite is three nodes of rqlite, or of its stand-in.
+// rqlite is a cluster of three rqlited processes.
 type rqlite struct {
-	name  string // for the figures
 	url   string // of the leader
 	nodes []*server
 }
@@ -30,21 +22,14 @@ func (b *bench) startRqlite(ctx context.Context) (*rqlite, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &rqlite{name: "stand-in for rqlite (hashicorp/raft, raft-boltdb, SQLite)"}
-	start := b.startStandin
-	if b.Rqlited != "" {
-		r.name, start = "rqlite", b.startRqlited
-	}
+	r := &rqlite{}
 	for i := range 3 {
-		s, err := start(i, addresses)
+		s, err := b.startRqlited(i, addresses)
 		if err != nil {
 			r.stop()
 			return nil, err
 		}
 		r.nodes = append(r.nodes, s)
-		if b.Rqlited == "" {
-			continue
-		}
 		// The others join the first one; before that it would lead without them.
 		err = s.until(ctx, "a node of rqlite", func() bool {
 			_, ok := answer(http.Get("http://" + addresses[i] + "/readyz"))
@@ -70,7 +55,7 @@ func (r *rqlite) stop() {
 
 // findLeader waits until one node takes writes.
 func (r *rqlite) findLeader(ctx context.Context, addresses []string) error {
-	return r.nodes[0].until(ctx, "a leader of "+r.name, func() bool {
+	return r.nodes[0].until(ctx, "a leader of rqlite", func() bool {
 		for _, address := range addresses {
 			body := strings.NewReader(`[["CREATE TABLE IF NOT EXISTS load(id INTEGER PRIMARY KEY, payload BLOB)"]]`)
 			text, ok := answer(http.Post("http://"+address+"/db/execute", "application/json", body))
@@ -91,23 +76,6 @@ func answer(res *http.Response, err error) (text string, ok bool) {
 	defer res.Body.Close()
 	body, err := io.ReadAll(res.Body)
 	return string(body), err == nil && res.StatusCode == http.StatusOK
-}
-
-func (b *bench) startStandin(i int, addresses []string) (*server, error) {
-	cfg := standin.Config{ID: fmt.Sprint(i + 1), Dir: b.place(fmt.Sprint("standin-", i+1)), HTTP: addresses[i],
-		Raft: addresses[3+i]}
-	if i == 0 {
-		cfg.Members = map[string]string{"1": addresses[3], "2": addresses[4], "3": addresses[5]}
-	}
-	text, err := json.Marshal(cfg)
-	if err != nil {
-		return nil, fmt.Errorf("configure stand-in: %w", err)
-	}
-	self, err := os.Executable()
-	if err != nil {
-		return nil, fmt.Errorf("find this program: %w", err)
-	}
-	return b.serve(fmt.Sprint("standin-", i+1), []string{standinEnv + "=" + string(text)}, self)
 }
 
 func (b *bench) startRqlited(i int, addresses []string) (*server, error) {
