@@ -29,6 +29,7 @@ import (
 const roleName = "LSNODE_GUARD_TEST"
 
 func TestMain(m *testing.M) {
+	runBenchmarkProcess()
 	switch {
 	case len(os.Args) > 2 && os.Args[1] == "be-guard":
 		if err := Watch(os.Args[2], slog.New(slog.NewTextHandler(os.Stderr, nil))); err != nil {
@@ -162,7 +163,7 @@ func (n *testNode) obey(in io.Reader) error {
 
 // scene is a database, a node and its guard, all real processes.
 type scene struct {
-	t     *testing.T
+	t     testing.TB
 	dir   string
 	path  string
 	node  *exec.Cmd

@@ -22,7 +22,6 @@
 //	reads       reads a second on a follower ÷ of a plain database under as many commits
 //	vanish      from the primary's host being cut off to the first commit elsewhere (needs root)
 //	kill        the same from SIGKILL of the primary's lsnode, whose guard lives
-//	fence       when a guard has closed databases to writers, beside -busy busy processes
 //	switchover  between two successful writes
 //	two         two hosts and a store that votes: failover, syncs, requests to it
 //	seed        a new node ÷ copying the file over one TLS connection

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -27,21 +26,10 @@ func main() {
 	}
 }
 
-// begin is what this process is for: an application, a node of the stand-in, or
-// the benchmark itself.
+// begin runs an application if this process was started as one, and otherwise the benchmark.
 func begin(ctx context.Context) error {
 	if os.Getenv(app.EnvName) != "" {
 		os.Exit(app.Main(os.Args[1:], os.Stdout, os.Stderr))
-	}
-	if os.Getenv(busyEnv) != "" {
-		beBusy()
-	}
-	if text := os.Getenv(guardedEnv); text != "" {
-		var n guardedNode
-		if err := json.Unmarshal([]byte(text), &n); err != nil {
-			return fmt.Errorf("read configuration of the stand-in: %w", err)
-		}
-		return n.run(ctx)
 	}
 	s, err := parseSettings(os.Args[1:])
 	if errors.Is(err, flag.ErrHelp) {
@@ -59,8 +47,6 @@ type settings struct {
 	Rounds     int           `json:"rounds"`
 	Runs       int           `json:"runs"`      // of each kind of failover
 	Handovers  int           `json:"handovers"` // switchovers
-	Busy       int           `json:"busy"`      // processes beside a guard
-	GuardBy    string        `json:"guard_by,omitempty"`
 	Time       time.Duration `json:"time"`      // of one measurement
 	Span       time.Duration `json:"span"`      // for which requests are counted, with and without load
 	SizeMB     int64         `json:"size_mb"`   // of a large database
@@ -85,9 +71,6 @@ func parseSettings(args []string) (settings, error) {
 	f.IntVar(&s.Rounds, "rounds", 5, "interleaved rounds")
 	f.IntVar(&s.Runs, "runs", 100, "runs of each kind of failover")
 	f.IntVar(&s.Handovers, "handovers", 50, "switchovers")
-	f.IntVar(&s.Busy, "busy", 16, "busy processes beside a guard")
-	f.StringVar(&s.GuardBy, "guard-by", "",
-		"program and flags that start the guard of part fence, as setpriv does that takes rights away")
 	f.DurationVar(&s.Time, "time", 4*time.Second, "length of one measurement")
 	f.DurationVar(&s.Span, "span", 10*time.Minute, "for how long requests are counted, once idle and once under load")
 	f.Int64Var(&s.SizeMB, "mb", 1024, "size of a large database")
@@ -109,7 +92,7 @@ func parseSettings(args []string) (settings, error) {
 	var defaults map[string]string
 	switch {
 	case s.Quick:
-		defaults = map[string]string{"rounds": "1", "runs": "2", "handovers": "2", "busy": "2", "time": "1s", "span": "20s",
+		defaults = map[string]string{"rounds": "1", "runs": "2", "handovers": "2", "time": "1s", "span": "20s",
 			"mb": "32", "databases": "20", "followers": "4"}
 	case s.Long:
 		defaults = map[string]string{"databases": "5000", "mb": "4096"}

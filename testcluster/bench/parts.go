@@ -36,8 +36,6 @@ var parts = []part{
 		(*bench).vanish},
 	{"kill", "from SIGKILL of the primary's lsnode, whose guard lives, to the first commit on another node",
 		(*bench).kill},
-	{"fence", "when a guard closes databases to writers on a busy machine, after its node was stopped or killed",
-		(*bench).fence},
 	{"switchover", "between the last commit on the old primary and the first on the new one", (*bench).switchover},
 	{"two", "failover, syncs and requests of two hosts and an archive that votes, by how long its store takes to answer",
 		(*bench).two},

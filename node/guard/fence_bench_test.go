@@ -1,0 +1,231 @@
+package guard
+
+import (
+	"bufio"
+	"context"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/testcluster/app"
+	"github.com/lsnode/lsnode/walstream/sqlitefile"
+)
+
+var (
+	busyProcesses = flag.Int("busy", 16, "BenchmarkFence: number of processes that compete for the CPU")
+	guardBy       = flag.String("guard-by", "", "BenchmarkFence: command that starts the guard, such as setpriv with flags")
+)
+
+// fencedDatabases is the number of databases that the benchmark's guard has to lock.
+const fencedDatabases = 3
+
+// BenchmarkFence measures how soon the guard locks writers out of the last database, while applications write at
+// full speed on a busy machine. The node is a process that only renews its lease, so that the benchmark can read the
+// exact end of the lease from the shared page.
+//
+// After SIGSTOP the delay counts from the end of the lease. It is negative if the guard was early, and must stay
+// below the timing's margin. After SIGKILL it counts from the signal, and should stay below five times the margin.
+func BenchmarkFence(b *testing.B) {
+	for range *busyProcesses {
+		cmd := benchmarkProcess("be-busy")
+		if err := cmd.Start(); err != nil {
+			b.Fatal(err)
+		}
+		b.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
+	}
+	for _, sig := range []syscall.Signal{syscall.SIGSTOP, syscall.SIGKILL} {
+		b.Run(unix.SignalName(sig), func(b *testing.B) {
+			rng := rand.New(rand.NewPCG(1, 2))
+			var delays []time.Duration
+			for b.Loop() {
+				delays = append(delays, fenceOnce(b, sig, rng))
+			}
+			slices.Sort(delays)
+			b.ReportMetric(0, "ns/op") // it would be mostly setup
+			b.ReportMetric(delays[len(delays)/2].Seconds()*1000, "p50-ms")
+			b.ReportMetric(delays[len(delays)-1].Seconds()*1000, "max-ms")
+			b.ReportMetric(cluster.TimingLAN().Margin.Seconds()*1000, "margin-ms")
+		})
+	}
+}
+
+// fenceOnce starts a node with its guard and writers, sends sig to the node, and returns the delay that
+// BenchmarkFence describes.
+func fenceOnce(b *testing.B, sig syscall.Signal, rng *rand.Rand) time.Duration {
+	s := &scene{t: b, dir: b.TempDir(), ended: make(chan struct{})}
+	var paths []string
+	var writers []*app.Child
+	for i := range fencedDatabases {
+		path := filepath.Join(s.dir, fmt.Sprintf("d%d.db", i))
+		writer := startWriter(b, path)
+		defer writer.Kill()
+		paths, writers = append(paths, path), append(writers, writer)
+	}
+	s.startRenewingNode(paths)
+	defer s.end()
+
+	ctx, cancel := context.WithTimeout(b.Context(), time.Minute)
+	defer cancel()
+	awaitWriters := func(what string, ok func(app.Report) bool) {
+		for _, writer := range writers {
+			if _, err := writer.WaitFor(ctx, what, ok); err != nil {
+				b.Fatal(err)
+			}
+		}
+	}
+	awaitWriters("commits", func(r app.Report) bool { return r.Count > 20 })
+	time.Sleep(time.Duration(rng.Int64N(int64(300 * time.Millisecond)))) // any instant between two renewals
+	signaled, locked := s.signalAndAwaitLocks(ctx, sig, paths)
+	awaitWriters("a rejected write", func(r app.Report) bool { return r.Refused > 0 })
+	if sig == syscall.SIGKILL {
+		return locked - signaled
+	}
+	return locked - s.page.get().deadline
+}
+
+// startWriter creates a database and starts an application that commits to it at full speed.
+func startWriter(b *testing.B, path string) *app.Child {
+	apps, err := app.Self()
+	if err != nil {
+		b.Fatal(err)
+	}
+	if err := app.Prepare(path, 100); err != nil {
+		b.Fatal(err)
+	}
+	writer, err := apps.Start("bank", "--db", path, "--reopen", "--rate", "0", "--every", "50ms")
+	if err != nil {
+		b.Fatal(err)
+	}
+	return writer
+}
+
+// startRenewingNode starts [beRenewingNode] as the scene's node and waits until its guard is alive.
+func (s *scene) startRenewingNode(paths []string) {
+	if err := os.WriteFile(filepath.Join(s.dir, "lock"), nil, 0o600); err != nil {
+		s.t.Fatal(err)
+	}
+	s.node = benchmarkProcess(append([]string{"be-renewing-node", *guardBy, s.dir}, paths...)...)
+	out, err := s.node.StdoutPipe()
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	if err := s.node.Start(); err != nil {
+		s.t.Fatal(err)
+	}
+	if line, err := bufio.NewReader(out).ReadString('\n'); line != "ready\n" {
+		s.end()
+		s.t.Fatalf("start node: got %q, %v", line, err)
+	}
+	s.openPage()
+	go func() { // end waits for ended
+		_ = s.node.Wait()
+		close(s.ended)
+	}()
+}
+
+// signalAndAwaitLocks sends sig to the node and polls until the guard has held the write lock of each database. It
+// returns both instants on CLOCK_BOOTTIME. It polls with real-time priority if that is permitted, because its own
+// scheduling delay would count against the guard.
+func (s *scene) signalAndAwaitLocks(ctx context.Context, sig syscall.Signal, paths []string) (signaled, locked time.Duration) {
+	runtime.LockOSThread()
+	_ = unix.SchedSetAttr(0, &unix.SchedAttr{Size: unix.SizeofSchedAttr, Policy: unix.SCHED_RR, Priority: 2}, 0)
+	defer func() {
+		_ = unix.SchedSetAttr(0, &unix.SchedAttr{Size: unix.SizeofSchedAttr, Policy: unix.SCHED_NORMAL}, 0)
+		runtime.UnlockOSThread()
+	}()
+	var unlocked []*os.File
+	for _, path := range paths {
+		shm, err := os.Open(path + "-shm")
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		defer shm.Close()
+		unlocked = append(unlocked, shm)
+	}
+	signaled = bootTime()
+	s.signal(sig)
+	for pause := unix.NsecToTimespec(int64(100 * time.Microsecond)); ctx.Err() == nil; _ = unix.Nanosleep(&pause, nil) {
+		unlocked = slices.DeleteFunc(unlocked, func(shm *os.File) bool {
+			pid, held, err := sqlitefile.Holder(shm, sqlitefile.LockWrite)
+			if err != nil {
+				s.t.Fatal(err)
+			}
+			return held && pid == -1 // an open file description lock, which SQLite does not use
+		})
+		if len(unlocked) == 0 {
+			return signaled, bootTime()
+		}
+	}
+	s.t.Fatalf("the guard has not locked %d databases: %v", len(unlocked), ctx.Err())
+	return 0, 0
+}
+
+// benchmarkProcess returns a command that runs this binary in a role of [runBenchmarkProcess] and dies with it.
+func benchmarkProcess(args ...string) *exec.Cmd {
+	cmd := exec.Command("/proc/self/exe", args...)
+	cmd.Stderr = os.Stderr
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	return cmd
+}
+
+// runBenchmarkProcess takes over if this process is a child of BenchmarkFence. Otherwise it returns.
+func runBenchmarkProcess() {
+	switch {
+	case os.Getenv(app.EnvName) != "":
+		os.Exit(app.Main(os.Args[1:], os.Stdout, os.Stderr))
+	case len(os.Args) == 2 && os.Args[1] == "be-busy":
+		for start := time.Now(); time.Since(start) < time.Hour; { // the benchmark kills it long before
+		}
+		os.Exit(0)
+	case len(os.Args) > 4 && os.Args[1] == "be-renewing-node":
+		fmt.Println("error", beRenewingNode(strings.Fields(os.Args[2]), os.Args[3], os.Args[4:]))
+		os.Exit(1)
+	}
+}
+
+// beRenewingNode starts a guard through the command wrapper, registers the databases, and renews a lease with LAN
+// timing until the process is killed. It prints "ready" when the guard is alive.
+func beRenewingNode(wrapper []string, dir string, paths []string) error {
+	self, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	timing := cluster.TimingLAN()
+	c, err := Open(Config{Command: append(wrapper, self, "be-guard", dir), Node: "a", DataDir: dir, Timing: timing})
+	if err != nil {
+		return err
+	}
+	ended := make(chan error, 1)
+	go func() { ended <- c.Run(context.Background()) }()
+	renew := func() { c.Lease(1, bootTime()+timing.Lease-timing.Margin) }
+	renew()
+	for _, path := range paths {
+		if err := c.Opening(Database{Name: filepath.Base(path), Path: path}); err != nil {
+			return err
+		}
+	}
+	renewals := time.Tick(timing.Renewal)
+	for ready := false; ; renew() {
+		if !ready && c.Status().Alive {
+			ready = true
+			fmt.Println("ready")
+		}
+		select {
+		case <-renewals:
+		case err := <-ended:
+			return err
+		}
+	}
+}
