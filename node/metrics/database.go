@@ -2,7 +2,6 @@ package metrics
 
 import (
 	"maps"
-	"slices"
 	"sync"
 	"time"
 
@@ -51,90 +50,102 @@ type Database struct {
 	KeptFor            Gauge   // seconds since readers keep the WAL from restarting; 0 when they don't
 }
 
-// databaseFamilies are the families of which a Database has one row each, in the
-// order of the functions that list its fields.
-type databaseFamilies struct{ counters, gauges, histograms []*prometheus.Desc }
-
-func countersOf(db *Database) []*Counter {
-	return []*Counter{
-		&db.CapturedCommits, &db.CapturedTxns, &db.CapturedPages, &db.AppliedCommits, &db.AppliedTxns,
-		&db.Gaps, &db.Scans, &db.Repairs, &db.RepairedPages, &db.Mismatches, &db.Quarantined,
-		&db.Checkpoints, &db.Restarts, &db.ForcedRestarts, &db.KeptRestarts,
-		&db.AuditedPages, &db.DamagedPages, &db.ServedPages,
-		&db.CapturedBytes, &db.SyncErrors, &db.Fences, &db.CheckpointTime, &db.HoldTime, &db.PauseTime,
-		&db.ArchiveSegments, &db.ArchiveCompactions, &db.ArchiveSnapshots, &db.ArchiveDeletes, &db.ArchiveErrors,
-		&db.ArchivePages,
-	}
+// databaseMetrics maps each field of [Database] to its metric family. The type of the field, *Counter, *Gauge or
+// *Histogram, determines the type of the metric.
+var databaseMetrics = []struct {
+	desc  *prometheus.Desc
+	field func(*Database) any
+}{
+	{databaseDesc("captured_commits_total", "Commits of the application read from the WAL."),
+		func(db *Database) any { return &db.CapturedCommits }},
+	{databaseDesc("captured_transactions_total", "Transactions shipped; coalesced commits count once."),
+		func(db *Database) any { return &db.CapturedTxns }},
+	{databaseDesc("captured_pages_total", "Page images shipped."),
+		func(db *Database) any { return &db.CapturedPages }},
+	{databaseDesc("applied_commits_total", "Commits made visible on this copy."),
+		func(db *Database) any { return &db.AppliedCommits }},
+	{databaseDesc("applied_transactions_total", "Transactions made visible on this copy."),
+		func(db *Database) any { return &db.AppliedTxns }},
+	{databaseDesc("gaps_total", "Breaks in the live stream, each filled by a pull."),
+		func(db *Database) any { return &db.Gaps }},
+	{databaseDesc("scans_total", "Comparisons of the whole file with the page checksum table."),
+		func(db *Database) any { return &db.Scans }},
+	{databaseDesc("repairs_total", "Times this copy was repaired by the pages that differ."),
+		func(db *Database) any { return &db.Repairs }},
+	{databaseDesc("repaired_pages_total", "Pages that repairs have written."),
+		func(db *Database) any { return &db.RepairedPages }},
+	{databaseDesc("checksum_mismatches_total",
+		"Times that the content of this copy was not, or would not have been, what its checksum says."),
+		func(db *Database) any { return &db.Mismatches }},
+	{databaseDesc("quarantined_commits_total", "Commits put in quarantine on this node."),
+		func(db *Database) any { return &db.Quarantined }},
+	{databaseDesc("wal_checkpoints_total", "Checkpoints run by this node."),
+		func(db *Database) any { return &db.Checkpoints }},
+	{databaseDesc("wal_restarts_total", "Restarts of the WAL that this node has seen or made."),
+		func(db *Database) any { return &db.Restarts }},
+	{databaseDesc("wal_forced_restarts_total", "Times that writers were held so that the WAL could restart."),
+		func(db *Database) any { return &db.ForcedRestarts }},
+	{databaseDesc("wal_kept_restarts_total", "Restarts of the WAL that readers have put off."),
+		func(db *Database) any { return &db.KeptRestarts }},
+	{databaseDesc("audited_pages_total", "Pages read from disk to see whether they are what was written."),
+		func(db *Database) any { return &db.AuditedPages }},
+	{databaseDesc("damaged_pages_total",
+		"Pages on disk that were not what was written, each time that it was seen."),
+		func(db *Database) any { return &db.DamagedPages }},
+	{databaseDesc("served_pages_total",
+		"Pages read from this node's file for the seeds and repairs of other nodes."),
+		func(db *Database) any { return &db.ServedPages }},
+	{databaseDesc("captured_bytes_total", "Bytes of the page images shipped, before compression."),
+		func(db *Database) any { return &db.CapturedBytes }},
+	{databaseDesc("sync_errors_total", "Syncs that were not answered for in time."),
+		func(db *Database) any { return &db.SyncErrors }},
+	{databaseDesc("fences_total", "Times that the database was closed to writers on this node."),
+		func(db *Database) any { return &db.Fences }},
+	{databaseDesc("wal_checkpoint_seconds_total", "Time that checkpoints run by this node took."),
+		func(db *Database) any { return &db.CheckpointTime }},
+	{databaseDesc("wal_hold_seconds_total", "Time that writers were held so that the WAL could restart."),
+		func(db *Database) any { return &db.HoldTime }},
+	{databaseDesc("wal_pause_seconds_total", "Time that applying stood still so that the WAL could restart."),
+		func(db *Database) any { return &db.PauseTime }},
+	{databaseDesc("archive_segments_total", "Segments written to the archive."),
+		func(db *Database) any { return &db.ArchiveSegments }},
+	{databaseDesc("archive_compactions_total", "Times that segments of the archive were merged into one."),
+		func(db *Database) any { return &db.ArchiveCompactions }},
+	{databaseDesc("archive_snapshots_total", "Snapshots written to the archive."),
+		func(db *Database) any { return &db.ArchiveSnapshots }},
+	{databaseDesc("archive_deleted_objects_total", "Objects deleted from the archive."),
+		func(db *Database) any { return &db.ArchiveDeletes }},
+	{databaseDesc("archive_errors_total", "Times that something could not be done to the archive, and was put off."),
+		func(db *Database) any { return &db.ArchiveErrors }},
+	{databaseDesc("archive_read_pages_total", "Pages read from the database for the archive."),
+		func(db *Database) any { return &db.ArchivePages }},
+	{databaseDesc("wal_longest_hold_seconds", "Longest time that writers were held so that the WAL could restart."),
+		func(db *Database) any { return &db.LongestHold }},
+	{databaseDesc("wal_kept_seconds", "Time since which readers keep the WAL from restarting; 0 when they don't."),
+		func(db *Database) any { return &db.KeptFor }},
+	{databaseDesc("archive_last_success_timestamp_seconds",
+		"Unix time at which this node last wrote to the archive; 0 if it has not."),
+		func(db *Database) any { return &db.ArchivedAt }},
+	{databaseDesc("apply_seconds", "Time from receiving a live transaction to readers seeing it."),
+		func(db *Database) any { return &db.ApplyDelay }},
+	{databaseDesc("sync_seconds", "Time from asking for a sync to a majority having all commits on disk."),
+		func(db *Database) any { return &db.SyncTime }},
 }
 
-func gaugesOf(db *Database) []*Gauge {
-	return []*Gauge{&db.LongestHold, &db.KeptFor, &db.ArchivedAt}
-}
-
-func histogramsOf(db *Database) []*Histogram { return []*Histogram{&db.ApplyDelay, &db.SyncTime} }
-
-func newDatabaseFamilies() databaseFamilies {
-	d := func(name, help string) *prometheus.Desc {
-		return prometheus.NewDesc("lsnode_"+name, help, []string{"database"}, nil)
-	}
-	return databaseFamilies{
-		counters: []*prometheus.Desc{
-			d("captured_commits_total", "Commits of the application read from the WAL."),
-			d("captured_transactions_total", "Transactions shipped; coalesced commits count once."),
-			d("captured_pages_total", "Page images shipped."),
-			d("applied_commits_total", "Commits made visible on this copy."),
-			d("applied_transactions_total", "Transactions made visible on this copy."),
-			d("gaps_total", "Breaks in the live stream, each filled by a pull."),
-			d("scans_total", "Comparisons of the whole file with the page checksum table."),
-			d("repairs_total", "Times this copy was repaired by the pages that differ."),
-			d("repaired_pages_total", "Pages that repairs have written."),
-			d("checksum_mismatches_total",
-				"Times that the content of this copy was not, or would not have been, what its checksum says."),
-			d("quarantined_commits_total", "Commits put in quarantine on this node."),
-			d("wal_checkpoints_total", "Checkpoints run by this node."),
-			d("wal_restarts_total", "Restarts of the WAL that this node has seen or made."),
-			d("wal_forced_restarts_total", "Times that writers were held so that the WAL could restart."),
-			d("wal_kept_restarts_total", "Restarts of the WAL that readers have put off."),
-			d("audited_pages_total", "Pages read from disk to see whether they are what was written."),
-			d("damaged_pages_total", "Pages on disk that were not what was written, each time that it was seen."),
-			d("served_pages_total", "Pages read from this node's file for the seeds and repairs of other nodes."),
-			d("captured_bytes_total", "Bytes of the page images shipped, before compression."),
-			d("sync_errors_total", "Syncs that were not answered for in time."),
-			d("fences_total", "Times that the database was closed to writers on this node."),
-			d("wal_checkpoint_seconds_total", "Time that checkpoints run by this node took."),
-			d("wal_hold_seconds_total", "Time that writers were held so that the WAL could restart."),
-			d("wal_pause_seconds_total", "Time that applying stood still so that the WAL could restart."),
-			d("archive_segments_total", "Segments written to the archive."),
-			d("archive_compactions_total", "Times that segments of the archive were merged into one."),
-			d("archive_snapshots_total", "Snapshots written to the archive."),
-			d("archive_deleted_objects_total", "Objects deleted from the archive."),
-			d("archive_errors_total", "Times that something could not be done to the archive, and was put off."),
-			d("archive_read_pages_total", "Pages read from the database for the archive."),
-		},
-		gauges: []*prometheus.Desc{
-			d("wal_longest_hold_seconds", "Longest time that writers were held so that the WAL could restart."),
-			d("wal_kept_seconds", "Time since which readers keep the WAL from restarting; 0 when they don't."),
-			d("archive_last_success_timestamp_seconds",
-				"Unix time at which this node last wrote to the archive; 0 if it has not."),
-		},
-		histograms: []*prometheus.Desc{
-			d("apply_seconds", "Time from receiving a live transaction to readers seeing it."),
-			d("sync_seconds", "Time from asking for a sync to a majority having all commits on disk."),
-		},
-	}
+// databaseDesc describes a metric family that has one series per database.
+func databaseDesc(name, help string) *prometheus.Desc {
+	return prometheus.NewDesc("lsnode_"+name, help, []string{"database"}, nil)
 }
 
 // databases are the metrics of all databases. It makes what a scrape shows when
 // it is scraped, and keeps nothing of it.
 type databases struct {
-	families databaseFamilies
-
 	mu  sync.Mutex
 	all map[string]*Database // guarded by mu
 }
 
 func newDatabases() *databases {
-	return &databases{families: newDatabaseFamilies(), all: map[string]*Database{}}
+	return &databases{all: map[string]*Database{}}
 }
 
 func (d *databases) of(name string) *Database {
@@ -156,8 +167,8 @@ func (d *databases) forget(name string) {
 
 // Describe implements [prometheus.Collector].
 func (d *databases) Describe(ch chan<- *prometheus.Desc) {
-	for _, desc := range slices.Concat(d.families.counters, d.families.gauges, d.families.histograms) {
-		ch <- desc
+	for _, m := range databaseMetrics {
+		ch <- m.desc
 	}
 }
 
@@ -167,17 +178,17 @@ func (d *databases) Collect(ch chan<- prometheus.Metric) {
 	all := maps.Clone(d.all)
 	d.mu.Unlock()
 	for name, db := range all {
-		for i, c := range countersOf(db) {
-			ch <- prometheus.MustNewConstMetricWithCreatedTimestamp(d.families.counters[i], prometheus.CounterValue, c.Value(),
-				db.began, name)
-		}
-		for i, g := range gaugesOf(db) {
-			ch <- prometheus.MustNewConstMetric(d.families.gauges[i], prometheus.GaugeValue, g.Value(), name)
-		}
-		for i, h := range histogramsOf(db) {
-			count, sum, below := h.Values()
-			ch <- prometheus.MustNewConstHistogramWithCreatedTimestamp(d.families.histograms[i], count, sum, below, db.began,
-				name)
+		for _, m := range databaseMetrics {
+			switch field := m.field(db).(type) {
+			case *Counter:
+				ch <- prometheus.MustNewConstMetricWithCreatedTimestamp(m.desc, prometheus.CounterValue, field.Value(),
+					db.began, name)
+			case *Gauge:
+				ch <- prometheus.MustNewConstMetric(m.desc, prometheus.GaugeValue, field.Value(), name)
+			case *Histogram:
+				count, sum, below := field.Values()
+				ch <- prometheus.MustNewConstHistogramWithCreatedTimestamp(m.desc, count, sum, below, db.began, name)
+			}
 		}
 	}
 }

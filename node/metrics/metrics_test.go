@@ -79,11 +79,16 @@ func TestScrape(t *testing.T) {
 	m.ArchiveRequests.sent.WithLabelValues("put").Add(23)
 	m.ArchiveRequests.received.WithLabelValues("get").Add(24)
 	db := m.Database("app")
-	for i, c := range countersOf(db) {
-		c.Add(float64(i + 1))
-	}
-	for i, g := range gaugesOf(db) {
-		g.Set(float64(i) + 0.5)
+	counter, gauge := 1.0, 0.5
+	for _, metric := range databaseMetrics {
+		switch field := metric.field(db).(type) {
+		case *Counter:
+			field.Add(counter)
+			counter++
+		case *Gauge:
+			field.Set(gauge)
+			gauge++
+		}
 	}
 	db.ApplyDelay.Observe(0.001)
 	db.SyncTime.Observe(0.002)
