@@ -14,6 +14,7 @@ import (
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/apply"
+	"github.com/lsnode/lsnode/walstream/notify"
 )
 
 // Place is one of the places in which an archive has the database.
@@ -63,8 +64,8 @@ type Follower struct {
 	places []*watched // of Run
 
 	mu      sync.Mutex
-	status  Status        // guarded by mu
-	changed chan struct{} // guarded by mu; closed when the status next changes
+	status  Status          // guarded by mu
+	changed notify.Notifier // notified when status changes
 }
 
 // watched is a place with what Run knows of it.
@@ -82,7 +83,7 @@ func New(cfg Config) *Follower {
 		cfg.Interval = time.Second
 	}
 	cfg.Logger = cmp.Or(cfg.Logger, slog.Default())
-	f := &Follower{cfg: cfg, changed: make(chan struct{}), status: Status{Path: cfg.Path}}
+	f := &Follower{cfg: cfg, status: Status{Path: cfg.Path}}
 	for _, p := range cfg.Places {
 		f.places = append(f.places, &watched{Place: p})
 		f.status.Places = append(f.status.Places, PlaceStatus{URL: p.URL})
@@ -101,17 +102,14 @@ func (f *Follower) Status() Status {
 
 // Changed returns a channel that is closed when the status next changes.
 func (f *Follower) Changed() <-chan struct{} {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.changed
+	return f.changed.Next()
 }
 
 func (f *Follower) update(change func(*Status)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	change(&f.status)
-	close(f.changed)
-	f.changed = make(chan struct{})
+	f.changed.Notify()
 }
 
 // Run follows until ctx ends, and returns nil then. While there is no copy yet, it is an error that none can be

@@ -14,9 +14,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/lsnode/lsnode/cluster/internal/notify"
 	"github.com/lsnode/lsnode/cluster/mux"
 	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/walstream/notify"
 )
 
 // sum is a machine whose state is the concatenation of its commands.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/lsnode/lsnode/cluster/internal/notify"
+	"github.com/lsnode/lsnode/walstream/notify"
 )
 
 // leadership is whether this node leads, so that no change is lost: whoever

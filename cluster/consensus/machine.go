@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/lsnode/lsnode/cluster/internal/notify"
+	"github.com/lsnode/lsnode/walstream/notify"
 )
 
 // maxSnapshot bounds what is read as a snapshot of the small state.

@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/lsnode/lsnode/cluster/archivevoter"
-	"github.com/lsnode/lsnode/cluster/internal/notify"
+	"github.com/lsnode/lsnode/walstream/notify"
 )
 
 // sparingPipeline leaves out what tells a peer nothing new. Raft sends the commit

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/lsnode/lsnode/cluster/internal/notify"
+	"github.com/lsnode/lsnode/walstream/notify"
 )
 
 // countingPipeline counts what is sent.

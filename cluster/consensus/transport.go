@@ -13,8 +13,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/lsnode/lsnode/cluster/archivevoter"
-	"github.com/lsnode/lsnode/cluster/internal/notify"
 	"github.com/lsnode/lsnode/cluster/mux"
+	"github.com/lsnode/lsnode/walstream/notify"
 )
 
 // streamLayer is how Raft's transport reaches other nodes: through the port.

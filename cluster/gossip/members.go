@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/lsnode/lsnode/cluster/internal/notify"
+	"github.com/lsnode/lsnode/walstream/notify"
 )
 
 // Member is what is known of a node.

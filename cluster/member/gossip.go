@@ -5,8 +5,8 @@ import (
 	"sync"
 
 	"github.com/lsnode/lsnode/cluster/gossip"
-	"github.com/lsnode/lsnode/cluster/internal/notify"
 	"github.com/lsnode/lsnode/cluster/secure"
+	"github.com/lsnode/lsnode/walstream/notify"
 )
 
 // gossiping is this node's part in gossip, which begins once the cluster's ID is

@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 
 	"github.com/lsnode/lsnode/cluster/consensus"
-	"github.com/lsnode/lsnode/cluster/internal/notify"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/walstream/notify"
 )
 
 // Machine keeps the replicated state. Raft calls Apply and Restore one at a time;

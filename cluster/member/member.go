@@ -14,11 +14,11 @@ import (
 	"github.com/lsnode/lsnode/cluster/consensus"
 	"github.com/lsnode/lsnode/cluster/discover"
 	"github.com/lsnode/lsnode/cluster/identity"
-	"github.com/lsnode/lsnode/cluster/internal/notify"
 	"github.com/lsnode/lsnode/cluster/mux"
 	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/walstream/notify"
 )
 
 // Config says which node this is and how others reach it.

@@ -11,9 +11,9 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/aligned"
 	"github.com/lsnode/lsnode/cluster/internal/clock"
-	"github.com/lsnode/lsnode/cluster/internal/notify"
 	"github.com/lsnode/lsnode/cluster/lease"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/walstream/notify"
 )
 
 // ErrLeaseLost ends a primary's term.

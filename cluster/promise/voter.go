@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster/internal/clock"
-	"github.com/lsnode/lsnode/cluster/internal/notify"
 	"github.com/lsnode/lsnode/cluster/lease"
+	"github.com/lsnode/lsnode/walstream/notify"
 )
 
 // ErrPromised is returned for a request below an epoch that was answered.

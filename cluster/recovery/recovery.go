@@ -11,13 +11,13 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/consensus"
 	"github.com/lsnode/lsnode/cluster/identity"
-	"github.com/lsnode/lsnode/cluster/internal/notify"
 	"github.com/lsnode/lsnode/cluster/member"
 	"github.com/lsnode/lsnode/cluster/mux"
 	"github.com/lsnode/lsnode/cluster/promise"
 	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/walstream/notify"
 )
 
 // Recovery is the membership of a node that is not running, looked at in order to

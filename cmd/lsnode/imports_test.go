@@ -17,7 +17,7 @@ const module = "github.com/lsnode/lsnode/"
 // clusterBase is what all packages below cluster may import: protocols, pure logic and files.
 var clusterBase = []string{
 	"cluster/aligned", "cluster/archivevoter", "cluster/consensus", "cluster/discover", "cluster/gossip", "cluster/identity", "cluster/internal",
-	"cluster/lease", "cluster/mux", "cluster/promote", "cluster/rpc", "cluster/secure", "cluster/state", "walstream itself", "walstream/durable",
+	"cluster/lease", "cluster/mux", "cluster/promote", "cluster/rpc", "cluster/secure", "cluster/state", "walstream itself", "walstream/durable", "walstream/notify",
 }
 
 // above returns what a package below cluster may import that rests on others there.
@@ -43,7 +43,7 @@ var allowed = []struct {
 	{"cluster/succession", above("cluster/member", "cluster/founding")},
 	{"cluster/reconfig", above("cluster/member", "cluster/promise")},
 	{"cluster/joining", above("cluster/member", "cluster/founding", "cluster/reconfig", "cluster/rotation", "cluster/recovery")},
-	{"cluster", []string{"cluster", "walstream itself", "walstream/durable"}}, // positions, and files that last
+	{"cluster", []string{"cluster", "walstream itself", "walstream/durable", "walstream/notify"}}, // positions, and files that last
 	{"archive", []string{"archive", "walstream"}},
 	{"walstream/sqlitefile", nil},
 	{"walstream/txlog/format", []string{"walstream itself"}},

@@ -17,6 +17,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/lsnode/lsnode/walstream/notify"
 )
 
 // Config says what is run.
@@ -51,10 +53,10 @@ type Child struct {
 	config Config
 
 	mu     sync.Mutex
-	wanted Life          // guarded by mu
-	lives  Life          // what runs and was not asked to end; guarded by mu
-	up     bool          // it runs, or something of it does; guarded by mu
-	change chan struct{} // closed at the next change of these; guarded by mu
+	wanted Life            // guarded by mu
+	lives  Life            // what runs and was not asked to end; guarded by mu
+	up     bool            // it runs, or something of it does; guarded by mu
+	change notify.Notifier // notified when wanted, lives or up changes
 }
 
 // New returns an application that is not running.
@@ -64,7 +66,7 @@ func New(config Config) *Child {
 	if config.Group == nil {
 		config.Group = func(int) {}
 	}
-	return &Child{config: config, change: make(chan struct{})}
+	return &Child{config: config}
 }
 
 // Want says which life the application is to have. It does not wait.
@@ -101,14 +103,13 @@ func (c *Child) set(do func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	do()
-	close(c.change)
-	c.change = make(chan struct{})
+	c.change.Notify()
 }
 
 func (c *Child) get() (wanted Life, up bool, change <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.wanted, c.up, c.change
+	return c.wanted, c.up, c.change.Next()
 }
 
 // Run starts and stops the application as it is wanted, and passes on the

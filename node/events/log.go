@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"sync"
 	"time"
+
+	"github.com/lsnode/lsnode/walstream/notify"
 )
 
 // Options say how much a [Log] keeps.
@@ -25,10 +27,10 @@ type Log struct {
 	audience audience
 
 	mu      sync.Mutex
-	next    uint64        // ID of the next event; guarded by mu
-	notable ring          // guarded by mu
-	commits ring          // guarded by mu
-	more    chan struct{} // closed at the next event; guarded by mu
+	next    uint64          // ID of the next event; guarded by mu
+	notable ring            // guarded by mu
+	commits ring            // guarded by mu
+	more    notify.Notifier // notified when an event is added
 }
 
 // Open returns a log with the notable events that its file has. A file that is
@@ -38,7 +40,7 @@ func Open(o Options) (*Log, error) {
 	o.Notable = cmp.Or(o.Notable, 2048)
 	o.Commits = cmp.Or(o.Commits, 1024)
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
-	l := &Log{options: o, next: 1, more: make(chan struct{}), audience: audience{came: make(chan struct{}, 1)}}
+	l := &Log{options: o, next: 1, audience: audience{came: make(chan struct{}, 1)}}
 	l.notable.size, l.commits.size = o.Notable, o.Commits
 	if o.Path == "" {
 		return l, nil
@@ -79,8 +81,7 @@ func (l *Log) Add(e Event) {
 		l.notable.add(e)
 	}
 	l.writer.take(e)
-	close(l.more)
-	l.more = make(chan struct{})
+	l.more.Notify()
 }
 
 // kept returns the notable events.
@@ -106,7 +107,7 @@ func (l *Log) Since(id uint64) (events []Event, gap bool, more <-chan struct{}) 
 	} else if id != 0 && id < l.notable.dropped {
 		gap = true
 	}
-	return merge(l.notable.since(id), l.commits.since(id)), gap, l.more
+	return merge(l.notable.since(id), l.commits.since(id)), gap, l.more.Next()
 }
 
 // Newest returns the ID of the newest event; zero if there was none.

@@ -187,7 +187,7 @@ func (f *Feed) open(ctx context.Context) error {
 		l, listErr = openList(f.cfg.Dir)
 	}
 	if listErr == io.EOF {
-		l = &list{dir: f.cfg.Dir, more: make(chan struct{})}
+		l = &list{dir: f.cfg.Dir}
 		return f.anew(ctx, l, walstream.Position{}, "the list of changes begins here")
 	}
 	if errors.Is(listErr, errListDamaged) && f.list == nil {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/durable"
+	"github.com/lsnode/lsnode/walstream/notify"
 )
 
 // The list is files of entries, each with its length, its check sum and its kind before it:
@@ -62,7 +63,7 @@ type list struct {
 	mu     sync.Mutex
 	files  []*listFile        // oldest first, never empty; guarded by mu
 	stands walstream.Position // at, for readers; guarded by mu
-	more   chan struct{}      // closed when there is more; guarded by mu
+	more   notify.Notifier    // notified when the list grows
 }
 
 // listFile is one file of the list.
@@ -79,7 +80,7 @@ func (l *list) path(no uint64) string {
 
 // openList opens the list of a directory; io.EOF: there is none.
 func openList(dir string) (_ *list, err error) {
-	l := &list{dir: dir, more: make(chan struct{})}
+	l := &list{dir: dir}
 	names, err := filepath.Glob(filepath.Join(dir, "*"+listSuffix))
 	if err != nil {
 		return nil, err
@@ -250,8 +251,7 @@ func (l *list) commit(at walstream.Position) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.files[len(l.files)-1].size, l.stands = l.size, at
-	close(l.more)
-	l.more = make(chan struct{})
+	l.more.Notify()
 	return nil
 }
 
@@ -317,8 +317,7 @@ func (l *list) turn(at walstream.Position, reason string) (err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.files, l.stands = append(l.files, next), at
-	close(l.more)
-	l.more = make(chan struct{})
+	l.more.Notify()
 	return nil
 }
 
@@ -346,9 +345,7 @@ func (l *list) trim(bytes int64, age time.Duration) error {
 
 // grown returns a channel that is closed when there is more.
 func (l *list) grown() <-chan struct{} {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.more
+	return l.more.Next()
 }
 
 func (l *list) close() error {

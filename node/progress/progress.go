@@ -10,6 +10,7 @@ import (
 
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/notify"
 )
 
 // Progress is what is told about one database: where it stands, what it does,
@@ -29,7 +30,7 @@ type Progress struct {
 	coming    walstream.Position // what they may see already, if it is newer
 	synced    walstream.TXID     // durable on a majority, as far as known here
 	final     walstream.Position // the same with its epoch, without a checksum: never taken back
-	finals    chan struct{}      // closed and replaced when final grows
+	finals    notify.Notifier    // notified when final grows
 	tip       walstream.Position // the newest position of the primary that was heard of
 	mark      walstream.Position // the tip that, once visible, proves currency as of markAt
 	markAt    time.Time          // when mark was heard of
@@ -38,13 +39,13 @@ type Progress struct {
 	kept      int                // commits in quarantine
 	damaged   int                // pages found damaged and not repaired yet
 	copied    api.Progress       // of the seed or repair that goes on; zero: nothing is known
-	advanced  chan struct{}      // closed and replaced when visible changes
+	advanced  notify.Notifier    // notified when visible changes
 	beyond    walstream.TXID     // what the archive was known to hold when its follower last looked
 	beyondAt  time.Time          // when readers were first seen to see more than that
 }
 
 func New() *Progress {
-	return &Progress{state: api.StateFenced, advanced: make(chan struct{}), finals: make(chan struct{})}
+	return &Progress{state: api.StateFenced}
 }
 
 // ErrUnmade says that no application has made a database yet.
@@ -123,8 +124,7 @@ func (p *Progress) Show(pos walstream.Position) {
 	if !p.mark.IsZero() && p.mark.Compare(pos) <= 0 && p.markAt.After(p.Current) {
 		p.Current = p.markAt
 	}
-	close(p.advanced)
-	p.advanced = make(chan struct{})
+	p.advanced.Notify()
 	if p.Moved != nil {
 		p.Moved()
 	}
@@ -156,8 +156,7 @@ func (p *Progress) SetSynced(epoch walstream.Epoch, t walstream.TXID) {
 	p.synced = t
 	if now := (walstream.Position{Epoch: epoch, TXID: t}); t != 0 && now.Compare(p.final) > 0 {
 		p.final = now
-		close(p.finals)
-		p.finals = make(chan struct{})
+		p.finals.Notify()
 	}
 }
 
@@ -166,7 +165,7 @@ func (p *Progress) SetSynced(epoch walstream.Epoch, t walstream.TXID) {
 func (p *Progress) Final() (walstream.Position, <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.final, p.finals
+	return p.final, p.finals.Next()
 }
 
 // Synced returns up to which commit a majority is known to have the database on disk.
@@ -206,7 +205,7 @@ func (p *Progress) SetCopied(copied api.Progress) {
 func (p *Progress) Position() (walstream.Position, <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.visible, p.advanced
+	return p.visible, p.advanced.Next()
 }
 
 // ShownSince returns for how long readers have been seen to see more than a

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/notify"
 )
 
 // ErrPromised says that a higher epoch was promised than the one in whose name
@@ -24,10 +25,10 @@ type Gate struct {
 
 	mu     sync.Mutex
 	epoch  walstream.Epoch // guarded by mu
-	raised chan struct{}   // guarded by mu; closed and replaced when epoch grows
+	raised notify.Notifier // notified when epoch grows
 }
 
-func NewGate() *Gate { return &Gate{raised: make(chan struct{})} }
+func NewGate() *Gate { return &Gate{} }
 
 // Promise refuses lower epochs from now on. On return nothing of a lower one is
 // under way any more.
@@ -35,8 +36,7 @@ func (g *Gate) Promise(epoch walstream.Epoch) {
 	g.mu.Lock()
 	if epoch > g.epoch {
 		g.epoch = epoch
-		close(g.raised)
-		g.raised = make(chan struct{})
+		g.raised.Notify()
 	}
 	g.mu.Unlock()
 	g.order.Lock() // waits for what was let in before
@@ -81,7 +81,7 @@ func (g *Gate) Under(ctx context.Context, epoch walstream.Epoch) (_ context.Cont
 func (g *Gate) await(ctx context.Context, epoch walstream.Epoch) bool {
 	for {
 		g.mu.Lock()
-		raised, higher := g.raised, g.epoch > epoch
+		raised, higher := g.raised.Next(), g.epoch > epoch
 		g.mu.Unlock()
 		if higher {
 			return true

@@ -15,6 +15,7 @@ import (
 	"github.com/lsnode/lsnode/node/config"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/durable"
+	"github.com/lsnode/lsnode/walstream/notify"
 )
 
 // registryVersion is the version of DATA-DIR/databases.json.
@@ -42,7 +43,7 @@ type Registry struct {
 	gone    map[string]bool   // guarded by mu; names among them whose files the last look has not found
 	refused map[string]string // guarded by mu; name, file or folder to reason, of what the last look left out
 	folders []string          // guarded by mu; that were looked through last
-	fresh   chan struct{}     // guarded by mu; closed and replaced when something new is found
+	fresh   notify.Notifier   // notified when something new is found
 }
 
 // registryFile is the stored form.
@@ -72,7 +73,6 @@ func Open(cfg config.Config) (*Registry, error) {
 		left:    map[string]bool{},
 		found:   map[string]string{},
 		log:     cmp.Or(cfg.Logger, slog.Default()),
-		fresh:   make(chan struct{}),
 	}
 	for _, d := range cfg.Databases {
 		r.flags[d.Name] = d.Path
@@ -134,7 +134,7 @@ func (r *Registry) Declare(databases []config.Database) (added, moved, gone []st
 	}
 	slices.Sort(gone)
 	if len(added) > 0 {
-		r.tellLocked()
+		r.fresh.Notify()
 	}
 	return added, moved, gone, errors.Join(errs...)
 }
@@ -282,7 +282,7 @@ func (r *Registry) Register(name, path string) error {
 	if err := r.changeLocked(func() { r.added[name] = path }); err != nil {
 		return err
 	}
-	r.tellLocked()
+	r.fresh.Notify()
 	return nil
 }
 
@@ -302,21 +302,13 @@ func (r *Registry) Forget(name string) error {
 	if err != nil {
 		return err
 	}
-	r.tellLocked()
+	r.fresh.Notify()
 	return nil
-}
-
-// tellLocked tells who waits that the local databases have changed.
-func (r *Registry) tellLocked() {
-	close(r.fresh)
-	r.fresh = make(chan struct{})
 }
 
 // Changed returns a channel that is closed when the next database is found.
 func (r *Registry) Changed() <-chan struct{} {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.fresh
+	return r.fresh.Next()
 }
 
 // Scan looks at the watched directory again. What can't be taken is said in the log when that is
@@ -359,7 +351,7 @@ func (r *Registry) Scan() error {
 		}
 	}
 	if fresh || !maps.Equal(was, r.gone) {
-		r.tellLocked()
+		r.fresh.Notify()
 	}
 	return nil
 }
