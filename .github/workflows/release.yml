@@ -1,16 +1,22 @@
 # Publishes a release of each tag: the files that tools/release builds, and images for
-# both kinds of machines.
+# both kinds of machines. Nothing is published unless all checks pass.
 name: release
 on:
   push:
     tags: ["v[0-9]+.[0-9]+.[0-9]+*"]
 
 permissions:
-  contents: write
-  packages: write
+  contents: read
 
 jobs:
+  ci:
+    uses: ./.github/workflows/ci.yml
+
   release:
+    needs: ci
+    permissions:
+      contents: write
+      packages: write
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v4
