@@ -7,8 +7,10 @@ import (
 
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/config"
-	"github.com/lsnode/lsnode/node/overview"
 )
+
+// MethodOverview is the RPC that returns a node's [api.NodeOverview].
+const MethodOverview = "node.overview"
 
 // namesWait bounds how long a primary is asked how its files are called.
 const namesWait = time.Second
@@ -26,7 +28,7 @@ func (r *Role) learnNames(ctx context.Context, primary string, names []string) {
 	ctx, cancel := context.WithTimeout(ctx, namesWait)
 	defer cancel()
 	var has api.NodeOverview
-	if err := r.Cluster.Call(ctx, primary, overview.MethodOverview, struct{}{}, &has); err != nil {
+	if err := r.Cluster.Call(ctx, primary, MethodOverview, struct{}{}, &has); err != nil {
 		r.Shared.Logger.Debug("ask the primary how its files are called", "error", err)
 		return
 	}

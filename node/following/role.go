@@ -10,12 +10,10 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/state"
-	"github.com/lsnode/lsnode/node/archives"
 	"github.com/lsnode/lsnode/node/damage"
 	"github.com/lsnode/lsnode/node/database"
 	"github.com/lsnode/lsnode/node/database/local"
@@ -28,19 +26,19 @@ import (
 // Role is what a node does as follower.
 type Role struct {
 	*roles.Roles
-	archives *archives.Archives
+	findSeed SeedFinder
 	stream   *livestream.Link
 
 	replication atomic.Pointer[Replication] // while this node follows
 }
 
 // New returns what a node does as follower: it gets live messages over stream.
-func New(r *roles.Roles, a *archives.Archives, stream *livestream.Link) *Role {
-	return &Role{Roles: r, archives: a, stream: stream}
+func New(r *roles.Roles, findSeed SeedFinder, stream *livestream.Link) *Role {
+	return &Role{Roles: r, findSeed: findSeed, stream: stream}
 }
 
-// seedPatience is how long a copy's beginning is looked for in a place of the archive once another has some.
-const seedPatience = 10 * time.Second
+// SeedFinder returns the newest archived point of a database, from which a new replica is restored.
+type SeedFinder func(ctx context.Context, name string) (*restore.Point, error)
 
 // pullsAtOnce is how many databases pull at a time: enough for a long round trip, and few enough for the handshakes not
 // to keep the primary from renewing its lease.
@@ -74,10 +72,7 @@ func (r *Role) Follow(ctx context.Context, t cluster.FollowerTerm,
 		Examine: examine, Stood: r.stood(t.Primary), Pulls: make(local.Turns, pullsAtOnce),
 	}}
 	if r.Config.Archive != "" {
-		l.upstream.Archive = func(ctx context.Context, name string) (*restore.Point, error) {
-			// the rest comes from the primary
-			return r.archives.FindIn(ctx, r.archives.Places(), name, restore.Target{}, seedPatience)
-		}
+		l.upstream.Archive = r.findSeed
 	}
 	l.heads.client = pull.NewClient(pull.ClientConfig{Dial: r.Pull(t.Primary), Logger: r.Shared.Logger})
 	l.upstream.Last = l.heads.of

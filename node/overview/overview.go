@@ -11,6 +11,7 @@ import (
 	"github.com/lsnode/lsnode/node/archives"
 	"github.com/lsnode/lsnode/node/backoff"
 	"github.com/lsnode/lsnode/node/database"
+	"github.com/lsnode/lsnode/node/following"
 	"github.com/lsnode/lsnode/node/roles"
 	"github.com/lsnode/lsnode/walstream/nudge"
 )
@@ -19,9 +20,6 @@ import (
 func New(r *roles.Roles, a *archives.Archives) *Overviews {
 	return &Overviews{Roles: r, archives: a, wanted: make(chan struct{}, 1)}
 }
-
-// MethodOverview asks a node what it says of itself.
-const MethodOverview = "node.overview"
 
 const (
 	// overviewWait bounds how long a node is waited for that does not answer.
@@ -82,7 +80,7 @@ func (o *Overviews) own() api.NodeOverview {
 	}
 }
 
-// Answer implements MethodOverview.
+// Answer implements [replication.MethodOverview].
 func (o *Overviews) Answer(context.Context, string, []byte) (any, error) {
 	return o.own(), nil
 }
@@ -131,7 +129,7 @@ func (o *Overviews) gather(ctx context.Context) []api.NodeOverview {
 		}
 		calls.Go(func() {
 			var answer api.NodeOverview
-			if err := o.Cluster.Call(ctx, m.ID, MethodOverview, struct{}{}, &answer); err != nil {
+			if err := o.Cluster.Call(ctx, m.ID, following.MethodOverview, struct{}{}, &answer); err != nil {
 				o.Shared.Logger.Debug("ask a node what it says of itself", "node", m.Name, "error", err)
 				return
 			}
