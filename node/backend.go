@@ -22,37 +22,37 @@ import (
 // Status implements [api.Backend].
 func (n *Node) Status(context.Context) api.Status {
 	s := n.cluster.State()
-	status := api.Status{
+	report := api.Status{
 		Cluster: n.cluster.ID(), Node: n.cfg.Name, ID: n.cluster.Self(),
 		Role: n.roles.Shown(), Epoch: s.Epoch, Guard: n.guardStatus(), Paused: n.pauseStatus(), Token: n.tokenStatus(),
 	}
 	primary := n.roles.Primary()
-	status.Primary, status.Awaits = s.Nodes[primary].Name, s.Nodes[n.cluster.Awaits()].Name
+	report.Primary, report.Awaits = s.Nodes[primary].Name, s.Nodes[n.cluster.Awaits()].Name
 	voters := n.cluster.Voters()
 	for _, m := range s.Members() {
-		status.Nodes = append(status.Nodes, api.Node{
+		report.Nodes = append(report.Nodes, api.Node{
 			Name: m.Name, ID: m.ID, Address: m.Address, HTTP: m.HTTP, Role: n.roles.Of(m.ID, primary),
 			Voter: slices.Contains(voters, m.ID), Alive: m.ID == n.cluster.Self() || n.cluster.Alive(m.ID),
 			Version: n.cluster.Version(m.ID),
 		})
 	}
-	status.Timing = changes.Timing(n.cluster.Timing(), s)
-	status.Newer = status.NewerThan(n.cfg.Version)
+	report.Timing = changes.Timing(n.cluster.Timing(), s)
+	report.Newer = report.NewerThan(n.cfg.Version)
 	if err := n.shared.Clock.Doubt(); err != nil {
-		status.Clock = err.Error()
+		report.Clock = err.Error()
 	}
 	now := time.Now()
-	status.Archive = n.archives.Status(now)
-	status.Archive.Vote = n.vote.Status(status.Archive)
-	status.Voters = api.CountVoters(status.Nodes, status.Archive.Vote)
-	if vote := status.Archive.Vote; vote != nil {
-		vote.MayFail = status.Voters.MayFail
+	report.Archive = n.archives.Status(now)
+	report.Archive.Vote = n.vote.Status(report.Archive)
+	report.Voters = api.CountVoters(report.Nodes, report.Archive.Vote)
+	if vote := report.Archive.Vote; vote != nil {
+		vote.MayFail = report.Voters.MayFail
 	}
-	status.Databases = n.databases.Status(now)
-	n.feeds.Status(status.Databases)
-	status.Disks = n.disks.Status()
-	status.NATS = n.stream.Status()
-	return status
+	report.Databases = n.databases.Status(now)
+	n.feeds.Status(report.Databases)
+	report.Disks = n.disks.Status()
+	report.NATS = n.stream.Status()
+	return report
 }
 
 // Ready implements [api.Backend].
@@ -187,13 +187,13 @@ func (n *Node) Verify(ctx context.Context, name string, deep bool) (api.Verified
 
 // Rollback implements [api.Backend].
 func (n *Node) Rollback(ctx context.Context, name string, to api.Point, preview bool) (api.RolledBack, error) {
-	r := rollback.New(n.roles, n.archives, n.Sync)
+	r := rollback.NewRollbacks(n.roles, n.archives, n.Sync)
 	return r.Run(ctx, name, to, preview)
 }
 
 // Drill implements [api.Backend].
 func (n *Node) Drill(ctx context.Context) (api.Killed, error) {
-	return drill.New(n.roles, n.CaughtUp).Run(ctx)
+	return drill.NewDriller(n.roles, n.CaughtUp).Run(ctx)
 }
 
 // Sync implements [api.Backend].

@@ -103,7 +103,7 @@ func begin(t *testing.T, cfg Config) error {
 	nodetest.Must(t, err)
 	n, err := open(t.Context(), cfg)
 	nodetest.Must(t, err)
-	_, err = bootstrap.New(n.roles, n.archives).Origin(t.Context())
+	_, err = bootstrap.NewBootstrap(n.roles, n.archives).Origin(t.Context())
 	nodetest.Must(t, n.close())
 	return err
 }

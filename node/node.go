@@ -42,7 +42,7 @@ type Node struct {
 	heartbeats *following.Heartbeats
 	confirmer  *confirm.Confirmer
 	guardErr   error // why this node can't have a guard
-	app        *application.Application
+	app        *application.Supervisor
 	hooks      *hook.Runner // nil: none are configured
 	proxies    *proxies.Proxies
 	sql        *sql.SQL
@@ -53,7 +53,7 @@ type Node struct {
 	promoteFailed chan struct{}             // holds a token when the command for a promotion has failed
 
 	stream    *livestream.Link
-	following *following.Role
+	following *following.Follower
 	roles     *roles.Roles // what this node is at the moment
 	handed    atomic.Bool  // this node has handed over since it was primary last, with everything on a majority
 

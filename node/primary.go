@@ -69,7 +69,7 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 		Fetch:    func(ctx context.Context, d *database.Database) error { return n.others.FetchFirst(ctx, d, r) },
 	}}
 	ask, await := n.vote.Asker(current)
-	current.Barrier = barrier.New(current.Epoch, n.cluster.Self(), r.Voters, ask)
+	current.Barrier = barrier.NewBarrier(current.Epoch, n.cluster.Self(), r.Voters, ask)
 	current.Barrier.Await = await
 	current.Barrier.Keepers = func(voters []string) []string { return n.cluster.State().Keepers(voters) }
 	current.Barrier.Replicated = func(db string) bool {

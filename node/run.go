@@ -192,21 +192,21 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 
 // assemble makes the parts of a node that have nothing to open, each of those before it.
 func (n *Node) assemble(seals *sealed.Keys) {
-	n.databases = databases.New(&n.cfg, n.cluster, n.registry, n.shared, n.metrics, n.movers.Add)
+	n.databases = databases.NewDatabases(&n.cfg, n.cluster, n.registry, n.shared, n.metrics, n.movers.Add)
 	n.registry.File = func(name string) string { return n.cluster.State().Files[name] }
 	n.disks = disks.New(n.databases.Dirs)
 	n.roles = roles.New(n.databases, n.disks)
-	n.archives = archives.New(n.roles, seals)
+	n.archives = archives.NewArchives(n.roles, seals)
 	n.vote.Begin(n.roles, n.archives)
-	n.app = application.New(n.roles)
-	n.proxies = proxies.New(n.roles, n.Sync, n.app.Writes)
+	n.app = application.NewSupervisor(n.roles)
+	n.proxies = proxies.NewProxies(n.roles, n.Sync, n.app.Writes)
 	n.sql = sql.New(n.roles, n, n.cfg.Worker)
-	n.stream = livestream.New(&n.cfg, n.cluster, n.log)
-	n.following = following.New(n.roles, n.archives.FindSeed, n.stream)
+	n.stream = livestream.NewLink(&n.cfg, n.cluster, n.log)
+	n.following = following.NewFollower(n.roles, n.archives.FindSeed, n.stream)
 	n.verifier = verify.New(n.roles, n.following)
-	n.overviews = overview.New(n.roles, n.archives)
+	n.overviews = overview.NewOverviews(n.roles, n.archives)
 	n.heartbeats = following.NewHeartbeats(n.roles, n.stream, n.following)
-	n.confirmer = confirm.New(n.roles, n.heartbeats, n.following)
+	n.confirmer = confirm.NewConfirmer(n.roles, n.heartbeats, n.following)
 	n.feeds = feeds.New(n.roles, n.confirmer)
 	n.others = &survey.Others{Roles: n.roles}
 	n.initial = initial.New(n.roles)
@@ -251,7 +251,7 @@ func (n *Node) enter(ctx context.Context) (err error) {
 			if err := n.cluster.Join(ctx, peers); err != nil {
 				return err
 			}
-		} else if err := bootstrap.New(n.roles, n.archives).Run(ctx); err != nil {
+		} else if err := bootstrap.NewBootstrap(n.roles, n.archives).Run(ctx); err != nil {
 			return err
 		}
 	}
@@ -279,7 +279,7 @@ func (n *Node) handle() error {
 	ends.Handle(n.cluster.Server)
 	n.cluster.Server.Handle(verify.MethodPages, n.verifier.AnswerPages)
 	n.cluster.Server.Handle(verify.MethodVerify, n.verifier.AnswerVerify)
-	n.cluster.Server.Handle(drill.MethodDrill, drill.New(n.roles, n.CaughtUp).Answer)
+	n.cluster.Server.Handle(drill.MethodDrill, drill.NewDriller(n.roles, n.CaughtUp).Answer)
 	n.cluster.Server.Handle(confirm.MethodFinal, n.confirmer.AnswerFinal)
 	n.cluster.Server.Handle(following.MethodOverview, n.overviews.Answer)
 	n.cluster.Server.Handle(following.MethodReseed, n.following.AnswerReseed)

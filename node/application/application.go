@@ -17,7 +17,7 @@ import (
 )
 
 // Application is the process that lives under a node.
-type Application struct {
+type Supervisor struct {
 	*roles.Roles
 
 	child *child.Child  // nil: none was configured
@@ -32,8 +32,8 @@ const (
 )
 
 // New prepares it, if there is one.
-func New(r *roles.Roles) *Application {
-	a := &Application{Roles: r}
+func NewSupervisor(r *roles.Roles) *Supervisor {
+	a := &Supervisor{Roles: r}
 	if a.Config.Exec != "" {
 		a.child = child.New(child.Config{Command: a.Config.Exec, Grace: execGrace, Group: a.Shared.Guard.Group,
 			Logger: a.Shared.Logger})
@@ -44,12 +44,12 @@ func New(r *roles.Roles) *Application {
 
 // perTerm tells whether each term of this node's as primary begins with a new life of the
 // application.
-func (a *Application) perTerm() bool {
+func (a *Supervisor) perTerm() bool {
 	return a.child != nil && (a.Config.ExecOn == config.ExecPrimary || a.Config.ExecRestart == config.RestartPromote)
 }
 
 // born returns the life of an application that is started now, beside the databases as they are.
-func (a *Application) born() child.Life {
+func (a *Supervisor) born() child.Life {
 	if a.perTerm() && a.Roles.Opened() {
 		return in(a.Roles.Session())
 	}
@@ -66,14 +66,14 @@ func in(t *roles.Session) child.Life {
 
 // Writes tells whether the application here can write in this node's term of an epoch, as far as
 // that is for lsnode to say: one that is to be started for the term was, and was not asked to end.
-func (a *Application) Writes(epoch uint64) bool {
+func (a *Supervisor) Writes(epoch uint64) bool {
 	return !a.perTerm() || a.child.Lives() == child.Life{Runs: true, Epoch: epoch}
 }
 
 // Run runs the application until the returned function is called, which stops
 // it, waits for its end, and says how it was. leave is called when the
 // application has ended by itself: then this node is to end as well.
-func (a *Application) Run(leave func()) (end func() error) {
+func (a *Supervisor) Run(leave func()) (end func() error) {
 	if a.child == nil {
 		return func() error { return nil }
 	}
@@ -100,7 +100,7 @@ func (a *Application) Run(leave func()) (end func() error) {
 // startOnceThere starts the application at once on a primary, where it may be the one that
 // makes the databases, and elsewhere once their copies are there: it would make its own. Where
 // a directory is for whatever databases there are, the cluster has one by then.
-func (a *Application) startOnceThere(ctx context.Context) {
+func (a *Supervisor) startOnceThere(ctx context.Context) {
 	if a.Config.ExecRestart == config.RestartPromote && !a.awaitPart(ctx) {
 		return
 	}
@@ -122,13 +122,13 @@ func (a *Application) startOnceThere(ctx context.Context) {
 
 // mayCreate reports whether this node is the primary and the application may create databases. When hosts bootstrap
 // together, their files are compared first.
-func (a *Application) mayCreate() bool {
+func (a *Supervisor) mayCreate() bool {
 	return a.Cluster.Role() == cluster.RolePrimary && (a.Config.Expect < 2 || a.Roles.Opened())
 }
 
 // awaitsComparison reports whether the hosts bootstrap together and a file here is not part of the cluster yet. A write
 // would make equal files differ, or fail because the file is locked.
-func (a *Application) awaitsComparison() bool {
+func (a *Supervisor) awaitsComparison() bool {
 	return a.Config.Expect > 1 && slices.ContainsFunc(a.Databases.Names(), func(name string) bool {
 		return a.Shared.TXLog.Last(name).IsZero()
 	})
@@ -137,7 +137,7 @@ func (a *Application) awaitsComparison() bool {
 // awaitPart waits for a moment until this node is a follower, or primary with its databases
 // open, so that an application that is to be restarted at a promotion isn't right after its
 // start. It returns false when ctx ends.
-func (a *Application) awaitPart(ctx context.Context) bool {
+func (a *Supervisor) awaitPart(ctx context.Context) bool {
 	wait, cancel := context.WithTimeout(ctx, partWait)
 	defer cancel()
 	for a.Cluster.Role() != cluster.RoleFollower && !a.Roles.Opened() {
@@ -151,7 +151,7 @@ func (a *Application) awaitPart(ctx context.Context) bool {
 // Primary gives the application that has a life for each term this one's, once the databases are
 // open. Where it lives with the primary's role it is asked to end when ctx ends, which is not
 // waited for: the fence must not be late, and waits for its transaction anyway.
-func (a *Application) Primary(ctx context.Context) {
+func (a *Supervisor) Primary(ctx context.Context) {
 	if !a.perTerm() {
 		return
 	}
@@ -173,7 +173,7 @@ func (a *Application) Primary(ctx context.Context) {
 // Halt stops the application that lives with the primary's role and waits for
 // its end, so that a handover finds no writers; Resume starts it again if nothing
 // came of that.
-func (a *Application) Halt(ctx context.Context) {
+func (a *Supervisor) Halt(ctx context.Context) {
 	if a.child == nil || a.Config.ExecOn != config.ExecPrimary {
 		return
 	}
@@ -183,7 +183,7 @@ func (a *Application) Halt(ctx context.Context) {
 }
 
 // Resume starts it again in the term that goes on.
-func (a *Application) Resume() {
+func (a *Supervisor) Resume() {
 	if a.child == nil || a.Config.ExecOn != config.ExecPrimary {
 		return
 	}

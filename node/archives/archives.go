@@ -30,7 +30,7 @@ type Archives struct {
 }
 
 // New returns the archive in the places that the configuration names. None is asked for anything yet.
-func New(r *roles.Roles, seals *sealed.Keys) *Archives {
+func NewArchives(r *roles.Roles, seals *sealed.Keys) *Archives {
 	a := &Archives{Roles: r, seals: seals, born: time.Now()}
 	a.places, a.tryouts = a.openPlaces(), tryout.NewRunner(a.restoreNowhere, damagedArchive)
 	a.accesses = make([]atomic.Pointer[access], len(a.places))

@@ -74,7 +74,7 @@ func AskHosts(c positions.Caller, epoch walstream.Epoch) Asker {
 }
 
 // New returns the barrier of a term.
-func New(epoch walstream.Epoch, self string, voters func() ([]string, bool), ask Asker) *Barrier {
+func NewBarrier(epoch walstream.Epoch, self string, voters func() ([]string, bool), ask Asker) *Barrier {
 	return &Barrier{
 		epoch: epoch, self: self, voters: voters, ask: ask,
 		Keepers: func(voters []string) []string { return voters }, Replicated: func(string) bool { return true },

@@ -74,7 +74,7 @@ func TestBarrierNeedsMajority(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			v := &voters{ids: tt.ids, dead: tt.dead}
-			b := New(7, "n1", v.list, v.ask)
+			b := NewBarrier(7, "n1", v.list, v.ask)
 			if tt.own {
 				b.Has("n1", map[string]walstream.Position{"app": nodetest.At(7, 5)})
 			}
@@ -96,7 +96,7 @@ func TestBarrierNeedsMajority(t *testing.T) {
 // What an earlier epoch had on a majority may still be lost: it does not count.
 func TestBarrierCountsOwnEpochOnly(t *testing.T) {
 	v := &voters{ids: []string{"n1", "n2", "n3"}, dead: map[string]bool{"n2": true, "n3": true}}
-	b := New(7, "n1", v.list, v.ask)
+	b := NewBarrier(7, "n1", v.list, v.ask)
 	for _, id := range v.ids {
 		b.Has(id, map[string]walstream.Position{"app": nodetest.At(6, 99)})
 	}
@@ -110,7 +110,7 @@ func TestBarrierCountsOwnEpochOnly(t *testing.T) {
 // none of the new.
 func TestBarrierFollowsConfiguration(t *testing.T) {
 	v := &voters{ids: []string{"n1", "n2", "n3"}, gate: make(chan struct{})}
-	b := New(7, "n1", v.list, v.ask)
+	b := NewBarrier(7, "n1", v.list, v.ask)
 	b.Has("n1", map[string]walstream.Position{"app": nodetest.At(7, 5)})
 	b.Has("n2", map[string]walstream.Position{"app": nodetest.At(7, 5)})
 	v.mu.Lock()
@@ -135,7 +135,7 @@ func TestBarrierFollowsConfiguration(t *testing.T) {
 func TestBarrierAsksForAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := &voters{ids: []string{"n1", "n2"}}
-		b := New(7, "n1", v.list, v.ask)
+		b := NewBarrier(7, "n1", v.list, v.ask)
 		b.Await = func(context.Context, string) error { time.Sleep(time.Second); return nil }
 		var all sync.WaitGroup
 		for i := range 10 {
@@ -159,7 +159,7 @@ func TestBarrierAsksForAll(t *testing.T) {
 // What is wanted while a call is under way shares the next one.
 func TestBarrierSharesCalls(t *testing.T) {
 	v := &voters{ids: []string{"n1", "n2", "n3"}, dead: map[string]bool{"n3": true}, gate: make(chan struct{})}
-	b := New(7, "n1", v.list, v.ask)
+	b := NewBarrier(7, "n1", v.list, v.ask)
 	b.Has("n1", map[string]walstream.Position{"app": nodetest.At(7, 100)})
 	var wg sync.WaitGroup
 	for i := range 16 {
@@ -190,7 +190,7 @@ func TestBarrierSharesCalls(t *testing.T) {
 // A later leader's voters acknowledge nothing here, even if all had it before.
 func TestBarrierEndsWithItsTerm(t *testing.T) {
 	v := &voters{ids: []string{"n1", "n2", "n3"}}
-	b := New(7, "n1", v.list, v.ask)
+	b := NewBarrier(7, "n1", v.list, v.ask)
 	pos := walstream.Position{Epoch: 7, TXID: 3}
 	for _, id := range v.ids {
 		b.Has(id, map[string]walstream.Position{"app": pos})
@@ -211,7 +211,7 @@ func TestBarrierEndsWithItsTerm(t *testing.T) {
 // and it is asked; once it is not, those who wait go on.
 func TestBarrierExpects(t *testing.T) {
 	v := &voters{ids: []string{"n1"}, gate: make(chan struct{})}
-	b := New(7, "n1", v.list, v.ask)
+	b := NewBarrier(7, "n1", v.list, v.ask)
 	b.Has("n1", map[string]walstream.Position{"app": nodetest.At(7, 5)})
 	if _, err := waitBriefly(b, nodetest.At(7, 4), 10*time.Second); err != nil {
 		t.Fatal(err)
@@ -255,7 +255,7 @@ func TestBarrierLetsVotersGoOn(t *testing.T) {
 		calls <- c
 		return <-c.end
 	}
-	b := New(7, "n1", func() ([]string, bool) { return []string{"n1", "n2"}, true }, ask)
+	b := NewBarrier(7, "n1", func() ([]string, bool) { return []string{"n1", "n2"}, true }, ask)
 	b.Has("n1", map[string]walstream.Position{"app": nodetest.At(7, 99)})
 	served := make(chan error)
 	wait := func(txid walstream.TXID) {
@@ -312,7 +312,7 @@ func testBarrierChoosesVoters(t *testing.T) {
 		}
 		return nil
 	}
-	b := New(7, "n1", func() ([]string, bool) { return []string{"n1", "n2", "n3"}, true }, ask)
+	b := NewBarrier(7, "n1", func() ([]string, bool) { return []string{"n1", "n2", "n3"}, true }, ask)
 	defer b.Close()
 	b.Has("n1", map[string]walstream.Position{"app": nodetest.At(7, 1e6)})
 	txid := walstream.TXID(0)
@@ -362,7 +362,7 @@ func testBarrierChoosesVoters(t *testing.T) {
 // registered again, it does.
 func TestBarrierLeavesUnregistered(t *testing.T) {
 	v := &voters{ids: []string{"n1", "n2", "n3"}, dead: map[string]bool{"n3": true}}
-	b := New(7, "n1", v.list, v.ask)
+	b := NewBarrier(7, "n1", v.list, v.ask)
 	registered := true
 	b.Replicated = func(string) bool { return registered }
 	b.Has("n1", map[string]walstream.Position{"app": nodetest.At(7, 5)})

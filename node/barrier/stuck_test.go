@@ -19,7 +19,7 @@ func TestOneStuck(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		broken := errors.New("can't be read")
-		b := New(7, "n1", func() ([]string, bool) { return []string{"n1", "n2", "voter-x"}, true }, func(_ context.Context, id string, positions map[string]walstream.Position, _ int, has func(map[string]walstream.Position)) error {
+		b := NewBarrier(7, "n1", func() ([]string, bool) { return []string{"n1", "n2", "voter-x"}, true }, func(_ context.Context, id string, positions map[string]walstream.Position, _ int, has func(map[string]walstream.Position)) error {
 			if id == "n2" {
 				return errors.New("no answer")
 			}

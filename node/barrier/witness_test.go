@@ -18,7 +18,7 @@ func TestBarrierBesideWitness(t *testing.T) {
 	for _, away := range []bool{false, true} {
 		v := &voters{ids: []string{"n1", "n2", "w"}, dead: map[string]bool{"n2": away}}
 		hopeless := errors.New("n2 is away")
-		b := New(7, "n1", v.list, func(ctx context.Context, id string, p map[string]walstream.Position, more int, has func(map[string]walstream.Position)) error {
+		b := NewBarrier(7, "n1", v.list, func(ctx context.Context, id string, p map[string]walstream.Position, more int, has func(map[string]walstream.Position)) error {
 			if id == "w" {
 				t.Error("the witness was asked for a copy")
 			}

@@ -30,7 +30,9 @@ type Bootstrap struct {
 }
 
 // New returns what begins clusters for a node.
-func New(r *roles.Roles, a *archives.Archives) *Bootstrap { return &Bootstrap{Roles: r, archives: a} }
+func NewBootstrap(r *roles.Roles, a *archives.Archives) *Bootstrap {
+	return &Bootstrap{Roles: r, archives: a}
+}
 
 // begin begins a cluster of one: from nothing, or from what its archive holds.
 // It needs to know which databases it is for: a node that was meant to join, and

@@ -123,7 +123,7 @@ func TestCommitsCoalesce(t *testing.T) {
 			t.Fatal(err)
 		}
 		movers := NewMovers()
-		d := &database.Database{Database: &local.Database{Shared: &local.Shared{Events: log}, Name: "app", Progress: progress.New()}}
+		d := &database.Database{Database: &local.Database{Shared: &local.Shared{Events: log}, Name: "app", Progress: progress.NewProgress()}}
 		d.Progress.Moved = func() { movers.Add(d) }
 		go func() { _ = movers.Run(t.Context(), log) }() // the bubble waits for it
 		synctest.Wait()

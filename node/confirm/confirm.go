@@ -19,11 +19,11 @@ import (
 type Confirmer struct {
 	*roles.Roles
 	heartbeats *following.Heartbeats
-	following  *following.Role
+	following  *following.Follower
 }
 
 // New returns a node's confirmer.
-func New(r *roles.Roles, h *following.Heartbeats, f *following.Role) *Confirmer {
+func NewConfirmer(r *roles.Roles, h *following.Heartbeats, f *following.Follower) *Confirmer {
 	return &Confirmer{Roles: r, heartbeats: h, following: f}
 }
 

@@ -14,7 +14,7 @@ import (
 
 // How far a copy is, is told while it is on its way, and of no other copy.
 func TestCopyProgress(t *testing.T) {
-	d := &Database{Database: &local.Database{Name: "app", Progress: progress.New(), Shared: &local.Shared{Logger: slog.New(slog.DiscardHandler)}}}
+	d := &Database{Database: &local.Database{Name: "app", Progress: progress.NewProgress(), Shared: &local.Shared{Logger: slog.New(slog.DiscardHandler)}}}
 	told := func() *api.Progress { return d.Progress.Status("app", "", time.Now()).Progress }
 	d.Progress.Become(api.StateSeeding, nil)
 	if got := told(); got != nil {

@@ -70,7 +70,7 @@ func (s *site) open() {
 			Logger: quiet, Clock: walltime.New(), TXLog: log, Gate: promise.NewGate(), NodeName: "n1", Watcher: watcher,
 			Quarantine: quarantine.Of(s.dir),
 		},
-		Name: "app", Path: s.path, Dir: filepath.Join(s.dir, "state", "app"), Progress: progress.New(), Counts: m.Database("app"),
+		Name: "app", Path: s.path, Dir: filepath.Join(s.dir, "state", "app"), Progress: progress.NewProgress(), Counts: m.Database("app"),
 	}}
 	s.end = func() {
 		nodetest.Must(s.t, s.d.Close(context.Background()))

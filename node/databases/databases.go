@@ -43,7 +43,7 @@ type Set struct {
 
 // New returns the databases of a node. moved is told of one of which readers see something newer, and
 // must not block.
-func New(config *config.Config, cluster *cluster.Cluster, known *registry.Registry, shared *local.Shared,
+func NewDatabases(config *config.Config, cluster *cluster.Cluster, known *registry.Registry, shared *local.Shared,
 	metrics *metrics.Metrics, moved func(*database.Database)) *Set {
 	return &Set{Config: config, Cluster: cluster, Registry: known, Shared: shared, Metrics: metrics, Moved: moved}
 }

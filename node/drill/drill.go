@@ -38,7 +38,7 @@ type Driller struct {
 }
 
 // New returns a node's.
-func New(r *roles.Roles, caughtUp func(id string) bool) *Driller { return &Driller{r, caughtUp} }
+func NewDriller(r *roles.Roles, caughtUp func(id string) bool) *Driller { return &Driller{r, caughtUp} }
 
 // Run has the primary end itself.
 func (d *Driller) Run(ctx context.Context) (api.Killed, error) {

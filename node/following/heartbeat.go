@@ -22,12 +22,12 @@ type Heartbeats struct {
 	Ends func() *positions.Ends // of this node
 
 	stream    *livestream.Link
-	following *Role
+	following *Follower
 	followers *followers
 }
 
 // NewHeartbeats returns the heartbeats of a node.
-func NewHeartbeats(r *roles.Roles, stream *livestream.Link, following *Role) *Heartbeats {
+func NewHeartbeats(r *roles.Roles, stream *livestream.Link, following *Follower) *Heartbeats {
 	return &Heartbeats{Roles: r, stream: stream, following: following, followers: newFollowers(),
 		Ends: positions.EndsOf(r.Shared.TXLog, r.Cluster.State)}
 }

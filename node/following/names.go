@@ -17,7 +17,7 @@ const namesWait = time.Second
 
 // learnNames has copies that get their places here called as the primary's files are, where the
 // cluster doesn't know that: a node of an earlier version has registered those.
-func (r *Role) learnNames(ctx context.Context, primary string, names []string) {
+func (r *Follower) learnNames(ctx context.Context, primary string, names []string) {
 	unknown := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 		_, placed := r.Databases.Registry.Where(name)
 		return placed || r.Databases.Registry.File(name) != ""

@@ -24,7 +24,7 @@ import (
 )
 
 // Role is what a node does as follower.
-type Role struct {
+type Follower struct {
 	*roles.Roles
 	findSeed SeedFinder
 	stream   *livestream.Link
@@ -33,8 +33,8 @@ type Role struct {
 }
 
 // New returns what a node does as follower: it gets live messages over stream.
-func New(r *roles.Roles, findSeed SeedFinder, stream *livestream.Link) *Role {
-	return &Role{Roles: r, findSeed: findSeed, stream: stream}
+func NewFollower(r *roles.Roles, findSeed SeedFinder, stream *livestream.Link) *Follower {
+	return &Follower{Roles: r, findSeed: findSeed, stream: stream}
 }
 
 // SeedFinder returns the newest archived point of a database, from which a new replica is restored.
@@ -47,7 +47,7 @@ const pullsAtOnce = 16
 // Replication is this node's work as follower of one primary: the live stream, and a
 // worker for each database.
 type Replication struct {
-	role     *Role
+	role     *Follower
 	upstream *database.Upstream
 	heads    heads
 
@@ -56,7 +56,7 @@ type Replication struct {
 }
 
 // Follow implements [cluster.Data]. examine looks at a copy that somebody has written to.
-func (r *Role) Follow(ctx context.Context, t cluster.FollowerTerm,
+func (r *Follower) Follow(ctx context.Context, t cluster.FollowerTerm,
 	examine func(context.Context, *database.Database)) error {
 	if t.Primary == "" || t.Primary == r.Cluster.Self() {
 		return r.stayFenced(ctx)
@@ -83,7 +83,7 @@ func (r *Role) Follow(ctx context.Context, t cluster.FollowerTerm,
 
 // stayFenced keeps all databases readable and closed to writers while there is
 // no primary.
-func (r *Role) stayFenced(ctx context.Context) error {
+func (r *Follower) stayFenced(ctx context.Context) error {
 	r.Databases.Metrics.Took(cluster.RoleFenced)
 	if err := r.Databases.Fence(ctx); err != nil && ctx.Err() == nil {
 		return err
@@ -94,7 +94,7 @@ func (r *Role) stayFenced(ctx context.Context) error {
 
 // seedSources returns the nodes to seed from, followers first, so that the
 // primary reads as little as possible for it.
-func (r *Role) seedSources(primary string) []string {
+func (r *Follower) seedSources(primary string) []string {
 	ids := slices.DeleteFunc(r.Roles.Copying(), func(id string) bool { return id == primary })
 	return append(ids, primary)
 }
@@ -103,7 +103,7 @@ func (r *Role) seedSources(primary string) []string {
 const MethodReseed = "node.reseed"
 
 // AnswerReseed is the follower's side.
-func (r *Role) AnswerReseed(ctx context.Context, _ string, _ []byte) (any, error) {
+func (r *Follower) AnswerReseed(ctx context.Context, _ string, _ []byte) (any, error) {
 	l := r.replication.Load()
 	if l == nil {
 		return nil, errors.New("the node is no follower at present: only a follower's copies are fetched anew")
@@ -122,7 +122,7 @@ func (r *Role) AnswerReseed(ctx context.Context, _ string, _ []byte) (any, error
 
 // Distrust has the worker of a database repair damaged pages, and returns what is closed once that is
 // done; nil: it has none. follows is false if this node does not follow.
-func (r *Role) Distrust(d *database.Database, found *damage.Report) (done <-chan struct{}, follows bool) {
+func (r *Follower) Distrust(d *database.Database, found *damage.Report) (done <-chan struct{}, follows bool) {
 	l := r.replication.Load()
 	if l == nil {
 		return nil, false
@@ -136,4 +136,4 @@ func (r *Role) Distrust(d *database.Database, found *damage.Report) (done <-chan
 }
 
 // Replication returns this node's work as follower of the present primary; nil: it follows none.
-func (r *Role) Replication() *Replication { return r.replication.Load() }
+func (r *Follower) Replication() *Replication { return r.replication.Load() }

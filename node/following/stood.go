@@ -21,7 +21,7 @@ type stoodAnswer struct {
 }
 
 // AnswerStood implements MethodStood.
-func (r *Role) AnswerStood(_ context.Context, _ string, body []byte) (any, error) {
+func (r *Follower) AnswerStood(_ context.Context, _ string, body []byte) (any, error) {
 	var request stoodRequest
 	if err := rpc.Decode(body, &request); err != nil {
 		return nil, err
@@ -34,7 +34,7 @@ func (r *Role) AnswerStood(_ context.Context, _ string, body []byte) (any, error
 }
 
 // stood asks the primary.
-func (r *Role) stood(primary string) func(context.Context, string, walstream.Checksum) (walstream.Position, error) {
+func (r *Follower) stood(primary string) func(context.Context, string, walstream.Checksum) (walstream.Position, error) {
 	return func(ctx context.Context, db string, sum walstream.Checksum) (walstream.Position, error) {
 		var answer stoodAnswer
 		err := r.Cluster.Call(ctx, primary, MethodStood, stoodRequest{Database: db, Checksum: sum}, &answer)

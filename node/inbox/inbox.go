@@ -15,7 +15,7 @@ type Inbox struct {
 }
 
 // New returns one without any.
-func New() *Inbox { return &Inbox{conns: make(chan net.Conn), done: make(chan struct{})} }
+func NewInbox() *Inbox { return &Inbox{conns: make(chan net.Conn), done: make(chan struct{})} }
 
 // Offer returns once a connection was accepted, or the inbox was closed and the connection with it.
 func (b *Inbox) Offer(conn net.Conn) {

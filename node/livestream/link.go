@@ -27,7 +27,7 @@ type Link struct {
 }
 
 // New returns the way of live messages for a node.
-func New(config *config.Config, cluster *cluster.Cluster, logger *slog.Logger) *Link {
+func NewLink(config *config.Config, cluster *cluster.Cluster, logger *slog.Logger) *Link {
 	return &Link{config: config, cluster: cluster, logger: logger}
 }
 

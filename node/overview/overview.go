@@ -17,7 +17,7 @@ import (
 )
 
 // New returns overviews of which nothing was gathered yet.
-func New(r *roles.Roles, a *archives.Archives) *Overviews {
+func NewOverviews(r *roles.Roles, a *archives.Archives) *Overviews {
 	return &Overviews{Roles: r, archives: a, wanted: make(chan struct{}, 1)}
 }
 

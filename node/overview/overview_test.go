@@ -20,12 +20,12 @@ func TestLags(t *testing.T) {
 	}
 	now := time.Now()
 	of := func(state api.State, lag time.Duration) *database.Database {
-		d := &database.Database{Database: &local.Database{Progress: progress.New()}}
+		d := &database.Database{Database: &local.Database{Progress: progress.NewProgress()}}
 		d.Progress.Become(state, nil)
 		d.Progress.Current = now.Add(-lag)
 		return d
 	}
-	never := &database.Database{Database: &local.Database{Progress: progress.New()}}
+	never := &database.Database{Database: &local.Database{Progress: progress.NewProgress()}}
 	for _, tt := range []struct {
 		databases []*database.Database
 		want      float64

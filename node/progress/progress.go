@@ -44,7 +44,7 @@ type Progress struct {
 	beyondAt  time.Time          // when readers were first seen to see more than that
 }
 
-func New() *Progress {
+func NewProgress() *Progress {
 	return &Progress{state: api.StateFenced}
 }
 

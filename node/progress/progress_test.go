@@ -12,7 +12,7 @@ import (
 // Lag says since when this node has not known itself to be at the primary's
 // position, whoever's clock is right.
 func TestLag(t *testing.T) {
-	p := New()
+	p := NewProgress()
 	start := time.Now()
 	second := func(n int) time.Time { return start.Add(time.Duration(n) * time.Second) }
 	p.Become(api.StateStreaming, nil)
@@ -47,7 +47,7 @@ func TestLag(t *testing.T) {
 // A copy whose WAL can't be checkpointed says so while it is served, unless there
 // is something worse to be said.
 func TestFailedCheckpointIsShown(t *testing.T) {
-	p := New()
+	p := NewProgress()
 	said := func() string { return p.Status("app", "", time.Now()).Error }
 	p.Become(api.StateStreaming, nil)
 	p.Checkpointed(errors.New("no room"))
@@ -67,7 +67,7 @@ func TestFailedCheckpointIsShown(t *testing.T) {
 }
 
 func TestProgressTellsWaiters(t *testing.T) {
-	p := New()
+	p := NewProgress()
 	_, advanced := p.Position()
 	p.Show(nodetest.At(1, 1))
 	nodetest.Within(t, advanced, "news of a position")
@@ -84,7 +84,7 @@ func TestProgressTellsWaiters(t *testing.T) {
 }
 
 func TestProgressStatus(t *testing.T) {
-	p := New()
+	p := NewProgress()
 	if s := p.Status("app", "/p", time.Now()); s.TXID != "" || s.Bookmark != "" || s.SyncedTXID != "" || s.State != api.StateFenced {
 		t.Errorf("before anything: %+v", s)
 	}
@@ -110,7 +110,7 @@ func TestProgressStatus(t *testing.T) {
 // A copy that was at the primary's position after somebody had looked at the clock follows, and
 // does not lag by less than nothing.
 func TestLagIsNeverNegative(t *testing.T) {
-	p := New()
+	p := NewProgress()
 	p.Become(api.StateStreaming, nil)
 	now := time.Now()
 	p.Current = now.Add(time.Second)

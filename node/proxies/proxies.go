@@ -38,7 +38,7 @@ const writesWait = 2 * time.Second
 
 // New returns the proxies of a node, none of which listens yet. sync makes a database's commits safe;
 // writes tells whether the application here can write in this node's term of an epoch.
-func New(r *roles.Roles, sync func(context.Context, string) (api.Synced, error), writes func(uint64) bool) *Proxies {
+func NewProxies(r *roles.Roles, sync func(context.Context, string) (api.Synced, error), writes func(uint64) bool) *Proxies {
 	return &Proxies{Roles: r, Sync: sync, Writes: writes}
 }
 

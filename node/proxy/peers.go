@@ -29,7 +29,7 @@ type Peers struct {
 // NewPeers returns the other nodes' way to the applications behind proxies, each
 // at the place of its number.
 func NewPeers(proxies []*Proxy, logger *slog.Logger) *Peers {
-	s := &Peers{proxies: proxies, logger: logger, linger: lingerTime, conns: inbox.New()}
+	s := &Peers{proxies: proxies, logger: logger, linger: lingerTime, conns: inbox.NewInbox()}
 	for _, p := range proxies {
 		s.through = append(s.through, p.reverse(p.here, func(r *httputil.ProxyRequest) {
 			keepForwarded(r) // the other node's proxy has said it

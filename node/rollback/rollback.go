@@ -28,7 +28,7 @@ type Rollbacks struct {
 }
 
 // New returns what puts databases back. sync makes a database's commits safe.
-func New(r *roles.Roles, a *archives.Archives, sync func(context.Context, string) (api.Synced, error)) *Rollbacks {
+func NewRollbacks(r *roles.Roles, a *archives.Archives, sync func(context.Context, string) (api.Synced, error)) *Rollbacks {
 	return &Rollbacks{Roles: r, archives: a, sync: sync}
 }
 

@@ -82,7 +82,7 @@ func New(r *roles.Roles, host Host, command []string) *SQL {
 	s := &SQL{
 		Roles: r, host: host,
 		worker: worker.Worker{Command: command, Group: r.Shared.Guard.Worker, Output: os.Stderr, Started: m.SQLWorkers.Inc},
-		conns:  inbox.New(), began: time.Now(), handled: map[string]*handled{},
+		conns:  inbox.NewInbox(), began: time.Now(), handled: map[string]*handled{},
 	}
 	s.there = &http.Transport{
 		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {

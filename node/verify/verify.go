@@ -24,7 +24,7 @@ import (
 // Verifier looks after what the databases' files hold.
 type Verifier struct {
 	*roles.Roles
-	following *following.Role
+	following *following.Follower
 
 	life context.Context // of deep looks: it ends when the node stops
 	end  context.CancelFunc
@@ -35,7 +35,7 @@ type Verifier struct {
 }
 
 // New returns what looks after the files of a node.
-func New(r *roles.Roles, following *following.Role) *Verifier {
+func New(r *roles.Roles, following *following.Follower) *Verifier {
 	life, end := context.WithCancel(context.Background())
 	return &Verifier{Roles: r, following: following, life: life, end: end, looks: map[string]*deepLook{}}
 }

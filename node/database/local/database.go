@@ -116,7 +116,7 @@ type Parts struct {
 // New returns a database that is not open yet. Its state is kept in dir. moved is
 // called when readers see something newer, and must not block.
 func New(s *Shared, name, path, dir string, counts *metrics.Database, moved func()) *Database {
-	d := &Database{Shared: s, Name: name, Path: path, Dir: dir, Progress: progress.New(), Counts: counts}
+	d := &Database{Shared: s, Name: name, Path: path, Dir: dir, Progress: progress.NewProgress(), Counts: counts}
 	d.Progress.Tell = d.tellState
 	d.Progress.Moved = moved
 	return d

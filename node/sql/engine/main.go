@@ -36,7 +36,7 @@ func Main() error {
 		},
 	}
 	server.Protocols.SetUnencryptedHTTP2(true)
-	node := inbox.New()
+	node := inbox.NewInbox()
 	go node.Offer(socket) // Serve takes it
 	return server.Serve(node)
 }
