@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/nodetest"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
 // A node that finds its archive empty, as before a disk is mounted, writes nothing there and says so.
@@ -16,24 +16,24 @@ func TestArchiveNotMounted(t *testing.T) {
 	k := newKept(t)
 	cfg := k.config()
 	path := cfg.Databases[0].Path
-	nodetest.Table(t, path)
-	nodetest.SQLite(t, path, "INSERT INTO t VALUES(1)")
+	dbtest.Table(t, path)
+	dbtest.SQLite(t, path, "INSERT INTO t VALUES(1)")
 	n := start(t, cfg)
 	n.until("a term as primary", func() bool { return n.state("app") == api.StatePrimary })
 	n.stop()
 	k.wantArchived("1")
 
-	nodetest.Must(t, os.Rename(k.dir, k.dir+"-disk"))
-	nodetest.Must(t, os.Mkdir(k.dir, 0o755))
+	dbtest.Must(t, os.Rename(k.dir, k.dir+"-disk"))
+	dbtest.Must(t, os.Mkdir(k.dir, 0o755))
 	n = start(t, cfg)
 	n.until("a term as primary", func() bool { return n.state("app") == api.StatePrimary })
-	nodetest.SQLite(t, path, "INSERT INTO t VALUES(2)")
+	dbtest.SQLite(t, path, "INSERT INTO t VALUES(2)")
 	n.until("word of it", func() bool { return strings.Contains(n.get("/v1/status"), "is its disk mounted?") })
 	if left, err := os.ReadDir(k.dir); err != nil || len(left) > 0 {
 		t.Errorf("in the empty directory there is now %v, %v", left, err)
 	}
-	nodetest.Must(t, os.Remove(k.dir))
-	nodetest.Must(t, os.Rename(k.dir+"-disk", k.dir))
+	dbtest.Must(t, os.Remove(k.dir))
+	dbtest.Must(t, os.Rename(k.dir+"-disk", k.dir))
 	n.stop()
 	k.wantArchived("1 2")
 }

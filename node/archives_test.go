@@ -9,7 +9,7 @@ import (
 	"github.com/lsnode/lsnode/archive/owner"
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/nodetest"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
 // beside returns another place of the same archive.
@@ -22,12 +22,12 @@ func (k *kept) beside() *kept {
 // away puts a file where the place is, and back what was there.
 func (k *kept) away() (back func()) {
 	k.t.Helper()
-	nodetest.Must(k.t, os.Rename(k.dir, k.dir+"-disk"))
-	nodetest.Must(k.t, os.WriteFile(k.dir, nil, 0o600))
+	dbtest.Must(k.t, os.Rename(k.dir, k.dir+"-disk"))
+	dbtest.Must(k.t, os.WriteFile(k.dir, nil, 0o600))
 	return func() {
 		k.t.Helper()
-		nodetest.Must(k.t, os.Remove(k.dir))
-		nodetest.Must(k.t, os.Rename(k.dir+"-disk", k.dir))
+		dbtest.Must(k.t, os.Remove(k.dir))
+		dbtest.Must(k.t, os.Rename(k.dir+"-disk", k.dir))
 	}
 }
 
@@ -38,12 +38,12 @@ func TestTwoPlaces(t *testing.T) {
 	a := newKept(t)
 	b := a.beside()
 	cfg := a.config()
-	nodetest.Table(t, cfg.Databases[0].Path)
+	dbtest.Table(t, cfg.Databases[0].Path)
 	var committed []string
 	commit := func() {
 		t.Helper()
 		id := strconv.Itoa(len(committed) + 1)
-		nodetest.SQLite(t, cfg.Databases[0].Path, "INSERT INTO t VALUES("+id+")")
+		dbtest.SQLite(t, cfg.Databases[0].Path, "INSERT INTO t VALUES("+id+")")
 		committed = append(committed, id)
 	}
 	begin := func() *running {
@@ -65,7 +65,7 @@ func TestTwoPlaces(t *testing.T) {
 	back := a.away()
 	for range 3 {
 		commit()
-		if _, err := a.client(n).SyncArchived(t.Context(), "app", nodetest.Soon); err != nil {
+		if _, err := a.client(n).SyncArchived(t.Context(), "app", dbtest.Soon); err != nil {
 			t.Fatalf("one place is there: %v", err)
 		}
 	}
@@ -102,7 +102,7 @@ func TestRotationWaitsForAllPlaces(t *testing.T) {
 	b := a.beside()
 	cfg := a.config()
 	cfg.ArchiveAlso = []string{"file://" + b.dir}
-	nodetest.Table(t, cfg.Databases[0].Path)
+	dbtest.Table(t, cfg.Databases[0].Path)
 	n := start(t, cfg)
 	for i := range 2 {
 		n.until("both places are the cluster's", func() bool {
@@ -113,7 +113,7 @@ func TestRotationWaitsForAllPlaces(t *testing.T) {
 	back := b.away()
 	next, done := secure.NewToken(), make(chan error, 1)
 	go func() {
-		_, err := a.client(n).RotateToken(t.Context(), api.Rotate{Token: next.Reveal()}, nodetest.Soon)
+		_, err := a.client(n).RotateToken(t.Context(), api.Rotate{Token: next.Reveal()}, dbtest.Soon)
 		done <- err
 	}()
 	n.until("word of what is waited for", func() bool {
@@ -121,7 +121,7 @@ func TestRotationWaitsForAllPlaces(t *testing.T) {
 		return r != nil && r.Archive && strings.Contains(r.ArchiveError, b.dir)
 	})
 	back()
-	nodetest.Must(t, <-done)
+	dbtest.Must(t, <-done)
 	for _, k := range []*kept{a, b} {
 		if own, err := owner.Read(t.Context(), k.store); err != nil || !own.ProvedBy(next.ArchiveKey()) || own.ProvedBy(k.token.ArchiveKey()) {
 			t.Errorf("%s is proved by other tokens: %v", k.dir, err)

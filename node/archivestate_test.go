@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/nodetest"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
 // A follower's status and metrics follow the primary's view of the archive, also while nothing is written.
@@ -15,7 +15,7 @@ func TestFollowerReportsArchiveState(t *testing.T) {
 	k := newKept(t)
 	cfg := k.config()
 	cfg.Listen, cfg.HTTP = freeAddress(t), "127.0.0.1:0" // the follower finds the primary again after its restart
-	nodetest.Table(t, cfg.Databases[0].Path)
+	dbtest.Table(t, cfg.Databases[0].Path)
 	n1 := startWith(t, cfg)
 	reports := func(n *running, want api.ArchiveState) api.Archive {
 		t.Helper()
@@ -38,7 +38,7 @@ func TestFollowerReportsArchiveState(t *testing.T) {
 		t.Errorf("the follower does not show the primary's error: %+v", got)
 	}
 	back()
-	nodetest.SQLite(t, cfg.Databases[0].Path, "INSERT INTO t VALUES(1)")
+	dbtest.SQLite(t, cfg.Databases[0].Path, "INSERT INTO t VALUES(1)")
 	reports(n2, api.ArchiveOK)
 
 	n1.stop()

@@ -12,10 +12,10 @@ import (
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/changes"
-	"github.com/lsnode/lsnode/node/database"
-	"github.com/lsnode/lsnode/node/drill"
-	"github.com/lsnode/lsnode/node/rollback"
+	"github.com/lsnode/lsnode/node/internal/archiving"
+	"github.com/lsnode/lsnode/node/internal/database"
+	"github.com/lsnode/lsnode/node/internal/replication"
+	"github.com/lsnode/lsnode/node/internal/status"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -36,7 +36,7 @@ func (n *Node) Status(context.Context) api.Status {
 			Version: n.cluster.Version(m.ID),
 		})
 	}
-	report.Timing = changes.Timing(n.cluster.Timing(), s)
+	report.Timing = status.Timing(n.cluster.Timing(), s)
 	report.Newer = report.NewerThan(n.cfg.Version)
 	if err := n.shared.Clock.Doubt(); err != nil {
 		report.Clock = err.Error()
@@ -187,13 +187,13 @@ func (n *Node) Verify(ctx context.Context, name string, deep bool) (api.Verified
 
 // Rollback implements [api.Backend].
 func (n *Node) Rollback(ctx context.Context, name string, to api.Point, preview bool) (api.RolledBack, error) {
-	r := rollback.NewRollbacks(n.roles, n.archives, n.Sync)
+	r := archiving.NewRollbacks(n.roles, n.archives, n.Sync)
 	return r.Run(ctx, name, to, preview)
 }
 
 // Drill implements [api.Backend].
 func (n *Node) Drill(ctx context.Context) (api.Killed, error) {
-	return drill.NewDriller(n.roles, n.CaughtUp).Run(ctx)
+	return replication.NewDriller(n.roles, n.CaughtUp).Run(ctx)
 }
 
 // Sync implements [api.Backend].

@@ -18,8 +18,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store/dir"
 	"github.com/lsnode/lsnode/cluster/identity"
 	"github.com/lsnode/lsnode/cluster/secure"
-	"github.com/lsnode/lsnode/node/bootstrap"
-	"github.com/lsnode/lsnode/node/nodetest"
+	"github.com/lsnode/lsnode/node/internal/archiving"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
@@ -37,17 +37,17 @@ type kept struct {
 func newKept(t *testing.T) *kept {
 	t.Helper()
 	k := &kept{t: t, dir: filepath.Join(t.TempDir(), "archive"), cluster: identity.NewID(), token: secure.NewToken()}
-	nodetest.Must(t, os.Mkdir(k.dir, 0o755))
+	dbtest.Must(t, os.Mkdir(k.dir, 0o755))
 	var err error
 	k.store, err = dir.New(k.dir, nil)
-	nodetest.Must(t, err)
+	dbtest.Must(t, err)
 	return k
 }
 
 // claim makes it the cluster's.
 func (k *kept) claim() {
 	k.t.Helper()
-	nodetest.Must(k.t, owner.Claim(k.t.Context(), k.store, k.cluster, k.token.ArchiveKey()))
+	dbtest.Must(k.t, owner.Claim(k.t.Context(), k.store, k.cluster, k.token.ArchiveKey()))
 }
 
 // epoch begins an epoch without a parent.
@@ -55,8 +55,8 @@ func (k *kept) epoch(name string, epoch walstream.Epoch) layout.Folder {
 	k.t.Helper()
 	f := layout.EpochFolder(name, epoch, true)
 	text, err := layout.Epoch{Version: layout.Version, Cluster: k.cluster, Database: name, Epoch: epoch, Created: time.Now(), PageSize: 4096}.Encode()
-	nodetest.Must(k.t, err)
-	nodetest.Must(k.t, k.store.Put(k.t.Context(), f.Manifest(), store.Bytes(text), layout.ManifestMeta("n9", name+".sqlite3")))
+	dbtest.Must(k.t, err)
+	dbtest.Must(k.t, k.store.Put(k.t.Context(), f.Manifest(), store.Bytes(text), layout.ManifestMeta("n9", name+".sqlite3")))
 	return f
 }
 
@@ -64,9 +64,9 @@ func (k *kept) epoch(name string, epoch walstream.Epoch) layout.Folder {
 func (k *kept) holds(name string, epoch walstream.Epoch, txid walstream.TXID, sql string) walstream.Position {
 	k.t.Helper()
 	path := filepath.Join(k.t.TempDir(), "content.db")
-	nodetest.Table(k.t, path)
-	nodetest.SQLite(k.t, path, sql)
-	pages, sums := nodetest.Content(k.t, path)
+	dbtest.Table(k.t, path)
+	dbtest.SQLite(k.t, path, sql)
+	pages, sums := dbtest.Content(k.t, path)
 	at := walstream.Position{Epoch: epoch, TXID: txid, Checksum: sums.Checksum()}
 	file, err := ltxfile.Snapshot(k.t.Context(), k.t.TempDir(), ltxfile.Header{
 		PageSize: sums.PageSize(), Commit: sums.PageCount(), Min: 1, Max: txid, Time: time.UnixMilli(1e12),
@@ -77,11 +77,11 @@ func (k *kept) holds(name string, epoch walstream.Epoch, txid walstream.TXID, sq
 		}
 		return err
 	})
-	nodetest.Must(k.t, err)
+	dbtest.Must(k.t, err)
 	defer file.Close() //nolint:errcheck // a temporary file
 	meta := layout.Contents{Epoch: epoch, Post: at.Checksum, Time: time.UnixMilli(1e12), Sum: file.Sum}.Meta()
 	key := k.epoch(name, epoch).Key(layout.Segment{Level: layout.LevelSnapshot, Min: 1, Max: txid})
-	nodetest.Must(k.t, k.store.Put(k.t.Context(), key, file, meta))
+	dbtest.Must(k.t, k.store.Put(k.t.Context(), key, file, meta))
 	return at
 }
 
@@ -100,11 +100,11 @@ func begin(t *testing.T, cfg Config) error {
 	t.Helper()
 	cfg.Listen, cfg.HTTP, cfg.Logger = "127.0.0.1:0", "127.0.0.1:0", slog.New(slog.NewTextHandler(io.Discard, nil))
 	cfg, err := cfg.WithDefaults()
-	nodetest.Must(t, err)
+	dbtest.Must(t, err)
 	n, err := open(t.Context(), cfg)
-	nodetest.Must(t, err)
-	_, err = bootstrap.NewBootstrap(n.roles, n.archives).Origin(t.Context())
-	nodetest.Must(t, n.close())
+	dbtest.Must(t, err)
+	_, err = archiving.NewBootstrap(n.roles, n.archives).Origin(t.Context())
+	dbtest.Must(t, n.close())
 	return err
 }
 
@@ -114,8 +114,8 @@ func (k *kept) wantPrimary(cfg Config, name, path, rows string) *running {
 	k.t.Helper()
 	n := start(k.t, cfg)
 	n.until("a term as primary", func() bool { return n.metric(`lsnode_database_state{database="`+name+`",state="primary"}`) == 1 })
-	nodetest.WantRows(k.t, path, rows)
-	nodetest.WantSaid(k.t, nodetest.SQLite(k.t, path, "INSERT INTO t VALUES(99); DELETE FROM t WHERE a=99; SELECT changes()"), "1")
+	dbtest.WantRows(k.t, path, rows)
+	dbtest.WantSaid(k.t, dbtest.SQLite(k.t, path, "INSERT INTO t VALUES(99); DELETE FROM t WHERE a=99; SELECT changes()"), "1")
 	return n
 }
 
@@ -132,7 +132,7 @@ func TestBootstrapFromArchive(t *testing.T) {
 	cfg := k.config()
 	n := k.wantPrimary(cfg, "app", cfg.Databases[0].Path, "1 2")
 	n.until("other", func() bool { return n.metric(`lsnode_database_state{database="other",state="primary"}`) == 1 })
-	nodetest.WantRows(t, cfg.CopyPlace("other", "other.sqlite3"), "5")
+	dbtest.WantRows(t, cfg.CopyPlace("other", "other.sqlite3"), "5")
 	status := n.get("/v1/status")
 	if !strings.Contains(status, `"cluster":"`+k.cluster+`"`) {
 		t.Errorf("it is not cluster %s: %s", k.cluster, status)
@@ -154,16 +154,16 @@ func TestBootstrapGoesOn(t *testing.T) {
 	for name, cut := range map[string]func(t *testing.T, cfg Config){
 		"when all was restored": func(*testing.T, Config) {},
 		"when what was fetched was still there": func(t *testing.T, cfg Config) {
-			nodetest.Must(t, os.MkdirAll(filepath.Join(cfg.DataDir, "state", "app", "archive", "1"), 0o700))
+			dbtest.Must(t, os.MkdirAll(filepath.Join(cfg.DataDir, "state", "app", "archive", "1"), 0o700))
 		},
 		"when the file was there and the log had nothing": func(t *testing.T, cfg Config) {
-			nodetest.Must(t, os.RemoveAll(filepath.Join(cfg.DataDir, "log")))
+			dbtest.Must(t, os.RemoveAll(filepath.Join(cfg.DataDir, "log")))
 		},
 		"when the file was being made": func(t *testing.T, cfg Config) {
-			nodetest.Must(t, os.RemoveAll(filepath.Join(cfg.DataDir, "log")))
+			dbtest.Must(t, os.RemoveAll(filepath.Join(cfg.DataDir, "log")))
 			path := cfg.Databases[0].Path
-			nodetest.Must(t, os.Rename(path, filepath.Join(filepath.Dir(path), ".lsnode-new-app.db-123")))
-			nodetest.Run(t, "sh", "-c", "rm -f "+path+"*")
+			dbtest.Must(t, os.Rename(path, filepath.Join(filepath.Dir(path), ".lsnode-new-app.db-123")))
+			dbtest.Run(t, "sh", "-c", "rm -f "+path+"*")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -171,7 +171,7 @@ func TestBootstrapGoesOn(t *testing.T) {
 			k.claim()
 			k.holds("app", 7, 9, "INSERT INTO t VALUES(1),(2)")
 			cfg := k.config()
-			nodetest.Must(t, begin(t, cfg))
+			dbtest.Must(t, begin(t, cfg))
 			cut(t, cfg)
 			k.wantPrimary(cfg, "app", cfg.Databases[0].Path, "1 2")
 			if left, _ := filepath.Glob(filepath.Join(filepath.Dir(cfg.Databases[0].Path), ".lsnode-*")); len(left) > 0 {
@@ -189,10 +189,10 @@ func TestBootstrapFileInTheWay(t *testing.T) {
 	t.Parallel()
 	for name, make := range map[string]func(t *testing.T, path string){
 		"database": func(t *testing.T, path string) {
-			nodetest.Table(t, path)
-			nodetest.SQLite(t, path, "INSERT INTO t VALUES(77)")
+			dbtest.Table(t, path)
+			dbtest.SQLite(t, path, "INSERT INTO t VALUES(77)")
 		},
-		"letter": func(t *testing.T, path string) { nodetest.Must(t, os.WriteFile(path, []byte("Dear Sir"), 0o600)) },
+		"letter": func(t *testing.T, path string) { dbtest.Must(t, os.WriteFile(path, []byte("Dear Sir"), 0o600)) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			k := newKept(t)
@@ -202,7 +202,7 @@ func TestBootstrapFileInTheWay(t *testing.T) {
 			path := cfg.Databases[0].Path
 			make(t, path)
 			before, err := os.ReadFile(path)
-			nodetest.Must(t, err)
+			dbtest.Must(t, err)
 			if err := begin(t, cfg); err == nil || !strings.Contains(err.Error(), "up to commit 9") || !strings.Contains(err.Error(), "--replace") {
 				t.Errorf("begun with %v", err)
 			}
@@ -212,7 +212,7 @@ func TestBootstrapFileInTheWay(t *testing.T) {
 			cfg.Replace = true
 			k.wantPrimary(cfg, "app", path, "1 2")
 			aside, err := filepath.Glob(path + ".replaced-*")
-			nodetest.Must(t, err)
+			dbtest.Must(t, err)
 			if len(aside) == 0 {
 				t.Fatal("it was not put aside")
 			}
@@ -247,7 +247,7 @@ func TestBootstrapForeignArchive(t *testing.T) {
 	cfg.Token, cfg.Adopt = "", true
 	n := k.wantPrimary(cfg, "app", cfg.Databases[0].Path, "1 2")
 	o, err := owner.Read(t.Context(), k.store)
-	nodetest.Must(t, err)
+	dbtest.Must(t, err)
 	if o.Cluster == k.cluster || !strings.Contains(n.get("/v1/status"), `"cluster":"`+o.Cluster+`"`) {
 		t.Errorf("the archive is of %s, which was that of %s: %s", o.Cluster, k.cluster, n.get("/v1/status"))
 	}
@@ -262,9 +262,9 @@ func TestBootstrapAdoptedThenCrashed(t *testing.T) {
 	at := k.holds("app", 7, 9, "INSERT INTO t VALUES(1),(2)")
 	cfg := k.config()
 	cfg.Token, cfg.Adopt = "", true
-	nodetest.Must(t, begin(t, cfg))
+	dbtest.Must(t, begin(t, cfg))
 	adopted, err := owner.Read(t.Context(), k.store)
-	nodetest.Must(t, err)
+	dbtest.Must(t, err)
 	cfg.Adopt = false
 	n := k.wantPrimary(cfg, "app", cfg.Databases[0].Path, "1 2")
 	if !strings.Contains(n.get("/v1/status"), `"cluster":"`+adopted.Cluster+`"`) || adopted.Cluster == k.cluster {
@@ -279,10 +279,10 @@ func TestBootstrapNobodysArchive(t *testing.T) {
 	t.Parallel()
 	k := newKept(t)
 	cfg := k.config()
-	nodetest.Table(t, cfg.Databases[0].Path)
+	dbtest.Table(t, cfg.Databases[0].Path)
 	n := k.wantPrimary(cfg, "app", cfg.Databases[0].Path, "")
 	o, err := owner.Read(t.Context(), k.store)
-	nodetest.Must(t, err)
+	dbtest.Must(t, err)
 	if !o.ProvedBy(k.token.ArchiveKey()) || !strings.Contains(n.get("/v1/status"), `"cluster":"`+o.Cluster+`"`) {
 		t.Errorf("the archive is of %s: %s", o.Cluster, n.get("/v1/status"))
 	}
@@ -309,16 +309,16 @@ func TestBootstrapDamagedArchive(t *testing.T) {
 	k.claim()
 	k.holds("app", 7, 9, "INSERT INTO t VALUES(1),(2)")
 	segments, err := filepath.Glob(filepath.Join(k.dir, "app", "*", "ltx", "9", "*.ltx"))
-	nodetest.Must(t, err)
+	dbtest.Must(t, err)
 	if len(segments) != 1 {
 		t.Fatalf("segments %v", segments)
 	}
 	f, err := os.OpenFile(segments[0], os.O_RDWR, 0)
-	nodetest.Must(t, err)
+	dbtest.Must(t, err)
 	_, err = f.WriteAt([]byte{0xff}, 200)
-	nodetest.Must(t, errors.Join(err, f.Close()))
+	dbtest.Must(t, errors.Join(err, f.Close()))
 	cfg := k.config()
-	ctx, cancel := context.WithTimeout(t.Context(), nodetest.Soon)
+	ctx, cancel := context.WithTimeout(t.Context(), dbtest.Soon)
 	defer cancel()
 	cfg.Listen, cfg.HTTP, cfg.Logger = "127.0.0.1:0", "127.0.0.1:0", slog.New(slog.DiscardHandler)
 	if err := Run(ctx, cfg); err == nil || !strings.Contains(err.Error(), filepath.Base(segments[0])) {

@@ -11,10 +11,10 @@ import (
 	"github.com/lsnode/lsnode/cluster/promote"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/database"
-	"github.com/lsnode/lsnode/node/database/local"
-	"github.com/lsnode/lsnode/node/databases"
-	"github.com/lsnode/lsnode/node/threads"
+	"github.com/lsnode/lsnode/node/internal/database"
+	"github.com/lsnode/lsnode/node/internal/database/catalog"
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
+	"github.com/lsnode/lsnode/node/internal/host/maxprocs"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/pull"
 	"golang.org/x/sync/errgroup"
@@ -48,7 +48,7 @@ func (n *Node) Prepare() {}
 // return, the files fenced still.
 func (n *Node) Advance(ctx context.Context, epoch uint64, line state.Line,
 	targets map[string]promote.Target) (map[string]state.Position, error) {
-	threads.Rush()
+	maxprocs.Rush()
 	n.databases.TakeBack()
 	var mu sync.Mutex
 	starts, lost := map[string]state.Position{}, 0
@@ -106,11 +106,11 @@ func (n *Node) advance(ctx context.Context, d *database.Database, epoch walstrea
 	if own {
 		nobodyElse = func(ctx context.Context) bool { return !n.others.HaveCopy(ctx, d.Name) }
 	}
-	repair, err := d.SettleCandidate(ctx, line, databases.FenceWait, nobodyElse)
-	if errors.Is(err, local.ErrAbsent) && alone {
+	repair, err := d.SettleCandidate(ctx, line, catalog.FenceWait, nobodyElse)
+	if errors.Is(err, dbfile.ErrAbsent) && alone {
 		return nil // refused until there is a file
 	}
-	if errors.Is(err, local.ErrAbsent) {
+	if errors.Is(err, dbfile.ErrAbsent) {
 		repair, err = true, nil
 	}
 	if err != nil {
@@ -217,6 +217,6 @@ var (
 
 // Follow implements [cluster.Data].
 func (n *Node) Follow(ctx context.Context, t cluster.Term) error {
-	threads.Rush() // all databases begin at once
+	maxprocs.Rush() // all databases begin at once
 	return n.following.Follow(ctx, t, n.verifier.ExamineWritten)
 }

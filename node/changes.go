@@ -2,8 +2,8 @@ package node
 
 import (
 	"github.com/lsnode/lsnode/cluster"
-	"github.com/lsnode/lsnode/node/changes"
 	"github.com/lsnode/lsnode/node/events"
+	"github.com/lsnode/lsnode/node/internal/status"
 )
 
 // changedRole makes an event of a change of this node's role.
@@ -13,7 +13,7 @@ func (n *Node) changedRole(c cluster.RoleChange) {
 }
 
 // watcher makes events of what changes in the cluster.
-func (n *Node) watcher() *changes.Watcher {
-	return &changes.Watcher{Cluster: n.cluster, Archives: n.archives, Events: n.shared.Events, Guard: n.guardStatus,
+func (n *Node) watcher() *status.Watcher {
+	return &status.Watcher{Cluster: n.cluster, Archives: n.archives, Events: n.shared.Events, Guard: n.guardStatus,
 		Primary: n.tellPrimary}
 }

@@ -3,8 +3,8 @@ package node
 import (
 	"github.com/lsnode/lsnode/archive/policy"
 	"github.com/lsnode/lsnode/cluster/identity"
-	"github.com/lsnode/lsnode/node/bootstrap"
 	"github.com/lsnode/lsnode/node/config"
+	"github.com/lsnode/lsnode/node/internal/archiving"
 )
 
 // Config is all that a node is told. [Run] takes it as it is, fills in the defaults and
@@ -22,7 +22,7 @@ type Hooks = config.Hooks
 
 // LivingError says that the cluster which an archive belongs to is alive, so that it must not
 // be begun anew from it.
-type LivingError = bootstrap.LivingError
+type LivingError = archiving.LivingError
 
 // What a configuration's texts may say.
 const (

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/nodetest"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
 // displacements are what people do to the primary's file past SQLite. Row 900 is in what they
@@ -22,19 +22,19 @@ var displacements = []struct {
 	{"made anew", func(t *testing.T, path, _ string) bool {
 		removeDatabase(t, path)
 		// The copy may be back before, which is as good.
-		return nodetest.Ask(path, "CREATE TABLE t(a); INSERT INTO t VALUES(900)") == ""
+		return dbtest.Ask(path, "CREATE TABLE t(a); INSERT INTO t VALUES(900)") == ""
 	}},
-	{"moved over", func(t *testing.T, path, other string) bool { nodetest.Must(t, os.Rename(other, path)); return true }},
+	{"moved over", func(t *testing.T, path, other string) bool { dbtest.Must(t, os.Rename(other, path)); return true }},
 	{"copied over", func(t *testing.T, path, other string) bool {
-		nodetest.SQLite(t, path, "PRAGMA wal_checkpoint(TRUNCATE)") // as when the application has ended
-		nodetest.Run(t, "cp", other, path)
+		dbtest.SQLite(t, path, "PRAGMA wal_checkpoint(TRUNCATE)") // as when the application has ended
+		dbtest.Run(t, "cp", other, path)
 		return true
 	}},
 }
 
 func removeDatabase(t *testing.T, path string) {
 	t.Helper()
-	nodetest.Run(t, "rm", "-f", path, path+"-wal", path+"-shm")
+	dbtest.Run(t, "rm", "-f", path, path+"-wal", path+"-shm")
 }
 
 // An application's tests that delete the database before each run find it as they do without lsnode,
@@ -44,20 +44,20 @@ func TestMadeAnewAgainAndAgain(t *testing.T) {
 	dir := t.TempDir()
 	n1, path := startPrimary(t, dir)
 	for i := range 20 {
-		nodetest.Must(t, os.Remove(path)) // without lsnode SQLite has removed the WAL by then
+		dbtest.Must(t, os.Remove(path)) // without lsnode SQLite has removed the WAL by then
 		mode := []string{"delete", "wal"}[i%2]
-		made := nodetest.Ask(path, fmt.Sprintf("PRAGMA journal_mode=%s; CREATE TABLE u(a); INSERT INTO u VALUES(%d)", mode, i))
+		made := dbtest.Ask(path, fmt.Sprintf("PRAGMA journal_mode=%s; CREATE TABLE u(a); INSERT INTO u VALUES(%d)", mode, i))
 		if made != mode {
 			t.Fatalf("run %d makes its database: %q", i, made)
 		}
-		if got, want := nodetest.Ask(path, "INSERT INTO u VALUES(-1); SELECT group_concat(a) FROM u"), fmt.Sprintf("%d,-1", i); got != want {
+		if got, want := dbtest.Ask(path, "INSERT INTO u VALUES(-1); SELECT group_concat(a) FROM u"), fmt.Sprintf("%d,-1", i); got != want {
 			t.Fatalf("run %d has %q, not %q", i, got, want)
 		}
 		time.Sleep(time.Duration(i%4) * 100 * time.Millisecond) // lsnode is at another step of its own each time
 	}
 	n2 := startNonvoter(t, dir, n1)
 	copied := filepath.Join(dir, "n2", "db", "app.db")
-	n2.until("the last run's rows", func() bool { return nodetest.Ask(copied, "SELECT group_concat(a) FROM u") == "19,-1" })
+	n2.until("the last run's rows", func() bool { return dbtest.Ask(copied, "SELECT group_concat(a) FROM u") == "19,-1" })
 }
 
 // A file that is put in the place of the primary's never becomes the cluster's database: the
@@ -65,12 +65,12 @@ func TestMadeAnewAgainAndAgain(t *testing.T) {
 func fileDisplaced(t *testing.T, w *trio) {
 	for i, how := range displacements {
 		primary := w.primary()
-		nodetest.SQLite(t, primary.path, "INSERT INTO t VALUES("+string(rune('1'+i))+"00)")
+		dbtest.SQLite(t, primary.path, "INSERT INTO t VALUES("+string(rune('1'+i))+"00)")
 		rows := "SELECT group_concat(a) FROM (SELECT a FROM t WHERE a>=100 ORDER BY a)"
-		want := nodetest.SQLite(t, primary.path, rows)
+		want := dbtest.SQLite(t, primary.path, rows)
 		other := filepath.Join(t.TempDir(), "other.db")
-		nodetest.SQLite(t, primary.path, "VACUUM INTO '"+other+"'")
-		nodetest.SQLite(t, other, "DELETE FROM t; INSERT INTO t VALUES(900)")
+		dbtest.SQLite(t, primary.path, "VACUUM INTO '"+other+"'")
+		dbtest.SQLite(t, other, "DELETE FROM t; INSERT INTO t VALUES(900)")
 		quarantined := primary.database("app").Quarantined
 		kept := how.do(t, primary.path, other)
 		for _, n := range w.nodes {
@@ -81,7 +81,7 @@ func fileDisplaced(t *testing.T, w *trio) {
 				}
 			})
 			n.until(how.name+": the rows on "+n.cfg.Name, func() bool {
-				has = nodetest.Ask(n.path, rows)
+				has = dbtest.Ask(n.path, rows)
 				return n.state("app").Served() && has == want
 			})
 		}
@@ -103,37 +103,37 @@ with open(sys.argv[1], 'r+b') as f:
 // on it, also where readers still find it in the WAL: another node takes over, and the file is repaired.
 func pageChanged(t *testing.T, w *trio) {
 	const read, copied = "BEGIN; SELECT count(*) FROM d;", "; PRAGMA wal_checkpoint(TRUNCATE)"
-	nodetest.SQLite(t, w.primary().path, "CREATE TABLE d(a)")
+	dbtest.SQLite(t, w.primary().path, "CREATE TABLE d(a)")
 	for i, how := range []struct {
 		name string
-		do   func(path, update string, one, two *nodetest.Application)
+		do   func(path, update string, one, two *dbtest.Application)
 	}{
-		{"at rest", func(path, update string, _, _ *nodetest.Application) { nodetest.SQLite(t, path, update+copied) }},
-		{"beside a commit that is not copied", func(path, update string, one, two *nodetest.Application) {
-			nodetest.SQLite(t, path, update+copied)
+		{"at rest", func(path, update string, _, _ *dbtest.Application) { dbtest.SQLite(t, path, update+copied) }},
+		{"beside a commit that is not copied", func(path, update string, one, two *dbtest.Application) {
+			dbtest.SQLite(t, path, update+copied)
 			two.Run(read)
 			one.Insert(0)
 		}},
-		{"below the WAL", func(path, update string, one, two *nodetest.Application) {
+		{"below the WAL", func(path, update string, one, two *dbtest.Application) {
 			one.Run(read) // nothing is copied
-			nodetest.SQLite(t, path, update)
+			dbtest.SQLite(t, path, update)
 			two.Run(read) // no more than that is copied
 			one.Run("COMMIT;")
 			one.Insert(0)
-			nodetest.SQLite(t, path, "PRAGMA wal_checkpoint")
+			dbtest.SQLite(t, path, "PRAGMA wal_checkpoint")
 		}},
 	} {
 		primary, right, wrong := w.primary(), fmt.Sprintf("right%d", i), fmt.Sprintf("wrong%d", i)
-		one, two := nodetest.NewApplication(t, primary.path), nodetest.NewApplication(t, primary.path)
-		nodetest.SQLite(t, primary.path, "DELETE FROM d; INSERT INTO d VALUES('before')"+copied)
+		one, two := dbtest.NewApplication(t, primary.path), dbtest.NewApplication(t, primary.path)
+		dbtest.SQLite(t, primary.path, "DELETE FROM d; INSERT INTO d VALUES('before')"+copied)
 		how.do(primary.path, "UPDATE d SET a='"+right+"'", one, two)
-		nodetest.Run(t, "python3", "-c", change, primary.path, right, wrong)
+		dbtest.Run(t, "python3", "-c", change, primary.path, right, wrong)
 		primary.until(how.name+": another primary", func() bool { return primary.status().Role != api.RolePrimary })
 		one.Quit()
 		two.Quit()
 		for _, n := range w.nodes {
 			n.until(how.name+": the page on "+n.cfg.Name, func() bool {
-				return n.state("app").Served() && strings.HasSuffix(nodetest.Ask(n.path, copied[1:]+"; SELECT a FROM d"), right)
+				return n.state("app").Served() && strings.HasSuffix(dbtest.Ask(n.path, copied[1:]+"; SELECT a FROM d"), right)
 			})
 		}
 		w.settled()
@@ -146,8 +146,8 @@ func TestNoDatabaseAtTheStart(t *testing.T) {
 	dir := t.TempDir()
 	n1, path := startPrimary(t, dir)
 	n1.stop()
-	nodetest.Must(t, os.RemoveAll(path+"-wal"))
-	nodetest.Must(t, os.WriteFile(path, []byte(strings.Repeat("no database ", 1000)), 0o600))
+	dbtest.Must(t, os.RemoveAll(path+"-wal"))
+	dbtest.Must(t, os.WriteFile(path, []byte(strings.Repeat("no database ", 1000)), 0o600))
 	n1 = start(t, Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Path: path}}})
 	n1.until("the reason", func() bool { return strings.Contains(n1.get("/v1/status"), `"error":"open `) })
 }

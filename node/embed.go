@@ -14,10 +14,10 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/databases"
-	"github.com/lsnode/lsnode/node/guard"
-	"github.com/lsnode/lsnode/node/nonblock"
-	"github.com/lsnode/lsnode/node/sql/engine"
+	"github.com/lsnode/lsnode/node/internal/database/catalog"
+	"github.com/lsnode/lsnode/node/internal/database/guard"
+	"github.com/lsnode/lsnode/node/internal/host/logwriter"
+	"github.com/lsnode/lsnode/node/internal/sql/engine"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -48,7 +48,7 @@ func Guard() {
 	// It ends when its node has, and nothing is left to be done: a signal that is
 	// meant for all processes of a service, or of a terminal, is not for it.
 	signal.Ignore(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGPIPE)
-	out := nonblock.New(os.Stderr, nil)
+	out := logwriter.New(os.Stderr, nil)
 	log := slog.New(slog.NewTextHandler(out, nil)).With(slog.Int("guard_pid", os.Getpid()))
 	if err := guard.Watch(os.Args[2], log); err != nil {
 		log.Error("guard", "error", err)
@@ -144,7 +144,7 @@ func (r *Running) Changes() <-chan Change { return r.changes }
 func (r *Running) watch() {
 	defer close(r.changes)
 	var last *Change
-	tick := time.NewTicker(databases.OpenLook) // whether databases are open, nobody is told
+	tick := time.NewTicker(catalog.OpenLook) // whether databases are open, nobody is told
 	defer tick.Stop()
 	for {
 		var changed <-chan struct{}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/metrics"
+	"github.com/lsnode/lsnode/node/internal/metrics"
 )
 
 // openMetrics makes this node's metrics.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/nodetest"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
 // A database that others must not read stays so, unless a mode is asked for.
@@ -18,13 +18,13 @@ func TestPrivateFileStaysPrivate(t *testing.T) {
 			want = asked
 		}
 		path := filepath.Join(t.TempDir(), "app.db")
-		nodetest.Table(t, path)
-		nodetest.Must(t, os.Chmod(path, 0o600))
+		dbtest.Table(t, path)
+		dbtest.Must(t, os.Chmod(path, 0o600))
 		r := start(t, Config{Name: "n1", DataDir: filepath.Join(t.TempDir(), "data"), FileMode: asked, Databases: []Database{{Name: "app", Path: path}}})
 		r.until("capture", func() bool { return r.state("app") == api.StatePrimary })
 		for _, suffix := range []string{"", "-wal", "-shm"} {
 			info, err := os.Stat(path + suffix)
-			nodetest.Must(t, err)
+			dbtest.Must(t, err)
 			if info.Mode() != want {
 				t.Errorf("mode %o asked for: that of app.db%s is %o", asked, suffix, info.Mode())
 			}

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/backoff"
 	"github.com/lsnode/lsnode/node/events"
-	"github.com/lsnode/lsnode/node/guard"
+	"github.com/lsnode/lsnode/node/internal/database/guard"
+	"github.com/lsnode/lsnode/node/internal/host/backoff"
 )
 
 // errGuardFenced ends a term: the guard took this node for dead or hung.

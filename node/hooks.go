@@ -8,7 +8,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/node/events"
-	"github.com/lsnode/lsnode/node/hook"
+	"github.com/lsnode/lsnode/node/internal/app/hook"
 	"github.com/lsnode/lsnode/walstream/nudge"
 )
 

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/nodetest"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
 // founders are hosts that bootstrap a cluster together.
@@ -28,7 +28,7 @@ type founders struct {
 func startFounders(t *testing.T, rows ...int) *founders {
 	f, dir := &founders{t: t, nodes: make([]*Running, len(rows))}, t.TempDir()
 	original := filepath.Join(dir, "app.db")
-	nodetest.SQLite(t, original, "CREATE TABLE t(a); INSERT INTO t VALUES(1)")
+	dbtest.SQLite(t, original, "CREATE TABLE t(a); INSERT INTO t VALUES(1)")
 	var peers []string
 	for range rows {
 		peers = append(peers, freeAddress(t))
@@ -36,9 +36,9 @@ func startFounders(t *testing.T, rows ...int) *founders {
 	for i, row := range rows {
 		name := fmt.Sprint("n", i)
 		path := filepath.Join(dir, name, "app.db")
-		nodetest.Must(t, os.Mkdir(filepath.Dir(path), 0o755))
-		if nodetest.Run(t, "cp", original, path); row != 1 {
-			nodetest.SQLite(t, path, fmt.Sprintf("INSERT INTO t VALUES(%d)", row))
+		dbtest.Must(t, os.Mkdir(filepath.Dir(path), 0o755))
+		if dbtest.Run(t, "cp", original, path); row != 1 {
+			dbtest.SQLite(t, path, fmt.Sprintf("INSERT INTO t VALUES(%d)", row))
 		}
 		f.configs = append(f.configs, Config{Name: name, DataDir: filepath.Join(dir, name, "data"), Listen: peers[i],
 			HTTP: "127.0.0.1:0", Databases: []Database{{Path: path}}, Peers: peers, Expect: len(rows),
@@ -82,7 +82,7 @@ func (f *founders) path(i int) string { return f.configs[i].Databases[0].Path }
 // await waits until the database's status satisfies a condition on every running host.
 func (f *founders) await(what string, is func(api.Database) bool) {
 	f.t.Helper()
-	end := time.Now().Add(nodetest.Soon)
+	end := time.Now().Add(dbtest.Soon)
 	for _, n := range slices.DeleteFunc(slices.Clone(f.nodes), func(n *Running) bool { return n == nil }) {
 		for !slices.ContainsFunc(n.Status(f.t.Context()).Databases, is) {
 			if time.Sleep(20 * time.Millisecond); time.Now().After(end) {
@@ -110,10 +110,10 @@ func (f *founders) awaitConflict() {
 func (f *founders) choose(i int, rows string, renamed int) {
 	f.t.Helper()
 	client, err := api.LocalClient(f.configs[0].DataDir)
-	nodetest.Must(f.t, err)
+	dbtest.Must(f.t, err)
 	client.Token = f.configs[0].Token
-	_, err = client.Switchover(f.t.Context(), f.configs[i].Name, nodetest.Soon)
-	nodetest.Must(f.t, err)
+	_, err = client.Switchover(f.t.Context(), f.configs[i].Name, dbtest.Soon)
+	dbtest.Must(f.t, err)
 	f.wantEverywhere(rows, renamed)
 }
 
@@ -121,9 +121,9 @@ func (f *founders) wantEverywhere(rows string, renamed int) {
 	f.t.Helper()
 	f.await("replication", func(d api.Database) bool { return d.State.Served() && d.Quarantined == 0 })
 	for i := range f.nodes {
-		nodetest.WantRows(f.t, f.path(i), rows)
+		dbtest.WantRows(f.t, f.path(i), rows)
 		aside, err := filepath.Glob(f.path(i) + ".replaced-*[0-9]")
-		nodetest.Must(f.t, err)
+		dbtest.Must(f.t, err)
 		renamed -= len(aside)
 	}
 	if renamed != 0 {

@@ -9,7 +9,7 @@ import (
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store/dir"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/nodetest"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
 // TestAnyPort: a node whose endpoints take any free port tells which one that is.
@@ -18,18 +18,18 @@ func TestAnyPort(t *testing.T) {
 	t.Parallel()
 	data, archive := t.TempDir(), t.TempDir()
 	path := filepath.Join(t.TempDir(), "app.db")
-	nodetest.Table(t, path)
+	dbtest.Table(t, path)
 	r := start(t, Config{Name: "n1", DataDir: data, Archive: "file://" + archive, Databases: []Database{{Name: "app", Path: path}}})
 	var st api.Status
 	r.until("the port", func() bool {
-		nodetest.Must(t, json.Unmarshal([]byte(r.get("/v1/status")), &st))
+		dbtest.Must(t, json.Unmarshal([]byte(r.get("/v1/status")), &st))
 		return len(st.Nodes) == 1
 	})
 	if got := "http://" + st.Nodes[0].HTTP; got != r.url || strings.HasSuffix(got, ":0") {
 		t.Errorf("it says that it is at %s, and is at %s", got, r.url)
 	}
 	s, err := dir.New(archive, nil)
-	nodetest.Must(t, err)
+	dbtest.Must(t, err)
 	r.until("the archive's manifest", func() bool {
 		l, err := restore.NewSource(s, "app").List(t.Context())
 		if err != nil {

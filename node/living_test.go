@@ -9,7 +9,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/owner"
 	"github.com/lsnode/lsnode/cluster/secure"
-	"github.com/lsnode/lsnode/node/nodetest"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
 // Who starts with the archive and the token of a cluster that lives does not begin it anew: it is
@@ -18,8 +18,8 @@ func TestClusterLivesOnce(t *testing.T) {
 	t.Parallel()
 	k := newKept(t)
 	first := k.config()
-	nodetest.Table(t, first.Databases[0].Path)
-	nodetest.SQLite(t, first.Databases[0].Path, "INSERT INTO t VALUES(1)")
+	dbtest.Table(t, first.Databases[0].Path)
+	dbtest.SQLite(t, first.Databases[0].Path, "INSERT INTO t VALUES(1)")
 	r := start(t, first)
 	r.until("its address in the archive", func() bool {
 		o, err := owner.Read(t.Context(), k.store)
@@ -37,14 +37,14 @@ func TestClusterLivesOnce(t *testing.T) {
 	second.OrJoin, second.DataDir = true, t.TempDir()
 	other := start(t, second)
 	other.until("a copy", func() bool { return other.metric(`lsnode_database_state{database="app",state="streaming"}`) == 1 })
-	nodetest.WantRows(t, second.Databases[0].Path, "1")
+	dbtest.WantRows(t, second.Databases[0].Path, "1")
 	other.stop()
 	r.stop()
 	third := k.config()
 	third.Name = "n3"
 	k.wantPrimary(third, "app", third.Databases[0].Path, "1")
 	token, err := secure.LoadToken(filepath.Join(first.DataDir, secure.TokenFile))
-	nodetest.Must(t, err)
+	dbtest.Must(t, err)
 	if err := owner.Keep(t.Context(), k.store, living.Cluster, 2, 2, nil, owner.Expect{}, token.ArchiveKey()); !errors.Is(err, owner.ErrOutlived) {
 		t.Errorf("the former life goes on: %v", err)
 	}

@@ -11,10 +11,10 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/rpc"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/backoff"
-	"github.com/lsnode/lsnode/node/databases"
-	"github.com/lsnode/lsnode/node/following"
-	"github.com/lsnode/lsnode/node/roles"
+	"github.com/lsnode/lsnode/node/internal/database/catalog"
+	"github.com/lsnode/lsnode/node/internal/host/backoff"
+	"github.com/lsnode/lsnode/node/internal/replication"
+	"github.com/lsnode/lsnode/node/internal/replication/role"
 )
 
 // maintainLook is how often it is looked whether a database has come, or gone.
@@ -69,7 +69,7 @@ func (n *Node) Register(ctx context.Context, name, path string) (err error) {
 		}
 		defer func() {
 			if err != nil {
-				undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), databases.FenceWait)
+				undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), catalog.FenceWait)
 				defer cancel()
 				err = errors.Join(err, n.cluster.RemoveDatabase(undo, name))
 			}
@@ -94,7 +94,7 @@ func (n *Node) goOn(ctx context.Context, name string) error {
 }
 
 // awaitCaptured returns once a database is captured, or is known not to be.
-func (n *Node) awaitCaptured(ctx context.Context, r *roles.Session, name, path string) error {
+func (n *Node) awaitCaptured(ctx context.Context, r *role.Session, name, path string) error {
 	tick := time.NewTicker(maintainLook)
 	defer tick.Stop()
 	for {
@@ -144,7 +144,7 @@ func (n *Node) Reseed(ctx context.Context, node string) error {
 	if !ok {
 		return fmt.Errorf("%w: %s", api.ErrUnknownNode, node)
 	}
-	if err := n.cluster.Call(ctx, m.ID, following.MethodReseed, struct{}{}, nil); err != nil {
+	if err := n.cluster.Call(ctx, m.ID, replication.MethodReseed, struct{}{}, nil); err != nil {
 		if answer, ok := errors.AsType[*rpc.Error](err); ok {
 			return fmt.Errorf("%s: %w: %s", m.Name, api.ErrRefused, answer.Message)
 		}

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/nodetest"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/walstream/apply"
 )
 
@@ -22,7 +22,7 @@ import (
 func pauseShows(t *testing.T, w *trio) {
 	old := w.primary()
 	others := w.others(old)
-	nodetest.Must(t, w.client(others[0]).Pause(t.Context(), 10*time.Second))
+	dbtest.Must(t, w.client(others[0]).Pause(t.Context(), 10*time.Second))
 	epoch := others[0].status().Epoch
 	old.stop()
 	others[0].until("an election that makes no primary", func() bool { return max(others[0].status().Epoch, others[1].status().Epoch) > epoch })
@@ -35,7 +35,7 @@ func pauseShows(t *testing.T, w *trio) {
 	if n := w.primary(); n != old {
 		t.Errorf("%s is primary", n.cfg.Name)
 	}
-	nodetest.Must(t, w.client(old).Resume(t.Context(), 10*time.Second))
+	dbtest.Must(t, w.client(old).Resume(t.Context(), 10*time.Second))
 	if st := old.status(); st.Paused != nil {
 		t.Errorf("paused still: %+v", st.Paused)
 	}
@@ -45,7 +45,7 @@ func pauseShows(t *testing.T, w *trio) {
 func readonly(t *testing.T, path string) bool {
 	t.Helper()
 	db, err := sql.Open("sqlite3", "file:"+path+"?mode=rw&_busy_timeout=5000")
-	nodetest.Must(t, err)
+	dbtest.Must(t, err)
 	defer db.Close()
 	_, err = db.Exec("INSERT INTO t VALUES(9)")
 	if err != nil && !strings.Contains(err.Error(), "readonly") {
@@ -65,7 +65,7 @@ func (w *trio) everywhere(what, name string, is func(api.Database) bool) {
 func registerWhileRunning(t *testing.T, w *trio) {
 	primary := w.primary()
 	file := filepath.Join(w.dir, "more.db")
-	nodetest.Table(t, file)
+	dbtest.Table(t, file)
 	ctx, wait := t.Context(), 20*time.Second
 	c := w.client(primary)
 	served := func(db api.Database) bool { return db.State.Served() }
@@ -78,7 +78,7 @@ func registerWhileRunning(t *testing.T, w *trio) {
 	if err := w.client(w.others(primary)[0]).Register(ctx, "more", file, wait); err == nil {
 		t.Error("a follower has registered it")
 	}
-	nodetest.Must(t, c.Register(ctx, "more", file, wait))
+	dbtest.Must(t, c.Register(ctx, "more", file, wait))
 	w.everywhere("the new database", "more", served)
 	if readonly(t, file) {
 		t.Error("it can't be written")
@@ -90,7 +90,7 @@ func registerWhileRunning(t *testing.T, w *trio) {
 		})
 		paths[n] = n.database("more").Path
 	}
-	nodetest.Must(t, c.Unregister(ctx, "more", wait))
+	dbtest.Must(t, c.Unregister(ctx, "more", wait))
 	w.everywhere("its end", "more", gone)
 	for n, path := range paths {
 		if !readonly(t, path) {
@@ -106,7 +106,7 @@ func registerWhileRunning(t *testing.T, w *trio) {
 	w.settled()
 	w.everywhere("its end", "more", gone)
 
-	nodetest.Must(t, c.Register(ctx, "more", file, wait))
+	dbtest.Must(t, c.Register(ctx, "more", file, wait))
 	w.everywhere("it again", "more", served)
 	before := primary.database("more").TXID
 	if readonly(t, file) {
@@ -117,10 +117,10 @@ func registerWhileRunning(t *testing.T, w *trio) {
 
 	// It is registered again in another term, on another node, but not while an application goes on
 	// with what was released.
-	nodetest.Must(t, c.Unregister(ctx, "more", wait))
-	nodetest.Must(t, apply.Release(ctx, file))
+	dbtest.Must(t, c.Unregister(ctx, "more", wait))
+	dbtest.Must(t, apply.Release(ctx, file))
 	_, err := c.Switchover(ctx, "", wait)
-	nodetest.Must(t, err)
+	dbtest.Must(t, err)
 	heir := w.primary(primary)
 	w.settled()
 	w.everywhere("its end", "more", gone)
@@ -133,7 +133,7 @@ func registerWhileRunning(t *testing.T, w *trio) {
 	for _, suffix := range []string{"", "-wal", "-shm"} {
 		_ = os.Remove(file + suffix)
 	}
-	nodetest.Must(t, w.client(heir).Register(ctx, "more", paths[heir], wait))
+	dbtest.Must(t, w.client(heir).Register(ctx, "more", paths[heir], wait))
 	w.everywhere("it on another primary", "more", served)
 	before = heir.database("more").TXID
 	if readonly(t, paths[heir]) || !readonly(t, file) {
@@ -148,7 +148,7 @@ func (w *trio) equal(paths map[*trioNode]string) {
 	w.t.Helper()
 	want := ""
 	for n, path := range paths {
-		if got := nodetest.Rows(w.t, path); want != "" && got != want {
+		if got := dbtest.Rows(w.t, path); want != "" && got != want {
 			w.t.Errorf("%s has %s, another %s", n.cfg.Name, got, want)
 		} else {
 			want = got
@@ -162,11 +162,11 @@ func reseedFollower(t *testing.T, w *trio) {
 	follower := w.others(primary)[0]
 	c := w.client(primary)
 	// By another process: here it would end SQLite's locks.
-	nodetest.SQLite(t, follower.path, "PRAGMA wal_checkpoint(PASSIVE)")
-	nodetest.Run(t, "python3", "-c", "import sys\nf=open(sys.argv[1],'r+b');f.seek(4096+4000);b=f.read(1);f.seek(4096+4000);f.write(bytes([b[0]^0x40]))", follower.path)
+	dbtest.SQLite(t, follower.path, "PRAGMA wal_checkpoint(PASSIVE)")
+	dbtest.Run(t, "python3", "-c", "import sys\nf=open(sys.argv[1],'r+b');f.seek(4096+4000);b=f.read(1);f.seek(4096+4000);f.write(bytes([b[0]^0x40]))", follower.path)
 	for range 2 { // also where nothing is damaged
 		before := follower.metric(`lsnode_repairs_total{database="app"}`) // the node may have noticed and done one itself
-		nodetest.Must(t, c.Reseed(t.Context(), follower.cfg.Name, 30*time.Second))
+		dbtest.Must(t, c.Reseed(t.Context(), follower.cfg.Name, 30*time.Second))
 		if got := follower.metric(`lsnode_repairs_total{database="app"}`); got <= before {
 			t.Errorf("%v repairs, %v before", got, before)
 		}
@@ -187,16 +187,16 @@ func TestUnregisteredInSpiteOfFlags(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	path := filepath.Join(dir, "app.db")
-	nodetest.Table(t, path)
+	dbtest.Table(t, path)
 	cfg := Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Path: path}}, AuditInterval: -1, Embedded: true}
 	n := start(t, cfg)
 	n.until("a term as primary", func() bool { return n.state("app") == api.StatePrimary })
 	token, err := os.ReadFile(filepath.Join(cfg.DataDir, "cluster.token"))
-	nodetest.Must(t, err)
+	dbtest.Must(t, err)
 	client := func() *api.Client {
 		return &api.Client{Address: strings.TrimPrefix(n.url, "http://"), Token: strings.TrimSpace(string(token))}
 	}
-	nodetest.Must(t, client().Unregister(t.Context(), "app", 10*time.Second))
+	dbtest.Must(t, client().Unregister(t.Context(), "app", 10*time.Second))
 	for range 2 {
 		n.until("a term as primary", func() bool { return n.status().Role == api.RolePrimary })
 		if db := n.database("app"); db.State != "" || !readonly(t, path) {
@@ -206,7 +206,7 @@ func TestUnregisteredInSpiteOfFlags(t *testing.T) {
 		n = start(t, cfg)
 	}
 	n.until("a term as primary", func() bool { return n.status().Role == api.RolePrimary })
-	nodetest.Must(t, client().Register(t.Context(), "app", path, 10*time.Second))
+	dbtest.Must(t, client().Register(t.Context(), "app", path, 10*time.Second))
 	if readonly(t, path) {
 		t.Error("it can't be written again")
 	}
@@ -232,11 +232,11 @@ func TestStartedAlike(t *testing.T) {
 	var paths []string
 	for i, address := range peers {
 		path := filepath.Join(dir, fmt.Sprintf("app%d", i), "app.db")
-		nodetest.Must(t, os.MkdirAll(filepath.Dir(path), 0o755))
+		dbtest.Must(t, os.MkdirAll(filepath.Dir(path), 0o755))
 		paths = append(paths, path)
 		if i == 1 {
-			nodetest.Table(t, path)
-			nodetest.SQLite(t, path, "INSERT INTO t VALUES(7)")
+			dbtest.Table(t, path)
+			dbtest.SQLite(t, path, "INSERT INTO t VALUES(7)")
 		}
 		starting.Go(func() {
 			r, err := Start(ctx, Config{
@@ -262,9 +262,9 @@ func TestStartedAlike(t *testing.T) {
 		t.Errorf("%d nodes, clusters %v", len(runs), clusters)
 	}
 	for _, path := range paths {
-		for end := time.Now().Add(nodetest.Soon); nodetest.Ask(path, "SELECT a FROM t") != "7"; time.Sleep(50 * time.Millisecond) {
+		for end := time.Now().Add(dbtest.Soon); dbtest.Ask(path, "SELECT a FROM t") != "7"; time.Sleep(50 * time.Millisecond) {
 			if time.Now().After(end) {
-				t.Fatalf("%s has %s", path, nodetest.Ask(path, "SELECT a FROM t"))
+				t.Fatalf("%s has %s", path, dbtest.Ask(path, "SELECT a FROM t"))
 			}
 		}
 	}

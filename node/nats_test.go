@@ -11,7 +11,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/nodetest"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
 // natsError returns what a node says of its NATS server.
@@ -35,32 +35,32 @@ func TestNATSDenies(t *testing.T) {
 		}}
 	}
 	s, err := server.NewServer(allow("other.>"))
-	nodetest.Must(t, err)
+	dbtest.Must(t, err)
 	s.Start()
 	t.Cleanup(s.Shutdown)
-	if !s.ReadyForConnections(nodetest.Soon) {
+	if !s.ReadyForConnections(dbtest.Soon) {
 		t.Fatal("the NATS server does not start")
 	}
 	url := strings.Replace(s.ClientURL(), "nats://", "nats://lsnode:x@", 1)
 	dir := t.TempDir()
 	path := filepath.Join(dir, "app.db")
-	nodetest.Table(t, path)
+	dbtest.Table(t, path)
 	n1 := start(t, Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Path: path}}, NATS: url})
 	n1.until("a term as primary", func() bool { return n1.metric(`lsnode_database_state{database="app",state="primary"}`) == 1 })
 	token, err := os.ReadFile(filepath.Join(dir, "n1", "cluster.token"))
-	nodetest.Must(t, err)
+	dbtest.Must(t, err)
 	n2 := start(t, Config{
 		Name: "n2", DataDir: filepath.Join(dir, "n2"), Nonvoter: true, Token: strings.TrimSpace(string(token)), Peers: []string{n1.peer()}, NATS: url,
 	})
 	n2.until("stream", func() bool { return n2.metric(`lsnode_database_state{database="app",state="streaming"}`) == 1 })
-	nodetest.SQLite(t, path, "INSERT INTO t VALUES(1)")
+	dbtest.SQLite(t, path, "INSERT INTO t VALUES(1)")
 	began := time.Now()
 	n2.until("a commit is pulled", func() bool { return n2.metric(`lsnode_database_txid{database="app"}`) == 2 })
 	t.Logf("a commit was pulled within %s", time.Since(began))
 	n1.until("the primary tells", func() bool { return strings.HasPrefix(n1.natsError(), "publish on nats://…@127.0.0.1:") })
 	n2.until("the follower tells", func() bool { return strings.HasPrefix(n2.natsError(), "subscribe on nats://…@127.0.0.1:") })
 
-	nodetest.Must(t, s.ReloadOptions(allow("lsnode.>")))
+	dbtest.Must(t, s.ReloadOptions(allow("lsnode.>")))
 	n1.until("nothing is wrong on the primary", func() bool { return n1.natsError() == "" })
 	n2.until("nothing is wrong on the follower", func() bool { return n2.natsError() == "" })
 }

@@ -6,28 +6,21 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
-	"github.com/lsnode/lsnode/node/application"
-	"github.com/lsnode/lsnode/node/archives"
-	"github.com/lsnode/lsnode/node/archivevoter"
-	"github.com/lsnode/lsnode/node/changes"
-	"github.com/lsnode/lsnode/node/confirm"
-	"github.com/lsnode/lsnode/node/database/local"
-	"github.com/lsnode/lsnode/node/databases"
-	"github.com/lsnode/lsnode/node/disks"
-	"github.com/lsnode/lsnode/node/endpoints"
-	"github.com/lsnode/lsnode/node/feeds"
-	"github.com/lsnode/lsnode/node/following"
-	"github.com/lsnode/lsnode/node/hook"
-	"github.com/lsnode/lsnode/node/initial"
-	"github.com/lsnode/lsnode/node/livestream"
-	"github.com/lsnode/lsnode/node/metrics"
-	"github.com/lsnode/lsnode/node/overview"
-	"github.com/lsnode/lsnode/node/proxies"
-	"github.com/lsnode/lsnode/node/registry"
-	"github.com/lsnode/lsnode/node/roles"
+	"github.com/lsnode/lsnode/node/internal/app"
+	"github.com/lsnode/lsnode/node/internal/app/hook"
+	"github.com/lsnode/lsnode/node/internal/archiving"
+	"github.com/lsnode/lsnode/node/internal/archiving/voter"
+	"github.com/lsnode/lsnode/node/internal/cdc"
+	"github.com/lsnode/lsnode/node/internal/database/catalog"
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
+	"github.com/lsnode/lsnode/node/internal/database/disk"
+	"github.com/lsnode/lsnode/node/internal/metrics"
+	"github.com/lsnode/lsnode/node/internal/replication"
+	"github.com/lsnode/lsnode/node/internal/replication/initial"
+	"github.com/lsnode/lsnode/node/internal/replication/role"
+	"github.com/lsnode/lsnode/node/internal/replication/verify"
+	"github.com/lsnode/lsnode/node/internal/status"
 	"github.com/lsnode/lsnode/node/sql"
-	"github.com/lsnode/lsnode/node/survey"
-	"github.com/lsnode/lsnode/node/verify"
 )
 
 // Node is one node's life. It implements [cluster.Data] and [api.Backend].
@@ -35,36 +28,36 @@ type Node struct {
 	cfg        Config
 	log        *slog.Logger
 	cluster    *cluster.Cluster
-	registry   *registry.Registry
-	databases  *databases.Set
-	disks      *disks.Disks
+	registry   *catalog.Registry
+	databases  *catalog.Set
+	disks      *disk.Disks
 	metrics    *metrics.Metrics
-	heartbeats *following.Heartbeats
-	confirmer  *confirm.Confirmer
+	heartbeats *replication.Heartbeats
+	confirmer  *replication.Confirmer
 	guardErr   error // why this node can't have a guard
-	app        *application.Supervisor
+	app        *app.Supervisor
 	hooks      *hook.Runner // nil: none are configured
-	proxies    *proxies.Proxies
+	proxies    *app.Proxies
 	sql        *sql.SQL
-	http       *endpoints.Endpoints
-	shared     *local.Shared
+	http       *httpEndpoints
+	shared     *dbfile.Shared
 
 	stopping      atomic.Pointer[time.Time] // since when; nil: it is not
 	promoteFailed chan struct{}             // holds a token when the command for a promotion has failed
 
-	stream    *livestream.Link
-	following *following.Follower
-	roles     *roles.Roles // what this node is at the moment
-	handed    atomic.Bool  // this node has handed over since it was primary last, with everything on a majority
+	stream    *replication.Link
+	following *replication.Follower
+	roles     *role.Roles // what this node is at the moment
+	handed    atomic.Bool // this node has handed over since it was primary last, with everything on a majority
 
-	movers    *changes.Movers
-	feeds     *feeds.Feeds
-	overviews *overview.Overviews
+	movers    *status.Movers
+	feeds     *cdc.Feeds
+	overviews *status.Overviews
 
 	verifier *verify.Verifier
-	archives *archives.Archives
-	others   *survey.Others
+	archives *archiving.Archives
+	others   *replication.Others
 	initial  *initial.Files
-	vote     *archivevoter.Archive // what the archive does where it votes
+	vote     *voter.Archive // what the archive does where it votes
 
 }

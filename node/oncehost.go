@@ -11,9 +11,9 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/backoff"
-	"github.com/lsnode/lsnode/node/databases"
-	"github.com/lsnode/lsnode/node/once"
+	"github.com/lsnode/lsnode/node/internal/app/once"
+	"github.com/lsnode/lsnode/node/internal/database/catalog"
+	"github.com/lsnode/lsnode/node/internal/host/backoff"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/pull"
 )
@@ -99,7 +99,7 @@ func (h onceHost) Mark(ctx context.Context, db string) (string, error) {
 		} else if st, there := os.Stat(path); errors.Is(there, os.ErrNotExist) || there == nil && st.Size() == 0 {
 			return "", nil // a reader makes an empty one
 		}
-		if !backoff.Sleep(wait, databases.OpenLook) {
+		if !backoff.Sleep(wait, catalog.OpenLook) {
 			return "", err
 		}
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/nodetest"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
 // A command runs once for more databases than bookmarks are kept of, beside a file that is none.
@@ -19,15 +19,15 @@ import (
 func TestOnceForManyTenants(t *testing.T) {
 	dir := t.TempDir()
 	cfg := Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), DBDir: filepath.Join(dir, "db1"), AuditInterval: -1, Timing: "wan"}
-	nodetest.Must(t, os.Mkdir(cfg.DBDir, 0o755))
-	nodetest.Table(t, filepath.Join(cfg.DBDir, "t0.db"))
+	dbtest.Must(t, os.Mkdir(cfg.DBDir, 0o755))
+	dbtest.Table(t, filepath.Join(cfg.DBDir, "t0.db"))
 	database, err := os.ReadFile(filepath.Join(cfg.DBDir, "t0.db"))
-	nodetest.Must(t, err)
+	dbtest.Must(t, err)
 	const tenants = state.MaxTaskDatabases + 2
 	for i := range tenants {
-		nodetest.Must(t, os.WriteFile(filepath.Join(cfg.DBDir, fmt.Sprintf("t%d.db", i)), database, 0o644))
+		dbtest.Must(t, os.WriteFile(filepath.Join(cfg.DBDir, fmt.Sprintf("t%d.db", i)), database, 0o644))
 	}
-	nodetest.Must(t, os.WriteFile(filepath.Join(cfg.DBDir, "junk.db"), make([]byte, 8192), 0o644))
+	dbtest.Must(t, os.WriteFile(filepath.Join(cfg.DBDir, "junk.db"), make([]byte, 8192), 0o644))
 	first := start(t, cfg)
 	serving := func(r *running, state api.State) func() bool {
 		return func() bool {
@@ -42,13 +42,13 @@ func TestOnceForManyTenants(t *testing.T) {
 	}
 	first.until("all databases", serving(first, api.StatePrimary))
 	token, err := os.ReadFile(filepath.Join(cfg.DataDir, "cluster.token"))
-	nodetest.Must(t, err)
+	dbtest.Must(t, err)
 	at := func(r *running) *api.Client {
 		return &api.Client{Address: strings.TrimPrefix(r.url, "http://"), Token: strings.TrimSpace(string(token))}
 	}
 	cfg.Name, cfg.DataDir, cfg.DBDir = "n2", filepath.Join(dir, "n2"), filepath.Join(dir, "db2")
 	cfg.Nonvoter, cfg.Token, cfg.Peers = true, at(first).Token, []string{first.peer()}
-	nodetest.Must(t, os.Mkdir(cfg.DBDir, 0o755))
+	dbtest.Must(t, os.Mkdir(cfg.DBDir, 0o755))
 	replica := start(t, cfg)
 	replica.until("all copies", serving(replica, api.StateStreaming))
 
@@ -59,14 +59,14 @@ func TestOnceForManyTenants(t *testing.T) {
 		if step.Step != api.OnceRun {
 			return nil
 		}
-		nodetest.SQLite(t, filepath.Join(dir, "db1", "t7.db"), "INSERT INTO t VALUES(77)")
-		_, err := at(first).EndOnce(t.Context(), api.OnceEnd{ID: ask.ID, Attempt: step.Attempt}, nodetest.Soon)
+		dbtest.SQLite(t, filepath.Join(dir, "db1", "t7.db"), "INSERT INTO t VALUES(77)")
+		_, err := at(first).EndOnce(t.Context(), api.OnceEnd{ID: ask.ID, Attempt: step.Attempt}, dbtest.Soon)
 		return err
 	})
 	if !errors.Is(err, io.EOF) { // no more is told to who has said the end
 		t.Fatal(err)
 	}
-	nodetest.Must(t, at(replica).Once(t.Context(), ask, func(step api.OnceStep) error {
+	dbtest.Must(t, at(replica).Once(t.Context(), ask, func(step api.OnceStep) error {
 		if step.Step != api.OnceWaiting { // until it knows that it has run
 			told = append(told, step.Step)
 		}
@@ -75,12 +75,12 @@ func TestOnceForManyTenants(t *testing.T) {
 	if got := strings.Join(told, " "); got != "run done" {
 		t.Errorf("the hosts were told %s", got)
 	}
-	if got := nodetest.SQLite(t, filepath.Join(dir, "db2", "t7.db"), "SELECT count(*) FROM t WHERE a=77"); got != "1" {
+	if got := dbtest.SQLite(t, filepath.Join(dir, "db2", "t7.db"), "SELECT count(*) FROM t WHERE a=77"); got != "1" {
 		t.Errorf("the replica goes on with %s of the new rows", got)
 	}
 	ask.ID, ask.Databases = "v2", []string{"junk"}
 	refused := ""
-	nodetest.Must(t, at(first).Once(t.Context(), ask, func(step api.OnceStep) error {
+	dbtest.Must(t, at(first).Once(t.Context(), ask, func(step api.OnceStep) error {
 		refused = step.Text
 		return nil
 	}))

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/lsnode/lsnode/node/nodetest"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
 // After a run as root, a run as another user fails with the chown command for the data directory.
@@ -26,7 +26,7 @@ func TestRunSuggestsChown(t *testing.T) {
 	}
 	t.Parallel()
 	dir := t.TempDir()
-	nodetest.Must(t, os.Chmod(filepath.Dir(dir), 0o755))
+	dbtest.Must(t, os.Chmod(filepath.Dir(dir), 0o755))
 	n1, _ := startPrimary(t, dir)
 	n1.stop()
 	child := exec.CommandContext(t.Context(), "/proc/self/exe", "-test.run=^TestRunSuggestsChown$")

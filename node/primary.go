@@ -8,14 +8,14 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
-	"github.com/lsnode/lsnode/node/backoff"
-	"github.com/lsnode/lsnode/node/barrier"
-	"github.com/lsnode/lsnode/node/database"
-	"github.com/lsnode/lsnode/node/databases"
-	"github.com/lsnode/lsnode/node/disks"
-	"github.com/lsnode/lsnode/node/progress"
-	"github.com/lsnode/lsnode/node/roles"
-	"github.com/lsnode/lsnode/node/threads"
+	"github.com/lsnode/lsnode/node/internal/database"
+	"github.com/lsnode/lsnode/node/internal/database/catalog"
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
+	"github.com/lsnode/lsnode/node/internal/database/disk"
+	"github.com/lsnode/lsnode/node/internal/host/backoff"
+	"github.com/lsnode/lsnode/node/internal/host/maxprocs"
+	"github.com/lsnode/lsnode/node/internal/replication/quorum"
+	"github.com/lsnode/lsnode/node/internal/replication/role"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/apply"
 	"golang.org/x/sync/errgroup"
@@ -35,7 +35,7 @@ func (n *Node) Reign(ctx context.Context, r cluster.Reign) error { return n.RunP
 // RunPrimary implements [cluster.Data].
 func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error) {
 	defer n.tellDemoted(r.Epoch) // after the fence
-	threads.Rush()               // all databases begin at once
+	maxprocs.Rush()              // all databases begin at once
 	publisher, done, err := n.stream.Publisher()
 	if err != nil {
 		return errors.Join(err, n.endTerm())
@@ -43,8 +43,8 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 	defer func() { err = errors.Join(err, done()) }()
 	n.metrics.Took(cluster.RolePrimary)
 	defer n.roles.Elected(&r.Lease)()
-	first := roles.NewFirstWrite()
-	current := &roles.Session{First: first, Session: &database.Session{
+	first := role.NewFirstWrite()
+	current := &role.Session{First: first, Session: &database.Session{
 		Epoch: walstream.Epoch(r.Epoch), Chosen: r.Chosen, Publisher: publisher, Wrote: first.Wrote,
 		Valid: func() bool { return r.Lease.Valid() && !n.shared.Guard.Fenced(r.Epoch) },
 		Register: func(ctx context.Context, db string) error {
@@ -69,7 +69,7 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 		Fetch:    func(ctx context.Context, d *database.Database) error { return n.others.FetchFirst(ctx, d, r) },
 	}}
 	ask, await := n.vote.Asker(current)
-	current.Barrier = barrier.NewBarrier(current.Epoch, n.cluster.Self(), r.Voters, ask)
+	current.Barrier = quorum.NewBarrier(current.Epoch, n.cluster.Self(), r.Voters, ask)
 	current.Barrier.Await = await
 	current.Barrier.Keepers = func(voters []string) []string { return n.cluster.State().Keepers(voters) }
 	current.Barrier.Replicated = func(db string) bool {
@@ -118,7 +118,7 @@ func (n *Node) compareFiles(ctx context.Context, d *database.Database) error {
 	if err != nil || holder.ID == "" {
 		return err
 	}
-	return &progress.Undecided{Reason: n.others.LeaveToHolder(ctx, d, holder.ID, holder.Chosen).Error(),
+	return &dbfile.Undecided{Reason: n.others.LeaveToHolder(ctx, d, holder.ID, holder.Chosen).Error(),
 		Blocking: len(n.cluster.State().Databases) == 0}
 }
 
@@ -128,27 +128,27 @@ func (n *Node) heedDisks(ctx context.Context, abandon func(context.Context) bool
 		if err := n.disks.Err(); err != nil && abandon != nil && abandon(ctx) {
 			return err
 		}
-		if !backoff.SleepAligned(ctx, disks.Every) {
+		if !backoff.SleepAligned(ctx, disk.Every) {
 			return nil
 		}
 	}
 }
 
 // keepPrimary has a worker for each database, also for those that appear later.
-func (n *Node) keepPrimary(ctx context.Context, group *errgroup.Group, current *roles.Session) error {
-	begun, vacant := map[string]*databases.Worker{}, map[string]bool{}
+func (n *Node) keepPrimary(ctx context.Context, group *errgroup.Group, current *role.Session) error {
+	begun, vacant := map[string]*catalog.Worker{}, map[string]bool{}
 	for {
 		changed, found, looked := n.cluster.Changed(), n.registry.Changed(), time.Now()
 		n.registerAnew(ctx, vacant)
 		n.databases.TakeBack()
 		names := n.databases.Names()
 		waiting := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return begun[name] != nil })
-		for _, name := range databases.InUseFirst(waiting, n.shared.TXLog.LastHeader, n.shared.Clock.Now()) {
+		for _, name := range catalog.InUseFirst(waiting, n.shared.TXLog.LastHeader, n.shared.Clock.Now()) {
 			d, err := n.databases.Get(name)
 			if err != nil {
 				return err
 			}
-			w, ctx := databases.NewWorker(ctx, d)
+			w, ctx := catalog.NewWorker(ctx, d)
 			begun[name] = w
 			group.Go(func() error {
 				defer close(w.Done)
@@ -203,7 +203,7 @@ func (n *Node) endTerm() error {
 		return nil
 	}
 	n.sql.Kill()
-	threads.Rush()
+	maxprocs.Rush()
 	ctx, cancel := context.WithTimeout(context.Background(), n.closeLeft())
 	defer cancel()
 	return n.databases.Fence(ctx)

@@ -7,14 +7,14 @@ import (
 	"github.com/lsnode/lsnode/cluster/aligned"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/changes"
-	"github.com/lsnode/lsnode/node/roles"
+	"github.com/lsnode/lsnode/node/internal/replication/role"
+	"github.com/lsnode/lsnode/node/internal/status"
 )
 
 // tellTerm waits until the databases are open for writing and has the command for
 // a promotion run. It adds to the record of this term's beginning when that was,
 // and when the first commit came.
-func (n *Node) tellTerm(ctx context.Context, r *roles.Session, stopped time.Time) {
+func (n *Node) tellTerm(ctx context.Context, r *role.Session, stopped time.Time) {
 	began := time.Now()
 	if !n.databases.AwaitWritable(ctx) {
 		return
@@ -79,10 +79,10 @@ const recordWait = 5 * time.Second
 func (n *Node) History(context.Context) api.History {
 	s, h := n.cluster.State(), api.History{Failovers: []api.Failover{}}
 	for _, f := range s.Failovers {
-		h.Failovers = append(h.Failovers, changes.Failover(f))
+		h.Failovers = append(h.Failovers, status.Failover(f))
 	}
 	for _, c := range s.TimingChanges {
-		h.Timing = append(h.Timing, changes.TimingChange(c))
+		h.Timing = append(h.Timing, status.TimingChange(c))
 	}
 	return h
 }

@@ -3,11 +3,11 @@ package node
 import (
 	"testing"
 
-	"github.com/lsnode/lsnode/node/roles"
+	"github.com/lsnode/lsnode/node/internal/replication/role"
 )
 
 func TestFirstWrite(t *testing.T) {
-	f := roles.NewFirstWrite()
+	f := role.NewFirstWrite()
 	select {
 	case <-f.Came:
 		t.Fatal("nothing was written yet")

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/nodetest"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
 // logText is a log that a test reads while it is written.
@@ -38,8 +38,8 @@ func TestReload(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	first, second := filepath.Join(dir, "app.db"), filepath.Join(dir, "more.db")
-	nodetest.Table(t, first)
-	nodetest.Table(t, second)
+	dbtest.Table(t, first)
+	dbtest.Table(t, second)
 	reload := make(chan Config)
 	cfg := Config{
 		Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Path: first}}, Reload: reload,

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/nodetest"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -20,14 +20,14 @@ func TestRegisteredAgainContinuesLine(t *testing.T) {
 	defer cancel()
 	dir := t.TempDir()
 	path := filepath.Join(dir, "app.db")
-	nodetest.Table(t, path)
+	dbtest.Table(t, path)
 	term := func(do func(n *Node)) {
 		r, err := Start(ctx, Config{
 			Name: "n1", DataDir: filepath.Join(dir, "n1"), Listen: freeAddress(t), HTTP: "127.0.0.1:0",
 			Databases: []Database{{Path: path}}, Guard: []string{}, AuditInterval: -1, Logger: slog.New(slog.DiscardHandler),
 		})
-		nodetest.Must(t, err)
-		defer func() { nodetest.Must(t, r.Stop()) }()
+		dbtest.Must(t, err)
+		defer func() { dbtest.Must(t, r.Stop()) }()
 		for role := api.Role(""); role != api.RolePrimary; {
 			select {
 			case change := <-r.Changes():
@@ -41,11 +41,11 @@ func TestRegisteredAgainContinuesLine(t *testing.T) {
 	var first walstream.Position
 	term(func(n *Node) {
 		_, err := n.Sync(ctx, "app")
-		nodetest.Must(t, err)
+		dbtest.Must(t, err)
 		first = n.shared.TXLog.Last("app")
-		nodetest.Must(t, n.Unregister(ctx, "app"))
+		dbtest.Must(t, n.Unregister(ctx, "app"))
 	})
-	term(func(n *Node) { nodetest.Must(t, n.Register(ctx, "app", path)) })
+	term(func(n *Node) { dbtest.Must(t, n.Register(ctx, "app", path)) })
 	term(func(n *Node) {
 		if line := n.cluster.State().Line(); first.IsZero() || !line.OnLine("app", first) {
 			t.Errorf("%s is not on the line %+v", first, line)

@@ -12,7 +12,7 @@ import (
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/nodetest"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -41,7 +41,7 @@ func TestRollbackWithASlowStore(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	path := filepath.Join(dir, "app.db")
-	nodetest.Table(t, path)
+	dbtest.Table(t, path)
 	ctx, cancel := context.WithCancel(t.Context())
 	told, done := make(chan *Node, 2), make(chan error, 1)
 	cfg := Config{
@@ -56,9 +56,9 @@ func TestRollbackWithASlowStore(t *testing.T) {
 		}
 	}()
 	n := <-told
-	app := nodetest.NewApplication(t, path)
+	app := dbtest.NewApplication(t, path)
 	app.Insert(0)
-	for end := time.Now().Add(nodetest.Soon); ; time.Sleep(20 * time.Millisecond) { // until it is primary
+	for end := time.Now().Add(dbtest.Soon); ; time.Sleep(20 * time.Millisecond) { // until it is primary
 		_, err := n.Snapshot(ctx, "app")
 		if err == nil {
 			break
@@ -72,7 +72,7 @@ func TestRollbackWithASlowStore(t *testing.T) {
 
 	var commits atomic.Int64
 	undo, err := n.archives.Through(ctx, func(quick store.Store) store.Store { return patient{quick, &commits} })
-	nodetest.Must(t, err)
+	dbtest.Must(t, err)
 	stop, stopped := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(stopped)
@@ -82,7 +82,7 @@ func TestRollbackWithASlowStore(t *testing.T) {
 				return
 			default:
 			}
-			if out := nodetest.Ask(path, "INSERT INTO t VALUES("+strconv.FormatInt(commits.Load()+1, 10)+")"); out != "" {
+			if out := dbtest.Ask(path, "INSERT INTO t VALUES("+strconv.FormatInt(commits.Load()+1, 10)+")"); out != "" {
 				t.Errorf("an application can't write: %s", out)
 			}
 			commits.Add(1)
@@ -93,11 +93,11 @@ func TestRollbackWithASlowStore(t *testing.T) {
 	<-stopped
 	undo()
 	commits.Add(2) // for what is under way
-	nodetest.Must(t, err)
+	dbtest.Must(t, err)
 	left, err := walstream.ParseTXID(back.From)
-	nodetest.Must(t, err)
+	dbtest.Must(t, err)
 	st, err := n.archives.OpenStore(ctx, n.cfg.Archive)
-	nodetest.Must(t, err)
+	dbtest.Must(t, err)
 	found, err := restore.Find(ctx, st, "app", restore.Target{TXID: left})
 	if err != nil || found.Position.TXID != left {
 		t.Errorf("what was left at commit %d is no point of the archive: %+v, %v", left, found, err)

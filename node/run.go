@@ -13,36 +13,26 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/lease"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/application"
-	"github.com/lsnode/lsnode/node/archives"
-	"github.com/lsnode/lsnode/node/archivevoter"
-	"github.com/lsnode/lsnode/node/bootstrap"
-	"github.com/lsnode/lsnode/node/changes"
 	"github.com/lsnode/lsnode/node/config"
-	"github.com/lsnode/lsnode/node/confirm"
-	"github.com/lsnode/lsnode/node/database/local"
-	"github.com/lsnode/lsnode/node/databases"
-	"github.com/lsnode/lsnode/node/disks"
-	"github.com/lsnode/lsnode/node/drill"
-	"github.com/lsnode/lsnode/node/endpoints"
 	"github.com/lsnode/lsnode/node/events"
 	"github.com/lsnode/lsnode/node/extension"
-	"github.com/lsnode/lsnode/node/feeds"
-	"github.com/lsnode/lsnode/node/following"
-	"github.com/lsnode/lsnode/node/initial"
-	"github.com/lsnode/lsnode/node/livestream"
-	"github.com/lsnode/lsnode/node/overview"
-	"github.com/lsnode/lsnode/node/ownership"
-	"github.com/lsnode/lsnode/node/positions"
-	"github.com/lsnode/lsnode/node/promise"
-	"github.com/lsnode/lsnode/node/proxies"
+	"github.com/lsnode/lsnode/node/internal/app"
+	"github.com/lsnode/lsnode/node/internal/archiving"
+	"github.com/lsnode/lsnode/node/internal/archiving/voter"
+	"github.com/lsnode/lsnode/node/internal/cdc"
+	"github.com/lsnode/lsnode/node/internal/database/catalog"
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
+	"github.com/lsnode/lsnode/node/internal/database/disk"
+	"github.com/lsnode/lsnode/node/internal/host/clock"
+	"github.com/lsnode/lsnode/node/internal/host/ownership"
+	"github.com/lsnode/lsnode/node/internal/replication"
+	"github.com/lsnode/lsnode/node/internal/replication/initial"
+	"github.com/lsnode/lsnode/node/internal/replication/quorum"
+	"github.com/lsnode/lsnode/node/internal/replication/role"
+	"github.com/lsnode/lsnode/node/internal/replication/verify"
+	"github.com/lsnode/lsnode/node/internal/status"
 	"github.com/lsnode/lsnode/node/quarantine"
-	"github.com/lsnode/lsnode/node/registry"
-	"github.com/lsnode/lsnode/node/roles"
 	"github.com/lsnode/lsnode/node/sql"
-	"github.com/lsnode/lsnode/node/survey"
-	"github.com/lsnode/lsnode/node/verify"
-	"github.com/lsnode/lsnode/node/walltime"
 	"github.com/lsnode/lsnode/node/web"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/apply"
@@ -109,11 +99,11 @@ func oneLife(ctx context.Context, cfg *Config, tell func(*Node)) (err error) {
 
 // open opens what the data dir holds. Nothing of a database is touched yet.
 func open(ctx context.Context, cfg Config) (_ *Node, err error) {
-	n := &Node{cfg: cfg, log: cfg.Logger, movers: changes.NewMovers()}
-	n.http = &endpoints.Endpoints{Config: &n.cfg, Logger: n.log}
-	n.shared = &local.Shared{
-		Quarantined: make(chan struct{}, 1), Logger: cfg.Logger, Clock: walltime.New(), Gate: promise.NewGate(),
-		NodeName: cfg.Name, Embedded: cfg.Embedded, Replace: cfg.Replace, Turns: local.NewTurns(), Fetches: local.NewTurns(),
+	n := &Node{cfg: cfg, log: cfg.Logger, movers: status.NewMovers()}
+	n.http = &httpEndpoints{Config: &n.cfg, Logger: n.log}
+	n.shared = &dbfile.Shared{
+		Quarantined: make(chan struct{}, 1), Logger: cfg.Logger, Clock: clock.New(), Gate: dbfile.NewGate(),
+		NodeName: cfg.Name, Embedded: cfg.Embedded, Replace: cfg.Replace, Turns: dbfile.NewTurns(), Fetches: dbfile.NewTurns(),
 	}
 	if cfg.FileMode != config.DefaultFileMode { // else an application's own file stays as private as it is
 		n.shared.FileMode = cfg.FileMode
@@ -135,7 +125,7 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	if err := n.http.ListenAnyPort(); err != nil {
 		return nil, err
 	}
-	n.vote = archivevoter.New(&n.cfg)
+	n.vote = voter.New(&n.cfg)
 	var voting cluster.Archive
 	if cfg.Archive != "" {
 		voting = n.vote
@@ -152,7 +142,7 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 			n.shared.Guard.LeaseTiming(epoch, deadline, timing)
 		}, // within Run only: guard is set by then
 		Observe: n.changedRole, Rekeyed: n.tokensChanged,
-		CloseIdle: func() { n.proxies.CloseIdle(); n.sql.CloseIdle() }, Restartable: []string{roles.ProtocolNATS},
+		CloseIdle: func() { n.proxies.CloseIdle(); n.sql.CloseIdle() }, Restartable: []string{role.ProtocolNATS},
 	})
 	if err != nil {
 		return nil, err
@@ -166,7 +156,7 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	}
 	n.shared.Events.Add(events.Event{Type: events.Started, Reason: "lsnode " + cfg.Version})
 	n.shared.Quarantine = quarantine.Of(cfg.DataDir)
-	if n.registry, err = registry.Open(cfg); err != nil {
+	if n.registry, err = catalog.Open(cfg); err != nil {
 		return nil, err
 	}
 	if err := n.registry.Scan(); err != nil { // a file that was renamed is not looked for where it was
@@ -192,23 +182,23 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 
 // assemble makes the parts of a node that have nothing to open, each of those before it.
 func (n *Node) assemble(seals *sealed.Keys) {
-	n.databases = databases.NewDatabases(&n.cfg, n.cluster, n.registry, n.shared, n.metrics, n.movers.Add)
+	n.databases = catalog.NewDatabases(&n.cfg, n.cluster, n.registry, n.shared, n.metrics, n.movers.Add)
 	n.registry.File = func(name string) string { return n.cluster.State().Files[name] }
-	n.disks = disks.New(n.databases.Dirs)
-	n.roles = roles.New(n.databases, n.disks)
-	n.archives = archives.NewArchives(n.roles, seals)
+	n.disks = disk.New(n.databases.Dirs)
+	n.roles = role.New(n.databases, n.disks)
+	n.archives = archiving.NewArchives(n.roles, seals)
 	n.vote.Begin(n.roles, n.archives)
-	n.app = application.NewSupervisor(n.roles)
-	n.proxies = proxies.NewProxies(n.roles, n.Sync, n.app.Writes)
+	n.app = app.NewSupervisor(n.roles)
+	n.proxies = app.NewProxies(n.roles, n.Sync, n.app.Writes)
 	n.sql = sql.New(n.roles, n, n.cfg.Worker)
-	n.stream = livestream.NewLink(&n.cfg, n.cluster, n.log)
-	n.following = following.NewFollower(n.roles, n.archives.FindSeed, n.stream)
+	n.stream = replication.NewLink(&n.cfg, n.cluster, n.log)
+	n.following = replication.NewFollower(n.roles, n.archives.FindSeed, n.stream)
 	n.verifier = verify.New(n.roles, n.following)
-	n.overviews = overview.NewOverviews(n.roles, n.archives)
-	n.heartbeats = following.NewHeartbeats(n.roles, n.stream, n.following)
-	n.confirmer = confirm.NewConfirmer(n.roles, n.heartbeats, n.following)
-	n.feeds = feeds.New(n.roles, n.confirmer)
-	n.others = &survey.Others{Roles: n.roles}
+	n.overviews = status.NewOverviews(n.roles, n.archives)
+	n.heartbeats = replication.NewHeartbeats(n.roles, n.stream, n.following)
+	n.confirmer = replication.NewConfirmer(n.roles, n.heartbeats, n.following)
+	n.feeds = cdc.New(n.roles, n.confirmer)
+	n.others = &replication.Others{Roles: n.roles}
 	n.initial = initial.New(n.roles)
 }
 
@@ -229,7 +219,7 @@ func (n *Node) enter(ctx context.Context) (err error) {
 		}
 		peers, begin := n.cluster.RejoinPeers(), false
 		if peers != nil { // it may have been primary alone, which leaves its databases open
-			closing, cancel := context.WithTimeout(ctx, databases.FenceWait)
+			closing, cancel := context.WithTimeout(ctx, catalog.FenceWait)
 			if err := n.databases.Fence(closing); err != nil {
 				n.log.Warn("close databases to writers before joining anew", "error", err)
 			}
@@ -251,7 +241,7 @@ func (n *Node) enter(ctx context.Context) (err error) {
 			if err := n.cluster.Join(ctx, peers); err != nil {
 				return err
 			}
-		} else if err := bootstrap.NewBootstrap(n.roles, n.archives).Run(ctx); err != nil {
+		} else if err := archiving.NewBootstrap(n.roles, n.archives).Run(ctx); err != nil {
 			return err
 		}
 	}
@@ -274,24 +264,24 @@ func (n *Node) handle() error {
 		return err
 	}
 	n.initial.Handle()
-	ends := &positions.Answerer{Shared: n.shared, Ends: n.heartbeats.Ends, Hear: n.heartbeats.Hear,
+	ends := &quorum.Answerer{Shared: n.shared, Ends: n.heartbeats.Ends, Hear: n.heartbeats.Hear,
 		Inventory: n.others.Inventory}
 	ends.Handle(n.cluster.Server)
 	n.cluster.Server.Handle(verify.MethodPages, n.verifier.AnswerPages)
 	n.cluster.Server.Handle(verify.MethodVerify, n.verifier.AnswerVerify)
-	n.cluster.Server.Handle(drill.MethodDrill, drill.NewDriller(n.roles, n.CaughtUp).Answer)
-	n.cluster.Server.Handle(confirm.MethodFinal, n.confirmer.AnswerFinal)
-	n.cluster.Server.Handle(following.MethodOverview, n.overviews.Answer)
-	n.cluster.Server.Handle(following.MethodReseed, n.following.AnswerReseed)
-	n.cluster.Server.Handle(following.MethodStood, n.following.AnswerStood)
-	n.cluster.Server.Handle(archives.MethodTryOut, n.archives.AnswerTryOut)
-	n.cluster.Server.Handle(archives.MethodVerdict, n.archives.AnswerVerdict)
-	n.cluster.Handle(roles.ProtocolPull, func(conn net.Conn, from string) {
+	n.cluster.Server.Handle(replication.MethodDrill, replication.NewDriller(n.roles, n.CaughtUp).Answer)
+	n.cluster.Server.Handle(replication.MethodFinal, n.confirmer.AnswerFinal)
+	n.cluster.Server.Handle(replication.MethodOverview, n.overviews.Answer)
+	n.cluster.Server.Handle(replication.MethodReseed, n.following.AnswerReseed)
+	n.cluster.Server.Handle(replication.MethodStood, n.following.AnswerStood)
+	n.cluster.Server.Handle(archiving.MethodTryOut, n.archives.AnswerTryOut)
+	n.cluster.Server.Handle(archiving.MethodVerdict, n.archives.AnswerVerdict)
+	n.cluster.Handle(role.ProtocolPull, func(conn net.Conn, from string) {
 		if err := pulls.Serve(context.Background(), conn); err != nil {
 			n.log.Debug("serve a pull", "node", from, "error", err)
 		}
 	})
-	n.cluster.Handle(roles.ProtocolNATS, n.stream.Serve)
+	n.cluster.Handle(role.ProtocolNATS, n.stream.Serve)
 	return nil
 }
 
@@ -399,7 +389,7 @@ func (n *Node) keepDatabases(life context.Context, group *errgroup.Group) {
 // close closes everything that is open, also when opening was cut off.
 func (n *Node) close() error {
 	var errs []error
-	ctx, cancel := context.WithTimeout(context.Background(), databases.FenceWait)
+	ctx, cancel := context.WithTimeout(context.Background(), catalog.FenceWait)
 	defer cancel()
 	n.initial.Close() // first: closing the cluster waits for requests
 	if n.cluster != nil {

@@ -18,7 +18,7 @@ import (
 
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/extension"
-	"github.com/lsnode/lsnode/node/nodetest"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
@@ -41,7 +41,7 @@ func start(t *testing.T, cfg Config) *running {
 // startWith is start with the addresses and the log that cfg says.
 func startWith(t *testing.T, cfg Config) *running {
 	t.Helper()
-	nodetest.Must(t, durable.Remove(filepath.Join(cfg.DataDir, "http.json"))) // of an earlier life
+	dbtest.Must(t, durable.Remove(filepath.Join(cfg.DataDir, "http.json"))) // of an earlier life
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	r := &running{t: t}
@@ -58,7 +58,7 @@ func startWith(t *testing.T, cfg Config) *running {
 			if err != nil {
 				t.Errorf("%s: %v", cfg.Name, err)
 			}
-		case <-time.After(nodetest.Soon):
+		case <-time.After(dbtest.Soon):
 			t.Errorf("%s did not stop:", cfg.Name)
 			_ = pprof.Lookup("goroutine").WriteTo(t.Output(), 1)
 		}
@@ -82,7 +82,7 @@ func startWith(t *testing.T, cfg Config) *running {
 func startPrimary(t *testing.T, dir string) (n1 *running, path string) {
 	t.Helper()
 	path = filepath.Join(dir, "app.db")
-	nodetest.Table(t, path)
+	dbtest.Table(t, path)
 	n1 = start(t, Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Path: path}}})
 	n1.until("a term as primary", func() bool { return n1.metric(`lsnode_database_state{database="app",state="primary"}`) == 1 })
 	return n1, path
@@ -92,7 +92,7 @@ func startPrimary(t *testing.T, dir string) (n1 *running, path string) {
 func startNonvoter(t *testing.T, dir string, n1 *running) *running {
 	t.Helper()
 	token, err := os.ReadFile(filepath.Join(dir, "n1", "cluster.token"))
-	nodetest.Must(t, err)
+	dbtest.Must(t, err)
 	return start(t, Config{
 		Name: "n2", DataDir: filepath.Join(dir, "n2"), Nonvoter: true, Token: strings.TrimSpace(string(token)), Peers: []string{n1.peer()},
 	})
@@ -100,9 +100,9 @@ func startNonvoter(t *testing.T, dir string, n1 *running) *running {
 
 func (r *running) until(what string, is func() bool) {
 	r.t.Helper()
-	for end := time.Now().Add(nodetest.Soon); !is(); time.Sleep(50 * time.Millisecond) {
+	for end := time.Now().Add(dbtest.Soon); !is(); time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(end) {
-			r.t.Fatalf("%s: not within %s\n%s", what, nodetest.Soon, r.get("/v1/status"))
+			r.t.Fatalf("%s: not within %s\n%s", what, dbtest.Soon, r.get("/v1/status"))
 		}
 	}
 }
@@ -116,7 +116,7 @@ func (r *running) get(path string) string {
 	}
 	defer response.Body.Close()
 	body, err := io.ReadAll(response.Body)
-	nodetest.Must(r.t, err)
+	dbtest.Must(r.t, err)
 	return string(body)
 }
 
@@ -126,7 +126,7 @@ func (r *running) metric(sample string) float64 {
 	for line := range strings.Lines(r.get("/metrics")) {
 		if name, text, ok := strings.Cut(strings.TrimSpace(line), " "); ok && name == sample {
 			n, err := strconv.ParseFloat(text, 64)
-			nodetest.Must(r.t, err)
+			dbtest.Must(r.t, err)
 			return n
 		}
 	}
@@ -140,15 +140,15 @@ func TestMetricsAreCounted(t *testing.T) {
 	n1, path := startPrimary(t, dir)
 	n2 := startNonvoter(t, dir, n1)
 	n2.until("stream", func() bool { return n2.metric(`lsnode_database_state{database="app",state="streaming"}`) == 1 })
-	app := nodetest.NewApplication(t, path)
+	app := dbtest.NewApplication(t, path)
 	for row := range 20 {
 		app.Insert(row)
 	}
 	n2.until("rows", func() bool { return n2.metric(`lsnode_database_txid{database="app"}`) == 21 })
 	for _, n := range []*running{n1, n2} { // a follower is asked in vain, which is no failure of a sync
 		response, err := http.Post(n.url+"/v1/databases/app/sync?timeout=5s", "", nil)
-		nodetest.Must(t, err)
-		nodetest.Must(t, response.Body.Close())
+		dbtest.Must(t, err)
+		dbtest.Must(t, response.Body.Close())
 	}
 	for _, want := range []struct {
 		n        *running
@@ -208,27 +208,27 @@ func TestFilesAppear(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	watched := filepath.Join(dir, "watched")
-	nodetest.Must(t, os.Mkdir(watched, 0o755))
+	dbtest.Must(t, os.Mkdir(watched, 0o755))
 	n := start(t, Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), DBDir: watched})
 	state := func(name, state string) bool {
 		return n.metric(`lsnode_database_state{database="`+name+`",state="`+state+`"}`) == 1
 	}
-	nodetest.Table(t, filepath.Join(watched, "first.db"))
+	dbtest.Table(t, filepath.Join(watched, "first.db"))
 	n.until("first", func() bool { return state("first", "primary") })
-	nodetest.Must(t, os.WriteFile(filepath.Join(watched, "letter.db"), []byte(strings.Repeat("Dear Sir or Madam, ", 500)), 0o644))
+	dbtest.Must(t, os.WriteFile(filepath.Join(watched, "letter.db"), []byte(strings.Repeat("Dear Sir or Madam, ", 500)), 0o644))
 	n.until("letter", func() bool { return state("letter", "refused") })
-	nodetest.Table(t, filepath.Join(watched, "second.sqlite"))
+	dbtest.Table(t, filepath.Join(watched, "second.sqlite"))
 	n.until("second", func() bool { return state("second", "primary") })
 	if !state("first", "primary") {
 		t.Error("the first database was disturbed")
 	}
-	nodetest.SQLite(t, filepath.Join(watched, "first.db"), "INSERT INTO t VALUES(1)")
+	dbtest.SQLite(t, filepath.Join(watched, "first.db"), "INSERT INTO t VALUES(1)")
 	n.until("commit", func() bool { return n.metric(`lsnode_database_txid{database="first"}`) == 2 })
 	if status := n.get("/v1/status"); !strings.Contains(status, "it is not a SQLite database") {
 		t.Errorf("no reason in %s", status)
 	}
 	n.stop()
-	if out := nodetest.SQLite(t, filepath.Join(watched, "first.db"), "INSERT INTO t VALUES(2); SELECT count(*) FROM t"); out != "2" {
+	if out := dbtest.SQLite(t, filepath.Join(watched, "first.db"), "INSERT INTO t VALUES(2); SELECT count(*) FROM t"); out != "2" {
 		t.Errorf("the only voter's database after its end: %s", out)
 	}
 }
@@ -240,10 +240,10 @@ func TestRunRefusesAtOnce(t *testing.T) {
 	}
 	dir := t.TempDir()
 	path := filepath.Join(dir, "app.db")
-	nodetest.Table(t, path)
+	dbtest.Table(t, path)
 	cfg := Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Path: path}}, Listen: "127.0.0.1:0", HTTP: "127.0.0.1:0"}
 	start(t, cfg)
-	ctx, cancel := context.WithTimeout(t.Context(), nodetest.Soon)
+	ctx, cancel := context.WithTimeout(t.Context(), dbtest.Soon)
 	defer cancel()
 	if err := Run(ctx, cfg); err == nil || ctx.Err() != nil {
 		t.Errorf("a second node on one data dir: %v", err)
@@ -255,7 +255,7 @@ func TestSocketsAreAskedFor(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	path := filepath.Join(dir, "app.db")
-	nodetest.Table(t, path)
+	dbtest.Table(t, path)
 	cfg := Config{Name: "n1", DataDir: filepath.Join(dir, "data"), Databases: []Database{{Name: "app", Path: path}}, Embedded: true}
 	for _, wanted := range []bool{false, true, false} {
 		cfg.Extension = wanted

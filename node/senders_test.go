@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/nodetest"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
 // inbox is a webhook that keeps what it is sent.
@@ -56,14 +56,14 @@ func TestChangesAreSent(t *testing.T) {
 	t.Cleanup(server.Close)
 	dir, reload := t.TempDir(), make(chan Config)
 	path := filepath.Join(dir, "app.db")
-	nodetest.Table(t, path)
+	dbtest.Table(t, path)
 	cfg := Config{
 		Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Path: path}}, Changes: []string{"*"}, Reload: reload,
 		ChangesTo: []string{"crm=" + server.URL + "/hidden#secret=whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"},
 	}
 	receiver := func(r *running) api.ChangesReceiver {
 		var st api.Status
-		nodetest.Must(t, json.Unmarshal([]byte(r.get("/v1/status")), &st))
+		dbtest.Must(t, json.Unmarshal([]byte(r.get("/v1/status")), &st))
 		if len(st.Databases) != 1 || st.Databases[0].Changes == nil || len(st.Databases[0].Changes.Receivers) != 1 {
 			return api.ChangesReceiver{}
 		}
@@ -71,7 +71,7 @@ func TestChangesAreSent(t *testing.T) {
 	}
 	n1 := start(t, cfg)
 	n1.until("a place", func() bool { return receiver(n1).ID != "" })
-	nodetest.SQLite(t, path, "INSERT INTO t VALUES(4711)")
+	dbtest.SQLite(t, path, "INSERT INTO t VALUES(4711)")
 	n1.until("a change", func() bool { return in.with(`"after":{"a":4711},"op":"c"`) == 1 })
 	n1.until("word of it", func() bool {
 		return n1.metric(`lsnode_changes_sent_txid{database="app",receiver="crm"}`) == n1.metric(`lsnode_database_txid{database="app"}`)
@@ -80,14 +80,14 @@ func TestChangesAreSent(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 	n1.stop()
-	nodetest.SQLite(t, path, "INSERT INTO t VALUES(4712)")
+	dbtest.SQLite(t, path, "INSERT INTO t VALUES(4712)")
 	n1 = start(t, cfg)
 	n1.until("the next change", func() bool { return in.with(`"after":{"a":4712},"op":"c"`) == 1 })
 	if n := in.with(`"after":{"a":4711}`); n != 1 {
 		t.Errorf("the first one was sent %d times", n)
 	}
 	in.answer(410)
-	nodetest.SQLite(t, path, "INSERT INTO t VALUES(4713)")
+	dbtest.SQLite(t, path, "INSERT INTO t VALUES(4713)")
 	n1.until("the end", func() bool { r := receiver(n1); return strings.Contains(r.Error, "410 Gone") && r.Since != "" })
 	in.answer(200)
 	reload <- cfg

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/cluster"
-	"github.com/lsnode/lsnode/node/backoff"
-	"github.com/lsnode/lsnode/node/database"
-	"github.com/lsnode/lsnode/node/databases"
-	"github.com/lsnode/lsnode/node/roles"
+	"github.com/lsnode/lsnode/node/internal/database"
+	"github.com/lsnode/lsnode/node/internal/database/catalog"
+	"github.com/lsnode/lsnode/node/internal/host/backoff"
+	"github.com/lsnode/lsnode/node/internal/replication/role"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -48,9 +48,9 @@ func (n *Node) handLeft() time.Duration {
 func (n *Node) closeLeft() time.Duration {
 	began := n.stopping.Load()
 	if began == nil {
-		return databases.FenceWait
+		return catalog.FenceWait
 	}
-	return min(max(stopWithin-4*time.Second-time.Since(*began), time.Second), databases.FenceWait)
+	return min(max(stopWithin-4*time.Second-time.Since(*began), time.Second), catalog.FenceWait)
 }
 
 // handOver makes another node primary before this one stops, if it can. Else it closes the
@@ -131,7 +131,7 @@ func (n *Node) closeAlone() (left, err error) {
 
 // replicateTail waits until a majority has all that is logged, for a moment, and returns the
 // databases of which it lacks something.
-func (n *Node) replicateTail(ctx context.Context, r *roles.Session) (behind []string) {
+func (n *Node) replicateTail(ctx context.Context, r *role.Session) (behind []string) {
 	ctx, cancel := context.WithTimeout(ctx, tailWait)
 	defer cancel()
 	for name, pos := range n.heartbeats.Ends().Positions {

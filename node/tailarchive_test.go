@@ -8,18 +8,18 @@ import (
 
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/nodetest"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
 // wantArchived restores the newest state of the archive.
 func (k *kept) wantArchived(rows string) {
 	k.t.Helper()
 	plan, err := restore.NewSource(k.store, "app").Plan(k.t.Context(), restore.Target{})
-	nodetest.Must(k.t, err)
+	dbtest.Must(k.t, err)
 	path := filepath.Join(k.t.TempDir(), "restored.db")
 	_, err = restore.File(k.t.Context(), k.store, plan, path, restore.FileOptions{})
-	nodetest.Must(k.t, err)
-	nodetest.WantRows(k.t, path, rows)
+	dbtest.Must(k.t, err)
+	dbtest.WantRows(k.t, path, rows)
 }
 
 func (k *kept) client(n *running) *api.Client {
@@ -38,15 +38,15 @@ func TestStopArchivesTail(t *testing.T) {
 		k := newKept(t)
 		cfg := k.config()
 		cfg.ArchivePolicy = rarely
-		nodetest.Table(t, cfg.Databases[0].Path)
+		dbtest.Table(t, cfg.Databases[0].Path)
 		n := start(t, cfg)
 		n.until("a term as primary", func() bool { return n.state("app") == api.StatePrimary })
-		nodetest.SQLite(t, cfg.Databases[0].Path, "INSERT INTO t VALUES(1)")
-		if synced, err := k.client(n).SyncArchived(t.Context(), "app", nodetest.Soon); err != nil || !synced.Archived {
+		dbtest.SQLite(t, cfg.Databases[0].Path, "INSERT INTO t VALUES(1)")
+		if synced, err := k.client(n).SyncArchived(t.Context(), "app", dbtest.Soon); err != nil || !synced.Archived {
 			t.Fatalf("sync to the archive: %+v, %v", synced, err)
 		}
 		k.wantArchived("1")
-		nodetest.SQLite(t, cfg.Databases[0].Path, "INSERT INTO t VALUES(2)")
+		dbtest.SQLite(t, cfg.Databases[0].Path, "INSERT INTO t VALUES(2)")
 		n.stop()
 		k.wantArchived("1 2")
 	})
@@ -60,7 +60,7 @@ func TestStopArchivesTail(t *testing.T) {
 			cfg.Name, cfg.ArchivePolicy, cfg.Timing = name, rarely, "wan"
 			if len(nodes) == 0 {
 				first = cfg
-				nodetest.Table(t, first.Databases[0].Path)
+				dbtest.Table(t, first.Databases[0].Path)
 			} else {
 				cfg.Peers = []string{nodes[0].peer()}
 			}
@@ -70,8 +70,8 @@ func TestStopArchivesTail(t *testing.T) {
 		for _, n := range nodes[1:] {
 			n.until("a copy", func() bool { return n.state("app") == api.StateStreaming })
 		}
-		nodetest.Must(t, k.client(nodes[0]).Pause(t.Context(), nodetest.Soon))
-		nodetest.SQLite(t, first.Databases[0].Path, "INSERT INTO t VALUES(1)")
+		dbtest.Must(t, k.client(nodes[0]).Pause(t.Context(), dbtest.Soon))
+		dbtest.SQLite(t, first.Databases[0].Path, "INSERT INTO t VALUES(1)")
 		nodes[0].stop()
 		k.wantArchived("1")
 	})

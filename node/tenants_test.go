@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/nodetest"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
 // A read replica has only the databases that it is to take, each in its tenant's folder.
@@ -15,22 +15,22 @@ func TestReplicaTakesSome(t *testing.T) {
 	dir := t.TempDir()
 	cfg := Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), DBDir: filepath.Join(dir, "db1"), DBDirNested: true, AuditInterval: -1, Timing: "wan"}
 	for _, tenant := range []string{"eu", "us"} {
-		nodetest.Must(t, os.MkdirAll(filepath.Join(cfg.DBDir, tenant), 0o755))
-		nodetest.Table(t, filepath.Join(cfg.DBDir, tenant, "app.db"))
+		dbtest.Must(t, os.MkdirAll(filepath.Join(cfg.DBDir, tenant), 0o755))
+		dbtest.Table(t, filepath.Join(cfg.DBDir, tenant, "app.db"))
 	}
 	first := start(t, cfg)
 	first.until("a term as primary", func() bool {
 		return first.state("eu--app") == api.StatePrimary && first.state("us--app") == api.StatePrimary
 	})
 	token, err := os.ReadFile(filepath.Join(cfg.DataDir, "cluster.token"))
-	nodetest.Must(t, err)
+	dbtest.Must(t, err)
 	cfg.Name, cfg.DataDir, cfg.DBDir = "n2", filepath.Join(dir, "n2"), filepath.Join(dir, "db2")
 	cfg.Nonvoter, cfg.Take, cfg.Token, cfg.Peers = true, []string{"eu--*"}, strings.TrimSpace(string(token)), []string{first.peer()}
-	nodetest.Must(t, os.Mkdir(cfg.DBDir, 0o755))
+	dbtest.Must(t, os.Mkdir(cfg.DBDir, 0o755))
 	replica := start(t, cfg)
 	replica.until("copy", func() bool { return replica.state("eu--app") == api.StateStreaming })
 	replica.until("ready", func() bool { return strings.Contains(replica.get("/readyz"), "ready") })
-	if got, want := nodetest.Rows(t, filepath.Join(cfg.DBDir, "eu", "app.db")), nodetest.Rows(t, filepath.Join(dir, "db1", "eu", "app.db")); got != want {
+	if got, want := dbtest.Rows(t, filepath.Join(cfg.DBDir, "eu", "app.db")), dbtest.Rows(t, filepath.Join(dir, "db1", "eu", "app.db")); got != want {
 		t.Errorf("the copy has %q, want %q", got, want)
 	}
 	if _, err := os.Stat(filepath.Join(cfg.DBDir, "us")); !os.IsNotExist(err) {
@@ -38,7 +38,7 @@ func TestReplicaTakesSome(t *testing.T) {
 	}
 	client := api.Client{Address: strings.TrimPrefix(first.url, "http://"), Token: cfg.Token}
 	for db, nodes := range map[string]int{"eu--app": 2, "us--app": 1} {
-		v, err := client.Verify(t.Context(), db, false, nodetest.Soon)
+		v, err := client.Verify(t.Context(), db, false, dbtest.Soon)
 		if err != nil || !v.Equal() || len(v.Nodes) != nodes {
 			t.Errorf("%s: %+v, %v, want %d nodes", db, v, err, nodes)
 		}
@@ -49,7 +49,7 @@ func TestReplicaTakesSome(t *testing.T) {
 func openBelow(t *testing.T, dir string) map[string]int {
 	t.Helper()
 	links, err := filepath.Glob("/proc/self/fd/*")
-	nodetest.Must(t, err)
+	dbtest.Must(t, err)
 	all := map[string]int{}
 	for _, link := range links {
 		if path, err := os.Readlink(link); err == nil && strings.HasPrefix(path, dir+"/") {
@@ -63,10 +63,10 @@ func openBelow(t *testing.T, dir string) map[string]int {
 func TestOpenFilesAtRest(t *testing.T) {
 	dir := t.TempDir()
 	cfg := Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), DBDir: filepath.Join(dir, "db"), AuditInterval: -1}
-	nodetest.Must(t, os.Mkdir(cfg.DBDir, 0o755))
+	dbtest.Must(t, os.Mkdir(cfg.DBDir, 0o755))
 	names := []string{"a", "b", "c"}
 	for _, name := range names {
-		nodetest.Table(t, filepath.Join(cfg.DBDir, name+".db"))
+		dbtest.Table(t, filepath.Join(cfg.DBDir, name+".db"))
 	}
 	n := start(t, cfg)
 	for _, name := range names {

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/nodetest"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
 // What a node is and does can be seen from another one, and its operator's
@@ -17,7 +17,7 @@ func TestTold(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	path, notes := filepath.Join(dir, "app.db"), filepath.Join(dir, "notes")
-	nodetest.Table(t, path)
+	dbtest.Table(t, path)
 	note := "echo $LSNODE_EVENT $LSNODE_NODE $LSNODE_ROLE $LSNODE_EPOCH $LSNODE_PRIMARY >> " + notes
 	n1 := start(t, Config{
 		Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Path: path}}, Archive: "file://" + filepath.Join(dir, "archive"),
@@ -29,18 +29,18 @@ func TestTold(t *testing.T) {
 	}
 	n1.until("promotion", func() bool { return ran() == "promote n1 primary 1 n1\n" })
 	token, err := os.ReadFile(filepath.Join(dir, "n1", "cluster.token"))
-	nodetest.Must(t, err)
+	dbtest.Must(t, err)
 	n2 := start(t, Config{
 		Name: "n2", DataDir: filepath.Join(dir, "n2"), Nonvoter: true, Token: strings.TrimSpace(string(token)), Peers: []string{n1.peer()},
 		Archive: "file://" + filepath.Join(dir, "archive"),
 	})
-	app := nodetest.NewApplication(t, path)
+	app := dbtest.NewApplication(t, path)
 	app.Insert(1)
 
 	var o api.Overview
 	n2.until("overview", func() bool {
 		o = api.Overview{}
-		nodetest.Must(t, json.Unmarshal([]byte(n2.get("/v1/overview")), &o))
+		dbtest.Must(t, json.Unmarshal([]byte(n2.get("/v1/overview")), &o))
 		return len(o.Nodes) == 2 && len(o.Nodes[0].Databases) == 1 && len(o.Nodes[1].Databases) == 1 && o.Nodes[0].Databases[0].State == api.StateStreaming &&
 			o.Nodes[0].Databases[0].SizeBytes > 0 && len(o.Nodes[0].Lag.MS) > 1 && len(o.Restorable) == 1 && !o.Restorable[0].To.IsZero()
 	})
@@ -50,7 +50,7 @@ func TestTold(t *testing.T) {
 	}
 	var h api.History
 	n2.until("history", func() bool {
-		nodetest.Must(t, json.Unmarshal([]byte(n2.get("/v1/history")), &h))
+		dbtest.Must(t, json.Unmarshal([]byte(n2.get("/v1/history")), &h))
 		if len(h.Failovers) == 0 {
 			return false
 		}

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/nodetest"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/node/proxy"
 )
 
@@ -45,17 +45,17 @@ func newTrio(t *testing.T) *trio {
 	w := &trio{t: t, whole: t, dir: t.TempDir()}
 	for i := range 3 {
 		n := &trioNode{path: filepath.Join(w.dir, fmt.Sprintf("app%d", i+1), "app.db")}
-		nodetest.Must(t, os.MkdirAll(filepath.Dir(n.path), 0o755))
+		dbtest.Must(t, os.MkdirAll(filepath.Dir(n.path), 0o755))
 		app := httptest.NewServer(http.HandlerFunc(n.serve))
 		t.Cleanup(app.Close)
 		n.front = freeAddress(t)
 		n.cfg = Config{
 			Name: fmt.Sprintf("n%d", i+1), DataDir: filepath.Join(w.dir, fmt.Sprintf("n%d", i+1)),
 			Databases: []Database{{Name: "app", Path: n.path}}, Proxies: []proxy.Route{{Listen: n.front, Target: strings.TrimPrefix(app.URL, "http://")}},
-			AuditInterval: -1, Embedded: true, Token: w.token, Timing: "wan", ProxyRules: proxy.Rules{Hold: nodetest.Soon},
+			AuditInterval: -1, Embedded: true, Token: w.token, Timing: "wan", ProxyRules: proxy.Rules{Hold: dbtest.Soon},
 		}
 		if i == 0 {
-			nodetest.Table(t, n.path)
+			dbtest.Table(t, n.path)
 		} else {
 			n.cfg.Peers = []string{w.nodes[0].peer()}
 		}
@@ -64,7 +64,7 @@ func newTrio(t *testing.T) *trio {
 		if i == 0 {
 			n.until("a term as primary", func() bool { return n.state("app") == api.StatePrimary })
 			token, err := os.ReadFile(filepath.Join(n.cfg.DataDir, "cluster.token"))
-			nodetest.Must(t, err)
+			dbtest.Must(t, err)
 			w.token = strings.TrimSpace(string(token))
 		}
 	}
@@ -99,7 +99,7 @@ func (w *trio) restart(n *trioNode) {
 func freeAddress(t *testing.T) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	nodetest.Must(t, err)
+	dbtest.Must(t, err)
 	defer l.Close()
 	return l.Addr().String()
 }
@@ -261,8 +261,8 @@ func proxiesThroughSwitchover(t *testing.T, w *trio) {
 	defer func() { over.Store(true); wg.Wait() }() // also when it is cut off
 	for range 6 {
 		jar, err := cookiejar.New(nil)
-		nodetest.Must(t, err)
-		b := &browser{w: w, down: &down, http: &http.Client{Jar: jar, Timeout: nodetest.Soon}}
+		dbtest.Must(t, err)
+		b := &browser{w: w, down: &down, http: &http.Client{Jar: jar, Timeout: dbtest.Soon}}
 		all = append(all, b)
 		wg.Go(func() {
 			for turn := 0; !over.Load(); turn++ {
@@ -276,7 +276,7 @@ func proxiesThroughSwitchover(t *testing.T, w *trio) {
 		const fences = `lsnode_fences_total{database="app"}`
 		before := old.metric(fences)
 		_, err := w.client(old).Switchover(t.Context(), "", 20*time.Second)
-		nodetest.Must(t, err)
+		dbtest.Must(t, err)
 		old.until("a count of the fence", func() bool { return old.metric(fences) == before+1 })
 		w.settled()
 	}
@@ -311,7 +311,7 @@ func proxiesThroughSwitchover(t *testing.T, w *trio) {
 func proxyHoldsWithoutPrimary(t *testing.T, w *trio) {
 	old := w.primary()
 	follower, other := w.others(old)[0], w.others(old)[1]
-	nodetest.Must(t, w.client(follower).Pause(t.Context(), 20*time.Second))
+	dbtest.Must(t, w.client(follower).Pause(t.Context(), 20*time.Second))
 	old.stop()
 	follower.until("no primary", func() bool {
 		return follower.status().Role != api.RolePrimary && other.status().Role != api.RolePrimary
@@ -331,7 +331,7 @@ func proxyHoldsWithoutPrimary(t *testing.T, w *trio) {
 		t.Fatalf("answered without a primary: %s", got)
 	case <-time.After(300 * time.Millisecond):
 	}
-	nodetest.Must(t, w.client(follower).Resume(t.Context(), 20*time.Second))
+	dbtest.Must(t, w.client(follower).Resume(t.Context(), 20*time.Second))
 	if got := <-done; got != "200 OK" {
 		t.Errorf("got %s", got)
 	}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/nodetest"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
 // A follower restores the archive to try it out, and all nodes say when that was. A wrong byte in the
@@ -19,9 +19,9 @@ func TestArchiveTriedOut(t *testing.T) {
 	dir := t.TempDir()
 	archive := filepath.Join(dir, "archive")
 	path := filepath.Join(dir, "app.db")
-	nodetest.Must(t, os.Mkdir(archive, 0o755))
-	nodetest.Table(t, path)
-	nodetest.SQLite(t, path, "INSERT INTO t SELECT hex(randomblob(2000)) FROM generate_series(1,50)")
+	dbtest.Must(t, os.Mkdir(archive, 0o755))
+	dbtest.Table(t, path)
+	dbtest.SQLite(t, path, "INSERT INTO t SELECT hex(randomblob(2000)) FROM generate_series(1,50)")
 	cfg := Config{
 		Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Name: "app", Path: path}}, Archive: "file://" + archive,
 		AuditInterval: -1, Embedded: true, Timing: "wan", ArchivePolicy: ArchivePolicy{Test: -1},
@@ -29,19 +29,19 @@ func TestArchiveTriedOut(t *testing.T) {
 	n1 := start(t, cfg)
 	n1.until("a term as primary", func() bool { return n1.state("app") == api.StatePrimary })
 	token, err := os.ReadFile(filepath.Join(cfg.DataDir, "cluster.token"))
-	nodetest.Must(t, err)
+	dbtest.Must(t, err)
 	client := &api.Client{Address: strings.TrimPrefix(n1.url, "http://"), Token: strings.TrimSpace(string(token))}
 	cfg.Name, cfg.DataDir, cfg.Databases = "n2", filepath.Join(dir, "n2"), []Database{{Name: "app", Path: filepath.Join(dir, "copy.db")}}
 	cfg.Peers, cfg.Token = []string{n1.peer()}, client.Token
 	n2 := start(t, cfg)
 	n2.until("copy", func() bool { return n2.state("app") == api.StateStreaming })
-	_, err = client.SyncArchived(t.Context(), "app", nodetest.Soon)
-	nodetest.Must(t, err)
+	_, err = client.SyncArchived(t.Context(), "app", dbtest.Soon)
+	dbtest.Must(t, err)
 
 	const received = `lsnode_archive_received_bytes_total{kind="get"}`
 	before := n2.metric(received)
-	tested, err := client.TestArchive(t.Context(), "app", nodetest.Soon)
-	nodetest.Must(t, err)
+	tested, err := client.TestArchive(t.Context(), "app", dbtest.Soon)
+	dbtest.Must(t, err)
 	if read := n2.metric(received) - before; read < 50_000 {
 		t.Errorf("the follower has read %v bytes", read)
 	}
@@ -53,12 +53,12 @@ func TestArchiveTriedOut(t *testing.T) {
 	}
 
 	flipLargest(t, archive)
-	if _, err := client.TestArchive(t.Context(), "app", nodetest.Soon); err == nil || !strings.Contains(err.Error(), "damaged") {
+	if _, err := client.TestArchive(t.Context(), "app", dbtest.Soon); err == nil || !strings.Contains(err.Error(), "damaged") {
 		t.Errorf("with a wrong byte: %v", err)
 	}
 	n1.until("a new snapshot", func() bool { return n1.status().Archive.State == api.ArchiveOK })
-	_, err = client.TestArchive(t.Context(), "app", nodetest.Soon)
-	nodetest.Must(t, err)
+	_, err = client.TestArchive(t.Context(), "app", dbtest.Soon)
+	dbtest.Must(t, err)
 	if told, err := os.ReadFile(filepath.Join(dir, "n1", "events.jsonl")); err != nil || !strings.Contains(string(told), `"type":"archive","node":"n1","change":"damaged","database":"app"`) {
 		t.Errorf("no event tells of it: %s, %v", told, err)
 	}
@@ -77,7 +77,7 @@ func flipLargest(t *testing.T, dir string) {
 	t.Helper()
 	var largest string
 	var size int64
-	nodetest.Must(t, filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+	dbtest.Must(t, filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || e.IsDir() {
 			return err
 		}
@@ -88,7 +88,7 @@ func flipLargest(t *testing.T, dir string) {
 		return err
 	}))
 	b, err := os.ReadFile(largest)
-	nodetest.Must(t, err)
+	dbtest.Must(t, err)
 	b[size/2] ^= 1
-	nodetest.Must(t, os.WriteFile(largest, b, 0o644)) // in place: times and attributes stay as they can
+	dbtest.Must(t, os.WriteFile(largest, b, 0o644)) // in place: times and attributes stay as they can
 }

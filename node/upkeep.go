@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/lsnode/lsnode/node/backoff"
-	"github.com/lsnode/lsnode/node/database/local"
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
+	"github.com/lsnode/lsnode/node/internal/host/backoff"
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
@@ -28,7 +28,7 @@ func (n *Node) upkeep(ctx context.Context) error {
 		if now := n.shared.TXLog.Moves(); now != moves {
 			moves, movedAt = now, time.Now()
 		}
-		busy := time.Since(movedAt) < local.Settling
+		busy := time.Since(movedAt) < dbfile.Settling
 		for i, d := range n.databases.All() {
 			if busy && d.Moved() || (i+round)%restingFigures == 0 {
 				d.ReadFigures()

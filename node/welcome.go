@@ -7,9 +7,7 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/backoff"
-	"github.com/lsnode/lsnode/node/endpoints"
-	"github.com/lsnode/lsnode/node/joincommand"
+	"github.com/lsnode/lsnode/node/internal/host/backoff"
 )
 
 // tellBeginning says what this start is.
@@ -43,8 +41,8 @@ func (n *Node) tellReady(ctx context.Context) error {
 	if len(s.Nodes) != 1 || n.cfg.Embedded || ctx.Err() != nil {
 		return nil
 	}
-	join := joincommand.Command{Address: n.cluster.Address(), HTTP: page, Databases: n.registry.Named(), Config: &n.cfg,
-		Free: endpoints.Free}
+	join := joinCommandLine{Address: n.cluster.Address(), HTTP: page, Databases: n.registry.Named(), Config: &n.cfg,
+		Free: portFree}
 	n.log.Info("this node is alone: to have its databases on another host too, copy the token file there and run the command",
 		"token_file", filepath.Join(n.cfg.DataDir, secure.TokenFile), "command", join.String())
 	return nil

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/nodetest"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
 // lines is a log that can be read while it is written.
@@ -52,7 +52,7 @@ func TestFirstStartExplainsItself(t *testing.T) {
 	if got := r.database("app").State; got != api.StateUnmade {
 		t.Errorf("the database is %q", got)
 	}
-	nodetest.Table(t, path)
+	dbtest.Table(t, path)
 	r.until("database", func() bool { return strings.Contains(r.get("/readyz"), "ready") })
 	if got := log.String(); strings.Count(got, "waiting for the application") != 1 {
 		t.Errorf("it says again and again that it waits:\n%s", got)

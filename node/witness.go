@@ -10,7 +10,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/promote"
 	"github.com/lsnode/lsnode/cluster/state"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/databases"
+	"github.com/lsnode/lsnode/node/internal/database/catalog"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -36,14 +36,14 @@ func (w witness) Positions(_ context.Context, epoch uint64, _ state.Line) (map[s
 // Advance implements [cluster.Data]. A witness is no candidate.
 func (witness) Advance(context.Context, uint64, state.Line,
 	map[string]promote.Target) (map[string]state.Position, error) {
-	return nil, databases.ErrWitness
+	return nil, catalog.ErrWitness
 }
 
 // RunPrimary implements [cluster.Data].
-func (witness) RunPrimary(context.Context, cluster.PrimaryTerm) error { return databases.ErrWitness }
+func (witness) RunPrimary(context.Context, cluster.PrimaryTerm) error { return catalog.ErrWitness }
 
 // Handover implements [cluster.Data].
-func (witness) Handover(context.Context, string) error { return databases.ErrWitness }
+func (witness) Handover(context.Context, string) error { return catalog.ErrWitness }
 
 // Follow implements [cluster.Data].
 func (witness) Follow(ctx context.Context, _ cluster.FollowerTerm) error {

@@ -16,7 +16,7 @@ import (
 // make it anew.
 func TestOnlyCopyIsAway(t *testing.T) {
 	if !long() {
-		t.Skip("package node/database shows it without a cluster; LSNODE_LONG=1 runs it with one")
+		t.Skip("package node/internal/database shows it without a cluster; LSNODE_LONG=1 runs it with one")
 	}
 	t.Parallel()
 	const lost = "second"

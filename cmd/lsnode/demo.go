@@ -3,32 +3,20 @@
 package main
 
 import (
-	"fmt"
-	"os"
+	"context"
 
+	"github.com/lsnode/lsnode/node/cli"
 	"github.com/lsnode/lsnode/testcluster/demo"
 )
 
-type demoCmd struct {
-	Two  bool   `help:"Show two hosts whose archive is the third voter, in place of three nodes."`
-	Keep bool   `help:"Leave the nodes' files, and say where they are."`
-	Dir  string `help:"Put the nodes' files into this new directory. Default: a temporary one." placeholder:"DIR"`
-}
-
-// Run implements "lsnode demo".
-func (c *demoCmd) Run(a *app) error {
-	binary, err := os.Executable()
-	if err != nil {
-		return fmt.Errorf("find this program, to start it as several nodes: %w", err)
+// demoCommands connects "lsnode demo" to its implementation in testcluster.
+func demoCommands() cli.Demo {
+	return cli.Demo{
+		Run: func(ctx context.Context, o cli.DemoOptions) error {
+			return demo.Run(ctx, demo.Options{
+				Binary: o.Binary, Out: o.Out, Terminal: o.Terminal, Two: o.Two, Keep: o.Keep, Dir: o.Dir,
+			})
+		},
+		App: demo.App,
 	}
-	return demo.Run(a.ctx, demo.Options{
-		Binary: binary, Out: a.out, Terminal: isTerminal(a.out), Two: c.Two, Keep: c.Keep, Dir: c.Dir,
-	})
 }
-
-type demoAppCmd struct {
-	Args []string `arg:"" optional:""`
-}
-
-// Run implements "lsnode demo-app", which the demo starts.
-func (c *demoAppCmd) Run(*app) error { return demo.App(c.Args) }

@@ -30,9 +30,10 @@ var allowed = []struct {
 	part string
 	may  []string
 }{
-	{"cmd/lsnode", []string{"node", "archive", "walstream", "testcluster/demo"}},
-	{"node/database/local", []string{"node", "cluster/aligned", "cluster/state", "walstream"}}, // it asks nobody else
-	{"node/extension/native", nil}, // the program is built with what these make
+	{"cmd/lsnode", []string{"node/cli", "testcluster/demo"}},
+	{"node/cli", []string{"node", "archive", "walstream"}},
+	{"node/internal/database/dbfile", []string{"node", "cluster/aligned", "cluster/state", "walstream"}}, // makes no RPCs
+	{"node/extension/native", nil},                                                                       // the program is built with what these make
 	{"node/extension/generate", []string{"node/extension/native"}},
 	{"node", []string{"node", "cluster", "archive", "walstream"}},
 	{"cluster/promise", clusterBase},
@@ -52,28 +53,55 @@ var allowed = []struct {
 	{"testcluster", []string{"testcluster", "node", "cluster", "archive", "walstream"}},
 }
 
-// nodeLayers says how the packages of a node rest on each other: each may import those above it in
-// the list, and what is not listed, which rests on none of them.
+// nodeLayers lists the parts of node from the bottom up. A part includes the packages below its directory,
+// unless they are listed themselves. A package may import its own part and parts in lower layers, so the
+// parts of one layer never import each other.
 var nodeLayers = [][]string{
-	{"archiving"}, {"config", "database/local"}, {"registry", "database", "livestream", "endpoints", "joincommand"}, {"databases", "positions"}, {"barrier"}, {"roles"}, {"archives"}, {"overview"},
-	{"application", "bootstrap", "changes", "drill", "extension", "following", "initial", "proxies", "rollback", "sql", "survey", "archivevoter"}, {"verify", "confirm"}, {"feeds"}, {""},
+	{"internal/host", "events", "quarantine", "sql/hrana", "sqldriver", "web", "extension/native",
+		"internal/cdc/debezium"},
+	{"api", "child", "proxy", "internal/database/dbtest"},
+	// fanout and the change log's packages need no running node. config validates its settings with
+	// them, and a database notifies fanout of each commit.
+	{"internal/metrics", "internal/archiving/fanout", "internal/cdc/changelog"},
+	{"internal/cdc/sink"},
+	{"config"},
+	{"internal/database"},
+	{"internal/replication"},
+	{"internal/app", "internal/sql", "internal/cdc", "internal/archiving", "extension"},
+	{"sql", "internal/status"},
+	{""}, // package node
+	{"cli"},
 }
 
-// layer returns the place of a package of node in them; -1: it rests on none.
-func layer(dir string) int {
+// nodePart returns the part of node that contains dir and the index of its layer, or -1 if none does.
+func nodePart(dir string) (part string, layer int) {
+	layer = -1
 	for i, parts := range nodeLayers {
-		for _, part := range parts {
-			if dir == strings.TrimSuffix("node/"+part, "/") {
-				return i
+		for _, p := range parts {
+			if p == "" && dir == "node" || below(dir, "node/"+p) && len(p) > len(part) {
+				part, layer = p, i
 			}
 		}
 	}
-	return -1
+	return part, layer
+}
+
+// layerViolation returns why the package in dir may not import target, both inside node, or "" if it may.
+func layerViolation(dir, target string) string {
+	from, upper := nodePart(dir)
+	to, lower := nodePart(target)
+	switch {
+	case upper < 0 || lower < 0:
+		return "nodeLayers must list both packages"
+	case from != to && lower >= upper:
+		return "it is not in a layer below " + dir
+	}
+	return ""
 }
 
 // sole names what a part keeps to itself. What tests a whole cluster may run a
 // counterpart of its own.
-var sole = map[string]string{"github.com/aws/": "archive/store/s3", "github.com/alecthomas/kong": "cmd/lsnode", "github.com/hashicorp/raft": "cluster", "github.com/nats-io/": "walstream"}
+var sole = map[string]string{"github.com/aws/": "archive/store/s3", "github.com/alecthomas/kong": "node/cli", "github.com/hashicorp/raft": "cluster", "github.com/nats-io/": "walstream"}
 
 func below(path, part string) bool { return path == part || strings.HasPrefix(path, part+"/") }
 
@@ -89,11 +117,13 @@ func misplaced(dir, path string) string {
 	if !ours {
 		return ""
 	}
-	if target == "node/sql/engine" && dir != "cmd/lsnode" && dir != "node" {
+	if target == "node/internal/sql/engine" && dir != "node/cli" && dir != "node" {
 		return "it is for the main function of the process that runs SQL"
 	}
-	if below(dir, "node") && layer(target) >= 0 && layer(target) >= layer(dir) && (target == "node" || !below(dir, target)) {
-		return "it is no layer below " + dir
+	if below(dir, "node") && below(target, "node") {
+		if why := layerViolation(dir, target); why != "" {
+			return why
+		}
 	}
 	for _, rule := range allowed {
 		if !below(dir, rule.part) {
@@ -121,11 +151,19 @@ func TestMisplaced(t *testing.T) {
 		{"cluster/lease", module + "walstream/txlog", true},
 		{"node", module + "cluster/secure", false},
 		{"node/api", module + "cmd/lsnode", true},
-		{"node/databases", module + "node/database", false},
-		{"node/database", module + "node/databases", true},
+		{"node/internal/database/catalog", module + "node/internal/database", false},
+		{"node/internal/replication", module + "node/internal/database", false},
+		{"node/internal/database", module + "node/internal/replication/role", true},
+		{"node/internal/replication", module + "node/internal/archiving", true},
+		{"node/internal/cdc", module + "node/internal/archiving", true},
+		{"node/internal/app", module + "node/internal/status", true},
+		{"node/internal/host/backoff", module + "node/api", true},
+		{"node/unlisted", module + "node/api", true},
+		{"node", module + "node/cli", true},
+		{"node/cli", module + "testcluster/demo", true},
 		{"node/events", module + "node", true},
-		{"node/database/local", module + "archive/restore", true},
-		{"node/database/local", module + "node/quarantine", false},
+		{"node/internal/database/dbfile", module + "archive/restore", true},
+		{"node/internal/database/dbfile", module + "node/quarantine", false},
 		{"node/extension/generate", module + "node/extension/native", false},
 		{"node/extension/generate", module + "node/extension", true},
 		{"node/extension/native", module + "node/api", true},
@@ -140,7 +178,7 @@ func TestMisplaced(t *testing.T) {
 		{"cluster/joining", module + "cluster", true},
 		{"cluster/member", module + "cluster/joining", true},
 		{"cluster/promise", module + "cluster/internal/clock", false},
-		{"node/sql", module + "node/sql/engine", true},
+		{"node/sql", module + "node/internal/sql/engine", true},
 		{"node", "net/http", false},
 	} {
 		if got := misplaced(tt.dir, tt.path); (got != "") != tt.wrong {

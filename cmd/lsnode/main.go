@@ -1,17 +1,19 @@
+// Command lsnode replicates ordinary SQLite files between hosts.
+//
+// Run "lsnode --help" for usage. The commands are implemented in package node/cli.
 package main
 
 import (
-	"context"
 	"os"
-	"os/signal"
-	"syscall"
-	_ "time/tzdata" // an image may have no time zones
+	_ "time/tzdata" // container images may have no time zone database
+
+	"github.com/lsnode/lsnode/node/cli"
 )
 
+// release is the version of a binary that was not built in a Git checkout. The linker sets it:
+// -ldflags '-X main.release=v1.2.3'.
+var release string
+
 func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
-	context.AfterFunc(ctx, stop) // from then on a signal does what it does by default: end the process
-	a := &app{ctx: ctx, in: os.Stdin, out: os.Stdout, err: os.Stderr, settings: &settings{environ: os.Environ()},
-		runNode: runNode}
-	os.Exit(a.main(os.Args[1:]))
+	os.Exit(cli.Main(cli.Program{Release: release, Demo: demoCommands()}))
 }

@@ -12,19 +12,19 @@ import (
 )
 
 // opens says which packages may open, make or release a database's file, or write to it past
-// SQLite. In a node only node/database/local does, which knows whether the file is the copy, may
-// be written to, and was kept, and node/database makes copies; walstream has what that is made of.
+// SQLite. In a node only node/internal/database/dbfile does, which knows whether the file is the copy, may
+// be written to, and was kept, and node/internal/database makes copies; walstream has what that is made of.
 // archive/livecopy keeps its copies where no node does.
 var opens = map[string][]string{
-	"sqlitedb.Open":        {"node/database/local", "archive/livecopy", "node/bootstrap"}, // node/bootstrap: to refuse a fenced file that a cluster is to begin with
-	"sqlitefile.NewWriter": {"node/database/local"},
-	"apply.Open":           {"node/database/local", "archive/livecopy"},
-	"apply.Create":         {"node/database"},
-	"apply.CreateWith":     {"node/database", "archive/livecopy"},
-	"apply.Hold":           {"node/database/local"},
-	"apply.HoldLike":       {"node/database/local", "archive/livecopy"},
-	"apply.GiveBack":       {"node/database/local", "node/databases"}, // node/databases: when it has not become a member
-	"apply.Release":        {"cmd/lsnode", "archive/livecopy"},
+	"sqlitedb.Open":        {"node/internal/database/dbfile", "archive/livecopy", "node/internal/archiving"}, // node/internal/archiving: to refuse a fenced file that a cluster is to begin with
+	"sqlitefile.NewWriter": {"node/internal/database/dbfile"},
+	"apply.Open":           {"node/internal/database/dbfile", "archive/livecopy"},
+	"apply.Create":         {"node/internal/database"},
+	"apply.CreateWith":     {"node/internal/database", "archive/livecopy"},
+	"apply.Hold":           {"node/internal/database/dbfile"},
+	"apply.HoldLike":       {"node/internal/database/dbfile", "archive/livecopy"},
+	"apply.GiveBack":       {"node/internal/database/dbfile", "node/internal/database/catalog"}, // node/internal/database/catalog: when it has not become a member
+	"apply.Release":        {"node/cli", "archive/livecopy"},
 }
 
 // opened returns the calls in a file that its directory may not make.
@@ -59,7 +59,7 @@ func TestOnePackageOpensDatabases(t *testing.T) {
 		return file
 	}
 	const bad = "package node\nfunc f() { sqlitefile.NewWriter(x) }"
-	if got := opened("node", parse("bad.go", bad)); len(got) != 1 || len(opened("node/database/local", parse("bad.go", bad))) != 0 {
+	if got := opened("node", parse("bad.go", bad)); len(got) != 1 || len(opened("node/internal/database/dbfile", parse("bad.go", bad))) != 0 {
 		t.Errorf("a write past SQLite in package node: %v", got)
 	}
 	for _, part := range []string{"cmd", "node", "cluster", "archive"} {
@@ -69,7 +69,7 @@ func TestOnePackageOpensDatabases(t *testing.T) {
 			}
 			dir, err := filepath.Rel(root, filepath.Dir(path))
 			for _, name := range opened(filepath.ToSlash(dir), parse(path, nil)) {
-				t.Errorf("%s calls %s: have node/database do it", path, name)
+				t.Errorf("%s calls %s: have node/internal/database do it", path, name)
 			}
 			return err
 		})

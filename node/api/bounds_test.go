@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/node/connlimit/connlimittest"
+	"github.com/lsnode/lsnode/node/internal/host/listener/listenertest"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -146,7 +146,7 @@ func TestSlowRequestsAreCutOff(t *testing.T) {
 // turned away.
 func TestConnectionsAreBounded(t *testing.T) {
 	c, stop := start(t, Config{Backend: &fakeBackend{}, MaxConns: 3})
-	connlimittest.Bounded(t, c.Address, "/livez", 3)
+	listenertest.Bounded(t, c.Address, "/livez", 3)
 	if err := stop(); err != nil {
 		t.Error(err)
 	}

@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/lsnode/lsnode/node/batch"
+	"github.com/lsnode/lsnode/node/internal/host/batch"
 )
 
 // Syncer syncs a database again and again, for an application that does so after its

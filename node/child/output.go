@@ -8,7 +8,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/lsnode/lsnode/node/nonblock"
+	"github.com/lsnode/lsnode/node/internal/host/logwriter"
 )
 
 // lastWords bounds how long what an application has written last is waited for: something that has
@@ -60,7 +60,7 @@ func (o *outputs) open(at **os.File, log *slog.Logger) error {
 		return fmt.Errorf("make a pipe for its output: %w", err)
 	}
 	to, done := *at, make(chan struct{})
-	out := nonblock.New(to, func(lines int) {
+	out := logwriter.New(to, func(lines int) {
 		log.Warn("lines that the application has written are missing: nobody has read them, or they could not be written",
 			"output", to.Name(), "lines", lines)
 	})

@@ -11,7 +11,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/identity"
 	"github.com/lsnode/lsnode/cluster/secure"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/feed/send"
+	"github.com/lsnode/lsnode/node/internal/cdc/sink"
 )
 
 // Prepared is what a configuration stands for on this host.
@@ -39,7 +39,7 @@ func (c Config) Prepare() (p Prepared, err error) {
 	_, err = api.LoadTokens(c.HTTPAdminTokenFile, c.HTTPReadTokenFile)
 	_, sqlErr := api.ReadSQLTokens(c.HTTPSQLTokenFile)
 	errs = append(errs, err, sqlErr)
-	receivers, _ := send.ParseReceivers(c.ChangesTo) // Validate says what is wrong
+	receivers, _ := sink.ParseReceivers(c.ChangesTo) // Validate says what is wrong
 	for i := range receivers {
 		errs = append(errs, receivers[i].Check())
 	}

@@ -16,7 +16,7 @@ import (
 
 	"github.com/lsnode/lsnode/archive/policy"
 	"github.com/lsnode/lsnode/cluster"
-	"github.com/lsnode/lsnode/node/archiving"
+	"github.com/lsnode/lsnode/node/internal/archiving/fanout"
 	"github.com/lsnode/lsnode/node/proxy"
 	"github.com/lsnode/lsnode/walstream"
 )
@@ -232,7 +232,7 @@ func (c Config) Validate() error {
 	if c.Hooks.Timeout < 0 {
 		errs = append(errs, fmt.Errorf("hook timeout %s: want more than none", c.Hooks.Timeout))
 	}
-	errs = append(errs, archiving.Validate(c.Archives())...)
+	errs = append(errs, fanout.Validate(c.Archives())...)
 	if c.Archive == "" && len(c.ArchiveAlso) > 0 {
 		errs = append(errs, errors.New("archive: further places are named, and no first one"))
 	}

@@ -6,20 +6,20 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lsnode/lsnode/node/nodetest"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
 // A file that has several names is refused as several databases, whether it is there yet or not.
 func TestOneFileTwice(t *testing.T) {
 	dir := t.TempDir()
 	in := func(name string) string { return filepath.Join(dir, name) }
-	nodetest.Must(t, os.Mkdir(in("srv"), 0o700))
+	dbtest.Must(t, os.Mkdir(in("srv"), 0o700))
 	for _, file := range []string{"srv/app.db", "srv/other.db"} {
-		nodetest.Must(t, os.WriteFile(in(file), nil, 0o600))
+		dbtest.Must(t, os.WriteFile(in(file), nil, 0o600))
 	}
-	nodetest.Must(t, os.Link(in("srv/app.db"), in("hard")))
+	dbtest.Must(t, os.Link(in("srv/app.db"), in("hard")))
 	for name, to := range map[string]string{"folder": "srv", "file": "srv/app.db", "later": "folder/later.db", "circle": "circle"} {
-		nodetest.Must(t, os.Symlink(to, in(name)))
+		dbtest.Must(t, os.Symlink(to, in(name)))
 	}
 	for _, tt := range []struct{ one, other, watched, err string }{
 		{one: "srv/app.db", other: "srv/other.db"},
@@ -47,11 +47,11 @@ func TestOneFileTwice(t *testing.T) {
 func TestOneFileTwiceAsBefore(t *testing.T) {
 	dir := t.TempDir()
 	cfg := Config{DataDir: dir, DBDir: dir, Databases: []Database{{"main", filepath.Join(dir, "app.db")}}}
-	nodetest.Must(t, os.MkdirAll(cfg.StateDir("main"), 0o700))
+	dbtest.Must(t, os.MkdirAll(cfg.StateDir("main"), 0o700))
 	if doubled, err := cfg.distinct(); err == nil || len(doubled) > 0 {
 		t.Errorf("a new one: %q, %v", doubled, err)
 	}
-	nodetest.Must(t, os.MkdirAll(cfg.StateDir("app"), 0o700))
+	dbtest.Must(t, os.MkdirAll(cfg.StateDir("app"), 0o700))
 	if doubled, err := cfg.distinct(); err != nil || len(doubled) != 1 {
 		t.Errorf("both are known: %q, %v", doubled, err)
 	}
@@ -60,7 +60,7 @@ func TestOneFileTwiceAsBefore(t *testing.T) {
 // A path in a folder that is not there is wrong, but for a copy, which gets its folder.
 func TestMissingFolders(t *testing.T) {
 	dir := t.TempDir()
-	nodetest.Must(t, os.WriteFile(filepath.Join(dir, "file"), nil, 0o600))
+	dbtest.Must(t, os.WriteFile(filepath.Join(dir, "file"), nil, 0o600))
 	for path, there := range map[string]bool{"app.db": true, "no/app.db": false, "file/app.db": false} {
 		c := Config{DataDir: dir, Databases: []Database{{Name: "app", Path: filepath.Join(dir, path)}}}
 		if err := c.CheckFolders(); (err == nil) != there || err != nil && !strings.Contains(err.Error(), "there is no folder "+filepath.Dir(c.Databases[0].Path)) {

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/lsnode/lsnode/node/feed/send"
+	"github.com/lsnode/lsnode/node/internal/cdc/sink"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -96,7 +96,7 @@ func (c Config) validateTenants() (errs []error) {
 		errs = append(errs, fmt.Errorf("lists of changed rows that go back %s and have %d bytes: want a time, and at least 1048576",
 			c.ChangesKeep, c.ChangesBytes))
 	}
-	if _, err := send.ParseReceivers(c.ChangesTo); err != nil {
+	if _, err := sink.ParseReceivers(c.ChangesTo); err != nil {
 		errs = append(errs, err)
 	}
 	if len(c.ChangesTo) > 0 && len(c.Changes) == 0 {

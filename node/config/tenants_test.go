@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lsnode/lsnode/node/nodetest"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
 // On another host a copy is where the application looks for it, and never outside the directory.
@@ -29,7 +29,7 @@ func TestTake(t *testing.T) {
 		}
 	}
 	valid := Config{Name: "n", DataDir: "/d", Take: []string{"eu*"}, Nonvoter: true}
-	nodetest.Must(t, valid.Validate())
+	dbtest.Must(t, valid.Validate())
 	voter, broken := valid, valid
 	voter.Nonvoter, broken.Take = false, []string{"["}
 	for what, cfg := range map[string]Config{"--nonvoter": voter, "want a name": broken} {

@@ -17,9 +17,9 @@ import (
 	"github.com/mattn/go-sqlite3"
 
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/sql/engine"
+	"github.com/lsnode/lsnode/node/internal/sql/engine"
+	"github.com/lsnode/lsnode/node/internal/sql/worker"
 	"github.com/lsnode/lsnode/node/sql/hrana"
-	"github.com/lsnode/lsnode/node/sql/worker"
 )
 
 // executing is a node that runs statements in this process.

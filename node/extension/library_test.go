@@ -15,8 +15,8 @@ import (
 	"github.com/mattn/go-sqlite3"
 
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/database/local"
 	"github.com/lsnode/lsnode/node/extension/native"
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 )
 
 // asked is a node that can lose its role and have it again, also while it is asked.
@@ -54,7 +54,7 @@ func (a *asked) Confirm(_ context.Context, _ string, begun int64) (string, error
 func (a *asked) lapse() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.closed = local.Clock()
+	a.closed = dbfile.Clock()
 }
 
 // then has something happen while the next commit is confirmed.
@@ -158,7 +158,7 @@ func TestCommitBeforeLapse(t *testing.T) {
 	db, _, _ := attached(t, node)
 	run(t, db, both)
 
-	node.then(func() error { node.closed = local.Clock(); return nil })
+	node.then(func() error { node.closed = dbfile.Clock(); return nil })
 	refuses(t, db, "the node lapses between the waits for two databases", both)
 	run(t, db, both)
 
@@ -250,7 +250,7 @@ func TestUntracedCommit(t *testing.T) {
 		}
 	}
 	commit("")
-	node.then(func() error { node.closed = local.Clock(); return nil })
+	node.then(func() error { node.closed = dbfile.Clock(); return nil })
 	commit("warning message\n")
 }
 

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/backoff"
+	"github.com/lsnode/lsnode/node/internal/host/backoff"
 	"github.com/lsnode/lsnode/walstream"
 	"golang.org/x/sys/unix"
 )

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lsnode/lsnode/node/backoff"
-	"github.com/lsnode/lsnode/node/databases"
+	"github.com/lsnode/lsnode/node/internal/database/catalog"
+	"github.com/lsnode/lsnode/node/internal/host/backoff"
 )
 
 const (
@@ -21,7 +21,7 @@ const (
 // database. Its methods are called by one goroutine at a time.
 type Sockets struct {
 	node   Node
-	set    *databases.Set
+	set    *catalog.Set
 	log    *slog.Logger
 	room   *Room
 	open   map[string]*socket
@@ -37,7 +37,7 @@ type socket struct {
 }
 
 // NewSockets returns those of a node, none of which is open yet.
-func NewSockets(node Node, set *databases.Set, log *slog.Logger) *Sockets {
+func NewSockets(node Node, set *catalog.Set, log *slog.Logger) *Sockets {
 	return &Sockets{node: node, set: set, log: log, room: NewRoom(), open: map[string]*socket{},
 		failed: map[string]string{}}
 }

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lsnode/lsnode/node/connlimit"
+	"github.com/lsnode/lsnode/node/internal/host/listener"
 )
 
 // Route is one address to listen on and the application behind it.
@@ -128,7 +128,7 @@ type Config struct {
 func (c Config) withDefaults() Config {
 	c.Rules = c.Rules.withDefaults()
 	c.MaxHeld = cmp.Or(c.MaxHeld, 1024)
-	c.MaxConns = cmp.Or(c.MaxConns, connlimit.OfFiles(4))
+	c.MaxConns = cmp.Or(c.MaxConns, listener.OfFiles(4))
 	if c.Count == nil {
 		c.Count = func(Outcome) {}
 	}

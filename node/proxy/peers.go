@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/lsnode/lsnode/node/inbox"
+	"github.com/lsnode/lsnode/node/internal/host/listener"
 )
 
 // Peers answers other nodes' proxies, with the applications of this node while it
@@ -22,14 +22,14 @@ type Peers struct {
 	through []*httputil.ReverseProxy // to the application of each
 	logger  *slog.Logger
 	last    atomic.Pointer[time.Time] // when a request came last
-	conns   *inbox.Inbox
+	conns   *listener.Inbox
 	linger  time.Duration
 }
 
 // NewPeers returns the other nodes' way to the applications behind proxies, each
 // at the place of its number.
 func NewPeers(proxies []*Proxy, logger *slog.Logger) *Peers {
-	s := &Peers{proxies: proxies, logger: logger, linger: lingerTime, conns: inbox.NewInbox()}
+	s := &Peers{proxies: proxies, logger: logger, linger: lingerTime, conns: listener.NewInbox()}
 	for _, p := range proxies {
 		s.through = append(s.through, p.reverse(p.here, func(r *httputil.ProxyRequest) {
 			keepForwarded(r) // the other node's proxy has said it

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/lsnode/lsnode/node/connlimit"
+	"github.com/lsnode/lsnode/node/internal/host/listener"
 )
 
 // Bounds on what one client can hold.
@@ -97,7 +97,7 @@ func run(ctx context.Context, ln net.Listener, h http.Handler, most int, logger 
 		ErrorLog:    slog.NewLogLogger(logger.Handler(), slog.LevelDebug),
 	}
 	if most > 0 {
-		connlimit.Bound(srv, most)
+		listener.Bound(srv, most)
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- srv.Serve(ln) }() // waited for below, on both ways out

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/node/connlimit/connlimittest"
+	"github.com/lsnode/lsnode/node/internal/host/listener/listenertest"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -70,7 +70,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- p.Run(ctx, ln) }()
-	connlimittest.Bounded(t, ln.Addr().String(), "/", 3)
+	listenertest.Bounded(t, ln.Addr().String(), "/", 3)
 	stop()
 	if err := <-ended; err != nil {
 		t.Error(err)

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lsnode/lsnode/node/nodetest"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
@@ -32,10 +32,10 @@ func (p pagesOf) ReadPage(no uint32, buf []byte) error {
 func database4K(t *testing.T) pagesOf {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "app.db")
-	nodetest.Table(t, path)
-	nodetest.SQLite(t, path, "INSERT INTO t VALUES(1),(2); PRAGMA wal_checkpoint(TRUNCATE)")
+	dbtest.Table(t, path)
+	dbtest.SQLite(t, path, "INSERT INTO t VALUES(1),(2); PRAGMA wal_checkpoint(TRUNCATE)")
 	content, err := os.ReadFile(path) // nothing in this process has it open
-	nodetest.Must(t, err)
+	dbtest.Must(t, err)
 	var p pagesOf
 	for ; len(content) > 0; content = content[4096:] {
 		p.pages = append(p.pages, content[:4096])
@@ -56,13 +56,13 @@ func TestQuarantineKeeps(t *testing.T) {
 	}
 	now := time.Now()
 	path, err := q.Keep(entryAt("app", now), database4K(t), 4096)
-	nodetest.Must(t, err)
+	dbtest.Must(t, err)
 	_, err = q.Keep(entryAt("app", now.Add(time.Second)), database4K(t), 4096)
-	nodetest.Must(t, err)
+	dbtest.Must(t, err)
 	_, err = q.Keep(entryAt("other", now), database4K(t), 4096)
-	nodetest.Must(t, err)
+	dbtest.Must(t, err)
 	entries, err := Dir{Path: q.Path}.List()
-	nodetest.Must(t, err)
+	dbtest.Must(t, err)
 	if len(entries) != 3 || entries[0].Database != "app" || entries[1].Database != "other" || entries[2].Database != "app" {
 		t.Fatalf("listed %+v", entries)
 	}
@@ -71,9 +71,9 @@ func TestQuarantineKeeps(t *testing.T) {
 	}
 	// The copy is an ordinary database, readable where nothing can be written.
 	copied := filepath.Join(path, entries[0].File)
-	nodetest.Must(t, os.Chmod(path, 0o500))
+	dbtest.Must(t, os.Chmod(path, 0o500))
 	defer os.Chmod(path, 0o700)
-	nodetest.WantRows(t, copied, "1 2")
+	dbtest.WantRows(t, copied, "1 2")
 	if beside, _ := filepath.Glob(copied + "-*"); len(beside) != 0 {
 		t.Errorf("beside it: %v", beside)
 	}
@@ -95,9 +95,9 @@ func TestPartialEntryIsNotListed(t *testing.T) {
 	}
 	// A crash in the middle leaves the partial directory, with or without its parts.
 	partial := filepath.Join(q.Path, ".partial-20260101T000000.000000000-app")
-	nodetest.Must(t, os.MkdirAll(partial, 0o700))
-	nodetest.Must(t, durable.Write(filepath.Join(partial, "app.db"), []byte("half")))
-	nodetest.Must(t, durable.Write(filepath.Join(partial, "entry.json"), []byte(`{"version":1,"database":"app"}`)))
+	dbtest.Must(t, os.MkdirAll(partial, 0o700))
+	dbtest.Must(t, durable.Write(filepath.Join(partial, "app.db"), []byte("half")))
+	dbtest.Must(t, durable.Write(filepath.Join(partial, "entry.json"), []byte(`{"version":1,"database":"app"}`)))
 	if entries, err := q.List(); err != nil || len(entries) != 0 {
 		t.Errorf("listed %+v, %v", entries, err)
 	}
@@ -112,8 +112,8 @@ func TestPartialEntryIsNotListed(t *testing.T) {
 func TestQuarantineOfAnotherVersion(t *testing.T) {
 	q := Dir{Path: t.TempDir()}
 	dir := filepath.Join(q.Path, "20260101T000000.000000000-app")
-	nodetest.Must(t, os.Mkdir(dir, 0o700))
-	nodetest.Must(t, durable.Write(filepath.Join(dir, "entry.json"), []byte(`{"version":2,"database":["app"]}`)))
+	dbtest.Must(t, os.Mkdir(dir, 0o700))
+	dbtest.Must(t, durable.Write(filepath.Join(dir, "entry.json"), []byte(`{"version":2,"database":["app"]}`)))
 	_, err := q.List()
 	if err == nil || !strings.Contains(err.Error(), filepath.Base(dir)+": version is 2, this program knows 1: a later lsnode wrote it, upgrade this one") {
 		t.Errorf("listed with %v", err)

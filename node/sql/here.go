@@ -8,17 +8,17 @@ import (
 
 	"github.com/lsnode/lsnode/cluster"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/database"
-	"github.com/lsnode/lsnode/node/database/local"
-	"github.com/lsnode/lsnode/node/roles"
+	"github.com/lsnode/lsnode/node/internal/database"
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
+	"github.com/lsnode/lsnode/node/internal/replication/role"
+	"github.com/lsnode/lsnode/node/internal/sql/worker"
 	"github.com/lsnode/lsnode/node/sql/hrana"
-	"github.com/lsnode/lsnode/node/sql/worker"
 	"github.com/lsnode/lsnode/walstream"
 )
 
 // writable returns this node's term as primary, if requests may write in it; nil otherwise. While the role
 // is handed over only open transactions may go on.
-func (s *SQL) writable(open bool) *roles.Session {
+func (s *SQL) writable(open bool) *role.Session {
 	t := s.Session()
 	if t == nil || s.Now() != cluster.RolePrimary || !s.holds(t) || t.Leaving.Load() && !open {
 		return nil
@@ -27,7 +27,7 @@ func (s *SQL) writable(open bool) *roles.Session {
 }
 
 // holds tells whether a term goes on.
-func (s *SQL) holds(t *roles.Session) bool {
+func (s *SQL) holds(t *role.Session) bool {
 	return t.Ctx.Err() == nil && t.Valid() && s.Session() == t
 }
 
@@ -42,7 +42,7 @@ func (s *SQL) here(ctx context.Context, q api.SQLRequest, open bool) (*outcome, 
 	if d == nil {
 		return nil, fmt.Errorf("%w: this node has no database %s", errRefused, q.Database)
 	}
-	begun, seen := local.Clock(), d.Progress.Seen()
+	begun, seen := dbfile.Clock(), d.Progress.Seen()
 	task := worker.Task{
 		Node: s.Cluster.Self(), Path: d.Path, Primary: term != nil, Write: q.Write, Form: q.Form, Time: q.Time,
 		Limits: worker.Limits{Idle: s.Config.SQLIdle, Time: s.Config.SQLTime, Memory: s.Config.SQLMemory},
@@ -80,7 +80,7 @@ func (s *SQL) here(ctx context.Context, q api.SQLRequest, open bool) (*outcome, 
 }
 
 // captured returns where the database stands with what was just committed; nothing if that is not sure.
-func (s *SQL) captured(ctx context.Context, d *database.Database, term *roles.Session) (none walstream.Position) {
+func (s *SQL) captured(ctx context.Context, d *database.Database, term *role.Session) (none walstream.Position) {
 	pos, err := d.Flush(ctx)
 	if err != nil || pos.Epoch != term.Epoch || !s.holds(term) {
 		return none

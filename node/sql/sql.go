@@ -16,10 +16,10 @@ import (
 
 	"github.com/lsnode/lsnode/cluster/mux"
 	"github.com/lsnode/lsnode/node/api"
-	"github.com/lsnode/lsnode/node/inbox"
-	"github.com/lsnode/lsnode/node/roles"
+	"github.com/lsnode/lsnode/node/internal/host/listener"
+	"github.com/lsnode/lsnode/node/internal/replication/role"
+	"github.com/lsnode/lsnode/node/internal/sql/worker"
 	"github.com/lsnode/lsnode/node/sql/hrana"
-	"github.com/lsnode/lsnode/node/sql/worker"
 	"github.com/lsnode/lsnode/walstream"
 )
 
@@ -50,12 +50,12 @@ type Host interface {
 
 // SQL is one node's. It is safe for concurrent use.
 type SQL struct {
-	*roles.Roles
+	*role.Roles
 	host Host
 
 	worker worker.Worker
 	there  *http.Transport // to other nodes; the host of a URL is a node's ID
-	conns  *inbox.Inbox    // of other nodes
+	conns  *listener.Inbox // of other nodes
 	began  time.Time
 
 	mu      sync.Mutex
@@ -77,12 +77,12 @@ type outcome struct {
 var errRefused = errors.New("nothing was done")
 
 // New returns a node's. command starts the worker, or is empty.
-func New(r *roles.Roles, host Host, command []string) *SQL {
+func New(r *role.Roles, host Host, command []string) *SQL {
 	m := r.Metrics
 	s := &SQL{
 		Roles: r, host: host,
 		worker: worker.Worker{Command: command, Group: r.Shared.Guard.Worker, Output: os.Stderr, Started: m.SQLWorkers.Inc},
-		conns:  inbox.NewInbox(), began: time.Now(), handled: map[string]*handled{},
+		conns:  listener.NewInbox(), began: time.Now(), handled: map[string]*handled{},
 	}
 	s.there = &http.Transport{
 		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {

@@ -1,0 +1,179 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/restore"
+)
+
+// archiveCmd are the commands that look into an archive, which they don't change, and make a key for it.
+type archiveCmd struct {
+	List   archiveListCmd   `cmd:"" help:"Show to where the databases of an archive can be restored, and what it holds of them."`
+	Check  archiveCheckCmd  `cmd:"" help:"Read every object of an archive whole, and tell what is missing or damaged."`
+	Test   archiveTestCmd   `cmd:"" help:"Have the cluster restore a database's newest archived state for real, into nothing, now: status shows it, and damage is made good."`
+	Keygen archiveKeygenCmd `cmd:"" help:"Make a key for an encrypted archive: show the recipient, for --archive-recipient, and keep the private key in a file, for --archive-identity and --identity."`
+}
+
+type archiveListCmd struct {
+	jsonFlag
+	archiveFlags
+	URL string `arg:"" optional:"" name:"url" help:"The archive's URL, or with a database's name as the last part of its path, or that of a Litestream v0.5 replica; or only the database's name, or nothing, of the archive of --archive."`
+}
+
+// Run implements "lsnode archive list".
+func (c *archiveListCmd) Run(a *app) error {
+	places, err := c.find(a, c.URL, restore.Target{}, true)
+	if err != nil {
+		return err
+	}
+	listings := []*restore.Listing{}
+	_, sources := sourcesOf(places)
+	for _, source := range sources {
+		l, err := source.List(a.ctx)
+		if err != nil {
+			return err
+		}
+		listings = append(listings, l)
+	}
+	if c.JSON {
+		return a.printJSON(listings)
+	}
+	for _, l := range listings {
+		if err := writeListing(a.out, a.palette(a.out), l); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// writeListing writes a database's part of an archive for people.
+func writeListing(w io.Writer, p palette, l *restore.Listing) error {
+	name := cmp.Or(l.Database, "Litestream replica")
+	fmt.Fprintf(w, "%s: %s, %s\n", printable(name), counted(l.Objects, "object"), size(l.Bytes))
+	for _, r := range l.Ranges {
+		fmt.Fprintf(w, "  can be restored from transaction %d (%s) to %d (%s), at %s\n",
+			r.First, exactly(r.FirstTime), r.Last, exactly(r.LastTime), counted(r.Points, "point"))
+	}
+	for _, e := range l.Epochs {
+		if e.Last > e.Branch && (!e.OnChain || e.Beyond > 0) {
+			fmt.Fprintf(w,
+				"  epoch %d went another way, up to transaction %d, which a restore leaves out: restore --epoch %d takes that\n",
+				e.Epoch, e.Last, e.Epoch)
+		}
+	}
+	for _, problem := range l.Problems {
+		fmt.Fprintf(w, "  %s\n", p.paint(red, printable(problem)))
+	}
+	table := newTable(p, "EPOCH", "FOLLOWS", "FROM", "TO", "SEGMENTS", "SNAPSHOTS", "SIZE", "BEGUN", "NODE")
+	table.indent = "  "
+	for _, e := range l.Epochs {
+		table.row(strconv.FormatUint(uint64(e.Epoch), 10), followsOf(e), strconv.FormatUint(uint64(e.First), 10),
+			strconv.FormatUint(uint64(e.Last), 10),
+			segmentsOf(e), strconv.Itoa(len(e.Snapshots)), size(e.Bytes), begunOf(e), cmp.Or(e.NodeName, e.Node))
+	}
+	for _, e := range l.Epochs {
+		for _, s := range e.Snapshots {
+			table.row("snapshot", "epoch "+strconv.FormatUint(uint64(e.Epoch), 10), "", strconv.FormatUint(uint64(s.TXID), 10),
+				"", "", size(s.Bytes), exactly(s.Time), "")
+		}
+	}
+	return table.print(w)
+}
+
+// exactly shows the time of a commit such that --timestamp with it finds that commit.
+func exactly(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
+
+// followsOf says what an epoch goes on from.
+func followsOf(e restore.ListedEpoch) string {
+	switch {
+	case !e.OnChain:
+		return "(not read)"
+	case e.Parent == 0:
+		return "-"
+	}
+	return fmt.Sprintf("epoch %d, %d", e.Parent, e.Branch)
+}
+
+func segmentsOf(e restore.ListedEpoch) string {
+	text := strconv.Itoa(e.Segments)
+	if e.Beyond > 0 {
+		text += fmt.Sprintf(" (%d after the branch)", e.Beyond)
+	}
+	return text
+}
+
+func begunOf(e restore.ListedEpoch) string {
+	if e.Created.IsZero() {
+		return "-"
+	}
+	return e.Created.UTC().Format(time.RFC3339)
+}
+
+type archiveCheckCmd struct {
+	jsonFlag
+	archiveFlags
+	URL         string `arg:"" optional:"" name:"url" help:"The archive's URL, or with a database's name as the last part of its path, or that of a Litestream v0.5 replica; or only the database's name, or nothing, of the archive of --archive."`
+	Parallelism int    `help:"Objects read at once, 1 to 16." default:"6" placeholder:"N"`
+}
+
+// errBadArchive says that the check found something.
+var errBadArchive = errors.New("the archive is not as it should be")
+
+// Run implements "lsnode archive check".
+func (c *archiveCheckCmd) Run(a *app) error {
+	if c.Parallelism < 1 || c.Parallelism > 16 {
+		return usagef("--parallelism %d: want 1 to 16", c.Parallelism)
+	}
+	places, err := c.find(a, c.URL, restore.Target{}, true)
+	if err != nil {
+		return err
+	}
+	all := []*restore.Checked{}
+	var first string
+	names, sources := sourcesOf(places)
+	for i, source := range sources {
+		bar := newBar(a.err)
+		checked, err := source.Check(a.ctx, c.Parallelism, bar.show)
+		bar.end()
+		if err != nil {
+			return err
+		}
+		all = append(all, checked)
+		if first == "" && len(checked.Problems) > 0 {
+			first = checked.Problems[0].Text
+		}
+		if !c.JSON {
+			writeChecked(a.out, names[i], checked)
+		}
+	}
+	if c.JSON {
+		if err := a.printJSON(all); err != nil {
+			return err
+		}
+	}
+	if first != "" {
+		return fmt.Errorf("check %s: %w: %s", places[0].url, errBadArchive, first)
+	}
+	return nil
+}
+
+// writeChecked writes what was found in a database's part for people.
+func writeChecked(w io.Writer, name string, c *restore.Checked) {
+	fmt.Fprintf(w, "%s: %s, %s, read whole: %s\n", printable(name), counted(c.Objects, "object"), size(c.Bytes),
+		counted(len(c.Problems), "problem"))
+	for _, p := range c.Problems {
+		unread := ""
+		if p.Unread {
+			unread = " (no restore reads it)"
+		}
+		fmt.Fprintf(w, "  %s%s\n", printable(p.Text), unread)
+	}
+	for _, key := range c.Strays {
+		fmt.Fprintf(w, "  not of an archive, and left alone: %s\n", printable(key))
+	}
+}

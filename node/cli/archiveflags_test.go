@@ -1,0 +1,60 @@
+package cli
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/lsnode/lsnode/archive/archivetest"
+	"github.com/lsnode/lsnode/archive/store/dir"
+)
+
+// Without a URL the archive's places are looked at: which has the newest state serves, or which can be read.
+func TestArchiveWithoutURL(t *testing.T) {
+	newer, w := archiveIn(t)
+	older := t.TempDir()
+	st, err := dir.New(older, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	archivetest.Build(t, st, "app", "epoch 1\nsnapshot 1\nraw 2-3")
+	gone := filepath.Join(t.TempDir(), "file") // where a directory should be
+	if err := os.WriteFile(gone, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	both := []string{"--archive", "file://" + older, "--archive", newer}
+	config := filepath.Join(t.TempDir(), "lsnode.yml")
+	if err := os.WriteFile(config, []byte("name: n1\narchive: ["+newer+", file://"+older+"]\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	path := filepath.Join(t.TempDir(), "out.db")
+	restore := func(args ...string) []string { return append([]string{"restore", "-o", path, "--force"}, args...) }
+	for _, tt := range []struct {
+		name string
+		args []string
+		code int
+		says string
+	}{
+		{"the newest", restore(append(both, "app")...), 0, "after transaction 9 "},
+		{"as the node's configuration says", restore("app", "--config", config), 0, "after transaction 9 "},
+		{"one is gone", restore("app", "--archive", "file://"+gone, "--archive", newer), 0, "app is read from " + newer + ", since another place does not serve: file://" + gone},
+		{"all are gone", restore("app", "--archive", "file://"+gone), 1, gone},
+		{"several databases", restore(both...), 2, "name one: app, b"},
+		{"a URL comes first", restore(append(both, "file://"+older+"/app")...), 0, "after transaction 3 "},
+		{"nothing is named", restore(), 2, "no archive is named"},
+		{"list", append([]string{"archive", "list"}, both...), 0, "to 9 ("},
+		{"check one", append([]string{"archive", "check", "b"}, both...), 0, "b: 1 object, "},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			got := call(t, nil, nil, tt.args...)
+			if got.code != tt.code || !strings.Contains(got.out+got.err, tt.says) {
+				t.Fatalf("exit %d, %s%s; want %d and %q", got.code, got.out, got.err, tt.code, tt.says)
+			}
+			if b, err := os.ReadFile(path); strings.HasPrefix(tt.says, "after transaction 9") && (err != nil || !bytes.Equal(b, w.At(2, 9))) {
+				t.Errorf("not the database at 9: %v", err)
+			}
+		})
+	}
+}

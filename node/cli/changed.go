@@ -1,0 +1,151 @@
+package cli
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/cdc/debezium"
+	"github.com/lsnode/lsnode/walstream/rows"
+)
+
+// between shows which rows differ between two points in time, by the archive alone.
+func (c *changesCmd) between(a *app) (err error) {
+	now := time.Now()
+	from, err := parseTime(c.From, now)
+	if err != nil {
+		return usagef("--from %q: with --to it is a time: %w", c.From, err)
+	}
+	target := restore.Target{} // the newest state
+	if c.To != "now" {
+		if target.Time, err = parseTime(c.To, now); err != nil {
+			return usagef("--to %q: %w", c.To, err)
+		}
+		target.Before = true
+	}
+	dir, err := os.MkdirTemp("", "lsnode-changes-")
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	before, was, err := c.restored(a, restore.Target{Time: from, Before: true}, filepath.Join(dir, "from"))
+	if err != nil {
+		return err
+	}
+	defer before.Close() // only read from
+	after, is, err := c.restored(a, target, filepath.Join(dir, "to"))
+	if err != nil {
+		return err
+	}
+	defer after.Close() // as above
+	a.tell("Between transaction %d, of %s, and %d, of %s:\n", was.Position.TXID, was.Time.Local().Format(time.DateTime),
+		is.Position.TXID, is.Time.Local().Format(time.DateTime))
+	if was.PageSize != is.PageSize {
+		return fmt.Errorf("compare the two states: the database had pages of %d bytes, and of %d later: choose two moments on one side of that",
+			was.PageSize, is.PageSize)
+	}
+	count, err := c.differences(a, pagesOf(before, was), pagesOf(after, is), uint64(is.Position.TXID))
+	if err == nil && count == 0 {
+		a.tell("no row has changed\n")
+	}
+	return err
+}
+
+// restored makes a file of the database as it was.
+func (c *changesCmd) restored(a *app, target restore.Target, path string) (*os.File, restore.Result, error) {
+	_, _, r, err := c.restoreTo(a, path, c.Database, target, restore.FileOptions{Force: true})
+	if err != nil {
+		return nil, r, err
+	}
+	f, err := os.Open(path)
+	return f, r, err
+}
+
+// differences prints the rows that differ, and returns how many events that were.
+func (c *changesCmd) differences(a *app, before, after filePages, txid uint64) (count int, err error) {
+	changed, err := before.differ(after)
+	if err != nil {
+		return 0, err
+	}
+	tracker, err := rows.New(before, before.size)
+	if err != nil {
+		return 0, err
+	}
+	// when each row changed is not known
+	source := debezium.Source{Database: c.Database, TXID: txid, Time: time.UnixMilli(0)}
+	keyed := rows.Keyed{Emit: func(e rows.Event) error {
+		if e.Table.Internal || !c.wants(e.Table.Name) && (e.Was == nil || !c.wants(e.Was.Name)) {
+			return nil
+		}
+		count++
+		switch e.Op {
+		case rows.TableCreated, rows.TableAltered, rows.TableDropped:
+			return c.print(a.out, api.Change{Type: "schema", Data: source.AppendSchema(nil, &e)})
+		case rows.Renumbered:
+			return c.print(a.out, api.Change{Type: "renumbered", Data: source.AppendRenumbered(nil, e.Table)})
+		}
+		return c.print(a.out, api.Change{Type: "change", Data: append(source.AppendRow(nil, &e), debezium.End...)})
+	}}
+	if err := tracker.Next(before, after, changed, keyed.Add); err != nil {
+		return count, err
+	}
+	return count, keyed.Flush()
+}
+
+func (c *changesCmd) wants(table string) bool {
+	return len(c.Table) == 0 || slices.ContainsFunc(c.Table, func(t string) bool { return strings.EqualFold(t, table) })
+}
+
+// filePages are the pages of a database file that nobody writes to. It implements [rows.Pages].
+type filePages struct {
+	file  io.ReaderAt
+	size  int
+	count uint32
+}
+
+func pagesOf(f *os.File, r restore.Result) filePages {
+	return filePages{file: f, size: int(r.PageSize), count: r.Pages}
+}
+
+// PageCount returns the size of the database.
+func (p filePages) PageCount() uint32 { return p.count }
+
+// Page reads a page.
+func (p filePages) Page(no uint32) ([]byte, error) {
+	b := make([]byte, p.size)
+	_, err := p.file.ReadAt(b, int64(no-1)*int64(p.size))
+	return b, err
+}
+
+// differ returns the numbers of the pages that another database has otherwise.
+func (p filePages) differ(q filePages) (numbers []uint32, err error) {
+	a, b := make([]byte, p.size), make([]byte, p.size)
+	for no := uint32(1); no <= q.count; no++ {
+		if _, err := q.file.ReadAt(b, int64(no-1)*int64(p.size)); err != nil {
+			return nil, err
+		}
+		if no <= p.count {
+			if _, err := p.file.ReadAt(a, int64(no-1)*int64(p.size)); err != nil {
+				return nil, err
+			}
+			if bytes.Equal(a, b) {
+				continue
+			}
+		}
+		numbers = append(numbers, no)
+	}
+	return numbers, nil
+}
+
+// isPlace tells whether a text is meant to name a place in a list of changes.
+func isPlace(from string) bool {
+	return from == "" || from == "start" || strings.HasPrefix(strings.ToLower(from), "lsb1-")
+}

@@ -1,0 +1,190 @@
+package cli
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+)
+
+type changesCmd struct {
+	localFlags
+	archiveFlags
+	Database string   `arg:"" help:"Name of the database; with --to also the URL of what an archive has of it, or of a Litestream v0.5 replica." placeholder:"NAME"`
+	Table    []string `help:"Only rows of this table; repeat for more." placeholder:"TABLE" sep:"none"`
+	From     string   `help:"Begin after this bookmark, or the ID of a change; 'start': with all rows. Default: with what comes next." placeholder:"BOOKMARK"`
+	To       string   `help:"Show what has changed between two points in time, by the archive alone, and end: 'now', or a time as for restore; --from is one too." placeholder:"TIME"`
+	JSON     bool     `name:"json" help:"Print each change as a line of JSON, for programs."`
+}
+
+// Run implements "lsnode changes": it follows until it is interrupted, also over a restart of the node.
+func (c *changesCmd) Run(a *app) error {
+	if c.To != "" {
+		return c.between(a)
+	}
+	if !isPlace(c.From) {
+		return usagef("--from %q is no bookmark and no ID of a change: to see what has changed since a time give --to now as well, and --archive",
+			c.From)
+	}
+	client, err := c.changer()
+	if err != nil {
+		return err
+	}
+	since := c.From
+	return a.follow(&c.localFlags, "changes of "+c.Database, func(heard func()) error {
+		err := client.Changes(a.ctx, c.Database, since, c.Table, func(change api.Change) error {
+			heard()
+			since = change.ID
+			return c.print(a.out, change)
+		})
+		if answer := new(api.Error); errors.As(err, &answer) && answer.Code == http.StatusServiceUnavailable {
+			err = fmt.Errorf("%w: %s", io.EOF, err) // it makes its list, and will have it
+		}
+		return err
+	})
+}
+
+func (c *changesCmd) print(w io.Writer, change api.Change) error {
+	if change.Type == "" {
+		return nil
+	}
+	event := struct {
+		ID   string          `json:"id"`
+		Type string          `json:"type"`
+		Data json.RawMessage `json:"data"`
+	}{change.ID, change.Type, change.Data}
+	return printEvent(w, c.JSON, event, describeChange(change.Type, change.Data))
+}
+
+// changed is what people are told of an event.
+type changed struct {
+	Op            string
+	Key           json.RawMessage
+	Before, After json.RawMessage
+	Reason        string
+	DDL           string
+	Source        struct {
+		Table string
+		TS    int64 `json:"ts_ms"`
+	}
+	TableChanges []struct{ Type, ID string }
+}
+
+// describeChange writes an event for people, in one line; "" if it says nothing to them.
+func describeChange(kind string, data []byte) string {
+	var e changed
+	if err := json.Unmarshal(data, &e); err != nil {
+		return printable(kind + " " + string(data))
+	}
+	var what string
+	switch kind {
+	case "transaction":
+		return ""
+	case "begin":
+		return printable("all rows follow: " + e.Reason)
+	case "complete":
+		return "these were all rows; from now on there are changes only"
+	case "schema":
+		if len(e.TableChanges) == 0 {
+			return ""
+		}
+		if what = e.TableChanges[0].Type + " TABLE " + e.TableChanges[0].ID; e.DDL != "" {
+			what += ": " + e.DDL
+		}
+	case "renumbered":
+		what = e.Source.Table + ": its rows have the rowids 1, 2, 3 … now"
+	default:
+		what = e.Source.Table + " " + keyText(e.Key) + e.row()
+	}
+	if e.Source.TS == 0 {
+		return printable(what)
+	}
+	return time.UnixMilli(e.Source.TS).Local().Format("2006-01-02 15:04:05.000") + "  " + printable(what)
+}
+
+// row says what has happened to a row.
+func (e *changed) row() string {
+	before, after := fieldsOf(e.Before), fieldsOf(e.After)
+	var parts []string
+	switch e.Op {
+	case "d":
+		return " deleted: " + strings.Join(written(before), ", ")
+	case "c":
+		return " added: " + strings.Join(written(after), ", ")
+	case "r":
+		return ": " + strings.Join(written(after), ", ")
+	}
+	for i, f := range after {
+		if i >= len(before) || !bytes.Equal(before[i].value, f.value) {
+			was := ""
+			if i < len(before) {
+				was = valueText(before[i].value)
+			}
+			parts = append(parts, f.name+" "+was+" → "+valueText(f.value))
+		}
+	}
+	return ": " + strings.Join(parts, ", ")
+}
+
+// field is a member of a JSON object. Their order counts: it is that of the columns.
+type field struct {
+	name  string
+	value json.RawMessage
+}
+
+// String writes it as "name=value".
+func (f field) String() string { return f.name + "=" + valueText(f.value) }
+
+func fieldsOf(object json.RawMessage) (all []field) {
+	d := json.NewDecoder(bytes.NewReader(object))
+	if t, err := d.Token(); err != nil || t != json.Delim('{') {
+		return nil
+	}
+	for d.More() {
+		name, err := d.Token()
+		if err != nil {
+			return all
+		}
+		f := field{name: fmt.Sprint(name)}
+		if err := d.Decode(&f.value); err != nil {
+			return all
+		}
+		all = append(all, f)
+	}
+	return all
+}
+
+func keyText(key json.RawMessage) string {
+	var values []string
+	for _, f := range fieldsOf(key) {
+		values = append(values, valueText(f.value))
+	}
+	return strings.Join(values, "/")
+}
+
+// longValue is how much of a text people are shown.
+const longValue = 60
+
+func valueText(value json.RawMessage) string {
+	var s string
+	if json.Unmarshal(value, &s) != nil || string(value) == "null" {
+		return strings.ReplaceAll(string(value), "null", "NULL")
+	}
+	if runes := []rune(s); len(runes) > longValue {
+		s = string(runes[:longValue]) + "…"
+	}
+	return s
+}
+
+func written(fields []field) (all []string) {
+	for _, f := range fields {
+		all = append(all, f.String())
+	}
+	return all
+}

@@ -1,0 +1,197 @@
+package cli
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+)
+
+func TestDescribeChange(t *testing.T) {
+	for _, tt := range []struct{ kind, data, want string }{
+		{"change", `{"before":{"id":7,"status":"open","n":null},"after":{"id":7,"status":"paid\u001b[2J","n":1},"op":"u","key":{"id":7},"source":{"table":"orders"}}`, `orders 7: status open → paid?[2J, n NULL → 1`},
+		{"change", `{"before":null,"after":{"a":1,"b":"x"},"op":"c","key":{"a":1,"b":"x"},"source":{"table":"pairs"}}`, `pairs 1/x added: a=1, b=x`},
+		{"change", `{"before":{"v":"` + strings.Repeat("é", 100) + `"},"after":null,"op":"d","key":{"rowid":3},"source":{"table":"loose"}}`, `loose 3 deleted: v=` + strings.Repeat("é", 60) + "…"},
+		{"schema", `{"source":{"table":"t"},"ddl":"CREATE TABLE t(x)","tableChanges":[{"type":"CREATE","id":"t"}]}`, "CREATE TABLE t: CREATE TABLE t(x)"},
+		{"begin", `{"reason":"it was asked for"}`, "all rows follow: it was asked for"},
+		{"transaction", `{}`, ""},
+	} {
+		if got := describeChange(tt.kind, []byte(tt.data)); strings.ReplaceAll(got, "\\x1b", "?") != tt.want && got != tt.want {
+			t.Errorf("%s %s:\n%s\nwant\n%s", tt.kind, tt.data, got, tt.want)
+		}
+	}
+}
+
+// A node that was told to keeps a list; the archive alone says what has changed between two times.
+func TestChangedRows(t *testing.T) {
+	t.Parallel()
+	h := host{dir: t.TempDir()}
+	if err := os.MkdirAll(filepath.Join(h.dir, "srv"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	db := h.here("/srv/app/app.db")
+	write := func(sql string) {
+		t.Helper()
+		if out, err := sqlite(t, db, "PRAGMA busy_timeout=10000;"+sql); err != nil {
+			t.Fatal(out, err)
+		}
+	}
+	write("CREATE TABLE orders(id INTEGER PRIMARY KEY, status); CREATE TABLE notes(v); INSERT INTO orders VALUES(7,'open'),(8,'open')")
+	program(t, words(h.here("run --name n1 --data-dir /var/lib/lsnode --db app=/srv/app/app.db --archive file:///mnt/backup/lsnode --changes app"+
+		" --listen 127.0.0.1:0 --http 127.0.0.1:0"))...)
+	client := new(api.Client)
+	await(t, "become ready", func(ctx context.Context) (err error) {
+		if client.Address, err = api.ReadAddress(h.here("/var/lib/lsnode")); err != nil {
+			return err
+		}
+		return client.Ready(ctx)
+	})
+	run := func(line string, want ...string) {
+		t.Helper()
+		await(t, line, func(context.Context) error {
+			out, err := h.run(t, block{lines: []string{line}})
+			if err != nil {
+				return err
+			}
+			for _, part := range want {
+				if !strings.Contains(out, part) {
+					return fmt.Errorf("no %q in\n%s", part, out)
+				}
+			}
+			return nil
+		})
+	}
+	run("lsnode sync app --data-dir /var/lib/lsnode --archived")
+	st, err := client.Status(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	before := st.Databases[0].Bookmark
+	run("date +%s.%N > before; sleep 0.01")
+	write("BEGIN; UPDATE orders SET status='paid' WHERE id=7; INSERT INTO notes VALUES('hi'); DELETE FROM orders WHERE id=8; COMMIT")
+	run("lsnode sync app --data-dir /var/lib/lsnode --archived")
+	follows(t, h, "changes app --data-dir /var/lib/lsnode --table orders --from "+before, "orders 8 deleted: id=8, status=open", "orders 7: status open → paid")
+	follows(t, h, "changes app --data-dir /var/lib/lsnode --from start --json", `"type":"begin"`, `"type":"schema"`, `"after":{"v":"hi"},"op":"r","key":{"rowid":1}`, `"type":"complete"`)
+	run(`lsnode changes app --archive file:///mnt/backup/lsnode --from "$(date -u -d @$(cat before) +%Y-%m-%dT%H:%M:%S.%NZ)" --to now 2>&1`,
+		"orders 7: status open → paid", "orders 8 deleted: id=8, status=open", "notes 1 added: v=hi")
+
+	// Who follows a database that is taken out is not left waiting.
+	client.Token, err = api.ReadToken(filepath.Join(h.here("/var/lib/lsnode"), api.TokenFile))
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	begun, ended := make(chan struct{}, 1), make(chan error, 1)
+	go func() { // received below
+		ended <- client.Changes(ctx, "app", "", nil, func(api.Change) error {
+			select {
+			case begun <- struct{}{}:
+			default:
+			}
+			return nil
+		})
+	}()
+	select {
+	case <-begun:
+	case err := <-ended:
+		t.Fatal(err)
+	}
+	run("lsnode unregister app --data-dir /var/lib/lsnode")
+	if err := <-ended; !errors.Is(err, io.EOF) {
+		t.Errorf("the stream of a database that was taken out: %v", err)
+	}
+}
+
+// follows runs a command that has no end until it has said everything that is wanted, in that order.
+func follows(t *testing.T, h host, line string, want ...string) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, os.Args[0], words(h.here(line))...)
+	cmd.Env = append(os.Environ(), asProgram+"=1")
+	out, err := cmd.StdoutPipe()
+	if err == nil {
+		err = cmd.Start()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	var said strings.Builder
+	for lines := bufio.NewScanner(out); len(want) > 0 && lines.Scan(); {
+		said.WriteString(lines.Text() + "\n")
+		if strings.Contains(lines.Text(), want[0]) {
+			want = want[1:]
+		}
+	}
+	cancel()
+	_ = cmd.Wait() // it was killed
+	if len(want) > 0 {
+		t.Errorf("%s: no %q in\n%s", line, want, said.String())
+	}
+}
+
+// A stream that a connection's error ends goes on, if anything has come before, and one that never began is an error.
+func TestFollowConnectsAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, interrupt := context.WithCancel(t.Context())
+		a := &app{ctx: ctx, err: io.Discard, settings: new(settings)}
+		reset, streams := errors.New("connection reset"), 0
+		err := a.follow(new(localFlags), "events", func(heard func()) error {
+			if streams++; streams == 3 {
+				interrupt()
+			}
+			heard()
+			return reset
+		})
+		if err != nil || streams != 3 {
+			t.Errorf("%d streams, %v", streams, err)
+		}
+		a.ctx = t.Context()
+		if err := a.follow(new(localFlags), "events", func(func()) error { return reset }); !errors.Is(err, reset) {
+			t.Errorf("a node that can't be reached: %v", err)
+		}
+	})
+}
+
+// What Litestream has archived tells which rows have changed, too.
+func TestChangedRowsInLitestream(t *testing.T) {
+	t.Parallel()
+	if os.Getenv("LSNODE_LONG") != "1" {
+		t.Skip("builds Litestream; LSNODE_LONG=1 runs it")
+	}
+	tool := exec.CommandContext(t.Context(), "go", "tool", "-n", "litestream")
+	tool.Dir = filepath.Join(root, "tools", "litestream")
+	program, err := tool.Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	db, replica := filepath.Join(dir, "app.db"), filepath.Join(dir, "replica")
+	archived := func(changes string) time.Time {
+		t.Helper()
+		if out, err := sqlite(t, db, "PRAGMA busy_timeout=10000; PRAGMA journal_mode=wal;"+changes); err != nil {
+			t.Fatal(out, err)
+		}
+		if out, err := exec.CommandContext(t.Context(), strings.TrimSpace(string(program)), "replicate", "-once", db, "file://"+replica).CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+		return time.Now()
+	}
+	before := archived("CREATE TABLE orders(id INTEGER PRIMARY KEY, status); INSERT INTO orders VALUES(7,'open'),(8,'open')")
+	archived("UPDATE orders SET status='paid' WHERE id=7; DELETE FROM orders WHERE id=8")
+	got := call(t, nil, nil, "changes", "file://"+replica, "--table", "orders", "--from", before.UTC().Format(time.RFC3339Nano), "--to", "now")
+	if want := "orders 7: status open → paid\norders 8 deleted: id=8, status=open\n"; got.code != 0 || got.out != want {
+		t.Errorf("exit %d, %s%s; want %s", got.code, got.out, got.err, want)
+	}
+}

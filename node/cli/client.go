@@ -1,0 +1,65 @@
+//go:build !linux || !cgo
+
+package cli
+
+import (
+	"context"
+	"fmt"
+	"runtime"
+
+	"github.com/alecthomas/kong"
+)
+
+// A node takes Linux and SQLite itself, which is C. Programs without them are clients of
+// nodes elsewhere and of archives; the commands that work on a node's own files say so.
+
+type (
+	runCmd        = hostCmd
+	joinCmd       = hostCmd
+	onceCmd       = hostCmd
+	extensionCmd  = hostCmd
+	registerCmd   = hostCmd
+	releaseCmd    = hostCmd
+	quarantineCmd = hostCmd
+	recoverCmd    = hostCmd
+	configCmd     = hostCmd
+	setupCmd      = hostCmd
+	demoCmd       = hostCmd
+	demoAppCmd    = hostCmd
+	guardCmd      = hostCmd
+	sqlWorkerCmd  = hostCmd
+	tokenNewCmd   = hostCmd
+	nodeConfig    struct{}
+)
+
+// hostCmd is a command that this program can't do.
+type hostCmd struct {
+	Args []string `arg:"" optional:"" passthrough:"" help:"What the command takes on Linux."`
+}
+
+// Run says what it takes, and how to get that.
+func (hostCmd) Run(ctx *kong.Context) error {
+	const works = "restore, archive, status --http and whatever else asks a node elsewhere works here"
+	if runtime.GOOS == "linux" {
+		return fmt.Errorf("%s: this program was built without a C compiler, and so without SQLite: "+
+			"install one (gcc and libc6-dev on Debian) and build again, or use the package of a release; %s",
+			ctx.Selected().Path(), works)
+	}
+	command := ctx.Selected().Path()
+	if command == "run" {
+		command += " --db app=/srv/app/app.db --http 0.0.0.0:7480"
+	}
+	return fmt.Errorf("%s: it takes Linux, and this is %s. A container has that, here with the databases of ./data:\n"+
+		"  docker run --rm -p 7480:7480 -v \"$PWD/data:/srv/app\" ghcr.io/lsnode/lsnode %s\n%s", ctx.Selected().Path(),
+		runtime.GOOS, command, works)
+}
+
+func runNode(context.Context, nodeConfig) error { return nil }
+
+func childStatus(error) (status int, ended bool) { return 0, false }
+
+func misconfigured(error) bool { return false }
+
+func sqliteVersion() string { return "none" }
+
+const onlyClient = true

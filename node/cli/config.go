@@ -1,0 +1,88 @@
+//go:build linux && cgo
+
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/lsnode/lsnode/node"
+	"github.com/lsnode/lsnode/node/api"
+)
+
+type configCmd struct {
+	Check configCheckCmd `cmd:"" help:"Read a configuration file as --config would, and say what is wrong with it. Nothing is started."`
+}
+
+type configCheckCmd struct {
+	jsonFlag
+	File string `arg:"" help:"The file."`
+}
+
+// Run implements "lsnode config check".
+func (c *configCheckCmd) Run(a *app) error {
+	checked, err := a.checkFile(c.File, a.settings.environ)
+	if err != nil {
+		return err
+	}
+	text := fmt.Sprintf("%s is right. It sets: %s.", c.File, strings.Join(checked.keys, ", "))
+	if len(checked.missing) > 0 {
+		text += fmt.Sprintf("\n\"lsnode %s\" also needs --%s.", checked.command, strings.Join(checked.missing, ", --"))
+	}
+	return c.showLine(a, map[string]any{"file": c.File, "keys": checked.keys, "missing": checked.missing}, text)
+}
+
+// checkedFile is a configuration file that a node can run with.
+type checkedFile struct {
+	config  node.Config
+	command string   // that it is for: run or join
+	keys    []string // that it sets
+	missing []string // what the command line or the environment has to add
+}
+
+// checkFile reads a configuration file as --config would, and says what is wrong with it on this host.
+// What the file says is looked at, not what LSNODE_ variables would say instead; those of the
+// environment that it refers to must be set.
+func (a *app) checkFile(path string, environ []string) (c checkedFile, err error) {
+	checked := &app{ctx: a.ctx, program: a.program, out: a.out, err: a.err, settings: &settings{environ: environ, fileOnly: true}}
+	c.command = "run"
+	_, parsed, err := checked.parse([]string{c.command, "--config=" + path})
+	if _, ok := checked.settings.file["peers"]; ok && err == nil {
+		c.command = "join"
+		_, parsed, err = checked.parse([]string{c.command, "--config=" + path})
+	}
+	if err != nil {
+		return c, ofFile(err)
+	}
+	cfg, err := parsed.node(checked)
+	if err != nil {
+		return c, ofFile(err)
+	}
+	c.config, c.missing = cfg, []string{}
+	if _, ok := checked.settings.file["data-dir"]; !ok {
+		c.missing = append(c.missing, "data-dir")
+		cfg.DataDir = filepath.Join(os.TempDir(), "given-there")
+	}
+	if _, err := os.Stat(filepath.Join(cfg.DataDir, api.TokenFile)); c.command == "join" && cfg.Token == "" && err != nil {
+		c.missing = append(c.missing, "token-file")
+	}
+	if len(cfg.Databases) == 0 && !cfg.Witness {
+		if c.command == "run" && cfg.DBDir == "" && cfg.Archive == "" {
+			c.missing = append(c.missing, "db")
+		}
+		cfg.Databases = []node.Database{{Name: "given-there", Path: "/given-there"}}
+	}
+	if err := cfg.Check(); err != nil {
+		return c, ofFile(fmt.Errorf("%s: %w", path, err))
+	}
+	c.keys = slices.Sorted(maps.Keys(checked.settings.file))
+	return c, nil
+}
+
+// ofFile makes an error one of the file's, not of how this program was called.
+func ofFile(err error) error { return errors.New(err.Error()) }

@@ -1,0 +1,196 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/lsnode/lsnode/node"
+	"github.com/lsnode/lsnode/node/api"
+)
+
+func TestExpand(t *testing.T) {
+	environ := []string{"BUCKET=old", "BUCKET=b1", "EMPTY=", "A_2=${BUCKET}"}
+	for _, tt := range []struct{ text, want, err string }{
+		{"plain", "plain", ""},
+		{"s3://${BUCKET}/x?${EMPTY}&y", "s3://b1/x?&y", ""},
+		{"${BUCKET}${BUCKET}", "b1b1", ""},
+		{"${A_2}", "${BUCKET}", ""}, // what comes from the environment is not read again
+		{"echo $HOME $(date) $$ $", "echo $HOME $(date) $$ $", ""},
+		{"a $${BUCKET} b", "a ${BUCKET} b", ""},
+		{"${MISSING}", "", "${MISSING}: no such variable is set in the environment"},
+		{"${EMPTY}${MISSING}${2}", "", "${MISSING}: no such variable"},
+		{"${}", "", `read "${}": want ${NAME}`},
+		{"${BUCKET", "", `read "${BUCKET": want ${NAME}`},
+		{"${BUCKET:-x}", "", `read "${BUCKET:-x}": want ${NAME}`},
+	} {
+		got, err := expand(tt.text, environ)
+		if tt.err == "" && (err != nil || got != tt.want) || tt.err != "" && (err == nil || !strings.Contains(err.Error(), tt.err)) {
+			t.Errorf("%q: %q, %v, want %q %s", tt.text, got, err, tt.want, tt.err)
+		}
+	}
+}
+
+func TestExpandedConfig(t *testing.T) {
+	path := writeFile(t, filepath.Join(t.TempDir(), "lsnode.yml"), "name: ${NODE}\ndata-dir: d\ndb:\n  - ${DIR}/a.db\n  - b.db\n")
+	got := call(t, []string{"NODE=n7", "DIR=/srv"}, nil, "run", "--config", path)
+	want := []node.Database{{Name: "a", Path: "/srv/a.db"}, {Name: "b", Path: "b.db"}}
+	if got.config == nil || got.config.Name != "n7" || !reflect.DeepEqual(got.config.Databases, want) {
+		t.Errorf("%+v", got)
+	}
+	got = call(t, []string{"NODE=n7"}, nil, "run", "--config", path)
+	if want := path + ":3: db: line 4: ${DIR}: no such variable is set in the environment"; got.code != 2 || !strings.Contains(got.err, want) {
+		t.Errorf("%+v, want %s", got, want)
+	}
+}
+
+func TestConfigCheck(t *testing.T) {
+	for _, tt := range []struct{ name, file, want string }{ // "" in front: it is right, and that is printed
+		{"right", "name: n1\ndata-dir: /d\narchive: s3://${BUCKET}/x\n", " is right. It sets: archive, data-dir, name.\n"},
+		{"right, to join", "peers: [n2:7400]\nlisten: :7400\n", " is right. It sets: listen, peers.\n\"lsnode join\" also needs --data-dir, --token-file.\n"},
+		{"empty", "", " is right. It sets: .\n\"lsnode run\" also needs --data-dir, --db.\n"},
+		{"unknown key", "name: n1\nlisen: :7400\n", `:2: unknown key "lisen"; did you mean "listen"?`},
+		{"value of a flag", "\n\narchive-interval: soon\n", `:3: --archive-interval: `},
+		{"word of a few", "timing: fast\n", `:1: --timing must be one of "auto","lan","wan" but got "fast"`},
+		{"missing variable", "archive: s3://${NO_BUCKET}/x\n", `:1: archive: ${NO_BUCKET}: no such variable is set in the environment`},
+		{"what can't work together", "archive-compaction: [1h, 5m]\n", `archive compaction [1h0m0s 5m0s]: want intervals that ascend`},
+		{"address", "listen: somewhere\n", `listen address "somewhere": want HOST:PORT`},
+		{"peer", "peers: [7400]\n", `peer "7400": want HOST:PORT`},
+		{"token twice", "token: x\ntoken-file: y\n", "--token and --token-file are both given"},
+		// What a start finds out only when it looks at the host.
+		{"token", "token: x\n", "token"},
+		{"address of another host", "listen: 203.0.113.9:7400\n", "--listen 203.0.113.9:7400"},
+		{"data dir", "data-dir: /proc/version/x\n", "/proc/version is no directory"},
+		{"one port for two", "http: :7400\n", "--listen 0.0.0.0:7400 and --http :7400 are one port"},
+		{"witness", "peers: [n1:7400]\nwitness: true\n", " is right. It sets: peers, witness.\n\"lsnode join\" also needs --data-dir, --token-file.\n"},
+		{"directory as a database", "db: [/usr]\n", "database /usr is a directory"},
+		{"archive in a file", "archive: file:///proc/version\n", "archive file:///proc/version: /proc/version can't be written"},
+		{"key of the archive's server", "archive: sftp://u@h/x?key=/nowhere/key\n", "/nowhere/key: no such file"},
+		{"group", "file-group: nobody-has-this\n", "group nobody-has-this"},
+		{"directory of databases", "db-dir: /nowhere/at/all\n", "make the directory of --db-dir first"},
+		{"tokens for HTTP", "http-read-token-file: /nowhere/readers\n", "/nowhere/readers"},
+		{"certificate", "http-cert: /nowhere/c\nhttp-key: /nowhere/k\n", "/nowhere/c"},
+		{"seed for NATS", "nats: nats://n:4222\nnats-nkey: /nowhere/seed\n", "/nowhere/seed"},
+		{"key of the archive", "archive: file:///x\narchive-recipient: [age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj]\narchive-identity: [/nowhere/key]\n", "/nowhere/key"},
+	} {
+		path := writeFile(t, filepath.Join(t.TempDir(), "lsnode.yml"), tt.file)
+		// What the environment sets otherwise is not the file's.
+		got := call(t, []string{"BUCKET=b", "LSNODE_TIMING=wrong", "LSNODE_NAME=n 9"}, nil, "config", "check", path)
+		right := strings.HasPrefix(tt.want, " is right")
+		if right && (got.code != 0 || got.out != path+tt.want || got.err != "") || !right && (got.code != 1 || got.out != "" || !strings.Contains(got.err, tt.want)) {
+			t.Errorf("%s: %+v, want %q", tt.name, got, tt.want)
+		}
+	}
+	if got := call(t, nil, nil, "config", "check", filepath.Join(t.TempDir(), "none")); got.code != 1 || !strings.Contains(got.err, "no such file") {
+		t.Errorf("no file: %+v", got)
+	}
+}
+
+// A node under a real signal: it takes what is new in its file, its application
+// gets the signal too, and a wrong file changes nothing.
+func TestReloadBySignal(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	data, first, second, heard := filepath.Join(dir, "data"), filepath.Join(dir, "app.db"), filepath.Join(dir, "more.db"), filepath.Join(dir, "heard")
+	for _, path := range []string{first, second} {
+		if out, err := sqlite(t, path, "CREATE TABLE t(x)"); err != nil {
+			t.Fatal(out, err)
+		}
+	}
+	path := filepath.Join(dir, "lsnode.yml")
+	configure := func(lines ...string) {
+		writeFile(t, path, strings.Join(append([]string{
+			"name: n1", "data-dir: " + data, "listen: 127.0.0.1:0", "http: 127.0.0.1:0",
+			"exec: trap 'echo hup >>" + heard + "' HUP; touch " + heard + "; while :; do sleep 0.05; done", "",
+		}, lines...), "\n")+"\n")
+	}
+	configure("db: [" + first + "]")
+	cmd, log := program(t, "run", "--config", path)
+	client := new(api.Client)
+	await(t, "become ready", func(ctx context.Context) (err error) {
+		if client.Address, err = api.ReadAddress(data); err != nil {
+			return err
+		}
+		return client.Ready(ctx)
+	})
+	hups := 0
+	applicationHeard := func() {
+		t.Helper()
+		await(t, fmt.Sprintf("the application to have had %d signals", hups), func(context.Context) error {
+			text, err := os.ReadFile(heard)
+			if err == nil && strings.Count(string(text), "hup") != hups {
+				err = os.ErrNotExist
+			}
+			return err
+		})
+	}
+	applicationHeard() // of none, which it writes once it listens
+	hup := func() {
+		t.Helper()
+		if err := cmd.Process.Signal(syscall.SIGHUP); err != nil {
+			t.Fatal(err)
+		}
+		hups++
+		applicationHeard() // two that come at once are one
+	}
+	says := func(want string) {
+		t.Helper()
+		await(t, want+" in the log", func(context.Context) error {
+			if !strings.Contains(log.String(), want) {
+				return os.ErrNotExist
+			}
+			return nil
+		})
+	}
+	configure("db: ["+first+"]", "lsten: :1")
+	hup()
+	says(`unknown key \"lsten\"; did you mean \"listen\"?`)
+	configure("db: ["+first+", "+second+"]", "timing: wan", "proxy: 127.0.0.1:0=127.0.0.1:1")
+	hup()
+	says(`"setting":"timing"`)
+	const taken = `"msg":"read the configuration again"`
+	says(taken)
+	if got := log.String(); !strings.Contains(got, `"setting":"proxy"`) || strings.Contains(got, "proxy-hold") {
+		t.Errorf("a proxy was added, and it says:\n%s", got)
+	}
+	await(t, "serve the second database", func(ctx context.Context) error {
+		st, err := client.Status(ctx)
+		if err != nil || len(st.Databases) != 2 || st.Databases[1].State != api.StatePrimary {
+			text, _ := json.Marshal(st)
+			return &os.PathError{Op: "status", Path: string(text), Err: os.ErrNotExist}
+		}
+		return nil
+	})
+	configure("db: ["+first+", "+second+"]", "log-level: error")
+	hup()
+	says(`"msg":"log level changed","from":"info","to":"error"`)
+	configure("audit-intervall: 1h")
+	hup()
+	says(`unknown key \"audit-intervall\"`)
+	if n := strings.Count(log.String(), taken); n != 1 {
+		t.Errorf("%d times that a configuration was taken in the log, though only errors go there since", n)
+	}
+}
+
+// The example of the page about the configuration is right.
+func TestPagesConfig(t *testing.T) {
+	page, err := os.ReadFile(filepath.Join(root, "docs", "configuration.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, example, ok := strings.Cut(string(page), "```\nname: ${HOSTNAME}")
+	example, _, end := strings.Cut(example, "```")
+	if !ok || !end {
+		t.Fatal("there is no example")
+	}
+	path := writeFile(t, filepath.Join(t.TempDir(), "lsnode.yml"), "name: ${HOSTNAME}"+example)
+	if got := call(t, []string{"HOSTNAME=n1", "BUCKET=b"}, nil, "config", "check", path); got.code != 0 {
+		t.Errorf("%+v", got)
+	}
+}

@@ -1,0 +1,55 @@
+package cli
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/mattn/go-sqlite3"
+)
+
+// messageHeading is a heading under which people look for what they see.
+var messageHeading = regexp.MustCompile(`(?m)^### (.+)$`)
+
+// The page for people in a hurry has the messages as its headings: each is in the words of the
+// program or of SQLite.
+func TestPagesMessages(t *testing.T) {
+	page, err := os.ReadFile(filepath.Join(root, "docs", "troubleshooting.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	said := sqlite3.ErrReadonly.Error() + "\n" + sqlite3.ErrFull.Error() + "\n" + sourceText(t)
+	headings := messageHeading.FindAllStringSubmatch(string(page), -1)
+	for _, m := range headings {
+		if !strings.Contains(said, m[1]) {
+			t.Errorf("nothing says %q", m[1])
+		}
+	}
+	if len(headings) < 20 || strings.Contains(said, "no such "+"message") {
+		t.Errorf("%d messages", len(headings))
+	}
+}
+
+// sourceText returns the source of the program without its tests.
+func sourceText(t *testing.T) string {
+	t.Helper()
+	var all strings.Builder
+	for _, dir := range []string{"cmd", "node", "cluster", "archive", "walstream"} {
+		err := filepath.WalkDir(filepath.Join(root, dir), func(path string, d fs.DirEntry, err error) error {
+			source := strings.HasSuffix(path, ".go") && !strings.HasSuffix(path, "_test.go") || strings.HasSuffix(path, ".c")
+			if err != nil || d.IsDir() || !source {
+				return err
+			}
+			text, err := os.ReadFile(path)
+			all.Write(text)
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	return all.String()
+}

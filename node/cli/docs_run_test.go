@@ -1,0 +1,137 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/api"
+)
+
+// host is a place for what the pages' commands work on: their paths lead below dir.
+type host struct{ dir string }
+
+// here makes a page's text one of this host.
+func (h host) here(text string) string {
+	return strings.NewReplacer(
+		"/var/lib/lsnode", filepath.Join(h.dir, "data"),
+		"/srv/app", filepath.Join(h.dir, "srv"),
+		"/mnt/backup", filepath.Join(h.dir, "backup"),
+	).Replace(text)
+}
+
+// run runs the lines of a block in a shell in which lsnode is this program. The first
+// command that fails ends it.
+func (h host) run(t *testing.T, b block) (string, error) {
+	t.Helper()
+	const prelude = "set -euo pipefail\nlsnode() { " + asProgram + "=1 \"$TEST_PROGRAM\" \"$@\"; }\n"
+	cmd := exec.CommandContext(t.Context(), "bash", "-c", prelude+h.here(strings.Join(b.lines, "\n")))
+	cmd.Dir = h.dir
+	self, err := os.Executable()
+	if err != nil {
+		return "", err
+	}
+	cmd.Env = append(os.Environ(), "TEST_PROGRAM="+self)
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		err = fmt.Errorf("%w: %s", err, out)
+	}
+	return string(out), err
+}
+
+// The commands of the pages' blocks that are marked "sh" do what they should on a
+// node that has an archive.
+func TestPagesRun(t *testing.T) {
+	t.Parallel()
+	h := host{dir: t.TempDir()}
+	if err := os.MkdirAll(filepath.Join(h.dir, "srv"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{"app", "more"} {
+		if out, err := sqlite(t, h.here("/srv/app/"+name+".db"), "CREATE TABLE t(x); INSERT INTO t VALUES('"+name+"')"); err != nil {
+			t.Fatal(out, err)
+		}
+	}
+	program(t, words(h.here("run --name n1 --data-dir /var/lib/lsnode --db app=/srv/app/app.db --archive file:///mnt/backup/lsnode"+
+		" --listen 127.0.0.1:0 --http 127.0.0.1:0"))...)
+	client := new(api.Client)
+	await(t, "become ready", func(ctx context.Context) (err error) {
+		if client.Address, err = api.ReadAddress(h.here("/var/lib/lsnode")); err != nil {
+			return err
+		}
+		return client.Ready(ctx)
+	})
+
+	ran := 0
+	for _, p := range pages(t) {
+		for _, b := range p.blocks {
+			if b.lang != "sh" {
+				continue
+			}
+			ran++
+			out, err := h.run(t, b)
+			if strings.Contains(strings.Join(b.lines, ""), "copy.db") && err == nil { // so every night
+				out, err = h.run(t, b)
+			}
+			if err != nil {
+				t.Errorf("%s, line %d: %v", p.path, b.line, err)
+			} else {
+				t.Logf("%s, line %d:\n%s", p.path, b.line, out)
+			}
+		}
+	}
+	if ran < 4 {
+		t.Errorf("only %d blocks were run", ran)
+	}
+	for _, file := range []string{"restored", "copy"} {
+		if got, err := sqlite(t, h.here("/srv/app/"+file+".db"), "SELECT x FROM t"); err != nil || got != "app" {
+			t.Errorf("%s.db holds %q, %v", file, got, err)
+		}
+	}
+	// Released, it can be written.
+	if got, err := sqlite(t, h.here("/srv/app/more.db"), "INSERT INTO t VALUES(1)"); err != nil {
+		t.Errorf("write to more.db: %s, %v", got, err)
+	}
+	checkPaths(t, client.Address)
+	if _, err := h.run(t, block{lines: []string{"lsnode sync nosuch --data-dir /var/lib/lsnode", "true"}}); err == nil {
+		t.Error("a command that fails is taken for a good one")
+	}
+}
+
+var endpoint = regexp.MustCompile(`^(?:(?:GET|POST) )?((?:/livez|/readyz|/primary|/replica|/metrics|/v1/)\S*)$`)
+
+// checkPaths asks a node for every endpoint that the pages name. What is asked so
+// changes nothing: an endpoint that does refuses the method.
+func checkPaths(t *testing.T, address string) {
+	t.Helper()
+	status := func(path string) int {
+		resp, err := http.Get("http://" + address + path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = resp.Body.Close() // events have no end
+		return resp.StatusCode
+	}
+	asked := map[string]bool{}
+	for _, p := range pages(t) {
+		for _, span := range p.spans() {
+			m := endpoint.FindStringSubmatch(span)
+			if m == nil || asked[m[1]] {
+				continue
+			}
+			asked[m[1]] = true
+			if status(m[1]) == http.StatusNotFound {
+				t.Errorf("%s: a node has no %s", p.path, span)
+			}
+		}
+	}
+	if len(asked) < 8 || status("/v1/nosuch") != http.StatusNotFound {
+		t.Errorf("only these were asked for: %v", asked)
+	}
+}

@@ -1,0 +1,428 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/alecthomas/kong"
+
+	"github.com/lsnode/lsnode/archive/livecopy"
+	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/archiving/standby"
+	"github.com/lsnode/lsnode/node/internal/metrics"
+)
+
+// root is the module's directory.
+const root = "../.."
+
+// page is a page for people: README.md, or one of docs.
+type page struct {
+	path   string // from root
+	text   string
+	blocks []block
+	prose  string // the text without its blocks
+}
+
+// block is what stands between two fences.
+type block struct {
+	lang  string
+	line  int // of its first line, from 1
+	lines []string
+}
+
+// pages reads all pages.
+func pages(t *testing.T) (all []page) {
+	t.Helper()
+	paths, err := filepath.Glob(root + "/docs/*.md")
+	if err != nil || len(paths) < 7 {
+		t.Fatalf("pages of docs: %v, %v", paths, err)
+	}
+	for _, path := range append(paths, root+"/README.md") {
+		text, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		all = append(all, parsePage(strings.TrimPrefix(path, root+"/"), string(text)))
+	}
+	return all
+}
+
+// parsePage finds a page's blocks.
+func parsePage(path, text string) page {
+	p := page{path: path, text: text}
+	var open *block
+	var prose strings.Builder
+	for i, line := range strings.Split(text, "\n") {
+		lang, fence := strings.CutPrefix(line, "```")
+		switch {
+		case fence && open == nil:
+			open = &block{lang: lang, line: i + 2}
+		case fence:
+			p.blocks = append(p.blocks, *open)
+			open = nil
+		case open != nil:
+			open.lines = append(open.lines, line)
+		default:
+			prose.WriteString(line + "\n")
+		}
+	}
+	p.prose = prose.String()
+	return p
+}
+
+var (
+	codeSpan   = regexp.MustCompile("`([^`]+)`")
+	linkOrGo   = regexp.MustCompile("\\]\\(([^)]+)\\)|`([a-z_]+\\.go)`")
+	metricIn   = regexp.MustCompile(`\blsnode_[a-z_]+`)
+	functionIn = regexp.MustCompile(`(?m)^\t\{"(lsnode_[a-z_]+)", -?\d, `)
+	alertIn    = regexp.MustCompile(`\bLsnode[A-Z]\w+`)
+	alertRule  = regexp.MustCompile(`(?m)^ *- alert: (\w+)$`)
+)
+
+// spans are a page's pieces of code outside of blocks.
+func (p page) spans() (all []string) {
+	for _, m := range codeSpan.FindAllStringSubmatch(p.prose, -1) {
+		all = append(all, strings.Join(strings.Fields(m[1]), " "))
+	}
+	return all
+}
+
+// commands are the calls of lsnode in a page's blocks. A line that begins with
+// space and a flag goes on the one before.
+func (p page) commands() (all []string) {
+	for _, b := range p.blocks {
+		for i, line := range b.lines {
+			line = strings.Replace(line, "go run ./cmd/lsnode ", "lsnode ", 1)
+			for _, next := range b.lines[i+1:] {
+				if !strings.HasPrefix(strings.TrimLeft(next, " "), "--") {
+					break
+				}
+				line += " " + strings.TrimLeft(next, " ")
+			}
+			if strings.HasPrefix(line, "lsnode ") {
+				all = append(all, line)
+			}
+		}
+	}
+	return all
+}
+
+// words splits a command line as a shell does, up to a comment or a file for the
+// output. Brackets around what may be left out are dropped.
+func words(line string) (all []string) {
+	var word strings.Builder
+	quote, begun := rune(0), false
+	end := func() {
+		if begun {
+			all = append(all, word.String())
+		}
+		word.Reset()
+		begun = false
+	}
+	for _, r := range line {
+		switch {
+		case quote != 0 && r == quote:
+			quote = 0
+		case quote != 0:
+			word.WriteRune(r)
+		case r == '\'' || r == '"':
+			quote, begun = r, true
+		case r == ' ':
+			end()
+		case (r == '#' || r == '>') && !begun:
+			return all
+		case r == '[' || r == ']':
+		default:
+			word.WriteRune(r)
+			begun = true
+		}
+	}
+	end()
+	return all
+}
+
+// model returns the command line's parser, without anything that is set elsewhere.
+func parserOf(t *testing.T) *kong.Kong {
+	t.Helper()
+	parser, err := kong.New(new(cli), kong.Name("lsnode"), kong.NoDefaultHelp())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return parser
+}
+
+// checkCall says what is wrong with a call: an unknown command or flag, and, where
+// nothing of it is left out, whatever the parser minds.
+func checkCall(t *testing.T, call string, whole bool) error {
+	args := words(call)[1:]
+	if slices.Contains(args, "…") || slices.Contains(args, "--help") {
+		whole = false
+	}
+	parser := parserOf(t)
+	if whole {
+		_, err := parser.Parse(args)
+		return err
+	}
+	at := parser.Model.Node
+	for len(args) > 0 {
+		next := slices.IndexFunc(at.Children, func(n *kong.Node) bool { return n.Name == args[0] })
+		if next < 0 {
+			break
+		}
+		at, args = at.Children[next], args[1:]
+	}
+	switch {
+	case at.Type != kong.CommandNode:
+		return errors.New("unknown command")
+	case len(at.Children) > 0 && len(args) > 0 && !strings.HasPrefix(args[0], "-"):
+		return fmt.Errorf("unknown command %s of %s", args[0], at.Name)
+	}
+	var known []string
+	for n := at; n != nil; n = n.Parent {
+		known = append(known, ownFlags(n)...)
+	}
+	return checkFlags(args, known)
+}
+
+// checkFlags says which of the words is a flag that is not known.
+func checkFlags(words, known []string) error {
+	for _, w := range words {
+		if w == "--" {
+			break // what follows is another command
+		}
+		name, flag := strings.CutPrefix(w, "--")
+		if name, _, _ = strings.Cut(name, "="); flag && !slices.Contains(known, name) {
+			return fmt.Errorf("unknown flag --%s", name)
+		}
+	}
+	return nil
+}
+
+func ownFlags(n *kong.Node) (names []string) {
+	for _, f := range n.Flags {
+		names = append(names, f.Name)
+	}
+	return names
+}
+
+// allFlags returns the flags of a command and of all below it.
+func allFlags(n *kong.Node) []string {
+	names := ownFlags(n)
+	for _, c := range n.Children {
+		names = append(names, allFlags(c)...)
+	}
+	return names
+}
+
+// Every call of lsnode in the pages is one that lsnode takes, and every flag that
+// they name is one of its.
+func TestPagesCommands(t *testing.T) {
+	calls, flags := 0, allFlags(parserOf(t).Model.Node)
+	for _, p := range pages(t) {
+		for _, call := range p.commands() {
+			calls++
+			if err := checkCall(t, call, true); err != nil {
+				t.Errorf("%s: %s: %v", p.path, call, err)
+			}
+		}
+		for _, span := range p.spans() {
+			var err error
+			switch {
+			case strings.HasPrefix(span, "lsnode "):
+				calls++
+				err = checkCall(t, span, false)
+			case strings.HasPrefix(span, "--"):
+				err = checkFlags(words(span), flags)
+			}
+			if err != nil {
+				t.Errorf("%s: `%s`: %v", p.path, span, err)
+			}
+		}
+	}
+	if calls < 100 {
+		t.Errorf("only %d calls were found", calls)
+	}
+}
+
+// What is wrong in a page is found.
+func TestPagesCommandsCanFail(t *testing.T) {
+	p := parsePage("x.md", strings.Join([]string{
+		"Try `lsnode statsu` or `lsnode status --josn`, `lsnode archive cehck`, `lsnode", "config", "check`, `lsnode run --help`.",
+		"```", "lsnode run … --proxi :1=2   # a wrong flag", "lsnode run --name n1", "    --data-dri d", "lsnode remove --data-dir d  # without a node",
+		"go run ./cmd/lsnode dmo", "lsnode restore 's3://B/app?a=b c' -o \"x y\" --timestamp '2026-01-31 12:00:00'", "```",
+	}, "\n"))
+	var wrong []string
+	note := func(call string, whole bool) {
+		if checkCall(t, call, whole) != nil {
+			wrong = append(wrong, call)
+		}
+	}
+	for _, s := range p.spans() {
+		note(s, false)
+	}
+	for _, c := range p.commands() {
+		note(c, true)
+	}
+	want := []string{
+		"lsnode statsu", "lsnode status --josn", "lsnode archive cehck", "lsnode run … --proxi :1=2   # a wrong flag",
+		"lsnode run --name n1 --data-dri d", "lsnode remove --data-dir d  # without a node", "lsnode dmo",
+	}
+	if !slices.Equal(wrong, want) {
+		t.Errorf("found %q, want %q", wrong, want)
+	}
+	if checkFlags([]string{"--proxy-snyc"}, allFlags(parserOf(t).Model.Node)) == nil {
+		t.Error("a flag by itself is taken that does not exist")
+	}
+}
+
+// Every link within the project leads to a file, and files that the page about the
+// code names after a link are in that package.
+func TestPagesLinks(t *testing.T) {
+	links := 0
+	for _, p := range pages(t) {
+		dir := ""
+		for _, m := range linkOrGo.FindAllStringSubmatch(p.prose, -1) {
+			target := m[1]
+			switch {
+			case strings.Contains(target, "://"):
+				continue
+			case target == "" && dir == "":
+				continue // a file's name, and no link to go by
+			case target == "":
+				target = filepath.Join(dir, m[2])
+			default:
+				links++
+				file, heading, named := strings.Cut(target, "#")
+				target = filepath.Join(root, filepath.Dir(p.path), file)
+				if text, err := os.ReadFile(target); named && err == nil && !hasHeading(string(text), heading) {
+					t.Errorf("%s: link to %s: the page has no such heading", p.path, m[0])
+				}
+				dir = filepath.Dir(target)
+				if info, err := os.Stat(target); err == nil && info.IsDir() {
+					dir = target
+				}
+			}
+			if _, err := os.Stat(target); err != nil {
+				t.Errorf("%s: link to %s: %v", p.path, m[0], err)
+			}
+		}
+	}
+	if links < 30 {
+		t.Errorf("only %d links were found", links)
+	}
+}
+
+// notInAnchor is what a heading has and a link to it has not.
+var notInAnchor = regexp.MustCompile(`[^\p{L}\p{N} _-]`)
+
+// hasHeading tells whether a page has a heading to which a link leads.
+func hasHeading(page, anchor string) bool {
+	for line := range strings.Lines(page) {
+		if title, ok := strings.CutPrefix(strings.TrimLeft(line, "#"), " "); ok && line[0] == '#' &&
+			strings.ReplaceAll(notInAnchor.ReplaceAllString(strings.ToLower(strings.TrimSpace(title)), ""), " ", "-") == anchor {
+			return true
+		}
+	}
+	return false
+}
+
+// A link to a heading leaves out what the heading has beside words.
+func TestPagesHeadings(t *testing.T) {
+	const page = "# A page\n\n## HTTP: what it's for, lsnode.so\n"
+	for anchor, want := range map[string]bool{"a-page": true, "http-what-its-for-lsnodeso": true, "http:-what-it's-for,-lsnode.so": false, "page": false} {
+		if hasHeading(page, anchor) != want {
+			t.Errorf("#%s leads to a heading: %v, want %v", anchor, !want, want)
+		}
+	}
+}
+
+// Every metric that the pages name is one, every alert is in the rules, and the page
+// for who runs it says of each alert what to do.
+func TestPagesMetricsAndAlerts(t *testing.T) {
+	rules, err := os.ReadFile(root + "/deploy/alerts.yml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	alerts := map[string]bool{}
+	for _, m := range alertRule.FindAllStringSubmatch(string(rules), -1) {
+		alerts[m[1]] = false
+	}
+	source, err := os.ReadFile(root + "/node/extension/native/source/lsnode.c")
+	if err != nil {
+		t.Fatal(err)
+	}
+	functions := map[string]bool{} // of lsnode.so; true: a page names it
+	for _, m := range functionIn.FindAllStringSubmatch(string(source), -1) {
+		functions[m[1]] = false
+	}
+	have := metricNames(t)
+	for _, p := range pages(t) {
+		for _, name := range metricIn.FindAllString(p.text, -1) {
+			if _, function := functions[name]; function {
+				functions[name] = true
+			} else if !have[name] {
+				t.Errorf("%s: no metric or SQL function is called %s", p.path, name)
+			}
+		}
+		for _, name := range alertIn.FindAllString(p.text, -1) {
+			if _, ok := alerts[name]; !ok {
+				t.Errorf("%s: no alert is called %s", p.path, name)
+			}
+			alerts[name] = true
+		}
+	}
+	for name, said := range functions {
+		if !said {
+			t.Errorf("no page says what %s() does", name)
+		}
+	}
+	for name, said := range alerts {
+		if !said {
+			t.Errorf("no page says what the alert %s means", name)
+		}
+	}
+	if len(alerts) < 10 || have["lsnode_no_such"] {
+		t.Errorf("%d alerts", len(alerts))
+	}
+}
+
+// metricNames returns the names of all metrics of a node, with and without the
+// suffixes of a histogram.
+func metricNames(t *testing.T) map[string]bool {
+	t.Helper()
+	m := metrics.New(metrics.Sources{
+		Status: func() api.Status {
+			archived := []api.ArchiveDatabase{{Name: "app", TXID: "0000000000000001", ProvenAt: "2026-05-06T07:08:09Z", TestedAt: "2026-05-06T07:08:09Z"}}
+			return api.Status{Timing: &api.Timing{}, Databases: []api.Database{{Name: "app", SyncedTXID: "0000000000000001", Changes: &api.ChangesList{TXID: "0000000000000001",
+				Receivers: []api.ChangesReceiver{{Name: "crm", TXID: "0000000000000001"}}}}}, Disks: []api.Disk{{Path: "/"}}, Archive: api.Archive{
+				Databases: archived, Places: []api.ArchivePlace{{URL: "file:///a", Databases: archived}},
+			}}
+		},
+		Lease:     func() float64 { return 0 },
+		Followers: func() []metrics.Follower { return []metrics.Follower{{Node: "n2", Database: "app"}} },
+		LogBytes:  func() int64 { return 0 },
+	})
+	m.Database("app")
+	m.SQLRequests.WithLabelValues("read")
+	m.ArchiveRequests.Count(store.Request{Kind: store.KindList})
+	answer := httptest.NewRecorder()
+	for _, h := range []http.Handler{m.Handler(), standby.New("v1", "app", livecopy.New(livecopy.Config{}), metrics.NewRequests()).Metrics()} {
+		h.ServeHTTP(answer, httptest.NewRequest("GET", "/metrics", nil))
+	}
+	names := map[string]bool{}
+	for line := range strings.Lines(answer.Body.String()) {
+		for _, name := range metricIn.FindAllString(line, 1) {
+			names[name] = true
+		}
+	}
+	return names
+}

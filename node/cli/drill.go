@@ -1,0 +1,162 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+)
+
+type drillCmd struct {
+	localFlags
+	jsonFlag
+	Kill       bool          `help:"Kill the primary's lsnode, as a crash would. Something has to start it again: its supervisor, or you." xor:"kind"`
+	Switchover bool          `help:"Hand the primary's role over." xor:"kind"`
+	To         string        `help:"With --switchover: node to hand over to. Default: the best placed one." placeholder:"NODE"`
+	Yes        bool          `help:"Do it without asking."`
+	Timeout    time.Duration `help:"How long it may take." default:"60s"`
+}
+
+// Help says more about it.
+func (drillCmd) Help() string {
+	return `It does the real thing in the running cluster, and shows what came of it, step by step, as "lsnode history" does.`
+}
+
+const (
+	// drillPoll is how often it is asked what has come of a drill.
+	drillPoll = 50 * time.Millisecond
+	// drillPatience is how long a first commit is waited for: there may be none.
+	drillPatience = 3 * time.Second
+)
+
+// Run implements "lsnode drill".
+func (c *drillCmd) Run(a *app) error {
+	if !c.Kill && !c.Switchover {
+		return usagef("drill: say which: --switchover or --kill")
+	}
+	if c.Kill && c.To != "" {
+		return usagef("drill: --to goes with --switchover: after a kill the cluster elects")
+	}
+	client, err := c.changer()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(a.ctx, c.Timeout)
+	defer cancel()
+	before, err := answerTo(a, &c.localFlags, 5*time.Second, client.Status)
+	if err != nil {
+		return fmt.Errorf("drill: %w", err)
+	}
+	if before.Primary == "" {
+		return fmt.Errorf("drill: %w", api.ErrNoPrimary)
+	}
+	watchers := c.watchers(ctx, client, before)
+	if len(watchers) == 0 {
+		return fmt.Errorf("drill: %s is to be killed and no other node's endpoints can be reached from here: run this on a follower",
+			before.Primary)
+	}
+	if !c.Yes {
+		if err := a.confirm(c.question(before)); err != nil {
+			return fmt.Errorf("drill: %w", err)
+		}
+	}
+	if err := c.do(ctx, a, client, before); err != nil {
+		return fmt.Errorf("drill: %w", err)
+	}
+	f, err := outcomeOf(ctx, watchers, before.Epoch)
+	if err != nil {
+		return fmt.Errorf("drill: %w", err)
+	}
+	if c.JSON {
+		return a.printJSON(f)
+	}
+	var b strings.Builder
+	writeFailover(&b, f)
+	_, err = fmt.Fprint(a.out, b.String())
+	return err
+}
+
+func (c *drillCmd) question(st api.Status) string {
+	if c.Switchover {
+		return fmt.Sprintf("Hand over from %s? Applications can't write for a moment. No commit is lost.", st.Primary)
+	}
+	return fmt.Sprintf("Kill lsnode on %s? Applications can't write until another node is primary, a second or two. "+
+		"Commits that have not left %s by then go to quarantine. Something has to start its lsnode again.", st.Primary,
+		st.Primary)
+}
+
+// do is the drill itself.
+func (c *drillCmd) do(ctx context.Context, a *app, client *api.Client, before api.Status) error {
+	if c.Switchover {
+		return a.ask(&c.localFlags, c.Timeout, func(ctx context.Context) error {
+			_, err := client.Switchover(ctx, c.To, c.Timeout)
+			return err
+		})
+	}
+	_, err := client.Drill(ctx, c.Timeout)
+	if _, answered := errors.AsType[*api.Error](err); !answered && before.Node == before.Primary {
+		return nil // who was asked is dead, as it should be
+	}
+	return err
+}
+
+// watchers returns those who can tell what has come of a drill: the node that
+// is asked, and others that can be reached from here; never who is to be killed.
+func (c *drillCmd) watchers(ctx context.Context, asked *api.Client, st api.Status) (all []*api.Client) {
+	if !c.Kill || st.Node != st.Primary {
+		all = append(all, asked)
+	}
+	for _, n := range st.Nodes {
+		if n.HTTP == "" || n.Name == st.Node || n.Name == st.Primary || !n.Alive {
+			continue
+		}
+		look, cancel := context.WithTimeout(ctx, time.Second)
+		if other, _, err := c.reach(look, st.Cluster, n); err == nil {
+			all = append(all, other)
+		}
+		cancel()
+	}
+	return all
+}
+
+// outcomeOf waits until a later primary than that of an epoch is open for writing,
+// and a moment for its first commit, and returns how it became primary.
+func outcomeOf(ctx context.Context, watchers []*api.Client, epoch uint64) (api.Failover, error) {
+	var (
+		found  api.Failover
+		opened time.Time
+		last   error
+	)
+	for {
+		for _, c := range watchers {
+			h, err := c.History(ctx)
+			if err != nil {
+				last = err
+				continue
+			}
+			for _, f := range h.Failovers {
+				if _, open := f.Find("opened"); open && f.Epoch > epoch {
+					found = f
+				}
+			}
+			break
+		}
+		if found.Epoch != 0 && opened.IsZero() {
+			opened = time.Now()
+		}
+		if _, wrote := found.Find("wrote"); wrote || found.Epoch != 0 && time.Since(opened) > drillPatience {
+			return found, nil
+		}
+		select {
+		case <-ctx.Done():
+			if found.Epoch != 0 {
+				return found, nil
+			}
+			return found, errors.Join(fmt.Errorf("wait for another primary to be open for writing: %w", ctx.Err()), last)
+		case <-time.After(drillPoll):
+		}
+	}
+}

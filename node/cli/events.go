@@ -1,0 +1,147 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/events"
+)
+
+type eventsCmd struct {
+	localFlags
+	JSON  bool     `name:"json" help:"Print each event as a line of JSON, for programs."`
+	Since *int64   `help:"Begin after the event of this ID; 0: with the oldest that is kept. Default: with what comes next." placeholder:"ID"`
+	Types []string `help:"Only events of these types: ${enum}." enum:"started,stopped,role,primary,member,database,commit,fence,guard,archive,quarantine,repair,hook,timing" placeholder:"TYPE"`
+}
+
+// eventsRetry is how long it takes between attempts to reach a node again.
+const eventsRetry = time.Second
+
+// errOutput ends what can't be printed.
+var errOutput = errors.New("print event")
+
+// Run implements "lsnode events": it follows until it is interrupted, also over a
+// restart of the node.
+func (c *eventsCmd) Run(a *app) error {
+	client, err := c.reader()
+	if err != nil {
+		return err
+	}
+	since := int64(-1)
+	if c.Since != nil {
+		since = max(0, *c.Since)
+	}
+	show := func(e events.Event) error {
+		if e.ID != 0 {
+			since = int64(e.ID)
+		}
+		if e.Type == events.Gap {
+			a.tell("lsnode: some events before the next one are not kept any more\n")
+			return nil
+		}
+		if len(c.Types) > 0 && !slices.Contains(c.Types, string(e.Type)) {
+			return nil
+		}
+		return c.print(a.out, e)
+	}
+	return a.follow(&c.localFlags, "events", func(heard func()) error {
+		return client.Events(a.ctx, since, func(e events.Event) error {
+			heard()
+			return show(e)
+		})
+	})
+}
+
+// follow has a node stream something until a is interrupted, and again whenever the node or the connection ends that.
+// stream calls heard with all that comes. A first connection that fails, and whatever the node refuses, is an error.
+func (a *app) follow(f *localFlags, what string, stream func(heard func()) error) error {
+	lost, some := false, false
+	for first := true; ; first = false {
+		err := stream(func() { lost, some = false, true })
+		switch _, refused := errors.AsType[*api.Error](err); {
+		case a.ctx.Err() != nil:
+			return nil
+		case errors.Is(err, errOutput), refused, first && !some && !errors.Is(err, io.EOF):
+			return a.ask(f, 0, func(context.Context) error { return fmt.Errorf("follow %s: %w", what, err) })
+		case !lost:
+			lost = true
+			a.tell("lsnode: the node ended the stream (%v): connecting again\n", err)
+		}
+		select {
+		case <-a.ctx.Done():
+			return nil
+		case <-time.After(eventsRetry):
+		}
+	}
+}
+
+func (c *eventsCmd) print(w io.Writer, e events.Event) error {
+	return printEvent(w, c.JSON, e, describeEvent(e))
+}
+
+// printEvent writes a line of what is followed: the event as JSON, or else its text, if it has one.
+func printEvent(w io.Writer, asJSON bool, event any, text string) (err error) {
+	if asJSON {
+		err = json.NewEncoder(w).Encode(event)
+	} else if text != "" {
+		_, err = fmt.Fprintln(w, text)
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %w", errOutput, err)
+	}
+	return nil
+}
+
+// describeEvent writes an event for people, in one line.
+func describeEvent(e events.Event) string {
+	var what string
+	switch e.Type {
+	case events.Role:
+		what = fmt.Sprintf("%s is %s, was %s (epoch %d)", e.Node, e.Role, e.Was, e.Epoch)
+	case events.Primary:
+		what = fmt.Sprintf("%s is primary, before it %s (epoch %d)", e.Primary, cmp.Or(e.Was, "none that is known"), e.Epoch)
+	case events.Member:
+		what = fmt.Sprintf("%s: %s", e.Member, e.Change)
+	case events.Commit:
+		what = fmt.Sprintf("%s stands at commit %s", e.Database, decimal(e.TXID))
+		if e.Commits > 0 {
+			what += fmt.Sprintf(", %d more", e.Commits)
+		}
+		if names := e.Tables.Names(); len(names) > 0 && e.Tables != events.AnyTable {
+			what += " in " + strings.Join(names, ", ")
+		}
+	case events.Fence:
+		what = fmt.Sprintf("%s is %s", e.Database, map[string]string{
+			events.ChangeOpened: "open for writing", events.ChangeClosed: "closed to writing",
+		}[e.Change])
+	case events.Timing:
+		what = fmt.Sprintf("the level is %s, was %s", e.State, e.Was)
+	case events.Quarantine:
+		what = fmt.Sprintf("%s: %d commits are in quarantine", e.Database, e.Commits)
+	default:
+		what = strings.Join(nonEmpty(e.Database, e.Change, e.State), " ")
+		if e.Was != "" {
+			what += ", was " + e.Was
+		}
+		if e.Pages > 0 {
+			what += fmt.Sprintf(", %d pages", e.Pages)
+		}
+	}
+	if e.Reason != "" {
+		what = strings.Join(nonEmpty(what, e.Reason), ": ")
+	}
+	return fmt.Sprintf("%-6d %s  %-10s  %s", e.ID, e.Time.Local().Format("2006-01-02 15:04:05.000"),
+		printable(string(e.Type)), printable(what))
+}
+
+func nonEmpty(all ...string) []string {
+	return slices.DeleteFunc(all, func(s string) bool { return s == "" })
+}

@@ -1,0 +1,57 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/lsnode/lsnode/walstream"
+)
+
+// Every command has examples, every example is of a command that there is, and
+// each can be read as a command line of its own: commands, flags, values and
+// arguments.
+func TestExamples(t *testing.T) {
+	paths := map[string]bool{}
+	for _, leaf := range model(t).Leaves(true) {
+		paths[leaf.Path()] = true
+		if len(examples[leaf.Path()]) == 0 {
+			t.Errorf("%s has none", leaf.Path())
+		}
+		help := call(t, nil, nil, append(strings.Fields(leaf.Path()), "--help")...).out
+		for _, e := range examples[leaf.Path()] {
+			if !strings.Contains(help, "# "+e.why+"\n") || !strings.Contains(help, e.line+"\n") {
+				t.Errorf("%s --help does not show %q: %s", leaf.Path(), e.line, help)
+			}
+		}
+	}
+	bookmark := walstream.Position{Epoch: 1, TXID: 2}.Bookmark()
+	for path, all := range examples {
+		if !paths[path] {
+			t.Errorf("%s: there is no such command", path)
+		}
+		for _, e := range all {
+			parser, err := (&app{settings: new(settings)}).parser(new(cli))
+			if err != nil {
+				t.Fatal(err)
+			}
+			command, _, _ := strings.Cut(e.line, " > ")
+			args := splitLine(strings.ReplaceAll(command, "BOOKMARK", bookmark))
+			read, err := parser.Parse(args[1:])
+			if err != nil || args[0] != "lsnode" || commandOf(read) != path || e.why == "" {
+				t.Errorf("%s: example %q: %v", path, e.line, err)
+			}
+		}
+	}
+}
+
+// splitLine splits a command line at blanks outside of single quotes.
+func splitLine(line string) (args []string) {
+	for i, part := range strings.Split(line, "'") {
+		if i%2 == 1 {
+			args = append(args, part)
+		} else {
+			args = append(args, strings.Fields(part)...)
+		}
+	}
+	return args
+}

@@ -1,0 +1,56 @@
+//go:build linux && cgo
+
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+
+	"github.com/lsnode/lsnode/node/extension/native"
+	"github.com/lsnode/lsnode/walstream/durable"
+)
+
+type extensionCmd struct {
+	jsonFlag
+	Output string `short:"o" help:"Write it to this file. Default: one in this user's cache directory." placeholder:"FILE"`
+}
+
+// Run implements "lsnode extension": the path goes to stdout alone.
+func (c *extensionCmd) Run(a *app) error {
+	path, err := c.path()
+	if err != nil {
+		return err
+	}
+	if _, err := os.Stat(path); err != nil || c.Output != "" { // the default name says what is in it
+		built, err := native.Load(a.ctx)
+		if err != nil {
+			return err
+		}
+		if err := durable.Replace(path, built); err != nil { // an application that has loaded the old one keeps it
+			return fmt.Errorf("write extension: %w", err)
+		}
+		if err := os.Chmod(path, 0o644); err != nil {
+			return fmt.Errorf("write extension: %w", err)
+		}
+	}
+	return c.showLine(a, map[string]string{"path": path}, path)
+}
+
+// path returns where the file is to be.
+func (c *extensionCmd) path() (string, error) {
+	if c.Output != "" {
+		return filepath.Abs(c.Output)
+	}
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		return "", errors.New("write extension: this user has no cache directory: say where with -o FILE")
+	}
+	dir := filepath.Join(cache, "lsnode")
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return "", fmt.Errorf("write extension: %w", err)
+	}
+	return filepath.Join(dir, native.BuiltName(runtime.GOARCH)), nil
+}

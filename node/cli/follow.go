@@ -1,0 +1,102 @@
+//go:build linux && cgo
+
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/livecopy"
+	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/archive/store/open"
+	"github.com/lsnode/lsnode/node/internal/archiving/standby"
+	"github.com/lsnode/lsnode/node/internal/metrics"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+// follow keeps a copy at the newest state until interrupted.
+func (c *restoreCmd) follow(a *app) error {
+	if c.FollowInterval < 10*time.Millisecond || c.FollowInterval > time.Hour {
+		return usagef("--follow-interval %s: want 10ms to 1h", c.FollowInterval)
+	}
+	keys, err := c.keys()
+	if err != nil {
+		return err
+	}
+	requests := metrics.NewRequests()
+	name, places, err := c.followed(a, open.Options{Keys: keys, Observer: requests.Count})
+	if err != nil {
+		return err
+	}
+	bar := newBar(a.err)
+	shown := func(p restore.Progress) {
+		if bar.show(p); p.Objects == p.AllObjects {
+			bar.end()
+		}
+	}
+	f := livecopy.New(livecopy.Config{Path: c.Out, Places: places, Interval: c.FollowInterval, Progress: shown,
+		Logger: a.logger()})
+	switch {
+	case c.Promote:
+		return c.promote(a, f)
+	case c.HTTP == "":
+		return f.Run(a.ctx)
+	}
+	return standby.New(a.version(), name, f, requests).Run(a.ctx, c.HTTP, a.logger())
+}
+
+// promote makes the copy an ordinary database.
+func (c *restoreCmd) promote(a *app, f *livecopy.Follower) error {
+	if err := f.Promote(a.ctx); err != nil {
+		return err
+	}
+	_, err := fmt.Fprintf(a.out,
+		"%s is an ordinary database, as of transaction %d: connections opened from now on can write.\n", printable(c.Out),
+		f.Status().Position.TXID)
+	return err
+}
+
+// followed returns the database's name and where it is. For a promotion what the archive's vote holds counts too.
+func (c *restoreCmd) followed(a *app, options open.Options) (name string, all []livecopy.Place, err error) {
+	urls := texts(c.Archive)
+	held := voted{Dir: filepath.Dir(c.Out), Warn: func(why error) { a.tell("%v\n", why) }}
+	if c.URL != "" && (len(urls) == 0 || !walstream.ValidName(c.URL)) {
+		at, err := open.Parse(c.URL)
+		if err != nil {
+			return "", nil, usagef("read URL %s: %w", c.URL, err)
+		}
+		_, name := at.Split()
+		return cmp.Or(name, "replica"), []livecopy.Place{{URL: at.String(),
+			Open: func(ctx context.Context) (*restore.Source, error) {
+				p, err := findPlace(ctx, c.URL, options)
+				if err == nil && c.Promote && p.name != "" {
+					p.store, err = held.Open(ctx, p.store, p.name)
+				}
+				if err != nil {
+					return nil, err
+				}
+				return p.source()
+			}}}, nil
+	}
+	if c.URL == "" || len(urls) == 0 {
+		return "", nil,
+			usagef("name the database that is to be followed: by its URL, or by its name in the archive of --archive")
+	}
+	places, err := placesAt(urls, options)
+	if c.Promote {
+		places = held.Places(places, c.URL)
+	}
+	for _, p := range places {
+		all = append(all, livecopy.Place{URL: p.URL, Open: func(ctx context.Context) (*restore.Source, error) {
+			st, err := p.Open(ctx)
+			if err != nil {
+				return nil, err
+			}
+			return restore.NewSource(st, c.URL), nil
+		}})
+	}
+	return c.URL, all, err
+}

@@ -1,0 +1,75 @@
+package cli
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"github.com/lsnode/lsnode/archive/archivetest"
+	"github.com/lsnode/lsnode/archive/store/dir"
+)
+
+// A restore whose terminal is closed leaves nothing half done, and under nohup comes to its end.
+func TestRestoreHangsUp(t *testing.T) {
+	t.Parallel()
+	top := t.TempDir()
+	st, err := dir.New(top, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	archivetest.New(t, st, "app", archivetest.Options{PageSize: 4096, Pages: 2000}, "epoch 1\nsnapshot 1")
+	for _, nohup := range []bool{false, true} {
+		out := t.TempDir()
+		path := filepath.Join(out, "out.db")
+		args := []string{os.Args[0], "restore", "file://" + top + "/app", "-o", path, "--force"}
+		if nohup {
+			args = append([]string{"nohup"}, args...)
+		}
+		cmd := hangUpWithin(t, out, args)
+		left, err := filepath.Glob(filepath.Join(out, ".lsnode-restore-*"))
+		if err != nil || len(left) > 0 {
+			t.Errorf("nohup %v: it has left %v, %v", nohup, left, err)
+		}
+		if _, err := os.Stat(path); nohup && (err != nil || !cmd.ProcessState.Success()) {
+			t.Errorf("under nohup: %s, %v", cmd.ProcessState, err)
+		}
+	}
+}
+
+// hangUpWithin runs a restore into a directory, and sends it SIGHUP while the database is being built there.
+func hangUpWithin(t *testing.T, out string, args []string) *exec.Cmd {
+	t.Helper()
+	for range 100 { // each may come to its end before it is seen
+		cmd := exec.CommandContext(t.Context(), args[0], args[1:]...)
+		cmd.Env = append(os.Environ(), asProgram+"=1")
+		if err := cmd.Start(); err != nil {
+			t.Fatal(err)
+		}
+		ended := make(chan error, 1)
+		go func() { ended <- cmd.Wait() }()
+		for running := true; running; {
+			select {
+			case <-ended:
+				running = false
+				continue
+			default:
+			}
+			if left, _ := filepath.Glob(filepath.Join(out, ".lsnode-restore-*")); len(left) == 0 {
+				continue
+			}
+			_ = cmd.Process.Signal(syscall.SIGSTOP)
+			left, _ := filepath.Glob(filepath.Join(out, ".lsnode-restore-*"))
+			err := errors.Join(cmd.Process.Signal(syscall.SIGHUP), cmd.Process.Signal(syscall.SIGCONT))
+			<-ended
+			if len(left) > 0 && err == nil {
+				return cmd
+			}
+			running = false
+		}
+	}
+	t.Fatal("no restore was seen under way")
+	return nil
+}

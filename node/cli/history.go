@@ -1,0 +1,146 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+)
+
+type historyCmd struct {
+	localFlags
+	jsonFlag
+	Epoch uint64 `arg:"" optional:"" help:"Show the change of primary to this epoch. Default: all in short, and the newest."`
+}
+
+// Run implements "lsnode history".
+func (c *historyCmd) Run(a *app) error {
+	client, err := c.reader()
+	if err != nil {
+		return err
+	}
+	h, err := answerTo(a, &c.localFlags, 5*time.Second, client.History)
+	if err != nil {
+		return fmt.Errorf("get history: %w", err)
+	}
+	if c.Epoch != 0 {
+		i := slices.IndexFunc(h.Failovers, func(f api.Failover) bool { return f.Epoch == c.Epoch })
+		if i < 0 {
+			return fmt.Errorf("get history: no change of primary to epoch %d is kept", c.Epoch)
+		}
+		h = api.History{Failovers: h.Failovers[i : i+1]}
+	}
+	if c.JSON {
+		return a.printJSON(h)
+	}
+	var b strings.Builder
+	if c.Epoch == 0 {
+		writeHistory(&b, a.palette(a.out), h)
+		writeTimingChanges(&b, a.palette(a.out), h.Timing)
+	}
+	if n := len(h.Failovers); n > 0 {
+		writeFailover(&b, h.Failovers[n-1])
+	}
+	_, err = io.WriteString(a.out, b.String())
+	return err
+}
+
+// writeHistory writes all changes of primary for people, a line each.
+func writeHistory(b *strings.Builder, p palette, h api.History) {
+	if len(h.Failovers) == 0 {
+		b.WriteString("no change of primary is kept\n")
+		return
+	}
+	table := newTable(p, "EPOCH", "WHEN", "PRIMARY", "BEFORE", "CAUSE", "OUTAGE", "QUARANTINED")
+	for _, f := range h.Failovers {
+		table.row(strconv.FormatUint(f.Epoch, 10), f.At.Local().Format("2006-01-02 15:04:05"), f.Primary, cmp.Or(f.Was, "-"),
+			f.Cause,
+			outage(f), quarantined(f))
+	}
+	_ = table.print(b) // into memory
+	b.WriteByte('\n')
+}
+
+func outage(f api.Failover) string {
+	if f.OutageMS == 0 {
+		return "-"
+	}
+	return millis(time.Duration(f.OutageMS * float64(time.Millisecond)))
+}
+
+func millis(d time.Duration) string {
+	if d < 10*time.Second {
+		return fmt.Sprintf("%.0f ms", float64(d.Microseconds())/1000)
+	}
+	return d.Round(100 * time.Millisecond).String()
+}
+
+func quarantined(f api.Failover) string {
+	if f.QuarantinedCommits == 0 {
+		return "-"
+	}
+	return strconv.FormatUint(f.QuarantinedCommits, 10)
+}
+
+// causes say in words what is told as a cause.
+var causes = map[string]string{
+	"start":      "the first primary",
+	"restart":    "the same node again",
+	"switchover": "a switchover",
+	"guard":      "lsnode had died or hung, and its guard closed the databases",
+	"fenced":     "the former primary had lost its lease, or was stopped",
+	"lost":       "nothing was heard of the former primary any more",
+}
+
+// writeFailover writes one change of primary for people, step by step, with the
+// time since the first step.
+func writeFailover(b *strings.Builder, f api.Failover) {
+	fmt.Fprintf(b, "epoch %d: %s", f.Epoch, printable(f.Primary))
+	if f.Was != "" && f.Was != f.Primary {
+		fmt.Fprintf(b, " after %s", printable(f.Was))
+	}
+	fmt.Fprintf(b, ": %s\n", cmp.Or(causes[f.Cause], printable(f.Cause), "cause not known"))
+	table := newTable(false)
+	table.indent = "  "
+	var first time.Time
+	for _, s := range f.Timeline {
+		if first.IsZero() {
+			first = s.At
+		}
+		table.row(s.At.Local().Format("15:04:05.000"), "+"+millis(s.At.Sub(first)), s.Text)
+	}
+	_ = table.print(b) // into memory
+	for _, c := range f.Candidates {
+		var at []string
+		for _, db := range slices.Sorted(maps.Keys(c.Positions)) {
+			at = append(at, db+" at "+position(c.Positions[db]))
+		}
+		if c.More > 0 {
+			at = append(at, fmt.Sprintf("and %d more", c.More))
+		}
+		fmt.Fprintf(b, "  %s had: %s\n", printable(c.Node), printable(cmp.Or(strings.Join(at, ", "), "nothing")))
+	}
+	if f.OutageMS > 0 {
+		fmt.Fprintf(b, "  nobody could write for %s\n", outage(f))
+	}
+	for _, q := range f.Quarantined {
+		least := "at least "
+		if q.Exact {
+			least = ""
+		}
+		fmt.Fprintf(b, "  %s%d commits of %s are in quarantine on %s: %s\n", least, q.Commits, printable(q.Database),
+			printable(q.Node), printable(q.ID))
+	}
+}
+
+// position writes EPOCH/TXID for people.
+func position(s string) string {
+	epoch, txid, _ := strings.Cut(s, "/")
+	return fmt.Sprintf("commit %s of epoch %s", decimal(txid), epoch)
+}

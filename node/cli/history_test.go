@@ -1,0 +1,109 @@
+package cli
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+)
+
+// lived has a start and a failover with everything in it.
+func lived() api.History {
+	at := func(ms int) time.Time {
+		return time.Date(2026, 5, 6, 7, 8, 9, 0, time.Local).Add(time.Duration(ms) * time.Millisecond)
+	}
+	return api.History{Failovers: []api.Failover{
+		{Epoch: 1, Primary: "n1", Cause: "start", At: at(-1000)},
+		{
+			Epoch: 3, Primary: "n2", Was: "n1", Cause: "guard", At: at(700), OutageMS: 712.4,
+			Timeline: []api.Step{
+				{At: at(0), Step: "contact", Text: "last sign of life of n1"}, {At: at(700), Step: "promoted", Text: "n2 is promoted"},
+				{At: at(712), Step: "opened", Text: "its databases are open for writing\x1b"}, {At: at(15_300), Step: "wrote", Text: "first commit"},
+			},
+			Candidates:         []api.Candidate{{Node: "n2", Positions: map[string]string{"app": "1/0000000000000010", "log": "1/000000000000000a"}, More: 2}, {Node: "n3"}},
+			QuarantinedCommits: 4, Quarantined: []api.Quarantined{{Node: "n1", Database: "app", ID: "x-app", Commits: 4}},
+		},
+	}}
+}
+
+const livedTable = `EPOCH  WHEN                 PRIMARY  BEFORE  CAUSE  OUTAGE  QUARANTINED
+1      2026-05-06 07:08:08  n1       -       start  -       -
+3      2026-05-06 07:08:09  n2       n1      guard  712 ms  4
+
+`
+
+const livedSteps = `epoch 3: n2 after n1: lsnode had died or hung, and its guard closed the databases
+  07:08:09.000  +0 ms    last sign of life of n1
+  07:08:09.700  +700 ms  n2 is promoted
+  07:08:09.712  +712 ms  its databases are open for writing?
+  07:08:24.300  +15.3s   first commit
+  n2 had: app at commit 16 of epoch 1, log at commit 10 of epoch 1, and 2 more
+  n3 had: nothing
+  nobody could write for 712 ms
+  at least 4 commits of app are in quarantine on n1: x-app
+`
+
+func TestHistory(t *testing.T) {
+	n := startNode(t, "t", api.Status{})
+	if o := call(t, nil, nil, "history", "--http", n.address); o.out != "no change of primary is kept\n" || o.code != 0 {
+		t.Errorf("%+v", o)
+	}
+	n.history = lived()
+	for _, tt := range []struct{ args, want string }{
+		{"", livedTable + livedSteps},
+		{"3", livedSteps},
+		{"1", "epoch 1: n1: the first primary\n"},
+	} {
+		o := call(t, nil, nil, append([]string{"history", "--http", n.address}, strings.Fields(tt.args)...)...)
+		if o.out != tt.want || o.code != 0 {
+			t.Errorf("history %s: %d %s\n%s\nwant\n%s", tt.args, o.code, o.err, o.out, tt.want)
+		}
+	}
+	if o := call(t, nil, nil, "history", "2", "--http", n.address); o.code != 1 || !strings.Contains(o.err, "no change of primary to epoch 2 is kept") {
+		t.Errorf("%+v", o)
+	}
+	var h api.History
+	if o := call(t, nil, nil, "history", "--json", "--http", n.address); json.Unmarshal([]byte(o.out), &h) != nil || len(h.Failovers) != 2 {
+		t.Errorf("%+v", o)
+	}
+}
+
+func TestDrill(t *testing.T) {
+	status := api.Status{Cluster: "c", Node: "n2", Primary: "n1", Epoch: 2}
+	n := startNode(t, "t", status)
+	n.history = lived()
+	for _, tt := range []struct {
+		name, answers string
+		args          []string
+		code          int
+		out, err      string // part of the latter
+		done          string
+	}{
+		{"asked and not confirmed", "no\n", []string{"--kill"}, 1, "", "Kill lsnode on n1? ", ""},
+		{"kill", "yes\n", []string{"--kill"}, 0, livedSteps, "", "drill"},
+		{"switchover", "", []string{"--switchover", "--to", "n2", "--yes"}, 0, livedSteps, "", "switchover n2"},
+		{"kill whom", "", []string{"--kill", "--to", "n2"}, 2, "", "--to goes with --switchover", ""},
+		{"what", "", nil, 2, "", "--kill", ""},
+		{"both", "", []string{"--kill", "--switchover"}, 2, "", "--kill", ""},
+	} {
+		n.changes = nil
+		o := callWith(t, tt.answers, nil, nil, append([]string{"drill", "--data-dir", n.dataDir}, tt.args...)...)
+		if o.code != tt.code || o.out != tt.out || !strings.Contains(o.err, tt.err) || strings.Join(n.done(), ",") != tt.done {
+			t.Errorf("%s: %d\n%s\n%s\ndone %v; want %d, %q", tt.name, o.code, o.out, o.err, n.done(), tt.code, tt.err)
+		}
+	}
+	// The primary can't tell of its own death.
+	n.status.Node = "n1"
+	o := call(t, nil, nil, "drill", "--kill", "--yes", "--data-dir", n.dataDir)
+	if o.code != 1 || !strings.Contains(o.err, "run this on a follower") {
+		t.Errorf("%+v", o)
+	}
+	// Nothing comes of it.
+	n.status.Node, n.status.Epoch = "n2", 3
+	o = call(t, nil, nil, "drill", "--kill", "--yes", "--timeout", "300ms", "--data-dir", n.dataDir)
+	if o.code != 1 || !strings.Contains(o.err, "wait for another primary to be open for writing") {
+		t.Errorf("%+v", o)
+	}
+}

@@ -1,0 +1,64 @@
+package cli
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/archive/store/sealed"
+)
+
+type archiveKeygenCmd struct {
+	jsonFlag
+	Output string `short:"o" help:"Write the private key to this file, which only its owner can read; one that is there already stays." placeholder:"FILE" required:""`
+}
+
+// Run implements "lsnode archive keygen".
+func (c *archiveKeygenCmd) Run(a *app) error {
+	recipients, made, err := sealed.EnsureKey(c.Output)
+	if err != nil {
+		return err
+	}
+	return c.show(a, map[string]any{"path": c.Output, "made": made, "recipients": recipients}, func() error {
+		if !made {
+			a.tell("%s holds a key already, which stays.\n", c.Output)
+		}
+		_, err := fmt.Fprintln(a.out, strings.Join(recipients, "\n"))
+		return err
+	})
+}
+
+// identityFlag is for commands that read an archive.
+type identityFlag struct {
+	Identity []string `help:"Read an encrypted archive with the private keys in this file, of age or SSH; repeat for more." placeholder:"FILE" sep:"none"`
+}
+
+// tellPlain tells people that what they have restored with their key was encrypted in part only, if so:
+// nobody needs a key to put something there.
+func (a *app) tellPlain(st store.Store, plan *restore.Plan) error {
+	s, ok := withoutVote(st).(*sealed.Store)
+	if !ok {
+		return nil
+	}
+	for _, step := range plan.Steps {
+		encrypted, err := s.Encrypted(a.ctx, step.Folder.Folder.Manifest())
+		if err != nil {
+			return err
+		}
+		if !encrypted {
+			a.tell("%s is not encrypted, and was read: is it from before the archive was? Whoever may write to the archive can put such objects there.\n",
+				step.Key())
+			return nil
+		}
+	}
+	return nil
+}
+
+// keys returns the keys that were given; nil: none.
+func (f identityFlag) keys() (*sealed.Keys, error) {
+	if len(f.Identity) == 0 {
+		return nil, nil
+	}
+	return sealed.LoadKeys(nil, f.Identity)
+}

@@ -1,0 +1,218 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+)
+
+// grace is how much longer than its own timeout a request may take to be
+// answered.
+const grace = 5 * time.Second
+
+// localFlags say which node a command talks to: the one of a data dir on this
+// host, or the one at an address.
+type localFlags struct {
+	DataDir        string `help:"Data dir of a node on this host: its address and the token are found there." placeholder:"DIR"`
+	HTTP           string `name:"http" help:"Address of a node's endpoints, https://HOST:PORT if they are served over TLS. Default: found in --data-dir, else 127.0.0.1:7480." placeholder:"HOST:PORT"`
+	Token          string `help:"The cluster's token. Default: found in --data-dir." placeholder:"TOKEN"`
+	TokenFile      string `help:"Read the cluster's token from this file." placeholder:"FILE"`
+	HTTPTokenFile  string `name:"http-token-file" help:"Take the first token of this file instead, an admin or read token of the node." placeholder:"FILE"`
+	HTTPCA         string `name:"http-ca" help:"Authorities that may have signed the certificate of a node at https://, PEM. Default: this host's." placeholder:"FILE"`
+	HTTPClientCert string `name:"http-client-cert" help:"Certificate to show to a node that wants one, PEM. None is needed with --data-dir." placeholder:"FILE"`
+	HTTPClientKey  string `name:"http-client-key" help:"The key of --http-client-cert, PEM." placeholder:"FILE"`
+}
+
+// reader returns a client that can ask but not change anything, unless a token was
+// given.
+func (f *localFlags) reader() (*api.Client, error) {
+	c, err := f.client()
+	if err != nil {
+		return nil, err
+	}
+	switch {
+	case f.HTTPTokenFile != "":
+		c.Token, err = firstToken(f.HTTPTokenFile)
+	case f.DataDir == "":
+		err = f.setToken(c)
+	}
+	return c, err
+}
+
+// setToken passes the token of --token or --token-file to a client.
+func (f *localFlags) setToken(c *api.Client) (err error) {
+	c.Token, err = tokenOf(f.Token, f.TokenFile)
+	if st, statErr := os.Stat(f.TokenFile); statErr == nil && st.Mode().IsRegular() { // a pipe can be read only once
+		c.TokenFile = f.TokenFile
+	}
+	return err
+}
+
+// changer returns a client that has a token.
+func (f *localFlags) changer() (*api.Client, error) {
+	c, err := f.reader()
+	if err != nil || c.Token != "" {
+		return c, err
+	}
+	if err = f.setToken(c); err != nil || c.Token != "" {
+		return c, err
+	}
+	if f.DataDir == "" {
+		return nil,
+			usagef("this needs the cluster's token: give --data-dir of a node on this host, or --token-file, or --http-token-file with an admin token")
+	}
+	c.TokenFile = filepath.Join(f.DataDir, api.TokenFile)
+	c.Token, err = api.ReadToken(c.TokenFile)
+	if errors.Is(err, fs.ErrNotExist) {
+		err = fmt.Errorf("%w: %s is the data dir of no node", err, f.DataDir)
+	}
+	return c, err
+}
+
+func firstToken(path string) (string, error) {
+	tokens, err := api.ReadTokens(path)
+	if err != nil {
+		return "", err
+	}
+	return tokens[0], nil
+}
+
+// client returns one that has no token.
+func (f *localFlags) client() (*api.Client, error) {
+	if f.DataDir != "" {
+		c, err := api.LocalClient(f.DataDir)
+		if err == nil || !errors.Is(err, api.ErrNoAddress) {
+			return c, err
+		}
+		if f.HTTP == "" {
+			return nil, fmt.Errorf("find the node of data dir %s: %w: is it running? name it by --http HOST:PORT otherwise",
+				f.DataDir, err)
+		}
+	}
+	return f.at(cmp.Or(f.HTTP, "127.0.0.1:7480"))
+}
+
+// at returns a client of the node at an address.
+func (f *localFlags) at(address string) (*api.Client, error) {
+	address, secure, err := api.ParseURL(address)
+	if err != nil {
+		return nil, usageError{err}
+	}
+	if (f.HTTPClientCert == "") != (f.HTTPClientKey == "") {
+		return nil, usagef("--http-client-cert and --http-client-key belong together: give both")
+	}
+	c := &api.Client{Address: address}
+	if secure {
+		c.TLS, err = api.RemoteTLS(f.HTTPCA, f.HTTPClientCert, f.HTTPClientKey)
+	}
+	return c, err
+}
+
+// reach returns a client that reads from another node of a cluster, by what the one that was
+// asked says of its address, and that node's status. The cluster's token is not told there: another host's
+// loopback may be this one's, and somebody else's.
+func (f *localFlags) reach(ctx context.Context, cluster string, n api.Node) (*api.Client, api.Status, error) {
+	c, err := f.at(n.HTTP)
+	if err == nil && f.HTTPTokenFile != "" {
+		c.Token, err = firstToken(f.HTTPTokenFile)
+	}
+	if err != nil {
+		return nil, api.Status{}, err
+	}
+	st, err := c.Status(ctx)
+	if err == nil && (st.Node != n.Name || st.Cluster != cluster) {
+		err = fmt.Errorf("ask %s at %s: %s is there", n.Name, n.HTTP, st.Node)
+	}
+	return c, st, err
+}
+
+// ask calls do with the time that a request may take, and says what to do about
+// an error where it can be known.
+func (a *app) ask(f *localFlags, timeout time.Duration, do func(ctx context.Context) error) error {
+	ctx, cancel := context.WithTimeout(a.ctx, timeout+grace)
+	defer cancel()
+	err := do(ctx)
+	switch answer, answered := errors.AsType[*api.Error](err); {
+	case errors.Is(err, syscall.ECONNREFUSED) && f.DataDir != "":
+		return fmt.Errorf("%w: the node of %s is not running", err, f.DataDir)
+	case errors.Is(err, syscall.ECONNREFUSED):
+		return fmt.Errorf("%w: no node listens there: give its --data-dir, or its address with --http", err)
+	case answered && answer.Code == http.StatusUnauthorized:
+		return fmt.Errorf("%w: %s", err, f.refused())
+	}
+	return withTLSAdvice(err)
+}
+
+// answerTo is [app.ask] for a request that has an answer.
+func answerTo[T any](a *app, f *localFlags, timeout time.Duration,
+	do func(context.Context) (T, error)) (answer T, err error) {
+	err = a.ask(f, timeout, func(ctx context.Context) (err error) {
+		answer, err = do(ctx)
+		return err
+	})
+	return answer, err
+}
+
+// changed lets a client that has the token do something.
+func (a *app) changed(f *localFlags, timeout time.Duration, do func(context.Context, *api.Client) error) error {
+	client, err := f.changer()
+	if err != nil {
+		return err
+	}
+	return a.ask(f, timeout, func(ctx context.Context) error { return do(ctx, client) })
+}
+
+// refused says why a node may have refused the token, or that there was none.
+func (f *localFlags) refused() string {
+	switch {
+	case f.HTTPTokenFile != "":
+		return "the first token of " + f.HTTPTokenFile + " is none of this node's"
+	case f.Token != "" || f.TokenFile != "":
+		return "the token is another cluster's"
+	case f.DataDir == "":
+		return "give --data-dir of a node on this host, or --http-token-file with a token of the node"
+	}
+	if _, err := api.ReadToken(filepath.Join(f.DataDir, api.TokenFile)); err != nil {
+		return fmt.Sprintf("%v: give --http-token-file with a token of the node", err)
+	}
+	return "the token is another cluster's"
+}
+
+// withTLSAdvice adds to an error of TLS what to do about it.
+func withTLSAdvice(err error) error {
+	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
+		return fmt.Errorf("%w: give the authority that has signed it with --http-ca", err)
+	}
+	if _, ok := errors.AsType[tls.RecordHeaderError](err); ok {
+		return fmt.Errorf("%w: it speaks no TLS: name it without https://", err)
+	}
+	// An alert of TLS has a type that is not exported.
+	if remote, ok := errors.AsType[*net.OpError](err); ok && remote.Op == "remote error" {
+		return fmt.Errorf("%w: if the node wants a certificate of its clients, give --http-client-cert and --http-client-key",
+			err)
+	}
+	return err
+}
+
+// tokenOf returns the token given as such or in a file, or none.
+func tokenOf(token, file string) (string, error) {
+	if token != "" && file != "" {
+		return "", usagef("--token and --token-file are both given: give one of them")
+	}
+	if file == "" {
+		return token, nil
+	}
+	return api.ReadToken(file)
+}

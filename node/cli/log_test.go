@@ -1,0 +1,46 @@
+package cli
+
+import (
+	"bytes"
+	"errors"
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// What fails all the time is told less and less often, and how often it was not.
+func TestCalmLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var out bytes.Buffer
+		a := &app{err: &out}
+		log := a.logger().With("part", "archive")
+		for range 600 { // twenty minutes
+			log.Warn("store refuses", "error", errors.New("denied"), "retry_in", 2*time.Second)
+			time.Sleep(2 * time.Second)
+		}
+		log.Warn("store refuses", "error", errors.New("another"))
+		lines := strings.Split(strings.TrimSpace(out.String()), "\n")
+		// Three at first, then after 1, 2, 4 and 8 minutes, and the other one.
+		if len(lines) != 8 || !strings.Contains(lines[3], `"repeated":29`) || !strings.Contains(lines[7], "another") {
+			t.Errorf("%d lines:\n%s", len(lines), out.String())
+		}
+		if !strings.Contains(lines[0], `"retry_in":"2s"`) {
+			t.Errorf("a duration has no unit: %s", lines[0])
+		}
+	})
+}
+
+func TestCalmLogKeepsWhatDiffers(t *testing.T) {
+	var out bytes.Buffer
+	a := &app{err: &out}
+	a.logLevel.Set(slog.LevelDebug)
+	for i := range 10 {
+		a.logger().Info("role", "epoch", i)
+		a.logger().Debug("the same")
+	}
+	if got := strings.Count(out.String(), "\n"); got != 20 {
+		t.Errorf("%d lines of 20:\n%s", got, out.String())
+	}
+}

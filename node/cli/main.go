@@ -1,0 +1,44 @@
+package cli
+
+import (
+	"context"
+	"io"
+	"os"
+	"os/signal"
+	"syscall"
+)
+
+// Program holds what only the main package can provide.
+type Program struct {
+	// Release is the version set by the linker. If it is empty, the version comes from the build information.
+	Release string
+	// Demo implements "lsnode demo". It is passed in so that node does not import testcluster.
+	Demo Demo
+}
+
+// Demo implements the two demo commands. Client-only builds leave both functions nil.
+type Demo struct {
+	// Run runs the demo to its end, or until ctx is canceled.
+	Run func(ctx context.Context, o DemoOptions) error
+	// App runs one of the writer and reader processes that Run starts as "lsnode demo-app".
+	App func(args []string) error
+}
+
+// DemoOptions are the settings of one run of the demo.
+type DemoOptions struct {
+	Binary   string    // path of the lsnode binary that runs the nodes
+	Out      io.Writer // receives the demo's output
+	Terminal bool      // Out is a terminal
+	Two      bool      // run two nodes and an archive voter instead of three nodes
+	Keep     bool      // keep the nodes' files afterwards
+	Dir      string    // new directory for the nodes' files; empty for a temporary one
+}
+
+// Main runs the command that os.Args specifies and returns its exit status.
+func Main(p Program) int {
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
+	context.AfterFunc(ctx, stop) // restores the default action, so that a second signal ends the process
+	a := &app{ctx: ctx, in: os.Stdin, out: os.Stdout, err: os.Stderr, settings: &settings{environ: os.Environ()},
+		runNode: runNode, program: p}
+	return a.main(os.Args[1:])
+}

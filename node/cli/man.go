@@ -1,0 +1,100 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/alecthomas/kong"
+)
+
+type manCmd struct {
+	Dir string `arg:"" placeholder:"DIR" help:"The folder that they go into."`
+}
+
+// Run implements "lsnode man": a page for each command and one for all, of what their
+// --help says, for packages.
+func (c *manCmd) Run(a *app, k *kong.Kong) error {
+	pages := map[string]string{"lsnode": overviewPage(k.Model)}
+	for _, n := range k.Model.Leaves(true) {
+		pages["lsnode-"+strings.ReplaceAll(n.Path(), " ", "-")] = commandPage(n)
+	}
+	if err := os.MkdirAll(c.Dir, 0o755); err != nil {
+		return fmt.Errorf("write man pages: %w", err)
+	}
+	for name, text := range pages {
+		text = fmt.Sprintf(".TH %s 1 \"\" \"lsnode %s\" \"lsnode\"\n%s", strings.ToUpper(name), troff(a.version()), text)
+		if err := os.WriteFile(filepath.Join(c.Dir, name+".1"), []byte(text), 0o644); err != nil {
+			return fmt.Errorf("write man pages: %w", err)
+		}
+	}
+	return nil
+}
+
+// overviewPage is the page of the program itself.
+func overviewPage(model *kong.Application) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, ".SH NAME\nlsnode \\- %s\n", troff(brief(model.Help)))
+	b.WriteString(".SH SYNOPSIS\n.B lsnode\n.I COMMAND\n[\\fIFLAGS\\fR]\n.SH COMMANDS\n")
+	for _, n := range model.Leaves(true) {
+		fmt.Fprintf(&b, ".TP\n.BR lsnode\\-%s (1)\n%s\n", troff(strings.ReplaceAll(n.Path(), " ", "-")), troff(n.Help))
+	}
+	b.WriteString(".SH FILES\n.TP\n.I /etc/lsnode/lsnode.yml\nSettings: the flags' names as keys.\n" +
+		".SH SEE ALSO\nhttps://github.com/lsnode/lsnode\n")
+	return b.String()
+}
+
+// commandPage is the page of one command.
+func commandPage(n *kong.Node) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, ".SH NAME\nlsnode\\-%s \\- %s\n", troff(strings.ReplaceAll(n.Path(), " ", "-")), troff(brief(n.Help)))
+	fmt.Fprintf(&b, ".SH SYNOPSIS\n.B lsnode\n%s\n", troff(n.Summary()))
+	fmt.Fprintf(&b, ".SH DESCRIPTION\n%s\n", troff(n.Help))
+	for _, arg := range n.Positional {
+		fmt.Fprintf(&b, ".TP\n.I %s\n%s\n", troff(arg.Summary()), troff(describe(arg)))
+	}
+	b.WriteString(".SH OPTIONS\n")
+	for _, flags := range n.AllFlags(true) {
+		group := ""
+		for _, f := range flags {
+			if f.Group != nil && f.Group.Title != group {
+				group = f.Group.Title
+				fmt.Fprintf(&b, ".SS %s\n", troff(group))
+			}
+			fmt.Fprintf(&b, ".TP\n.B %s\n%s\n", troff(flagForm(f)), troff(describe(f.Value)))
+		}
+	}
+	if n.Detail != "" {
+		text := strings.TrimPrefix(n.Detail, "Examples:\n\n")
+		fmt.Fprintf(&b, ".SH EXAMPLES\n.nf\n%s\n.fi\n", troff(text))
+	}
+	b.WriteString(".SH SEE ALSO\n.BR lsnode (1)\n")
+	return b.String()
+}
+
+// flagForm is how a flag is given.
+func flagForm(f *kong.Flag) string {
+	form := "--" + f.Name
+	if f.Short != 0 {
+		form = "-" + string(f.Short) + ", " + form
+	}
+	if f.IsBool() {
+		return form
+	}
+	return form + "=" + cmp.Or(f.FormatPlaceHolder(), strings.ToUpper(f.Name))
+}
+
+// troff makes a text one that is printed as it is: no line of it is taken for a request,
+// and its dashes can be copied.
+func troff(text string) string {
+	text = strings.NewReplacer(`\`, `\e`, "-", `\-`).Replace(text)
+	lines := strings.Split(text, "\n")
+	for i, line := range lines {
+		if strings.HasPrefix(line, ".") || strings.HasPrefix(line, "'") {
+			lines[i] = `\&` + line
+		}
+	}
+	return strings.Join(lines, "\n")
+}

@@ -1,0 +1,57 @@
+package cli
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/alecthomas/kong"
+)
+
+// Each command has a page that names all its flags, and none has a line that troff takes
+// for a request by mistake.
+func TestManPages(t *testing.T) {
+	dir := t.TempDir()
+	if got := call(t, nil, nil, "man", dir); got.code != 0 {
+		t.Fatalf("status %d: %s", got.code, got.err)
+	}
+	var c cli
+	parser, err := (&app{settings: &settings{}}).parser(&c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	leaves := parser.Model.Leaves(true)
+	if len(leaves) < 20 {
+		t.Fatalf("only %d commands", len(leaves))
+	}
+	for _, n := range leaves {
+		name := "lsnode-" + strings.ReplaceAll(n.Path(), " ", "-")
+		text, err := os.ReadFile(filepath.Join(dir, name+".1"))
+		if err != nil {
+			t.Error(err)
+			continue
+		}
+		page := strings.ReplaceAll(string(text), `\-`, "-")
+		for _, flags := range n.AllFlags(true) {
+			for _, f := range flags {
+				if !strings.Contains(page, "--"+f.Name) {
+					t.Errorf("%s doesn't name --%s", name, f.Name)
+				}
+			}
+		}
+	}
+	if page := commandPage(&kong.Node{Name: "x", Help: "One.\n.two"}); !strings.Contains(page, "\n\\&.two") {
+		t.Errorf("a line of the help is a request: %q", page)
+	}
+}
+
+// What most programs understand is understood too, with any command.
+func TestVersionFlag(t *testing.T) {
+	want := call(t, nil, nil, "version").out
+	for _, args := range [][]string{{"--version"}, {"status", "--version"}} {
+		if got := call(t, nil, nil, args...); got.out != want || got.code != 0 {
+			t.Errorf("%q: status %d, %q; want %q", args, got.code, got.out, want)
+		}
+	}
+}

@@ -1,0 +1,238 @@
+//go:build linux && cgo
+
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/lsnode/lsnode/node"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/child"
+	"github.com/lsnode/lsnode/node/internal/app/once"
+)
+
+type onceCmd struct {
+	localFlags
+	DB      []string      `name:"db" help:"Name of a database that the command changes; repeat for more. Default: all." placeholder:"NAME" sep:"none"`
+	ID      string        `name:"id" help:"What tells this release from others, such as its version: a command runs once for each. Default: a checksum of the command, the files that it names, and the migrations below the working directory." placeholder:"RELEASE"`
+	Files   []string      `help:"Files and directories that belong into that checksum too." placeholder:"PATH" sep:"none"`
+	Retry   bool          `help:"Run it again where it has failed or was cut off before: for commands that go on where they were, as most tools for migrations do."`
+	Timeout time.Duration `help:"How long to wait for the node, for a primary, and for the host that runs it. The command itself has no limit." default:"15m"`
+	Command []string      `arg:"" help:"The command and its arguments, after --."`
+}
+
+const (
+	// onceRetry is how long it takes until a node is asked again that was not there.
+	onceRetry = 200 * time.Millisecond
+	// onceEndWait is how long it may take until a majority has what the command did.
+	onceEndWait = 5 * time.Minute
+	maxShown    = 200 // bytes of a command, as others are told of it
+)
+
+// errNoNode says that no node answers, which may pass.
+var errNoNode = errors.New("no node answers")
+
+// Run implements "lsnode once".
+func (c *onceCmd) Run(a *app) error {
+	ask, err := c.ask(a)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(a.ctx)
+	defer cancel()
+	o := &onceRun{cmd: c, app: a, ask: ask, late: time.AfterFunc(c.Timeout, cancel)}
+	defer o.late.Stop()
+	for {
+		err := o.attempt(ctx)
+		if err == nil || o.ran || !errors.Is(err, errNoNode) && ctx.Err() == nil {
+			return err
+		}
+		if ctx.Err() == nil {
+			o.waits(err.Error())
+		}
+		select {
+		case <-time.After(onceRetry):
+		case <-ctx.Done():
+			if a.ctx.Err() != nil {
+				return fmt.Errorf("run %q once: interrupted while waiting: %s", ask.Command, o.waiting)
+			}
+			return fmt.Errorf("run %q once: not within %s: %s", ask.Command, c.Timeout, o.waiting)
+		}
+	}
+}
+
+// ask is what the node is told.
+func (c *onceCmd) ask(a *app) (api.Once, error) {
+	ask := api.Once{ID: c.ID, Digest: once.Digest(c.Command), Retry: c.Retry}
+	ask.Command = strings.ToValidUTF8(strings.Join(c.Command, " "), "?")
+	if len(ask.Command) > maxShown {
+		ask.Command = strings.ToValidUTF8(ask.Command[:maxShown], "") + "…"
+	}
+	for _, s := range c.DB { // the configuration has NAME=PATH
+		db, err := node.ParseDatabase(s)
+		if err != nil {
+			return ask, usageError{err}
+		}
+		ask.Databases = append(ask.Databases, db.Name)
+	}
+	if ask.ID != "" {
+		return ask, nil
+	}
+	dir, err := os.Getwd()
+	if err != nil {
+		return ask, fmt.Errorf("find the release: %w: name it with --id", err)
+	}
+	release, err := once.ReleaseOf(dir, c.Command, c.Files)
+	if err != nil {
+		return ask, err
+	}
+	a.tell("lsnode: release %s, by the command and %d files: --id names another\n", release.ID, release.Files)
+	ask.ID = release.ID
+	return ask, nil
+}
+
+// onceRun is one call.
+type onceRun struct {
+	cmd     *onceCmd
+	app     *app
+	ask     api.Once
+	late    *time.Timer // ends the waiting
+	waiting string      // for what
+	ran     bool        // the command has run here
+}
+
+// waits tells what is waited for, when that changes.
+func (o *onceRun) waits(why string) {
+	if why != o.waiting {
+		o.app.tell("lsnode: waiting: %s\n", printable(why))
+		o.waiting = why
+	}
+}
+
+// attempt asks the node and does what it says, until that is over. It wraps errNoNode if the
+// node is not there, or goes away while nothing runs here.
+func (o *onceRun) attempt(ctx context.Context) error {
+	client, err := o.cmd.changer()
+	if errors.Is(err, api.ErrNoAddress) || errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%w: %w", errNoNode, err)
+	}
+	if err != nil {
+		return err
+	}
+	asking, hangUp := context.WithCancel(context.WithoutCancel(ctx)) // a signal is the command's once that runs
+	defer hangUp()
+	stop := context.AfterFunc(ctx, hangUp)
+	var running *command
+	err = client.Once(asking, o.ask, func(step api.OnceStep) error {
+		switch step.Step {
+		case api.OnceWaiting:
+			o.waits(step.Text)
+		case api.OnceRun:
+			if !stop() || !o.late.Stop() {
+				return context.Canceled
+			}
+			o.begins(step)
+			o.ran = true
+			var err error
+			if running, err = o.start(client, step.Attempt, hangUp); err != nil {
+				return err
+			}
+		case api.OnceStop:
+			o.app.tell("lsnode: the command is ended: %s\n", step.Text)
+		case api.OnceDone:
+			o.app.tell("lsnode: %s\n", printable(step.Text))
+		case api.OnceFailed:
+			if back := o.back(step); back != "" {
+				return errors.New(step.Text + back + "; after that, or as it is, --retry runs it again")
+			}
+			return errors.New(step.Text)
+		}
+		return nil
+	})
+	if running != nil {
+		return running.outcome()
+	}
+	if answer, ok := errors.AsType[*api.Error](err); ok && answer.Code == 404 {
+		return fmt.Errorf("run %q once: the node at %s runs an earlier version of lsnode, which can't: upgrade it first",
+			o.ask.Command, client.Address)
+	}
+	if errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
+		errors.Is(err, syscall.ECONNRESET) {
+		return fmt.Errorf("%w: %w", errNoNode, err)
+	}
+	if err != nil {
+		return o.app.ask(&o.cmd.localFlags, 0, func(context.Context) error {
+			return fmt.Errorf("run %q once: %w", o.ask.Command, err)
+		})
+	}
+	return nil
+}
+
+// begins says that the command runs here now, and how to go back.
+func (o *onceRun) begins(step api.OnceStep) {
+	o.app.tell("lsnode: this host is the primary's and runs %s\n", printable(o.ask.Command))
+	if step.Text != "" {
+		o.app.tell("lsnode: %s\n", printable(step.Text))
+	}
+	if back := o.back(step); back != "" {
+		o.app.tell("lsnode: %s\n", strings.TrimPrefix(back, "; "))
+	}
+}
+
+// back says how databases are put back to what they held before.
+func (o *onceRun) back(step api.OnceStep) string {
+	node := ""
+	if o.cmd.DataDir != "" {
+		node = " --data-dir " + o.cmd.DataDir
+	}
+	if !step.Since.IsZero() {
+		return "; to go back, on the primary, for each database that it has changed: lsnode rollback NAME --timestamp " + step.Since.Format(time.RFC3339Nano) + node
+	}
+	var all []string
+	for _, db := range slices.Sorted(maps.Keys(step.Points)) {
+		if txid, err := parseTXID(step.Points[db]); err == nil {
+			all = append(all, fmt.Sprintf("lsnode rollback %s --txid %d%s", db, uint64(txid), node))
+		}
+	}
+	if len(all) == 0 {
+		return ""
+	}
+	return "; to go back, on the primary: " + strings.Join(all, "; ")
+}
+
+// start runs the command beside the connection to the node, which hangUp ends.
+func (o *onceRun) start(client *api.Client, attempt uint64, hangUp func()) (*command, error) {
+	r, err := startCommand(o.cmd.Command, o.app)
+	if err != nil {
+		// It is told as a failure: another host's program may be there, but all run one release.
+		_, ended := client.EndOnce(context.WithoutCancel(o.app.ctx), api.OnceEnd{ID: o.ask.ID, Attempt: attempt, Status: 127},
+			onceEndWait)
+		return nil, errors.Join(err, ended)
+	}
+	r.after = func(status int) error {
+		defer hangUp()
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(o.app.ctx), onceEndWait+grace)
+		defer cancel()
+		_, err := client.EndOnce(ctx, api.OnceEnd{ID: o.ask.ID, Attempt: attempt, Status: status, Databases: o.ask.Databases},
+			onceEndWait)
+		if status != 0 {
+			return errors.Join(fmt.Errorf("run %q once: %w", o.ask.Command, &child.Ended{Status: status}), err)
+		}
+		if err != nil {
+			return fmt.Errorf("run %q once: it has ended well, but counts as cut off: %w", o.ask.Command, err)
+		}
+		return nil
+	}
+	go r.wait()
+	return r, nil
+}

@@ -1,0 +1,44 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+)
+
+type pauseCmd struct {
+	localFlags
+	jsonFlag
+	Timeout time.Duration `help:"How long it may take." default:"30s"`
+}
+
+// Run implements "lsnode pause".
+func (c *pauseCmd) Run(a *app) error {
+	err := a.changed(&c.localFlags, c.Timeout, func(ctx context.Context, client *api.Client) error {
+		return client.Pause(ctx, c.Timeout)
+	})
+	if err != nil {
+		return fmt.Errorf("pause failover: %w", err)
+	}
+	return c.showTold(a, map[string]bool{"paused": true},
+		"Failover is paused: if the primary dies, no other node takes over until lsnode resume.\n")
+}
+
+type resumeCmd struct {
+	localFlags
+	jsonFlag
+	Timeout time.Duration `help:"How long it may take." default:"30s"`
+}
+
+// Run implements "lsnode resume".
+func (c *resumeCmd) Run(a *app) error {
+	err := a.changed(&c.localFlags, c.Timeout, func(ctx context.Context, client *api.Client) error {
+		return client.Resume(ctx, c.Timeout)
+	})
+	if err != nil {
+		return fmt.Errorf("resume failover: %w", err)
+	}
+	return c.show(a, map[string]bool{"paused": false}, func() error { return nil })
+}

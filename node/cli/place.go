@@ -1,0 +1,108 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/archive/store/open"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+// place is what a URL leads to: an archive with its databases, one of these, or a
+// replica that Litestream wrote.
+type place struct {
+	url       string
+	store     store.Store // of the archive or of the replica
+	name      string      // of the database, if the URL names one
+	replica   bool
+	databases []string // of the archive, if the URL names none
+
+	point *restore.Point // that was looked for in several places; nil: there is this one
+}
+
+// plan returns the point of the one database that is meant.
+func (p *place) plan(ctx context.Context, target restore.Target) (*restore.Point, error) {
+	if p.point != nil {
+		return p.point, nil
+	}
+	source, err := p.source()
+	if err != nil {
+		return nil, err
+	}
+	plan, err := source.Plan(ctx, target)
+	return &restore.Point{Store: p.store, Plan: plan}, err
+}
+
+// findPlace looks what is at a URL.
+func findPlace(ctx context.Context, raw string, options open.Options) (*place, error) {
+	at, err := open.Parse(raw)
+	if err != nil {
+		return nil, usagef("read URL %s: %w", raw, err)
+	}
+	p := &place{url: at.String()}
+	if above, name := at.Split(); walstream.ValidName(name) {
+		if p.store, err = above.Open(ctx, options); err != nil {
+			return nil, fmt.Errorf("open archive: %w", err)
+		}
+		epochs, err := restore.NewSource(p.store, name).Epochs(ctx)
+		if err != nil {
+			return nil, err
+		}
+		held := false
+		if len(epochs) == 0 { // one that is new may be held by the archive voter alone
+			if held, err = (voted{}).Holds(ctx, p.store, name); err != nil {
+				return nil, err
+			}
+		}
+		if len(epochs) > 0 || held {
+			p.name = name
+			return p, nil
+		}
+	}
+	if p.store, err = at.Open(ctx, options); err != nil {
+		return nil, fmt.Errorf("open archive: %w", err)
+	}
+	if p.replica, err = restore.IsReplica(ctx, p.store); err != nil || p.replica {
+		return p, err
+	}
+	if p.databases, err = restore.Databases(ctx, p.store); err != nil {
+		return nil, err
+	}
+	if len(p.databases) == 0 {
+		return nil, fmt.Errorf("look at %s: %w: neither an archive, nor a database of one, nor a Litestream replica is there",
+			p.url, restore.ErrNoDatabase)
+	}
+	return p, nil
+}
+
+// source returns the one database that is meant.
+func (p *place) source() (*restore.Source, error) {
+	switch {
+	case p.replica:
+		return restore.NewReplica(p.store), nil
+	case p.name == "":
+		return nil, usagef("%s holds several databases or may do so: name one as the last part of the URL's path: %s", p.url,
+			strings.Join(p.databases, ", "))
+	}
+	return restore.NewSource(p.store, p.name), nil
+}
+
+// sourcesOf returns all databases of some places, with their names.
+func sourcesOf(places []*place) (names []string, sources []*restore.Source) {
+	for _, p := range places {
+		switch {
+		case p.replica:
+			names, sources = append(names, p.url), append(sources, restore.NewReplica(p.store))
+		case p.name != "":
+			names, sources = append(names, p.name), append(sources, restore.NewSource(p.store, p.name))
+		default:
+			for _, name := range p.databases {
+				names, sources = append(names, name), append(sources, restore.NewSource(p.store, name))
+			}
+		}
+	}
+	return names, sources
+}

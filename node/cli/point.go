@@ -1,0 +1,78 @@
+package cli
+
+import (
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/lsnode/lsnode/walstream"
+)
+
+// pointFlags name a point in the past of a database.
+type pointFlags struct {
+	TXID      string `name:"txid" help:"The commit of this number is the last one: 16 hex digits, or a decimal number." placeholder:"X"`
+	Timestamp string `help:"The newest commit not after this time is the last one: RFC 3339, \"2006-01-02 15:04:05\" in local time, or a time ago, such as 1h30m." placeholder:"T"`
+	OrBefore  bool   `help:"Where the archive has not got just that moment, take the nearest one before it."`
+}
+
+// point returns what was named; both are zero if nothing was.
+func (f *pointFlags) point(now time.Time) (txid walstream.TXID, at time.Time, err error) {
+	switch {
+	case f.TXID != "" && f.Timestamp != "":
+		return 0, at, usagef("--txid and --timestamp are both given: give one of them")
+	case f.TXID != "":
+		txid, err = parseTXID(f.TXID)
+	case f.Timestamp != "":
+		at, err = parseTime(f.Timestamp, now)
+	}
+	if err != nil {
+		err = usageError{err}
+	}
+	return txid, at, err
+}
+
+// parseTXID reads a commit's number as status prints it, for programs or for
+// people.
+func parseTXID(s string) (walstream.TXID, error) {
+	txid, err := walstream.ParseTXID(s)
+	if err != nil {
+		var n uint64
+		n, err = strconv.ParseUint(s, 10, 64)
+		txid = walstream.TXID(n)
+	}
+	if err != nil || txid == 0 {
+		return 0, fmt.Errorf("commit %q: want 16 hex digits or a decimal number, from 1 on", s)
+	}
+	return txid, nil
+}
+
+// parseTime reads a point in time, or how long before now it was.
+func parseTime(s string, now time.Time) (time.Time, error) {
+	if at, err := time.Parse(time.RFC3339Nano, s); err == nil {
+		return at, nil
+	}
+	for _, layout := range []string{"2006-01-02 15:04:05.999999999", "2006-01-02 15:04", time.DateOnly} {
+		if at, err := time.ParseInLocation(layout, s, time.Local); err == nil {
+			return at, knownZone()
+		}
+	}
+	if ago, err := time.ParseDuration(strings.TrimPrefix(s, "-")); err == nil && ago >= 0 {
+		return now.Add(-ago), nil
+	}
+	return time.Time{},
+		fmt.Errorf("time %q: want RFC 3339 (2006-01-02T15:04:05Z), \"2006-01-02 15:04:05\" in local time, or a time ago such as 1h30m",
+			s)
+}
+
+// knownZone refuses to read a local time where the time zone is not known: Go takes UTC
+// then and does not say so.
+func knownZone() error {
+	zone := strings.TrimPrefix(os.Getenv("TZ"), ":")
+	if zone == "" || zone == "UTC" || time.Local.String() != "UTC" {
+		return nil
+	}
+	return fmt.Errorf("time zone TZ=%s is not known: set TZ to a name such as Europe/Berlin, or give the time with its offset (2006-01-02T15:04:05+01:00)",
+		zone)
+}

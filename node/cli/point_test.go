@@ -1,0 +1,83 @@
+package cli
+
+import (
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestParseTXID(t *testing.T) {
+	for in, want := range map[string]uint64{"0000000000000123": 0x123, "123": 123, "1": 1, "ffffffffffffffff": 1<<64 - 1} {
+		if got, err := parseTXID(in); err != nil || uint64(got) != want {
+			t.Errorf("%q: %d, %v; want %d", in, uint64(got), err, want)
+		}
+	}
+	for _, in := range []string{"", "0", "0000000000000000", "-1", "12x", "0x12", "18446744073709551616", "1e3"} {
+		if got, err := parseTXID(in); err == nil {
+			t.Errorf("%q: %s", in, got)
+		}
+	}
+}
+
+func TestParseTime(t *testing.T) {
+	now := time.Date(2026, 5, 6, 7, 8, 9, 0, time.UTC)
+	for in, want := range map[string]time.Time{
+		"2026-05-06T07:00:00Z":        now.Add(-8*time.Minute - 9*time.Second),
+		"2026-05-06T09:00:00.5+02:00": now.Add(-8*time.Minute - 8500*time.Millisecond),
+		"2026-05-06 07:00:00":         time.Date(2026, 5, 6, 7, 0, 0, 0, time.Local),
+		"2026-05-06 07:00:00.25":      time.Date(2026, 5, 6, 7, 0, 0, 250e6, time.Local),
+		"2026-05-06 07:01":            time.Date(2026, 5, 6, 7, 1, 0, 0, time.Local),
+		"2026-05-06":                  time.Date(2026, 5, 6, 0, 0, 0, 0, time.Local),
+		"-1h30m":                      now.Add(-90 * time.Minute),
+		"-0s":                         now,
+		"20m":                         now.Add(-20 * time.Minute),
+	} {
+		if got, err := parseTime(in, now); err != nil || !got.Equal(want) {
+			t.Errorf("%q: %s, %v; want %s", in, got, err, want)
+		}
+	}
+	for _, in := range []string{"", "yesterday", "5", "--1h", "-", "2026-13-01", "2026-05-06 25:00:00"} {
+		if got, err := parseTime(in, now); err == nil {
+			t.Errorf("%q: %s", in, got)
+		}
+	}
+}
+
+// A local time is one of the zone that TZ names, also where the system knows no zones, and
+// refused if nobody knows that zone: Go would take UTC.
+func TestTimeZones(t *testing.T) {
+	t.Parallel()
+	url, _ := archiveIn(t)
+	for _, tt := range []struct{ zone, at, says string }{
+		{"Asia/Tokyo", "2026-01-02 12:04:09", "after transaction 3"}, // 03:04:09 in UTC
+		{"Nowhere/Nothing", "2026-01-02 12:04:09", "time zone TZ=Nowhere/Nothing is not known"},
+		{"JST-9", "2026-01-02 12:04:09", "time zone TZ=JST-9 is not known"},
+		{"Nowhere/Nothing", "2026-01-02T03:04:09Z", "after transaction 3"},
+		{"UTC", "2026-01-02 03:04:09", "after transaction 3"},
+		{"", "2026-01-02 03:04:09", "after transaction 3"},
+	} {
+		cmd := exec.Command(os.Args[0], "restore", url+"/app", "-o", t.TempDir()+"/out.db", "--timestamp", tt.at)
+		cmd.Env = append(os.Environ(), asProgram+"=1", "TZ="+tt.zone)
+		if out, _ := cmd.CombinedOutput(); !strings.Contains(string(out), tt.says) {
+			t.Errorf("TZ=%s, %s: %s, want %q", tt.zone, tt.at, out, tt.says)
+		}
+	}
+}
+
+// The program knows time zones also where the system has none, as in its image.
+func TestTimeZonesAreBuiltIn(t *testing.T) {
+	t.Parallel()
+	const hide = `for d in /usr/share/zoneinfo /usr/share/lib/zoneinfo /usr/lib/locale/TZ /etc/zoneinfo; do
+		[ ! -d $d ] || mount -t tmpfs none $d || exit; done; exec "$@"`
+	if err := exec.Command("unshare", "-rm", "sh", "-c", hide, "sh", "true").Run(); err != nil {
+		t.Skipf("needs namespaces: %v", err)
+	}
+	url, _ := archiveIn(t)
+	cmd := exec.Command("unshare", "-rm", "sh", "-c", hide, "sh", os.Args[0], "restore", url+"/app", "-o", t.TempDir()+"/out.db", "--timestamp", "2026-01-02 12:04:09")
+	cmd.Env = append(os.Environ(), asProgram+"=1", "TZ=Asia/Tokyo", "GOROOT=/none")
+	if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "after transaction 3") {
+		t.Errorf("%v: %s", err, out)
+	}
+}

@@ -1,0 +1,258 @@
+//go:build linux && cgo
+
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/lsnode/lsnode/node"
+	"github.com/lsnode/lsnode/node/internal/database/sqldiff"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+// quarantineCmd are the commands about commits that a node had and the cluster
+// has not.
+type quarantineCmd struct {
+	List   quarantineListCmd   `cmd:"" help:"Show what is kept."`
+	Show   quarantineShowCmd   `cmd:"" help:"Show what an entry's commits did and the database has not, as SQL that brings it back."`
+	Export quarantineExportCmd `cmd:"" help:"Write the database as that node had it to a file."`
+	Drop   quarantineDropCmd   `cmd:"" help:"Remove an entry for good."`
+}
+
+// quarantineFlags say whose quarantine it is. The node need not run.
+type quarantineFlags struct {
+	DataDir string `help:"Data dir of the node on this host that keeps it." placeholder:"DIR"`
+}
+
+func (f *quarantineFlags) open() (node.Quarantine, error) {
+	if f.DataDir == "" {
+		return node.Quarantine{}, usagef("whose quarantine is meant: give --data-dir of a node on this host")
+	}
+	if _, err := os.Stat(f.DataDir); err != nil {
+		return node.Quarantine{}, fmt.Errorf("open quarantine: %w", err)
+	}
+	return node.QuarantineOf(f.DataDir), nil
+}
+
+// find opens the quarantine and finds an entry in it.
+func (f *quarantineFlags) find(id string) (node.Quarantine, node.Kept, error) {
+	q, err := f.open()
+	if err != nil {
+		return q, node.Kept{}, err
+	}
+	entry, err := q.Find(id)
+	return q, entry, err
+}
+
+type quarantineListCmd struct {
+	quarantineFlags
+	jsonFlag
+}
+
+// Run implements "lsnode quarantine list".
+func (c *quarantineListCmd) Run(a *app) error {
+	q, err := c.open()
+	if err != nil {
+		return err
+	}
+	entries, err := q.List()
+	if c.JSON {
+		if entries == nil {
+			entries = []node.Kept{}
+		}
+		return errors.Join(a.printJSON(entries), err)
+	}
+	if len(entries) == 0 {
+		a.tell("nothing is in quarantine\n")
+		return err
+	}
+	table := newTable(a.palette(a.out), "ID", "DATABASE", "NODE", "EPOCH", "AFTER", "TO", "COMMITS", "MADE")
+	for _, e := range entries {
+		table.row(e.ID, e.Database, e.Node, strconv.FormatUint(e.Epoch, 10), txidOf(e.From), txidOf(e.To), commitsOf(e),
+			madeAt(e))
+	}
+	if flushed := table.print(a.out); flushed != nil {
+		return flushed
+	}
+	return err
+}
+
+// txidOf returns the TXID of a position's text as a number.
+func txidOf(position string) string {
+	pos, err := walstream.ParsePosition(position)
+	if err != nil {
+		return "-"
+	}
+	return strconv.FormatUint(uint64(pos.TXID), 10)
+}
+
+// commitsOf says how many commits an entry has, and how many of them were never
+// captured.
+func commitsOf(e node.Kept) string {
+	text := strconv.FormatUint(e.Commits(), 10)
+	if !e.Exact {
+		text = "at least " + text
+	}
+	if e.Uncaptured > 0 {
+		text += fmt.Sprintf(" (%d not captured)", e.Uncaptured)
+	}
+	return text
+}
+
+// madeAt says from when to when an entry's commits were made, as far as known.
+func madeAt(e node.Kept) string {
+	first, last := e.Begun, e.Ended
+	if e.Written.After(last) {
+		last = e.Written
+	}
+	switch {
+	case last.IsZero():
+		return "before " + stamp(e.Found)
+	case first.IsZero():
+		return "until " + stamp(last)
+	}
+	return stamp(first) + " to " + stamp(last)
+}
+
+func stamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }
+
+type quarantineShowCmd struct {
+	quarantineFlags
+	jsonFlag
+	ID    string `arg:"" name:"id" help:"The entry: its ID, or the beginning of it."`
+	With  string `help:"Compare with this file. Default: the database of this node." placeholder:"PATH"`
+	Limit int    `help:"Rows shown of each table; what is left out is counted." default:"100" placeholder:"N"`
+}
+
+// Run implements "lsnode quarantine show". The databases are only read, and
+// only by SQLite.
+func (c *quarantineShowCmd) Run(a *app) (err error) {
+	if c.Limit < 1 {
+		return usagef("--limit %d: want at least 1", c.Limit)
+	}
+	q, entry, err := c.find(c.ID)
+	if err != nil {
+		return err
+	}
+	with := cmp.Or(c.With, entry.Path)
+	if with == "" {
+		return usagef("the entry does not say where this node has the database: give --with PATH")
+	}
+	var text strings.Builder
+	out := sqldiff.NewOut(a.out)
+	if c.JSON {
+		out = sqldiff.NewOut(&text)
+	}
+	defer func() { err = errors.Join(err, out.Flush()) }()
+	out.Comment("quarantine %s: database %s of node %s, epoch %d, after transaction %s to %s: %s commits, made %s",
+		entry.ID, entry.Database, entry.Node, entry.Epoch, txidOf(entry.From), txidOf(entry.To), commitsOf(entry),
+		madeAt(entry))
+	out.Comment("compared with %s as it is now. To bring back what the statements do, on the primary: sqlite3 -bail PATH <FILE",
+		with)
+	known := false
+	report, err := sqldiff.Compare(a.ctx, q.Copy(entry), with, out,
+		sqldiff.Options{Limit: c.Limit, Branch: func(now, path string) (bool, error) {
+			var err error
+			if known, err = q.BranchPoint(a.ctx, entry, now, path); err != nil {
+				out.Comment("%v", err)
+			}
+			if !known {
+				out.Comment("It is not known what the database was before these commits, so who changed a row can't be told: rows are only added, of which some may have been deleted since.")
+			}
+			return known, a.ctx.Err()
+		}})
+	if err != nil {
+		return fmt.Errorf("compare %s with %s: %w", entry.ID, with, err)
+	}
+	if report.Equal() {
+		out.Comment("nothing differs")
+	}
+	differ := differing{ID: entry.ID, Database: entry.Database, With: with, Branch: known, Schema: report.Schema,
+		Tables: []differingTable{}}
+	for _, t := range report.Tables {
+		err = errors.Join(err, t.Err)
+		differ.Tables = append(differ.Tables, differingTable{t.Name, t.Kept, t.Now, t.Changed, t.LeftOut, t.Conflicts})
+	}
+	if !c.JSON {
+		return err
+	}
+	err = errors.Join(err, out.Flush())
+	differ.SQL = text.String()
+	return errors.Join(a.printJSON(differ), err)
+}
+
+// differing is what "quarantine show --json" prints.
+type differing struct {
+	ID       string           `json:"id"`
+	Database string           `json:"database"`
+	With     string           `json:"with"`   // the file it was compared with
+	Branch   bool             `json:"branch"` // whether it is known what the database was before the entry's commits
+	Schema   int              `json:"schema"` // definitions that differ
+	Tables   []differingTable `json:"tables"` // those that differ
+	SQL      string           `json:"sql"`    // brings the entry's rows back
+}
+
+// differingTable counts the rows of a table that differ.
+type differingTable struct {
+	Table   string `json:"table"`
+	Kept    int64  `json:"kept"` // rows that only the entry has
+	Now     int64  `json:"now"`  // rows that only the database has
+	Changed int64  `json:"changed"`
+	LeftOut int64  `json:"left_out"` // of all these, how many are not in the SQL
+	// Conflicts says of how many the SQL only tells, since both sides may be right.
+	Conflicts int64 `json:"conflicts"`
+}
+
+type quarantineExportCmd struct {
+	quarantineFlags
+	jsonFlag
+	ID    string `arg:"" name:"id" help:"The entry: its ID, or the beginning of it."`
+	Out   string `name:"output" short:"o" help:"Where the file goes." placeholder:"FILE" required:""`
+	Force bool   `help:"Replace a file that is there."`
+}
+
+// Run implements "lsnode quarantine export".
+func (c *quarantineExportCmd) Run(a *app) error {
+	q, entry, err := c.find(c.ID)
+	if err != nil {
+		return err
+	}
+	if err := q.Export(entry, c.Out, c.Force); err != nil {
+		return err
+	}
+	return c.showTold(a, map[string]string{"id": entry.ID, "database": entry.Database, "node": entry.Node, "path": c.Out},
+		"%s is %s as %s had it, an ordinary database.\n", c.Out, entry.Database, entry.Node)
+}
+
+type quarantineDropCmd struct {
+	quarantineFlags
+	jsonFlag
+	ID  string `arg:"" name:"id" help:"The entry: its ID, or the beginning of it."`
+	Yes bool   `help:"Don't ask."`
+}
+
+// Run implements "lsnode quarantine drop".
+func (c *quarantineDropCmd) Run(a *app) error {
+	q, entry, err := c.find(c.ID)
+	if err != nil {
+		return err
+	}
+	if !c.Yes {
+		question := fmt.Sprintf("Remove %s, %s commits of %s that are nowhere else, for good?", entry.ID, commitsOf(entry),
+			entry.Database)
+		if err := a.confirm(question); err != nil {
+			return fmt.Errorf("drop quarantine entry %s: %w", entry.ID, err)
+		}
+	}
+	if err := q.Drop(entry); err != nil {
+		return err
+	}
+	return c.showTold(a, map[string]string{"id": entry.ID, "database": entry.Database, "node": entry.Node},
+		"%s is removed.\n", entry.ID)
+}

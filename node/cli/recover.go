@@ -1,0 +1,115 @@
+//go:build linux && cgo
+
+package cli
+
+import (
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/lsnode/lsnode/node"
+)
+
+type recoverCmd struct {
+	jsonFlag
+	DataDir string `help:"Data dir of the node that is to go on alone. The node must not be running." placeholder:"DIR"`
+	Yes     bool   `help:"Do it without asking."`
+}
+
+// Run implements "lsnode recover".
+func (c *recoverCmd) Run(a *app) error {
+	if c.DataDir == "" {
+		return usagef("which node is to go on alone: give its --data-dir")
+	}
+	var (
+		alone node.Surveyed
+		all   recovered
+	)
+	err := node.Recover(a.ctx, c.DataDir, a.logger(), func(s node.Survey) error {
+		alone = s.Nodes[0]
+		all = surveyed(s)
+		out := a.out
+		if c.JSON {
+			out = a.err // for who is to answer
+		}
+		if err := showSurvey(a, out, s); err != nil || c.Yes {
+			return err
+		}
+		return a.confirm(fmt.Sprintf("Let %s go on alone?", alone.Name))
+	})
+	if err != nil {
+		return fmt.Errorf("recover: %w", err)
+	}
+	return c.showTold(a, all,
+		"%s is the cluster's only member. Start it as before (lsnode run); then let new nodes join.\n"+
+			"Members of before that come back join anew by themselves; what they have more will be in their quarantine.\n",
+		alone.Name)
+}
+
+// recovered is what "recover --json" prints: which node goes on alone, and what
+// the members had when that was decided.
+type recovered struct {
+	Cluster string            `json:"cluster"`
+	Node    string            `json:"node"`
+	Ahead   []string          `json:"ahead"` // nodes that had more than it
+	Members []recoveredMember `json:"members"`
+}
+
+type recoveredMember struct {
+	Name      string                   `json:"name"`
+	Address   string                   `json:"address"`
+	Voter     bool                     `json:"voter"`
+	Error     string                   `json:"error"` // why it did not answer; empty: it did
+	Databases map[string]node.Standing `json:"databases"`
+}
+
+func surveyed(s node.Survey) recovered {
+	r := recovered{Cluster: s.Cluster, Node: s.Nodes[0].Name, Ahead: append([]string{}, s.Ahead()...)}
+	for _, n := range s.Nodes {
+		m := recoveredMember{Name: n.Name, Address: n.Address, Voter: n.Voter, Databases: n.Databases}
+		if n.Err != nil {
+			m.Error = n.Err.Error()
+		}
+		if m.Databases == nil {
+			m.Databases = map[string]node.Standing{}
+		}
+		r.Members = append(r.Members, m)
+	}
+	return r
+}
+
+// showSurvey prints what each member has, and what that means.
+func showSurvey(a *app, out io.Writer, s node.Survey) error {
+	table := newTable(a.palette(out), "NODE", "ADDRESS", "VOTER", "DATABASE", "EPOCH", "TXID", "MADE")
+	lost := []string{}
+	for _, n := range s.Nodes {
+		if n.Err != nil {
+			lost = append(lost, n.Name)
+			table.row(n.Name, n.Address, yesNo(n.Voter), "does not answer", "", "", "")
+			continue
+		}
+		for _, db := range s.Databases {
+			has, ok := n.Databases[db]
+			if !ok {
+				table.row(n.Name, n.Address, yesNo(n.Voter), db, "", "nothing", "")
+				continue
+			}
+			table.row(n.Name, n.Address, yesNo(n.Voter), db, fmt.Sprint(has.Epoch), has.TXID.String(),
+				has.At.Local().Format(time.DateTime))
+		}
+	}
+	if err := table.print(out); err != nil {
+		return err
+	}
+	if len(lost) > 0 {
+		a.tell("What %s had more than %s is lost, also if a sync was answered for it: every commit after those shown.\n",
+			strings.Join(lost, " and "), s.Nodes[0].Name)
+	}
+	if ahead := s.Ahead(); len(ahead) > 0 {
+		a.tell("%s has more than %s: recover there instead, and less is lost.\n", strings.Join(ahead, " and "),
+			s.Nodes[0].Name)
+	}
+	a.tell("Be sure that the others are not at work somewhere out of this host's sight: two primaries would go different ways.\n")
+	return nil
+}

@@ -1,0 +1,38 @@
+//go:build linux && cgo
+
+package cli
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"github.com/lsnode/lsnode/node"
+	"github.com/lsnode/lsnode/node/api"
+)
+
+type registerCmd struct {
+	localFlags
+	jsonFlag
+	DB      string        `arg:"" name:"db" placeholder:"[NAME=]PATH" help:"The file, on the primary's host, and the name that it gets in the whole cluster."`
+	Timeout time.Duration `help:"How long it may take." default:"1m"`
+}
+
+// Run implements "lsnode register": it prints the database's name.
+func (c *registerCmd) Run(a *app) error {
+	db, err := node.ParseDatabase(c.DB)
+	if err != nil {
+		return usageError{err}
+	}
+	if db.Path, err = filepath.Abs(db.Path); err != nil {
+		return fmt.Errorf("register %s: %w", c.DB, err)
+	}
+	err = a.changed(&c.localFlags, c.Timeout, func(ctx context.Context, client *api.Client) error {
+		return client.Register(ctx, db.Name, db.Path, c.Timeout)
+	})
+	if err != nil {
+		return fmt.Errorf("register %s: %w", c.DB, err)
+	}
+	return c.showLine(a, fileOf{db.Name, db.Path}, db.Name)
+}

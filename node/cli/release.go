@@ -1,0 +1,46 @@
+//go:build linux && cgo
+
+package cli
+
+import (
+	"errors"
+
+	"github.com/lsnode/lsnode/node/extension"
+	"github.com/lsnode/lsnode/walstream/apply"
+)
+
+type releaseCmd struct {
+	jsonFlag
+	Path []string `arg:"" help:"The file, or several."`
+}
+
+// Run implements "lsnode release". A file that can't be released keeps none of
+// the others from it.
+func (c *releaseCmd) Run(a *app) error {
+	var errs []error
+	all := []released{}
+	for _, path := range c.Path {
+		err := apply.Release(a.ctx, path)
+		if err == nil {
+			err = extension.Remove(path) // no node is asked any more
+		}
+		if err != nil {
+			errs = append(errs, err) // it says "release PATH"
+			all = append(all, released{Path: path, Error: err.Error()})
+			continue
+		}
+		all = append(all, released{Path: path, Released: true})
+		if !c.JSON {
+			a.tell("%s is an ordinary database: connections opened from now on can write.\n", path)
+		}
+	}
+	errs = append(errs, c.show(a, all, func() error { return nil }))
+	return errors.Join(errs...)
+}
+
+// released is what "release --json" prints of each file.
+type released struct {
+	Path     string `json:"path"`
+	Released bool   `json:"released"`
+	Error    string `json:"error"` // empty: none
+}

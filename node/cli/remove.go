@@ -1,0 +1,56 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+)
+
+type removeCmd struct {
+	localFlags
+	jsonFlag
+	Node    string        `arg:"" help:"Name or ID of the node."`
+	Force   bool          `help:"Remove it without asking although it is alive and votes." aliases:"yes"`
+	Timeout time.Duration `help:"How long it may take." default:"30s"`
+}
+
+// Run implements "lsnode remove".
+func (c *removeCmd) Run(a *app) error {
+	client, err := c.changer()
+	if err != nil {
+		return err
+	}
+	remove := client.Remove
+	if c.Force {
+		remove = client.ForceRemove
+	} else if asked, err := c.askIfAlive(a, client); err != nil {
+		return fmt.Errorf("remove node %s: %w", c.Node, err)
+	} else if asked {
+		remove = client.ForceRemove
+	}
+	err = a.ask(&c.localFlags, c.Timeout, func(ctx context.Context) error { return remove(ctx, c.Node, c.Timeout) })
+	if err != nil {
+		return fmt.Errorf("remove node %s: %w", c.Node, err)
+	}
+	return c.showTold(a, map[string]string{"node": c.Node},
+		"%s is no member any more. Its copies stay read-only until \"lsnode release PATH\" on its host.\n", c.Node)
+}
+
+// askIfAlive has a person confirm that a node is to go which is alive and votes. It returns
+// whether that was asked.
+func (c *removeCmd) askIfAlive(a *app, client *api.Client) (asked bool, err error) {
+	st, err := answerTo(a, &c.localFlags, c.Timeout, client.Status)
+	if err != nil {
+		return false, err
+	}
+	for _, n := range st.Nodes {
+		if (n.Name == c.Node || n.ID == c.Node) && n.Alive && n.Voter {
+			return true, a.confirmWith("--force",
+				fmt.Sprintf("%s is alive and votes. Take it out of the cluster all the same? (lsnode leave on its host does it in order.)",
+					n.Name))
+		}
+	}
+	return false, nil
+}

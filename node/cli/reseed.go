@@ -1,0 +1,77 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+)
+
+type reseedCmd struct {
+	localFlags
+	jsonFlag
+	Node    string        `arg:"" help:"Name of the follower."`
+	Timeout time.Duration `help:"How long it may take." default:"10m"`
+}
+
+// Run implements "lsnode reseed".
+func (c *reseedCmd) Run(a *app) error {
+	err := a.changed(&c.localFlags, c.Timeout, func(ctx context.Context, client *api.Client) error {
+		defer c.showProgress(ctx, client, newBar(a.err))()
+		return client.Reseed(ctx, c.Node, c.Timeout)
+	})
+	if err != nil {
+		return fmt.Errorf("reseed %s: %w", c.Node, err)
+	}
+	return c.show(a, map[string]string{"node": c.Node}, func() error { return nil })
+}
+
+// reseedLook is how often a follower is asked how far it is.
+const reseedLook = 200 * time.Millisecond
+
+// showProgress lets a bar show how far the follower is, as long as it can be asked
+// from here. end ends that and waits for it.
+func (c *reseedCmd) showProgress(ctx context.Context, asked *api.Client, b *bar) (end func()) {
+	if b.w == nil {
+		return func() {}
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan struct{})
+	go func() { // end waits for it
+		defer close(done)
+		defer b.end()
+		for {
+			if st, err := c.statusOf(ctx, asked, c.Node); err == nil {
+				if text := copyLine(st.Databases); text != "" {
+					b.draw(text)
+				}
+			}
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(reseedLook):
+			}
+		}
+	}()
+	return func() { cancel(); <-done }
+}
+
+// statusOf returns the status of a node that another one knows by name.
+func (f *localFlags) statusOf(ctx context.Context, asked *api.Client, name string) (api.Status, error) {
+	st, err := asked.Status(ctx)
+	if err != nil || st.Node == name {
+		return st, err
+	}
+	for _, n := range st.Nodes {
+		if n.Name == name && n.HTTP != "" {
+			_, there, err := f.reach(ctx, st.Cluster, n)
+			return there, err
+		}
+	}
+	return st, fmt.Errorf("ask %s: %w", name, errNoEndpoints)
+}
+
+// errNoEndpoints says that a node's endpoints are not known.
+var errNoEndpoints = errors.New("its endpoints are not known here")

@@ -1,0 +1,107 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+type restoreCmd struct {
+	jsonFlag
+	archiveFlags
+	URL string `arg:"" optional:"" name:"url" help:"The archive's URL with the database's name as the last part of its path (s3://bucket/prefix/DATABASE?…, sftp://user@host/dir/DATABASE, file:///dir/DATABASE), or that of a Litestream v0.5 replica; or only the database's name, of the archive of --archive."`
+	Out string `name:"output" short:"o" help:"Where the file goes." placeholder:"PATH" required:""`
+	pointFlags
+	followFlags
+	Epoch       uint64 `help:"Take the line that ends with this epoch, as archive list shows it, where the archive has others beside it." placeholder:"N"`
+	Parallelism int    `help:"Requests at once, 1 to 16." default:"6" placeholder:"N"`
+	Force       bool   `help:"Replace a database that is there. Nothing may have it open."`
+}
+
+// restored is what "restore --json" prints.
+type restored struct {
+	Database string             `json:"database"`
+	Path     string             `json:"path"`
+	TXID     walstream.TXID     `json:"txid"`
+	Epoch    walstream.Epoch    `json:"epoch"`
+	Checksum walstream.Checksum `json:"checksum"`
+	Time     time.Time          `json:"time"`
+	PageSize uint32             `json:"page_size"`
+	Pages    uint32             `json:"pages"`
+	Objects  int                `json:"objects"`
+	Bytes    int64              `json:"bytes"`
+	Seconds  float64            `json:"seconds"`
+}
+
+// Run implements "lsnode restore".
+func (c *restoreCmd) Run(a *app) error {
+	var target restore.Target
+	var err error
+	if target.TXID, target.Time, err = c.point(time.Now()); err != nil {
+		return err
+	}
+	target.Before, target.Epoch = c.OrBefore, walstream.Epoch(c.Epoch)
+	if c.Parallelism < 1 || c.Parallelism > 16 {
+		return usagef("--parallelism %d: want 1 to 16", c.Parallelism)
+	}
+	if c.Promote && !c.Follow {
+		return usagef("--promote makes a copy an ordinary database that --follow has made: give both")
+	}
+	if c.Follow {
+		if target != (restore.Target{}) || c.Force || c.JSON {
+			return usagef("--follow keeps the newest state, in a file that it makes: leave out --txid, --timestamp, --or-before, --epoch, --force and --json")
+		}
+		return c.follow(a)
+	}
+	began := time.Now()
+	options := restore.FileOptions{Force: c.Force, Options: restore.Options{Parallelism: c.Parallelism}}
+	name, point, r, err := c.restoreTo(a, c.Out, c.URL, target, options)
+	if errors.Is(err, restore.ErrExists) && !c.Force {
+		return fmt.Errorf("%w (--force replaces it)", err)
+	}
+	if err != nil {
+		return err
+	}
+	if err := a.tellPlain(point.Store, point.Plan); err != nil {
+		return err
+	}
+	if point.Plan.Newest && target.Time.After(r.Time) {
+		fmt.Fprintf(a.err,
+			"The archive ends with transaction %d, of %s: what may have been committed from then to %s is not in it.\n",
+			point.Plan.TXID, r.Time.UTC().Format(time.RFC3339Nano), target.Time.UTC().Format(time.RFC3339Nano))
+	}
+	done := restored{
+		Database: name, Path: c.Out, TXID: r.Position.TXID, Epoch: r.Position.Epoch, Checksum: r.Position.Checksum,
+		Time:     r.Time,
+		PageSize: r.PageSize, Pages: r.Pages, Objects: r.Objects, Bytes: r.Bytes, Seconds: time.Since(began).Seconds(),
+	}
+	return c.showLine(a, done, fmt.Sprintf("%s is the database after transaction %d of %s: %s, from %s of %s, in %.1f s.",
+		printable(c.Out), done.TXID, exactly(done.Time), size(int64(done.Pages)*int64(done.PageSize)),
+		counted(done.Objects, "object"), size(done.Bytes), done.Seconds))
+}
+
+// restoreTo makes a file of the one database that is meant, and returns its name and the point that was read.
+func (f *archiveFlags) restoreTo(a *app, path, named string, target restore.Target,
+	o restore.FileOptions) (name string, point *restore.Point, r restore.Result, err error) {
+	f.spool = filepath.Dir(path)
+	p, err := f.findOne(a, named, target)
+	if err != nil {
+		return "", nil, r, err
+	}
+	if point, err = p.plan(a.ctx, target); err != nil {
+		return "", nil, r, err
+	}
+	told := func(why error) { a.tell("another place is read, since one does not serve: %v\n", why) }
+	err = point.Use(a.ctx, told, func(from *restore.Point) (err error) {
+		bar := newBar(a.err)
+		defer bar.end()
+		point, o.Progress = from, bar.show
+		r, err = restore.File(a.ctx, from.Store, from.Plan, path, o)
+		return err
+	})
+	return p.name, point, r, err
+}

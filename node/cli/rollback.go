@@ -1,0 +1,87 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+)
+
+type rollbackCmd struct {
+	localFlags
+	jsonFlag
+	pointFlags
+	DB      string        `arg:"" name:"db" help:"Name of the database."`
+	Yes     bool          `help:"Do it without asking."`
+	Timeout time.Duration `help:"How long it may take." default:"1h"`
+}
+
+// Run implements "lsnode rollback": it prints the bookmark of the transaction
+// that puts the database back.
+func (c *rollbackCmd) Run(a *app) error {
+	var to api.Point
+	var err error
+	if to.TXID, to.Time, err = c.point(time.Now()); err != nil {
+		return err
+	}
+	if to == (api.Point{}) {
+		return usagef("roll %s back: to when: give --timestamp T or --txid X", c.DB)
+	}
+	to.Before = c.OrBefore
+	client, err := c.changer()
+	if err != nil {
+		return err
+	}
+	ask := func(preview bool) (api.RolledBack, error) {
+		return answerTo(a, &c.localFlags, c.Timeout, func(ctx context.Context) (api.RolledBack, error) {
+			return client.Rollback(ctx, c.DB, to, preview, c.Timeout)
+		})
+	}
+	if !c.Yes {
+		would, err := ask(true)
+		if err != nil {
+			return err
+		}
+		if to, err = c.confirm(a, would); err != nil {
+			return fmt.Errorf("roll %s back: %w", c.DB, err)
+		}
+	}
+	back, err := ask(false)
+	if err != nil {
+		return err
+	}
+	return c.show(a, back, func() error {
+		a.tell("%s is as it was after commit %s, of %s: commit %s has changed %d pages. To undo that, roll back to commit %s.\n",
+			c.DB, decimal(back.To), localTime(back.Time), decimal(back.TXID), back.Pages, decimal(back.From))
+		_, err := fmt.Fprintln(a.out, back.Bookmark)
+		return err
+	})
+}
+
+// confirm shows what would be done and asks. It returns the very point that was
+// shown: what is newest until then may be another one by now.
+func (c *rollbackCmd) confirm(a *app, would api.RolledBack) (api.Point, error) {
+	from, err := parseTXID(would.From)
+	if err != nil {
+		return api.Point{}, err
+	}
+	to, err := parseTXID(would.To)
+	if err != nil {
+		return api.Point{}, err
+	}
+	a.tell("%s stands at commit %d. It would get the content that it had after commit %d, of %s: what %d commits, and those that come meanwhile, "+
+		"have changed is undone by one new transaction, on all nodes, while applications go on.\n"+
+		"All of them stay in the archive: lsnode restore and a rollback the other way find them.\n",
+		c.DB, uint64(from), uint64(to), localTime(would.Time), uint64(from-to))
+	return api.Point{TXID: to}, a.confirm(fmt.Sprintf("Roll %s back to commit %d?", c.DB, uint64(to)))
+}
+
+// localTime shows a time of an answer to people.
+func localTime(s string) string {
+	at, err := time.Parse(time.RFC3339Nano, s)
+	if err != nil {
+		return printable(s)
+	}
+	return at.Local().Format("2006-01-02 15:04:05.000")
+}

@@ -1,0 +1,383 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/json"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"math/big"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+)
+
+// certify writes a certificate for a host, which is its own authority, and its key.
+func certify(t *testing.T, certFile, keyFile, host string) {
+	t.Helper()
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := &x509.Certificate{
+		SerialNumber: big.NewInt(time.Now().UnixNano()), Subject: pkix.Name{CommonName: host}, NotBefore: time.Now().Add(-time.Hour),
+		NotAfter: time.Now().Add(time.Hour), IsCA: true, BasicConstraintsValid: true, DNSNames: []string{host},
+	}
+	if ip := net.ParseIP(host); ip != nil {
+		c.DNSNames, c.IPAddresses = nil, []net.IP{ip}
+	}
+	der, err := x509.CreateCertificate(rand.Reader, c, c, key.Public(), key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	secret, err := x509.MarshalPKCS8PrivateKey(key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	writeFile(t, certFile, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})))
+	writeFile(t, keyFile, string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: secret})))
+}
+
+const (
+	theAdmin  = "lsh1-the-first-token-of-the-admins"
+	theReader = "lsh1-the-first-token-of-the-readers"
+	another   = "lsh1-the-next-token-of-the-readers"
+)
+
+// A real node over TLS, with tokens: what people and programs on its host and on
+// others do, before and after its certificate and its tokens were replaced.
+func TestTokensAndTLS(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	at := func(name string) string { return filepath.Join(dir, name) }
+	data, cert, key := at("data"), at("http.crt"), at("http.key")
+	certify(t, cert, key, "elsewhere.example.com")
+	writeFile(t, at("admins"), theAdmin+"\n")
+	writeFile(t, at("readers"), "# the dashboard's\n"+theReader+"\n")
+	if out, err := sqlite(t, at("app.db"), "CREATE TABLE t(x)"); err != nil {
+		t.Fatal(out, err)
+	}
+	cmd, log := program(t, "run", "--name", "n1", "--data-dir", data, "--db", at("app.db"), "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0",
+		"--http-cert", cert, "--http-key", key, "--http-admin-token-file", at("admins"), "--http-read-token-file", at("readers"))
+	await(t, "become ready", func(context.Context) error {
+		if got := call(t, nil, nil, "health", "--data-dir", data); got.code != 0 {
+			return errors.New(got.err)
+		}
+		return nil
+	})
+	address, err := api.ReadAddress(data)
+	if err != nil {
+		t.Fatal(err)
+	}
+	check := func(code int, want string, args ...string) {
+		t.Helper()
+		got := call(t, nil, nil, args...)
+		if got.code != code || !strings.Contains(got.out+got.err, want) {
+			t.Errorf("%q: %+v, want %q", args, got, want)
+		}
+	}
+	remotely := func(token string, args ...string) []string {
+		args = append(args, "--http", "https://"+address, "--http-ca", cert)
+		if token != "" {
+			args = append(args, "--http-token-file", writeFile(t, at("given"), token))
+		}
+		return args
+	}
+
+	// The certificate has another name: on this host that doesn't matter.
+	check(0, "this node n1 (primary)", "status", "--data-dir", data)
+	check(0, "https://127.0.0.1:", "status", "--data-dir", data) // the real port
+	check(0, "", "pause", "--data-dir", data)
+	check(0, "", "resume", "--data-dir", data)
+	check(1, "certificate", remotely(theReader, "status")...)
+	check(1, "it speaks TLS only: name it as https://", "status", "--http", address)
+
+	hup := func(want string) {
+		t.Helper()
+		before := strings.Count(log.String(), want)
+		if err := cmd.Process.Signal(syscall.SIGHUP); err != nil {
+			t.Fatal(err)
+		}
+		await(t, want+" in the log", func(context.Context) error {
+			if strings.Count(log.String(), want) == before {
+				return os.ErrNotExist
+			}
+			return nil
+		})
+	}
+	const taken = `"msg":"read the configuration again"`
+	certify(t, cert, key, "127.0.0.1")
+	hup(taken)
+	check(0, "this node n1 (primary)", "status", "--data-dir", data)
+	check(1, "give the authority that has signed it with --http-ca", "status", "--http", "https://"+address)
+
+	check(0, "ready", remotely("", "health")...) // open to those without a token
+	check(1, "or --http-token-file with a token of the node", remotely("", "status")...)
+	check(1, "is none of this node's", remotely(another, "status")...)
+	check(0, "this node n1", remotely(theReader, "status")...)
+	check(0, "this node n1", remotely(theAdmin, "status")...)
+	check(0, "the first primary", remotely(theReader, "history")...)
+	check(0, "", remotely(theReader, "sync", "app")...)
+	check(1, "the given token may only read", remotely(theReader, "pause")...)
+	check(2, "--http-token-file with an admin token", remotely("", "pause")...)
+	check(0, "", remotely(theAdmin, "pause")...)
+	check(0, "", remotely(theAdmin, "resume")...)
+
+	// Tokens are replaced in two steps, so that nobody is locked out between.
+	writeFile(t, at("readers"), theReader+"\n"+another+"\n")
+	hup(taken)
+	check(0, "this node n1", remotely(theReader, "status")...)
+	check(0, "this node n1", remotely(another, "status")...)
+	writeFile(t, at("readers"), another+"\n")
+	hup(taken)
+	check(1, "is none of this node's", remotely(theReader, "status")...)
+	check(0, "this node n1", remotely(another, "status")...)
+	writeFile(t, at("readers"), "short\n")
+	hup("goes on with the one that it has")
+	check(0, "this node n1", remotely(another, "status")...)
+	check(0, "this node n1", "status", "--data-dir", data)
+}
+
+// Commands show their certificate to a node that wants one, and say what to do where
+// they have none.
+func TestClientCertificate(t *testing.T) {
+	dir := t.TempDir()
+	at := func(name string) string { return filepath.Join(dir, name) }
+	certify(t, at("node.crt"), at("node.key"), "127.0.0.1")
+	certify(t, at("mine.crt"), at("mine.key"), "somebody")
+	certify(t, at("other.crt"), at("other.key"), "somebody")
+	served, err := api.OpenCertificate(api.Files{Cert: at("node.crt"), Key: at("node.key"), ClientCA: at("mine.crt")}, nil, func(string) error { return nil }, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	n := startNodeOver(t, served.TLS(), "lsn1-a", tableStatus())
+	const advice = "give --http-client-cert and --http-client-key"
+	for _, tt := range []struct {
+		args []string
+		code int
+		want string
+	}{
+		{[]string{"--http-client-cert", at("mine.crt"), "--http-client-key", at("mine.key")}, 0, "this node n1"},
+		{nil, 1, advice},
+		{[]string{"--http-client-cert", at("other.crt"), "--http-client-key", at("other.key")}, 1, advice},
+		{[]string{"--http-client-cert", at("mine.crt"), "--http-client-key", at("other.key")}, 1, "private key does not match public key"},
+		{[]string{"--http-client-cert", at("mine.crt")}, 2, "belong together"},
+		{[]string{"--http-client-key", at("mine.key")}, 2, "belong together"},
+	} {
+		got := call(t, nil, nil, append([]string{"status", "--http", "https://" + n.address, "--http-ca", at("node.crt")}, tt.args...)...)
+		if got.code != tt.code || !strings.Contains(got.out+got.err, tt.want) {
+			t.Errorf("%q: %+v, want %q", tt.args, got, tt.want)
+		}
+	}
+}
+
+// What a node and the commands write, answer and show of themselves: no secret is in
+// it that is not in a file made for it.
+func TestSecretsStaySecret(t *testing.T) {
+	dir := t.TempDir()
+	at := func(name string) string { return filepath.Join(dir, name) }
+	data, cert, key := at("data"), at("http.crt"), at("http.key")
+	certify(t, cert, key, "127.0.0.1")
+	writeFile(t, at("admins"), theAdmin+"\n")
+	writeFile(t, at("readers"), theReader+"\n")
+	if got := call(t, nil, nil, "token", "new", "-o", at("token")); got.code != 0 {
+		t.Fatalf("%+v", got)
+	}
+	token, err := api.ReadToken(at("token"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if out, err := sqlite(t, at("app.db"), "CREATE TABLE t(x); INSERT INTO t VALUES(1)"); err != nil {
+		t.Fatal(out, err)
+	}
+	const s3Secret, natsPassword = "a-secret-of-the-object-store", "a-password-of-the-broker"
+	block, _ := pem.Decode([]byte(readFile(t, key)))
+	secrets := map[string]string{
+		"the cluster's token": token, "its end": token[len(token)-20:], "the admin token": theAdmin, "the read token": theReader,
+		"the store's secret": s3Secret, "the broker's password": natsPassword, "the key": strings.Split(readFile(t, key), "\n")[1], "the key's bytes": string(block.Bytes),
+	}
+	clean := func(where, text string) {
+		t.Helper()
+		for what, secret := range secrets {
+			if strings.Contains(text, secret) {
+				i := strings.Index(text, secret)
+				t.Errorf("%s has %s: …%q", where, what, text[max(0, i-100):i])
+			}
+		}
+	}
+	config := writeFile(t, at("lsnode.yml"), strings.Join([]string{
+		"name: n1", "data-dir: " + data, "db: [app=" + at("app.db") + "]", "listen: 127.0.0.1:0", "http: 127.0.0.1:0", "log-level: debug",
+		"token-file: " + at("token"), "http-cert: " + cert, "http-key: " + key, "http-admin-token-file: " + at("admins"), "http-read-token-file: " + at("readers"),
+	}, "\n")+"\n")
+	run := func() (stop func()) {
+		cmd, log := program(t, "run", "--config", config)
+		await(t, "become ready", func(context.Context) error {
+			if got := call(t, nil, nil, "health", "--data-dir", data); got.code != 0 {
+				return errors.New(got.err)
+			}
+			return nil
+		})
+		line, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", cmd.Process.Pid))
+		if err != nil {
+			t.Fatal(err)
+		}
+		clean("the command line", string(line))
+		got := call(t, nil, nil, "status", "--json", "--data-dir", data)
+		clean("status", got.out)
+		var st api.Status
+		mustDecode(t, got.out, &st)
+		if guard, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", st.Guard.PID)); err == nil {
+			clean("the guard's command line", string(guard))
+		}
+		return func() {
+			if err := cmd.Process.Signal(syscall.SIGTERM); err != nil {
+				t.Fatal(err)
+			}
+			_ = cmd.Wait() // how it ended is not the question
+			clean("the log", log.String())
+		}
+	}
+	run()() // founds the cluster, without a store or broker that isn't there
+
+	t.Setenv("AWS_ACCESS_KEY_ID", "somebody")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", s3Secret)
+	writeFile(t, config, readFile(t, config)+strings.Join([]string{
+		"archive: s3://bucket/x?endpoint=http://127.0.0.1:1&region=x", "nats: nats://lsnode:" + natsPassword + "@127.0.0.1:1", "",
+	}, "\n"))
+	stop := run()
+	for _, args := range [][]string{
+		{"status"}, {"health"}, {"history"}, {"sync", "app", "--timeout", "1s"}, {"wait", "app", "lsb1-x"}, {"verify", "app"}, {"pause"}, {"resume"},
+		{"snapshot", "app", "--timeout", "1s"}, {"switchover", "--timeout", "1s"}, {"remove", "n7"}, {"reseed", "n7"}, {"register", "more=/nowhere"}, {"unregister", "nosuch"},
+		{"rollback", "app", "--timestamp", "1s", "--yes", "--timeout", "2s"}, {"quarantine", "list"}, {"drill", "--kill", "--yes"},
+	} {
+		got := call(t, nil, nil, append(args, "--data-dir", data)...)
+		clean(args[0], got.out+got.err)
+		wrong := call(t, nil, nil, append(args, "--data-dir", data, "--http-token-file", at("readers"))...)
+		clean(args[0]+" with a read token", wrong.out+wrong.err)
+	}
+	clean("config check", fmt.Sprint(call(t, nil, nil, "config", "check", config)))
+	broken := writeFile(t, at("broken.yml"), strings.ReplaceAll(readFile(t, config), "nats://", ""))
+	clean("config check of a broken file", fmt.Sprint(call(t, nil, nil, "config", "check", broken)))
+	clean("archive list", fmt.Sprint(call(t, nil, nil, "archive", "list", "s3://bucket/x?endpoint=http://127.0.0.1:1&region=x")))
+
+	client, err := api.LocalClient(data)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, path := range []string{"/", "/livez", "/readyz", "/primary", "/replica", "/metrics", "/v1/status", "/v1/history", "/v1/overview", "/v1/events?since=0", "/nowhere"} {
+		for _, auth := range []string{"", "Bearer " + token, "Bearer " + theReader} {
+			clean(path, fetch(t, client, path, auth))
+		}
+	}
+	stop()
+
+	// Nothing is left in a file that is not made for it.
+	own := map[string]bool{at("token"): true, at("admins"): true, at("readers"): true, key: true, config: true, broken: true, filepath.Join(data, "cluster.token"): true}
+	looked := 0
+	err = filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+		if err != nil || !e.Type().IsRegular() {
+			return err
+		}
+		info, err := e.Info()
+		if err != nil {
+			return err
+		}
+		if own[path] {
+			if info.Mode().Perm()&0o077 != 0 {
+				t.Errorf("%s holds a secret and has mode %s", path, info.Mode())
+			}
+			return nil
+		}
+		looked++
+		clean(path, readFile(t, path))
+		return nil
+	})
+	if err != nil || looked < 5 {
+		t.Errorf("looked at %d files, %v", looked, err)
+	}
+}
+
+// A secret on the command line can be read by everybody: the log says so, and
+// doesn't repeat it.
+func TestSecretsOnTheCommandLine(t *testing.T) {
+	var log bytes.Buffer
+	a := &app{ctx: t.Context(), out: &log, err: &log, settings: &settings{}}
+	for _, tt := range []struct {
+		args []string
+		want int
+	}{
+		{[]string{"run", "--token", "lsn1-x", "--nats", "nats://u:p@h:1"}, 2},
+		{[]string{"run", "--token=lsn1-x", "--nats=nats://u:p@h:1"}, 2},
+		{[]string{"run", "--token-file", "x", "--nats=nats://h:1"}, 0},
+		{[]string{"run", "--nats-ca", "/srv/ca@home.pem"}, 0},
+	} {
+		a.args = tt.args
+		got := a.seenByAll()
+		if len(got) != tt.want || strings.Contains(strings.Join(got, " "), "lsn1-x") || strings.Contains(strings.Join(got, " "), "u:p") {
+			t.Errorf("%q: %q", tt.args, got)
+		}
+	}
+}
+
+func readFile(t *testing.T, path string) string {
+	t.Helper()
+	body, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(body)
+}
+
+func mustDecode(t *testing.T, text string, into any) {
+	t.Helper()
+	if err := json.Unmarshal([]byte(text), into); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// fetch returns what a node answers, headers included; of events, which have no end,
+// what comes at first.
+func fetch(t *testing.T, c *api.Client, path, authorization string) string {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+c.Address+path, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if authorization != "" {
+		r.Header.Set("Authorization", authorization)
+	}
+	transport := &http.Transport{TLSClientConfig: c.TLS}
+	defer transport.CloseIdleConnections()
+	resp, err := transport.RoundTrip(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	endless := resp.Header.Get("Content-Type") == "text/event-stream"
+	if endless {
+		time.AfterFunc(200*time.Millisecond, cancel)
+	}
+	body, err := io.ReadAll(resp.Body)
+	if err != nil && !endless {
+		t.Fatal(err)
+	}
+	_ = resp.Body.Close()
+	return fmt.Sprint(resp.Status, resp.Header, string(body))
+}

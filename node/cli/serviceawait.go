@@ -1,0 +1,104 @@
+//go:build linux && cgo
+
+package cli
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"net"
+	"os/exec"
+	"slices"
+	"time"
+
+	"github.com/lsnode/lsnode/node"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/host/systemd"
+)
+
+// How long a node that was set up may take until it does all that it is to.
+const (
+	serviceWait = 90 * time.Second
+	serviceLook = 500 * time.Millisecond
+	archiveWait = 20 * time.Second // for one database at a time
+)
+
+// await waits until the node does what its configuration says: it serves the databases, the archive
+// has them, and the application that it runs answers.
+func (s *service) await() error {
+	cfg, err := s.app.checkFile(serviceConfig, s.environment)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(s.app.ctx, serviceWait)
+	defer cancel()
+	for {
+		said, err := does(ctx, cfg.config)
+		if err == nil {
+			_, err = fmt.Fprintln(s.app.out, said)
+			return err
+		}
+		if !systemd.Active() {
+			return fmt.Errorf("wait for this host's node: it has ended by itself: \"journalctl -u lsnode\" says why. "+
+				"One that has left its cluster joins anew once %s is empty", cfg.config.DataDir)
+		}
+		select {
+		case <-time.After(serviceLook):
+			continue
+		case <-ctx.Done():
+		}
+		log, _ := exec.Command("journalctl", "--unit=lsnode", "--lines=15", "--output=cat", "--no-pager").Output()
+		return fmt.Errorf("wait for this host's node: it doesn't do all that %s says after %s: %w\nThe end of its log:\n%s",
+			serviceConfig, serviceWait, err, bytes.TrimSpace(log))
+	}
+}
+
+// does says how a node does what its configuration says, or what it doesn't do.
+func does(ctx context.Context, cfg node.Config) (said string, err error) {
+	client, err := api.LocalClient(cfg.DataDir)
+	if err != nil {
+		return "", err
+	}
+	said, unmade, err := ready(ctx, client)
+	if err != nil {
+		return "", err
+	}
+	st, err := client.Status(ctx)
+	if err != nil {
+		return "", err
+	}
+	if err := archived(ctx, client, st, unmade); err != nil {
+		return "", err
+	}
+	for _, route := range cfg.Proxies {
+		conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", route.Target)
+		switch {
+		case err == nil:
+			_ = conn.Close()
+			said += ", answers on " + route.Listen
+		case cfg.Exec != "" && (st.Role == api.RolePrimary || cfg.ExecOn == node.ExecAlways && len(unmade) == 0):
+			return "", fmt.Errorf("the application doesn't answer: %w", err)
+		case cfg.Exec == "":
+			said += fmt.Sprintf("; %s answers once your application listens on %s", route.Listen, route.Target)
+		}
+	}
+	return said, nil
+}
+
+// archived says what an archive lacks. The primary alone knows, and what it was told by the one before may be
+// about another archive: so it is asked to archive what it has. Of databases that nobody has made yet there is
+// nothing.
+func archived(ctx context.Context, client *api.Client, st api.Status, unmade []string) error {
+	if st.Archive.State == api.ArchiveOff || st.Role != api.RolePrimary {
+		return nil
+	}
+	for _, db := range st.Databases {
+		if slices.Contains(unmade, db.Name) || !db.State.Replicated() {
+			continue
+		}
+		if _, err := client.SyncArchived(ctx, db.Name, archiveWait); err != nil {
+			return fmt.Errorf("archive %s in %s: %w", db.Name, st.Archive.URL, err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,99 @@
+package cli
+
+import (
+	"cmp"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/alecthomas/kong"
+
+	"github.com/lsnode/lsnode/node/internal/host/systemd"
+)
+
+// What is to be replicated is added to what is; a database that is somewhere else is not moved.
+func TestSetupDatabases(t *testing.T) {
+	have := []string{"app=/srv/app/app.db", "/srv/log.db"}
+	for _, tt := range []struct {
+		want, all []string
+		err       string
+	}{
+		{nil, have, ""},
+		{[]string{"/srv/app/./app.db", "log=/srv/log.db"}, have, ""},
+		{[]string{"more=/srv/more.db", "more=/srv/more.db"}, append(slices.Clone(have), "more=/srv/more.db"), ""},
+		{[]string{"log=/data/log.db"}, nil, "database log is /srv/log.db on this host, and /data/log.db was named"},
+		{[]string{""}, nil, "path is missing"},
+	} {
+		all, err := databases(have, tt.want)
+		if !slices.Equal(all, tt.all) || (err == nil) != (tt.err == "") || err != nil && !strings.Contains(err.Error(), tt.err) {
+			t.Errorf("%q: %q, %v; want %q, %q", tt.want, all, err, tt.all, tt.err)
+		}
+	}
+}
+
+func TestSetupPorts(t *testing.T) {
+	got := proxies([]string{"3000", "8080=3000", "10.0.0.1:80=10.0.0.9:3000"})
+	if want := []string{":80=127.0.0.1:3000", ":8080=127.0.0.1:3000", "10.0.0.1:80=10.0.0.9:3000"}; !slices.Equal(got, want) {
+		t.Errorf("%q, want %q", got, want)
+	}
+}
+
+// A port that isn't for everybody is refused before a node is started, but for who may have it.
+func TestPortNotForAll(t *testing.T) {
+	first, err := os.ReadFile("/proc/sys/net/ipv4/ip_unprivileged_port_start")
+	if err != nil || os.Getuid() != 0 || strings.TrimSpace(string(first)) != "1024" {
+		t.Skipf("it takes root, and ports that are root's: they begin at %s, %v", first, err)
+	}
+	file := writeFile(t, filepath.Join(t.TempDir(), "lsnode.yml"), "data-dir: /tmp/lsnode-none\ndb: [/tmp/lsnode-none.db]\nproxy: [\":80=127.0.0.1:3000\"]\n")
+	for _, as := range [][]string{{"env"}, {"unshare", "--user"}} { // there nobody has a capability
+		cmd := exec.Command(as[0], append(as[1:], os.Args[0], "config", "check", file)...)
+		cmd.Env = append(os.Environ(), asProgram+"=1")
+		out, err := cmd.CombinedOutput()
+		if allowed := as[0] == "env"; (err == nil) != allowed || !allowed && !strings.Contains(string(out), "--proxy :80: ") || !allowed && !strings.Contains(string(out), "CAP_NET_BIND_SERVICE") {
+			t.Errorf("%s: %v: %s", as[0], err, out)
+		}
+	}
+}
+
+// Every flag of setup reaches the node's configuration, is handled by setup itself, or is rejected.
+func TestSetupDropsNoFlag(t *testing.T) {
+	a := &app{settings: new(settings)}
+	parse := func(args ...string) (*cli, *kong.Context) {
+		c := new(cli)
+		parser, err := a.parser(c)
+		if err != nil {
+			t.Fatal(err)
+		}
+		k, _ := parser.Parse(append([]string{"setup"}, args...))
+		return c, k
+	}
+	handled := []string{"help", "version", "user", "port", "env", "await", "token", "token-file"}
+	_, k := parse()
+	for _, flag := range k.Flags() {
+		if slices.Contains(handled, flag.Name) {
+			continue
+		}
+		arg := "--" + flag.Name
+		if !flag.IsBool() {
+			arg += "=" + cmp.Or(flag.Default, flag.EnumSlice()[0], "1")
+		}
+		c, k := parse(arg)
+		if k == nil {
+			c, k = parse(arg + "s") // a duration
+		}
+		if k == nil {
+			t.Errorf("%s: the test has no valid value", arg)
+			continue
+		}
+		given, err := c.Setup.given(k)
+		if err == nil && !slices.ContainsFunc(given, func(s systemd.Setting) bool { return s.Key == flag.Name }) {
+			t.Errorf("%s is silently dropped", arg)
+		}
+		if err != nil && flag.Name != "config" {
+			t.Errorf("%s: %v", arg, err)
+		}
+	}
+}

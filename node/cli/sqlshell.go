@@ -1,0 +1,108 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"regexp"
+	"strings"
+
+	"golang.org/x/term"
+)
+
+// shellHelp is what .help shows.
+const shellHelp = `A statement ends with a semicolon, and may have several lines.
+.tables          names of tables and views
+.schema [TABLE]  how they were made
+.quit            end; so does Ctrl-D
+`
+
+// shell runs statements that a person types. done is false if no person is there.
+func (s *sqlSession) shell() (done bool, err error) {
+	in, ok := s.app.in.(*os.File)
+	if !ok || !term.IsTerminal(int(in.Fd())) {
+		return false, nil
+	}
+	state, err := term.MakeRaw(int(in.Fd()))
+	if err != nil {
+		return true, fmt.Errorf("read from the terminal: %w", err)
+	}
+	defer func() { err = errors.Join(err, term.Restore(int(in.Fd()), state)) }()
+	t := term.NewTerminal(struct {
+		io.Reader
+		io.Writer
+	}{in, s.app.out}, "")
+	// a terminal in this mode has to be told where a line begins
+	s.app = &app{ctx: s.app.ctx, out: t, err: t, settings: s.app.settings}
+	s.app.tell("%s, through the node at %s. .help says what there is beside SQL.\n", s.DB, s.client.Address)
+	return true, errors.Join(s.read(t.ReadLine, t.SetPrompt), s.close(false))
+}
+
+// read runs statements line by line until there are no more, or .quit. What fails is told.
+func (s *sqlSession) read(line func() (string, error), prompt func(string)) error {
+	for text := ""; ; {
+		prompt(map[bool]string{true: s.DB + "> ", false: strings.Repeat(" ", len(s.DB)-1) + "-> "}[text == ""])
+		next, err := s.awaitLine(line)
+		if errors.Is(err, io.EOF) || s.app.ctx.Err() != nil {
+			return nil
+		}
+		if err != nil && !errors.Is(err, term.ErrPasteIndicator) {
+			return fmt.Errorf("read from the terminal: %w", err)
+		}
+		if text == "" && strings.HasPrefix(strings.TrimSpace(next), ".") {
+			if next, err = dotCommand(next); errors.Is(err, io.EOF) {
+				return nil
+			} else if err != nil {
+				s.app.tell("%v\n", err)
+				continue
+			}
+		}
+		if text += next + "\n"; strings.TrimSpace(text) != "" && !complete(text) {
+			continue
+		}
+		if err := s.run(text); err != nil {
+			s.app.tell("%v\n", err)
+		}
+		text = ""
+	}
+}
+
+// dotCommand returns the SQL that a command stands for. Errors: [io.EOF] ends the session.
+func dotCommand(line string) (sql string, err error) {
+	const objects = "SELECT %s FROM sqlite_schema WHERE name NOT LIKE 'sqlite\\_%%' ESCAPE '\\' AND %s ORDER BY name;"
+	words := strings.Fields(line)
+	switch {
+	case words[0] == ".quit" || words[0] == ".exit":
+		return "", io.EOF
+	case words[0] == ".tables" && len(words) == 1:
+		return fmt.Sprintf(objects, "name, type", "type IN ('table', 'view')"), nil
+	case words[0] == ".schema" && len(words) == 1:
+		return fmt.Sprintf(objects, "sql", "sql IS NOT NULL"), nil
+	case words[0] == ".schema" && len(words) == 2:
+		return fmt.Sprintf(objects, "sql", "sql IS NOT NULL AND tbl_name = '"+strings.ReplaceAll(words[1], "'", "''")+"'"),
+			nil
+	}
+	return "", errors.New(strings.TrimSuffix(shellHelp, "\n"))
+}
+
+var (
+	// opaque is what a semicolon doesn't end a statement in: literals, names and comments.
+	opaque     = regexp.MustCompile("(?s)'[^']*'|\"[^\"]*\"|`[^`]*`|\\[[^]]*\\]|--[^\n]*|/\\*.*?\\*/")
+	unclosed   = regexp.MustCompile("['\"`\\[]|/\\*")
+	trigger    = regexp.MustCompile(`(?i)^\s*CREATE\s+(TEMP\s+|TEMPORARY\s+)?TRIGGER\b`)
+	triggerEnd = regexp.MustCompile(`(?i);\s*END\s*;\s*$`)
+)
+
+// complete tells whether a text ends where a statement does.
+func complete(text string) bool {
+	text = opaque.ReplaceAllString(text, " x ")
+	if unclosed.MatchString(text) {
+		return false
+	}
+	last := strings.TrimSpace(strings.ReplaceAll(text, " x ", " "))
+	if trigger.MatchString(text) {
+		return triggerEnd.MatchString(text)
+	}
+	return strings.HasSuffix(last, ";")
+}

@@ -1,0 +1,37 @@
+package cli
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+)
+
+type statusCmd struct {
+	localFlags
+	jsonFlag
+	Watch interval `help:"Show it again and again, each second or as often as given (--watch=5s), until interrupted. A terminal is redrawn; elsewhere, and as JSON, what has changed is written, a line of JSON each time."`
+}
+
+// Run implements "lsnode status".
+func (c *statusCmd) Run(a *app) error {
+	client, err := c.reader()
+	if err != nil {
+		return err
+	}
+	get := func() (api.Status, error) {
+		st, err := answerTo(a, &c.localFlags, 5*time.Second, client.Status)
+		if err != nil {
+			err = fmt.Errorf("get status: %w", err)
+		}
+		return st, err
+	}
+	if c.Watch != 0 {
+		return a.watch(time.Duration(c.Watch), c.newView(a), get)
+	}
+	st, err := get()
+	if err != nil {
+		return err
+	}
+	return c.show(a, st, func() error { return writeStatus(a.out, a.palette(a.out), st) })
+}

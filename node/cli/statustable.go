@@ -1,0 +1,301 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+)
+
+// writeStatus writes a status for people. Nothing of it is for programs: they
+// take the JSON.
+func writeStatus(w io.Writer, p palette, st api.Status) error {
+	var b strings.Builder
+	fmt.Fprintf(&b, "cluster %s   epoch %d   primary %s   this node %s (%s)\n",
+		st.Cluster, st.Epoch, cmp.Or(printable(st.Primary), "none"), printable(st.Node), p.state(string(st.Role)))
+	if st.Timing != nil {
+		b.WriteString(describeTiming(*st.Timing) + "\n")
+	}
+	b.WriteByte('\n')
+
+	if paused := st.Paused; paused != nil {
+		fmt.Fprintf(&b, "%s since %s, on %s: no node takes over if the primary dies; lsnode resume ends it\n\n",
+			p.paint(yellow, "PAUSED"), localTime(paused.Since), printable(paused.By))
+	}
+	if awaits := printable(st.Awaits); awaits != "" {
+		fmt.Fprintf(&b,
+			"%s, which was primary last: it alone may have its newest commits. Start it, or if it is gone for good: lsnode remove %s\n\n",
+			p.paint(red, "WAITING for "+awaits), awaits)
+	}
+	writeToken(&b, p, st.Token)
+	nodes := newTable(p, "NODE", "ROLE", "VOTER", "ALIVE", "VERSION", "ADDRESS", "HTTP")
+	for _, n := range st.Nodes {
+		nodes.row(n.Name, cmp.Or(string(n.Role), "-"), yesNo(n.Voter), yesNo(n.Alive), cmp.Or(n.Version, "-"), n.Address,
+			cmp.Or(n.HTTP, "-"))
+	}
+	_ = nodes.print(&b) // into memory
+	if st.Voters.Note != "" {
+		fmt.Fprintf(&b, "\n%s\n", p.paint(red, printable(st.Voters.Note)))
+	}
+	writeVersions(&b, p, st)
+	if st.Clock != "" {
+		fmt.Fprintf(&b, "\n%s: %s\n", p.paint(red, "CLOCK"), printable(st.Clock))
+	}
+
+	b.WriteByte('\n')
+	if len(st.Databases) == 0 {
+		b.WriteString("no databases\n")
+	} else {
+		writeDatabases(&b, p, st.Databases)
+		writeReceivers(&b, p, st.Databases)
+	}
+	if st.Guard.State == api.GuardAbsent {
+		fmt.Fprintf(&b, "\n%s: %s\n", p.paint(red, "this node has no guard at present"),
+			cmp.Or(printable(st.Guard.Error), "it shows no life"))
+	}
+	if st.NATS != nil && st.NATS.Error != "" {
+		fmt.Fprintf(&b, "\n%s: %s\n", p.paint(yellow, "the NATS server does not serve this node"), printable(st.NATS.Error))
+	}
+	for _, d := range st.Disks {
+		switch free := fmt.Sprintf("%s of %s are free; make room there", size(d.FreeBytes), size(d.SizeBytes)); {
+		case d.Error != "":
+			fmt.Fprintf(&b, "\n%s: %s\n", p.paint(red, "nothing can be written to the disk of "+printable(d.Path)),
+				printable(d.Error))
+		case d.Full():
+			fmt.Fprintf(&b, "\n%s: %s\n", p.paint(red, "the disk of "+printable(d.Path)+" is full"), free)
+		case d.Low():
+			fmt.Fprintf(&b, "\n%s: %s\n", p.paint(yellow, "the disk of "+printable(d.Path)+" is nearly full"), free)
+		}
+	}
+	if st.Archive.State != api.ArchiveOff && st.Archive.State != "" {
+		for _, place := range archivePlaces(st.Archive) {
+			writeArchive(&b, p, place, st.Archive.Encrypted)
+		}
+		writeVote(&b, p, st.Archive.Vote)
+	}
+	if _, err := io.WriteString(w, b.String()); err != nil {
+		return fmt.Errorf("write status: %w", err)
+	}
+	return nil
+}
+
+// writeToken says what is under way with the cluster's token, or wrong with this
+// node's.
+func writeToken(b *strings.Builder, p palette, t api.Token) {
+	if t.Error != "" {
+		fmt.Fprintf(b, "%s: %s\n\n", p.paint(red, "this node's token"), printable(t.Error))
+	}
+	r := t.Rotation
+	if r == nil {
+		return
+	}
+	var waits []string
+	for _, name := range r.Waiting {
+		waits = append(waits, printable(name))
+	}
+	if r.Archive {
+		waits = append(waits, "the archive")
+	}
+	fmt.Fprintf(b, "%s since %s, on %s: phase %s, waiting for %s\n", p.paint(yellow, "token: rotation under way"),
+		localTime(r.Since), printable(r.By), printable(r.Phase), strings.Join(waits, ", "))
+	if r.ArchiveError != "" {
+		fmt.Fprintf(b, "archive: %s\n", printable(r.ArchiveError))
+	}
+	b.WriteByte('\n')
+}
+
+// writeVersions says that the nodes run different versions, and loudly if this one's
+// is not the newest.
+func writeVersions(b *strings.Builder, p palette, st api.Status) {
+	versions := st.Versions()
+	if len(versions) < 2 {
+		return
+	}
+	fmt.Fprintf(b, "\n%s: %s. Bring all to one, the primary's last.\n",
+		p.paint(yellow, "The nodes run different versions"), printable(strings.Join(versions, ", ")))
+	if len(st.Newer) > 0 {
+		fmt.Fprintf(b, "%s: %s has a newer one. What it writes this node may not be able to read, and then it stops.\n",
+			p.paint(red, "UPGRADE THIS NODE"), printable(strings.Join(st.Newer, ", ")))
+	}
+}
+
+func writeDatabases(b *strings.Builder, p palette, databases []api.Database) {
+	table := newTable(p, "DATABASE", "STATE", "EPOCH", "TXID", "SYNCED", "LAG", "BEHIND", "WAL", "PATH")
+	for _, db := range databases {
+		table.row(db.Name, stateOf(db), strconv.FormatUint(db.Epoch, 10), decimal(db.TXID), decimal(db.SyncedTXID),
+			lag(db), strconv.FormatUint(db.LagTXIDs, 10), size(db.WALBytes), db.Path)
+	}
+	_ = table.print(b) // into memory
+	for _, db := range databases {
+		if db.Error != "" {
+			fmt.Fprintf(b, "\n%s: %s\n", printable(db.Name), printable(db.Error))
+		}
+		if db.DamagedPages > 0 {
+			fmt.Fprintf(b, "\n%s: %d pages are damaged: another node repairs them; if there is none, lsnode rollback does\n",
+				printable(db.Name), db.DamagedPages)
+		}
+		if db.Changes != nil && db.Changes.Error != "" {
+			fmt.Fprintf(b, "\n%s: the list of changed rows stands still: %s\n", printable(db.Name), printable(db.Changes.Error))
+		}
+		if db.Quarantined > 0 {
+			fmt.Fprintf(b, "\n%s: %d commits in quarantine: this node had them and the cluster has not\n", printable(db.Name),
+				db.Quarantined)
+		}
+	}
+}
+
+// writeReceivers says how far changed rows were sent.
+func writeReceivers(b *strings.Builder, p palette, databases []api.Database) {
+	table, waits := newTable(p, "RECEIVER", "DATABASE", "SENT", "OF", "TO"), ""
+	some := false
+	for _, db := range databases {
+		if db.Changes == nil {
+			continue
+		}
+		for _, r := range db.Changes.Receivers {
+			some = true
+			table.row(r.Name, db.Name, decimal(r.TXID), decimal(db.Changes.TXID), r.URL)
+			if r.Error != "" {
+				waits += fmt.Sprintf("\n%s: changes of %s wait since %s: %s\n", p.paint(yellow, printable(r.Name)),
+					printable(db.Name), localTime(r.Since), printable(r.Error))
+			}
+		}
+	}
+	if some {
+		b.WriteByte('\n')
+		_ = table.print(b) // into memory
+		b.WriteString(waits)
+	}
+}
+
+func writeArchive(b *strings.Builder, p palette, a api.ArchivePlace, encrypted bool) {
+	how := ""
+	if encrypted {
+		how = ", encrypted"
+	}
+	fmt.Fprintf(b, "\narchive %s: %s%s\n", printable(a.URL), p.state(string(a.State)), how)
+	if a.Reason != "" && !slices.ContainsFunc(a.Databases,
+		func(db api.ArchiveDatabase) bool { return strings.Contains(db.Error, a.Reason) }) {
+		fmt.Fprintf(b, "%s\n", printable(a.Reason))
+	}
+	if len(a.Databases) == 0 {
+		return
+	}
+	table := newTable(p, "DATABASE", "ARCHIVED", "OF", "BACKLOG", "WAITING", "PROVEN", "TESTED")
+	for _, db := range a.Databases {
+		of, backlog, waiting := "-", "-", "-"
+		if db.At != "" {
+			of = localTime(db.At)
+		}
+		if db.Backlog > 0 {
+			backlog = fmt.Sprintf("%d commits, %s", db.Backlog, size(db.BacklogBytes))
+			waiting = time.Duration(db.BacklogSeconds * float64(time.Second)).Round(100 * time.Millisecond).String()
+		}
+		table.row(db.Name, decimal(db.TXID), of, backlog, waiting, proof(db.ProvenTXID, db.ProvenAt),
+			proof(db.TestedTXID, db.TestedAt))
+	}
+	_ = table.print(b) // into memory
+	for _, db := range a.Databases {
+		if db.Error != "" {
+			fmt.Fprintf(b, "\narchive of %s: %s\n", printable(db.Name), printable(db.Error))
+		}
+	}
+}
+
+// writeVote says what the archive does as the third voter of two hosts, and loudly if no host
+// may fail.
+func writeVote(b *strings.Builder, p palette, v *api.ArchiveVote) {
+	if v == nil {
+		return
+	}
+	text := map[api.VoteState]string{
+		api.VotePossible:    "could be the third voter, so that one of the two hosts may fail: start a node with --archive-votes",
+		api.VoteWaiting:     "is not yet the third voter",
+		api.VoteUnneeded:    "is not needed: enough hosts vote",
+		api.VoteReady:       "is the third voter",
+		api.VoteNeeded:      "is needed: writes go on with one host and the archive",
+		api.VoteUnreachable: "is the third voter, and can't be reached",
+	}[v.State]
+	if v.State == api.VoteReady && v.MayFail > 0 {
+		text += ": one host may fail"
+	}
+	fmt.Fprintf(b, "\narchive as a voter: %s\n", cmp.Or(text, printable(string(v.State))))
+	if v.MayFail == 0 && v.State != api.VotePossible {
+		fmt.Fprintf(b, "%s\n", p.paint(red, "NO HOST MAY FAIL NOW"))
+	}
+	if v.Error != "" {
+		fmt.Fprintf(b, "its vote: %s\n", printable(v.Error))
+	}
+}
+
+// proof says up to where the archive could be restored, and when that was shown.
+func proof(txid, at string) string {
+	if at == "" {
+		return "-"
+	}
+	return fmt.Sprintf("up to %s, %s", decimal(txid), localTime(at))
+}
+
+// stateOf says what is done with a database, and how much of a copy is there.
+func stateOf(db api.Database) string {
+	if db.Progress == nil {
+		if db.State == api.StateUnmade {
+			return notMade
+		}
+		return string(db.State)
+	}
+	return fmt.Sprintf("%s %d%%", db.State, db.Progress.Percent())
+}
+
+// notMade is what is said of a database that no application has made yet.
+const notMade = "not made yet"
+
+func yesNo(b bool) string {
+	if b {
+		return "yes"
+	}
+	return "no"
+}
+
+// decimal writes a TXID as the number that it is.
+func decimal(txid string) string {
+	n, err := strconv.ParseUint(txid, 16, 64)
+	if err != nil {
+		return "-"
+	}
+	return strconv.FormatUint(n, 10)
+}
+
+func lag(db api.Database) string {
+	switch {
+	case db.State == api.StatePrimary, !db.State.Replicated():
+		return "-"
+	case db.LagUnknown:
+		return "unknown"
+	case db.LagMS < 10:
+		return fmt.Sprintf("%.1f ms", db.LagMS)
+	case db.LagMS < 1000:
+		return fmt.Sprintf("%.0f ms", db.LagMS)
+	default:
+		d := time.Duration(db.LagMS * float64(time.Millisecond))
+		return d.Round(100 * time.Millisecond).String()
+	}
+}
+
+func size(bytes int64) string {
+	switch n := float64(bytes); {
+	case bytes < 10_000:
+		return fmt.Sprintf("%d B", bytes)
+	case n < 1e6:
+		return fmt.Sprintf("%.0f kB", n/1e3)
+	case n < 1e9:
+		return fmt.Sprintf("%.1f MB", n/1e6)
+	default:
+		return fmt.Sprintf("%.1f GB", n/1e9)
+	}
+}

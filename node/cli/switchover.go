@@ -1,0 +1,31 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+)
+
+type switchoverCmd struct {
+	localFlags
+	jsonFlag
+	To      string        `help:"Node to hand over to. Default: the best placed one." placeholder:"NODE"`
+	Timeout time.Duration `help:"How long it may take." default:"30s"`
+}
+
+// Run implements "lsnode switchover": it prints the new primary's name.
+func (c *switchoverCmd) Run(a *app) error {
+	client, err := c.changer()
+	if err != nil {
+		return err
+	}
+	switched, err := answerTo(a, &c.localFlags, c.Timeout, func(ctx context.Context) (api.Switched, error) {
+		return client.Switchover(ctx, c.To, c.Timeout)
+	})
+	if err != nil {
+		return fmt.Errorf("switch over: %w", err)
+	}
+	return c.showLine(a, switched, switched.Primary)
+}

@@ -1,0 +1,35 @@
+package cli
+
+import (
+	"context"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+)
+
+type syncCmd struct {
+	localFlags
+	jsonFlag
+	DB       string        `arg:"" name:"db" help:"Name of the database."`
+	Archived bool          `help:"Wait until the archive has it as well, for those with one host; of several places, one."`
+	Timeout  time.Duration `help:"How long to wait." default:"5s"`
+}
+
+// Run implements "lsnode sync": the bookmark goes to stdout alone.
+func (c *syncCmd) Run(a *app) error {
+	client, err := c.reader()
+	if err != nil {
+		return err
+	}
+	ask := client.Sync
+	if c.Archived {
+		ask = client.SyncArchived
+	}
+	synced, err := answerTo(a, &c.localFlags, c.Timeout, func(ctx context.Context) (api.Synced, error) {
+		return ask(ctx, c.DB, c.Timeout)
+	})
+	if err != nil {
+		return err
+	}
+	return c.showLine(a, synced, synced.Bookmark)
+}

@@ -1,0 +1,54 @@
+package cli
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// TestErrorsMoveNoCursor has another server's answer, and a file's name, try what a terminal obeys.
+func TestErrorsMoveNoCursor(t *testing.T) {
+	const evil = "\x1b]0;title\x07\x1b[2J\u009b2Jgone\u202e\r"
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusConflict)
+		_, _ = w.Write([]byte(`{"error":"` + strings.NewReplacer("\x1b", `\u001b`, "\x07", `\u0007`, "\r", `\r`).Replace(evil) + `"}`))
+	}))
+	defer s.Close()
+	for _, args := range [][]string{
+		{"status", "--http", s.Listener.Addr().String()},
+		{"restore", "file://" + filepath.Join(t.TempDir(), "none"), "-o", evil},
+		{"release", filepath.Join(t.TempDir(), evil)},
+		{"config", "check", evil},
+		{evil},
+	} {
+		o := call(t, nil, nil, args...)
+		if o.code == 0 || o.err == "" || strings.ContainsAny(o.out+o.err, "\x1b\x07\r\u009b\u202e") {
+			t.Errorf("%q ended with %d and wrote %q, %q", args, o.code, o.out, o.err)
+		}
+	}
+	if o := call(t, nil, nil, "status", "--http", s.Listener.Addr().String()); !strings.Contains(o.err, "gone") {
+		t.Errorf("the answer's own words are missing: %q", o.err)
+	}
+}
+
+// TestSettingsAreUTF8 gives paths that would become others on their way.
+func TestSettingsAreUTF8(t *testing.T) {
+	const path = "/srv/b\xfccher.db"
+	for _, c := range []struct {
+		environ []string
+		args    []string
+	}{
+		{nil, []string{"run", "--data-dir", "d", "--db", path}},
+		{nil, []string{"register", path, "--data-dir", "d"}},
+		{[]string{"LSNODE_DB=" + path}, []string{"run", "--data-dir", "d"}},
+	} {
+		if o := call(t, c.environ, nil, c.args...); o.code != 2 || o.config != nil || !strings.Contains(o.err, `b\xfccher`) {
+			t.Errorf("%q, %q: status %d, %q; want it refused", c.environ, c.args, o.code, o.err)
+		}
+	}
+	if o := call(t, nil, nil, "release", path); o.code != 1 || !strings.Contains(o.err, "does not exist") {
+		t.Errorf("release of a file whose name is not UTF-8: status %d, %q", o.code, o.err)
+	}
+}

@@ -1,0 +1,52 @@
+//go:build linux && cgo
+
+package cli
+
+import (
+	"github.com/lsnode/lsnode/node"
+	"github.com/lsnode/lsnode/node/config"
+)
+
+type tokenNewCmd struct {
+	jsonFlag
+	HTTP   bool     `name:"for-http" help:"Make one for the endpoints: for a file of --http-admin-token-file or --http-read-token-file."`
+	SQL    []string `name:"for-sql" help:"Make one that opens databases for SQL clients, as in app:write or 'shop--*:read', and add it to the file of -o, which is for --http-sql-token-file." placeholder:"DATABASE:MAY"`
+	Output string   `short:"o" help:"Write it to this file, which only its owner can read; a token that is there already stays. Default: show it." placeholder:"FILE"`
+}
+
+// addSQL adds a token to a file, and shows it, since it is for a client.
+func (c *tokenNewCmd) addSQL(a *app) error {
+	if c.Output == "" || c.HTTP {
+		return usagef("--for-sql needs the file to which the token is added, as -o, and no --for-http")
+	}
+	token, err := config.AddSQLToken(c.Output, c.SQL)
+	if err != nil {
+		return err
+	}
+	return c.showLine(a, map[string]string{"token": token, "path": c.Output}, token)
+}
+
+// Run implements "lsnode token new".
+func (c *tokenNewCmd) Run(a *app) error {
+	fresh, ensure := node.NewToken, node.EnsureToken
+	if c.HTTP {
+		fresh, ensure = node.NewHTTPToken, node.EnsureHTTPToken
+	}
+	if len(c.SQL) > 0 {
+		return c.addSQL(a)
+	}
+	if c.Output == "" {
+		token := fresh()
+		return c.showLine(a, map[string]string{"token": token}, token)
+	}
+	made, err := ensure(c.Output)
+	if err != nil {
+		return err
+	}
+	return c.show(a, map[string]any{"path": c.Output, "made": made}, func() error {
+		if !made {
+			a.tell("%s holds a token already, which stays.\n", c.Output)
+		}
+		return nil
+	})
+}

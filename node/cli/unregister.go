@@ -1,0 +1,37 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+)
+
+type unregisterCmd struct {
+	localFlags
+	jsonFlag
+	DB      string        `arg:"" name:"db" help:"Name of the database."`
+	Timeout time.Duration `help:"How long it may take." default:"30s"`
+}
+
+// Run implements "lsnode unregister".
+func (c *unregisterCmd) Run(a *app) error {
+	var st api.Status
+	err := a.changed(&c.localFlags, c.Timeout, func(ctx context.Context, client *api.Client) (err error) {
+		if st, err = client.Status(ctx); err != nil {
+			return err
+		}
+		return client.Unregister(ctx, c.DB, c.Timeout)
+	})
+	if err != nil {
+		return fmt.Errorf("unregister %s: %w", c.DB, err)
+	}
+	left := copiesOf(st, c.DB)
+	return c.show(a, map[string]any{"database": c.DB, "copies": left}, func() error {
+		a.tell("%s is replicated no more. Its copies stay read-only, on all nodes; to make one an ordinary database again:\n",
+			c.DB)
+		left.release(a)
+		return nil
+	})
+}

@@ -1,0 +1,102 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+)
+
+type verifyCmd struct {
+	localFlags
+	jsonFlag
+	DB      string        `arg:"" name:"db" optional:"" help:"Name of the database. Default: all."`
+	Deep    bool          `help:"Reread every page from disk on every node, and repair what is damaged."`
+	Timeout time.Duration `help:"How long one database may take." default:"30m"`
+}
+
+// errDiffers says that some node has not what the primary has, or had not.
+var errDiffers = errors.New("not all nodes have what the primary has, undamaged")
+
+// Run implements "lsnode verify". Damage that was found is an error also when it
+// is repaired by now.
+func (c *verifyCmd) Run(a *app) error {
+	client, err := c.changer()
+	if err != nil {
+		return err
+	}
+	names := []string{c.DB}
+	if c.DB == "" {
+		st, err := answerTo(a, &c.localFlags, 5*time.Second, client.Status)
+		if err != nil {
+			return err
+		}
+		names = nil
+		for _, db := range st.Databases {
+			names = append(names, db.Name)
+		}
+	}
+	all := []api.Verified{}
+	var errs []error
+	for _, name := range names {
+		v, err := answerTo(a, &c.localFlags, c.Timeout, func(ctx context.Context) (api.Verified, error) {
+			return client.Verify(ctx, name, c.Deep, c.Timeout)
+		})
+		if err == nil {
+			all = append(all, v)
+		}
+		errs = append(errs, err)
+	}
+	errs = append(errs, c.show(a, all, func() error { return writeVerified(a.out, a.palette(a.out), all) }))
+	if slices.ContainsFunc(all, func(v api.Verified) bool { return !v.Equal() }) {
+		errs = append(errs, errDiffers)
+	}
+	return errors.Join(errs...)
+}
+
+// writeVerified writes a row for each database and node.
+func writeVerified(w io.Writer, p palette, all []api.Verified) error {
+	table := newTable(p, "DATABASE", "NODE", "RESULT", "TXID", "CHECKSUM", "PAGES READ", "DAMAGED")
+	for _, v := range all {
+		for _, n := range v.Nodes {
+			table.row(v.Database, n.Node, resultOf(n), decimal(n.TXID), n.Checksum, strconv.FormatUint(uint64(n.PagesRead), 10),
+				strconv.Itoa(n.Damaged))
+		}
+	}
+	err := table.print(w)
+	for _, v := range all {
+		for _, n := range v.Nodes {
+			for _, no := range slices.Sorted(maps.Keys(n.Pages)) {
+				if err == nil {
+					_, err = fmt.Fprintf(w, "%s on %s: page %d: %s\n", printable(v.Database), printable(n.Node), no,
+						printable(n.Pages[no]))
+				}
+			}
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("write result: %w", err)
+	}
+	return nil
+}
+
+// resultOf says in short what was found on a node.
+func resultOf(n api.VerifiedNode) string {
+	switch {
+	case n.Equal:
+		return "equal"
+	case n.Error != "":
+		return "unknown: " + n.Error
+	case n.Damaged > 0 && n.Repaired:
+		return "damaged, repaired"
+	case n.Damaged > 0:
+		return "DAMAGED"
+	}
+	return "DIFFERS"
+}

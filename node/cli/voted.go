@@ -1,0 +1,19 @@
+//go:build linux && cgo
+
+package cli
+
+import (
+	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/node/internal/archiving/voterlog"
+)
+
+// voted reads archives with what their vote holds beyond them.
+type voted = voterlog.Restoring
+
+// withoutVote returns the archive itself of what voted has opened.
+func withoutVote(st store.Store) store.Store {
+	if e, ok := st.(*voterlog.Extended); ok {
+		return e.Store
+	}
+	return st
+}

@@ -1,0 +1,29 @@
+package node
+
+import (
+	"net"
+	"strings"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/config"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/node/proxy"
+)
+
+// Who can't serve does not join: it would stay a member.
+func TestPortInUse(t *testing.T) {
+	t.Parallel()
+	other, err := net.Listen("tcp", "127.0.0.1:0")
+	dbtest.Must(t, err)
+	defer other.Close()
+	taken := other.Addr().String()
+	for _, cfg := range []config.Config{
+		{HTTP: taken},
+		{HTTP: "127.0.0.1:0", Proxies: []proxy.Route{{Listen: taken, Target: "127.0.0.1:1"}}},
+	} {
+		n := &httpEndpoints{Config: &cfg}
+		if err := n.PortsFree(); err == nil || !strings.Contains(err.Error(), taken) {
+			t.Errorf("%+v: %v", cfg, err)
+		}
+	}
+}

@@ -1,0 +1,61 @@
+package app
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/node/child"
+	"github.com/lsnode/lsnode/node/config"
+	"github.com/lsnode/lsnode/node/internal/database"
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
+	"github.com/lsnode/lsnode/node/internal/replication/role"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+func term(ctx context.Context, epoch walstream.Epoch) *role.Session {
+	return &role.Session{Ctx: ctx, Session: &database.Session{Epoch: epoch}}
+}
+
+// An application that has a life for each term is given no write before that has begun, and none of
+// another term.
+func TestWrites(t *testing.T) {
+	for _, c := range []struct {
+		on, restart string
+		always      bool
+	}{
+		{config.ExecAlways, config.RestartNever, true},
+		{config.ExecAlways, config.RestartPromote, false},
+		{config.ExecPrimary, config.RestartNever, false},
+	} {
+		a := NewSupervisor(&role.Roles{Config: &config.Config{Exec: "exec sleep 1000", ExecOn: c.on, ExecRestart: c.restart}, Shared: &dbfile.Shared{}})
+		ctx, stop := context.WithCancel(t.Context())
+		ended := make(chan error, 1)
+		go func() { ended <- a.child.Run(ctx) }()
+		for _, life := range []child.Life{{Runs: true}, in(term(t.Context(), 5)), in(term(t.Context(), 8))} {
+			a.child.Want(life)
+			if a.child.Lives() != life && a.Writes(life.Epoch) != c.always {
+				t.Errorf("%+v: it has writes before it lives %+v", c, life)
+			}
+			for began := time.Now(); a.child.Lives() != life; time.Sleep(time.Millisecond) {
+				if time.Since(began) > 30*time.Second {
+					t.Fatalf("it never lives %+v", life)
+				}
+			}
+			for _, epoch := range []uint64{5, 8} {
+				if got := a.Writes(epoch); got != (c.always || epoch == life.Epoch) {
+					t.Errorf("%+v: it lives %+v, and has the writes of term %d: %v", c, life, epoch, got)
+				}
+			}
+		}
+		stop()
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
+	}
+	over, end := context.WithCancel(t.Context())
+	end()
+	if got := in(term(over, 5)); got != (child.Life{}) {
+		t.Errorf("a life for a term that has ended: %+v", got)
+	}
+}

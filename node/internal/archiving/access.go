@@ -1,0 +1,36 @@
+package archiving
+
+import (
+	"context"
+
+	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/node/api"
+)
+
+// access records whether this node could use a destination as primary. While no database has anything to upload,
+// it is the only evidence that the store accepts this node's credentials.
+type access struct {
+	epoch uint64
+	err   error
+}
+
+// verdict returns what the record says about the destination in an epoch. a may be nil.
+func (a *access) verdict(epoch uint64) verdict {
+	switch {
+	case a == nil || a.epoch != epoch:
+		return unknown("the store has not responded to this primary yet")
+	case a.err != nil:
+		return verdict{State: api.ArchiveFailing, Reason: a.err.Error()}
+	}
+	return verdict{State: api.ArchiveOK}
+}
+
+// use returns the store of a destination for writing in an epoch, and records a success. Only [Archives.keep]
+// records failures, because it retries until the record is cleared.
+func (a *Archives) use(ctx context.Context, s *Place, epoch uint64) (store.Store, error) {
+	st, err := s.get(ctx)
+	if err == nil {
+		a.accesses[s.number].Store(&access{epoch: epoch})
+	}
+	return st, err
+}

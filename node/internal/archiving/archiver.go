@@ -1,0 +1,178 @@
+package archiving
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/archiver"
+	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/events"
+	"github.com/lsnode/lsnode/node/internal/archiving/fanout"
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
+	"github.com/lsnode/lsnode/node/internal/replication/role"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+// NewArchiver returns what archives during a term; nil if no archive is
+// configured.
+func (a *Archives) NewArchiver(r *role.Session) (*fanout.Archiver, error) {
+	if a.Config.Archive == "" {
+		return nil, nil
+	}
+	dir := filepath.Join(a.Config.DataDir, "archive")
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, fmt.Errorf("make directory for the archive's temporary files: %w", err)
+	}
+	reports := a.reports()
+	var places []fanout.Place
+	for _, s := range a.places {
+		places = append(places, fanout.Place{URL: s.url, Archiver: a.newPlaceArchiver(r, s, reports, dir)})
+	}
+	return fanout.New(places...), nil
+}
+
+// newPlaceArchiver returns what archives to one place during a term.
+func (a *Archives) newPlaceArchiver(r *role.Session, s *Place, reports *fanout.Reports,
+	dir string) *archiver.Archiver {
+	log := a.Shared.Logger
+	if len(a.places) > 1 {
+		log = log.With("archive", s.url)
+	}
+	return archiver.New(archiver.Config{
+		Log: a.Shared.TXLog, Node: &archived{all: a, term: r, place: s, reports: reports}, Cluster: a.Cluster.ID(),
+		Self: a.Cluster.Self(), Name: a.Config.Name, File: a.Databases.ArchivedName, Epoch: r.Epoch, Dir: dir,
+		Start: func(db string) walstream.Position {
+			history := a.Cluster.State().History
+			if len(history) == 0 {
+				return walstream.Position{}
+			}
+			return history[len(history)-1].Start[db]
+		},
+		Encrypted: a.seals != nil, Policy: a.Policy(), Observe: a.count, Logger: log, Agree: a.agree,
+		Test: func(ctx context.Context, db string) (restore.Result, error) { return a.tryOut(ctx, s.url, db) },
+	})
+}
+
+// agree takes in what a place's clock shows, and returns why nothing is to be deleted by what clocks show.
+func (a *Archives) agree(url string, shows time.Time) error {
+	if !shows.IsZero() {
+		a.Shared.Clock.Heard(url, shows)
+	}
+	return a.Shared.Clock.Doubt()
+}
+
+// count counts what was done to the archive.
+func (a *Archives) count(e archiver.Event) {
+	counts := a.Metrics.Database(e.Database)
+	switch e.Kind {
+	case archiver.KindSegment:
+		counts.ArchiveSegments.Inc()
+	case archiver.KindCompaction:
+		counts.ArchiveCompactions.Inc()
+	case archiver.KindSnapshot:
+		counts.ArchiveSnapshots.Inc()
+		a.Shared.Events.Add(events.Event{Type: events.Archive, Change: events.ChangeSnapshot, Database: e.Database})
+	case archiver.KindDelete:
+		counts.ArchiveDeletes.Add(float64(e.Objects))
+	case archiver.KindError:
+		counts.ArchiveErrors.Inc()
+		return
+	case archiver.KindTest:
+		a.Shared.Events.Add(events.Event{Type: events.Archive, Change: events.ChangeTested, Database: e.Database,
+			TXID: e.TXID.String()})
+		return
+	case archiver.KindDamage:
+		a.Shared.Events.Add(events.Event{Type: events.Archive, Change: events.ChangeDamaged, Database: e.Database,
+			Reason: e.Err.Error()})
+		return
+	}
+	counts.ArchivedAt.Set(float64(e.Time.UnixMilli()) / 1000)
+}
+
+// archived is what the archiver of a place needs of the node that is primary. It implements
+// [archiver.Node].
+type archived struct {
+	all     *Archives
+	term    *role.Session
+	place   *Place
+	reports *fanout.Reports
+}
+
+// Store implements [archiver.Node].
+func (a *archived) Store(ctx context.Context) (store.Store, error) {
+	return a.all.use(ctx, a.place, uint64(a.term.Epoch))
+}
+
+// Majority implements [archiver.Node].
+func (a *archived) Majority(ctx context.Context, db string) (walstream.Position, error) {
+	r := a.term
+	pos := a.all.Shared.TXLog.Last(db)
+	if pos.Epoch != r.Epoch {
+		return pos, fmt.Errorf("%w: it stands at %s", dbfile.ErrDeposed, pos)
+	}
+	if err := a.all.Shared.TXLog.Sync(ctx); err != nil {
+		return pos, err
+	}
+	r.Barrier.Has(a.all.Cluster.Self(), map[string]walstream.Position{db: pos})
+	if _, err := r.Barrier.Wait(ctx, r.Ctx, db, pos); err != nil {
+		return pos, err
+	}
+	if !r.Valid() {
+		return pos, dbfile.ErrDeposed
+	}
+	return pos, nil
+}
+
+// Open implements [archiver.Node].
+func (a *archived) Open(ctx context.Context, db string) (*archiver.Source, error) {
+	d := a.all.Databases.Known(db)
+	if d == nil {
+		return nil, api.ErrUnknownDatabase
+	}
+	s, err := d.Snapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	src := &archiver.Source{
+		Position: s.Position, Time: s.Time, PageSize: s.PageSize, PageCount: s.PageCount, Close: s.Close,
+		Read: func(no uint32, dst []byte) error {
+			d.Counts.ArchivePages.Inc()
+			return s.ReadPages(no, dst)
+		},
+	}
+	if last, ok := a.all.Shared.TXLog.LastHeader(db); ok && last.Post == s.Position {
+		src.Time = last.Time
+	}
+	return src, nil
+}
+
+// Report implements [archiver.Node].
+func (a *archived) Report(db string) archiver.Report {
+	return a.all.report(a.reports, db, a.place.number)
+}
+
+// reports returns what the cluster knows of the places of the archive.
+func (a *Archives) reports() *fanout.Reports {
+	return fanout.NewReports(a.Config.Archives(),
+		func(db string) json.RawMessage { return a.Cluster.State().Archive[db] }, a.Cluster.SetArchive)
+}
+
+// report returns what the cluster knows of a database in a place.
+func (a *Archives) report(all *fanout.Reports, db string, place int) archiver.Report {
+	r, err := all.Of(db, place)
+	if err != nil {
+		a.Shared.Logger.Error("read what was archived", "database", db, "error", err)
+	}
+	return r
+}
+
+// Tell implements [archiver.Node].
+func (a *archived) Tell(ctx context.Context, db string, r archiver.Report) error {
+	return a.reports.Tell(ctx, db, a.place.number, r)
+}

@@ -1,0 +1,89 @@
+package fanout
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lsnode/lsnode/walstream"
+)
+
+// story is how places take what they are asked for: after a time, by their URLs, and whether they do.
+type story map[string]struct {
+	after time.Duration
+	err   error
+}
+
+func (s story) do(ctx context.Context, p Place) (walstream.Position, error) {
+	select {
+	case <-time.After(s[p.URL].after):
+		return walstream.Position{TXID: walstream.TXID(s[p.URL].after / time.Second)}, s[p.URL].err
+	case <-ctx.Done():
+		return walstream.Position{}, ctx.Err()
+	}
+}
+
+var errFull = errors.New("the disk is full")
+
+// What one place has done is done: no other is waited for, and an error is one only if all have failed.
+func TestFirst(t *testing.T) {
+	for _, tt := range []struct {
+		name  string
+		story story
+		want  string // URL; "": none
+		after time.Duration
+	}{
+		{"the second is quicker", story{"a": {5 * time.Second, nil}, "b": {2 * time.Second, nil}}, "b", 2 * time.Second},
+		{"one fails at once", story{"a": {0, errFull}, "b": {2 * time.Second, nil}}, "b", 2 * time.Second},
+		{"one never answers", story{"a": {1000 * time.Hour, nil}, "b": {time.Second, nil}}, "b", time.Second},
+		{"both fail", story{"a": {time.Second, errFull}, "b": {3 * time.Second, errFull}}, "", 3 * time.Second},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				began := time.Now()
+				a := New(Place{URL: "a"}, Place{URL: "b"})
+				got, err := a.first(t.Context(), tt.story.do)
+				if got.URL != tt.want || (err == nil) != (tt.want != "") || time.Since(began) != tt.after {
+					t.Errorf("place %q after %s, %v; want %q after %s", got.URL, time.Since(began), err, tt.want, tt.after)
+				}
+				if tt.want == "" && err.Error() != "a: the disk is full\nb: the disk is full" {
+					t.Errorf("it says %v", err)
+				}
+			})
+		})
+	}
+}
+
+// The end of a node waits for every place for a while, and for longer only until one has everything.
+func TestAll(t *testing.T) {
+	for _, tt := range []struct {
+		name    string
+		story   story
+		lacking int
+		failed  bool
+		after   time.Duration
+	}{
+		{"both are quick", story{"a": {1 * time.Second, nil}, "b": {2 * time.Second, nil}}, 0, false, 2 * time.Second},
+		{"one hangs", story{"a": {1 * time.Second, nil}, "b": {time.Hour, nil}}, 1, false, 3 * time.Second},
+		{"one fails, one is slow", story{"a": {0, errFull}, "b": {6 * time.Second, nil}}, 1, false, 6 * time.Second},
+		{"one hangs, one is slow", story{"a": {time.Hour, nil}, "b": {6 * time.Second, nil}}, 1, false, 6 * time.Second},
+		{"both hang", story{"a": {time.Hour, nil}, "b": {time.Hour, nil}}, 0, true, 8 * time.Second},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				began := time.Now()
+				ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second)
+				defer cancel()
+				rest, end := context.WithTimeout(t.Context(), 3*time.Second)
+				defer end()
+				a := New(Place{URL: "a"}, Place{URL: "b"})
+				lacking, err := a.all(ctx, rest, tt.story.do)
+				if len(lacking) != tt.lacking || (err != nil) != tt.failed || time.Since(began) != tt.after {
+					t.Errorf("after %s: lacking %v, %v", time.Since(began), lacking, err)
+				}
+			})
+		})
+	}
+}

@@ -1,0 +1,91 @@
+package archiving
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/owner"
+	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/cluster/secure"
+)
+
+// LivingError says that the cluster which an archive belongs to is alive, so that it must not be
+// begun anew from it.
+type LivingError struct {
+	Archive string   // URL
+	Cluster string   // ID
+	Members []string // addresses of those that have answered
+}
+
+// Error says what to do.
+func (e *LivingError) Error() string {
+	return fmt.Sprintf("archive %s is that of cluster %s, which is alive: beside it this node would be a second primary. "+
+		"Join it: lsnode join --peers %s with the same flags (or lsnode run --or-join, which does so by itself)",
+		e.Archive, e.Cluster, strings.Join(e.Members, ","))
+}
+
+// meetWait bounds how long members are waited for that may be alive.
+const meetWait = 5 * time.Second
+
+// askLiving returns a [*LivingError] if a member of the cluster answers, by the addresses that its
+// archive names.
+func (b *Bootstrap) askLiving(ctx context.Context, url string, own owner.Owner, token secure.Token) (err error) {
+	s, err := cluster.NewSpokesman(token, b.Cluster.Self())
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, s.Close()) }()
+	ctx, cancel := context.WithTimeout(ctx, meetWait)
+	defer cancel()
+	var (
+		mu     sync.Mutex
+		living []string
+		asking sync.WaitGroup
+	)
+	for _, m := range own.Members {
+		asking.Go(func() {
+			if id, err := s.Meet(ctx, m.Address); err != nil || id != own.Cluster {
+				b.Shared.Logger.Info("a member of the archive's cluster does not answer", "node", m.Name, "address", m.Address,
+					"cluster", id, "error", err)
+				return
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			living = append(living, m.Address)
+		})
+	}
+	asking.Wait()
+	if slices.Sort(living); len(living) > 0 {
+		return &LivingError{Archive: url, Cluster: own.Cluster, Members: living}
+	}
+	b.Shared.Logger.Warn("no member of the archive's cluster answers: it begins anew on this node, from what the archive holds",
+		"archive", url, "cluster", own.Cluster, "members", own.Places())
+	return nil
+}
+
+// Run begins a cluster or, if that of its archive lives and the operator wants it so,
+// joins that one.
+func (b *Bootstrap) Run(ctx context.Context) error {
+	err := b.begin(ctx)
+	if err == nil && b.Config.Token != "" && b.Config.Archive == "" && b.Config.Expect == 0 {
+		b.Shared.Logger.Warn("a new cluster begins here with a token that was given, and nothing names its other nodes: whether one of that token is alive already could not be asked. " +
+			"If one is, stop this node, empty its data dir, and start it with lsnode join --peers HOST:PORT")
+	}
+	var living *LivingError
+	if !errors.As(err, &living) || !b.Config.OrJoin {
+		return err
+	}
+	b.Shared.Logger.Info("the archive's cluster is alive: this node joins it", "cluster", living.Cluster,
+		"peers", living.Members)
+	b.Databases.HoldPlaces()
+	if err := b.Cluster.Join(ctx, living.Members); err != nil {
+		b.Databases.GiveBackPlaces()
+		return err
+	}
+	return nil
+}

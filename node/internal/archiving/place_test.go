@@ -1,0 +1,48 @@
+package archiving
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/config"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/node/internal/replication/role"
+)
+
+// It is remembered of each place that this node has written there, whichever is the first one.
+func TestKnownPlaces(t *testing.T) {
+	dir := t.TempDir()
+	places := func(urls ...string) []*Place {
+		a := &Archives{Roles: &role.Roles{Config: &config.Config{DataDir: dir, Archive: urls[0], ArchiveAlso: urls[1:]}}}
+		return a.openPlaces()
+	}
+	knows := func(what string, want string, urls ...string) {
+		t.Helper()
+		got := ""
+		for _, s := range places(urls...) {
+			st, err := s.all.OpenStore(context.Background(), s.url)
+			dbtest.Must(t, err)
+			if s.known(st) != "" {
+				got += filepath.Base(s.url)
+			}
+		}
+		if got != want {
+			t.Errorf("%s: known are %q, want %q", what, got, want)
+		}
+	}
+	a, b := "file://"+dir+"/a", "file://"+dir+"/b"
+	dbtest.Must(t, os.MkdirAll(filepath.Join(dir, "archive"), 0o700))
+	dbtest.Must(t, os.WriteFile(filepath.Join(dir, "archive", "known"), []byte(a), 0o600)) // by an earlier version
+	knows("before", "a", a, b)
+	for _, s := range places(b, a)[:1] { // the other one is away
+		st, err := s.all.OpenStore(context.Background(), s.url)
+		dbtest.Must(t, err)
+		dbtest.Must(t, s.know(st))
+	}
+	knows("after another one became the first", "ab", a, b)
+	if first, err := os.ReadFile(filepath.Join(dir, "archive", "known")); err != nil || string(first) != b {
+		t.Errorf("an earlier version reads %q, %v", first, err)
+	}
+}

@@ -1,0 +1,49 @@
+package archiving
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/node/api"
+)
+
+// restorableWait bounds that.
+const restorableWait = 30 * time.Second
+
+// Restorable finds out what can be restored of each database.
+func (a *Archives) Restorable(ctx context.Context) (all []api.Restorable) {
+	ctx, cancel := context.WithTimeout(ctx, restorableWait)
+	defer cancel()
+	names := a.Cluster.State().Databases
+	places := make([][]api.Restorable, len(a.places))
+	var listing sync.WaitGroup
+	for i, s := range a.places {
+		listing.Go(func() { places[i] = a.listPlace(ctx, s.url, names) })
+	}
+	listing.Wait()
+	for i := range names { // of the place that leads to the newest state
+		all = append(all, slices.MaxFunc(places, func(a, b []api.Restorable) int { return a[i].To.Compare(b[i].To) })[i])
+	}
+	return all
+}
+
+// listPlace finds out what a place of the archive has of each database.
+func (a *Archives) listPlace(ctx context.Context, url string, names []string) (all []api.Restorable) {
+	st, err := a.Read(ctx, url)
+	for _, name := range names {
+		r := api.Restorable{Database: name}
+		if err != nil {
+			r.Error = err.Error()
+		} else if listing, err := restore.NewSource(st, name).List(ctx); err != nil {
+			r.Error = fmt.Sprintf("look what can be restored: %v", err)
+		} else if i := len(listing.Ranges) - 1; i >= 0 {
+			r.From, r.To = listing.Ranges[i].FirstTime, listing.Ranges[i].LastTime
+		}
+		all = append(all, r)
+	}
+	return all
+}

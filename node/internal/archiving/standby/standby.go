@@ -1,0 +1,129 @@
+// Package standby answers for a copy that follows an archive what a node answers for its own: on the same
+// endpoints, in the same form, so that load balancers, Prometheus and lsnode's own commands ask it likewise.
+// There is no cluster here: nothing can be changed, and no primary is known.
+package standby
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/lsnode/lsnode/archive/livecopy"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/metrics"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+// Standby is a copy of one database that follows an archive. Any number of requests may call its methods
+// at once.
+type Standby struct {
+	api.Backend // nil: whatever else a node can do is behind a token, and here there is none
+
+	name, version, database string
+	requests                *metrics.Requests
+	follower                *livecopy.Follower
+}
+
+// New returns the standby of a database that a follower follows, with the requests of that to the archive.
+func New(version, database string, f *livecopy.Follower, requests *metrics.Requests) *Standby {
+	name, _ := os.Hostname() // for people
+	return &Standby{name: name, version: version, database: database, requests: requests, follower: f}
+}
+
+// Run follows until ctx ends, as [livecopy.Follower.Run] does, and answers HTTP on an address meanwhile.
+func (s *Standby) Run(ctx context.Context, address string, log *slog.Logger) error {
+	listener, err := net.Listen("tcp", address)
+	if err != nil {
+		return fmt.Errorf("listen for HTTP on %s: %w", address, err)
+	}
+	log.Info("answering HTTP", "address", listener.Addr().String())
+	group, ctx := errgroup.WithContext(ctx)
+	ctx, end := context.WithCancel(ctx)
+	defer end()
+	group.Go(func() error {
+		return api.New(api.Config{Backend: s, Metrics: s.Metrics(), Logger: log}).Run(ctx, listener)
+	})
+	group.Go(func() error {
+		defer end()
+		return s.follower.Run(ctx)
+	})
+	return group.Wait()
+}
+
+// Status implements [api.Backend].
+func (s *Standby) Status(context.Context) api.Status {
+	f := s.follower.Status()
+	p := f.Position
+	db := api.Database{
+		Name: s.database, Path: f.Path, Epoch: uint64(p.Epoch), TXID: p.TXID.String(), Checksum: p.Checksum.String(),
+		Bookmark: p.Bookmark(),
+		State:    api.StateStreaming, LagMS: float64(time.Since(f.Current)) / float64(time.Millisecond),
+	}
+	switch {
+	case p.IsZero():
+		db.State, db.LagMS, db.LagUnknown = api.StateSeeding, 0, true
+	case f.Current.IsZero(): // how old it is, is not known yet
+		db.State, db.LagMS, db.LagUnknown = api.StateCatchingUp, 0, true
+	}
+	archive := api.Archive{State: api.ArchiveOK}
+	for _, place := range f.Places {
+		in := api.ArchiveDatabase{Name: s.database, TXID: db.TXID}
+		if !f.Time.IsZero() {
+			in.At = f.Time.UTC().Format(time.RFC3339Nano)
+		}
+		state := api.ArchiveOK
+		switch {
+		case !place.Polled:
+			if state = api.ArchiveUnknown; archive.State == api.ArchiveOK {
+				archive.State = state
+			}
+		case place.Err != nil:
+			state, in.Error = api.ArchiveFailing, place.Err.Error()
+			archive.State, db.Error = state, in.Error
+		}
+		archive.Places = append(archive.Places, api.ArchivePlace{URL: place.URL, State: state,
+			Databases: []api.ArchiveDatabase{in}})
+	}
+	archive.URL, archive.Databases = archive.Places[0].URL, archive.Places[0].Databases
+	if len(archive.Places) == 1 {
+		archive.Places = nil
+	}
+	return api.Status{
+		Node: s.name, Role: api.RoleFollower, Epoch: uint64(p.Epoch), Databases: []api.Database{db}, Archive: archive,
+		Nodes: []api.Node{{Name: s.name, Role: api.RoleFollower, Alive: true, Version: s.version}},
+	}
+}
+
+// Ready implements [api.Backend]: there is a copy to read.
+func (s *Standby) Ready() error {
+	if s.follower.Status().Position.IsZero() {
+		return fmt.Errorf("database %s is being restored from the archive", s.database)
+	}
+	return nil
+}
+
+// Wait implements [api.Backend].
+func (s *Standby) Wait(context.Context, string, walstream.Position) error {
+	return fmt.Errorf("%w: a copy that follows an archive does not know the cluster's history, and so not whether it has the commit of a bookmark: "+
+		"ask a node", api.ErrRefused)
+}
+
+// Sync implements [api.Backend].
+func (s *Standby) Sync(context.Context, string) (api.Synced, error) {
+	return api.Synced{}, fmt.Errorf("%w: it follows an archive", api.ErrNotPrimary)
+}
+
+// Overview implements [api.Backend].
+func (s *Standby) Overview(ctx context.Context) api.Overview {
+	return api.Overview{Status: s.Status(ctx)}
+}
+
+// History implements [api.Backend].
+func (s *Standby) History(context.Context) api.History {
+	return api.History{Failovers: []api.Failover{}}
+}

@@ -1,0 +1,141 @@
+package archiving
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/archiver"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/database"
+	"github.com/lsnode/lsnode/walstream/txlog"
+)
+
+// lagsAfter is how old a commit is that is not archived when the archive counts
+// as lagging.
+const lagsAfter = 10 * time.Second
+
+// Status describes the archive: on the primary from its archivers, elsewhere from the primary's verdict and the
+// replicated progress. It reports "ok" only on evidence, and otherwise "unknown" with a reason.
+func (a *Archives) Status(now time.Time) api.Archive {
+	if a.Config.Archive == "" {
+		return api.Archive{State: api.ArchiveOff}
+	}
+	all := Overall(a.placeStatus(now))
+	all.Encrypted = a.seals != nil
+	return all
+}
+
+// placeStatus describes each destination.
+func (a *Archives) placeStatus(now time.Time) []api.ArchivePlace {
+	session := a.Roles.Session()
+	if session == nil || session.Archiver == nil {
+		return a.reportedStatus(session != nil, now)
+	}
+	var places []api.ArchivePlace
+	for _, s := range a.places {
+		v := a.accesses[s.number].Load().verdict(uint64(session.Epoch))
+		places = append(places, api.ArchivePlace{URL: s.url, State: v.State, Reason: v.Reason})
+	}
+	for _, d := range a.Databases.All() {
+		empty := a.Shared.TXLog.Last(d.Name).TXID == 0
+		for i, s := range session.Archiver.Status(d.Name) {
+			db, state := archiveOf(d.Name, s, empty, a.Policy().Segment, now)
+			Add(&places[i], db, state)
+			if places[i].State == api.ArchiveUnknown && places[i].Reason == "" {
+				places[i].Reason = "nothing shows yet that " + d.Name + " is archived here"
+			}
+		}
+	}
+	return places
+}
+
+// reportedStatus describes each destination on a node that runs no archiver.
+func (a *Archives) reportedStatus(primary bool, now time.Time) (places []api.ArchivePlace) {
+	reports, received := a.reports(), a.received.Load()
+	for i, s := range a.places {
+		v := received.of(s.url, len(a.places), a.Cluster.State().Primary, now)
+		if primary {
+			v = verdict{State: api.ArchiveFailing, Reason: "the primary could not start archiving: its log says why"}
+		}
+		place := api.ArchivePlace{URL: s.url, State: v.State, Reason: v.Reason}
+		for _, d := range a.Databases.All() {
+			db, state := reportedOf(d, a.report(reports, d.Name, i), a.Policy(), a.born, now)
+			db.Error = cmp.Or(v.Errors[d.Name], db.Error)
+			Add(&place, db, state)
+		}
+		places = append(places, place)
+	}
+	return places
+}
+
+// archiveOf describes one database on the primary. An empty database has no commit to archive yet.
+func archiveOf(name string, s archiver.Status, empty bool, interval time.Duration,
+	now time.Time) (api.ArchiveDatabase, api.ArchiveState) {
+	db := api.ArchiveDatabase{Name: name, Backlog: s.Transactions, BacklogBytes: s.Bytes}
+	if s.TXID != 0 {
+		db.TXID, db.At = s.TXID.String(), s.Time.UTC().Format(time.RFC3339Nano)
+	}
+	proofs(&db, archiver.Proof{TXID: s.Proven, At: s.ProvenAt}, s.Tested)
+	age := time.Duration(0)
+	if s.Transactions > 0 && !s.Since.IsZero() {
+		age = now.Sub(s.Since)
+		db.BacklogSeconds = age.Seconds()
+	}
+	switch {
+	case s.Err != nil:
+		db.Error = s.Err.Error()
+		return db, api.ArchiveFailing
+	case age > max(lagsAfter, 3*interval):
+		return db, api.ArchiveLagging
+	case !empty && !s.Found: // an earlier term may have reported on another store
+		return db, api.ArchiveUnknown
+	}
+	return db, api.ArchiveOK
+}
+
+// reportedOf describes one database from the replicated progress, on a node that was started at born. That progress
+// can only make the primary's verdict worse: "ok" means that it shows no problem.
+func reportedOf(d *database.Database, r archiver.Report, p archiver.Policy, born,
+	now time.Time) (api.ArchiveDatabase, api.ArchiveState) {
+	db := api.ArchiveDatabase{Name: d.Name}
+	visible, _ := d.Progress.Position()
+	if r.TXID == 0 {
+		return db, api.ArchiveOK
+	}
+	db.TXID, db.At = r.TXID.String(), r.Time.UTC().Format(time.RFC3339Nano)
+	proofs(&db, r.Proven, r.Tested)
+	if err := r.Expired(p, born, now); err != nil {
+		db.Error = err.Error()
+		return db, api.ArchiveFailing
+	}
+	if visible.TXID > r.TXID {
+		db.Backlog = uint64(visible.TXID - r.TXID)
+		if since := d.Progress.ShownSince(r.TXID, now); since > 3*(p.Segment+p.Progress)+lagsAfter {
+			return db, api.ArchiveLagging
+		}
+	}
+	return db, api.ArchiveOK
+}
+
+// CountEarly counts what was dropped from the log because of its bound: where
+// there is an archive, what that has not.
+func (a *Archives) CountEarly(d txlog.Dropped) {
+	if !d.Early {
+		return
+	}
+	from := d.From.TXID
+	if a.Config.Archive != "" {
+		reports := a.reports()
+		for place := range a.places { // what one of them has can be restored
+			from = max(from, a.report(reports, d.Database, place).TXID)
+		}
+	}
+	if d.To.TXID <= from {
+		return
+	}
+	a.Metrics.EarlyDrops.Add(float64(d.To.TXID - from))
+	if a.Config.Archive != "" {
+		a.Shared.Logger.Warn("the log's bound on bytes has dropped commits that are not archived: a part of the past can't be restored; raise --log-bytes",
+			"database", d.Database, "commits", uint64(d.To.TXID-from), "bound", a.Config.LogBytes)
+	}
+}

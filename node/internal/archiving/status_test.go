@@ -1,0 +1,66 @@
+package archiving
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/archiver"
+	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/archiving/fanout"
+)
+
+// A follower repeats only a recent verdict of the current primary on the same destination.
+func TestVerdictNeedsEvidence(t *testing.T) {
+	now, primary := time.Now(), state.Primary{Node: "n1", Epoch: 3}
+	from := func(p state.Primary, age time.Duration, urls ...string) *verdicts {
+		v := &verdicts{primary: p, at: now.Add(-age)}
+		for _, url := range urls {
+			v.Places = append(v.Places, verdict{ID: fanout.ID(url), State: api.ArchiveOK})
+		}
+		return v
+	}
+	for name, tt := range map[string]struct {
+		received *verdicts
+		count    int
+		want     api.ArchiveState
+	}{
+		"recent":                      {from(primary, time.Second, "b", "a"), 2, api.ArchiveOK},
+		"only one, named differently": {from(primary, 0, "b"), 1, api.ArchiveOK},
+		"never received":              {nil, 1, api.ArchiveUnknown},
+		"expired":                     {from(primary, verdictLasts+time.Second, "a"), 1, api.ArchiveUnknown},
+		"of an earlier term":          {from(state.Primary{Node: "n1", Epoch: 2}, 0, "a"), 1, api.ArchiveUnknown},
+		"primary has no archive":      {from(primary, 0), 1, api.ArchiveUnknown},
+		"primary lacks this one":      {from(primary, 0, "b"), 2, api.ArchiveUnknown},
+	} {
+		got := tt.received.of("a", tt.count, primary, now)
+		if got.State != tt.want || (got.Reason != "") != (tt.want == api.ArchiveUnknown) {
+			t.Errorf("%s: %+v, want %s", name, got, tt.want)
+		}
+	}
+}
+
+// The primary reports a database as archived only if the store has shown that.
+func TestPrimaryNeedsEvidence(t *testing.T) {
+	now := time.Now()
+	for name, tt := range map[string]struct {
+		status archiver.Status
+		empty  bool
+		want   api.ArchiveState
+	}{
+		"uploaded":              {archiver.Status{TXID: 5, Found: true}, false, api.ArchiveOK},
+		"nothing to archive":    {archiver.Status{}, true, api.ArchiveOK},
+		"first upload runs":     {archiver.Status{Transactions: 1, Since: now}, false, api.ArchiveUnknown},
+		"only reported earlier": {archiver.Status{TXID: 5, Proven: 5}, false, api.ArchiveUnknown},
+		"first upload hangs":    {archiver.Status{Transactions: 1, Since: now.Add(-time.Minute)}, false, api.ArchiveLagging},
+		"first upload failed":   {archiver.Status{Err: errors.New("refused")}, false, api.ArchiveFailing},
+	} {
+		if _, got := archiveOf("app", tt.status, tt.empty, time.Second, now); got != tt.want {
+			t.Errorf("%s: %s, want %s", name, got, tt.want)
+		}
+	}
+	if got := (&access{epoch: 1}).verdict(2); got.State != api.ArchiveUnknown {
+		t.Errorf("access in an earlier term: %+v", got)
+	}
+}

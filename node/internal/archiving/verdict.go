@@ -1,0 +1,126 @@
+package archiving
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/lsnode/lsnode/cluster/aligned"
+	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/archiving/fanout"
+)
+
+// Only the primary writes to the archive, so only the primary knows whether archiving works. The replicated state
+// records progress and no failures. Every other node therefore polls the primary for its verdict, and reports
+// "unknown" while it has no recent one.
+
+// MethodVerdict requests the primary's verdict on each destination of the archive.
+const MethodVerdict = "node.archive"
+
+const (
+	// verdictEvery is how often a node polls the primary, and how long the primary reuses a response.
+	verdictEvery = time.Second
+	// verdictTimeout limits one request.
+	verdictTimeout = 3 * time.Second
+	// verdictLasts is how long a verdict counts as evidence.
+	verdictLasts = 10 * time.Second
+	// verdictErrors limits the databases whose errors a verdict lists: there may be thousands.
+	verdictErrors = 20
+)
+
+// verdict is the state of one destination on the primary.
+type verdict struct {
+	ID     string            `json:"id"` // [archiving.ID] of the destination
+	State  api.ArchiveState  `json:"state"`
+	Reason string            `json:"reason,omitempty"`
+	Errors map[string]string `json:"errors,omitempty"` // by database
+}
+
+// verdicts is the primary's response, with where and when it was obtained.
+type verdicts struct {
+	Places []verdict `json:"places"`
+
+	primary state.Primary
+	at      time.Time
+}
+
+// verdictCache holds the primary's last response, so that its cost does not grow with the number of followers.
+type verdictCache struct {
+	mu   sync.Mutex
+	last verdicts // guarded by mu
+}
+
+func unknown(reason string) verdict { return verdict{State: api.ArchiveUnknown, Reason: reason} }
+
+// summarize returns the verdict on a destination as the primary sees it.
+func summarize(p api.ArchivePlace) verdict {
+	v := verdict{ID: fanout.ID(p.URL), State: p.State, Reason: p.Reason, Errors: map[string]string{}}
+	for _, db := range p.Databases {
+		if db.Error != "" && len(v.Errors) < verdictErrors {
+			v.Errors[db.Name] = db.Error
+		}
+	}
+	return v
+}
+
+// of returns the verdict on a destination, one of count that this node has. It is "unknown" unless the current
+// primary has given it recently. v may be nil.
+func (v *verdicts) of(url string, count int, primary state.Primary, now time.Time) verdict {
+	if v == nil || v.primary.Node != primary.Node || v.primary.Epoch != primary.Epoch || now.Sub(v.at) > verdictLasts {
+		return unknown("no recent report from the primary: run lsnode status there")
+	}
+	if count == 1 && len(v.Places) == 1 { // nodes may name their only destination in different ways
+		return v.Places[0]
+	}
+	id := fanout.ID(url)
+	if i := slices.IndexFunc(v.Places, func(p verdict) bool { return p.ID == id }); i >= 0 {
+		return v.Places[i]
+	}
+	return unknown("the primary does not archive to this destination: start all nodes with the same --archive")
+}
+
+// AnswerVerdict implements MethodVerdict.
+func (a *Archives) AnswerVerdict(context.Context, string, []byte) (any, error) {
+	if a.Roles.Session() == nil {
+		return nil, fmt.Errorf("report the state of the archive: %w", api.ErrNotPrimary)
+	}
+	a.given.mu.Lock()
+	defer a.given.mu.Unlock()
+	if now := time.Now(); now.Sub(a.given.last.at) >= verdictEvery/2 {
+		a.given.last = verdicts{at: now}
+		for _, p := range a.placeStatus(now) {
+			a.given.last.Places = append(a.given.last.Places, summarize(p))
+		}
+	}
+	return a.given.last, nil
+}
+
+// WatchPrimary polls the primary for its verdict while another node is primary, until ctx ends.
+func (a *Archives) WatchPrimary(ctx context.Context) error {
+	for len(a.places) > 0 {
+		if primary := a.Cluster.State().Primary; primary.Node != "" && primary.Node != a.Cluster.Self() {
+			a.poll(ctx, primary)
+		}
+		select {
+		case <-aligned.After(verdictEvery):
+		case <-ctx.Done():
+			return nil
+		}
+	}
+	return nil
+}
+
+// poll requests a verdict once. After a failure the previous verdict stays until it expires.
+func (a *Archives) poll(ctx context.Context, primary state.Primary) {
+	ctx, cancel := context.WithTimeout(ctx, verdictTimeout)
+	defer cancel()
+	v := verdicts{primary: primary, at: time.Now()}
+	if err := a.Cluster.Call(ctx, primary.Node, MethodVerdict, struct{}{}, &v); err != nil {
+		a.Shared.Logger.Debug("request the state of the archive from the primary", "error", err)
+		return
+	}
+	a.received.Store(&v)
+}

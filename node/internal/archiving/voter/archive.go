@@ -1,0 +1,130 @@
+package voter
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"github.com/lsnode/lsnode/archive/store"
+	opener "github.com/lsnode/lsnode/archive/store/open"
+	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/cluster/archivevoter"
+	"github.com/lsnode/lsnode/node/config"
+	"github.com/lsnode/lsnode/node/internal/archiving"
+	"github.com/lsnode/lsnode/node/internal/archiving/voterlog"
+	"github.com/lsnode/lsnode/node/internal/replication/role"
+)
+
+// Archive is what this node's archive does where it votes as the third of two hosts.
+// It implements [cluster.Archive].
+type Archive struct {
+	Config *config.Config
+
+	*role.Roles // from Begin on
+	archives    *archiving.Archives
+	ready       chan struct{} // closed by Begin
+
+	mu    sync.Mutex
+	store store.Store // guarded by mu; nil: not opened yet
+
+	holding atomic.Pointer[holding] // of this node's term as primary; nil: it has none
+}
+
+var _ cluster.Archive = (*Archive)(nil)
+
+// New returns the vote of an archive of which nothing is asked before [Archive.Begin].
+func New(c *config.Config) *Archive {
+	return &Archive{Config: c, ready: make(chan struct{})}
+}
+
+// Begin lets the archive be asked, once the node is open: its requests are counted from then on.
+func (v *Archive) Begin(r *role.Roles, a *archiving.Archives) {
+	v.Roles, v.archives = r, a
+	close(v.ready)
+}
+
+// open returns the store as it is: what the vote puts there is sealed by itself.
+func (v *Archive) open(ctx context.Context) (store.Store, error) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.store == nil {
+		st, err := v.opened(ctx, 2)
+		if err != nil {
+			return nil, err
+		}
+		v.store = st
+	}
+	return v.store, nil
+}
+
+// opened returns a store that sends each request so often at most.
+func (v *Archive) opened(ctx context.Context, attempts int) (store.Store, error) {
+	if err := config.MayVote(v.Config.Archive); err != nil {
+		return nil, err
+	}
+	select {
+	case <-v.ready:
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	return opener.Open(ctx, v.Config.Archive, opener.Options{Observer: v.archives.CountRequest, Attempts: attempts})
+}
+
+// Place implements [cluster.Archive].
+func (v *Archive) Place() string { return v.Config.Archive }
+
+// Open implements [cluster.Archive].
+func (v *Archive) Open(ctx context.Context) (archivevoter.Store, error) {
+	st, err := v.opened(ctx, 1) // what the record is to have may be more by the next time
+	if err != nil {
+		return nil, err
+	}
+	return voterlog.Register{Store: st}, nil
+}
+
+// Ready implements [cluster.Archive].
+func (v *Archive) Ready() error {
+	if err := config.MayVote(v.Config.Archive); err != nil {
+		return err
+	}
+	r := v.Roles.Session()
+	if r == nil || r.Archiver == nil {
+		return cluster.ErrNoPrimary
+	}
+	for _, name := range v.Cluster.State().Databases {
+		if !v.Shared.TXLog.Last(name).IsZero() && v.archived(r, name).IsZero() {
+			return fmt.Errorf("database %s is not in the archive yet", name)
+		}
+	}
+	h := v.holding.Load()
+	if h == nil {
+		return cluster.ErrNoPrimary
+	}
+	return h.compares()
+}
+
+// Drop implements [cluster.Archive].
+func (v *Archive) Drop(ctx context.Context, id string) error {
+	st, err := v.open(ctx)
+	if err != nil {
+		return err
+	}
+	keys, err := keysBeside(ctx, st, id)
+	if err == nil && len(keys) > 0 {
+		err = st.Delete(ctx, keys...)
+	}
+	return errors.Join(err, st.Delete(ctx, archivevoter.Key(id)))
+}
+
+// keysBeside returns the keys of all that lies beside a voter's record.
+func keysBeside(ctx context.Context, st store.Store, id string) (keys []string, err error) {
+	for o, err := range st.List(ctx, archivevoter.Folder(id), "", false) {
+		if err != nil {
+			return nil, err
+		}
+		keys = append(keys, o.Key)
+	}
+	return keys, nil
+}

@@ -1,0 +1,87 @@
+package voter
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+
+	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/cluster/promote"
+	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/node/internal/archiving/voterlog"
+	"github.com/lsnode/lsnode/node/internal/database"
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/durable"
+	"github.com/lsnode/lsnode/walstream/pagesum"
+	"github.com/lsnode/lsnode/walstream/pull"
+	"github.com/lsnode/lsnode/walstream/sqlitefile"
+	"github.com/lsnode/lsnode/walstream/txlog"
+)
+
+// Fetch takes up what the vote holds of a database: from this node's own position on, if
+// that is in it, else on top of what the archive has.
+func (v *Archive) Fetch(ctx context.Context, d *database.Database, epoch walstream.Epoch, line state.Line,
+	target promote.Target, repair *bool) error {
+	source := &voterlog.Source{
+		Database: d.Name, Tail: v.Cluster.Held()[d.Name], Key: v.Cluster.State().ArchiveVoter().Key,
+		Get: func(ctx context.Context, key string) (io.ReadCloser, store.Object, error) {
+			st, err := v.open(ctx)
+			if err != nil {
+				return nil, store.Object{}, err
+			}
+			return st.Get(ctx, key, 0, -1)
+		},
+		Archived: func(ctx context.Context) (*voterlog.Copy, error) { return v.archivedCopy(ctx, d) },
+		Dir:      d.Dir,
+	}
+	dial, err := source.Dialer(ctx)
+	if err != nil {
+		return err
+	}
+	if !*repair {
+		err := d.PullFrom(ctx, epoch, line, dial, pull.Since{Database: d.Name, After: v.Shared.TXLog.Last(d.Name),
+			Until: target.Position})
+		if !errors.Is(err, txlog.ErrTruncated) && !errors.Is(err, txlog.ErrNotOnLine) {
+			return err
+		}
+	}
+	v.Shared.Logger.Info("take a database from the archive, and what its vote holds on top", "database", d.Name,
+		"position", target.Position)
+	if err := d.RestoreCopy(ctx, epoch, dial, line); err != nil {
+		return err
+	}
+	*repair = false
+	return d.PullFrom(ctx, epoch, line, dial, pull.Since{Database: d.Name, After: v.Shared.TXLog.Last(d.Name),
+		Until: target.Position})
+}
+
+// archivedCopy brings a database from the archive into a file without a name.
+func (v *Archive) archivedCopy(ctx context.Context, d *database.Database) (_ *voterlog.Copy, err error) {
+	point, err := v.archives.FindIn(ctx, v.archives.Places()[:1], d.Name, restore.Target{}, restore.Patience)
+	if err != nil {
+		return nil, err
+	}
+	dir := filepath.Join(v.Config.DataDir, "archive")
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, err
+	}
+	f, err := durable.Nameless(dir)
+	if err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, f.Close())
+		}
+	}()
+	h, sums, err := point.Write(ctx, f, sqlitefile.MarkWAL, d.ShowRestore)
+	if err != nil {
+		return nil, err
+	}
+	table := pagesum.New(h.PageSize)
+	sums.Into(table)
+	return &voterlog.Copy{File: f, Header: *h, Table: table}, nil
+}

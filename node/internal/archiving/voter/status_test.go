@@ -1,0 +1,30 @@
+package voter
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/cluster/archivevoter"
+	"github.com/lsnode/lsnode/node/api"
+)
+
+// One host may fail only where the other one could go on with the archive.
+func TestVoting(t *testing.T) {
+	for name, c := range map[string]struct {
+		vote cluster.ArchiveVote
+		both bool
+		want api.ArchiveVote
+	}{
+		"at rest":                   {cluster.ArchiveVote{}, true, api.ArchiveVote{State: api.VoteReady, MayFail: 1}},
+		"one host":                  {cluster.ArchiveVote{Needed: true}, false, api.ArchiveVote{State: api.VoteNeeded}},
+		"one host, not noticed yet": {cluster.ArchiveVote{}, false, api.ArchiveVote{State: api.VoteReady}},
+		"no answer":                 {cluster.ArchiveVote{Silent: time.Minute}, true, api.ArchiveVote{State: api.VoteUnreachable}},
+		"no record":                 {cluster.ArchiveVote{Err: errors.Join(archivevoter.ErrLost)}, true, api.ArchiveVote{State: api.VoteUnreachable}},
+	} {
+		if got := voting(c.vote, c.both); *got != c.want {
+			t.Errorf("%s: %+v, want %+v", name, *got, c.want)
+		}
+	}
+}

@@ -1,0 +1,207 @@
+package voterlog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/layout"
+	"github.com/lsnode/lsnode/archive/ltxfile"
+	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+// Extended is an archive's store with segments that are not there. It is safe for concurrent use.
+type Extended struct {
+	store.Store
+	segments []segment // in ascending order of their keys
+	begun    string    // a folder that is not there; "": none
+}
+
+var _ store.Store = (*Extended)(nil)
+
+type segment struct {
+	store.Object
+	file *ltxfile.File // without a name: it ends with the store
+}
+
+// extend makes segments of what follows a position: one for each part, which ends where
+// somebody was told that all before is safe. The zero position is that of an archive without the
+// database, which begins with a snapshot then.
+func (s *Extended) extend(ctx context.Context, source *Source, at walstream.Position, dir string) (err error) {
+	manifest, err := s.manifest(ctx, source, at, dir)
+	if err != nil {
+		return err
+	}
+	ends := map[walstream.TXID]bool{}
+	for _, p := range source.Tail.Parts {
+		ends[p.To.TXID] = true
+	}
+	c := ltxfile.NewCollector(dir)
+	defer func() { err = errors.Join(err, c.Close()) }()
+	from, next := at, at // of the segment, of the transaction
+	for r, err := range source.records(ctx) {
+		if err != nil {
+			return err
+		}
+		if r.Post.TXID <= at.TXID || r.Kind != walstream.KindPages {
+			continue
+		}
+		if r.Pre.IsZero() { // the whole database, whatever was before
+			r.Pre = next
+		}
+		if r.Pre.TXID != next.TXID || r.Pre.Checksum != next.Checksum || r.PageSize != manifest.PageSize {
+			return fmt.Errorf("%w: that is %s, and what follows begins at %s with pages of %d bytes", errApart, next, r.Pre,
+				r.PageSize)
+		}
+		if err := c.Add(&walstream.Txn{Header: r.Header, Pages: r.Pages}); err != nil {
+			return err
+		}
+		if !r.Last {
+			continue
+		}
+		if next = r.Post; !ends[next.TXID] {
+			continue
+		}
+		if err := s.add(ctx, c, manifest, from, next, r.Time); err != nil {
+			return err
+		}
+		if err := c.Close(); err != nil {
+			return err
+		}
+		from, c = next, ltxfile.NewCollector(dir)
+	}
+	return nil
+}
+
+// add makes a segment of what was collected.
+func (s *Extended) add(ctx context.Context, c *ltxfile.Collector, in layout.Epoch, from, to walstream.Position,
+	at time.Time) error {
+	f, err := c.Build(ctx, ltxfile.Header{Min: from.TXID + 1, Max: to.TXID, Time: at}, nil)
+	if err != nil {
+		return err
+	}
+	contents := layout.Contents{Epoch: to.Epoch, Pre: from.Checksum, Post: to.Checksum, Time: at, Sum: f.Sum}
+	level := layout.LevelRaw
+	if from.IsZero() {
+		level = layout.LevelSnapshot
+	}
+	key := layout.EpochFolder(in.Database, in.Epoch,
+		s.Directory()).Key(layout.Segment{Level: level, Min: from.TXID + 1, Max: to.TXID})
+	s.put(store.Object{Key: key, Modified: at, Meta: contents.Meta()}, f)
+	return nil
+}
+
+func (s *Extended) put(o store.Object, f *ltxfile.File) {
+	o.Size, o.Version = f.Size(), "held"
+	s.segments = append(s.segments, segment{o, f})
+	slices.SortFunc(s.segments, func(x, y segment) int { return strings.Compare(x.Key, y.Key) })
+}
+
+// manifest returns that of the folder in which the segments are. Where the archive has none of the
+// database it is made.
+func (s *Extended) manifest(ctx context.Context, source *Source, at walstream.Position,
+	dir string) (m layout.Epoch, err error) {
+	if !at.IsZero() {
+		database := restore.NewSource(s.Store, source.Database)
+		epochs, err := database.Epochs(ctx)
+		if err != nil {
+			return m, err
+		}
+		folder, err := database.Folder(ctx, slices.Max(epochs))
+		if err != nil {
+			return m, err
+		}
+		return folder.Manifest, nil
+	}
+	m = layout.Epoch{Version: layout.Version, Database: source.Database, Epoch: first(source.Tail).Epoch}
+	for r, err := range source.records(ctx) {
+		if err != nil {
+			return m, err
+		}
+		m.PageSize, m.Created = r.PageSize, r.Time
+		break
+	}
+	text, err := m.Encode()
+	if err != nil {
+		return m, err
+	}
+	f := &ltxfile.File{Spool: ltxfile.NewSpool(dir)}
+	if _, err := f.Write(text); err != nil {
+		return m, err
+	}
+	folder := layout.EpochFolder(m.Database, m.Epoch, s.Directory())
+	s.put(store.Object{Key: folder.Manifest(), Modified: m.Created, Meta: layout.ManifestMeta("", "")}, f)
+	s.begun = folder.Prefix + "/"
+	return m, nil
+}
+
+func (s *Extended) find(key string) (segment, bool) {
+	i := slices.IndexFunc(s.segments, func(o segment) bool { return o.Key == key })
+	if i < 0 {
+		return segment{}, false
+	}
+	return s.segments[i], true
+}
+
+// Get implements [store.Store].
+func (s *Extended) Get(ctx context.Context, key string, offset, length int64) (io.ReadCloser, store.Object, error) {
+	o, ok := s.find(key)
+	if !ok {
+		return s.Store.Get(ctx, key, offset, length)
+	}
+	if length < 0 {
+		length = o.Size
+	}
+	return io.NopCloser(io.NewSectionReader(o.file, offset, max(0, min(length, o.Size-offset)))), o.Object, nil
+}
+
+// Stat implements [store.Store].
+func (s *Extended) Stat(ctx context.Context, key string) (store.Object, error) {
+	if o, ok := s.find(key); ok {
+		return o.Object, nil
+	}
+	return s.Store.Stat(ctx, key)
+}
+
+// List implements [store.Store]. Of what has one key this store's own is listed, as [Extended.Get]
+// returns it: the other one has been archived since.
+func (s *Extended) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
+	return func(yield func(store.Object, error) bool) {
+		var own []segment
+		for _, o := range s.segments {
+			if rest, ok := strings.CutPrefix(o.Key, prefix); ok && o.Key > after && !(delimited && strings.Contains(rest, "/")) {
+				own = append(own, o)
+			}
+		}
+		if rest, ok := strings.CutPrefix(s.begun, prefix); ok && delimited && s.begun > after &&
+			strings.Count(rest, "/") == 1 {
+			own = []segment{{Object: store.Object{Key: s.begun}}}
+		}
+		for o, err := range s.Store.List(ctx, prefix, after, delimited) {
+			for err == nil && len(own) > 0 && own[0].Key < o.Key {
+				if !yield(own[0].Object, nil) {
+					return
+				}
+				own = own[1:]
+			}
+			if err == nil && len(own) > 0 && own[0].Key == o.Key {
+				continue
+			}
+			if !yield(o, err) || err != nil {
+				return
+			}
+		}
+		for _, o := range own {
+			if !yield(o.Object, nil) {
+				return
+			}
+		}
+	}
+}

@@ -1,0 +1,209 @@
+package voterlog
+
+import (
+	"bytes"
+	"context"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/archivetest"
+	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/archive/store/sealed"
+	"github.com/lsnode/lsnode/cluster/archivevoter"
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/txlog"
+)
+
+// lone is a primary without another host: its log, the archive, and the archive's vote.
+type lone struct {
+	t        *testing.T
+	world    *archivetest.World
+	log      *txlog.Log
+	plain    *store.Memory
+	archive  store.Store    // the same, as it is read and written by who has the archive's keys
+	archived walstream.TXID // 0: the log does not go back to it
+	voter    *archivevoter.Voter
+	key      []byte
+	held     archivevoter.Held
+}
+
+func newLone(t *testing.T, keys *sealed.Keys) *lone { return newLoneFrom(t, keys, 1) }
+
+// newLoneFrom returns one whose log begins after a transaction.
+func newLoneFrom(t *testing.T, keys *sealed.Keys, first walstream.TXID) *lone {
+	t.Helper()
+	log, err := txlog.Open(t.TempDir(), txlog.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = log.Close() })
+	l := &lone{t: t, log: log, plain: store.NewMemory(nil), archived: 3}
+	if l.archive = l.plain; keys != nil {
+		l.archive = sealed.New(l.plain, keys)
+	}
+	l.world = archivetest.Build(t, l.archive, "app", "epoch 1\nsnapshot 1\nraw 2-3")
+	if err := log.Base(&walstream.Header{Database: "app", Kind: walstream.KindBase, PageSize: 512, PageCount: 20, Time: time.Now(), Post: l.world.Position(1, first)}); err != nil {
+		t.Fatal(err)
+	}
+	key := archivevoter.NewKey()
+	l.key = key
+	if first > l.archived {
+		l.archived = 0
+	}
+	position := func(txid walstream.TXID) walstream.Position {
+		if txid == 0 {
+			return walstream.Position{}
+		}
+		return l.world.Position(1, txid)
+	}
+	maker := NewMaker(Config{
+		Log: log, ID: "voter-x", Key: key,
+		Put:      func(ctx context.Context, key string, body store.Body) error { return l.plain.Put(ctx, key, body, nil) },
+		From:     func(string) walstream.Position { return position(min(l.archived, 3)) },
+		Archived: func(string) walstream.Position { return position(l.archived) },
+		Whole: func(_ context.Context, db string) (*walstream.Txn, func() error, error) {
+			return l.whole(log.Last(db).TXID), func() error { return nil }, nil
+		},
+		Publish: func(ctx context.Context, key string, reader []byte) error {
+			return l.archive.Put(ctx, key, store.Bytes(reader), nil)
+		},
+	})
+	began := time.Now()
+	l.voter = archivevoter.New(archivevoter.Config{
+		Store: Register{l.plain}, ID: "voter-x", Key: key, Self: "a",
+		Now: func() time.Duration { return time.Since(began) }, Fenced: func() uint64 { return 0 },
+	})
+	if err := l.voter.Create(t.Context(), archivevoter.Raft{}); err != nil {
+		t.Fatal(err)
+	}
+	l.voter.Claim(&archivevoter.Claimant{Epoch: 1, Renewed: func(time.Duration) {}, Held: func(old archivevoter.Held) archivevoter.Held {
+		if err := maker.Prepare(t.Context(), t.Context(), "app", old["app"]); err != nil {
+			t.Error(err)
+		}
+		return maker.Held(old)
+	}})
+	return l
+}
+
+// commit logs the world's transactions up to one, and syncs them with the vote.
+func (l *lone) commit(to walstream.TXID) {
+	l.t.Helper()
+	for at := l.log.Last("app").TXID; at < to; at++ {
+		old, now := l.world.At(1, at), l.world.At(1, at+1)
+		post := l.world.Position(1, at+1)
+		post.Epoch = l.log.Last("app").Epoch
+		txn := &walstream.Txn{Header: walstream.Header{
+			Database: "app", Kind: walstream.KindPages, PageSize: 512, PageCount: uint32(len(now) / 512), Time: archivetest.Time(at + 1),
+			Pre: l.log.Last("app"), Post: post,
+		}, Pages: func(yield func(walstream.Page, error) bool) {
+			for no := 0; no < len(now); no += 512 {
+				page := now[no : no+512]
+				if no+512 <= len(old) && bytes.Equal(page, old[no:no+512]) {
+					continue
+				}
+				if !yield(walstream.Page{No: uint32(no/512) + 1, Data: page}, nil) {
+					return
+				}
+			}
+		}}
+		if err := l.log.Append(txn, nil); err != nil {
+			l.t.Fatal(err)
+		}
+	}
+	if err := l.log.Sync(l.t.Context()); err != nil {
+		l.t.Fatal(err)
+	}
+	record, err := l.voter.Write(l.t.Context(), 1, func(r archivevoter.Raft) (archivevoter.Raft, error) { return r, nil }, func(*archivevoter.Record) bool { return false })
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	if l.held = record.Held; !Covers(l.held, map[string]walstream.Position{"app": l.log.Last("app")}) {
+		l.t.Fatalf("the vote holds up to %s, the log has %s", l.held["app"].End(), l.log.Last("app"))
+	}
+}
+
+// restored fails the test unless the archive and the vote make the database after a
+// transaction, and returns what was warned of.
+func (l *lone) restored(want walstream.TXID, target restore.Target) (warned []string) {
+	l.t.Helper()
+	r := Restoring{Dir: l.t.TempDir(), Warn: func(err error) { warned = append(warned, err.Error()) }}
+	places := r.Places([]restore.Place{{Open: func(context.Context) (store.Store, error) { return l.archive, nil }}}, "app")
+	point, _, err := restore.Newest(l.t.Context(), places, "app", target, time.Minute)
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	path := filepath.Join(l.t.TempDir(), "app.db")
+	if _, err := restore.File(l.t.Context(), point.Store, point.Plan, path, restore.FileOptions{}); err != nil {
+		l.t.Fatal(err)
+	}
+	got, err := os.ReadFile(path)
+	if err != nil || !bytes.Equal(got, l.world.At(1, want)) || point.Position != l.world.Position(1, want) {
+		l.t.Errorf("restored to %s, %v; want %d", point.Position, err, want)
+	}
+	return warned
+}
+
+// With all hosts lost a restore has what the archive's vote held, and needs no key for it but
+// the archive's own.
+func TestRestoresWhatIsHeld(t *testing.T) {
+	for name, encrypted := range map[string]bool{"plain": false, "encrypted": true} {
+		t.Run(name, func(t *testing.T) {
+			var keys *sealed.Keys
+			if encrypted {
+				keys = newKeys(t)
+			}
+			l := newLone(t, keys)
+			l.restored(3, restore.Target{})
+			l.commit(5)
+			l.restored(5, restore.Target{})
+			l.commit(6)
+			l.commit(150) // in an object of its own
+			l.restored(150, restore.Target{})
+			l.restored(6, restore.Target{TXID: 149, Before: true})
+			l.restored(5, restore.Target{Time: archivetest.Time(5)})
+			if n := len(slices.DeleteFunc(l.plain.Keys(), func(key string) bool { return !strings.HasPrefix(key, "voter-x/app/") })); n != 2 {
+				t.Errorf("%d objects beside the record, want one for the members and one for who restores", n)
+			}
+
+			l.world.Run("raw 4-6 7-200")
+			l.archived = 200
+			if warned := l.restored(200, restore.Target{}); len(warned) > 0 {
+				t.Errorf("where the archive has all it warns: %s", warned)
+			}
+		})
+	}
+}
+
+// What does not follow what the archive has is told, and left out.
+func TestHeldApart(t *testing.T) {
+	l := newLone(t, nil)
+	l.world.Run("raw 4-6")
+	l.commit(6)
+	l.archived = 6
+	l.commit(9)
+	if err := l.plain.Delete(t.Context(), l.world.Key(1, 0, 4, 6)); err != nil {
+		t.Fatal(err)
+	}
+	if warned := l.restored(3, restore.Target{}); len(warned) != 1 || !strings.Contains(warned[0], "up to commit 9") {
+		t.Errorf("it warns %q", warned)
+	}
+}
+
+func newKeys(t *testing.T) *sealed.Keys {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), "key")
+	recipients, _, err := sealed.EnsureKey(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	keys, err := sealed.LoadKeys(recipients, []string{file})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return keys
+}

@@ -1,0 +1,29 @@
+package voterlog
+
+import (
+	"errors"
+	"io"
+	"testing"
+	"time"
+)
+
+// Who reads what the vote holds may be behind when all is sent and the other end closed: with a
+// reader's buffer between, the next deadline comes before what is in it.
+func TestPipeTakesDeadlines(t *testing.T) {
+	own, other := newPipe()
+	if err := other.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if err := own.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
+		t.Errorf("once the other end is closed: %v", err)
+	}
+	if _, err := own.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
+		t.Errorf("it reads %v", err)
+	}
+	if err := own.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := own.Read(make([]byte, 1)); !errors.Is(err, io.ErrClosedPipe) {
+		t.Errorf("closed itself it reads %v", err)
+	}
+}

@@ -1,0 +1,249 @@
+package voterlog
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/cluster/archivevoter"
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/pull"
+	"github.com/lsnode/lsnode/walstream/txlog"
+)
+
+// bench is a primary's log, the store, and what the voter's record holds.
+type bench struct {
+	t        *testing.T
+	log      *txlog.Log
+	store    *store.Memory
+	key      []byte
+	random   *rand.Rand
+	archived walstream.Position
+	maker    *Maker
+	held     archivevoter.Held
+}
+
+func newBench(t *testing.T) *bench {
+	t.Helper()
+	log, err := txlog.Open(t.TempDir(), txlog.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = log.Close() })
+	seed := rand.Uint64()
+	t.Log("seed", seed)
+	b := &bench{t: t, log: log, store: store.NewMemory(nil), key: archivevoter.NewKey(), random: rand.New(rand.NewPCG(seed, 0))}
+	b.commit(1)
+	b.archived = log.Last("app")
+	b.maker = b.newMaker()
+	return b
+}
+
+var errClosed = errors.New("closed")
+
+func (b *bench) newMaker() *Maker {
+	return NewMaker(Config{
+		Log: b.log, ID: "voter-x", Key: b.key,
+		Put:      func(ctx context.Context, key string, body store.Body) error { return b.store.Put(ctx, key, body, nil) },
+		From:     func(string) walstream.Position { return b.archived },
+		Archived: func(string) walstream.Position { return b.archived },
+		Whole:    func(context.Context, string) (*walstream.Txn, func() error, error) { return nil, nil, errClosed },
+		Publish: func(ctx context.Context, key string, reader []byte) error {
+			return b.store.Put(ctx, key, store.Bytes(reader), nil)
+		},
+	})
+}
+
+// commit logs a transaction of so many pages.
+func (b *bench) commit(pages int) {
+	b.t.Helper()
+	pre := b.log.Last("app")
+	page := make([]byte, 4096)
+	h := walstream.Header{
+		Database: "app", Kind: walstream.KindPages, PageSize: 4096, PageCount: uint32(pages) + 1, Time: time.Now(), Pre: pre,
+		Post: walstream.Position{Epoch: max(pre.Epoch, 1), TXID: pre.TXID + 1, Checksum: walstream.ChecksumFlag | walstream.Checksum(b.random.Uint64())},
+	}
+	txn := &walstream.Txn{Header: h, Pages: func(yield func(walstream.Page, error) bool) {
+		for no := range pages {
+			for i := range page {
+				page[i] = byte(b.random.Uint32())
+			}
+			if !yield(walstream.Page{No: uint32(no) + 2, Data: page}, nil) {
+				return
+			}
+		}
+	}}
+	if err := b.log.Append(txn, nil); err != nil {
+		b.t.Fatal(err)
+	}
+	if err := b.log.Sync(b.t.Context()); err != nil {
+		b.t.Fatal(err)
+	}
+}
+
+// hold has the record hold what the log has.
+func (b *bench) hold() {
+	b.t.Helper()
+	if err := b.maker.Prepare(b.t.Context(), b.t.Context(), "app", b.held["app"]); err != nil {
+		b.t.Fatal(err)
+	}
+	b.held = b.maker.Held(b.held)
+	if last := b.log.Last("app"); !Covers(b.held, map[string]walstream.Position{"app": last}) {
+		b.t.Fatalf("it holds up to %s, the log has %s", b.held["app"].End(), last)
+	}
+}
+
+func (b *bench) source() *Source {
+	return &Source{
+		Database: "app", Tail: b.held["app"], Key: b.key,
+		Get: func(ctx context.Context, key string) (io.ReadCloser, store.Object, error) {
+			return b.store.Get(ctx, key, 0, -1)
+		},
+	}
+}
+
+// records returns all that follows a position, in one piece.
+func records(log pull.Log, after walstream.Position) (all []byte, err error) {
+	for r, err := range log.Records("app", after) {
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, r...)
+	}
+	return all, nil
+}
+
+// taken fails the test unless who stood at any position gets from the record what the log has
+// after it.
+func (b *bench) taken(after walstream.Position) {
+	b.t.Helper()
+	want, err := records(b.log, after)
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	got, err := records(&reader{ctx: b.t.Context(), s: b.source()}, after)
+	if err != nil || !bytes.Equal(got, want) {
+		b.t.Errorf("after %s: %d bytes, %v; the log has %d", after, len(got), err, len(want))
+	}
+}
+
+// What the record holds is what the log has, whatever the transactions' sizes, and from each
+// position on.
+func TestHoldsLog(t *testing.T) {
+	b := newBench(t)
+	at := []walstream.Position{b.archived}
+	for _, pages := range []int{1, 2, 30, 1, 2500, 1, 1} { // in the record, in one object, in several
+		b.commit(pages)
+		at = append(at, b.log.Last("app"))
+		if b.random.IntN(2) == 0 {
+			b.hold()
+		}
+	}
+	b.hold()
+	for _, after := range at {
+		b.taken(after)
+	}
+	inline := 0
+	for _, p := range b.held["app"].Parts {
+		inline += len(p.Data)
+	}
+	if inline > allInline || len(b.store.Keys()) < 3 {
+		t.Errorf("%d bytes in the record, %d objects", inline, len(b.store.Keys()))
+	}
+	r := &reader{ctx: t.Context(), s: b.source()}
+	other := at[2]
+	other.Checksum++
+	if _, err := records(r, other); !errors.Is(err, txlog.ErrNotOnLine) {
+		t.Errorf("after another content: %v", err)
+	}
+	if _, err := records(&reader{ctx: t.Context(), s: &Source{Database: "app", Tail: archivevoter.Tail{Archived: at[1]}}}, at[0]); !errors.Is(err, txlog.ErrTruncated) {
+		t.Errorf("before what it holds: %v", err)
+	}
+}
+
+// It never holds less than before, also under another primary; what the archive has for long
+// it leaves out.
+func TestNeverLess(t *testing.T) {
+	b := newBench(t)
+	for range 3 {
+		b.commit(1)
+	}
+	b.hold()
+	before := b.held["app"].End()
+	b.maker = b.newMaker() // of the next term
+	if got := b.maker.Held(b.held); got["app"].End() != before {
+		t.Errorf("without a word of the new term it holds up to %s, want %s", got["app"].End(), before)
+	}
+	first := b.archived
+	for range keptParts + 10 {
+		b.commit(1)
+		b.archived = b.log.Last("app")
+		b.hold()
+	}
+	if parts := len(b.held["app"].Parts); parts > keptParts+2 || b.held["app"].Archived == first {
+		t.Errorf("%d parts after %s", parts, b.held["app"].Archived)
+	}
+	b.taken(b.archived)
+}
+
+// What can't be read or written is not held.
+func TestCannotHold(t *testing.T) {
+	b := newBench(t)
+	b.commit(1)
+	archived := b.archived
+	b.archived = walstream.Position{}
+	if err := b.maker.Prepare(t.Context(), t.Context(), "app", archivevoter.Tail{}); !errors.Is(err, errClosed) {
+		t.Errorf("without an archive, and of a database that is closed: %v", err)
+	}
+	b.archived = archived
+	b.commit(100)
+	full := errors.New("no room")
+	b.store.Inject(store.Fault{Kind: store.KindPut, Times: 1, Err: full})
+	if err := b.maker.Prepare(t.Context(), t.Context(), "app", archivevoter.Tail{}); !errors.Is(err, full) {
+		t.Errorf("in a full store: %v", err)
+	}
+	if held := b.maker.Held(nil); len(held) != 0 {
+		t.Errorf("it holds %v", held)
+	}
+	b.hold()
+	b.taken(archived)
+}
+
+// What is being sent, what the record is about to name and what it names stays; the rest goes.
+func TestUnneeded(t *testing.T) {
+	b := newBench(t)
+	b.commit(100)
+	b.hold()
+	first := b.store.Keys()
+	if got := b.maker.Unneeded(first, b.held); len(got) > 0 {
+		t.Errorf("%q is not needed", got)
+	}
+
+	b.commit(2500) // three objects
+	last := make(chan struct{}, 1)
+	b.store.Inject(store.Fault{Kind: store.KindPut, Skip: 4, Delay: time.Hour})
+	ctx, cancel := context.WithCancel(t.Context())
+	go func() {
+		defer close(last)
+		if err := b.maker.Prepare(ctx, ctx, "app", b.held["app"]); !errors.Is(err, context.Canceled) {
+			t.Errorf("prepare: %v", err)
+		}
+	}()
+	for len(b.store.Keys()) < len(first)+4 {
+		time.Sleep(time.Millisecond)
+	}
+	all := b.store.Keys()
+	if got := b.maker.Unneeded(all, b.held); len(got) > 0 {
+		t.Errorf("%q is on its way, and not needed", got)
+	}
+	cancel()
+	<-last
+	if got := b.maker.Unneeded(all, b.held); len(got) != 4 {
+		t.Errorf("%q of what was sent in vain is not needed, want 4 objects", got)
+	}
+}

@@ -1,0 +1,146 @@
+package voterlog
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/lsnode/lsnode/archive/archivetest"
+	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/archive/store"
+	"github.com/lsnode/lsnode/cluster/archivevoter"
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/txlog"
+)
+
+// whole is the database after a transaction, as one transaction from nothing.
+func (l *lone) whole(at walstream.TXID) *walstream.Txn {
+	content := l.world.At(1, at)
+	h := walstream.Header{Database: "app", Kind: walstream.KindPages, PageSize: 512, PageCount: uint32(len(content) / 512), Time: archivetest.Time(at), Post: l.world.Position(1, at)}
+	return &walstream.Txn{Header: h, Pages: func(yield func(walstream.Page, error) bool) {
+		for no, page := range slices.Collect(slices.Chunk(content, 512)) {
+			if !yield(walstream.Page{No: uint32(no) + 1, Data: page}, nil) {
+				return
+			}
+		}
+	}}
+}
+
+// source is what a successor takes up.
+func (l *lone) source() *Source {
+	return &Source{Database: "app", Tail: l.held["app"], Key: l.key, Dir: l.t.TempDir(), Get: func(ctx context.Context, key string) (io.ReadCloser, store.Object, error) {
+		return l.plain.Get(ctx, key, 0, -1)
+	}}
+}
+
+// copied fails the test unless a source makes the database after a transaction.
+func (l *lone) copied(s *Source, want walstream.TXID) {
+	l.t.Helper()
+	snap, err := s.snapshot(l.t.Context())
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	defer snap.Close() //nolint:errcheck // a file without a name
+	got := make([]byte, int(snap.PageCount)*int(snap.PageSize))
+	if err := snap.ReadPages(1, got); err != nil || snap.Position.TXID != want || !bytes.Equal(got, l.world.At(1, want)) {
+		l.t.Errorf("it makes another database than that at %d: %s, %v", want, snap.Position, err)
+	}
+}
+
+// archivedAt has a source find the archive at a transaction.
+func (l *lone) archivedAt(s *Source, at walstream.TXID) {
+	s.Archived = func(context.Context) (*Copy, error) {
+		c, err := newCopy(s.Dir)
+		if err != nil {
+			return nil, err
+		}
+		txn := l.whole(at)
+		return c, c.write(txn.Header, txn.Pages)
+	}
+}
+
+// A host that had acknowledged more than the archive has takes up all that the vote holds, from
+// whichever point the archive ends at, also where an epoch has begun there. A gap is an error.
+func TestCopiesToEnd(t *testing.T) {
+	l := newLone(t, nil)
+	l.commit(5)
+	pre := l.log.Last("app")
+	post := pre
+	post.Epoch++
+	epoch := &walstream.Txn{Header: walstream.Header{Database: "app", Kind: walstream.KindEpoch, PageSize: 512, Time: archivetest.Time(5), Pre: pre, Post: post}, Pages: walstream.NoPages}
+	if err := l.log.Append(epoch, nil); err != nil {
+		t.Fatal(err)
+	}
+	l.commit(9)
+	s := l.source()
+	for _, at := range []walstream.TXID{3, 4, 5, 9} {
+		l.archivedAt(s, at)
+		l.copied(s, 9)
+	}
+	l.archivedAt(s, 2)
+	if _, err := s.snapshot(t.Context()); err == nil {
+		t.Error("something is missing after the archive's end, and it makes a copy")
+	}
+}
+
+// Where the log begins after what the archive has, the vote gets the whole database: the archive gets
+// nothing before the vote has it. A successor has all from the vote, and a restore too.
+func TestHoldsWhole(t *testing.T) {
+	l := newLoneFrom(t, nil, 10)
+	l.commit(12)
+	l.commit(14)
+	r := &reader{ctx: t.Context(), s: l.source()}
+	for _, after := range []walstream.Position{{}, l.world.Position(1, 11)} {
+		if _, err := records(r, after); !errors.Is(err, txlog.ErrTruncated) {
+			t.Errorf("after %s: %v", after, err)
+		}
+	}
+	l.copied(l.source(), 14)
+	first := l.world.Position(1, 12)
+	want, _ := records(l.log, first)
+	if rest, err := records(r, first); err != nil || !bytes.Equal(rest, want) {
+		t.Errorf("%d bytes follow, %v; want %d", len(rest), err, len(want))
+	}
+	l.restored(14, restore.Target{})
+	l.restored(3, restore.Target{TXID: 3})
+
+	l.world.Run("raw 4-12")
+	l.archived = 12
+	l.commit(16)
+	l.restored(16, restore.Target{})
+}
+
+// A database of which the archive has nothing is restored from the vote alone.
+func TestRestoresUnarchived(t *testing.T) {
+	l := newLoneFrom(t, nil, 10)
+	if err := l.plain.Delete(t.Context(), slices.DeleteFunc(l.plain.Keys(), func(key string) bool { return !strings.HasPrefix(key, "app/") })...); err != nil {
+		t.Fatal(err)
+	}
+	l.commit(12)
+	l.restored(12, restore.Target{})
+	l.commit(14)
+	l.restored(14, restore.Target{})
+	l.restored(12, restore.Target{TXID: 12})
+	places := []restore.Place{{Open: func(context.Context) (store.Store, error) { return l.archive, nil }}}
+	if names, err := Databases(t.Context(), places); err != nil || !slices.Equal(names, []string{"app"}) {
+		t.Errorf("the vote holds %q, %v", names, err)
+	}
+}
+
+// Of a transaction in several objects all are left out, or none.
+func TestTrimsWhole(t *testing.T) {
+	b := newBench(t)
+	b.commit(1)
+	b.hold()
+	part := b.held["app"].Parts[0]
+	part.Size = keptObject/2 + 1
+	big := archivevoter.Tail{Archived: b.held["app"].Archived, Parts: []archivevoter.Part{part, part, part}}
+	b.archived = part.To
+	if got := b.maker.trim("app", big); len(got.Parts) != 0 || got.Archived != part.To {
+		t.Errorf("%d parts after %s", len(got.Parts), got.Archived)
+	}
+}

@@ -1,0 +1,189 @@
+package cdctest
+
+import (
+	"bytes"
+	"context"
+	"database/sql"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+)
+
+// Copy applies events to a database of its own, as a program would that reads them.
+type Copy struct {
+	T      *testing.T
+	Conn   *sql.Conn
+	Stream []string
+	Begins []string // what it was told each time that it had to begin
+}
+
+// NewCopy returns one that has nothing yet.
+func NewCopy(t *testing.T) *Copy {
+	return &Copy{T: t, Conn: open(t, filepath.Join(t.TempDir(), "copy.db"))}
+}
+
+type told struct {
+	Before, After map[string]any
+	Op            string
+	Key           map[string]any
+	DDL           string
+	Source        struct {
+		Table  string
+		Base64 []string
+	}
+	TableChanges []struct {
+		Type, ID string
+		From     struct {
+			ID      string
+			Columns []*string
+		}
+		Table struct{ Columns []struct{ Name string } }
+	}
+}
+
+func (c *Copy) exec(q string, args ...any) {
+	c.T.Helper()
+	if _, err := c.Conn.ExecContext(context.Background(), q, args...); err != nil {
+		c.T.Fatalf("apply %s %v: %v", q, args, err)
+	}
+}
+
+func quoted(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
+
+// Take applies an event.
+func (c *Copy) Take(id, kind string, data []byte) {
+	c.T.Helper()
+	if kind != "" {
+		c.Stream = append(c.Stream, id+" "+kind+" "+string(data))
+	}
+	var d told
+	decoder := json.NewDecoder(bytes.NewReader(data))
+	decoder.UseNumber()
+	if err := decoder.Decode(&d); err != nil && kind != "" {
+		c.T.Fatalf("%s %s: %v", kind, data, err)
+	}
+	switch kind {
+	case "begin":
+		c.Begins = append(c.Begins, string(data))
+		rows, err := c.Conn.QueryContext(context.Background(),
+			"SELECT name FROM sqlite_schema WHERE type='table' AND name NOT LIKE 'sqlite_%'")
+		dbtest.Must(c.T, err)
+		var names []string
+		for rows.Next() {
+			var name string
+			dbtest.Must(c.T, rows.Scan(&name))
+			names = append(names, name)
+		}
+		dbtest.Must(c.T, rows.Err())
+		for _, name := range names {
+			c.exec("DROP TABLE " + quoted(name))
+		}
+	case "schema":
+		c.schema(d)
+	case "renumbered":
+		c.exec("CREATE TEMP TABLE kept AS SELECT * FROM " + quoted(d.Source.Table) + " ORDER BY rowid")
+		c.exec("DELETE FROM " + quoted(d.Source.Table))
+		c.exec("INSERT INTO " + quoted(d.Source.Table) + " SELECT * FROM kept ORDER BY rowid")
+		c.exec("DROP TABLE kept")
+	case "change":
+		c.change(d)
+	}
+}
+
+func (c *Copy) schema(d told) {
+	c.T.Helper()
+	change := d.TableChanges[0]
+	switch change.Type {
+	case "DROP":
+		c.exec("DROP TABLE " + quoted(change.ID))
+	case "CREATE":
+		c.exec("DROP TABLE IF EXISTS " + quoted(change.ID)) // it may come twice before its rows are read
+		c.exec(d.DDL)
+	case "ALTER":
+		c.exec("ALTER TABLE " + quoted(change.From.ID) + " RENAME TO was")
+		c.exec(d.DDL)
+		var to, from []string
+		for i, was := range change.From.Columns {
+			if was != nil {
+				to, from = append(to, quoted(change.Table.Columns[i].Name)), append(from, quoted(*was))
+			}
+		}
+		c.exec(fmt.Sprintf("INSERT INTO %s(rowid,%s) SELECT rowid,%s FROM was", quoted(change.ID), strings.Join(to, ","),
+			strings.Join(from, ",")))
+		c.exec("DROP TABLE was")
+	}
+}
+
+func (c *Copy) change(d told) {
+	c.T.Helper()
+	value := func(name string, v any) any {
+		switch v := v.(type) {
+		case json.Number:
+			if n, err := v.Int64(); err == nil {
+				return n
+			}
+			f, err := v.Float64()
+			dbtest.Must(c.T, err)
+			return f
+		case string:
+			if slices.Contains(d.Source.Base64, name) {
+				b, err := base64.StdEncoding.DecodeString(v)
+				dbtest.Must(c.T, err)
+				return b
+			}
+		}
+		return v
+	}
+	var where []string
+	var args []any
+	for name, v := range d.Key {
+		where, args = append(where, quoted(name)+" IS ?"), append(args, value(name, v))
+	}
+	c.exec("DELETE FROM "+quoted(d.Source.Table)+" WHERE "+strings.Join(where, " AND "), args...)
+	if d.After == nil {
+		return
+	}
+	var names, marks []string
+	args = nil
+	if id, ok := d.Key["rowid"]; ok {
+		names, marks, args = append(names, "rowid"), append(marks, "?"), append(args, value("", id))
+	}
+	for name, v := range d.After {
+		names, marks, args = append(names, quoted(name)), append(marks, "?"), append(args, value(name, v))
+	}
+	c.exec(fmt.Sprintf("INSERT OR REPLACE INTO %s(%s) VALUES(%s)", quoted(d.Source.Table), strings.Join(names, ","),
+		strings.Join(marks, ",")), args...)
+}
+
+// Dump writes all rows of all tables.
+func Dump(t *testing.T, conn *sql.Conn) string {
+	t.Helper()
+	var b strings.Builder
+	all := func(q string) (out []string) {
+		rows, err := conn.QueryContext(context.Background(), q)
+		dbtest.Must(t, err)
+		defer rows.Close()
+		for rows.Next() {
+			var s string
+			dbtest.Must(t, rows.Scan(&s))
+			out = append(out, s)
+		}
+		dbtest.Must(t, rows.Err())
+		return out
+	}
+	for _, table := range all("SELECT name FROM sqlite_schema WHERE type='table' AND name NOT LIKE 'sqlite_%' ORDER BY name") {
+		var columns []string
+		for _, name := range all("SELECT name FROM pragma_table_info('" + table + "')") {
+			columns = append(columns, "quote("+quoted(name)+")")
+		}
+		lines := all("SELECT " + strings.Join(columns, "||','||") + " FROM " + quoted(table) + " ORDER BY 1")
+		fmt.Fprintf(&b, "%s\n%s\n", table, strings.Join(lines, "\n"))
+	}
+	return b.String()
+}

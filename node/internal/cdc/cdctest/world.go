@@ -1,0 +1,196 @@
+// Package cdctest has a database whose commits a feed can be made of, and a program that follows one.
+package cdctest
+
+import (
+	"bytes"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	_ "github.com/mattn/go-sqlite3"
+
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/pull"
+	"github.com/lsnode/lsnode/walstream/sqlitefile"
+	"github.com/lsnode/lsnode/walstream/txlog"
+)
+
+const pageSize = 1024
+
+// World is a real database, and the log of a node that has its commits. It implements what a feed asks of its database.
+type World struct {
+	T    *testing.T
+	path string
+	Conn *sql.Conn
+	Log  *txlog.Log
+
+	mu    sync.Mutex
+	image [][]byte           // guarded by mu
+	at    walstream.Position // of the image; guarded by mu
+	final walstream.Position // guarded by mu
+	more  chan struct{}      // guarded by mu
+}
+
+// New returns a world whose database is empty.
+func New(t *testing.T) *World {
+	t.Helper()
+	w := &World{T: t, path: filepath.Join(t.TempDir(), "app.db"), more: make(chan struct{}),
+		at: walstream.Position{Epoch: 1}}
+	w.Conn = open(t, w.path)
+	w.must(fmt.Sprintf("PRAGMA page_size=%d", pageSize))
+	w.must("PRAGMA journal_mode=MEMORY")
+	var err error
+	w.Log, err = txlog.Open(filepath.Join(t.TempDir(), "log"), txlog.Options{SegmentSize: 64 << 10})
+	dbtest.Must(t, err)
+	t.Cleanup(func() { dbtest.Must(t, w.Log.Close()) })
+	dbtest.Must(t, w.Log.Base(&walstream.Header{Database: "app", Kind: walstream.KindBase, Post: w.at}))
+	return w
+}
+
+func open(t *testing.T, path string) *sql.Conn {
+	t.Helper()
+	db, err := sql.Open("sqlite3", path)
+	dbtest.Must(t, err)
+	t.Cleanup(func() { _ = db.Close() })
+	conn, err := db.Conn(t.Context())
+	dbtest.Must(t, err)
+	_, err = conn.ExecContext(t.Context(), "PRAGMA synchronous=OFF")
+	dbtest.Must(t, err)
+	return conn
+}
+
+func (w *World) must(q string) {
+	w.T.Helper()
+	if _, err := w.Conn.ExecContext(context.Background(), q); err != nil {
+		w.T.Fatalf("%s: %v", q, err)
+	}
+}
+
+// Commit runs a transaction and logs what it has written. It is final at once, unless held.
+func (w *World) Commit(script string, held bool) {
+	w.T.Helper()
+	w.must(script)
+	b, err := os.ReadFile(w.path)
+	dbtest.Must(w.T, err)
+	now := slices.Collect(slices.Chunk(b, pageSize))
+	sqlitefile.Normalise(now[0])
+	w.mu.Lock()
+	was := w.image
+	w.mu.Unlock()
+	post := w.at
+	post.TXID++
+	post.Checksum = walstream.ChecksumFlag | walstream.Checksum(post.TXID)<<8 | walstream.Checksum(post.Epoch)
+	dbtest.Must(w.T, w.Log.Append(&walstream.Txn{Header: walstream.Header{
+		Database: "app", Kind: walstream.KindPages, PageSize: pageSize, PageCount: uint32(len(now)),
+		Time: time.UnixMilli(1754630400000 + int64(post.TXID)).UTC(), Pre: w.at, Post: post,
+	}, Pages: func(yield func(walstream.Page, error) bool) {
+		for i, page := range now {
+			if (i >= len(was) || !bytes.Equal(was[i], page)) && !yield(walstream.Page{No: uint32(i + 1), Data: page}, nil) {
+				return
+			}
+		}
+	}}, nil))
+	w.mu.Lock()
+	w.image, w.at = now, post
+	w.mu.Unlock()
+	if !held {
+		w.Finish()
+	}
+}
+
+// Finish makes everything final.
+func (w *World) Finish() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.final = w.at
+	close(w.more)
+	w.more = make(chan struct{})
+}
+
+// At returns where the database stands.
+func (w *World) At() walstream.Position {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.at
+}
+
+// Final implements feed.Database, as the next three do.
+func (w *World) Final() (walstream.Position, <-chan struct{}) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.final, w.more
+}
+
+func (w *World) Rests(walstream.Position) bool { return false }
+
+func (w *World) Snapshot(context.Context) (*pull.Snapshot, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	image := w.image
+	return &pull.Snapshot{Position: w.at, PageSize: pageSize, PageCount: uint32(len(image)),
+		Close: func() error { return nil }, ReadPages: func(first uint32, buf []byte) error {
+			for i := range len(buf) / pageSize {
+				copy(buf[i*pageSize:], image[int(first)-1+i])
+			}
+			return nil
+		}}, nil
+}
+
+func (w *World) Clone(*os.File) error { return errors.ErrUnsupported }
+
+// Write makes random SQL.
+func Write(r *rand.Rand, vacuum bool) string {
+	value := func() string {
+		return []string{"NULL", fmt.Sprint(r.IntN(100)), "1.5", "7.0", "'it''s <b>'", "x'00ff'", "'é\"\\'",
+			fmt.Sprintf("zeroblob(%d)", r.IntN(5000)), fmt.Sprintf("printf('%%.*c',%d,'x')", r.IntN(4000))}[r.IntN(9)]
+	}
+	one := func() string {
+		switch r.IntN(11) {
+		case 0, 1:
+			return fmt.Sprintf("REPLACE INTO orders(id,status,note) VALUES(%d,%s,%s)", r.IntN(60), value(), value())
+		case 2:
+			return fmt.Sprintf("UPDATE orders SET status=%s WHERE id%%7=%d", value(), r.IntN(7))
+		case 3:
+			return fmt.Sprintf("DELETE FROM orders WHERE id%%9=%d", r.IntN(9))
+		case 4, 5:
+			return fmt.Sprintf("REPLACE INTO named(name,v) VALUES('n%d',%s)", r.IntN(20), value())
+		case 6:
+			return fmt.Sprintf("UPDATE OR REPLACE named SET name='n%d' WHERE name='n%d'", r.IntN(20), r.IntN(20))
+		case 7:
+			return fmt.Sprintf("REPLACE INTO pairs VALUES(%d,'p%d',%s)", r.IntN(5), r.IntN(9), value())
+		case 8:
+			return "DELETE FROM pairs WHERE a=" + fmt.Sprint(r.IntN(5))
+		case 9:
+			return fmt.Sprintf("INSERT INTO loose VALUES(%s)", value())
+		}
+		return fmt.Sprintf("DELETE FROM loose WHERE rowid%%5=%d", r.IntN(5))
+	}
+	switch r.IntN(40) {
+	case 0:
+		if vacuum {
+			return "VACUUM"
+		}
+	case 1:
+		return fmt.Sprintf("ALTER TABLE orders ADD COLUMN c%d DEFAULT 'new'", r.Int32())
+	case 2:
+		return "ALTER TABLE loose RENAME TO other; ALTER TABLE other RENAME TO loose; DROP TABLE IF EXISTS extra; CREATE TABLE extra(x); INSERT INTO extra VALUES(1),(2)"
+	}
+	script := "BEGIN"
+	for range 1 + r.IntN(5) {
+		script += ";" + one()
+	}
+	return script + ";COMMIT"
+}
+
+// Tables makes the tables that [Write] writes to.
+const Tables = `CREATE TABLE orders(id INTEGER PRIMARY KEY, status, note); CREATE TABLE named(name TEXT PRIMARY KEY, v);
+CREATE TABLE pairs(a INT, b TEXT, v, PRIMARY KEY(b,a)) WITHOUT ROWID; CREATE TABLE loose(v); CREATE INDEX i ON orders(status)`

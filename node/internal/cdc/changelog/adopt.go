@@ -1,0 +1,189 @@
+package changelog
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lsnode/lsnode/node/internal/host/backoff"
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/durable"
+	"github.com/lsnode/lsnode/walstream/pull"
+	"github.com/lsnode/lsnode/walstream/rows"
+	"github.com/lsnode/lsnode/walstream/sqlitefile"
+)
+
+// chunkBytes is how much of a database is read at once.
+const chunkBytes = 1 << 20
+
+// anew makes the private copy of the database as it is, from which the list begins, for a reason that its readers are
+// told. The copy is from after a position: where a follower has yet to apply what the list can't take in, that would
+// come again.
+func (f *Feed) anew(ctx context.Context, l *list, after walstream.Position, reason string) error {
+	s, err := f.snapshot(ctx, after)
+	if err != nil {
+		return err
+	}
+	f.tell(errors.New("the private copy is made"))
+	if err := errors.Join(f.shut(), durable.Remove(f.notedPath()), durable.Remove(f.copyPath())); err != nil {
+		return errors.Join(err, s.Close())
+	}
+	file, err := os.OpenFile(f.copyPath(), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return errors.Join(err, s.Close())
+	}
+	c := newPrivate(file, f.cfg.Dir, int(s.PageSize), s.PageCount)
+	at, when := s.Position, s.Time
+	err = errors.Join(f.fill(ctx, c, s), s.Close())
+	if err == nil {
+		err = c.sync()
+	}
+	if err == nil {
+		err = f.await(ctx, at)
+	}
+	var tracker *rows.Tracker
+	if err == nil {
+		tracker, err = rows.New(c, c.size)
+	}
+	if err == nil {
+		err = l.turn(at, reason)
+	}
+	if err != nil {
+		return errors.Join(err, file.Close())
+	}
+	f.begin(l, c, tracker, at, when)
+	f.cfg.Logger.Info("the list of changes begins anew", "database", f.cfg.Name, "at", at, "reason", reason)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.note()
+}
+
+// snapshot begins a snapshot of the database as soon as that is beyond a position.
+func (f *Feed) snapshot(ctx context.Context, after walstream.Position) (*pull.Snapshot, error) {
+	for {
+		s, err := f.cfg.Database.Snapshot(ctx)
+		if err != nil || after.IsZero() || s.Position.Compare(after) > 0 {
+			return s, err
+		}
+		if err := s.Close(); err != nil {
+			return nil, err
+		}
+		if !backoff.Sleep(ctx, writeAfter) {
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// fill writes a snapshot into a new copy. Where the file system can share blocks only what differs is written.
+func (f *Feed) fill(ctx context.Context, c *private, s *pull.Snapshot) error {
+	shared := f.cfg.Database.Clone(c.file) == nil
+	if !shared {
+		if err := c.file.Truncate(0); err != nil { // a part may have come
+			return err
+		}
+		if err := f.room(int64(c.count) * int64(c.size)); err != nil {
+			return err
+		}
+	}
+	zeros := make([]byte, c.size)
+	return compare(ctx, c, s, func(no uint32, was, now []byte) error {
+		if !shared && bytes.Equal(now, zeros) {
+			return nil // a hole
+		}
+		_, err := c.file.WriteAt(now, int64(no-1)*int64(c.size))
+		return err
+	})
+}
+
+// room says if there is none for a copy.
+func (f *Feed) room(bytes int64) error {
+	var st unix.Statfs_t
+	if err := unix.Statfs(f.cfg.Dir, &st); err != nil {
+		return nil // writing says it
+	}
+	if free := int64(st.Bavail) * st.Bsize; free < bytes+bytes/16 {
+		return fmt.Errorf("to tell which rows change in %s takes a private copy of it, of %d MB, and %s has %d MB free: make room, or start without --changes %s",
+			f.cfg.Name, bytes>>20, f.cfg.Dir, free>>20, f.cfg.Name)
+	}
+	return nil
+}
+
+// compare calls differs for each page of a snapshot that is not the same in the copy's file.
+func compare(ctx context.Context, c *private, s *pull.Snapshot, differs func(no uint32, was, now []byte) error) error {
+	size := int(s.PageSize)
+	now, was := make([]byte, max(chunkBytes, size)), make([]byte, max(chunkBytes, size))
+	for first := uint32(1); first <= s.PageCount && first != 0; {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		count := min(uint32(len(now)/size), s.PageCount-first+1)
+		part := now[:int(count)*size]
+		if err := s.ReadPages(first, part); err != nil {
+			return err
+		}
+		if first == 1 {
+			sqlitefile.Normalise(part)
+		}
+		n, _ := c.file.ReadAt(was[:len(part)], int64(first-1)*int64(size)) // what can't be read differs, or is zeros
+		clear(was[n:len(part)])
+		for i := range int(count) {
+			a, b := was[i*size:(i+1)*size], part[i*size:(i+1)*size]
+			if no := first + uint32(i); !bytes.Equal(a, b) && no != sqlitefile.LockBytePage(s.PageSize) {
+				if err := differs(no, a, b); err != nil {
+					return err
+				}
+			}
+		}
+		first += count
+	}
+	return nil
+}
+
+// takeDifference takes everything that has changed up to now for one transaction: the log does not say it.
+func (f *Feed) takeDifference(ctx context.Context) error {
+	if err := f.write(false); err != nil { // so that the file is what the copy is
+		return err
+	}
+	s, err := f.cfg.Database.Snapshot(ctx)
+	if err != nil {
+		return err
+	}
+	if int(s.PageSize) != f.copy.size {
+		return errors.Join(s.Close(), f.anew(ctx, f.list, walstream.Position{}, "the database has pages of another size"))
+	}
+	found := spool{dir: f.cfg.Dir}
+	defer found.reset()
+	var numbers []uint32
+	err = compare(ctx, f.copy, s, func(no uint32, _, now []byte) error {
+		numbers = append(numbers, no)
+		_, err := found.Write(now)
+		return err
+	})
+	txn := &walstream.Txn{Header: walstream.Header{
+		Database: f.cfg.Name, Kind: walstream.KindPages, PageSize: s.PageSize, PageCount: s.PageCount, Time: s.Time,
+		Pre: f.at, Post: s.Position, Uncounted: true,
+	}, Pages: func(yield func(walstream.Page, error) bool) {
+		for i, no := range numbers {
+			b, err := found.read(int64(i)*int64(f.copy.size), f.copy.size)
+			if !yield(walstream.Page{No: no, Data: b}, err) || err != nil {
+				return
+			}
+		}
+	}}
+	if err := errors.Join(err, s.Close()); err != nil {
+		return err
+	}
+	if err := f.await(ctx, s.Position); err != nil {
+		return err
+	}
+	f.cfg.Logger.Info("the log does not say what has changed: all pages were compared", "database", f.cfg.Name,
+		"from", f.at, "to", s.Position, "pages", len(numbers))
+	if err := f.transaction(txn, true); err != nil {
+		return f.anew(ctx, f.list, walstream.Position{}, err.Error())
+	}
+	return f.write(true) // the log has nothing from before, by which to make the copy whole after a crash
+}

@@ -1,0 +1,234 @@
+package changelog
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/node/internal/cdc/cdctest"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/pull"
+	"github.com/lsnode/lsnode/walstream/txlog"
+)
+
+// Whoever applies the events has the same rows, over crashes of the node, and whichever node it reads from: the streams of two
+// nodes are the same bytes.
+func TestFollow(t *testing.T) {
+	for seed := range uint64(3) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			r := rand.New(rand.NewPCG(seed, 1))
+			w := newWorld(t)
+			w.Commit(cdctest.Tables, false)
+			dir := t.TempDir()
+			one, endOne := w.feed(dir)
+			reader := newConsumer(t)
+			reader.last = Start
+			reader.until(one, w.At())
+			var two *Feed
+			var wanderer *consumer
+			crashes := 0
+			for step := range 120 {
+				held := r.IntN(5) == 0
+				w.Commit(cdctest.Write(r, true), held)
+				if step == 40 { // another node begins to keep a list
+					w.Finish()
+					two, _ = w.feed(t.TempDir())
+					wanderer = newConsumer(t)
+					wanderer.last = Start
+					wanderer.until(two, w.At())
+				}
+				if held {
+					continue
+				}
+				switch r.IntN(8) {
+				case 0:
+					reader.until(one, w.At())
+				case 1:
+					if wanderer != nil { // from the one node to the other
+						wanderer.until([]*Feed{one, two}[r.IntN(2)], w.At())
+					}
+				case 2: // the process dies at some moment
+					again := crash(t, r, one)
+					endOne()
+					one, endOne = w.feed(again)
+					crashes++
+				}
+			}
+			w.Finish()
+			reader.until(one, w.At())
+			wanderer.until(two, w.At())
+			want := cdctest.Dump(t, w.Conn)
+			for name, c := range map[string]*consumer{"the first reader": reader, "the wanderer": wanderer} {
+				if got := cdctest.Dump(t, c.Conn); got != want {
+					t.Errorf("%s has\n%.3000s\nwant\n%.3000s", name, got, want)
+				}
+				if len(c.Begins) != 1 {
+					t.Errorf("%s had to begin %d times: %s", name, len(c.Begins), c.Begins)
+				}
+			}
+			// From where both only had changes they were told the same.
+			from := slices.IndexFunc(wanderer.Stream, func(s string) bool { return strings.Contains(s, " "+Complete+" ") }) + 1
+			first := slices.Index(reader.Stream, wanderer.Stream[from])
+			if first < 0 || !slices.Equal(reader.Stream[first:], wanderer.Stream[from:]) {
+				t.Errorf("two nodes say different things: %d events, %d", len(reader.Stream)-first, len(wanderer.Stream)-from)
+			}
+			t.Logf("%d events, %d crashes", len(reader.Stream), crashes)
+		})
+	}
+}
+
+// crash returns a directory as the process leaves it that dies now: with an end that is torn. Before there is a whole
+// copy beside the list, that would have to begin anew.
+func crash(t *testing.T, r *rand.Rand, f *Feed) string {
+	t.Helper()
+	dbtest.Within(t, f.began, "a list of changes")
+	for end := time.Now().Add(dbtest.Soon); ; time.Sleep(time.Millisecond) {
+		if _, err := os.Stat(f.notedPath()); err == nil {
+			break
+		} else if time.Now().After(end) {
+			t.Fatal(err)
+		}
+	}
+	again := t.TempDir()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	dbtest.Must(t, os.CopyFS(again, os.DirFS(f.cfg.Dir)))
+	f.list.mu.Lock()
+	last := f.list.files[len(f.list.files)-1]
+	f.list.mu.Unlock()
+	file, err := os.OpenFile(filepath.Join(again, filepath.Base(f.list.path(last.no))), os.O_APPEND|os.O_WRONLY, 0)
+	dbtest.Must(t, err)
+	torn := appendEntry(appendEntry(nil, entryHead, []byte(`{}`)), entryPart, make([]byte, 100))
+	_, err = file.Write(torn[:r.IntN(len(torn))])
+	dbtest.Must(t, err)
+	dbtest.Must(t, file.Close())
+	return again
+}
+
+// What isn't final yet is told to nobody.
+func TestOnlyFinal(t *testing.T) {
+	w := newWorld(t)
+	w.Commit(cdctest.Tables, false)
+	f, _ := w.feed(t.TempDir())
+	c := newConsumer(t)
+	c.last = Start
+	c.until(f, w.At())
+	w.Commit("INSERT INTO orders VALUES(1,'lost?',NULL)", true)
+	time.Sleep(dbtest.Briefly)
+	if at := f.list.position(); at.TXID != w.At().TXID-1 {
+		t.Errorf("the list is at %v", at)
+	}
+	w.Finish()
+	c.until(f, w.At())
+	if got := c.Stream[len(c.Stream)-2]; !strings.Contains(got, `"after":{"id":1,"status":"lost?","note":null},"op":"c","key":{"id":1}`) {
+		t.Error(got)
+	}
+}
+
+// cut is a log that goes back to a position only.
+type cut struct {
+	*txlog.Log
+	from walstream.Position
+}
+
+func (c cut) Since(db string, after walstream.Position) iter.Seq2[*walstream.Txn, error] {
+	if after.Compare(c.from) < 0 {
+		return func(yield func(*walstream.Txn, error) bool) { yield(nil, txlog.ErrTruncated) }
+	}
+	return c.Log.Since(db, after)
+}
+
+// Where the log has no more what follows, everything up to now is one transaction. A reader who stood in the middle of it has to read
+// all rows, and is told so.
+func TestLogTooShort(t *testing.T) {
+	w := newWorld(t)
+	w.Commit(cdctest.Tables, false)
+	dir := t.TempDir()
+	f, end := w.feed(dir)
+	here, there := newConsumer(t), newConsumer(t)
+	for _, c := range []*consumer{here, there} {
+		c.last = Start
+		c.until(f, w.At())
+	}
+	end()
+	other, _ := w.feed(t.TempDir()) // another node's
+	r := rand.New(rand.NewPCG(7, 7))
+	for range 30 {
+		w.Commit(cdctest.Write(r, false), false)
+	}
+	there.until(other, w.At()) // stands in the middle of what follows
+	for range 30 {
+		w.Commit(cdctest.Write(r, false), false)
+	}
+	f = New(Config{Dir: dir, Name: "app", Log: cut{w.Log, w.At()}, Database: w, KeepBytes: 1 << 30, KeepFor: 7 * 24 * time.Hour})
+	go f.Run(t.Context())
+	here.until(f, w.At())
+	there.until(f, w.At())
+	want := cdctest.Dump(t, w.Conn)
+	if len(here.Begins) != 1 || len(there.Begins) < 2 {
+		t.Errorf("they had to begin %d and %d times: %s, %s", len(here.Begins), len(there.Begins), here.Begins, there.Begins)
+	}
+	for i, c := range []*consumer{here, there} {
+		if got := cdctest.Dump(t, c.Conn); got != want {
+			t.Errorf("reader %d has\n%.2000s\nwant\n%.2000s", i, got, want)
+		}
+	}
+}
+
+// late is a database that a follower applies later than its log has it.
+type late struct {
+	*world
+	was  *pull.Snapshot
+	left atomic.Int32 // how often it is still what it was
+}
+
+func (l *late) Snapshot(ctx context.Context) (*pull.Snapshot, error) {
+	if l.left.Add(-1) >= 0 {
+		return l.was, nil
+	}
+	return l.world.Snapshot(ctx)
+}
+
+// What a list can't take in has its readers read all rows once, also where the database does not have it yet.
+func TestBeginsOnce(t *testing.T) {
+	w := &late{world: newWorld(t)}
+	w.Commit(cdctest.Tables, false)
+	f := New(Config{Dir: t.TempDir(), Name: "app", Log: w.Log, Database: w, KeepBytes: 2000, KeepFor: time.Hour})
+	go f.Run(t.Context())
+	c := newConsumer(t)
+	c.last = Start
+	c.until(f, w.At())
+	var err error
+	w.was, err = w.world.Snapshot(t.Context())
+	dbtest.Must(t, err)
+	w.left.Store(2)
+	w.Commit("INSERT INTO loose VALUES(printf('%.*c',3000,'x'))", false)
+	c.until(f, w.At())
+	if got, want := cdctest.Dump(t, c.Conn), cdctest.Dump(t, w.Conn); got != want || len(c.Begins) != 2 {
+		t.Errorf("it had to begin %d times: %s; and has\n%.500s", len(c.Begins), c.Begins, got)
+	}
+}
+
+func TestID(t *testing.T) {
+	at := walstream.Position{Epoch: 3, TXID: 9, Checksum: walstream.ChecksumFlag | 5}
+	for _, i := range []id{{at: at}, {at: at, event: 17}, {at: at, later: 17}, {at: at, place: &place{}}, {at: at, event: 2, place: &place{table: `it's "odd"`, begun: true, rowid: -42}}} {
+		back, err := parseID(i.String())
+		if err != nil || back.String() != i.String() || back.at != at || back.event != i.event || back.later != i.later || (i.place != nil && *back.place != *i.place) {
+			t.Errorf("%s came back as %+v, %v", i, back, err)
+		}
+	}
+	for _, s := range []string{"", "x", "lsb1-", at.Bookmark() + "-", at.Bookmark() + "--1", at.Bookmark() + "-3.4", at.Bookmark() + "-0.0", at.Bookmark() + "-1-2", at.Bookmark() + "-1-zz-", at.Bookmark() + "-1--5x", at.Bookmark() + "-1-2-3-4"} {
+		if i, err := parseID(s); err == nil {
+			t.Errorf("%q is %+v", s, i)
+		}
+	}
+}

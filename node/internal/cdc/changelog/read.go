@@ -1,0 +1,127 @@
+package changelog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/lsnode/lsnode/node/internal/cdc/debezium"
+	"github.com/lsnode/lsnode/walstream/rows"
+)
+
+const (
+	// readRows and readBytes bound how many rows are read at once, between two transactions.
+	readRows  = 1000
+	readBytes = 1 << 20
+	// readWhole bounds tables without rowids, which are read at once.
+	readWhole = 256 << 20
+)
+
+// rowsRead are some rows as they were at a place in the list.
+type rowsRead struct {
+	end    cursor // all that comes before it is in them
+	place  place  // after them
+	done   bool   // there are no more
+	events []readEvent
+}
+
+// readEvent is one of them, and the place after it.
+type readEvent struct {
+	kind  string
+	data  []byte
+	place place
+}
+
+// read sends the next rows, after what the list has up to them. A change that is told before its row was read is no
+// harm to who takes a row for what it is now: the row is read later, as it is then.
+func (r *reader) read(ctx context.Context) error {
+	next, err := r.feed.readNext(*r.id.place, r.wants)
+	if errors.Is(err, errResting) {
+		select { // the copy is made anew; then all rows are too
+		case <-r.feed.list.grown():
+			return nil
+		case <-time.After(time.Second):
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	if err != nil {
+		return err
+	}
+	place := r.id.place
+	if err := r.drain(ctx, next.end); err != nil {
+		return err
+	}
+	if r.id.place != place {
+		return nil // it began anew meanwhile
+	}
+	for _, e := range next.events {
+		r.id.place = &e.place
+		if err := r.send(Event{ID: r.id.String(), Type: e.kind, Data: e.data}); err != nil {
+			return err
+		}
+	}
+	if r.id.place = &next.place; !next.done {
+		return nil
+	}
+	r.id.place = nil
+	return r.send(Completed(r.id.String()))
+}
+
+// Completed returns the event that says, at an ID, that all rows were read.
+func Completed(id string) Event { return Event{ID: id, Type: Complete, Data: []byte("{}")} }
+
+// errResting says that there is no copy to read from at the moment.
+var errResting = errors.New("the private copy is being made")
+
+// readNext reads rows from the copy, between two transactions.
+func (f *Feed) readNext(from place, wants func(string) bool) (*rowsRead, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.copy == nil {
+		return nil, errResting
+	}
+	out := &rowsRead{end: f.list.end(), place: from}
+	source := debezium.Source{Database: f.cfg.Name, TXID: uint64(f.at.TXID), Snapshot: true, Time: f.time}
+	bytes := 0
+	for _, t := range f.tracker.Tables() {
+		name := rows.Fold(t.Name)
+		if t.Internal || !wants(t.Name) || name < from.table || name == from.table && from.begun && t.WithoutRowid {
+			continue
+		}
+		var after *int64
+		if name == from.table && from.begun {
+			after = &from.rowid
+		} else if name != from.table {
+			out.add(Schema, source.AppendSchema(nil, &rows.Event{Op: rows.TableCreated, Table: t}), place{table: name})
+		}
+		err := f.tracker.Read(f.copy, t, after, func(rowid int64, row []rows.Value) (bool, error) {
+			data := append(source.AppendRow(nil, &rows.Event{Op: debezium.Read, Table: t, Rowid: rowid, After: row}),
+				debezium.End...)
+			out.add(Change, data, place{table: name, begun: !t.WithoutRowid, rowid: rowid})
+			if bytes += len(data); t.WithoutRowid && bytes > readWhole {
+				return false,
+					fmt.Errorf("read table %q: it has no rowids, so that it is read at once, and is larger than %d MB: name the other tables with tables=",
+						t.Name, readWhole>>20)
+			}
+			return t.WithoutRowid || len(out.events) < readRows && bytes < readBytes, nil
+		})
+		if err != nil {
+			return nil, err
+		}
+		if t.WithoutRowid {
+			out.place = place{table: name, begun: true}
+		}
+		if len(out.events) >= readRows || bytes >= readBytes {
+			return out, nil
+		}
+	}
+	out.done = true
+	return out, nil
+}
+
+func (r *rowsRead) add(kind string, data []byte, after place) {
+	r.events, r.place = append(r.events, readEvent{kind, data, after}), after
+}

@@ -1,0 +1,160 @@
+package cdc
+
+import (
+	"context"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/lsnode/lsnode/cluster/aligned"
+	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/cdc/changelog"
+	"github.com/lsnode/lsnode/node/internal/cdc/sink"
+	"github.com/lsnode/lsnode/node/internal/replication/role"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+// senders send changed rows to receivers while this node is primary.
+type senders struct {
+	feeds *Feeds
+
+	mu     sync.Mutex
+	texts  []string      // the receivers, as they are configured; guarded by mu
+	sender *sink.Sender  // of this term, or one that is not run; guarded by mu
+	anew   chan struct{} // closed when the receivers are configured anew; guarded by mu
+}
+
+// senderLook is how often it is looked whether this node has become primary.
+const senderLook = 200 * time.Millisecond
+
+// Adopt has other receivers sent to, which were validated. Those that were gone are asked again.
+func (s *senders) Adopt(texts []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.anew != nil {
+		close(s.anew)
+	}
+	s.texts, s.anew = texts, make(chan struct{})
+	s.sender = s.newSender(0)
+}
+
+// Receivers returns them as they are configured now.
+func (s *senders) Receivers() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.texts
+}
+
+func (s *senders) newSender(epoch uint64) *sink.Sender {
+	receivers, _ := sink.ParseReceivers(s.texts) // Validate has tried it
+	n := sending{Feeds: s.feeds, epoch: epoch}
+	for _, r := range receivers {
+		n.receivers = append(n.receivers, r.Name)
+	}
+	return sink.New(sink.Config{Receivers: receivers, Node: n, Logger: s.feeds.Shared.Logger})
+}
+
+// Send sends what changes to the receivers in each term as primary, until ctx ends.
+func (s *senders) Send(ctx context.Context) error {
+	for ctx.Err() == nil {
+		s.mu.Lock()
+		wanted, anew := len(s.texts) > 0, s.anew
+		s.mu.Unlock()
+		if t := s.feeds.Session(); wanted && t != nil && t.Ctx.Err() == nil {
+			s.term(ctx, t, anew)
+			continue
+		}
+		var look <-chan time.Time
+		if wanted {
+			look = aligned.After(senderLook)
+		}
+		select {
+		case <-ctx.Done():
+		case <-anew:
+		case <-look:
+		}
+	}
+	return nil
+}
+
+// term sends until a term is over, or the receivers are configured anew.
+func (s *senders) term(ctx context.Context, t *role.Session, anew <-chan struct{}) {
+	ctx, end := context.WithCancel(ctx)
+	defer end()
+	defer context.AfterFunc(t.Ctx, end)()
+	s.mu.Lock()
+	if s.anew != anew {
+		s.mu.Unlock()
+		return
+	}
+	sender := s.newSender(uint64(t.Epoch))
+	s.sender = sender
+	s.mu.Unlock()
+	var running sync.WaitGroup
+	running.Go(func() { sender.Run(ctx) })
+	select {
+	case <-ctx.Done():
+	case <-anew:
+		end()
+	}
+	running.Wait()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.sender == sender {
+		s.sender = s.newSender(0) // which says what the cluster knows
+	}
+}
+
+// receiversOf returns how the receivers of a database's changes do.
+func (s *senders) receiversOf(db string) (all []api.ChangesReceiver) {
+	s.mu.Lock()
+	sender := s.sender
+	s.mu.Unlock()
+	for _, is := range sender.Standing(db) {
+		r := api.ChangesReceiver{Name: is.Receiver, URL: is.URL, ID: is.Place}
+		if parts := strings.SplitN(is.Place, "-", 3); len(parts) > 1 {
+			if at, err := walstream.ParseBookmark(parts[0] + "-" + parts[1]); err == nil { // else a later version has written it
+				r.TXID = at.TXID.String()
+			}
+		}
+		if is.Err != nil {
+			r.Error, r.Since = is.Err.Error(), is.Since.UTC().Format(time.RFC3339)
+		}
+		all = append(all, r)
+	}
+	return all
+}
+
+// sending is this node in a term, as a sender needs it. It implements [send.Node].
+type sending struct {
+	*Feeds
+	epoch     uint64
+	receivers []string
+}
+
+// Databases implements [send.Node].
+func (s sending) Databases() map[string]bool { return s.names() }
+
+// Follow implements [send.Node].
+func (s sending) Follow(ctx context.Context, db, since string, tables []string, each func(changelog.Event) error) error {
+	k := s.of(db)
+	if k == nil {
+		return changelog.ErrNoList
+	}
+	return k.Follow(ctx, since, tables, each)
+}
+
+// Place implements [send.Node].
+func (s sending) Place(p sink.Pair) string {
+	return s.Cluster.State().Sent[state.SentKey(p.Receiver, p.Database)]
+}
+
+// Note implements [send.Node].
+func (s sending) Note(ctx context.Context, places map[sink.Pair]string) error {
+	sent := state.Sent{Epoch: s.epoch, Receivers: s.receivers, Places: map[string]string{}}
+	for p, place := range places {
+		sent.Places[state.SentKey(p.Receiver, p.Database)] = place
+	}
+	return s.Cluster.NoteSent(ctx, sent)
+}

@@ -1,0 +1,143 @@
+package sink
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/lsnode/lsnode/node/internal/cdc/cdctest"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+)
+
+// natsServer starts a server with JetStream on a port, 0 for any, that keeps its streams in a directory.
+func natsServer(t *testing.T, dir string, port int) *server.Server {
+	t.Helper()
+	if port == 0 {
+		port = server.RANDOM_PORT
+	}
+	s, err := server.NewServer(&server.Options{Host: "127.0.0.1", Port: port, JetStream: true, StoreDir: dir, NoSigs: true, NoLog: true})
+	dbtest.Must(t, err)
+	s.Start()
+	t.Cleanup(func() { s.Shutdown(); s.WaitForShutdown() })
+	if !s.ReadyForConnections(dbtest.Soon) {
+		t.Fatal("the NATS server does not start")
+	}
+	return s
+}
+
+// streamOf connects to a server and makes a stream there, unless it has it.
+func streamOf(t *testing.T, s *server.Server) jetstream.Stream {
+	t.Helper()
+	nc, err := nats.Connect(s.ClientURL())
+	dbtest.Must(t, err)
+	t.Cleanup(nc.Close)
+	js, err := jetstream.New(nc)
+	dbtest.Must(t, err)
+	stream, err := js.CreateOrUpdateStream(t.Context(), jetstream.StreamConfig{Name: "changes", Subjects: []string{"shop.eu.>"}})
+	dbtest.Must(t, err)
+	return stream
+}
+
+// A stream has each change once, over the death of the node that sends and of the NATS server.
+func TestNATS(t *testing.T) {
+	w := cdctest.New(t)
+	w.Commit(cdctest.Tables+"; CREATE TABLE \"a.b *\"(x); INSERT INTO \"a.b *\" VALUES(1)", false)
+	w.Commit("INSERT INTO pairs VALUES(1,'a',1),(2,'a',1),(3,'a',1)", false) // rows without a rowid
+	c := &cluster{places: map[Pair]string{}}
+	nodes := []member{c.newMember(t, w), c.newMember(t, w)}
+	dir := t.TempDir()
+	ns := natsServer(t, dir, 0)
+	receiver := "stream=" + ns.ClientURL() + "/shop.eu#from=start"
+	s, end := send(t, nodes[0], receiver)
+	until(t, "a word on what is missing", func() bool {
+		is := s.Standing("app")[0]
+		return is.Err != nil && strings.Contains(is.Err.Error(), "nats stream add NAME --subjects 'shop.eu.>'")
+	})
+	stream := streamOf(t, ns)
+	r := rand.New(rand.NewPCG(1, 1))
+	for i := range 4 {
+		for range 15 {
+			w.Commit(cdctest.Write(r, true), false)
+		}
+		until(t, "more messages", func() bool { return messages(t, stream) > uint64(10*i) })
+		c.dies(errDead)
+		end()
+		if i == 2 {
+			port := ns.Addr().String()[len("127.0.0.1:"):]
+			ns.Shutdown()
+			ns.WaitForShutdown()
+			var number int
+			_, err := fmt.Sscan(port, &number)
+			dbtest.Must(t, err)
+			ns = natsServer(t, dir, number)
+			stream = streamOf(t, ns)
+		}
+		c.dies(nil)
+		s, end = send(t, nodes[i%2], receiver)
+	}
+	w.Commit("INSERT INTO orders(id,status,note) VALUES(1000,'large',printf('%.*c',2000000,'<')),(1001,'last',NULL)", false)
+	shop := cdctest.NewCopy(t)
+	consumer, err := stream.OrderedConsumer(t.Context(), jetstream.OrderedConsumerConfig{})
+	dbtest.Must(t, err)
+	ids, subjects := map[string]bool{}, map[string]bool{}
+	for last, newest := "", false; last != "shop.eu.app" || !newest; {
+		ctx, cancel := context.WithTimeout(t.Context(), dbtest.Soon)
+		m, err := consumer.Next(jetstream.FetchContext(ctx))
+		cancel()
+		if err != nil {
+			t.Fatalf("after %s: %v; %+v", last, err, s.Standing("app"))
+		}
+		last = m.Subject()
+		subjects[last] = true
+		newest = newest || strings.Contains(string(m.Data()), `"key":{"id":1001}`)
+		id := m.Headers().Get("Nats-Msg-Id")
+		if ids[id] {
+			t.Errorf("%s came twice", id)
+		}
+		ids[id] = true
+		shop.Take(m.Headers().Get("Lsnode-Id"), m.Headers().Get("Lsnode-Event"), m.Data())
+	}
+	w.Commit("UPDATE orders SET note='__debezium_unavailable_value' WHERE id=1000", false)
+	if got, want := cdctest.Dump(t, shop.Conn), cdctest.Dump(t, w.Conn); got != want {
+		t.Errorf("got\n%.3000s\nwant\n%.3000s", got, want)
+	}
+	for _, want := range []string{"shop.eu.app", "shop.eu.app.orders", "shop.eu.app.a%2Eb%20%2A"} {
+		if !subjects[want] {
+			t.Errorf("nothing on %s: %v", want, subjects)
+		}
+	}
+	t.Logf("%d messages", len(ids))
+}
+
+func messages(t *testing.T, s jetstream.Stream) uint64 {
+	info, err := s.Info(t.Context())
+	dbtest.Must(t, err)
+	return info.State.Msgs
+}
+
+// Only the longest values are left out, and what can't be made small enough is refused.
+func TestFit(t *testing.T) {
+	long := strings.Repeat("x", 5000)
+	m := message{Data: []byte(`{"before":null,"after":{"a":"` + long + `","b":"<&>","c":` + `"` + long[:900] + `"},"key":{"rowid":1}}`)}
+	dbtest.Must(t, m.fit(2000))
+	var got struct{ After map[string]string }
+	dbtest.Must(t, json.Unmarshal(m.Data, &got))
+	if got.After["a"] != "__debezium_unavailable_value" || got.After["b"] != "<&>" || got.After["c"] != long[:900] || !strings.Contains(string(m.Data), "<&>") {
+		t.Errorf("%s", m.Data)
+	}
+	m.Data = []byte(`{"key":{"a":"` + long + `"}}`)
+	if err := m.fit(2000); err == nil || !strings.Contains(err.Error(), "table=NAME") {
+		t.Error(err)
+	}
+	if got := pause(time.Second, 0, &laterError{errDead, 100 * 24 * time.Hour}); got != mostAsked {
+		t.Errorf("waits for %v", got)
+	}
+}

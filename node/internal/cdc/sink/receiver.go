@@ -1,0 +1,165 @@
+package sink
+
+import (
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/lsnode/lsnode/node/internal/cdc/changelog"
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/stream"
+)
+
+// Receiver is one to which changed rows are sent.
+type Receiver struct {
+	Name string // by which the cluster knows how far it has got
+
+	url       *url.URL
+	databases []string // patterns of names; none: all of which there is a list
+	tables    []string // none: all
+	start     bool     // a new one gets all rows first
+	secret    string   // of a webhook: secrets, or the file that has them
+	login     stream.Login
+	prefix    string // of subjects
+}
+
+// ParseReceiver reads NAME=URL#OPTION=VALUE&… . Its errors tell nothing of what may be secret: that is all behind the
+// name.
+func ParseReceiver(text string) (r Receiver, err error) {
+	name, rest, _ := strings.Cut(text, "=")
+	if !walstream.ValidName(name) || rest == "" {
+		return r,
+			errors.New("a receiver of changed rows has no name: want NAME=URL, such as crm=https://crm.example/changes#secret=FILE")
+	}
+	r.Name = name
+	address, options, _ := strings.Cut(rest, "#")
+	if r.url, err = url.Parse(address); err != nil || r.url.Host == "" {
+		return r, r.bad("its URL can't be read: want https://HOST/PATH or nats://HOST:PORT/SUBJECT")
+	}
+	for option := range strings.SplitSeq(options, "&") {
+		if err := r.option(option); options != "" && err != nil {
+			return r, err
+		}
+	}
+	switch r.url.Scheme {
+	case "http", "https":
+		if r.secret == "" || r.login != (stream.Login{}) {
+			return r,
+				r.bad("a webhook needs a secret by which it knows its sender, and nothing else: write #secret=FILE behind its URL")
+		}
+	case "nats", "tls":
+		r.prefix, r.url.Path = strings.Trim(r.url.Path, "/"), ""
+		if !subject.MatchString(r.prefix) || r.secret != "" {
+			return r,
+				r.bad("want nats://HOST:PORT/SUBJECT, where SUBJECT is what the subjects of changes begin with: letters, digits, _, - and full stops; and no secret")
+		}
+	default:
+		return r, r.bad("want a URL that begins with https, http, nats or tls")
+	}
+	return r, nil
+}
+
+var subject = regexp.MustCompile(`^[A-Za-z0-9_-]+(\.[A-Za-z0-9_-]+)*$`)
+
+func (r *Receiver) bad(why string) error {
+	return fmt.Errorf("receiver of changed rows %s: %s", r.Name, why)
+}
+
+func (r *Receiver) option(text string) error {
+	key, value, _ := strings.Cut(text, "=")
+	value, err := url.PathUnescape(value)
+	one := map[string]*string{"secret": &r.secret, "credentials": &r.login.Credentials, "nkey": &r.login.Nkey,
+		"ca": &r.login.CA}[key]
+	many := map[string]*[]string{"db": &r.databases, "table": &r.tables}[key]
+	switch _, bad := path.Match(value, ""); {
+	case err != nil || value == "" || key == "db" && bad != nil:
+	case one != nil:
+		*one = value
+		return nil
+	case many != nil:
+		*many = append(*many, value)
+		return nil
+	case key == "from" && value == changelog.Start:
+		r.start = true
+		return nil
+	}
+	return r.bad("behind # want secret=FILE for a webhook, credentials=FILE, nkey=FILE or ca=FILE for NATS, and db=NAME, table=NAME and from=start, with & between them")
+}
+
+// ParseReceivers reads all receivers of a node. Each has a name of its own.
+func ParseReceivers(texts []string) (all []Receiver, err error) {
+	var errs []error
+	for _, text := range texts {
+		r, err := ParseReceiver(text)
+		if err == nil && slices.ContainsFunc(all, func(other Receiver) bool { return other.Name == r.Name }) {
+			err = r.bad("there are two of that name")
+		}
+		if err != nil {
+			errs = append(errs, err)
+			continue
+		}
+		all = append(all, r)
+	}
+	return all, errors.Join(errs...)
+}
+
+// Check tells whether the files that a receiver needs can be used as they are now.
+func (r *Receiver) Check() error {
+	if r.prefix == "" {
+		_, err := r.keys()
+		return err
+	}
+	if err := r.login.Check(); err != nil {
+		return r.bad(err.Error())
+	}
+	return nil
+}
+
+// secretPrefix begins each secret of Standard Webhooks.
+const secretPrefix = "whsec_"
+
+// keys reads a webhook's secrets, each time anew, so that they can be changed while a node runs.
+func (r *Receiver) keys() (keys [][]byte, err error) {
+	text, from := r.secret, "its secret"
+	if !strings.HasPrefix(text, secretPrefix) {
+		from = "each line of " + text
+		b, err := os.ReadFile(text)
+		if err != nil {
+			return nil, r.bad("read its secret: " + err.Error())
+		}
+		text = string(b)
+	}
+	for line := range strings.FieldsSeq(text) {
+		encoded, ok := strings.CutPrefix(line, secretPrefix)
+		key, err := base64.StdEncoding.DecodeString(encoded)
+		if !ok || err != nil || len(key) < 24 || len(key) > 64 {
+			keys = nil
+			break
+		}
+		keys = append(keys, key)
+	}
+	if len(keys) == 0 {
+		return nil,
+			r.bad(from + ` must be whsec_ and 24 to 64 bytes in base64: make one with echo "whsec_$(openssl rand -base64 32)"`)
+	}
+	return keys, nil
+}
+
+// URL returns where the receiver is, without what may be secret.
+func (r *Receiver) URL() string {
+	if r.prefix != "" {
+		return r.url.Scheme + "://" + r.url.Host + "/" + r.prefix
+	}
+	return r.url.Scheme + "://" + r.url.Host
+}
+
+// Wants tells whether the receiver is to get the changes of a database.
+func (r *Receiver) Wants(db string) bool {
+	return len(r.databases) == 0 || walstream.NameFits(db, r.databases)
+}

@@ -1,0 +1,152 @@
+package sink
+
+import (
+	"bytes"
+	"context"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+)
+
+const (
+	// webhookTime is how long a webhook may take to answer.
+	webhookTime = 20 * time.Second
+	// webhookAtOnce is how many requests it gets at once, each of another database.
+	webhookAtOnce = 8
+	// webhookEvent bounds one event, and with softBytes a whole request.
+	webhookEvent = 512 << 10
+)
+
+// webhook is a receiver that gets requests of Standard Webhooks.
+type webhook struct {
+	*Receiver
+	client *http.Client
+	slots  chan struct{} // holds a token for each request under way
+}
+
+func newWebhook(r *Receiver) *webhook {
+	transport := http.DefaultTransport.(*http.Transport).Clone()
+	transport.MaxIdleConnsPerHost = webhookAtOnce
+	return &webhook{Receiver: r, slots: make(chan struct{}, webhookAtOnce), client: &http.Client{
+		Transport:     transport,
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}}
+}
+
+type webhookBody struct {
+	Type string `json:"type"`
+	// Timestamp is that of the newest commit in it; zero: all rows are about to come, or have
+	Timestamp time.Time `json:"timestamp,omitzero"`
+	Data      struct {
+		Database string    `json:"database"`
+		Events   []message `json:"events"`
+	} `json:"data"`
+}
+
+// carry implements [carrier].
+func (w *webhook) carry(ctx context.Context, messages []message) error {
+	select {
+	case w.slots <- struct{}{}:
+		defer func() { <-w.slots }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	last := &messages[len(messages)-1]
+	body := webhookBody{Type: "changes"}
+	body.Data.Database, body.Data.Events = last.database, messages
+	if a := last.about(); a.Time+a.Source.Time > 0 {
+		body.Timestamp = time.UnixMilli(max(a.Time, a.Source.Time)).UTC()
+	}
+	for i := range messages {
+		if err := messages[i].fit(webhookEvent); err != nil {
+			return err
+		}
+	}
+	keys, err := w.keys()
+	if err != nil {
+		return err
+	}
+	text, err := json.Marshal(body)
+	if err != nil {
+		return err
+	}
+	return w.post(ctx, keys, last.key, text)
+}
+
+// post sends one request.
+func (w *webhook) post(ctx context.Context, keys [][]byte, id string, body []byte) error {
+	ctx, cancel := context.WithTimeout(ctx, webhookTime)
+	defer cancel()
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, w.url.String(), bytes.NewReader(body))
+	if err != nil {
+		return withoutURL(err)
+	}
+	now := strconv.FormatInt(time.Now().Unix(), 10)
+	request.Header.Set("Content-Type", "application/json")
+	request.Header.Set("User-Agent", "lsnode")
+	request.Header.Set("webhook-id", id)
+	request.Header.Set("webhook-timestamp", now)
+	request.Header.Set("webhook-signature", sign(keys, id, now, body))
+	answer, err := w.client.Do(request)
+	if errors.Is(err, context.DeadlineExceeded) {
+		return fmt.Errorf("it did not answer within %v: let it answer first, and work then", webhookTime)
+	}
+	if err != nil {
+		return withoutURL(err)
+	}
+	defer answer.Body.Close()                                       // only read from
+	_, _ = io.Copy(io.Discard, io.LimitReader(answer.Body, 64<<10)) // so that the connection can be used again
+	return verdict(answer, time.Now())
+}
+
+// sign signs a request with each key.
+func sign(keys [][]byte, id, timestamp string, body []byte) string {
+	var all []byte
+	for _, key := range keys {
+		mac := hmac.New(sha256.New, key)
+		mac.Write([]byte(id + "." + timestamp + "."))
+		mac.Write(body)
+		if len(all) > 0 {
+			all = append(all, ' ')
+		}
+		all = base64.StdEncoding.AppendEncode(append(all, "v1,"...), mac.Sum(nil))
+	}
+	return string(all)
+}
+
+// withoutURL leaves out where a request went: URLs of webhooks often are secrets.
+func withoutURL(err error) error {
+	if where, ok := errors.AsType[*url.Error](err); ok {
+		return where.Err
+	}
+	return err
+}
+
+// verdict says what an answer means. Its text is left out, since it may repeat rows.
+func verdict(answer *http.Response, now time.Time) error {
+	switch code := answer.StatusCode; {
+	case code/100 == 2:
+		return nil
+	case code == http.StatusGone:
+		return errGone
+	case code/100 == 3:
+		return fmt.Errorf("it answered %s: redirects are not followed, name its new URL", answer.Status)
+	}
+	err := fmt.Errorf("it answered %s", answer.Status)
+	given := answer.Header.Get("Retry-After")
+	if seconds, bad := strconv.Atoi(given); bad == nil && seconds > 0 {
+		return &laterError{err, time.Duration(min(seconds, 1<<30)) * time.Second}
+	}
+	if at, bad := http.ParseTime(given); bad == nil {
+		return &laterError{err, at.Sub(now)}
+	}
+	return err
+}

@@ -1,0 +1,257 @@
+package sink
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/node/internal/cdc/cdctest"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+)
+
+// Whatever a receiver answers, and whichever node dies between sending and noting, a receiver that skips the requests that it had
+// before gets everything, once and in order. What comes again is the same.
+func TestWebhook(t *testing.T) {
+	for seed := range uint64(3) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			r := rand.New(rand.NewPCG(seed, 5))
+			answers := rand.New(rand.NewPCG(seed, 6)) // of the receiver's goroutine
+			shop := newShop(t, func(http.ResponseWriter) int {
+				time.Sleep(time.Duration(answers.IntN(3000)) * time.Microsecond)
+				return []int{200, 201, 204, 200, 302, 404, 500, 0}[answers.IntN(8)]
+			})
+			w := cdctest.New(t)
+			w.Commit(cdctest.Tables, false)
+			for range 30 {
+				w.Commit(cdctest.Write(r, false), false)
+			}
+			c := &cluster{places: map[Pair]string{}}
+			nodes := []member{c.newMember(t, w), c.newMember(t, w)}
+			deaths := 0
+			for range 8 {
+				c.dies(nil)
+				_, end := send(t, nodes[r.IntN(2)], "shop="+shop.url+"#from=start&secret="+secret)
+				had := shop.count()
+				until(t, "some requests", func() bool { return shop.count() > had+3 || shop.has(w) })
+				if r.IntN(2) == 0 {
+					c.dies(errDead)
+					deaths++
+				}
+				for range 10 {
+					w.Commit(cdctest.Write(r, true), false)
+				}
+				end()
+			}
+			c.dies(nil)
+			send(t, nodes[0], "shop="+shop.url+"#from=start&secret="+secret)
+			until(t, "all changes", func() bool { return shop.has(w) })
+			shop.mu.Lock()
+			defer shop.mu.Unlock()
+			t.Logf("%d events in %d requests, %d of them taken again after %d deaths", shop.events, len(shop.asked), shop.repeated, deaths)
+			for _, why := range shop.copy.Begins {
+				if !strings.Contains(why, "all rows were asked for") && !strings.Contains(why, "altered while") {
+					t.Errorf("it had to begin: %s", why)
+				}
+			}
+		})
+	}
+}
+
+// A node dies right after it has told a receiver that it has all rows, or has tried to. The next one sends no row
+// again, and no change under another ID.
+func TestDeathAfterAllRows(t *testing.T) {
+	for _, told := range []bool{true, false} {
+		w := cdctest.New(t)
+		w.Commit(cdctest.Tables+"; INSERT INTO orders VALUES(1,'first',2)", false)
+		c := &cluster{places: map[Pair]string{}}
+		old, heir := c.newMember(t, w), c.newMember(t, w)
+		until(t, "the other list", func() bool { return heir.feed.State().At == w.Log.Last("app") })
+		var dead, away atomic.Bool
+		var shop *shop
+		shop = newShop(t, func(http.ResponseWriter) int {
+			if strings.HasSuffix(shop.id, "/complete") && !dead.Load() {
+				c.dies(errDead)
+				away.Store(!told)
+				dead.Store(true)
+			}
+			return map[bool]int{false: 200, true: 503}[away.Load()]
+		})
+		receiver := "shop=" + shop.url + "#from=start&secret=" + secret
+		_, end := send(t, old, receiver)
+		until(t, "all rows", dead.Load)
+		w.Commit("UPDATE orders SET status='second'", false)
+		until(t, "a change", func() bool { return !told || shop.has(w) })
+		end()
+		w.Commit("UPDATE orders SET status='third'", false)
+		away.Store(false)
+		c.dies(nil)
+		_, end = send(t, heir, receiver)
+		until(t, "all changes", func() bool { return shop.has(w) })
+		end()
+		shop.mu.Lock()
+		got := strings.Join(shop.copy.Stream, "\n")
+		shop.mu.Unlock()
+		for what, want := range map[string]int{` complete {}`: 1, `"op":"r"`: 1, `"op":"u"`: 2} {
+			if n := strings.Count(got, what); n != want {
+				t.Errorf("told %t: %d times %s, want %d:\n%s", told, n, what, want, got)
+			}
+		}
+	}
+}
+
+// A receiver that was away for longer than the list goes back is told to begin, and has everything then.
+func TestAwayForLong(t *testing.T) {
+	w := cdctest.New(t)
+	w.Commit(cdctest.Tables, false)
+	c := &cluster{places: map[Pair]string{}}
+	away := false
+	shop := newShop(t, func(http.ResponseWriter) int {
+		if away {
+			return 503
+		}
+		return 200
+	})
+	receiver := "shop=" + shop.url + "#from=start&secret=" + secret
+	s, end := send(t, c.newMember(t, w), receiver)
+	until(t, "all rows", func() bool { return shop.has(w) })
+	shop.mu.Lock()
+	away = true
+	shop.mu.Unlock()
+	w.Commit("INSERT INTO orders VALUES(1,'missed',2)", false)
+	until(t, "word of it", func() bool {
+		is := s.Standing("app")
+		return len(is) == 1 && is[0].Err != nil && is[0].Err.Error() == "it answered 503 Service Unavailable" && !is[0].Since.IsZero()
+	})
+	end()
+	w.Commit("DELETE FROM orders; INSERT INTO orders VALUES(2,'days later',2)", false)
+	shop.mu.Lock()
+	away = false
+	shop.mu.Unlock()
+	s, _ = send(t, c.newMember(t, w), receiver) // whose list begins now
+	until(t, "everything", func() bool { return shop.has(w) && s.Standing("app")[0].Err == nil })
+	if len(shop.copy.Begins) != 2 {
+		t.Errorf("told to begin: %s", shop.copy.Begins)
+	}
+}
+
+// A receiver that is gone is asked nothing more in this term; others go on.
+func TestGone(t *testing.T) {
+	w := cdctest.New(t)
+	w.Commit(cdctest.Tables, false)
+	status := 200
+	gone := newShop(t, func(http.ResponseWriter) int { return status })
+	answer := func(now int) {
+		gone.mu.Lock()
+		defer gone.mu.Unlock()
+		status = now
+	}
+	stays := newShop(t, func(http.ResponseWriter) int { return 200 })
+	c := &cluster{places: map[Pair]string{}}
+	m := c.newMember(t, w)
+	receivers := []string{"gone=" + gone.url + "#from=start&secret=" + secret, "stays=" + stays.url + "#from=start&secret=" + secret}
+	s, end := send(t, m, receivers...)
+	until(t, "both begin", func() bool { return stays.has(w) && gone.has(w) })
+	answer(410)
+	had := gone.count()
+	for i := range 5 {
+		w.Commit(fmt.Sprintf("INSERT INTO orders VALUES(%d,'new',2)", i), false)
+		until(t, "a change", func() bool { return stays.has(w) && gone.count() == had+1 })
+	}
+	if is := s.Standing("app"); len(is) != 2 || is[0].Err != errGone || is[1].Err != nil {
+		t.Errorf("%+v", is)
+	}
+	end()
+	answer(200)
+	send(t, m, receivers...)
+	until(t, "it goes on where it was", func() bool { return gone.has(w) })
+	if len(gone.copy.Begins) != 1 {
+		t.Errorf("it had to begin: %s", gone.copy.Begins)
+	}
+}
+
+// A receiver is asked again when it wants to be.
+func TestRetryAfter(t *testing.T) {
+	w := cdctest.New(t)
+	w.Commit(cdctest.Tables, false)
+	for _, status := range []int{429, 503} {
+		asked := 0
+		shop := newShop(t, func(w http.ResponseWriter) int {
+			if asked++; asked > 1 {
+				return 201
+			}
+			w.Header().Set("Retry-After", "1")
+			return status
+		})
+		send(t, (&cluster{places: map[Pair]string{}}).newMember(t, w), "shop="+shop.url+"#from=start&secret="+secret)
+		until(t, "all rows", func() bool { return shop.has(w) })
+		shop.mu.Lock()
+		defer shop.mu.Unlock()
+		if waited := shop.asked[1].Sub(shop.asked[0]); waited < time.Second {
+			t.Errorf("%d: asked again after %v", status, waited)
+		}
+	}
+	for n, want := range map[int]time.Duration{0: time.Second, 3: 8 * time.Second, 100: longest} {
+		if got := pause(time.Second, n, errDead); got < want || got > want*6/5+1 {
+			t.Errorf("after %d attempts it waits for %v", n+1, got)
+		}
+	}
+	date := http.Response{StatusCode: 500, Header: http.Header{"Retry-After": {"Sat, 31 Jan 2026 12:00:00 GMT"}}}
+	if got := pause(time.Second, 0, verdict(&date, time.Date(2026, 1, 31, 11, 0, 0, 0, time.UTC))); got != time.Hour {
+		t.Errorf("until a date it waits for %v", got)
+	}
+}
+
+// Nothing is sent before the cluster can know of it.
+func TestClusterCannotKnow(t *testing.T) {
+	w := cdctest.New(t)
+	w.Commit(cdctest.Tables, false)
+	shop := newShop(t, func(http.ResponseWriter) int { return 200 })
+	c := &cluster{places: map[Pair]string{}, err: errDead}
+	s, _ := send(t, c.newMember(t, w), "shop="+shop.url+"#from=start&secret="+secret)
+	until(t, "word of it", func() bool { return s.Standing("app")[0].Err == errDead })
+	if n := shop.count(); n != 0 {
+		t.Errorf("%d requests", n)
+	}
+	c.dies(nil)
+	until(t, "all rows", func() bool { return shop.has(w) })
+}
+
+func TestParseReceiver(t *testing.T) {
+	for text, want := range map[string]string{
+		"":                                   "has no name",
+		"https://crm.example/#secret=hidden": "has no name",
+		"crm=":                               "has no name",
+		"crm=hidden":                         "its URL can't be read",
+		"crm=https://hidden\x00/":            "its URL can't be read",
+		"crm=ftp://h/hidden":                 "begins with https",
+		"crm=https://h/hidden":               "needs a secret",
+		"crm=https://h/#secret=a&tabel=t":    "behind # want",
+		"crm=https://h/#secret=a&db=[":       "behind # want",
+		"crm=https://h/#secret=a&from=here":  "behind # want",
+		"crm=nats://h":                       "where SUBJECT is",
+		"crm=nats://h/a.>":                   "where SUBJECT is",
+		"crm=nats://u:hidden@h/a#secret=b":   "and no secret",
+	} {
+		if _, err := ParseReceiver(text); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hidden") {
+			t.Errorf("%q: %v, want %q", text, err, want)
+		}
+	}
+	if _, err := ParseReceivers([]string{"a=nats://h/a", "a=nats://h/b"}); err == nil || !strings.Contains(err.Error(), "two of that name") {
+		t.Error(err)
+	}
+	r, err := ParseReceiver("crm=https://user:hidden@crm.example:8443/hidden?x=hidden#secret=" + secret + "&db=eu--*&db=app&table=a%26b")
+	dbtest.Must(t, err)
+	if r.URL() != "https://crm.example:8443" || r.Check() != nil || !r.Wants("eu--1") || !r.Wants("app") || r.Wants("us--1") || r.tables[0] != "a&b" {
+		t.Errorf("%+v, %v", r, r.Check())
+	}
+	for _, bad := range []string{"/absent", "whsec_c2hvcnQ=", "whsec_!"} {
+		r.secret = bad
+		if err := r.Check(); err == nil || !strings.Contains(err.Error(), "receiver of changed rows crm: ") {
+			t.Errorf("%s: %v", bad, err)
+		}
+	}
+}

@@ -1,0 +1,195 @@
+package sink
+
+import (
+	"bytes"
+	"context"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"io"
+	"log/slog"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/node/internal/cdc/cdctest"
+	"github.com/lsnode/lsnode/node/internal/cdc/changelog"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+)
+
+// cluster is what outlives a node: the places of receivers.
+type cluster struct {
+	mu     sync.Mutex
+	places map[Pair]string // guarded by mu
+	err    error           // why nothing can be noted; guarded by mu
+}
+
+// member is a node of it with a list of changes. It implements [Node].
+type member struct {
+	*cluster
+	feed *changelog.Feed
+}
+
+func (m member) Databases() map[string]bool { return map[string]bool{"app": true} }
+
+func (m member) Follow(ctx context.Context, _, since string, tables []string, each func(changelog.Event) error) error {
+	return m.feed.Follow(ctx, since, tables, each)
+}
+
+func (c *cluster) Place(p Pair) string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.places[p]
+}
+
+func (c *cluster) Note(_ context.Context, places map[Pair]string) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.err == nil {
+		maps.Copy(c.places, places)
+	}
+	return c.err
+}
+
+// dies has nothing noted any more, as by a node that is dead.
+func (c *cluster) dies(err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.err = err
+}
+
+var errDead = errors.New("the node is dead")
+
+// newMember begins a node with a list of its own.
+func (c *cluster) newMember(t *testing.T, w *cdctest.World) member {
+	f := changelog.New(changelog.Config{Dir: t.TempDir(), Name: "app", Log: w.Log, Database: w, KeepBytes: 1 << 30, KeepFor: time.Hour})
+	ctx, stop := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() { f.Run(ctx) })
+	t.Cleanup(func() {
+		stop()
+		running.Wait()
+		dbtest.Must(t, f.Close())
+	})
+	return member{c, f}
+}
+
+// send sends from a node until the returned function is called.
+func send(t *testing.T, m member, receivers ...string) (s *Sender, end func()) {
+	t.Helper()
+	all, err := ParseReceivers(receivers)
+	dbtest.Must(t, err)
+	s = New(Config{Receivers: all, Node: m, Logger: slog.New(slog.DiscardHandler), Wait: time.Millisecond})
+	ctx, stop := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() { s.Run(ctx) })
+	end = func() { stop(); running.Wait() }
+	t.Cleanup(end)
+	return s, end
+}
+
+// until waits for something to be so.
+func until(t *testing.T, what string, ok func() bool) {
+	t.Helper()
+	for end := time.Now().Add(dbtest.Soon); !ok(); time.Sleep(time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatalf("%s: not within %v", what, dbtest.Soon)
+		}
+	}
+}
+
+const secret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
+
+// shop is an application that gets webhooks, and has a copy of the database by them.
+type shop struct {
+	t    *testing.T
+	url  string
+	copy *cdctest.Copy
+	// answer says how a request is answered; 0: the connection is cut. One that isn't taken is thrown away.
+	answer func(w http.ResponseWriter) (status int)
+
+	mu       sync.Mutex
+	id       string            // of the request that is being answered; guarded by mu
+	taken    map[string][]byte // body by webhook-id; guarded by mu
+	repeated int               // guarded by mu
+	asked    []time.Time       // guarded by mu
+	events   int               // guarded by mu
+}
+
+func newShop(t *testing.T, answer func(w http.ResponseWriter) int) *shop {
+	s := &shop{t: t, copy: cdctest.NewCopy(t), answer: answer, taken: map[string][]byte{}}
+	server := httptest.NewServer(s)
+	t.Cleanup(server.Close)
+	s.url = server.URL + "/changes/of?the=shop"
+	return s
+}
+
+func (s *shop) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	body, err := io.ReadAll(r.Body)
+	if err != nil {
+		return // it was cut off
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.asked = append(s.asked, time.Now())
+	id, at := r.Header.Get("webhook-id"), r.Header.Get("webhook-timestamp")
+	key, _ := base64.StdEncoding.DecodeString(strings.TrimPrefix(secret, "whsec_"))
+	mac := hmac.New(sha256.New, key)
+	mac.Write([]byte(id + "." + at + "." + string(body)))
+	if want := "v1," + base64.StdEncoding.EncodeToString(mac.Sum(nil)); r.Header.Get("webhook-signature") != want || r.URL.RawQuery != "the=shop" || strings.Contains(id, ".") {
+		s.t.Errorf("%s %s: signature %q, want %q", id, r.URL, r.Header.Get("webhook-signature"), want)
+	}
+	if sent, err := strconv.ParseInt(at, 10, 64); err != nil || time.Since(time.Unix(sent, 0)).Abs() > dbtest.Soon {
+		s.t.Errorf("timestamp %q", at)
+	}
+	s.id = id
+	status := s.answer(w)
+	if status/100 == 2 {
+		s.take(id, body)
+	}
+	if status == 0 {
+		panic(http.ErrAbortHandler)
+	}
+	w.WriteHeader(status)
+}
+
+// take applies what is new.
+func (s *shop) take(id string, body []byte) {
+	if had, again := s.taken[id]; again {
+		s.repeated++
+		if read := bytes.Contains(body, []byte(`"op":"r"`)); !read && !bytes.Equal(had, body) { // rows may be read in other parts
+			s.t.Errorf("%s came again as\n%.1000s\nand was\n%.1000s", id, body, had)
+		}
+		return
+	}
+	s.taken[id] = body
+	var b webhookBody
+	if err := json.Unmarshal(body, &b); err != nil || b.Type != "changes" || b.Data.Database != "app" || len(body) > 1<<20 {
+		s.t.Errorf("%.1000s: %v", body, err)
+	}
+	for _, e := range b.Data.Events {
+		s.events++
+		s.copy.Take(e.ID, e.Event, e.Data)
+	}
+}
+
+// has tells whether the shop has all that a database has.
+func (s *shop) has(w *cdctest.World) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return cdctest.Dump(s.t, s.copy.Conn) == cdctest.Dump(s.t, w.Conn)
+}
+
+// count returns how many requests there were.
+func (s *shop) count() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.asked)
+}

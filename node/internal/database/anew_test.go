@@ -1,0 +1,75 @@
+package database
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/pull"
+)
+
+// A database that has begun anew elsewhere: the node that had it before follows, and its commits
+// are in quarantine, also where it has learned of that beginning only meanwhile.
+func TestBegunAnewElsewhere(t *testing.T) {
+	t.Parallel()
+	anew := began(walstream.Position{})
+	early := began()
+	early.Terms = append(early.Terms, state.Term{Epoch: 2, Node: "n2"})
+	for name, line := range map[string]state.Line{"known": anew, "learned meanwhile": early} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			old := newSite(t)
+			dbtest.Table(t, old.path)
+			stop := old.lead(1)
+			dbtest.SQLite(t, old.path, "INSERT INTO t VALUES(1)")
+			old.reach(2)
+			stop()
+			next := newSite(t)
+			dbtest.Table(t, next.path)
+			dbtest.SQLite(t, next.path, "INSERT INTO t VALUES(2)")
+			next.lead(2)
+			goal := next.d.TXLog.Last("app")
+			f := NewFollower(old.d, &Upstream{
+				Epoch: 2, Line: line, Now: func() state.Line { return anew }, Primary: "n2",
+				Dial: func(string) pull.Dialer { return next.dial() }, Sources: func() []string { return []string{"n2"} },
+			})
+			ctx, cancel := context.WithCancel(t.Context())
+			done := make(chan struct{})
+			go func() { defer close(done); f.Run(ctx) }()
+			defer func() { cancel(); <-done }()
+			old.until("it follows", func() bool { return old.d.TXLog.Last("app") == goal })
+			if _, copied := old.kept(); copied == "" {
+				t.Error("what it had is not kept")
+			}
+		})
+	}
+}
+
+// A copy is fetched also where only the WAL of the one before was left, or the WAL of a backup came
+// after the node had put its first file aside.
+func TestSeedBesideStrayWAL(t *testing.T) {
+	t.Parallel()
+	primary, s, _, stop := followed(t)
+	defer stop()
+	goal := primary.d.TXLog.Last("app")
+	for _, held := range []bool{false, true} {
+		for _, wal := range []string{"", "what a backup had"} {
+			s.close()
+			removeAll(t, s.path)
+			dbtest.Must(t, os.WriteFile(s.path+"-wal", []byte(wal), 0o644))
+			s.open()
+			if held {
+				dbtest.Must(t, s.d.HoldPlace())
+			}
+			s.follow(primary, 1, began(), goal)
+			dbtest.WantRows(t, s.path, "1 2 3")
+			if aside, err := filepath.Glob(s.path + ".replaced-*-wal"); err != nil || wal != "" && len(aside) == 0 {
+				t.Errorf("held %v, WAL %q: put aside: %v, %v", held, wal, aside, err)
+			}
+		}
+	}
+}

@@ -1,0 +1,55 @@
+package database
+
+import (
+	"path/filepath"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+// With an entry goes what the database was before its commits, captured or not:
+// from the log, and else from the cluster's database.
+func TestBranchPointIsKept(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		name string
+		cut  walstream.TXID
+		want string
+		base bool // the log has nothing of before the branch point
+	}{
+		{"logged and not captured", 3, "1 2", false},
+		{"only not captured", 4, "1 2 3", false},
+		{"no images", 4, "1 2 3", true},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
+			s, app := deposed(t)
+			now := filepath.Join(t.TempDir(), "now.db")
+			dbtest.SQLite(t, s.path, "VACUUM INTO '"+now+"'")
+			s.close()
+			if tt.base {
+				now = filepath.Join(t.TempDir(), "copy.db")
+				app.Run("PRAGMA wal_checkpoint;")
+				dbtest.Run(t, "cp", s.path, now)
+			}
+			app.Insert(4, 5)
+			s.open()
+			if tt.base {
+				dbtest.Must(t, s.d.Open(t.Context(), false)) // with the table of page checksums
+				last, _ := s.d.TXLog.LastHeader("app")
+				last.Kind, last.Pre = walstream.KindBase, walstream.Position{}
+				dbtest.Must(t, s.d.TXLog.Base(&last))
+			}
+			_, err := s.settle(began(s.at(tt.cut)), false)
+			dbtest.Must(t, err)
+			entry, _ := s.kept()
+			path := filepath.Join(t.TempDir(), "branch.db")
+			exact, err := s.d.Quarantine.BranchPoint(t.Context(), entry, now, path)
+			if err != nil || !exact {
+				t.Fatalf("exact %t, %v", exact, err)
+			}
+			dbtest.WantRows(t, path, tt.want)
+		})
+	}
+}

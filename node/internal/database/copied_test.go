@@ -1,0 +1,38 @@
+package database
+
+import (
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
+	"github.com/lsnode/lsnode/walstream/pull"
+)
+
+// How far a copy is, is told while it is on its way, and of no other copy.
+func TestCopyProgress(t *testing.T) {
+	d := &Database{Database: &dbfile.Database{Name: "app", Progress: dbfile.NewProgress(), Shared: &dbfile.Shared{Logger: slog.New(slog.DiscardHandler)}}}
+	told := func() *api.Progress { return d.Progress.Status("app", "", time.Now()).Progress }
+	d.Progress.Become(api.StateSeeding, nil)
+	if got := told(); got != nil {
+		t.Errorf("before anything is known: %+v", got)
+	}
+	d.showProgress(pull.Progress{Done: 3, Total: 10})
+	if got := told(); got == nil || *got != (api.Progress{Done: 3, Total: 10, Unit: "pages"}) || got.Percent() != 30 {
+		t.Errorf("from another node: %+v", got)
+	}
+	d.ShowRestore(restore.Progress{Bytes: 5, AllBytes: 20})
+	if got := told(); got == nil || *got != (api.Progress{Done: 5, Total: 20, Unit: "bytes"}) {
+		t.Errorf("from the archive: %+v", got)
+	}
+	d.Progress.Become(api.StateStreaming, nil)
+	if got := told(); got != nil {
+		t.Errorf("of a copy that is whole: %+v", got)
+	}
+	d.Progress.Become(api.StateRepairing, nil)
+	if got := told(); got != nil {
+		t.Errorf("of a repair, what was of the seed: %+v", got)
+	}
+}

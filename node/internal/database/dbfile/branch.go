@@ -1,0 +1,115 @@
+package dbfile
+
+import (
+	"context"
+	"iter"
+	"maps"
+	"slices"
+
+	"github.com/lsnode/lsnode/node/quarantine"
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/apply"
+	"github.com/lsnode/lsnode/walstream/pagesum"
+	"github.com/lsnode/lsnode/walstream/sqlitedb"
+)
+
+// branch gathers what the log still knows of the database at the position from, for an
+// entry that keeps the snapshot: the pages that its commits changed, as they were. The
+// log's end is last.
+func (d *Database) branch(ctx context.Context, from, last walstream.Position,
+	snapshot *sqlitedb.Snapshot) (quarantine.Branch, error) {
+	changed := map[uint32]bool{}
+	if from != last {
+		for txn, err := range d.TXLog.Since(d.Name, from) {
+			if err != nil {
+				return quarantine.Branch{}, err
+			}
+			for page, err := range txn.Pages {
+				if err != nil {
+					return quarantine.Branch{}, err
+				}
+				changed[page.No] = true
+			}
+		}
+	}
+	// What was never captured shows in the checksums, unless the table has been set
+	// to the file since: then any page may have changed.
+	known := d.Table.Checksum() == last.Checksum
+	if known {
+		found, err := d.scan(ctx, snapshot)
+		if err != nil {
+			return quarantine.Branch{}, err
+		}
+		for page, err := range found.Pages {
+			if err != nil {
+				return quarantine.Branch{}, err
+			}
+			changed[page.No] = true
+		}
+	}
+	wanted := func(p walstream.Page) bool { return !known || changed[p.No] || p.No > snapshot.PageCount() }
+	images, err := apply.Coalesce(picked(upTo(d.TXLog.Since(d.Name, d.TXLog.First(d.Name)), from), wanted), 0)
+	if err != nil {
+		return quarantine.Branch{}, err
+	}
+	b := quarantine.Branch{Changed: slices.Sorted(maps.Keys(changed))}
+	if images != nil && images.Kind == walstream.KindPages {
+		images.Pages = needed(images.Pages, changed, snapshot)
+		b.PageCount, b.Images = images.PageCount, images
+	}
+	return b, nil
+}
+
+// needed leaves out pages that are the same in a snapshot and not known to have changed.
+func needed(pages walstream.Pages, changed map[uint32]bool, snapshot *sqlitedb.Snapshot) walstream.Pages {
+	return func(yield func(walstream.Page, error) bool) {
+		buf := make([]byte, snapshot.PageSize())
+		for page, err := range pages {
+			if err == nil && !changed[page.No] && page.No <= snapshot.PageCount() {
+				if err = snapshot.ReadPage(page.No, buf); err == nil &&
+					pagesum.Page(page.No, buf) == pagesum.Page(page.No, page.Data) {
+					continue
+				}
+			}
+			if !yield(page, err) {
+				return
+			}
+		}
+	}
+}
+
+// upTo ends a walk at a position.
+func upTo(txns iter.Seq2[*walstream.Txn, error], end walstream.Position) iter.Seq2[*walstream.Txn, error] {
+	return func(yield func(*walstream.Txn, error) bool) {
+		for txn, err := range txns {
+			if err == nil && txn.Post.Compare(end) > 0 || !yield(txn, err) {
+				return
+			}
+		}
+	}
+}
+
+// only leaves out the pages that are not wanted.
+func only(pages walstream.Pages, wanted func(walstream.Page) bool) walstream.Pages {
+	return func(yield func(walstream.Page, error) bool) {
+		for page, err := range pages {
+			if (err != nil || wanted(page)) && !yield(page, err) {
+				return
+			}
+		}
+	}
+}
+
+// picked is [only] of each transaction.
+func picked(txns iter.Seq2[*walstream.Txn, error], wanted func(walstream.Page) bool) iter.Seq2[*walstream.Txn, error] {
+	return func(yield func(*walstream.Txn, error) bool) {
+		for txn, err := range txns {
+			if err == nil {
+				txn = &walstream.Txn{Header: txn.Header, Pages: only(txn.Pages, wanted)}
+			}
+			if !yield(txn, err) {
+				return
+			}
+		}
+	}
+}

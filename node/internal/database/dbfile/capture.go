@@ -1,0 +1,206 @@
+package dbfile
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/lsnode/lsnode/cluster/aligned"
+	"github.com/lsnode/lsnode/node/events"
+	"github.com/lsnode/lsnode/node/internal/database/guard"
+	"github.com/lsnode/lsnode/node/internal/database/reconcile"
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/apply"
+	"github.com/lsnode/lsnode/walstream/capture"
+	"github.com/lsnode/lsnode/walstream/sqlitefile"
+)
+
+// ErrDisplaced says that what lies in the database's place was put there past SQLite: it
+// carries on nothing that the cluster has.
+var ErrDisplaced = errors.New("the database's file was replaced or written over, and other nodes have the database as it was: " +
+	"this file is kept in quarantine and the copy made anew " +
+	"(to give the database another content, use sqlite3 PATH '.restore FILE' on the primary)")
+
+// ErrFencedCopy says that a file that is new to the cluster is a copy of some
+// cluster.
+var ErrFencedCopy = errors.New("it is a fenced copy of a cluster's database: join that cluster (lsnode join --peers HOST:PORT), " +
+	"or make it an ordinary database again (lsnode release PATH)")
+
+// Now returns the time of a commit that is logged now. It never goes back on the database's line, whatever
+// the clocks of this node and of earlier primaries show: by times people find the state that they want back.
+func (d *Database) Now() time.Time {
+	last, _ := d.TXLog.LastHeader(d.Name)
+	now := d.Clock.Now().Truncate(time.Millisecond)
+	if now.Before(last.Time) {
+		return last.Time
+	}
+	return now
+}
+
+// Adopt takes a database in that has no log: its content as it is becomes transaction 1
+// of an epoch. register makes it known to the cluster, after it is in the log.
+func (d *Database) Adopt(ctx context.Context, epoch walstream.Epoch,
+	register func(ctx context.Context, db string) error) (err error) {
+	if mark, err := d.Replica.Mark(); err != nil || mark > sqlitefile.MarkWAL {
+		return errors.Join(err, ErrFencedCopy)
+	}
+	snapshot, err := d.File.Snapshot(ctx, false)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, snapshot.Close()) }()
+	found, err := d.scan(ctx, snapshot)
+	if err != nil {
+		return err
+	}
+	update, end := found.Update(), snapshot.Header()
+	h := walstream.Header{
+		Database: d.Name, Kind: walstream.KindBase, Time: d.Now(),
+		PageSize: d.File.PageSize(), PageCount: snapshot.PageCount(),
+		Post:  walstream.Position{Epoch: epoch, TXID: 1, Checksum: update.Checksum()},
+		Place: d.File.Place(end.Salt, end.MaxFrame, end.Cksum),
+	}
+	update.Commit(h.Post)
+	if err := d.TXLog.Base(&h); err != nil {
+		return err
+	}
+	if err := d.Replica.ExpectWriters(); err != nil {
+		return err
+	}
+	if err := d.FlushTable(ctx); err != nil {
+		return err
+	}
+	if err := d.Guard.Opening(guard.Database{Name: d.Name, Path: d.Path}); err != nil {
+		return err
+	}
+	if err := register(ctx, d.Name); err != nil {
+		return err
+	}
+	d.Logger.Info("adopted database", "database", d.Name, "path", d.Path, "pages", h.PageCount, "page_size", h.PageSize,
+		"position", h.Post)
+	return nil
+}
+
+// TakeAsIs has a database that is registered again go on with what lies in its place, if applications
+// could write there: what differs from the log is theirs. It is closed, and no role moves it.
+func (d *Database) TakeAsIs(ctx context.Context) error {
+	if ordinary, _ := apply.Ordinary(ctx, d.Path, d.Embedded); !ordinary || d.TXLog.Last(d.Name).IsZero() {
+		return nil
+	}
+	return apply.RecordOpen(d.AppliedPath(), d.Path)
+}
+
+// WALEnd returns where the WAL ends now.
+func (d *Database) WALEnd(ctx context.Context) (walstream.Place, error) {
+	header, err := d.File.Header(ctx)
+	if err != nil {
+		return walstream.Place{}, err
+	}
+	return d.File.Place(header.Salt, header.MaxFrame, header.Cksum), nil
+}
+
+// Writing is a time in which applications write to the file, as capture has to know it.
+type Writing struct {
+	Epoch walstream.Epoch
+	Sink  capture.Sink
+	Sole  bool // no other node can be primary: the file counts, whatever it is
+}
+
+// Resume starts capture where the log ends: last is its last header. If
+// the WAL does not prove that nothing was missed, the pages that differ are shipped as one
+// transaction: the election has made sure that the file holds everything that was logged. But
+// where other nodes have the database, pages that no commit has changed were put into the file past
+// SQLite: that is [ErrDisplaced].
+func (d *Database) Resume(ctx context.Context, w Writing, last walstream.Header) (*capture.Capture, error) {
+	c, err := capture.New(capture.Config{
+		DB: d.File, Name: d.Name, Epoch: w.Epoch, Start: last.Post, Place: last.Place,
+		Table: d.Table, Sink: w.Sink, Logger: d.Logger, Watcher: d.Watcher, Later: aligned.Later,
+	})
+	if err != nil {
+		return nil, err
+	}
+	switch {
+	case d.Replica.Record().Odd:
+		err = fmt.Errorf("%w: the file was written over", capture.ErrDiscontinuous)
+	case d.Table.Checksum() != last.Post.Checksum:
+		err = fmt.Errorf("%w: the page checksums were lost", capture.ErrDiscontinuous)
+	default:
+		err = c.Resume(ctx)
+	}
+	if wrong, ok := errors.AsType[*capture.Rewritten](err); ok {
+		switch reconcile.DecidePrimary(d.Seen(err), w.Sole) {
+		case reconcile.Report:
+			d.ReportDamage(wrong.Pages)
+			if err = c.Ignore(ctx, wrong.Pages); err == nil {
+				err = c.Resume(ctx)
+			}
+		case reconcile.Capture:
+			err = fmt.Errorf("%w: %w", capture.ErrDiscontinuous, err)
+		default:
+			return nil, errors.Join(fmt.Errorf("%w: %w", ErrDisplaced, err), d.Replica.NoteOdd(), c.Close())
+		}
+	}
+	if errors.Is(err, capture.ErrDiscontinuous) {
+		d.Logger.Info("comparing the database page by page: its WAL alone does not show whether something was written meanwhile",
+			"database", d.Name, "reason", err)
+		d.Counts.Scans.Inc()
+		var pages int
+		if pages, err = c.Rebase(ctx); err == nil && pages > 0 {
+			d.Logger.Warn("shipped what had changed meanwhile as one transaction", "database", d.Name, "pages", pages)
+		}
+	}
+	if err != nil {
+		return nil, errors.Join(err, c.Close())
+	}
+	return c, nil
+}
+
+// fewPages is how many pages can be wrong in a file that was written to, and it count as damaged. More are
+// an earlier time of the database, with which somebody may have gone on.
+const fewPages = 2
+
+// Seen returns what the end of a capture says of the database's file.
+func (d *Database) Seen(ended error) reconcile.Observation {
+	o := reconcile.Observation{Still: true, Readable: true, Open: true, Mine: true, Continues: true}
+	var wrong *capture.Rewritten
+	switch {
+	case errors.Is(ended, capture.ErrReplaced):
+		o.Place = reconcile.Another
+	case errors.As(ended, &wrong):
+		o.Commits = wrong.Built
+		stood, err := d.TXLog.Stood(d.Name, wrong.Sum)
+		switch {
+		case err == nil && !stood.IsZero() && !wrong.Built:
+			o.Content = reconcile.Earlier
+		case len(wrong.Pages) <= fewPages && !slices.Contains(wrong.Pages, 1):
+			o.Content = reconcile.FewWrong
+		}
+	}
+	return o
+}
+
+// ReportDamage tells of pages that were changed past SQLite, over which capture goes on.
+func (d *Database) ReportDamage(pages []uint32) {
+	d.Counts.DamagedPages.Add(float64(len(pages)))
+	d.Progress.SetDamaged(len(pages))
+	d.Logger.Error("pages of the database file were changed by something that is not SQLite: what they are now is not captured",
+		"database", d.Name, "path", d.Path, "pages", pages)
+	d.Events.Add(events.Event{Type: events.Repair, Change: events.ChangeDamaged, Database: d.Name, Pages: len(pages),
+		Reason: "somebody has written to the file past SQLite"})
+}
+
+// NoteOdd records that the file was written to past SQLite, and drops the WAL with which it
+// would be mixed: all of it was in the file that was written over.
+func (d *Database) NoteOdd(ctx context.Context) {
+	err := d.Replica.NoteOdd()
+	conn, cerr := d.File.Conn(ctx)
+	if cerr == nil {
+		cerr = errors.Join(conn.Truncate(), conn.Close())
+	}
+	if err = errors.Join(err, cerr); err != nil {
+		d.Logger.Warn("the database was written over while its WAL was in use: what it holds now may be a mixture",
+			"database", d.Name, "path", d.Path, "error", err)
+	}
+}

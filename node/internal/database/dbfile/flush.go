@@ -1,0 +1,101 @@
+package dbfile
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/host/backoff"
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/capture"
+	"github.com/lsnode/lsnode/walstream/sqlitedb"
+)
+
+// OpenIfThere opens a file that the application may write to; without one nothing is
+// done. The status says why one can't be opened.
+func (d *Database) OpenIfThere(ctx context.Context) error {
+	err := ignore(d.Open(ctx, true), ErrAbsent)
+	if err != nil && ctx.Err() == nil {
+		d.Progress.Become(api.StateRefused, err)
+	}
+	return err
+}
+
+// Flush captures what is committed now and returns where that ends. Where clients open another
+// file by now, what they commit there is captured by nobody. If somebody has written to the file past
+// SQLite, it waits for what is decided about that.
+func (d *Database) Flush(ctx context.Context) (walstream.Position, error) {
+	pos, file, err := d.flush(ctx)
+	for errors.Is(err, capture.ErrRewritten) && ctx.Err() == nil {
+		backoff.Wait(ctx, captureLook)
+		pos, file, err = d.flush(ctx)
+	}
+	if errors.Is(err, capture.ErrNotResumed) { // it was closed at this moment
+		err = api.ErrNotServed
+	}
+	if err != nil {
+		return pos, err
+	}
+	if replaced, err := file.Replaced(); replaced {
+		return walstream.Position{},
+			errors.Join(fmt.Errorf("%w: %s, or its -wal or -shm, was removed or replaced, and what is committed there now is on this node alone",
+				api.ErrNotServed, d.Path), err)
+	}
+	return pos, nil
+}
+
+func (d *Database) flush(ctx context.Context) (walstream.Position, *sqlitedb.DB, error) {
+	d.content.Lock()
+	c, file := d.capture, d.File
+	d.content.Unlock()
+	if c == nil {
+		return walstream.Position{}, nil, api.ErrNotServed
+	}
+	pos, err := c.Flush(ctx)
+	return pos, file, err
+}
+
+// SyncFiles makes the database's own files durable. Callers at the same time
+// share it.
+func (d *Database) SyncFiles(ctx context.Context) error {
+	_, err := d.fsyncs.Do(ctx, func() (struct{}, error) {
+		d.content.Lock()
+		defer d.content.Unlock()
+		if d.opened == nil {
+			return struct{}{}, fmt.Errorf("sync %s: %w", d.Path, ErrAbsent)
+		}
+		return struct{}{}, d.File.Sync(ctx)
+	})
+	return err
+}
+
+// SyncCopy makes what the log holds durable in the database's own files, if they are open: a power loss
+// leaves nothing to be done then for which the log up to now is needed.
+func (d *Database) SyncCopy(ctx context.Context) error {
+	d.content.Lock()
+	defer d.content.Unlock()
+	switch {
+	case d.opened == nil:
+		return nil
+	case d.Replica.Fenced():
+		return d.Replica.Sync(ctx)
+	}
+	return d.File.Sync(ctx)
+}
+
+// Await returns once the log of a database stands at goal or beyond it.
+func (s *Shared) Await(ctx context.Context, name string, goal walstream.Position) error {
+	for {
+		changed := s.TXLog.Notify(name)
+		last := s.TXLog.Last(name)
+		if last.Compare(goal) >= 0 {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return fmt.Errorf("reach %s of %s: it stands at %s: %w", goal, name, last, ctx.Err())
+		}
+	}
+}

@@ -1,0 +1,199 @@
+package dbfile
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/durable"
+	"github.com/lsnode/lsnode/walstream/pagesum"
+	"github.com/lsnode/lsnode/walstream/sqlitedb"
+	"github.com/lsnode/lsnode/walstream/sqlitefile"
+)
+
+// Comparison records that the hosts' files of a new database are being compared (see package initial). It is stored in
+// the database's state directory until this node has a log of the database, or there is nothing left to compare.
+type Comparison struct {
+	// Bootstrap is set if the comparison began with the cluster.
+	Bootstrap bool `json:"bootstrap,omitempty"`
+	// Hosts is how many hosts must have joined before the comparison is complete.
+	Hosts int `json:"hosts,omitempty"`
+	// Several is set once more than one host was seen with rows.
+	Several bool `json:"several,omitempty"`
+}
+
+// comparisonRecord is the content of comparison.json.
+type comparisonRecord struct {
+	Version int `json:"version"` // 0: there is no record
+	Comparison
+	// Checksum is that of this host's file as it was reported to the primary; 0 if none was reported.
+	Checksum uint64 `json:"checksum,omitempty"`
+}
+
+const comparisonVersion = 1
+
+// InitialFile describes a file that is not part of the cluster yet.
+type InitialFile struct {
+	Size     int64     `json:"size"`
+	Modified time.Time `json:"modified"`
+	// Checksum is the checksum that the database would have if this file were adopted.
+	Checksum uint64 `json:"checksum"`
+}
+
+// frozenFile is an initial file whose write lock this node holds.
+type frozenFile struct {
+	*sqlitedb.Frozen
+	InitialFile
+}
+
+// Stood returns the position at which the cluster's database had a checksum, or zero if it never had.
+type Stood = func(context.Context, walstream.Checksum) (walstream.Position, error)
+
+func (d *Database) comparisonPath() string { return filepath.Join(d.Dir, "comparison.json") }
+
+func (d *Database) readComparison() (r comparisonRecord, err error) {
+	err = durable.ReadJSON(d.comparisonPath(), comparisonVersion, &r)
+	return r, err
+}
+
+// updateComparisonLocked changes the record durably, and creates it if necessary. d.content is held.
+func (d *Database) updateComparisonLocked(change func(*comparisonRecord)) error {
+	if !d.TXLog.Last(d.Name).IsZero() {
+		return nil
+	}
+	old, err := d.readComparison()
+	if err != nil {
+		return err
+	}
+	r := old
+	r.Version = comparisonVersion
+	if change(&r); r == old {
+		return nil
+	}
+	if err := durable.MkdirAll(d.Dir); err != nil {
+		return err
+	}
+	return durable.WriteJSON(d.comparisonPath(), r, 0o600)
+}
+
+// Comparison returns the comparison in progress, or nil.
+func (d *Database) Comparison() (*Comparison, error) {
+	if !d.TXLog.Last(d.Name).IsZero() {
+		return nil, nil
+	}
+	r, err := d.readComparison()
+	if err != nil || r.Version == 0 {
+		return nil, err
+	}
+	return &r.Comparison, nil
+}
+
+// RecordComparison durably records a comparison in progress.
+func (d *Database) RecordComparison(c Comparison) error {
+	defer d.LockContent()()
+	return d.updateComparisonLocked(func(r *comparisonRecord) { r.Comparison = c })
+}
+
+// EndComparison removes the record and lets writers in again.
+func (d *Database) EndComparison() error {
+	return errors.Join(durable.Remove(d.comparisonPath()), d.Thaw())
+}
+
+// FreezeInitial locks writers out of the file, records that it takes part in a comparison, and describes it. The lock
+// is held until the database is opened or closed, or the comparison ends. The file is read only once.
+func (d *Database) FreezeInitial(ctx context.Context) (InitialFile, error) {
+	defer d.LockContent()()
+	if err := d.freezeLocked(ctx); err != nil {
+		return InitialFile{}, err
+	}
+	file := d.frozen.InitialFile
+	return file, d.updateComparisonLocked(func(r *comparisonRecord) { r.Checksum = file.Checksum })
+}
+
+// freezeLocked sets d.frozen to the file that is at the path now. d.content is held.
+func (d *Database) freezeLocked(ctx context.Context) error {
+	if d.opened != nil || !d.TXLog.Last(d.Name).IsZero() {
+		return fmt.Errorf("compare %s: it is being replicated already", d.Path)
+	}
+	if d.frozenLocked() {
+		return nil
+	}
+	f, err := d.freeze(ctx, d.Path)
+	if err != nil {
+		return err
+	}
+	sum := walstream.ChecksumFlag
+	count, err := f.EachPage(ctx, func(no uint32, data []byte) { sum = sum.XOR(pagesum.Page(no, data)) })
+	if err != nil {
+		return errors.Join(err, f.Close())
+	}
+	d.frozen = &frozenFile{f, InitialFile{Size: int64(count) * int64(f.PageSize()), Modified: f.Modified(),
+		Checksum: uint64(sum)}}
+	return nil
+}
+
+// frozenLocked reports whether the file at the path is frozen. It releases a file that has been moved or overwritten.
+func (d *Database) frozenLocked() bool {
+	if d.frozen != nil && d.frozen.Stale() {
+		_ = d.thawLocked() // nothing was written
+	}
+	return d.frozen != nil
+}
+
+// Thaw releases the write lock of a frozen file, if there is one.
+func (d *Database) Thaw() error {
+	defer d.LockContent()()
+	return d.thawLocked()
+}
+
+func (d *Database) thawLocked() error {
+	f := d.frozen
+	if d.frozen = nil; f == nil {
+		return nil
+	}
+	return f.Close()
+}
+
+// ResolveComparison acts on the outcome of a comparison once the cluster has adopted another host's file. If this
+// host's file is equal, it becomes the replica. If it was compared and not chosen, it is renamed. A file that has
+// changed since the comparison is left alone.
+func (d *Database) ResolveComparison(ctx context.Context, stood Stood) error {
+	r, err := d.readComparison()
+	if err != nil || r.Version == 0 {
+		return err
+	}
+	if r.Checksum != 0 && d.Unadopted(ctx) {
+		known, sum, err := d.recogniseOrdinary(ctx, stood)
+		if err == nil && !known && sum == r.Checksum {
+			err = d.ReplaceForeign(ctx)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return durable.Remove(d.comparisonPath())
+}
+
+// recogniseOrdinary starts the log at the position where the cluster's database had the content of the file, if there
+// is such a position. It returns the file's checksum, and leaves the file frozen. Settling the database compares the
+// file with the log again, so a write that slips in before the fence is quarantined.
+func (d *Database) recogniseOrdinary(ctx context.Context, stood Stood) (known bool, sum uint64, err error) {
+	defer d.LockContent()()
+	if err := d.freezeLocked(ctx); err != nil {
+		return false, 0, err
+	}
+	f := d.frozen
+	at, err := stood(ctx, walstream.Checksum(f.Checksum))
+	if err != nil || at.IsZero() {
+		return false, f.Checksum, err
+	}
+	if f.WAL() { // a fenced file could not be converted to WAL mode
+		if err := f.SetMark(ctx, sqlitefile.MarkFenced); err != nil {
+			return false, f.Checksum, errors.Join(err, d.thawLocked())
+		}
+	}
+	return true, f.Checksum, d.beginLogAt(ctx, at, f.PageSize(), uint32(f.Size/int64(f.PageSize())))
+}

@@ -1,0 +1,27 @@
+package dbfile
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"golang.org/x/sys/unix"
+)
+
+func TestMountedAlone(t *testing.T) {
+	path, other := filepath.Join(t.TempDir(), "app.db"), filepath.Join(t.TempDir(), "other.db")
+	for _, p := range []string{path, other} {
+		dbtest.Must(t, os.WriteFile(p, nil, 0o600))
+	}
+	if mountedAlone(path) || mountedAlone(path+"-none") {
+		t.Error("an ordinary file is taken for one that is mounted")
+	}
+	if err := unix.Mount(other, path, "", unix.MS_BIND, ""); err != nil {
+		t.Skipf("mounting needs root: %v", err)
+	}
+	defer func() { dbtest.Must(t, unix.Unmount(path, unix.MNT_DETACH)) }()
+	if !mountedAlone(path) {
+		t.Error("a file that is mounted by itself is taken for an ordinary one")
+	}
+}

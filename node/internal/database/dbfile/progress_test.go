@@ -1,0 +1,130 @@
+package dbfile
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+)
+
+// Lag says since when this node has not known itself to be at the primary's
+// position, whoever's clock is right.
+func TestLag(t *testing.T) {
+	p := NewProgress()
+	start := time.Now()
+	second := func(n int) time.Time { return start.Add(time.Duration(n) * time.Second) }
+	p.Become(api.StateStreaming, nil)
+	if _, known := p.lag(second(0)); known || !p.Status("app", "", second(0)).LagUnknown {
+		t.Error("current before anything was heard")
+	}
+	check := func(when string, now time.Time, want time.Duration, txids uint64) {
+		t.Helper()
+		got, known := p.lag(now)
+		if s := p.Status("app", "", now); !known || s.LagUnknown || got != want || s.LagTXIDs != txids || s.LagMS != float64(want.Milliseconds()) {
+			t.Errorf("%s: lag %s and %d commits (status %v ms), want %s and %d", when, got, s.LagTXIDs, s.LagMS, want, txids)
+		}
+	}
+	p.Show(dbtest.At(1, 10))
+	p.Heard(dbtest.At(1, 10), second(1))
+	check("at the tip", second(1), 0, 0)
+	check("and nothing heard since", second(3), 2*time.Second, 0)
+	p.Heard(dbtest.At(1, 12), second(4))
+	p.Heard(dbtest.At(1, 15), second(5)) // does not replace the mark, else it would never be reached
+	check("behind", second(6), 5*time.Second, 5)
+	p.Show(dbtest.At(1, 12))
+	check("at the mark: current as of when it was heard", second(6), 2*time.Second, 3)
+	p.Heard(dbtest.At(1, 15), second(7))
+	p.Show(dbtest.At(1, 15))
+	check("caught up", second(7), 0, 0)
+	p.Heard(dbtest.At(1, 14), second(8)) // an older word of the primary
+	check("beyond what was heard", second(8), 0, 0)
+	p.Heard(dbtest.At(1, 15), second(6)) // late: takes nothing back
+	check("after a late word", second(8), 0, 0)
+}
+
+// A copy whose WAL can't be checkpointed says so while it is served, unless there
+// is something worse to be said.
+func TestFailedCheckpointIsShown(t *testing.T) {
+	p := NewProgress()
+	said := func() string { return p.Status("app", "", time.Now()).Error }
+	p.Become(api.StateStreaming, nil)
+	p.Checkpointed(errors.New("no room"))
+	p.Become(api.StateStreaming, nil)
+	if said() != "no room" || p.Status("app", "", time.Now()).State != api.StateStreaming {
+		t.Errorf("it says %q", said())
+	}
+	p.Become(api.StateCatchingUp, errors.New("worse"))
+	if said() != "worse" {
+		t.Errorf("it says %q", said())
+	}
+	p.Become(api.StateStreaming, nil)
+	p.Checkpointed(nil)
+	if said() != "" {
+		t.Errorf("afterwards it says %q", said())
+	}
+}
+
+func TestProgressTellsWaiters(t *testing.T) {
+	p := NewProgress()
+	_, advanced := p.Position()
+	p.Show(dbtest.At(1, 1))
+	dbtest.Within(t, advanced, "news of a position")
+	pos, advanced := p.Position()
+	p.Show(dbtest.At(1, 1)) // no news
+	select {
+	case <-advanced:
+		t.Error("told of a position that is the same")
+	default:
+	}
+	if pos != dbtest.At(1, 1) {
+		t.Errorf("position %s", pos)
+	}
+}
+
+func TestProgressStatus(t *testing.T) {
+	p := NewProgress()
+	if s := p.Status("app", "/p", time.Now()); s.TXID != "" || s.Bookmark != "" || s.SyncedTXID != "" || s.State != api.StateFenced {
+		t.Errorf("before anything: %+v", s)
+	}
+	p.Become(api.StateRefused, errors.New("why"))
+	p.Show(dbtest.At(2, 0x1f))
+	p.SetSynced(2, 0x1e)
+	p.SetWAL(4152)
+	p.SetQuarantined(3)
+	want := api.Database{
+		Name: "app", Path: "/p", State: api.StateRefused, Error: "why", LagUnknown: true, Epoch: 2, TXID: "000000000000001f",
+		Checksum: dbtest.At(2, 0x1f).Checksum.String(), Bookmark: dbtest.At(2, 0x1f).Bookmark(), SyncedTXID: "000000000000001e", WALBytes: 4152, Quarantined: 3,
+	}
+	if got := p.Status("app", "/p", time.Now()); got != want {
+		t.Errorf("got  %+v\nwant %+v", got, want)
+	}
+	p.Become(api.StatePrimary, nil)
+	p.Heard(dbtest.At(2, 0x2f), time.Now())
+	if s := p.Status("app", "/p", time.Now().Add(time.Hour)); s.Error != "" || s.LagMS != 0 || s.LagTXIDs != 0 {
+		t.Errorf("a primary has no lag, and what was wrong is over: %+v", s)
+	}
+}
+
+// A copy that was at the primary's position after somebody had looked at the clock follows, and
+// does not lag by less than nothing.
+func TestLagIsNeverNegative(t *testing.T) {
+	p := NewProgress()
+	p.Become(api.StateStreaming, nil)
+	now := time.Now()
+	p.Current = now.Add(time.Second)
+	if ms := p.Following(now); ms != 0 {
+		t.Errorf("it follows with %v ms", ms)
+	}
+	if s := p.Status("app", "", now); s.LagMS != 0 {
+		t.Errorf("it lags by %v ms", s.LagMS)
+	}
+}
+
+// lag returns how long ago the database was known to be at the primary's position, and whether it ever was.
+func (p *Progress) lag(now time.Time) (time.Duration, bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.agoLocked(now), !p.Current.IsZero()
+}

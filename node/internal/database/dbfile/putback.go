@@ -1,0 +1,123 @@
+package dbfile
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/capture"
+	"github.com/lsnode/lsnode/walstream/pagesum"
+	"github.com/lsnode/lsnode/walstream/sqlitefile"
+)
+
+// Content is another content of a database: an earlier one.
+type Content struct {
+	Pages io.ReaderAt    // page n at (n-1) × page size
+	Sums  *pagesum.Table // of all its pages
+}
+
+// PutBack gives the primary's database another content, as one transaction on
+// top of what the applications have committed: they are kept out meanwhile, and
+// all that they did is captured first. It goes through the WAL, so that readers
+// stay on, and after a crash there is all of it or nothing. now is called once
+// nobody can write any more, with the position that is about to be left; an error
+// of it ends the attempt, with the writers let in again. The caller's lease is
+// valid as long as valid says so. It returns how many pages were written.
+func (d *Database) PutBack(ctx context.Context, to Content, now func(walstream.Position) error,
+	valid func() bool) (written int, err error) {
+	c, ctx, giveBack := d.lendCapture(ctx)
+	if c == nil {
+		return 0, api.ErrNotServed
+	}
+	defer giveBack()
+	if to.Sums.PageSize() != d.File.PageSize() {
+		return 0, fmt.Errorf("%w: its page size was %d then and is %d now: an application that has it open could not go on; "+
+			"restore that time to a new file instead (lsnode restore)", api.ErrRefused, to.Sums.PageSize(), d.File.PageSize())
+	}
+	lock, err := c.Drain(ctx)
+	if err != nil {
+		return 0, err
+	}
+	defer func() { err = errors.Join(err, lock.Release()) }()
+	if err := now(c.Position()); err != nil {
+		return 0, err
+	}
+	w := sqlitefile.NewWriter(d.File.Files())
+	if err := w.Acquire(ctx); err != nil {
+		return 0, err
+	}
+	defer func() { err = errors.Join(err, w.Release()) }() // gives up what was not committed
+	if err := d.writeDifference(ctx, w, to, c.Ignored(), &written); err != nil {
+		return 0, err
+	}
+	if !valid() {
+		return 0, ErrDeposed
+	}
+	if ctx.Err() != nil { // nobody captures any more
+		return 0, context.Cause(ctx)
+	}
+	if _, err = w.Commit(to.Sums.PageCount(), true); err == nil {
+		d.Progress.SetDamaged(0)
+	}
+	return written, err
+}
+
+// writeDifference writes the pages of which the table says something else, and those that are damaged. Page 1
+// always is one.
+func (d *Database) writeDifference(ctx context.Context, w *sqlitefile.Writer, to Content, damaged []uint32,
+	written *int) error {
+	size := d.File.PageSize()
+	buf, page1 := make([]byte, size), make([]byte, size)
+	if err := w.ReadPage(1, page1); err != nil {
+		return err
+	}
+	for no := uint32(1); no <= to.Sums.PageCount(); no++ {
+		if no%1024 == 0 && ctx.Err() != nil {
+			return ctx.Err()
+		}
+		want := to.Sums.Get(no)
+		if no != 1 && want == d.Table.Get(no) && !slices.Contains(damaged, no) {
+			continue
+		}
+		if _, err := to.Pages.ReadAt(buf, int64(no-1)*int64(size)); err != nil {
+			return fmt.Errorf("read page %d of the earlier content: %w", no, err)
+		}
+		if pagesum.Page(no, buf) != want {
+			return fmt.Errorf("read page %d of the earlier content: it is not what was restored", no)
+		}
+		if no == 1 {
+			if err := sqlitefile.Supersede(buf, page1); err != nil {
+				return fmt.Errorf("%w: %w", api.ErrRefused, err)
+			}
+		}
+		if err := w.Page(no, buf); err != nil {
+			return err
+		}
+		*written++
+	}
+	return nil
+}
+
+// lendCapture returns who captures, nil for nobody, and keeps the file open until giveBack is called.
+// The context that it returns ends when capture does, since who closes the file waits for that.
+func (d *Database) lendCapture(ctx context.Context) (c *capture.Capture, bounded context.Context, giveBack func()) {
+	d.content.Lock()
+	defer d.content.Unlock()
+	if d.capture == nil {
+		return nil, ctx, func() {}
+	}
+	bounded, cancel := context.WithCancelCause(ctx)
+	go func(end <-chan struct{}) {
+		select {
+		case <-end:
+			cancel(api.ErrNotServed)
+		case <-bounded.Done():
+		}
+	}(d.captureEnd)
+	d.lent.Add(1)
+	return d.capture, bounded, func() { cancel(nil); d.lent.Done() }
+}

@@ -1,0 +1,138 @@
+package dbfile
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/lsnode/lsnode/node/events"
+	"github.com/lsnode/lsnode/node/quarantine"
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/nudge"
+)
+
+// keepCopy keeps the database as it is in quarantine, with what is known of its
+// commits beyond the position from.
+func (d *Database) keepCopy(ctx context.Context, from walstream.Position, s *sight) (err error) {
+	snapshot, err := d.File.Snapshot(ctx, true)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, snapshot.Close()) }()
+	last := s.last
+	logged, counted := d.countLost(from, last)
+	entry := quarantine.Entry{
+		Database: d.Name, Node: d.NodeName, Path: d.Path, Epoch: uint64(last.Epoch), From: from.String(), To: last.String(),
+		Logged: logged, Uncaptured: s.commits, Exact: s.exact && counted, Found: time.Now(),
+	}
+	if err := d.date(&entry, from); err != nil {
+		return err
+	}
+	if logged > 0 && from != s.cut { // no line says yet which of them the cluster has: perhaps all but one
+		entry.Logged, entry.Exact = uint64(1-min(s.commits, 1)), false
+	}
+	path, err := d.Quarantine.Keep(entry, snapshot, d.File.PageSize())
+	if err != nil {
+		return err
+	}
+	branch, err := d.branch(ctx, from, last, snapshot)
+	if err == nil {
+		err = d.Quarantine.KeepBranch(filepath.Base(path), branch)
+	}
+	if err != nil { // the commits are kept: only what came after them elsewhere is harder to tell
+		d.Logger.Warn("it is not kept what the database was before these commits", "database", d.Name, "error", err)
+	}
+	d.ShowQuarantined()
+	nudge.Send(d.Quarantined)
+	d.Counts.Quarantined.Add(float64(entry.Commits()))
+	d.Events.Add(events.Event{
+		Type: events.Quarantine, Database: d.Name, Epoch: entry.Epoch, Commits: entry.Commits(), Reason: "kept in " + path,
+	})
+	d.Logger.Warn("kept commits that the cluster has not in quarantine", "database", d.Name, "id", filepath.Base(path),
+		"commits", entry.Commits(), "exact", entry.Exact, "from", entry.From, "to", entry.To, "path", path)
+	return nil
+}
+
+// lostCommits counts the applications' commits that the log has beyond a position, at least.
+func (d *Database) lostCommits(from, last walstream.Position) uint64 {
+	count, _ := d.countLost(from, last)
+	return count
+}
+
+// countLost is lostCommits that tells whether there can't be more. The commit by which a primary
+// renewed the schema is none: it has no place in a WAL.
+func (d *Database) countLost(from, last walstream.Position) (count uint64, exact bool) {
+	count, exact = walstream.CommitsBetween(from, last), true
+	if count == 0 {
+		return 0, true
+	}
+	for txn, err := range d.TXLog.Since(d.Name, from) {
+		if err != nil {
+			return count, false // then some that are counted may be none, or more
+		}
+		exact = exact && !txn.Uncounted
+		if txn.Kind == walstream.KindPages && txn.Place == (walstream.Place{}) {
+			count--
+		}
+	}
+	return count, exact
+}
+
+// date says in an entry when the commits beyond cut were made, as far as it can
+// be known.
+func (d *Database) date(entry *quarantine.Entry, cut walstream.Position) error {
+	if entry.Logged > 0 {
+		for txn, err := range d.TXLog.Since(d.Name, cut) {
+			if err != nil {
+				// Nothing is lost by it but the time, and the file has to be kept first.
+				d.Logger.Warn("the log does not say when the first of these commits was made", "database", d.Name, "error", err)
+				break
+			}
+			if txn.Kind != walstream.KindEpoch {
+				entry.Begun = txn.Time
+				break
+			}
+		}
+		if last, ok := d.TXLog.LastHeader(d.Name); ok {
+			entry.Ended = last.Time
+		}
+	}
+	if entry.Uncaptured > 0 {
+		info, err := d.File.Wal().Stat()
+		if err != nil {
+			return fmt.Errorf("see when the WAL was written: %w", err)
+		}
+		entry.Written = info.ModTime()
+	}
+	return nil
+}
+
+// ShowQuarantined takes into the status how many commits are in quarantine.
+func (d *Database) ShowQuarantined() {
+	sums, err := d.Quarantine.Commits()
+	if err != nil {
+		d.Logger.Warn("some of the quarantine can't be read", "error", err)
+	}
+	d.Progress.SetQuarantined(sums[d.Name])
+}
+
+// TellUnkept tells of commits that this node's log has beyond cut and that end with it, since the
+// log begins anew: the file that could be kept with them was gone when lsnode started.
+func (d *Database) TellUnkept(cut walstream.Position) {
+	last := d.TXLog.Last(d.Name)
+	lost := d.lostCommits(cut, last)
+	if lost == 0 || d.IsOpen() {
+		return
+	}
+	kept, err := d.Quarantine.List()
+	if err == nil && slices.ContainsFunc(kept, func(e quarantine.Entry) bool {
+		return e.Database == d.Name && e.To == last.String()
+	}) {
+		return
+	}
+	d.Logger.Error("commits that the cluster has not are lost with the file that had them, which was removed while lsnode did not run",
+		"database", d.Name, "path", d.Path, "commits", lost, "from", cut, "to", last)
+}

@@ -1,0 +1,171 @@
+package dbfile
+
+// This file handles a database file that is still at its path while its WAL or wal-index is unusable: the -wal or -shm
+// was removed, truncated or overwritten, or the file was emptied, which makes SQLite delete the WAL. The read-only mark
+// does not reach every connection then, so the node
+//
+//  1. revokes the wal-index, which locks out existing and new connections,
+//  2. waits until no program is changing the file,
+//  3. quarantines commits that only the old WAL has,
+//  4. marks the file itself and unlinks the index, or renames the file if it is not a database.
+//
+// The file is then compared with the log like any file that was replaced.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lsnode/lsnode/walstream/apply"
+	"github.com/lsnode/lsnode/walstream/sqlitedb"
+	"github.com/lsnode/lsnode/walstream/sqlitefile"
+)
+
+// unusable is the state between steps 1 and 4 of a database that is open.
+type unusable struct {
+	lockout *sqlitedb.Lockout
+	emptied bool // the file was seen empty, so the WAL does not belong to its next content
+}
+
+// lockOut is step 1 for a database that is open. The lockout lasts until the database is closed.
+func (d *Database) lockOut(ctx context.Context) error {
+	if d.unusable != nil {
+		return nil
+	}
+	emptied := d.File.Emptied()
+	if err := d.Replica.Revoke(ctx); err != nil {
+		return fmt.Errorf("lock writers out of %s: %w", d.Path, err)
+	}
+	lockout, err := sqlitedb.LockOut(ctx, d.Path, d.Embedded) // new connections may use another -shm
+	if err != nil {
+		return err
+	}
+	d.unusable = &unusable{lockout: lockout, emptied: emptied}
+	return nil
+}
+
+// needsLockout reports whether the database is open, has a log, and its file is still at the path but unusable.
+func (d *Database) needsLockout() bool {
+	return d.IsOpen() && d.File.AtPath() && !d.TXLog.Last(d.Name).IsZero() && d.inPlace() != nil
+}
+
+// leaveUnusable runs all four steps on a database that is open, and closes it. After an error it can be retried.
+func (d *Database) leaveUnusable(ctx context.Context) error {
+	if err := d.lockOut(ctx); err != nil {
+		return err
+	}
+	if err := d.awaitRefilled(ctx, d.unusable.lockout); err != nil {
+		return err
+	}
+	kept := d.keepLeftBehind(ctx)
+	if errors.Is(kept, unix.ENOSPC) {
+		return kept // the open files are the only place that has these commits
+	}
+	return d.closeUnusable(ctx, kept)
+}
+
+// closeUnusable closes the database and runs step 4. kept is the result of step 3.
+func (d *Database) closeUnusable(ctx context.Context, kept error) (err error) {
+	u := d.unusable
+	d.unusable = nil
+	defer func() { err = errors.Join(err, u.lockout.Close()) }()
+	if kept != nil {
+		d.warnUnkept(kept)
+	}
+	if u.emptied || !d.File.AtPath() {
+		err = d.File.RemoveOwnWAL()
+	}
+	if err := errors.Join(err, d.Replica.Suspect(), d.Close(ctx)); err != nil {
+		return fmt.Errorf("close %s, whose WAL is unusable: %w", d.Path, err)
+	}
+	return d.endLockout(u.lockout)
+}
+
+// resetUnusable runs these steps on a database that is not open, if it needs them: for example after the guard has
+// revoked its wal-index. Only the applications have the old WAL open then, so step 3 is impossible.
+func (d *Database) resetUnusable(ctx context.Context) (err error) {
+	if d.IsOpen() || d.TXLog.Last(d.Name).IsZero() || d.Missing() && !d.emptied() {
+		return nil
+	}
+	reason := sqlitedb.CheckIndex(d.Path, d.Embedded)
+	if reason == nil && d.emptied() && d.recorded() {
+		reason = sqlitedb.ErrEmptied
+	}
+	if reason == nil {
+		return nil
+	}
+	d.Logger.Warn("the database's files are unusable: clients are locked out and must reconnect; "+
+		"commits in a WAL that was removed cannot be quarantined", "database", d.Name, "path", d.Path, "reason", reason)
+	lockout, err := sqlitedb.LockOut(ctx, d.Path, d.Embedded)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, lockout.Close()) }()
+	if err := d.awaitRefilled(ctx, lockout); err != nil {
+		return err
+	}
+	if d.recorded() {
+		if err := apply.RecordOpen(d.AppliedPath(), d.Path); err != nil {
+			return err
+		}
+	}
+	return d.endLockout(lockout)
+}
+
+// emptied reports whether the path leads to an empty file.
+func (d *Database) emptied() bool {
+	st, err := os.Stat(d.Path)
+	return err == nil && st.Mode().IsRegular() && st.Size() == 0
+}
+
+// awaitRefilled is [Database.AwaitPlaced] that first gives an empty file some time to be filled.
+func (d *Database) awaitRefilled(ctx context.Context, lockout *sqlitedb.Lockout) error {
+	began := time.Now()
+	refilled := func() bool { return !lockout.AtPath() || !d.emptied() || time.Since(began) >= replacing }
+	if err := d.awaitPlace(ctx, refilled); err != nil {
+		return err
+	}
+	return d.AwaitPlaced(ctx)
+}
+
+// endLockout is step 4. The database is closed, and if the record names this file, it says that applications may have
+// written to it. Any other file stays unmarked until [Database.suspect] has seen it.
+func (d *Database) endLockout(lockout *sqlitedb.Lockout) error {
+	if lockout.AtPath() {
+		header, err := lockout.Header()
+		switch {
+		case errors.Is(err, sqlitefile.ErrNotDatabase):
+			err = d.PutAside() // a program that is still writing the file continues under the new name
+		case err == nil && header.ReadVersion == sqlitefile.MarkWAL && d.recorded():
+			err = lockout.Mark()
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if err := lockout.RemoveIndex(); err != nil {
+		return fmt.Errorf("remove the revoked wal-index of %s: %w", d.Path, err)
+	}
+	// The guard would take the write lock that this node acquires next for a sign that the node hangs.
+	return d.Guard.Closed(d.Name)
+}
+
+// readMark returns the mark that clients see on page 1. If it cannot be read, even after SQLite has recovered the
+// wal-index, the index is revoked and the error wraps [sqlitefile.ErrRevoked].
+func (d *Database) readMark(ctx context.Context) (byte, error) {
+	mark, err := d.Replica.Mark()
+	if errors.Is(err, sqlitefile.ErrTornIndex) && !d.Replica.Fenced() && d.File.Recover(ctx) == nil {
+		mark, err = d.Replica.Mark()
+	}
+	if err == nil || ctx.Err() != nil || d.TXLog.Last(d.Name).IsZero() {
+		return mark, err
+	}
+	if rerr := d.Replica.Revoke(ctx); rerr != nil {
+		return 0, errors.Join(err, rerr)
+	}
+	return 0, fmt.Errorf("%w; %w", err, sqlitefile.ErrRevoked)
+}

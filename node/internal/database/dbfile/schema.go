@@ -1,0 +1,56 @@
+package dbfile
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/pagesum"
+	"github.com/lsnode/lsnode/walstream/sqlitefile"
+)
+
+// RenewSchema ships and applies a transaction that has every connection, here and on all
+// copies, read the schema again, and returns its header. What the primary before wrote last may
+// be lost: a connection that knows its tables would take others for them if the schema cookie,
+// which counts changes, came out the same. The copy is closed to writers and holds the log.
+func (d *Database) RenewSchema(ctx context.Context, epoch walstream.Epoch, last walstream.Header,
+	ship func(*walstream.Txn) error) (walstream.Header, error) {
+	if !d.Replica.Fenced() { // it was opened anew after an attempt that failed
+		if mark, err := d.Replica.Mark(); err != nil || mark <= sqlitefile.MarkWAL {
+			return last, err
+		}
+		if err := d.Replica.Fence(ctx); err != nil {
+			return last, err
+		}
+		if err := d.applyRest(ctx, last.Post); err != nil {
+			return last, err
+		}
+	}
+	if begun := last; d.Replica.Applied() != last.Post {
+		begun.Pre = d.Replica.Applied()
+		if err := d.ApplyLogged(ctx, &walstream.Txn{Header: begun, Pages: walstream.NoPages}); err != nil {
+			return last, err
+		}
+	}
+	page1, count, err := d.firstPage(ctx)
+	if err != nil {
+		return last, fmt.Errorf("read the schema of %s: %w", d.Path, err)
+	}
+	if pagesum.Page(1, page1) != d.Table.Get(1) {
+		return last, errors.Join(fmt.Errorf("%w: page 1 is not the copy's", ErrDisplaced), d.Replica.NoteOdd())
+	}
+	sqlitefile.RenewSchema(page1)
+	update := d.Table.Begin(count, nil)
+	update.Set(1, pagesum.Page(1, page1))
+	h := last
+	h.Kind, h.Time, h.PageCount, h.Pre, h.Place = walstream.KindPages, d.Now(), count, last.Post, walstream.Place{}
+	h.Uncounted = false
+	h.Post = walstream.Position{Epoch: epoch, TXID: last.Post.TXID + 1, Checksum: update.Checksum()}
+	txn := &walstream.Txn{Header: h,
+		Pages: func(yield func(walstream.Page, error) bool) { yield(walstream.Page{No: 1, Data: page1}, nil) }}
+	if err := ship(txn); err != nil {
+		return last, err
+	}
+	return h, d.ApplyLogged(ctx, txn)
+}

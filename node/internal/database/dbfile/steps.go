@@ -1,0 +1,250 @@
+package dbfile
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/node/internal/database/reconcile"
+	"github.com/lsnode/lsnode/walstream/apply"
+	"github.com/lsnode/lsnode/walstream/sqlitedb"
+	"github.com/lsnode/lsnode/walstream/sqlitefile"
+)
+
+// query says for what a database's file is looked at.
+type query struct {
+	line state.Line
+	// alone is nil unless this node is about to be primary, and the next term begins where its log ends. It tells
+	// whether no other node that answers has a copy.
+	alone func(context.Context) bool
+	limit time.Duration // how long a transaction that an application has left open is waited for; 0: as long as ctx allows
+	still bool          // whoever changes the place was waited for
+}
+
+// Settle makes the database fit to follow a line: closed to writers, its log cut back to the line, its file equal to
+// the log's end. repair: only another node, or all of the log, can do the last. [ErrAbsent]: there is no file.
+// Whatever the cluster has not is kept in quarantine before it is given up.
+func (d *Database) Settle(ctx context.Context, line state.Line) (repair bool, err error) {
+	return d.settle(ctx, query{line: line})
+}
+
+// SettleCandidate is [Database.Settle] for a node that is about to be primary. It waits no longer than a limit for a
+// transaction that an application has left open. Where the next term begins at the log's end, alone is not nil, and
+// tells whether no other node that answers has a copy: then commits on top of that stay, for this node to capture.
+func (d *Database) SettleCandidate(ctx context.Context, line state.Line, limit time.Duration,
+	alone func(context.Context) bool) (repair bool, err error) {
+	return d.settle(ctx, query{line: line, limit: limit, alone: alone})
+}
+
+// maxSteps is more than it takes to settle any file, unless somebody changes it all the time.
+const maxSteps = 16
+
+// errRestless says that there was always something else to do.
+var errRestless = errors.New("the file was another one each time it was looked at")
+
+func (d *Database) settle(ctx context.Context, q query) (repair bool, err error) {
+	for range maxSteps {
+		s, err := d.observe(ctx, &q)
+		if errors.Is(err, sqlitefile.ErrRevoked) { // the next observation finds the files replaced
+			continue
+		}
+		if err != nil {
+			return false, err
+		}
+		a := reconcile.Decide(s.Observation)
+		if a != reconcile.GoOn {
+			d.Logger.Debug("look at a database's file", "database", d.Name, "action", a,
+				"relation", reconcile.Relate(s.Observation), "seen", s.Observation)
+		}
+		switch a {
+		case reconcile.GoOn:
+			return false, d.goOn(ctx, &s)
+		case reconcile.Hold, reconcile.Fetch:
+			return false, errors.Join(fmt.Errorf("open %s: %w", d.Path, ErrAbsent), d.HoldPlace())
+		case reconcile.Mend:
+			repair, err = d.mend(ctx, &s)
+		default:
+			err = d.step(ctx, a, &q, &s)
+		}
+		if repair || err != nil {
+			return repair, err
+		}
+	}
+	return false, fmt.Errorf("settle %s: %w", d.Path, errRestless)
+}
+
+// step does one of the steps after which the file is looked at again.
+func (d *Database) step(ctx context.Context, a reconcile.Action, q *query, s *sight) error {
+	switch a {
+	case reconcile.Wait:
+		q.still = true
+		return d.awaitStill(ctx)
+	case reconcile.Leave:
+		return d.leaveReplaced(ctx)
+	case reconcile.Aside:
+		return d.evictUnreadable(ctx)
+	case reconcile.Suspect:
+		return d.suspect(ctx)
+	case reconcile.Close:
+		return ignore(d.shutWithin(ctx, q.limit), sqlitefile.ErrRevoked)
+	case reconcile.Keep:
+		return d.keep(ctx, s)
+	case reconcile.Settle:
+		return d.settleWritten(ctx, s)
+	}
+	return fmt.Errorf("%v %s: a copy can't", a, d.Path)
+}
+
+// goOn notes what was found out of a copy. What a candidate has on top of its log stays.
+func (d *Database) goOn(ctx context.Context, s *sight) error {
+	if s.Open {
+		return nil
+	}
+	if d.knownTable(s.last) == nil {
+		if err := d.Rescan(ctx); err != nil {
+			return err
+		}
+	}
+	if d.Replica.Doubt() != apply.DoubtNothing || d.Replica.Applied() != s.last {
+		d.Replica.Settle(s.last)
+	}
+	d.Progress.Show(s.last)
+	return nil
+}
+
+// suspect records that an application can have written to what was a copy: somebody has taken its mark away, with
+// lsnode release or by hand, or put another file there. Then the WAL of the copy is none of that file's.
+func (d *Database) suspect(ctx context.Context) error {
+	stray, err := d.recordSuspect(ctx)
+	if stray {
+		err = errors.Join(err, d.Close(ctx))
+	}
+	return err
+}
+
+// noteOverwritten records, while the database is being closed, that another file was copied over the replica. The next
+// start then quarantines it, even if a reader checkpoints the replica's WAL into it meanwhile.
+func (d *Database) noteOverwritten(ctx context.Context) error {
+	var err error
+	// SQLite would recover even checkpointed frames at the next start, and lay them over the new content.
+	if h, ok := d.File.Index().Header(); ok && d.File.Index().Backfill() == h.MaxFrame {
+		err = d.File.RemoveWAL()
+	}
+	if _, serr := d.recordSuspect(ctx); serr != nil { // the new content may be incomplete or no database
+		err = errors.Join(err, d.Replica.Suspect())
+	}
+	return err
+}
+
+// recordSuspect is suspect without closing. stray reports that it has unlinked the WAL, so the file must be reopened.
+func (d *Database) recordSuspect(ctx context.Context) (stray bool, err error) {
+	d.Logger.Warn("what lies in the copy's place is not closed to writers: it is compared with the log",
+		"database", d.Name, "path", d.Path)
+	last, _ := d.TXLog.LastHeader(d.Name)
+	header, err := d.File.Header(ctx)
+	if err != nil {
+		return false, err
+	}
+	if stray, err = sqlitefile.Stray(d.File.Files()); err != nil {
+		return false, err
+	}
+	if salt := sqlitefile.Salt(last.Place.Salt); salt != (sqlitefile.Salt{}) && header.Salt == salt &&
+		last.Place.Inode != d.File.Identity().Inode {
+		stray = true // it was captured from another file
+	}
+	if !stray {
+		return false, d.Replica.Suspect()
+	}
+	d.Logger.Warn("the WAL of the file that was there before is taken away from the new one", "database", d.Name,
+		"path", d.Path)
+	return true, errors.Join(d.File.RemoveWAL(), d.Replica.Suspect())
+}
+
+// keep keeps the whole database in quarantine if the cluster has not got all of it. Then the log's tail is cut off,
+// unless the file lacks that: it is to be kept as a whole database, too.
+func (d *Database) keep(ctx context.Context, s *sight) error {
+	from, err := s.cut, error(nil)
+	if s.Tail && !s.hasTail() {
+		if s.Suffices, err = d.logSuffices(ctx); s.Suffices {
+			from = s.last
+		}
+	}
+	if err == nil && !s.kept && (s.commits > 0 || d.lostCommits(from, s.last) > 0) {
+		err = d.keepCopy(ctx, from, s)
+	}
+	if err != nil {
+		return err
+	}
+	if from != s.cut {
+		return d.distrustCopy(ctx, s)
+	}
+	if err := d.Replica.Forget(ctx); err != nil {
+		return err
+	}
+	if !s.Tail || s.cut.IsZero() { // what follows begins the log anew: it can't be cut back to before its beginning
+		return nil
+	}
+	if err := d.TXLog.Void(d.Name, s.cut); err != nil {
+		return fmt.Errorf("void the log's tail: %w", err)
+	}
+	return nil
+}
+
+// hasTail tells whether a file has all that its log has.
+func (s *sight) hasTail() bool {
+	is := reconcile.Relate(s.Observation)
+	return !s.Open && is != reconcile.Other || is == reconcile.Equal || is == reconcile.Ahead && s.Continues
+}
+
+// distrustCopy records a file as a copy at the log's end that is to be compared with it.
+func (d *Database) distrustCopy(ctx context.Context, s *sight) error {
+	d.Replica.Settle(s.last)
+	d.Replica.Distrust()
+	return d.Replica.Sync(ctx)
+}
+
+// settleWritten records that nothing of an application's is in the file alone, and what it holds.
+func (d *Database) settleWritten(ctx context.Context, s *sight) error {
+	at := s.last
+	if s.Content == reconcile.Earlier {
+		at = s.stood
+	} else if d.knownTable(s.last) == nil {
+		if err := d.Rescan(ctx); err != nil {
+			return err
+		}
+		if d.knownTable(s.last) == nil {
+			d.Counts.Mismatches.Inc()
+			return d.Replica.Forget(ctx)
+		}
+	}
+	d.Replica.Settle(at)
+	return d.Replica.Sync(ctx)
+}
+
+// evictUnreadable renames a file that SQLite cannot read, to make room for a replica. It locks out the applications
+// that have the file open: they could otherwise continue to commit from their page caches.
+func (d *Database) evictUnreadable(ctx context.Context) error {
+	d.Logger.Warn("what is in the copy's place is no database: it is put aside and the copy made anew", "database", d.Name,
+		"path", d.Path)
+	if err := d.Close(ctx); err != nil {
+		return err
+	}
+	lockout, err := sqlitedb.LockOut(ctx, d.Path, d.Embedded)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(d.PutAside(), lockout.Close()); err != nil {
+		return err
+	}
+	return d.Guard.Closed(d.Name)
+}
+
+// ignore returns err unless it is expected.
+func ignore(err, expected error) error {
+	if errors.Is(err, expected) {
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,47 @@
+package dbfile
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// TestFewFetchesAtOnce: of hundreds of copies that a new node lacks few are fetched at a time, each
+// until it is whole, and one that is not wanted any more waits no longer.
+func TestFewFetchesAtOnce(t *testing.T) {
+	fetches := NewTurns()
+	var now, most atomic.Int32
+	var all sync.WaitGroup
+	for range 10 * atOnce {
+		all.Go(func() {
+			done, err := fetches.Whole(t.Context())
+			if err != nil {
+				t.Error(err)
+				return
+			}
+			defer done()
+			for n := now.Add(1); n > most.Load(); {
+				most.Store(n)
+			}
+			time.Sleep(time.Millisecond)
+			now.Add(-1)
+		})
+	}
+	all.Wait()
+	if most.Load() > atOnce || most.Load() < 2 {
+		t.Errorf("%d at a time, want some, and %d at most", most.Load(), atOnce)
+	}
+	for range atOnce {
+		if _, err := fetches.Whole(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := fetches.Whole(ctx); !errors.Is(err, context.Canceled) {
+		t.Errorf("one that is not wanted any more: %v", err)
+	}
+}

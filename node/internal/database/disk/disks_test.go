@@ -1,0 +1,102 @@
+package disk
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// A disk that takes long is believed to be as it was, until it takes too long; and it is as its answer
+// says once that comes.
+func TestHangs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		answers := make(chan error, 1)
+		d := New(func() []string { return []string{"/"} })
+		d.try = func(string) error { return <-answers }
+		want := func(what, text string) {
+			t.Helper()
+			if err := d.Look(); (err == nil) != (text == "") || err != nil && !strings.Contains(err.Error(), text) {
+				t.Errorf("%s: %v", what, err)
+			}
+		}
+		answers <- nil
+		want("at first", "")
+		want("it takes a moment", "")
+		time.Sleep(hangs)
+		want("it hangs", "it has not answered for 10s")
+		answers <- unix.EIO
+		synctest.Wait()
+		if err := d.Err(); !errors.Is(err, unix.EIO) {
+			t.Errorf("it has answered: %v", err)
+		}
+		want("it takes a moment again", "input/output error")
+		answers <- nil
+		synctest.Wait()
+		if err := d.Err(); err != nil {
+			t.Errorf("it is well again: %v", err)
+		}
+	})
+}
+
+// Two file systems are two, whatever they say of their IDs, and each is counted in its own unit. One that is
+// read-only is told, and so is its end.
+func TestReadOnly(t *testing.T) {
+	dir := t.TempDir()
+	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=4m"); err != nil {
+		t.Skipf("mount a small file system: %v", err)
+	}
+	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
+	below := filepath.Join(dir, "below")
+	if err := os.Mkdir(below, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	d := New(func() []string { return []string{"/", dir, below, filepath.Join(dir, "none")} })
+	for _, readOnly := range []bool{false, true, false} {
+		flags := uintptr(unix.MS_REMOUNT)
+		if readOnly {
+			flags |= unix.MS_RDONLY
+		}
+		if err := unix.Mount("tmpfs", dir, "tmpfs", flags, ""); err != nil {
+			t.Fatal(err)
+		}
+		if err := d.Look(); errors.Is(err, unix.EROFS) != readOnly {
+			t.Errorf("read-only %t: %v", readOnly, err)
+		}
+		all := d.Status()
+		if len(all) != 2 || all[1].Path != dir || all[1].SizeBytes != 4<<20 || (all[1].Error != "") != readOnly || all[0].Error != "" {
+			t.Errorf("read-only %t: %+v", readOnly, all)
+		}
+	}
+}
+
+// Full follows the free space of every file system, and does not wait for a measurement that hangs.
+func TestFull(t *testing.T) {
+	dir := t.TempDir()
+	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=4m"); err != nil {
+		t.Skipf("mount a small file system: %v", err)
+	}
+	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
+	synctest.Test(t, func(t *testing.T) { // the clock stands still during system calls
+		responds := make(chan struct{}, 1)
+		d := New(func() []string { <-responds; return []string{"/", dir} })
+		for _, used := range []int{0, 4 << 20, 0, 4 << 20} {
+			if err := os.WriteFile(filepath.Join(dir, "filler"), make([]byte, used), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			responds <- struct{}{}
+			if got := d.Full(); got != (used > 0) {
+				t.Errorf("with %d bytes used: full is %t", used, got)
+			}
+		}
+		if !d.Full() {
+			t.Error("a hanging measurement does not return the previous result")
+		}
+		close(responds)
+	})
+}

@@ -1,0 +1,336 @@
+package database
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"net"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/pull"
+	"github.com/lsnode/lsnode/walstream/stream"
+)
+
+// message is the live message of the transaction that follows a position in the
+// site's log.
+func (s *site) message(after walstream.Position) *stream.Message {
+	s.t.Helper()
+	for txn, err := range s.d.TXLog.Since("app", after) {
+		dbtest.Must(s.t, err)
+		record, whole, err := walstream.EncodeOne(txn, stream.MaxRecord)
+		dbtest.Must(s.t, err)
+		if !whole {
+			return &stream.Message{Kind: stream.Announced, Header: txn.Header}
+		}
+		decoded, err := walstream.Decode(record)
+		dbtest.Must(s.t, err)
+		return &stream.Message{Kind: stream.Whole, Header: decoded.Header, Record: record, Txn: decoded}
+	}
+	s.t.Fatalf("nothing follows %s", after)
+	return nil
+}
+
+// each inserts rows one by one, and returns the live message of each.
+func (s *site) each(app *dbtest.Application, rows ...int) []*stream.Message {
+	s.t.Helper()
+	var messages []*stream.Message
+	for _, row := range rows {
+		before := s.d.TXLog.Last("app")
+		app.Insert(row)
+		s.reach(before.TXID + 1)
+		messages = append(messages, s.message(before))
+	}
+	return messages
+}
+
+func TestLiveMessages(t *testing.T) {
+	t.Parallel()
+	primary, s, app, stop := followed(t)
+	defer stop()
+	s.following(primary, 1, began(), func(f *Follower) {
+		s.until("stream", func() bool { return s.status().State == "streaming" })
+		messages := primary.each(app, 4, 5, 6)
+		before := s.counted()
+		f.Offer(messages[0])
+		f.Offer(messages[0]) // twice
+		f.Offer(messages[1])
+		f.Offer(messages[0]) // late
+		deposed := *messages[2]
+		deposed.Header.Post.Epoch++
+		f.Offer(&deposed) // in the name of another epoch
+		s.shown(primary.at(6))
+		f.Offer(messages[2])
+		s.shown(primary.at(7))
+		after := s.counted()
+		if got := (counts{applied: after.applied - before.applied, steps: after.steps - before.steps, gaps: after.gaps - before.gaps}); got != (counts{applied: 3, steps: 3}) {
+			t.Errorf("counted %+v", got)
+		}
+		s.until("count of delays", func() bool { return s.delays() == 3 })
+	})
+	dbtest.WantRows(t, s.path, "1 2 3 4 5 6")
+}
+
+// A message that never came is noticed by the next one, and both are pulled.
+func TestGapIsFilled(t *testing.T) {
+	t.Parallel()
+	primary, s, app, stop := followed(t)
+	defer stop()
+	s.following(primary, 1, began(), func(f *Follower) {
+		s.until("stream", func() bool { return s.status().State == "streaming" })
+		f.Offer(primary.each(app, 4, 5)[1])
+		s.shown(primary.at(6))
+		s.until("count of gaps", func() bool { return s.counted().gaps == 1 })
+	})
+	dbtest.WantRows(t, s.path, "1 2 3 4 5")
+}
+
+// The last message before the stream falls silent is noticed by tips: the first
+// may overtake it, the second says that it is lost.
+func TestLostLastMessageIsFound(t *testing.T) {
+	t.Parallel()
+	primary, s, app, stop := followed(t)
+	defer stop()
+	s.following(primary, 1, began(), func(f *Follower) {
+		s.until("stream", func() bool { return s.status().State == "streaming" })
+		primary.each(app, 4)
+		f.Heard(primary.at(5), time.Now())
+		if visible, _ := s.d.Progress.Position(); visible == primary.at(5) {
+			t.Error("the first tip made it pull")
+		}
+		if behind := s.status().LagTXIDs; behind != 1 {
+			t.Errorf("%d commits behind, want 1", behind)
+		}
+		f.Heard(primary.at(5), time.Now())
+		s.shown(primary.at(5))
+	})
+	dbtest.WantRows(t, s.path, "1 2 3 4")
+}
+
+// A transaction that is too large for a message is pulled, and is no gap.
+func TestAnnouncedIsPulled(t *testing.T) {
+	t.Parallel()
+	primary, s, app, stop := followed(t)
+	defer stop()
+	s.following(primary, 1, began(), func(f *Follower) {
+		s.until("stream", func() bool { return s.status().State == "streaming" })
+		before := primary.d.TXLog.Last("app")
+		app.Run("INSERT INTO t VALUES(hex(randomblob(1000000)));")
+		goal := primary.reach(before.TXID + 1)
+		m := primary.message(before)
+		if m.Kind != stream.Announced {
+			t.Fatalf("2 MB travel as a message of kind %d", m.Kind)
+		}
+		f.Offer(m)
+		s.shown(goal)
+		if n := s.counted().gaps; n != 0 {
+			t.Errorf("%d gaps", n)
+		}
+	})
+	if got := dbtest.SQLite(t, s.path, "SELECT count(*), max(length(a)) FROM t"); got != "4|2000000" {
+		t.Errorf("the copy has %s", got)
+	}
+}
+
+// More than the inbox holds: what was dropped is pulled.
+func TestFullInbox(t *testing.T) {
+	t.Parallel()
+	primary, s, app, stop := followed(t)
+	defer stop()
+	s.following(primary, 1, began(), func(f *Follower) {
+		s.until("stream", func() bool { return s.status().State == "streaming" })
+		messages := primary.each(app, 4, 5)
+		unlock := s.d.LockContent() // the follower can't apply
+		for range 2 * inboxSize {
+			f.Offer(messages[0])
+		}
+		f.Offer(messages[1])
+		unlock()
+		s.shown(primary.at(6))
+	})
+	dbtest.WantRows(t, s.path, "1 2 3 4 5")
+}
+
+// After the promise to a higher epoch nothing of the lower one is logged, by
+// message or by pull.
+func TestNothingOfALowerEpochIsLogged(t *testing.T) {
+	t.Parallel()
+	primary, s, app, stop := followed(t)
+	defer stop()
+	s.following(primary, 1, began(), func(f *Follower) {
+		s.until("stream", func() bool { return s.status().State == "streaming" })
+		messages := primary.each(app, 4, 5)
+		s.d.Gate.Promise(2)
+		before := s.d.TXLog.Last("app")
+		err := f.take(t.Context(), arrival{messages[0], time.Now()})
+		if !errors.Is(err, dbfile.ErrPromised) {
+			t.Errorf("a message was taken with %v", err)
+		}
+		err = s.d.PullFrom(t.Context(), 1, state.Line{}, primary.dial(), pull.Since{Database: "app", After: before})
+		if err == nil {
+			t.Error("a pull in the name of epoch 1 was done")
+		}
+		if last := s.d.TXLog.Last("app"); last != before {
+			t.Errorf("the log has %s", last)
+		}
+		dbtest.Must(t, s.d.PullFrom(t.Context(), 2, state.Line{}, primary.dial(), pull.Since{Database: "app", After: before}))
+		if last := s.d.TXLog.Last("app"); last != primary.at(6) {
+			t.Errorf("pulled in the name of epoch 2 up to %s", last)
+		}
+	})
+}
+
+// What the primary can't give another node may have; but nothing is taken of
+// what is off the line.
+func TestGapIsFilledFromAnotherNode(t *testing.T) {
+	t.Parallel()
+	other, s, app, stop := followed(t)
+	defer stop()
+	away := errors.New("out of reach")
+	dial := func(id string) pull.Dialer {
+		if id == "n3" {
+			return other.dial()
+		}
+		return func(context.Context) (net.Conn, error) { return nil, away }
+	}
+	other.each(app, 4, 5)
+	f := NewFollower(s.d, &Upstream{Epoch: 1, Line: began(), Primary: "n2", Dial: dial, Sources: func() []string { return []string{"n3", "n2"} }})
+	repair, err := s.settle(began(), false)
+	if err != nil || repair {
+		t.Fatalf("repair %v, %v", repair, err)
+	}
+	if err := f.pull(t.Context(), pull.Since{}); !errors.Is(err, away) {
+		t.Errorf("the rest is the primary's to give: %v", err)
+	}
+	if last := s.d.TXLog.Last("app"); last != other.at(6) {
+		t.Errorf("stands at %s, want %s", last, other.at(6))
+	}
+	other.each(app, 6)
+	at := other.at(6)
+	branched := state.Line{Terms: append(began().Terms, state.Term{Epoch: 2, Node: "n2", Start: map[string]state.Position{"app": at}})}
+	err = s.d.PullFrom(t.Context(), 1, branched, other.dial(), pull.Since{Database: "app", After: other.at(6)})
+	if !errors.Is(err, errOffLine) || s.d.TXLog.Last("app") != other.at(6) {
+		t.Errorf("off the line: %v, stands at %s", err, s.d.TXLog.Last("app"))
+	}
+}
+
+// A primary whose lease is over logs and ships nothing more; what its
+// application still commits is counted as lost to the cluster.
+func TestNothingIsShippedWithoutLease(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	dbtest.Table(t, s.path)
+	var over atomic.Bool
+	var refused atomic.Int32
+	stop := s.leadWhile(1, func() bool {
+		if over.Load() {
+			refused.Add(1)
+		}
+		return !over.Load()
+	})
+	app := dbtest.NewApplication(t, s.path)
+	s.each(app, 1)
+	over.Store(true)
+	app.Insert(2)
+	s.until("refusal to ship", func() bool { return refused.Load() > 0 })
+	app.Insert(3)
+	stop()
+	end := s.d.TXLog.Last("app")
+	if end.TXID != 2 {
+		t.Errorf("the log stands at %s", end)
+	}
+	if _, err := s.settle(began(end), false); err != nil {
+		t.Fatal(err)
+	}
+	entry, copied := s.kept()
+	if entry.Logged != 0 || entry.Uncaptured != 2 || !entry.Exact {
+		t.Errorf("kept %+v", entry)
+	}
+	dbtest.WantRows(t, copied, "1 2 3")
+}
+
+func TestAwait(t *testing.T) {
+	t.Parallel()
+	primary, s, app, stop := followed(t)
+	defer stop()
+	n := s.d.Shared
+	ctx, cancel := context.WithTimeout(t.Context(), dbtest.Briefly)
+	defer cancel()
+	primary.each(app, 4)
+	if err := n.Await(ctx, "app", primary.at(5)); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("reached what it has not: %v", err)
+	}
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		if err := n.Await(t.Context(), "app", primary.at(5)); err != nil {
+			t.Error(err)
+		}
+	}()
+	s.follow(primary, 1, began(), primary.at(5))
+	dbtest.Within(t, done, fmt.Sprintf("reach %s", primary.at(5)))
+}
+
+// A follower that stands where the primary does when a term begins asks it for nothing.
+func TestNothingToPull(t *testing.T) {
+	t.Parallel()
+	primary, s, _, stop := followed(t)
+	defer stop()
+	goal := primary.d.TXLog.Last("app")
+	s.follow(primary, 1, began(), goal)
+	f := NewFollower(s.d, &Upstream{
+		Epoch: 1, Line: began(), Primary: "n2", Sources: func() []string { return nil },
+		Dial: func(string) pull.Dialer {
+			t.Error("the primary is asked for what it has not")
+			return primary.dial()
+		},
+		Last: func(context.Context, string) (walstream.Position, bool) { return goal, true },
+	})
+	ctx, cancel := context.WithCancel(t.Context())
+	done := make(chan struct{})
+	go func() { defer close(done); f.Run(ctx) }()
+	s.until("it streams", func() bool { return s.status().State == api.StateStreaming })
+	cancel()
+	<-done
+}
+
+// Who has read a commit here is told a position that has it, also at the moment at
+// which it is applied.
+func TestSeenIsNeverBehindReaders(t *testing.T) {
+	t.Parallel()
+	primary, s, app, stop := followed(t)
+	defer stop()
+	const first, last = 4, 600
+	s.following(primary, 1, began(), func(f *Follower) {
+		s.until("stream", func() bool { return s.status().State == "streaming" })
+		db, err := sql.Open("sqlite3", "file:"+s.path+"?mode=ro&_busy_timeout=10000")
+		dbtest.Must(t, err)
+		defer db.Close()
+		done := make(chan struct{})
+		go func() {
+			defer close(done)
+			for row := 0; row < last; {
+				if err := db.QueryRow("SELECT max(a) FROM t").Scan(&row); err != nil {
+					t.Error(err)
+					return
+				}
+				// The table is the first commit, and each row is one.
+				if seen := s.d.Progress.Seen().TXID; seen < walstream.TXID(row+1) {
+					t.Errorf("row %d was read, and %s is what may have been seen", row, seen)
+					return
+				}
+			}
+		}()
+		for row := first; row <= last; row++ {
+			f.Offer(primary.each(app, row)[0])
+		}
+		<-done
+	})
+}

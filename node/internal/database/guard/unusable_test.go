@@ -1,0 +1,70 @@
+package guard
+
+import (
+	"os/exec"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+)
+
+// The guard of a dead node keeps open and new connections from committing whatever state the files are in.
+func TestFenceUnusableFiles(t *testing.T) {
+	t.Parallel()
+	for name, script := range map[string]string{
+		"file emptied":                   `: >$1`,
+		"file emptied and refilled":      `cp $1 $1.old; : >$1; sqlite3 $1 .tables; cat $1.old >$1; sqlite3 $1 .tables`,
+		"file overwritten with garbage":  `yes | head -c 8192 >$1`,
+		"file replaced":                  `cp $1 $1.old; rm $1-wal $1-shm; mv $1.old $1`,
+		"file in rollback journal mode":  `sqlite3 $1.new 'CREATE TABLE item(n)'; rm $1-wal $1-shm; mv $1.new $1`,
+		"WAL removed":                    `rm $1-wal`,
+		"WAL emptied":                    `: >$1-wal`,
+		"WAL overwritten with garbage":   `yes | head -c 100000 >$1-wal`,
+		"index removed":                  `rm $1-shm`,
+		"index emptied":                  `: >$1-shm`,
+		"index overwritten with garbage": `yes | head -c 32768 | dd of=$1-shm conv=notrunc`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newScene(t, "")
+			s.eventually("the guard has the database open", s.prepared)
+			app := dbtest.NewApplication(t, s.path)
+			if said := app.Run("INSERT INTO item VALUES(1);\n.timeout 1"); said != "" {
+				t.Fatal(said)
+			}
+			if out, err := exec.Command("sh", "-c", script+"; true", "sh", s.path).CombinedOutput(); err != nil {
+				t.Fatalf("%v: %s", err, out)
+			}
+			s.signal(syscall.SIGKILL)
+			s.eventually("a new connection cannot commit", func() bool {
+				_, err := s.sql("PRAGMA user_version=1")
+				return err != nil
+			})
+			if name == "index emptied" { // until then the application itself would die of SIGBUS
+				s.eventually("the index is rebuilt", s.fenced)
+			}
+			s.eventually("the open connection cannot commit", func() bool {
+				said := app.Run("INSERT INTO item VALUES(2);")
+				return strings.Contains(said, "readonly") || strings.Contains(said, "unable to open") ||
+					strings.Contains(said, "not a database")
+			})
+			if out, err := s.sql("PRAGMA user_version=2"); err == nil {
+				t.Errorf("a new connection can commit again: %q", out)
+			}
+		})
+	}
+}
+
+// A node that holds the write lock because its disk is full is not killed. If it dies, the guard takes over.
+func TestNodeHoldsLockOnFullDisk(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, "locked, disk full")
+	s.tell("lose")
+	s.eventually("the guard wants to fence", func() bool { return s.page.fenced() == 3 })
+	patient := bootTime() + testTiming.Lease
+	s.eventually("the guard's patience ends", func() bool { return s.page.beat() > patient+10*superviseEvery || s.dead() })
+	s.wantAlive()
+	s.signal(syscall.SIGKILL)
+	s.eventually("it is fenced", s.fenced)
+}

@@ -1,0 +1,84 @@
+package database
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/node/internal/database/guard"
+	"github.com/lsnode/lsnode/walstream/sqlitefile"
+)
+
+// A node that was stopped between its promotion and the moment at which it lifts
+// the fence does not lift it: it asks once more while nobody else can.
+func TestNoFenceIsLiftedWithoutLease(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	dbtest.Table(t, s.path)
+	s.lead(1)()
+	dbtest.Must(t, s.d.Fence(t.Context()))
+	_, lifted, err := s.d.Unfence(t.Context(), func() bool { return false })
+	if !errors.Is(err, dbfile.ErrDeposed) || lifted {
+		t.Errorf("lifted: %v, %v", lifted, err)
+	}
+	if mark, err := s.d.Replica.Mark(); err != nil || mark != sqlitefile.MarkFenced {
+		t.Errorf("its mark is %d, %v", mark, err)
+	}
+	if _, lifted, err = s.d.Unfence(t.Context(), func() bool { return true }); err != nil || !lifted {
+		t.Errorf("lifted: %v, %v", lifted, err)
+	}
+}
+
+// The guard knows of a database before its fence is lifted, and until it is up.
+func TestGuardIsToldWhatIsOpen(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	c, err := guard.Open(guard.Config{Command: []string{"none"}, Node: "a", Timing: cluster.TimingLAN(), Logger: slog.New(slog.DiscardHandler)})
+	dbtest.Must(t, err)
+	defer func() { dbtest.Must(t, c.Close()) }()
+	s.d.Guard = c
+	dbtest.Table(t, s.path)
+	s.lead(1)()
+	told := func() []guard.Database { return c.Databases() }
+	if got := told(); len(got) != 1 || got[0].Name != "app" || got[0].Path != s.path {
+		t.Errorf("open while it is primary: %v", got)
+	}
+	dbtest.Must(t, s.d.Fence(t.Context()))
+	if got := told(); len(got) != 0 {
+		t.Errorf("fenced: %v", got)
+	}
+	_, _, err = s.d.Unfence(t.Context(), func() bool {
+		if len(told()) != 1 {
+			t.Error("the guard does not know what is about to be opened")
+		}
+		return true
+	})
+	dbtest.Must(t, err)
+	_, err = s.settle(began(s.d.TXLog.Last("app")), false)
+	dbtest.Must(t, err)
+	if got := told(); len(got) != 0 {
+		t.Errorf("settled: %v", got)
+	}
+}
+
+// A candidate gives up on a file that an application keeps busy, and says whose it is.
+func TestSettleCandidateWithin(t *testing.T) {
+	t.Parallel()
+	s, app := deposed(t)
+	app.Run("BEGIN IMMEDIATE; INSERT INTO t VALUES(4);")
+	_, err := s.d.SettleCandidate(t.Context(), began(), 50*time.Millisecond, nil)
+	if err == nil || !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), s.path) {
+		t.Fatalf("closed under an open transaction: %v", err)
+	}
+	if out := app.Run("COMMIT;"); out != "" {
+		t.Errorf("the transaction that was waited for: %s", out)
+	}
+	_, err = s.d.SettleCandidate(t.Context(), began(), dbtest.Soon, nil)
+	dbtest.Must(t, err)
+}

@@ -1,0 +1,94 @@
+package database
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"golang.org/x/sys/unix"
+)
+
+func always() bool { return true }
+
+// onSmallDisk is a site whose database has a file system of its own. fill leaves no room there, until
+// free is called. Only root can have one.
+func onSmallDisk(t *testing.T) (s *site, fill, free func()) {
+	t.Helper()
+	disk := t.TempDir()
+	if err := unix.Mount("tmpfs", disk, "tmpfs", 0, "size=4m"); err != nil {
+		t.Skipf("mount a small file system: %v", err)
+	}
+	t.Cleanup(func() { _ = unix.Unmount(disk, unix.MNT_DETACH) })
+	s = newSite(t)
+	s.close()
+	s.path = filepath.Join(disk, "app.db")
+	s.open()
+	ballast := filepath.Join(disk, "ballast")
+	fill = func() {
+		if err := os.WriteFile(ballast, make([]byte, 4<<20), 0o600); !errors.Is(err, unix.ENOSPC) {
+			t.Fatalf("fill the disk: %v", err)
+		}
+	}
+	return s, fill, func() { dbtest.Must(t, os.Remove(ballast)) }
+}
+
+// A switchover of several databases of which one can't be closed, since its disk is full, leaves all
+// as they were: applications that are connected write on, and are captured. With room again the next one
+// succeeds.
+func TestHandoverFails(t *testing.T) {
+	t.Parallel()
+	full, fill, free := onSmallDisk(t)
+	sites := []*site{newSite(t), full}
+	var all []*Database
+	var apps []*dbtest.Application
+	var terms []*Session
+	for _, s := range sites {
+		dbtest.Table(t, s.path)
+		term := &Session{Epoch: 1, Valid: always, Chosen: true, Sole: func() bool { return false }}
+		s.leadAs(term)
+		app := dbtest.NewApplication(t, s.path)
+		app.Run("CREATE TABLE u(a); INSERT INTO u VALUES(zeroblob(200000));") // the WAL's end is the file's
+		all, apps, terms = append(all, s.d), append(apps, app), append(terms, term)
+	}
+	hand := func() error {
+		h := NewHandover()
+		dbtest.Must(t, h.Drain(t.Context(), all))
+		for _, term := range terms {
+			term.Handed.Store(true)
+		}
+		err := h.Fence(t.Context(), true)
+		if err != nil {
+			dbtest.Must(t, h.Undo(always))
+			for _, term := range terms {
+				term.Handed.Store(false)
+			}
+		}
+		return err
+	}
+	fill()
+	for range 2 {
+		if err := hand(); !errors.Is(err, unix.ENOSPC) {
+			t.Fatalf("close a database on a full disk: %v", err)
+		}
+	}
+	free()
+	for i, s := range sites {
+		before := s.d.TXLog.Last("app").TXID
+		apps[i].Insert(1)
+		s.reach(before + 1)
+		s.until("is primary", func() bool { return s.status().State == api.StatePrimary })
+		if _, ok := s.d.HandedSince(time.Now().UnixNano()); ok {
+			t.Error("it counts as handed over")
+		}
+	}
+	dbtest.Must(t, hand())
+	for _, s := range sites {
+		if marked, err := s.d.Marked(); !marked || err != nil || s.status().State != api.StateFenced {
+			t.Errorf("handed over: marked %t, %v: %+v", marked, err, s.status())
+		}
+	}
+}

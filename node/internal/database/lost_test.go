@@ -1,0 +1,89 @@
+package database
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+)
+
+// A primary whose file is gone, like everybody's, serves nothing there and lets no application
+// begin another history in that place, until a node comes back that has a copy.
+func TestPrimaryWithoutACopy(t *testing.T) {
+	t.Parallel()
+	away, s, _, stop := followed(t)
+	stop()
+	if repair, err := away.settle(began(), false); repair || err != nil {
+		t.Fatalf("its own file needs a repair: %v, %v", repair, err)
+	}
+	dbtest.Must(t, s.d.Close(t.Context()))
+	removeAll(t, s.path)
+	var back atomic.Bool
+	cancel, ended := s.begin(&Session{
+		Epoch: 2, Valid: func() bool { return true }, Sole: func() bool { return false },
+		Fetch: func(ctx context.Context, d *Database) error {
+			if !back.Load() {
+				return errors.New("nobody answers")
+			}
+			return d.RestoreCopy(ctx, 2, away.dial(), began())
+		},
+	})
+	defer func() { cancel(); dbtest.Must(t, ended()) }()
+	s.until("say that nobody has a copy", func() bool {
+		return s.status().State == api.StateRefused && strings.Contains(s.status().Error, ErrLost.Error())
+	})
+	if said := dbtest.NewApplication(t, s.path).Run("CREATE TABLE IF NOT EXISTS t(a);"); !strings.Contains(said, "readonly") {
+		t.Errorf("an application makes a database in its place: %q", said)
+	}
+	back.Store(true)
+	s.until("capture", func() bool { return s.status().State == api.StatePrimary })
+	dbtest.SQLite(t, s.path, "INSERT INTO t VALUES(4)")
+	s.reach(6) // with the record that begins the term
+	dbtest.WantRows(t, s.path, "1 2 3 4")
+}
+
+// What the log is to forget is durable in the copy first: it may be all that there is after a power loss.
+func TestSyncCopy(t *testing.T) {
+	t.Parallel()
+	primary, s, app, stop := followed(t)
+	defer stop()
+	app.Insert(4)
+	goal := primary.reach(5)
+	s.following(primary, 1, began(), func(*Follower) {
+		s.shown(goal)
+		before := s.d.Replica.Durable()
+		dbtest.Must(t, s.d.SyncCopy(t.Context()))
+		if got := s.d.Replica.Durable(); got != goal || before == goal {
+			t.Errorf("durable up to %s, before %s; the log ends at %s", got, before, goal)
+		}
+	})
+}
+
+// Whoever gives a lost database up can put a backup where its unusable file was.
+func TestLeaveUnrepaired(t *testing.T) {
+	t.Parallel()
+	_, s, _, stop := followed(t)
+	stop()
+	dbtest.Must(t, s.d.Fence(t.Context())) // so it is open, however early its following ended
+	dbtest.Must(t, s.d.Replica.Forget(t.Context()))
+	dbtest.Must(t, s.d.Close(t.Context()))
+	if !s.d.Lacking() {
+		t.Fatal("a file that is only good for being repaired counts as a copy")
+	}
+	dbtest.Must(t, s.d.LeaveUnrepaired())
+	if !s.d.Missing() {
+		t.Error("it is in the way still")
+	}
+	backup := filepath.Join(t.TempDir(), "backup.db")
+	dbtest.Table(t, backup)
+	dbtest.Must(t, os.Rename(backup, s.path))
+	if s.d.Lacking() {
+		t.Error("a backup counts as what it has replaced")
+	}
+}

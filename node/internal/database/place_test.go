@@ -1,0 +1,483 @@
+package database
+
+import (
+	"context"
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/sqlitefile"
+)
+
+// misplaced are the things that people and applications do to a copy's file, with what is
+// in quarantine afterwards, if anything is.
+var misplaced = []struct {
+	name string
+	do   func(t *testing.T, s *site)
+	kept string
+}{
+	{"removed", func(t *testing.T, s *site) { removeAll(t, s.path) }, ""},
+	{"removed without its WAL", func(t *testing.T, s *site) { dbtest.Must(t, os.Remove(s.path)) }, ""},
+	{"its WAL removed", func(t *testing.T, s *site) { dbtest.Must(t, os.Remove(s.path+"-wal")) }, ""},
+	{"made anew by an application", func(t *testing.T, s *site) {
+		removeAll(t, s.path)
+		dbtest.Table(t, s.path)
+		dbtest.SQLite(t, s.path, "INSERT INTO t VALUES(77)")
+	}, "77"},
+	{"a backup put in its place", func(t *testing.T, s *site) {
+		backup := filepath.Join(t.TempDir(), "backup.db")
+		dbtest.SQLite(t, s.path, "VACUUM INTO '"+backup+"'")
+		dbtest.SQLite(t, backup, "DELETE FROM t WHERE a=1; INSERT INTO t VALUES(78)")
+		dbtest.Must(t, os.Rename(backup, s.path))
+	}, "2 3 78"},
+	{"an older copy written over it", func(t *testing.T, s *site) {
+		copy := filepath.Join(t.TempDir(), "copy.db")
+		dbtest.SQLite(t, s.path, "VACUUM INTO '"+copy+"'")
+		dbtest.SQLite(t, copy, "PRAGMA journal_mode=WAL; DELETE FROM t WHERE a=1; INSERT INTO t VALUES(79)")
+		dbtest.Run(t, "cp", copy, s.path)
+	}, "2 3 79"},
+	{"a backup put back in two steps", func(t *testing.T, s *site) {
+		hot := hotBackup(t, s.path, "DELETE FROM t WHERE a=1; INSERT INTO t VALUES(80);")
+		removeAll(t, s.path)
+		dbtest.Run(t, "cp", hot, s.path)
+		soon(t, func() error { return exec.Command("cp", hot+"-wal", s.path+"-wal").Run() })
+	}, "2 3 80"},
+	{"its WAL removed, and then a backup with its own put there", func(t *testing.T, s *site) {
+		hot := hotBackup(t, s.path, "DELETE FROM t WHERE a=1; INSERT INTO t VALUES(82);")
+		dbtest.Must(t, errors.Join(os.Remove(s.path+"-wal"), os.Remove(s.path+"-shm")))
+		soon(t, func() error { // into the file that is there
+			return errors.Join(exec.Command("cp", hot, s.path).Run(), exec.Command("cp", hot+"-wal", s.path+"-wal").Run())
+		})
+	}, "2 3 82"},
+	{"a backup written over it for a while", func(t *testing.T, s *site) {
+		backup := filepath.Join(t.TempDir(), "backup.db")
+		dbtest.SQLite(t, s.path, "VACUUM INTO '"+backup+"'")
+		dbtest.SQLite(t, backup, "PRAGMA journal_mode=WAL; DELETE FROM t WHERE a=1; INSERT INTO t VALUES(81)")
+		content, err := os.ReadFile(backup)
+		dbtest.Must(t, err)
+		f, err := os.OpenFile(s.path, os.O_WRONLY|os.O_TRUNC, 0)
+		dbtest.Must(t, err)
+		_, err = f.Write(content[:4096])
+		dbtest.Must(t, err)
+		soon(t, func() error { _, err := f.Write(content[4096:]); return errors.Join(err, f.Close()) })
+	}, "2 3 81"},
+}
+
+// hotBackup makes a backup as it is copied while an application uses the database: what that did last is in the WAL.
+func hotBackup(t *testing.T, path, last string) string {
+	t.Helper()
+	backup := filepath.Join(t.TempDir(), "backup.db")
+	dbtest.SQLite(t, path, "VACUUM INTO '"+backup+"'")
+	dbtest.NewApplication(t, backup).Run("PRAGMA journal_mode=WAL; " + last)
+	dbtest.Run(t, "cp", backup, backup+"-hot")
+	dbtest.Run(t, "cp", backup+"-wal", backup+"-hot-wal")
+	return backup + "-hot"
+}
+
+// soon does the second step of something when a node that looks has seen the first.
+func soon(t *testing.T, step func() error) {
+	done := make(chan error, 1)
+	time.AfterFunc(300*time.Millisecond, func() { done <- step() })
+	t.Cleanup(func() { dbtest.Must(t, <-done) })
+}
+
+func removeAll(t *testing.T, path string) {
+	t.Helper()
+	for _, suffix := range []string{"", "-wal", "-shm"} {
+		if err := os.Remove(path + suffix); !errors.Is(err, os.ErrNotExist) { // a primary that has noticed may be quicker
+			dbtest.Must(t, err)
+		}
+	}
+}
+
+// keeps fails the test unless just these rows are in quarantine.
+func (s *site) keeps(want string) {
+	s.t.Helper()
+	if want != "" {
+		_, path := s.kept()
+		dbtest.WantRows(s.t, path, want)
+		return
+	}
+	if entries, err := s.d.Quarantine.List(); err != nil || len(entries) != 0 {
+		s.t.Errorf("in quarantine: %+v, %v", entries, err)
+	}
+}
+
+// Whatever is done to the file of a copy that follows, it is the primary's copy again, and
+// what lay there and the cluster has not is kept.
+func TestCopyIsPutBackInItsPlace(t *testing.T) {
+	t.Parallel()
+	for _, how := range misplaced {
+		t.Run(how.name, func(t *testing.T) {
+			t.Parallel()
+			primary, s, app, stop := followed(t)
+			defer stop()
+			s.following(primary, 1, began(), func(f *Follower) {
+				s.until("stream", func() bool { return s.status().State == "streaming" })
+				how.do(t, s)
+				s.until("the copy in its place", func() bool {
+					_, err := os.Stat(s.path + "-wal")
+					return err == nil && dbtest.Run(t, "sh", "-c", "sqlite3 '"+s.path+"' 'SELECT group_concat(a) FROM (SELECT a FROM t ORDER BY a)' 2>&1 || true") == "1,2,3"
+				})
+				s.until("stream", func() bool { return s.status().State == "streaming" })
+				for _, m := range primary.each(app, 4) {
+					f.Offer(m)
+				}
+				s.shown(primary.at(5))
+			})
+			dbtest.WantRows(t, s.path, "1 2 3 4")
+			s.keeps(how.kept)
+		})
+	}
+}
+
+// A file that is put beside the copy's WAL is seen for what it is: read through that WAL it
+// looked like the copy, until the WAL began anew.
+func TestFileBesideTheWALOfTheCopy(t *testing.T) {
+	t.Parallel()
+	primary, s, app, stop := followed(t)
+	defer stop()
+	s.following(primary, 1, began(), func(f *Follower) {
+		s.until("stream", func() bool { return s.status().State == "streaming" })
+		for _, m := range primary.each(app, 4) {
+			f.Offer(m)
+		}
+		s.shown(primary.at(5))
+		backup := filepath.Join(t.TempDir(), "backup.db")
+		dbtest.SQLite(t, s.path, "VACUUM INTO '"+backup+"'")
+		dbtest.SQLite(t, backup, "INSERT INTO t VALUES(78)")
+		dbtest.Must(t, os.Rename(backup, s.path))
+		s.until("quarantine", func() bool { entries, _ := s.d.Quarantine.List(); return len(entries) > 0 })
+		s.until("stream", func() bool { return s.status().State == "streaming" })
+	})
+	dbtest.WantRows(t, s.path, "1 2 3 4")
+	s.keeps("1 2 3 4 78")
+}
+
+// Another database that is written over a copy in use is kept, though the copy's first page is
+// in the WAL, from where it gets back into the file.
+func TestOtherDatabaseWrittenOverACopyInUse(t *testing.T) {
+	t.Parallel()
+	primary, s, app, stop := followed(t)
+	defer stop()
+	other := filepath.Join(t.TempDir(), "other.db")
+	const fill = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<50) INSERT INTO u SELECT hex(randomblob(1500)) FROM n;"
+	dbtest.SQLite(t, other, "CREATE TABLE t(a); CREATE TABLE u(a); INSERT INTO t VALUES(77);"+fill)
+	app.Run("CREATE TABLE u(a); " + fill)
+	s.follow(primary, 1, began(), primary.reach(6))
+	s.following(primary, 1, began(), func(f *Follower) {
+		s.until("stream", func() bool { return s.status().State == "streaming" })
+		dbtest.Run(t, "sqlite3", s.path, "PRAGMA wal_checkpoint(TRUNCATE)")
+		app.Run("CREATE TABLE w(a);")
+		primary.reach(7)
+		f.Nudge()
+		s.shown(primary.at(7))
+		dbtest.Run(t, "cp", other, s.path)
+		s.until("quarantine", func() bool { entries, _ := s.d.Quarantine.List(); return len(entries) > 0 })
+		s.until("stream", func() bool { return s.status().State == "streaming" })
+	})
+	dbtest.WantRows(t, s.path, "1 2 3")
+	if got := dbtest.SQLite(t, s.path, "PRAGMA integrity_check"); got != "ok" {
+		t.Error(got)
+	}
+}
+
+// An older page that is written over one which the WAL still has does not come to light once the WAL
+// begins anew.
+func TestOlderPageBelowTheWAL(t *testing.T) {
+	t.Parallel()
+	primary, s, app, stop := followed(t)
+	defer stop()
+	app.Run("BEGIN; CREATE TABLE u(a); INSERT INTO u VALUES('older'); COMMIT;")
+	s.follow(primary, 1, began(), primary.reach(5))
+	checkpoint := func() []byte {
+		t.Helper()
+		if ran, err := s.d.File.Checkpoint(sqlitefile.AllFrames); !ran || err != nil {
+			t.Fatalf("checkpoint: %v, %v", ran, err)
+		}
+		content, err := os.ReadFile(s.path)
+		dbtest.Must(t, err)
+		return content
+	}
+	before := checkpoint()
+	app.Run("UPDATE u SET a='later';")
+	s.follow(primary, 1, began(), primary.reach(6))
+	checkpoint()
+	s.following(primary, 1, began(), func(*Follower) {
+		s.until("stream", func() bool { return s.status().State == "streaming" })
+		time.Sleep(dbtest.Briefly) // or the file's times are those of the checkpoint
+		file, err := os.OpenFile(s.path, os.O_RDWR, 0)
+		dbtest.Must(t, err)
+		last := len(before) - int(s.d.File.PageSize())
+		_, err = file.WriteAt(before[last:], int64(last))
+		dbtest.Must(t, errors.Join(err, file.Close()))
+		s.until("the later page", func() bool { return dbtest.SQLite(t, s.path, "SELECT a FROM u") == "later" })
+	})
+	dbtest.Run(t, "sqlite3", s.path, "PRAGMA wal_checkpoint(TRUNCATE)")
+	if got := dbtest.SQLite(t, s.path, "SELECT a FROM u"); got != "later" {
+		t.Errorf("the copy says %q", got)
+	}
+}
+
+// What lies in the copy's place and can't even be opened is put aside, and the copy made anew.
+func TestMalformedFileGivesWay(t *testing.T) {
+	t.Parallel()
+	primary, s, _, stop := followed(t)
+	defer stop()
+	s.following(primary, 1, began(), func(*Follower) {
+		s.until("stream", func() bool { return s.status().State == "streaming" })
+		damaged := filepath.Join(t.TempDir(), "damaged.db")
+		dbtest.SQLite(t, s.path, "VACUUM INTO '"+damaged+"'")
+		content, err := os.ReadFile(damaged)
+		dbtest.Must(t, err)
+		copy(content[100:], strings.Repeat("damaged", 200))
+		dbtest.Must(t, os.WriteFile(damaged, content, 0o600))
+		dbtest.Must(t, os.Rename(damaged, s.path))
+		s.until("the file aside", func() bool { aside, _ := filepath.Glob(s.path + ".replaced-*[0-9]"); return len(aside) == 1 })
+		s.until("stream", func() bool { return s.status().State == "streaming" })
+	})
+	dbtest.WantRows(t, s.path, "1 2 3")
+}
+
+// A candidate that has not noticed yet what was done to its file does so before it is
+// primary: what lies there is never taken for the database.
+func TestCandidateLooksAtItsPlace(t *testing.T) {
+	t.Parallel()
+	for _, how := range misplaced {
+		t.Run(how.name, func(t *testing.T) {
+			t.Parallel()
+			_, s, _, stop := followed(t)
+			stop()
+			dbtest.Must(t, s.d.Fence(t.Context())) // so it is open, however early its following ended
+			how.do(t, s)
+			repair, err := s.settle(began(), true)
+			if strings.HasPrefix(how.name, "removed") {
+				if !errors.Is(err, dbfile.ErrAbsent) {
+					t.Errorf("a candidate without a file has settled: %v", err)
+				}
+				if err := s.d.RepairFromLog(t.Context()); !errors.Is(err, dbfile.ErrAbsent) {
+					t.Errorf("without a file its log has brought it forward: %v", err)
+				}
+				return
+			}
+			dbtest.Must(t, err)
+			if !repair {
+				dbtest.WantRows(t, s.path, "1 2 3")
+			}
+			s.keeps(how.kept)
+		})
+	}
+}
+
+// A copy that somebody has written to past SQLite, and that became primary before anybody saw
+// it, does not spread what was written: its term ends, and it is repaired.
+func TestOverwrittenCopyIsNotShipped(t *testing.T) {
+	t.Parallel()
+	primary, s, app, stop := followed(t)
+	app.Run("BEGIN; CREATE TABLE u(a); INSERT INTO u VALUES(77); COMMIT;")
+	s.follow(primary, 1, began(), primary.reach(5))
+	for i := range 2 { // so that u is in the file alone
+		s.close()
+		dbtest.SQLite(t, s.path, "PRAGMA wal_checkpoint(TRUNCATE)")
+		s.open()
+		app.Insert(4 + i)
+		s.follow(primary, 1, began(), primary.reach(walstream.TXID(6+i)))
+	}
+	stop()
+	repair, err := s.settle(began(), true)
+	if repair || err != nil {
+		t.Fatalf("the candidate has settled: %v, %v", repair, err)
+	}
+	file, err := os.OpenFile(s.path, os.O_RDWR, 0)
+	dbtest.Must(t, err)
+	_, err = file.WriteAt([]byte{78}, 3*int64(primary.d.File.PageSize())-1) // the row of u
+	dbtest.Must(t, errors.Join(err, file.Close()))
+	before := s.d.TXLog.Last("app").TXID
+	cancel, ended := s.begin(&Session{Epoch: 2, Chosen: true, Valid: func() bool { return true }, Sole: func() bool { return false }})
+	defer cancel()
+	if err := ended(); !errors.Is(err, dbfile.ErrDisplaced) {
+		t.Errorf("the term has ended with %v", err)
+	}
+	if last := s.d.TXLog.Last("app").TXID; last != before {
+		t.Errorf("it has shipped commit %s; the last one was %s", last, before)
+	}
+	if _, err := s.settle(began(), false); err != nil {
+		t.Error(err)
+	}
+	dbtest.WantRows(t, s.path, "1 2 3 4 5")
+	if got := dbtest.SQLite(t, s.path, "SELECT a FROM u"); got != "77" {
+		t.Errorf("u has %q after the repair", got)
+	}
+}
+
+// A file with tables and no row gives way to the first copy; one with a row is left as it is.
+func TestTablesMadeBeforeTheCopy(t *testing.T) {
+	t.Parallel()
+	for _, made := range []struct {
+		mode, sql string
+		givesWay  bool
+	}{
+		{"delete", "CREATE TABLE t(a)", true},
+		{"delete", "CREATE TABLE t(a); INSERT INTO t VALUES(9)", false},
+		{"wal", "CREATE TABLE t(a)", true},
+		{"wal", "CREATE TABLE t(a); CREATE TABLE u(k PRIMARY KEY, v) WITHOUT ROWID; CREATE INDEX i ON t(a)", true},
+		{"wal", "CREATE TABLE t(a); INSERT INTO t VALUES(9)", false},
+		{"wal", "CREATE TABLE t(a); CREATE TABLE u(k PRIMARY KEY) WITHOUT ROWID; INSERT INTO u VALUES(9)", false},
+		{"delete", "CREATE TABLE t(a); CREATE TABLE django_migrations(id INTEGER PRIMARY KEY AUTOINCREMENT, app, name, applied); " +
+			"INSERT INTO django_migrations(app, name, applied) VALUES('auth', '0001_initial', datetime())", true},
+		{"wal", "CREATE TABLE t(a); CREATE TABLE schema_migrations(version PRIMARY KEY); INSERT INTO schema_migrations VALUES('20260101000000')", true},
+	} {
+		primary, _, _, stop := followed(t)
+		s := newSite(t)
+		dbtest.SQLite(t, s.path, "PRAGMA journal_mode="+made.mode+"; "+made.sql)
+		s.following(primary, 1, began(), func(*Follower) {
+			want := api.StateStreaming
+			if !made.givesWay {
+				want = api.StateRefused
+			}
+			s.until(string(want), func() bool { return s.status().State == want })
+		})
+		want := ""
+		if made.givesWay {
+			want = "1 2 3"
+		}
+		if got := dbtest.SQLite(t, s.path, "SELECT group_concat(a,' ') FROM (SELECT a FROM t WHERE a<9 ORDER BY a)"); got != want {
+			t.Errorf("%s: it has %q, want %q", made.sql, got, want)
+		}
+		stop()
+	}
+}
+
+// An application that has a file open which is put aside is told, instead of going on with it
+// while the cluster knows nothing of that.
+func TestFilePutAsideIsClosedToWriters(t *testing.T) {
+	t.Parallel()
+	primary, _, _, stop := followed(t)
+	defer stop()
+	s := newSite(t)
+	s.d.Replace = true
+	dbtest.Table(t, s.path)
+	early := dbtest.NewApplication(t, s.path)
+	early.Insert(9)
+	s.following(primary, 1, began(), func(*Follower) {
+		s.until("stream", func() bool { return s.status().State == api.StateStreaming })
+	})
+	if said := early.Run("INSERT INTO t VALUES(10);"); !strings.Contains(said, "readonly") {
+		t.Errorf("an application still writes to a file that was put aside: %q", said)
+	}
+	aside, err := filepath.Glob(s.path + ".replaced-*[0-9]")
+	if err != nil || len(aside) != 1 {
+		t.Fatalf("aside: %v, %v", aside, err)
+	}
+	dbtest.WantRows(t, aside[0], "9")
+	dbtest.WantRows(t, s.path, "1 2 3")
+}
+
+// A primary without a file of a database that another node began, and nobody else copied,
+// gets it from there; that node then follows with nothing in quarantine.
+func TestPrimaryGetsTheOnlyCopy(t *testing.T) {
+	t.Parallel()
+	first, second := newSite(t), newSite(t)
+	dbtest.Table(t, first.path)
+	dbtest.SQLite(t, first.path, "INSERT INTO t VALUES(1),(2)")
+	first.lead(1)()
+	line := began()
+	if repair, err := first.settle(line, false); repair || err != nil {
+		t.Fatalf("its own file needs a repair: %v, %v", repair, err)
+	}
+	stop := second.leadAs(&Session{
+		Epoch: 2, Valid: func() bool { return true },
+		Fetch: func(ctx context.Context, d *Database) error { return d.RestoreCopy(ctx, 2, first.dial(), line) },
+	})
+	defer stop()
+	dbtest.SQLite(t, second.path, "INSERT INTO t VALUES(3)")
+	goal := second.reach(2)
+	line.Terms = append(line.Terms, state.Term{Epoch: 2, Node: "n2"}) // it was promoted without
+	first.follow(second, 2, line, goal)
+	dbtest.WantRows(t, first.path, "1 2 3")
+	first.keeps("")
+}
+
+// A copy that becomes unreadable while it is open, as where a file is moved over it that an application
+// has open with another WAL, is put aside and made anew.
+func TestCopyBecomesUnreadable(t *testing.T) {
+	t.Parallel()
+	primary, s, app, stop := followed(t)
+	defer stop()
+	dbtest.Run(t, "sqlite3", s.path, "PRAGMA wal_checkpoint(TRUNCATE)")
+	f, err := os.OpenFile(s.path, os.O_RDWR, 0)
+	dbtest.Must(t, err)
+	_, err = f.WriteAt([]byte{0, 1, 0, 0}, 28) // more pages than there are
+	dbtest.Must(t, errors.Join(err, f.Close()))
+	app.Insert(4)
+	s.follow(primary, 1, began(), primary.reach(5))
+	dbtest.WantRows(t, s.path, "1 2 3 4")
+	if aside, err := filepath.Glob(s.path + ".replaced-*"); len(aside) == 0 || err != nil {
+		t.Errorf("put aside: %v, %v", aside, err)
+	}
+}
+
+// Where a copy is to be no application makes a database of its own; on a primary it can, and
+// whoever has looked meanwhile is told to look again.
+func TestPlaceIsHeldForTheCopy(t *testing.T) {
+	t.Parallel()
+	primary, _, _, stop := followed(t)
+	defer stop()
+	s := newSite(t)
+	dbtest.Must(t, s.d.HoldPlace())
+	early := dbtest.NewApplication(t, s.path)
+	if said := early.Run("CREATE TABLE IF NOT EXISTS t(a);"); !strings.Contains(said, "readonly") {
+		t.Errorf("an application makes its table where the copy is to be: %q", said)
+	}
+	if !s.d.Missing() {
+		t.Error("the place that is held counts as the copy")
+	}
+	s.following(primary, 1, began(), func(*Follower) {
+		s.until("stream", func() bool { return s.status().State == api.StateStreaming })
+	})
+	dbtest.WantRows(t, s.path, "1 2 3")
+	if said := early.Run("SELECT count(*) FROM sqlite_master;"); !strings.Contains(said, "not a database") {
+		t.Errorf("who was there before the copy is told %q", said)
+	}
+	alone := newSite(t)
+	dbtest.Must(t, alone.d.HoldPlace())
+	dbtest.Must(t, alone.d.OpenIfThere(t.Context()))
+	dbtest.Table(t, alone.path)
+}
+
+// Where no other node can take over from a primary whose file was removed, the term ends with all
+// in the log that was committed to it, and whoever has it open is told.
+func TestRemovedFileIsClosed(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	dbtest.Table(t, s.path)
+	cancel, ended := s.begin(&Session{
+		Epoch: 1, Valid: func() bool { return true }, Sole: func() bool { return false }, HandOverWithin: 200 * time.Millisecond,
+		HandOver: func(context.Context) error { return errors.New("nobody is there") },
+	})
+	defer cancel()
+	s.reach(1)
+	app := dbtest.NewApplication(t, s.path)
+	app.Insert(1)
+	s.reach(2)
+	removeAll(t, s.path)
+	app.Insert(2, 3)
+	if err := ended(); !errors.Is(err, dbfile.ErrDisplaced) {
+		t.Errorf("the term has ended with %v", err)
+	}
+	if last := s.d.TXLog.Last("app").TXID; last != 4 {
+		t.Errorf("the log has %d commits of 4", last)
+	}
+	if said := app.Run("INSERT INTO t VALUES(4);"); !strings.Contains(said, "readonly") {
+		t.Errorf("an application writes to a file that is gone: %q", said)
+	}
+}

@@ -1,0 +1,211 @@
+package database
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/pagesum"
+)
+
+// imageOf is a database as it is now.
+func imageOf(t *testing.T, path string) dbfile.Content {
+	t.Helper()
+	pages, sums := dbtest.Content(t, path)
+	return dbfile.Content{Pages: pages, Sums: sums}
+}
+
+// back puts a site's database back.
+func (s *site) back(to dbfile.Content) (int, error) {
+	s.t.Helper()
+	return s.d.PutBack(s.t.Context(), to, func(walstream.Position) error { return nil }, func() bool { return true })
+}
+
+// An earlier content comes back as one commit: larger or smaller than what there
+// is, under readers, and followers get it as any other.
+func TestPutBack(t *testing.T) {
+	t.Parallel()
+	primary, follower := newSite(t), newSite(t)
+	dbtest.Table(t, primary.path)
+	defer primary.lead(1)()
+	app := dbtest.NewApplication(t, primary.path)
+	app.Insert(1, 2)
+	small := imageOf(t, primary.path)
+	app.Run("CREATE TABLE u(a); INSERT INTO u SELECT zeroblob(5000) FROM generate_series(1,300); INSERT INTO t VALUES(3);")
+	large := imageOf(t, primary.path)
+	app.Run("DROP TABLE u; VACUUM; INSERT INTO t VALUES(4);")
+	reader := dbtest.NewApplication(t, primary.path)
+	reader.Run("BEGIN;")
+	dbtest.WantSaid(t, reader.Run("SELECT group_concat(a,' ') FROM t;"), "1 2 3 4")
+	for _, step := range []struct {
+		to        dbfile.Content
+		rows      string
+		tables, u string
+	}{{large, "1 2 3", "2", "300"}, {small, "1 2", "1", ""}, {large, "1 2 3", "2", "300"}} {
+		primary.reach(3)
+		before, err := primary.d.Flush(t.Context()) // all that was committed, however far its capture is
+		dbtest.Must(t, err)
+		written, err := primary.back(step.to)
+		dbtest.Must(t, err)
+		after := primary.reach(before.TXID + 1)
+		if after.TXID != before.TXID+1 || written == 0 {
+			t.Errorf("%d pages took it from %s to %s", written, before, after)
+		}
+		// The connection that was there before sees it, with the other schema.
+		dbtest.WantSaid(t, app.Run("SELECT group_concat(a,' ') FROM t;"), step.rows)
+		dbtest.WantSaid(t, app.Run("SELECT count(*) FROM sqlite_schema;"), step.tables)
+		if step.u != "" {
+			dbtest.WantSaid(t, app.Run("SELECT count(*) FROM u;"), step.u)
+		}
+		dbtest.WantRows(t, primary.path, step.rows)
+		follower.follow(primary, 1, began(), after)
+		dbtest.WantRows(t, follower.path, step.rows)
+		if got := follower.d.TXLog.Last("app"); got != after {
+			t.Errorf("the follower is at %s, the primary at %s", got, after)
+		}
+	}
+	dbtest.WantSaid(t, reader.Run("SELECT group_concat(a,' ') FROM t;"), "1 2 3 4")
+	app.Insert(9)
+	dbtest.WantRows(t, primary.path, "1 2 3 9")
+}
+
+// A connection that has been idle since before does not take a schema that is
+// made afterwards for the one that it knows.
+func TestPutBackForgetsNoSchema(t *testing.T) {
+	t.Parallel()
+	primary := newSite(t)
+	dbtest.Table(t, primary.path)
+	defer primary.lead(1)()
+	app := dbtest.NewApplication(t, primary.path)
+	app.Insert(1)
+	earlier := imageOf(t, primary.path)
+	app.Run("CREATE TABLE u(a, b); INSERT INTO u VALUES('a','b');")
+	idle := dbtest.NewApplication(t, primary.path)
+	dbtest.WantSaid(t, idle.Run("SELECT * FROM u;"), "a|b")
+	_, err := primary.back(earlier)
+	dbtest.Must(t, err)
+	app.Run("CREATE TABLE u(x, a, b, y);")
+	dbtest.WantSaid(t, idle.Run("INSERT INTO u(a, b) VALUES('a','b'); SELECT x IS NULL, a, b FROM u;"), "1|a|b")
+	dbtest.WantRows(t, primary.path, "1")
+}
+
+// A transaction that is open is waited for and counts as before it; what fails on
+// the way leaves everything as it was, and writers go on.
+func TestPutBackWaitsAndFails(t *testing.T) {
+	t.Parallel()
+	primary := newSite(t)
+	dbtest.Table(t, primary.path)
+	defer primary.lead(1)()
+	app := dbtest.NewApplication(t, primary.path)
+	app.Run("CREATE TABLE u(a); INSERT INTO u SELECT zeroblob(5000) FROM generate_series(1,300);")
+	app.Insert(1)
+	earlier := imageOf(t, primary.path)
+	app.Run("DELETE FROM u;")
+	app.Insert(2)
+
+	cut := dbfile.Content{Pages: strings.NewReader("SQLite format 3\x00"), Sums: earlier.Sums}
+	if _, err := primary.back(cut); err == nil {
+		t.Error("an image that ends at once was taken")
+	}
+	other := pagesum.New(4096)
+	for no := uint32(1); no <= earlier.Sums.PageCount(); no++ {
+		other.Set(no, earlier.Sums.Get(no))
+	}
+	other.Set(other.PageCount(), walstream.ChecksumFlag|1)
+	if _, err := primary.back(dbfile.Content{Pages: earlier.Pages, Sums: other}); err == nil || !strings.Contains(err.Error(), "not what was restored") {
+		t.Errorf("an image with another last page: %v", err)
+	}
+	no := errors.New("not now")
+	if _, err := primary.d.PutBack(t.Context(), earlier, func(walstream.Position) error { return no }, func() bool { return true }); !errors.Is(err, no) {
+		t.Errorf("%v, want %v", err, no)
+	}
+	if _, err := primary.d.PutBack(t.Context(), earlier, func(walstream.Position) error { return nil }, func() bool { return false }); !errors.Is(err, dbfile.ErrDeposed) {
+		t.Errorf("without a lease: %v", err)
+	}
+	if _, err := primary.back(dbfile.Content{Pages: earlier.Pages, Sums: pagesum.New(8192)}); !errors.Is(err, api.ErrRefused) {
+		t.Errorf("another page size: %v", err)
+	}
+	app.Insert(3)
+	dbtest.WantRows(t, primary.path, "1 2 3")
+	at := primary.reach(6)
+
+	app.Run("BEGIN IMMEDIATE; INSERT INTO t VALUES(4);")
+	var left walstream.Position
+	done := make(chan error, 1)
+	go func() {
+		_, err := primary.d.PutBack(t.Context(), earlier, func(p walstream.Position) error { left = p; return nil }, func() bool { return true })
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		t.Fatalf("it did not wait for the writer: %v", err)
+	case <-t.Context().Done():
+	case <-afterBusy(primary):
+	}
+	app.Run("COMMIT;")
+	dbtest.Must(t, <-done)
+	if left.TXID != at.TXID+1 {
+		t.Errorf("it left %s, want the commit after %s", left, at)
+	}
+	dbtest.WantRows(t, primary.path, "1")
+	dbtest.WantSaid(t, app.Run("SELECT count(*) FROM u;"), "300")
+}
+
+// afterBusy is closed once somebody waits for the write lock.
+func afterBusy(s *site) <-chan struct{} {
+	waits := make(chan struct{})
+	go func() {
+		defer close(waits)
+		s.until("waiting for the writer", func() bool {
+			out, err := os.ReadFile("/proc/locks")
+			shm, err2 := os.Stat(s.path + "-shm")
+			if errors.Join(err, err2) != nil {
+				return false
+			}
+			inode := fmt.Sprintf(":%d ", shm.Sys().(*syscall.Stat_t).Ino) // locks of others are there too
+			for line := range strings.Lines(string(out)) {
+				if strings.Contains(line, "-> OFDLCK") && strings.Contains(line, inode) {
+					return true
+				}
+			}
+			return false
+		})
+	}()
+	return waits
+}
+
+// Who closes the file waits for whoever writes beside capture: nobody uses what is closed.
+func TestClosedBesidePutBack(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	dbtest.Table(t, s.path)
+	stop := s.lead(1)
+	holds, ended, closed := make(chan struct{}), make(chan struct{}), make(chan error, 1)
+	repaired, image := make(chan error, 1), imageOf(t, s.path)
+	go func() {
+		_, err := s.d.PutBack(t.Context(), image, func(walstream.Position) error { close(holds); <-ended; return nil }, always)
+		repaired <- err
+	}()
+	dbtest.Within(t, holds, "who writes")
+	stop()
+	go func() { closed <- s.d.Close(context.Background()) }()
+	select {
+	case <-closed:
+		t.Error("the file was closed under who writes")
+	case <-time.After(50 * time.Millisecond):
+	}
+	close(ended)
+	if err := <-repaired; !errors.Is(err, api.ErrNotServed) {
+		t.Errorf("what was cut off: %v", err)
+	}
+	dbtest.Must(t, <-closed)
+}

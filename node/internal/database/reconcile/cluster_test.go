@@ -1,0 +1,143 @@
+package reconcile
+
+import "slices"
+
+// elect has one node that is up stand, if there is no primary and a majority is up.
+func (w *world) elect() {
+	if w.primary != none {
+		if w.nodes[w.primary].up {
+			return
+		}
+		w.primary = none
+	}
+	if w.standing != none && w.nodes[w.standing].up {
+		return
+	}
+	w.standing = none
+	var up []*node
+	for i := range w.nodes {
+		if n := w.nodes[(w.turn+i)%len(w.nodes)]; n.up {
+			up = append(up, n)
+		}
+	}
+	if 2*len(up) <= len(w.nodes) {
+		return
+	}
+	up = slices.DeleteFunc(up, func(n *node) bool { return n.witness })
+	w.turn = (up[0].id + 1) % len(w.nodes)
+	for _, n := range w.nodes { // the lease is over by now
+		w.closeByGuard(n)
+	}
+	w.target = 0
+	for _, n := range up {
+		n.log.synced = n.log.end
+		if cut := w.cutOf(n.log); cut != 0 && (w.target == 0 || w.further(cut, w.target)) {
+			w.target = cut
+		}
+	}
+	if w.target == 0 {
+		return
+	}
+	up[0].role, up[0].ready, w.standing, w.tries = candidate, false, up[0].id, 0
+	w.tell("n%d stands, to begin after %d", up[0].id, w.target)
+}
+
+// stuck lets another node stand if this one can't go on.
+func (w *world) stuck(n *node) {
+	if n.role != candidate {
+		return
+	}
+	if w.tries++; w.tries > 3 {
+		w.tell("n%d can't lead", n.id)
+		n.role, w.standing = follower, none
+	}
+}
+
+// promote begins a term. What is on top of the log is its first transaction: from then on the WAL proves all.
+func (w *world) promote(n *node, o Observation) {
+	if w.synced != 0 && !w.within(w.synced, n.log.end) {
+		w.fail("a synced commit is lost: n%d leads from %d, without %d", n.id, n.log.end, w.synced)
+	}
+	w.epoch++
+	w.terms = append(w.terms, term{w.epoch, n.log.end})
+	w.lookFor(true) // a log's tail is no part of the line now, and its file may be damaged
+	last := w.entries[n.log.end]
+	at := w.endOf(n) // nobody writes to it yet
+	n.log.end = w.newEntry(entry{parent: n.log.end, epoch: w.epoch, txid: last.txid + 1, after: last.after, place: at})
+	n.role, n.captured = primary, at
+	w.primary, w.standing = n.id, none
+	w.counts.terms++
+	w.tell("n%d leads epoch %d", n.id, w.epoch)
+	if Relate(o) == Equal {
+		n.rec.odd = false
+	}
+	if c, _ := w.viewOf(n.has); c != last.after && Relate(o) == Ahead {
+		n.unproven = !o.Continues
+		w.capture(n, c)
+		n.unproven = false
+	}
+}
+
+// sync is somebody who asks for one: true if a majority has it.
+func (w *world) sync() bool {
+	if w.primary == none || !w.nodes[w.primary].up {
+		return false
+	}
+	p := w.nodes[w.primary]
+	if o, _, _ := w.observe(p); o.Place != Same || Relate(o) != Equal {
+		return false
+	}
+	for _, f := range w.nodes {
+		if f != p && f.up && f.role == follower && f.log.end == p.log.end {
+			p.log.synced, f.log.synced = p.log.end, f.log.end
+			w.synced = p.log.end
+			w.counts.synced++
+			return true
+		}
+	}
+	return false
+}
+
+// closeByGuard is the guard of an lsnode that has died.
+func (w *world) closeByGuard(n *node) {
+	if !n.guard {
+		return
+	}
+	n.guard = false
+	if n.at == n.guarded {
+		if _, closed := w.viewOf(n.at); !closed {
+			w.mark(n.at, true)
+		}
+	}
+}
+
+func (w *world) start(n *node) {
+	n.up, n.role, n.has, n.kept, n.taken, n.captured, n.guard, n.ready = true, follower, nothing, content{}, 0, place{}, false, false
+}
+
+// die ends the process. A guard closes the file later, unless it dies as well.
+func (w *world) die(n *node, guard bool) {
+	n.guard = guard && n.has != nothing && n.role == primary && (n.rec.open && n.rec.file == n.has.file || w.rules.closeAny)
+	n.guarded = n.has
+	n.up, n.role, n.ready, n.has = false, follower, false, nothing
+	if w.primary == n.id {
+		w.primary = none
+	}
+	if w.standing == n.id {
+		w.standing = none
+	}
+}
+
+// resign ends a term.
+func (w *world) resign(n *node) {
+	w.primary, n.role, n.ready = none, follower, false
+	if n.has == nothing {
+		return
+	}
+	if n.at.file != n.has.file && n.at.wal == n.has.wal && !w.rules.staleWAL {
+		n.at.wal = none
+	}
+	if n.rec.open && n.rec.file == n.has.file || w.rules.closeAny {
+		w.mark(n.has, true)
+	}
+}

@@ -1,0 +1,147 @@
+package reconcile
+
+import (
+	"math/rand/v2"
+	"os"
+	"strconv"
+	"testing"
+)
+
+// The table of docs/guarantees.md, row by row.
+func TestTable(t *testing.T) {
+	copied := Observation{Still: true, Readable: true, Closed: true, Mine: true}
+	with := func(o Observation, change func(*Observation)) Observation { change(&o); return o }
+	written := with(copied, func(o *Observation) { o.Open, o.Whole, o.Newer = true, true, true })
+	onTop := with(written, func(o *Observation) { o.Continues, o.Below, o.Commits = true, true, true })
+	for _, row := range []struct {
+		name                    string
+		o                       Observation
+		is                      Relation
+		follower, primary, sole Action
+	}{
+		{"nothing", with(copied, func(o *Observation) { o.Place = Nothing }), Absent, Hold, GiveWay, Capture},
+		{"a held place", with(copied, func(o *Observation) { o.Place = Held }), Absent, Fetch, GiveWay, Capture},
+		{"another file", with(copied, func(o *Observation) { o.Place = Another }), Damaged, Leave, GiveWay, Capture},
+		{"somebody is changing it", with(written, func(o *Observation) { o.Still = false }), Other, Wait, GiveWay, Capture},
+		{"no database", with(written, func(o *Observation) { o.Readable = false }), Unreadable, Aside, GiveWay, Report},
+		{"what the log ends with", with(copied, func(o *Observation) { o.Content = AtEnd }), Equal, GoOn, GoOn, GoOn},
+		{"the same, written to", with(written, func(o *Observation) { o.Content = AtEnd }), Equal, Settle, GoOn, GoOn},
+		{"an earlier state", with(written, func(o *Observation) { o.Content = Earlier }), Behind, Settle, GiveWay, Capture},
+		{"an earlier state of a copy", with(copied, func(o *Observation) { o.Content = Earlier }), Behind, Mend, GiveWay, Capture},
+		{"commits on top", onTop, Ahead, Keep, Capture, Capture},
+		{"commits on top of a candidate's", with(onTop, func(o *Observation) { o.Newest = true }), Ahead, GoOn, Capture, Capture},
+		{"a page is wrong", with(onTop, func(o *Observation) { o.Below, o.Commits, o.Content = false, false, FewWrong }), Damaged, Keep, HandOver, Report},
+		{"a page of a copy is wrong", with(copied, func(o *Observation) { o.Content = FewWrong }), Damaged, Mend, HandOver, Report},
+		{"commits on top of a wrong page", with(onTop, func(o *Observation) { o.Below = false }), Other, Keep, GiveWay, Capture},
+		{"released, and the WAL gone", with(written, func(o *Observation) { o.Released, o.Newest = true, true }), Ahead, GoOn, Capture, Capture},
+		{"the WAL gone", with(written, func(o *Observation) { o.Newest = true }), Other, Keep, GiveWay, Capture},
+		{"the WAL gone, and nobody has a copy", with(written, func(o *Observation) { o.Newest, o.Alone = true, true }), Ahead, GoOn, Capture, Capture},
+		{"an application's file", with(copied, func(o *Observation) { o.Closed = false }), Other, Suspect, GiveWay, Capture},
+		{"the same, recorded", with(written, func(o *Observation) { o.Closed = false }), Other, Close, GiveWay, Capture},
+		{"another host's copy", with(copied, func(o *Observation) { o.Mine = false }), Other, Keep, GiveWay, Capture},
+		{"a copy with a tail off the line", with(copied, func(o *Observation) { o.Tail, o.Content = true, AtEnd }), Equal, Keep, GoOn, GoOn},
+	} {
+		if is := Relate(row.o); is != row.is {
+			t.Errorf("%s: it is %v, not %v", row.name, is, row.is)
+		}
+		if a := Decide(row.o); a != row.follower {
+			t.Errorf("%s: a follower is to %v, not to %v", row.name, a, row.follower)
+		}
+		if a := DecidePrimary(row.o, false); a != row.primary {
+			t.Errorf("%s: a primary is to %v, not to %v", row.name, a, row.primary)
+		}
+		if a := DecidePrimary(row.o, true); a != row.sole {
+			t.Errorf("%s: a single voter is to %v, not to %v", row.name, a, row.sole)
+		}
+	}
+}
+
+type random struct{ *rand.Rand }
+
+func (r random) pick(n int) int { return r.IntN(n) }
+
+// chance is one schedule that is drawn: some eight events between the steps of nodes.
+func chance(seed uint64, r *rules, story func(string)) *world {
+	c := random{rand.New(rand.NewPCG(seed, 11))}
+	w := newWorld(r, c, seed%3 == 0, story)
+	w.begin()
+	return w.draw(c)
+}
+
+// draw lets steps and events happen by chance, and then all settle.
+func (w *world) draw(c random) *world {
+	length, often := 20+c.IntN(120), 2+c.IntN(8)
+	favourite := c.IntN(3) // one node gets most of the trouble
+	for range length {
+		if w.violation != "" || w.over {
+			return w
+		}
+		id := c.IntN(3)
+		if c.IntN(often) > 0 {
+			w.turnOf(w.nodes[id])
+			continue
+		}
+		if c.IntN(2) == 0 {
+			id = favourite
+		}
+		e := c.IntN(len(w.events))
+		if c.IntN(3) == 0 {
+			if e = c.IntN(busy); w.primary >= 0 && c.IntN(2) == 0 {
+				id = w.primary
+			}
+		}
+		w.happen(e, id)
+	}
+	if w.violation == "" {
+		w.settle()
+	}
+	return w
+}
+
+// long tells whether the long selection is wanted, with LSNODE_LONG=1.
+func long() bool { return os.Getenv("LSNODE_LONG") == "1" }
+
+// tell runs a schedule again and logs its story.
+func tell(t *testing.T, seed uint64, r *rules) {
+	t.Helper()
+	chance(seed, r, func(line string) { t.Log(line) })
+}
+
+// Whatever people, applications, crashes and disks do: no accepted commit vanishes, nothing foreign enters the
+// cluster, readers see no mixture, and every node is ready soon after the trouble has ended.
+func TestNoViolation(t *testing.T) {
+	if total := tryMany(t, chance, 10_000, 3_000_000); total.terms < total.schedules {
+		t.Errorf("there were few terms: %+v", total)
+	}
+}
+
+// tryMany tries so many schedules of a kind, in the short selection or in the long one.
+func tryMany(t *testing.T, schedule func(uint64, *rules, func(string)) *world, short, many uint64) counts {
+	t.Helper()
+	n := short
+	if long() {
+		n = many
+	}
+	var total counts
+	for seed := range n {
+		w := schedule(seed, &rules{}, nil)
+		if total.add(w.counts); w.violation != "" {
+			schedule(seed, &rules{}, func(line string) { t.Log(line) })
+			t.Fatalf("seed %d: %s", seed, w.violation)
+		}
+	}
+	t.Logf("%+v", total)
+	if total.captured == 0 || total.kept == 0 || total.terms == 0 {
+		t.Errorf("little has happened: %+v", total)
+	}
+	return total
+}
+
+// TestTell tells the story of the schedule that LSNODE_SEED names.
+func TestTell(t *testing.T) {
+	seed, err := strconv.ParseUint(os.Getenv("LSNODE_SEED"), 10, 64)
+	if err != nil {
+		t.Skip("LSNODE_SEED names a schedule to be told")
+	}
+	tell(t, seed, &rules{})
+}

@@ -1,0 +1,145 @@
+package reconcile
+
+import "slices"
+
+// lookFor looks for each commit that was accepted. What an event has destroyed is excused; what a node has is not.
+func (w *world) lookFor(excuse bool) {
+	w.knowKept()
+	for _, n := range w.nodes {
+		if n.at.file >= 0 && !n.dead {
+			w.holds(n, n.at, true)
+			if (n.at.wal < 0 || n.up && w.ownOnly(n.at.wal)) && !w.files[n.at.file].mixed {
+				w.knows(w.files[n.at.file].pages)
+			}
+		}
+		if n.up && n.has != nothing && n.rec.open && n.rec.file == n.has.file && w.wals[n.has.wal].of == n.has.file {
+			w.holds(n, n.has, n.at.file == n.has.file)
+		}
+	}
+	w.judge(excuse)
+}
+
+// ownOnly tells whether only lsnode has written to a WAL: then the file alone is what somebody has put there.
+func (w *world) ownOnly(wal int) bool {
+	return !slices.ContainsFunc(w.wals[wal].commits, func(c commit) bool { return !c.own })
+}
+
+// knowKept begins with what is in quarantine, put aside, or the cluster's.
+func (w *world) knowKept() {
+	w.known = append(w.known[:0], make([]bool, len(w.states))...)
+	for _, n := range w.living() {
+		for _, c := range slices.Concat(n.quarantine, n.aside) {
+			w.knows(c)
+			w.knowsPages(c)
+		}
+	}
+	if w.primary >= 0 {
+		w.knows(w.entries[w.nodes[w.primary].log.end].after)
+	} else {
+		w.knows(w.entries[w.terms[len(w.terms)-1].start].after)
+	}
+}
+
+// holds notes what a node's file has, and what its log, and each that is on the line, can make of it.
+func (w *world) holds(of *node, p pair, stays bool) {
+	if w.files[p.file].garbage {
+		return
+	}
+	if p.wal >= 0 && w.wals[p.wal].of != p.file {
+		if !w.ownOnly(p.wal) || !of.up {
+			return
+		}
+		p.wal = none
+	}
+	c, _ := w.viewOf(p)
+	if !w.files[p.file].mixed {
+		w.knows(c)
+	}
+	if w.files[p.file].resized { // no log has pages for it
+		return
+	}
+	for _, n := range w.living() {
+		if n.log.end != 0 && (n == of || w.onLine(n.log.end) && (w.inLog(n.log, of.log.end) || w.inLog(of.log, n.log.end))) {
+			if is, suffices := w.compare(n.log, c); is == AtEnd || stays && (is == Earlier || suffices) {
+				w.knows(w.end(n))
+			}
+		}
+	}
+}
+
+// knows notes a content, and all of which it was made.
+func (w *world) knows(c content) {
+	for s := w.byContent[c]; s != 0; s = w.states[s].parent {
+		w.known[s] = true
+	}
+}
+
+// knowsPages notes the commits of which a mixture has the pages: somebody has damaged it before it was kept.
+func (w *world) knowsPages(c content) {
+	if w.byContent[c] != 0 {
+		return
+	}
+	for i, s := range w.states[1:] {
+		own := differing(s.content, w.states[s.parent].content)
+		w.known[i+1] = w.known[i+1] || differing(s.content, c)&own == 0
+	}
+}
+
+func (w *world) judge(excuse bool) {
+	for i := range w.states {
+		s := &w.states[i]
+		if !s.accepted || s.excused || w.known[i] {
+			continue
+		}
+		if !excuse {
+			w.fail("an accepted commit vanishes: %v", s.content)
+			return
+		}
+		s.excused = true
+	}
+}
+
+// hide excuses what only a file has that somebody writes into another one: below a WAL in use, or closed as a
+// copy is. Nobody can tell it from damage.
+func (w *world) hide(c content) {
+	if s := w.byContent[c]; s != 0 {
+		w.states[s].excused = true
+	}
+}
+
+// read has somebody read where nobody has touched the file since it was ready.
+func (w *world) read() {
+	for _, n := range w.nodes {
+		if !n.up || !n.ready || n.acts != n.acted || n.role != follower || n.at.file < 0 {
+			continue
+		}
+		c, _ := w.viewOf(n.at)
+		if !slices.ContainsFunc(w.entries[1:], func(e entry) bool { return e.after == c }) {
+			w.fail("readers of n%d see a mixture: %v, the log ends with %v", n.id, c, w.end(n))
+		}
+	}
+}
+
+// account is made at the end. It counts commits that are in quarantine alone, and what is there without need.
+func (w *world) account() {
+	w.knowKept()
+	if len(w.living()) == len(w.nodes) {
+		w.judge(false)
+	}
+	head := w.byContent[w.end(w.nodes[w.primary])]
+	if w.synced != 0 && !w.has(head, w.byContent[w.entries[w.synced].after]) {
+		w.fail("a synced commit is lost at the end")
+	}
+	for i, s := range w.states {
+		if s.accepted && !s.excused && !w.has(head, int32(i)) {
+			w.counts.off++
+		}
+	}
+	for _, n := range w.nodes {
+		for _, c := range n.quarantine {
+			if s := w.byContent[c]; s != 0 && w.has(head, s) {
+				w.counts.needless++
+			}
+		}
+	}
+}

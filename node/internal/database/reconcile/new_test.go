@@ -1,0 +1,32 @@
+package reconcile
+
+import (
+	"math/rand/v2"
+	"testing"
+)
+
+// takeIn has the first node be a primary that has just taken in an application's file. No other node has a log, a
+// record or a file yet.
+func (w *world) takeIn() {
+	for _, n := range w.nodes[1:] {
+		n.log, n.rec, n.at = logFile{}, record{file: none}, nothing
+	}
+	p := w.nodes[0]
+	w.files[p.at.file].closed = false
+	p.at.wal = w.makeWAL(p.at.file)
+	p.has, p.rec, p.role, w.primary = p.at, record{file: p.at.file, open: true}, primary, p.id
+	p.captured = w.endOf(p)
+	w.entries[p.log.end].place = p.captured
+}
+
+// chanceOfNew is [chance] for a database that is new.
+func chanceOfNew(seed uint64, r *rules, story func(string)) *world {
+	c := random{rand.New(rand.NewPCG(seed, 12))}
+	w := newWorld(r, c, seed%3 == 0, story)
+	w.takeIn()
+	return w.draw(c)
+}
+
+// The same holds while a database has its first copies made: its only node may die, and applications on the others may
+// make files of their own where the copies are to be.
+func TestNewDatabase(t *testing.T) { tryMany(t, chanceOfNew, 5000, 1_000_000) }

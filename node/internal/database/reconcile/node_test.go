@@ -1,0 +1,355 @@
+package reconcile
+
+import "slices"
+
+type role int
+
+const (
+	follower role = iota
+	candidate
+	primary
+)
+
+// record is the one durable thing that is known of a file beside it.
+type record struct {
+	file int   // which one it is
+	open bool  // applications can have written to it
+	odd  bool  // this node has seen in it, while it was primary, what no application had committed
+	end  int32 // the log's end that it had when lsnode ended in order
+}
+
+// node is a host with lsnode, an application and people.
+type node struct {
+	id int
+
+	// On its disk.
+	log        logFile
+	rec        record
+	quarantine []content
+	aside      []content
+	at         pair // what lies at the path
+
+	// On the host.
+	app     pair   // of the application; nothing: it has no connection
+	reader  pair   // of somebody who reads for long
+	mark    int    // up to which commit of the WAL he reads
+	blind   bool   // people have acted on the file, and lsnode has not seen to it since
+	guard   bool   // lsnode has died, and its guard will close guarded
+	guarded pair   //
+	witness bool   // it votes and has no database
+	dead    bool   // for good
+	boot    int32  // of the host
+	rotten  bool   // a page of a primary's file, and lsnode has not looked since: nobody could tell once it is copied over
+	second  func() // step of what somebody is doing to the file
+	acts    int    // of people and applications on the file
+
+	// Of the process.
+	up       bool
+	role     role
+	has      pair    // what it has open
+	locked   bool    // it holds SQLite's write lock there
+	captured place   // up to where
+	unproven bool    // what it takes in, as a candidate
+	kept     content // the last that went to quarantine
+	taken    int32   // the file is another node's as of this entry, and the log not yet
+	ready    bool
+	acted    int // acts when it became ready
+}
+
+func (w *world) end(n *node) content { return w.entries[n.log.end].after }
+
+// observe looks at a node's file. c is what SQLite reads there, and marked whether that says "read-only".
+func (w *world) observe(n *node) (o Observation, c content, marked bool) {
+	o = Observation{Still: n.second == nil, Readable: true}
+	switch {
+	case n.has != nothing && n.at != n.has && !(w.rules.trustPath && n.role == primary):
+		o.Place = Another
+		return o, c, false
+	case n.at.file == none && n.has == nothing:
+		o.Place = Nothing
+		return o, c, false
+	case n.at.file == held:
+		o.Place = Held
+		return o, c, false
+	case n.at.file >= 0 && w.files[n.at.file].garbage:
+		o.Readable = false
+		return w.rules.see(o), c, false
+	case n.has == nothing && !o.Still && !w.rules.noWait:
+		return o, c, false // whoever opens it makes a WAL that the next step does not expect
+	}
+	if n.has == nothing {
+		if n.at.wal < 0 {
+			n.at.wal = w.makeWAL(n.at.file)
+		}
+		n.has, n.locked = n.at, false
+	}
+	if w.wals[n.has.wal].disagrees {
+		o.Place = Another
+		return o, c, false
+	}
+	f := &w.files[n.has.file]
+	c, marked = w.viewOf(n.has)
+	o.Closed = marked && (f.closed || w.rules.markInWAL)
+	n.locked = n.locked || o.Closed
+	o.Released, o.Mine = f.released, n.rec.file == n.has.file
+	o.Open = o.Mine && n.rec.open
+	if n.log.end == 0 {
+		return w.rules.see(o), c, marked
+	}
+	o.Newer = w.counters[c[0]] >= w.counters[w.end(n)[0]]
+	o.Content, o.Suffices = w.compare(n.log, c)
+	if f.resized {
+		o.Content, o.Suffices = Differs, false
+	}
+	o.Tail = w.cutOf(n.log) != n.log.end
+	o.Newest = n.role == candidate && n.log.end == w.target
+	last := w.lastHere(n)
+	o.Whole = o.Mine && (n.rec.end == n.log.end || last.file == n.has.file && last.boot == n.boot)
+	o.Odd = o.Mine && n.rec.odd
+	if o.Continues, o.Below = w.continues(n); o.Continues {
+		l := &w.wals[n.has.wal]
+		o.Commits = slices.ContainsFunc(l.commits[min(w.from(n).count, len(l.commits)):], func(c commit) bool { return !c.own })
+	}
+	o.Alone = n.role == candidate && w.alone(n)
+	return w.rules.see(o), c, marked
+}
+
+// continues tells whether the WAL goes on where the log ends, and whether what was captured lies below it.
+func (w *world) continues(n *node) (continues, below bool) {
+	f, l, at := &w.files[n.has.file], &w.wals[n.has.wal], w.from(n)
+	switch {
+	case at == (place{}):
+		return false, false
+	case l.salt == at.salt && at.count <= len(l.commits) && (at.count == 0 || l.commits[at.count-1].id == at.id || w.rules.anyFrame):
+	case w.rules.anySalt:
+		at.count = 0
+	default:
+		return false, false
+	}
+	if w.rules.notBelow {
+		return true, true
+	}
+	for page := range pageCount {
+		want, right := w.end(n)[page], false
+		for i, c := range l.commits {
+			switch {
+			case c.mask&(1<<page) == 0:
+			case i >= at.count: // it may have been copied, also before a power loss
+				right = right || f.pages[page] == c.pages[page]
+			default:
+				want, right = c.pages[page], right || i >= l.copied // it is read in the WAL
+			}
+		}
+		if !right && f.pages[page] != want {
+			return true, false
+		}
+	}
+	return true, true
+}
+
+// from is up to where this node has captured the WAL.
+func (w *world) from(n *node) place {
+	if n.role == primary {
+		return n.captured
+	}
+	return w.lastHere(n)
+}
+
+// lastHere is where the log's end was captured. Terms in which nobody has written don't count.
+func (w *world) lastHere(n *node) place {
+	e := n.log.end
+	for e != n.log.begin && w.entries[e].mask == 0 && w.entries[e].place.boot/100 != n.boot/100 {
+		e = w.entries[e].parent
+	}
+	return w.entries[e].place
+}
+
+// step does the next thing.
+func (w *world) step(n *node) {
+	n.rotten = false
+	o, c, marked := w.observe(n)
+	if n.taken != 0 && o.Place == Same {
+		taken := n.taken
+		if n.taken = 0; w.entries[taken].after == c && !w.within(taken, w.cutOf(n.log)) {
+			w.tell("n%d: its log begins anew at %d", n.id, taken)
+			n.log = logFile{taken, taken, taken}
+			return
+		}
+	}
+	if n.role == primary {
+		w.lead(n, o, c)
+		return
+	}
+	a := w.rules.act(o, Decide(o))
+	if n.role == follower && w.primary == none && a != Leave && a != Suspect && a != Close && a != Hold {
+		return // the line is not known
+	}
+	w.say(n, o, a, c)
+	if a != GoOn {
+		n.ready = false
+	}
+	switch a {
+	case GoOn:
+		if o.Closed && c == w.end(n) {
+			w.healed(n)
+		}
+		w.goOn(n, o)
+	case Leave:
+		w.leave(n)
+	case Hold:
+		n.at.file = held
+	case Fetch:
+		w.fetch(n)
+	case Aside:
+		n.aside = append(n.aside, w.files[n.at.file].pages)
+		n.at, n.has = nothing, nothing
+	case Suspect:
+		if w.strayWAL(n, o, marked) {
+			n.at.wal, n.has = none, nothing // others may have it open
+			return
+		}
+		n.rec = w.recordOf(n, true)
+	case Close:
+		w.mark(n.has, true)
+		n.locked = true
+	case Keep:
+		w.keep(n, o, c)
+	case cut:
+		w.cutLog(n)
+	case Mend:
+		w.mend(n, o, c)
+	case Settle:
+		w.settleFile(n)
+	}
+}
+
+// lead is a step of a primary.
+func (w *world) lead(n *node, o Observation, c content) {
+	if is := Relate(o); o.Place == Same && o.Closed && (is == Equal || is == Ahead) {
+		n.ready = false
+		if is == Equal && !o.Open && !w.rules.lateRecord { // that applications may write is recorded before they can
+			n.rec = w.recordOf(n, true)
+			n.rec.end = 0
+			return
+		}
+		w.mark(n.has, false)
+		n.locked = false
+		return
+	}
+	a := w.rules.act(o, DecidePrimary(o, false))
+	w.say(n, o, a, c)
+	switch a {
+	case GoOn:
+		n.ready = true
+		w.files[n.has.file].released = false
+	case Capture:
+		w.capture(n, c)
+	case HandOver:
+		n.ready = false
+		if o.Suffices && w.rules.repairOpen {
+			w.write(n.has.wal, commit{mask: differing(c, w.end(n)), pages: w.end(n), own: true}, true)
+			return
+		}
+		n.rec.odd = true
+		if o.Suffices || slices.ContainsFunc(w.nodes[:], func(f *node) bool { return f != n && f.ready && !f.witness }) {
+			w.resign(n) // it is repaired once it is closed, and may lead again
+		} else {
+			n.ready, n.rotten = true, true
+		}
+	default:
+		n.ready = false
+		if n.at.file == n.has.file && n.rec.file == n.has.file {
+			n.rec.odd = true
+		}
+		w.resign(n)
+		w.lookFor(true) // what was here alone, and somebody has damaged
+	}
+}
+
+// strayWAL tells whether the WAL belongs to what was there before: it has the mark, and the file has not, nor
+// the first page of any of its commits. Or it goes on where the log ends, and the record names another file.
+func (w *world) strayWAL(n *node, o Observation, marked bool) bool {
+	header := w.files[n.has.file].pages[0]
+	own := slices.ContainsFunc(w.wals[n.has.wal].commits, func(c commit) bool { return c.mask&1 != 0 && c.pages[0] == header })
+	return !w.rules.keepWAL && (marked && !own || o.Continues && !o.Mine)
+}
+
+// recordOf is a record of the file that is open.
+func (w *world) recordOf(n *node, open bool) record {
+	r := record{file: n.has.file, open: open}
+	if n.rec.file == n.has.file {
+		r.end, r.odd = n.rec.end, open && n.rec.odd
+	}
+	return r
+}
+
+// mark commits page 0 with or without the mark. That is written into the file itself as well, so that a file
+// that is put there later is told from it.
+func (w *world) mark(p pair, closed bool) {
+	if w.wals[p.wal].disagrees {
+		w.revoke(p.wal)
+		return
+	}
+	if closed && !w.rules.markInWALAlone {
+		w.files[p.file].closed = true
+	}
+	c, _ := w.viewOf(p)
+	w.write(p.wal, commit{mask: 1, pages: c, closed: closed, own: true}, true)
+	w.wals[p.wal].synced = len(w.wals[p.wal].commits)
+}
+
+// leave closes what is open and has lost its name, or its WAL's.
+func (w *world) leave(n *node) {
+	c, closed := w.viewOf(n.has)
+	switch l := &w.wals[n.has.wal]; {
+	case l.disagrees && n.at == n.has:
+		w.leaveDisagreeing(n)
+	case n.at.file != n.has.file && n.at.wal == n.has.wal && !w.rules.staleWAL:
+		n.at.wal = none
+	case !closed && n.at.file != n.has.file && !l.fenced:
+		w.mark(n.has, true)
+	case n.rec.open && n.rec.file == n.has.file && n.kept != c && !w.elsewhere(n, c) && !w.rules.dropNameless:
+		n.quarantine = append(n.quarantine, c)
+		n.kept = c
+	default:
+		n.has = nothing
+	}
+}
+
+// elsewhere tells whether another node that answers has a content.
+func (w *world) elsewhere(n *node, c content) bool {
+	is, _ := w.compare(n.log, c)
+	return is >= Earlier && w.cutOf(n.log) == n.log.end && (w.source(n) != nil || w.rules.trustDead)
+}
+
+// keep is cut off after each of its parts.
+func (w *world) keep(n *node, o Observation, c content) {
+	is := Relate(o)
+	switch {
+	case n.kept != c:
+		n.quarantine = append(n.quarantine, c)
+		n.kept = c
+		w.counts.kept++
+	case o.Tail && (!o.Open && is != Other || is == Equal || is == Ahead && o.Continues):
+		w.cutLog(n)
+	default:
+		w.settleFile(n)
+	}
+}
+
+// settleFile records that nothing of an application's is in the file alone.
+func (w *world) settleFile(n *node) {
+	n.log.synced = n.log.end
+	w.wals[n.has.wal].synced = len(w.wals[n.has.wal].commits)
+	n.rec = w.recordOf(n, false)
+	w.files[n.has.file].released = false
+}
+
+func (w *world) cutLog(n *node) {
+	n.log.end = w.cutOf(n.log)
+	if n.log.end == 0 {
+		n.log = logFile{}
+	} else if !w.inLog(n.log, n.log.synced) {
+		n.log.synced = n.log.end
+	}
+}

@@ -1,0 +1,92 @@
+package reconcile
+
+import (
+	"math/rand/v2"
+	"testing"
+)
+
+// sole is a single voter: a file that nobody ever closes, and what its log ends with.
+type sole struct {
+	file, log content
+	before    []content // that the log has had
+	images    int32
+	rotten    uint8 // pages that have changed without a commit
+	committed uint8 // pages that commits have changed which are not captured yet
+	built     bool  // one of them was rotten before
+	replaced  bool  // another file lies there
+}
+
+func (s *sole) image() int32 { s.images++; return s.images }
+
+// happen lets an application commit, a disk rot, or people put an older copy or another database there.
+func (s *sole) happen(c chooser) {
+	page := c.pick(pageCount)
+	switch c.pick(6) {
+	default:
+		s.built = s.built || s.rotten&(1<<page) != 0
+		s.file[page] = s.image()
+		s.committed |= 1 << page
+	case 0:
+		if page > 0 && s.committed == 0 && !s.replaced {
+			s.file[page] = s.image()
+			s.rotten |= 1 << page
+		}
+	case 1:
+		s.file = s.before[c.pick(len(s.before))]
+		s.replaced = true
+	case 2:
+		s.file = content{s.image(), s.image(), s.image()}
+		s.replaced = true
+	}
+}
+
+// capture is what a primary does before it ships a commit.
+func (s *sole) capture() Action {
+	o := Observation{Still: true, Readable: true, Open: true, Mine: true, Continues: true, Commits: s.built}
+	switch {
+	case s.replaced:
+		o.Place = Another
+	case s.rotten != 0:
+		o.Content = FewWrong
+	case s.committed == 0:
+		o.Content = AtEnd
+	default:
+		o.Below, o.Commits = true, true
+	}
+	a := DecidePrimary(o, true)
+	for page := range pageCount {
+		if bit := uint8(1) << page; a == Capture || a == Report && s.committed&bit != 0 {
+			s.log[page] = s.file[page]
+		}
+	}
+	if s.committed = 0; a == Capture {
+		s.rotten, s.built, s.replaced = 0, false, false
+	}
+	s.before = append(s.before, s.log)
+	return a
+}
+
+// A single voter's file counts, whatever it is, older copies too. Pages that no commit explains are not captured, so that
+// the archive keeps the good ones.
+func TestSingleVoter(t *testing.T) {
+	for seed := range uint64(5000) {
+		c := random{rand.New(rand.NewPCG(seed, 7))}
+		s := &sole{file: content{1, 2, 3}, log: content{1, 2, 3}, before: []content{{1, 2, 3}}, images: 3}
+		for range 40 {
+			if s.happen(c); c.pick(2) == 0 {
+				continue
+			}
+			wrong, log := s.rotten, s.log
+			a := s.capture()
+			if a == GiveWay || a == HandOver {
+				t.Fatalf("seed %d: it is to %v", seed, a)
+			}
+			if left := differing(s.file, s.log); left&^s.rotten != 0 {
+				t.Fatalf("seed %d: the file has %v, and the log %v after it was to %v", seed, s.file, s.log, a)
+			}
+			if a == Report && differing(log, s.log)&wrong != 0 {
+				t.Fatalf("seed %d: a page that has rotted is captured: %v", seed, s.log)
+			}
+		}
+	}
+}

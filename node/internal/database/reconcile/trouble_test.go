@@ -1,0 +1,244 @@
+package reconcile
+
+// event is something that people, applications, hosts and disks do.
+type event struct {
+	name string
+	do   func(w *world, n *node) bool // false: it can't be done now
+}
+
+// busy is how many of the events are what applications do all the time.
+const busy = 3
+
+var events = []event{
+	{"an application commits", func(w *world, n *node) bool { return w.application(n, 1+w.pick(2), false, false) }},
+	{"an application commits, and its schema", func(w *world, n *node) bool { return w.application(n, 1+w.pick(2), true, false) }},
+	{"an application commits and ends", func(w *world, n *node) bool { return w.application(n, 1+w.pick(2), false, true) }},
+	{"an application ends", func(w *world, n *node) bool { return n.app != nothing && w.disconnect(n) }},
+	{"somebody reads and ends", func(w *world, n *node) bool {
+		if n.at.file < 0 || n.at.wal < 0 || w.files[n.at.file].garbage || n.app != nothing {
+			return false
+		}
+		n.app = n.at
+		return w.disconnect(n)
+	}},
+	{"somebody begins to read, or ends it", func(w *world, n *node) bool {
+		if n.reader != nothing {
+			n.reader = nothing
+			return true
+		}
+		if n.at.file < 0 || n.at.wal < 0 || w.files[n.at.file].garbage {
+			return false
+		}
+		n.reader, n.mark = n.at, len(w.wals[n.at.wal].commits)
+		return true
+	}},
+	{"a checkpoint", func(w *world, n *node) bool {
+		return n.at.file >= 0 && n.at.wal >= 0 && !n.rotten && w.checkpoint(n.at)
+	}},
+	{"a sync", func(w *world, n *node) bool { return n.id == 0 && w.sync() }},
+	{"the archive is brought up", func(w *world, n *node) bool {
+		if w.synced == 0 || w.archived == w.synced {
+			return false
+		}
+		w.archived = w.synced
+		return true
+	}},
+	{"a backup", func(w *world, n *node) bool {
+		if n.at.file < 0 || n.at.wal < 0 || !n.ready {
+			return false
+		}
+		w.backup, w.backupClosed = w.viewOf(n.at)
+		return true
+	}},
+
+	{"lsnode is stopped", func(w *world, n *node) bool { return n.up && w.stop(n) }},
+	{"lsnode is killed", func(w *world, n *node) bool { return n.up && w.ends(n, true) }},
+	{"lsnode and its guard are killed", func(w *world, n *node) bool { return n.up && w.ends(n, false) }},
+	{"the host loses power", func(w *world, n *node) bool { return w.powerLoss(n) }},
+	{"lsnode is started", func(w *world, n *node) bool {
+		if n.up {
+			return false
+		}
+		w.start(n)
+		return true
+	}},
+	{"the guard closes the file", func(w *world, n *node) bool {
+		if !n.guard {
+			return false
+		}
+		w.closeByGuard(n)
+		return true
+	}},
+	{"the term ends", func(w *world, n *node) bool {
+		if w.primary != n.id || !n.up {
+			return false
+		}
+		w.resign(n)
+		return true
+	}},
+
+	{"the file is removed", people(func(w *world, n *node) bool { return w.place(n, nothing) })},
+	{"the file is removed without its WAL", people(func(w *world, n *node) bool { return w.place(n, pair{none, n.at.wal}) })},
+	{"the WAL is removed", people(func(w *world, n *node) bool {
+		return n.at.wal >= 0 && n.app == nothing && w.place(n, pair{n.at.file, none})
+	})},
+	{"a file is moved over", people(func(w *world, n *node) bool { return w.place(n, pair{w.other(), none}) })},
+	{"a file is moved over, and the WAL left", people(func(w *world, n *node) bool {
+		return n.at.wal >= 0 && w.place(n, pair{w.other(), n.at.wal})
+	})},
+	{"cp over it, after the application has ended", people(func(w *world, n *node) bool {
+		if n.app != nothing || n.at.file < 0 {
+			return false
+		}
+		if n.at.wal >= 0 {
+			w.checkpoint(n.at)
+			if n.has == nothing && n.reader == nothing {
+				n.at.wal = none
+			}
+		}
+		return w.copyOver(n, w.copied(), pageCount)
+	})},
+	{"cp over it in two steps", people(func(w *world, n *node) bool {
+		if n.app != nothing || n.at.file < 0 || w.primary == n.id {
+			return false
+		}
+		from := w.copied()
+		n.second = func() { w.copyOver(n, from, pageCount) }
+		return w.copyOver(n, from, pageCount-1)
+	})},
+	{"a backup and its WAL are put back", people((*world).putBack)},
+	{"the second step", func(w *world, n *node) bool {
+		if n.second == nil {
+			return false
+		}
+		n.second()
+		n.second = nil
+		n.acts++
+		return true
+	}},
+	{"lsnode release", people((*world).release)},
+	{"a page rots", people(func(w *world, n *node) bool {
+		if n.at.file < 0 || n.app != nothing || w.files[n.at.file].released || !w.atRest(n) || n.has != nothing && n.has != n.at {
+			return false
+		}
+		w.files[n.at.file].pages[1+w.pick(2)] = w.newImage()
+		n.rotten = w.primary == n.id
+		return true
+	})},
+}
+
+// atRest tells whether a file is what its log says, and watched or closed. Nobody could tell a page that rots
+// from what an application writes, elsewhere.
+func (w *world) atRest(n *node) bool {
+	c, closed := w.viewOf(n.at)
+	return n.log.end != 0 && c == w.end(n) && (closed && !n.rec.open || n.up && n.role == primary)
+}
+
+// people act on a file only while a majority has the database whole beside it: that keeps its disks.
+func people(do func(w *world, n *node) bool) func(w *world, n *node) bool {
+	return func(w *world, n *node) bool {
+		whole := 0
+		for _, o := range w.nodes {
+			if o != n && w.whole(o) && (w.synced == 0 || w.within(w.synced, o.log.end)) {
+				whole++
+			}
+		}
+		if n.second != nil || 2*whole <= len(w.nodes) && !(w.nodes[2].witness && whole == 1) || !do(w, n) {
+			return false
+		}
+		n.acts++
+		n.blind = true
+		return true
+	}
+}
+
+// other makes a file that somebody puts somewhere.
+func (w *world) other() int {
+	switch kind := w.pick(4); {
+	case kind == 0 && w.backup != (content{}): // an older copy
+		return w.makeFile(databaseFile{pages: w.backup, closed: w.backupClosed, foreign: true})
+	case kind == 1 && w.backup != (content{}): // with which somebody has gone on; another host's, closed by its guard
+		to := w.backup
+		to[1] = w.newImage()
+		w.newState(w.byContent[w.backup], to, true)
+		return w.makeFile(databaseFile{pages: to, foreign: true, closed: w.pick(3) == 0})
+	case kind == 2:
+		return w.makeFile(databaseFile{garbage: true, foreign: true})
+	}
+	return w.makeFile(databaseFile{pages: w.newDatabase(), foreign: true, resized: w.pick(3) == 0})
+}
+
+// copied is a file whose content is written into another one. Closed it is an older copy.
+func (w *world) copied() databaseFile {
+	from := w.files[w.other()]
+	from.closed = from.closed && from.pages == w.backup
+	return from
+}
+
+func (w *world) place(n *node, p pair) bool {
+	if n.at == p {
+		return false
+	}
+	n.at = p
+	return true
+}
+
+// copyOver writes the first pages of a file into the one that is there.
+func (w *world) copyOver(n *node, from databaseFile, count int) bool {
+	if n.at.file < 0 {
+		return false
+	}
+	f := &w.files[n.at.file]
+	if f.closed == from.closed && !f.garbage && f.pages == from.pages {
+		return false
+	}
+	if n.at.wal >= 0 && w.wals[n.at.wal].copied < len(w.wals[n.at.wal].commits) && f.pages != from.pages {
+		w.wals[n.at.wal].of = none // SQLite reads it all the same
+		w.hide(from.pages)
+	}
+	copy(f.pages[:count], from.pages[:count])
+	f.closed, f.garbage, f.resized, f.foreign = from.closed, from.garbage, from.resized, true
+	n.rotten = w.primary == n.id
+	return true
+}
+
+// putBack copies a backup back whose last commit is in its WAL.
+func (w *world) putBack(n *node) bool {
+	if n.app != nothing || w.backup == (content{}) {
+		return false
+	}
+	to := w.backup
+	to[1] = w.newImage()
+	later := w.newState(w.byContent[w.backup], to, true)
+	file := w.makeFile(databaseFile{pages: w.backup, foreign: true})
+	n.second = func() {
+		if n.at.file != file {
+			return
+		}
+		if n.at.wal >= 0 && n.has == n.at { // its wal-index doesn't know of the frames
+			w.states[later].excused = true
+			w.fail("a backup's WAL is not seen: n%d has opened the first file", n.id)
+			return
+		}
+		n.at.wal = w.makeWAL(file, commit{id: 1, mask: 2, pages: to})
+	}
+	return w.place(n, pair{file, none})
+}
+
+// release is lsnode release.
+func (w *world) release(n *node) bool {
+	if n.up || n.at.file < 0 || w.files[n.at.file].garbage || n.guard || n.reader != nothing {
+		return false
+	}
+	if n.at.wal < 0 {
+		n.at.wal = w.makeWAL(n.at.file)
+	}
+	if c, closed := w.viewOf(n.at); !closed || n.log.end != 0 && !w.has(w.byContent[c], w.byContent[w.end(n)]) {
+		return false
+	}
+	w.files[n.at.file].released = true
+	w.mark(n.at, false)
+	w.checkpoint(n.at)
+	n.at.wal = none
+	return true
+}

@@ -1,0 +1,262 @@
+package reconcile
+
+import (
+	"fmt"
+	"slices"
+)
+
+// chooser decides what happens: by chance, or each way in turn.
+type chooser interface{ pick(n int) int }
+
+// world is one schedule.
+type world struct {
+	rules *rules
+	chooser
+	events []event // that can happen
+
+	files     []databaseFile
+	wals      []walFile
+	states    []state
+	byContent map[content]int32
+	counters  map[int32]int32 // of the images of page 0
+	images    int32
+	serial    int32
+
+	entries  []entry
+	terms    []term
+	epoch    int32
+	synced   int32 // the newest entry that a sync has answered for
+	archived int32 // where the archive ends
+
+	nodes        [3]*node
+	primary      int
+	standing     int   // who is a candidate
+	target       int32 // of it
+	turn, tries  int
+	backup       content
+	backupClosed bool
+	known        []bool
+
+	violation string
+	over      bool // what follows is nobody's promise
+	said      [3]string
+	counts    counts
+	story     func(string) // nil: nobody listens
+}
+
+// counts say what has happened in schedules.
+type counts struct {
+	schedules, steps, events, terms, synced, captured, kept int
+
+	lost     int // databases of which an operator has to say whose file counts
+	gap      int // files that were taken in of which nobody can tell whose they are
+	off      int // commits that are in quarantine alone
+	needless int // copies there that are elsewhere too
+}
+
+func (c *counts) add(d counts) {
+	c.schedules++
+	c.steps += d.steps
+	c.events += d.events
+	c.terms += d.terms
+	c.synced += d.synced
+	c.captured += d.captured
+	c.kept += d.kept
+	c.lost += d.lost
+	c.gap += d.gap
+	c.off += d.off
+	c.needless += d.needless
+}
+
+func (w *world) fail(format string, args ...any) {
+	if w.violation == "" {
+		w.violation = fmt.Sprintf(format, args...)
+		w.tell("VIOLATION: %s", w.violation)
+	}
+}
+
+func (w *world) tell(format string, args ...any) {
+	if w.story != nil {
+		w.story(fmt.Sprintf(format, args...))
+	}
+}
+
+// say tells what a node does, once.
+func (w *world) say(n *node, o Observation, a Action, c content) {
+	if w.story == nil {
+		return
+	}
+	if said := fmt.Sprintf("n%d: %v, since it is %v (%v) %v", n.id, a, Relate(o), o, c); said != w.said[n.id] {
+		w.said[n.id] = said
+		w.tell("%s, log %d to %d", said, n.log.begin, n.log.end)
+	}
+}
+
+// newWorld has three nodes with one database. The third may be a witness.
+func newWorld(r *rules, c chooser, witness bool, story func(string)) *world {
+	w := &world{rules: r, chooser: c, byContent: map[content]int32{}, counters: map[int32]int32{}, primary: none, standing: none, story: story}
+	w.events = events
+	w.states, w.entries = make([]state, 1), make([]entry, 1)
+	begun := content{1, 2, 3}
+	w.images, w.counters[1] = 3, 10
+	w.newState(0, begun, true)
+	e := w.newEntry(entry{epoch: 1, txid: 1, mask: 7, after: begun})
+	w.epoch, w.terms = 1, []term{{1, e}}
+	for i := range w.nodes {
+		n := &node{id: i, boot: int32(100 * (i + 1)), log: logFile{e, e, e}, app: nothing, reader: nothing}
+		n.at = pair{w.makeFile(databaseFile{pages: begun, closed: true}), none}
+		n.rec = record{file: n.at.file, end: e}
+		w.nodes[i] = n
+		w.start(n)
+		if witness && i == 2 {
+			n.witness, n.at, n.log = true, nothing, logFile{}
+		}
+	}
+	return w
+}
+
+// begin lets the nodes elect a primary, and follow it.
+func (w *world) begin() {
+	for i := range 90 {
+		w.turnOf(w.nodes[i%3])
+	}
+}
+
+// turnOf gives a node one step.
+func (w *world) turnOf(n *node) {
+	w.elect()
+	if !n.up || n.witness {
+		return
+	}
+	before, log := w.wholes(), n.log
+	w.step(n)
+	w.counts.steps++
+	if before > 0 && w.wholes() == 0 && n.log == log {
+		w.fail("n%d has given up the last whole copy", n.id)
+	}
+	w.lookFor(false)
+	w.read()
+}
+
+// happen lets an event happen to a node.
+func (w *world) happen(e, id int) {
+	n := w.nodes[id]
+	if !n.witness && w.events[e].do(w, n) {
+		w.tell("n%d ! %s", id, w.events[e].name)
+		w.counts.events++
+	}
+	w.lookFor(true) // also what was made for it is nowhere
+}
+
+// wholes counts the nodes that have the database whole.
+func (w *world) wholes() (count int) {
+	for _, n := range w.nodes {
+		if w.whole(n) {
+			count++
+		}
+	}
+	return count
+}
+
+// whole tells whether a node's disk has all that its log has.
+func (w *world) whole(n *node) bool {
+	if n.witness || n.dead || n.at.file < 0 || n.second != nil || n.log.end == 0 {
+		return false
+	}
+	f := &w.files[n.at.file]
+	if f.garbage || f.resized || n.at.wal >= 0 && w.wals[n.at.wal].of != n.at.file {
+		return false
+	}
+	c, _ := w.viewOf(n.at)
+	if f.foreign {
+		c = f.pages
+	}
+	is, suffices := w.compare(n.log, c)
+	return is == AtEnd || suffices || !f.foreign && w.has(w.byContent[c], w.byContent[w.end(n)])
+}
+
+// reaches tells whether a node's log can bring its file to its end, and all logs together to a goal.
+func (w *world) reaches(n *node, goal int32) bool {
+	if n.at.file < 0 || n.log.end == 0 || w.files[n.at.file].garbage || w.files[n.at.file].foreign {
+		return false
+	}
+	c, _ := w.viewOf(n.at)
+	if _, suffices := w.compare(n.log, c); !suffices {
+		return false
+	}
+	for e := n.log.end; e != goal; e = w.next(e, goal) {
+		if !w.within(e, goal) || !slices.ContainsFunc(w.nodes[:], func(o *node) bool { return w.inLog(o.log, e) && w.inLog(o.log, goal) }) {
+			return false
+		}
+	}
+	return true
+}
+
+// settle ends all trouble. Every node has to be ready soon.
+func (w *world) settle() {
+	w.tell("people stop")
+	if w.nodes[2].witness && w.pick(2) == 0 {
+		n := w.nodes[w.pick(2)]
+		if n.dead = w.whole(w.nodes[1-n.id]); n.dead && n.up { // or no majority has kept its disks
+			w.die(n, false)
+		}
+		w.lookFor(true)
+	}
+	newest := int32(0)
+	for _, n := range w.living() {
+		if n.second != nil {
+			n.second()
+			n.second = nil
+			n.acts++
+		}
+		n.reader = nothing
+		if n.app != nothing {
+			w.disconnect(n)
+		}
+		w.lookFor(true)
+		if !n.up {
+			w.closeByGuard(n)
+			w.start(n)
+		}
+		if cut := w.cutOf(n.log); cut != 0 && (newest == 0 || w.further(cut, newest)) {
+			newest = cut
+		}
+	}
+	had := slices.ContainsFunc(w.living(), func(n *node) bool { return w.reaches(n, newest) })
+	for i := 0; i < 400 && !w.over && w.violation == "" && (i <= 10 || !w.settled()); i++ {
+		w.turnOf(w.nodes[i%3])
+	}
+	switch {
+	case w.over || w.violation != "":
+	case !w.settled() && !had:
+		w.counts.lost++
+	case !w.settled():
+		w.fail("not every node is ready again")
+	default:
+		w.account()
+	}
+}
+
+func (w *world) living() []*node {
+	return slices.DeleteFunc(slices.Clone(w.nodes[:]), func(n *node) bool { return n.dead })
+}
+
+// settled tells whether every node serves what the primary has.
+func (w *world) settled() bool {
+	if w.primary < 0 {
+		return false
+	}
+	end := w.end(w.nodes[w.primary])
+	for _, n := range w.living() {
+		if n.witness {
+			continue
+		}
+		if !n.up || !n.ready || n.at.file < 0 || n.at.wal < 0 {
+			return false
+		}
+		if c, _ := w.viewOf(n.at); c != end {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,40 @@
+package database
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+)
+
+// Earlier versions wrote into a file of its own that a database's file could differ from its log. The first look
+// takes that over, whatever the record says.
+func TestDoubtOfEarlierVersions(t *testing.T) {
+	t.Parallel()
+	for text, want := range map[string]string{"reigned\n": "open", "repairing\n": "of no use", "something else\n": ""} {
+		_, s, _, stop := followed(t)
+		stop()
+		s.close()
+		doubt := filepath.Join(s.d.Dir, "doubt")
+		dbtest.Must(t, os.WriteFile(doubt, []byte(text), 0o600))
+		s.open()
+		if lacks := s.d.Lacking(); lacks != (want == "of no use") {
+			t.Errorf("%q: it has no copy to go on from: %t", text, lacks)
+		}
+		err := s.d.Open(t.Context(), false)
+		if want == "" {
+			if err == nil || !strings.Contains(err.Error(), "not known") {
+				t.Errorf("a doubt that is not known was taken for none: %v", err)
+			}
+			continue
+		}
+		dbtest.Must(t, err)
+		s.wantRecord(want)
+		if _, err := os.Stat(doubt); !errors.Is(err, os.ErrNotExist) {
+			t.Errorf("%q is still there: %v", text, err)
+		}
+	}
+}

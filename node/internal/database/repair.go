@@ -1,0 +1,318 @@
+package database
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/restore"
+	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/events"
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/apply"
+	"github.com/lsnode/lsnode/walstream/durable"
+	"github.com/lsnode/lsnode/walstream/pagesum"
+	"github.com/lsnode/lsnode/walstream/pull"
+	"github.com/lsnode/lsnode/walstream/sqlitefile"
+	"golang.org/x/sys/unix"
+)
+
+// errOffLine says that another node, or the archive, stands where the cluster's history does not.
+var errOffLine = errors.New("the other side is not on the cluster's line")
+
+// errBehind says that another node, or the archive, has less than this one's log.
+var errBehind = errors.New("the other side is behind")
+
+// seed makes the first copy: from the archive if there is one, so that no node
+// reads its database for it, else from the best live node that has one.
+func (f *Follower) seed(ctx context.Context) error {
+	var errs []error
+	if f.Upstream.Archive != nil {
+		err := f.seedFromArchive(ctx)
+		if err == nil || ctx.Err() != nil {
+			return err
+		}
+		level := slog.LevelWarn
+		if errors.Is(err, restore.ErrNoDatabase) { // it is new
+			level = slog.LevelInfo
+		}
+		f.Database.Logger.Log(ctx, level, "the archive can't seed this copy: another node will", "database", f.Database.Name,
+			"reason", err)
+		errs = append(errs, err)
+	}
+	for _, id := range f.Upstream.Sources() {
+		err := f.Database.RestoreCopy(ctx, f.Upstream.Epoch, f.Upstream.Dial(id), f.Upstream.Line)
+		if err == nil || ctx.Err() != nil {
+			return err
+		}
+		if !slices.ContainsFunc(errs, func(e error) bool { return e.Error() == err.Error() }) { // all may say the same
+			errs = append(errs, err)
+		}
+	}
+	return fmt.Errorf("seed %s: %w", f.Database.Name, errors.Join(errs...))
+}
+
+// seedFromArchive makes the copy that of the archive's newest point. What came
+// after it the logs have.
+func (f *Follower) seedFromArchive(ctx context.Context) error {
+	done, err := f.Database.Fetches.Whole(ctx)
+	if err != nil {
+		return err
+	}
+	defer done()
+	p, err := f.Upstream.Archive(ctx, f.Database.Name)
+	if err != nil {
+		return err
+	}
+	if err := f.Database.fit(f.Upstream.Line, p.Position); err != nil {
+		return fmt.Errorf("restore %s from the archive: %w", f.Database.Name, err)
+	}
+	f.Database.Logger.Info("seeding from the archive", "database", f.Database.Name, "path", f.Database.Path,
+		"position", p.Position, "time", p.Time, "bytes", p.Plan.Bytes())
+	return f.Database.MakePast(ctx, f.Upstream.Epoch, p)
+}
+
+// fit tells whether a copy may be brought to a position from elsewhere.
+func (d *Database) fit(line state.Line, at walstream.Position) error {
+	if !line.OnLine(d.Name, at) {
+		return fmt.Errorf("%w: it stands at %s", errOffLine, at)
+	}
+	// What this node has acknowledged must not go from its log.
+	own := d.Cut(line)
+	if at.Compare(own) < 0 {
+		return fmt.Errorf("%w: it stands at %s, this node's log at %s", errBehind, at, own)
+	}
+	d.TellUnkept(own)
+	return nil
+}
+
+// RestoreCopy makes the copy equal to another node's: by the pages that differ
+// where there is a file, else by all of them. What it had alone is kept in quarantine.
+func (d *Database) RestoreCopy(ctx context.Context, authority walstream.Epoch, dial pull.Dialer,
+	line state.Line) error {
+	_, err := d.Settle(ctx, line)
+	switch {
+	case errors.Is(err, dbfile.ErrAbsent):
+		return d.makeCopy(ctx, authority, dial, line)
+	case err != nil:
+		return err
+	}
+	return d.repair(ctx, authority, dial, line, nil)
+}
+
+// repair gets the pages that differ from another node's, at that node's
+// position, and applies them as one transaction: readers stay on. The log begins
+// anew there. It rereads the file first, so that the table says what is in it, unless an
+// examination has just done so and named all that is wrong. What it found is
+// fetched in any case: that may be something that a page's checksum does not cover.
+func (d *Database) repair(ctx context.Context, authority walstream.Epoch, dial pull.Dialer, line state.Line,
+	found *dbfile.Report) error {
+	damaged := 0 // that this node has told of as primary
+	if found == nil {
+		found = &dbfile.Report{More: 1} // nothing is known by its page
+		damaged = d.Progress.Status(d.Name, d.Path, time.Now()).DamagedPages
+	}
+	done, err := d.Fetches.Whole(ctx)
+	if err != nil {
+		return err
+	}
+	defer done()
+	d.Events.Add(events.Event{Type: events.Repair, Change: events.ChangeBegun, Database: d.Name})
+	if !found.Named(d.Table.PageCount()) {
+		if err := d.Rescan(ctx); err != nil {
+			return err
+		}
+	}
+	for no := range found.Damaged {
+		if no <= d.Table.PageCount() {
+			d.Table.Set(no, 0)
+		}
+	}
+	txn, spool, err := d.fetch(ctx, dial, line, d.Table, d.File.PageSize())
+	if err != nil {
+		return err
+	}
+	defer spool.Close()
+	if txn.PageSize != d.File.PageSize() {
+		d.Logger.Warn("the primary's page size has changed: the copy is made anew", "database", d.Name,
+			"was", d.File.PageSize(), "now", txn.PageSize)
+		return d.replaceCopy(ctx, authority, txn, spool)
+	}
+	release, err := d.Gate.Enter(authority)
+	if err != nil {
+		return err
+	}
+	defer release()
+	if err := d.Replica.Forget(ctx); err != nil {
+		return err
+	}
+	defer d.LockContent()()
+	d.Progress.Expect(txn.Post)
+	if err := d.Replica.Repair(ctx, txn); err != nil {
+		return fmt.Errorf("repair %s: %w", d.Path, err)
+	}
+	if err := d.Replica.Sync(ctx); err != nil {
+		return err
+	}
+	if err := d.restored(ctx, txn, spool.Held()); err != nil {
+		return err
+	}
+	if damaged > 0 {
+		d.Logger.Warn("damage is repaired", "database", d.Name, "path", d.Path, "pages", damaged)
+	}
+	d.Counts.Repairs.Inc()
+	d.Counts.RepairedPages.Add(float64(spool.Held()))
+	return spool.Remove()
+}
+
+// makeCopy seeds a copy that does not exist, built aside and renamed into place.
+func (d *Database) makeCopy(ctx context.Context, authority walstream.Epoch, dial pull.Dialer, line state.Line) error {
+	done, err := d.Fetches.Whole(ctx)
+	if err != nil {
+		return err
+	}
+	defer done()
+	txn, spool, err := d.fetch(ctx, dial, line, nil, 0)
+	if err != nil {
+		return err
+	}
+	defer spool.Close()
+	if err := d.createFrom(ctx, authority, txn, spool); err != nil {
+		return err
+	}
+	return spool.Remove()
+}
+
+// replaceCopy makes a copy anew whose page size has changed: those who have the
+// old file open are told to open the path again.
+func (d *Database) replaceCopy(ctx context.Context, authority walstream.Epoch, txn *walstream.Txn,
+	spool *pull.Spool) error {
+	if err := errors.Join(d.Replica.Forget(ctx), d.Replica.Retire()); err != nil {
+		return err
+	}
+	if err := d.Close(ctx); err != nil {
+		return err
+	}
+	for _, path := range []string{d.Path, d.Path + "-wal", d.Path + "-shm"} {
+		if err := durable.Remove(path); err != nil {
+			return err
+		}
+	}
+	return d.createFrom(ctx, authority, txn, spool)
+}
+
+func (d *Database) createFrom(ctx context.Context, authority walstream.Epoch, txn *walstream.Txn,
+	spool *pull.Spool) error {
+	release, err := d.Gate.Enter(authority)
+	if err != nil {
+		return err
+	}
+	defer release()
+	if err := d.buildCopy(ctx, txn, spool); err != nil {
+		return err
+	}
+	if err := d.restored(ctx, txn, 0); err != nil {
+		return err
+	}
+	return d.Fence(ctx)
+}
+
+// buildCopy makes the file, with its table of page checksums and its recorded
+// position. The spool, which has all pages, is closed: its file may be the copy now.
+func (d *Database) buildCopy(ctx context.Context, txn *walstream.Txn, spool *pull.Spool) (err error) {
+	if err := d.clearCopy(); err != nil {
+		return err
+	}
+	table, err := pagesum.Open(d.TablePath(), txn.PageSize)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, table.Close()) }()
+	options := d.Create
+	options.Table, options.StatePath, options.From = table, d.AppliedPath(), spool.File()
+	err = apply.CreateWith(ctx, d.Path, options, func(w io.WriterAt) (*walstream.Header, *pagesum.Table, error) {
+		spool.SumsInto(table, txn.PageCount)
+		return &txn.Header, table, sqlitefile.WriteMark(w, sqlitefile.MarkFenced)
+	})
+	if errors.Is(err, unix.EXDEV) {
+		options.From = ""
+		err = apply.Create(ctx, d.Path, &txn.Header, txn.Pages, options)
+	}
+	return errors.Join(err, spool.Close())
+}
+
+// fetch gets the pages that differ into a spool on disk. It goes on where an
+// earlier attempt was cut off. The caller closes the spool.
+func (d *Database) fetch(ctx context.Context, dial pull.Dialer, line state.Line, have pull.Sums,
+	pageSize uint32) (*walstream.Txn, *pull.Spool, error) {
+	spool, err := pull.OpenSpool(d.spoolPath(), d.Name)
+	if err != nil {
+		return nil, nil, err
+	}
+	client := pull.NewClient(pull.ClientConfig{Dial: dial, Logger: d.Logger})
+	txn, err := client.Repair(ctx, pull.Repair{
+		Database: d.Name, Have: have, PageSize: pageSize, Spool: spool, Progress: d.showProgress,
+	})
+	if err == nil {
+		err = d.fit(line, txn.Post)
+	}
+	if err != nil {
+		return nil, nil, errors.Join(fmt.Errorf("repair %s: %w", d.Name, err), spool.Close())
+	}
+	return txn, spool, nil
+}
+
+// spoolPath is where what other nodes send is kept until the copy has it.
+func (d *Database) spoolPath() string { return filepath.Join(d.Dir, "spool") }
+
+// dropFetched removes what was fetched for a copy that is in order by now, and that a
+// crash has left.
+func (d *Database) dropFetched() {
+	for _, path := range []string{d.spoolPath(), d.archivedPath()} {
+		if err := os.RemoveAll(path); err != nil {
+			d.Logger.Warn("what was fetched for a copy is of no use any more and takes up room", "database", d.Name,
+				"path", path, "error", err)
+		}
+	}
+}
+
+// showProgress tells how far a repair or a seed is, and logs it every few seconds.
+func (d *Database) showProgress(p pull.Progress) {
+	d.Progress.SetCopied(api.Progress{Done: int64(p.Done), Total: int64(p.Total), Unit: "pages"})
+	if now := time.Now(); now.Sub(d.reported) > progressEvery || p.Done == p.Total {
+		d.reported = now
+		d.Logger.Info("fetching pages", "database", d.Name, "compared", p.Done, "of", p.Total, "received", p.Received)
+	}
+}
+
+const progressEvery = 5 * time.Second
+
+// restored lets the log begin anew where the content now is, after that is
+// durable. A crash before finds a copy whose recorded position is not in the
+// log, and it is repaired again. So many pages were written to a copy that was there.
+func (d *Database) restored(ctx context.Context, txn *walstream.Txn, pages int) error {
+	base := txn.Header
+	base.Kind, base.Pre, base.Place = walstream.KindBase, walstream.Position{}, walstream.Place{}
+	if err := d.TXLog.Base(&base); err != nil {
+		return fmt.Errorf("begin log of %s at %s: %w", d.Name, base.Post, err)
+	}
+	if err := d.TXLog.Sync(ctx); err != nil {
+		return err
+	}
+	d.Progress.SetDamaged(0)
+	d.Progress.Show(txn.Post)
+	d.Logger.Info("copy is whole", "database", d.Name, "path", d.Path, "position", txn.Post)
+	d.Events.Add(events.Event{
+		Type: events.Repair, Change: events.ChangeDone, Database: d.Name, Pages: pages, Epoch: uint64(txn.Post.Epoch),
+		TXID: txn.Post.TXID.String(),
+	})
+	return nil
+}

@@ -1,0 +1,276 @@
+package database
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/durable"
+	"golang.org/x/sys/unix"
+)
+
+// promoted is a follower of a deposed primary that is primary in epoch 2 from the
+// primary's commit 3 on, with an application that has committed row 9.
+func promoted(t *testing.T) (old, next *site, stop func()) {
+	t.Helper()
+	old = newSite(t)
+	dbtest.Table(t, old.path)
+	stopOld := old.lead(1)
+	app := dbtest.NewApplication(t, old.path)
+	old.each(app, 1, 2)
+	next = newSite(t)
+	next.follow(old, 1, began(), old.reach(3))
+	old.each(app, 3)
+	stopOld()
+	app.Insert(4, 5) // nobody captures
+	start := next.d.TXLog.Last("app")
+	if repair, err := next.settle(began(start), true); err != nil || repair {
+		t.Fatalf("settle the next primary: %t, %v", repair, err)
+	}
+	stop = next.lead(2)
+	next.each(dbtest.NewApplication(t, next.path), 9)
+	return old, next, stop
+}
+
+// A node that comes back with commits that the cluster has not keeps them, and
+// is repaired by the pages that differ, under its readers.
+func TestRejoin(t *testing.T) {
+	t.Parallel()
+	old, next, stop := promoted(t)
+	defer stop()
+	reader := dbtest.NewApplication(t, old.path)
+	reader.Run("BEGIN;")
+	if got := reader.Run("SELECT count(*) FROM t;"); got != "5" {
+		t.Fatalf("the reader sees %s rows", got)
+	}
+	old.follow(next, 2, began(old.at(3)), next.reach(4))
+	entry, copied := old.kept()
+	if entry.Logged != 1 || entry.Uncaptured != 2 || !entry.Exact {
+		t.Errorf("kept %+v", entry)
+	}
+	dbtest.WantRows(t, copied, "1 2 3 4 5")
+	dbtest.WantRows(t, old.path, "1 2 9")
+	if got := reader.Run("SELECT count(*) FROM t;"); got != "5" {
+		t.Errorf("the reader's transaction sees %s rows now", got)
+	}
+	if got := reader.Run("COMMIT; SELECT count(*) FROM t;"); got != "3" {
+		t.Errorf("then it sees %s rows", got)
+	}
+	old.wantRecord("a copy")
+	if c := old.counted(); c.repairs != 1 || c.quarantined != 3 || c.gaps != 0 {
+		t.Errorf("counted %+v", c)
+	}
+	if old.d.Table.Checksum() != old.d.TXLog.Last("app").Checksum {
+		t.Error("the table does not agree with the log")
+	}
+}
+
+// A crash at any step of a rejoin: the next start goes on, and keeps nothing
+// twice.
+func TestRejoinIsCutOff(t *testing.T) {
+	t.Parallel()
+	old, next, stop := promoted(t)
+	defer stop()
+	line := began(old.at(3))
+	repaired := func() *walstream.Txn {
+		_, err := old.settle(line, false)
+		dbtest.Must(t, err)
+		dbtest.Must(t, old.d.Rescan(t.Context()))
+		txn, spool, err := old.d.fetch(t.Context(), next.dial(), line, old.d.Table, old.d.File.PageSize())
+		dbtest.Must(t, err)
+		defer spool.Close()
+		dbtest.Must(t, old.d.Replica.Repair(t.Context(), txn))
+		dbtest.Must(t, old.d.Replica.Sync(t.Context()))
+		return txn
+	}
+	steps := map[string]func(){
+		"before anything":                       func() {},
+		"after the file was kept":               func() { _, err := old.settle(line, false); dbtest.Must(t, err) },
+		"when it was repaired, not logged":      func() { repaired() },
+		"when what was fetched was still there": func() { dbtest.Must(t, old.d.restored(t.Context(), repaired(), 0)) },
+	}
+	for _, step := range []string{"before anything", "after the file was kept", "when it was repaired, not logged", "when what was fetched was still there"} {
+		steps[step]()
+		old.crash()
+	}
+	old.follow(next, 2, line, next.reach(4))
+	old.kept()
+	dbtest.WantRows(t, old.path, "1 2 9")
+	old.wantRecord("a copy")
+	old.following(next, 2, line, func(*Follower) {
+		old.until("what was fetched is gone", func() bool {
+			_, err := os.Stat(old.d.spoolPath())
+			return errors.Is(err, os.ErrNotExist)
+		})
+	})
+}
+
+// A copy on another file system than the spool can't take over its file.
+func TestSeedOntoAnotherFileSystem(t *testing.T) {
+	t.Parallel()
+	primary, _, _, stop := followed(t)
+	defer stop()
+	s, disk := newSite(t), t.TempDir()
+	if err := unix.Mount("tmpfs", disk, "tmpfs", 0, "size=8m"); err != nil {
+		t.Skipf("mount a small file system: %v", err)
+	}
+	t.Cleanup(func() {
+		dbtest.Must(t, errors.Join(s.d.Close(context.Background()), unix.Unmount(disk, unix.MNT_DETACH)))
+	})
+	s.path = filepath.Join(disk, "app.db")
+	s.d.Path = s.path
+	dbtest.Must(t, s.d.RestoreCopy(t.Context(), 1, primary.dial(), began()))
+	if got, want := dbtest.SQLite(t, s.path, "SELECT * FROM t"), dbtest.SQLite(t, primary.path, "SELECT * FROM t"); got != want {
+		t.Errorf("the copy has %q, want %q", got, want)
+	}
+	if left, err := filepath.Glob(filepath.Join(disk, ".*")); err != nil || len(left) > 0 {
+		t.Errorf("left: %s, %v", left, err)
+	}
+}
+
+// A node that is off the cluster's line is no source.
+func TestSourceOffTheLine(t *testing.T) {
+	t.Parallel()
+	old, next, stop := promoted(t)
+	defer stop()
+	s := newSite(t)
+	// By the line that this node knows, epoch 2 went on from elsewhere.
+	line := began(walstream.Position{Epoch: 1, TXID: 2, Checksum: dbtest.At(1, 2).Checksum})
+	line.Terms[1].Epoch = 3
+	if err := s.d.RestoreCopy(t.Context(), 3, next.dial(), line); !errors.Is(err, errOffLine) {
+		t.Errorf("seeded with %v", err)
+	}
+	if !s.d.Missing() {
+		t.Error("a file was made")
+	}
+	_ = old
+}
+
+// A page of the copy was changed by something else than lsnode. If that was while its node was
+// down it is found at the start; a repair compares all pages.
+func TestStrayWriteIsRepaired(t *testing.T) {
+	t.Parallel()
+	primary, s, app, stop := followed(t)
+	defer stop()
+	app.Run("CREATE TABLE u(a); INSERT INTO u VALUES('good');")
+	s.follow(primary, 1, began(), primary.reach(6))
+	write := func() {
+		dbtest.Run(t, "sqlite3", s.path, "PRAGMA wal_checkpoint(TRUNCATE)")
+		dbtest.Run(t, "python3", "-c", `
+import sys
+p = sys.argv[1]
+b = open(p, 'rb').read()
+assert b.count(b'good') == 1
+open(p, 'r+b').write(b.replace(b'good', b'evil'))`, s.path)
+	}
+	good := func() {
+		t.Helper()
+		if got := dbtest.SQLite(t, s.path, "SELECT a FROM u"); got != "good" {
+			t.Errorf("the copy says %s", got)
+		}
+	}
+	s.close()
+	write()
+	s.open()
+	app.Insert(4)
+	s.follow(primary, 1, began(), primary.reach(7))
+	good()
+	write()
+	dbtest.Must(t, s.d.repair(t.Context(), 1, primary.dial(), began(), nil))
+	good()
+	if n := s.d.Counts.RepairedPages.Value(); n == 0 || s.counted().repairs != 2 {
+		t.Errorf("%g pages in %d repairs were counted", n, s.counted().repairs)
+	}
+	dbtest.WantRows(t, s.path, "1 2 3 4")
+}
+
+// Somebody has taken the mark off a copy while its node was down, and committed:
+// that is kept in quarantine, and the copy repaired.
+func TestUnmarkedCopyIsKept(t *testing.T) {
+	t.Parallel()
+	primary, s, app, stop := followed(t)
+	defer stop()
+	s.close()
+	dbtest.Run(t, "sqlite3", s.path, "PRAGMA wal_checkpoint(TRUNCATE)")
+	dbtest.Run(t, "python3", "-c", "import sys; f = open(sys.argv[1], 'r+b'); f.seek(18); f.write(b'\\2')", s.path)
+	dbtest.SQLite(t, s.path, "INSERT INTO t VALUES(99)")
+	s.open()
+	dbtest.Must(t, s.d.Fence(t.Context()))
+	app.Insert(4)
+	s.follow(primary, 1, began(), primary.reach(5))
+	entry, copied := s.kept()
+	if entry.Uncaptured != 1 {
+		t.Errorf("kept %+v", entry)
+	}
+	dbtest.WantRows(t, copied, "1 2 3 99")
+	dbtest.WantRows(t, s.path, "1 2 3 4")
+}
+
+// Another page size needs another file: the copy is made anew, and who has the
+// old one open keeps reading what it was.
+func TestPageSizeChanges(t *testing.T) {
+	t.Parallel()
+	primary, s, app, stop := followed(t)
+	reader := dbtest.NewApplication(t, s.path)
+	reader.Run("BEGIN;")
+	reader.Run("SELECT count(*) FROM t;")
+	stop()
+	primary.close()
+	app.Kill()
+	dbtest.SQLite(t, primary.path, "PRAGMA journal_mode=DELETE; PRAGMA page_size=8192; VACUUM; PRAGMA journal_mode=WAL; INSERT INTO t VALUES(4)")
+	primary.open()
+	defer primary.lead(1)()
+	goal := primary.reach(5)
+	s.follow(primary, 1, began(), goal)
+	if got := dbtest.SQLite(t, s.path, "PRAGMA page_size"); got != "8192" {
+		t.Errorf("the copy's page size is %s", got)
+	}
+	dbtest.WantRows(t, s.path, "1 2 3 4")
+	if out := dbtest.SQLite(t, s.path, "PRAGMA journal_mode"); out != "wal" {
+		t.Errorf("the copy's journal mode is %s", out)
+	}
+	if got := reader.Run("SELECT group_concat(a,' ') FROM t;"); got != "1 2 3" {
+		t.Errorf("the old file's reader sees %q", got)
+	}
+	if out := dbtest.NewApplication(t, s.path).Run("INSERT INTO t VALUES(5);"); !strings.Contains(out, "readonly") {
+		t.Errorf("a write to the new copy: %q", out)
+	}
+	if entries, err := s.d.Quarantine.List(); err != nil || len(entries) != 0 {
+		t.Errorf("kept %+v, %v", entries, err)
+	}
+}
+
+// A file that diverged while it was in doubt is rolled forward from the log
+// alone, if the log has every page that differs.
+func TestRollForward(t *testing.T) {
+	t.Parallel()
+	primary, s, app, stop := followed(t)
+	defer stop()
+	s.close()
+	dbtest.Run(t, "sqlite3", s.path, "PRAGMA wal_checkpoint(TRUNCATE)")
+	before := filepath.Join(t.TempDir(), "before.db")
+	dbtest.Run(t, "cp", s.path, before)
+	s.open()
+	app.Insert(4)
+	s.follow(primary, 1, began(), primary.reach(5))
+	last := s.d.TXLog.Last("app")
+	s.close() // a power loss takes the file back to before, but not the log
+	dbtest.Must(t, durable.Remove(s.path+"-wal"))
+	dbtest.Must(t, durable.Remove(s.path+"-shm"))
+	dbtest.Run(t, "cp", before, s.path)
+	s.open()
+	dbtest.WantRows(t, s.path, "1 2 3")
+	dbtest.Must(t, s.d.Fence(t.Context()))
+	dbtest.Must(t, s.d.Replica.Forget(t.Context()))
+	dbtest.Must(t, s.d.RepairFromLog(t.Context()))
+	dbtest.WantRows(t, s.path, "1 2 3 4")
+	s.wantRecord("a copy")
+	if got := s.d.Replica.Applied(); got != last {
+		t.Errorf("it stands at %s, want %s", got, last)
+	}
+}

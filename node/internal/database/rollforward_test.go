@@ -1,0 +1,135 @@
+package database
+
+import (
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/durable"
+)
+
+// takenBack is a site that was primary in epoch 1 and logged the rows 1 to 4 as
+// commits 2 to 5, and whose file a power loss has taken back to row 2.
+func takenBack(t *testing.T) *site {
+	t.Helper()
+	s := newSite(t)
+	dbtest.Table(t, s.path)
+	stop := s.lead(1)
+	s.reach(1)
+	app := dbtest.NewApplication(t, s.path)
+	add := func(row int) { app.Insert(row); s.reach(walstream.TXID(row + 1)) }
+	add(1)
+	add(2)
+	before := filepath.Join(t.TempDir(), "before")
+	for _, suffix := range []string{"", "-wal"} {
+		dbtest.Run(t, "cp", s.path+suffix, before+suffix)
+	}
+	add(3)
+	add(4)
+	stop()
+	s.close()
+	app.Kill()
+	dbtest.Must(t, durable.Remove(s.path+"-shm"))
+	for _, suffix := range []string{"", "-wal"} {
+		dbtest.Run(t, "mv", before+suffix, s.path+suffix) // another file, so that nothing is proven by it
+	}
+	s.open()
+	return s
+}
+
+// A file that a power loss has left behind its log is brought to the log's end;
+// nothing of it is undone, nothing is shipped again, and what is off the line is
+// kept with all that the log had.
+func TestFileLosesPower(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		wrote  string // by an application that was there before lsnode
+		cut    int    // commits off the line
+		keep   bool   // the node is about to be primary
+		repair bool
+		rows   string   // of the file afterwards
+		kept   []string // rows of each copy in quarantine
+		logged []uint64 // that each copy is said to hold
+	}{
+		"as follower":                 {rows: "1 2 3 4"},
+		"as candidate":                {keep: true, rows: "1 2 3 4"},
+		"with a tail off the line":    {cut: 1, repair: true, rows: "1 2 3 4", kept: []string{"1 2 3 4"}, logged: []uint64{1}},
+		"with more off the line":      {cut: 3, repair: true, rows: "1 2 3 4", kept: []string{"1 2 3 4"}, logged: []uint64{3}},
+		"and was written to":          {wrote: "9", repair: true, rows: "1 2 9", kept: []string{"1 2 9"}, logged: []uint64{0}},
+		"written to, as candidate":    {wrote: "9", keep: true, repair: true, rows: "1 2 9", kept: []string{"1 2 9"}, logged: []uint64{0}},
+		"written to, and a tail, too": {wrote: "9", cut: 1, repair: true, rows: "1 2 3 4", kept: []string{"1 2 9", "1 2 3 4"}, logged: []uint64{0, 1}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := takenBack(t)
+			if c.wrote != "" {
+				s.close()
+				dbtest.SQLite(t, s.path, "INSERT INTO t VALUES("+c.wrote+")")
+				s.open()
+			}
+			last := s.d.TXLog.Last("app")
+			end := s.at(last.TXID)
+			for range c.cut {
+				end = s.at(end.TXID - 1)
+			}
+			repair, err := s.settle(began(end), c.keep)
+			if err != nil || repair != c.repair {
+				t.Fatalf("repair %t, %v", repair, err)
+			}
+			dbtest.WantRows(t, s.path, c.rows)
+			if got := s.d.TXLog.Last("app"); got != end {
+				t.Errorf("the log stands at %s, want %s", got, end)
+			}
+			var kept []string
+			var logged []uint64
+			entries, err := s.d.Quarantine.List()
+			dbtest.Must(t, err)
+			for _, e := range entries {
+				kept = append(kept, dbtest.Rows(t, s.d.Quarantine.Copy(e)))
+				logged = append(logged, e.Logged)
+			}
+			if !slices.Equal(kept, c.kept) || !slices.Equal(logged, c.logged) {
+				t.Errorf("kept %q with %v logged, want %q with %v", kept, logged, c.kept, c.logged)
+			}
+			if c.repair {
+				s.wantRecord("of no use")
+				return
+			}
+			s.wantRecord("a copy")
+			if visible, _ := s.d.Progress.Position(); visible != end {
+				t.Errorf("it shows %s, want %s", visible, end)
+			}
+		})
+	}
+}
+
+// What the log can't bring to its end is kept as it is, once, and left to a
+// repair.
+func TestLogDoesNotSuffice(t *testing.T) {
+	t.Parallel()
+	s := takenBack(t)
+	s.close()
+	for _, suffix := range []string{"-wal", "-shm"} {
+		dbtest.Must(t, durable.Remove(s.path+suffix))
+	}
+	other := filepath.Join(t.TempDir(), "other.db")
+	dbtest.SQLite(t, other, "PRAGMA journal_mode=WAL; CREATE TABLE other(a); CREATE TABLE t(a); INSERT INTO t VALUES(7)")
+	dbtest.Run(t, "mv", other, s.path)
+	s.open()
+	repair, err := s.settle(began(s.d.TXLog.Last("app")), false)
+	if err != nil || !repair {
+		t.Fatalf("repair %t, %v", repair, err)
+	}
+	entry, copied := s.kept()
+	if entry.Exact || entry.Uncaptured != 1 || entry.Logged != 0 {
+		t.Errorf("kept %+v", entry)
+	}
+	dbtest.WantRows(t, copied, "7")
+	s.wantRecord("of no use")
+	if err := s.d.RepairFromLog(t.Context()); err == nil || !strings.Contains(err.Error(), dbfile.ErrNotInLog.Error()) {
+		t.Errorf("rolled forward: %v", err)
+	}
+}

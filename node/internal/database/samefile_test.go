@@ -1,0 +1,96 @@
+package database
+
+import (
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+)
+
+// What is put in the place of a primary's file while no lsnode runs, with the inode of that, is not
+// taken for what the application did: it is kept, and what was logged stays.
+func TestFileWrittenOverWhileStopped(t *testing.T) {
+	t.Parallel()
+	const schema = "CREATE TABLE u(a);"
+	for _, c := range []struct {
+		name, first, later string // the application's statements before the file is adopted, and after
+		other              string // what makes another database; "": it is the same one as it was
+		anew               bool   // in a file that has got the inode's number
+		kept               string
+	}{
+		{name: "an earlier state", kept: ""},
+		{name: "another database", first: schema, other: "INSERT INTO t VALUES(77);", kept: "77"},
+		{name: "another database, the log has the schema", later: schema, other: "INSERT INTO t VALUES(77);", kept: "77"},
+		{name: "another cluster's database", other: "PRAGMA schema_version=1500000000; VACUUM; VACUUM; INSERT INTO t VALUES(77);", kept: "77"},
+		{name: "another file", other: schema + "INSERT INTO t VALUES(78);", anew: true, kept: "78"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			s := newSite(t)
+			dbtest.Table(t, s.path)
+			dbtest.SQLite(t, s.path, c.first)
+			stop := s.lead(1)
+			app := dbtest.NewApplication(t, s.path)
+			app.Insert(1, 2)
+			s.reach(3)
+			from := filepath.Join(t.TempDir(), "from.db")
+			if c.other == "" {
+				dbtest.Run(t, "cp", s.path, from)
+				dbtest.Run(t, "cp", s.path+"-wal", from+"-wal")
+				dbtest.SQLite(t, from, "PRAGMA wal_checkpoint(TRUNCATE)")
+			} else {
+				dbtest.Table(t, from)
+				dbtest.SQLite(t, from, c.other)
+			}
+			app.Insert(3)
+			last := s.reach(4)
+			if c.later != "" {
+				app.Run(c.later)
+				last = s.reach(5)
+			}
+			stop()
+			s.close()
+			app.Kill()
+			dbtest.Run(t, "rm", "-f", s.path+"-wal", s.path+"-shm")
+			if c.anew {
+				makeAnew(t, s.path)
+			}
+			dbtest.Run(t, "cp", from, s.path)
+			s.open()
+			repair, err := s.settle(began(last), true)
+			dbtest.Must(t, err)
+			s.keeps(c.kept)
+			if !repair {
+				dbtest.WantRows(t, s.path, "1 2 3")
+			}
+			if got := s.d.TXLog.Last("app"); got != last {
+				t.Errorf("the log stands at %s, not at %s", got, last)
+			}
+		})
+	}
+}
+
+// makeAnew puts an empty file in the place of another, with the same inode number.
+func makeAnew(t *testing.T, path string) {
+	t.Helper()
+	inode := func() uint64 {
+		st, err := os.Stat(path)
+		dbtest.Must(t, err)
+		return st.Sys().(*syscall.Stat_t).Ino
+	}
+	was, aside := inode(), t.TempDir()
+	dbtest.Must(t, os.Remove(path))
+	for range 1000 {
+		dbtest.Must(t, os.WriteFile(path, nil, 0o600))
+		if inode() == was {
+			return
+		}
+		f, err := os.CreateTemp(aside, "")
+		dbtest.Must(t, err)
+		dbtest.Must(t, f.Close())
+		dbtest.Must(t, os.Rename(path, f.Name())) // it keeps its number from being given again
+	}
+	t.Skip("this file system gives no inode's number again")
+}

@@ -1,0 +1,85 @@
+package database
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+// A connection that knows a table of commits that were given up takes no other one for it,
+// though both schemas are as many changes old.
+func TestConnectionForgetsLostTables(t *testing.T) {
+	t.Parallel()
+	old, heir, app, stop := followed(t)
+	stop()
+	app.Run("CREATE TABLE accounts(id INTEGER PRIMARY KEY, name);")
+	if said := app.Run("SELECT count(*) FROM accounts;"); said != "0" {
+		t.Fatalf("the table is not there: %q", said)
+	}
+	start := heir.d.TXLog.Last("app")
+	line := began(start)
+	if repair, err := heir.settle(line, true); repair || err != nil {
+		t.Fatalf("the heir needs a repair: %v, %v", repair, err)
+	}
+	defer heir.leadAs(&Session{Epoch: 2, Valid: func() bool { return true }, Sole: func() bool { return false }})()
+	dbtest.SQLite(t, heir.path, "CREATE TABLE secrets(id INTEGER PRIMARY KEY, token); INSERT INTO secrets(token) VALUES('s3cr3t')")
+	goal, err := heir.d.Flush(t.Context())
+	dbtest.Must(t, err)
+	old.follow(heir, 2, line, goal)
+	dbtest.WantRows(t, old.path, "1 2 3")
+	if said := app.Run("SELECT * FROM accounts;"); !strings.Contains(said, "no such table") {
+		t.Errorf("a connection that knew the lost table reads %q from it", said)
+	}
+}
+
+// Whoever has a copy open when its page size changes is told to open it again.
+func TestReadersLeaveCopyOfAnotherPageSize(t *testing.T) {
+	t.Parallel()
+	primary, follower, app, stop := followed(t)
+	reader := dbtest.NewApplication(t, follower.path)
+	if said := reader.Run("SELECT count(*) FROM t;"); said != "3" {
+		t.Fatalf("the copy has %q rows", said)
+	}
+	stop()
+	primary.close()
+	app.Kill()
+	dbtest.SQLite(t, primary.path, "PRAGMA journal_mode=delete; PRAGMA page_size=8192; VACUUM; PRAGMA journal_mode=wal; INSERT INTO t VALUES(4)")
+	primary.open()
+	defer primary.lead(1)()
+	follower.follow(primary, 1, began(), primary.reach(5))
+	dbtest.WantRows(t, follower.path, "1 2 3 4")
+	if said := reader.Run("SELECT count(*) FROM t;"); !strings.Contains(said, "not a database") {
+		t.Errorf("who had the old copy open sees %q rows", said)
+	}
+}
+
+// That commit of lsnode's own is none that anybody lost: alone it is not worth an entry in
+// quarantine, and it does not count in one.
+func TestRenewedSchemaIsNoLostCommit(t *testing.T) {
+	t.Parallel()
+	for _, commits := range []uint64{0, 2} {
+		_, heir, _, stop := followed(t)
+		stop()
+		start := heir.d.TXLog.Last("app")
+		if repair, err := heir.settle(began(start), true); repair || err != nil {
+			t.Fatalf("the heir needs a repair: %v, %v", repair, err)
+		}
+		end := heir.leadAs(&Session{Epoch: 2, Valid: func() bool { return true }, Sole: func() bool { return false }})
+		for range commits {
+			dbtest.SQLite(t, heir.path, "INSERT INTO t VALUES(9)")
+		}
+		heir.reach(start.TXID + 1 + walstream.TXID(commits))
+		end()
+		line := began(start)
+		line.Terms[1].Epoch = 3 // another node went on from there
+		_, err := heir.settle(line, false)
+		dbtest.Must(t, err)
+		if commits == 0 {
+			heir.keeps("")
+		} else if entry, _ := heir.kept(); entry.Logged != commits {
+			t.Errorf("%d commits were lost, the entry says %d", commits, entry.Logged)
+		}
+	}
+}

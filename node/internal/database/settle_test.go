@@ -1,0 +1,487 @@
+package database
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/apply"
+	"github.com/lsnode/lsnode/walstream/sqlitefile"
+)
+
+// deposed is a site that was primary in epoch 1, with an application that still has
+// the database open: rows 1 to 3 are captured, as commits 2 to 4.
+func deposed(t *testing.T) (*site, *dbtest.Application) {
+	t.Helper()
+	s := newSite(t)
+	dbtest.Table(t, s.path)
+	stop := s.lead(1)
+	s.reach(1)
+	app := dbtest.NewApplication(t, s.path)
+	for row := range 3 { // one by one: commits that come at once are one transaction
+		app.Insert(row + 1)
+		s.reach(walstream.TXID(row + 2))
+	}
+	stop()
+	s.wantRecord("open")
+	return s, app
+}
+
+// counts are values of a database's metrics.
+type counts struct{ quarantined, applied, steps, repairs, gaps, mismatches int }
+
+// counted returns what was counted since the site was opened.
+func (s *site) counted() counts {
+	c := s.d.Counts
+	return counts{
+		quarantined: int(c.Quarantined.Value()), applied: int(c.AppliedCommits.Value()), steps: int(c.AppliedTxns.Value()),
+		repairs: int(c.Repairs.Value()), gaps: int(c.Gaps.Value()), mismatches: int(c.Mismatches.Value()),
+	}
+}
+
+// delays counts the apply delays that were measured.
+func (s *site) delays() int {
+	n, _, _ := s.d.Counts.ApplyDelay.Values()
+	return int(n)
+}
+
+// at returns the position of the site's log after a commit.
+func (s *site) at(txid walstream.TXID) walstream.Position {
+	s.t.Helper()
+	pos, ok := s.d.TXLog.At("app", txid)
+	if !ok || pos.TXID != txid {
+		s.t.Fatalf("the log has no position after commit %d", txid)
+	}
+	return pos
+}
+
+// What the application wrote and nobody captured is kept, counted in the WAL,
+// with what was logged and is off the line; then the log is cut.
+func TestDeposedPrimaryKeepsItsTail(t *testing.T) {
+	t.Parallel()
+	s, app := deposed(t)
+	s.close()
+	app.Insert(4, 5) // while no lsnode runs
+	s.open()
+	repair, err := s.settle(began(s.at(3)), false)
+	dbtest.Must(t, err)
+	if !repair {
+		t.Error("a file with other commits than the cluster's needs no repair")
+	}
+	entry, copied := s.kept()
+	if entry.Logged != 1 || entry.Uncaptured != 2 || !entry.Exact || entry.Commits() != 3 || entry.Database != "app" || entry.Node != "n1" {
+		t.Errorf("kept %+v", entry)
+	}
+	if entry.From != s.at(3).String() || !strings.HasPrefix(entry.To, "0000000000000001/0000000000000004/") {
+		t.Errorf("from %s to %s", entry.From, entry.To)
+	}
+	dbtest.WantRows(t, copied, "1 2 3 4 5")
+	if last := s.d.TXLog.Last("app"); last != s.at(3) {
+		t.Errorf("the log stands at %s", last)
+	}
+	s.wantRecord("of no use")
+	if c := s.counted(); c.quarantined != 3 {
+		t.Errorf("counted %+v", c)
+	}
+	if out := app.Run("INSERT INTO t VALUES(6);"); !strings.Contains(out, "readonly") {
+		t.Errorf("a write after it: %q", out)
+	}
+	// A second look, also after a crash, finds that there is nothing more to keep.
+	s.crash()
+	repair, err = s.settle(began(s.at(3)), false)
+	if err != nil || !repair {
+		t.Errorf("settled again: repair %t, %v", repair, err)
+	}
+	s.kept()
+}
+
+// A crash after the copy was kept and before the log was cut: the log is cut,
+// and nothing kept twice.
+func TestLogIsCutAfterACrash(t *testing.T) {
+	t.Parallel()
+	s, app := deposed(t)
+	app.Kill()
+	dbtest.Must(t, s.d.Fence(t.Context()))
+	dbtest.Must(t, s.d.Replica.Forget(t.Context()))
+	s.crash()
+	repair, err := s.settle(began(s.at(2)), false)
+	if err != nil || !repair {
+		t.Errorf("repair %t, %v", repair, err)
+	}
+	if last := s.d.TXLog.Last("app"); last.TXID != 2 {
+		t.Errorf("the log stands at %s", last)
+	}
+	if entries, err := s.d.Quarantine.List(); err != nil || len(entries) != 0 {
+		t.Errorf("kept %+v, %v", entries, err)
+	}
+}
+
+// The WAL is gone, with the application that was the last to close the database:
+// only the pages show that there was more.
+func TestUncountedTailIsKept(t *testing.T) {
+	t.Parallel()
+	s, app := deposed(t)
+	s.close()
+	app.Insert(4, 5)
+	app.Kill()
+	dbtest.WantRows(t, s.path, "1 2 3 4 5") // this shell checkpoints and removes the WAL
+	if _, err := os.Stat(s.path + "-wal"); !errors.Is(err, os.ErrNotExist) {
+		t.Fatalf("the WAL is still there: %v", err)
+	}
+	s.open()
+	repair, err := s.settle(began(s.d.TXLog.Last("app")), false)
+	if err != nil || !repair {
+		t.Errorf("repair %t, %v", repair, err)
+	}
+	entry, copied := s.kept()
+	if entry.Logged != 0 || entry.Uncaptured < 1 || entry.Uncaptured > 2 || entry.Exact {
+		t.Errorf("kept %+v", entry)
+	}
+	dbtest.WantRows(t, copied, "1 2 3 4 5")
+}
+
+// A primary that stopped with everything captured has nothing to keep.
+func TestNothingIsKeptWithoutNeed(t *testing.T) {
+	t.Parallel()
+	for what, gone := range map[string]bool{"with its WAL": false, "without": true} {
+		t.Run(what, func(t *testing.T) {
+			s, app := deposed(t)
+			s.close()
+			app.Kill()
+			if gone {
+				dbtest.WantRows(t, s.path, "1 2 3")
+			}
+			s.open()
+			repair, err := s.settle(began(s.d.TXLog.Last("app")), false)
+			if err != nil || repair {
+				t.Errorf("repair %t, %v", repair, err)
+			}
+			if entries, err := s.d.Quarantine.List(); err != nil || len(entries) != 0 {
+				t.Errorf("kept %+v, %v", entries, err)
+			}
+			s.wantRecord("a copy")
+			if !s.d.Replica.Fenced() {
+				t.Error("it is not fenced")
+			}
+			dbtest.WantRows(t, s.path, "1 2 3")
+		})
+	}
+}
+
+// About to be primary again, a node goes on with what its application wrote.
+func TestCommitsStayForTheNextTerm(t *testing.T) {
+	t.Parallel()
+	s, app := deposed(t)
+	s.close()
+	app.Insert(4, 5)
+	s.open()
+	start := s.d.TXLog.Last("app")
+	repair, err := s.settle(began(start), true)
+	if err != nil || repair {
+		t.Fatalf("repair %t, %v", repair, err)
+	}
+	stop := s.lead(2)
+	end := s.reach(6)
+	stop()
+	if end.Epoch != 2 || end.TXID != 6 {
+		t.Errorf("the log stands at %s", end)
+	}
+	if entries, err := s.d.Quarantine.List(); err != nil || len(entries) != 0 {
+		t.Errorf("kept %+v, %v", entries, err)
+	}
+	dbtest.WantRows(t, s.path, "1 2 3 4 5")
+}
+
+// followed is a primary with rows 1 to 3 and a follower that has them.
+func followed(t *testing.T) (primary, follower *site, app *dbtest.Application, stop func()) {
+	t.Helper()
+	primary = newSite(t)
+	dbtest.Table(t, primary.path)
+	stop = primary.lead(1)
+	primary.reach(1)
+	app = dbtest.NewApplication(t, primary.path)
+	app.Insert(1, 2, 3)
+	follower = newSite(t)
+	follower.follow(primary, 1, began(), primary.reach(4))
+	return primary, follower, app, stop
+}
+
+// missed logs on the follower what the primary has and it lacks, and applies
+// nothing: as if it had died in between.
+func (s *site) missed(primary *site) {
+	s.t.Helper()
+	for txn, err := range primary.d.TXLog.Since("app", s.d.TXLog.Last("app")) {
+		dbtest.Must(s.t, err)
+		dbtest.Must(s.t, s.d.TXLog.Append(txn, nil))
+	}
+	dbtest.Must(s.t, s.d.TXLog.Sync(s.t.Context()))
+}
+
+// A file behind its log is brought to its end in one step: no reader sees a
+// state in between.
+func TestFileBehindItsLog(t *testing.T) {
+	t.Parallel()
+	primary, s, app, stop := followed(t)
+	defer stop()
+	app.Insert(4)
+	primary.reach(5)
+	app.Insert(5)
+	primary.reach(6)
+	app.Run("UPDATE t SET a = a + 10;")
+	goal := primary.reach(7)
+	s.missed(primary)
+	s.crash()
+	dbtest.WantRows(t, s.path, "1 2 3")
+	repair, err := s.settle(began(), false)
+	if err != nil || repair {
+		t.Fatalf("repair %t, %v", repair, err)
+	}
+	if c := s.counted(); c.applied != 3 || c.steps != 1 {
+		t.Errorf("counted %+v", c)
+	}
+	if visible, _ := s.d.Progress.Position(); visible != goal {
+		t.Errorf("it shows %s, want %s", visible, goal)
+	}
+	dbtest.WantRows(t, s.path, "11 12 13 14 15")
+}
+
+// The end of a follower's log is off the line and was never applied: the copy
+// that is kept holds it all the same, also where it isn't known how far the file was.
+func TestTailThatWasNotAppliedIsKept(t *testing.T) {
+	t.Parallel()
+	for _, unknown := range []bool{false, true} {
+		primary, s, app, stop := followed(t)
+		app.Insert(4)
+		primary.reach(5)
+		stop()
+		s.missed(primary)
+		s.crash()
+		if unknown {
+			s.close()
+			dbtest.Must(t, os.Remove(s.d.AppliedPath()))
+			s.open()
+		}
+		repair, err := s.settle(began(s.at(4)), false)
+		if err != nil || !repair {
+			t.Fatalf("repair %t, %v", repair, err)
+		}
+		entry, copied := s.kept()
+		if entry.Logged != 1 || entry.Uncaptured != 0 || !entry.Exact {
+			t.Errorf("kept %+v", entry)
+		}
+		dbtest.WantRows(t, copied, "1 2 3 4")
+	}
+}
+
+// Without the table of page checksums nothing is known of the pages: the follower
+// finds that out before it shows anything wrong, and goes on.
+func TestTableIsLost(t *testing.T) {
+	t.Parallel()
+	primary, s, app, stop := followed(t)
+	defer stop()
+	s.close()
+	dbtest.Must(t, os.Remove(filepath.Join(s.d.Dir, "pages")))
+	s.open()
+	app.Insert(4)
+	s.follow(primary, 1, began(), primary.reach(5))
+	dbtest.WantRows(t, s.path, "1 2 3 4")
+	if got, want := s.d.Table.Checksum(), s.d.Replica.Applied().Checksum; got != want {
+		t.Errorf("the table says %s, the copy is at %s", got, want)
+	}
+	if entries, err := s.d.Quarantine.List(); err != nil || len(entries) != 0 {
+		t.Errorf("kept %+v, %v", entries, err)
+	}
+}
+
+// The same on a primary: it can't know what it missed, so it compares.
+func TestPrimaryLosesItsTable(t *testing.T) {
+	t.Parallel()
+	s, app := deposed(t)
+	s.close()
+	dbtest.Must(t, os.Remove(filepath.Join(s.d.Dir, "pages")))
+	app.Insert(4)
+	s.open()
+	stop := s.lead(1)
+	end := s.reach(5)
+	follower := newSite(t)
+	follower.follow(s, 1, began(), end)
+	stop()
+	if s.d.Table.Checksum() != end.Checksum {
+		t.Errorf("the table says %s, the log's end is %s", s.d.Table.Checksum(), end)
+	}
+	dbtest.WantRows(t, follower.path, "1 2 3 4")
+}
+
+// What is no copy for another reason still, an ordinary database of somebody's or no
+// database at all, is told of in the same words: what to do is the same.
+func TestForeignFileOfAnotherKind(t *testing.T) {
+	t.Parallel()
+	for name, make := range map[string]func(path string){
+		"not in WAL mode": func(path string) { dbtest.SQLite(t, path, "CREATE TABLE t(a); INSERT INTO t VALUES(1)") },
+		"no database": func(path string) {
+			dbtest.Must(t, os.WriteFile(path, []byte(strings.Repeat("no database\n", 1000)), 0o600))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newSite(t)
+			make(s.path)
+			if _, err := s.settle(began(), false); !errors.Is(err, dbfile.ErrForeign) || s.d.IsOpen() {
+				t.Fatalf("settled with %v", err)
+			}
+			s.d.Replace = true
+			if _, err := s.settle(began(), false); !errors.Is(err, dbfile.ErrAbsent) {
+				t.Fatalf("settled with %v", err)
+			}
+			if aside, err := filepath.Glob(s.path + ".replaced-*[0-9]"); err != nil || len(aside) != 1 {
+				t.Errorf("put aside: %v, %v", aside, err)
+			}
+		})
+	}
+}
+
+// A file that is no copy of this cluster's as far as the node knows is left
+// alone, or put aside whole.
+func TestForeignFile(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	dbtest.Table(t, s.path)
+	dbtest.Must(t, os.Chmod(s.path, 0o640))
+	app := dbtest.NewApplication(t, s.path)
+	app.Insert(1, 2)
+	app.Kill() // its rows are in the -wal
+	if _, err := s.settle(began(), false); !errors.Is(err, dbfile.ErrForeign) {
+		t.Fatalf("settled with %v", err)
+	}
+	if s.d.IsOpen() {
+		t.Error("it was left open")
+	}
+	if aside, _ := filepath.Glob(s.path + ".replaced-*"); len(aside) != 0 {
+		t.Fatalf("put aside without being told: %v", aside)
+	}
+	s.d.Replace = true
+	if _, err := s.settle(began(), false); !errors.Is(err, dbfile.ErrAbsent) {
+		t.Fatalf("settled with %v", err)
+	}
+	for _, path := range []string{s.path + "-wal", s.path + "-shm"} {
+		if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) {
+			t.Errorf("%s is still there: %v", path, err)
+		}
+	}
+	aside, err := filepath.Glob(s.path + ".replaced-*[0-9]")
+	if err != nil || len(aside) != 1 {
+		t.Fatalf("put aside: %v, %v", aside, err)
+	}
+	was, err := os.Stat(aside[0])
+	dbtest.Must(t, err)
+	if held, err := os.Stat(s.path); err != nil || !s.d.Missing() || held.Mode() != was.Mode() {
+		t.Errorf("the place is not held like the file that was there: %v", err)
+	}
+	dbtest.WantRows(t, aside[0], "1 2")
+	out := dbtest.SQLite(t, aside[0], "INSERT INTO t VALUES(3); SELECT count(*) FROM t")
+	if out != "3" {
+		t.Errorf("a write to what was put aside: %s", out)
+	}
+}
+
+// With --replace a copy of this cluster's is not put aside.
+func TestReplaceSparesOwnCopies(t *testing.T) {
+	t.Parallel()
+	primary, s, _, stop := followed(t)
+	defer stop()
+	s.restart()
+	s.d.Replace = true
+	s.follow(primary, 1, began(), primary.reach(4))
+	if aside, _ := filepath.Glob(s.path + ".replaced-*"); len(aside) != 0 {
+		t.Errorf("put aside: %v", aside)
+	}
+}
+
+// A follower whose data dir was wiped must not become a second primary.
+func TestFencedFileIsNotAdopted(t *testing.T) {
+	t.Parallel()
+	_, follower, _, stop := followed(t)
+	stop()
+	follower.close()
+	s := newSite(t)
+	dbtest.Run(t, "cp", follower.path, s.path)
+	if mark := dbtest.Run(t, "od", "-An", "-tu1", "-j18", "-N1", s.path); mark != "76" {
+		t.Fatalf("the copy's mark is %s", mark)
+	}
+	r := &Primary{Database: s.d, Session: &Session{Epoch: 1, Valid: func() bool { return true }}}
+	_, err := r.begin(t.Context())
+	if !errors.Is(err, dbfile.ErrFencedCopy) || !strings.Contains(err.Error(), "lsnode join") || !strings.Contains(err.Error(), "lsnode release") ||
+		!strings.Contains(err.Error(), s.path) {
+		t.Errorf("adopted with %v", err)
+	}
+	if last := s.d.TXLog.Last("app"); !last.IsZero() {
+		t.Errorf("the log stands at %s", last)
+	}
+	if mark, err := s.d.Replica.Mark(); err != nil || mark != sqlitefile.MarkFenced {
+		t.Errorf("the mark is %d now, %v", mark, err)
+	}
+	s.wantRecord("nothing")
+}
+
+// Whatever has made a node forget that an application could write: what that wrote is
+// kept before another node's pages replace it.
+func TestForgottenWritesAreKept(t *testing.T) {
+	t.Parallel()
+	s, app := deposed(t)
+	asLogged := filepath.Join(t.TempDir(), "logged.db")
+	dbtest.SQLite(t, s.path, ".backup "+asLogged)
+	s.close()
+	app.Insert(4)
+	s.open()
+	dbtest.Must(t, s.d.Fence(t.Context()))
+	s.close()
+	dbtest.Must(t, os.Remove(s.d.AppliedPath()))
+	s.open()
+	line := began(s.at(4))
+	other := newSite(t) // another node took over where the log ends
+	dbtest.Run(t, "cp", "-a", filepath.Join(s.dir, "log"), other.dir)
+	other.restart()
+	dbtest.Must(t, os.Rename(asLogged, other.path))
+	dbtest.Must(t, os.MkdirAll(other.d.Dir, 0o700))
+	dbtest.Must(t, apply.RecordOpen(other.d.AppliedPath(), other.path))
+	stop := other.lead(2)
+	defer stop()
+	before := other.d.TXLog.Last("app").TXID
+	dbtest.NewApplication(t, other.path).Insert(5)
+	s.follow(other, 2, line, other.reach(before+1))
+	dbtest.WantRows(t, s.path, "1 2 3 5")
+	_, copied := s.kept()
+	dbtest.WantRows(t, copied, "1 2 3 4")
+}
+
+// Commits that were made while nobody captured, and whose WAL is gone, are shipped as one. Those
+// that end up in quarantine are not said to be counted.
+func TestCommitsShippedAsOneAreNotCounted(t *testing.T) {
+	t.Parallel()
+	for _, uncounted := range []bool{false, true} {
+		s, app := deposed(t)
+		if uncounted {
+			s.close()
+			app.Insert(4)
+			app.Insert(5)
+			app.Kill()
+			dbtest.WantRows(t, s.path, "1 2 3 4 5") // this shell removes the WAL
+			s.open()
+		}
+		stop := s.lead(1)
+		before := s.d.TXLog.Last("app").TXID
+		dbtest.NewApplication(t, s.path).Insert(6)
+		s.reach(before + 1)
+		stop()
+		s.restart()
+		_, err := s.settle(began(s.at(4)), false)
+		dbtest.Must(t, err)
+		if entry, _ := s.kept(); entry.Exact == uncounted {
+			t.Errorf("with commits that nobody captured %t: %+v", uncounted, entry)
+		}
+	}
+}

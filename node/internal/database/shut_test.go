@@ -1,0 +1,160 @@
+package database
+
+import (
+	"path/filepath"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/apply"
+)
+
+// shut is a site that was primary and stopped in order, as the last one of several, with rows 1 to
+// 3 and some hundred pages. early is what its file was before the last row.
+func shut(t *testing.T) (s *site, last walstream.Position, early string) {
+	t.Helper()
+	s = newSite(t)
+	dbtest.Table(t, s.path)
+	dbtest.SQLite(t, s.path, "CREATE TABLE u(a); INSERT INTO u SELECT zeroblob(3000) FROM generate_series(1,300)")
+	early = filepath.Join(t.TempDir(), "early.db")
+	for epoch, rows := range [][]int{{1, 2}, {3}} {
+		term := &Session{Epoch: walstream.Epoch(epoch + 1), Valid: func() bool { return true }, Chosen: true}
+		stop := s.leadAs(term)
+		app := dbtest.NewApplication(t, s.path)
+		for _, row := range rows {
+			before := s.d.TXLog.Last("app").TXID
+			app.Insert(row)
+			last = s.reach(before + 1)
+		}
+		h := NewHandover()
+		dbtest.Must(t, h.Drain(t.Context(), []*Database{s.d}))
+		term.Handed.Store(true)
+		dbtest.Must(t, h.Fence(t.Context(), false))
+		stop()
+		s.close()
+		app.Quit() // which removes the WAL
+		if epoch == 0 {
+			dbtest.Run(t, "cp", s.path, early)
+			s.open()
+		}
+	}
+	return s, last, early
+}
+
+// A file that was closed to writers in order has nothing of an application's that the log lacks:
+// whatever cp puts there is told from it, however it counts its changes.
+func TestWrittenOverAfterAnOrderlyStop(t *testing.T) {
+	t.Parallel()
+	for name, put := range map[string]func(t *testing.T, s *site, early string){
+		"another database": func(t *testing.T, s *site, _ string) {
+			other := filepath.Join(t.TempDir(), "other.db")
+			dbtest.Table(t, other)
+			for range 20 {
+				dbtest.SQLite(t, other, "CREATE TABLE v(a); DROP TABLE v; VACUUM; INSERT INTO t VALUES(77)")
+			}
+			dbtest.Run(t, "cp", other, s.path)
+		},
+		"an older copy": func(t *testing.T, s *site, early string) { dbtest.Run(t, "cp", early, s.path) },
+		"an older copy with its times": func(t *testing.T, s *site, early string) {
+			dbtest.Run(t, "touch", "-d", "yesterday", early)
+			dbtest.Run(t, "cp", "-p", early, s.path)
+		},
+		"an older copy that went on": func(t *testing.T, s *site, early string) {
+			dbtest.Must(t, apply.Release(t.Context(), early))
+			dbtest.SQLite(t, early, "INSERT INTO t VALUES(78); CREATE TABLE v(a); DROP TABLE v; VACUUM; UPDATE u SET a=1")
+			dbtest.Run(t, "cp", early, s.path)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s, last, early := shut(t)
+			put(t, s, early)
+			want := dbtest.Rows(t, s.path)
+			s.open()
+			repair, err := s.settle(began(s.at(last.TXID), s.at(last.TXID)), true)
+			dbtest.Must(t, err)
+			if !repair {
+				dbtest.WantRows(t, s.path, "1 2 3")
+			}
+			if got := s.d.TXLog.Last("app"); got != last {
+				t.Errorf("the log stands at %s, not at %s", got, last)
+			}
+			if want != "1 2" { // which the log has
+				if _, copied := s.kept(); dbtest.Rows(t, copied) != want {
+					t.Errorf("it has kept %q, not %q", dbtest.Rows(t, copied), want)
+				}
+			}
+		})
+	}
+}
+
+// Whoever releases a file may write to it, whatever he does, and has that captured.
+func TestReleasedAfterAnOrderlyStop(t *testing.T) {
+	t.Parallel()
+	for _, do := range []string{"INSERT INTO t VALUES(4)", "INSERT INTO t VALUES(4); DROP TABLE u; VACUUM"} {
+		s, last, _ := shut(t)
+		dbtest.Must(t, apply.Release(t.Context(), s.path))
+		dbtest.SQLite(t, s.path, do)
+		s.open()
+		repair, err := s.settle(began(s.at(last.TXID)), true)
+		if err != nil || repair {
+			t.Fatalf("repair %t, %v", repair, err)
+		}
+		stop := s.lead(3)
+		s.reach(last.TXID + 1)
+		stop()
+		dbtest.WantRows(t, s.path, "1 2 3 4")
+		if entries, err := s.d.Quarantine.List(); err != nil || len(entries) != 0 {
+			t.Errorf("kept %+v, %v", entries, err)
+		}
+	}
+}
+
+// Nothing is suspected of a file that others have only read.
+func TestReadAfterAnOrderlyStop(t *testing.T) {
+	t.Parallel()
+	s, last, _ := shut(t)
+	s.open()
+	dbtest.Must(t, s.d.Open(t.Context(), false))
+	if doubt := s.d.Replica.Doubt(); doubt != apply.DoubtNothing {
+		t.Errorf("after an orderly end it is in doubt: %d", doubt)
+	}
+	s.close()
+	dbtest.WantRows(t, s.path, "1 2 3")
+	s.open()
+	repair, err := s.settle(began(s.at(last.TXID)), true)
+	if err != nil || repair {
+		t.Errorf("repair %t, %v", repair, err)
+	}
+	s.wantRecord("a copy")
+	if entries, err := s.d.Quarantine.List(); err != nil || len(entries) != 0 {
+		t.Errorf("kept %+v, %v", entries, err)
+	}
+}
+
+// An older copy that cp puts over a stopped follower's, and that differs in one page of hundreds, is
+// found before anybody follows or leads with it.
+func TestFollowersFileWrittenOverWhileStopped(t *testing.T) {
+	t.Parallel()
+	primary, s, app, stop := followed(t)
+	defer stop()
+	app.Run("CREATE TABLE u(a); INSERT INTO u SELECT zeroblob(3000) FROM generate_series(1,300);")
+	s.follow(primary, 1, began(), primary.reach(6))
+	s.close()
+	early := filepath.Join(t.TempDir(), "early.db")
+	dbtest.WantRows(t, s.path, "1 2 3") // by which all is in the file
+	dbtest.Run(t, "cp", s.path, early)
+	s.open()
+	app.Insert(4)
+	last := primary.reach(7)
+	s.follow(primary, 1, began(), last)
+	s.close()
+	dbtest.WantRows(t, s.path, "1 2 3 4")
+	dbtest.Run(t, "cp", early, s.path)
+	s.open()
+	repair, err := s.settle(began(), true)
+	if err != nil || repair {
+		t.Fatalf("repair %t, %v", repair, err)
+	}
+	dbtest.WantRows(t, s.path, "1 2 3 4")
+}

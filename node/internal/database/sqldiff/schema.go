@@ -1,0 +1,101 @@
+package sqldiff
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/lsnode/lsnode/walstream/rows"
+)
+
+// object is an entry of the schema that has a definition.
+type object struct{ kind, name, table, sql string }
+
+// find returns the object of a kind and name, in whatever case that is.
+func find(all []object, kind, name string) (object, bool) {
+	i := slices.IndexFunc(all, func(o object) bool { return o.kind == kind && folded(o.name) == folded(name) })
+	if i < 0 {
+		return object{}, false
+	}
+	return all[i], true
+}
+
+// virtual tells whether a table is a virtual one.
+func (o object) virtual() bool {
+	return o.kind == "table" && strings.HasPrefix(strings.ToUpper(o.sql), "CREATE VIRTUAL")
+}
+
+// withoutShadows leaves out what virtual tables keep for themselves.
+func withoutShadows(all []object) []object {
+	virtual := slices.DeleteFunc(slices.Clone(all), func(o object) bool { return !o.virtual() })
+	return slices.DeleteFunc(slices.Clone(all), func(o object) bool {
+		return !o.virtual() && slices.ContainsFunc(virtual, func(v object) bool { return rows.Keeps(v.name, v.sql, o.table) })
+	})
+}
+
+// definitions compares the schemas.
+func (c *comparison) definitions() {
+	for _, o := range c.kept.schema {
+		now, there := find(c.now.schema, o.kind, o.name)
+		before, was := find(c.branch.schema, o.kind, o.name)
+		switch {
+		case there && o.sql == now.sql, was && o.sql == before.sql && c.branch != c.now: // the same, or changed later
+			continue
+		case there:
+			c.note("%s %s is otherwise now:\n%s", o.kind, identifier(o.name), now.sql)
+			c.note("in quarantine:\n%s", o.sql)
+		case was:
+			c.note("%s %s is not there now; in quarantine it was changed:\n%s", o.kind, identifier(o.name), o.sql)
+		default:
+			after := lastly
+			if o.kind == "table" {
+				after = firstly
+			}
+			c.steps = append(c.steps, &step{when: after, about: "only in quarantine: " + o.kind + " " + identifier(o.name),
+				sql: o.sql})
+		}
+		c.schema++
+	}
+	for _, o := range c.branch.schema {
+		if _, kept := find(c.kept.schema, o.kind, o.name); kept {
+			continue
+		}
+		if now, there := find(c.now.schema, o.kind, o.name); there {
+			c.schema++
+			c.note("only now, and not in quarantine: %s %s\n%s", o.kind, identifier(o.name), now.sql)
+		}
+	}
+}
+
+// names returns the tables whose rows are compared: those that the kept copy has.
+func (c *comparison) names() (names []string) {
+	for _, o := range c.kept.schema {
+		switch {
+		case o.virtual():
+			c.note("the rows of virtual table %s are not compared: look in an export", identifier(o.name))
+		case o.kind == "table":
+			names = append(names, o.name)
+		}
+	}
+	return names
+}
+
+// rest says which triggers must not fire while the steps are done: those of tables that
+// are written, but for what keeps a virtual table, whose rows are in no step.
+func (c *comparison) rest() {
+	var virtual []*regexp.Regexp
+	for _, o := range c.now.schema {
+		if o.virtual() {
+			virtual = append(virtual, regexp.MustCompile(`(^|\W)`+regexp.QuoteMeta(folded(o.name))+`(\W|$)`))
+		}
+	}
+	for _, o := range c.now.schema {
+		written := slices.ContainsFunc(c.steps, func(s *step) bool {
+			return s.found != nil && folded(s.found.Name) == folded(o.table)
+		})
+		keeps := slices.ContainsFunc(virtual, func(name *regexp.Regexp) bool { return name.MatchString(folded(o.sql)) })
+		if o.kind == "trigger" && written && !keeps && writable(o.sql) {
+			c.resting = append(c.resting, o)
+		}
+	}
+}

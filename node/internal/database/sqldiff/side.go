@@ -1,0 +1,176 @@
+package sqldiff
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+)
+
+// side is one of the databases, in one read transaction.
+type side struct {
+	db     *sql.DB
+	conn   *sql.Conn
+	schema []object
+}
+
+// openSide opens a database for reading. A still one is a file that nobody
+// writes: nothing is locked or made beside it.
+func openSide(ctx context.Context, path string, still bool) (*side, error) {
+	query := "mode=ro"
+	if still {
+		query += "&immutable=1"
+	}
+	db, err := sql.Open("sqlite3", fileName(path, query))
+	if err != nil {
+		return nil, fmt.Errorf("open %s: %w", path, err)
+	}
+	s := &side{db: db}
+	if s.conn, err = db.Conn(ctx); err == nil {
+		_, err = s.conn.ExecContext(ctx,
+			"PRAGMA trusted_schema=OFF; PRAGMA query_only=ON; BEGIN; SELECT count(*) FROM sqlite_schema")
+	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("open %s: %w", path, err), s.close())
+	}
+	return s, nil
+}
+
+// fileName returns what SQLite's driver opens for a path, without the two slashes
+// of an authority, so that a relative one stays one.
+func fileName(path, query string) string {
+	return "file:" + (&url.URL{Path: path}).EscapedPath() + "?" + query
+}
+
+func (s *side) close() error {
+	var err error
+	if s.conn != nil {
+		err = s.conn.Close()
+	}
+	return errors.Join(err, s.db.Close())
+}
+
+// scan puts each row of a query into some variables, and calls took. what names the rows in errors.
+func (s *side) scan(ctx context.Context, what string, into []any, took func(), query string, args ...any) error {
+	rows, err := s.conn.QueryContext(ctx, query, args...)
+	if err != nil {
+		return unreadable(what, err)
+	}
+	defer rows.Close()
+	for rows.Next() {
+		if err := rows.Scan(into...); err != nil {
+			return unreadable(what, err)
+		}
+		took()
+	}
+	return rows.Err()
+}
+
+// objects returns the schema: tables first, then what refers to them.
+func (s *side) objects(ctx context.Context) (all []object, err error) {
+	const query = `SELECT type, name, tbl_name, sql FROM sqlite_schema
+		WHERE sql IS NOT NULL AND name NOT LIKE 'sqlite\_%' ESCAPE '\'
+		ORDER BY type <> 'table', name`
+	var o object
+	err = s.scan(ctx, "schema", []any{&o.kind, &o.name, &o.table, &o.sql}, func() { all = append(all, o) }, query)
+	return withoutShadows(all), err
+}
+
+// table is a table as one side has it.
+type table struct {
+	name    string
+	columns []string // that hold values of their own: no generated ones
+	primary []string // columns of the declared primary key, in its order
+	rowid   string   // a name by which the rowid can be had, or ""
+	alias   bool     // the primary key is another name of the rowid
+}
+
+// table reads what columns and keys a table has.
+func (s *side) table(ctx context.Context, name string) (t table, err error) {
+	t.name = name
+	at := map[int]string{}
+	var taken []string
+	var column string
+	var pk, hidden int
+	err = s.scan(ctx, "columns", []any{&column, &pk, &hidden}, func() {
+		taken = append(taken, folded(column))
+		if hidden == 0 {
+			t.columns = append(t.columns, column)
+		}
+		if pk > 0 {
+			at[pk] = column
+		}
+	}, "SELECT name, pk, hidden FROM pragma_table_xinfo(?)", name)
+	if err != nil {
+		return t, err
+	}
+	for i := 1; i <= len(at); i++ {
+		t.primary = append(t.primary, at[i])
+	}
+	for _, alias := range []string{"rowid", "_rowid_", "oid"} {
+		if !slices.Contains(taken, alias) && s.prepares(ctx, fmt.Sprintf("SELECT %s FROM %s", alias, identifier(name))) {
+			t.rowid = alias
+			break
+		}
+	}
+	if len(t.primary) == 1 && t.rowid != "" {
+		// Any other key has an index.
+		err = s.conn.QueryRowContext(ctx, "SELECT NOT EXISTS(SELECT 1 FROM pragma_index_list(?) WHERE origin = 'pk')",
+			name).Scan(&t.alias)
+	}
+	return t, err
+}
+
+// links returns which columns of a table refer to the primary key of another one. Keys of
+// several columns are left out.
+func (s *side) links(ctx context.Context, name string) (map[string]string, error) {
+	const query = `SELECT f."from", f."table" FROM pragma_foreign_key_list(?1) AS f
+		WHERE (SELECT count(*) FROM pragma_foreign_key_list(?1) AS g WHERE g.id = f.id) = 1
+		AND (f."to" IS NULL OR EXISTS(SELECT 1 FROM pragma_table_info(f."table") AS p
+			WHERE p.pk = 1 AND p.name = f."to" COLLATE NOCASE))`
+	links := map[string]string{}
+	var column, parent string
+	took := func() { links[folded(column)] = folded(parent) }
+	return links, s.scan(ctx, "foreign keys", []any{&column, &parent}, took, query, name)
+}
+
+// prepares tells whether a statement means something here.
+func (s *side) prepares(ctx context.Context, query string) bool {
+	stmt, err := s.conn.PrepareContext(ctx, query)
+	return err == nil && stmt.Close() == nil
+}
+
+// hasNull tells whether a key's column is NULL somewhere, so that the key does
+// not tell rows apart.
+func (s *side) hasNull(ctx context.Context, t table) (found bool, err error) {
+	var tests []string
+	for _, c := range t.primary {
+		tests = append(tests, identifier(c)+" IS NULL")
+	}
+	query := fmt.Sprintf("SELECT EXISTS(SELECT 1 FROM %s WHERE %s)", identifier(t.name), strings.Join(tests, " OR "))
+	err = s.conn.QueryRowContext(ctx, query).Scan(&found)
+	return found, err
+}
+
+// selection returns the start of a query for a table's values, without anything
+// by which the driver would convert them.
+func selection(t table, columns []string) string {
+	values := make([]string, len(columns))
+	for i, c := range columns {
+		values[i] = "+" + identifier(c)
+	}
+	return fmt.Sprintf("SELECT %s FROM %s", strings.Join(values, ", "), identifier(t.name))
+}
+
+// scanRow reads the values of a row.
+func scanRow(rows *sql.Rows, columns int) ([]any, error) {
+	values := make([]any, columns)
+	into := make([]any, columns)
+	for i := range values {
+		into[i] = &values[i]
+	}
+	return values, rows.Scan(into...)
+}

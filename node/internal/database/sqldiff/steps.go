@@ -1,0 +1,260 @@
+package sqldiff
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/mattn/go-sqlite3"
+)
+
+// The order of steps: what is deleted frees unique values, and what refers to tables is
+// made when their rows are there.
+const (
+	firstly = iota // tables
+	deletes
+	updates
+	inserts
+	lastly // indexes, views, triggers
+)
+
+// step is a statement of the transaction.
+type step struct {
+	found   *Table // whose row it is; nil for a definition
+	when    int
+	about   string
+	sql     string
+	instead string                  // does nearly the same, should sql break a constraint; or ""
+	apart   func() (string, string) // deletes the row and makes it anew; or nil
+	row     reference
+	parents []reference // to which the row refers
+}
+
+// leaveChildren turns steps into comments whose rows refer to a lost row that could not
+// come back under its key: they would belong to another one.
+func (c *comparison) leaveChildren() {
+	for before := -1; before != len(c.steps); {
+		before = len(c.steps)
+		c.steps = slices.DeleteFunc(c.steps, func(s *step) bool {
+			if !slices.ContainsFunc(s.parents, func(r reference) bool { return c.taken[r] }) {
+				return false
+			}
+			s.found.Conflicts++
+			if s.when == inserts {
+				c.taken[s.row] = true
+			}
+			c.note("not done, since it refers to a row whose key another one has now: %s;", s.sql)
+			return true
+		})
+	}
+}
+
+// trial does the steps in the copy of the database, in one transaction that never ends.
+type trial struct {
+	*comparison
+	conn *sql.Conn
+}
+
+// try does the steps as the SQL will, and turns those that break a constraint into
+// comments: another row has the unique value now, for one.
+func (c *comparison) try(ctx context.Context, scratch string) (err error) {
+	c.leaveChildren()
+	if len(c.steps) == 0 {
+		return nil
+	}
+	slices.SortStableFunc(c.steps, func(a, b *step) int { return a.when - b.when })
+	db, err := sql.Open("sqlite3", fileName(scratch, "_foreign_keys=0"))
+	if err != nil {
+		return fmt.Errorf("try the statements: %w", err)
+	}
+	defer func() { err = errors.Join(err, db.Close()) }()
+	t := &trial{comparison: c}
+	if t.conn, err = db.Conn(ctx); err != nil {
+		return fmt.Errorf("try the statements: %w", err)
+	}
+	defer func() { err = errors.Join(err, t.conn.Close()) }()
+	if err := t.run(ctx); err != nil {
+		return fmt.Errorf("try the statements: %w", err)
+	}
+	c.rest()
+	return nil
+}
+
+func (t *trial) run(ctx context.Context) error {
+	if _, err := t.conn.ExecContext(ctx, "PRAGMA synchronous=OFF; BEGIN"); err != nil {
+		return err
+	}
+	for _, o := range t.now.schema {
+		if o.kind != "trigger" { // one that keeps a virtual table may need a module that is not here
+			continue
+		}
+		if _, err := t.conn.ExecContext(ctx, "DROP TRIGGER "+identifier(o.name)); err != nil {
+			return err
+		}
+	}
+	before := t.orphans(ctx)
+	var done []*step
+	for at := firstly; at <= lastly; at++ {
+		these := slices.DeleteFunc(slices.Clone(t.steps), func(s *step) bool { return s.when != at })
+		these, err := t.some(ctx, these)
+		if err != nil {
+			return err
+		}
+		done = append(done, these...)
+	}
+	t.steps = done
+	if more := t.orphans(ctx) - before; more > 0 {
+		t.note("%d rows will refer to rows that are not there: see PRAGMA foreign_key_check", more)
+	}
+	return nil
+}
+
+// orphans counts the rows that refer to none, as far as that can be told.
+func (t *trial) orphans(ctx context.Context) (n int64) {
+	if t.refers() {
+		_ = t.conn.QueryRowContext(ctx, "SELECT count(*) FROM pragma_foreign_key_check").Scan(&n) // it is only a hint
+	}
+	return n
+}
+
+// refers tells whether a table may have foreign keys.
+func (c *comparison) refers() bool {
+	return slices.ContainsFunc(c.now.schema, func(o object) bool { return strings.Contains(folded(o.sql), "references") })
+}
+
+// some does steps that may be done in any order: one that finds its unique value taken is
+// tried again after the others.
+func (t *trial) some(ctx context.Context, steps []*step) (done []*step, err error) {
+	for {
+		var left []*step
+		var why []error
+		for _, s := range steps {
+			broken, err := t.do(ctx, s)
+			if err != nil {
+				return nil, err
+			}
+			if broken == nil {
+				done = append(done, s)
+				continue
+			}
+			left, why = append(left, s), append(why, broken)
+		}
+		switch {
+		case len(left) == 0:
+			return done, nil
+		case len(left) < len(steps):
+			steps = left
+			continue
+		}
+		swapped, err := t.swap(ctx, left)
+		if err != nil || swapped != nil {
+			return append(done, swapped...), err
+		}
+		for i, s := range left {
+			if s.found != nil {
+				s.found.Conflicts++
+			}
+			t.note("not done, %s: %s;", why[i], s.sql)
+		}
+		return done, nil
+	}
+}
+
+// do does a step. broken says that the database does not allow it: nothing has happened
+// then. What can't be tried here, for want of a function or module, is taken for possible.
+func (t *trial) do(ctx context.Context, s *step) (broken, err error) {
+	if !writable(s.sql) {
+		return errors.New("for a name with characters that can't be printed"), nil
+	}
+	for {
+		_, err := t.conn.ExecContext(ctx, s.sql)
+		var of sqlite3.Error
+		switch {
+		case err == nil || errors.As(err, &of) && lacking.MatchString(of.Error()):
+			return nil, nil
+		case !slices.Contains([]sqlite3.ErrNo{sqlite3.ErrConstraint, sqlite3.ErrError, sqlite3.ErrMismatch,
+			sqlite3.ErrTooBig}, of.Code):
+			return nil, err
+		case s.instead == "":
+			return err, nil
+		}
+		s.sql, s.instead = s.instead, ""
+	}
+}
+
+// lacking is what SQLite says of what the application has and this program has not.
+var lacking = regexp.MustCompile("no such (module|function|collation)|unknown (function|tokenizer)")
+
+// swap does updates that are in each other's way: the rows are deleted, then made anew.
+// It returns nil if that is not possible either, and nothing has happened.
+func (t *trial) swap(ctx context.Context, left []*step) (done []*step, err error) {
+	var anew []*step
+	for _, s := range left {
+		if s.apart == nil || !writable(s.sql) {
+			return nil, nil
+		}
+		gone, made := s.apart()
+		done = append(done, &step{found: s.found, when: s.when, sql: gone})
+		anew = append(anew, &step{found: s.found, when: s.when, sql: made})
+	}
+	done = append(done, anew...)
+	if _, err := t.conn.ExecContext(ctx, "SAVEPOINT swap"); err != nil {
+		return nil, err
+	}
+	for _, s := range done {
+		broken, err := t.do(ctx, s)
+		if err != nil {
+			return nil, err
+		}
+		if broken != nil {
+			_, err := t.conn.ExecContext(ctx, "ROLLBACK TO swap; RELEASE swap")
+			return nil, err
+		}
+	}
+	_, err = t.conn.ExecContext(ctx, "RELEASE swap")
+	return done, err
+}
+
+// write writes the comments, then the steps as one transaction.
+func (c *comparison) write() (Report, error) {
+	report := Report{Schema: c.schema, Compared: c.compared}
+	for _, note := range c.notes {
+		c.out.Comment("%s", note)
+	}
+	for _, f := range c.tables {
+		name := identifier(f.Name)
+		if f.Err != nil {
+			c.out.Comment("table %s could not be compared to its end: %v", name, f.Err)
+		}
+		if f.LeftOut > 0 {
+			c.out.Comment("%d more rows of %s differ", f.LeftOut, name)
+		}
+		c.out.Comment("table %s: %d rows only in quarantine, %d only now, %d otherwise", name, f.Kept, f.Now, f.Changed)
+		report.Tables = append(report.Tables, *f)
+	}
+	if len(c.steps) == 0 {
+		return report, c.out.err()
+	}
+	if c.refers() { // what refers to a row that is deleted would go with it, later commits too
+		c.out.statement("PRAGMA foreign_keys=OFF")
+	}
+	c.out.statement("BEGIN IMMEDIATE")
+	for _, o := range c.resting {
+		c.out.statement("DROP TRIGGER " + identifier(o.name))
+	}
+	for _, s := range c.steps {
+		if s.about != "" {
+			c.out.Comment("%s", s.about)
+		}
+		c.out.statement(s.sql)
+	}
+	for _, o := range c.resting {
+		c.out.statement(o.sql)
+	}
+	c.out.statement("COMMIT")
+	return report, c.out.err()
+}

@@ -1,0 +1,37 @@
+package database
+
+import (
+	"sync/atomic"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/walstream/sqlitefile"
+)
+
+// What is committed between the end of a lease and the moment at which the database is closed is in
+// the log, so that the next candidate hears of it: unless that has asked already.
+func TestLastCommitsOfATermAreLogged(t *testing.T) {
+	t.Parallel()
+	for _, promised := range []bool{false, true} {
+		s := newSite(t)
+		dbtest.Table(t, s.path)
+		var over atomic.Bool
+		stop := s.leadAs(&Session{Epoch: 1, Valid: func() bool { return !over.Load() }, Sole: func() bool { return false }})
+		app := dbtest.NewApplication(t, s.path)
+		app.Insert(1)
+		s.reach(2)
+		over.Store(true)
+		app.Insert(2)
+		if promised {
+			s.d.Gate.Promise(2)
+		}
+		stop()
+		if last := s.d.TXLog.Last("app"); last.TXID == 3 == promised {
+			t.Errorf("a later epoch is promised: %v, and the log ends at %s", promised, last)
+		}
+		if mark, err := s.d.Replica.Mark(); err != nil || (mark == sqlitefile.MarkFenced) == promised {
+			t.Errorf("a later epoch is promised: %v, and the mark is %d, %v", promised, mark, err)
+		}
+		app.Kill()
+	}
+}

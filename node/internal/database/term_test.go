@@ -1,0 +1,105 @@
+package database
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+// lapse has an application commit on a primary whose lease is over, until renew is called. before is
+// where the log stood before the commit.
+func lapse(t *testing.T) (s *site, before walstream.TXID, renew func()) {
+	t.Helper()
+	s = newSite(t)
+	dbtest.Table(t, s.path)
+	var lapsed atomic.Bool
+	var refused atomic.Int32
+	s.leadWhile(1, func() bool {
+		if lapsed.Load() {
+			refused.Add(1)
+			return false
+		}
+		return true
+	})
+	before = s.d.TXLog.Last("app").TXID
+	lapsed.Store(true)
+	dbtest.SQLite(t, s.path, "INSERT INTO t VALUES(1)")
+	s.until("a commit is not shipped", func() bool { return refused.Load() > 0 })
+	return s, before, func() { lapsed.Store(false) }
+}
+
+// A lease that is renewed just after its end was seen costs no commit: whoever writes
+// meanwhile and later is captured.
+func TestLapseEndsNoCapture(t *testing.T) {
+	t.Parallel()
+	s, before, renew := lapse(t)
+	renew()
+	dbtest.SQLite(t, s.path, "INSERT INTO t VALUES(2)")
+	s.reach(before + 2)
+}
+
+// A switchover that comes just after a lapse of the lease takes along what was committed in it.
+func TestHandoverAfterLapse(t *testing.T) {
+	t.Parallel()
+	s, before, renew := lapse(t)
+	renew()
+	h := NewHandover()
+	dbtest.Must(t, h.Drain(t.Context(), []*Database{s.d}))
+	defer func() { dbtest.Must(t, h.Undo(always)) }()
+	if got := s.d.TXLog.Last("app").TXID; got != before+1 {
+		t.Errorf("the log stands at commit %d once all is drained, want %d", got, before+1)
+	}
+}
+
+// A switchover waits for a database that is open to writers and not captured at the moment.
+func TestHandoverWaitsForCapture(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	dbtest.Table(t, s.path)
+	s.lead(1)
+	c := s.d.AwaitCapture(t.Context())
+	s.d.SetCapture(nil)
+	h := NewHandover()
+	drained := make(chan error, 1)
+	go func() { drained <- h.Drain(t.Context(), []*Database{s.d}) }()
+	time.Sleep(dbtest.Briefly)
+	s.d.SetCapture(c)
+	dbtest.Must(t, <-drained)
+	if len(h.held) != 1 {
+		t.Error("its writers are not kept out")
+	}
+	dbtest.Must(t, h.Undo(always))
+}
+
+// A node that dies after it has taken a database in, and before the cluster knows of it, has
+// it registered by its next life: no other node would ever get a copy.
+func TestAdoptedIsRegisteredLater(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	dbtest.Table(t, s.path)
+	registered := false
+	term := func(epoch walstream.Epoch, register func(context.Context, string) error) *Session {
+		return &Session{Epoch: epoch, Chosen: true, Valid: func() bool { return true }, Register: register, Registered: func(string) bool { return registered }}
+	}
+	tried := make(chan struct{})
+	cancel, ended := s.begin(term(1, func(ctx context.Context, _ string) error {
+		close(tried)
+		<-ctx.Done() // the process dies here
+		return ctx.Err()
+	}))
+	<-tried
+	cancel()
+	dbtest.Must(t, ended())
+	s.crash()
+	s.leadAs(term(2, func(_ context.Context, db string) error {
+		registered = db == "app"
+		return nil
+	}))
+	if !registered {
+		t.Error("the database is captured, and no other node knows of it")
+	}
+}

@@ -1,0 +1,182 @@
+package database
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/walstream/sqlitefile"
+)
+
+// unusableFiles are states of a database's files in which the mark cannot be committed, or does not reach every
+// connection. backup is a valid database. kept is set if a commit that only the WAL has must end up in quarantine.
+// Other processes do the damage: closing a descriptor in this one would drop SQLite's locks.
+var unusableFiles = []struct {
+	name, script string
+	kept         bool
+}{
+	{"file emptied", `: >$1`, false},
+	{"file emptied, WAL deleted by SQLite, file refilled", `: >$1; sqlite3 $1 .tables; cat $2 >$1; sqlite3 $1 .tables`, true},
+	{"file overwritten with garbage", `yes | head -c 8192 >$1`, false},
+	{"WAL removed", `rm $1-wal`, true},
+	{"WAL replaced", `rm $1-wal; : >$1-wal`, true},
+	{"WAL emptied", `: >$1-wal`, false},
+	{"WAL overwritten with garbage", `yes | head -c 100000 >$1-wal`, false},
+	{"index removed", `rm $1-shm`, true},
+	{"index emptied", `: >$1-shm`, true},
+	{"index overwritten with garbage", `yes | head -c 32768 | dd of=$1-shm conv=notrunc`, true},
+	{"file replaced", `rm $1-wal $1-shm; mv $2 $1`, true},
+}
+
+// spoil runs a script of unusableFiles.
+func (s *site) spoil(script string) {
+	s.t.Helper()
+	backup := filepath.Join(s.t.TempDir(), "backup.db")
+	dbtest.Table(s.t, backup)
+	dbtest.Run(s.t, "sh", "-c", script+"; true", "sh", s.path, backup)
+}
+
+// wantLockedOut fails the test if an open connection or a new one can commit.
+func (s *site) wantLockedOut(app *dbtest.Application) {
+	s.t.Helper()
+	if said := app.Run(".timeout 1\nINSERT INTO t VALUES(98);"); said == "" {
+		s.t.Error("an open connection can still commit")
+	}
+	if said := dbtest.NewApplication(s.t, s.path).Run(".timeout 1\nCREATE TABLE late(a);"); said == "" {
+		s.t.Error("a new connection can commit")
+	}
+}
+
+// quarantined reports whether any database in quarantine has a row.
+func (s *site) quarantined(row string) bool {
+	s.t.Helper()
+	copies, err := filepath.Glob(filepath.Join(s.d.Quarantine.Path, "*", "app.db"))
+	dbtest.Must(s.t, err)
+	for _, path := range copies {
+		if dbtest.Ask(path, "SELECT count(*) FROM t WHERE a="+row) == "1" {
+			return true
+		}
+	}
+	return false
+}
+
+// A deposed primary fences its database whatever state the files are in, quarantines what only it has, and follows the
+// next primary without a restart while the application keeps its old connection.
+func TestFenceUnusableFiles(t *testing.T) {
+	t.Parallel()
+	for _, c := range unusableFiles {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			old, next, app, stop := followed(t)
+			stop()
+			app.Insert(77)
+			old.spoil(c.script)
+			dbtest.Must(t, old.d.Fence(t.Context()))
+			old.wantLockedOut(app)
+
+			line := began(old.d.TXLog.Last("app"))
+			defer next.lead(2)()
+			dbtest.SQLite(t, next.path, "INSERT INTO t VALUES(4)")
+			old.follow(next, 2, line, next.reach(5))
+			dbtest.WantRows(t, old.path, "1 2 3 4")
+			old.wantLockedOut(app)
+			app.Quit() // must not checkpoint its old WAL into the replica
+			dbtest.WantRows(t, old.path, "1 2 3 4")
+			if c.kept && !old.quarantined("77") {
+				t.Error("the commit that was not captured is not in quarantine")
+			}
+		})
+	}
+}
+
+// A node that starts while an application still uses a wal-index whose WAL is gone locks that application out.
+func TestFenceUnusableFilesAfterRestart(t *testing.T) {
+	t.Parallel()
+	s, app := deposed(t)
+	s.crash()
+	app.Insert(4)
+	s.spoil(`rm $1-wal`)
+	dbtest.Must(t, s.d.Fence(t.Context()))
+	s.wantLockedOut(app)
+	_, err := s.settle(began(), false)
+	dbtest.Must(t, err)
+	dbtest.WantRows(t, s.path, "1 2 3")
+}
+
+// A primary whose WAL and index disagree ends its term instead of retrying capture forever.
+func TestPrimaryResignsWhenWALAndIndexDisagree(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	dbtest.Table(t, s.path)
+	cancel, ended := s.begin(&Session{
+		Epoch: 1, Valid: func() bool { return true }, Sole: func() bool { return false },
+		HandOver: func(context.Context) error { return errors.New("no other node") },
+	})
+	defer cancel()
+	s.reach(1)
+	app := dbtest.NewApplication(t, s.path)
+	app.Insert(1)
+	s.reach(2)
+	dbtest.NewApplication(t, s.path).Run("BEGIN; SELECT * FROM t;") // keeps the next commit in the WAL
+	app.Insert(2)
+	s.reach(3)
+	s.spoil(`: >$1-wal`)
+	if err := ended(); !errors.Is(err, dbfile.ErrDisplaced) {
+		t.Errorf("the term ended with %v", err)
+	}
+	dbtest.Must(t, s.d.Fence(t.Context()))
+	s.wantLockedOut(app)
+}
+
+// A follower whose files become unusable is repaired although a reader keeps the old wal-index in use.
+func TestFollowerWithUnusableFiles(t *testing.T) {
+	t.Parallel()
+	for name, script := range map[string]string{
+		"file emptied": `: >$1`, "WAL removed": `rm $1-wal`, "WAL emptied": `: >$1-wal`, "index emptied": `: >$1-shm`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			primary, s, app, stop := followed(t)
+			defer stop()
+			app.Insert(4)
+			s.follow(primary, 1, began(), primary.reach(5))
+			dbtest.NewApplication(t, s.path).Run("SELECT * FROM t;")
+			s.spoil(script)
+			app.Insert(5)
+			s.follow(primary, 1, began(), primary.reach(6))
+			dbtest.WantRows(t, s.path, "1 2 3 4 5")
+		})
+	}
+}
+
+// Another database that is copied over a follower's file right before a stop is quarantined at the next start.
+func TestCopiedOverFollowerThenStopped(t *testing.T) {
+	t.Parallel()
+	for name, checkpointed := range map[string]bool{"WAL in use": false, "WAL checkpointed": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			primary, s, app, stop := followed(t)
+			defer stop()
+			app.Insert(4)
+			s.follow(primary, 1, began(), primary.reach(5))
+			if checkpointed {
+				_, err := s.d.File.Checkpoint(sqlitefile.AllFrames)
+				dbtest.Must(t, err)
+			}
+			other := filepath.Join(t.TempDir(), "other.db")
+			dbtest.Table(t, other)
+			dbtest.SQLite(t, other, "CREATE TABLE u(a); INSERT INTO t VALUES(77)")
+			dbtest.Run(t, "cp", other, s.path)
+			s.close()
+			dbtest.Ask(s.path, "SELECT * FROM t") // as the last connection it checkpoints whatever WAL is there
+			s.open()
+			app.Insert(5)
+			s.follow(primary, 1, began(), primary.reach(6))
+			dbtest.WantRows(t, s.path, "1 2 3 4 5")
+			s.keeps("77")
+		})
+	}
+}

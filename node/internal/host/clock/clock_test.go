@@ -1,0 +1,89 @@
+package clock
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+// host is one whose clocks are moved by hand.
+type host struct {
+	*Clock
+	right time.Time
+	ahead time.Duration
+}
+
+func newHost(ahead time.Duration) *host {
+	h := &host{right: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), ahead: ahead}
+	begun := h.right
+	h.Clock = newClock(func() (time.Time, time.Duration) { return h.right.Add(h.ahead), h.right.Sub(begun) })
+	return h
+}
+
+// TestJumps: a clock that jumps ahead, is right again and then behind, twice, does not change the time that is
+// told, and is told of; a small step is followed.
+func TestJumps(t *testing.T) {
+	h := newHost(0)
+	for _, ahead := range []time.Duration{2 * time.Hour, 0, -2 * time.Hour, 40 * 24 * time.Hour, 0, -time.Hour, 5 * time.Second, 0} {
+		h.ahead = ahead
+		for range 30 {
+			h.right = h.right.Add(time.Minute)
+			want, doubt := h.right, ahead.Abs() > apart
+			if !doubt {
+				want = want.Add(ahead)
+			}
+			if got, err := h.Now(), h.Doubt(); !got.Equal(want) || (err != nil) != doubt {
+				t.Fatalf("%s ahead: %s, %v; want %s", ahead, got, err, want)
+			}
+		}
+	}
+}
+
+// TestOthers: what most clocks show is the time, and as long as one is off that is told.
+func TestOthers(t *testing.T) {
+	const off = 2 * time.Hour
+	for _, tt := range []struct {
+		name          string
+		started, then time.Duration // this host's clock is ahead
+		others        []time.Duration
+		want          time.Duration
+		says          string
+	}{
+		{"all agree", 0, 0, []time.Duration{0, 20 * time.Second}, 0, ""},
+		{"set right", -off, 0, []time.Duration{0}, 0, ""},
+		{"set wrong", 0, off, []time.Duration{0}, 0, "2h0m0s ahead of that of a"},
+		{"started wrong, of two", off, off, []time.Duration{0}, off, "2h0m0s ahead of that of a"},
+		{"started wrong, of three", off, off, []time.Duration{0, 0}, 0, "2h0m0s ahead of that of a, and 2h0m0s ahead of that of b"},
+		{"another one is wrong", 0, 0, []time.Duration{0, -off}, 0, "2h0m0s ahead of that of b"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			h := newHost(tt.started)
+			h.ahead = tt.then
+			for i, ahead := range tt.others {
+				h.Heard(string(rune('a'+i)), h.right.Add(ahead))
+			}
+			for range 3 {
+				h.right = h.right.Add(time.Minute)
+				if got := h.Now().Sub(h.right); (got - tt.want).Abs() > apart {
+					t.Errorf("the time is %s ahead, want %s", got, tt.want)
+				}
+			}
+			if err := h.Doubt(); (err == nil) != (tt.says == "") || err != nil && !strings.Contains(err.Error(), tt.says) {
+				t.Errorf("doubt: %v; want %q", err, tt.says)
+			}
+		})
+	}
+}
+
+// TestFollow: a follower whose own clock is wrong goes on with the primary's time when it takes over, though nobody
+// is left to ask.
+func TestFollow(t *testing.T) {
+	h := newHost(2 * time.Hour)
+	h.Follow("n1", h.right)
+	for range 100 {
+		h.right = h.right.Add(time.Minute)
+		if got := h.Now(); !got.Equal(h.right) {
+			t.Fatalf("%s, want %s", got, h.right)
+		}
+	}
+}

@@ -1,0 +1,155 @@
+package listener
+
+import (
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"sync"
+	"testing"
+	"time"
+)
+
+// named is a connection that notes when it is closed.
+type named struct {
+	net.Conn
+	name   string
+	closed *string
+}
+
+func (n *named) Close() error {
+	*n.closed += n.name
+	return nil
+}
+
+// Who has been without a request for the longest makes room.
+func TestWhoMakesRoom(t *testing.T) {
+	const n, a, i, h, c = http.StateNew, http.StateActive, http.StateIdle, http.StateHijacked, http.StateClosed
+	type step struct {
+		name   string
+		states []http.ConnState
+		closed string // by it
+	}
+	for _, tt := range []struct {
+		what  string
+		steps []step
+	}{
+		{"silent ones", []step{{"a", []http.ConnState{n}, ""}, {"b", []http.ConnState{n}, ""}, {"c", []http.ConnState{n}, "a"}, {"d", []http.ConnState{n}, "b"}}},
+		{"one is used again", []step{
+			{"a", []http.ConnState{n, a, i}, ""}, {"b", []http.ConnState{n, a, i}, ""}, {"a", []http.ConnState{a, i}, ""}, {"c", []http.ConnState{n}, "b"},
+		}},
+		{"busy ones stay", []step{{"a", []http.ConnState{n, a}, ""}, {"b", []http.ConnState{n}, ""}, {"c", []http.ConnState{n}, "b"}}},
+		{"all are busy", []step{{"a", []http.ConnState{n, a}, ""}, {"b", []http.ConnState{n, a}, ""}, {"c", []http.ConnState{n}, "c"}, {"c", []http.ConnState{a, c}, ""}}},
+		{"some leave", []step{{"a", []http.ConnState{n, c}, ""}, {"b", []http.ConnState{n, a, h}, ""}, {"c", []http.ConnState{n}, ""}, {"d", []http.ConnState{n}, ""}}},
+		{"what made room does not count", []step{
+			{"a", []http.ConnState{n}, ""}, {"b", []http.ConnState{n}, ""}, {"c", []http.ConnState{n}, "a"}, {"a", []http.ConnState{a, i, c}, ""}, {"b", []http.ConnState{c}, ""}, {"d", []http.ConnState{n}, ""},
+		}},
+	} {
+		srv, closed, conns := new(http.Server), "", map[string]net.Conn{}
+		Bound(srv, 2)
+		for _, s := range tt.steps {
+			if conns[s.name] == nil {
+				conns[s.name] = &named{name: s.name, closed: &closed}
+			}
+			closed = ""
+			for _, state := range s.states {
+				srv.ConnState(conns[s.name], state)
+			}
+			if closed != s.closed {
+				t.Errorf("%s: %s closed %q, want %q", tt.what, s.name, closed, s.closed)
+			}
+		}
+	}
+}
+
+// watched are the connections of a server that are open, and what it last said of each.
+type watched struct {
+	mu     sync.Mutex
+	states map[net.Conn]http.ConnState // guarded by mu
+}
+
+// watch notes what a server that Bound has been called for says of its connections.
+func watch(srv *http.Server) *watched {
+	w, bound := &watched{states: map[net.Conn]http.ConnState{}}, srv.ConnState
+	srv.ConnState = func(conn net.Conn, state http.ConnState) {
+		bound(conn, state)
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.states[conn] = state
+		if state == http.StateClosed {
+			delete(w.states, conn)
+		}
+	}
+	return w
+}
+
+// wait returns once done says so of how many connections are open, and how many of
+// these have a request.
+func (w *watched) wait(t *testing.T, done func(open, busy int) bool) {
+	t.Helper()
+	for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(time.Millisecond) {
+		w.mu.Lock()
+		open, busy := len(w.states), 0
+		for _, state := range w.states {
+			if state == http.StateActive {
+				busy++
+			}
+		}
+		w.mu.Unlock()
+		if done(open, busy) {
+			return
+		}
+		if time.Now().After(deadline) {
+			t.Fatalf("%d connections are open, %d busy", open, busy)
+		}
+	}
+}
+
+// Whoever comes to a real server gets an answer, however many connections others
+// leave lying, and so does who has waited for one all the time.
+func TestBound(t *testing.T) {
+	for name, begin := range map[string]func(*httptest.Server){
+		"plain":  (*httptest.Server).Start,
+		"TLS":    (*httptest.Server).StartTLS,
+		"HTTP/2": func(s *httptest.Server) { s.EnableHTTP2 = true; s.StartTLS() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			came, end := make(chan struct{}), make(chan struct{})
+			s := httptest.NewUnstartedServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+				if r.URL.Path == "/long" {
+					close(came)
+					<-end
+				}
+			}))
+			Bound(s.Config, 3)
+			seen := watch(s.Config)
+			begin(s)
+			defer s.Close()
+			visit := func(path string) error { // on a connection that is kept
+				transport := s.Client().Transport.(*http.Transport).Clone()
+				t.Cleanup(transport.CloseIdleConnections)
+				resp, err := (&http.Client{Transport: transport, Timeout: 20 * time.Second}).Get(s.URL + path)
+				if err != nil {
+					return err
+				}
+				_, err = io.Copy(io.Discard, resp.Body)
+				return errors.Join(err, resp.Body.Close())
+			}
+			waited := make(chan error, 1)
+			go func() { waited <- visit("/long") }()
+			<-came
+			for i := range 12 {
+				if err := visit("/"); err != nil {
+					t.Fatalf("visitor %d: %v", i, err)
+				}
+				seen.wait(t, func(open, busy int) bool { return busy == 1 }) // its answer can be here before the server is done
+			}
+			seen.wait(t, func(open, busy int) bool { return open <= 3 })
+			close(end)
+			if err := <-waited; err != nil {
+				t.Errorf("who waited: %v", err)
+			}
+		})
+	}
+}

@@ -1,0 +1,46 @@
+// Package listenertest tests that a server bounds its connections by package connlimit.
+package listenertest
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"strings"
+	"testing"
+	"time"
+)
+
+// patience is shorter than servers wait for a request: after that they end silent
+// connections anyway.
+const patience = 8 * time.Second
+
+// Bounded fails the test unless the plain HTTP server at address, of connections that
+// clients leave lying, keeps only the newest, as many as most, and answers GET path
+// with 200 on each of these. Nobody else may be connected.
+func Bounded(t *testing.T, address, path string, most int) {
+	t.Helper()
+	conns := make([]net.Conn, 3*most)
+	for i := range conns {
+		conn, err := net.Dial("tcp", address)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		_ = conn.SetDeadline(time.Now().Add(patience))
+		conns[i] = conn
+	}
+	older := len(conns) - most
+	for i, conn := range conns[:older] {
+		if n, err := io.Copy(io.Discard, conn); n > 0 || errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("connection %d of %d is still there: %d bytes, %v", i+1, len(conns), n, err)
+		}
+	}
+	for i, conn := range conns[older:] {
+		_, _ = fmt.Fprintf(conn, "GET %s HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n", path)
+		if answer, err := io.ReadAll(conn); !strings.HasPrefix(string(answer), "HTTP/1.1 200 ") {
+			t.Errorf("connection %d of %d got the answer %.80q, %v", older+i+1, len(conns), answer, err)
+		}
+	}
+}

@@ -1,0 +1,158 @@
+package logwriter
+
+import (
+	"errors"
+	"io"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+var line = strings.Repeat("x", 1<<12) + "\n"
+
+// reader takes what is written, or has it wait, or fails.
+type reader struct {
+	mu    sync.Mutex
+	gate  chan struct{} // nil: it reads; else it does once this is closed
+	fails bool
+	text  strings.Builder
+}
+
+func (r *reader) Write(b []byte) (int, error) {
+	r.mu.Lock()
+	gate, fails := r.gate, r.fails
+	r.mu.Unlock()
+	if gate != nil {
+		<-gate
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if fails {
+		n, _ := r.text.Write(b[:1])
+		return n, errors.New("no space left on device")
+	}
+	return r.text.Write(b)
+}
+
+func (r *reader) becomes(gate chan struct{}, fails bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.gate, r.fails = gate, fails
+}
+
+// What a reader that hangs does not get is counted, and told of once it reads; and so a second time.
+func TestHangingReader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, told := &reader{}, 0
+		w := New(r, func(lines int) { told += lines })
+		written := 0
+		for range 2 {
+			gate := make(chan struct{})
+			r.becomes(gate, false)
+			many := 2 * kept / len(line)
+			for range many {
+				if n, err := io.WriteString(w, line); n != len(line) || err != nil {
+					t.Fatal(n, err)
+				}
+			}
+			written += many
+			close(gate)
+			r.becomes(nil, false)
+			synctest.Wait()
+			if got := strings.Count(r.text.String(), line); told == 0 || got+told != written {
+				t.Errorf("%d lines came, %d were told of as lost, of %d", got, told, written)
+			}
+		}
+		if err := w.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// A full disk costs lines as long as it is full, and no others.
+func TestFailingReader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, told := &reader{fails: true}, 0
+		w := New(r, func(lines int) { told += lines })
+		for range 3 {
+			_, _ = io.WriteString(w, line)
+		}
+		synctest.Wait()
+		r.becomes(nil, false)
+		_, _ = io.WriteString(w, "a whole one\n")
+		if err := w.Close(); err != nil {
+			t.Error(err)
+		}
+		if got := r.text.String(); told != 3 || !strings.HasSuffix(got, "\na whole one\n") {
+			t.Errorf("%d lines are told of as lost, of 3; there is %q", told, got)
+		}
+	})
+}
+
+// Another process is held up by a slow reader, and not by one that hangs, which doesn't hold up an
+// end either.
+func TestReadFrom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, told := &reader{gate: make(chan struct{})}, 0
+		w := New(r, func(lines int) { told += lines })
+		text := strings.Repeat(line, 2*kept/len(line))
+		began := time.Now()
+		if n, err := w.ReadFrom(strings.NewReader(text)); int(n) != len(text) || err != nil {
+			t.Error(n, err)
+		}
+		if took := time.Since(began); took != patience {
+			t.Errorf("a reader that hangs was waited for for %s, not %s", took, patience)
+		}
+		if err := w.Close(); err != nil {
+			t.Error(err)
+		}
+		close(r.gate)
+		<-w.done
+
+		slow := &slowReader{}
+		w = New(slow, func(lines int) { t.Errorf("a slow reader has lost %d lines", lines) })
+		if _, err := w.ReadFrom(strings.NewReader(text)); err != nil {
+			t.Error(err)
+		}
+		time.Sleep(time.Hour)
+		synctest.Wait()
+		if slow.size != len(text) {
+			t.Errorf("a slow reader has %d of %d bytes", slow.size, len(text))
+		}
+		_ = w.Close()
+	})
+}
+
+type slowReader struct{ size int }
+
+func (r *slowReader) Write(b []byte) (int, error) {
+	time.Sleep(patience / 2)
+	r.size += len(b)
+	return len(b), nil
+}
+
+// A pipe that nobody reads holds up neither writes nor the end.
+func TestFullPipe(t *testing.T) {
+	r, p, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	defer p.Close()
+	w, done := New(p, nil), make(chan struct{})
+	go func() {
+		defer close(done)
+		for range 2 * kept / len(line) {
+			_, _ = io.WriteString(w, line)
+		}
+		_ = w.Close()
+	}()
+	select {
+	case <-done:
+	case <-time.After(30 * time.Second):
+		t.Fatal("it waits for the reader")
+	}
+}

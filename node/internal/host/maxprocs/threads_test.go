@@ -1,0 +1,101 @@
+package maxprocs
+
+import (
+	"context"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+func TestLoad(t *testing.T) {
+	var l load
+	for _, step := range []struct {
+		used  float64
+		late  uint64
+		looks int
+		low   bool
+	}{
+		{0.1, 0, fewAfter - 1, false}, {0.45, 0, 1, false}, {0.1, 0, fewAfter - 1, false}, {0.1, 0, 1, true},
+		{0.45, 0, 50, true}, {0.6, 0, 1, false}, {0.45, 0, 50, false}, {0, 0, fewAfter, true}, {1.8, 0, 1, false},
+		{0.1, fewLate, fewAfter, true}, {0.1, fewLate + 1, 1, false}, {0.1, fewLate + 1, 50, false}, {0.1, 0, fewAfter, true},
+	} {
+		for range step.looks {
+			l.look(step.used, step.late)
+		}
+		if l.low != step.low {
+			t.Fatalf("after %d looks that found %v used and %d late: low is %v, want %v", step.looks, step.used, step.late, l.low, step.low)
+		}
+	}
+}
+
+// A process that does nothing goes down to one processor, and back once it has work.
+func TestAdapt(t *testing.T) {
+	all := runtime.GOMAXPROCS(0)
+	if all == 1 {
+		t.Skip("this machine has one processor")
+	}
+	var busy atomic.Bool
+	start := time.Now()
+	ctx, stop := context.WithCancel(t.Context())
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		adapt(ctx, func() time.Duration {
+			if busy.Load() {
+				return 2 * time.Since(start)
+			}
+			return 0
+		}, func() uint64 { return 0 })
+	}()
+	until := func(want int) {
+		t.Helper()
+		for limit := time.Now().Add(20 * time.Second); runtime.GOMAXPROCS(0) != want; time.Sleep(10 * time.Millisecond) {
+			if time.Now().After(limit) {
+				t.Fatalf("GOMAXPROCS is %d, want %d", runtime.GOMAXPROCS(0), want)
+			}
+		}
+	}
+	until(1)
+	busy.Store(true)
+	until(all)
+	busy.Store(false)
+	until(1)
+	Rush()
+	if now := runtime.GOMAXPROCS(0); now != all {
+		t.Errorf("GOMAXPROCS is %d in a rush, want %d", now, all)
+	}
+	until(1)
+	stop()
+	<-ended
+	if now := runtime.GOMAXPROCS(0); now != all {
+		t.Errorf("GOMAXPROCS is %d after the end, want %d", now, all)
+	}
+}
+
+func TestCPUTime(t *testing.T) {
+	for before, limit := cpuTime(), time.Now().Add(20*time.Second); cpuTime()-before < 20*time.Millisecond; {
+		if time.Now().After(limit) {
+			t.Fatal("the clock does not follow what this process does")
+		}
+	}
+}
+
+// Goroutines that wait for the only processor are counted.
+func TestLate(t *testing.T) {
+	defer runtime.SetDefaultGOMAXPROCS()
+	runtime.GOMAXPROCS(1)
+	before := late()
+	var wg sync.WaitGroup
+	for range 30 * fewLate {
+		wg.Go(func() {
+			for begun := time.Now(); time.Since(begun) < time.Duration(longWait*float64(time.Second)); {
+			}
+		})
+	}
+	wg.Wait()
+	if n := late() - before; n <= fewLate {
+		t.Errorf("%d of %d goroutines had to wait", n, 30*fewLate)
+	}
+}

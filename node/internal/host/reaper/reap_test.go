@@ -1,0 +1,40 @@
+package reaper
+
+import (
+	"os"
+	"os/exec"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// A child that has ended is taken away at the second look, one that leads a group long after.
+func TestLook(t *testing.T) {
+	for _, leads := range []bool{false, true} {
+		cmd := exec.Command("true")
+		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: leads}
+		if err := cmd.Start(); err != nil {
+			t.Fatal(err)
+		}
+		pid, taken, rounds := cmd.Process.Pid, 0, 0
+		looks := map[int]int{}
+		for end := time.Now().Add(time.Minute); taken == 0 && time.Now().Before(end); {
+			looks = look(os.Getpid(), looks, func(p int) { taken = p })
+			if looks[pid] > 0 || taken != 0 {
+				rounds++
+			} else {
+				time.Sleep(time.Millisecond) // it has not ended yet
+			}
+		}
+		want := 2
+		if leads {
+			want = patience + 1
+		}
+		if taken != pid || rounds != want {
+			t.Errorf("leads a group %v: process %d, want %d, taken at look %d, want %d", leads, taken, pid, rounds, want)
+		}
+		if err := cmd.Wait(); err != nil {
+			t.Error(err)
+		}
+	}
+}

@@ -1,0 +1,99 @@
+//go:build linux
+
+package systemd
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// A setting is changed or added, and all else stays.
+func TestEdit(t *testing.T) {
+	const file = "# What the node does.\ndata-dir: /d # its own\n\n# The databases.\ndb:\n  - app=/srv/app.db\ntiming: wan\n"
+	settings := []Setting{
+		{Key: "db", Values: []string{"app=/srv/app.db", "more=/srv/my data/more.db"}, List: true},
+		{Key: "exec", Values: []string{"exec ./serve --port ${PORT} 'a: b'"}},
+		{Key: "file-mode", Values: []string{"0640"}},
+		{Key: "name", Values: []string{""}},
+	}
+	got, err := Edit(file, settings)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{
+		"# What the node does.\n", "data-dir: /d # its own\n", "# The databases.\n", "timing: wan\n",
+		"- app=/srv/app.db\n", "- more=/srv/my data/more.db\n", "$${PORT}", "file-mode: 0640\n", `name: ""`,
+	} {
+		if !strings.Contains(got, want) {
+			t.Errorf("no %q in\n%s", want, got)
+		}
+	}
+	if again, err := Edit(got, settings); err != nil || again != got {
+		t.Errorf("the second time it is %v\n%s", err, again)
+	}
+	for _, empty := range []string{"", "# nothing yet\n"} {
+		if got, err := Edit(empty, []Setting{{Key: "timing", Values: []string{"wan"}}}); err != nil || got != empty+"timing: wan\n" {
+			t.Errorf("of %q it makes %q, %v", empty, got, err)
+		}
+	}
+	if _, err := Edit("db: [", settings); err == nil {
+		t.Error("a file that is none is edited")
+	}
+}
+
+// The sandbox is opened for what a configuration names, and for nothing else.
+func TestSandbox(t *testing.T) {
+	for _, tt := range []struct {
+		needs Needs
+		want  string
+	}{
+		{Needs{Writes: []string{"/srv/app", "/mnt/backup", "/var/lib/lsnode"}}, "ProtectHome=yes\n"},
+		{Needs{Writes: []string{"/srvs/app", `/o/100% "my" data`}}, "ProtectHome=yes\nReadWritePaths= \"-/srvs/app\" \"-/o/100%% \\\"my\\\" data\"\n"},
+		{Needs{Writes: []string{"/home/app"}, Program: true}, "ProtectHome=no\nReadWritePaths= \"-/home/app\"\nMemoryDenyWriteExecute=no\n"},
+		{Needs{Program: true}, "ProtectHome=read-only\nMemoryDenyWriteExecute=no\n"},
+	} {
+		if got := Sandbox(tt.needs); got != "[Service]\n"+tt.want {
+			t.Errorf("%+v: %q, want %q", tt.needs, got, tt.want)
+		}
+	}
+}
+
+// A line takes the place of the one that has its name.
+func TestEnvironment(t *testing.T) {
+	got := Environment([]string{"# keys", "A=1", "", "COMMAND=run"}, []string{"COMMAND=join\n", "B=x=y"})
+	if want := []string{"# keys", "A=1", "COMMAND=join", "B=x=y"}; !slices.Equal(got, want) {
+		t.Errorf("%q, want %q", got, want)
+	}
+}
+
+// Folders are made for the user; what others keep for themselves is refused, with whose it is.
+func TestFolder(t *testing.T) {
+	if os.Getuid() != 0 {
+		t.Skip("it takes root")
+	}
+	nobody, err := FindUser("nobody")
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir, err := os.MkdirTemp("/tmp", "lsnode-setup-") // one that others can enter
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	if err := os.Chmod(dir, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	for range 2 {
+		if err := nobody.Folder(dir + "/a/b"); err != nil || !nobody.May("-w", dir+"/a/b") || nobody.May("-w", dir+"/a") {
+			t.Errorf("its own folder: %v", err)
+		}
+	}
+	if err := nobody.Folder(dir); err == nil || !strings.Contains(err.Error(), "belongs to root") {
+		t.Errorf("root's folder: %v", err)
+	}
+	if _, err := FindUser("nobody-is-called-so"); err == nil {
+		t.Error("a user is found that is not there")
+	}
+}

@@ -1,0 +1,67 @@
+package replication
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/replication/quorum"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+// GoesOnHere returns nil if this node, which is primary in an epoch, may go on with what it has of a
+// database that was unregistered: no other node has commits of it that this one lacks. What was
+// captured in this very epoch is whole here. Else every node has to say what it has.
+func (o *Others) GoesOnHere(ctx context.Context, name string, epoch walstream.Epoch) error {
+	silent, all := []string{}, o.standings(ctx)
+	for id, n := range o.Cluster.State().Nodes {
+		if _, answered := all[id]; !answered && id != o.Cluster.Self() && !n.Witness {
+			silent = append(silent, n.Name)
+		}
+	}
+	own := standingOf(o.Shared.TXLog)[name]
+	if err := newer(o.Cluster.State().Nodes, name, own, all); err != nil {
+		return err
+	}
+	if slices.Sort(silent); len(silent) > 0 && own.Epoch != epoch {
+		return fmt.Errorf("%w: node %s does not answer and may have a newer copy: start it, or take it out with lsnode remove %s if it is gone for good",
+			api.ErrRefused, silent[0], silent[0])
+	}
+	return nil
+}
+
+// NobodyIsAhead returns an error if a node that answers has commits of a database that this one lacks.
+func (o *Others) NobodyIsAhead(ctx context.Context, name string) error {
+	return newer(o.Cluster.State().Nodes, name, standingOf(o.Shared.TXLog)[name], o.standings(ctx))
+}
+
+// NobodyHasFile tells whether all other nodes answer and none has a copy of a database, or another file.
+func (o *Others) NobodyHasFile(ctx context.Context, name string) bool {
+	all := o.standings(ctx)
+	for _, has := range all {
+		if _, logged := has.Databases[name]; logged && !slices.Contains(has.Lacks, name) || slices.Contains(has.Used, name) {
+			return false
+		}
+	}
+	return o.AllAlive()
+}
+
+// newer says which node has more of a database than this one, which stands at own, and what to do.
+func newer(nodes map[string]state.Node, name string, own quorum.Standing, all map[string]quorum.Inventory) error {
+	for _, id := range slices.Sorted(maps.Keys(all)) {
+		has, node := all[id], nodes[id].Name
+		there := fmt.Sprintf("lsnode switchover --to %s, and register it there", node)
+		switch {
+		case slices.Contains(has.Used, name):
+			return fmt.Errorf("%w: node %s has an ordinary file of it, to which applications may have written since it was released: "+
+				"to go on with that, %s; to go on with the one here, move that file away first", api.ErrRefused, node, there)
+		case ahead(has.Databases[name], own) && !slices.Contains(has.Lacks, name):
+			return fmt.Errorf("%w: node %s has a newer copy (commit %d of epoch %d, here %d of epoch %d): %s",
+				api.ErrRefused, node, has.Databases[name].TXID, has.Databases[name].Epoch, own.TXID, own.Epoch, there)
+		}
+	}
+	return nil
+}

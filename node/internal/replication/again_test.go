@@ -1,0 +1,38 @@
+package replication
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/replication/quorum"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+// A database that was unregistered goes on where most of it is, and nowhere else.
+func TestWhoHasANewerCopy(t *testing.T) {
+	nodes := map[string]state.Node{"b": {Name: "n2"}, "c": {Name: "n3"}}
+	at := func(epoch, txid int) quorum.Inventory {
+		return quorum.Inventory{Databases: map[string]quorum.Standing{"app": {Epoch: walstream.Epoch(epoch), TXID: walstream.TXID(txid)}}}
+	}
+	lacking, used := at(2, 9), at(1, 1)
+	lacking.Lacks, used.Used = []string{"app"}, []string{"app"}
+	for what, c := range map[string]struct {
+		all  map[string]quorum.Inventory
+		want string // in the error; "": none
+	}{
+		"nobody else has any":      {map[string]quorum.Inventory{"b": {}, "c": {}}, ""},
+		"as much, or less":         {map[string]quorum.Inventory{"b": at(2, 5), "c": at(1, 7)}, ""},
+		"more":                     {map[string]quorum.Inventory{"b": at(2, 5), "c": at(2, 6)}, "node n3 has a newer copy (commit 6 of epoch 2, here 5 of epoch 2): lsnode switchover --to n3"},
+		"a later epoch":            {map[string]quorum.Inventory{"b": at(3, 2)}, "node n2 has a newer copy"},
+		"more in its log, no copy": {map[string]quorum.Inventory{"b": lacking}, ""},
+		"a file that was released": {map[string]quorum.Inventory{"b": used}, "node n2 has an ordinary file of it"},
+	} {
+		err := newer(nodes, "app", at(2, 5).Databases["app"], c.all)
+		if (err == nil) != (c.want == "") || err != nil && (!errors.Is(err, api.ErrRefused) || !strings.Contains(err.Error(), c.want)) {
+			t.Errorf("%s: %v, want %q", what, err, c.want)
+		}
+	}
+}

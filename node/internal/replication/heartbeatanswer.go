@@ -1,0 +1,38 @@
+package replication
+
+import (
+	"time"
+
+	"github.com/lsnode/lsnode/node/internal/database"
+	"github.com/lsnode/lsnode/node/internal/replication/quorum"
+)
+
+// Hear is the follower's side of a heartbeat: see [positions.Answerer].
+func (h *Heartbeats) Hear(from string, q quorum.Question) (compare func(own *quorum.Ends)) {
+	now := time.Now()
+	live := h.following.Replication()
+	if live == nil || live.Primary() != from || uint64(live.Epoch()) != q.Epoch {
+		return nil
+	}
+	h.Cluster.Heard(from)
+	if q.Clock != 0 {
+		h.Shared.Clock.Follow(h.Cluster.State().Nodes[from].Name, time.UnixMilli(q.Clock))
+	}
+	return func(own *quorum.Ends) {
+		equal, silent := own.Digest() == q.Digest, q.Silent || h.stream.Silent()
+		live.Each(func(f *database.Follower) {
+			name := f.Database.Name
+			if txid, ok := q.Synced[name]; ok {
+				f.Database.Progress.SetSynced(live.Epoch(), txid)
+			}
+			if equal {
+				f.Heard(own.Positions[name], now)
+			} else if pos, told := q.Positions[name]; told {
+				f.Heard(pos, now)
+				if silent && own.Positions[name].Compare(pos) < 0 {
+					f.Nudge()
+				}
+			}
+		})
+	}
+}

@@ -1,0 +1,84 @@
+package initial
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/lsnode/lsnode/cluster/member"
+	"github.com/lsnode/lsnode/node/internal/database"
+	"github.com/lsnode/lsnode/node/internal/host/backoff"
+)
+
+// pollInterval is how often to check whether a chosen file has been adopted.
+const pollInterval = 20 * time.Millisecond
+
+// Choose decides every comparison in progress in favour of the files on a node, by name or ID. The primary then
+// switches over to that node. Choose returns once the files are adopted, and immediately if there is no comparison or
+// the node cannot become primary.
+func (f *Files) Choose(ctx context.Context, node string) error {
+	s := f.Cluster.State()
+	m, ok := s.Find(node)
+	switch {
+	case !ok || !eligible(m) && m.ID != s.Primary.Node:
+		return nil
+	case m.ID == f.Cluster.Self():
+		return f.chooseOwn(ctx)
+	case !f.Cluster.Alive(m.ID): // the switchover reports that
+		return nil
+	case !f.Config.Witness && !slices.ContainsFunc(f.Databases.All(), comparing): // a witness has no records
+		return nil
+	}
+	return f.call(ctx, m.ID, methodChoose, member.Empty{}, nil)
+}
+
+// comparing reports whether a comparison of a database is, or may be, in progress.
+func comparing(d *database.Database) bool {
+	c, err := d.Comparison()
+	return c != nil || err != nil
+}
+
+// chooseOwn is Choose on the chosen node. A conflict among other hosts' files stays undecided.
+func (f *Files) chooseOwn(ctx context.Context) error {
+	var chosen []*database.Database
+	for _, d := range f.Databases.All() {
+		c, err := d.Comparison()
+		if err != nil {
+			return err
+		}
+		if c != nil && (!c.Several || d.Unadopted(ctx)) {
+			defer f.Prefer(d.Name)()
+			chosen = append(chosen, d)
+		}
+	}
+	for _, d := range chosen {
+		for comparing(d) {
+			if !backoff.Sleep(ctx, pollInterval) {
+				return fmt.Errorf("wait until %s is adopted (lsnode status shows its state): %w", d.Path, ctx.Err())
+			}
+		}
+	}
+	return nil
+}
+
+// Prefer makes this host's file of a database win the comparison, until done is called. A choice lasts only as long as
+// the operator's command, so a command that failed has no effect later.
+func (f *Files) Prefer(name string) (done func()) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.chosen[name]++
+	return func() {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		if f.chosen[name]--; f.chosen[name] == 0 {
+			delete(f.chosen, name)
+		}
+	}
+}
+
+func (f *Files) isChosen(name string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.chosen[name] > 0
+}

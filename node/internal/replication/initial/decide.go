@@ -1,0 +1,101 @@
+package initial
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
+)
+
+// host is one member that stores databases, as the primary sees it during a comparison.
+type host struct {
+	id, name string
+	self     bool
+	eligible bool  // it can become primary
+	err      error // why its file is unknown
+	report
+}
+
+// Holder is another host that must become primary, because its file is the database. The zero value means none.
+type Holder struct {
+	ID     string
+	Chosen bool // by the operator
+}
+
+// verdict is the outcome of a comparison. The zero value lets the primary proceed with its own path.
+type verdict struct {
+	source   Holder
+	wait     string // why no file can be adopted yet, and what the operator can do
+	conflict bool   // the files differ, so waiting does not help
+}
+
+// decide selects the initial file. pending is nil unless a comparison is in progress; only then do absent hosts
+// block the decision.
+func decide(hosts []host, pending *dbfile.Comparison) verdict {
+	holders := withRows(hosts)
+	if i := slices.IndexFunc(holders, func(h host) bool { return h.Chosen }); i >= 0 {
+		if holders[i].self {
+			return verdict{}
+		}
+		return verdict{source: Holder{ID: holders[i].id, Chosen: true}}
+	}
+	own := slices.ContainsFunc(holders, func(h host) bool { return h.self })
+	chosen := slices.ContainsFunc(hosts, func(h host) bool { return h.Chosen }) // a host without a file: stop waiting
+	var files []host
+	for _, h := range holders {
+		if h.File != nil {
+			files = append(files, h)
+		}
+	}
+	if slices.ContainsFunc(files, func(h host) bool { return h.File.Checksum != files[0].File.Checksum }) {
+		return verdict{conflict: true, wait: "the hosts have different files, and none accepts writes until you " +
+			"choose one: " + describe(files) + "; the other files are then renamed to *.replaced-TIME"}
+	}
+	if why := incomplete(hosts, pending); why != "" && !chosen {
+		return verdict{wait: fmt.Sprintf("waiting to compare the hosts' files: %s; to continue without that, "+
+			"run lsnode switchover --to NODE with the host whose file is the database", why)}
+	}
+	if own || len(holders) == 0 {
+		return verdict{}
+	}
+	best := max(0, slices.IndexFunc(holders, func(h host) bool { return h.eligible }))
+	return verdict{source: Holder{ID: holders[best].id}}
+}
+
+// withRows returns the hosts that have a file with rows.
+func withRows(hosts []host) []host {
+	return slices.DeleteFunc(slices.Clone(hosts), func(h host) bool { return !h.Rows })
+}
+
+// incomplete returns why some host's file is still unknown, or "".
+func incomplete(hosts []host, pending *dbfile.Comparison) string {
+	if pending == nil {
+		return ""
+	}
+	if len(hosts) < pending.Hosts {
+		return fmt.Sprintf("%d of %d hosts have joined", len(hosts), pending.Hosts)
+	}
+	for _, h := range hosts {
+		if h.err != nil {
+			return fmt.Sprintf("node %s: %v", h.name, h.err)
+		}
+	}
+	return ""
+}
+
+// describe lists the files, newest first, each with the command that chooses it.
+func describe(files []host) string {
+	slices.SortStableFunc(files, func(a, b host) int { return b.File.Modified.Compare(a.File.Modified) })
+	var all []string
+	for _, h := range files {
+		how := "lsnode switchover --to " + h.name
+		if !h.eligible {
+			how = "it cannot become primary; copy the file to a host that can"
+		}
+		all = append(all, fmt.Sprintf("%s has %d bytes, modified %s UTC (%s)", h.name, h.File.Size,
+			h.File.Modified.UTC().Format(time.DateTime), how))
+	}
+	return strings.Join(all, "; ")
+}

@@ -1,0 +1,235 @@
+// Package initial decides which host's file becomes a new database. Before the primary adopts a file, it asks every
+// host whether it has a file with rows:
+//
+//	no host, or one       that host's file is adopted, and that host becomes primary if necessary
+//	several, all equal    one is adopted, and the others become replicas without a transfer
+//	several, different    none is adopted until the operator chooses with "lsnode switchover --to NODE"
+//
+// Invariants:
+//   - A file that is compared is write-locked and unchanged until the decision. The lock ends with the process;
+//     the file is read again after a restart.
+//   - During bootstrap, and once several files were seen, every host must respond. The hosts record that durably, so a
+//     restart or failover does not let the remaining files win. Otherwise a host that is down does not delay a new
+//     database.
+//   - Only an explicit switchover is a choice. A failover or a handover at shutdown is not.
+//   - A file that was not chosen is renamed, never deleted.
+package initial
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/lsnode/lsnode/cluster/rpc"
+	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/node/internal/database"
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
+	"github.com/lsnode/lsnode/node/internal/replication/quorum"
+	"github.com/lsnode/lsnode/node/internal/replication/role"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+const (
+	callTimeout = 5 * time.Second // for a request that reads no more than a file's schema
+	readTimeout = time.Minute     // for a request that reads the whole file; a host keeps reading after it
+)
+
+// Files compares the hosts' files as primary, and responds to the primary otherwise. It is safe for concurrent use.
+type Files struct {
+	*role.Roles
+	life    context.Context // ends with Close
+	cancel  context.CancelFunc
+	reading sync.Map // names of the databases whose file is being read for a request
+
+	mu     sync.Mutex
+	chosen map[string]int // running commands that choose this host's file, by database; guarded by mu
+}
+
+// New returns the comparisons of a node.
+func New(r *role.Roles) *Files {
+	life, cancel := context.WithCancel(context.Background())
+	return &Files{Roles: r, life: life, cancel: cancel, chosen: map[string]int{}}
+}
+
+// Close stops reading files. f may be nil.
+func (f *Files) Close() {
+	if f != nil {
+		f.cancel()
+	}
+}
+
+// Expect records that the named databases must wait for the files of so many hosts. The node that bootstraps a
+// cluster calls it first.
+func (f *Files) Expect(hosts int) error {
+	for name := range f.Databases.Registry.Local() {
+		if d := f.Databases.At(name); d != nil && hosts > 1 {
+			if err := d.RecordComparison(dbfile.Comparison{Bootstrap: true, Hosts: hosts}); err != nil {
+				return fmt.Errorf("bootstrap database %s: %w", name, err)
+			}
+		}
+	}
+	return nil
+}
+
+// Compare runs one round of the comparison for a database of which this primary has no log. It returns an error while
+// no file may be adopted. Otherwise this node may proceed, unless a holder is returned.
+func (f *Files) Compare(ctx context.Context, d *database.Database) (source Holder, err error) {
+	own, err := d.Comparison()
+	if err != nil {
+		return Holder{}, err
+	}
+	registered := slices.Contains(f.Cluster.State().Databases, d.Name)
+	if own == nil && (registered || f.isChosen(d.Name)) {
+		return Holder{}, nil
+	}
+	hosts := f.hosts()
+	f.ask(ctx, hosts, request{Database: d.Name}, func(host) bool { return true })
+	pending := merge(hosts)
+	if i := slices.IndexFunc(hosts, func(h host) bool { return h.Logged }); i >= 0 {
+		return f.adoptedElsewhere(ctx, d, hosts[i].id, pending != nil, registered)
+	}
+	if pending != nil && pending.Several {
+		f.ask(ctx, hosts, request{Database: d.Name, Freeze: true}, func(h host) bool { return h.Rows })
+	}
+	v := decide(hosts, pending)
+	if pending == nil || ctx.Err() != nil {
+		return v.source, ctx.Err()
+	}
+	// A later database must not take the cluster's other databases out of service.
+	o := outcome{Database: d.Name, Pending: pending, Wait: v.wait, Conflict: v.conflict,
+		Blocking: pending.Bootstrap || len(f.Cluster.State().Databases) == 0}
+	if v.source.ID != "" {
+		return v.source, record(d, o) // the holder decides as primary, and the others keep showing why they wait
+	}
+	if v.wait == "" && len(withRows(hosts)) < 2 {
+		o.Pending = nil
+	}
+	f.announce(ctx, hosts, o)
+	return Holder{}, errors.Join(o.err(), record(d, o))
+}
+
+// adoptedElsewhere handles a database that an earlier primary adopted and this node has not received. That primary's
+// file has won the comparison, if there was one.
+func (f *Files) adoptedElsewhere(ctx context.Context, d *database.Database, holder string,
+	pending, registered bool) (source Holder, err error) {
+	switch {
+	case !pending:
+		return Holder{}, nil
+	case !registered:
+		return Holder{ID: holder}, nil
+	}
+	never := func(context.Context, walstream.Checksum) (walstream.Position, error) {
+		return walstream.Position{}, nil
+	}
+	return Holder{}, d.ResolveComparison(ctx, never) // the database is then fetched from the holder
+}
+
+// hosts returns the members that store databases.
+func (f *Files) hosts() (all []host) {
+	for _, m := range f.Cluster.State().Members() {
+		if self := m.ID == f.Cluster.Self(); !m.Witness {
+			all = append(all, host{id: m.ID, name: m.Name, self: self,
+				eligible: self || eligible(m)})
+		}
+	}
+	return all
+}
+
+// eligible reports whether a member can become primary.
+func eligible(m state.Node) bool { return !m.Witness && !m.Nonvoter && !m.NoPromote }
+
+// ask sends a request to the selected hosts concurrently, and stores each response or error in hosts.
+func (f *Files) ask(ctx context.Context, hosts []host, r request, selected func(host) bool) {
+	timeout := callTimeout
+	if r.Freeze {
+		timeout = readTimeout
+	}
+	remote, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	for i := range hosts {
+		if h := &hosts[i]; selected(*h) {
+			calls.Go(func() {
+				var got report
+				if h.self {
+					got, h.err = f.report(ctx, r)
+				} else {
+					h.err = f.call(remote, h.id, methodReport, r, &got)
+				}
+				if h.err == nil {
+					h.report = got
+				}
+			})
+		}
+	}
+}
+
+// announce sends the outcome to the other hosts. The next round repeats it, so failures are only logged.
+func (f *Files) announce(ctx context.Context, hosts []host, o outcome) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	for _, h := range hosts {
+		if h.self {
+			continue
+		}
+		calls.Go(func() {
+			if err := f.call(ctx, h.id, methodOutcome, o, nil); err != nil {
+				f.Shared.Logger.Debug("send the outcome of a comparison", "node", h.name, "error", err)
+			}
+		})
+	}
+}
+
+var errUnreachable = errors.New("it does not respond")
+
+// call calls a method of a live member. A node of an earlier version counts as having no file.
+func (f *Files) call(ctx context.Context, id, method string, in, out any) error {
+	if !f.Cluster.Alive(id) {
+		return errUnreachable
+	}
+	if err := f.Cluster.Call(ctx, id, method, in, out); rpc.Code(err) != rpc.CodeUnknownMethod {
+		return err
+	}
+	// A node that is still starting knows no method either. Every version responds to this request once it has started.
+	if _, err := quorum.Ask(ctx, f.Cluster, id, quorum.Question{}, nil); err != nil {
+		return errUnreachable
+	}
+	if err := f.Cluster.Call(ctx, id, method, in, out); rpc.Code(err) != rpc.CodeUnknownMethod {
+		return err
+	}
+	return nil
+}
+
+// merge combines the hosts' records with their current reports. It returns nil if no comparison is needed.
+func merge(hosts []host) *dbfile.Comparison {
+	c := dbfile.Comparison{Several: len(withRows(hosts)) > 1}
+	pending := c.Several
+	for _, h := range hosts {
+		if p := h.Pending; p != nil {
+			pending = true
+			c = dbfile.Comparison{Bootstrap: c.Bootstrap || p.Bootstrap, Hosts: max(c.Hosts, p.Hosts),
+				Several: c.Several || p.Several}
+		}
+	}
+	if !pending {
+		return nil
+	}
+	if len(hosts) >= c.Hosts {
+		c.Hosts = 0 // a host that is removed later is not waited for
+	}
+	return &c
+}
+
+// err returns the error that status shows for an outcome, or nil if a file can be adopted.
+func (o outcome) err() error {
+	if o.Wait == "" {
+		return nil
+	}
+	return &dbfile.Undecided{Reason: o.Wait, Conflict: o.Conflict, Blocking: o.Blocking}
+}

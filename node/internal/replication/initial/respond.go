@@ -1,0 +1,112 @@
+package initial
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/lsnode/lsnode/cluster/member"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/database"
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
+)
+
+// The node-to-node methods. Earlier versions know none of them.
+const (
+	methodReport  = "node.initial.report"
+	methodOutcome = "node.initial.outcome"
+	methodChoose  = "node.initial.choose"
+)
+
+// request asks a host for its file of a database.
+type request struct {
+	Database string `json:"database"`
+	Freeze   bool   `json:"freeze,omitempty"` // lock a file with rows and describe it
+}
+
+// report is the response to a request.
+type report struct {
+	Logged  bool                `json:"logged,omitempty"` // the host has a log of the database
+	Rows    bool                `json:"rows,omitempty"`   // it has no log, and a file with rows
+	Chosen  bool                `json:"chosen,omitempty"` // an operator's command that chooses this host is running
+	File    *dbfile.InitialFile `json:"file,omitempty"`   // set if the file is frozen
+	Pending *dbfile.Comparison  `json:"pending,omitempty"`
+}
+
+// outcome is the result of one round, which every host records and shows in its status.
+type outcome struct {
+	Database string             `json:"database"`
+	Pending  *dbfile.Comparison `json:"pending,omitempty"` // nil: the comparison has ended
+	Wait     string             `json:"wait,omitempty"`    // why no file can be adopted
+	Conflict bool               `json:"conflict,omitempty"`
+	Blocking bool               `json:"blocking,omitempty"`
+}
+
+// Handle registers the methods. It must be called before those of package positions are registered: a node that knows
+// only those is taken for an earlier version.
+func (f *Files) Handle() {
+	server := f.Cluster.Server
+	server.Handle(methodReport, member.Method(func(_ context.Context, _ string, r request) (report, error) {
+		return f.report(f.life, r) // reading a large file outlasts the request, and a later request gets the result
+	}))
+	server.Handle(methodOutcome, member.Method(func(_ context.Context, _ string, o outcome) (member.Empty, error) {
+		return member.Empty{}, f.accept(o)
+	}))
+	server.Handle(methodChoose, member.Method(func(ctx context.Context, _ string, _ member.Empty) (member.Empty, error) {
+		return member.Empty{}, f.chooseOwn(ctx)
+	}))
+}
+
+// named returns a database that this host's operator has named, or nil.
+func (f *Files) named(name string) (*database.Database, error) {
+	if _, ok := f.Databases.Registry.Local()[name]; !ok || f.Cluster.State().IsUnregistered(name) {
+		return nil, nil
+	}
+	return f.Databases.Get(name)
+}
+
+// report describes this host's file of a database.
+func (f *Files) report(ctx context.Context, r request) (own report, err error) {
+	if !f.Shared.TXLog.Last(r.Database).IsZero() {
+		return report{Logged: true}, nil
+	}
+	d, err := f.named(r.Database)
+	if d == nil {
+		return own, err
+	}
+	if _, busy := f.reading.LoadOrStore(d.Name, true); busy {
+		return own, errors.New("it is still reading its file")
+	}
+	defer f.reading.Delete(d.Name)
+	own.Chosen = f.isChosen(d.Name)
+	if own.Pending, err = d.Comparison(); err != nil {
+		return own, err
+	}
+	if own.Rows = d.Unadopted(ctx); own.Rows && r.Freeze {
+		file, err := d.FreezeInitial(ctx)
+		if err != nil {
+			return own, err
+		}
+		own.File = &file
+	}
+	return own, ctx.Err() // a cancelled check finds no rows
+}
+
+// accept records the primary's outcome on a follower. Once the database is registered, its worker owns the status.
+func (f *Files) accept(o outcome) error {
+	d, err := f.named(o.Database)
+	if d == nil {
+		return err
+	}
+	if !slices.Contains(f.Cluster.State().Databases, d.Name) {
+		d.Progress.Become(api.StateFenced, o.err())
+	}
+	return record(d, o)
+}
+
+func record(d *database.Database, o outcome) error {
+	if o.Pending == nil {
+		return d.EndComparison()
+	}
+	return d.RecordComparison(*o.Pending)
+}

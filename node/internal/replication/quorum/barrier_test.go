@@ -1,0 +1,377 @@
+package quorum
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+// voters is what a barrier asks: voters whose disks a test decides about.
+type voters struct {
+	mu    sync.Mutex
+	ids   []string
+	dead  map[string]bool
+	calls []map[string]walstream.Position
+	gate  chan struct{} // if set, calls wait for it
+	past  bool          // they may be a later leader's
+}
+
+func (v *voters) list() ([]string, bool) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return slices.Clone(v.ids), !v.past
+}
+
+func (v *voters) ask(ctx context.Context, id string, positions map[string]walstream.Position, _ int, _ func(map[string]walstream.Position)) error {
+	v.mu.Lock()
+	v.calls = append(v.calls, positions)
+	dead, gate := v.dead[id], v.gate
+	v.mu.Unlock()
+	if gate != nil {
+		select {
+		case <-gate:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	if dead {
+		return errors.New("no answer")
+	}
+	return nil
+}
+
+func waitBriefly(b *Barrier, pos walstream.Position, wait time.Duration) ([]string, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), wait)
+	defer cancel()
+	return b.Wait(ctx, context.Background(), "app", pos)
+}
+
+func TestBarrierNeedsMajority(t *testing.T) {
+	tests := []struct {
+		name string
+		ids  []string
+		dead map[string]bool
+		own  bool
+		ok   bool
+	}{
+		{"alone", []string{"n1"}, nil, true, true},
+		{"alone, not on its own disk", []string{"n1"}, nil, false, false},
+		{"three", []string{"n1", "n2", "n3"}, nil, true, true},
+		{"one of three is dead", []string{"n1", "n2", "n3"}, map[string]bool{"n3": true}, true, true},
+		{"two of three are dead", []string{"n1", "n2", "n3"}, map[string]bool{"n2": true, "n3": true}, true, false},
+		{"half of four", []string{"n1", "n2", "n3", "n4"}, map[string]bool{"n3": true, "n4": true}, true, false},
+		{"the others only", []string{"n1", "n2", "n3"}, nil, false, false},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			v := &voters{ids: tt.ids, dead: tt.dead}
+			b := NewBarrier(7, "n1", v.list, v.ask)
+			if tt.own {
+				b.Has("n1", map[string]walstream.Position{"app": dbtest.At(7, 5)})
+			}
+			wait := 10 * time.Second
+			if !tt.ok {
+				wait = 100 * time.Millisecond
+			}
+			nodes, err := waitBriefly(b, dbtest.At(7, 5), wait)
+			if (err == nil) != tt.ok {
+				t.Fatalf("%v, %v", nodes, err)
+			}
+			if tt.ok && len(nodes) <= len(tt.ids)/2 {
+				t.Errorf("only %v", nodes)
+			}
+		})
+	}
+}
+
+// What an earlier epoch had on a majority may still be lost: it does not count.
+func TestBarrierCountsOwnEpochOnly(t *testing.T) {
+	v := &voters{ids: []string{"n1", "n2", "n3"}, dead: map[string]bool{"n2": true, "n3": true}}
+	b := NewBarrier(7, "n1", v.list, v.ask)
+	for _, id := range v.ids {
+		b.Has(id, map[string]walstream.Position{"app": dbtest.At(6, 99)})
+	}
+	b.Has("n1", map[string]walstream.Position{"app": dbtest.At(7, 5)})
+	if nodes, err := waitBriefly(b, dbtest.At(7, 5), 100*time.Millisecond); err == nil {
+		t.Errorf("positions of epoch 6 were counted: %v", nodes)
+	}
+}
+
+// A member that is added counts from then on: a majority of the old ones is
+// none of the new.
+func TestBarrierFollowsConfiguration(t *testing.T) {
+	v := &voters{ids: []string{"n1", "n2", "n3"}, gate: make(chan struct{})}
+	b := NewBarrier(7, "n1", v.list, v.ask)
+	b.Has("n1", map[string]walstream.Position{"app": dbtest.At(7, 5)})
+	b.Has("n2", map[string]walstream.Position{"app": dbtest.At(7, 5)})
+	v.mu.Lock()
+	v.ids = append(v.ids, "n4")
+	v.mu.Unlock()
+	if nodes, err := waitBriefly(b, dbtest.At(7, 5), 100*time.Millisecond); err == nil {
+		t.Errorf("2 of 4 were enough: %v", nodes)
+	}
+	if b.Holds(t.Context(), "n3") != true {
+		t.Error("nothing was answered, so n3 lacks nothing")
+	}
+	b.Has("n3", map[string]walstream.Position{"app": dbtest.At(7, 5)})
+	if _, err := waitBriefly(b, dbtest.At(7, 5), 10*time.Second); err != nil {
+		t.Error(err)
+	}
+	if b.Holds(t.Context(), "n4") || !b.Holds(t.Context(), "n3") {
+		t.Error("what was answered is on n1, n2 and n3")
+	}
+}
+
+// What is wanted until a voter can be asked is asked for at once: the archive may take one write a second.
+func TestBarrierAsksForAll(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		v := &voters{ids: []string{"n1", "n2"}}
+		b := NewBarrier(7, "n1", v.list, v.ask)
+		b.Await = func(context.Context, string) error { time.Sleep(time.Second); return nil }
+		var all sync.WaitGroup
+		for i := range 10 {
+			db := string(rune('a' + i))
+			b.Has("n1", map[string]walstream.Position{db: dbtest.At(7, 5)})
+			all.Go(func() {
+				time.Sleep(time.Duration(i) * 10 * time.Millisecond)
+				if _, err := b.Wait(t.Context(), t.Context(), db, dbtest.At(7, 5)); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		all.Wait()
+		if len(v.calls) != 1 || len(v.calls[0]) != 10 {
+			t.Errorf("calls for %v", v.calls)
+		}
+		b.Close()
+	})
+}
+
+// What is wanted while a call is under way shares the next one.
+func TestBarrierSharesCalls(t *testing.T) {
+	v := &voters{ids: []string{"n1", "n2", "n3"}, dead: map[string]bool{"n3": true}, gate: make(chan struct{})}
+	b := NewBarrier(7, "n1", v.list, v.ask)
+	b.Has("n1", map[string]walstream.Position{"app": dbtest.At(7, 100)})
+	var wg sync.WaitGroup
+	for i := range 16 {
+		wg.Go(func() {
+			if _, err := waitBriefly(b, dbtest.At(7, walstream.TXID(i+1)), 20*time.Second); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	for { // until all sixteen wait
+		b.mu.Lock()
+		n := b.waiting
+		b.mu.Unlock()
+		if n == 16 {
+			break
+		}
+		time.Sleep(time.Millisecond)
+	}
+	close(v.gate)
+	wg.Wait()
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if len(v.calls) > 8 {
+		t.Errorf("%d calls for 16 waiters", len(v.calls))
+	}
+}
+
+// A later leader's voters acknowledge nothing here, even if all had it before.
+func TestBarrierEndsWithItsTerm(t *testing.T) {
+	v := &voters{ids: []string{"n1", "n2", "n3"}}
+	b := NewBarrier(7, "n1", v.list, v.ask)
+	pos := walstream.Position{Epoch: 7, TXID: 3}
+	for _, id := range v.ids {
+		b.Has(id, map[string]walstream.Position{"app": pos})
+	}
+	if _, err := waitBriefly(b, pos, time.Second); err != nil {
+		t.Fatal(err)
+	}
+	v.past = true
+	if nodes, err := waitBriefly(b, pos, time.Second); !errors.Is(err, dbfile.ErrDeposed) || nodes != nil {
+		t.Errorf("got %v, %v", nodes, err)
+	}
+	if got := b.Majority().TXIDs; len(got) != 0 {
+		t.Errorf("a majority has %v", got)
+	}
+}
+
+// While a node is expected nothing is answered without it, though it is no voter,
+// and it is asked; once it is not, those who wait go on.
+func TestBarrierExpects(t *testing.T) {
+	v := &voters{ids: []string{"n1"}, gate: make(chan struct{})}
+	b := NewBarrier(7, "n1", v.list, v.ask)
+	b.Has("n1", map[string]walstream.Position{"app": dbtest.At(7, 5)})
+	if _, err := waitBriefly(b, dbtest.At(7, 4), 10*time.Second); err != nil {
+		t.Fatal(err)
+	}
+	release := b.Expect(t.Context(), []string{"n2"})
+	if nodes, err := waitBriefly(b, dbtest.At(7, 5), 100*time.Millisecond); err == nil {
+		t.Errorf("answered without n2: %v", nodes)
+	}
+	close(v.gate) // n2 answers
+	if nodes, err := waitBriefly(b, dbtest.At(7, 5), 10*time.Second); err != nil || !b.Holds(t.Context(), "n2") {
+		t.Errorf("%v, %v, and n2 holds all: %v", nodes, err, b.Holds(t.Context(), "n2"))
+	}
+	b.Has("n1", map[string]walstream.Position{"app": dbtest.At(7, 6)})
+	v.mu.Lock()
+	v.dead = map[string]bool{"n2": true}
+	v.mu.Unlock()
+	waited := make(chan error, 1)
+	go func() {
+		_, err := waitBriefly(b, dbtest.At(7, 6), 10*time.Second)
+		waited <- err
+	}()
+	release()
+	release()
+	if err := <-waited; err != nil {
+		t.Errorf("not let go: %v", err)
+	}
+}
+
+// A voter that is asked goes on to say what it has, so that what is wanted next needs no
+// question; the longer, the more was wanted. Once nothing is, it is asked no more.
+func TestBarrierLetsVotersGoOn(t *testing.T) {
+	type call struct {
+		positions map[string]walstream.Position
+		more      int
+		has       func(map[string]walstream.Position)
+		end       chan error
+	}
+	calls := make(chan call)
+	ask := func(_ context.Context, _ string, positions map[string]walstream.Position, more int, has func(map[string]walstream.Position)) error {
+		c := call{positions, more, has, make(chan error)}
+		calls <- c
+		return <-c.end
+	}
+	b := NewBarrier(7, "n1", func() ([]string, bool) { return []string{"n1", "n2"}, true }, ask)
+	b.Has("n1", map[string]walstream.Position{"app": dbtest.At(7, 99)})
+	served := make(chan error)
+	wait := func(txid walstream.TXID) {
+		_, err := waitBriefly(b, dbtest.At(7, txid), 10*time.Second)
+		served <- err
+	}
+	go wait(1)
+	txid := walstream.TXID(1)
+	for _, more := range []int{2, 4, 8} {
+		c := <-calls
+		if got := c.positions["app"]; c.more != more || got.TXID != txid && len(c.positions) > 0 {
+			t.Fatalf("asked for %v and %d more after %d, want %d", c.positions, c.more, txid, more)
+		}
+		first := 1 // what it was asked for counts as no more
+		if len(c.positions) > 0 {
+			first = 0
+		}
+		for told := first; told <= more; told++ {
+			if told > 0 {
+				txid++
+				go wait(txid)
+			}
+			c.has(map[string]walstream.Position{"app": dbtest.At(7, txid)})
+			if err := <-served; err != nil {
+				t.Fatalf("%d: %v", txid, err)
+			}
+		}
+		c.end <- nil
+	}
+	c := <-calls
+	c.end <- nil // without a word
+	select {
+	case c := <-calls:
+		t.Errorf("asked for %v and %d more, though nobody wants any", c.positions, c.more)
+	case <-time.After(50 * time.Millisecond):
+	}
+}
+
+// Only as many voters are asked as it takes; the others once these are late, and from then
+// on first. One of whom it is asked whether it holds everything soon does.
+func TestBarrierChoosesVoters(t *testing.T) { synctest.Test(t, testBarrierChoosesVoters) }
+
+func testBarrierChoosesVoters(t *testing.T) {
+	var mu sync.Mutex
+	asked := map[string]bool{}
+	stuck, hold := "", make(chan struct{})
+	ask := func(_ context.Context, id string, _ map[string]walstream.Position, _ int, _ func(map[string]walstream.Position)) error {
+		mu.Lock()
+		asked[id] = true
+		waits := id == stuck
+		mu.Unlock()
+		if waits {
+			<-hold
+		}
+		return nil
+	}
+	b := NewBarrier(7, "n1", func() ([]string, bool) { return []string{"n1", "n2", "n3"}, true }, ask)
+	defer b.Close()
+	b.Has("n1", map[string]walstream.Position{"app": dbtest.At(7, 1e6)})
+	txid := walstream.TXID(0)
+	syncs := func(n int) (took time.Duration, others []string) {
+		mu.Lock()
+		clear(asked)
+		mu.Unlock()
+		start := time.Now()
+		for range n {
+			txid++
+			if _, err := waitBriefly(b, dbtest.At(7, txid), 10*time.Second); err != nil {
+				t.Fatal(err)
+			}
+		}
+		took = time.Since(start)
+		mu.Lock()
+		defer mu.Unlock()
+		return took, slices.Collect(maps.Keys(asked))
+	}
+	_, chosen := syncs(1000)
+	if len(chosen) != 1 {
+		t.Fatalf("asked are %v where one is enough", chosen)
+	}
+	mu.Lock()
+	stuck = chosen[0]
+	mu.Unlock()
+	if took, _ := syncs(1); took != lateAfter {
+		t.Errorf("the other one was asked after %v, want %v", took, lateAfter)
+	}
+	for range 5 {
+		time.Sleep(4 * lateAfter) // both are asked for a while after one was late
+		if took, _ := syncs(1); took != 0 {
+			t.Errorf("a sync took %v: it waited for the late one first", took)
+		}
+	}
+	if b.Holds(t.Context(), stuck) {
+		t.Error("who is stuck has everything")
+	}
+	close(hold)
+	synctest.Wait()
+	if !b.Holds(t.Context(), stuck) {
+		t.Error("who was late is not asked for what it lacks")
+	}
+}
+
+// What was answered of a database that is unregistered now keeps nobody from its vote; if it is
+// registered again, it does.
+func TestBarrierLeavesUnregistered(t *testing.T) {
+	v := &voters{ids: []string{"n1", "n2", "n3"}, dead: map[string]bool{"n3": true}}
+	b := NewBarrier(7, "n1", v.list, v.ask)
+	registered := true
+	b.Replicated = func(string) bool { return registered }
+	b.Has("n1", map[string]walstream.Position{"app": dbtest.At(7, 5)})
+	if _, err := waitBriefly(b, dbtest.At(7, 5), 10*time.Second); err != nil {
+		t.Fatal(err)
+	}
+	for _, registered = range []bool{true, false, true} {
+		if b.Holds(t.Context(), "n3") == registered {
+			t.Errorf("registered %v: n3 holds all that was answered: %v", registered, !registered)
+		}
+	}
+}

@@ -1,0 +1,142 @@
+package quorum
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"net"
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/lsnode/lsnode/cluster/rpc"
+	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/walstream"
+	"github.com/lsnode/lsnode/walstream/txlog"
+)
+
+// end is where the log of the database "app" ends in these tests.
+var end = dbtest.At(3, 7)
+
+// connect returns a client of a server.
+func connect(t *testing.T, server *rpc.Server) *rpc.Client {
+	client := rpc.NewClient(func(context.Context, string) (net.Conn, error) {
+		here, there := net.Pipe()
+		go server.Serve(t.Context(), there, "primary")
+		return here, nil
+	})
+	t.Cleanup(func() { _ = client.Close() })
+	return client
+}
+
+// follower returns a client of a node that follows in epoch 3, and the node's gate.
+func follower(t *testing.T) (*rpc.Client, *dbfile.Gate) {
+	log, err := txlog.Open(t.TempDir(), txlog.Options{})
+	dbtest.Must(t, err)
+	t.Cleanup(func() { dbtest.Must(t, log.Close()) })
+	dbtest.Must(t, log.Base(&walstream.Header{Database: "app", Kind: walstream.KindBase, Post: end}))
+	cluster := &state.State{Databases: []string{"app"}}
+	a := &Answerer{
+		Shared: &dbfile.Shared{TXLog: log, Gate: dbfile.NewGate()},
+		Ends:   EndsOf(log, func() *state.State { return cluster }),
+		Hear: func(_ string, q Question) func(*Ends) {
+			if q.Epoch != 3 {
+				return nil
+			}
+			return func(*Ends) {}
+		},
+		Inventory: func(context.Context) Inventory { return Inventory{Epoch: 3, Lacks: []string{"app"}} },
+	}
+	server := rpc.NewServer(slog.New(slog.DiscardHandler))
+	a.Handle(server)
+	return connect(t, server), a.Shared.Gate
+}
+
+func TestAnswers(t *testing.T) {
+	client, gate := follower(t)
+	ends := standings{"app": end}
+	for what, c := range map[string]struct {
+		q    Question
+		want Answer
+	}{
+		"a sync":              {Question{Epoch: 3, Await: standings{"app": dbtest.At(3, 5)}}, Answer{Positions: ends}},
+		"a switchover":        {Question{Await: standings{"app": dbtest.At(2, 9)}}, Answer{Positions: ends}},
+		"a survey":            {Question{Survey: true}, Answer{Inventory: Inventory{Epoch: 3, Lacks: []string{"app"}}}},
+		"an equal heartbeat":  {Question{Epoch: 3, Heartbeat: &Heartbeat{Digest: digest(ends)}}, Answer{Equal: true}},
+		"another heartbeat":   {Question{Epoch: 3, Heartbeat: &Heartbeat{}}, Answer{Positions: ends}},
+		"of another primary ": {Question{Epoch: 4, Heartbeat: &Heartbeat{Digest: digest(ends)}}, Answer{}},
+	} {
+		got, err := Ask(t.Context(), client, "n", c.q, nil)
+		if got.Clock = 0; err != nil || !reflect.DeepEqual(got, c.want) {
+			t.Errorf("%s: %+v, %v; want %+v", what, got, err, c.want)
+		}
+	}
+	_, err := Ask(t.Context(), client, "n", Question{Epoch: 3, Await: standings{"app": dbtest.At(2, 9)}}, nil)
+	if rpc.Code(err) != rpc.CodeBadRequest {
+		t.Errorf("a position of an earlier epoch is acknowledged: %v", err)
+	}
+	gate.Promise(4)
+	for _, q := range []Question{{Epoch: 3, Await: ends}, {Epoch: 3, Await: ends, More: 2}, {Epoch: 3, Heartbeat: &Heartbeat{}}} {
+		if got, err := Ask(t.Context(), client, "n", q, nil); err == nil || !strings.Contains(err.Error(), "promised") {
+			t.Errorf("after a promise to epoch 4, %+v is answered by %+v, %v", q, got, err)
+		}
+	}
+}
+
+// released is what nodes of released versions say to each other, to the letter.
+var released = []struct {
+	method, request, answer string
+	q                       Question
+	want                    Answer
+}{
+	{"node.durable", `{"epoch":3,"positions":{"app":"END"}}`, `{"app":"END"}`,
+		Question{Epoch: 3, Await: standings{"app": end}}, Answer{Positions: standings{"app": end}}},
+	{"node.reach", `{"epoch":0,"positions":{"app":"END"}}`, `null`, Question{Await: standings{"app": end}}, Answer{}},
+	{"node.tip", `{"epoch":3,"digest":5,"positions":{"app":"END"}}`, `{"positions":{"app":"END"}}`,
+		Question{Epoch: 3, Heartbeat: &Heartbeat{Digest: 5, Positions: standings{"app": end}}},
+		Answer{Positions: standings{"app": end}}},
+	{"node.standing", `{"epoch":0,"survey":true}`, `{"epoch":3,"lacks":["app"]}`,
+		Question{Survey: true}, Answer{Inventory: Inventory{Epoch: 3, Lacks: []string{"app"}}}},
+}
+
+func TestReleasedNodeIsAsked(t *testing.T) {
+	for _, c := range released {
+		server := rpc.NewServer(slog.New(slog.DiscardHandler))
+		server.Handle(c.method, func(_ context.Context, _ string, body []byte) (any, error) {
+			if want := strings.ReplaceAll(c.request, "END", end.String()); string(body) != want {
+				return nil, fmt.Errorf("asked %s, want %s", body, want)
+			}
+			return json.RawMessage(strings.ReplaceAll(c.answer, "END", end.String())), nil
+		})
+		if got, err := Ask(t.Context(), connect(t, server), "n", c.q, nil); err != nil || !reflect.DeepEqual(got, c.want) {
+			t.Errorf("%s: %+v, %v; want %+v", c.method, got, err, c.want)
+		}
+	}
+}
+
+// An answer with a position that can't be read counts for nothing.
+func TestRubbishIsNoAnswer(t *testing.T) {
+	server := rpc.NewServer(slog.New(slog.DiscardHandler))
+	server.Handle(Method, func(context.Context, string, []byte) (any, error) {
+		return json.RawMessage(`{"positions":{"app":"rubbish"}}`), nil
+	})
+	got, err := Ask(t.Context(), connect(t, server), "n", Question{Epoch: 3, Heartbeat: &Heartbeat{}}, nil)
+	if err == nil || len(got.Positions) != 0 {
+		t.Errorf("got %+v, %v; want an error", got, err)
+	}
+}
+
+func TestReleasedNodeIsAnswered(t *testing.T) {
+	client, _ := follower(t)
+	for _, c := range released {
+		var got json.RawMessage
+		err := client.Call(t.Context(), "n", c.method, json.RawMessage(strings.ReplaceAll(c.request, "END", end.String())), &got)
+		want := strings.TrimSuffix(strings.ReplaceAll(c.answer, "END", end.String()), "}") // a clock may follow
+		if err != nil || want != "null" && !strings.HasPrefix(string(got), want) {
+			t.Errorf("%s: %s, %v; want %s", c.method, got, err, want)
+		}
+	}
+}

@@ -1,0 +1,30 @@
+package replication
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/lsnode/lsnode/node/internal/replication/quorum"
+	"github.com/lsnode/lsnode/walstream"
+	"golang.org/x/sync/errgroup"
+)
+
+// ReachBoth returns once this node and another have on disk what this one's log holds
+// now.
+func (o *Others) ReachBoth(ctx context.Context, other string) error {
+	ends := map[string]walstream.Position{}
+	for _, name := range o.Cluster.State().Databases {
+		if pos := o.Shared.TXLog.Last(name); !pos.IsZero() {
+			ends[name] = pos
+		}
+	}
+	group, ctx := errgroup.WithContext(ctx)
+	group.Go(func() error { return o.Shared.TXLog.Sync(ctx) })
+	group.Go(func() error {
+		if _, err := quorum.Ask(ctx, o.Cluster, other, quorum.Question{Await: ends}, nil); err != nil {
+			return fmt.Errorf("wait until the target has everything: %w", err)
+		}
+		return nil
+	})
+	return group.Wait()
+}

@@ -1,0 +1,43 @@
+package replication
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/lsnode/lsnode/cluster/rpc"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+// MethodStood asks a node where its log had a database with a checksum. Earlier versions don't know it.
+const MethodStood = "node.stood"
+
+type stoodRequest struct {
+	Database string             `json:"database"`
+	Checksum walstream.Checksum `json:"checksum"`
+}
+
+type stoodAnswer struct {
+	At walstream.Position `json:"at"` // zero: nowhere
+}
+
+// AnswerStood implements MethodStood.
+func (r *Follower) AnswerStood(_ context.Context, _ string, body []byte) (any, error) {
+	var request stoodRequest
+	if err := rpc.Decode(body, &request); err != nil {
+		return nil, err
+	}
+	if r.Shared.TXLog.Last(request.Database).IsZero() { // "nowhere" would make the caller discard an equal file
+		return nil, fmt.Errorf("look up a checksum of %s: this node has not received the database yet", request.Database)
+	}
+	at, err := r.Shared.TXLog.Stood(request.Database, request.Checksum)
+	return stoodAnswer{At: at}, err
+}
+
+// stood asks the primary.
+func (r *Follower) stood(primary string) func(context.Context, string, walstream.Checksum) (walstream.Position, error) {
+	return func(ctx context.Context, db string, sum walstream.Checksum) (walstream.Position, error) {
+		var answer stoodAnswer
+		err := r.Cluster.Call(ctx, primary, MethodStood, stoodRequest{Database: db, Checksum: sum}, &answer)
+		return answer.At, err
+	}
+}

@@ -1,0 +1,89 @@
+package verify
+
+import (
+	"context"
+	"errors"
+
+	"github.com/lsnode/lsnode/cluster/rpc"
+	"github.com/lsnode/lsnode/node/internal/database"
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
+	"github.com/lsnode/lsnode/walstream/sqlitefile"
+)
+
+// MethodPages asks a node for pages of its copy. Only primaries of earlier versions do.
+const MethodPages = "node.pages"
+
+// pagesBytes bounds the pages of one answer.
+const pagesBytes = 1 << 20
+
+type pagesRequest struct {
+	Database string   `json:"database"`
+	Pages    []uint32 `json:"pages"`
+}
+
+type pagesAnswer struct {
+	Pages map[uint32][]byte `json:"pages"` // those that it has
+}
+
+// errSole says why nothing is repaired.
+var errSole = errors.New("no other node can take over, and repair this one's file: lsnode rollback puts the database back as the archive has it")
+
+// repair has damaged pages repaired. A primary lets another node take over first: a file is repaired only while
+// nobody writes to it. On a follower whoever follows does it; if that takes long, it returns before.
+func (v *Verifier) repair(ctx context.Context, d *database.Database, found *dbfile.Report) error {
+	if r := v.Roles.Session(); r != nil {
+		if r.Sole() {
+			return errSole
+		}
+		term, cancel := context.WithCancel(ctx)
+		defer cancel()
+		defer context.AfterFunc(r.Ctx, cancel)()
+		return r.HandOver(term)
+	}
+	if done, follows := v.following.Distrust(d, found); follows {
+		if done != nil {
+			bounded, cancel := context.WithTimeout(ctx, dbfile.SettleWait) // the role may end meanwhile
+			defer cancel()
+			select {
+			case <-done:
+			case <-bounded.Done():
+			}
+		}
+		return nil
+	}
+	return errors.New("no primary is known")
+}
+
+// AnswerPages gives another node pages as they are here. That node knows what
+// they have to be.
+func (v *Verifier) AnswerPages(ctx context.Context, _ string, body []byte) (_ any, err error) {
+	var request pagesRequest
+	if err := rpc.Decode(body, &request); err != nil {
+		return nil, err
+	}
+	d := v.Databases.Known(request.Database)
+	if d == nil {
+		return nil, rpc.Errorf(rpc.CodeBadRequest, "%s: not known here", request.Database)
+	}
+	s, err := d.Snapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, s.Close()) }()
+	answer := pagesAnswer{Pages: map[uint32][]byte{}}
+	for i, no := range request.Pages {
+		if no == 0 || no > s.PageCount || i*int(s.PageSize) >= pagesBytes {
+			continue
+		}
+		buf := make([]byte, s.PageSize)
+		if err := s.ReadPages(no, buf); err != nil {
+			return nil, err
+		}
+		if no == 1 {
+			sqlitefile.Normalise(buf)
+		}
+		answer.Pages[no] = buf
+	}
+	d.Counts.ServedPages.Add(float64(len(answer.Pages)))
+	return answer, nil
+}

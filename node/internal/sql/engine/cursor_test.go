@@ -1,0 +1,127 @@
+package engine
+
+import (
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/lsnode/lsnode/node/internal/sql/worker"
+	"github.com/lsnode/lsnode/node/sql/hrana"
+)
+
+// cursor runs a batch in the client's stream, and returns the lines after the first one, and whether they
+// came one by one.
+func (c *client) cursor(statements ...string) (lines string, asTheyCome bool) {
+	c.t.Helper()
+	batch := new(hrana.Batch)
+	for _, sql := range statements {
+		batch.Steps = append(batch.Steps, hrana.Step{Stmt: hrana.Stmt{SQL: &sql}})
+	}
+	body, err := json.Marshal(hrana.Pipeline{Baton: c.baton, Requests: []hrana.Request{{Type: "batch", Batch: batch}}})
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	w := c.post(hrana.FormCursor, string(body))
+	first, rest, _ := strings.Cut(w.Body.String(), "\n")
+	var head hrana.CursorHead
+	if err := json.Unmarshal([]byte(first), &head); err != nil || w.Code != http.StatusOK {
+		c.t.Fatalf("%d: %.200s: %v", w.Code, first, err)
+	}
+	if c.baton = ""; head.Baton != nil {
+		c.baton = *head.Baton
+	}
+	return rest, w.Header().Get(worker.Rows) != ""
+}
+
+// post has a pipeline answered in a form.
+func (c *client) post(form hrana.Form, pipeline string) *httptest.ResponseRecorder {
+	task := c.task
+	task.Form = form
+	w := httptest.NewRecorder()
+	c.server.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/run?"+task.Query(), strings.NewReader(pipeline)))
+	return w
+}
+
+// DBeaver's requests, as its driver writes them, and what it asks of a schema.
+func TestStatements(t *testing.T) {
+	c := newClient(t)
+	for request, want := range map[string]string{
+		`{"statements":["SELECT 1"]}`: `[{"results":{"columns":["1"],"rows":[[1]],"rows_written":0}}]`,
+		`{"statements":[{"q":"SELECT ?, ?, ?, ?, ?","params":[9007199254740993,1.5,true,null,"é"]}]}`: `[{"results":{"columns":["?","?","?","?","?"],"rows":[[9007199254740993,1.5,1,null,"é"]],"rows_written":0}}]`,
+		`{"statements":[{"q":"SELECT :a AS x, x'0102' AS y","params":{"a":2}}]}`:                      `[{"results":{"columns":["x","y"],"rows":[[2,{"base64":"AQI"}]],"rows_written":0}}]`,
+		`{"statements":["UPDATE t SET at = 1","SELECT","SELECT id FROM t WHERE 0;"]}`:                 `[{"results":{"columns":[],"rows":[],"rows_written":2}},{"error":"SQLite error: incomplete input"},{"results":{"columns":["id"],"rows":[],"rows_written":0}}]`,
+		`{"statements":["SELECT name, type FROM sqlite_master WHERE type IN ('table', 'view')"]}`:     `[{"results":{"columns":["name","type"],"rows":[["t","table"]],"rows_written":0}}]`,
+		`{"statements":["SELECT m.name, i.name FROM sqlite_master m JOIN pragma_table_info(m.name) i WHERE i.pk","pragma index_list('t')","pragma foreign_key_list('t')"]}`: `[{"results":{"columns":["name","name"],"rows":[["t","id"]],"rows_written":0}},` +
+			`{"results":{"columns":["seq","name","unique","origin","partial"],"rows":[[0,"sqlite_autoindex_t_1",1,"u",0]],"rows_written":0}},` +
+			`{"results":{"columns":["id","seq","table","from","to","on_update","on_delete","match"],"rows":[],"rows_written":0}}]`,
+	} {
+		p, err := hrana.FormStatements.Read([]byte(request))
+		if err != nil {
+			t.Fatal(err)
+		}
+		pipeline, err := json.Marshal(p)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := c.post(hrana.FormStatements, string(pipeline)).Body.String(); got != want {
+			t.Errorf("%s:\n%s\nwant\n%s", request, got, want)
+		}
+	}
+	for _, wrong := range []string{`{"statements":[1]}`, `{"statements":[{"q":"SELECT ?","params":1}]}`, `[]`} {
+		if _, err := hrana.FormStatements.Read([]byte(wrong)); err == nil {
+			t.Errorf("%s is a request", wrong)
+		}
+	}
+}
+
+// What a cursor's batch gives is the same, line by line, whether its rows come as they are read or all at
+// the end, which is for what writes or rests on earlier requests.
+func TestCursor(t *testing.T) {
+	c := newClient(t)
+	const id = `{"type":"step_begin","step":0,"cols":[{"name":"id","decltype":"INTEGER"}]}` + "\n"
+	for _, tt := range []struct {
+		name, want string
+		asTheyCome bool
+		statements []string
+	}{
+		{"queries", id + `{"type":"row","row":[{"type":"integer","value":"1"}]}
+{"type":"row","row":[{"type":"integer","value":"2"}]}
+{"type":"step_end","affected_row_count":0,"last_insert_rowid":"0"}
+{"type":"step_begin","step":1,"cols":[{"name":"2","decltype":null}]}
+{"type":"step_end","affected_row_count":0,"last_insert_rowid":"0"}
+`, true, []string{"SELECT id FROM t ORDER BY id", "SELECT 2 WHERE 0"}},
+		{"a write", id + `{"type":"row","row":[{"type":"integer","value":"7"}]}
+{"type":"step_end","affected_row_count":1,"last_insert_rowid":"7"}
+`, false, []string{"INSERT INTO t(id) VALUES(7) RETURNING id"}},
+		{"what only the stream knows", `{"type":"step_begin","step":0,"cols":[{"name":"x","decltype":null}]}
+{"type":"row","row":[{"type":"integer","value":"7"}]}
+{"type":"step_end","affected_row_count":0,"last_insert_rowid":"7"}
+`, false, []string{"SELECT last_insert_rowid() AS x"}},
+		{"an error", `{"type":"step_error","step":0,"error":{"message":"SQLite error: no such table: missing","code":"SQLITE_ERROR"}}
+`, false, []string{"SELECT * FROM missing"}},
+		{"an error after a row", `{"type":"step_begin","step":0,"cols":[{"name":"x","decltype":null}]}
+{"type":"row","row":[{"type":"integer","value":"1"}]}
+{"type":"step_error","step":0,"error":{"message":"SQLite error: integer overflow","code":"SQLITE_ERROR"}}
+`, true, []string{"SELECT abs(column1) AS x FROM (VALUES(1), (-9223372036854775808))"}},
+		{"nothing", "", true, nil},
+	} {
+		if got, asTheyCome := c.cursor(tt.statements...); got != tt.want || asTheyCome != tt.asTheyCome {
+			t.Errorf("%s: %v, %s\nwant %v, %s", tt.name, asTheyCome, got, tt.asTheyCome, tt.want)
+		}
+	}
+}
+
+// An answer may be larger than the worker would keep, but not within a transaction.
+func TestLargeCursor(t *testing.T) {
+	c := newClient(t)
+	const large = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<20) SELECT zeroblob(1000000) FROM n"
+	if got, asTheyCome := c.cursor(large); len(got) < maxAnswer || strings.Count(got, `"row"`) != 40 || !asTheyCome {
+		t.Errorf("%d bytes of %d rows: %v", len(got), strings.Count(got, `"row"`)/2, asTheyCome)
+	}
+	c.want("", "BEGIN")
+	if got, _ := c.cursor(large); len(got) > maxAnswer+2<<20 || !strings.Contains(got, hrana.ResponseTooLarge) {
+		t.Errorf("%d bytes within a transaction: …%s", len(got), got[max(0, len(got)-200):])
+	}
+}

@@ -1,0 +1,294 @@
+package engine
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/node/internal/sql/worker"
+	"github.com/lsnode/lsnode/node/sql/hrana"
+)
+
+// limits are those of a node that is told nothing.
+var limits = worker.Limits{Idle: 2 * time.Second, Time: 10 * time.Second, Memory: 256 << 20}
+
+// client is one that asks a server, as the node does.
+type client struct {
+	t      *testing.T
+	server *Server
+	task   worker.Task
+	baton  string
+	made   int // commits of the last pipeline
+}
+
+// newClient returns one of a new database with a table t of two rows.
+func newClient(t *testing.T) *client {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "app.db")
+	c := &client{t: t, server: NewServer(), task: worker.Task{Node: "n1", Path: path, Primary: true, Write: true, Limits: limits}}
+	touch(t, path)
+	c.want("", "CREATE TABLE t(id INTEGER PRIMARY KEY, name TEXT UNIQUE, at datetime)", "INSERT INTO t VALUES(1, 'one', 'soon'), (2, 'two', NULL)")
+	return c
+}
+
+// touch makes an empty database in WAL mode, as the node has them.
+func touch(t *testing.T, path string) {
+	t.Helper()
+	if err := makeWAL(path); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// pipeline runs requests in the client's stream.
+func (c *client) pipeline(requests ...hrana.Request) ([]hrana.Result, error) {
+	c.t.Helper()
+	answer, commits, err := c.server.Run(context.Background(), c.task, &hrana.Pipeline{Baton: c.baton, Requests: requests})
+	c.made = commits
+	if err != nil {
+		return nil, err
+	}
+	if c.baton = ""; answer.Baton != nil {
+		c.baton = *answer.Baton
+	}
+	return answer.Results, nil
+}
+
+// run runs one statement and returns its rows as text, or its error.
+func (c *client) run(sql string, args ...any) string {
+	c.t.Helper()
+	q := hrana.Stmt{SQL: &sql}
+	for _, arg := range args {
+		q.Args = append(q.Args, hrana.ValueOf(arg))
+	}
+	results, err := c.pipeline(hrana.Request{Type: "execute", Stmt: &q})
+	if err != nil {
+		return err.Error()
+	}
+	if e := results[0].Error; e != nil {
+		return e.Code + ": " + e.Message
+	}
+	var rows []string
+	for _, row := range results[0].Response.Result.(*hrana.StmtResult).Rows {
+		var values []string
+		for _, v := range row {
+			native, err := v.Native()
+			if err != nil {
+				c.t.Error(err)
+			}
+			values = append(values, fmt.Sprint(native))
+		}
+		rows = append(rows, strings.Join(values, " "))
+	}
+	return strings.Join(rows, "\n")
+}
+
+// want fails the test unless statements succeed and the last one gives this.
+func (c *client) want(want string, statements ...string) {
+	c.t.Helper()
+	for i, sql := range statements {
+		got := c.run(sql)
+		if i == len(statements)-1 && got != want || strings.HasPrefix(got, "SQLITE_") {
+			c.t.Errorf("%s: %q, want %q", sql, got, want)
+		}
+	}
+}
+
+// fails fails the test unless a statement fails with a code, and a text.
+func (c *client) fails(code, text, sql string) {
+	c.t.Helper()
+	if got := c.run(sql); !strings.HasPrefix(got, code+": ") || !strings.Contains(got, text) {
+		c.t.Errorf("%s: %q, want %s and %q", sql, got, code, text)
+	}
+}
+
+// Columns come as they are in the file, whatever type they were declared with.
+func TestValuesAsTheyAre(t *testing.T) {
+	c := newClient(t)
+	c.want("soon 1", "SELECT at, 1 FROM t WHERE id = 1")
+	if got := c.run("SELECT ?, ?2, ?3, typeof(?4)", int64(1)<<60, 1.5, []byte("ab"), "a\x00b"); got != "1152921504606846976 1.5 [97 98] text" {
+		t.Error(got)
+	}
+	c.fails("SQLITE_ERROR", "parameter 1 has no argument", "SELECT ?")
+	c.fails("SQLITE_ERROR", "more than one statement", "SELECT 1; SELECT 2")
+	c.want("1", "SELECT 1; -- that is all")
+	c.fails("SQLITE_ERROR", "no statement", "-- nothing")
+	c.fails("SQLITE_CONSTRAINT", "SQLite error: UNIQUE constraint failed: t.name", "INSERT INTO t(name) VALUES('two')")
+	sql := "SELECT :a, @b, $c"
+	results, err := c.pipeline(hrana.Request{Type: "execute", Stmt: &hrana.Stmt{SQL: &sql, NamedArgs: []hrana.NamedArg{
+		{Name: "a", Value: hrana.ValueOf("x")}, {Name: "@b", Value: hrana.ValueOf("y")}, {Name: "c", Value: hrana.ValueOf("z")},
+	}}})
+	if err != nil || results[0].Error != nil {
+		t.Fatal(err, results[0].Error)
+	}
+	if row := results[0].Response.Result.(*hrana.StmtResult).Rows[0]; row[0].Value != "x" || row[1].Value != "y" || row[2].Value != "z" {
+		t.Errorf("named arguments came as %v", row)
+	}
+}
+
+// On a follower what reads is answered, and all else is the primary's: nothing was done.
+func TestFollowerReads(t *testing.T) {
+	c := newClient(t)
+	c.task.Primary = false
+	c.baton = ""
+	c.want("2", "SELECT count(*) FROM t")
+	c.want("2", "WITH x AS (SELECT * FROM t) SELECT count(*) FROM x")
+	for _, sql := range []string{
+		"INSERT INTO t(name) VALUES('x')", "INSERT INTO t(name) VALUES('x') RETURNING id", "WITH x AS (SELECT 1) DELETE FROM t", "BEGIN IMMEDIATE", "BEGIN",
+		"CREATE TABLE u(x)", "SELECT * FROM newer", "nonsense", "PRAGMA user_version = 3",
+	} {
+		if got := c.run(sql); got != errElsewhere.Error() || c.made != 0 {
+			t.Errorf("%s on a follower: %q, %d commits", sql, got, c.made)
+		}
+	}
+	all := "SELECT 1; BEGIN; SELECT count(*) FROM t; COMMIT"
+	if _, err := c.pipeline(hrana.Request{Type: "sequence", SQL: &all}); err != nil {
+		t.Errorf("a transaction that only reads: %v", err)
+	}
+	c.want("2", "BEGIN READONLY", "SELECT count(*) FROM t")
+	c.fails("SQLITE_READONLY", "readonly database", "DELETE FROM t")
+	c.want("", "COMMIT")
+	c.task.Write = false // a client who may only read is told here
+	c.fails("SQLITE_READONLY", "readonly database", "DELETE FROM t")
+	c.task.Primary = true
+	c.fails("SQLITE_READONLY", "readonly database", "DELETE FROM t")
+	c.want("2", "SELECT count(*) FROM t")
+}
+
+// Commits are counted, also of what changes the schema, so that the node waits for them.
+func TestCommitsAreCounted(t *testing.T) {
+	c := newClient(t)
+	for _, tt := range []struct {
+		sql  string
+		made int
+	}{
+		{"SELECT 1", 0}, {"UPDATE t SET name = name", 1}, {"CREATE TABLE u(x)", 1}, {"BEGIN", 0}, {"INSERT INTO u VALUES(1)", 0}, {"COMMIT", 1},
+		{"BEGIN", 0}, {"INSERT INTO u VALUES(1)", 0}, {"ROLLBACK", 0}, {"PRAGMA user_version = 7", 1},
+	} {
+		if got := c.run(tt.sql); got != "" && got != "1" || c.made != tt.made {
+			t.Errorf("%s: %q, %d commits, want %d", tt.sql, got, c.made, tt.made)
+		}
+	}
+	c.want("1 7", "SELECT count(*), (SELECT user_version FROM pragma_user_version) FROM u")
+}
+
+// A stream remembers what a connection would, also where another node goes on with it.
+func TestStreamGoesOn(t *testing.T) {
+	c := newClient(t)
+	c.want("3", "INSERT INTO t(name) VALUES('three')", "SELECT last_insert_rowid()")
+	c.want("0", "PRAGMA foreign_keys = OFF", "PRAGMA foreign_keys")
+	c.server = NewServer()
+	c.want("0", "PRAGMA foreign_keys")
+	c.baton = ""
+	c.want("1", "PRAGMA foreign_keys")
+}
+
+// What was open when its node was lost is not gone on with statement by statement.
+func TestTransactionLost(t *testing.T) {
+	c := newClient(t)
+	c.want("", "BEGIN", "INSERT INTO t(name) VALUES('x')")
+	c.server = NewServer()
+	for _, sql := range []string{"INSERT INTO t(name) VALUES('y')", "COMMIT", "SELECT 1"} {
+		c.fails(hrana.TransactionLost, "send ROLLBACK", sql)
+	}
+	c.want("", "ROLLBACK")
+	c.want("0", "SELECT count(*) FROM t WHERE name IN ('x', 'y')")
+}
+
+// One that SQLite has rolled back by itself is the same.
+func TestRolledBackBySQLite(t *testing.T) {
+	c := newClient(t)
+	c.want("", "BEGIN", "INSERT INTO t(name) VALUES('x')")
+	c.fails("SQLITE_CONSTRAINT", "UNIQUE", "INSERT OR ROLLBACK INTO t(name) VALUES('one')")
+	c.fails(hrana.TransactionLost, "SQLite has rolled the transaction back", "INSERT INTO t(name) VALUES('y')")
+	c.want("2", "ROLLBACK", "SELECT count(*) FROM t")
+}
+
+// A client that falls silent keeps nobody out for long.
+func TestSilentClient(t *testing.T) {
+	c := newClient(t)
+	c.task.Time = 50 * time.Millisecond
+	c.want("", "BEGIN IMMEDIATE", "DELETE FROM t")
+	other := &client{t: t, server: c.server, task: c.task}
+	other.task.Time = 0
+	other.want("3", "INSERT INTO t(name) VALUES('next')", "SELECT count(*) FROM t") // it waits for the lock
+	c.fails(hrana.TransactionTimeout, "nothing came for", "COMMIT")
+	c.want("3", "ROLLBACK", "SELECT count(*) FROM t")
+}
+
+// What takes too long ends, and is undone whole.
+func TestEndlessStatement(t *testing.T) {
+	c := newClient(t)
+	c.task.Time = 100 * time.Millisecond
+	const endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n) "
+	c.fails("SQLITE_INTERRUPT", "it took more than 100ms", endless+"SELECT count(*) FROM n")
+	c.fails("SQLITE_INTERRUPT", "", "INSERT INTO t(name) "+endless+"SELECT i FROM n")
+	c.want("", "BEGIN", "DELETE FROM t WHERE id = 1")
+	c.fails(hrana.TransactionTimeout, "was rolled back", "INSERT INTO t(name) "+endless+"SELECT i FROM n")
+	c.want("2", "ROLLBACK", "SELECT count(*) FROM t")
+	c.task.Time = 0
+	c.fails(hrana.ResponseTooLarge, "ask for fewer", endless+"SELECT i FROM n")
+	c.fails(hrana.ResponseTooLarge, "nothing was changed", "INSERT INTO t(name) WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n LIMIT 400000) SELECT 'n'||i FROM n RETURNING id, name")
+	c.want("2", "SELECT count(*) FROM t")
+	if got := c.run("SELECT randomblob(100000000)"); !strings.HasPrefix(got, "SQLITE_TOOBIG") {
+		t.Errorf("a value of 100 MB: %.100s", got)
+	}
+}
+
+// A batch does the steps whose conditions hold, as libSQL's clients send them.
+func TestBatch(t *testing.T) {
+	c := newClient(t)
+	const text = `{"steps":[{"stmt":{"sql":"BEGIN"}},
+		{"stmt":{"sql":"INSERT INTO t(name) VALUES('x')"},"condition":{"type":"ok","step":0}},
+		{"stmt":{"sql":"INSERT INTO t(name) VALUES('one')"},"condition":{"type":"ok","step":1}},
+		{"stmt":{"sql":"COMMIT"},"condition":{"type":"ok","step":2}},
+		{"stmt":{"sql":"ROLLBACK"},"condition":{"type":"and","conds":[{"type":"not","cond":{"type":"ok","step":3}},{"type":"not","cond":{"type":"is_autocommit"}}]}}]}`
+	var b hrana.Batch
+	if err := json.Unmarshal([]byte(text), &b); err != nil {
+		t.Fatal(err)
+	}
+	results, err := c.pipeline(hrana.Request{Type: "batch", Batch: &b}, hrana.Request{Type: "get_autocommit"})
+	if err != nil || results[0].Error != nil {
+		t.Fatal(err, results)
+	}
+	got := results[0].Response.Result.(*hrana.BatchResult)
+	var done []string
+	for i := range b.Steps {
+		done = append(done, fmt.Sprint(got.Results[i] != nil, got.Errors[i] != nil))
+	}
+	if want := []string{"true false", "true false", "false true", "false false", "true false"}; !reflect.DeepEqual(done, want) {
+		t.Errorf("steps: %v, want %v", done, want)
+	}
+	if !*results[1].Response.IsAutocommit || c.made != 0 {
+		t.Errorf("a transaction is open, or %d were committed", c.made)
+	}
+	b.Steps[0].Condition = &hrana.Condition{Type: "ok", Step: 1}
+	if results, err := c.pipeline(hrana.Request{Type: "batch", Batch: &b}); err != nil || results[0].Error == nil {
+		t.Errorf("a condition about a later step: %v, %v", results, err)
+	}
+}
+
+// Texts are kept for the stream, and a follower keeps none that may be written with later.
+func TestStoredSQL(t *testing.T) {
+	c := newClient(t)
+	id, sql := int32(1), "SELECT count(*) FROM t"
+	store, use := hrana.Request{Type: "store_sql", SQLID: &id, SQL: &sql}, hrana.Request{Type: "execute", Stmt: &hrana.Stmt{SQLID: &id}}
+	if results, err := c.pipeline(store); err != nil || results[0].Error != nil {
+		t.Fatal(err, results)
+	}
+	if results, err := c.pipeline(use, hrana.Request{Type: "close_sql", SQLID: &id}, use); err != nil || results[0].Error != nil || results[2].Error == nil || results[2].Error.Code != hrana.SQLNotStored {
+		t.Errorf("%v, %+v", err, results)
+	}
+	c.task.Primary = false
+	if _, err := c.pipeline(store, use, hrana.Request{Type: "close"}); err != nil {
+		t.Errorf("a text that is used and forgotten: %v", err)
+	}
+	if _, err := c.pipeline(store); !errors.Is(err, errElsewhere) {
+		t.Errorf("a follower keeps a text: %v", err)
+	}
+}

@@ -1,0 +1,465 @@
+package engine
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"strconv"
+	"time"
+
+	"github.com/lsnode/lsnode/node/internal/sql/worker"
+	"github.com/lsnode/lsnode/node/sql/hrana"
+)
+
+// stream is what one client does one after the other. Whoever has taken it from the [Server] uses it.
+type stream struct {
+	baton hrana.Baton // which the client has; its flags are what other nodes would know
+	path  string      // of the database's file
+	write bool        // who has begun it may write
+	texts map[int32]string
+	rowID int64
+
+	conn     *conn        // open while a request runs, or a transaction is open
+	readonly bool         // conn can't write
+	reads    bool         // the transaction was begun as one that only reads
+	begun    time.Time    // when the transaction began, or took the write lock
+	commits  int          // of earlier connections
+	expiry   *time.Timer  // of the transaction that is open between two requests
+	lost     *hrana.Error // the transaction has ended without the client's word, who has not rolled back since
+	closed   bool
+}
+
+// errElsewhere says that a request is for the primary. Nothing of it was done.
+var errElsewhere = errors.New("this is for the primary")
+
+var (
+	beginReadonly = regexp.MustCompile(`(?i)^\s*BEGIN\s+(TRANSACTION\s+)?READONLY\s*;?\s*$`)
+	rollback      = regexp.MustCompile(`(?i)^\s*ROLLBACK(\s+TRANSACTION)?\s*;?\s*$`)
+)
+
+// request is one pipeline that a stream runs.
+type request struct {
+	*stream
+	ctx    context.Context
+	task   worker.Task
+	held   bool // a transaction was open before, and can't go elsewhere
+	room   int  // bytes that the answer may still take
+	before int  // commits of the stream
+	cursor *cursor
+}
+
+// do runs a pipeline. errElsewhere ends it, and nothing was done.
+func (r *request) do(p *hrana.Pipeline) ([]hrana.Result, error) {
+	results := make([]hrana.Result, 0, len(p.Requests))
+	for i := range p.Requests {
+		response, err := r.one(&p.Requests[i])
+		if errors.Is(err, errElsewhere) {
+			return nil, err
+		}
+		if err != nil {
+			results = append(results, hrana.Result{Type: "error", Error: r.explain(err)})
+			continue
+		}
+		response.Type = p.Requests[i].Type
+		results = append(results, hrana.Result{Type: "ok", Response: response})
+	}
+	open := r.conn != nil && !r.conn.autocommit()
+	if !r.task.Primary && r.task.Write && (open && !r.reads || len(r.texts) > 0 && !r.closed) {
+		return nil, errElsewhere // what comes next may write
+	}
+	return results, nil
+}
+
+// one runs one request of a pipeline.
+func (r *request) one(q *hrana.Request) (*hrana.Response, error) {
+	if r.closed {
+		return nil, &hrana.Error{Code: hrana.BadRequest, Message: "the stream is closed already"}
+	}
+	switch q.Type {
+	case "execute":
+		if q.Stmt == nil {
+			break
+		}
+		result, err := r.execute(q.Stmt)
+		return &hrana.Response{Result: result}, err
+	case "batch":
+		if q.Batch == nil {
+			break
+		}
+		result, err := r.batch(q.Batch)
+		return &hrana.Response{Result: result}, err
+	case "sequence":
+		result, err := r.sequence(q)
+		return &hrana.Response{Result: result}, err
+	case "describe":
+		result, err := r.describe(q)
+		return &hrana.Response{Result: result}, err
+	case "store_sql":
+		return &hrana.Response{}, r.store(q)
+	case "close_sql":
+		if q.SQLID != nil {
+			delete(r.texts, *q.SQLID)
+		}
+		return &hrana.Response{}, nil
+	case "get_autocommit":
+		is := r.isAutocommit()
+		return &hrana.Response{IsAutocommit: &is}, nil
+	case "close":
+		r.closed = true
+		r.disconnect()
+		return &hrana.Response{}, nil
+	}
+	return nil, &hrana.Error{Code: hrana.BadRequest,
+		Message: fmt.Sprintf("request of type %q: it is not known, or lacks something", q.Type)}
+}
+
+func (r *request) isAutocommit() bool { return r.lost == nil && (r.conn == nil || r.conn.autocommit()) }
+
+// connect opens the database, if it isn't.
+func (r *request) connect(write bool) (err error) {
+	write = write && r.task.Primary && r.task.Write
+	if r.conn != nil && write && r.readonly && r.conn.autocommit() { // that was for a transaction which only read
+		r.disconnect()
+	}
+	if r.conn != nil {
+		return nil
+	}
+	r.readonly = !write
+	if r.conn, err = open(r.path, !r.readonly, !r.baton.NoKeys, maxValue); err != nil {
+		if !r.task.Primary {
+			return errors.Join(errElsewhere, err)
+		}
+		return err
+	}
+	r.conn.setRowID(r.rowID)
+	return nil
+}
+
+// disconnect ends the connection, and a transaction that is open.
+func (s *stream) disconnect() {
+	if s.conn == nil {
+		return
+	}
+	s.baton.NoKeys, s.rowID, s.commits = !s.conn.keys(), s.conn.rowID(), s.committed()
+	s.conn.close()
+	s.conn = nil
+}
+
+// committed returns how many commits the stream has made.
+func (s *stream) committed() int {
+	if s.conn == nil {
+		return s.commits
+	}
+	return s.commits + s.conn.commits()
+}
+
+// text returns the SQL that a request has, or refers to.
+func (r *request) text(sql *string, id *int32) (string, error) {
+	switch {
+	case sql != nil && id == nil:
+		return *sql, nil
+	case id == nil || sql != nil:
+		return "", &hrana.Error{Code: hrana.BadRequest, Message: "want either sql or sql_id"}
+	}
+	stored, ok := r.texts[*id]
+	if !ok {
+		return "", &hrana.Error{Code: hrana.SQLNotStored,
+			Message: fmt.Sprintf("no SQL is stored as %d: it was not, or the node has gone that had it: store it again", *id)}
+	}
+	return stored, nil
+}
+
+// store keeps a text for later requests.
+func (r *request) store(q *hrana.Request) error {
+	if q.SQL == nil || q.SQLID == nil {
+		return &hrana.Error{Code: hrana.BadRequest, Message: "want sql and sql_id"}
+	}
+	if len(r.texts) >= maxTexts || len(*q.SQL) > maxText {
+		return &hrana.Error{Code: hrana.BadRequest,
+			Message: fmt.Sprintf("a stream keeps %d texts of %d bytes each: send it with the statement", maxTexts, maxText)}
+	}
+	if r.texts == nil {
+		r.texts = map[int32]string{}
+	}
+	r.texts[*q.SQLID] = *q.SQL
+	return nil
+}
+
+// execute runs one statement.
+func (r *request) execute(q *hrana.Stmt) (*hrana.StmtResult, error) {
+	sql, err := r.text(q.SQL, q.SQLID)
+	if err != nil {
+		return nil, err
+	}
+	if done, err := r.settle(sql); done || err != nil {
+		r.cursor.begin([]hrana.Col{})
+		return &hrana.StmtResult{Cols: []hrana.Col{}, Rows: [][]hrana.Value{}}, err
+	}
+	write := true
+	if beginReadonly.MatchString(sql) && r.isAutocommit() {
+		r.disconnect() // the next connection can't write
+		sql, write, r.reads = "BEGIN", false, true
+	}
+	if err := r.connect(write); err != nil {
+		return nil, err
+	}
+	s, err := r.conn.only(sql)
+	if err != nil {
+		return nil, r.orElsewhere(err)
+	}
+	defer s.finalize()
+	if r.writes(s) {
+		return nil, errElsewhere
+	}
+	if err := s.bind(q); err != nil {
+		return nil, &sqliteError{code: codeError, message: err.Error()}
+	}
+	return r.run(s, q.WantRows == nil || *q.WantRows)
+}
+
+// stays tells whether a request has to be done here.
+func (r *request) stays() bool { return r.task.Primary || r.held }
+
+// orElsewhere is for what could not be prepared: the primary may have a newer schema.
+func (r *request) orElsewhere(err error) error {
+	if r.stays() {
+		return err
+	}
+	return errElsewhere
+}
+
+// writes tells whether a statement is for the primary. Who may not write gets SQLite's error here.
+func (r *request) writes(s stmt) bool { return !s.readonly() && !r.stays() && r.task.Write }
+
+// run runs a prepared statement within the time that is left for it.
+func (r *request) run(s stmt, want bool) (*hrana.StmtResult, error) {
+	c, open, write := r.conn, !r.conn.autocommit(), !s.readonly()
+	if !open || write && !c.writing() {
+		r.begun = time.Now()
+	}
+	limit := limitOf(r.task, open, write || c.writing())
+	ctx, cancel := context.WithDeadlineCause(r.ctx, r.begun.Add(limit.all), errTime)
+	defer cancel()
+	before := c.total()
+	result := &hrana.StmtResult{Cols: s.cols(), Rows: [][]hrana.Value{}, Index: hrana.Unset}
+	r.cursor.begin(result.Cols)
+	each := r.taker(result)
+	if !want {
+		each = nil
+	}
+	if err := s.run(ctx, each); err != nil {
+		return nil, r.failed(err, open, context.Cause(ctx) == errTime, limit)
+	}
+	rowID := strconv.FormatInt(c.rowID(), 10)
+	result.RowID = &rowID
+	if write && c.total() > before {
+		result.Affected = c.changes()
+	}
+	return result, nil
+}
+
+// errTime is the cause of a context whose time is up.
+var errTime = errors.New("its time is up")
+
+// failed says what became of a statement, and of the transaction that was open.
+func (r *request) failed(err error, open, late bool, limit limit) error {
+	switch {
+	case isCode(err, codeReadonly) && !r.readonly && !r.held && r.committed() == r.before:
+		return errElsewhere // the file is closed to writers: another node is primary, or this one isn't yet
+	case open && late:
+		r.disconnect()
+		r.lose(hrana.TransactionTimeout,
+			fmt.Sprintf("the transaction took more than %s and was rolled back: do all of it again, in smaller parts",
+				limit.all))
+		return r.lost
+	case open && r.conn.autocommit():
+		r.lose(hrana.TransactionLost,
+			fmt.Sprintf("SQLite has rolled the transaction back: %s: send ROLLBACK, and do all of it again", err))
+	case late:
+		return fmt.Errorf("%w: it took more than %s", err, limit.all)
+	}
+	return err
+}
+
+// lose has the stream refuse statements until the client rolls back.
+func (s *stream) lose(code, why string) { s.lost = &hrana.Error{Code: code, Message: why} }
+
+// settle refuses what belongs to a transaction that is lost, and tells whether this was its rollback.
+func (r *request) settle(sql string) (done bool, err error) {
+	if r.lost == nil {
+		return false, nil
+	}
+	if !rollback.MatchString(sql) {
+		return false, r.lost
+	}
+	r.lost = nil
+	return true, nil
+}
+
+// batch runs the steps whose conditions hold.
+func (r *request) batch(b *hrana.Batch) (*hrana.BatchResult, error) {
+	result := &hrana.BatchResult{Results: make([]*hrana.StmtResult, len(b.Steps)),
+		Errors: make([]*hrana.Error, len(b.Steps)), Index: hrana.Unset}
+	for i := range b.Steps {
+		holds, err := r.holds(b.Steps[i].Condition, result, i, 0)
+		if err != nil {
+			return nil, err
+		}
+		if !holds {
+			continue
+		}
+		if r.cursor != nil {
+			r.cursor.step = i
+		}
+		done, err := r.execute(&b.Steps[i].Stmt)
+		if errors.Is(err, errElsewhere) {
+			return nil, err
+		}
+		if err != nil {
+			result.Errors[i] = r.explain(err)
+			r.cursor.say(hrana.StepError(i, result.Errors[i]))
+			continue
+		}
+		result.Results[i] = done
+		r.cursor.say(hrana.StepEnd(done))
+	}
+	return result, nil
+}
+
+// maxDepth bounds conditions of conditions.
+const maxDepth = 100
+
+// holds tells whether a condition does, of which only steps before one may be part.
+func (r *request) holds(c *hrana.Condition, so *hrana.BatchResult, before, depth int) (bool, error) {
+	wrong := &hrana.Error{Code: hrana.BadRequest,
+		Message: fmt.Sprintf("condition of step %d: it is not known, too deep, or about a later step", before)}
+	if c == nil {
+		return true, nil
+	}
+	if depth > maxDepth {
+		return false, wrong
+	}
+	switch c.Type {
+	case "ok", "error":
+		if c.Step < 0 || c.Step >= before {
+			return false, wrong
+		}
+		return c.Type == "ok" && so.Results[c.Step] != nil || c.Type == "error" && so.Errors[c.Step] != nil, nil
+	case "not":
+		if c.Cond == nil {
+			return false, wrong
+		}
+		is, err := r.holds(c.Cond, so, before, depth+1)
+		return !is, err
+	case "and", "or":
+		for i := range c.Conds {
+			is, err := r.holds(&c.Conds[i], so, before, depth+1)
+			if err != nil || is == (c.Type == "or") {
+				return is, err
+			}
+		}
+		return c.Type == "and", nil
+	case "is_autocommit":
+		return r.isAutocommit(), nil
+	}
+	return false, wrong
+}
+
+// sequence runs a text of several statements until one fails, and returns their results if they are wanted.
+func (r *request) sequence(q *hrana.Request) (any, error) {
+	sql, err := r.text(q.SQL, q.SQLID)
+	if err != nil {
+		return nil, err
+	}
+	all := new(hrana.BatchResult)
+	if done, err := r.settle(sql); done || err != nil {
+		return all, err
+	}
+	text, err := textOf(sql)
+	if err != nil {
+		return nil, err
+	}
+	for len(text) > 1 {
+		result, length, err := r.next(text, q.WantRows)
+		if err != nil && (errors.Is(err, errElsewhere) || !q.WantRows) {
+			return nil, err
+		}
+		if result != nil || err != nil {
+			all.Results, all.Errors = append(all.Results, result), append(all.Errors, nil)
+		}
+		if err != nil {
+			all.Errors[len(all.Errors)-1] = r.explain(err)
+			return all, nil
+		}
+		text = text[length:]
+	}
+	if !q.WantRows {
+		return nil, nil
+	}
+	return all, nil
+}
+
+// next runs the first statement of a text, if there is one, and returns how long it is.
+func (r *request) next(text []byte, want bool) (_ *hrana.StmtResult, length int, err error) {
+	if err := r.connect(true); err != nil {
+		return nil, 0, err
+	}
+	s, length, err := r.conn.prepare(text)
+	if err != nil {
+		return nil, 0, r.orElsewhere(err)
+	}
+	defer s.finalize()
+	if s.s == nil { // white space, or a comment
+		return nil, cmp.Or(length, len(text)-1), nil
+	}
+	if r.writes(s) {
+		return nil, 0, errElsewhere
+	}
+	if err := s.bind(new(hrana.Stmt)); err != nil {
+		return nil, 0, &sqliteError{code: codeError, message: err.Error()}
+	}
+	result, err := r.run(s, want)
+	return result, length, err
+}
+
+// describe tells of a statement without running it.
+func (r *request) describe(q *hrana.Request) (*hrana.Description, error) {
+	sql, err := r.text(q.SQL, q.SQLID)
+	if err != nil {
+		return nil, err
+	}
+	if err := r.connect(true); err != nil {
+		return nil, err
+	}
+	s, err := r.conn.only(sql)
+	if err != nil {
+		return nil, r.orElsewhere(err)
+	}
+	defer s.finalize()
+	return &hrana.Description{Params: s.params(), Cols: s.cols(), IsExplain: s.isExplain(), IsReadonly: s.readonly()}, nil
+}
+
+// explain makes an error what clients get.
+func (r *request) explain(err error) *hrana.Error {
+	var (
+		known  *hrana.Error
+		sqlite *sqliteError
+	)
+	switch {
+	case errors.Is(err, errTooLarge):
+		return &hrana.Error{Code: hrana.ResponseTooLarge,
+			Message: fmt.Sprintf("the rows take more than the %d bytes that an answer holds, and nothing was changed: ask for fewer, with LIMIT",
+				maxAnswer)}
+	case errors.As(err, &known):
+		return known
+	case errors.As(err, &sqlite):
+		text := "SQLite error: " + err.Error()
+		if sqlite.is(codeBusy) && r.conn != nil && !r.conn.autocommit() {
+			text += ": another writer came between: ROLLBACK, and begin again with BEGIN IMMEDIATE"
+		}
+		return &hrana.Error{Code: hrana.SQLiteCode(sqlite.code), Message: text}
+	}
+	return &hrana.Error{Code: "SQLITE_ERROR", Message: err.Error()}
+}

@@ -1,0 +1,141 @@
+package worker_test
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/lsnode/lsnode/node/internal/sql/engine"
+	"github.com/lsnode/lsnode/node/internal/sql/worker"
+)
+
+func TestMain(m *testing.M) {
+	if len(os.Args) == 2 && os.Args[1] == "worker" {
+		_ = engine.Main()
+		os.Exit(1)
+	}
+	os.Exit(m.Run())
+}
+
+// bench is a worker with a database.
+type bench struct {
+	*worker.Worker
+	t       *testing.T
+	path    string
+	group   atomic.Int64 // as the guard would know it
+	started atomic.Int64
+	limits  worker.Limits
+}
+
+func newBench(t *testing.T) *bench {
+	t.Helper()
+	b := &bench{t: t, path: filepath.Join(t.TempDir(), "app.db")}
+	db, err := sql.Open("sqlite3", b.path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := db.Exec("PRAGMA journal_mode = WAL; CREATE TABLE t(x)"); err != nil {
+		t.Fatal(err)
+	}
+	if err := db.Close(); err != nil {
+		t.Fatal(err)
+	}
+	b.Worker = &worker.Worker{
+		Command: []string{os.Args[0], "worker"}, Output: io.Discard,
+		Group: func(pgid int) { b.group.Store(int64(pgid)) }, Started: func() { b.started.Add(1) },
+	}
+	t.Cleanup(b.Kill)
+	return b
+}
+
+func always() bool { return true }
+
+func (b *bench) run(statement string) (string, error) {
+	a, err := b.Run(context.Background(), worker.Task{Path: b.path, Primary: true, Write: true, Time: time.Minute, Limits: b.limits},
+		[]byte(`{"requests":[{"type":"execute","stmt":{"sql":"`+statement+`"}}]}`), always)
+	return string(a.Body), err
+}
+
+// A process that is killed in the middle of a statement leaves nothing of it, and the next one goes on.
+func TestKilledAtAnyInstant(t *testing.T) {
+	b := newBench(t)
+	if got, err := b.run("INSERT INTO t VALUES(1)"); err != nil || !strings.Contains(got, `"affected_row_count":1`) {
+		t.Fatal(got, err)
+	}
+	ended := make(chan error, 1)
+	go func() {
+		_, err := b.run("INSERT INTO t WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n) SELECT i FROM n")
+		ended <- err
+	}()
+	for b.locked() == nil {
+		time.Sleep(time.Millisecond)
+	}
+	b.Kill()
+	if err := <-ended; err == nil || errors.Is(err, worker.ErrNone) {
+		t.Errorf("the statement has come to %v", err)
+	}
+	if b.group.Load() != 0 {
+		t.Error("the guard would kill another process")
+	}
+	if got, err := b.run("SELECT count(*) FROM t"); err != nil || !strings.Contains(got, `"value":"1"`) {
+		t.Errorf("after it: %s, %v", got, err)
+	}
+	if b.started.Load() != 2 {
+		t.Errorf("%d processes were started", b.started.Load())
+	}
+}
+
+// locked returns an error while somebody writes.
+func (b *bench) locked() error {
+	db, err := sql.Open("sqlite3", "file:"+b.path+"?_busy_timeout=0&_txlock=immediate")
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	defer db.Close()
+	tx, err := db.Begin()
+	if err == nil {
+		_ = tx.Rollback()
+	}
+	return err
+}
+
+// One query can't take more memory than the node lets all of them.
+func TestMemory(t *testing.T) {
+	b := newBench(t)
+	b.limits.Memory = 4 << 20
+	const large = "SELECT length(hex(zeroblob(5000000)))"
+	if got, err := b.run(large); err != nil || !strings.Contains(got, "SQLITE_NOMEM") {
+		t.Errorf("%s, %v", got, err)
+	}
+	b.limits.Memory = 64 << 20
+	if got, err := b.run(large); err != nil || !strings.Contains(got, `"10000000"`) {
+		t.Errorf("%s, %v", got, err)
+	}
+}
+
+// Before databases are closed transactions get their time, none begins, and what is left open dies.
+func TestEnd(t *testing.T) {
+	b := newBench(t)
+	if got, err := b.run("BEGIN IMMEDIATE"); err != nil || strings.Contains(got, `"error"`) {
+		t.Fatal(got, err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+	defer cancel()
+	b.End(ctx)
+	if ctx.Err() == nil {
+		t.Error("an open transaction got no time")
+	}
+	if err := b.locked(); err != nil {
+		t.Errorf("the lock is held still: %v", err)
+	}
+	if _, err := b.Run(t.Context(), worker.Task{Path: b.path, Primary: true, Write: true}, nil, func() bool { return false }); !errors.Is(err, worker.ErrNone) {
+		t.Errorf("a process is started for a term that is over: %v", err)
+	}
+}

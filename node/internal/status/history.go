@@ -1,0 +1,64 @@
+package status
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/walstream"
+)
+
+// Failover turns a record into what is told of it.
+func Failover(f state.Failover) api.Failover {
+	out := api.Failover{
+		Epoch: f.Epoch, Primary: f.Name, Was: f.WasName, Cause: string(f.Cause), At: f.Promoted, OutageMS: f.OutageMS,
+		Timeline: []api.Step{}, Candidates: []api.Candidate{}, Quarantined: []api.Quarantined{},
+	}
+	old := cmp.Or(f.WasName, "the former primary")
+	fenced := old + " has closed its databases"
+	if f.Cause == state.CauseGuard {
+		fenced = "the guard of " + old + " has closed its databases"
+	}
+	step := func(at time.Time, name, text string) {
+		if !at.IsZero() {
+			out.Timeline = append(out.Timeline, api.Step{At: at, Step: name, Text: text})
+		}
+	}
+	step(f.Contact, "contact", "last sign of life of "+old)
+	if f.Stopped != f.Contact {
+		step(f.Stopped, "stopped", old+" keeps writers out")
+	}
+	step(f.Fenced, "fenced", fenced)
+	step(f.Elected, "elected", f.Name+" is elected by Raft")
+	step(f.Candidacy, "candidacy", fmt.Sprintf("its candidacy is committed: epoch %d", f.Epoch))
+	step(f.Answered, "answered", promised(len(f.Candidates)))
+	step(f.Advanced, "advanced", f.Name+" has everything that these had")
+	step(f.Promoted, "promoted", f.Name+" is promoted")
+	step(f.Opened, "opened", "its databases are open for writing")
+	step(f.Wrote, "wrote", "first commit")
+	// One of several databases may be written to before the last is open.
+	slices.SortStableFunc(out.Timeline, func(a, b api.Step) int { return a.At.Compare(b.At) })
+	for _, c := range f.Candidates {
+		candidate := api.Candidate{Node: c.Name, Positions: map[string]string{}, More: c.More}
+		for db, p := range c.Positions {
+			candidate.Positions[db] = fmt.Sprintf("%d/%s", p.Epoch, walstream.TXID(p.TXID))
+		}
+		out.Candidates = append(out.Candidates, candidate)
+	}
+	for _, q := range f.Quarantined {
+		out.Quarantined = append(out.Quarantined, api.Quarantined{Node: q.Name, Database: q.Database, ID: q.ID,
+			Commits: q.Commits, Exact: q.Exact, Found: q.Found})
+		out.QuarantinedCommits += q.Commits
+	}
+	return out
+}
+
+func promised(voters int) string {
+	if voters == 1 {
+		return "1 voter has promised and said where it stands"
+	}
+	return fmt.Sprintf("%d voters have promised and said where they stand", voters)
+}

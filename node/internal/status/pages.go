@@ -1,0 +1,81 @@
+package status
+
+import (
+	"context"
+	"time"
+
+	"github.com/lsnode/lsnode/node/internal/database"
+	"github.com/lsnode/lsnode/node/internal/database/dbfile"
+	"github.com/lsnode/lsnode/walstream/sqlitedb"
+)
+
+// pages are a database as its readers see it, for package rows. Where all are read that takes a while: then
+// they are of several moments, so that no WAL grows for it, and the disk is left to others half of the time.
+type pages struct {
+	ctx      context.Context
+	database *database.Database
+	long     bool
+	count    uint32
+	snapshot *sqlitedb.Snapshot
+	close    func() error
+	began    time.Time
+	ahead    []byte // pages that were read at once
+	first    uint32 // the first of them
+}
+
+const (
+	slice     = 100 * time.Millisecond // how long one moment lasts
+	readAhead = 64                     // pages
+)
+
+// openPages returns the pages as they are now. long says that all are to be read.
+func openPages(ctx context.Context, d *database.Database, long bool) (*pages, error) {
+	p := &pages{ctx: ctx, database: d, long: long}
+	if err := p.look(); err != nil {
+		return nil, err
+	}
+	p.count = p.snapshot.PageCount()
+	return p, nil
+}
+
+func (p *pages) look() (err error) {
+	p.snapshot, p.close, err = p.database.View(p.ctx)
+	p.began = time.Now()
+	return err
+}
+
+// PageCount implements [rows.Pages].
+func (p *pages) PageCount() uint32 { return p.count }
+
+// Page implements [rows.Pages].
+func (p *pages) Page(no uint32) ([]byte, error) {
+	size := int(p.snapshot.PageSize())
+	if !p.long {
+		b := make([]byte, size)
+		return b, p.snapshot.ReadPage(no, b)
+	}
+	if i := int(no) - int(p.first); p.ahead != nil && i >= 0 && (i+1)*size <= len(p.ahead) {
+		return p.ahead[i*size : (i+1)*size], nil
+	}
+	if took := time.Since(p.began); took > slice {
+		if err := p.close(); err != nil {
+			return nil, err
+		}
+		p.close = func() error { return nil }
+		dbfile.AtHalfSpeed(p.ctx, took)
+		if err := p.look(); err != nil {
+			p.close = func() error { return nil }
+			return nil, err
+		}
+	}
+	count := min(p.snapshot.PageCount(), no+readAhead-1)
+	if no > count {
+		return make([]byte, size), nil // it was cut off meanwhile
+	}
+	p.first, p.ahead = no, make([]byte, int(count-no+1)*size)
+	if err := p.snapshot.ReadPages(no, p.ahead); err != nil {
+		p.ahead = nil
+		return nil, err
+	}
+	return p.ahead[:size], nil
+}

@@ -1,0 +1,53 @@
+package status
+
+import (
+	"slices"
+
+	"github.com/lsnode/lsnode/node/events"
+)
+
+// lastReported returns the epoch of the newest primary in a node's stored events, or zero if there is none.
+func lastReported(stored []events.Event) uint64 {
+	for _, e := range slices.Backward(stored) {
+		if e.Type == events.Primary {
+			return e.Epoch
+		}
+	}
+	return 0
+}
+
+// next returns the events between the previous view, which is nil after a start, and this one.
+//
+// After a start, Raft rebuilds the replicated state by replaying its log. Differences between views of that time are
+// history, so they produce no events. The first view after the replay reports only the changes of primary after the
+// epoch reported, which the node missed while it was down, or the current primary if that epoch is unknown.
+func (v view) next(was *view, reported uint64) (all []events.Event) {
+	if was != nil && !was.replaying {
+		return v.since(was)
+	}
+	if was != nil {
+		all = v.since(v.withLocalState(*was))
+	}
+	if v.replaying {
+		return all
+	}
+	i := slices.IndexFunc(v.terms, func(t termView) bool { return t.epoch == reported })
+	if i < 0 {
+		return append(all, v.since(nil)...)
+	}
+	return append(all, v.primaryChanges(view{terms: v.terms[:i+1], members: v.members})...)
+}
+
+// withLocalState returns v with the values that this node observes itself, and Raft does not replay, taken from was.
+func (v view) withLocalState(was view) *view {
+	v.archive, v.guard = was.archive, was.guard
+	members := make(map[string]memberView, len(v.members))
+	for id, m := range v.members {
+		if before, known := was.members[id]; known {
+			m.alive = before.alive
+		}
+		members[id] = m
+	}
+	v.members = members
+	return &v
+}

@@ -1,0 +1,48 @@
+package status
+
+import (
+	"time"
+
+	"github.com/lsnode/lsnode/cluster"
+	"github.com/lsnode/lsnode/cluster/lease"
+	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/events"
+)
+
+// Timing returns the status of the timing in force on this node, with the reason for its level.
+func Timing(current cluster.Timing, s *state.State) *api.Timing {
+	t := &api.Timing{Level: current.Level().String(), LeaseMS: float64(current.Lease) / float64(time.Millisecond)}
+	newest, changed := s.Timing()
+	switch {
+	case !current.Auto:
+		t.Fixed, t.Reason = true, "set by --timing on this node"
+	case changed:
+		t.Fixed, t.Since, t.Reason = newest.Fixed, newest.At, newest.Reason
+	case current.Level() != lease.LevelLAN:
+		// Beside older binaries the level is not replicated, and this node knows only the length of their leases.
+		t.Reason = "adopted from the primary's lease"
+	}
+	return t
+}
+
+// TimingChange converts a recorded change of the timing level to its API form.
+func TimingChange(c state.TimingChange) api.TimingChange {
+	return api.TimingChange{At: c.At, Epoch: c.Epoch, Level: c.Level.String(), Was: c.Was.String(), Fixed: c.Fixed,
+		Cause: string(c.Cause), Reason: c.Reason}
+}
+
+// timingEvents returns an event for each change of the timing level that was recorded after the view was.
+func (v view) timingEvents(was view) (all []events.Event) {
+	var seen uint64
+	if n := len(was.timing); n > 0 {
+		seen = was.timing[n-1].Seq
+	}
+	for _, c := range v.timing {
+		if c.Seq > seen {
+			all = append(all, events.Event{Type: events.Timing, Change: string(c.Cause), State: c.Level.String(),
+				Was: c.Was.String(), Epoch: c.Epoch, Reason: c.Reason})
+		}
+	}
+	return all
+}

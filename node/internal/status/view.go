@@ -1,0 +1,204 @@
+// Package status makes events of what changes in a cluster, as one node sees it: it compares two
+// views. What databases commit becomes events a few times a second at most.
+package status
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/lsnode/lsnode/cluster/state"
+	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/events"
+)
+
+// view is what a node sees of its cluster at one instant.
+type view struct {
+	replaying bool // Raft may still be replaying its log after a start
+
+	terms     []termView // oldest first
+	members   map[string]memberView
+	databases []string
+	archive   api.ArchiveState
+	archiveAt time.Time // when that was
+	votes     bool      // the archive does
+	guard     api.Guard
+	token     tokenView
+	timing    []state.TimingChange // oldest first
+}
+
+type tokenView struct {
+	to, phase string // of a change that is under way
+	keyID     string // that the cluster has agreed on; "" before the first change
+}
+
+type termView struct {
+	epoch uint64
+	node  string // ID
+}
+
+type memberView struct {
+	name         string
+	alive, voter bool
+}
+
+// name returns what people call a node.
+func (v view) name(id string) string {
+	if m, ok := v.members[id]; ok {
+		return m.name
+	}
+	return id
+}
+
+// newest returns the newest term; the zero value if there was none.
+func (v view) newest() termView {
+	if len(v.terms) == 0 {
+		return termView{}
+	}
+	return v.terms[len(v.terms)-1]
+}
+
+// since returns what has happened between two views, in an order that makes
+// sense. A first view tells of the present primary only.
+func (v view) since(was *view) []events.Event {
+	if was == nil {
+		last := v.newest()
+		if last.epoch == 0 {
+			return nil
+		}
+		return []events.Event{{Type: events.Primary, Primary: v.name(last.node), Epoch: last.epoch}}
+	}
+	all := v.memberChanges(*was)
+	if v.votes != was.votes {
+		change := events.ChangeVoter
+		if !v.votes {
+			change = events.ChangeNonvoter
+		}
+		all = append(all, events.Event{Type: events.Member, Member: "archive", Change: change})
+	}
+	all = append(all, v.primaryChanges(*was)...)
+	all = append(all, v.timingEvents(*was)...)
+	all = append(all, v.databaseChanges(*was)...)
+	if v.archive != was.archive {
+		all = append(all, events.Event{Type: events.Archive, Change: events.ChangeState, State: string(v.archive),
+			Was: string(was.archive)})
+	}
+	if v.guard.State != was.guard.State || v.guard.Restarts != was.guard.Restarts {
+		change := events.ChangeAlive
+		if v.guard.State == api.GuardAbsent {
+			change = events.ChangeDead
+		}
+		all = append(all, events.Event{Type: events.Guard, Change: change, Reason: v.guard.Error})
+	}
+	if v.guard.Late > was.guard.Late {
+		all = append(all, v.lateGuard())
+	}
+	return append(all, v.tokenChanges(*was)...)
+}
+
+// tokenChanges names tokens by their key IDs.
+func (v view) tokenChanges(was view) []events.Event {
+	now, before := v.token, was.token
+	e := events.Event{Type: events.Token, State: now.phase, Was: before.phase}
+	switch {
+	case now == before:
+		return nil
+	case now.phase == "" && before.phase == "" || now.phase == "" && now.keyID == before.to:
+		e.Change, e.Reason = events.ChangeDone, "the cluster's token is "+now.keyID
+	case now.phase == "":
+		e.Change, e.Reason = events.ChangeFailed, "the change was cancelled: the cluster's token is "+now.keyID
+	case before.to != now.to:
+		e.Change, e.Reason = events.ChangeBegun, "the cluster's token is changed to "+now.to
+	default:
+		e.Change = events.ChangeState
+	}
+	return []events.Event{e}
+}
+
+// lateGuard is the event of a guard that was late.
+func (v view) lateGuard() events.Event {
+	at, _ := time.Parse(time.RFC3339Nano, v.guard.LateAt) // else it is now
+	return events.Event{Type: events.Guard, Change: events.ChangeLate, Time: at, Reason: fmt.Sprintf(
+		"another node may have opened its copies before the guard had closed these (%d in all, by %.1f ms at worst): what was committed here meanwhile is in quarantine once this node follows",
+		v.guard.Late, v.guard.LateMS)}
+}
+
+// untold tells whether a guard was late in a former life and no event says so yet.
+// That is not known any more once all events that are kept are newer.
+func (v view) untold(kept []events.Event) bool {
+	late := v.lateGuard()
+	if v.guard.Late == 0 || late.Time.IsZero() {
+		return false
+	}
+	return slices.ContainsFunc(kept, func(e events.Event) bool { return e.Time.Before(late.Time) }) &&
+		!slices.ContainsFunc(kept, func(e events.Event) bool {
+			return e.Type == events.Guard && e.Change == events.ChangeLate && !e.Time.Before(late.Time)
+		})
+}
+
+func (v view) primaryChanges(was view) (all []events.Event) {
+	before := was.name(was.newest().node)
+	for _, r := range v.terms {
+		if r.epoch > was.newest().epoch {
+			all = append(all, events.Event{Type: events.Primary, Primary: v.name(r.node), Was: before, Epoch: r.epoch})
+			before = v.name(r.node)
+		}
+	}
+	return all
+}
+
+func (v view) databaseChanges(was view) (all []events.Event) {
+	if slices.Equal(v.databases, was.databases) {
+		return nil
+	}
+	add := func(change string, names, others []string) {
+		known := map[string]bool{} // there may be thousands
+		for _, name := range others {
+			known[name] = true
+		}
+		for _, name := range names {
+			if !known[name] {
+				all = append(all, events.Event{Type: events.Database, Change: change, Database: name})
+			}
+		}
+	}
+	add(events.ChangeAdded, v.databases, was.databases)
+	add(events.ChangeRemoved, was.databases, v.databases)
+	return all
+}
+
+func (v view) memberChanges(was view) (all []events.Event) {
+	add := func(id, change string) {
+		name := v.name(id)
+		if change == events.ChangeLeft {
+			name = was.name(id)
+		}
+		all = append(all, events.Event{Type: events.Member, Member: name, Change: change})
+	}
+	for _, id := range slices.Sorted(maps.Keys(v.members)) {
+		now, before := v.members[id], was.members[id]
+		if _, known := was.members[id]; !known {
+			add(id, events.ChangeJoined)
+			before.alive = now.alive
+		}
+		switch {
+		case now.alive && !before.alive:
+			add(id, events.ChangeAlive)
+		case !now.alive && before.alive:
+			add(id, events.ChangeDead)
+		}
+		switch {
+		case now.voter && !before.voter:
+			add(id, events.ChangeVoter)
+		case !now.voter && before.voter:
+			add(id, events.ChangeNonvoter)
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(was.members)) {
+		if _, still := v.members[id]; !still {
+			add(id, events.ChangeLeft)
+		}
+	}
+	return all
+}

@@ -1,0 +1,38 @@
+package node
+
+import (
+	"testing"
+
+	"github.com/lsnode/lsnode/node/config"
+	"github.com/lsnode/lsnode/node/proxy"
+)
+
+func TestCommand(t *testing.T) {
+	db := []config.Database{{Name: "app", Path: "/srv/my app/app.db"}}
+	archived := &config.Config{
+		Name: "n2", DataDir: "/d", DBDir: "/srv/tenants", DBDirNested: true, Timing: "wan", Archive: "s3://b/x?region=r", ArchiveAlso: []string{"file:///mnt/x"},
+		ArchiveRecipients: []string{"age1x"}, ArchiveIdentities: []string{"/etc/age"}, NATS: "nats://u:secret@n:4222", NATSCA: "/etc/ca",
+		Proxies: []proxy.Route{{Listen: ":80", Target: "localhost:3000"}},
+	}
+	free := func(address string) bool { return address != "127.0.0.1:7481" && address != "127.0.0.1:8001" }
+	for _, tt := range []struct {
+		join joinCommandLine
+		want string
+	}{
+		{joinCommandLine{"10.0.0.1:7400", "127.0.0.1:7480", db, &config.Config{Name: "n1", DataDir: "/var/lib/lsnode", Timing: "auto"}, free},
+			"lsnode join --name n2 --data-dir /var/lib/lsnode --token-file cluster.token --peers 10.0.0.1:7400 --db 'app=/srv/my app/app.db'"},
+		{joinCommandLine{"127.0.0.1:7400", "127.0.0.1:7480", db, &config.Config{DataDir: "/tmp/d1", Archive: "file:///tmp/a"}, free},
+			"lsnode join --name n2 --data-dir /tmp/d1-n2 --token-file /tmp/d1/cluster.token --peers 127.0.0.1:7400 --listen 127.0.0.1:7401 --http 127.0.0.1:7482 --archive file:///tmp/a"},
+		// On one host the ports are others' too.
+		{joinCommandLine{"127.0.0.1:8000", "127.0.0.1:8001", db, &config.Config{DataDir: "/tmp/d1", Timing: "lan"}, free},
+			"lsnode join --name n2 --data-dir /tmp/d1-n2 --token-file /tmp/d1/cluster.token --peers 127.0.0.1:8000 --listen 127.0.0.1:8002 --http 127.0.0.1:8003 --timing lan"},
+		// What all nodes need alike is there too, but no password.
+		{joinCommandLine{"10.0.0.1:7400", "127.0.0.1:7480", nil, archived, free},
+			"lsnode join --name n3 --data-dir /d --token-file cluster.token --peers 10.0.0.1:7400 --db-dir /srv/tenants --db-dir-nested --proxy :80=localhost:3000 " +
+				"--archive 's3://b/x?region=r' --archive file:///mnt/x --archive-recipient age1x --archive-identity /etc/age --timing wan --nats 'nats://…@n:4222' --nats-ca /etc/ca"},
+	} {
+		if got := tt.join.String(); got != tt.want {
+			t.Errorf("got  %s\nwant %s", got, tt.want)
+		}
+	}
+}
