@@ -14,19 +14,19 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Stats are figures about a Replica, for metrics.
+// Stats holds a Replica's counters and gauges for metrics.
 type Stats struct {
-	Frames      uint32        // in the WAL
-	Copied      uint32        // of these, copied into the database file
-	Checkpoints uint64        // run
-	Copying     time.Duration // that these took, in all
-	Restarts    uint64        // of the WAL
-	Kept        uint64        // times that readers kept the WAL from restarting
-	KeptSince   time.Time     // since when they do; zero: they don't
-	Paused      time.Duration // that applying stood still for it, in all
+	Frames      uint32        // frames in the WAL
+	Copied      uint32        // WAL frames already copied into the database file
+	Checkpoints uint64        // checkpoints run
+	Copying     time.Duration // total duration of the checkpoints
+	Restarts    uint64        // WAL restarts
+	Kept        uint64        // times that readers prevented a WAL restart
+	KeptSince   time.Time     // when readers began to prevent restarts; zero if they do not
+	Paused      time.Duration // total time that applying was paused for WAL restarts
 }
 
-// Stats returns figures as of now.
+// Stats returns the current statistics.
 func (r *Replica) Stats() Stats {
 	r.mu.Lock()
 	s := r.mu.stats
@@ -36,17 +36,18 @@ func (r *Replica) Stats() Stats {
 	return s
 }
 
-// Run keeps the WAL short and the record fresh until ctx ends, and returns
-// ctx's error. When the WAL has grown by Config.CheckpointFrames, or nothing was
-// applied for Config.IdleAfter, it copies the WAL into the database, lets it
-// restart if that can be had, and records the position. Under a load without a gap
-// that takes a pause in applying, which is made once the WAL is four times as long.
-// A copy to which nothing is applied has no connection open and wakes nobody.
-// Failures (a full disk) are logged and tried again. One Run may run at a time.
+// Run checkpoints the WAL and records the position until ctx is done, and then returns ctx's cause. When
+// the WAL has grown by about Config.CheckpointFrames, or nothing has been applied for Config.IdleAfter, Run
+// copies the WAL into the database, restarts the WAL if possible, and records the position. Under
+// continuous load a restart requires pausing Apply, which Run does once the WAL reaches four times
+// CheckpointFrames.
+//
+// An idle replica has no open connection and causes no wakeups. Failures, such as a full disk, are logged
+// and retried. Only one Run may be active at a time.
 func (r *Replica) Run(ctx context.Context) error {
 	idle := time.NewTimer(r.c.IdleAfter)
 	defer idle.Stop()
-	next := r.stretch() // the length at which to copy next
+	next := r.stretch() // WAL length that triggers the next checkpoint
 	for {
 		quiet := false
 		select {
@@ -63,7 +64,7 @@ func (r *Replica) Run(ctx context.Context) error {
 		var kept bool
 		var err error
 		sqlitedb.Apart(func() { kept, err = r.checkpoint(ctx, quiet) })
-		if errors.Is(err, ErrNotFenced) { // it was opened for writing meanwhile
+		if errors.Is(err, ErrNotFenced) { // the database was unfenced in the meantime
 			err = nil
 		}
 		if ctx.Err() == nil {
@@ -74,10 +75,10 @@ func (r *Replica) Run(ctx context.Context) error {
 		}
 		next = r.frames() + r.stretch()
 		switch {
-		case kept || err != nil: // every try has its price
+		case kept || err != nil: // back off, because each attempt is costly
 			next += r.frames() / 4
 			idle.Reset(r.c.IdleAfter)
-		case quiet: // until something is applied, there is nothing to do
+		case quiet: // nothing to do until the next Apply
 			sqlitedb.Apart(func() {
 				if err := r.rest(); err != nil {
 					r.c.Logger.Warn("give back what applying needs", "path", r.c.DB.Path(), "error", err)
@@ -87,14 +88,16 @@ func (r *Replica) Run(ctx context.Context) error {
 	}
 }
 
-// stretch returns by how much the WAL may grow before it is copied: not always the same, or
-// all followers of a primary, to whom the same is sent, would do so at once.
+// checkpointInterval returns how many frames the WAL may grow before the next checkpoint. The value is
+// jittered because all followers receive the same transactions and would otherwise checkpoint
+// simultaneously.
 func (r *Replica) stretch() uint32 {
 	n := r.c.CheckpointFrames
 	return n - n/4 + rand.Uint32N(n/2+1)
 }
 
-// rest gives back what only applying needs.
+// releaseIdleResources frees the buffers and the descriptor that are needed only while transactions are
+// being applied.
 func (r *Replica) rest() error {
 	r.apply.Lock()
 	r.apply.page1, r.apply.update = nil, new(pagesum.Update)
@@ -103,20 +106,21 @@ func (r *Replica) rest() error {
 	return err
 }
 
-// frames is how long the WAL is.
+// walFrames returns the number of frames in the WAL.
 func (r *Replica) frames() uint32 {
 	h, _ := r.files.Index.Header()
 	return h.MaxFrame
 }
 
-// checkpoint copies the WAL into the database, lets it restart if it can, and
-// records the position. kept: the WAL has to wait, as a rule for readers.
+// checkpoint copies the WAL into the database, restarts the WAL if possible, and records the position.
+// blocked reports that the restart had to be postponed, usually because of readers.
 func (r *Replica) checkpoint(ctx context.Context, quiet bool) (kept bool, err error) {
 	if !r.Fenced() {
 		return false, nil
 	}
-	// Another file may have been copied over this one. With the WAL's pages or the mark in it, it would pass for a
-	// damaged copy, and not be kept. So it is left as it is until it was compared, unless the WAL grows too long.
+	// Another database may have been copied over this file. If we wrote WAL pages or the fence mark into it, it
+	// would look like a damaged replica and would not be quarantined. So leave the file alone until it has been
+	// verified, unless the WAL grows too long.
 	if touched, err := r.c.DB.StillTouched(); err != nil || (touched || r.distrusted()) &&
 		r.frames() < 8*r.c.CheckpointFrames {
 		return true, err
@@ -127,8 +131,8 @@ func (r *Replica) checkpoint(ctx context.Context, quiet bool) (kept bool, err er
 		return false, err
 	}
 	restarted, pause := false, quiet || r.frames() >= 4*r.c.CheckpointFrames
-	// A reader that stays on an older mark than that is a long one: no pause would
-	// make it leave. What is long grows with the WAL, as patience does.
+	// A reader that lags by more than this is a long-running one, and pausing would not outlast it. The
+	// threshold grows with the WAL, just as pauseTimeout grows with time.
 	if behind <= max(r.c.CheckpointFrames, r.frames()/25) {
 		restarted, err = r.restart(ctx, pause)
 	}
@@ -140,14 +144,15 @@ func (r *Replica) checkpoint(ctx context.Context, quiet bool) (kept bool, err er
 	return kept, r.recordPosition(ctx, false)
 }
 
-// distrusted tells whether a copy whose position is known has to be compared all the same.
+// needsFullVerify reports whether the replica has a known position but all its pages must still be
+// verified.
 func (r *Replica) distrusted() bool { return r.Doubt() == DoubtAll && !r.Applied().IsZero() }
 
-// copyBeside copies while applying goes on. It tells how many of the frames that were in
-// the WAL when it began readers kept it from copying.
+// copyConcurrently checkpoints without blocking Apply. It returns how many of the frames that were in the
+// WAL at the start could not be copied because of readers.
 //
-// Nothing is copied that the log does not have on disk, or a power loss could leave the
-// copy ahead of its log.
+// It copies only frames whose transactions are durable in the log. Otherwise a power loss could leave the
+// replica ahead of its log.
 func (r *Replica) copyBeside(ctx context.Context) (behind uint32, err error) {
 	r.apply.Lock()
 	end := r.apply.w.Header().MaxFrame
@@ -155,17 +160,17 @@ func (r *Replica) copyBeside(ctx context.Context) (behind uint32, err error) {
 	if err := r.copyFrames(ctx, end); err != nil {
 		return 0, err
 	}
-	// What is copied in part is not fsynced: better now than in a pause.
+	// A partial checkpoint does not fsync. Sync now rather than later, while Apply is paused.
 	if err := r.syncMain(); err != nil {
 		return 0, err
 	}
 	return end - min(end, r.files.Index.Backfill()), nil
 }
 
-// copyFrames copies the WAL up to a frame, as much as readers allow: not into a file that somebody
-// puts there at this moment, which would be neither then.
+// copyFrames syncs the log and checkpoints the WAL up to frame end, as far as readers allow. It does
+// nothing if the files have been replaced, so as not to mix WAL pages into another database.
 func (r *Replica) copyFrames(ctx context.Context, end uint32) error {
-	if replaced, _ := r.c.DB.Replaced(); replaced { // whoever looks at the place is told why
+	if replaced, _ := r.c.DB.Replaced(); replaced { // the caller's own check of the path reports this
 		return nil
 	}
 	if err := r.c.SyncLog(ctx); err != nil {
@@ -175,10 +180,10 @@ func (r *Replica) copyFrames(ctx context.Context, end uint32) error {
 	return err
 }
 
-// restart lets the WAL restart if all is copied and no reader needs it. With
-// pause it makes such a moment: applying stands still, so that readers that
-// begin now are on the newest mark, and on lock 0 once all is copied, and those
-// who are in the way only get fewer.
+// restart restarts the WAL if all frames are copied and no reader needs them. Apply is blocked meanwhile.
+// If pause is set, restart also copies the remaining frames and waits for readers: new readers then use the
+// newest read mark, or read lock 0 once everything is copied, so the number of blocking readers can only
+// fall.
 func (r *Replica) restart(ctx context.Context, pause bool) (bool, error) {
 	r.apply.Lock()
 	defer r.apply.Unlock()
@@ -195,29 +200,30 @@ func (r *Replica) restart(ctx context.Context, pause bool) (bool, error) {
 	if r.files.Index.Backfill() != r.apply.w.Header().MaxFrame {
 		return false, nil
 	}
-	// Another process may have checkpointed without fsync. Its connection could
-	// not restart the WAL, we can: so what is in the file must be durable.
+	// Another process may have checkpointed without fsync. That process cannot restart the WAL, but we can, so
+	// we must first make the database file durable.
 	if err := r.syncMain(); err != nil {
 		return false, err
 	}
 	wait, cancel := context.WithTimeout(ctx, r.patience())
 	defer cancel()
 	if !pause {
-		cancel() // one try
+		cancel() // try only once
 	}
 	return r.apply.w.Restart(wait, r.keepWAL())
 }
 
-// keepWAL is how long the -wal file may stay now: as long as it is needed, so that it is not
-// made anew each time, but not for ever as long as one reader or transaction has made it.
+// walSizeLimit returns the size in bytes to which the -wal file is truncated on restart. It leaves room for
+// the current workload, so that the file need not regrow each time, but reclaims the space used by one long
+// reader or large transaction.
 func (r *Replica) keepWAL() int64 {
 	needed := sqlitefile.FrameOffset(r.apply.w.Header().MaxFrame+1, r.c.DB.PageSize())
 	return min(r.c.KeepWAL, max(r.c.KeepWAL/2, needed+needed/2))
 }
 
-// patience is how long applying may stand still for readers. The longer these have kept
-// the WAL, the longer: where processors are scarce, some reader is always waiting for
-// one in the middle of its read.
+// pauseTimeout returns how long Apply may be paused to wait for readers. It grows with the time for which
+// readers have prevented a restart, because on a machine that is short of CPU some reader is always
+// descheduled in the middle of a read.
 func (r *Replica) patience() time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -234,9 +240,9 @@ func (r *Replica) syncMain() error {
 	return nil
 }
 
-// copyRestLocked copies what is left in the WAL, once the readers on older marks
-// have left or the pause was long enough. No frame is added meanwhile, so
-// syncing the log first is enough for it not to fall behind.
+// copyRemainingLocked waits up to pauseTimeout for readers on older read marks to finish, and then copies
+// the rest of the WAL. No frames are added meanwhile, so syncing the log first ensures that the file does
+// not get ahead of it.
 func (r *Replica) copyRestLocked(ctx context.Context) error {
 	end := r.apply.w.Header().MaxFrame
 	if r.files.Index.Backfill() == end {

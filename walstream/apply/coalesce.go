@@ -10,21 +10,20 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// ErrNotOneLine is wrapped by what [Coalesce] returns if the transactions can't
-// be one: a gap, another page size, or a log that starts anew.
+// ErrNotOneLine is wrapped by the error of [Coalesce] if the transactions cannot be merged because of a
+// gap, a change of page size, or a base record.
 var ErrNotOneLine = errors.New("transactions do not follow each other")
 
-// DefaultCoalesceMemory is how many bytes of pages Coalesce holds by default.
+// DefaultCoalesceMemory is the default limit, in bytes, on the page images that Coalesce buffers.
 const DefaultCoalesceMemory = 64 << 20
 
-// Coalesce makes one transaction of many that follow each other: the newest
-// image of each page that is left at the end. It returns nil if there are none.
+// Coalesce merges consecutive transactions into one that holds the newest image of each page still in the
+// database at the end. It returns nil if txns is empty. The result is of KindEpoch if all inputs are epoch
+// records.
 //
-// It holds at most memory bytes of pages (0: [DefaultCoalesceMemory]) and a few
-// bytes for each page number. More pages than that are read by walking over txns
-// again, several times: txns must give the same each time; what it may give in
-// addition at the end is left out. The result is of KindEpoch if there are no pages in
-// any of them.
+// Coalesce buffers at most memory bytes of pages (0 means [DefaultCoalesceMemory]), plus a few bytes per
+// page number. If the pages do not fit, it iterates over txns several times. txns must yield the same
+// transactions each time; additional ones at the end are ignored.
 func Coalesce(txns iter.Seq2[*walstream.Txn, error], memory int) (*walstream.Txn, error) {
 	if memory <= 0 {
 		memory = DefaultCoalesceMemory
@@ -45,13 +44,13 @@ type coalescer struct {
 
 	header walstream.Header
 	count  int               // transactions read
-	newest map[uint32]int    // page: which transaction has its newest image
-	images map[uint32][]byte // page: that image; nil once memory does not suffice
-	held   int               // bytes in images
+	newest map[uint32]int    // page number to the index (from 1) of the last transaction that wrote it
+	images map[uint32][]byte // page number to its newest image; nil once the memory limit is exceeded
+	held   int               // total size of images
 }
 
-// read is the first walk: it finds where the newest image of each page is, and
-// keeps the images as long as there is room.
+// read makes the first pass. It finds the transaction with the newest image of each page, and caches the
+// images while they fit in memory.
 func (c *coalescer) read() error {
 	for t, err := range c.txns {
 		if err != nil {
@@ -74,12 +73,12 @@ func (c *coalescer) read() error {
 			c.newest[p.No] = c.count
 			c.keep(p)
 		}
-		c.header.Post = t.Post // its checksum may be known only now
+		c.header.Post = t.Post // the checksum may be set only after the pages are read
 	}
 	return nil
 }
 
-// follow joins the header of the next transaction to what there is.
+// mergeHeader checks that h continues the transactions read so far and merges it into c.header.
 func (c *coalescer) follow(h *walstream.Header) error {
 	switch {
 	case h.Kind != walstream.KindPages && h.Kind != walstream.KindEpoch:
@@ -107,8 +106,8 @@ func (c *coalescer) follow(h *walstream.Header) error {
 	return nil
 }
 
-// cut forgets the pages beyond the end of a database that has become shorter:
-// if it grows again, they come with new images.
+// truncate drops the pages beyond the end of a database that has shrunk. If the database grows again, later
+// transactions supply new images.
 func (c *coalescer) cut(pageCount uint32) {
 	maps.DeleteFunc(c.newest, func(no uint32, _ int) bool { return no > pageCount })
 	for no, image := range c.images {
@@ -135,7 +134,8 @@ func (c *coalescer) keep(p walstream.Page) {
 	copy(image, p.Data)
 }
 
-// pages walks over the result: from memory, or in parts that fit in it.
+// pages returns an iterator over the merged pages. It uses the cache if everything fit, and otherwise
+// rereads the input in chunks that fit in memory.
 func (c *coalescer) pages() walstream.Pages {
 	order := slices.Sorted(maps.Keys(c.newest))
 	return func(yield func(walstream.Page, error) bool) {
@@ -166,8 +166,8 @@ func yieldAll(order []uint32, images map[uint32][]byte, yield func(walstream.Pag
 	return true
 }
 
-// load reads the newest images of some pages, given in order, by walking over
-// the transactions again.
+// load iterates over the transactions again and returns the newest images of the given pages, which must be
+// sorted.
 func (c *coalescer) load(pages []uint32) (map[uint32][]byte, error) {
 	images := make(map[uint32][]byte, len(pages))
 	first, last := pages[0], pages[len(pages)-1]

@@ -22,8 +22,8 @@ func seq(txns ...*walstream.Txn) iter.Seq2[*walstream.Txn, error] {
 	}
 }
 
-// script makes transactions of words like "1a 2b =2": pages with content, and
-// the size after them. "epoch" is an epoch record.
+// script builds one transaction per line. The word "2b" fills page 2 with the byte 'b', "=2" sets the
+// database size to 2 pages, and "epoch" makes the line an epoch record.
 func script(lines ...[]any) []*walstream.Txn {
 	pos := walstream.Position{Epoch: 1, TXID: 10}
 	var txns []*walstream.Txn
@@ -92,7 +92,7 @@ func TestCoalesce(t *testing.T) {
 		{"epoch between", script(words("1a", "=1"), words("epoch"), words("1b", "=1")), "kind 1 1b =1 1/10-2/12"},
 		{"epoch first", script(words("epoch"), words("1b", "=1")), "kind 1 1b =1 1/10-2/11"},
 	} {
-		for _, memory := range []int{0, 512} { // from memory, and page by page from the input
+		for _, memory := range []int{0, 512} { // all pages cached, and one page per pass
 			got, err := apply.Coalesce(seq(tt.in...), memory)
 			if err != nil {
 				t.Errorf("%s: %v", tt.name, err)
@@ -127,7 +127,7 @@ func TestCoalesceRefuses(t *testing.T) {
 	}
 }
 
-// What the log gets at its end after the first walk is left out.
+// Transactions appended to the input after the first pass are ignored.
 func TestCoalesceGrowingInput(t *testing.T) {
 	txns := script(words("1a", "2a", "=2"), words("1b", "=2"))
 	n := 1
@@ -142,7 +142,7 @@ func TestCoalesceGrowingInput(t *testing.T) {
 	}
 }
 
-// Whatever is coalesced gives the same as applying one by one.
+// A coalesced transaction has the same effect as applying its inputs one by one.
 func TestCoalesceEqualsSteps(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range 300 {
@@ -154,7 +154,7 @@ func TestCoalesceEqualsSteps(t *testing.T) {
 			size = uint32(rng.IntN(12) + 1)
 			var line []any
 			for no := uint32(1); no <= size; no++ {
-				if no > old || i == 0 || rng.IntN(3) == 0 { // growth comes with images
+				if no > old || i == 0 || rng.IntN(3) == 0 { // every new page needs an image
 					c := byte('a' + rng.IntN(26))
 					line = append(line, fmt.Sprintf("%d%c", no, c))
 					state[no] = c

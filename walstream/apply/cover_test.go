@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// What lies in the file below pages that had been copied from the WAL is made right again by a repair, though
-// readers see nothing wrong.
+// Repair restores checkpointed pages that were overwritten in the database file, even though the WAL still
+// hides the damage from readers.
 func TestRepairBelowTheWAL(t *testing.T) {
 	s, first := newSource(t, 1024, "create table t(k integer primary key, v)")
 	c := open(t, create(t, t.TempDir(), first), nil)
@@ -33,7 +33,7 @@ func TestRepairBelowTheWAL(t *testing.T) {
 	if string(before) == string(right) {
 		t.Fatal("the checkpoint has copied nothing")
 	}
-	if err := os.WriteFile(c.path, before, 0o644); err != nil { // an older copy
+	if err := os.WriteFile(c.path, before, 0o644); err != nil { // restore the older content
 		t.Fatal(err)
 	}
 	if string(checkpoint()) == string(right) {

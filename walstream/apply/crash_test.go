@@ -19,8 +19,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/apply"
 )
 
-// crashLog is a log as simple as can be: all transactions in one file, each
-// after its length, and the number of those that count as received in another.
+// crashLog is a minimal transaction log. One file holds all transactions, each prefixed with its length,
+// and a second file holds the number received so far.
 type crashLog struct {
 	txns     []*walstream.Txn
 	received *os.File
@@ -78,7 +78,7 @@ func (l *crashLog) append(n int) error {
 	return err
 }
 
-// since gives what was received after a position.
+// since yields the received transactions after pos.
 func (l *crashLog) since(pos walstream.Position) iter.Seq2[*walstream.Txn, error] {
 	return func(yield func(*walstream.Txn, error) bool) {
 		for _, txn := range l.txns[:l.end()] {
@@ -89,8 +89,9 @@ func (l *crashLog) since(pos walstream.Position) iter.Seq2[*walstream.Txn, error
 	}
 }
 
-// applierRole is a follower: it brings the copy to the log's end as one transaction, and
-// then applies one after the other, up to a number, after which it waits to be killed.
+// applierRole acts as a follower. It catches up to the end of the log in one transaction, and then applies
+// transactions one by one up to the count in args[2]. Unless that is the whole log, it then waits to be
+// killed.
 func applierRole(args []string) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -141,9 +142,8 @@ func applierRole(args []string) error {
 	return errors.Join(c.Close(context.Background()), c.db.Close())
 }
 
-// A follower that is killed at any instant, again and again, while others read:
-// the copy is always whole, readers never go back, nobody else can write, and at
-// the end it holds what the source holds.
+// A follower is killed repeatedly at random moments while other processes read. The replica must stay
+// consistent and read-only, readers must never see older data, and the final content must match the source.
 func TestKilledApplier(t *testing.T) {
 	rng := seeded(t)
 	kills, steps := 12, 2400
@@ -167,9 +167,9 @@ func TestKilledApplier(t *testing.T) {
 	for i := range kills {
 		from, until := log.end(), (i+1)*steps/kills
 		p := role(t, "applier", path, name, strconv.Itoa(until))
-		if rng.IntN(4) == 0 { // in the start's own work, or soon after it
+		if rng.IntN(4) == 0 { // kill it during or shortly after startup
 			time.Sleep(time.Duration(rng.IntN(5000)) * time.Microsecond)
-		} else { // in the middle of the stream
+		} else { // kill it while it applies transactions
 			at := from + 1 + rng.IntN(until-from-1)
 			eventually(t, fmt.Sprintf("the applier is at transaction %d", at), func() bool { return log.end() >= at })
 		}
@@ -181,7 +181,7 @@ func TestKilledApplier(t *testing.T) {
 		if out, err := tryShell(path, "insert into meta values(1)"); err == nil || !strings.Contains(out, "readonly") {
 			t.Fatalf("a write on the copy of a dead follower: %v %s", err, out)
 		}
-		if i%5 == 4 { // nobody has it open: the next one recovers from the WAL alone
+		if i%5 == 4 { // close all readers, so that the next applier must recover from the WAL alone
 			for _, r := range readers {
 				r.end(t)
 			}

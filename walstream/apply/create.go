@@ -19,36 +19,37 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// ErrExists is wrapped by what [Create] returns if there is a file at the path
-// already, or a -wal or -journal that SQLite would take for the new file's.
+// ErrExists is wrapped by the error of [Create] if a file already exists at the path, or a -wal or -journal
+// file that SQLite would associate with the new database.
 var ErrExists = errors.New("a file is in the way")
 
-// leftoverPrefix begins the names of copies that are being built.
+// tempPrefix is the file name prefix of replicas and placeholders under construction.
 const leftoverPrefix = ".lsnode-new-"
 
-// CreateOptions say how [Create] builds a copy: beside its path, under a name that begins with a dot.
+// CreateOptions configures [Create], which builds the replica in a hidden temporary file next to its final
+// path.
 type CreateOptions struct {
-	// From, if not empty, is a file that becomes the copy, in place of a new one: fill
-	// finds in it what it holds. Unless the copy could be created, it stays where it
-	// is. The error wraps [unix.EXDEV] if the path is on another file system.
+	// From optionally names an existing file to use instead of a new temporary file; fill sees its content. The
+	// file is moved only if the replica is created successfully. If the path is on another file system, the
+	// error wraps [unix.EXDEV].
 	From string
-	// FileMode and FileGroup are those of the new file. Default: those of the file whose
-	// place it takes, which also gives it its owner; else 0644, and the process's group.
+	// FileMode and FileGroup are the mode and group of the new file. By default it inherits mode, group and
+	// owner from the file that it replaces, or else gets 0644 and the process's group.
 	FileMode  os.FileMode
 	FileGroup int
-	// Table, if not nil, gets the checksums of the pages, and the position.
+	// Table, if not nil, receives the page checksums and the position.
 	Table *pagesum.Table
-	// StatePath, if not empty, is the state file in which the copy is recorded as
-	// clean, at its position, before it appears.
+	// StatePath optionally names a state file. The replica is recorded there as clean at its position before it
+	// appears at its path.
 	StatePath string
 }
 
-// Create makes a copy that does not exist yet: a fenced database of h.PageCount
-// pages, those that pages does not give being zeros. It is built aside, compared with
-// h.Post's checksum, made durable, and then put at the path in one step, which
-// replaces nothing but what [Hold] put there, and an empty file that nobody is using: many a
-// client makes one when it opens a database that is not there yet. Errors wrap [ErrExists],
-// [ErrChecksum] or [ErrMalformed].
+// Create creates a new replica: a fenced database of h.PageCount pages, in which any page missing from
+// pages is zero. The file is built under a temporary name, verified against h.Post.Checksum, synced, and
+// atomically moved to path.
+//
+// Create replaces only a placeholder (see [Hold]) or an unused empty file, which many clients create when
+// they open a database that does not exist yet. Errors wrap [ErrExists], [ErrChecksum] or [ErrMalformed].
 func Create(ctx context.Context, path string, h *walstream.Header, pages walstream.Pages, o CreateOptions) error {
 	return CreateWith(ctx, path, o, func(w io.WriterAt) (*walstream.Header, *pagesum.Table, error) {
 		if err := checkSize(h); err != nil {
@@ -66,10 +67,10 @@ func Create(ctx context.Context, path string, h *walstream.Header, pages walstre
 	})
 }
 
-// CreateWith is [Create] of a copy that fill writes, page n at (n-1) × the page
-// size, page 1 with [sqlitefile.MarkFenced]: it returns what it has written, and the
-// checksums of all pages, which o.StatePath and, if the table has a file, that record.
-// What is not written is zeros. o.Table is not used.
+// CreateWith is like [Create], but fill writes the content: page n at offset (n-1) × page size, and page 1
+// with [sqlitefile.MarkFenced]. Unwritten pages are zero. fill returns the header and the checksum table of
+// the content. The table is flushed, if it is backed by a file, and the position is recorded in
+// o.StatePath. o.Table is ignored.
 func CreateWith(ctx context.Context, path string, o CreateOptions,
 	fill func(w io.WriterAt) (*walstream.Header, *pagesum.Table, error),
 ) (err error) {
@@ -105,7 +106,7 @@ func CreateWith(ctx context.Context, path string, o CreateOptions,
 	return durable.SyncDir(filepath.Dir(path))
 }
 
-// begin opens the file that is to be the copy.
+// openBuildFile opens the file in which the replica is built: o.From, or a new temporary file.
 func begin(path string, o CreateOptions) (*os.File, error) {
 	if o.From == "" {
 		return os.CreateTemp(filepath.Dir(path), leftoverPrefix+filepath.Base(path)+"-*")
@@ -123,8 +124,8 @@ func checkSize(h *walstream.Header) error {
 	return nil
 }
 
-// put gives a file that was built the name that it is for. The place is held first, so that
-// the file is moved by a plain rename, which every file system has.
+// install moves the finished file name to path. It first creates a placeholder there, so that the move can
+// be a plain rename, which every file system supports.
 func put(name, path string) error {
 	if err := clearWay(path); err != nil {
 		return err
@@ -138,11 +139,10 @@ func put(name, path string) error {
 	return replaceEmpty(name, path)
 }
 
-// replaceEmpty puts a file that was built in the place of an empty one. Nobody
-// can be reading or writing that just now, since SQLite's locks on it are all
-// taken. Whoever has it open is told afterwards that it is read-only, and finds
-// the copy when he opens the path again: else what he writes would be lost with
-// a file that has no name any more.
+// replaceEmpty replaces the empty file at path with the finished file name. It takes all of SQLite's locks
+// on the empty file, so no client is reading or writing it. Afterwards it makes the old file read-only to
+// SQLite, because a client that still has it open would otherwise write to an unlinked file and lose the
+// data. Such a client finds the replica when it reopens the path.
 func replaceEmpty(name, path string) (err error) {
 	f, err := os.OpenFile(path, os.O_RDWR|unix.O_CLOEXEC|unix.O_NOFOLLOW, 0)
 	if err != nil {
@@ -159,7 +159,7 @@ func replaceEmpty(name, path string) (err error) {
 	if err != nil {
 		return fmt.Errorf("exchange with an empty file: %w", err)
 	}
-	// What came off is looked at, not what was there a moment before.
+	// Check the file that was actually swapped out, since the path may have changed after we opened it.
 	locked, err := f.Stat()
 	if err != nil {
 		return fmt.Errorf("replace empty file: %w", err)
@@ -172,11 +172,10 @@ func replaceEmpty(name, path string) (err error) {
 	return errors.Join(err, os.Remove(name))
 }
 
-// replaceLocked is replaceEmpty on a file system that can't exchange files, such as NFS and
-// many of FUSE. The empty file, on which all locks are taken, first becomes one that holds the
-// place: whoever has it open is told that it is read-only before the copy is there, and a
-// crash leaves a place that is held. Only another file that somebody moves to the path
-// between the look and the rename is lost.
+// replaceLocked is replaceEmpty for file systems without RENAME_EXCHANGE, such as NFS and many FUSE file
+// systems. It first turns the locked empty file into a placeholder, so that clients that have it open
+// become read-only before the replica appears, and a crash leaves a valid placeholder. The only race is
+// that a file moved to path between the check and the rename is lost.
 func replaceLocked(f *os.File, name, path string) error {
 	locked, err := f.Stat()
 	if err != nil {
@@ -191,7 +190,8 @@ func replaceLocked(f *os.File, name, path string) error {
 	return os.Rename(name, path)
 }
 
-// clearWay looks for what a new file at path would collide with.
+// checkNoConflict returns an error that wraps ErrExists if path has a -wal or -journal file, or is itself
+// anything but absent, an empty file or a placeholder.
 func clearWay(path string) error {
 	for _, suffix := range []string{"", "-wal", "-journal"} {
 		st, err := os.Lstat(path + suffix)
@@ -213,7 +213,7 @@ func sameDevice(one, other string) bool {
 	return unix.Stat(one, &a) == nil && unix.Stat(other, &b) == nil && a.Dev == b.Dev
 }
 
-// ownNew gives a copy that was built its owner, group and mode.
+// setNewOwner sets the owner, group and mode of a newly built replica.
 func ownNew(f *os.File, path string, o CreateOptions) error {
 	old, err := os.Lstat(path)
 	if err == nil {
@@ -224,7 +224,7 @@ func ownNew(f *os.File, path string, o CreateOptions) error {
 	return errors.Join(err, setOwner(f, o.FileMode, o.FileGroup))
 }
 
-// build lets the file be filled, which is to be at path, and makes it durable.
+// build calls fill to write f, verifies the checksum, sets the ownership for its final path, and syncs f.
 func build(ctx context.Context, f *os.File, path string, o CreateOptions,
 	fill func(w io.WriterAt) (*walstream.Header, *pagesum.Table, error),
 ) (*walstream.Header, *pagesum.Table, error) {
@@ -290,7 +290,8 @@ func writePages(ctx context.Context, f io.WriterAt, h *walstream.Header, pages w
 	return ctx.Err()
 }
 
-// recordNew records the file that is about to appear: table first, then state.
+// recordNew flushes the checksum table and then writes the state file for the replica that is about to be
+// installed.
 func recordNew(name string, pos walstream.Position, table *pagesum.Table, statePath string) (err error) {
 	if err := table.Flush(pos); err != nil {
 		return err
@@ -309,7 +310,7 @@ func recordNew(name string, pos walstream.Position, table *pagesum.Table, stateP
 	return s.record(state{position: pos, clean: true, file: id})
 }
 
-// identify tells which file is at name.
+// identify returns the identity of the named file.
 func identify(name string) (sqlitedb.Identity, error) {
 	f, err := os.Open(name)
 	if err != nil {
@@ -319,8 +320,8 @@ func identify(name string) (sqlitedb.Identity, error) {
 	return id, errors.Join(err, f.Close())
 }
 
-// RemoveLeftovers removes what a Create for a path that was killed left beside it.
-// No Create for that path may run.
+// RemoveLeftovers removes the temporary files that an interrupted Create left next to path. It must not run
+// concurrently with a Create for that path.
 func RemoveLeftovers(path string) error {
 	dir := filepath.Dir(path)
 	entries, err := os.ReadDir(dir)

@@ -20,7 +20,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// names lists a directory.
+// names returns the entries of dir, separated by spaces.
 func names(t testing.TB, dir string) string {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
@@ -64,8 +64,8 @@ func TestCreate(t *testing.T) {
 	}
 }
 
-// A new copy needs no comparison with the log, as one that has seen a reboot does: that
-// reads all of it, while nobody can write if it is to be the primary's.
+// Unlike a replica after a reboot, a new replica needs no full verification. That would read the whole
+// file, and block writers meanwhile if the node is becoming primary.
 func TestCreatedInThisBoot(t *testing.T) {
 	_, first := newSource(t, 4096, "create table t(k)")
 	c, err := tryOpen(create(t, t.TempDir(), first), nil)
@@ -78,7 +78,7 @@ func TestCreatedInThisBoot(t *testing.T) {
 	}
 }
 
-// What can't be a copy leaves nothing behind, and what is there stays.
+// A failed Create leaves no files behind and does not touch existing ones.
 func TestCreateRefuses(t *testing.T) {
 	_, first := newSource(t, 4096, "create table t(k)")
 	dir := t.TempDir()
@@ -130,8 +130,7 @@ func TestCreateRefuses(t *testing.T) {
 	}
 }
 
-// Pages that are not given are zeros, with the checksums of zeros.
-// A client that opened the path too early has made an empty file there.
+// Create replaces the empty file left by a client that opened the path too early.
 func TestCreateReplacesEmptyFile(t *testing.T) {
 	_, first := newSource(t, 4096, "create table t(k integer primary key, v)", "insert into t values(1,'one')")
 	path := filepath.Join(t.TempDir(), "copy.db")
@@ -208,8 +207,7 @@ func TestCreateHoles(t *testing.T) {
 	}
 }
 
-// A copy that somebody else writes is looked at in the same way: nothing but what
-// it says it is appears.
+// CreateWith verifies the content like Create, and installs the file only if its checksum matches.
 func TestCreateWith(t *testing.T) {
 	_, first := newSource(t, 4096, "create table t(k integer primary key, v)", "insert into t values(1,'one')")
 	dir := t.TempDir()
@@ -253,7 +251,7 @@ func TestCreateWith(t *testing.T) {
 	}
 }
 
-// A file that is there becomes the copy, and stays what it was if it can't.
+// With CreateOptions.From, an existing file becomes the replica. It stays in place if creation fails.
 func TestCreateFrom(t *testing.T) {
 	_, first := newSource(t, 4096, "create table t(k integer primary key, v)", "insert into t values(1,'one')")
 	from := filepath.Join(t.TempDir(), "from")
@@ -317,7 +315,7 @@ func TestRemoveLeftovers(t *testing.T) {
 	}
 }
 
-// smallDisk mounts a file system of a few pages; only root can.
+// smallDisk mounts a tmpfs of the given size, or skips the test if it lacks the privilege.
 func smallDisk(t testing.TB, size string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -328,7 +326,8 @@ func smallDisk(t testing.TB, size string) string {
 	return dir
 }
 
-// fill leaves so many bytes free on a small disk, and returns how to free it.
+// fillDisk fills the file system at dir until only leave bytes are free. It returns a function that frees
+// the space again.
 func fill(t testing.TB, dir string, leave int64) (free func()) {
 	t.Helper()
 	name := filepath.Join(dir, "ballast")
@@ -349,8 +348,8 @@ func fill(t testing.TB, dir string, leave int64) (free func()) {
 	return func() { os.Remove(name) }
 }
 
-// A full disk is an error, nothing half-written is seen, and afterwards it goes
-// on: in the WAL, and where the wal-index has to grow.
+// On a full disk Apply fails, readers see no partial transaction, and applying resumes once there is space.
+// The test covers failures in both the WAL and the wal-index.
 func TestFullDisk(t *testing.T) {
 	dir := smallDisk(t, "8m")
 	s, first := newSource(t, 512, "create table t(k integer primary key, v)")
@@ -390,7 +389,7 @@ func TestFullDisk(t *testing.T) {
 	same(t, s, c.path, "select * from t")
 }
 
-// A checkpoint that has no room says so each time, and that it has some again.
+// Config.Checkpointed reports failures while the disk is full, and success once there is space again.
 func TestCheckpointFullDisk(t *testing.T) {
 	dir := smallDisk(t, "8m")
 	s, first := newSource(t, 512, "create table t(k integer primary key, v)")
@@ -429,7 +428,7 @@ func TestCheckpointFullDisk(t *testing.T) {
 	same(t, s, c.path, "select * from t")
 }
 
-// The mark can't be written: the lock is kept, and the fence is put up later.
+// If a full disk prevents writing the mark, Fence keeps the write lock, and a retry succeeds later.
 func TestFenceFullDisk(t *testing.T) {
 	dir := smallDisk(t, "1m")
 	path := filepath.Join(dir, "app.db")

@@ -1,54 +1,53 @@
-// Package apply keeps a live copy of a database: it writes transactions into the
-// copy's WAL as SQLite's own writer would, while any SQLite client on the host
-// reads the copy. It also puts up and takes down the fence.
+// Package apply maintains a live replica of a database. It writes transactions into the replica's WAL as
+// SQLite's own writer would, while any SQLite client on the host reads the replica. It also fences and
+// unfences the database.
 //
-//	Create ─▶ a new copy, built aside, fenced
+//	Create ─▶ a new replica, built under a temporary name, fenced
 //	                                            ┌─────────── Run ───────────┐
 //	Open ─▶ Fence ─▶ Apply, Apply, … ─▶ -wal ─▶ │ checkpoint, restart, record │
 //	          ▲                                 └────────────────────────────┘
-//	          └── Unfence ─▶ Place from which capture starts
+//	          └── Unfence ─▶ WAL location from which capture starts
 //
 // Invariants:
 //
-//   - A reader sees whole transactions, in order. The checksum of the database
-//     after a transaction is compared with the transaction's own before anything
-//     of it becomes visible; if it differs, readers keep the last good state.
-//   - While a Replica is fenced, it holds the write lock, and page 1 carries the
-//     mark that makes every SQLite client treat the copy as read-only. The lock
-//     ends with the process; the mark does not.
-//   - Fencing keeps writers out whatever state the files are in. If they cannot take
-//     the mark, their wal-index is revoked, and the caller treats them as replaced.
-//   - The WAL restarts only when all of it is in the database file, durably.
+//   - Readers see complete transactions, in order. The checksum that the database would have after a
+//     transaction is verified before the transaction becomes visible. On a mismatch, readers keep the last
+//     good state.
+//   - While a Replica is fenced, it holds the write lock, and page 1 carries the fence mark, which makes
+//     every SQLite client treat the file as read-only. The lock ends with the process; the mark persists.
+//   - Fencing keeps writers out whatever state the files are in. If the mark cannot be committed to them,
+//     their wal-index is revoked, and the caller treats them as replaced.
+//   - The WAL restarts only when all of its frames are durable in the database file.
 //
-// # What is durable
+// # Durability
 //
-// Nothing of Apply. Frames reach the disk when the WAL is fsynced: in [Replica.Sync], in
-// a checkpoint, and whenever the position is recorded. Recording goes in this
-// order, so that each thing that is on disk relies only on what was there before:
+// Apply does not sync. Frames reach the disk when the WAL is fsynced: in [Replica.Sync], in a checkpoint,
+// and whenever the position is recorded. A position is recorded in the following order, so that each step
+// depends only on data that is already on disk:
 //
-//  1. the log, up to what is recorded (the caller's SyncLog)
-//  2. the WAL, fsynced: with the database file, which was fsynced before the WAL
-//     last restarted, it holds everything that is visible
-//  3. the page checksums, flushed at this position or a later one
-//  4. the state file: this position
+//  1. Sync the log up to the position (the caller's SyncLog).
+//  2. Sync the WAL. Together with the database file, which was synced before the WAL last restarted, it
+//     holds all visible data.
+//  3. Flush the checksum table at this position or a later one.
+//  4. Write the position to the state file.
 //
-// So after a crash the copy holds at least the recorded position,
-// [Replica.Start], possibly more, and possibly (power loss) more than the log.
-// The caller applies everything from there to the log's end as one transaction,
-// [Coalesce]: readers that saw something of it already never see an older or a
-// mixed state. After power loss it also compares the result with the file.
+// After a crash the replica is therefore at the recorded position or later (see [Replica.Start]), and after
+// a power loss it may even be ahead of the log. The caller applies everything from the recorded position to
+// the end of the log as one transaction (see [Coalesce]), so that readers who have already seen part of it
+// never see an older or mixed state. After a power loss the caller also verifies the file against the
+// result.
 //
-// While it is unfenced, applications write; the record says so, and Start too.
-// Then only the log of the node that captured knows what the file holds.
+// While the database is unfenced, applications write to it, which the state file records and Start reports.
+// Only the log of the capturing node then describes the file's content.
 //
-// A record is void for another file than the one it was made for: a copy that was restored over
-// starts with no position. With a clean end it says when the file was written last. Whoever has
-// written since went past SQLite, or had the copy released, which an extended attribute tells; or
-// he only read it, and copied the WAL.
+// The state file applies only to the file that it was written for, so a replica that was replaced by
+// another file starts without a position. After a clean shutdown the state file also holds the database
+// file's modification time and size. If these have changed, a process has bypassed SQLite, or the replica
+// was released (which an extended attribute indicates), or a reader has checkpointed the WAL.
 //
 // # What it does not do
 //
-// It fetches nothing, decides nothing about roles, and does not keep the log. It
-// never replaces a file that others may have open. Transactions of another page
-// size are refused: such a database is made anew.
+// The package fetches no data, makes no decisions about roles, and does not store the log. It never
+// replaces a database that other processes may have open. It rejects transactions with a different page
+// size; such a replica must be recreated.
 package apply

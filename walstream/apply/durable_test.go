@@ -11,13 +11,13 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// logGuard stands for the log: it knows which frames it had on disk when it was
-// last synced, and looks whether more than those were copied meanwhile.
+// fakeLog simulates the transaction log. It remembers how many WAL frames its last sync covered, and
+// detects a checkpoint that copies more than that.
 type logGuard struct {
 	mu     sync.Mutex
 	c      *copyOf
 	salt   sqlitefile.Salt
-	synced uint32 // frames of that generation
+	synced uint32 // frames covered by the last sync, in the WAL identified by salt
 	calls  int
 	wrong  error
 }
@@ -34,7 +34,7 @@ func (g *logGuard) sync(context.Context) error {
 		return nil
 	}
 	g.salt, g.synced, g.calls = h.Salt, h.MaxFrame, g.calls+1
-	// A slow disk: more is applied meanwhile, if it may.
+	// Simulate a slow disk, so that more transactions can be applied during the sync.
 	for range 20 {
 		if now, ok := g.c.db.Index().Header(); ok && now.MaxFrame > h.MaxFrame+10 {
 			break
@@ -52,7 +52,7 @@ func (g *logGuard) check() {
 	}
 }
 
-// No frame gets into the database file before the log has it on disk.
+// No frame is checkpointed before its transaction is durable in the log.
 func TestCheckpointWaitsForLog(t *testing.T) {
 	rng := seeded(t)
 	s, first := newSource(t, 1024, ledgerTables...)
@@ -76,8 +76,7 @@ func TestCheckpointWaitsForLog(t *testing.T) {
 	}
 }
 
-// A log that can't be synced keeps everything as it is: nothing is copied and no
-// position is recorded, but applying goes on.
+// If the log cannot be synced, nothing is checkpointed and no position is recorded, but Apply still works.
 func TestLogFails(t *testing.T) {
 	s, first := newSource(t, 1024, "create table t(k integer primary key, v)")
 	failing := errors.New("log disk is gone")
@@ -99,7 +98,7 @@ func TestLogFails(t *testing.T) {
 	if got := shell(t, c.path, "select count(*) from t"); got != "50" {
 		t.Fatal(got)
 	}
-	// As after SIGKILL: a clean end can't be recorded.
+	// Close cannot record a clean shutdown, so the next start looks like one after SIGKILL.
 	if err := c.Close(t.Context()); !errors.Is(err, failing) {
 		t.Fatalf("got %v", err)
 	}
@@ -113,7 +112,7 @@ func TestLogFails(t *testing.T) {
 	}
 }
 
-// The position is recorded soon after things have become quiet.
+// The position is recorded soon after the replica becomes idle.
 func TestRecordsWhenIdle(t *testing.T) {
 	s, first := newSource(t, 1024, "create table t(k)")
 	c := open(t, create(t, t.TempDir(), first), nil)

@@ -11,33 +11,31 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// EmergencyFence closes a database to writers for somebody who follows nobody: the guard
-// of a node that can't do it itself any more. It knows nothing of logs and
-// positions. One goroutine uses it at a time.
+// EmergencyFence fences a database without a Replica. The guard uses it when the node can no longer fence
+// the database itself. It knows nothing about logs or positions, and is not safe for concurrent use.
 //
 //	Open ─▶ TryHold, Hold ─▶ Fence ─▶ Close
 //	            └─ Release
 //
-// Nobody can write from the moment at which the write lock is taken. So what
-// takes time comes before, where there is time, or after: once it is open, one
-// system call closes the database, and another opens it again.
+// Writers are blocked from the moment the write lock is acquired, so the slow work is done before or after
+// that step. Once the database is open, blocking or unblocking writers takes a single system call.
 type EmergencyFence struct {
 	path  string
-	db    *sqlitedb.DB // nil: not open
+	db    *sqlitedb.DB // nil if not open
 	w     *sqlitefile.Writer
-	holds bool // the write lock, outside of w
+	holds bool // the write lock is held directly, not through w
 
 	former  []*os.File        // -shm files of replaced databases that other processes still used; opened without locks
-	lockout *sqlitedb.Lockout // of a file at the path that SQLite cannot open; nil: none
+	lockout *sqlitedb.Lockout // set if SQLite cannot open the file at the path
 }
 
-// NewEmergencyFence returns one that has nothing open. This process has nothing open of
-// the database.
+// NewEmergencyFence returns an EmergencyFence for path without opening anything. The calling process must
+// not have the database open.
 func NewEmergencyFence(path string) *EmergencyFence { return &EmergencyFence{path: path} }
 
-// Open makes everything ready, anew if the file is another one by now. It
-// changes nothing, and is in nobody's way, but that nobody can take the database
-// out of WAL mode or delete its WAL any more.
+// Open prepares for fencing by opening the database, or reopening it if the file has been replaced. It
+// changes nothing and blocks no client, except that the database can no longer leave WAL mode or have its
+// WAL deleted.
 func (e *EmergencyFence) Open(ctx context.Context) error {
 	if err := e.open(ctx); err != nil {
 		return fmt.Errorf("make ready to fence %s: %w", e.path, err)
@@ -45,18 +43,17 @@ func (e *EmergencyFence) Open(ctx context.Context) error {
 	return nil
 }
 
-// Stale tells whether what is open is another file by now: Open would open it
-// anew.
+// Stale reports whether the open database has been replaced or removed, so that Open would reopen it.
 func (e *EmergencyFence) Stale() bool {
 	if e.db == nil {
 		return false
 	}
-	replaced, _ := e.db.Replaced() // also if there is none
+	replaced, _ := e.db.Replaced() // also true if the file is gone
 	return replaced
 }
 
-// TryHold takes the write lock and keeps it. It returns false if somebody else
-// has it, or nothing is open. It never waits.
+// TryHold acquires the write lock without waiting. It returns false if another process holds the lock or
+// the database is not open.
 func (e *EmergencyFence) TryHold() (bool, error) {
 	if e.db == nil || e.holds {
 		return e.holds, nil
@@ -69,8 +66,7 @@ func (e *EmergencyFence) TryHold() (bool, error) {
 	return e.holds, nil
 }
 
-// Hold is TryHold that opens what is not open, and waits in the queue for the
-// write lock until ctx ends.
+// Hold is like TryHold, but opens the database if necessary and waits for the write lock until ctx is done.
 func (e *EmergencyFence) Hold(ctx context.Context) error {
 	err := e.open(ctx)
 	if err == nil && !e.holds {
@@ -83,7 +79,7 @@ func (e *EmergencyFence) Hold(ctx context.Context) error {
 	return nil
 }
 
-// Release gives the write lock up, if it is held.
+// Release releases the write lock, if it is held.
 func (e *EmergencyFence) Release() error {
 	if !e.holds {
 		return nil
@@ -95,16 +91,15 @@ func (e *EmergencyFence) Release() error {
 	return nil
 }
 
-// Fence puts the mark on page 1, durable on return: it waits for a transaction
-// that is being written until ctx ends, unless the write lock is held already. In
-// the end that is given up. The database stays open, which keeps its WAL from
-// being deleted by whoever closes it last. Connections to files that were removed
-// or replaced since Open are locked out as well.
+// Fence durably writes the fence mark to page 1. Unless it already holds the write lock, it waits for an
+// open write transaction until ctx is done. On success it releases the lock. The database stays open, which
+// prevents the last client from deleting the WAL on close. Connections to files that were removed or
+// replaced since Open are locked out as well.
 //
-// If the mark cannot be committed, Fence returns an error, keeps writers out until Close all the
-// same, and may be retried. On a full disk it keeps the write lock. If the files are in no state
-// to take a commit, it revokes their wal-index, and the error wraps [sqlitefile.ErrRevoked]. A
-// missing file is an error that wraps a [*sqlitedb.Refusal].
+// If the mark cannot be committed, Fence returns an error but still keeps writers out until Close, and may
+// be retried. On a full disk it keeps the write lock. If the files are too damaged to accept a commit, it
+// revokes their wal-index, and the error wraps [sqlitefile.ErrRevoked]. If the file is missing, the error
+// wraps a [*sqlitedb.Refusal].
 func (e *EmergencyFence) Fence(ctx context.Context) error {
 	if err := e.fence(ctx); err != nil {
 		return fmt.Errorf("fence %s: %w", e.path, err)
@@ -130,7 +125,7 @@ func (e *EmergencyFence) fence(ctx context.Context) error {
 		return err
 	}
 	if err == nil {
-		e.holds = false // w has it now, through the same descriptor
+		e.holds = false // w now owns the lock, through the same descriptor
 		err = e.db.Check()
 	}
 	if err != nil {
@@ -181,7 +176,7 @@ func (e *EmergencyFence) revokeFormer(ctx context.Context) error {
 	for len(e.former) > 0 {
 		shm := e.former[0]
 		if e.db != nil && sameFile(shm, e.db.Shm()) {
-			shm = e.db.Shm() // which may hold the write lock
+			shm = e.db.Shm() // this descriptor may already hold the write lock
 		}
 		if err := revokeIndex(ctx, shm); err != nil {
 			return err
@@ -226,7 +221,7 @@ func (e *EmergencyFence) endLockout() error {
 	return lockout.Close()
 }
 
-// open opens the database anew if its file is another one by now.
+// open opens the database, or reopens it if the file has been replaced.
 func (e *EmergencyFence) open(ctx context.Context) (err error) {
 	if e.db != nil {
 		if replaced, _ := e.db.Replaced(); !replaced {
@@ -258,16 +253,15 @@ func (e *EmergencyFence) retire() error {
 	return e.closeDB()
 }
 
-// acquire has the writer take the write lock, also over one that is held, which
-// is not given up in between. A torn wal-index is recovered by SQLite, which
-// takes it away for a moment.
+// acquire makes e.w take the write lock. A lock already held through Hold passes to it without a gap. If
+// the wal-index is torn, the lock is briefly released so that SQLite can recover the index.
 func (e *EmergencyFence) acquire(ctx context.Context) error {
 	for range 10 {
 		err := e.w.Acquire(ctx)
 		if err == nil {
 			return nil
 		}
-		e.holds = false // the writer has given it up
+		e.holds = false // the failed Acquire released the lock
 		if !errors.Is(err, sqlitefile.ErrTornIndex) {
 			return err
 		}
@@ -278,8 +272,8 @@ func (e *EmergencyFence) acquire(ctx context.Context) error {
 	return sqlitefile.ErrTornIndex
 }
 
-// Close gives up the write lock, if it is held, and closes everything. It may be
-// used again afterwards.
+// Close releases the write lock, if it is held, and closes all files. The EmergencyFence can be reused
+// afterwards.
 func (e *EmergencyFence) Close() error {
 	err := errors.Join(e.closeDB(), e.endLockout())
 	for _, shm := range e.former {

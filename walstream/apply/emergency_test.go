@@ -27,7 +27,7 @@ func TestEmergencyFence(t *testing.T) {
 		t.Fatal(got)
 	}
 	b := NewEmergencyFence(path)
-	for range 2 { // again, and again after Close
+	for range 2 { // Fence is repeatable, also after Close
 		for range 2 {
 			if err := b.Fence(t.Context()); err != nil {
 				t.Fatal(err)
@@ -51,7 +51,7 @@ func TestEmergencyFence(t *testing.T) {
 	}
 }
 
-// It waits for whoever writes, and gives up when it is told to.
+// Fence waits for an active writer, and gives up when its context is done.
 func TestEmergencyFenceWaitsForWriter(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a.db")
 	shell(path, "PRAGMA journal_mode=WAL; CREATE TABLE t(a)")
@@ -95,8 +95,8 @@ func TestEmergencyFenceWithoutFile(t *testing.T) {
 	}
 }
 
-// Without room for the mark the lock is kept: nobody can write all the same, and
-// the mark follows when there is room.
+// If there is no space for the mark, Fence keeps the write lock to block writers, and a retry writes the
+// mark once there is space.
 func TestEmergencyFenceOnFullDisk(t *testing.T) {
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=256k"); err != nil {
@@ -109,7 +109,7 @@ func TestEmergencyFenceOnFullDisk(t *testing.T) {
 	})
 	path, ballast := filepath.Join(dir, "a.db"), filepath.Join(dir, "ballast")
 	shell(path, "PRAGMA journal_mode=WAL; CREATE TABLE t(a); PRAGMA wal_checkpoint(TRUNCATE)")
-	reader, err := sqlitedb.Open(t.Context(), path, sqlitedb.Options{}) // so that -wal and -shm are there
+	reader, err := sqlitedb.Open(t.Context(), path, sqlitedb.Options{}) // creates the -wal and -shm files
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -139,8 +139,8 @@ func TestEmergencyFenceOnFullDisk(t *testing.T) {
 	}
 }
 
-// Held, the database is closed to writers although it has no mark; let go, it is
-// open again; shot while it is held, nobody gets in between.
+// Holding the lock blocks writers without a mark, and Release admits them again. Fence can take over a held
+// lock.
 func TestEmergencyFenceHolds(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a.db")
 	shell(path, "PRAGMA journal_mode=WAL; CREATE TABLE t(a)")
@@ -183,8 +183,7 @@ func TestEmergencyFenceHolds(t *testing.T) {
 	}
 }
 
-// What is held is given up when it is closed, and found out to be another file
-// when it is shot.
+// Fence notices that the held file was replaced and fences the new one. Close releases a held lock.
 func TestEmergencyFenceHoldsReplacedFile(t *testing.T) {
 	dir := t.TempDir()
 	path, other := filepath.Join(dir, "a.db"), filepath.Join(dir, "b.db")

@@ -12,13 +12,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Record is what is known of a copy's file beside it, durably.
+// Record is the information that the state file holds about a database file.
 type Record struct {
-	Mine     bool               // it is of the file that is there
-	Open     bool               // applications can have written to it
-	Odd      bool               // as primary this node has seen in it what no application had committed
-	Position walstream.Position // of its content; zero: that is not known, and of no use to anybody
-	Ended    bool               // it was at the position when lsnode ended in order
+	Mine     bool               // the state file describes the file now at the path
+	Open     bool               // applications may have written to the file
+	Odd      bool               // as primary, this node found content in the file that no application had committed
+	Position walstream.Position // position of the content; zero if unknown, which makes the content unusable
+	Ended    bool               // the file was at Position when lsnode shut down cleanly
 }
 
 func (s *state) record(id sqlitedb.Identity) Record {
@@ -28,15 +28,15 @@ func (s *state) record(id sqlitedb.Identity) Record {
 	return Record{Mine: true, Open: s.open, Odd: s.odd, Position: s.position, Ended: s.end.Size > 0}
 }
 
-// Record returns what is recorded of the file now.
+// Record returns the current record of the replica's file.
 func (r *Replica) Record() Record {
 	r.record.Lock()
 	defer r.record.Unlock()
 	return r.record.state.last.record(r.c.DB.Identity())
 }
 
-// Recorded returns what a state file says of the file at a path, which nobody in this process has open. Without
-// either nothing is known.
+// Recorded returns the record that the state file holds for the database at path, which this process must
+// not have open. If either file is missing, it returns the zero Record.
 func Recorded(statePath, path string) (Record, error) {
 	if _, err := os.Stat(statePath); err != nil {
 		return Record{}, ignoreAbsent(err)
@@ -56,8 +56,8 @@ func ignoreAbsent(err error) error {
 	return err
 }
 
-// ExpectWriters records that applications may write soon, durably: Unfence then has
-// no fsync to wait for. A position that is recorded later undoes it.
+// ExpectWriters durably records that applications may soon write, so that a later Unfence need not wait for
+// an fsync. Recording a position afterwards clears the flag.
 func (r *Replica) ExpectWriters() error {
 	r.record.Lock()
 	defer r.record.Unlock()
@@ -69,19 +69,20 @@ func (r *Replica) expectWritersLocked() error {
 	return r.changeRecordLocked(func(s *state) { s.open, s.odd, s.end = true, false, sqlitedb.Written{} })
 }
 
-// Suspect records that applications can have written to the file, though it was a copy. What is known of
-// its last orderly end stays.
+// Suspect records that applications may have written to the file even though it was a replica. The
+// information about its last clean shutdown is retained.
 func (r *Replica) Suspect() error {
 	return r.unsettle(func(s *state) { s.open = true })
 }
 
-// NoteOdd records that the file has something that no application had committed: until its content is known again
-// it is not the database.
+// NoteOdd records that the file has content that no application committed. The file does not count as the
+// database until its content is known again.
 func (r *Replica) NoteOdd() error {
 	return r.unsettle(func(s *state) { s.open, s.odd = true, true })
 }
 
-// Forget records that nothing of what the file holds is of use any more: whatever was is kept elsewhere.
+// Forget fences the file and clears its record. Call it when the content is no longer needed because
+// anything of value has been saved elsewhere.
 func (r *Replica) Forget(ctx context.Context) error {
 	if err := r.c.DB.MarkFile(ctx, sqlitefile.MarkFenced); err != nil {
 		return err
@@ -90,7 +91,8 @@ func (r *Replica) Forget(ctx context.Context) error {
 	return r.unsettle(func(s *state) { *s = state{} })
 }
 
-// unsettle records something else of the file that is there, after which its content is not known.
+// invalidatePosition applies change to the recorded state and resets the applied position, because the
+// file's content is no longer known.
 func (r *Replica) unsettle(change func(*state)) error {
 	r.record.Lock()
 	defer r.record.Unlock()
@@ -117,8 +119,9 @@ func (r *Replica) changeRecordLocked(change func(*state)) error {
 	return nil
 }
 
-// endLocked returns by what is told at the next start that the file is as it is now; zero: by
-// nothing. The WAL is copied before, as far as readers allow, or the last of them would do it. r.record is held.
+// shutdownStampLocked returns the file's modification time and size, by which the next Open can tell that
+// the file is unchanged. It first checkpoints as far as readers allow, because otherwise the last reader
+// would do so on close and change the file. The caller holds r.record.
 func (r *Replica) endLocked(ctx context.Context) (sqlitedb.Written, error) {
 	if err := r.copyFrames(ctx, r.frames()); err != nil {
 		r.c.Logger.Debug("the WAL is left to whoever uses the copy last", "path", r.c.DB.Path(), "error", err)
@@ -127,11 +130,11 @@ func (r *Replica) endLocked(ctx context.Context) (sqlitedb.Written, error) {
 	return r.c.DB.Written()
 }
 
-// releasedAttr is an extended attribute that a released file has, until lsnode has it in hand again:
-// applications may have written to it.
+// releasedAttr is the extended attribute that marks a released file, to which applications may have
+// written. It is removed when lsnode manages the file again.
 const releasedAttr = "user.lsnode.released"
 
-// noteReleased gives a file that attribute, where the file system has any.
+// markReleased sets releasedAttr on f, if the file system supports extended attributes.
 func noteReleased(f *os.File) error {
 	if err := unix.Fsetxattr(int(f.Fd()), releasedAttr, []byte("1"), 0); err != nil && !errors.Is(err, unix.ENOTSUP) {
 		return fmt.Errorf("note that it is released: %w", err)
@@ -139,7 +142,7 @@ func noteReleased(f *os.File) error {
 	return nil
 }
 
-// Released tells whether an operator has released the file since lsnode had it in hand.
+// Released reports whether an operator has released the file since lsnode last managed it.
 func (r *Replica) Released() bool {
 	_, err := unix.Fgetxattr(int(r.files.Main.Fd()), releasedAttr, nil)
 	return err == nil
@@ -152,7 +155,7 @@ func (r *Replica) forgetRelease() {
 	}
 }
 
-// RecordOpen is [Replica.Suspect] of a file that nobody in this process has open.
+// RecordOpen is like [Replica.Suspect] for a file that this process does not have open.
 func RecordOpen(statePath, path string) error {
 	id, err := identify(path)
 	if err != nil {

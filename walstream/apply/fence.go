@@ -11,19 +11,17 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Fence makes the database one that only this Replica writes, and keeps it so:
-// it takes the write lock, waiting until ctx ends for a transaction that is
-// already being written, puts the mark on page 1, and makes it durable. Fencing a
-// fenced Replica does nothing.
+// Fence makes this Replica the database's only writer. It acquires and keeps the write lock, waiting for an
+// open write transaction until ctx is done, and durably writes the fence mark to page 1. Fencing a fenced
+// Replica does nothing.
 //
-// Writers are kept out even if the mark cannot be committed. If the disk rejects the write (it is
-// full), Fence returns that error, keeps the lock, and can be retried. If the files are in no state
-// to take a commit, Fence does what [Replica.Revoke] does and returns an error that wraps
-// [sqlitefile.ErrRevoked].
+// Writers are kept out even if the mark cannot be committed. If the disk rejects the write (it is full),
+// Fence returns that error, keeps the lock, and can be retried. If the files are too damaged to accept a
+// commit, Fence acts like [Replica.Revoke] and returns an error that wraps [sqlitefile.ErrRevoked].
 func (r *Replica) Fence(ctx context.Context) error { return r.FenceHeld(ctx, nil) }
 
-// FenceHeld is Fence for a caller that holds the write lock of the DB already:
-// the Replica takes it over, so that no one can write in between.
+// FenceHeld is like Fence for a caller that already holds the DB's write lock. The Replica takes over the
+// lock, so no writer can get in between.
 func (r *Replica) FenceHeld(ctx context.Context, held *sqlitedb.WriteLock) error {
 	r.record.Lock()
 	defer r.record.Unlock()
@@ -46,7 +44,7 @@ func (r *Replica) fenceLocked(ctx context.Context, held *sqlitedb.WriteLock) err
 	if err != nil {
 		return r.revokeInsteadLocked(ctx, err)
 	}
-	// The mark matters most: it is tried whatever else fails.
+	// The mark matters most, so try to write it even if these steps fail.
 	err = errors.Join(r.undoCleanLocked(), r.c.DB.AdmitReaders())
 	if merr := r.markDurablyLocked(); merr != nil {
 		if err = errors.Join(err, fmt.Errorf("write mark: %w", merr)); !diskError(merr) {
@@ -56,26 +54,26 @@ func (r *Replica) fenceLocked(ctx context.Context, held *sqlitedb.WriteLock) err
 	return err
 }
 
-// markDurablyLocked sees to it that page 1 says read-only, also after a power loss.
+// markDurablyLocked ensures that page 1 has the fence mark and that the mark survives a power loss.
 func (r *Replica) markDurablyLocked() error {
 	before := r.apply.w.Header()
 	err := r.markLocked(sqlitefile.MarkFenced)
 	if err == nil && r.apply.marked && r.apply.w.Header() == before {
-		return nil // it was there
+		return nil // already marked and synced
 	}
 	err = errors.Join(err, r.apply.w.SyncWAL())
 	r.apply.marked = err == nil
 	return err
 }
 
-// undoCleanLocked sees to it that nothing is applied while the record says that
-// the end was clean. r.record is held as well.
+// clearCleanFlagLocked clears the clean-shutdown flag in the state file, which must happen before anything
+// is applied. The caller holds r.record and r.apply.
 func (r *Replica) undoCleanLocked() error {
 	if !r.apply.clean {
 		return nil
 	}
 	s := r.record.state.last
-	s.clean, s.file = false, r.c.DB.Identity() // a clean end holds in any boot; this is the one that counts now
+	s.clean, s.file = false, r.c.DB.Identity() // record the current boot ID, which matters once the state is not clean
 	if s.end = (sqlitedb.Written{}); r.apply.doubt == DoubtAll {
 		s.end = uncompared
 	}
@@ -86,13 +84,13 @@ func (r *Replica) undoCleanLocked() error {
 	return nil
 }
 
-// acquireLocked takes the write lock, or takes over the one that the caller
-// holds. A torn wal-index is recovered by SQLite.
+// acquireLocked acquires the write lock, or takes over held if it is not nil. If the wal-index is torn, it
+// lets SQLite recover it and retries.
 func (r *Replica) acquireLocked(ctx context.Context, held *sqlitedb.WriteLock) (err error) {
 	if r.apply.w.Held() {
 		return nil
 	}
-	if held == nil { // a revocation that failed has kept the lock
+	if held == nil { // a failed revocation may have kept the lock
 		held, r.apply.lock = r.apply.lock, nil
 	}
 	for range 10 {
@@ -105,10 +103,10 @@ func (r *Replica) acquireLocked(ctx context.Context, held *sqlitedb.WriteLock) (
 		if err = r.apply.w.Acquire(ctx); err == nil {
 			r.apply.lock = lock
 			r.fenced.Store(true)
-			nudge.Send(r.kick) // Run has slept while it could do nothing
+			nudge.Send(r.kick) // wake Run, which sleeps while the database is unfenced
 			return nil
 		}
-		// The writer has given the lock up already, so a held one is of no use now.
+		// The failed Acquire has released the file lock, so held is no longer valid.
 		held = nil
 		if err = errors.Join(err, lock.Release()); !errors.Is(err, sqlitefile.ErrTornIndex) {
 			return err
@@ -121,7 +119,7 @@ func (r *Replica) acquireLocked(ctx context.Context, held *sqlitedb.WriteLock) (
 	return err
 }
 
-// releaseLocked gives up the write lock, if it is held.
+// releaseLocked releases the write lock, if it is held.
 func (r *Replica) releaseLocked() error {
 	if r.apply.lock == nil {
 		return nil
@@ -132,13 +130,12 @@ func (r *Replica) releaseLocked() error {
 	return err
 }
 
-// markLocked sees to it that page 1 has the mark, by a transaction of its own.
+// markLocked sets the mark on page 1 in a separate transaction, if it is not already set.
 func (r *Replica) markLocked(mark byte) error {
 	return writeMark(r.apply.w, r.bufferLocked(), mark)
 }
 
-// writeMark commits page 1 with a mark, unless it has it. buf is as long as a
-// page.
+// writeMark commits page 1 with the given mark, unless the page already has it. buf must be one page long.
 func writeMark(w *sqlitefile.Writer, buf []byte, mark byte) error {
 	if err := w.ReadPage(1, buf); err != nil {
 		return err
@@ -153,7 +150,7 @@ func writeMark(w *sqlitefile.Writer, buf []byte, mark byte) error {
 	return writePage1(w, buf)
 }
 
-// writePage1 commits page 1 alone.
+// writePage1 commits a transaction that contains only page 1.
 func writePage1(w *sqlitefile.Writer, page1 []byte) error {
 	count, err := w.PageCount()
 	if err != nil {
@@ -168,18 +165,16 @@ func writePage1(w *sqlitefile.Writer, page1 []byte) error {
 	return nil
 }
 
-// Unfence makes the database an ordinary one again: page 1 without the mark, then the
-// write lock is released, and any client may write. It returns the place in the WAL
-// behind all that was applied: capture resumes there. Connections that saw the mark
-// stay read-only until they are reopened. On error the database is still fenced.
+// Unfence makes the database writable again: it removes the fence mark from page 1 and releases the write
+// lock. It returns the WAL location after the last applied frame, where capture resumes. Connections that
+// saw the mark stay read-only until they are reopened. On error the database remains fenced.
 //
-// It is not durable on return. After a power loss the mark may be back, or what was
-// applied before may be missing, but then so is all that was written later: SQLite's
-// first fsync of the WAL covers both. Only the record of it is durable: that the file
-// is to be compared with the log.
+// The change is not durable on return. After a power loss the mark may be back, or earlier transactions may
+// be missing, but then all later writes are missing too, because SQLite's first fsync of the WAL covers
+// both. Only the state file is durable; it records that the file must be compared with the log.
 //
-// From then on the Replica knows nothing of the content: after fencing it again,
-// Settle or Repair comes first, also after a restart of the process.
+// Afterwards the Replica no longer knows the file's content. After the next Fence, even in a new process,
+// call Settle or Repair before Apply.
 func (r *Replica) Unfence(ctx context.Context) (walstream.Place, error) {
 	r.record.Lock()
 	defer r.record.Unlock()
@@ -199,8 +194,7 @@ func (r *Replica) unfenceLocked(ctx context.Context) (walstream.Place, error) {
 	if !r.apply.w.Held() {
 		return walstream.Place{}, ErrNotFenced
 	}
-	// The record first: a position must not look like the last word on a file that
-	// applications write to.
+	// Update the state file first, so that its position is never trusted for a file that applications write to.
 	if err := r.expectWritersLocked(); err != nil {
 		return walstream.Place{}, err
 	}
@@ -214,9 +208,9 @@ func (r *Replica) unfenceLocked(ctx context.Context) (walstream.Place, error) {
 	return place, r.releaseLocked()
 }
 
-// Retire has whoever reads the copy be told that it is no database any more, so that he opens
-// its path again: another file is about to be there, and he would see the old one for ever.
-// The copy is fenced, and of no use afterwards.
+// Retire zeroes page 1, so that open connections get a "not a database" error and reopen the path. Call it
+// before replacing the file, because they would otherwise read the old file forever. The replica must be
+// fenced, and is unusable afterwards.
 func (r *Replica) Retire() error {
 	r.apply.Lock()
 	defer r.apply.Unlock()
@@ -231,8 +225,8 @@ func (r *Replica) Retire() error {
 	return nil
 }
 
-// Fenced tells whether this Replica holds the write lock. It never waits.
+// Fenced reports whether this Replica holds the write lock. It never blocks.
 func (r *Replica) Fenced() bool { return r.fenced.Load() }
 
-// Mark returns the mark that page 1 carries now, whoever put it there.
+// Mark returns the current mark on page 1, regardless of which process wrote it.
 func (r *Replica) Mark() (byte, error) { return sqlitefile.CurrentMark(r.files) }

@@ -17,14 +17,14 @@ import (
 
 const readonly = "attempt to write a readonly database"
 
-// application makes an ordinary database with a table, as an application does.
+// newAppDatabase creates an ordinary WAL database with one table and returns its path.
 func application(t testing.TB) string {
 	path := filepath.Join(t.TempDir(), "app.db")
 	shell(t, path, "pragma journal_mode=wal; create table t(k integer primary key, v); insert into t values(1,'one')")
 	return path
 }
 
-// guardOf opens a Replica on a database that was not made by Create.
+// openUnfenced opens a Replica on an existing database without fencing it.
 func guardOf(t testing.TB, path string) *copyOf {
 	t.Helper()
 	c, err := tryOpen(path, nil)
@@ -35,8 +35,7 @@ func guardOf(t testing.TB, path string) *copyOf {
 	return c
 }
 
-// pythonWriter tries a write whenever a line comes in, on one connection that
-// it keeps, and says what happened.
+// pythonWriter executes each input line on one long-lived connection and prints "ok" or the error.
 const pythonWriter = `
 import sqlite3, sys
 db = sqlite3.connect(sys.argv[1], timeout=0, isolation_level=None)
@@ -72,8 +71,8 @@ func (w *writer) try(t testing.TB, sql string) string {
 	return strings.TrimSpace(line)
 }
 
-// A connection that could write a moment ago cannot any more: while fenced,
-// after lsnode has stopped, and until it is reopened after unfencing.
+// Both existing and new connections are read-only while the database is fenced, even after lsnode has
+// stopped. A new connection can write after Unfence.
 func TestFenceRefusesWrites(t *testing.T) {
 	path := application(t)
 	old := newWriter(t, path)
@@ -100,7 +99,7 @@ func TestFenceRefusesWrites(t *testing.T) {
 	if m, err := c.Mark(); err != nil || m != sqlitefile.MarkFenced || !c.Fenced() {
 		t.Fatalf("mark %d %v", m, err)
 	}
-	if err := c.Fence(t.Context()); err != nil { // again: nothing
+	if err := c.Fence(t.Context()); err != nil { // a second Fence does nothing
 		t.Fatal(err)
 	}
 	c.close(t)
@@ -130,8 +129,7 @@ func TestFenceRefusesWrites(t *testing.T) {
 	}
 }
 
-// A write transaction that has begun may finish; the fence waits for it, as long
-// as it may.
+// Fence lets an open write transaction finish, waiting for it until the context is done.
 func TestFenceWaitsForWriter(t *testing.T) {
 	path := application(t)
 	w := newWriter(t, path)
@@ -164,7 +162,7 @@ func TestFenceWaitsForWriter(t *testing.T) {
 	}
 }
 
-// The write lock goes from the one who drains to the Replica without a gap.
+// FenceHeld takes over the caller's write lock without releasing it in between.
 func TestFenceHeld(t *testing.T) {
 	path := application(t)
 	c := guardOf(t, path)
@@ -175,7 +173,7 @@ func TestFenceHeld(t *testing.T) {
 	if err := c.FenceHeld(t.Context(), lock); err != nil {
 		t.Fatal(err)
 	}
-	// It is this process's: a snapshot that takes it for a moment must wait.
+	// The lock also excludes this process, so a snapshot, which needs it briefly, must wait.
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
 	if _, err := c.db.Snapshot(ctx, false); !errors.Is(err, context.DeadlineExceeded) {
@@ -216,7 +214,7 @@ func TestRelease(t *testing.T) {
 	if err := releaseElsewhere(t, path); err == nil || !strings.Contains(err.Error(), apply.ErrInUse.Error()) {
 		t.Fatalf("released under a running lsnode: %v", err)
 	}
-	// A backup carries the mark.
+	// A backup of a replica also has the fence mark.
 	backup := filepath.Join(t.TempDir(), "backup.db")
 	shell(t, path, ".backup '"+backup+"'")
 	c.close(t)
@@ -236,7 +234,7 @@ func TestRelease(t *testing.T) {
 	}
 }
 
-// releaseElsewhere releases in another process, as `lsnode release` is one.
+// releaseInSubprocess calls Release in a separate process, as `lsnode release` does.
 func releaseElsewhere(t testing.TB, path string) error {
 	t.Helper()
 	out, err := roleCommand("release", path).CombinedOutput()
@@ -246,7 +244,7 @@ func releaseElsewhere(t testing.TB, path string) error {
 	return nil
 }
 
-// A released file is whole without its -wal.
+// After Release, the main file holds the whole database and the WAL is empty.
 func TestReleaseEmptiesWAL(t *testing.T) {
 	s, first := newSource(t, 4096, "create table t(k integer primary key, v)")
 	path := create(t, t.TempDir(), first)
@@ -273,8 +271,8 @@ func TestReleaseEmptiesWAL(t *testing.T) {
 	}
 }
 
-// After having been unfenced a copy is nothing that transactions follow on,
-// until somebody says or makes what it holds: at once, and after a restart.
+// After Unfence, Apply is rejected until the content is settled or repaired, both in the same process and
+// after a restart.
 func TestUnfencedIsUnsettled(t *testing.T) {
 	s, first := newSource(t, 1024, "create table t(k integer primary key, v)")
 	path := create(t, t.TempDir(), first)
@@ -301,7 +299,7 @@ func TestUnfencedIsUnsettled(t *testing.T) {
 	c = open(t, path, nil)
 	refused(apply.StartUnfenced)
 
-	// A scan would show that pages differ; here all of them come from the source.
+	// In production a scan finds the differing pages. Here the repair simply sends all of them.
 	snap, err := s.db.Snapshot(t.Context(), false)
 	if err != nil {
 		t.Fatal(err)

@@ -15,24 +15,24 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Hold takes the place of a copy that is still to be made with an empty database that is
-// read-only to SQLite: an application that starts before would make one of its own there. It
-// does nothing where a file is already. [Create] puts the copy in its place.
+// Hold creates a placeholder at the path of a future replica: an empty database that SQLite treats as
+// read-only. Without it, an application that starts early would create its own database there. Hold does
+// nothing if a file already exists. [Create] replaces the placeholder with the replica.
 func Hold(path string, mode os.FileMode) error {
 	return hold(path, func(f *os.File) error { return f.Chmod(cmp.Or(mode, defaultMode)) })
 }
 
-// defaultMode is that of copies.
+// defaultMode is the default file mode of replicas.
 const defaultMode os.FileMode = 0o644
 
-// HoldLike is [Hold] for a copy that takes the place of an application's file: it gets the
-// owner, group and mode of that, unless [CreateOptions] say others.
+// HoldLike is like [Hold] for a replica that replaces an application's file. The placeholder gets the
+// owner, group and mode of old, and the replica inherits them unless [CreateOptions] overrides them.
 func HoldLike(path string, old os.FileInfo) error {
 	return hold(path, func(f *os.File) error { return durable.TakeOver(f, old) })
 }
 
 func hold(path string, own func(*os.File) error) error {
-	for _, suffix := range []string{"-wal", "-journal"} { // what is left of a database is not ours
+	for _, suffix := range []string{"-wal", "-journal"} { // leave the remains of another database alone
 		if _, err := os.Lstat(path + suffix); !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
@@ -58,7 +58,7 @@ func hold(path string, own func(*os.File) error) error {
 	return nil
 }
 
-// Held tells whether what is at a path is what [Hold] put there.
+// Held reports whether the file at path is a placeholder created by [Hold].
 func Held(path string) bool {
 	st, err := os.Lstat(path)
 	if err != nil || !st.Mode().IsRegular() || st.Size() != sqlitefile.MinPageSize {
@@ -68,7 +68,8 @@ func Held(path string) bool {
 	return err == nil && bytes.Equal(text, sqlitefile.ReadonlyPage())
 }
 
-// GiveBack lets applications make a database where [Hold] keeps them from it.
+// GiveBack removes the placeholder at path, if there is one, so that applications can create a database
+// there.
 func GiveBack(path string) error {
 	if !Held(path) {
 		return nil
@@ -83,14 +84,14 @@ func GiveBack(path string) error {
 	return nil
 }
 
-// outdate has whoever reads a file that held a place be told that it is no database, so that
-// he opens the path again. The file has no name any more.
+// invalidatePlaceholder zeroes an unlinked placeholder, so that clients that still have it open get a "not
+// a database" error and reopen the path.
 func outdate(f *os.File) error {
 	_, err := f.WriteAt(make([]byte, sqlitefile.MinPageSize), 0)
 	return err
 }
 
-// replaceHeld puts a file that was built in the place that was held for it.
+// replacePlaceholder renames the finished file name over the placeholder at path.
 func replaceHeld(name, path string) error {
 	f, err := os.OpenFile(path, os.O_RDWR|unix.O_CLOEXEC|unix.O_NOFOLLOW, 0)
 	if err != nil {

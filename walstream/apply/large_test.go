@@ -57,8 +57,8 @@ func TestLockBytePage(t *testing.T) {
 	}
 }
 
-// A transaction that is larger than anything that is kept in memory: its pages
-// are made as they are walked, and nothing is visible before the last one.
+// A very large transaction is streamed page by page, and none of it is visible before the last page is
+// written.
 func TestApplyLarge(t *testing.T) {
 	s, first := newSource(t, 4096, "create table t(k integer primary key, v)")
 	c := open(t, create(t, t.TempDir(), first), nil)
@@ -94,7 +94,7 @@ func BenchmarkApply(b *testing.B) {
 			s, first := newSource(b, 4096, "create table t(k integer primary key, v)", bigInsert)
 			c := open(b, create(b, b.TempDir(), first), nil)
 			c.run(b)
-			var txns []*walstream.Txn // from one state to another, and back
+			var txns []*walstream.Txn // two transactions that alternate between two states
 			for i := range 2 {
 				images := map[uint32][]byte{}
 				for no := range pages {

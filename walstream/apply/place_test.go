@@ -14,13 +14,13 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable/durabletest"
 )
 
-// What the other tests say of new copies is so too where files can't be exchanged.
+// The Create tests also pass on a file system that does not support renameat2 flags.
 func TestCreateWithoutRenameFlags(t *testing.T) {
 	durabletest.WithoutRenameFlags(t, "^TestCreate(|Refuses|ReplacesEmptyFile|From|LikeTheFileBefore)$")
 }
 
-// A copy gets the owner, group and mode of the file whose place it takes: of an empty one,
-// or of one that was put aside.
+// A replica inherits the owner, group and mode of the file that it replaces, whether that file was empty or
+// was moved away.
 func TestCreateLikeTheFileBefore(t *testing.T) {
 	_, first := newSource(t, 4096, "create table t(k integer primary key, v)", "insert into t values(1,'one')")
 	uid, gid := os.Getuid(), os.Getgid()
@@ -51,8 +51,9 @@ func TestCreateLikeTheFileBefore(t *testing.T) {
 	}
 }
 
-// A file that somebody has copied over the copy gets neither the WAL's pages nor the mark, before it is compared or
-// while that is awaited: it would pass for a damaged copy.
+// A database that was copied over the replica receives neither WAL pages nor the fence mark until it has
+// been verified, whether or not the overwrite has been noticed. Otherwise it would look like a damaged
+// replica.
 func TestWrittenOverIsLeftAlone(t *testing.T) {
 	for _, noticed := range []bool{false, true} {
 		s, first := newSource(t, 4096, "create table t(v)")

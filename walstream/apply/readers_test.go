@@ -17,8 +17,8 @@ import (
 
 const accounts = 200
 
-// ledgerTables make the application of which readers know an invariant: money
-// neither appears nor vanishes, and there are as many entries as steps.
+// ledgerTables is the schema of a test application with invariants that readers can check: the total
+// balance is constant, and there is one entry per transfer.
 var ledgerTables = []string{
 	"create table meta(seq integer)", "insert into meta values(0)",
 	"create table entry(seq integer primary key, a, b, amount, note)",
@@ -26,7 +26,7 @@ var ledgerTables = []string{
 	fmt.Sprintf("with recursive n(i) as (select 1 union all select i+1 from n where i<%d) insert into account select i, 100, '' from n", accounts),
 }
 
-// transfer is one step of the application, with large ones among them.
+// transfer returns the SQL for one random transfer. About one in 500 writes a large blob.
 func transfer(rng *rand.Rand) string {
 	a, b, amount := rng.IntN(accounts)+1, rng.IntN(accounts)+1, rng.IntN(50)
 	note := fmt.Sprintf("hex(randomblob(%d))", rng.IntN(60))
@@ -46,8 +46,8 @@ func seeded(t testing.TB) *rand.Rand {
 	return rand.New(rand.NewPCG(seed, 1))
 }
 
-// Readers of three kinds in other processes, while thousands of transactions
-// are applied over many generations of the WAL.
+// Several kinds of readers in other processes see consistent data while thousands of transactions are
+// applied across many WAL restarts.
 func TestReaders(t *testing.T) {
 	rng := seeded(t)
 	steps := 4000
@@ -63,11 +63,11 @@ func TestReaders(t *testing.T) {
 	}
 	shells := repeat(c.path, `select sum(balance)=count(*)*100, (select count(*) from entry)=(select seq from meta) from account;
 		pragma integrity_check`, "2000", 20*time.Millisecond, func(out string, err error) bool { return err == nil && out == "1|1\nok" })
-	// Others may copy frames, without fsync even; only we restart the WAL.
+	// Other processes may checkpoint, even without fsync, but only the Replica can restart the WAL.
 	checkpoints := repeat(c.path, `pragma synchronous=off; pragma wal_checkpoint(truncate); pragma wal_checkpoint(restart);
 		pragma wal_checkpoint(full); pragma wal_checkpoint(passive)`, "30", 200*time.Millisecond, func(out string, err error) bool {
 		if err != nil {
-			return strings.Contains(out, "database is locked") // not even opened
+			return strings.Contains(out, "database is locked") // the shell could not even open the database
 		}
 		lines := strings.Split(out, "\n")
 		return len(lines) == 4 && strings.HasPrefix(lines[0], "1|") && strings.HasPrefix(lines[1], "1|") && strings.HasPrefix(lines[2], "1|")
@@ -107,9 +107,9 @@ func join(t testing.TB, txns ...*walstream.Txn) *walstream.Txn {
 	return txn
 }
 
-// repeat runs a script in the sqlite3 shell again and again, and checks what it
-// prints, until the returned function is called. Without any busy timeout SQLite
-// may refuse to open a database while another connection is being closed.
+// repeat runs script in the sqlite3 shell in a loop and checks its output, until stop is called. A busy
+// timeout is needed because SQLite may otherwise fail to open a database while another connection is
+// closing.
 func repeat(path, script, timeout string, gap time.Duration, right func(string, error) bool) (stop func() (int, error)) {
 	ctx, cancel := context.WithCancel(context.Background())
 	type result struct {
@@ -139,8 +139,8 @@ func repeat(path, script, timeout string, gap time.Duration, right func(string, 
 	}
 }
 
-// A reader that stays neither stops replication nor is disturbed; when it
-// leaves, the WAL becomes short again.
+// A long-running reader neither blocks replication nor loses its snapshot. The WAL shrinks again after it
+// finishes.
 func TestLongReader(t *testing.T) {
 	rng := seeded(t)
 	s, first := newSource(t, 1024, ledgerTables...)
@@ -174,8 +174,8 @@ func TestLongReader(t *testing.T) {
 	same(t, s, c.path, "select * from entry", "select * from account")
 }
 
-// holdRead starts a process that holds a read transaction until it ends, and
-// then says what it sees.
+// holdRead starts a process that keeps a read transaction open until its stdin is closed, and then prints
+// the sequence number that it sees.
 func holdRead(t testing.TB, path string) *process {
 	return start(t, "long reader", python(t, `
 import sqlite3, sys
@@ -189,7 +189,8 @@ assert db.execute('pragma integrity_check').fetchone()[0] == 'ok'
 `, path))
 }
 
-// python runs a script with Python's own SQLite.
+// python returns a command that runs script with Python's own SQLite library, or skips the test if Python
+// is missing.
 func python(t testing.TB, script string, args ...string) *exec.Cmd {
 	if _, err := exec.LookPath("python3"); err != nil {
 		t.Skip("python3 is not installed")
@@ -197,8 +198,8 @@ func python(t testing.TB, script string, args ...string) *exec.Cmd {
 	return exec.Command("python3", append([]string{"-c", script}, args...)...)
 }
 
-// Readers that overlap all the time keep the WAL from restarting only for moments, also
-// if each stays for longer than applying would pause at first.
+// Continuously overlapping readers delay WAL restarts only briefly, even if each read lasts longer than the
+// initial pause timeout.
 func TestOverlappingReaders(t *testing.T) {
 	for way, restarts := range map[string]uint64{"busy": 5, "linger": 2} {
 		t.Run(way, func(t *testing.T) { testOverlappingReaders(t, way, restarts) })
@@ -226,13 +227,13 @@ func testOverlappingReaders(t *testing.T, way string, restarts uint64) {
 	same(t, s, c.path, "select * from entry", "select * from account")
 }
 
-// Who may read a copy and not write to its -shm reads it from the first moment on.
+// A user who can read the replica but cannot write its -shm file can query it from the start.
 func TestReaderWithoutRightsToIndex(t *testing.T) {
 	t.Parallel()
 	if os.Getuid() != 0 {
 		t.Skip("only root can read as another user")
 	}
-	dir, err := os.MkdirTemp("", "readers-") // others can't enter what t.TempDir makes
+	dir, err := os.MkdirTemp("", "readers-") // other users cannot enter t.TempDir
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,17 +11,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ErrInUse is wrapped by what [Release] returns while a running lsnode, or an
-// application in the middle of a write, holds the write lock.
+// ErrInUse is wrapped by the error of [Release] if a running lsnode, or an application in a write
+// transaction, holds the write lock.
 var ErrInUse = errors.New("a process holds its write lock")
 
-// Release makes a fenced copy an ordinary database again: one that is no longer
-// followed, or a backup that carries the mark. Readers stay undisturbed;
-// connections that saw the mark stay read-only until they are reopened. A
-// database that is not fenced is left as it is. This process has nothing open
-// of it.
+// Release turns a fenced file, such as a former replica or a backup of one, into an ordinary writable
+// database. Readers are not disturbed, but connections that saw the fence mark stay read-only until they
+// are reopened. The content of an unfenced database is not changed. The calling process must not have the
+// database open.
 func Release(ctx context.Context, path string) (err error) {
-	if Held(path) { // the copy has never been made
+	if Held(path) { // the replica was never created
 		return GiveBack(path)
 	}
 	db, err := sqlitedb.Open(ctx, path, sqlitedb.Options{})
@@ -55,8 +54,9 @@ func Release(ctx context.Context, path string) (err error) {
 	return tidy(ctx, db)
 }
 
-// Ordinary tells whether what lies at a path is a database to which applications can write, and no
-// copy. released: it was one, until somebody released it. shared as in [sqlitedb.Options].
+// Ordinary reports whether the file at path is a database that applications can write to, rather than a
+// replica. released reports whether it is a former replica that was released. shared is as in
+// [sqlitedb.Options].
 func Ordinary(ctx context.Context, path string, shared bool) (ordinary, released bool) {
 	if st, err := os.Stat(path); err != nil || st.Size() == 0 || Held(path) {
 		return false, false
@@ -72,7 +72,7 @@ func Ordinary(ctx context.Context, path string, shared bool) (ordinary, released
 	return err == nil && mark <= sqlitefile.MarkWAL, released
 }
 
-// inUse says who holds the write lock, as far as the kernel tells.
+// inUse returns an ErrInUse that names the holder of the write lock, if the kernel reports one.
 func inUse(db *sqlitedb.DB) error {
 	switch pid, held, err := sqlitefile.Holder(db.Shm(), sqlitefile.LockWrite); {
 	case err == nil && held && pid > 0:
@@ -83,8 +83,8 @@ func inUse(db *sqlitedb.DB) error {
 	return fmt.Errorf("%w: try again", ErrInUse)
 }
 
-// tidy empties the WAL if no one else needs it, so that the database file alone
-// is the whole, released database. What can't be copied now, SQLite copies later.
+// truncateWAL checkpoints and empties the WAL unless another connection needs it, so that the main file
+// alone holds the released database. SQLite checkpoints any remaining frames later.
 func tidy(ctx context.Context, db *sqlitedb.DB) (err error) {
 	conn, err := db.Conn(ctx)
 	if err != nil {

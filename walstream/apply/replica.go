@@ -19,61 +19,60 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Errors that callers branch on.
+// Errors that callers can test for with errors.Is.
 var (
-	// ErrChecksum: the database after the transaction would not be what the
-	// transaction says. Nothing was published; the copy needs repair.
+	// ErrChecksum means that applying the transaction would not produce the checksum in its header. Nothing
+	// became visible, and the replica needs repair.
 	ErrChecksum = errors.New("checksum after the transaction differs")
-	// ErrGap: the transaction does not begin where the copy stands.
+	// ErrGap means that the transaction does not start at the replica's position.
 	ErrGap = errors.New("transaction does not follow")
-	// ErrPageSize: the copy has another page size; it has to be made anew.
+	// ErrPageSize means that the replica has a different page size and must be recreated.
 	ErrPageSize = errors.New("page size differs")
-	// ErrMalformed: the transaction has pages that can't be.
+	// ErrMalformed means that the transaction has an invalid kind, size or page.
 	ErrMalformed = errors.New("malformed transaction")
-	// ErrUnsettled: what the copy holds is not known. Settle or Repair it first. It
-	// wraps ErrChecksum: the answer to both is a comparison of the content.
+	// ErrUnsettled means that the replica's content is unknown; call Settle or Repair first. It wraps
+	// ErrChecksum because both errors are handled by comparing the content.
 	ErrUnsettled = fmt.Errorf("content of the copy is not known: %w", ErrChecksum)
-	// ErrNotFenced: the Replica does not hold the write lock.
+	// ErrNotFenced means that the Replica does not hold the write lock.
 	ErrNotFenced = errors.New("database is not fenced by this node")
 )
 
-// Config is what a [Replica] works with.
+// Config configures a [Replica].
 type Config struct {
-	DB    *sqlitedb.DB   // the copy. The caller closes it, after the Replica. Required
-	Table *pagesum.Table // its page checksums. The caller closes it, after the Replica. Required
+	DB    *sqlitedb.DB   // DB is the replica's database. It is required, and the caller closes it after the Replica.
+	Table *pagesum.Table // Table is the checksum table of DB. It is required, and the caller closes it after the Replica.
 
-	// SyncLog returns once all that was appended to the log before the call is
-	// durable. It is called before anything relies on it. Default: nothing.
+	// SyncLog blocks until everything appended to the log before the call is durable. It is called before each
+	// checkpoint and before a position is recorded. The default does nothing.
 	SyncLog func(context.Context) error
-	// StatePath is the file in which the position is recorded. Required
+	// StatePath is the file in which the position is recorded. It is required.
 	StatePath string
-	// FileMode and FileGroup are what the copy, its -wal and its -shm get, so that
-	// an application under another user can read them: it must be able to write the
-	// -shm. Default 0: as they are.
+	// FileMode and FileGroup are applied to the database, -wal and -shm files, so that applications running as
+	// another user can read the replica. Such a reader needs write access to the -shm file. Zero leaves the
+	// files unchanged.
 	FileMode  os.FileMode
 	FileGroup int
 
-	// CheckpointFrames is how much the WAL may grow before it is copied; at four
-	// times that length it is made to restart. Default 1000.
+	// CheckpointFrames is about how many frames the WAL may grow between checkpoints. At four times this
+	// length, Apply is paused to restart the WAL. The default is 1000.
 	CheckpointFrames uint32
-	// IdleAfter is how long nothing is applied before what there is gets
-	// checkpointed and recorded. Default 3 s.
+	// IdleAfter is how long after the last Apply the WAL is checkpointed and the position recorded. The default
+	// is 3 s.
 	IdleAfter time.Duration
-	// MaxPause bounds how long applying stands still, beside the fsyncs of a
-	// checkpoint, for readers to leave older marks, and again for them to leave the
-	// WAL, so that it can restart. If they have kept it from that for long, a hundredth
-	// of that time is allowed, and at most 40 times MaxPause. Default 5 ms.
+	// MaxPause limits each of the two waits for readers during which a WAL restart pauses Apply: first for them
+	// to leave older read marks, then to leave the WAL. It excludes the checkpoint's fsyncs. If readers have
+	// prevented restarts for a long time, the limit rises to a hundredth of that time, up to 40 times MaxPause.
+	// The default is 5 ms.
 	MaxPause time.Duration
-	// KeepWAL is how long in bytes the -wal file may stay when it restarts; half of that if
-	// far less was needed.
-	// Default: eight times CheckpointFrames.
+	// KeepWAL is the maximum size in bytes of the -wal file after a restart. The limit drops to as little as
+	// half if much less was in use. The default is the size of eight times CheckpointFrames frames.
 	KeepWAL int64
 
-	// Checkpointed is told how each checkpoint of Run went, nil if well. As long as
-	// they fail the WAL grows. It must not wait. Default: nobody.
+	// Checkpointed, if set, is called with the result of each checkpoint attempt in Run. The WAL keeps growing
+	// while checkpoints fail. The function must not block.
 	Checkpointed func(error)
 
-	Logger *slog.Logger // Default: none
+	Logger *slog.Logger // nil disables logging
 }
 
 // DefaultIdleAfter is the default of [Config.IdleAfter].
@@ -94,30 +93,30 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Start says what is known of a copy when it is opened.
+// Start describes what is known about a replica when it is opened.
 type Start int
 
-// The ways to start.
+// The possible values of Start.
 const (
-	// StartUnknown: nothing is recorded for this file. It needs a scan or a repair.
+	// StartUnknown means that no position is recorded for this file. It needs a scan or a repair.
 	StartUnknown Start = iota
-	// StartUnfenced: it was unfenced at the recorded position or later, and
-	// applications may have written since. What of it is captured the log knows.
+	// StartUnfenced means that the database was unfenced at or after the recorded position, and applications
+	// may have written to it since. The log shows which of those writes were captured.
 	StartUnfenced
-	// StartClean: the copy is exactly at the recorded position.
+	// StartClean means that the replica is exactly at the recorded position.
 	StartClean
-	// StartCrashed: in the same boot. The copy is at the recorded position or later,
-	// not beyond the log: apply the log's rest as one transaction.
+	// StartCrashed means that the process died but the host did not reboot. The replica is at or after the
+	// recorded position and not ahead of the log, so apply the rest of the log as one transaction.
 	StartCrashed
-	// StartRebooted: the copy is at the recorded position or later, and may be beyond the
-	// log: find out where it is before anything is applied.
+	// StartRebooted means that the host rebooted without a clean shutdown. The replica is at or after the
+	// recorded position and may be ahead of the log, so determine its position before applying anything.
 	StartRebooted
-	// StartTouched: somebody has written to the copy since its clean end, or it was not
-	// compared when it should have been: likewise.
+	// StartTouched means that the file was modified after a clean shutdown, or that a required verification
+	// never happened. Handle it like StartRebooted.
 	StartTouched
 )
 
-// String names the way for people.
+// String returns a human-readable description.
 func (s Start) String() string {
 	switch s {
 	case StartUnknown:
@@ -136,14 +135,15 @@ func (s Start) String() string {
 	return fmt.Sprintf("Start(%d)", int(s))
 }
 
-// Doubt says how much of a copy has to be compared with its checksums before it counts as what its position says.
+// Doubt specifies how much of a replica must be verified against its checksum table before its position can
+// be trusted.
 type Doubt int
 
-// The doubts.
+// The levels of Doubt.
 const (
 	DoubtNothing Doubt = iota
-	DoubtSome          // some pages: a process has died that wrote to it
-	DoubtAll           // all pages
+	DoubtSome          // verify a sample, for example after a process died while writing
+	DoubtAll           // verify every page
 )
 
 func (s Start) doubt(end sqlitedb.Written) Doubt {
@@ -156,40 +156,40 @@ func (s Start) doubt(end sqlitedb.Written) Doubt {
 	return DoubtAll
 }
 
-// Replica is a live copy of a database to which transactions are applied. Its
-// methods may be called by several goroutines; Apply waits for Apply.
+// Replica is a live replica of a database, to which transactions are applied. It is safe for concurrent
+// use; calls to Apply are serialized.
 type Replica struct {
 	c     Config
 	files sqlitefile.Files
 	start Start
-	kick  chan struct{} // tells Run that the WAL is long or something was applied
+	kick  chan struct{} // wakes Run after an Apply or Fence
 
-	fenced atomic.Bool // the write lock is held, see apply.lock
+	fenced atomic.Bool // mirrors whether apply.lock is held
 
 	apply struct {
-		sync.Mutex                     // held while frames are written; the fields below
+		sync.Mutex                     // held while writing frames; guards the fields below
 		w          *sqlitefile.Writer  // holds the write lock while fenced
-		lock       *sqlitedb.WriteLock // of this process; held with it
-		update     *pagesum.Update     // memory, used again
-		page1      []byte              // likewise; see bufferLocked
-		marked     bool                // the mark is on page 1, and durable; only while fenced
-		clean      bool                // the record says that nothing is applied any more: fence undoes it
-		doubt      Doubt               // in what the applied position says of the content
+		lock       *sqlitedb.WriteLock // in-process ownership of the same write lock
+		update     *pagesum.Update     // reused between transactions
+		page1      []byte              // reused buffer; see bufferLocked
+		marked     bool                // the fence mark is durable on page 1; reset when the lock is released
+		clean      bool                // the state file records a clean shutdown; Fence clears it
+		doubt      Doubt               // verification needed before the applied position can be trusted
 	}
 	record struct {
-		sync.Mutex // held while a position is recorded; taken before apply
+		sync.Mutex // held while recording a position; acquire before apply
 		state      *stateFile
 	}
 	mu struct {
 		sync.Mutex
-		applied walstream.Position // visible; zero: what the copy holds is not known
-		durable walstream.Position // recorded
+		applied walstream.Position // position visible to readers; zero if the content is unknown
+		durable walstream.Position // position in the state file
 		stats   Stats
 	}
 }
 
-// Open prepares a copy for applying and reads what is recorded about it. It
-// neither locks nor changes the database: that begins with Fence.
+// Open prepares a replica for applying and reads its state file. It neither locks the database nor changes
+// its content; call Fence for that.
 func Open(c Config) (_ *Replica, err error) {
 	c = c.withDefaults()
 	if c.Table.PageSize() != c.DB.PageSize() {
@@ -221,7 +221,8 @@ func Open(c Config) (_ *Replica, err error) {
 	return r, nil
 }
 
-// startOf says what a state means for a file that was written to last as now says.
+// startOf classifies the recorded state s for the file with identity id, whose current modification time
+// and size are now.
 func startOf(s state, id sqlitedb.Identity, now sqlitedb.Written) Start {
 	switch {
 	case s.position.IsZero(), !s.of(id):
@@ -238,7 +239,7 @@ func startOf(s state, id sqlitedb.Identity, now sqlitedb.Written) Start {
 	return StartRebooted
 }
 
-// setOwner gives the three files the mode and group of the configuration.
+// setOwner applies the configured mode and group to the database, -wal and -shm files.
 func (r *Replica) setOwner() error {
 	for _, f := range []*os.File{r.files.Main, r.files.Wal, r.files.Shm} {
 		if err := setOwner(f, r.c.FileMode, r.c.FileGroup); err != nil {
@@ -262,41 +263,41 @@ func setOwner(f *os.File, mode os.FileMode, group int) error {
 	return nil
 }
 
-// Start tells what was known of the copy when it was opened.
+// Start returns what was known about the replica when it was opened.
 func (r *Replica) Start() Start { return r.start }
 
-// Doubt returns how much of the copy has to be compared before it counts as what its position says.
+// Doubt returns how much of the replica must be verified before its position can be trusted.
 func (r *Replica) Doubt() Doubt {
 	r.apply.Lock()
 	defer r.apply.Unlock()
 	return r.apply.doubt
 }
 
-// Distrust says that somebody has written to the copy past SQLite: all of it has to be compared, also after a restart.
+// Distrust notes that a process has written to the file without going through SQLite. Every page must then
+// be verified, even after a restart.
 func (r *Replica) Distrust() {
 	r.apply.Lock()
 	defer r.apply.Unlock()
 	r.apply.doubt = DoubtAll
 }
 
-// Applied returns the position that readers see; zero: what the copy holds is not known. After an
-// unclean start it is the recorded one until the log's rest is applied.
+// Applied returns the position that readers see, or zero if the replica's content is unknown. After an
+// unclean start it returns the recorded position until the rest of the log has been applied.
 func (r *Replica) Applied() walstream.Position {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.mu.applied
 }
 
-// Durable returns the position that is recorded, and durable in the database.
+// Durable returns the position in the state file, up to which the database is durable.
 func (r *Replica) Durable() walstream.Position {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.mu.durable
 }
 
-// Settle declares that the copy's content is that of pos, as the caller knows
-// from elsewhere: it was captured, seeded or scanned. The table has the
-// checksums of that content.
+// Settle declares that the replica's content is at pos, which the caller knows from capturing, seeding or
+// scanning it. The checksum table must match that content.
 func (r *Replica) Settle(pos walstream.Position) {
 	r.apply.Lock()
 	defer r.apply.Unlock()
@@ -311,12 +312,12 @@ func (r *Replica) setApplied(pos walstream.Position) {
 	r.mu.applied = pos
 }
 
-// Sync makes what is applied durable and records its position. It waits for no
-// reader and copies nothing.
+// Sync makes all applied transactions durable and records the position. It does not wait for readers or
+// checkpoint.
 func (r *Replica) Sync(ctx context.Context) error { return r.recordPosition(ctx, false) }
 
-// Close records the position as that of a clean end, and gives up the write
-// lock: the mark stays. Run has returned. The Replica is of no use afterwards.
+// Close records the position with a clean shutdown and releases the write lock. The fence mark remains. Run
+// must have returned, and the Replica cannot be used afterwards.
 func (r *Replica) Close(ctx context.Context) error {
 	var errs []error
 	r.apply.Lock()
@@ -351,8 +352,8 @@ func (r *Replica) overwrittenLocked() bool {
 	return err != nil || touched || r.Doubt() != DoubtNothing // otherwise the caller has settled this content
 }
 
-// recordPosition makes the applied position durable, in the order that the
-// package comment gives. clean: nothing will be written any more.
+// recordPosition makes the applied position durable, in the order described in the package comment. clean
+// indicates a shutdown, after which nothing more is written.
 func (r *Replica) recordPosition(ctx context.Context, clean bool) (err error) {
 	r.record.Lock()
 	defer r.record.Unlock()
@@ -363,7 +364,7 @@ func (r *Replica) recordPosition(ctx context.Context, clean bool) (err error) {
 		return fmt.Errorf("record position of %s: %w", r.c.DB.Path(), ErrNotFenced)
 	}
 	if pos.IsZero() {
-		return nil // what was recorded is still the best that is known
+		return nil // keep the previous record, which is still the best information
 	}
 	s := state{position: pos, clean: clean, file: r.c.DB.Identity()}
 	overwritten := r.overwrittenLocked()
@@ -385,11 +386,12 @@ func (r *Replica) recordPosition(ctx context.Context, clean bool) (err error) {
 		return fmt.Errorf("record position of %s: sync WAL: %w", r.c.DB.Path(), err)
 	}
 	if !overwritten { // with the mark, another database would pass for a damaged replica and not be quarantined
-		if err := r.c.DB.MarkFile(ctx, sqlitefile.MarkFenced); err != nil { // what the record calls a copy says so itself
+		// a file recorded as a replica must carry the mark itself
+		if err := r.c.DB.MarkFile(ctx, sqlitefile.MarkFenced); err != nil {
 			return fmt.Errorf("record position of %s: %w", r.c.DB.Path(), err)
 		}
 	}
-	// Others may go on applying: then the table is flushed at a later position.
+	// Apply may run concurrently, in which case the table is flushed at a later position.
 	if err := r.c.Table.FlushCurrent(func(walstream.Position) error { return r.c.SyncLog(ctx) }); err != nil {
 		return fmt.Errorf("record position of %s: %w", r.c.DB.Path(), err)
 	}

@@ -14,7 +14,7 @@ import (
 const bigInsert = `with recursive n(i) as (select 1 union all select i+1 from n where i<2000)
 	insert into t select null, hex(randomblob(150)) from n`
 
-// Everything that an application does, for every page size.
+// Inserts, updates, deletes, schema changes and VACUUM replicate correctly at every page size.
 func TestApplyPageSizes(t *testing.T) {
 	for _, size := range []int{512, 1024, 2048, 4096, 8192, 16384, 32768, 65536} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
@@ -42,8 +42,8 @@ func TestApplyPageSizes(t *testing.T) {
 	}
 }
 
-// A transaction that would give another database than it says is not published,
-// and the next one is applied as if it had never been there.
+// A transaction with a wrong checksum or a read error never becomes visible, and does not affect the next
+// one.
 func TestApplyChecksum(t *testing.T) {
 	s, first := newSource(t, 1024, "create table t(k integer primary key, v)")
 	c := open(t, create(t, t.TempDir(), first), nil)
@@ -116,7 +116,7 @@ func TestApplyRefuses(t *testing.T) {
 	same(t, s, c.path, "select * from t")
 }
 
-// Repair takes a copy from one line of history to another.
+// Repair moves a replica from one timeline to another.
 func TestRepair(t *testing.T) {
 	s, first := newSource(t, 1024, "create table t(k integer primary key, v)")
 	c := open(t, create(t, t.TempDir(), first), nil)
@@ -143,7 +143,7 @@ func TestRepair(t *testing.T) {
 	same(t, other, c.path, "select * from t")
 }
 
-// A clean end is known as such; anything else is not.
+// Start distinguishes a clean shutdown from a crash and from a replaced file.
 func TestStart(t *testing.T) {
 	s, first := newSource(t, 1024, "create table t(k)")
 	path := create(t, t.TempDir(), first)
@@ -163,23 +163,23 @@ func TestStart(t *testing.T) {
 	expect(c, apply.StartClean, one.Post)
 	two := s.step(t, "insert into t values(2)")
 	c.mustApply(t, two)
-	// As after SIGKILL: nothing is closed in order, the lock is gone.
+	// Simulate SIGKILL: drop the lock without closing the Replica.
 	c.db.Close()
 	c.db = nil
 	c.table.Close()
 
 	c = open(t, path, nil)
 	expect(c, apply.StartCrashed, one.Post)
-	c.mustApply(t, two) // again
+	c.mustApply(t, two) // reapply the transaction whose position was not recorded
 	same(t, s, path, "select * from t")
 	c.close(t)
 
-	// Another file at the same path: the record is void.
+	// The state file does not apply to a different file at the same path.
 	shell(t, path, ".backup '"+path+".2'")
 	shell(t, path, ".shell mv '"+path+".2' '"+path+"'; rm -f '"+path+"-wal' '"+path+"-shm'")
 	c = open(t, path, nil)
 	expect(c, apply.StartUnknown, walstream.Position{})
-	// Nothing is recorded for it either, before somebody knows what it is.
+	// Sync records no position while the content is unknown.
 	if err := c.Sync(t.Context()); err != nil || !c.Durable().IsZero() {
 		t.Fatalf("recorded %s, %v", c.Durable(), err)
 	}

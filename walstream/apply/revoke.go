@@ -46,8 +46,8 @@ func (r *Replica) revokeInsteadLocked(ctx context.Context, cause error) error {
 	return fmt.Errorf("%w; %w", cause, sqlitefile.ErrRevoked)
 }
 
-// Check is [sqlitedb.DB.Check] that also reports a wal-index header that was destroyed while this Replica holds the
-// write lock. No reader can recover the index then.
+// Check is like [sqlitedb.DB.Check], but also reports a wal-index header that was destroyed while this
+// Replica holds the write lock. No reader can recover the index in that state.
 func (r *Replica) Check() error {
 	r.apply.Lock()
 	defer r.apply.Unlock()

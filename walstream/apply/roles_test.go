@@ -18,7 +18,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/apply"
 )
 
-// playRole is main of the processes that tests start.
+// runRole is the main function of the subprocesses that tests start. It returns the exit status.
 func playRole(role string, args []string) int {
 	var err error
 	switch role {
@@ -38,8 +38,8 @@ func playRole(role string, args []string) int {
 	return 0
 }
 
-// readerRole reads the ledger until stdin ends, in one of several ways, and
-// fails when money appears or vanishes, or time goes back.
+// readerRole reads the ledger in the given mode until stdin is closed. It fails if the total balance
+// changes or the sequence number decreases.
 func readerRole(path, way string) error {
 	var ended atomic.Bool
 	go func() {
@@ -63,7 +63,7 @@ func readerRole(path, way string) error {
 	n := 0
 	for ; !ended.Load() || n == 0; n++ {
 		if way != "busy" && way != "linger" {
-			time.Sleep(time.Millisecond) // as applications do: there is work for others too
+			time.Sleep(time.Millisecond) // leave CPU time for other processes
 		}
 		if way == "reopen" {
 			if err := db.Close(); err != nil {
@@ -81,8 +81,8 @@ func readerRole(path, way string) error {
 	return db.Close()
 }
 
-// readLedger checks one snapshot, with several statements in one transaction, which a
-// reader that lingers keeps open for 20 ms.
+// readLedger checks the ledger's invariants with several statements in one read transaction. If linger is
+// set, it keeps the transaction open for 20 ms.
 func readLedger(db *sql.DB, last int64, integrity, linger bool) (int64, error) {
 	tx, err := db.Begin()
 	if err != nil {
@@ -120,7 +120,7 @@ func readLedger(db *sql.DB, last int64, integrity, linger bool) (int64, error) {
 	return seq, nil
 }
 
-// pythonReader does the same with another SQLite.
+// pythonReader performs the checks of readerRole with Python's SQLite library.
 const pythonReader = `
 import sqlite3, sys, threading, time
 ended = threading.Event()
@@ -144,8 +144,7 @@ while n == 0 or not ended.is_set():
 print(n, 'reads')
 `
 
-// process is another process that a test has started; it ends when its stdin
-// does.
+// process is a subprocess started by a test. It exits when its stdin is closed.
 type process struct {
 	name string
 	cmd  *exec.Cmd
@@ -179,7 +178,7 @@ func start(t testing.TB, name string, cmd *exec.Cmd) *process {
 	return p
 }
 
-// role starts this binary in a role.
+// role starts the test binary as a subprocess in the named role.
 func role(t testing.TB, name string, args ...string) *process {
 	t.Helper()
 	return start(t, name+" "+strings.Join(args, " "), roleCommand(name, args...))
@@ -191,7 +190,7 @@ func roleCommand(name string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// end ends the process's input and returns what it says.
+// stop closes the process's stdin, waits for it to exit, and returns its remaining output.
 func (p *process) end(t testing.TB) string {
 	t.Helper()
 	p.in.Close()

@@ -37,23 +37,24 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// errStateVersion is what a state file of a later lsnode gives.
+// errStateVersion is returned for a state file written by a newer version of lsnode.
 var errStateVersion = errors.New("state file has a version that is not known")
 
-// state is what is recorded about a copy. It is comparable.
+// state is the content of one slot of the state file. It is comparable.
 type state struct {
-	position walstream.Position // durable in the database; zero: what it holds is not known
-	clean    bool               // nothing was applied or written after it
-	open     bool               // applications may have written after it
-	odd      bool               // see [Record]
-	file     sqlitedb.Identity  // of which file, in which boot
-	end      sqlitedb.Written   // of the file at a clean end; zero: not known
+	position walstream.Position // durable in the database; zero if the content is unknown
+	clean    bool               // nothing was applied or written after position
+	open     bool               // applications may have written after position
+	odd      bool               // see [Record.Odd]
+	file     sqlitedb.Identity  // the file and boot that the state describes
+	end      sqlitedb.Written   // the file's modification time and size at a clean shutdown; zero if unknown
 }
 
-// uncompared is recorded of a file that may hold something else than its position says, until it was compared.
+// unverified is stored in state.end for a file whose content may not match its position. It matches no real
+// file, so the next start requires a verification.
 var uncompared = sqlitedb.Written{At: -1}
 
-// of tells whether a state is of this file, in any boot: devices are numbered anew in each.
+// isForFile reports whether s describes the file id. It allows for device numbers changing between boots.
 func (s *state) of(id sqlitedb.Identity) bool { return s.file.SameFile(id) }
 
 func (s *state) append(b []byte, sequence uint64) []byte {
@@ -84,7 +85,7 @@ func (s *state) append(b []byte, sequence uint64) []byte {
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b[start:], castagnoli))
 }
 
-// parseState reads a slot; ok is false if it is not valid.
+// parseState decodes one slot. ok is false if the slot is empty or torn.
 func parseState(b []byte) (s state, sequence uint64, ok bool, err error) {
 	if len(b) < stateSlot || string(b[:8]) != stateMagic {
 		return state{}, 0, false, nil
@@ -112,15 +113,15 @@ func parseState(b []byte) (s state, sequence uint64, ok bool, err error) {
 	return s, binary.BigEndian.Uint64(b[16:]), true, nil
 }
 
-// stateFile is the state on disk. It is used by one goroutine at a time, and open only while it
-// is read or written: there are as many as databases, most of them at rest.
+// stateFile stores a state on disk. It is not safe for concurrent use. The file is open only during a read
+// or write, because there is one per database and most databases are idle.
 type stateFile struct {
 	path     string
 	last     state
-	sequence uint64 // of last; 0: nothing is recorded
+	sequence uint64 // sequence number of last; 0 if nothing is recorded
 }
 
-// openState opens or makes a state file and reads what it records.
+// openState reads the state file at path, creating it if necessary.
 func openState(path string) (_ *stateFile, err error) {
 	_, serr := os.Stat(path)
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|unix.O_CLOEXEC, 0o600)
@@ -150,7 +151,7 @@ func openState(path string) (_ *stateFile, err error) {
 	return s, nil
 }
 
-// record makes a state durable. After an error the one before still is.
+// record durably stores a new state. If it fails, the previous state remains intact.
 func (s *stateFile) record(now state) (err error) {
 	if s.sequence > 0 && now == s.last {
 		return nil

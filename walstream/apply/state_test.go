@@ -24,7 +24,7 @@ func someState(n uint64) state {
 	}
 }
 
-// Whichever slot is torn, the state before it is still there.
+// If the newest slot is torn, openState returns the previous state.
 func TestStateTorn(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "state")
 	read := func() state {
@@ -66,7 +66,7 @@ func TestStateTorn(t *testing.T) {
 	}
 }
 
-// The state of a later lsnode is not overwritten.
+// A state file written by a newer version is rejected rather than overwritten.
 func TestStateVersion(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "state")
 	s := someState(1)
@@ -94,7 +94,7 @@ func FuzzParseState(f *testing.F) {
 	})
 }
 
-// A disk can have another number after each boot, and the copy on it is still the one that was recorded.
+// The state still matches its file if the device number changes across a reboot.
 func TestStateOfFile(t *testing.T) {
 	s := someState(1)
 	for _, c := range []struct {

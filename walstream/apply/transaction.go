@@ -11,18 +11,17 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Apply applies the transaction that follows the applied position, so that
-// every reader that begins after Apply returned sees it. It is not durable then.
-// Errors: [ErrUnsettled], [ErrGap], [ErrChecksum], [ErrPageSize], [ErrMalformed],
-// [ErrNotFenced], what the pages' walk returns, and what the file system says.
-// After any error the copy is as before, and applying can go on.
+// Apply applies t, which must start at the applied position. Every read that begins after Apply returns
+// sees t, but t is not yet durable.
+//
+// Errors wrap [ErrUnsettled], [ErrGap], [ErrChecksum], [ErrPageSize], [ErrMalformed], [ErrNotFenced], an
+// error from t.Pages, or a file system error. After any error the replica is unchanged and remains usable.
 func (r *Replica) Apply(ctx context.Context, t *walstream.Txn) error {
 	return r.applyTxn(ctx, t, false)
 }
 
-// Repair is Apply for a transaction that holds whatever pages differ, whatever
-// position it begins at; the copy is at t.Post afterwards. The table has the
-// checksums of what the copy really holds.
+// Repair is like Apply, but ignores t.Pre. t must contain every page that differs from the content at
+// t.Post, and the checksum table must match the replica's actual content.
 func (r *Replica) Repair(ctx context.Context, t *walstream.Txn) error {
 	return r.applyTxn(ctx, t, true)
 }
@@ -54,8 +53,9 @@ func (r *Replica) applyTxn(ctx context.Context, t *walstream.Txn, repair bool) e
 	return nil
 }
 
-// coverLocked has pages copied again that lie in the WAL, and that somebody has written over in the file since
-// they were copied: they would come to light once the WAL begins anew.
+// rewriteOverwrittenLocked finds checkpointed WAL pages that another process has since overwritten in the
+// database file, and commits them again so that the next checkpoint restores them. Otherwise the damage
+// would become visible when the WAL restarts.
 func (r *Replica) coverLocked() error {
 	count, err := r.apply.w.PageCount()
 	if err != nil {
@@ -68,11 +68,11 @@ func (r *Replica) coverLocked() error {
 	return err
 }
 
-// checkLocked refuses what can't be applied here and now.
+// checkLocked returns an error if t cannot be applied in the replica's current state.
 func (r *Replica) checkLocked(t *walstream.Txn, repair bool) error {
 	at := r.Applied()
 	switch {
-	case !r.apply.w.Held(), r.apply.clean: // clean: the record could not be changed yet
+	case !r.apply.w.Held(), r.apply.clean: // clean is still set if Fence failed to update the state file
 		return ErrNotFenced
 	case !repair && at.IsZero():
 		return ErrUnsettled
@@ -101,8 +101,8 @@ func (r *Replica) checkPages(t *walstream.Txn) error {
 	return nil
 }
 
-// writeLocked writes the pages as frames, compares the checksum, and only then
-// publishes. An error leaves frames without a commit behind, for Abort.
+// writeLocked writes the pages of t as WAL frames, verifies the checksum, and only then commits. After an
+// error the caller must call Abort to discard the uncommitted frames.
 func (r *Replica) writeLocked(ctx context.Context, t *walstream.Txn) error {
 	u := r.c.Table.Begin(t.PageCount, r.apply.update)
 	r.apply.update = u
@@ -119,7 +119,8 @@ func (r *Replica) writeLocked(ctx context.Context, t *walstream.Txn) error {
 				t.PageCount)
 		}
 		if last == 0 && p.No != 1 && r.apply.w.Header().MaxFrame == 0 {
-			// Each WAL of a copy begins with the mark: so it is told from the WAL of another file that is put below it.
+			// Start every WAL of a replica with the marked page 1. That distinguishes it from the WAL of another
+			// database whose file is put at this path.
 			if err := r.page1Locked(); err != nil {
 				return err
 			}
@@ -134,7 +135,7 @@ func (r *Replica) writeLocked(ctx context.Context, t *walstream.Txn) error {
 		}
 		written = true
 	}
-	// The checksum may be known only now that the pages were walked.
+	// t.Post.Checksum may have been set only during the iteration.
 	if got := u.Checksum(); got != t.Post.Checksum {
 		return fmt.Errorf("%w: the transaction says %s, the copy would have %s", ErrChecksum, t.Post.Checksum, got)
 	}
@@ -145,7 +146,7 @@ func (r *Replica) writeLocked(ctx context.Context, t *walstream.Txn) error {
 	return nil
 }
 
-// pageLocked writes one page; page 1 with the mark.
+// writePageLocked writes one page to the WAL, adding the fence mark to page 1.
 func (r *Replica) pageLocked(p walstream.Page) error {
 	data := p.Data
 	if p.No == 1 {
@@ -156,8 +157,7 @@ func (r *Replica) pageLocked(p walstream.Page) error {
 	return r.apply.w.Page(p.No, data)
 }
 
-// bufferLocked returns memory for page 1, used again until nothing is applied for
-// a while.
+// bufferLocked returns a buffer for page 1, which is reused until the replica becomes idle.
 func (r *Replica) bufferLocked() []byte {
 	if r.apply.page1 == nil {
 		r.apply.page1 = make([]byte, r.c.DB.PageSize())
@@ -165,8 +165,8 @@ func (r *Replica) bufferLocked() []byte {
 	return r.apply.page1
 }
 
-// commitLocked publishes what was written. A transaction that only changes the
-// size needs a frame to say so in: page 1 as it is.
+// commitLocked commits the written frames. A transaction that only changes the database size still needs a
+// commit frame, so it rewrites page 1 unchanged.
 func (r *Replica) commitLocked(pageCount uint32, written bool) error {
 	if !written {
 		now, err := r.apply.w.PageCount()
@@ -181,7 +181,7 @@ func (r *Replica) commitLocked(pageCount uint32, written bool) error {
 	return err
 }
 
-// page1Locked adds page 1 as it is to the transaction.
+// rewritePage1Locked adds the current page 1, unchanged, to the transaction.
 func (r *Replica) page1Locked() error {
 	page1 := r.bufferLocked()
 	if err := r.apply.w.ReadPage(1, page1); err != nil {

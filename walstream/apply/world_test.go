@@ -19,18 +19,17 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// source is the database of an application, from whose WAL transactions are
-// read: a capture as simple as can be, since nothing ever checkpoints here.
+// source is an application database whose WAL supplies the test transactions. It is a minimal capture that
+// relies on the WAL never being checkpointed.
 type source struct {
 	db    *sqlitedb.DB
 	app   *sqlitedb.Conn
 	table *pagesum.Table
-	frame uint32 // the last one that was read
+	frame uint32 // last WAL frame read
 	pos   walstream.Position
 }
 
-// newSource makes a database, runs the statements, and takes what there is then
-// as transaction 1.
+// newSource creates a database, runs the statements, and returns the resulting content as transaction 1.
 func newSource(t testing.TB, pageSize int, statements ...string) (*source, *walstream.Txn) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "source.db")
@@ -94,7 +93,7 @@ func (s *source) step(t testing.TB, statements ...string) *walstream.Txn {
 	return s.txn(pages, h.PageCount)
 }
 
-// txn makes the next transaction of the pages.
+// txn builds the next transaction from pages and advances the source's position.
 func (s *source) txn(pages map[uint32][]byte, pageCount uint32) *walstream.Txn {
 	u := s.table.Begin(pageCount, nil)
 	for no, data := range pages {
@@ -124,7 +123,7 @@ func pagesOf(pages map[uint32][]byte) walstream.Pages {
 	}
 }
 
-// epoch returns the record with which a new primary begins.
+// epoch returns the epoch record that a new primary would write first.
 func (s *source) epoch() *walstream.Txn {
 	pre := s.pos
 	s.pos.Epoch++
@@ -134,7 +133,7 @@ func (s *source) epoch() *walstream.Txn {
 	}
 }
 
-// copyOf is a copy of a source, with all that belongs to it.
+// testReplica bundles a Replica with its database and checksum table.
 type copyOf struct {
 	path  string
 	db    *sqlitedb.DB
@@ -142,7 +141,7 @@ type copyOf struct {
 	*apply.Replica
 }
 
-// create makes a copy from a first transaction.
+// create creates a replica in dir from the first transaction and returns its path.
 func create(t testing.TB, dir string, first *walstream.Txn) string {
 	t.Helper()
 	path := filepath.Join(dir, "copy.db")
@@ -160,7 +159,7 @@ func create(t testing.TB, dir string, first *walstream.Txn) string {
 	return path
 }
 
-// open opens a copy and fences it.
+// open opens a replica and fences it.
 func open(t testing.TB, path string, change func(*apply.Config)) *copyOf {
 	t.Helper()
 	c, err := tryOpen(path, change)
@@ -194,7 +193,7 @@ func tryOpen(path string, change func(*apply.Config)) (*copyOf, error) {
 	return &copyOf{path: path, db: db, table: table, Replica: r}, nil
 }
 
-// close ends in a clean way; a second time it does nothing.
+// close shuts the replica down cleanly. Later calls do nothing.
 func (c *copyOf) close(t testing.TB) {
 	t.Helper()
 	if c.db == nil {
@@ -247,14 +246,15 @@ func tryShell(path, script string) (string, error) {
 	return strings.TrimSpace(string(out)), err
 }
 
-// same compares copy and source, row by row, in other processes.
+// assertSameRows runs the queries on the source and on the replica at path, using the sqlite3 shell, and
+// fails if the results differ.
 func same(t testing.TB, s *source, path string, queries ...string) {
 	t.Helper()
 	queries = append(queries, "select name, sql from sqlite_schema order by 1")
 	script := strings.Join(queries, "; select '---'; ")
 	got, want := shell(t, path, "pragma integrity_check; "+script), "ok\n"+shell(t, s.db.Path(), script)
 	if got != want {
-		at := 0 // where they part
+		at := 0 // offset of the first difference
 		for at < min(len(got), len(want)) && got[at] == want[at] {
 			at++
 		}
@@ -263,7 +263,7 @@ func same(t testing.TB, s *source, path string, queries ...string) {
 	}
 }
 
-// eventually waits for a condition with a generous limit.
+// eventually polls ok until it returns true, and fails the test after 30 seconds.
 func eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
 	deadline := time.Now().Add(30 * time.Second)
@@ -275,8 +275,7 @@ func eventually(t testing.TB, what string, ok func() bool) {
 	}
 }
 
-// TestMain also runs the roles that tests give to other processes of this
-// binary.
+// TestMain runs a subprocess role instead of the tests if APPLY_TEST_ROLE is set.
 func TestMain(m *testing.M) {
 	if role := os.Getenv("APPLY_TEST_ROLE"); role != "" {
 		os.Exit(playRole(role, os.Args[1:]))
