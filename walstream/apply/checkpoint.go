@@ -47,23 +47,23 @@ func (r *Replica) Stats() Stats {
 func (r *Replica) Run(ctx context.Context) error {
 	idle := time.NewTimer(r.c.IdleAfter)
 	defer idle.Stop()
-	next := r.stretch() // WAL length that triggers the next checkpoint
+	next := r.checkpointInterval() // WAL length that triggers the next checkpoint
 	for {
-		quiet := false
+		isIdle := false
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-r.kick:
 			idle.Reset(r.c.IdleAfter)
-			if r.frames() < next {
+			if r.walFrames() < next {
 				continue
 			}
 		case <-idle.C:
-			quiet = true
+			isIdle = true
 		}
-		var kept bool
+		var blocked bool
 		var err error
-		sqlitedb.Apart(func() { kept, err = r.checkpoint(ctx, quiet) })
+		sqlitedb.Apart(func() { blocked, err = r.checkpoint(ctx, isIdle) })
 		if errors.Is(err, ErrNotFenced) { // the database was unfenced in the meantime
 			err = nil
 		}
@@ -73,14 +73,14 @@ func (r *Replica) Run(ctx context.Context) error {
 		if err != nil && ctx.Err() == nil {
 			r.c.Logger.Error("checkpoint of a copy failed; it is tried again", "path", r.c.DB.Path(), "error", err)
 		}
-		next = r.frames() + r.stretch()
+		next = r.walFrames() + r.checkpointInterval()
 		switch {
-		case kept || err != nil: // back off, because each attempt is costly
-			next += r.frames() / 4
+		case blocked || err != nil: // back off, because each attempt is costly
+			next += r.walFrames() / 4
 			idle.Reset(r.c.IdleAfter)
-		case quiet: // nothing to do until the next Apply
+		case isIdle: // nothing to do until the next Apply
 			sqlitedb.Apart(func() {
-				if err := r.rest(); err != nil {
+				if err := r.releaseIdleResources(); err != nil {
 					r.c.Logger.Warn("give back what applying needs", "path", r.c.DB.Path(), "error", err)
 				}
 			})
@@ -91,14 +91,14 @@ func (r *Replica) Run(ctx context.Context) error {
 // checkpointInterval returns how many frames the WAL may grow before the next checkpoint. The value is
 // jittered because all followers receive the same transactions and would otherwise checkpoint
 // simultaneously.
-func (r *Replica) stretch() uint32 {
+func (r *Replica) checkpointInterval() uint32 {
 	n := r.c.CheckpointFrames
 	return n - n/4 + rand.Uint32N(n/2+1)
 }
 
 // releaseIdleResources frees the buffers and the descriptor that are needed only while transactions are
 // being applied.
-func (r *Replica) rest() error {
+func (r *Replica) releaseIdleResources() error {
 	r.apply.Lock()
 	r.apply.page1, r.apply.update = nil, new(pagesum.Update)
 	r.apply.Unlock()
@@ -107,53 +107,53 @@ func (r *Replica) rest() error {
 }
 
 // walFrames returns the number of frames in the WAL.
-func (r *Replica) frames() uint32 {
+func (r *Replica) walFrames() uint32 {
 	h, _ := r.files.Index.Header()
 	return h.MaxFrame
 }
 
 // checkpoint copies the WAL into the database, restarts the WAL if possible, and records the position.
 // blocked reports that the restart had to be postponed, usually because of readers.
-func (r *Replica) checkpoint(ctx context.Context, quiet bool) (kept bool, err error) {
+func (r *Replica) checkpoint(ctx context.Context, idle bool) (blocked bool, err error) {
 	if !r.Fenced() {
 		return false, nil
 	}
 	// Another database may have been copied over this file. If we wrote WAL pages or the fence mark into it, it
 	// would look like a damaged replica and would not be quarantined. So leave the file alone until it has been
 	// verified, unless the WAL grows too long.
-	if touched, err := r.c.DB.StillTouched(); err != nil || (touched || r.distrusted()) &&
-		r.frames() < 8*r.c.CheckpointFrames {
+	if touched, err := r.c.DB.StillTouched(); err != nil || (touched || r.needsFullVerify()) &&
+		r.walFrames() < 8*r.c.CheckpointFrames {
 		return true, err
 	}
 	start := time.Now()
-	behind, err := r.copyBeside(ctx)
+	behind, err := r.copyConcurrently(ctx)
 	if err != nil {
 		return false, err
 	}
-	restarted, pause := false, quiet || r.frames() >= 4*r.c.CheckpointFrames
+	restarted, pause := false, idle || r.walFrames() >= 4*r.c.CheckpointFrames
 	// A reader that lags by more than this is a long-running one, and pausing would not outlast it. The
 	// threshold grows with the WAL, just as pauseTimeout grows with time.
-	if behind <= max(r.c.CheckpointFrames, r.frames()/25) {
+	if behind <= max(r.c.CheckpointFrames, r.walFrames()/25) {
 		restarted, err = r.restart(ctx, pause)
 	}
-	kept = pause && !restarted
-	r.noteCheckpoint(time.Since(start), restarted, kept)
+	blocked = pause && !restarted
+	r.noteCheckpoint(time.Since(start), restarted, blocked)
 	if err != nil {
-		return kept, err
+		return blocked, err
 	}
-	return kept, r.recordPosition(ctx, false)
+	return blocked, r.recordPosition(ctx, false)
 }
 
 // needsFullVerify reports whether the replica has a known position but all its pages must still be
 // verified.
-func (r *Replica) distrusted() bool { return r.Doubt() == DoubtAll && !r.Applied().IsZero() }
+func (r *Replica) needsFullVerify() bool { return r.Doubt() == DoubtAll && !r.Applied().IsZero() }
 
 // copyConcurrently checkpoints without blocking Apply. It returns how many of the frames that were in the
 // WAL at the start could not be copied because of readers.
 //
 // It copies only frames whose transactions are durable in the log. Otherwise a power loss could leave the
 // replica ahead of its log.
-func (r *Replica) copyBeside(ctx context.Context) (behind uint32, err error) {
+func (r *Replica) copyConcurrently(ctx context.Context) (behind uint32, err error) {
 	r.apply.Lock()
 	end := r.apply.w.Header().MaxFrame
 	r.apply.Unlock()
@@ -193,7 +193,7 @@ func (r *Replica) restart(ctx context.Context, pause bool) (bool, error) {
 		return false, nil
 	}
 	if pause {
-		if err := r.copyRestLocked(ctx); err != nil {
+		if err := r.copyRemainingLocked(ctx); err != nil {
 			return false, err
 		}
 	}
@@ -205,18 +205,18 @@ func (r *Replica) restart(ctx context.Context, pause bool) (bool, error) {
 	if err := r.syncMain(); err != nil {
 		return false, err
 	}
-	wait, cancel := context.WithTimeout(ctx, r.patience())
+	wait, cancel := context.WithTimeout(ctx, r.pauseTimeout())
 	defer cancel()
 	if !pause {
 		cancel() // try only once
 	}
-	return r.apply.w.Restart(wait, r.keepWAL())
+	return r.apply.w.Restart(wait, r.walSizeLimit())
 }
 
 // walSizeLimit returns the size in bytes to which the -wal file is truncated on restart. It leaves room for
 // the current workload, so that the file need not regrow each time, but reclaims the space used by one long
 // reader or large transaction.
-func (r *Replica) keepWAL() int64 {
+func (r *Replica) walSizeLimit() int64 {
 	needed := sqlitefile.FrameOffset(r.apply.w.Header().MaxFrame+1, r.c.DB.PageSize())
 	return min(r.c.KeepWAL, max(r.c.KeepWAL/2, needed+needed/2))
 }
@@ -224,7 +224,7 @@ func (r *Replica) keepWAL() int64 {
 // pauseTimeout returns how long Apply may be paused to wait for readers. It grows with the time for which
 // readers have prevented a restart, because on a machine that is short of CPU some reader is always
 // descheduled in the middle of a read.
-func (r *Replica) patience() time.Duration {
+func (r *Replica) pauseTimeout() time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.mu.stats.KeptSince.IsZero() {
@@ -243,12 +243,12 @@ func (r *Replica) syncMain() error {
 // copyRemainingLocked waits up to pauseTimeout for readers on older read marks to finish, and then copies
 // the rest of the WAL. No frames are added meanwhile, so syncing the log first ensures that the file does
 // not get ahead of it.
-func (r *Replica) copyRestLocked(ctx context.Context) error {
+func (r *Replica) copyRemainingLocked(ctx context.Context) error {
 	end := r.apply.w.Header().MaxFrame
 	if r.files.Index.Backfill() == end {
 		return nil
 	}
-	wait, cancel := context.WithTimeout(ctx, r.patience())
+	wait, cancel := context.WithTimeout(ctx, r.pauseTimeout())
 	defer cancel()
 	for i := 1; i < sqlitefile.ReadLocks; i++ {
 		if mark, used := r.files.Index.ReadMark(i); !used || mark >= end {
@@ -265,7 +265,7 @@ func (r *Replica) copyRestLocked(ctx context.Context) error {
 	return r.copyFrames(ctx, end)
 }
 
-func (r *Replica) noteCheckpoint(took time.Duration, restarted, kept bool) {
+func (r *Replica) noteCheckpoint(took time.Duration, restarted, blocked bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.mu.stats.Checkpoints++
@@ -274,7 +274,7 @@ func (r *Replica) noteCheckpoint(took time.Duration, restarted, kept bool) {
 	case restarted:
 		r.mu.stats.Restarts++
 		r.mu.stats.KeptSince = time.Time{}
-	case kept:
+	case blocked:
 		r.mu.stats.Kept++
 		if r.mu.stats.KeptSince.IsZero() {
 			r.mu.stats.KeptSince = time.Now()

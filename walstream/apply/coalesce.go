@@ -42,11 +42,11 @@ type coalescer struct {
 	txns   iter.Seq2[*walstream.Txn, error]
 	memory int
 
-	header walstream.Header
-	count  int               // transactions read
-	newest map[uint32]int    // page number to the index (from 1) of the last transaction that wrote it
-	images map[uint32][]byte // page number to its newest image; nil once the memory limit is exceeded
-	held   int               // total size of images
+	header     walstream.Header
+	count      int               // transactions read
+	newest     map[uint32]int    // page number to the index (from 1) of the last transaction that wrote it
+	images     map[uint32][]byte // page number to its newest image; nil once the memory limit is exceeded
+	imageBytes int               // total size of images
 }
 
 // read makes the first pass. It finds the transaction with the newest image of each page, and caches the
@@ -56,7 +56,7 @@ func (c *coalescer) read() error {
 		if err != nil {
 			return err
 		}
-		if err := c.follow(&t.Header); err != nil {
+		if err := c.mergeHeader(&t.Header); err != nil {
 			return err
 		}
 		c.count++
@@ -71,7 +71,7 @@ func (c *coalescer) read() error {
 				return fmt.Errorf("%w: page %d of %d bytes in %s", ErrMalformed, p.No, len(p.Data), t.Post)
 			}
 			c.newest[p.No] = c.count
-			c.keep(p)
+			c.cachePage(p)
 		}
 		c.header.Post = t.Post // the checksum may be set only after the pages are read
 	}
@@ -79,7 +79,7 @@ func (c *coalescer) read() error {
 }
 
 // mergeHeader checks that h continues the transactions read so far and merges it into c.header.
-func (c *coalescer) follow(h *walstream.Header) error {
+func (c *coalescer) mergeHeader(h *walstream.Header) error {
 	switch {
 	case h.Kind != walstream.KindPages && h.Kind != walstream.KindEpoch:
 		return fmt.Errorf("%w: a record of kind %d at %s", ErrNotOneLine, h.Kind, h.Post)
@@ -99,7 +99,7 @@ func (c *coalescer) follow(h *walstream.Header) error {
 			return fmt.Errorf("%w: page size %d after %d", ErrNotOneLine, h.PageSize, c.header.PageSize)
 		}
 		if h.PageCount < c.header.PageCount {
-			c.cut(h.PageCount)
+			c.truncate(h.PageCount)
 		}
 	}
 	c.header.Kind, c.header.PageSize, c.header.PageCount = h.Kind, h.PageSize, h.PageCount
@@ -108,23 +108,23 @@ func (c *coalescer) follow(h *walstream.Header) error {
 
 // truncate drops the pages beyond the end of a database that has shrunk. If the database grows again, later
 // transactions supply new images.
-func (c *coalescer) cut(pageCount uint32) {
+func (c *coalescer) truncate(pageCount uint32) {
 	maps.DeleteFunc(c.newest, func(no uint32, _ int) bool { return no > pageCount })
 	for no, image := range c.images {
 		if no > pageCount {
-			c.held -= len(image)
+			c.imageBytes -= len(image)
 			delete(c.images, no)
 		}
 	}
 }
 
-func (c *coalescer) keep(p walstream.Page) {
+func (c *coalescer) cachePage(p walstream.Page) {
 	if c.images == nil {
 		return
 	}
 	image, ok := c.images[p.No]
 	if !ok {
-		if c.held += len(p.Data); c.held > c.memory {
+		if c.imageBytes += len(p.Data); c.imageBytes > c.memory {
 			c.images = nil
 			return
 		}

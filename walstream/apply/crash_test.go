@@ -183,7 +183,7 @@ func TestKilledApplier(t *testing.T) {
 		}
 		if i%5 == 4 { // close all readers, so that the next applier must recover from the WAL alone
 			for _, r := range readers {
-				r.end(t)
+				r.stop(t)
 			}
 			readers = nil
 			if got := shell(t, path, "pragma integrity_check"); got != "ok" {
@@ -193,11 +193,11 @@ func TestKilledApplier(t *testing.T) {
 			readers = append(readers, role(t, "reader", path, "keep"), role(t, "reader", path, "mmap"))
 		}
 	}
-	role(t, "applier", path, name, strconv.Itoa(steps)).end(t)
+	role(t, "applier", path, name, strconv.Itoa(steps)).stop(t)
 	for _, r := range readers {
-		r.end(t)
+		r.stop(t)
 	}
-	same(t, s, path, "select * from entry", "select * from account", "select * from meta")
+	assertSameRows(t, s, path, "select * from entry", "select * from account", "select * from meta")
 	c := open(t, path, nil)
 	if c.Start() != apply.StartClean || c.Applied() != s.pos {
 		t.Fatalf("start %s at %s, want %s", c.Start(), c.Applied(), s.pos)

@@ -24,7 +24,7 @@ import (
 var ErrExists = errors.New("a file is in the way")
 
 // tempPrefix is the file name prefix of replicas and placeholders under construction.
-const leftoverPrefix = ".lsnode-new-"
+const tempPrefix = ".lsnode-new-"
 
 // CreateOptions configures [Create], which builds the replica in a hidden temporary file next to its final
 // path.
@@ -79,10 +79,10 @@ func CreateWith(ctx context.Context, path string, o CreateOptions,
 			err = fmt.Errorf("create copy %s: %w", path, err)
 		}
 	}()
-	if err := clearWay(path); err != nil {
+	if err := checkNoConflict(path); err != nil {
 		return err
 	}
-	f, err := begin(path, o)
+	f, err := openBuildFile(path, o)
 	if err != nil {
 		return err
 	}
@@ -99,7 +99,7 @@ func CreateWith(ctx context.Context, path string, o CreateOptions,
 	if err := recordNew(name, h.Post, table, o.StatePath); err != nil {
 		return err
 	}
-	if err := put(name, path); err != nil {
+	if err := install(name, path); err != nil {
 		return err
 	}
 	name = ""
@@ -107,9 +107,9 @@ func CreateWith(ctx context.Context, path string, o CreateOptions,
 }
 
 // openBuildFile opens the file in which the replica is built: o.From, or a new temporary file.
-func begin(path string, o CreateOptions) (*os.File, error) {
+func openBuildFile(path string, o CreateOptions) (*os.File, error) {
 	if o.From == "" {
-		return os.CreateTemp(filepath.Dir(path), leftoverPrefix+filepath.Base(path)+"-*")
+		return os.CreateTemp(filepath.Dir(path), tempPrefix+filepath.Base(path)+"-*")
 	}
 	if !sameDevice(o.From, filepath.Dir(path)) {
 		return nil, fmt.Errorf("rename %s: %w", o.From, unix.EXDEV)
@@ -126,15 +126,15 @@ func checkSize(h *walstream.Header) error {
 
 // install moves the finished file name to path. It first creates a placeholder there, so that the move can
 // be a plain rename, which every file system supports.
-func put(name, path string) error {
-	if err := clearWay(path); err != nil {
+func install(name, path string) error {
+	if err := checkNoConflict(path); err != nil {
 		return err
 	}
 	if err := Hold(path, 0); err != nil {
 		return err
 	}
 	if Held(path) {
-		return replaceHeld(name, path)
+		return replacePlaceholder(name, path)
 	}
 	return replaceEmpty(name, path)
 }
@@ -192,7 +192,7 @@ func replaceLocked(f *os.File, name, path string) error {
 
 // checkNoConflict returns an error that wraps ErrExists if path has a -wal or -journal file, or is itself
 // anything but absent, an empty file or a placeholder.
-func clearWay(path string) error {
+func checkNoConflict(path string) error {
 	for _, suffix := range []string{"", "-wal", "-journal"} {
 		st, err := os.Lstat(path + suffix)
 		if err == nil && suffix == "" && (st.Mode().IsRegular() && st.Size() == 0 || Held(path)) {
@@ -214,7 +214,7 @@ func sameDevice(one, other string) bool {
 }
 
 // setNewOwner sets the owner, group and mode of a newly built replica.
-func ownNew(f *os.File, path string, o CreateOptions) error {
+func setNewOwner(f *os.File, path string, o CreateOptions) error {
 	old, err := os.Lstat(path)
 	if err == nil {
 		err = durable.TakeOver(f, old)
@@ -245,7 +245,7 @@ func build(ctx context.Context, f *os.File, path string, o CreateOptions,
 		return nil, nil, fmt.Errorf("%w: its source says %s, the pages have %s", ErrChecksum, h.Post.Checksum, got)
 	}
 	table.Begin(h.PageCount, nil).Commit(h.Post)
-	if err := ownNew(f, path, o); err != nil {
+	if err := setNewOwner(f, path, o); err != nil {
 		return nil, nil, err
 	}
 	return h, table, f.Sync()
@@ -333,7 +333,7 @@ func RemoveLeftovers(path string) error {
 	}
 	var errs []error
 	for _, e := range entries {
-		random, ok := strings.CutPrefix(e.Name(), leftoverPrefix+filepath.Base(path)+"-")
+		random, ok := strings.CutPrefix(e.Name(), tempPrefix+filepath.Base(path)+"-")
 		if ok && strings.Trim(random, "0123456789") == "" && e.Type().IsRegular() {
 			errs = append(errs, os.Remove(filepath.Join(dir, e.Name())))
 		}

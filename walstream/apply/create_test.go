@@ -328,7 +328,7 @@ func smallDisk(t testing.TB, size string) string {
 
 // fillDisk fills the file system at dir until only leave bytes are free. It returns a function that frees
 // the space again.
-func fill(t testing.TB, dir string, leave int64) (free func()) {
+func fillDisk(t testing.TB, dir string, leave int64) (free func()) {
 	t.Helper()
 	name := filepath.Join(dir, "ballast")
 	f, err := os.Create(name)
@@ -366,7 +366,7 @@ func TestFullDisk(t *testing.T) {
 		txn := s.step(t, sql)
 		if i == 100 || near {
 			before := shell(t, c.path, "select count(*) from t")
-			free := fill(t, dir, leave)
+			free := fillDisk(t, dir, leave)
 			err := c.Apply(t.Context(), txn)
 			if err == nil {
 				free()
@@ -386,35 +386,35 @@ func TestFullDisk(t *testing.T) {
 	if kinds[0] == 0 || kinds[1] == 0 {
 		t.Fatalf("the disk was full %d times for frames, %d times for the index", kinds[0], kinds[1])
 	}
-	same(t, s, c.path, "select * from t")
+	assertSameRows(t, s, c.path, "select * from t")
 }
 
 // Config.Checkpointed reports failures while the disk is full, and success once there is space again.
 func TestCheckpointFullDisk(t *testing.T) {
 	dir := smallDisk(t, "8m")
 	s, first := newSource(t, 512, "create table t(k integer primary key, v)")
-	told := make(chan error, 1)
+	results := make(chan error, 1)
 	c := open(t, create(t, dir, first), func(o *apply.Config) {
 		o.IdleAfter = 10 * time.Millisecond
 		o.Checkpointed = func(err error) {
 			select {
-			case told <- err:
+			case results <- err:
 			default:
 			}
 		}
 	})
 	c.mustApply(t, s.step(t, bigInsert)) // makes the WAL longer than the file
-	free := fill(t, dir, 0)
+	free := fillDisk(t, dir, 0)
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- c.Run(ctx) }()
-	if err := <-told; !errors.Is(err, unix.ENOSPC) {
+	if err := <-results; !errors.Is(err, unix.ENOSPC) {
 		t.Errorf("on a full disk: %v", err)
 	}
 	free()
 	for limit := time.After(30 * time.Second); ; {
 		select {
-		case err := <-told:
+		case err := <-results:
 			if err != nil {
 				continue
 			}
@@ -425,7 +425,7 @@ func TestCheckpointFullDisk(t *testing.T) {
 	}
 	stop()
 	<-done
-	same(t, s, c.path, "select * from t")
+	assertSameRows(t, s, c.path, "select * from t")
 }
 
 // If a full disk prevents writing the mark, Fence keeps the write lock, and a retry succeeds later.
@@ -433,8 +433,8 @@ func TestFenceFullDisk(t *testing.T) {
 	dir := smallDisk(t, "1m")
 	path := filepath.Join(dir, "app.db")
 	shell(t, path, "pragma journal_mode=wal; create table t(k integer primary key, v)")
-	c := guardOf(t, path)
-	free := fill(t, dir, 0)
+	c := openUnfenced(t, path)
+	free := fillDisk(t, dir, 0)
 	err := c.Fence(t.Context())
 	if !errors.Is(err, unix.ENOSPC) || !c.Fenced() {
 		t.Fatalf("fence on a full disk: %v; lock held: %v", err, c.Fenced())

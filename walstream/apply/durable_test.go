@@ -13,16 +13,16 @@ import (
 
 // fakeLog simulates the transaction log. It remembers how many WAL frames its last sync covered, and
 // detects a checkpoint that copies more than that.
-type logGuard struct {
-	mu     sync.Mutex
-	c      *copyOf
-	salt   sqlitefile.Salt
-	synced uint32 // frames covered by the last sync, in the WAL identified by salt
-	calls  int
-	wrong  error
+type fakeLog struct {
+	mu        sync.Mutex
+	c         *testReplica
+	salt      sqlitefile.Salt
+	synced    uint32 // frames covered by the last sync, in the WAL identified by salt
+	calls     int
+	violation error
 }
 
-func (g *logGuard) sync(context.Context) error {
+func (g *fakeLog) sync(context.Context) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.c == nil {
@@ -44,11 +44,11 @@ func (g *logGuard) sync(context.Context) error {
 	return nil
 }
 
-func (g *logGuard) check() {
+func (g *fakeLog) check() {
 	h, ok := g.c.db.Index().Header()
 	copied := g.c.db.Index().Backfill()
-	if ok && h.Salt == g.salt && copied > g.synced && g.wrong == nil {
-		g.wrong = errors.New("frames were copied that the log did not have on disk")
+	if ok && h.Salt == g.salt && copied > g.synced && g.violation == nil {
+		g.violation = errors.New("frames were copied that the log did not have on disk")
 	}
 }
 
@@ -56,7 +56,7 @@ func (g *logGuard) check() {
 func TestCheckpointWaitsForLog(t *testing.T) {
 	rng := seeded(t)
 	s, first := newSource(t, 1024, ledgerTables...)
-	g := &logGuard{}
+	g := &fakeLog{}
 	c := open(t, create(t, t.TempDir(), first), func(c *apply.Config) { c.CheckpointFrames, c.SyncLog = 20, g.sync })
 	h, _ := c.db.Index().Header()
 	g.mu.Lock()
@@ -68,11 +68,11 @@ func TestCheckpointWaitsForLog(t *testing.T) {
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		g.check()
-		return g.wrong != nil || c.Stats().Checkpoints >= 10
+		return g.violation != nil || c.Stats().Checkpoints >= 10
 	})
 	stop()
-	if g.wrong != nil {
-		t.Fatalf("%v, after %d syncs; %+v", g.wrong, g.calls, c.Stats())
+	if g.violation != nil {
+		t.Fatalf("%v, after %d syncs; %+v", g.violation, g.calls, c.Stats())
 	}
 }
 

@@ -20,10 +20,10 @@ import (
 // Writers are blocked from the moment the write lock is acquired, so the slow work is done before or after
 // that step. Once the database is open, blocking or unblocking writers takes a single system call.
 type EmergencyFence struct {
-	path  string
-	db    *sqlitedb.DB // nil if not open
-	w     *sqlitefile.Writer
-	holds bool // the write lock is held directly, not through w
+	path     string
+	db       *sqlitedb.DB // nil if not open
+	w        *sqlitefile.Writer
+	lockHeld bool // the write lock is held directly, not through w
 
 	former  []*os.File        // -shm files of replaced databases that other processes still used; opened without locks
 	lockout *sqlitedb.Lockout // set if SQLite cannot open the file at the path
@@ -55,23 +55,23 @@ func (e *EmergencyFence) Stale() bool {
 // TryHold acquires the write lock without waiting. It returns false if another process holds the lock or
 // the database is not open.
 func (e *EmergencyFence) TryHold() (bool, error) {
-	if e.db == nil || e.holds {
-		return e.holds, nil
+	if e.db == nil || e.lockHeld {
+		return e.lockHeld, nil
 	}
 	var err error
-	e.holds, err = sqlitefile.TryLock(e.db.Shm(), sqlitefile.LockWrite, 1, true)
+	e.lockHeld, err = sqlitefile.TryLock(e.db.Shm(), sqlitefile.LockWrite, 1, true)
 	if err != nil {
 		return false, fmt.Errorf("keep writers out of %s: %w", e.path, err)
 	}
-	return e.holds, nil
+	return e.lockHeld, nil
 }
 
 // Hold is like TryHold, but opens the database if necessary and waits for the write lock until ctx is done.
 func (e *EmergencyFence) Hold(ctx context.Context) error {
 	err := e.open(ctx)
-	if err == nil && !e.holds {
+	if err == nil && !e.lockHeld {
 		err = sqlitefile.Lock(ctx, e.db.Shm(), sqlitefile.LockWrite, 1, true)
-		e.holds = err == nil
+		e.lockHeld = err == nil
 	}
 	if err != nil {
 		return fmt.Errorf("keep writers out of %s: %w", e.path, err)
@@ -81,10 +81,10 @@ func (e *EmergencyFence) Hold(ctx context.Context) error {
 
 // Release releases the write lock, if it is held.
 func (e *EmergencyFence) Release() error {
-	if !e.holds {
+	if !e.lockHeld {
 		return nil
 	}
-	e.holds = false
+	e.lockHeld = false
 	if err := sqlitefile.Unlock(e.db.Shm(), sqlitefile.LockWrite, 1); err != nil {
 		return fmt.Errorf("let writers into %s: %w", e.path, err)
 	}
@@ -125,7 +125,7 @@ func (e *EmergencyFence) fence(ctx context.Context) error {
 		return err
 	}
 	if err == nil {
-		e.holds = false // w now owns the lock, through the same descriptor
+		e.lockHeld = false // w now owns the lock, through the same descriptor
 		err = e.db.Check()
 	}
 	if err != nil {
@@ -261,7 +261,7 @@ func (e *EmergencyFence) acquire(ctx context.Context) error {
 		if err == nil {
 			return nil
 		}
-		e.holds = false // the failed Acquire released the lock
+		e.lockHeld = false // the failed Acquire released the lock
 		if !errors.Is(err, sqlitefile.ErrTornIndex) {
 			return err
 		}

@@ -45,7 +45,7 @@ func (r *Replica) fenceLocked(ctx context.Context, held *sqlitedb.WriteLock) err
 		return r.revokeInsteadLocked(ctx, err)
 	}
 	// The mark matters most, so try to write it even if these steps fail.
-	err = errors.Join(r.undoCleanLocked(), r.c.DB.AdmitReaders())
+	err = errors.Join(r.clearCleanFlagLocked(), r.c.DB.AdmitReaders())
 	if merr := r.markDurablyLocked(); merr != nil {
 		if err = errors.Join(err, fmt.Errorf("write mark: %w", merr)); !diskError(merr) {
 			return r.revokeInsteadLocked(ctx, err)
@@ -68,14 +68,14 @@ func (r *Replica) markDurablyLocked() error {
 
 // clearCleanFlagLocked clears the clean-shutdown flag in the state file, which must happen before anything
 // is applied. The caller holds r.record and r.apply.
-func (r *Replica) undoCleanLocked() error {
+func (r *Replica) clearCleanFlagLocked() error {
 	if !r.apply.clean {
 		return nil
 	}
 	s := r.record.state.last
 	s.clean, s.file = false, r.c.DB.Identity() // record the current boot ID, which matters once the state is not clean
 	if s.end = (sqlitedb.Written{}); r.apply.doubt == DoubtAll {
-		s.end = uncompared
+		s.end = unverified
 	}
 	if err := r.record.state.record(s); err != nil {
 		return err

@@ -18,14 +18,14 @@ import (
 const readonly = "attempt to write a readonly database"
 
 // newAppDatabase creates an ordinary WAL database with one table and returns its path.
-func application(t testing.TB) string {
+func newAppDatabase(t testing.TB) string {
 	path := filepath.Join(t.TempDir(), "app.db")
 	shell(t, path, "pragma journal_mode=wal; create table t(k integer primary key, v); insert into t values(1,'one')")
 	return path
 }
 
 // openUnfenced opens a Replica on an existing database without fencing it.
-func guardOf(t testing.TB, path string) *copyOf {
+func openUnfenced(t testing.TB, path string) *testReplica {
 	t.Helper()
 	c, err := tryOpen(path, nil)
 	if err != nil {
@@ -74,12 +74,12 @@ func (w *writer) try(t testing.TB, sql string) string {
 // Both existing and new connections are read-only while the database is fenced, even after lsnode has
 // stopped. A new connection can write after Unfence.
 func TestFenceRefusesWrites(t *testing.T) {
-	path := application(t)
+	path := newAppDatabase(t)
 	old := newWriter(t, path)
 	if got := old.try(t, "insert into t values(2,'two')"); got != "ok" {
 		t.Fatal(got)
 	}
-	c := guardOf(t, path)
+	c := openUnfenced(t, path)
 	if err := c.Fence(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -105,7 +105,7 @@ func TestFenceRefusesWrites(t *testing.T) {
 	c.close(t)
 	refused("after lsnode has stopped")
 
-	c = guardOf(t, path)
+	c = openUnfenced(t, path)
 	if err := c.Fence(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -131,11 +131,11 @@ func TestFenceRefusesWrites(t *testing.T) {
 
 // Fence lets an open write transaction finish, waiting for it until the context is done.
 func TestFenceWaitsForWriter(t *testing.T) {
-	path := application(t)
+	path := newAppDatabase(t)
 	w := newWriter(t, path)
 	w.try(t, "begin immediate")
 	w.try(t, "insert into t values(2,'two')")
-	c := guardOf(t, path)
+	c := openUnfenced(t, path)
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Millisecond)
 	defer cancel()
 	if err := c.Fence(ctx); !errors.Is(err, context.DeadlineExceeded) || c.Fenced() {
@@ -164,8 +164,8 @@ func TestFenceWaitsForWriter(t *testing.T) {
 
 // FenceHeld takes over the caller's write lock without releasing it in between.
 func TestFenceHeld(t *testing.T) {
-	path := application(t)
-	c := guardOf(t, path)
+	path := newAppDatabase(t)
+	c := openUnfenced(t, path)
 	lock, err := c.db.LockWrite(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -193,8 +193,8 @@ func TestFenceHeld(t *testing.T) {
 
 // A wal-index that a dying writer left torn is recovered before fencing.
 func TestFenceTornIndex(t *testing.T) {
-	path := application(t)
-	c := guardOf(t, path)
+	path := newAppDatabase(t)
+	c := openUnfenced(t, path)
 	if _, err := c.db.Shm().WriteAt([]byte{1, 2, 3, 4}, 48+16); err != nil {
 		t.Fatal(err)
 	}
@@ -211,7 +211,7 @@ func TestRelease(t *testing.T) {
 	path := create(t, t.TempDir(), first)
 	c := open(t, path, nil)
 	c.mustApply(t, s.step(t, "insert into t values(1,'one')"))
-	if err := releaseElsewhere(t, path); err == nil || !strings.Contains(err.Error(), apply.ErrInUse.Error()) {
+	if err := releaseInSubprocess(t, path); err == nil || !strings.Contains(err.Error(), apply.ErrInUse.Error()) {
 		t.Fatalf("released under a running lsnode: %v", err)
 	}
 	// A backup of a replica also has the fence mark.
@@ -235,7 +235,7 @@ func TestRelease(t *testing.T) {
 }
 
 // releaseInSubprocess calls Release in a separate process, as `lsnode release` does.
-func releaseElsewhere(t testing.TB, path string) error {
+func releaseInSubprocess(t testing.TB, path string) error {
 	t.Helper()
 	out, err := roleCommand("release", path).CombinedOutput()
 	if err != nil {
@@ -311,7 +311,7 @@ func TestUnfencedIsUnsettled(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.mustApply(t, s.step(t, "insert into t values(3,'three')"))
-	same(t, s, path, "select * from t")
+	assertSameRows(t, s, path, "select * from t")
 	c.close(t)
 	if c = open(t, path, nil); c.Start() != apply.StartClean || c.Applied() != s.pos {
 		t.Fatalf("start %s at %s", c.Start(), c.Applied())

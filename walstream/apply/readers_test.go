@@ -76,12 +76,12 @@ func TestReaders(t *testing.T) {
 	for i := 0; i < steps || i < 20*steps && c.Stats().Restarts < 3; i++ {
 		txn := s.step(t, transfer(rng))
 		if i%1000 == 500 {
-			txn = join(t, txn, s.step(t, "vacuum"))
+			txn = mustCoalesce(t, txn, s.step(t, "vacuum"))
 		}
 		c.mustApply(t, txn)
 	}
 	for _, r := range readers {
-		t.Log(r.name, r.end(t))
+		t.Log(r.name, r.stop(t))
 	}
 	n, err := shells()
 	if err != nil || n == 0 {
@@ -95,10 +95,10 @@ func TestReaders(t *testing.T) {
 	if stats.Restarts < 3 {
 		t.Errorf("the WAL restarted %d times only", stats.Restarts)
 	}
-	same(t, s, c.path, "select * from entry", "select * from account", "select * from meta")
+	assertSameRows(t, s, c.path, "select * from entry", "select * from account", "select * from meta")
 }
 
-func join(t testing.TB, txns ...*walstream.Txn) *walstream.Txn {
+func mustCoalesce(t testing.TB, txns ...*walstream.Txn) *walstream.Txn {
 	t.Helper()
 	txn, err := apply.Coalesce(seq(txns...), 0)
 	if err != nil {
@@ -164,14 +164,14 @@ func TestLongReader(t *testing.T) {
 	if got := c.Stats(); got.Restarts != before || got.KeptSince.IsZero() || got.Frames < 1000 {
 		t.Fatalf("a reader holds the WAL: %+v", got)
 	}
-	if got := reader.end(t); got != "1" {
+	if got := reader.stop(t); got != "1" {
 		t.Fatalf("the long reader sees %s", got)
 	}
 	eventually(t, "the WAL is short again", func() bool {
 		n, err := c.db.WALBytes()
 		return err == nil && n <= 8*100*1100 && c.Stats().Frames == 0
 	})
-	same(t, s, c.path, "select * from entry", "select * from account")
+	assertSameRows(t, s, c.path, "select * from entry", "select * from account")
 }
 
 // holdRead starts a process that keeps a read transaction open until its stdin is closed, and then prints
@@ -201,30 +201,30 @@ func python(t testing.TB, script string, args ...string) *exec.Cmd {
 // Continuously overlapping readers delay WAL restarts only briefly, even if each read lasts longer than the
 // initial pause timeout.
 func TestOverlappingReaders(t *testing.T) {
-	for way, restarts := range map[string]uint64{"busy": 5, "linger": 2} {
-		t.Run(way, func(t *testing.T) { testOverlappingReaders(t, way, restarts) })
+	for mode, restarts := range map[string]uint64{"busy": 5, "linger": 2} {
+		t.Run(mode, func(t *testing.T) { testOverlappingReaders(t, mode, restarts) })
 	}
 }
 
-func testOverlappingReaders(t *testing.T, way string, restarts uint64) {
+func testOverlappingReaders(t *testing.T, mode string, restarts uint64) {
 	rng := seeded(t)
 	s, first := newSource(t, 1024, ledgerTables...)
 	c := open(t, create(t, t.TempDir(), first), func(c *apply.Config) { c.CheckpointFrames = 25 })
 	c.run(t)
 	var readers []*process
 	for range 4 {
-		readers = append(readers, role(t, "reader", c.path, way))
+		readers = append(readers, role(t, "reader", c.path, mode))
 	}
 	eventually(t, fmt.Sprintf("the WAL restarts %d times beside overlapping readers", restarts), func() bool {
 		c.mustApply(t, s.step(t, transfer(rng)))
 		return c.Stats().Restarts >= restarts
 	})
 	for _, r := range readers {
-		r.end(t)
+		r.stop(t)
 	}
 	stats := c.Stats()
 	t.Logf("%s: %+v", c.Applied().TXID, stats)
-	same(t, s, c.path, "select * from entry", "select * from account")
+	assertSameRows(t, s, c.path, "select * from entry", "select * from account")
 }
 
 // A user who can read the replica but cannot write its -shm file can query it from the start.

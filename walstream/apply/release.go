@@ -41,7 +41,7 @@ func Release(ctx context.Context, path string) (err error) {
 	if !ok {
 		return fmt.Errorf("release %s: %w", path, inUse(db))
 	}
-	err = noteReleased(db.Main())
+	err = markReleased(db.Main())
 	if err == nil {
 		err = writeMark(w, make([]byte, db.PageSize()), sqlitefile.MarkWAL)
 	}
@@ -51,7 +51,7 @@ func Release(ctx context.Context, path string) (err error) {
 	if err = errors.Join(err, w.Release()); err != nil {
 		return fmt.Errorf("release %s: %w", path, err)
 	}
-	return tidy(ctx, db)
+	return truncateWAL(ctx, db)
 }
 
 // Ordinary reports whether the file at path is a database that applications can write to, rather than a
@@ -85,7 +85,7 @@ func inUse(db *sqlitedb.DB) error {
 
 // truncateWAL checkpoints and empties the WAL unless another connection needs it, so that the main file
 // alone holds the released database. SQLite checkpoints any remaining frames later.
-func tidy(ctx context.Context, db *sqlitedb.DB) (err error) {
+func truncateWAL(ctx context.Context, db *sqlitedb.DB) (err error) {
 	conn, err := db.Conn(ctx)
 	if err != nil {
 		return err

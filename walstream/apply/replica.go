@@ -225,9 +225,9 @@ func Open(c Config) (_ *Replica, err error) {
 // and size are now.
 func startOf(s state, id sqlitedb.Identity, now sqlitedb.Written) Start {
 	switch {
-	case s.position.IsZero(), !s.of(id):
+	case s.position.IsZero(), !s.isForFile(id):
 		return StartUnknown
-	case s.open:
+	case s.maybeDirty:
 		return StartUnfenced
 	case s.end != (sqlitedb.Written{}) && s.end != now:
 		return StartTouched
@@ -342,7 +342,7 @@ func (r *Replica) Overwritten() bool {
 // overwrittenLocked relies on the order in recordPosition: a file is marked before it is recorded as a replica, so a
 // recorded replica without the mark has another file's content. r.record is held.
 func (r *Replica) overwrittenLocked() bool {
-	if last := r.record.state.last; !last.of(r.c.DB.Identity()) || last.open || last.position.IsZero() {
+	if last := r.record.state.last; !last.isForFile(r.c.DB.Identity()) || last.maybeDirty || last.position.IsZero() {
 		return false
 	}
 	if mark, err := sqlitefile.FileMark(r.files); err == nil && mark == sqlitefile.MarkFenced {
@@ -370,9 +370,9 @@ func (r *Replica) recordPosition(ctx context.Context, clean bool) (err error) {
 	overwritten := r.overwrittenLocked()
 	switch {
 	case doubt == DoubtAll, overwritten:
-		s.end = uncompared
+		s.end = unverified
 	case clean && doubt == DoubtNothing:
-		if s.end, err = r.endLocked(ctx); err != nil {
+		if s.end, err = r.shutdownStampLocked(ctx); err != nil {
 			return fmt.Errorf("record position of %s: %w", r.c.DB.Path(), err)
 		}
 	}

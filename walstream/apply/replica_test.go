@@ -33,7 +33,7 @@ func TestApplyPageSizes(t *testing.T) {
 				if i%3 == 2 {
 					c.mustApply(t, s.epoch())
 				}
-				same(t, s, c.path, "select count(*), sum(length(v)) from t", "select * from t order by k limit 20")
+				assertSameRows(t, s, c.path, "select count(*), sum(length(v)) from t", "select * from t order by k limit 20")
 			}
 			if err := c.Sync(t.Context()); err != nil || c.Durable() != s.pos {
 				t.Fatalf("durable %s, want %s: %v", c.Durable(), s.pos, err)
@@ -77,7 +77,7 @@ func TestApplyChecksum(t *testing.T) {
 		t.Fatalf("%s rows are visible", got)
 	}
 	c.mustApply(t, good)
-	same(t, s, c.path, "select * from t")
+	assertSameRows(t, s, c.path, "select * from t")
 }
 
 func TestApplyRefuses(t *testing.T) {
@@ -113,7 +113,7 @@ func TestApplyRefuses(t *testing.T) {
 		}
 	}
 	c.mustApply(t, one, two)
-	same(t, s, c.path, "select * from t")
+	assertSameRows(t, s, c.path, "select * from t")
 }
 
 // Repair moves a replica from one timeline to another.
@@ -140,14 +140,14 @@ func TestRepair(t *testing.T) {
 	if c.Applied() != other.pos {
 		t.Fatalf("applied %s, want %s", c.Applied(), other.pos)
 	}
-	same(t, other, c.path, "select * from t")
+	assertSameRows(t, other, c.path, "select * from t")
 }
 
 // Start distinguishes a clean shutdown from a crash and from a replaced file.
 func TestStart(t *testing.T) {
 	s, first := newSource(t, 1024, "create table t(k)")
 	path := create(t, t.TempDir(), first)
-	expect := func(c *copyOf, want apply.Start, pos walstream.Position) {
+	expect := func(c *testReplica, want apply.Start, pos walstream.Position) {
 		t.Helper()
 		if c.Start() != want || c.Applied() != pos || c.Durable() != pos {
 			t.Fatalf("start %s at %s, durable %s; want %s at %s", c.Start(), c.Applied(), c.Durable(), want, pos)
@@ -171,7 +171,7 @@ func TestStart(t *testing.T) {
 	c = open(t, path, nil)
 	expect(c, apply.StartCrashed, one.Post)
 	c.mustApply(t, two) // reapply the transaction whose position was not recorded
-	same(t, s, path, "select * from t")
+	assertSameRows(t, s, path, "select * from t")
 	c.close(t)
 
 	// The state file does not apply to a different file at the same path.

@@ -19,7 +19,7 @@ import (
 )
 
 // runRole is the main function of the subprocesses that tests start. It returns the exit status.
-func playRole(role string, args []string) int {
+func runRole(role string, args []string) int {
 	var err error
 	switch role {
 	case "reader":
@@ -40,7 +40,7 @@ func playRole(role string, args []string) int {
 
 // readerRole reads the ledger in the given mode until stdin is closed. It fails if the total balance
 // changes or the sequence number decreases.
-func readerRole(path, way string) error {
+func readerRole(path, mode string) error {
 	var ended atomic.Bool
 	go func() {
 		io.Copy(io.Discard, os.Stdin)
@@ -50,7 +50,7 @@ func readerRole(path, way string) error {
 		db, err := sql.Open("sqlite3", "file:"+path+"?_busy_timeout=2000&_query_only=1")
 		if err == nil {
 			db.SetMaxOpenConns(1)
-			_, err = db.Exec(map[string]string{"mmap": "pragma mmap_size=1000000000"}[way])
+			_, err = db.Exec(map[string]string{"mmap": "pragma mmap_size=1000000000"}[mode])
 		}
 		return db, err
 	}
@@ -62,10 +62,10 @@ func readerRole(path, way string) error {
 	var last int64
 	n := 0
 	for ; !ended.Load() || n == 0; n++ {
-		if way != "busy" && way != "linger" {
+		if mode != "busy" && mode != "linger" {
 			time.Sleep(time.Millisecond) // leave CPU time for other processes
 		}
-		if way == "reopen" {
+		if mode == "reopen" {
 			if err := db.Close(); err != nil {
 				return err
 			}
@@ -73,7 +73,7 @@ func readerRole(path, way string) error {
 				return err
 			}
 		}
-		if last, err = readLedger(db, last, n%200 == 0, way == "linger"); err != nil {
+		if last, err = readLedger(db, last, n%200 == 0, mode == "linger"); err != nil {
 			return fmt.Errorf("read %d: %w", n, err)
 		}
 	}
@@ -191,7 +191,7 @@ func roleCommand(name string, args ...string) *exec.Cmd {
 }
 
 // stop closes the process's stdin, waits for it to exit, and returns its remaining output.
-func (p *process) end(t testing.TB) string {
+func (p *process) stop(t testing.TB) string {
 	t.Helper()
 	p.in.Close()
 	rest, _ := io.ReadAll(p.out)

@@ -26,13 +26,13 @@ import (
 // The valid slot with the higher sequence counts. The CRC stays where it is in
 // every version, so that a torn slot is not taken for one of another version.
 const (
-	stateMagic    = "LSNAPPLY"
-	stateVersion  = 1
-	stateSlot     = 128
-	stateDistance = 4096
-	flagClean     = 1
-	flagOpen      = 2
-	flagOdd       = 4
+	stateMagic      = "LSNAPPLY"
+	stateVersion    = 1
+	stateSlot       = 128
+	stateSlotStride = 4096
+	flagClean       = 1
+	flagMaybeDirty  = 2
+	flagTainted     = 4
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -42,20 +42,20 @@ var errStateVersion = errors.New("state file has a version that is not known")
 
 // state is the content of one slot of the state file. It is comparable.
 type state struct {
-	position walstream.Position // durable in the database; zero if the content is unknown
-	clean    bool               // nothing was applied or written after position
-	open     bool               // applications may have written after position
-	odd      bool               // see [Record.Odd]
-	file     sqlitedb.Identity  // the file and boot that the state describes
-	end      sqlitedb.Written   // the file's modification time and size at a clean shutdown; zero if unknown
+	position   walstream.Position // durable in the database; zero if the content is unknown
+	clean      bool               // nothing was applied or written after position
+	maybeDirty bool               // applications may have written after position
+	tainted    bool               // see [Record.Odd]
+	file       sqlitedb.Identity  // the file and boot that the state describes
+	end        sqlitedb.Written   // the file's modification time and size at a clean shutdown; zero if unknown
 }
 
 // unverified is stored in state.end for a file whose content may not match its position. It matches no real
 // file, so the next start requires a verification.
-var uncompared = sqlitedb.Written{At: -1}
+var unverified = sqlitedb.Written{At: -1}
 
 // isForFile reports whether s describes the file id. It allows for device numbers changing between boots.
-func (s *state) of(id sqlitedb.Identity) bool { return s.file.SameFile(id) }
+func (s *state) isForFile(id sqlitedb.Identity) bool { return s.file.SameFile(id) }
 
 func (s *state) append(b []byte, sequence uint64) []byte {
 	start := len(b)
@@ -65,11 +65,11 @@ func (s *state) append(b []byte, sequence uint64) []byte {
 	if s.clean {
 		flags |= flagClean
 	}
-	if s.open {
-		flags |= flagOpen
+	if s.maybeDirty {
+		flags |= flagMaybeDirty
 	}
-	if s.odd {
-		flags |= flagOdd
+	if s.tainted {
+		flags |= flagTainted
 	}
 	b = binary.BigEndian.AppendUint16(b, flags)
 	b = append(b, 0, 0, 0, 0)
@@ -99,10 +99,10 @@ func parseState(b []byte) (s state, sequence uint64, ok bool, err error) {
 	}
 	flags := binary.BigEndian.Uint16(b[10:])
 	s = state{
-		clean:    flags&flagClean != 0,
-		open:     flags&flagOpen != 0,
-		odd:      flags&flagOdd != 0,
-		position: walstream.DecodePosition(b[24:]),
+		clean:      flags&flagClean != 0,
+		maybeDirty: flags&flagMaybeDirty != 0,
+		tainted:    flags&flagTainted != 0,
+		position:   walstream.DecodePosition(b[24:]),
 		file: sqlitedb.Identity{
 			BootID: [16]byte(b[48:64]),
 			Device: binary.BigEndian.Uint64(b[64:]),
@@ -132,7 +132,7 @@ func openState(path string) (_ *stateFile, err error) {
 	s := &stateFile{path: path}
 	for slot := range int64(2) {
 		var b [stateSlot]byte
-		if _, rerr := f.ReadAt(b[:], slot*stateDistance); rerr != nil && rerr != io.EOF {
+		if _, rerr := f.ReadAt(b[:], slot*stateSlotStride); rerr != nil && rerr != io.EOF {
 			err = errors.Join(err, rerr)
 			continue
 		}
@@ -162,7 +162,7 @@ func (s *stateFile) record(now state) (err error) {
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
 	b := now.append(make([]byte, 0, stateSlot), s.sequence+1)
-	if _, err := f.WriteAt(b, int64((s.sequence+1)%2)*stateDistance); err != nil {
+	if _, err := f.WriteAt(b, int64((s.sequence+1)%2)*stateSlotStride); err != nil {
 		return fmt.Errorf("record state: %w", err)
 	}
 	if err := unix.Fdatasync(int(f.Fd())); err != nil {

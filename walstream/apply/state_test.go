@@ -15,12 +15,12 @@ import (
 
 func someState(n uint64) state {
 	return state{
-		position: walstream.Position{Epoch: walstream.Epoch(n), TXID: walstream.TXID(2 * n), Checksum: walstream.Checksum(3 * n)},
-		clean:    n%2 == 0,
-		open:     n%3 == 0,
-		odd:      n%5 == 0,
-		file:     sqlitedb.Identity{BootID: [16]byte{1, byte(n)}, Device: 4 * n, Inode: 5 * n},
-		end:      sqlitedb.Written{At: int64(9 * n), Size: int64(10 * n)},
+		position:   walstream.Position{Epoch: walstream.Epoch(n), TXID: walstream.TXID(2 * n), Checksum: walstream.Checksum(3 * n)},
+		clean:      n%2 == 0,
+		maybeDirty: n%3 == 0,
+		tainted:    n%5 == 0,
+		file:       sqlitedb.Identity{BootID: [16]byte{1, byte(n)}, Device: 4 * n, Inode: 5 * n},
+		end:        sqlitedb.Written{At: int64(9 * n), Size: int64(10 * n)},
 	}
 }
 
@@ -52,7 +52,7 @@ func TestStateTorn(t *testing.T) {
 		whole, _ := os.ReadFile(path)
 		for _, at := range []int{0, 9, 20, 30, 60, stateSlot - 1} {
 			torn := append([]byte(nil), whole...)
-			torn[int(n%2)*stateDistance+at] ^= 0x55
+			torn[int(n%2)*stateSlotStride+at] ^= 0x55
 			os.WriteFile(path, torn, 0o600)
 			want := state{}
 			if n > 1 {

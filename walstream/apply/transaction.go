@@ -34,7 +34,7 @@ func (r *Replica) applyTxn(ctx context.Context, t *walstream.Txn, repair bool) e
 	}
 	var err error
 	if repair {
-		err = r.coverLocked()
+		err = r.rewriteOverwrittenLocked()
 	}
 	if err == nil && t.Kind == walstream.KindPages {
 		err = r.writeLocked(ctx, t)
@@ -56,7 +56,7 @@ func (r *Replica) applyTxn(ctx context.Context, t *walstream.Txn, repair bool) e
 // rewriteOverwrittenLocked finds checkpointed WAL pages that another process has since overwritten in the
 // database file, and commits them again so that the next checkpoint restores them. Otherwise the damage
 // would become visible when the WAL restarts.
-func (r *Replica) coverLocked() error {
+func (r *Replica) rewriteOverwrittenLocked() error {
 	count, err := r.apply.w.PageCount()
 	if err != nil {
 		return err
@@ -121,7 +121,7 @@ func (r *Replica) writeLocked(ctx context.Context, t *walstream.Txn) error {
 		if last == 0 && p.No != 1 && r.apply.w.Header().MaxFrame == 0 {
 			// Start every WAL of a replica with the marked page 1. That distinguishes it from the WAL of another
 			// database whose file is put at this path.
-			if err := r.page1Locked(); err != nil {
+			if err := r.rewritePage1Locked(); err != nil {
 				return err
 			}
 		}
@@ -130,7 +130,7 @@ func (r *Replica) writeLocked(ctx context.Context, t *walstream.Txn) error {
 			continue
 		}
 		u.Set(p.No, pagesum.Page(p.No, p.Data))
-		if err := r.pageLocked(p); err != nil {
+		if err := r.writePageLocked(p); err != nil {
 			return err
 		}
 		written = true
@@ -147,7 +147,7 @@ func (r *Replica) writeLocked(ctx context.Context, t *walstream.Txn) error {
 }
 
 // writePageLocked writes one page to the WAL, adding the fence mark to page 1.
-func (r *Replica) pageLocked(p walstream.Page) error {
+func (r *Replica) writePageLocked(p walstream.Page) error {
 	data := p.Data
 	if p.No == 1 {
 		data = r.bufferLocked()
@@ -173,7 +173,7 @@ func (r *Replica) commitLocked(pageCount uint32, written bool) error {
 		if err != nil || now == pageCount {
 			return err
 		}
-		if err := r.page1Locked(); err != nil {
+		if err := r.rewritePage1Locked(); err != nil {
 			return err
 		}
 	}
@@ -182,7 +182,7 @@ func (r *Replica) commitLocked(pageCount uint32, written bool) error {
 }
 
 // rewritePage1Locked adds the current page 1, unchanged, to the transaction.
-func (r *Replica) page1Locked() error {
+func (r *Replica) rewritePage1Locked() error {
 	page1 := r.bufferLocked()
 	if err := r.apply.w.ReadPage(1, page1); err != nil {
 		return err

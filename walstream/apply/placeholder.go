@@ -19,7 +19,7 @@ import (
 // read-only. Without it, an application that starts early would create its own database there. Hold does
 // nothing if a file already exists. [Create] replaces the placeholder with the replica.
 func Hold(path string, mode os.FileMode) error {
-	return hold(path, func(f *os.File) error { return f.Chmod(cmp.Or(mode, defaultMode)) })
+	return createPlaceholder(path, func(f *os.File) error { return f.Chmod(cmp.Or(mode, defaultMode)) })
 }
 
 // defaultMode is the default file mode of replicas.
@@ -28,16 +28,16 @@ const defaultMode os.FileMode = 0o644
 // HoldLike is like [Hold] for a replica that replaces an application's file. The placeholder gets the
 // owner, group and mode of old, and the replica inherits them unless [CreateOptions] overrides them.
 func HoldLike(path string, old os.FileInfo) error {
-	return hold(path, func(f *os.File) error { return durable.TakeOver(f, old) })
+	return createPlaceholder(path, func(f *os.File) error { return durable.TakeOver(f, old) })
 }
 
-func hold(path string, own func(*os.File) error) error {
+func createPlaceholder(path string, own func(*os.File) error) error {
 	for _, suffix := range []string{"-wal", "-journal"} { // leave the remains of another database alone
 		if _, err := os.Lstat(path + suffix); !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
-	f, err := os.CreateTemp(filepath.Dir(path), leftoverPrefix+filepath.Base(path)+"-*")
+	f, err := os.CreateTemp(filepath.Dir(path), tempPrefix+filepath.Base(path)+"-*")
 	if err != nil {
 		return fmt.Errorf("hold the place of copy %s: %w", path, err)
 	}
@@ -78,7 +78,7 @@ func GiveBack(path string) error {
 	if err != nil {
 		return fmt.Errorf("give the place %s back: %w", path, err)
 	}
-	if err := errors.Join(durable.Remove(path), outdate(f), f.Close()); err != nil {
+	if err := errors.Join(durable.Remove(path), invalidatePlaceholder(f), f.Close()); err != nil {
 		return fmt.Errorf("give the place %s back: %w", path, err)
 	}
 	return nil
@@ -86,20 +86,20 @@ func GiveBack(path string) error {
 
 // invalidatePlaceholder zeroes an unlinked placeholder, so that clients that still have it open get a "not
 // a database" error and reopen the path.
-func outdate(f *os.File) error {
+func invalidatePlaceholder(f *os.File) error {
 	_, err := f.WriteAt(make([]byte, sqlitefile.MinPageSize), 0)
 	return err
 }
 
 // replacePlaceholder renames the finished file name over the placeholder at path.
-func replaceHeld(name, path string) error {
+func replacePlaceholder(name, path string) error {
 	f, err := os.OpenFile(path, os.O_RDWR|unix.O_CLOEXEC|unix.O_NOFOLLOW, 0)
 	if err != nil {
 		return fmt.Errorf("take the place that was held: %w", err)
 	}
 	err = os.Rename(name, path)
 	if err == nil {
-		err = outdate(f)
+		err = invalidatePlaceholder(f)
 	}
 	return errors.Join(err, f.Close())
 }

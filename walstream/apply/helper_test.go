@@ -134,7 +134,7 @@ func (s *source) epoch() *walstream.Txn {
 }
 
 // testReplica bundles a Replica with its database and checksum table.
-type copyOf struct {
+type testReplica struct {
 	path  string
 	db    *sqlitedb.DB
 	table *pagesum.Table
@@ -160,7 +160,7 @@ func create(t testing.TB, dir string, first *walstream.Txn) string {
 }
 
 // open opens a replica and fences it.
-func open(t testing.TB, path string, change func(*apply.Config)) *copyOf {
+func open(t testing.TB, path string, change func(*apply.Config)) *testReplica {
 	t.Helper()
 	c, err := tryOpen(path, change)
 	if err != nil {
@@ -173,7 +173,7 @@ func open(t testing.TB, path string, change func(*apply.Config)) *copyOf {
 	return c
 }
 
-func tryOpen(path string, change func(*apply.Config)) (*copyOf, error) {
+func tryOpen(path string, change func(*apply.Config)) (*testReplica, error) {
 	db, err := sqlitedb.Open(context.Background(), path, sqlitedb.Options{})
 	if err != nil {
 		return nil, err
@@ -190,11 +190,11 @@ func tryOpen(path string, change func(*apply.Config)) (*copyOf, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &copyOf{path: path, db: db, table: table, Replica: r}, nil
+	return &testReplica{path: path, db: db, table: table, Replica: r}, nil
 }
 
 // close shuts the replica down cleanly. Later calls do nothing.
-func (c *copyOf) close(t testing.TB) {
+func (c *testReplica) close(t testing.TB) {
 	t.Helper()
 	if c.db == nil {
 		return
@@ -208,7 +208,7 @@ func (c *copyOf) close(t testing.TB) {
 	}
 }
 
-func (c *copyOf) mustApply(t testing.TB, txns ...*walstream.Txn) {
+func (c *testReplica) mustApply(t testing.TB, txns ...*walstream.Txn) {
 	t.Helper()
 	for _, txn := range txns {
 		if err := c.Apply(t.Context(), txn); err != nil {
@@ -218,7 +218,7 @@ func (c *copyOf) mustApply(t testing.TB, txns ...*walstream.Txn) {
 }
 
 // run runs Run until the test ends or the returned function is called.
-func (c *copyOf) run(t testing.TB) (stop func()) {
+func (c *testReplica) run(t testing.TB) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() {
@@ -248,7 +248,7 @@ func tryShell(path, script string) (string, error) {
 
 // assertSameRows runs the queries on the source and on the replica at path, using the sqlite3 shell, and
 // fails if the results differ.
-func same(t testing.TB, s *source, path string, queries ...string) {
+func assertSameRows(t testing.TB, s *source, path string, queries ...string) {
 	t.Helper()
 	queries = append(queries, "select name, sql from sqlite_schema order by 1")
 	script := strings.Join(queries, "; select '---'; ")
@@ -278,7 +278,7 @@ func eventually(t testing.TB, what string, ok func() bool) {
 // TestMain runs a subprocess role instead of the tests if APPLY_TEST_ROLE is set.
 func TestMain(m *testing.M) {
 	if role := os.Getenv("APPLY_TEST_ROLE"); role != "" {
-		os.Exit(playRole(role, os.Args[1:]))
+		os.Exit(runRole(role, os.Args[1:]))
 	}
 	os.Exit(m.Run())
 }

@@ -22,10 +22,10 @@ type Record struct {
 }
 
 func (s *state) record(id sqlitedb.Identity) Record {
-	if !s.of(id) {
+	if !s.isForFile(id) {
 		return Record{}
 	}
-	return Record{Mine: true, Open: s.open, Odd: s.odd, Position: s.position, Ended: s.end.Size > 0}
+	return Record{Mine: true, Open: s.maybeDirty, Odd: s.tainted, Position: s.position, Ended: s.end.Size > 0}
 }
 
 // Record returns the current record of the replica's file.
@@ -65,20 +65,20 @@ func (r *Replica) ExpectWriters() error {
 }
 
 func (r *Replica) expectWritersLocked() error {
-	r.forgetRelease()
-	return r.changeRecordLocked(func(s *state) { s.open, s.odd, s.end = true, false, sqlitedb.Written{} })
+	r.clearReleased()
+	return r.changeRecordLocked(func(s *state) { s.maybeDirty, s.tainted, s.end = true, false, sqlitedb.Written{} })
 }
 
 // Suspect records that applications may have written to the file even though it was a replica. The
 // information about its last clean shutdown is retained.
 func (r *Replica) Suspect() error {
-	return r.unsettle(func(s *state) { s.open = true })
+	return r.invalidatePosition(func(s *state) { s.maybeDirty = true })
 }
 
 // NoteOdd records that the file has content that no application committed. The file does not count as the
 // database until its content is known again.
 func (r *Replica) NoteOdd() error {
-	return r.unsettle(func(s *state) { s.open, s.odd = true, true })
+	return r.invalidatePosition(func(s *state) { s.maybeDirty, s.tainted = true, true })
 }
 
 // Forget fences the file and clears its record. Call it when the content is no longer needed because
@@ -87,13 +87,13 @@ func (r *Replica) Forget(ctx context.Context) error {
 	if err := r.c.DB.MarkFile(ctx, sqlitefile.MarkFenced); err != nil {
 		return err
 	}
-	r.forgetRelease()
-	return r.unsettle(func(s *state) { *s = state{} })
+	r.clearReleased()
+	return r.invalidatePosition(func(s *state) { *s = state{} })
 }
 
 // invalidatePosition applies change to the recorded state and resets the applied position, because the
 // file's content is no longer known.
-func (r *Replica) unsettle(change func(*state)) error {
+func (r *Replica) invalidatePosition(change func(*state)) error {
 	r.record.Lock()
 	defer r.record.Unlock()
 	if err := r.changeRecordLocked(change); err != nil {
@@ -108,7 +108,7 @@ func (r *Replica) unsettle(change func(*state)) error {
 
 func (r *Replica) changeRecordLocked(change func(*state)) error {
 	s, id := r.record.state.last, r.c.DB.Identity()
-	if !s.of(id) {
+	if !s.isForFile(id) {
 		s = state{}
 	}
 	change(&s)
@@ -122,11 +122,11 @@ func (r *Replica) changeRecordLocked(change func(*state)) error {
 // shutdownStampLocked returns the file's modification time and size, by which the next Open can tell that
 // the file is unchanged. It first checkpoints as far as readers allow, because otherwise the last reader
 // would do so on close and change the file. The caller holds r.record.
-func (r *Replica) endLocked(ctx context.Context) (sqlitedb.Written, error) {
-	if err := r.copyFrames(ctx, r.frames()); err != nil {
+func (r *Replica) shutdownStampLocked(ctx context.Context) (sqlitedb.Written, error) {
+	if err := r.copyFrames(ctx, r.walFrames()); err != nil {
 		r.c.Logger.Debug("the WAL is left to whoever uses the copy last", "path", r.c.DB.Path(), "error", err)
 	}
-	r.forgetRelease()
+	r.clearReleased()
 	return r.c.DB.Written()
 }
 
@@ -135,7 +135,7 @@ func (r *Replica) endLocked(ctx context.Context) (sqlitedb.Written, error) {
 const releasedAttr = "user.lsnode.released"
 
 // markReleased sets releasedAttr on f, if the file system supports extended attributes.
-func noteReleased(f *os.File) error {
+func markReleased(f *os.File) error {
 	if err := unix.Fsetxattr(int(f.Fd()), releasedAttr, []byte("1"), 0); err != nil && !errors.Is(err, unix.ENOTSUP) {
 		return fmt.Errorf("note that it is released: %w", err)
 	}
@@ -148,7 +148,7 @@ func (r *Replica) Released() bool {
 	return err == nil
 }
 
-func (r *Replica) forgetRelease() {
+func (r *Replica) clearReleased() {
 	err := unix.Fremovexattr(int(r.files.Main.Fd()), releasedAttr)
 	if err != nil && !errors.Is(err, unix.ENODATA) && !errors.Is(err, unix.ENOTSUP) {
 		r.c.Logger.Debug("it stays noted that the copy was released", "path", r.c.DB.Path(), "error", err)
@@ -166,9 +166,9 @@ func RecordOpen(statePath, path string) error {
 		return err
 	}
 	now := s.last
-	if !now.of(id) {
+	if !now.isForFile(id) {
 		now = state{}
 	}
-	now.open, now.clean, now.file = true, false, id
+	now.maybeDirty, now.clean, now.file = true, false, id
 	return s.record(now)
 }

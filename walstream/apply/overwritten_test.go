@@ -46,5 +46,5 @@ func TestRepairBelowTheWAL(t *testing.T) {
 	if string(checkpoint()) != string(right) {
 		t.Error("the file has still what was written over it")
 	}
-	same(t, s, c.path, "select * from t")
+	assertSameRows(t, s, c.path, "select * from t")
 }
