@@ -10,19 +10,19 @@ import (
 	"time"
 )
 
-// Check writes an object, which it removes again, to find out whether s keeps
-// conditions on writes, metadata and content. The error says what s lacks; it wraps
-// [ErrUnconditional] if s ignores a condition: then two writers could replace
-// each other's objects. It costs eight requests on S3; what a check that was
-// killed has left behind is removed after an hour by the next one. A store that lets
-// nothing be deleted keeps these few bytes.
+// Check verifies that s enforces conditional writes and preserves content and metadata, by writing a probe
+// object and deleting it again. The error describes what s lacks. It wraps [ErrUnconditional] if s ignores
+// a condition, which would let two writers overwrite each other's objects.
+//
+// Check costs eight requests on S3. It also deletes probe objects older than an hour, which an interrupted
+// check may have left. If the store denies deletes, the small probe objects remain.
 func Check(ctx context.Context, s Store) (err error) {
 	if err := sweepProbes(ctx, s); err != nil {
 		return fmt.Errorf("try out %s: %w", s.URL(), err)
 	}
 	key := probePrefix + time.Now().UTC().Format(probeTime) + "-" + rand.Text()
 	defer func() {
-		// Also when ctx has ended meanwhile.
+		// Clean up even if ctx has been canceled.
 		after, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 		defer cancel()
 		err = errors.Join(err, deleteIfAllowed(after, s, key))
@@ -33,8 +33,8 @@ func Check(ctx context.Context, s Store) (err error) {
 	return nil
 }
 
-// deleteIfAllowed deletes where that is allowed: backups are often kept by credentials
-// that may not.
+// deleteIfAllowed deletes the keys and ignores [ErrDenied], because backup credentials often lack
+// permission to delete.
 func deleteIfAllowed(ctx context.Context, s Store, keys ...string) error {
 	err := s.Delete(ctx, keys...)
 	if errors.Is(err, ErrDenied) {
@@ -65,9 +65,8 @@ func sweepProbes(ctx context.Context, s Store) error {
 	return deleteIfAllowed(ctx, s, old...)
 }
 
-// try puts an object and then tries to replace it in the ways that have to be
-// refused. An answer that was lost and repeated looks like a refusal, so that
-// what counts is the content at the end.
+// probe creates an object and then attempts the overwrites that the store must reject. A write that was
+// retried after a lost response looks like a rejection, so probe also reads the content back.
 func try(ctx context.Context, s Store, key string) error {
 	create, replace := "", ""
 	if !s.Directory() {
@@ -106,7 +105,7 @@ func try(ctx context.Context, s Store, key string) error {
 	return err
 }
 
-// expect reads the object back.
+// expectContent reads the object and returns an error unless its content is want.
 func expect(ctx context.Context, s Store, key, want string) (Object, error) {
 	r, o, err := s.Get(ctx, key, 0, -1)
 	if err != nil {

@@ -1,16 +1,14 @@
-// Package store is what the archive needs of an object store, with S3, Azure, an
-// SFTP server, a directory and memory as its implementations, which all pass the suite in
+// Package store defines the object store interface that the archive uses. It is implemented for S3, Azure
+// Blob Storage, SFTP, a local directory and memory. Every implementation passes the conformance suite in
 // package storetest.
 //
-//	Open(url) ─┬─ s3://bucket/prefix?endpoint=…&region=…&path-style=true
-//	           ├─ az://container/prefix?account=…&endpoint=…
-//	           ├─ sftp://user@host/directory?key=/file&known-hosts=/file
-//	           └─ file:///directory
+//	open.Open(url) ─┬─ s3://bucket/prefix?endpoint=…&region=…&path-style=true
+//	                ├─ az://container/prefix?account=…&endpoint=…
+//	                ├─ sftp://user@host/directory?key=/file&known-hosts=/file
+//	                └─ file:///directory
 //
-// Objects are created and never replaced: whoever comes second is told so. This
-// rests on conditional writes of the store itself, which Check tries out before
-// anything is kept in it.
+// A write never overwrites an object unconditionally: if two writers race, the loser gets an error. This
+// relies on the store's own conditional writes, which [Check] verifies before any data is stored.
 //
-// It does not know what the objects are. Package sealed encrypts them, whatever the
-// store.
+// The package does not interpret the objects. Package sealed adds encryption to any store.
 package store

@@ -7,23 +7,23 @@ import (
 	"time"
 )
 
-// Fault is something that goes wrong in a [Memory], as a value. The zero value
-// matches every call and does nothing.
+// Fault describes a failure to inject into a [Memory] store. The zero value matches every call and has no
+// effect.
 type Fault struct {
-	// Which calls it matches.
-	Kind  Kind   // all if empty; Replace is a KindPut
-	Key   string // pattern of path.Match on the key, or for List on the prefix; all if empty
-	Skip  int    // so many matching calls go well first
-	Times int    // then so many go wrong; 0 means all
+	// These fields select the calls that the fault applies to.
+	Kind  Kind   // empty matches all kinds; Replace counts as KindPut
+	Key   string // path.Match pattern for the key (for List, the prefix); empty matches all
+	Skip  int    // number of matching calls to let through first
+	Times int    // number of calls to affect after those; 0 means unlimited
 
-	// What happens to them. More than one may be set.
-	Err   error         // the call returns it, without having had an effect
-	Lost  error         // the call returns it, but what it should do is done
-	Delay time.Duration // before the call does anything; ends with the context
-	Cut   int64         // a Get's reader breaks off with an error after Cut-1 bytes
+	// These fields set the effect. They can be combined.
+	Err   error         // returned without performing the operation
+	Lost  error         // returned after performing the write, to simulate a lost response
+	Delay time.Duration // wait before the operation, cut short if the context is canceled
+	Cut   int64         // makes the reader from Get fail after Cut-1 bytes
 }
 
-// faults holds what is injected, and how often each was matched.
+// faults holds the injected faults and counts the calls that matched each.
 type faults struct {
 	mu    sync.Mutex
 	rules []rule

@@ -6,19 +6,17 @@ import (
 	"strings"
 )
 
-// Bounds that every store keeps, so that what one takes, the others take too:
-// S3 has keys of at most 1024 bytes with the prefix of the archive, file systems
-// names of at most 255.
+// These limits apply to every store, so that input accepted by one is accepted by all. S3 limits keys to
+// 1024 bytes including the archive's prefix, and file systems limit names to 255.
 const (
 	MaxKey     = 512
 	maxSegment = 200
 	maxMeta    = 2 << 10
-	// MaxReplace bounds the content given to Replace.
+	// MaxReplace is the maximum size of the content passed to Replace.
 	MaxReplace = 1 << 20
 )
 
-// CheckKey returns an error that wraps [ErrKey] unless key is one that a [Store]
-// takes.
+// CheckKey returns an error that wraps [ErrKey] if key is not a valid [Store] key.
 func CheckKey(key string) error {
 	if len(key) > MaxKey {
 		return fmt.Errorf("%w: %d bytes, at most %d", ErrKey, len(key), MaxKey)
@@ -32,7 +30,7 @@ func CheckKey(key string) error {
 	return nil
 }
 
-// CheckKeys is [CheckKey] for each of several.
+// CheckKeys calls [CheckKey] for each key and returns the first error.
 func CheckKeys(keys []string) error {
 	for _, key := range keys {
 		if err := CheckKey(key); err != nil {
@@ -42,8 +40,7 @@ func CheckKeys(keys []string) error {
 	return nil
 }
 
-// CheckPrefix is [CheckKey] for the beginning of a key, which may be empty or end
-// in a "/".
+// CheckPrefix is like [CheckKey] for a key prefix, which may be empty or end in "/".
 func CheckPrefix(prefix string) error {
 	if prefix == "" {
 		return nil
@@ -60,15 +57,14 @@ func CheckPrefix(prefix string) error {
 	return nil
 }
 
-// CheckMeta returns an error that wraps [ErrKey] unless m is metadata that a
-// [Store] takes.
+// CheckMeta returns an error that wraps [ErrKey] if m is not valid [Store] metadata.
 func CheckMeta(m Meta) error {
 	size := 0
 	for k, v := range m {
 		size += len(k) + len(v)
 		lower := func(r rune) bool { return r != '-' && (r < '0' || r > '9') && (r < 'a' || r > 'z') }
 		blank := func(r rune) bool { return r < ' ' || r > '~' }
-		// A blank at either end would not survive an HTTP header.
+		// HTTP strips leading and trailing spaces from header values.
 		if k == "" || strings.IndexFunc(k, lower) >= 0 || strings.IndexFunc(v, blank) >= 0 || strings.TrimSpace(v) != v {
 			return fmt.Errorf("%w: metadata %q=%q", ErrKey, k, v)
 		}
@@ -79,7 +75,7 @@ func CheckMeta(m Meta) error {
 	return nil
 }
 
-// CheckRange returns an error unless Get can be asked for these bytes.
+// CheckRange returns an error if offset is not valid for Get.
 func CheckRange(offset int64) error {
 	if offset < 0 {
 		return fmt.Errorf("read from offset %d: %w", offset, ErrKey)
@@ -87,7 +83,7 @@ func CheckRange(offset int64) error {
 	return nil
 }
 
-// CheckReplace returns an error unless Replace takes this content.
+// CheckReplace returns an error if content is too large for Replace.
 func CheckReplace(content []byte) error {
 	if len(content) > MaxReplace {
 		return fmt.Errorf("replace by %d bytes, at most %d: %w", len(content), MaxReplace, ErrKey)

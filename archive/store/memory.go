@@ -18,8 +18,7 @@ import (
 
 var _ Store = (*Memory)(nil)
 
-// Memory is a store in memory, laid out as S3 is, for tests of what uses a
-// store. Faults can be injected.
+// Memory is an in-memory store for tests. It uses the S3 layout and supports fault injection.
 type Memory struct {
 	observer Observer
 	faults   faults
@@ -29,7 +28,7 @@ type Memory struct {
 }
 
 type memoryObject struct {
-	content  []byte // never changed
+	content  []byte // immutable
 	meta     Meta
 	modified time.Time
 }
@@ -39,20 +38,18 @@ func NewMemory(observer Observer) *Memory {
 	return &Memory{observer: observer, objects: make(map[string]memoryObject)}
 }
 
-// Inject sets what goes wrong from now on, in place of what was set before. Of
-// several faults that match a call the first one counts.
+// Inject replaces the set of injected faults. If several faults apply to a call, the first is used.
 func (m *Memory) Inject(faults ...Fault) { m.faults.set(faults) }
 
-// Keys returns the keys of all objects in ascending order, without a request and
-// without faults.
+// Keys returns all keys in ascending order. It bypasses the observer and injected faults.
 func (m *Memory) Keys() []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return slices.Sorted(maps.Keys(m.objects))
 }
 
-// Corrupt replaces an object's content behind the store's back, keeping its
-// metadata; nil content removes the object.
+// Corrupt overwrites an object's content directly and leaves its metadata unchanged. If content is nil, it
+// removes the object.
 func (m *Memory) Corrupt(key string, content []byte) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -174,7 +171,7 @@ func (m *Memory) List(ctx context.Context, prefix, after string, delimited bool)
 	})
 }
 
-// page is one request of a list.
+// page returns one page of a listing, which counts as one request.
 func (m *Memory) page(ctx context.Context, prefix, after string, delimited bool,
 	limit int) (objects []Object, err error) {
 	defer m.observed(KindList, &err)(0, 0)
@@ -227,7 +224,8 @@ func (m *Memory) URL() string { return "memory:" }
 // Directory implements [Store].
 func (m *Memory) Directory() bool { return false }
 
-// begin does what a fault does before the call proper.
+// applyFault finds the fault for a call, waits for its delay, and returns the fault with the error, if any,
+// that must abort the call.
 func (m *Memory) begin(ctx context.Context, kind Kind, keys ...string) (Fault, error) {
 	fault := m.faults.match(kind, keys...)
 	if fault.Delay > 0 {
@@ -267,11 +265,11 @@ func (o memoryObject) describe(key string) Object {
 	return Object{Key: key, Size: int64(len(o.content)), Modified: o.modified, Version: o.version(), Meta: meta}
 }
 
-// memoryReader reads one object, and ends with what its fault says.
+// memoryReader reads one object and can fail partway to simulate a broken connection.
 type memoryReader struct {
 	ctx  context.Context
 	rest []byte
-	end  error // nil means io.EOF
+	end  error // returned when rest is exhausted; nil means io.EOF
 }
 
 func (r *memoryReader) Read(p []byte) (int, error) {

@@ -57,7 +57,7 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-// ignoring is a store that takes conditions and ignores them.
+// unconditionalStore is a store that accepts write conditions but ignores them.
 type ignoring struct {
 	*store.Memory
 	puts, replaces bool
@@ -111,7 +111,7 @@ func TestCheck(t *testing.T) {
 	}
 }
 
-// Credentials that may not delete can keep an archive.
+// Check succeeds with credentials that lack permission to delete.
 func TestCheckWithoutDelete(t *testing.T) {
 	m := store.NewMemory(nil)
 	if err := m.Put(t.Context(), "lsnode-check-20200101T000000-X", store.Bytes(nil), nil); err != nil {

@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// clockKey is an object that is only written to see when that was.
+// clockKey names an object that is written only to read back its modification time.
 const clockKey = probePrefix + "clock"
 
-// Now returns the time by the store's own clock, which says when its objects were written; the zero time
-// for a directory, whose files get the time of who writes them. It costs three requests.
+// Now returns the current time according to the clock that timestamps the store's objects. It costs three
+// requests. For a directory it returns the zero time, because there the writer sets the file times.
 func Now(ctx context.Context, s Store) (time.Time, error) {
 	if s.Directory() {
 		return time.Time{}, nil
@@ -20,7 +20,7 @@ func Now(ctx context.Context, s Store) (time.Time, error) {
 	if err == nil || errors.Is(err, ErrNotFound) {
 		_, err = s.Replace(ctx, clockKey, o.Version, nil, nil)
 	}
-	if err == nil || errors.Is(err, ErrChanged) { // by another node, just now
+	if err == nil || errors.Is(err, ErrChanged) { // ErrChanged: another node has just written it
 		o, err = s.Stat(ctx, clockKey)
 	}
 	if err != nil {

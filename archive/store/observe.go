@@ -7,36 +7,36 @@ import (
 	"time"
 )
 
-// Kind is a kind of request to a store, named as it is billed and counted.
+// Kind is the category under which a request to a store is billed and counted.
 type Kind string
 
-// The kinds of requests. A store that has no requests of its own, as a
-// directory, counts each call of a method as one.
+// The request kinds. A store that is not based on HTTP requests, such as a directory, counts each method
+// call as one request.
 const (
-	KindPut    Kind = "put"    // objects, parts of objects, and what begins, completes or aborts an upload in parts
-	KindGet    Kind = "get"    // contents
-	KindHead   Kind = "head"   // descriptions
-	KindList   Kind = "list"   // one page of a list
-	KindDelete Kind = "delete" // any number of objects
+	KindPut    Kind = "put"    // writes an object or part, or starts, completes or aborts a multipart upload
+	KindGet    Kind = "get"    // reads content
+	KindHead   Kind = "head"   // reads an object's attributes
+	KindList   Kind = "list"   // reads one page of a listing
+	KindDelete Kind = "delete" // deletes one or more objects
 )
 
 // Kinds lists all kinds of requests.
 func Kinds() []Kind { return []Kind{KindPut, KindGet, KindHead, KindList, KindDelete} }
 
-// Request is what an [Observer] is told of one request.
+// Request describes one finished request to an [Observer].
 type Request struct {
 	Kind     Kind
 	Sent     int64 // bytes of content, without headers
 	Received int64
 	Duration time.Duration
-	Err      error // nil also for an answer that a caller expects: exists, changed, not found
+	Err      error // nil on success and for the expected outcomes: exists, changed, not found
 }
 
-// Observer is told of every request after it has ended, repeated ones included.
-// It is called from many goroutines at once and must not block; nil is none.
+// Observer is called after every request, including retries. It is called concurrently and must not block.
+// A nil Observer is valid and does nothing.
 type Observer func(Request)
 
-// unexpected is err, unless it is one of the answers that callers ask for.
+// unexpected returns err, or nil if err is ErrNotFound, ErrExists or ErrChanged, which are normal outcomes.
 func unexpected(err error) error {
 	if errors.Is(err, ErrNotFound) || errors.Is(err, ErrExists) || errors.Is(err, ErrChanged) {
 		return nil
@@ -44,15 +44,16 @@ func unexpected(err error) error {
 	return err
 }
 
-// Observe tells o, if it is one, of a request that began at start.
+// Observe reports a request that began at start. It does nothing if o is nil.
 func (o Observer) Observe(kind Kind, sent, received int64, start time.Time, err error) {
 	if o != nil {
 		o(Request{Kind: kind, Sent: sent, Received: received, Duration: time.Since(start), Err: unexpected(err)})
 	}
 }
 
-// Listing implements [Store].List by a function that walks until yield says no, or it fails. An observer is told
-// of the whole walk as of one request: a store that counts its requests itself gives none.
+// Listing implements [Store].List on top of walk, which must yield objects until it is done, yield returns
+// false, or it fails. The entire walk is reported to o as one request, so a store that counts its own
+// requests passes nil.
 func Listing(prefix string, o Observer, walk func(yield func(Object, error) bool) error) iter.Seq2[Object, error] {
 	return func(yield func(Object, error) bool) {
 		if err := CheckPrefix(prefix); err != nil {

@@ -10,34 +10,35 @@ import (
 	"time"
 )
 
-// meeting lets writes wait for each other once each has sent a part.
+// barrier makes concurrent writes wait for each other after each has sent part of its body.
 type meeting struct {
-	away atomic.Int32 // who is not there yet
+	away atomic.Int32 // number of writes that have not arrived yet
 	all  chan struct{}
 }
 
 type meetingKey struct{}
 
-// together returns a context in which so many writes are under way before any of them ends, if the
-// store calls [PartSent].
+// withBarrier returns a context that forces the given number of writes to overlap, provided that the store
+// calls [PartSent].
 func together(ctx context.Context, writes int) context.Context {
 	m := &meeting{all: make(chan struct{})}
 	m.away.Store(int32(writes))
 	return context.WithValue(ctx, meetingKey{}, m)
 }
 
-// InParts tells whether a store is to send a write with this context in two parts, with a call of
+// InParts reports whether a store should send the body of a write with this context in two parts, calling
 // [PartSent] between them.
 func InParts(ctx context.Context) bool { return ctx.Value(meetingKey{}) != nil }
 
-// PartSent returns once the others are as far, or don't come.
+// PartSent blocks until the other writes that share ctx have also sent their first part, or until a timeout
+// expires.
 func PartSent(ctx context.Context) {
 	m, _ := ctx.Value(meetingKey{}).(*meeting)
 	if m == nil {
 		return
 	}
 	switch away := m.away.Add(-1); {
-	case away < 0: // it is sent once more
+	case away < 0: // a retry, after the barrier has opened
 		return
 	case away == 0:
 		close(m.all)
@@ -51,19 +52,21 @@ func PartSent(ctx context.Context) {
 }
 
 const (
-	// partsApart gives a server the time to look at the conditions of all that are under way.
+	// barrierDelay gives the server time to evaluate the conditions of all writes in flight.
 	partsApart = 50 * time.Millisecond
-	// othersCome is how long a write waits for others: one may have been refused before it sent a part.
+	// barrierTimeout is how long a write waits for the others, which may have been rejected before sending
+	// anything.
 	othersCome = time.Second
-	// races is how often two writers are tried: a server may be lucky.
+	// races is the number of races to run, because a faulty server may pass one by chance.
 	races = 3
-	// racing is how much each writes: less stays in buffers on its way.
+	// raceBodySize is the size of each write. A smaller body could sit in buffers and not reach the server in
+	// two parts.
 	racing = 64 << 10
 )
 
-// CheckRace finds out whether s lets only one of two writers through that replace the same version at
-// the same time. Some servers look at the condition, take the content, and don't look again. The error
-// wraps [ErrUnconditional] then. It costs some fifteen requests; a directory is asked nothing.
+// CheckRace verifies that s accepts only one of two concurrent writes that replace the same version. Some
+// servers evaluate the condition before reading the body and never recheck it; for those the error wraps
+// [ErrUnconditional]. CheckRace costs about fifteen requests and does nothing for a directory.
 func CheckRace(ctx context.Context, s Store) error {
 	if s.Directory() {
 		return nil
@@ -73,7 +76,8 @@ func CheckRace(ctx context.Context, s Store) error {
 	errs := make([]error, races)
 	var all sync.WaitGroup
 	for i := range races {
-		key := probePrefix + began + "-" + rand.Text() // each its own: some stores take one write a second of one
+		// Use a separate key per race: some stores allow only one write per second to a key.
+		key := probePrefix + began + "-" + rand.Text()
 		keys = append(keys, key)
 		all.Go(func() { errs[i] = race(ctx, s, key) })
 	}
@@ -86,7 +90,7 @@ func CheckRace(ctx context.Context, s Store) error {
 	return nil
 }
 
-// race has two writers create an object, and then replace it.
+// race makes two writers race to create an object, and then race to replace it.
 func race(ctx context.Context, s Store, key string) error {
 	version := ""
 	for _, condition := range []string{"If-None-Match: *", "If-Match and one ETag"} {
@@ -107,13 +111,13 @@ func race(ctx context.Context, s Store, key string) error {
 		for _, err := range errs {
 			switch busy := new(BusyError); {
 			case err == nil || errors.Is(err, ErrChanged):
-			case errors.As(err, &busy): // it takes one write a second
+			case errors.As(err, &busy): // limited to one write per second
 				time.Sleep(time.Second)
 			default:
 				return err
 			}
 		}
-		if version = versions[0] + versions[1]; version == "" { // an answer was lost: it has looked like a refusal
+		if version = versions[0] + versions[1]; version == "" { // a lost response made the winner look rejected
 			o, err := s.Stat(ctx, key)
 			if err != nil {
 				return err

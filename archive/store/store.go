@@ -11,48 +11,49 @@ import (
 	"time"
 )
 
-// What a caller branches on. Errors of a store wrap one of these where it
-// applies; any other one is worth a retry later.
+// Sentinel errors. A store's errors wrap one of these where it applies. Any other error may be temporary
+// and is worth retrying later.
 var (
-	// ErrNotFound: there is no such object.
+	// ErrNotFound means that the object does not exist.
 	ErrNotFound = errors.New("object does not exist")
-	// ErrExists: the object that should be created is there already.
+	// ErrExists means that the object to be created already exists.
 	ErrExists = errors.New("object exists already")
-	// ErrChanged: the object is not the version that should be replaced.
+	// ErrChanged means that the object no longer has the expected version.
 	ErrChanged = errors.New("object was changed meanwhile")
-	// ErrDenied: the store refuses these credentials, or what they ask for.
+	// ErrDenied means that the store rejected the credentials or that they lack permission.
 	ErrDenied = errors.New("the store denies access")
-	// ErrNoBucket: there is not even what should hold the objects.
+	// ErrNoBucket means that the bucket or container does not exist.
 	ErrNoBucket = errors.New("bucket does not exist")
-	// ErrAway: the directory is not the one in which the objects were, as where a disk is not
-	// mounted. What is said to be missing may be there.
+	// ErrAway means that the directory is not the one that holds the archive, for example because its disk is
+	// not mounted. Objects that appear to be missing may still exist.
 	ErrAway = errors.New("the archive's directory is empty or not there: is its disk mounted?")
-	// ErrUnconditional: the store takes conditional writes and ignores the
-	// condition. Nothing may be kept in it.
+	// ErrUnconditional means that the store accepts conditional writes but ignores the condition. Such a store
+	// must not be used.
 	ErrUnconditional = errors.New("the store ignores conditions on writes (If-None-Match, If-Match)")
-	// ErrKey: no store takes this key, prefix, metadata, offset or size: a mistake
-	// of the caller, and nothing was asked of the store.
+	// ErrKey means that a key, prefix, metadata, offset or size is invalid. It indicates a bug in the caller;
+	// no request was sent.
 	ErrKey = errors.New("not a key, metadata or range that a store takes")
-	// ErrSealed: the object is encrypted, and there is no key for it.
+	// ErrSealed means that the object is encrypted and no available key decrypts it.
 	ErrSealed = errors.New("it is encrypted, and no private key that was given opens it: name the file of one that does with --identity, for a node with --archive-identity")
-	// ErrDamaged: an encrypted object is not what was put there.
+	// ErrDamaged means that an encrypted object was corrupted or altered.
 	ErrDamaged = errors.New("it is not what was encrypted")
 )
 
-// BusyError says that the store wants to be asked later: it has more requests than it takes, of all
-// or of one object.
+// BusyError reports that the store is throttling requests, overall or for one object, and that the caller
+// should retry later.
 type BusyError struct {
-	After time.Duration // for how long, if the store says so; 0: it does not
+	After time.Duration // delay requested by the store; 0 if it gave none
 	Err   error
 }
 
 // Error implements error.
 func (e *BusyError) Error() string { return e.Err.Error() }
 
-// Unwrap returns the error that it adds to.
+// Unwrap returns the underlying error.
 func (e *BusyError) Unwrap() error { return e.Err }
 
-// Pause waits about so long before another attempt, or returns the cause of ctx's end.
+// Pause sleeps for a random time between d/2 and d, for use before a retry. If ctx is canceled first, it
+// returns the cause.
 func Pause(ctx context.Context, d time.Duration) error {
 	select {
 	case <-time.After(d/2 + rand.N(d/2+1)):
@@ -62,24 +63,24 @@ func Pause(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// Meta is what is kept with an object: keys of lower-case letters, digits and
-// hyphens; values of printable ASCII. 2 KiB all together at most.
+// Meta is the metadata stored with an object. Keys consist of lower-case letters, digits and hyphens, and
+// values of printable ASCII. The total size is limited to 2 KiB.
 type Meta map[string]string
 
-// MetaTime is the key of the time to which a segment brings its database, in
-// RFC 3339 with nanoseconds: the name and form that Litestream v0.5 uses on S3.
+// MetaTime is the metadata key for the point in time that a segment brings its database to. The value is
+// RFC 3339 with nanoseconds. Litestream v0.5 uses the same key and format on S3.
 const MetaTime = "litestream-timestamp"
 
 // Object describes an object.
 type Object struct {
 	Key      string
 	Size     int64
-	Modified time.Time // when it was written, by the store's clock; in a directory: its MetaTime
-	Version  string    // changes with the content, for Replace; may be empty in a List
-	Meta     Meta      // nil in a List
+	Modified time.Time // time of the write by the store's clock; in a directory, the object's MetaTime
+	Version  string    // changes with the content; pass it to Replace; List may leave it empty
+	Meta     Meta      // nil in List results
 }
 
-// Query returns the query of a store's URL, without the parameters that are empty.
+// Query encodes the parameters as a URL query, omitting those with empty values.
 func Query(parameters map[string]string) string {
 	q := url.Values{}
 	for name, value := range parameters {
@@ -90,57 +91,55 @@ func Query(parameters map[string]string) string {
 	return q.Encode()
 }
 
-// Body is what is put: it can be read again when a request has to be repeated.
+// Body is the content of an object to upload. It can be reread when a request is retried.
 type Body interface {
 	io.ReaderAt
 	Size() int64
 }
 
-// Bytes is a Body in memory.
+// Bytes returns a Body that reads from b.
 func Bytes(b []byte) Body { return bytes.NewReader(b) }
 
-// Store keeps objects under keys: segments of [A-Za-z0-9._-] joined by "/", as
-// [CheckKey] has it. What is a key is not also the folder of others: a directory
-// could not hold both. All methods may be called at once, and return when ctx ends. They retry what is
-// worth it, with backoff and within the bounds of the store's options, before
-// they return an error.
+// Store holds objects under keys. A key consists of segments of [A-Za-z0-9._-] joined by "/"; see
+// [CheckKey]. A key must not also be the parent directory of other keys, because a file system could not
+// hold both.
+//
+// All methods are safe for concurrent use and return when ctx is canceled. They retry transient failures
+// with backoff, within the limits set by the store's options.
 type Store interface {
-	// Put creates an object. It is durable, and visible whole with its metadata,
-	// when Put returns nil; after an error it is there whole or not at all, and
-	// ErrExists says that an object of that key was there before, which may be
-	// this one if an answer was lost.
+	// Put creates an object. When Put returns nil, the object is durable and visible together with its
+	// metadata. After an error the object is either complete or absent. ErrExists means that the key already
+	// existed, possibly written by this same call if a response was lost.
 	Put(ctx context.Context, key string, body Body, meta Meta) error
 
-	// Replace writes an object of at most 1 MiB, with this metadata and no other, if its version is still the given
-	// one; "" means that it must not exist. It returns the new version. ErrChanged
-	// says that it was another one, which may be this one's content if an answer
-	// was lost. Durable on return.
+	// Replace writes an object of at most 1 MiB and replaces all its metadata, provided that the object still
+	// has the given version. An empty version requires that the object does not exist. On success the write is
+	// durable and Replace returns the new version. ErrChanged means that the version differed, possibly because
+	// of this same call if a response was lost.
 	Replace(ctx context.Context, key, version string, content []byte, meta Meta) (string, error)
 
-	// Get opens length bytes of an object from an offset on; a length below zero
-	// means to its end. The description is of the whole object. An object shorter
-	// than offset+length is not an error: the reader just ends. A read that breaks
-	// off is resumed where it was; if the object has changed meanwhile it ends
-	// with ErrChanged.
+	// Get returns a reader for length bytes of an object starting at offset. A negative length reads to the
+	// end. The returned Object describes the entire object. If the object is shorter than offset+length, the
+	// reader ends early without an error. An interrupted read resumes automatically, and fails with ErrChanged
+	// if the object has changed in the meantime.
 	Get(ctx context.Context, key string, offset, length int64) (io.ReadCloser, Object, error)
 
-	// Stat describes an object, with its metadata.
+	// Stat returns an object's attributes and metadata.
 	Stat(ctx context.Context, key string) (Object, error)
 
-	// List walks over the objects whose keys begin with prefix and are above
-	// after, in ascending order of their keys, from one page of answers after the
-	// other. With delimited, keys that have a "/" after the prefix are
-	// left out, and what they begin with up to that "/" is listed once, as an
-	// Object with only a Key that ends in "/". After an error the walk ends.
+	// List iterates in ascending key order over the objects whose keys start with prefix and sort after the key
+	// after, fetching one page at a time. If delimited is set, keys that contain a "/" after the prefix are
+	// grouped: each common prefix up to and including that "/" is yielded once, as an Object with only Key set.
+	// Iteration stops after an error.
 	List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[Object, error]
 
-	// Delete removes objects; one that does not exist is not an error.
+	// Delete removes objects. Deleting an object that does not exist is not an error.
 	Delete(ctx context.Context, keys ...string) error
 
-	// URL returns where the store is, for people, without secrets.
+	// URL returns the store's location for display. It contains no secrets.
 	URL() string
 
-	// Directory tells whether this is a directory in a file system, here or on a
-	// server, where folders are laid out as Litestream lays out a directory.
+	// Directory reports whether the store is a local or remote file system directory, for which the archive
+	// uses Litestream's directory layout.
 	Directory() bool
 }

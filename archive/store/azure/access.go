@@ -14,17 +14,17 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// access is where an account's blobs are, and one way to be let in.
+// access holds an account's blob endpoint and the credential to authenticate with.
 type access struct {
 	endpoint string
 	account  string
 
-	key   string                 // of the account
+	key   string                 // shared account key
 	sas   string                 // a shared access signature
-	token azcore.TokenCredential // of Microsoft Entra ID
+	token azcore.TokenCredential // Microsoft Entra ID token source
 }
 
-// Variables of the environment, as Azure's own tools name them.
+// Environment variables, named as in Azure's own tools.
 const (
 	envConnection = "AZURE_STORAGE_CONNECTION_STRING"
 	envAccount    = "AZURE_STORAGE_ACCOUNT"
@@ -32,8 +32,9 @@ const (
 	envSAS        = "AZURE_STORAGE_SAS_TOKEN"
 )
 
-// access reads the environment. What is there for another account than that of the options
-// does not count: a second place may be in one that needs no secret.
+// access reads the endpoint and credentials from the environment. It ignores settings that belong to an
+// account other than o.Account, because a second archive destination may be in an account that needs no
+// secret.
 func (o Options) access(env func(string) string) (access, error) {
 	connection := map[string]string{}
 	for pair := range strings.SplitSeq(env(envConnection), ";") {
@@ -62,15 +63,15 @@ func (o Options) access(env func(string) string) (access, error) {
 	return a, nil
 }
 
-// isOf tells whether a URL is that of an account's blob service: https://ACCOUNT.…, or with the
-// account in the path.
+// isAccountEndpoint reports whether endpoint is the account's blob service URL, with the account in the
+// host name (https://ACCOUNT.…) or in the path.
 func isOf(endpoint, account string) bool {
 	return strings.Contains(endpoint, "://"+account+".") ||
 		strings.HasSuffix(strings.TrimSuffix(endpoint, "/"), "/"+account)
 }
 
-// client returns a client for a container. Credentials that are missing or can't be read are told of by each
-// request, as those that the service refuses: a node runs on without its archive.
+// client returns a client for the named container. Missing or malformed credentials make each request fail,
+// as rejected credentials do, so that the node keeps running without its archive.
 func (a access) client(name string, o *container.ClientOptions) (*container.Client, error) {
 	at := strings.TrimSuffix(a.endpoint, "/") + "/" + name
 	switch {
@@ -93,7 +94,7 @@ func (a access) client(name string, o *container.ClientOptions) (*container.Clie
 			a.account, envAccount, envKey, envSAS, envConnection))
 }
 
-// refused returns a client that sends nothing.
+// deniedClient returns a client that fails every request with [store.ErrDenied] without sending it.
 func refused(at string, o *container.ClientOptions, why error) (*container.Client, error) {
 	o.PerCallPolicies = append(o.PerCallPolicies, refusal{fmt.Errorf("%w: %w", store.ErrDenied, why)})
 	return container.NewClientWithNoCredential(at, o)

@@ -15,7 +15,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store/azure/azuretest"
 )
 
-// login gives a token to who knows the secret, or has a token of Kubernetes.
+// login is a fake token endpoint that accepts the client secret or the Kubernetes token.
 func login(w http.ResponseWriter, r *http.Request) {
 	form := func(name, want string) bool { return r.PostFormValue(name) == want }
 	if !form("grant_type", "client_credentials") || !form("scope", "https://storage.azure.com/.default") || !form("client_id", "app") ||
@@ -27,7 +27,7 @@ func login(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintf(w, `{"token_type": "Bearer", "expires_in": 3599, "access_token": %q}`, azuretest.Token)
 }
 
-// Each way to be let in works, over TLS, and no error holds a secret.
+// Every authentication method works over TLS, and no error contains a secret.
 func TestCredentials(t *testing.T) {
 	mux := http.NewServeMux()
 	mux.Handle("/"+azuretest.Account+"/", azuretest.New())
@@ -42,9 +42,9 @@ func TestCredentials(t *testing.T) {
 	app := []string{"AZURE_TENANT_ID=tenant", "AZURE_CLIENT_ID=app", "AZURE_AUTHORITY_HOST=" + server.URL + "/"}
 	for _, tt := range []struct {
 		name    string
-		account string // of the URL
+		account string // account named in the URL
 		env     []string
-		says    string // of the error; "": there is none
+		says    string // expected substring of the error; "" means success
 	}{
 		{"Key", azuretest.Account, []string{"AZURE_STORAGE_KEY=" + azuretest.Key}, ""},
 		{"KeyAndAccount", "", []string{"AZURE_STORAGE_ACCOUNT=" + azuretest.Account, "AZURE_STORAGE_KEY=" + azuretest.Key}, ""},
@@ -87,7 +87,7 @@ func TestCredentials(t *testing.T) {
 	}
 }
 
-// A server that isn't there is told of without the signature, which is in each request's URL.
+// A connection error does not reveal the SAS signature, although it is in every request's URL.
 func TestSignatureStaysSecret(t *testing.T) {
 	server := httptest.NewServer(nil)
 	server.Close()

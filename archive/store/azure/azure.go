@@ -21,23 +21,22 @@ import (
 
 var _ store.Store = (*Store)(nil)
 
-// Options say where objects are and how hard to try.
+// Options configures the location of a Store and its retry behavior.
 type Options struct {
 	Container string
-	Prefix    string // of all keys, without "/" at either end; may be empty
-	Account   string // default that of the environment
-	Endpoint  string // URL of the account's blob service; default that of the environment, or Azure's
+	Prefix    string // prepended to all keys; no leading or trailing "/"; may be empty
+	Account   string // defaults to the account in the environment
+	Endpoint  string // blob service URL; defaults to the one in the environment, then to Azure's
 
-	// Attempts is how often a request is sent before its error is returned.
-	// Default 6, which takes about 10 s with the waits between.
+	// Attempts is the maximum number of times a request is sent. The default is 6, which takes about 10 s
+	// including backoff.
 	Attempts int
-	// MaxBackoff bounds the wait before a request is repeated. Default 5 s.
+	// MaxBackoff is the maximum delay before a retry. The default is 5 s.
 	MaxBackoff time.Duration
-	// Timeout is how long a request may stand still, without a byte sent or
-	// received. Default 60 s.
+	// Timeout is how long a request may stall without sending or receiving a byte. The default is 60 s.
 	Timeout time.Duration
-	// PartSize is the size of an object's blocks, and of the largest object that is
-	// put as one. Default 16 MiB; more for objects that would have more than 50,000 blocks.
+	// PartSize is the block size, and the size of the largest object uploaded in a single request. The default
+	// is 16 MiB. Larger blocks are used if an object would need more than 50,000.
 	PartSize int64
 
 	Observer store.Observer // may be nil
@@ -53,7 +52,7 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// Validate returns what is wrong with the options, if anything is.
+// Validate returns an error if the options are invalid.
 func (o Options) Validate() error {
 	strange := func(r rune) bool { return r != '-' && r != '$' && (r < '0' || r > '9') && (r < 'a' || r > 'z') }
 	switch {
@@ -69,16 +68,16 @@ func (o Options) Validate() error {
 	return nil
 }
 
-// Store keeps objects in one container.
+// Store is a [store.Store] backed by one container.
 type Store struct {
 	client  *container.Client
 	options Options
-	// starts is what an answer has shown: that lists begin where they are told to. Flat ones,
-	// and those with folders.
+	// startFromWorks records that the service was seen to honor the startFrom parameter, for flat listings
+	// (index 0) and delimited ones (index 1).
 	starts [2]atomic.Bool
 }
 
-// New returns a store. It reads the environment, and asks nothing of the service yet.
+// New returns a Store. It reads the environment but does not contact the service.
 func New(o Options) (*Store, error) {
 	if err := o.Validate(); err != nil {
 		return nil, fmt.Errorf("open Azure Blob Storage: %w", err)
@@ -99,8 +98,8 @@ func New(o Options) (*Store, error) {
 	return &Store{client: client, options: o}, nil
 }
 
-// retries repeats what may go well later, by the service's own list of statuses. It waits as long
-// as the service says; where that is more than the bound, the error is returned.
+// retryOptions returns the retry policy, which uses the SDK's list of retryable statuses. It honors
+// Retry-After, and returns the error instead if the requested delay exceeds MaxBackoff.
 func retries(o Options) policy.RetryOptions {
 	r := policy.RetryOptions{MaxRetries: int32(o.Attempts - 1), RetryDelay: 300 * time.Millisecond,
 		MaxRetryDelay: o.MaxBackoff}
@@ -110,8 +109,8 @@ func retries(o Options) policy.RetryOptions {
 	return r
 }
 
-// transport is as the SDK's, without compression, which would hide how long an answer is. Certificates are
-// those of the system, or of SSL_CERT_FILE.
+// transport returns a transport like the SDK's, but without compression, which would hide a response's
+// length. It trusts the system's certificates or those in SSL_CERT_FILE.
 func transport() *http.Transport {
 	return &http.Transport{
 		Proxy: http.ProxyFromEnvironment, MaxIdleConnsPerHost: 16, IdleConnTimeout: 90 * time.Second,
@@ -119,14 +118,14 @@ func transport() *http.Transport {
 	}
 }
 
-// direct sends requests without what [http.Client] adds: it follows no redirects, and puts no URL, which may
-// have a signature in it, into errors.
+// direct sends requests without an [http.Client], so that redirects are not followed and errors do not
+// include the URL, which may contain a signature.
 type direct struct{ http.RoundTripper }
 
 // Do implements [exchange.Doer].
 func (d direct) Do(r *http.Request) (*http.Response, error) { return d.RoundTrip(r) }
 
-// kindOf names a request as it is billed.
+// kindOf returns the billing category of a request.
 func kindOf(r *http.Request) store.Kind {
 	switch r.Method {
 	case http.MethodGet:
@@ -152,7 +151,7 @@ func (s *Store) URL() string {
 // Directory implements [store.Store].
 func (s *Store) Directory() bool { return false }
 
-// name is a key with the archive's prefix.
+// name returns the blob name for key by prepending the archive's prefix.
 func (s *Store) name(key string) string {
 	if s.options.Prefix == "" {
 		return key

@@ -19,7 +19,7 @@ func TestSpelling(t *testing.T) {
 	}
 }
 
-// The request for a token of the machine is as its documentation has it. It is not sent.
+// The managed identity token request matches the documentation. The test builds it but does not send it.
 func TestRequestOfMachine(t *testing.T) {
 	r, err := ofMachine(t.Context(), "one of two", "https://storage.azure.com/.default")
 	if err != nil {
@@ -31,7 +31,7 @@ func TestRequestOfMachine(t *testing.T) {
 	}
 }
 
-// Nothing asks for a token unless the environment says how.
+// No token source is created unless the environment fully configures one.
 func TestNoTokenUnasked(t *testing.T) {
 	for _, env := range []map[string]string{nil, {"AZURE_CLIENT_ID": "a"}, {"AZURE_CLIENT_ID": "a", "AZURE_TENANT_ID": "t"}, {"AZURE_CLIENT_SECRET": "s"}} {
 		if c := entra(func(name string) string { return env[name] }); c != nil {

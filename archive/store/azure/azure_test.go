@@ -18,8 +18,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store/storetest"
 )
 
-// TestMain has the tests see only the credentials of the stand-in, and no way to ask a metadata address. The certificate
-// of its TLS is made known as users do it, by SSL_CERT_FILE.
+// TestMain replaces all Azure variables with the fake server's credentials, so that no test can contact a
+// metadata service. It trusts the test TLS certificate through SSL_CERT_FILE, as a user would.
 func TestMain(m *testing.M) { os.Exit(run(m)) }
 
 func run(m *testing.M) int {
@@ -45,7 +45,7 @@ func run(m *testing.M) int {
 	return m.Run()
 }
 
-// serve starts a handler and returns the endpoint of its account.
+// serve starts a server for h and returns the account's endpoint.
 func serve(t *testing.T, h http.Handler) string {
 	t.Helper()
 	s := httptest.NewServer(h)
@@ -53,12 +53,12 @@ func serve(t *testing.T, h http.Handler) string {
 	return s.URL + "/" + azuretest.Account
 }
 
-// part is the size of blocks.
+// partSize is the block size used in tests.
 const part = 100_000
 
 var prefixes atomic.Int64
 
-// options are those of a store that nothing is in, with short waits.
+// options returns options for an empty store with short backoff.
 func options(endpoint string) azure.Options {
 	return azure.Options{
 		Container: azuretest.Container, Prefix: fmt.Sprintf("p%d/q", prefixes.Add(1)), Endpoint: endpoint,
@@ -88,8 +88,8 @@ func TestConformance(t *testing.T) {
 	}
 }
 
-// The try-out before an archive is begun passes, and fails on a server that ignores conditions or looks at them
-// only before it takes the content.
+// Check and CheckRace pass on a correct server. Both fail if the server ignores conditions, and CheckRace
+// fails if it evaluates them only before reading the body.
 func TestTryOut(t *testing.T) {
 	for conditions, want := range map[azuretest.Conditions][2]bool{
 		azuretest.Kept: {true, true}, azuretest.Early: {true, false}, azuretest.Ignored: {false, false},

@@ -1,21 +1,20 @@
-// Package azure keeps objects in a container of Azure Blob Storage.
+// Package azure stores objects in an Azure Blob Storage container.
 //
-//	Put, Replace ─▶ Put Blob, or blocks ─┐   If-None-Match: * / If-Match: ETag
+//	Put, Replace ─▶ Put Blob, or blocks ─┐ If-None-Match: * / If-Match: ETag
 //	Get ─▶ exchange.Reader ──────────────┤
 //	List, Stat, Delete ──────────────────┴─▶ SDK: signs, retries ─▶ exchange.Client:
-//	                                          counts, gives up what stands still
+//	                                          counts requests, aborts stalled ones
 //
 // Invariants:
-//   - Every write carries a condition; the service decides who was first.
-//   - A large object is put in blocks that are read from its body as they are sent. Its
-//     name appears with the last request, which names them. Blocks that none has named the
-//     service removes after a week.
-//   - The name of a blob is the key after the prefix, unchanged. Keys of metadata are
-//     spelled as the service allows, see [spell].
+//   - Every write is conditional, so the service decides which writer wins.
+//   - A large object is uploaded in blocks that are streamed from its body. It becomes visible with the
+//     last request, which commits the block list. The service deletes uncommitted blocks after a week.
+//   - A blob's name is the prefix followed by the unchanged key. Metadata keys are encoded to fit the
+//     service's rules; see [encodeMetaKey].
 //
-// Credentials come from the environment, see [Options.access]. A token is asked for at the
-// metadata address of a virtual machine only where the environment says so.
+// Credentials come from the environment; see [Options.access]. The virtual machine's metadata service is
+// contacted for a token only if the environment explicitly selects it.
 //
-// Protocol: the Blob Service REST API. The SDK's version is held at 1.8.0: later ones bring Apache
-// Arrow for a second form of lists, and with it several megabytes.
+// The protocol is the Blob Service REST API. The SDK is pinned at 1.8.0 because later versions depend on
+// Apache Arrow for a second listing format, which adds several megabytes.
 package azure

@@ -20,24 +20,26 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// tokens gets tokens of Microsoft Entra ID with one request each; the SDK keeps them and asks for the next one
-// in time. Azure's package for it brings six more modules and half a megabyte, for ways in which people log in.
+// tokenSource fetches Microsoft Entra ID tokens, with one request per token. The SDK caches and refreshes
+// them. Azure's identity package is not used because it adds six modules and half a megabyte, mostly for
+// interactive logins.
 type tokens struct {
 	pipeline runtime.Pipeline
 	request  func(ctx context.Context, scope string) (*policy.Request, error)
 }
 
-// entra returns what gets tokens in the way that the environment has what it takes for; nil: in none.
+// entra returns a token source for the method that the environment configures, or nil if it configures
+// none:
 //
-//	AZURE_TOKEN_CREDENTIALS=ManagedIdentityCredential               of the virtual machine, without a secret
-//	AZURE_TENANT_ID, AZURE_CLIENT_ID, AZURE_CLIENT_SECRET           of an application
-//	AZURE_TENANT_ID, AZURE_CLIENT_ID, AZURE_FEDERATED_TOKEN_FILE    of a pod, as Kubernetes sets them
+//	AZURE_TOKEN_CREDENTIALS=ManagedIdentityCredential             managed identity of the VM, no secret
+//	AZURE_TENANT_ID, AZURE_CLIENT_ID, AZURE_CLIENT_SECRET         application secret
+//	AZURE_TENANT_ID, AZURE_CLIENT_ID, AZURE_FEDERATED_TOKEN_FILE  Kubernetes workload identity
 func entra(env func(string) string) azcore.TokenCredential {
 	client, tenant := env("AZURE_CLIENT_ID"), env("AZURE_TENANT_ID")
 	secret, file := env("AZURE_CLIENT_SECRET"), env("AZURE_FEDERATED_TOKEN_FILE")
 	if strings.EqualFold(env("AZURE_TOKEN_CREDENTIALS"), "ManagedIdentityCredential") {
 		own := transport()
-		own.Proxy = nil // the address is that of the machine itself
+		own.Proxy = nil // the metadata service is link-local
 		return newTokens(own, func(ctx context.Context, scope string) (*policy.Request, error) {
 			return ofMachine(ctx, client, scope)
 		})
@@ -52,7 +54,7 @@ func entra(env func(string) string) azcore.TokenCredential {
 		if secret != "" {
 			form.Set("client_secret", secret)
 		} else {
-			text, err := os.ReadFile(file) // it is replaced within the hour
+			text, err := os.ReadFile(file) // read every time: the file is rotated within an hour
 			if err != nil {
 				return nil, fmt.Errorf("read the token that AZURE_FEDERATED_TOKEN_FILE names: %w", err)
 			}
@@ -73,14 +75,15 @@ func newTokens(via *http.Transport, request func(context.Context, string) (*poli
 			Transport: direct{via},
 			Retry: policy.RetryOptions{
 				TryTimeout: 10 * time.Second, MaxRetryDelay: 5 * time.Second,
-				// A machine's own address answers with the first two while it is being updated.
+				// The metadata service returns 404 and 410 while it is being updated.
 				StatusCodes: []int{http.StatusNotFound, http.StatusGone, http.StatusTooManyRequests, http.StatusInternalServerError,
 					http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout},
 			},
 		})}
 }
 
-// ofMachine asks for a token of the machine's identity, or of one of several, which the client's ID names.
+// managedIdentityRequest builds a token request for the virtual machine's managed identity. If the machine
+// has several, client selects one by its ID.
 func ofMachine(ctx context.Context, client, scope string) (*policy.Request, error) {
 	q := url.Values{"api-version": {"2018-02-01"}, "resource": {strings.TrimSuffix(scope, "/.default")}}
 	if client != "" {
@@ -108,13 +111,13 @@ func (t *tokens) GetToken(ctx context.Context, o policy.TokenRequestOptions) (az
 	defer resp.Body.Close()
 	var answer struct {
 		Token   string      `json:"access_token"`
-		Seconds json.Number `json:"expires_in"` // a machine's own address writes it as text
+		Seconds json.Number `json:"expires_in"` // the metadata service sends this as a string
 		Code    string      `json:"error"`
 		Message string      `json:"error_description"`
 	}
 	err = json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&answer)
 	if resp.StatusCode >= 400 {
-		message, _, _ := strings.Cut(answer.Message, "\r\n") // then come numbers for Microsoft
+		message, _, _ := strings.Cut(answer.Message, "\r\n") // drop the trace IDs that follow
 		err = fmt.Errorf("%s gives no token: status %d %s: %s", r.Raw().URL.Host, resp.StatusCode, answer.Code, message)
 		if resp.StatusCode < 500 && resp.StatusCode != http.StatusTooManyRequests {
 			err = fmt.Errorf("%w: %w", store.ErrDenied, err)

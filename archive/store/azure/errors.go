@@ -16,7 +16,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store/exchange"
 )
 
-// answerError is an error of the service in one line; the SDK's has some twenty.
+// responseError formats a service error on one line instead of the SDK's twenty or so.
 type answerError struct{ *azcore.ResponseError }
 
 // Error implements error.
@@ -27,7 +27,7 @@ func (e answerError) Error() string {
 	}
 	var said struct{ Message string }
 	if body, err := runtime.Payload(e.RawResponse); err == nil && xml.Unmarshal(body, &said) == nil && said.Message != "" {
-		message, _, _ := strings.Cut(said.Message, "\n") // then come the request's number and the time
+		message, _, _ := strings.Cut(said.Message, "\n") // drop the request ID and time that follow
 		text += ": " + message
 	}
 	return text
@@ -36,7 +36,7 @@ func (e answerError) Error() string {
 // Unwrap returns the SDK's error.
 func (e answerError) Unwrap() error { return e.ResponseError }
 
-// code returns the service's name of an error, or "".
+// code returns the service's error code for err, or "".
 func code(err error) bloberror.Code {
 	if answer, ok := errors.AsType[*azcore.ResponseError](err); ok {
 		return bloberror.Code(answer.ErrorCode)
@@ -44,14 +44,14 @@ func code(err error) bloberror.Code {
 	return ""
 }
 
-// why says what can be done about a refusal.
+// deniedHints maps authentication and authorization error codes to advice for the user.
 var why = map[bloberror.Code]string{
 	bloberror.AuthenticationFailed:            "the key or the SAS token is wrong or has expired, or this host's clock is wrong",
 	bloberror.AuthorizationPermissionMismatch: "give the identity the role Storage Blob Data Contributor, or the SAS token the permissions racwdl",
 	bloberror.AuthorizationFailure:            "let this host through the network rules of the account",
 }
 
-// classify adds what a caller branches on.
+// classify wraps err with the matching error of package store, if there is one.
 func (s *Store) classify(err error) error {
 	var answer *azcore.ResponseError
 	if !errors.As(err, &answer) {
@@ -84,7 +84,7 @@ func (s *Store) classify(err error) error {
 	return err
 }
 
-// created is classify for a write that must create.
+// classifyCreate is classify for a create-only write, where a failed condition means [store.ErrExists].
 func (s *Store) created(err error) error {
 	if c := code(err); c == bloberror.BlobAlreadyExists || c == bloberror.ConditionNotMet {
 		return fmt.Errorf("%w: %w", store.ErrExists, s.classify(err))

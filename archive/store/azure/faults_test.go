@@ -16,10 +16,11 @@ import (
 	"github.com/lsnode/lsnode/archive/store/azure/azuretest"
 )
 
-// before answers some requests in place of the stand-in, if it returns true.
+// interceptor sees each request before the fake server, and returns true if it has handled the request.
 type before func(w http.ResponseWriter, r *http.Request) bool
 
-// quirky returns a store whose server does something else now and then, and one without that.
+// interceptedStore returns two stores on the same fake server. Requests of the first pass through the
+// interceptor; those of the second do not.
 func quirky(t *testing.T, answer before) (quirky, plain *azure.Store) {
 	t.Helper()
 	fake := azuretest.New()
@@ -50,12 +51,12 @@ func content(t *testing.T, s store.Store, key string) ([]byte, error) {
 	return b, errors.Join(err, r.Close())
 }
 
-// An error that stays is returned after as many attempts as it is worth, in one line that says what to do.
+// A persistent error is returned after the expected number of attempts, as a single line with advice.
 func TestErrorClasses(t *testing.T) {
 	for _, tt := range []struct {
 		status   int
 		code     string
-		is       error // nil: none that a caller branches on
+		is       error // expected sentinel error; nil if none
 		attempts int64
 		says     string
 	}{
@@ -75,7 +76,7 @@ func TestErrorClasses(t *testing.T) {
 			var requests atomic.Int64
 			s, _ := quirky(t, func(w http.ResponseWriter, r *http.Request) bool {
 				requests.Add(1)
-				io.Copy(io.Discard, r.Body) // or the server waits before it closes
+				io.Copy(io.Discard, r.Body) // drain the body, or the server delays closing
 				azuretest.Answer(w, tt.status, tt.code, "what")
 				return true
 			})
@@ -111,7 +112,7 @@ func TestErrorClasses(t *testing.T) {
 	}
 }
 
-// A service that wants to be left alone for longer than a request may wait is not asked again.
+// A request is not retried if Retry-After exceeds MaxBackoff.
 func TestRetryAfter(t *testing.T) {
 	var requests atomic.Int64
 	s, _ := quirky(t, func(w http.ResponseWriter, _ *http.Request) bool {
@@ -126,14 +127,15 @@ func TestRetryAfter(t *testing.T) {
 	}
 }
 
-// discard is an answer that is lost.
+// discard is a ResponseWriter that drops the response.
 type discard struct{ header http.Header }
 
 func (d discard) Header() http.Header         { return d.header }
 func (d discard) Write(p []byte) (int, error) { return len(p), nil }
 func (d discard) WriteHeader(int)             {}
 
-// A write whose answer is lost is repeated, and refused for what it has done itself: the content is there whole.
+// A write whose response is lost is retried and conflicts with its own first attempt. The content is stored
+// intact.
 func TestLostAnswer(t *testing.T) {
 	fake := azuretest.New()
 	var lose atomic.Bool
@@ -166,7 +168,7 @@ func TestLostAnswer(t *testing.T) {
 	}
 }
 
-// short breaks an answer off after some bytes.
+// truncatingWriter aborts a response after a number of bytes.
 type short struct {
 	http.ResponseWriter
 	left int
@@ -174,14 +176,14 @@ type short struct {
 
 func (s *short) Write(p []byte) (int, error) {
 	if len(p) > s.left {
-		s.ResponseWriter.Write(p[:s.left]) // the client sees what it gets
+		s.ResponseWriter.Write(p[:s.left]) // the response is aborted anyway, so ignore errors
 		s.ResponseWriter.(http.Flusher).Flush()
 		panic(http.ErrAbortHandler)
 	}
 	return s.ResponseWriter.Write(p)
 }
 
-// A read that breaks off goes on where it was, unless the object is another one by then.
+// An interrupted read resumes at the same offset, unless the object has changed.
 func TestReadResumes(t *testing.T) {
 	fake := azuretest.New()
 	s := open(t, options(serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -210,7 +212,7 @@ func TestReadResumes(t *testing.T) {
 	}
 }
 
-// Whoever puts a blob removes the blocks that others have sent for it.
+// If another writer creates the blob first, which discards the staged blocks, Put returns ErrExists.
 func TestOvertaken(t *testing.T) {
 	var plain *azure.Store
 	s, plain := quirky(t, func(w http.ResponseWriter, r *http.Request) bool {

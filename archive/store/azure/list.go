@@ -16,15 +16,16 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// errDisorder is what an account with a hierarchical namespace does: it sorts folder by folder.
+// errUnsorted reports a listing that is not in key order. An account with a hierarchical namespace causes
+// it by sorting each directory separately.
 var errDisorder = errors.New("the service does not list in the order of names: lsnode needs a storage account without hierarchical namespace (Data Lake)")
 
-// List implements [store.Store]. One request brings up to 5000 objects.
+// List implements [store.Store]. Each request returns up to 5000 objects.
 //
-// The service has a parameter for where a list begins, startFrom, since its version 2026-02-06. Its
-// descriptions differ in whether that is a whole name or one below the prefix, and older
-// services, or what stands in for one, ignore it. So a list is read from its beginning until an answer has shown that
-// the parameter does what is wanted, see learn.
+// Since API version 2026-02-06, the startFrom parameter sets where a listing begins. The documentation is
+// inconsistent about whether it is a full name or relative to the prefix, and older services and emulators
+// ignore it. List therefore reads from the beginning until probeStartFrom has confirmed that the parameter
+// works as needed.
 func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
 	return store.Listing(prefix, nil, func(yield func(store.Object, error) bool) error {
 		l := listing{prefix: prefix, delimited: delimited}
@@ -56,15 +57,15 @@ func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) 
 	})
 }
 
-// listing is what is asked for.
+// listing holds the parameters of a list request.
 type listing struct {
 	prefix    string
 	delimited bool
-	from      string // the first key; "": that of the prefix
-	most      int32  // objects; 0: as many as there are
+	from      string // first key to return; "" starts at the beginning of the prefix
+	most      int32  // maximum objects per page; 0 uses the service's default
 }
 
-// form is the listing's place in [Store.starts].
+// form returns the listing's index in [Store.startFromWorks].
 func (l listing) form() int {
 	if l.delimited {
 		return 1
@@ -72,8 +73,8 @@ func (l listing) form() int {
 	return 0
 }
 
-// within returns where a listing of what is above a key may begin, or "". With folders only
-// one level below the prefix can be named.
+// startKey returns a key at which a listing of the keys after the given one can start, or "". A delimited
+// listing can only start at a name one level below the prefix.
 func (l listing) within(after string) string {
 	rest, ok := strings.CutPrefix(after, l.prefix)
 	if !ok {
@@ -88,10 +89,10 @@ func (l listing) within(after string) string {
 	return l.prefix + rest
 }
 
-// learn asks for a list that begins with a key which is there, and is not the first one. If
-// the answer begins with it, the parameter is known, and is a whole name: were it one below the prefix,
-// the list would begin with a name that has the prefix twice. That is above the key, unless the key's
-// own part is above the prefix: then the answer would not tell.
+// probeStartFrom tests startFrom by listing from key, which must exist and must not be the first. If the
+// response starts with key, the service supports the parameter and treats it as a full name. If it were
+// treated as relative, the listing would start at a name with the prefix doubled. That name normally sorts
+// after key; when it does not, the result would be ambiguous and the probe is skipped.
 func (s *Store) learn(ctx context.Context, l listing, key string) {
 	l.from, l.most = l.within(key), 1
 	if l.from != key || strings.TrimPrefix(key, l.prefix) >= s.name(key) {
@@ -105,7 +106,7 @@ func (s *Store) learn(ctx context.Context, l listing, key string) {
 	}
 }
 
-// pages returns the answers to a listing, each with its objects and folders in the order of their keys.
+// pages iterates over the pages of a listing. Each page holds objects and common prefixes in key order.
 func (s *Store) pages(ctx context.Context, l listing) iter.Seq2[[]store.Object, error] {
 	return func(yield func([]store.Object, error) bool) {
 		prefix, delimiter := s.name(l.prefix), ""
@@ -145,7 +146,7 @@ func (s *Store) entries(page *container.BlobHierarchyListSegment) []store.Object
 	for _, b := range page.BlobItems {
 		key := strings.TrimPrefix(deref(b.Name), own)
 		if b.Properties == nil || strings.HasSuffix(key, "/") || deref(b.Properties.ResourceType) == "directory" {
-			continue // a folder, or what tools put for an empty one
+			continue // a directory, or a tool's marker for an empty one
 		}
 		all = append(all, store.Object{Key: key, Size: deref(b.Properties.ContentLength),
 			Modified: deref(b.Properties.LastModified)})
@@ -157,11 +158,11 @@ func (s *Store) entries(page *container.BlobHierarchyListSegment) []store.Object
 	return all
 }
 
-// startFrom is the key in a context of the name with which a list begins.
+// startFrom is the context key for the blob name at which a listing starts.
 type startFrom struct{}
 
-// lists changes requests for lists: the SDK has options for startFrom and does not send it, and
-// sends a delimiter that is empty.
+// listPolicy fixes up list requests. The SDK has a startFrom option but does not send it, and it sends the
+// delimiter even when empty.
 type lists struct{}
 
 // Do implements [policy.Policy].

@@ -14,13 +14,13 @@ import (
 	"github.com/lsnode/lsnode/archive/store/exchange"
 )
 
-// A list after a key begins there once the service has shown that it can; where it can't, or takes the
-// parameter for something else, nothing is missing.
+// List skips ahead with startFrom once the service has been seen to support it. If the service ignores or
+// misinterprets the parameter, the listing is still complete.
 func TestListAfter(t *testing.T) {
 	for name, tt := range map[string]struct {
 		old    bool
 		change func(prefix, from string) string
-		most   int64 // requests for a list of the last objects
+		most   int64 // maximum requests to list the last objects
 	}{
 		"WholeName":   {change: func(_, from string) string { return from }, most: 1},
 		"BelowPrefix": {change: func(prefix, from string) string { return prefix + from }, most: 1000},
@@ -29,7 +29,8 @@ func TestListAfter(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			fake := azuretest.New()
 			fake.Page, fake.Old = 20, tt.old
-			// Who signs is not asked here, since the parameter is changed on its way.
+			// Changing the parameter invalidates the signature, so the handler switches the request to SAS
+			// authentication.
 			o := options(serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				if q := r.URL.Query(); q.Has("startFrom") {
 					q.Set("startFrom", tt.change(q.Get("prefix"), q.Get("startFrom")))
@@ -73,7 +74,8 @@ func TestListAfter(t *testing.T) {
 	}
 }
 
-// An account with a hierarchical namespace lists a/b before a-b. That is told, and nothing is left out.
+// An account with a hierarchical namespace lists a/b before a-b. List reports an error instead of skipping
+// keys.
 func TestHierarchicalNamespace(t *testing.T) {
 	s, _ := quirky(t, func(w http.ResponseWriter, r *http.Request) bool {
 		prefix, name, marker := r.URL.Query().Get("prefix"), "a/b", "next"
@@ -91,7 +93,8 @@ func TestHierarchicalNamespace(t *testing.T) {
 	}
 }
 
-// What is no list is not taken for an empty one: an archive would seem to be new.
+// A response that is not a listing is an error. Treating it as empty would make an existing archive look
+// new.
 func TestNoList(t *testing.T) {
 	s, _ := quirky(t, func(w http.ResponseWriter, _ *http.Request) bool {
 		fmt.Fprint(w, "<html/>")

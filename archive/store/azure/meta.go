@@ -6,8 +6,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// spell returns a key of metadata as the service takes it, as an identifier of C#: with "_" for "-", and with one
-// more "_" before what does not begin with a letter.
+// encodeMetaKey converts a metadata key to a C# identifier, as the service requires. It replaces "-" with
+// "_", and prepends "_" if the key does not start with a letter.
 //
 //	litestream-timestamp ─▶ litestream_timestamp
 //	1-a                  ─▶ _1_a
@@ -19,7 +19,8 @@ func spell(key string) string {
 	return name
 }
 
-// read is the inverse of spell. The service keeps the case of a name, HTTP does not.
+// decodeMetaKey is the inverse of encodeMetaKey. It ignores case, which the service preserves but HTTP does
+// not.
 func read(name string) string {
 	return strings.ReplaceAll(strings.TrimPrefix(strings.ToLower(name), "_"), "_", "-")
 }
@@ -40,7 +41,7 @@ func metaOf(m map[string]*string) store.Meta {
 	return meta
 }
 
-// deref returns what an answer of the SDK points to, or the zero value.
+// deref returns *p, or the zero value if p is nil.
 func deref[T any](p *T) T {
 	if p == nil {
 		return *new(T)

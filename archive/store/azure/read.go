@@ -34,13 +34,13 @@ func (s *Store) Get(ctx context.Context, key string, offset, length int64) (io.R
 		exchange.Retries{Attempts: s.options.Attempts, MaxBackoff: s.options.MaxBackoff})
 }
 
-// part is an [exchange.Ask].
+// getRange fetches a byte range of an object. It implements [exchange.Ask].
 func (s *Store) part(ctx context.Context, key string, from, to int64) (exchange.Part, error) {
-	if from == to { // no range says that
+	if from == to { // HTTP cannot express an empty range
 		o, err := s.head(ctx, key)
 		return exchange.Part{Object: o}, err
 	}
-	wanted := blob.HTTPRange{Offset: from} // to the end
+	wanted := blob.HTTPRange{Offset: from} // a Count of 0 reads to the end
 	if to >= 0 {
 		wanted.Count = to - from
 	}

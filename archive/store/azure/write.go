@@ -19,7 +19,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store/exchange"
 )
 
-// only is the condition that a blob has this version; "": that there is none.
+// ifVersion returns the condition that a blob has the given version or, if version is "", that it does not
+// exist.
 func only(version string) *blob.AccessConditions {
 	etag, anything := azcore.ETag(version), azcore.ETagAny
 	if version == "" {
@@ -28,7 +29,8 @@ func only(version string) *blob.AccessConditions {
 	return &blob.AccessConditions{ModifiedAccessConditions: &blob.ModifiedAccessConditions{IfMatch: &etag}}
 }
 
-// section returns a part of a body, and its checksum for the service to compare.
+// section returns a reader for n bytes of body starting at from, and their MD5 checksum for the service to
+// verify.
 func section(body store.Body, from, n int64) (io.ReadSeekCloser, blob.TransferValidationType, error) {
 	sum, err := exchange.MD5(body, from, n)
 	return streaming.NopCloser(io.NewSectionReader(body, from, n)), blob.TransferValidationTypeMD5(sum), err
@@ -67,7 +69,7 @@ func (s *Store) Replace(ctx context.Context, key, version string, content []byte
 	return now, nil
 }
 
-// write puts a blob with one request if it has this version, and returns its new one.
+// write uploads a blob in one request if it has the given version, and returns the new version.
 func (s *Store) write(ctx context.Context, key, version string, body store.Body, meta store.Meta) (string, error) {
 	content, sum, err := section(body, 0, body.Size())
 	if err != nil {
@@ -79,12 +81,12 @@ func (s *Store) write(ctx context.Context, key, version string, body store.Body,
 	return string(deref(out.ETag)), err
 }
 
-// putBlocks puts a large object. Its name appears with the last request.
+// putBlocks uploads a large object in blocks. The object becomes visible when the block list is committed.
 func (s *Store) putBlocks(ctx context.Context, key string, body store.Body, meta store.Meta) error {
 	size := max(s.options.PartSize, (body.Size()+maxBlocks-1)/maxBlocks)
 	ids := make([]string, (body.Size()+size-1)/size)
 	client := s.client.NewBlockBlobClient(s.name(key))
-	own := rand.Text() // others may be sending blocks of the same blob
+	own := rand.Text() // keeps block IDs distinct from those of concurrent writers
 	err := exchange.Each(ctx, len(ids), func(ctx context.Context, i int) error {
 		from := int64(i) * size
 		content, sum, err := section(body, from, min(size, body.Size()-from))
@@ -104,7 +106,7 @@ func (s *Store) putBlocks(ctx context.Context, key string, body store.Body, meta
 	_, err = client.CommitBlockList(ctx, ids, &blockblob.CommitBlockListOptions{Metadata: spelled(meta),
 		AccessConditions: only("")})
 	if code(err) == bloberror.InvalidBlockList {
-		// Whoever has put the blob meanwhile has thereby removed the blocks of all others.
+		// Another writer may have created the blob, which discards all uncommitted blocks.
 		if _, statErr := s.head(ctx, key); statErr == nil {
 			return fmt.Errorf("join blocks: %w", store.ErrExists)
 		}
@@ -115,8 +117,8 @@ func (s *Store) putBlocks(ctx context.Context, key string, body store.Body, meta
 	return nil
 }
 
-// Delete implements [store.Store], with a request for each object. Snapshots of a blob would
-// keep it from being deleted: they go with it.
+// Delete implements [store.Store], with one request per object. It also deletes a blob's snapshots, which
+// would otherwise block the deletion.
 func (s *Store) Delete(ctx context.Context, keys ...string) error {
 	if err := store.CheckKeys(keys); err != nil {
 		return err

@@ -26,7 +26,7 @@ func write(t *testing.T, path, content string) {
 	}
 }
 
-// files lists all that is below a directory, but for locks.
+// files lists all files under root, except lock files.
 func files(t *testing.T, root string) string {
 	t.Helper()
 	var all []string
@@ -74,8 +74,8 @@ func TestFiles(t *testing.T) {
 	}
 }
 
-// What a crash leaves between the metadata's name and the content's is no object,
-// and the next one of that key has its own metadata.
+// A crash after installing the metadata but before linking the content leaves no visible object. The next
+// Put of that key does not inherit the stale metadata.
 func TestCrashBeforeContent(t *testing.T) {
 	root := t.TempDir()
 	write(t, filepath.Join(root, "a/b~meta"), `{"n":"1"}`)
@@ -112,7 +112,7 @@ func TestDamagedMeta(t *testing.T) {
 	}
 }
 
-// What writers that died have left is removed once it is old, and nothing else.
+// Temporary files of crashed writers are removed once they are old. Recent ones remain.
 func TestSweep(t *testing.T) {
 	root := t.TempDir()
 	name := func(age time.Duration) string {
@@ -130,7 +130,7 @@ func TestSweep(t *testing.T) {
 	}
 }
 
-// No link leads out of the directory.
+// Symbolic links cannot be used to escape the directory.
 func TestEscape(t *testing.T) {
 	outside, root := t.TempDir(), t.TempDir()
 	write(t, filepath.Join(outside, "secret"), "secret")
@@ -154,13 +154,13 @@ func TestEscape(t *testing.T) {
 	if err := s.Put(t.Context(), "link/new", store.Bytes([]byte("x")), nil); err == nil {
 		t.Error("put link/new")
 	}
-	_ = s.Delete(t.Context(), "link/secret") // whatever it says
+	_ = s.Delete(t.Context(), "link/secret") // only the effect matters, not the error
 	if got := files(t, outside); got != "secret" {
 		t.Errorf("outside: %s", got)
 	}
 }
 
-// Litestream's files have no metadata beside them, and it leaves files of its own.
+// Files written by Litestream, which have no metadata files, are readable, and reading creates no files.
 func TestForeign(t *testing.T) {
 	root := t.TempDir()
 	write(t, filepath.Join(root, "ltx/0/0000000000000001-0000000000000001.ltx"), "x")
@@ -174,7 +174,7 @@ func TestForeign(t *testing.T) {
 	}
 }
 
-// A full disk is an error, and leaves nothing behind.
+// Put fails on a full disk and leaves no files behind.
 func TestFull(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("needs root to mount a small file system")
@@ -197,7 +197,7 @@ func TestFull(t *testing.T) {
 	}
 }
 
-// Processes that are killed while they put leave whole objects or none.
+// A process killed during Put leaves either a complete object or none.
 func TestKilled(t *testing.T) {
 	if root := os.Getenv("LSNODE_TEST_DIR"); root != "" {
 		s, err := dir.New(root, nil)
@@ -218,11 +218,11 @@ func TestKilled(t *testing.T) {
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(30*time.Millisecond + time.Duration(i)*3*time.Millisecond) // when it is killed, not what is waited for
+		time.Sleep(30*time.Millisecond + time.Duration(i)*3*time.Millisecond) // vary the moment of the kill
 		if err := cmd.Process.Kill(); err != nil {
 			t.Fatal(err)
 		}
-		_ = cmd.Wait() // killed
+		_ = cmd.Wait() // reports the kill signal
 		s := open(t, root)
 		for o, err := range s.List(t.Context(), "", "", false) {
 			if err != nil {
@@ -237,7 +237,7 @@ func TestKilled(t *testing.T) {
 				t.Errorf("%s: %d bytes, %v, %v", o.Key, n, o.Meta, err)
 			}
 		}
-		// No lock outlives its holder.
+		// The killed process's lock has been released.
 		if err := s.Delete(t.Context(), "a/1"); err != nil {
 			t.Fatal(err)
 		}

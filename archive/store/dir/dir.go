@@ -19,17 +19,16 @@ import (
 
 var _ store.Store = (*Store)(nil)
 
-// Store keeps objects as files below a directory.
+// Store is a [store.Store] that holds objects as files under a directory.
 type Store struct {
 	path     string
 	observer store.Observer
-	anchor   string    // the key of an object without which it is not the directory that is meant; "": any is
-	sweep    sync.Once // of what crashed writers left behind
+	anchor   string    // key of an object that must exist in the directory; "" disables the check
+	sweep    sync.Once // removes temporary files left by crashed writers
 }
 
-// New returns the store below the directory at path, which is made by the first
-// write if it does not exist. Nothing is read or written yet; observer may be
-// nil.
+// New returns a Store for the directory at path, without accessing it. The first write creates the
+// directory if necessary. The observer may be nil.
 func New(path string, observer store.Observer) (*Store, error) {
 	abs, err := filepath.Abs(path)
 	if err != nil {
@@ -38,13 +37,14 @@ func New(path string, observer store.Observer) (*Store, error) {
 	return &Store{path: abs, observer: observer}, nil
 }
 
-// Anchored returns a store that is there only with an object: without it nothing but that one is
-// written, and what is not found is [store.ErrAway].
+// Anchored returns a store for the same directory that is available only while the object key exists.
+// Without that object, operations on any other key fail with [store.ErrAway].
 func (s *Store) Anchored(key string) *Store {
 	return &Store{path: s.path, observer: s.observer, anchor: key}
 }
 
-// openRoot opens the directory if it is the one that is meant for a key.
+// openRoot opens the directory for an operation on key. It returns [store.ErrAway] if the anchor is
+// required and missing.
 func (s *Store) openRoot(key string) (*os.Root, error) {
 	anchored := s.anchor != "" && key != s.anchor
 	root, err := os.OpenRoot(s.path)
@@ -105,7 +105,7 @@ func (s *Store) Stat(ctx context.Context, key string) (_ store.Object, err error
 	return o, nil
 }
 
-// open opens an object with the metadata that belongs to it.
+// open opens an object and reads the matching metadata.
 func (s *Store) open(ctx context.Context, key string) (_ *os.File, _ store.Object, err error) {
 	if err := context.Cause(ctx); err != nil {
 		return nil, store.Object{}, err
@@ -115,8 +115,8 @@ func (s *Store) open(ctx context.Context, key string) (_ *os.File, _ store.Objec
 		return nil, store.Object{}, classify(err)
 	}
 	defer func() { err = errors.Join(err, root.Close()) }()
-	// Whoever deletes an object removes the content first. So if the name still is
-	// that of the opened file afterwards, the metadata was that of this object.
+	// Delete removes the content before the metadata. So if the key still names the opened file after the
+	// metadata has been read, the metadata belongs to that file.
 	for range 10 {
 		f, o, err := openOnce(root, key)
 		if err != nil {
@@ -165,14 +165,13 @@ func same(root *os.Root, key string, f *os.File) bool {
 	return err == nil && os.SameFile(opened, named)
 }
 
-// reader reads a part of one file, and closes the file.
+// reader reads a section of a file. Close closes the file.
 type reader struct {
 	io.Reader
 	io.Closer
 }
 
-// classify turns the ways in which a file system says that there is no such file
-// into the one of stores.
+// classify maps file system errors to [store.ErrNotFound] and [store.ErrDenied].
 func classify(err error) error {
 	if files.Absent(err) {
 		return store.ErrNotFound
@@ -183,10 +182,10 @@ func classify(err error) error {
 	return err
 }
 
-// What is private in a directory.
+// Internal subdirectories of the store.
 const (
 	tempDir = files.Private + "/tmp"  // files being written
-	lockDir = files.Private + "/lock" // one for the first segment of keys
+	lockDir = files.Private + "/lock" // one lock file per first key segment
 )
 
 func parent(key string) string { return path.Dir(key) }

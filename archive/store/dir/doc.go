@@ -1,18 +1,18 @@
-// Package dir keeps objects as files below a directory, which may be on a file
-// system that several hosts share.
+// Package dir stores objects as files under a directory, which may be on a file system shared by several
+// hosts.
 //
-//	DIR/a/b/c, a/b/c~meta   an object and its metadata, as in package files
-//	DIR/~lsnode/tmp/…       being written
-//	DIR/~lsnode/lock/a      locked (flock) by who names or removes files below "a"
+//	DIR/a/b/c, a/b/c~meta  an object and its metadata; see package files
+//	DIR/~lsnode/tmp/…      files being written
+//	DIR/~lsnode/lock/a     locked (flock) while adding or removing files under "a"
 //
 // Invariants:
-//   - An object's name appears by link(2) of a synced file, after its metadata
-//     has become durable: it is visible whole and with its metadata, or not at all.
-//   - A link never replaces: of several writers one wins, also where locks do not
-//     work across hosts.
-//   - With an anchor, nothing is written or said to be missing where that object is not: the disk is
-//     not mounted.
-//   - No path leaves the directory, whatever links somebody puts there.
+//   - An object is created by link(2) of a synced file, after its metadata is durable. It is therefore
+//     either complete, with its metadata, or absent.
+//   - A link never overwrites, so exactly one of several creators wins, even if locks do not work across
+//     hosts.
+//   - If an anchor object is configured and absent, the disk is assumed to be unmounted: no other object is
+//     written or reported as missing.
+//   - No path escapes the directory, even through symbolic links.
 //
-// Reading writes nothing, and works on a medium that cannot be written to.
+// Reads never write, so they work on read-only media.
 package dir

@@ -17,7 +17,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// sweep removes what writers that crashed left behind.
+// sweep removes old temporary files left by crashed writers.
 func sweep(root *os.Root) error {
 	entries, err := fs.ReadDir(root.FS(), tempDir)
 	if err != nil {
@@ -34,8 +34,8 @@ func sweep(root *os.Root) error {
 	return nil
 }
 
-// lock excludes other writers of keys with the same first segment, in whatever
-// process, until unlock is called or this process dies. Its file stays.
+// lock excludes other writers, in any process, from keys with the same first segment. The lock is held
+// until unlock is called or the process exits. The lock file is never removed.
 func (w *writing) lock(ctx context.Context, key string) (unlock func() error, err error) {
 	first, _, _ := strings.Cut(key, "/")
 	f, err := w.root.OpenFile(path.Join(lockDir, first), os.O_RDWR|os.O_CREATE, 0o600)
@@ -43,7 +43,7 @@ func (w *writing) lock(ctx context.Context, key string) (unlock func() error, er
 		return nil, classify(err)
 	}
 	for wait := time.Millisecond; ; wait = min(2*wait, 20*time.Millisecond) {
-		// A wait in the kernel could not be ended by the context.
+		// Poll, because a blocking flock could not be canceled through ctx.
 		locked, err := durable.Flock(f, false)
 		if locked {
 			return f.Close, nil
@@ -59,8 +59,7 @@ func (w *writing) lock(ctx context.Context, key string) (unlock func() error, er
 	}
 }
 
-// mkdirAll makes a folder and what is missing above it, each durable before the
-// next one.
+// mkdirAll creates dir and any missing parents, making each durable before creating the next.
 func (w *writing) mkdirAll(dir string) error {
 	if dir == "." {
 		return nil
@@ -84,7 +83,7 @@ func (w *writing) mkdirAll(dir string) error {
 	return w.sync(parent(dir))
 }
 
-// sync makes the names in a folder durable.
+// sync makes the entries of a directory durable.
 func (w *writing) sync(dir string) error {
 	f, err := w.root.Open(dir)
 	if err != nil {
@@ -93,7 +92,7 @@ func (w *writing) sync(dir string) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// contextReader reads until the context ends.
+// contextReader is a reader that fails once its context is canceled.
 type contextReader struct {
 	ctx context.Context
 	r   io.Reader

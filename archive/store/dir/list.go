@@ -11,8 +11,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store/files"
 )
 
-// List implements [store.Store]. A folder is read whole before its first object
-// comes.
+// List implements [store.Store]. It reads each directory completely before yielding its first object.
 func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
 	return store.Listing(prefix, s.observer, func(yield func(store.Object, error) bool) (err error) {
 		root, err := s.openRoot("")
@@ -28,7 +27,7 @@ func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) 
 	})
 }
 
-// readDir returns what a folder holds. One that is gone meanwhile holds nothing.
+// readDir returns the entries of a directory. A directory that no longer exists is treated as empty.
 func readDir(root *os.Root, dir string) ([]fs.DirEntry, error) {
 	f, err := root.Open(dir)
 	if files.Absent(err) {

@@ -12,8 +12,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// readMeta reads the metadata of an object. What has no file of metadata has
-// none, as what Litestream wrote.
+// readMeta reads an object's metadata. It returns nil if there is no metadata file, as with objects written
+// by Litestream.
 func readMeta(root *os.Root, key string) (_ store.Meta, err error) {
 	f, err := root.Open(files.MetaName(key))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -34,9 +34,8 @@ func readMeta(root *os.Root, key string) (_ store.Meta, err error) {
 	return meta, nil
 }
 
-// version tells contents of one object apart. Replace makes each time of
-// modification a later one; the number of the file is for objects that were
-// deleted and put again.
+// version derives an object's version from its file attributes. Replace always advances the modification
+// time, and the inode number distinguishes an object that was deleted and recreated.
 func version(info fs.FileInfo) string {
 	return fmt.Sprintf("%d-%d-%d", info.ModTime().UnixNano(), info.Size(), durable.Inode(info))
 }

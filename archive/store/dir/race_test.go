@@ -10,11 +10,11 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// Where locks exclude nobody, as between stores of which one is below the other,
-// a second object still never replaces the first.
+// Only one of several concurrent Puts succeeds even without effective locking. The test uses two nested
+// stores, which have different lock files.
 func TestCreateWithoutLock(t *testing.T) {
 	root := t.TempDir()
-	meta := store.Meta{"k": "v"} // takes time between the look and the link
+	meta := store.Meta{"k": "v"} // widens the window between the existence check and the link
 	above, below := open(t, root), open(t, filepath.Join(root, "a"))
 	for round := range 30 {
 		key := fmt.Sprint("k", round)

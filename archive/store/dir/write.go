@@ -15,11 +15,13 @@ import (
 	"github.com/lsnode/lsnode/archive/store/files"
 )
 
-// Put implements [store.Store]. In this order, the last three under the lock:
-// content and metadata are written aside and synced; the metadata gets its name,
-// durably; the content gets its own by a link, which refuses to replace; that is
-// made durable too. A crash before the link leaves metadata without an object,
-// which the next Put of that key replaces.
+// Put implements [store.Store]. It takes these steps, the last three under the lock:
+//  1. Write the content and metadata to temporary files and sync them.
+//  2. Rename the metadata into place and sync the directory.
+//  3. Link the content into place, which fails if the key exists.
+//  4. Sync the directory again.
+//
+// A crash before the link leaves metadata without an object, which the next Put of that key replaces.
 func (s *Store) Put(ctx context.Context, key string, body store.Body, meta store.Meta) (err error) {
 	if err := cmp.Or(store.CheckKey(key), store.CheckMeta(meta)); err != nil {
 		return err
@@ -37,7 +39,7 @@ func (s *Store) put(ctx context.Context, key string, body store.Body, meta store
 		return err
 	}
 	defer func() { err = errors.Join(err, w.close()) }()
-	// Without the lock: whoever comes late need not write all of it first.
+	// Check before locking, to avoid writing the whole body if the key already exists.
 	if _, err := w.root.Lstat(key); err == nil {
 		return store.ErrExists
 	}
@@ -106,7 +108,7 @@ func (s *Store) replace(ctx context.Context, key, old string, content []byte, me
 	case version(info) != old:
 		return "", store.ErrChanged
 	case !at.After(info.ModTime()):
-		at = info.ModTime().Add(time.Nanosecond) // see version
+		at = info.ModTime().Add(time.Nanosecond) // the time must advance; see version
 	}
 	name, err := w.temp(ctx, store.Bytes(content), at)
 	if err != nil {
@@ -129,7 +131,7 @@ func (s *Store) replace(ctx context.Context, key, old string, content []byte, me
 	return version(info), nil
 }
 
-// Delete implements [store.Store]. Folders that become empty are removed.
+// Delete implements [store.Store]. It also removes directories that become empty.
 func (s *Store) Delete(ctx context.Context, keys ...string) (err error) {
 	if err := store.CheckKeys(keys); err != nil {
 		return err
@@ -151,13 +153,14 @@ func (s *Store) Delete(ctx context.Context, keys ...string) (err error) {
 	return nil
 }
 
-// writing is one change of a store.
+// writeOp holds the state of one modification of the store.
 type writing struct {
 	root  *os.Root
-	temps []string // files to remove at the end
+	temps []string // temporary files that close removes
 }
 
-// write makes the directory, if it may, and what is private in it, for a change of a key.
+// beginWrite prepares a modification of key. It creates the store's directory, if the anchor setting allows
+// that, and the internal subdirectories.
 func (s *Store) write(ctx context.Context, key string) (_ *writing, err error) {
 	if err := context.Cause(ctx); err != nil {
 		return nil, err
@@ -184,7 +187,8 @@ func (s *Store) write(ctx context.Context, key string) (_ *writing, err error) {
 	return w, nil
 }
 
-// close removes what was written aside: after a link only its second name.
+// close removes the temporary files and closes the root. A file that was linked into place survives under
+// its key.
 func (w *writing) close() error {
 	var errs []error
 	for _, name := range w.temps {
@@ -195,7 +199,7 @@ func (w *writing) close() error {
 	return errors.Join(append(errs, w.root.Close())...)
 }
 
-// temp writes a synced file aside and returns its name.
+// writeTemp writes body to a synced temporary file with the given modification time and returns its name.
 func (w *writing) temp(ctx context.Context, body store.Body, at time.Time) (name string, err error) {
 	name = path.Join(tempDir, files.TempName())
 	f, err := w.root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
@@ -217,7 +221,7 @@ func (w *writing) temp(ctx context.Context, body store.Body, at time.Time) (name
 	return name, f.Sync()
 }
 
-// tempMeta writes metadata aside, if there is any, and returns its name.
+// writeTempMeta writes meta to a temporary file and returns its name, or "" if meta is empty.
 func (w *writing) tempMeta(ctx context.Context, meta store.Meta) (name string, err error) {
 	if len(meta) == 0 {
 		return "", nil
@@ -229,8 +233,8 @@ func (w *writing) tempMeta(ctx context.Context, meta store.Meta) (name string, e
 	return w.temp(ctx, store.Bytes(encoded), time.Now())
 }
 
-// placeMeta gives an object that is not there yet, or has none any more, its
-// metadata; no name means none.
+// installMeta durably moves the temporary file name into place as the metadata of key. If name is "", it
+// removes any existing metadata.
 func (w *writing) placeMeta(key, name string) error {
 	if name != "" {
 		return w.place(name, files.MetaName(key), false)
@@ -242,8 +246,8 @@ func (w *writing) placeMeta(key, name string) error {
 	return errors.Join(err, w.sync(parent(key)))
 }
 
-// place gives a file written aside its name, durably, in place of another one
-// unless it has to be new.
+// install durably moves the temporary file name to the path as. It replaces an existing file unless
+// createOnly is set.
 func (w *writing) place(name, as string, fresh bool) error {
 	if fresh {
 		return w.link(name, as)
@@ -254,7 +258,8 @@ func (w *writing) place(name, as string, fresh bool) error {
 	return w.sync(parent(as))
 }
 
-// link gives a file written aside a name that nothing has, durably.
+// link durably links the temporary file name to the path as. It returns [store.ErrExists] if that path
+// exists.
 func (w *writing) link(name, as string) error {
 	err := w.root.Link(name, as)
 	if errors.Is(err, fs.ErrExist) {
@@ -266,8 +271,8 @@ func (w *writing) link(name, as string) error {
 	return w.sync(parent(as))
 }
 
-// delete removes one object and the folders that this leaves empty. The content
-// goes first: see Store.open.
+// delete removes one object and any directories left empty. It removes the content before the metadata,
+// which Store.open relies on.
 func (w *writing) delete(ctx context.Context, key string) (err error) {
 	unlock, err := w.lock(ctx, key)
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// Defaults of the stores' options.
+// Default values for the options of the HTTP-based stores.
 const (
 	Attempts   = 6
 	MaxBackoff = 5 * time.Second
@@ -21,7 +21,7 @@ const (
 	PartSize   = 16 << 20
 )
 
-// Stat implements [store.Store].Stat by a request that asks for an object alone.
+// Stat implements [store.Store].Stat on top of head, which fetches an object's attributes.
 func Stat(ctx context.Context, key string, head func(context.Context,
 	string) (store.Object, error)) (store.Object, error) {
 	if err := store.CheckKey(key); err != nil {
@@ -39,20 +39,19 @@ type Doer interface {
 	Do(*http.Request) (*http.Response, error)
 }
 
-// Client sends single requests: it counts them, and gives up those that stand
-// still.
+// Client sends individual HTTP requests, reports each to an observer, and aborts those that stall.
 type Client struct {
 	Next     Doer
 	Kind     func(*http.Request) store.Kind
-	Answered func(http.Header) // sees the header of each answer, and may change it; may be nil
-	Timeout  time.Duration     // how long a request may stand still
+	Answered func(http.Header) // called with each response's header, which it may modify; may be nil
+	Timeout  time.Duration     // how long a request may go without progress
 	Observer store.Observer    // may be nil
 }
 
-// errStalled is worth another attempt, unlike the end of the caller's context.
+// errStalled reports a stalled request. Unlike a context error, it is retryable.
 var errStalled = errors.New("no byte sent or received for too long")
 
-// stall ends a request with errStalled when it has stood still for the timeout.
+// stall is a watchdog that cancels a request with errStalled after timeout without progress.
 type stall struct {
 	timer   *time.Timer
 	timeout time.Duration
@@ -69,10 +68,10 @@ func (c *Client) watch(ctx context.Context) *stall {
 
 func (s *stall) moved() { s.timer.Reset(s.timeout) }
 
-// pause is for the time in which nobody waits for the server.
+// pause stops the watchdog while the caller is not waiting for the server.
 func (s *stall) pause() { s.timer.Stop() }
 
-// explain puts errStalled in the place of the error that it has caused.
+// explain returns errStalled if the watchdog caused err, and otherwise err.
 func (s *stall) explain(err error) error {
 	if err != nil && err != io.EOF && errors.Is(context.Cause(s.ctx), errStalled) {
 		return fmt.Errorf("%w (%v)", errStalled, s.timeout)
@@ -80,7 +79,7 @@ func (s *stall) explain(err error) error {
 	return err
 }
 
-// Do implements [Doer], which is what SDKs want of an HTTP client.
+// Do implements [Doer], the interface that the SDKs require of an HTTP client.
 func (c *Client) Do(r *http.Request) (*http.Response, error) {
 	e := &exchange{client: c, kind: c.Kind(r), start: time.Now(), stall: c.watch(r.Context())}
 	r = r.WithContext(e.stall.ctx)
@@ -94,7 +93,7 @@ func (c *Client) Do(r *http.Request) (*http.Response, error) {
 	e.stall.pause()
 	if err != nil {
 		err = e.stall.explain(err)
-		if errors.Is(err, io.EOF) { // of a connection, which is the end of nothing else
+		if errors.Is(err, io.EOF) { // the connection closed early; callers must not see a normal EOF
 			err = fmt.Errorf("%w: %v", io.ErrUnexpectedEOF, err)
 		}
 		e.end(err)
@@ -108,7 +107,7 @@ func (c *Client) Do(r *http.Request) (*http.Response, error) {
 	return resp, nil
 }
 
-// exchange is one request with its answer.
+// exchange tracks one request and its response.
 type exchange struct {
 	client *Client
 	kind   store.Kind
@@ -118,7 +117,7 @@ type exchange struct {
 
 	once sync.Once
 
-	mu       sync.Mutex // a body may still be sent while the answer is read
+	mu       sync.Mutex // the request body may still be in flight while the response is read
 	sent     int64
 	received int64
 }
@@ -130,7 +129,7 @@ func (e *exchange) add(sent, received int) {
 	e.received += int64(received)
 }
 
-// end tells the observer, once.
+// finish releases the watchdog and reports the request to the observer. Only the first call has an effect.
 func (e *exchange) end(err error) {
 	e.once.Do(func() {
 		e.stall.pause()
@@ -150,7 +149,8 @@ func (e *exchange) end(err error) {
 	})
 }
 
-// failed is the error of a status which is no answer that callers ask for.
+// statusError returns an error for an HTTP status, or nil for success and for the expected outcomes, such
+// as 404 and 412.
 func failed(status int) error {
 	switch status {
 	case http.StatusNotFound, http.StatusConflict, http.StatusPreconditionFailed, http.StatusRequestedRangeNotSatisfiable:
@@ -174,11 +174,11 @@ func (b *requestBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// halved is a body of which one half is sent, and the other one after a pause.
+// splitBody is a request body that calls [store.PartSent] after its first half has been read.
 type halved struct {
 	io.ReadCloser
 	ctx   context.Context
-	first int64 // what is left of the first half; below 0: it was sent
+	first int64 // bytes left in the first half; negative once PartSent has been called
 }
 
 func (b *halved) Read(p []byte) (int, error) {
@@ -217,7 +217,7 @@ func (b *responseBody) Close() error {
 	return err
 }
 
-// RetryAfter is how long a server says that it wants to be left alone; 0: it does not.
+// RetryAfter returns the delay requested by the Retry-After header, or 0 if there is none.
 func RetryAfter(h http.Header) time.Duration {
 	text := h.Get("Retry-After")
 	if seconds, err := strconv.Atoi(text); err == nil {

@@ -1,7 +1,7 @@
-// Package exchange has what stores that speak HTTP share.
+// Package exchange contains the code shared by the HTTP-based stores.
 //
-//	SDK: signs, repeats ─▶ Client: counts, gives up what stands still ─▶ net/http
-//	Open ─▶ Reader: asks again for the rest of what broke off
+//	SDK: signs, retries ─▶ Client: counts requests, aborts stalled ones ─▶ net/http
+//	Get ─▶ Reader: resumes an interrupted download
 //
-// It knows no protocol above HTTP: packages s3 and azure do.
+// It knows nothing of the protocols above HTTP, which packages s3 and azure implement.
 package exchange

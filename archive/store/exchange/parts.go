@@ -9,10 +9,10 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// atOnce is how many requests of one call are under way at the same time.
+// maxConcurrent is the maximum number of concurrent requests per call to Each.
 const atOnce = 4
 
-// Each calls do for 0 to n-1, a few at once, until one fails.
+// Each calls do for 0 through n-1 with limited concurrency. It stops at the first error and returns it.
 func Each(ctx context.Context, n int, do func(ctx context.Context, i int) error) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(atOnce)
@@ -27,7 +27,7 @@ func Each(ctx context.Context, n int, do func(ctx context.Context, i int) error)
 	return g.Wait()
 }
 
-// MD5 returns the checksum of a part of what is to be put.
+// MD5 returns the MD5 checksum of the n bytes of body starting at from.
 func MD5(body io.ReaderAt, from, n int64) ([]byte, error) {
 	h := md5.New()
 	if _, err := io.Copy(h, io.NewSectionReader(body, from, n)); err != nil {

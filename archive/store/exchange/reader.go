@@ -13,34 +13,34 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// Part is an answer with a part of an object.
+// Part is the response to a range request.
 type Part struct {
-	Object store.Object  // the whole one
-	Body   io.ReadCloser // nil: there is nothing in that range
+	Object store.Object  // describes the entire object
+	Body   io.ReadCloser // nil if the range is empty
 }
 
-// Ask asks for the bytes of an object from one offset up to another one, which is below
-// zero for all that follow. Its errors are those of [store.Store].
+// Ask fetches the bytes of an object in the range [from, to). A negative to reads to the end. It returns
+// the same errors as [store.Store].
 type Ask func(ctx context.Context, key string, from, to int64) (Part, error)
 
-// Retries say how hard to try.
+// Retries limits how an interrupted read is retried.
 type Retries struct {
-	Attempts   int           // requests in a row that bring nothing
-	MaxBackoff time.Duration // between two of them
+	Attempts   int           // maximum consecutive requests that return no data
+	MaxBackoff time.Duration // maximum delay between requests
 }
 
-// Reader reads a part of an object, in more than one request if need be.
+// Reader reads a range of an object and resumes with a new request if the response is interrupted.
 type Reader struct {
 	ctx     context.Context
 	ask     Ask
 	retries Retries
-	object  store.Object  // as it was first seen
+	object  store.Object  // from the first response
 	body    io.ReadCloser // nil when there is nothing to read
-	at, end int64         // what is left
-	broken  int           // requests in a row that brought nothing
+	at, end int64         // range that remains to be read
+	broken  int           // consecutive requests that failed without progress
 }
 
-// Get implements [store.Store].Get by requests for parts of an object.
+// Get implements [store.Store].Get with range requests.
 func Get(ctx context.Context, key string, offset, length int64, ask Ask,
 	retries Retries) (io.ReadCloser, store.Object, error) {
 	if err := cmp.Or(store.CheckKey(key), store.CheckRange(offset)); err != nil {
@@ -64,8 +64,8 @@ func Get(ctx context.Context, key string, offset, length int64, ask Ask,
 	return r, r.object, nil
 }
 
-// Read implements [io.Reader]. A body that breaks off is asked for again from
-// where it was, unless that has brought nothing so often that an error is due.
+// Read implements [io.Reader]. If the response is interrupted, Read requests the remainder. It gives up
+// after Retries.Attempts consecutive requests without progress.
 func (r *Reader) Read(p []byte) (int, error) {
 	for {
 		if err := context.Cause(r.ctx); err != nil {
@@ -81,7 +81,7 @@ func (r *Reader) Read(p []byte) (int, error) {
 		if n > 0 {
 			r.at += int64(n)
 			r.broken = 0
-			return n, nil // an error comes again
+			return n, nil // if err is set, the next Read of the body returns it again
 		}
 		if err == nil {
 			continue
@@ -95,7 +95,7 @@ func (r *Reader) Read(p []byte) (int, error) {
 	}
 }
 
-// resume asks for the rest after a body broke off.
+// resume requests the remaining range after reading the body failed with readErr.
 func (r *Reader) resume(broke error) error {
 	if r.broken++; r.broken >= r.retries.Attempts {
 		return broke
@@ -119,7 +119,7 @@ func (r *Reader) resume(broke error) error {
 	}
 	old := r.body
 	r.body = part.Body
-	_ = old.Close() // it is broken already
+	_ = old.Close() // it has already failed
 	return nil
 }
 
@@ -128,12 +128,12 @@ func (r *Reader) Close() error {
 	if r.body == nil {
 		return nil
 	}
-	_ = r.body.Close() // what was read was read; a rest that nobody wants is no error
+	_ = r.body.Close() // abandoning the unread remainder is not an error
 	return nil
 }
 
-// SizeOf returns the size of the whole object by the headers of an answer to a request for
-// what begins at an offset: its Content-Range, "" if there is none, and its Content-Length.
+// SizeOf returns the total size of an object, given the Content-Range ("" if absent) and Content-Length of
+// the response to a request that started at offset from.
 func SizeOf(contentRange string, length, from int64) (int64, error) {
 	if contentRange == "" {
 		if from > 0 {

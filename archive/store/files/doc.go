@@ -1,11 +1,10 @@
-// Package files is what stores have in common that keep objects as files: the
-// directory of package dir, and that of an SFTP server of package sftp. What one of
-// them has written, the other one reads.
+// Package files defines the file layout shared by packages dir and sftp, so that each can read what the
+// other has written.
 //
-//	DIR/a/b/c               object "a/b/c"; its time of modification is the
-//	                        metadata's, as Litestream sets it
-//	DIR/a/b/c~meta          its metadata, JSON; none: no metadata
-//	DIR/~lsnode/…           what is not yet an object, each store in its own way
+//	DIR/a/b/c       object "a/b/c"; its modification time comes from the
+//	                metadata, as in Litestream
+//	DIR/a/b/c~meta  its metadata as JSON; absent if there is none
+//	DIR/~lsnode/…   temporary files and locks, specific to each store
 //
-// Names of ours hold a "~", which no key does.
+// Internal names contain a "~", which is not valid in a key.
 package files

@@ -12,9 +12,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// List walks over the objects of a directory as [store.Store] has it. read returns
-// what a folder holds, whole and in any order; "." is the top, and a folder that is
-// not there holds nothing. The error is nil also if yield has ended the walk.
+// List walks the objects of a directory tree with the semantics of [store.Store].List. The read function
+// must return all entries of a directory in any order, treat "." as the root, and treat a missing directory
+// as empty. List returns nil if yield stops the walk.
 func List(ctx context.Context, read func(dir string) ([]fs.DirEntry, error), prefix, after string, delimited bool,
 	yield func(store.Object, error) bool) error {
 	l := lister{ctx: ctx, folder: read, prefix: prefix, after: after, delimited: delimited, yield: yield}
@@ -28,7 +28,7 @@ func List(ctx context.Context, read func(dir string) ([]fs.DirEntry, error), pre
 	return nil
 }
 
-// lister is one walk over a store.
+// lister holds the state of one listing.
 type lister struct {
 	ctx           context.Context
 	folder        func(dir string) ([]fs.DirEntry, error)
@@ -39,8 +39,8 @@ type lister struct {
 
 var errStopped = errors.New("walk was ended")
 
-// walk lists a folder. In the order of whole keys "a-b" comes before "a/b", so
-// folders are sorted as if their names ended in "/".
+// walk lists one directory. In key order "a-b" precedes "a/b", so directories are sorted as if their names
+// ended in "/".
 func (l *lister) walk(dir string) error {
 	entries, err := l.read(dir)
 	if err != nil {
@@ -57,15 +57,15 @@ func (l *lister) walk(dir string) error {
 	return nil
 }
 
-// entry is a file or, with a "/" at its end, a folder.
+// entry is a file, or a directory if its key ends in "/".
 type entry struct {
 	key string
 	fs.DirEntry
 }
 
-// whole reads a folder twice, and leaves out what came after the first time. An object that comes
-// while a folder is read may be missed, although one is found that came after it: where objects
-// come in the order of their names, as an archive's do, that would be a gap.
+// readWithoutGaps reads a directory twice and drops the names that sort after the last name of the first
+// read. A single read can miss a file that is created concurrently and yet include a later one. Archive
+// objects are created in name order, so that would look like a gap.
 func (l *lister) whole(dir string) ([]fs.DirEntry, error) {
 	first, err := l.folder(dir)
 	if err != nil || len(first) == 0 {
@@ -76,7 +76,7 @@ func (l *lister) whole(dir string) ([]fs.DirEntry, error) {
 	return slices.DeleteFunc(all, func(d fs.DirEntry) bool { return d.Name() > newest }), err
 }
 
-// read returns what a folder holds that can be of interest, sorted.
+// read returns the sorted entries of dir that are valid keys and can match the prefix.
 func (l *lister) read(dir string) ([]entry, error) {
 	all, err := l.whole(dir)
 	if err != nil {
@@ -112,7 +112,7 @@ func (l *lister) visit(e entry) error {
 		return l.give(store.Object{Key: e.key})
 	}
 	if e.key < l.after && !strings.HasPrefix(l.after, e.key) {
-		return nil // all of it is before
+		return nil // every key in this directory sorts before l.after
 	}
 	return l.walk(strings.TrimSuffix(e.key, "/"))
 }
@@ -131,7 +131,7 @@ func (l *lister) file(e entry) error {
 	return l.give(store.Object{Key: e.key, Size: info.Size(), Modified: info.ModTime()})
 }
 
-// holds tells whether there is an object anywhere in a folder.
+// hasObjects reports whether dir contains an object at any depth.
 func (l *lister) holds(dir string) (bool, error) {
 	inside := lister{ctx: l.ctx, folder: l.folder, prefix: dir + "/",
 		yield: func(store.Object, error) bool { return false }}

@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store/files"
 )
 
-// While a folder is read for the first time two objects come, of which only the second is found;
-// a third one comes before it is read again. What is listed has no gap.
+// Two objects are created during the first read of a directory, which sees only the later one. A third is
+// created before the second read. The listing must have no gap.
 func TestListWhileObjectsCome(t *testing.T) {
 	reads := [][]string{{"1", "3"}, {"1", "2", "3", "4"}}
 	read := func(string) ([]fs.DirEntry, error) {

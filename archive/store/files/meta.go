@@ -8,10 +8,10 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// MaxMeta is room for the metadata that a store takes, quoted as JSON.
+// MaxMeta is the read limit for a metadata file. It is enough for any valid metadata encoded as JSON.
 const MaxMeta = 64 << 10
 
-// EncodeMeta returns the content of a file with metadata.
+// EncodeMeta returns the content of the metadata file for meta.
 func EncodeMeta(meta store.Meta) ([]byte, error) {
 	b, err := json.Marshal(meta)
 	if err != nil {
@@ -20,7 +20,7 @@ func EncodeMeta(meta store.Meta) ([]byte, error) {
 	return append(b, '\n'), nil
 }
 
-// DecodeMeta reads what [EncodeMeta] returned.
+// DecodeMeta parses and validates the output of [EncodeMeta].
 func DecodeMeta(b []byte) (store.Meta, error) {
 	var meta store.Meta
 	if err := json.Unmarshal(b, &meta); err != nil {
@@ -29,8 +29,8 @@ func DecodeMeta(b []byte) (store.Meta, error) {
 	return meta, store.CheckMeta(meta)
 }
 
-// ModTime returns the time that a file of an object gets: that of its metadata,
-// as Litestream sets it, or else now.
+// ModTime returns the modification time for an object's file: the timestamp in its metadata, as in
+// Litestream, or now if there is none.
 func ModTime(meta store.Meta, now time.Time) time.Time {
 	if t, err := time.Parse(time.RFC3339Nano, meta[store.MetaTime]); err == nil {
 		return t

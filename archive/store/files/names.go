@@ -9,30 +9,28 @@ import (
 	"time"
 )
 
-// Private is the folder at the top for what is not yet an object.
+// Private is the top-level directory for temporary files and locks.
 const Private = "~lsnode"
 
-// MetaName returns the name of the file with an object's metadata.
+// MetaName returns the name of an object's metadata file.
 func MetaName(key string) string { return key + "~meta" }
 
-// A file written aside begins with the time when that began. What a crashed
-// writer left behind is removed after a day, by the first write of a later
-// process: nobody takes so long for one object.
+// A temporary file's name starts with its creation time. No upload takes a day, so older files were left by
+// a crashed writer, and the first write of a later process removes them.
 const (
 	tempTime = "20060102T150405"
 	tempAge  = 24 * time.Hour
 )
 
-// TempName returns a new name for something written aside.
+// TempName returns a unique name for a temporary file or directory.
 func TempName() string { return time.Now().UTC().Format(tempTime) + "-" + rand.Text() }
 
-// Abandoned tells whether a name is one of [TempName] so old that its writer has
-// crashed.
+// Abandoned reports whether name came from [TempName] and is so old that its writer must have crashed.
 func Abandoned(name string) bool {
 	began, _, _ := strings.Cut(name, "-")
 	at, err := time.Parse(tempTime, began)
 	return err == nil && time.Since(at) >= tempAge
 }
 
-// Absent tells whether an error says that there is no such file.
+// Absent reports whether err means that a file does not exist.
 func Absent(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) }

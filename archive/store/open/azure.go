@@ -12,7 +12,7 @@ func parseAzure(u *url.URL) (Location, error) {
 	if err != nil {
 		return Location{}, err
 	}
-	// What a shared access signature is made of.
+	// Reject the parameters of a shared access signature.
 	for _, name := range []string{"sig", "sv", "se", "sp"} {
 		if u.Query().Has(name) {
 			return Location{}, wrong("parameter %s: credentials do not belong in it, where everybody sees them: %s", name,

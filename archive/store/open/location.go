@@ -18,35 +18,34 @@ import (
 	"github.com/lsnode/lsnode/archive/store/sftp"
 )
 
-// ErrURL: the URL names no store.
+// ErrURL means that a URL is not a valid store URL.
 var ErrURL = errors.New("not the URL of an archive")
 
-// Location is a place in a store, as a URL names it. It is comparable; the zero
-// value is none.
+// Location is a parsed store URL. It is comparable, and the zero value means no location.
 type Location struct {
 	Scheme string // "s3", "az", "sftp" or "file"
-	Path   string // of the directory; "s3" and "az": prefix of the keys, without "/" at its ends
+	Path   string // directory; for "s3" and "az", the key prefix without leading or trailing "/"
 
-	// Of "s3" and "az" only.
-	Bucket   string // "az": the container
-	Endpoint string // URL; empty means Amazon's, or the account's own of Azure
+	// For "s3" and "az" only.
+	Bucket   string // for "az", the container
+	Endpoint string // URL; empty means the default endpoint of Amazon or the Azure account
 
-	// Of "s3" only.
-	Region    string // empty means that of the environment
+	// For "s3" only.
+	Region    string // empty means the region in the environment
 	PathStyle bool   // default true with an endpoint, else false
 
-	// Of "az" only.
-	Account string // empty means that of the environment
+	// For "az" only.
+	Account string // empty means the account in the environment
 
-	// Of "sftp" only.
-	User       string // empty means that of this program
-	Host       string // with :PORT if that is not 22
-	Key        string // file with the private key; empty means those that ssh takes
-	KnownHosts string // file with the keys of servers; empty means those that ssh takes
+	// For "sftp" only.
+	User       string // empty means the user running this process
+	Host       string // includes :PORT unless the port is 22
+	Key        string // private key file; empty means ssh's defaults
+	KnownHosts string // known_hosts file; empty means ssh's defaults
 }
 
-// Parse reads the URL of an archive. Errors wrap [ErrURL], say what is possible,
-// and never hold a part of the URL that may be a secret.
+// Parse parses an archive URL. Its errors wrap [ErrURL], describe the valid forms, and never include a part
+// of the URL that may be a secret.
 func Parse(raw string) (Location, error) {
 	u, err := url.Parse(raw)
 	if err != nil {
@@ -118,7 +117,7 @@ func parseS3(u *url.URL) (Location, error) {
 	return l, nil
 }
 
-// parseBucket reads what is before the "?".
+// parseBucket parses the bucket and prefix of u. Error messages call the bucket by the given noun.
 func parseBucket(u *url.URL, called string) (Location, error) {
 	l := Location{Scheme: u.Scheme, Bucket: u.Host, Path: strings.Trim(u.Path, "/")}
 	if l.Bucket == "" || u.Opaque != "" {
@@ -147,7 +146,7 @@ func checkEndpoint(endpoint, scheme, instead string) error {
 	return nil
 }
 
-// String returns the URL, which [Parse] takes.
+// String returns the location as a URL that [Parse] accepts.
 func (l Location) String() string {
 	switch l.Scheme {
 	case "file":
@@ -166,8 +165,8 @@ func (l Location) String() string {
 	return u.String()
 }
 
-// Split returns the place above l and the last part of its path. The name is empty if l
-// is as high as it gets.
+// Split returns the parent location of l and the last element of its path. If l has no usable parent, it
+// returns l and an empty name.
 func (l Location) Split() (above Location, name string) {
 	above = l
 	switch dir, last := path.Split(l.Path); {
@@ -179,16 +178,17 @@ func (l Location) Split() (above Location, name string) {
 	return above, name
 }
 
-// Options are what a URL does not say.
+// Options holds the settings that are not part of the URL.
 type Options struct {
 	Observer store.Observer // may be nil
-	// Attempts bounds each request of S3, Azure or SFTP; default as in [s3.Options], [azure.Options] and [sftp.Options]
+	// Attempts is the maximum number of attempts per S3, Azure or SFTP request. For the defaults, see
+	// [s3.Options], [azure.Options] and [sftp.Options].
 	Attempts int
-	Keys     *sealed.Keys // with which all is encrypted; default none
-	Anchor   string       // key of an object without which a directory is not the one that is meant; default any is
+	Keys     *sealed.Keys // encryption keys; nil means no encryption
+	Anchor   string       // key of an object that must exist in a directory store; "" disables the check
 }
 
-// Open returns the store at l. It asks nothing of it yet.
+// Open returns the store at l without contacting it.
 func (l Location) Open(ctx context.Context, o Options) (store.Store, error) {
 	st, err := l.connect(ctx, o)
 	if err != nil {
@@ -200,7 +200,7 @@ func (l Location) Open(ctx context.Context, o Options) (store.Store, error) {
 	return sealed.New(st, o.Keys), nil
 }
 
-// connect returns the store at l as it is.
+// openRaw returns the store at l without the encryption layer.
 func (l Location) connect(ctx context.Context, o Options) (store.Store, error) {
 	switch l.Scheme {
 	case "file":

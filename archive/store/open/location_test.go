@@ -11,7 +11,7 @@ func TestParse(t *testing.T) {
 	for _, tt := range []struct {
 		url  string
 		want Location
-		text string // of the location; url if empty
+		text string // expected result of String; defaults to url
 	}{
 		{url: "file:///srv/archive", want: Location{Scheme: "file", Path: "/srv/archive"}},
 		{url: "file://localhost/srv/a%20b/", want: Location{Scheme: "file", Path: "/srv/a b"}, text: "file:///srv/a%20b"},
@@ -162,7 +162,7 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-// Join returns the place below l: the inverse of Split.
+// Join appends name to the path of l. It is the inverse of Split.
 func (l Location) Join(name string) Location {
 	l.Path = path.Join(l.Path, name)
 	return l

@@ -6,13 +6,14 @@ import (
 	"strings"
 )
 
-// parameter is one of those that a URL may have after its "?".
+// parameter names an allowed query parameter and the variable that receives its value.
 type parameter struct {
 	name string
 	to   *string
 }
 
-// parameters reads those of a URL, which has no others. secrets says where these belong.
+// parseQuery stores the known query parameters of u and rejects unknown or repeated ones. If an unknown
+// parameter looks like a credential, the error includes hint.
 func parameters(u *url.URL, secrets string, known ...parameter) error {
 	query, err := url.ParseQuery(u.RawQuery)
 	if err != nil {
@@ -36,7 +37,7 @@ func parameters(u *url.URL, secrets string, known ...parameter) error {
 	return nil
 }
 
-// secret tells whether a parameter's name sounds as if its value should not be repeated.
+// looksSecret reports whether a parameter's name suggests that its value is a secret.
 func secret(name string) bool {
 	return slices.ContainsFunc([]string{"key", "secret", "token", "password", "credential", "signature"},
 		func(word string) bool { return strings.Contains(strings.ToLower(name), word) })

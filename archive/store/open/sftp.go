@@ -39,20 +39,20 @@ func parseSFTP(u *url.URL) (Location, error) {
 		parameter{"known-hosts", &l.KnownHosts}); err != nil {
 		return Location{}, err
 	}
-	// The value is not repeated: it may be the key itself.
+	// The error omits the value, which may be the private key itself.
 	if !isFile(l.Key) || !isFile(l.KnownHosts) {
 		return Location{}, wrong("key and known-hosts name files, as /etc/lsnode/id_ed25519 or ~/.ssh/id_ed25519")
 	}
 	return l, nil
 }
 
-// isFile tells whether a parameter is empty or the whole path of a file.
+// isFile reports whether name is empty or a plausible path starting with "/" or "~/".
 func isFile(name string) bool {
 	return name == "" || (strings.HasPrefix(name, "/") || strings.HasPrefix(name, "~/")) &&
 		!strings.ContainsAny(name, "\n\x00")
 }
 
-// isHost tells whether this is a name or an address.
+// isHost reports whether host is a valid host name or IP address.
 func isHost(host string) bool {
 	if address, err := netip.ParseAddr(host); err == nil {
 		return address.Zone() == ""
@@ -63,7 +63,7 @@ func isHost(host string) bool {
 	return host != "" && strings.IndexFunc(host, strange) < 0
 }
 
-// sftp is String of such a place.
+// sftpURL implements String for an SFTP location.
 func (l Location) sftp() string {
 	u := url.URL{Scheme: l.Scheme, Host: l.Host, Path: l.Path}
 	if l.User != "" {

@@ -1,3 +1,3 @@
-// Package pace bounds how fast a store is read, so that what has time leaves the network and the store
-// to what has not.
+// Package pace limits the rate at which a store is read, so that background work leaves bandwidth for
+// urgent work.
 package pace

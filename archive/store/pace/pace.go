@@ -9,11 +9,11 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// piece is how much is read at one go, at most.
+// maxRead is the maximum size of a single read.
 const piece = 64 << 10
 
-// Reads returns a store of which no more than rate bytes of content a second are read, by all readers
-// together. Zero or less: it is not bounded.
+// Reads returns a store that limits the combined throughput of all its readers to rate bytes per second. If
+// rate is zero or negative, it returns s.
 func Reads(s store.Store, rate int64) store.Store {
 	if rate <= 0 {
 		return s
@@ -26,7 +26,7 @@ type paced struct {
 	rate int64
 
 	mu   sync.Mutex
-	free time.Time // when all that was read has had its time; guarded by mu
+	free time.Time // when the bytes read so far are paid for at the given rate; guarded by mu
 }
 
 // Get implements [store.Store].
@@ -38,7 +38,7 @@ func (p *paced) Get(ctx context.Context, key string, offset, length int64) (io.R
 	return &reader{ReadCloser: r, ctx: ctx, p: p}, o, nil
 }
 
-// took returns how long to wait after so many bytes.
+// reserve accounts for n bytes read and returns how long the reader must wait.
 func (p *paced) took(n int) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -52,7 +52,7 @@ func (p *paced) took(n int) time.Duration {
 
 type reader struct {
 	io.ReadCloser
-	ctx context.Context // of the Get
+	ctx context.Context // context passed to Get
 	p   *paced
 }
 

@@ -37,7 +37,7 @@ func read(ctx context.Context, s store.Store) error {
 	return errors.Join(err, r.Close())
 }
 
-// Two readers share what may be read, and get all of it.
+// Two readers share the rate limit and together reach it.
 func TestReads(t *testing.T) {
 	for rate, want := range map[int64]time.Duration{0: 0, size / 4: 8 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
@@ -58,7 +58,7 @@ func TestReads(t *testing.T) {
 	}
 }
 
-// Who waits for his time ends with his context.
+// A throttled read returns when its context expires.
 func TestEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// authenticate lets in who has signed a request with the account's key, has a shared access
-// signature, or a token.
+// authenticate accepts a request that is signed with the account key or carries the shared access signature
+// or the token.
 func authenticate(r *http.Request) *fault {
 	wrong := &fault{403, "AuthenticationFailed",
 		"Server failed to authenticate the request. Make sure the value of Authorization header is formed correctly including the signature."}
@@ -49,8 +49,8 @@ func authenticate(r *http.Request) *fault {
 	return nil
 }
 
-// sign is the signature of a request with the account's key: "Authorize with Shared Key" in the
-// documentation of the REST API.
+// sign computes a request's signature with the account key, as described in "Authorize with Shared Key" in
+// the REST API documentation.
 func sign(r *http.Request) string {
 	length := ""
 	if r.ContentLength > 0 {

@@ -33,10 +33,11 @@ type listed struct {
 	}
 }
 
-// startFromSince is the version of the service that knows where to begin a list.
+// startFromSince is the first API version that supports the startFrom parameter.
 const startFromSince = "2026-02-06"
 
-// list answers with one page. A marker is not to be read by clients, and hides what it is.
+// list responds with one page of a listing. The continuation marker is encoded because clients must treat
+// it as opaque.
 func (s *Server) list(w http.ResponseWriter, q url.Values, version string) *fault {
 	most := 5000
 	if s.Page > 0 {

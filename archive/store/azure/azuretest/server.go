@@ -1,11 +1,11 @@
-// Package azuretest stands in for Azure Blob Storage in tests: a handler that keeps one container in memory and
-// answers as the service's REST API is documented, with the account in the path, as Azurite has it.
+// Package azuretest provides a fake Azure Blob Storage server for tests. The handler holds one container in
+// memory and follows the REST API documentation, with the account in the path as in Azurite.
 //
 //	fake := azuretest.New()
 //	server := httptest.NewServer(fake) // az://archive/x?account=lsnode&endpoint=URL/lsnode
 //
-// It checks what the service checks: signatures, names of metadata, checksums, ids of blocks and
-// conditions. It is not the service, and no proof that lsnode works with it.
+// Like the service, it validates signatures, metadata names, checksums, block IDs and conditions. Passing
+// against it does not prove that lsnode works with the real service.
 package azuretest
 
 import (
@@ -24,7 +24,7 @@ import (
 	"time"
 )
 
-// What there is to be used.
+// The account, credentials and container that the server accepts.
 const (
 	Account   = "lsnode"
 	Key       = "c3RhbmQtaW4gZm9yIGEga2V5IG9mIGFuIGFjY291bnQ="
@@ -33,25 +33,26 @@ const (
 	Container = "archive"
 )
 
-// Conditions are what a server makes of those on writes.
+// Conditions selects how the server treats conditional writes.
 type Conditions int
 
-// The service keeps them. Others may look at them only before they take the content, or never.
+// Enforced evaluates conditions atomically with the write, as the real service does. Early evaluates them
+// only before reading the body, and Ignored never does.
 const (
 	Kept Conditions = iota
 	Early
 	Ignored
 )
 
-// Server is the stand-in. Its fields are set before it is used.
+// Server is the fake service. Set its exported fields before the first request.
 type Server struct {
 	Conditions Conditions
-	Page       int  // objects in a list at most; default 5000
-	Old        bool // it knows no startFrom
+	Page       int  // maximum objects per listing page; default 5000
+	Old        bool // ignore startFrom, as older versions do
 
 	mu    sync.Mutex
 	blobs map[string]*blob // guarded by mu
-	last  int              // version; guarded by mu
+	last  int              // counter for generating ETags; guarded by mu
 }
 
 type blob struct {
@@ -60,20 +61,20 @@ type blob struct {
 	meta      http.Header
 	etag      string
 	modified  time.Time
-	blocks    map[string][]byte // sent and not named yet
+	blocks    map[string][]byte // staged but not yet committed
 }
 
 // New returns a server with an empty container.
 func New() *Server { return &Server{blobs: map[string]*blob{}} }
 
-// fault is an answer that says what is wrong.
+// fault is an error response.
 type fault struct {
 	status  int
 	code    string
 	message string
 }
 
-// Answer writes an error as the service does.
+// WriteError writes an error response in the service's format.
 func Answer(w http.ResponseWriter, status int, code, message string) {
 	w.Header().Set("X-Ms-Error-Code", code)
 	w.Header().Set("Content-Type", "application/xml")
@@ -132,7 +133,7 @@ var (
 	unmet  = &fault{412, "ConditionNotMet", "The condition specified using HTTP conditional header(s) is not met."}
 )
 
-// holds looks at the conditions of a write.
+// checkConditions returns a fault if the conditions of a write are not met.
 func (s *Server) holds(r *http.Request, name string) *fault {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -221,7 +222,7 @@ func (s *Server) put(w http.ResponseWriter, r *http.Request, name string, q url.
 	return nil
 }
 
-// block keeps one until it is named.
+// stageBlock stores a block until a block list commits it.
 func (s *Server) block(w http.ResponseWriter, name, id string, content []byte) *fault {
 	if raw, err := base64.StdEncoding.DecodeString(id); err != nil || len(raw) == 0 || len(raw) > 64 {
 		return &fault{400, "InvalidBlockId", "The specified block ID is invalid. The block ID must be Base64-encoded."}
@@ -244,7 +245,7 @@ func (s *Server) block(w http.ResponseWriter, name, id string, content []byte) *
 	return nil
 }
 
-// join returns the blocks that a list names.
+// join concatenates the staged blocks named in an XML block list.
 func (b *blob) join(list []byte) ([]byte, *fault) {
 	var named struct {
 		Latest []string `xml:"Latest"`
@@ -294,7 +295,7 @@ func (s *Server) get(w http.ResponseWriter, r *http.Request, name string) *fault
 	h.Set("Content-Length", strconv.Itoa(to-from))
 	w.WriteHeader(status)
 	if r.Method == http.MethodGet {
-		w.Write(b.content[from:to]) // who does not read on gets no more
+		w.Write(b.content[from:to]) // fails only if the client has stopped reading
 	}
 	return nil
 }
