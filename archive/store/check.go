@@ -27,7 +27,7 @@ func Check(ctx context.Context, s Store) (err error) {
 		defer cancel()
 		err = errors.Join(err, deleteIfAllowed(after, s, key))
 	}()
-	if err := try(ctx, s, key); err != nil {
+	if err := probe(ctx, s, key); err != nil {
 		return fmt.Errorf("try out %s: %w", s.URL(), err)
 	}
 	return nil
@@ -67,7 +67,7 @@ func sweepProbes(ctx context.Context, s Store) error {
 
 // probe creates an object and then attempts the overwrites that the store must reject. A write that was
 // retried after a lost response looks like a rejection, so probe also reads the content back.
-func try(ctx context.Context, s Store, key string) error {
+func probe(ctx context.Context, s Store, key string) error {
 	create, replace := "", ""
 	if !s.Directory() {
 		create, replace = " (a PUT with If-None-Match: *)", " (a PUT with If-Match and its own ETag)"
@@ -83,7 +83,7 @@ func try(ctx context.Context, s Store, key string) error {
 	if !errors.Is(err, ErrExists) {
 		return err
 	}
-	o, err := expect(ctx, s, key, "first")
+	o, err := expectContent(ctx, s, key, "first")
 	if err != nil {
 		return err
 	}
@@ -101,12 +101,12 @@ func try(ctx context.Context, s Store, key string) error {
 	if !errors.Is(err, ErrChanged) {
 		return err
 	}
-	_, err = expect(ctx, s, key, "third")
+	_, err = expectContent(ctx, s, key, "third")
 	return err
 }
 
 // expectContent reads the object and returns an error unless its content is want.
-func expect(ctx context.Context, s Store, key, want string) (Object, error) {
+func expectContent(ctx context.Context, s Store, key, want string) (Object, error) {
 	r, o, err := s.Get(ctx, key, 0, -1)
 	if err != nil {
 		return Object{}, err

@@ -62,10 +62,10 @@ func CheckMeta(m Meta) error {
 	size := 0
 	for k, v := range m {
 		size += len(k) + len(v)
-		lower := func(r rune) bool { return r != '-' && (r < '0' || r > '9') && (r < 'a' || r > 'z') }
-		blank := func(r rune) bool { return r < ' ' || r > '~' }
+		badKeyChar := func(r rune) bool { return r != '-' && (r < '0' || r > '9') && (r < 'a' || r > 'z') }
+		badValueChar := func(r rune) bool { return r < ' ' || r > '~' }
 		// HTTP strips leading and trailing spaces from header values.
-		if k == "" || strings.IndexFunc(k, lower) >= 0 || strings.IndexFunc(v, blank) >= 0 || strings.TrimSpace(v) != v {
+		if k == "" || strings.IndexFunc(k, badKeyChar) >= 0 || strings.IndexFunc(v, badValueChar) >= 0 || strings.TrimSpace(v) != v {
 			return fmt.Errorf("%w: metadata %q=%q", ErrKey, k, v)
 		}
 	}

@@ -67,8 +67,8 @@ func (m *Memory) Put(ctx context.Context, key string, body Body, meta Meta) (err
 	if err := cmp.Or(CheckKey(key), CheckMeta(meta)); err != nil {
 		return err
 	}
-	defer m.observed(KindPut, &err)(body.Size(), 0)
-	fault, err := m.begin(ctx, KindPut, key)
+	defer m.startObserving(KindPut, &err)(body.Size(), 0)
+	fault, err := m.applyFault(ctx, KindPut, key)
 	if err != nil {
 		return fmt.Errorf("put %s: %w", key, err)
 	}
@@ -90,8 +90,8 @@ func (m *Memory) Replace(ctx context.Context, key, version string, content []byt
 	if err := cmp.Or(CheckKey(key), CheckReplace(content), CheckMeta(meta)); err != nil {
 		return "", err
 	}
-	defer m.observed(KindPut, &err)(int64(len(content)), 0)
-	fault, err := m.begin(ctx, KindPut, key)
+	defer m.startObserving(KindPut, &err)(int64(len(content)), 0)
+	fault, err := m.applyFault(ctx, KindPut, key)
 	if err != nil {
 		return "", fmt.Errorf("replace %s: %w", key, err)
 	}
@@ -116,7 +116,7 @@ func (m *Memory) Get(ctx context.Context, key string, offset, length int64) (_ i
 	}
 	var size int64
 	defer func(start time.Time) { m.observer.Observe(KindGet, 0, size, start, err) }(time.Now())
-	fault, err := m.begin(ctx, KindGet, key)
+	fault, err := m.applyFault(ctx, KindGet, key)
 	if err != nil {
 		return nil, Object{}, fmt.Errorf("get %s: %w", key, err)
 	}
@@ -141,8 +141,8 @@ func (m *Memory) Stat(ctx context.Context, key string) (_ Object, err error) {
 	if err := CheckKey(key); err != nil {
 		return Object{}, err
 	}
-	defer m.observed(KindHead, &err)(0, 0)
-	if _, err := m.begin(ctx, KindHead, key); err != nil {
+	defer m.startObserving(KindHead, &err)(0, 0)
+	if _, err := m.applyFault(ctx, KindHead, key); err != nil {
 		return Object{}, fmt.Errorf("stat %s: %w", key, err)
 	}
 	o, err := m.find(key)
@@ -174,8 +174,8 @@ func (m *Memory) List(ctx context.Context, prefix, after string, delimited bool)
 // page returns one page of a listing, which counts as one request.
 func (m *Memory) page(ctx context.Context, prefix, after string, delimited bool,
 	limit int) (objects []Object, err error) {
-	defer m.observed(KindList, &err)(0, 0)
-	if _, err := m.begin(ctx, KindList, prefix); err != nil {
+	defer m.startObserving(KindList, &err)(0, 0)
+	if _, err := m.applyFault(ctx, KindList, prefix); err != nil {
 		return nil, err
 	}
 	m.mu.Lock()
@@ -205,8 +205,8 @@ func (m *Memory) Delete(ctx context.Context, keys ...string) (err error) {
 	if err := CheckKeys(keys); err != nil {
 		return err
 	}
-	defer m.observed(KindDelete, &err)(0, 0)
-	fault, err := m.begin(ctx, KindDelete, keys...)
+	defer m.startObserving(KindDelete, &err)(0, 0)
+	fault, err := m.applyFault(ctx, KindDelete, keys...)
 	if err != nil {
 		return fmt.Errorf("delete objects: %w", err)
 	}
@@ -226,7 +226,7 @@ func (m *Memory) Directory() bool { return false }
 
 // applyFault finds the fault for a call, waits for its delay, and returns the fault with the error, if any,
 // that must abort the call.
-func (m *Memory) begin(ctx context.Context, kind Kind, keys ...string) (Fault, error) {
+func (m *Memory) applyFault(ctx context.Context, kind Kind, keys ...string) (Fault, error) {
 	fault := m.faults.match(kind, keys...)
 	if fault.Delay > 0 {
 		select {
@@ -240,7 +240,7 @@ func (m *Memory) begin(ctx context.Context, kind Kind, keys ...string) (Fault, e
 	return fault, fault.Err
 }
 
-func (m *Memory) observed(kind Kind, err *error) func(sent, received int64) {
+func (m *Memory) startObserving(kind Kind, err *error) func(sent, received int64) {
 	start := time.Now()
 	return func(sent, received int64) { m.observer.Observe(kind, sent, received, start, *err) }
 }

@@ -58,12 +58,12 @@ func TestFaults(t *testing.T) {
 }
 
 // unconditionalStore is a store that accepts write conditions but ignores them.
-type ignoring struct {
+type unconditionalStore struct {
 	*store.Memory
 	puts, replaces bool
 }
 
-func (s ignoring) Put(ctx context.Context, key string, body store.Body, meta store.Meta) error {
+func (s unconditionalStore) Put(ctx context.Context, key string, body store.Body, meta store.Meta) error {
 	if s.puts {
 		if err := s.Delete(ctx, key); err != nil {
 			return err
@@ -72,7 +72,7 @@ func (s ignoring) Put(ctx context.Context, key string, body store.Body, meta sto
 	return s.Memory.Put(ctx, key, body, meta)
 }
 
-func (s ignoring) Replace(ctx context.Context, key, version string, content []byte, meta store.Meta) (string, error) {
+func (s unconditionalStore) Replace(ctx context.Context, key, version string, content []byte, meta store.Meta) (string, error) {
 	if s.replaces {
 		if o, err := s.Stat(ctx, key); err == nil {
 			version = o.Version
@@ -84,11 +84,11 @@ func (s ignoring) Replace(ctx context.Context, key, version string, content []by
 func TestCheck(t *testing.T) {
 	for _, tt := range []struct {
 		name string
-		s    ignoring
+		s    unconditionalStore
 		says string
 	}{
-		{"If-None-Match", ignoring{puts: true}, "If-None-Match: * replaced"},
-		{"If-Match", ignoring{replaces: true}, "If-Match and another ETag replaced"},
+		{"If-None-Match", unconditionalStore{puts: true}, "If-None-Match: * replaced"},
+		{"If-Match", unconditionalStore{replaces: true}, "If-Match and another ETag replaced"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			tt.s.Memory = store.NewMemory(nil)

@@ -11,57 +11,57 @@ import (
 )
 
 // barrier makes concurrent writes wait for each other after each has sent part of its body.
-type meeting struct {
-	away atomic.Int32 // number of writes that have not arrived yet
-	all  chan struct{}
+type barrier struct {
+	pending  atomic.Int32 // number of writes that have not arrived yet
+	released chan struct{}
 }
 
-type meetingKey struct{}
+type barrierKey struct{}
 
 // withBarrier returns a context that forces the given number of writes to overlap, provided that the store
 // calls [PartSent].
-func together(ctx context.Context, writes int) context.Context {
-	m := &meeting{all: make(chan struct{})}
-	m.away.Store(int32(writes))
-	return context.WithValue(ctx, meetingKey{}, m)
+func withBarrier(ctx context.Context, writes int) context.Context {
+	m := &barrier{released: make(chan struct{})}
+	m.pending.Store(int32(writes))
+	return context.WithValue(ctx, barrierKey{}, m)
 }
 
 // InParts reports whether a store should send the body of a write with this context in two parts, calling
 // [PartSent] between them.
-func InParts(ctx context.Context) bool { return ctx.Value(meetingKey{}) != nil }
+func InParts(ctx context.Context) bool { return ctx.Value(barrierKey{}) != nil }
 
 // PartSent blocks until the other writes that share ctx have also sent their first part, or until a timeout
 // expires.
 func PartSent(ctx context.Context) {
-	m, _ := ctx.Value(meetingKey{}).(*meeting)
+	m, _ := ctx.Value(barrierKey{}).(*barrier)
 	if m == nil {
 		return
 	}
-	switch away := m.away.Add(-1); {
-	case away < 0: // a retry, after the barrier has opened
+	switch pending := m.pending.Add(-1); {
+	case pending < 0: // a retry, after the barrier has opened
 		return
-	case away == 0:
-		close(m.all)
+	case pending == 0:
+		close(m.released)
 	}
 	select {
-	case <-m.all:
-		time.Sleep(partsApart)
-	case <-time.After(othersCome):
+	case <-m.released:
+		time.Sleep(barrierDelay)
+	case <-time.After(barrierTimeout):
 	case <-ctx.Done():
 	}
 }
 
 const (
 	// barrierDelay gives the server time to evaluate the conditions of all writes in flight.
-	partsApart = 50 * time.Millisecond
+	barrierDelay = 50 * time.Millisecond
 	// barrierTimeout is how long a write waits for the others, which may have been rejected before sending
 	// anything.
-	othersCome = time.Second
+	barrierTimeout = time.Second
 	// races is the number of races to run, because a faulty server may pass one by chance.
 	races = 3
 	// raceBodySize is the size of each write. A smaller body could sit in buffers and not reach the server in
 	// two parts.
-	racing = 64 << 10
+	raceBodySize = 64 << 10
 )
 
 // CheckRace verifies that s accepts only one of two concurrent writes that replace the same version. Some
@@ -94,12 +94,12 @@ func CheckRace(ctx context.Context, s Store) error {
 func race(ctx context.Context, s Store, key string) error {
 	version := ""
 	for _, condition := range []string{"If-None-Match: *", "If-Match and one ETag"} {
-		both := together(ctx, 2)
+		both := withBarrier(ctx, 2)
 		var versions [2]string
 		var errs [2]error
 		var all sync.WaitGroup
 		for i := range errs {
-			content := make([]byte, racing)
+			content := make([]byte, raceBodySize)
 			rand.Read(content) // never returns an error
 			all.Go(func() { versions[i], errs[i] = s.Replace(both, key, version, content, nil) })
 		}

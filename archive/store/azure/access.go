@@ -41,7 +41,7 @@ func (o Options) access(env func(string) string) (access, error) {
 		name, value, _ := strings.Cut(pair, "=")
 		connection[strings.TrimSpace(name)] = strings.TrimSpace(value)
 	}
-	if o.Account != "" && connection["AccountName"] != o.Account && !isOf(connection["BlobEndpoint"], o.Account) {
+	if o.Account != "" && connection["AccountName"] != o.Account && !isAccountEndpoint(connection["BlobEndpoint"], o.Account) {
 		clear(connection)
 	}
 	a := access{account: cmp.Or(o.Account, connection["AccountName"], env(envAccount))}
@@ -65,7 +65,7 @@ func (o Options) access(env func(string) string) (access, error) {
 
 // isAccountEndpoint reports whether endpoint is the account's blob service URL, with the account in the
 // host name (https://ACCOUNT.…) or in the path.
-func isOf(endpoint, account string) bool {
+func isAccountEndpoint(endpoint, account string) bool {
 	return strings.Contains(endpoint, "://"+account+".") ||
 		strings.HasSuffix(strings.TrimSuffix(endpoint, "/"), "/"+account)
 }
@@ -83,24 +83,24 @@ func (a access) client(name string, o *container.ClientOptions) (*container.Clie
 		if err == nil {
 			return container.NewClientWithSharedKeyCredential(at, key, o)
 		}
-		return refused(at, o, errors.New("the account's key is not one: it has to be in base64, as Azure shows it"))
+		return deniedClient(at, o, errors.New("the account's key is not one: it has to be in base64, as Azure shows it"))
 	case a.sas != "":
 		return container.NewClientWithNoCredential(at+"?"+strings.TrimPrefix(a.sas, "?"), o)
 	case a.token != nil:
 		return container.NewClient(at, a.token, o)
 	}
-	return refused(at, o,
+	return deniedClient(at, o,
 		fmt.Errorf("no credentials for account %s: set %s and %s or %s, %s, or what Microsoft Entra ID needs, as docs/stores.md has it",
 			a.account, envAccount, envKey, envSAS, envConnection))
 }
 
 // deniedClient returns a client that fails every request with [store.ErrDenied] without sending it.
-func refused(at string, o *container.ClientOptions, why error) (*container.Client, error) {
-	o.PerCallPolicies = append(o.PerCallPolicies, refusal{fmt.Errorf("%w: %w", store.ErrDenied, why)})
+func deniedClient(at string, o *container.ClientOptions, why error) (*container.Client, error) {
+	o.PerCallPolicies = append(o.PerCallPolicies, denyPolicy{fmt.Errorf("%w: %w", store.ErrDenied, why)})
 	return container.NewClientWithNoCredential(at, o)
 }
 
-type refusal struct{ err error }
+type denyPolicy struct{ err error }
 
 // Do implements [policy.Policy].
-func (r refusal) Do(*policy.Request) (*http.Response, error) { return nil, r.err }
+func (r denyPolicy) Do(*policy.Request) (*http.Response, error) { return nil, r.err }

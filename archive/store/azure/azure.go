@@ -54,11 +54,11 @@ func (o Options) withDefaults() Options {
 
 // Validate returns an error if the options are invalid.
 func (o Options) Validate() error {
-	strange := func(r rune) bool { return r != '-' && r != '$' && (r < '0' || r > '9') && (r < 'a' || r > 'z') }
+	invalidChar := func(r rune) bool { return r != '-' && r != '$' && (r < '0' || r > '9') && (r < 'a' || r > 'z') }
 	switch {
-	case o.Container == "" || strings.IndexFunc(o.Container, strange) >= 0:
+	case o.Container == "" || strings.IndexFunc(o.Container, invalidChar) >= 0:
 		return fmt.Errorf("container %q: lower-case letters, digits and hyphens are possible", o.Container)
-	case strings.IndexFunc(o.Account, strange) >= 0:
+	case strings.IndexFunc(o.Account, invalidChar) >= 0:
 		return fmt.Errorf("account %q: lower-case letters and digits are possible", o.Account)
 	case o.Prefix != "" && store.CheckKey(o.Prefix) != nil:
 		return fmt.Errorf("prefix %q: letters, digits and . _ - in parts separated by single slashes are possible", o.Prefix)
@@ -74,7 +74,7 @@ type Store struct {
 	options Options
 	// startFromWorks records that the service was seen to honor the startFrom parameter, for flat listings
 	// (index 0) and delimited ones (index 1).
-	starts [2]atomic.Bool
+	startFromWorks [2]atomic.Bool
 }
 
 // New returns a Store. It reads the environment but does not contact the service.
@@ -88,9 +88,9 @@ func New(o Options) (*Store, error) {
 		return nil, fmt.Errorf("open Azure Blob Storage: %w", err)
 	}
 	client, err := access.client(o.Container, &container.ClientOptions{ClientOptions: azcore.ClientOptions{
-		Retry:           retries(o),
+		Retry:           retryOptions(o),
 		Transport:       &exchange.Client{Next: direct{transport()}, Kind: kindOf, Timeout: o.Timeout, Observer: o.Observer},
-		PerCallPolicies: []policy.Policy{lists{}},
+		PerCallPolicies: []policy.Policy{listPolicy{}},
 	}})
 	if err != nil {
 		return nil, fmt.Errorf("open Azure Blob Storage: %w", err)
@@ -100,7 +100,7 @@ func New(o Options) (*Store, error) {
 
 // retryOptions returns the retry policy, which uses the SDK's list of retryable statuses. It honors
 // Retry-After, and returns the error instead if the requested delay exceeds MaxBackoff.
-func retries(o Options) policy.RetryOptions {
+func retryOptions(o Options) policy.RetryOptions {
 	r := policy.RetryOptions{MaxRetries: int32(o.Attempts - 1), RetryDelay: 300 * time.Millisecond,
 		MaxRetryDelay: o.MaxBackoff}
 	if o.Attempts == 1 {

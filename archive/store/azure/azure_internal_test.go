@@ -11,9 +11,9 @@ func TestSpelling(t *testing.T) {
 	for key, want := range map[string]string{
 		store.MetaTime: "litestream_timestamp", "a": "a", "a--b-": "a__b_", "1": "_1", "-1": "__1", "--1": "___1", "1-a": "_1_a", "-a": "__a", "-": "__",
 	} {
-		name := spell(key)
-		if name != want || read(name) != key || read("L"+name[1:]) != read("l"+name[1:]) || names[name] {
-			t.Errorf("%s: %s, which is read as %s", key, name, read(name))
+		name := encodeMetaKey(key)
+		if name != want || decodeMetaKey(name) != key || decodeMetaKey("L"+name[1:]) != decodeMetaKey("l"+name[1:]) || names[name] {
+			t.Errorf("%s: %s, which is read as %s", key, name, decodeMetaKey(name))
 		}
 		names[name] = true
 	}
@@ -21,7 +21,7 @@ func TestSpelling(t *testing.T) {
 
 // The managed identity token request matches the documentation. The test builds it but does not send it.
 func TestRequestOfMachine(t *testing.T) {
-	r, err := ofMachine(t.Context(), "one of two", "https://storage.azure.com/.default")
+	r, err := managedIdentityRequest(t.Context(), "one of two", "https://storage.azure.com/.default")
 	if err != nil {
 		t.Fatal(err)
 	}

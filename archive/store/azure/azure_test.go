@@ -54,7 +54,7 @@ func serve(t *testing.T, h http.Handler) string {
 }
 
 // partSize is the block size used in tests.
-const part = 100_000
+const partSize = 100_000
 
 var prefixes atomic.Int64
 
@@ -62,7 +62,7 @@ var prefixes atomic.Int64
 func options(endpoint string) azure.Options {
 	return azure.Options{
 		Container: azuretest.Container, Prefix: fmt.Sprintf("p%d/q", prefixes.Add(1)), Endpoint: endpoint,
-		MaxBackoff: 10 * time.Millisecond, PartSize: part,
+		MaxBackoff: 10 * time.Millisecond, PartSize: partSize,
 	}
 }
 
@@ -83,7 +83,7 @@ func TestConformance(t *testing.T) {
 			storetest.Run(t, func(t *testing.T) (first, second store.Store) {
 				o := options(endpoint)
 				return open(t, o), open(t, o)
-			}, storetest.Options{Large: 5*part + 12345})
+			}, storetest.Options{Large: 5*partSize + 12345})
 		})
 	}
 }
@@ -92,7 +92,7 @@ func TestConformance(t *testing.T) {
 // fails if it evaluates them only before reading the body.
 func TestTryOut(t *testing.T) {
 	for conditions, want := range map[azuretest.Conditions][2]bool{
-		azuretest.Kept: {true, true}, azuretest.Early: {true, false}, azuretest.Ignored: {false, false},
+		azuretest.Enforced: {true, true}, azuretest.Early: {true, false}, azuretest.Ignored: {false, false},
 	} {
 		fake := azuretest.New()
 		fake.Conditions = conditions

@@ -23,7 +23,7 @@ import (
 // tokenSource fetches Microsoft Entra ID tokens, with one request per token. The SDK caches and refreshes
 // them. Azure's identity package is not used because it adds six modules and half a megabyte, mostly for
 // interactive logins.
-type tokens struct {
+type tokenSource struct {
 	pipeline runtime.Pipeline
 	request  func(ctx context.Context, scope string) (*policy.Request, error)
 }
@@ -40,8 +40,8 @@ func entra(env func(string) string) azcore.TokenCredential {
 	if strings.EqualFold(env("AZURE_TOKEN_CREDENTIALS"), "ManagedIdentityCredential") {
 		own := transport()
 		own.Proxy = nil // the metadata service is link-local
-		return newTokens(own, func(ctx context.Context, scope string) (*policy.Request, error) {
-			return ofMachine(ctx, client, scope)
+		return newTokenSource(own, func(ctx context.Context, scope string) (*policy.Request, error) {
+			return managedIdentityRequest(ctx, client, scope)
 		})
 	}
 	if client == "" || tenant == "" || secret == "" && file == "" {
@@ -49,7 +49,7 @@ func entra(env func(string) string) azcore.TokenCredential {
 	}
 	at := strings.TrimSuffix(cmp.Or(env("AZURE_AUTHORITY_HOST"), "https://login.microsoftonline.com"),
 		"/") + "/" + url.PathEscape(tenant) + "/oauth2/v2.0/token"
-	return newTokens(transport(), func(ctx context.Context, scope string) (*policy.Request, error) {
+	return newTokenSource(transport(), func(ctx context.Context, scope string) (*policy.Request, error) {
 		form := url.Values{"grant_type": {"client_credentials"}, "client_id": {client}, "scope": {scope}}
 		if secret != "" {
 			form.Set("client_secret", secret)
@@ -69,8 +69,8 @@ func entra(env func(string) string) azcore.TokenCredential {
 	})
 }
 
-func newTokens(via *http.Transport, request func(context.Context, string) (*policy.Request, error)) *tokens {
-	return &tokens{request: request, pipeline: runtime.NewPipeline("lsnode", "", runtime.PipelineOptions{},
+func newTokenSource(via *http.Transport, request func(context.Context, string) (*policy.Request, error)) *tokenSource {
+	return &tokenSource{request: request, pipeline: runtime.NewPipeline("lsnode", "", runtime.PipelineOptions{},
 		&policy.ClientOptions{
 			Transport: direct{via},
 			Retry: policy.RetryOptions{
@@ -84,7 +84,7 @@ func newTokens(via *http.Transport, request func(context.Context, string) (*poli
 
 // managedIdentityRequest builds a token request for the virtual machine's managed identity. If the machine
 // has several, client selects one by its ID.
-func ofMachine(ctx context.Context, client, scope string) (*policy.Request, error) {
+func managedIdentityRequest(ctx context.Context, client, scope string) (*policy.Request, error) {
 	q := url.Values{"api-version": {"2018-02-01"}, "resource": {strings.TrimSuffix(scope, "/.default")}}
 	if client != "" {
 		q.Set("client_id", client)
@@ -98,7 +98,7 @@ func ofMachine(ctx context.Context, client, scope string) (*policy.Request, erro
 }
 
 // GetToken implements [azcore.TokenCredential].
-func (t *tokens) GetToken(ctx context.Context, o policy.TokenRequestOptions) (azcore.AccessToken, error) {
+func (t *tokenSource) GetToken(ctx context.Context, o policy.TokenRequestOptions) (azcore.AccessToken, error) {
 	began := time.Now()
 	r, err := t.request(ctx, strings.Join(o.Scopes, " "))
 	if err != nil {
@@ -109,24 +109,24 @@ func (t *tokens) GetToken(ctx context.Context, o policy.TokenRequestOptions) (az
 		return azcore.AccessToken{}, fmt.Errorf("ask %s for a token: %w", r.Raw().URL.Host, err)
 	}
 	defer resp.Body.Close()
-	var answer struct {
+	var response struct {
 		Token   string      `json:"access_token"`
 		Seconds json.Number `json:"expires_in"` // the metadata service sends this as a string
 		Code    string      `json:"error"`
 		Message string      `json:"error_description"`
 	}
-	err = json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&answer)
+	err = json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&response)
 	if resp.StatusCode >= 400 {
-		message, _, _ := strings.Cut(answer.Message, "\r\n") // drop the trace IDs that follow
-		err = fmt.Errorf("%s gives no token: status %d %s: %s", r.Raw().URL.Host, resp.StatusCode, answer.Code, message)
+		message, _, _ := strings.Cut(response.Message, "\r\n") // drop the trace IDs that follow
+		err = fmt.Errorf("%s gives no token: status %d %s: %s", r.Raw().URL.Host, resp.StatusCode, response.Code, message)
 		if resp.StatusCode < 500 && resp.StatusCode != http.StatusTooManyRequests {
 			err = fmt.Errorf("%w: %w", store.ErrDenied, err)
 		}
 		return azcore.AccessToken{}, err
 	}
-	seconds, numberErr := answer.Seconds.Int64()
-	if err != nil || numberErr != nil || answer.Token == "" {
+	seconds, numberErr := response.Seconds.Int64()
+	if err != nil || numberErr != nil || response.Token == "" {
 		return azcore.AccessToken{}, fmt.Errorf("%s answers with something else than a token", r.Raw().URL.Host)
 	}
-	return azcore.AccessToken{Token: answer.Token, ExpiresOn: began.Add(time.Duration(seconds) * time.Second)}, nil
+	return azcore.AccessToken{Token: response.Token, ExpiresOn: began.Add(time.Duration(seconds) * time.Second)}, nil
 }

@@ -17,35 +17,35 @@ import (
 )
 
 // responseError formats a service error on one line instead of the SDK's twenty or so.
-type answerError struct{ *azcore.ResponseError }
+type responseError struct{ *azcore.ResponseError }
 
 // Error implements error.
-func (e answerError) Error() string {
+func (e responseError) Error() string {
 	text := fmt.Sprintf("status %d %s", e.StatusCode, e.ErrorCode)
 	if e.RawResponse == nil {
 		return text
 	}
-	var said struct{ Message string }
-	if body, err := runtime.Payload(e.RawResponse); err == nil && xml.Unmarshal(body, &said) == nil && said.Message != "" {
-		message, _, _ := strings.Cut(said.Message, "\n") // drop the request ID and time that follow
+	var errorBody struct{ Message string }
+	if body, err := runtime.Payload(e.RawResponse); err == nil && xml.Unmarshal(body, &errorBody) == nil && errorBody.Message != "" {
+		message, _, _ := strings.Cut(errorBody.Message, "\n") // drop the request ID and time that follow
 		text += ": " + message
 	}
 	return text
 }
 
 // Unwrap returns the SDK's error.
-func (e answerError) Unwrap() error { return e.ResponseError }
+func (e responseError) Unwrap() error { return e.ResponseError }
 
 // code returns the service's error code for err, or "".
 func code(err error) bloberror.Code {
-	if answer, ok := errors.AsType[*azcore.ResponseError](err); ok {
-		return bloberror.Code(answer.ErrorCode)
+	if response, ok := errors.AsType[*azcore.ResponseError](err); ok {
+		return bloberror.Code(response.ErrorCode)
 	}
 	return ""
 }
 
 // deniedHints maps authentication and authorization error codes to advice for the user.
-var why = map[bloberror.Code]string{
+var deniedHints = map[bloberror.Code]string{
 	bloberror.AuthenticationFailed:            "the key or the SAS token is wrong or has expired, or this host's clock is wrong",
 	bloberror.AuthorizationPermissionMismatch: "give the identity the role Storage Blob Data Contributor, or the SAS token the permissions racwdl",
 	bloberror.AuthorizationFailure:            "let this host through the network rules of the account",
@@ -53,15 +53,15 @@ var why = map[bloberror.Code]string{
 
 // classify wraps err with the matching error of package store, if there is one.
 func (s *Store) classify(err error) error {
-	var answer *azcore.ResponseError
-	if !errors.As(err, &answer) {
+	var response *azcore.ResponseError
+	if !errors.As(err, &response) {
 		if dns := new(net.DNSError); errors.As(err, &dns) && dns.IsNotFound {
 			return fmt.Errorf("is there a storage account of this name? %w", err)
 		}
 		return err
 	}
-	err = answerError{answer}
-	switch c := bloberror.Code(answer.ErrorCode); c {
+	err = responseError{response}
+	switch c := bloberror.Code(response.ErrorCode); c {
 	case bloberror.ContainerNotFound:
 		return fmt.Errorf("%w: %s: %w", store.ErrNoBucket, s.options.Container, err)
 	case bloberror.ConditionNotMet, bloberror.BlobAlreadyExists:
@@ -69,23 +69,23 @@ func (s *Store) classify(err error) error {
 	case bloberror.BlobImmutableDueToPolicy:
 		return fmt.Errorf("%w: %w", store.ErrDenied, err)
 	default:
-		if hint := why[c]; hint != "" {
+		if hint := deniedHints[c]; hint != "" {
 			return fmt.Errorf("%w: %s: %w", store.ErrDenied, hint, err)
 		}
 	}
-	switch answer.StatusCode {
+	switch response.StatusCode {
 	case http.StatusUnauthorized, http.StatusForbidden:
 		return fmt.Errorf("%w: %w", store.ErrDenied, err)
 	case http.StatusNotFound:
 		return fmt.Errorf("%w: %w", store.ErrNotFound, err)
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
-		return &store.BusyError{After: exchange.RetryAfter(answer.RawResponse.Header), Err: err}
+		return &store.BusyError{After: exchange.RetryAfter(response.RawResponse.Header), Err: err}
 	}
 	return err
 }
 
 // classifyCreate is classify for a create-only write, where a failed condition means [store.ErrExists].
-func (s *Store) created(err error) error {
+func (s *Store) classifyCreate(err error) error {
 	if c := code(err); c == bloberror.BlobAlreadyExists || c == bloberror.ConditionNotMet {
 		return fmt.Errorf("%w: %w", store.ErrExists, s.classify(err))
 	}

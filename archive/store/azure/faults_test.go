@@ -17,15 +17,15 @@ import (
 )
 
 // interceptor sees each request before the fake server, and returns true if it has handled the request.
-type before func(w http.ResponseWriter, r *http.Request) bool
+type interceptor func(w http.ResponseWriter, r *http.Request) bool
 
 // interceptedStore returns two stores on the same fake server. Requests of the first pass through the
 // interceptor; those of the second do not.
-func quirky(t *testing.T, answer before) (quirky, plain *azure.Store) {
+func interceptedStore(t *testing.T, response interceptor) (quirky, plain *azure.Store) {
 	t.Helper()
 	fake := azuretest.New()
 	o := options(serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !answer(w, r) {
+		if !response(w, r) {
 			fake.ServeHTTP(w, r)
 		}
 	})))
@@ -74,13 +74,13 @@ func TestErrorClasses(t *testing.T) {
 	} {
 		t.Run(tt.code, func(t *testing.T) {
 			var requests atomic.Int64
-			s, _ := quirky(t, func(w http.ResponseWriter, r *http.Request) bool {
+			s, _ := interceptedStore(t, func(w http.ResponseWriter, r *http.Request) bool {
 				requests.Add(1)
 				io.Copy(io.Discard, r.Body) // drain the body, or the server delays closing
-				azuretest.Answer(w, tt.status, tt.code, "what")
+				azuretest.WriteError(w, tt.status, tt.code, "what")
 				return true
 			})
-			look := func(what string, err error) {
+			checkErr := func(what string, err error) {
 				t.Helper()
 				if err == nil || !strings.Contains(err.Error(), tt.says) || strings.Contains(err.Error(), "\n") {
 					t.Errorf("%s: %v", what, err)
@@ -95,19 +95,19 @@ func TestErrorClasses(t *testing.T) {
 					t.Errorf("%s: busy: %v", what, err)
 				}
 			}
-			look("put", s.Put(t.Context(), "small", store.Bytes(body(100)), nil))
+			checkErr("put", s.Put(t.Context(), "small", store.Bytes(body(100)), nil))
 			if n := requests.Load(); n != tt.attempts {
 				t.Errorf("%d attempts, want %d", n, tt.attempts)
 			}
-			look("put large", s.Put(t.Context(), "large", store.Bytes(body(3*part)), nil))
+			checkErr("put large", s.Put(t.Context(), "large", store.Bytes(body(3*partSize)), nil))
 			_, err := s.Replace(t.Context(), "small", "", body(100), nil)
-			look("replace", err)
+			checkErr("replace", err)
 			_, _, err = s.Get(t.Context(), "small", 0, -1)
-			look("get", err)
+			checkErr("get", err)
 			for _, err := range s.List(t.Context(), "", "", false) {
-				look("list", err)
+				checkErr("list", err)
 			}
-			look("delete", s.Delete(t.Context(), "small"))
+			checkErr("delete", s.Delete(t.Context(), "small"))
 		})
 	}
 }
@@ -115,10 +115,10 @@ func TestErrorClasses(t *testing.T) {
 // A request is not retried if Retry-After exceeds MaxBackoff.
 func TestRetryAfter(t *testing.T) {
 	var requests atomic.Int64
-	s, _ := quirky(t, func(w http.ResponseWriter, _ *http.Request) bool {
+	s, _ := interceptedStore(t, func(w http.ResponseWriter, _ *http.Request) bool {
 		requests.Add(1)
 		w.Header().Set("Retry-After", "30")
-		azuretest.Answer(w, http.StatusServiceUnavailable, "ServerBusy", "busy")
+		azuretest.WriteError(w, http.StatusServiceUnavailable, "ServerBusy", "busy")
 		return true
 	})
 	busy := new(store.BusyError)
@@ -146,7 +146,7 @@ func TestLostAnswer(t *testing.T) {
 		}
 		fake.ServeHTTP(w, r)
 	}))))
-	for key, n := range map[string]int{"small": 100, "large": 3 * part} {
+	for key, n := range map[string]int{"small": 100, "large": 3 * partSize} {
 		lose.Store(true)
 		if err := s.Put(t.Context(), key, store.Bytes(body(n)), nil); !errors.Is(err, store.ErrExists) {
 			t.Errorf("put %s: %v", key, err)
@@ -169,12 +169,12 @@ func TestLostAnswer(t *testing.T) {
 }
 
 // truncatingWriter aborts a response after a number of bytes.
-type short struct {
+type truncatingWriter struct {
 	http.ResponseWriter
 	left int
 }
 
-func (s *short) Write(p []byte) (int, error) {
+func (s *truncatingWriter) Write(p []byte) (int, error) {
 	if len(p) > s.left {
 		s.ResponseWriter.Write(p[:s.left]) // the response is aborted anyway, so ignore errors
 		s.ResponseWriter.(http.Flusher).Flush()
@@ -188,7 +188,7 @@ func TestReadResumes(t *testing.T) {
 	fake := azuretest.New()
 	s := open(t, options(serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodGet {
-			w = &short{w, 40_000}
+			w = &truncatingWriter{w, 40_000}
 		}
 		fake.ServeHTTP(w, r)
 	}))))
@@ -215,17 +215,17 @@ func TestReadResumes(t *testing.T) {
 // If another writer creates the blob first, which discards the staged blocks, Put returns ErrExists.
 func TestOvertaken(t *testing.T) {
 	var plain *azure.Store
-	s, plain := quirky(t, func(w http.ResponseWriter, r *http.Request) bool {
+	s, plain := interceptedStore(t, func(w http.ResponseWriter, r *http.Request) bool {
 		if r.URL.Query().Get("comp") != "blocklist" {
 			return false
 		}
 		if err := plain.Put(t.Context(), "a", store.Bytes([]byte("first")), nil); err != nil {
 			t.Error(err)
 		}
-		azuretest.Answer(w, http.StatusBadRequest, "InvalidBlockList", "The specified block list is invalid.")
+		azuretest.WriteError(w, http.StatusBadRequest, "InvalidBlockList", "The specified block list is invalid.")
 		return true
 	})
-	if err := s.Put(t.Context(), "a", store.Bytes(body(3*part)), nil); !errors.Is(err, store.ErrExists) {
+	if err := s.Put(t.Context(), "a", store.Bytes(body(3*partSize)), nil); !errors.Is(err, store.ErrExists) {
 		t.Errorf("put: %v", err)
 	}
 	if got, err := content(t, s, "a"); err != nil || string(got) != "first" {

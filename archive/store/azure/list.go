@@ -18,7 +18,7 @@ import (
 
 // errUnsorted reports a listing that is not in key order. An account with a hierarchical namespace causes
 // it by sorting each directory separately.
-var errDisorder = errors.New("the service does not list in the order of names: lsnode needs a storage account without hierarchical namespace (Data Lake)")
+var errUnsorted = errors.New("the service does not list in the order of names: lsnode needs a storage account without hierarchical namespace (Data Lake)")
 
 // List implements [store.Store]. Each request returns up to 5000 objects.
 //
@@ -29,8 +29,8 @@ var errDisorder = errors.New("the service does not list in the order of names: l
 func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
 	return store.Listing(prefix, nil, func(yield func(store.Object, error) bool) error {
 		l := listing{prefix: prefix, delimited: delimited}
-		if s.starts[l.form()].Load() {
-			l.from = l.within(after)
+		if s.startFromWorks[l.form()].Load() {
+			l.from = l.startKey(after)
 		}
 		last, seen, skipped := "", 0, 0
 		for page, err := range s.pages(ctx, l) {
@@ -39,7 +39,7 @@ func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) 
 			}
 			for _, o := range page {
 				if o.Key <= last {
-					return fmt.Errorf("%s comes after %s: %w", o.Key, last, errDisorder)
+					return fmt.Errorf("%s comes after %s: %w", o.Key, last, errUnsorted)
 				}
 				last = o.Key
 				seen++
@@ -51,7 +51,7 @@ func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) 
 			}
 		}
 		if skipped > 0 && seen > 1 && l.from == "" {
-			s.learn(ctx, l, last)
+			s.probeStartFrom(ctx, l, last)
 		}
 		return nil
 	})
@@ -62,7 +62,7 @@ type listing struct {
 	prefix    string
 	delimited bool
 	from      string // first key to return; "" starts at the beginning of the prefix
-	most      int32  // maximum objects per page; 0 uses the service's default
+	limit     int32  // maximum objects per page; 0 uses the service's default
 }
 
 // form returns the listing's index in [Store.startFromWorks].
@@ -75,7 +75,7 @@ func (l listing) form() int {
 
 // startKey returns a key at which a listing of the keys after the given one can start, or "". A delimited
 // listing can only start at a name one level below the prefix.
-func (l listing) within(after string) string {
+func (l listing) startKey(after string) string {
 	rest, ok := strings.CutPrefix(after, l.prefix)
 	if !ok {
 		return ""
@@ -93,14 +93,14 @@ func (l listing) within(after string) string {
 // response starts with key, the service supports the parameter and treats it as a full name. If it were
 // treated as relative, the listing would start at a name with the prefix doubled. That name normally sorts
 // after key; when it does not, the result would be ambiguous and the probe is skipped.
-func (s *Store) learn(ctx context.Context, l listing, key string) {
-	l.from, l.most = l.within(key), 1
+func (s *Store) probeStartFrom(ctx context.Context, l listing, key string) {
+	l.from, l.limit = l.startKey(key), 1
 	if l.from != key || strings.TrimPrefix(key, l.prefix) >= s.name(key) {
 		return
 	}
 	for page, err := range s.pages(ctx, l) {
 		if err == nil && len(page) > 0 && page[0].Key == key {
-			s.starts[l.form()].Store(true)
+			s.startFromWorks[l.form()].Store(true)
 		}
 		return
 	}
@@ -114,8 +114,8 @@ func (s *Store) pages(ctx context.Context, l listing) iter.Seq2[[]store.Object, 
 		if l.delimited {
 			delimiter = "/"
 		}
-		if l.most > 0 {
-			o.MaxResults = &l.most
+		if l.limit > 0 {
+			o.MaxResults = &l.limit
 		}
 		if l.from != "" {
 			ctx = context.WithValue(ctx, startFrom{}, s.name(l.from))
@@ -163,10 +163,10 @@ type startFrom struct{}
 
 // listPolicy fixes up list requests. The SDK has a startFrom option but does not send it, and it sends the
 // delimiter even when empty.
-type lists struct{}
+type listPolicy struct{}
 
 // Do implements [policy.Policy].
-func (lists) Do(r *policy.Request) (*http.Response, error) {
+func (listPolicy) Do(r *policy.Request) (*http.Response, error) {
 	q := r.Raw().URL.Query()
 	if q.Get("comp") != "list" {
 		return r.Next()

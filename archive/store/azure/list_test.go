@@ -77,7 +77,7 @@ func TestListAfter(t *testing.T) {
 // An account with a hierarchical namespace lists a/b before a-b. List reports an error instead of skipping
 // keys.
 func TestHierarchicalNamespace(t *testing.T) {
-	s, _ := quirky(t, func(w http.ResponseWriter, r *http.Request) bool {
+	s, _ := interceptedStore(t, func(w http.ResponseWriter, r *http.Request) bool {
 		prefix, name, marker := r.URL.Query().Get("prefix"), "a/b", "next"
 		if r.URL.Query().Get("marker") != "" {
 			name, marker = "a-b", ""
@@ -96,7 +96,7 @@ func TestHierarchicalNamespace(t *testing.T) {
 // A response that is not a listing is an error. Treating it as empty would make an existing archive look
 // new.
 func TestNoList(t *testing.T) {
-	s, _ := quirky(t, func(w http.ResponseWriter, _ *http.Request) bool {
+	s, _ := interceptedStore(t, func(w http.ResponseWriter, _ *http.Request) bool {
 		fmt.Fprint(w, "<html/>")
 		return true
 	})

@@ -11,7 +11,7 @@ import (
 //
 //	litestream-timestamp ─▶ litestream_timestamp
 //	1-a                  ─▶ _1_a
-func spell(key string) string {
+func encodeMetaKey(key string) string {
 	name := strings.ReplaceAll(key, "-", "_")
 	if name[0] < 'a' {
 		return "_" + name
@@ -21,22 +21,22 @@ func spell(key string) string {
 
 // decodeMetaKey is the inverse of encodeMetaKey. It ignores case, which the service preserves but HTTP does
 // not.
-func read(name string) string {
+func decodeMetaKey(name string) string {
 	return strings.ReplaceAll(strings.TrimPrefix(strings.ToLower(name), "_"), "_", "-")
 }
 
-func spelled(meta store.Meta) map[string]*string {
+func encodeMeta(meta store.Meta) map[string]*string {
 	m := make(map[string]*string, len(meta))
 	for key, value := range meta {
-		m[spell(key)] = &value
+		m[encodeMetaKey(key)] = &value
 	}
 	return m
 }
 
-func metaOf(m map[string]*string) store.Meta {
+func decodeMeta(m map[string]*string) store.Meta {
 	meta := make(store.Meta, len(m))
 	for name, value := range m {
-		meta[read(name)] = deref(value)
+		meta[decodeMetaKey(name)] = deref(value)
 	}
 	return meta
 }

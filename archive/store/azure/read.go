@@ -24,18 +24,18 @@ func (s *Store) head(ctx context.Context, key string) (store.Object, error) {
 	}
 	return store.Object{
 		Key: key, Size: deref(out.ContentLength), Modified: deref(out.LastModified), Version: string(deref(out.ETag)),
-		Meta: metaOf(out.Metadata),
+		Meta: decodeMeta(out.Metadata),
 	}, nil
 }
 
 // Get implements [store.Store].
 func (s *Store) Get(ctx context.Context, key string, offset, length int64) (io.ReadCloser, store.Object, error) {
-	return exchange.Get(ctx, key, offset, length, s.part,
+	return exchange.Get(ctx, key, offset, length, s.getRange,
 		exchange.Retries{Attempts: s.options.Attempts, MaxBackoff: s.options.MaxBackoff})
 }
 
 // getRange fetches a byte range of an object. It implements [exchange.Ask].
-func (s *Store) part(ctx context.Context, key string, from, to int64) (exchange.Part, error) {
+func (s *Store) getRange(ctx context.Context, key string, from, to int64) (exchange.Part, error) {
 	if from == to { // HTTP cannot express an empty range
 		o, err := s.head(ctx, key)
 		return exchange.Part{Object: o}, err
@@ -57,6 +57,6 @@ func (s *Store) part(ctx context.Context, key string, from, to int64) (exchange.
 		return exchange.Part{}, errors.Join(err, out.Body.Close())
 	}
 	return exchange.Part{Body: out.Body, Object: store.Object{
-		Key: key, Size: size, Modified: deref(out.LastModified), Version: string(deref(out.ETag)), Meta: metaOf(out.Metadata),
+		Key: key, Size: size, Modified: deref(out.LastModified), Version: string(deref(out.ETag)), Meta: decodeMeta(out.Metadata),
 	}}, nil
 }

@@ -21,7 +21,7 @@ import (
 
 // ifVersion returns the condition that a blob has the given version or, if version is "", that it does not
 // exist.
-func only(version string) *blob.AccessConditions {
+func ifVersion(version string) *blob.AccessConditions {
 	etag, anything := azcore.ETag(version), azcore.ETagAny
 	if version == "" {
 		return &blob.AccessConditions{ModifiedAccessConditions: &blob.ModifiedAccessConditions{IfNoneMatch: &anything}}
@@ -46,7 +46,7 @@ func (s *Store) Put(ctx context.Context, key string, body store.Body, meta store
 		err = s.putBlocks(ctx, key, body, meta)
 	} else {
 		_, err = s.write(ctx, key, "", body, meta)
-		err = s.created(err)
+		err = s.classifyCreate(err)
 	}
 	if err != nil {
 		return fmt.Errorf("put %s: %w", key, err)
@@ -76,7 +76,7 @@ func (s *Store) write(ctx context.Context, key, version string, body store.Body,
 		return "", err
 	}
 	out, err := s.client.NewBlockBlobClient(s.name(key)).Upload(ctx, content, &blockblob.UploadOptions{
-		Metadata: spelled(meta), AccessConditions: only(version), TransactionalValidation: sum,
+		Metadata: encodeMeta(meta), AccessConditions: ifVersion(version), TransactionalValidation: sum,
 	})
 	return string(deref(out.ETag)), err
 }
@@ -86,14 +86,14 @@ func (s *Store) putBlocks(ctx context.Context, key string, body store.Body, meta
 	size := max(s.options.PartSize, (body.Size()+maxBlocks-1)/maxBlocks)
 	ids := make([]string, (body.Size()+size-1)/size)
 	client := s.client.NewBlockBlobClient(s.name(key))
-	own := rand.Text() // keeps block IDs distinct from those of concurrent writers
+	uploadID := rand.Text() // keeps block IDs distinct from those of concurrent writers
 	err := exchange.Each(ctx, len(ids), func(ctx context.Context, i int) error {
 		from := int64(i) * size
 		content, sum, err := section(body, from, min(size, body.Size()-from))
 		if err != nil {
 			return err
 		}
-		ids[i] = base64.StdEncoding.EncodeToString(fmt.Appendf(nil, "%s-%05d", own, i))
+		ids[i] = base64.StdEncoding.EncodeToString(fmt.Appendf(nil, "%s-%05d", uploadID, i))
 		if _, err := client.StageBlock(ctx, ids[i], content,
 			&blockblob.StageBlockOptions{TransactionalValidation: sum}); err != nil {
 			return fmt.Errorf("block %d: %w", i+1, s.classify(err))
@@ -103,8 +103,8 @@ func (s *Store) putBlocks(ctx context.Context, key string, body store.Body, meta
 	if err != nil {
 		return err
 	}
-	_, err = client.CommitBlockList(ctx, ids, &blockblob.CommitBlockListOptions{Metadata: spelled(meta),
-		AccessConditions: only("")})
+	_, err = client.CommitBlockList(ctx, ids, &blockblob.CommitBlockListOptions{Metadata: encodeMeta(meta),
+		AccessConditions: ifVersion("")})
 	if code(err) == bloberror.InvalidBlockList {
 		// Another writer may have created the blob, which discards all uncommitted blocks.
 		if _, statErr := s.head(ctx, key); statErr == nil {
@@ -112,7 +112,7 @@ func (s *Store) putBlocks(ctx context.Context, key string, body store.Body, meta
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("join blocks: %w", s.created(err))
+		return fmt.Errorf("join blocks: %w", s.classifyCreate(err))
 	}
 	return nil
 }

@@ -122,7 +122,7 @@ func (s *Store) open(ctx context.Context, key string) (_ *os.File, _ store.Objec
 		if err != nil {
 			return nil, store.Object{}, err
 		}
-		if same(root, key, f) {
+		if isSameFile(root, key, f) {
 			return f, o, nil
 		}
 		if err := f.Close(); err != nil {
@@ -156,7 +156,7 @@ func openOnce(root *os.Root, key string) (_ *os.File, _ store.Object, err error)
 	return f, store.Object{Key: key, Size: info.Size(), Modified: info.ModTime(), Version: version(info), Meta: meta}, nil
 }
 
-func same(root *os.Root, key string, f *os.File) bool {
+func isSameFile(root *os.Root, key string, f *os.File) bool {
 	opened, err := f.Stat()
 	if err != nil {
 		return false

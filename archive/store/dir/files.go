@@ -36,7 +36,7 @@ func sweep(root *os.Root) error {
 
 // lock excludes other writers, in any process, from keys with the same first segment. The lock is held
 // until unlock is called or the process exits. The lock file is never removed.
-func (w *writing) lock(ctx context.Context, key string) (unlock func() error, err error) {
+func (w *writeOp) lock(ctx context.Context, key string) (unlock func() error, err error) {
 	first, _, _ := strings.Cut(key, "/")
 	f, err := w.root.OpenFile(path.Join(lockDir, first), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -60,7 +60,7 @@ func (w *writing) lock(ctx context.Context, key string) (unlock func() error, er
 }
 
 // mkdirAll creates dir and any missing parents, making each durable before creating the next.
-func (w *writing) mkdirAll(dir string) error {
+func (w *writeOp) mkdirAll(dir string) error {
 	if dir == "." {
 		return nil
 	}
@@ -84,7 +84,7 @@ func (w *writing) mkdirAll(dir string) error {
 }
 
 // sync makes the entries of a directory durable.
-func (w *writing) sync(dir string) error {
+func (w *writeOp) sync(dir string) error {
 	f, err := w.root.Open(dir)
 	if err != nil {
 		return err

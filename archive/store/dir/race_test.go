@@ -15,7 +15,7 @@ import (
 func TestCreateWithoutLock(t *testing.T) {
 	root := t.TempDir()
 	meta := store.Meta{"k": "v"} // widens the window between the existence check and the link
-	above, below := open(t, root), open(t, filepath.Join(root, "a"))
+	outer, inner := open(t, root), open(t, filepath.Join(root, "a"))
 	for round := range 30 {
 		key := fmt.Sprint("k", round)
 		var wg sync.WaitGroup
@@ -23,9 +23,9 @@ func TestCreateWithoutLock(t *testing.T) {
 		for i := range errs {
 			wg.Go(func() {
 				if i%2 == 0 {
-					errs[i] = above.Put(t.Context(), "a/"+key, store.Bytes(nil), meta)
+					errs[i] = outer.Put(t.Context(), "a/"+key, store.Bytes(nil), meta)
 				} else {
-					errs[i] = below.Put(t.Context(), key, store.Bytes(nil), meta)
+					errs[i] = inner.Put(t.Context(), key, store.Bytes(nil), meta)
 				}
 			})
 		}

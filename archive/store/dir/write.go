@@ -34,7 +34,7 @@ func (s *Store) Put(ctx context.Context, key string, body store.Body, meta store
 }
 
 func (s *Store) put(ctx context.Context, key string, body store.Body, meta store.Meta) (err error) {
-	w, err := s.write(ctx, key)
+	w, err := s.beginWrite(ctx, key)
 	if err != nil {
 		return err
 	}
@@ -43,11 +43,11 @@ func (s *Store) put(ctx context.Context, key string, body store.Body, meta store
 	if _, err := w.root.Lstat(key); err == nil {
 		return store.ErrExists
 	}
-	content, err := w.temp(ctx, body, files.ModTime(meta, time.Now()))
+	content, err := w.writeTemp(ctx, body, files.ModTime(meta, time.Now()))
 	if err != nil {
 		return err
 	}
-	beside, err := w.tempMeta(ctx, meta)
+	metaTemp, err := w.writeTempMeta(ctx, meta)
 	if err != nil {
 		return err
 	}
@@ -62,7 +62,7 @@ func (s *Store) put(ctx context.Context, key string, body store.Body, meta store
 	if _, err := w.root.Lstat(key); err == nil {
 		return store.ErrExists
 	}
-	if err := w.placeMeta(key, beside); err != nil {
+	if err := w.installMeta(key, metaTemp); err != nil {
 		return err
 	}
 	return w.link(content, key)
@@ -83,7 +83,7 @@ func (s *Store) Replace(ctx context.Context, key, version string, content []byte
 }
 
 func (s *Store) replace(ctx context.Context, key, old string, content []byte, meta store.Meta) (_ string, err error) {
-	w, err := s.write(ctx, key)
+	w, err := s.beginWrite(ctx, key)
 	if err != nil {
 		return "", err
 	}
@@ -110,18 +110,18 @@ func (s *Store) replace(ctx context.Context, key, old string, content []byte, me
 	case !at.After(info.ModTime()):
 		at = info.ModTime().Add(time.Nanosecond) // the time must advance; see version
 	}
-	name, err := w.temp(ctx, store.Bytes(content), at)
+	name, err := w.writeTemp(ctx, store.Bytes(content), at)
 	if err != nil {
 		return "", err
 	}
-	beside, err := w.tempMeta(ctx, meta)
+	metaTemp, err := w.writeTempMeta(ctx, meta)
 	if err != nil {
 		return "", err
 	}
-	if err := w.placeMeta(key, beside); err != nil {
+	if err := w.installMeta(key, metaTemp); err != nil {
 		return "", err
 	}
-	if err := w.place(name, key, old == ""); err != nil {
+	if err := w.install(name, key, old == ""); err != nil {
 		return "", err
 	}
 	info, err = w.root.Lstat(key)
@@ -140,7 +140,7 @@ func (s *Store) Delete(ctx context.Context, keys ...string) (err error) {
 	if _, err := os.Stat(s.path); errors.Is(err, fs.ErrNotExist) && s.anchor == "" {
 		return nil
 	}
-	w, err := s.write(ctx, "")
+	w, err := s.beginWrite(ctx, "")
 	if err != nil {
 		return fmt.Errorf("delete objects: %w", err)
 	}
@@ -154,14 +154,14 @@ func (s *Store) Delete(ctx context.Context, keys ...string) (err error) {
 }
 
 // writeOp holds the state of one modification of the store.
-type writing struct {
+type writeOp struct {
 	root  *os.Root
 	temps []string // temporary files that close removes
 }
 
 // beginWrite prepares a modification of key. It creates the store's directory, if the anchor setting allows
 // that, and the internal subdirectories.
-func (s *Store) write(ctx context.Context, key string) (_ *writing, err error) {
+func (s *Store) beginWrite(ctx context.Context, key string) (_ *writeOp, err error) {
 	if err := context.Cause(ctx); err != nil {
 		return nil, err
 	}
@@ -174,7 +174,7 @@ func (s *Store) write(ctx context.Context, key string) (_ *writing, err error) {
 	if err != nil {
 		return nil, classify(err)
 	}
-	w := &writing{root: root}
+	w := &writeOp{root: root}
 	for _, dir := range []string{tempDir, lockDir} {
 		if err := w.mkdirAll(dir); err != nil {
 			return nil, errors.Join(err, root.Close())
@@ -189,7 +189,7 @@ func (s *Store) write(ctx context.Context, key string) (_ *writing, err error) {
 
 // close removes the temporary files and closes the root. A file that was linked into place survives under
 // its key.
-func (w *writing) close() error {
+func (w *writeOp) close() error {
 	var errs []error
 	for _, name := range w.temps {
 		if err := w.root.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -200,7 +200,7 @@ func (w *writing) close() error {
 }
 
 // writeTemp writes body to a synced temporary file with the given modification time and returns its name.
-func (w *writing) temp(ctx context.Context, body store.Body, at time.Time) (name string, err error) {
+func (w *writeOp) writeTemp(ctx context.Context, body store.Body, at time.Time) (name string, err error) {
 	name = path.Join(tempDir, files.TempName())
 	f, err := w.root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
@@ -222,7 +222,7 @@ func (w *writing) temp(ctx context.Context, body store.Body, at time.Time) (name
 }
 
 // writeTempMeta writes meta to a temporary file and returns its name, or "" if meta is empty.
-func (w *writing) tempMeta(ctx context.Context, meta store.Meta) (name string, err error) {
+func (w *writeOp) writeTempMeta(ctx context.Context, meta store.Meta) (name string, err error) {
 	if len(meta) == 0 {
 		return "", nil
 	}
@@ -230,14 +230,14 @@ func (w *writing) tempMeta(ctx context.Context, meta store.Meta) (name string, e
 	if err != nil {
 		return "", err
 	}
-	return w.temp(ctx, store.Bytes(encoded), time.Now())
+	return w.writeTemp(ctx, store.Bytes(encoded), time.Now())
 }
 
 // installMeta durably moves the temporary file name into place as the metadata of key. If name is "", it
 // removes any existing metadata.
-func (w *writing) placeMeta(key, name string) error {
+func (w *writeOp) installMeta(key, name string) error {
 	if name != "" {
-		return w.place(name, files.MetaName(key), false)
+		return w.install(name, files.MetaName(key), false)
 	}
 	err := w.root.Remove(files.MetaName(key))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -248,8 +248,8 @@ func (w *writing) placeMeta(key, name string) error {
 
 // install durably moves the temporary file name to the path as. It replaces an existing file unless
 // createOnly is set.
-func (w *writing) place(name, as string, fresh bool) error {
-	if fresh {
+func (w *writeOp) install(name, as string, createOnly bool) error {
+	if createOnly {
 		return w.link(name, as)
 	}
 	if err := w.root.Rename(name, as); err != nil {
@@ -260,7 +260,7 @@ func (w *writing) place(name, as string, fresh bool) error {
 
 // link durably links the temporary file name to the path as. It returns [store.ErrExists] if that path
 // exists.
-func (w *writing) link(name, as string) error {
+func (w *writeOp) link(name, as string) error {
 	err := w.root.Link(name, as)
 	if errors.Is(err, fs.ErrExist) {
 		return store.ErrExists
@@ -273,13 +273,13 @@ func (w *writing) link(name, as string) error {
 
 // delete removes one object and any directories left empty. It removes the content before the metadata,
 // which Store.open relies on.
-func (w *writing) delete(ctx context.Context, key string) (err error) {
+func (w *writeOp) delete(ctx context.Context, key string) (err error) {
 	unlock, err := w.lock(ctx, key)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, unlock()) }()
-	gone := false
+	removed := false
 	for _, name := range []string{key, files.MetaName(key)} {
 		info, err := w.root.Lstat(name)
 		if files.Absent(err) || err == nil && info.IsDir() {
@@ -288,9 +288,9 @@ func (w *writing) delete(ctx context.Context, key string) (err error) {
 		if err := cmp.Or(err, w.root.Remove(name)); err != nil {
 			return classify(err)
 		}
-		gone = true
+		removed = true
 	}
-	if !gone {
+	if !removed {
 		return nil
 	}
 	for dir := parent(key); ; dir = parent(dir) {

@@ -66,7 +66,7 @@ func (c *Client) watch(ctx context.Context) *stall {
 	return s
 }
 
-func (s *stall) moved() { s.timer.Reset(s.timeout) }
+func (s *stall) reset() { s.timer.Reset(s.timeout) }
 
 // pause stops the watchdog while the caller is not waiting for the server.
 func (s *stall) pause() { s.timer.Stop() }
@@ -85,7 +85,7 @@ func (c *Client) Do(r *http.Request) (*http.Response, error) {
 	r = r.WithContext(e.stall.ctx)
 	if r.Body != nil && r.Body != http.NoBody {
 		if store.InParts(r.Context()) {
-			r.Body = &halved{ReadCloser: r.Body, ctx: r.Context(), first: r.ContentLength / 2}
+			r.Body = &splitBody{ReadCloser: r.Body, ctx: r.Context(), first: r.ContentLength / 2}
 		}
 		r.Body = &requestBody{ReadCloser: r.Body, e: e}
 	}
@@ -96,7 +96,7 @@ func (c *Client) Do(r *http.Request) (*http.Response, error) {
 		if errors.Is(err, io.EOF) { // the connection closed early; callers must not see a normal EOF
 			err = fmt.Errorf("%w: %v", io.ErrUnexpectedEOF, err)
 		}
-		e.end(err)
+		e.finish(err)
 		return resp, err
 	}
 	if c.Answered != nil {
@@ -130,7 +130,7 @@ func (e *exchange) add(sent, received int) {
 }
 
 // finish releases the watchdog and reports the request to the observer. Only the first call has an effect.
-func (e *exchange) end(err error) {
+func (e *exchange) finish(err error) {
 	e.once.Do(func() {
 		e.stall.pause()
 		e.stall.cancel(nil)
@@ -138,7 +138,7 @@ func (e *exchange) end(err error) {
 			err = nil
 		}
 		if err == nil {
-			err = failed(e.status)
+			err = statusError(e.status)
 		}
 		e.mu.Lock()
 		r := store.Request{Kind: e.kind, Sent: e.sent, Received: e.received, Duration: time.Since(e.start), Err: err}
@@ -151,7 +151,7 @@ func (e *exchange) end(err error) {
 
 // statusError returns an error for an HTTP status, or nil for success and for the expected outcomes, such
 // as 404 and 412.
-func failed(status int) error {
+func statusError(status int) error {
 	switch status {
 	case http.StatusNotFound, http.StatusConflict, http.StatusPreconditionFailed, http.StatusRequestedRangeNotSatisfiable:
 		return nil
@@ -170,18 +170,18 @@ type requestBody struct {
 func (b *requestBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	b.e.add(n, 0)
-	b.e.stall.moved()
+	b.e.stall.reset()
 	return n, err
 }
 
 // splitBody is a request body that calls [store.PartSent] after its first half has been read.
-type halved struct {
+type splitBody struct {
 	io.ReadCloser
 	ctx   context.Context
 	first int64 // bytes left in the first half; negative once PartSent has been called
 }
 
-func (b *halved) Read(p []byte) (int, error) {
+func (b *splitBody) Read(p []byte) (int, error) {
 	if b.first == 0 {
 		b.first = -1
 		store.PartSent(b.ctx)
@@ -200,20 +200,20 @@ type responseBody struct {
 }
 
 func (b *responseBody) Read(p []byte) (int, error) {
-	b.e.stall.moved()
+	b.e.stall.reset()
 	n, err := b.ReadCloser.Read(p)
 	b.e.stall.pause()
 	b.e.add(0, n)
 	err = b.e.stall.explain(err)
 	if err != nil {
-		b.e.end(err)
+		b.e.finish(err)
 	}
 	return n, err
 }
 
 func (b *responseBody) Close() error {
 	err := b.ReadCloser.Close()
-	b.e.end(nil)
+	b.e.finish(nil)
 	return err
 }
 

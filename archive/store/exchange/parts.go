@@ -10,12 +10,12 @@ import (
 )
 
 // maxConcurrent is the maximum number of concurrent requests per call to Each.
-const atOnce = 4
+const maxConcurrent = 4
 
 // Each calls do for 0 through n-1 with limited concurrency. It stops at the first error and returns it.
 func Each(ctx context.Context, n int, do func(ctx context.Context, i int) error) error {
 	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(atOnce)
+	g.SetLimit(maxConcurrent)
 	for i := range n {
 		g.Go(func() error {
 			if err := context.Cause(ctx); err != nil {

@@ -31,13 +31,13 @@ type Retries struct {
 
 // Reader reads a range of an object and resumes with a new request if the response is interrupted.
 type Reader struct {
-	ctx     context.Context
-	ask     Ask
-	retries Retries
-	object  store.Object  // from the first response
-	body    io.ReadCloser // nil when there is nothing to read
-	at, end int64         // range that remains to be read
-	broken  int           // consecutive requests that failed without progress
+	ctx      context.Context
+	fetch    Ask
+	retries  Retries
+	object   store.Object  // from the first response
+	body     io.ReadCloser // nil when there is nothing to read
+	at, end  int64         // range that remains to be read
+	failures int           // consecutive requests that failed without progress
 }
 
 // Get implements [store.Store].Get with range requests.
@@ -46,7 +46,7 @@ func Get(ctx context.Context, key string, offset, length int64, ask Ask,
 	if err := cmp.Or(store.CheckKey(key), store.CheckRange(offset)); err != nil {
 		return nil, store.Object{}, err
 	}
-	r := &Reader{ctx: ctx, ask: ask, retries: retries, at: offset, end: -1}
+	r := &Reader{ctx: ctx, fetch: ask, retries: retries, at: offset, end: -1}
 	if length >= 0 {
 		r.end = offset + length
 	}
@@ -80,7 +80,7 @@ func (r *Reader) Read(p []byte) (int, error) {
 		n, err := r.body.Read(p[:min(int64(len(p)), r.end-r.at)])
 		if n > 0 {
 			r.at += int64(n)
-			r.broken = 0
+			r.failures = 0
 			return n, nil // if err is set, the next Read of the body returns it again
 		}
 		if err == nil {
@@ -96,16 +96,16 @@ func (r *Reader) Read(p []byte) (int, error) {
 }
 
 // resume requests the remaining range after reading the body failed with readErr.
-func (r *Reader) resume(broke error) error {
-	if r.broken++; r.broken >= r.retries.Attempts {
-		return broke
+func (r *Reader) resume(readErr error) error {
+	if r.failures++; r.failures >= r.retries.Attempts {
+		return readErr
 	}
-	if err := store.Pause(r.ctx, min(r.retries.MaxBackoff, 100*time.Millisecond<<r.broken)); err != nil {
+	if err := store.Pause(r.ctx, min(r.retries.MaxBackoff, 100*time.Millisecond<<r.failures)); err != nil {
 		return err
 	}
-	part, err := r.ask(r.ctx, r.object.Key, r.at, r.end)
+	part, err := r.fetch(r.ctx, r.object.Key, r.at, r.end)
 	if err != nil {
-		return errors.Join(err, broke)
+		return errors.Join(err, readErr)
 	}
 	if now := part.Object.Version; now != r.object.Version {
 		err = fmt.Errorf("%w: its version is %s, and was %s", store.ErrChanged, now, r.object.Version)
@@ -115,7 +115,7 @@ func (r *Reader) resume(broke error) error {
 		return err
 	}
 	if part.Body == nil {
-		return broke
+		return readErr
 	}
 	old := r.body
 	r.body = part.Body

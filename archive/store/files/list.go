@@ -17,7 +17,7 @@ import (
 // as empty. List returns nil if yield stops the walk.
 func List(ctx context.Context, read func(dir string) ([]fs.DirEntry, error), prefix, after string, delimited bool,
 	yield func(store.Object, error) bool) error {
-	l := lister{ctx: ctx, folder: read, prefix: prefix, after: after, delimited: delimited, yield: yield}
+	l := lister{ctx: ctx, readDir: read, prefix: prefix, after: after, delimited: delimited, yield: yield}
 	from := "."
 	if i := strings.LastIndexByte(prefix, '/'); i >= 0 {
 		from = prefix[:i]
@@ -31,7 +31,7 @@ func List(ctx context.Context, read func(dir string) ([]fs.DirEntry, error), pre
 // lister holds the state of one listing.
 type lister struct {
 	ctx           context.Context
-	folder        func(dir string) ([]fs.DirEntry, error)
+	readDir       func(dir string) ([]fs.DirEntry, error)
 	prefix, after string
 	delimited     bool
 	yield         func(store.Object, error) bool
@@ -66,19 +66,19 @@ type entry struct {
 // readWithoutGaps reads a directory twice and drops the names that sort after the last name of the first
 // read. A single read can miss a file that is created concurrently and yet include a later one. Archive
 // objects are created in name order, so that would look like a gap.
-func (l *lister) whole(dir string) ([]fs.DirEntry, error) {
-	first, err := l.folder(dir)
+func (l *lister) readWithoutGaps(dir string) ([]fs.DirEntry, error) {
+	first, err := l.readDir(dir)
 	if err != nil || len(first) == 0 {
 		return nil, err
 	}
 	newest := slices.MaxFunc(first, func(a, b fs.DirEntry) int { return cmp.Compare(a.Name(), b.Name()) }).Name()
-	all, err := l.folder(dir)
+	all, err := l.readDir(dir)
 	return slices.DeleteFunc(all, func(d fs.DirEntry) bool { return d.Name() > newest }), err
 }
 
 // read returns the sorted entries of dir that are valid keys and can match the prefix.
 func (l *lister) read(dir string) ([]entry, error) {
-	all, err := l.whole(dir)
+	all, err := l.readWithoutGaps(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -99,17 +99,17 @@ func (l *lister) read(dir string) ([]entry, error) {
 
 func (l *lister) visit(e entry) error {
 	if !e.IsDir() {
-		return l.file(e)
+		return l.visitFile(e)
 	}
 	if l.delimited && strings.HasPrefix(e.key, l.prefix) && e.key != l.prefix {
 		if e.key <= l.after {
 			return nil
 		}
-		holds, err := l.holds(strings.TrimSuffix(e.key, "/"))
+		holds, err := l.hasObjects(strings.TrimSuffix(e.key, "/"))
 		if err != nil || !holds {
 			return err
 		}
-		return l.give(store.Object{Key: e.key})
+		return l.emit(store.Object{Key: e.key})
 	}
 	if e.key < l.after && !strings.HasPrefix(l.after, e.key) {
 		return nil // every key in this directory sorts before l.after
@@ -117,7 +117,7 @@ func (l *lister) visit(e entry) error {
 	return l.walk(strings.TrimSuffix(e.key, "/"))
 }
 
-func (l *lister) file(e entry) error {
+func (l *lister) visitFile(e entry) error {
 	if e.key <= l.after || !e.Type().IsRegular() {
 		return nil
 	}
@@ -128,12 +128,12 @@ func (l *lister) file(e entry) error {
 	if err != nil {
 		return err
 	}
-	return l.give(store.Object{Key: e.key, Size: info.Size(), Modified: info.ModTime()})
+	return l.emit(store.Object{Key: e.key, Size: info.Size(), Modified: info.ModTime()})
 }
 
 // hasObjects reports whether dir contains an object at any depth.
-func (l *lister) holds(dir string) (bool, error) {
-	inside := lister{ctx: l.ctx, folder: l.folder, prefix: dir + "/",
+func (l *lister) hasObjects(dir string) (bool, error) {
+	inside := lister{ctx: l.ctx, readDir: l.readDir, prefix: dir + "/",
 		yield: func(store.Object, error) bool { return false }}
 	err := inside.walk(dir)
 	if errors.Is(err, errStopped) {
@@ -142,7 +142,7 @@ func (l *lister) holds(dir string) (bool, error) {
 	return false, err
 }
 
-func (l *lister) give(o store.Object) error {
+func (l *lister) emit(o store.Object) error {
 	if !l.yield(o, nil) {
 		return errStopped
 	}

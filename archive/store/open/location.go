@@ -49,17 +49,17 @@ type Location struct {
 func Parse(raw string) (Location, error) {
 	u, err := url.Parse(raw)
 	if err != nil {
-		return Location{}, wrong("it cannot be parsed; special characters have to be written as %%XX")
+		return Location{}, urlError("it cannot be parsed; special characters have to be written as %%XX")
 	}
 	if u.User != nil && u.Scheme != "sftp" {
-		instead := insteadOfKeys
+		hint := awsCredentialsHint
 		if u.Scheme == "az" {
-			instead = insteadOnAzure
+			hint = azureCredentialsHint
 		}
-		return Location{}, wrong("credentials do not belong in it, where everybody sees them: %s", instead)
+		return Location{}, urlError("credentials do not belong in it, where everybody sees them: %s", hint)
 	}
 	if u.Fragment != "" {
-		return Location{}, wrong("a # has to be written as %%23")
+		return Location{}, urlError("a # has to be written as %%23")
 	}
 	switch u.Scheme {
 	case "s3":
@@ -71,25 +71,25 @@ func Parse(raw string) (Location, error) {
 	case "file":
 		return parseFile(u)
 	case "":
-		return Location{}, wrong("it has to begin with az://, sftp://, s3:// or file:///")
+		return Location{}, urlError("it has to begin with az://, sftp://, s3:// or file:///")
 	}
-	return Location{}, wrong("%s:// is not known, only az://, sftp://, s3:// and file:///", u.Scheme)
+	return Location{}, urlError("%s:// is not known, only az://, sftp://, s3:// and file:///", u.Scheme)
 }
 
-const insteadOfKeys = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or use a shared credentials file or a role"
+const awsCredentialsHint = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or use a shared credentials file or a role"
 
-func wrong(format string, args ...any) error {
+func urlError(format string, args ...any) error {
 	return fmt.Errorf("%w: "+format, append([]any{ErrURL}, args...)...)
 }
 
 func parseFile(u *url.URL) (Location, error) {
 	switch {
 	case u.Host != "" && u.Host != "localhost" || u.Opaque != "":
-		return Location{}, wrong("a directory is written with three slashes and from the root on: file:///srv/archive")
+		return Location{}, urlError("a directory is written with three slashes and from the root on: file:///srv/archive")
 	case u.RawQuery != "":
-		return Location{}, wrong("a directory has no parameters after a ?")
+		return Location{}, urlError("a directory has no parameters after a ?")
 	case path.Clean("/"+u.Path) == "/":
-		return Location{}, wrong("the directory is missing: file:///srv/archive")
+		return Location{}, urlError("the directory is missing: file:///srv/archive")
 	}
 	return Location{Scheme: u.Scheme, Path: path.Clean(u.Path)}, nil
 }
@@ -100,48 +100,48 @@ func parseS3(u *url.URL) (Location, error) {
 		return Location{}, err
 	}
 	style := ""
-	err = parameters(u, insteadOfKeys, parameter{"endpoint", &l.Endpoint}, parameter{"region", &l.Region},
+	err = parseQuery(u, awsCredentialsHint, parameter{"endpoint", &l.Endpoint}, parameter{"region", &l.Region},
 		parameter{"path-style", &style})
 	if err != nil {
 		return Location{}, err
 	}
-	if err := checkEndpoint(l.Endpoint, u.Scheme, insteadOfKeys); err != nil {
+	if err := checkEndpoint(l.Endpoint, u.Scheme, awsCredentialsHint); err != nil {
 		return Location{}, err
 	}
 	l.PathStyle = l.Endpoint != ""
 	if style != "" {
 		if l.PathStyle, err = strconv.ParseBool(style); err != nil {
-			return Location{}, wrong("path-style=%s: true or false are possible", style)
+			return Location{}, urlError("path-style=%s: true or false are possible", style)
 		}
 	}
 	return l, nil
 }
 
 // parseBucket parses the bucket and prefix of u. Error messages call the bucket by the given noun.
-func parseBucket(u *url.URL, called string) (Location, error) {
+func parseBucket(u *url.URL, noun string) (Location, error) {
 	l := Location{Scheme: u.Scheme, Bucket: u.Host, Path: strings.Trim(u.Path, "/")}
 	if l.Bucket == "" || u.Opaque != "" {
-		return Location{}, wrong("the %s is missing: %s://%s/prefix", called, u.Scheme, called)
+		return Location{}, urlError("the %s is missing: %s://%s/prefix", noun, u.Scheme, noun)
 	}
 	if l.Path != "" && store.CheckKey(l.Path) != nil {
-		return Location{}, wrong("prefix %q: letters, digits and . _ - in parts separated by single slashes are possible",
+		return Location{}, urlError("prefix %q: letters, digits and . _ - in parts separated by single slashes are possible",
 			l.Path)
 	}
 	return l, nil
 }
 
-func checkEndpoint(endpoint, scheme, instead string) error {
+func checkEndpoint(endpoint, scheme, hint string) error {
 	if endpoint == "" {
 		return nil
 	}
 	u, err := url.Parse(endpoint)
 	switch {
 	case err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "":
-		return wrong("endpoint has to be a URL as http://HOST:PORT or https://HOST")
+		return urlError("endpoint has to be a URL as http://HOST:PORT or https://HOST")
 	case u.User != nil:
-		return wrong("endpoint: credentials do not belong in it, where everybody sees them: %s", instead)
+		return urlError("endpoint: credentials do not belong in it, where everybody sees them: %s", hint)
 	case u.RawQuery != "" || u.Fragment != "":
-		return wrong("endpoint: parameters after its ? belong to %s://, joined by an &", scheme)
+		return urlError("endpoint: parameters after its ? belong to %s://, joined by an &", scheme)
 	}
 	return nil
 }
@@ -152,7 +152,7 @@ func (l Location) String() string {
 	case "file":
 		return (&url.URL{Scheme: l.Scheme, Path: l.Path}).String()
 	case "sftp":
-		return l.sftp()
+		return l.sftpURL()
 	}
 	q := map[string]string{"endpoint": l.Endpoint, "region": l.Region, "account": l.Account}
 	if l.Scheme == "s3" && l.PathStyle != (l.Endpoint != "") {
@@ -190,7 +190,7 @@ type Options struct {
 
 // Open returns the store at l without contacting it.
 func (l Location) Open(ctx context.Context, o Options) (store.Store, error) {
-	st, err := l.connect(ctx, o)
+	st, err := l.openRaw(ctx, o)
 	if err != nil {
 		return nil, err
 	}
@@ -201,7 +201,7 @@ func (l Location) Open(ctx context.Context, o Options) (store.Store, error) {
 }
 
 // openRaw returns the store at l without the encryption layer.
-func (l Location) connect(ctx context.Context, o Options) (store.Store, error) {
+func (l Location) openRaw(ctx context.Context, o Options) (store.Store, error) {
 	switch l.Scheme {
 	case "file":
 		d, err := dir.New(l.Path, o.Observer)
@@ -225,7 +225,7 @@ func (l Location) connect(ctx context.Context, o Options) (store.Store, error) {
 			Anchor: o.Anchor, Observer: o.Observer,
 		})
 	}
-	return nil, wrong("it is empty")
+	return nil, urlError("it is empty")
 }
 
 // Open parses a URL and opens the store there.

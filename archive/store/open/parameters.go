@@ -14,31 +14,31 @@ type parameter struct {
 
 // parseQuery stores the known query parameters of u and rejects unknown or repeated ones. If an unknown
 // parameter looks like a credential, the error includes hint.
-func parameters(u *url.URL, secrets string, known ...parameter) error {
+func parseQuery(u *url.URL, hint string, known ...parameter) error {
 	query, err := url.ParseQuery(u.RawQuery)
 	if err != nil {
-		return wrong("its parameters cannot be parsed; special characters have to be written as %%XX")
+		return urlError("its parameters cannot be parsed; special characters have to be written as %%XX")
 	}
 	names := make([]string, len(known))
 	for i, p := range known {
 		if len(query[p.name]) > 1 {
-			return wrong("parameter %s is there twice", p.name)
+			return urlError("parameter %s is there twice", p.name)
 		}
 		*p.to, names[i] = query.Get(p.name), p.name
 		delete(query, p.name)
 	}
 	last := len(names) - 1
 	for name := range query {
-		if secret(name) {
-			return wrong("parameter %s: credentials do not belong in it, where everybody sees them: %s", name, secrets)
+		if looksSecret(name) {
+			return urlError("parameter %s: credentials do not belong in it, where everybody sees them: %s", name, hint)
 		}
-		return wrong("parameter %s is not known, only %s and %s", name, strings.Join(names[:last], ", "), names[last])
+		return urlError("parameter %s is not known, only %s and %s", name, strings.Join(names[:last], ", "), names[last])
 	}
 	return nil
 }
 
 // looksSecret reports whether a parameter's name suggests that its value is a secret.
-func secret(name string) bool {
+func looksSecret(name string) bool {
 	return slices.ContainsFunc([]string{"key", "secret", "token", "password", "credential", "signature"},
 		func(word string) bool { return strings.Contains(strings.ToLower(name), word) })
 }

@@ -10,38 +10,38 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-const insteadOfPassword = "use a key, of the SSH agent, in ~/.ssh, or in a file that ?key=FILE names"
+const sshKeyHint = "use a key, of the SSH agent, in ~/.ssh, or in a file that ?key=FILE names"
 
 func parseSFTP(u *url.URL) (Location, error) {
 	l := Location{Scheme: u.Scheme, Path: path.Clean("/" + u.Path)}
 	if u.User != nil {
 		if _, ok := u.User.Password(); ok {
-			return Location{}, wrong("passwords do not belong in it, where everybody sees them: %s", insteadOfPassword)
+			return Location{}, urlError("passwords do not belong in it, where everybody sees them: %s", sshKeyHint)
 		}
 		l.User = u.User.Username()
 	}
 	if u.Opaque != "" || !isHost(u.Hostname()) {
-		return Location{}, wrong("the host is missing, or is not one: sftp://user@host/srv/archive")
+		return Location{}, urlError("the host is missing, or is not one: sftp://user@host/srv/archive")
 	}
 	l.Host = strings.TrimSuffix(u.Host, ":")
 	if port := u.Port(); port != "" {
 		if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
-			return Location{}, wrong("port %s: 1 to 65535 are possible", port)
+			return Location{}, urlError("port %s: 1 to 65535 are possible", port)
 		} else if n == 22 {
 			l.Host = strings.TrimSuffix(l.Host, ":"+port)
 		}
 	}
 	if l.Path == "/" {
 		return Location{},
-			wrong("the directory is missing: sftp://user@host/srv/archive, or sftp://user@host/~/archive below the user's home")
+			urlError("the directory is missing: sftp://user@host/srv/archive, or sftp://user@host/~/archive below the user's home")
 	}
-	if err := parameters(u, insteadOfPassword, parameter{"key", &l.Key},
+	if err := parseQuery(u, sshKeyHint, parameter{"key", &l.Key},
 		parameter{"known-hosts", &l.KnownHosts}); err != nil {
 		return Location{}, err
 	}
 	// The error omits the value, which may be the private key itself.
 	if !isFile(l.Key) || !isFile(l.KnownHosts) {
-		return Location{}, wrong("key and known-hosts name files, as /etc/lsnode/id_ed25519 or ~/.ssh/id_ed25519")
+		return Location{}, urlError("key and known-hosts name files, as /etc/lsnode/id_ed25519 or ~/.ssh/id_ed25519")
 	}
 	return l, nil
 }
@@ -57,14 +57,14 @@ func isHost(host string) bool {
 	if address, err := netip.ParseAddr(host); err == nil {
 		return address.Zone() == ""
 	}
-	strange := func(r rune) bool {
+	invalidChar := func(r rune) bool {
 		return r != '.' && r != '-' && r != '_' && (r < '0' || r > '9') && (r < 'a' || r > 'z') && (r < 'A' || r > 'Z')
 	}
-	return host != "" && strings.IndexFunc(host, strange) < 0
+	return host != "" && strings.IndexFunc(host, invalidChar) < 0
 }
 
 // sftpURL implements String for an SFTP location.
-func (l Location) sftp() string {
+func (l Location) sftpURL() string {
 	u := url.URL{Scheme: l.Scheme, Host: l.Host, Path: l.Path}
 	if l.User != "" {
 		u.User = url.User(l.User)

@@ -10,7 +10,7 @@ import (
 )
 
 // maxRead is the maximum size of a single read.
-const piece = 64 << 10
+const maxRead = 64 << 10
 
 // Reads returns a store that limits the combined throughput of all its readers to rate bytes per second. If
 // rate is zero or negative, it returns s.
@@ -39,7 +39,7 @@ func (p *paced) Get(ctx context.Context, key string, offset, length int64) (io.R
 }
 
 // reserve accounts for n bytes read and returns how long the reader must wait.
-func (p *paced) took(n int) time.Duration {
+func (p *paced) reserve(n int) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
@@ -58,11 +58,11 @@ type reader struct {
 
 // Read implements [io.Reader].
 func (r *reader) Read(b []byte) (int, error) {
-	n, err := r.ReadCloser.Read(b[:min(len(b), piece)])
+	n, err := r.ReadCloser.Read(b[:min(len(b), maxRead)])
 	if n == 0 {
 		return n, err
 	}
-	timer := time.NewTimer(r.p.took(n))
+	timer := time.NewTimer(r.p.reserve(n))
 	defer timer.Stop()
 	select {
 	case <-timer.C:

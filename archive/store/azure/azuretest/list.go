@@ -39,9 +39,9 @@ const startFromSince = "2026-02-06"
 // list responds with one page of a listing. The continuation marker is encoded because clients must treat
 // it as opaque.
 func (s *Server) list(w http.ResponseWriter, q url.Values, version string) *fault {
-	most := 5000
+	limit := 5000
 	if s.Page > 0 {
-		most = s.Page
+		limit = s.Page
 	}
 	if text := q.Get("maxresults"); text != "" {
 		n, err := strconv.Atoi(text)
@@ -49,7 +49,7 @@ func (s *Server) list(w http.ResponseWriter, q url.Values, version string) *faul
 			return &fault{400, "OutOfRangeQueryParameterValue",
 				"One of the query parameters specified in the request URI is outside the permissible range."}
 		}
-		most = min(most, n)
+		limit = min(limit, n)
 	}
 	marker, err := base64.StdEncoding.DecodeString(q.Get("marker"))
 	if err != nil {
@@ -77,7 +77,7 @@ func (s *Server) list(w http.ResponseWriter, q url.Values, version string) *faul
 		if entry < from || entry == last {
 			continue
 		}
-		if n == most {
+		if n == limit {
 			page.NextMarker = base64.StdEncoding.EncodeToString([]byte(entry))
 			break
 		}

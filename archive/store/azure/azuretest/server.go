@@ -39,7 +39,7 @@ type Conditions int
 // Enforced evaluates conditions atomically with the write, as the real service does. Early evaluates them
 // only before reading the body, and Ignored never does.
 const (
-	Kept Conditions = iota
+	Enforced Conditions = iota
 	Early
 	Ignored
 )
@@ -75,7 +75,7 @@ type fault struct {
 }
 
 // WriteError writes an error response in the service's format.
-func Answer(w http.ResponseWriter, status int, code, message string) {
+func WriteError(w http.ResponseWriter, status int, code, message string) {
 	w.Header().Set("X-Ms-Error-Code", code)
 	w.Header().Set("Content-Type", "application/xml")
 	w.WriteHeader(status)
@@ -92,7 +92,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		f = s.route(w, r)
 	}
 	if f != nil {
-		Answer(w, f.status, f.code, f.message)
+		WriteError(w, f.status, f.code, f.message)
 	}
 }
 
@@ -134,19 +134,19 @@ var (
 )
 
 // checkConditions returns a fault if the conditions of a write are not met.
-func (s *Server) holds(r *http.Request, name string) *fault {
+func (s *Server) checkConditions(r *http.Request, name string) *fault {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.holdsLocked(r, name)
+	return s.checkConditionsLocked(r, name)
 }
 
-func (s *Server) holdsLocked(r *http.Request, name string) *fault {
+func (s *Server) checkConditionsLocked(r *http.Request, name string) *fault {
 	b := s.blobs[name]
-	there := b != nil && b.committed
-	if want := r.Header.Get("If-Match"); want != "" && (!there || b.etag != want) {
+	exists := b != nil && b.committed
+	if want := r.Header.Get("If-Match"); want != "" && (!exists || b.etag != want) {
 		return unmet
 	}
-	if r.Header.Get("If-None-Match") == "*" && there {
+	if r.Header.Get("If-None-Match") == "*" && exists {
 		return &fault{409, "BlobAlreadyExists", "The specified blob already exists."}
 	}
 	return nil
@@ -171,7 +171,7 @@ func metaOf(h http.Header) (http.Header, *fault) {
 
 func (s *Server) put(w http.ResponseWriter, r *http.Request, name string, q url.Values) *fault {
 	if s.Conditions == Early {
-		if f := s.holds(r, name); f != nil {
+		if f := s.checkConditions(r, name); f != nil {
 			return f
 		}
 	}
@@ -192,8 +192,8 @@ func (s *Server) put(w http.ResponseWriter, r *http.Request, name string, q url.
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	comp := q.Get("comp")
-	if s.Conditions == Kept && comp != "block" {
-		if f := s.holdsLocked(r, name); f != nil {
+	if s.Conditions == Enforced && comp != "block" {
+		if f := s.checkConditionsLocked(r, name); f != nil {
 			return f
 		}
 	}
@@ -204,7 +204,7 @@ func (s *Server) put(w http.ResponseWriter, r *http.Request, name string, q url.
 			return &fault{400, "MissingRequiredHeader", "An HTTP header that's mandatory for this request is not specified."}
 		}
 	case "block":
-		return s.block(w, name, q.Get("blockid"), content)
+		return s.stageBlock(w, name, q.Get("blockid"), content)
 	case "blocklist":
 		if content, f = b.join(content); f != nil {
 			return f
@@ -223,7 +223,7 @@ func (s *Server) put(w http.ResponseWriter, r *http.Request, name string, q url.
 }
 
 // stageBlock stores a block until a block list commits it.
-func (s *Server) block(w http.ResponseWriter, name, id string, content []byte) *fault {
+func (s *Server) stageBlock(w http.ResponseWriter, name, id string, content []byte) *fault {
 	if raw, err := base64.StdEncoding.DecodeString(id); err != nil || len(raw) == 0 || len(raw) > 64 {
 		return &fault{400, "InvalidBlockId", "The specified block ID is invalid. The block ID must be Base64-encoded."}
 	}
