@@ -15,13 +15,12 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// memArchive is the in-memory twin of a node's archive where it votes: the record holds
-// whole logs.
+// memArchive is an in-memory [cluster.Archive]. It stores complete logs in the voter's record.
 type memArchive struct {
 	store *store.Memory
-	place string // names it
+	place string // identifies the store
 	node  *node
-	away  atomic.Bool // the store can't be reached
+	away  atomic.Bool // makes the store unreachable
 }
 
 func (a *memArchive) Open(context.Context) (archivevoter.Store, error) {
@@ -53,7 +52,7 @@ func (a *memArchive) Drop(ctx context.Context, id string) error {
 	return a.store.Delete(ctx, archivevoter.Key(id))
 }
 
-// awayStore is a store that can be out of reach for one host.
+// partitionedStore wraps a store so that it can be made unreachable for one host.
 type awayStore struct {
 	*store.Memory
 	away *atomic.Bool
@@ -89,7 +88,7 @@ func (s *awayStore) Replace(ctx context.Context, key, version string, content []
 	return version, err
 }
 
-// hold has the archive hold what this node's log has.
+// hold writes this node's log to the archive voter, and reports whether the voter then holds pos.
 func (m *memData) hold(ctx context.Context, db string, pos state.Position) bool {
 	urgent, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -100,7 +99,7 @@ func (m *memData) hold(ctx context.Context, db string, pos state.Position) bool 
 	return err == nil && held[db].End().Compare(pos) >= 0
 }
 
-// fetchHeld takes over what the archive had for this node's candidacy.
+// fetchHeld replaces the local log with the one that the archive voter reported to this candidate.
 func (m *memData) fetchHeld(db string) error {
 	var log []state.Position
 	if err := json.Unmarshal(m.c.Held()[db].Parts[0].Data, &log); err != nil {
@@ -112,8 +111,8 @@ func (m *memData) fetchHeld(db string) error {
 	return nil
 }
 
-// two starts a cluster of two hosts whose archive votes, with a store that answers within
-// 40 ms.
+// startTwoWithArchive starts two hosts with the archive as the third voter. The store adds 20 ms of
+// latency.
 func two(t *testing.T) (*world, *store.Memory) {
 	t.Helper()
 	w := newWorld(t)
@@ -132,8 +131,8 @@ func two(t *testing.T) (*world, *store.Memory) {
 	return w, st
 }
 
-// TestArchiveVotes: of two hosts one fails after the other, and each time the other one
-// goes on, with all that was acknowledged.
+// TestArchiveVotes kills each of two hosts in turn, and checks that the other continues with all
+// acknowledged commits.
 func TestArchiveVotes(t *testing.T) {
 	t.Parallel()
 	w, _ := two(t)
@@ -152,7 +151,7 @@ func TestArchiveVotes(t *testing.T) {
 		old.start()
 		w.eventually(old.name+" follows", func() bool { return old.c.Role() == cluster.RoleFollower })
 	}
-	// The follower fails: the primary goes on.
+	// The primary also continues when the follower fails.
 	p := w.primary()
 	epoch := p.c.State().Primary.Epoch
 	w.others(p)[0].kill()
@@ -160,13 +159,12 @@ func TestArchiveVotes(t *testing.T) {
 	t.Logf("%s is primary in epoch %d, it was %d", p.name, p.c.State().Primary.Epoch, epoch)
 }
 
-// removed tells whether a member is gone: a term that ended meanwhile may have begun it, and the next
-// one have done the rest.
+// removed reports whether the result of Remove means that the member is gone. ErrUnknownNode counts,
+// because one primary may have started the removal and the next one finished it.
 func removed(err error) bool { return err == nil || errors.Is(err, cluster.ErrUnknownNode) }
 
-// TestArchiveMakesRoom: a third host takes the archive's vote, and gives it back when it is
-// removed; a record that somebody has deleted is replaced by another voter's; who removes the
-// other host has a sole voter again.
+// TestArchiveMakesRoom checks that a third host replaces the archive as voter until it is removed, that a
+// deleted record is replaced by a new voter, and that removing the second host leaves a sole voter.
 func TestArchiveMakesRoom(t *testing.T) {
 	t.Parallel()
 	w, st := two(t)
@@ -196,7 +194,7 @@ func TestArchiveMakesRoom(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := w.primary()
-	w.others(p)[0].kill() // now it is needed, and lost
+	w.others(p)[0].kill() // the primary now needs the record and finds it missing
 	for _, n := range w.nodes {
 		if n.c == nil && n != third {
 			n.start()

@@ -16,7 +16,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// copyAll makes one store have what another has, as a sync of buckets does.
+// copyAll copies every object from one store to another, like a bucket sync.
 func copyAll(t *testing.T, from, to *store.Memory) {
 	t.Helper()
 	for _, key := range from.Keys() {
@@ -34,7 +34,7 @@ func copyAll(t *testing.T, from, to *store.Memory) {
 	}
 }
 
-// contentOf returns an object's content; nil: it was removed meanwhile.
+// contentOf returns an object's content, or nil if the object has been deleted.
 func contentOf(t *testing.T, st *store.Memory, key string) []byte {
 	t.Helper()
 	body, _, err := st.Get(t.Context(), key, 0, -1)
@@ -51,13 +51,12 @@ func contentOf(t *testing.T, st *store.Memory, key string) []byte {
 	return content
 }
 
-// moveTo has a node start with another archive from now on.
+// moveTo makes the node use another archive from its next start.
 func (n *node) moveTo(st *store.Memory, place string) {
 	n.archive = &memArchive{store: st, place: place, node: n}
 }
 
-// votesIn waits until a voter votes whose record is in a store and that is not the former
-// one, and returns it.
+// awaitArchiveVoter waits for an archive voter other than former whose record is in st, and returns its ID.
 func (w *world) votesIn(st *store.Memory, former string) (id string) {
 	w.t.Helper()
 	w.eventually("a new voter", func() bool {
@@ -71,8 +70,8 @@ func (w *world) votesIn(st *store.Memory, former string) (id string) {
 	return id
 }
 
-// failOver kills the primary, and checks that the other host goes on with all that was
-// acknowledged; then the first one is back.
+// failOver kills the primary, checks that the other host continues with all acknowledged commits, and
+// restarts the killed node.
 func (w *world) failOver() {
 	w.t.Helper()
 	old := w.primary()
@@ -83,8 +82,8 @@ func (w *world) failOver() {
 	w.eventually(old.name+" follows", func() bool { return old.c.Role() == cluster.RoleFollower })
 }
 
-// TestArchiveMoves: the hosts get another archive, one after the other, to which all is copied
-// again and again. A new voter takes the place of the old one, once both have it in one store.
+// TestArchiveMoves moves the hosts to another archive one at a time, while the objects are copied
+// repeatedly. A new archive voter replaces the old one once both hosts use the same store.
 func TestArchiveMoves(t *testing.T) {
 	t.Parallel()
 	w, st := two(t)
@@ -112,8 +111,8 @@ func TestArchiveMoves(t *testing.T) {
 	w.failOver()
 }
 
-// TestCopyOfArchiveHasNoVote: a host that was given a copy of the archive is elected by
-// nobody: what was acknowledged since is not there.
+// TestCopyOfArchiveHasNoVote checks that a host cannot be elected with a copy of the archive, which lacks
+// the commits acknowledged after it was made.
 func TestCopyOfArchiveHasNoVote(t *testing.T) {
 	t.Parallel()
 	w, st := two(t)
@@ -124,7 +123,7 @@ func TestCopyOfArchiveHasNoVote(t *testing.T) {
 	copy := store.NewMemory(nil)
 	copyAll(t, st, copy)
 	other.kill()
-	w.checkAcked(w.primary()) // by the archive's vote
+	w.checkAcked(w.primary()) // acknowledged with the archive's vote
 	p.kill()
 	other.moveTo(copy, "second")
 	other.start()
@@ -137,8 +136,8 @@ func TestCopyOfArchiveHasNoVote(t *testing.T) {
 	w.votesIn(st, "")
 }
 
-// TestRotateTokenWithArchiveVote: the token is changed while the archive votes, also where the
-// primary dies meanwhile; the record never has it in the clear, and goes on to be read.
+// TestRotateTokenWithArchiveVote rotates the token while the archive votes, with and without killing the
+// primary. The voter's record must stay readable and never contain the token in plain text.
 func TestRotateTokenWithArchiveVote(t *testing.T) {
 	t.Parallel()
 	w, st := two(t)
@@ -191,8 +190,8 @@ func TestRotateTokenWithArchiveVote(t *testing.T) {
 	}
 }
 
-// TestArchiveVoteAfterUpgrade: a member whose program would stop at what it does not know is
-// named, whoever asks and whenever; once it is upgraded, the archive can vote.
+// TestArchiveVoteAfterUpgrade checks that enabling the archive voter fails on any node, naming the member,
+// while a member runs a version that does not support it. It succeeds after the upgrade.
 func TestArchiveVoteAfterUpgrade(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -207,7 +206,7 @@ func TestArchiveVoteAfterUpgrade(t *testing.T) {
 	beginApp(w, first)
 	first.fixed()
 	second.start(first.c.Address())
-	second.c.Server.Handle("cluster.absent", nil) // as an older program
+	second.c.Server.Handle("cluster.absent", nil) // simulate an older version
 	refused := func(n *node) {
 		t.Helper()
 		w.eventually(n.name+" names the older one", func() bool {
@@ -222,15 +221,15 @@ func TestArchiveVoteAfterUpgrade(t *testing.T) {
 	refused(second)
 	first.kill()
 	first.start()
-	refused(first) // from its first moment on, when it does not know its members yet
+	refused(first) // even right after a start, before it knows the members
 	second.kill()
 	second.start()
 	w.eventually("the archive is wanted", func() bool { return first.c.SetArchiveVotes(deadline(t), true) == nil })
 	w.votesIn(st, "")
 }
 
-// TestArchiveVoteAndWitness: there is one third vote. Who asks for another one is told how to
-// get it.
+// TestArchiveVoteAndWitness checks that a witness and the archive voter exclude each other, and that the
+// errors explain how to switch.
 func TestArchiveVoteAndWitness(t *testing.T) {
 	t.Parallel()
 	refused := func(what string, err error, says string) {
@@ -251,8 +250,8 @@ func TestArchiveVoteAndWitness(t *testing.T) {
 	refused("a witness beside the archive", first.w.add("another", asWitness).tryStart(first.c.Address()), "--archive-votes=false")
 }
 
-// TestArchiveWaitsForBothHosts: what one of two hosts has alone could be lost by the other one
-// and an archive that begins to vote with nothing. So it does not while one lacks something.
+// TestArchiveWaitsForBothHosts checks that the archive does not become a voter while one host is behind.
+// The lagging host and an empty archive voter would form a quorum that lacks acknowledged commits.
 func TestArchiveWaitsForBothHosts(t *testing.T) {
 	t.Parallel()
 	w, st := two(t)
@@ -266,7 +265,8 @@ func TestArchiveWaitsForBothHosts(t *testing.T) {
 		}
 	}
 	w.eventually("three hosts vote, and no archive", voters(3))
-	st.Inject(store.Fault{Delay: 300 * time.Millisecond}) // so that the archive's vote takes longer than what follows
+	// delays adding the archive voter until the hosts are marked as lagging
+	st.Inject(store.Fault{Delay: 300 * time.Millisecond})
 	third.kill()
 	w.eventually("it is removed", func() bool { p := w.presentPrimary(); return p != nil && removed(p.c.Remove(deadline(t), "n3")) })
 	lacks := func(calls int) {

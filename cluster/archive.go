@@ -8,25 +8,25 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// SetArchiveVotes says whether the archive is to vote where two hosts do, committed on
-// return. All members have to run a program that knows of it.
+// SetArchiveVotes sets whether the archive is the third voter when two hosts vote. The change is committed
+// on return. Every member must run a version that supports the archive voter.
 func (c *Cluster) SetArchiveVotes(ctx context.Context, wanted bool) error {
 	return c.Ask(ctx, state.Command{SetArchiveVote: &state.SetArchiveVote{Wanted: wanted}})
 }
 
-// Held returns what the archive voter holds of databases while this node leads:
-// [Data.Advance] may be told to take it from there.
+// Held returns the commits that the archive voter holds, while this node is the Raft leader. The targets
+// passed to [Data.Advance] may name the archive voter as their source.
 func (c *Cluster) Held() archivevoter.Held { return c.archive.Held() }
 
-// ArchiveVote returns how the archive's vote is now.
+// ArchiveVote returns the current status of the archive voter.
 func (c *Cluster) ArchiveVote() ArchiveVote {
 	t, err := c.currentTerm()
 	return c.archive.Status(err == nil && t.archive.Holds())
 }
 
-// AwaitArchive returns once this primary needs the archive voter for its syncs: no
-// other host answers, or urgent ends, since one that answers does not take what is shipped; and its
-// store takes a write.
+// AwaitArchive blocks until this primary needs the archive voter for its syncs and the store is ready for
+// another write. The voter is needed when no other host responds, or when urgent is done, which the caller
+// uses if a host responds but does not accept the shipped commits.
 func (c *Cluster) AwaitArchive(ctx, urgent context.Context) error {
 	t, err := c.currentTerm()
 	if err != nil {
@@ -35,9 +35,9 @@ func (c *Cluster) AwaitArchive(ctx, urgent context.Context) error {
 	return t.archive.AwaitNeeded(ctx, urgent)
 }
 
-// HoldInArchive has the archive voter hold what this primary's [Archive.Held]
-// returns, unless it holds enough, and returns what that is once it is written with the
-// lease: from then on nobody can be primary without it.
+// HoldInArchive writes the result of [Archive.Held] to the archive voter's record together with the lease,
+// unless enough accepts what the record already holds. It returns the commits in the record. Every later
+// primary will have them.
 func (c *Cluster) HoldInArchive(ctx context.Context, enough func(archivevoter.Held) bool) (archivevoter.Held, error) {
 	t, err := c.currentTerm()
 	if err != nil {
@@ -46,9 +46,9 @@ func (c *Cluster) HoldInArchive(ctx context.Context, enough func(archivevoter.He
 	return t.archive.Hold(ctx, enough)
 }
 
-// Archive is what a node's archive does for the cluster's third voter, where two hosts
-// are all that there is. Its methods may be called at once.
+// Archive is the node's archive in its role as the third voter of a two-host cluster. Implementations must
+// be safe for concurrent use.
 type Archive = reconfig.Archive
 
-// ArchiveVote is how the archive's vote is, as this node knows it.
+// ArchiveVote is this node's view of the archive voter's status.
 type ArchiveVote = reconfig.ArchiveStatus

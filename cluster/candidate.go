@@ -16,35 +16,34 @@ import (
 	"github.com/lsnode/lsnode/cluster/succession"
 )
 
-// errHandedOver ends a candidacy in favour of another node.
+// errHandedOver ends a candidacy after Raft leadership was transferred to another node.
 var errHandedOver = errors.New("leadership was handed over")
 
-// candidate is this node between becoming Raft's leader and its term, in one
-// epoch.
+// candidate is this node's state in one epoch, from its election as Raft leader until its promotion.
 type candidate struct {
 	c      *Cluster
 	data   Data
 	epoch  uint64
-	term   uint64     // of Raft, in which it leads
-	line   state.Line // as of the candidacy
+	term   uint64     // the Raft term in which it leads
+	line   state.Line // the timeline when the candidacy was committed
 	voters []string
-	was    state.Primary // before
+	was    state.Primary // the previous primary
 
-	record  state.Failover // so far
-	closed  chan struct{}  // closed once this node has answered itself: its databases are
-	chosen  bool           // the primary before has handed over to this node
-	stopped time.Time      // since when nobody could write; zero: not known
+	record  state.Failover // filled in as the promotion proceeds
+	closed  chan struct{}  // closed once this node has reported its own positions, so its databases are fenced
+	chosen  bool           // the previous primary handed over to this node
+	stopped time.Time      // when writes stopped; zero if unknown
 }
 
-// stand commits a candidacy. The state it leaves has all earlier terms, and no
-// other can be committed before this one.
+// beginCandidacy commits a candidacy, which assigns the next epoch. Afterwards the local state contains all
+// earlier terms, and no other term can be committed before this one.
 func (c *Cluster) stand(ctx context.Context, data Data) (*candidate, error) {
-	// A host that was paused may lead by what it remembers.
+	// A host that was suspended may still believe that it is the leader.
 	if err := c.Raft.VerifyLeader(ctx); err != nil {
 		return nil, fmt.Errorf("stand for primary: %w", err)
 	}
-	// Not after it: this may be a lower term than the one that the command is
-	// committed in, and then the term is none; never a later one.
+	// Read the Raft term before committing. It may then be lower than the term in which the command commits,
+	// which makes the lease invalid, but it is never higher.
 	term := c.Raft.Status().Term
 	elected, was := time.Now(), c.State().Primary
 	epoch, err := c.Apply(ctx, state.Command{Candidacy: &state.Candidacy{Node: c.Self(), Floor: c.floor()}})
@@ -54,7 +53,7 @@ func (c *Cluster) stand(ctx context.Context, data Data) (*candidate, error) {
 	c.Confirm(member.Progress{Epoch: epoch})
 	d := &candidate{c: c, data: data, epoch: epoch, term: term, line: c.State().Line(), voters: c.Voters(),
 		closed: make(chan struct{})}
-	if now := c.State().Primary; now.Epoch > was.Epoch { // what Raft had not applied yet
+	if now := c.State().Primary; now.Epoch > was.Epoch { // Raft had not applied that promotion before the candidacy
 		was = now
 	}
 	d.was = was
@@ -64,9 +63,9 @@ func (c *Cluster) stand(ctx context.Context, data Data) (*candidate, error) {
 	return d, nil
 }
 
-// plan asks for positions and decides, handing over to another node if that is
-// better: then it returns errHandedOver. answered says that a majority has, so
-// that nobody below this epoch can write any more.
+// plan collects the voters' positions and returns the position from which each database continues. If
+// another node is a better candidate, plan transfers leadership and returns errHandedOver. answered reports
+// whether a quorum responded, in which case no primary of a lower epoch can write any more.
 func (d *candidate) plan(ctx context.Context) (targets map[string]promote.Target, answered bool, err error) {
 	answers, err := d.gather(ctx)
 	if err != nil {
@@ -97,17 +96,18 @@ func (d *candidate) plan(ctx context.Context) (targets map[string]promote.Target
 	}
 }
 
-// tryAgain is how long a node that has not become primary after a hand-over gets no other one.
+// handOverBackoff is how long a node is excluded from hand-overs after it received one and did not become
+// primary.
 const tryAgain = time.Minute
 
-// handOver is when, and in which epoch, a candidacy was handed over.
+// handOver records when, and in which epoch, a candidacy was handed over.
 type handOver struct {
 	at    time.Time
 	epoch uint64
 }
 
-// failed returns the nodes to which this one has handed a candidacy over lately and that have not
-// become primary. Something keeps them from it, such as a damaged file, whatever their logs have.
+// failedHandOvers returns the nodes that recently received a candidacy from this node and did not become
+// primary. Something other than their logs, such as a damaged file, prevents their promotion.
 func (c *Cluster) failed() (nodes []string) {
 	terms := c.State().History
 	for id, h := range c.tried {
@@ -119,10 +119,10 @@ func (c *Cluster) failed() (nodes []string) {
 	return nodes
 }
 
-// gather collects answers until a majority of the voters, this node included, has
-// given one, and a moment longer for those that may still have more. Nothing holds
-// back the answer of who was primary: it has had that moment while the others waited
-// for the end of its lease. Then awaitLast decides whether it is waited for.
+// collectPositions requests positions until a quorum that includes this node has responded, then waits a
+// short grace period for the other voters, which may be further ahead. If only the previous primary is
+// outstanding, the grace period counts from the first request, because it could respond while the others
+// waited for its lease to expire. Finally awaitLastPrimary decides whether to wait longer for that node.
 func (d *candidate) gather(ctx context.Context) ([]promote.Answer, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -134,11 +134,12 @@ func (d *candidate) gather(ctx context.Context) ([]promote.Answer, error) {
 	}
 	var (
 		answers []promote.Answer
-		silent  = slices.DeleteFunc(slices.Clone(d.voters), archivevoter.Is) // neither answered nor failed once
-		grace   <-chan time.Time
-		asked   = time.Now()
-		moment  = d.c.config.Timing.Renewal / 2 // as configured: a higher level must not delay a failover
-		late    = time.After(d.c.Patience())
+		// voters with neither a response nor an error so far
+		silent = slices.DeleteFunc(slices.Clone(d.voters), archivevoter.Is)
+		grace  <-chan time.Time
+		asked  = time.Now()
+		moment = d.c.config.Timing.Renewal / 2 // not the current level's: a higher level must not delay a failover
+		late   = time.After(d.c.Patience())
 	)
 	for {
 		select {
@@ -173,15 +174,15 @@ func (d *candidate) gather(ctx context.Context) ([]promote.Answer, error) {
 	}
 }
 
-// result is one voter's answer, or why there is none yet.
+// positionResult is the outcome of one position request to one voter.
 type result struct {
 	node   string
 	answer promote.Answer
 	err    error
 }
 
-// askLoop asks one voter until it answers; what it says has to be read by
-// someone until ctx ends.
+// retryPositionRequest requests one voter's positions until the voter responds or has promised a higher
+// epoch. It sends the outcome of every attempt to results, blocking until that is received or ctx is done.
 func (d *candidate) askLoop(ctx context.Context, node string, results chan<- result) {
 	for pause := 20 * time.Millisecond; ; pause = min(2*pause, 500*time.Millisecond) {
 		answer, err := d.ask(ctx, node)
@@ -210,14 +211,14 @@ func (d *candidate) ask(ctx context.Context, node string) (promote.Answer, error
 	case node == d.c.Self():
 		answer, err := d.c.answerPosition(ctx, request, d.c.SoleVoter())
 		if err == nil {
-			close(d.closed) // it is asked no more
+			close(d.closed) // safe: a successful request is not repeated
 		}
 		return answer, err
 	case archivevoter.Is(node):
 		return d.c.archive.Ask(ctx, node, d.term, d.epoch, d.closed)
 	}
-	// A voter holds the request for as long as its promise lasts; an answer that
-	// was lost is asked for again.
+	// A voter blocks the request until its promise expires. The timeout allows for that, and lets the caller
+	// retry if the response is lost.
 	ctx, cancel := context.WithTimeout(ctx, 2*d.c.Timing().Lease+2*time.Second)
 	defer cancel()
 	var answer positionAnswer
@@ -231,11 +232,11 @@ func (d *candidate) ask(ctx context.Context, node string) (promote.Answer, error
 		d.c.raiseFloor(answer.Promised)
 		return promote.Answer{}, fmt.Errorf("ask node %s: %w: %d", d.c.NameOf(node), promise.ErrPromised, answer.Promised)
 	}
-	answer.Node = node // whatever it says
+	answer.Node = node // do not trust the ID in the response
 	return answer.Answer, nil
 }
 
-// positionRequest asks a voter where its databases stand.
+// positionRequest asks a voter for the positions of its databases.
 type positionRequest struct {
 	Epoch uint64     `json:"epoch"`
 	Line  state.Line `json:"line"`
@@ -243,17 +244,18 @@ type positionRequest struct {
 	Recovered *uint64 `json:"recovered,omitempty"`
 }
 
-// positionAnswer is what a voter answers. A Promised above the request's epoch is
-// a refusal.
+// positionResponse is a voter's response to a positionRequest. If Promised is above the requested epoch,
+// the voter has rejected the request.
 type positionAnswer struct {
 	promote.Answer
 	Promised uint64 `json:"promised"`
-	// Recovery is a refusal too: the voter continues from this recovery, and the candidate does not.
+	// Recovery, if set, also rejects the request: the voter continues from this recovery, and the candidate
+	// does not.
 	Recovery *state.Recovery `json:"recovery,omitempty"`
 }
 
-// answerPosition is the voter's side: it waits until its promises allow it, and
-// the promise that it gives is durable before the answer.
+// answerPosition handles a position request on a voter. It waits until earlier promises have expired, and
+// makes its promise for the new epoch durable before it reads the positions.
 func (c *Cluster) answerPosition(ctx context.Context, r positionRequest, alone bool) (promote.Answer, error) {
 	data := c.currentData()
 	if data == nil {
@@ -270,8 +272,7 @@ func (c *Cluster) answerPosition(ctx context.Context, r positionRequest, alone b
 		Full: c.diskFull()}, nil
 }
 
-// candidates returns where the voters stand that have answered, as it is
-// recorded.
+// candidates converts the voters' responses to entries of the failover record.
 func (d *candidate) candidates(answers []promote.Answer) []state.Candidate {
 	differs := map[string]bool{}
 	for _, a := range answers {
@@ -284,7 +285,7 @@ func (d *candidate) candidates(answers []promote.Answer) []state.Candidate {
 	var all []state.Candidate
 	for _, a := range answers {
 		if d.c.State().IsWitness(a.Node) {
-			continue // it has no position
+			continue // a witness has no positions
 		}
 		all = append(all, state.NewCandidate(a.Node, d.c.NameOf(a.Node), a.Positions, differs))
 	}

@@ -20,23 +20,23 @@ import (
 	"github.com/lsnode/lsnode/cluster/succession"
 )
 
-// Cluster is this node's membership. Its methods are safe for concurrent use,
-// but for Open, Bootstrap, Join, Run and Close, which come in this order, once.
+// Cluster is this node's membership in a cluster. Call [Open], then Bootstrap or Join if the node is new,
+// then Run, then Close, each once. The other methods are safe for concurrent use.
 type Cluster struct {
 	config   Config
 	opened   time.Time
 	logger   *slog.Logger
 	lock     *identity.Lock
-	identity *identity.Identity // of the goroutine that calls Open, Bootstrap, Join and Found
+	identity *identity.Identity // used only by the goroutine that calls Open, Bootstrap, Join and Found
 
 	rejoinPeers []string // set by Open
 	contacts    *succession.Contacts
-	tried       map[string]handOver // to whom this node has handed a candidacy over last, by ID; of Run's goroutine
+	tried       map[string]handOver // the last hand-over to each node, by ID; used only by Run's goroutine
 	delayed     delays
 
-	// Set by Open once the data dir is read, and not changed afterwards.
-	*member.Member                // this node as the others know it
-	Keys           *rotation.Keys // with which the cluster's token is changed
+	// Open sets these fields after reading the data directory. They do not change afterwards.
+	*member.Member                // connections, Raft and the replicated state
+	Keys           *rotation.Keys // the tokens and their rotation
 	founding       *founding.Founding
 	joining        *joining.Joining
 	voter          *promise.Voter
@@ -46,15 +46,15 @@ type Cluster struct {
 
 	mu         sync.Mutex
 	role       Role     // guarded by mu
-	data       Data     // of Run; nil outside; guarded by mu
-	current    *primary // while Data.RunPrimary runs; guarded by mu
-	awaited    *awaited // while a candidate waits for the last primary; guarded by mu
-	epochFloor uint64   // what a voter has promised to someone else; guarded by mu
+	data       Data     // the argument of Run, nil when Run is not active; guarded by mu
+	current    *primary // set while Data.RunPrimary runs; guarded by mu
+	awaited    *awaited // set while a candidate waits for the last primary; guarded by mu
+	epochFloor uint64   // highest epoch that a voter reported having promised to another candidate; guarded by mu
 }
 
-// Open takes the data dir (another process that has it is named in the error)
-// and, if it belongs to a cluster already, starts to talk to the others.
-// Otherwise [Cluster.Fresh] is true, and Bootstrap or Join comes next.
+// Open locks the data directory. If another process holds the lock, the error names it. If the directory
+// already belongs to a cluster, Open starts communicating with the other members. Otherwise [Cluster.Fresh]
+// is true, and the caller must call Bootstrap or Join next.
 func Open(ctx context.Context, config Config) (_ *Cluster, err error) {
 	config = config.withDefaults()
 	if err := config.validate(); err != nil {
@@ -119,11 +119,11 @@ func Open(ctx context.Context, config Config) (_ *Cluster, err error) {
 	return c, nil
 }
 
-// start takes the token and the port, and begins to talk. A token is made only
-// if create says so.
+// start loads the token, opens the port and starts serving RPCs. It generates a missing token only if
+// create is true.
 func (c *Cluster) start(ctx context.Context, create bool) error {
 	if c.Raft != nil {
-		return nil // to found a cluster together
+		return nil // already started by Found
 	}
 	keys, err := c.Keys.Load(create)
 	if err != nil {
@@ -139,17 +139,18 @@ func (c *Cluster) start(ctx context.Context, create bool) error {
 	c.handleMethods()
 	c.Serve()
 	if c.Fresh() {
-		c.joining.TakePart() // nobody else can have its identity
+		c.joining.TakePart() // a new identity cannot have been cloned
 		return nil
 	}
 	if c.joining.Greet(ctx); c.Removal() != nil {
-		return nil // Run says so
+		return nil // Run reports the removal
 	}
 	c.joining.TakePart()
 	return c.OpenGossip(ctx)
 }
 
-// Close ends everything at once, without a goodbye. Run must have returned.
+// Close closes all connections immediately, without notifying the other nodes, and unlocks the data
+// directory. Run must have returned.
 func (c *Cluster) Close() error {
 	var errs []error
 	if c.Member != nil {
@@ -164,22 +165,21 @@ func (c *Cluster) Close() error {
 	return nil
 }
 
-// Role returns what this node is at the moment.
+// Role returns this node's current role.
 func (c *Cluster) Role() Role {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.role
 }
 
-// Promised returns the highest epoch whose position request this node has agreed
-// to answer: nothing of a lower epoch may be accepted or acknowledged. It is
-// known again after a restart.
+// Promised returns the highest epoch whose position request this node has granted. The node must not accept
+// or acknowledge anything from a lower epoch. The value survives a restart.
 func (c *Cluster) Promised() uint64 { return c.voter.Promised() }
 
-// Heard notes a sign of life of a primary, by ID.
+// Heard records that the primary with the given ID was just heard from.
 func (c *Cluster) Heard(node string) { c.contacts.Hear(node, time.Now()) }
 
-// Hears tells whether there was a sign of life of a primary within so long.
+// Hears reports whether the primary with the given ID was heard from within the given duration.
 func (c *Cluster) Hears(node string, within time.Duration) bool {
 	return time.Since(c.contacts.Last(node)) < within
 }
@@ -196,8 +196,8 @@ func (c *Cluster) currentData() Data {
 	return c.data
 }
 
-// abstains tells whether the databases don't want this node to be primary now, or are not
-// there yet.
+// abstains reports whether this node declines promotion for now, either because [Data] says so or because
+// Run has not started.
 func (c *Cluster) abstains() bool {
 	data := c.currentData()
 	return data == nil || data.NoPromote()
@@ -225,13 +225,14 @@ func (c *Cluster) currentTerm() (*primary, error) {
 	return c.current, nil
 }
 
-// setRole is the only place that changes the role; it says so in one line.
+// setRole is the only function that changes the role. It logs the change, calls Config.Observe and
+// announces the role by gossip.
 func (c *Cluster) setRole(role Role, epoch uint64, reason string) {
 	c.mu.Lock()
 	old := c.role
 	c.role = role
 	c.mu.Unlock()
-	if role != old || role == RoleFollower { // a follower has a new primary
+	if role != old || role == RoleFollower { // follower to follower means a new primary
 		c.logger.Info("role", "role", role, "was", old, "epoch", epoch, "reason", reason)
 		if c.config.Observe != nil {
 			c.config.Observe(RoleChange{Role: role, Was: old, Epoch: epoch, Reason: reason})
@@ -241,7 +242,7 @@ func (c *Cluster) setRole(role Role, epoch uint64, reason string) {
 	c.Notify()
 }
 
-// floor returns what the next candidacy's epoch has to be above.
+// floor returns the epoch that the next candidacy must exceed.
 func (c *Cluster) floor() uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -254,7 +255,7 @@ func (c *Cluster) raiseFloor(epoch uint64) {
 	c.epochFloor = max(c.epochFloor, epoch)
 }
 
-// record is this node as it wants to be known, but for its address.
+// nodeRecord returns this node's entry for the replicated state, without its address.
 func (c *Cluster) record() state.Node {
 	return state.Node{
 		ID: c.Self(), Name: c.config.Name, HTTP: c.config.HTTPAddr,

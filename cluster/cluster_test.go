@@ -22,31 +22,29 @@ import (
 	"github.com/lsnode/lsnode/cluster/secure"
 )
 
-// TestMain lets more tests run at once than there are processors: they wait most of the
-// time.
+// TestMain runs four tests in parallel regardless of the CPU count, because they mostly wait.
 func TestMain(m *testing.M) {
-	if err := flag.Set("test.parallel", "4"); err != nil { // -parallel has the last word
+	if err := flag.Set("test.parallel", "4"); err != nil { // an explicit -parallel flag overrides this
 		panic(err)
 	}
 	os.Exit(m.Run())
 }
 
-// generous is how long a test waits for something that takes a second or two on
-// an idle machine.
+// testTimeout limits waits for events that take a second or two on an idle machine.
 const generous = 3 * time.Minute
 
-// node is one member of a test's cluster, with a life after each start.
+// node is one member of a test cluster. It can be stopped and restarted.
 type node struct {
 	w      *world
 	name   string
 	dir    string
 	disk   *disk
-	change func(*cluster.Config) // further settings
-	origin cluster.Origin        // of a cluster that it begins
+	change func(*cluster.Config) // adjusts the configuration at each start
+	origin cluster.Origin        // passed to Bootstrap
 	log    logtest.Log
-	// referee watches a cluster that it has made of itself alone; nil: the world's does.
+	// referee, if set, replaces the shared referee while this node forms a separate cluster.
 	referee *referee
-	archive *memArchive // nil: it has none that could vote
+	archive *memArchive // nil if it has no archive that can vote
 
 	id     string
 	c      *cluster.Cluster
@@ -55,19 +53,19 @@ type node struct {
 	done   chan error
 }
 
-// world is a test's nodes.
+// testCluster holds the nodes of one test.
 type world struct {
 	t       *testing.T
-	dir     string // removed after the cleanup below
-	host    string // where its nodes listen
+	dir     string // removed after the nodes have stopped
+	host    string // the nodes' listen address
 	timing  cluster.Timing
 	referee *referee
 	token   secure.Token
 	nodes   []*node
 }
 
-// steady is for tests in which nobody is to fail over: a busy machine must not cost a
-// primary its lease. Those that wait for a lease's end say so.
+// stableTiming is for tests that expect no failover. Its lease is long enough that a busy machine cannot
+// make it expire. Tests that wait for a lease to expire set their own timing.
 var steady = cluster.Timing{
 	Timing: lease.Timing{Renewal: 100 * time.Millisecond, Lease: 30 * time.Second, Margin: time.Second},
 	Raft:   5 * time.Second,
@@ -75,8 +73,8 @@ var steady = cluster.Timing{
 
 var hosts atomic.Uint32
 
-// newHost returns an address of this machine that nobody else has: a port there is still
-// free when a node comes back to it, since no connection is made from there.
+// newHost returns a loopback address that no other test uses. Outgoing connections do not use it as their
+// source, so a port on it is still free when a node restarts.
 func newHost() string {
 	pid := os.Getpid()
 	return fmt.Sprintf("127.%d.%d.%d", 1+pid>>8%250, pid%256, 1+hosts.Add(1)%250)
@@ -143,8 +141,8 @@ func (n *node) tryStart(peers ...string) error {
 	return nil
 }
 
-// kill ends the node without a goodbye: first its network, then the rest. Its
-// application goes on writing until the lease is over.
+// kill simulates a crash: it closes the node's network first, without notice, and then stops the node. The
+// simulated application may keep writing until the lease expires.
 func (n *node) kill() {
 	if n.c == nil {
 		return
@@ -155,7 +153,7 @@ func (n *node) kill() {
 	n.end()
 }
 
-// end is kill with an application that ends as well.
+// stop is like kill, but the application stops as well.
 func (n *node) end() {
 	if n.c == nil {
 		return
@@ -169,7 +167,7 @@ func (n *node) end() {
 	n.c = nil
 }
 
-// awaitRemoved waits until the node ends because it is no member any more.
+// awaitRemoved waits until Run returns, and expects ErrRemoved.
 func (n *node) awaitRemoved() {
 	n.w.t.Helper()
 	select {
@@ -177,14 +175,14 @@ func (n *node) awaitRemoved() {
 		if !errors.Is(err, cluster.ErrRemoved) {
 			n.w.t.Errorf("%s ended with %v", n.name, err)
 		}
-		n.done <- nil // for kill
+		n.done <- nil // stop receives from done again
 	case <-time.After(generous):
 		n.w.t.Fatalf("%s has not noticed that it was removed", n.name)
 	}
 }
 
-// testWriter sends log lines to the test's log, until the test ends: a timer of
-// memberlist may come after its node has been closed.
+// testWriter forwards log lines to the test log until the test ends. It drops later lines, because a
+// memberlist timer can fire after its node is closed.
 type testWriter struct {
 	t *testing.T
 
@@ -211,7 +209,7 @@ func (w *testWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// eventually waits for a condition.
+// eventually polls condition until it is true, and fails the test after testTimeout.
 func (w *world) eventually(what string, condition func() bool) {
 	w.t.Helper()
 	deadline := time.Now().Add(generous)
@@ -223,7 +221,7 @@ func (w *world) eventually(what string, condition func() bool) {
 	}
 }
 
-// presentPrimary returns the node that is primary, if one is.
+// currentPrimary returns the primary, or nil if there is none.
 func (w *world) presentPrimary() *node {
 	for _, n := range w.nodes {
 		if n.c != nil && n.c.Role() == cluster.RolePrimary {
@@ -246,8 +244,8 @@ func (w *world) primary() *node {
 	return found
 }
 
-// checkAcked looks for everything acknowledged in the log of a node that is primary. It
-// may be so no longer: then its successor was checked.
+// checkAcked checks that the primary n has every acknowledged commit in its log. If n is no longer primary
+// it does nothing, because the referee checks each new primary.
 func (w *world) checkAcked(n *node) {
 	w.t.Helper()
 	w.referee.mu.Lock()
@@ -257,7 +255,7 @@ func (w *world) checkAcked(n *node) {
 	}
 }
 
-// beginApp starts a node that becomes primary of a database.
+// bootstrapApp starts a node and waits until it is primary of the database "app".
 func beginApp(w *world, n *node) {
 	w.t.Helper()
 	n.start()
@@ -267,7 +265,7 @@ func beginApp(w *world, n *node) {
 	w.primary()
 }
 
-// one starts a cluster of one node, which is primary of one database.
+// startOne starts a single-node cluster with one database.
 func one(t *testing.T) (*world, *node) {
 	t.Helper()
 	w := newWorld(t)
@@ -276,7 +274,7 @@ func one(t *testing.T) (*world, *node) {
 	return w, n
 }
 
-// three starts a cluster of three voters with one database.
+// startThree starts a cluster of three voters with one database.
 func three(t *testing.T) *world {
 	t.Helper()
 	w := newWorld(t)

@@ -9,56 +9,55 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// AddDatabase registers a database, at the leader, committed on return. With the
-// epoch of this node's term it also begins the database from nothing in that
-// term, if that has not begun it: its positions count from then on, and what
-// earlier terms had of it, on nodes that did not answer when this one was
-// promoted, is off the line. ErrStaleEpoch is wrapped if the term is over. With
-// epoch zero it only registers.
+// AddDatabase registers a database through the leader. The change is committed on return.
+//
+// If epoch is zero, it only registers the name. If epoch is that of this node's term and the term does not
+// include the database yet, the database also starts empty in that term. Its positions count from then on,
+// and any commits from earlier terms, on nodes that did not respond during the promotion, are off the
+// timeline. The error wraps ErrStaleEpoch if the term has ended.
 func (c *Cluster) AddDatabase(ctx context.Context, name string, epoch uint64) error {
 	return c.Ask(ctx, state.Command{AddDatabase: &state.AddDatabase{Name: name, Epoch: epoch}})
 }
 
-// BeginDatabase is [Cluster.AddDatabase] in this node's term of a database whose file is called so on
-// every node.
+// BeginDatabase is like [Cluster.AddDatabase] in this node's term, and also records the file name that the
+// database has on every node.
 func (c *Cluster) BeginDatabase(ctx context.Context, name, file string, epoch uint64) error {
 	return c.Ask(ctx, state.Command{AddDatabase: &state.AddDatabase{Name: name, Epoch: epoch, File: file}})
 }
 
-// NameFile says how a database's file is called on every node, committed on return. It registers
-// nothing. A leader of an earlier version forgets it.
+// NameFile records the file name that a database has on every node, without registering the database. The
+// change is committed on return. A leader that runs an older version discards the file name.
 func (c *Cluster) NameFile(ctx context.Context, name, file string) error {
 	return c.Ask(ctx, state.Command{AddDatabase: &state.AddDatabase{Name: name, File: file}})
 }
 
-// RemoveDatabase unregisters a database, at the leader, committed on return.
+// RemoveDatabase unregisters a database through the leader. The change is committed on return.
 func (c *Cluster) RemoveDatabase(ctx context.Context, name string) error {
 	return c.Ask(ctx, state.Command{RemoveDatabase: &state.RemoveDatabase{Name: name}})
 }
 
-// SetArchive keeps the coarse progress of archiving a database, committed on
-// return.
+// SetArchive records a database's approximate archiving progress. The change is committed on return.
 func (c *Cluster) SetArchive(ctx context.Context, database string, progress json.RawMessage) error {
 	return c.Ask(ctx, state.Command{Archive: &state.Archive{Database: database, Progress: progress}})
 }
 
-// RecordOpened adds to the record of a change of primary what came after it,
-// committed on return.
+// RecordOpened adds to a failover record when the new primary unfenced its databases and first wrote. The
+// change is committed on return.
 func (c *Cluster) RecordOpened(ctx context.Context, o state.Opened) error {
 	o.Opened, o.Wrote = state.Wall(o.Opened), state.Wall(o.Wrote)
 	return c.Ask(ctx, state.Command{Opened: &o})
 }
 
-// RecordQuarantined adds commits of this node to the record of the change of
-// primary that has left them behind, committed on return. It may be repeated.
+// RecordQuarantined adds this node's quarantined commits to the record of the failover that discarded them.
+// The change is committed on return, and the call is idempotent.
 func (c *Cluster) RecordQuarantined(ctx context.Context, q state.Quarantined) error {
 	q.Node, q.Name, q.Found = c.Self(), c.Name(), state.Wall(q.Found)
 	return c.Ask(ctx, state.Command{Quarantined: &q})
 }
 
-// BeginTask begins an attempt at a task in this node's term, committed on return.
-// state.ErrTaskBusy is wrapped if another attempt or task is in its way. Where a member
-// that answers runs an lsnode that doesn't know tasks it is refused: that one would stop.
+// BeginTask records the start of an attempt at a task in this node's term. The change is committed on
+// return. The error wraps state.ErrTaskBusy if another attempt or task conflicts. BeginTask fails if a
+// reachable member runs a version without tasks, because the command would stop that member.
 func (c *Cluster) BeginTask(ctx context.Context, t state.Task) error {
 	if err := c.AllKnow(ctx, methodTasks, "can't keep what has run once"); err != nil {
 		return fmt.Errorf("begin task %s: %w", t.ID, err)
@@ -67,14 +66,15 @@ func (c *Cluster) BeginTask(ctx context.Context, t state.Task) error {
 	return c.Ask(ctx, state.Command{BeginTask: &state.BeginTask{Task: t}})
 }
 
-// EndTask ends an attempt at a task, committed on return.
+// EndTask records the end of an attempt at a task. The change is committed on return.
 func (c *Cluster) EndTask(ctx context.Context, e state.EndTask) error {
 	e.At = time.Now().UTC()
 	return c.Ask(ctx, state.Command{EndTask: &e})
 }
 
-// NoteSent notes how far this node has sent changed rows in its term, committed and known here on return. The first
-// time all members have to say that they know of that: one that doesn't would stop.
+// NoteSent records how far this node has delivered changed rows to sinks in its term. On return the change
+// is committed and applied locally. Before the first such record, every member must confirm that it
+// supports the command, which would stop an older version.
 func (c *Cluster) NoteSent(ctx context.Context, sent state.Sent) error {
 	if len(c.State().Sent) == 0 {
 		if err := c.EachKnows(ctx, methodSent); err != nil {

@@ -16,80 +16,74 @@ import (
 	"github.com/lsnode/lsnode/cluster/secure"
 )
 
-// Config says which node this is and how others reach it.
+// Config identifies a node and configures how it takes part in the cluster.
 type Config struct {
-	// DataDir holds everything that the node keeps. It is made if it is not
-	// there. No default.
+	// DataDir holds the node's persistent state. It is created if it does not exist. Required.
 	DataDir string
-	// Name is a label for people, unique among the members. No default.
+	// Name is a human-readable name, unique among the members. Required.
 	Name string
-	// Listen is the address for the other nodes, TCP and UDP; port 0 means a
-	// free one. Default "0.0.0.0:7400".
+	// Listen is the TCP and UDP address for node-to-node traffic. Port 0 picks a free port. Default
+	// "0.0.0.0:7400".
 	Listen string
-	// Advertise is the address under which the others reach this node. Default:
-	// what is listened on, or the host's name in place of an unspecified address.
+	// Advertise is the address at which other nodes reach this node. It defaults to the listen address, with
+	// the host's name or IP address in place of an unspecified address.
 	Advertise string
-	// HTTPAddr is the address of the node's HTTP endpoint, for the others to
-	// show. Default none.
+	// HTTPAddr is the address of the node's HTTP endpoint, which other nodes display. Optional.
 	HTTPAddr string
-	// Token is the cluster's secret. Default: the one in the data dir; a new
-	// cluster makes one.
+	// Token is the cluster's shared secret. It defaults to the token in the data directory. Bootstrap generates
+	// one if there is none.
 	Token secure.Token
-	// Rekeyed is told of the tokens with which others may prove themselves, the one
-	// that this node uses first, each time that they change: before the other nodes
-	// are told that this one goes by them. Default none.
+	// Rekeyed, if set, is called whenever the accepted tokens change, before this node confirms the change to
+	// the cluster. The first token is the one that this node authenticates with.
 	Rekeyed func(tokens []secure.Token)
-	// CloseIdle closes connections of [Cluster.Dial] that nobody waits for an answer
-	// on, so that they are made anew. It is called, often, while the token is changed.
-	// Default none.
+	// CloseIdle, if set, closes the idle connections that were opened with [Cluster.Dial], so that they are
+	// redialed with the new token. It is called repeatedly during a token rotation.
 	CloseIdle func()
-	// Restartable are protocols of [Cluster.Dial] whose connections can be broken off at
-	// any moment, since who has them begins again where they were. Default none.
+	// Restartable lists the [Cluster.Dial] protocols whose connections may be closed at any time, because their
+	// clients reconnect and resume. Optional.
 	Restartable []string
-	// Peers are addresses of nodes that may know where the others are now, asked
-	// when a node resumes, in the forms of package discover. Default none.
+	// Peers lists nodes through which a restarted node can find the other members, in the formats of package
+	// discover. Optional.
 	Peers []string
-	// Resolver looks up names among peers. Default [net.DefaultResolver].
+	// Resolver resolves the names in peer lists. Default [net.DefaultResolver].
 	Resolver discover.Resolver
-	// Timing is fixed, or adapts if it is [TimingAuto], which is the default.
+	// Timing sets the failover timing. The default, [TimingAuto], adapts; other values are fixed.
 	Timing Timing
-	// TimingQuiet is how long no renewal must be slow before automatic timing falls by one level. Default 30 minutes.
+	// TimingQuiet is how long renewals must stay fast before automatic timing drops one level. Default 30
+	// minutes.
 	TimingQuiet time.Duration
-	// Nonvoter keeps the node a read replica. Default false.
+	// Nonvoter makes the node a read replica that does not vote. Default false.
 	Nonvoter bool
-	// Priority breaks ties in a promotion: the higher one first. Default 0.
+	// Priority breaks ties in a promotion. The higher value wins. Default 0.
 	Priority int
-	// NoPromote tells the others that the node abstains from being primary, as its
-	// [Data] does. Default false.
+	// NoPromote advertises that this node declines to be primary. It should agree with [Data.NoPromote].
+	// Default false.
 	NoPromote bool
-	// Witness makes a new member one that votes and keeps no databases: its [Data] has
-	// none. A member stays what it was when it joined. Default false.
+	// Witness makes a new member a voter without databases, so its [Data] must have none. A member keeps the
+	// kind that it had when it joined. Default false.
 	Witness bool
-	// Lease is told until when this node may write as primary of an epoch, on
-	// CLOCK_BOOTTIME, each time that this changes, in order: the largest Duration
-	// while it is the only voter, also when its term has ended, since nobody else
-	// can be primary then. A change of voters goes on only once it has returned. It
-	// is called with locks held and must not block. Default none.
+	// Lease, if set, is called in order whenever the deadline changes until which this node may write as
+	// primary of an epoch. The deadline is on CLOCK_BOOTTIME. For a sole voter it is the largest Duration, even
+	// after the term has ended, because no other node can become primary. A change of voters proceeds only
+	// after the call returns. Lease is called with locks held and must not block.
 	Lease func(epoch uint64, deadline time.Duration)
 	// LeaseTiming is like Lease, and also receives the lease and margin that belong to the deadline. Default none.
 	LeaseTiming func(epoch uint64, deadline time.Duration, timing lease.Timing)
-	// Archive is what the node's archive does where it votes as the third of two hosts.
-	// Default none: it can't.
+	// Archive lets the node's archive be the third voter of a two-host cluster. If it is nil, the archive
+	// cannot vote.
 	Archive Archive
 	// ArchivedRecovery reads from the archive whether a recovery on another node has replaced
 	// this cluster. It is called only within Run. Default none.
 	ArchivedRecovery func(context.Context) (ArchivedRecovery, error)
-	// Observe is told of each change of this node's role, in order, once it has
-	// taken effect. It must not block. Default none.
+	// Observe, if set, is called in order after each change of this node's role. It must not block.
 	Observe func(RoleChange)
-	// Version is the program's, for the others to show. Default none.
+	// Version is the binary's version, which other nodes display. Optional.
 	Version string
-	// Logger gets one line for every change of role, and what goes wrong.
-	// Default none.
+	// Logger receives role changes and errors. By default nothing is logged.
 	Logger *slog.Logger
 }
 
-// Timing is all that decides how fast a cluster fails over, set together.
+// Timing groups the settings that determine how fast a cluster fails over.
 type Timing = member.Timing
 
 // TimingAuto starts with the values of [TimingLAN] and adapts them, up to those of [TimingWAN].

@@ -9,126 +9,120 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// Data is what the cluster asks of the node's databases. At most one of RunPrimary
-// and Follow runs at a time, with none of them while this node is a candidate;
-// the other methods may be called at any time, concurrently.
+// Data is the cluster's interface to the node's databases. At most one of RunPrimary and Follow runs at a
+// time, and neither runs while the node is a candidate. The other methods may be called concurrently at any
+// time.
 type Data interface {
-	// Positions answers a position request. From its beginning nothing of a
-	// lower epoch than this one may be written to the log, applied or
-	// acknowledged any more; the cluster has made that promise durable
-	// ([Cluster.Promised]). It returns for each database the last position that
-	// is durable in this node's log, cut back to the line ([state.Line.Cut]; the
-	// log itself need not be cut). A database of which there is nothing is left
-	// out. It is called again if an answer was lost.
+	// Positions handles a candidate's position request. From the start of the call, nothing from a lower epoch
+	// may be logged, applied or acknowledged. The cluster has already made that promise durable
+	// ([Cluster.Promised]).
+	//
+	// Positions returns each database's last durable position in this node's log, truncated to the timeline
+	// with [state.Line.Cut]. The log itself need not be truncated. Databases without any commits are omitted.
+	// The call is repeated if a response is lost.
 	Positions(ctx context.Context, epoch uint64, line state.Line) (map[string]state.Position, error)
 
-	// Advance prepares a term of this node: log and files stand at the targets
-	// on return, durable, with what is missing fetched from the nodes that have
-	// it, and what is off the line kept aside. The files stay fenced. It returns
-	// where each database stands: the start of the term.
+	// Advance prepares the databases for this node's term. It fetches missing commits from the nodes that have
+	// them and quarantines commits that are off the timeline. On return, the log and the files are durably at
+	// the targets, and the files are still fenced. Advance returns each database's position, from which the
+	// term starts.
 	Advance(ctx context.Context, epoch uint64, line state.Line,
 		targets map[string]promote.Target) (map[string]state.Position, error)
 
-	// RunPrimary is the whole of this node's time as primary: epoch records,
-	// unfencing, capture, shipping. It writes only while the lease is valid.
-	// When ctx ends it stops at once and fences all databases, and returns nil
-	// once no write transaction can begin on any of them, otherwise an error that
-	// says what is not fenced. It may return nil earlier to resign. A node that is
-	// the sole voter ([Cluster.SoleVoter]) leaves its databases open and returns
-	// nil as well.
+	// RunPrimary runs this node's term as primary: it logs the epoch records, unfences the databases, and
+	// captures and ships commits. It writes only while the lease is valid.
+	//
+	// When ctx is done, it stops immediately and fences all databases. It returns nil once no write transaction
+	// can start on any of them, and otherwise an error that names the unfenced databases. It may return nil
+	// earlier to resign. A sole voter ([Cluster.SoleVoter]) leaves its databases unfenced and also returns nil.
 	RunPrimary(ctx context.Context, r PrimaryTerm) error
 
-	// Handover is called within RunPrimary, which goes on: it keeps writers out (with
-	// a bounded wait), ships the tail, waits until the target has all of it
-	// durable, and fences. After nil nothing is written in this term any more,
-	// and RunPrimary's ctx ends. After an error writers are let in again.
+	// Handover is called for a switchover while RunPrimary is running. It locks out writers, waiting only a
+	// limited time for them, ships the remaining commits, waits until they are durable on the target, and
+	// fences the databases. If it returns nil, nothing more is written in this term and RunPrimary's context is
+	// canceled. If it returns an error, writers are admitted again.
 	Handover(ctx context.Context, target string) error
 
-	// Follow is this node's time as follower in a term: it ends with ctx, or
-	// earlier with an error, and is then called again after a pause.
+	// Follow replicates from the primary of one term until ctx is done. If it returns earlier with an error, it
+	// is called again after a pause.
 	Follow(ctx context.Context, t FollowerTerm) error
 
-	// CaughtUp tells, on a primary, whether a member (this node included) has
-	// durable everything whose sync was acknowledged, and keeps up with what is
-	// shipped: so that it may count as a voter.
+	// CaughtUp reports, on a primary, whether a member may count as a voter: every acknowledged commit is
+	// durable on it, and it keeps up with the shipped commits. The member may be this node.
 	CaughtUp(node string) bool
 
-	// Expect has a primary answer no sync any more before those of the nodes that
-	// keep up have it durable too, until release is called, so that soon they are
-	// CaughtUp and stay so: while syncs are answered all the time, a node that
-	// does not count for them hardly ever has everything. release may be called
-	// again.
+	// Expect makes the primary delay each sync, until release is called, until the commit is also durable on
+	// those of the given nodes that keep up. They then become CaughtUp and stay so. Without this, under
+	// continuous syncs, a node outside the quorum would almost never have every acknowledged commit. release
+	// may be called more than once.
 	Expect(nodes []string) (release func())
 
-	// NoPromote tells whether this node abstains from being primary for now.
+	// NoPromote reports whether this node currently declines to be primary.
 	NoPromote() bool
 }
 
-// DiskData is optionally implemented by a [Data] that knows how much room its disks have.
+// DiskData is optionally implemented by a [Data] that monitors free disk space.
 type DiskData interface {
 	// DiskFull reports whether a disk that holds the data directory or a database is full. Elections wait for
 	// it, so it must return promptly even if a disk hangs.
 	DiskFull() bool
 }
 
-// PrimaryTerm is a primary's time in one epoch.
+// PrimaryTerm describes a primary's term in one epoch.
 type PrimaryTerm struct {
 	Epoch uint64
-	Line  state.Line // this term included
-	// Start is where each database begins. One that is missing is not begun
-	// in this term: [Cluster.AddDatabase] begins it from nothing.
+	Line  state.Line // the timeline, including this term
+	// Start holds each database's position at the start of the term. A database that is missing has not started
+	// in this term; [Cluster.AddDatabase] starts it empty.
 	Start map[string]state.Position
 	Lease Lease
-	// Stopped is since when nobody could write, by the monotonic clock; zero if
-	// that is not known.
+	// Stopped is when writes stopped on the previous primary, with a monotonic clock reading. It is zero if
+	// unknown.
 	Stopped time.Time
-	// Chosen says that the primary before has handed over to this node, with all that was
-	// written there.
+	// Chosen is true if the previous primary handed over to this node, with all its commits.
 	Chosen bool
-	// Voters returns the voters whose acknowledgements count, and false once none
-	// does any more: another node may be primary by then.
+	// Voters returns the voters whose acknowledgements count. ok is false once no acknowledgement counts,
+	// because another node may be primary.
 	Voters func() (ids []string, ok bool)
-	// Abandon gives the lease up for good, whatever is still open for writing, and tells whether it has: only
-	// if another voter can be primary. It is for databases that can't be closed, as their disk fails or
-	// hangs: the guard sees to them, and the others wait for the lease's end. nil: it can't be given up.
+	// Abandon permanently gives up the lease, even if databases are still writable, and reports whether it did.
+	// It does so only if another voter can take over. It is meant for databases that cannot be fenced because
+	// their disk fails or hangs: the guard deals with them, and the other nodes wait for the lease to expire.
+	// If Abandon is nil, the lease cannot be given up.
 	Abandon func(context.Context) bool
-	// Silent tells whether a node has not answered for so long that nobody should wait
-	// for it.
+	// Silent reports whether a node has been unresponsive for so long that callers should not wait for it.
 	Silent func(node string) bool
 }
 
-// Reign is another name of PrimaryTerm, for programs that use it.
+// Reign is an alias of PrimaryTerm, kept for compatibility.
 type Reign = PrimaryTerm
 
-// FollowerTerm is a follower's time under one primary.
+// FollowerTerm describes a follower's time under one primary.
 type FollowerTerm struct {
-	Epoch uint64 // of the primary; zero if there was none yet
-	// Primary is the primary's ID. Empty means that there is none, that it was
-	// this node in an earlier life, or that it is not known yet: the databases
-	// stay fenced and readable.
+	Epoch uint64 // the primary's epoch; zero if there has been no primary
+	// Primary is the primary's ID. It is empty if there is no primary, if the primary is not known yet, or if
+	// the last primary was this node itself. The databases then stay fenced and readable.
 	Primary string
-	// Line is the history, the primary's term included: what is off it in this
-	// node's logs has diverged. It is empty as long as it is not known. It never
-	// goes back from one term to the next.
+	// Line is the timeline, including the primary's term. Commits in this node's log that are not on it have
+	// diverged. It is empty while unknown. A known timeline is never older than that of an earlier call.
 	Line state.Line
 }
 
-// Term is another name of FollowerTerm, for programs that use it.
+// Term is an alias of FollowerTerm, kept for compatibility.
 type Term = FollowerTerm
 
-// Lease tells until when a primary may write. Safe for concurrent use.
+// Lease reports how long a primary may write. It is safe for concurrent use.
 type Lease = promise.Lease
 
-// SourceError is returned by [Data.Advance] if this node can't be primary without what another one
-// has and does not give: that is closed, and opens only where it leads or follows. So it had better
-// lead itself.
+// SourceError is returned by [Data.Advance] if this node needs commits that another node has but cannot
+// serve, because that node opens its databases only as primary or follower. That node should become the
+// candidate instead.
 type SourceError struct {
-	Node string // the other one's ID
-	Err  error  // why it gives nothing
+	Node string // ID of the node that has the commits
+	Err  error  // why it cannot serve them
 }
 
 // Error implements error.
 func (e *SourceError) Error() string { return e.Err.Error() }
 
-// Unwrap returns why it gives nothing.
+// Unwrap returns the underlying error.
 func (e *SourceError) Unwrap() error { return e.Err }

@@ -17,15 +17,15 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// referee watches that no two nodes may write at one instant, and keeps what was
-// acknowledged by a majority. Shared by all nodes of a test.
+// referee checks that no two nodes can write at the same time, and records the commits that a quorum
+// acknowledged. All nodes of a test share it.
 type referee struct {
 	t  *testing.T
-	wg sync.WaitGroup // zombies
+	wg sync.WaitGroup // counts applications that outlive their killed node
 
 	mu     sync.Mutex
 	open   string                      // the node that may write; guarded by mu
-	epochs map[uint64]string           // who was primary; guarded by mu
+	epochs map[uint64]string           // the primary of each epoch; guarded by mu
 	acked  map[string][]state.Position // by database; guarded by mu
 }
 
@@ -33,7 +33,8 @@ func newReferee(t *testing.T) *referee {
 	return &referee{t: t, epochs: map[uint64]string{}, acked: map[string][]state.Position{}}
 }
 
-// enter lets a node write, which must have everything that was acknowledged.
+// enter records that a node may write, and checks that it is the only writer and has every acknowledged
+// commit.
 func (r *referee) enter(node string, epoch uint64, d *disk) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -85,7 +86,7 @@ func (r *referee) ackedCount(db string) int {
 	return len(r.acked[db])
 }
 
-// disk is what survives a node's crash: its logs.
+// disk holds the state that survives a node's crash.
 type disk struct {
 	mu     sync.Mutex
 	logs   map[string][]state.Position // by database, in order; guarded by mu
@@ -107,28 +108,28 @@ func lastOf(log []state.Position) state.Position {
 	return log[len(log)-1]
 }
 
-// memData is the in-memory twin of a node's databases: logs without pages, a
-// writer that commits as fast as a majority acknowledges.
+// memData is an in-memory [cluster.Data]. Its logs hold only positions, and as primary it commits to each
+// database every few milliseconds.
 type memData struct {
 	c       *cluster.Cluster
 	disk    *disk
 	referee *referee
 
 	mu        sync.Mutex
-	promised  uint64          // nothing lower is accepted; guarded by mu
-	caughtUp  map[string]bool // what members have said; guarded by mu
+	promised  uint64          // lower epochs are rejected; guarded by mu
+	caughtUp  map[string]bool // whether each member accepted the last commit; guarded by mu
 	noPromote bool            // guarded by mu
 	full      bool            // a disk is full; guarded by mu
-	advanced  int             // how often Advance was called; guarded by mu
-	advancing func()          // called with it; guarded by mu
-	zombie    bool            // the application goes on after lsnode: RunPrimary can't fence; guarded by mu
-	advance   error           // what Advance returns; guarded by mu
-	has       func(string)    // is told that a member has caught up, before who asked is; guarded by mu
-	late      map[string]int  // how often a member is said to lack something still; guarded by mu
-	blocked   bool            // writers are kept out: Handover; guarded by mu
-	ending    func()          // called before a term has ended, if it is set; guarded by mu
-	quit      chan struct{}   // closed to let RunPrimary end by itself
-	writing   sync.RWMutex    // held shared during a write
+	advanced  int             // number of Advance calls; guarded by mu
+	advancing func()          // called by Advance if set; guarded by mu
+	zombie    bool            // the application outlives lsnode, so RunPrimary cannot fence; guarded by mu
+	advance   error           // returned by Advance; guarded by mu
+	has       func(string)    // called before CaughtUp returns true; guarded by mu
+	late      map[string]int  // how many more CaughtUp calls return false, by member; guarded by mu
+	blocked   bool            // Handover has locked out writers; guarded by mu
+	ending    func()          // called before RunPrimary fences, if set; guarded by mu
+	quit      chan struct{}   // close it to make RunPrimary resign
+	writing   sync.RWMutex    // read-locked during a commit
 }
 
 func newMemData(c *cluster.Cluster, d *disk, r *referee) *memData {
@@ -145,8 +146,8 @@ type appendRequest struct {
 
 var errGap = errors.New("gap")
 
-// accept appends to the log what follows on it, unless it is below what was
-// promised.
+// accept appends a commit to the log. It rejects a commit that would leave a gap or whose epoch is below
+// the promised one.
 func (m *memData) accept(r appendRequest) error {
 	if m.c.Witness() {
 		return errors.New("a witness keeps nothing")
@@ -193,7 +194,8 @@ func (m *memData) handleLog(_ context.Context, _ string, body []byte) (any, erro
 	return slices.Clone(m.disk.logs[db]), nil
 }
 
-// fetch takes over another node's log, if that is on the line and of this epoch.
+// fetch replaces the local log with another node's, truncated to the timeline. It fails if a higher epoch
+// has been promised.
 func (m *memData) fetch(ctx context.Context, from, db string, epoch uint64, line state.Line) error {
 	var log []state.Position
 	if err := m.c.Call(ctx, from, "test.log", db, &log); err != nil {
@@ -270,8 +272,8 @@ func (m *memData) Advance(ctx context.Context, epoch uint64, line state.Line, ta
 	return out, nil
 }
 
-// RunPrimary begins every database with an epoch record, also one that is added meanwhile,
-// and commits until ctx ends.
+// RunPrimary starts each database with an epoch record, including databases added during the term, and
+// commits until ctx is done.
 func (m *memData) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) error {
 	m.mu.Lock()
 	m.blocked = false
@@ -282,7 +284,7 @@ func (m *memData) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) error {
 	defer wg.Wait()
 	defer cancel()
 	began := map[string]bool{}
-	look := time.NewTicker(5 * time.Millisecond) // one may be added
+	look := time.NewTicker(5 * time.Millisecond) // polls for new databases
 	defer look.Stop()
 	for ended := false; !ended; {
 		for _, db := range m.c.State().Databases {
@@ -314,7 +316,8 @@ func (m *memData) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) error {
 	return m.fence(r)
 }
 
-// fence ends a term. A zombie's application may go on until the lease is over.
+// fence ends a term. If zombie is set, it can fail, and the application may then write until the lease
+// expires.
 func (m *memData) fence(r cluster.PrimaryTerm) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -345,8 +348,8 @@ func (m *memData) write(ctx context.Context, db string, r cluster.PrimaryTerm) {
 	}
 }
 
-// commit logs one transaction here and ships it; a majority makes it
-// acknowledged.
+// commit logs one transaction and ships it, and reports whether it was logged. The transaction is
+// acknowledged if a quorum accepts it.
 func (m *memData) commit(ctx context.Context, db string, r cluster.PrimaryTerm, pre, post state.Position) bool {
 	m.writing.RLock()
 	defer m.writing.RUnlock()
@@ -408,7 +411,7 @@ func (m *memData) Handover(ctx context.Context, target string) error {
 	m.mu.Lock()
 	m.blocked = true
 	m.mu.Unlock()
-	m.writing.Lock() // those under way have ended
+	m.writing.Lock() // wait for commits in progress
 	defer m.writing.Unlock()
 	err := m.push(ctx, target)
 	m.mu.Lock()
@@ -419,7 +422,7 @@ func (m *memData) Handover(ctx context.Context, target string) error {
 	return err
 }
 
-// push lets the target have all that this node has.
+// push brings the target up to date with this node.
 func (m *memData) push(ctx context.Context, target string) error {
 	for _, db := range m.c.State().Databases {
 		last := m.disk.last(db)
@@ -433,8 +436,8 @@ func (m *memData) push(ctx context.Context, target string) error {
 	return nil
 }
 
-// Follow checks that no history is older than one that this disk has seen, in
-// whatever life.
+// Follow checks that the timeline is never older than one that this node has seen before, even across
+// restarts.
 func (m *memData) Follow(ctx context.Context, term cluster.FollowerTerm) error {
 	m.disk.mu.Lock()
 	newest := term.Line.Newest()
@@ -461,8 +464,7 @@ func (m *memData) CaughtUp(node string) bool {
 	return ok
 }
 
-// Expect has nothing to do: each write here goes to all nodes before it is
-// acknowledged, or its node has not caught up.
+// Expect does nothing, because every commit is sent to all nodes before it is acknowledged.
 func (m *memData) Expect([]string) (release func()) { return func() {} }
 
 func (m *memData) NoPromote() bool {

@@ -7,7 +7,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/joining"
 )
 
-// A cluster that is alive must get its failover, however often its candidate is rejected.
+// A live cluster must eventually fail over, however often its candidate is rejected.
 func TestElectionDelayIsBounded(t *testing.T) {
 	var d delays
 	start := time.Now()

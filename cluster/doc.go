@@ -1,76 +1,75 @@
-// Package cluster decides who is primary, and lets the nodes of a cluster find
-// and talk to each other. What the databases hold is not its business: it asks
-// its [Data].
+// Package cluster elects the primary and lets the nodes of a cluster find and call each other. It reaches
+// the databases only through the [Data] interface.
 //
-//	┌────────────── Run: one role at a time, each a stack frame (role.go) ──────────────┐
-//	│                                                                                   │
-//	│  follow ──(Raft leader)──▶ candidate ──(promoted, lease held)──▶ primary ──────┐  │
-//	│    ▲   Data.Follow           │  Data.Positions, Advance        Data.RunPrimary │  │
-//	│    └─────────────────────────┴─────────────(lease or leadership lost)──────────┘  │
-//	└──────┬────────────────────────┬──────────────────────────────┬────────────────────┘
-//	   succession               promise: voter               promise: keeper
-//	   joining, founding        lease (pure)                 reconfig
-//	   rotation
-//	       └── member: the others, reached by rpc, gossip and raft over mux (one port,
-//	           mutual TLS), and the state that consensus (Raft) replicates
+// [Cluster.Run] runs one role at a time, each as a function call (role.go):
 //
-// The packages below this one each do one thing and say so in their own doc comments:
-// joining has nodes become members, founding has them agree on who begins, succession has
-// a silent primary succeeded, promise keeps the lease, reconfig changes who votes,
-// and has the archive vote as the third of two hosts (archivevoter), rotation changes the token,
-// recovery is for a node that does not run. All but promise rest on member. Here are the
-// roles, and what is asked of a cluster from outside.
+//	follower ──(Raft leader)──▶ candidate ──(promoted, lease held)──▶ primary
+//	Data.Follow                 Data.Positions, Data.Advance          Data.RunPrimary
+//	   ▲                           │                                     │
+//	   └───────────────────────────┴─────(lease or leadership lost)──────┘
 //
-// Invariants:
-//   - At one instant at most one node may write, and none twice in one epoch.
-//     This rests on the lease alone (package lease), never on Raft's own timers.
-//   - A primary's term begins only with positions that a majority of the voters has
-//     answered, after each has made durable that it accepts nothing of a lower
-//     epoch any more.
-//   - A candidate that has not heard the last primary in its term, since this process
-//     started, waits for its answer: for seconds, or until an operator removes it where
-//     a witness makes the majority (lastprimary.go).
-//   - Nobody stands against a primary whose lease may still be renewed, but where
-//     Raft's own timeouts say so.
-//   - Voters change one at a time, and only in a term whose lease is held: so
-//     the majorities of two candidates that follow each other always meet.
-//   - A member that starts neither votes nor promises before it has asked the others
-//     whether they see another process with its identity (package joining).
-//   - While failover is paused only the node that was promoted last, or a
-//     switchover's target, asks for positions: whoever else leads Raft stands back.
-//   - A witness, a voter without databases, promises as any voter does and is never
-//     counted as a copy, nor primary: where Raft elects it, it lets another node lead.
-//     It becomes a voter once the others have what was acknowledged (package reconfig).
-//   - Of nodes that are started alike one begins the cluster: the one that has the
-//     durable votes of a majority of them, of which each gives one.
-//   - "Fenced" is said of an epoch only after [Data] has returned from its term
-//     without an error, or if the epoch's candidate has never been promoted
-//     although a majority had answered it.
+// This package holds the roles and the operations that callers request. Its subpackages do the rest:
+//   - member connects the nodes (RPC, gossip and Raft over one port with mutual TLS) and holds the
+//     replicated state.
+//   - founding chooses the node that bootstraps a cluster, and joining adds members.
+//   - lease holds the rules of the primary's lease, promise runs them, and adaptive adjusts the timing.
+//   - succession starts an election when the primary is unresponsive, and promote chooses the positions
+//     from which a new primary continues.
+//   - reconfig changes the voters, and lets the archive be the third voter of a two-host cluster.
+//   - rotation changes the cluster token.
+//   - recovery turns a stopped node into a single-node cluster after the quorum is lost.
 //
-// A primary that vanishes is succeeded when its lease is over: its voters know that
-// instant, and ask each other whether a majority has heard nothing (package succession).
-// Raft's random timeouts, of which two must end together, remain behind that.
+// # Invariants
 //
-// The token is changed while all goes on, in phases that the state keeps and that end
-// when every member has confirmed them, durable:
+//   - At most one node may write at any instant, and each epoch has at most one primary. This depends only
+//     on the lease (package lease), never on Raft's timers.
+//   - A term starts only from positions that a quorum of voters has reported, each after durably promising
+//     to accept nothing from a lower epoch.
+//   - A candidate that has not heard from the last primary in that primary's term, since this process
+//     started, waits for its positions. It waits a few seconds or, if the quorum depends on a witness,
+//     until an operator removes that primary (lastprimary.go).
+//   - No node campaigns against a primary whose lease may still be renewed, unless Raft's own timeouts
+//     expire.
+//   - Voters change one at a time, and only while the primary holds the lease, so the quorums of two
+//     consecutive candidates always overlap.
+//   - A starting member neither votes nor promises until it has asked the others whether another process
+//     has its identity (package joining).
+//   - While failover is paused, only the last primary or the target of a switchover requests positions. Any
+//     other Raft leader tries to transfer leadership to one of them.
+//   - A witness is a voter without databases. It promises like any voter, but never counts as a replica and
+//     is never primary: if Raft elects it, it transfers leadership. It becomes a voter only when the other
+//     voters have all acknowledged commits (package reconfig).
+//   - Among nodes that are started with the same configuration, only the one that collects the durable
+//     votes of a majority bootstraps the cluster. Each node has one vote.
+//   - An epoch is reported as fenced only after [Data] has ended its term without an error, or if a quorum
+//     responded to the epoch's candidate and that candidate never became primary.
 //
-//	accept  everybody accepts the new token besides the old one
-//	use     everybody proves itself with the new one; connections are replaced, and
-//	        their calls answered, before it is confirmed; the archive is proved by both
-//	retire  everybody accepts the new one alone, and ends what else there is
+// An unresponsive primary is replaced as soon as its lease expires. The voters know that instant, and ask
+// each other whether a quorum has received no renewal (package succession). Raft's slower randomized
+// timeouts are the fallback.
 //
-// So at each instant any two members have a token that both accept, and no phase
-// needs a leader of its own or a clock: whoever crashes does the phase again when it
-// is back. A member that is away is waited for, and nobody refuses the old token
-// meanwhile. The other way, to hand the new token to whoever comes back with the old
-// one, was not taken: a node that comes late and a thief with the old token look the
-// same, so that a change would protect from nobody. With leave, members that don't
-// answer are left behind, and their operator carries the token to them. No member
-// joins meanwhile: it might miss a phase, and whoever has stolen the old token would
-// be handed the new one as a member.
+// # Token rotation
 //
-// Times are read from CLOCK_BOOTTIME: a host that was suspended finds its lease
-// over when it resumes.
+// The token is rotated online, in phases that are recorded in the replicated state. A phase ends when every
+// member has durably completed and confirmed it:
 //
-// What it does not do: store or send pages; decide what is on a node's disk.
+//	accept  every node accepts the new token as well as the old one
+//	use     every node authenticates with the new token, and confirms after it has drained
+//	        and replaced its connections; the archive has proofs for both tokens
+//	retire  every node accepts only the new token and closes all other connections
+//
+// Any two members therefore always have a token that both accept. No phase depends on a particular leader
+// or on a clock: a node that crashes repeats the phase when it restarts. The rotation waits for absent
+// members, and no node rejects the old token meanwhile.
+//
+// Handing the new token to any node that returns with the old one would defeat the rotation, because a late
+// node is indistinguishable from an attacker who stole the old token. Instead, the leave option skips
+// unresponsive members, and the operator copies the token to them. No node may join during a rotation: it
+// could miss a phase, and an attacker with the old token would receive the new one as a member.
+//
+// # Clocks and scope
+//
+// Lease times are read from CLOCK_BOOTTIME, so a suspended host finds its lease expired when it resumes.
+//
+// The package does not store or send pages, and does not manage the database files.
 package cluster

@@ -16,7 +16,8 @@ import (
 // A candidate must never adopt the epoch of a recovery that dropped it: its commits would then supersede
 // those of the recovered cluster, in the archive too. This file has both sides of that rule.
 
-// ArchivedRecovery is a recovery that the archive records, by another part of this cluster.
+// ArchivedRecovery is a recovery that was run on another node of this cluster and is recorded in the
+// archive.
 type ArchivedRecovery = joining.ArchivedRecovery
 
 // errRecoveredVoter means that a voter has left this node's cluster through a recovery.
@@ -40,8 +41,8 @@ func (c *Cluster) rejectDropped(from string, r positionRequest) (*positionAnswer
 	case r.Recovered != nil || !c.Dropped(from) || c.IsVoter(from):
 		return nil, nil
 	case c.delayed.within(from, time.Now()):
-		// An earlier version knows one rejection only, a higher promise. The lowest one makes it campaign
-		// again without gaining anything, until this cluster's primary drops it.
+		// The only rejection that an older version understands is a higher promise. Reporting the lowest such epoch
+		// makes it campaign again without adopting this cluster's epoch, until this cluster's primary drops it.
 		return &positionAnswer{Promised: r.Epoch + 1}, nil
 	}
 	// The candidate was not dropped in time, so its cluster is probably alive and needs its failover.
@@ -76,7 +77,7 @@ type delays struct {
 	byNode map[string]delay // guarded by mu
 }
 
-// delay is a series of election attempts.
+// delay is the time span of a series of election attempts.
 type delay struct{ first, last time.Time }
 
 // within records an attempt that involves a node, and reports whether the present series of attempts is

@@ -5,8 +5,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// What callers branch on: package member says of each what it means. They are the same
-// whether the call was answered here or forwarded to another node.
+// Errors that callers can test with [errors.Is], whether the request was handled locally or forwarded to
+// another node. Packages member and state document them.
 var (
 	ErrNoPrimary    = member.ErrNoPrimary
 	ErrUnknownNode  = member.ErrUnknownNode

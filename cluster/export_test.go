@@ -2,7 +2,8 @@ package cluster
 
 import "context"
 
-// ForgetInRaft is the first half of a removal.
+// ForgetInRaft performs only the first half of a removal: it removes the member from the Raft configuration
+// but not from the state.
 func (c *Cluster) ForgetInRaft(ctx context.Context, id string) error {
 	since, err := c.Raft.Settled(ctx)
 	if err != nil {
@@ -11,5 +12,5 @@ func (c *Cluster) ForgetInRaft(ctx context.Context, id string) error {
 	return c.Raft.Remove(ctx, id, since)
 }
 
-// Followed tells whether a node has heard the present primary in its term.
+// Followed reports whether this node has heard from the current primary during its term.
 func (c *Cluster) Followed() bool { return c.contacts.Followed(c.State().Primary) }

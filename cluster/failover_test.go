@@ -11,7 +11,7 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 )
 
-// failing starts a cluster of three voters by the default timing, for primaries that fail.
+// startThreeLAN starts three voters with LAN timing, for tests in which the primary fails.
 func failing(t *testing.T) *world {
 	t.Helper()
 	w := newWorld(t)
@@ -20,8 +20,8 @@ func failing(t *testing.T) *world {
 	return w
 }
 
-// TestFailOver: the primary dies again and again, each time someone takes over,
-// with all that was acknowledged, and the dead one comes back at another address.
+// TestFailOver repeatedly kills the primary. Each time another node takes over with all acknowledged
+// commits, and the killed node restarts at a new address.
 func TestFailOver(t *testing.T) {
 	t.Parallel()
 	w := failing(t)
@@ -39,8 +39,8 @@ func TestFailOver(t *testing.T) {
 	}
 }
 
-// TestAllRestart: every node dies; nobody is primary before the last lease is
-// over, and nothing is lost.
+// TestAllRestart kills and restarts every node. No node may become primary before the last lease expires,
+// and no acknowledged commit may be lost.
 func TestAllRestart(t *testing.T) {
 	t.Parallel()
 	w := failing(t)
@@ -56,7 +56,8 @@ func TestAllRestart(t *testing.T) {
 	w.checkAcked(w.primary())
 }
 
-// TestUnfencedTermEnds: a primary that ends without being fenced is waited for.
+// TestUnfencedTermEnds checks that the next primary waits for the lease to expire if a term ends without
+// fencing.
 func TestUnfencedTermEnds(t *testing.T) {
 	t.Parallel()
 	w := failing(t)
@@ -73,8 +74,8 @@ func TestUnfencedTermEnds(t *testing.T) {
 	w.checkAcked(w.primary())
 }
 
-// TestLeaseLost: a primary whose renewals are not answered stops by itself,
-// although Raft still has it for its leader, and another one takes over.
+// TestLeaseLost checks that a primary whose renewals get no response steps down although it is still the
+// Raft leader, and that another node takes over.
 func TestLeaseLost(t *testing.T) {
 	t.Parallel()
 	w := failing(t)
@@ -86,8 +87,8 @@ func TestLeaseLost(t *testing.T) {
 		})
 	}
 	w.eventually(old.name+" is not primary any more", func() bool { return old.c.Role() != cluster.RolePrimary })
-	// Two of the three promise nothing: only who gets its own promise and the old
-	// one's can hold a lease.
+	// Two of the three nodes ignore remote renewals, so only one of them can hold a lease, with its own promise
+	// and the old primary's.
 	next := w.primary()
 	if next == old {
 		t.Errorf("%s holds a lease without any promise but its own", old.name)
@@ -95,8 +96,8 @@ func TestLeaseLost(t *testing.T) {
 	w.checkAcked(next)
 }
 
-// TestReelectedGoesOn: a primary that loses Raft's leadership and has it again before its databases
-// are closed is primary next. The other one may have woken up in that moment, and lack everything.
+// TestReelectedGoesOn checks that a primary that loses Raft leadership and regains it before it has fenced
+// its databases becomes the next primary. The interim leader could have just resumed and be far behind.
 func TestReelectedGoesOn(t *testing.T) {
 	if os.Getenv("LSNODE_LONG") != "1" {
 		t.Skip("it may take minutes until both were elected in turn: LSNODE_LONG=1")
@@ -107,15 +108,16 @@ func TestReelectedGoesOn(t *testing.T) {
 	other, epoch := w.others(old)[0], old.c.State().Primary.Epoch
 	closed := make(chan struct{})
 	closes := sync.OnceFunc(func() { close(closed) })
-	defer closes() // or the node never ends
+	defer closes() // otherwise the node cannot stop
 	old.data.mu.Lock()
 	old.data.ending = func() { <-closed }
 	old.data.mu.Unlock()
 	for _, next := range []*node{other, old} {
 		w.eventually(next.name+" leads", func() bool {
-			for _, n := range w.others(next) { // the third one may have been elected in between
+			for _, n := range w.others(next) { // the third node may have been elected meanwhile
 				if n.c.Leader() == n.id {
-					_ = n.c.Call(deadline(t), next.id, "cluster.campaign", struct{}{}, nil) // it may stand already
+					// it may be campaigning already
+					_ = n.c.Call(deadline(t), next.id, "cluster.campaign", struct{}{}, nil)
 				}
 			}
 			return next.c.Leader() == next.id
@@ -129,8 +131,8 @@ func TestReelectedGoesOn(t *testing.T) {
 	w.checkAcked(w.primary())
 }
 
-// TestBrokenNodeHandsOver: a node that can't bring its databases up is not stuck
-// in being candidate.
+// TestBrokenNodeHandsOver checks that a candidate that cannot advance its databases hands over instead of
+// remaining the candidate.
 func TestBrokenNodeHandsOver(t *testing.T) {
 	t.Parallel()
 	w := failing(t)
@@ -140,7 +142,7 @@ func TestBrokenNodeHandsOver(t *testing.T) {
 	broken.data.advance = errors.New("disk full")
 	broken.data.mu.Unlock()
 	w.eventually(broken.name+" tries to be primary", func() bool {
-		_ = w.primary().c.Switchover(deadline(t), broken.name) // it hardly succeeds
+		_ = w.primary().c.Switchover(deadline(t), broken.name) // expected to fail
 		broken.data.mu.Lock()
 		defer broken.data.mu.Unlock()
 		return broken.data.advanced > 0
@@ -157,12 +159,12 @@ func TestBrokenNodeHandsOver(t *testing.T) {
 	w.checkAcked(next)
 }
 
-// TestSourceLeads: where one node alone has what a candidate lacks, and gives nothing while it does
-// not lead, it is primary next: the others would go on failing in turn.
+// TestSourceLeads checks that a candidate hands over to the node named in a SourceError. Otherwise the
+// other nodes would keep failing in turn.
 func TestSourceLeads(t *testing.T) {
 	t.Parallel()
 	w := failing(t)
-	source := w.nodes[len(w.nodes)-1] // not whom Raft prefers among equals
+	source := w.nodes[len(w.nodes)-1] // not the node that Raft prefers in a tie
 	w.eventually("the last one is primary", func() bool {
 		if now := w.primary(); now != source {
 			_ = now.c.Switchover(deadline(t), source.name) // it may not have caught up yet
@@ -170,7 +172,7 @@ func TestSourceLeads(t *testing.T) {
 		return source.c.Role() == cluster.RolePrimary
 	})
 	var mu sync.Mutex
-	var tried []*node // in their order
+	var tried []*node // the candidates, in order
 	for _, n := range w.nodes {
 		n.data.mu.Lock()
 		n.data.advancing = func() { mu.Lock(); tried = append(tried, n); mu.Unlock() }
@@ -223,8 +225,8 @@ func TestAbstainingNodeIsNotPrimary(t *testing.T) {
 	w.checkAcked(next)
 }
 
-// TestPreferredButBroken: a node with a higher priority that can't bring its databases up does not
-// get the candidacy back for ever.
+// TestPreferredButBroken checks that the candidacy is not handed back endlessly to a high-priority node
+// that cannot advance its databases.
 func TestPreferredButBroken(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -243,7 +245,7 @@ func TestPreferredButBroken(t *testing.T) {
 	broken.data.mu.Unlock()
 	old := w.primary()
 	epoch := old.c.State().Primary.Epoch
-	close(old.data.quit) // all three live on
+	close(old.data.quit) // resign; all three nodes keep running
 	w.eventually("another node is primary", func() bool { return old.c.State().Primary.Epoch > epoch })
 	old.data.mu.Lock()
 	old.data.quit = make(chan struct{})

@@ -17,7 +17,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/secure"
 )
 
-// zone is a name server whose one name stands for the nodes that have come so far.
+// zone is a fake DNS resolver whose SRV records list the nodes started so far.
 type zone struct {
 	mu      sync.Mutex
 	records []*net.SRV // guarded by mu
@@ -36,19 +36,19 @@ func (z *zone) LookupSRV(context.Context, string, string, string) (string, []*ne
 	return "", append([]*net.SRV{}, z.records...), nil
 }
 
-// founders are nodes that are started alike.
+// founders starts nodes with the same configuration.
 type founders struct {
 	t      *testing.T
 	zone   *zone
 	token  secure.Token
 	dir    string
 	expect int
-	log    logtest.Log // of all
+	log    logtest.Log // shared by all nodes
 }
 
-// one opens a node at a free address and lets it found or join.
+// startNode opens a node at a free address, and bootstraps or joins as Found decides.
 func (f *founders) one(ctx context.Context, name string) (c *cluster.Cluster, begun bool, err error) {
-	host := newHost() // its own, so that no other node is given the port in between
+	host := newHost() // a separate address, so that no other node can take the port meanwhile
 	listener, err := net.Listen("tcp", host+":0")
 	if err != nil {
 		return nil, false, err
@@ -77,8 +77,7 @@ func (f *founders) one(ctx context.Context, name string) (c *cluster.Cluster, be
 	return c, false, c.Join(ctx, peers)
 }
 
-// Nodes that are started at once, each of which is one of N, begin exactly one
-// cluster.
+// Nodes that start concurrently and expect the same cluster size bootstrap exactly one cluster.
 func TestFound(t *testing.T) {
 	for _, size := range []int{3, 5} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
@@ -110,7 +109,7 @@ func TestFound(t *testing.T) {
 							stop()
 						}
 						mu.Unlock()
-						// The others join through a primary.
+						// Run the node, because the others need a primary to join.
 						err = c.Run(running, newMemData(c, newDisk(), referee))
 					}
 					if c != nil {
@@ -130,7 +129,7 @@ func TestFound(t *testing.T) {
 	}
 }
 
-// With fewer than are expected nobody begins, nor votes.
+// No node votes or bootstraps while fewer nodes than expected are running.
 func TestFoundNeedsAll(t *testing.T) {
 	t.Parallel()
 	f := &founders{t: t, zone: &zone{}, token: secure.NewToken(), dir: t.TempDir(), expect: 3}

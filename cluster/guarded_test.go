@@ -8,7 +8,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/secure"
 )
 
-// silence ends a node that fences, but can tell nobody: its network goes first.
+// stopSilently closes a node's network and then stops it, so that it fences its databases but cannot notify
+// the voters.
 func silence(t *testing.T, n *node) {
 	t.Helper()
 	if err := n.c.Close(); err != nil {
@@ -19,9 +20,8 @@ func silence(t *testing.T, n *node) {
 	n.c = nil
 }
 
-// TestSpokesman: a primary that is gone and fenced has somebody else say so. Then
-// neither its promises are waited for, which last far longer than this test, nor
-// Raft's own timeout.
+// TestSpokesman checks that a Spokesman's notice for a dead, fenced primary triggers a failover
+// immediately. The lease and the Raft timeout are both far longer than the test.
 func TestSpokesman(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -44,7 +44,7 @@ func TestSpokesman(t *testing.T) {
 	w.eventually("one of the voters takes over", func() bool {
 		heard, err := s.TellFenced(ctx, epoch, peers)
 		if err != nil {
-			t.Log(err) // a busy machine may not listen in time: then they are told again
+			t.Log(err) // the notice can time out on a busy machine, and is then repeated
 		}
 		for end := time.Now().Add(5 * time.Second); heard == len(peers) && time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
 			if w.presentPrimary() != nil {
@@ -57,7 +57,7 @@ func TestSpokesman(t *testing.T) {
 	t.Logf("%s is primary after %v", next.name, time.Since(began))
 	w.checkAcked(next)
 
-	// Once somebody leads, nobody is made to stand against it.
+	// Once there is a new leader, a repeated notice does not start another election.
 	if _, err := s.TellFenced(ctx, epoch, peers); err != nil {
 		t.Error(err)
 	}
@@ -66,7 +66,8 @@ func TestSpokesman(t *testing.T) {
 	}
 }
 
-// Without the token nobody is told anything, and at a wrong address nobody else.
+// A Spokesman fails with the wrong token, and does not notify a different node that it finds at a peer's
+// address.
 func TestSpokesmanIsNotBelieved(t *testing.T) {
 	t.Parallel()
 	w := three(t)

@@ -10,10 +10,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/member"
 )
 
-// Found finds out whether this node is the one that begins the cluster, by
-// [Cluster.Bootstrap], of expect nodes that were started alike, or is to join the
-// one that somebody has begun. It returns when that is known; it tries until ctx
-// ends. All of the nodes have the token, the same number, and peers by which they
+// Found decides which of expect identically configured nodes bootstraps the cluster. If begin is true, the
+// caller should call [Cluster.Bootstrap], and otherwise [Cluster.Join]. Found retries until the decision is
+// made or ctx is done. All nodes need the token, the same value of expect, and peers through which they
 // find each other.
 func (c *Cluster) Found(ctx context.Context, peers []string, expect int) (begin bool, err error) {
 	if !c.Fresh() {
@@ -26,18 +25,17 @@ func (c *Cluster) Found(ctx context.Context, peers []string, expect int) (begin 
 		return false, fmt.Errorf("found cluster: %w", err)
 	}
 	if c.Raft.HasState() && c.SoleVoter() {
-		return true, nil // it had begun before a crash
+		return true, nil // it started bootstrapping before a crash
 	}
 	return c.founding.Run(ctx, peers)
 }
 
-// ValidatePeer says what is wrong with the address or the name of a peer, without
-// looking anything up.
+// ValidatePeer checks the syntax of a peer's address or name, without resolving it.
 func ValidatePeer(peer string) error { return discover.Validate(peer) }
 
-// Bootstrap makes a new cluster of this node alone, and its token unless one was
-// given. On return all of it is durable. After a crash in the middle it goes on
-// where it was, with the same origin.
+// Bootstrap creates a new cluster with this node as its only member, and generates a token if there is
+// none. Everything is durable on return. After a crash, calling it again with the same origin completes the
+// bootstrap.
 func (c *Cluster) Bootstrap(ctx context.Context, from Origin) error {
 	if !c.Fresh() {
 		return fmt.Errorf("bootstrap cluster: %w: %s", member.ErrNotFresh, c.ID())
@@ -55,10 +53,10 @@ func (c *Cluster) Bootstrap(ctx context.Context, from Origin) error {
 	return nil
 }
 
-// Join makes this node a member of the cluster that the peers (in the forms of
-// package discover) belong to, through whichever of them answers. It tries until ctx ends or it is
-// refused. On return the membership is durable; the node is a non-voter until it
-// has caught up. After a crash in the middle it can be repeated.
+// Join adds this node to the cluster of the given peers, through any peer that responds. The peers have the
+// formats of package discover. Join retries until ctx is done or the node is rejected. On return the
+// membership is durable, and the node is a non-voter until it has caught up. Join can be repeated after a
+// crash.
 func (c *Cluster) Join(ctx context.Context, peers []string) error {
 	if !c.Fresh() {
 		return fmt.Errorf("join cluster: %w: %s", member.ErrNotFresh, c.ID())
@@ -76,17 +74,17 @@ func (c *Cluster) Join(ctx context.Context, peers []string) error {
 	return c.joining.Join(ctx, peers)
 }
 
-// RejoinPeers returns whom to join through if this node was dropped by a recovery
-// and is to join anew; nil otherwise.
+// RejoinPeers returns the peers to join through if a recovery dropped this node and it must rejoin.
+// Otherwise it returns nil.
 func (c *Cluster) RejoinPeers() []string { return c.rejoinPeers }
 
-// LivedThrough tells whether this node's cluster has been alive since before a moment.
+// LivedThrough reports whether this node's cluster has been alive since before the given time.
 func (c *Cluster) LivedThrough(at time.Time) bool { return c.joining.LivedThrough(at) }
 
-// Origin is what a new cluster goes on from. The zero value stands for nothing:
-// a cluster that never was before.
+// Origin describes the earlier cluster that a new cluster continues. The zero value creates an entirely new
+// cluster.
 type Origin = joining.Origin
 
-// Refused tells whether other nodes refuse this node's token: the cluster's was
-// changed without this node.
+// Refused reports whether other nodes reject this node's token, because the token was rotated without this
+// node.
 func (c *Cluster) Refused() bool { return c.joining.Refused() }

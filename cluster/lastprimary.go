@@ -11,15 +11,15 @@ import (
 	"github.com/lsnode/lsnode/cluster/promote"
 )
 
-// awaited is the node that was primary last, while a candidate here waits for its answer.
+// lastPrimaryWait describes a local candidate's wait for the last primary's positions.
 type awaited struct {
-	node  string // the ID
-	alone bool   // it alone may have what it wrote: nobody goes on without it before it is given up
+	node  string // the last primary's ID
+	alone bool   // only it may have its newest commits, so the wait has no timeout
 	forgo context.CancelFunc
 }
 
-// Awaits returns the ID of the node that was primary last, if this one could be primary and waits
-// for what that may have alone; "": it doesn't.
+// Awaits returns the last primary's ID if this node is a candidate that is waiting for commits which only
+// that node may have. Otherwise it returns "".
 func (c *Cluster) Awaits() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -29,7 +29,7 @@ func (c *Cluster) Awaits() string {
 	return c.awaited.node
 }
 
-// forgo has a candidate here wait for a node no more, which an operator takes out of the cluster.
+// stopAwaiting ends a local candidate's wait for a node that an operator is removing.
 func (c *Cluster) forgo(node string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -46,10 +46,13 @@ func (c *Cluster) setAwaited(a *awaited) {
 	c.Notify()
 }
 
-// awaitLast returns the answers with that of who was primary last, if this node has not heard it in
-// that term: all were without power, say, and this host is back first. A majority of copies has one that
-// has followed the last primary as long as it wrote, so they wait for seconds only. Where it takes a witness to
-// make the majority, that may have been all who did.
+// awaitLastPrimary waits for the last primary's response and adds it to answers, if this node has not heard
+// from that primary during its term. That happens, for example, when this host restarts first after a power
+// failure.
+//
+// If the responding replicas form a quorum, one of them followed the last primary for as long as it wrote,
+// so the wait is limited to a few seconds. If the quorum depends on a witness, the last primary may have
+// written with only the witness's support, so the wait has no timeout.
 func (d *candidate) awaitLast(ctx context.Context, results <-chan result,
 	answers []promote.Answer) ([]promote.Answer, error) {
 	last, c := d.was.Node, d.c
@@ -84,13 +87,13 @@ func (d *candidate) awaitLast(ctx context.Context, results <-chan result,
 		case <-timeout:
 			return answers, nil
 		case <-waiting.Done():
-			return answers, context.Cause(ctx) // none if it was given up
+			return answers, context.Cause(ctx) // nil if stopAwaiting ended the wait
 		}
 	}
 	return answers, nil
 }
 
-// copiesSuffice tells whether those who have answered are a majority without the witness among them.
+// replicasFormQuorum reports whether the responding voters form a quorum without counting a witness.
 func (d *candidate) copiesSuffice(answers []promote.Answer) bool {
 	copies := 0
 	for _, id := range d.c.State().Keepers(d.voters) {

@@ -11,10 +11,10 @@ import (
 	"github.com/lsnode/lsnode/cluster/promote"
 )
 
-// Remove takes a member out, by name or ID, at the primary, committed on return.
-// The primary itself can't be removed (ErrIsPrimary). ErrNotCaughtUp is wrapped
-// if the remaining voters could lose what was acknowledged. A candidate that waits for
-// that member, which was primary last, goes on without it.
+// Remove asks the primary to remove the member with the given name or ID. The change is committed on
+// return. The primary itself cannot be removed (ErrIsPrimary). The error wraps ErrNotCaughtUp if the
+// remaining voters could lose acknowledged commits. If a candidate is waiting for that member because it
+// was the last primary, the candidate proceeds without it.
 func (c *Cluster) Remove(ctx context.Context, node string) error {
 	n, ok := c.State().Find(node)
 	if !ok {
@@ -26,16 +26,16 @@ func (c *Cluster) Remove(ctx context.Context, node string) error {
 	return nil
 }
 
-// Leave takes this node out of the cluster, after a switchover if it is primary;
-// Run then returns ErrRemoved. The cluster's only voter can leave if another member
-// can take its place (else ErrSoleVoter).
+// Leave removes this node from the cluster, after a switchover if it is the primary. Run then returns
+// ErrRemoved. A sole voter can leave only if another member can replace it; otherwise the error wraps
+// ErrSoleVoter.
 func (c *Cluster) Leave(ctx context.Context) error {
 	if c.SoleVoter() {
 		stay, err := c.addHeir(ctx)
 		if err != nil {
 			return fmt.Errorf("leave cluster: %w", err)
 		}
-		defer stay() // it has left, or could not
+		defer stay()
 	}
 	if c.State().Primary.Node == c.Self() {
 		if err := c.StepDown(ctx); err != nil && !errors.Is(err, member.ErrNoPrimary) {
@@ -50,7 +50,8 @@ func (c *Cluster) Leave(ctx context.Context) error {
 	return nil
 }
 
-// addHeir makes another member a voter beside this one, the only one, until stay is called.
+// addSuccessorVoter makes another member a voter beside this node, the sole voter. The cluster tolerates
+// having two voters until the returned function is called.
 func (c *Cluster) addHeir(ctx context.Context) (stay func(), err error) {
 	t, err := c.currentTerm()
 	if err != nil {
@@ -69,7 +70,7 @@ func (c *Cluster) addHeir(ctx context.Context) (stay func(), err error) {
 	return nil, errors.Join(errs...)
 }
 
-// heirs returns the other members that may become voter and primary, the best first.
+// successors returns the other members that may become voter and primary, best first.
 func (c *Cluster) heirs(ctx context.Context) (heirs []consensus.Member) {
 	nodes := c.State().Nodes
 	var ids []string
@@ -86,7 +87,7 @@ func (c *Cluster) heirs(ctx context.Context) (heirs []consensus.Member) {
 	return heirs
 }
 
-// expel removes a member, at the primary.
+// removeMember handles a removal request on the primary.
 func (c *Cluster) expel(ctx context.Context, r member.IDRequest) (member.Empty, error) {
 	n, ok := c.State().Nodes[r.ID]
 	if !ok {
@@ -97,14 +98,15 @@ func (c *Cluster) expel(ctx context.Context, r member.IDRequest) (member.Empty, 
 	}
 	term, err := c.currentTerm()
 	if err != nil {
-		c.forgo(r.ID) // it is asked again, until a primary can do it
+		c.forgo(r.ID) // the caller retries until there is a primary
 		return member.Empty{}, err
 	}
 	if err := term.voters.Remove(ctx, r.ID); err != nil {
 		return member.Empty{}, err
 	}
 	c.logger.Info("node was removed", "node", n.Name, "id", n.ID)
-	// It may be gone; if not, it finds out when it starts again.
+	// The notification is best effort. A node that misses it learns of its removal when it next announces
+	// itself.
 	tell, cancel := context.WithTimeout(ctx, c.Timing().Lease)
 	defer cancel()
 	if err := c.CallAddress(tell, member.At(n), methodRemoved, member.IDRequest{ID: r.ID}, nil); err != nil {

@@ -27,8 +27,8 @@ func deadline(t *testing.T) context.Context {
 	return ctx
 }
 
-// TestSoleVoterRestarts: it is primary again without waiting for anyone, with its
-// epoch raised, and its name, ID and database as before.
+// TestSoleVoterRestarts checks that a restarted sole voter becomes primary again in a higher epoch, with
+// the same node ID, cluster ID and commits.
 func TestSoleVoterRestarts(t *testing.T) {
 	t.Parallel()
 	w, n := one(t)
@@ -45,9 +45,8 @@ func TestSoleVoterRestarts(t *testing.T) {
 	w.checkAcked(n)
 }
 
-// TestBootstrapGoesOn: a cluster that goes on from another's data has its ID and
-// databases, and epochs far above those that are known of; an attempt that was cut
-// off at any command is finished by the next one.
+// TestBootstrapGoesOn checks that a cluster bootstrapped from an Origin has its ID and databases and a much
+// higher epoch, even if the first attempt failed partway.
 func TestBootstrapGoesOn(t *testing.T) {
 	t.Parallel()
 	want := cluster.Origin{ID: identity.NewID(), Epoch: 7, Databases: []string{"app", "log"}}
@@ -72,8 +71,8 @@ func TestBootstrapGoesOn(t *testing.T) {
 	}
 }
 
-// TestSecondVoterComesWithThird: two members are one voter, three are three; and
-// when one of three is removed the cluster has one again.
+// TestSecondVoterComesWithThird checks that two members have one voter and three members have three, and
+// that removing one of three leaves one voter.
 func TestSecondVoterComesWithThird(t *testing.T) {
 	t.Parallel()
 	w, n1 := one(t)
@@ -105,8 +104,8 @@ func TestSecondVoterComesWithThird(t *testing.T) {
 	w.checkAcked(w.primary())
 }
 
-// TestReplicaPromisesNothing: a read replica is not asked to renew the lease, until it
-// wishes to vote.
+// TestReplicaPromisesNothing checks that a read replica receives no lease renewals, and becomes a voter
+// once it is reconfigured.
 func TestReplicaPromisesNothing(t *testing.T) {
 	t.Parallel()
 	w, n1 := one(t)
@@ -145,8 +144,8 @@ func TestRemovedNodeFindsOut(t *testing.T) {
 	gone.awaitRemoved()
 }
 
-// TestRemovedNodeIsNotTold: it finds out although the message is lost, when it has not
-// heard of a leader for a while.
+// TestRemovedNodeIsNotTold checks that a removed node that misses the notice learns of its removal after it
+// has had no leader for a while.
 func TestRemovedNodeIsNotTold(t *testing.T) {
 	t.Parallel()
 	w, primary := one(t)
@@ -159,8 +158,8 @@ func TestRemovedNodeIsNotTold(t *testing.T) {
 	gone.awaitRemoved()
 }
 
-// TestRemovalThatWasCutOff: Raft does not know a member any more, and the state does. The next
-// primary ends what the one before has begun, and the node is told.
+// TestRemovalThatWasCutOff removes a member from the Raft configuration but not from the state. The next
+// primary completes the removal, and the node learns of it.
 func TestRemovalThatWasCutOff(t *testing.T) {
 	t.Parallel()
 	w := three(t)
@@ -202,7 +201,8 @@ func TestLeave(t *testing.T) {
 	}
 }
 
-// The only voter leaves once another member has everything: a lone node moves to another host.
+// The sole voter can leave once another member has caught up. This is how a single node moves to another
+// host.
 func TestOnlyVoterLeaves(t *testing.T) {
 	t.Parallel()
 	w, old := one(t)
@@ -216,8 +216,8 @@ func TestOnlyVoterLeaves(t *testing.T) {
 	w.eventually("it is alone", func() bool { return next.c.SoleVoter() && len(next.c.State().Nodes) == 1 })
 }
 
-// TestLeaveWhileBecomingAVoter: a member that goes just when it is to be made a voter
-// is none afterwards. It would be one that nobody knows, never answers, and counts.
+// TestLeaveWhileBecomingAVoter removes a member just before it would become a voter. It must not be added,
+// or an unknown node that never responds would count toward the quorum size.
 func TestLeaveWhileBecomingAVoter(t *testing.T) {
 	t.Parallel()
 	w := three(t)
@@ -244,8 +244,8 @@ func TestLeaveWhileBecomingAVoter(t *testing.T) {
 	w.checkAcked(w.primary())
 }
 
-// TestLostDataDir: a node whose data dir was emptied is a new node, which may
-// take its old name; the name of one that is alive is refused.
+// TestLostDataDir checks that a node with an emptied data directory joins as a new node and may reuse its
+// name, while the name of a live node is rejected.
 func TestLostDataDir(t *testing.T) {
 	t.Parallel()
 	w := three(t)
@@ -294,8 +294,8 @@ func TestJoinNeedsToken(t *testing.T) {
 	}
 }
 
-// A copy of a member's data dir, as of its virtual machine, is refused while the member lives, and
-// is the member once that is gone.
+// A copy of a member's data directory, as in a cloned virtual machine, is rejected while the member runs,
+// and takes its place once it has stopped.
 func TestCopiedDataDir(t *testing.T) {
 	t.Parallel()
 	w := three(t)
@@ -319,7 +319,7 @@ func TestCopiedDataDir(t *testing.T) {
 		if !errors.Is(err, cluster.ErrTwin) || !strings.Contains(err.Error(), original.c.Address()) {
 			t.Errorf("the copy ends with %v", err)
 		}
-		clone.done <- nil // for kill
+		clone.done <- nil // stop receives from done again
 	case <-time.After(generous):
 		t.Fatal("the copy goes on")
 	}
@@ -333,7 +333,7 @@ func TestCopiedDataDir(t *testing.T) {
 	w.checkAcked(w.primary())
 }
 
-// A copy is refused before it votes or promises, so also while there is no leader to ask.
+// A clone is rejected before it votes or promises, even when there is no leader.
 func TestCopyIsRefusedWithoutLeader(t *testing.T) {
 	t.Parallel()
 	w := three(t)
@@ -355,14 +355,14 @@ func TestCopyIsRefusedWithoutLeader(t *testing.T) {
 		if !errors.Is(err, cluster.ErrTwin) {
 			t.Errorf("the copy ends with %v", err)
 		}
-		clone.done <- nil // for kill
+		clone.done <- nil // stop receives from done again
 	case <-time.After(generous):
 		t.Error("the copy goes on")
 	}
 	clone.kill()
 }
 
-// A wrong token that a node was given first is in nobody's way.
+// A failed join with the wrong token does not prevent a later join with the right one.
 func TestJoinAfterAWrongToken(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -387,8 +387,8 @@ func TestJoinAfterAWrongToken(t *testing.T) {
 	}
 }
 
-// TestUnfinishedBootstrap: a node that died before its cluster was recorded in the
-// data dir finishes the same cluster, and does not join another one with it.
+// TestUnfinishedBootstrap checks that a node that crashed before storing its cluster ID completes the same
+// bootstrap, and cannot join another cluster.
 func TestUnfinishedBootstrap(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

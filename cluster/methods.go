@@ -8,19 +8,19 @@ import (
 	"github.com/lsnode/lsnode/cluster/succession"
 )
 
-// The methods that nodes call of each other.
+// RPC methods between nodes.
 const (
-	methodRenew      = "cluster.renew"      // primary to all who vote or may come to
-	methodPosition   = "cluster.position"   // candidate to every voter
-	methodPrepare    = "cluster.prepare"    // a primary to who is to follow it
-	methodRemove     = "cluster.remove"     // to the leader, passed on by others
-	methodSwitchover = "cluster.switchover" // the same
-	methodTasks      = "cluster.tasks"      // anyone to anyone: whether it knows tasks
-	methodSent       = "cluster.sent"       // anyone to anyone: whether it knows how far changed rows were sent
-	methodRemoved    = "cluster.removed"    // the leader to who was removed
+	methodRenew      = "cluster.renew"      // primary to current and potential voters: renew the lease
+	methodPosition   = "cluster.position"   // candidate to every voter: report positions
+	methodPrepare    = "cluster.prepare"    // primary to the target of a switchover
+	methodRemove     = "cluster.remove"     // to the leader; other nodes forward it
+	methodSwitchover = "cluster.switchover" // to the leader; other nodes forward it
+	methodTasks      = "cluster.tasks"      // feature probe: supports tasks
+	methodSent       = "cluster.sent"       // feature probe: supports state.Sent
+	methodRemoved    = "cluster.removed"    // leader to a removed node
 )
 
-// handleMethods sets what this node answers.
+// registerHandlers registers all of this node's RPC handlers.
 func (c *Cluster) handleMethods() {
 	c.Keys.Answer()
 	c.joining.Answer()
@@ -37,7 +37,7 @@ func (c *Cluster) handleMethods() {
 	member.AnswerAtLeader(c.Member, methodSwitchover, c.switchover)
 }
 
-// handleVoter sets what a voter answers who is primary, or would be.
+// registerVoterHandlers registers the handlers for requests from primaries and candidates.
 func (c *Cluster) handleVoter() {
 	c.Server.Handle(methodRenew,
 		member.Method(func(ctx context.Context, from string, r renewRequest) (renewResponse, error) {
@@ -49,7 +49,8 @@ func (c *Cluster) handleVoter() {
 				return renewResponse{}, err
 			}
 			c.contacts.Hear(from, time.Now())
-			if was := c.State().Primary; was.Node == from && was.Epoch == r.Epoch { // no mere candidate
+			// the sender is primary, not just a candidate
+			if was := c.State().Primary; was.Node == from && was.Epoch == r.Epoch {
 				c.contacts.Follow(was)
 			}
 			c.succession.RenewedFor(from, granted)
@@ -84,7 +85,7 @@ func (c *Cluster) handleVoter() {
 		}))
 }
 
-// answerRemoved takes the leader's word that this node is no member any more.
+// handleRemoved handles the leader's notice that this node is no longer a member.
 func (c *Cluster) answerRemoved(_ context.Context, _ string, r member.IDRequest) (member.Empty, error) {
 	if r.ID == c.Self() {
 		c.SetRemoved(member.ErrRemoved)

@@ -9,13 +9,12 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// standBackLook is how often a leader that is not to be primary tries to let the
-// one lead that is.
+// pausedTransferInterval is how often a leader that a pause bars from promotion tries to transfer
+// leadership.
 const standBackLook = time.Second
 
-// Pause lets no failover happen by itself from now on, committed on return: only
-// the node that was primary last is promoted, until [Cluster.Resume]. A switchover
-// is possible.
+// Pause disables automatic failover until [Cluster.Resume]: only the last primary can be promoted.
+// Switchovers remain possible. The change is committed on return.
 func (c *Cluster) Pause(ctx context.Context) error {
 	if p := c.State().Paused; p != nil {
 		return nil
@@ -23,11 +22,11 @@ func (c *Cluster) Pause(ctx context.Context) error {
 	return c.setPause(ctx, &state.Pause{Since: time.Now().UTC(), By: c.Name()})
 }
 
-// Resume lets failovers happen by themselves again, committed on return.
+// Resume enables automatic failover again. The change is committed on return.
 func (c *Cluster) Resume(ctx context.Context) error { return c.setPause(ctx, nil) }
 
-// setPause asks for a pause at the leader, which need not be primary, and returns
-// when this node's own state has it.
+// setPause commits a pause, or its end if p is nil, through the leader, which need not be primary. It
+// returns once the local state reflects the change.
 func (c *Cluster) setPause(ctx context.Context, p *state.Pause) error {
 	if err := c.Ask(ctx, state.Command{SetPause: &state.SetPause{Pause: p}}); err != nil {
 		return fmt.Errorf("set pause: %w", err)
@@ -38,9 +37,9 @@ func (c *Cluster) setPause(ctx context.Context, p *state.Pause) error {
 	return nil
 }
 
-// standBack leads without being primary, while the cluster is paused and another
-// node was: it lets that one lead as soon as it can. It returns when it does, or
-// the pause has ended.
+// leadWhilePaused runs while this node is the Raft leader but a pause bars it from promotion. It transfers
+// leadership to the switchover target or the last primary as soon as one responds. It returns after the
+// transfer, or when this node may be promoted.
 func (c *Cluster) standBack(ctx context.Context, epoch uint64) error {
 	s := c.State()
 	c.setRole(RoleFenced, epoch, "paused: only "+c.NameOf(s.Primary.Node)+" may be primary")
@@ -73,8 +72,8 @@ func (c *Cluster) standBack(ctx context.Context, epoch uint64) error {
 	}
 }
 
-// nameHeir lets a switchover's target be promoted although the cluster is paused.
-// undo takes that back, if it was not.
+// allowDuringPause lets the target of a switchover be promoted although failover is paused. The caller
+// calls undo if the switchover fails.
 func (c *Cluster) nameHeir(ctx context.Context, target string) (undo func(), err error) {
 	p := c.State().Paused
 	if p == nil {
@@ -97,7 +96,7 @@ func (c *Cluster) nameHeir(ctx context.Context, target string) (undo func(), err
 	}, nil
 }
 
-// barred returns the voters that a pause keeps from being primary.
+// barred returns the voters that a pause bars from promotion.
 func (c *Cluster) barred(voters []string) []string {
 	return slices.DeleteFunc(slices.Clone(voters), c.State().MayBePrimary)
 }

@@ -7,9 +7,8 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 )
 
-// While it is paused nobody takes over from a primary that has died, which is
-// primary again when it is back; a switchover is possible. After resume somebody
-// takes over.
+// While failover is paused, switchovers work, but no node replaces a dead primary, which resumes its role
+// when it restarts. After Resume, another node takes over.
 func TestPause(t *testing.T) {
 	t.Parallel()
 	w := failing(t)
@@ -37,7 +36,7 @@ func TestPause(t *testing.T) {
 	heir.kill()
 	w.eventually("another node leads", func() bool {
 		for _, n := range w.others(heir) {
-			// It stands back only after a candidacy, which is an epoch of its own.
+			// The leader discovers the pause only after its candidacy, which uses up an epoch.
 			if n.c.Leader() == n.id && n.c.Role() == cluster.RoleFenced && n.c.State().Epoch > before {
 				return true
 			}

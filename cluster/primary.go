@@ -24,13 +24,13 @@ var (
 	errOvertaken      = errors.New("a node outside of the cluster has reached a later epoch")
 )
 
-// primary is this node's time as primary: the frame around Data.RunPrimary. What others
-// ask of the primary reaches it through currentTerm.
+// primary is this node's state during a term as primary. It wraps Data.RunPrimary. Request handlers reach
+// it through currentTerm.
 type primary struct {
 	c        *Cluster
 	data     Data
 	epoch    uint64
-	term     uint64 // of Raft
+	term     uint64
 	keeper   *promise.Keeper
 	timing   *adaptive.Term
 	stopped  time.Time // see PrimaryTerm.Stopped
@@ -39,26 +39,26 @@ type primary struct {
 
 	voters  *reconfig.Voters
 	finish  context.CancelCauseFunc  // ends the term
-	expire  context.CancelFunc       // has the lease renewed no more
-	archive *reconfig.ArchiveSession // its use of the archive's vote
+	expire  context.CancelFunc       // stops renewing the lease
+	archive *reconfig.ArchiveSession // the term's use of the archive voter
 }
 
-// switchRequest asks a primary to hand over.
+// switchRequest asks the primary to hand over to another node.
 type switchRequest struct {
-	ctx    context.Context // of who asks
-	target string          // the ID
-	began  time.Time       // set when writers are about to be kept out
-	done   chan error      // buffered; nil once the target has everything and leadership was handed over
+	ctx    context.Context // the requester's context
+	target string          // node ID
+	began  time.Time       // set just before writers are locked out
+	done   chan error      // buffered; receives nil once the target has all commits and leadership was transferred
 }
 
-// run has this node be primary until lease or leadership is lost, this node is
-// stopped, or it has switched over. It returns the switch that ended it, if one
-// did, and what did. An error means that not all is fenced.
+// run serves as primary until the lease or leadership is lost, the node stops, or a switchover succeeds. It
+// returns the switchover that ended the term, if any, and the cause. A non-nil final error means that some
+// databases are not fenced.
 func (t *primary) run(ctx context.Context, start map[string]state.Position) (_ *switchRequest, cause, _ error) {
 	ctx, finish := context.WithCancelCause(ctx)
 	t.voters.Within(ctx)
 	t.finish = finish
-	// The databases' time ends a step later than everything else: see below.
+	// RunPrimary gets its own context, which the goroutine below cancels after ctx.
 	lasting, end := context.WithCancelCause(context.WithoutCancel(ctx))
 	var switched *switchRequest
 	var wg sync.WaitGroup
@@ -68,9 +68,8 @@ func (t *primary) run(ctx context.Context, start map[string]state.Position) (_ *
 			t.c.adaptive.Deposed(delay)
 		}
 		if t.c.SoleVoter() {
-			// A sole voter leaves its databases open. So it must not become one
-			// of several in the same moment: wait for a change that is under
-			// way; none begins any more.
+			// A sole voter leaves its databases unfenced, so it must not gain other voters at the same moment. Wait for
+			// a membership change in progress. No new one can start, because ctx is done.
 			defer t.voters.Settle()()
 		}
 		end(context.Cause(ctx))
@@ -119,7 +118,8 @@ func (t *primary) abandon(ctx context.Context) bool {
 	return false
 }
 
-// switchLoop serves requests to switch over until one has succeeded.
+// switchLoop serves switchover requests until one succeeds, and returns that one. It returns nil when ctx
+// is done.
 func (t *primary) switchLoop(ctx context.Context) *switchRequest {
 	for {
 		select {
@@ -158,8 +158,8 @@ func (t *primary) GoBeyond(ctx context.Context, epoch uint64) error {
 	return member.ErrNoPrimary
 }
 
-// GoBeyond ends this node's term, if there is one, for one above an epoch that a node has reached
-// outside of this cluster. It always returns an error.
+// GoBeyond ends this node's term, if it has one, so that the next term's epoch exceeds an epoch that a node
+// reached outside this cluster. It always returns an error.
 func (c *Cluster) GoBeyond(ctx context.Context, epoch uint64) error {
 	t, err := c.currentTerm()
 	if err != nil {
@@ -174,7 +174,7 @@ func (t *primary) Epoch() uint64 { return t.epoch }
 // Voters implements [joining.Primary].
 func (t *primary) Voters() *reconfig.Voters { return t.voters }
 
-// primaries shows who takes members in what this node knows of primaries.
+// primaries gives package joining access to this node's term and to its last contact with the primary.
 type primaries struct{ c *Cluster }
 
 // Current implements [joining.Primaries].

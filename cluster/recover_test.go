@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 )
 
-// A node that was made to go on alone, by mistake, while the majority lives: that goes on, and the
-// node joins it again with the data that it has. Of what was acknowledged by the majority nothing is lost.
+// If a node is recovered by mistake while the majority is alive, the majority continues and the node
+// rejoins it with its existing data. No commit that the majority acknowledged is lost.
 func TestRecoveredBesideAMajority(t *testing.T) {
 	t.Parallel()
 	w := three(t)

@@ -7,13 +7,12 @@ import (
 	"github.com/lsnode/lsnode/cluster/recovery"
 )
 
-// Recovery is the membership of a node that is not running, looked at in order to
-// decide whether it is to go on alone: for a cluster that has lost the majority of
-// its voters for good. One goroutine uses it.
+// Recovery gives access to the membership state of a stopped node, so that it can continue alone after the
+// cluster has permanently lost its quorum. It is not safe for concurrent use.
 type Recovery = recovery.Recovery
 
-// OpenRecovery takes the data dir, which must be that of a member; a running node
-// has it, and is named in the error. Nothing is changed.
+// OpenRecovery locks and reads a member's data directory without changing it. If a running node holds the
+// lock, the error names that process.
 func OpenRecovery(ctx context.Context, dataDir string, logger *slog.Logger) (*Recovery, error) {
 	return recovery.Open(ctx, dataDir, logger)
 }

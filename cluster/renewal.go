@@ -25,7 +25,7 @@ type renewResponse struct {
 	Lease time.Duration `json:"lease"` // as granted; zero from older binaries, which grant all or refuse
 }
 
-// errReplica is returned for a read replica, whose promise would count for nothing.
+// errReplica is returned for a read replica, whose promise would not count toward a quorum.
 var errReplica = errors.New("no promise is asked of a read replica")
 
 // openVoter reads this node's promises and creates its timing controller.
@@ -33,7 +33,8 @@ func (c *Cluster) openVoter() (err error) {
 	if c.voter, err = promise.OpenVoter(c.config.DataDir, c.config.Timing.Timing); err != nil {
 		return err
 	}
-	// Until the state or a renewal provides the level, the record is the best evidence of it.
+	// Until the replicated state or a renewal provides the timing level, the recorded lease is the best
+	// estimate.
 	c.AdoptLease(c.voter.Record())
 	c.adaptive = adaptive.New(c.Member, adaptive.Config{Timing: c.config.Timing, Quiet: c.config.TimingQuiet,
 		Voter: c.voter, Logger: c.logger})
@@ -48,12 +49,11 @@ func (c *Cluster) newKeeper(epoch uint64) *promise.Keeper {
 	return k
 }
 
-// renew returns the function with which a keeper renews an epoch's lease: here
-// without a detour, elsewhere over the network. A node that wishes to stay a read
-// replica, of which there may be many, is left alone.
+// renew returns the function with which a keeper renews an epoch's lease: directly for this node, and by
+// RPC for the others. It skips nodes that are configured as read replicas, since there may be many.
 func (c *Cluster) renew(epoch uint64) promise.RenewFunc {
 	return func(ctx context.Context, node string, length time.Duration) (time.Duration, error) {
-		length = c.voter.Limit(length) // after its term this node waits only for its own record
+		length = c.voter.Limit(length) // after its term, this node waits only as long as its own record says
 		switch {
 		case node == c.Self():
 			if !c.voter.Renew(epoch, length) {

@@ -17,35 +17,34 @@ import (
 	"github.com/lsnode/lsnode/cluster/succession"
 )
 
-// Role is what a node is at a moment.
+// Role is a node's current function in the cluster.
 type Role string
 
 // The roles, as status shows them.
 const (
 	RoleFenced    Role = "fenced"    // no primary to follow, or not running yet
 	RoleFollower  Role = "follower"  // follows a primary
-	RoleCandidate Role = "candidate" // Raft's leader, not promoted yet
+	RoleCandidate Role = "candidate" // the Raft leader, not promoted yet
 	RolePrimary   Role = "primary"   // may write while its lease is valid
 )
 
-// RoleChange is a change of a node's role. A follower that has another primary
-// follows as before: then both roles are the same.
+// RoleChange describes a change of a node's role. When a follower switches to another primary, Role and Was
+// are equal.
 type RoleChange struct {
 	Role, Was Role
 	Epoch     uint64
-	Reason    string // for people
+	Reason    string // human-readable
 }
 
-// Run lives this node's roles, one at a time, until ctx ends or the node is
-// removed ([ErrRemoved], [ErrDropped]) or finds what only a later version of the
-// program can read ([ErrUpgrade]). On return no role is left, the lease is given up, and
-// unless an error says otherwise nothing is open for writing (but for a sole
-// voter). It is called once.
+// Run runs this node's roles, one at a time, until ctx is done, the node is removed ([ErrRemoved],
+// [ErrDropped]), or it meets state that only a newer version can read ([ErrUpgrade]). On return the node
+// has given up its role and its lease. Its databases are fenced, unless it is the sole voter or fencing
+// failed. Run must be called only once.
 func (c *Cluster) Run(ctx context.Context, data Data) error {
 	if c.Fresh() {
 		return errors.New("run cluster: the data dir belongs to no cluster yet: bootstrap or join first")
 	}
-	if why := c.Removal(); why != nil { // found out at the start: nobody is to hear of this node
+	if why := c.Removal(); why != nil { // detected by Open; the node must not announce itself
 		return why
 	}
 	ctx, stop := context.WithCancelCause(ctx)
@@ -84,15 +83,14 @@ func (c *Cluster) Run(ctx context.Context, data Data) error {
 	return nil
 }
 
-// oneRole lives one role to its end. An error asks for a pause before the next.
+// runRole runs one role until it ends. After an error, Run backs off before the next role.
 func (c *Cluster) oneRole(ctx context.Context, data Data) error {
 	changed := c.Raft.Changed()
 	switch {
 	case c.Raft.IsLeader():
 		return c.lead(ctx, data)
 	case c.SoleVoter():
-		// Nobody else can be primary: its databases stay as they are until Raft
-		// has elected it.
+		// No other node can become primary, so leave the databases as they are until Raft elects this node.
 		c.setRole(RoleCandidate, 0, "the only voter waits for Raft")
 		if err := c.Raft.StandAlone(); err != nil {
 			return err
@@ -106,7 +104,7 @@ func (c *Cluster) oneRole(ctx context.Context, data Data) error {
 	return c.follow(ctx, data)
 }
 
-// follow lives as follower in one term.
+// follow runs the follower role for one term.
 func (c *Cluster) follow(ctx context.Context, data Data) error {
 	term := c.term()
 	if term.Primary == "" {
@@ -132,7 +130,8 @@ func (c *Cluster) follow(ctx context.Context, data Data) error {
 	return fmt.Errorf("follow in epoch %d: %w", term.Epoch, err)
 }
 
-// term returns the term as the state has it, or none while the state may be old.
+// followerTerm returns the current term from the replicated state, or the zero value while that state may
+// be stale.
 func (c *Cluster) term() FollowerTerm {
 	s, ok := c.Current()
 	if !ok {
@@ -140,12 +139,13 @@ func (c *Cluster) term() FollowerTerm {
 	}
 	t := FollowerTerm{Epoch: s.Primary.Epoch, Primary: s.Primary.Node, Line: s.Line()}
 	if t.Primary == c.Self() {
-		t.Primary = "" // that term is over
+		t.Primary = "" // this node's own term has ended
 	}
 	return t
 }
 
-// awaitTermEnd returns when there is another primary, or this node leads.
+// awaitTermEnd blocks until the primary or its epoch changes, this node becomes the Raft leader, or ctx is
+// done.
 func (c *Cluster) awaitTermEnd(ctx context.Context, term FollowerTerm) {
 	for {
 		changed, leader := c.Changed(), c.Raft.Changed()
@@ -162,11 +162,11 @@ func (c *Cluster) awaitTermEnd(ctx context.Context, term FollowerTerm) {
 	}
 }
 
-// lead lives as candidate and, if it is promoted, as primary.
+// lead runs the candidate role and, after a successful promotion, the primary role.
 func (c *Cluster) lead(ctx context.Context, data Data) error {
 	leading := c.Raft.Leading()
 	if leading == nil {
-		return nil // it was lost in this moment: to wait for the next time would be to follow nobody
+		return nil // leadership was just lost; return so that the node can follow
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -180,7 +180,7 @@ func (c *Cluster) lead(ctx context.Context, data Data) error {
 	if err != nil {
 		return c.unlessLost(ctx, err)
 	}
-	if !c.State().MayBePrimary(c.Self()) { // the candidacy was the barrier: the state is up to date
+	if !c.State().MayBePrimary(c.Self()) { // committing the candidacy brought the state up to date
 		return c.standBack(ctx, d.epoch)
 	}
 	c.setRole(RoleCandidate, d.epoch, "elected by Raft")
@@ -204,8 +204,7 @@ func (c *Cluster) lead(ctx context.Context, data Data) error {
 	return c.serveTerm(ctx, d, t, targets, began)
 }
 
-// serveTerm takes a candidate with its targets through promotion and its term, with
-// the lease renewed from the beginning.
+// serveTerm promotes a candidate and runs its term. It starts renewing the lease before the promotion.
 func (c *Cluster) serveTerm(ctx context.Context, d *candidate, t *primary, targets map[string]promote.Target,
 	began time.Time) error {
 	var wg sync.WaitGroup
@@ -238,13 +237,13 @@ func (c *Cluster) serveTerm(ctx context.Context, d *candidate, t *primary, targe
 		t.archive.Release(ctx)
 	}
 	if err == nil && errors.Is(cause, errResigned) {
-		return cause // asks for a pause
+		return cause // makes Run back off
 	}
 	return err
 }
 
-// promote makes the databases stand at their targets and commits the term, whose
-// starts it returns; on return the lease is held.
+// promote advances the databases to their targets, commits the term and waits for the lease. It returns the
+// term's start positions.
 func (c *Cluster) promote(ctx context.Context, d *candidate, k *promise.Keeper,
 	targets map[string]promote.Target) (map[string]state.Position, error) {
 	start, err := d.data.Advance(ctx, d.epoch, d.line, targets)
@@ -275,15 +274,15 @@ func (c *Cluster) promote(ctx context.Context, d *candidate, k *promise.Keeper,
 	return nil, fmt.Errorf("commit term %d: %w", d.epoch, member.ErrStaleEpoch)
 }
 
-// afterTerm tells the voters that this node is fenced, if it is, and lets
-// another one lead.
+// afterTerm notifies the voters that this node is fenced, if err is nil, and transfers Raft leadership
+// where appropriate.
 func (c *Cluster) afterTerm(ctx context.Context, epoch uint64, switched *switchRequest, err error) error {
 	target := ""
 	if switched != nil {
 		target = switched.target
 	}
 	if err != nil {
-		// The voters wait until their promises end.
+		// Without the notice, the voters wait until their promises expire.
 		c.voter.Deposed()
 	} else {
 		last := succession.TermEnd{Reason: state.CauseFenced}
@@ -300,8 +299,8 @@ func (c *Cluster) afterTerm(ctx context.Context, epoch uint64, switched *switchR
 		}
 		return errors.Join(err, transferErr)
 	}
-	// Leadership that was lost and won again since is the next term's: to hand that over could be to
-	// whoever has just woken up, with everything to catch up on.
+	// If leadership was lost and has been won again, keep it for the next term. A transfer could go to a node
+	// that has just resumed and is far behind.
 	reelected := errors.Is(context.Cause(ctx), errLeadershipLost)
 	// If a recovery has replaced this cluster, another leader might not know that yet.
 	if c.Raft.IsLeader() && !reelected && len(c.Voters()) > 1 && !c.joining.Replaced() {
@@ -312,7 +311,7 @@ func (c *Cluster) afterTerm(ctx context.Context, epoch uint64, switched *switchR
 	return err
 }
 
-// giveUp lets another node lead after this one could not be promoted.
+// abortCandidacy handles a failed promotion. It transfers leadership if another node might succeed.
 func (c *Cluster) giveUp(ctx context.Context, err error) error {
 	if lost := c.unlessLost(ctx, nil); lost != nil || ctx.Err() != nil {
 		return lost
@@ -333,7 +332,7 @@ func (c *Cluster) giveUp(ctx context.Context, err error) error {
 	return err
 }
 
-// transfer hands Raft leadership to a voter, or to whichever is best.
+// transfer transfers Raft leadership to target, or to a voter of Raft's choice if target is empty.
 func (c *Cluster) transfer(ctx context.Context, target string) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*c.Timing().Raft+time.Second)
 	defer cancel()
@@ -343,8 +342,8 @@ func (c *Cluster) transfer(ctx context.Context, target string) error {
 	return nil
 }
 
-// awaitOther waits a moment after a hand-over until this node doesn't lead any
-// more, so that it does not stand against the node it has chosen.
+// awaitLeadershipLoss waits briefly after a transfer until this node is no longer the leader, so that it
+// does not compete with the node it chose.
 func (c *Cluster) awaitOther(ctx context.Context) error {
 	timer := time.NewTimer(c.Timing().Raft)
 	defer timer.Stop()
@@ -355,8 +354,8 @@ func (c *Cluster) awaitOther(ctx context.Context) error {
 	return nil
 }
 
-// unlessLost drops an error that came from losing leadership or stopping, which
-// is no reason to pause.
+// ignoreIfCanceled returns err, or nil if ctx is done. Losing leadership or stopping is no reason to back
+// off.
 func (c *Cluster) unlessLost(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		c.logger.Info("candidacy ended", "reason", context.Cause(ctx).Error())

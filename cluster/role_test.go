@@ -10,9 +10,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// TestNoTermByOldHistory: while Raft replays its log after a start there is no
-// term, since by a history that ends too early the newest of what this node has
-// would be off the line.
+// TestNoTermByOldHistory checks that a follower gets no term while Raft is replaying its log after a start.
+// An outdated timeline would make the node's newest commits appear diverged.
 func TestNoTermByOldHistory(t *testing.T) {
 	id, err := identity.Load(t.TempDir())
 	if err != nil {

@@ -17,8 +17,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// archivist says, for whichever node is primary, that the archive is as it should
-// be, from now on.
+// autoConfirmArchive confirms the archive's step of every rotation phase in the background, until the test
+// ends.
 func (w *world) archivist() {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -36,7 +36,7 @@ func (w *world) archivist() {
 				changed := c.Changed()
 				if r := c.State().Rotation(); r != nil && r.WaitsForArchive() {
 					step, done := context.WithTimeout(ctx, time.Second)
-					_ = c.Keys.ConfirmArchive(step, r) // a node that was killed can't
+					_ = c.Keys.ConfirmArchive(step, r) // fails on a killed node
 					done()
 				}
 				select {
@@ -49,7 +49,7 @@ func (w *world) archivist() {
 	}
 }
 
-// fixed keeps a node at its address over restarts.
+// pinAddress keeps a node's address across restarts.
 func (n *node) fixed() {
 	address, change := n.c.Address(), n.change
 	n.change = func(c *cluster.Config) {
@@ -60,7 +60,7 @@ func (n *node) fixed() {
 	}
 }
 
-// stranger returns what somebody who is no member has, with a token.
+// stranger returns the transport of a non-member that has the given token.
 func stranger(t *testing.T, token secure.Token) *mux.Mux {
 	t.Helper()
 	ring, err := secure.NewKeyring("stranger", token)
@@ -75,7 +75,7 @@ func stranger(t *testing.T, token secure.Token) *mux.Mux {
 	return m
 }
 
-// knock tries to connect to a node's port with a token.
+// tryDial tries to connect to a node with the given token.
 func knock(t *testing.T, token secure.Token, address string) error {
 	t.Helper()
 	conn, err := stranger(t, token).Dial(t.Context(), address, "lsnode-rpc/1")
@@ -85,8 +85,8 @@ func knock(t *testing.T, token secure.Token, address string) error {
 	return conn.Close()
 }
 
-// linger connects to a node's port with a token, says nothing, and returns what tells
-// whether that connection has ended.
+// openIdleConn opens a connection to a node with the given token and leaves it idle. The returned function
+// reports whether the connection has been closed.
 func linger(t *testing.T, token secure.Token, address string) (ended func() bool) {
 	t.Helper()
 	conn, err := stranger(t, token).Dial(t.Context(), address, "lsnode-rpc/1")
@@ -94,7 +94,7 @@ func linger(t *testing.T, token secure.Token, address string) (ended func() bool
 		t.Fatal(err)
 	}
 	done := make(chan struct{})
-	go func() { // ends with the connection, at the cleanup at the latest
+	go func() { // exits when the connection closes, at the latest during cleanup
 		_, _ = conn.Read(make([]byte, 1))
 		close(done)
 	}()
@@ -108,8 +108,8 @@ func linger(t *testing.T, token secure.Token, address string) (ended func() bool
 	}
 }
 
-// goesBy checks that all nodes that run use a token, accept no other, and have it in
-// their data dirs.
+// checkToken checks that every running node uses token, has stored it in its data directory, and rejects
+// former.
 func (w *world) goesBy(token secure.Token, former secure.Token) {
 	w.t.Helper()
 	for _, n := range w.nodes {
@@ -130,9 +130,8 @@ func (w *world) goesBy(token secure.Token, former secure.Token) {
 	}
 }
 
-// The token is changed twice on a cluster that takes writes: nobody loses the lease or
-// leaves gossip, whoever has the old one is refused, and no secret is in the Raft
-// state.
+// The token is rotated twice under write load. The primary keeps its lease, gossip loses no node, the old
+// token is rejected, and no token appears in the Raft state.
 func TestRotateToken(t *testing.T) {
 	t.Parallel()
 	w := three(t)
@@ -183,7 +182,7 @@ func TestRotateToken(t *testing.T) {
 	late.change = func(c *cluster.Config) { c.Token = now }
 	late.start(primary.c.Address())
 	w.eventually("gossip goes by the present token", func() bool { return primary.c.Alive(late.id) })
-	// A node that is given the former one goes by what it has.
+	// A node that is started with a former token uses the current one from its data directory.
 	other := w.others(primary)[1]
 	other.kill()
 	other.start()
@@ -194,8 +193,8 @@ func TestRotateToken(t *testing.T) {
 	w.checkAcked(w.primary())
 }
 
-// isNotKept looks for a token in the Raft log, snapshots and whatever a node keeps
-// that is not its file for tokens.
+// checkTokenNotStored checks that the token appears nowhere in a node's data directory, including the Raft
+// log and snapshots, except in the token file.
 func (w *world) isNotKept(n *node, token secure.Token) {
 	w.t.Helper()
 	err := filepath.WalkDir(n.dir, func(path string, d os.DirEntry, err error) error {
@@ -213,8 +212,8 @@ func (w *world) isNotKept(n *node, token secure.Token) {
 	}
 }
 
-// A member that is away is waited for, gets the new token when it is back, and no node
-// refuses the old one before.
+// A rotation waits for an absent member, which receives the new token when it returns. Until then the old
+// token stays valid.
 func TestRotationWaits(t *testing.T) {
 	t.Parallel()
 	w := three(t)
@@ -266,7 +265,7 @@ func TestRotationWaits(t *testing.T) {
 	w.goesBy(primary.c.Token(), w.token)
 }
 
-// A change that nobody went along with yet is taken back.
+// A rotation can be canceled while no node uses the new token yet.
 func TestRotationCancelled(t *testing.T) {
 	t.Parallel()
 	w := three(t)
@@ -299,8 +298,8 @@ func TestRotationCancelled(t *testing.T) {
 	}
 }
 
-// A node that was left behind is refused, is told why, and is a member again once
-// it has the token.
+// A node that was left out of a rotation detects that its token is rejected, and follows again once it is
+// given the new token.
 func TestLeftBehind(t *testing.T) {
 	t.Parallel()
 	w := three(t)
@@ -325,8 +324,7 @@ func TestLeftBehind(t *testing.T) {
 	w.eventually("it follows", func() bool { return away.c.Role() == cluster.RoleFollower && !away.c.Refused() })
 }
 
-// confirmArchive says that the archive is as it should be in every phase, in one of them
-// only after release.
+// confirmArchive confirms the archive's step of every phase. In the held phase it first waits for release.
 func confirmArchive(ctx context.Context, c *cluster.Cluster, held state.RotationPhase, release <-chan struct{}) {
 	for ; ctx.Err() == nil; time.Sleep(5 * time.Millisecond) {
 		r := c.State().Rotation()
@@ -336,11 +334,11 @@ func confirmArchive(ctx context.Context, c *cluster.Cluster, held state.Rotation
 		if r.Phase == held {
 			<-release
 		}
-		_ = c.Keys.ConfirmArchive(ctx, r) // again if it fails
+		_ = c.Keys.ConfirmArchive(ctx, r) // the loop retries on failure
 	}
 }
 
-// Whoever is killed whenever, the leader too, all nodes come to go by one token.
+// All nodes end up with the same token when a node, including the leader, is killed in any phase.
 func TestRotationSurvivesKills(t *testing.T) {
 	t.Parallel()
 	w := failing(t)
@@ -355,8 +353,8 @@ func TestRotationSurvivesKills(t *testing.T) {
 		if phase == state.RotationUse {
 			victim = third
 		}
-		// Held up at this phase, so that it is there to be met: the first one by a node that
-		// is away, the others by the archive.
+		// Hold the rotation in this phase so that the test can observe it. An absent node holds up the first phase,
+		// and the archive holds up the others.
 		if phase == state.RotationAccept {
 			third.kill()
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// How far changed rows were sent is noted only where no member would stop at it, and known then to all.
+// NoteSent fails until every member confirms support for the command, and then replicates the progress.
 func TestNoteSentAfterUpgrade(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -18,7 +18,7 @@ func TestNoteSentAfterUpgrade(t *testing.T) {
 	beginApp(w, first)
 	second := w.add("n2", nil)
 	second.start(first.c.Address())
-	second.c.Server.Handle("cluster.sent", nil) // as an older program
+	second.c.Server.Handle("cluster.sent", nil) // simulate an older version
 	key := state.SentKey("crm", "app")
 	note := func(place string) error {
 		s := first.c.State()
@@ -34,7 +34,7 @@ func TestNoteSentAfterUpgrade(t *testing.T) {
 	if err := note("a"); err == nil || !strings.Contains(err.Error(), "lsnode remove n2") {
 		t.Fatalf("noted while it isn't known what n2 runs: %v", err)
 	}
-	answers(nil) // it is upgraded
+	answers(nil) // simulate the upgrade
 	if err := note("a"); err != nil || first.c.State().Sent[key] != "a" {
 		t.Fatalf("not noted: %v", err)
 	}

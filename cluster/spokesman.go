@@ -5,11 +5,11 @@ import (
 	"github.com/lsnode/lsnode/cluster/succession"
 )
 
-// Peer is where a node can be called by another process of a member's host.
+// Peer is a node's ID and address, for use by another process on a member's host.
 type Peer = succession.Peer
 
-// Peers returns the voters but this node, for [Spokesman.TellFenced] of a process that
-// may have to speak for it.
+// Peers returns the other voting hosts. The guard passes them to [Spokesman.TellFenced] if this node dies
+// or hangs.
 func (c *Cluster) Peers() []Peer {
 	var peers []Peer
 	for _, id := range c.VotingHosts() {
@@ -20,12 +20,12 @@ func (c *Cluster) Peers() []Peer {
 	return peers
 }
 
-// Spokesman tells the voters what a node can't tell them itself any more: it is
-// the part of the guard that talks. It needs no port of its own.
+// Spokesman is the guard's RPC client. It notifies the voters on behalf of a node that has died or hangs.
+// It does not listen on a port.
 type Spokesman = succession.Spokesman
 
-// NewSpokesman returns one that speaks for a node, with the token in its data
-// dir.
+// NewSpokesman returns a Spokesman that authenticates as the given node, using the token from that node's
+// data directory.
 func NewSpokesman(token secure.Token, node string) (*Spokesman, error) {
 	return succession.NewSpokesman(token, node)
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 )
 
-// A primary that is gone without a word is succeeded as soon as its lease is over,
-// without Raft's own followers, who would wait for twenty seconds or more.
+// A primary that disappears without notice is replaced as soon as its lease expires, without waiting for
+// Raft's election timeout of twenty seconds or more.
 func TestSuccession(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -20,7 +20,8 @@ func TestSuccession(t *testing.T) {
 	began := time.Now()
 	next := w.primary()
 	t.Logf("%s is primary after %v", next.name, time.Since(began))
-	// Raft repeats an election that a busy machine lets fail, so the time tells nothing.
+	// Check the log instead of the elapsed time: on a busy machine the election can fail and be repeated by
+	// Raft.
 	if !slices.ContainsFunc(w.others(nil), func(n *node) bool { return n.log.Says("no majority hears the primary") }) {
 		t.Error("nobody has stood for election because of the silence")
 	}

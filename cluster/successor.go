@@ -13,12 +13,12 @@ import (
 // successorSearch selects the target of one switchover, on the primary.
 type successorSearch struct {
 	term    *primary
-	leaving bool            // the primary stops or leaves, so it is not eligible
-	full    map[string]bool // by ID, for each voter that was queried: whether a disk of it is full
+	leaving bool            // the primary is stopping or leaving, so it is not eligible
+	full    map[string]bool // whether a disk is full, by ID, for each voter that was queried
 }
 
-// survey queries each reachable voter for its disks, once per search. A voter that does not respond counts as having
-// room; if it is chosen and its disk is full, it hands over as candidate.
+// survey asks each reachable voter, once per search, whether a disk is full. A voter that does not respond
+// is assumed to have free space. If it is chosen and its disk is full, it hands the candidacy over.
 func (s *successorSearch) survey(ctx context.Context) {
 	c := s.term.c
 	var pending []string
@@ -41,8 +41,9 @@ func (s *successorSearch) merit(node string) promote.Merit {
 	return promote.Merit{Full: s.full[node], Priority: s.term.c.State().Nodes[node].Priority}
 }
 
-// choose checks the wanted node, or with "" picks the best one. If patient, it picks no node that ranks below one
-// which responds and has not caught up yet: a new primary hears from its followers one after the other.
+// choose checks the wanted node, or picks the best one if wanted is empty. If waitForBest is true, it does
+// not pick a node that ranks below a reachable node that is still catching up, because a new primary hears
+// from its followers one by one.
 func (s *successorSearch) choose(wanted string, patient bool) (string, error) {
 	c := s.term.c
 	voters := c.VotingHosts()
@@ -95,7 +96,7 @@ func (s *successorSearch) check(node string, voters []string) error {
 	return nil
 }
 
-// fit returns an error if another node is not eligible to take over now.
+// checkEligible returns an error if another node cannot take over now.
 func (t *primary) fit(node string, voters []string) error {
 	name := t.c.NameOf(node)
 	switch {

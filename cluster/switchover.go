@@ -11,15 +11,14 @@ import (
 	"github.com/lsnode/lsnode/cluster/succession"
 )
 
-// preferredWithin is how long a switchover to whichever node is best waits, beyond a
-// lease's length, for the one with the highest priority. Writers go on meanwhile.
+// preferredWait is how long, in addition to one lease duration, a switchover without a target waits for the
+// best-ranked voter to catch up. Writes continue meanwhile.
 const preferredWithin = 2 * time.Second
 
-// Switchover makes another voter primary without losing a commit: the one of a
-// name or ID, or with "" the one with the highest priority of those that keep up.
-// It may be called on any node. It returns when the other is primary. The old one
-// goes on if it could not hand over. A node whose disk is full is refused while the primary or another
-// eligible voter has room.
+// Switchover makes another voter primary without losing a commit. to is a name or ID; if it is empty, the
+// caught-up voter with the highest priority is chosen. Switchover may be called on any node, and returns
+// once the new primary is promoted. If the hand-over fails, the old primary continues. A node whose disk is
+// full is rejected while the primary or another eligible voter has free space.
 func (c *Cluster) Switchover(ctx context.Context, to string) error {
 	return c.requestSwitchover(ctx, to, c.switchover)
 }
@@ -43,7 +42,7 @@ func (c *Cluster) requestSwitchover(ctx context.Context, to string,
 		}
 		target = n.ID
 	}
-	// It must not be repeated at another leader: that might be the target.
+	// The request is sent only once: a retry could reach the next leader, which may be the target.
 	before := c.State().Primary
 	if before.Node == target && target != "" {
 		return nil
@@ -57,7 +56,8 @@ func (c *Cluster) requestSwitchover(ctx context.Context, to string,
 	return c.awaitSuccessor(ctx, before.Epoch, target)
 }
 
-// awaitSuccessor returns when a newer primary is known here.
+// awaitSuccessor blocks until the local state has a primary with a higher epoch. It fails if that is not
+// the requested target.
 func (c *Cluster) awaitSuccessor(ctx context.Context, epoch uint64, target string) error {
 	var p state.Primary
 	if err := c.Await(ctx, func(s *state.State) bool { p = s.Primary; return p.Epoch > epoch }); err != nil {
@@ -71,12 +71,13 @@ func (c *Cluster) awaitSuccessor(ctx context.Context, epoch uint64, target strin
 	return nil
 }
 
-// switchover hands over, at the primary.
+// switchover handles a switchover request on the primary.
 func (c *Cluster) switchover(ctx context.Context, r member.IDRequest) (member.Empty, error) {
 	return c.switchTo(ctx, r.ID, false)
 }
 
-// switchTo hands over to the wanted node, or with "" to the best one. leaving means that this node does not stay.
+// switchTo hands over to the wanted node, or to the best one if wanted is empty. leaving means that this
+// node is about to stop or leave.
 func (c *Cluster) switchTo(ctx context.Context, wanted string, leaving bool) (member.Empty, error) {
 	term, err := c.currentTerm()
 	if err != nil {
@@ -107,15 +108,16 @@ func (c *Cluster) switchTo(ctx context.Context, wanted string, leaving bool) (me
 		undo()
 		return member.Empty{}, fmt.Errorf("switch over: another one is under way: %w", ctx.Err())
 	}
-	// The term answers in any case, and sees ctx itself.
+	// The primary always sends a result, and watches ctx itself.
 	if err = <-s.done; err != nil {
 		undo()
 	}
 	return member.Empty{}, err
 }
 
-// prepareHeir has a node do in time what it would do otherwise while nobody can write. It
-// can do without: so does one of an earlier version.
+// prepareSuccessor asks the target to prepare for Raft leadership now, which shortens the time without a
+// writer. Errors are only logged: the switchover works without this step, and older versions do not support
+// it.
 func (c *Cluster) prepareHeir(ctx context.Context, target string) {
 	ctx, cancel := context.WithTimeout(ctx, c.Timing().Lease)
 	defer cancel()
@@ -124,9 +126,9 @@ func (c *Cluster) prepareHeir(ctx context.Context, target string) {
 	}
 }
 
-// tellFenced tells the voters that nothing can be written in an epoch or below
-// any more, so that they need not wait. It waits a moment for them to hear it;
-// one that does not waits until its promises end.
+// notifyFenced notifies the voters that nothing can be written in epoch or below, so that they need not
+// wait for their promises to expire. It waits at most one renewal interval. A voter that misses the notice
+// waits as usual.
 func (c *Cluster) tellFenced(ctx context.Context, epoch uint64, last succession.TermEnd) {
 	c.voter.Fenced(epoch)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.Timing().Renewal)

@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// TestSwitchover: asked of any node, to a name or to anyone; nothing is lost,
-// also of what was not acknowledged.
+// TestSwitchover requests switchovers on every node, with and without a target. No commit may be lost, even
+// an unacknowledged one.
 func TestSwitchover(t *testing.T) {
 	t.Parallel()
 	w := three(t)
@@ -29,7 +29,7 @@ func TestSwitchover(t *testing.T) {
 			t.Fatalf("round %d: %v", round, err)
 		}
 		t.Logf("round %d: %s to %s within %v", round, old.name, to, time.Since(began))
-		// On a busy machine another failover may have followed at once.
+		// On a busy machine a failover may follow immediately, so search the history.
 		history := asked.c.State().History
 		if !slices.ContainsFunc(history[before:], func(r state.Term) bool { return r.Node != old.id && (to == "" || r.Node == target.id) }) {
 			t.Errorf("round %d: terms are %v, want %q after %s", round, history, to, old.name)
@@ -51,7 +51,7 @@ func TestSwitchover(t *testing.T) {
 func TestSwitchoverIsRefused(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	w.timing.Lease = 3 * time.Second // so long is a dead node's promise good
+	w.timing.Lease = 3 * time.Second // how long the dead node still counts as reachable
 	w.three()
 	primary := w.primary()
 	replica := w.add("replica", func(c *cluster.Config) { c.Nonvoter = true })
@@ -73,7 +73,7 @@ func TestSwitchoverIsRefused(t *testing.T) {
 	}
 }
 
-// A switchover goes to the highest priority, and never to a node that abstains.
+// A switchover chooses the highest priority, but never a node that declines promotion.
 func TestSwitchoverPrefers(t *testing.T) {
 	t.Parallel()
 	w := three(t)
@@ -96,7 +96,7 @@ func TestSwitchoverPrefers(t *testing.T) {
 	if err := primary.c.Switchover(deadline(t), shy.name); !errors.Is(err, cluster.ErrInvalid) {
 		t.Errorf("switch over to the one that abstains: %v", err)
 	}
-	if primary == wanted { // a higher priority takes over by itself where it can
+	if primary == wanted { // it may have taken over during the restarts
 		return
 	}
 	w.eventually("it hands over, once those that were started again answer", func() bool {
@@ -107,12 +107,12 @@ func TestSwitchoverPrefers(t *testing.T) {
 	}
 }
 
-// A new primary hears of its followers one after the other; the one with the highest
-// priority is waited for, and not for ever.
+// A new primary hears from its followers one by one, so a switchover waits a limited time for the one with
+// the highest priority.
 func TestSwitchoverAwaitsThePreferred(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	w.timing.Lease = 5 * time.Second // the preferred is waited for as long, and two seconds
+	w.timing.Lease = 5 * time.Second // the switchover waits this long plus two seconds
 	first := w.add("n1", nil)
 	beginApp(w, first)
 	preferred := w.add("n2", func(c *cluster.Config) { c.Priority = 5 })

@@ -14,8 +14,8 @@ import (
 // stallable is a cluster of three nodes with automatic timing whose primary can be stalled.
 type stallable struct {
 	*world
-	stall  atomic.Int64 // for how long the next renewal blocks
-	margin atomic.Int64 // the longest that came with a deadline
+	stall  atomic.Int64 // how long the next LeaseTiming call blocks
+	margin atomic.Int64 // the longest margin published with a deadline
 }
 
 func newStallable(t *testing.T, quiet time.Duration) *stallable {

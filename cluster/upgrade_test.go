@@ -16,8 +16,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/consensus"
 )
 
-// appendEntry adds an entry to the end of a stopped node's Raft log, as a leader of
-// another version would have it.
+// appendEntry appends an entry to a stopped node's Raft log, as if a leader of another version had written
+// it.
 func appendEntry(t *testing.T, dir, entry string) (index uint64) {
 	t.Helper()
 	store, err := raftboltdb.NewBoltStore(filepath.Join(dir, "raft", "raft.db"))
@@ -37,14 +37,13 @@ func appendEntry(t *testing.T, dir, entry string) (index uint64) {
 	return index + 1
 }
 
-// expectUpgrade waits until a node has ended because of what only a later version
-// can read.
+// expectUpgrade waits until Run returns, and expects ErrUpgrade with the given texts.
 func (n *node) expectUpgrade(texts ...string) {
 	n.w.t.Helper()
 	select {
 	case err := <-n.done:
 		checkUpgrade(n.w.t, err, texts...)
-		n.done <- nil // for kill
+		n.done <- nil // stop receives from done again
 	case <-time.After(generous):
 		n.w.t.Fatalf("%s goes on", n.name)
 	}
@@ -62,9 +61,8 @@ func checkUpgrade(t *testing.T, err error, texts ...string) {
 	}
 }
 
-// TestCommandOfLaterVersion: a node that can't read an entry of the cluster's log
-// stops, each time that it is started, and says why; nor is such a log recovered,
-// which would leave the entry out.
+// TestCommandOfLaterVersion checks that a node that cannot read a Raft log entry stops with an explanation
+// at every start. Recovery fails too, because it would drop the entry.
 func TestCommandOfLaterVersion(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct{ entry, says string }{
@@ -88,8 +86,8 @@ func TestCommandOfLaterVersion(t *testing.T) {
 	}
 }
 
-// TestEmptyCommandIsSkipped: an old leader has written one for a command of which
-// it did not know the kind. All versions skip it.
+// TestEmptyCommandIsSkipped checks that an empty command is skipped. An old leader writes one when it is
+// asked to propose a command of an unknown kind.
 func TestEmptyCommandIsSkipped(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -101,14 +99,15 @@ func TestEmptyCommandIsSkipped(t *testing.T) {
 	w.primary()
 }
 
-// stateOf is a machine that has one state.
+// stateOf is a state machine with a fixed snapshot.
 type stateOf string
 
 func (s stateOf) Apply(uint64, []byte) any  { return nil }
 func (s stateOf) Snapshot() ([]byte, error) { return []byte(s), nil }
 func (s stateOf) Restore([]byte) error      { return nil }
 
-// TestSnapshotOfLaterVersion: the same of the state as a whole.
+// TestSnapshotOfLaterVersion checks that a snapshot from a newer version prevents both startup and
+// recovery.
 func TestSnapshotOfLaterVersion(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

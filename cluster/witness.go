@@ -9,16 +9,15 @@ import (
 	"github.com/lsnode/lsnode/cluster/member"
 )
 
-// Witness tells whether this node votes and keeps no databases: as it was told when it
-// became a member, whatever its configuration says since.
+// Witness reports whether this node is a voter without databases. That is fixed when the node joins,
+// regardless of later configuration.
 func (c *Cluster) Witness() bool { return c.config.Witness }
 
-// IsWitness tells whether a data dir is that of a member that votes and keeps no
-// databases.
+// IsWitness reports whether a data directory belongs to a witness.
 func IsWitness(dataDir string) (bool, error) { return identity.IsWitness(dataDir) }
 
-// settleWitness finds out what this node is. A copy may be one of those that a sync has
-// counted on, so no member that has copies becomes a witness.
+// resolveWitness determines from the configuration and the stored identity whether this node is a witness.
+// A member with databases cannot become one, because acknowledged syncs may depend on its replicas.
 func (c *Cluster) settleWitness() error {
 	belonged := !c.Fresh() || c.rejoinPeers != nil
 	if c.config.Witness && belonged && !c.identity.Witness() {
@@ -29,9 +28,9 @@ func (c *Cluster) settleWitness() error {
 	return nil
 }
 
-// passOn is a witness's time as Raft's leader, which it becomes where nobody else's log
-// is new enough: it lets the fittest of the others lead, who stands for primary. It
-// returns when one does.
+// leadAsWitness runs while a witness is the Raft leader, which can happen when no other node's Raft log is
+// recent enough. It transfers leadership to the best other voter, which then becomes the candidate, and
+// returns after the transfer.
 func (c *Cluster) passOn(ctx context.Context) error {
 	tick := time.NewTicker(c.config.Timing.Raft)
 	defer tick.Stop()
@@ -48,7 +47,7 @@ func (c *Cluster) passOn(ctx context.Context) error {
 		}
 		select {
 		case <-tick.C:
-		case <-ctx.Done(): // it does not lead any more
+		case <-ctx.Done(): // leadership was lost, or the node is stopping
 			return nil
 		}
 	}

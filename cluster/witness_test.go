@@ -11,8 +11,8 @@ import (
 
 func asWitness(c *cluster.Config) { c.Witness = true }
 
-// pair starts two nodes with databases and a witness, and returns the primary, the other
-// one and the witness, once all vote and have heard the primary: who has not would wait for it.
+// startTwoWithWitness starts two nodes with databases and a witness. It returns once all three vote and the
+// second node has heard from the primary. Otherwise that node would wait for the primary in a failover.
 func pair(t *testing.T, timing cluster.Timing) (w *world, first, second, witness *node) {
 	w = newWorld(t)
 	w.timing = timing
@@ -31,8 +31,8 @@ func pair(t *testing.T, timing cluster.Timing) (w *world, first, second, witness
 	return w, first, second, witness
 }
 
-// TestWitnessMakesMajority: the one of two copies that is left is primary with the
-// witness's vote, has everything that was acknowledged, and acknowledges nothing alone.
+// TestWitnessMakesMajority checks that the surviving host becomes primary with the witness's vote, and that
+// syncs resume with all acknowledged commits once the other host returns.
 func TestWitnessMakesMajority(t *testing.T) {
 	t.Parallel()
 	w, first, second, witness := pair(t, cluster.TimingLAN())
@@ -54,8 +54,8 @@ func TestWitnessMakesMajority(t *testing.T) {
 	w.checkAcked(w.primary())
 }
 
-// TestWitnessPassesOn: where Raft elects the witness, another node leads at once, and is
-// primary in the next epoch but one at most.
+// TestWitnessPassesOn checks that a witness that Raft elects transfers leadership, and that the next
+// primary's epoch is at most two higher.
 func TestWitnessPassesOn(t *testing.T) {
 	t.Parallel()
 	w, _, _, witness := pair(t, steady)
@@ -72,8 +72,8 @@ func TestWitnessPassesOn(t *testing.T) {
 	w.checkAcked(w.primary())
 }
 
-// TestWitnessIsRefused: it is never switched over to, comes alone, and no member that has
-// copies becomes one; but it stays one whatever it is told.
+// TestWitnessIsRefused checks that a switchover to a witness, a second witness, and the conversion of a
+// member with databases are all rejected. A witness stays one when restarted without the setting.
 func TestWitnessIsRefused(t *testing.T) {
 	t.Parallel()
 	w, first, second, witness := pair(t, steady)
@@ -99,8 +99,8 @@ func TestWitnessIsRefused(t *testing.T) {
 	w.voters(3)
 }
 
-// TestWitnessStandsBy: beside three copies its vote would cost more than it gives, and a
-// pair of voters is one without it.
+// TestWitnessStandsBy checks that a witness votes beside two hosts with databases, but not beside three or
+// one.
 func TestWitnessStandsBy(t *testing.T) {
 	t.Parallel()
 	w, first, _, witness := pair(t, steady)
@@ -121,9 +121,8 @@ func TestWitnessStandsBy(t *testing.T) {
 	w.checkAcked(w.primary())
 }
 
-// TestLastPrimaryIsAwaited: where one of two hosts wrote alone with the witness, and all were without
-// power, the other one is not primary without it, however often the power fails; but where an
-// operator takes it out.
+// TestLastPrimaryIsAwaited simulates a power failure after one of two hosts wrote with only the witness's
+// support. The other host must wait for it, across any number of restarts, until an operator removes it.
 func TestLastPrimaryIsAwaited(t *testing.T) {
 	t.Parallel()
 	w, first, second, witness := pair(t, cluster.TimingLAN())
@@ -131,7 +130,7 @@ func TestLastPrimaryIsAwaited(t *testing.T) {
 	if last == first {
 		other = second
 	}
-	for _, n := range w.nodes { // nobody is left who could tell another address
+	for _, n := range w.nodes { // keep the addresses, because no node stays up to pass on new ones
 		address := n.c.Address()
 		n.change = func(c *cluster.Config) { c.Listen = address }
 	}
