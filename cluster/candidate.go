@@ -21,23 +21,23 @@ var errHandedOver = errors.New("leadership was handed over")
 
 // candidate is this node's state in one epoch, from its election as Raft leader until its promotion.
 type candidate struct {
-	c      *Cluster
-	data   Data
-	epoch  uint64
-	term   uint64     // the Raft term in which it leads
-	line   state.Line // the timeline when the candidacy was committed
-	voters []string
-	was    state.Primary // the previous primary
+	c        *Cluster
+	data     Data
+	epoch    uint64
+	raftTerm uint64     // the Raft term in which it leads
+	timeline state.Line // the timeline when the candidacy was committed
+	voters   []string
+	previous state.Primary // the previous primary
 
-	record  state.Failover // filled in as the promotion proceeds
-	closed  chan struct{}  // closed once this node has reported its own positions, so its databases are fenced
-	chosen  bool           // the previous primary handed over to this node
-	stopped time.Time      // when writes stopped; zero if unknown
+	record     state.Failover // filled in as the promotion proceeds
+	selfFenced chan struct{}  // closed once this node has reported its own positions, so its databases are fenced
+	chosen     bool           // the previous primary handed over to this node
+	stopped    time.Time      // when writes stopped; zero if unknown
 }
 
 // beginCandidacy commits a candidacy, which assigns the next epoch. Afterwards the local state contains all
 // earlier terms, and no other term can be committed before this one.
-func (c *Cluster) stand(ctx context.Context, data Data) (*candidate, error) {
+func (c *Cluster) beginCandidacy(ctx context.Context, data Data) (*candidate, error) {
 	// A host that was suspended may still believe that it is the leader.
 	if err := c.Raft.VerifyLeader(ctx); err != nil {
 		return nil, fmt.Errorf("stand for primary: %w", err)
@@ -51,12 +51,12 @@ func (c *Cluster) stand(ctx context.Context, data Data) (*candidate, error) {
 		return nil, fmt.Errorf("stand for primary: %w", err)
 	}
 	c.Confirm(member.Progress{Epoch: epoch})
-	d := &candidate{c: c, data: data, epoch: epoch, term: term, line: c.State().Line(), voters: c.Voters(),
-		closed: make(chan struct{})}
+	d := &candidate{c: c, data: data, epoch: epoch, raftTerm: term, timeline: c.State().Line(), voters: c.Voters(),
+		selfFenced: make(chan struct{})}
 	if now := c.State().Primary; now.Epoch > was.Epoch { // Raft had not applied that promotion before the candidacy
 		was = now
 	}
-	d.was = was
+	d.previous = was
 	d.record, d.stopped = c.contacts.Before(was, c.Self())
 	d.chosen = c.contacts.Chosen(was, c.Self())
 	d.record.Elected, d.record.Candidacy = state.Wall(elected), state.Wall(time.Now())
@@ -67,13 +67,13 @@ func (c *Cluster) stand(ctx context.Context, data Data) (*candidate, error) {
 // another node is a better candidate, plan transfers leadership and returns errHandedOver. answered reports
 // whether a quorum responded, in which case no primary of a lower epoch can write any more.
 func (d *candidate) plan(ctx context.Context) (targets map[string]promote.Target, answered bool, err error) {
-	answers, err := d.gather(ctx)
+	answers, err := d.collectPositions(ctx)
 	if err != nil {
 		return nil, false, err
 	}
 	d.record.Answered, d.record.Candidates = state.Wall(time.Now()), d.candidates(answers)
-	in := promote.Input{Self: d.c.Self(), Voters: d.voters, Databases: d.c.State().Databases, Line: d.line,
-		Answers: answers, Chosen: d.chosen, Former: d.was.Node, Excluded: append(d.c.barred(d.voters), d.c.failed()...)}
+	in := promote.Input{Self: d.c.Self(), Voters: d.voters, Databases: d.c.State().Databases, Line: d.timeline,
+		Answers: answers, Chosen: d.chosen, Former: d.previous.Node, Excluded: append(d.c.barred(d.voters), d.c.failedHandOvers()...)}
 	for {
 		p, err := promote.Choose(in)
 		if err != nil {
@@ -83,8 +83,8 @@ func (d *candidate) plan(ctx context.Context) (targets map[string]promote.Target
 			return p.Targets, true, nil
 		}
 		d.c.logger.Info("hand over candidacy", "epoch", d.epoch, "to", d.c.NameOf(p.HandOver), "reason", p.Reason)
-		d.c.tellFenced(ctx, d.epoch, succession.TermEnd{})
-		d.c.tried[p.HandOver] = handOver{time.Now(), d.epoch}
+		d.c.notifyFenced(ctx, d.epoch, succession.TermEnd{})
+		d.c.handOvers[p.HandOver] = handOver{time.Now(), d.epoch}
 		if err := d.c.Raft.TransferTo(ctx, p.HandOver); err == nil {
 			return nil, true, errHandedOver
 		} else if ctx.Err() != nil {
@@ -98,7 +98,7 @@ func (d *candidate) plan(ctx context.Context) (targets map[string]promote.Target
 
 // handOverBackoff is how long a node is excluded from hand-overs after it received one and did not become
 // primary.
-const tryAgain = time.Minute
+const handOverBackoff = time.Minute
 
 // handOver records when, and in which epoch, a candidacy was handed over.
 type handOver struct {
@@ -108,11 +108,11 @@ type handOver struct {
 
 // failedHandOvers returns the nodes that recently received a candidacy from this node and did not become
 // primary. Something other than their logs, such as a damaged file, prevents their promotion.
-func (c *Cluster) failed() (nodes []string) {
+func (c *Cluster) failedHandOvers() (nodes []string) {
 	terms := c.State().History
-	for id, h := range c.tried {
+	for id, h := range c.handOvers {
 		served := slices.ContainsFunc(terms, func(r state.Term) bool { return r.Node == id && r.Epoch > h.epoch })
-		if time.Since(h.at) < tryAgain && !served {
+		if time.Since(h.at) < handOverBackoff && !served {
 			nodes = append(nodes, id)
 		}
 	}
@@ -123,28 +123,28 @@ func (c *Cluster) failed() (nodes []string) {
 // short grace period for the other voters, which may be further ahead. If only the previous primary is
 // outstanding, the grace period counts from the first request, because it could respond while the others
 // waited for its lease to expire. Finally awaitLastPrimary decides whether to wait longer for that node.
-func (d *candidate) gather(ctx context.Context) ([]promote.Answer, error) {
+func (d *candidate) collectPositions(ctx context.Context) ([]promote.Answer, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
-	results := make(chan result)
+	results := make(chan positionResult)
 	for _, v := range d.voters {
-		wg.Go(func() { d.askLoop(ctx, v, results) })
+		wg.Go(func() { d.retryPositionRequest(ctx, v, results) })
 	}
 	var (
 		answers []promote.Answer
 		// voters with neither a response nor an error so far
-		silent = slices.DeleteFunc(slices.Clone(d.voters), archivevoter.Is)
-		grace  <-chan time.Time
-		asked  = time.Now()
-		moment = d.c.config.Timing.Renewal / 2 // not the current level's: a higher level must not delay a failover
-		late   = time.After(d.c.Patience())
+		pending     = slices.DeleteFunc(slices.Clone(d.voters), archivevoter.Is)
+		grace       <-chan time.Time
+		asked       = time.Now()
+		gracePeriod = d.c.config.Timing.Renewal / 2 // not the current level's: a higher level must not delay a failover
+		timeout     = time.After(d.c.Patience())
 	)
 	for {
 		select {
 		case r := <-results:
-			silent = slices.DeleteFunc(silent, func(v string) bool { return v == r.node })
+			pending = slices.DeleteFunc(pending, func(v string) bool { return v == r.node })
 			if errors.Is(r.err, promise.ErrPromised) {
 				return nil, r.err
 			}
@@ -152,8 +152,8 @@ func (d *candidate) gather(ctx context.Context) ([]promote.Answer, error) {
 				answers = append(answers, r.answer)
 			}
 		case <-grace:
-			return d.awaitLast(ctx, results, answers)
-		case <-late:
+			return d.awaitLastPrimary(ctx, results, answers)
+		case <-timeout:
 			return nil, fmt.Errorf("ask for positions in epoch %d: %w: %d of %d voters", d.epoch, promote.ErrNoMajority,
 				len(answers), len(d.voters))
 		case <-ctx.Done():
@@ -163,19 +163,19 @@ func (d *candidate) gather(ctx context.Context) ([]promote.Answer, error) {
 			func(a promote.Answer) bool { return a.Node == d.c.Self() }) {
 			continue
 		}
-		if len(silent) == 0 {
-			return d.awaitLast(ctx, results, answers)
+		if len(pending) == 0 {
+			return d.awaitLastPrimary(ctx, results, answers)
 		}
-		if len(silent) == 1 && silent[0] == d.was.Node {
-			grace = time.After(moment - time.Since(asked))
+		if len(pending) == 1 && pending[0] == d.previous.Node {
+			grace = time.After(gracePeriod - time.Since(asked))
 		} else if grace == nil {
-			grace = time.After(moment)
+			grace = time.After(gracePeriod)
 		}
 	}
 }
 
 // positionResult is the outcome of one position request to one voter.
-type result struct {
+type positionResult struct {
 	node   string
 	answer promote.Answer
 	err    error
@@ -183,14 +183,14 @@ type result struct {
 
 // retryPositionRequest requests one voter's positions until the voter responds or has promised a higher
 // epoch. It sends the outcome of every attempt to results, blocking until that is received or ctx is done.
-func (d *candidate) askLoop(ctx context.Context, node string, results chan<- result) {
+func (d *candidate) retryPositionRequest(ctx context.Context, node string, results chan<- positionResult) {
 	for pause := 20 * time.Millisecond; ; pause = min(2*pause, 500*time.Millisecond) {
-		answer, err := d.ask(ctx, node)
+		answer, err := d.requestPositions(ctx, node)
 		if err != nil {
 			d.c.logger.Debug("ask for positions", "epoch", d.epoch, "node", d.c.NameOf(node), "error", err)
 		}
 		select {
-		case results <- result{node: node, answer: answer, err: err}:
+		case results <- positionResult{node: node, answer: answer, err: err}:
 		case <-ctx.Done():
 			return
 		}
@@ -205,23 +205,23 @@ func (d *candidate) askLoop(ctx context.Context, node string, results chan<- res
 	}
 }
 
-func (d *candidate) ask(ctx context.Context, node string) (promote.Answer, error) {
-	request := positionRequest{Epoch: d.epoch, Line: d.line, Recovered: &d.c.State().Recovered}
+func (d *candidate) requestPositions(ctx context.Context, node string) (promote.Answer, error) {
+	request := positionRequest{Epoch: d.epoch, Line: d.timeline, Recovered: &d.c.State().Recovered}
 	switch {
 	case node == d.c.Self():
 		answer, err := d.c.answerPosition(ctx, request, d.c.SoleVoter())
 		if err == nil {
-			close(d.closed) // safe: a successful request is not repeated
+			close(d.selfFenced) // safe: a successful request is not repeated
 		}
 		return answer, err
 	case archivevoter.Is(node):
-		return d.c.archive.Ask(ctx, node, d.term, d.epoch, d.closed)
+		return d.c.archive.Ask(ctx, node, d.raftTerm, d.epoch, d.selfFenced)
 	}
 	// A voter blocks the request until its promise expires. The timeout allows for that, and lets the caller
 	// retry if the response is lost.
 	ctx, cancel := context.WithTimeout(ctx, 2*d.c.Timing().Lease+2*time.Second)
 	defer cancel()
-	var answer positionAnswer
+	var answer positionResponse
 	if err := d.c.Call(ctx, node, methodPosition, request, &answer); err != nil {
 		return promote.Answer{}, err
 	}
@@ -246,7 +246,7 @@ type positionRequest struct {
 
 // positionResponse is a voter's response to a positionRequest. If Promised is above the requested epoch,
 // the voter has rejected the request.
-type positionAnswer struct {
+type positionResponse struct {
 	promote.Answer
 	Promised uint64 `json:"promised"`
 	// Recovery, if set, also rejects the request: the voter continues from this recovery, and the candidate

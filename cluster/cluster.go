@@ -31,7 +31,7 @@ type Cluster struct {
 
 	rejoinPeers []string // set by Open
 	contacts    *succession.Contacts
-	tried       map[string]handOver // the last hand-over to each node, by ID; used only by Run's goroutine
+	handOvers   map[string]handOver // the last hand-over to each node, by ID; used only by Run's goroutine
 	delayed     delays
 
 	// Open sets these fields after reading the data directory. They do not change afterwards.
@@ -45,11 +45,11 @@ type Cluster struct {
 	adaptive       *adaptive.Controller
 
 	mu         sync.Mutex
-	role       Role     // guarded by mu
-	data       Data     // the argument of Run, nil when Run is not active; guarded by mu
-	current    *primary // set while Data.RunPrimary runs; guarded by mu
-	awaited    *awaited // set while a candidate waits for the last primary; guarded by mu
-	epochFloor uint64   // highest epoch that a voter reported having promised to another candidate; guarded by mu
+	role       Role             // guarded by mu
+	data       Data             // the argument of Run, nil when Run is not active; guarded by mu
+	current    *primary         // set while Data.RunPrimary runs; guarded by mu
+	awaited    *lastPrimaryWait // set while a candidate waits for the last primary; guarded by mu
+	epochFloor uint64           // highest epoch that a voter reported having promised to another candidate; guarded by mu
 }
 
 // Open locks the data directory. If another process holds the lock, the error names it. If the directory
@@ -62,7 +62,7 @@ func Open(ctx context.Context, config Config) (_ *Cluster, err error) {
 	}
 	c := &Cluster{
 		config: config, opened: time.Now(), logger: config.Logger, role: RoleFenced, contacts: succession.NewContacts(),
-		tried: map[string]handOver{},
+		handOvers: map[string]handOver{},
 	}
 	if c.lock, err = identity.Acquire(config.DataDir, "lsnode "+config.Name); err != nil {
 		return nil, fmt.Errorf("open cluster: %w", err)
@@ -89,7 +89,7 @@ func Open(ctx context.Context, config Config) (_ *Cluster, err error) {
 	})
 	c.founding = founding.New(c.Member, founding.Config{DataDir: config.DataDir, Resolver: config.Resolver,
 		Timing: config.Timing, Logger: config.Logger})
-	if err := c.settleWitness(); err != nil {
+	if err := c.resolveWitness(); err != nil {
 		return nil, fmt.Errorf("open cluster: %w", err)
 	}
 	if err := c.openVoter(); err != nil {
@@ -107,7 +107,7 @@ func Open(ctx context.Context, config Config) (_ *Cluster, err error) {
 		Full: c.diskFull,
 	})
 	c.joining = joining.New(c.Member, joining.Config{
-		DataDir: config.DataDir, Node: c.record(), Identity: c.identity, Keys: c.Keys, Promised: c.voter.Promised,
+		DataDir: config.DataDir, Node: c.nodeRecord(), Identity: c.identity, Keys: c.Keys, Promised: c.voter.Promised,
 		Opened: c.opened, Primaries: primaries{c}, ArchivedRecovery: config.ArchivedRecovery,
 		Timing: config.Timing, Resolver: config.Resolver, Logger: config.Logger,
 	})
@@ -136,7 +136,7 @@ func (c *Cluster) start(ctx context.Context, create bool) error {
 	if err := c.voter.StoreRecord(c.Timing().Lease); err != nil { // retried in Run
 		c.logger.Warn("record the configured lease", "error", err)
 	}
-	c.handleMethods()
+	c.registerHandlers()
 	c.Serve()
 	if c.Fresh() {
 		c.joining.TakePart() // a new identity cannot have been cloned
@@ -256,7 +256,7 @@ func (c *Cluster) raiseFloor(epoch uint64) {
 }
 
 // nodeRecord returns this node's entry for the replicated state, without its address.
-func (c *Cluster) record() state.Node {
+func (c *Cluster) nodeRecord() state.Node {
 	return state.Node{
 		ID: c.Self(), Name: c.config.Name, HTTP: c.config.HTTPAddr,
 		Nonvoter: c.config.Nonvoter, Priority: c.config.Priority, NoPromote: c.config.NoPromote || c.config.Witness,

@@ -31,17 +31,17 @@ func TestMain(m *testing.M) {
 }
 
 // testTimeout limits waits for events that take a second or two on an idle machine.
-const generous = 3 * time.Minute
+const testTimeout = 3 * time.Minute
 
 // node is one member of a test cluster. It can be stopped and restarted.
 type node struct {
-	w      *world
-	name   string
-	dir    string
-	disk   *disk
-	change func(*cluster.Config) // adjusts the configuration at each start
-	origin cluster.Origin        // passed to Bootstrap
-	log    logtest.Log
+	w         *testCluster
+	name      string
+	dir       string
+	disk      *disk
+	configure func(*cluster.Config) // adjusts the configuration at each start
+	origin    cluster.Origin        // passed to Bootstrap
+	log       logtest.Log
 	// referee, if set, replaces the shared referee while this node forms a separate cluster.
 	referee *referee
 	archive *memArchive // nil if it has no archive that can vote
@@ -54,7 +54,7 @@ type node struct {
 }
 
 // testCluster holds the nodes of one test.
-type world struct {
+type testCluster struct {
 	t       *testing.T
 	dir     string // removed after the nodes have stopped
 	host    string // the nodes' listen address
@@ -66,7 +66,7 @@ type world struct {
 
 // stableTiming is for tests that expect no failover. Its lease is long enough that a busy machine cannot
 // make it expire. Tests that wait for a lease to expire set their own timing.
-var steady = cluster.Timing{
+var stableTiming = cluster.Timing{
 	Timing: lease.Timing{Renewal: 100 * time.Millisecond, Lease: 30 * time.Second, Margin: time.Second},
 	Raft:   5 * time.Second,
 }
@@ -80,19 +80,19 @@ func newHost() string {
 	return fmt.Sprintf("127.%d.%d.%d", 1+pid>>8%250, pid%256, 1+hosts.Add(1)%250)
 }
 
-func newWorld(t *testing.T) *world {
-	w := &world{t: t, dir: t.TempDir(), host: newHost(), timing: steady, referee: newReferee(t), token: secure.NewToken()}
+func newTestCluster(t *testing.T) *testCluster {
+	w := &testCluster{t: t, dir: t.TempDir(), host: newHost(), timing: stableTiming, referee: newReferee(t), token: secure.NewToken()}
 	t.Cleanup(func() {
 		for _, n := range w.nodes {
-			n.end()
+			n.stop()
 		}
 		w.referee.wg.Wait()
 	})
 	return w
 }
 
-func (w *world) add(name string, change func(*cluster.Config)) *node {
-	n := &node{w: w, name: name, dir: filepath.Join(w.dir, fmt.Sprint(len(w.nodes), "-", name)), disk: newDisk(), change: change}
+func (w *testCluster) add(name string, change func(*cluster.Config)) *node {
+	n := &node{w: w, name: name, dir: filepath.Join(w.dir, fmt.Sprint(len(w.nodes), "-", name)), disk: newDisk(), configure: change}
 	w.nodes = append(w.nodes, n)
 	return n
 }
@@ -114,10 +114,10 @@ func (n *node) tryStart(peers ...string) error {
 		DataDir: n.dir, Name: n.name, Listen: n.w.host + ":0", Token: n.w.token, Timing: n.w.timing,
 		Logger: slog.New(slog.NewTextHandler(io.MultiWriter(newTestWriter(n.w.t), &n.log), &slog.HandlerOptions{Level: level})).With("node", n.name),
 	}
-	if n.change != nil {
-		n.change(&config)
+	if n.configure != nil {
+		n.configure(&config)
 	}
-	ctx, cancel := context.WithTimeout(n.w.t.Context(), generous)
+	ctx, cancel := context.WithTimeout(n.w.t.Context(), testTimeout)
 	defer cancel()
 	c, err := cluster.Open(ctx, config)
 	if err != nil {
@@ -150,11 +150,11 @@ func (n *node) kill() {
 	n.data.mu.Lock()
 	n.data.zombie = true
 	n.data.mu.Unlock()
-	n.end()
+	n.stop()
 }
 
 // stop is like kill, but the application stops as well.
-func (n *node) end() {
+func (n *node) stop() {
 	if n.c == nil {
 		return
 	}
@@ -176,7 +176,7 @@ func (n *node) awaitRemoved() {
 			n.w.t.Errorf("%s ended with %v", n.name, err)
 		}
 		n.done <- nil // stop receives from done again
-	case <-time.After(generous):
+	case <-time.After(testTimeout):
 		n.w.t.Fatalf("%s has not noticed that it was removed", n.name)
 	}
 }
@@ -210,19 +210,19 @@ func (w *testWriter) Write(b []byte) (int, error) {
 }
 
 // eventually polls condition until it is true, and fails the test after testTimeout.
-func (w *world) eventually(what string, condition func() bool) {
+func (w *testCluster) eventually(what string, condition func() bool) {
 	w.t.Helper()
-	deadline := time.Now().Add(generous)
+	deadline := time.Now().Add(testTimeout)
 	for !condition() {
 		if time.Now().After(deadline) {
-			w.t.Fatalf("not within %v: %s", generous, what)
+			w.t.Fatalf("not within %v: %s", testTimeout, what)
 		}
 		time.Sleep(5 * time.Millisecond)
 	}
 }
 
 // currentPrimary returns the primary, or nil if there is none.
-func (w *world) presentPrimary() *node {
+func (w *testCluster) currentPrimary() *node {
 	for _, n := range w.nodes {
 		if n.c != nil && n.c.Role() == cluster.RolePrimary {
 			return n
@@ -232,11 +232,11 @@ func (w *world) presentPrimary() *node {
 }
 
 // primary waits for a primary that acknowledges writes, and returns it.
-func (w *world) primary() *node {
+func (w *testCluster) primary() *node {
 	w.t.Helper()
 	var found *node
 	w.eventually("a primary that takes writes", func() bool {
-		found = w.presentPrimary()
+		found = w.currentPrimary()
 		return found != nil
 	})
 	before := w.referee.ackedCount("app")
@@ -246,7 +246,7 @@ func (w *world) primary() *node {
 
 // checkAcked checks that the primary n has every acknowledged commit in its log. If n is no longer primary
 // it does nothing, because the referee checks each new primary.
-func (w *world) checkAcked(n *node) {
+func (w *testCluster) checkAcked(n *node) {
 	w.t.Helper()
 	w.referee.mu.Lock()
 	defer w.referee.mu.Unlock()
@@ -256,43 +256,43 @@ func (w *world) checkAcked(n *node) {
 }
 
 // bootstrapApp starts a node and waits until it is primary of the database "app".
-func beginApp(w *world, n *node) {
+func bootstrapApp(w *testCluster, n *node) {
 	w.t.Helper()
 	n.start()
-	if err := n.c.AddDatabase(deadline(w.t), "app", 0); err != nil {
+	if err := n.c.AddDatabase(timeoutCtx(w.t), "app", 0); err != nil {
 		w.t.Fatal(err)
 	}
 	w.primary()
 }
 
 // startOne starts a single-node cluster with one database.
-func one(t *testing.T) (*world, *node) {
+func startOne(t *testing.T) (*testCluster, *node) {
 	t.Helper()
-	w := newWorld(t)
+	w := newTestCluster(t)
 	n := w.add("n1", nil)
-	beginApp(w, n)
+	bootstrapApp(w, n)
 	return w, n
 }
 
 // startThree starts a cluster of three voters with one database.
-func three(t *testing.T) *world {
+func startThree(t *testing.T) *testCluster {
 	t.Helper()
-	w := newWorld(t)
-	w.three()
+	w := newTestCluster(t)
+	w.startThree()
 	return w
 }
 
-func (w *world) three() {
+func (w *testCluster) startThree() {
 	w.t.Helper()
 	first := w.add("n1", nil)
-	beginApp(w, first)
+	bootstrapApp(w, first)
 	for _, name := range []string{"n2", "n3"} {
 		w.add(name, nil).start(first.c.Address())
 	}
-	w.voters(3)
+	w.awaitVoters(3)
 }
 
-func (w *world) voters(n int) {
+func (w *testCluster) awaitVoters(n int) {
 	w.t.Helper()
 	w.eventually(fmt.Sprintf("%d voters", n), func() bool {
 		for _, node := range w.nodes {
@@ -304,6 +304,6 @@ func (w *world) voters(n int) {
 	})
 }
 
-func (w *world) others(n *node) []*node {
+func (w *testCluster) others(n *node) []*node {
 	return slices.DeleteFunc(slices.Clone(w.nodes), func(o *node) bool { return o == n || o.c == nil })
 }

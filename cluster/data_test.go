@@ -115,21 +115,21 @@ type memData struct {
 	disk    *disk
 	referee *referee
 
-	mu        sync.Mutex
-	promised  uint64          // lower epochs are rejected; guarded by mu
-	caughtUp  map[string]bool // whether each member accepted the last commit; guarded by mu
-	noPromote bool            // guarded by mu
-	full      bool            // a disk is full; guarded by mu
-	advanced  int             // number of Advance calls; guarded by mu
-	advancing func()          // called by Advance if set; guarded by mu
-	zombie    bool            // the application outlives lsnode, so RunPrimary cannot fence; guarded by mu
-	advance   error           // returned by Advance; guarded by mu
-	has       func(string)    // called before CaughtUp returns true; guarded by mu
-	late      map[string]int  // how many more CaughtUp calls return false, by member; guarded by mu
-	blocked   bool            // Handover has locked out writers; guarded by mu
-	ending    func()          // called before RunPrimary fences, if set; guarded by mu
-	quit      chan struct{}   // close it to make RunPrimary resign
-	writing   sync.RWMutex    // read-locked during a commit
+	mu         sync.Mutex
+	promised   uint64          // lower epochs are rejected; guarded by mu
+	caughtUp   map[string]bool // whether each member accepted the last commit; guarded by mu
+	noPromote  bool            // guarded by mu
+	full       bool            // a disk is full; guarded by mu
+	advanced   int             // number of Advance calls; guarded by mu
+	onAdvance  func()          // called by Advance if set; guarded by mu
+	zombie     bool            // the application outlives lsnode, so RunPrimary cannot fence; guarded by mu
+	advanceErr error           // returned by Advance; guarded by mu
+	onCaughtUp func(string)    // called before CaughtUp returns true; guarded by mu
+	late       map[string]int  // how many more CaughtUp calls return false, by member; guarded by mu
+	blocked    bool            // Handover has locked out writers; guarded by mu
+	onTermEnd  func()          // called before RunPrimary fences, if set; guarded by mu
+	quit       chan struct{}   // close it to make RunPrimary resign
+	writing    sync.RWMutex    // read-locked during a commit
 }
 
 func newMemData(c *cluster.Cluster, d *disk, r *referee) *memData {
@@ -242,10 +242,10 @@ func (m *memData) Positions(_ context.Context, epoch uint64, line state.Line) (m
 
 func (m *memData) Advance(ctx context.Context, epoch uint64, line state.Line, targets map[string]promote.Target) (map[string]state.Position, error) {
 	m.mu.Lock()
-	err := m.advance
+	err := m.advanceErr
 	m.advanced++
-	if m.advancing != nil {
-		m.advancing()
+	if m.onAdvance != nil {
+		m.onAdvance()
 	}
 	m.mu.Unlock()
 	if err != nil {
@@ -284,8 +284,8 @@ func (m *memData) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) error {
 	defer wg.Wait()
 	defer cancel()
 	began := map[string]bool{}
-	look := time.NewTicker(5 * time.Millisecond) // polls for new databases
-	defer look.Stop()
+	poll := time.NewTicker(5 * time.Millisecond) // polls for new databases
+	defer poll.Stop()
 	for ended := false; !ended; {
 		for _, db := range m.c.State().Databases {
 			if began[db] {
@@ -300,7 +300,7 @@ func (m *memData) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) error {
 			wg.Go(func() { m.write(ctx, db, r) })
 		}
 		select {
-		case <-look.C:
+		case <-poll.C:
 		case <-ctx.Done():
 			ended = true
 		case <-m.quit:
@@ -308,7 +308,7 @@ func (m *memData) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) error {
 		}
 	}
 	m.mu.Lock()
-	ending := m.ending
+	ending := m.onTermEnd
 	m.mu.Unlock()
 	if ending != nil {
 		ending()
@@ -452,7 +452,7 @@ func (m *memData) Follow(ctx context.Context, term cluster.FollowerTerm) error {
 
 func (m *memData) CaughtUp(node string) bool {
 	m.mu.Lock()
-	has, ok := m.has, node == m.c.Self() || m.caughtUp[node]
+	has, ok := m.onCaughtUp, node == m.c.Self() || m.caughtUp[node]
 	if m.late[node] > 0 {
 		m.late[node]--
 		ok = false

@@ -33,17 +33,17 @@ func (c *Cluster) CheckRecovery(ctx context.Context) {
 
 // rejectDropped returns the response to a position request from a candidate that does not continue from this
 // node's last recovery. For any other candidate it returns nil, nil.
-func (c *Cluster) rejectDropped(from string, r positionRequest) (*positionAnswer, error) {
+func (c *Cluster) rejectDropped(from string, r positionRequest) (*positionResponse, error) {
 	last := c.State().LastRecovery()
 	switch {
 	case r.Recovered != nil && *r.Recovered < last.Epoch:
-		return &positionAnswer{Recovery: &last}, nil
+		return &positionResponse{Recovery: &last}, nil
 	case r.Recovered != nil || !c.Dropped(from) || c.IsVoter(from):
 		return nil, nil
 	case c.delayed.within(from, time.Now()):
 		// The only rejection that an older version understands is a higher promise. Reporting the lowest such epoch
 		// makes it campaign again without adopting this cluster's epoch, until this cluster's primary drops it.
-		return &positionAnswer{Promised: r.Epoch + 1}, nil
+		return &positionResponse{Promised: r.Epoch + 1}, nil
 	}
 	// The candidate was not dropped in time, so its cluster is probably alive and needs its failover.
 	return nil, fmt.Errorf("answer position in epoch %d: %w", r.Epoch, member.ErrDropped)
@@ -51,7 +51,7 @@ func (c *Cluster) rejectDropped(from string, r positionRequest) (*positionAnswer
 
 // checkRecovered returns an error if a voter's response comes from a recovered cluster. The error wraps
 // [promise.ErrPromised] if the candidacy must end; otherwise the voter merely does not count.
-func (d *candidate) checkRecovered(ctx context.Context, node string, answer positionAnswer) error {
+func (d *candidate) checkRecovered(ctx context.Context, node string, answer positionResponse) error {
 	c := d.c
 	var end bool
 	switch {

@@ -13,19 +13,19 @@ import (
 
 // splitByRecovery stops three voters, recovers the last one and starts it. It returns that node and the two
 // that it dropped. Every node keeps its address.
-func splitByRecovery(t *testing.T, change func(*cluster.Config)) (w *world, recovered *node, old []*node) {
+func splitByRecovery(t *testing.T, change func(*cluster.Config)) (w *testCluster, recovered *node, old []*node) {
 	t.Helper()
-	w = newWorld(t)
-	w.three()
+	w = newTestCluster(t)
+	w.startThree()
 	for _, n := range w.nodes {
 		address := n.c.Address()
-		n.change = func(c *cluster.Config) {
+		n.configure = func(c *cluster.Config) {
 			c.Listen, c.Timing = address, cluster.TimingLAN()
 			if change != nil {
 				change(c)
 			}
 		}
-		n.end()
+		n.stop()
 	}
 	recovered, old = w.nodes[2], w.nodes[:2]
 	recovered.recover()
@@ -47,16 +47,16 @@ func (n *node) recover() {
 }
 
 // rejoin waits until each node has learned that it was dropped, and starts it again, as package node does.
-func rejoin(w *world, recovered *node, old []*node) {
+func rejoin(w *testCluster, recovered *node, old []*node) {
 	w.t.Helper()
 	for _, n := range old {
 		w.eventually(n.name+" is dropped", func() bool { return errors.Is(n.c.Removal(), cluster.ErrDropped) })
 	}
 	for _, n := range old {
-		n.end()
+		n.stop()
 		n.start(recovered.c.Address())
 	}
-	w.voters(3)
+	w.awaitVoters(3)
 }
 
 // neverPrimary fails the test if one of the nodes became primary since startTogether.
@@ -88,7 +88,7 @@ func TestDroppedNodesReturnTogether(t *testing.T) {
 	rejoin(w, recovered, old)
 	neverPrimary(t, old, terms)
 
-	recovered.end()
+	recovered.stop()
 	primary := w.primary()
 	recovered.start()
 	w.eventually("the recovered node follows", func() bool {
@@ -111,17 +111,17 @@ func TestDroppedNodesLearnFromArchive(t *testing.T) {
 		}
 	})
 	first := recovered.c.State().LastRecovery()
-	recovered.end()
+	recovered.stop()
 	awaitCandidate := func() {
 		const warning = "the cluster was recovered without this node"
 		before := old[0].log.Count(warning) + old[1].log.Count(warning)
 		terms := startTogether(old)
 		w.eventually("a candidate waits or is promoted", func() bool {
-			return old[0].log.Count(warning)+old[1].log.Count(warning) > before || w.presentPrimary() != nil
+			return old[0].log.Count(warning)+old[1].log.Count(warning) > before || w.currentPrimary() != nil
 		})
 		neverPrimary(t, old, terms)
 		for _, n := range old {
-			n.end()
+			n.stop()
 		}
 	}
 	archived.Store(&cluster.ArchivedRecovery{Recovery: first})

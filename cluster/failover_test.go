@@ -12,11 +12,11 @@ import (
 )
 
 // startThreeLAN starts three voters with LAN timing, for tests in which the primary fails.
-func failing(t *testing.T) *world {
+func startThreeLAN(t *testing.T) *testCluster {
 	t.Helper()
-	w := newWorld(t)
+	w := newTestCluster(t)
 	w.timing = cluster.TimingLAN()
-	w.three()
+	w.startThree()
 	return w
 }
 
@@ -24,7 +24,7 @@ func failing(t *testing.T) *world {
 // commits, and the killed node restarts at a new address.
 func TestFailOver(t *testing.T) {
 	t.Parallel()
-	w := failing(t)
+	w := startThreeLAN(t)
 	for round := range 4 {
 		old := w.primary()
 		began := time.Now()
@@ -43,11 +43,11 @@ func TestFailOver(t *testing.T) {
 // and no acknowledged commit may be lost.
 func TestAllRestart(t *testing.T) {
 	t.Parallel()
-	w := failing(t)
+	w := startThreeLAN(t)
 	w.primary()
 	for _, n := range w.nodes {
 		address := n.c.Address()
-		n.change = func(c *cluster.Config) { c.Listen = address }
+		n.configure = func(c *cluster.Config) { c.Listen = address }
 		n.kill()
 	}
 	for _, n := range w.nodes {
@@ -60,7 +60,7 @@ func TestAllRestart(t *testing.T) {
 // fencing.
 func TestUnfencedTermEnds(t *testing.T) {
 	t.Parallel()
-	w := failing(t)
+	w := startThreeLAN(t)
 	old := w.primary()
 	old.data.mu.Lock()
 	old.data.zombie = true
@@ -78,7 +78,7 @@ func TestUnfencedTermEnds(t *testing.T) {
 // Raft leader, and that another node takes over.
 func TestLeaseLost(t *testing.T) {
 	t.Parallel()
-	w := failing(t)
+	w := startThreeLAN(t)
 	old := w.primary()
 	for _, n := range w.others(old) {
 		n.c.Server.Handle("cluster.renew", func(ctx context.Context, _ string, _ []byte) (any, error) {
@@ -103,21 +103,21 @@ func TestReelectedGoesOn(t *testing.T) {
 		t.Skip("it may take minutes until both were elected in turn: LSNODE_LONG=1")
 	}
 	t.Parallel()
-	w := three(t)
+	w := startThree(t)
 	old := w.primary()
 	other, epoch := w.others(old)[0], old.c.State().Primary.Epoch
 	closed := make(chan struct{})
 	closes := sync.OnceFunc(func() { close(closed) })
 	defer closes() // otherwise the node cannot stop
 	old.data.mu.Lock()
-	old.data.ending = func() { <-closed }
+	old.data.onTermEnd = func() { <-closed }
 	old.data.mu.Unlock()
 	for _, next := range []*node{other, old} {
 		w.eventually(next.name+" leads", func() bool {
 			for _, n := range w.others(next) { // the third node may have been elected meanwhile
 				if n.c.Leader() == n.id {
 					// it may be campaigning already
-					_ = n.c.Call(deadline(t), next.id, "cluster.campaign", struct{}{}, nil)
+					_ = n.c.Call(timeoutCtx(t), next.id, "cluster.campaign", struct{}{}, nil)
 				}
 			}
 			return next.c.Leader() == next.id
@@ -135,14 +135,14 @@ func TestReelectedGoesOn(t *testing.T) {
 // remaining the candidate.
 func TestBrokenNodeHandsOver(t *testing.T) {
 	t.Parallel()
-	w := failing(t)
+	w := startThreeLAN(t)
 	old := w.primary()
 	broken := w.others(old)[0]
 	broken.data.mu.Lock()
-	broken.data.advance = errors.New("disk full")
+	broken.data.advanceErr = errors.New("disk full")
 	broken.data.mu.Unlock()
 	w.eventually(broken.name+" tries to be primary", func() bool {
-		_ = w.primary().c.Switchover(deadline(t), broken.name) // expected to fail
+		_ = w.primary().c.Switchover(timeoutCtx(t), broken.name) // expected to fail
 		broken.data.mu.Lock()
 		defer broken.data.mu.Unlock()
 		return broken.data.advanced > 0
@@ -163,11 +163,11 @@ func TestBrokenNodeHandsOver(t *testing.T) {
 // other nodes would keep failing in turn.
 func TestSourceLeads(t *testing.T) {
 	t.Parallel()
-	w := failing(t)
+	w := startThreeLAN(t)
 	source := w.nodes[len(w.nodes)-1] // not the node that Raft prefers in a tie
 	w.eventually("the last one is primary", func() bool {
 		if now := w.primary(); now != source {
-			_ = now.c.Switchover(deadline(t), source.name) // it may not have caught up yet
+			_ = now.c.Switchover(timeoutCtx(t), source.name) // it may not have caught up yet
 		}
 		return source.c.Role() == cluster.RolePrimary
 	})
@@ -175,9 +175,9 @@ func TestSourceLeads(t *testing.T) {
 	var tried []*node // the candidates, in order
 	for _, n := range w.nodes {
 		n.data.mu.Lock()
-		n.data.advancing = func() { mu.Lock(); tried = append(tried, n); mu.Unlock() }
+		n.data.onAdvance = func() { mu.Lock(); tried = append(tried, n); mu.Unlock() }
 		if n != source {
-			n.data.advance = &cluster.SourceError{Node: source.c.Self(), Err: errors.New("it is not settled")}
+			n.data.advanceErr = &cluster.SourceError{Node: source.c.Self(), Err: errors.New("it is not settled")}
 		}
 		n.data.mu.Unlock()
 	}
@@ -210,16 +210,16 @@ func TestSourceLeads(t *testing.T) {
 
 func TestAbstainingNodeIsNotPrimary(t *testing.T) {
 	t.Parallel()
-	w := failing(t)
+	w := startThreeLAN(t)
 	old := w.primary()
-	shy := w.others(old)[0]
-	shy.data.mu.Lock()
-	shy.data.noPromote = true
-	shy.data.mu.Unlock()
+	abstaining := w.others(old)[0]
+	abstaining.data.mu.Lock()
+	abstaining.data.noPromote = true
+	abstaining.data.mu.Unlock()
 	old.kill()
 	next := w.primary()
-	if next == shy {
-		t.Errorf("%s is primary", shy.name)
+	if next == abstaining {
+		t.Errorf("%s is primary", abstaining.name)
 	}
 	w.eventually(old.name+" is seen to be dead", func() bool { return !next.c.Alive(old.id) })
 	w.checkAcked(next)
@@ -229,19 +229,19 @@ func TestAbstainingNodeIsNotPrimary(t *testing.T) {
 // that cannot advance its databases.
 func TestPreferredButBroken(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
+	w := newTestCluster(t)
 	w.timing = cluster.TimingLAN()
 	first := w.add("n1", nil)
-	beginApp(w, first)
+	bootstrapApp(w, first)
 	w.add("n2", nil).start(first.c.Address())
 	w.add("n3", func(c *cluster.Config) { c.Priority = 9 }).start(first.c.Address())
-	w.voters(3)
+	w.awaitVoters(3)
 	broken := w.nodes[2]
 	for w.primary() == broken {
-		_ = broken.c.Switchover(deadline(t), "n1") // it may not have caught up yet
+		_ = broken.c.Switchover(timeoutCtx(t), "n1") // it may not have caught up yet
 	}
 	broken.data.mu.Lock()
-	broken.data.advance = errors.New("disk full")
+	broken.data.advanceErr = errors.New("disk full")
 	broken.data.mu.Unlock()
 	old := w.primary()
 	epoch := old.c.State().Primary.Epoch

@@ -47,7 +47,7 @@ type founders struct {
 }
 
 // startNode opens a node at a free address, and bootstraps or joins as Found decides.
-func (f *founders) one(ctx context.Context, name string) (c *cluster.Cluster, begun bool, err error) {
+func (f *founders) startNode(ctx context.Context, name string) (c *cluster.Cluster, begun bool, err error) {
 	host := newHost() // a separate address, so that no other node can take the port meanwhile
 	listener, err := net.Listen("tcp", host+":0")
 	if err != nil {
@@ -83,7 +83,7 @@ func TestFound(t *testing.T) {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			t.Parallel()
 			f := &founders{t: t, zone: &zone{}, token: secure.NewToken(), dir: t.TempDir(), expect: size}
-			ctx := deadline(t)
+			ctx := timeoutCtx(t)
 			var (
 				wg    sync.WaitGroup
 				mu    sync.Mutex
@@ -95,7 +95,7 @@ func TestFound(t *testing.T) {
 			referee := newReferee(t)
 			for i := range size {
 				wg.Go(func() {
-					c, begun, err := f.one(ctx, fmt.Sprintf("n%d", i))
+					c, begun, err := f.startNode(ctx, fmt.Sprintf("n%d", i))
 					if err != nil {
 						t.Errorf("n%d: %v", i, err)
 						stop()
@@ -137,7 +137,7 @@ func TestFoundNeedsAll(t *testing.T) {
 	var wg sync.WaitGroup
 	for i := range 2 {
 		wg.Go(func() {
-			c, begun, err := f.one(short, fmt.Sprintf("n%d", i))
+			c, begun, err := f.startNode(short, fmt.Sprintf("n%d", i))
 			if err == nil || begun {
 				t.Errorf("n%d: %v, %v", i, begun, err)
 			}
@@ -148,7 +148,7 @@ func TestFoundNeedsAll(t *testing.T) {
 			}
 		})
 	}
-	w := &world{t: t}
+	w := &testCluster{t: t}
 	w.eventually("both have met", func() bool {
 		return f.log.Says("node=n0", "2 of 3 nodes are there") && f.log.Says("node=n1", "2 of 3 nodes are there")
 	})

@@ -16,11 +16,11 @@ import (
 // keeps it over a restart.
 func TestJoinFixedTiming(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
+	w := newTestCluster(t)
 	w.timing = cluster.TimingWAN()
 	lan := func(c *cluster.Config) { c.Timing = cluster.TimingLAN() }
 	first, second := w.add("n1", nil), w.add("n2", nil)
-	beginApp(w, first)
+	bootstrapApp(w, first)
 	second.start(first.c.Address())
 
 	err := w.add("n2", lan).tryStart(first.c.Address())
@@ -33,14 +33,14 @@ func TestJoinFixedTiming(t *testing.T) {
 
 	auto := w.add("n3", func(c *cluster.Config) { c.Timing = member.TimingAuto() })
 	auto.start(second.c.Address())
-	w.voters(3)
+	w.awaitVoters(3)
 	w.eventually("n3 has recorded the longer lease", func() bool {
 		text, _ := os.ReadFile(filepath.Join(auto.dir, "promise.json")) // it may not exist yet
 		return strings.Contains(string(text), `"lease":4000000000`)
 	})
 
 	for _, n := range []*node{first, second, auto} {
-		n.end()
+		n.stop()
 	}
 	auto.start()
 	if got := auto.c.Timing().Level(); got != lease.LevelWAN {
@@ -51,12 +51,12 @@ func TestJoinFixedTiming(t *testing.T) {
 // A member may restart with a shorter lease than the cluster's, as in a rolling change.
 func TestRestartWithShorterTiming(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
+	w := newTestCluster(t)
 	w.timing = cluster.TimingWAN()
-	w.three()
+	w.startThree()
 	n := w.others(w.primary())[0]
-	n.end()
-	n.change = func(c *cluster.Config) { c.Timing = cluster.TimingLAN() }
+	n.stop()
+	n.configure = func(c *cluster.Config) { c.Timing = cluster.TimingLAN() }
 	n.start()
 	w.eventually("the node has a role again", func() bool {
 		return n.c.Role() == cluster.RoleFollower || n.c.Role() == cluster.RolePrimary

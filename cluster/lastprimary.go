@@ -12,10 +12,10 @@ import (
 )
 
 // lastPrimaryWait describes a local candidate's wait for the last primary's positions.
-type awaited struct {
-	node  string // the last primary's ID
-	alone bool   // only it may have its newest commits, so the wait has no timeout
-	forgo context.CancelFunc
+type lastPrimaryWait struct {
+	node       string // the last primary's ID
+	indefinite bool   // only it may have its newest commits, so the wait has no timeout
+	cancel     context.CancelFunc
 }
 
 // Awaits returns the last primary's ID if this node is a candidate that is waiting for commits which only
@@ -23,23 +23,23 @@ type awaited struct {
 func (c *Cluster) Awaits() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.awaited == nil || !c.awaited.alone {
+	if c.awaited == nil || !c.awaited.indefinite {
 		return ""
 	}
 	return c.awaited.node
 }
 
 // stopAwaiting ends a local candidate's wait for a node that an operator is removing.
-func (c *Cluster) forgo(node string) {
+func (c *Cluster) stopAwaiting(node string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if a := c.awaited; a != nil && a.node == node {
 		c.logger.Warn("go on without the last primary: it is to be removed", "node", c.NameOf(node))
-		a.forgo()
+		a.cancel()
 	}
 }
 
-func (c *Cluster) setAwaited(a *awaited) {
+func (c *Cluster) setAwaited(a *lastPrimaryWait) {
 	c.mu.Lock()
 	c.awaited = a
 	c.mu.Unlock()
@@ -53,11 +53,11 @@ func (c *Cluster) setAwaited(a *awaited) {
 // If the responding replicas form a quorum, one of them followed the last primary for as long as it wrote,
 // so the wait is limited to a few seconds. If the quorum depends on a witness, the last primary may have
 // written with only the witness's support, so the wait has no timeout.
-func (d *candidate) awaitLast(ctx context.Context, results <-chan result,
+func (d *candidate) awaitLastPrimary(ctx context.Context, results <-chan positionResult,
 	answers []promote.Answer) ([]promote.Answer, error) {
-	last, c := d.was.Node, d.c
+	last, c := d.previous.Node, d.c
 	has := func(a promote.Answer) bool { return a.Node == last }
-	if !slices.Contains(d.voters, last) || c.contacts.Followed(d.was) || slices.ContainsFunc(answers, has) {
+	if !slices.Contains(d.voters, last) || c.contacts.Followed(d.previous) || slices.ContainsFunc(answers, has) {
 		return answers, nil
 	}
 	waiting, forgo := context.WithCancel(ctx)
@@ -65,17 +65,17 @@ func (d *candidate) awaitLast(ctx context.Context, results <-chan result,
 	together := time.NewTimer(member.StartTogether - time.Since(c.opened))
 	defer together.Stop()
 	defer c.setAwaited(nil)
-	for told := false; !slices.ContainsFunc(answers, has); {
-		timeout, alone := together.C, !d.copiesSuffice(answers)
+	for warned := false; !slices.ContainsFunc(answers, has); {
+		timeout, alone := together.C, !d.replicasFormQuorum(answers)
 		if alone {
 			timeout = nil
 		}
-		if name := c.NameOf(last); alone && !told {
-			told = true
+		if name := c.NameOf(last); alone && !warned {
+			warned = true
 			c.logger.Warn("there is no primary until the last one is back: it alone may have its newest commits. Start it, or if it is gone for good: lsnode remove "+name,
-				"primary", name, "epoch", d.was.Epoch)
+				"primary", name, "epoch", d.previous.Epoch)
 		}
-		c.setAwaited(&awaited{node: last, alone: alone, forgo: forgo})
+		c.setAwaited(&lastPrimaryWait{node: last, indefinite: alone, cancel: forgo})
 		select {
 		case r := <-results:
 			if errors.Is(r.err, promise.ErrPromised) {
@@ -94,7 +94,7 @@ func (d *candidate) awaitLast(ctx context.Context, results <-chan result,
 }
 
 // replicasFormQuorum reports whether the responding voters form a quorum without counting a witness.
-func (d *candidate) copiesSuffice(answers []promote.Answer) bool {
+func (d *candidate) replicasFormQuorum(answers []promote.Answer) bool {
 	copies := 0
 	for _, id := range d.c.State().Keepers(d.voters) {
 		if slices.ContainsFunc(answers, func(a promote.Answer) bool { return a.Node == id }) {

@@ -20,7 +20,7 @@ func (c *Cluster) Remove(ctx context.Context, node string) error {
 	if !ok {
 		return fmt.Errorf("remove node %s: %w", node, member.ErrUnknownNode)
 	}
-	if _, err := member.Lead(ctx, c.Member, methodRemove, member.IDRequest{ID: n.ID}, c.expel); err != nil {
+	if _, err := member.Lead(ctx, c.Member, methodRemove, member.IDRequest{ID: n.ID}, c.removeMember); err != nil {
 		return fmt.Errorf("remove node %s: %w", node, err)
 	}
 	return nil
@@ -31,18 +31,18 @@ func (c *Cluster) Remove(ctx context.Context, node string) error {
 // ErrSoleVoter.
 func (c *Cluster) Leave(ctx context.Context) error {
 	if c.SoleVoter() {
-		stay, err := c.addHeir(ctx)
+		done, err := c.addSuccessorVoter(ctx)
 		if err != nil {
 			return fmt.Errorf("leave cluster: %w", err)
 		}
-		defer stay()
+		defer done()
 	}
 	if c.State().Primary.Node == c.Self() {
 		if err := c.StepDown(ctx); err != nil && !errors.Is(err, member.ErrNoPrimary) {
 			return fmt.Errorf("leave cluster: %w", err)
 		}
 	}
-	if _, err := member.Lead(ctx, c.Member, methodRemove, member.IDRequest{ID: c.Self()}, c.expel); err != nil &&
+	if _, err := member.Lead(ctx, c.Member, methodRemove, member.IDRequest{ID: c.Self()}, c.removeMember); err != nil &&
 		!errors.Is(err, member.ErrUnknownNode) {
 		return fmt.Errorf("leave cluster: %w", err)
 	}
@@ -52,26 +52,26 @@ func (c *Cluster) Leave(ctx context.Context) error {
 
 // addSuccessorVoter makes another member a voter beside this node, the sole voter. The cluster tolerates
 // having two voters until the returned function is called.
-func (c *Cluster) addHeir(ctx context.Context) (stay func(), err error) {
+func (c *Cluster) addSuccessorVoter(ctx context.Context) (done func(), err error) {
 	t, err := c.currentTerm()
 	if err != nil {
 		return nil, err
 	}
-	stay = t.voters.Leave()
+	done = t.voters.Leave()
 	errs := []error{member.ErrSoleVoter}
-	for _, m := range c.heirs(ctx) {
+	for _, m := range c.successors(ctx) {
 		err := t.voters.AwaitCaughtUp(ctx, func() error { return t.voters.AddVoter(ctx, m) })
 		if err == nil {
-			return stay, nil
+			return done, nil
 		}
 		errs = append(errs, err)
 	}
-	stay()
+	done()
 	return nil, errors.Join(errs...)
 }
 
 // successors returns the other members that may become voter and primary, best first.
-func (c *Cluster) heirs(ctx context.Context) (heirs []consensus.Member) {
+func (c *Cluster) successors(ctx context.Context) (heirs []consensus.Member) {
 	nodes := c.State().Nodes
 	var ids []string
 	for _, m := range c.Raft.Configuration() {
@@ -88,7 +88,7 @@ func (c *Cluster) heirs(ctx context.Context) (heirs []consensus.Member) {
 }
 
 // removeMember handles a removal request on the primary.
-func (c *Cluster) expel(ctx context.Context, r member.IDRequest) (member.Empty, error) {
+func (c *Cluster) removeMember(ctx context.Context, r member.IDRequest) (member.Empty, error) {
 	n, ok := c.State().Nodes[r.ID]
 	if !ok {
 		return member.Empty{}, fmt.Errorf("remove node %s: %w", r.ID, member.ErrUnknownNode)
@@ -98,7 +98,7 @@ func (c *Cluster) expel(ctx context.Context, r member.IDRequest) (member.Empty, 
 	}
 	term, err := c.currentTerm()
 	if err != nil {
-		c.forgo(r.ID) // the caller retries until there is a primary
+		c.stopAwaiting(r.ID) // the caller retries until there is a primary
 		return member.Empty{}, err
 	}
 	if err := term.voters.Remove(ctx, r.ID); err != nil {
@@ -107,9 +107,9 @@ func (c *Cluster) expel(ctx context.Context, r member.IDRequest) (member.Empty, 
 	c.logger.Info("node was removed", "node", n.Name, "id", n.ID)
 	// The notification is best effort. A node that misses it learns of its removal when it next announces
 	// itself.
-	tell, cancel := context.WithTimeout(ctx, c.Timing().Lease)
+	notifyCtx, cancel := context.WithTimeout(ctx, c.Timing().Lease)
 	defer cancel()
-	if err := c.CallAddress(tell, member.At(n), methodRemoved, member.IDRequest{ID: r.ID}, nil); err != nil {
+	if err := c.CallAddress(notifyCtx, member.At(n), methodRemoved, member.IDRequest{ID: r.ID}, nil); err != nil {
 		c.logger.Debug("tell a node that it was removed", "node", n.Name, "error", err)
 	}
 	return member.Empty{}, nil

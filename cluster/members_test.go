@@ -21,8 +21,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/secure"
 )
 
-func deadline(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), generous)
+func timeoutCtx(t *testing.T) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -31,7 +31,7 @@ func deadline(t *testing.T) context.Context {
 // the same node ID, cluster ID and commits.
 func TestSoleVoterRestarts(t *testing.T) {
 	t.Parallel()
-	w, n := one(t)
+	w, n := startOne(t)
 	id, cluster1, epoch := n.c.Self(), n.c.ID(), n.c.State().Primary.Epoch
 	for range 3 {
 		n.kill()
@@ -52,7 +52,7 @@ func TestBootstrapGoesOn(t *testing.T) {
 	want := cluster.Origin{ID: identity.NewID(), Epoch: 7, Databases: []string{"app", "log"}}
 	for _, cutOff := range []bool{false, true} {
 		t.Run(fmt.Sprintf("cut off %v", cutOff), func(t *testing.T) {
-			n := newWorld(t).add("n1", nil)
+			n := newTestCluster(t).add("n1", nil)
 			n.origin = want
 			if cutOff {
 				n.origin.Databases = []string{"app", "not a name"}
@@ -75,7 +75,7 @@ func TestBootstrapGoesOn(t *testing.T) {
 // that removing one of three leaves one voter.
 func TestSecondVoterComesWithThird(t *testing.T) {
 	t.Parallel()
-	w, n1 := one(t)
+	w, n1 := startOne(t)
 	n2 := w.add("n2", nil)
 	n2.start(n1.c.Address())
 	w.eventually("n2 has caught up", func() bool { return n1.data.CaughtUp(n2.c.Self()) })
@@ -92,11 +92,11 @@ func TestSecondVoterComesWithThird(t *testing.T) {
 	}
 	n3 := w.add("n3", nil)
 	n3.start(replica.c.Address())
-	w.voters(3)
+	w.awaitVoters(3)
 	if n1.c.IsVoter(replica.c.Self()) {
 		t.Error("the replica has become a voter")
 	}
-	if err := w.primary().c.Remove(deadline(t), "n3"); err != nil {
+	if err := w.primary().c.Remove(timeoutCtx(t), "n3"); err != nil {
 		t.Fatal(err)
 	}
 	n3.awaitRemoved()
@@ -108,7 +108,7 @@ func TestSecondVoterComesWithThird(t *testing.T) {
 // once it is reconfigured.
 func TestReplicaPromisesNothing(t *testing.T) {
 	t.Parallel()
-	w, n1 := one(t)
+	w, n1 := startOne(t)
 	count := func(n *node) *atomic.Int64 {
 		asked := new(atomic.Int64)
 		n.start(n1.c.Address())
@@ -125,19 +125,19 @@ func TestReplicaPromisesNothing(t *testing.T) {
 		t.Errorf("the replica was asked for %d promises", n)
 	}
 	replica.kill()
-	replica.change = nil
+	replica.configure = nil
 	replica.start()
-	w.voters(3)
+	w.awaitVoters(3)
 }
 
 func TestRemovedNodeFindsOut(t *testing.T) {
 	t.Parallel()
-	w, primary := one(t)
+	w, primary := startOne(t)
 	gone := w.add("n2", nil)
 	gone.start(primary.c.Address())
 	w.eventually("it follows", func() bool { return gone.c.Role() == cluster.RoleFollower })
 	gone.kill()
-	if err := primary.c.Remove(deadline(t), gone.name); err != nil {
+	if err := primary.c.Remove(timeoutCtx(t), gone.name); err != nil {
 		t.Fatal(err)
 	}
 	gone.start()
@@ -148,11 +148,11 @@ func TestRemovedNodeFindsOut(t *testing.T) {
 // has had no leader for a while.
 func TestRemovedNodeIsNotTold(t *testing.T) {
 	t.Parallel()
-	w, primary := one(t)
+	w, primary := startOne(t)
 	gone := w.add("n2", func(c *cluster.Config) { c.Timing.Raft = cluster.TimingLAN().Raft })
 	gone.start(primary.c.Address())
 	gone.c.Server.Handle("cluster.removed", nil)
-	if err := primary.c.Remove(deadline(t), gone.name); err != nil {
+	if err := primary.c.Remove(timeoutCtx(t), gone.name); err != nil {
 		t.Fatal(err)
 	}
 	gone.awaitRemoved()
@@ -162,18 +162,18 @@ func TestRemovedNodeIsNotTold(t *testing.T) {
 // primary completes the removal, and the node learns of it.
 func TestRemovalThatWasCutOff(t *testing.T) {
 	t.Parallel()
-	w := three(t)
+	w := startThree(t)
 	old := w.primary()
 	half := w.add("half", func(c *cluster.Config) { c.Nonvoter = true; c.Timing.Raft = cluster.TimingLAN().Raft })
 	half.start(old.c.Address())
 	w.eventually("it follows", func() bool { return half.c.Role() == cluster.RoleFollower })
-	if err := old.c.ForgetInRaft(deadline(t), half.id); err != nil {
+	if err := old.c.ForgetInRaft(timeoutCtx(t), half.id); err != nil {
 		t.Fatal(err)
 	}
 	if _, ok := old.c.State().Named("half"); !ok {
 		t.Fatal("it is removed altogether")
 	}
-	if err := old.c.Switchover(deadline(t), ""); err != nil {
+	if err := old.c.Switchover(timeoutCtx(t), ""); err != nil {
 		t.Fatal(err)
 	}
 	half.awaitRemoved()
@@ -182,9 +182,9 @@ func TestRemovalThatWasCutOff(t *testing.T) {
 
 func TestLeave(t *testing.T) {
 	t.Parallel()
-	w := three(t)
+	w := startThree(t)
 	old := w.primary()
-	if err := old.c.Leave(deadline(t)); err != nil {
+	if err := old.c.Leave(timeoutCtx(t)); err != nil {
 		t.Fatal(err)
 	}
 	old.awaitRemoved()
@@ -192,11 +192,11 @@ func TestLeave(t *testing.T) {
 	w.checkAcked(next)
 	w.eventually("it is forgotten", func() bool { _, ok := next.c.State().Named(old.name); return !ok })
 	w.eventually("one voter is left", func() bool { return len(next.c.Voters()) == 1 })
-	if err := next.c.Leave(deadline(t)); err != nil {
+	if err := next.c.Leave(timeoutCtx(t)); err != nil {
 		t.Fatal(err)
 	}
 	next.awaitRemoved()
-	if err := w.primary().c.Leave(deadline(t)); !errors.Is(err, cluster.ErrSoleVoter) {
+	if err := w.primary().c.Leave(timeoutCtx(t)); !errors.Is(err, cluster.ErrSoleVoter) {
 		t.Errorf("the only member leaves: %v", err)
 	}
 }
@@ -205,10 +205,10 @@ func TestLeave(t *testing.T) {
 // host.
 func TestOnlyVoterLeaves(t *testing.T) {
 	t.Parallel()
-	w, old := one(t)
+	w, old := startOne(t)
 	next := w.add("n2", nil)
 	next.start(old.c.Address())
-	if err := old.c.Leave(deadline(t)); err != nil {
+	if err := old.c.Leave(timeoutCtx(t)); err != nil {
 		t.Fatal(err)
 	}
 	old.awaitRemoved()
@@ -220,14 +220,14 @@ func TestOnlyVoterLeaves(t *testing.T) {
 // or an unknown node that never responds would count toward the quorum size.
 func TestLeaveWhileBecomingAVoter(t *testing.T) {
 	t.Parallel()
-	w := three(t)
+	w := startThree(t)
 	p := w.primary()
 	gone := make(chan error, 1)
 	var once sync.Once
 	p.data.mu.Lock()
-	p.data.has = func(id string) {
+	p.data.onCaughtUp = func(id string) {
 		if !p.c.IsVoter(id) {
-			once.Do(func() { gone <- p.c.Remove(deadline(t), id) })
+			once.Do(func() { gone <- p.c.Remove(timeoutCtx(t), id) })
 		}
 	}
 	p.data.mu.Unlock()
@@ -248,7 +248,7 @@ func TestLeaveWhileBecomingAVoter(t *testing.T) {
 // name, while the name of a live node is rejected.
 func TestLostDataDir(t *testing.T) {
 	t.Parallel()
-	w := three(t)
+	w := startThree(t)
 	primary := w.primary()
 	lost := w.others(primary)[0]
 	old := lost.c.Self()
@@ -265,7 +265,7 @@ func TestLostDataDir(t *testing.T) {
 	if lost.c.Self() == old {
 		t.Error("it has its old ID")
 	}
-	w.voters(3)
+	w.awaitVoters(3)
 	if _, ok := primary.c.State().Nodes[old]; ok {
 		t.Error("the old ID is still a member")
 	}
@@ -274,15 +274,15 @@ func TestLostDataDir(t *testing.T) {
 
 func TestJoinNeedsToken(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
+	w := newTestCluster(t)
 	n1 := w.add("n1", nil)
 	n1.start()
 	for want, token := range map[error]secure.Token{cluster.ErrNoToken: {}, cluster.ErrTokenRefused: secure.NewToken()} {
-		c, err := cluster.Open(deadline(t), cluster.Config{DataDir: t.TempDir(), Name: "stranger", Listen: "127.0.0.1:0", Token: token})
+		c, err := cluster.Open(timeoutCtx(t), cluster.Config{DataDir: t.TempDir(), Name: "stranger", Listen: "127.0.0.1:0", Token: token})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := c.Join(deadline(t), []string{n1.c.Address()}); !errors.Is(err, want) {
+		if err := c.Join(timeoutCtx(t), []string{n1.c.Address()}); !errors.Is(err, want) {
 			t.Errorf("join: %v, want %v", err, want)
 		}
 		if err := c.Close(); err != nil {
@@ -298,7 +298,7 @@ func TestJoinNeedsToken(t *testing.T) {
 // and takes its place once it has stopped.
 func TestCopiedDataDir(t *testing.T) {
 	t.Parallel()
-	w := three(t)
+	w := startThree(t)
 	p := w.primary()
 	var original *node
 	for _, n := range w.nodes {
@@ -320,7 +320,7 @@ func TestCopiedDataDir(t *testing.T) {
 			t.Errorf("the copy ends with %v", err)
 		}
 		clone.done <- nil // stop receives from done again
-	case <-time.After(generous):
+	case <-time.After(testTimeout):
 		t.Fatal("the copy goes on")
 	}
 	clone.kill()
@@ -336,7 +336,7 @@ func TestCopiedDataDir(t *testing.T) {
 // A clone is rejected before it votes or promises, even when there is no leader.
 func TestCopyIsRefusedWithoutLeader(t *testing.T) {
 	t.Parallel()
-	w := three(t)
+	w := startThree(t)
 	original := w.nodes[2]
 	original.kill()
 	clone := w.add(original.name, nil)
@@ -356,7 +356,7 @@ func TestCopyIsRefusedWithoutLeader(t *testing.T) {
 			t.Errorf("the copy ends with %v", err)
 		}
 		clone.done <- nil // stop receives from done again
-	case <-time.After(generous):
+	case <-time.After(testTimeout):
 		t.Error("the copy goes on")
 	}
 	clone.kill()
@@ -365,17 +365,17 @@ func TestCopyIsRefusedWithoutLeader(t *testing.T) {
 // A failed join with the wrong token does not prevent a later join with the right one.
 func TestJoinAfterAWrongToken(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
+	w := newTestCluster(t)
 	n1 := w.add("n1", nil)
 	n1.start()
 	dir := t.TempDir()
 	for _, token := range []secure.Token{secure.NewToken(), n1.c.Token()} {
-		c, err := cluster.Open(deadline(t), cluster.Config{DataDir: dir, Name: "late", Listen: "127.0.0.1:0", Token: token})
+		c, err := cluster.Open(timeoutCtx(t), cluster.Config{DataDir: dir, Name: "late", Listen: "127.0.0.1:0", Token: token})
 		if err != nil {
 			t.Fatal(err)
 		}
 		wrong := !token.Equal(n1.c.Token())
-		if err := c.Join(deadline(t), []string{n1.c.Address()}); errors.Is(err, cluster.ErrTokenRefused) != wrong || err != nil && !wrong {
+		if err := c.Join(timeoutCtx(t), []string{n1.c.Address()}); errors.Is(err, cluster.ErrTokenRefused) != wrong || err != nil && !wrong {
 			t.Errorf("join with the wrong token %v: %v", wrong, err)
 		}
 		if _, err := os.Stat(filepath.Join(dir, secure.TokenFile)); errors.Is(err, fs.ErrNotExist) != wrong {
@@ -391,7 +391,7 @@ func TestJoinAfterAWrongToken(t *testing.T) {
 // bootstrap, and cannot join another cluster.
 func TestUnfinishedBootstrap(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
+	w := newTestCluster(t)
 	n1 := w.add("n1", nil)
 	n1.start()
 	id := n1.c.ID()
@@ -405,7 +405,7 @@ func TestUnfinishedBootstrap(t *testing.T) {
 	if err := os.WriteFile(path, data, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	elsewhere := newWorld(t)
+	elsewhere := newTestCluster(t)
 	elsewhere.token = w.token
 	n2 := elsewhere.add("n2", nil)
 	n2.start()
@@ -421,10 +421,10 @@ func TestUnfinishedBootstrap(t *testing.T) {
 
 func TestDataDirIsLocked(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
+	w := newTestCluster(t)
 	n1 := w.add("n1", nil)
 	n1.start()
-	_, err := cluster.Open(deadline(t), cluster.Config{DataDir: n1.dir, Name: "n1", Listen: "127.0.0.1:0"})
+	_, err := cluster.Open(timeoutCtx(t), cluster.Config{DataDir: n1.dir, Name: "n1", Listen: "127.0.0.1:0"})
 	if !errors.Is(err, identity.ErrLocked) {
 		t.Errorf("a second one opens the data dir: %v", err)
 	}

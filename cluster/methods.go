@@ -21,24 +21,24 @@ const (
 )
 
 // registerHandlers registers all of this node's RPC handlers.
-func (c *Cluster) handleMethods() {
+func (c *Cluster) registerHandlers() {
 	c.Keys.Answer()
 	c.joining.Answer()
 	c.succession.Answer()
 	c.founding.Answer()
 	c.archive.Answer()
 	c.adaptive.Answer()
-	c.handleVoter()
+	c.registerVoterHandlers()
 	c.Know(methodTasks)
 	c.Know(methodSent)
 	c.Know(methodResume)
-	c.Server.Handle(methodRemoved, member.Method(c.answerRemoved))
-	member.AnswerAtLeader(c.Member, methodRemove, c.expel)
+	c.Server.Handle(methodRemoved, member.Method(c.handleRemoved))
+	member.AnswerAtLeader(c.Member, methodRemove, c.removeMember)
 	member.AnswerAtLeader(c.Member, methodSwitchover, c.switchover)
 }
 
 // registerVoterHandlers registers the handlers for requests from primaries and candidates.
-func (c *Cluster) handleVoter() {
+func (c *Cluster) registerVoterHandlers() {
 	c.Server.Handle(methodRenew,
 		member.Method(func(ctx context.Context, from string, r renewRequest) (renewResponse, error) {
 			if err := c.joining.AwaitGreeted(ctx); err != nil {
@@ -57,20 +57,20 @@ func (c *Cluster) handleVoter() {
 			return renewResponse{Lease: granted}, nil
 		}))
 	c.Server.Handle(methodPosition,
-		member.Method(func(ctx context.Context, from string, r positionRequest) (positionAnswer, error) {
+		member.Method(func(ctx context.Context, from string, r positionRequest) (positionResponse, error) {
 			if err := c.joining.AwaitGreeted(ctx); err != nil {
-				return positionAnswer{}, err
+				return positionResponse{}, err
 			}
 			if rejection, err := c.rejectDropped(from, r); err != nil {
-				return positionAnswer{}, err
+				return positionResponse{}, err
 			} else if rejection != nil {
 				return *rejection, nil
 			}
 			answer, err := c.answerPosition(ctx, r, false)
 			if err != nil && c.voter.Promised() > r.Epoch {
-				return positionAnswer{Promised: c.voter.Promised()}, nil
+				return positionResponse{Promised: c.voter.Promised()}, nil
 			}
-			return positionAnswer{Answer: answer}, err
+			return positionResponse{Answer: answer}, err
 		}))
 	c.Server.Handle(succession.MethodFenced,
 		member.Method(func(_ context.Context, from string, r succession.FencedRequest) (succession.Fitness, error) {
@@ -86,7 +86,7 @@ func (c *Cluster) handleVoter() {
 }
 
 // handleRemoved handles the leader's notice that this node is no longer a member.
-func (c *Cluster) answerRemoved(_ context.Context, _ string, r member.IDRequest) (member.Empty, error) {
+func (c *Cluster) handleRemoved(_ context.Context, _ string, r member.IDRequest) (member.Empty, error) {
 	if r.ID == c.Self() {
 		c.SetRemoved(member.ErrRemoved)
 	}

@@ -30,17 +30,17 @@ type primary struct {
 	c        *Cluster
 	data     Data
 	epoch    uint64
-	term     uint64
+	raftTerm uint64
 	keeper   *promise.Keeper
 	timing   *adaptive.Term
 	stopped  time.Time // see PrimaryTerm.Stopped
 	chosen   bool      // see PrimaryTerm.Chosen
 	switches chan *switchRequest
 
-	voters  *reconfig.Voters
-	finish  context.CancelCauseFunc  // ends the term
-	expire  context.CancelFunc       // stops renewing the lease
-	archive *reconfig.ArchiveSession // the term's use of the archive voter
+	voters       *reconfig.Voters
+	finish       context.CancelCauseFunc  // ends the term
+	stopRenewing context.CancelFunc       // stops renewing the lease
+	archive      *reconfig.ArchiveSession // the term's use of the archive voter
 }
 
 // switchRequest asks the primary to hand over to another node.
@@ -59,7 +59,7 @@ func (t *primary) run(ctx context.Context, start map[string]state.Position) (_ *
 	t.voters.Within(ctx)
 	t.finish = finish
 	// RunPrimary gets its own context, which the goroutine below cancels after ctx.
-	lasting, end := context.WithCancelCause(context.WithoutCancel(ctx))
+	dataCtx, end := context.WithCancelCause(context.WithoutCancel(ctx))
 	var switched *switchRequest
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -91,7 +91,7 @@ func (t *primary) run(ctx context.Context, start map[string]state.Position) (_ *
 	t.voters.FinishRemovals(ctx)
 	t.c.setTerm(t)
 	t.archive.Begin()
-	err := t.data.RunPrimary(lasting, PrimaryTerm{Epoch: t.epoch, Line: t.c.State().Line(), Start: start,
+	err := t.data.RunPrimary(dataCtx, PrimaryTerm{Epoch: t.epoch, Line: t.c.State().Line(), Start: start,
 		Lease: t.keeper.Lease(), Voters: t.voters.Counting, Silent: t.keeper.Silent, Stopped: t.stopped, Chosen: t.chosen,
 		Abandon: t.abandon})
 	t.c.setTerm(nil)
@@ -110,7 +110,7 @@ func (t *primary) abandon(ctx context.Context) bool {
 	for _, v := range t.c.VotingHosts() {
 		if v != t.c.Self() && t.keeper.Fresh(v) && t.c.succession.Willing(ctx, v) {
 			t.finish(errAbandoned)
-			t.expire()
+			t.stopRenewing()
 			t.keeper.Resign()
 			return true
 		}

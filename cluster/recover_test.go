@@ -12,7 +12,7 @@ import (
 // rejoins it with its existing data. No commit that the majority acknowledged is lost.
 func TestRecoveredBesideAMajority(t *testing.T) {
 	t.Parallel()
-	w := three(t)
+	w := startThree(t)
 	primary := w.primary()
 	alone := w.others(primary)[0]
 	alone.kill()
@@ -34,7 +34,7 @@ func TestRecoveredBesideAMajority(t *testing.T) {
 			return false
 		}
 	})
-	alone.end()
+	alone.stop()
 	alone.referee = nil
 	alone.start(primary.c.Address())
 	w.eventually("it votes again, with the others", func() bool {

@@ -68,7 +68,7 @@ func (c *Cluster) Run(ctx context.Context, data Data) error {
 
 	var p retry.Pause
 	for ctx.Err() == nil {
-		err := c.oneRole(ctx, data)
+		err := c.runRole(ctx, data)
 		if err == nil || ctx.Err() != nil {
 			p.Reset()
 			continue
@@ -84,7 +84,7 @@ func (c *Cluster) Run(ctx context.Context, data Data) error {
 }
 
 // runRole runs one role until it ends. After an error, Run backs off before the next role.
-func (c *Cluster) oneRole(ctx context.Context, data Data) error {
+func (c *Cluster) runRole(ctx context.Context, data Data) error {
 	changed := c.Raft.Changed()
 	switch {
 	case c.Raft.IsLeader():
@@ -106,7 +106,7 @@ func (c *Cluster) oneRole(ctx context.Context, data Data) error {
 
 // follow runs the follower role for one term.
 func (c *Cluster) follow(ctx context.Context, data Data) error {
-	term := c.term()
+	term := c.followerTerm()
 	if term.Primary == "" {
 		c.setRole(RoleFenced, term.Epoch, "no primary to follow")
 	} else {
@@ -132,7 +132,7 @@ func (c *Cluster) follow(ctx context.Context, data Data) error {
 
 // followerTerm returns the current term from the replicated state, or the zero value while that state may
 // be stale.
-func (c *Cluster) term() FollowerTerm {
+func (c *Cluster) followerTerm() FollowerTerm {
 	s, ok := c.Current()
 	if !ok {
 		return FollowerTerm{}
@@ -149,7 +149,7 @@ func (c *Cluster) term() FollowerTerm {
 func (c *Cluster) awaitTermEnd(ctx context.Context, term FollowerTerm) {
 	for {
 		changed, leader := c.Changed(), c.Raft.Changed()
-		now := c.term()
+		now := c.followerTerm()
 		if c.Raft.IsLeader() || now.Epoch != term.Epoch || now.Primary != term.Primary {
 			return
 		}
@@ -172,32 +172,32 @@ func (c *Cluster) lead(ctx context.Context, data Data) error {
 	defer cancel(nil)
 	defer context.AfterFunc(leading, func() { cancel(errLeadershipLost) })()
 	if c.config.Witness {
-		return c.passOn(ctx)
+		return c.leadAsWitness(ctx)
 	}
 
 	began := time.Now()
-	d, err := c.stand(ctx, data)
+	d, err := c.beginCandidacy(ctx, data)
 	if err != nil {
-		return c.unlessLost(ctx, err)
+		return c.ignoreIfCanceled(ctx, err)
 	}
 	if !c.State().MayBePrimary(c.Self()) { // committing the candidacy brought the state up to date
-		return c.standBack(ctx, d.epoch)
+		return c.leadWhilePaused(ctx, d.epoch)
 	}
 	c.setRole(RoleCandidate, d.epoch, "elected by Raft")
 	if err := c.joining.AwaitCurrent(ctx); err != nil {
-		return c.unlessLost(ctx, err)
+		return c.ignoreIfCanceled(ctx, err)
 	}
 	targets, answered, err := d.plan(ctx)
 	if err != nil {
 		if answered {
-			c.tellFenced(ctx, d.epoch, succession.TermEnd{})
+			c.notifyFenced(ctx, d.epoch, succession.TermEnd{})
 		}
 		if errors.Is(err, errHandedOver) {
-			return c.awaitOther(ctx)
+			return c.awaitLeadershipLoss(ctx)
 		}
-		return c.giveUp(ctx, err)
+		return c.abortCandidacy(ctx, err)
 	}
-	t := &primary{c: c, data: data, epoch: d.epoch, term: d.term, switches: make(chan *switchRequest)}
+	t := &primary{c: c, data: data, epoch: d.epoch, raftTerm: d.raftTerm, switches: make(chan *switchRequest)}
 	t.stopped, t.chosen = d.stopped, d.chosen
 	t.keeper, t.timing = c.newKeeper(d.epoch), c.adaptive.NewTerm()
 	t.keeper.Delayed = t.timing.Observe
@@ -209,10 +209,10 @@ func (c *Cluster) serveTerm(ctx context.Context, d *candidate, t *primary, targe
 	began time.Time) error {
 	var wg sync.WaitGroup
 	renewing, stopRenewing := context.WithCancel(context.WithoutCancel(ctx))
-	t.expire = stopRenewing
-	t.voters = reconfig.New(c.Member, reconfig.Config{Term: t.term, Keeper: t.keeper, Copies: t.data,
+	t.stopRenewing = stopRenewing
+	t.voters = reconfig.New(c.Member, reconfig.Config{Term: t.raftTerm, Keeper: t.keeper, Copies: t.data,
 		Timing: c.config.Timing, Logger: c.logger})
-	t.archive = c.archive.NewSession(reconfig.ArchiveSessionConfig{Epoch: t.epoch, Term: t.term, Keeper: t.keeper,
+	t.archive = c.archive.NewSession(reconfig.ArchiveSessionConfig{Epoch: t.epoch, Term: t.raftTerm, Keeper: t.keeper,
 		Voters: t.voters, Copies: t.data})
 	t.keeper.Unheard(c.Raft.Silence())
 	wg.Go(func() { t.keeper.Run(renewing) })
@@ -222,8 +222,8 @@ func (c *Cluster) serveTerm(ctx context.Context, d *candidate, t *primary, targe
 	if err != nil {
 		stopRenewing()
 		wg.Wait()
-		c.tellFenced(ctx, d.epoch, succession.TermEnd{})
-		return c.giveUp(ctx, err)
+		c.notifyFenced(ctx, d.epoch, succession.TermEnd{})
+		return c.abortCandidacy(ctx, err)
 	}
 	c.voter.BecomePrimary(d.epoch)
 	c.setRole(RolePrimary, d.epoch, fmt.Sprintf("promoted within %v", time.Since(began).Round(time.Millisecond)))
@@ -246,7 +246,7 @@ func (c *Cluster) serveTerm(ctx context.Context, d *candidate, t *primary, targe
 // term's start positions.
 func (c *Cluster) promote(ctx context.Context, d *candidate, k *promise.Keeper,
 	targets map[string]promote.Target) (map[string]state.Position, error) {
-	start, err := d.data.Advance(ctx, d.epoch, d.line, targets)
+	start, err := d.data.Advance(ctx, d.epoch, d.timeline, targets)
 	if err != nil {
 		return nil, fmt.Errorf("advance databases: %w", err)
 	}
@@ -260,9 +260,9 @@ func (c *Cluster) promote(ctx context.Context, d *candidate, k *promise.Keeper,
 	if _, err := c.Apply(ctx, state.Command{Promote: &command}); err != nil {
 		return nil, fmt.Errorf("commit term %d: %w", d.epoch, err)
 	}
-	patient, cancel := context.WithTimeout(ctx, c.Patience())
+	waitCtx, cancel := context.WithTimeout(ctx, c.Patience())
 	defer cancel()
-	if err := k.AwaitValid(patient); err != nil {
+	if err := k.AwaitValid(waitCtx); err != nil {
 		return nil, err
 	}
 	line := c.State().Line()
@@ -289,13 +289,13 @@ func (c *Cluster) afterTerm(ctx context.Context, epoch uint64, switched *switchR
 		if switched != nil {
 			last = succession.TermEnd{Reason: state.CauseSwitchover, Held: time.Since(switched.began), Heir: target}
 		}
-		c.tellFenced(ctx, epoch, last)
+		c.notifyFenced(ctx, epoch, last)
 	}
 	if switched != nil {
 		transferErr := c.transfer(switched.ctx, target)
 		switched.done <- transferErr
 		if transferErr == nil && err == nil {
-			return c.awaitOther(ctx)
+			return c.awaitLeadershipLoss(ctx)
 		}
 		return errors.Join(err, transferErr)
 	}
@@ -312,17 +312,17 @@ func (c *Cluster) afterTerm(ctx context.Context, epoch uint64, switched *switchR
 }
 
 // abortCandidacy handles a failed promotion. It transfers leadership if another node might succeed.
-func (c *Cluster) giveUp(ctx context.Context, err error) error {
-	if lost := c.unlessLost(ctx, nil); lost != nil || ctx.Err() != nil {
+func (c *Cluster) abortCandidacy(ctx context.Context, err error) error {
+	if lost := c.ignoreIfCanceled(ctx, nil); lost != nil || ctx.Err() != nil {
 		return lost
 	}
 	if len(c.Voters()) > 1 && !errors.Is(err, promote.ErrNoMajority) && !errors.Is(err, promise.ErrPromised) {
 		if source := new(SourceError); errors.As(err, &source) &&
-			!slices.Contains(append(c.barred(c.Voters()), c.failed()...), source.Node) {
-			c.tried[source.Node] = handOver{time.Now(), c.State().Epoch}
+			!slices.Contains(append(c.barred(c.Voters()), c.failedHandOvers()...), source.Node) {
+			c.handOvers[source.Node] = handOver{time.Now(), c.State().Epoch}
 			c.logger.Info("hand over candidacy", "to", c.NameOf(source.Node), "reason", "it alone can open its databases")
 			if transferErr := c.transfer(ctx, source.Node); transferErr == nil || !c.Raft.IsLeader() {
-				return c.awaitOther(ctx)
+				return c.awaitLeadershipLoss(ctx)
 			}
 		}
 		if transferErr := c.transfer(ctx, ""); transferErr != nil {
@@ -344,7 +344,7 @@ func (c *Cluster) transfer(ctx context.Context, target string) error {
 
 // awaitLeadershipLoss waits briefly after a transfer until this node is no longer the leader, so that it
 // does not compete with the node it chose.
-func (c *Cluster) awaitOther(ctx context.Context) error {
+func (c *Cluster) awaitLeadershipLoss(ctx context.Context) error {
 	timer := time.NewTimer(c.Timing().Raft)
 	defer timer.Stop()
 	select {
@@ -356,7 +356,7 @@ func (c *Cluster) awaitOther(ctx context.Context) error {
 
 // ignoreIfCanceled returns err, or nil if ctx is done. Losing leadership or stopping is no reason to back
 // off.
-func (c *Cluster) unlessLost(ctx context.Context, err error) error {
+func (c *Cluster) ignoreIfCanceled(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		c.logger.Info("candidacy ended", "reason", context.Cause(ctx).Error())
 		return nil

@@ -35,7 +35,7 @@ func TestNoTermByOldHistory(t *testing.T) {
 	}
 	none := func(when string) {
 		t.Helper()
-		if got := c.term(); !reflect.DeepEqual(got, FollowerTerm{}) {
+		if got := c.followerTerm(); !reflect.DeepEqual(got, FollowerTerm{}) {
 			t.Errorf("%s: %+v", when, got)
 		}
 	}
@@ -48,12 +48,12 @@ func TestNoTermByOldHistory(t *testing.T) {
 	none("at epoch 2 of 3")
 	apply(state.Command{Candidacy: &state.Candidacy{Node: "a"}})
 	want := FollowerTerm{Epoch: 2, Primary: "a", Line: c.State().Line()}
-	if got := c.term(); !reflect.DeepEqual(got, want) || got.Line.Newest() != 2 {
+	if got := c.followerTerm(); !reflect.DeepEqual(got, want) || got.Line.Newest() != 2 {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 	apply(term(4, id.Node())...)
 	want = FollowerTerm{Epoch: 4, Line: c.State().Line()}
-	if got := c.term(); !reflect.DeepEqual(got, want) {
+	if got := c.followerTerm(); !reflect.DeepEqual(got, want) {
 		t.Errorf("after its own term: got %+v, want %+v", got, want)
 	}
 }

@@ -19,7 +19,7 @@ import (
 
 // autoConfirmArchive confirms the archive's step of every rotation phase in the background, until the test
 // ends.
-func (w *world) archivist() {
+func (w *testCluster) autoConfirmArchive() {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	w.t.Cleanup(func() { // before the nodes are killed
@@ -50,9 +50,9 @@ func (w *world) archivist() {
 }
 
 // pinAddress keeps a node's address across restarts.
-func (n *node) fixed() {
-	address, change := n.c.Address(), n.change
-	n.change = func(c *cluster.Config) {
+func (n *node) pinAddress() {
+	address, change := n.c.Address(), n.configure
+	n.configure = func(c *cluster.Config) {
 		if change != nil {
 			change(c)
 		}
@@ -76,7 +76,7 @@ func stranger(t *testing.T, token secure.Token) *mux.Mux {
 }
 
 // tryDial tries to connect to a node with the given token.
-func knock(t *testing.T, token secure.Token, address string) error {
+func tryDial(t *testing.T, token secure.Token, address string) error {
 	t.Helper()
 	conn, err := stranger(t, token).Dial(t.Context(), address, "lsnode-rpc/1")
 	if err != nil {
@@ -87,7 +87,7 @@ func knock(t *testing.T, token secure.Token, address string) error {
 
 // openIdleConn opens a connection to a node with the given token and leaves it idle. The returned function
 // reports whether the connection has been closed.
-func linger(t *testing.T, token secure.Token, address string) (ended func() bool) {
+func openIdleConn(t *testing.T, token secure.Token, address string) (ended func() bool) {
 	t.Helper()
 	conn, err := stranger(t, token).Dial(t.Context(), address, "lsnode-rpc/1")
 	if err != nil {
@@ -110,7 +110,7 @@ func linger(t *testing.T, token secure.Token, address string) (ended func() bool
 
 // checkToken checks that every running node uses token, has stored it in its data directory, and rejects
 // former.
-func (w *world) goesBy(token secure.Token, former secure.Token) {
+func (w *testCluster) checkToken(token secure.Token, former secure.Token) {
 	w.t.Helper()
 	for _, n := range w.nodes {
 		if n.c == nil {
@@ -121,10 +121,10 @@ func (w *world) goesBy(token secure.Token, former secure.Token) {
 		if err != nil || !n.c.Token().Equal(token) || !kept.Equal(token) {
 			w.t.Errorf("%s goes by %v and keeps %v, %v; want %v", n.name, n.c.Token(), kept, err, token)
 		}
-		if err := knock(w.t, token, n.c.Address()); err != nil {
+		if err := tryDial(w.t, token, n.c.Address()); err != nil {
 			w.t.Errorf("%s refuses the present token: %v", n.name, err)
 		}
-		if err := knock(w.t, former, n.c.Address()); !errors.Is(err, secure.ErrKeyID) {
+		if err := tryDial(w.t, former, n.c.Address()); !errors.Is(err, secure.ErrKeyID) {
 			w.t.Errorf("%s does not refuse the former token: %v", n.name, err)
 		}
 	}
@@ -134,22 +134,22 @@ func (w *world) goesBy(token secure.Token, former secure.Token) {
 // token is rejected, and no token appears in the Raft state.
 func TestRotateToken(t *testing.T) {
 	t.Parallel()
-	w := three(t)
+	w := startThree(t)
 	primary := w.primary()
 	for _, n := range w.nodes {
-		n.fixed()
+		n.pinAddress()
 		for _, o := range w.others(n) {
 			w.eventually("gossip knows all", func() bool { return n.c.Alive(o.id) })
 		}
 	}
-	w.archivist()
+	w.autoConfirmArchive()
 	epoch := primary.c.State().Epoch
 	asked := w.others(primary)[0]
 	before := w.token
 	for _, next := range []secure.Token{{}, secure.NewToken()} {
 		old := asked.c.Token()
-		ended := linger(t, old, primary.c.Address())
-		keyID, err := asked.c.Keys.RotateToken(deadline(t), next, false)
+		ended := openIdleConn(t, old, primary.c.Address())
+		keyID, err := asked.c.Keys.RotateToken(timeoutCtx(t), next, false)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -157,7 +157,7 @@ func TestRotateToken(t *testing.T) {
 		if now.Equal(old) || now.KeyID() != keyID || !next.IsZero() && !now.Equal(next) {
 			t.Errorf("changed to %v, %s, from %v; wanted %v", now, keyID, old, next)
 		}
-		w.goesBy(now, old)
+		w.checkToken(now, old)
 		w.eventually("a connection made with the old token alone has ended", ended)
 		for _, n := range w.nodes {
 			for _, o := range w.others(n) {
@@ -165,7 +165,7 @@ func TestRotateToken(t *testing.T) {
 					t.Errorf("%s has lost %s", n.name, o.name)
 				}
 			}
-			w.isNotKept(n, now)
+			w.checkTokenNotStored(n, now)
 		}
 	}
 	if got := primary.c.State().Epoch; got != epoch || w.primary() != primary {
@@ -179,7 +179,7 @@ func TestRotateToken(t *testing.T) {
 	if err := os.RemoveAll(late.dir); err != nil {
 		t.Fatal(err)
 	}
-	late.change = func(c *cluster.Config) { c.Token = now }
+	late.configure = func(c *cluster.Config) { c.Token = now }
 	late.start(primary.c.Address())
 	w.eventually("gossip goes by the present token", func() bool { return primary.c.Alive(late.id) })
 	// A node that is started with a former token uses the current one from its data directory.
@@ -195,7 +195,7 @@ func TestRotateToken(t *testing.T) {
 
 // checkTokenNotStored checks that the token appears nowhere in a node's data directory, including the Raft
 // log and snapshots, except in the token file.
-func (w *world) isNotKept(n *node, token secure.Token) {
+func (w *testCluster) checkTokenNotStored(n *node, token secure.Token) {
 	w.t.Helper()
 	err := filepath.WalkDir(n.dir, func(path string, d os.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() || d.Name() == secure.TokenFile {
@@ -216,11 +216,11 @@ func (w *world) isNotKept(n *node, token secure.Token) {
 // token stays valid.
 func TestRotationWaits(t *testing.T) {
 	t.Parallel()
-	w := three(t)
+	w := startThree(t)
 	primary := w.primary()
-	w.archivist()
+	w.autoConfirmArchive()
 	away := w.others(primary)[0]
-	away.fixed()
+	away.pinAddress()
 	away.kill()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -236,10 +236,10 @@ func TestRotationWaits(t *testing.T) {
 	if err := <-result; !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), away.name) {
 		t.Fatalf("changed without %s, or not said that it is waited for: %v", away.name, err)
 	}
-	if err := knock(t, w.token, primary.c.Address()); err != nil {
+	if err := tryDial(t, w.token, primary.c.Address()); err != nil {
 		t.Errorf("the old token is refused already: %v", err)
 	}
-	if _, err := primary.c.Keys.RotateToken(deadline(t), secure.NewToken(), false); !errors.Is(err, cluster.ErrRotating) {
+	if _, err := primary.c.Keys.RotateToken(timeoutCtx(t), secure.NewToken(), false); !errors.Is(err, cluster.ErrRotating) {
 		t.Errorf("another change at the same time: %v", err)
 	}
 	late := w.add("n4", nil)
@@ -259,20 +259,20 @@ func TestRotationWaits(t *testing.T) {
 		t.Error(err)
 	}
 	away.start()
-	if _, err := primary.c.Keys.RotateToken(deadline(t), secure.Token{}, false); err != nil {
+	if _, err := primary.c.Keys.RotateToken(timeoutCtx(t), secure.Token{}, false); err != nil {
 		t.Fatal(err)
 	}
-	w.goesBy(primary.c.Token(), w.token)
+	w.checkToken(primary.c.Token(), w.token)
 }
 
 // A rotation can be canceled while no node uses the new token yet.
 func TestRotationCancelled(t *testing.T) {
 	t.Parallel()
-	w := three(t)
+	w := startThree(t)
 	primary := w.primary()
-	w.archivist()
+	w.autoConfirmArchive()
 	away := w.others(primary)[0]
-	away.fixed()
+	away.pinAddress()
 	away.kill()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -285,15 +285,15 @@ func TestRotationCancelled(t *testing.T) {
 		r := primary.c.State().Rotation()
 		return r != nil && len(r.Confirmed) == 2
 	})
-	if err := primary.c.Keys.CancelRotation(deadline(t)); err != nil {
+	if err := primary.c.Keys.CancelRotation(timeoutCtx(t)); err != nil {
 		t.Fatal(err)
 	}
 	if err := <-result; err == nil || !strings.Contains(err.Error(), "cancelled") {
 		t.Errorf("who waited for it: %v", err)
 	}
 	away.start()
-	w.goesBy(w.token, secure.NewToken())
-	if _, err := primary.c.Keys.RotateToken(deadline(t), secure.Token{}, false); err != nil {
+	w.checkToken(w.token, secure.NewToken())
+	if _, err := primary.c.Keys.RotateToken(timeoutCtx(t), secure.Token{}, false); err != nil {
 		t.Errorf("another one afterwards: %v", err)
 	}
 }
@@ -302,17 +302,17 @@ func TestRotationCancelled(t *testing.T) {
 // given the new token.
 func TestLeftBehind(t *testing.T) {
 	t.Parallel()
-	w := three(t)
+	w := startThree(t)
 	primary := w.primary()
-	w.archivist()
+	w.autoConfirmArchive()
 	away := w.others(primary)[0]
-	away.fixed()
+	away.pinAddress()
 	away.kill()
-	if _, err := primary.c.Keys.RotateToken(deadline(t), secure.Token{}, true); err != nil {
+	if _, err := primary.c.Keys.RotateToken(timeoutCtx(t), secure.Token{}, true); err != nil {
 		t.Fatal(err)
 	}
 	now := primary.c.Token()
-	w.goesBy(now, w.token)
+	w.checkToken(now, w.token)
 	away.start()
 	w.eventually("it knows that its token is refused", away.c.Refused)
 	away.kill()
@@ -341,9 +341,9 @@ func confirmArchive(ctx context.Context, c *cluster.Cluster, held state.Rotation
 // All nodes end up with the same token when a node, including the leader, is killed in any phase.
 func TestRotationSurvivesKills(t *testing.T) {
 	t.Parallel()
-	w := failing(t)
+	w := startThreeLAN(t)
 	for _, n := range w.nodes {
-		n.fixed()
+		n.pinAddress()
 	}
 	first := w.token
 	for _, phase := range []state.RotationPhase{state.RotationAccept, state.RotationUse, state.RotationRetire} {
@@ -364,7 +364,7 @@ func TestRotationSurvivesKills(t *testing.T) {
 		wg.Go(func() { confirmArchive(confirming, asked.c, phase, release) })
 		result := make(chan error, 1)
 		go func() {
-			_, err := asked.c.Keys.RotateToken(deadline(t), secure.Token{}, false)
+			_, err := asked.c.Keys.RotateToken(timeoutCtx(t), secure.Token{}, false)
 			result <- err
 		}()
 		w.eventually("phase "+string(phase), func() bool {
@@ -385,10 +385,10 @@ func TestRotationSurvivesKills(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		w.goesBy(asked.c.Token(), old)
+		w.checkToken(asked.c.Token(), old)
 		w.checkAcked(w.primary())
 	}
-	if err := knock(t, first, w.nodes[0].c.Address()); err == nil {
+	if err := tryDial(t, first, w.nodes[0].c.Address()); err == nil {
 		t.Error("the first token opens the port")
 	}
 }

@@ -13,16 +13,16 @@ import (
 // NoteSent fails until every member confirms support for the command, and then replicates the progress.
 func TestNoteSentAfterUpgrade(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
+	w := newTestCluster(t)
 	first := w.add("n1", nil)
-	beginApp(w, first)
+	bootstrapApp(w, first)
 	second := w.add("n2", nil)
 	second.start(first.c.Address())
 	second.c.Server.Handle("cluster.sent", nil) // simulate an older version
 	key := state.SentKey("crm", "app")
 	note := func(place string) error {
 		s := first.c.State()
-		return first.c.NoteSent(deadline(t), state.Sent{Epoch: s.Primary.Epoch, Places: map[string]string{key: place}})
+		return first.c.NoteSent(timeoutCtx(t), state.Sent{Epoch: s.Primary.Epoch, Places: map[string]string{key: place}})
 	}
 	if err := note("a"); !errors.Is(err, cluster.ErrInvalid) || !strings.Contains(err.Error(), "node n2 runs an older lsnode") || first.c.State().Sent != nil {
 		t.Fatalf("noted where n2 would stop: %v", err)

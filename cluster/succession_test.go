@@ -12,11 +12,11 @@ import (
 // Raft's election timeout of twenty seconds or more.
 func TestSuccession(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
+	w := newTestCluster(t)
 	w.timing = cluster.TimingLAN()
 	w.timing.Lease, w.timing.Raft = 2*time.Second, 20*time.Second
-	w.three()
-	silence(t, w.primary())
+	w.startThree()
+	stopSilently(t, w.primary())
 	began := time.Now()
 	next := w.primary()
 	t.Logf("%s is primary after %v", next.name, time.Since(began))

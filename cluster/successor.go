@@ -44,7 +44,7 @@ func (s *successorSearch) merit(node string) promote.Merit {
 // choose checks the wanted node, or picks the best one if wanted is empty. If waitForBest is true, it does
 // not pick a node that ranks below a reachable node that is still catching up, because a new primary hears
 // from its followers one by one.
-func (s *successorSearch) choose(wanted string, patient bool) (string, error) {
+func (s *successorSearch) choose(wanted string, waitForBest bool) (string, error) {
 	c := s.term.c
 	voters := c.VotingHosts()
 	if wanted == c.Self() {
@@ -60,7 +60,7 @@ func (s *successorSearch) choose(wanted string, patient bool) (string, error) {
 		if v == c.Self() {
 			continue
 		}
-		if patient && len(late) > 0 && s.merit(late[0]).Compare(s.merit(v)) > 0 {
+		if waitForBest && len(late) > 0 && s.merit(late[0]).Compare(s.merit(v)) > 0 {
 			break
 		}
 		err := s.check(v, voters)
@@ -81,14 +81,14 @@ func (s *successorSearch) choose(wanted string, patient bool) (string, error) {
 // check returns an error if a node is not eligible, or has to yield to an eligible node that has room.
 func (s *successorSearch) check(node string, voters []string) error {
 	c := s.term.c
-	if err := s.term.fit(node, voters); err != nil {
+	if err := s.term.checkEligible(node, voters); err != nil {
 		return err
 	}
 	for _, v := range voters {
 		if !s.merit(node).YieldsTo(s.merit(v)) {
 			continue
 		}
-		if v == c.Self() && !s.leaving || v != c.Self() && s.term.fit(v, voters) == nil {
+		if v == c.Self() && !s.leaving || v != c.Self() && s.term.checkEligible(v, voters) == nil {
 			return fmt.Errorf("node %s: %w: a disk there is full and %s has room: free some space first",
 				c.NameOf(node), member.ErrInvalid, c.NameOf(v))
 		}
@@ -97,7 +97,7 @@ func (s *successorSearch) check(node string, voters []string) error {
 }
 
 // checkEligible returns an error if another node cannot take over now.
-func (t *primary) fit(node string, voters []string) error {
+func (t *primary) checkEligible(node string, voters []string) error {
 	name := t.c.NameOf(node)
 	switch {
 	case t.c.State().IsWitness(node):

@@ -17,18 +17,18 @@ func (n *node) setFull(full bool) {
 }
 
 // withFullFavourite starts n1 as primary, n2 with the highest priority and a full disk, and n3.
-func withFullFavourite(w *world) (n1, n2, n3 *node) {
+func withFullFavourite(w *testCluster) (n1, n2, n3 *node) {
 	n1, n2, n3 = w.add("n1", nil), w.add("n2", func(c *cluster.Config) { c.Priority = 9 }), w.add("n3", nil)
-	beginApp(w, n1)
+	bootstrapApp(w, n1)
 	n2.start(n1.c.Address())
 	n2.setFull(true)
 	n3.start(n1.c.Address())
-	w.voters(3)
+	w.awaitVoters(3)
 	return n1, n2, n3
 }
 
 // neverPrimary fails the test if a node has had a term.
-func (w *world) neverPrimary(n *node) {
+func (w *testCluster) neverPrimary(n *node) {
 	w.t.Helper()
 	if history := w.primary().c.State().History; slices.ContainsFunc(history, func(r state.Term) bool { return r.Node == n.id }) {
 		w.t.Fatalf("%s was promoted with a full disk: %v", n.name, history)
@@ -37,19 +37,19 @@ func (w *world) neverPrimary(n *node) {
 
 func TestSwitchoverAvoidsFullDisks(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
+	w := newTestCluster(t)
 	_, full, _ := withFullFavourite(w)
 	refused := func(to string) {
 		t.Helper()
-		if err := full.c.Switchover(deadline(t), to); !errors.Is(err, cluster.ErrInvalid) || !strings.Contains(err.Error(), "is full") {
+		if err := full.c.Switchover(timeoutCtx(t), to); !errors.Is(err, cluster.ErrInvalid) || !strings.Contains(err.Error(), "is full") {
 			t.Fatalf("switch over to %q: %v", to, err)
 		}
 	}
 	refused(full.name)
-	if err := full.c.Switchover(deadline(t), ""); err != nil {
+	if err := full.c.Switchover(timeoutCtx(t), ""); err != nil {
 		t.Fatal(err)
 	}
-	if err := w.primary().c.StepDown(deadline(t)); err != nil {
+	if err := w.primary().c.StepDown(timeoutCtx(t)); err != nil {
 		t.Fatal(err)
 	}
 	w.neverPrimary(full)
@@ -60,7 +60,7 @@ func TestSwitchoverAvoidsFullDisks(t *testing.T) {
 		n.setFull(true)
 	}
 	refused("")
-	if err := old.c.StepDown(deadline(t)); err != nil {
+	if err := old.c.StepDown(timeoutCtx(t)); err != nil {
 		t.Fatal(err)
 	}
 	if w.primary() == old {
@@ -70,7 +70,7 @@ func TestSwitchoverAvoidsFullDisks(t *testing.T) {
 
 func TestFailoverAvoidsFullDisks(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
+	w := newTestCluster(t)
 	w.timing = cluster.TimingLAN()
 	_, full, _ := withFullFavourite(w)
 	w.primary().kill()

@@ -13,7 +13,7 @@ import (
 
 // preferredWait is how long, in addition to one lease duration, a switchover without a target waits for the
 // best-ranked voter to catch up. Writes continue meanwhile.
-const preferredWithin = 2 * time.Second
+const preferredWait = 2 * time.Second
 
 // Switchover makes another voter primary without losing a commit. to is a name or ID; if it is empty, the
 // caught-up voter with the highest priority is chosen. Switchover may be called on any node, and returns
@@ -84,20 +84,20 @@ func (c *Cluster) switchTo(ctx context.Context, wanted string, leaving bool) (me
 		return member.Empty{}, fmt.Errorf("switch over: %w", err)
 	}
 	target, search := "", &successorSearch{term: term, leaving: leaving, full: map[string]bool{}}
-	patient := time.Now().Add(c.Timing().Lease + preferredWithin)
+	preferUntil := time.Now().Add(c.Timing().Lease + preferredWait)
 	err = term.voters.AwaitCaughtUp(ctx, func() error {
 		search.survey(ctx)
-		target, err = search.choose(wanted, time.Now().Before(patient))
+		target, err = search.choose(wanted, time.Now().Before(preferUntil))
 		return err
 	})
 	if err != nil {
 		return member.Empty{}, fmt.Errorf("switch over: %w", err)
 	}
-	undo, err := c.nameHeir(ctx, target)
+	undo, err := c.allowDuringPause(ctx, target)
 	if err != nil {
 		return member.Empty{}, fmt.Errorf("switch over: %w", err)
 	}
-	c.prepareHeir(ctx, target)
+	c.prepareSuccessor(ctx, target)
 	s := &switchRequest{ctx: ctx, target: target, done: make(chan error, 1)}
 	select {
 	case term.switches <- s:
@@ -118,7 +118,7 @@ func (c *Cluster) switchTo(ctx context.Context, wanted string, leaving bool) (me
 // prepareSuccessor asks the target to prepare for Raft leadership now, which shortens the time without a
 // writer. Errors are only logged: the switchover works without this step, and older versions do not support
 // it.
-func (c *Cluster) prepareHeir(ctx context.Context, target string) {
+func (c *Cluster) prepareSuccessor(ctx context.Context, target string) {
 	ctx, cancel := context.WithTimeout(ctx, c.Timing().Lease)
 	defer cancel()
 	if err := c.Call(ctx, target, methodPrepare, member.Empty{}, nil); err != nil {
@@ -129,7 +129,7 @@ func (c *Cluster) prepareHeir(ctx context.Context, target string) {
 // notifyFenced notifies the voters that nothing can be written in epoch or below, so that they need not
 // wait for their promises to expire. It waits at most one renewal interval. A voter that misses the notice
 // waits as usual.
-func (c *Cluster) tellFenced(ctx context.Context, epoch uint64, last succession.TermEnd) {
+func (c *Cluster) notifyFenced(ctx context.Context, epoch uint64, last succession.TermEnd) {
 	c.voter.Fenced(epoch)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.Timing().Renewal)
 	defer cancel()

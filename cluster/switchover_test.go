@@ -15,7 +15,7 @@ import (
 // an unacknowledged one.
 func TestSwitchover(t *testing.T) {
 	t.Parallel()
-	w := three(t)
+	w := startThree(t)
 	for round := range 4 {
 		old := w.primary()
 		target := w.others(old)[round%2]
@@ -25,7 +25,7 @@ func TestSwitchover(t *testing.T) {
 			to = ""
 		}
 		began, before := time.Now(), len(asked.c.State().History)
-		if err := asked.c.Switchover(deadline(t), to); err != nil {
+		if err := asked.c.Switchover(timeoutCtx(t), to); err != nil {
 			t.Fatalf("round %d: %v", round, err)
 		}
 		t.Logf("round %d: %s to %s within %v", round, old.name, to, time.Since(began))
@@ -50,9 +50,9 @@ func TestSwitchover(t *testing.T) {
 
 func TestSwitchoverIsRefused(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
+	w := newTestCluster(t)
 	w.timing.Lease = 3 * time.Second // how long the dead node still counts as reachable
-	w.three()
+	w.startThree()
 	primary := w.primary()
 	replica := w.add("replica", func(c *cluster.Config) { c.Nonvoter = true })
 	replica.start(primary.c.Address())
@@ -61,11 +61,11 @@ func TestSwitchoverIsRefused(t *testing.T) {
 	dead.kill()
 	w.eventually("it lacks something", func() bool { return !primary.data.CaughtUp(dead.id) })
 	for to, want := range map[string]error{"nobody": cluster.ErrUnknownNode, "replica": cluster.ErrNotVoter, dead.name: cluster.ErrUnreachable} {
-		if err := primary.c.Switchover(deadline(t), to); !errors.Is(err, want) {
+		if err := primary.c.Switchover(timeoutCtx(t), to); !errors.Is(err, want) {
 			t.Errorf("switch over to %s: %v, want %v", to, err, want)
 		}
 	}
-	if err := replica.c.Switchover(deadline(t), dead.name); !errors.Is(err, cluster.ErrUnreachable) {
+	if err := replica.c.Switchover(timeoutCtx(t), dead.name); !errors.Is(err, cluster.ErrUnreachable) {
 		t.Errorf("asked elsewhere: %v", err)
 	}
 	if w.primary() != primary {
@@ -76,31 +76,31 @@ func TestSwitchoverIsRefused(t *testing.T) {
 // A switchover chooses the highest priority, but never a node that declines promotion.
 func TestSwitchoverPrefers(t *testing.T) {
 	t.Parallel()
-	w := three(t)
+	w := startThree(t)
 	old := w.primary()
-	wanted, shy := w.others(old)[0], w.others(old)[1]
-	for _, n := range []*node{wanted, shy} {
+	wanted, abstaining := w.others(old)[0], w.others(old)[1]
+	for _, n := range []*node{wanted, abstaining} {
 		address := n.c.Address()
-		n.change = func(c *cluster.Config) { c.Listen, c.Priority = address, 5 }
-		if n == shy {
-			n.change = func(c *cluster.Config) { c.Listen, c.Priority, c.NoPromote = address, 9, true }
+		n.configure = func(c *cluster.Config) { c.Listen, c.Priority = address, 5 }
+		if n == abstaining {
+			n.configure = func(c *cluster.Config) { c.Listen, c.Priority, c.NoPromote = address, 9, true }
 		}
 		n.kill()
 		n.start()
 		w.eventually(n.name+" is known anew", func() bool { return old.c.State().Nodes[n.id].Priority > 0 })
 	}
-	shy.data.mu.Lock()
-	shy.data.noPromote = true
-	shy.data.mu.Unlock()
+	abstaining.data.mu.Lock()
+	abstaining.data.noPromote = true
+	abstaining.data.mu.Unlock()
 	primary := w.primary()
-	if err := primary.c.Switchover(deadline(t), shy.name); !errors.Is(err, cluster.ErrInvalid) {
+	if err := primary.c.Switchover(timeoutCtx(t), abstaining.name); !errors.Is(err, cluster.ErrInvalid) {
 		t.Errorf("switch over to the one that abstains: %v", err)
 	}
 	if primary == wanted { // it may have taken over during the restarts
 		return
 	}
 	w.eventually("it hands over, once those that were started again answer", func() bool {
-		return primary.c.Switchover(deadline(t), "") == nil || w.primary() != primary
+		return primary.c.Switchover(timeoutCtx(t), "") == nil || w.primary() != primary
 	})
 	if next := w.primary(); next != wanted {
 		t.Errorf("%s is primary, want %s", next.name, wanted.name)
@@ -111,20 +111,20 @@ func TestSwitchoverPrefers(t *testing.T) {
 // the highest priority.
 func TestSwitchoverAwaitsThePreferred(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
+	w := newTestCluster(t)
 	w.timing.Lease = 5 * time.Second // the switchover waits this long plus two seconds
 	first := w.add("n1", nil)
-	beginApp(w, first)
+	bootstrapApp(w, first)
 	preferred := w.add("n2", func(c *cluster.Config) { c.Priority = 5 })
 	preferred.start(first.c.Address())
 	w.add("n3", nil).start(first.c.Address())
-	w.voters(3)
+	w.awaitVoters(3)
 	handOver := func(from *node, to string, late int) {
 		t.Helper()
 		from.data.mu.Lock()
 		from.data.late = map[string]int{preferred.id: late}
 		from.data.mu.Unlock()
-		if err := from.c.Switchover(deadline(t), to); err != nil {
+		if err := from.c.Switchover(timeoutCtx(t), to); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -141,8 +141,8 @@ func TestSwitchoverAwaitsThePreferred(t *testing.T) {
 
 func TestSoleVoterCantSwitchOver(t *testing.T) {
 	t.Parallel()
-	_, n := one(t)
-	if err := n.c.Switchover(deadline(t), ""); !errors.Is(err, cluster.ErrSoleVoter) {
+	_, n := startOne(t)
+	if err := n.c.Switchover(timeoutCtx(t), ""); !errors.Is(err, cluster.ErrSoleVoter) {
 		t.Errorf("switch over: %v", err)
 	}
 }

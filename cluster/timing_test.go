@@ -13,13 +13,13 @@ import (
 
 // stallable is a cluster of three nodes with automatic timing whose primary can be stalled.
 type stallable struct {
-	*world
+	*testCluster
 	stall  atomic.Int64 // how long the next LeaseTiming call blocks
 	margin atomic.Int64 // the longest margin published with a deadline
 }
 
 func newStallable(t *testing.T, quiet time.Duration) *stallable {
-	w := &stallable{world: newWorld(t)}
+	w := &stallable{testCluster: newTestCluster(t)}
 	w.timing = cluster.TimingAuto()
 	configure := func(c *cluster.Config) {
 		c.TimingQuiet = quiet
@@ -29,11 +29,11 @@ func newStallable(t *testing.T, quiet time.Duration) *stallable {
 		}
 	}
 	first := w.add("n1", configure)
-	beginApp(w.world, first)
+	bootstrapApp(w.testCluster, first)
 	for _, name := range []string{"n2", "n3"} {
 		w.add(name, configure).start(first.c.Address())
 	}
-	w.voters(3)
+	w.awaitVoters(3)
 	return w
 }
 
@@ -77,14 +77,14 @@ func TestTimingRisesAfterSlowRenewals(t *testing.T) {
 // A node without an explicit setting votes in a fixed cluster, and takes that timing from the state.
 func TestAutoNodeAdoptsFixedTiming(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
+	w := newTestCluster(t)
 	w.timing = cluster.TimingWAN()
 	first := w.add("n1", nil)
-	beginApp(w, first)
+	bootstrapApp(w, first)
 	w.add("n2", nil).start(first.c.Address())
 	auto := w.add("n3", func(c *cluster.Config) { c.Timing = cluster.TimingAuto() })
 	auto.start(first.c.Address())
-	w.voters(3)
+	w.awaitVoters(3)
 	w.eventually("the fixed level is recorded", func() bool {
 		newest, _ := auto.c.State().Timing()
 		return newest.Fixed

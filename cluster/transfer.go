@@ -16,7 +16,7 @@ func (c *Cluster) TransferPrimary(ctx context.Context, id string) error {
 		return fmt.Errorf("switch over to %s: %w", c.NameOf(id), err)
 	}
 	defer t.voters.Leave()()
-	for _, m := range c.heirs(ctx) {
+	for _, m := range c.successors(ctx) {
 		if m.ID != id {
 			continue
 		}

@@ -44,7 +44,7 @@ func (n *node) expectUpgrade(texts ...string) {
 	case err := <-n.done:
 		checkUpgrade(n.w.t, err, texts...)
 		n.done <- nil // stop receives from done again
-	case <-time.After(generous):
+	case <-time.After(testTimeout):
 		n.w.t.Fatalf("%s goes on", n.name)
 	}
 }
@@ -70,9 +70,9 @@ func TestCommandOfLaterVersion(t *testing.T) {
 		"kind":    {`{"v":1,"dance":{"tempo":120}}`, `this program knows no command "dance"`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t)
+			w := newTestCluster(t)
 			n := w.add("n1", nil)
-			beginApp(w, n)
+			bootstrapApp(w, n)
 			n.kill()
 			appendEntry(t, n.dir, c.entry)
 			for range 2 {
@@ -90,9 +90,9 @@ func TestCommandOfLaterVersion(t *testing.T) {
 // asked to propose a command of an unknown kind.
 func TestEmptyCommandIsSkipped(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
+	w := newTestCluster(t)
 	n := w.add("n1", nil)
-	beginApp(w, n)
+	bootstrapApp(w, n)
 	n.kill()
 	appendEntry(t, n.dir, `{"v":1}`)
 	n.start()
@@ -110,9 +110,9 @@ func (s stateOf) Restore([]byte) error      { return nil }
 // recovery.
 func TestSnapshotOfLaterVersion(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
+	w := newTestCluster(t)
 	n := w.add("n1", nil)
-	beginApp(w, n)
+	bootstrapApp(w, n)
 	n.kill()
 	silent := slog.New(slog.DiscardHandler)
 	self := consensus.Member{ID: n.id, Address: "127.0.0.1:7400", Voter: true}

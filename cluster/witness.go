@@ -18,7 +18,7 @@ func IsWitness(dataDir string) (bool, error) { return identity.IsWitness(dataDir
 
 // resolveWitness determines from the configuration and the stored identity whether this node is a witness.
 // A member with databases cannot become one, because acknowledged syncs may depend on its replicas.
-func (c *Cluster) settleWitness() error {
+func (c *Cluster) resolveWitness() error {
 	belonged := !c.Fresh() || c.rejoinPeers != nil
 	if c.config.Witness && belonged && !c.identity.Witness() {
 		return fmt.Errorf("be a witness: %w: data dir %s is that of a member that keeps databases: "+
@@ -31,7 +31,7 @@ func (c *Cluster) settleWitness() error {
 // leadAsWitness runs while a witness is the Raft leader, which can happen when no other node's Raft log is
 // recent enough. It transfers leadership to the best other voter, which then becomes the candidate, and
 // returns after the transfer.
-func (c *Cluster) passOn(ctx context.Context) error {
+func (c *Cluster) leadAsWitness(ctx context.Context) error {
 	tick := time.NewTicker(c.config.Timing.Raft)
 	defer tick.Stop()
 	for {
@@ -39,7 +39,7 @@ func (c *Cluster) passOn(ctx context.Context) error {
 			c.logger.Info("a witness lets another node lead", "node", c.NameOf(heir))
 			err := c.transfer(ctx, heir)
 			if err == nil {
-				return c.awaitOther(ctx)
+				return c.awaitLeadershipLoss(ctx)
 			}
 			if ctx.Err() == nil {
 				c.logger.Warn("let another node lead", "node", c.NameOf(heir), "error", err)

@@ -13,11 +13,11 @@ func asWitness(c *cluster.Config) { c.Witness = true }
 
 // startTwoWithWitness starts two nodes with databases and a witness. It returns once all three vote and the
 // second node has heard from the primary. Otherwise that node would wait for the primary in a failover.
-func pair(t *testing.T, timing cluster.Timing) (w *world, first, second, witness *node) {
-	w = newWorld(t)
+func startTwoWithWitness(t *testing.T, timing cluster.Timing) (w *testCluster, first, second, witness *node) {
+	w = newTestCluster(t)
 	w.timing = timing
 	first = w.add("n1", nil)
-	beginApp(w, first)
+	bootstrapApp(w, first)
 	witness = w.add("witness", asWitness)
 	witness.start(first.c.Address())
 	w.eventually("the witness is a member", func() bool { return first.c.State().IsWitness(witness.c.Self()) })
@@ -26,7 +26,7 @@ func pair(t *testing.T, timing cluster.Timing) (w *world, first, second, witness
 	}
 	second = w.add("n2", nil)
 	second.start(first.c.Address())
-	w.voters(3)
+	w.awaitVoters(3)
 	w.eventually("the second one hears the primary", second.c.Followed)
 	return w, first, second, witness
 }
@@ -35,7 +35,7 @@ func pair(t *testing.T, timing cluster.Timing) (w *world, first, second, witness
 // syncs resume with all acknowledged commits once the other host returns.
 func TestWitnessMakesMajority(t *testing.T) {
 	t.Parallel()
-	w, first, second, witness := pair(t, cluster.TimingLAN())
+	w, first, second, witness := startTwoWithWitness(t, cluster.TimingLAN())
 	w.checkAcked(w.primary())
 	w.eventually("both know the witness", func() bool { return second.c.State().IsWitness(witness.c.Self()) })
 	old := w.primary()
@@ -58,10 +58,10 @@ func TestWitnessMakesMajority(t *testing.T) {
 // primary's epoch is at most two higher.
 func TestWitnessPassesOn(t *testing.T) {
 	t.Parallel()
-	w, _, _, witness := pair(t, steady)
+	w, _, _, witness := startTwoWithWitness(t, stableTiming)
 	old := w.primary()
 	epoch := old.c.State().Primary.Epoch
-	if err := old.c.Call(deadline(t), witness.c.Self(), "cluster.campaign", struct{}{}, nil); err != nil {
+	if err := old.c.Call(timeoutCtx(t), witness.c.Self(), "cluster.campaign", struct{}{}, nil); err != nil {
 		t.Fatal(err)
 	}
 	w.eventually("the witness has led", func() bool { return witness.log.Says("a witness lets another node lead") })
@@ -76,45 +76,45 @@ func TestWitnessPassesOn(t *testing.T) {
 // member with databases are all rejected. A witness stays one when restarted without the setting.
 func TestWitnessIsRefused(t *testing.T) {
 	t.Parallel()
-	w, first, second, witness := pair(t, steady)
+	w, first, second, witness := startTwoWithWitness(t, stableTiming)
 	refused := func(what string, err error, says string) {
 		t.Helper()
 		if !errors.Is(err, cluster.ErrInvalid) || !strings.Contains(err.Error(), says) {
 			t.Errorf("%s: %v; want %q", what, err, says)
 		}
 	}
-	refused("switch over to it", first.c.Switchover(deadline(t), "witness"), "keeps no databases")
+	refused("switch over to it", first.c.Switchover(timeoutCtx(t), "witness"), "keeps no databases")
 	refused("a second one", w.add("another", asWitness).tryStart(first.c.Address()), "lsnode remove witness")
 	second.kill()
-	second.change = asWitness
+	second.configure = asWitness
 	refused("a copy becomes one", second.tryStart(), "lsnode leave")
-	second.change = nil
+	second.configure = nil
 	second.start()
 	witness.kill()
-	witness.change = nil
+	witness.configure = nil
 	witness.start()
 	if !witness.c.Witness() {
 		t.Error("the witness is none after a restart")
 	}
-	w.voters(3)
+	w.awaitVoters(3)
 }
 
 // TestWitnessStandsBy checks that a witness votes beside two hosts with databases, but not beside three or
 // one.
 func TestWitnessStandsBy(t *testing.T) {
 	t.Parallel()
-	w, first, _, witness := pair(t, steady)
+	w, first, _, witness := startTwoWithWitness(t, stableTiming)
 	third := w.add("n3", nil)
 	third.start(first.c.Address())
 	w.eventually("three copies vote", func() bool {
 		return len(first.c.Voters()) == 3 && first.c.IsVoter(third.c.Self()) && !first.c.IsVoter(witness.c.Self())
 	})
 	third.kill()
-	if err := first.c.Remove(deadline(t), "n3"); err != nil {
+	if err := first.c.Remove(timeoutCtx(t), "n3"); err != nil {
 		t.Fatal(err)
 	}
 	w.eventually("the witness votes", func() bool { return len(first.c.Voters()) == 3 && first.c.IsVoter(witness.c.Self()) })
-	if err := first.c.Remove(deadline(t), "n2"); err != nil {
+	if err := first.c.Remove(timeoutCtx(t), "n2"); err != nil {
 		t.Fatal(err)
 	}
 	w.eventually("one voter is left", func() bool { return first.c.SoleVoter() })
@@ -125,14 +125,14 @@ func TestWitnessStandsBy(t *testing.T) {
 // support. The other host must wait for it, across any number of restarts, until an operator removes it.
 func TestLastPrimaryIsAwaited(t *testing.T) {
 	t.Parallel()
-	w, first, second, witness := pair(t, cluster.TimingLAN())
+	w, first, second, witness := startTwoWithWitness(t, cluster.TimingLAN())
 	last, other := w.primary(), first
 	if last == first {
 		other = second
 	}
 	for _, n := range w.nodes { // keep the addresses, because no node stays up to pass on new ones
 		address := n.c.Address()
-		n.change = func(c *cluster.Config) { c.Listen = address }
+		n.configure = func(c *cluster.Config) { c.Listen = address }
 	}
 	alone := func() state.Position {
 		t.Helper()
@@ -163,13 +163,13 @@ func TestLastPrimaryIsAwaited(t *testing.T) {
 	}
 
 	w.eventually("the same one is primary", func() bool {
-		_ = w.primary().c.Switchover(deadline(t), last.name) // it may not have caught up yet
+		_ = w.primary().c.Switchover(timeoutCtx(t), last.name) // it may not have caught up yet
 		return last.c.Role() == cluster.RolePrimary
 	})
 	other.kill()
 	alone()
 	awaits()
-	if err := other.c.Remove(deadline(t), last.name); err != nil {
+	if err := other.c.Remove(timeoutCtx(t), last.name); err != nil {
 		t.Fatal(err)
 	}
 	w.eventually("the other one is primary", func() bool { return other.c.Role() == cluster.RolePrimary })

@@ -57,10 +57,10 @@ func (n *node) moveTo(st *store.Memory, place string) {
 }
 
 // awaitArchiveVoter waits for an archive voter other than former whose record is in st, and returns its ID.
-func (w *world) votesIn(st *store.Memory, former string) (id string) {
+func (w *testCluster) awaitArchiveVoter(st *store.Memory, former string) (id string) {
 	w.t.Helper()
 	w.eventually("a new voter", func() bool {
-		p := w.presentPrimary()
+		p := w.currentPrimary()
 		if p == nil || !p.c.ArchiveVote().Votes || len(p.c.Voters()) != 3 {
 			return false
 		}
@@ -72,7 +72,7 @@ func (w *world) votesIn(st *store.Memory, former string) (id string) {
 
 // failOver kills the primary, checks that the other host continues with all acknowledged commits, and
 // restarts the killed node.
-func (w *world) failOver() {
+func (w *testCluster) failOver() {
 	w.t.Helper()
 	old := w.primary()
 	w.eventually("the archive is not needed", func() bool { return !old.c.ArchiveVote().Needed })
@@ -86,9 +86,9 @@ func (w *world) failOver() {
 // repeatedly. A new archive voter replaces the old one once both hosts use the same store.
 func TestArchiveMoves(t *testing.T) {
 	t.Parallel()
-	w, st := two(t)
+	w, st := startTwoWithArchive(t)
 	for _, n := range w.nodes {
-		n.fixed()
+		n.pinAddress()
 	}
 	was, next := w.primary().c.State().ArchiveVoter().ID, store.NewMemory(nil)
 	move := func(n *node) {
@@ -100,14 +100,14 @@ func TestArchiveMoves(t *testing.T) {
 	copyAll(t, st, next)
 	move(first)
 	w.eventually("nobody votes by a copy", func() bool {
-		if p := w.presentPrimary(); p != nil {
+		if p := w.currentPrimary(); p != nil {
 			copyAll(t, p.archive.store, w.others(p)[0].archive.store)
 		}
 		return slices.ContainsFunc(w.nodes, func(n *node) bool { return n.log.Says("another record of this voter") })
 	})
 	w.checkAcked(w.primary())
 	move(w.others(first)[0])
-	w.votesIn(next, was)
+	w.awaitArchiveVoter(next, was)
 	w.failOver()
 }
 
@@ -115,11 +115,11 @@ func TestArchiveMoves(t *testing.T) {
 // the commits acknowledged after it was made.
 func TestCopyOfArchiveHasNoVote(t *testing.T) {
 	t.Parallel()
-	w, st := two(t)
+	w, st := startTwoWithArchive(t)
 	p := w.primary()
 	other := w.others(p)[0]
-	p.fixed()
-	other.fixed()
+	p.pinAddress()
+	other.pinAddress()
 	copy := store.NewMemory(nil)
 	copyAll(t, st, copy)
 	other.kill()
@@ -133,18 +133,18 @@ func TestCopyOfArchiveHasNoVote(t *testing.T) {
 	other.kill()
 	other.moveTo(st, "first")
 	other.start()
-	w.votesIn(st, "")
+	w.awaitArchiveVoter(st, "")
 }
 
 // TestRotateTokenWithArchiveVote rotates the token while the archive votes, with and without killing the
 // primary. The voter's record must stay readable and never contain the token in plain text.
 func TestRotateTokenWithArchiveVote(t *testing.T) {
 	t.Parallel()
-	w, st := two(t)
+	w, st := startTwoWithArchive(t)
 	for _, n := range w.nodes {
-		n.fixed()
+		n.pinAddress()
 	}
-	voter := w.votesIn(st, "")
+	voter := w.awaitArchiveVoter(st, "")
 	for _, dies := range []bool{false, true} {
 		p := w.primary()
 		asked, old := w.others(p)[0], p.c.Token()
@@ -156,7 +156,7 @@ func TestRotateTokenWithArchiveVote(t *testing.T) {
 			confirmArchive(confirming, asked.c, state.RotationUse, release)
 		}()
 		go func() {
-			_, err := asked.c.Keys.RotateToken(deadline(t), secure.Token{}, false)
+			_, err := asked.c.Keys.RotateToken(timeoutCtx(t), secure.Token{}, false)
 			result <- err
 		}()
 		w.eventually("the new token is used", func() bool {
@@ -177,7 +177,7 @@ func TestRotateTokenWithArchiveVote(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		w.goesBy(asked.c.Token(), old)
+		w.checkToken(asked.c.Token(), old)
 		for _, key := range st.Keys() {
 			if bytes.Contains(contentOf(t, st, key), []byte(asked.c.Token().Reveal())) {
 				t.Errorf("the token is in %s", key)
@@ -194,23 +194,23 @@ func TestRotateTokenWithArchiveVote(t *testing.T) {
 // while a member runs a version that does not support it. It succeeds after the upgrade.
 func TestArchiveVoteAfterUpgrade(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
+	w := newTestCluster(t)
 	w.timing = cluster.TimingLAN()
 	st := store.NewMemory(nil)
 	for _, name := range []string{"n1", "n2"} {
 		n := w.add(name, nil)
 		n.moveTo(st, "first")
-		n.change = func(c *cluster.Config) { c.Archive = n.archive }
+		n.configure = func(c *cluster.Config) { c.Archive = n.archive }
 	}
 	first, second := w.nodes[0], w.nodes[1]
-	beginApp(w, first)
-	first.fixed()
+	bootstrapApp(w, first)
+	first.pinAddress()
 	second.start(first.c.Address())
 	second.c.Server.Handle("cluster.absent", nil) // simulate an older version
 	refused := func(n *node) {
 		t.Helper()
 		w.eventually(n.name+" names the older one", func() bool {
-			err := n.c.SetArchiveVotes(deadline(t), true)
+			err := n.c.SetArchiveVotes(timeoutCtx(t), true)
 			if err == nil {
 				t.Fatalf("asked at %s: the archive is to vote, at which %s would stop", n.name, second.name)
 			}
@@ -224,8 +224,8 @@ func TestArchiveVoteAfterUpgrade(t *testing.T) {
 	refused(first) // even right after a start, before it knows the members
 	second.kill()
 	second.start()
-	w.eventually("the archive is wanted", func() bool { return first.c.SetArchiveVotes(deadline(t), true) == nil })
-	w.votesIn(st, "")
+	w.eventually("the archive is wanted", func() bool { return first.c.SetArchiveVotes(timeoutCtx(t), true) == nil })
+	w.awaitArchiveVoter(st, "")
 }
 
 // TestArchiveVoteAndWitness checks that a witness and the archive voter exclude each other, and that the
@@ -238,13 +238,13 @@ func TestArchiveVoteAndWitness(t *testing.T) {
 			t.Errorf("%s: %v; want %q", what, err, says)
 		}
 	}
-	_, first, second, witness := pair(t, steady)
-	refused("the archive beside a witness", second.c.SetArchiveVotes(deadline(t), true), "lsnode remove witness")
+	_, first, second, witness := startTwoWithWitness(t, stableTiming)
+	refused("the archive beside a witness", second.c.SetArchiveVotes(timeoutCtx(t), true), "lsnode remove witness")
 	witness.kill()
-	if err := first.c.Remove(deadline(t), "witness"); err != nil {
+	if err := first.c.Remove(timeoutCtx(t), "witness"); err != nil {
 		t.Fatal(err)
 	}
-	if err := second.c.SetArchiveVotes(deadline(t), true); err != nil {
+	if err := second.c.SetArchiveVotes(timeoutCtx(t), true); err != nil {
 		t.Errorf("without the witness: %v", err)
 	}
 	refused("a witness beside the archive", first.w.add("another", asWitness).tryStart(first.c.Address()), "--archive-votes=false")
@@ -254,13 +254,13 @@ func TestArchiveVoteAndWitness(t *testing.T) {
 // The lagging host and an empty archive voter would form a quorum that lacks acknowledged commits.
 func TestArchiveWaitsForBothHosts(t *testing.T) {
 	t.Parallel()
-	w, st := two(t)
+	w, st := startTwoWithArchive(t)
 	hosts := w.nodes
 	third := w.add("n3", nil)
 	third.start(w.primary().c.Address())
 	voters := func(n int) func() bool {
 		return func() bool {
-			p := w.presentPrimary()
+			p := w.currentPrimary()
 			return p != nil && len(p.c.Voters()) == n && len(p.c.VotingHosts()) == n
 		}
 	}
@@ -268,7 +268,7 @@ func TestArchiveWaitsForBothHosts(t *testing.T) {
 	// delays adding the archive voter until the hosts are marked as lagging
 	st.Inject(store.Fault{Delay: 300 * time.Millisecond})
 	third.kill()
-	w.eventually("it is removed", func() bool { p := w.presentPrimary(); return p != nil && removed(p.c.Remove(deadline(t), "n3")) })
+	w.eventually("it is removed", func() bool { p := w.currentPrimary(); return p != nil && removed(p.c.Remove(timeoutCtx(t), "n3")) })
 	lacks := func(calls int) {
 		for i, n := range hosts {
 			n.data.mu.Lock()
@@ -277,11 +277,11 @@ func TestArchiveWaitsForBothHosts(t *testing.T) {
 		}
 	}
 	lacks(1 << 30)
-	w.eventually("a decision on the voters", func() bool { p := w.presentPrimary(); return p != nil && len(p.c.Voters()) != 2 })
+	w.eventually("a decision on the voters", func() bool { p := w.currentPrimary(); return p != nil && len(p.c.Voters()) != 2 })
 	if n := len(w.primary().c.Voters()); n != 1 {
 		t.Errorf("%d vote while a host lacks something", n)
 	}
 	lacks(0)
-	w.voters(3)
+	w.awaitVoters(3)
 	w.checkAcked(w.primary())
 }

@@ -10,7 +10,7 @@ import (
 
 // stopSilently closes a node's network and then stops it, so that it fences its databases but cannot notify
 // the voters.
-func silence(t *testing.T, n *node) {
+func stopSilently(t *testing.T, n *node) {
 	t.Helper()
 	if err := n.c.Close(); err != nil {
 		t.Error(err)
@@ -24,15 +24,15 @@ func silence(t *testing.T, n *node) {
 // immediately. The lease and the Raft timeout are both far longer than the test.
 func TestSpokesman(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
+	w := newTestCluster(t)
 	w.timing.Lease, w.timing.Raft = 10*time.Minute, 10*time.Minute
-	w.three()
+	w.startThree()
 	old := w.primary()
 	id, peers, epoch := old.c.Self(), old.c.Peers(), old.c.State().Epoch
 	if len(peers) != 2 {
 		t.Fatalf("peers are %v", peers)
 	}
-	silence(t, old)
+	stopSilently(t, old)
 
 	began := time.Now()
 	s, err := cluster.NewSpokesman(w.token, id)
@@ -40,14 +40,14 @@ func TestSpokesman(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	ctx := deadline(t)
+	ctx := timeoutCtx(t)
 	w.eventually("one of the voters takes over", func() bool {
 		heard, err := s.TellFenced(ctx, epoch, peers)
 		if err != nil {
 			t.Log(err) // the notice can time out on a busy machine, and is then repeated
 		}
 		for end := time.Now().Add(5 * time.Second); heard == len(peers) && time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
-			if w.presentPrimary() != nil {
+			if w.currentPrimary() != nil {
 				return true
 			}
 		}
@@ -70,10 +70,10 @@ func TestSpokesman(t *testing.T) {
 // address.
 func TestSpokesmanIsNotBelieved(t *testing.T) {
 	t.Parallel()
-	w := three(t)
+	w := startThree(t)
 	n := w.primary()
 	peers := n.c.Peers()
-	ctx := deadline(t)
+	ctx := timeoutCtx(t)
 	stranger, err := cluster.NewSpokesman(secure.NewToken(), n.c.Self())
 	if err != nil {
 		t.Fatal(err)

@@ -11,15 +11,15 @@ import (
 // when it restarts. After Resume, another node takes over.
 func TestPause(t *testing.T) {
 	t.Parallel()
-	w := failing(t)
+	w := startThreeLAN(t)
 	old := w.primary()
 	asked := w.others(old)[0]
-	if err := asked.c.Pause(deadline(t)); err != nil {
+	if err := asked.c.Pause(timeoutCtx(t)); err != nil {
 		t.Fatal(err)
 	}
 	heir := w.others(old)[1]
 	w.eventually("a switchover succeeds", func() bool { // a busy machine may be without a primary for a while
-		err := asked.c.Switchover(deadline(t), heir.name)
+		err := asked.c.Switchover(timeoutCtx(t), heir.name)
 		if err != nil && !errors.Is(err, cluster.ErrNoPrimary) {
 			t.Fatal(err)
 		}
@@ -32,7 +32,7 @@ func TestPause(t *testing.T) {
 
 	before := heir.c.State().Primary.Epoch
 	address := heir.c.Address()
-	heir.change = func(c *cluster.Config) { c.Listen = address }
+	heir.configure = func(c *cluster.Config) { c.Listen = address }
 	heir.kill()
 	w.eventually("another node leads", func() bool {
 		for _, n := range w.others(heir) {
@@ -64,7 +64,7 @@ func TestPause(t *testing.T) {
 			t.Errorf("%s knows another primary", n.name)
 		}
 	}
-	if err := asked.c.Resume(deadline(t)); err != nil {
+	if err := asked.c.Resume(timeoutCtx(t)); err != nil {
 		t.Fatal(err)
 	}
 	w.checkAcked(w.primary())

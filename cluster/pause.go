@@ -11,7 +11,7 @@ import (
 
 // pausedTransferInterval is how often a leader that a pause bars from promotion tries to transfer
 // leadership.
-const standBackLook = time.Second
+const pausedTransferInterval = time.Second
 
 // Pause disables automatic failover until [Cluster.Resume]: only the last primary can be promoted.
 // Switchovers remain possible. The change is committed on return.
@@ -40,12 +40,12 @@ func (c *Cluster) setPause(ctx context.Context, p *state.Pause) error {
 // leadWhilePaused runs while this node is the Raft leader but a pause bars it from promotion. It transfers
 // leadership to the switchover target or the last primary as soon as one responds. It returns after the
 // transfer, or when this node may be promoted.
-func (c *Cluster) standBack(ctx context.Context, epoch uint64) error {
+func (c *Cluster) leadWhilePaused(ctx context.Context, epoch uint64) error {
 	s := c.State()
 	c.setRole(RoleFenced, epoch, "paused: only "+c.NameOf(s.Primary.Node)+" may be primary")
 	c.logger.Warn("failover is paused: there is no primary until the last one is back, or lsnode resume",
 		"primary", c.NameOf(s.Primary.Node), "since", s.Paused.Since)
-	tick := time.NewTicker(standBackLook)
+	tick := time.NewTicker(pausedTransferInterval)
 	defer tick.Stop()
 	for {
 		changed := c.Changed()
@@ -58,7 +58,7 @@ func (c *Cluster) standBack(ctx context.Context, epoch uint64) error {
 				continue
 			}
 			if err := c.transfer(ctx, heir); err == nil {
-				return c.awaitOther(ctx)
+				return c.awaitLeadershipLoss(ctx)
 			} else if ctx.Err() == nil {
 				c.logger.Info("let the last primary lead", "node", c.NameOf(heir), "error", err)
 			}
@@ -74,7 +74,7 @@ func (c *Cluster) standBack(ctx context.Context, epoch uint64) error {
 
 // allowDuringPause lets the target of a switchover be promoted although failover is paused. The caller
 // calls undo if the switchover fails.
-func (c *Cluster) nameHeir(ctx context.Context, target string) (undo func(), err error) {
+func (c *Cluster) allowDuringPause(ctx context.Context, target string) (undo func(), err error) {
 	p := c.State().Paused
 	if p == nil {
 		return func() {}, nil

@@ -17,14 +17,14 @@ import (
 
 // memArchive is an in-memory [cluster.Archive]. It stores complete logs in the voter's record.
 type memArchive struct {
-	store *store.Memory
-	place string // identifies the store
-	node  *node
-	away  atomic.Bool // makes the store unreachable
+	store       *store.Memory
+	place       string // identifies the store
+	node        *node
+	unreachable atomic.Bool // makes the store unreachable
 }
 
 func (a *memArchive) Open(context.Context) (archivevoter.Store, error) {
-	return &awayStore{a.store, &a.away}, nil
+	return &partitionedStore{a.store, &a.unreachable}, nil
 }
 func (a *memArchive) Ready() error  { return nil }
 func (a *memArchive) Place() string { return a.place }
@@ -53,14 +53,14 @@ func (a *memArchive) Drop(ctx context.Context, id string) error {
 }
 
 // partitionedStore wraps a store so that it can be made unreachable for one host.
-type awayStore struct {
+type partitionedStore struct {
 	*store.Memory
-	away *atomic.Bool
+	unreachable *atomic.Bool
 }
 
 // Read implements [archivevoter.Store].
-func (s *awayStore) Read(ctx context.Context, key string) ([]byte, string, error) {
-	if s.away.Load() {
+func (s *partitionedStore) Read(ctx context.Context, key string) ([]byte, string, error) {
+	if s.unreachable.Load() {
 		<-ctx.Done()
 		return nil, "", ctx.Err()
 	}
@@ -76,8 +76,8 @@ func (s *awayStore) Read(ctx context.Context, key string) ([]byte, string, error
 }
 
 // Replace implements [archivevoter.Store].
-func (s *awayStore) Replace(ctx context.Context, key, version string, content []byte) (string, error) {
-	if s.away.Load() {
+func (s *partitionedStore) Replace(ctx context.Context, key, version string, content []byte) (string, error) {
+	if s.unreachable.Load() {
 		<-ctx.Done()
 		return "", ctx.Err()
 	}
@@ -113,21 +113,21 @@ func (m *memData) fetchHeld(db string) error {
 
 // startTwoWithArchive starts two hosts with the archive as the third voter. The store adds 20 ms of
 // latency.
-func two(t *testing.T) (*world, *store.Memory) {
+func startTwoWithArchive(t *testing.T) (*testCluster, *store.Memory) {
 	t.Helper()
-	w := newWorld(t)
+	w := newTestCluster(t)
 	w.timing = cluster.TimingLAN()
 	st := store.NewMemory(nil)
 	st.Inject(store.Fault{Delay: 20 * time.Millisecond})
 	for _, name := range []string{"n1", "n2"} {
 		n := w.add(name, nil)
 		n.archive = &memArchive{store: st, place: "first", node: n}
-		n.change = func(c *cluster.Config) { c.Archive = n.archive }
+		n.configure = func(c *cluster.Config) { c.Archive = n.archive }
 	}
-	beginApp(w, w.nodes[0])
+	bootstrapApp(w, w.nodes[0])
 	w.nodes[1].start(w.nodes[0].c.Address())
-	w.eventually("the archive is wanted", func() bool { return w.nodes[0].c.SetArchiveVotes(deadline(t), true) == nil })
-	w.voters(3)
+	w.eventually("the archive is wanted", func() bool { return w.nodes[0].c.SetArchiveVotes(timeoutCtx(t), true) == nil })
+	w.awaitVoters(3)
 	return w, st
 }
 
@@ -135,7 +135,7 @@ func two(t *testing.T) (*world, *store.Memory) {
 // acknowledged commits.
 func TestArchiveVotes(t *testing.T) {
 	t.Parallel()
-	w, _ := two(t)
+	w, _ := startTwoWithArchive(t)
 	for round := range 3 {
 		old := w.primary()
 		w.eventually("the archive is not needed", func() bool { return !old.c.ArchiveVote().Needed })
@@ -167,7 +167,7 @@ func removed(err error) bool { return err == nil || errors.Is(err, cluster.ErrUn
 // deleted record is replaced by a new voter, and that removing the second host leaves a sole voter.
 func TestArchiveMakesRoom(t *testing.T) {
 	t.Parallel()
-	w, st := two(t)
+	w, st := startTwoWithArchive(t)
 	first := w.primary()
 	votes := func() (ids string) {
 		for _, key := range st.Keys() {
@@ -179,13 +179,13 @@ func TestArchiveMakesRoom(t *testing.T) {
 	third := w.add("n3", nil)
 	third.start(first.c.Address())
 	w.eventually("three hosts vote, and no archive", func() bool {
-		p := w.presentPrimary()
+		p := w.currentPrimary()
 		return p != nil && len(p.c.VotingHosts()) == 3 && len(p.c.Voters()) == 3 && votes() == ""
 	})
 	third.kill()
-	w.eventually("it is removed", func() bool { p := w.presentPrimary(); return p != nil && removed(p.c.Remove(deadline(t), "n3")) })
+	w.eventually("it is removed", func() bool { p := w.currentPrimary(); return p != nil && removed(p.c.Remove(timeoutCtx(t), "n3")) })
 	w.eventually("the archive votes again, by another record", func() bool {
-		p := w.presentPrimary()
+		p := w.currentPrimary()
 		return p != nil && len(p.c.VotingHosts()) == 2 && len(p.c.Voters()) == 3 && votes() != "" && votes() != was
 	})
 
@@ -201,14 +201,14 @@ func TestArchiveMakesRoom(t *testing.T) {
 		}
 	}
 	w.eventually("a new record", func() bool {
-		p := w.presentPrimary()
+		p := w.currentPrimary()
 		return p != nil && len(p.c.Voters()) == 3 && votes() != "" && votes() != was
 	})
 	w.checkAcked(w.primary())
 
 	p = w.primary()
 	other := w.others(p)[0]
-	w.eventually("the other host is removed", func() bool { return removed(p.c.Remove(deadline(t), other.name)) })
+	w.eventually("the other host is removed", func() bool { return removed(p.c.Remove(timeoutCtx(t), other.name)) })
 	w.eventually("a sole voter", func() bool { return p.c.SoleVoter() && votes() == "" })
 	w.checkAcked(w.primary())
 }
