@@ -10,13 +10,13 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog/format"
 )
 
-// Append appends a transaction or epoch record. encoded are its records as
-// [walstream.Encode] made them; with none it is encoded here. It is written when
-// Append returns, and durable after [Log.Sync].
+// Append appends a transaction or an epoch record. encoded holds its records as produced by
+// [walstream.Encode]; if encoded is empty, Append encodes t itself. The transaction is written when Append
+// returns, and durable after [Log.Sync].
 //
-// A transaction that does not follow the last one is refused with [ErrGap].
-// After any other error, a full disk for one, nothing of it is visible and
-// Append may be called again; but see [ErrFailed].
+// A transaction that does not follow the database's last one is rejected with [ErrGap]. After any other
+// error, such as a full disk, no part of the transaction is visible and Append may be retried, unless the
+// error is [ErrFailed].
 func (l *Log) Append(t *walstream.Txn, encoded [][]byte) error {
 	if t.Kind == walstream.KindBase {
 		return l.Base(&t.Header)
@@ -42,10 +42,9 @@ func (l *Log) Append(t *walstream.Txn, encoded [][]byte) error {
 	return nil
 }
 
-// AppendStream appends a large transaction record by record as its pages are
-// walked over, with bounded memory. Others append in between. The walk may set
-// h.Post.Checksum. It returns the position after it; for errors see
-// [Log.Append]: all of it is appended or nothing.
+// AppendStream appends a large transaction one record at a time while iterating over pages, so memory use
+// is limited. Appends to other databases may be interleaved. The iterator may set h.Post.Checksum.
+// AppendStream returns the position after the transaction. It is atomic; see [Log.Append] for errors.
 func (l *Log) AppendStream(h *walstream.Header, pages walstream.Pages) (walstream.Position, error) {
 	t := &walstream.Txn{Header: *h}
 	t.Pages = func(yield func(walstream.Page, error) bool) {
@@ -62,9 +61,9 @@ func (l *Log) AppendStream(h *walstream.Header, pages walstream.Pages) (walstrea
 	return t.Post, nil
 }
 
-// AppendRecords appends one transaction that comes as raw records, as
-// [Log.Records] of another log gives them: each is checked and written as it
-// comes, and need not stay valid. For the rest see [Log.AppendStream].
+// AppendRecords appends one transaction from encoded records, such as those that [Log.Records] yields. Each
+// record is verified and written as it arrives, so the iterator may reuse its buffer. Otherwise it behaves
+// like [Log.AppendStream].
 func (l *Log) AppendRecords(records iter.Seq2[[]byte, error]) (walstream.Position, error) {
 	s := stream{log: l}
 	var unlock func()
@@ -97,7 +96,8 @@ func (l *Log) AppendRecords(records iter.Seq2[[]byte, error]) (walstream.Positio
 	return s.post, nil
 }
 
-// follows checks that a transaction may be appended.
+// checkFollows returns an error unless h is a valid transaction header that starts at the database's last
+// position.
 func (l *Log) follows(h *walstream.Header) error {
 	if err := h.Validate(); err != nil {
 		return err
@@ -111,8 +111,8 @@ func (l *Log) follows(h *walstream.Header) error {
 	return nil
 }
 
-// Base starts the log of a database anew at h.Post: what was before is void for
-// this database. h.Kind must be KindBase. It is durable after [Log.Sync].
+// Base restarts the log of a database at h.Post and discards the database's earlier transactions. h.Kind
+// must be KindBase. The change is durable after [Log.Sync].
 func (l *Log) Base(h *walstream.Header) error {
 	record, _, err := walstream.EncodeOne(&walstream.Txn{Header: *h, Pages: walstream.NoPages}, walstream.MaxRecordSize)
 	if err != nil {
@@ -138,9 +138,9 @@ func (l *Log) Base(h *walstream.Header) error {
 	return nil
 }
 
-// Void removes everything of one database after a position, which the log must
-// have ([ErrNotOnLine], [ErrTruncated]). Others are untouched. It is durable on
-// return.
+// Void discards all transactions of db after the given position. If the log does not contain that position,
+// Void returns [ErrNotOnLine] or [ErrTruncated]. Other databases are not affected. The change is durable
+// when Void returns.
 func (l *Log) Void(db string, after walstream.Position) error {
 	defer l.lockWriter(db).Unlock()
 	if l.Last(db) != after {
@@ -167,20 +167,19 @@ func (l *Log) putVoid(v *format.Void) error {
 	})
 }
 
-// stream is a transaction on its way into the log. Its owner holds the
-// database's writer lock.
+// txnWriter writes the records of one transaction to the log. Its user holds the database's writer lock.
 type stream struct {
 	log     *Log
 	name    string
 	seq     walstream.Sequence
-	start   format.Location // of the first record; zero: none is written
+	start   format.Location // location of the first record; zero until it is written
 	written uint64          // records written
-	before  uint64          // Log.write.count before the first
+	before  uint64          // value of Log.write.count before the first record
 	done    bool            // the last record is written
 	post    walstream.Position
 }
 
-// add checks and writes the next record.
+// add verifies and writes the next record.
 func (s *stream) add(record []byte) error {
 	r, err := walstream.DecodeRecord(record)
 	if err != nil {
@@ -219,8 +218,9 @@ func (s *stream) add(record []byte) error {
 	})
 }
 
-// finish ends the transaction: what has been written of an incomplete one is
-// taken back if possible, so that it takes no room; it is void anyway.
+// finish returns nil if the transaction is complete and err is nil. Otherwise it returns an error and, if
+// no other frame was written in between, truncates the records to reclaim their space. Readers ignore an
+// incomplete transaction in any case.
 func (s *stream) finish(err error) error {
 	if err == nil && s.done {
 		return nil

@@ -9,37 +9,36 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog/format"
 )
 
-// piece is where one record of a transaction is.
+// recordRef is the location and size of one record of a transaction.
 type piece struct {
 	at   format.Location
 	size int
 }
 
-// entryAt is a complete transaction of the log.
+// storedTxn is a complete transaction in the log.
 type entryAt struct {
 	header walstream.Header
-	start  format.Location // of its first record
-	parts  []piece         // nil where one record holds all
-	only   raw             // that record
-	buf    *[]byte         // memory for one part, until the next transaction is looked for
+	start  format.Location // location of its first record
+	parts  []piece         // nil if the transaction is a single record
+	only   raw             // the single record, if parts is nil
+	buf    *[]byte         // buffer for one record, shared with the assembler's other transactions
 }
 
-// raw is a record, encoded and decoded.
+// rawRecord is a record in both encoded and decoded form.
 type raw struct {
 	bytes  []byte
 	record *walstream.Record
 }
 
-// assembler puts the records of one database together to transactions. A
-// transaction whose last record is missing is void: the next one's first record,
-// or the end, shows it.
+// assembler groups the records of one database into transactions. It skips an incomplete transaction, which
+// it detects on reaching the first record of the next transaction or the end of the scan.
 type assembler struct {
 	scan  *scanner
 	name  string
 	hash  uint32
 	voids []format.Interval
 	parts []piece
-	piece []byte // memory for one record of a large transaction
+	piece []byte // buffer for one record of a large transaction
 }
 
 // next returns the next complete transaction or base record, or io.EOF.
@@ -64,8 +63,8 @@ func (a *assembler) next() (*entryAt, error) {
 	}
 }
 
-// isMine tells whether the record is of this database, not of one whose name
-// has the same hash. Where that matters a check of the whole record follows.
+// matchesName reports whether the record belongs to this database rather than to another with the same name
+// hash. It does not verify the CRC; that happens when the record is decoded.
 func (a *assembler) isMine(f *frame) (bool, error) {
 	at, want := walstream.RecordHeaderSize, walstream.RecordHeaderSize+1+len(a.name)
 	if f.size < want {
@@ -82,8 +81,7 @@ func (a *assembler) isVoid(at format.Location) bool {
 	return slices.ContainsFunc(a.voids, func(v format.Interval) bool { return !at.Before(v.From) && at.Before(v.To) })
 }
 
-// add takes a record of this database; it returns the transaction that is
-// complete with it, if one is.
+// add consumes a record of this database. It returns the transaction that the record completes, or nil.
 func (a *assembler) add(f frame) (*entryAt, error) {
 	p, n := piece{f.at, f.size}, int(f.part())
 	switch {
@@ -117,8 +115,8 @@ func (a *assembler) add(f frame) (*entryAt, error) {
 	return e, nil
 }
 
-// records walks over the records of a transaction, each checked. They are valid
-// until the next step. segs are consecutive and hold all of it.
+// records iterates over the verified records of the transaction. Each is valid until the next iteration.
+// segs must be consecutive and contain the whole transaction.
 func (e *entryAt) records(segs []*segment) iter.Seq2[raw, error] {
 	return func(yield func(raw, error) bool) {
 		if e.parts == nil {
@@ -144,7 +142,7 @@ func (e *entryAt) records(segs []*segment) iter.Seq2[raw, error] {
 	}
 }
 
-// readPiece reads and checks one record into buf.
+// readRecord reads one record into buf and verifies it.
 func readPiece(segs []*segment, p piece, buf []byte) (*walstream.Record, error) {
 	if p.at.Seg < segs[0].no || p.at.Seg-segs[0].no >= uint64(len(segs)) {
 		return nil, io.ErrUnexpectedEOF
@@ -155,7 +153,7 @@ func readPiece(segs []*segment, p piece, buf []byte) (*walstream.Record, error) 
 	return walstream.DecodeRecord(buf)
 }
 
-// pages walks over the pages of a transaction, reading them from the log.
+// pages iterates over the pages of the transaction, reading them from the log on demand.
 func (e *entryAt) pages(segs []*segment) walstream.Pages {
 	if e.parts == nil {
 		return e.only.record.Pages

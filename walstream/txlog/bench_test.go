@@ -7,8 +7,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// BenchmarkAppend appends transactions of one page as a primary does: encoded
-// already, not synced.
+// BenchmarkAppend appends one-page transactions as a primary does: pre-encoded and without syncing.
 func BenchmarkAppend(b *testing.B) {
 	rnd := newRand(b, 1)
 	l := openLog(b, b.TempDir(), Options{})
@@ -46,7 +45,7 @@ func BenchmarkSince(b *testing.B) {
 	}
 }
 
-// BenchmarkSyncShared has many callers that append and wait.
+// BenchmarkSyncShared measures concurrent callers that each append and then sync.
 func BenchmarkSyncShared(b *testing.B) {
 	l := openLog(b, b.TempDir(), Options{})
 	rnd := newRand(b, 1)

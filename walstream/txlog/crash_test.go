@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// crasher appends to a log whose disk crashes, and knows which states each
-// database may be in afterwards.
+// crasher modifies a log on a simulated disk that crashes, and tracks the states that each database may be
+// in after the crash.
 type crasher struct {
 	rnd *rand.Rand
 	fs  *memFS
@@ -20,14 +20,14 @@ type crasher struct {
 	dbs map[string]*history
 }
 
-// history is the states of one database: those since the last sync that was
-// waited for, of which the first must not be lost.
+// history lists the states of one database since the last completed sync. Recovery must produce one of
+// them.
 type history struct {
 	states []past
 }
 
-// past is one state: a line from its beginning, of which the log may have
-// dropped what lies before maxBase.
+// dbState is one possible state of a database: the timeline of txns starting at begin. The log may have
+// trimmed the transactions up to maxBase.
 type past struct {
 	begin   walstream.Position
 	txns    []*walstream.Txn
@@ -45,8 +45,8 @@ func (p past) last() walstream.Position {
 	return p.txns[len(p.txns)-1].Post
 }
 
-// TestCrash crashes a log at random operations of its disk, hundreds of times.
-// What was synced must be there, and of the rest a beginning.
+// TestCrash repeatedly crashes a log at a random disk operation. All synced data must survive, along with
+// some prefix of the unsynced data.
 func TestCrash(t *testing.T) {
 	seed := *seedFlag
 	if seed == 0 {
@@ -74,7 +74,7 @@ func TestCrash(t *testing.T) {
 		}
 		old := c.log
 		c.fs = c.crashed()
-		_ = old.Close() // on the disk as it would be without the crash
+		_ = old.Close() // affects only the old disk, not the crash image
 	}
 }
 
@@ -84,8 +84,7 @@ func (c *crasher) crashed() *memFS {
 	return c.fs.crashed
 }
 
-// open opens the log as the crash left it, and finds out in which of the
-// possible states each database is.
+// open reopens the log after a crash and determines which of its possible states each database is in.
 func (c *crasher) open(t *testing.T) {
 	l, err := Open(t.TempDir(), Options{SegmentSize: 4 << 10, fs: c.fs})
 	if err != nil {
@@ -109,7 +108,7 @@ func (c *crasher) open(t *testing.T) {
 	}
 }
 
-// matches tells whether the log has a database in this state.
+// matches returns an error unless the log holds the named database in state p.
 func (c *crasher) matches(name string, p past) error {
 	if got := c.log.Last(name); got != p.last() {
 		return errors.New("last is " + got.String() + ", not " + p.last().String())
@@ -208,7 +207,7 @@ func (c *crasher) breakOff(t *testing.T, name string) {
 func (c *crasher) void(t *testing.T, name string) {
 	h := c.dbs[name]
 	p := h.now()
-	var on []walstream.Position // what the log has
+	var on []walstream.Position // positions that the log still contains
 	if p.maxBase.Compare(p.begin) <= 0 {
 		on = append(on, p.begin)
 	}
@@ -233,7 +232,8 @@ func (c *crasher) trim(t *testing.T) {
 		p.maxBase = d.To
 		h.push(p)
 	}
-	// Trim syncs when it drops something; not counting on it allows more states.
+	// Apply the trim to the earlier states too. Trim syncs before it deletes, but the test does not rely on
+	// that.
 	for _, h := range c.dbs {
 		for i := range h.states {
 			h.states[i].maxBase = maxPosition(h.states[i].maxBase, h.now().maxBase)
@@ -253,8 +253,8 @@ func (c *crasher) sync(t *testing.T) {
 	c.settle()
 }
 
-// settle forgets the states that a sync has left behind, unless the crash came
-// before it had ended.
+// forgetOldStates discards all but the current state after a sync, unless the crash happened before the
+// sync finished.
 func (c *crasher) settle() {
 	if c.crashed() != nil {
 		return

@@ -1,46 +1,43 @@
-// Package txlog is the log that every node keeps of all its databases: what it
-// captured or received, in the order in which it came, on disk.
+// Package txlog implements a node's on-disk transaction log. The log holds the transactions that the node
+// captured or received, for all of its databases, in arrival order.
 //
-//	Append ─▶ write ─▶ 0000000000000007.log  ◀─ Since, Records ─▶ apply, stream, archive
-//	Sync   ─▶ fsync, shared by all who wait
+//	Append ─▶ write ─▶ 0000000000000007.log ◀─ Since, Records ─▶ apply, stream, archive
+//	Sync ─▶ one fsync for all waiting callers
 //
 //	┌────────────┐ ┌────────────┐ ┌────────────┐
 //	│head, roster│ │head, roster│ │head, roster│   roster: the last header of each
 //	│records     │ │records     │ │records     │   database before the segment
 //	│footer      │ │footer      │ │            │   footer: index of the segment
 //	└────────────┘ └────────────┘ └────────────┘
-//	  sealed         sealed         written to
+//	  sealed         sealed         active
 //
-// All databases share the log, so that one fsync serves them all. The records
-// are those of package walstream, as they travel; see [walstream.Encode]. A
-// transaction is one record or several, between which others may lie; it counts
-// once its last record is written.
+// All databases share the log, so one fsync covers them all. Records are stored in the wire format of
+// package walstream; see [walstream.Encode]. A transaction consists of one or more records, which may be
+// interleaved with those of other databases. It becomes visible once its last record is written.
 //
 // # Invariants
 //
-//   - The transactions of a database form a line: each begins at the position at
-//     which the one before it ends. What does not fit is refused.
-//   - Nothing that Sync has covered is lost or changed by a crash; what it has
-//     not may be missing or torn, from some point on to the end. Open cuts it
-//     there. Marks in the log say what had been durable: damage to that is a
-//     [CorruptError] and never cut off silently. (Assumed of the disk: bytes that
-//     were synced survive a crash while others are appended in the same sector.)
-//   - Bytes are only added; a tail is voided by adding a frame that says so.
-//     Segments are dropped whole, from the oldest on. The only thing that is ever
-//     cut is an incomplete transaction at the very end.
-//   - Every record is checked by its CRC whenever it is read.
-//   - After a failed write the log is as before it. After a failed fsync nothing
-//     can be written until it is opened again, and opening writes everything anew
-//     that was not known to be durable.
-//   - Opening reads the footers of sealed segments, and the records of the last
-//     one only.
+//   - The transactions of a database form a timeline: each starts at the position where the previous one
+//     ends. Any other transaction is rejected.
+//   - A crash never loses or changes data that Sync has covered. Unsynced data may be missing or torn from
+//     some point to the end, and Open truncates the log at that point. Mark frames record how far the log
+//     was durable: damage before a mark's location is a [CorruptError] and is never truncated silently.
+//     (This assumes that synced bytes survive a crash while other bytes are being appended to the same
+//     sector.)
+//   - The log is append-only. A database's tail is discarded by appending a void frame. Segments are
+//     deleted whole, oldest first. Only an incomplete transaction at the very end is ever truncated.
+//   - A record's CRC is verified every time the record is read.
+//   - A failed write leaves the log unchanged. After a failed fsync, the log rejects writes until it is
+//     reopened, and Open rewrites everything that was not known to be durable.
+//   - Open reads only the footers of sealed segments. It scans the records of segments without a valid
+//     footer, normally just the last one.
 //
-// Where what is appended is little and somebody waits for its fsync, the last segment
-// has zeros after its end, into which the next records go: see room. A start cuts them.
+// While the workload consists of small, synced appends, the active segment is preallocated with zeros; see
+// preallocator. Open truncates these zeros.
 //
-// How it lies on disk is in package format; where in it each database's transactions are, in
-// package index.
+// Package format defines the on-disk encoding, and package index tracks where each database's transactions
+// are.
 //
-// The package knows nothing of epochs and elections beyond the order of
-// positions, and does not apply, send or archive anything.
+// Apart from the order of positions, this package knows nothing about epochs and elections. It does not
+// apply, send or archive transactions.
 package txlog

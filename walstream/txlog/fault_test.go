@@ -16,8 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A full disk: an append fails, nothing of it is seen, and the log goes on once
-// there is room.
+// On a full disk an append fails and leaves nothing visible. Appends succeed again once there is space.
 func TestFullDisk(t *testing.T) {
 	for _, pages := range []int{2, 600} {
 		steps := 40
@@ -53,7 +52,7 @@ func TestFullDisk(t *testing.T) {
 	}
 }
 
-// The same on a real small disk; and what does not fit gives its room back.
+// Like TestFullDisk, on a small tmpfs. A transaction that does not fit must release its space.
 func TestFullTmpfs(t *testing.T) {
 	dir := t.TempDir()
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=2m"); err != nil {
@@ -98,7 +97,7 @@ func TestFullTmpfs(t *testing.T) {
 	}
 }
 
-// after returns what a log has after a position; only of small transactions.
+// txnsAfter returns the transactions of database "a" after pos. They must be single-record transactions.
 func after(t *testing.T, l *Log, pos walstream.Position) []*walstream.Txn {
 	var out []*walstream.Txn
 	for x, err := range l.Since("a", pos) {
@@ -110,7 +109,7 @@ func after(t *testing.T, l *Log, pos walstream.Position) []*walstream.Txn {
 	return out
 }
 
-// No fsync is ever tried again as if nothing had been.
+// A failed fsync is never retried: the log stays failed until it is reopened.
 func TestFailedSync(t *testing.T) {
 	rnd := newRand(t, 1)
 	m := newMemFS(rnd)
@@ -139,7 +138,7 @@ func TestFailedSync(t *testing.T) {
 	if err := l.Close(); !errors.Is(err, ErrFailed) {
 		t.Errorf("close: %v", err)
 	}
-	// What the failed fsync had dropped is on disk once the log has been opened.
+	// Reopening the log must persist the data that the failed fsync dropped.
 	want = append(want, more...)
 	l = openLog(t, t.TempDir(), o)
 	expect(t, l, "a", walstream.Position{}, want)
@@ -151,7 +150,7 @@ func TestFailedSync(t *testing.T) {
 	}
 }
 
-// What can't be taken back makes the log fail.
+// If a failed write cannot be rolled back, the log enters the failed state.
 func TestFailedTruncate(t *testing.T) {
 	rnd := newRand(t, 1)
 	m := newMemFS(rnd)
@@ -194,8 +193,8 @@ func flip(t *testing.T, name string, off int64) {
 	}
 }
 
-// Damage to what had been durable is found when it is read, in a sealed
-// segment, and at the start in the last one. It is never taken for a torn tail.
+// Damage to durable data is detected on read in a sealed segment, and by Open in the last segment. It is
+// never mistaken for a torn tail.
 func TestDamage(t *testing.T) {
 	rnd := newRand(t, 1)
 	dir := t.TempDir()
@@ -243,7 +242,7 @@ func TestDamage(t *testing.T) {
 	}
 }
 
-// A record of a later version is no torn tail either.
+// Data in a newer format version is rejected, not mistaken for a torn tail.
 func TestUnknownVersion(t *testing.T) {
 	crcOf := func(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)) }
 	rnd := newRand(t, 1)
@@ -288,7 +287,7 @@ func TestUnknownVersion(t *testing.T) {
 	refused("control frame of version 2")
 }
 
-// The tail is cut at any byte: what is whole before it stays.
+// Wherever the tail is torn, the complete transactions before that point survive.
 func TestTornTail(t *testing.T) {
 	rnd := newRand(t, 1)
 	dir := t.TempDir()
@@ -327,7 +326,7 @@ func TestTornTail(t *testing.T) {
 	}
 }
 
-// A footer torn by a crash is nothing lost, even if what follows is durable.
+// A footer torn by a crash loses no data, even if later segments are durable.
 func TestTornFooter(t *testing.T) {
 	rnd := newRand(t, 1)
 	dir := t.TempDir()
@@ -355,7 +354,7 @@ func TestTornFooter(t *testing.T) {
 		l = openLog(t, dir, o)
 		expect(t, l, "a", walstream.Position{}, want)
 		want = append(want, fill(t, l, rnd, "a", 3)...)
-		if err := l.Close(); err != nil { // seals it
+		if err := l.Close(); err != nil { // seals the segment again
 			t.Fatal(err)
 		}
 		if after, err := os.Stat(name); err != nil || after.Size() < info.Size() {

@@ -10,14 +10,14 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// fileSystem is the directory that the log lives in, as far as the log sees it.
-// Names are plain file names.
+// fileSystem abstracts the log's directory so that tests can inject faults. Names are base names without a
+// directory.
 type fileSystem interface {
-	// Create makes a file that must not exist. It is durable after SyncDir.
+	// Create creates a file, which must not exist yet. Its name is durable after SyncDir.
 	Create(name string) (file, error)
 	// Open opens an existing file for reading and writing.
 	Open(name string) (file, error)
-	// Remove removes a file, durably after SyncDir. Who has it open may go on.
+	// Remove removes a file. The removal is durable after SyncDir. Open handles to the file remain usable.
 	Remove(name string) error
 	// List returns the names of all files.
 	List() ([]string, error)
@@ -25,14 +25,14 @@ type fileSystem interface {
 	SyncDir() error
 }
 
-// file is one file of the log. ReadAt may be called at any time by anyone.
+// file is one file of the log. ReadAt may be called concurrently with any method.
 type file interface {
 	io.ReaderAt
 	io.WriterAt
 	// Truncate sets the size.
 	Truncate(size int64) error
-	// Sync makes content and size durable. After an error nothing is known of
-	// what was written since the last Sync.
+	// Sync makes the content and size durable. After an error, the state of everything written since the last
+	// Sync is unknown.
 	Sync() error
 	// Size returns the size.
 	Size() (int64, error)
@@ -40,7 +40,7 @@ type file interface {
 	Close() error
 }
 
-// osDir is a directory of the operating system.
+// osDir implements fileSystem with a real directory.
 type osDir string
 
 var (
@@ -78,7 +78,7 @@ func (d osDir) SyncDir() error { return durable.SyncDir(string(d)) }
 
 type osFile struct{ *os.File }
 
-// Sync is fdatasync, which includes the size but no times.
+// Sync calls fdatasync, which persists the file's size but not its timestamps.
 func (f osFile) Sync() error {
 	for {
 		if err := unix.Fdatasync(int(f.Fd())); err != unix.EINTR {

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// sample returns the files of a log of two segments with all kinds of frames.
+// sample returns the files of a two-segment log that contains every kind of frame.
 func sample(t testing.TB) *memFS {
 	rnd := rand.New(rand.NewPCG(1, 1))
 	m := newMemFS(rnd)
@@ -27,8 +27,8 @@ func sample(t testing.TB) *memFS {
 	return m
 }
 
-// Whatever the files hold: no panic, no large allocation, no other error than
-// those that say what is wrong.
+// For arbitrary file contents, the log must not panic or allocate excessively, and Open may fail only with
+// a CorruptError.
 func FuzzOpen(f *testing.F) {
 	m := sample(f)
 	first, second := m.files[segmentName(1)].data, m.files[segmentName(2)].data

@@ -33,7 +33,7 @@ func reopen(t testing.TB, l *Log, dir string, o Options) *Log {
 	return openLog(t, dir, o)
 }
 
-// txn returns the transaction that follows pre, of n pages with random content.
+// txn returns a transaction of n random pages that follows pre.
 func txn(rnd *rand.Rand, db string, pre walstream.Position, n int) *walstream.Txn {
 	h := walstream.Header{
 		Database: db, Kind: walstream.KindPages, PageSize: pageSize, PageCount: uint32(n) + 5,
@@ -75,7 +75,7 @@ func base(db string, pos walstream.Position) *walstream.Header {
 	return &walstream.Header{Database: db, Kind: walstream.KindBase, PageSize: pageSize, PageCount: 9, Post: pos, Time: time.UnixMilli(5).UTC()}
 }
 
-// same tells whether two transactions have the same header and pages.
+// compareTxns returns an error unless a and b have the same header and pages.
 func same(a, b *walstream.Txn) error {
 	if a.Header != b.Header {
 		return fmt.Errorf("header is\n%+v, want\n%+v", a.Header, b.Header)

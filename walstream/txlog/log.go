@@ -16,51 +16,49 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog/index"
 )
 
-// Log is a node's log of all its databases. It is safe for concurrent use.
-// Open makes one.
+// Log is a node's transaction log for all of its databases. Create one with [Open]. It is safe for
+// concurrent use.
 type Log struct {
 	fs          fileSystem
 	segmentSize int64
 	logger      *slog.Logger
 	synced      func(time.Duration)
 
-	// Locks are taken in this order: that of a database's writer, write, files, mu.
+	// Lock order: the database's writer lock, write, files, mu.
 
-	// write is held by who writes to the last segment: it orders the log.
+	// write is held while writing to the active segment. It determines the order of frames.
 	write struct {
 		sync.Mutex
-		buf   []byte          // to write a mark and a frame with one call
-		mark  format.Location // what the last mark says
+		buf   []byte          // scratch space to write a mark and a frame in one call
+		mark  format.Location // the durable location recorded by the last mark
 		count uint64          // frames written
 	}
 	room room
-	// files is held while files are synced, sealed, cut or removed.
+	// files is held while files are synced, sealed, truncated or removed.
 	files sync.Mutex
-	// mu is held for moments only, never during input or output.
+	// mu guards the in-memory state. It is never held during I/O.
 	mu struct {
 		sync.Mutex
 		index   *index.Index
-		segs    []*segment      // consecutive, the last one is written to; never empty
-		durable format.Location // everything before it is
+		segs    []*segment      // consecutive and never empty; the last is the active segment
+		durable format.Location // everything before this location is on disk
 		failed  error
-		dirty   map[string]struct{}       // appended to since the last sync began
-		streams map[string]format.Partial // large transactions under way
-		notify  map[string]chan struct{}  // closed at the next change
+		dirty   map[string]struct{}       // databases with changes that no completed sync covers
+		streams map[string]format.Partial // partly written transactions, by database
+		notify  map[string]chan struct{}  // by database; closed at its next change
 		tails   map[*Tail]struct{}
-		writers map[string]*sync.Mutex // one appends to a database at a time
-		round   *round                 // the next fsync, if someone waits for it
+		writers map[string]*sync.Mutex // serializes appends per database
+		round   *round                 // the next fsync; nil if no caller is waiting for it
 	}
-	kick chan struct{} // wakes the syncer
+	kick chan struct{} // wakes syncLoop
 	stop context.CancelFunc
-	done chan struct{} // closed when the syncer has ended
+	done chan struct{} // closed when syncLoop has exited
 }
 
-// Open opens the log in a directory, which it makes if there is none. Only one
-// process may have it open. What a crash has left at the end, incomplete or
-// torn, is cut; everything that the log then holds is durable.
+// Open opens the log in dir, creating the directory if necessary. Only one process may have the log open.
+// Open truncates any incomplete or torn tail left by a crash, and makes everything that remains durable.
 //
-// Damage to what had been durable is a [CorruptError]: the directory is left as
-// it is.
+// If data that was durable is damaged, Open returns a [CorruptError] and leaves the directory unchanged.
 func Open(dir string, o Options) (*Log, error) {
 	o = o.withDefaults(dir)
 	if err := makeDir(dir); err != nil {
@@ -85,7 +83,7 @@ func Open(dir string, o Options) (*Log, error) {
 	return l, nil
 }
 
-// makeDir makes a directory, durably.
+// makeDir creates dir if it does not exist, and syncs its parent.
 func makeDir(dir string) error {
 	if _, err := os.Stat(dir); err == nil {
 		return nil
@@ -96,9 +94,8 @@ func makeDir(dir string) error {
 	return durable.SyncDir(filepath.Dir(dir))
 }
 
-// Close makes durable what was appended and closes the files. Calls under way
-// fail with [ErrClosed]; readers that are in the middle of a walk may go on
-// until they leave it.
+// Close syncs the log and closes its files. Calls in progress fail with [ErrClosed], but an iteration that
+// has already started may run to its end.
 func (l *Log) Close() error {
 	err := l.Sync(context.Background())
 	if errors.Is(err, ErrClosed) {
@@ -123,7 +120,7 @@ func (l *Log) Close() error {
 	if tail := l.mu.segs[len(l.mu.segs)-1]; tail.room > tail.end && err == nil {
 		err = tail.file.Truncate(tail.end)
 	}
-	for _, s := range l.mu.segs { // nobody changes it any more
+	for _, s := range l.mu.segs { // segs no longer changes, so mu is not needed
 		err = errors.Join(err, s.release())
 	}
 	if err != nil {
@@ -132,15 +129,15 @@ func (l *Log) Close() error {
 	return nil
 }
 
-// Last returns the position after the last transaction of a database; zero if
-// there is none. It may not be durable yet.
+// Last returns the position after the last transaction of db, or zero if there is none. The position may
+// not be durable yet.
 func (l *Log) Last(db string) walstream.Position {
 	h, _ := l.LastHeader(db)
 	return h.Post
 }
 
-// LastHeader returns the header of the last record of a database, which says
-// the place in the primary's WAL; false if there is none.
+// LastHeader returns the header of the last record of db, which includes its location in the primary's WAL.
+// It returns false if there is no record.
 func (l *Log) LastHeader(db string) (walstream.Header, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -160,16 +157,16 @@ func (l *Log) Durable(db string) walstream.Position {
 	return walstream.Position{}
 }
 
-// Moves returns a number that is another one whenever [Log.Durable] says
-// something new of any database. Get it before looking.
+// Moves returns a counter that changes whenever the result of [Log.Durable] changes for any database. Read
+// it before calling Durable, so that no change is missed.
 func (l *Log) Moves() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.mu.index.Moves
 }
 
-// First returns the position before the oldest transaction of a database that
-// the log still has; [Log.Since] reads from there on.
+// First returns the position before the oldest retained transaction of db. It is the earliest position that
+// [Log.Since] accepts.
 func (l *Log) First(db string) walstream.Position {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -186,11 +183,11 @@ func (l *Log) Databases() []string {
 	return l.mu.index.Names()
 }
 
-// anyDatabase stands for all of them in [Log.Notify]: none has that name.
+// anyDatabase makes [Log.Notify] watch all databases. It is not a valid database name.
 const anyDatabase = ""
 
-// Notify returns a channel that is closed when the log of a database changes
-// next. Take it before reading up to the end, so that nothing is missed.
+// Notify returns a channel that is closed at the next change to the log of db. Call it before reading to
+// the end of the log, so that no change is missed.
 func (l *Log) Notify(db string) <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -202,8 +199,8 @@ func (l *Log) Notify(db string) <-chan struct{} {
 	return ch
 }
 
-// changedLocked tells of a frame in the last segment that changes what a
-// database's log holds.
+// changedLocked records that a frame in the active segment changed the log of db, and wakes the callers of
+// Notify.
 func (l *Log) changedLocked(db string) {
 	l.tailLocked().touched[db] = struct{}{}
 	l.mu.dirty[db] = struct{}{}
@@ -217,7 +214,7 @@ func (l *Log) changedLocked(db string) {
 
 func (l *Log) tailLocked() *segment { return l.mu.segs[len(l.mu.segs)-1] }
 
-// fail makes the log refuse everything that writes.
+// fail puts the log into the failed state, in which it rejects all writes, and returns the first failure.
 func (l *Log) fail(err error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -228,7 +225,7 @@ func (l *Log) fail(err error) error {
 	return l.mu.failed
 }
 
-// lockWriter makes the caller the only one that appends to a database.
+// lockWriter acquires the writer lock of db and returns it for the caller to unlock.
 func (l *Log) lockWriter(db string) *sync.Mutex {
 	l.mu.Lock()
 	w := l.mu.writers[db]

@@ -125,7 +125,7 @@ func TestNotifyAndDurable(t *testing.T) {
 	}
 }
 
-// Writers of several databases, readers and syncs at the same time.
+// Writers of several databases, readers and syncs run concurrently.
 func TestConcurrent(t *testing.T) {
 	const writers, each = 4, 150
 	l := openLog(t, t.TempDir(), Options{SegmentSize: 40 << 10})
@@ -166,7 +166,7 @@ func TestConcurrent(t *testing.T) {
 	}
 }
 
-// follow reads n transactions as they come.
+// follow reads n transactions, waiting for them to be appended.
 func follow(l *Log, name string, n int) error {
 	var at walstream.Position
 	for n > 0 {
@@ -193,8 +193,7 @@ func follow(l *Log, name string, n int) error {
 	return nil
 }
 
-// A reader in the middle of what is voided ends with an error; one before it
-// sees the new line.
+// A reader inside a voided range gets an error. A reader before the range continues on the new timeline.
 func TestVoidUnderReaders(t *testing.T) {
 	rnd := newRand(t, 1)
 	l := openLog(t, t.TempDir(), Options{SegmentSize: 3 << 10})
@@ -236,7 +235,7 @@ func TestVoidUnderReaders(t *testing.T) {
 	}
 }
 
-// A reader goes on over segments that are trimmed under it.
+// A reader can finish reading segments that are trimmed during its iteration.
 func TestTrimUnderReaders(t *testing.T) {
 	rnd := newRand(t, 1)
 	l := openLog(t, t.TempDir(), Options{SegmentSize: 3 << 10})
@@ -288,7 +287,7 @@ func TestTrim(t *testing.T) {
 	if size > 12<<10 || len(left) >= len(files) || len(left) < 2 {
 		t.Errorf("%d of %d files left, %d bytes", len(left), len(files), size)
 	}
-	for range 2 { // a database of which nothing is left keeps its position
+	for range 2 { // a fully trimmed database retains its position, also after reopening
 		if l.Last("quiet") != quiet.Post || l.First("quiet") != quiet.Post {
 			t.Errorf("quiet: %v to %v", l.First("quiet"), l.Last("quiet"))
 		}
@@ -310,7 +309,7 @@ func TestTrim(t *testing.T) {
 	}
 }
 
-// Two databases whose names have the same hash are told apart.
+// Two databases whose names have the same hash are kept separate.
 func TestSameHash(t *testing.T) {
 	rnd := newRand(t, 1)
 	seen := map[uint32]string{}
@@ -337,7 +336,7 @@ func TestSameHash(t *testing.T) {
 	}
 }
 
-// A large transaction is neither written nor read through memory.
+// A large transaction is written and read without being buffered in memory.
 func TestLargeTransactionInLittleMemory(t *testing.T) {
 	const n = 24 << 10 // pages: 24 MiB
 	rnd := newRand(t, 1)
@@ -366,8 +365,7 @@ func TestLargeTransactionInLittleMemory(t *testing.T) {
 	}
 }
 
-// Whoever waits while the disk syncs is served by one more fsync, however many
-// they are.
+// All callers that arrive during an fsync share a single further fsync.
 func TestSyncIsShared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rnd := newRand(t, 1)
@@ -390,7 +388,7 @@ func TestSyncIsShared(t *testing.T) {
 				}
 			})
 			if i == 0 {
-				synctest.Wait() // the disk is at work for this one
+				synctest.Wait() // let the first caller's fsync start
 			}
 		}
 		waiters.Wait()
@@ -400,8 +398,8 @@ func TestSyncIsShared(t *testing.T) {
 	})
 }
 
-// What a reader has in memory ends within the head of the record that it looks for, after
-// a stretch in which nothing was of its database.
+// The read-ahead buffer ends within the database name of the wanted record, after a run of other databases'
+// records.
 func TestReadAheadEndsInHead(t *testing.T) {
 	rnd := newRand(t, 1)
 	l := openLog(t, t.TempDir(), Options{})
@@ -420,7 +418,7 @@ func TestReadAheadEndsInHead(t *testing.T) {
 		}
 	}
 	want = append(want, fill(t, l, rnd, name, 1)...)
-	fill(t, l, rnd, "other", 2*readAhead/pageSize) // to be read over what was there
+	fill(t, l, rnd, "other", 2*readAhead/pageSize) // enough data for the refill to overwrite the whole buffer
 	want = append(want, fill(t, l, rnd, name, 1)...)
 	expect(t, l, name, walstream.Position{}, want)
 }

@@ -13,38 +13,38 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// memFS is a directory in memory that can lose what was not synced, run full
-// and fail. Its zero value is not usable; newMemFS makes one.
+// memFS is an in-memory fileSystem that can simulate power loss, a full disk and I/O errors. Create one
+// with newMemFS.
 type memFS struct {
 	mu      sync.Mutex
 	files   map[string]*memFile
 	durable map[string]*memFile // the names as of the last SyncDir
 
-	room     int   // bytes that can still be written; negative: no bound
-	syncErr  error // what Sync returns
-	truncErr error // what Truncate returns
+	room     int   // bytes that can still be written; negative means unlimited
+	syncErr  error // returned by Sync
+	truncErr error // returned by Truncate
 
-	syncTime time.Duration // what each Sync takes
-	syncs    int           // how often it was called
+	syncTime time.Duration // duration of each Sync
+	syncs    int           // number of Sync calls
 
 	countdown int        // operations until the crash; 0: none planned
-	rnd       *rand.Rand // decides what a crash leaves
-	crashed   *memFS     // what the planned crash left
+	rnd       *rand.Rand // decides which data survives a crash
+	crashed   *memFS     // disk image left by the planned crash
 }
 
-// newMemFS makes an empty directory; its own random source is seeded from rnd.
+// newMemFS returns an empty directory with its own random source, seeded from rnd.
 func newMemFS(rnd *rand.Rand) *memFS {
 	own := rand.New(rand.NewPCG(rnd.Uint64(), 2))
 	return &memFS{files: map[string]*memFile{}, durable: map[string]*memFile{}, room: -1, rnd: own}
 }
 
-// memFile is a file of a memFS, whose lock guards it.
+// memFile is a file in a memFS. It is guarded by fs.mu.
 type memFile struct {
 	fs     *memFS
 	data   []byte
 	synced []byte // as of the last Sync
-	// lost are the bytes that a failed Sync dropped, as the kernel does: they
-	// look clean in its cache, and no later Sync writes them.
+	// lost holds the offsets of bytes dropped by a failed Sync. As in the kernel's page cache, they remain
+	// readable but no later Sync writes them.
 	lost map[int]bool
 }
 
@@ -57,7 +57,7 @@ var (
 	_ file       = (*memFile)(nil)
 )
 
-// step counts an operation that changes something, and crashes when it is time.
+// step counts a mutating operation and captures the crash image when the countdown expires.
 func (m *memFS) step() {
 	if m.countdown > 0 {
 		if m.countdown--; m.countdown == 0 {
@@ -66,7 +66,7 @@ func (m *memFS) step() {
 	}
 }
 
-// crash returns what a power loss would leave now.
+// crash returns a disk image that a power loss at this moment could leave.
 func (m *memFS) crash() *memFS {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -92,8 +92,8 @@ func (m *memFS) crashLocked() *memFS {
 	return after
 }
 
-// afterCrash returns the file's content with any of the blocks written since
-// the last sync, and garbage in some.
+// afterCrash returns the file's synced content plus a random subset of the blocks written since, some of
+// them garbled.
 func (f *memFile) afterCrash(rnd *rand.Rand) []byte {
 	const block = 256
 	low, high := len(f.synced), len(f.data)
@@ -118,7 +118,7 @@ func (f *memFile) afterCrash(rnd *rand.Rand) []byte {
 		case n < 30:
 			copy(out[at:end], now)
 		case n == 39:
-			// Not over what was synced: disks write whole sectors or nothing.
+			// Never garble synced bytes: disks write sectors atomically.
 			for i := max(at, len(f.synced)); i < end; i++ {
 				out[i] = byte(rnd.Uint32())
 			}

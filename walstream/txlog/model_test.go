@@ -16,7 +16,7 @@ import (
 
 var seedFlag = flag.Uint64("seed", 0, "seed of the random tests; 0: another each time")
 
-// model is what a log should hold.
+// model tracks the expected contents of a log.
 type model struct {
 	rnd *rand.Rand
 	log *Log
@@ -25,10 +25,10 @@ type model struct {
 	dbs map[string]*line
 }
 
-// line is one database of the model.
+// timeline is the expected log of one database.
 type line struct {
 	base walstream.Position
-	head walstream.Header // of the record at base; Kind 0: none
+	head walstream.Header // header of the record ending at base; Kind is 0 if there is none
 	txns []*walstream.Txn
 }
 
@@ -50,7 +50,7 @@ func (n *line) positions() []walstream.Position {
 
 var errBroken = errors.New("broken off")
 
-// TestModel does random things to a log and to a model of it.
+// TestModel applies random operations to a log and to a model, and compares the two.
 func TestModel(t *testing.T) {
 	seed := *seedFlag
 	if seed == 0 {
@@ -132,8 +132,8 @@ func (m *model) step(t *testing.T, name string) string {
 	}
 }
 
-// append appends a transaction of n pages, or an epoch record, in one of the
-// ways there are.
+// append appends a transaction of n pages, or an epoch record if n is 0, using a randomly chosen append
+// method.
 func (m *model) append(t *testing.T, name string, n int) {
 	l := m.line(name)
 	x := txn(m.rnd, name, l.last(), n)
@@ -178,8 +178,8 @@ func withNil(s iter.Seq[[]byte]) iter.Seq2[[]byte, error] {
 	}
 }
 
-// breakOff begins a large transaction that does not end; sometimes another
-// database appends meanwhile.
+// appendAborted starts a large transaction that fails midway. Sometimes another database appends in
+// between.
 func (m *model) breakOff(t *testing.T, name string) {
 	x := txn(m.rnd, name, m.line(name).last(), 900)
 	other := m.rnd.IntN(2) == 0
@@ -242,7 +242,7 @@ func (m *model) trim(t *testing.T) {
 	}
 }
 
-// check compares log and model of one database.
+// check compares the log with the model for one database.
 func (m *model) check(t *testing.T, name string) {
 	t.Helper()
 	l := m.dbs[name]
@@ -310,7 +310,7 @@ func (m *model) checkAt(t *testing.T, name string, l *line) {
 	}
 }
 
-// Forget removes everything of one database. It is durable on return.
+// Forget discards the entire log of db. The change is durable when Forget returns.
 func (l *Log) Forget(db string) error {
 	defer l.lockWriter(db).Unlock()
 	if err := l.putVoid(&format.Void{Database: db, Forget: true}); err != nil {

@@ -6,8 +6,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Whoever has seen the number knows what is durable of all databases until it is
-// another one.
+// The Moves counter changes whenever the durable position of any database does.
 func TestMoves(t *testing.T) {
 	rnd := newRand(t, 1)
 	dir := t.TempDir()
@@ -26,7 +25,7 @@ func TestMoves(t *testing.T) {
 	}
 	for i, step := range []struct {
 		do    func() error
-		moves bool // what is durable
+		moves bool // whether a durable position changes
 	}{
 		{sync, false},
 		{write("a"), false}, {sync, true}, {sync, false},

@@ -9,18 +9,17 @@ import (
 
 // Options configure a log.
 type Options struct {
-	// SegmentSize is how many bytes a segment file holds before the next one is
-	// begun; a segment is somewhat longer by its last record. It is also how much
-	// has to be scanned at a start. Default 64 MiB.
+	// SegmentSize is the number of bytes after which a new segment file is started. A segment can exceed it by
+	// its last record. It also limits how much Open normally has to scan. The default is 64 MiB.
 	SegmentSize int64
-	// Logger says what was cut or could not be written. Default none.
+	// Logger receives reports of truncated tails and failed writes. By default nothing is logged.
 	Logger *slog.Logger
 
-	// Synced is told how long each fsync took that somebody waited for. It must not
-	// block. Default none.
+	// Synced, if set, is called with the duration of each successful fsync of the active segment that a caller
+	// of Sync requested. It must not block.
 	Synced func(time.Duration)
 
-	fs fileSystem // default the operating system's
+	fs fileSystem // defaults to the real directory
 }
 
 func (o Options) withDefaults(dir string) Options {
@@ -37,19 +36,18 @@ func (o Options) withDefaults(dir string) Options {
 	return o
 }
 
-// What a caller branches on.
+// Errors that callers can test for with errors.Is.
 var (
-	// ErrGap: the transaction does not follow the log's last one.
+	// ErrGap means that the transaction does not start at the database's last position.
 	ErrGap = errors.New("transaction does not follow the log's last")
-	// ErrTruncated: the log no longer has what follows the position.
+	// ErrTruncated means that the transactions after the position are no longer in the log.
 	ErrTruncated = errors.New("position is older than the log")
-	// ErrNotOnLine: the log has never been at the position, or what was there has
+	// ErrNotOnLine means that the position is not on the log's timeline: the log never contained it, or it has
 	// been voided.
 	ErrNotOnLine = errors.New("position is not in the log")
-	// ErrFailed: an fsync, or taking back a failed write, has failed before. What
-	// the disk holds is not known: nothing can be appended until the log has been
-	// opened again.
+	// ErrFailed means that an fsync, or the rollback of a failed write, has failed. The state on disk is
+	// unknown, so nothing can be appended until the log is reopened.
 	ErrFailed = errors.New("log has failed")
-	// ErrClosed: the log has been closed.
+	// ErrClosed means that the log has been closed.
 	ErrClosed = errors.New("log is closed")
 )

@@ -12,14 +12,13 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog/index"
 )
 
-// Since walks over every transaction of a database after a position, up to the
-// end as it was when the walk began; the pages of large ones are read as they
-// are walked over. A transaction of one record may be kept; the pages of a
-// larger one can be walked over until the next step only.
+// Since iterates over the transactions of db after the given position, up to the end of the log as of the
+// start of the iteration. The pages of large transactions are read on demand. The caller may retain a
+// transaction that consists of one record; the pages of a larger one are readable only until the next
+// iteration.
 //
-// Errors: [ErrTruncated], [ErrNotOnLine] (also when what comes next is voided
-// during the walk), a [CorruptError] that names file and offset, [ErrClosed].
-// After an error the walk ends.
+// The iteration ends at the first error: [ErrTruncated], [ErrNotOnLine] (also if the position reached is
+// voided during the iteration), a [CorruptError] with the file and offset, or [ErrClosed].
 func (l *Log) Since(db string, after walstream.Position) iter.Seq2[*walstream.Txn, error] {
 	return func(yield func(*walstream.Txn, error) bool) {
 		l.walk(db, after, false, func(e *entryAt, segs []*segment, err error) bool {
@@ -32,9 +31,8 @@ func (l *Log) Since(db string, after walstream.Position) iter.Seq2[*walstream.Tx
 	}
 }
 
-// Records walks over the same as [Log.Since] as raw records, for sending. They
-// have been checked, and are valid until the next step. It ends with the last
-// record of a transaction.
+// Records is like [Log.Since] but yields encoded records, ready to send. Each record has been verified and
+// is valid until the next iteration. Unless an error occurs, the sequence ends at a transaction boundary.
 func (l *Log) Records(db string, after walstream.Position) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		l.walk(db, after, true, func(e *entryAt, segs []*segment, err error) bool {
@@ -52,8 +50,8 @@ func (l *Log) Records(db string, after walstream.Position) iter.Seq2[[]byte, err
 	}
 }
 
-// Written returns the numbers of the pages, in order, that were written between two positions. Errors are those of
-// [Log.Since]; [ErrNotOnLine] also if the log does not have the second one.
+// Written returns the sorted numbers of the pages written between two positions. It returns the same errors
+// as [Log.Since], and also [ErrNotOnLine] if the log does not contain until.
 func (l *Log) Written(db string, after, until walstream.Position) (pages []uint32, err error) {
 	reached := after
 	if after == until {
@@ -79,21 +77,20 @@ func (l *Log) Written(db string, after, until walstream.Position) (pages []uint3
 	return slices.Compact(pages), err
 }
 
-// At returns the position that the log has after the last transaction whose
-// MaxTXID is not above txid: the place to cut it to a branch point. False if the
-// log has nothing so old.
+// At returns the position after the last transaction whose MaxTXID is at most txid. Void the log after that
+// position to rewind it to a branch point. At returns false if the log does not reach back that far.
 func (l *Log) At(db string, txid walstream.TXID) (walstream.Position, bool) {
 	return l.floor(db, func(p walstream.Position) bool { return p.TXID <= txid })
 }
 
-// Floor returns the last position of the log that is not more advanced than
-// limit by (epoch, TXID). Unlike [Log.At] it leaves out the records of later
-// epochs. False if the log has nothing so old.
+// Floor returns the last position in the log that is at or before limit, ordered by (epoch, TXID). Unlike
+// [Log.At], it excludes records of later epochs. It returns false if the log does not reach back that far.
 func (l *Log) Floor(db string, limit walstream.Position) (walstream.Position, bool) {
 	return l.floor(db, func(p walstream.Position) bool { return p.Compare(limit) <= 0 })
 }
 
-// Stood returns the last position at which a database had a checksum; zero if the log has none.
+// Stood returns the last position at which db had the checksum sum, or zero if the log has no such
+// position.
 func (l *Log) Stood(db string, sum walstream.Checksum) (at walstream.Position, err error) {
 	first := l.First(db)
 	if first.Checksum == sum {
@@ -108,8 +105,8 @@ func (l *Log) Stood(db string, sum walstream.Checksum) (at walstream.Position, e
 	return at, err
 }
 
-// floor returns the last position within a limit; once it is false for a
-// position it must be for all later ones.
+// floor returns the last position for which within is true. within must be monotonic: once false for a
+// position, it is false for all later ones.
 func (l *Log) floor(db string, within func(walstream.Position) bool) (walstream.Position, bool) {
 	l.mu.Lock()
 	st := l.mu.index.Get(db)
@@ -136,7 +133,7 @@ func (l *Log) floor(db string, within func(walstream.Position) bool) (walstream.
 	return best, ok
 }
 
-// view is what a reader sees: a stretch of the log and what is void in it.
+// view is a reader's snapshot of a range of the log, including the voided intervals in it.
 type view struct {
 	log  *Log
 	segs []*segment
@@ -146,8 +143,8 @@ type view struct {
 	asm  assembler
 }
 
-// lookLocked returns a view from a location to the end of a database's log. Its
-// segments stay open until close.
+// newViewLocked returns a view that extends from the given location to the end of the database's log. Its
+// segments stay open until the view is closed.
 func (l *Log) lookLocked(st *index.State, from format.Location) *view {
 	v := &view{log: l, st: st, line: st.Line}
 	for _, s := range l.mu.segs {
@@ -162,7 +159,7 @@ func (l *Log) lookLocked(st *index.State, from format.Location) *view {
 		v.segs, v.ends = append(v.segs, s), append(v.ends, end)
 	}
 	if from.Off < format.HeadSize || len(v.segs) == 0 || v.segs[0].no != from.Seg {
-		v.close() // only a forged index says so
+		v.close() // only possible with an invalid index
 		v.segs, v.ends = nil, nil
 	}
 	scan := &scanner{segs: v.segs, ends: v.ends, at: from}
@@ -172,20 +169,21 @@ func (l *Log) lookLocked(st *index.State, from format.Location) *view {
 
 func (v *view) close() {
 	for _, s := range v.segs {
-		_ = s.release() // a file that was only read
+		_ = s.release() // close errors do not matter to a reader
 	}
 }
 
-// changed tells whether something that the view may show has been voided since.
+// changed reports whether the database has been voided or rebased since the view was created.
 func (v *view) changed() bool {
 	v.log.mu.Lock()
 	defer v.log.mu.Unlock()
 	return v.st.Line != v.line
 }
 
-// walk calls visit for each transaction after a position, or once with an
-// error. It begins anew where it is when something is voided meanwhile. What visit gets
-// in a brief walk is valid only while it runs.
+// walk calls visit for each transaction after the given position. If an error occurs, it calls visit with
+// the error and stops. If the database is voided or rebased meanwhile, walk resumes from the position
+// reached with a new view. If transient is set, buffers are reused and the arguments of visit are valid
+// only during the call.
 func (l *Log) walk(db string, after walstream.Position, brief bool, visit func(*entryAt, []*segment, error) bool) {
 	for {
 		v, err := l.viewAfter(db, after)
@@ -208,8 +206,8 @@ func (l *Log) walk(db string, after walstream.Position, brief bool, visit func(*
 	}
 }
 
-// viewAfter returns a view that begins before or with the transaction after a
-// position; nil if there is none.
+// viewAfter returns a view that starts at or before the transaction following the given position, or nil if
+// no transaction follows it.
 func (l *Log) viewAfter(db string, after walstream.Position) (*view, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -231,8 +229,8 @@ func (l *Log) viewAfter(db string, after walstream.Position) (*view, error) {
 	return l.lookLocked(st, from), nil
 }
 
-// walk visits what follows a position. It returns the position that it has
-// reached, and whether to look again from there.
+// walk visits the transactions after the given position. It returns the position reached, and whether the
+// view became stale so that the caller must resume with a new one.
 func (v *view) walk(after walstream.Position,
 	visit func(*entryAt, []*segment, error) bool) (walstream.Position, bool, error) {
 	found := false
@@ -265,8 +263,8 @@ func (v *view) walk(after walstream.Position,
 	}
 }
 
-// tailAfter returns the void that removes what follows a position. The caller
-// holds the database's writer lock.
+// voidAfter builds the void frame that discards everything after the given position. The caller holds the
+// database's writer lock.
 func (l *Log) tailAfter(db string, after walstream.Position) (*format.Void, error) {
 	var from format.Location
 	var failed error
@@ -286,8 +284,8 @@ func (l *Log) tailAfter(db string, after walstream.Position) (*format.Void, erro
 	return &format.Void{Database: db, From: from, Last: last}, nil
 }
 
-// headerAt returns the header of the transaction that ends at a position that
-// the log has.
+// headerAt returns the header of the transaction that ends at pos, or [ErrNotOnLine] if the log does not
+// contain pos.
 func (l *Log) headerAt(db string, pos walstream.Position) (walstream.Header, error) {
 	l.mu.Lock()
 	st := l.mu.index.Get(db)

@@ -11,30 +11,29 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog/index"
 )
 
-// recovery is the start of a log: it finds out what is there.
+// recovery holds the state of Open while it rebuilds the index from the segment files.
 type recovery struct {
 	log   *Log
 	files []*found
 	index *index.Index
 	open  map[string]format.Partial
-	mark  format.Location // up to where the log is known to be durable
+	mark  format.Location // the log is known to be durable up to here
 }
 
-// found is a segment file.
+// segmentFile is a segment file found during recovery.
 type found struct {
 	no   uint64
 	file file
 	size int64
 	head format.Head
-	bad  error // why the head, or the roster, is not whole
+	bad  error // set if the segment header is damaged or incomplete
 	seg  *segment
 }
 
-// recover opens all segments and makes the index: of sealed segments from their
-// footers, of the others by reading them. What a crash left torn at the end is
-// cut. What is known to be durable already is not written again; the rest is,
-// since a page that the kernel has once failed to write may look clean in its
-// cache and be lost. Then everything is synced.
+// recover opens all segments and rebuilds the index, from the footers of sealed segments and by scanning
+// the others. It truncates a tail torn by a crash. It then rewrites and syncs all data that is not known to
+// be durable, because after a failed writeback the kernel may treat a cached page as clean although it
+// never reached the disk.
 func (l *Log) recover() error {
 	r := &recovery{log: l, index: index.New(), open: map[string]format.Partial{}}
 	err := r.list()
@@ -55,7 +54,7 @@ func (l *Log) recover() error {
 	return err
 }
 
-// list opens all segment files and reads their heads.
+// list opens all segment files and reads their headers.
 func (r *recovery) list() error {
 	names, err := r.log.fs.List()
 	if err != nil {
@@ -77,14 +76,15 @@ func (r *recovery) list() error {
 		}
 	}
 	for i := 1; i < len(r.files); i++ {
-		if no := r.files[i-1].no + 1; r.files[i].no != no { // its name was not durable yet
+		if no := r.files[i-1].no + 1; r.files[i].no != no { // a crash may have lost the directory entry
 			return r.cutAt(i, format.Location{Seg: no}, fmt.Errorf("%w: the file is missing", walstream.ErrCorrupt))
 		}
 	}
 	return nil
 }
 
-// readHead reads the head; that it is not whole is no error yet.
+// readHead reads the segment header. It records a damaged header in f.headErr rather than returning an
+// error.
 func (f *found) readHead() error {
 	var err error
 	if f.size, err = f.file.Size(); err != nil {
@@ -104,7 +104,7 @@ func (f *found) readHead() error {
 	return nil
 }
 
-// segment takes one segment into the index.
+// loadSegment adds the i-th segment to the index.
 func (r *recovery) segment(i int) error {
 	f := r.files[i]
 	if f.bad != nil {
@@ -137,8 +137,8 @@ func (r *recovery) segment(i int) error {
 	return nil
 }
 
-// roster reads the roster, and starts with it if the segment is the oldest. It
-// returns where it ends.
+// loadRoster reads the segment's roster and returns the offset at which it ends. The roster of the oldest
+// segment initializes the index.
 func (r *recovery) roster(f *found) (int64, error) {
 	s := &scanner{segs: []*segment{f.seg}, ends: []int64{f.size}, at: format.Location{Seg: f.no, Off: format.HeadSize}}
 	headers, err := readRoster(s, f.head.Rosters)
@@ -187,7 +187,8 @@ func nextControl(s *scanner) (byte, []byte, error) {
 	return kind, body, nil
 }
 
-// footer takes a sealed segment into the index; false if it has no whole footer.
+// loadFooter adds a sealed segment to the index from its footer. It returns false if the segment has no
+// valid footer.
 func (r *recovery) footer(f *found) (bool, error) {
 	if f.size < format.HeadSize+format.FooterTail {
 		return false, nil
@@ -221,8 +222,8 @@ func (r *recovery) footer(f *found) (bool, error) {
 	return true, nil
 }
 
-// scan reads a segment up to limit and takes it into the index. It returns
-// where the frames end that are whole.
+// scan reads a segment up to limit and adds its frames to the index. It returns the offset at which the
+// valid frames end.
 func (r *recovery) scan(f *found, limit int64) (int64, error) {
 	s := &scanner{segs: []*segment{f.seg}, ends: []int64{limit}, at: format.Location{Seg: f.no, Off: f.seg.begin},
 		brief: true}
@@ -244,7 +245,7 @@ func (r *recovery) scan(f *found, limit int64) (int64, error) {
 	}
 }
 
-// frame takes one frame into the index.
+// indexFrame adds one frame to the index.
 func (r *recovery) frame(seg *segment, f frame, b []byte) error {
 	if f.isRecord() {
 		record, err := walstream.DecodeRecord(b)
@@ -274,7 +275,8 @@ func (r *recovery) frame(seg *segment, f frame, b []byte) error {
 	return nil
 }
 
-// record takes a record into the index, if it completes a transaction.
+// indexRecord tracks partial transactions, and adds a transaction to the index when its last record is
+// seen.
 func (r *recovery) record(seg *segment, f frame, record *walstream.Record) error {
 	name := record.Database
 	p, known := r.open[name]
@@ -282,7 +284,7 @@ func (r *recovery) record(seg *segment, f frame, record *walstream.Record) error
 	case record.First:
 		p = format.Partial{Start: f.at}
 	case !known && f.at.Seg == r.files[0].no:
-		p = format.Partial{Parts: uint32(record.Part)} // its beginning may have been trimmed
+		p = format.Partial{Parts: uint32(record.Part)} // its first records may have been trimmed
 	case !known || int(p.Parts) != record.Part:
 		delete(r.open, name)
 		return nil
@@ -312,5 +314,5 @@ func (r *recovery) record(seg *segment, f frame, record *walstream.Record) error
 	return nil
 }
 
-// errChain is damage that no torn write explains.
+// errChain reports a gap between transactions, which a torn write cannot cause.
 var errChain = fmt.Errorf("%w: gap", walstream.ErrCorrupt)

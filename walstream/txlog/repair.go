@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog/format"
 )
 
-// damaged decides about a segment that cannot be read on at an offset: a tail
-// torn by a crash is cut, everything else is an error.
+// handleDamage handles a segment that is unreadable from off onward. It truncates a tail torn by a crash,
+// and returns an error in every other case.
 func (r *recovery) damaged(i int, off int64, err error) error {
 	if !isDamage(err) || errors.Is(err, walstream.ErrVersion) || errors.Is(err, errChain) {
 		return err
@@ -17,8 +17,8 @@ func (r *recovery) damaged(i int, off int64, err error) error {
 	return r.cut(i, off, err)
 }
 
-// cut cuts the log at an offset of a segment, or removes the segment as well if
-// that is 0; unless the log is known to have been durable beyond.
+// truncate ends the log at offset off of the i-th segment, removing that segment too if off is 0. It
+// returns an error instead if the log is known to have been durable beyond that point.
 func (r *recovery) cut(i int, off int64, cause error) error {
 	at := format.Location{Seg: r.files[i].no, Off: off}
 	if off == 0 {
@@ -32,7 +32,7 @@ func (r *recovery) cut(i int, off int64, cause error) error {
 			return err
 		}
 	}
-	if !blank { // nothing was lost where there was only room
+	if !blank { // a tail of preallocated zeros is not data loss
 		if err := r.cutAt(i+1, at, cause); err != nil {
 			return err
 		}
@@ -40,7 +40,7 @@ func (r *recovery) cut(i int, off int64, cause error) error {
 	return f.file.Truncate(off)
 }
 
-// blank tells whether a file has nothing but zeros from an offset on.
+// zeroFrom reports whether the file contains only zeros from the given offset onward.
 func (f *found) blank(from int64) (bool, error) {
 	for buf := make([]byte, min(roomSize, max(f.size-from, 0))); from < f.size; from += roomSize {
 		b := buf[:min(roomSize, f.size-from)]
@@ -54,11 +54,10 @@ func (f *found) blank(from int64) (bool, error) {
 	return true, nil
 }
 
-// cutAt removes all segments from the i-th on, since the log ends before at;
-// unless it is known to have been durable beyond.
+// dropFrom removes the i-th and all later segments, because the valid log ends at the location at. It
+// returns an error instead if the log is known to have been durable beyond that location.
 func (r *recovery) cutAt(i int, at format.Location, cause error) error {
-	// The first segment is made before anything else: without proof of more, a
-	// crash came then.
+	// The oldest file can be incomplete only if it is segment 1, after a crash while the log was being created.
 	beyond := i == 0 && at.Seg != 1
 	size := int64(0)
 	for j := max(0, i-1); j < len(r.files) && !beyond; j++ {
@@ -86,8 +85,8 @@ func (r *recovery) cutAt(i int, at format.Location, cause error) error {
 	return r.remove(i)
 }
 
-// remove removes the files from the i-th on, the newest first: a crash leaves a
-// log that is just shorter.
+// remove removes the i-th and all later files, newest first, so that a crash leaves a shorter log without
+// gaps.
 func (r *recovery) remove(i int) error {
 	for j := len(r.files) - 1; j >= i; j-- {
 		f := r.files[j]
@@ -99,8 +98,8 @@ func (r *recovery) remove(i int) error {
 	return nil
 }
 
-// durableBeyond looks in a file, from an offset on, for proof that the log had
-// been durable beyond a location: a footer, or a mark.
+// durableBeyond searches f, starting at offset from, for a footer or mark that proves that the log was
+// durable beyond at.
 func (r *recovery) durableBeyond(f *found, from int64, at format.Location) (bool, error) {
 	const chunk = 1 << 20
 	if f.no > at.Seg && f.size >= format.HeadSize+format.FooterTail {
@@ -124,8 +123,7 @@ func (r *recovery) durableBeyond(f *found, from int64, at format.Location) (bool
 	return false, nil
 }
 
-// ready makes everything that was found durable, and sees that there is a
-// segment to write to.
+// finish makes all recovered data durable and ensures that there is an active segment.
 func (r *recovery) ready() error {
 	l := r.log
 	for _, f := range r.files {
@@ -157,7 +155,7 @@ func (r *recovery) ready() error {
 	return nil
 }
 
-// begin makes the first segment, or the one after the last of n sealed ones.
+// startSegment creates the segment that follows n sealed ones, or the first segment if n is 0.
 func (r *recovery) begin(n int) error {
 	r.log.mu.index = r.index
 	head, frames := format.Head{No: 1}, []byte(nil)
@@ -176,8 +174,7 @@ func (r *recovery) begin(n int) error {
 	return nil
 }
 
-// rewrite writes a segment once more with the same bytes, from where it is not
-// known to be durable, and syncs it.
+// rewrite writes the part of s that is not known to be durable again, unchanged, and syncs the file.
 func (r *recovery) rewrite(s *segment) error {
 	if r.mark.Seg > s.no {
 		return nil

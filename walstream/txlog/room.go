@@ -7,29 +7,29 @@ import (
 )
 
 const (
-	// roomSize is how much of a segment is filled with zeros at a time.
+	// preallocSize is how many bytes of a segment are filled with zeros at a time.
 	roomSize = 256 << 10
-	// smallRound is how much an fsync may have covered for the next appends to be
-	// taken for small ones, for which somebody waits.
+	// smallSyncLimit is the threshold for preallocation: if an fsync covered fewer bytes, the following appends
+	// are assumed to be small and synced too.
 	smallRound = 64 << 10
 )
 
-// room is the zeros after the last record, into which the next ones are written. An
-// fsync then has neither a size nor blocks to write besides: beside others on the same
-// disk it takes half as long. Who appends much does without, since all would be written
-// twice. Guarded by Log.write, but for small.
+// preallocator writes zeros after the last record, for later records to overwrite. An fsync then has no
+// file size or block allocation to persist, which halves its duration on a shared disk. Bulk appends skip
+// preallocation because it would write every byte twice. All fields except small are guarded by Log.write.
 type room struct {
-	small atomic.Bool // what is appended now is little, and synced
+	small atomic.Bool // the last fsync covered less than smallSyncLimit
 	zeros []byte
 }
 
-// synced notes how much an fsync had to write.
+// synced records the range that an fsync covered.
 func (r *room) synced(from, to format.Location) {
 	r.small.Store(from.Seg == to.Seg && to.Off-from.Off < smallRound)
 }
 
-// extend fills the segment with zeros after its end, if there are none left. A disk
-// that has no room for them is no reason for anything.
+// extend writes more zeros after end if the workload is small appends and the previous zeros are used up.
+// If that write fails, for example on a full disk, extend undoes it and returns an error only if undoing
+// fails.
 func (r *room) extend(s *segment, end int64) error {
 	if end <= s.room || !r.small.Load() {
 		return nil

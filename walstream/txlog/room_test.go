@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// What is appended little by little, and synced, goes where zeros were written before:
-// that a process dies then is nothing to speak of. What comes in bulk does without.
+// Small synced appends use preallocated space, which causes no warning on recovery from a process crash.
+// Bulk appends do not preallocate.
 func TestRoom(t *testing.T) {
 	rnd, dir, other := newRand(t, 1), t.TempDir(), t.TempDir()
 	l := openLog(t, dir, Options{})
@@ -35,7 +35,7 @@ func TestRoom(t *testing.T) {
 		all = append(all, fill(t, l, rnd, "a", 1)...)
 		sync()
 		if filled == 0 {
-			filled = size() // the first one is synced before it is known what comes
+			filled = size() // preallocation starts only after the first sync
 		} else if now := size(); now < roomSize || filled >= roomSize && now != filled {
 			t.Errorf("the file has %d bytes, %d before", now, filled)
 		} else {
@@ -43,7 +43,7 @@ func TestRoom(t *testing.T) {
 		}
 	}
 
-	// As the process's death leaves it.
+	// Copy the segment as a process crash would leave it.
 	name := segments(t, dir)[0]
 	left, err := os.ReadFile(name)
 	if err != nil {

@@ -19,23 +19,24 @@ type segment struct {
 	no    uint64
 	file  file
 	head  format.Head
-	begin int64        // where the roster ends
-	refs  atomic.Int32 // the log's own and those of readers; at 0 the file is closed
+	begin int64        // offset at which the roster ends
+	refs  atomic.Int32 // references from the log and readers; the file is closed at 0
 
-	// end is where the records end; Log.mu guards it. Bytes before it never
-	// change, but where a large transaction is rolled back that no reader knows.
+	// end is the offset at which the records end. It is guarded by Log.mu. Bytes before it never change, except
+	// when an incomplete transaction, which no reader has seen, is rolled back.
 	end int64
 
-	// room is up to where zeros follow on end, if that is beyond it; Log.write guards it.
+	// preallocEnd is the offset at which the preallocated zeros end, if it is greater than end. It is guarded
+	// by Log.write.
 	room int64
 
-	// The rest is guarded by Log.files.
-	sealed bool // durable, and has a footer, or none could be written
-	named  bool // its name in the directory is durable
+	// sealed and nameDurable are guarded by Log.files.
+	sealed bool // synced, with a footer unless writing the footer failed
+	named  bool // the directory entry has been synced
 
-	// touched are the databases of which a transaction, base or void ends here.
-	// footer is made when the next segment is, and written when the segment is
-	// sealed. Log.mu guards these three.
+	// touched is the set of databases with a transaction, base record or void that ends in this segment. footer
+	// is built when the next segment is created, and written when this one is sealed. touched, footer and
+	// footerSize are guarded by Log.mu.
 	touched    map[string]struct{}
 	footer     []byte
 	footerSize int64
@@ -69,14 +70,14 @@ func (s *segment) release() error {
 	return s.file.Close()
 }
 
-// CorruptError says where the log is not what was written, or cannot be read.
+// CorruptError reports a location at which the log is damaged or unreadable.
 type CorruptError struct {
 	File   string
 	Offset int64
 	Err    error // wraps [walstream.ErrCorrupt], ErrVersion, ErrTorn or an I/O error
 }
 
-// Error names file and offset.
+// Error returns a message that includes the file and offset.
 func (e *CorruptError) Error() string {
 	return fmt.Sprintf("read log segment %s at offset %d: %v", e.File, e.Offset, e.Err)
 }
@@ -91,18 +92,18 @@ func corrupt(at format.Location, err error) error {
 	return &CorruptError{segmentName(at.Seg), at.Off, err}
 }
 
-// isDamage tells errors of content from errors of reading it.
+// isDamage reports whether err is caused by invalid content rather than by an I/O failure.
 func isDamage(err error) bool {
 	return errors.Is(err, walstream.ErrCorrupt) || errors.Is(err, walstream.ErrTorn) ||
 		errors.Is(err, walstream.ErrVersion)
 }
 
-// frame is a record or control frame whose length is known, whose content is
-// not yet read or checked.
+// frame is a record or control frame whose length is known but whose content has not been read or verified
+// yet.
 type frame struct {
 	at   format.Location
 	size int
-	head []byte // its first bytes, as many as a record has at least, or all
+	head []byte // the first RecordHeaderSize bytes at the frame's location, or fewer at the end of a segment
 }
 
 func (f *frame) isRecord() bool { return !format.IsControl(f.head) }
@@ -119,13 +120,13 @@ const readAhead = 64 << 10
 // concurrent use.
 type scanner struct {
 	segs []*segment
-	ends []int64 // where each one's records end, as far as this scan goes
+	ends []int64 // for each segment, the offset at which this scan stops
 	at   format.Location
 
-	buf    []byte          // a stretch of the file
-	bufAt  format.Location // where it begins
-	lent   bool            // who got a part of buf may keep it
-	brief  bool            // nobody keeps anything beyond the next step
+	buf    []byte          // read-ahead buffer
+	bufAt  format.Location // location of the first byte of buf
+	lent   bool            // a caller may still refer to buf, so it must not be reused
+	brief  bool            // callers do not retain returned bytes past the next call
 	failed error
 }
 
@@ -169,8 +170,8 @@ func (s *scanner) fail(err error) error {
 	return s.failed
 }
 
-// load returns all bytes of the frame that next returned last. They are the
-// caller's to keep, unless the scan is brief.
+// load returns all bytes of the frame last returned by next. The caller may retain them unless s.transient
+// is set.
 func (s *scanner) load(f *frame) ([]byte, error) {
 	s.at = f.at
 	b, err := s.peek(f.size)
@@ -181,8 +182,8 @@ func (s *scanner) load(f *frame) ([]byte, error) {
 	return b, nil
 }
 
-// again returns the first n bytes of the frame that next returned last. Reading them may
-// overwrite what its head was read into, so the head becomes a part of them.
+// prefix returns the first n bytes of the frame last returned by next. The read may overwrite the buffer
+// behind f.head, so prefix points f.head into the returned bytes.
 func (s *scanner) again(f *frame, n int) ([]byte, error) {
 	after := s.at
 	s.at = f.at
@@ -194,7 +195,7 @@ func (s *scanner) again(f *frame, n int) ([]byte, error) {
 	return b, nil
 }
 
-// peek returns the next n bytes without moving on.
+// peek returns the next n bytes without advancing.
 func (s *scanner) peek(n int) ([]byte, error) {
 	if from := s.at.Off - s.bufAt.Off; s.bufAt.Seg == s.at.Seg && from >= 0 && from+int64(n) <= int64(len(s.buf)) {
 		return s.buf[from : from+int64(n) : from+int64(n)], nil

@@ -10,15 +10,15 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog/format"
 )
 
-// round is one fsync that any number of callers wait for.
+// syncBatch is one fsync shared by any number of waiting callers.
 type round struct {
-	done chan struct{} // closed when it has ended
-	err  error         // set before
+	done chan struct{} // closed when the fsync has finished
+	err  error         // set before done is closed
 }
 
-// Sync makes durable everything that was appended before the call; callers at
-// the same time share fsyncs. When ctx ends first it returns ctx's error, and
-// nothing is known. An fsync that fails makes the log fail, see [ErrFailed].
+// Sync makes everything that was appended before the call durable. Concurrent callers share fsyncs. If ctx
+// is done first, Sync returns its error and the data may or may not be durable. A failed fsync puts the log
+// into the failed state; see [ErrFailed].
 func (l *Log) Sync(ctx context.Context) error {
 	l.mu.Lock()
 	if l.mu.failed != nil {
@@ -43,14 +43,14 @@ func (l *Log) Sync(ctx context.Context) error {
 	}
 }
 
-// syncedLocked tells whether all that was appended is durable.
+// syncedLocked reports whether everything appended is durable.
 func (l *Log) syncedLocked() bool {
 	tail := l.tailLocked()
 	return format.Location{Seg: tail.no, Off: tail.end} == l.mu.durable
 }
 
-// syncLoop syncs for all who wait, and seals segments. Open starts it; Close
-// stops it and waits.
+// syncLoop runs fsyncs for waiting callers and seals full segments. Open starts it; Close stops it and
+// waits for it to exit.
 func (l *Log) syncLoop(ctx context.Context) {
 	defer close(l.done)
 	for {
@@ -71,7 +71,8 @@ func (l *Log) syncLoop(ctx context.Context) {
 	}
 }
 
-// syncRound does one round. Who comes while it runs waits for the next.
+// syncRound seals full segments and runs the pending fsync, if any. Callers of Sync that arrive meanwhile
+// wait for the next round.
 func (l *Log) syncRound() {
 	l.files.Lock()
 	defer l.files.Unlock()
@@ -107,7 +108,8 @@ func (l *Log) syncRound() {
 	close(r.done)
 }
 
-// settleLocked makes what was pending durable.
+// markDurableLocked advances the durable position of each database that the completed fsync covered, and
+// records the change in every Tail.
 func (l *Log) settleLocked() {
 	l.mu.index.Moves++
 	for name := range l.mu.dirty {
@@ -126,9 +128,9 @@ func (l *Log) settleLocked() {
 	}
 }
 
-// syncFiles makes all segments durable in their order, the last one if tail is
-// set, and seals those that are full. Their names come first: a footer is proof
-// that nothing before it is missing. The caller holds files.
+// syncFiles syncs and seals the full segments in order, and then syncs the active segment if tail is set.
+// It syncs the directory first, because recovery treats a footer as proof that nothing before it is
+// missing. The caller holds l.files.
 func (l *Log) syncFiles(segs []*segment, tail bool) error {
 	last := segs[len(segs)-1]
 	if !last.named {
@@ -156,9 +158,9 @@ func (l *Log) syncFiles(segs []*segment, tail bool) error {
 	return nil
 }
 
-// seal makes the records of a full segment durable, then adds the footer. That
-// there is no room for a footer is no error: the next start scans the segment
-// and tries again. The caller holds files.
+// seal syncs the records of a full segment and then appends its footer. Failing to write the footer, for
+// example on a full disk, is not an error: the next Open scans the segment, and sealing is retried. The
+// caller holds l.files.
 func (l *Log) seal(s *segment) error {
 	name := segmentName(s.no)
 	if err := s.file.Sync(); err != nil {
@@ -168,7 +170,7 @@ func (l *Log) seal(s *segment) error {
 	footer, end := s.footer, s.end
 	l.mu.Unlock()
 	s.sealed = true
-	err := s.file.Truncate(end) // of what a crash may have left of a footer
+	err := s.file.Truncate(end) // remove preallocated zeros or a torn footer
 	if err == nil {
 		_, err = s.file.WriteAt(footer, end)
 	}

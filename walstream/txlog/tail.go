@@ -6,14 +6,14 @@ import (
 	"slices"
 )
 
-// Tail makes durable what is appended, and tells of it. It is for one
-// goroutine.
+// Tail syncs appended transactions and reports which databases have new durable data. It is not safe for
+// concurrent use.
 type Tail struct {
 	log   *Log
-	moved map[string]struct{} // databases of which more is durable than was told; guarded by log.mu
+	moved map[string]struct{} // databases with durable data that Next has not reported yet; guarded by log.mu
 }
 
-// Tail returns a tail of the log. Close it.
+// Tail returns a new Tail of the log. The caller must close it.
 func (l *Log) Tail() *Tail {
 	t := &Tail{log: l, moved: map[string]struct{}{}}
 	l.mu.Lock()
@@ -22,16 +22,16 @@ func (l *Log) Tail() *Tail {
 	return t
 }
 
-// Close ends it.
+// Close unregisters the Tail from the log.
 func (t *Tail) Close() {
 	t.log.mu.Lock()
 	defer t.log.mu.Unlock()
 	delete(t.log.mu.tails, t)
 }
 
-// Next returns the names of the databases of which something has become durable since
-// the last call, or since [Log.Tail]: at least one. It syncs what was appended, or waits
-// for that. Errors are ctx's, and those of [Log.Sync].
+// Next returns the names of the databases with data that became durable since the previous call, or since
+// [Log.Tail]. It blocks until there is at least one, and syncs the log itself if there are unsynced
+// appends. It returns an error if ctx is done or [Log.Sync] fails.
 func (t *Tail) Next(ctx context.Context) ([]string, error) {
 	for {
 		appended := t.log.Notify(anyDatabase)
@@ -53,7 +53,7 @@ func (t *Tail) Next(ctx context.Context) ([]string, error) {
 	}
 }
 
-// take returns what is to be told, and whether all that was appended is durable.
+// drain returns and clears the unreported names, and reports whether everything appended is durable.
 func (t *Tail) take() (names []string, synced bool) {
 	t.log.mu.Lock()
 	defer t.log.mu.Unlock()

@@ -8,12 +8,11 @@ import (
 	"time"
 )
 
-// A tail makes durable what is appended, and tells of it, also if somebody else has
-// synced it.
+// A Tail syncs and reports appends, including those that another caller has already synced.
 func TestTail(t *testing.T) {
 	rnd := newRand(t, 1)
 	l := openLog(t, t.TempDir(), Options{})
-	fill(t, l, rnd, "a", 1) // before its time
+	fill(t, l, rnd, "a", 1) // appended before the Tail exists
 	tail := l.Tail()
 	defer tail.Close()
 	next := func(want ...string) {
@@ -30,7 +29,7 @@ func TestTail(t *testing.T) {
 			}
 		}
 	}
-	next("a") // it was not durable then
+	next("a") // reported because it was not yet durable when the Tail was created
 	fill(t, l, rnd, "c", 2)
 	fill(t, l, rnd, "b", 1)
 	next("b", "c")

@@ -11,20 +11,21 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog/format"
 )
 
-// Dropped says what [Log.Trim] has taken from the log of one database.
+// Dropped describes what [Log.Trim] removed from the log of one database.
 type Dropped struct {
 	Database string
-	From, To walstream.Position // First before and after
-	Keep     walstream.Position // what the caller had asked to keep from
-	Early    bool               // the bound on bytes forced out what was to be kept
+	From, To walstream.Position // result of Log.First before and after trimming
+	Keep     walstream.Position // the caller asked to retain everything after this position
+	Early    bool               // the size limit forced out transactions after Keep
 }
 
-// Trim drops whole old segments. A segment goes if each database's transactions
-// in it end at or before keep of that database (zero keeps all); and, with a
-// maxBytes above zero, in any case while the log is longer than that: such drops
-// are marked as early. The last segment always stays, and so does one in which a
-// large transaction under way began. No database loses its last position, even
-// if no transaction of it is left. keep is called without locks held.
+// Trim deletes whole segments, oldest first. A segment is deleted if, for every database, its transactions
+// in the segment end at or before keep(db); a zero position retains everything. If maxBytes is positive,
+// segments are also deleted regardless of keep while the log is larger than maxBytes; see [Dropped.Early].
+//
+// Trim never deletes the active segment, or one in which a transaction still being written began. A
+// database retains its last position even if none of its transactions remain. keep is called with no locks
+// held.
 func (l *Log) Trim(keep func(db string) walstream.Position, maxBytes int64) ([]Dropped, error) {
 	dropped := map[string]*Dropped{}
 	var err error
@@ -42,18 +43,19 @@ func (l *Log) Trim(keep func(db string) walstream.Position, maxBytes int64) ([]D
 	return out, nil
 }
 
-// Exceeds tells whether [Log.Trim] would drop something for this bound on bytes.
+// Exceeds reports whether the size limit maxBytes would force [Log.Trim] to delete a segment.
 func (l *Log) Exceeds(maxBytes int64) bool {
 	oldest, next, size, err := l.oldest()
 	if err != nil || oldest == nil {
 		return false
 	}
-	_ = next.release() // it was not even read
+	_ = next.release() // close errors do not matter to a reader
 	return size > maxBytes
 }
 
-// Grown returns by about how many bytes, of all databases, the log has grown since a position of one; of one that it
-// does not have, more than any bound.
+// Grown returns approximately how many bytes the log has grown, counting all databases, since db was at the
+// given position. It returns 0 if that is still the last position of db, and math.MaxInt64 if the log does
+// not reach back to it.
 func (l *Log) Grown(db string, since walstream.Position) (bytes int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -72,13 +74,13 @@ func (l *Log) Grown(db string, since walstream.Position) (bytes int64) {
 	return bytes - from.Off
 }
 
-// trimOne drops the oldest segment, if it may go.
+// trimOne deletes the oldest segment if that is allowed, and reports whether it did.
 func (l *Log) trimOne(keep func(string) walstream.Position, maxBytes int64, dropped map[string]*Dropped) (bool, error) {
 	oldest, next, size, err := l.oldest()
 	if err != nil || oldest == nil {
 		return false, err
 	}
-	defer func() { _ = next.release() }() // it was only read
+	defer func() { _ = next.release() }() // close errors do not matter to a reader
 	roster, err := next.roster()
 	if err != nil {
 		return false, err
@@ -91,15 +93,15 @@ func (l *Log) trimOne(keep func(string) walstream.Position, maxBytes int64, drop
 	if !early && !l.mayGo(next.no, roster, kept) {
 		return false, nil
 	}
-	// What the dropped segment says of the databases the next one must hold.
+	// The next segment's roster replaces the deleted segment, so it must be durable first.
 	if err := l.Sync(context.Background()); err != nil {
 		return false, err
 	}
 	return l.drop(oldest, roster, kept, dropped)
 }
 
-// oldest returns the oldest segment and the next, which the caller releases, and
-// the bytes of the whole log; nil if the oldest must stay.
+// oldest returns the oldest segment, its successor and the total size of the log. The caller must release
+// the successor. Both segments are nil if the oldest cannot be deleted.
 func (l *Log) oldest() (oldest, next *segment, size int64, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -119,7 +121,7 @@ func (l *Log) oldest() (oldest, next *segment, size int64, err error) {
 	return segs[0], segs[1], size, nil
 }
 
-// roster reads the headers with which the segment begins, by database.
+// roster reads the segment's roster and returns its headers by database name.
 func (s *segment) roster() (map[string]walstream.Header, error) {
 	scan := &scanner{segs: []*segment{s}, ends: []int64{s.begin}, at: format.Location{Seg: s.no, Off: format.HeadSize}}
 	headers, err := readRoster(scan, s.head.Rosters)
@@ -133,7 +135,8 @@ func (s *segment) roster() (map[string]walstream.Header, error) {
 	return m, nil
 }
 
-// mayGo tells whether all that lies before segment no may be dropped.
+// canDropBefore reports whether all segments before segment no can be deleted without losing a transaction
+// that must be retained.
 func (l *Log) mayGo(no uint64, roster map[string]walstream.Header, kept map[string]walstream.Position) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -149,7 +152,7 @@ func (l *Log) mayGo(no uint64, roster map[string]walstream.Header, kept map[stri
 	return true
 }
 
-// drop removes the oldest segment, and notes what each database lost.
+// drop deletes the oldest segment and records in dropped what each database lost.
 func (l *Log) drop(oldest *segment, roster map[string]walstream.Header, kept map[string]walstream.Position,
 	dropped map[string]*Dropped) (bool, error) {
 	l.files.Lock()

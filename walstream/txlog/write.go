@@ -9,9 +9,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog/format"
 )
 
-// put writes one frame at the log's end; publish is called with its location
-// under mu once it is written, unless writing fails: then nothing has changed.
-// The caller holds write.
+// put appends one frame, preceded by a mark if the durable location has changed. On success it calls
+// publish with the frame's location while holding l.mu. On error the frame is not visible. The caller holds
+// l.write.
 func (l *Log) put(frame []byte, publish func(at, end format.Location)) error {
 	l.mu.Lock()
 	err, tail, durable := l.mu.failed, l.tailLocked(), l.mu.durable
@@ -24,7 +24,7 @@ func (l *Log) put(frame []byte, publish func(at, end format.Location)) error {
 			return err
 		}
 	}
-	begin := tail.end // written under write only
+	begin := tail.end // safe without l.mu: end changes only under l.write
 	b := frame
 	if durable != l.write.mark {
 		b = append(format.AppendMark(l.write.buf[:0], durable), frame...)
@@ -45,8 +45,8 @@ func (l *Log) put(frame []byte, publish func(at, end format.Location)) error {
 	return nil
 }
 
-// writeAt writes at the end of a segment, or leaves it as it is: a full disk
-// leaves nothing torn.
+// writeAt writes b at the end of a segment. On error it truncates the partial write, so that a full disk
+// leaves no torn frame.
 func (l *Log) writeAt(s *segment, b []byte, end int64) error {
 	_, err := s.file.WriteAt(b, end)
 	if err == nil {
@@ -60,8 +60,8 @@ func (l *Log) writeAt(s *segment, b []byte, end int64) error {
 	return err
 }
 
-// writeMark notes what is durable, so that the next start need not write it
-// once more. The caller holds write.
+// writeMark records the durable location, so that the next Open need not rewrite the data before it. The
+// caller holds l.write.
 func (l *Log) writeMark() error {
 	l.mu.Lock()
 	err, tail, durable := l.mu.failed, l.tailLocked(), l.mu.durable
@@ -80,8 +80,7 @@ func (l *Log) writeMark() error {
 	return nil
 }
 
-// rotate begins the next segment. The syncer seals the old one. The caller
-// holds write.
+// rotate starts a new segment and wakes syncLoop to seal the old one. The caller holds l.write.
 func (l *Log) rotate(old *segment) (*segment, error) {
 	l.mu.Lock()
 	roster := l.rosterLocked()
@@ -92,14 +91,14 @@ func (l *Log) rotate(old *segment) (*segment, error) {
 	}
 	l.mu.Lock()
 	old.footer = format.AppendFooter(nil, old.end, l.mu.index.Entries(old.no, old.touched, l.mu.streams))
-	// A new slice: readers keep stretches of the old one.
+	// Allocate a new slice, because other goroutines may still use the old one.
 	l.mu.segs = append(slices.Clip(l.mu.segs), s)
 	l.mu.Unlock()
 	nudge.Send(l.kick)
 	return s, nil
 }
 
-// roster is the roster frames of all databases.
+// roster holds the encoded roster frames of all databases.
 type roster struct {
 	count  uint32
 	frames []byte
@@ -116,7 +115,7 @@ func (l *Log) rosterLocked() roster {
 	return r
 }
 
-// createSegment makes a segment file, or leaves none. Its content and name are
+// createSegment creates a segment file, and removes it again if writing fails. Its content and name are
 // durable after the next sync.
 func (l *Log) createSegment(head format.Head, roster []byte) (*segment, error) {
 	name := segmentName(head.No)
@@ -135,8 +134,8 @@ func (l *Log) createSegment(head format.Head, roster []byte) (*segment, error) {
 	return newSegment(head, f, int64(len(b))), nil
 }
 
-// removeFile removes a segment's file, durably, so that a crash can't leave out
-// one in the middle.
+// removeFile removes a segment file and syncs the directory, so that a crash cannot reorder removals and
+// leave a gap.
 func (l *Log) removeFile(no uint64) error {
 	if err := l.fs.Remove(segmentName(no)); err != nil {
 		return err
@@ -144,9 +143,9 @@ func (l *Log) removeFile(no uint64) error {
 	return l.fs.SyncDir()
 }
 
-// rollback cuts the log at a location: whatever follows was written by one
-// incomplete transaction, and nobody reads it. The newest goes first, so that a
-// crash leaves a log in which it is just shorter. The caller holds write.
+// rollback truncates the log at the given location. Everything after it must belong to one incomplete
+// transaction, which readers never see. Segments are removed newest first, so that a crash leaves a shorter
+// log without gaps. The caller holds l.write.
 func (l *Log) rollback(to format.Location) error {
 	l.files.Lock()
 	defer l.files.Unlock()
@@ -159,7 +158,7 @@ func (l *Log) rollback(to format.Location) error {
 			return l.fail(fmt.Errorf("roll back: %w", err))
 		}
 	}
-	// Synced at once: old and new content must not get mixed by a crash.
+	// Sync immediately, so that a crash cannot mix the truncated bytes with new ones.
 	tail := segs[i]
 	if err := errors.Join(tail.file.Truncate(to.Off), tail.file.Sync()); err != nil {
 		return l.fail(fmt.Errorf("roll back: %w", err))

@@ -20,13 +20,13 @@ const (
 	controlHeader  = 16
 	maxControlBody = 1024
 
-	// KindMark says up to which location the log is durable. A bad record
-	// before it is corruption, after it a torn tail.
+	// KindMark records the location up to which the log is durable. A bad record before that location is
+	// corruption; one after it is a torn tail.
 	KindMark = 1
-	// KindVoid voids the records of one database from a location to its own.
+	// KindVoid discards the records of one database between a given location and the void frame itself.
 	KindVoid = 2
-	// KindRoster, at the beginning of a segment, is the header of the last
-	// transaction before it of one database, so that older segments can go.
+	// KindRoster frames begin a segment. Each holds the header of one database's last transaction before the
+	// segment, so that older segments can be deleted.
 	KindRoster = 3
 
 	// MarkSize is the length of a frame of KindMark.
@@ -43,10 +43,10 @@ func appendControl(b []byte, kind byte, body []byte) []byte {
 	return append(b, body...)
 }
 
-// IsControl tells whether a control frame, and no record, begins with b.
+// IsControl reports whether b starts with a control frame rather than a record.
 func IsControl(b []byte) bool { return len(b) >= 4 && string(b[:4]) == controlMagic }
 
-// ControlSize returns the length of the control frame that begins with b.
+// ControlSize returns the length of the control frame at the start of b.
 func ControlSize(b []byte) (int, error) {
 	if len(b) < controlHeader {
 		return 0, fmt.Errorf("control frame: %w", walstream.ErrTorn)
@@ -58,7 +58,7 @@ func ControlSize(b []byte) (int, error) {
 	return controlHeader + int(n), nil
 }
 
-// ParseControl checks exactly one control frame.
+// ParseControl verifies that b is exactly one control frame, and returns its kind and body.
 func ParseControl(b []byte) (kind byte, body []byte, err error) {
 	n, err := ControlSize(b)
 	switch {
@@ -81,12 +81,12 @@ func ParseControl(b []byte) (kind byte, body []byte, err error) {
 	return b[5], body, nil
 }
 
-// AppendMark appends the frame which says that the log is durable up to a location.
+// AppendMark appends a mark frame, which records that the log is durable up to the given location.
 func AppendMark(b []byte, durable Location) []byte {
 	return appendControl(b, KindMark, appendLocation(make([]byte, 0, MarkSize-controlHeader), durable))
 }
 
-// ParseMark reads the body of a mark; false if it is none.
+// ParseMark parses the body of a mark frame. It returns false if the body is malformed.
 func ParseMark(body []byte) (durable Location, ok bool) {
 	if len(body) != MarkSize-controlHeader {
 		return Location{}, false
@@ -94,7 +94,7 @@ func ParseMark(body []byte) (durable Location, ok bool) {
 	return parseLocation(body), true
 }
 
-// MarkBeyond tells whether b holds a mark that lies beyond a location.
+// MarkBeyond reports whether b contains, at any offset, a valid mark whose durable location is after at.
 func MarkBeyond(b []byte, at Location) bool {
 	for {
 		i := bytes.Index(b, []byte(controlMagic))
@@ -112,12 +112,12 @@ func MarkBeyond(b []byte, at Location) bool {
 	}
 }
 
-// AppendRoster appends the frame that has the header of the last transaction of a database.
+// AppendRoster appends a roster frame holding the header of a database's last transaction.
 func AppendRoster(b []byte, last *walstream.Header) []byte {
 	return appendControl(b, KindRoster, appendOptionalHeader(nil, last))
 }
 
-// ParseRoster reads the body of a roster frame; false if it is none.
+// ParseRoster parses the body of a roster frame. It returns false if the body is malformed.
 func ParseRoster(body []byte) (last walstream.Header, ok bool) {
 	last, rest, err := parseOptionalHeader(body)
 	return last, err == nil && len(rest) == 0 && last.Kind != 0
@@ -130,9 +130,9 @@ func parseLocation(b []byte) Location {
 // Void is the content of a void frame.
 type Void struct {
 	Database string
-	From     Location         // of the first record that is void
-	Last     walstream.Header // of the transaction that is the last now; Kind 0: none
-	Forget   bool             // the database has no log any more
+	From     Location         // location of the first discarded record
+	Last     walstream.Header // header of the new last transaction; Kind is 0 if there is none
+	Forget   bool             // discard the database's entire log
 }
 
 // AppendVoid appends a void frame.
@@ -161,8 +161,8 @@ func ParseVoid(b []byte) (*Void, error) {
 	return v, nil
 }
 
-// appendOptionalHeader appends a header, with its length before it, or nothing
-// but a zero length for the zero header.
+// appendOptionalHeader appends a length-prefixed header. A header with Kind 0 is encoded as just a zero
+// length.
 func appendOptionalHeader(b []byte, h *walstream.Header) []byte {
 	if h.Kind == 0 {
 		return be.AppendUint16(b, 0)

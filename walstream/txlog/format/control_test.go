@@ -7,7 +7,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Control frames: what parses is written as the same bytes again.
+// FuzzControl checks that parsing never panics and that valid void frames round-trip.
 func FuzzControl(f *testing.F) {
 	last := walstream.Header{
 		Database: "a", Kind: walstream.KindBase, PageSize: 4096, PageCount: 9, Time: time.UnixMilli(5).UTC(),

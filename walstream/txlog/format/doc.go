@@ -1,4 +1,4 @@
-// Package format is how the log lies on disk: segment headers, the control frames between the
-// records, and the footers of sealed segments. It turns values into bytes and back, for package
-// txlog, and reads or writes no file. The records are those of package walstream.
+// Package format defines the on-disk encoding of package txlog: segment headers, the control frames between
+// records, and the footers of sealed segments. It only encodes and decodes bytes, and does no I/O. The
+// records themselves are defined by package walstream.
 package format

@@ -7,65 +7,65 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// A sealed segment ends in a footer: the index of the segment, so that the
-// segment need not be scanned at the next start. It is written once the records
-// are durable and only an optimisation: a torn or missing one is nothing lost.
+// A sealed segment ends in a footer, an index that saves scanning the segment when the log is opened. The
+// footer is written after the records are durable. It is only an optimization: a torn or missing footer
+// loses no data.
 //
-//	┌──────────────────────────────┬───────────┬─────────┬─────────┬─────────┐
-//	│ footer body                  │ "LSLGFOOT"│offset (8)│size (4) │CRC of body (4), of the 24 before (4) │
-//	└──────────────────────────────┴───────────┴─────────┴─────────┴─────────┘
+//	┌──────┬────────────┬────────────┬──────────┬──────────────┬──────────────────────┐
+//	│ body │ "LSLGFOOT" │ offset (8) │ size (4) │ body CRC (4) │ CRC of last 24 B (4) │
+//	└──────┴────────────┴────────────┴──────────┴──────────────┴──────────────────────┘
 //
-// The body is, for each database of which something ended in the segment, or a
-// transaction goes on in the next one:
+// The body has one entry for each database that has a transaction, base record or void ending in the
+// segment, or a transaction continuing in the next one:
 //
-//	name, as a length (1) and bytes; flags (1): the database exists after it
+//	name, as a length (1) and bytes; flags (1): the database exists afterwards
 //	base header, last header, straddle header, each with a length (2)
 //	location of the base (16), end of the last record (16)
-//	a transaction that goes on: location (16), number of records so far (4)
+//	continuing transaction: location (16), number of records so far (4)
 //	number of anchors (4), each: position before (24), location (16)
 //	number of voids in the segment (4), each: from (16), to (16), header
 const (
 	footerMagic = "LSLGFOOT"
-	// FooterTail is the length of what follows a footer's body.
+	// FooterTail is the length of the fixed-size trailer after a footer's body.
 	FooterTail = 28
-	// maxFooter bounds what a reader makes room for.
+	// maxFooter limits how much memory a reader allocates for a footer.
 	maxFooter = 256 << 20
 )
 
-// Interval is a stretch of the log in which nothing of a database counts.
+// Interval is a range of the log in which a database's records are void.
 type Interval struct {
 	From, To Location
-	Last     walstream.Header // of the last transaction before it
+	Last     walstream.Header // header of the last transaction before the interval
 }
 
-// Span is what one segment holds of one database: transactions that end in it.
+// Span indexes the transactions of one database that end in one segment.
 type Span struct {
-	// Anchors are the beginnings of some of them, the first among them. The
-	// first may lie in an earlier segment; Straddle is its header then.
+	// Anchors locate a subset of the transactions, always including the first. If the first starts in an
+	// earlier segment, Straddle is its header.
 	Anchors  []Anchor
 	Straddle walstream.Header
 }
 
-// Anchor is where the first record of a transaction is.
+// Anchor maps a transaction's starting position to the location of its first record.
 type Anchor struct {
 	Pre walstream.Position
 	At  Location
 }
 
-// Entry is one database in a footer: its state where the segment ends.
+// Entry is a footer's description of one database as of the end of the segment.
 type Entry struct {
 	Name        string
-	Exists      bool             // it has a log there
-	Base, Last  walstream.Header // before its oldest transaction; of its last
-	BaseAt, End Location         // what lies before or after does not count
+	Exists      bool             // the database has a log at the end of the segment
+	Base, Last  walstream.Header // headers before the oldest retained transaction, and of the last one
+	BaseAt, End Location         // the database's records outside this range are ignored
 	Span        Span
-	Voids       []Interval // in the segment
-	Open        Partial    // zero: none
+	Voids       []Interval // voids whose frame is in this segment
+	Open        Partial    // transaction that continues in the next segment, or zero
 }
 
-// Partial is a transaction of which some records are written.
+// Partial describes a transaction whose last record has not been written.
 type Partial struct {
-	Start Location // of the first
+	Start Location // location of the first record
 	Parts uint32
 }
 
@@ -114,8 +114,8 @@ func appendLocation(b []byte, l Location) []byte {
 	return be.AppendUint64(be.AppendUint64(b, l.Seg), uint64(l.Off))
 }
 
-// ParseFooterTail reads the last bytes of a file of the given size and returns
-// where the footer's body is.
+// ParseFooterTail parses the last [FooterTail] bytes of a file of the given size, and returns the offset,
+// size and CRC of the footer's body.
 func ParseFooterTail(b []byte, fileSize int64) (offset int64, size int, sum uint32, err error) {
 	if len(b) != FooterTail || string(b[:8]) != footerMagic ||
 		crc32.Checksum(b[:FooterTail-4], castagnoli) != be.Uint32(b[FooterTail-4:]) {
@@ -128,7 +128,7 @@ func ParseFooterTail(b []byte, fileSize int64) (offset int64, size int, sum uint
 	return offset, size, be.Uint32(b[20:]), nil
 }
 
-// ParseFooter parses a footer's body, of which the CRC is known.
+// ParseFooter verifies a footer's body against the CRC sum and parses it.
 func ParseFooter(b []byte, sum uint32) ([]Entry, error) {
 	if crc32.Checksum(b, castagnoli) != sum {
 		return nil, fmt.Errorf("footer: %w", walstream.ErrCorrupt)
@@ -144,7 +144,7 @@ func ParseFooter(b []byte, sum uint32) ([]Entry, error) {
 	return out, nil
 }
 
-// footerReader reads fields off b; after an error it returns zeros.
+// footerReader consumes fields from b. After an error it returns zero values.
 type footerReader struct {
 	b   []byte
 	err error
@@ -169,7 +169,7 @@ func (r *footerReader) entry() Entry {
 	return e
 }
 
-// take returns the next n bytes.
+// next consumes and returns the next n bytes.
 func (r *footerReader) take(n int) []byte {
 	if r.err != nil || n > len(r.b) {
 		r.err = walstream.ErrCorrupt
@@ -180,8 +180,8 @@ func (r *footerReader) take(n int) []byte {
 	return b
 }
 
-// count returns a number of things of at least size bytes each, all of which
-// must still follow.
+// count reads an element count, and checks that the remaining input can hold that many elements of at least
+// size bytes.
 func (r *footerReader) count(size int) int {
 	n := int(be.Uint32(r.take(4)))
 	if n > len(r.b)/size {

@@ -9,14 +9,14 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Location is a place in the log: segment number and offset in its file.
-// Locations grow as the log does. The zero value lies before all of it.
+// Location is an address in the log: a segment number and an offset in that segment's file. Locations
+// increase as the log grows. The zero value precedes every valid location.
 type Location struct {
 	Seg uint64
 	Off int64
 }
 
-// Compare orders locations as the log is written.
+// Compare returns -1, 0 or +1 as a is before, equal to or after b.
 func (a Location) Compare(b Location) int {
 	if c := cmp.Compare(a.Seg, b.Seg); c != 0 {
 		return c
@@ -24,22 +24,21 @@ func (a Location) Compare(b Location) int {
 	return cmp.Compare(a.Off, b.Off)
 }
 
-// Before tells whether a lies nearer to the log's beginning.
+// Before reports whether a precedes b in the log.
 func (a Location) Before(b Location) bool { return a.Compare(b) < 0 }
 
-// A segment file is a header, roster frames, then records and other control
-// frames, and once sealed a footer (see [AppendFooter]). All numbers are big-endian,
-// all CRCs CRC-32C:
+// A segment file consists of a header, roster frames, records mixed with other control frames and, once
+// sealed, a footer (see [AppendFooter]). All integers are big-endian and all CRCs are CRC-32C. The header
+// is:
 //
-//	 0           8        12       16         24               32        36
+//	0           8        12       16         24               32        36
 //	┌───────────┬────────┬────────┬──────────┬────────────────┬─────────┐
 //	│ "LSNODLOG"│version │ rosters│ number   │ end of records │CRC of   │
 //	│           │        │        │          │ of the previous│ 0–31    │
 //	└───────────┴────────┴────────┴──────────┴────────────────┴─────────┘
 //
-// The end of the previous segment's records tells a footer torn by a crash
-// from a record torn by one; the number of roster frames, whether the segment
-// was made completely.
+// After a crash, the end of the previous segment's records distinguishes a torn footer from a torn record,
+// and the number of roster frames shows whether the segment was created completely.
 const (
 	segmentMagic   = "LSNODLOG"
 	segmentVersion = 1
@@ -55,8 +54,8 @@ var (
 // Head is a segment's header.
 type Head struct {
 	No      uint64
-	Rosters uint32 // frames with which the segment begins
-	PrevEnd int64  // where the records of the segment before end
+	Rosters uint32 // number of roster frames after the header
+	PrevEnd int64  // offset at which the previous segment's records end
 }
 
 // AppendHead appends a segment's header.

@@ -1,4 +1,4 @@
-// Package index knows where in the log the transactions of each database are. Package txlog
-// tells it of each frame, asks it where to read, and guards it with its lock. It reads no file;
-// what of it is kept in a segment's footer is in package format.
+// Package index tracks where each database's transactions are in the transaction log. Package txlog updates
+// the index for each frame, queries it for read locations, and guards it with its own lock. The index does
+// no I/O; package format defines the part that is stored in segment footers.
 package index

@@ -7,9 +7,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog/format"
 )
 
-// Entries returns what a segment's footer says, in order of names. touched are
-// the databases of which something ended in the segment, open the transactions
-// that go on in the next one.
+// Entries returns the footer entries of segment seg, sorted by name. touched is the set of databases with a
+// transaction, base record or void ending in the segment. open holds the transactions that continue in the
+// next segment.
 func (x *Index) Entries(seg uint64, touched map[string]struct{}, open map[string]format.Partial) []format.Entry {
 	names := slices.AppendSeq(slices.Collect(maps.Keys(touched)), maps.Keys(open))
 	slices.Sort(names)
@@ -32,8 +32,8 @@ func (x *Index) Entries(seg uint64, touched map[string]struct{}, open map[string
 	return out
 }
 
-// Load takes a footer's entry when the log is opened; oldest is the oldest
-// segment there is.
+// Load adds an entry from the footer of segment seg while the log is being opened. oldest is the number of
+// the oldest existing segment.
 func (x *Index) Load(seg, oldest uint64, e *format.Entry) {
 	begin := format.Location{Seg: seg}
 	if !e.Exists {

@@ -10,8 +10,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog/format"
 )
 
-// footer returns the body of the footer of a segment in which something of all kinds has
-// happened.
+// footer returns the footer body of a segment that has seen every kind of index operation.
 func footer(t testing.TB) []byte {
 	x := New()
 	at := func(off int64) format.Location { return format.Location{Seg: 1, Off: off} }
@@ -36,7 +35,7 @@ func footer(t testing.TB) []byte {
 	return b[:len(b)-format.FooterTail]
 }
 
-// What parses as a footer is written as the same footer again.
+// FuzzFooter checks that a valid footer can be re-encoded, parsed again and loaded into an index.
 func FuzzFooter(f *testing.F) {
 	f.Add(footer(f))
 	parse := func(b []byte) ([]format.Entry, error) {

@@ -10,62 +10,62 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog/format"
 )
 
-// anchorEvery is how many bytes of log lie between two anchors of a database,
-// so how far a reader has to scan to its position at most.
+// anchorEvery is the minimum distance in bytes between two anchors of a database in one segment. It limits
+// how far a reader scans to reach a transaction.
 const anchorEvery = 128 << 10
 
-// recentAnchors is how many of a database's last transactions have an anchor
-// each, at least.
+// recentAnchors is the minimum number of a database's latest appended transactions that each get their own
+// anchor.
 const recentAnchors = 64
 
-// Index says where the transactions of each database are. It is pure memory,
-// kept by the log under its lock and rebuilt at the start: from the footers of
-// sealed segments, from the records of the others. Reopening must give what
-// there was before; the same methods are called for both.
+// Index locates the transactions of each database. It lives in memory and is guarded by the log's lock.
+// When the log is opened, the index is rebuilt from the footers of sealed segments and the records of the
+// others. Rebuilding must reproduce the previous state, so it uses the same methods as appending.
 type Index struct {
-	// Moves grows with each change of what is durable of any database.
+	// Moves is incremented whenever the durable position of any database may have changed.
 	Moves uint64
 
 	dbs   map[string]*State
 	spans map[uint64]map[string]*format.Span // by segment
 }
 
-// State is what the log knows of one database. Its fields are there to be read.
+// State is the index's record of one database. Other packages must treat its fields as read-only.
 type State struct {
 	Name    string
 	Base    walstream.Header   // Post is the position before the oldest transaction kept; Kind may be 0
-	BaseAt  format.Location    // what lies before it does not count
-	Last    walstream.Header   // of the last transaction; Kind is 0 if there is none
-	End     format.Location    // after the last frame that counts
-	Voids   []format.Interval  // replaced, never changed, so that readers can keep it
-	Line    uint64             // changes when what was readable is no longer
-	Durable walstream.Position // a finished sync has covered it
-	pending walstream.Position // the sync under way does
-	recent  []format.Anchor    // of the last transactions: most readers are near the end
+	BaseAt  format.Location    // records before this location are ignored
+	Last    walstream.Header   // header of the last transaction; Kind is 0 if there is none
+	End     format.Location    // end of the database's last effective frame
+	Voids   []format.Interval  // copy-on-write, so readers can retain the slice
+	Line    uint64             // incremented by each void or rebase, which invalidates readers' views
+	Durable walstream.Position // position covered by the last completed sync
+	pending walstream.Position // position covered by the sync in progress
+	recent  []format.Anchor    // anchors of the latest transactions, since most readers are near the end
 }
 
-// BeginSync notes that a sync covers what the database has now.
+// BeginSync records that a sync covering the database's current position has started.
 func (st *State) BeginSync() { st.pending = st.Last.Post }
 
-// EndSync notes that the sync has succeeded. It tells whether nothing came since it began.
+// EndSync records that the sync has succeeded. It reports whether the database's last position is now
+// durable.
 func (st *State) EndSync() (all bool) {
 	st.Durable = st.pending
 	return st.pending == st.Last.Post
 }
 
-// New returns an index without databases.
+// New returns an empty index.
 func New() *Index {
 	return &Index{dbs: map[string]*State{}, spans: map[uint64]map[string]*format.Span{}}
 }
 
-// Get returns what is known of a database, nil if nothing is.
+// Get returns the state of the named database, or nil if it is unknown.
 func (x *Index) Get(name string) *State { return x.dbs[name] }
 
-// All walks over all databases, in no order.
+// All iterates over all databases in unspecified order.
 func (x *Index) All() iter.Seq[*State] { return maps.Values(x.dbs) }
 
-// Add takes a complete transaction: its first record is at start, its last one
-// at last and ends at end.
+// Add indexes a complete transaction. Its first record is at start, and its last record extends from last
+// to end.
 func (x *Index) Add(h *walstream.Header, start, last, end format.Location) {
 	st := x.dbs[h.Database]
 	if st == nil {
@@ -107,8 +107,7 @@ func (x *Index) span(seg uint64, name string) *format.Span {
 	return sp
 }
 
-// Rebase starts a database anew after the position of h, of which no pages are
-// here. Nothing before at counts any more.
+// Rebase restarts a database's log at h.Post. Its records before at are ignored from then on.
 func (x *Index) Rebase(h *walstream.Header, at, end format.Location) {
 	x.Moves++
 	st := x.dbs[h.Database]
@@ -122,7 +121,7 @@ func (x *Index) Rebase(h *walstream.Header, at, end format.Location) {
 	st.Durable, st.pending = walstream.Position{}, walstream.Position{}
 }
 
-// Void takes a void frame at the given location, which ends at end.
+// Void applies a void frame that extends from at to end.
 func (x *Index) Void(v *format.Void, at, end format.Location) {
 	x.Moves++
 	st := x.dbs[v.Database]
@@ -139,7 +138,7 @@ func (x *Index) Void(v *format.Void, at, end format.Location) {
 		x.dbs[v.Database] = st
 	}
 	x.prune(v.Database, v.From)
-	if v.From.Before(st.BaseAt) { // what it leaves has been trimmed since
+	if v.From.Before(st.BaseAt) { // the transactions before the void have since been trimmed
 		st.Base, st.BaseAt = v.Last, at
 		st.Base.Database = v.Database
 	}
@@ -154,7 +153,7 @@ func (x *Index) Void(v *format.Void, at, end format.Location) {
 	}
 }
 
-// prune forgets the anchors of a database from a location on.
+// prune removes the database's anchors at or after from.
 func (x *Index) prune(name string, from format.Location) {
 	for _, spans := range x.spans {
 		sp := spans[name]
@@ -171,8 +170,8 @@ func (x *Index) prune(name string, from format.Location) {
 	}
 }
 
-// DropBefore forgets all segments before seg. roster has the last headers of
-// the databases as they were where seg begins.
+// DropBefore removes all segments before seg from the index. roster holds each database's last header as of
+// the start of seg.
 func (x *Index) DropBefore(seg uint64, roster map[string]walstream.Header) {
 	for no := range x.spans {
 		if no < seg {
@@ -192,9 +191,9 @@ func (x *Index) DropBefore(seg uint64, roster map[string]walstream.Header) {
 	}
 }
 
-// BaseAfterDrop returns the header of the last transaction of which nothing
-// complete is left once the segments before seg are gone, and the segment from
-// which on that is so: a later one, if it ends there.
+// BaseAfterDrop returns the base that the database would have if the segments before seg were deleted: the
+// header of the last transaction that would be wholly or partly lost. It also returns the segment in which
+// that base takes effect, which is seg unless the transaction ends in a later one.
 func (x *Index) BaseAfterDrop(st *State, seg uint64, roster map[string]walstream.Header) (walstream.Header, uint64) {
 	edge := format.Location{Seg: seg}
 	for no, spans := range x.spans {
@@ -202,7 +201,7 @@ func (x *Index) BaseAfterDrop(st *State, seg uint64, roster map[string]walstream
 			return sp.Straddle, no
 		}
 	}
-	// A void that reaches back over the edge: the roster's is void too.
+	// If a void starts before seg and ends in or after it, the roster's header is void too.
 	var over *format.Interval
 	for i, v := range st.Voids {
 		if v.From.Before(edge) && !v.To.Before(edge) && (over == nil || v.From.Before(over.From)) {
@@ -215,7 +214,7 @@ func (x *Index) BaseAfterDrop(st *State, seg uint64, roster map[string]walstream
 	return roster[st.Name], seg
 }
 
-// cutStraddle forgets the anchor of a transaction whose beginning is gone.
+// cutStraddle removes the anchor of a transaction that starts in a deleted segment, that is, before seg.
 func (x *Index) cutStraddle(name string, seg uint64) {
 	for _, spans := range x.spans {
 		sp := spans[name]
@@ -228,7 +227,8 @@ func (x *Index) cutStraddle(name string, seg uint64) {
 	}
 }
 
-// Orphan takes a transaction that ends at end and whose beginning is gone.
+// Orphan makes a transaction whose first records were trimmed the database's new base. The transaction ends
+// at end.
 func (x *Index) Orphan(h *walstream.Header, end format.Location) {
 	st := x.dbs[h.Database]
 	if st == nil {
@@ -238,9 +238,9 @@ func (x *Index) Orphan(h *walstream.Header, end format.Location) {
 	st.Base, st.Last, st.End, st.BaseAt = *h, *h, end, format.Location{Seg: end.Seg}
 }
 
-// Anchor returns from where to scan for the transaction after pos, or, if
-// strict, for the one that ends there. False if there is no such place: then
-// nothing is kept after pos, or before it.
+// Anchor returns the location from which to scan for the transaction that follows pos or, if strict is set,
+// the one that ends at pos. It returns false if there is no anchor at or before pos (strictly before, if
+// strict is set).
 func (x *Index) Anchor(name string, pos walstream.Position, strict bool) (format.Location, bool) {
 	limit := 1
 	if strict {
@@ -262,8 +262,8 @@ func (x *Index) Anchor(name string, pos walstream.Position, strict bool) (format
 	return best, best != format.Location{}
 }
 
-// anchorBefore returns the last of ascending anchors whose position compares
-// with pos as less than limit.
+// anchorBefore returns the location of the last anchor for which Pre.Compare(pos) < limit. anchors must be
+// sorted in ascending order.
 func anchorBefore(anchors []format.Anchor, pos walstream.Position, limit int) (format.Location, bool) {
 	i := sort.Search(len(anchors), func(i int) bool { return anchors[i].Pre.Compare(pos) >= limit })
 	if i == 0 {
@@ -272,8 +272,7 @@ func anchorBefore(anchors []format.Anchor, pos walstream.Position, limit int) (f
 	return anchors[i-1].At, true
 }
 
-// LastAnchor returns the most advanced position of an anchor within a limit;
-// zero if there is none.
+// LastAnchor returns the latest anchor position for which within is true, or zero if there is none.
 func (x *Index) LastAnchor(name string, within func(walstream.Position) bool) walstream.Position {
 	var best walstream.Position
 	for _, spans := range x.spans {
