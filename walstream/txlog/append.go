@@ -22,10 +22,10 @@ func (l *Log) Append(t *walstream.Txn, encoded [][]byte) error {
 		return l.Base(&t.Header)
 	}
 	defer l.lockWriter(t.Database).Unlock()
-	if err := l.follows(&t.Header); err != nil {
+	if err := l.checkFollows(&t.Header); err != nil {
 		return fmt.Errorf("append to log: %w", err)
 	}
-	s := stream{log: l, name: t.Database}
+	s := txnWriter{log: l, name: t.Database}
 	var err error
 	if len(encoded) > 0 {
 		for _, record := range encoded {
@@ -65,7 +65,7 @@ func (l *Log) AppendStream(h *walstream.Header, pages walstream.Pages) (walstrea
 // record is verified and written as it arrives, so the iterator may reuse its buffer. Otherwise it behaves
 // like [Log.AppendStream].
 func (l *Log) AppendRecords(records iter.Seq2[[]byte, error]) (walstream.Position, error) {
-	s := stream{log: l}
+	s := txnWriter{log: l}
 	var unlock func()
 	var err error
 	for b, e := range records {
@@ -78,7 +78,7 @@ func (l *Log) AppendRecords(records iter.Seq2[[]byte, error]) (walstream.Positio
 				break
 			}
 			s.name, unlock = r.Database, l.lockWriter(r.Database).Unlock
-			if err = l.follows(&r.Header); err != nil {
+			if err = l.checkFollows(&r.Header); err != nil {
 				break
 			}
 		}
@@ -98,7 +98,7 @@ func (l *Log) AppendRecords(records iter.Seq2[[]byte, error]) (walstream.Positio
 
 // checkFollows returns an error unless h is a valid transaction header that starts at the database's last
 // position.
-func (l *Log) follows(h *walstream.Header) error {
+func (l *Log) checkFollows(h *walstream.Header) error {
 	if err := h.Validate(); err != nil {
 		return err
 	}
@@ -144,7 +144,7 @@ func (l *Log) Base(h *walstream.Header) error {
 func (l *Log) Void(db string, after walstream.Position) error {
 	defer l.lockWriter(db).Unlock()
 	if l.Last(db) != after {
-		v, err := l.tailAfter(db, after)
+		v, err := l.voidAfter(db, after)
 		if err == nil {
 			err = l.putVoid(v)
 		}
@@ -168,19 +168,19 @@ func (l *Log) putVoid(v *format.Void) error {
 }
 
 // txnWriter writes the records of one transaction to the log. Its user holds the database's writer lock.
-type stream struct {
-	log     *Log
-	name    string
-	seq     walstream.Sequence
-	start   format.Location // location of the first record; zero until it is written
-	written uint64          // records written
-	before  uint64          // value of Log.write.count before the first record
-	done    bool            // the last record is written
-	post    walstream.Position
+type txnWriter struct {
+	log         *Log
+	name        string
+	seq         walstream.Sequence
+	start       format.Location // location of the first record; zero until it is written
+	written     uint64          // records written
+	countBefore uint64          // value of Log.write.count before the first record
+	done        bool            // the last record is written
+	post        walstream.Position
 }
 
 // add verifies and writes the next record.
-func (s *stream) add(record []byte) error {
+func (s *txnWriter) add(record []byte) error {
 	r, err := walstream.DecodeRecord(record)
 	if err != nil {
 		return err
@@ -189,7 +189,7 @@ func (s *stream) add(record []byte) error {
 		return fmt.Errorf("%w: it is not of this transaction", walstream.ErrCorrupt)
 	}
 	if r.First {
-		if err := s.log.follows(&r.Header); err != nil {
+		if err := s.log.checkFollows(&r.Header); err != nil {
 			return err
 		}
 	}
@@ -200,7 +200,7 @@ func (s *stream) add(record []byte) error {
 	l.write.Lock()
 	defer l.write.Unlock()
 	if r.First {
-		s.before = l.write.count
+		s.countBefore = l.write.count
 	}
 	return l.put(record, func(at, end format.Location) {
 		s.written++
@@ -221,7 +221,7 @@ func (s *stream) add(record []byte) error {
 // finish returns nil if the transaction is complete and err is nil. Otherwise it returns an error and, if
 // no other frame was written in between, truncates the records to reclaim their space. Readers ignore an
 // incomplete transaction in any case.
-func (s *stream) finish(err error) error {
+func (s *txnWriter) finish(err error) error {
 	if err == nil && s.done {
 		return nil
 	}
@@ -237,7 +237,7 @@ func (s *stream) finish(err error) error {
 	l.mu.Lock()
 	delete(l.mu.streams, s.name)
 	l.mu.Unlock()
-	if l.write.count == s.before+s.written {
+	if l.write.count == s.countBefore+s.written {
 		return errors.Join(err, l.rollback(s.start))
 	}
 	return err

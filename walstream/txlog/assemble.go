@@ -10,22 +10,22 @@ import (
 )
 
 // recordRef is the location and size of one record of a transaction.
-type piece struct {
+type recordRef struct {
 	at   format.Location
 	size int
 }
 
 // storedTxn is a complete transaction in the log.
-type entryAt struct {
+type storedTxn struct {
 	header walstream.Header
 	start  format.Location // location of its first record
-	parts  []piece         // nil if the transaction is a single record
-	only   raw             // the single record, if parts is nil
+	parts  []recordRef     // nil if the transaction is a single record
+	single rawRecord       // the single record, if parts is nil
 	buf    *[]byte         // buffer for one record, shared with the assembler's other transactions
 }
 
 // rawRecord is a record in both encoded and decoded form.
-type raw struct {
+type rawRecord struct {
 	bytes  []byte
 	record *walstream.Record
 }
@@ -33,16 +33,16 @@ type raw struct {
 // assembler groups the records of one database into transactions. It skips an incomplete transaction, which
 // it detects on reaching the first record of the next transaction or the end of the scan.
 type assembler struct {
-	scan  *scanner
-	name  string
-	hash  uint32
-	voids []format.Interval
-	parts []piece
-	piece []byte // buffer for one record of a large transaction
+	scan      *scanner
+	name      string
+	hash      uint32
+	voids     []format.Interval
+	parts     []recordRef
+	recordBuf []byte // buffer for one record of a large transaction
 }
 
 // next returns the next complete transaction or base record, or io.EOF.
-func (a *assembler) next() (*entryAt, error) {
+func (a *assembler) next() (*storedTxn, error) {
 	a.parts = nil
 	for {
 		f, err := a.scan.next()
@@ -52,9 +52,9 @@ func (a *assembler) next() (*entryAt, error) {
 		if !f.isRecord() || f.database() != a.hash || a.isVoid(f.at) {
 			continue
 		}
-		if mine, err := a.isMine(&f); err != nil {
+		if matches, err := a.matchesName(&f); err != nil {
 			return nil, err
-		} else if !mine {
+		} else if !matches {
 			continue
 		}
 		if e, err := a.add(f); e != nil || err != nil {
@@ -65,12 +65,12 @@ func (a *assembler) next() (*entryAt, error) {
 
 // matchesName reports whether the record belongs to this database rather than to another with the same name
 // hash. It does not verify the CRC; that happens when the record is decoded.
-func (a *assembler) isMine(f *frame) (bool, error) {
+func (a *assembler) matchesName(f *frame) (bool, error) {
 	at, want := walstream.RecordHeaderSize, walstream.RecordHeaderSize+1+len(a.name)
 	if f.size < want {
 		return false, nil
 	}
-	b, err := a.scan.again(f, want)
+	b, err := a.scan.prefix(f, want)
 	if err != nil {
 		return false, err
 	}
@@ -82,8 +82,8 @@ func (a *assembler) isVoid(at format.Location) bool {
 }
 
 // add consumes a record of this database. It returns the transaction that the record completes, or nil.
-func (a *assembler) add(f frame) (*entryAt, error) {
-	p, n := piece{f.at, f.size}, int(f.part())
+func (a *assembler) add(f frame) (*storedTxn, error) {
+	p, n := recordRef{f.at, f.size}, int(f.part())
 	switch {
 	case n == 0:
 		a.parts = nil
@@ -105,9 +105,9 @@ func (a *assembler) add(f frame) (*entryAt, error) {
 	if err != nil {
 		return nil, corrupt(f.at, err)
 	}
-	e := &entryAt{header: r.Header, start: f.at, parts: a.parts, buf: &a.piece}
+	e := &storedTxn{header: r.Header, start: f.at, parts: a.parts, buf: &a.recordBuf}
 	if n == 0 {
-		e.only = raw{b, r}
+		e.single = rawRecord{b, r}
 	} else {
 		e.start = a.parts[0].at
 	}
@@ -117,25 +117,25 @@ func (a *assembler) add(f frame) (*entryAt, error) {
 
 // records iterates over the verified records of the transaction. Each is valid until the next iteration.
 // segs must be consecutive and contain the whole transaction.
-func (e *entryAt) records(segs []*segment) iter.Seq2[raw, error] {
-	return func(yield func(raw, error) bool) {
+func (e *storedTxn) records(segs []*segment) iter.Seq2[rawRecord, error] {
+	return func(yield func(rawRecord, error) bool) {
 		if e.parts == nil {
-			yield(e.only, nil)
+			yield(e.single, nil)
 			return
 		}
 		var seq walstream.Sequence
 		for _, p := range e.parts {
 			*e.buf = slices.Grow((*e.buf)[:0], p.size)
 			buf := (*e.buf)[:p.size]
-			r, err := readPiece(segs, p, buf)
+			r, err := readRecord(segs, p, buf)
 			if err == nil {
 				_, err = seq.Add(r)
 			}
 			if err != nil {
-				yield(raw{}, corrupt(p.at, err))
+				yield(rawRecord{}, corrupt(p.at, err))
 				return
 			}
-			if !yield(raw{buf, r}, nil) {
+			if !yield(rawRecord{buf, r}, nil) {
 				return
 			}
 		}
@@ -143,7 +143,7 @@ func (e *entryAt) records(segs []*segment) iter.Seq2[raw, error] {
 }
 
 // readRecord reads one record into buf and verifies it.
-func readPiece(segs []*segment, p piece, buf []byte) (*walstream.Record, error) {
+func readRecord(segs []*segment, p recordRef, buf []byte) (*walstream.Record, error) {
 	if p.at.Seg < segs[0].no || p.at.Seg-segs[0].no >= uint64(len(segs)) {
 		return nil, io.ErrUnexpectedEOF
 	}
@@ -154,9 +154,9 @@ func readPiece(segs []*segment, p piece, buf []byte) (*walstream.Record, error) 
 }
 
 // pages iterates over the pages of the transaction, reading them from the log on demand.
-func (e *entryAt) pages(segs []*segment) walstream.Pages {
+func (e *storedTxn) pages(segs []*segment) walstream.Pages {
 	if e.parts == nil {
-		return e.only.record.Pages
+		return e.single.record.Pages
 	}
 	return walstream.PagesOf(func(yield func(*walstream.Record, error) bool) {
 		for r, err := range e.records(segs) {

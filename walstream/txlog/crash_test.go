@@ -23,22 +23,22 @@ type crasher struct {
 // history lists the states of one database since the last completed sync. Recovery must produce one of
 // them.
 type history struct {
-	states []past
+	states []dbState
 }
 
 // dbState is one possible state of a database: the timeline of txns starting at begin. The log may have
 // trimmed the transactions up to maxBase.
-type past struct {
+type dbState struct {
 	begin   walstream.Position
 	txns    []*walstream.Txn
 	maxBase walstream.Position
 }
 
-func (h *history) now() past { return h.states[len(h.states)-1] }
+func (h *history) current() dbState { return h.states[len(h.states)-1] }
 
-func (h *history) push(p past) { h.states = append(h.states, p) }
+func (h *history) push(p dbState) { h.states = append(h.states, p) }
 
-func (p past) last() walstream.Position {
+func (p dbState) last() walstream.Position {
 	if len(p.txns) == 0 {
 		return p.begin
 	}
@@ -55,7 +55,7 @@ func TestCrash(t *testing.T) {
 	rnd := newRand(t, seed)
 	c := &crasher{rnd: rnd, fs: newMemFS(rnd), dbs: map[string]*history{}}
 	for _, name := range []string{"a", "bb"} {
-		c.dbs[name] = &history{states: []past{{}}}
+		c.dbs[name] = &history{states: []dbState{{}}}
 	}
 	crashes := 150
 	if testing.Short() {
@@ -92,7 +92,7 @@ func (c *crasher) open(t *testing.T) {
 	}
 	c.log = l
 	for name, h := range c.dbs {
-		i := slices.IndexFunc(h.states, func(p past) bool { return c.matches(name, p) == nil })
+		i := slices.IndexFunc(h.states, func(p dbState) bool { return c.matches(name, p) == nil })
 		if i < 0 {
 			for i, p := range h.states {
 				t.Errorf("%s is not in state %d of %d: %v", name, i, len(h.states), c.matches(name, p))
@@ -101,7 +101,7 @@ func (c *crasher) open(t *testing.T) {
 		}
 		p := h.states[i]
 		p.maxBase = l.First(name)
-		h.states = []past{p}
+		h.states = []dbState{p}
 		if got := l.Durable(name); got != p.last() {
 			t.Errorf("%s is durable up to %v, last is %v", name, got, p.last())
 		}
@@ -109,7 +109,7 @@ func (c *crasher) open(t *testing.T) {
 }
 
 // matches returns an error unless the log holds the named database in state p.
-func (c *crasher) matches(name string, p past) error {
+func (c *crasher) matches(name string, p dbState) error {
 	if got := c.log.Last(name); got != p.last() {
 		return errors.New("last is " + got.String() + ", not " + p.last().String())
 	}
@@ -133,7 +133,7 @@ func (c *crasher) matches(name string, p past) error {
 		if i == len(want) {
 			return errors.New("too many transactions")
 		}
-		if err := same(x, want[i]); err != nil {
+		if err := compareTxns(x, want[i]); err != nil {
 			return err
 		}
 		i++
@@ -147,17 +147,17 @@ func (c *crasher) matches(name string, p past) error {
 func (c *crasher) step(t *testing.T) {
 	name := []string{"a", "bb"}[c.rnd.IntN(2)]
 	h := c.dbs[name]
-	p := h.now()
+	p := h.current()
 	switch n := c.rnd.IntN(100); {
 	case n < 60:
 		c.append(t, name, 1+c.rnd.IntN(3))
 	case n < 66:
 		c.append(t, name, 300)
 	case n < 70:
-		c.breakOff(t, name)
+		c.appendAborted(t, name)
 	case n < 74:
 		pos := walstream.Position{Epoch: p.last().Epoch + 1, TXID: p.last().TXID, Checksum: walstream.ChecksumFlag | walstream.Checksum(c.rnd.Uint64())}
-		h.push(past{begin: pos, maxBase: pos})
+		h.push(dbState{begin: pos, maxBase: pos})
 		c.must(t, c.log.Base(base(name, pos)))
 	case n < 82:
 		c.void(t, name)
@@ -176,15 +176,15 @@ func (c *crasher) must(t *testing.T, err error) {
 
 func (c *crasher) append(t *testing.T, name string, n int) {
 	h := c.dbs[name]
-	p := h.now()
+	p := h.current()
 	x := txn(c.rnd, name, p.last(), n)
 	p.txns = append(slices.Clip(p.txns), x)
 	h.push(p)
 	c.must(t, c.log.Append(x, nil))
 }
 
-func (c *crasher) breakOff(t *testing.T, name string) {
-	x := txn(c.rnd, name, c.dbs[name].now().last(), 600)
+func (c *crasher) appendAborted(t *testing.T, name string) {
+	x := txn(c.rnd, name, c.dbs[name].current().last(), 600)
 	_, err := c.log.AppendStream(&x.Header, func(yield func(walstream.Page, error) bool) {
 		for p, err := range x.Pages {
 			if p.No == 300 && c.rnd.IntN(2) == 0 {
@@ -206,7 +206,7 @@ func (c *crasher) breakOff(t *testing.T, name string) {
 
 func (c *crasher) void(t *testing.T, name string) {
 	h := c.dbs[name]
-	p := h.now()
+	p := h.current()
 	var on []walstream.Position // positions that the log still contains
 	if p.maxBase.Compare(p.begin) <= 0 {
 		on = append(on, p.begin)
@@ -220,7 +220,7 @@ func (c *crasher) void(t *testing.T, name string) {
 	p.txns = p.txns[:slices.IndexFunc(p.txns, func(x *walstream.Txn) bool { return x.Post == to })+1]
 	h.push(p)
 	c.must(t, c.log.Void(name, to))
-	c.settle()
+	c.forgetOldStates()
 }
 
 func (c *crasher) trim(t *testing.T) {
@@ -228,7 +228,7 @@ func (c *crasher) trim(t *testing.T) {
 	c.must(t, err)
 	for _, d := range dropped {
 		h := c.dbs[d.Database]
-		p := h.now()
+		p := h.current()
 		p.maxBase = d.To
 		h.push(p)
 	}
@@ -236,7 +236,7 @@ func (c *crasher) trim(t *testing.T) {
 	// that.
 	for _, h := range c.dbs {
 		for i := range h.states {
-			h.states[i].maxBase = maxPosition(h.states[i].maxBase, h.now().maxBase)
+			h.states[i].maxBase = maxPosition(h.states[i].maxBase, h.current().maxBase)
 		}
 	}
 }
@@ -250,16 +250,16 @@ func maxPosition(a, b walstream.Position) walstream.Position {
 
 func (c *crasher) sync(t *testing.T) {
 	c.must(t, c.log.Sync(context.Background()))
-	c.settle()
+	c.forgetOldStates()
 }
 
 // forgetOldStates discards all but the current state after a sync, unless the crash happened before the
 // sync finished.
-func (c *crasher) settle() {
+func (c *crasher) forgetOldStates() {
 	if c.crashed() != nil {
 		return
 	}
 	for _, h := range c.dbs {
-		h.states = []past{h.now()}
+		h.states = []dbState{h.current()}
 	}
 }

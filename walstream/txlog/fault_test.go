@@ -30,7 +30,7 @@ func TestFullDisk(t *testing.T) {
 			l := openLog(t, t.TempDir(), o)
 			want := fill(t, l, rnd, "a", 3)
 			fill(t, l, rnd, "b", 2)
-			m.room = room
+			m.freeBytes = room
 			x := txn(rnd, "a", l.Last("a"), pages)
 			if err := l.Append(x, nil); !errors.Is(err, unix.ENOSPC) {
 				t.Fatalf("room for %d: %v", room, err)
@@ -39,7 +39,7 @@ func TestFullDisk(t *testing.T) {
 			if err := l.Sync(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			m.room = -1
+			m.freeBytes = -1
 			if err := l.Append(x, nil); err != nil {
 				t.Fatal(err)
 			}
@@ -91,14 +91,14 @@ func TestFullTmpfs(t *testing.T) {
 	}
 	fill(t, l, rnd, "a", 100)
 	l = reopen(t, l, dir, o)
-	expect(t, l, "a", keep, append(want[len(want)-9:len(want):len(want)], after(t, l, want[len(want)-1].Post)...))
+	expect(t, l, "a", keep, append(want[len(want)-9:len(want):len(want)], txnsAfter(t, l, want[len(want)-1].Post)...))
 	if err := l.Close(); err != nil {
 		t.Error(err)
 	}
 }
 
 // txnsAfter returns the transactions of database "a" after pos. They must be single-record transactions.
-func after(t *testing.T, l *Log, pos walstream.Position) []*walstream.Txn {
+func txnsAfter(t *testing.T, l *Log, pos walstream.Position) []*walstream.Txn {
 	var out []*walstream.Txn
 	for x, err := range l.Since("a", pos) {
 		if err != nil {
@@ -156,11 +156,11 @@ func TestFailedTruncate(t *testing.T) {
 	m := newMemFS(rnd)
 	l := openLog(t, t.TempDir(), Options{fs: m})
 	fill(t, l, rnd, "a", 1)
-	m.room, m.truncErr = 100, unix.EIO
+	m.freeBytes, m.truncErr = 100, unix.EIO
 	if err := l.Append(txn(rnd, "a", l.Last("a"), 1), nil); !errors.Is(err, ErrFailed) {
 		t.Errorf("append: %v", err)
 	}
-	m.room, m.truncErr = -1, nil
+	m.freeBytes, m.truncErr = -1, nil
 	if err := l.Append(txn(rnd, "a", l.Last("a"), 1), nil); !errors.Is(err, ErrFailed) {
 		t.Errorf("append again: %v", err)
 	}
@@ -176,7 +176,7 @@ func segments(t *testing.T, dir string) []string {
 	return files
 }
 
-func flip(t *testing.T, name string, off int64) {
+func flipBit(t *testing.T, name string, off int64) {
 	t.Helper()
 	f, err := os.OpenFile(name, os.O_RDWR, 0)
 	if err != nil {
@@ -210,7 +210,7 @@ func TestDamage(t *testing.T) {
 		t.Fatal(err)
 	}
 	files := segments(t, dir)
-	flip(t, files[0], 600)
+	flipBit(t, files[0], 600)
 	l = openLog(t, dir, o)
 	var last error
 	for _, err := range l.Since("a", walstream.Position{}) {
@@ -225,11 +225,11 @@ func TestDamage(t *testing.T) {
 	}
 	tail := files[len(files)-1]
 	before, _ := os.ReadFile(tail)
-	flip(t, tail, 900)
+	flipBit(t, tail, 900)
 	if _, err := Open(dir, o); !errors.As(err, &damage) || damage.File != filepath.Base(tail) {
 		t.Errorf("damaged last segment: %v", err)
 	}
-	flip(t, tail, 900)
+	flipBit(t, tail, 900)
 	after, _ := os.ReadFile(tail)
 	if string(before) != string(after) {
 		t.Error("the damaged segment was changed")

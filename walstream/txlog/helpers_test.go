@@ -76,7 +76,7 @@ func base(db string, pos walstream.Position) *walstream.Header {
 }
 
 // compareTxns returns an error unless a and b have the same header and pages.
-func same(a, b *walstream.Txn) error {
+func compareTxns(a, b *walstream.Txn) error {
 	if a.Header != b.Header {
 		return fmt.Errorf("header is\n%+v, want\n%+v", a.Header, b.Header)
 	}
@@ -125,7 +125,7 @@ func expect(t testing.TB, l *Log, db string, after walstream.Position, want []*w
 		if i >= len(want) {
 			t.Fatalf("more than %d transactions", len(want))
 		}
-		if err := same(x, want[i]); err != nil {
+		if err := compareTxns(x, want[i]); err != nil {
 			t.Fatalf("transaction %d of %d: %v", i, len(want), err)
 		}
 		i++

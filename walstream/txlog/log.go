@@ -33,7 +33,7 @@ type Log struct {
 		mark  format.Location // the durable location recorded by the last mark
 		count uint64          // frames written
 	}
-	room room
+	prealloc preallocator
 	// files is held while files are synced, sealed, truncated or removed.
 	files sync.Mutex
 	// mu guards the in-memory state. It is never held during I/O.
@@ -48,11 +48,11 @@ type Log struct {
 		notify  map[string]chan struct{}  // by database; closed at its next change
 		tails   map[*Tail]struct{}
 		writers map[string]*sync.Mutex // serializes appends per database
-		round   *round                 // the next fsync; nil if no caller is waiting for it
+		round   *syncBatch             // the next fsync; nil if no caller is waiting for it
 	}
-	kick chan struct{} // wakes syncLoop
-	stop context.CancelFunc
-	done chan struct{} // closed when syncLoop has exited
+	wakeSyncer chan struct{} // wakes syncLoop
+	stop       context.CancelFunc
+	done       chan struct{} // closed when syncLoop has exited
 }
 
 // Open opens the log in dir, creating the directory if necessary. Only one process may have the log open.
@@ -78,7 +78,7 @@ func Open(dir string, o Options) (*Log, error) {
 		return nil, fmt.Errorf("open log: %w", err)
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	l.stop, l.kick, l.done = stop, make(chan struct{}, 1), make(chan struct{})
+	l.stop, l.wakeSyncer, l.done = stop, make(chan struct{}, 1), make(chan struct{})
 	go l.syncLoop(ctx)
 	return l, nil
 }
@@ -117,7 +117,7 @@ func (l *Log) Close() error {
 	}
 	l.files.Lock()
 	defer l.files.Unlock()
-	if tail := l.mu.segs[len(l.mu.segs)-1]; tail.room > tail.end && err == nil {
+	if tail := l.mu.segs[len(l.mu.segs)-1]; tail.preallocEnd > tail.end && err == nil {
 		err = tail.file.Truncate(tail.end)
 	}
 	for _, s := range l.mu.segs { // segs no longer changes, so mu is not needed

@@ -245,7 +245,7 @@ func TestTrimUnderReaders(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := same(x, all[n]); err != nil {
+		if err := compareTxns(x, all[n]); err != nil {
 			t.Fatal(err)
 		}
 		if n++; n == 1 {

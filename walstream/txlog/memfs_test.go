@@ -20,9 +20,9 @@ type memFS struct {
 	files   map[string]*memFile
 	durable map[string]*memFile // the names as of the last SyncDir
 
-	room     int   // bytes that can still be written; negative means unlimited
-	syncErr  error // returned by Sync
-	truncErr error // returned by Truncate
+	freeBytes int   // bytes that can still be written; negative means unlimited
+	syncErr   error // returned by Sync
+	truncErr  error // returned by Truncate
 
 	syncTime time.Duration // duration of each Sync
 	syncs    int           // number of Sync calls
@@ -35,7 +35,7 @@ type memFS struct {
 // newMemFS returns an empty directory with its own random source, seeded from rnd.
 func newMemFS(rnd *rand.Rand) *memFS {
 	own := rand.New(rand.NewPCG(rnd.Uint64(), 2))
-	return &memFS{files: map[string]*memFile{}, durable: map[string]*memFile{}, room: -1, rnd: own}
+	return &memFS{files: map[string]*memFile{}, durable: map[string]*memFile{}, freeBytes: -1, rnd: own}
 }
 
 // memFile is a file in a memFS. It is guarded by fs.mu.
@@ -109,7 +109,7 @@ func (f *memFile) afterCrash(rnd *rand.Rand) []byte {
 	}
 	for at := 0; at < len(out); at += block {
 		end := min(at+block, len(out))
-		now, was := stretch(f.data, at, end), stretch(f.synced, at, end)
+		now, was := paddedRange(f.data, at, end), paddedRange(f.synced, at, end)
 		copy(out[at:end], was)
 		if slices.Equal(now, was) {
 			continue
@@ -127,7 +127,7 @@ func (f *memFile) afterCrash(rnd *rand.Rand) []byte {
 	return out
 }
 
-func stretch(b []byte, from, to int) []byte {
+func paddedRange(b []byte, from, to int) []byte {
 	return append(slices.Clone(b[min(from, len(b)):min(to, len(b))]), make([]byte, max(0, to-max(from, len(b))))...)
 }
 
@@ -191,11 +191,11 @@ func (f *memFile) WriteAt(b []byte, off int64) (int, error) {
 	defer f.fs.mu.Unlock()
 	f.fs.step()
 	var err error
-	if room := f.fs.room; room >= 0 && len(b) > room {
+	if room := f.fs.freeBytes; room >= 0 && len(b) > room {
 		b, err = b[:room], unix.ENOSPC
 	}
-	if f.fs.room >= 0 {
-		f.fs.room -= len(b)
+	if f.fs.freeBytes >= 0 {
+		f.fs.freeBytes -= len(b)
 	}
 	if need := int(off) + len(b); need > len(f.data) {
 		f.data = append(f.data, make([]byte, need-len(f.data))...)
@@ -245,7 +245,7 @@ func (f *memFile) Sync() error {
 	was := f.synced
 	f.synced = slices.Clone(f.data)
 	for i := range f.lost {
-		copy(f.synced[i:i+1], stretch(was, i, i+1))
+		copy(f.synced[i:i+1], paddedRange(was, i, i+1))
 	}
 	f.fs.step()
 	return nil

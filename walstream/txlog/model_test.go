@@ -22,17 +22,17 @@ type model struct {
 	log *Log
 	dir string
 	o   Options
-	dbs map[string]*line
+	dbs map[string]*timeline
 }
 
 // timeline is the expected log of one database.
-type line struct {
+type timeline struct {
 	base walstream.Position
 	head walstream.Header // header of the record ending at base; Kind is 0 if there is none
 	txns []*walstream.Txn
 }
 
-func (n *line) last() walstream.Position {
+func (n *timeline) last() walstream.Position {
 	if len(n.txns) == 0 {
 		return n.base
 	}
@@ -40,7 +40,7 @@ func (n *line) last() walstream.Position {
 }
 
 // positions returns base and every position after it.
-func (n *line) positions() []walstream.Position {
+func (n *timeline) positions() []walstream.Position {
 	out := []walstream.Position{n.base}
 	for _, x := range n.txns {
 		out = append(out, x.Post)
@@ -60,14 +60,14 @@ func TestModel(t *testing.T) {
 	if testing.Short() {
 		steps = 100
 	}
-	m := &model{rnd: newRand(t, seed), dir: t.TempDir(), dbs: map[string]*line{}}
+	m := &model{rnd: newRand(t, seed), dir: t.TempDir(), dbs: map[string]*timeline{}}
 	m.o.SegmentSize = []int64{3 << 10, 20 << 10, 600 << 10}[m.rnd.IntN(3)]
 	m.log = openLog(t, m.dir, m.o)
 	for i := range steps {
 		name := []string{"a", "bb", "ccc"}[m.rnd.IntN(3)]
 		what := m.step(t, name)
 		if testing.Verbose() {
-			t.Logf("%d %s %s: %v to %v", i, what, name, m.line(name).base, m.line(name).last())
+			t.Logf("%d %s %s: %v to %v", i, what, name, m.timeline(name).base, m.timeline(name).last())
 		}
 		if t.Failed() {
 			t.Fatalf("step %d: %s %s", i, what, name)
@@ -84,9 +84,9 @@ func TestModel(t *testing.T) {
 	}
 }
 
-func (m *model) line(name string) *line {
+func (m *model) timeline(name string) *timeline {
 	if m.dbs[name] == nil {
-		m.dbs[name] = &line{}
+		m.dbs[name] = &timeline{}
 	}
 	return m.dbs[name]
 }
@@ -101,7 +101,7 @@ func (m *model) step(t *testing.T, name string) string {
 		m.append(t, name, 300+m.rnd.IntN(600))
 		return "append large"
 	case n < 58:
-		m.breakOff(t, name)
+		m.appendAborted(t, name)
 		return "break off"
 	case n < 63:
 		m.append(t, name, 0)
@@ -135,7 +135,7 @@ func (m *model) step(t *testing.T, name string) string {
 // append appends a transaction of n pages, or an epoch record if n is 0, using a randomly chosen append
 // method.
 func (m *model) append(t *testing.T, name string, n int) {
-	l := m.line(name)
+	l := m.timeline(name)
 	x := txn(m.rnd, name, l.last(), n)
 	if n == 0 {
 		x = epochRecord(name, l.last())
@@ -180,8 +180,8 @@ func withNil(s iter.Seq[[]byte]) iter.Seq2[[]byte, error] {
 
 // appendAborted starts a large transaction that fails midway. Sometimes another database appends in
 // between.
-func (m *model) breakOff(t *testing.T, name string) {
-	x := txn(m.rnd, name, m.line(name).last(), 900)
+func (m *model) appendAborted(t *testing.T, name string) {
+	x := txn(m.rnd, name, m.timeline(name).last(), 900)
 	other := m.rnd.IntN(2) == 0
 	pages := func(yield func(walstream.Page, error) bool) {
 		for p, err := range x.Pages {
@@ -208,11 +208,11 @@ func (m *model) rebase(t *testing.T, name string) {
 	if err := m.log.Base(h); err != nil {
 		t.Error(err)
 	}
-	m.dbs[name] = &line{base: pos, head: *h}
+	m.dbs[name] = &timeline{base: pos, head: *h}
 }
 
 func (m *model) void(t *testing.T, name string) {
-	l := m.line(name)
+	l := m.timeline(name)
 	i := m.rnd.IntN(len(l.txns) + 1)
 	if err := m.log.Void(name, l.positions()[i]); err != nil {
 		t.Error(err)
@@ -226,16 +226,16 @@ func (m *model) trim(t *testing.T) {
 		all := l.positions()
 		keep[name] = all[m.rnd.IntN(len(all))]
 	}
-	bound := int64(m.rnd.IntN(2)) * (1 << 20)
-	dropped, err := m.log.Trim(func(db string) walstream.Position { return keep[db] }, bound)
+	maxBytes := int64(m.rnd.IntN(2)) * (1 << 20)
+	dropped, err := m.log.Trim(func(db string) walstream.Position { return keep[db] }, maxBytes)
 	if err != nil {
 		t.Error(err)
 	}
 	for _, d := range dropped {
 		l := m.dbs[d.Database]
 		i := slices.Index(l.positions(), d.To)
-		if d.From != l.base || i < 1 || d.Early != (d.To.Compare(keep[d.Database]) > 0) || (d.Early && bound == 0) {
-			t.Errorf("dropped %+v, base %v, bound %d", d, l.base, bound)
+		if d.From != l.base || i < 1 || d.Early != (d.To.Compare(keep[d.Database]) > 0) || (d.Early && maxBytes == 0) {
+			t.Errorf("dropped %+v, base %v, bound %d", d, l.base, maxBytes)
 			continue
 		}
 		l.base, l.head, l.txns = d.To, l.txns[i-1].Header, l.txns[i:]
@@ -247,7 +247,7 @@ func (m *model) check(t *testing.T, name string) {
 	t.Helper()
 	l := m.dbs[name]
 	if l == nil {
-		l = &line{}
+		l = &timeline{}
 	}
 	if got := m.log.Last(name); got != l.last() {
 		t.Errorf("%s: last is %v, want %v", name, got, l.last())
@@ -283,7 +283,7 @@ func (m *model) check(t *testing.T, name string) {
 	}
 }
 
-func (m *model) checkAt(t *testing.T, name string, l *line) {
+func (m *model) checkAt(t *testing.T, name string, l *timeline) {
 	t.Helper()
 	if m.dbs[name] == nil || (l.base.IsZero() && len(l.txns) == 0) {
 		return

@@ -17,7 +17,7 @@ func TestMoves(t *testing.T) {
 	}
 	to := walstream.Position{Epoch: 7, TXID: 9, Checksum: walstream.ChecksumFlag | 3}
 	names := []string{"a", "b"}
-	standing := func() (all [2]walstream.Position) {
+	durablePositions := func() (all [2]walstream.Position) {
 		for i, name := range names {
 			all[i] = l.Durable(name)
 		}
@@ -34,14 +34,14 @@ func TestMoves(t *testing.T) {
 		{func() error { return l.Base(base("a", to)) }, true}, {sync, true}, {sync, false},
 		{func() error { return l.Forget("a") }, true}, {sync, false},
 	} {
-		was, moves := standing(), l.Moves()
+		was, moves := durablePositions(), l.Moves()
 		if err := step.do(); err != nil {
 			t.Fatalf("step %d: %v", i, err)
 		}
-		if moved := standing() != was; moved != step.moves {
+		if moved := durablePositions() != was; moved != step.moves {
 			t.Fatalf("step %d: durable moved: %t", i, moved)
 		} else if moved && l.Moves() == moves {
-			t.Errorf("step %d: the number stays %d, and %v became %v", i, moves, was, standing())
+			t.Errorf("step %d: the number stays %d, and %v became %v", i, moves, was, durablePositions())
 		}
 	}
 	at := l.Moves()

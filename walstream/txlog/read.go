@@ -21,7 +21,7 @@ import (
 // voided during the iteration), a [CorruptError] with the file and offset, or [ErrClosed].
 func (l *Log) Since(db string, after walstream.Position) iter.Seq2[*walstream.Txn, error] {
 	return func(yield func(*walstream.Txn, error) bool) {
-		l.walk(db, after, false, func(e *entryAt, segs []*segment, err error) bool {
+		l.walk(db, after, false, func(e *storedTxn, segs []*segment, err error) bool {
 			if err != nil {
 				yield(nil, err)
 				return false
@@ -35,7 +35,7 @@ func (l *Log) Since(db string, after walstream.Position) iter.Seq2[*walstream.Tx
 // is valid until the next iteration. Unless an error occurs, the sequence ends at a transaction boundary.
 func (l *Log) Records(db string, after walstream.Position) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
-		l.walk(db, after, true, func(e *entryAt, segs []*segment, err error) bool {
+		l.walk(db, after, true, func(e *storedTxn, segs []*segment, err error) bool {
 			if err != nil {
 				yield(nil, err)
 				return false
@@ -57,7 +57,7 @@ func (l *Log) Written(db string, after, until walstream.Position) (pages []uint3
 	if after == until {
 		return nil, nil
 	}
-	l.walk(db, after, true, func(e *entryAt, segs []*segment, failed error) bool {
+	l.walk(db, after, true, func(e *storedTxn, segs []*segment, failed error) bool {
 		if err = failed; err != nil {
 			return false
 		}
@@ -96,7 +96,7 @@ func (l *Log) Stood(db string, sum walstream.Checksum) (at walstream.Position, e
 	if first.Checksum == sum {
 		at = first
 	}
-	l.walk(db, first, true, func(e *entryAt, _ []*segment, failed error) bool {
+	l.walk(db, first, true, func(e *storedTxn, _ []*segment, failed error) bool {
 		if err = failed; err == nil && e.header.Post.Checksum == sum {
 			at = e.header.Post
 		}
@@ -123,7 +123,7 @@ func (l *Log) floor(db string, within func(walstream.Position) bool) (walstream.
 		return last, true
 	}
 	ok := true
-	l.walk(db, best, true, func(e *entryAt, _ []*segment, err error) bool {
+	l.walk(db, best, true, func(e *storedTxn, _ []*segment, err error) bool {
 		if ok = err == nil; !ok || !within(e.header.Post) {
 			return false
 		}
@@ -135,18 +135,18 @@ func (l *Log) floor(db string, within func(walstream.Position) bool) (walstream.
 
 // view is a reader's snapshot of a range of the log, including the voided intervals in it.
 type view struct {
-	log  *Log
-	segs []*segment
-	ends []int64
-	st   *index.State
-	line uint64
-	asm  assembler
+	log      *Log
+	segs     []*segment
+	ends     []int64
+	st       *index.State
+	timeline uint64
+	asm      assembler
 }
 
 // newViewLocked returns a view that extends from the given location to the end of the database's log. Its
 // segments stay open until the view is closed.
-func (l *Log) lookLocked(st *index.State, from format.Location) *view {
-	v := &view{log: l, st: st, line: st.Line}
+func (l *Log) newViewLocked(st *index.State, from format.Location) *view {
+	v := &view{log: l, st: st, timeline: st.Line}
 	for _, s := range l.mu.segs {
 		if s.no < from.Seg || s.no > st.End.Seg {
 			continue
@@ -177,30 +177,30 @@ func (v *view) close() {
 func (v *view) changed() bool {
 	v.log.mu.Lock()
 	defer v.log.mu.Unlock()
-	return v.st.Line != v.line
+	return v.st.Line != v.timeline
 }
 
 // walk calls visit for each transaction after the given position. If an error occurs, it calls visit with
 // the error and stops. If the database is voided or rebased meanwhile, walk resumes from the position
 // reached with a new view. If transient is set, buffers are reused and the arguments of visit are valid
 // only during the call.
-func (l *Log) walk(db string, after walstream.Position, brief bool, visit func(*entryAt, []*segment, error) bool) {
+func (l *Log) walk(db string, after walstream.Position, transient bool, visit func(*storedTxn, []*segment, error) bool) {
 	for {
 		v, err := l.viewAfter(db, after)
 		if err == nil && v == nil {
 			return
 		}
-		again := false
+		stale := false
 		if err == nil {
-			v.asm.scan.brief = brief
-			after, again, err = v.walk(after, visit)
+			v.asm.scan.transient = transient
+			after, stale, err = v.walk(after, visit)
 			v.close()
 		}
 		if err != nil {
 			visit(nil, nil, fmt.Errorf("read log of %s after %v: %w", db, after, err))
 			return
 		}
-		if !again {
+		if !stale {
 			return
 		}
 	}
@@ -226,13 +226,13 @@ func (l *Log) viewAfter(db string, after walstream.Position) (*view, error) {
 	if !ok {
 		return nil, ErrNotOnLine
 	}
-	return l.lookLocked(st, from), nil
+	return l.newViewLocked(st, from), nil
 }
 
 // walk visits the transactions after the given position. It returns the position reached, and whether the
 // view became stale so that the caller must resume with a new one.
 func (v *view) walk(after walstream.Position,
-	visit func(*entryAt, []*segment, error) bool) (walstream.Position, bool, error) {
+	visit func(*storedTxn, []*segment, error) bool) (walstream.Position, bool, error) {
 	found := false
 	for {
 		e, err := v.asm.next()
@@ -265,10 +265,10 @@ func (v *view) walk(after walstream.Position,
 
 // voidAfter builds the void frame that discards everything after the given position. The caller holds the
 // database's writer lock.
-func (l *Log) tailAfter(db string, after walstream.Position) (*format.Void, error) {
+func (l *Log) voidAfter(db string, after walstream.Position) (*format.Void, error) {
 	var from format.Location
 	var failed error
-	l.walk(db, after, true, func(e *entryAt, _ []*segment, err error) bool {
+	l.walk(db, after, true, func(e *storedTxn, _ []*segment, err error) bool {
 		if failed = err; err == nil {
 			from = e.start
 		}
@@ -304,7 +304,7 @@ func (l *Log) headerAt(db string, pos walstream.Position) (walstream.Header, err
 		}
 		return base, nil
 	}
-	v := l.lookLocked(st, from)
+	v := l.newViewLocked(st, from)
 	l.mu.Unlock()
 	defer v.close()
 	for {

@@ -13,21 +13,21 @@ import (
 
 // recovery holds the state of Open while it rebuilds the index from the segment files.
 type recovery struct {
-	log   *Log
-	files []*found
-	index *index.Index
-	open  map[string]format.Partial
-	mark  format.Location // the log is known to be durable up to here
+	log     *Log
+	files   []*segmentFile
+	index   *index.Index
+	partial map[string]format.Partial
+	mark    format.Location // the log is known to be durable up to here
 }
 
 // segmentFile is a segment file found during recovery.
-type found struct {
-	no   uint64
-	file file
-	size int64
-	head format.Head
-	bad  error // set if the segment header is damaged or incomplete
-	seg  *segment
+type segmentFile struct {
+	no      uint64
+	file    file
+	size    int64
+	head    format.Head
+	headErr error // set if the segment header is damaged or incomplete
+	seg     *segment
 }
 
 // recover opens all segments and rebuilds the index, from the footers of sealed segments and by scanning
@@ -35,13 +35,13 @@ type found struct {
 // be durable, because after a failed writeback the kernel may treat a cached page as clean although it
 // never reached the disk.
 func (l *Log) recover() error {
-	r := &recovery{log: l, index: index.New(), open: map[string]format.Partial{}}
+	r := &recovery{log: l, index: index.New(), partial: map[string]format.Partial{}}
 	err := r.list()
 	for i := 0; err == nil && i < len(r.files); i++ {
-		err = r.segment(i)
+		err = r.loadSegment(i)
 	}
 	if err == nil {
-		err = r.ready()
+		err = r.finish()
 	}
 	for _, f := range r.files {
 		if f.seg != nil {
@@ -70,14 +70,14 @@ func (r *recovery) list() error {
 		if err != nil {
 			return err
 		}
-		r.files = append(r.files, &found{no: no, file: f})
+		r.files = append(r.files, &segmentFile{no: no, file: f})
 		if err := r.files[len(r.files)-1].readHead(); err != nil {
 			return corrupt(format.Location{Seg: no}, err)
 		}
 	}
 	for i := 1; i < len(r.files); i++ {
 		if no := r.files[i-1].no + 1; r.files[i].no != no { // a crash may have lost the directory entry
-			return r.cutAt(i, format.Location{Seg: no}, fmt.Errorf("%w: the file is missing", walstream.ErrCorrupt))
+			return r.dropFrom(i, format.Location{Seg: no}, fmt.Errorf("%w: the file is missing", walstream.ErrCorrupt))
 		}
 	}
 	return nil
@@ -85,7 +85,7 @@ func (r *recovery) list() error {
 
 // readHead reads the segment header. It records a damaged header in f.headErr rather than returning an
 // error.
-func (f *found) readHead() error {
+func (f *segmentFile) readHead() error {
 	var err error
 	if f.size, err = f.file.Size(); err != nil {
 		return err
@@ -100,26 +100,26 @@ func (f *found) readHead() error {
 	case errors.Is(err, walstream.ErrVersion), err != nil && !isDamage(err):
 		return err
 	}
-	f.bad = err
+	f.headErr = err
 	return nil
 }
 
 // loadSegment adds the i-th segment to the index.
-func (r *recovery) segment(i int) error {
+func (r *recovery) loadSegment(i int) error {
 	f := r.files[i]
-	if f.bad != nil {
-		return r.cut(i, 0, f.bad)
+	if f.headErr != nil {
+		return r.truncate(i, 0, f.headErr)
 	}
 	f.seg = newSegment(f.head, f.file, f.size)
-	end, err := r.roster(f)
+	end, err := r.loadRoster(f)
 	if err != nil {
-		return r.damaged(i, 0, err)
+		return r.handleDamage(i, 0, err)
 	}
 	f.seg.begin = end
-	if ok, err := r.footer(f); ok || err != nil {
+	if ok, err := r.loadFooter(f); ok || err != nil {
 		return err
 	}
-	limit, next := f.size, i+1 < len(r.files) && r.files[i+1].bad == nil
+	limit, next := f.size, i+1 < len(r.files) && r.files[i+1].headErr == nil
 	if next {
 		limit = min(limit, r.files[i+1].head.PrevEnd)
 	}
@@ -129,17 +129,17 @@ func (r *recovery) segment(i int) error {
 	}
 	f.seg.end = end
 	if err != nil {
-		return r.damaged(i, end, err)
+		return r.handleDamage(i, end, err)
 	}
 	if i+1 < len(r.files) {
-		f.seg.footer = format.AppendFooter(nil, end, r.index.Entries(f.no, f.seg.touched, r.open))
+		f.seg.footer = format.AppendFooter(nil, end, r.index.Entries(f.no, f.seg.touched, r.partial))
 	}
 	return nil
 }
 
 // loadRoster reads the segment's roster and returns the offset at which it ends. The roster of the oldest
 // segment initializes the index.
-func (r *recovery) roster(f *found) (int64, error) {
+func (r *recovery) loadRoster(f *segmentFile) (int64, error) {
 	s := &scanner{segs: []*segment{f.seg}, ends: []int64{f.size}, at: format.Location{Seg: f.no, Off: format.HeadSize}}
 	headers, err := readRoster(s, f.head.Rosters)
 	if err != nil || f != r.files[0] {
@@ -189,7 +189,7 @@ func nextControl(s *scanner) (byte, []byte, error) {
 
 // loadFooter adds a sealed segment to the index from its footer. It returns false if the segment has no
 // valid footer.
-func (r *recovery) footer(f *found) (bool, error) {
+func (r *recovery) loadFooter(f *segmentFile) (bool, error) {
 	if f.size < format.HeadSize+format.FooterTail {
 		return false, nil
 	}
@@ -209,12 +209,12 @@ func (r *recovery) footer(f *found) (bool, error) {
 	if err != nil {
 		return false, nil
 	}
-	clear(r.open)
+	clear(r.partial)
 	for i := range entries {
 		e := &entries[i]
 		r.index.Load(f.no, r.files[0].no, e)
 		if e.Open.Parts > 0 {
-			r.open[e.Name] = e.Open
+			r.partial[e.Name] = e.Open
 		}
 	}
 	f.seg.end, f.seg.sealed, f.seg.footerSize = offset, true, f.size-offset
@@ -224,9 +224,9 @@ func (r *recovery) footer(f *found) (bool, error) {
 
 // scan reads a segment up to limit and adds its frames to the index. It returns the offset at which the
 // valid frames end.
-func (r *recovery) scan(f *found, limit int64) (int64, error) {
+func (r *recovery) scan(f *segmentFile, limit int64) (int64, error) {
 	s := &scanner{segs: []*segment{f.seg}, ends: []int64{limit}, at: format.Location{Seg: f.no, Off: f.seg.begin},
-		brief: true}
+		transient: true}
 	for {
 		at := s.at
 		fr, err := s.next()
@@ -236,7 +236,7 @@ func (r *recovery) scan(f *found, limit int64) (int64, error) {
 		if err == nil {
 			var b []byte
 			if b, err = s.load(&fr); err == nil {
-				err = r.frame(f.seg, fr, b)
+				err = r.indexFrame(f.seg, fr, b)
 			}
 		}
 		if err != nil {
@@ -246,13 +246,13 @@ func (r *recovery) scan(f *found, limit int64) (int64, error) {
 }
 
 // indexFrame adds one frame to the index.
-func (r *recovery) frame(seg *segment, f frame, b []byte) error {
+func (r *recovery) indexFrame(seg *segment, f frame, b []byte) error {
 	if f.isRecord() {
 		record, err := walstream.DecodeRecord(b)
 		if err != nil {
 			return corrupt(f.at, err)
 		}
-		return r.record(seg, f, record)
+		return r.indexRecord(seg, f, record)
 	}
 	kind, body, err := format.ParseControl(b)
 	if err != nil {
@@ -270,30 +270,30 @@ func (r *recovery) frame(seg *segment, f frame, b []byte) error {
 		}
 		r.index.Void(v, f.at, f.end())
 		seg.touched[v.Database] = struct{}{}
-		delete(r.open, v.Database)
+		delete(r.partial, v.Database)
 	}
 	return nil
 }
 
 // indexRecord tracks partial transactions, and adds a transaction to the index when its last record is
 // seen.
-func (r *recovery) record(seg *segment, f frame, record *walstream.Record) error {
+func (r *recovery) indexRecord(seg *segment, f frame, record *walstream.Record) error {
 	name := record.Database
-	p, known := r.open[name]
+	p, known := r.partial[name]
 	switch {
 	case record.First:
 		p = format.Partial{Start: f.at}
 	case !known && f.at.Seg == r.files[0].no:
 		p = format.Partial{Parts: uint32(record.Part)} // its first records may have been trimmed
 	case !known || int(p.Parts) != record.Part:
-		delete(r.open, name)
+		delete(r.partial, name)
 		return nil
 	}
 	if p.Parts++; !record.Last {
-		r.open[name] = p
+		r.partial[name] = p
 		return nil
 	}
-	delete(r.open, name)
+	delete(r.partial, name)
 	seg.touched[name] = struct{}{}
 	h := &record.Header
 	switch {

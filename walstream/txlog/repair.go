@@ -10,30 +10,30 @@ import (
 
 // handleDamage handles a segment that is unreadable from off onward. It truncates a tail torn by a crash,
 // and returns an error in every other case.
-func (r *recovery) damaged(i int, off int64, err error) error {
+func (r *recovery) handleDamage(i int, off int64, err error) error {
 	if !isDamage(err) || errors.Is(err, walstream.ErrVersion) || errors.Is(err, errChain) {
 		return err
 	}
-	return r.cut(i, off, err)
+	return r.truncate(i, off, err)
 }
 
 // truncate ends the log at offset off of the i-th segment, removing that segment too if off is 0. It
 // returns an error instead if the log is known to have been durable beyond that point.
-func (r *recovery) cut(i int, off int64, cause error) error {
+func (r *recovery) truncate(i int, off int64, cause error) error {
 	at := format.Location{Seg: r.files[i].no, Off: off}
 	if off == 0 {
-		return r.cutAt(i, at, cause)
+		return r.dropFrom(i, at, cause)
 	}
 	f := r.files[i]
 	blank := false
 	if i == len(r.files)-1 {
 		var err error
-		if blank, err = f.blank(off); err != nil {
+		if blank, err = f.zeroFrom(off); err != nil {
 			return err
 		}
 	}
 	if !blank { // a tail of preallocated zeros is not data loss
-		if err := r.cutAt(i+1, at, cause); err != nil {
+		if err := r.dropFrom(i+1, at, cause); err != nil {
 			return err
 		}
 	}
@@ -41,9 +41,9 @@ func (r *recovery) cut(i int, off int64, cause error) error {
 }
 
 // zeroFrom reports whether the file contains only zeros from the given offset onward.
-func (f *found) blank(from int64) (bool, error) {
-	for buf := make([]byte, min(roomSize, max(f.size-from, 0))); from < f.size; from += roomSize {
-		b := buf[:min(roomSize, f.size-from)]
+func (f *segmentFile) zeroFrom(from int64) (bool, error) {
+	for buf := make([]byte, min(preallocSize, max(f.size-from, 0))); from < f.size; from += preallocSize {
+		b := buf[:min(preallocSize, f.size-from)]
 		if err := readFull(f.file, b, from); err != nil {
 			return false, err
 		}
@@ -56,7 +56,7 @@ func (f *found) blank(from int64) (bool, error) {
 
 // dropFrom removes the i-th and all later segments, because the valid log ends at the location at. It
 // returns an error instead if the log is known to have been durable beyond that location.
-func (r *recovery) cutAt(i int, at format.Location, cause error) error {
+func (r *recovery) dropFrom(i int, at format.Location, cause error) error {
 	// The oldest file can be incomplete only if it is segment 1, after a crash while the log was being created.
 	beyond := i == 0 && at.Seg != 1
 	size := int64(0)
@@ -100,7 +100,7 @@ func (r *recovery) remove(i int) error {
 
 // durableBeyond searches f, starting at offset from, for a footer or mark that proves that the log was
 // durable beyond at.
-func (r *recovery) durableBeyond(f *found, from int64, at format.Location) (bool, error) {
+func (r *recovery) durableBeyond(f *segmentFile, from int64, at format.Location) (bool, error) {
 	const chunk = 1 << 20
 	if f.no > at.Seg && f.size >= format.HeadSize+format.FooterTail {
 		tail := make([]byte, format.FooterTail)
@@ -124,7 +124,7 @@ func (r *recovery) durableBeyond(f *found, from int64, at format.Location) (bool
 }
 
 // finish makes all recovered data durable and ensures that there is an active segment.
-func (r *recovery) ready() error {
+func (r *recovery) finish() error {
 	l := r.log
 	for _, f := range r.files {
 		if f.seg.sealed {
@@ -135,7 +135,7 @@ func (r *recovery) ready() error {
 		}
 	}
 	if n := len(r.files); n == 0 || r.files[n-1].seg.sealed {
-		if err := r.begin(n); err != nil {
+		if err := r.startSegment(n); err != nil {
 			return err
 		}
 	}
@@ -144,7 +144,7 @@ func (r *recovery) ready() error {
 		return err
 	}
 	for _, f := range r.files {
-		f.seg.named = true
+		f.seg.nameDurable = true
 	}
 	for st := range r.index.All() {
 		st.BeginSync()
@@ -156,7 +156,7 @@ func (r *recovery) ready() error {
 }
 
 // startSegment creates the segment that follows n sealed ones, or the first segment if n is 0.
-func (r *recovery) begin(n int) error {
+func (r *recovery) startSegment(n int) error {
 	r.log.mu.index = r.index
 	head, frames := format.Head{No: 1}, []byte(nil)
 	if n > 0 {
@@ -170,7 +170,7 @@ func (r *recovery) begin(n int) error {
 	if err != nil {
 		return err
 	}
-	r.files = append(r.files, &found{no: s.no, file: s.file, seg: s})
+	r.files = append(r.files, &segmentFile{no: s.no, file: s.file, seg: s})
 	return nil
 }
 

@@ -28,11 +28,11 @@ type segment struct {
 
 	// preallocEnd is the offset at which the preallocated zeros end, if it is greater than end. It is guarded
 	// by Log.write.
-	room int64
+	preallocEnd int64
 
 	// sealed and nameDurable are guarded by Log.files.
-	sealed bool // synced, with a footer unless writing the footer failed
-	named  bool // the directory entry has been synced
+	sealed      bool // synced, with a footer unless writing the footer failed
+	nameDurable bool // the directory entry has been synced
 
 	// touched is the set of databases with a transaction, base record or void that ends in this segment. footer
 	// is built when the next segment is created, and written when this one is sealed. touched, footer and
@@ -123,11 +123,11 @@ type scanner struct {
 	ends []int64 // for each segment, the offset at which this scan stops
 	at   format.Location
 
-	buf    []byte          // read-ahead buffer
-	bufAt  format.Location // location of the first byte of buf
-	lent   bool            // a caller may still refer to buf, so it must not be reused
-	brief  bool            // callers do not retain returned bytes past the next call
-	failed error
+	buf         []byte          // read-ahead buffer
+	bufAt       format.Location // location of the first byte of buf
+	bufRetained bool            // a caller may still refer to buf, so it must not be reused
+	transient   bool            // callers do not retain returned bytes past the next call
+	failed      error
 }
 
 // next returns the next frame, or io.EOF after the last.
@@ -178,13 +178,13 @@ func (s *scanner) load(f *frame) ([]byte, error) {
 	if err != nil {
 		return nil, s.fail(err)
 	}
-	s.at, s.lent, f.head = f.end(), !s.brief, b[:min(len(f.head), len(b))]
+	s.at, s.bufRetained, f.head = f.end(), !s.transient, b[:min(len(f.head), len(b))]
 	return b, nil
 }
 
 // prefix returns the first n bytes of the frame last returned by next. The read may overwrite the buffer
 // behind f.head, so prefix points f.head into the returned bytes.
-func (s *scanner) again(f *frame, n int) ([]byte, error) {
+func (s *scanner) prefix(f *frame, n int) ([]byte, error) {
 	after := s.at
 	s.at = f.at
 	b, err := s.peek(n)
@@ -201,8 +201,8 @@ func (s *scanner) peek(n int) ([]byte, error) {
 		return s.buf[from : from+int64(n) : from+int64(n)], nil
 	}
 	want := int(min(s.ends[0]-s.at.Off, int64(max(n, readAhead))))
-	if s.lent || cap(s.buf) < want {
-		s.buf, s.lent = make([]byte, want), false
+	if s.bufRetained || cap(s.buf) < want {
+		s.buf, s.bufRetained = make([]byte, want), false
 	}
 	s.buf, s.bufAt = s.buf[:want], s.at
 	if err := readFull(s.segs[0].file, s.buf, s.at.Off); err != nil {

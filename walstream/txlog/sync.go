@@ -11,7 +11,7 @@ import (
 )
 
 // syncBatch is one fsync shared by any number of waiting callers.
-type round struct {
+type syncBatch struct {
 	done chan struct{} // closed when the fsync has finished
 	err  error         // set before done is closed
 }
@@ -30,11 +30,11 @@ func (l *Log) Sync(ctx context.Context) error {
 		return nil
 	}
 	if l.mu.round == nil {
-		l.mu.round = &round{done: make(chan struct{})}
+		l.mu.round = &syncBatch{done: make(chan struct{})}
 	}
 	r := l.mu.round
 	l.mu.Unlock()
-	nudge.Send(l.kick)
+	nudge.Send(l.wakeSyncer)
 	select {
 	case <-r.done:
 		return r.err
@@ -55,7 +55,7 @@ func (l *Log) syncLoop(ctx context.Context) {
 	defer close(l.done)
 	for {
 		select {
-		case <-l.kick:
+		case <-l.wakeSyncer:
 			l.syncRound()
 		case <-ctx.Done():
 			l.mu.Lock()
@@ -99,9 +99,9 @@ func (l *Log) syncRound() {
 	}
 	if err == nil {
 		l.mu.Lock()
-		l.room.synced(l.mu.durable, end)
+		l.prealloc.synced(l.mu.durable, end)
 		l.mu.durable = end
-		l.settleLocked()
+		l.markDurableLocked()
 		l.mu.Unlock()
 	}
 	r.err = err
@@ -110,7 +110,7 @@ func (l *Log) syncRound() {
 
 // markDurableLocked advances the durable position of each database that the completed fsync covered, and
 // records the change in every Tail.
-func (l *Log) settleLocked() {
+func (l *Log) markDurableLocked() {
 	l.mu.index.Moves++
 	for name := range l.mu.dirty {
 		st := l.mu.index.Get(name)
@@ -120,7 +120,7 @@ func (l *Log) settleLocked() {
 		}
 		all := st.EndSync()
 		for t := range l.mu.tails {
-			t.moved[name] = struct{}{}
+			t.advanced[name] = struct{}{}
 		}
 		if all {
 			delete(l.mu.dirty, name)
@@ -133,11 +133,11 @@ func (l *Log) settleLocked() {
 // missing. The caller holds l.files.
 func (l *Log) syncFiles(segs []*segment, tail bool) error {
 	last := segs[len(segs)-1]
-	if !last.named {
+	if !last.nameDurable {
 		if err := l.fs.SyncDir(); err != nil {
 			return l.fail(err)
 		}
-		last.named = true
+		last.nameDurable = true
 	}
 	for _, s := range segs[:len(segs)-1] {
 		if s.sealed {

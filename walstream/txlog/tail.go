@@ -9,13 +9,13 @@ import (
 // Tail syncs appended transactions and reports which databases have new durable data. It is not safe for
 // concurrent use.
 type Tail struct {
-	log   *Log
-	moved map[string]struct{} // databases with durable data that Next has not reported yet; guarded by log.mu
+	log      *Log
+	advanced map[string]struct{} // databases with durable data that Next has not reported yet; guarded by log.mu
 }
 
 // Tail returns a new Tail of the log. The caller must close it.
 func (l *Log) Tail() *Tail {
-	t := &Tail{log: l, moved: map[string]struct{}{}}
+	t := &Tail{log: l, advanced: map[string]struct{}{}}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.tails[t] = struct{}{}
@@ -35,7 +35,7 @@ func (t *Tail) Close() {
 func (t *Tail) Next(ctx context.Context) ([]string, error) {
 	for {
 		appended := t.log.Notify(anyDatabase)
-		names, synced := t.take()
+		names, synced := t.drain()
 		if len(names) > 0 {
 			return names, nil
 		}
@@ -54,10 +54,10 @@ func (t *Tail) Next(ctx context.Context) ([]string, error) {
 }
 
 // drain returns and clears the unreported names, and reports whether everything appended is durable.
-func (t *Tail) take() (names []string, synced bool) {
+func (t *Tail) drain() (names []string, synced bool) {
 	t.log.mu.Lock()
 	defer t.log.mu.Unlock()
-	names = slices.Sorted(maps.Keys(t.moved))
-	clear(t.moved)
+	names = slices.Sorted(maps.Keys(t.advanced))
+	clear(t.advanced)
 	return names, t.log.syncedLocked()
 }

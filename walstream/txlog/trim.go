@@ -90,7 +90,7 @@ func (l *Log) trimOne(keep func(string) walstream.Position, maxBytes int64, drop
 		kept[db] = keep(db)
 	}
 	early := maxBytes > 0 && size > maxBytes
-	if !early && !l.mayGo(next.no, roster, kept) {
+	if !early && !l.canDropBefore(next.no, roster, kept) {
 		return false, nil
 	}
 	// The next segment's roster replaces the deleted segment, so it must be durable first.
@@ -137,7 +137,7 @@ func (s *segment) roster() (map[string]walstream.Header, error) {
 
 // canDropBefore reports whether all segments before segment no can be deleted without losing a transaction
 // that must be retained.
-func (l *Log) mayGo(no uint64, roster map[string]walstream.Header, kept map[string]walstream.Position) bool {
+func (l *Log) canDropBefore(no uint64, roster map[string]walstream.Header, kept map[string]walstream.Position) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for st := range l.mu.index.All() {

@@ -35,7 +35,7 @@ func (l *Log) put(frame []byte, publish func(at, end format.Location)) error {
 	}
 	l.write.mark = durable
 	l.write.count++
-	if err := l.room.extend(tail, begin+int64(len(b))); err != nil {
+	if err := l.prealloc.extend(tail, begin+int64(len(b))); err != nil {
 		return l.fail(fmt.Errorf("write segment %s: %w", segmentName(tail.no), err))
 	}
 	l.mu.Lock()
@@ -53,7 +53,7 @@ func (l *Log) writeAt(s *segment, b []byte, end int64) error {
 		return nil
 	}
 	err = fmt.Errorf("write segment %s: %w", segmentName(s.no), err)
-	s.room = end
+	s.preallocEnd = end
 	if cut := s.file.Truncate(end); cut != nil {
 		return l.fail(errors.Join(err, cut))
 	}
@@ -94,7 +94,7 @@ func (l *Log) rotate(old *segment) (*segment, error) {
 	// Allocate a new slice, because other goroutines may still use the old one.
 	l.mu.segs = append(slices.Clip(l.mu.segs), s)
 	l.mu.Unlock()
-	nudge.Send(l.kick)
+	nudge.Send(l.wakeSyncer)
 	return s, nil
 }
 
@@ -165,7 +165,7 @@ func (l *Log) rollback(to format.Location) error {
 	}
 	l.mu.Lock()
 	l.mu.segs = slices.Clip(segs[:i+1])
-	tail.end, tail.room, tail.footer, tail.footerSize = to.Off, to.Off, nil, 0
+	tail.end, tail.preallocEnd, tail.footer, tail.footerSize = to.Off, to.Off, nil, 0
 	if edge := (format.Location{Seg: to.Seg, Off: to.Off}); edge.Before(l.mu.durable) {
 		l.mu.durable = edge
 	}

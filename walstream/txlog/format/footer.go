@@ -152,16 +152,16 @@ type footerReader struct {
 
 func (r *footerReader) entry() Entry {
 	var e Entry
-	e.Name = string(r.take(int(r.take(1)[0])))
+	e.Name = string(r.next(int(r.next(1)[0])))
 	if r.err == nil && !walstream.ValidName(e.Name) {
 		r.err = walstream.ErrCorrupt
 	}
-	e.Exists = r.take(1)[0] == 1
+	e.Exists = r.next(1)[0] == 1
 	e.Base, e.Last, e.Span.Straddle = r.header(), r.header(), r.header()
 	e.BaseAt, e.End = r.location(), r.location()
-	e.Open.Start, e.Open.Parts = r.location(), be.Uint32(r.take(4))
+	e.Open.Start, e.Open.Parts = r.location(), be.Uint32(r.next(4))
 	for n := r.count(40); n > 0; n-- {
-		e.Span.Anchors = append(e.Span.Anchors, Anchor{walstream.DecodePosition(r.take(24)), r.location()})
+		e.Span.Anchors = append(e.Span.Anchors, Anchor{walstream.DecodePosition(r.next(24)), r.location()})
 	}
 	for n := r.count(34); n > 0; n-- {
 		e.Voids = append(e.Voids, Interval{r.location(), r.location(), r.header()})
@@ -170,7 +170,7 @@ func (r *footerReader) entry() Entry {
 }
 
 // next consumes and returns the next n bytes.
-func (r *footerReader) take(n int) []byte {
+func (r *footerReader) next(n int) []byte {
 	if r.err != nil || n > len(r.b) {
 		r.err = walstream.ErrCorrupt
 		return make([]byte, min(n, 256))
@@ -183,7 +183,7 @@ func (r *footerReader) take(n int) []byte {
 // count reads an element count, and checks that the remaining input can hold that many elements of at least
 // size bytes.
 func (r *footerReader) count(size int) int {
-	n := int(be.Uint32(r.take(4)))
+	n := int(be.Uint32(r.next(4)))
 	if n > len(r.b)/size {
 		r.err = walstream.ErrCorrupt
 		return 0
@@ -191,7 +191,7 @@ func (r *footerReader) count(size int) int {
 	return n
 }
 
-func (r *footerReader) location() Location { return parseLocation(r.take(16)) }
+func (r *footerReader) location() Location { return parseLocation(r.next(16)) }
 
 func (r *footerReader) header() walstream.Header {
 	h, rest, err := parseOptionalHeader(r.b)

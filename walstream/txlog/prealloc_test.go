@@ -12,7 +12,7 @@ import (
 
 // Small synced appends use preallocated space, which causes no warning on recovery from a process crash.
 // Bulk appends do not preallocate.
-func TestRoom(t *testing.T) {
+func TestPreallocation(t *testing.T) {
 	rnd, dir, other := newRand(t, 1), t.TempDir(), t.TempDir()
 	l := openLog(t, dir, Options{})
 	size := func() int64 {
@@ -36,7 +36,7 @@ func TestRoom(t *testing.T) {
 		sync()
 		if filled == 0 {
 			filled = size() // preallocation starts only after the first sync
-		} else if now := size(); now < roomSize || filled >= roomSize && now != filled {
+		} else if now := size(); now < preallocSize || filled >= preallocSize && now != filled {
 			t.Errorf("the file has %d bytes, %d before", now, filled)
 		} else {
 			filled = now
@@ -52,16 +52,16 @@ func TestRoom(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(other, filepath.Base(name)), left, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	var said bytes.Buffer
-	again := openLog(t, other, Options{Logger: slog.New(slog.NewTextHandler(&said, nil))})
+	var logged bytes.Buffer
+	again := openLog(t, other, Options{Logger: slog.New(slog.NewTextHandler(&logged, nil))})
 	expect(t, again, "a", walstream.Position{}, all)
-	if said.Len() > 0 {
-		t.Errorf("it says %s", said.String())
+	if logged.Len() > 0 {
+		t.Errorf("it says %s", logged.String())
 	}
 
-	all = append(all, fill(t, l, rnd, "a", 2*roomSize/pageSize)...)
+	all = append(all, fill(t, l, rnd, "a", 2*preallocSize/pageSize)...)
 	sync()
-	bulk := fill(t, l, rnd, "a", 2*roomSize/pageSize)
+	bulk := fill(t, l, rnd, "a", 2*preallocSize/pageSize)
 	if end := l.tailLocked().end; size() != end {
 		t.Errorf("the file has %d bytes, the records end at %d", size(), end)
 	}
@@ -77,7 +77,7 @@ func TestRoom(t *testing.T) {
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if now := size(); now >= end+roomSize/2 {
+	if now := size(); now >= end+preallocSize/2 {
 		t.Errorf("closed, the file has %d bytes, and the records end at %d", now, end)
 	}
 	expect(t, openLog(t, dir, Options{}), "a", walstream.Position{}, all)
