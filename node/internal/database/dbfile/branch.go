@@ -13,9 +13,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// branch gathers what the log still knows of the database at the position from, for an
-// entry that keeps the snapshot: the pages that its commits changed, as they were. The
-// log's end is last.
+// branchPoint collects the data needed to reconstruct the database at position from, given the quarantined
+// snapshot: the numbers of the pages that changed since then, and their earlier images where the log still
+// has them. last is the end of the log.
 func (d *Database) branch(ctx context.Context, from, last walstream.Position,
 	snapshot *sqlitedb.Snapshot) (quarantine.Branch, error) {
 	changed := map[uint32]bool{}
@@ -32,8 +32,8 @@ func (d *Database) branch(ctx context.Context, from, last walstream.Position,
 			}
 		}
 	}
-	// What was never captured shows in the checksums, unless the table has been set
-	// to the file since: then any page may have changed.
+	// The checksum table reveals pages changed by uncaptured commits, but only if it still matches the end of
+	// the log. Otherwise any page may have changed.
 	known := d.Table.Checksum() == last.Checksum
 	if known {
 		found, err := d.scan(ctx, snapshot)
@@ -60,7 +60,7 @@ func (d *Database) branch(ctx context.Context, from, last walstream.Position,
 	return b, nil
 }
 
-// needed leaves out pages that are the same in a snapshot and not known to have changed.
+// omitUnchanged drops the pages that are identical in snapshot and not listed in changed.
 func needed(pages walstream.Pages, changed map[uint32]bool, snapshot *sqlitedb.Snapshot) walstream.Pages {
 	return func(yield func(walstream.Page, error) bool) {
 		buf := make([]byte, snapshot.PageSize())
@@ -78,7 +78,7 @@ func needed(pages walstream.Pages, changed map[uint32]bool, snapshot *sqlitedb.S
 	}
 }
 
-// upTo ends a walk at a position.
+// upTo yields the transactions that end at or before end.
 func upTo(txns iter.Seq2[*walstream.Txn, error], end walstream.Position) iter.Seq2[*walstream.Txn, error] {
 	return func(yield func(*walstream.Txn, error) bool) {
 		for txn, err := range txns {
@@ -89,7 +89,7 @@ func upTo(txns iter.Seq2[*walstream.Txn, error], end walstream.Position) iter.Se
 	}
 }
 
-// only leaves out the pages that are not wanted.
+// filterPages yields only the pages for which wanted returns true.
 func only(pages walstream.Pages, wanted func(walstream.Page) bool) walstream.Pages {
 	return func(yield func(walstream.Page, error) bool) {
 		for page, err := range pages {
@@ -100,7 +100,7 @@ func only(pages walstream.Pages, wanted func(walstream.Page) bool) walstream.Pag
 	}
 }
 
-// picked is [only] of each transaction.
+// filterTxnPages applies [filterPages] to each transaction.
 func picked(txns iter.Seq2[*walstream.Txn, error], wanted func(walstream.Page) bool) iter.Seq2[*walstream.Txn, error] {
 	return func(yield func(*walstream.Txn, error) bool) {
 		for txn, err := range txns {

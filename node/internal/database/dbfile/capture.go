@@ -17,19 +17,19 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// ErrDisplaced says that what lies in the database's place was put there past SQLite: it
-// carries on nothing that the cluster has.
+// ErrDisplaced indicates that the database file was replaced or overwritten outside SQLite, so that its
+// content does not continue the cluster's history.
 var ErrDisplaced = errors.New("the database's file was replaced or written over, and other nodes have the database as it was: " +
 	"this file is kept in quarantine and the copy made anew " +
 	"(to give the database another content, use sqlite3 PATH '.restore FILE' on the primary)")
 
-// ErrFencedCopy says that a file that is new to the cluster is a copy of some
-// cluster.
+// ErrFencedCopy indicates that a file cannot be adopted because it is a fenced replica of some cluster.
 var ErrFencedCopy = errors.New("it is a fenced copy of a cluster's database: join that cluster (lsnode join --peers HOST:PORT), " +
 	"or make it an ordinary database again (lsnode release PATH)")
 
-// Now returns the time of a commit that is logged now. It never goes back on the database's line, whatever
-// the clocks of this node and of earlier primaries show: by times people find the state that they want back.
+// Now returns the timestamp for a new commit. It is never earlier than the last logged commit, whatever the
+// clocks of this node and earlier primaries show, because point-in-time recovery depends on ordered
+// timestamps.
 func (d *Database) Now() time.Time {
 	last, _ := d.TXLog.LastHeader(d.Name)
 	now := d.Clock.Now().Truncate(time.Millisecond)
@@ -39,8 +39,8 @@ func (d *Database) Now() time.Time {
 	return now
 }
 
-// Adopt takes a database in that has no log: its content as it is becomes transaction 1
-// of an epoch. register makes it known to the cluster, after it is in the log.
+// Adopt starts replicating a database that has no log: the file's current content becomes transaction 1 in
+// the given epoch. Once that is logged, Adopt calls register to add the database to the cluster state.
 func (d *Database) Adopt(ctx context.Context, epoch walstream.Epoch,
 	register func(ctx context.Context, db string) error) (err error) {
 	if mark, err := d.Replica.Mark(); err != nil || mark > sqlitefile.MarkWAL {
@@ -83,8 +83,9 @@ func (d *Database) Adopt(ctx context.Context, epoch walstream.Epoch,
 	return nil
 }
 
-// TakeAsIs has a database that is registered again go on with what lies in its place, if applications
-// could write there: what differs from the log is theirs. It is closed, and no role moves it.
+// AcceptCurrentFile prepares a re-registered database to continue from the file at its path. If the file is
+// unfenced, it is recorded as writable, so that differences from the log count as application commits. The
+// database must be closed and not in use by a role.
 func (d *Database) TakeAsIs(ctx context.Context) error {
 	if ordinary, _ := apply.Ordinary(ctx, d.Path, d.Embedded); !ordinary || d.TXLog.Last(d.Name).IsZero() {
 		return nil
@@ -92,7 +93,7 @@ func (d *Database) TakeAsIs(ctx context.Context) error {
 	return apply.RecordOpen(d.AppliedPath(), d.Path)
 }
 
-// WALEnd returns where the WAL ends now.
+// WALEnd returns the current end of the WAL.
 func (d *Database) WALEnd(ctx context.Context) (walstream.Place, error) {
 	header, err := d.File.Header(ctx)
 	if err != nil {
@@ -101,18 +102,17 @@ func (d *Database) WALEnd(ctx context.Context) (walstream.Place, error) {
 	return d.File.Place(header.Salt, header.MaxFrame, header.Cksum), nil
 }
 
-// Writing is a time in which applications write to the file, as capture has to know it.
+// CaptureOptions holds the per-term parameters of [Database.Resume].
 type Writing struct {
 	Epoch walstream.Epoch
 	Sink  capture.Sink
-	Sole  bool // no other node can be primary: the file counts, whatever it is
+	Sole  bool // no other node can become primary, so the file is authoritative
 }
 
-// Resume starts capture where the log ends: last is its last header. If
-// the WAL does not prove that nothing was missed, the pages that differ are shipped as one
-// transaction: the election has made sure that the file holds everything that was logged. But
-// where other nodes have the database, pages that no commit has changed were put into the file past
-// SQLite: that is [ErrDisplaced].
+// Resume starts capture at the end of the log, whose final header is last. If the WAL cannot prove that no
+// commit was missed, the differing pages are shipped as one transaction; the election has ensured that the
+// file contains everything that was logged. If pages were changed outside SQLite and another node can
+// become primary, Resume returns [ErrDisplaced].
 func (d *Database) Resume(ctx context.Context, w Writing, last walstream.Header) (*capture.Capture, error) {
 	c, err := capture.New(capture.Config{
 		DB: d.File, Name: d.Name, Epoch: w.Epoch, Start: last.Post, Place: last.Place,
@@ -157,11 +157,11 @@ func (d *Database) Resume(ctx context.Context, w Writing, last walstream.Header)
 	return c, nil
 }
 
-// fewPages is how many pages can be wrong in a file that was written to, and it count as damaged. More are
-// an earlier time of the database, with which somebody may have gone on.
+// maxDamagedPages is the largest number of externally changed pages that counts as damage. More than that
+// suggests that an old backup was copied over the file and possibly written to.
 const fewPages = 2
 
-// Seen returns what the end of a capture says of the database's file.
+// ObserveCaptureError converts the error that stopped capture into an observation of the file.
 func (d *Database) Seen(ended error) reconcile.Observation {
 	o := reconcile.Observation{Still: true, Readable: true, Open: true, Mine: true, Continues: true}
 	var wrong *capture.Rewritten
@@ -181,7 +181,8 @@ func (d *Database) Seen(ended error) reconcile.Observation {
 	return o
 }
 
-// ReportDamage tells of pages that were changed past SQLite, over which capture goes on.
+// ReportDamage records, in status, metrics, log and events, that pages were changed outside SQLite and are
+// excluded from capture.
 func (d *Database) ReportDamage(pages []uint32) {
 	d.Counts.DamagedPages.Add(float64(len(pages)))
 	d.Progress.SetDamaged(len(pages))
@@ -191,8 +192,8 @@ func (d *Database) ReportDamage(pages []uint32) {
 		Reason: "somebody has written to the file past SQLite"})
 }
 
-// NoteOdd records that the file was written to past SQLite, and drops the WAL with which it
-// would be mixed: all of it was in the file that was written over.
+// MarkOverwritten records that the file was overwritten outside SQLite, and truncates the WAL, whose frames
+// belong to the previous content and would otherwise be mixed with the new one.
 func (d *Database) NoteOdd(ctx context.Context) {
 	err := d.Replica.NoteOdd()
 	conn, cerr := d.File.Conn(ctx)

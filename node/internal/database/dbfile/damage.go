@@ -1,4 +1,3 @@
-// Package dbfile says which pages of a database are not what was written.
 package dbfile
 
 import (
@@ -6,24 +5,23 @@ import (
 	"github.com/lsnode/lsnode/walstream/pagesum"
 )
 
-// damagedAtOnce bounds how many damaged pages are named, and repaired, at a time.
+// maxListedPages limits how many damaged pages a report lists individually.
 const damagedAtOnce = 4096
 
-// Report is what reading pages from disk has found.
+// Report is the result of verifying a database's pages on disk.
 type Report struct {
-	Position walstream.Position // of the last part
-	Read     uint32             // pages
-	Total    uint32             // pages of the database
-	Damaged  map[uint32]string  // pages that are not what was written, with what is wrong
-	More     int                // damaged pages beyond those named
-	Asked    uint64             // the kernel reads from disk what is before this page
+	Position walstream.Position // position at which the last chunk was read
+	Read     uint32             // number of pages read so far
+	Total    uint32             // number of pages in the database
+	Damaged  map[uint32]string  // maps each damaged page to a description of the fault
+	More     int                // number of damaged pages not listed in Damaged
+	Asked    uint64             // read-ahead has been requested for all pages before this one
 }
 
-// Count returns how many pages are damaged.
+// Count returns the number of damaged pages.
 func (e *Report) Count() int { return len(e.Damaged) + e.More }
 
-// Named tells whether all that is wrong is known by its page, and these are among the
-// first so many.
+// AllListed reports whether every damaged page is listed individually and none has a number above pages.
 func (e *Report) Named(pages uint32) bool {
 	for no := range e.Damaged {
 		if no > pages {
@@ -33,7 +31,7 @@ func (e *Report) Named(pages uint32) bool {
 	return e.More == 0
 }
 
-// Add notes a page.
+// Add records a damaged page with a description of the fault.
 func (e *Report) Add(no uint32, what string) {
 	if len(e.Damaged) >= damagedAtOnce {
 		e.More++
@@ -45,9 +43,11 @@ func (e *Report) Add(no uint32, what string) {
 	e.Damaged[no] = what
 }
 
+// MarkGone describes the fault of a replica whose page 1 has lost the fence mark.
 const MarkGone = "the mark of a read-only copy is gone"
 
-// OfPage says what is wrong with a page, or "".
+// CheckPage reads page no of a database of count pages and compares it with checksum want. It returns a
+// description of the fault, or "" if the page is intact.
 func OfPage(no, count uint32, want walstream.Checksum, buf []byte, read func(uint32, []byte) error) string {
 	if no > count {
 		return "the file ends before it"

@@ -32,87 +32,87 @@ import (
 )
 
 var (
-	// ErrAbsent says that there is no file where a database is expected.
+	// ErrAbsent indicates that the database file does not exist yet.
 	ErrAbsent = errors.New("there is no file yet")
-	// ErrForeign says that the file at a copy's path is no copy that this node
-	// has made or captured.
+	// ErrForeign indicates that the file at a replica's path was neither created nor captured by this node.
 	ErrForeign = errors.New("a file is in the way that is not this cluster's copy as far as this node knows: " +
 		"move it away, or start with --replace, which keeps it aside")
-	// ErrDeposed says that this node may not ship any more.
+	// ErrDeposed indicates that this node's lease has ended, so it may no longer ship transactions.
 	ErrDeposed = errors.New("the lease has ended")
 )
 
-// Shared is what all databases of a node use together.
+// Shared holds the services and settings common to all databases of a node.
 type Shared struct {
 	Logger      *slog.Logger
 	Clock       *clock.Clock
 	TXLog       *txlog.Log
 	Gate        *Gate
 	Quarantine  quarantine.Dir
-	NodeName    string        // this node's name
-	Guard       *guard.Client // nil: none
+	NodeName    string
+	Guard       *guard.Client // nil if there is no guard process
 	Watcher     *filewatch.Watcher
 	Events      *events.Log
-	Quarantined chan struct{} // holds a token when there is more in quarantine; nil: nobody looks
+	Quarantined chan struct{} // signaled when a quarantine entry is added; may be nil
 	Create      apply.CreateOptions
 	FileMode    os.FileMode
 	FileGroup   int
-	Embedded    bool // the application is in this process
-	Replace     bool // files in the way of copies are put aside
+	Embedded    bool // the application runs in this process
+	Replace     bool // rename foreign files at a replica's path instead of refusing them
 	Turns       Turns
-	Fetches     Turns // of whole copies, or of what differs
+	Fetches     Turns // limits concurrent seeds and repairs
 
-	openCount atomic.Int64 // how many databases are open
+	openCount atomic.Int64 // number of open databases
 }
 
-// A copy is checkpointed when nothing was applied for a while. A change of primary writes to all copies at once, and
-// their checkpoints would keep it from its end: so each copy waits a little longer than the one opened before.
+// idleStagger is added to a replica's idle checkpoint delay for each database that is already open. A
+// failover writes to all replicas at once, and simultaneous checkpoints would delay its completion.
 const idleApart = 10 * time.Millisecond
 
-// Database is one database on this node: its file, its table of page checksums
-// and what is known of both. One role at a time moves it; the server of pulls
-// may take snapshots meanwhile.
+// Database is the local state of one database: its file, its checksum table and its state record. Only one
+// role (follower or primary) drives it at a time, but the pull server may take snapshots concurrently.
 type Database struct {
 	*Shared
 	Name, Path string
 	Dir        string // DATA-DIR/state/NAME
 	Progress   *Progress
 	Counts     *metrics.Database
-	stood      walstream.Position // at upkeep's last look; of upkeep
-	movedAt    time.Time          // when that was news; of upkeep
+	stood      walstream.Position // end of the log at the last call of RecentlyActive
+	movedAt    time.Time          // when RecentlyActive last saw that position change
 
-	// content is held while what the file holds, or which file it is, changes on a
-	// follower, and while a snapshot begins.
+	// content is held while a follower changes the file's content, while the file is opened or closed, and
+	// while a snapshot starts.
 	content    sync.Mutex
-	opened     *opened               // guarded by content; nil: not open
-	frozen     *frozenFile           // guarded by content; set while a file that is not open is being compared
-	capture    *capture.Capture      // guarded by content; set while primary
-	counted    counted               // guarded by content
-	captureEnd chan struct{}         // guarded by content; closed when that capture ends
-	lent       sync.WaitGroup        // uses of the open file by others: the server of pulls, and repairs
-	fsyncs     batch.Group[struct{}] // of the database's own files
+	opened     *opened          // guarded by content; nil while the database is closed
+	frozen     *frozenFile      // guarded by content; set while a file that is not open is being compared
+	capture    *capture.Capture // guarded by content; set while primary
+	counted    counted          // guarded by content
+	captureEnd chan struct{}    // guarded by content; closed when that capture ends
+	// counts borrowers of the open file, such as snapshots and rollbacks; Close waits for them
+	lent   sync.WaitGroup
+	fsyncs batch.Group[struct{}] // batches concurrent SyncFiles calls
 
-	writable atomic.Bool               // the fence was lifted here, and not put up again
-	OpenedAt atomic.Pointer[time.Time] // when that was; nil: never
-	// ClosedAt says, by [Clock], when it was closed to writers last, as far as it was opened since; 0: it never was
+	writable atomic.Bool               // this process has unfenced the file and not fenced it since
+	OpenedAt atomic.Pointer[time.Time] // when the file was last unfenced; nil if never
+	// ClosedAt is the [Clock] time just before the fence was last lifted, which is the last moment at which the
+	// database was known to be fenced. It is 0 if this process has never lifted the fence.
 	ClosedAt atomic.Int64
-	handed   atomic.Pointer[handed] // since it was opened; nil: to nobody
+	handed   atomic.Pointer[handed] // set by a switchover, cleared by Unfence
 
 	unusable *unusable // set while all clients are locked out of the open files; used by the role
 
 	Parts
 }
 
-// Parts are what an open database consists of, for the role that moves it; nil while it
-// is closed. The database opens and closes them.
+// Parts holds the components of an open database, for use by the role that drives it. Database opens and
+// closes them; they are nil while it is closed.
 type Parts struct {
 	File    *sqlitedb.DB
-	Table   *pagesum.Table // of the checksums of its pages, at the log's end
-	Replica *apply.Replica // which writes to the file and closes it to other writers
+	Table   *pagesum.Table // page checksums as of the end of the log
+	Replica *apply.Replica // applies transactions and fences the file
 }
 
-// New returns a database that is not open yet. Its state is kept in dir. moved is
-// called when readers see something newer, and must not block.
+// New returns an unopened database that stores its state in dir. moved is called whenever the position
+// visible to readers changes, and must not block.
 func New(s *Shared, name, path, dir string, counts *metrics.Database, moved func()) *Database {
 	d := &Database{Shared: s, Name: name, Path: path, Dir: dir, Progress: NewProgress(), Counts: counts}
 	d.Progress.Tell = d.tellState
@@ -120,16 +120,17 @@ func New(s *Shared, name, path, dir string, counts *metrics.Database, moved func
 	return d
 }
 
-// opened is what exists while a database is open.
+// opened tracks the checkpoint goroutine of an open database.
 type opened struct {
-	stop context.CancelFunc // ends the replica's upkeep
-	done chan struct{}      // closed when it has ended
+	stop context.CancelFunc // stops the goroutine
+	done chan struct{}      // closed when the goroutine has exited
 }
 
-// Open opens the file with all that belongs to it, unless it is open, and
-// brings the table of page checksums up to the log's end. ErrAbsent: there is no
-// file, or, where this is a copy, one without content. convert allows to put an
-// ordinary database into WAL mode, so it is not a copy.
+// Open opens the file, its checksum table and its state record, and brings the table up to the end of the
+// log. It does nothing if the database is already open.
+//
+// convert is set on a primary: it allows switching the file to WAL mode, and removes a placeholder. Open
+// returns [ErrAbsent] if the file is missing or a placeholder, or if it is empty and convert is false.
 func (d *Database) Open(ctx context.Context, convert bool) (err error) {
 	d.content.Lock()
 	defer d.content.Unlock()
@@ -177,21 +178,21 @@ func (d *Database) Open(ctx context.Context, convert bool) (err error) {
 	return nil
 }
 
-// startUpkeep lets the replica checkpoint the copy until close.
+// startCheckpointer starts the goroutine that checkpoints the replica until Close.
 func (d *Database) startUpkeep() {
 	ctx, stop := context.WithCancel(context.Background())
 	o := &opened{stop: stop, done: make(chan struct{})}
 	replica := d.Replica
 	go func() {
 		defer close(o.done)
-		_ = replica.Run(ctx) // ends with ctx only
+		_ = replica.Run(ctx) // returns only when ctx is canceled
 	}()
 	d.opened = o
 	d.openCount.Add(1)
 }
 
-// Close closes everything, in the order that keeps SQLite's locks whole until
-// its connections are gone. It may be opened again.
+// Close closes the database, in an order that preserves SQLite's locks until its connections are closed.
+// The database can be reopened.
 func (d *Database) Close(ctx context.Context) error {
 	if d.unusable != nil {
 		return d.closeUnusable(ctx, d.keepLeftBehind(ctx))
@@ -203,7 +204,7 @@ func (d *Database) Close(ctx context.Context) error {
 	}
 	d.opened.stop()
 	<-d.opened.done
-	d.Progress.Checkpointed(nil) // what failed is told again by whoever fails next
+	d.Progress.Checkpointed(nil) // clear the error; the next failed checkpoint reports it again
 	d.lent.Wait()
 	d.countLocked()
 	d.counted.replica = apply.Stats{}
@@ -217,22 +218,21 @@ func (d *Database) Close(ctx context.Context) error {
 	return err
 }
 
-// IsOpen tells whether the file is open.
+// IsOpen reports whether the database is open.
 func (d *Database) IsOpen() bool {
 	d.content.Lock()
 	defer d.content.Unlock()
 	return d.opened != nil
 }
 
-// AppliedPath is where the position is recorded at which the file stands.
+// AppliedPath returns the path of the state record, which stores the file's applied position.
 func (d *Database) AppliedPath() string { return filepath.Join(d.Dir, "applied") }
 
-// Fence closes the database to writers, if its file is there: it waits for a
-// write transaction that is under way, until ctx ends. It succeeds whatever state
-// the file, its -wal and its -shm are in.
+// Fence makes the database read-only for applications, if its file exists. It waits for a write transaction
+// in progress until ctx is done. It succeeds whatever state the file, its -wal and its -shm are in.
 //
-// Another file that took its place is none of the cluster's. It is fenced if applications could write here until now.
-// Otherwise it is left alone until the node is to follow.
+// A file that has replaced the database does not belong to the cluster. It is fenced if applications could
+// write here until now, and is otherwise left alone until the node becomes a follower.
 func (d *Database) Fence(ctx context.Context) (err error) {
 	for range maxSteps {
 		// A revoked wal-index makes the next attempt treat the files as replaced.
@@ -281,7 +281,7 @@ func (d *Database) fenceOnce(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if !d.IsOpen() { // it had the WAL of a copy
+	if !d.IsOpen() { // markDirty removed a stale WAL and closed the database
 		return d.Guard.Closed(d.Name)
 	}
 	return d.shut(ctx)
@@ -297,8 +297,8 @@ func (d *Database) CloseDisplaced(ctx context.Context) error {
 	return d.Close(ctx)
 }
 
-// shutWithin is shut with a limit: an error names the process whose transaction is in the way. 0: as long as ctx
-// allows.
+// fenceWithin is fenceOpenFile with a timeout. On timeout, the error names the process whose transaction
+// blocks the fence. A limit of 0 waits until ctx is done.
 func (d *Database) shutWithin(ctx context.Context, limit time.Duration) error {
 	if limit == 0 {
 		return d.shut(ctx)
@@ -312,8 +312,8 @@ func (d *Database) shutWithin(ctx context.Context, limit time.Duration) error {
 	return err
 }
 
-// shut is fence of a file that is open. Where the file system has become read-only the mark can't be
-// written, and nobody can write anything else: with the write lock held it is closed.
+// fenceOpenFile fences a database that is open. On a file system that has become read-only the mark cannot
+// be written, but neither can anything else, so holding the write lock counts as fenced.
 func (d *Database) shut(ctx context.Context) error {
 	open := !d.Replica.Fenced()
 	if err := d.Replica.Fence(ctx); err != nil && !(d.Replica.Fenced() && errors.Is(err, unix.EROFS)) {
@@ -329,14 +329,15 @@ func (d *Database) shut(ctx context.Context) error {
 	return d.Guard.Closed(d.Name)
 }
 
-// openCopy opens a file that this node has made or captured. Another one is
-// left alone, or put aside where that was asked for or no table of it has a row.
+// openReplica opens a file that this node created or captured. An unknown file without rows is reused as
+// the replica. Any other file is rejected with [ErrForeign], unless Replace is set or the file is an
+// unreadable former replica: then it is renamed and the error is [ErrAbsent].
 func (d *Database) openCopy(ctx context.Context) error {
 	replace := d.Replace
 	err := d.Open(ctx, false)
 	if sqlitedb.Refused(err) == sqlitedb.NotWAL &&
 		(!d.TXLog.Last(d.Name).IsZero() || !d.Embedded && sqlitedb.Rowless(d.Path)) {
-		err = d.Open(ctx, true) // it doesn't stay where it is
+		err = d.Open(ctx, true) // converting is harmless, since the content is going to be replaced
 	}
 	switch {
 	case err == nil && (!d.TXLog.Last(d.Name).IsZero() || d.Replica.Start() != apply.StartUnknown):
@@ -344,13 +345,14 @@ func (d *Database) openCopy(ctx context.Context) error {
 	case err == nil:
 		rowless, rerr := d.closeRowless(ctx)
 		if rerr == nil && rowless && !replace {
-			return d.Replica.Forget(ctx) // there is nothing to keep: it becomes the copy, and whoever reads it sees that
+			// No data to preserve: repair the file in place, so that existing readers see the replica.
+			return d.Replica.Forget(ctx)
 		}
 		err = errors.Join(rerr, d.Close(ctx))
 	case d.strange(err):
-		err = nil // whatever is wrong with it
+		err = nil // treat it as a foreign file, whatever its defect
 	case unreadable(err) && d.TXLog.Last(d.Name).IsZero():
-		// It was the copy, or somebody put it there: no reader has any use of it.
+		// The file is a corrupt replica or was put there by another program. No reader can use it.
 		d.Logger.Warn("what is in the copy's place is no database: it is put aside and the copy made anew",
 			"database", d.Name, "error", err)
 		err, replace = nil, true
@@ -367,8 +369,8 @@ func (d *Database) openCopy(ctx context.Context) error {
 	return fmt.Errorf("open %s: %w", d.Path, ErrAbsent)
 }
 
-// strange tells whether a file that was refused for what it is can't be a copy of
-// this node's either, since this node has never had any.
+// isForeign reports whether a file that was refused as unreadable or not in WAL mode must be foreign,
+// because this node has neither a log nor a state record for the database.
 func (d *Database) strange(refused error) bool {
 	if sqlitedb.Refused(refused) != sqlitedb.NotWAL && !unreadable(refused) {
 		return false
@@ -377,8 +379,7 @@ func (d *Database) strange(refused error) bool {
 	return d.TXLog.Last(d.Name).IsZero() && errors.Is(err, fs.ErrNotExist)
 }
 
-// unreadable tells whether a file was refused since it is no database that anybody could read
-// as one.
+// unreadable reports whether an open error means that SQLite cannot read the file as a database.
 func unreadable(refused error) bool {
 	switch sqlitedb.Refused(refused) {
 	case sqlitedb.NotDatabase, sqlitedb.Encrypted, sqlitedb.TooNew, sqlitedb.Malformed:
@@ -391,11 +392,12 @@ func (d *Database) newAside() string {
 	return d.Path + ".replaced-" + time.Now().UTC().Format("20060102T150405.000000000")
 }
 
-// Aside returns the name of the file that a WAL in the database's place belongs to: the one that was put aside last, if
-// it has none. Who had that open goes on with a WAL that he makes by the old name.
+// AsidePath returns the name under which to preserve an orphaned WAL at the database's path, without the
+// "-wal" suffix. That is the most recently renamed file if it has no WAL yet, and otherwise a new name. A
+// process that still has a renamed file open creates its WAL under the old name.
 func (d *Database) Aside() string {
 	last := ""
-	beside, err := os.ReadDir(filepath.Dir(d.Path)) // ascending, and a WAL comes after its database
+	beside, err := os.ReadDir(filepath.Dir(d.Path)) // sorted by name, so a WAL follows its database
 	for _, file := range beside {
 		if strings.HasPrefix(file.Name(), filepath.Base(d.Path)+".replaced-") {
 			last = file.Name()
@@ -407,8 +409,8 @@ func (d *Database) Aside() string {
 	return filepath.Join(filepath.Dir(d.Path), last)
 }
 
-// PutAside renames the file and what SQLite has beside it, so that it stays a
-// whole database. Its place is held for a copy, which gets its owner, group and mode.
+// MoveAside renames the file together with its WAL, so that it remains a complete database. It leaves a
+// placeholder with the same owner, group and mode for the replica.
 func (d *Database) PutAside() error { return d.renameAside(d.newAside()) }
 
 func (d *Database) renameAside(aside string) error {
@@ -433,10 +435,10 @@ func (d *Database) renameAside(aside string) error {
 	return durable.SyncDir(filepath.Dir(d.Path))
 }
 
-// Unfence opens the database for writing, if it is closed. lifted tells that it
-// was, and place is then where in the WAL all that was applied ends. valid is
-// asked while nobody can write: ErrDeposed is returned if this node may not any
-// more, by its lease or since its guard has closed the database in its stead.
+// Unfence makes the database writable. lifted reports whether it was fenced; if so, place is the point in
+// the WAL where the applied transactions end. valid is called while the write lock is held. If it returns
+// false, because the lease has expired or the guard has fenced on the node's behalf, Unfence returns
+// [ErrDeposed].
 func (d *Database) Unfence(ctx context.Context, valid func() bool) (place walstream.Place, lifted bool, err error) {
 	if err := d.Guard.Opening(guard.Database{Name: d.Name, Path: d.Path}); err != nil {
 		return place, false, err
@@ -464,7 +466,7 @@ func (d *Database) Unfence(ctx context.Context, valid func() bool) (place walstr
 	return place, true, nil
 }
 
-// SetCapture says who captures, nil for nobody.
+// SetCapture sets the running capture, or clears it if c is nil.
 func (d *Database) SetCapture(c *capture.Capture) {
 	d.content.Lock()
 	defer d.content.Unlock()
@@ -475,8 +477,8 @@ func (d *Database) SetCapture(c *capture.Capture) {
 	d.capture, d.counted.capture, d.captureEnd = c, capture.Stats{}, make(chan struct{})
 }
 
-// LockContent keeps what the file holds as it is, but for the caller, until unlock: nothing is
-// applied, and no snapshot begins.
+// LockContent blocks other goroutines from applying transactions or starting snapshots until unlock is
+// called.
 func (d *Database) LockContent() (unlock func()) {
 	d.content.Lock()
 	return d.content.Unlock

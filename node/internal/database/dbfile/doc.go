@@ -1,19 +1,24 @@
-// Package dbfile is one database as its node has it by itself: the file, the table of its page
-// checksums, and what the node's log says of both. Package database calls it in either role.
-// It asks no other node and no archive for anything, and doesn't know which node is primary.
+// Package dbfile manages the local state of one database: its file, its checksum table, and their agreement
+// with the node's log. Package database uses it on both followers and primaries. It never contacts another
+// node or the archive, and does not know which node is primary.
 //
-//	Open ──▶ Settle ──▶ fenced, at the log's end ──▶ ApplyLogged, …        a copy follows the log
+//	Open ──▶ Settle ──▶ fenced, at the end of the log ──▶ ApplyLogged, …   (follower)
 //	                        │
-//	                        └──▶ Unfence ──▶ Resume ──▶ ShutHeld           applications write, and are captured
+//	                        └──▶ Unfence ──▶ Resume ──▶ FenceHeld          (primary)
 //
-// Settle looks at the file (observe.go), has package decision say what it is and what comes next, does that one
-// step (steps.go), and looks again. To change how a file is repaired, begin there:
+// To settle a database is to fence it and bring its file, its log and the cluster's timeline into
+// agreement. [Database.Settle] observes the file, asks package reconcile for the next step, performs it,
+// and observes again. To change how a file is repaired, start here:
 //
-//	what is seen          observe.go
-//	what it means         decision.Relate, decision.Decide
-//	what is done          steps.go; from the log: logged.go; in quarantine: quarantine.go
-//	what is remembered    record.go, and [apply.Record]
+//	observation       observe.go
+//	decision          reconcile.Classify, reconcile.Decide
+//	steps             steps.go, logged.go (repair from the log), quarantine.go
+//	persistent state  record.go and [apply.Record]
 //
-// Whatever a file has that the cluster has not is kept in quarantine before the file is
-// changed. A file that nobody knows is taken by a primary, as a beginning, if no other node has one (Adopt).
+// Data that a file has and the cluster lacks is quarantined before the file is changed. An unknown file
+// becomes a database's initial state only if a primary adopts it ([Database.Adopt]).
+//
+// The package also provides [Gate], which rejects transactions from epochs below the one promised to a
+// candidate; [Progress], which tracks a database's position, state and lag; and [Report], which lists
+// damaged pages.
 package dbfile

@@ -8,17 +8,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Clock returns the time by the clock that all processes of a host have in common, in
-// nanoseconds since some moment.
+// Clock returns CLOCK_MONOTONIC in nanoseconds. Its values are comparable between processes on the same
+// host.
 func Clock() int64 {
 	var t unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &t); err != nil {
-		return 0 // every Linux has it
+		return 0 // unreachable: Linux always has this clock
 	}
 	return t.Nano()
 }
 
-// tellState makes an event of what a database does now.
+// emitStateChange emits an event for a change of the database's state.
 func (d *Database) tellState(was, now api.State, reason string) {
 	d.Events.Add(events.Event{
 		Type: events.Database, Change: events.ChangeState, Database: d.Name, State: string(now), Was: string(was),
@@ -26,11 +26,11 @@ func (d *Database) tellState(was, now api.State, reason string) {
 	})
 }
 
-// LeftOpen tells whether applications could write here when they were to be kept from it: one
-// has a transaction open.
+// Unfenced reports whether applications can still write to the database. After an attempt to fence, this
+// usually means that an open transaction is blocking the fence.
 func (d *Database) LeftOpen() bool { return d.writable.Load() }
 
-// tellFence makes an event of the fence if that was not so before.
+// setWritable records whether the database is writable, and emits a fence event if that has changed.
 func (d *Database) tellFence(open bool) {
 	if d.writable.Swap(open) == open {
 		return

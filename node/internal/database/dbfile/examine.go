@@ -13,18 +13,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ExamineBytes is how much of a database is read under one snapshot: a snapshot
-// keeps the WAL from restarting, so none lasts long.
+// ExamineBytes is the size of the chunk that is verified under one snapshot. A snapshot prevents the WAL
+// from restarting, so each must be short.
 const ExamineBytes = 4 << 20
 
-// SettleWait bounds how long an examination waits for a copy that is repaired
-// or opened.
+// SettleWait limits how long Examine waits for a replica that is being settled or repaired.
 const SettleWait = 30 * time.Second
 
-// Examine reads every page of the database as it is on disk and compares it with
-// what the table of page checksums says, part by part, each at a position of its
-// own. After each part it calls rest with the time that the part took. A copy
-// that is not settled is waited for.
+// Examine reads every page from disk and compares it with the checksum table. It works in chunks, each
+// under its own snapshot, and calls rest after each with the time it took. It waits up to [SettleWait] for
+// an unsettled replica.
 func (d *Database) Examine(ctx context.Context, rest func(context.Context, time.Duration)) (*Report, error) {
 	e := &Report{}
 	waited := time.Now()
@@ -44,9 +42,9 @@ func (d *Database) Examine(ctx context.Context, rest func(context.Context, time.
 	return e, nil
 }
 
-// Again reads the pages that were found damaged once more.
+// Recheck rereads the pages that found lists, and returns those that are still damaged.
 func (d *Database) Again(ctx context.Context, found *Report) (left *Report, err error) {
-	if found.More > 0 { // some are not known
+	if found.More > 0 { // the list is incomplete, so verify everything
 		return d.Examine(ctx, AtHalfSpeed)
 	}
 	fenced := d.mustBeFenced()
@@ -73,8 +71,7 @@ func (d *Database) Again(ctx context.Context, found *Report) (left *Report, err 
 	return left, nil
 }
 
-// examinePart reads the pages from first on, as many as one part has, and
-// returns the page after them.
+// examinePart verifies one chunk, starting at page first, and returns the number of the next page.
 func (d *Database) examinePart(ctx context.Context, first uint32, e *Report) (next uint32, err error) {
 	fenced := d.mustBeFenced()
 	s, err := d.Snapshot(ctx)
@@ -85,7 +82,7 @@ func (d *Database) examinePart(ctx context.Context, first uint32, e *Report) (ne
 	size := s.PageSize
 	sums := make([]walstream.Checksum, max(ExamineBytes/size, 1))
 	sums = sums[:s.Sums.Entries(first, sums)]
-	fenced = fenced && d.mustBeFenced() // it may be opened for writing meanwhile
+	fenced = fenced && d.mustBeFenced() // the database may have been unfenced in the meantime
 	e.Position, e.Total = s.Position, s.Sums.PageCount()
 	if err := d.fetchAhead(first, size, e); err != nil {
 		return first, err
@@ -110,8 +107,8 @@ func (d *Database) examinePart(ctx context.Context, first uint32, e *Report) (ne
 	return next, nil
 }
 
-// fetchAhead has the kernel read the next parts from disk, the one that begins with
-// first among them. What it has in memory already proves nothing about the disk.
+// prefetch evicts the next chunks, starting at page first, from the page cache and asks the kernel to read
+// them again. Cached pages would prove nothing about the disk.
 func (d *Database) fetchAhead(first, size uint32, e *Report) error {
 	part := uint64(max(ExamineBytes/size, 1))
 	e.Asked = max(e.Asked, uint64(first))
@@ -126,13 +123,13 @@ func (d *Database) fetchAhead(first, size uint32, e *Report) error {
 	return nil
 }
 
-// partsAhead keeps the disk busy while a part is looked at, and after it.
+// prefetchChunks is the number of chunks to read ahead, which keeps the disk busy during verification.
 const partsAhead = 3
 
-// AtHalfSpeed rests for as long as the work before took.
+// AtHalfSpeed is a rest function for [Database.Examine] that sleeps as long as the last chunk took.
 func AtHalfSpeed(ctx context.Context, took time.Duration) { backoff.Wait(ctx, took) }
 
-// mustBeFenced tells whether page 1 has to say read-only.
+// mustBeFenced reports whether page 1 is expected to carry the fence mark.
 func (d *Database) mustBeFenced() bool {
 	d.content.Lock()
 	defer d.content.Unlock()

@@ -12,8 +12,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// OpenIfThere opens a file that the application may write to; without one nothing is
-// done. The status says why one can't be opened.
+// OpenIfExists opens a file that applications may write to, and does nothing if there is no file. A failure
+// is also shown in the database's status.
 func (d *Database) OpenIfThere(ctx context.Context) error {
 	err := ignore(d.Open(ctx, true), ErrAbsent)
 	if err != nil && ctx.Err() == nil {
@@ -22,16 +22,16 @@ func (d *Database) OpenIfThere(ctx context.Context) error {
 	return err
 }
 
-// Flush captures what is committed now and returns where that ends. Where clients open another
-// file by now, what they commit there is captured by nobody. If somebody has written to the file past
-// SQLite, it waits for what is decided about that.
+// Flush captures all transactions committed so far and returns the resulting position. It returns
+// [api.ErrNotServed] if capture is not running or the file was replaced, since commits to the new file are
+// not captured. If the file was changed outside SQLite, Flush waits until the primary has handled that.
 func (d *Database) Flush(ctx context.Context) (walstream.Position, error) {
 	pos, file, err := d.flush(ctx)
 	for errors.Is(err, capture.ErrRewritten) && ctx.Err() == nil {
 		backoff.Wait(ctx, captureLook)
 		pos, file, err = d.flush(ctx)
 	}
-	if errors.Is(err, capture.ErrNotResumed) { // it was closed at this moment
+	if errors.Is(err, capture.ErrNotResumed) { // capture was closed concurrently
 		err = api.ErrNotServed
 	}
 	if err != nil {
@@ -56,8 +56,7 @@ func (d *Database) flush(ctx context.Context) (walstream.Position, *sqlitedb.DB,
 	return pos, file, err
 }
 
-// SyncFiles makes the database's own files durable. Callers at the same time
-// share it.
+// SyncFiles fsyncs the database's files. Concurrent callers share one fsync.
 func (d *Database) SyncFiles(ctx context.Context) error {
 	_, err := d.fsyncs.Do(ctx, func() (struct{}, error) {
 		d.content.Lock()
@@ -70,8 +69,8 @@ func (d *Database) SyncFiles(ctx context.Context) error {
 	return err
 }
 
-// SyncCopy makes what the log holds durable in the database's own files, if they are open: a power loss
-// leaves nothing to be done then for which the log up to now is needed.
+// SyncReplica makes the logged transactions durable in the database's own files, if they are open. Recovery
+// from a power loss then no longer needs the log up to this point.
 func (d *Database) SyncCopy(ctx context.Context) error {
 	d.content.Lock()
 	defer d.content.Unlock()
@@ -84,7 +83,7 @@ func (d *Database) SyncCopy(ctx context.Context) error {
 	return d.File.Sync(ctx)
 }
 
-// Await returns once the log of a database stands at goal or beyond it.
+// Await blocks until the named database's log reaches goal or ctx is done.
 func (s *Shared) Await(ctx context.Context, name string, goal walstream.Position) error {
 	for {
 		changed := s.TXLog.Notify(name)

@@ -1,5 +1,3 @@
-// Package dbfile keeps the promises that a node gives to candidates: nothing is logged or
-// applied in the name of a lower epoch than was promised.
 package dbfile
 
 import (
@@ -12,16 +10,15 @@ import (
 	"github.com/lsnode/lsnode/walstream/notify"
 )
 
-// ErrPromised says that a higher epoch was promised than the one in whose name
-// something is to be logged or applied.
+// ErrPromised indicates that a transaction was rejected because this node has promised a higher epoch than
+// the sender's.
 var ErrPromised = errors.New("a higher epoch was promised")
 
-// Gate keeps the promise that goes with the answer to a position request: from
-// then on nothing is logged or applied in the name of a lower epoch. What a
-// primary of epoch 5 sends, also of transactions that earlier epochs have
-// logged, comes in the name of epoch 5. It is safe for concurrent use.
+// Gate enforces the promise that a node makes when it reports its positions to a candidate: from then on it
+// logs and applies nothing on behalf of a lower epoch. The sender's epoch counts, not the transaction's, so
+// a primary of epoch 5 may send transactions from earlier epochs. Gate is safe for concurrent use.
 type Gate struct {
-	order sync.RWMutex // held for reading while something is logged and applied
+	order sync.RWMutex // read-locked while a transaction is being logged and applied
 
 	mu     sync.Mutex
 	epoch  walstream.Epoch // guarded by mu
@@ -30,8 +27,8 @@ type Gate struct {
 
 func NewGate() *Gate { return &Gate{} }
 
-// Promise refuses lower epochs from now on. On return nothing of a lower one is
-// under way any more.
+// Promise rejects lower epochs from now on. It returns once all operations that entered earlier have
+// finished.
 func (g *Gate) Promise(epoch walstream.Epoch) {
 	g.mu.Lock()
 	if epoch > g.epoch {
@@ -39,12 +36,12 @@ func (g *Gate) Promise(epoch walstream.Epoch) {
 		g.raised.Notify()
 	}
 	g.mu.Unlock()
-	g.order.Lock() // waits for what was let in before
+	g.order.Lock() // wait for operations that have already entered
 	defer g.order.Unlock()
 }
 
-// Enter lets something be logged and applied in the name of an epoch, until
-// release is called.
+// Enter admits an operation that logs or applies transactions on behalf of epoch. The caller must call
+// release when done. Enter returns [ErrPromised] if a higher epoch was promised.
 func (g *Gate) Enter(epoch walstream.Epoch) (release func(), err error) {
 	g.order.RLock()
 	g.mu.Lock()
@@ -56,19 +53,19 @@ func (g *Gate) Enter(epoch walstream.Epoch) (release func(), err error) {
 	return g.order.RUnlock, nil
 }
 
-// Refuses tells whether a higher epoch was promised.
+// Refuses reports whether a higher epoch was promised.
 func (g *Gate) Refuses(epoch walstream.Epoch) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return epoch < g.epoch
 }
 
-// Under returns a context that ends as soon as a higher epoch is promised, so
-// that a stalled sender can't hold up a promise. cancel must be called.
+// WithEpoch returns a context that is canceled as soon as a higher epoch is promised, so that a stalled
+// sender cannot block the promise. The caller must call cancel.
 func (g *Gate) Under(ctx context.Context, epoch walstream.Epoch) (_ context.Context, cancel context.CancelFunc) {
 	ctx, stop := context.WithCancelCause(ctx)
 	done := make(chan struct{})
-	go func() { // ends with cancel
+	go func() { // exits when cancel is called, at the latest
 		defer close(done)
 		if g.await(ctx, epoch) {
 			stop(ErrPromised)
@@ -77,7 +74,7 @@ func (g *Gate) Under(ctx context.Context, epoch walstream.Epoch) (_ context.Cont
 	return ctx, func() { stop(nil); <-done }
 }
 
-// await returns true once a higher epoch is promised, false when ctx ends first.
+// await blocks until a higher epoch is promised and returns true, or returns false if ctx is done first.
 func (g *Gate) await(ctx context.Context, epoch walstream.Epoch) bool {
 	for {
 		g.mu.Lock()

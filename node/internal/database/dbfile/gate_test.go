@@ -33,7 +33,7 @@ func TestGateRefusesLowerEpochs(t *testing.T) {
 	if _, err := g.Enter(5); !errors.Is(err, ErrPromised) {
 		t.Errorf("epoch 5 after promising 6: %v", err)
 	}
-	g.Promise(4) // an old request that comes late takes nothing back
+	g.Promise(4) // a delayed request must not lower the promise
 	if _, err := g.Enter(5); !errors.Is(err, ErrPromised) {
 		t.Errorf("epoch 5 after promising 4 late: %v", err)
 	}
@@ -45,7 +45,7 @@ func TestGateRefusesLowerEpochs(t *testing.T) {
 		release()
 	}
 	refused := make(chan struct{})
-	go func() { defer close(refused); g.Promise(8) }() // a refused enter holds nothing
+	go func() { defer close(refused); g.Promise(8) }() // a rejected Enter must not leave the lock held
 	dbtest.Within(t, refused, "promise after refusals")
 }
 

@@ -13,14 +13,15 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// captureWait bounds how long a switchover waits for a database that applications can write to
-// and nobody captures at the moment: its file is opened anew, or can't be.
+// captureWait limits how long a switchover waits for capture to resume on a writable database, whose file
+// is being reopened or cannot be opened.
 const captureWait = time.Second
 
-// captureLook is how often it is looked for one meanwhile.
+// capturePollInterval is how often to check whether capture has resumed.
 const captureLook = 20 * time.Millisecond
 
-// AwaitCapture returns who captures; nil if nobody does.
+// AwaitCapture returns the running capture, or nil. If the database is writable, it waits up to captureWait
+// for capture to start.
 func (d *Database) AwaitCapture(ctx context.Context) *capture.Capture {
 	for end := time.Now().Add(captureWait); ; backoff.Wait(ctx, captureLook) {
 		d.content.Lock()
@@ -32,21 +33,21 @@ func (d *Database) AwaitCapture(ctx context.Context) *capture.Capture {
 	}
 }
 
-// handed is what another node has taken over: all that applications had committed up to the log's
-// end since the database was opened for writing.
+// handoverRecord records that another node has every commit made between the last unfencing and position
+// end.
 type handed struct {
 	end   walstream.Position
-	since int64 // as [Database.ClosedAt]
+	since int64 // value of [Database.ClosedAt] at the switchover
 }
 
-// NoteHanded notes that another node has everything that was committed here until the
-// database was closed to writers.
+// RecordHandover records that another node has everything that was committed here before the database was
+// fenced.
 func (d *Database) NoteHanded() {
 	d.handed.Store(&handed{end: d.TXLog.Last(d.Name), since: d.ClosedAt.Load()})
 }
 
-// HandedSince returns up to where a node has taken the database over from this one, if that has
-// everything that was committed since begun, by [Clock].
+// HandedSince returns the position up to which another node took over the database. ok is true only if that
+// switchover covers every commit made since begun, a [Clock] time.
 func (d *Database) HandedSince(begun int64) (end walstream.Position, ok bool) {
 	h := d.handed.Load()
 	if h == nil || h.end.IsZero() || h.since > begun {
@@ -55,8 +56,7 @@ func (d *Database) HandedSince(begun int64) (end walstream.Position, ok bool) {
 	return h.end, true
 }
 
-// ShutHeld closes a database to writers, who are held already: all that they have committed is in
-// the log.
+// FenceHeld fences a database whose write lock the caller already holds. All commits must be in the log.
 func (d *Database) ShutHeld(ctx context.Context, lock *sqlitedb.WriteLock) error {
 	if err := d.Replica.FenceHeld(ctx, lock); err != nil {
 		// A revoked wal-index keeps writers out too. The guard stays responsible until Fence has made that durable.
@@ -70,9 +70,9 @@ func (d *Database) ShutHeld(ctx context.Context, lock *sqlitedb.WriteLock) error
 	return d.Guard.Closed(d.Name)
 }
 
-// OpenHeld undoes [Database.ShutHeld], also one that has failed, or was not tried: writers are let in
-// again if this node may write, as valid says. The mark is taken out if it was written; one that
-// had no room is not tried once more.
+// UnfenceHeld undoes [Database.FenceHeld], even if that failed or was never called. If the fence is in
+// place, it is lifted only if valid returns true. A mark that could not be written because the disk was
+// full is not retried.
 func (d *Database) OpenHeld(ctx context.Context, lock *sqlitedb.WriteLock, valid func() bool) error {
 	if !d.Replica.Fenced() {
 		return lock.Release()
@@ -90,7 +90,7 @@ func (d *Database) OpenHeld(ctx context.Context, lock *sqlitedb.WriteLock, valid
 	return nil
 }
 
-// Marked tells whether the file says that nobody may write to it.
+// HasFenceMark reports whether page 1 marks the file as read-only.
 func (d *Database) Marked() (bool, error) {
 	mark, err := d.Replica.Mark()
 	return mark > sqlitefile.MarkWAL, err

@@ -27,7 +27,7 @@ type Comparison struct {
 
 // comparisonRecord is the content of comparison.json.
 type comparisonRecord struct {
-	Version int `json:"version"` // 0: there is no record
+	Version int `json:"version"` // 0 if there is no record
 	Comparison
 	// Checksum is that of this host's file as it was reported to the primary; 0 if none was reported.
 	Checksum uint64 `json:"checksum,omitempty"`
@@ -49,7 +49,8 @@ type frozenFile struct {
 	InitialFile
 }
 
-// Stood returns the position at which the cluster's database had a checksum, or zero if it never had.
+// ChecksumLookup returns the position at which the cluster's database had the given checksum, or zero if it
+// never did.
 type Stood = func(context.Context, walstream.Checksum) (walstream.Position, error)
 
 func (d *Database) comparisonPath() string { return filepath.Join(d.Dir, "comparison.json") }
@@ -138,7 +139,7 @@ func (d *Database) freezeLocked(ctx context.Context) error {
 // frozenLocked reports whether the file at the path is frozen. It releases a file that has been moved or overwritten.
 func (d *Database) frozenLocked() bool {
 	if d.frozen != nil && d.frozen.Stale() {
-		_ = d.thawLocked() // nothing was written
+		_ = d.thawLocked() // safe to ignore: nothing was written
 	}
 	return d.frozen != nil
 }

@@ -12,10 +12,11 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// ErrNotInLog says that a file can't be set right with what the log still has.
+// ErrNotInLog indicates that the log no longer has all the pages needed to repair a file.
 var ErrNotInLog = errors.New("the log does not have all pages that differ")
 
-// mend brings a copy to the log's end with what the log has. repair: that does not suffice.
+// rollForward brings a replica to the end of the log using only the log. It returns repair = true if the
+// log is not sufficient.
 func (d *Database) mend(ctx context.Context, s *sight) (repair bool, err error) {
 	switch {
 	case !s.Suffices:
@@ -26,7 +27,8 @@ func (d *Database) mend(ctx context.Context, s *sight) (repair bool, err error) 
 		if d.Replica.Applied() != s.stood {
 			d.Replica.Settle(s.stood)
 		}
-		if err = d.applyRest(ctx, s.last); err == nil && d.knownTable(s.last) == nil { // it was lost, or a repair was cut off
+		// the checksum table was lost, or a repair was interrupted
+		if err = d.applyRest(ctx, s.last); err == nil && d.knownTable(s.last) == nil {
 			if err = d.Rescan(ctx); err == nil && d.knownTable(s.last) == nil {
 				err = apply.ErrChecksum
 			}
@@ -43,15 +45,15 @@ func (d *Database) mend(ctx context.Context, s *sight) (repair bool, err error) 
 	return false, nil
 }
 
-// lost tells whether an error says that the log can't bring a file to its end.
+// logUnusable reports whether err means that the log cannot bring the file up to date.
 func lost(err error) bool {
 	return slices.ContainsFunc([]error{
 		txlog.ErrNotOnLine, txlog.ErrTruncated, apply.ErrChecksum, apply.ErrPageSize, apply.ErrNotOneLine,
 	}, func(why error) bool { return errors.Is(err, why) })
 }
 
-// applyRest applies what the log has beyond the file's position as one transaction, so that no reader sees an older
-// or a mixed state.
+// applyRest applies everything logged after the file's position as one transaction, so that no reader sees
+// an older or mixed state.
 func (d *Database) applyRest(ctx context.Context, last walstream.Position) error {
 	d.content.Lock()
 	defer d.content.Unlock()
@@ -69,7 +71,7 @@ func (d *Database) applyRest(ctx context.Context, last walstream.Position) error
 	return err
 }
 
-// ApplyLogged applies a transaction that the log has and shows it.
+// ApplyLogged applies a transaction that is already in the log, and publishes the new position.
 func (d *Database) ApplyLogged(ctx context.Context, txn *walstream.Txn) error {
 	d.content.Lock()
 	defer d.content.Unlock()
@@ -83,8 +85,9 @@ func (d *Database) ApplyLogged(ctx context.Context, txn *walstream.Txn) error {
 	return nil
 }
 
-// RepairFromLog brings a copy, whatever it holds, to the log's end with nothing but the log. Another node's help is
-// needed if it returns ErrNotInLog, or ErrAbsent where there is no file.
+// RepairFromLog brings a replica with arbitrary content to the end of the log, using only the log. It
+// returns [ErrNotInLog] if pages are missing and [ErrAbsent] if no file is open; the caller then needs
+// another node.
 func (d *Database) RepairFromLog(ctx context.Context) error {
 	if d.File == nil {
 		return fmt.Errorf("roll %s forward: %w", d.Path, ErrAbsent)
@@ -105,13 +108,13 @@ func (d *Database) RepairFromLog(ctx context.Context) error {
 	return nil
 }
 
-// logSuffices tells whether the log has all pages in which the file differs from its end.
+// logSuffices reports whether the log has every page in which the file differs from the end of the log.
 func (d *Database) logSuffices(ctx context.Context) (bool, error) {
 	_, err := d.rest(ctx)
 	return err == nil, ignore(err, ErrNotInLog)
 }
 
-// InLog tells whether the log has pages as they should be.
+// InLog reports whether the log has the current image of each of the given pages.
 func (d *Database) InLog(pages []uint32) bool {
 	all, err := apply.Coalesce(d.TXLog.Since(d.Name, d.TXLog.First(d.Name)), 0)
 	if err != nil || all == nil {
@@ -129,9 +132,9 @@ func (d *Database) InLog(pages []uint32) bool {
 	return found == len(pages)
 }
 
-// rest returns the pages in which the file differs from the log's end, as one
-// transaction, if the log has them all: the file with them has the checksum of
-// the log's end. The table of page checksums is that of the file afterwards.
+// diffFromLog returns, as one transaction, the logged pages that bring the file to the end of the log. It
+// returns [ErrNotInLog] if they would not produce the expected checksum. As a side effect, it rebuilds the
+// checksum table from the file.
 func (d *Database) rest(ctx context.Context) (*walstream.Txn, error) {
 	last, ok := d.TXLog.LastHeader(d.Name)
 	if !ok {

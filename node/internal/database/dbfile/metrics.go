@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// Moved tells whether the database has moved within the last seconds. It is
-// called by upkeep alone.
+// RecentlyActive reports whether the log has changed within [ActivityWindow]. Only the node's maintenance
+// goroutine may call it.
 func (d *Database) Moved() bool {
 	if pos := d.TXLog.Last(d.Name); pos != d.stood {
 		d.stood, d.movedAt = pos, time.Now()
@@ -20,11 +20,11 @@ func (d *Database) Moved() bool {
 	return time.Since(d.movedAt) < Settling
 }
 
-// Settling is how long after a commit the WAL may still be checkpointed.
+// ActivityWindow is how long after a commit the WAL may still be checkpointed.
 const Settling = 15 * time.Second
 
-// ReadFigures takes the length of the WAL into the status, unless the database
-// is busy with something long.
+// RefreshStats updates the metrics and the WAL size in the status. It does nothing if another operation
+// holds the content lock.
 func (d *Database) ReadFigures() {
 	if !d.content.TryLock() {
 		return
@@ -40,16 +40,16 @@ func (d *Database) ReadFigures() {
 	}
 }
 
-// counted is what the metrics have of the figures of a capture and a replica,
-// which both begin at zero when they are made.
+// reportedStats holds the capture and replica statistics that were already added to the metrics. The
+// statistics of each new capture or replica start at zero.
 type counted struct {
 	capture capture.Stats
 	replica apply.Stats
-	hold    time.Duration // the longest of all captures
+	hold    time.Duration // longest write-lock hold across all captures
 }
 
-// countLocked brings the metrics up to what capture and replica have done. It
-// holds content. It is called before either is closed as well.
+// updateMetricsLocked adds the new capture and replica statistics to the metrics. It must also be called
+// before either is closed. The caller holds d.content.
 func (d *Database) countLocked() {
 	if c := d.capture; c != nil {
 		now, was := c.Stats(), d.counted.capture
@@ -81,8 +81,8 @@ func (d *Database) countLocked() {
 	}
 }
 
-// countApplied counts a transaction that was applied, or that was not because
-// of what the copy would have been after it.
+// countApplied updates the metrics for a transaction that was applied, or rejected because of a checksum
+// mismatch.
 func (d *Database) countApplied(pre, post walstream.Position, err error) {
 	switch {
 	case err == nil:
@@ -93,7 +93,7 @@ func (d *Database) countApplied(pre, post walstream.Position, err error) {
 	}
 }
 
-// scan compares the whole file with the table of page checksums.
+// scan compares the whole snapshot with the checksum table.
 func (d *Database) scan(ctx context.Context, snapshot *sqlitedb.Snapshot) (*capture.Difference, error) {
 	d.Counts.Scans.Inc()
 	return capture.Scan(ctx, snapshot, d.Table)

@@ -6,8 +6,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// mountedAlone tells whether a file is mounted by itself, as by docker run -v app.db:/data/app.db.
-// Applications outside have another -wal beside it then. An old kernel doesn't say.
+// mountedAlone reports whether the file itself is a mount point, as with "docker run -v
+// app.db:/data/app.db". Applications outside the container then use a different -wal. It returns false on
+// kernels that do not report mount IDs.
 func mountedAlone(path string) bool {
 	path, err := filepath.EvalSymlinks(path)
 	if err != nil {
@@ -22,7 +23,7 @@ func mountedAlone(path string) bool {
 	return file.Mnt_id != dir.Mnt_id
 }
 
-// warnMounted says so.
+// warnMounted logs a warning if the database file is mounted without its directory.
 func (d *Database) warnMounted() {
 	if mountedAlone(d.Path) {
 		d.Logger.Warn("only the database's file is mounted here, not its directory: what applications outside this container commit goes to a -wal "+

@@ -9,7 +9,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// TestNowNeverGoesBack: a commit is not dated before the one that was logged last, by whatever clock.
+// A commit's timestamp is never earlier than that of the last logged commit, whatever the local clock
+// shows.
 func TestNowNeverGoesBack(t *testing.T) {
 	log, err := txlog.Open(t.TempDir(), txlog.Options{})
 	if err != nil {

@@ -16,20 +16,33 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// samplePages is how many pages tell whether a file that a process has left is still what its record says.
+// samplePages is the number of pages to spot-check when a file probably still matches its state record.
 const samplePages = 16
 
-// sight is what a look at a database's file has found: what is decided on, and what the step after it needs.
+// observation is the result of inspecting a database file: the facts for [reconcile.Decide], plus the
+// details needed to perform the chosen step.
 type sight struct {
 	reconcile.Observation
-	last, cut walstream.Position // the log's end, and up to where it is on the line
-	commits   int                // of applications, beyond the log's end: at least so many
-	exact     bool               // they were counted in the WAL
-	stood     walstream.Position // where in the log the database was what the file holds; zero: nowhere
-	kept      bool               // whatever it holds was kept, with the log's tail: see [apply.Replica.Forget]
+	last, cut walstream.Position // end of the log, and its last position on the cluster's timeline
+	commits   int                // lower bound on the application commits beyond the end of the log
+	exact     bool               // commits is an exact count, taken from the WAL
+	stood     walstream.Position // log position that the file's content matches; zero if none was found
+	// the file was already given up for repair (see [apply.Replica.Forget]) and needs no quarantine
+	kept bool
 }
 
-// observe looks at the database's file. It reads as much of it as it takes to decide.
+// observe inspects the database file and returns the facts that [reconcile.Decide] needs. Reading a large
+// file is expensive, so it works from cheap checks to costly ones and stops as soon as the next step is
+// determined:
+//
+//  1. The path: is the file missing, a placeholder, replaced since it was opened, or still being written?
+//  2. The state record and the fence mark (observeFile). Content is inspected only once the file is fenced,
+//     because it could otherwise change during the inspection.
+//  3. The content. observeWritten handles files that applications could write to, and observeReplica all
+//     others. Both prefer the WAL, the record and a sample of pages to a full scan (compareWithLog).
+//
+// observe has side effects: it opens the database, takes the write lock of a fenced file, and clears away
+// an unusable wal-index or a foreign file (see resetUnusable and openReplica).
 func (d *Database) observe(ctx context.Context, q *query) (s sight, err error) {
 	s = sight{last: d.TXLog.Last(d.Name), cut: d.Cut(q.line), exact: true}
 	s.Still, s.Readable, s.Newest, s.Tail = true, true, q.alone != nil, s.cut != s.last
@@ -44,7 +57,9 @@ func (d *Database) observe(ctx context.Context, q *query) (s sight, err error) {
 			}
 			return s, nil
 		case !s.last.IsZero() && !q.still && !d.recorded() && !sqlitedb.Still(d.Path, d.Path+"-wal"):
-			s.Still = false // whoever opens it makes a WAL that the next step of somebody else does not expect
+			// Another program may be restoring a backup. Opening the file now would create a WAL that conflicts with
+			// the one it copies next.
+			s.Still = false
 			return s, nil
 		}
 	} else if d.inPlace() != nil {
@@ -64,12 +79,17 @@ func (d *Database) observe(ctx context.Context, q *query) (s sight, err error) {
 	return s, err
 }
 
-// recorded tells whether the file that is there is the one that the record names.
+// matchesRecord reports whether the state record refers to the file that is at the path now.
 func (d *Database) recorded() bool {
 	r, err := d.record()
 	return err == nil && r.Mine
 }
 
+// observeFile fills in s from the state record and the fence mark of the open file and, if the file is
+// fenced, goes on to inspect its content.
+//
+// A replica counts as fenced only if the mark is also in the main file. If another file was copied over the
+// replica, the old WAL still supplies a marked page 1, and only the main file reveals the change.
 func (d *Database) observeFile(ctx context.Context, q *query, s *sight) error {
 	record := d.Replica.Record()
 	s.Mine, s.Open, s.Odd = record.Mine, record.Open, record.Odd
@@ -82,11 +102,11 @@ func (d *Database) observeFile(ctx context.Context, q *query, s *sight) error {
 		return err
 	}
 	s.Closed = mark > sqlitefile.MarkWAL && (s.Open || below > sqlitefile.MarkWAL)
-	if s.Closed { // and stays so
+	if s.Closed { // hold the write lock so that the file stays fenced
 		err = d.shutWithin(ctx, q.limit)
 	}
 	switch {
-	case !s.Closed || err != nil: // what it holds counts once nobody can write to it
+	case !s.Closed || err != nil: // the content is only meaningful once writers are locked out
 		return err
 	case s.Open:
 		return d.observeWritten(ctx, q, s, record)
@@ -94,7 +114,13 @@ func (d *Database) observeFile(ctx context.Context, q *query, s *sight) error {
 	return d.observeCopy(ctx, s)
 }
 
-// observeWritten looks at a file to which applications could write.
+// observeWritten inspects a fenced file that applications could write to earlier, typically that of a
+// former primary.
+//
+// If the WAL continues from the last captured frame, and a sample of the pages beneath it matches the
+// checksum table, the remaining frames are genuine commits and can be counted without a scan. Otherwise the
+// whole file is compared with the log. If that finds no match and the WAL does not continue,
+// observeUnproven looks for weaker evidence.
 func (d *Database) observeWritten(ctx context.Context, q *query, s *sight, record apply.Record) error {
 	last, ok := d.TXLog.LastHeader(d.Name)
 	if !ok {
@@ -120,7 +146,7 @@ func (d *Database) observeWritten(ctx context.Context, q *query, s *sight, recor
 		}
 		if s.Below {
 			if s.Below, err = d.firstPageRight(ctx, table); s.Below || err != nil {
-				s.Content = reconcile.AtEnd // and the mark of its closing is all that is on top
+				s.Content = reconcile.AtEnd // at most lsnode's own fence commit follows the end of the log
 				return err
 			}
 		}
@@ -131,7 +157,14 @@ func (d *Database) observeWritten(ctx context.Context, q *query, s *sight, recor
 	return d.observeUnproven(ctx, q, s, record, last)
 }
 
-// observeUnproven looks whether a file can be the database all the same whose WAL is gone.
+// observeUnproven gathers evidence that a file whose WAL does not continue from the log is nevertheless
+// this database plus newer commits. That happens when an application writes while lsnode is stopped and
+// then removes the WAL on exit.
+//
+// The file must once have held the whole log: either at a clean shutdown, or because the last transaction
+// was captured from this inode during the current boot, so that no power loss can have undone it. The
+// remaining checks matter only for a node that is about to become primary, and run only while they can
+// still change the outcome.
 func (d *Database) observeUnproven(ctx context.Context, q *query, s *sight, record apply.Record,
 	last walstream.Header) error {
 	id := d.File.Identity()
@@ -151,15 +184,22 @@ func (d *Database) observeUnproven(ctx context.Context, q *query, s *sight, reco
 	return err
 }
 
-// observeCopy looks at a file to which only this node can have written, unless somebody did so past SQLite.
+// observeReplica inspects a fenced file that only lsnode should have written to, although another program
+// may have bypassed SQLite.
+//
+// The effort depends on how far the recorded position can be trusted ([apply.Replica.Doubt]): it accepts
+// the record, checks a sample of pages, or scans the whole file. An external write or a mismatch in the
+// sample forces the scan.
 func (d *Database) observeCopy(ctx context.Context, s *sight) error {
 	at := d.Replica.Applied()
 	switch {
 	case s.Mine && at.IsZero():
 		s.kept = true
-		s.Tail = s.Tail && !s.cut.IsZero() // else the log begins anew with the repair
+		// with nothing on the timeline there is no point to truncate to; the repair restarts the log
+		s.Tail = s.Tail && !s.cut.IsZero()
 		return nil
-	// Else it may be beyond its log since the host has lost power: readers would go back.
+	// Trust the recorded position unless the whole file is in doubt. After a power loss the file may be ahead
+	// of the record, and replaying from there would move readers back in time.
 	case !at.IsZero() && at != s.last && d.Replica.Doubt() != apply.DoubtAll:
 		s.Content, s.stood, s.Suffices = reconcile.Earlier, at, true
 		return nil
@@ -190,7 +230,9 @@ func (d *Database) observeCopy(ctx context.Context, s *sight) error {
 	return err
 }
 
-// compare reads the whole file, and says how it differs from the log. known: the table is that of the log's end.
+// compareWithLog scans the whole file and sets s.Content by looking up the file's checksum in the log.
+// known is true if the checksum table matches the end of the log, so that individual pages can be compared.
+// A file that matches no position counts as having at least one uncaptured commit.
 func (d *Database) compare(ctx context.Context, s *sight, known bool) (err error) {
 	snapshot, err := d.File.Snapshot(ctx, true)
 	if err != nil {
@@ -203,7 +245,7 @@ func (d *Database) compare(ctx context.Context, s *sight, known bool) (err error
 	}
 	sum := found.Update().Checksum()
 	if sum == s.last.Checksum {
-		var wrong []uint32 // which the WAL hides from readers, until it begins anew
+		var wrong []uint32 // corrupt pages of the main file that the WAL hides from readers until it restarts
 		if copied := d.File.Index().Backfill(); known && copied > 0 && copied < snapshot.Header().MaxFrame {
 			wrong, err = d.below(ctx, math.MaxUint32)
 		}
@@ -226,7 +268,8 @@ func (d *Database) compare(ctx context.Context, s *sight, known bool) (err error
 	return nil
 }
 
-// below compares pages of the file with the table, which is that of its content.
+// mismatchedPages compares up to the given number of pages of the main file with the checksum table, and
+// returns those that differ. The table must describe the database's current content.
 func (d *Database) below(ctx context.Context, pages uint32) ([]uint32, error) {
 	header, err := d.File.Header(ctx)
 	if err != nil {
@@ -235,7 +278,7 @@ func (d *Database) below(ctx context.Context, pages uint32) ([]uint32, error) {
 	return capture.Below(ctx, d.File, header.MaxFrame, d.Table, pages)
 }
 
-// knownTable returns the table if it is that of the log's end, and nil if it was lost.
+// tableAt returns the checksum table if it matches position last, and nil if it was lost or is out of date.
 func (d *Database) knownTable(last walstream.Position) *pagesum.Table {
 	if d.Table.Checksum() != last.Checksum {
 		return nil
@@ -243,7 +286,8 @@ func (d *Database) knownTable(last walstream.Position) *pagesum.Table {
 	return d.Table
 }
 
-// firstPageRight tells whether page 1 is what was captured. A table that was lost says nothing against it.
+// firstPageMatches reports whether page 1 matches the checksum table. It returns true if table is nil,
+// since there is then no evidence to the contrary.
 func (d *Database) firstPageRight(ctx context.Context, table *pagesum.Table) (bool, error) {
 	if table == nil {
 		return true, nil
@@ -252,7 +296,8 @@ func (d *Database) firstPageRight(ctx context.Context, table *pagesum.Table) (bo
 	return err == nil && pagesum.Page(1, page1) == table.Get(1), err
 }
 
-// firstPage returns page 1 as readers see it, and the size of the database in pages. The file is closed to writers.
+// firstPage returns page 1 as readers see it, and the size of the database in pages. The file must be
+// fenced.
 func (d *Database) firstPage(ctx context.Context) (page1 []byte, count uint32, err error) {
 	snapshot, err := d.File.Snapshot(ctx, true)
 	if err != nil {
@@ -263,12 +308,14 @@ func (d *Database) firstPage(ctx context.Context) (page1 []byte, count uint32, e
 	return page1, snapshot.PageCount(), snapshot.ReadPage(1, page1)
 }
 
-// manyChanges is more than an application makes to its schema while lsnode is stopped. A schema cookie
-// that is so far ahead comes from another term, or another cluster: see [sqlitefile.RenewSchema].
+// maxSchemaChanges exceeds the number of schema changes that an application could make while lsnode is
+// stopped. A schema cookie that is this far ahead comes from another term or cluster: see
+// [sqlitefile.RenewSchema].
 const manyChanges = 1 << 28
 
-// newer tells whether the counters in the file's header can have come from those in the log: SQLite never takes
-// them back.
+// countersPlausible reports whether the change counter and schema cookie in the file's header could have
+// evolved from those in the log. SQLite never decreases them, so lower values indicate an old backup or
+// another database.
 func (d *Database) newer() (bool, error) {
 	now, err := sqlitefile.CurrentDBHeader(d.File.Files())
 	if err != nil {
@@ -279,7 +326,8 @@ func (d *Database) newer() (bool, error) {
 		now.SchemaCookie-logged.SchemaCookie < manyChanges, err
 }
 
-// loggedHeader returns the header of the newest page 1 in the log: zeros if it has none.
+// loggedHeader returns the database header from the newest page 1 in the log, or a zero header if the log
+// has no page 1.
 func (d *Database) loggedHeader() (h sqlitefile.DBHeader, err error) {
 	for txn, err := range d.TXLog.Since(d.Name, d.TXLog.First(d.Name)) {
 		if lost(err) {
@@ -288,7 +336,7 @@ func (d *Database) loggedHeader() (h sqlitefile.DBHeader, err error) {
 		if err != nil {
 			return h, fmt.Errorf("look for the newest first page in the log: %w", err)
 		}
-		for page, err := range txn.Pages { // ascending
+		for page, err := range txn.Pages { // pages are in ascending order, so only the first can be page 1
 			if err == nil && page.No == 1 {
 				h, err = sqlitefile.ParseDBHeader(page.Data)
 			}
@@ -301,12 +349,13 @@ func (d *Database) loggedHeader() (h sqlitefile.DBHeader, err error) {
 	return h, nil
 }
 
-// Cut returns up to where the log is on a line.
+// LastOnTimeline returns the last position of the database's log that is on the given timeline.
 func (d *Database) Cut(line state.Line) walstream.Position {
 	return d.CutOf(line, d.Name, d.TXLog.Last(d.Name))
 }
 
-// CutOf returns up to where the log of a database, as far as last, is on a line.
+// LastOnTimelineOf returns the last position, up to last, of the named database's log that is on the given
+// timeline.
 func (s *Shared) CutOf(line state.Line, name string, last walstream.Position) walstream.Position {
 	return line.Cut(name, last, func(epoch walstream.Epoch, txid walstream.TXID) (walstream.Position, bool) {
 		return s.TXLog.Floor(name, walstream.Position{Epoch: epoch, TXID: txid})

@@ -15,11 +15,11 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// errReplaced says that what is open is not what clients of the database open.
+// errReplaced indicates that the open files are no longer the ones that clients reach through the path.
 var errReplaced = errors.New("the copy's file, or its -wal or -shm, was removed or replaced while it was open")
 
-// inPlace returns errReplaced if the path leads to something else than what is open, or if clients cannot
-// continue with the open files.
+// checkPath returns errReplaced if the path no longer leads to the open files, or if clients cannot
+// continue to use them.
 func (d *Database) inPlace() error {
 	if replaced, err := d.File.Replaced(); replaced {
 		return errors.Join(errReplaced, err)
@@ -30,20 +30,20 @@ func (d *Database) inPlace() error {
 	return nil
 }
 
-// leaveWait bounds how long a writer in a file without a name is waited for.
+// replacedFenceTimeout limits the wait for a write transaction on a file that was replaced.
 const leaveWait = 2 * time.Second
 
-// CloseReplaced closes the file that was open to writers, if it is not, and keeps what they had
-// committed there since this node was primary, unless it is elsewhere too: it has no name any more,
-// or belongs to nobody, and the log has no whole database. Nothing but closing it may follow.
+// FenceReplaced fences an open file that was removed or replaced, and quarantines it if it has commits that
+// other nodes may lack. They would otherwise be lost, because the file is unreachable and the log is not a
+// complete database. The caller may only close the database afterwards.
 func (d *Database) CloseReplaced(ctx context.Context) {
 	if d.TXLog.Last(d.Name).IsZero() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, leaveWait)
 	defer cancel()
-	// Also where it is a copy: who has opened another file beside its WAL writes to that WAL, and would
-	// go on after it has lost its name.
+	// Fence replicas too: a process that opened the new file beside the old WAL writes to that WAL, and would
+	// continue after it is unlinked.
 	err := ignore(d.Replica.Fence(ctx), sqlitefile.ErrRevoked)
 	if err != nil && d.Replica.Fenced() { // the disk is full, and the write lock ends when the file is closed
 		err = d.Replica.Revoke(ctx)
@@ -56,8 +56,8 @@ func (d *Database) CloseReplaced(ctx context.Context) {
 	}
 }
 
-// keepLeftBehind quarantines the open files if they may have commits that no other node has. No client can write to
-// them any more, and they are about to be closed.
+// quarantineOpenFiles quarantines the open files if they may have commits that no other node has. No client
+// can write to them any more, and they are about to be closed.
 func (d *Database) keepLeftBehind(ctx context.Context) error {
 	record := d.Replica.Record()
 	if !record.Open {
@@ -68,7 +68,7 @@ func (d *Database) keepLeftBehind(ctx context.Context) error {
 	s.Odd = record.Odd
 	if err := d.observeWritten(ctx, new(query), &s, record); err != nil {
 		d.Logger.Debug("count the commits in a file that was replaced", "database", d.Name, "error", err)
-		s.commits, s.exact = 1, false // unknown: keep whatever is readable
+		s.commits, s.exact = 1, false // count unknown: quarantine whatever is readable
 	}
 	if from := d.spread(s.last); s.commits > 0 || d.lostCommits(from, s.last) > 0 {
 		return d.keepCopy(ctx, from, &s)
@@ -81,7 +81,7 @@ func (d *Database) warnUnkept(err error) {
 		"database", d.Name, "path", d.Path, "error", err)
 }
 
-// spread returns up to where other nodes are known to have what this one's log has up to last.
+// replicatedUpTo returns the newest log position, up to last, that other nodes are known to have.
 func (d *Database) spread(last walstream.Position) walstream.Position {
 	synced := d.Progress.Synced()
 	if h := d.handed.Load(); synced >= last.TXID || h != nil && h.end == last {
@@ -93,8 +93,7 @@ func (d *Database) spread(last walstream.Position) walstream.Position {
 	return d.TXLog.First(d.Name)
 }
 
-// RemoveStaleWAL takes the WAL that belongs to the file that is open away from another one that took
-// its place.
+// RemoveStaleWAL unlinks the open file's WAL if another file has taken over the path. It logs a failure.
 func (d *Database) RemoveStaleWAL() {
 	if err := d.File.RemoveStaleWAL(); err != nil {
 		d.Logger.Warn("the WAL of the file that was replaced stays beside the new one: what that holds may be a mixture",
@@ -102,8 +101,8 @@ func (d *Database) RemoveStaleWAL() {
 	}
 }
 
-// leaveReplaced closes a copy that is no longer in its place, so that what lies there is
-// opened. That is another file, or has lost its WAL: it is compared with the log.
+// closeIfReplaced closes the database if its file or WAL was removed or replaced. The next open then finds
+// the new file and compares it with the log.
 func (d *Database) leaveReplaced(ctx context.Context) error {
 	if !d.IsOpen() {
 		return nil
@@ -119,16 +118,16 @@ func (d *Database) leaveReplaced(ctx context.Context) error {
 	}
 	d.CloseReplaced(ctx)
 	d.RemoveStaleWAL()
-	// What was put into the file that is there is no copy, and nothing may be noted in it.
+	// The file's content may no longer be the replica's, so Close must not record it as clean.
 	if err := errors.Join(d.Replica.Suspect(), d.Close(ctx)); err != nil {
 		return fmt.Errorf("close a copy that was replaced: %w", err)
 	}
 	return d.AwaitPlaced(ctx)
 }
 
-// Disturbed returns an error if the copy is no longer in its place, or somebody has written over it: then it has to
-// be settled again. many: nothing is wrong with some pages of a file that was written to, and the others are not looked
-// at.
+// CheckTampering returns an error if the replica was replaced or overwritten, in which case it must be
+// settled again. many is true if the file was written to externally and the pages checked are intact, but
+// there were too many to check them all.
 func (d *Database) Disturbed(ctx context.Context) (many bool, err error) {
 	if err := d.inPlace(); err != nil {
 		return false, err
@@ -147,12 +146,11 @@ func (d *Database) Disturbed(ctx context.Context) (many bool, err error) {
 	return false, err
 }
 
-// touchedPages is how many pages are compared at once of a file that was written to.
+// tamperCheckPages is the maximum number of pages that CheckTampering compares.
 const touchedPages = 4096
 
-// closeRowless tells whether what lies in the copy's place has tables at most: an application
-// that starts on every host makes them wherever they are missing. Then it is closed to
-// writers, so that nothing is written to it any more.
+// fenceIfRowless fences the file and returns true if it has no rows. Such files are common: an application
+// that starts on every host creates its tables wherever they are missing.
 func (d *Database) closeRowless(ctx context.Context) (bool, error) {
 	rowless, err := d.Rowless(ctx)
 	if err != nil || !rowless {
@@ -161,16 +159,16 @@ func (d *Database) closeRowless(ctx context.Context) (bool, error) {
 	if err := d.Replica.Fence(ctx); err != nil {
 		return false, err
 	}
-	if rowless, err = d.Rowless(ctx); err != nil || !rowless { // somebody was quicker
+	if rowless, err = d.Rowless(ctx); err != nil || !rowless { // a writer inserted rows before the fence
 		_, back := d.Replica.Unfence(ctx)
 		return false, errors.Join(err, back)
 	}
 	return true, nil
 }
 
-// used tells whether an application has the file open. This node has not.
+// inUse reports whether an application has the file open. This node must not have it open.
 func (d *Database) used() (bool, error) {
-	if d.Embedded { // closing any descriptor of it would end the application's locks
+	if d.Embedded { // closing any descriptor of the file would drop the application's locks
 		return true, nil
 	}
 	f, err := os.OpenFile(d.Path, os.O_RDWR, 0)
@@ -178,7 +176,7 @@ func (d *Database) used() (bool, error) {
 		return false, fmt.Errorf("see who uses the file: %w", err)
 	}
 	free, err := sqlitefile.TryLockMain(f)
-	// A child that this process is just starting still has what was open here, for a moment.
+	// A child process that is being started briefly inherits this process's descriptors.
 	for look := 0; !free && err == nil && look < childLooks; look++ {
 		time.Sleep(childLook)
 		free, err = sqlitefile.TryLockMain(f)
@@ -186,12 +184,13 @@ func (d *Database) used() (bool, error) {
 	return !free, errors.Join(err, f.Close())
 }
 
-// How often, and how far apart, it is looked whether a child has let go of a file.
+// Retry count and interval for waiting until a starting child process has closed its inherited descriptors.
 const (
 	childLooks = 5
 	childLook  = 10 * time.Millisecond
 )
 
+// Rowless reports whether the open database has no application rows.
 func (d *Database) Rowless(ctx context.Context) (rowless bool, err error) {
 	conn, err := d.File.Conn(ctx)
 	if err != nil {
@@ -201,7 +200,7 @@ func (d *Database) Rowless(ctx context.Context) (rowless bool, err error) {
 	return conn.Rowless()
 }
 
-// HoldPlace keeps applications from making a database of their own where a copy is to be: see
+// CreatePlaceholder prevents applications from creating their own database at the replica's path. See
 // [apply.Hold].
 func (d *Database) HoldPlace() error {
 	if err := os.MkdirAll(filepath.Dir(d.Path), 0o755); err != nil {
@@ -210,14 +209,13 @@ func (d *Database) HoldPlace() error {
 	return apply.Hold(d.Path, d.Create.FileMode)
 }
 
-// Missing tells whether there is nothing yet at the database's place that an application
-// could read.
+// Missing reports whether the path has no file, an empty file or a placeholder.
 func (d *Database) Missing() bool {
 	st, err := os.Stat(d.Path)
 	return errors.Is(err, fs.ErrNotExist) || err == nil && st.Size() == 0 || apply.Held(d.Path)
 }
 
-// Unadopted tells whether the file has rows that no cluster has taken in.
+// Unadopted reports whether the file has rows but the database has no log yet.
 func (d *Database) Unadopted(ctx context.Context) bool {
 	d.content.Lock()
 	defer d.content.Unlock()
@@ -234,7 +232,7 @@ func (d *Database) Unadopted(ctx context.Context) bool {
 			reason := sqlitedb.Refused(err) // a file that an application has locked may have rows
 			return reason == sqlitedb.Exclusive || reason == sqlitedb.NotWAL && !sqlitedb.Rowless(d.Path)
 		}
-		defer file.Close() // nothing was written
+		defer file.Close() // the error can be ignored: nothing was written
 	}
 	conn, err := file.Conn(ctx)
 	if err != nil {

@@ -11,13 +11,13 @@ import (
 
 const (
 	placeLook = 50 * time.Millisecond
-	// How long it is waited for who changes the place: an application may go on with another file, but
-	// not with a copy.
+	// Timeouts for waiting until another program has finished replacing or overwriting the file. The first is
+	// shorter because an application can keep writing to a new file indefinitely, but not to a replica.
 	replacing   = 3 * time.Second
 	writingOver = 10 * time.Second
 )
 
-// awaitStill returns once nobody seems to change any more what somebody has put in the database's place.
+// awaitQuiescent blocks until the files at the database's path stop changing, or until a timeout expires.
 func (d *Database) awaitStill(ctx context.Context) error {
 	atMost, files := replacing, []string{d.Path, d.Path + "-wal"}
 	if d.recorded() {
@@ -27,8 +27,8 @@ func (d *Database) awaitStill(ctx context.Context) error {
 	return d.awaitPlace(ctx, func() bool { return sqlitedb.Still(files...) || time.Since(began) >= atMost })
 }
 
-// AwaitPlaced returns once nothing has changed in the database's place for a while: somebody removes a file before he
-// puts another one there, or its WAL after it.
+// AwaitReplacement blocks until the path has been unchanged for a while. Replacing a database takes several
+// steps, such as removing the old file, copying the new one and copying its WAL.
 func (d *Database) AwaitPlaced(ctx context.Context) error {
 	return d.awaitPlace(ctx, sqlitedb.NewPlacing(replacing, d.Path, d.Path+"-wal").Ended)
 }

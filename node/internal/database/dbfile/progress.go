@@ -1,5 +1,3 @@
-// Package dbfile holds what is told about a database: where it stands, what it does, how
-// far behind it is.
 package dbfile
 
 import (
@@ -13,46 +11,46 @@ import (
 	"github.com/lsnode/lsnode/walstream/notify"
 )
 
-// Progress is what is told about one database: where it stands, what it does,
-// how far behind it is. Roles write it, status and waiters read it. It is safe
-// for concurrent use.
+// Progress tracks one database's position, state and replication lag. The follower or primary updates it;
+// status requests and waiters read it. It is safe for concurrent use.
 type Progress struct {
-	Tell func(was, now api.State, err string) // of each change of state; nil: nobody is told; set before use
-	// Moved is told when readers see something newer; must not block; nil: nobody is told; set before use
+	// OnStateChange, if not nil, is called for each change of state. Set it before use.
+	Tell func(was, now api.State, err string)
+	// OnAdvance, if not nil, is called when the visible position changes. It must not block. Set it before use.
 	Moved func()
 
 	mu        sync.Mutex
 	state     api.State
 	err       string
-	undecided *Undecided         // the error, if it is one
-	uncopied  string             // why the copy's WAL can't be copied into its file
-	visible   walstream.Position // what readers here see
-	coming    walstream.Position // what they may see already, if it is newer
-	synced    walstream.TXID     // durable on a majority, as far as known here
-	final     walstream.Position // the same with its epoch, without a checksum: never taken back
-	finals    notify.Notifier    // notified when final grows
-	tip       walstream.Position // the newest position of the primary that was heard of
-	mark      walstream.Position // the tip that, once visible, proves currency as of markAt
-	markAt    time.Time          // when mark was heard of
-	Current   time.Time          // when this node last knew itself to be at the primary's position
-	wal       int64              // bytes
-	kept      int                // commits in quarantine
-	damaged   int                // pages found damaged and not repaired yet
-	copied    api.Progress       // of the seed or repair that goes on; zero: nothing is known
+	undecided *Undecided         // the current error, if it is an Undecided
+	uncopied  string             // error of the last checkpoint, if it failed
+	visible   walstream.Position // position that local readers see
+	coming    walstream.Position // position being applied, which readers may already see
+	synced    walstream.TXID     // last commit known to be durable on a quorum
+	final     walstream.Position // like synced, with the epoch but no checksum; never decreases
+	finals    notify.Notifier    // notified when committed advances
+	tip       walstream.Position // newest known position of the primary
+	mark      walstream.Position // once this position is visible, the replica is current as of markAt
+	markAt    time.Time          // when the primary was at mark
+	Current   time.Time          // latest time at which this node is known to have matched the primary
+	wal       int64              // WAL size in bytes
+	kept      int                // number of quarantined commits
+	damaged   int                // number of damaged pages not yet repaired
+	copied    api.Progress       // progress of the running seed or repair; zero if unknown
 	advanced  notify.Notifier    // notified when visible changes
-	beyond    walstream.TXID     // what the archive was known to hold when its follower last looked
-	beyondAt  time.Time          // when readers were first seen to see more than that
+	beyond    walstream.TXID     // txid passed to the last call of AheadOfFor
+	beyondAt  time.Time          // when AheadOfFor was first called with that txid
 }
 
 func NewProgress() *Progress {
 	return &Progress{state: api.StateFenced}
 }
 
-// ErrUnmade says that no application has made a database yet.
+// ErrNotCreated indicates that no application has created the database yet.
 var ErrUnmade = errors.New("no application has made it yet")
 
-// Become sets what the database does, and why it does not serve, if so. What is refused with
-// [ErrUnmade] is unmade. An [Undecided] error determines the state.
+// SetState sets the database's state and, if err is not nil, the reason why it is not serving.
+// [ErrNotCreated] and [Undecided] errors override state.
 func (p *Progress) Become(state api.State, err error) {
 	if errors.Is(err, ErrUnmade) {
 		state = api.StateUnmade
@@ -76,15 +74,15 @@ func (p *Progress) Become(state api.State, err error) {
 	}
 }
 
-// Unmade tells whether the database lacks nothing but an application that makes it.
+// NotCreated reports whether the database is only waiting for an application to create it.
 func (p *Progress) Unmade() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.state == api.StateUnmade
 }
 
-// Checkpointed says how the last checkpoint of the copy went. One that fails is no
-// reason not to serve, yet.
+// Checkpointed records the result of the replica's last checkpoint. A failure appears in the status but
+// does not change the state.
 func (p *Progress) Checkpointed(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -94,15 +92,14 @@ func (p *Progress) Checkpointed(err error) {
 	}
 }
 
-// Expect says that readers may see pos from now on, before [Progress.Show] says that
-// they do.
+// Expect records that pos is being applied, so readers may see it before [Progress.SetVisible] is called.
 func (p *Progress) Expect(pos walstream.Position) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.coming = pos
 }
 
-// Seen returns the newest position that somebody who has read here may have seen.
+// MaxVisible returns the newest position that a local reader may have seen.
 func (p *Progress) Seen() walstream.Position {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -112,7 +109,7 @@ func (p *Progress) Seen() walstream.Position {
 	return p.visible
 }
 
-// Show says that readers now see pos.
+// SetVisible records that readers now see pos.
 func (p *Progress) Show(pos walstream.Position) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -130,7 +127,7 @@ func (p *Progress) Show(pos walstream.Position) {
 	}
 }
 
-// Heard says that the primary stands, or stood at that time, at pos.
+// ObservePrimary records that the primary was at pos at the given time.
 func (p *Progress) Heard(pos walstream.Position, at time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -142,14 +139,14 @@ func (p *Progress) Heard(pos walstream.Position, at time.Time) {
 		if at.After(p.Current) {
 			p.Current = at
 		}
-	// A mark that was not reached yet stays until it is: else a database that is
-	// always a little behind would never know how far.
+	// Replace the mark only once it has been reached. Otherwise a replica that is always slightly behind could
+	// never measure its lag.
 	case p.mark.Compare(p.visible) <= 0:
 		p.mark, p.markAt = pos, at
 	}
 }
 
-// SetSynced says up to which commit a majority has acknowledged to have the database on disk in an epoch.
+// SetSynced records that a quorum has acknowledged commits up to t as durable in the given epoch.
 func (p *Progress) SetSynced(epoch walstream.Epoch, t walstream.TXID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -160,15 +157,15 @@ func (p *Progress) SetSynced(epoch walstream.Epoch, t walstream.TXID) {
 	}
 }
 
-// Final returns up to which transaction of which epoch no failover can take anything back, and a channel that is closed
-// when that grows. It holds for a log that has something of that epoch.
+// Committed returns the epoch and TXID up to which no failover can undo commits, and a channel that is
+// closed when they advance. The result applies only to a log that contains a record of that epoch.
 func (p *Progress) Final() (walstream.Position, <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.final, p.finals.Next()
 }
 
-// Synced returns up to which commit a majority is known to have the database on disk.
+// Synced returns the last commit known to be durable on a quorum.
 func (p *Progress) Synced() walstream.TXID {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -193,23 +190,22 @@ func (p *Progress) SetDamaged(pages int) {
 	p.damaged = pages
 }
 
-// SetCopied says how far a seed or a repair is.
+// SetCopied records the progress of a seed or repair.
 func (p *Progress) SetCopied(copied api.Progress) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.copied = copied
 }
 
-// Position returns what readers see and a channel that is closed when that
-// changes.
+// Position returns the position that readers see, and a channel that is closed when it changes.
 func (p *Progress) Position() (walstream.Position, <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.visible, p.advanced.Next()
 }
 
-// ShownSince returns for how long readers have been seen to see more than a
-// transaction, which grows from call to call.
+// AheadOfFor returns how long the database has been observed to be ahead of txid, measured from the first
+// call with that txid. Callers pass the last archived commit to measure archive lag.
 func (p *Progress) ShownSince(txid walstream.TXID, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -219,7 +215,7 @@ func (p *Progress) ShownSince(txid walstream.TXID, now time.Time) time.Duration 
 	return now.Sub(p.beyondAt)
 }
 
-// Status describes the database now.
+// Status returns the database's current status.
 func (p *Progress) Status(name, path string, now time.Time) api.Database {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -245,12 +241,12 @@ func (p *Progress) Status(name, path string, now time.Time) api.Database {
 	return d
 }
 
-// agoLocked returns how long ago the database was known to be at the primary's position. That may
-// have come after now was taken.
+// lagLocked returns the time since the database last matched the primary's position. It is clamped to zero,
+// because Current may have been updated after the caller read the clock.
 func (p *Progress) agoLocked(now time.Time) time.Duration { return max(0, now.Sub(p.Current)) }
 
-// Following returns how long ago the database was known to be at the primary's
-// position, in milliseconds; negative if it does not follow, or never was.
+// LagMillis returns the replication lag in milliseconds, or -1 if the database is not following or has
+// never caught up.
 func (p *Progress) Following(now time.Time) float64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()

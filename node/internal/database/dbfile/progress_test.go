@@ -9,8 +9,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// Lag says since when this node has not known itself to be at the primary's
-// position, whoever's clock is right.
+// Lag is the time since this node last matched the primary's position, measured by the local clock only.
 func TestLag(t *testing.T) {
 	p := NewProgress()
 	start := time.Now()
@@ -31,21 +30,20 @@ func TestLag(t *testing.T) {
 	check("at the tip", second(1), 0, 0)
 	check("and nothing heard since", second(3), 2*time.Second, 0)
 	p.Heard(dbtest.At(1, 12), second(4))
-	p.Heard(dbtest.At(1, 15), second(5)) // does not replace the mark, else it would never be reached
+	p.Heard(dbtest.At(1, 15), second(5)) // must not replace the mark, or the mark would never be reached
 	check("behind", second(6), 5*time.Second, 5)
 	p.Show(dbtest.At(1, 12))
 	check("at the mark: current as of when it was heard", second(6), 2*time.Second, 3)
 	p.Heard(dbtest.At(1, 15), second(7))
 	p.Show(dbtest.At(1, 15))
 	check("caught up", second(7), 0, 0)
-	p.Heard(dbtest.At(1, 14), second(8)) // an older word of the primary
+	p.Heard(dbtest.At(1, 14), second(8)) // an older position of the primary
 	check("beyond what was heard", second(8), 0, 0)
-	p.Heard(dbtest.At(1, 15), second(6)) // late: takes nothing back
+	p.Heard(dbtest.At(1, 15), second(6)) // a delayed report must not increase the lag
 	check("after a late word", second(8), 0, 0)
 }
 
-// A copy whose WAL can't be checkpointed says so while it is served, unless there
-// is something worse to be said.
+// A checkpoint failure appears in the status of a streaming replica, unless there is a more serious error.
 func TestFailedCheckpointIsShown(t *testing.T) {
 	p := NewProgress()
 	said := func() string { return p.Status("app", "", time.Now()).Error }
@@ -72,7 +70,7 @@ func TestProgressTellsWaiters(t *testing.T) {
 	p.Show(dbtest.At(1, 1))
 	dbtest.Within(t, advanced, "news of a position")
 	pos, advanced := p.Position()
-	p.Show(dbtest.At(1, 1)) // no news
+	p.Show(dbtest.At(1, 1)) // same position: no notification
 	select {
 	case <-advanced:
 		t.Error("told of a position that is the same")
@@ -107,8 +105,7 @@ func TestProgressStatus(t *testing.T) {
 	}
 }
 
-// A copy that was at the primary's position after somebody had looked at the clock follows, and
-// does not lag by less than nothing.
+// Lag is zero, not negative, if the replica caught up after the caller read the clock.
 func TestLagIsNeverNegative(t *testing.T) {
 	p := NewProgress()
 	p.Become(api.StateStreaming, nil)
@@ -122,7 +119,7 @@ func TestLagIsNeverNegative(t *testing.T) {
 	}
 }
 
-// lag returns how long ago the database was known to be at the primary's position, and whether it ever was.
+// lag returns the time since the database last matched the primary's position, and whether it ever did.
 func (p *Progress) lag(now time.Time) (time.Duration, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -14,19 +14,18 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Content is another content of a database: an earlier one.
+// Content is an earlier state of a database, used as the target of a rollback.
 type Content struct {
-	Pages io.ReaderAt    // page n at (n-1) × page size
-	Sums  *pagesum.Table // of all its pages
+	Pages io.ReaderAt    // page n is at offset (n-1) × page size
+	Sums  *pagesum.Table // checksums of all pages
 }
 
-// PutBack gives the primary's database another content, as one transaction on
-// top of what the applications have committed: they are kept out meanwhile, and
-// all that they did is captured first. It goes through the WAL, so that readers
-// stay on, and after a crash there is all of it or nothing. now is called once
-// nobody can write any more, with the position that is about to be left; an error
-// of it ends the attempt, with the writers let in again. The caller's lease is
-// valid as long as valid says so. It returns how many pages were written.
+// RollBack replaces the content of the primary's database with to, and returns the number of pages written.
+// It blocks writers, captures their commits, and then writes the difference as one new transaction. That
+// goes through the WAL, so readers are not disturbed and the change is atomic across a crash.
+//
+// onLocked is called with the current position once writers are blocked; if it fails, the rollback is
+// abandoned. valid is called just before the commit and must report whether the lease still holds.
 func (d *Database) PutBack(ctx context.Context, to Content, now func(walstream.Position) error,
 	valid func() bool) (written int, err error) {
 	c, ctx, giveBack := d.lendCapture(ctx)
@@ -50,14 +49,14 @@ func (d *Database) PutBack(ctx context.Context, to Content, now func(walstream.P
 	if err := w.Acquire(ctx); err != nil {
 		return 0, err
 	}
-	defer func() { err = errors.Join(err, w.Release()) }() // gives up what was not committed
+	defer func() { err = errors.Join(err, w.Release()) }() // discards uncommitted frames
 	if err := d.writeDifference(ctx, w, to, c.Ignored(), &written); err != nil {
 		return 0, err
 	}
 	if !valid() {
 		return 0, ErrDeposed
 	}
-	if ctx.Err() != nil { // nobody captures any more
+	if ctx.Err() != nil { // canceled, or capture has stopped
 		return 0, context.Cause(ctx)
 	}
 	if _, err = w.Commit(to.Sums.PageCount(), true); err == nil {
@@ -66,8 +65,8 @@ func (d *Database) PutBack(ctx context.Context, to Content, now func(walstream.P
 	return written, err
 }
 
-// writeDifference writes the pages of which the table says something else, and those that are damaged. Page 1
-// always is one.
+// writeDifference writes page 1, the damaged pages, and every page whose checksum in to differs from the
+// checksum table.
 func (d *Database) writeDifference(ctx context.Context, w *sqlitefile.Writer, to Content, damaged []uint32,
 	written *int) error {
 	size := d.File.PageSize()
@@ -102,8 +101,8 @@ func (d *Database) writeDifference(ctx context.Context, w *sqlitefile.Writer, to
 	return nil
 }
 
-// lendCapture returns who captures, nil for nobody, and keeps the file open until giveBack is called.
-// The context that it returns ends when capture does, since who closes the file waits for that.
+// borrowCapture returns the running capture, or nil, and keeps the file open until release is called. The
+// returned context is canceled when capture stops, because Close waits for the borrower.
 func (d *Database) lendCapture(ctx context.Context) (c *capture.Capture, bounded context.Context, giveBack func()) {
 	d.content.Lock()
 	defer d.content.Unlock()

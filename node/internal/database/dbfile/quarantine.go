@@ -14,8 +14,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/nudge"
 )
 
-// keepCopy keeps the database as it is in quarantine, with what is known of its
-// commits beyond the position from.
+// quarantineSnapshot copies the current database into quarantine, together with what is known about its
+// commits after position from.
 func (d *Database) keepCopy(ctx context.Context, from walstream.Position, s *sight) (err error) {
 	snapshot, err := d.File.Snapshot(ctx, true)
 	if err != nil {
@@ -31,7 +31,9 @@ func (d *Database) keepCopy(ctx context.Context, from walstream.Position, s *sig
 	if err := d.date(&entry, from); err != nil {
 		return err
 	}
-	if logged > 0 && from != s.cut { // no line says yet which of them the cluster has: perhaps all but one
+	// The timeline does not yet show which of these commits the cluster has, so report a lower bound of one
+	// commit.
+	if logged > 0 && from != s.cut {
 		entry.Logged, entry.Exact = uint64(1-min(s.commits, 1)), false
 	}
 	path, err := d.Quarantine.Keep(entry, snapshot, d.File.PageSize())
@@ -42,7 +44,7 @@ func (d *Database) keepCopy(ctx context.Context, from walstream.Position, s *sig
 	if err == nil {
 		err = d.Quarantine.KeepBranch(filepath.Base(path), branch)
 	}
-	if err != nil { // the commits are kept: only what came after them elsewhere is harder to tell
+	if err != nil { // not fatal: the commits are saved, but are harder to tell apart from later changes
 		d.Logger.Warn("it is not kept what the database was before these commits", "database", d.Name, "error", err)
 	}
 	d.ShowQuarantined()
@@ -56,14 +58,15 @@ func (d *Database) keepCopy(ctx context.Context, from walstream.Position, s *sig
 	return nil
 }
 
-// lostCommits counts the applications' commits that the log has beyond a position, at least.
+// lostCommits returns the number of application commits in the log between from and last. It may be an
+// underestimate.
 func (d *Database) lostCommits(from, last walstream.Position) uint64 {
 	count, _ := d.countLost(from, last)
 	return count
 }
 
-// countLost is lostCommits that tells whether there can't be more. The commit by which a primary
-// renewed the schema is none: it has no place in a WAL.
+// countLost is like lostCommits, and also reports whether the count is exact. It excludes the transactions
+// of [Database.RenewSchema], which have no WAL location.
 func (d *Database) countLost(from, last walstream.Position) (count uint64, exact bool) {
 	count, exact = walstream.CommitsBetween(from, last), true
 	if count == 0 {
@@ -71,7 +74,7 @@ func (d *Database) countLost(from, last walstream.Position) (count uint64, exact
 	}
 	for txn, err := range d.TXLog.Since(d.Name, from) {
 		if err != nil {
-			return count, false // then some that are counted may be none, or more
+			return count, false // the count may be too high or too low
 		}
 		exact = exact && !txn.Uncounted
 		if txn.Kind == walstream.KindPages && txn.Place == (walstream.Place{}) {
@@ -81,13 +84,12 @@ func (d *Database) countLost(from, last walstream.Position) (count uint64, exact
 	return count, exact
 }
 
-// date says in an entry when the commits beyond cut were made, as far as it can
-// be known.
+// setEntryTimes records in entry when the commits after cut were made, as far as that is known.
 func (d *Database) date(entry *quarantine.Entry, cut walstream.Position) error {
 	if entry.Logged > 0 {
 		for txn, err := range d.TXLog.Since(d.Name, cut) {
 			if err != nil {
-				// Nothing is lost by it but the time, and the file has to be kept first.
+				// Only the timestamp is lost, and quarantining the file matters more.
 				d.Logger.Warn("the log does not say when the first of these commits was made", "database", d.Name, "error", err)
 				break
 			}
@@ -110,7 +112,7 @@ func (d *Database) date(entry *quarantine.Entry, cut walstream.Position) error {
 	return nil
 }
 
-// ShowQuarantined takes into the status how many commits are in quarantine.
+// RefreshQuarantined updates the number of quarantined commits in the status.
 func (d *Database) ShowQuarantined() {
 	sums, err := d.Quarantine.Commits()
 	if err != nil {
@@ -119,8 +121,8 @@ func (d *Database) ShowQuarantined() {
 	d.Progress.SetQuarantined(sums[d.Name])
 }
 
-// TellUnkept tells of commits that this node's log has beyond cut and that end with it, since the
-// log begins anew: the file that could be kept with them was gone when lsnode started.
+// ReportLostCommits logs an error if the log has commits after cut that are about to be discarded without
+// quarantine, because the database file was already gone when lsnode started.
 func (d *Database) TellUnkept(cut walstream.Position) {
 	last := d.TXLog.Last(d.Name)
 	lost := d.lostCommits(cut, last)

@@ -14,7 +14,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// record returns what is known, beside it, of the file that is there, open or not.
+// record returns the state record for the file at the database's path, whether or not the database is open.
 func (d *Database) record() (apply.Record, error) {
 	d.content.Lock()
 	defer d.content.Unlock()
@@ -28,10 +28,11 @@ func (d *Database) record() (apply.Record, error) {
 	return r, err
 }
 
-// What earlier versions wrote into a file of its own while a database's file could differ from its log.
+// Contents of the "doubt" file, which earlier versions wrote while a database file could differ from its
+// log.
 const (
-	reigned   = "reigned"   // applications could write
-	repairing = "repairing" // what was worth keeping is kept
+	reigned   = "reigned"   // applications could write to the file
+	repairing = "repairing" // the file awaits repair, and needs no further quarantine
 )
 
 func (d *Database) doubtPath() string { return filepath.Join(d.Dir, "doubt") }
@@ -44,7 +45,7 @@ func (d *Database) doubt() (string, error) {
 	return strings.TrimSpace(string(text)), err
 }
 
-// takeDoubt takes over what an earlier version has written, once: the file goes when the record says the same.
+// migrateDoubt transfers the "doubt" file of an earlier version into the state record, and then removes it.
 func (d *Database) takeDoubt(ctx context.Context, r *apply.Replica) error {
 	why, err := d.doubt()
 	if err != nil || why == "" {
@@ -68,8 +69,8 @@ func (d *Database) takeDoubt(ctx context.Context, r *apply.Replica) error {
 	return durable.Remove(d.doubtPath())
 }
 
-// Lacking tells whether this node has a log of the database and no copy that anybody could go on from:
-// there is no file, or one that is only good for being repaired.
+// LacksReplica reports whether this node has a log of the database but no usable replica: the file is
+// missing or awaits repair.
 func (d *Database) Lacking() bool {
 	if d.TXLog.Last(d.Name).IsZero() {
 		return false
@@ -78,8 +79,8 @@ func (d *Database) Lacking() bool {
 	return d.Missing() || err == nil && r.Mine && !r.Open && r.Position.IsZero()
 }
 
-// LeaveUnrepaired puts a file aside that was to be repaired, and now won't be: whatever an operator puts
-// in its place is not taken for it. The database is closed.
+// MoveUnrepairedAside renames a file whose pending repair has been abandoned, so that a file that an
+// operator puts at the path is not mistaken for it. The database must be closed.
 func (d *Database) LeaveUnrepaired() error {
 	if d.Missing() || !d.Lacking() {
 		return nil

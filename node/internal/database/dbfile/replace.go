@@ -24,9 +24,10 @@ func (d *Database) freeze(ctx context.Context, path string) (*sqlitedb.Frozen, e
 	return sqlitedb.Freeze(ctx, path, d.Embedded)
 }
 
-// ReplaceForeign renames a file that occupies the replica's path, as [Database.PutAside] does, and fences it first.
-// An application can open the file at any moment up to the rename, and would otherwise keep committing to the renamed
-// file unnoticed. The fence is removed again if no process has the renamed file open. The database must be closed.
+// ReplaceForeign renames a file that occupies the replica's path, as [Database.MoveAside] does, and fences
+// it first. An application can open the file at any moment up to the rename, and would otherwise keep
+// committing to the renamed file unnoticed. The fence is removed again if no process has the renamed file
+// open. The database must be closed.
 func (d *Database) ReplaceForeign(ctx context.Context) error {
 	if err := d.Thaw(); err != nil {
 		return err
@@ -78,7 +79,7 @@ func checkUnopened(path string) error {
 	if err != nil {
 		return err
 	}
-	defer f.Close() // ends the lease
+	defer f.Close() // releases the file lease
 	for attempt := 0; ; attempt++ {
 		_, err := unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_WRLCK)
 		switch {

@@ -25,13 +25,15 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// unusable is the state between steps 1 and 4 of a database that is open.
+// unusable holds the state of an open database between steps 1 and 4 of the procedure described at the top
+// of this file.
 type unusable struct {
 	lockout *sqlitedb.Lockout
 	emptied bool // the file was seen empty, so the WAL does not belong to its next content
 }
 
-// lockOut is step 1 for a database that is open. The lockout lasts until the database is closed.
+// lockOut revokes the wal-index of an open database (step 1). The lockout lasts until the database is
+// closed.
 func (d *Database) lockOut(ctx context.Context) error {
 	if d.unusable != nil {
 		return nil
@@ -53,7 +55,8 @@ func (d *Database) needsLockout() bool {
 	return d.IsOpen() && d.File.AtPath() && !d.TXLog.Last(d.Name).IsZero() && d.inPlace() != nil
 }
 
-// leaveUnusable runs all four steps on a database that is open, and closes it. After an error it can be retried.
+// recoverUnusable locks clients out of an open database, quarantines its commits and closes it (steps 1 to
+// 4). It can be retried after an error.
 func (d *Database) leaveUnusable(ctx context.Context) error {
 	if err := d.lockOut(ctx); err != nil {
 		return err
@@ -68,7 +71,7 @@ func (d *Database) leaveUnusable(ctx context.Context) error {
 	return d.closeUnusable(ctx, kept)
 }
 
-// closeUnusable closes the database and runs step 4. kept is the result of step 3.
+// closeUnusable closes the database and ends the lockout (step 4). quarantineErr is the result of step 3.
 func (d *Database) closeUnusable(ctx context.Context, kept error) (err error) {
 	u := d.unusable
 	d.unusable = nil
@@ -85,8 +88,9 @@ func (d *Database) closeUnusable(ctx context.Context, kept error) (err error) {
 	return d.endLockout(u.lockout)
 }
 
-// resetUnusable runs these steps on a database that is not open, if it needs them: for example after the guard has
-// revoked its wal-index. Only the applications have the old WAL open then, so step 3 is impossible.
+// resetUnusable recovers a closed database whose WAL or wal-index is unusable, for example after the guard
+// has revoked the index. Only the applications have the old WAL open then, so its commits cannot be
+// quarantined.
 func (d *Database) resetUnusable(ctx context.Context) (err error) {
 	if d.IsOpen() || d.TXLog.Last(d.Name).IsZero() || d.Missing() && !d.emptied() {
 		return nil
@@ -122,7 +126,7 @@ func (d *Database) emptied() bool {
 	return err == nil && st.Mode().IsRegular() && st.Size() == 0
 }
 
-// awaitRefilled is [Database.AwaitPlaced] that first gives an empty file some time to be filled.
+// awaitRefilled is like [Database.AwaitReplacement], but first gives an empty file some time to be filled.
 func (d *Database) awaitRefilled(ctx context.Context, lockout *sqlitedb.Lockout) error {
 	began := time.Now()
 	refilled := func() bool { return !lockout.AtPath() || !d.emptied() || time.Since(began) >= replacing }
@@ -132,8 +136,9 @@ func (d *Database) awaitRefilled(ctx context.Context, lockout *sqlitedb.Lockout)
 	return d.AwaitPlaced(ctx)
 }
 
-// endLockout is step 4. The database is closed, and if the record names this file, it says that applications may have
-// written to it. Any other file stays unmarked until [Database.suspect] has seen it.
+// endLockout marks or renames the file and unlinks the revoked index (step 4). The database must be closed
+// and, if the state record refers to this file, recorded as possibly written to. Any other file stays
+// unmarked until [Database.markDirty] has handled it.
 func (d *Database) endLockout(lockout *sqlitedb.Lockout) error {
 	if lockout.AtPath() {
 		header, err := lockout.Header()
@@ -150,7 +155,8 @@ func (d *Database) endLockout(lockout *sqlitedb.Lockout) error {
 	if err := lockout.RemoveIndex(); err != nil {
 		return fmt.Errorf("remove the revoked wal-index of %s: %w", d.Path, err)
 	}
-	// The guard would take the write lock that this node acquires next for a sign that the node hangs.
+	// Otherwise the guard would mistake the write lock that this node acquires next for a sign that the node
+	// hangs.
 	return d.Guard.Closed(d.Name)
 }
 

@@ -10,13 +10,13 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// RenewSchema ships and applies a transaction that has every connection, here and on all
-// copies, read the schema again, and returns its header. What the primary before wrote last may
-// be lost: a connection that knows its tables would take others for them if the schema cookie,
-// which counts changes, came out the same. The copy is closed to writers and holds the log.
+// RenewSchema ships and applies a transaction that makes every connection on every node reload the schema,
+// and returns its header. A failover may have lost schema changes. If the schema cookie later reached the
+// same value again, a connection that cached the lost schema would use it for different tables. The replica
+// must be fenced and contain the whole log.
 func (d *Database) RenewSchema(ctx context.Context, epoch walstream.Epoch, last walstream.Header,
 	ship func(*walstream.Txn) error) (walstream.Header, error) {
-	if !d.Replica.Fenced() { // it was opened anew after an attempt that failed
+	if !d.Replica.Fenced() { // the database was reopened after a failed attempt
 		if mark, err := d.Replica.Mark(); err != nil || mark <= sqlitefile.MarkWAL {
 			return last, err
 		}

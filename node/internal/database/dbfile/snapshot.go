@@ -13,8 +13,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// Snapshot begins a snapshot at a known position: on the primary between two
-// transactions of capture, on a follower between two that are applied.
+// Snapshot starts a snapshot at a known position: between two captured transactions on the primary, and
+// between two applied ones on a follower.
 func (d *Database) Snapshot(ctx context.Context) (*pull.Snapshot, error) {
 	d.content.Lock()
 	defer d.content.Unlock()
@@ -45,15 +45,15 @@ func (d *Database) Snapshot(ctx context.Context) (*pull.Snapshot, error) {
 	}, nil
 }
 
-// View begins a snapshot of what readers see now, or saw a moment ago. It holds up neither writers nor what is
-// applied. Close it with what is returned besides.
+// View starts a snapshot of the state that readers see now or saw a moment ago. It blocks neither writers
+// nor replication. The caller must close it with the returned function.
 func (d *Database) View(ctx context.Context) (*sqlitedb.Snapshot, func() error, error) {
 	d.content.Lock()
 	if d.opened == nil {
 		d.content.Unlock()
 		return nil, nil, fmt.Errorf("look into %s: %w", d.Name, pull.ErrUnknownDatabase)
 	}
-	d.lent.Add(1) // it stays open until then
+	d.lent.Add(1) // keep the file open until the snapshot is closed
 	file := d.File
 	d.content.Unlock()
 	s, err := file.Look(ctx)
@@ -67,8 +67,8 @@ func (d *Database) View(ctx context.Context) (*sqlitedb.Snapshot, func() error, 
 	}, nil
 }
 
-// CloneTo lets a new file share the blocks of the database's file, where the file system can do that. What is in the
-// WAL is not in it.
+// CloneTo makes file a reflink copy of the main database file, if the file system supports that. The WAL's
+// content is not included.
 func (d *Database) CloneTo(file *os.File) error {
 	d.content.Lock()
 	defer d.content.Unlock()
@@ -78,8 +78,8 @@ func (d *Database) CloneTo(file *os.File) error {
 	return unix.IoctlFileClone(int(file.Fd()), int(d.File.Main().Fd()))
 }
 
-// lend keeps the database open until the snapshot is closed by what it returns.
-// content is held.
+// pinOpen keeps the database open until the returned function closes the snapshot. The caller holds
+// d.content.
 func (d *Database) lend(s *sqlitedb.Snapshot) (giveBack func() error) {
 	d.lent.Add(1)
 	return func() error {
@@ -88,10 +88,10 @@ func (d *Database) lend(s *sqlitedb.Snapshot) (giveBack func() error) {
 	}
 }
 
-// ErrUnsettled says that this node's own copy is not known to be whole.
+// ErrUnsettled indicates that the local replica is not currently known to match a log position.
 var ErrUnsettled = errors.New("this node's copy is not settled at the moment")
 
-// Sums adds up the checksums of all pages, and says where the database stands.
+// Sums returns the database's position and the combined checksum of all entries in its checksum table.
 func (d *Database) Sums(ctx context.Context) (at, sum string, err error) {
 	s, err := d.Snapshot(ctx)
 	if err != nil {

@@ -13,35 +13,37 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// query says for what a database's file is looked at.
+// settleRequest holds the parameters and state of one call to settle.
 type query struct {
 	line state.Line
-	// alone is nil unless this node is about to be primary, and the next term begins where its log ends. It tells
-	// whether no other node that answers has a copy.
+	// alone reports whether no other reachable node has a replica. It is nil unless this node is about to
+	// become primary and the next term starts at the end of its log.
 	alone func(context.Context) bool
-	limit time.Duration // how long a transaction that an application has left open is waited for; 0: as long as ctx allows
-	still bool          // whoever changes the place was waited for
+	limit time.Duration // timeout for an application's open transaction; 0 waits until ctx is done
+	still bool          // settle has already waited for the files to stop changing
 }
 
-// Settle makes the database fit to follow a line: closed to writers, its log cut back to the line, its file equal to
-// the log's end. repair: only another node, or all of the log, can do the last. [ErrAbsent]: there is no file.
-// Whatever the cluster has not is kept in quarantine before it is given up.
+// Settle prepares the database to follow a timeline: it fences the file, truncates the log to the timeline,
+// and brings the file to the end of the log. Data that the cluster lacks is quarantined first. repair is
+// true if the file still needs a page-level repair, from another node or from the whole log. Settle returns
+// [ErrAbsent] if there is no file.
 func (d *Database) Settle(ctx context.Context, line state.Line) (repair bool, err error) {
 	return d.settle(ctx, query{line: line})
 }
 
-// SettleCandidate is [Database.Settle] for a node that is about to be primary. It waits no longer than a limit for a
-// transaction that an application has left open. Where the next term begins at the log's end, alone is not nil, and
-// tells whether no other node that answers has a copy: then commits on top of that stay, for this node to capture.
+// SettleCandidate is [Database.Settle] for a node that is about to become primary. It waits at most limit
+// for an application's open transaction. If the next term starts at the end of the log, the caller passes
+// alone, which reports whether no other reachable node has a replica. Commits beyond the log are then left
+// in the file for this node to capture.
 func (d *Database) SettleCandidate(ctx context.Context, line state.Line, limit time.Duration,
 	alone func(context.Context) bool) (repair bool, err error) {
 	return d.settle(ctx, query{line: line, limit: limit, alone: alone})
 }
 
-// maxSteps is more than it takes to settle any file, unless somebody changes it all the time.
+// maxSteps is enough steps to settle any file, unless another program keeps changing it.
 const maxSteps = 16
 
-// errRestless says that there was always something else to do.
+// errKeepsChanging indicates that the file was not settled after maxSteps steps.
 var errRestless = errors.New("the file was another one each time it was looked at")
 
 func (d *Database) settle(ctx context.Context, q query) (repair bool, err error) {
@@ -75,7 +77,7 @@ func (d *Database) settle(ctx context.Context, q query) (repair bool, err error)
 	return false, fmt.Errorf("settle %s: %w", d.Path, errRestless)
 }
 
-// step does one of the steps after which the file is looked at again.
+// step performs an action after which the file must be observed again.
 func (d *Database) step(ctx context.Context, a reconcile.Action, q *query, s *sight) error {
 	switch a {
 	case reconcile.Wait:
@@ -97,7 +99,8 @@ func (d *Database) step(ctx context.Context, a reconcile.Action, q *query, s *si
 	return fmt.Errorf("%v %s: a copy can't", a, d.Path)
 }
 
-// goOn notes what was found out of a copy. What a candidate has on top of its log stays.
+// finishSettle records that the replica is at the end of the log. It leaves a candidate's file alone if
+// applications may have written to it.
 func (d *Database) goOn(ctx context.Context, s *sight) error {
 	if s.Open {
 		return nil
@@ -114,8 +117,9 @@ func (d *Database) goOn(ctx context.Context, s *sight) error {
 	return nil
 }
 
-// suspect records that an application can have written to what was a copy: somebody has taken its mark away, with
-// lsnode release or by hand, or put another file there. Then the WAL of the copy is none of that file's.
+// markDirty records that an application may have written to the replica, because the fence mark was removed
+// ("lsnode release", or by hand) or the file was replaced. If the WAL belongs to the previous file,
+// markDirty unlinks it and closes the database.
 func (d *Database) suspect(ctx context.Context) error {
 	stray, err := d.recordSuspect(ctx)
 	if stray {
@@ -138,7 +142,8 @@ func (d *Database) noteOverwritten(ctx context.Context) error {
 	return err
 }
 
-// recordSuspect is suspect without closing. stray reports that it has unlinked the WAL, so the file must be reopened.
+// recordDirty is markDirty without closing. stray reports that it has unlinked the WAL, so the file must be
+// reopened.
 func (d *Database) recordSuspect(ctx context.Context) (stray bool, err error) {
 	d.Logger.Warn("what lies in the copy's place is not closed to writers: it is compared with the log",
 		"database", d.Name, "path", d.Path)
@@ -152,7 +157,7 @@ func (d *Database) recordSuspect(ctx context.Context) (stray bool, err error) {
 	}
 	if salt := sqlitefile.Salt(last.Place.Salt); salt != (sqlitefile.Salt{}) && header.Salt == salt &&
 		last.Place.Inode != d.File.Identity().Inode {
-		stray = true // it was captured from another file
+		stray = true // this WAL was captured from a different inode
 	}
 	if !stray {
 		return false, d.Replica.Suspect()
@@ -162,8 +167,9 @@ func (d *Database) recordSuspect(ctx context.Context) (stray bool, err error) {
 	return true, errors.Join(d.File.RemoveWAL(), d.Replica.Suspect())
 }
 
-// keep keeps the whole database in quarantine if the cluster has not got all of it. Then the log's tail is cut off,
-// unless the file lacks that: it is to be kept as a whole database, too.
+// quarantineDiverged quarantines the database if it has commits that the cluster lacks, marks it for
+// repair, and truncates the log's diverged tail. If the file lacks that tail and the log can supply it, the
+// tail is left in place: later steps apply it and quarantine the result as a second complete database.
 func (d *Database) keep(ctx context.Context, s *sight) error {
 	from, err := s.cut, error(nil)
 	if s.Tail && !s.hasTail() {
@@ -183,7 +189,8 @@ func (d *Database) keep(ctx context.Context, s *sight) error {
 	if err := d.Replica.Forget(ctx); err != nil {
 		return err
 	}
-	if !s.Tail || s.cut.IsZero() { // what follows begins the log anew: it can't be cut back to before its beginning
+	// With nothing on the timeline there is no point to truncate to; the repair restarts the log.
+	if !s.Tail || s.cut.IsZero() {
 		return nil
 	}
 	if err := d.TXLog.Void(d.Name, s.cut); err != nil {
@@ -192,20 +199,22 @@ func (d *Database) keep(ctx context.Context, s *sight) error {
 	return nil
 }
 
-// hasTail tells whether a file has all that its log has.
+// hasTail reports whether the file contains every transaction in the log.
 func (s *sight) hasTail() bool {
 	is := reconcile.Relate(s.Observation)
 	return !s.Open && is != reconcile.Other || is == reconcile.Equal || is == reconcile.Ahead && s.Continues
 }
 
-// distrustCopy records a file as a copy at the log's end that is to be compared with it.
+// requireFullCheck records the file as a replica at the end of the log whose content must be verified by a
+// full scan.
 func (d *Database) distrustCopy(ctx context.Context, s *sight) error {
 	d.Replica.Settle(s.last)
 	d.Replica.Distrust()
 	return d.Replica.Sync(ctx)
 }
 
-// settleWritten records that nothing of an application's is in the file alone, and what it holds.
+// markClean records the file's position, and that it has no commits that the log lacks. If a rescan
+// contradicts that, the file is marked for repair instead.
 func (d *Database) settleWritten(ctx context.Context, s *sight) error {
 	at := s.last
 	if s.Content == reconcile.Earlier {
@@ -241,7 +250,7 @@ func (d *Database) evictUnreadable(ctx context.Context) error {
 	return d.Guard.Closed(d.Name)
 }
 
-// ignore returns err unless it is expected.
+// ignore returns nil if err matches expected, and err otherwise.
 func ignore(err, expected error) error {
 	if errors.Is(err, expected) {
 		return nil

@@ -13,11 +13,11 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// TablePath is where the table of page checksums is kept.
+// TablePath returns the path of the checksum table.
 func (d *Database) TablePath() string { return filepath.Join(d.Dir, "pages") }
 
-// openTable opens the table of page checksums at the log's end. One that can't
-// be brought there is made anew, empty: whoever needs it then scans the file.
+// openTable opens the checksum table and brings it to the end of the log. If that is impossible, it returns
+// an empty table, which is rebuilt by scanning the file when needed.
 func (d *Database) openTable(ctx context.Context, file *sqlitedb.DB) (*pagesum.Table, error) {
 	table, err := pagesum.Open(d.TablePath(), file.PageSize())
 	if errors.Is(err, pagesum.ErrPageSize) || errors.Is(err, pagesum.ErrCorrupt) || errors.Is(err, pagesum.ErrVersion) {
@@ -45,8 +45,8 @@ func (d *Database) openTable(ctx context.Context, file *sqlitedb.DB) (*pagesum.T
 	return table, nil
 }
 
-// replayInto sets the table's entries for every page that the log changed since
-// the table was flushed. After a crash some of them are in it already.
+// replayInto updates the table for every page logged since the table was last flushed. It is idempotent,
+// since after a crash some entries are already up to date.
 func (d *Database) replayInto(table *pagesum.Table) error {
 	end := d.TXLog.Last(d.Name)
 	if end.IsZero() || table.Position() == end {
@@ -72,7 +72,7 @@ func (d *Database) replayInto(table *pagesum.Table) error {
 	return nil
 }
 
-// FlushTable makes the table of page checksums durable, if the database is open.
+// FlushTable makes the checksum table durable, if the database is open.
 func (d *Database) FlushTable(ctx context.Context) error {
 	d.content.Lock()
 	defer d.content.Unlock()
@@ -82,8 +82,7 @@ func (d *Database) FlushTable(ctx context.Context) error {
 	return d.Table.FlushCurrent(func(walstream.Position) error { return d.TXLog.Sync(ctx) })
 }
 
-// Rescan sets the table of page checksums to what the file holds. The database
-// is fenced.
+// Rescan rebuilds the checksum table from the file. The database must be fenced.
 func (d *Database) Rescan(ctx context.Context) (err error) {
 	d.content.Lock()
 	defer d.content.Unlock()

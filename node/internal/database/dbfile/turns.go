@@ -6,22 +6,23 @@ import (
 	"time"
 )
 
-// Turns has few databases opened, settled or closed at a time. Where there are hundreds, what keeps
-// the lease would wait behind all of them for a processor. The zero value lets everybody in.
+// Limiter is a semaphore that limits how many databases perform an expensive operation at once. With
+// hundreds of databases, lease renewal would otherwise be starved of CPU. A nil Limiter imposes no limit.
 type Turns chan struct{}
 
 const (
-	// atOnce is how many are.
+	// limiterSlots is the number of operations that a Limiter admits at once.
 	atOnce = 4
-	// turnAtMost is how long one that waits for something else keeps others waiting.
+	// maxSlotHold is how long [Limiter.AcquireBriefly] holds a slot, so that a blocked operation does not stall
+	// the others.
 	turnAtMost = 200 * time.Millisecond
 )
 
-// NewTurns returns some.
+// NewLimiter returns a Limiter with all slots free.
 func NewTurns() Turns { return make(Turns, atOnce) }
 
-// Whole is a turn that is given back only when all is done: copies are fetched that way, since no
-// other node serves more of them at a time.
+// Acquire waits for a slot and holds it until done is called. Seeds and repairs use it, because other nodes
+// serve only a few of them at a time.
 func (t Turns) Whole(ctx context.Context) (done func(), err error) {
 	if t == nil {
 		return func() {}, nil
@@ -34,7 +35,8 @@ func (t Turns) Whole(ctx context.Context) (done func(), err error) {
 	}
 }
 
-// Take waits for a turn, until ctx ends. done gives it back.
+// AcquireBriefly waits for a slot or until ctx is done. The slot is released by done, or automatically
+// after maxSlotHold.
 func (t Turns) Take(ctx context.Context) (done func()) {
 	back, err := t.Whole(ctx)
 	if err != nil {

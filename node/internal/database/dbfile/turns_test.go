@@ -9,8 +9,7 @@ import (
 	"time"
 )
 
-// TestFewFetchesAtOnce: of hundreds of copies that a new node lacks few are fetched at a time, each
-// until it is whole, and one that is not wanted any more waits no longer.
+// The limiter admits only a few fetches at once, and a waiting fetch returns when its context is canceled.
 func TestFewFetchesAtOnce(t *testing.T) {
 	fetches := NewTurns()
 	var now, most atomic.Int32

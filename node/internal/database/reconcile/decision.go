@@ -1,25 +1,25 @@
 package reconcile
 
-// Relation says what lies at a database's path.
+// Relation describes how the file at a database's path relates to the node's log.
 type Relation int
 
-// The relations.
+// Results of [Classify].
 const (
-	Absent     Relation = iota // nothing, or lsnode's own placeholder
-	Unreadable                 // no database that SQLite can read
-	Equal                      // what the log ends with
-	Behind                     // an earlier state of the log
-	Ahead                      // the log's end, and an application's commits on top
-	Damaged                    // the database with wrong pages, and nothing of an application's on top
-	Other                      // another database, a mixture, or an older copy with which somebody has gone on
+	Absent     Relation = iota // no file, or lsnode's placeholder
+	Unreadable                 // not a database that SQLite can read
+	Equal                      // matches the end of the log
+	Behind                     // matches an earlier position in the log
+	Ahead                      // the end of the log plus application commits
+	Damaged                    // has corrupt pages, but no additional application commits
+	Other                      // another database, a mixture of two, or an old backup that was then written to
 )
 
-// String names a relation for logs.
+// String returns the relation's name for log messages.
 func (r Relation) String() string {
 	return []string{"absent", "unreadable", "equal", "behind", "ahead", "damaged", "other"}[r]
 }
 
-// Relate returns the first relation that fits.
+// Classify returns the first relation that matches the observation.
 func Relate(o Observation) Relation {
 	switch {
 	case o.Place == Nothing, o.Place == Held:
@@ -36,7 +36,8 @@ func Relate(o Observation) Relation {
 		return Ahead
 	case o.Open && o.Continues && !o.Below && !o.Commits && o.Content == FewWrong:
 		return Damaged
-	// The WAL is gone: somebody has to say that it is this database, or nobody else has one.
+	// The WAL no longer proves where the commits came from. Accept the file only if an operator released it, or
+	// if neither another node nor the log can restore the database.
 	case o.Open && !o.Continues && o.Whole && o.Newer && (o.Released || o.Alone && !o.Suffices):
 		return Ahead
 	case !o.Open && o.Closed && o.Mine:
@@ -45,33 +46,34 @@ func Relate(o Observation) Relation {
 	return Other
 }
 
-// Action is the next step. Each is durable when it ends, and may be cut off anywhere.
+// Action is the next step to perform on a file. Each step is durable once it completes, and is safe to
+// interrupt at any point.
 type Action int
 
-// The actions on a file that is to be closed to applications.
+// Actions that [Decide] returns for a follower or candidate, whose file must be fenced.
 const (
-	GoOn    Action = iota // nothing is to be done
-	Wait                  // until nobody changes anything there
-	Leave                 // close what is open: it has no name any more
-	Hold                  // the place, with a placeholder
-	Fetch                 // a whole copy
-	Aside                 // rename it, and hold its place
-	Suspect               // record that applications can have written to it
-	Close                 // it to applications
-	Keep                  // it in quarantine, and then cut off the log's tail
-	Mend                  // make it the log's end, or what another node has
-	Settle                // record that there is nothing of an application's in it alone
+	GoOn    Action = iota // nothing to do
+	Wait                  // wait until the files stop changing
+	Leave                 // close the open file, which clients no longer reach through the path
+	Hold                  // reserve the path with a placeholder
+	Fetch                 // fetch the whole database
+	Aside                 // rename the file and create a placeholder
+	Suspect               // record that applications may have written to the file
+	Close                 // make the file read-only for applications
+	Keep                  // quarantine the file, then truncate the log's diverged tail
+	Mend                  // repair the file from the log or from another node
+	Settle                // record that the file has no commits that the log lacks
 )
 
-// The actions on a primary, whose applications write to the file.
+// Additional actions that [DecidePrimary] returns for a primary, whose file applications are writing to.
 const (
-	Capture  Action = iota + 100 // what lies there
-	HandOver                     // to another node; go on if none can take over
-	GiveWay                      // end this term, and capture nothing more
-	Report                       // it, and go on
+	Capture  Action = iota + 100 // capture the file's current content
+	HandOver                     // switch over to another node; continue if none can take over
+	GiveWay                      // end the term without capturing the file's content
+	Report                       // report the damage and continue
 )
 
-// String names an action for logs.
+// String returns the action's name for log messages.
 func (a Action) String() string {
 	if a >= Capture {
 		return []string{"capture", "hand over", "give way", "report"}[a-Capture]
@@ -81,7 +83,7 @@ func (a Action) String() string {
 	}[a]
 }
 
-// Decide returns the next step of a follower, or of a node that is about to be primary.
+// Decide returns the next step for a follower, or for a node that is about to become primary.
 func Decide(o Observation) Action {
 	is := Relate(o)
 	switch {
@@ -96,17 +98,17 @@ func Decide(o Observation) Action {
 	case is == Unreadable:
 		return Aside
 	case !o.Closed && !o.Open:
-		return Suspect // first: whoever finds it closed takes it for a copy
+		return Suspect // must precede Fence, or a crash would leave a file that passes for a clean replica
 	case !o.Closed:
 		return Close
 	case o.Open && o.Newest && (is == Equal || is == Ahead || is == Damaged && o.Alone && !o.Suffices):
-		return GoOn // what is on top is this node's to capture
+		return GoOn // this node will capture any additional commits as primary
 	case o.Open && (is == Equal && !o.Tail || is == Behind):
 		return Settle
 	case o.Open, is == Other:
 		return Keep
 	case is != Equal && o.Suffices:
-		return Mend // the log's tail is kept as a whole database, too
+		return Mend // also applies a diverged tail, so that it can be quarantined as a complete database
 	case o.Tail:
 		return Keep
 	case is != Equal:
@@ -115,7 +117,8 @@ func Decide(o Observation) Action {
 	return GoOn
 }
 
-// DecidePrimary returns what a primary does about its file. sole: no other node can be primary.
+// DecidePrimary returns the action that a primary takes on its file. sole is true if no other node can
+// become primary.
 func DecidePrimary(o Observation, sole bool) Action {
 	is := Relate(o)
 	switch {
@@ -126,7 +129,7 @@ func DecidePrimary(o Observation, sole bool) Action {
 	case sole && o.Place == Same && (is == Damaged || is == Unreadable):
 		return Report
 	case sole:
-		return Capture // its file counts, whatever it is
+		return Capture // a sole voter's file is authoritative, whatever it contains
 	case is == Damaged && o.Place == Same:
 		return HandOver
 	}

@@ -1,24 +1,26 @@
-// Package reconcile says what a database's file is, and what is done about it. Package local looks at
-// the file, asks [Decide], does one step, and looks again, until the answer is [GoOn]:
+// Package reconcile classifies a database file against the node's log and decides how to bring the two into
+// agreement. Package dbfile observes the file, calls [Decide], performs one step and observes again, until
+// the result is [Proceed]:
 //
-//	Observation ──▶ Relate ──▶ Relation ──▶ Decide ──▶ Action ──▶ one durable step
-//	     ▲                                                              │
-//	     └──────────────────────────────────────────────────────────────┘
+//	Observation ──▶ Classify ──▶ Relation ──▶ Decide ──▶ Action ──▶ one durable step
+//	     ▲                                                                │
+//	     └────────────────────────────────────────────────────────────────┘
 //
-// So nothing has to remember how far a repair was: a crash after any step only means that the file is
-// looked at again. The table in docs/guarantees.md is what follows from it for users.
+// The progress of a repair therefore needs no record: after a crash at any step, the file is simply
+// observed again. The table in docs/guarantees.md lists the consequences for users.
 //
-// It rests on three things:
+// The decisions rest on three invariants:
 //
-//   - Byte 18 of a database's first page tells who could write last. What is closed, and is the file that
-//     the record beside it names, has nothing of an application's alone: it is repaired and not kept.
-//     Everything else is kept in quarantine before it is changed.
-//   - The WAL proves that commits are the database's own: its salts and checksums continue where the log
-//     ends, and what was captured lies below.
+//   - Byte 18 of page 1, the fence mark, shows who could write last. A fenced file that its state record
+//     identifies as a replica holds no application data that exists nowhere else, so it is repaired without
+//     being quarantined. Other divergent content is quarantined before it is changed.
+//   - The WAL proves that commits belong to this database: its salts and checksums continue from the end of
+//     the log, and the captured pages beneath it are intact.
 //   - A file is repaired only while no application can write to it.
 //
-// Everything here is pure. Its tests try it against people, applications, crashes and disks in a model of
-// three nodes, also with a database that is new. Each rule is taken out once, so that the model finds what it is for.
+// All functions are pure. The tests run them in a model of three nodes, for existing and new databases,
+// against operator mistakes, applications, crashes and disk faults. They also disable rules one at a time
+// to check that each is needed.
 //
-// What it does not do: read files, know of elections, or choose from where a copy is fetched.
+// The package does not read files, know about elections, or choose the source of a replica.
 package reconcile

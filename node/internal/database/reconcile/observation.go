@@ -2,52 +2,60 @@ package reconcile
 
 import "strings"
 
-// Place is what the database's path leads to.
+// PathState describes what is at the database's path.
 type Place int
 
-// The places.
+// Values of [Observation.Path].
 const (
-	Same    Place = iota // the file that this node has open, or one that can be opened
+	Same    Place = iota // the file that this node has open, or a file that it can open
 	Nothing              // no file, or an empty one
-	Held                 // an empty database that lsnode has put there, and that nobody can write to
-	Another              // another file than the one that is open, another -wal, or a WAL that disagrees with its index
+	Held                 // an empty read-only database that lsnode created to reserve the path
+	Another              // the open file or its -wal was replaced, or the WAL disagrees with its index
 )
 
-// Content is what SQLite reads in a file, compared with this node's log.
+// Content describes how the data that SQLite reads from the file compares with this node's log.
 type Content int
 
-// The contents.
+// Values of [Observation.Content].
 const (
-	Differs  Content = iota // from every state that the log has had
-	FewWrong                // it is the log's end but for one or two pages, of which none is the first
-	Earlier                 // the log has had just that
-	AtEnd                   // the log ends with it
+	Differs  Content = iota // matches no position in the log
+	FewWrong                // matches the end of the log except for one or two pages, not including page 1
+	Earlier                 // matches an earlier position in the log
+	AtEnd                   // matches the end of the log
 )
 
-// Observation is what is known of a database's file. What a field before has decided need not be looked
-// for: the zero value never permits anything.
+// Observation holds the known facts about a database file. The observer may leave a field unset once
+// earlier fields determine the outcome: an unset field never permits a riskier action.
 type Observation struct {
-	Place     Place
-	Still     bool // nobody has changed anything there for a moment
-	Readable  bool // by SQLite, as a database
-	Closed    bool // it says "read-only", in the file itself and in what its WAL has of the first page
-	Open      bool // applications can have written to it, as the record beside it says
-	Mine      bool // that record is of this very file
-	Odd       bool // this node, as primary, has seen in it what no application had committed
-	Released  bool // an operator has released it
-	Whole     bool // it had all of the log when lsnode ended, or since the host has started
-	Continues bool // its WAL goes on where the log ends
-	Below     bool // what was captured lies below that
-	Commits   bool // there are commits beyond the log's end
-	Newer     bool // the counters in its header are not behind the log's
-	Content   Content
-	Suffices  bool // the log has all pages that differ from its end
-	Tail      bool // the log has commits that the cluster has not
-	Newest    bool // this node is about to be primary, and the next term begins where its log ends
-	Alone     bool // no other node that answers has a copy
+	Place    Place
+	Still    bool // Quiescent is set if no process has changed the files recently.
+	Readable bool // Readable is set if SQLite can read the file as a database.
+	Closed   bool // Fenced is set if page 1 carries the fence mark, both in the main file and as read through the WAL.
+	Open     bool // MaybeDirty is set if the state record says that applications may have written to the file.
+	// MatchesRecord is set if the state record refers to this very file, and not to an earlier one at the same
+	// path.
+	Mine bool
+	// Tampered is set if this node, as primary, found changes in the file that no application had committed.
+	Odd      bool
+	Released bool // Released is set if an operator has unfenced the file with "lsnode release".
+	// HadFullLog is set if the file is known to have contained every logged commit, either at a clean shutdown
+	// or since the host last booted.
+	Whole     bool
+	Continues bool // WALContinues is set if the WAL's salts and checksums continue from the end of the log.
+	Below     bool // CapturedIntact is set if the pages beneath those new WAL frames still match what was captured.
+	Commits   bool // ExtraCommits is set if the file has commits beyond the end of the log.
+	// CountersPlausible is set if the change counter and schema cookie could have evolved from those in the
+	// log.
+	Newer    bool
+	Content  Content
+	Suffices bool // LogSuffices is set if the log has every page in which the file differs from the end of the log.
+	Tail     bool // DivergedTail is set if the log ends with commits that are not on the cluster's timeline.
+	// Promoting is set if this node is about to become primary and the next term starts at the end of its log.
+	Newest bool
+	Alone  bool // OnlyReplica is set if no other reachable node has a replica.
 }
 
-// String names what is seen, for logs.
+// String summarizes the observation for log messages.
 func (o Observation) String() string {
 	said := []string{
 		[]string{"same file", "no file", "a held place", "another file"}[o.Place],
