@@ -56,7 +56,7 @@ func (n *Node) Committed(ctx context.Context, name string) (walstream.Position, 
 		return walstream.Position{}, fmt.Errorf("bookmark of %s: %w", name, api.ErrUnknownDatabase)
 	}
 	if n.roles.Session() == nil {
-		return d.Progress.Seen(), nil
+		return d.Progress.MaxVisible(), nil
 	}
 	pos, err := d.Flush(ctx)
 	if err != nil {

@@ -103,7 +103,7 @@ func (n *Node) Ready() error {
 // follower, that the cluster's primary has none of that name.
 func (n *Node) unmade(d *database.Database) bool {
 	if n.roles.Now() == cluster.RolePrimary {
-		return d.Progress.Unmade()
+		return d.Progress.NotCreated()
 	}
 	return n.roles.Now() == cluster.RoleFollower && n.roles.Primary() != "" && n.shared.TXLog.Last(d.Name).IsZero() &&
 		!slices.Contains(n.cluster.State().Databases, d.Name)

@@ -33,7 +33,7 @@ func (n *Node) Positions(ctx context.Context, epoch uint64, line state.Line) (ma
 	positions := map[string]state.Position{}
 	for _, name := range n.shared.TXLog.Databases() {
 		last := n.shared.TXLog.Durable(name)
-		cut := n.shared.CutOf(line, name, last)
+		cut := n.shared.LastOnTimelineOf(line, name, last)
 		if !cut.IsZero() {
 			positions[name] = cut
 		}
@@ -98,7 +98,7 @@ func (n *Node) advance(ctx context.Context, d *database.Database, epoch walstrea
 		// goes on top. The file stays open for writing. (Not after a recovery, by
 		// which a node that had been one of several, and perhaps a follower, is alone.)
 		// Without a file its database is refused until there is one.
-		return d.OpenIfThere(ctx)
+		return d.OpenIfExists(ctx)
 	}
 	// An open transaction keeps this node from being primary, not the cluster from having one:
 	// another node is let lead instead.
@@ -118,7 +118,7 @@ func (n *Node) advance(ctx context.Context, d *database.Database, epoch walstrea
 	}
 	err = n.fetchTarget(ctx, d, epoch, line, target, repair)
 	if err != nil && own && n.others.NobodyHas(ctx, d) {
-		d.Progress.Become(api.StateRefused, database.ErrLost)
+		d.Progress.SetState(api.StateRefused, database.ErrLost)
 		return database.ErrLost
 	}
 	if err != nil {

@@ -83,7 +83,7 @@ func (n *Node) Register(ctx context.Context, name, path string) (err error) {
 // all others have of it off the line.
 func (n *Node) goOn(ctx context.Context, name string) error {
 	if d := n.databases.At(name); d != nil {
-		if err := d.TakeAsIs(ctx); err != nil {
+		if err := d.AcceptCurrentFile(ctx); err != nil {
 			return err
 		}
 	}

@@ -272,7 +272,7 @@ func (n *Node) leftOpen() error {
 	}
 	var errs []error
 	for _, d := range n.databases.All() {
-		if d.LeftOpen() {
+		if d.Unfenced() {
 			errs = append(errs,
 				fmt.Errorf("close database %s to writers: a write transaction is open on %s, an application's or a backup's; "+
 					"what it commits now is on this node alone, and in quarantine once lsnode runs here again", d.Name, d.Path))

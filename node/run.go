@@ -103,7 +103,7 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	n.http = &httpEndpoints{Config: &n.cfg, Logger: n.log}
 	n.shared = &dbfile.Shared{
 		Quarantined: make(chan struct{}, 1), Logger: cfg.Logger, Clock: clock.New(), Gate: dbfile.NewGate(),
-		NodeName: cfg.Name, Embedded: cfg.Embedded, Replace: cfg.Replace, Turns: dbfile.NewTurns(), Fetches: dbfile.NewTurns(),
+		NodeName: cfg.Name, Embedded: cfg.Embedded, Replace: cfg.Replace, OpenLimiter: dbfile.NewLimiter(), FetchLimiter: dbfile.NewLimiter(),
 	}
 	if cfg.FileMode != config.DefaultFileMode { // else an application's own file stays as private as it is
 		n.shared.FileMode = cfg.FileMode

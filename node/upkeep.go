@@ -28,10 +28,10 @@ func (n *Node) upkeep(ctx context.Context) error {
 		if now := n.shared.TXLog.Moves(); now != moves {
 			moves, movedAt = now, time.Now()
 		}
-		busy := time.Since(movedAt) < dbfile.Settling
+		busy := time.Since(movedAt) < dbfile.ActivityWindow
 		for i, d := range n.databases.All() {
-			if busy && d.Moved() || (i+round)%restingFigures == 0 {
-				d.ReadFigures()
+			if busy && d.RecentlyActive() || (i+round)%restingFigures == 0 {
+				d.RefreshStats()
 			}
 		}
 		// A log that could not be fsynced says nothing any more about what is on

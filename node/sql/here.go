@@ -42,7 +42,7 @@ func (s *SQL) here(ctx context.Context, q api.SQLRequest, open bool) (*outcome, 
 	if d == nil {
 		return nil, fmt.Errorf("%w: this node has no database %s", errRefused, q.Database)
 	}
-	begun, seen := dbfile.Clock(), d.Progress.Seen()
+	begun, seen := dbfile.Clock(), d.Progress.MaxVisible()
 	task := worker.Task{
 		Node: s.Cluster.Self(), Path: d.Path, Primary: term != nil, Write: q.Write, Form: q.Form, Time: q.Time,
 		Limits: worker.Limits{Idle: s.Config.SQLIdle, Time: s.Config.SQLTime, Memory: s.Config.SQLMemory},

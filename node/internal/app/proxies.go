@@ -183,7 +183,7 @@ func (r *router) Seen() proxy.Marks {
 	marks := proxy.Marks{At: map[string]walstream.Position{}, Unknown: r.Roles.Session() != nil}
 	for _, name := range r.names() {
 		if d := r.Databases.Known(name); d != nil {
-			if pos := d.Progress.Seen(); !pos.IsZero() {
+			if pos := d.Progress.MaxVisible(); !pos.IsZero() {
 				marks.At[name] = pos
 			}
 		}

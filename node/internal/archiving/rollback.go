@@ -156,7 +156,7 @@ func (r *rollback) run(ctx context.Context) (left walstream.Position, pages int,
 			return left, 0, err
 		}
 		late := false
-		pages, err = r.d.PutBack(ctx, to, func(at walstream.Position) error {
+		pages, err = r.d.RollBack(ctx, to, func(at walstream.Position) error {
 			hold, cancel := context.WithTimeout(ctx, rollbackHold)
 			defer cancel()
 			left = at

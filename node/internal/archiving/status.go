@@ -110,7 +110,7 @@ func reportedOf(d *database.Database, r archiver.Report, p archiver.Policy, born
 	}
 	if visible.TXID > r.TXID {
 		db.Backlog = uint64(visible.TXID - r.TXID)
-		if since := d.Progress.ShownSince(r.TXID, now); since > 3*(p.Segment+p.Progress)+lagsAfter {
+		if since := d.Progress.AheadOfFor(r.TXID, now); since > 3*(p.Segment+p.Progress)+lagsAfter {
 			return db, api.ArchiveLagging
 		}
 	}

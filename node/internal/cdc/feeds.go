@@ -199,7 +199,7 @@ func (f fed) Final() (walstream.Position, <-chan struct{}) {
 	if d == nil {
 		return walstream.Position{}, nil
 	}
-	return d.Progress.Final()
+	return d.Progress.Committed()
 }
 
 // Rests implements [feed.Database]. On the primary the writer comes first, while other nodes keep lists as well. What

@@ -63,7 +63,7 @@ func TestSeedBesideStrayWAL(t *testing.T) {
 			dbtest.Must(t, os.WriteFile(s.path+"-wal", []byte(wal), 0o644))
 			s.open()
 			if held {
-				dbtest.Must(t, s.d.HoldPlace())
+				dbtest.Must(t, s.d.CreatePlaceholder())
 			}
 			s.follow(primary, 1, began(), goal)
 			dbtest.WantRows(t, s.path, "1 2 3")

@@ -15,7 +15,7 @@ import (
 func TestCopyProgress(t *testing.T) {
 	d := &Database{Database: &dbfile.Database{Name: "app", Progress: dbfile.NewProgress(), Shared: &dbfile.Shared{Logger: slog.New(slog.DiscardHandler)}}}
 	told := func() *api.Progress { return d.Progress.Status("app", "", time.Now()).Progress }
-	d.Progress.Become(api.StateSeeding, nil)
+	d.Progress.SetState(api.StateSeeding, nil)
 	if got := told(); got != nil {
 		t.Errorf("before anything is known: %+v", got)
 	}
@@ -27,11 +27,11 @@ func TestCopyProgress(t *testing.T) {
 	if got := told(); got == nil || *got != (api.Progress{Done: 5, Total: 20, Unit: "bytes"}) {
 		t.Errorf("from the archive: %+v", got)
 	}
-	d.Progress.Become(api.StateStreaming, nil)
+	d.Progress.SetState(api.StateStreaming, nil)
 	if got := told(); got != nil {
 		t.Errorf("of a copy that is whole: %+v", got)
 	}
-	d.Progress.Become(api.StateRepairing, nil)
+	d.Progress.SetState(api.StateRepairing, nil)
 	if got := told(); got != nil {
 		t.Errorf("of a repair, what was of the seed: %+v", got)
 	}

@@ -29,22 +29,22 @@ func displaced(err error) bool {
 func (r *Primary) leave(ctx context.Context, c *capture.Capture, reason error) error {
 	d := r.Database
 	wrong, rewritten := errors.AsType[*capture.Rewritten](reason)
-	switch reconcile.DecidePrimary(d.Seen(reason), r.Session.Sole()) {
-	case reconcile.Report:
+	switch reconcile.DecidePrimary(d.ObserveCaptureError(reason), r.Session.Sole()) {
+	case reconcile.ReportDamage:
 		d.ReportDamage(wrong.Pages)
 		return c.Ignore(ctx, wrong.Pages)
 	case reconcile.HandOver:
 		return r.handOver(ctx, c, wrong)
 	case reconcile.Capture: // it is opened anew
 		if rewritten {
-			d.NoteOdd(ctx)
+			d.MarkOverwritten(ctx)
 			return reason
 		}
 		d.RemoveStaleWAL()
-		return errors.Join(reason, d.AwaitPlaced(ctx))
+		return errors.Join(reason, d.AwaitReplacement(ctx))
 	}
 	if rewritten { // what is committed now may rest on what was written past SQLite
-		d.NoteOdd(ctx)
+		d.MarkOverwritten(ctx)
 		return r.refuse(reason)
 	}
 	d.RemoveStaleWAL()
@@ -58,7 +58,7 @@ func (r *Primary) leave(ctx context.Context, c *capture.Capture, reason error) e
 func (r *Primary) refuse(reason error) error {
 	d := r.Database
 	err := fmt.Errorf("%w: %w", dbfile.ErrDisplaced, reason)
-	d.Progress.Become(api.StateRefused, err)
+	d.Progress.SetState(api.StateRefused, err)
 	d.Logger.Error("another node is to be primary, since this one's file is not the database any more", "database", d.Name,
 		"path", d.Path, "reason", reason)
 	return err

@@ -51,7 +51,7 @@ type Upstream struct {
 	// is not asked.
 	Stood func(ctx context.Context, db string, sum walstream.Checksum) (walstream.Position, error)
 	// Pulls has few databases pull at a time, so that they share connections; nil: all do at once.
-	Pulls dbfile.Turns
+	Pulls dbfile.Limiter
 
 	clients sync.Map // of *pull.Client, by node
 }
@@ -108,9 +108,9 @@ func (f *Follower) Run(ctx context.Context) {
 			return
 		}
 		if sqlitedb.Refused(err) != "" || errors.Is(err, dbfile.ErrForeign) {
-			f.Database.Progress.Become(api.StateRefused, err)
+			f.Database.Progress.SetState(api.StateRefused, err)
 		} else {
-			f.Database.Progress.Become(api.StateCatchingUp, err)
+			f.Database.Progress.SetState(api.StateCatchingUp, err)
 		}
 		if time.Since(started) > backoff.Longest {
 			wait = backoff.First
@@ -136,7 +136,7 @@ func (f *Follower) once(ctx context.Context) error {
 		return err
 	}
 	found, anew := f.takeRenewals()
-	turn := f.Database.Turns.Take(ctx)
+	turn := f.Database.OpenLimiter.AcquireBriefly(ctx)
 	repair, err := f.Database.Settle(ctx, f.Upstream.now())
 	if errors.Is(err, dbfile.ErrForeign) && f.recognise(ctx) {
 		repair, err = f.Database.Settle(ctx, f.Upstream.now())
@@ -148,12 +148,12 @@ func (f *Follower) once(ctx context.Context) error {
 	}
 	switch {
 	case errors.Is(err, dbfile.ErrAbsent):
-		f.Database.Progress.Become(api.StateSeeding, nil)
-		if err = f.Database.HoldPlace(); err == nil {
+		f.Database.Progress.SetState(api.StateSeeding, nil)
+		if err = f.Database.CreatePlaceholder(); err == nil {
 			err = f.seed(ctx)
 		}
 	case err == nil && repair:
-		f.Database.Progress.Become(api.StateRepairing, nil)
+		f.Database.Progress.SetState(api.StateRepairing, nil)
 		err = f.Database.repair(ctx, f.Upstream.Epoch, f.Upstream.Dial(f.Upstream.Primary), f.Upstream.now(), found)
 	}
 	if err != nil {
@@ -187,14 +187,14 @@ func (f *Follower) stood(ctx context.Context, sum walstream.Checksum) (walstream
 
 // stream takes what the primary ships, in order, until it can't go on.
 func (f *Follower) stream(ctx context.Context) error {
-	f.Database.Progress.Become(api.StateCatchingUp, nil)
+	f.Database.Progress.SetState(api.StateCatchingUp, nil)
 	if !f.current(ctx) {
 		if err := f.pull(ctx, pull.Since{}); err != nil {
 			return err
 		}
 	}
 	f.Database.dropFetched()
-	f.Database.Progress.Become(api.StateStreaming, nil)
+	f.Database.Progress.SetState(api.StateStreaming, nil)
 	f.renewed()
 	look := f.nextLook()
 	for {
@@ -237,7 +237,7 @@ func (f *Follower) nextLook() <-chan time.Time {
 
 // look sees whether the copy is still what and where it was: else it is an error, and it is settled again.
 func (f *Follower) look(ctx context.Context) error {
-	many, err := f.Database.Disturbed(ctx)
+	many, err := f.Database.CheckTampering(ctx)
 	if err == nil && many && f.Upstream.Examine != nil {
 		go f.Upstream.Examine(ctx, f.Database)
 	}
@@ -253,7 +253,7 @@ func (f *Follower) current(ctx context.Context) bool {
 	if !ok || last != f.Database.TXLog.Last(f.Database.Name) {
 		return false
 	}
-	f.Database.Progress.Heard(last, time.Now())
+	f.Database.Progress.ObservePrimary(last, time.Now())
 	return true
 }
 
@@ -274,7 +274,7 @@ func (f *Follower) take(ctx context.Context, m arrival) error {
 		return nil // a deposed primary still ships, or the next one does already
 	}
 	last := f.Database.TXLog.Last(f.Database.Name)
-	f.Database.Progress.Heard(h.Post, time.Now())
+	f.Database.Progress.ObservePrimary(h.Post, time.Now())
 	switch {
 	case h.Post.Compare(last) <= 0:
 		return nil // pulled already
@@ -312,7 +312,7 @@ func (d *Database) receive(ctx context.Context, authority walstream.Epoch, txn *
 // Heard takes the primary's position from a tip. One that was told a whole tip
 // ago and is not reached with nothing on its way was lost.
 func (f *Follower) Heard(pos walstream.Position, now time.Time) {
-	f.Database.Progress.Heard(pos, now)
+	f.Database.Progress.ObservePrimary(pos, now)
 	last := f.Database.TXLog.Last(f.Database.Name)
 	told := f.told.Swap(&pos)
 	if told != nil && last.Compare(*told) < 0 {

@@ -322,7 +322,7 @@ func TestSeenIsNeverBehindReaders(t *testing.T) {
 					return
 				}
 				// The table is the first commit, and each row is one.
-				if seen := s.d.Progress.Seen().TXID; seen < walstream.TXID(row+1) {
+				if seen := s.d.Progress.MaxVisible().TXID; seen < walstream.TXID(row+1) {
 					t.Errorf("row %d was read, and %s is what may have been seen", row, seen)
 					return
 				}

@@ -59,7 +59,7 @@ func (h *handover) Fence(ctx context.Context, spread bool) error {
 	failed := make([]error, 0, len(h.held))
 	for d, lock := range h.held {
 		group.Go(func() error {
-			err := d.ShutHeld(ctx, lock)
+			err := d.FenceHeld(ctx, lock)
 			h.mu.Lock()
 			defer h.mu.Unlock()
 			failed = append(failed, err)
@@ -71,9 +71,9 @@ func (h *handover) Fence(ctx context.Context, spread bool) error {
 	}
 	for d := range h.held {
 		if spread {
-			d.NoteHanded()
+			d.RecordHandover()
 		}
-		d.Progress.Become(api.StateFenced, nil)
+		d.Progress.SetState(api.StateFenced, nil)
 	}
 	clear(h.held)
 	return nil
@@ -87,7 +87,7 @@ func (h *handover) Undo(valid func() bool) error {
 	defer cancel()
 	var errs []error
 	for d, lock := range h.held {
-		errs = append(errs, d.OpenHeld(ctx, lock, valid))
+		errs = append(errs, d.UnfenceHeld(ctx, lock, valid))
 	}
 	clear(h.held)
 	return errors.Join(errs...)

@@ -87,7 +87,7 @@ func TestHandoverFails(t *testing.T) {
 	}
 	dbtest.Must(t, hand())
 	for _, s := range sites {
-		if marked, err := s.d.Marked(); !marked || err != nil || s.status().State != api.StateFenced {
+		if marked, err := s.d.HasFenceMark(); !marked || err != nil || s.status().State != api.StateFenced {
 			t.Errorf("handed over: marked %t, %v: %+v", marked, err, s.status())
 		}
 	}

@@ -58,7 +58,7 @@ func TestSyncCopy(t *testing.T) {
 	s.following(primary, 1, began(), func(*Follower) {
 		s.shown(goal)
 		before := s.d.Replica.Durable()
-		dbtest.Must(t, s.d.SyncCopy(t.Context()))
+		dbtest.Must(t, s.d.SyncReplica(t.Context()))
 		if got := s.d.Replica.Durable(); got != goal || before == goal {
 			t.Errorf("durable up to %s, before %s; the log ends at %s", got, before, goal)
 		}
@@ -73,17 +73,17 @@ func TestLeaveUnrepaired(t *testing.T) {
 	dbtest.Must(t, s.d.Fence(t.Context())) // so it is open, however early its following ended
 	dbtest.Must(t, s.d.Replica.Forget(t.Context()))
 	dbtest.Must(t, s.d.Close(t.Context()))
-	if !s.d.Lacking() {
+	if !s.d.LacksReplica() {
 		t.Fatal("a file that is only good for being repaired counts as a copy")
 	}
-	dbtest.Must(t, s.d.LeaveUnrepaired())
+	dbtest.Must(t, s.d.MoveUnrepairedAside())
 	if !s.d.Missing() {
 		t.Error("it is in the way still")
 	}
 	backup := filepath.Join(t.TempDir(), "backup.db")
 	dbtest.Table(t, backup)
 	dbtest.Must(t, os.Rename(backup, s.path))
-	if s.d.Lacking() {
+	if s.d.LacksReplica() {
 		t.Error("a backup counts as what it has replaced")
 	}
 }

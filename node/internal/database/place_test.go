@@ -433,7 +433,7 @@ func TestPlaceIsHeldForTheCopy(t *testing.T) {
 	primary, _, _, stop := followed(t)
 	defer stop()
 	s := newSite(t)
-	dbtest.Must(t, s.d.HoldPlace())
+	dbtest.Must(t, s.d.CreatePlaceholder())
 	early := dbtest.NewApplication(t, s.path)
 	if said := early.Run("CREATE TABLE IF NOT EXISTS t(a);"); !strings.Contains(said, "readonly") {
 		t.Errorf("an application makes its table where the copy is to be: %q", said)
@@ -449,8 +449,8 @@ func TestPlaceIsHeldForTheCopy(t *testing.T) {
 		t.Errorf("who was there before the copy is told %q", said)
 	}
 	alone := newSite(t)
-	dbtest.Must(t, alone.d.HoldPlace())
-	dbtest.Must(t, alone.d.OpenIfThere(t.Context()))
+	dbtest.Must(t, alone.d.CreatePlaceholder())
+	dbtest.Must(t, alone.d.OpenIfExists(t.Context()))
 	dbtest.Table(t, alone.path)
 }
 

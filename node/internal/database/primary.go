@@ -97,10 +97,10 @@ func (r *Primary) Run(ctx context.Context) error {
 		}
 		why := err.Error()
 		if r.unmade(err) {
-			err = fmt.Errorf("%w: %w", dbfile.ErrUnmade, err)
+			err = fmt.Errorf("%w: %w", dbfile.ErrNotCreated, err)
 			why = "unmade" // whether it has an empty file by now is no news
 		}
-		r.Database.Progress.Become(api.StateRefused, err)
+		r.Database.Progress.SetState(api.StateRefused, err)
 		if why != last { // the status says it for as long as it lasts
 			r.tellRefused(err)
 			last = why
@@ -116,7 +116,7 @@ func (r *Primary) handing() bool {
 	if r.Session.Handed.Load() {
 		return true
 	}
-	marked, err := r.Database.Marked()
+	marked, err := r.Database.HasFenceMark()
 	return err == nil && !marked
 }
 
@@ -152,7 +152,7 @@ func (r *Primary) unmade(err error) bool {
 // opened anew, or this node is to be primary no longer.
 func (r *Primary) once(ctx context.Context) (err error) {
 	var c *capture.Capture
-	turn := r.Database.Turns.Take(ctx)
+	turn := r.Database.OpenLimiter.AcquireBriefly(ctx)
 	sqlitedb.Apart(func() { c, err = r.begin(ctx) }) // the rest mostly waits
 	turn()
 	if err == nil {
@@ -183,8 +183,8 @@ func (r *Primary) keep(ctx context.Context, c *capture.Capture) (err error) {
 	}()
 	wait := backoff.First
 	for {
-		r.Database.Progress.Show(c.Position())
-		r.Database.Progress.Become(api.StatePrimary, nil)
+		r.Database.Progress.SetVisible(c.Position())
+		r.Database.Progress.SetState(api.StatePrimary, nil)
 		started := time.Now()
 		err := c.Run(ctx)
 		if ctx.Err() == nil && displaced(err) {
@@ -203,7 +203,7 @@ func (r *Primary) keep(ctx context.Context, c *capture.Capture) (err error) {
 		if time.Since(started) > backoff.Longest {
 			wait = backoff.First
 		}
-		r.Database.Progress.Become(api.StatePrimary, err)
+		r.Database.Progress.SetState(api.StatePrimary, err)
 		r.Database.Logger.Error("commits are not captured at the moment; none is missed", "database", r.Database.Name,
 			"error", err, "retry_in", wait)
 		wait = backoff.Wait(ctx, wait)
@@ -223,7 +223,7 @@ func (r *Primary) closeWithTail(c *capture.Capture) {
 	defer func() { r.over = false }()
 	lock, err := c.Drain(ctx)
 	if err == nil {
-		err = r.Database.ShutHeld(ctx, lock)
+		err = r.Database.FenceHeld(ctx, lock)
 	}
 	if err != nil {
 		r.Database.Logger.Debug("capture the last commits of the term", "database", r.Database.Name, "error", err)
@@ -288,7 +288,7 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 	if lifted && !written {
 		last.Place = place
 	}
-	c, err := d.Resume(ctx, dbfile.Writing{Epoch: r.Session.Epoch, Sink: r, Sole: r.Session.Sole()}, last)
+	c, err := d.Resume(ctx, dbfile.CaptureOptions{Epoch: r.Session.Epoch, Sink: r, Sole: r.Session.Sole()}, last)
 	if err == nil && written { // whatever the file was before, it is the database now
 		if err = d.Replica.ExpectWriters(); err != nil {
 			return nil, errors.Join(err, c.Close())
@@ -316,7 +316,7 @@ func (r *Primary) openFirst(ctx context.Context) error {
 			return err
 		}
 	}
-	if d.Lacking() && !r.Session.Sole() {
+	if d.LacksReplica() && !r.Session.Sole() {
 		if err := r.findCopy(ctx); err != nil {
 			return err
 		}
@@ -353,7 +353,7 @@ func (r *Primary) openFirst(ctx context.Context) error {
 func (r *Primary) findCopy(ctx context.Context) error {
 	d := r.Database
 	if d.Missing() {
-		if err := d.HoldPlace(); err != nil {
+		if err := d.CreatePlaceholder(); err != nil {
 			return err
 		}
 	}
@@ -388,7 +388,7 @@ func (r *Primary) Ship(_ context.Context, txn *walstream.Txn) error {
 	if err := r.ship(txn); err != nil {
 		return err
 	}
-	r.Database.Progress.Show(txn.Post)
+	r.Database.Progress.SetVisible(txn.Post)
 	if r.open {
 		r.Session.Wrote()
 	}

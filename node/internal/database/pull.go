@@ -72,7 +72,7 @@ func (f *Follower) pullAround(ctx context.Context, query pull.Since, reason erro
 func (f *Follower) pullFrom(ctx context.Context, node string, query pull.Since) error {
 	query.Database, query.After = f.Database.Name, f.Database.TXLog.Last(f.Database.Name)
 	if !query.Follow {
-		defer f.Upstream.Pulls.Take(ctx)()
+		defer f.Upstream.Pulls.AcquireBriefly(ctx)()
 	}
 	return f.Database.pullBy(ctx, f.Upstream.Epoch, f.Upstream.Line, f.Upstream.client(node), query)
 }
@@ -101,7 +101,7 @@ func (d *Database) PullFrom(ctx context.Context, authority walstream.Epoch, line
 // pullBy is [Database.PullFrom] with a client that others use as well.
 func (d *Database) pullBy(ctx context.Context, authority walstream.Epoch, line state.Line, client *pull.Client,
 	query pull.Since) error {
-	ctx, cancel := d.Gate.Under(ctx, authority)
+	ctx, cancel := d.Gate.WithEpoch(ctx, authority)
 	defer cancel()
 	asking, leave := context.WithCancelCause(ctx)
 	defer leave(nil)

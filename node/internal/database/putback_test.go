@@ -27,7 +27,7 @@ func imageOf(t *testing.T, path string) dbfile.Content {
 // back puts a site's database back.
 func (s *site) back(to dbfile.Content) (int, error) {
 	s.t.Helper()
-	return s.d.PutBack(s.t.Context(), to, func(walstream.Position) error { return nil }, func() bool { return true })
+	return s.d.RollBack(s.t.Context(), to, func(walstream.Position) error { return nil }, func() bool { return true })
 }
 
 // An earlier content comes back as one commit: larger or smaller than what there
@@ -125,10 +125,10 @@ func TestPutBackWaitsAndFails(t *testing.T) {
 		t.Errorf("an image with another last page: %v", err)
 	}
 	no := errors.New("not now")
-	if _, err := primary.d.PutBack(t.Context(), earlier, func(walstream.Position) error { return no }, func() bool { return true }); !errors.Is(err, no) {
+	if _, err := primary.d.RollBack(t.Context(), earlier, func(walstream.Position) error { return no }, func() bool { return true }); !errors.Is(err, no) {
 		t.Errorf("%v, want %v", err, no)
 	}
-	if _, err := primary.d.PutBack(t.Context(), earlier, func(walstream.Position) error { return nil }, func() bool { return false }); !errors.Is(err, dbfile.ErrDeposed) {
+	if _, err := primary.d.RollBack(t.Context(), earlier, func(walstream.Position) error { return nil }, func() bool { return false }); !errors.Is(err, dbfile.ErrDeposed) {
 		t.Errorf("without a lease: %v", err)
 	}
 	if _, err := primary.back(dbfile.Content{Pages: earlier.Pages, Sums: pagesum.New(8192)}); !errors.Is(err, api.ErrRefused) {
@@ -142,7 +142,7 @@ func TestPutBackWaitsAndFails(t *testing.T) {
 	var left walstream.Position
 	done := make(chan error, 1)
 	go func() {
-		_, err := primary.d.PutBack(t.Context(), earlier, func(p walstream.Position) error { left = p; return nil }, func() bool { return true })
+		_, err := primary.d.RollBack(t.Context(), earlier, func(p walstream.Position) error { left = p; return nil }, func() bool { return true })
 		done <- err
 	}()
 	select {
@@ -192,7 +192,7 @@ func TestClosedBesidePutBack(t *testing.T) {
 	holds, ended, closed := make(chan struct{}), make(chan struct{}), make(chan error, 1)
 	repaired, image := make(chan error, 1), imageOf(t, s.path)
 	go func() {
-		_, err := s.d.PutBack(t.Context(), image, func(walstream.Position) error { close(holds); <-ended; return nil }, always)
+		_, err := s.d.RollBack(t.Context(), image, func(walstream.Position) error { close(holds); <-ended; return nil }, always)
 		repaired <- err
 	}()
 	dbtest.Within(t, holds, "who writes")

@@ -21,7 +21,7 @@ func TestDoubtOfEarlierVersions(t *testing.T) {
 		doubt := filepath.Join(s.d.Dir, "doubt")
 		dbtest.Must(t, os.WriteFile(doubt, []byte(text), 0o600))
 		s.open()
-		if lacks := s.d.Lacking(); lacks != (want == "of no use") {
+		if lacks := s.d.LacksReplica(); lacks != (want == "of no use") {
 			t.Errorf("%q: it has no copy to go on from: %t", text, lacks)
 		}
 		err := s.d.Open(t.Context(), false)

@@ -63,7 +63,7 @@ func (f *Follower) seed(ctx context.Context) error {
 // seedFromArchive makes the copy that of the archive's newest point. What came
 // after it the logs have.
 func (f *Follower) seedFromArchive(ctx context.Context) error {
-	done, err := f.Database.Fetches.Whole(ctx)
+	done, err := f.Database.FetchLimiter.Acquire(ctx)
 	if err != nil {
 		return err
 	}
@@ -86,11 +86,11 @@ func (d *Database) fit(line state.Line, at walstream.Position) error {
 		return fmt.Errorf("%w: it stands at %s", errOffLine, at)
 	}
 	// What this node has acknowledged must not go from its log.
-	own := d.Cut(line)
+	own := d.LastOnTimeline(line)
 	if at.Compare(own) < 0 {
 		return fmt.Errorf("%w: it stands at %s, this node's log at %s", errBehind, at, own)
 	}
-	d.TellUnkept(own)
+	d.ReportLostCommits(own)
 	return nil
 }
 
@@ -117,16 +117,16 @@ func (d *Database) repair(ctx context.Context, authority walstream.Epoch, dial p
 	found *dbfile.Report) error {
 	damaged := 0 // that this node has told of as primary
 	if found == nil {
-		found = &dbfile.Report{More: 1} // nothing is known by its page
+		found = &dbfile.Report{Unlisted: 1} // nothing is known by its page
 		damaged = d.Progress.Status(d.Name, d.Path, time.Now()).DamagedPages
 	}
-	done, err := d.Fetches.Whole(ctx)
+	done, err := d.FetchLimiter.Acquire(ctx)
 	if err != nil {
 		return err
 	}
 	defer done()
 	d.Events.Add(events.Event{Type: events.Repair, Change: events.ChangeBegun, Database: d.Name})
-	if !found.Named(d.Table.PageCount()) {
+	if !found.AllListed(d.Table.PageCount()) {
 		if err := d.Rescan(ctx); err != nil {
 			return err
 		}
@@ -175,7 +175,7 @@ func (d *Database) repair(ctx context.Context, authority walstream.Epoch, dial p
 
 // makeCopy seeds a copy that does not exist, built aside and renamed into place.
 func (d *Database) makeCopy(ctx context.Context, authority walstream.Epoch, dial pull.Dialer, line state.Line) error {
-	done, err := d.Fetches.Whole(ctx)
+	done, err := d.FetchLimiter.Acquire(ctx)
 	if err != nil {
 		return err
 	}
@@ -308,7 +308,7 @@ func (d *Database) restored(ctx context.Context, txn *walstream.Txn, pages int) 
 		return err
 	}
 	d.Progress.SetDamaged(0)
-	d.Progress.Show(txn.Post)
+	d.Progress.SetVisible(txn.Post)
 	d.Logger.Info("copy is whole", "database", d.Name, "path", d.Path, "position", txn.Post)
 	d.Events.Add(events.Event{
 		Type: events.Repair, Change: events.ChangeDone, Database: d.Name, Pages: pages, Epoch: uint64(txn.Post.Epoch),

@@ -115,7 +115,7 @@ func (d *Database) clearStrayWAL() error {
 	}
 	wal := d.Path + "-wal"
 	if st, err := os.Lstat(wal); err == nil && st.Size() > 0 { // of a file that was being put aside, perhaps
-		aside := d.Aside() + "-wal"
+		aside := d.AsidePath() + "-wal"
 		d.Logger.Warn("put a WAL aside whose database is gone", "database", d.Name, "path", wal, "aside", aside)
 		if err := os.Rename(wal, aside); err != nil {
 			return fmt.Errorf("put a WAL aside: %w", err)

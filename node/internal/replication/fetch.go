@@ -69,7 +69,7 @@ func (o *Others) LeaveToHolder(ctx context.Context, d *database.Database, holder
 // NobodyHas tells whether this node and all others that answer lack a copy of a database, which its log
 // alone can't make.
 func (o *Others) NobodyHas(ctx context.Context, d *database.Database) bool {
-	return d.Lacking() && !o.HaveCopy(ctx, d.Name)
+	return d.LacksReplica() && !o.HaveCopy(ctx, d.Name)
 }
 
 // HaveCopy tells whether another node that answers has a copy of a database that it could go on from.

@@ -67,7 +67,7 @@ func (r *Follower) Follow(ctx context.Context, t cluster.FollowerTerm,
 		Epoch: walstream.Epoch(t.Epoch), Line: t.Line, Primary: t.Primary,
 		Now:  func() state.Line { return r.Cluster.State().Line() },
 		Dial: r.Pull, Sources: func() []string { return r.seedSources(t.Primary) },
-		Examine: examine, Stood: r.stood(t.Primary), Pulls: make(dbfile.Turns, pullsAtOnce),
+		Examine: examine, Stood: r.stood(t.Primary), Pulls: make(dbfile.Limiter, pullsAtOnce),
 	}}
 	if r.Config.Archive != "" {
 		l.upstream.Archive = r.findSeed

@@ -123,11 +123,11 @@ func TestCommitsCoalesce(t *testing.T) {
 		}
 		movers := NewMovers()
 		d := &database.Database{Database: &dbfile.Database{Shared: &dbfile.Shared{Events: log}, Name: "app", Progress: dbfile.NewProgress()}}
-		d.Progress.Moved = func() { movers.Add(d) }
+		d.Progress.OnAdvance = func() { movers.Add(d) }
 		go func() { _ = movers.Run(t.Context(), log) }() // the bubble waits for it
 		synctest.Wait()
 		show := func(txid walstream.TXID) {
-			d.Progress.Show(walstream.Position{Epoch: 2, TXID: txid})
+			d.Progress.SetVisible(walstream.Position{Epoch: 2, TXID: txid})
 			synctest.Wait()
 		}
 		show(1)

@@ -59,7 +59,7 @@ func (l *lags) all() []float64 {
 func worstLag(databases []*database.Database, now time.Time) float64 {
 	worst := -1.0
 	for _, d := range databases {
-		worst = max(worst, d.Progress.Following(now))
+		worst = max(worst, d.Progress.LagMillis(now))
 	}
 	return worst
 }

@@ -20,7 +20,7 @@ func TestLags(t *testing.T) {
 	now := time.Now()
 	of := func(state api.State, lag time.Duration) *database.Database {
 		d := &database.Database{Database: &dbfile.Database{Progress: dbfile.NewProgress()}}
-		d.Progress.Become(state, nil)
+		d.Progress.SetState(state, nil)
 		d.Progress.Current = now.Add(-lag)
 		return d
 	}

@@ -159,9 +159,9 @@ func (s *Set) Fence(ctx context.Context) error {
 			err := d.Fence(ctx)
 			switch {
 			case err == nil:
-				d.Progress.Become(api.StateFenced, nil)
+				d.Progress.SetState(api.StateFenced, nil)
 			case sqlitedb.Refused(err) != "", errors.Is(err, dbfile.ErrForeign):
-				d.Progress.Become(api.StateRefused, err)
+				d.Progress.SetState(api.StateRefused, err)
 			default:
 				mu.Lock()
 				defer mu.Unlock()
@@ -195,7 +195,7 @@ func (s *Set) Drop(d *database.Database) {
 	if err := d.Close(ctx); err != nil {
 		s.Shared.Logger.Warn("close a database that is replicated no more", "database", d.Name, "error", err)
 	}
-	if err := d.LeaveUnrepaired(); err != nil {
+	if err := d.MoveUnrepairedAside(); err != nil {
 		s.Shared.Logger.Warn("put aside what was to be repaired", "database", d.Name, "error", err)
 	}
 	if err := s.Registry.Leave(d.Name); err != nil {

@@ -20,7 +20,7 @@ func (s *Set) Missing() (names []string) {
 // Lacking returns the databases of which this node has a log and no copy to go on from.
 func (s *Set) Lacking() (names []string) {
 	for _, name := range s.Shared.TXLog.Databases() {
-		if d := s.At(name); d == nil || d.Lacking() {
+		if d := s.At(name); d == nil || d.LacksReplica() {
 			names = append(names, name)
 		}
 	}
@@ -43,7 +43,7 @@ func (s *Set) Used(ctx context.Context) (names []string) {
 // SyncCopies makes what the log holds durable in the databases' own files, as far as that can be done.
 func (s *Set) SyncCopies(ctx context.Context) {
 	for _, d := range s.All() {
-		if err := d.SyncCopy(ctx); err != nil && ctx.Err() == nil {
+		if err := d.SyncReplica(ctx); err != nil && ctx.Err() == nil {
 			s.Shared.Logger.Warn("make a database durable whose log is to be shortened", "database", d.Name, "error", err)
 		}
 	}
@@ -55,7 +55,7 @@ func (s *Set) HoldPlaces() {
 	for _, name := range s.Missing() {
 		d, err := s.Get(name)
 		if err == nil {
-			err = d.HoldPlace()
+			err = d.CreatePlaceholder()
 		}
 		if err != nil { // the copy is tried nonetheless
 			s.Shared.Logger.Warn("an application can make a database of its own where a copy is to be", "database", name,

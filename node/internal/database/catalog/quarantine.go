@@ -40,7 +40,7 @@ func (s *Set) WatchQuarantine(ctx context.Context) error {
 		if info, err := os.Stat(s.Shared.Quarantine.Path); err == nil && !info.ModTime().Equal(seen) {
 			seen = info.ModTime()
 			for _, d := range s.All() {
-				d.ShowQuarantined()
+				d.RefreshQuarantined()
 			}
 		}
 		if !backoff.SleepAligned(ctx, quarantineLook) {

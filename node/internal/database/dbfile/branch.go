@@ -16,7 +16,7 @@ import (
 // branchPoint collects the data needed to reconstruct the database at position from, given the quarantined
 // snapshot: the numbers of the pages that changed since then, and their earlier images where the log still
 // has them. last is the end of the log.
-func (d *Database) branch(ctx context.Context, from, last walstream.Position,
+func (d *Database) branchPoint(ctx context.Context, from, last walstream.Position,
 	snapshot *sqlitedb.Snapshot) (quarantine.Branch, error) {
 	changed := map[uint32]bool{}
 	if from != last {
@@ -48,20 +48,20 @@ func (d *Database) branch(ctx context.Context, from, last walstream.Position,
 		}
 	}
 	wanted := func(p walstream.Page) bool { return !known || changed[p.No] || p.No > snapshot.PageCount() }
-	images, err := apply.Coalesce(picked(upTo(d.TXLog.Since(d.Name, d.TXLog.First(d.Name)), from), wanted), 0)
+	images, err := apply.Coalesce(filterTxnPages(upTo(d.TXLog.Since(d.Name, d.TXLog.First(d.Name)), from), wanted), 0)
 	if err != nil {
 		return quarantine.Branch{}, err
 	}
 	b := quarantine.Branch{Changed: slices.Sorted(maps.Keys(changed))}
 	if images != nil && images.Kind == walstream.KindPages {
-		images.Pages = needed(images.Pages, changed, snapshot)
+		images.Pages = omitUnchanged(images.Pages, changed, snapshot)
 		b.PageCount, b.Images = images.PageCount, images
 	}
 	return b, nil
 }
 
 // omitUnchanged drops the pages that are identical in snapshot and not listed in changed.
-func needed(pages walstream.Pages, changed map[uint32]bool, snapshot *sqlitedb.Snapshot) walstream.Pages {
+func omitUnchanged(pages walstream.Pages, changed map[uint32]bool, snapshot *sqlitedb.Snapshot) walstream.Pages {
 	return func(yield func(walstream.Page, error) bool) {
 		buf := make([]byte, snapshot.PageSize())
 		for page, err := range pages {
@@ -90,7 +90,7 @@ func upTo(txns iter.Seq2[*walstream.Txn, error], end walstream.Position) iter.Se
 }
 
 // filterPages yields only the pages for which wanted returns true.
-func only(pages walstream.Pages, wanted func(walstream.Page) bool) walstream.Pages {
+func filterPages(pages walstream.Pages, wanted func(walstream.Page) bool) walstream.Pages {
 	return func(yield func(walstream.Page, error) bool) {
 		for page, err := range pages {
 			if (err != nil || wanted(page)) && !yield(page, err) {
@@ -101,11 +101,11 @@ func only(pages walstream.Pages, wanted func(walstream.Page) bool) walstream.Pag
 }
 
 // filterTxnPages applies [filterPages] to each transaction.
-func picked(txns iter.Seq2[*walstream.Txn, error], wanted func(walstream.Page) bool) iter.Seq2[*walstream.Txn, error] {
+func filterTxnPages(txns iter.Seq2[*walstream.Txn, error], wanted func(walstream.Page) bool) iter.Seq2[*walstream.Txn, error] {
 	return func(yield func(*walstream.Txn, error) bool) {
 		for txn, err := range txns {
 			if err == nil {
-				txn = &walstream.Txn{Header: txn.Header, Pages: only(txn.Pages, wanted)}
+				txn = &walstream.Txn{Header: txn.Header, Pages: filterPages(txn.Pages, wanted)}
 			}
 			if !yield(txn, err) {
 				return

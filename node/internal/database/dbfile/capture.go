@@ -86,7 +86,7 @@ func (d *Database) Adopt(ctx context.Context, epoch walstream.Epoch,
 // AcceptCurrentFile prepares a re-registered database to continue from the file at its path. If the file is
 // unfenced, it is recorded as writable, so that differences from the log count as application commits. The
 // database must be closed and not in use by a role.
-func (d *Database) TakeAsIs(ctx context.Context) error {
+func (d *Database) AcceptCurrentFile(ctx context.Context) error {
 	if ordinary, _ := apply.Ordinary(ctx, d.Path, d.Embedded); !ordinary || d.TXLog.Last(d.Name).IsZero() {
 		return nil
 	}
@@ -103,7 +103,7 @@ func (d *Database) WALEnd(ctx context.Context) (walstream.Place, error) {
 }
 
 // CaptureOptions holds the per-term parameters of [Database.Resume].
-type Writing struct {
+type CaptureOptions struct {
 	Epoch walstream.Epoch
 	Sink  capture.Sink
 	Sole  bool // no other node can become primary, so the file is authoritative
@@ -113,7 +113,7 @@ type Writing struct {
 // commit was missed, the differing pages are shipped as one transaction; the election has ensured that the
 // file contains everything that was logged. If pages were changed outside SQLite and another node can
 // become primary, Resume returns [ErrDisplaced].
-func (d *Database) Resume(ctx context.Context, w Writing, last walstream.Header) (*capture.Capture, error) {
+func (d *Database) Resume(ctx context.Context, w CaptureOptions, last walstream.Header) (*capture.Capture, error) {
 	c, err := capture.New(capture.Config{
 		DB: d.File, Name: d.Name, Epoch: w.Epoch, Start: last.Post, Place: last.Place,
 		Table: d.Table, Sink: w.Sink, Logger: d.Logger, Watcher: d.Watcher, Later: aligned.Later,
@@ -130,8 +130,8 @@ func (d *Database) Resume(ctx context.Context, w Writing, last walstream.Header)
 		err = c.Resume(ctx)
 	}
 	if wrong, ok := errors.AsType[*capture.Rewritten](err); ok {
-		switch reconcile.DecidePrimary(d.Seen(err), w.Sole) {
-		case reconcile.Report:
+		switch reconcile.DecidePrimary(d.ObserveCaptureError(err), w.Sole) {
+		case reconcile.ReportDamage:
 			d.ReportDamage(wrong.Pages)
 			if err = c.Ignore(ctx, wrong.Pages); err == nil {
 				err = c.Resume(ctx)
@@ -159,23 +159,23 @@ func (d *Database) Resume(ctx context.Context, w Writing, last walstream.Header)
 
 // maxDamagedPages is the largest number of externally changed pages that counts as damage. More than that
 // suggests that an old backup was copied over the file and possibly written to.
-const fewPages = 2
+const maxDamagedPages = 2
 
 // ObserveCaptureError converts the error that stopped capture into an observation of the file.
-func (d *Database) Seen(ended error) reconcile.Observation {
-	o := reconcile.Observation{Still: true, Readable: true, Open: true, Mine: true, Continues: true}
+func (d *Database) ObserveCaptureError(ended error) reconcile.Observation {
+	o := reconcile.Observation{Quiescent: true, Readable: true, MaybeDirty: true, MatchesRecord: true, WALContinues: true}
 	var wrong *capture.Rewritten
 	switch {
 	case errors.Is(ended, capture.ErrReplaced):
-		o.Place = reconcile.Another
+		o.Path = reconcile.OtherFile
 	case errors.As(ended, &wrong):
-		o.Commits = wrong.Built
+		o.ExtraCommits = wrong.Built
 		stood, err := d.TXLog.Stood(d.Name, wrong.Sum)
 		switch {
 		case err == nil && !stood.IsZero() && !wrong.Built:
-			o.Content = reconcile.Earlier
-		case len(wrong.Pages) <= fewPages && !slices.Contains(wrong.Pages, 1):
-			o.Content = reconcile.FewWrong
+			o.Content = reconcile.EarlierState
+		case len(wrong.Pages) <= maxDamagedPages && !slices.Contains(wrong.Pages, 1):
+			o.Content = reconcile.FewPagesDiffer
 		}
 	}
 	return o
@@ -194,7 +194,7 @@ func (d *Database) ReportDamage(pages []uint32) {
 
 // MarkOverwritten records that the file was overwritten outside SQLite, and truncates the WAL, whose frames
 // belong to the previous content and would otherwise be mixed with the new one.
-func (d *Database) NoteOdd(ctx context.Context) {
+func (d *Database) MarkOverwritten(ctx context.Context) {
 	err := d.Replica.NoteOdd()
 	conn, cerr := d.File.Conn(ctx)
 	if cerr == nil {

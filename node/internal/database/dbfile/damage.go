@@ -6,35 +6,35 @@ import (
 )
 
 // maxListedPages limits how many damaged pages a report lists individually.
-const damagedAtOnce = 4096
+const maxListedPages = 4096
 
 // Report is the result of verifying a database's pages on disk.
 type Report struct {
-	Position walstream.Position // position at which the last chunk was read
-	Read     uint32             // number of pages read so far
-	Total    uint32             // number of pages in the database
-	Damaged  map[uint32]string  // maps each damaged page to a description of the fault
-	More     int                // number of damaged pages not listed in Damaged
-	Asked    uint64             // read-ahead has been requested for all pages before this one
+	Position     walstream.Position // position at which the last chunk was read
+	Read         uint32             // number of pages read so far
+	Total        uint32             // number of pages in the database
+	Damaged      map[uint32]string  // maps each damaged page to a description of the fault
+	Unlisted     int                // number of damaged pages not listed in Damaged
+	PrefetchedTo uint64             // read-ahead has been requested for all pages before this one
 }
 
 // Count returns the number of damaged pages.
-func (e *Report) Count() int { return len(e.Damaged) + e.More }
+func (e *Report) Count() int { return len(e.Damaged) + e.Unlisted }
 
 // AllListed reports whether every damaged page is listed individually and none has a number above pages.
-func (e *Report) Named(pages uint32) bool {
+func (e *Report) AllListed(pages uint32) bool {
 	for no := range e.Damaged {
 		if no > pages {
 			return false
 		}
 	}
-	return e.More == 0
+	return e.Unlisted == 0
 }
 
 // Add records a damaged page with a description of the fault.
 func (e *Report) Add(no uint32, what string) {
-	if len(e.Damaged) >= damagedAtOnce {
-		e.More++
+	if len(e.Damaged) >= maxListedPages {
+		e.Unlisted++
 		return
 	}
 	if e.Damaged == nil {
@@ -48,7 +48,7 @@ const MarkGone = "the mark of a read-only copy is gone"
 
 // CheckPage reads page no of a database of count pages and compares it with checksum want. It returns a
 // description of the fault, or "" if the page is intact.
-func OfPage(no, count uint32, want walstream.Checksum, buf []byte, read func(uint32, []byte) error) string {
+func CheckPage(no, count uint32, want walstream.Checksum, buf []byte, read func(uint32, []byte) error) string {
 	if no > count {
 		return "the file ends before it"
 	}

@@ -43,30 +43,30 @@ var (
 
 // Shared holds the services and settings common to all databases of a node.
 type Shared struct {
-	Logger      *slog.Logger
-	Clock       *clock.Clock
-	TXLog       *txlog.Log
-	Gate        *Gate
-	Quarantine  quarantine.Dir
-	NodeName    string
-	Guard       *guard.Client // nil if there is no guard process
-	Watcher     *filewatch.Watcher
-	Events      *events.Log
-	Quarantined chan struct{} // signaled when a quarantine entry is added; may be nil
-	Create      apply.CreateOptions
-	FileMode    os.FileMode
-	FileGroup   int
-	Embedded    bool // the application runs in this process
-	Replace     bool // rename foreign files at a replica's path instead of refusing them
-	Turns       Turns
-	Fetches     Turns // limits concurrent seeds and repairs
+	Logger       *slog.Logger
+	Clock        *clock.Clock
+	TXLog        *txlog.Log
+	Gate         *Gate
+	Quarantine   quarantine.Dir
+	NodeName     string
+	Guard        *guard.Client // nil if there is no guard process
+	Watcher      *filewatch.Watcher
+	Events       *events.Log
+	Quarantined  chan struct{} // signaled when a quarantine entry is added; may be nil
+	Create       apply.CreateOptions
+	FileMode     os.FileMode
+	FileGroup    int
+	Embedded     bool // the application runs in this process
+	Replace      bool // rename foreign files at a replica's path instead of refusing them
+	OpenLimiter  Limiter
+	FetchLimiter Limiter // limits concurrent seeds and repairs
 
 	openCount atomic.Int64 // number of open databases
 }
 
 // idleStagger is added to a replica's idle checkpoint delay for each database that is already open. A
 // failover writes to all replicas at once, and simultaneous checkpoints would delay its completion.
-const idleApart = 10 * time.Millisecond
+const idleStagger = 10 * time.Millisecond
 
 // Database is the local state of one database: its file, its checksum table and its state record. Only one
 // role (follower or primary) drives it at a time, but the pull server may take snapshots concurrently.
@@ -76,27 +76,27 @@ type Database struct {
 	Dir        string // DATA-DIR/state/NAME
 	Progress   *Progress
 	Counts     *metrics.Database
-	stood      walstream.Position // end of the log at the last call of RecentlyActive
-	movedAt    time.Time          // when RecentlyActive last saw that position change
+	lastPolled walstream.Position // end of the log at the last call of RecentlyActive
+	lastActive time.Time          // when RecentlyActive last saw that position change
 
 	// content is held while a follower changes the file's content, while the file is opened or closed, and
 	// while a snapshot starts.
-	content    sync.Mutex
-	opened     *opened          // guarded by content; nil while the database is closed
-	frozen     *frozenFile      // guarded by content; set while a file that is not open is being compared
-	capture    *capture.Capture // guarded by content; set while primary
-	counted    counted          // guarded by content
-	captureEnd chan struct{}    // guarded by content; closed when that capture ends
+	content       sync.Mutex
+	opened        *opened          // guarded by content; nil while the database is closed
+	frozen        *frozenFile      // guarded by content; set while a file that is not open is being compared
+	capture       *capture.Capture // guarded by content; set while primary
+	reportedStats reportedStats    // guarded by content
+	captureEnd    chan struct{}    // guarded by content; closed when that capture ends
 	// counts borrowers of the open file, such as snapshots and rollbacks; Close waits for them
-	lent   sync.WaitGroup
-	fsyncs batch.Group[struct{}] // batches concurrent SyncFiles calls
+	borrowers sync.WaitGroup
+	fsyncs    batch.Group[struct{}] // batches concurrent SyncFiles calls
 
 	writable atomic.Bool               // this process has unfenced the file and not fenced it since
 	OpenedAt atomic.Pointer[time.Time] // when the file was last unfenced; nil if never
 	// ClosedAt is the [Clock] time just before the fence was last lifted, which is the last moment at which the
 	// database was known to be fenced. It is 0 if this process has never lifted the fence.
 	ClosedAt atomic.Int64
-	handed   atomic.Pointer[handed] // set by a switchover, cleared by Unfence
+	handover atomic.Pointer[handoverRecord] // set by a switchover, cleared by Unfence
 
 	unusable *unusable // set while all clients are locked out of the open files; used by the role
 
@@ -115,8 +115,8 @@ type Parts struct {
 // visible to readers changes, and must not block.
 func New(s *Shared, name, path, dir string, counts *metrics.Database, moved func()) *Database {
 	d := &Database{Shared: s, Name: name, Path: path, Dir: dir, Progress: NewProgress(), Counts: counts}
-	d.Progress.Tell = d.tellState
-	d.Progress.Moved = moved
+	d.Progress.OnStateChange = d.emitStateChange
+	d.Progress.OnAdvance = moved
 	return d
 }
 
@@ -164,22 +164,22 @@ func (d *Database) Open(ctx context.Context, convert bool) (err error) {
 	replica, err := apply.Open(apply.Config{
 		DB: file, Table: table, SyncLog: d.TXLog.Sync, Logger: d.Logger,
 		StatePath: d.AppliedPath(), FileMode: d.FileMode, FileGroup: d.FileGroup, Checkpointed: d.Progress.Checkpointed,
-		IdleAfter: apply.DefaultIdleAfter + time.Duration(d.openCount.Load())*idleApart,
+		IdleAfter: apply.DefaultIdleAfter + time.Duration(d.openCount.Load())*idleStagger,
 	})
 	if err == nil {
-		err = d.takeDoubt(ctx, replica)
+		err = d.migrateDoubt(ctx, replica)
 	}
 	if err != nil {
 		return errors.Join(err, table.Close(), file.Close())
 	}
 	d.Parts = Parts{File: file, Table: table, Replica: replica}
-	d.startUpkeep()
+	d.startCheckpointer()
 	d.warnMounted()
 	return nil
 }
 
 // startCheckpointer starts the goroutine that checkpoints the replica until Close.
-func (d *Database) startUpkeep() {
+func (d *Database) startCheckpointer() {
 	ctx, stop := context.WithCancel(context.Background())
 	o := &opened{stop: stop, done: make(chan struct{})}
 	replica := d.Replica
@@ -195,7 +195,7 @@ func (d *Database) startUpkeep() {
 // The database can be reopened.
 func (d *Database) Close(ctx context.Context) error {
 	if d.unusable != nil {
-		return d.closeUnusable(ctx, d.keepLeftBehind(ctx))
+		return d.closeUnusable(ctx, d.quarantineOpenFiles(ctx))
 	}
 	d.content.Lock()
 	defer d.content.Unlock()
@@ -205,9 +205,9 @@ func (d *Database) Close(ctx context.Context) error {
 	d.opened.stop()
 	<-d.opened.done
 	d.Progress.Checkpointed(nil) // clear the error; the next failed checkpoint reports it again
-	d.lent.Wait()
-	d.countLocked()
-	d.counted.replica = apply.Stats{}
+	d.borrowers.Wait()
+	d.updateMetricsLocked()
+	d.reportedStats.replica = apply.Stats{}
 	var err error
 	if d.Replica.Overwritten() { // too recently for a periodic check to have noticed
 		err = d.noteOverwritten(ctx)
@@ -251,20 +251,20 @@ func (d *Database) fenceOnce(ctx context.Context) error {
 			return err
 		}
 		d.Counts.Fences.Inc()
-		d.tellFence(false)
+		d.setWritable(false)
 		return nil
 	}
-	if err := d.leaveReplaced(ctx); err != nil {
+	if err := d.closeIfReplaced(ctx); err != nil {
 		return err
 	}
 	if err := d.resetUnusable(ctx); err != nil {
 		return err
 	}
 	logged := !d.TXLog.Last(d.Name).IsZero()
-	if logged && !d.recorded() && !d.writable.Load() {
+	if logged && !d.matchesRecord() && !d.writable.Load() {
 		return d.Guard.Closed(d.Name)
 	}
-	err := d.openCopy(ctx)
+	err := d.openReplica(ctx)
 	if unreadable(err) && logged && d.writable.Load() {
 		return d.evictUnreadable(ctx)
 	}
@@ -276,7 +276,7 @@ func (d *Database) fenceOnce(ctx context.Context) error {
 	}
 	mark, err := d.readMark(ctx)
 	if err == nil && mark <= sqlitefile.MarkWAL && !d.Replica.Record().Open && logged {
-		err = d.suspect(ctx)
+		err = d.markDirty(ctx)
 	}
 	if err != nil {
 		return err
@@ -284,14 +284,14 @@ func (d *Database) fenceOnce(ctx context.Context) error {
 	if !d.IsOpen() { // markDirty removed a stale WAL and closed the database
 		return d.Guard.Closed(d.Name)
 	}
-	return d.shut(ctx)
+	return d.fenceOpenFile(ctx)
 }
 
 // CloseDisplaced closes a primary's database whose content was replaced, but only once the mark is committed: the open
 // files may be the only way to reach the applications' connections. Otherwise the database stays open for
 // [Database.Fence].
 func (d *Database) CloseDisplaced(ctx context.Context) error {
-	if !d.IsOpen() || d.inPlace() != nil || d.shutWithin(ctx, leaveWait) != nil {
+	if !d.IsOpen() || d.checkPath() != nil || d.fenceWithin(ctx, replacedFenceTimeout) != nil {
 		return nil //nolint:nilerr // Fence retries and reports
 	}
 	return d.Close(ctx)
@@ -299,13 +299,13 @@ func (d *Database) CloseDisplaced(ctx context.Context) error {
 
 // fenceWithin is fenceOpenFile with a timeout. On timeout, the error names the process whose transaction
 // blocks the fence. A limit of 0 waits until ctx is done.
-func (d *Database) shutWithin(ctx context.Context, limit time.Duration) error {
+func (d *Database) fenceWithin(ctx context.Context, limit time.Duration) error {
 	if limit == 0 {
-		return d.shut(ctx)
+		return d.fenceOpenFile(ctx)
 	}
 	closing, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	err := d.shut(closing)
+	err := d.fenceOpenFile(closing)
 	if err != nil && ctx.Err() == nil && closing.Err() != nil {
 		return fmt.Errorf("close database %s to writers within %v: %w", d.Name, limit, err)
 	}
@@ -314,7 +314,7 @@ func (d *Database) shutWithin(ctx context.Context, limit time.Duration) error {
 
 // fenceOpenFile fences a database that is open. On a file system that has become read-only the mark cannot
 // be written, but neither can anything else, so holding the write lock counts as fenced.
-func (d *Database) shut(ctx context.Context) error {
+func (d *Database) fenceOpenFile(ctx context.Context) error {
 	open := !d.Replica.Fenced()
 	if err := d.Replica.Fence(ctx); err != nil && !(d.Replica.Fenced() && errors.Is(err, unix.EROFS)) {
 		if d.Replica.Fenced() && d.writable.Load() { // the disk is full: the lock keeps writers out until a retry succeeds
@@ -325,14 +325,14 @@ func (d *Database) shut(ctx context.Context) error {
 	if open {
 		d.Counts.Fences.Inc()
 	}
-	d.tellFence(false)
+	d.setWritable(false)
 	return d.Guard.Closed(d.Name)
 }
 
 // openReplica opens a file that this node created or captured. An unknown file without rows is reused as
 // the replica. Any other file is rejected with [ErrForeign], unless Replace is set or the file is an
 // unreadable former replica: then it is renamed and the error is [ErrAbsent].
-func (d *Database) openCopy(ctx context.Context) error {
+func (d *Database) openReplica(ctx context.Context) error {
 	replace := d.Replace
 	err := d.Open(ctx, false)
 	if sqlitedb.Refused(err) == sqlitedb.NotWAL &&
@@ -343,13 +343,13 @@ func (d *Database) openCopy(ctx context.Context) error {
 	case err == nil && (!d.TXLog.Last(d.Name).IsZero() || d.Replica.Start() != apply.StartUnknown):
 		return nil
 	case err == nil:
-		rowless, rerr := d.closeRowless(ctx)
+		rowless, rerr := d.fenceIfRowless(ctx)
 		if rerr == nil && rowless && !replace {
 			// No data to preserve: repair the file in place, so that existing readers see the replica.
 			return d.Replica.Forget(ctx)
 		}
 		err = errors.Join(rerr, d.Close(ctx))
-	case d.strange(err):
+	case d.isForeign(err):
 		err = nil // treat it as a foreign file, whatever its defect
 	case unreadable(err) && d.TXLog.Last(d.Name).IsZero():
 		// The file is a corrupt replica or was put there by another program. No reader can use it.
@@ -371,7 +371,7 @@ func (d *Database) openCopy(ctx context.Context) error {
 
 // isForeign reports whether a file that was refused as unreadable or not in WAL mode must be foreign,
 // because this node has neither a log nor a state record for the database.
-func (d *Database) strange(refused error) bool {
+func (d *Database) isForeign(refused error) bool {
 	if sqlitedb.Refused(refused) != sqlitedb.NotWAL && !unreadable(refused) {
 		return false
 	}
@@ -388,14 +388,14 @@ func unreadable(refused error) bool {
 	return false
 }
 
-func (d *Database) newAside() string {
+func (d *Database) newAsidePath() string {
 	return d.Path + ".replaced-" + time.Now().UTC().Format("20060102T150405.000000000")
 }
 
 // AsidePath returns the name under which to preserve an orphaned WAL at the database's path, without the
 // "-wal" suffix. That is the most recently renamed file if it has no WAL yet, and otherwise a new name. A
 // process that still has a renamed file open creates its WAL under the old name.
-func (d *Database) Aside() string {
+func (d *Database) AsidePath() string {
 	last := ""
 	beside, err := os.ReadDir(filepath.Dir(d.Path)) // sorted by name, so a WAL follows its database
 	for _, file := range beside {
@@ -404,14 +404,14 @@ func (d *Database) Aside() string {
 		}
 	}
 	if err != nil || last == "" || strings.HasSuffix(last, "-wal") || strings.HasSuffix(last, "-shm") {
-		return d.newAside()
+		return d.newAsidePath()
 	}
 	return filepath.Join(filepath.Dir(d.Path), last)
 }
 
 // MoveAside renames the file together with its WAL, so that it remains a complete database. It leaves a
 // placeholder with the same owner, group and mode for the replica.
-func (d *Database) PutAside() error { return d.renameAside(d.newAside()) }
+func (d *Database) MoveAside() error { return d.renameAside(d.newAsidePath()) }
 
 func (d *Database) renameAside(aside string) error {
 	old, err := os.Stat(d.Path)
@@ -448,7 +448,7 @@ func (d *Database) Unfence(ctx context.Context, valid func() bool) (place walstr
 		return place, false, err
 	}
 	if mark <= sqlitefile.MarkWAL && !d.Replica.Fenced() {
-		d.tellFence(true)
+		d.setWritable(true)
 		return place, false, nil
 	}
 	if err := d.Replica.Fence(ctx); err != nil {
@@ -458,11 +458,11 @@ func (d *Database) Unfence(ctx context.Context, valid func() bool) (place walstr
 		return place, false, fmt.Errorf("open %s for writing: %w", d.Path, ErrDeposed)
 	}
 	d.ClosedAt.Store(Clock())
-	d.handed.Store(nil)
+	d.handover.Store(nil)
 	if place, err = d.Replica.Unfence(ctx); err != nil {
 		return place, false, err
 	}
-	d.tellFence(true)
+	d.setWritable(true)
 	return place, true, nil
 }
 
@@ -470,11 +470,11 @@ func (d *Database) Unfence(ctx context.Context, valid func() bool) (place walstr
 func (d *Database) SetCapture(c *capture.Capture) {
 	d.content.Lock()
 	defer d.content.Unlock()
-	d.countLocked()
+	d.updateMetricsLocked()
 	if d.capture != nil {
 		close(d.captureEnd)
 	}
-	d.capture, d.counted.capture, d.captureEnd = c, capture.Stats{}, make(chan struct{})
+	d.capture, d.reportedStats.capture, d.captureEnd = c, capture.Stats{}, make(chan struct{})
 }
 
 // LockContent blocks other goroutines from applying transactions or starting snapshots until unlock is

@@ -19,7 +19,7 @@ func Clock() int64 {
 }
 
 // emitStateChange emits an event for a change of the database's state.
-func (d *Database) tellState(was, now api.State, reason string) {
+func (d *Database) emitStateChange(was, now api.State, reason string) {
 	d.Events.Add(events.Event{
 		Type: events.Database, Change: events.ChangeState, Database: d.Name, State: string(now), Was: string(was),
 		Reason: reason,
@@ -28,10 +28,10 @@ func (d *Database) tellState(was, now api.State, reason string) {
 
 // Unfenced reports whether applications can still write to the database. After an attempt to fence, this
 // usually means that an open transaction is blocking the fence.
-func (d *Database) LeftOpen() bool { return d.writable.Load() }
+func (d *Database) Unfenced() bool { return d.writable.Load() }
 
 // setWritable records whether the database is writable, and emits a fence event if that has changed.
-func (d *Database) tellFence(open bool) {
+func (d *Database) setWritable(open bool) {
 	if d.writable.Swap(open) == open {
 		return
 	}

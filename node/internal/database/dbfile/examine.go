@@ -43,8 +43,8 @@ func (d *Database) Examine(ctx context.Context, rest func(context.Context, time.
 }
 
 // Recheck rereads the pages that found lists, and returns those that are still damaged.
-func (d *Database) Again(ctx context.Context, found *Report) (left *Report, err error) {
-	if found.More > 0 { // the list is incomplete, so verify everything
+func (d *Database) Recheck(ctx context.Context, found *Report) (left *Report, err error) {
+	if found.Unlisted > 0 { // the list is incomplete, so verify everything
 		return d.Examine(ctx, AtHalfSpeed)
 	}
 	fenced := d.mustBeFenced()
@@ -62,7 +62,7 @@ func (d *Database) Again(ctx context.Context, found *Report) (left *Report, err 
 			}
 			continue
 		}
-		if what := OfPage(no, s.PageCount, want[0], buf, s.ReadPages); what != "" {
+		if what := CheckPage(no, s.PageCount, want[0], buf, s.ReadPages); what != "" {
 			left.Add(no, what)
 		} else if no == 1 && fenced && d.mustBeFenced() && sqlitefile.Mark(buf) != sqlitefile.MarkFenced {
 			left.Add(no, MarkGone)
@@ -84,7 +84,7 @@ func (d *Database) examinePart(ctx context.Context, first uint32, e *Report) (ne
 	sums = sums[:s.Sums.Entries(first, sums)]
 	fenced = fenced && d.mustBeFenced() // the database may have been unfenced in the meantime
 	e.Position, e.Total = s.Position, s.Sums.PageCount()
-	if err := d.fetchAhead(first, size, e); err != nil {
+	if err := d.prefetch(first, size, e); err != nil {
 		return first, err
 	}
 	buf, ahead := make([]byte, size), pull.NewReadAhead(s)
@@ -94,7 +94,7 @@ func (d *Database) examinePart(ctx context.Context, first uint32, e *Report) (ne
 			return no, ctx.Err()
 		}
 		e.Read++
-		if what := OfPage(no, s.PageCount, want, buf, ahead.Read); what != "" {
+		if what := CheckPage(no, s.PageCount, want, buf, ahead.Read); what != "" {
 			e.Add(no, what)
 		} else if no == 1 && fenced && sqlitefile.Mark(buf) != sqlitefile.MarkFenced {
 			e.Add(no, MarkGone)
@@ -109,12 +109,12 @@ func (d *Database) examinePart(ctx context.Context, first uint32, e *Report) (ne
 
 // prefetch evicts the next chunks, starting at page first, from the page cache and asks the kernel to read
 // them again. Cached pages would prove nothing about the disk.
-func (d *Database) fetchAhead(first, size uint32, e *Report) error {
+func (d *Database) prefetch(first, size uint32, e *Report) error {
 	part := uint64(max(ExamineBytes/size, 1))
-	e.Asked = max(e.Asked, uint64(first))
-	for ; e.Asked < uint64(first)+partsAhead*part && e.Asked <= uint64(e.Total); e.Asked += part {
+	e.PrefetchedTo = max(e.PrefetchedTo, uint64(first))
+	for ; e.PrefetchedTo < uint64(first)+prefetchChunks*part && e.PrefetchedTo <= uint64(e.Total); e.PrefetchedTo += part {
 		for _, advice := range []int{unix.FADV_DONTNEED, unix.FADV_WILLNEED} {
-			if err := unix.Fadvise(int(d.File.Main().Fd()), int64(e.Asked-1)*int64(size), int64(part)*int64(size),
+			if err := unix.Fadvise(int(d.File.Main().Fd()), int64(e.PrefetchedTo-1)*int64(size), int64(part)*int64(size),
 				advice); err != nil {
 				return fmt.Errorf("read pages anew: %w", err)
 			}
@@ -124,7 +124,7 @@ func (d *Database) fetchAhead(first, size uint32, e *Report) error {
 }
 
 // prefetchChunks is the number of chunks to read ahead, which keeps the disk busy during verification.
-const partsAhead = 3
+const prefetchChunks = 3
 
 // AtHalfSpeed is a rest function for [Database.Examine] that sleeps as long as the last chunk took.
 func AtHalfSpeed(ctx context.Context, took time.Duration) { backoff.Wait(ctx, took) }

@@ -14,10 +14,10 @@ import (
 
 // OpenIfExists opens a file that applications may write to, and does nothing if there is no file. A failure
 // is also shown in the database's status.
-func (d *Database) OpenIfThere(ctx context.Context) error {
+func (d *Database) OpenIfExists(ctx context.Context) error {
 	err := ignore(d.Open(ctx, true), ErrAbsent)
 	if err != nil && ctx.Err() == nil {
-		d.Progress.Become(api.StateRefused, err)
+		d.Progress.SetState(api.StateRefused, err)
 	}
 	return err
 }
@@ -28,7 +28,7 @@ func (d *Database) OpenIfThere(ctx context.Context) error {
 func (d *Database) Flush(ctx context.Context) (walstream.Position, error) {
 	pos, file, err := d.flush(ctx)
 	for errors.Is(err, capture.ErrRewritten) && ctx.Err() == nil {
-		backoff.Wait(ctx, captureLook)
+		backoff.Wait(ctx, capturePollInterval)
 		pos, file, err = d.flush(ctx)
 	}
 	if errors.Is(err, capture.ErrNotResumed) { // capture was closed concurrently
@@ -71,7 +71,7 @@ func (d *Database) SyncFiles(ctx context.Context) error {
 
 // SyncReplica makes the logged transactions durable in the database's own files, if they are open. Recovery
 // from a power loss then no longer needs the log up to this point.
-func (d *Database) SyncCopy(ctx context.Context) error {
+func (d *Database) SyncReplica(ctx context.Context) error {
 	d.content.Lock()
 	defer d.content.Unlock()
 	switch {

@@ -62,7 +62,7 @@ func (g *Gate) Refuses(epoch walstream.Epoch) bool {
 
 // WithEpoch returns a context that is canceled as soon as a higher epoch is promised, so that a stalled
 // sender cannot block the promise. The caller must call cancel.
-func (g *Gate) Under(ctx context.Context, epoch walstream.Epoch) (_ context.Context, cancel context.CancelFunc) {
+func (g *Gate) WithEpoch(ctx context.Context, epoch walstream.Epoch) (_ context.Context, cancel context.CancelFunc) {
 	ctx, stop := context.WithCancelCause(ctx)
 	done := make(chan struct{})
 	go func() { // exits when cancel is called, at the latest

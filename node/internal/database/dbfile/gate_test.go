@@ -52,19 +52,19 @@ func TestGateRefusesLowerEpochs(t *testing.T) {
 // A sender that stalls must not hold up a promise.
 func TestPromiseEndsWhatIsUnderALowerEpoch(t *testing.T) {
 	g := NewGate()
-	lower, cancel := g.Under(t.Context(), 5)
+	lower, cancel := g.WithEpoch(t.Context(), 5)
 	defer cancel()
-	same, cancelSame := g.Under(t.Context(), 6)
+	same, cancelSame := g.WithEpoch(t.Context(), 6)
 	defer cancelSame()
 	g.Promise(6)
 	dbtest.Within(t, lower.Done(), "end of the lower epoch's pull")
 	if cause := context.Cause(lower); !errors.Is(cause, ErrPromised) {
 		t.Errorf("it ended because of %v", cause)
 	}
-	late, cancelLate := g.Under(t.Context(), 5)
+	late, cancelLate := g.WithEpoch(t.Context(), 5)
 	defer cancelLate()
 	dbtest.Within(t, late.Done(), "end of a pull that begins too late")
-	ended, cancelEnded := g.Under(t.Context(), 6)
+	ended, cancelEnded := g.WithEpoch(t.Context(), 6)
 	cancelEnded()
 	if context.Cause(ended) == nil || errors.Is(context.Cause(ended), ErrPromised) {
 		t.Errorf("cancelled: %v", context.Cause(ended))

@@ -18,12 +18,12 @@ import (
 const captureWait = time.Second
 
 // capturePollInterval is how often to check whether capture has resumed.
-const captureLook = 20 * time.Millisecond
+const capturePollInterval = 20 * time.Millisecond
 
 // AwaitCapture returns the running capture, or nil. If the database is writable, it waits up to captureWait
 // for capture to start.
 func (d *Database) AwaitCapture(ctx context.Context) *capture.Capture {
-	for end := time.Now().Add(captureWait); ; backoff.Wait(ctx, captureLook) {
+	for end := time.Now().Add(captureWait); ; backoff.Wait(ctx, capturePollInterval) {
 		d.content.Lock()
 		c := d.capture
 		d.content.Unlock()
@@ -35,21 +35,21 @@ func (d *Database) AwaitCapture(ctx context.Context) *capture.Capture {
 
 // handoverRecord records that another node has every commit made between the last unfencing and position
 // end.
-type handed struct {
+type handoverRecord struct {
 	end   walstream.Position
 	since int64 // value of [Database.ClosedAt] at the switchover
 }
 
 // RecordHandover records that another node has everything that was committed here before the database was
 // fenced.
-func (d *Database) NoteHanded() {
-	d.handed.Store(&handed{end: d.TXLog.Last(d.Name), since: d.ClosedAt.Load()})
+func (d *Database) RecordHandover() {
+	d.handover.Store(&handoverRecord{end: d.TXLog.Last(d.Name), since: d.ClosedAt.Load()})
 }
 
 // HandedSince returns the position up to which another node took over the database. ok is true only if that
 // switchover covers every commit made since begun, a [Clock] time.
 func (d *Database) HandedSince(begun int64) (end walstream.Position, ok bool) {
-	h := d.handed.Load()
+	h := d.handover.Load()
 	if h == nil || h.end.IsZero() || h.since > begun {
 		return end, false
 	}
@@ -57,23 +57,23 @@ func (d *Database) HandedSince(begun int64) (end walstream.Position, ok bool) {
 }
 
 // FenceHeld fences a database whose write lock the caller already holds. All commits must be in the log.
-func (d *Database) ShutHeld(ctx context.Context, lock *sqlitedb.WriteLock) error {
+func (d *Database) FenceHeld(ctx context.Context, lock *sqlitedb.WriteLock) error {
 	if err := d.Replica.FenceHeld(ctx, lock); err != nil {
 		// A revoked wal-index keeps writers out too. The guard stays responsible until Fence has made that durable.
 		return ignore(err, sqlitefile.ErrRevoked)
 	}
-	if end := d.TXLog.Last(d.Name); d.knownTable(end) != nil && !d.Replica.Record().Odd {
+	if end := d.TXLog.Last(d.Name); d.tableAt(end) != nil && !d.Replica.Record().Odd {
 		d.Replica.Settle(end)
 	}
 	d.Counts.Fences.Inc()
-	d.tellFence(false)
+	d.setWritable(false)
 	return d.Guard.Closed(d.Name)
 }
 
 // UnfenceHeld undoes [Database.FenceHeld], even if that failed or was never called. If the fence is in
 // place, it is lifted only if valid returns true. A mark that could not be written because the disk was
 // full is not retried.
-func (d *Database) OpenHeld(ctx context.Context, lock *sqlitedb.WriteLock, valid func() bool) error {
+func (d *Database) UnfenceHeld(ctx context.Context, lock *sqlitedb.WriteLock, valid func() bool) error {
 	if !d.Replica.Fenced() {
 		return lock.Release()
 	}
@@ -86,12 +86,12 @@ func (d *Database) OpenHeld(ctx context.Context, lock *sqlitedb.WriteLock, valid
 	if _, err := d.Replica.Unfence(ctx); err != nil {
 		return err
 	}
-	d.tellFence(true)
+	d.setWritable(true)
 	return nil
 }
 
 // HasFenceMark reports whether page 1 marks the file as read-only.
-func (d *Database) Marked() (bool, error) {
+func (d *Database) HasFenceMark() (bool, error) {
 	mark, err := d.Replica.Mark()
 	return mark > sqlitefile.MarkWAL, err
 }

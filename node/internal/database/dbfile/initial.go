@@ -51,7 +51,7 @@ type frozenFile struct {
 
 // ChecksumLookup returns the position at which the cluster's database had the given checksum, or zero if it
 // never did.
-type Stood = func(context.Context, walstream.Checksum) (walstream.Position, error)
+type ChecksumLookup = func(context.Context, walstream.Checksum) (walstream.Position, error)
 
 func (d *Database) comparisonPath() string { return filepath.Join(d.Dir, "comparison.json") }
 
@@ -161,13 +161,13 @@ func (d *Database) thawLocked() error {
 // ResolveComparison acts on the outcome of a comparison once the cluster has adopted another host's file. If this
 // host's file is equal, it becomes the replica. If it was compared and not chosen, it is renamed. A file that has
 // changed since the comparison is left alone.
-func (d *Database) ResolveComparison(ctx context.Context, stood Stood) error {
+func (d *Database) ResolveComparison(ctx context.Context, lookup ChecksumLookup) error {
 	r, err := d.readComparison()
 	if err != nil || r.Version == 0 {
 		return err
 	}
 	if r.Checksum != 0 && d.Unadopted(ctx) {
-		known, sum, err := d.recogniseOrdinary(ctx, stood)
+		known, sum, err := d.recogniseOrdinary(ctx, lookup)
 		if err == nil && !known && sum == r.Checksum {
 			err = d.ReplaceForeign(ctx)
 		}
@@ -181,13 +181,13 @@ func (d *Database) ResolveComparison(ctx context.Context, stood Stood) error {
 // recogniseOrdinary starts the log at the position where the cluster's database had the content of the file, if there
 // is such a position. It returns the file's checksum, and leaves the file frozen. Settling the database compares the
 // file with the log again, so a write that slips in before the fence is quarantined.
-func (d *Database) recogniseOrdinary(ctx context.Context, stood Stood) (known bool, sum uint64, err error) {
+func (d *Database) recogniseOrdinary(ctx context.Context, lookup ChecksumLookup) (known bool, sum uint64, err error) {
 	defer d.LockContent()()
 	if err := d.freezeLocked(ctx); err != nil {
 		return false, 0, err
 	}
 	f := d.frozen
-	at, err := stood(ctx, walstream.Checksum(f.Checksum))
+	at, err := lookup(ctx, walstream.Checksum(f.Checksum))
 	if err != nil || at.IsZero() {
 		return false, f.Checksum, err
 	}

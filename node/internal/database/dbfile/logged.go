@@ -17,25 +17,25 @@ var ErrNotInLog = errors.New("the log does not have all pages that differ")
 
 // rollForward brings a replica to the end of the log using only the log. It returns repair = true if the
 // log is not sufficient.
-func (d *Database) mend(ctx context.Context, s *sight) (repair bool, err error) {
+func (d *Database) rollForward(ctx context.Context, s *observation) (repair bool, err error) {
 	switch {
-	case !s.Suffices:
+	case !s.LogSuffices:
 		return true, nil
-	case s.stood.IsZero():
+	case s.matched.IsZero():
 		err = d.RepairFromLog(ctx)
 	default:
-		if d.Replica.Applied() != s.stood {
-			d.Replica.Settle(s.stood)
+		if d.Replica.Applied() != s.matched {
+			d.Replica.Settle(s.matched)
 		}
 		// the checksum table was lost, or a repair was interrupted
-		if err = d.applyRest(ctx, s.last); err == nil && d.knownTable(s.last) == nil {
-			if err = d.Rescan(ctx); err == nil && d.knownTable(s.last) == nil {
+		if err = d.applyRest(ctx, s.last); err == nil && d.tableAt(s.last) == nil {
+			if err = d.Rescan(ctx); err == nil && d.tableAt(s.last) == nil {
 				err = apply.ErrChecksum
 			}
 		}
 	}
-	if errors.Is(err, ErrNotInLog) || lost(err) {
-		d.Logger.Warn("the file can't be brought to the log's end: it will be repaired", "database", d.Name, "from", s.stood,
+	if errors.Is(err, ErrNotInLog) || logUnusable(err) {
+		d.Logger.Warn("the file can't be brought to the log's end: it will be repaired", "database", d.Name, "from", s.matched,
 			"log", s.last, "reason", err)
 		return true, nil
 	}
@@ -46,7 +46,7 @@ func (d *Database) mend(ctx context.Context, s *sight) (repair bool, err error) 
 }
 
 // logUnusable reports whether err means that the log cannot bring the file up to date.
-func lost(err error) bool {
+func logUnusable(err error) bool {
 	return slices.ContainsFunc([]error{
 		txlog.ErrNotOnLine, txlog.ErrTruncated, apply.ErrChecksum, apply.ErrPageSize, apply.ErrNotOneLine,
 	}, func(why error) bool { return errors.Is(err, why) })
@@ -81,7 +81,7 @@ func (d *Database) ApplyLogged(ctx context.Context, txn *walstream.Txn) error {
 	if err != nil {
 		return fmt.Errorf("apply transaction %s: %w", txn.Post, err)
 	}
-	d.Progress.Show(txn.Post)
+	d.Progress.SetVisible(txn.Post)
 	return nil
 }
 
@@ -92,7 +92,7 @@ func (d *Database) RepairFromLog(ctx context.Context) error {
 	if d.File == nil {
 		return fmt.Errorf("roll %s forward: %w", d.Path, ErrAbsent)
 	}
-	rest, err := d.rest(ctx)
+	rest, err := d.diffFromLog(ctx)
 	if err != nil {
 		return fmt.Errorf("roll %s forward: %w", d.Path, err)
 	}
@@ -104,13 +104,13 @@ func (d *Database) RepairFromLog(ctx context.Context) error {
 	}
 	d.Logger.Warn("rolled the file forward to the log's end", "database", d.Name, "path", d.Path, "position", rest.Post)
 	d.Progress.SetDamaged(0)
-	d.Progress.Show(rest.Post)
+	d.Progress.SetVisible(rest.Post)
 	return nil
 }
 
 // logSuffices reports whether the log has every page in which the file differs from the end of the log.
 func (d *Database) logSuffices(ctx context.Context) (bool, error) {
-	_, err := d.rest(ctx)
+	_, err := d.diffFromLog(ctx)
 	return err == nil, ignore(err, ErrNotInLog)
 }
 
@@ -135,7 +135,7 @@ func (d *Database) InLog(pages []uint32) bool {
 // diffFromLog returns, as one transaction, the logged pages that bring the file to the end of the log. It
 // returns [ErrNotInLog] if they would not produce the expected checksum. As a side effect, it rebuilds the
 // checksum table from the file.
-func (d *Database) rest(ctx context.Context) (*walstream.Txn, error) {
+func (d *Database) diffFromLog(ctx context.Context) (*walstream.Txn, error) {
 	last, ok := d.TXLog.LastHeader(d.Name)
 	if !ok {
 		return nil, ErrNotInLog
@@ -147,14 +147,14 @@ func (d *Database) rest(ctx context.Context) (*walstream.Txn, error) {
 	rest.Kind, rest.Pre, rest.PageCount = walstream.KindPages, walstream.Position{}, d.Table.PageCount()
 	all, err := apply.Coalesce(d.TXLog.Since(d.Name, d.TXLog.First(d.Name)), 0)
 	switch {
-	case lost(err):
+	case logUnusable(err):
 		return nil, errors.Join(ErrNotInLog, err)
 	case err != nil:
 		return nil, err
 	case all != nil && all.Kind == walstream.KindPages:
 		have := d.Table.Clone()
 		differs := func(p walstream.Page) bool { return pagesum.Page(p.No, p.Data) != have.Get(p.No) }
-		rest.PageCount, rest.Pages = all.PageCount, only(all.Pages, differs)
+		rest.PageCount, rest.Pages = all.PageCount, filterPages(all.Pages, differs)
 	}
 	update := d.Table.Begin(rest.PageCount, nil)
 	for page, err := range rest.Pages {

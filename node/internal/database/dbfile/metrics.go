@@ -13,19 +13,19 @@ import (
 
 // RecentlyActive reports whether the log has changed within [ActivityWindow]. Only the node's maintenance
 // goroutine may call it.
-func (d *Database) Moved() bool {
-	if pos := d.TXLog.Last(d.Name); pos != d.stood {
-		d.stood, d.movedAt = pos, time.Now()
+func (d *Database) RecentlyActive() bool {
+	if pos := d.TXLog.Last(d.Name); pos != d.lastPolled {
+		d.lastPolled, d.lastActive = pos, time.Now()
 	}
-	return time.Since(d.movedAt) < Settling
+	return time.Since(d.lastActive) < ActivityWindow
 }
 
 // ActivityWindow is how long after a commit the WAL may still be checkpointed.
-const Settling = 15 * time.Second
+const ActivityWindow = 15 * time.Second
 
 // RefreshStats updates the metrics and the WAL size in the status. It does nothing if another operation
 // holds the content lock.
-func (d *Database) ReadFigures() {
+func (d *Database) RefreshStats() {
 	if !d.content.TryLock() {
 		return
 	}
@@ -34,7 +34,7 @@ func (d *Database) ReadFigures() {
 		d.Progress.SetWAL(0)
 		return
 	}
-	d.countLocked()
+	d.updateMetricsLocked()
 	if bytes, err := d.File.WALBytes(); err == nil {
 		d.Progress.SetWAL(bytes)
 	}
@@ -42,7 +42,7 @@ func (d *Database) ReadFigures() {
 
 // reportedStats holds the capture and replica statistics that were already added to the metrics. The
 // statistics of each new capture or replica start at zero.
-type counted struct {
+type reportedStats struct {
 	capture capture.Stats
 	replica apply.Stats
 	hold    time.Duration // longest write-lock hold across all captures
@@ -50,9 +50,9 @@ type counted struct {
 
 // updateMetricsLocked adds the new capture and replica statistics to the metrics. It must also be called
 // before either is closed. The caller holds d.content.
-func (d *Database) countLocked() {
+func (d *Database) updateMetricsLocked() {
 	if c := d.capture; c != nil {
-		now, was := c.Stats(), d.counted.capture
+		now, was := c.Stats(), d.reportedStats.capture
 		d.Counts.CapturedCommits.Add(float64(now.Commits - was.Commits))
 		d.Counts.CapturedTxns.Add(float64(now.Transactions - was.Transactions))
 		d.Counts.CapturedPages.Add(float64(now.Pages - was.Pages))
@@ -62,12 +62,12 @@ func (d *Database) countLocked() {
 		d.Counts.HoldTime.Add((now.Held - was.Held).Seconds())
 		d.Counts.Restarts.Add(float64(now.Restarts - was.Restarts))
 		d.Counts.ForcedRestarts.Add(float64(now.Forced - was.Forced))
-		d.counted.hold = max(d.counted.hold, now.LongestHold)
-		d.Counts.LongestHold.Set(d.counted.hold.Seconds())
-		d.counted.capture = now
+		d.reportedStats.hold = max(d.reportedStats.hold, now.LongestHold)
+		d.Counts.LongestHold.Set(d.reportedStats.hold.Seconds())
+		d.reportedStats.capture = now
 	}
 	if d.opened != nil {
-		now, was := d.Replica.Stats(), d.counted.replica
+		now, was := d.Replica.Stats(), d.reportedStats.replica
 		d.Counts.Checkpoints.Add(float64(now.Checkpoints - was.Checkpoints))
 		d.Counts.CheckpointTime.Add((now.Copying - was.Copying).Seconds())
 		d.Counts.PauseTime.Add((now.Paused - was.Paused).Seconds())
@@ -77,7 +77,7 @@ func (d *Database) countLocked() {
 		if !now.KeptSince.IsZero() {
 			d.Counts.KeptFor.Set(time.Since(now.KeptSince).Seconds())
 		}
-		d.counted.replica = now
+		d.reportedStats.replica = now
 	}
 }
 

@@ -21,14 +21,14 @@ const samplePages = 16
 
 // observation is the result of inspecting a database file: the facts for [reconcile.Decide], plus the
 // details needed to perform the chosen step.
-type sight struct {
+type observation struct {
 	reconcile.Observation
 	last, cut walstream.Position // end of the log, and its last position on the cluster's timeline
 	commits   int                // lower bound on the application commits beyond the end of the log
 	exact     bool               // commits is an exact count, taken from the WAL
-	stood     walstream.Position // log position that the file's content matches; zero if none was found
+	matched   walstream.Position // log position that the file's content matches; zero if none was found
 	// the file was already given up for repair (see [apply.Replica.Forget]) and needs no quarantine
-	kept bool
+	abandoned bool
 }
 
 // observe inspects the database file and returns the facts that [reconcile.Decide] needs. Reading a large
@@ -43,44 +43,44 @@ type sight struct {
 //
 // observe has side effects: it opens the database, takes the write lock of a fenced file, and clears away
 // an unusable wal-index or a foreign file (see resetUnusable and openReplica).
-func (d *Database) observe(ctx context.Context, q *query) (s sight, err error) {
-	s = sight{last: d.TXLog.Last(d.Name), cut: d.Cut(q.line), exact: true}
-	s.Still, s.Readable, s.Newest, s.Tail = true, true, q.alone != nil, s.cut != s.last
+func (d *Database) observe(ctx context.Context, q *settleRequest) (s observation, err error) {
+	s = observation{last: d.TXLog.Last(d.Name), cut: d.LastOnTimeline(q.line), exact: true}
+	s.Quiescent, s.Readable, s.Promoting, s.DivergedTail = true, true, q.alone != nil, s.cut != s.last
 	if err := d.resetUnusable(ctx); err != nil {
 		return s, err
 	}
 	if !d.IsOpen() {
 		switch {
 		case d.Missing():
-			if s.Place = reconcile.Nothing; apply.Held(d.Path) {
-				s.Place = reconcile.Held
+			if s.Path = reconcile.NoFile; apply.Held(d.Path) {
+				s.Path = reconcile.Placeholder
 			}
 			return s, nil
-		case !s.last.IsZero() && !q.still && !d.recorded() && !sqlitedb.Still(d.Path, d.Path+"-wal"):
+		case !s.last.IsZero() && !q.waited && !d.matchesRecord() && !sqlitedb.Still(d.Path, d.Path+"-wal"):
 			// Another program may be restoring a backup. Opening the file now would create a WAL that conflicts with
 			// the one it copies next.
-			s.Still = false
+			s.Quiescent = false
 			return s, nil
 		}
-	} else if d.inPlace() != nil {
-		s.Place = reconcile.Another
+	} else if d.checkPath() != nil {
+		s.Path = reconcile.OtherFile
 		return s, nil
 	}
-	if err = d.openCopy(ctx); err == nil {
+	if err = d.openReplica(ctx); err == nil {
 		err = d.observeFile(ctx, q, &s)
 	}
 	if unreadable(err) && !s.last.IsZero() {
 		s.Readable, err = false, nil
 	}
-	if is := reconcile.Relate(s.Observation); is == reconcile.Unreadable || is >= reconcile.Damaged && !s.kept &&
-		(s.Closed || !s.Open) {
-		s.Still = q.still || sqlitedb.Still(d.Path)
+	if relation := reconcile.Classify(s.Observation); relation == reconcile.Unreadable || relation >= reconcile.Damaged && !s.abandoned &&
+		(s.Fenced || !s.MaybeDirty) {
+		s.Quiescent = q.waited || sqlitedb.Still(d.Path)
 	}
 	return s, err
 }
 
 // matchesRecord reports whether the state record refers to the file that is at the path now.
-func (d *Database) recorded() bool {
+func (d *Database) matchesRecord() bool {
 	r, err := d.record()
 	return err == nil && r.Mine
 }
@@ -90,28 +90,28 @@ func (d *Database) recorded() bool {
 //
 // A replica counts as fenced only if the mark is also in the main file. If another file was copied over the
 // replica, the old WAL still supplies a marked page 1, and only the main file reveals the change.
-func (d *Database) observeFile(ctx context.Context, q *query, s *sight) error {
+func (d *Database) observeFile(ctx context.Context, q *settleRequest, s *observation) error {
 	record := d.Replica.Record()
-	s.Mine, s.Open, s.Odd = record.Mine, record.Open, record.Odd
+	s.MatchesRecord, s.MaybeDirty, s.Tampered = record.Mine, record.Open, record.Odd
 	mark, err := d.readMark(ctx)
 	if err != nil {
 		return err
 	}
-	below, err := sqlitefile.FileMark(d.File.Files())
+	mainFileMark, err := sqlitefile.FileMark(d.File.Files())
 	if err != nil {
 		return err
 	}
-	s.Closed = mark > sqlitefile.MarkWAL && (s.Open || below > sqlitefile.MarkWAL)
-	if s.Closed { // hold the write lock so that the file stays fenced
-		err = d.shutWithin(ctx, q.limit)
+	s.Fenced = mark > sqlitefile.MarkWAL && (s.MaybeDirty || mainFileMark > sqlitefile.MarkWAL)
+	if s.Fenced { // hold the write lock so that the file stays fenced
+		err = d.fenceWithin(ctx, q.limit)
 	}
 	switch {
-	case !s.Closed || err != nil: // the content is only meaningful once writers are locked out
+	case !s.Fenced || err != nil: // the content is only meaningful once writers are locked out
 		return err
-	case s.Open:
+	case s.MaybeDirty:
 		return d.observeWritten(ctx, q, s, record)
 	}
-	return d.observeCopy(ctx, s)
+	return d.observeReplica(ctx, s)
 }
 
 // observeWritten inspects a fenced file that applications could write to earlier, typically that of a
@@ -121,37 +121,37 @@ func (d *Database) observeFile(ctx context.Context, q *query, s *sight) error {
 // checksum table, the remaining frames are genuine commits and can be counted without a scan. Otherwise the
 // whole file is compared with the log. If that finds no match and the WAL does not continue,
 // observeUnproven looks for weaker evidence.
-func (d *Database) observeWritten(ctx context.Context, q *query, s *sight, record apply.Record) error {
+func (d *Database) observeWritten(ctx context.Context, q *settleRequest, s *observation, record apply.Record) error {
 	last, ok := d.TXLog.LastHeader(d.Name)
 	if !ok {
 		s.commits, s.exact = 1, false
 		return nil
 	}
-	table := d.knownTable(s.last)
+	table := d.tableAt(s.last)
 	commits, proven, err := capture.Uncaptured(ctx, d.File, last.Place, table)
 	if err != nil {
 		return err
 	}
-	s.Continues, s.Commits = proven, commits > 0
-	if proven && !s.Odd {
+	s.WALContinues, s.ExtraCommits = proven, commits > 0
+	if proven && !s.Tampered {
 		var wrong []uint32
 		if table != nil {
 			if wrong, err = capture.Below(ctx, d.File, last.Place.Frame, table, samplePages); err != nil {
 				return err
 			}
 		}
-		if s.Below = len(wrong) == 0; s.Below && commits > 0 {
+		if s.CapturedIntact = len(wrong) == 0; s.CapturedIntact && commits > 0 {
 			s.commits = commits
 			return nil
 		}
-		if s.Below {
-			if s.Below, err = d.firstPageRight(ctx, table); s.Below || err != nil {
-				s.Content = reconcile.AtEnd // at most lsnode's own fence commit follows the end of the log
+		if s.CapturedIntact {
+			if s.CapturedIntact, err = d.firstPageMatches(ctx, table); s.CapturedIntact || err != nil {
+				s.Content = reconcile.AtLogEnd // at most lsnode's own fence commit follows the end of the log
 				return err
 			}
 		}
 	}
-	if err := d.compare(ctx, s, table != nil); err != nil || s.Continues || s.Content >= reconcile.Earlier {
+	if err := d.compareWithLog(ctx, s, table != nil); err != nil || s.WALContinues || s.Content >= reconcile.EarlierState {
 		return err
 	}
 	return d.observeUnproven(ctx, q, s, record, last)
@@ -165,21 +165,21 @@ func (d *Database) observeWritten(ctx context.Context, q *query, s *sight, recor
 // was captured from this inode during the current boot, so that no power loss can have undone it. The
 // remaining checks matter only for a node that is about to become primary, and run only while they can
 // still change the outcome.
-func (d *Database) observeUnproven(ctx context.Context, q *query, s *sight, record apply.Record,
+func (d *Database) observeUnproven(ctx context.Context, q *settleRequest, s *observation, record apply.Record,
 	last walstream.Header) error {
 	id := d.File.Identity()
 	s.Released = d.Replica.Released()
-	s.Whole = record.Ended && record.Position == s.last ||
+	s.HadFullLog = record.Ended && record.Position == s.last ||
 		last.Place.BootID == id.BootID && last.Place.Device == id.Device && last.Place.Inode == id.Inode
-	if !s.Whole || !s.Newest {
+	if !s.HadFullLog || !s.Promoting {
 		return nil
 	}
 	var err error
-	if s.Newer, err = d.newer(); !s.Newer || s.Released || err != nil {
+	if s.CountersPlausible, err = d.countersPlausible(); !s.CountersPlausible || s.Released || err != nil {
 		return err
 	}
-	if s.Alone = q.alone(ctx); s.Alone {
-		s.Suffices, err = d.logSuffices(ctx)
+	if s.OnlyReplica = q.alone(ctx); s.OnlyReplica {
+		s.LogSuffices, err = d.logSuffices(ctx)
 	}
 	return err
 }
@@ -190,18 +190,18 @@ func (d *Database) observeUnproven(ctx context.Context, q *query, s *sight, reco
 // The effort depends on how far the recorded position can be trusted ([apply.Replica.Doubt]): it accepts
 // the record, checks a sample of pages, or scans the whole file. An external write or a mismatch in the
 // sample forces the scan.
-func (d *Database) observeCopy(ctx context.Context, s *sight) error {
+func (d *Database) observeReplica(ctx context.Context, s *observation) error {
 	at := d.Replica.Applied()
 	switch {
-	case s.Mine && at.IsZero():
-		s.kept = true
+	case s.MatchesRecord && at.IsZero():
+		s.abandoned = true
 		// with nothing on the timeline there is no point to truncate to; the repair restarts the log
-		s.Tail = s.Tail && !s.cut.IsZero()
+		s.DivergedTail = s.DivergedTail && !s.cut.IsZero()
 		return nil
 	// Trust the recorded position unless the whole file is in doubt. After a power loss the file may be ahead
 	// of the record, and replaying from there would move readers back in time.
 	case !at.IsZero() && at != s.last && d.Replica.Doubt() != apply.DoubtAll:
-		s.Content, s.stood, s.Suffices = reconcile.Earlier, at, true
+		s.Content, s.matched, s.LogSuffices = reconcile.EarlierState, at, true
 		return nil
 	}
 	touched, err := d.File.Touched()
@@ -211,29 +211,29 @@ func (d *Database) observeCopy(ctx context.Context, s *sight) error {
 	if touched {
 		d.Replica.Distrust()
 	}
-	table := d.knownTable(s.last)
-	if doubt := d.Replica.Doubt(); s.Mine && table != nil && doubt != apply.DoubtAll {
+	table := d.tableAt(s.last)
+	if doubt := d.Replica.Doubt(); s.MatchesRecord && table != nil && doubt != apply.DoubtAll {
 		var wrong []uint32
 		if doubt == apply.DoubtSome {
-			wrong, err = d.below(ctx, samplePages)
+			wrong, err = d.mismatchedPages(ctx, samplePages)
 		}
 		if err != nil || len(wrong) == 0 {
-			s.Content = reconcile.AtEnd
+			s.Content = reconcile.AtLogEnd
 			return err
 		}
 		d.Replica.Distrust()
 	}
-	if err := d.compare(ctx, s, table != nil); err != nil || s.Content >= reconcile.Earlier || !s.Tail {
+	if err := d.compareWithLog(ctx, s, table != nil); err != nil || s.Content >= reconcile.EarlierState || !s.DivergedTail {
 		return err
 	}
-	s.Suffices, err = d.logSuffices(ctx)
+	s.LogSuffices, err = d.logSuffices(ctx)
 	return err
 }
 
 // compareWithLog scans the whole file and sets s.Content by looking up the file's checksum in the log.
 // known is true if the checksum table matches the end of the log, so that individual pages can be compared.
 // A file that matches no position counts as having at least one uncaptured commit.
-func (d *Database) compare(ctx context.Context, s *sight, known bool) (err error) {
+func (d *Database) compareWithLog(ctx context.Context, s *observation, known bool) (err error) {
 	snapshot, err := d.File.Snapshot(ctx, true)
 	if err != nil {
 		return err
@@ -247,22 +247,22 @@ func (d *Database) compare(ctx context.Context, s *sight, known bool) (err error
 	if sum == s.last.Checksum {
 		var wrong []uint32 // corrupt pages of the main file that the WAL hides from readers until it restarts
 		if copied := d.File.Index().Backfill(); known && copied > 0 && copied < snapshot.Header().MaxFrame {
-			wrong, err = d.below(ctx, math.MaxUint32)
+			wrong, err = d.mismatchedPages(ctx, math.MaxUint32)
 		}
-		if s.Content = reconcile.AtEnd; len(wrong) > 0 {
-			s.Content = reconcile.FewWrong
+		if s.Content = reconcile.AtLogEnd; len(wrong) > 0 {
+			s.Content = reconcile.FewPagesDiffer
 		}
 		return err
 	}
-	s.stood, err = d.TXLog.Stood(d.Name, sum)
+	s.matched, err = d.TXLog.Stood(d.Name, sum)
 	switch {
-	case err != nil && !lost(err):
+	case err != nil && !logUnusable(err):
 		return fmt.Errorf("look where in the log the file stands: %w", err)
-	case !s.stood.IsZero():
-		s.Content, s.Suffices = reconcile.Earlier, true
+	case !s.matched.IsZero():
+		s.Content, s.LogSuffices = reconcile.EarlierState, true
 		return nil
 	case known && found.Few():
-		s.Content = reconcile.FewWrong
+		s.Content = reconcile.FewPagesDiffer
 	}
 	s.commits, s.exact = 1, false
 	return nil
@@ -270,7 +270,7 @@ func (d *Database) compare(ctx context.Context, s *sight, known bool) (err error
 
 // mismatchedPages compares up to the given number of pages of the main file with the checksum table, and
 // returns those that differ. The table must describe the database's current content.
-func (d *Database) below(ctx context.Context, pages uint32) ([]uint32, error) {
+func (d *Database) mismatchedPages(ctx context.Context, pages uint32) ([]uint32, error) {
 	header, err := d.File.Header(ctx)
 	if err != nil {
 		return nil, err
@@ -279,7 +279,7 @@ func (d *Database) below(ctx context.Context, pages uint32) ([]uint32, error) {
 }
 
 // tableAt returns the checksum table if it matches position last, and nil if it was lost or is out of date.
-func (d *Database) knownTable(last walstream.Position) *pagesum.Table {
+func (d *Database) tableAt(last walstream.Position) *pagesum.Table {
 	if d.Table.Checksum() != last.Checksum {
 		return nil
 	}
@@ -288,7 +288,7 @@ func (d *Database) knownTable(last walstream.Position) *pagesum.Table {
 
 // firstPageMatches reports whether page 1 matches the checksum table. It returns true if table is nil,
 // since there is then no evidence to the contrary.
-func (d *Database) firstPageRight(ctx context.Context, table *pagesum.Table) (bool, error) {
+func (d *Database) firstPageMatches(ctx context.Context, table *pagesum.Table) (bool, error) {
 	if table == nil {
 		return true, nil
 	}
@@ -311,26 +311,26 @@ func (d *Database) firstPage(ctx context.Context) (page1 []byte, count uint32, e
 // maxSchemaChanges exceeds the number of schema changes that an application could make while lsnode is
 // stopped. A schema cookie that is this far ahead comes from another term or cluster: see
 // [sqlitefile.RenewSchema].
-const manyChanges = 1 << 28
+const maxSchemaChanges = 1 << 28
 
 // countersPlausible reports whether the change counter and schema cookie in the file's header could have
 // evolved from those in the log. SQLite never decreases them, so lower values indicate an old backup or
 // another database.
-func (d *Database) newer() (bool, error) {
+func (d *Database) countersPlausible() (bool, error) {
 	now, err := sqlitefile.CurrentDBHeader(d.File.Files())
 	if err != nil {
 		return false, err
 	}
 	logged, err := d.loggedHeader()
 	return now.ChangeCounter >= logged.ChangeCounter && now.SchemaCookie >= logged.SchemaCookie &&
-		now.SchemaCookie-logged.SchemaCookie < manyChanges, err
+		now.SchemaCookie-logged.SchemaCookie < maxSchemaChanges, err
 }
 
 // loggedHeader returns the database header from the newest page 1 in the log, or a zero header if the log
 // has no page 1.
 func (d *Database) loggedHeader() (h sqlitefile.DBHeader, err error) {
 	for txn, err := range d.TXLog.Since(d.Name, d.TXLog.First(d.Name)) {
-		if lost(err) {
+		if logUnusable(err) {
 			break
 		}
 		if err != nil {
@@ -350,13 +350,13 @@ func (d *Database) loggedHeader() (h sqlitefile.DBHeader, err error) {
 }
 
 // LastOnTimeline returns the last position of the database's log that is on the given timeline.
-func (d *Database) Cut(line state.Line) walstream.Position {
-	return d.CutOf(line, d.Name, d.TXLog.Last(d.Name))
+func (d *Database) LastOnTimeline(line state.Line) walstream.Position {
+	return d.LastOnTimelineOf(line, d.Name, d.TXLog.Last(d.Name))
 }
 
 // LastOnTimelineOf returns the last position, up to last, of the named database's log that is on the given
 // timeline.
-func (s *Shared) CutOf(line state.Line, name string, last walstream.Position) walstream.Position {
+func (s *Shared) LastOnTimelineOf(line state.Line, name string, last walstream.Position) walstream.Position {
 	return line.Cut(name, last, func(epoch walstream.Epoch, txid walstream.TXID) (walstream.Position, bool) {
 		return s.TXLog.Floor(name, walstream.Position{Epoch: epoch, TXID: txid})
 	})

@@ -15,31 +15,31 @@ import (
 // status requests and waiters read it. It is safe for concurrent use.
 type Progress struct {
 	// OnStateChange, if not nil, is called for each change of state. Set it before use.
-	Tell func(was, now api.State, err string)
+	OnStateChange func(was, now api.State, err string)
 	// OnAdvance, if not nil, is called when the visible position changes. It must not block. Set it before use.
-	Moved func()
+	OnAdvance func()
 
-	mu        sync.Mutex
-	state     api.State
-	err       string
-	undecided *Undecided         // the current error, if it is an Undecided
-	uncopied  string             // error of the last checkpoint, if it failed
-	visible   walstream.Position // position that local readers see
-	coming    walstream.Position // position being applied, which readers may already see
-	synced    walstream.TXID     // last commit known to be durable on a quorum
-	final     walstream.Position // like synced, with the epoch but no checksum; never decreases
-	finals    notify.Notifier    // notified when committed advances
-	tip       walstream.Position // newest known position of the primary
-	mark      walstream.Position // once this position is visible, the replica is current as of markAt
-	markAt    time.Time          // when the primary was at mark
-	Current   time.Time          // latest time at which this node is known to have matched the primary
-	wal       int64              // WAL size in bytes
-	kept      int                // number of quarantined commits
-	damaged   int                // number of damaged pages not yet repaired
-	copied    api.Progress       // progress of the running seed or repair; zero if unknown
-	advanced  notify.Notifier    // notified when visible changes
-	beyond    walstream.TXID     // txid passed to the last call of AheadOfFor
-	beyondAt  time.Time          // when AheadOfFor was first called with that txid
+	mu               sync.Mutex
+	state            api.State
+	err              string
+	undecided        *Undecided         // the current error, if it is an Undecided
+	checkpointErr    string             // error of the last checkpoint, if it failed
+	visible          walstream.Position // position that local readers see
+	applying         walstream.Position // position being applied, which readers may already see
+	synced           walstream.TXID     // last commit known to be durable on a quorum
+	committed        walstream.Position // like synced, with the epoch but no checksum; never decreases
+	committedChanged notify.Notifier    // notified when committed advances
+	tip              walstream.Position // newest known position of the primary
+	mark             walstream.Position // once this position is visible, the replica is current as of markAt
+	markAt           time.Time          // when the primary was at mark
+	Current          time.Time          // latest time at which this node is known to have matched the primary
+	wal              int64              // WAL size in bytes
+	quarantined      int                // number of quarantined commits
+	damaged          int                // number of damaged pages not yet repaired
+	copied           api.Progress       // progress of the running seed or repair; zero if unknown
+	advanced         notify.Notifier    // notified when visible changes
+	aheadOf          walstream.TXID     // txid passed to the last call of AheadOfFor
+	aheadSince       time.Time          // when AheadOfFor was first called with that txid
 }
 
 func NewProgress() *Progress {
@@ -47,12 +47,12 @@ func NewProgress() *Progress {
 }
 
 // ErrNotCreated indicates that no application has created the database yet.
-var ErrUnmade = errors.New("no application has made it yet")
+var ErrNotCreated = errors.New("no application has made it yet")
 
 // SetState sets the database's state and, if err is not nil, the reason why it is not serving.
 // [ErrNotCreated] and [Undecided] errors override state.
-func (p *Progress) Become(state api.State, err error) {
-	if errors.Is(err, ErrUnmade) {
+func (p *Progress) SetState(state api.State, err error) {
+	if errors.Is(err, ErrNotCreated) {
 		state = api.StateUnmade
 	}
 	undecided, _ := errors.AsType[*Undecided](err)
@@ -69,13 +69,13 @@ func (p *Progress) Become(state api.State, err error) {
 	was := p.state
 	p.state, p.err, p.copied, p.undecided = state, text, api.Progress{}, undecided
 	p.mu.Unlock()
-	if was != state && p.Tell != nil {
-		p.Tell(was, state, text)
+	if was != state && p.OnStateChange != nil {
+		p.OnStateChange(was, state, text)
 	}
 }
 
 // NotCreated reports whether the database is only waiting for an application to create it.
-func (p *Progress) Unmade() bool {
+func (p *Progress) NotCreated() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.state == api.StateUnmade
@@ -86,9 +86,9 @@ func (p *Progress) Unmade() bool {
 func (p *Progress) Checkpointed(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.uncopied = ""
+	p.checkpointErr = ""
 	if err != nil {
-		p.uncopied = err.Error()
+		p.checkpointErr = err.Error()
 	}
 }
 
@@ -96,24 +96,24 @@ func (p *Progress) Checkpointed(err error) {
 func (p *Progress) Expect(pos walstream.Position) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.coming = pos
+	p.applying = pos
 }
 
 // MaxVisible returns the newest position that a local reader may have seen.
-func (p *Progress) Seen() walstream.Position {
+func (p *Progress) MaxVisible() walstream.Position {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.coming.Compare(p.visible) > 0 {
-		return p.coming
+	if p.applying.Compare(p.visible) > 0 {
+		return p.applying
 	}
 	return p.visible
 }
 
 // SetVisible records that readers now see pos.
-func (p *Progress) Show(pos walstream.Position) {
+func (p *Progress) SetVisible(pos walstream.Position) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.coming = walstream.Position{}
+	p.applying = walstream.Position{}
 	if p.visible == pos {
 		return
 	}
@@ -122,13 +122,13 @@ func (p *Progress) Show(pos walstream.Position) {
 		p.Current = p.markAt
 	}
 	p.advanced.Notify()
-	if p.Moved != nil {
-		p.Moved()
+	if p.OnAdvance != nil {
+		p.OnAdvance()
 	}
 }
 
 // ObservePrimary records that the primary was at pos at the given time.
-func (p *Progress) Heard(pos walstream.Position, at time.Time) {
+func (p *Progress) ObservePrimary(pos walstream.Position, at time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if pos.Compare(p.tip) > 0 {
@@ -151,18 +151,18 @@ func (p *Progress) SetSynced(epoch walstream.Epoch, t walstream.TXID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.synced = t
-	if now := (walstream.Position{Epoch: epoch, TXID: t}); t != 0 && now.Compare(p.final) > 0 {
-		p.final = now
-		p.finals.Notify()
+	if now := (walstream.Position{Epoch: epoch, TXID: t}); t != 0 && now.Compare(p.committed) > 0 {
+		p.committed = now
+		p.committedChanged.Notify()
 	}
 }
 
 // Committed returns the epoch and TXID up to which no failover can undo commits, and a channel that is
 // closed when they advance. The result applies only to a log that contains a record of that epoch.
-func (p *Progress) Final() (walstream.Position, <-chan struct{}) {
+func (p *Progress) Committed() (walstream.Position, <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.final, p.finals.Next()
+	return p.committed, p.committedChanged.Next()
 }
 
 // Synced returns the last commit known to be durable on a quorum.
@@ -181,7 +181,7 @@ func (p *Progress) SetWAL(bytes int64) {
 func (p *Progress) SetQuarantined(commits int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.kept = commits
+	p.quarantined = commits
 }
 
 func (p *Progress) SetDamaged(pages int) {
@@ -206,13 +206,13 @@ func (p *Progress) Position() (walstream.Position, <-chan struct{}) {
 
 // AheadOfFor returns how long the database has been observed to be ahead of txid, measured from the first
 // call with that txid. Callers pass the last archived commit to measure archive lag.
-func (p *Progress) ShownSince(txid walstream.TXID, now time.Time) time.Duration {
+func (p *Progress) AheadOfFor(txid walstream.TXID, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if txid != p.beyond || p.beyondAt.IsZero() {
-		p.beyond, p.beyondAt = txid, now
+	if txid != p.aheadOf || p.aheadSince.IsZero() {
+		p.aheadOf, p.aheadSince = txid, now
 	}
-	return now.Sub(p.beyondAt)
+	return now.Sub(p.aheadSince)
 }
 
 // Status returns the database's current status.
@@ -220,8 +220,8 @@ func (p *Progress) Status(name, path string, now time.Time) api.Database {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	d := api.Database{
-		Name: name, Path: path, State: p.state, Error: cmp.Or(p.err, p.uncopied),
-		Epoch: uint64(p.visible.Epoch), WALBytes: p.wal, Quarantined: p.kept, DamagedPages: p.damaged,
+		Name: name, Path: path, State: p.state, Error: cmp.Or(p.err, p.checkpointErr),
+		Epoch: uint64(p.visible.Epoch), WALBytes: p.wal, Quarantined: p.quarantined, DamagedPages: p.damaged,
 	}
 	if copied := p.copied; copied.Total > 0 && (p.state == api.StateSeeding || p.state == api.StateRepairing) {
 		d.Progress = &copied
@@ -235,7 +235,7 @@ func (p *Progress) Status(name, path string, now time.Time) api.Database {
 	if p.state != api.StatePrimary {
 		d.LagTXIDs = walstream.CommitsBetween(p.visible, p.tip)
 		if d.LagUnknown = p.Current.IsZero(); !d.LagUnknown {
-			d.LagMS = float64(p.agoLocked(now).Microseconds()) / 1000
+			d.LagMS = float64(p.lagLocked(now).Microseconds()) / 1000
 		}
 	}
 	return d
@@ -243,16 +243,16 @@ func (p *Progress) Status(name, path string, now time.Time) api.Database {
 
 // lagLocked returns the time since the database last matched the primary's position. It is clamped to zero,
 // because Current may have been updated after the caller read the clock.
-func (p *Progress) agoLocked(now time.Time) time.Duration { return max(0, now.Sub(p.Current)) }
+func (p *Progress) lagLocked(now time.Time) time.Duration { return max(0, now.Sub(p.Current)) }
 
 // LagMillis returns the replication lag in milliseconds, or -1 if the database is not following or has
 // never caught up.
-func (p *Progress) Following(now time.Time) float64 {
+func (p *Progress) LagMillis(now time.Time) float64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
 	case p.state == api.StatePrimary, !p.state.Replicated(), p.state == api.StateSeeding, p.Current.IsZero():
 		return -1
 	}
-	return float64(p.agoLocked(now).Microseconds()) / 1000
+	return float64(p.lagLocked(now).Microseconds()) / 1000
 }

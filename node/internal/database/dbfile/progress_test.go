@@ -14,7 +14,7 @@ func TestLag(t *testing.T) {
 	p := NewProgress()
 	start := time.Now()
 	second := func(n int) time.Time { return start.Add(time.Duration(n) * time.Second) }
-	p.Become(api.StateStreaming, nil)
+	p.SetState(api.StateStreaming, nil)
 	if _, known := p.lag(second(0)); known || !p.Status("app", "", second(0)).LagUnknown {
 		t.Error("current before anything was heard")
 	}
@@ -25,21 +25,21 @@ func TestLag(t *testing.T) {
 			t.Errorf("%s: lag %s and %d commits (status %v ms), want %s and %d", when, got, s.LagTXIDs, s.LagMS, want, txids)
 		}
 	}
-	p.Show(dbtest.At(1, 10))
-	p.Heard(dbtest.At(1, 10), second(1))
+	p.SetVisible(dbtest.At(1, 10))
+	p.ObservePrimary(dbtest.At(1, 10), second(1))
 	check("at the tip", second(1), 0, 0)
 	check("and nothing heard since", second(3), 2*time.Second, 0)
-	p.Heard(dbtest.At(1, 12), second(4))
-	p.Heard(dbtest.At(1, 15), second(5)) // must not replace the mark, or the mark would never be reached
+	p.ObservePrimary(dbtest.At(1, 12), second(4))
+	p.ObservePrimary(dbtest.At(1, 15), second(5)) // must not replace the mark, or the mark would never be reached
 	check("behind", second(6), 5*time.Second, 5)
-	p.Show(dbtest.At(1, 12))
+	p.SetVisible(dbtest.At(1, 12))
 	check("at the mark: current as of when it was heard", second(6), 2*time.Second, 3)
-	p.Heard(dbtest.At(1, 15), second(7))
-	p.Show(dbtest.At(1, 15))
+	p.ObservePrimary(dbtest.At(1, 15), second(7))
+	p.SetVisible(dbtest.At(1, 15))
 	check("caught up", second(7), 0, 0)
-	p.Heard(dbtest.At(1, 14), second(8)) // an older position of the primary
+	p.ObservePrimary(dbtest.At(1, 14), second(8)) // an older position of the primary
 	check("beyond what was heard", second(8), 0, 0)
-	p.Heard(dbtest.At(1, 15), second(6)) // a delayed report must not increase the lag
+	p.ObservePrimary(dbtest.At(1, 15), second(6)) // a delayed report must not increase the lag
 	check("after a late word", second(8), 0, 0)
 }
 
@@ -47,17 +47,17 @@ func TestLag(t *testing.T) {
 func TestFailedCheckpointIsShown(t *testing.T) {
 	p := NewProgress()
 	said := func() string { return p.Status("app", "", time.Now()).Error }
-	p.Become(api.StateStreaming, nil)
+	p.SetState(api.StateStreaming, nil)
 	p.Checkpointed(errors.New("no room"))
-	p.Become(api.StateStreaming, nil)
+	p.SetState(api.StateStreaming, nil)
 	if said() != "no room" || p.Status("app", "", time.Now()).State != api.StateStreaming {
 		t.Errorf("it says %q", said())
 	}
-	p.Become(api.StateCatchingUp, errors.New("worse"))
+	p.SetState(api.StateCatchingUp, errors.New("worse"))
 	if said() != "worse" {
 		t.Errorf("it says %q", said())
 	}
-	p.Become(api.StateStreaming, nil)
+	p.SetState(api.StateStreaming, nil)
 	p.Checkpointed(nil)
 	if said() != "" {
 		t.Errorf("afterwards it says %q", said())
@@ -67,10 +67,10 @@ func TestFailedCheckpointIsShown(t *testing.T) {
 func TestProgressTellsWaiters(t *testing.T) {
 	p := NewProgress()
 	_, advanced := p.Position()
-	p.Show(dbtest.At(1, 1))
+	p.SetVisible(dbtest.At(1, 1))
 	dbtest.Within(t, advanced, "news of a position")
 	pos, advanced := p.Position()
-	p.Show(dbtest.At(1, 1)) // same position: no notification
+	p.SetVisible(dbtest.At(1, 1)) // same position: no notification
 	select {
 	case <-advanced:
 		t.Error("told of a position that is the same")
@@ -86,8 +86,8 @@ func TestProgressStatus(t *testing.T) {
 	if s := p.Status("app", "/p", time.Now()); s.TXID != "" || s.Bookmark != "" || s.SyncedTXID != "" || s.State != api.StateFenced {
 		t.Errorf("before anything: %+v", s)
 	}
-	p.Become(api.StateRefused, errors.New("why"))
-	p.Show(dbtest.At(2, 0x1f))
+	p.SetState(api.StateRefused, errors.New("why"))
+	p.SetVisible(dbtest.At(2, 0x1f))
 	p.SetSynced(2, 0x1e)
 	p.SetWAL(4152)
 	p.SetQuarantined(3)
@@ -98,8 +98,8 @@ func TestProgressStatus(t *testing.T) {
 	if got := p.Status("app", "/p", time.Now()); got != want {
 		t.Errorf("got  %+v\nwant %+v", got, want)
 	}
-	p.Become(api.StatePrimary, nil)
-	p.Heard(dbtest.At(2, 0x2f), time.Now())
+	p.SetState(api.StatePrimary, nil)
+	p.ObservePrimary(dbtest.At(2, 0x2f), time.Now())
 	if s := p.Status("app", "/p", time.Now().Add(time.Hour)); s.Error != "" || s.LagMS != 0 || s.LagTXIDs != 0 {
 		t.Errorf("a primary has no lag, and what was wrong is over: %+v", s)
 	}
@@ -108,10 +108,10 @@ func TestProgressStatus(t *testing.T) {
 // Lag is zero, not negative, if the replica caught up after the caller read the clock.
 func TestLagIsNeverNegative(t *testing.T) {
 	p := NewProgress()
-	p.Become(api.StateStreaming, nil)
+	p.SetState(api.StateStreaming, nil)
 	now := time.Now()
 	p.Current = now.Add(time.Second)
-	if ms := p.Following(now); ms != 0 {
+	if ms := p.LagMillis(now); ms != 0 {
 		t.Errorf("it follows with %v ms", ms)
 	}
 	if s := p.Status("app", "", now); s.LagMS != 0 {
@@ -123,5 +123,5 @@ func TestLagIsNeverNegative(t *testing.T) {
 func (p *Progress) lag(now time.Time) (time.Duration, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.agoLocked(now), !p.Current.IsZero()
+	return p.lagLocked(now), !p.Current.IsZero()
 }

@@ -16,7 +16,7 @@ import (
 
 // quarantineSnapshot copies the current database into quarantine, together with what is known about its
 // commits after position from.
-func (d *Database) keepCopy(ctx context.Context, from walstream.Position, s *sight) (err error) {
+func (d *Database) quarantineSnapshot(ctx context.Context, from walstream.Position, s *observation) (err error) {
 	snapshot, err := d.File.Snapshot(ctx, true)
 	if err != nil {
 		return err
@@ -28,7 +28,7 @@ func (d *Database) keepCopy(ctx context.Context, from walstream.Position, s *sig
 		Database: d.Name, Node: d.NodeName, Path: d.Path, Epoch: uint64(last.Epoch), From: from.String(), To: last.String(),
 		Logged: logged, Uncaptured: s.commits, Exact: s.exact && counted, Found: time.Now(),
 	}
-	if err := d.date(&entry, from); err != nil {
+	if err := d.setEntryTimes(&entry, from); err != nil {
 		return err
 	}
 	// The timeline does not yet show which of these commits the cluster has, so report a lower bound of one
@@ -40,14 +40,14 @@ func (d *Database) keepCopy(ctx context.Context, from walstream.Position, s *sig
 	if err != nil {
 		return err
 	}
-	branch, err := d.branch(ctx, from, last, snapshot)
+	branch, err := d.branchPoint(ctx, from, last, snapshot)
 	if err == nil {
 		err = d.Quarantine.KeepBranch(filepath.Base(path), branch)
 	}
 	if err != nil { // not fatal: the commits are saved, but are harder to tell apart from later changes
 		d.Logger.Warn("it is not kept what the database was before these commits", "database", d.Name, "error", err)
 	}
-	d.ShowQuarantined()
+	d.RefreshQuarantined()
 	nudge.Send(d.Quarantined)
 	d.Counts.Quarantined.Add(float64(entry.Commits()))
 	d.Events.Add(events.Event{
@@ -85,7 +85,7 @@ func (d *Database) countLost(from, last walstream.Position) (count uint64, exact
 }
 
 // setEntryTimes records in entry when the commits after cut were made, as far as that is known.
-func (d *Database) date(entry *quarantine.Entry, cut walstream.Position) error {
+func (d *Database) setEntryTimes(entry *quarantine.Entry, cut walstream.Position) error {
 	if entry.Logged > 0 {
 		for txn, err := range d.TXLog.Since(d.Name, cut) {
 			if err != nil {
@@ -113,7 +113,7 @@ func (d *Database) date(entry *quarantine.Entry, cut walstream.Position) error {
 }
 
 // RefreshQuarantined updates the number of quarantined commits in the status.
-func (d *Database) ShowQuarantined() {
+func (d *Database) RefreshQuarantined() {
 	sums, err := d.Quarantine.Commits()
 	if err != nil {
 		d.Logger.Warn("some of the quarantine can't be read", "error", err)
@@ -123,7 +123,7 @@ func (d *Database) ShowQuarantined() {
 
 // ReportLostCommits logs an error if the log has commits after cut that are about to be discarded without
 // quarantine, because the database file was already gone when lsnode started.
-func (d *Database) TellUnkept(cut walstream.Position) {
+func (d *Database) ReportLostCommits(cut walstream.Position) {
 	last := d.TXLog.Last(d.Name)
 	lost := d.lostCommits(cut, last)
 	if lost == 0 || d.IsOpen() {

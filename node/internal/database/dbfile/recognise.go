@@ -14,12 +14,12 @@ import (
 // lookup returns that position. Catching up from there loses nothing. Such a file is a replica whose data
 // directory was lost, or an ordinary file that was copied to several hosts. Any other file is left
 // unchanged.
-func (d *Database) Recognise(ctx context.Context, stood Stood) (known bool, err error) {
+func (d *Database) Recognise(ctx context.Context, lookup ChecksumLookup) (known bool, err error) {
 	if !d.TXLog.Last(d.Name).IsZero() {
 		return false, nil
 	}
 	if ordinary, _ := apply.Ordinary(ctx, d.Path, d.Embedded); ordinary {
-		if known, _, err = d.recogniseOrdinary(ctx, stood); !known {
+		if known, _, err = d.recogniseOrdinary(ctx, lookup); !known {
 			err = errors.Join(err, d.Thaw())
 		}
 		return known, err
@@ -34,7 +34,7 @@ func (d *Database) Recognise(ctx context.Context, stood Stood) (known bool, err 
 	if err := d.Rescan(ctx); err != nil {
 		return false, err
 	}
-	at, err := stood(ctx, d.Table.Checksum())
+	at, err := lookup(ctx, d.Table.Checksum())
 	if err != nil || at.IsZero() {
 		return false, err
 	}

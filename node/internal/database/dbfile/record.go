@@ -22,7 +22,7 @@ func (d *Database) record() (apply.Record, error) {
 		return d.Replica.Record(), nil
 	}
 	r, err := apply.Recorded(d.AppliedPath(), d.Path)
-	if why, derr := d.doubt(); derr == nil && why == repairing && r.Mine {
+	if why, derr := d.doubt(); derr == nil && why == doubtRepairing && r.Mine {
 		r = apply.Record{Mine: true}
 	}
 	return r, err
@@ -31,8 +31,8 @@ func (d *Database) record() (apply.Record, error) {
 // Contents of the "doubt" file, which earlier versions wrote while a database file could differ from its
 // log.
 const (
-	reigned   = "reigned"   // applications could write to the file
-	repairing = "repairing" // the file awaits repair, and needs no further quarantine
+	doubtWasPrimary = "reigned"   // applications could write to the file
+	doubtRepairing  = "repairing" // the file awaits repair, and needs no further quarantine
 )
 
 func (d *Database) doubtPath() string { return filepath.Join(d.Dir, "doubt") }
@@ -46,7 +46,7 @@ func (d *Database) doubt() (string, error) {
 }
 
 // migrateDoubt transfers the "doubt" file of an earlier version into the state record, and then removes it.
-func (d *Database) takeDoubt(ctx context.Context, r *apply.Replica) error {
+func (d *Database) migrateDoubt(ctx context.Context, r *apply.Replica) error {
 	why, err := d.doubt()
 	if err != nil || why == "" {
 		return err
@@ -56,9 +56,9 @@ func (d *Database) takeDoubt(ctx context.Context, r *apply.Replica) error {
 		return err
 	}
 	switch {
-	case why == repairing && mark > sqlitefile.MarkWAL:
+	case why == doubtRepairing && mark > sqlitefile.MarkWAL:
 		err = r.Forget(ctx)
-	case why == repairing, why == reigned:
+	case why == doubtRepairing, why == doubtWasPrimary:
 		err = r.Suspect()
 	default:
 		err = fmt.Errorf("read %s: %q is not known", d.doubtPath(), why)
@@ -71,7 +71,7 @@ func (d *Database) takeDoubt(ctx context.Context, r *apply.Replica) error {
 
 // LacksReplica reports whether this node has a log of the database but no usable replica: the file is
 // missing or awaits repair.
-func (d *Database) Lacking() bool {
+func (d *Database) LacksReplica() bool {
 	if d.TXLog.Last(d.Name).IsZero() {
 		return false
 	}
@@ -81,9 +81,9 @@ func (d *Database) Lacking() bool {
 
 // MoveUnrepairedAside renames a file whose pending repair has been abandoned, so that a file that an
 // operator puts at the path is not mistaken for it. The database must be closed.
-func (d *Database) LeaveUnrepaired() error {
-	if d.Missing() || !d.Lacking() {
+func (d *Database) MoveUnrepairedAside() error {
+	if d.Missing() || !d.LacksReplica() {
 		return nil
 	}
-	return d.PutAside()
+	return d.MoveAside()
 }

@@ -34,7 +34,7 @@ func (d *Database) ReplaceForeign(ctx context.Context) error {
 	}
 	f, err := d.freeze(ctx, d.Path)
 	if reason := sqlitedb.Refused(err); reason != "" && reason != sqlitedb.Exclusive {
-		return d.PutAside() // SQLite cannot open it, so it cannot be fenced
+		return d.MoveAside() // SQLite cannot open it, so it cannot be fenced
 	}
 	if err != nil {
 		return fmt.Errorf("fence the file before renaming it: %w", err)
@@ -46,7 +46,7 @@ func (d *Database) ReplaceForeign(ctx context.Context) error {
 	if err := errors.Join(err, f.Close()); err != nil {
 		return fmt.Errorf("fence the file before renaming it: %w", err)
 	}
-	aside := d.newAside()
+	aside := d.newAsidePath()
 	if err := d.renameAside(aside); err != nil || was > sqlitefile.MarkWAL {
 		return err
 	}
@@ -87,9 +87,9 @@ func checkUnopened(path string) error {
 			return nil
 		case !errors.Is(err, unix.EAGAIN):
 			return fmt.Errorf("check whether a process has it open: %w", err)
-		case attempt == childLooks:
+		case attempt == childRetries:
 			return errors.New("a process has it open")
 		}
-		time.Sleep(childLook) // a child that is being started inherits descriptors for a moment
+		time.Sleep(childRetryInterval) // a child that is being started inherits descriptors for a moment
 	}
 }

@@ -52,32 +52,32 @@ func (d *Database) lockOut(ctx context.Context) error {
 
 // needsLockout reports whether the database is open, has a log, and its file is still at the path but unusable.
 func (d *Database) needsLockout() bool {
-	return d.IsOpen() && d.File.AtPath() && !d.TXLog.Last(d.Name).IsZero() && d.inPlace() != nil
+	return d.IsOpen() && d.File.AtPath() && !d.TXLog.Last(d.Name).IsZero() && d.checkPath() != nil
 }
 
 // recoverUnusable locks clients out of an open database, quarantines its commits and closes it (steps 1 to
 // 4). It can be retried after an error.
-func (d *Database) leaveUnusable(ctx context.Context) error {
+func (d *Database) recoverUnusable(ctx context.Context) error {
 	if err := d.lockOut(ctx); err != nil {
 		return err
 	}
 	if err := d.awaitRefilled(ctx, d.unusable.lockout); err != nil {
 		return err
 	}
-	kept := d.keepLeftBehind(ctx)
-	if errors.Is(kept, unix.ENOSPC) {
-		return kept // the open files are the only place that has these commits
+	quarantineErr := d.quarantineOpenFiles(ctx)
+	if errors.Is(quarantineErr, unix.ENOSPC) {
+		return quarantineErr // the open files are the only place that has these commits
 	}
-	return d.closeUnusable(ctx, kept)
+	return d.closeUnusable(ctx, quarantineErr)
 }
 
 // closeUnusable closes the database and ends the lockout (step 4). quarantineErr is the result of step 3.
-func (d *Database) closeUnusable(ctx context.Context, kept error) (err error) {
+func (d *Database) closeUnusable(ctx context.Context, quarantineErr error) (err error) {
 	u := d.unusable
 	d.unusable = nil
 	defer func() { err = errors.Join(err, u.lockout.Close()) }()
-	if kept != nil {
-		d.warnUnkept(kept)
+	if quarantineErr != nil {
+		d.warnNotQuarantined(quarantineErr)
 	}
 	if u.emptied || !d.File.AtPath() {
 		err = d.File.RemoveOwnWAL()
@@ -96,7 +96,7 @@ func (d *Database) resetUnusable(ctx context.Context) (err error) {
 		return nil
 	}
 	reason := sqlitedb.CheckIndex(d.Path, d.Embedded)
-	if reason == nil && d.emptied() && d.recorded() {
+	if reason == nil && d.emptied() && d.matchesRecord() {
 		reason = sqlitedb.ErrEmptied
 	}
 	if reason == nil {
@@ -112,7 +112,7 @@ func (d *Database) resetUnusable(ctx context.Context) (err error) {
 	if err := d.awaitRefilled(ctx, lockout); err != nil {
 		return err
 	}
-	if d.recorded() {
+	if d.matchesRecord() {
 		if err := apply.RecordOpen(d.AppliedPath(), d.Path); err != nil {
 			return err
 		}
@@ -129,11 +129,11 @@ func (d *Database) emptied() bool {
 // awaitRefilled is like [Database.AwaitReplacement], but first gives an empty file some time to be filled.
 func (d *Database) awaitRefilled(ctx context.Context, lockout *sqlitedb.Lockout) error {
 	began := time.Now()
-	refilled := func() bool { return !lockout.AtPath() || !d.emptied() || time.Since(began) >= replacing }
-	if err := d.awaitPlace(ctx, refilled); err != nil {
+	refilled := func() bool { return !lockout.AtPath() || !d.emptied() || time.Since(began) >= replaceTimeout }
+	if err := d.pollPath(ctx, refilled); err != nil {
 		return err
 	}
-	return d.AwaitPlaced(ctx)
+	return d.AwaitReplacement(ctx)
 }
 
 // endLockout marks or renames the file and unlinks the revoked index (step 4). The database must be closed
@@ -144,8 +144,8 @@ func (d *Database) endLockout(lockout *sqlitedb.Lockout) error {
 		header, err := lockout.Header()
 		switch {
 		case errors.Is(err, sqlitefile.ErrNotDatabase):
-			err = d.PutAside() // a program that is still writing the file continues under the new name
-		case err == nil && header.ReadVersion == sqlitefile.MarkWAL && d.recorded():
+			err = d.MoveAside() // a program that is still writing the file continues under the new name
+		case err == nil && header.ReadVersion == sqlitefile.MarkWAL && d.matchesRecord():
 			err = lockout.Mark()
 		}
 		if err != nil {

@@ -28,7 +28,7 @@ func (d *Database) Snapshot(ctx context.Context) (*pull.Snapshot, error) {
 		}
 		return &pull.Snapshot{
 			Position: at, Time: d.Now(), PageSize: s.PageSize(), PageCount: s.PageCount(),
-			Sums: table, ReadPages: s.ReadPages, Close: d.lend(s),
+			Sums: table, ReadPages: s.ReadPages, Close: d.pinOpen(s),
 		}, nil
 	}
 	at := d.Replica.Applied()
@@ -41,7 +41,7 @@ func (d *Database) Snapshot(ctx context.Context) (*pull.Snapshot, error) {
 	}
 	return &pull.Snapshot{
 		Position: at, Time: d.Now(), PageSize: s.PageSize(), PageCount: s.PageCount(),
-		Sums: d.Table.Clone(), ReadPages: s.ReadPages, Close: d.lend(s),
+		Sums: d.Table.Clone(), ReadPages: s.ReadPages, Close: d.pinOpen(s),
 	}, nil
 }
 
@@ -53,16 +53,16 @@ func (d *Database) View(ctx context.Context) (*sqlitedb.Snapshot, func() error, 
 		d.content.Unlock()
 		return nil, nil, fmt.Errorf("look into %s: %w", d.Name, pull.ErrUnknownDatabase)
 	}
-	d.lent.Add(1) // keep the file open until the snapshot is closed
+	d.borrowers.Add(1) // keep the file open until the snapshot is closed
 	file := d.File
 	d.content.Unlock()
 	s, err := file.Look(ctx)
 	if err != nil {
-		d.lent.Done()
+		d.borrowers.Done()
 		return nil, nil, err
 	}
 	return s, func() error {
-		defer d.lent.Done()
+		defer d.borrowers.Done()
 		return s.Close()
 	}, nil
 }
@@ -80,10 +80,10 @@ func (d *Database) CloneTo(file *os.File) error {
 
 // pinOpen keeps the database open until the returned function closes the snapshot. The caller holds
 // d.content.
-func (d *Database) lend(s *sqlitedb.Snapshot) (giveBack func() error) {
-	d.lent.Add(1)
+func (d *Database) pinOpen(s *sqlitedb.Snapshot) (release func() error) {
+	d.borrowers.Add(1)
 	return func() error {
-		defer d.lent.Done()
+		defer d.borrowers.Done()
 		return s.Close()
 	}
 }

@@ -14,13 +14,13 @@ import (
 )
 
 // settleRequest holds the parameters and state of one call to settle.
-type query struct {
+type settleRequest struct {
 	line state.Line
 	// alone reports whether no other reachable node has a replica. It is nil unless this node is about to
 	// become primary and the next term starts at the end of its log.
-	alone func(context.Context) bool
-	limit time.Duration // timeout for an application's open transaction; 0 waits until ctx is done
-	still bool          // settle has already waited for the files to stop changing
+	alone  func(context.Context) bool
+	limit  time.Duration // timeout for an application's open transaction; 0 waits until ctx is done
+	waited bool          // settle has already waited for the files to stop changing
 }
 
 // Settle prepares the database to follow a timeline: it fences the file, truncates the log to the timeline,
@@ -28,7 +28,7 @@ type query struct {
 // true if the file still needs a page-level repair, from another node or from the whole log. Settle returns
 // [ErrAbsent] if there is no file.
 func (d *Database) Settle(ctx context.Context, line state.Line) (repair bool, err error) {
-	return d.settle(ctx, query{line: line})
+	return d.settle(ctx, settleRequest{line: line})
 }
 
 // SettleCandidate is [Database.Settle] for a node that is about to become primary. It waits at most limit
@@ -37,16 +37,16 @@ func (d *Database) Settle(ctx context.Context, line state.Line) (repair bool, er
 // in the file for this node to capture.
 func (d *Database) SettleCandidate(ctx context.Context, line state.Line, limit time.Duration,
 	alone func(context.Context) bool) (repair bool, err error) {
-	return d.settle(ctx, query{line: line, limit: limit, alone: alone})
+	return d.settle(ctx, settleRequest{line: line, limit: limit, alone: alone})
 }
 
 // maxSteps is enough steps to settle any file, unless another program keeps changing it.
 const maxSteps = 16
 
 // errKeepsChanging indicates that the file was not settled after maxSteps steps.
-var errRestless = errors.New("the file was another one each time it was looked at")
+var errKeepsChanging = errors.New("the file was another one each time it was looked at")
 
-func (d *Database) settle(ctx context.Context, q query) (repair bool, err error) {
+func (d *Database) settle(ctx context.Context, q settleRequest) (repair bool, err error) {
 	for range maxSteps {
 		s, err := d.observe(ctx, &q)
 		if errors.Is(err, sqlitefile.ErrRevoked) { // the next observation finds the files replaced
@@ -56,17 +56,17 @@ func (d *Database) settle(ctx context.Context, q query) (repair bool, err error)
 			return false, err
 		}
 		a := reconcile.Decide(s.Observation)
-		if a != reconcile.GoOn {
+		if a != reconcile.Proceed {
 			d.Logger.Debug("look at a database's file", "database", d.Name, "action", a,
-				"relation", reconcile.Relate(s.Observation), "seen", s.Observation)
+				"relation", reconcile.Classify(s.Observation), "seen", s.Observation)
 		}
 		switch a {
-		case reconcile.GoOn:
-			return false, d.goOn(ctx, &s)
-		case reconcile.Hold, reconcile.Fetch:
-			return false, errors.Join(fmt.Errorf("open %s: %w", d.Path, ErrAbsent), d.HoldPlace())
-		case reconcile.Mend:
-			repair, err = d.mend(ctx, &s)
+		case reconcile.Proceed:
+			return false, d.finishSettle(ctx, &s)
+		case reconcile.CreatePlaceholder, reconcile.Fetch:
+			return false, errors.Join(fmt.Errorf("open %s: %w", d.Path, ErrAbsent), d.CreatePlaceholder())
+		case reconcile.Repair:
+			repair, err = d.rollForward(ctx, &s)
 		default:
 			err = d.step(ctx, a, &q, &s)
 		}
@@ -74,38 +74,38 @@ func (d *Database) settle(ctx context.Context, q query) (repair bool, err error)
 			return repair, err
 		}
 	}
-	return false, fmt.Errorf("settle %s: %w", d.Path, errRestless)
+	return false, fmt.Errorf("settle %s: %w", d.Path, errKeepsChanging)
 }
 
 // step performs an action after which the file must be observed again.
-func (d *Database) step(ctx context.Context, a reconcile.Action, q *query, s *sight) error {
+func (d *Database) step(ctx context.Context, a reconcile.Action, q *settleRequest, s *observation) error {
 	switch a {
 	case reconcile.Wait:
-		q.still = true
-		return d.awaitStill(ctx)
-	case reconcile.Leave:
-		return d.leaveReplaced(ctx)
-	case reconcile.Aside:
+		q.waited = true
+		return d.awaitQuiescent(ctx)
+	case reconcile.CloseReplaced:
+		return d.closeIfReplaced(ctx)
+	case reconcile.MoveAside:
 		return d.evictUnreadable(ctx)
-	case reconcile.Suspect:
-		return d.suspect(ctx)
-	case reconcile.Close:
-		return ignore(d.shutWithin(ctx, q.limit), sqlitefile.ErrRevoked)
-	case reconcile.Keep:
-		return d.keep(ctx, s)
-	case reconcile.Settle:
-		return d.settleWritten(ctx, s)
+	case reconcile.MarkDirty:
+		return d.markDirty(ctx)
+	case reconcile.Fence:
+		return ignore(d.fenceWithin(ctx, q.limit), sqlitefile.ErrRevoked)
+	case reconcile.Quarantine:
+		return d.quarantineDiverged(ctx, s)
+	case reconcile.MarkClean:
+		return d.markClean(ctx, s)
 	}
 	return fmt.Errorf("%v %s: a copy can't", a, d.Path)
 }
 
 // finishSettle records that the replica is at the end of the log. It leaves a candidate's file alone if
 // applications may have written to it.
-func (d *Database) goOn(ctx context.Context, s *sight) error {
-	if s.Open {
+func (d *Database) finishSettle(ctx context.Context, s *observation) error {
+	if s.MaybeDirty {
 		return nil
 	}
-	if d.knownTable(s.last) == nil {
+	if d.tableAt(s.last) == nil {
 		if err := d.Rescan(ctx); err != nil {
 			return err
 		}
@@ -113,15 +113,15 @@ func (d *Database) goOn(ctx context.Context, s *sight) error {
 	if d.Replica.Doubt() != apply.DoubtNothing || d.Replica.Applied() != s.last {
 		d.Replica.Settle(s.last)
 	}
-	d.Progress.Show(s.last)
+	d.Progress.SetVisible(s.last)
 	return nil
 }
 
 // markDirty records that an application may have written to the replica, because the fence mark was removed
 // ("lsnode release", or by hand) or the file was replaced. If the WAL belongs to the previous file,
 // markDirty unlinks it and closes the database.
-func (d *Database) suspect(ctx context.Context) error {
-	stray, err := d.recordSuspect(ctx)
+func (d *Database) markDirty(ctx context.Context) error {
+	stray, err := d.recordDirty(ctx)
 	if stray {
 		err = errors.Join(err, d.Close(ctx))
 	}
@@ -136,7 +136,7 @@ func (d *Database) noteOverwritten(ctx context.Context) error {
 	if h, ok := d.File.Index().Header(); ok && d.File.Index().Backfill() == h.MaxFrame {
 		err = d.File.RemoveWAL()
 	}
-	if _, serr := d.recordSuspect(ctx); serr != nil { // the new content may be incomplete or no database
+	if _, serr := d.recordDirty(ctx); serr != nil { // the new content may be incomplete or no database
 		err = errors.Join(err, d.Replica.Suspect())
 	}
 	return err
@@ -144,7 +144,7 @@ func (d *Database) noteOverwritten(ctx context.Context) error {
 
 // recordDirty is markDirty without closing. stray reports that it has unlinked the WAL, so the file must be
 // reopened.
-func (d *Database) recordSuspect(ctx context.Context) (stray bool, err error) {
+func (d *Database) recordDirty(ctx context.Context) (stray bool, err error) {
 	d.Logger.Warn("what lies in the copy's place is not closed to writers: it is compared with the log",
 		"database", d.Name, "path", d.Path)
 	last, _ := d.TXLog.LastHeader(d.Name)
@@ -170,27 +170,27 @@ func (d *Database) recordSuspect(ctx context.Context) (stray bool, err error) {
 // quarantineDiverged quarantines the database if it has commits that the cluster lacks, marks it for
 // repair, and truncates the log's diverged tail. If the file lacks that tail and the log can supply it, the
 // tail is left in place: later steps apply it and quarantine the result as a second complete database.
-func (d *Database) keep(ctx context.Context, s *sight) error {
+func (d *Database) quarantineDiverged(ctx context.Context, s *observation) error {
 	from, err := s.cut, error(nil)
-	if s.Tail && !s.hasTail() {
-		if s.Suffices, err = d.logSuffices(ctx); s.Suffices {
+	if s.DivergedTail && !s.hasTail() {
+		if s.LogSuffices, err = d.logSuffices(ctx); s.LogSuffices {
 			from = s.last
 		}
 	}
-	if err == nil && !s.kept && (s.commits > 0 || d.lostCommits(from, s.last) > 0) {
-		err = d.keepCopy(ctx, from, s)
+	if err == nil && !s.abandoned && (s.commits > 0 || d.lostCommits(from, s.last) > 0) {
+		err = d.quarantineSnapshot(ctx, from, s)
 	}
 	if err != nil {
 		return err
 	}
 	if from != s.cut {
-		return d.distrustCopy(ctx, s)
+		return d.requireFullCheck(ctx, s)
 	}
 	if err := d.Replica.Forget(ctx); err != nil {
 		return err
 	}
 	// With nothing on the timeline there is no point to truncate to; the repair restarts the log.
-	if !s.Tail || s.cut.IsZero() {
+	if !s.DivergedTail || s.cut.IsZero() {
 		return nil
 	}
 	if err := d.TXLog.Void(d.Name, s.cut); err != nil {
@@ -200,14 +200,14 @@ func (d *Database) keep(ctx context.Context, s *sight) error {
 }
 
 // hasTail reports whether the file contains every transaction in the log.
-func (s *sight) hasTail() bool {
-	is := reconcile.Relate(s.Observation)
-	return !s.Open && is != reconcile.Other || is == reconcile.Equal || is == reconcile.Ahead && s.Continues
+func (s *observation) hasTail() bool {
+	is := reconcile.Classify(s.Observation)
+	return !s.MaybeDirty && is != reconcile.Other || is == reconcile.Equal || is == reconcile.Ahead && s.WALContinues
 }
 
 // requireFullCheck records the file as a replica at the end of the log whose content must be verified by a
 // full scan.
-func (d *Database) distrustCopy(ctx context.Context, s *sight) error {
+func (d *Database) requireFullCheck(ctx context.Context, s *observation) error {
 	d.Replica.Settle(s.last)
 	d.Replica.Distrust()
 	return d.Replica.Sync(ctx)
@@ -215,15 +215,15 @@ func (d *Database) distrustCopy(ctx context.Context, s *sight) error {
 
 // markClean records the file's position, and that it has no commits that the log lacks. If a rescan
 // contradicts that, the file is marked for repair instead.
-func (d *Database) settleWritten(ctx context.Context, s *sight) error {
+func (d *Database) markClean(ctx context.Context, s *observation) error {
 	at := s.last
-	if s.Content == reconcile.Earlier {
-		at = s.stood
-	} else if d.knownTable(s.last) == nil {
+	if s.Content == reconcile.EarlierState {
+		at = s.matched
+	} else if d.tableAt(s.last) == nil {
 		if err := d.Rescan(ctx); err != nil {
 			return err
 		}
-		if d.knownTable(s.last) == nil {
+		if d.tableAt(s.last) == nil {
 			d.Counts.Mismatches.Inc()
 			return d.Replica.Forget(ctx)
 		}
@@ -244,7 +244,7 @@ func (d *Database) evictUnreadable(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(d.PutAside(), lockout.Close()); err != nil {
+	if err := errors.Join(d.MoveAside(), lockout.Close()); err != nil {
 		return err
 	}
 	return d.Guard.Closed(d.Name)

@@ -68,11 +68,11 @@ func (w *world) promote(n *node, o Observation) {
 	w.primary, w.standing = n.id, none
 	w.counts.terms++
 	w.tell("n%d leads epoch %d", n.id, w.epoch)
-	if Relate(o) == Equal {
+	if Classify(o) == Equal {
 		n.rec.odd = false
 	}
-	if c, _ := w.viewOf(n.has); c != last.after && Relate(o) == Ahead {
-		n.unproven = !o.Continues
+	if c, _ := w.viewOf(n.has); c != last.after && Classify(o) == Ahead {
+		n.unproven = !o.WALContinues
 		w.capture(n, c)
 		n.unproven = false
 	}
@@ -84,7 +84,7 @@ func (w *world) sync() bool {
 		return false
 	}
 	p := w.nodes[w.primary]
-	if o, _, _ := w.observe(p); o.Place != Same || Relate(o) != Equal {
+	if o, _, _ := w.observe(p); o.Path != SameFile || Classify(o) != Equal {
 		return false
 	}
 	for _, f := range w.nodes {

@@ -7,7 +7,7 @@ func (w *world) alone(n *node) bool {
 			continue
 		}
 		c, _ := w.viewOf(o.at)
-		if is, suffices := w.compare(o.log, c); (is == AtEnd || suffices) && w.cutOf(o.log) == o.log.end {
+		if is, suffices := w.compare(o.log, c); (is == AtLogEnd || suffices) && w.cutOf(o.log) == o.log.end {
 			return false
 		}
 	}
@@ -21,8 +21,8 @@ func (w *world) source(n *node) (best *node) {
 			continue
 		}
 		o, _, _ := w.observe(s)
-		is := Relate(o)
-		if o.Place != Same || o.Tail || !(is == Equal && (!o.Open || s.role == primary) || is == Ahead && s.role == primary) {
+		is := Classify(o)
+		if o.Path != SameFile || o.DivergedTail || !(is == Equal && (!o.MaybeDirty || s.role == primary) || is == Ahead && s.role == primary) {
 			continue
 		}
 		if own := w.cutOf(n.log); own == 0 || w.within(own, s.log.end) {
@@ -61,7 +61,7 @@ func (w *world) fetch(n *node) {
 
 // mend makes the file the log's end, or what another node has. One with another page size is made anew.
 func (w *world) mend(n *node, o Observation, c content) {
-	if n.log.end != 0 && !o.Open && !w.files[n.has.file].foreign && w.has(w.byContent[c], w.byContent[w.end(n)]) {
+	if n.log.end != 0 && !o.MaybeDirty && !w.files[n.has.file].foreign && w.has(w.byContent[c], w.byContent[w.end(n)]) {
 		for s := w.byContent[c]; s != w.byContent[w.end(n)]; s = w.states[s].parent {
 			w.states[s].excused = true // the copy is beyond its log since a power loss, which this node says
 		}
@@ -69,7 +69,7 @@ func (w *world) mend(n *node, o Observation, c content) {
 	switch {
 	case w.files[n.has.file].resized:
 		w.fetch(n)
-	case o.Suffices && n.log.end != 0:
+	case o.LogSuffices && n.log.end != 0:
 		w.apply(n, w.end(n), c)
 	default:
 		w.copyFrom(n, c)

@@ -20,27 +20,27 @@ func (r Relation) String() string {
 }
 
 // Classify returns the first relation that matches the observation.
-func Relate(o Observation) Relation {
+func Classify(o Observation) Relation {
 	switch {
-	case o.Place == Nothing, o.Place == Held:
+	case o.Path == NoFile, o.Path == Placeholder:
 		return Absent
 	case !o.Readable:
 		return Unreadable
-	case o.Content == AtEnd:
+	case o.Content == AtLogEnd:
 		return Equal
-	case o.Content == Earlier:
+	case o.Content == EarlierState:
 		return Behind
-	case o.Open && o.Odd:
+	case o.MaybeDirty && o.Tampered:
 		return Other
-	case o.Open && o.Continues && o.Below && o.Commits:
+	case o.MaybeDirty && o.WALContinues && o.CapturedIntact && o.ExtraCommits:
 		return Ahead
-	case o.Open && o.Continues && !o.Below && !o.Commits && o.Content == FewWrong:
+	case o.MaybeDirty && o.WALContinues && !o.CapturedIntact && !o.ExtraCommits && o.Content == FewPagesDiffer:
 		return Damaged
 	// The WAL no longer proves where the commits came from. Accept the file only if an operator released it, or
 	// if neither another node nor the log can restore the database.
-	case o.Open && !o.Continues && o.Whole && o.Newer && (o.Released || o.Alone && !o.Suffices):
+	case o.MaybeDirty && !o.WALContinues && o.HadFullLog && o.CountersPlausible && (o.Released || o.OnlyReplica && !o.LogSuffices):
 		return Ahead
-	case !o.Open && o.Closed && o.Mine:
+	case !o.MaybeDirty && o.Fenced && o.MatchesRecord:
 		return Damaged
 	}
 	return Other
@@ -52,25 +52,25 @@ type Action int
 
 // Actions that [Decide] returns for a follower or candidate, whose file must be fenced.
 const (
-	GoOn    Action = iota // nothing to do
-	Wait                  // wait until the files stop changing
-	Leave                 // close the open file, which clients no longer reach through the path
-	Hold                  // reserve the path with a placeholder
-	Fetch                 // fetch the whole database
-	Aside                 // rename the file and create a placeholder
-	Suspect               // record that applications may have written to the file
-	Close                 // make the file read-only for applications
-	Keep                  // quarantine the file, then truncate the log's diverged tail
-	Mend                  // repair the file from the log or from another node
-	Settle                // record that the file has no commits that the log lacks
+	Proceed           Action = iota // nothing to do
+	Wait                            // wait until the files stop changing
+	CloseReplaced                   // close the open file, which clients no longer reach through the path
+	CreatePlaceholder               // reserve the path with a placeholder
+	Fetch                           // fetch the whole database
+	MoveAside                       // rename the file and create a placeholder
+	MarkDirty                       // record that applications may have written to the file
+	Fence                           // make the file read-only for applications
+	Quarantine                      // quarantine the file, then truncate the log's diverged tail
+	Repair                          // repair the file from the log or from another node
+	MarkClean                       // record that the file has no commits that the log lacks
 )
 
 // Additional actions that [DecidePrimary] returns for a primary, whose file applications are writing to.
 const (
-	Capture  Action = iota + 100 // capture the file's current content
-	HandOver                     // switch over to another node; continue if none can take over
-	GiveWay                      // end the term without capturing the file's content
-	Report                       // report the damage and continue
+	Capture      Action = iota + 100 // capture the file's current content
+	HandOver                         // switch over to another node; continue if none can take over
+	StepDown                         // end the term without capturing the file's content
+	ReportDamage                     // report the damage and continue
 )
 
 // String returns the action's name for log messages.
@@ -85,53 +85,53 @@ func (a Action) String() string {
 
 // Decide returns the next step for a follower, or for a node that is about to become primary.
 func Decide(o Observation) Action {
-	is := Relate(o)
+	relation := Classify(o)
 	switch {
-	case o.Place == Another:
-		return Leave
-	case o.Place == Nothing:
-		return Hold
-	case is == Absent:
+	case o.Path == OtherFile:
+		return CloseReplaced
+	case o.Path == NoFile:
+		return CreatePlaceholder
+	case relation == Absent:
 		return Fetch
-	case !o.Still && is != Equal:
+	case !o.Quiescent && relation != Equal:
 		return Wait
-	case is == Unreadable:
-		return Aside
-	case !o.Closed && !o.Open:
-		return Suspect // must precede Fence, or a crash would leave a file that passes for a clean replica
-	case !o.Closed:
-		return Close
-	case o.Open && o.Newest && (is == Equal || is == Ahead || is == Damaged && o.Alone && !o.Suffices):
-		return GoOn // this node will capture any additional commits as primary
-	case o.Open && (is == Equal && !o.Tail || is == Behind):
-		return Settle
-	case o.Open, is == Other:
-		return Keep
-	case is != Equal && o.Suffices:
-		return Mend // also applies a diverged tail, so that it can be quarantined as a complete database
-	case o.Tail:
-		return Keep
-	case is != Equal:
-		return Mend
+	case relation == Unreadable:
+		return MoveAside
+	case !o.Fenced && !o.MaybeDirty:
+		return MarkDirty // must precede Fence, or a crash would leave a file that passes for a clean replica
+	case !o.Fenced:
+		return Fence
+	case o.MaybeDirty && o.Promoting && (relation == Equal || relation == Ahead || relation == Damaged && o.OnlyReplica && !o.LogSuffices):
+		return Proceed // this node will capture any additional commits as primary
+	case o.MaybeDirty && (relation == Equal && !o.DivergedTail || relation == Behind):
+		return MarkClean
+	case o.MaybeDirty, relation == Other:
+		return Quarantine
+	case relation != Equal && o.LogSuffices:
+		return Repair // also applies a diverged tail, so that it can be quarantined as a complete database
+	case o.DivergedTail:
+		return Quarantine
+	case relation != Equal:
+		return Repair
 	}
-	return GoOn
+	return Proceed
 }
 
 // DecidePrimary returns the action that a primary takes on its file. sole is true if no other node can
 // become primary.
 func DecidePrimary(o Observation, sole bool) Action {
-	is := Relate(o)
+	relation := Classify(o)
 	switch {
-	case is == Equal && o.Place == Same:
-		return GoOn
-	case is == Ahead && o.Place == Same:
+	case relation == Equal && o.Path == SameFile:
+		return Proceed
+	case relation == Ahead && o.Path == SameFile:
 		return Capture
-	case sole && o.Place == Same && (is == Damaged || is == Unreadable):
-		return Report
+	case sole && o.Path == SameFile && (relation == Damaged || relation == Unreadable):
+		return ReportDamage
 	case sole:
 		return Capture // a sole voter's file is authoritative, whatever it contains
-	case is == Damaged && o.Place == Same:
+	case relation == Damaged && o.Path == SameFile:
 		return HandOver
 	}
-	return GiveWay
+	return StepDown
 }

@@ -9,39 +9,39 @@ import (
 
 // The table of docs/guarantees.md, row by row.
 func TestTable(t *testing.T) {
-	copied := Observation{Still: true, Readable: true, Closed: true, Mine: true}
+	copied := Observation{Quiescent: true, Readable: true, Fenced: true, MatchesRecord: true}
 	with := func(o Observation, change func(*Observation)) Observation { change(&o); return o }
-	written := with(copied, func(o *Observation) { o.Open, o.Whole, o.Newer = true, true, true })
-	onTop := with(written, func(o *Observation) { o.Continues, o.Below, o.Commits = true, true, true })
+	written := with(copied, func(o *Observation) { o.MaybeDirty, o.HadFullLog, o.CountersPlausible = true, true, true })
+	onTop := with(written, func(o *Observation) { o.WALContinues, o.CapturedIntact, o.ExtraCommits = true, true, true })
 	for _, row := range []struct {
 		name                    string
 		o                       Observation
 		is                      Relation
 		follower, primary, sole Action
 	}{
-		{"nothing", with(copied, func(o *Observation) { o.Place = Nothing }), Absent, Hold, GiveWay, Capture},
-		{"a held place", with(copied, func(o *Observation) { o.Place = Held }), Absent, Fetch, GiveWay, Capture},
-		{"another file", with(copied, func(o *Observation) { o.Place = Another }), Damaged, Leave, GiveWay, Capture},
-		{"somebody is changing it", with(written, func(o *Observation) { o.Still = false }), Other, Wait, GiveWay, Capture},
-		{"no database", with(written, func(o *Observation) { o.Readable = false }), Unreadable, Aside, GiveWay, Report},
-		{"what the log ends with", with(copied, func(o *Observation) { o.Content = AtEnd }), Equal, GoOn, GoOn, GoOn},
-		{"the same, written to", with(written, func(o *Observation) { o.Content = AtEnd }), Equal, Settle, GoOn, GoOn},
-		{"an earlier state", with(written, func(o *Observation) { o.Content = Earlier }), Behind, Settle, GiveWay, Capture},
-		{"an earlier state of a copy", with(copied, func(o *Observation) { o.Content = Earlier }), Behind, Mend, GiveWay, Capture},
-		{"commits on top", onTop, Ahead, Keep, Capture, Capture},
-		{"commits on top of a candidate's", with(onTop, func(o *Observation) { o.Newest = true }), Ahead, GoOn, Capture, Capture},
-		{"a page is wrong", with(onTop, func(o *Observation) { o.Below, o.Commits, o.Content = false, false, FewWrong }), Damaged, Keep, HandOver, Report},
-		{"a page of a copy is wrong", with(copied, func(o *Observation) { o.Content = FewWrong }), Damaged, Mend, HandOver, Report},
-		{"commits on top of a wrong page", with(onTop, func(o *Observation) { o.Below = false }), Other, Keep, GiveWay, Capture},
-		{"released, and the WAL gone", with(written, func(o *Observation) { o.Released, o.Newest = true, true }), Ahead, GoOn, Capture, Capture},
-		{"the WAL gone", with(written, func(o *Observation) { o.Newest = true }), Other, Keep, GiveWay, Capture},
-		{"the WAL gone, and nobody has a copy", with(written, func(o *Observation) { o.Newest, o.Alone = true, true }), Ahead, GoOn, Capture, Capture},
-		{"an application's file", with(copied, func(o *Observation) { o.Closed = false }), Other, Suspect, GiveWay, Capture},
-		{"the same, recorded", with(written, func(o *Observation) { o.Closed = false }), Other, Close, GiveWay, Capture},
-		{"another host's copy", with(copied, func(o *Observation) { o.Mine = false }), Other, Keep, GiveWay, Capture},
-		{"a copy with a tail off the line", with(copied, func(o *Observation) { o.Tail, o.Content = true, AtEnd }), Equal, Keep, GoOn, GoOn},
+		{"nothing", with(copied, func(o *Observation) { o.Path = NoFile }), Absent, CreatePlaceholder, StepDown, Capture},
+		{"a held place", with(copied, func(o *Observation) { o.Path = Placeholder }), Absent, Fetch, StepDown, Capture},
+		{"another file", with(copied, func(o *Observation) { o.Path = OtherFile }), Damaged, CloseReplaced, StepDown, Capture},
+		{"somebody is changing it", with(written, func(o *Observation) { o.Quiescent = false }), Other, Wait, StepDown, Capture},
+		{"no database", with(written, func(o *Observation) { o.Readable = false }), Unreadable, MoveAside, StepDown, ReportDamage},
+		{"what the log ends with", with(copied, func(o *Observation) { o.Content = AtLogEnd }), Equal, Proceed, Proceed, Proceed},
+		{"the same, written to", with(written, func(o *Observation) { o.Content = AtLogEnd }), Equal, MarkClean, Proceed, Proceed},
+		{"an earlier state", with(written, func(o *Observation) { o.Content = EarlierState }), Behind, MarkClean, StepDown, Capture},
+		{"an earlier state of a copy", with(copied, func(o *Observation) { o.Content = EarlierState }), Behind, Repair, StepDown, Capture},
+		{"commits on top", onTop, Ahead, Quarantine, Capture, Capture},
+		{"commits on top of a candidate's", with(onTop, func(o *Observation) { o.Promoting = true }), Ahead, Proceed, Capture, Capture},
+		{"a page is wrong", with(onTop, func(o *Observation) { o.CapturedIntact, o.ExtraCommits, o.Content = false, false, FewPagesDiffer }), Damaged, Quarantine, HandOver, ReportDamage},
+		{"a page of a copy is wrong", with(copied, func(o *Observation) { o.Content = FewPagesDiffer }), Damaged, Repair, HandOver, ReportDamage},
+		{"commits on top of a wrong page", with(onTop, func(o *Observation) { o.CapturedIntact = false }), Other, Quarantine, StepDown, Capture},
+		{"released, and the WAL gone", with(written, func(o *Observation) { o.Released, o.Promoting = true, true }), Ahead, Proceed, Capture, Capture},
+		{"the WAL gone", with(written, func(o *Observation) { o.Promoting = true }), Other, Quarantine, StepDown, Capture},
+		{"the WAL gone, and nobody has a copy", with(written, func(o *Observation) { o.Promoting, o.OnlyReplica = true, true }), Ahead, Proceed, Capture, Capture},
+		{"an application's file", with(copied, func(o *Observation) { o.Fenced = false }), Other, MarkDirty, StepDown, Capture},
+		{"the same, recorded", with(written, func(o *Observation) { o.Fenced = false }), Other, Fence, StepDown, Capture},
+		{"another host's copy", with(copied, func(o *Observation) { o.MatchesRecord = false }), Other, Quarantine, StepDown, Capture},
+		{"a copy with a tail off the line", with(copied, func(o *Observation) { o.DivergedTail, o.Content = true, AtLogEnd }), Equal, Quarantine, Proceed, Proceed},
 	} {
-		if is := Relate(row.o); is != row.is {
+		if is := Classify(row.o); is != row.is {
 			t.Errorf("%s: it is %v, not %v", row.name, is, row.is)
 		}
 		if a := Decide(row.o); a != row.follower {

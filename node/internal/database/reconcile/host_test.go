@@ -74,8 +74,8 @@ func (w *world) disconnect(n *node) bool {
 
 // stop ends lsnode in order: the last commits are captured, and the file is closed with that recorded.
 func (w *world) stop(n *node) bool {
-	if o, c, _ := w.observe(n); n.has != nothing && o.Place == Same && o.Readable && !o.Tail && n.log.end != 0 {
-		is := Relate(o)
+	if o, c, _ := w.observe(n); n.has != nothing && o.Path == SameFile && o.Readable && !o.DivergedTail && n.log.end != 0 {
+		is := Classify(o)
 		if n.role == primary && is == Ahead {
 			w.capture(n, c)
 			is = Equal
@@ -83,7 +83,7 @@ func (w *world) stop(n *node) bool {
 		if n.role == primary {
 			w.resign(n)
 		}
-		if is == Equal && (o.Open || o.Closed) {
+		if is == Equal && (o.MaybeDirty || o.Fenced) {
 			w.checkpoint(n.has)
 			w.settleFile(n)
 			n.rec.end = n.log.end

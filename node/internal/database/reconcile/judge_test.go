@@ -60,7 +60,7 @@ func (w *world) holds(of *node, p pair, stays bool) {
 	}
 	for _, n := range w.living() {
 		if n.log.end != 0 && (n == of || w.onLine(n.log.end) && (w.inLog(n.log, of.log.end) || w.inLog(of.log, n.log.end))) {
-			if is, suffices := w.compare(n.log, c); is == AtEnd || stays && (is == Earlier || suffices) {
+			if is, suffices := w.compare(n.log, c); is == AtLogEnd || stays && (is == EarlierState || suffices) {
 				w.knows(w.end(n))
 			}
 		}

@@ -84,13 +84,13 @@ func (w *world) compare(log logFile, c content) (is Content, suffices bool) {
 	missing := differing(c, w.entries[log.end].after)
 	switch missing {
 	case 0:
-		return AtEnd, true
+		return AtLogEnd, true
 	case 2, 4:
-		is = FewWrong
+		is = FewPagesDiffer
 	}
 	for e := log.end; ; e = w.entries[e].parent {
 		if w.entries[e].after == c {
-			is = Earlier
+			is = EarlierState
 		}
 		if e == log.begin {
 			return is, missing == 0

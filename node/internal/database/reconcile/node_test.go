@@ -60,21 +60,21 @@ func (w *world) end(n *node) content { return w.entries[n.log.end].after }
 
 // observe looks at a node's file. c is what SQLite reads there, and marked whether that says "read-only".
 func (w *world) observe(n *node) (o Observation, c content, marked bool) {
-	o = Observation{Still: n.second == nil, Readable: true}
+	o = Observation{Quiescent: n.second == nil, Readable: true}
 	switch {
 	case n.has != nothing && n.at != n.has && !(w.rules.trustPath && n.role == primary):
-		o.Place = Another
+		o.Path = OtherFile
 		return o, c, false
 	case n.at.file == none && n.has == nothing:
-		o.Place = Nothing
+		o.Path = NoFile
 		return o, c, false
 	case n.at.file == held:
-		o.Place = Held
+		o.Path = Placeholder
 		return o, c, false
 	case n.at.file >= 0 && w.files[n.at.file].garbage:
 		o.Readable = false
 		return w.rules.see(o), c, false
-	case n.has == nothing && !o.Still && !w.rules.noWait:
+	case n.has == nothing && !o.Quiescent && !w.rules.noWait:
 		return o, c, false // whoever opens it makes a WAL that the next step does not expect
 	}
 	if n.has == nothing {
@@ -84,33 +84,33 @@ func (w *world) observe(n *node) (o Observation, c content, marked bool) {
 		n.has, n.locked = n.at, false
 	}
 	if w.wals[n.has.wal].disagrees {
-		o.Place = Another
+		o.Path = OtherFile
 		return o, c, false
 	}
 	f := &w.files[n.has.file]
 	c, marked = w.viewOf(n.has)
-	o.Closed = marked && (f.closed || w.rules.markInWAL)
-	n.locked = n.locked || o.Closed
-	o.Released, o.Mine = f.released, n.rec.file == n.has.file
-	o.Open = o.Mine && n.rec.open
+	o.Fenced = marked && (f.closed || w.rules.markInWAL)
+	n.locked = n.locked || o.Fenced
+	o.Released, o.MatchesRecord = f.released, n.rec.file == n.has.file
+	o.MaybeDirty = o.MatchesRecord && n.rec.open
 	if n.log.end == 0 {
 		return w.rules.see(o), c, marked
 	}
-	o.Newer = w.counters[c[0]] >= w.counters[w.end(n)[0]]
-	o.Content, o.Suffices = w.compare(n.log, c)
+	o.CountersPlausible = w.counters[c[0]] >= w.counters[w.end(n)[0]]
+	o.Content, o.LogSuffices = w.compare(n.log, c)
 	if f.resized {
-		o.Content, o.Suffices = Differs, false
+		o.Content, o.LogSuffices = Differs, false
 	}
-	o.Tail = w.cutOf(n.log) != n.log.end
-	o.Newest = n.role == candidate && n.log.end == w.target
+	o.DivergedTail = w.cutOf(n.log) != n.log.end
+	o.Promoting = n.role == candidate && n.log.end == w.target
 	last := w.lastHere(n)
-	o.Whole = o.Mine && (n.rec.end == n.log.end || last.file == n.has.file && last.boot == n.boot)
-	o.Odd = o.Mine && n.rec.odd
-	if o.Continues, o.Below = w.continues(n); o.Continues {
+	o.HadFullLog = o.MatchesRecord && (n.rec.end == n.log.end || last.file == n.has.file && last.boot == n.boot)
+	o.Tampered = o.MatchesRecord && n.rec.odd
+	if o.WALContinues, o.CapturedIntact = w.continues(n); o.WALContinues {
 		l := &w.wals[n.has.wal]
-		o.Commits = slices.ContainsFunc(l.commits[min(w.from(n).count, len(l.commits)):], func(c commit) bool { return !c.own })
+		o.ExtraCommits = slices.ContainsFunc(l.commits[min(w.from(n).count, len(l.commits)):], func(c commit) bool { return !c.own })
 	}
-	o.Alone = n.role == candidate && w.alone(n)
+	o.OnlyReplica = n.role == candidate && w.alone(n)
 	return w.rules.see(o), c, marked
 }
 
@@ -168,7 +168,7 @@ func (w *world) lastHere(n *node) place {
 func (w *world) step(n *node) {
 	n.rotten = false
 	o, c, marked := w.observe(n)
-	if n.taken != 0 && o.Place == Same {
+	if n.taken != 0 && o.Path == SameFile {
 		taken := n.taken
 		if n.taken = 0; w.entries[taken].after == c && !w.within(taken, w.cutOf(n.log)) {
 			w.tell("n%d: its log begins anew at %d", n.id, taken)
@@ -181,53 +181,53 @@ func (w *world) step(n *node) {
 		return
 	}
 	a := w.rules.act(o, Decide(o))
-	if n.role == follower && w.primary == none && a != Leave && a != Suspect && a != Close && a != Hold {
+	if n.role == follower && w.primary == none && a != CloseReplaced && a != MarkDirty && a != Fence && a != CreatePlaceholder {
 		return // the line is not known
 	}
 	w.say(n, o, a, c)
-	if a != GoOn {
+	if a != Proceed {
 		n.ready = false
 	}
 	switch a {
-	case GoOn:
-		if o.Closed && c == w.end(n) {
+	case Proceed:
+		if o.Fenced && c == w.end(n) {
 			w.healed(n)
 		}
 		w.goOn(n, o)
-	case Leave:
+	case CloseReplaced:
 		w.leave(n)
-	case Hold:
+	case CreatePlaceholder:
 		n.at.file = held
 	case Fetch:
 		w.fetch(n)
-	case Aside:
+	case MoveAside:
 		n.aside = append(n.aside, w.files[n.at.file].pages)
 		n.at, n.has = nothing, nothing
-	case Suspect:
+	case MarkDirty:
 		if w.strayWAL(n, o, marked) {
 			n.at.wal, n.has = none, nothing // others may have it open
 			return
 		}
 		n.rec = w.recordOf(n, true)
-	case Close:
+	case Fence:
 		w.mark(n.has, true)
 		n.locked = true
-	case Keep:
+	case Quarantine:
 		w.keep(n, o, c)
 	case cut:
 		w.cutLog(n)
-	case Mend:
+	case Repair:
 		w.mend(n, o, c)
-	case Settle:
+	case MarkClean:
 		w.settleFile(n)
 	}
 }
 
 // lead is a step of a primary.
 func (w *world) lead(n *node, o Observation, c content) {
-	if is := Relate(o); o.Place == Same && o.Closed && (is == Equal || is == Ahead) {
+	if is := Classify(o); o.Path == SameFile && o.Fenced && (is == Equal || is == Ahead) {
 		n.ready = false
-		if is == Equal && !o.Open && !w.rules.lateRecord { // that applications may write is recorded before they can
+		if is == Equal && !o.MaybeDirty && !w.rules.lateRecord { // that applications may write is recorded before they can
 			n.rec = w.recordOf(n, true)
 			n.rec.end = 0
 			return
@@ -239,19 +239,19 @@ func (w *world) lead(n *node, o Observation, c content) {
 	a := w.rules.act(o, DecidePrimary(o, false))
 	w.say(n, o, a, c)
 	switch a {
-	case GoOn:
+	case Proceed:
 		n.ready = true
 		w.files[n.has.file].released = false
 	case Capture:
 		w.capture(n, c)
 	case HandOver:
 		n.ready = false
-		if o.Suffices && w.rules.repairOpen {
+		if o.LogSuffices && w.rules.repairOpen {
 			w.write(n.has.wal, commit{mask: differing(c, w.end(n)), pages: w.end(n), own: true}, true)
 			return
 		}
 		n.rec.odd = true
-		if o.Suffices || slices.ContainsFunc(w.nodes[:], func(f *node) bool { return f != n && f.ready && !f.witness }) {
+		if o.LogSuffices || slices.ContainsFunc(w.nodes[:], func(f *node) bool { return f != n && f.ready && !f.witness }) {
 			w.resign(n) // it is repaired once it is closed, and may lead again
 		} else {
 			n.ready, n.rotten = true, true
@@ -271,7 +271,7 @@ func (w *world) lead(n *node, o Observation, c content) {
 func (w *world) strayWAL(n *node, o Observation, marked bool) bool {
 	header := w.files[n.has.file].pages[0]
 	own := slices.ContainsFunc(w.wals[n.has.wal].commits, func(c commit) bool { return c.mask&1 != 0 && c.pages[0] == header })
-	return !w.rules.keepWAL && (marked && !own || o.Continues && !o.Mine)
+	return !w.rules.keepWAL && (marked && !own || o.WALContinues && !o.MatchesRecord)
 }
 
 // recordOf is a record of the file that is open.
@@ -319,18 +319,18 @@ func (w *world) leave(n *node) {
 // elsewhere tells whether another node that answers has a content.
 func (w *world) elsewhere(n *node, c content) bool {
 	is, _ := w.compare(n.log, c)
-	return is >= Earlier && w.cutOf(n.log) == n.log.end && (w.source(n) != nil || w.rules.trustDead)
+	return is >= EarlierState && w.cutOf(n.log) == n.log.end && (w.source(n) != nil || w.rules.trustDead)
 }
 
 // keep is cut off after each of its parts.
 func (w *world) keep(n *node, o Observation, c content) {
-	is := Relate(o)
+	is := Classify(o)
 	switch {
 	case n.kept != c:
 		n.quarantine = append(n.quarantine, c)
 		n.kept = c
 		w.counts.kept++
-	case o.Tail && (!o.Open && is != Other || is == Equal || is == Ahead && o.Continues):
+	case o.DivergedTail && (!o.MaybeDirty && is != Other || is == Equal || is == Ahead && o.WALContinues):
 		w.cutLog(n)
 	default:
 		w.settleFile(n)

@@ -13,14 +13,14 @@ type rules struct {
 
 // see leaves out of an observation what a rule that is taken out would have noticed.
 func (r *rules) see(o Observation) Observation {
-	if r.noEarlier && o.Content == Earlier {
+	if r.noEarlier && o.Content == EarlierState {
 		o.Content = Differs
 	}
-	o.Newer, o.Mine, o.Whole = o.Newer || r.anyCounters, o.Mine || r.anyClosed, o.Whole || r.anyWhole
-	o.Odd, o.Alone, o.Still = o.Odd && !r.forgetOdd, o.Alone && !r.noLast, o.Still || r.noWait
-	o.Commits = o.Commits || r.anyCommits && o.Continues
-	if r.captureNothing && o.Open {
-		o.Newest = false
+	o.CountersPlausible, o.MatchesRecord, o.HadFullLog = o.CountersPlausible || r.anyCounters, o.MatchesRecord || r.anyClosed, o.HadFullLog || r.anyWhole
+	o.Tampered, o.OnlyReplica, o.Quiescent = o.Tampered && !r.forgetOdd, o.OnlyReplica && !r.noLast, o.Quiescent || r.noWait
+	o.ExtraCommits = o.ExtraCommits || r.anyCommits && o.WALContinues
+	if r.captureNothing && o.MaybeDirty {
+		o.Promoting = false
 	}
 	return o
 }
@@ -28,16 +28,16 @@ func (r *rules) see(o Observation) Observation {
 // act changes an action to what would be done without a rule.
 func (r *rules) act(o Observation, a Action) Action {
 	switch {
-	case a == Hold && r.noHold:
+	case a == CreatePlaceholder && r.noHold:
 		return Fetch
-	case a == Suspect && r.noSuspect:
-		return Close
-	case a == Keep && o.Open && r.noKeep:
-		return Settle
-	case a == Keep && !o.Open && r.cutAtOnce && Relate(o) != Other:
+	case a == MarkDirty && r.noSuspect:
+		return Fence
+	case a == Quarantine && o.MaybeDirty && r.noKeep:
+		return MarkClean
+	case a == Quarantine && !o.MaybeDirty && r.cutAtOnce && Classify(o) != Other:
 		return cut
 	case a == HandOver && r.giveWayDamaged:
-		return GiveWay
+		return StepDown
 	}
 	return a
 }

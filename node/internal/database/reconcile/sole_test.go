@@ -42,20 +42,20 @@ func (s *sole) happen(c chooser) {
 
 // capture is what a primary does before it ships a commit.
 func (s *sole) capture() Action {
-	o := Observation{Still: true, Readable: true, Open: true, Mine: true, Continues: true, Commits: s.built}
+	o := Observation{Quiescent: true, Readable: true, MaybeDirty: true, MatchesRecord: true, WALContinues: true, ExtraCommits: s.built}
 	switch {
 	case s.replaced:
-		o.Place = Another
+		o.Path = OtherFile
 	case s.rotten != 0:
-		o.Content = FewWrong
+		o.Content = FewPagesDiffer
 	case s.committed == 0:
-		o.Content = AtEnd
+		o.Content = AtLogEnd
 	default:
-		o.Below, o.Commits = true, true
+		o.CapturedIntact, o.ExtraCommits = true, true
 	}
 	a := DecidePrimary(o, true)
 	for page := range pageCount {
-		if bit := uint8(1) << page; a == Capture || a == Report && s.committed&bit != 0 {
+		if bit := uint8(1) << page; a == Capture || a == ReportDamage && s.committed&bit != 0 {
 			s.log[page] = s.file[page]
 		}
 	}
@@ -78,13 +78,13 @@ func TestSingleVoter(t *testing.T) {
 			}
 			wrong, log := s.rotten, s.log
 			a := s.capture()
-			if a == GiveWay || a == HandOver {
+			if a == StepDown || a == HandOver {
 				t.Fatalf("seed %d: it is to %v", seed, a)
 			}
 			if left := differing(s.file, s.log); left&^s.rotten != 0 {
 				t.Fatalf("seed %d: the file has %v, and the log %v after it was to %v", seed, s.file, s.log, a)
 			}
-			if a == Report && differing(log, s.log)&wrong != 0 {
+			if a == ReportDamage && differing(log, s.log)&wrong != 0 {
 				t.Fatalf("seed %d: a page that has rotted is captured: %v", seed, s.log)
 			}
 		}

@@ -86,7 +86,7 @@ func (w *world) say(n *node, o Observation, a Action, c content) {
 	if w.story == nil {
 		return
 	}
-	if said := fmt.Sprintf("n%d: %v, since it is %v (%v) %v", n.id, a, Relate(o), o, c); said != w.said[n.id] {
+	if said := fmt.Sprintf("n%d: %v, since it is %v (%v) %v", n.id, a, Classify(o), o, c); said != w.said[n.id] {
 		w.said[n.id] = said
 		w.tell("%s, log %d to %d", said, n.log.begin, n.log.end)
 	}
@@ -172,7 +172,7 @@ func (w *world) whole(n *node) bool {
 		c = f.pages
 	}
 	is, suffices := w.compare(n.log, c)
-	return is == AtEnd || suffices || !f.foreign && w.has(w.byContent[c], w.byContent[w.end(n)])
+	return is == AtLogEnd || suffices || !f.foreign && w.has(w.byContent[c], w.byContent[w.end(n)])
 }
 
 // reaches tells whether a node's log can bring its file to its end, and all logs together to a goal.

@@ -99,7 +99,7 @@ func (f *Files) accept(o outcome) error {
 		return err
 	}
 	if !slices.Contains(f.Cluster.State().Databases, d.Name) {
-		d.Progress.Become(api.StateFenced, o.err())
+		d.Progress.SetState(api.StateFenced, o.err())
 	}
 	return record(d, o)
 }

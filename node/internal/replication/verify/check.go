@@ -40,7 +40,7 @@ func (v *Verifier) Check(ctx context.Context, d *database.Database,
 	left, wait := found, backoff.First
 	for range repairTries {
 		err = v.repair(ctx, d, left)
-		now, lerr := d.Again(ctx, left)
+		now, lerr := d.Recheck(ctx, left)
 		if lerr == nil {
 			left = now
 			d.Progress.SetDamaged(left.Count())

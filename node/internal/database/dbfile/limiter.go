@@ -8,22 +8,22 @@ import (
 
 // Limiter is a semaphore that limits how many databases perform an expensive operation at once. With
 // hundreds of databases, lease renewal would otherwise be starved of CPU. A nil Limiter imposes no limit.
-type Turns chan struct{}
+type Limiter chan struct{}
 
 const (
 	// limiterSlots is the number of operations that a Limiter admits at once.
-	atOnce = 4
+	limiterSlots = 4
 	// maxSlotHold is how long [Limiter.AcquireBriefly] holds a slot, so that a blocked operation does not stall
 	// the others.
-	turnAtMost = 200 * time.Millisecond
+	maxSlotHold = 200 * time.Millisecond
 )
 
 // NewLimiter returns a Limiter with all slots free.
-func NewTurns() Turns { return make(Turns, atOnce) }
+func NewLimiter() Limiter { return make(Limiter, limiterSlots) }
 
 // Acquire waits for a slot and holds it until done is called. Seeds and repairs use it, because other nodes
 // serve only a few of them at a time.
-func (t Turns) Whole(ctx context.Context) (done func(), err error) {
+func (t Limiter) Acquire(ctx context.Context) (done func(), err error) {
 	if t == nil {
 		return func() {}, nil
 	}
@@ -37,13 +37,13 @@ func (t Turns) Whole(ctx context.Context) (done func(), err error) {
 
 // AcquireBriefly waits for a slot or until ctx is done. The slot is released by done, or automatically
 // after maxSlotHold.
-func (t Turns) Take(ctx context.Context) (done func()) {
-	back, err := t.Whole(ctx)
+func (t Limiter) AcquireBriefly(ctx context.Context) (done func()) {
+	back, err := t.Acquire(ctx)
 	if err != nil {
 		return func() {}
 	}
 	end := sync.OnceFunc(back)
-	late := time.AfterFunc(turnAtMost, end)
+	late := time.AfterFunc(maxSlotHold, end)
 	return func() {
 		late.Stop()
 		end()

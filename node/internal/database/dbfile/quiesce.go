@@ -10,32 +10,32 @@ import (
 )
 
 const (
-	placeLook = 50 * time.Millisecond
+	pathPollInterval = 50 * time.Millisecond
 	// Timeouts for waiting until another program has finished replacing or overwriting the file. The first is
 	// shorter because an application can keep writing to a new file indefinitely, but not to a replica.
-	replacing   = 3 * time.Second
-	writingOver = 10 * time.Second
+	replaceTimeout   = 3 * time.Second
+	overwriteTimeout = 10 * time.Second
 )
 
 // awaitQuiescent blocks until the files at the database's path stop changing, or until a timeout expires.
-func (d *Database) awaitStill(ctx context.Context) error {
-	atMost, files := replacing, []string{d.Path, d.Path + "-wal"}
-	if d.recorded() {
-		atMost, files = writingOver, files[:1]
+func (d *Database) awaitQuiescent(ctx context.Context) error {
+	atMost, files := replaceTimeout, []string{d.Path, d.Path + "-wal"}
+	if d.matchesRecord() {
+		atMost, files = overwriteTimeout, files[:1]
 	}
 	began := time.Now()
-	return d.awaitPlace(ctx, func() bool { return sqlitedb.Still(files...) || time.Since(began) >= atMost })
+	return d.pollPath(ctx, func() bool { return sqlitedb.Still(files...) || time.Since(began) >= atMost })
 }
 
 // AwaitReplacement blocks until the path has been unchanged for a while. Replacing a database takes several
 // steps, such as removing the old file, copying the new one and copying its WAL.
-func (d *Database) AwaitPlaced(ctx context.Context) error {
-	return d.awaitPlace(ctx, sqlitedb.NewPlacing(replacing, d.Path, d.Path+"-wal").Ended)
+func (d *Database) AwaitReplacement(ctx context.Context) error {
+	return d.pollPath(ctx, sqlitedb.NewPlacing(replaceTimeout, d.Path, d.Path+"-wal").Ended)
 }
 
-func (d *Database) awaitPlace(ctx context.Context, ended func() bool) error {
+func (d *Database) pollPath(ctx context.Context, ended func() bool) error {
 	for !ended() {
-		if !backoff.Sleep(ctx, placeLook) {
+		if !backoff.Sleep(ctx, pathPollInterval) {
 			return fmt.Errorf("wait until %s is in its place: %w", d.Path, ctx.Err())
 		}
 	}

@@ -20,7 +20,7 @@ var errReplaced = errors.New("the copy's file, or its -wal or -shm, was removed 
 
 // checkPath returns errReplaced if the path no longer leads to the open files, or if clients cannot
 // continue to use them.
-func (d *Database) inPlace() error {
+func (d *Database) checkPath() error {
 	if replaced, err := d.File.Replaced(); replaced {
 		return errors.Join(errReplaced, err)
 	}
@@ -31,16 +31,16 @@ func (d *Database) inPlace() error {
 }
 
 // replacedFenceTimeout limits the wait for a write transaction on a file that was replaced.
-const leaveWait = 2 * time.Second
+const replacedFenceTimeout = 2 * time.Second
 
 // FenceReplaced fences an open file that was removed or replaced, and quarantines it if it has commits that
 // other nodes may lack. They would otherwise be lost, because the file is unreachable and the log is not a
 // complete database. The caller may only close the database afterwards.
-func (d *Database) CloseReplaced(ctx context.Context) {
+func (d *Database) FenceReplaced(ctx context.Context) {
 	if d.TXLog.Last(d.Name).IsZero() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, leaveWait)
+	ctx, cancel := context.WithTimeout(ctx, replacedFenceTimeout)
 	defer cancel()
 	// Fence replicas too: a process that opened the new file beside the old WAL writes to that WAL, and would
 	// continue after it is unlinked.
@@ -49,42 +49,42 @@ func (d *Database) CloseReplaced(ctx context.Context) {
 		err = d.Replica.Revoke(ctx)
 	}
 	if err == nil {
-		err = d.keepLeftBehind(ctx)
+		err = d.quarantineOpenFiles(ctx)
 	}
 	if err != nil {
-		d.warnUnkept(err)
+		d.warnNotQuarantined(err)
 	}
 }
 
 // quarantineOpenFiles quarantines the open files if they may have commits that no other node has. No client
 // can write to them any more, and they are about to be closed.
-func (d *Database) keepLeftBehind(ctx context.Context) error {
+func (d *Database) quarantineOpenFiles(ctx context.Context) error {
 	record := d.Replica.Record()
 	if !record.Open {
 		return nil
 	}
 	d.File.StandStill()
-	s := sight{last: d.TXLog.Last(d.Name), exact: true}
-	s.Odd = record.Odd
-	if err := d.observeWritten(ctx, new(query), &s, record); err != nil {
+	s := observation{last: d.TXLog.Last(d.Name), exact: true}
+	s.Tampered = record.Odd
+	if err := d.observeWritten(ctx, new(settleRequest), &s, record); err != nil {
 		d.Logger.Debug("count the commits in a file that was replaced", "database", d.Name, "error", err)
 		s.commits, s.exact = 1, false // count unknown: quarantine whatever is readable
 	}
-	if from := d.spread(s.last); s.commits > 0 || d.lostCommits(from, s.last) > 0 {
-		return d.keepCopy(ctx, from, &s)
+	if from := d.replicatedUpTo(s.last); s.commits > 0 || d.lostCommits(from, s.last) > 0 {
+		return d.quarantineSnapshot(ctx, from, &s)
 	}
 	return nil
 }
 
-func (d *Database) warnUnkept(err error) {
+func (d *Database) warnNotQuarantined(err error) {
 	d.Logger.Warn("what applications committed last to the file that was replaced may be lost with it",
 		"database", d.Name, "path", d.Path, "error", err)
 }
 
 // replicatedUpTo returns the newest log position, up to last, that other nodes are known to have.
-func (d *Database) spread(last walstream.Position) walstream.Position {
+func (d *Database) replicatedUpTo(last walstream.Position) walstream.Position {
 	synced := d.Progress.Synced()
-	if h := d.handed.Load(); synced >= last.TXID || h != nil && h.end == last {
+	if h := d.handover.Load(); synced >= last.TXID || h != nil && h.end == last {
 		return last
 	}
 	if at, ok := d.TXLog.At(d.Name, synced); ok {
@@ -103,41 +103,41 @@ func (d *Database) RemoveStaleWAL() {
 
 // closeIfReplaced closes the database if its file or WAL was removed or replaced. The next open then finds
 // the new file and compares it with the log.
-func (d *Database) leaveReplaced(ctx context.Context) error {
+func (d *Database) closeIfReplaced(ctx context.Context) error {
 	if !d.IsOpen() {
 		return nil
 	}
-	reason := d.inPlace()
+	reason := d.checkPath()
 	if reason == nil {
 		return nil
 	}
 	d.Logger.Warn("what lies in the copy's place is compared with the log, and replaced by the copy", "database", d.Name,
 		"path", d.Path, "reason", reason)
 	if d.unusable != nil || d.needsLockout() {
-		return d.leaveUnusable(ctx)
+		return d.recoverUnusable(ctx)
 	}
-	d.CloseReplaced(ctx)
+	d.FenceReplaced(ctx)
 	d.RemoveStaleWAL()
 	// The file's content may no longer be the replica's, so Close must not record it as clean.
 	if err := errors.Join(d.Replica.Suspect(), d.Close(ctx)); err != nil {
 		return fmt.Errorf("close a copy that was replaced: %w", err)
 	}
-	return d.AwaitPlaced(ctx)
+	return d.AwaitReplacement(ctx)
 }
 
 // CheckTampering returns an error if the replica was replaced or overwritten, in which case it must be
 // settled again. many is true if the file was written to externally and the pages checked are intact, but
 // there were too many to check them all.
-func (d *Database) Disturbed(ctx context.Context) (many bool, err error) {
-	if err := d.inPlace(); err != nil {
+func (d *Database) CheckTampering(ctx context.Context) (many bool, err error) {
+	if err := d.checkPath(); err != nil {
 		return false, err
 	}
-	if touched, err := d.File.Touched(); err != nil || !touched || d.knownTable(d.TXLog.Last(d.Name)) == nil {
+	if touched, err := d.File.Touched(); err != nil || !touched || d.tableAt(d.TXLog.Last(d.Name)) == nil {
 		return false, err
 	}
-	wrong, err := d.below(ctx, touchedPages)
+	wrong, err := d.mismatchedPages(ctx, tamperCheckPages)
 	if err == nil && len(wrong) == 0 {
-		return d.Table.PageCount() > touchedPages, nil
+		return d.Table.PageCount() > tamperCheckPages, nil
 	}
 	d.Replica.Distrust()
 	if err == nil || unreadable(err) {
@@ -147,11 +147,11 @@ func (d *Database) Disturbed(ctx context.Context) (many bool, err error) {
 }
 
 // tamperCheckPages is the maximum number of pages that CheckTampering compares.
-const touchedPages = 4096
+const tamperCheckPages = 4096
 
 // fenceIfRowless fences the file and returns true if it has no rows. Such files are common: an application
 // that starts on every host creates its tables wherever they are missing.
-func (d *Database) closeRowless(ctx context.Context) (bool, error) {
+func (d *Database) fenceIfRowless(ctx context.Context) (bool, error) {
 	rowless, err := d.Rowless(ctx)
 	if err != nil || !rowless {
 		return false, err
@@ -167,7 +167,7 @@ func (d *Database) closeRowless(ctx context.Context) (bool, error) {
 }
 
 // inUse reports whether an application has the file open. This node must not have it open.
-func (d *Database) used() (bool, error) {
+func (d *Database) inUse() (bool, error) {
 	if d.Embedded { // closing any descriptor of the file would drop the application's locks
 		return true, nil
 	}
@@ -177,8 +177,8 @@ func (d *Database) used() (bool, error) {
 	}
 	free, err := sqlitefile.TryLockMain(f)
 	// A child process that is being started briefly inherits this process's descriptors.
-	for look := 0; !free && err == nil && look < childLooks; look++ {
-		time.Sleep(childLook)
+	for attempt := 0; !free && err == nil && attempt < childRetries; attempt++ {
+		time.Sleep(childRetryInterval)
 		free, err = sqlitefile.TryLockMain(f)
 	}
 	return !free, errors.Join(err, f.Close())
@@ -186,8 +186,8 @@ func (d *Database) used() (bool, error) {
 
 // Retry count and interval for waiting until a starting child process has closed its inherited descriptors.
 const (
-	childLooks = 5
-	childLook  = 10 * time.Millisecond
+	childRetries       = 5
+	childRetryInterval = 10 * time.Millisecond
 )
 
 // Rowless reports whether the open database has no application rows.
@@ -202,7 +202,7 @@ func (d *Database) Rowless(ctx context.Context) (rowless bool, err error) {
 
 // CreatePlaceholder prevents applications from creating their own database at the replica's path. See
 // [apply.Hold].
-func (d *Database) HoldPlace() error {
+func (d *Database) CreatePlaceholder() error {
 	if err := os.MkdirAll(filepath.Dir(d.Path), 0o755); err != nil {
 		return fmt.Errorf("make directory of the copy: %w", err)
 	}

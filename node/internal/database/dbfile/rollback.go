@@ -26,13 +26,13 @@ type Content struct {
 //
 // onLocked is called with the current position once writers are blocked; if it fails, the rollback is
 // abandoned. valid is called just before the commit and must report whether the lease still holds.
-func (d *Database) PutBack(ctx context.Context, to Content, now func(walstream.Position) error,
+func (d *Database) RollBack(ctx context.Context, to Content, onLocked func(walstream.Position) error,
 	valid func() bool) (written int, err error) {
-	c, ctx, giveBack := d.lendCapture(ctx)
+	c, ctx, release := d.borrowCapture(ctx)
 	if c == nil {
 		return 0, api.ErrNotServed
 	}
-	defer giveBack()
+	defer release()
 	if to.Sums.PageSize() != d.File.PageSize() {
 		return 0, fmt.Errorf("%w: its page size was %d then and is %d now: an application that has it open could not go on; "+
 			"restore that time to a new file instead (lsnode restore)", api.ErrRefused, to.Sums.PageSize(), d.File.PageSize())
@@ -42,7 +42,7 @@ func (d *Database) PutBack(ctx context.Context, to Content, now func(walstream.P
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, lock.Release()) }()
-	if err := now(c.Position()); err != nil {
+	if err := onLocked(c.Position()); err != nil {
 		return 0, err
 	}
 	w := sqlitefile.NewWriter(d.File.Files())
@@ -103,7 +103,7 @@ func (d *Database) writeDifference(ctx context.Context, w *sqlitefile.Writer, to
 
 // borrowCapture returns the running capture, or nil, and keeps the file open until release is called. The
 // returned context is canceled when capture stops, because Close waits for the borrower.
-func (d *Database) lendCapture(ctx context.Context) (c *capture.Capture, bounded context.Context, giveBack func()) {
+func (d *Database) borrowCapture(ctx context.Context) (c *capture.Capture, bounded context.Context, release func()) {
 	d.content.Lock()
 	defer d.content.Unlock()
 	if d.capture == nil {
@@ -117,6 +117,6 @@ func (d *Database) lendCapture(ctx context.Context) (c *capture.Capture, bounded
 		case <-bounded.Done():
 		}
 	}(d.captureEnd)
-	d.lent.Add(1)
-	return d.capture, bounded, func() { cancel(nil); d.lent.Done() }
+	d.borrowers.Add(1)
+	return d.capture, bounded, func() { cancel(nil); d.borrowers.Done() }
 }

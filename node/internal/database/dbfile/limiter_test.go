@@ -11,12 +11,12 @@ import (
 
 // The limiter admits only a few fetches at once, and a waiting fetch returns when its context is canceled.
 func TestFewFetchesAtOnce(t *testing.T) {
-	fetches := NewTurns()
+	fetches := NewLimiter()
 	var now, most atomic.Int32
 	var all sync.WaitGroup
-	for range 10 * atOnce {
+	for range 10 * limiterSlots {
 		all.Go(func() {
-			done, err := fetches.Whole(t.Context())
+			done, err := fetches.Acquire(t.Context())
 			if err != nil {
 				t.Error(err)
 				return
@@ -30,17 +30,17 @@ func TestFewFetchesAtOnce(t *testing.T) {
 		})
 	}
 	all.Wait()
-	if most.Load() > atOnce || most.Load() < 2 {
-		t.Errorf("%d at a time, want some, and %d at most", most.Load(), atOnce)
+	if most.Load() > limiterSlots || most.Load() < 2 {
+		t.Errorf("%d at a time, want some, and %d at most", most.Load(), limiterSlots)
 	}
-	for range atOnce {
-		if _, err := fetches.Whole(t.Context()); err != nil {
+	for range limiterSlots {
+		if _, err := fetches.Acquire(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := fetches.Whole(ctx); !errors.Is(err, context.Canceled) {
+	if _, err := fetches.Acquire(ctx); !errors.Is(err, context.Canceled) {
 		t.Errorf("one that is not wanted any more: %v", err)
 	}
 }
