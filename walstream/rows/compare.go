@@ -5,24 +5,31 @@ import (
 	"slices"
 )
 
-// item is a part of a level of a tree: a subtree, or one cell of an index's interior page.
+// item is one element of a b-tree level: either a subtree, or a single cell. Cells occur because the
+// interior pages of a WITHOUT ROWID table hold rows too.
 type item struct {
 	page uint32
-	cell int32 // -1: the subtree
+	cell int32 // cell index, or -1 for the whole subtree
 }
 
-// comparison is that of one table.
+// comparison holds the state for diffing the old and new versions of one table.
 type comparison struct {
 	*Tracker
 	before, after *side
 	was, now      *Table
-	from          []int // see columnsFrom; nil: the columns are the same
-	equal         bool  // equal records are equal rows
-	same          bool  // and equal pages have equal rows
-	shared        bool  // something was left out because both have it
+	from          []int // column mapping from columnsFrom; nil if the definition is unchanged
+	equal         bool  // identical record bytes imply identical rows
+	same          bool  // identical pages imply identical rows, so subtrees can be pruned
+	shared        bool  // at least one subtree common to both trees was pruned
 }
 
-// trees compares two trees. A root of 0 is none.
+// diffTrees compares the b-trees with the given roots and emits the row changes. A root of 0 means that the
+// tree does not exist.
+//
+// It holds one level of each tree as a list of items in key order. Levels are numbered from the leaves, so
+// the taller tree is expanded alone until both lists are at the same height. From there on, align prunes
+// the common subtrees at each level and expand descends into the rest. At the leaves, join compares the
+// remaining rows.
 func (c *comparison) trees(before, after uint32) error {
 	var olds, news []item
 	ho, hn := 0, 0
@@ -39,10 +46,11 @@ func (c *comparison) trees(before, after uint32) error {
 			return err
 		}
 	}
-	left := [2]int64{int64(c.before.count), int64(c.after.count)} // pages that the trees may still have
+	// pages each tree may still visit; guards against cycles
+	left := [2]int64{int64(c.before.count), int64(c.after.count)}
 	for h := max(ho, hn); ; h-- {
 		level := c.same && h <= min(ho, hn)
-		var inOld, inNew []bool // what both have
+		var inOld, inNew []bool // whether each item is also in the other tree
 		if level {
 			olds, news, inOld, inNew = c.align(olds, news)
 		}
@@ -68,8 +76,11 @@ func (c *comparison) trees(before, after uint32) error {
 	return c.join(olds, news)
 }
 
-// align leaves out what both trees have and nobody has written to, and tells what else both have.
-// That comes in the same order in both.
+// align removes the unmarked subtrees that occur in both lists. It returns the remaining items and, for
+// each, whether it also occurs in the other list.
+//
+// Common items have the same order in both lists, so align matches the common prefix and suffix directly
+// and needs a map only for the middle.
 func (c *comparison) align(olds, news []item) (a, b []item, inOld, inNew []bool) {
 	clean := func(i item) bool { return i.cell < 0 && !c.marks.has(i.page) }
 	a, b = olds[:0], news[:0]
@@ -125,8 +136,11 @@ func (c *comparison) align(olds, news []item) (a, b []item, inOld, inNew []bool)
 	return a, b, inOld, inNew
 }
 
-// expand replaces pages by what is below them. Of a page that both trees have and that was not
-// written itself only what is marked is of interest: both have the same there.
+// expand replaces each interior page in all with its children and, in an index b-tree, its cells. If a page
+// is in both trees and was not itself written, both trees have the same children there, so only the marked
+// ones are returned.
+//
+// expand also queues updates to the owner map. isNew is true when s is the new state.
 func (c *comparison) expand(s *side, all []item, both []bool, own bool, left *int64) ([]item, error) {
 	var out []item
 	for i, it := range all {

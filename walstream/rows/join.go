@@ -6,17 +6,17 @@ import (
 	"slices"
 )
 
-// cursor walks over the rows of a level.
+// cursor iterates over the rows in a list of items, in b-tree order.
 type cursor struct {
 	*side
-	kind  byte // of the leaves
+	kind  byte // expected page type of the leaves
 	items []item
 	node  node
-	next  int // cell
+	next  int // index of the next cell in node
 	end   int
 	row   cell
 	ok    bool
-	begun bool // row is or was one
+	begun bool // at least one row has been read
 }
 
 func (c *cursor) step() error {
@@ -62,7 +62,12 @@ func newCursor(s *side, t *Table, items []item) *cursor {
 	return c
 }
 
-// join compares what is left of the two trees row by row.
+// join compares the rows that remain after pruning. For a rowid table it is a merge join on the rowid;
+// joinByKey handles WITHOUT ROWID tables.
+//
+// VACUUM may renumber the rows of a table without a primary key, which a merge join would report as changes
+// to all of them. If all leaves were written and only the rowids differ, join emits a single Renumbered
+// event instead.
 func (c *comparison) join(olds, news []item) error {
 	was := c.was
 	if was == nil {
@@ -128,25 +133,27 @@ func (c *comparison) join(olds, news []item) error {
 	return nil
 }
 
-// written tells whether all leaves were, as VACUUM does. That depends on no marks, so that every node that
-// sees the same commits says the same.
+// allWritten reports whether every one of the leaves was written, as in a VACUUM. It ignores marks, which
+// depend on the local owner map, so that all nodes that see the same commits emit the same events.
 func (c *comparison) written(leaves []item) bool {
 	return len(leaves) > 0 && !slices.ContainsFunc(leaves, func(i item) bool { return !c.hit.has(i.page) })
 }
 
-// owns notes the owner of an overflow page.
+// setOwner queues an owner map update for an overflow page.
 func (c *comparison) owns(no, owner uint32) { c.sets = append(c.sets, ownership{no, owner}) }
 
-// loses notes that it has none any more.
+// clearOwner queues the removal of an overflow page from the owner map.
 func (c *comparison) loses(no, _ uint32) { c.sets = append(c.sets, ownership{no, 0}) }
 
-// unchanged tells whether two cells of one row say at once that it has not changed.
+// unchanged reports whether two cells of the same row are known to be equal without reading their overflow
+// pages.
 func (c *comparison) unchanged(a, b *cell) bool {
 	return c.same && a.size == b.size && a.more == b.more && (a.more == 0 || !c.marks.has(a.more)) &&
 		bytes.Equal(a.local, b.local)
 }
 
-// changed compares a row before and after, either nil if there is none.
+// diffRow compares the old cell a and the new cell b of a row and emits an event if they differ. A nil cell
+// means that the row does not exist in that state.
 func (c *comparison) changed(a, b *cell, was *Table) error {
 	if a != nil && b != nil && c.unchanged(a, b) {
 		if b.more != 0 {
@@ -195,11 +202,11 @@ func (c *comparison) changed(a, b *cell, was *Table) error {
 	return c.emit(e)
 }
 
-// place is where a row lies, and where it lay before.
+// cellPair locates a row in the new and the old tree. old is zero for an inserted row.
 type place struct{ now, old item }
 
-// byKey compares rows of a table WITHOUT ROWID. It holds the keys of all rows that have to be looked at.
-// Deletions come first.
+// joinByKey compares the rows of a WITHOUT ROWID table and emits deletions first. It uses a hash join,
+// which needs no knowledge of collations but holds the keys of all unpruned old rows in memory.
 func (c *comparison) byKey(a, b *cursor, was *Table) error {
 	key := func(s *side, t *Table, from []int, row *cell) (string, error) {
 		record, err := s.record(*row, func(uint32, uint32) {})
@@ -285,7 +292,7 @@ func (s *side) cellAt(i item) (*cell, error) {
 	return &row, err
 }
 
-// renumbered tells whether rows have only got the rowids 1, 2, 3 ….
+// renumbered reports whether the only difference is that the rows were given the rowids 1, 2, 3 and so on.
 func (c *comparison) renumbered(olds, news []item, was *Table) (bool, error) {
 	a, b := newCursor(c.before, was, olds), newCursor(c.after, c.now, news)
 	differs := false

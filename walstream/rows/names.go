@@ -9,29 +9,33 @@ import (
 	"strings"
 )
 
-// Names says which tables commits have touched. It needs no state from before them, and no rows: the
-// smaller sister of [Tracker]. It may name a table of which rows have only moved, or an index has changed;
-// it leaves none out. One goroutine uses it.
+// Names reports which tables a series of commits touched. It is a lightweight alternative to [Tracker] that
+// needs no old pages and decodes no table rows. It never omits a changed table, but may include one whose
+// rows only moved or whose index changed. It is not safe for concurrent use.
+//
+// Names follows an owner map from each written page up to a b-tree root, and looks that root up in the
+// schema.
 type Names struct {
 	size  int
-	up    []uint32          // the owner of each page; every step of it is checked before it is believed
-	has   map[object]bool   // what sqlite_schema has
-	roots map[uint32]string // the table to which a b-tree belongs, by its root
+	up    []uint32          // owner of each page; may be stale, so each link is verified before use
+	has   map[object]bool   // the rows of sqlite_schema
+	roots map[uint32]string // table name by b-tree root page
 }
 
-// maxNamed bounds the databases of which tables are named, in pages: beyond it the number of an overflow page can look
-// like a page of a b-tree.
+// maxNamed is the limit, in pages, on databases that Names supports. Above it, the next-page pointer at the
+// start of an overflow page can be mistaken for a b-tree page header.
 const maxNamed = 1 << 25
 
 var (
-	// ErrUnread says that pages were written of which nobody knows the table until [Names.Read] has read
-	// them all: overflow pages don't say to which row they belong.
+	// ErrUnread is returned when a written page cannot be attributed to a table until [Names.Read] has scanned
+	// the database. Overflow pages do not record which row they belong to.
 	ErrUnread = errors.New("it is not known to which table a page belongs")
-	// ErrLarge says that a database has too many pages for [Names].
+	// ErrLarge is returned when a database has too many pages for [Names].
 	ErrLarge = fmt.Errorf("tables are named in databases of up to %d pages", maxNamed)
 )
 
-// NewNames begins with a database as it is. It reads interior pages only.
+// NewNames returns a Names that starts from the database state p. It reads the schema and the interior
+// pages only.
 func NewNames(p Pages, pageSize int) (*Names, error) {
 	n := &Names{size: pageSize}
 	s, err := n.open(p)
@@ -53,8 +57,8 @@ func (n *Names) open(p Pages) (*side, error) {
 	return s, err
 }
 
-// Read reads all pages, and learns which belong together. They may be of different moments, as long as Next is told
-// next of all that were written since the first one was read.
+// Read scans all pages and rebuilds the owner map. The pages need not be a consistent snapshot, provided
+// that the following call to Next lists every page written since the scan started.
 func (n *Names) Read(p Pages) error {
 	s, err := n.open(p)
 	if err != nil || s.count == 0 {
@@ -67,13 +71,13 @@ func (n *Names) Read(p Pages) error {
 	return err
 }
 
-// object is a row of sqlite_schema, as far as it matters here.
+// object holds a row of sqlite_schema.
 type object struct {
 	kind, name, table, sql string
 	root                   uint32
 }
 
-// virtual tells whether it is a virtual table.
+// virtual reports whether o is a virtual table.
 func (o object) virtual() bool { return o.kind == "table" && o.root == 0 }
 
 func (n *Names) readSchema(s *side) error {
@@ -93,9 +97,9 @@ func (n *Names) readSchema(s *side) error {
 	return nil
 }
 
-// Next returns the names of the tables, sorted, that were touched by commits that wrote these pages, after which the
-// database is as given. Internal tables (sqlite_…) are left out; for one that a virtual table keeps for itself that is
-// named as well. With [ErrUnread] some may be missing.
+// Next returns the sorted names of the tables touched by commits that wrote the changed pages and produced
+// the state after. It omits SQLite's internal tables (sqlite_*). If a shadow table was touched, its virtual
+// table is included too. If the error is [ErrUnread], the result may be incomplete.
 func (n *Names) Next(after Pages, changed []uint32) ([]string, error) {
 	s, err := n.open(after)
 	if err != nil || s.count == 0 {
@@ -123,7 +127,7 @@ func (n *Names) Next(after Pages, changed []uint32) ([]string, error) {
 		if err = n.readSchema(s); err == nil && !maps.Equal(was, n.has) {
 			differences(was, n.has, touched)
 			differences(n.has, was, touched)
-			unknown, _, err = n.tables(s, unknown, touched) // they may be of tables that are new
+			unknown, _, err = n.tables(s, unknown, touched) // the pages may belong to new tables
 		}
 	}
 	if err != nil {
@@ -137,14 +141,14 @@ func (n *Names) Next(after Pages, changed []uint32) ([]string, error) {
 	}
 	maps.DeleteFunc(touched, func(name string, _ bool) bool { return strings.HasPrefix(Fold(name), "sqlite_") })
 	if len(unknown) > 0 {
-		n.has = was // who asks again after Read is told what differs, too
+		n.has = was // so that a retry after Read reports the schema changes again
 		err = fmt.Errorf("%w: page %d", ErrUnread, unknown[0])
 	}
 	return slices.Sorted(maps.Keys(touched)), err
 }
 
-// tables notes the tables to which pages belong, and returns those pages of which that is not known. schema
-// tells that one is of sqlite_schema.
+// resolveTables adds the table of each changed page to touched and returns the pages that it could not
+// attribute. schema reports whether any page belongs to sqlite_schema.
 func (n *Names) tables(s *side, changed []uint32, touched map[string]bool) (unknown []uint32, schema bool, err error) {
 	known := map[uint32]uint32{}
 	for _, no := range changed {
@@ -163,7 +167,7 @@ func (n *Names) tables(s *side, changed []uint32, touched map[string]bool) (unkn
 	return unknown, schema, nil
 }
 
-// differences names the tables that have something in one schema which is not the same in the other.
+// addSchemaChanges adds to touched the table of every object that is in a but not in b.
 func differences(a, b map[object]bool, touched map[string]bool) {
 	for o := range a {
 		if !b[o] {
@@ -172,7 +176,8 @@ func differences(a, b map[object]bool, touched map[string]bool) {
 	}
 }
 
-// whole names a virtual table of which a part was touched: its parts have names that begin with its own.
+// addVirtualTable adds o to touched if o is a virtual table and a touched table's name has the prefix of
+// its shadow tables.
 func (o object) whole(touched map[string]bool) {
 	if !o.virtual() || touched[o.table] {
 		return
@@ -185,7 +190,7 @@ func (o object) whole(touched map[string]bool) {
 	}
 }
 
-// learn takes in to which pages a written one refers.
+// recordChildren makes the written page no the owner of every page that it points to.
 func (n *Names) learn(s *side, no uint32) error {
 	set := func(no, owner uint32) {
 		if no != 0 && no <= s.count {
@@ -201,12 +206,12 @@ func (n *Names) learn(s *side, no uint32) error {
 		set(binary.BigEndian.Uint32(b), no)
 		return nil
 	}
-	_ = s.owned(&page, set) // what is damaged is found out by root
+	_ = s.owned(&page, set) // root verifies each link, so corruption can be ignored here
 	return nil
 }
 
-// root returns the root of the tree to which a page belongs; 0 if the map does not know it. known has what was found
-// in this state before: blobs have long chains.
+// root returns the root of the b-tree that contains page no, or 0 if the owner map leads to none. known
+// caches results for the current state, because large blobs have long overflow chains.
 func (n *Names) root(s *side, no uint32, known map[uint32]uint32) (uint32, error) {
 	var path []uint32
 	root := uint32(0)
@@ -219,7 +224,7 @@ func (n *Names) root(s *side, no uint32, known map[uint32]uint32) (uint32, error
 			root = r
 			break
 		}
-		known[no] = 0 // until more is known: who comes here again goes in a circle
+		known[no] = 0 // provisional result, which also ends cycles
 		path = append(path, no)
 		owner := n.up[no]
 		if owner == 0 || owner > s.count {
@@ -240,7 +245,7 @@ func (n *Names) root(s *side, no uint32, known map[uint32]uint32) (uint32, error
 	return root, nil
 }
 
-// refers tells whether a page refers to another one.
+// refers reports whether page from points to page to.
 func (s *side) refers(from, to uint32) (refers bool, err error) {
 	b, err := s.page(from)
 	if err != nil {

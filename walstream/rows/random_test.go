@@ -20,7 +20,7 @@ var (
 	steps = flag.Int("steps", 60, "steps in each; one has 1 to 5 transactions")
 )
 
-// writer makes random SQL.
+// sqlGenerator runs random SQL against a fixture.
 type writer struct {
 	*rand.Rand
 	w      *world
@@ -65,7 +65,8 @@ func (r *writer) value() string {
 	return fmt.Sprintf("'%c%d'", 'a'+r.IntN(26), r.IntN(1000))
 }
 
-// The kinds of tables, with how to make one, and its columns of free type.
+// kinds lists the table shapes under test: the CREATE statement, a key column, and the columns that accept
+// any type.
 var kinds = []struct{ sql, key, free string }{
 	{"CREATE TABLE %s(id INTEGER PRIMARY KEY, v, w)", "id", "v w"},
 	{"CREATE TABLE %s(id INTEGER PRIMARY KEY AUTOINCREMENT, v TEXT, w REAL DEFAULT 1, n NUMERIC, u INT UNIQUE)", "id", "v w n"},
@@ -109,7 +110,7 @@ func (r *writer) table() (name, key string, free []string) {
 	return name, kinds[r.kinds[name]].key, []string{"v", "w"}
 }
 
-// insert makes rows. Columns that are not named get what the key needs.
+// insert inserts up to n random rows, with key values that suit the table's shape.
 func (r *writer) insert(name string, n int) {
 	verb := r.pick("INSERT", "INSERT OR IGNORE", "INSERT OR REPLACE", "REPLACE")
 	var sql string
@@ -145,11 +146,11 @@ func (r *writer) where(name, key string) string {
 	return fmt.Sprintf(" WHERE %s IN (SELECT %s FROM %s ORDER BY random() LIMIT %d)", key, key, quote(name), 1+r.IntN(5))
 }
 
-// statement does one random thing.
+// statement runs one random operation.
 func (r *writer) statement(inTxn bool) {
 	name, key, free := r.table()
 	t := quote(name)
-	if len(r.w.image)*r.w.size > 2<<20 && r.IntN(3) == 0 { // so that a step takes little
+	if len(r.w.image)*r.w.size > 2<<20 && r.IntN(3) == 0 { // shrink the database to keep steps fast
 		_ = r.w.try(fmt.Sprintf("DELETE FROM %s WHERE random()%%4", t))
 		return
 	}
@@ -158,7 +159,7 @@ func (r *writer) statement(inTxn bool) {
 		r.insert(name, 1+r.IntN(3))
 	case n < 36:
 		size := r.size
-		r.size = min(size, 700) // many rows are small
+		r.size = min(size, 700) // use small values in bulk inserts
 		r.insert(name, 1+r.IntN(150))
 		r.size = size
 	case n < 52:
@@ -200,7 +201,7 @@ func (r *writer) statement(inTxn bool) {
 				r.tables, r.kinds[name] = append(r.tables, name), 0
 			}
 		}
-	case n < 86: // the way to make a table anew that SQLite's documentation gives
+	case n < 86: // rebuild the table as SQLite's ALTER TABLE documentation describes
 		kind := kinds[r.kinds[name]]
 		if kind.key == "id" && r.w.try("CREATE TABLE \"new\"(id INTEGER PRIMARY KEY, w, extra DEFAULT 3, v)") == nil {
 			if r.w.try(fmt.Sprintf("INSERT INTO \"new\"(id,v,w) SELECT id,v,w FROM %s", t)) == nil && r.w.try("DROP TABLE "+t) == nil && r.w.try("ALTER TABLE \"new\" RENAME TO "+t) == nil {
@@ -260,13 +261,14 @@ func (r *writer) transaction() {
 	if r.IntN(8) == 0 {
 		tables, kinds := r.tables, r.kinds
 		_ = r.w.try("ROLLBACK")
-		r.tables, r.kinds = tables, kinds // names that are wrong now are refused by SQLite
+		r.tables, r.kinds = tables, kinds // names may now be stale; SQLite just rejects statements that use them
 		return
 	}
 	_ = r.w.try("COMMIT")
 }
 
-// The events of random transactions keep a copy that is the same as the real tables.
+// TestRandom checks that applying the events of random transactions keeps a mirror identical to the real
+// tables.
 func TestRandom(t *testing.T) {
 	var txns, events, named, touched, scans atomic.Int64
 	began := time.Now()
@@ -310,7 +312,7 @@ func randomWorld(t *testing.T, seed uint64) *world {
 	if w.wal = r.IntN(2) == 0; w.wal {
 		w.must("PRAGMA journal_mode=WAL")
 		w.must("PRAGMA wal_autocheckpoint=0")
-		w.must("PRAGMA cache_size=8") // so that pages are written in the middle of transactions
+		w.must("PRAGMA cache_size=8") // force cache spills in the middle of transactions
 		what += ", WAL"
 	}
 	for _, sql := range []string{
@@ -324,7 +326,7 @@ func randomWorld(t *testing.T, seed uint64) *world {
 	} {
 		w.must(strings.Replace(sql, "new_id()", "(SELECT max(rowid)-20 FROM log)", 1))
 	}
-	if r.IntN(3) == 0 { // their shadow tables are ordinary ones
+	if r.IntN(3) == 0 { // shadow tables are tracked like ordinary tables
 		w.must("CREATE VIRTUAL TABLE words USING fts4(title, body)")
 		w.must("CREATE VIRTUAL TABLE boxes USING rtree(id, x0, x1)")
 		w.must("CREATE TRIGGER c AFTER INSERT ON parent BEGIN INSERT INTO words VALUES('row '||new.id, new.v); INSERT OR REPLACE INTO boxes VALUES(new.id, 1, random()&255|1); DELETE FROM words WHERE docid%7=new.id%7 AND docid<20; END")
@@ -336,7 +338,7 @@ func randomWorld(t *testing.T, seed uint64) *world {
 		if w.wal && w.frame*int64(w.size) > 200<<20 {
 			break
 		}
-		for range []int{1, 1, 1, 1, 2, 5}[r.IntN(6)] { // several, as capture merges them
+		for range []int{1, 1, 1, 1, 2, 5}[r.IntN(6)] { // WAL capture may merge several transactions into one step
 			g.transaction()
 		}
 		var extra []uint32
@@ -348,7 +350,7 @@ func randomWorld(t *testing.T, seed uint64) *world {
 		w.fresh = step%4 == 3
 		_, err := w.step(extra...)
 		if err == nil && step%10 == 9 && w.try("VACUUM") == nil {
-			all := make([]uint32, 0, len(w.image)) // it writes every page
+			all := make([]uint32, 0, len(w.image)) // VACUUM writes every page
 			for no := range w.image {
 				all = append(all, uint32(no+1))
 			}
@@ -370,7 +372,7 @@ func randomWorld(t *testing.T, seed uint64) *world {
 	return w
 }
 
-// checkOwners compares the map of owners with one that is made anew, for all pages of tables.
+// checkOwners compares the tracker's owner map with freshly built ones, for all table pages.
 func (w *world) checkOwners() error {
 	s, err := openSide(w.image, w.size)
 	if err != nil || s.count == 0 {
@@ -395,7 +397,7 @@ func (w *world) checkOwners() error {
 		if owner != 0 && scanned[no] != owner {
 			return fmt.Errorf("the owner of page %d is %d, a scan says %d", no, owner, scanned[no])
 		}
-		if owner != 0 && s.vacuum { // SQLite keeps such a map itself then
+		if owner != 0 && s.vacuum { // with auto-vacuum, also check against SQLite's pointer map
 			at := uint32(2)
 			for next := at; next <= uint32(no); next++ {
 				if s.pointerMap(next) {

@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// Tables returns the tables as they are now, sorted by their names in lower case.
+// Tables returns the current tables, sorted by lower-case name.
 func (t *Tracker) Tables() []*Table {
 	all := make([]*Table, 0, len(t.schema.tables))
 	for _, name := range slices.Sorted(maps.Keys(t.schema.tables)) {
@@ -15,8 +15,8 @@ func (t *Tracker) Tables() []*Table {
 	return all
 }
 
-// Read calls each for the rows of a table, those of a table with rowids in their order, and beginning after one if
-// after is not nil. It ends when each returns false.
+// Read calls each for every row of table, until each returns false or an error. Rowid tables are read in
+// rowid order, starting after *after if after is not nil.
 func (t *Tracker) Read(p Pages, table *Table, after *int64,
 	each func(rowid int64, row []Value) (more bool, err error)) error {
 	s, err := openSide(p, t.size)
@@ -35,7 +35,7 @@ type reading struct {
 	each  func(int64, []Value) (bool, error)
 }
 
-// tree reads what is on a page and below it.
+// tree visits the rows in the subtree at page no, in key order.
 func (r *reading) tree(no uint32, depth int) (more bool, err error) {
 	if depth > maxHeight {
 		return false, fmt.Errorf("%w: a b-tree has no end", ErrCorrupt)
@@ -72,14 +72,14 @@ func (r *reading) child(n *node, i, depth int) (bool, error) {
 	return r.tree(child, depth+1)
 }
 
-// before tells whether all rows below a cell of an interior page come before what is wanted.
+// canSkip reports whether all rowids under cell i of an interior page are at or before the resume point.
 func (r *reading) before(n *node, i int) bool {
 	if r.after == nil || n.kind != tableInterior {
 		return false
 	}
 	b, err := n.at(i)
 	if err != nil {
-		return false // said when it is read
+		return false // reading the child reports the error
 	}
 	last, used := varint(b[4:])
 	return used > 0 && int64(last) <= *r.after

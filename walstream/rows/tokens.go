@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// token is one of SQL; kind is 'i' for a bare word, 'q' for a quoted one, 's' for 'text', 'n' for
-// a number, 'x' for a blob, or the character itself.
+// token is an SQL token. kind is 'i' for a bare word, 'q' for a quoted identifier, 's' for a string, 'n'
+// for a number, 'x' for a blob, and otherwise the punctuation character itself.
 type token struct {
 	kind byte
 	text string
@@ -99,7 +99,7 @@ func quoted(s string) (text string, n int, ok bool) {
 	return "", 0, false
 }
 
-// split cuts at commas that are in no parentheses.
+// split splits a token list at the commas outside parentheses.
 func split(all []token) (parts [][]token) {
 	depth, from := 0, 0
 	for i, t := range all {
@@ -118,7 +118,8 @@ func split(all []token) (parts [][]token) {
 	return append(parts, all[from:])
 }
 
-// inner returns what is between the parenthesis with which all begins and its partner, and what follows.
+// inner returns the tokens inside the parenthesized group at the start of all, and the tokens after it. ok
+// is false if all does not start with a balanced group.
 func inner(all []token) (in, rest []token, ok bool) {
 	if len(all) == 0 || all[0].kind != '(' {
 		return nil, all, false

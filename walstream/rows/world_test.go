@@ -24,7 +24,7 @@ type image [][]byte
 func (m image) PageCount() uint32              { return uint32(len(m)) }
 func (m image) Page(no uint32) ([]byte, error) { return m[no-1], nil }
 
-// readImage reads a database file, and says which pages differ from the last image.
+// readImage reads a database file and returns it along with the pages that differ from last.
 func readImage(t testing.TB, path string, size int, last image) (image, []uint32) {
 	t.Helper()
 	b, err := os.ReadFile(path)
@@ -48,8 +48,8 @@ func readImage(t testing.TB, path string, size int, last image) (image, []uint32
 	return now, changed
 }
 
-// readWAL returns the database after what was committed since the last image, as capture sees it: the newest frame
-// of each page, also of pages that were written in the middle of a transaction and are free in the end.
+// readWAL applies the WAL frames committed since the previous call and returns the new image and the
+// written pages. As in WAL capture, these include pages that were written mid-transaction and later freed.
 func (w *world) readWAL() (image, []uint32) {
 	w.t.Helper()
 	shm, err := os.ReadFile(w.path + "-shm")
@@ -87,10 +87,10 @@ func (w *world) readWAL() (image, []uint32) {
 	return now, changed
 }
 
-// mirror is what a consumer of the events has.
+// mirror holds the tables that a consumer reconstructs from events.
 type mirror struct {
 	tables map[string]*mirrored
-	keyed  bool // by the declared primary key
+	keyed  bool // identify rows by declared primary key
 }
 
 type mirrored struct {
@@ -308,7 +308,7 @@ func (m *mirror) tableDiffers(conn *sql.Conn, name string) error {
 	return nil
 }
 
-// world is a real database, a tracker, and a copy made of its events.
+// fixture is a real database, a tracker, and mirrors built from the tracker's events.
 type world struct {
 	t       testing.TB
 	path    string
@@ -319,9 +319,9 @@ type world struct {
 	mirror  *mirror
 	keyed   *mirror
 	names   *Names
-	wal     bool // journal_mode is WAL, and changes are read from there
+	wal     bool // read changes from the WAL instead of the database file
 	frame   int64
-	fresh   bool // compare with a tracker that begins now
+	fresh   bool // also check that a new tracker emits the same events
 	log     []string
 	stats   struct{ txns, events, named, touched, scans int }
 }
@@ -394,7 +394,8 @@ func (w *world) reserve(bytes int) {
 	}
 }
 
-// step takes what was committed since the last step. extra are pages that were not changed and are said to be.
+// step processes the commits since the previous step and verifies the mirrors. extra lists additional pages
+// to report as written.
 func (w *world) step(extra ...uint32) (events []Event, err error) {
 	var now image
 	var changed []uint32
@@ -446,7 +447,7 @@ func (w *world) step(extra ...uint32) (events []Event, err error) {
 	return events, err
 }
 
-// checkNames compares the names of touched tables with those of the events.
+// checkNames checks that Names reports every table for which the tracker emitted an event.
 func (w *world) checkNames(now image, changed []uint32, touched map[string]bool) error {
 	names := w.names
 	if w.fresh {
