@@ -15,12 +15,12 @@ type item struct {
 // comparison holds the state for diffing the old and new versions of one table.
 type comparison struct {
 	*Tracker
-	before, after *side
-	was, now      *Table
-	from          []int // column mapping from columnsFrom; nil if the definition is unchanged
-	equal         bool  // identical record bytes imply identical rows
-	same          bool  // identical pages imply identical rows, so subtrees can be pruned
-	shared        bool  // at least one subtree common to both trees was pruned
+	before, after      *dbState
+	oldTable, newTable *Table
+	from               []int // column mapping from columnsFrom; nil if the definition is unchanged
+	sameRecords        bool  // identical record bytes imply identical rows
+	canPrune           bool  // identical pages imply identical rows, so subtrees can be pruned
+	pruned             bool  // at least one subtree common to both trees was pruned
 }
 
 // diffTrees compares the b-trees with the given roots and emits the row changes. A root of 0 means that the
@@ -30,7 +30,7 @@ type comparison struct {
 // the taller tree is expanded alone until both lists are at the same height. From there on, align prunes
 // the common subtrees at each level and expand descends into the rest. At the leaves, join compares the
 // remaining rows.
-func (c *comparison) trees(before, after uint32) error {
+func (c *comparison) diffTrees(before, after uint32) error {
 	var olds, news []item
 	ho, hn := 0, 0
 	var err error
@@ -49,7 +49,7 @@ func (c *comparison) trees(before, after uint32) error {
 	// pages each tree may still visit; guards against cycles
 	left := [2]int64{int64(c.before.count), int64(c.after.count)}
 	for h := max(ho, hn); ; h-- {
-		level := c.same && h <= min(ho, hn)
+		level := c.canPrune && h <= min(ho, hn)
 		var inOld, inNew []bool // whether each item is also in the other tree
 		if level {
 			olds, news, inOld, inNew = c.align(olds, news)
@@ -57,7 +57,7 @@ func (c *comparison) trees(before, after uint32) error {
 		if h == 0 {
 			for i, it := range olds {
 				if it.cell < 0 && (inOld == nil || !inOld[i]) {
-					c.sets = append(c.sets, ownership{it.page, 0})
+					c.ownerUpdates = append(c.ownerUpdates, ownership{it.page, 0})
 				}
 			}
 			break
@@ -86,7 +86,7 @@ func (c *comparison) align(olds, news []item) (a, b []item, inOld, inNew []bool)
 	a, b = olds[:0], news[:0]
 	keepBoth := func(i item) {
 		if clean(i) {
-			c.shared = true
+			c.pruned = true
 			return
 		}
 		a, b, inOld, inNew = append(a, i), append(b, i), append(inOld, true), append(inNew, true)
@@ -112,7 +112,7 @@ func (c *comparison) align(olds, news []item) (a, b []item, inOld, inNew []bool)
 				have[i] = true
 			}
 			if both && clean(i) {
-				c.shared = true
+				c.pruned = true
 				continue
 			}
 			b, inNew = append(b, i), append(inNew, both)
@@ -141,7 +141,7 @@ func (c *comparison) align(olds, news []item) (a, b []item, inOld, inNew []bool)
 // ones are returned.
 //
 // expand also queues updates to the owner map. isNew is true when s is the new state.
-func (c *comparison) expand(s *side, all []item, both []bool, own bool, left *int64) ([]item, error) {
+func (c *comparison) expand(s *dbState, all []item, both []bool, isNew bool, left *int64) ([]item, error) {
 	var out []item
 	for i, it := range all {
 		if it.cell >= 0 {
@@ -160,30 +160,30 @@ func (c *comparison) expand(s *side, all []item, both []bool, own bool, left *in
 			return nil, fmt.Errorf("%w: the leaves of a b-tree are not on one level", ErrCorrupt)
 		}
 		shared := both != nil && both[i]
-		brief := shared && !c.hit.has(it.page)
-		if !shared && !own {
-			c.sets = append(c.sets, ownership{it.page, 0})
+		markedOnly := shared && !c.written.has(it.page)
+		if !shared && !isNew {
+			c.ownerUpdates = append(c.ownerUpdates, ownership{it.page, 0})
 		}
 		for k := 0; k <= n.cells; k++ {
 			child, err := n.child(k)
 			if err != nil {
 				return nil, err
 			}
-			if !brief || c.marks.has(child) {
+			if !markedOnly || c.marks.has(child) {
 				out = append(out, item{child, -1})
 			} else {
-				c.shared = true
+				c.pruned = true
 			}
-			if own && !brief {
-				c.sets = append(c.sets, ownership{child, it.page})
+			if isNew && !markedOnly {
+				c.ownerUpdates = append(c.ownerUpdates, ownership{child, it.page})
 			}
 			if k < n.cells && n.kind == indexInterior {
-				if brief {
+				if markedOnly {
 					cell, err := s.cell(&n, k)
 					if err != nil {
 						return nil, err
 					}
-					if cell.more == 0 || !c.marks.has(cell.more) {
+					if cell.overflow == 0 || !c.marks.has(cell.overflow) {
 						continue
 					}
 				}

@@ -8,7 +8,7 @@ import (
 
 // cursor iterates over the rows in a list of items, in b-tree order.
 type cursor struct {
-	*side
+	*dbState
 	kind  byte // expected page type of the leaves
 	items []item
 	node  node
@@ -27,7 +27,7 @@ func (c *cursor) step() error {
 		it := c.items[0]
 		c.items = c.items[1:]
 		if c.node.no != it.page || c.node.data == nil {
-			n, err := c.side.node(it.page)
+			n, err := c.dbState.node(it.page)
 			if err != nil {
 				return err
 			}
@@ -54,8 +54,8 @@ func (c *cursor) step() error {
 	return nil
 }
 
-func newCursor(s *side, t *Table, items []item) *cursor {
-	c := &cursor{side: s, kind: tableLeaf, items: items}
+func newCursor(s *dbState, t *Table, items []item) *cursor {
+	c := &cursor{dbState: s, kind: tableLeaf, items: items}
 	if t != nil && t.WithoutRowid {
 		c.kind = indexLeaf
 	}
@@ -69,26 +69,26 @@ func newCursor(s *side, t *Table, items []item) *cursor {
 // to all of them. If all leaves were written and only the rowids differ, join emits a single Renumbered
 // event instead.
 func (c *comparison) join(olds, news []item) error {
-	was := c.was
+	was := c.oldTable
 	if was == nil {
-		was = c.now
+		was = c.newTable
 	}
-	a, b := newCursor(c.before, was, olds), newCursor(c.after, c.now, news)
-	if c.now.WithoutRowid {
-		return c.byKey(a, b, was)
+	a, b := newCursor(c.before, was, olds), newCursor(c.after, c.newTable, news)
+	if c.newTable.WithoutRowid {
+		return c.joinByKey(a, b, was)
 	}
-	if c.now != schemaTable && len(c.now.Primary) == 0 && !c.shared && len(olds) > 0 && c.written(news) {
+	if c.newTable != schemaTable && len(c.newTable.Primary) == 0 && !c.pruned && len(olds) > 0 && c.allWritten(news) {
 		renumbered, err := c.renumbered(olds, news, was)
 		if err != nil {
 			return err
 		}
 		if renumbered {
-			if err := c.emit(Event{Op: Renumbered, Table: c.now}); err != nil {
+			if err := c.emit(Event{Op: Renumbered, Table: c.newTable}); err != nil {
 				return err
 			}
 			for err = b.step(); err == nil && b.ok; err = b.step() {
 				c.Stats.Rows++
-				if _, err := c.after.record(b.row, c.owns); err != nil {
+				if _, err := c.after.record(b.row, c.setOwner); err != nil {
 					return err
 				}
 			}
@@ -105,21 +105,21 @@ func (c *comparison) join(olds, news []item) error {
 		c.Stats.Rows++
 		switch {
 		case !b.ok || a.ok && a.row.rowid < b.row.rowid:
-			if err := c.changed(&a.row, nil, was); err != nil {
+			if err := c.diffRow(&a.row, nil, was); err != nil {
 				return err
 			}
 			if err := a.step(); err != nil {
 				return err
 			}
 		case !a.ok || b.row.rowid < a.row.rowid:
-			if err := c.changed(nil, &b.row, was); err != nil {
+			if err := c.diffRow(nil, &b.row, was); err != nil {
 				return err
 			}
 			if err := b.step(); err != nil {
 				return err
 			}
 		default:
-			if err := c.changed(&a.row, &b.row, was); err != nil {
+			if err := c.diffRow(&a.row, &b.row, was); err != nil {
 				return err
 			}
 			if err := a.step(); err != nil {
@@ -135,50 +135,54 @@ func (c *comparison) join(olds, news []item) error {
 
 // allWritten reports whether every one of the leaves was written, as in a VACUUM. It ignores marks, which
 // depend on the local owner map, so that all nodes that see the same commits emit the same events.
-func (c *comparison) written(leaves []item) bool {
-	return len(leaves) > 0 && !slices.ContainsFunc(leaves, func(i item) bool { return !c.hit.has(i.page) })
+func (c *comparison) allWritten(leaves []item) bool {
+	return len(leaves) > 0 && !slices.ContainsFunc(leaves, func(i item) bool { return !c.written.has(i.page) })
 }
 
 // setOwner queues an owner map update for an overflow page.
-func (c *comparison) owns(no, owner uint32) { c.sets = append(c.sets, ownership{no, owner}) }
+func (c *comparison) setOwner(no, owner uint32) {
+	c.ownerUpdates = append(c.ownerUpdates, ownership{no, owner})
+}
 
 // clearOwner queues the removal of an overflow page from the owner map.
-func (c *comparison) loses(no, _ uint32) { c.sets = append(c.sets, ownership{no, 0}) }
+func (c *comparison) clearOwner(no, _ uint32) {
+	c.ownerUpdates = append(c.ownerUpdates, ownership{no, 0})
+}
 
 // unchanged reports whether two cells of the same row are known to be equal without reading their overflow
 // pages.
 func (c *comparison) unchanged(a, b *cell) bool {
-	return c.same && a.size == b.size && a.more == b.more && (a.more == 0 || !c.marks.has(a.more)) &&
+	return c.canPrune && a.size == b.size && a.overflow == b.overflow && (a.overflow == 0 || !c.marks.has(a.overflow)) &&
 		bytes.Equal(a.local, b.local)
 }
 
 // diffRow compares the old cell a and the new cell b of a row and emits an event if they differ. A nil cell
 // means that the row does not exist in that state.
-func (c *comparison) changed(a, b *cell, was *Table) error {
+func (c *comparison) diffRow(a, b *cell, was *Table) error {
 	if a != nil && b != nil && c.unchanged(a, b) {
-		if b.more != 0 {
-			c.owns(b.more, b.holder)
+		if b.overflow != 0 {
+			c.setOwner(b.overflow, b.holder)
 		}
 		return nil
 	}
 	var e Event
 	var before, after []byte
 	var err error
-	e.Table = c.now
+	e.Table = c.newTable
 	if a != nil {
-		if before, err = c.before.record(*a, c.loses); err != nil {
+		if before, err = c.before.record(*a, c.clearOwner); err != nil {
 			return err
 		}
 		e.Op, e.Rowid = Delete, a.rowid
 	}
 	if b != nil {
-		if after, err = c.after.record(*b, c.owns); err != nil {
+		if after, err = c.after.record(*b, c.setOwner); err != nil {
 			return err
 		}
 		e.Op, e.Rowid = Create, b.rowid
 	}
 	if a != nil && b != nil {
-		if c.equal && bytes.Equal(before, after) {
+		if c.sameRecords && bytes.Equal(before, after) {
 			return nil
 		}
 		e.Op = Update
@@ -188,11 +192,11 @@ func (c *comparison) changed(a, b *cell, was *Table) error {
 			return err
 		}
 		if c.from != nil {
-			e.Before = shift(e.Before, c.now, c.from)
+			e.Before = remapRow(e.Before, c.newTable, c.from)
 		}
 	}
 	if b != nil {
-		if e.After, err = c.now.row(c.after.text, b.rowid, after); err != nil {
+		if e.After, err = c.newTable.row(c.after.text, b.rowid, after); err != nil {
 			return err
 		}
 	}
@@ -203,12 +207,12 @@ func (c *comparison) changed(a, b *cell, was *Table) error {
 }
 
 // cellPair locates a row in the new and the old tree. old is zero for an inserted row.
-type place struct{ now, old item }
+type cellPair struct{ now, old item }
 
 // joinByKey compares the rows of a WITHOUT ROWID table and emits deletions first. It uses a hash join,
 // which needs no knowledge of collations but holds the keys of all unpruned old rows in memory.
-func (c *comparison) byKey(a, b *cursor, was *Table) error {
-	key := func(s *side, t *Table, from []int, row *cell) (string, error) {
+func (c *comparison) joinByKey(a, b *cursor, was *Table) error {
+	key := func(s *dbState, t *Table, from []int, row *cell) (string, error) {
 		record, err := s.record(*row, func(uint32, uint32) {})
 		if err != nil {
 			return "", err
@@ -218,9 +222,9 @@ func (c *comparison) byKey(a, b *cursor, was *Table) error {
 			return "", err
 		}
 		if from != nil {
-			values = shift(values, c.now, from)
+			values = remapRow(values, c.newTable, from)
 		}
-		return c.now.rowKey(values), nil
+		return c.newTable.rowKey(values), nil
 	}
 	byKey := map[string]int{}
 	var olds []item
@@ -237,14 +241,14 @@ func (c *comparison) byKey(a, b *cursor, was *Table) error {
 	if err != nil {
 		return err
 	}
-	var rows []place
+	var rows []cellPair
 	for err = b.step(); err == nil && b.ok; err = b.step() {
 		c.Stats.Rows++
-		k, err := key(c.after, c.now, nil, &b.row)
+		k, err := key(c.after, c.newTable, nil, &b.row)
 		if err != nil {
 			return err
 		}
-		p := place{now: item{b.node.no, int32(b.next - 1)}}
+		p := cellPair{now: item{b.node.no, int32(b.next - 1)}}
 		if i, ok := byKey[k]; ok && !found[i] {
 			p.old, found[i] = olds[i], true
 		}
@@ -259,7 +263,7 @@ func (c *comparison) byKey(a, b *cursor, was *Table) error {
 		}
 		row, err := c.before.cellAt(it)
 		if err == nil {
-			err = c.changed(row, nil, was)
+			err = c.diffRow(row, nil, was)
 		}
 		if err != nil {
 			return err
@@ -276,14 +280,14 @@ func (c *comparison) byKey(a, b *cursor, was *Table) error {
 				return err
 			}
 		}
-		if err := c.changed(old, now, was); err != nil {
+		if err := c.diffRow(old, now, was); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (s *side) cellAt(i item) (*cell, error) {
+func (s *dbState) cellAt(i item) (*cell, error) {
 	n, err := s.node(i.page)
 	if err != nil {
 		return nil, err
@@ -294,7 +298,7 @@ func (s *side) cellAt(i item) (*cell, error) {
 
 // renumbered reports whether the only difference is that the rows were given the rowids 1, 2, 3 and so on.
 func (c *comparison) renumbered(olds, news []item, was *Table) (bool, error) {
-	a, b := newCursor(c.before, was, olds), newCursor(c.after, c.now, news)
+	a, b := newCursor(c.before, was, olds), newCursor(c.after, c.newTable, news)
 	differs := false
 	for i := int64(1); ; i++ {
 		if err := a.step(); err != nil {
@@ -306,7 +310,7 @@ func (c *comparison) renumbered(olds, news []item, was *Table) (bool, error) {
 		if !a.ok || !b.ok {
 			return differs && a.ok == b.ok, nil
 		}
-		if b.row.rowid != i || a.row.size != b.row.size || !c.equal {
+		if b.row.rowid != i || a.row.size != b.row.size || !c.sameRecords {
 			return false, nil
 		}
 		differs = differs || a.row.rowid != i

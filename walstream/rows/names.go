@@ -16,10 +16,10 @@ import (
 // Names follows an owner map from each written page up to a b-tree root, and looks that root up in the
 // schema.
 type Names struct {
-	size  int
-	up    []uint32          // owner of each page; may be stale, so each link is verified before use
-	has   map[object]bool   // the rows of sqlite_schema
-	roots map[uint32]string // table name by b-tree root page
+	pageSize int
+	owners   []uint32          // owner of each page; may be stale, so each link is verified before use
+	objects  map[object]bool   // the rows of sqlite_schema
+	roots    map[uint32]string // table name by b-tree root page
 }
 
 // maxNamed is the limit, in pages, on databases that Names supports. Above it, the next-page pointer at the
@@ -37,7 +37,7 @@ var (
 // NewNames returns a Names that starts from the database state p. It reads the schema and the interior
 // pages only.
 func NewNames(p Pages, pageSize int) (*Names, error) {
-	n := &Names{size: pageSize}
+	n := &Names{pageSize: pageSize}
 	s, err := n.open(p)
 	if err != nil || s.count == 0 {
 		return n, err
@@ -45,12 +45,12 @@ func NewNames(p Pages, pageSize int) (*Names, error) {
 	if err := n.readSchema(s); err != nil {
 		return nil, err
 	}
-	n.up, err = walk(s, append(slices.Sorted(maps.Keys(n.roots)), 1), false)
+	n.owners, err = walk(s, append(slices.Sorted(maps.Keys(n.roots)), 1), false)
 	return n, err
 }
 
-func (n *Names) open(p Pages) (*side, error) {
-	s, err := openSide(p, n.size)
+func (n *Names) open(p Pages) (*dbState, error) {
+	s, err := openState(p, n.pageSize)
 	if err == nil && s.count >= maxNamed {
 		err = ErrLarge
 	}
@@ -66,7 +66,7 @@ func (n *Names) Read(p Pages) error {
 	}
 	up, err := scan(s, true)
 	if err == nil {
-		n.up = up
+		n.owners = up
 	}
 	return err
 }
@@ -80,16 +80,16 @@ type object struct {
 // virtual reports whether o is a virtual table.
 func (o object) virtual() bool { return o.kind == "table" && o.root == 0 }
 
-func (n *Names) readSchema(s *side) error {
-	t := &Tracker{size: n.size, schema: &schema{}}
-	rows, err := t.schemaRows(&side{size: n.size, usable: s.usable, text: s.text}, s, 0, false)
+func (n *Names) readSchema(s *dbState) error {
+	t := &Tracker{pageSize: n.pageSize, schema: &schema{}}
+	rows, err := t.schemaRows(&dbState{pageSize: n.pageSize, usable: s.usable, text: s.text}, s, 0, false)
 	if err != nil {
 		return err
 	}
-	n.has, n.roots = map[object]bool{}, map[uint32]string{}
+	n.objects, n.roots = map[object]bool{}, map[uint32]string{}
 	for _, e := range rows {
 		o := objectOf(e.After)
-		n.has[o] = true
+		n.objects[o] = true
 		if o.root > 1 {
 			n.roots[o.root] = o.table
 		}
@@ -105,43 +105,43 @@ func (n *Names) Next(after Pages, changed []uint32) ([]string, error) {
 	if err != nil || s.count == 0 {
 		return nil, err
 	}
-	for len(n.up) <= int(s.count) {
-		n.up = append(n.up, 0)
+	for len(n.owners) <= int(s.count) {
+		n.owners = append(n.owners, 0)
 	}
 	free, err := freePages(s)
 	if err != nil {
 		return nil, err
 	}
 	changed = slices.DeleteFunc(slices.Clone(changed), func(no uint32) bool {
-		return no == 0 || no > s.count || no == s.lock() || s.pointerMap(no) || free.has(no)
+		return no == 0 || no > s.count || no == s.lockPage() || s.pointerMap(no) || free.has(no)
 	})
 	for _, no := range changed {
-		if err := n.learn(s, no); err != nil {
+		if err := n.recordChildren(s, no); err != nil {
 			return nil, err
 		}
 	}
 	touched := map[string]bool{}
-	was := n.has
-	unknown, schema, err := n.tables(s, changed, touched)
+	was := n.objects
+	unknown, schema, err := n.resolveTables(s, changed, touched)
 	if err == nil && schema {
-		if err = n.readSchema(s); err == nil && !maps.Equal(was, n.has) {
-			differences(was, n.has, touched)
-			differences(n.has, was, touched)
-			unknown, _, err = n.tables(s, unknown, touched) // the pages may belong to new tables
+		if err = n.readSchema(s); err == nil && !maps.Equal(was, n.objects) {
+			addSchemaChanges(was, n.objects, touched)
+			addSchemaChanges(n.objects, was, touched)
+			unknown, _, err = n.resolveTables(s, unknown, touched) // the pages may belong to new tables
 		}
 	}
 	if err != nil {
 		return nil, err
 	}
 	for o := range was {
-		o.whole(touched)
+		o.addVirtualTable(touched)
 	}
-	for o := range n.has {
-		o.whole(touched)
+	for o := range n.objects {
+		o.addVirtualTable(touched)
 	}
 	maps.DeleteFunc(touched, func(name string, _ bool) bool { return strings.HasPrefix(Fold(name), "sqlite_") })
 	if len(unknown) > 0 {
-		n.has = was // so that a retry after Read reports the schema changes again
+		n.objects = was // so that a retry after Read reports the schema changes again
 		err = fmt.Errorf("%w: page %d", ErrUnread, unknown[0])
 	}
 	return slices.Sorted(maps.Keys(touched)), err
@@ -149,7 +149,7 @@ func (n *Names) Next(after Pages, changed []uint32) ([]string, error) {
 
 // resolveTables adds the table of each changed page to touched and returns the pages that it could not
 // attribute. schema reports whether any page belongs to sqlite_schema.
-func (n *Names) tables(s *side, changed []uint32, touched map[string]bool) (unknown []uint32, schema bool, err error) {
+func (n *Names) resolveTables(s *dbState, changed []uint32, touched map[string]bool) (unknown []uint32, schema bool, err error) {
 	known := map[uint32]uint32{}
 	for _, no := range changed {
 		root, err := n.root(s, no, known)
@@ -168,7 +168,7 @@ func (n *Names) tables(s *side, changed []uint32, touched map[string]bool) (unkn
 }
 
 // addSchemaChanges adds to touched the table of every object that is in a but not in b.
-func differences(a, b map[object]bool, touched map[string]bool) {
+func addSchemaChanges(a, b map[object]bool, touched map[string]bool) {
 	for o := range a {
 		if !b[o] {
 			touched[o.table] = true
@@ -178,7 +178,7 @@ func differences(a, b map[object]bool, touched map[string]bool) {
 
 // addVirtualTable adds o to touched if o is a virtual table and a touched table's name has the prefix of
 // its shadow tables.
-func (o object) whole(touched map[string]bool) {
+func (o object) addVirtualTable(touched map[string]bool) {
 	if !o.virtual() || touched[o.table] {
 		return
 	}
@@ -191,10 +191,10 @@ func (o object) whole(touched map[string]bool) {
 }
 
 // recordChildren makes the written page no the owner of every page that it points to.
-func (n *Names) learn(s *side, no uint32) error {
+func (n *Names) recordChildren(s *dbState, no uint32) error {
 	set := func(no, owner uint32) {
 		if no != 0 && no <= s.count {
-			n.up[no] = owner
+			n.owners[no] = owner
 		}
 	}
 	b, err := s.page(no)
@@ -206,13 +206,13 @@ func (n *Names) learn(s *side, no uint32) error {
 		set(binary.BigEndian.Uint32(b), no)
 		return nil
 	}
-	_ = s.owned(&page, set) // root verifies each link, so corruption can be ignored here
+	_ = s.eachChild(&page, set) // root verifies each link, so corruption can be ignored here
 	return nil
 }
 
 // root returns the root of the b-tree that contains page no, or 0 if the owner map leads to none. known
 // caches results for the current state, because large blobs have long overflow chains.
-func (n *Names) root(s *side, no uint32, known map[uint32]uint32) (uint32, error) {
+func (n *Names) root(s *dbState, no uint32, known map[uint32]uint32) (uint32, error) {
 	var path []uint32
 	root := uint32(0)
 	for {
@@ -226,7 +226,7 @@ func (n *Names) root(s *side, no uint32, known map[uint32]uint32) (uint32, error
 		}
 		known[no] = 0 // provisional result, which also ends cycles
 		path = append(path, no)
-		owner := n.up[no]
+		owner := n.owners[no]
 		if owner == 0 || owner > s.count {
 			break
 		}
@@ -246,7 +246,7 @@ func (n *Names) root(s *side, no uint32, known map[uint32]uint32) (uint32, error
 }
 
 // refers reports whether page from points to page to.
-func (s *side) refers(from, to uint32) (refers bool, err error) {
+func (s *dbState) refers(from, to uint32) (refers bool, err error) {
 	b, err := s.page(from)
 	if err != nil {
 		return false, err
@@ -255,6 +255,6 @@ func (s *side) refers(from, to uint32) (refers bool, err error) {
 	if !ok {
 		return binary.BigEndian.Uint32(b) == to, nil
 	}
-	err = s.owned(&page, func(child, _ uint32) { refers = refers || child == to })
+	err = s.eachChild(&page, func(child, _ uint32) { refers = refers || child == to })
 	return refers && err == nil, nil
 }

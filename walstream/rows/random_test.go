@@ -21,18 +21,18 @@ var (
 )
 
 // sqlGenerator runs random SQL against a fixture.
-type writer struct {
+type sqlGenerator struct {
 	*rand.Rand
-	w      *world
+	w      *fixture
 	tables []string
 	kinds  map[string]int
 	next   int
 	size   int
 }
 
-func (r *writer) pick(all ...string) string { return all[r.IntN(len(all))] }
+func (r *sqlGenerator) pick(all ...string) string { return all[r.IntN(len(all))] }
 
-func (r *writer) value() string {
+func (r *sqlGenerator) value() string {
 	switch r.IntN(16) {
 	case 0:
 		return "NULL"
@@ -81,7 +81,7 @@ var kinds = []struct{ sql, key, free string }{
 	{"CREATE TABLE %s([id] integer, v 'odd type', w NOT NULL DEFAULT -1.5, CONSTRAINT c PRIMARY KEY(id DESC))", "id", "v w"},
 }
 
-func (r *writer) create() string {
+func (r *sqlGenerator) create() string {
 	r.next++
 	name := fmt.Sprintf("t%d", r.next)
 	if r.IntN(8) == 0 {
@@ -99,7 +99,7 @@ func (r *writer) create() string {
 	return name
 }
 
-func (r *writer) table() (name, key string, free []string) {
+func (r *sqlGenerator) table() (name, key string, free []string) {
 	if len(r.tables) == 0 {
 		r.create()
 	}
@@ -111,7 +111,7 @@ func (r *writer) table() (name, key string, free []string) {
 }
 
 // insert inserts up to n random rows, with key values that suit the table's shape.
-func (r *writer) insert(name string, n int) {
+func (r *sqlGenerator) insert(name string, n int) {
 	verb := r.pick("INSERT", "INSERT OR IGNORE", "INSERT OR REPLACE", "REPLACE")
 	var sql string
 	v := func() string { return r.value() }
@@ -134,7 +134,7 @@ func (r *writer) insert(name string, n int) {
 	_ = r.w.try(sql)
 }
 
-func (r *writer) where(name, key string) string {
+func (r *sqlGenerator) where(name, key string) string {
 	switch r.IntN(6) {
 	case 0:
 		return fmt.Sprintf(" WHERE abs(random())%%%d=0", 1+r.IntN(20))
@@ -147,7 +147,7 @@ func (r *writer) where(name, key string) string {
 }
 
 // statement runs one random operation.
-func (r *writer) statement(inTxn bool) {
+func (r *sqlGenerator) statement(inTxn bool) {
 	name, key, free := r.table()
 	t := quote(name)
 	if len(r.w.image)*r.w.size > 2<<20 && r.IntN(3) == 0 { // shrink the database to keep steps fast
@@ -227,7 +227,7 @@ func (r *writer) statement(inTxn bool) {
 	}
 }
 
-func (r *writer) drop(name string) {
+func (r *sqlGenerator) drop(name string) {
 	for i, t := range r.tables {
 		if t == name {
 			r.tables = append(r.tables[:i:i], r.tables[i+1:]...)
@@ -236,13 +236,13 @@ func (r *writer) drop(name string) {
 	}
 }
 
-func (r *writer) rename(name, to string) {
+func (r *sqlGenerator) rename(name, to string) {
 	r.drop(name)
 	r.tables = append(r.tables, to)
 	r.kinds[to] = r.kinds[name]
 }
 
-func (r *writer) transaction() {
+func (r *sqlGenerator) transaction() {
 	if r.IntN(3) > 0 {
 		r.statement(false)
 		return
@@ -277,7 +277,7 @@ func TestRandom(t *testing.T) {
 	for range runtime.GOMAXPROCS(0) {
 		all.Go(func() {
 			for seed := range next {
-				w := randomWorld(t, seed)
+				w := runRandomHistory(t, seed)
 				txns.Add(int64(w.stats.txns))
 				events.Add(int64(w.stats.events))
 				named.Add(int64(w.stats.named))
@@ -298,12 +298,12 @@ func TestRandom(t *testing.T) {
 	t.Logf("names: %d tables had changes, %d were named; all pages were read %d times", touched.Load(), named.Load(), scans.Load())
 }
 
-func randomWorld(t *testing.T, seed uint64) *world {
+func runRandomHistory(t *testing.T, seed uint64) *fixture {
 	r := rand.New(rand.NewPCG(seed, 7))
 	size := 512 << r.IntN(8)
 	vacuum := r.IntN(3)
 	encoding := []string{"UTF-8", "UTF-8", "UTF-16le", "UTF-16be"}[r.IntN(4)]
-	w := newWorld(t, size, fmt.Sprintf("PRAGMA auto_vacuum=%d", vacuum), fmt.Sprintf("PRAGMA encoding='%s'", encoding), "PRAGMA foreign_keys=ON", "PRAGMA recursive_triggers=ON")
+	w := newFixture(t, size, fmt.Sprintf("PRAGMA auto_vacuum=%d", vacuum), fmt.Sprintf("PRAGMA encoding='%s'", encoding), "PRAGMA foreign_keys=ON", "PRAGMA recursive_triggers=ON")
 	what := fmt.Sprintf("seed %d: pages of %d, auto_vacuum %d, %s", seed, size, vacuum, encoding)
 	if r.IntN(4) == 0 {
 		w.reserve(1 + r.IntN(30))
@@ -332,7 +332,7 @@ func randomWorld(t *testing.T, seed uint64) *world {
 		w.must("CREATE TRIGGER c AFTER INSERT ON parent BEGIN INSERT INTO words VALUES('row '||new.id, new.v); INSERT OR REPLACE INTO boxes VALUES(new.id, 1, random()&255|1); DELETE FROM words WHERE docid%7=new.id%7 AND docid<20; END")
 		what += ", virtual tables"
 	}
-	g := &writer{Rand: r, w: w, kinds: map[string]int{}, size: min(size, 16384)}
+	g := &sqlGenerator{Rand: r, w: w, kinds: map[string]int{}, size: min(size, 16384)}
 	g.create()
 	for step := range *steps {
 		if w.wal && w.frame*int64(w.size) > 200<<20 {
@@ -373,8 +373,8 @@ func randomWorld(t *testing.T, seed uint64) *world {
 }
 
 // checkOwners compares the tracker's owner map with freshly built ones, for all table pages.
-func (w *world) checkOwners() error {
-	s, err := openSide(w.image, w.size)
+func (w *fixture) checkOwners() error {
+	s, err := openState(w.image, w.size)
 	if err != nil || s.count == 0 {
 		return err
 	}
@@ -391,8 +391,8 @@ func (w *world) checkOwners() error {
 		return err
 	}
 	for no, owner := range want {
-		if owner != 0 && w.tracker.up[no] != owner {
-			return fmt.Errorf("the owner of page %d is %d, the map has %d", no, owner, w.tracker.up[no])
+		if owner != 0 && w.tracker.owners[no] != owner {
+			return fmt.Errorf("the owner of page %d is %d, the map has %d", no, owner, w.tracker.owners[no])
 		}
 		if owner != 0 && scanned[no] != owner {
 			return fmt.Errorf("the owner of page %d is %d, a scan says %d", no, owner, scanned[no])
@@ -405,8 +405,8 @@ func (w *world) checkOwners() error {
 				}
 			}
 			entry := w.image[at-1][5*(uint32(no)-at-1):]
-			if said := binary.BigEndian.Uint32(entry[1:]); said != owner {
-				return fmt.Errorf("the owner of page %d is %d, SQLite says %d", no, owner, said)
+			if reported := binary.BigEndian.Uint32(entry[1:]); reported != owner {
+				return fmt.Errorf("the owner of page %d is %d, SQLite says %d", no, owner, reported)
 			}
 		}
 	}

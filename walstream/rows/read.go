@@ -19,24 +19,24 @@ func (t *Tracker) Tables() []*Table {
 // rowid order, starting after *after if after is not nil.
 func (t *Tracker) Read(p Pages, table *Table, after *int64,
 	each func(rowid int64, row []Value) (more bool, err error)) error {
-	s, err := openSide(p, t.size)
+	s, err := openState(p, t.pageSize)
 	if err != nil || s.count == 0 {
 		return err
 	}
-	r := reading{side: s, table: table, after: after, each: each}
+	r := tableScan{dbState: s, table: table, after: after, each: each}
 	_, err = r.tree(table.Root, 0)
 	return err
 }
 
-type reading struct {
-	*side
+type tableScan struct {
+	*dbState
 	table *Table
 	after *int64
 	each  func(int64, []Value) (bool, error)
 }
 
 // tree visits the rows in the subtree at page no, in key order.
-func (r *reading) tree(no uint32, depth int) (more bool, err error) {
+func (r *tableScan) tree(no uint32, depth int) (more bool, err error) {
 	if depth > maxHeight {
 		return false, fmt.Errorf("%w: a b-tree has no end", ErrCorrupt)
 	}
@@ -49,13 +49,13 @@ func (r *reading) tree(no uint32, depth int) (more bool, err error) {
 	}
 	more = true
 	for i := 0; more && err == nil && i < n.cells; i++ {
-		if !n.leaf() && !r.before(&n, i) {
+		if !n.leaf() && !r.canSkip(&n, i) {
 			if more, err = r.child(&n, i, depth); err != nil || !more {
 				break
 			}
 		}
 		if n.kind != tableInterior {
-			more, err = r.cellOf(&n, i)
+			more, err = r.visitCell(&n, i)
 		}
 	}
 	if more && err == nil && !n.leaf() {
@@ -64,7 +64,7 @@ func (r *reading) tree(no uint32, depth int) (more bool, err error) {
 	return more, err
 }
 
-func (r *reading) child(n *node, i, depth int) (bool, error) {
+func (r *tableScan) child(n *node, i, depth int) (bool, error) {
 	child, err := n.child(i)
 	if err != nil {
 		return false, err
@@ -73,11 +73,11 @@ func (r *reading) child(n *node, i, depth int) (bool, error) {
 }
 
 // canSkip reports whether all rowids under cell i of an interior page are at or before the resume point.
-func (r *reading) before(n *node, i int) bool {
+func (r *tableScan) canSkip(n *node, i int) bool {
 	if r.after == nil || n.kind != tableInterior {
 		return false
 	}
-	b, err := n.at(i)
+	b, err := n.cellBytes(i)
 	if err != nil {
 		return false // reading the child reports the error
 	}
@@ -85,7 +85,7 @@ func (r *reading) before(n *node, i int) bool {
 	return used > 0 && int64(last) <= *r.after
 }
 
-func (r *reading) cellOf(n *node, i int) (bool, error) {
+func (r *tableScan) visitCell(n *node, i int) (bool, error) {
 	c, err := r.cell(n, i)
 	if err != nil {
 		return false, err

@@ -15,7 +15,7 @@ type token struct {
 func (t token) is(word string) bool { return t.kind == 'i' && strings.EqualFold(t.text, word) }
 func (t token) name() bool          { return t.kind == 'i' || t.kind == 'q' || t.kind == 's' }
 
-func word(c byte) bool {
+func isWordByte(c byte) bool {
 	return c >= 0x80 || c == '_' || c == '$' || '0' <= c && c <= '9' || 'a' <= c|0x20 && c|0x20 <= 'z'
 }
 
@@ -57,14 +57,14 @@ func tokens(sql string) (all []token, err error) {
 			i += n + 1
 		case '0' <= c && c <= '9' || c == '.' && i+1 < len(sql) && '0' <= sql[i+1] && sql[i+1] <= '9':
 			from := i
-			for i < len(sql) && (word(sql[i]) || sql[i] == '.' || (sql[i] == '+' || sql[i] == '-') && sql[i-1]|0x20 == 'e' &&
+			for i < len(sql) && (isWordByte(sql[i]) || sql[i] == '.' || (sql[i] == '+' || sql[i] == '-') && sql[i-1]|0x20 == 'e' &&
 				!strings.HasPrefix(sql[from:], "0x") && !strings.HasPrefix(sql[from:], "0X")) {
 				i++
 			}
 			all = append(all, token{'n', sql[from:i]})
-		case word(c):
+		case isWordByte(c):
 			from := i
-			for i < len(sql) && word(sql[i]) {
+			for i < len(sql) && isWordByte(sql[i]) {
 				i++
 			}
 			all = append(all, token{'i', sql[from:i]})

@@ -50,7 +50,7 @@ func readImage(t testing.TB, path string, size int, last image) (image, []uint32
 
 // readWAL applies the WAL frames committed since the previous call and returns the new image and the
 // written pages. As in WAL capture, these include pages that were written mid-transaction and later freed.
-func (w *world) readWAL() (image, []uint32) {
+func (w *fixture) readWAL() (image, []uint32) {
 	w.t.Helper()
 	shm, err := os.ReadFile(w.path + "-shm")
 	if err != nil || len(shm) < 24 {
@@ -147,7 +147,7 @@ func (m *mirror) apply(e Event) error {
 		m.tables[name] = t
 		t.table = e.Table
 		for k, row := range t.rows {
-			t.rows[k] = shift(row, e.Table, e.From)
+			t.rows[k] = remapRow(row, e.Table, e.From)
 		}
 		return nil
 	}
@@ -309,7 +309,7 @@ func (m *mirror) tableDiffers(conn *sql.Conn, name string) error {
 }
 
 // fixture is a real database, a tracker, and mirrors built from the tracker's events.
-type world struct {
+type fixture struct {
 	t       testing.TB
 	path    string
 	size    int
@@ -326,7 +326,7 @@ type world struct {
 	stats   struct{ txns, events, named, touched, scans int }
 }
 
-func newWorld(t testing.TB, size int, pragmas ...string) *world {
+func newFixture(t testing.TB, size int, pragmas ...string) *fixture {
 	t.Helper()
 	dir := "/dev/shm"
 	if _, err := os.Stat(dir); err != nil {
@@ -337,7 +337,7 @@ func newWorld(t testing.TB, size int, pragmas ...string) *world {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	w := &world{t: t, path: filepath.Join(dir, "db"), size: size, mirror: &mirror{tables: map[string]*mirrored{}}, keyed: &mirror{tables: map[string]*mirrored{}, keyed: true}}
+	w := &fixture{t: t, path: filepath.Join(dir, "db"), size: size, mirror: &mirror{tables: map[string]*mirrored{}}, keyed: &mirror{tables: map[string]*mirrored{}, keyed: true}}
 	db, err := sql.Open("sqlite3", w.path)
 	if err != nil {
 		t.Fatal(err)
@@ -361,7 +361,7 @@ func newWorld(t testing.TB, size int, pragmas ...string) *world {
 	return w
 }
 
-func (w *world) try(sql string) error {
+func (w *fixture) try(sql string) error {
 	_, err := w.conn.ExecContext(context.Background(), sql)
 	note := ""
 	if err != nil {
@@ -377,14 +377,14 @@ func (w *world) try(sql string) error {
 	return err
 }
 
-func (w *world) must(sql string) {
+func (w *fixture) must(sql string) {
 	w.t.Helper()
 	if err := w.try(sql); err != nil {
 		w.t.Fatalf("%s: %v", sql, err)
 	}
 }
 
-func (w *world) reserve(bytes int) {
+func (w *fixture) reserve(bytes int) {
 	w.t.Helper()
 	err := w.conn.Raw(func(c any) error {
 		return c.(*sqlite3.SQLiteConn).SetFileControlInt("main", 38, bytes)
@@ -396,7 +396,7 @@ func (w *world) reserve(bytes int) {
 
 // step processes the commits since the previous step and verifies the mirrors. extra lists additional pages
 // to report as written.
-func (w *world) step(extra ...uint32) (events []Event, err error) {
+func (w *fixture) step(extra ...uint32) (events []Event, err error) {
 	var now image
 	var changed []uint32
 	if w.wal {
@@ -410,13 +410,13 @@ func (w *world) step(extra ...uint32) (events []Event, err error) {
 	changed = append(changed, extra...)
 	keyed := &Keyed{Emit: w.keyed.apply}
 	touched := map[string]bool{}
-	said := fnv.New64()
+	reported := fnv.New64()
 	err = w.tracker.Next(w.image, now, changed, func(e Event) error {
 		if len(events) < 20 {
 			events = append(events, e)
 		}
 		touched[e.Table.Name] = true
-		fmt.Fprint(said, e.Op, e.Table.Name, e.Rowid, e.Before, e.After)
+		fmt.Fprint(reported, e.Op, e.Table.Name, e.Rowid, e.Before, e.After)
 		return errors.Join(w.mirror.apply(e), keyed.Add(e))
 	})
 	if err == nil {
@@ -435,7 +435,7 @@ func (w *world) step(extra ...uint32) (events []Event, err error) {
 			fmt.Fprint(says, e.Op, e.Table.Name, e.Rowid, e.Before, e.After)
 			return nil
 		})
-		if err != nil || says.Sum64() != said.Sum64() {
+		if err != nil || says.Sum64() != reported.Sum64() {
 			return events, fmt.Errorf("a tracker that begins now says something else: %v", err)
 		}
 	}
@@ -448,7 +448,7 @@ func (w *world) step(extra ...uint32) (events []Event, err error) {
 }
 
 // checkNames checks that Names reports every table for which the tracker emitted an event.
-func (w *world) checkNames(now image, changed []uint32, touched map[string]bool) error {
+func (w *fixture) checkNames(now image, changed []uint32, touched map[string]bool) error {
 	names := w.names
 	if w.fresh {
 		var err error
@@ -457,23 +457,23 @@ func (w *world) checkNames(now image, changed []uint32, touched map[string]bool)
 		}
 		w.names = names
 	}
-	said, err := names.Next(now, changed)
+	reported, err := names.Next(now, changed)
 	if errors.Is(err, ErrUnread) {
 		w.stats.scans++
 		if err := names.Read(now); err != nil {
 			return err
 		}
-		said, err = names.Next(now, changed)
+		reported, err = names.Next(now, changed)
 	}
 	if err != nil {
 		return err
 	}
 	for name := range touched {
-		if !slices.Contains(said, name) {
-			return fmt.Errorf("table %s has changed, only %q are said to be touched", name, said)
+		if !slices.Contains(reported, name) {
+			return fmt.Errorf("table %s has changed, only %q are said to be touched", name, reported)
 		}
 	}
-	w.stats.named += len(said)
+	w.stats.named += len(reported)
 	w.stats.touched += len(touched)
 	return nil
 }
