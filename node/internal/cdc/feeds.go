@@ -1,5 +1,5 @@
-// Package cdc keeps, on a node, the lists of changed rows that its operator wants, and sends them to receivers while
-// the node is primary.
+// Package cdc implements change data capture on a node. It maintains a change log for each database that
+// the operator selected and, while the node is primary, delivers the changes to the configured sinks.
 package cdc
 
 import (
@@ -20,7 +20,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/pull"
 )
 
-// Feeds are the lists of changes that a node keeps, each of a database. Its methods may be called at once.
+// Feeds manages a node's change logs, one per database. It is safe for concurrent use.
 type Feeds struct {
 	*role.Roles
 	*senders
@@ -30,7 +30,7 @@ type Feeds struct {
 	all map[string]*keptFeed // guarded by mu
 }
 
-// New returns a node's.
+// New returns the Feeds of a node. Call Run to maintain the change logs and Send to deliver them.
 func New(r *role.Roles, c *replication.Confirmer) *Feeds {
 	f := &Feeds{Roles: r, confirmer: c, all: map[string]*keptFeed{}}
 	f.senders = &senders{feeds: f}
@@ -38,15 +38,15 @@ func New(r *role.Roles, c *replication.Confirmer) *Feeds {
 	return f
 }
 
-// keptFeed is one that is kept at the moment.
+// runningFeed is a feed together with the goroutines that run it.
 type keptFeed struct {
 	*changelog.Feed
-	life context.Context // ends when it is kept no more
+	life context.Context // canceled when the feed is stopped
 	stop context.CancelFunc
 	done sync.WaitGroup
 }
 
-// Follow is [feed.Feed.Follow], which also ends when the list is kept no more.
+// Follow is like [changelog.Feed.Follow], but also returns when the feed is stopped.
 func (k *keptFeed) Follow(ctx context.Context, since string, tables []string, send func(changelog.Event) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -54,19 +54,19 @@ func (k *keptFeed) Follow(ctx context.Context, since string, tables []string, se
 	return k.Feed.Follow(ctx, since, tables, send)
 }
 
-// wanted tells whether the node's operator wants to know what changes in a database.
+// enabled reports whether change data capture is configured for the named database.
 func (f *Feeds) wanted(name string) bool { return walstream.NameFits(name, f.Config.Changes) }
 
 func (f *Feeds) dir(name string) string { return filepath.Join(f.Config.DataDir, "changes", name) }
 
-// Run keeps the lists of the databases that there are, until ctx ends.
+// Run starts and stops feeds as databases are added and removed, until ctx is canceled.
 func (f *Feeds) Run(ctx context.Context) error {
 	f.sweep()
 	if len(f.Config.Changes) == 0 {
 		return nil
 	}
 	defer func() {
-		for name := range f.all { // only this goroutine changes it
+		for name := range f.all { // no lock needed: only this goroutine modifies f.all
 			f.end(name)
 		}
 	}()
@@ -92,12 +92,12 @@ func (f *Feeds) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
-		case <-time.After(time.Second): // a database is opened without a change of the cluster
+		case <-time.After(time.Second): // a database can open without a change in cluster state
 		}
 	}
 }
 
-// sweep removes the lists that nobody wants any more.
+// removeDisabled deletes the change logs of databases for which capture is no longer configured.
 func (f *Feeds) sweep() {
 	kept, err := os.ReadDir(f.dir(""))
 	for _, entry := range kept {
@@ -135,14 +135,14 @@ func (f *Feeds) end(name string) {
 	}
 }
 
-// of returns the feed of a database; nil: none is kept.
+// lookup returns the running feed of a database, or nil.
 func (f *Feeds) of(name string) *keptFeed {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.all[name]
 }
 
-// names returns the databases of which lists are kept.
+// names returns the set of databases that have a running feed.
 func (f *Feeds) names() map[string]bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -153,7 +153,7 @@ func (f *Feeds) names() map[string]bool {
 	return all
 }
 
-// Status adds to databases how their lists are.
+// Status fills in the change log status of each database in all.
 func (f *Feeds) Status(all []api.Database) {
 	for i := range all {
 		if k := f.of(all[i].Name); k != nil {
@@ -187,13 +187,13 @@ func (f *Feeds) Changes(ctx context.Context, db, since string, tables []string, 
 	return err
 }
 
-// fed is a database as its feed needs it. It implements [feed.Database].
+// feedSource implements [changelog.Database] for one of the node's databases.
 type fed struct {
 	feeds *Feeds
 	name  string
 }
 
-// Final implements [feed.Database].
+// Final implements [changelog.Database].
 func (f fed) Final() (walstream.Position, <-chan struct{}) {
 	d := f.feeds.Databases.Known(f.name)
 	if d == nil {
@@ -202,15 +202,15 @@ func (f fed) Final() (walstream.Position, <-chan struct{}) {
 	return d.Progress.Committed()
 }
 
-// Rests implements [feed.Database]. On the primary the writer comes first, while other nodes keep lists as well. What
-// is missing is made up for as soon as somebody reads here, the node follows, or the log has grown by a quarter of its
-// bound.
+// CanPause implements [changelog.Database]. A primary with followers gives priority to the application's
+// writes and lets its change log lag. The change log catches up when a reader connects, the node becomes a
+// follower, or the transaction log has grown by a quarter of its size limit.
 func (f fed) Rests(at walstream.Position) bool {
 	n := f.feeds
 	return n.Session() != nil && len(n.Copying()) > 0 && n.Shared.TXLog.Grown(f.name, at) < n.Config.LogBytes/4
 }
 
-// Snapshot implements [feed.Database].
+// Snapshot implements [changelog.Database].
 func (f fed) Snapshot(ctx context.Context) (*pull.Snapshot, error) {
 	d := f.feeds.Databases.Known(f.name)
 	if d == nil {
@@ -219,7 +219,7 @@ func (f fed) Snapshot(ctx context.Context) (*pull.Snapshot, error) {
 	return d.Snapshot(ctx)
 }
 
-// Clone implements [feed.Database].
+// Clone implements [changelog.Database].
 func (f fed) Clone(to *os.File) error {
 	d := f.feeds.Databases.Known(f.name)
 	if d == nil {

@@ -15,20 +15,21 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// senders send changed rows to receivers while this node is primary.
+// senders delivers row changes to the sinks while this node is primary.
 type senders struct {
 	feeds *Feeds
 
 	mu     sync.Mutex
-	texts  []string      // the receivers, as they are configured; guarded by mu
-	sender *sink.Sender  // of this term, or one that is not run; guarded by mu
-	anew   chan struct{} // closed when the receivers are configured anew; guarded by mu
+	texts  []string      // sink specifications from the configuration; guarded by mu
+	sender *sink.Sender  // the current term's sender, or an idle one for status; guarded by mu
+	anew   chan struct{} // closed when the sinks are reconfigured; guarded by mu
 }
 
-// senderLook is how often it is looked whether this node has become primary.
+// primaryPollInterval is how often to check whether this node has become primary.
 const senderLook = 200 * time.Millisecond
 
-// Adopt has other receivers sent to, which were validated. Those that were gone are asked again.
+// SetReceivers replaces the sink specifications, which must already be validated. Sinks that responded 410
+// Gone are tried again.
 func (s *senders) Adopt(texts []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -39,7 +40,7 @@ func (s *senders) Adopt(texts []string) {
 	s.sender = s.newSender(0)
 }
 
-// Receivers returns them as they are configured now.
+// Receivers returns the current sink specifications.
 func (s *senders) Receivers() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -47,7 +48,7 @@ func (s *senders) Receivers() []string {
 }
 
 func (s *senders) newSender(epoch uint64) *sink.Sender {
-	receivers, _ := sink.ParseReceivers(s.texts) // Validate has tried it
+	receivers, _ := sink.ParseReceivers(s.texts) // already validated with the configuration
 	n := sending{Feeds: s.feeds, epoch: epoch}
 	for _, r := range receivers {
 		n.receivers = append(n.receivers, r.Name)
@@ -55,7 +56,7 @@ func (s *senders) newSender(epoch uint64) *sink.Sender {
 	return sink.New(sink.Config{Receivers: receivers, Node: n, Logger: s.feeds.Shared.Logger})
 }
 
-// Send sends what changes to the receivers in each term as primary, until ctx ends.
+// Send delivers changes to the sinks whenever this node is primary, until ctx is canceled.
 func (s *senders) Send(ctx context.Context) error {
 	for ctx.Err() == nil {
 		s.mu.Lock()
@@ -78,7 +79,7 @@ func (s *senders) Send(ctx context.Context) error {
 	return nil
 }
 
-// term sends until a term is over, or the receivers are configured anew.
+// runTerm runs a sender until the term ends or the sinks are reconfigured.
 func (s *senders) term(ctx context.Context, t *role.Session, anew <-chan struct{}) {
 	ctx, end := context.WithCancel(ctx)
 	defer end()
@@ -102,11 +103,11 @@ func (s *senders) term(ctx context.Context, t *role.Session, anew <-chan struct{
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.sender == sender {
-		s.sender = s.newSender(0) // which says what the cluster knows
+		s.sender = s.newSender(0) // an idle sender reports the offsets in the cluster state
 	}
 }
 
-// receiversOf returns how the receivers of a database's changes do.
+// receiversOf returns the status of each sink that receives changes of db.
 func (s *senders) receiversOf(db string) (all []api.ChangesReceiver) {
 	s.mu.Lock()
 	sender := s.sender
@@ -114,7 +115,8 @@ func (s *senders) receiversOf(db string) (all []api.ChangesReceiver) {
 	for _, is := range sender.Standing(db) {
 		r := api.ChangesReceiver{Name: is.Receiver, URL: is.URL, ID: is.Place}
 		if parts := strings.SplitN(is.Place, "-", 3); len(parts) > 1 {
-			if at, err := walstream.ParseBookmark(parts[0] + "-" + parts[1]); err == nil { // else a later version has written it
+			// a newer version may use an ID format that does not parse
+			if at, err := walstream.ParseBookmark(parts[0] + "-" + parts[1]); err == nil {
 				r.TXID = at.TXID.String()
 			}
 		}
@@ -126,17 +128,17 @@ func (s *senders) receiversOf(db string) (all []api.ChangesReceiver) {
 	return all
 }
 
-// sending is this node in a term, as a sender needs it. It implements [send.Node].
+// senderNode implements [sink.Node] for one term as primary.
 type sending struct {
 	*Feeds
 	epoch     uint64
 	receivers []string
 }
 
-// Databases implements [send.Node].
+// Databases implements [sink.Node].
 func (s sending) Databases() map[string]bool { return s.names() }
 
-// Follow implements [send.Node].
+// Follow implements [sink.Node].
 func (s sending) Follow(ctx context.Context, db, since string, tables []string, each func(changelog.Event) error) error {
 	k := s.of(db)
 	if k == nil {
@@ -145,12 +147,12 @@ func (s sending) Follow(ctx context.Context, db, since string, tables []string, 
 	return k.Follow(ctx, since, tables, each)
 }
 
-// Place implements [send.Node].
+// Offset implements [sink.Node].
 func (s sending) Place(p sink.Pair) string {
 	return s.Cluster.State().Sent[state.SentKey(p.Receiver, p.Database)]
 }
 
-// Note implements [send.Node].
+// SaveOffsets implements [sink.Node].
 func (s sending) Note(ctx context.Context, places map[sink.Pair]string) error {
 	sent := state.Sent{Epoch: s.epoch, Receivers: s.receivers, Places: map[string]string{}}
 	for p, place := range places {

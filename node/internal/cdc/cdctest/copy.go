@@ -15,15 +15,15 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// Copy applies events to a database of its own, as a program would that reads them.
+// Copy is a test consumer that applies change events to its own database.
 type Copy struct {
 	T      *testing.T
 	Conn   *sql.Conn
 	Stream []string
-	Begins []string // what it was told each time that it had to begin
+	Begins []string // data of each begin event received
 }
 
-// NewCopy returns one that has nothing yet.
+// NewCopy returns a Copy with an empty database.
 func NewCopy(t *testing.T) *Copy {
 	return &Copy{T: t, Conn: open(t, filepath.Join(t.TempDir(), "copy.db"))}
 }
@@ -56,7 +56,7 @@ func (c *Copy) exec(q string, args ...any) {
 
 func quoted(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
 
-// Take applies an event.
+// Apply applies one event.
 func (c *Copy) Take(id, kind string, data []byte) {
 	c.T.Helper()
 	if kind != "" {
@@ -103,7 +103,7 @@ func (c *Copy) schema(d told) {
 	case "DROP":
 		c.exec("DROP TABLE " + quoted(change.ID))
 	case "CREATE":
-		c.exec("DROP TABLE IF EXISTS " + quoted(change.ID)) // it may come twice before its rows are read
+		c.exec("DROP TABLE IF EXISTS " + quoted(change.ID)) // during a snapshot, a table's CREATE event may arrive twice
 		c.exec(d.DDL)
 	case "ALTER":
 		c.exec("ALTER TABLE " + quoted(change.From.ID) + " RENAME TO was")
@@ -161,7 +161,7 @@ func (c *Copy) change(d told) {
 		strings.Join(marks, ",")), args...)
 }
 
-// Dump writes all rows of all tables.
+// Dump returns all rows of all tables as sorted text, for comparison.
 func Dump(t *testing.T, conn *sql.Conn) string {
 	t.Helper()
 	var b strings.Builder

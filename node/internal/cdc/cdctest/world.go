@@ -1,4 +1,4 @@
-// Package cdctest has a database whose commits a feed can be made of, and a program that follows one.
+// Package cdctest provides a source database and a consumer for testing change data capture.
 package cdctest
 
 import (
@@ -26,7 +26,7 @@ import (
 
 const pageSize = 1024
 
-// World is a real database, and the log of a node that has its commits. It implements what a feed asks of its database.
+// Source is a real database and a transaction log of its commits. It implements changelog.Database.
 type World struct {
 	T    *testing.T
 	path string
@@ -35,12 +35,12 @@ type World struct {
 
 	mu    sync.Mutex
 	image [][]byte           // guarded by mu
-	at    walstream.Position // of the image; guarded by mu
-	final walstream.Position // guarded by mu
-	more  chan struct{}      // guarded by mu
+	at    walstream.Position // position of image; guarded by mu
+	final walstream.Position // position that counts as durable on a quorum; guarded by mu
+	more  chan struct{}      // closed when final advances; guarded by mu
 }
 
-// New returns a world whose database is empty.
+// New returns a Source with an empty database.
 func New(t *testing.T) *World {
 	t.Helper()
 	w := &World{T: t, path: filepath.Join(t.TempDir(), "app.db"), more: make(chan struct{}),
@@ -75,7 +75,8 @@ func (w *World) must(q string) {
 	}
 }
 
-// Commit runs a transaction and logs what it has written. It is final at once, unless held.
+// Commit runs script and logs the changed pages as one transaction. Unless held is set, the transaction
+// immediately counts as durable on a quorum.
 func (w *World) Commit(script string, held bool) {
 	w.T.Helper()
 	w.must(script)
@@ -107,7 +108,7 @@ func (w *World) Commit(script string, held bool) {
 	}
 }
 
-// Finish makes everything final.
+// MarkDurable marks all logged transactions as durable on a quorum.
 func (w *World) Finish() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -116,14 +117,14 @@ func (w *World) Finish() {
 	w.more = make(chan struct{})
 }
 
-// At returns where the database stands.
+// At returns the database's current position.
 func (w *World) At() walstream.Position {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.at
 }
 
-// Final implements feed.Database, as the next three do.
+// Final implements changelog.Database, as do the next three methods.
 func (w *World) Final() (walstream.Position, <-chan struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -147,7 +148,8 @@ func (w *World) Snapshot(context.Context) (*pull.Snapshot, error) {
 
 func (w *World) Clone(*os.File) error { return errors.ErrUnsupported }
 
-// Write makes random SQL.
+// RandomSQL returns a random script that modifies the tables in [Tables]. It may be a VACUUM only if vacuum
+// is set.
 func Write(r *rand.Rand, vacuum bool) string {
 	value := func() string {
 		return []string{"NULL", fmt.Sprint(r.IntN(100)), "1.5", "7.0", "'it''s <b>'", "x'00ff'", "'é\"\\'",
@@ -191,6 +193,6 @@ func Write(r *rand.Rand, vacuum bool) string {
 	return script + ";COMMIT"
 }
 
-// Tables makes the tables that [Write] writes to.
+// Tables is the SQL that creates the tables used by [RandomSQL].
 const Tables = `CREATE TABLE orders(id INTEGER PRIMARY KEY, status, note); CREATE TABLE named(name TEXT PRIMARY KEY, v);
 CREATE TABLE pairs(a INT, b TEXT, v, PRIMARY KEY(b,a)) WITHOUT ROWID; CREATE TABLE loose(v); CREATE INDEX i ON orders(status)`

@@ -17,12 +17,14 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// chunkBytes is how much of a database is read at once.
+// chunkBytes is the size of each read when comparing a snapshot with the private copy.
 const chunkBytes = 1 << 20
 
-// anew makes the private copy of the database as it is, from which the list begins, for a reason that its readers are
-// told. The copy is from after a position: where a follower has yet to apply what the list can't take in, that would
-// come again.
+// reset rebuilds the private copy from a snapshot of the database and restarts the change log there.
+// Readers receive reason in a Begin event.
+//
+// If after is not zero, the snapshot must be newer than after. Otherwise a follower that has not yet
+// applied the transaction that caused the reset would hit it again.
 func (f *Feed) anew(ctx context.Context, l *list, after walstream.Position, reason string) error {
 	s, err := f.snapshot(ctx, after)
 	if err != nil {
@@ -62,7 +64,8 @@ func (f *Feed) anew(ctx context.Context, l *list, after walstream.Position, reas
 	return f.note()
 }
 
-// snapshot begins a snapshot of the database as soon as that is beyond a position.
+// snapshot returns a snapshot of the database, waiting until its position is past after. A zero after
+// accepts any position.
 func (f *Feed) snapshot(ctx context.Context, after walstream.Position) (*pull.Snapshot, error) {
 	for {
 		s, err := f.cfg.Database.Snapshot(ctx)
@@ -78,11 +81,12 @@ func (f *Feed) snapshot(ctx context.Context, after walstream.Position) (*pull.Sn
 	}
 }
 
-// fill writes a snapshot into a new copy. Where the file system can share blocks only what differs is written.
+// fill writes a snapshot into a new private copy. If the file system can clone the database file, only the
+// pages that differ are written.
 func (f *Feed) fill(ctx context.Context, c *private, s *pull.Snapshot) error {
 	shared := f.cfg.Database.Clone(c.file) == nil
 	if !shared {
-		if err := c.file.Truncate(0); err != nil { // a part may have come
+		if err := c.file.Truncate(0); err != nil { // the failed clone may have left partial data
 			return err
 		}
 		if err := f.room(int64(c.count) * int64(c.size)); err != nil {
@@ -92,18 +96,18 @@ func (f *Feed) fill(ctx context.Context, c *private, s *pull.Snapshot) error {
 	zeros := make([]byte, c.size)
 	return compare(ctx, c, s, func(no uint32, was, now []byte) error {
 		if !shared && bytes.Equal(now, zeros) {
-			return nil // a hole
+			return nil // leave a hole
 		}
 		_, err := c.file.WriteAt(now, int64(no-1)*int64(c.size))
 		return err
 	})
 }
 
-// room says if there is none for a copy.
+// checkFreeSpace returns an error if the file system lacks space for a copy of the given size.
 func (f *Feed) room(bytes int64) error {
 	var st unix.Statfs_t
 	if err := unix.Statfs(f.cfg.Dir, &st); err != nil {
-		return nil // writing says it
+		return nil // if space is short, the writes will fail
 	}
 	if free := int64(st.Bavail) * st.Bsize; free < bytes+bytes/16 {
 		return fmt.Errorf("to tell which rows change in %s takes a private copy of it, of %d MB, and %s has %d MB free: make room, or start without --changes %s",
@@ -112,7 +116,7 @@ func (f *Feed) room(bytes int64) error {
 	return nil
 }
 
-// compare calls differs for each page of a snapshot that is not the same in the copy's file.
+// compare calls differs for each page of s that differs from the same page in the copy's file.
 func compare(ctx context.Context, c *private, s *pull.Snapshot, differs func(no uint32, was, now []byte) error) error {
 	size := int(s.PageSize)
 	now, was := make([]byte, max(chunkBytes, size)), make([]byte, max(chunkBytes, size))
@@ -128,7 +132,7 @@ func compare(ctx context.Context, c *private, s *pull.Snapshot, differs func(no 
 		if first == 1 {
 			sqlitefile.Normalise(part)
 		}
-		n, _ := c.file.ReadAt(was[:len(part)], int64(first-1)*int64(size)) // what can't be read differs, or is zeros
+		n, _ := c.file.ReadAt(was[:len(part)], int64(first-1)*int64(size)) // treat unreadable bytes as zeros
 		clear(was[n:len(part)])
 		for i := range int(count) {
 			a, b := was[i*size:(i+1)*size], part[i*size:(i+1)*size]
@@ -143,9 +147,10 @@ func compare(ctx context.Context, c *private, s *pull.Snapshot, differs func(no 
 	return nil
 }
 
-// takeDifference takes everything that has changed up to now for one transaction: the log does not say it.
+// catchUpByDiff compares the private copy with the current database and records the difference as one
+// merged transaction. It is used when the transaction log has a gap.
 func (f *Feed) takeDifference(ctx context.Context) error {
-	if err := f.write(false); err != nil { // so that the file is what the copy is
+	if err := f.write(false); err != nil { // compare reads the file, so flush the pending pages first
 		return err
 	}
 	s, err := f.cfg.Database.Snapshot(ctx)
@@ -185,5 +190,5 @@ func (f *Feed) takeDifference(ctx context.Context) error {
 	if err := f.transaction(txn, true); err != nil {
 		return f.anew(ctx, f.list, walstream.Position{}, err.Error())
 	}
-	return f.write(true) // the log has nothing from before, by which to make the copy whole after a crash
+	return f.write(true) // checkpoint now: the transaction log cannot replay this gap after a crash
 }

@@ -12,18 +12,18 @@ import (
 	"github.com/lsnode/lsnode/walstream/rows"
 )
 
-// keptBytes is how much of the copy's file is held in memory.
+// pageCacheBytes limits the page cache of the private copy.
 const keptBytes = 8 << 20
 
-// private is the copy of the database: a file, and the pages that are not to be written to it yet. It is not safe for
-// concurrent use. It implements [rows.Pages].
+// privateCopy is the feed's copy of the database: a file, plus pending pages that must not be written to it
+// until their events are durable. It implements [rows.Pages] and is not safe for concurrent use.
 type private struct {
 	file  *os.File
-	size  int // of a page
+	size  int // page size in bytes
 	count uint32
-	newer map[uint32]int64 // pages that are in fresh, by their place there
+	newer map[uint32]int64 // offset in spool of each page not yet written to the file
 	fresh spool
-	kept  map[uint32][]byte // pages of the file as it is
+	kept  map[uint32][]byte // pages read from the file
 }
 
 func newPrivate(file *os.File, dir string, size int, count uint32) *private {
@@ -33,10 +33,10 @@ func newPrivate(file *os.File, dir string, size int, count uint32) *private {
 
 var _ rows.Pages = (*private)(nil)
 
-// PageCount returns the size of the database.
+// PageCount returns the number of pages in the database.
 func (p *private) PageCount() uint32 { return p.count }
 
-// Page returns a page. It stays as it is until write.
+// Page returns a page. The data is valid until the next call to write.
 func (p *private) Page(no uint32) ([]byte, error) {
 	if at, ok := p.newer[no]; ok {
 		return p.fresh.read(at, p.size)
@@ -45,7 +45,8 @@ func (p *private) Page(no uint32) ([]byte, error) {
 		return b, nil
 	}
 	b := make([]byte, p.size)
-	if _, err := p.file.ReadAt(b, int64(no-1)*int64(p.size)); err != nil && err != io.EOF { // beyond it there are zeros
+	// pages past the end read as zeros
+	if _, err := p.file.ReadAt(b, int64(no-1)*int64(p.size)); err != nil && err != io.EOF {
 		return nil, fmt.Errorf("read the private copy: %w", err)
 	}
 	if len(p.kept)*p.size >= keptBytes {
@@ -55,7 +56,8 @@ func (p *private) Page(no uint32) ([]byte, error) {
 	return b, nil
 }
 
-// next is the database after a transaction, beside the one before it.
+// stagedTxn is a view of the private copy with one more transaction applied. The copy still shows the
+// previous state, so the two can be compared.
 type next struct {
 	*private
 	count   uint32
@@ -63,10 +65,10 @@ type next struct {
 	written []uint32
 }
 
-// PageCount returns the size of the database then.
+// PageCount returns the number of pages after the transaction.
 func (n *next) PageCount() uint32 { return n.count }
 
-// Page returns a page as it is then.
+// Page returns a page as of the end of the transaction.
 func (n *next) Page(no uint32) ([]byte, error) {
 	if at, ok := n.pages[no]; ok {
 		return n.fresh.read(at, n.size)
@@ -74,7 +76,7 @@ func (n *next) Page(no uint32) ([]byte, error) {
 	return n.private.Page(no)
 }
 
-// after takes the pages of a transaction, and returns the database after it.
+// stage spools the pages of txn and returns a view of the database after it.
 func (p *private) after(txn *walstream.Txn) (*next, error) {
 	n := &next{private: p, count: txn.PageCount, pages: map[uint32]int64{}}
 	for page, err := range txn.Pages {
@@ -90,13 +92,13 @@ func (p *private) after(txn *walstream.Txn) (*next, error) {
 	return n, nil
 }
 
-// become goes on to the database after a transaction.
+// advance makes a staged transaction the current state of the copy.
 func (p *private) become(n *next) {
 	maps.Copy(p.newer, n.pages)
 	p.count = n.count
 }
 
-// write writes the newer pages to the file, and returns how many bytes that were.
+// write writes the pending pages to the file, without syncing, and returns their total size.
 func (p *private) write() (int64, error) {
 	for _, no := range slices.Sorted(maps.Keys(p.newer)) {
 		if no > p.count {
@@ -117,7 +119,7 @@ func (p *private) write() (int64, error) {
 	return bytes, nil
 }
 
-// sync makes the file durable, and gives back the room that the database has left.
+// sync truncates the file if the database has shrunk, and then syncs it.
 func (p *private) sync() error {
 	st, err := p.file.Stat()
 	if err == nil && st.Size() > int64(p.count)*int64(p.size) {

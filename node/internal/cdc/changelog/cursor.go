@@ -9,18 +9,18 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// cursor is a reader's place in the list. One goroutine uses it.
+// cursor is a reader's position in the change log. It is not safe for concurrent use.
 type cursor struct {
 	list *list
-	no   uint64 // of the file
+	no   uint64 // segment number
 	off  int64
-	file *os.File // nil: not opened yet
+	file *os.File // opened on first read
 }
 
-// errBehind says that the list does not go back so far any more.
+// errBehind means that the requested part of the change log is no longer retained.
 var errBehind = errors.New("the list of changes begins later")
 
-// end returns a cursor at the list's end.
+// end returns a cursor at the end of the committed entries.
 func (l *list) end() cursor {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -28,10 +28,11 @@ func (l *list) end() cursor {
 	return cursor{list: l, no: last.no, off: last.size}
 }
 
-// before tells whether a cursor has more to read up to another one.
+// before reports whether c precedes d.
 func (c *cursor) before(d cursor) bool { return c.no < d.no || c.no == d.no && c.off < d.off }
 
-// next returns the next entry, or io.EOF at the list's end. A file that was removed meanwhile is [errBehind].
+// next returns the next entry. It returns io.EOF at the end of the change log, and [errBehind] if the
+// cursor's segment has been removed.
 func (c *cursor) next() (kind byte, data []byte, err error) {
 	for {
 		size, last, err := c.list.reaches(c.no)
@@ -58,7 +59,7 @@ func (c *cursor) next() (kind byte, data []byte, err error) {
 	}
 }
 
-// reaches returns how much of a file is whole, and whether it is the last one.
+// segmentSize returns the committed size of segment no and whether it is the last segment.
 func (l *list) reaches(no uint64) (size int64, last bool, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -72,16 +73,17 @@ func (l *list) reaches(no uint64) (size int64, last bool, err error) {
 
 func (c *cursor) close() {
 	if c.file != nil {
-		_ = c.file.Close() // only read from
+		_ = c.file.Close() // read-only, so the error is irrelevant
 		c.file = nil
 	}
 }
 
-// same tells whether a database has the same content at two positions. A new epoch changes nothing.
+// sameContent reports whether a database has the same content at p and q. It ignores the epoch.
 func same(p, q walstream.Position) bool { return p.TXID == q.TXID && p.Checksum == q.Checksum }
 
-// find returns a cursor before what follows a position; within: before the transaction that ends there. [errBehind]:
-// the list begins later. [errInside]: the list has nothing of that position.
+// find returns a cursor at the first entry after pos or, if within is set, at the start of the transaction
+// that ends at pos. It returns [errBehind] if the change log starts after pos, and [errUnknownPosition] if
+// pos is not a transaction boundary in it.
 func (l *list) find(pos walstream.Position, within bool) (_ cursor, err error) {
 	c := cursor{list: l, no: l.fileOf(pos, within)}
 	if c.no == 0 {
@@ -113,13 +115,14 @@ func (l *list) find(pos walstream.Position, within bool) (_ cursor, err error) {
 		case h.Post.Compare(pos) <= 0:
 		case kind == entryHead && !h.follows(pos) || within:
 			return c, errInside
-		default: // whoever reads on into a new beginning is told
+		default: // if this entry is a reset, the reader gets a Begin event from it
 			return here, nil
 		}
 	}
 }
 
-// fileOf returns the number of the file in which a position is, or which ends before it; 0: there is none.
+// segmentFor returns the number of the segment in which find starts searching for pos, or 0 if all segments
+// start too late.
 func (l *list) fileOf(pos walstream.Position, within bool) (no uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -131,11 +134,11 @@ func (l *list) fileOf(pos walstream.Position, within bool) (no uint64) {
 	return no
 }
 
-// follows tells whether nothing has changed between a position and the transaction, which is the first one that ends
-// after it. A position that is in the middle of it, or that a failover has left behind, is none of those.
+// follows reports whether a reader at pos can continue with h, the first transaction that ends after pos,
+// without missing a change. It is false if pos is inside h or was lost in a failover.
 func (h *head) follows(pos walstream.Position) bool {
 	return same(h.Pre, pos) || h.Pre.Compare(pos) > 0 && pos.TXID < h.Pre.TXID
 }
 
-// errInside says that the list has nothing of a position.
+// errUnknownPosition means that a position is not a transaction boundary in this change log.
 var errInside = errors.New("the list of changes has no such place: it is of another database, commits were merged there, or a failover has left them behind")

@@ -1,26 +1,35 @@
-// Package changelog keeps a list of the rows that change in a database, of which nothing is ever taken back.
+// Package changelog maintains a durable log of the row changes in a database. An event in it is never
+// retracted.
 //
-//	log of the node ── only up to what a majority has ──▶ Feed ── events ──▶ list on disk ──▶ any number of readers
-//	                                                      │  ▲
-//	                                            new pages ▼  │ old pages
-//	                                                     private copy
+//	transaction log ── committed only ──▶ Feed ── events ──▶ change log ──▶ readers
+//	                                      │  ▲
+//	                            new pages ▼  │ old pages
+//	                                  private copy
 //
-// The log has whole pages; which rows have changed shows by comparing them with what was before (package rows). That is
-// in a private copy of the database, which nobody else reads: it stands at exactly the position up to which there are
-// events. Since nothing is read beyond what a majority has on disk, no failover can undo an event, and there is no code
-// for that.
+// The node's transaction log holds page images. A [Feed] derives row changes by comparing them with the
+// previous pages (see package rows), which it reads from a private copy of the database. The copy is always
+// at exactly the position up to which events exist. The feed reads only transactions that are durable on a
+// quorum, so no failover can undo an event, and there is no rollback code.
 //
-// # What is durable, in this order
+// # Durability order
 //
-//  1. the events of some transactions, in the list;
-//  2. their pages, in the private copy;
-//  3. now and then the copy as a whole, and then the position at which it stood.
+//  1. The events of a batch of transactions are synced to the change log.
+//  2. Their pages are written to the private copy.
+//  3. Periodically the copy is synced, and then its position is recorded in a checkpoint file.
 //
-// After a crash the copy gets all pages from that position up to the list's end from the log again: page images are
-// whole, so twice is as good as once. Events that were lost with the list's end are made again, the same bytes, by
-// every node.
+// After a crash, the feed replays pages from the transaction log into the copy, from the checkpoint to the
+// end of the change log. Replay is idempotent because it writes full page images. Events lost from the tail
+// of the change log are regenerated, and every node generates the same bytes.
 //
-// Where the log has no more what follows, or the database went on elsewhere than its log says, the copy is compared
-// with the database as it is, and the difference is one transaction. Where that can't be said either, the list begins
-// anew: its readers are told so, and get all rows.
+// # Gaps
+//
+// If the transaction log was truncated or no longer continues from the feed's position, the feed compares
+// the copy with the current database and records the difference as one merged transaction. If that fails
+// too, the change log is reset: readers get a [Begin] event and then all rows.
+//
+// # Snapshots
+//
+// A reader that needs all rows reads them from the private copy in chunks, between transactions,
+// interleaved with the changes. Event IDs carry the snapshot's progress, so an interrupted snapshot can
+// resume on any node.
 package changelog

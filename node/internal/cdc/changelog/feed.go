@@ -24,7 +24,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// Log is a node's log, as package txlog has it.
+// Log is the part of the node's transaction log, [txlog.Log], that a feed uses.
 type Log interface {
 	Since(db string, after walstream.Position) iter.Seq2[*walstream.Txn, error]
 	Last(db string) walstream.Position
@@ -34,76 +34,79 @@ type Log interface {
 
 var _ Log = (*txlog.Log)(nil)
 
-// Database is what a feed asks of the database that it is of. Its methods may be called at once.
+// Database is the source database of a feed. It must be safe for concurrent use.
 type Database interface {
-	// Final returns up to which transaction of an epoch a majority has the database on disk, and a channel that is closed
-	// when it is more. No failover takes any of that back.
+	// Final returns the latest position that is durable on a quorum, which no failover can undo, and a channel
+	// that is closed when that position advances.
 	Final() (walstream.Position, <-chan struct{})
-	// Rests tells whether the list may wait at a position for a while if nobody reads it: others have what is in it, and
-	// the log goes back far enough.
+	// CanPause reports whether the change log may stay at the given position while it has no readers, because
+	// other nodes have the changes and the transaction log retains enough to catch up.
 	Rests(at walstream.Position) bool
-	// Snapshot begins a snapshot of the database as it is now.
+	// Snapshot opens a snapshot of the current database.
 	Snapshot(ctx context.Context) (*pull.Snapshot, error)
-	// Clone lets a new file have the blocks of the database's file, as far as the file system can: then they take no room
-	// of their own. What they hold is not looked at.
+	// Clone makes the new file to share the blocks of the database file, if the file system supports that. It
+	// only saves space: the cloned content need not be consistent.
 	Clone(to *os.File) error
 }
 
-// Config is what a [Feed] is made of.
+// Config configures a [Feed].
 type Config struct {
-	Dir       string // of the private copy and the list; made if absent; required
-	Name      string // of the database; required
+	Dir       string // holds the private copy and the change log; created if missing; required
+	Name      string // database name; required
 	Log       Log    // required
 	Database  Database
-	Logger    *slog.Logger  // default: none
-	KeepBytes int64         // how long the list may be; required
-	KeepFor   time.Duration // how old; required
+	Logger    *slog.Logger  // nil discards log output
+	KeepBytes int64         // retention limit by size; required
+	KeepFor   time.Duration // retention limit by age; required
 }
 
-// Feed keeps the list of one database. [Feed.Run] makes it, any number of readers [Feed.Follow] it.
+// Feed maintains the change log of one database. [Feed.Run] writes it, and any number of readers can call
+// [Feed.Follow] concurrently.
 type Feed struct {
 	cfg   Config
-	began chan struct{}         // closed once there is a list
-	state atomic.Pointer[State] // as it is told
+	began chan struct{}         // closed once the change log is open
+	state atomic.Pointer[State] // last state stored by publishState
 
 	readers atomic.Int64
-	came    chan struct{} // holds a token when a reader has come; buffered
+	came    chan struct{} // buffered; wakes Run when a reader connects
 
-	// mu is held while a transaction is taken in, and while rows are read from the copy.
+	// mu is held while a transaction is processed and while snapshot rows are read from the copy.
 	mu      sync.Mutex
 	copy    *private           // guarded by mu
 	tracker *rows.Tracker      // guarded by mu
-	at      walstream.Position // where both stand; guarded by mu
-	time    time.Time          // of the newest commit in them; guarded by mu
-	list    *list              // set once, before began is closed
+	at      walstream.Position // position of copy and tracker; guarded by mu
+	time    time.Time          // time of the commit at that position; guarded by mu
+	list    *list              // set once, before ready is closed
 
-	// Of Run's goroutine.
-	noted    walstream.Position // where the copy was durable
+	// The remaining fields belong to Run's goroutine.
+	noted    walstream.Position // position of the last checkpoint
 	notedAt  time.Time
-	unsynced int64     // bytes written to the copy since
-	spare    spare     // of the last transaction's writer
-	pending  time.Time // since when pages wait to be written; zero: none do
+	unsynced int64     // bytes written to the copy since the last checkpoint
+	spare    spare     // reused by each transaction's writer
+	pending  time.Time // when the oldest unflushed transaction was processed; zero if none
 }
 
-// New returns a feed that holds nothing until [Feed.Run].
+// New returns a Feed. It opens no files until [Feed.Run] is called.
 func New(cfg Config) *Feed {
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	return &Feed{cfg: cfg, began: make(chan struct{}), came: make(chan struct{}, 1)}
 }
 
 const (
-	// writeAfter is how long events wait at most until they are durable and their pages go into the copy.
+	// flushInterval is the longest that events wait before they are synced and their pages are written to the
+	// copy.
 	writeAfter = 200 * time.Millisecond
-	// writeBytes is how much waits at most.
+	// flushBytes is the amount of pending page data that triggers an early flush.
 	writeBytes = spoolMemory / 2
-	// noteAfter and noteBytes are how often the copy is made durable.
+	// A checkpoint is due after checkpointInterval, or once checkpointBytes have been written to the copy.
 	noteAfter = time.Minute
-	// restLook is how often it is looked whether a list that rests has to go on.
+	// pausePollInterval is how often a paused feed checks whether it must resume.
 	restLook  = time.Second
 	noteBytes = 64 << 20
 )
 
-// noted is what a file beside the copy says of it.
+// checkpointRecord is the content of the checkpoint file. It describes the private copy as of its last
+// sync.
 type noted struct {
 	Version  int                `json:"version"`
 	At       walstream.Position `json:"at"`
@@ -116,7 +119,8 @@ const notedVersion = 1
 func (f *Feed) copyPath() string  { return filepath.Join(f.cfg.Dir, "copy") }
 func (f *Feed) notedPath() string { return filepath.Join(f.cfg.Dir, "copy.json") }
 
-// Run makes the list until ctx ends. What goes wrong is told and tried again.
+// Run maintains the change log until ctx is canceled. It logs errors, reports them in [Feed.State], and
+// retries with backoff.
 func (f *Feed) Run(ctx context.Context) {
 	wait := backoff.First
 	for ctx.Err() == nil {
@@ -135,7 +139,7 @@ func (f *Feed) Run(ctx context.Context) {
 	f.tell(nil)
 }
 
-// run opens what there is and goes on from there, until ctx ends or something fails.
+// run opens the change log and processes transactions until ctx is canceled or an error occurs.
 func (f *Feed) run(ctx context.Context) (err error) {
 	if err := os.MkdirAll(f.cfg.Dir, 0o700); err != nil {
 		return err
@@ -176,10 +180,11 @@ func (f *Feed) run(ctx context.Context) (err error) {
 	}
 }
 
-// rests tells whether there is nothing to do for now though the log goes on.
+// paused reports whether the feed should leave new transactions unprocessed for now.
 func (f *Feed) rests() bool { return !f.Read() && f.cfg.Database.Rests(f.at) }
 
-// open opens list and copy and brings them to one position, or begins anew.
+// open opens the change log and the private copy, and replays the copy up to the end of the change log. If
+// either is missing or unusable, the change log is reset.
 func (f *Feed) open(ctx context.Context) error {
 	was, size, pages, err := f.readNoted()
 	l, listErr := f.list, error(nil)
@@ -208,13 +213,13 @@ func (f *Feed) open(ctx context.Context) error {
 	}
 	c := newPrivate(file, f.cfg.Dir, size, pages)
 	if err := f.replay(c, was, l.at); err != nil {
-		_ = file.Close() // it is made anew
+		_ = file.Close() // reset replaces the file
 		f.cfg.Logger.Info("the list of changes begins anew", "database", f.cfg.Name, "reason", err)
 		return f.anew(ctx, l, walstream.Position{}, "after a crash the log did not go back far enough")
 	}
 	tracker, err := rows.New(c, size)
 	if err != nil {
-		_ = file.Close() // as above
+		_ = file.Close() // reset replaces the file
 		return f.anew(ctx, l, walstream.Position{}, "the private copy was damaged")
 	}
 	f.begin(l, c, tracker, l.at, time.Now())
@@ -222,7 +227,7 @@ func (f *Feed) open(ctx context.Context) error {
 	return nil
 }
 
-// begin lets readers in.
+// install sets the feed's copy, tracker and position. The first call also unblocks waiting readers.
 func (f *Feed) begin(l *list, c *private, tracker *rows.Tracker, at walstream.Position, when time.Time) {
 	f.mu.Lock()
 	f.copy, f.tracker, f.at, f.time = c, tracker, at, when
@@ -234,7 +239,7 @@ func (f *Feed) begin(l *list, c *private, tracker *rows.Tracker, at walstream.Po
 	}
 }
 
-// shut closes the copy. The list stays open for its readers.
+// closeCopy closes the private copy. The change log stays open for its readers.
 func (f *Feed) shut() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -246,7 +251,7 @@ func (f *Feed) shut() error {
 	return err
 }
 
-// Close closes what is open, after Run has returned and all readers have ended.
+// Close closes the change log. Call it only after Run and all readers have returned.
 func (f *Feed) Close() error {
 	if f.list == nil {
 		return nil
@@ -266,7 +271,8 @@ func (f *Feed) readNoted() (at walstream.Position, size int, pages uint32, err e
 	return n.At, n.PageSize, n.Pages, nil
 }
 
-// replay writes the pages of all transactions between two positions into the copy.
+// replay writes the pages of the transactions after from, up to and including to, into the copy. It
+// generates no events.
 func (f *Feed) replay(c *private, from, to walstream.Position) error {
 	if to.Compare(from) < 0 {
 		return fmt.Errorf("the private copy is at %v, the list of changes at %v", from, to)
@@ -304,8 +310,8 @@ func (f *Feed) replay(c *private, from, to walstream.Position) error {
 	return nil
 }
 
-// write makes the events durable, writes their pages into the copy and, now and then or if so wanted, notes where that
-// is.
+// flush syncs the change log and then writes the pending pages to the copy. It also takes a checkpoint if
+// one is due or force is set.
 func (f *Feed) write(note bool) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -323,7 +329,7 @@ func (f *Feed) write(note bool) error {
 		f.unsynced += n
 		f.pending = time.Time{}
 	} else {
-		f.copy.fresh.reset() // at rest its memory is given back
+		f.copy.fresh.reset() // release memory while idle
 	}
 	if f.noted == f.at || !note && f.unsynced < noteBytes && time.Since(f.notedAt) < noteAfter {
 		return nil
@@ -331,7 +337,8 @@ func (f *Feed) write(note bool) error {
 	return f.note()
 }
 
-// note makes the copy durable and notes where it stands.
+// checkpoint syncs the private copy, records its position, and applies the retention limits to the change
+// log. The caller must hold f.mu.
 func (f *Feed) note() error {
 	if err := f.copy.sync(); err != nil {
 		return err
@@ -347,7 +354,7 @@ func (f *Feed) note() error {
 	return f.list.trim(f.cfg.KeepBytes, f.cfg.KeepFor)
 }
 
-// Remove removes everything that a feed has kept in a directory.
+// Remove deletes a feed's directory with its change log and private copy.
 func Remove(dir string) error {
 	if err := os.RemoveAll(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove a list of changes: %w", err)

@@ -20,8 +20,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// Whoever applies the events has the same rows, over crashes of the node, and whichever node it reads from: the streams of two
-// nodes are the same bytes.
+// TestFollow checks that a consumer ends up with the database's rows despite crashes and switching between
+// nodes, and that two nodes produce byte-identical streams.
 func TestFollow(t *testing.T) {
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
@@ -39,7 +39,7 @@ func TestFollow(t *testing.T) {
 			for step := range 120 {
 				held := r.IntN(5) == 0
 				w.Commit(cdctest.Write(r, true), held)
-				if step == 40 { // another node begins to keep a list
+				if step == 40 { // start a change log on a second node
 					w.Finish()
 					two, _ = w.feed(t.TempDir())
 					wanderer = newConsumer(t)
@@ -53,10 +53,10 @@ func TestFollow(t *testing.T) {
 				case 0:
 					reader.until(one, w.At())
 				case 1:
-					if wanderer != nil { // from the one node to the other
+					if wanderer != nil { // switch between the nodes at random
 						wanderer.until([]*Feed{one, two}[r.IntN(2)], w.At())
 					}
-				case 2: // the process dies at some moment
+				case 2: // simulate a crash
 					again := crash(t, r, one)
 					endOne()
 					one, endOne = w.feed(again)
@@ -75,7 +75,7 @@ func TestFollow(t *testing.T) {
 					t.Errorf("%s had to begin %d times: %s", name, len(c.Begins), c.Begins)
 				}
 			}
-			// From where both only had changes they were told the same.
+			// After the second consumer's snapshot, both streams must be identical.
 			from := slices.IndexFunc(wanderer.Stream, func(s string) bool { return strings.Contains(s, " "+Complete+" ") }) + 1
 			first := slices.Index(reader.Stream, wanderer.Stream[from])
 			if first < 0 || !slices.Equal(reader.Stream[first:], wanderer.Stream[from:]) {
@@ -86,8 +86,8 @@ func TestFollow(t *testing.T) {
 	}
 }
 
-// crash returns a directory as the process leaves it that dies now: with an end that is torn. Before there is a whole
-// copy beside the list, that would have to begin anew.
+// crash returns a copy of the feed's directory as a crash would leave it, with a torn tail. It first waits
+// for a checkpoint, without which the change log would be reset.
 func crash(t *testing.T, r *rand.Rand, f *Feed) string {
 	t.Helper()
 	dbtest.Within(t, f.began, "a list of changes")
@@ -114,7 +114,7 @@ func crash(t *testing.T, r *rand.Rand, f *Feed) string {
 	return again
 }
 
-// What isn't final yet is told to nobody.
+// TestOnlyFinal checks that a transaction is not published until it is durable on a quorum.
 func TestOnlyFinal(t *testing.T) {
 	w := newWorld(t)
 	w.Commit(cdctest.Tables, false)
@@ -134,7 +134,7 @@ func TestOnlyFinal(t *testing.T) {
 	}
 }
 
-// cut is a log that goes back to a position only.
+// truncatedLog is a transaction log that has nothing before from.
 type cut struct {
 	*txlog.Log
 	from walstream.Position
@@ -147,8 +147,8 @@ func (c cut) Since(db string, after walstream.Position) iter.Seq2[*walstream.Txn
 	return c.Log.Since(db, after)
 }
 
-// Where the log has no more what follows, everything up to now is one transaction. A reader who stood in the middle of it has to read
-// all rows, and is told so.
+// TestLogTooShort checks that a gap in the transaction log becomes one merged transaction, and that a
+// reader positioned inside the gap gets a Begin event and all rows.
 func TestLogTooShort(t *testing.T) {
 	w := newWorld(t)
 	w.Commit(cdctest.Tables, false)
@@ -160,12 +160,12 @@ func TestLogTooShort(t *testing.T) {
 		c.until(f, w.At())
 	}
 	end()
-	other, _ := w.feed(t.TempDir()) // another node's
+	other, _ := w.feed(t.TempDir()) // a second node's feed
 	r := rand.New(rand.NewPCG(7, 7))
 	for range 30 {
 		w.Commit(cdctest.Write(r, false), false)
 	}
-	there.until(other, w.At()) // stands in the middle of what follows
+	there.until(other, w.At()) // this position ends up inside the merged transaction
 	for range 30 {
 		w.Commit(cdctest.Write(r, false), false)
 	}
@@ -184,11 +184,11 @@ func TestLogTooShort(t *testing.T) {
 	}
 }
 
-// late is a database that a follower applies later than its log has it.
+// laggingDB simulates a follower whose database is behind its transaction log.
 type late struct {
 	*world
 	was  *pull.Snapshot
-	left atomic.Int32 // how often it is still what it was
+	left atomic.Int32 // how many more times Snapshot returns the stale snapshot
 }
 
 func (l *late) Snapshot(ctx context.Context) (*pull.Snapshot, error) {
@@ -198,7 +198,8 @@ func (l *late) Snapshot(ctx context.Context) (*pull.Snapshot, error) {
 	return l.world.Snapshot(ctx)
 }
 
-// What a list can't take in has its readers read all rows once, also where the database does not have it yet.
+// TestBeginsOnce checks that an oversized transaction causes exactly one reset, even if the database has
+// not applied it yet.
 func TestBeginsOnce(t *testing.T) {
 	w := &late{world: newWorld(t)}
 	w.Commit(cdctest.Tables, false)

@@ -17,24 +17,24 @@ import (
 	"github.com/lsnode/lsnode/walstream/rows"
 )
 
-// Event is one that a reader is told.
+// Event is a change log event as delivered to a reader.
 type Event struct {
-	ID   string // by which it is asked to go on after this event, on any node
-	Type string // "": nothing has happened, and the ID is newer
+	ID   string // pass to Follow, on any node, to resume after this event
+	Type string // empty for a heartbeat, which carries only the current ID
 	Data []byte // JSON; valid until the next event
 }
 
-// Start asks for all rows first.
+// Start is the since value that requests a snapshot of all rows before the changes.
 const Start = "start"
 
-// heartbeat is how often a reader hears something.
+// heartbeat is the interval between heartbeat events.
 const heartbeat = 10 * time.Second
 
-// Follow calls send with every event after since: the ID of an event or a bookmark, [Start], or nothing for what comes
-// next. tables are those that are wanted; none: all. Where the list doesn't say what followed, the reader is told
-// [Begin], and gets all rows.
+// Follow calls send for every event after since, which is an event ID, a bookmark, [Start], or "" for new
+// events only. If tables is not empty, it selects the tables to report. If the change log cannot continue
+// from since, the reader gets a [Begin] event and then all rows.
 //
-// It ends with ctx, with an error of send's, or with one that says what is wrong with since.
+// Follow returns when ctx is canceled, when send returns an error, or if since is invalid.
 func (f *Feed) Follow(ctx context.Context, since string, tables []string, send func(Event) error) error {
 	r := &reader{feed: f, tables: tables, send: send}
 	select {
@@ -52,7 +52,7 @@ func (f *Feed) Follow(ctx context.Context, since string, tables []string, send f
 	switch since {
 	case "":
 		r.id.at = f.list.position()
-		r.after, _ = f.cfg.Database.Final() // the list may be behind
+		r.after, _ = f.cfg.Database.Final() // the change log may lag behind the committed position
 	case Start:
 		if err := r.begin("all rows were asked for"); err != nil {
 			return err
@@ -72,44 +72,47 @@ func (f *Feed) Follow(ctx context.Context, since string, tables []string, send f
 	return r.run(ctx)
 }
 
-// ErrNoList says that there is no list of changes yet.
+// ErrNoLog is returned by Follow when the change log does not exist yet.
 var ErrNoList = errors.New("there is no list of changes yet")
 
-// ErrSince says that what was asked for is no place in a list.
+// ErrSince is returned by Follow when since cannot be parsed.
 var ErrSince = errors.New("want the ID of a change, a bookmark, or " + Start)
 
-// Read tells whether anybody follows.
+// HasReaders reports whether any call to Follow is active.
 func (f *Feed) Read() bool { return f.readers.Load() > 0 }
 
-// position returns where the list stands.
+// position returns the database position at the end of the change log.
 func (l *list) position() walstream.Position {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.stands
 }
 
-// reader is one that follows. One goroutine uses it.
+// reader holds the state of one call to Follow.
 type reader struct {
 	feed   *Feed
 	tables []string
 	send   func(Event) error
 	at     cursor
-	id     id                 // of the newest event, or where the reader began
-	after  walstream.Position // what ended before it was over when the reader came
-	over   bool               // the present transaction was
-	head   head               // of that
-	skip   int                // events of the next transaction that it had before
-	sent   int                // events of the present one
-	event  int                // the number of the last one
+	id     id                 // ID of the last event, or the starting point
+	after  walstream.Position // skip transactions up to here, which committed before the reader connected
+	over   bool               // the current transaction is being skipped
+	head   head               // header of the current transaction
+	skip   int                // leading events of the transaction that the consumer got before it resumed
+	sent   int                // events of the current transaction that the consumer has
+	event  int                // number of the last event read in the current transaction
 }
 
-// patience is how long a position is awaited that the list has not reached.
+// waitTimeout is how long a reader waits for the change log to open, or to advance toward a requested
+// position.
 const patience = 10 * time.Second
 
-// resume goes to where a reader was.
+// resume positions the reader after the event from. If the change log cannot continue from there, it starts
+// a snapshot.
 func (r *reader) resume(ctx context.Context, from id) error {
 	l := r.feed.list
-	for grown := l.grown(); from.at.Compare(l.position()) > 0; grown = l.grown() { // as right after a commit
+	// a bookmark from a recent commit can be ahead of the change log
+	for grown := l.grown(); from.at.Compare(l.position()) > 0; grown = l.grown() {
 		select {
 		case <-grown:
 			continue
@@ -134,7 +137,8 @@ func (r *reader) resume(ctx context.Context, from id) error {
 	return nil
 }
 
-// begin has all rows read, for a reason that the reader is told.
+// startSnapshot moves the reader to the end of the change log and sends a Begin event with the given
+// reason. run then sends the rows.
 func (r *reader) begin(reason string) error {
 	r.at.close()
 	r.at = r.feed.list.end()
@@ -147,7 +151,8 @@ func (r *reader) begin(reason string) error {
 	return r.send(Event{ID: r.id.String(), Type: Begin, Data: data})
 }
 
-// run sends what there is, and what comes.
+// run sends the existing events and then waits for new ones. During a snapshot it alternates between
+// changes and chunks of rows.
 func (r *reader) run(ctx context.Context) error {
 	tick := time.NewTicker(heartbeat)
 	defer tick.Stop()
@@ -174,7 +179,7 @@ func (r *reader) run(ctx context.Context) error {
 	}
 }
 
-// drain sends what the list has up to a place.
+// drain sends the entries up to end.
 func (r *reader) drain(ctx context.Context, end cursor) error {
 	for r.at.before(end) {
 		if err := ctx.Err(); err != nil {
@@ -197,7 +202,7 @@ func (r *reader) drain(ctx context.Context, end cursor) error {
 	return nil
 }
 
-// take sends an entry of the list.
+// handleEntry processes one change log entry and sends the resulting events.
 func (r *reader) take(kind byte, data []byte) error {
 	switch kind {
 	case entryPart:
@@ -224,7 +229,7 @@ func (r *reader) take(kind byte, data []byte) error {
 	return nil
 }
 
-// part sends events, each in a line.
+// sendPart sends the events in an entryPart, which holds one per line.
 func (r *reader) part(data []byte) error {
 	if r.over {
 		return nil
@@ -232,7 +237,7 @@ func (r *reader) part(data []byte) error {
 	for line := range bytes.Lines(data) {
 		r.event++
 		if r.event <= r.skip {
-			r.sent++ // the end of the transaction is news
+			r.sent++ // counted so that the Transaction event is still sent
 			continue
 		}
 		kind, rest, _ := bytes.Cut(bytes.TrimSuffix(line, []byte("\n")), []byte("\t"))
@@ -245,9 +250,10 @@ func (r *reader) part(data []byte) error {
 			continue
 		}
 		if p := r.id.place; p != nil && table[1] == "" && rows.Fold(table[0]) > p.table {
-			continue // it is read later, as it is then
+			continue // the snapshot will read this table later, with the change included
 		}
-		// without the event: who is cut off after it would go on reading
+		// A rename or renumbering invalidates the snapshot's progress. Restart without sending the event, because a
+		// consumer that disconnected right after it would resume the old snapshot.
 		if r.id.place != nil && (table[1] != "" || string(kind) == Renumbered) {
 			return r.begin(fmt.Sprintf("%s was altered while its rows were read", table[0]))
 		}

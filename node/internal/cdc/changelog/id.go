@@ -9,26 +9,30 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// id names an event, on every node: the bookmark of its transaction, and its number in that. While all rows are read it
-// also says how far that is.
+// id identifies an event on every node, by the bookmark of its transaction and its number within that
+// transaction. During a snapshot it also records the snapshot's progress. The text forms are:
 //
-//	lsb1-…             the transaction is whole
-//	lsb1-…-17          its 17th event
-//	lsb1-…-0.17        the 17th event after it of what this node has merged: other nodes have several transactions
-//	                   there, so whoever is cut off begins after the one that the ID names
-//	lsb1-…-17-6f726465-800000000000002a    the same, when the rows up to 42 of a table had been read
+//	lsb1-…       the end of the transaction
+//	lsb1-…-17    its 17th event
+//	lsb1-…-0.17  the 17th event of a merged transaction that follows the bookmark
+//	lsb1-…-17-6f726465-800000000000002a
+//	             event 17, during a snapshot that has read table "orde" up to rowid 42
+//
+// Other nodes may have several transactions in place of a merged one, so a reader that disconnects inside
+// it resumes at the bookmark.
 type id struct {
 	at    walstream.Position
-	event int    // 0: all of them
-	later int    // number of an event after it, of several transactions that were merged; 0: none
-	place *place // nil: no rows are read
+	event int    // event number, or 0 for the end of the transaction
+	later int    // event number in a merged transaction that follows at, or 0
+	place *place // nil unless a snapshot is in progress
 }
 
-// place is how far all rows have been read: tables before this one in the order of their names are done.
+// scanPos is the progress of a snapshot. Tables are read in name order, so all tables that sort before
+// table are complete.
 type place struct {
-	table string // as package rows folds it; "": none was begun
-	begun bool   // some rows of it were read
-	rowid int64  // the last of them
+	table string // name folded by rows.Fold; empty before the first table
+	begun bool   // some rows of the table have been read
+	rowid int64  // last rowid read
 }
 
 func (i id) String() string {

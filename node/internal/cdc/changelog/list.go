@@ -18,18 +18,18 @@ import (
 	"github.com/lsnode/lsnode/walstream/notify"
 )
 
-// The list is files of entries, each with its length, its check sum and its kind before it:
+// The change log is a sequence of segment files. Each holds entries in this format, with sizes in bytes:
 //
-//	length (4)  CRC-32C of the rest (4)  kind (1)  data
+//	length (4) | CRC-32C of kind and data (4) | kind (1) | data
 //
-// A transaction is a head, one or several parts with its events, and its end. What is behind the last whole one is
-// cut off at the next start.
+// A transaction is an entryHead, one or more entryParts, and an entryEnd. Recovery truncates an incomplete
+// transaction at the end of the last segment.
 const (
-	entryMark  = 'P' // the list stands at a position; also first in each file
-	entryAnew  = 'A' // the list begins anew at one: readers have to read all rows
-	entryHead  = 'T' // a transaction begins
-	entryPart  = 'E' // events of it, one in a line
-	entryEnd   = 'Z' // it is whole
+	entryMark  = 'P' // records a position; starts every segment that is not a reset
+	entryAnew  = 'A' // the change log restarts at a position; readers need all rows
+	entryHead  = 'T' // start of a transaction
+	entryPart  = 'E' // events of the transaction, one per line
+	entryEnd   = 'Z' // end of the transaction
 	entrySize  = 9
 	maxEntry   = 64 << 20
 	partBytes  = 256 << 10
@@ -37,40 +37,45 @@ const (
 	listSuffix = ".changes"
 )
 
-// head is the data of a mark, of a beginning and of a transaction's head.
+// head is the JSON payload of entryMark, entryReset and entryHead.
 type head struct {
-	Version int                `json:"version,omitempty"` // of the list, in the first entry of a file
-	Pre     walstream.Position `json:"pre"`               // before the transaction
-	Post    walstream.Position `json:"post"`              // after it, and where a mark or a beginning is
-	Time    int64              `json:"time,omitempty"`    // in milliseconds
-	Merged  bool               `json:"merged,omitempty"`  // other nodes have several transactions in its place
-	Reason  string             `json:"reason,omitempty"`  // why the list begins anew
+	Version int                `json:"version,omitempty"` // format version, set in the first entry of a segment
+	Pre     walstream.Position `json:"pre"`               // position before the transaction
+	Post    walstream.Position `json:"post"`              // position after the transaction, or of the mark or reset
+	Time    int64              `json:"time,omitempty"`    // Unix time in milliseconds
+	// other nodes may have several transactions in place of this one
+	Merged bool   `json:"merged,omitempty"`
+	Reason string `json:"reason,omitempty"` // why the change log was reset
 }
 
-// listVersion is the version of the files.
+// formatVersion is the version of the segment format.
 const listVersion = 1
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// list is the list on disk. One goroutine writes, any number read.
+// store is the change log on disk. One goroutine writes, and any number may read.
+//
+// The writer appends entries with add and publishes them with commit, or discards them with rollback.
+// Readers see only committed entries. Committing does not sync: the transactions are already durable on a
+// quorum, so lost entries can be regenerated.
 type list struct {
 	dir  string
-	file *os.File // the last one
-	buf  []byte   // what is to be written to it
-	size int64    // of the last file, with what is not whole and buf
+	file *os.File // the last segment, open for writing
+	buf  []byte   // entries not yet written to file
+	size int64    // size of the last segment, including uncommitted entries and buf
 	at   walstream.Position
 
 	mu     sync.Mutex
 	files  []*listFile        // oldest first, never empty; guarded by mu
-	stands walstream.Position // at, for readers; guarded by mu
-	more   notify.Notifier    // notified when the list grows
+	stands walstream.Position // copy of at for readers; guarded by mu
+	more   notify.Notifier    // notified when entries are committed
 }
 
-// listFile is one file of the list.
+// segment describes one file of the change log.
 type listFile struct {
 	no    uint64
-	first walstream.Position // where the list stood when it began
-	size  int64              // of what is whole; guarded by list.mu
+	first walstream.Position // position at the start of the segment
+	size  int64              // committed size; guarded by store.mu
 	made  time.Time
 }
 
@@ -78,7 +83,7 @@ func (l *list) path(no uint64) string {
 	return filepath.Join(l.dir, fmt.Sprintf("%016x", no)+listSuffix)
 }
 
-// openList opens the list of a directory; io.EOF: there is none.
+// openStore opens the change log in dir. It returns io.EOF if there is none.
 func openList(dir string) (_ *list, err error) {
 	l := &list{dir: dir}
 	names, err := filepath.Glob(filepath.Join(dir, "*"+listSuffix))
@@ -91,7 +96,7 @@ func openList(dir string) (_ *list, err error) {
 		if _, err := fmt.Sscanf(filepath.Base(name), "%x", &f.no); err != nil {
 			return nil, fmt.Errorf("open list of changes: %s is none of its files", name)
 		}
-		if err := l.look(f); errors.Is(err, io.EOF) && f.size < entrySize { // a crash left it so
+		if err := l.look(f); errors.Is(err, io.EOF) && f.size < entrySize { // a crash interrupted the segment's creation
 			if err := os.Remove(name); err != nil {
 				return nil, err
 			}
@@ -107,13 +112,13 @@ func openList(dir string) (_ *list, err error) {
 	return l, l.recover()
 }
 
-// look reads where a file begins.
+// readSegmentHeader fills in f from the file's metadata and first entry.
 func (l *list) look(f *listFile) error {
 	file, err := os.Open(l.path(f.no))
 	if err != nil {
 		return err
 	}
-	defer file.Close() // only read from
+	defer file.Close() // read-only, so the error is irrelevant
 	st, err := file.Stat()
 	if err != nil {
 		return err
@@ -137,7 +142,8 @@ func (l *list) look(f *listFile) error {
 
 var errListDamaged = errors.New("the list of changes is damaged")
 
-// recover cuts off what is not whole at the end of the last file.
+// recover opens the last segment for writing and truncates it after the last complete transaction, mark or
+// reset.
 func (l *list) recover() error {
 	last := l.files[len(l.files)-1]
 	file, err := os.OpenFile(l.path(last.no), os.O_RDWR, 0)
@@ -148,7 +154,7 @@ func (l *list) recover() error {
 	for off := int64(0); ; {
 		kind, data, err := readEntry(file, off, last.size)
 		if err != nil {
-			break // torn, or the end
+			break // torn entry or end of file
 		}
 		off += entrySize + int64(len(data))
 		var h head
@@ -169,7 +175,8 @@ func (l *list) recover() error {
 	return nil
 }
 
-// readEntry reads an entry of a file that is whole up to size. io.EOF: there is none.
+// readEntry reads and verifies the entry at off in a file whose valid length is size. It returns io.EOF if
+// no entry header fits there.
 func readEntry(f io.ReaderAt, off, size int64) (kind byte, data []byte, err error) {
 	var top [entrySize]byte
 	if off+entrySize > size {
@@ -192,7 +199,7 @@ func readEntry(f io.ReaderAt, off, size int64) (kind byte, data []byte, err erro
 	return top[8], data, nil
 }
 
-// appendEntry appends an entry with what comes before it.
+// appendEntry appends an entry, with its length, checksum and kind, to b.
 func appendEntry(b []byte, kind byte, data []byte) []byte {
 	from := len(b)
 	b = binary.BigEndian.AppendUint32(b, uint32(len(data)))
@@ -201,7 +208,7 @@ func appendEntry(b []byte, kind byte, data []byte) []byte {
 	return b
 }
 
-// add writes an entry, which counts once commit is called.
+// add appends an entry, which stays invisible to readers until commit.
 func (l *list) add(kind byte, data []byte) error {
 	if len(data) > maxEntry {
 		return fmt.Errorf("write list of changes: %w: an event of %d bytes", errLarge, len(data))
@@ -215,7 +222,7 @@ func (l *list) add(kind byte, data []byte) error {
 	return nil
 }
 
-// errLarge says that a transaction has changed too much.
+// errLarge means that an event or a transaction exceeds a size limit.
 var errLarge = errors.New("too much has changed at once")
 
 func (l *list) addHead(kind byte, h head) error {
@@ -226,7 +233,7 @@ func (l *list) addHead(kind byte, h head) error {
 	return l.add(kind, data)
 }
 
-// flush hands to the kernel what was added.
+// flush writes the buffered entries to the file without syncing.
 func (l *list) flush() error {
 	if len(l.buf) == 0 {
 		return nil
@@ -242,7 +249,7 @@ func (l *list) flush() error {
 	return nil
 }
 
-// commit makes everything that was added part of the list, which stands at a position then.
+// commit makes the added entries visible to readers and advances the change log to at.
 func (l *list) commit(at walstream.Position) error {
 	if err := l.flush(); err != nil {
 		return err
@@ -255,13 +262,14 @@ func (l *list) commit(at walstream.Position) error {
 	return nil
 }
 
-// undo forgets what was added since commit.
+// rollback discards the entries added since the last commit.
 func (l *list) undo() error {
 	l.buf, l.size = l.buf[:0], l.files[len(l.files)-1].size
 	return l.file.Truncate(l.size)
 }
 
-// mark notes where the list stands, if transactions without an event were the last ones.
+// mark records the position at if the change log is behind it, which happens when the latest transactions
+// produced no events.
 func (l *list) mark(at walstream.Position) error {
 	if at == l.at {
 		return nil
@@ -272,7 +280,7 @@ func (l *list) mark(at walstream.Position) error {
 	return l.commit(at)
 }
 
-// sync makes the list durable.
+// sync flushes the last segment to stable storage.
 func (l *list) sync() error {
 	if err := l.file.Sync(); err != nil {
 		return fmt.Errorf("make the list of changes durable: %w", err)
@@ -280,8 +288,8 @@ func (l *list) sync() error {
 	return nil
 }
 
-// turn begins a new file: with a mark, or, if there is a reason, with a beginning. What was added and not committed is
-// forgotten.
+// rotate discards any uncommitted entries and starts a new segment at the given position. The segment
+// starts with a reset if reason is not empty, and with a mark otherwise.
 func (l *list) turn(at walstream.Position, reason string) (err error) {
 	next := &listFile{no: 1, first: at, made: time.Now()}
 	if len(l.files) > 0 {
@@ -311,7 +319,7 @@ func (l *list) turn(at walstream.Position, reason string) (err error) {
 		return errors.Join(fmt.Errorf("begin a file of the list of changes: %w", err), file.Close(), os.Remove(file.Name()))
 	}
 	if l.file != nil {
-		_ = l.file.Close() // it is durable
+		_ = l.file.Close() // already synced
 	}
 	l.file, l.size, l.at = file, next.size, at
 	l.mu.Lock()
@@ -321,7 +329,8 @@ func (l *list) turn(at walstream.Position, reason string) (err error) {
 	return nil
 }
 
-// trim removes the oldest files while the list is too long or they are too old.
+// trim removes the oldest segments while the change log exceeds the size or age limit. It never removes the
+// last segment.
 func (l *list) trim(bytes int64, age time.Duration) error {
 	l.mu.Lock()
 	total := int64(0)
@@ -343,7 +352,7 @@ func (l *list) trim(bytes int64, age time.Duration) error {
 	return nil
 }
 
-// grown returns a channel that is closed when there is more.
+// grown returns a channel that is closed at the next commit or rotation.
 func (l *list) grown() <-chan struct{} {
 	return l.more.Next()
 }

@@ -11,34 +11,36 @@ import (
 )
 
 const (
-	// readRows and readBytes bound how many rows are read at once, between two transactions.
+	// readRows and readBytes limit one snapshot chunk. The feed processes no transactions while a chunk is
+	// read.
 	readRows  = 1000
 	readBytes = 1 << 20
-	// readWhole bounds tables without rowids, which are read at once.
+	// maxWithoutRowidBytes limits the snapshot of a WITHOUT ROWID table, which must be read in a single chunk.
 	readWhole = 256 << 20
 )
 
-// rowsRead are some rows as they were at a place in the list.
+// snapshotChunk holds consecutive snapshot events, all read at the same point in the change log.
 type rowsRead struct {
-	end    cursor // all that comes before it is in them
-	place  place  // after them
-	done   bool   // there are no more
+	end    cursor // the rows reflect every entry before this cursor
+	place  place  // snapshot progress after the chunk
+	done   bool   // this is the last chunk
 	events []readEvent
 }
 
-// readEvent is one of them, and the place after it.
+// snapshotEvent is one event of a chunk, with the snapshot's progress after it.
 type readEvent struct {
 	kind  string
 	data  []byte
 	place place
 }
 
-// read sends the next rows, after what the list has up to them. A change that is told before its row was read is no
-// harm to who takes a row for what it is now: the row is read later, as it is then.
+// sendChunk reads the next snapshot chunk, sends the changes that precede it, and then sends its rows. A
+// change may arrive before the snapshot has reached its row. That is harmless if the consumer upserts,
+// because the snapshot later sends the row's state at that time.
 func (r *reader) read(ctx context.Context) error {
 	next, err := r.feed.readNext(*r.id.place, r.wants)
 	if errors.Is(err, errResting) {
-		select { // the copy is made anew; then all rows are too
+		select { // wait for the copy to be reopened or rebuilt; a rebuild restarts the snapshot
 		case <-r.feed.list.grown():
 			return nil
 		case <-time.After(time.Second):
@@ -55,7 +57,7 @@ func (r *reader) read(ctx context.Context) error {
 		return err
 	}
 	if r.id.place != place {
-		return nil // it began anew meanwhile
+		return nil // drain restarted the snapshot, so the chunk is obsolete
 	}
 	for _, e := range next.events {
 		r.id.place = &e.place
@@ -70,13 +72,14 @@ func (r *reader) read(ctx context.Context) error {
 	return r.send(Completed(r.id.String()))
 }
 
-// Completed returns the event that says, at an ID, that all rows were read.
+// Completed returns the event that ends a snapshot, with the given ID.
 func Completed(id string) Event { return Event{ID: id, Type: Complete, Data: []byte("{}")} }
 
-// errResting says that there is no copy to read from at the moment.
+// errNoCopy means that the private copy is temporarily unavailable.
 var errResting = errors.New("the private copy is being made")
 
-// readNext reads rows from the copy, between two transactions.
+// readChunk reads the snapshot chunk after from. It holds f.mu, so the rows are consistent with the end of
+// the change log.
 func (f *Feed) readNext(from place, wants func(string) bool) (*rowsRead, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

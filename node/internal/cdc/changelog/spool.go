@@ -8,14 +8,14 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// spoolMemory is how much a spool holds in memory.
+// spoolMemory is the size above which a spool spills to disk.
 const spoolMemory = 16 << 20
 
-// spool holds bytes for a while: few in memory, more in a file without a name.
+// spool is a temporary append-only buffer that starts in memory and spills to an unlinked file.
 type spool struct {
 	dir  string
 	mem  []byte
-	file *os.File // nil: all is in mem
+	file *os.File // nil while the data is in mem
 	size int64
 }
 
@@ -27,7 +27,7 @@ func (s *spool) Write(b []byte) (int, error) {
 			return 0, fmt.Errorf("hold what is too much for memory: %w", err)
 		}
 		if _, err := file.Write(s.mem); err != nil {
-			_ = file.Close() // it has no name
+			_ = file.Close() // the file is unlinked, so closing discards it
 			return 0, err
 		}
 		s.file, s.mem = file, nil
@@ -43,7 +43,7 @@ func (s *spool) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// read returns so many bytes from a place on. They stay until reset.
+// read returns the n bytes at offset at. They are valid until reset.
 func (s *spool) read(at int64, n int) ([]byte, error) {
 	if at < 0 || at+int64(n) > s.size {
 		return nil, io.ErrUnexpectedEOF
@@ -56,10 +56,11 @@ func (s *spool) read(at int64, n int) ([]byte, error) {
 	return b, err
 }
 
-// reset forgets everything. What was read before may change from then on. Much memory is kept only while it is needed.
+// reset empties the spool and invalidates the slices returned by read. It frees a large buffer that has
+// gone unused since the previous reset.
 func (s *spool) reset() {
 	if s.file != nil {
-		_ = s.file.Close() // it has no name
+		_ = s.file.Close() // the file is unlinked, so closing discards it
 	}
 	if cap(s.mem) > 1<<20 && len(s.mem) == 0 {
 		s.mem = nil

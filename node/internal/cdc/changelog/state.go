@@ -6,15 +6,15 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// State says how a feed does.
+// State is the status of a feed.
 type State struct {
-	At    walstream.Position // up to which there are events; zero: there is no list yet
-	Err   string             // why it stands still; "": it doesn't
-	Bytes int64              // of the list
-	Since time.Time          // how far back it goes, roughly
+	At    walstream.Position // position processed so far; zero if there is no change log yet
+	Err   string             // why the feed is stalled; empty if it is not
+	Bytes int64              // size of the change log
+	Since time.Time          // approximate start of the retained history
 }
 
-// State returns how the feed does now.
+// State returns the feed's current status.
 func (f *Feed) State() State {
 	var s State
 	if told := f.state.Load(); told != nil {
@@ -34,7 +34,7 @@ func (f *Feed) State() State {
 	return s
 }
 
-// tell takes what is to be told.
+// publishState stores the feed's position and err for State to return.
 func (f *Feed) tell(err error) {
 	now := State{At: f.at}
 	if err != nil {

@@ -11,14 +11,16 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// mostRows bounds the rows of one table that may change in one transaction, where the table's key is not its rowid:
-// they are held in memory.
+// maxKeyedRows limits how many rows one transaction may change in a table whose primary key is not its
+// rowid. Those rows are buffered in memory.
 const mostRows = 1_000_000
 
-// take takes in what the log has up to where it is final.
+// ingest processes the logged transactions up to the committed position. It bridges a gap in the
+// transaction log with catchUpByDiff, and resets the change log if a transaction cannot be converted to
+// events.
 func (f *Feed) take(ctx context.Context, final walstream.Position) error {
 	if f.cfg.Log.Last(f.cfg.Name).Epoch < final.Epoch {
-		return nil // this node's log does not follow the primary that says so yet
+		return nil // the local log has not reached that epoch, so its tail may have diverged
 	}
 	err := f.takeLogged(ctx, final)
 	switch {
@@ -36,7 +38,7 @@ func (f *Feed) take(ctx context.Context, final walstream.Position) error {
 }
 
 func (f *Feed) takeLogged(ctx context.Context, final walstream.Position) error {
-	for txn, err := range f.cfg.Log.Since(f.cfg.Name, f.at) { // only this goroutine changes it
+	for txn, err := range f.cfg.Log.Since(f.cfg.Name, f.at) { // no lock needed: only this goroutine modifies f.at
 		if err != nil {
 			return err
 		}
@@ -55,7 +57,8 @@ func (f *Feed) takeLogged(ctx context.Context, final walstream.Position) error {
 	return nil
 }
 
-// transaction adds the events of a transaction to the list. merged says that other nodes may have several in its place.
+// ingestTxn appends the events of txn to the change log and advances the private copy. merged means that
+// other nodes may have several transactions in place of txn.
 func (f *Feed) transaction(txn *walstream.Txn, merged bool) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -97,10 +100,11 @@ func (f *Feed) transaction(txn *walstream.Txn, merged bool) error {
 	return nil
 }
 
-// errMoved says that the database went on elsewhere while it was read.
+// errDiverged means that a snapshot's position turned out not to be on the committed timeline.
 var errMoved = errors.New("the database went back while it was read")
 
-// await returns once a position is final.
+// awaitCommitted blocks until at is durable on a quorum. It returns errDiverged if the transaction log does
+// not contain at by then.
 func (f *Feed) await(ctx context.Context, at walstream.Position) error {
 	for {
 		grown := f.cfg.Log.Notify(f.cfg.Name)

@@ -12,12 +12,12 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// world is a real database, and the log of a node that has its commits.
+// fixture is a real database and a transaction log of its commits.
 type world struct{ *cdctest.World }
 
 func newWorld(t *testing.T) *world { return &world{cdctest.New(t)} }
 
-// feed runs a feed until the returned function is called.
+// startFeed runs a feed in dir until the returned function is called.
 func (w *world) feed(dir string) (*Feed, func()) {
 	f := New(Config{Dir: dir, Name: "app", Log: w.Log, Database: w, KeepBytes: 1 << 30, KeepFor: 7 * 24 * time.Hour})
 	ctx, stop := context.WithCancel(context.Background())
@@ -34,18 +34,18 @@ func (w *world) feed(dir string) (*Feed, func()) {
 	return f, end
 }
 
-// consumer is a program that applies events to a database of its own.
+// consumer applies events to its own database and remembers where to resume.
 type consumer struct {
 	*cdctest.Copy
-	last string // ID
+	last string // ID of the last event
 }
 
 func newConsumer(t *testing.T) *consumer { return &consumer{Copy: cdctest.NewCopy(t)} }
 
-// errReached ends a stream.
+// errReached stops Follow once the target position is reached.
 var errReached = errors.New("reached")
 
-// until follows until the list says that it is whole up to a position.
+// followUntil applies events from f until the consumer has every transaction up to at.
 func (c *consumer) until(f *Feed, at walstream.Position) {
 	c.T.Helper()
 	ctx, cancel := context.WithTimeout(c.T.Context(), dbtest.Soon)

@@ -10,25 +10,25 @@ import (
 	"github.com/lsnode/lsnode/walstream/rows"
 )
 
-// The kinds of events in the list, and as readers are told.
+// The event types, as found in Event.Type.
 const (
-	Change      = "change"      // of a row
+	Change      = "change"      // a row was inserted, updated or deleted, or read by a snapshot
 	Schema      = "schema"      // a table was created, altered or dropped
-	Renumbered  = "renumbered"  // the rows of a table without a key have other rowids
-	Transaction = "transaction" // is whole
-	Begin       = "begin"       // all rows follow: what was told before counts no more
-	Complete    = "complete"    // these were all; from now on there are changes only
+	Renumbered  = "renumbered"  // the rows of a table without a primary key got new rowids
+	Transaction = "transaction" // end of a transaction
+	Begin       = "begin"       // a snapshot of all rows follows; discard all earlier data
+	Complete    = "complete"    // end of the snapshot; only changes follow
 )
 
-// writer writes the events of one transaction. In each table deletions come first, so that what is unique is
-// free when it is taken again.
+// writer encodes the events of one transaction. Within each table it writes the deletes first, so that a
+// consumer frees a unique value before another row reuses it.
 type writer struct {
 	feed   *Feed
 	head   head
 	source debezium.Source
 	begun  bool
 	table  *rows.Table
-	names  []byte // of table, as its rows' lines have them; nil: not made yet
+	names  []byte // cached JSON name field for the events of table, or nil
 	counts []debezium.Count
 	total  int
 	bytes  int64
@@ -36,9 +36,9 @@ type writer struct {
 	*spare
 }
 
-// spare is the memory that one writer after the other uses.
+// writerBuffers is memory that successive writers reuse.
 type spare struct {
-	later spool // events of the table that are no deletions, each with its length before it
+	later spool // the current table's inserts and updates, each prefixed with its length
 	part  []byte
 }
 
@@ -55,7 +55,8 @@ func newWriter(f *Feed, txn *walstream.Txn) *writer {
 	return w
 }
 
-// emit takes an event as package rows has it.
+// emit encodes an event from package rows. It skips shadow tables and defers inserts and updates until
+// endTable.
 func (w *writer) emit(e rows.Event) error {
 	if e.Table.Internal {
 		return nil
@@ -90,7 +91,7 @@ func (w *writer) emit(e rows.Event) error {
 	return err
 }
 
-// change writes the event of a row, with its place in the transaction.
+// writeChange appends a row event's sequence numbers and writes it.
 func (w *writer) change(row []byte) error {
 	if n := len(w.counts); n == 0 || w.counts[n-1].Table != w.table.Name {
 		w.counts = append(w.counts, debezium.Count{Table: w.table.Name})
@@ -101,7 +102,7 @@ func (w *writer) change(row []byte) error {
 	return w.line(Change, "", debezium.AppendOrder(row, w.source.TXID, w.total, count.Events))
 }
 
-// endTable writes what had to wait for the deletions.
+// endTable writes the current table's deferred inserts and updates.
 func (w *writer) endTable() error {
 	for at := int64(0); at < w.later.size; {
 		b, err := w.later.read(at, 4)
@@ -122,7 +123,8 @@ func (w *writer) endTable() error {
 	return nil
 }
 
-// line writes an event: its kind, its table, the table's name before it if that was another one, and its data.
+// writeLine writes one event as three tab-separated fields: its type, a JSON array of the table's name and
+// its previous name if it was renamed, and its data.
 func (w *writer) line(kind, was string, data []byte) error {
 	if !w.begun {
 		w.begun = true
@@ -132,7 +134,7 @@ func (w *writer) line(kind, was string, data []byte) error {
 	}
 	names := w.names
 	if names == nil || was != "" {
-		names, _ = json.Marshal([2]string{w.table.Name, was}) // strings can't fail
+		names, _ = json.Marshal([2]string{w.table.Name, was}) // marshaling strings cannot fail
 	}
 	if was == "" {
 		w.names = names
@@ -154,7 +156,7 @@ func (w *writer) flush() error {
 	return err
 }
 
-// end makes the transaction part of the list, if it has events.
+// end commits the transaction to the change log, unless it produced no events.
 func (w *writer) end() error {
 	if err := w.endTable(); err != nil || !w.begun {
 		return err

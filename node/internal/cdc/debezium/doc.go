@@ -1,5 +1,5 @@
-// Package debezium writes rows that have changed as JSON in the envelope of Debezium, which other
-// programs read.
+// Package debezium encodes row changes as JSON in Debezium's envelope format.
 //
-// The same change is the same bytes whoever writes it: nothing in it is of a node or of the moment.
+// The encoding is deterministic. It does not depend on the node or on the time of encoding, so every node
+// produces the same bytes for the same change.
 package debezium

@@ -7,19 +7,19 @@ import (
 	"github.com/lsnode/lsnode/walstream/rows"
 )
 
-// Source is where rows come from: a transaction, or a database as it was after one.
+// Source describes the origin of events: a transaction, or a snapshot taken after one.
 type Source struct {
 	Database string
-	TXID     uint64 // of its last commit
-	Commits  uint64 // that it has; 0: not known, or rows are read
+	TXID     uint64 // TXID of the last commit
+	Commits  uint64 // number of commits in the transaction; 0 if unknown or for a snapshot
 	Time     time.Time
-	Snapshot bool // rows are read, and have not changed
+	Snapshot bool // the rows come from a snapshot, not from changes
 }
 
-// Read is the operation of a row that is read.
+// Read is the operation of a snapshot row.
 const Read rows.Op = "r"
 
-// AppendRow appends what has happened to a row. The result lacks its end: see [AppendOrder].
+// AppendRow appends a row event to b. The caller must close the JSON object with [AppendOrder] or [End].
 func (s *Source) AppendRow(b []byte, e *rows.Event) []byte {
 	before, after := image{t: e.Table, row: e.Before}, image{t: e.Table, row: e.After}
 	b = before.append(append(b, `{"before":`...))
@@ -43,7 +43,7 @@ func (s *Source) AppendRow(b []byte, e *rows.Event) []byte {
 	return append(b, '}')
 }
 
-// AppendOrder ends the event of a row: its number in its transaction, and among those of its table.
+// AppendOrder closes a row event, adding its sequence numbers within the transaction and within its table.
 func AppendOrder(b []byte, txid uint64, total, inTable int) []byte {
 	b = strconv.AppendUint(append(b, `,"transaction":{"id":"`...), txid, 10)
 	b = strconv.AppendInt(append(b, `","total_order":`...), int64(total), 10)
@@ -51,10 +51,10 @@ func AppendOrder(b []byte, txid uint64, total, inTable int) []byte {
 	return append(b, `}}`...)
 }
 
-// End ends the event of a row that belongs to no transaction.
+// End closes a row event that is not part of a transaction.
 const End = `}`
 
-// append appends the block "source" without its end.
+// append appends the "source" object without its closing brace.
 func (s *Source) append(b []byte, table string) []byte {
 	b = appendText(append(b, `{"version":"1","connector":"lsnode","name":`...), s.Database)
 	b = strconv.AppendInt(append(b, `,"ts_ms":`...), s.Time.UnixMilli(), 10)
@@ -65,11 +65,11 @@ func (s *Source) append(b []byte, table string) []byte {
 	return strconv.AppendUint(append(b, `,"commits":`...), s.Commits, 10)
 }
 
-// image is a row before or after.
+// image is the before or after image of a row.
 type image struct {
 	t     *rows.Table
 	row   []rows.Value
-	coded []string // columns whose value is in base64
+	coded []string // names of the base64-encoded columns
 }
 
 func (m *image) append(b []byte) []byte {
@@ -90,7 +90,8 @@ func (m *image) append(b []byte) []byte {
 	return append(b, '}')
 }
 
-// appendKey appends what tells the row apart: the declared primary key, else the rowid.
+// appendKey appends the row's primary key, or its rowid if the table has no primary key or the key contains
+// NULL.
 func appendKey(b []byte, t *rows.Table, rowid int64, row []rows.Value) []byte {
 	whole := len(t.Primary) > 0
 	for _, c := range t.Primary {

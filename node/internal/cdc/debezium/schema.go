@@ -6,8 +6,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/rows"
 )
 
-// AppendSchema appends what has happened to a table, in the form of Debezium's schema changes. For one that was altered
-// "from" names the table and the column that each column was before; null: it is new, and rows have its default.
+// AppendSchema appends a table event as a Debezium schema change. For an altered table, "from" gives the
+// previous name of the table and of each column. A null there marks a new column, for which existing rows
+// have the default value.
 func (s *Source) AppendSchema(b []byte, e *rows.Event) []byte {
 	t, change := e.Table, map[rows.Op]string{rows.TableCreated: "CREATE", rows.TableDropped: "DROP",
 		rows.TableAltered: "ALTER"}[e.Op]
@@ -26,7 +27,7 @@ func (s *Source) AppendSchema(b []byte, e *rows.Event) []byte {
 	return append(b, `}]}`...)
 }
 
-// appendTable appends a table's columns.
+// appendTable appends a table's primary key and column definitions.
 func appendTable(b []byte, t *rows.Table) []byte {
 	var primary []string
 	for _, c := range t.Primary {
@@ -63,18 +64,19 @@ func appendFrom(b []byte, e *rows.Event) []byte {
 	return append(b, `]}`...)
 }
 
-// AppendRenumbered appends that the rowids of a table without a key are 1, 2, 3 … now, in the same order.
+// AppendRenumbered appends the event for a table without a primary key whose rows now have the rowids 1, 2,
+// 3 and so on, in the same order.
 func (s *Source) AppendRenumbered(b []byte, t *rows.Table) []byte {
 	return append(s.append(append(b, `{"source":`...), t.Name), `}}`...)
 }
 
-// Count is how many events of a table a transaction has.
+// Count is the number of row events for one table in a transaction.
 type Count struct {
 	Table  string
 	Events int
 }
 
-// AppendEnd appends the end of a transaction.
+// AppendEnd appends the event that ends a transaction.
 func (s *Source) AppendEnd(b []byte, counts []Count) []byte {
 	total := 0
 	for _, c := range counts {

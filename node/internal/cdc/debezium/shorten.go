@@ -5,8 +5,8 @@ import (
 	"encoding/json"
 )
 
-// Shorten returns the event of a row with its longest values left out, so that it has at most so many bytes, if that
-// can be.
+// Shorten replaces the longest values of a row event with [Unavailable] until the event fits in limit
+// bytes. The result may still exceed the limit.
 func Shorten(event []byte, most int) []byte {
 	var parts map[string]json.RawMessage
 	if json.Unmarshal(event, &parts) != nil {
@@ -30,11 +30,11 @@ func Shorten(event []byte, most int) []byte {
 	return event
 }
 
-// plain writes JSON without what only web pages need.
+// marshalUnescaped encodes v as JSON without HTML escaping.
 func plain(v any) []byte {
 	var out bytes.Buffer
 	e := json.NewEncoder(&out)
 	e.SetEscapeHTML(false)
-	_ = e.Encode(v) // it was read from JSON
+	_ = e.Encode(v) // cannot fail: v was decoded from JSON
 	return bytes.TrimSuffix(out.Bytes(), []byte("\n"))
 }

@@ -12,16 +12,16 @@ import (
 )
 
 const (
-	// exact is up to where every integer is one in JavaScript too.
+	// maxExactInt is the magnitude up to which JavaScript represents every integer exactly.
 	exact = 1 << 53
-	// largest is the longest text or blob that is written, in bytes.
+	// maxValueBytes is the size limit for a text or blob value.
 	largest = 8 << 20
-	// Unavailable stands for a longer one, as Debezium's readers know it.
+	// Unavailable is Debezium's marker for an omitted value. It replaces values that are too large.
 	Unavailable = "__debezium_unavailable_value"
 )
 
-// appendValue appends a value as JSON. Integers beyond 2^53 are strings. coded tells that it is bytes in base64: a
-// blob, or a text that is none.
+// appendValue appends v as JSON. Integers beyond 2^53 become strings. coded reports whether v was
+// base64-encoded, as blobs and text with invalid UTF-8 are.
 func appendValue(b []byte, v rows.Value) (_ []byte, coded bool) {
 	switch v.Kind {
 	case rows.Integer:
@@ -43,7 +43,8 @@ func appendValue(b []byte, v rows.Value) (_ []byte, coded bool) {
 	return append(b, "null"...), false
 }
 
-// appendReal keeps a real number apart from an integer. JSON has no infinity: it is a string.
+// appendReal appends f with a decimal point or exponent, to distinguish it from an integer. Infinities
+// become strings, because JSON has none.
 func appendReal(b []byte, f float64) []byte {
 	if math.IsInf(f, 0) {
 		return append(strconv.AppendFloat(append(b, '"'), f, 'g', -1, 64), '"')
@@ -56,14 +57,14 @@ func appendReal(b []byte, f float64) []byte {
 	return b
 }
 
-// appendText appends a string. Most need nothing escaped.
+// appendText appends s as a JSON string, with a fast path for text that needs no escaping.
 func appendText(b []byte, s string) []byte {
 	for i := range len(s) {
 		if c := s[i]; c < ' ' || c == '"' || c == '\\' || c >= utf8.RuneSelf {
 			var out bytes.Buffer
 			e := json.NewEncoder(&out)
 			e.SetEscapeHTML(false)
-			_ = e.Encode(s) // a string can always be written
+			_ = e.Encode(s) // encoding a string cannot fail
 			return append(b, bytes.TrimSuffix(out.Bytes(), []byte("\n"))...)
 		}
 	}

@@ -15,23 +15,24 @@ import (
 )
 
 const (
-	// softBytes is how much is sent at once, with the event that goes beyond it.
+	// batchBytes is the size at which a batch is sent. The batch includes the event that crosses the limit.
 	softBytes = 256 << 10
-	// mostPlace is the longest ID that the cluster keeps.
+	// maxOffsetLen is the maximum length of an offset in the cluster state.
 	mostPlace = 1024
-	// longest is the longest wait between attempts, mostAsked the longest that a receiver can ask for.
+	// maxBackoff limits the exponential backoff between attempts. maxRetryAfter limits the delay that a
+	// receiver can request.
 	longest   = 5 * time.Minute
 	mostAsked = 24 * time.Hour
 )
 
-// place is how far a receiver is.
+// offset records a receiver's progress in a change log.
 type place struct {
-	id       string // of the last event that was taken; "": none; [feed.Start]: the receiver needs all rows
-	begins   int    // how often it was told to begin
-	complete bool   // it has all rows, and is yet to be told so
+	id       string // last acknowledged event ID; empty if none; [changelog.Start] if the receiver needs all rows
+	begins   int    // number of begin events sent
+	complete bool   // all rows were delivered, but the complete event is still due
 }
 
-// String writes a place as the cluster keeps it.
+// String encodes the offset for storage in the cluster state.
 func (p place) String() string {
 	switch {
 	case p.complete:
@@ -45,11 +46,11 @@ func (p place) String() string {
 func parsePlace(s string) place {
 	s, complete := strings.CutSuffix(s, "/"+changelog.Complete)
 	id, begins, _ := strings.Cut(s, "/")
-	n, _ := strconv.Atoi(begins) // none: 0
+	n, _ := strconv.Atoi(begins) // a missing count means 0
 	return place{id, n, complete}
 }
 
-// delivery takes the changes of one database to one receiver.
+// delivery sends the changes of one database to one receiver.
 type delivery struct {
 	to       *target
 	database string
@@ -58,11 +59,11 @@ type delivery struct {
 
 	mu    sync.Mutex
 	place place     // guarded by mu
-	err   error     // why it stands still; guarded by mu
-	since time.Time // since when; guarded by mu
+	err   error     // why delivery is stalled, or nil; guarded by mu
+	since time.Time // when the stall started; guarded by mu
 }
 
-// run sends until ctx ends.
+// run delivers events, retrying after errors, until ctx is canceled.
 func (d *delivery) run(ctx context.Context) {
 	defer func() {
 		if errors.Is(context.Cause(ctx), errGone) {
@@ -83,7 +84,7 @@ func (d *delivery) run(ctx context.Context) {
 	}
 }
 
-// follow sends what comes after a place.
+// follow delivers the events after the offset at.
 func (d *delivery) follow(ctx context.Context, at place) error {
 	take := d.taker(ctx, at.begins)
 	if at.complete {
@@ -97,15 +98,18 @@ func (d *delivery) follow(ctx context.Context, at place) error {
 	return d.sender.cfg.Node.Follow(ctx, d.database, at.id, d.to.tables, take)
 }
 
-// taker returns what takes events from the list: a transaction at once, or a part of a large one. So what is sent again
-// after a failover is the same, and not only its parts.
+// eventHandler returns the callback that receives events from the change log and batches them. A batch is
+// one transaction, or part of a large one, so that a new primary resends identical batches and not merely
+// identical events.
 //
-// While all rows are read, the cluster has to know three things before the receiver does:
-//   - that the receiver needs all rows. It forgets all that it had, so no other node may go on with changes.
-//   - that a table has begun. Changes of later tables are left out, so a row that is deleted meanwhile could stay with
-//     the receiver for ever.
-//   - that all rows were sent. Changes have other IDs from then on, so a node that went on reading would send them
-//     again as if they were new.
+// During an initial snapshot, three facts must be saved in the cluster state before the receiver acts on
+// them:
+//   - The receiver needs all rows. It discards its data on a begin event, so another node must not resume
+//     with changes only.
+//   - A table has started. Changes to later tables are suppressed during a snapshot, so a row deleted in
+//     the meantime could otherwise remain at the receiver forever.
+//   - All rows were sent. Changes have different IDs after the snapshot, so a node that resumed the
+//     snapshot would resend them as if they were new.
 func (d *delivery) taker(ctx context.Context, begins int) func(changelog.Event) error {
 	var held []message
 	size, names := 0, namer{database: d.database, begins: begins}
@@ -147,7 +151,7 @@ func (d *delivery) taker(ctx context.Context, begins int) func(changelog.Event) 
 	}
 }
 
-// keep returns once the cluster knows a place.
+// persistOffset advances to at and blocks until that offset is saved in the cluster state.
 func (d *delivery) keep(ctx context.Context, at place) error {
 	if len(at.String()) > mostPlace {
 		return errors.New("a table's name is too long to keep how far its rows were sent: leave it out, by naming the others with table=NAME behind the URL")
@@ -164,7 +168,7 @@ func (d *delivery) keep(ctx context.Context, at place) error {
 	return nil
 }
 
-// deliver returns nil once the receiver has taken messages, however long that takes.
+// deliver retries until the receiver acknowledges messages or ctx is canceled.
 func (d *delivery) deliver(ctx context.Context, messages []message) error {
 	if len(messages) == 0 {
 		return nil
@@ -185,22 +189,23 @@ func (d *delivery) deliver(ctx context.Context, messages []message) error {
 	}
 }
 
-// rest waits after an attempt that has failed, and others before it.
+// waitToRetry sleeps after an attempt that failed with err. failed counts the earlier failures.
 func (d *delivery) rest(ctx context.Context, failed int, err error) {
 	backoff.Wait(ctx, pause(d.sender.cfg.Wait, failed, err))
 }
 
-// pause returns how long to wait: longer each time, and as long as the receiver asks for.
+// retryDelay returns an exponential backoff with jitter, or the delay that the receiver requested if that
+// is longer.
 func pause(first time.Duration, failed int, err error) time.Duration {
 	wait := min(first<<min(failed, 20), longest)
-	wait += rand.N(wait/5 + 1) // receivers that were away are not asked by all at once
+	wait += rand.N(wait/5 + 1) // jitter, so that deliveries do not all retry together
 	if later := (*laterError)(nil); errors.As(err, &later) {
 		wait = max(wait, min(later.after, mostAsked))
 	}
 	return wait
 }
 
-// at returns how far the receiver is.
+// currentOffset returns the receiver's progress, which may not be saved yet.
 func (d *delivery) at() place {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -213,7 +218,7 @@ func (d *delivery) reach(at place) {
 	d.place = at
 }
 
-// tell takes how the last attempt went.
+// recordResult stores the result of the last attempt and logs when delivery stalls or resumes.
 func (d *delivery) tell(err error) {
 	d.mu.Lock()
 	was := d.err

@@ -1,14 +1,15 @@
-// Package sink takes the rows that change in databases to receivers: to webhooks, as Standard Webhooks 1.0 has it, and
-// to streams of NATS JetStream.
+// Package sink delivers row changes to receivers: webhooks that follow Standard Webhooks 1.0, and NATS
+// JetStream streams.
 //
-//	list of changes ── feed.Follow ──▶ delivery ── some events at once ──▶ webhook or NATS
-//	                                      │ place                              │
-//	                                      └────────── each second ──▶ state of the cluster ◀── the next primary reads it
+//	change log ── Follow ──▶ delivery ── batch of events ──▶ webhook or NATS
+//	                            │
+//	                            └── offset, every second ──▶ cluster state ──▶ next primary
 //
-// One node sends, the primary, and has one delivery for each receiver and database. A delivery has no queue: it stands
-// in the list until the receiver has taken what was sent last, for days if need be. So nothing overtakes, nobody waits
-// for a receiver but its own delivery, and one that was away for longer than the list goes back is told to begin anew,
-// as any reader of the list is.
+// Only the primary sends. It runs one delivery per receiver and database. A delivery has no queue: it holds
+// its position in the change log until the receiver acknowledges the last batch, for days if necessary.
+// Events therefore arrive in order, and a slow receiver blocks only its own deliveries. A receiver that
+// falls behind the change log's retention gets a begin event and all rows, like any other reader.
 //
-// What was taken and not noted when a node died is sent again. Whatever is sent again has the same ID, on every node.
+// Delivery is at least once. If a node dies before it has saved an offset, the next primary resends the
+// events since the last saved one. A resent event has the same ID on every node.
 package sink

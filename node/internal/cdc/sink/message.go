@@ -13,40 +13,42 @@ import (
 	"github.com/lsnode/lsnode/node/internal/cdc/debezium"
 )
 
-// message is one event on its way.
+// message is an event prepared for delivery.
 type message struct {
 	database string
-	key      string          // by which it is known when it comes again, also among those of other databases
-	ID       string          `json:"id"` // its place in the list
+	key      string          // deduplication key, unique across databases
+	ID       string          `json:"id"` // event ID in the change log
 	Event    string          `json:"event"`
 	Data     json.RawMessage `json:"data"`
 }
 
-// carrier takes messages to one receiver. Deliveries of several databases use it at once.
+// publisher sends messages to one receiver. The deliveries of several databases use it concurrently.
 type carrier interface {
-	// carry returns nil once the receiver has taken all messages, which are of one database. After an error it may have
-	// some.
+	// publish returns nil once the receiver has acknowledged all messages, which belong to one database. After
+	// an error the receiver may have some of them.
 	carry(ctx context.Context, messages []message) error
 }
 
-// errGone says that a receiver wants nothing any more.
+// errGone means that a webhook responded 410 Gone and wants no more requests.
 var errGone = errors.New("it answered 410 Gone, and is sent nothing any more: take it out of --changes-to, or reload lsnode on the primary to ask it again")
 
-// laterError says when a receiver wants to be asked again.
+// retryAfterError is a failure with a retry delay requested by the receiver.
 type laterError struct {
 	error
 	after time.Duration
 }
 
-// namer gives messages their keys.
+// keyGenerator assigns deduplication keys to events.
 type namer struct {
 	database string
-	begins   int    // how often the receiver was told to begin: what comes then is new to it, whatever it had before
-	last     string // ID of the event before
-	repeated int    // rows that have had it since: those of tables without rowids share one
+	// number of begin events; part of the key, so that rows sent after a reset are not dropped as duplicates
+	begins   int
+	last     string // ID of the previous event
+	repeated int    // further rows with that ID; snapshot rows of a WITHOUT ROWID table share one ID
 }
 
-// name returns the key of an event. A full stop has a meaning in what webhooks sign.
+// next returns the key of e. Dots are replaced because they separate the fields that a webhook signature
+// covers.
 func (n *namer) name(e changelog.Event) string {
 	if e.ID != n.last {
 		n.last, n.repeated = e.ID, 0
@@ -68,9 +70,9 @@ func (n *namer) name(e changelog.Event) string {
 	return strings.ReplaceAll(key, ".", "~")
 }
 
-// about is what the data of events say in common.
+// eventMeta holds the fields of an event's data that publishers need.
 type about struct {
-	Time   int64 `json:"ts_ms"` // of a transaction
+	Time   int64 `json:"ts_ms"` // set in transaction events
 	Source struct {
 		Table *string `json:"table"`
 		Time  int64   `json:"ts_ms"`
@@ -78,12 +80,12 @@ type about struct {
 }
 
 func (m *message) about() (a about) {
-	_ = json.Unmarshal(m.Data, &a) // what is missing stays zero
+	_ = json.Unmarshal(m.Data, &a) // missing fields stay zero
 	return a
 }
 
-// fit leaves the longest values out of a row that is too large for a receiver, as the list does with the longest of
-// all.
+// fit replaces the longest values of a row with a marker if the event exceeds limit bytes, as the change
+// log does for very large values. It returns an error if the event is still too large.
 func (m *message) fit(most int) error {
 	if len(m.Data) > most {
 		m.Data = debezium.Shorten(m.Data, most)

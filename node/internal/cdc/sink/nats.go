@@ -9,13 +9,13 @@ import (
 	"github.com/lsnode/lsnode/walstream/stream"
 )
 
-// natsStream is a receiver that keeps changes in a stream of JetStream.
+// natsStream publishes changes to a JetStream stream.
 type natsStream struct {
 	*Receiver
 	*stream.Keeper
 }
 
-// carry implements [carrier]. It gets one message at once.
+// publish implements [publisher]. messages must hold exactly one message.
 func (n *natsStream) carry(ctx context.Context, messages []message) error {
 	m := &messages[0]
 	most, err := n.Most()
@@ -32,7 +32,7 @@ func (n *natsStream) carry(ctx context.Context, messages []message) error {
 	return err
 }
 
-// subject returns PREFIX.DATABASE.TABLE, or PREFIX.DATABASE for what is of no table.
+// subject returns PREFIX.DATABASE.TABLE, or PREFIX.DATABASE for an event without a table.
 func (n *natsStream) subject(m *message) string {
 	s := n.prefix + "." + token(m.database)
 	if table := m.about().Source.Table; table != nil {
@@ -41,7 +41,7 @@ func (n *natsStream) subject(m *message) string {
 	return s
 }
 
-// token writes a name so that it is one token of a subject.
+// token percent-encodes name so that it forms a single subject token.
 func token(name string) string {
 	var out strings.Builder
 	for _, c := range []byte(name) {
@@ -51,7 +51,7 @@ func token(name string) string {
 			fmt.Fprintf(&out, "%%%02X", c)
 		}
 	}
-	if name == "" { // SQLite has such a table, NATS no such token
+	if name == "" { // SQLite allows an empty table name, but NATS forbids an empty token
 		return "%"
 	}
 	return out.String()

@@ -17,7 +17,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// natsServer starts a server with JetStream on a port, 0 for any, that keeps its streams in a directory.
+// natsServer starts a JetStream server that stores its streams in dir. Port 0 picks a free port.
 func natsServer(t *testing.T, dir string, port int) *server.Server {
 	t.Helper()
 	if port == 0 {
@@ -33,7 +33,7 @@ func natsServer(t *testing.T, dir string, port int) *server.Server {
 	return s
 }
 
-// streamOf connects to a server and makes a stream there, unless it has it.
+// streamOf connects to s and creates the test stream if it does not exist.
 func streamOf(t *testing.T, s *server.Server) jetstream.Stream {
 	t.Helper()
 	nc, err := nats.Connect(s.ClientURL())
@@ -46,7 +46,8 @@ func streamOf(t *testing.T, s *server.Server) jetstream.Stream {
 	return stream
 }
 
-// A stream has each change once, over the death of the node that sends and of the NATS server.
+// TestNATS checks that the stream holds each change exactly once, despite failovers and a restart of the
+// NATS server.
 func TestNATS(t *testing.T) {
 	w := cdctest.New(t)
 	w.Commit(cdctest.Tables+"; CREATE TABLE \"a.b *\"(x); INSERT INTO \"a.b *\" VALUES(1)", false)
@@ -123,7 +124,8 @@ func messages(t *testing.T, s jetstream.Stream) uint64 {
 	return info.State.Msgs
 }
 
-// Only the longest values are left out, and what can't be made small enough is refused.
+// TestFit checks that fit replaces only the longest values and rejects an event that cannot be made small
+// enough.
 func TestFit(t *testing.T) {
 	long := strings.Repeat("x", 5000)
 	m := message{Data: []byte(`{"before":null,"after":{"a":"` + long + `","b":"<&>","c":` + `"` + long[:900] + `"},"key":{"rowid":1}}`)}

@@ -16,21 +16,21 @@ import (
 	"github.com/lsnode/lsnode/walstream/stream"
 )
 
-// Receiver is one to which changed rows are sent.
+// Receiver is the configuration of one sink.
 type Receiver struct {
-	Name string // by which the cluster knows how far it has got
+	Name string // identifies the receiver's offsets in the cluster state
 
 	url       *url.URL
-	databases []string // patterns of names; none: all of which there is a list
-	tables    []string // none: all
-	start     bool     // a new one gets all rows first
-	secret    string   // of a webhook: secrets, or the file that has them
+	databases []string // name patterns; empty means every database with a change log
+	tables    []string // empty means all tables
+	start     bool     // send all rows first if there is no saved offset
+	secret    string   // webhook signing secrets, or the path of a file that holds them
 	login     stream.Login
-	prefix    string // of subjects
+	prefix    string // NATS subject prefix; empty for a webhook
 }
 
-// ParseReceiver reads NAME=URL#OPTION=VALUE&… . Its errors tell nothing of what may be secret: that is all behind the
-// name.
+// ParseReceiver parses NAME=URL#OPTION=VALUE&.... Its errors never quote the text after the name, which may
+// contain secrets.
 func ParseReceiver(text string) (r Receiver, err error) {
 	name, rest, _ := strings.Cut(text, "=")
 	if !walstream.ValidName(name) || rest == "" {
@@ -92,7 +92,7 @@ func (r *Receiver) option(text string) error {
 	return r.bad("behind # want secret=FILE for a webhook, credentials=FILE, nkey=FILE or ca=FILE for NATS, and db=NAME, table=NAME and from=start, with & between them")
 }
 
-// ParseReceivers reads all receivers of a node. Each has a name of its own.
+// ParseReceivers parses all receivers of a node and rejects duplicate names.
 func ParseReceivers(texts []string) (all []Receiver, err error) {
 	var errs []error
 	for _, text := range texts {
@@ -109,7 +109,7 @@ func ParseReceivers(texts []string) (all []Receiver, err error) {
 	return all, errors.Join(errs...)
 }
 
-// Check tells whether the files that a receiver needs can be used as they are now.
+// Check returns an error if the receiver's secret or credential files are currently unusable.
 func (r *Receiver) Check() error {
 	if r.prefix == "" {
 		_, err := r.keys()
@@ -121,10 +121,11 @@ func (r *Receiver) Check() error {
 	return nil
 }
 
-// secretPrefix begins each secret of Standard Webhooks.
+// secretPrefix is the prefix of every Standard Webhooks secret.
 const secretPrefix = "whsec_"
 
-// keys reads a webhook's secrets, each time anew, so that they can be changed while a node runs.
+// keys returns a webhook's signing keys. It rereads the secret file on every call, so that secrets can be
+// rotated without a restart.
 func (r *Receiver) keys() (keys [][]byte, err error) {
 	text, from := r.secret, "its secret"
 	if !strings.HasPrefix(text, secretPrefix) {
@@ -151,7 +152,7 @@ func (r *Receiver) keys() (keys [][]byte, err error) {
 	return keys, nil
 }
 
-// URL returns where the receiver is, without what may be secret.
+// URL returns the receiver's address without the parts that may be secret.
 func (r *Receiver) URL() string {
 	if r.prefix != "" {
 		return r.url.Scheme + "://" + r.url.Host + "/" + r.prefix
@@ -159,7 +160,7 @@ func (r *Receiver) URL() string {
 	return r.url.Scheme + "://" + r.url.Host
 }
 
-// Wants tells whether the receiver is to get the changes of a database.
+// Wants reports whether the receiver subscribes to the changes of db.
 func (r *Receiver) Wants(db string) bool {
 	return len(r.databases) == 0 || walstream.NameFits(db, r.databases)
 }

@@ -13,65 +13,66 @@ import (
 	"github.com/lsnode/lsnode/walstream/stream"
 )
 
-// Pair is a receiver and a database whose changes it gets, by their names.
+// Pair names a receiver and a database whose changes it receives.
 type Pair struct{ Receiver, Database string }
 
-// Node is the node that sends, in one term as primary. Its methods may be called at once.
+// Node is the sender's view of the node during one term as primary. It must be safe for concurrent use.
 type Node interface {
-	// Databases returns those of which the node keeps a list of changes.
+	// Databases returns the set of databases that have a change log on this node.
 	Databases() map[string]bool
-	// Follow is [feed.Feed.Follow] of a database.
+	// Follow calls [changelog.Feed.Follow] on the change log of db.
 	Follow(ctx context.Context, db, since string, tables []string, each func(changelog.Event) error) error
-	// Place returns what was noted last; "": nothing.
+	// Offset returns the last saved offset, or "" if there is none.
 	Place(Pair) string
-	// Note has the cluster know how far receivers are, on return also the next primary. With none it tells whether it
-	// could.
+	// SaveOffsets stores offsets in the cluster state. Once it returns nil, any later primary sees them. With
+	// an empty map it checks that saving is possible.
 	Note(ctx context.Context, places map[Pair]string) error
 }
 
-// Config is what a [Sender] is made of.
+// Config configures a [Sender].
 type Config struct {
 	Receivers []Receiver
 	Node      Node          // required
 	Logger    *slog.Logger  // required
-	Wait      time.Duration // after a first attempt that has failed; default 1 s
+	Wait      time.Duration // delay before the first retry; default 1s
 }
 
-// Sender sends changed rows to all receivers in one term. [Sender.Run] does it, once.
+// Sender delivers row changes to all receivers during one term. Call [Sender.Run] at most once.
 type Sender struct {
 	cfg    Config
-	noting sync.Mutex // held while places are noted, so that none is put back
+	noting sync.Mutex // serializes saves, so that an older offset never overwrites a newer one
 
 	mu    sync.Mutex
 	all   map[Pair]*delivery // guarded by mu
-	ready bool               // the cluster can know places; guarded by mu
-	err   error              // why it can't; guarded by mu
-	since time.Time          // since when; guarded by mu
+	ready bool               // a save has succeeded at least once; guarded by mu
+	err   error              // error from the last save; guarded by mu
+	since time.Time          // when saves started failing; guarded by mu
 }
 
-// target is a receiver as deliveries use it.
+// target is the state of a receiver that all its deliveries share.
 type target struct {
 	*Receiver
 	carrier
-	atOnce int             // how many messages it gets at once at most
-	ctx    context.Context // ends with the term, or when the receiver wants nothing any more
+	atOnce int             // maximum number of messages per batch
+	ctx    context.Context // canceled when the term ends or the receiver responds 410 Gone
 	end    context.CancelCauseFunc
 }
 
 const (
-	// noteEvery is how often places are noted: what was taken since is sent again after the death of the node.
+	// saveInterval is how often offsets are saved. If the node dies, the events acknowledged since the last
+	// save are sent again.
 	noteEvery = time.Second
-	// noteAtOnce is how many places are noted at once.
+	// maxOffsetsPerSave limits the number of offsets in one save.
 	noteAtOnce = 1000
 )
 
-// New returns a sender.
+// New returns a Sender, which is idle until Run is called.
 func New(cfg Config) *Sender {
 	cfg.Wait = cmp.Or(cfg.Wait, time.Second)
 	return &Sender{cfg: cfg, all: map[Pair]*delivery{}}
 }
 
-// Run sends until ctx ends.
+// Run delivers changes until ctx is canceled.
 func (s *Sender) Run(ctx context.Context) {
 	var targets []*target
 	for i := range s.cfg.Receivers {
@@ -80,7 +81,7 @@ func (s *Sender) Run(ctx context.Context) {
 		defer t.end(nil)
 		if t.prefix == "" {
 			t.carrier, t.atOnce = newWebhook(t.Receiver), 100
-		} else { // one that was not stored must not come after the next
+		} else { // one message at a time, so that a retried message cannot be stored after its successor
 			t.carrier, t.atOnce = &natsStream{t.Receiver, stream.NewKeeper(t.ctx, t.url.String(), t.login)}, 1
 		}
 		targets = append(targets, t)
@@ -95,10 +96,10 @@ func (s *Sender) Run(ctx context.Context) {
 	deliveries.Wait()
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), noteEvery)
 	defer cancel()
-	_ = s.note(last) // else the next primary sends a little twice
+	_ = s.note(last) // on failure the next primary merely resends a few events
 }
 
-// look begins deliveries from new lists, and ends those from lists that are no more.
+// syncDeliveries starts deliveries for new change logs and stops those whose change log is gone.
 func (s *Sender) look(targets []*target, deliveries *sync.WaitGroup) {
 	lists := s.cfg.Node.Databases()
 	s.mu.Lock()
@@ -123,7 +124,7 @@ func (s *Sender) look(targets []*target, deliveries *sync.WaitGroup) {
 	}
 }
 
-// note has the cluster know what has been taken.
+// saveOffsets stores the offsets that have changed in the cluster state.
 func (s *Sender) note(ctx context.Context) error {
 	s.noting.Lock()
 	defer s.noting.Unlock()
@@ -153,16 +154,16 @@ func (s *Sender) note(ctx context.Context) error {
 	return err
 }
 
-// Standing is how a receiver does with the changes of a database.
+// Status describes the delivery of one database's changes to one receiver.
 type Standing struct {
 	Receiver string
-	URL      string // without what may be secret
-	Place    string // the ID of the last event that was taken; "": none; [feed.Start]: it needs all rows
+	URL      string // without the parts that may be secret
+	Place    string // last acknowledged event ID; empty if none; [changelog.Start] if the receiver needs all rows
 	Err      error
-	Since    time.Time // of Err
+	Since    time.Time // when the failures started, if Err is set
 }
 
-// Standing returns how all receivers of a database's changes do.
+// Status returns the status of each receiver that subscribes to db.
 func (s *Sender) Standing(db string) (all []Standing) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -17,19 +17,19 @@ import (
 )
 
 const (
-	// webhookTime is how long a webhook may take to answer.
+	// webhookTimeout is how long a webhook may take to respond.
 	webhookTime = 20 * time.Second
-	// webhookAtOnce is how many requests it gets at once, each of another database.
+	// webhookConcurrency limits the concurrent requests to one webhook. Each is for a different database.
 	webhookAtOnce = 8
-	// webhookEvent bounds one event, and with softBytes a whole request.
+	// maxWebhookEvent limits the size of one event. Together with batchBytes it limits the size of a request.
 	webhookEvent = 512 << 10
 )
 
-// webhook is a receiver that gets requests of Standard Webhooks.
+// webhook publishes changes as Standard Webhooks requests.
 type webhook struct {
 	*Receiver
 	client *http.Client
-	slots  chan struct{} // holds a token for each request under way
+	slots  chan struct{} // semaphore with one token per request in flight
 }
 
 func newWebhook(r *Receiver) *webhook {
@@ -43,7 +43,7 @@ func newWebhook(r *Receiver) *webhook {
 
 type webhookBody struct {
 	Type string `json:"type"`
-	// Timestamp is that of the newest commit in it; zero: all rows are about to come, or have
+	// Timestamp is the time of the newest commit in the batch. It is zero for begin and complete events.
 	Timestamp time.Time `json:"timestamp,omitzero"`
 	Data      struct {
 		Database string    `json:"database"`
@@ -51,7 +51,7 @@ type webhookBody struct {
 	} `json:"data"`
 }
 
-// carry implements [carrier].
+// publish implements [publisher].
 func (w *webhook) carry(ctx context.Context, messages []message) error {
 	select {
 	case w.slots <- struct{}{}:
@@ -102,12 +102,12 @@ func (w *webhook) post(ctx context.Context, keys [][]byte, id string, body []byt
 	if err != nil {
 		return withoutURL(err)
 	}
-	defer answer.Body.Close()                                       // only read from
-	_, _ = io.Copy(io.Discard, io.LimitReader(answer.Body, 64<<10)) // so that the connection can be used again
+	defer answer.Body.Close()                                       // read-only, so the error is irrelevant
+	_, _ = io.Copy(io.Discard, io.LimitReader(answer.Body, 64<<10)) // drain the body so that the connection can be reused
 	return verdict(answer, time.Now())
 }
 
-// sign signs a request with each key.
+// sign returns the webhook-signature header value, with one signature per key.
 func sign(keys [][]byte, id, timestamp string, body []byte) string {
 	var all []byte
 	for _, key := range keys {
@@ -122,7 +122,7 @@ func sign(keys [][]byte, id, timestamp string, body []byte) string {
 	return string(all)
 }
 
-// withoutURL leaves out where a request went: URLs of webhooks often are secrets.
+// withoutURL strips the request URL from err, because webhook URLs often contain secrets.
 func withoutURL(err error) error {
 	if where, ok := errors.AsType[*url.Error](err); ok {
 		return where.Err
@@ -130,7 +130,8 @@ func withoutURL(err error) error {
 	return err
 }
 
-// verdict says what an answer means. Its text is left out, since it may repeat rows.
+// responseError returns nil for a 2xx response and an error otherwise. The error omits the response body,
+// which may echo row data.
 func verdict(answer *http.Response, now time.Time) error {
 	switch code := answer.StatusCode; {
 	case code/100 == 2:

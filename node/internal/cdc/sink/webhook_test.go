@@ -13,13 +13,14 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// Whatever a receiver answers, and whichever node dies between sending and noting, a receiver that skips the requests that it had
-// before gets everything, once and in order. What comes again is the same.
+// TestWebhook checks that a receiver that deduplicates requests gets every change once and in order,
+// despite error responses and nodes that die before saving their offsets. Resent requests must be
+// identical.
 func TestWebhook(t *testing.T) {
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 5))
-			answers := rand.New(rand.NewPCG(seed, 6)) // of the receiver's goroutine
+			answers := rand.New(rand.NewPCG(seed, 6)) // used only by the receiver's handler
 			shop := newShop(t, func(http.ResponseWriter) int {
 				time.Sleep(time.Duration(answers.IntN(3000)) * time.Microsecond)
 				return []int{200, 201, 204, 200, 302, 404, 500, 0}[answers.IntN(8)]
@@ -61,8 +62,8 @@ func TestWebhook(t *testing.T) {
 	}
 }
 
-// A node dies right after it has told a receiver that it has all rows, or has tried to. The next one sends no row
-// again, and no change under another ID.
+// TestDeathAfterAllRows kills a node right after it has sent, or tried to send, the complete event. The
+// next primary must not resend any row, or any change under a different ID.
 func TestDeathAfterAllRows(t *testing.T) {
 	for _, told := range []bool{true, false} {
 		w := cdctest.New(t)
@@ -103,7 +104,8 @@ func TestDeathAfterAllRows(t *testing.T) {
 	}
 }
 
-// A receiver that was away for longer than the list goes back is told to begin, and has everything then.
+// TestAwayForLong checks that a receiver that falls behind the start of the change log gets a begin event
+// and all rows.
 func TestAwayForLong(t *testing.T) {
 	w := cdctest.New(t)
 	w.Commit(cdctest.Tables, false)
@@ -131,14 +133,15 @@ func TestAwayForLong(t *testing.T) {
 	shop.mu.Lock()
 	away = false
 	shop.mu.Unlock()
-	s, _ = send(t, c.newMember(t, w), receiver) // whose list begins now
+	s, _ = send(t, c.newMember(t, w), receiver) // a new node, whose change log starts now
 	until(t, "everything", func() bool { return shop.has(w) && s.Standing("app")[0].Err == nil })
 	if len(shop.copy.Begins) != 2 {
 		t.Errorf("told to begin: %s", shop.copy.Begins)
 	}
 }
 
-// A receiver that is gone is asked nothing more in this term; others go on.
+// TestGone checks that a receiver that responds 410 Gone gets no more requests in this term, while others
+// continue.
 func TestGone(t *testing.T) {
 	w := cdctest.New(t)
 	w.Commit(cdctest.Tables, false)
@@ -173,7 +176,7 @@ func TestGone(t *testing.T) {
 	}
 }
 
-// A receiver is asked again when it wants to be.
+// TestRetryAfter checks that the sender honors the Retry-After header.
 func TestRetryAfter(t *testing.T) {
 	w := cdctest.New(t)
 	w.Commit(cdctest.Tables, false)
@@ -205,7 +208,7 @@ func TestRetryAfter(t *testing.T) {
 	}
 }
 
-// Nothing is sent before the cluster can know of it.
+// TestClusterCannotKnow checks that nothing is sent until offsets can be saved in the cluster state.
 func TestClusterCannotKnow(t *testing.T) {
 	w := cdctest.New(t)
 	w.Commit(cdctest.Tables, false)

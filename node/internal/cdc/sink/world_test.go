@@ -24,14 +24,14 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// cluster is what outlives a node: the places of receivers.
+// cluster is a fake cluster state, which stores offsets across node failures.
 type cluster struct {
 	mu     sync.Mutex
 	places map[Pair]string // guarded by mu
-	err    error           // why nothing can be noted; guarded by mu
+	err    error           // if set, SaveOffsets fails with it; guarded by mu
 }
 
-// member is a node of it with a list of changes. It implements [Node].
+// member is a fake node with its own change log. It implements [Node].
 type member struct {
 	*cluster
 	feed *changelog.Feed
@@ -58,7 +58,7 @@ func (c *cluster) Note(_ context.Context, places map[Pair]string) error {
 	return c.err
 }
 
-// dies has nothing noted any more, as by a node that is dead.
+// setSaveError makes SaveOffsets fail with err, to simulate a dead node. A nil err lets it succeed again.
 func (c *cluster) dies(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -67,7 +67,7 @@ func (c *cluster) dies(err error) {
 
 var errDead = errors.New("the node is dead")
 
-// newMember begins a node with a list of its own.
+// newMember starts a node with a new change log.
 func (c *cluster) newMember(t *testing.T, w *cdctest.World) member {
 	f := changelog.New(changelog.Config{Dir: t.TempDir(), Name: "app", Log: w.Log, Database: w, KeepBytes: 1 << 30, KeepFor: time.Hour})
 	ctx, stop := context.WithCancel(context.Background())
@@ -81,7 +81,7 @@ func (c *cluster) newMember(t *testing.T, w *cdctest.World) member {
 	return member{c, f}
 }
 
-// send sends from a node until the returned function is called.
+// send runs a Sender on m until end is called.
 func send(t *testing.T, m member, receivers ...string) (s *Sender, end func()) {
 	t.Helper()
 	all, err := ParseReceivers(receivers)
@@ -95,7 +95,7 @@ func send(t *testing.T, m member, receivers ...string) (s *Sender, end func()) {
 	return s, end
 }
 
-// until waits for something to be so.
+// waitFor polls until ok returns true, and fails the test on timeout.
 func until(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	for end := time.Now().Add(dbtest.Soon); !ok(); time.Sleep(time.Millisecond) {
@@ -107,16 +107,17 @@ func until(t *testing.T, what string, ok func() bool) {
 
 const secret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
 
-// shop is an application that gets webhooks, and has a copy of the database by them.
+// shop is a test application that builds a copy of the database from webhook requests.
 type shop struct {
 	t    *testing.T
 	url  string
 	copy *cdctest.Copy
-	// answer says how a request is answered; 0: the connection is cut. One that isn't taken is thrown away.
+	// respond returns the status for a request, or 0 to drop the connection. Only requests that get a 2xx
+	// status are applied.
 	answer func(w http.ResponseWriter) (status int)
 
 	mu       sync.Mutex
-	id       string            // of the request that is being answered; guarded by mu
+	id       string            // webhook-id of the current request; guarded by mu
 	taken    map[string][]byte // body by webhook-id; guarded by mu
 	repeated int               // guarded by mu
 	asked    []time.Time       // guarded by mu
@@ -134,7 +135,7 @@ func newShop(t *testing.T, answer func(w http.ResponseWriter) int) *shop {
 func (s *shop) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
-		return // it was cut off
+		return // the sender aborted the request
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -160,11 +161,12 @@ func (s *shop) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(status)
 }
 
-// take applies what is new.
+// apply applies the events of a request, unless it is a duplicate.
 func (s *shop) take(id string, body []byte) {
 	if had, again := s.taken[id]; again {
 		s.repeated++
-		if read := bytes.Contains(body, []byte(`"op":"r"`)); !read && !bytes.Equal(had, body) { // rows may be read in other parts
+		// snapshot rows may be batched differently
+		if read := bytes.Contains(body, []byte(`"op":"r"`)); !read && !bytes.Equal(had, body) {
 			s.t.Errorf("%s came again as\n%.1000s\nand was\n%.1000s", id, body, had)
 		}
 		return
@@ -180,14 +182,14 @@ func (s *shop) take(id string, body []byte) {
 	}
 }
 
-// has tells whether the shop has all that a database has.
+// matches reports whether the shop's copy has the same rows as w.
 func (s *shop) has(w *cdctest.World) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return cdctest.Dump(s.t, s.copy.Conn) == cdctest.Dump(s.t, w.Conn)
 }
 
-// count returns how many requests there were.
+// count returns the number of requests received.
 func (s *shop) count() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
