@@ -52,7 +52,7 @@ func (n *Node) reload(next Config) {
 	if archive {
 		n.archives.Adopt(next.ArchivePolicy)
 	}
-	n.feeds.Adopt(next.ChangesTo)
+	n.feeds.SetReceivers(next.ChangesTo)
 	for _, name := range config.Fixed(n.cfg, next) {
 		n.log.Warn("a setting can't change while the node runs: it takes effect at the next start", "setting", name)
 	}

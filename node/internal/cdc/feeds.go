@@ -27,67 +27,67 @@ type Feeds struct {
 	confirmer *replication.Confirmer
 
 	mu  sync.Mutex
-	all map[string]*keptFeed // guarded by mu
+	all map[string]*runningFeed // guarded by mu
 }
 
 // New returns the Feeds of a node. Call Run to maintain the change logs and Send to deliver them.
 func New(r *role.Roles, c *replication.Confirmer) *Feeds {
-	f := &Feeds{Roles: r, confirmer: c, all: map[string]*keptFeed{}}
+	f := &Feeds{Roles: r, confirmer: c, all: map[string]*runningFeed{}}
 	f.senders = &senders{feeds: f}
-	f.Adopt(r.Config.ChangesTo)
+	f.SetReceivers(r.Config.ChangesTo)
 	return f
 }
 
 // runningFeed is a feed together with the goroutines that run it.
-type keptFeed struct {
+type runningFeed struct {
 	*changelog.Feed
-	life context.Context // canceled when the feed is stopped
+	ctx  context.Context // canceled when the feed is stopped
 	stop context.CancelFunc
 	done sync.WaitGroup
 }
 
 // Follow is like [changelog.Feed.Follow], but also returns when the feed is stopped.
-func (k *keptFeed) Follow(ctx context.Context, since string, tables []string, send func(changelog.Event) error) error {
+func (k *runningFeed) Follow(ctx context.Context, since string, tables []string, send func(changelog.Event) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(k.life, cancel)()
+	defer context.AfterFunc(k.ctx, cancel)()
 	return k.Feed.Follow(ctx, since, tables, send)
 }
 
 // enabled reports whether change data capture is configured for the named database.
-func (f *Feeds) wanted(name string) bool { return walstream.NameFits(name, f.Config.Changes) }
+func (f *Feeds) enabled(name string) bool { return walstream.NameFits(name, f.Config.Changes) }
 
 func (f *Feeds) dir(name string) string { return filepath.Join(f.Config.DataDir, "changes", name) }
 
 // Run starts and stops feeds as databases are added and removed, until ctx is canceled.
 func (f *Feeds) Run(ctx context.Context) error {
-	f.sweep()
+	f.removeDisabled()
 	if len(f.Config.Changes) == 0 {
 		return nil
 	}
 	defer func() {
 		for name := range f.all { // no lock needed: only this goroutine modifies f.all
-			f.end(name)
+			f.stopFeed(name)
 		}
 	}()
 	for {
-		changed, looked := f.Cluster.Changed(), time.Now()
+		changed, checkedAt := f.Cluster.Changed(), time.Now()
 		ours := f.Databases.Ours()
 		for name := range ours {
-			if f.wanted(name) && f.all[name] == nil && f.Databases.Known(name) != nil {
-				f.begin(ctx, name)
+			if f.enabled(name) && f.all[name] == nil && f.Databases.Known(name) != nil {
+				f.startFeed(ctx, name)
 			}
 		}
 		for name := range f.all {
 			if !ours[name] {
-				f.end(name)
+				f.stopFeed(name)
 				if err := changelog.Remove(f.dir(name)); err != nil {
 					f.Shared.Logger.Warn("remove the list of changes of a database that is replicated no more", "database", name,
 						"error", err)
 				}
 			}
 		}
-		backoff.Rest(ctx, time.Since(looked))
+		backoff.Rest(ctx, time.Since(checkedAt))
 		select {
 		case <-ctx.Done():
 			return nil
@@ -98,10 +98,10 @@ func (f *Feeds) Run(ctx context.Context) error {
 }
 
 // removeDisabled deletes the change logs of databases for which capture is no longer configured.
-func (f *Feeds) sweep() {
+func (f *Feeds) removeDisabled() {
 	kept, err := os.ReadDir(f.dir(""))
 	for _, entry := range kept {
-		if !f.wanted(entry.Name()) {
+		if !f.enabled(entry.Name()) {
 			err = errors.Join(err, changelog.Remove(f.dir(entry.Name())))
 		}
 	}
@@ -110,20 +110,20 @@ func (f *Feeds) sweep() {
 	}
 }
 
-func (f *Feeds) begin(ctx context.Context, name string) {
+func (f *Feeds) startFeed(ctx context.Context, name string) {
 	ctx, stop := context.WithCancel(ctx)
-	k := &keptFeed{life: ctx, stop: stop, Feed: changelog.New(changelog.Config{
-		Dir: f.dir(name), Name: name, Log: f.Shared.TXLog, Database: fed{f, name}, Logger: f.Shared.Logger,
+	k := &runningFeed{ctx: ctx, stop: stop, Feed: changelog.New(changelog.Config{
+		Dir: f.dir(name), Name: name, Log: f.Shared.TXLog, Database: feedSource{f, name}, Logger: f.Shared.Logger,
 		KeepFor: f.Config.ChangesKeep, KeepBytes: f.Config.ChangesBytes,
 	})}
 	k.done.Go(func() { k.Run(ctx) })
-	k.done.Go(func() { f.confirmer.Hear(ctx, name, k.Read) })
+	k.done.Go(func() { f.confirmer.Hear(ctx, name, k.HasReaders) })
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.all[name] = k
 }
 
-func (f *Feeds) end(name string) {
+func (f *Feeds) stopFeed(name string) {
 	f.mu.Lock()
 	k := f.all[name]
 	delete(f.all, name)
@@ -136,7 +136,7 @@ func (f *Feeds) end(name string) {
 }
 
 // lookup returns the running feed of a database, or nil.
-func (f *Feeds) of(name string) *keptFeed {
+func (f *Feeds) lookup(name string) *runningFeed {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.all[name]
@@ -156,7 +156,7 @@ func (f *Feeds) names() map[string]bool {
 // Status fills in the change log status of each database in all.
 func (f *Feeds) Status(all []api.Database) {
 	for i := range all {
-		if k := f.of(all[i].Name); k != nil {
+		if k := f.lookup(all[i].Name); k != nil {
 			s := k.State()
 			all[i].Changes = &api.ChangesList{Error: s.Err, Bytes: s.Bytes, Receivers: f.receiversOf(all[i].Name)}
 			if !s.At.IsZero() {
@@ -169,7 +169,7 @@ func (f *Feeds) Status(all []api.Database) {
 
 // Changes implements [api.Changes].
 func (f *Feeds) Changes(ctx context.Context, db, since string, tables []string, send func(api.Change) error) error {
-	k := f.of(db)
+	k := f.lookup(db)
 	if k == nil && !f.Databases.Ours()[db] {
 		return fmt.Errorf("changes of %s: %w", db, api.ErrUnknownDatabase)
 	}
@@ -179,7 +179,7 @@ func (f *Feeds) Changes(ctx context.Context, db, since string, tables []string, 
 	}
 	err := k.Follow(ctx, since, tables, func(e changelog.Event) error { return send(api.Change(e)) })
 	switch {
-	case errors.Is(err, changelog.ErrNoList):
+	case errors.Is(err, changelog.ErrNoLog):
 		err = fmt.Errorf("%w: %w", api.ErrNotServed, err)
 	case errors.Is(err, changelog.ErrSince):
 		err = fmt.Errorf("%w: %w", api.ErrInvalid, err)
@@ -188,13 +188,13 @@ func (f *Feeds) Changes(ctx context.Context, db, since string, tables []string, 
 }
 
 // feedSource implements [changelog.Database] for one of the node's databases.
-type fed struct {
+type feedSource struct {
 	feeds *Feeds
 	name  string
 }
 
 // Final implements [changelog.Database].
-func (f fed) Final() (walstream.Position, <-chan struct{}) {
+func (f feedSource) Final() (walstream.Position, <-chan struct{}) {
 	d := f.feeds.Databases.Known(f.name)
 	if d == nil {
 		return walstream.Position{}, nil
@@ -205,13 +205,13 @@ func (f fed) Final() (walstream.Position, <-chan struct{}) {
 // CanPause implements [changelog.Database]. A primary with followers gives priority to the application's
 // writes and lets its change log lag. The change log catches up when a reader connects, the node becomes a
 // follower, or the transaction log has grown by a quarter of its size limit.
-func (f fed) Rests(at walstream.Position) bool {
+func (f feedSource) CanPause(at walstream.Position) bool {
 	n := f.feeds
 	return n.Session() != nil && len(n.Copying()) > 0 && n.Shared.TXLog.Grown(f.name, at) < n.Config.LogBytes/4
 }
 
 // Snapshot implements [changelog.Database].
-func (f fed) Snapshot(ctx context.Context) (*pull.Snapshot, error) {
+func (f feedSource) Snapshot(ctx context.Context) (*pull.Snapshot, error) {
 	d := f.feeds.Databases.Known(f.name)
 	if d == nil {
 		return nil, pull.ErrUnknownDatabase
@@ -220,7 +220,7 @@ func (f fed) Snapshot(ctx context.Context) (*pull.Snapshot, error) {
 }
 
 // Clone implements [changelog.Database].
-func (f fed) Clone(to *os.File) error {
+func (f feedSource) Clone(to *os.File) error {
 	d := f.feeds.Databases.Known(f.name)
 	if d == nil {
 		return pull.ErrUnknownDatabase

@@ -19,24 +19,24 @@ import (
 type senders struct {
 	feeds *Feeds
 
-	mu     sync.Mutex
-	texts  []string      // sink specifications from the configuration; guarded by mu
-	sender *sink.Sender  // the current term's sender, or an idle one for status; guarded by mu
-	anew   chan struct{} // closed when the sinks are reconfigured; guarded by mu
+	mu           sync.Mutex
+	specs        []string      // sink specifications from the configuration; guarded by mu
+	sender       *sink.Sender  // the current term's sender, or an idle one for status; guarded by mu
+	reconfigured chan struct{} // closed when the sinks are reconfigured; guarded by mu
 }
 
 // primaryPollInterval is how often to check whether this node has become primary.
-const senderLook = 200 * time.Millisecond
+const primaryPollInterval = 200 * time.Millisecond
 
 // SetReceivers replaces the sink specifications, which must already be validated. Sinks that responded 410
 // Gone are tried again.
-func (s *senders) Adopt(texts []string) {
+func (s *senders) SetReceivers(texts []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.anew != nil {
-		close(s.anew)
+	if s.reconfigured != nil {
+		close(s.reconfigured)
 	}
-	s.texts, s.anew = texts, make(chan struct{})
+	s.specs, s.reconfigured = texts, make(chan struct{})
 	s.sender = s.newSender(0)
 }
 
@@ -44,12 +44,12 @@ func (s *senders) Adopt(texts []string) {
 func (s *senders) Receivers() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.texts
+	return s.specs
 }
 
 func (s *senders) newSender(epoch uint64) *sink.Sender {
-	receivers, _ := sink.ParseReceivers(s.texts) // already validated with the configuration
-	n := sending{Feeds: s.feeds, epoch: epoch}
+	receivers, _ := sink.ParseReceivers(s.specs) // already validated with the configuration
+	n := senderNode{Feeds: s.feeds, epoch: epoch}
 	for _, r := range receivers {
 		n.receivers = append(n.receivers, r.Name)
 	}
@@ -60,32 +60,32 @@ func (s *senders) newSender(epoch uint64) *sink.Sender {
 func (s *senders) Send(ctx context.Context) error {
 	for ctx.Err() == nil {
 		s.mu.Lock()
-		wanted, anew := len(s.texts) > 0, s.anew
+		wanted, reconfigured := len(s.specs) > 0, s.reconfigured
 		s.mu.Unlock()
 		if t := s.feeds.Session(); wanted && t != nil && t.Ctx.Err() == nil {
-			s.term(ctx, t, anew)
+			s.runTerm(ctx, t, reconfigured)
 			continue
 		}
-		var look <-chan time.Time
+		var poll <-chan time.Time
 		if wanted {
-			look = aligned.After(senderLook)
+			poll = aligned.After(primaryPollInterval)
 		}
 		select {
 		case <-ctx.Done():
-		case <-anew:
-		case <-look:
+		case <-reconfigured:
+		case <-poll:
 		}
 	}
 	return nil
 }
 
 // runTerm runs a sender until the term ends or the sinks are reconfigured.
-func (s *senders) term(ctx context.Context, t *role.Session, anew <-chan struct{}) {
+func (s *senders) runTerm(ctx context.Context, t *role.Session, reconfigured <-chan struct{}) {
 	ctx, end := context.WithCancel(ctx)
 	defer end()
 	defer context.AfterFunc(t.Ctx, end)()
 	s.mu.Lock()
-	if s.anew != anew {
+	if s.reconfigured != reconfigured {
 		s.mu.Unlock()
 		return
 	}
@@ -96,7 +96,7 @@ func (s *senders) term(ctx context.Context, t *role.Session, anew <-chan struct{
 	running.Go(func() { sender.Run(ctx) })
 	select {
 	case <-ctx.Done():
-	case <-anew:
+	case <-reconfigured:
 		end()
 	}
 	running.Wait()
@@ -112,9 +112,9 @@ func (s *senders) receiversOf(db string) (all []api.ChangesReceiver) {
 	s.mu.Lock()
 	sender := s.sender
 	s.mu.Unlock()
-	for _, is := range sender.Standing(db) {
-		r := api.ChangesReceiver{Name: is.Receiver, URL: is.URL, ID: is.Place}
-		if parts := strings.SplitN(is.Place, "-", 3); len(parts) > 1 {
+	for _, is := range sender.Status(db) {
+		r := api.ChangesReceiver{Name: is.Receiver, URL: is.URL, ID: is.Offset}
+		if parts := strings.SplitN(is.Offset, "-", 3); len(parts) > 1 {
 			// a newer version may use an ID format that does not parse
 			if at, err := walstream.ParseBookmark(parts[0] + "-" + parts[1]); err == nil {
 				r.TXID = at.TXID.String()
@@ -129,31 +129,31 @@ func (s *senders) receiversOf(db string) (all []api.ChangesReceiver) {
 }
 
 // senderNode implements [sink.Node] for one term as primary.
-type sending struct {
+type senderNode struct {
 	*Feeds
 	epoch     uint64
 	receivers []string
 }
 
 // Databases implements [sink.Node].
-func (s sending) Databases() map[string]bool { return s.names() }
+func (s senderNode) Databases() map[string]bool { return s.names() }
 
 // Follow implements [sink.Node].
-func (s sending) Follow(ctx context.Context, db, since string, tables []string, each func(changelog.Event) error) error {
-	k := s.of(db)
+func (s senderNode) Follow(ctx context.Context, db, since string, tables []string, each func(changelog.Event) error) error {
+	k := s.lookup(db)
 	if k == nil {
-		return changelog.ErrNoList
+		return changelog.ErrNoLog
 	}
 	return k.Follow(ctx, since, tables, each)
 }
 
 // Offset implements [sink.Node].
-func (s sending) Place(p sink.Pair) string {
+func (s senderNode) Offset(p sink.Pair) string {
 	return s.Cluster.State().Sent[state.SentKey(p.Receiver, p.Database)]
 }
 
 // SaveOffsets implements [sink.Node].
-func (s sending) Note(ctx context.Context, places map[sink.Pair]string) error {
+func (s senderNode) SaveOffsets(ctx context.Context, places map[sink.Pair]string) error {
 	sent := state.Sent{Epoch: s.epoch, Receivers: s.receivers, Places: map[string]string{}}
 	for p, place := range places {
 		sent.Places[state.SentKey(p.Receiver, p.Database)] = place

@@ -28,7 +28,7 @@ func NewCopy(t *testing.T) *Copy {
 	return &Copy{T: t, Conn: open(t, filepath.Join(t.TempDir(), "copy.db"))}
 }
 
-type told struct {
+type eventData struct {
 	Before, After map[string]any
 	Op            string
 	Key           map[string]any
@@ -57,12 +57,12 @@ func (c *Copy) exec(q string, args ...any) {
 func quoted(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
 
 // Apply applies one event.
-func (c *Copy) Take(id, kind string, data []byte) {
+func (c *Copy) Apply(id, kind string, data []byte) {
 	c.T.Helper()
 	if kind != "" {
 		c.Stream = append(c.Stream, id+" "+kind+" "+string(data))
 	}
-	var d told
+	var d eventData
 	decoder := json.NewDecoder(bytes.NewReader(data))
 	decoder.UseNumber()
 	if err := decoder.Decode(&d); err != nil && kind != "" {
@@ -96,7 +96,7 @@ func (c *Copy) Take(id, kind string, data []byte) {
 	}
 }
 
-func (c *Copy) schema(d told) {
+func (c *Copy) schema(d eventData) {
 	c.T.Helper()
 	change := d.TableChanges[0]
 	switch change.Type {
@@ -120,7 +120,7 @@ func (c *Copy) schema(d told) {
 	}
 }
 
-func (c *Copy) change(d told) {
+func (c *Copy) change(d eventData) {
 	c.T.Helper()
 	value := func(name string, v any) any {
 		switch v := v.(type) {

@@ -13,35 +13,35 @@ import (
 )
 
 // pageCacheBytes limits the page cache of the private copy.
-const keptBytes = 8 << 20
+const pageCacheBytes = 8 << 20
 
 // privateCopy is the feed's copy of the database: a file, plus pending pages that must not be written to it
 // until their events are durable. It implements [rows.Pages] and is not safe for concurrent use.
-type private struct {
-	file  *os.File
-	size  int // page size in bytes
-	count uint32
-	newer map[uint32]int64 // offset in spool of each page not yet written to the file
-	fresh spool
-	kept  map[uint32][]byte // pages read from the file
+type privateCopy struct {
+	file    *os.File
+	size    int // page size in bytes
+	count   uint32
+	pending map[uint32]int64 // offset in spool of each page not yet written to the file
+	spool   spool
+	cache   map[uint32][]byte // pages read from the file
 }
 
-func newPrivate(file *os.File, dir string, size int, count uint32) *private {
-	return &private{file: file, size: size, count: count, newer: map[uint32]int64{}, fresh: spool{dir: dir},
-		kept: map[uint32][]byte{}}
+func newPrivateCopy(file *os.File, dir string, size int, count uint32) *privateCopy {
+	return &privateCopy{file: file, size: size, count: count, pending: map[uint32]int64{}, spool: spool{dir: dir},
+		cache: map[uint32][]byte{}}
 }
 
-var _ rows.Pages = (*private)(nil)
+var _ rows.Pages = (*privateCopy)(nil)
 
 // PageCount returns the number of pages in the database.
-func (p *private) PageCount() uint32 { return p.count }
+func (p *privateCopy) PageCount() uint32 { return p.count }
 
 // Page returns a page. The data is valid until the next call to write.
-func (p *private) Page(no uint32) ([]byte, error) {
-	if at, ok := p.newer[no]; ok {
-		return p.fresh.read(at, p.size)
+func (p *privateCopy) Page(no uint32) ([]byte, error) {
+	if at, ok := p.pending[no]; ok {
+		return p.spool.read(at, p.size)
 	}
-	if b := p.kept[no]; b != nil {
+	if b := p.cache[no]; b != nil {
 		return b, nil
 	}
 	b := make([]byte, p.size)
@@ -49,43 +49,43 @@ func (p *private) Page(no uint32) ([]byte, error) {
 	if _, err := p.file.ReadAt(b, int64(no-1)*int64(p.size)); err != nil && err != io.EOF {
 		return nil, fmt.Errorf("read the private copy: %w", err)
 	}
-	if len(p.kept)*p.size >= keptBytes {
-		clear(p.kept)
+	if len(p.cache)*p.size >= pageCacheBytes {
+		clear(p.cache)
 	}
-	p.kept[no] = b
+	p.cache[no] = b
 	return b, nil
 }
 
 // stagedTxn is a view of the private copy with one more transaction applied. The copy still shows the
 // previous state, so the two can be compared.
-type next struct {
-	*private
+type stagedTxn struct {
+	*privateCopy
 	count   uint32
 	pages   map[uint32]int64
 	written []uint32
 }
 
 // PageCount returns the number of pages after the transaction.
-func (n *next) PageCount() uint32 { return n.count }
+func (n *stagedTxn) PageCount() uint32 { return n.count }
 
 // Page returns a page as of the end of the transaction.
-func (n *next) Page(no uint32) ([]byte, error) {
+func (n *stagedTxn) Page(no uint32) ([]byte, error) {
 	if at, ok := n.pages[no]; ok {
-		return n.fresh.read(at, n.size)
+		return n.spool.read(at, n.size)
 	}
-	return n.private.Page(no)
+	return n.privateCopy.Page(no)
 }
 
 // stage spools the pages of txn and returns a view of the database after it.
-func (p *private) after(txn *walstream.Txn) (*next, error) {
-	n := &next{private: p, count: txn.PageCount, pages: map[uint32]int64{}}
+func (p *privateCopy) stage(txn *walstream.Txn) (*stagedTxn, error) {
+	n := &stagedTxn{privateCopy: p, count: txn.PageCount, pages: map[uint32]int64{}}
 	for page, err := range txn.Pages {
 		if err != nil {
 			return nil, err
 		}
-		n.pages[page.No] = p.fresh.size
+		n.pages[page.No] = p.spool.size
 		n.written = append(n.written, page.No)
-		if _, err := p.fresh.Write(page.Data); err != nil {
+		if _, err := p.spool.Write(page.Data); err != nil {
 			return nil, err
 		}
 	}
@@ -93,34 +93,34 @@ func (p *private) after(txn *walstream.Txn) (*next, error) {
 }
 
 // advance makes a staged transaction the current state of the copy.
-func (p *private) become(n *next) {
-	maps.Copy(p.newer, n.pages)
+func (p *privateCopy) advance(n *stagedTxn) {
+	maps.Copy(p.pending, n.pages)
 	p.count = n.count
 }
 
 // write writes the pending pages to the file, without syncing, and returns their total size.
-func (p *private) write() (int64, error) {
-	for _, no := range slices.Sorted(maps.Keys(p.newer)) {
+func (p *privateCopy) write() (int64, error) {
+	for _, no := range slices.Sorted(maps.Keys(p.pending)) {
 		if no > p.count {
 			continue
 		}
-		b, err := p.fresh.read(p.newer[no], p.size)
+		b, err := p.spool.read(p.pending[no], p.size)
 		if err == nil {
 			_, err = p.file.WriteAt(b, int64(no-1)*int64(p.size))
 		}
 		if err != nil {
 			return 0, fmt.Errorf("write the private copy: %w", err)
 		}
-		delete(p.kept, no)
+		delete(p.cache, no)
 	}
-	bytes := int64(len(p.newer)) * int64(p.size)
-	clear(p.newer)
-	p.fresh.reset()
+	bytes := int64(len(p.pending)) * int64(p.size)
+	clear(p.pending)
+	p.spool.reset()
 	return bytes, nil
 }
 
 // sync truncates the file if the database has shrunk, and then syncs it.
-func (p *private) sync() error {
+func (p *privateCopy) sync() error {
 	st, err := p.file.Stat()
 	if err == nil && st.Size() > int64(p.count)*int64(p.size) {
 		err = p.file.Truncate(int64(p.count) * int64(p.size))

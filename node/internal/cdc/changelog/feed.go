@@ -41,7 +41,7 @@ type Database interface {
 	Final() (walstream.Position, <-chan struct{})
 	// CanPause reports whether the change log may stay at the given position while it has no readers, because
 	// other nodes have the changes and the transaction log retains enough to catch up.
-	Rests(at walstream.Position) bool
+	CanPause(at walstream.Position) bool
 	// Snapshot opens a snapshot of the current database.
 	Snapshot(ctx context.Context) (*pull.Snapshot, error)
 	// Clone makes the new file to share the blocks of the database file, if the file system supports that. It
@@ -64,60 +64,60 @@ type Config struct {
 // [Feed.Follow] concurrently.
 type Feed struct {
 	cfg   Config
-	began chan struct{}         // closed once the change log is open
+	ready chan struct{}         // closed once the change log is open
 	state atomic.Pointer[State] // last state stored by publishState
 
-	readers atomic.Int64
-	came    chan struct{} // buffered; wakes Run when a reader connects
+	readers       atomic.Int64
+	readerArrived chan struct{} // buffered; wakes Run when a reader connects
 
 	// mu is held while a transaction is processed and while snapshot rows are read from the copy.
 	mu      sync.Mutex
-	copy    *private           // guarded by mu
+	copy    *privateCopy       // guarded by mu
 	tracker *rows.Tracker      // guarded by mu
 	at      walstream.Position // position of copy and tracker; guarded by mu
 	time    time.Time          // time of the commit at that position; guarded by mu
-	list    *list              // set once, before ready is closed
+	store   *store             // set once, before ready is closed
 
 	// The remaining fields belong to Run's goroutine.
-	noted    walstream.Position // position of the last checkpoint
-	notedAt  time.Time
-	unsynced int64     // bytes written to the copy since the last checkpoint
-	spare    spare     // reused by each transaction's writer
-	pending  time.Time // when the oldest unflushed transaction was processed; zero if none
+	checkpointPos  walstream.Position // position of the last checkpoint
+	checkpointTime time.Time
+	unsynced       int64         // bytes written to the copy since the last checkpoint
+	buffers        writerBuffers // reused by each transaction's writer
+	pendingSince   time.Time     // when the oldest unflushed transaction was processed; zero if none
 }
 
 // New returns a Feed. It opens no files until [Feed.Run] is called.
 func New(cfg Config) *Feed {
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
-	return &Feed{cfg: cfg, began: make(chan struct{}), came: make(chan struct{}, 1)}
+	return &Feed{cfg: cfg, ready: make(chan struct{}), readerArrived: make(chan struct{}, 1)}
 }
 
 const (
 	// flushInterval is the longest that events wait before they are synced and their pages are written to the
 	// copy.
-	writeAfter = 200 * time.Millisecond
+	flushInterval = 200 * time.Millisecond
 	// flushBytes is the amount of pending page data that triggers an early flush.
-	writeBytes = spoolMemory / 2
+	flushBytes = spoolMemory / 2
 	// A checkpoint is due after checkpointInterval, or once checkpointBytes have been written to the copy.
-	noteAfter = time.Minute
+	checkpointInterval = time.Minute
 	// pausePollInterval is how often a paused feed checks whether it must resume.
-	restLook  = time.Second
-	noteBytes = 64 << 20
+	pausePollInterval = time.Second
+	checkpointBytes   = 64 << 20
 )
 
 // checkpointRecord is the content of the checkpoint file. It describes the private copy as of its last
 // sync.
-type noted struct {
+type checkpointRecord struct {
 	Version  int                `json:"version"`
 	At       walstream.Position `json:"at"`
 	PageSize int                `json:"page_size"`
 	Pages    uint32             `json:"pages"`
 }
 
-const notedVersion = 1
+const checkpointVersion = 1
 
-func (f *Feed) copyPath() string  { return filepath.Join(f.cfg.Dir, "copy") }
-func (f *Feed) notedPath() string { return filepath.Join(f.cfg.Dir, "copy.json") }
+func (f *Feed) copyPath() string       { return filepath.Join(f.cfg.Dir, "copy") }
+func (f *Feed) checkpointPath() string { return filepath.Join(f.cfg.Dir, "copy.json") }
 
 // Run maintains the change log until ctx is canceled. It logs errors, reports them in [Feed.State], and
 // retries with backoff.
@@ -129,14 +129,14 @@ func (f *Feed) Run(ctx context.Context) {
 		if ctx.Err() != nil {
 			break
 		}
-		f.tell(err)
+		f.publishState(err)
 		f.cfg.Logger.Warn("the list of changes stands still", "database", f.cfg.Name, "error", err)
 		if time.Since(begun) > time.Minute {
 			wait = backoff.First
 		}
 		wait = backoff.Wait(ctx, wait)
 	}
-	f.tell(nil)
+	f.publishState(nil)
 }
 
 // run opens the change log and processes transactions until ctx is canceled or an error occurs.
@@ -148,31 +148,31 @@ func (f *Feed) run(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() {
-		err = errors.Join(err, f.write(true), f.shut())
+		err = errors.Join(err, f.flush(true), f.closeCopy())
 	}()
 	for {
 		grown := f.cfg.Log.Notify(f.cfg.Name)
-		final, more := f.cfg.Database.Final()
-		if f.rests() {
+		committed, more := f.cfg.Database.Final()
+		if f.paused() {
 			grown, more = nil, nil
-		} else if err := f.take(ctx, final); err != nil {
+		} else if err := f.ingest(ctx, committed); err != nil {
 			return err
 		}
-		f.tell(nil)
+		f.publishState(nil)
 		var late <-chan time.Time
-		if !f.pending.IsZero() {
-			late = time.After(time.Until(f.pending.Add(writeAfter)))
+		if !f.pendingSince.IsZero() {
+			late = time.After(time.Until(f.pendingSince.Add(flushInterval)))
 		}
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-grown:
 		case <-more:
-		case <-f.came:
-		case <-time.After(restLook):
-			err = f.write(false)
+		case <-f.readerArrived:
+		case <-time.After(pausePollInterval):
+			err = f.flush(false)
 		case <-late:
-			err = f.write(false)
+			err = f.flush(false)
 		}
 		if err != nil {
 			return err
@@ -181,21 +181,21 @@ func (f *Feed) run(ctx context.Context) (err error) {
 }
 
 // paused reports whether the feed should leave new transactions unprocessed for now.
-func (f *Feed) rests() bool { return !f.Read() && f.cfg.Database.Rests(f.at) }
+func (f *Feed) paused() bool { return !f.HasReaders() && f.cfg.Database.CanPause(f.at) }
 
 // open opens the change log and the private copy, and replays the copy up to the end of the change log. If
 // either is missing or unusable, the change log is reset.
 func (f *Feed) open(ctx context.Context) error {
-	was, size, pages, err := f.readNoted()
-	l, listErr := f.list, error(nil)
+	was, size, pages, err := f.readCheckpoint()
+	l, listErr := f.store, error(nil)
 	if l == nil {
-		l, listErr = openList(f.cfg.Dir)
+		l, listErr = openStore(f.cfg.Dir)
 	}
 	if listErr == io.EOF {
-		l = &list{dir: f.cfg.Dir}
-		return f.anew(ctx, l, walstream.Position{}, "the list of changes begins here")
+		l = &store{dir: f.cfg.Dir}
+		return f.reset(ctx, l, walstream.Position{}, "the list of changes begins here")
 	}
-	if errors.Is(listErr, errListDamaged) && f.list == nil {
+	if errors.Is(listErr, errCorrupt) && f.store == nil {
 		if err := Remove(f.cfg.Dir); err != nil {
 			return err
 		}
@@ -205,42 +205,42 @@ func (f *Feed) open(ctx context.Context) error {
 		return listErr
 	}
 	if err != nil {
-		return f.anew(ctx, l, walstream.Position{}, "the private copy is gone")
+		return f.reset(ctx, l, walstream.Position{}, "the private copy is gone")
 	}
 	file, err := os.OpenFile(f.copyPath(), os.O_RDWR, 0)
 	if err != nil {
-		return f.anew(ctx, l, walstream.Position{}, "the private copy is gone")
+		return f.reset(ctx, l, walstream.Position{}, "the private copy is gone")
 	}
-	c := newPrivate(file, f.cfg.Dir, size, pages)
+	c := newPrivateCopy(file, f.cfg.Dir, size, pages)
 	if err := f.replay(c, was, l.at); err != nil {
 		_ = file.Close() // reset replaces the file
 		f.cfg.Logger.Info("the list of changes begins anew", "database", f.cfg.Name, "reason", err)
-		return f.anew(ctx, l, walstream.Position{}, "after a crash the log did not go back far enough")
+		return f.reset(ctx, l, walstream.Position{}, "after a crash the log did not go back far enough")
 	}
 	tracker, err := rows.New(c, size)
 	if err != nil {
 		_ = file.Close() // reset replaces the file
-		return f.anew(ctx, l, walstream.Position{}, "the private copy was damaged")
+		return f.reset(ctx, l, walstream.Position{}, "the private copy was damaged")
 	}
-	f.begin(l, c, tracker, l.at, time.Now())
-	f.noted, f.notedAt = was, time.Now()
+	f.install(l, c, tracker, l.at, time.Now())
+	f.checkpointPos, f.checkpointTime = was, time.Now()
 	return nil
 }
 
 // install sets the feed's copy, tracker and position. The first call also unblocks waiting readers.
-func (f *Feed) begin(l *list, c *private, tracker *rows.Tracker, at walstream.Position, when time.Time) {
+func (f *Feed) install(l *store, c *privateCopy, tracker *rows.Tracker, at walstream.Position, when time.Time) {
 	f.mu.Lock()
 	f.copy, f.tracker, f.at, f.time = c, tracker, at, when
 	f.mu.Unlock()
-	f.pending, f.unsynced = time.Time{}, 0
-	if f.list == nil {
-		f.list = l
-		close(f.began)
+	f.pendingSince, f.unsynced = time.Time{}, 0
+	if f.store == nil {
+		f.store = l
+		close(f.ready)
 	}
 }
 
 // closeCopy closes the private copy. The change log stays open for its readers.
-func (f *Feed) shut() error {
+func (f *Feed) closeCopy() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.copy == nil {
@@ -253,27 +253,27 @@ func (f *Feed) shut() error {
 
 // Close closes the change log. Call it only after Run and all readers have returned.
 func (f *Feed) Close() error {
-	if f.list == nil {
+	if f.store == nil {
 		return nil
 	}
-	return f.list.close()
+	return f.store.close()
 }
 
-func (f *Feed) readNoted() (at walstream.Position, size int, pages uint32, err error) {
-	b, err := os.ReadFile(f.notedPath())
+func (f *Feed) readCheckpoint() (at walstream.Position, size int, pages uint32, err error) {
+	b, err := os.ReadFile(f.checkpointPath())
 	if err != nil {
 		return at, 0, 0, err
 	}
-	var n noted
-	if err := json.Unmarshal(b, &n); err != nil || n.Version != notedVersion || n.PageSize < 512 {
-		return at, 0, 0, fmt.Errorf("%s is none of this version", f.notedPath())
+	var n checkpointRecord
+	if err := json.Unmarshal(b, &n); err != nil || n.Version != checkpointVersion || n.PageSize < 512 {
+		return at, 0, 0, fmt.Errorf("%s is none of this version", f.checkpointPath())
 	}
 	return n.At, n.PageSize, n.Pages, nil
 }
 
 // replay writes the pages of the transactions after from, up to and including to, into the copy. It
 // generates no events.
-func (f *Feed) replay(c *private, from, to walstream.Position) error {
+func (f *Feed) replay(c *privateCopy, from, to walstream.Position) error {
 	if to.Compare(from) < 0 {
 		return fmt.Errorf("the private copy is at %v, the list of changes at %v", from, to)
 	}
@@ -290,11 +290,11 @@ func (f *Feed) replay(c *private, from, to walstream.Position) error {
 				if int(txn.PageSize) != c.size {
 					return rows.ErrAnew
 				}
-				n, err := c.after(txn)
+				n, err := c.stage(txn)
 				if err != nil {
 					return err
 				}
-				c.become(n)
+				c.advance(n)
 				if _, err := c.write(); err != nil {
 					return err
 				}
@@ -312,14 +312,14 @@ func (f *Feed) replay(c *private, from, to walstream.Position) error {
 
 // flush syncs the change log and then writes the pending pages to the copy. It also takes a checkpoint if
 // one is due or force is set.
-func (f *Feed) write(note bool) error {
+func (f *Feed) flush(force bool) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.copy == nil {
 		return nil
 	}
-	if !f.pending.IsZero() {
-		if err := errors.Join(f.list.mark(f.at), f.list.sync()); err != nil {
+	if !f.pendingSince.IsZero() {
+		if err := errors.Join(f.store.mark(f.at), f.store.sync()); err != nil {
 			return err
 		}
 		n, err := f.copy.write()
@@ -327,31 +327,31 @@ func (f *Feed) write(note bool) error {
 			return err
 		}
 		f.unsynced += n
-		f.pending = time.Time{}
+		f.pendingSince = time.Time{}
 	} else {
-		f.copy.fresh.reset() // release memory while idle
+		f.copy.spool.reset() // release memory while idle
 	}
-	if f.noted == f.at || !note && f.unsynced < noteBytes && time.Since(f.notedAt) < noteAfter {
+	if f.checkpointPos == f.at || !force && f.unsynced < checkpointBytes && time.Since(f.checkpointTime) < checkpointInterval {
 		return nil
 	}
-	return f.note()
+	return f.checkpoint()
 }
 
 // checkpoint syncs the private copy, records its position, and applies the retention limits to the change
 // log. The caller must hold f.mu.
-func (f *Feed) note() error {
+func (f *Feed) checkpoint() error {
 	if err := f.copy.sync(); err != nil {
 		return err
 	}
-	b, err := json.Marshal(noted{notedVersion, f.at, f.copy.size, f.copy.count})
+	b, err := json.Marshal(checkpointRecord{checkpointVersion, f.at, f.copy.size, f.copy.count})
 	if err == nil {
-		err = durable.Replace(f.notedPath(), b)
+		err = durable.Replace(f.checkpointPath(), b)
 	}
 	if err != nil {
 		return err
 	}
-	f.noted, f.notedAt, f.unsynced = f.at, time.Now(), 0
-	return f.list.trim(f.cfg.KeepBytes, f.cfg.KeepFor)
+	f.checkpointPos, f.checkpointTime, f.unsynced = f.at, time.Now(), 0
+	return f.store.trim(f.cfg.KeepBytes, f.cfg.KeepFor)
 }
 
 // Remove deletes a feed's directory with its change log and private copy.

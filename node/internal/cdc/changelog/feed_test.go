@@ -26,46 +26,46 @@ func TestFollow(t *testing.T) {
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 1))
-			w := newWorld(t)
+			w := newFixture(t)
 			w.Commit(cdctest.Tables, false)
 			dir := t.TempDir()
-			one, endOne := w.feed(dir)
+			one, endOne := w.startFeed(dir)
 			reader := newConsumer(t)
 			reader.last = Start
-			reader.until(one, w.At())
+			reader.followUntil(one, w.At())
 			var two *Feed
 			var wanderer *consumer
 			crashes := 0
 			for step := range 120 {
 				held := r.IntN(5) == 0
-				w.Commit(cdctest.Write(r, true), held)
+				w.Commit(cdctest.RandomSQL(r, true), held)
 				if step == 40 { // start a change log on a second node
-					w.Finish()
-					two, _ = w.feed(t.TempDir())
+					w.MarkDurable()
+					two, _ = w.startFeed(t.TempDir())
 					wanderer = newConsumer(t)
 					wanderer.last = Start
-					wanderer.until(two, w.At())
+					wanderer.followUntil(two, w.At())
 				}
 				if held {
 					continue
 				}
 				switch r.IntN(8) {
 				case 0:
-					reader.until(one, w.At())
+					reader.followUntil(one, w.At())
 				case 1:
 					if wanderer != nil { // switch between the nodes at random
-						wanderer.until([]*Feed{one, two}[r.IntN(2)], w.At())
+						wanderer.followUntil([]*Feed{one, two}[r.IntN(2)], w.At())
 					}
 				case 2: // simulate a crash
 					again := crash(t, r, one)
 					endOne()
-					one, endOne = w.feed(again)
+					one, endOne = w.startFeed(again)
 					crashes++
 				}
 			}
-			w.Finish()
-			reader.until(one, w.At())
-			wanderer.until(two, w.At())
+			w.MarkDurable()
+			reader.followUntil(one, w.At())
+			wanderer.followUntil(two, w.At())
 			want := cdctest.Dump(t, w.Conn)
 			for name, c := range map[string]*consumer{"the first reader": reader, "the wanderer": wanderer} {
 				if got := cdctest.Dump(t, c.Conn); got != want {
@@ -90,9 +90,9 @@ func TestFollow(t *testing.T) {
 // for a checkpoint, without which the change log would be reset.
 func crash(t *testing.T, r *rand.Rand, f *Feed) string {
 	t.Helper()
-	dbtest.Within(t, f.began, "a list of changes")
+	dbtest.Within(t, f.ready, "a list of changes")
 	for end := time.Now().Add(dbtest.Soon); ; time.Sleep(time.Millisecond) {
-		if _, err := os.Stat(f.notedPath()); err == nil {
+		if _, err := os.Stat(f.checkpointPath()); err == nil {
 			break
 		} else if time.Now().After(end) {
 			t.Fatal(err)
@@ -102,10 +102,10 @@ func crash(t *testing.T, r *rand.Rand, f *Feed) string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	dbtest.Must(t, os.CopyFS(again, os.DirFS(f.cfg.Dir)))
-	f.list.mu.Lock()
-	last := f.list.files[len(f.list.files)-1]
-	f.list.mu.Unlock()
-	file, err := os.OpenFile(filepath.Join(again, filepath.Base(f.list.path(last.no))), os.O_APPEND|os.O_WRONLY, 0)
+	f.store.mu.Lock()
+	last := f.store.segments[len(f.store.segments)-1]
+	f.store.mu.Unlock()
+	file, err := os.OpenFile(filepath.Join(again, filepath.Base(f.store.path(last.no))), os.O_APPEND|os.O_WRONLY, 0)
 	dbtest.Must(t, err)
 	torn := appendEntry(appendEntry(nil, entryHead, []byte(`{}`)), entryPart, make([]byte, 100))
 	_, err = file.Write(torn[:r.IntN(len(torn))])
@@ -116,31 +116,31 @@ func crash(t *testing.T, r *rand.Rand, f *Feed) string {
 
 // TestOnlyFinal checks that a transaction is not published until it is durable on a quorum.
 func TestOnlyFinal(t *testing.T) {
-	w := newWorld(t)
+	w := newFixture(t)
 	w.Commit(cdctest.Tables, false)
-	f, _ := w.feed(t.TempDir())
+	f, _ := w.startFeed(t.TempDir())
 	c := newConsumer(t)
 	c.last = Start
-	c.until(f, w.At())
+	c.followUntil(f, w.At())
 	w.Commit("INSERT INTO orders VALUES(1,'lost?',NULL)", true)
 	time.Sleep(dbtest.Briefly)
-	if at := f.list.position(); at.TXID != w.At().TXID-1 {
+	if at := f.store.position(); at.TXID != w.At().TXID-1 {
 		t.Errorf("the list is at %v", at)
 	}
-	w.Finish()
-	c.until(f, w.At())
+	w.MarkDurable()
+	c.followUntil(f, w.At())
 	if got := c.Stream[len(c.Stream)-2]; !strings.Contains(got, `"after":{"id":1,"status":"lost?","note":null},"op":"c","key":{"id":1}`) {
 		t.Error(got)
 	}
 }
 
 // truncatedLog is a transaction log that has nothing before from.
-type cut struct {
+type truncatedLog struct {
 	*txlog.Log
 	from walstream.Position
 }
 
-func (c cut) Since(db string, after walstream.Position) iter.Seq2[*walstream.Txn, error] {
+func (c truncatedLog) Since(db string, after walstream.Position) iter.Seq2[*walstream.Txn, error] {
 	if after.Compare(c.from) < 0 {
 		return func(yield func(*walstream.Txn, error) bool) { yield(nil, txlog.ErrTruncated) }
 	}
@@ -150,29 +150,29 @@ func (c cut) Since(db string, after walstream.Position) iter.Seq2[*walstream.Txn
 // TestLogTooShort checks that a gap in the transaction log becomes one merged transaction, and that a
 // reader positioned inside the gap gets a Begin event and all rows.
 func TestLogTooShort(t *testing.T) {
-	w := newWorld(t)
+	w := newFixture(t)
 	w.Commit(cdctest.Tables, false)
 	dir := t.TempDir()
-	f, end := w.feed(dir)
+	f, end := w.startFeed(dir)
 	here, there := newConsumer(t), newConsumer(t)
 	for _, c := range []*consumer{here, there} {
 		c.last = Start
-		c.until(f, w.At())
+		c.followUntil(f, w.At())
 	}
 	end()
-	other, _ := w.feed(t.TempDir()) // a second node's feed
+	other, _ := w.startFeed(t.TempDir()) // a second node's feed
 	r := rand.New(rand.NewPCG(7, 7))
 	for range 30 {
-		w.Commit(cdctest.Write(r, false), false)
+		w.Commit(cdctest.RandomSQL(r, false), false)
 	}
-	there.until(other, w.At()) // this position ends up inside the merged transaction
+	there.followUntil(other, w.At()) // this position ends up inside the merged transaction
 	for range 30 {
-		w.Commit(cdctest.Write(r, false), false)
+		w.Commit(cdctest.RandomSQL(r, false), false)
 	}
-	f = New(Config{Dir: dir, Name: "app", Log: cut{w.Log, w.At()}, Database: w, KeepBytes: 1 << 30, KeepFor: 7 * 24 * time.Hour})
+	f = New(Config{Dir: dir, Name: "app", Log: truncatedLog{w.Log, w.At()}, Database: w, KeepBytes: 1 << 30, KeepFor: 7 * 24 * time.Hour})
 	go f.Run(t.Context())
-	here.until(f, w.At())
-	there.until(f, w.At())
+	here.followUntil(f, w.At())
+	there.followUntil(f, w.At())
 	want := cdctest.Dump(t, w.Conn)
 	if len(here.Begins) != 1 || len(there.Begins) < 2 {
 		t.Errorf("they had to begin %d and %d times: %s, %s", len(here.Begins), len(there.Begins), here.Begins, there.Begins)
@@ -185,35 +185,35 @@ func TestLogTooShort(t *testing.T) {
 }
 
 // laggingDB simulates a follower whose database is behind its transaction log.
-type late struct {
-	*world
+type laggingDB struct {
+	*fixture
 	was  *pull.Snapshot
 	left atomic.Int32 // how many more times Snapshot returns the stale snapshot
 }
 
-func (l *late) Snapshot(ctx context.Context) (*pull.Snapshot, error) {
+func (l *laggingDB) Snapshot(ctx context.Context) (*pull.Snapshot, error) {
 	if l.left.Add(-1) >= 0 {
 		return l.was, nil
 	}
-	return l.world.Snapshot(ctx)
+	return l.fixture.Snapshot(ctx)
 }
 
 // TestBeginsOnce checks that an oversized transaction causes exactly one reset, even if the database has
 // not applied it yet.
 func TestBeginsOnce(t *testing.T) {
-	w := &late{world: newWorld(t)}
+	w := &laggingDB{fixture: newFixture(t)}
 	w.Commit(cdctest.Tables, false)
 	f := New(Config{Dir: t.TempDir(), Name: "app", Log: w.Log, Database: w, KeepBytes: 2000, KeepFor: time.Hour})
 	go f.Run(t.Context())
 	c := newConsumer(t)
 	c.last = Start
-	c.until(f, w.At())
+	c.followUntil(f, w.At())
 	var err error
-	w.was, err = w.world.Snapshot(t.Context())
+	w.was, err = w.fixture.Snapshot(t.Context())
 	dbtest.Must(t, err)
 	w.left.Store(2)
 	w.Commit("INSERT INTO loose VALUES(printf('%.*c',3000,'x'))", false)
-	c.until(f, w.At())
+	c.followUntil(f, w.At())
 	if got, want := cdctest.Dump(t, c.Conn), cdctest.Dump(t, w.Conn); got != want || len(c.Begins) != 2 {
 		t.Errorf("it had to begin %d times: %s; and has\n%.500s", len(c.Begins), c.Begins, got)
 	}
@@ -221,9 +221,9 @@ func TestBeginsOnce(t *testing.T) {
 
 func TestID(t *testing.T) {
 	at := walstream.Position{Epoch: 3, TXID: 9, Checksum: walstream.ChecksumFlag | 5}
-	for _, i := range []id{{at: at}, {at: at, event: 17}, {at: at, later: 17}, {at: at, place: &place{}}, {at: at, event: 2, place: &place{table: `it's "odd"`, begun: true, rowid: -42}}} {
+	for _, i := range []id{{at: at}, {at: at, event: 17}, {at: at, mergedEvent: 17}, {at: at, scan: &scanPos{}}, {at: at, event: 2, scan: &scanPos{table: `it's "odd"`, begun: true, rowid: -42}}} {
 		back, err := parseID(i.String())
-		if err != nil || back.String() != i.String() || back.at != at || back.event != i.event || back.later != i.later || (i.place != nil && *back.place != *i.place) {
+		if err != nil || back.String() != i.String() || back.at != at || back.event != i.event || back.mergedEvent != i.mergedEvent || (i.scan != nil && *back.scan != *i.scan) {
 			t.Errorf("%s came back as %+v, %v", i, back, err)
 		}
 	}

@@ -38,23 +38,23 @@ const heartbeat = 10 * time.Second
 func (f *Feed) Follow(ctx context.Context, since string, tables []string, send func(Event) error) error {
 	r := &reader{feed: f, tables: tables, send: send}
 	select {
-	case <-f.began:
+	case <-f.ready:
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-time.After(patience):
-		return fmt.Errorf("%w: %s", ErrNoList, cmp.Or(f.State().Err, "it waits for the database"))
+	case <-time.After(waitTimeout):
+		return fmt.Errorf("%w: %s", ErrNoLog, cmp.Or(f.State().Err, "it waits for the database"))
 	}
 	f.readers.Add(1)
-	nudge.Send(f.came)
+	nudge.Send(f.readerArrived)
 	defer f.readers.Add(-1)
 	defer func() { r.at.close() }()
-	r.at = f.list.end()
+	r.at = f.store.end()
 	switch since {
 	case "":
-		r.id.at = f.list.position()
+		r.id.at = f.store.position()
 		r.after, _ = f.cfg.Database.Final() // the change log may lag behind the committed position
 	case Start:
-		if err := r.begin("all rows were asked for"); err != nil {
+		if err := r.startSnapshot("all rows were asked for"); err != nil {
 			return err
 		}
 	default:
@@ -73,76 +73,76 @@ func (f *Feed) Follow(ctx context.Context, since string, tables []string, send f
 }
 
 // ErrNoLog is returned by Follow when the change log does not exist yet.
-var ErrNoList = errors.New("there is no list of changes yet")
+var ErrNoLog = errors.New("there is no list of changes yet")
 
 // ErrSince is returned by Follow when since cannot be parsed.
 var ErrSince = errors.New("want the ID of a change, a bookmark, or " + Start)
 
 // HasReaders reports whether any call to Follow is active.
-func (f *Feed) Read() bool { return f.readers.Load() > 0 }
+func (f *Feed) HasReaders() bool { return f.readers.Load() > 0 }
 
 // position returns the database position at the end of the change log.
-func (l *list) position() walstream.Position {
+func (l *store) position() walstream.Position {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.stands
+	return l.published
 }
 
 // reader holds the state of one call to Follow.
 type reader struct {
-	feed   *Feed
-	tables []string
-	send   func(Event) error
-	at     cursor
-	id     id                 // ID of the last event, or the starting point
-	after  walstream.Position // skip transactions up to here, which committed before the reader connected
-	over   bool               // the current transaction is being skipped
-	head   head               // header of the current transaction
-	skip   int                // leading events of the transaction that the consumer got before it resumed
-	sent   int                // events of the current transaction that the consumer has
-	event  int                // number of the last event read in the current transaction
+	feed    *Feed
+	tables  []string
+	send    func(Event) error
+	at      cursor
+	id      id                 // ID of the last event, or the starting point
+	after   walstream.Position // skip transactions up to here, which committed before the reader connected
+	skipTxn bool               // the current transaction is being skipped
+	head    head               // header of the current transaction
+	skip    int                // leading events of the transaction that the consumer got before it resumed
+	sent    int                // events of the current transaction that the consumer has
+	event   int                // number of the last event read in the current transaction
 }
 
 // waitTimeout is how long a reader waits for the change log to open, or to advance toward a requested
 // position.
-const patience = 10 * time.Second
+const waitTimeout = 10 * time.Second
 
 // resume positions the reader after the event from. If the change log cannot continue from there, it starts
 // a snapshot.
 func (r *reader) resume(ctx context.Context, from id) error {
-	l := r.feed.list
+	l := r.feed.store
 	// a bookmark from a recent commit can be ahead of the change log
 	for grown := l.grown(); from.at.Compare(l.position()) > 0; grown = l.grown() {
 		select {
 		case <-grown:
 			continue
-		case <-time.After(patience):
+		case <-time.After(waitTimeout):
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 		break
 	}
 	at, err := l.find(from.at, from.event > 0)
-	if err == nil && from.event == 0 && from.at.Compare(l.position()) > 0 && !same(from.at, l.position()) {
-		err = errInside
+	if err == nil && from.event == 0 && from.at.Compare(l.position()) > 0 && !sameContent(from.at, l.position()) {
+		err = errUnknownPosition
 	}
-	if errors.Is(err, errBehind) || errors.Is(err, errInside) {
-		return r.begin(err.Error())
+	if errors.Is(err, errBehind) || errors.Is(err, errUnknownPosition) {
+		return r.startSnapshot(err.Error())
 	}
 	if err != nil {
 		return err
 	}
-	from.later = 0
+	from.mergedEvent = 0
 	r.at, r.id, r.skip = at, from, from.event
 	return nil
 }
 
 // startSnapshot moves the reader to the end of the change log and sends a Begin event with the given
 // reason. run then sends the rows.
-func (r *reader) begin(reason string) error {
+func (r *reader) startSnapshot(reason string) error {
 	r.at.close()
-	r.at = r.feed.list.end()
-	r.id = id{at: r.feed.list.position(), place: &place{}}
+	r.at = r.feed.store.end()
+	r.id = id{at: r.feed.store.position(), scan: &scanPos{}}
 	r.skip, r.sent, r.event = 0, 0, 0
 	data, err := json.Marshal(map[string]string{"reason": reason})
 	if err != nil {
@@ -157,12 +157,12 @@ func (r *reader) run(ctx context.Context) error {
 	tick := time.NewTicker(heartbeat)
 	defer tick.Stop()
 	for {
-		grown := r.feed.list.grown()
-		if err := r.drain(ctx, r.feed.list.end()); err != nil {
+		grown := r.feed.store.grown()
+		if err := r.drain(ctx, r.feed.store.end()); err != nil {
 			return err
 		}
-		if r.id.place != nil {
-			if err := r.read(ctx); err != nil {
+		if r.id.scan != nil {
+			if err := r.sendChunk(ctx); err != nil {
 				return err
 			}
 			continue
@@ -190,10 +190,10 @@ func (r *reader) drain(ctx context.Context, end cursor) error {
 			return nil
 		}
 		if errors.Is(err, errBehind) {
-			err = r.begin("this reader was so slow that the list of changes begins later by now")
+			err = r.startSnapshot("this reader was so slow that the list of changes begins later by now")
 		}
 		if err == nil {
-			err = r.take(kind, data)
+			err = r.handleEntry(kind, data)
 		}
 		if err != nil {
 			return err
@@ -203,13 +203,13 @@ func (r *reader) drain(ctx context.Context, end cursor) error {
 }
 
 // handleEntry processes one change log entry and sends the resulting events.
-func (r *reader) take(kind byte, data []byte) error {
+func (r *reader) handleEntry(kind byte, data []byte) error {
 	switch kind {
 	case entryPart:
-		return r.part(data)
+		return r.sendPart(data)
 	case entryEnd:
 		sent := r.sent > 0
-		r.id.at, r.id.event, r.id.later, r.skip, r.sent, r.event = r.head.Post, 0, 0, 0, 0, 0
+		r.id.at, r.id.event, r.id.mergedEvent, r.skip, r.sent, r.event = r.head.Post, 0, 0, 0, 0, 0
 		if !sent {
 			return nil
 		}
@@ -217,12 +217,12 @@ func (r *reader) take(kind byte, data []byte) error {
 	}
 	var h head
 	if err := json.Unmarshal(data, &h); err != nil {
-		return errListDamaged
+		return errCorrupt
 	}
-	if kind == entryAnew {
-		return r.begin(h.Reason)
+	if kind == entryReset {
+		return r.startSnapshot(h.Reason)
 	}
-	r.head, r.id.at, r.over = h, h.Post, h.Post.Compare(r.after) <= 0
+	r.head, r.id.at, r.skipTxn = h, h.Post, h.Post.Compare(r.after) <= 0
 	if h.Merged {
 		r.id.at = h.Pre
 	}
@@ -230,8 +230,8 @@ func (r *reader) take(kind byte, data []byte) error {
 }
 
 // sendPart sends the events in an entryPart, which holds one per line.
-func (r *reader) part(data []byte) error {
-	if r.over {
+func (r *reader) sendPart(data []byte) error {
+	if r.skipTxn {
 		return nil
 	}
 	for line := range bytes.Lines(data) {
@@ -244,21 +244,21 @@ func (r *reader) part(data []byte) error {
 		names, event, ok := bytes.Cut(rest, []byte("\t"))
 		var table [2]string
 		if err := json.Unmarshal(names, &table); err != nil || !ok {
-			return errListDamaged
+			return errCorrupt
 		}
 		if !r.wants(table[0]) && (table[1] == "" || !r.wants(table[1])) {
 			continue
 		}
-		if p := r.id.place; p != nil && table[1] == "" && rows.Fold(table[0]) > p.table {
+		if p := r.id.scan; p != nil && table[1] == "" && rows.Fold(table[0]) > p.table {
 			continue // the snapshot will read this table later, with the change included
 		}
 		// A rename or renumbering invalidates the snapshot's progress. Restart without sending the event, because a
 		// consumer that disconnected right after it would resume the old snapshot.
-		if r.id.place != nil && (table[1] != "" || string(kind) == Renumbered) {
-			return r.begin(fmt.Sprintf("%s was altered while its rows were read", table[0]))
+		if r.id.scan != nil && (table[1] != "" || string(kind) == Renumbered) {
+			return r.startSnapshot(fmt.Sprintf("%s was altered while its rows were read", table[0]))
 		}
 		if r.id.event = r.event; r.head.Merged {
-			r.id.event, r.id.later = 0, r.event
+			r.id.event, r.id.mergedEvent = 0, r.event
 		}
 		r.sent++
 		if err := r.send(Event{ID: r.id.String(), Type: string(kind), Data: event}); err != nil {

@@ -21,15 +21,15 @@ import (
 // Other nodes may have several transactions in place of a merged one, so a reader that disconnects inside
 // it resumes at the bookmark.
 type id struct {
-	at    walstream.Position
-	event int    // event number, or 0 for the end of the transaction
-	later int    // event number in a merged transaction that follows at, or 0
-	place *place // nil unless a snapshot is in progress
+	at          walstream.Position
+	event       int      // event number, or 0 for the end of the transaction
+	mergedEvent int      // event number in a merged transaction that follows at, or 0
+	scan        *scanPos // nil unless a snapshot is in progress
 }
 
 // scanPos is the progress of a snapshot. Tables are read in name order, so all tables that sort before
 // table are complete.
-type place struct {
+type scanPos struct {
 	table string // name folded by rows.Fold; empty before the first table
 	begun bool   // some rows of the table have been read
 	rowid int64  // last rowid read
@@ -37,13 +37,13 @@ type place struct {
 
 func (i id) String() string {
 	s := i.at.Bookmark()
-	if i.event > 0 || i.later > 0 || i.place != nil {
+	if i.event > 0 || i.mergedEvent > 0 || i.scan != nil {
 		s += "-" + strconv.Itoa(i.event)
 	}
-	if i.later > 0 {
-		s += "." + strconv.Itoa(i.later)
+	if i.mergedEvent > 0 {
+		s += "." + strconv.Itoa(i.mergedEvent)
 	}
-	if p := i.place; p != nil {
+	if p := i.scan; p != nil {
 		s += "-" + hex.EncodeToString([]byte(p.table)) + "-"
 		if p.begun {
 			s += fmt.Sprintf("%016x", uint64(p.rowid)^1<<63)
@@ -63,9 +63,9 @@ func parseID(s string) (i id, err error) {
 		event, later, merged := strings.Cut(parts[2], ".")
 		i.event, err = strconv.Atoi(event)
 		if merged && err == nil {
-			i.later, err = strconv.Atoi(later)
+			i.mergedEvent, err = strconv.Atoi(later)
 		}
-		if err != nil || i.event < 0 || merged && (i.event > 0 || i.later < 1) {
+		if err != nil || i.event < 0 || merged && (i.event > 0 || i.mergedEvent < 1) {
 			return id{}, bad
 		}
 	}
@@ -80,13 +80,13 @@ func parseID(s string) (i id, err error) {
 	if err != nil {
 		return id{}, bad
 	}
-	i.place = &place{table: string(table)}
+	i.scan = &scanPos{table: string(table)}
 	if parts[4] != "" {
 		n, err := strconv.ParseUint(parts[4], 16, 64)
 		if err != nil {
 			return id{}, bad
 		}
-		i.place.begun, i.place.rowid = true, int64(n^1<<63)
+		i.scan.begun, i.scan.rowid = true, int64(n^1<<63)
 	}
 	return i, nil
 }

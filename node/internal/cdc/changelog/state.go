@@ -17,25 +17,25 @@ type State struct {
 // State returns the feed's current status.
 func (f *Feed) State() State {
 	var s State
-	if told := f.state.Load(); told != nil {
-		s = *told
+	if published := f.state.Load(); published != nil {
+		s = *published
 	}
 	select {
-	case <-f.began:
+	case <-f.ready:
 	default:
 		return s
 	}
-	f.list.mu.Lock()
-	defer f.list.mu.Unlock()
-	for _, file := range f.list.files {
+	f.store.mu.Lock()
+	defer f.store.mu.Unlock()
+	for _, file := range f.store.segments {
 		s.Bytes += file.size
 	}
-	s.Since = f.list.files[0].made
+	s.Since = f.store.segments[0].created
 	return s
 }
 
 // publishState stores the feed's position and err for State to return.
-func (f *Feed) tell(err error) {
+func (f *Feed) publishState(err error) {
 	now := State{At: f.at}
 	if err != nil {
 		now.Err = err.Error()

@@ -33,20 +33,20 @@ type writer struct {
 	total  int
 	bytes  int64
 	row    []byte
-	*spare
+	*writerBuffers
 }
 
 // writerBuffers is memory that successive writers reuse.
-type spare struct {
-	later spool // the current table's inserts and updates, each prefixed with its length
-	part  []byte
+type writerBuffers struct {
+	deferred spool // the current table's inserts and updates, each prefixed with its length
+	part     []byte
 }
 
 func newWriter(f *Feed, txn *walstream.Txn) *writer {
-	if f.spare.later.dir, f.spare.part = f.cfg.Dir, f.spare.part[:0]; cap(f.spare.part) > 1<<20 {
-		f.spare.part = nil
+	if f.buffers.deferred.dir, f.buffers.part = f.cfg.Dir, f.buffers.part[:0]; cap(f.buffers.part) > 1<<20 {
+		f.buffers.part = nil
 	}
-	w := &writer{feed: f, spare: &f.spare,
+	w := &writer{feed: f, writerBuffers: &f.buffers,
 		head: head{Pre: txn.Pre, Post: txn.Post, Time: txn.Time.UnixMilli()}}
 	w.source = debezium.Source{Database: f.cfg.Name, TXID: uint64(txn.Post.TXID), Time: txn.Time}
 	if !txn.Uncounted {
@@ -73,62 +73,62 @@ func (w *writer) emit(e rows.Event) error {
 		if e.Was != nil && e.Was.Name != e.Table.Name {
 			was = e.Was.Name
 		}
-		return w.line(Schema, was, w.source.AppendSchema(nil, &e))
+		return w.writeLine(Schema, was, w.source.AppendSchema(nil, &e))
 	case rows.Renumbered:
-		return w.line(Renumbered, "", w.source.AppendRenumbered(nil, e.Table))
+		return w.writeLine(Renumbered, "", w.source.AppendRenumbered(nil, e.Table))
 	}
 	w.row = w.source.AppendRow(w.row[:0], &e)
 	if e.Op == rows.Delete {
-		return w.change(w.row)
+		return w.writeChange(w.row)
 	}
 	if len(w.row) > maxEntry {
 		return fmt.Errorf("%w: a row of %d bytes", errLarge, len(w.row))
 	}
-	if _, err := w.later.Write(binary.BigEndian.AppendUint32(nil, uint32(len(w.row)))); err != nil {
+	if _, err := w.deferred.Write(binary.BigEndian.AppendUint32(nil, uint32(len(w.row)))); err != nil {
 		return err
 	}
-	_, err := w.later.Write(w.row)
+	_, err := w.deferred.Write(w.row)
 	return err
 }
 
 // writeChange appends a row event's sequence numbers and writes it.
-func (w *writer) change(row []byte) error {
+func (w *writer) writeChange(row []byte) error {
 	if n := len(w.counts); n == 0 || w.counts[n-1].Table != w.table.Name {
 		w.counts = append(w.counts, debezium.Count{Table: w.table.Name})
 	}
 	count := &w.counts[len(w.counts)-1]
 	count.Events++
 	w.total++
-	return w.line(Change, "", debezium.AppendOrder(row, w.source.TXID, w.total, count.Events))
+	return w.writeLine(Change, "", debezium.AppendOrder(row, w.source.TXID, w.total, count.Events))
 }
 
 // endTable writes the current table's deferred inserts and updates.
 func (w *writer) endTable() error {
-	for at := int64(0); at < w.later.size; {
-		b, err := w.later.read(at, 4)
+	for at := int64(0); at < w.deferred.size; {
+		b, err := w.deferred.read(at, 4)
 		if err != nil {
 			return err
 		}
 		length := int(binary.BigEndian.Uint32(b))
-		row, err := w.later.read(at+4, length)
+		row, err := w.deferred.read(at+4, length)
 		if err != nil {
 			return err
 		}
-		if err := w.change(row); err != nil {
+		if err := w.writeChange(row); err != nil {
 			return err
 		}
 		at += 4 + int64(length)
 	}
-	w.later.reset()
+	w.deferred.reset()
 	return nil
 }
 
 // writeLine writes one event as three tab-separated fields: its type, a JSON array of the table's name and
 // its previous name if it was renamed, and its data.
-func (w *writer) line(kind, was string, data []byte) error {
+func (w *writer) writeLine(kind, was string, data []byte) error {
 	if !w.begun {
 		w.begun = true
-		if err := w.feed.list.addHead(entryHead, w.head); err != nil {
+		if err := w.feed.store.addHead(entryHead, w.head); err != nil {
 			return err
 		}
 	}
@@ -151,7 +151,7 @@ func (w *writer) line(kind, was string, data []byte) error {
 }
 
 func (w *writer) flush() error {
-	err := w.feed.list.add(entryPart, w.part)
+	err := w.feed.store.add(entryPart, w.part)
 	w.part = w.part[:0]
 	return err
 }
@@ -166,8 +166,8 @@ func (w *writer) end() error {
 			return err
 		}
 	}
-	if err := w.feed.list.add(entryEnd, w.source.AppendEnd(nil, w.counts)); err != nil {
+	if err := w.feed.store.add(entryEnd, w.source.AppendEnd(nil, w.counts)); err != nil {
 		return err
 	}
-	return w.feed.list.commit(w.head.Post)
+	return w.feed.store.commit(w.head.Post)
 }

@@ -93,11 +93,11 @@ func (m *image) append(b []byte) []byte {
 // appendKey appends the row's primary key, or its rowid if the table has no primary key or the key contains
 // NULL.
 func appendKey(b []byte, t *rows.Table, rowid int64, row []rows.Value) []byte {
-	whole := len(t.Primary) > 0
+	hasKey := len(t.Primary) > 0
 	for _, c := range t.Primary {
-		whole = whole && row[c].Kind != rows.Null
+		hasKey = hasKey && row[c].Kind != rows.Null
 	}
-	if !whole {
+	if !hasKey {
 		return append(strconv.AppendInt(append(b, `{"rowid":`...), rowid, 10), '}')
 	}
 	for i, c := range t.Primary {

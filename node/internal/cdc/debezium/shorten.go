@@ -7,12 +7,12 @@ import (
 
 // Shorten replaces the longest values of a row event with [Unavailable] until the event fits in limit
 // bytes. The result may still exceed the limit.
-func Shorten(event []byte, most int) []byte {
+func Shorten(event []byte, limit int) []byte {
 	var parts map[string]json.RawMessage
 	if json.Unmarshal(event, &parts) != nil {
 		return event
 	}
-	for longest := most / 2; longest > 100 && len(event) > most; longest /= 4 {
+	for longest := limit / 2; longest > 100 && len(event) > limit; longest /= 4 {
 		for _, image := range []string{"before", "after"} {
 			var row map[string]json.RawMessage
 			if json.Unmarshal(parts[image], &row) != nil || row == nil {
@@ -23,15 +23,15 @@ func Shorten(event []byte, most int) []byte {
 					row[name] = json.RawMessage(`"` + Unavailable + `"`)
 				}
 			}
-			parts[image] = plain(row)
+			parts[image] = marshalUnescaped(row)
 		}
-		event = plain(parts)
+		event = marshalUnescaped(parts)
 	}
 	return event
 }
 
 // marshalUnescaped encodes v as JSON without HTML escaping.
-func plain(v any) []byte {
+func marshalUnescaped(v any) []byte {
 	var out bytes.Buffer
 	e := json.NewEncoder(&out)
 	e.SetEscapeHTML(false)

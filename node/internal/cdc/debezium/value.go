@@ -13,9 +13,9 @@ import (
 
 const (
 	// maxExactInt is the magnitude up to which JavaScript represents every integer exactly.
-	exact = 1 << 53
+	maxExactInt = 1 << 53
 	// maxValueBytes is the size limit for a text or blob value.
-	largest = 8 << 20
+	maxValueBytes = 8 << 20
 	// Unavailable is Debezium's marker for an omitted value. It replaces values that are too large.
 	Unavailable = "__debezium_unavailable_value"
 )
@@ -25,14 +25,14 @@ const (
 func appendValue(b []byte, v rows.Value) (_ []byte, coded bool) {
 	switch v.Kind {
 	case rows.Integer:
-		if v.Int > exact || v.Int < -exact {
+		if v.Int > maxExactInt || v.Int < -maxExactInt {
 			return append(strconv.AppendInt(append(b, '"'), v.Int, 10), '"'), false
 		}
 		return strconv.AppendInt(b, v.Int, 10), false
 	case rows.Real:
 		return appendReal(b, v.Real), false
 	case rows.Text, rows.Blob:
-		if len(v.Bytes) > largest {
+		if len(v.Bytes) > maxValueBytes {
 			return append(b, `"`+Unavailable+`"`...), false
 		}
 		if v.Kind == rows.Text && utf8.Valid(v.Bytes) {

@@ -23,23 +23,23 @@ type message struct {
 }
 
 // publisher sends messages to one receiver. The deliveries of several databases use it concurrently.
-type carrier interface {
+type publisher interface {
 	// publish returns nil once the receiver has acknowledged all messages, which belong to one database. After
 	// an error the receiver may have some of them.
-	carry(ctx context.Context, messages []message) error
+	publish(ctx context.Context, messages []message) error
 }
 
 // errGone means that a webhook responded 410 Gone and wants no more requests.
 var errGone = errors.New("it answered 410 Gone, and is sent nothing any more: take it out of --changes-to, or reload lsnode on the primary to ask it again")
 
 // retryAfterError is a failure with a retry delay requested by the receiver.
-type laterError struct {
+type retryAfterError struct {
 	error
 	after time.Duration
 }
 
 // keyGenerator assigns deduplication keys to events.
-type namer struct {
+type keyGenerator struct {
 	database string
 	// number of begin events; part of the key, so that rows sent after a reset are not dropped as duplicates
 	begins   int
@@ -49,7 +49,7 @@ type namer struct {
 
 // next returns the key of e. Dots are replaced because they separate the fields that a webhook signature
 // covers.
-func (n *namer) name(e changelog.Event) string {
+func (n *keyGenerator) next(e changelog.Event) string {
 	if e.ID != n.last {
 		n.last, n.repeated = e.ID, 0
 	} else if e.Type == changelog.Change {
@@ -71,7 +71,7 @@ func (n *namer) name(e changelog.Event) string {
 }
 
 // eventMeta holds the fields of an event's data that publishers need.
-type about struct {
+type eventMeta struct {
 	Time   int64 `json:"ts_ms"` // set in transaction events
 	Source struct {
 		Table *string `json:"table"`
@@ -79,20 +79,20 @@ type about struct {
 	} `json:"source"`
 }
 
-func (m *message) about() (a about) {
+func (m *message) meta() (a eventMeta) {
 	_ = json.Unmarshal(m.Data, &a) // missing fields stay zero
 	return a
 }
 
 // fit replaces the longest values of a row with a marker if the event exceeds limit bytes, as the change
 // log does for very large values. It returns an error if the event is still too large.
-func (m *message) fit(most int) error {
-	if len(m.Data) > most {
-		m.Data = debezium.Shorten(m.Data, most)
+func (m *message) fit(limit int) error {
+	if len(m.Data) > limit {
+		m.Data = debezium.Shorten(m.Data, limit)
 	}
-	if len(m.Data) > most {
+	if len(m.Data) > limit {
 		return fmt.Errorf("a change has %d bytes without its long values, and %d are possible: leave its table out, by naming the others with table=NAME behind the URL",
-			len(m.Data), most)
+			len(m.Data), limit)
 	}
 	return nil
 }

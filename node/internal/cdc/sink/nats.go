@@ -16,13 +16,13 @@ type natsStream struct {
 }
 
 // publish implements [publisher]. messages must hold exactly one message.
-func (n *natsStream) carry(ctx context.Context, messages []message) error {
+func (n *natsStream) publish(ctx context.Context, messages []message) error {
 	m := &messages[0]
-	most, err := n.Most()
+	limit, err := n.Most()
 	if err != nil {
 		return err
 	}
-	if err := m.fit(most); err != nil {
+	if err := m.fit(limit); err != nil {
 		return fmt.Errorf("%w, or raise max_payload of the NATS server", err)
 	}
 	err = n.Keep(ctx, n.subject(m), m.key, map[string][]string{"Lsnode-Event": {m.Event}, "Lsnode-Id": {m.ID}}, m.Data)
@@ -35,7 +35,7 @@ func (n *natsStream) carry(ctx context.Context, messages []message) error {
 // subject returns PREFIX.DATABASE.TABLE, or PREFIX.DATABASE for an event without a table.
 func (n *natsStream) subject(m *message) string {
 	s := n.prefix + "." + token(m.database)
-	if table := m.about().Source.Table; table != nil {
+	if table := m.meta().Source.Table; table != nil {
 		s += "." + token(*table)
 	}
 	return s

@@ -52,24 +52,24 @@ func TestNATS(t *testing.T) {
 	w := cdctest.New(t)
 	w.Commit(cdctest.Tables+"; CREATE TABLE \"a.b *\"(x); INSERT INTO \"a.b *\" VALUES(1)", false)
 	w.Commit("INSERT INTO pairs VALUES(1,'a',1),(2,'a',1),(3,'a',1)", false) // rows without a rowid
-	c := &cluster{places: map[Pair]string{}}
+	c := &cluster{offsets: map[Pair]string{}}
 	nodes := []member{c.newMember(t, w), c.newMember(t, w)}
 	dir := t.TempDir()
 	ns := natsServer(t, dir, 0)
 	receiver := "stream=" + ns.ClientURL() + "/shop.eu#from=start"
 	s, end := send(t, nodes[0], receiver)
-	until(t, "a word on what is missing", func() bool {
-		is := s.Standing("app")[0]
+	waitFor(t, "a word on what is missing", func() bool {
+		is := s.Status("app")[0]
 		return is.Err != nil && strings.Contains(is.Err.Error(), "nats stream add NAME --subjects 'shop.eu.>'")
 	})
 	stream := streamOf(t, ns)
 	r := rand.New(rand.NewPCG(1, 1))
 	for i := range 4 {
 		for range 15 {
-			w.Commit(cdctest.Write(r, true), false)
+			w.Commit(cdctest.RandomSQL(r, true), false)
 		}
-		until(t, "more messages", func() bool { return messages(t, stream) > uint64(10*i) })
-		c.dies(errDead)
+		waitFor(t, "more messages", func() bool { return messages(t, stream) > uint64(10*i) })
+		c.setSaveError(errDead)
 		end()
 		if i == 2 {
 			port := ns.Addr().String()[len("127.0.0.1:"):]
@@ -81,7 +81,7 @@ func TestNATS(t *testing.T) {
 			ns = natsServer(t, dir, number)
 			stream = streamOf(t, ns)
 		}
-		c.dies(nil)
+		c.setSaveError(nil)
 		s, end = send(t, nodes[i%2], receiver)
 	}
 	w.Commit("INSERT INTO orders(id,status,note) VALUES(1000,'large',printf('%.*c',2000000,'<')),(1001,'last',NULL)", false)
@@ -94,7 +94,7 @@ func TestNATS(t *testing.T) {
 		m, err := consumer.Next(jetstream.FetchContext(ctx))
 		cancel()
 		if err != nil {
-			t.Fatalf("after %s: %v; %+v", last, err, s.Standing("app"))
+			t.Fatalf("after %s: %v; %+v", last, err, s.Status("app"))
 		}
 		last = m.Subject()
 		subjects[last] = true
@@ -104,7 +104,7 @@ func TestNATS(t *testing.T) {
 			t.Errorf("%s came twice", id)
 		}
 		ids[id] = true
-		shop.Take(m.Headers().Get("Lsnode-Id"), m.Headers().Get("Lsnode-Event"), m.Data())
+		shop.Apply(m.Headers().Get("Lsnode-Id"), m.Headers().Get("Lsnode-Event"), m.Data())
 	}
 	w.Commit("UPDATE orders SET note='__debezium_unavailable_value' WHERE id=1000", false)
 	if got, want := cdctest.Dump(t, shop.Conn), cdctest.Dump(t, w.Conn); got != want {
@@ -139,7 +139,7 @@ func TestFit(t *testing.T) {
 	if err := m.fit(2000); err == nil || !strings.Contains(err.Error(), "table=NAME") {
 		t.Error(err)
 	}
-	if got := pause(time.Second, 0, &laterError{errDead, 100 * 24 * time.Hour}); got != mostAsked {
+	if got := retryDelay(time.Second, 0, &retryAfterError{errDead, 100 * 24 * time.Hour}); got != maxRetryAfter {
 		t.Errorf("waits for %v", got)
 	}
 }

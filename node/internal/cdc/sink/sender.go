@@ -23,10 +23,10 @@ type Node interface {
 	// Follow calls [changelog.Feed.Follow] on the change log of db.
 	Follow(ctx context.Context, db, since string, tables []string, each func(changelog.Event) error) error
 	// Offset returns the last saved offset, or "" if there is none.
-	Place(Pair) string
+	Offset(Pair) string
 	// SaveOffsets stores offsets in the cluster state. Once it returns nil, any later primary sees them. With
 	// an empty map it checks that saving is possible.
-	Note(ctx context.Context, places map[Pair]string) error
+	SaveOffsets(ctx context.Context, places map[Pair]string) error
 }
 
 // Config configures a [Sender].
@@ -40,7 +40,7 @@ type Config struct {
 // Sender delivers row changes to all receivers during one term. Call [Sender.Run] at most once.
 type Sender struct {
 	cfg    Config
-	noting sync.Mutex // serializes saves, so that an older offset never overwrites a newer one
+	saveMu sync.Mutex // serializes saves, so that an older offset never overwrites a newer one
 
 	mu    sync.Mutex
 	all   map[Pair]*delivery // guarded by mu
@@ -52,18 +52,18 @@ type Sender struct {
 // target is the state of a receiver that all its deliveries share.
 type target struct {
 	*Receiver
-	carrier
-	atOnce int             // maximum number of messages per batch
-	ctx    context.Context // canceled when the term ends or the receiver responds 410 Gone
-	end    context.CancelCauseFunc
+	publisher
+	maxBatch int             // maximum number of messages per batch
+	ctx      context.Context // canceled when the term ends or the receiver responds 410 Gone
+	cancel   context.CancelCauseFunc
 }
 
 const (
 	// saveInterval is how often offsets are saved. If the node dies, the events acknowledged since the last
 	// save are sent again.
-	noteEvery = time.Second
+	saveInterval = time.Second
 	// maxOffsetsPerSave limits the number of offsets in one save.
-	noteAtOnce = 1000
+	maxOffsetsPerSave = 1000
 )
 
 // New returns a Sender, which is idle until Run is called.
@@ -77,30 +77,30 @@ func (s *Sender) Run(ctx context.Context) {
 	var targets []*target
 	for i := range s.cfg.Receivers {
 		t := &target{Receiver: &s.cfg.Receivers[i]}
-		t.ctx, t.end = context.WithCancelCause(ctx)
-		defer t.end(nil)
+		t.ctx, t.cancel = context.WithCancelCause(ctx)
+		defer t.cancel(nil)
 		if t.prefix == "" {
-			t.carrier, t.atOnce = newWebhook(t.Receiver), 100
+			t.publisher, t.maxBatch = newWebhook(t.Receiver), 100
 		} else { // one message at a time, so that a retried message cannot be stored after its successor
-			t.carrier, t.atOnce = &natsStream{t.Receiver, stream.NewKeeper(t.ctx, t.url.String(), t.login)}, 1
+			t.publisher, t.maxBatch = &natsStream{t.Receiver, stream.NewKeeper(t.ctx, t.url.String(), t.login)}, 1
 		}
 		targets = append(targets, t)
 	}
 	var deliveries sync.WaitGroup
 	for ctx.Err() == nil {
-		if s.note(ctx) == nil {
-			s.look(targets, &deliveries)
+		if s.saveOffsets(ctx) == nil {
+			s.syncDeliveries(targets, &deliveries)
 		}
-		backoff.Wait(ctx, aligned.Later(noteEvery))
+		backoff.Wait(ctx, aligned.Later(saveInterval))
 	}
 	deliveries.Wait()
-	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), noteEvery)
+	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), saveInterval)
 	defer cancel()
-	_ = s.note(last) // on failure the next primary merely resends a few events
+	_ = s.saveOffsets(last) // on failure the next primary merely resends a few events
 }
 
 // syncDeliveries starts deliveries for new change logs and stops those whose change log is gone.
-func (s *Sender) look(targets []*target, deliveries *sync.WaitGroup) {
+func (s *Sender) syncDeliveries(targets []*target, deliveries *sync.WaitGroup) {
 	lists := s.cfg.Node.Databases()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -117,7 +117,7 @@ func (s *Sender) look(targets []*target, deliveries *sync.WaitGroup) {
 				continue
 			}
 			ctx, stop := context.WithCancel(t.ctx)
-			d := &delivery{to: t, database: db, sender: s, stop: stop, place: parsePlace(s.cfg.Node.Place(pair))}
+			d := &delivery{to: t, database: db, sender: s, stop: stop, offset: parseOffset(s.cfg.Node.Offset(pair))}
 			s.all[pair] = d
 			deliveries.Go(func() { d.run(ctx) })
 		}
@@ -125,14 +125,14 @@ func (s *Sender) look(targets []*target, deliveries *sync.WaitGroup) {
 }
 
 // saveOffsets stores the offsets that have changed in the cluster state.
-func (s *Sender) note(ctx context.Context) error {
-	s.noting.Lock()
-	defer s.noting.Unlock()
+func (s *Sender) saveOffsets(ctx context.Context) error {
+	s.saveMu.Lock()
+	defer s.saveMu.Unlock()
 	moved := map[Pair]string{}
 	s.mu.Lock()
 	ready := s.ready
 	for pair, d := range s.all {
-		if at := d.at().String(); at != s.cfg.Node.Place(pair) && len(moved) < noteAtOnce {
+		if at := d.currentOffset().String(); at != s.cfg.Node.Offset(pair) && len(moved) < maxOffsetsPerSave {
 			moved[pair] = at
 		}
 	}
@@ -140,7 +140,7 @@ func (s *Sender) note(ctx context.Context) error {
 	if ready && len(moved) == 0 {
 		return nil
 	}
-	err := s.cfg.Node.Note(ctx, moved)
+	err := s.cfg.Node.SaveOffsets(ctx, moved)
 	if ctx.Err() != nil {
 		return err
 	}
@@ -155,16 +155,16 @@ func (s *Sender) note(ctx context.Context) error {
 }
 
 // Status describes the delivery of one database's changes to one receiver.
-type Standing struct {
+type Status struct {
 	Receiver string
 	URL      string // without the parts that may be secret
-	Place    string // last acknowledged event ID; empty if none; [changelog.Start] if the receiver needs all rows
+	Offset   string // last acknowledged event ID; empty if none; [changelog.Start] if the receiver needs all rows
 	Err      error
 	Since    time.Time // when the failures started, if Err is set
 }
 
 // Status returns the status of each receiver that subscribes to db.
-func (s *Sender) Standing(db string) (all []Standing) {
+func (s *Sender) Status(db string) (all []Status) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, r := range s.cfg.Receivers {
@@ -172,11 +172,11 @@ func (s *Sender) Standing(db string) (all []Standing) {
 			continue
 		}
 		pair := Pair{r.Name, db}
-		is := Standing{Receiver: r.Name, URL: r.URL(), Place: parsePlace(s.cfg.Node.Place(pair)).id, Err: s.err,
+		is := Status{Receiver: r.Name, URL: r.URL(), Offset: parseOffset(s.cfg.Node.Offset(pair)).id, Err: s.err,
 			Since: s.since}
 		if d := s.all[pair]; d != nil {
 			d.mu.Lock()
-			if is.Place = d.place.id; d.err != nil {
+			if is.Offset = d.offset.id; d.err != nil {
 				is.Err, is.Since = d.err, d.since
 			}
 			d.mu.Unlock()

@@ -18,11 +18,11 @@ import (
 
 const (
 	// webhookTimeout is how long a webhook may take to respond.
-	webhookTime = 20 * time.Second
+	webhookTimeout = 20 * time.Second
 	// webhookConcurrency limits the concurrent requests to one webhook. Each is for a different database.
-	webhookAtOnce = 8
+	webhookConcurrency = 8
 	// maxWebhookEvent limits the size of one event. Together with batchBytes it limits the size of a request.
-	webhookEvent = 512 << 10
+	maxWebhookEvent = 512 << 10
 )
 
 // webhook publishes changes as Standard Webhooks requests.
@@ -34,8 +34,8 @@ type webhook struct {
 
 func newWebhook(r *Receiver) *webhook {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
-	transport.MaxIdleConnsPerHost = webhookAtOnce
-	return &webhook{Receiver: r, slots: make(chan struct{}, webhookAtOnce), client: &http.Client{
+	transport.MaxIdleConnsPerHost = webhookConcurrency
+	return &webhook{Receiver: r, slots: make(chan struct{}, webhookConcurrency), client: &http.Client{
 		Transport:     transport,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
@@ -52,7 +52,7 @@ type webhookBody struct {
 }
 
 // publish implements [publisher].
-func (w *webhook) carry(ctx context.Context, messages []message) error {
+func (w *webhook) publish(ctx context.Context, messages []message) error {
 	select {
 	case w.slots <- struct{}{}:
 		defer func() { <-w.slots }()
@@ -62,11 +62,11 @@ func (w *webhook) carry(ctx context.Context, messages []message) error {
 	last := &messages[len(messages)-1]
 	body := webhookBody{Type: "changes"}
 	body.Data.Database, body.Data.Events = last.database, messages
-	if a := last.about(); a.Time+a.Source.Time > 0 {
+	if a := last.meta(); a.Time+a.Source.Time > 0 {
 		body.Timestamp = time.UnixMilli(max(a.Time, a.Source.Time)).UTC()
 	}
 	for i := range messages {
-		if err := messages[i].fit(webhookEvent); err != nil {
+		if err := messages[i].fit(maxWebhookEvent); err != nil {
 			return err
 		}
 	}
@@ -83,7 +83,7 @@ func (w *webhook) carry(ctx context.Context, messages []message) error {
 
 // post sends one request.
 func (w *webhook) post(ctx context.Context, keys [][]byte, id string, body []byte) error {
-	ctx, cancel := context.WithTimeout(ctx, webhookTime)
+	ctx, cancel := context.WithTimeout(ctx, webhookTimeout)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, w.url.String(), bytes.NewReader(body))
 	if err != nil {
@@ -95,16 +95,16 @@ func (w *webhook) post(ctx context.Context, keys [][]byte, id string, body []byt
 	request.Header.Set("webhook-id", id)
 	request.Header.Set("webhook-timestamp", now)
 	request.Header.Set("webhook-signature", sign(keys, id, now, body))
-	answer, err := w.client.Do(request)
+	response, err := w.client.Do(request)
 	if errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("it did not answer within %v: let it answer first, and work then", webhookTime)
+		return fmt.Errorf("it did not answer within %v: let it answer first, and work then", webhookTimeout)
 	}
 	if err != nil {
 		return withoutURL(err)
 	}
-	defer answer.Body.Close()                                       // read-only, so the error is irrelevant
-	_, _ = io.Copy(io.Discard, io.LimitReader(answer.Body, 64<<10)) // drain the body so that the connection can be reused
-	return verdict(answer, time.Now())
+	defer response.Body.Close()                                       // read-only, so the error is irrelevant
+	_, _ = io.Copy(io.Discard, io.LimitReader(response.Body, 64<<10)) // drain the body so that the connection can be reused
+	return responseError(response, time.Now())
 }
 
 // sign returns the webhook-signature header value, with one signature per key.
@@ -132,22 +132,22 @@ func withoutURL(err error) error {
 
 // responseError returns nil for a 2xx response and an error otherwise. The error omits the response body,
 // which may echo row data.
-func verdict(answer *http.Response, now time.Time) error {
-	switch code := answer.StatusCode; {
+func responseError(response *http.Response, now time.Time) error {
+	switch code := response.StatusCode; {
 	case code/100 == 2:
 		return nil
 	case code == http.StatusGone:
 		return errGone
 	case code/100 == 3:
-		return fmt.Errorf("it answered %s: redirects are not followed, name its new URL", answer.Status)
+		return fmt.Errorf("it answered %s: redirects are not followed, name its new URL", response.Status)
 	}
-	err := fmt.Errorf("it answered %s", answer.Status)
-	given := answer.Header.Get("Retry-After")
+	err := fmt.Errorf("it answered %s", response.Status)
+	given := response.Header.Get("Retry-After")
 	if seconds, bad := strconv.Atoi(given); bad == nil && seconds > 0 {
-		return &laterError{err, time.Duration(min(seconds, 1<<30)) * time.Second}
+		return &retryAfterError{err, time.Duration(min(seconds, 1<<30)) * time.Second}
 	}
 	if at, bad := http.ParseTime(given); bad == nil {
-		return &laterError{err, at.Sub(now)}
+		return &retryAfterError{err, at.Sub(now)}
 	}
 	return err
 }

@@ -28,31 +28,31 @@ func TestWebhook(t *testing.T) {
 			w := cdctest.New(t)
 			w.Commit(cdctest.Tables, false)
 			for range 30 {
-				w.Commit(cdctest.Write(r, false), false)
+				w.Commit(cdctest.RandomSQL(r, false), false)
 			}
-			c := &cluster{places: map[Pair]string{}}
+			c := &cluster{offsets: map[Pair]string{}}
 			nodes := []member{c.newMember(t, w), c.newMember(t, w)}
 			deaths := 0
 			for range 8 {
-				c.dies(nil)
+				c.setSaveError(nil)
 				_, end := send(t, nodes[r.IntN(2)], "shop="+shop.url+"#from=start&secret="+secret)
 				had := shop.count()
-				until(t, "some requests", func() bool { return shop.count() > had+3 || shop.has(w) })
+				waitFor(t, "some requests", func() bool { return shop.count() > had+3 || shop.matches(w) })
 				if r.IntN(2) == 0 {
-					c.dies(errDead)
+					c.setSaveError(errDead)
 					deaths++
 				}
 				for range 10 {
-					w.Commit(cdctest.Write(r, true), false)
+					w.Commit(cdctest.RandomSQL(r, true), false)
 				}
 				end()
 			}
-			c.dies(nil)
+			c.setSaveError(nil)
 			send(t, nodes[0], "shop="+shop.url+"#from=start&secret="+secret)
-			until(t, "all changes", func() bool { return shop.has(w) })
+			waitFor(t, "all changes", func() bool { return shop.matches(w) })
 			shop.mu.Lock()
 			defer shop.mu.Unlock()
-			t.Logf("%d events in %d requests, %d of them taken again after %d deaths", shop.events, len(shop.asked), shop.repeated, deaths)
+			t.Logf("%d events in %d requests, %d of them taken again after %d deaths", shop.events, len(shop.requestTimes), shop.repeated, deaths)
 			for _, why := range shop.copy.Begins {
 				if !strings.Contains(why, "all rows were asked for") && !strings.Contains(why, "altered while") {
 					t.Errorf("it had to begin: %s", why)
@@ -65,40 +65,40 @@ func TestWebhook(t *testing.T) {
 // TestDeathAfterAllRows kills a node right after it has sent, or tried to send, the complete event. The
 // next primary must not resend any row, or any change under a different ID.
 func TestDeathAfterAllRows(t *testing.T) {
-	for _, told := range []bool{true, false} {
+	for _, delivered := range []bool{true, false} {
 		w := cdctest.New(t)
 		w.Commit(cdctest.Tables+"; INSERT INTO orders VALUES(1,'first',2)", false)
-		c := &cluster{places: map[Pair]string{}}
-		old, heir := c.newMember(t, w), c.newMember(t, w)
-		until(t, "the other list", func() bool { return heir.feed.State().At == w.Log.Last("app") })
+		c := &cluster{offsets: map[Pair]string{}}
+		old, successor := c.newMember(t, w), c.newMember(t, w)
+		waitFor(t, "the other list", func() bool { return successor.feed.State().At == w.Log.Last("app") })
 		var dead, away atomic.Bool
 		var shop *shop
 		shop = newShop(t, func(http.ResponseWriter) int {
 			if strings.HasSuffix(shop.id, "/complete") && !dead.Load() {
-				c.dies(errDead)
-				away.Store(!told)
+				c.setSaveError(errDead)
+				away.Store(!delivered)
 				dead.Store(true)
 			}
 			return map[bool]int{false: 200, true: 503}[away.Load()]
 		})
 		receiver := "shop=" + shop.url + "#from=start&secret=" + secret
 		_, end := send(t, old, receiver)
-		until(t, "all rows", dead.Load)
+		waitFor(t, "all rows", dead.Load)
 		w.Commit("UPDATE orders SET status='second'", false)
-		until(t, "a change", func() bool { return !told || shop.has(w) })
+		waitFor(t, "a change", func() bool { return !delivered || shop.matches(w) })
 		end()
 		w.Commit("UPDATE orders SET status='third'", false)
 		away.Store(false)
-		c.dies(nil)
-		_, end = send(t, heir, receiver)
-		until(t, "all changes", func() bool { return shop.has(w) })
+		c.setSaveError(nil)
+		_, end = send(t, successor, receiver)
+		waitFor(t, "all changes", func() bool { return shop.matches(w) })
 		end()
 		shop.mu.Lock()
 		got := strings.Join(shop.copy.Stream, "\n")
 		shop.mu.Unlock()
 		for what, want := range map[string]int{` complete {}`: 1, `"op":"r"`: 1, `"op":"u"`: 2} {
 			if n := strings.Count(got, what); n != want {
-				t.Errorf("told %t: %d times %s, want %d:\n%s", told, n, what, want, got)
+				t.Errorf("told %t: %d times %s, want %d:\n%s", delivered, n, what, want, got)
 			}
 		}
 	}
@@ -109,7 +109,7 @@ func TestDeathAfterAllRows(t *testing.T) {
 func TestAwayForLong(t *testing.T) {
 	w := cdctest.New(t)
 	w.Commit(cdctest.Tables, false)
-	c := &cluster{places: map[Pair]string{}}
+	c := &cluster{offsets: map[Pair]string{}}
 	away := false
 	shop := newShop(t, func(http.ResponseWriter) int {
 		if away {
@@ -119,13 +119,13 @@ func TestAwayForLong(t *testing.T) {
 	})
 	receiver := "shop=" + shop.url + "#from=start&secret=" + secret
 	s, end := send(t, c.newMember(t, w), receiver)
-	until(t, "all rows", func() bool { return shop.has(w) })
+	waitFor(t, "all rows", func() bool { return shop.matches(w) })
 	shop.mu.Lock()
 	away = true
 	shop.mu.Unlock()
 	w.Commit("INSERT INTO orders VALUES(1,'missed',2)", false)
-	until(t, "word of it", func() bool {
-		is := s.Standing("app")
+	waitFor(t, "word of it", func() bool {
+		is := s.Status("app")
 		return len(is) == 1 && is[0].Err != nil && is[0].Err.Error() == "it answered 503 Service Unavailable" && !is[0].Since.IsZero()
 	})
 	end()
@@ -134,7 +134,7 @@ func TestAwayForLong(t *testing.T) {
 	away = false
 	shop.mu.Unlock()
 	s, _ = send(t, c.newMember(t, w), receiver) // a new node, whose change log starts now
-	until(t, "everything", func() bool { return shop.has(w) && s.Standing("app")[0].Err == nil })
+	waitFor(t, "everything", func() bool { return shop.matches(w) && s.Status("app")[0].Err == nil })
 	if len(shop.copy.Begins) != 2 {
 		t.Errorf("told to begin: %s", shop.copy.Begins)
 	}
@@ -147,30 +147,30 @@ func TestGone(t *testing.T) {
 	w.Commit(cdctest.Tables, false)
 	status := 200
 	gone := newShop(t, func(http.ResponseWriter) int { return status })
-	answer := func(now int) {
+	response := func(now int) {
 		gone.mu.Lock()
 		defer gone.mu.Unlock()
 		status = now
 	}
 	stays := newShop(t, func(http.ResponseWriter) int { return 200 })
-	c := &cluster{places: map[Pair]string{}}
+	c := &cluster{offsets: map[Pair]string{}}
 	m := c.newMember(t, w)
 	receivers := []string{"gone=" + gone.url + "#from=start&secret=" + secret, "stays=" + stays.url + "#from=start&secret=" + secret}
 	s, end := send(t, m, receivers...)
-	until(t, "both begin", func() bool { return stays.has(w) && gone.has(w) })
-	answer(410)
+	waitFor(t, "both begin", func() bool { return stays.matches(w) && gone.matches(w) })
+	response(410)
 	had := gone.count()
 	for i := range 5 {
 		w.Commit(fmt.Sprintf("INSERT INTO orders VALUES(%d,'new',2)", i), false)
-		until(t, "a change", func() bool { return stays.has(w) && gone.count() == had+1 })
+		waitFor(t, "a change", func() bool { return stays.matches(w) && gone.count() == had+1 })
 	}
-	if is := s.Standing("app"); len(is) != 2 || is[0].Err != errGone || is[1].Err != nil {
+	if is := s.Status("app"); len(is) != 2 || is[0].Err != errGone || is[1].Err != nil {
 		t.Errorf("%+v", is)
 	}
 	end()
-	answer(200)
+	response(200)
 	send(t, m, receivers...)
-	until(t, "it goes on where it was", func() bool { return gone.has(w) })
+	waitFor(t, "it goes on where it was", func() bool { return gone.matches(w) })
 	if len(gone.copy.Begins) != 1 {
 		t.Errorf("it had to begin: %s", gone.copy.Begins)
 	}
@@ -189,21 +189,21 @@ func TestRetryAfter(t *testing.T) {
 			w.Header().Set("Retry-After", "1")
 			return status
 		})
-		send(t, (&cluster{places: map[Pair]string{}}).newMember(t, w), "shop="+shop.url+"#from=start&secret="+secret)
-		until(t, "all rows", func() bool { return shop.has(w) })
+		send(t, (&cluster{offsets: map[Pair]string{}}).newMember(t, w), "shop="+shop.url+"#from=start&secret="+secret)
+		waitFor(t, "all rows", func() bool { return shop.matches(w) })
 		shop.mu.Lock()
 		defer shop.mu.Unlock()
-		if waited := shop.asked[1].Sub(shop.asked[0]); waited < time.Second {
+		if waited := shop.requestTimes[1].Sub(shop.requestTimes[0]); waited < time.Second {
 			t.Errorf("%d: asked again after %v", status, waited)
 		}
 	}
-	for n, want := range map[int]time.Duration{0: time.Second, 3: 8 * time.Second, 100: longest} {
-		if got := pause(time.Second, n, errDead); got < want || got > want*6/5+1 {
+	for n, want := range map[int]time.Duration{0: time.Second, 3: 8 * time.Second, 100: maxBackoff} {
+		if got := retryDelay(time.Second, n, errDead); got < want || got > want*6/5+1 {
 			t.Errorf("after %d attempts it waits for %v", n+1, got)
 		}
 	}
 	date := http.Response{StatusCode: 500, Header: http.Header{"Retry-After": {"Sat, 31 Jan 2026 12:00:00 GMT"}}}
-	if got := pause(time.Second, 0, verdict(&date, time.Date(2026, 1, 31, 11, 0, 0, 0, time.UTC))); got != time.Hour {
+	if got := retryDelay(time.Second, 0, responseError(&date, time.Date(2026, 1, 31, 11, 0, 0, 0, time.UTC))); got != time.Hour {
 		t.Errorf("until a date it waits for %v", got)
 	}
 }
@@ -213,14 +213,14 @@ func TestClusterCannotKnow(t *testing.T) {
 	w := cdctest.New(t)
 	w.Commit(cdctest.Tables, false)
 	shop := newShop(t, func(http.ResponseWriter) int { return 200 })
-	c := &cluster{places: map[Pair]string{}, err: errDead}
+	c := &cluster{offsets: map[Pair]string{}, err: errDead}
 	s, _ := send(t, c.newMember(t, w), "shop="+shop.url+"#from=start&secret="+secret)
-	until(t, "word of it", func() bool { return s.Standing("app")[0].Err == errDead })
+	waitFor(t, "word of it", func() bool { return s.Status("app")[0].Err == errDead })
 	if n := shop.count(); n != 0 {
 		t.Errorf("%d requests", n)
 	}
-	c.dies(nil)
-	until(t, "all rows", func() bool { return shop.has(w) })
+	c.setSaveError(nil)
+	waitFor(t, "all rows", func() bool { return shop.matches(w) })
 }
 
 func TestParseReceiver(t *testing.T) {

@@ -13,12 +13,12 @@ import (
 )
 
 // fixture is a real database and a transaction log of its commits.
-type world struct{ *cdctest.World }
+type fixture struct{ *cdctest.Source }
 
-func newWorld(t *testing.T) *world { return &world{cdctest.New(t)} }
+func newFixture(t *testing.T) *fixture { return &fixture{cdctest.New(t)} }
 
 // startFeed runs a feed in dir until the returned function is called.
-func (w *world) feed(dir string) (*Feed, func()) {
+func (w *fixture) startFeed(dir string) (*Feed, func()) {
 	f := New(Config{Dir: dir, Name: "app", Log: w.Log, Database: w, KeepBytes: 1 << 30, KeepFor: 7 * 24 * time.Hour})
 	ctx, stop := context.WithCancel(context.Background())
 	done := make(chan struct{})
@@ -46,18 +46,18 @@ func newConsumer(t *testing.T) *consumer { return &consumer{Copy: cdctest.NewCop
 var errReached = errors.New("reached")
 
 // followUntil applies events from f until the consumer has every transaction up to at.
-func (c *consumer) until(f *Feed, at walstream.Position) {
+func (c *consumer) followUntil(f *Feed, at walstream.Position) {
 	c.T.Helper()
 	ctx, cancel := context.WithTimeout(c.T.Context(), dbtest.Soon)
 	defer cancel()
 	err := f.Follow(ctx, c.last, nil, func(e Event) error {
 		c.last = e.ID
-		c.Take(e.ID, e.Type, e.Data)
+		c.Apply(e.ID, e.Type, e.Data)
 		i, err := parseID(e.ID)
 		if err != nil {
 			return err
 		}
-		if i.at.Compare(at) >= 0 && i.event == 0 && i.later == 0 && i.place == nil {
+		if i.at.Compare(at) >= 0 && i.event == 0 && i.mergedEvent == 0 && i.scan == nil {
 			return errReached
 		}
 		return nil

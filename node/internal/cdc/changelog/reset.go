@@ -25,43 +25,43 @@ const chunkBytes = 1 << 20
 //
 // If after is not zero, the snapshot must be newer than after. Otherwise a follower that has not yet
 // applied the transaction that caused the reset would hit it again.
-func (f *Feed) anew(ctx context.Context, l *list, after walstream.Position, reason string) error {
+func (f *Feed) reset(ctx context.Context, l *store, after walstream.Position, reason string) error {
 	s, err := f.snapshot(ctx, after)
 	if err != nil {
 		return err
 	}
-	f.tell(errors.New("the private copy is made"))
-	if err := errors.Join(f.shut(), durable.Remove(f.notedPath()), durable.Remove(f.copyPath())); err != nil {
+	f.publishState(errors.New("the private copy is made"))
+	if err := errors.Join(f.closeCopy(), durable.Remove(f.checkpointPath()), durable.Remove(f.copyPath())); err != nil {
 		return errors.Join(err, s.Close())
 	}
 	file, err := os.OpenFile(f.copyPath(), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return errors.Join(err, s.Close())
 	}
-	c := newPrivate(file, f.cfg.Dir, int(s.PageSize), s.PageCount)
+	c := newPrivateCopy(file, f.cfg.Dir, int(s.PageSize), s.PageCount)
 	at, when := s.Position, s.Time
 	err = errors.Join(f.fill(ctx, c, s), s.Close())
 	if err == nil {
 		err = c.sync()
 	}
 	if err == nil {
-		err = f.await(ctx, at)
+		err = f.awaitCommitted(ctx, at)
 	}
 	var tracker *rows.Tracker
 	if err == nil {
 		tracker, err = rows.New(c, c.size)
 	}
 	if err == nil {
-		err = l.turn(at, reason)
+		err = l.rotate(at, reason)
 	}
 	if err != nil {
 		return errors.Join(err, file.Close())
 	}
-	f.begin(l, c, tracker, at, when)
+	f.install(l, c, tracker, at, when)
 	f.cfg.Logger.Info("the list of changes begins anew", "database", f.cfg.Name, "at", at, "reason", reason)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.note()
+	return f.checkpoint()
 }
 
 // snapshot returns a snapshot of the database, waiting until its position is past after. A zero after
@@ -75,7 +75,7 @@ func (f *Feed) snapshot(ctx context.Context, after walstream.Position) (*pull.Sn
 		if err := s.Close(); err != nil {
 			return nil, err
 		}
-		if !backoff.Sleep(ctx, writeAfter) {
+		if !backoff.Sleep(ctx, flushInterval) {
 			return nil, ctx.Err()
 		}
 	}
@@ -83,13 +83,13 @@ func (f *Feed) snapshot(ctx context.Context, after walstream.Position) (*pull.Sn
 
 // fill writes a snapshot into a new private copy. If the file system can clone the database file, only the
 // pages that differ are written.
-func (f *Feed) fill(ctx context.Context, c *private, s *pull.Snapshot) error {
+func (f *Feed) fill(ctx context.Context, c *privateCopy, s *pull.Snapshot) error {
 	shared := f.cfg.Database.Clone(c.file) == nil
 	if !shared {
 		if err := c.file.Truncate(0); err != nil { // the failed clone may have left partial data
 			return err
 		}
-		if err := f.room(int64(c.count) * int64(c.size)); err != nil {
+		if err := f.checkFreeSpace(int64(c.count) * int64(c.size)); err != nil {
 			return err
 		}
 	}
@@ -104,7 +104,7 @@ func (f *Feed) fill(ctx context.Context, c *private, s *pull.Snapshot) error {
 }
 
 // checkFreeSpace returns an error if the file system lacks space for a copy of the given size.
-func (f *Feed) room(bytes int64) error {
+func (f *Feed) checkFreeSpace(bytes int64) error {
 	var st unix.Statfs_t
 	if err := unix.Statfs(f.cfg.Dir, &st); err != nil {
 		return nil // if space is short, the writes will fail
@@ -117,7 +117,7 @@ func (f *Feed) room(bytes int64) error {
 }
 
 // compare calls differs for each page of s that differs from the same page in the copy's file.
-func compare(ctx context.Context, c *private, s *pull.Snapshot, differs func(no uint32, was, now []byte) error) error {
+func compare(ctx context.Context, c *privateCopy, s *pull.Snapshot, differs func(no uint32, was, now []byte) error) error {
 	size := int(s.PageSize)
 	now, was := make([]byte, max(chunkBytes, size)), make([]byte, max(chunkBytes, size))
 	for first := uint32(1); first <= s.PageCount && first != 0; {
@@ -149,8 +149,8 @@ func compare(ctx context.Context, c *private, s *pull.Snapshot, differs func(no 
 
 // catchUpByDiff compares the private copy with the current database and records the difference as one
 // merged transaction. It is used when the transaction log has a gap.
-func (f *Feed) takeDifference(ctx context.Context) error {
-	if err := f.write(false); err != nil { // compare reads the file, so flush the pending pages first
+func (f *Feed) catchUpByDiff(ctx context.Context) error {
+	if err := f.flush(false); err != nil { // compare reads the file, so flush the pending pages first
 		return err
 	}
 	s, err := f.cfg.Database.Snapshot(ctx)
@@ -158,7 +158,7 @@ func (f *Feed) takeDifference(ctx context.Context) error {
 		return err
 	}
 	if int(s.PageSize) != f.copy.size {
-		return errors.Join(s.Close(), f.anew(ctx, f.list, walstream.Position{}, "the database has pages of another size"))
+		return errors.Join(s.Close(), f.reset(ctx, f.store, walstream.Position{}, "the database has pages of another size"))
 	}
 	found := spool{dir: f.cfg.Dir}
 	defer found.reset()
@@ -182,13 +182,13 @@ func (f *Feed) takeDifference(ctx context.Context) error {
 	if err := errors.Join(err, s.Close()); err != nil {
 		return err
 	}
-	if err := f.await(ctx, s.Position); err != nil {
+	if err := f.awaitCommitted(ctx, s.Position); err != nil {
 		return err
 	}
 	f.cfg.Logger.Info("the log does not say what has changed: all pages were compared", "database", f.cfg.Name,
 		"from", f.at, "to", s.Position, "pages", len(numbers))
-	if err := f.transaction(txn, true); err != nil {
-		return f.anew(ctx, f.list, walstream.Position{}, err.Error())
+	if err := f.ingestTxn(txn, true); err != nil {
+		return f.reset(ctx, f.store, walstream.Position{}, err.Error())
 	}
-	return f.write(true) // checkpoint now: the transaction log cannot replay this gap after a crash
+	return f.flush(true) // checkpoint now: the transaction log cannot replay this gap after a crash
 }

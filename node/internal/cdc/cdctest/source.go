@@ -27,7 +27,7 @@ import (
 const pageSize = 1024
 
 // Source is a real database and a transaction log of its commits. It implements changelog.Database.
-type World struct {
+type Source struct {
 	T    *testing.T
 	path string
 	Conn *sql.Conn
@@ -41,9 +41,9 @@ type World struct {
 }
 
 // New returns a Source with an empty database.
-func New(t *testing.T) *World {
+func New(t *testing.T) *Source {
 	t.Helper()
-	w := &World{T: t, path: filepath.Join(t.TempDir(), "app.db"), more: make(chan struct{}),
+	w := &Source{T: t, path: filepath.Join(t.TempDir(), "app.db"), more: make(chan struct{}),
 		at: walstream.Position{Epoch: 1}}
 	w.Conn = open(t, w.path)
 	w.must(fmt.Sprintf("PRAGMA page_size=%d", pageSize))
@@ -68,7 +68,7 @@ func open(t *testing.T, path string) *sql.Conn {
 	return conn
 }
 
-func (w *World) must(q string) {
+func (w *Source) must(q string) {
 	w.T.Helper()
 	if _, err := w.Conn.ExecContext(context.Background(), q); err != nil {
 		w.T.Fatalf("%s: %v", q, err)
@@ -77,7 +77,7 @@ func (w *World) must(q string) {
 
 // Commit runs script and logs the changed pages as one transaction. Unless held is set, the transaction
 // immediately counts as durable on a quorum.
-func (w *World) Commit(script string, held bool) {
+func (w *Source) Commit(script string, held bool) {
 	w.T.Helper()
 	w.must(script)
 	b, err := os.ReadFile(w.path)
@@ -104,12 +104,12 @@ func (w *World) Commit(script string, held bool) {
 	w.image, w.at = now, post
 	w.mu.Unlock()
 	if !held {
-		w.Finish()
+		w.MarkDurable()
 	}
 }
 
 // MarkDurable marks all logged transactions as durable on a quorum.
-func (w *World) Finish() {
+func (w *Source) MarkDurable() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.final = w.at
@@ -118,22 +118,22 @@ func (w *World) Finish() {
 }
 
 // At returns the database's current position.
-func (w *World) At() walstream.Position {
+func (w *Source) At() walstream.Position {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.at
 }
 
 // Final implements changelog.Database, as do the next three methods.
-func (w *World) Final() (walstream.Position, <-chan struct{}) {
+func (w *Source) Final() (walstream.Position, <-chan struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.final, w.more
 }
 
-func (w *World) Rests(walstream.Position) bool { return false }
+func (w *Source) CanPause(walstream.Position) bool { return false }
 
-func (w *World) Snapshot(context.Context) (*pull.Snapshot, error) {
+func (w *Source) Snapshot(context.Context) (*pull.Snapshot, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	image := w.image
@@ -146,11 +146,11 @@ func (w *World) Snapshot(context.Context) (*pull.Snapshot, error) {
 		}}, nil
 }
 
-func (w *World) Clone(*os.File) error { return errors.ErrUnsupported }
+func (w *Source) Clone(*os.File) error { return errors.ErrUnsupported }
 
 // RandomSQL returns a random script that modifies the tables in [Tables]. It may be a VACUUM only if vacuum
 // is set.
-func Write(r *rand.Rand, vacuum bool) string {
+func RandomSQL(r *rand.Rand, vacuum bool) string {
 	value := func() string {
 		return []string{"NULL", fmt.Sprint(r.IntN(100)), "1.5", "7.0", "'it''s <b>'", "x'00ff'", "'é\"\\'",
 			fmt.Sprintf("zeroblob(%d)", r.IntN(5000)), fmt.Sprintf("printf('%%.*c',%d,'x')", r.IntN(4000))}[r.IntN(9)]

@@ -25,16 +25,16 @@ import (
 // A transaction is an entryHead, one or more entryParts, and an entryEnd. Recovery truncates an incomplete
 // transaction at the end of the last segment.
 const (
-	entryMark  = 'P' // records a position; starts every segment that is not a reset
-	entryAnew  = 'A' // the change log restarts at a position; readers need all rows
-	entryHead  = 'T' // start of a transaction
-	entryPart  = 'E' // events of the transaction, one per line
-	entryEnd   = 'Z' // end of the transaction
-	entrySize  = 9
-	maxEntry   = 64 << 20
-	partBytes  = 256 << 10
-	fileBytes  = 16 << 20
-	listSuffix = ".changes"
+	entryMark       = 'P' // records a position; starts every segment that is not a reset
+	entryReset      = 'A' // the change log restarts at a position; readers need all rows
+	entryHead       = 'T' // start of a transaction
+	entryPart       = 'E' // events of the transaction, one per line
+	entryEnd        = 'Z' // end of the transaction
+	entryHeaderSize = 9
+	maxEntry        = 64 << 20
+	partBytes       = 256 << 10
+	segmentBytes    = 16 << 20
+	segmentSuffix   = ".changes"
 )
 
 // head is the JSON payload of entryMark, entryReset and entryHead.
@@ -49,7 +49,7 @@ type head struct {
 }
 
 // formatVersion is the version of the segment format.
-const listVersion = 1
+const formatVersion = 1
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -58,45 +58,45 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // The writer appends entries with add and publishes them with commit, or discards them with rollback.
 // Readers see only committed entries. Committing does not sync: the transactions are already durable on a
 // quorum, so lost entries can be regenerated.
-type list struct {
+type store struct {
 	dir  string
 	file *os.File // the last segment, open for writing
 	buf  []byte   // entries not yet written to file
 	size int64    // size of the last segment, including uncommitted entries and buf
 	at   walstream.Position
 
-	mu     sync.Mutex
-	files  []*listFile        // oldest first, never empty; guarded by mu
-	stands walstream.Position // copy of at for readers; guarded by mu
-	more   notify.Notifier    // notified when entries are committed
+	mu        sync.Mutex
+	segments  []*segment         // oldest first, never empty; guarded by mu
+	published walstream.Position // copy of at for readers; guarded by mu
+	more      notify.Notifier    // notified when entries are committed
 }
 
 // segment describes one file of the change log.
-type listFile struct {
-	no    uint64
-	first walstream.Position // position at the start of the segment
-	size  int64              // committed size; guarded by store.mu
-	made  time.Time
+type segment struct {
+	no      uint64
+	first   walstream.Position // position at the start of the segment
+	size    int64              // committed size; guarded by store.mu
+	created time.Time
 }
 
-func (l *list) path(no uint64) string {
-	return filepath.Join(l.dir, fmt.Sprintf("%016x", no)+listSuffix)
+func (l *store) path(no uint64) string {
+	return filepath.Join(l.dir, fmt.Sprintf("%016x", no)+segmentSuffix)
 }
 
 // openStore opens the change log in dir. It returns io.EOF if there is none.
-func openList(dir string) (_ *list, err error) {
-	l := &list{dir: dir}
-	names, err := filepath.Glob(filepath.Join(dir, "*"+listSuffix))
+func openStore(dir string) (_ *store, err error) {
+	l := &store{dir: dir}
+	names, err := filepath.Glob(filepath.Join(dir, "*"+segmentSuffix))
 	if err != nil {
 		return nil, err
 	}
 	slices.Sort(names)
 	for _, name := range names {
-		f := &listFile{}
+		f := &segment{}
 		if _, err := fmt.Sscanf(filepath.Base(name), "%x", &f.no); err != nil {
 			return nil, fmt.Errorf("open list of changes: %s is none of its files", name)
 		}
-		if err := l.look(f); errors.Is(err, io.EOF) && f.size < entrySize { // a crash interrupted the segment's creation
+		if err := l.readSegmentHeader(f); errors.Is(err, io.EOF) && f.size < entryHeaderSize { // a crash interrupted the segment's creation
 			if err := os.Remove(name); err != nil {
 				return nil, err
 			}
@@ -104,16 +104,16 @@ func openList(dir string) (_ *list, err error) {
 		} else if err != nil {
 			return nil, fmt.Errorf("open list of changes: %s: %w", name, err)
 		}
-		l.files = append(l.files, f)
+		l.segments = append(l.segments, f)
 	}
-	if len(l.files) == 0 {
+	if len(l.segments) == 0 {
 		return nil, io.EOF
 	}
 	return l, l.recover()
 }
 
 // readSegmentHeader fills in f from the file's metadata and first entry.
-func (l *list) look(f *listFile) error {
+func (l *store) readSegmentHeader(f *segment) error {
 	file, err := os.Open(l.path(f.no))
 	if err != nil {
 		return err
@@ -123,78 +123,78 @@ func (l *list) look(f *listFile) error {
 	if err != nil {
 		return err
 	}
-	f.size, f.made = st.Size(), st.ModTime()
+	f.size, f.created = st.Size(), st.ModTime()
 	kind, data, err := readEntry(file, 0, f.size)
 	if err != nil {
 		return err
 	}
 	var h head
-	if err := json.Unmarshal(data, &h); err != nil || kind != entryMark && kind != entryAnew {
-		return errListDamaged
+	if err := json.Unmarshal(data, &h); err != nil || kind != entryMark && kind != entryReset {
+		return errCorrupt
 	}
-	if h.Version > listVersion {
+	if h.Version > formatVersion {
 		return fmt.Errorf("its version is %d, this program knows %d: a later lsnode wrote it, upgrade this one", h.Version,
-			listVersion)
+			formatVersion)
 	}
 	f.first = h.Post
 	return nil
 }
 
-var errListDamaged = errors.New("the list of changes is damaged")
+var errCorrupt = errors.New("the list of changes is damaged")
 
 // recover opens the last segment for writing and truncates it after the last complete transaction, mark or
 // reset.
-func (l *list) recover() error {
-	last := l.files[len(l.files)-1]
+func (l *store) recover() error {
+	last := l.segments[len(l.segments)-1]
 	file, err := os.OpenFile(l.path(last.no), os.O_RDWR, 0)
 	if err != nil {
 		return fmt.Errorf("open list of changes: %w", err)
 	}
-	whole, open := int64(0), walstream.Position{}
+	validSize, open := int64(0), walstream.Position{}
 	for off := int64(0); ; {
 		kind, data, err := readEntry(file, off, last.size)
 		if err != nil {
 			break // torn entry or end of file
 		}
-		off += entrySize + int64(len(data))
+		off += entryHeaderSize + int64(len(data))
 		var h head
-		if kind == entryMark || kind == entryAnew || kind == entryHead {
+		if kind == entryMark || kind == entryReset || kind == entryHead {
 			if err := json.Unmarshal(data, &h); err != nil {
 				break
 			}
 			open = h.Post
 		}
 		if kind != entryHead && kind != entryPart {
-			whole, l.at = off, open
+			validSize, l.at = off, open
 		}
 	}
-	if err := file.Truncate(whole); err != nil {
+	if err := file.Truncate(validSize); err != nil {
 		return errors.Join(fmt.Errorf("cut the end of the list of changes: %w", err), file.Close())
 	}
-	last.size, l.size, l.file, l.stands = whole, whole, file, l.at
+	last.size, l.size, l.file, l.published = validSize, validSize, file, l.at
 	return nil
 }
 
 // readEntry reads and verifies the entry at off in a file whose valid length is size. It returns io.EOF if
 // no entry header fits there.
 func readEntry(f io.ReaderAt, off, size int64) (kind byte, data []byte, err error) {
-	var top [entrySize]byte
-	if off+entrySize > size {
+	var top [entryHeaderSize]byte
+	if off+entryHeaderSize > size {
 		return 0, nil, io.EOF
 	}
 	if _, err := f.ReadAt(top[:], off); err != nil {
 		return 0, nil, err
 	}
 	n := binary.BigEndian.Uint32(top[:])
-	if n > maxEntry || off+entrySize+int64(n) > size {
-		return 0, nil, fmt.Errorf("%w: an entry of %d bytes at %d of %d", errListDamaged, n, off, size)
+	if n > maxEntry || off+entryHeaderSize+int64(n) > size {
+		return 0, nil, fmt.Errorf("%w: an entry of %d bytes at %d of %d", errCorrupt, n, off, size)
 	}
 	data = make([]byte, n)
-	if _, err := f.ReadAt(data, off+entrySize); err != nil {
+	if _, err := f.ReadAt(data, off+entryHeaderSize); err != nil {
 		return 0, nil, err
 	}
 	if crc32.Update(crc32.Checksum(top[8:], castagnoli), castagnoli, data) != binary.BigEndian.Uint32(top[4:]) {
-		return 0, nil, fmt.Errorf("%w: the check sum of the entry at %d differs", errListDamaged, off)
+		return 0, nil, fmt.Errorf("%w: the check sum of the entry at %d differs", errCorrupt, off)
 	}
 	return top[8], data, nil
 }
@@ -209,7 +209,7 @@ func appendEntry(b []byte, kind byte, data []byte) []byte {
 }
 
 // add appends an entry, which stays invisible to readers until commit.
-func (l *list) add(kind byte, data []byte) error {
+func (l *store) add(kind byte, data []byte) error {
 	if len(data) > maxEntry {
 		return fmt.Errorf("write list of changes: %w: an event of %d bytes", errLarge, len(data))
 	}
@@ -225,7 +225,7 @@ func (l *list) add(kind byte, data []byte) error {
 // errLarge means that an event or a transaction exceeds a size limit.
 var errLarge = errors.New("too much has changed at once")
 
-func (l *list) addHead(kind byte, h head) error {
+func (l *store) addHead(kind byte, h head) error {
 	data, err := json.Marshal(h)
 	if err != nil {
 		return err
@@ -234,7 +234,7 @@ func (l *list) addHead(kind byte, h head) error {
 }
 
 // flush writes the buffered entries to the file without syncing.
-func (l *list) flush() error {
+func (l *store) flush() error {
 	if len(l.buf) == 0 {
 		return nil
 	}
@@ -250,27 +250,27 @@ func (l *list) flush() error {
 }
 
 // commit makes the added entries visible to readers and advances the change log to at.
-func (l *list) commit(at walstream.Position) error {
+func (l *store) commit(at walstream.Position) error {
 	if err := l.flush(); err != nil {
 		return err
 	}
 	l.at = at
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.files[len(l.files)-1].size, l.stands = l.size, at
+	l.segments[len(l.segments)-1].size, l.published = l.size, at
 	l.more.Notify()
 	return nil
 }
 
 // rollback discards the entries added since the last commit.
-func (l *list) undo() error {
-	l.buf, l.size = l.buf[:0], l.files[len(l.files)-1].size
+func (l *store) rollback() error {
+	l.buf, l.size = l.buf[:0], l.segments[len(l.segments)-1].size
 	return l.file.Truncate(l.size)
 }
 
 // mark records the position at if the change log is behind it, which happens when the latest transactions
 // produced no events.
-func (l *list) mark(at walstream.Position) error {
+func (l *store) mark(at walstream.Position) error {
 	if at == l.at {
 		return nil
 	}
@@ -281,7 +281,7 @@ func (l *list) mark(at walstream.Position) error {
 }
 
 // sync flushes the last segment to stable storage.
-func (l *list) sync() error {
+func (l *store) sync() error {
 	if err := l.file.Sync(); err != nil {
 		return fmt.Errorf("make the list of changes durable: %w", err)
 	}
@@ -290,19 +290,19 @@ func (l *list) sync() error {
 
 // rotate discards any uncommitted entries and starts a new segment at the given position. The segment
 // starts with a reset if reason is not empty, and with a mark otherwise.
-func (l *list) turn(at walstream.Position, reason string) (err error) {
-	next := &listFile{no: 1, first: at, made: time.Now()}
-	if len(l.files) > 0 {
-		next.no = l.files[len(l.files)-1].no + 1
-		if err := errors.Join(l.undo(), l.sync()); err != nil {
+func (l *store) rotate(at walstream.Position, reason string) (err error) {
+	next := &segment{no: 1, first: at, created: time.Now()}
+	if len(l.segments) > 0 {
+		next.no = l.segments[len(l.segments)-1].no + 1
+		if err := errors.Join(l.rollback(), l.sync()); err != nil {
 			return err
 		}
 	}
 	kind := byte(entryMark)
 	if reason != "" {
-		kind = entryAnew
+		kind = entryReset
 	}
-	data, err := json.Marshal(head{Version: listVersion, Post: at, Reason: reason})
+	data, err := json.Marshal(head{Version: formatVersion, Post: at, Reason: reason})
 	if err != nil {
 		return err
 	}
@@ -324,24 +324,24 @@ func (l *list) turn(at walstream.Position, reason string) (err error) {
 	l.file, l.size, l.at = file, next.size, at
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.files, l.stands = append(l.files, next), at
+	l.segments, l.published = append(l.segments, next), at
 	l.more.Notify()
 	return nil
 }
 
 // trim removes the oldest segments while the change log exceeds the size or age limit. It never removes the
 // last segment.
-func (l *list) trim(bytes int64, age time.Duration) error {
+func (l *store) trim(bytes int64, age time.Duration) error {
 	l.mu.Lock()
 	total := int64(0)
-	for _, f := range l.files {
+	for _, f := range l.segments {
 		total += f.size
 	}
-	var gone []*listFile
-	for len(l.files) > 1 && (total > bytes || time.Since(l.files[1].made) > age) {
-		total -= l.files[0].size
-		gone = append(gone, l.files[0])
-		l.files = l.files[1:]
+	var gone []*segment
+	for len(l.segments) > 1 && (total > bytes || time.Since(l.segments[1].created) > age) {
+		total -= l.segments[0].size
+		gone = append(gone, l.segments[0])
+		l.segments = l.segments[1:]
 	}
 	l.mu.Unlock()
 	for _, f := range gone {
@@ -353,11 +353,11 @@ func (l *list) trim(bytes int64, age time.Duration) error {
 }
 
 // grown returns a channel that is closed at the next commit or rotation.
-func (l *list) grown() <-chan struct{} {
+func (l *store) grown() <-chan struct{} {
 	return l.more.Next()
 }
 
-func (l *list) close() error {
+func (l *store) close() error {
 	if l == nil || l.file == nil {
 		return nil
 	}

@@ -26,9 +26,9 @@ import (
 
 // cluster is a fake cluster state, which stores offsets across node failures.
 type cluster struct {
-	mu     sync.Mutex
-	places map[Pair]string // guarded by mu
-	err    error           // if set, SaveOffsets fails with it; guarded by mu
+	mu      sync.Mutex
+	offsets map[Pair]string // guarded by mu
+	err     error           // if set, SaveOffsets fails with it; guarded by mu
 }
 
 // member is a fake node with its own change log. It implements [Node].
@@ -43,23 +43,23 @@ func (m member) Follow(ctx context.Context, _, since string, tables []string, ea
 	return m.feed.Follow(ctx, since, tables, each)
 }
 
-func (c *cluster) Place(p Pair) string {
+func (c *cluster) Offset(p Pair) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.places[p]
+	return c.offsets[p]
 }
 
-func (c *cluster) Note(_ context.Context, places map[Pair]string) error {
+func (c *cluster) SaveOffsets(_ context.Context, offsets map[Pair]string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.err == nil {
-		maps.Copy(c.places, places)
+		maps.Copy(c.offsets, offsets)
 	}
 	return c.err
 }
 
 // setSaveError makes SaveOffsets fail with err, to simulate a dead node. A nil err lets it succeed again.
-func (c *cluster) dies(err error) {
+func (c *cluster) setSaveError(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.err = err
@@ -68,7 +68,7 @@ func (c *cluster) dies(err error) {
 var errDead = errors.New("the node is dead")
 
 // newMember starts a node with a new change log.
-func (c *cluster) newMember(t *testing.T, w *cdctest.World) member {
+func (c *cluster) newMember(t *testing.T, w *cdctest.Source) member {
 	f := changelog.New(changelog.Config{Dir: t.TempDir(), Name: "app", Log: w.Log, Database: w, KeepBytes: 1 << 30, KeepFor: time.Hour})
 	ctx, stop := context.WithCancel(context.Background())
 	var running sync.WaitGroup
@@ -96,7 +96,7 @@ func send(t *testing.T, m member, receivers ...string) (s *Sender, end func()) {
 }
 
 // waitFor polls until ok returns true, and fails the test on timeout.
-func until(t *testing.T, what string, ok func() bool) {
+func waitFor(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	for end := time.Now().Add(dbtest.Soon); !ok(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
@@ -114,18 +114,18 @@ type shop struct {
 	copy *cdctest.Copy
 	// respond returns the status for a request, or 0 to drop the connection. Only requests that get a 2xx
 	// status are applied.
-	answer func(w http.ResponseWriter) (status int)
+	respond func(w http.ResponseWriter) (status int)
 
-	mu       sync.Mutex
-	id       string            // webhook-id of the current request; guarded by mu
-	taken    map[string][]byte // body by webhook-id; guarded by mu
-	repeated int               // guarded by mu
-	asked    []time.Time       // guarded by mu
-	events   int               // guarded by mu
+	mu           sync.Mutex
+	id           string            // webhook-id of the current request; guarded by mu
+	applied      map[string][]byte // body by webhook-id; guarded by mu
+	repeated     int               // guarded by mu
+	requestTimes []time.Time       // guarded by mu
+	events       int               // guarded by mu
 }
 
-func newShop(t *testing.T, answer func(w http.ResponseWriter) int) *shop {
-	s := &shop{t: t, copy: cdctest.NewCopy(t), answer: answer, taken: map[string][]byte{}}
+func newShop(t *testing.T, response func(w http.ResponseWriter) int) *shop {
+	s := &shop{t: t, copy: cdctest.NewCopy(t), respond: response, applied: map[string][]byte{}}
 	server := httptest.NewServer(s)
 	t.Cleanup(server.Close)
 	s.url = server.URL + "/changes/of?the=shop"
@@ -139,7 +139,7 @@ func (s *shop) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.asked = append(s.asked, time.Now())
+	s.requestTimes = append(s.requestTimes, time.Now())
 	id, at := r.Header.Get("webhook-id"), r.Header.Get("webhook-timestamp")
 	key, _ := base64.StdEncoding.DecodeString(strings.TrimPrefix(secret, "whsec_"))
 	mac := hmac.New(sha256.New, key)
@@ -151,9 +151,9 @@ func (s *shop) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s.t.Errorf("timestamp %q", at)
 	}
 	s.id = id
-	status := s.answer(w)
+	status := s.respond(w)
 	if status/100 == 2 {
-		s.take(id, body)
+		s.apply(id, body)
 	}
 	if status == 0 {
 		panic(http.ErrAbortHandler)
@@ -162,8 +162,8 @@ func (s *shop) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // apply applies the events of a request, unless it is a duplicate.
-func (s *shop) take(id string, body []byte) {
-	if had, again := s.taken[id]; again {
+func (s *shop) apply(id string, body []byte) {
+	if had, again := s.applied[id]; again {
 		s.repeated++
 		// snapshot rows may be batched differently
 		if read := bytes.Contains(body, []byte(`"op":"r"`)); !read && !bytes.Equal(had, body) {
@@ -171,19 +171,19 @@ func (s *shop) take(id string, body []byte) {
 		}
 		return
 	}
-	s.taken[id] = body
+	s.applied[id] = body
 	var b webhookBody
 	if err := json.Unmarshal(body, &b); err != nil || b.Type != "changes" || b.Data.Database != "app" || len(body) > 1<<20 {
 		s.t.Errorf("%.1000s: %v", body, err)
 	}
 	for _, e := range b.Data.Events {
 		s.events++
-		s.copy.Take(e.ID, e.Event, e.Data)
+		s.copy.Apply(e.ID, e.Event, e.Data)
 	}
 }
 
 // matches reports whether the shop's copy has the same rows as w.
-func (s *shop) has(w *cdctest.World) bool {
+func (s *shop) matches(w *cdctest.Source) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return cdctest.Dump(s.t, s.copy.Conn) == cdctest.Dump(s.t, w.Conn)
@@ -193,5 +193,5 @@ func (s *shop) has(w *cdctest.World) bool {
 func (s *shop) count() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.asked)
+	return len(s.requestTimes)
 }
