@@ -13,8 +13,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// TestTakenInAgain: a database that is let go and taken in again within a term is archived on, each
-// time, also if it was let go before anything was written, and though its manifest is gone.
+// TestTakenInAgain checks that archiving resumes each time a database is unregistered and registered again
+// within a term, even if nothing was written yet or the manifest is missing.
 func TestTakenInAgain(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t
@@ -25,7 +25,7 @@ func TestTakenInAgain(t *testing.T) {
 			w.run(time.Duration(w.rnd.IntN(3000))*time.Millisecond, 100*time.Millisecond)
 			w.archiver.Forget(testDB)
 			w.mu.Lock()
-			w.report = Report{} // as the cluster forgets it
+			w.report = Report{} // the cluster drops the report of an unregistered database
 			w.mu.Unlock()
 			if i == 8 {
 				w.store.Corrupt(layout.EpochFolder(testDB, w.epoch, false).Manifest(), nil)
@@ -43,7 +43,8 @@ func TestTakenInAgain(t *testing.T) {
 	})
 }
 
-// TestUnmergedAgain: what an archiver that has let a database go had not merged yet waits for that again.
+// TestUnmergedAgain checks that unmerged segments are queued for compaction again when a database is
+// re-registered.
 func TestUnmergedAgain(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.newTerm(testPolicy())
@@ -59,7 +60,7 @@ func TestUnmergedAgain(t *testing.T) {
 			return all
 		}
 		before := waiting()
-		// One that has lost its metadata keeps nothing else from being archived.
+		// A segment without metadata must not block archiving.
 		key := layout.EpochFolder(testDB, w.epoch, false).Key(before[0])
 		w.store.Corrupt(key, nil)
 		if err := w.store.Put(w.t.Context(), key, store.Bytes([]byte("x")), nil); err != nil {
@@ -80,7 +81,8 @@ func TestUnmergedAgain(t *testing.T) {
 	})
 }
 
-// TestForeignFolder: a folder of this term that another node has written is left alone.
+// TestForeignFolder checks that the archiver does not write to its term's folder if another node created
+// it.
 func TestForeignFolder(t *testing.T) {
 	inWorld(t, func(w *world) {
 		text, err := layout.Epoch{Version: layout.Version, Cluster: "c", Database: testDB, Epoch: w.epoch + 1, Node: "n2", PageSize: testPageSize}.Encode()

@@ -16,60 +16,60 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// atOnce is how many jobs of each lane are done at a time, of all databases.
+// laneConcurrency is the maximum number of concurrent jobs in each lane, across all databases.
 var atOnce = [lanes]int{laneUpload: 4, laneUpkeep: 2, laneTest: 1}
 
-// Archiver archives the databases of a node during one term. It is safe for
-// concurrent use. New makes one, Run does the work.
+// Archiver archives a node's databases during one term. It is safe for concurrent use. Create one with
+// [New] and start it with [Archiver.Run].
 type Archiver struct {
 	cfg  Config
 	wake chan struct{}
 
 	mu        sync.Mutex
 	databases map[string]*Database // guarded by mu
-	queue     queue                // tasks that are due some time; guarded by mu
-	starved   [lanes][]*task       // due, and no room for them; guarded by mu
+	queue     queue                // tasks with a due time; guarded by mu
+	starved   [lanes][]*task       // due tasks waiting for a free slot; guarded by mu
 	running   [lanes]int           // guarded by mu
 }
 
-// Database is one database's part in it.
+// Database holds the archiver's state for one database.
 type Database struct {
 	a       *Archiver
 	name    string
 	touched atomic.Bool   // a commit was seen since the last upload began
-	logged  atomic.Int64  // bytes of all commits that were seen
-	telling chan struct{} // full while the cluster is told
+	logged  atomic.Int64  // total bytes of all commits seen
+	telling chan struct{} // semaphore, held while a report is being published
 	tasks   [lanes]*task
 
 	// Guarded by a.mu:
 	plan    *planner
-	gone    bool      // it is archived no more
+	gone    bool      // the database was removed by Forget
 	seen    time.Time // when touched was set
-	written int64     // of logged, what is archived
+	written int64     // the part of logged that is archived
 	errs    [lanes]error
-	waiting waiters          // who wants a snapshot
-	flushes waiters          // who waits for an upload to end
-	testers waiters          // who waits for a test to end
-	sent    map[string]int64 // sizes by key of what was put since it was last looked whether all can be restored
+	waiting waiters          // callers waiting for a snapshot
+	flushes waiters          // callers waiting for an upload to finish
+	testers waiters          // callers waiting for a test restore to finish
+	sent    map[string]int64 // sizes, by key, of the objects uploaded since the last restorability check
 
-	// Of the upload lane's job:
-	until walstream.TXID // the end of a segment that was tried to write; 0: none
-	// Of the upkeep lane's job:
-	heal    bool             // the next snapshot is made from the database: the archive is damaged
-	proven  map[string]int64 // sizes by key of objects that were found good
-	outline *restore.Outline // of the plan that was proven last; nil: everything is looked at
-	whole   time.Time        // when everything was
-	renewed bool             // a snapshot was wished for whom the archive is encrypted now
+	// Used only by the running job of the upload lane:
+	until walstream.TXID // last TXID of a segment whose upload must be retried; 0 if none
+	// Used only by the running job of the maintenance lane:
+	heal    bool             // the archive is damaged, so build the next snapshot from the database
+	proven  map[string]int64 // sizes, by key, of the objects that passed the last check
+	outline *restore.Outline // outline of the last checked plan; nil forces a full listing
+	whole   time.Time        // time of the last full listing
+	renewed bool             // a snapshot for the current encryption recipients was requested
 
 	folder folder
 }
 
-// task is one lane of a database.
+// task is the scheduling state of one lane of one database.
 type task struct {
 	d       *Database
 	lane    lane
 	at      time.Time
-	index   int // in the queue; -1: not there
+	index   int // index in the queue; -1 if not queued
 	running bool
 	starved bool
 }
@@ -88,8 +88,8 @@ func New(cfg Config) *Archiver {
 	return &Archiver{cfg: cfg, wake: make(chan struct{}, 1), databases: map[string]*Database{}}
 }
 
-// Database takes a database in, or returns it if it was. If the cluster was not
-// told that all of it is archived, it is looked after at once.
+// Database registers the named database, if necessary, and returns it. If the log ends at a position other
+// than the one last reported to the cluster, an upload is scheduled.
 func (a *Archiver) Database(name string) *Database {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -106,14 +106,14 @@ func (a *Archiver) Database(name string) *Database {
 		d.touchLocked(now)
 	}
 	if a.cfg.Encrypted && told.TXID != 0 {
-		d.plan.proveBy(now.Add(proveAfter)) // also of a database that rests
+		d.plan.proveBy(now.Add(proveAfter)) // check the recipients even if the database is idle
 	}
 	a.scheduleLocked(d, now)
 	return d
 }
 
-// Forget lets a database go that is replicated no more. What is under way for it
-// ends by itself. Of a nil archiver it does nothing.
+// Forget unregisters a database that is no longer replicated. It does not interrupt running jobs. It does
+// nothing if a is nil.
 func (a *Archiver) Forget(name string) {
 	if a == nil {
 		return
@@ -134,8 +134,8 @@ func (a *Archiver) Forget(name string) {
 	d.waiting.answer(ErrUnknown)
 }
 
-// Touch says that a transaction of that many bytes was logged. It costs next to
-// nothing and never blocks for long. Of a nil database it does nothing.
+// Touch notifies the archiver that a transaction of the given size was logged. It is cheap and blocks only
+// briefly. It does nothing if d is nil.
 func (d *Database) Touch(bytes int64) {
 	if d == nil {
 		return
@@ -158,7 +158,7 @@ func (d *Database) touchLocked(now time.Time) {
 	}
 }
 
-// Run archives until ctx ends. It returns with nothing under way.
+// Run archives until ctx is done. It waits for running jobs before it returns.
 func (a *Archiver) Run(ctx context.Context) error {
 	var jobs sync.WaitGroup
 	defer jobs.Wait()
@@ -172,11 +172,11 @@ func (a *Archiver) Run(ctx context.Context) error {
 	}
 }
 
-// longWait is how long Run sleeps where nothing is due ever: it is woken.
+// longWait is how long Run sleeps when nothing is scheduled. New work wakes it earlier.
 const longWait = 1000 * time.Hour
 
-// startDue starts what is due, as far as there is room, and returns how long it
-// is until something else is.
+// startDue starts due jobs, up to each lane's concurrency limit, and returns the time until the next queued
+// task is due.
 func (a *Archiver) startDue(ctx context.Context, jobs *sync.WaitGroup) time.Duration {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -208,7 +208,7 @@ func (a *Archiver) startDue(ctx context.Context, jobs *sync.WaitGroup) time.Dura
 	return max(0, a.queue[0].at.Sub(now))
 }
 
-// run does one job and takes in how it went.
+// run executes one job and records its result.
 func (a *Archiver) run(ctx context.Context, t *task, j job) {
 	err := a.do(ctx, t.d, j)
 	a.mu.Lock()
@@ -217,7 +217,7 @@ func (a *Archiver) run(ctx context.Context, t *task, j job) {
 	t.running = false
 	a.running[t.lane]--
 	switch {
-	case t.lane == laneTest: // has taken it in itself
+	case t.lane == laneTest: // test restores record their own result in the planner
 		t.d.testers.answer(err)
 	case err == nil:
 		if t.d.plan.succeeded(t.lane, j) {
@@ -257,7 +257,8 @@ func (a *Archiver) do(ctx context.Context, d *Database, j job) error {
 	return fmt.Errorf("archive %s: there is no job %d", d.name, j)
 }
 
-// upkeep does a job that is about what the archive has.
+// maintain runs a job that works on existing objects: compaction, a restorability check, a sweep or a
+// deletion.
 func (a *Archiver) upkeep(ctx context.Context, d *Database, j job) error {
 	s, err := a.cfg.Node.Store(ctx)
 	if err != nil {
@@ -283,7 +284,7 @@ func (a *Archiver) upkeep(ctx context.Context, d *Database, j job) error {
 	return a.remove(ctx, s, d, now)
 }
 
-// scheduleLocked puts a database where it belongs in the queue.
+// scheduleLocked queues each idle lane of d for the time when its next job is due.
 func (a *Archiver) scheduleLocked(d *Database, now time.Time) {
 	if d.gone {
 		return
@@ -307,7 +308,7 @@ func (a *Archiver) wakeUp() {
 	}
 }
 
-// tell tells the cluster what is archived.
+// publishReport reports the archive progress of d to the cluster.
 func (a *Archiver) tell(ctx context.Context, d *Database) error {
 	select {
 	case d.telling <- struct{}{}:
@@ -325,37 +326,36 @@ func (a *Archiver) tell(ctx context.Context, d *Database) error {
 	return nil
 }
 
-// update makes a transition of a database's plan.
+// update applies change to the planner of d while holding a.mu.
 func (a *Archiver) update(d *Database, change func(p *planner, now time.Time)) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	change(d.plan, time.Now())
 }
 
-// place is where this term's objects of a database go.
+// termFolder returns the folder that receives this term's objects for d.
 func (a *Archiver) place(d *Database, s store.Store) layout.Folder {
 	return layout.EpochFolder(d.name, a.cfg.Epoch, s.Directory())
 }
 
-// Status is how the archive of a database stands.
+// Status describes the archive of one database.
 type Status struct {
-	TXID         walstream.TXID     // up to which all is archived; 0: nothing, or not known yet
-	Checksum     walstream.Checksum // of the database there
-	Time         time.Time          // of the newest commit there
-	Transactions uint64             // that are not archived
-	Bytes        int64              // of them, as they were logged
-	Since        time.Time          // when the oldest of them was seen; zero: none
-	Proven       walstream.TXID     // up to which it could be restored when that was looked at last; 0: never
-	ProvenAt     time.Time          // when that was
-	Tested       Proof              // the last real restore that went well
-	Err          error              // of the last try, if it failed
+	TXID         walstream.TXID     // last archived transaction; 0 if none or not yet known
+	Checksum     walstream.Checksum // database checksum at TXID
+	Time         time.Time          // commit time of TXID
+	Transactions uint64             // number of unarchived transactions
+	Bytes        int64              // logged size of the unarchived transactions
+	Since        time.Time          // when the oldest unarchived transaction was seen; zero if none
+	Proven       walstream.TXID     // last restorable transaction at the last successful check; 0 if none
+	ProvenAt     time.Time          // time of that check
+	Tested       Proof              // the last successful test restore
+	Err          error              // errors of failed jobs and overdue checks, if any
 	// Found means that this archiver has found or written TXID in the store. Otherwise TXID is only what an
 	// earlier term has reported.
 	Found bool
 }
 
-// Status returns how the archive of a database stands; the zero value for one
-// that was not taken in.
+// Status returns the archive status of a database, or the zero value if the database is not registered.
 func (a *Archiver) Status(name string) Status {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -376,8 +376,8 @@ func (a *Archiver) Status(name string) Status {
 	return s
 }
 
-// Snapshot writes the whole database now, and returns where it is. The archive
-// has everything that was logged before the call.
+// Snapshot archives a snapshot of the database now and returns its position. The snapshot includes
+// everything that was logged before the call.
 func (a *Archiver) Snapshot(ctx context.Context, name string) (walstream.Position, error) {
 	a.mu.Lock()
 	d := a.databases[name]
@@ -408,10 +408,10 @@ func (a *Archiver) Snapshot(ctx context.Context, name string) (walstream.Positio
 	return d.plan.snapshotPos, nil
 }
 
-// waiters wait for a job to end. Each channel has room for its answer.
+// waiters holds the channels of callers that wait for a job. Each channel has a buffer for one result.
 type waiters []chan error
 
-// answer tells all of them how it has ended.
+// notify sends the job's result to all waiters and clears the list.
 func (w *waiters) answer(err error) {
 	for _, c := range *w {
 		c <- err
@@ -419,7 +419,7 @@ func (w *waiters) answer(err error) {
 	*w = nil
 }
 
-// ErrUnknown: the database is not one that is archived here.
+// ErrUnknown is returned for a database that is not registered with the archiver.
 var ErrUnknown = errors.New("it is not archived by this node")
 
 // queue is a heap of tasks, the earliest first.
@@ -444,7 +444,7 @@ func (q *queue) Pop() any {
 	return t
 }
 
-// set puts a task where a time belongs; the zero time takes it out.
+// set queues or reschedules t for the given time. The zero time removes t from the queue.
 func (q *queue) set(t *task, at time.Time) {
 	t.at = at
 	switch {

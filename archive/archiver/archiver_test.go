@@ -14,8 +14,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// TestArchive: under constant writes there is a segment a second, each boundary of
-// which can be restored, and merged ones; an idle database costs nothing.
+// TestArchive checks that constant writes produce about one segment per second, that segments are compacted
+// and restorable, and that an idle database causes no uploads or listings.
 func TestArchive(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t
@@ -44,7 +44,7 @@ func TestArchive(t *testing.T) {
 				t.Errorf("restored to %v: %d of %v, %v", at, got, w.times[got], err)
 			}
 		}
-		time.Sleep(time.Hour) // what is due falls into the idle time, once
+		time.Sleep(time.Hour) // let the pending jobs finish
 		puts, lists := w.asked(store.KindPut), w.asked(store.KindList)
 		time.Sleep(10 * time.Hour)
 		if n := w.asked(store.KindPut) - puts + w.asked(store.KindList) - lists; n != 0 {
@@ -53,19 +53,19 @@ func TestArchive(t *testing.T) {
 	})
 }
 
-// TestTerms: each term goes on in a folder of its own, without writing the whole
-// database; one without commits makes no folder and no request.
+// TestTerms checks that each term continues in its own folder without a new snapshot, and that a term
+// without commits creates no folder and sends no requests.
 func TestTerms(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t
 		for range 10 {
 			w.newTerm(testPolicy())
 			w.run(time.Duration(w.rnd.IntN(50))*100*time.Millisecond, 100*time.Millisecond)
-			w.stop() // perhaps with commits that are not archived
+			w.stop() // may leave unarchived commits
 			w.commit()
 		}
 		w.newTerm(testPolicy())
-		time.Sleep(time.Minute) // until it was also proven, and the cluster told
+		time.Sleep(time.Minute) // wait for the restorability check and the report
 		w.wantRestored(restore.Target{}, w.pos.TXID)
 		if n := w.did(KindSnapshot); n != 1 {
 			t.Errorf("%d snapshots, want the first one only", n)
@@ -81,8 +81,7 @@ func TestTerms(t *testing.T) {
 	})
 }
 
-// TestLostAnswers: a request whose answer is lost is not an error, and neither is
-// a store that fails at random: everything is archived in the end.
+// TestLostAnswers checks that everything is eventually archived despite lost responses and failed uploads.
 func TestLostAnswers(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t
@@ -101,8 +100,8 @@ func TestLostAnswers(t *testing.T) {
 	})
 }
 
-// TestMajority: what is logged and not yet on a majority's disks is in no object,
-// be it a first snapshot, a segment or a later snapshot.
+// TestMajority checks that transactions that are not yet durable on a quorum appear in no object: not in
+// the first snapshot, a segment or a later snapshot.
 func TestMajority(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t
@@ -132,8 +131,8 @@ func TestMajority(t *testing.T) {
 	})
 }
 
-// TestBacklog: with the store away the backlog shows, and is caught up in parts
-// afterwards.
+// TestBacklog checks that the status shows the backlog during a store outage, and that the backlog is then
+// uploaded in several segments.
 func TestBacklog(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t
@@ -161,8 +160,8 @@ func TestBacklog(t *testing.T) {
 	})
 }
 
-// TestGap: where the log lost what was not archived, the archive goes on from a
-// snapshot, and what is before stays.
+// TestGap checks that the archive continues from a snapshot if the log has dropped unarchived transactions,
+// and that earlier points stay restorable.
 func TestGap(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t
@@ -196,9 +195,8 @@ func TestGap(t *testing.T) {
 	})
 }
 
-// TestOtherLine: a node whose line ends before what was archived (a recovery of a
-// lost majority) goes on from the last boundary that is on its line; one that has
-// none begins with a snapshot.
+// TestOtherLine checks that a node whose timeline ends before the end of the archive, as after a recovery
+// from quorum loss, continues from the last boundary on its timeline without a new snapshot.
 func TestOtherLine(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t
@@ -232,8 +230,8 @@ func TestOtherLine(t *testing.T) {
 	})
 }
 
-// TestSnapshot: a snapshot is made of the archive's own objects; if one of them is
-// damaged, of the database, and from there on all can be restored again.
+// TestSnapshot checks that snapshots are built from the archive's own objects, and that the archive becomes
+// restorable again after a segment is damaged.
 func TestSnapshot(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t
@@ -271,8 +269,8 @@ func TestSnapshot(t *testing.T) {
 	})
 }
 
-// TestNewestIsRemoved: an archive whose newest object is gone is what it was before
-// that came; the primary misses it at the next merge, says so, and makes it good.
+// TestNewestIsRemoved checks that an archive that lost its newest object restores to the preceding state,
+// and that the primary detects, reports and repairs the loss.
 func TestNewestIsRemoved(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t
@@ -294,8 +292,8 @@ func TestNewestIsRemoved(t *testing.T) {
 	})
 }
 
-// TestRetention: what is older than the retention goes, after the grace, and
-// merged segments after their detail; what remains can be restored.
+// TestRetention checks that expired objects and old merged segments are deleted, and that the whole
+// retention period stays restorable.
 func TestRetention(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t
@@ -330,8 +328,8 @@ func TestRetention(t *testing.T) {
 	})
 }
 
-// TestManyIdle: a thousand databases of which nothing is archived cost no request and no wake-up.
-// Whether one that rests can be restored is looked at once a day.
+// TestManyIdle checks that a thousand databases with nothing archived cause no requests, and that an idle
+// archived database is checked once a day.
 func TestManyIdle(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t

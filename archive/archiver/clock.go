@@ -9,17 +9,17 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// errClocks: it can't be told what is old.
+// errClocks means that the clocks disagree, so the age of objects cannot be determined.
 var errClocks = errors.New("clocks disagree")
 
-// retryClocks is when it is looked again whether they do.
+// retryClocks is how long deletions are postponed before the clocks are compared again.
 const retryClocks = time.Minute
 
-// storeTime returns the time by which objects grow old: the store's own, which says when they were written,
-// or that of this host for a directory. An error wraps [errClocks] where a clock is wrong: what it makes
-// look old may be all that there is.
+// storeTime returns the current time by the clock that timestamps objects: the store's, or this host's for
+// a directory. The error wraps [errClocks] if the clocks disagree, because a wrong clock could make the
+// only copy of the data look expired.
 func (a *Archiver) storeTime(ctx context.Context, s store.Store) (time.Time, error) {
-	here := time.Now() // a jump after that is seen
+	here := time.Now() // read before Agree, which detects any later clock jump
 	now, err := store.Now(ctx, s)
 	if err != nil {
 		return now, err
@@ -33,9 +33,9 @@ func (a *Archiver) storeTime(ctx context.Context, s store.Store) (time.Time, err
 	return now.UTC(), nil
 }
 
-// putOff has a job of upkeep that deletes wait until the clocks agree.
+// postponeDeletes delays the sweeps and deletions of d by retryClocks.
 func (a *Archiver) putOff(d *Database, why error) {
-	// status tells it
+	// Debug level is enough because the node's status reports the clock problem.
 	a.cfg.Logger.Debug("nothing is deleted from the archive", "database", d.name, "retry_in", retryClocks, "reason", why)
 	a.update(d, func(p *planner, now time.Time) {
 		p.keptUntil = now.Add(retryClocks)
@@ -43,7 +43,7 @@ func (a *Archiver) putOff(d *Database, why error) {
 	})
 }
 
-// past returns a time that was written down, or now if it is still to come: a clock was ahead.
+// clampToNow returns t, or now if t is in the future because it was recorded by a clock that ran ahead.
 func past(t, now time.Time) time.Time {
 	if t.After(now) {
 		return now

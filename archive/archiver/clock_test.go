@@ -11,7 +11,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// behind is a store whose clock is behind this host's.
+// skewedStore is a store whose clock is behind this host's.
 type behind struct {
 	store.Store
 	by time.Duration
@@ -36,7 +36,8 @@ func (b behind) List(ctx context.Context, prefix, after string, delimited bool) 
 	}
 }
 
-// TestStoreTells: what is old is told by the store's clock, however far ahead this host's is.
+// TestStoreTells checks that object ages are measured by the store's clock, even if this host's clock is
+// far ahead.
 func TestStoreTells(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.skew = 40 * 24 * time.Hour
@@ -57,14 +58,15 @@ func TestStoreTells(t *testing.T) {
 	})
 }
 
-// TestNothingGoesInDoubt: while clocks disagree nothing is deleted, again and again, and then it is.
+// TestNothingGoesInDoubt checks that deletions stop whenever the clocks disagree and resume when they
+// agree.
 func TestNothingGoesInDoubt(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.newTerm(sweepPolicy())
 		for range 2 {
 			w.run(10*time.Minute, 5*time.Second)
 			w.doubts(errTest)
-			time.Sleep(time.Second) // for what is under way
+			time.Sleep(time.Second) // let running jobs finish
 			deleted := w.did(KindDelete)
 			if deleted == 0 {
 				w.t.Fatal("nothing was deleted before")
@@ -85,7 +87,7 @@ func TestNothingGoesInDoubt(t *testing.T) {
 	})
 }
 
-// TestToldByAClockAhead: what the cluster was told by a clock that was ahead holds nothing up.
+// TestToldByAClockAhead checks that future timestamps in a report do not delay any job.
 func TestToldByAClockAhead(t *testing.T) {
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	ahead := now.Add(40 * 24 * time.Hour)

@@ -13,9 +13,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// compact merges the segments of a level into one of the next. Without one that is lost, and that the log has not
-// got any more, what is before and after it is merged, and a snapshot is made from the database, so that what
-// is committed from now on can be restored.
+// compact merges the pending segments of one level into a segment of the next level. If an input is lost
+// and cannot be rebuilt from the log, compact merges the segments on either side of it separately and
+// requests a snapshot from the database, so that later commits can be restored.
 func (a *Archiver) compact(ctx context.Context, s store.Store, d *Database) error {
 	var lost error
 	for {
@@ -42,7 +42,7 @@ func (a *Archiver) compact(ctx context.Context, s store.Store, d *Database) erro
 	}
 }
 
-// merge writes segments that follow each other as one.
+// merge merges consecutive segments and uploads the result to the next level.
 func (a *Archiver) merge(ctx context.Context, s store.Store, d *Database, inputs []object) (err error) {
 	first, last := inputs[0], inputs[len(inputs)-1]
 	f, err := a.mergeSegments(ctx, s, d, inputs)
@@ -60,14 +60,14 @@ func (a *Archiver) merge(ctx context.Context, s store.Store, d *Database, inputs
 	return nil
 }
 
-// damaged tells whether an error says that an object is not what was written.
+// damaged reports whether err means that an object is missing or corrupt.
 func damaged(err error) bool {
 	return slices.ContainsFunc([]error{layout.ErrManifest, ltxfile.ErrNotLTX, ltxfile.ErrVersion, ltxfile.ErrTruncated,
 		ltxfile.ErrCorrupt, store.ErrNotFound, store.ErrDamaged},
 		func(target error) bool { return errors.Is(err, target) })
 }
 
-// mergeSegments makes one file of segments that follow each other.
+// mergeSegments downloads consecutive segments and merges them into one file.
 func (a *Archiver) mergeSegments(ctx context.Context, s store.Store, d *Database,
 	inputs []object) (_ *ltxfile.File, err error) {
 	c := ltxfile.NewCollector(a.cfg.Dir)

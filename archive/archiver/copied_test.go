@@ -10,10 +10,10 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// TestGoesOnWithACopy: the archive was moved to another store, by tools that leave
-// behind what is kept beside the objects.
+// TestGoesOnWithACopy checks that archiving continues after the archive was copied to another store by a
+// tool that drops object metadata.
 func TestGoesOnWithACopy(t *testing.T) {
-	for _, forgotten := range []bool{false, true} { // what the cluster was told of the archive
+	for _, forgotten := range []bool{false, true} { // whether the cluster's report is lost too
 		inWorld(t, func(w *world) {
 			w.newTerm(testPolicy())
 			w.run(2*time.Minute, time.Second)
@@ -44,7 +44,7 @@ func TestGoesOnWithACopy(t *testing.T) {
 			}
 			w.wantRestored(restore.Target{}, w.pos.TXID)
 			if !forgotten {
-				// What came after the last report is archived anew, in other segments.
+				// Transactions after the last report are archived again, with different segment boundaries.
 				if got, err := w.restored(restore.Target{TXID: before, Before: true}); err != nil || got == 0 || got+20 < before {
 					w.t.Errorf("restored to %d of %d, %v", got, before, err)
 				}

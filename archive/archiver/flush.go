@@ -7,10 +7,9 @@ import (
 	"time"
 )
 
-// Flush returns once everything that was logged before the call is archived, and
-// does not wait for its time to come: while nothing is logged, the archive can then
-// be restored to just where the log ends. It returns the error of a try that fails
-// meanwhile; archiving goes on all the same.
+// Flush archives everything that was logged before the call, without waiting for the segment interval, and
+// returns when that is done. If nothing else is logged meanwhile, the archive can then be restored to
+// exactly the end of the log. If an attempt fails, Flush returns its error and the archiver keeps retrying.
 func (a *Archiver) Flush(ctx context.Context, name string) error {
 	goal := a.cfg.Log.Last(name).TXID
 	for {

@@ -10,9 +10,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// TestFlush: who flushes waits for no interval, and finds a boundary where the log
-// ends; a try that fails is told, and one that hangs is waited for as long as the
-// caller likes.
+// TestFlush checks that Flush does not wait for the segment interval, ends a segment at the end of the log,
+// returns the error of a failed upload, and honors its context if the store hangs.
 func TestFlush(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t

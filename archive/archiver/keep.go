@@ -7,10 +7,10 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Keep ends a segment at a transaction, so that a restore can stop exactly there, though more
-// is logged before it is archived. It is the last one that is logged, and all up to the one
-// that was named before is archived. The store is not waited for: the cluster
-// is told, and so the next primary keeps the point if this one ends too early.
+// Keep makes a segment end at txid, so that a restore can stop exactly there even if more transactions are
+// logged before the upload. txid must be the last logged transaction, and the transaction passed to the
+// previous call must already be archived. Keep does not wait for the store. It reports the restore point to
+// the cluster, so that the next primary honors it after a failover.
 func (a *Archiver) Keep(ctx context.Context, name string, txid walstream.TXID) error {
 	a.mu.Lock()
 	d := a.databases[name]
@@ -24,7 +24,8 @@ func (a *Archiver) Keep(ctx context.Context, name string, txid walstream.TXID) e
 	return a.tell(ctx, d)
 }
 
-// until returns where a segment ends at the latest that begins after a position.
+// segmentLimit returns the last TXID that a segment starting after from may contain: the pending restore
+// point if it lies between from and goal, and otherwise the TXID of goal.
 func (a *Archiver) until(d *Database, from, goal walstream.Position) walstream.TXID {
 	a.mu.Lock()
 	defer a.mu.Unlock()

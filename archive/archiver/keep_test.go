@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// TestKeep: what was kept is a point of the archive although more was logged before the
-// store took anything, and although the next primary archives it.
+// TestKeep checks that a transaction passed to Keep becomes a restore point, even if more is logged before
+// the upload succeeds or the next primary uploads it.
 func TestKeep(t *testing.T) {
 	for _, failover := range []bool{false, true} {
 		inWorld(t, func(w *world) {

@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/archive/restore"
 )
 
-// TestEncryptedManifestLost: whatever becomes of the manifest of an encrypted folder, all in it can be
-// restored again soon, also earlier times.
+// TestEncryptedManifestLost checks that an encrypted folder becomes restorable again, including to earlier
+// times, soon after its manifest is deleted or corrupted.
 func TestEncryptedManifestLost(t *testing.T) {
 	keys := newKey(t).keys(t)
 	for name, bad := range map[string][]byte{"deleted": nil, "emptied": {}, "zeros": make([]byte, 100)} {

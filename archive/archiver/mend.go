@@ -13,8 +13,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// mending does something with the archive. What is missing there for it, or damaged, is written again from the
-// log, and it is done again. It returns a [restore.Hole] that can't be mended so: a snapshot has to follow.
+// withRepair calls do. If do fails on a missing or damaged object, withRepair rebuilds the object from the
+// log and calls do again. If the object cannot be repaired, it returns the [restore.Hole], and the caller
+// must arrange for a snapshot.
 func (a *Archiver) mending(ctx context.Context, s store.Store, d *Database, do func() error) error {
 	for mended := map[layout.Segment]bool{}; ; {
 		err := do()
@@ -35,8 +36,8 @@ func (a *Archiver) mending(ctx context.Context, s store.Store, d *Database, do f
 	}
 }
 
-// mendDetail writes again what is missing of segments that were merged: without them there are fewer points to which
-// the database can be restored.
+// repairLevelGaps rebuilds segments that are missing from the middle of a level. A merged segment may cover
+// their transactions, but without them the database has fewer restore points.
 func (a *Archiver) mendDetail(ctx context.Context, s store.Store, d *Database, plan *restore.Plan) error {
 	for _, hole := range plan.Holes() {
 		if err := a.mend(ctx, s, d, hole); err != nil && !errors.Is(err, compose.ErrGap) {
@@ -46,8 +47,9 @@ func (a *Archiver) mendDetail(ctx context.Context, s store.Store, d *Database, p
 	return nil
 }
 
-// mend writes again what is missing or damaged: the same bytes at the same place. The folder of another term gets
-// only what is not there. Errors wrap [compose.ErrGap] if it can't be made of the log, as a whole database.
+// repair rewrites a missing or damaged object with the same bytes under the same key. In another term's
+// folder it only adds missing objects. The error wraps [compose.ErrGap] if the object cannot be repaired
+// from the log, as is the case for a snapshot.
 func (a *Archiver) mend(ctx context.Context, s store.Store, d *Database, hole *restore.Hole) (err error) {
 	folder := hole.Folder.Folder
 	own := folder == a.place(d, s)
@@ -88,7 +90,8 @@ func (a *Archiver) mend(ctx context.Context, s store.Store, d *Database, hole *r
 	return err
 }
 
-// first returns the first object of what is missing in a level: that with its bounds, as far as they are remembered.
+// firstMissing returns the first segment of a missing range, with its original boundaries if the list of
+// pending segments still has them.
 func (s *planner) first(missing layout.Segment) layout.Segment {
 	if int(missing.Level) >= len(s.pending) {
 		return missing
@@ -104,7 +107,8 @@ func (s *planner) first(missing layout.Segment) layout.Segment {
 	return missing
 }
 
-// lost: a segment can't be had any more. What is before and after it is merged without it.
+// dropLost removes an unrecoverable segment from the pending list, so that its neighbors are merged without
+// it.
 func (s *planner) lost(segment layout.Segment) {
 	l := int(segment.Level)
 	s.pending[l] = slices.DeleteFunc(slices.Clone(s.pending[l]), func(o object) bool { return o.Segment == segment })

@@ -13,7 +13,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// fresh commits for a time just after segments were merged, and returns the keys of those written since.
+// commitUnmerged waits until just after a compaction, commits for the duration d, and returns the keys of
+// the new raw segments.
 func (w *world) fresh(d time.Duration) []string {
 	interval := testPolicy().Compaction[0]
 	time.Sleep(time.Until(time.Now().Truncate(interval).Add(interval + 2*time.Second)))
@@ -23,7 +24,7 @@ func (w *world) fresh(d time.Duration) []string {
 	return slices.DeleteFunc(w.store.Keys(), func(k string) bool { return slices.Contains(before, k) || !strings.Contains(k, "/0000/") })
 }
 
-// stat returns what the store says of an object; the zero value if it is not there.
+// stat returns the attributes of an object. It fails the test if the object is missing.
 func (w *world) stat(key string) store.Object {
 	w.t.Helper()
 	o, err := w.open(w.seals).Stat(w.t.Context(), key)
@@ -33,7 +34,7 @@ func (w *world) stat(key string) store.Object {
 	return o
 }
 
-// problems returns what a check of the whole archive finds.
+// problems checks the entire archive and returns the problems found.
 func (w *world) problems() (all []string) {
 	w.t.Helper()
 	c, err := restore.NewSource(w.open(w.seals), testDB).Check(w.t.Context(), 1, nil)
@@ -46,9 +47,8 @@ func (w *world) problems() (all []string) {
 	return all
 }
 
-// TestLostIsWrittenAgain: what is missing in the archive or damaged, and is in the log, is there again soon, as it was:
-// several segments, the same ones once more, the manifest, and also after the primary has ended
-// meanwhile. No snapshot is made for it.
+// TestLostIsWrittenAgain checks that missing or damaged segments and manifests are rebuilt without a
+// snapshot while the log has their data. This includes repeated loss and loss just before a failover.
 func TestLostIsWrittenAgain(t *testing.T) {
 	for name, keys := range map[string]*sealed.Keys{"plain": nil, "encrypted": newKey(t).keys(t)} {
 		t.Run(name, func(t *testing.T) {
@@ -58,13 +58,13 @@ func TestLostIsWrittenAgain(t *testing.T) {
 				w.run(3*time.Second, 300*time.Millisecond)
 				for _, damage := range []struct {
 					name  string
-					bad   []byte // nil: it is gone
-					again bool   // once more, when it was written again, and also merged
-					dies  bool   // the primary, before it has noticed
+					bad   []byte // nil deletes the objects
+					again bool   // delete them again after they were repaired and merged
+					dies  bool   // the term ends before the primary notices the loss
 				}{{name: "gone"}, {name: "gone again", again: true}, {name: "emptied", bad: []byte{}}, {name: "gone for the next term", dies: true}, {name: "other bytes", bad: make([]byte, 2000)}} {
 					all := w.fresh(10 * time.Second)
 					lost := []string{all[1], all[3], all[5]}
-					if !damage.dies { // its text is known to who has written it
+					if !damage.dies { // only the term that wrote a manifest can rebuild it
 						lost = append(lost, layout.EpochFolder(testDB, w.epoch, false).Manifest())
 					}
 					was := map[string]store.Object{}
@@ -105,8 +105,8 @@ func TestLostIsWrittenAgain(t *testing.T) {
 	}
 }
 
-// TestLostForGood: where the log no longer has what the archive has lost, a snapshot follows, and the segments
-// before and after are merged.
+// TestLostForGood checks that a snapshot is made if the log no longer has a lost segment's transactions,
+// and that the segments on either side are still merged.
 func TestLostForGood(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t

@@ -8,9 +8,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// TestAsFineAfterAnOutage: what was committed while the store was away, again and again, can be restored to
-// times as near as what was not: to the second, and to the interval of merged segments where only these
-// are kept.
+// TestAsFineAfterAnOutage checks that commits made during store outages get the usual restore granularity:
+// about a second, or the compaction interval once only merged segments remain.
 func TestAsFineAfterAnOutage(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t

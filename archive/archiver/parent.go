@@ -14,11 +14,11 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// find looks for the archive's end on this node's line: the newest end of a
-// segment that the log confirms by its checksum, in the newest folder that has
-// one. What lies beyond it was archived by a primary whose last commits are lost
-// (a recovery of a lost majority), or there is no archive of this line: then
-// nothing is found, and the folder begins with a snapshot.
+// findEnd locates the end of the archive on this node's timeline and records it in the planner. That is the
+// newest segment boundary whose checksum the log confirms, in the newest folder that has such a boundary.
+// Anything beyond it was archived by a primary whose last commits were lost in a recovery from quorum loss.
+// If the archive has nothing on this timeline, findEnd records nothing and the folder starts with a
+// snapshot.
 func (a *Archiver) find(ctx context.Context, s store.Store, d *Database) error {
 	epochs, err := restore.NewSource(s, d.name).Epochs(ctx)
 	if err != nil {
@@ -32,7 +32,7 @@ func (a *Archiver) find(ctx context.Context, s store.Store, d *Database) error {
 		}
 		if epoch == a.cfg.Epoch {
 			if err := a.resume(ctx, s, d); damaged(err) {
-				continue // it is written again, and what follows on its parent too
+				continue // the manifest will be rewritten, as will everything after the parent's end
 			} else if err != nil {
 				return fmt.Errorf("look for where the archive of %s ends: %w", d.name, err)
 			}
@@ -58,9 +58,9 @@ func (a *Archiver) find(ctx context.Context, s store.Store, d *Database) error {
 	return nil
 }
 
-// resume takes this term's own folder up again: the database was unregistered in this term and is
-// registered again, or an answer of the store was lost. One that another node has written is an error
-// that wraps [ErrForeign].
+// resume reloads the manifest of this term's folder. The folder already exists if the database was
+// unregistered and registered again in this term, or if a response from the store was lost. The error wraps
+// [ErrForeign] if another node wrote the manifest.
 func (a *Archiver) resume(ctx context.Context, s store.Store, d *Database) error {
 	key := a.place(d, s).Manifest()
 	text, err := readAll(ctx, s, key)
@@ -78,7 +78,7 @@ func (a *Archiver) resume(ctx context.Context, s store.Store, d *Database) error
 	return nil
 }
 
-// unmerged returns the segments of this term's own folder that wait to be merged, in order.
+// unmerged returns the segments in this term's folder that have not been merged yet, in order.
 func (a *Archiver) unmerged(ctx context.Context, s store.Store, d *Database) (all []object, err error) {
 	f, top, merged := a.place(d, s), layout.Level(len(a.policy().Compaction)), walstream.TXID(0)
 	for l := top; l >= layout.LevelRaw; l-- {
@@ -96,7 +96,7 @@ func (a *Archiver) unmerged(ctx context.Context, s store.Store, d *Database) (al
 			if err == nil {
 				c, err = layout.ParseContents(described.Meta)
 			}
-			if damaged(err) { // that is for prove to find and to mend
+			if damaged(err) { // prove finds and repairs the damage
 				continue
 			}
 			if err != nil {
@@ -108,9 +108,9 @@ func (a *Archiver) unmerged(ctx context.Context, s store.Store, d *Database) (al
 	return all, nil
 }
 
-// endIn returns the newest end in a folder that is on this node's line; none if
-// there is none. Of the folder that the cluster was told of only what is newer has
-// to be listed.
+// findEndInFolder returns the newest boundary in the epoch's folder that is on this node's timeline, or one
+// with a zero position if there is none. If the last report names this folder and the log confirms it, only
+// raw segments after the reported position are listed.
 func (a *Archiver) endIn(ctx context.Context, s store.Store, d *Database, epoch walstream.Epoch,
 	told Report) (end, error) {
 	f := layout.EpochFolder(d.name, epoch, s.Directory())
@@ -141,7 +141,7 @@ func (a *Archiver) endIn(ctx context.Context, s store.Store, d *Database, epoch 
 		pos := walstream.Position{Epoch: epoch, TXID: told.TXID, Checksum: told.Checksum}
 		return end{epoch: epoch, pos: pos, at: told.Time}, nil
 	}
-	// a restore would take them for newer
+	// A restore would prefer these foreign segments as newer than this node's commits.
 	if n := len(segments); epoch == a.cfg.Epoch && n > 0 && segments[n-1].Max >= a.cfg.Log.Last(d.name).TXID {
 		return end{}, fmt.Errorf("look for where the archive of %s ends: %w: %s has other commits up to %d", d.name,
 			ErrForeign, f.Prefix, segments[n-1].Max)
@@ -149,8 +149,8 @@ func (a *Archiver) endIn(ctx context.Context, s store.Store, d *Database, epoch 
 	return end{}, nil
 }
 
-// newest returns the last end of these segments that is on this node's line.
-// Where one is on it all before it are, so it is searched by halves.
+// newestConfirmed returns the last boundary of segments that is on this node's timeline. If one boundary is
+// on the timeline, so are all earlier ones, which allows a binary search.
 func (a *Archiver) newest(ctx context.Context, s store.Store, d *Database, f layout.Folder,
 	segments []layout.Segment) (end, error) {
 	var best end
@@ -158,14 +158,14 @@ func (a *Archiver) newest(ctx context.Context, s store.Store, d *Database, f lay
 	for try := high - 1; low < high; try = (low + high) / 2 {
 		o, err := s.Stat(ctx, f.Key(segments[try]))
 		if err != nil {
-			if errors.Is(err, store.ErrNotFound) { // deleted meanwhile
+			if errors.Is(err, store.ErrNotFound) { // deleted since it was listed
 				segments = slices.Delete(segments, try, try+1)
 				high = min(high-1, len(segments))
 				continue
 			}
 			return end{}, err
 		}
-		if layout.Lost(o.Meta) { // a copy, which does not tell what it holds
+		if layout.Lost(o.Meta) { // copied without metadata, so its checksum is unknown
 			high = try
 			continue
 		}
@@ -184,7 +184,7 @@ func (a *Archiver) newest(ctx context.Context, s store.Store, d *Database, f lay
 	return best, nil
 }
 
-// confirms tells whether this node's log was at a transaction with this content.
+// logConfirms reports whether this node's log has transaction txid with the database checksum sum.
 func (a *Archiver) confirms(d *Database, txid walstream.TXID, sum walstream.Checksum) bool {
 	pos, ok := a.cfg.Log.At(d.name, txid)
 	return ok && pos.TXID == txid && pos.Checksum == sum

@@ -8,33 +8,33 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// job is one thing to do for a database.
+// job is a kind of work that the archiver does for a database.
 type job int
 
 const (
 	jobNone     job = iota
-	jobUpload       // write what was committed
-	jobReport       // tell the cluster
+	jobUpload       // upload committed transactions
+	jobReport       // report progress to the cluster
 	jobCompact      // merge a level's segments into one of the next
-	jobSnapshot     // write the whole database
-	jobSweep        // look for what need not be kept
-	jobRemove       // delete what was decided on long enough ago
-	jobProve        // look whether all of it can be restored
-	jobTest         // restore all of it, into nothing
+	jobSnapshot     // upload a snapshot
+	jobSweep        // find expired objects
+	jobRemove       // delete expired objects after the grace period
+	jobProve        // check that the archive is restorable
+	jobTest         // run a test restore
 )
 
-// lane is a row of jobs that are done one after the other. The lanes of a
-// database go on beside each other, so that what takes long keeps no segment up.
+// lane is a group of jobs that run one at a time for a database. Different lanes run concurrently, so that
+// slow jobs do not delay segment uploads.
 type lane int
 
 const (
 	laneUpload lane = iota // jobUpload, jobReport
-	laneUpkeep             // the others
+	laneUpkeep             // all jobs that are in neither of the other lanes
 	laneTest               // jobTest
 	lanes
 )
 
-// Between tries after a failure.
+// Delays before a failed job is retried.
 const (
 	retryFirst   = time.Second
 	retryLongest = time.Minute
@@ -48,48 +48,47 @@ type object struct {
 	size int64
 }
 
-// planner decides what is to be done for one database in one term, and when. It
-// has no clock and does nothing itself: what was done comes back by one of its
-// methods, which name the only transitions there are.
+// planner decides which job to run next for one database in one term, and when. It reads no clock and does
+// no I/O. The archiver reports each outcome by calling one of its methods.
 type planner struct {
 	policy Policy
-	began  time.Time // the term
+	began  time.Time // start of the term
 
-	dirty    time.Time          // when the oldest commit was seen that is not archived; zero: none
-	hurried  bool               // somebody waits for all that was committed
-	folder   walstream.Epoch    // whose folder archived ends in
-	archived walstream.Position // up to which all is in the archive, on this node's line; zero: not known
-	at       time.Time          // of the newest commit there
-	keep     walstream.TXID     // a segment ends there; 0: none has to
+	dirty    time.Time          // when the oldest unarchived commit was seen; zero if none
+	hurried  bool               // a caller of Flush is waiting
+	folder   walstream.Epoch    // epoch of the folder in which the archive ends
+	archived walstream.Position // end of the archive on this node's timeline; zero if unknown
+	at       time.Time          // commit time at archived
+	keep     walstream.TXID     // a segment must end at this TXID; 0 if none
 
-	pending [][]object  // by level: not merged into the next level yet, in order
-	due     []time.Time // by level: when they are; zero: nothing is pending
+	pending [][]object  // by level, the segments not yet merged into the next level, in order
+	due     []time.Time // by level, when the next merge is due; zero if nothing is pending
 
-	snapshot    time.Time          // when the newest one was made
-	snapshotPos walstream.Position // of the newest one of this term
-	changed     bool               // something was archived since
-	sweepAt     time.Time          // zero: nothing to look for
-	proveAt     time.Time          // when it is looked whether the archive can be restored; zero: nothing is there
-	proven      Proof              // that it could
-	tests       tests              // of it for real
-	distrusted  bool               // the next snapshot is made from the database: a test has found damage
-	healAt      time.Time          // when the archive, which can't be restored, gets a snapshot; zero: it can
-	healWait    time.Duration      // before the next one, if that does not help
+	snapshot    time.Time          // when the newest snapshot was created
+	snapshotPos walstream.Position // position of this term's newest snapshot
+	changed     bool               // transactions were archived after the newest snapshot
+	sweepAt     time.Time          // next sweep; zero if none is scheduled
+	proveAt     time.Time          // next restorability check; zero if nothing is archived
+	proven      Proof              // the last successful restorability check
+	tests       tests              // state of test restores
+	distrusted  bool               // a test restore found damage, so build the next snapshot from the database
+	healAt      time.Time          // when an unrestorable archive gets a new snapshot; zero if it is restorable
+	healWait    time.Duration      // backoff before the next such snapshot
 	deletes     []Range
-	removeAt    time.Time // when the first of them may go
-	keptUntil   time.Time // nothing may be deleted before
+	removeAt    time.Time // earliest time to execute an entry of deletes
+	keptUntil   time.Time // deletions are suspended until this time
 	told        Report
-	toldAt      time.Time      // zero: not in this term
-	wanted      bool           // somebody waits for a snapshot
-	wantedTXID  walstream.TXID // of at least this
+	toldAt      time.Time      // when lastReport was published; zero if not in this term
+	wanted      bool           // a snapshot was requested
+	wantedTXID  walstream.TXID // the requested snapshot must include this transaction
 
 	failures [lanes]int
-	culprit  [lanes]job // what failed last
+	culprit  [lanes]job // the job that failed last in each lane
 	retry    [lanes]time.Time
 }
 
-// newPlanner returns the planner at the beginning of a term. told is what the
-// cluster was told last.
+// newPlanner returns a planner for the start of a term. lastReport is the last report that the cluster
+// received.
 func newPlanner(p Policy, told Report, now time.Time) *planner {
 	told.Snapshot, told.Proven.At, told.Tested.At = past(told.Snapshot, now), past(told.Proven.At, now),
 		past(told.Tested.At, now)
@@ -108,8 +107,8 @@ func newPlanner(p Policy, told Report, now time.Time) *planner {
 	return s
 }
 
-// next returns the job of a lane that is due, or when the next one will be; zero:
-// not before something happens.
+// next returns the job that is due in lane l. If none is due, it returns jobNone and the next due time,
+// which is zero if nothing is scheduled.
 func (s *planner) next(l lane, now time.Time) (job, time.Time) {
 	if now.Before(s.retry[l]) {
 		return jobNone, s.retry[l]
@@ -134,7 +133,7 @@ type candidate struct {
 	at  time.Time
 }
 
-// candidates are the jobs of a lane in the order in which they go first.
+// candidates returns the jobs of a lane with their due times, in priority order.
 func (s *planner) candidates(l lane) []candidate {
 	switch l {
 	case laneUpload:
@@ -149,7 +148,7 @@ func (s *planner) candidates(l lane) []candidate {
 	return append(all, candidate{jobSnapshot, s.snapshotAt()}, candidate{jobSweep, s.sweepAt})
 }
 
-// after returns t+d, or none for none.
+// after returns t+d, or the zero time if t is zero.
 func after(t time.Time, d time.Duration) time.Time {
 	if t.IsZero() {
 		return t
@@ -175,10 +174,11 @@ func (s *planner) reportAt() time.Time {
 	return s.toldAt.Add(s.policy.Progress)
 }
 
-// longAgo is when something was due that is due at once.
+// longAgo is the due time of a job that should run immediately.
 var longAgo = time.Unix(0, 0)
 
-// removeDue is about what the cluster knows of only.
+// removeDue returns when the next deletion is due. It returns the zero time unless a pending deletion has
+// been reported to the cluster.
 func (s *planner) removeDue() time.Time {
 	if !slices.ContainsFunc(s.deletes, func(r Range) bool { return slices.Contains(s.told.Deletes, r) }) {
 		return time.Time{}
@@ -200,26 +200,27 @@ func (s *planner) snapshotAt() time.Time {
 	return s.snapshot.Add(s.policy.Snapshot)
 }
 
-// sawCommit: there may be something to archive.
+// sawCommit records that there may be something to archive.
 func (s *planner) sawCommit(now time.Time) {
 	if s.dirty.IsZero() {
 		s.dirty = now
 	}
 }
 
-// hurry: somebody waits for what was committed.
+// requestFlush makes the next upload due without waiting for the segment interval.
 func (s *planner) hurry(now time.Time) {
 	s.sawCommit(now)
 	s.hurried = true
 }
 
-// found: the archive has everything up to a position on this node's line, the
-// last of it in this folder.
+// found records that the archive is complete up to pos on this node's timeline, and ends in the given
+// epoch's folder.
 func (s *planner) found(folder walstream.Epoch, pos walstream.Position, at time.Time) {
 	s.folder, s.archived, s.at = folder, pos, at
 }
 
-// resume: these segments of this term's folder wait to be merged. What is remembered of them counts for more.
+// resume queues unmerged segments that were found in this term's folder. It does nothing if the planner
+// already has pending segments.
 func (s *planner) resume(waiting []object, now time.Time) {
 	if slices.ContainsFunc(s.pending, func(all []object) bool { return len(all) > 0 }) {
 		return
@@ -229,7 +230,7 @@ func (s *planner) resume(waiting []object, now time.Time) {
 	}
 }
 
-// uploaded: an object of the upload lane is there.
+// uploaded records that the upload lane has stored o.
 func (s *planner) uploaded(folder walstream.Epoch, o object, pos walstream.Position, now time.Time) {
 	s.found(folder, pos, o.Time)
 	s.proveBy(now.Add(proveAfter))
@@ -241,10 +242,11 @@ func (s *planner) uploaded(folder walstream.Epoch, o object, pos walstream.Posit
 	s.add(o, now)
 }
 
-// caughtUp: all is archived, but what was committed since a time; zero: nothing.
+// caughtUp records a finished upload. dirty is when the first commit since the start of the upload was
+// seen, or zero if there was none.
 func (s *planner) caughtUp(dirty time.Time) { s.dirty, s.hurried = dirty, false }
 
-// add takes a segment that is to be merged into one of the next level.
+// add schedules a sweep and, unless o is in the top level, queues o for merging into the next level.
 func (s *planner) add(o object, now time.Time) {
 	l := int(o.Level)
 	if s.sweepAt.IsZero() {
@@ -259,8 +261,8 @@ func (s *planner) add(o object, now time.Time) {
 	}
 }
 
-// inputs returns the segments that the compaction which is due merges: the lowest
-// level's, as far as they follow each other without a gap, of a backlog one interval.
+// inputs returns the segments for the compaction that is due in the lowest level: the leading run of
+// pending segments without a gap. If there is a backlog, the run is limited to one compaction interval.
 func (s *planner) inputs(now time.Time) []object {
 	for l, at := range s.due {
 		if at.IsZero() || at.After(now) {
@@ -277,7 +279,7 @@ func (s *planner) inputs(now time.Time) []object {
 	return nil
 }
 
-// compacted: the inputs are merged, and need not be kept once they are old enough.
+// compacted records that inputs were merged into o, and schedules a sweep for when the inputs expire.
 func (s *planner) compacted(inputs []object, o object, now time.Time) {
 	s.dropPending(inputs, now)
 	s.add(o, now)
@@ -286,22 +288,23 @@ func (s *planner) compacted(inputs []object, o object, now time.Time) {
 	}
 }
 
-// sweepBy: there is something to look for then, if not before.
+// sweepBy schedules a sweep no later than at.
 func (s *planner) sweepBy(at time.Time) {
 	if s.sweepAt.IsZero() || at.Before(s.sweepAt) {
 		s.sweepAt = at
 	}
 }
 
-// backlog tells whether the segments of a level that wait are of more than one interval: they are merged
-// as they would have been at their time.
+// backlog reports whether the pending segments of a level span at least two compaction intervals. They are
+// then merged one interval at a time, as they would have been without the delay.
 func (s *planner) backlog(level int) bool {
 	all := s.pending[level]
 	return len(all) > 0 && all[len(all)-1].Time.Sub(all[0].Time) >= 2*s.policy.Compaction[level]
 }
 
-// dropPending: these segments stay as they are. What came while they were merged
-// waits for its own turn, not to be merged alone.
+// dropPending removes inputs from the front of their level's pending list. Unless there is a backlog,
+// segments that arrived during the merge wait for the next interval, so that they are not merged on their
+// own.
 func (s *planner) dropPending(inputs []object, now time.Time) {
 	l := int(inputs[0].Level)
 	s.pending[l] = slices.Clone(s.pending[l][len(inputs):])
@@ -313,22 +316,22 @@ func (s *planner) dropPending(inputs []object, now time.Time) {
 	}
 }
 
-// boundary returns when what comes now to a level is merged. However the wall clock jumps, that is no longer
-// than an interval away.
+// boundary returns the end of the level's current compaction interval. The result keeps the monotonic
+// reading of now, so it is at most one interval away even if the wall clock jumps.
 func (s *planner) boundary(level int, now time.Time) time.Time {
 	interval := s.policy.Compaction[level]
 	return now.Add(interval - now.Sub(now.Truncate(interval)))
 }
 
-// wantSnapshot: somebody waits for a snapshot of a transaction or a later one.
+// wantSnapshot requests a snapshot at txid or later.
 func (s *planner) wantSnapshot(txid walstream.TXID, now time.Time) {
 	s.wanted, s.wantedTXID = true, max(s.wantedTXID, txid)
 	if s.archived.IsZero() {
-		s.sawCommit(now) // so that it is found out what there is
+		s.sawCommit(now) // the upload job locates the end of the archive
 	}
 }
 
-// madeSnapshot: there is a snapshot.
+// madeSnapshot records that a snapshot at pos was stored.
 func (s *planner) madeSnapshot(pos walstream.Position, now time.Time) {
 	s.snapshot, s.snapshotPos, s.changed, s.healAt = now, pos, s.archived.TXID > pos.TXID, time.Time{}
 	s.proveBy(now.Add(proveAfter))
@@ -339,7 +342,7 @@ func (s *planner) madeSnapshot(pos walstream.Position, now time.Time) {
 	}
 }
 
-// report is what the cluster is to be told now.
+// report returns the current report for the cluster.
 func (s *planner) report() Report {
 	r := s.told
 	if !s.archived.IsZero() {
@@ -354,11 +357,11 @@ func (s *planner) report() Report {
 	return r
 }
 
-// reported: the cluster was told.
+// reported records that r was published to the cluster.
 func (s *planner) reported(r Report, now time.Time) { s.told, s.toldAt = r, now }
 
-// swept: these ranges need not be kept, and the next may follow at a time; zero:
-// not before something is written. What was decided on before stays as it was.
+// swept records the result of a sweep: the expired ranges, and when more will expire (zero if nothing will
+// until more is written). Deletions that were already scheduled are unchanged.
 func (s *planner) swept(ranges []Range, next, now time.Time) {
 	if len(s.deletes) == 0 {
 		s.removeAt = now.Add(s.policy.Grace)
@@ -375,11 +378,12 @@ func (s *planner) swept(ranges []Range, next, now time.Time) {
 	}
 }
 
-// maxDeletes bounds what is decided on and not done yet: the Raft state is small.
+// maxDeletes limits the number of pending deletions, to keep the Raft state small.
 const maxDeletes = 100
 
-// removable returns what may be deleted at a time by the store's clock, and how long it is until more may.
-// What was decided on later than that, by a clock that was ahead, is to be decided on again: it is in void.
+// removable returns the ranges that may be deleted at now, by the store's clock, and the time until more
+// may be. Ranges whose decision time is in the future were decided by a clock that ran ahead. They are
+// returned in void and must be decided again.
 func (s *planner) removable(now time.Time) (ranges, void []Range, next time.Duration) {
 	next = s.policy.Grace
 	for _, r := range s.deletes {
@@ -396,17 +400,17 @@ func (s *planner) removable(now time.Time) (ranges, void []Range, next time.Dura
 	return ranges, void, next
 }
 
-// removed: the ranges are deleted, or void, and others may be later.
+// removed drops deleted or void ranges from the pending deletions and schedules the next deletion.
 func (s *planner) removed(ranges []Range, next time.Time) {
 	s.deletes = slices.DeleteFunc(slices.Clone(s.deletes), func(r Range) bool { return slices.Contains(ranges, r) })
 	s.removeAt = next
 }
 
-// refused: the store deletes nothing for this node, which fails nothing else.
+// deleteDenied suspends deletions for retryDenied because the store denied one. Other jobs are unaffected.
 func (s *planner) refused(now time.Time) { s.keptUntil = now.Add(retryRefused) }
 
-// failed puts a lane off; the wait doubles from try to try. Where upkeep fails the archive may be
-// damaged, which is found out first.
+// failed delays the lane with exponential backoff. A failed maintenance job may indicate damage, so a
+// restorability check is scheduled first.
 func (s *planner) failed(l lane, j job, now time.Time) {
 	if l == laneUpkeep && s.healAt.IsZero() {
 		s.proveBy(now)
@@ -416,8 +420,8 @@ func (s *planner) failed(l lane, j job, now time.Time) {
 	s.culprit[l], s.retry[l] = j, now.Add(wait)
 }
 
-// succeeded ends a row of failures, and tells whether it has: that the archive is whole does not mean
-// that what failed works now.
+// succeeded clears the lane's retry delay and reports whether its run of failures has ended. A successful
+// restorability check does not end the failures of another job, which may still be failing.
 func (s *planner) succeeded(l lane, j job) bool {
 	s.retry[l] = time.Time{}
 	if j == jobProve && s.failures[l] > 0 && s.culprit[l] != jobProve {

@@ -10,48 +10,48 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Report is what the cluster is told of the archive of a database, in the Raft
-// state: coarse, since it is committed now and then only, and what is to be
-// deleted. It is a hint where to look for the newest segment, not a proof of it.
+// Report is the archive progress and the pending deletions of a database, as stored in the Raft state. It
+// is committed only periodically, so it is a hint for finding the newest segment and not proof of where the
+// archive ends.
 type Report struct {
-	// of the report; [Report.Encode] sets it, before there was one it was left out
+	// Version is the format version, set by [Report.Encode]. Older reports omit it.
 	Version  int                `json:"v,omitempty"`
-	Epoch    walstream.Epoch    `json:"epoch"`             // whose folder it is in
-	TXID     walstream.TXID     `json:"txid"`              // archived up to it
-	Checksum walstream.Checksum `json:"checksum"`          // of the database there
-	Time     time.Time          `json:"time"`              // of the newest commit in it
-	Snapshot time.Time          `json:"snapshot,omitzero"` // when the newest snapshot was made
-	Keep     walstream.TXID     `json:"keep,omitzero"`     // not archived yet, and to be the end of a segment
-	Deletes  []Range            `json:"deletes,omitempty"` // decided on, not done yet
-	Proven   Proof              `json:"proven,omitzero"`   // the newest look whether all can be restored that went well
-	Tested   Proof              `json:"tested,omitzero"`   // the newest real restore that went well
+	Epoch    walstream.Epoch    `json:"epoch"`             // epoch of the folder that holds TXID
+	TXID     walstream.TXID     `json:"txid"`              // last archived transaction
+	Checksum walstream.Checksum `json:"checksum"`          // database checksum at TXID
+	Time     time.Time          `json:"time"`              // commit time of TXID
+	Snapshot time.Time          `json:"snapshot,omitzero"` // when the newest snapshot was created
+	Keep     walstream.TXID     `json:"keep,omitzero"`     // unarchived transaction at which a segment must end
+	Deletes  []Range            `json:"deletes,omitempty"` // pending deletions
+	Proven   Proof              `json:"proven,omitzero"`   // the last successful restorability check
+	Tested   Proof              `json:"tested,omitzero"`   // the last successful test restore
 }
 
-// Range is objects that are not needed any more: those of one level of a folder
-// that end at or before a transaction. It is comparable.
+// Range identifies expired objects: those in one level of a folder that end at or before Max. It is
+// comparable.
 type Range struct {
-	Epoch walstream.Epoch `json:"epoch"` // whose folder
+	Epoch walstream.Epoch `json:"epoch"` // epoch of the folder
 	Level layout.Level    `json:"level"`
 	Max   walstream.TXID  `json:"max"`
-	At    time.Time       `json:"at"` // when it was decided
-	// Folder means all of the folder, with its manifest; Level and Max are zero.
+	At    time.Time       `json:"at"` // when the deletion was decided
+	// Folder selects the entire folder, including its manifest. Level and Max are then zero.
 	Folder bool `json:"folder,omitempty"`
 }
 
-// covers tells whether the range has everything that another one has.
+// covers reports whether r includes every object of o.
 func (r Range) covers(o Range) bool {
 	return r.Epoch == o.Epoch && (r.Folder || !o.Folder && r.Level == o.Level && r.Max >= o.Max)
 }
 
-// same tells whether a newer report says the same about what is there, what is to go, and what was
-// proven.
+// same reports whether the newer report o has the same position, snapshot time and deletions as r, and no
+// proof worth reporting.
 func (r Report) same(o Report) bool {
 	return r.Epoch == o.Epoch && r.TXID == o.TXID && r.Checksum == o.Checksum && r.Snapshot.Equal(o.Snapshot) &&
 		slices.Equal(r.Deletes, o.Deletes) &&
 		!o.Proven.news(r.Proven) && !o.Tested.news(r.Tested)
 }
 
-// Encode returns the report as the Raft state keeps it.
+// Encode returns the report as it is stored in the Raft state.
 func (r Report) Encode() (json.RawMessage, error) {
 	r.Version = reportVersion
 	b, err := json.Marshal(r)
@@ -61,11 +61,11 @@ func (r Report) Encode() (json.RawMessage, error) {
 	return b, nil
 }
 
-// reportVersion is the version of a report.
+// reportVersion is the current format version of a report.
 const reportVersion = 1
 
-// ParseReport is the inverse of [Report.Encode]; nothing gives the zero report.
-// An error wraps [layout.ErrVersion] if a later lsnode has made it.
+// ParseReport is the inverse of [Report.Encode]. Empty input yields the zero report. The error wraps
+// [layout.ErrVersion] if a later version of lsnode wrote the report.
 func ParseReport(b json.RawMessage) (Report, error) {
 	var r Report
 	if len(b) == 0 {
@@ -74,7 +74,7 @@ func ParseReport(b json.RawMessage) (Report, error) {
 	var head struct {
 		Version int `json:"v"`
 	}
-	if err := json.Unmarshal(b, &head); err != nil { // before what a later version may have changed
+	if err := json.Unmarshal(b, &head); err != nil { // decode the version first: other fields may have changed
 		return Report{}, fmt.Errorf("decode archive report: %w", err)
 	}
 	if head.Version > reportVersion {
@@ -84,6 +84,6 @@ func ParseReport(b json.RawMessage) (Report, error) {
 	if err := json.Unmarshal(b, &r); err != nil {
 		return Report{}, fmt.Errorf("decode archive report: %w", err)
 	}
-	r.Version = 0 // means nothing in memory
+	r.Version = 0 // the version matters only in the encoded form
 	return r, nil
 }

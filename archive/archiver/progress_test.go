@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/archive/layout"
 )
 
-// TestReport: a report is read as it was, also one from before it had a version; one
-// of a later version is refused.
+// TestReport checks that reports round-trip, with or without a version field, and that a later version is
+// rejected.
 func TestReport(t *testing.T) {
 	want := Report{Epoch: 3, TXID: 9, Deletes: []Range{{Epoch: 1, Folder: true}}}
 	b, err := want.Encode()

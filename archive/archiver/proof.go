@@ -8,23 +8,23 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Proof is that the archive of a database could be restored. The zero value stands for none.
+// Proof records that the archive of a database was shown to be restorable. The zero value means no proof.
 type Proof struct {
-	TXID walstream.TXID `json:"txid"` // up to which it could
-	At   time.Time      `json:"at"`   // when that was shown
+	TXID walstream.TXID `json:"txid"` // last restorable transaction
+	At   time.Time      `json:"at"`   // time of the check
 }
 
 const (
-	// proofGrace is for how long a proof may be due before the archive counts as failing.
+	// proofGrace is how long a proof may be overdue before the archive counts as failing.
 	proofGrace = 6 * time.Hour
-	// proofNews is how much newer a proof up to the same transaction is when the cluster is told of it.
+	// proofReportInterval is how much newer a proof of the same transaction must be to justify a new report.
 	proofNews = time.Hour
 )
 
-// Expired returns an error if it is too long since the archive was last proven: by a plan, which is due
-// once a day while nothing is written, or by a real restore. What was due while nobody could do it
-// counts from since on. A report without proofs is of an earlier version, or of an archive that has
-// just begun.
+// Expired returns an error if the restorability check (due daily while the database is idle) or the test
+// restore is overdue by more than its grace period. A check that fell due before since, when no node could
+// run it, counts as due at since. A missing proof is not an error: the report comes from an earlier version
+// or from a new archive.
 func (r Report) Expired(p Policy, since, now time.Time) error {
 	return errors.Join(
 		r.Proven.expired("that the archive can be restored was last seen", proveIdle, proofGrace, since, now),
@@ -47,11 +47,12 @@ func later(a, b time.Time) time.Time {
 	return b
 }
 
-// news tells whether the cluster should be told of a proof though nothing else is new.
+// worthReporting reports whether p differs enough from the last reported proof to justify a report on its
+// own.
 func (p Proof) news(told Proof) bool { return p.TXID != told.TXID || p.At.Sub(told.At) >= proofNews }
 
-// expired is [Report.Expired] on the primary. What was never proven counts as if it had been when the
-// term began.
+// expired calls [Report.Expired] for the primary's current report. A missing proof counts as made at the
+// start of the term.
 func (s *planner) expired(now time.Time) error {
 	r := s.report()
 	if r.TXID == 0 {

@@ -13,22 +13,22 @@ import (
 )
 
 const (
-	// proveAfter is how long after something was archived it is looked whether all can be restored.
+	// proveAfter is the delay between an upload and the next restorability check.
 	proveAfter = 15 * time.Second
-	// proveIdle is how often that is looked at while nothing is archived.
+	// proveIdle is the interval between checks while nothing is being archived.
 	proveIdle = 24 * time.Hour
-	// proveWhole is how often everything is listed for that, and not only what the last plan needs and
-	// what has come since.
+	// fullListInterval is how often a check lists all objects. Other checks list only the objects of the
+	// previous plan and newer ones.
 	proveWhole = time.Hour
-	// healFirst and healLongest bound how often the whole database is written for it: the wait doubles
-	// while that does not help.
+	// healFirst and healLongest are the limits of the backoff between snapshots of an unrestorable archive. The
+	// delay doubles as long as the snapshots do not help.
 	healFirst   = 15 * time.Second
 	healLongest = 6 * time.Hour
 )
 
-// prove looks whether the database could be restored now, by what the store says and not by what
-// this node remembers. If it could not for something that the log has not got any more, a snapshot of the database
-// follows, from which it can.
+// prove runs the restorability check: it plans a restore from the contents of the store, not from this
+// node's state, and inspects the plan's objects. It repairs damage from the log where possible, and
+// otherwise schedules a snapshot from the database.
 func (a *Archiver) prove(ctx context.Context, s store.Store, d *Database) error {
 	if time.Since(d.whole) >= proveWhole {
 		d.outline, d.whole = nil, time.Now()
@@ -59,8 +59,9 @@ func (a *Archiver) prove(ctx context.Context, s store.Store, d *Database) error 
 	return errors.Join(err, a.renewManifests(ctx, s, plan), a.renew(ctx, s, d, plan))
 }
 
-// seen returns what need not be opened if the store lists it with the same size: what was, and what it
-// has taken since. Merges and tests read that whole.
+// trustedSizes returns the sizes, by key, of the objects that a check need not open if the store lists the
+// same size: those that passed the previous check and those uploaded since. It resets the latter set.
+// Compactions and test restores still read these objects in full.
 func (a *Archiver) seen(d *Database) map[string]int64 {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -73,8 +74,8 @@ func (a *Archiver) seen(d *Database) map[string]int64 {
 	return all
 }
 
-// renewManifests writes the manifests that a restore needs anew when they are half as old as what is
-// kept: a store's own rules may delete what is older than all of that.
+// renewManifests rewrites the plan's manifests once they are older than half the retention period, because
+// a store's lifecycle rules may delete objects older than the retention period.
 func (a *Archiver) renewManifests(ctx context.Context, s store.Store, plan *restore.Plan) error {
 	renewed := map[string]bool{}
 	for _, step := range plan.Steps {
@@ -90,7 +91,7 @@ func (a *Archiver) renewManifests(ctx context.Context, s store.Store, plan *rest
 	return nil
 }
 
-// rewrite writes a manifest anew with the same text and metadata.
+// rewrite stores a manifest again with the same content and metadata.
 func rewrite(ctx context.Context, s store.Store, key string) error {
 	o, err := s.Stat(ctx, key)
 	if err != nil {
@@ -106,28 +107,29 @@ func rewrite(ctx context.Context, s store.Store, key string) error {
 	return nil
 }
 
-// proveBy: something was archived, and whether it can be restored is looked at then, if not before.
+// proveBy schedules a restorability check no later than at.
 func (s *planner) proveBy(at time.Time) {
 	if s.proveAt.IsZero() || at.Before(s.proveAt) {
 		s.proveAt = at
 	}
 }
 
-// proved: the archive could be restored up to a transaction.
+// proved records that the archive is restorable up to txid.
 func (s *planner) proved(txid walstream.TXID, now time.Time) {
 	s.proven = Proof{TXID: txid, At: now.UTC()}
 	s.proveAt, s.healWait = now.Add(proveIdle), 0
 	if s.archived.IsZero() && !s.renewAt().After(now) {
-		s.sawCommit(now) // so that it is found out where the archive ends
+		s.sawCommit(now) // the upload job locates the end of the archive
 	}
 }
 
-// broken: the archive can't be restored. It gets a snapshot, soon for the first time.
+// broken records that the archive is not restorable and schedules a snapshot: immediately the first time,
+// and then with exponential backoff.
 func (s *planner) broken(now time.Time) {
 	s.healAt = now.Add(s.healWait)
 	s.healWait = min(max(2*s.healWait, healFirst), healLongest)
 	s.proveAt = s.healAt.Add(proveAfter)
 	if s.archived.IsZero() {
-		s.sawCommit(now) // so that it is found out where it ends, also while the database rests
+		s.sawCommit(now) // the upload job locates the end of the archive, even if the database is idle
 	}
 }

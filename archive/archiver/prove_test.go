@@ -9,11 +9,11 @@ import (
 	"github.com/lsnode/lsnode/archive/store/sealed"
 )
 
-// TestHeals: whatever object of an archive is lost, emptied or cut off while a database is written,
-// within a minute all can be restored again.
+// TestHeals checks that the archive of an active database is restorable again about a minute after a random
+// object is deleted, emptied or overwritten.
 func TestHeals(t *testing.T) { heals(t, nil) }
 
-// TestHealsEncrypted: so it is with one that is encrypted.
+// TestHealsEncrypted is TestHeals for an encrypted archive.
 func TestHealsEncrypted(t *testing.T) { heals(t, newKey(t).keys(t)) }
 
 func heals(t *testing.T, keys *sealed.Keys) {
@@ -45,8 +45,7 @@ func heals(t *testing.T, keys *sealed.Keys) {
 	})
 }
 
-// TestHealsAtRest: a snapshot that is damaged while nothing is written is made anew within a day,
-// in its place.
+// TestHealsAtRest checks that a damaged snapshot of an idle database is replaced within about a day.
 func TestHealsAtRest(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.newTerm(testPolicy())
@@ -62,12 +61,12 @@ func TestHealsAtRest(t *testing.T) {
 	})
 }
 
-// TestFewRequests: to see every few seconds that all can be restored takes a list and a manifest, and
-// not a request for each segment.
+// TestFewRequests checks that the frequent restorability checks do not read each segment.
 func TestFewRequests(t *testing.T) {
 	inWorld(t, func(w *world) {
 		p := testPolicy()
-		p.Compaction, p.Detail, p.Test = []time.Duration{}, []time.Duration{}, -1 // which read what they merge
+		// compactions and test restores would read segments
+		p.Compaction, p.Detail, p.Test = []time.Duration{}, []time.Duration{}, -1
 		w.newTerm(p)
 		w.run(20*time.Second, 500*time.Millisecond)
 		gets, segments := w.asked(store.KindGet), w.did(KindSegment)

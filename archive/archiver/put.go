@@ -16,12 +16,12 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// ErrForeign: an object of this term's folder is there that this term has not
-// written. Nobody else may write there.
+// ErrForeign means that this term's folder contains an object that this term did not write. No other node
+// may write there.
 var ErrForeign = errors.New("the archive has an object of this name with other content, which this node has not written")
 
-// putFile puts a file as a segment or snapshot into a folder. If one of that name is there, it
-// is this one, of which the answer was lost, or an error.
+// putFile uploads f to a folder as a segment or snapshot. If the key exists, the object must be identical,
+// as it is after an upload whose response was lost. Otherwise the error wraps [ErrForeign].
 func (a *Archiver) putFile(ctx context.Context, s store.Store, d *Database, folder layout.Folder, level layout.Level,
 	f *ltxfile.File, c layout.Contents) (object, error) {
 	o := object{Segment: layout.Segment{Level: level, Min: f.Header.Min, Max: f.Header.Max}, Contents: c, size: f.Size()}
@@ -42,8 +42,8 @@ func (a *Archiver) putFile(ctx context.Context, s store.Store, d *Database, fold
 	return o, err
 }
 
-// same returns nil if an object has this size and metadata, and so, by the sum
-// in it, this content.
+// verifyExisting returns nil if the object has the given size and metadata. The metadata includes a
+// checksum, so the content then matches too.
 func same(ctx context.Context, s store.Store, key string, size int64, meta store.Meta) error {
 	got, err := s.Stat(ctx, key)
 	switch {
@@ -55,16 +55,16 @@ func same(ctx context.Context, s store.Store, key string, size int64, meta store
 	return nil
 }
 
-// folder is this term's folder of a database.
+// folder is the state of this term's folder for one database.
 type folder struct {
 	mu     sync.Mutex
-	parent end    // where the folder goes on from; guarded by mu
-	begun  bool   // it has its manifest; guarded by mu
-	text   []byte // of the manifest, once it was tried to write it; guarded by mu
+	parent end    // where the folder branches from its parent; guarded by mu
+	begun  bool   // the manifest is stored; guarded by mu
+	text   []byte // the encoded manifest, fixed at the first attempt to store it; guarded by mu
 }
 
-// begin makes sure that the folder has its manifest, before anything else is
-// written there.
+// ensureManifest stores the folder's manifest if necessary. It must be called before any other object is
+// written to the folder.
 func (a *Archiver) begin(ctx context.Context, s store.Store, d *Database, pageSize uint32) (err error) {
 	f := &d.folder
 	f.mu.Lock()
@@ -96,8 +96,8 @@ func (a *Archiver) begin(ctx context.Context, s store.Store, d *Database, pageSi
 	return nil
 }
 
-// renew has the manifest written again, with the same text, if it is not there any more. It tells
-// whether that is known.
+// invalidateManifest makes the next ensureManifest store the same manifest again if it is missing or
+// damaged. It reports whether the manifest's content is known.
 func (f *folder) renew() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -105,7 +105,7 @@ func (f *folder) renew() bool {
 	return f.text != nil
 }
 
-// resume takes the folder up as its manifest has it.
+// resume initializes the folder from its stored manifest.
 func (f *folder) resume(m layout.Epoch, text []byte) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -113,8 +113,8 @@ func (f *folder) resume(m layout.Epoch, text []byte) {
 	f.text, f.begun = text, true
 }
 
-// goOnFrom sets where the folder goes on from. If it has a manifest, or may have, it tells whether
-// that says the same.
+// setParent sets the folder's branch point, unless a manifest may already be stored. It reports whether the
+// branch point equals e.
 func (f *folder) goOnFrom(e end) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -124,15 +124,15 @@ func (f *folder) goOnFrom(e end) bool {
 	return f.parent.epoch == e.epoch && f.parent.pos.TXID == e.pos.TXID && f.parent.pos.Checksum == e.pos.Checksum
 }
 
-// before returns the epoch that the folder is to go on from, if it has not begun.
+// pendingParent returns the parent epoch, and reports whether the folder has a parent but no manifest yet.
 func (f *folder) before() (walstream.Epoch, bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.parent.epoch, f.text == nil && f.parent.epoch != 0
 }
 
-// ownText returns nil if a manifest has this content. One that is none any more, as an emptied one,
-// gets it.
+// verifyManifest returns nil if the stored manifest equals text. It replaces a corrupt manifest, such as an
+// empty one, with text. Any other manifest yields [ErrForeign].
 func (a *Archiver) ownText(ctx context.Context, s store.Store, d *Database, key string, text []byte) error {
 	o, err := s.Stat(ctx, key)
 	if err != nil {
@@ -152,7 +152,7 @@ func (a *Archiver) ownText(ctx context.Context, s store.Store, d *Database, key 
 	return err
 }
 
-// readAll reads a manifest.
+// readManifest returns the bytes of a manifest.
 func readAll(ctx context.Context, s store.Store, key string) ([]byte, error) {
 	r, _, err := s.Get(ctx, key, 0, layout.MaxManifest)
 	if err != nil {
@@ -165,10 +165,9 @@ func readAll(ctx context.Context, s store.Store, key string) ([]byte, error) {
 	return text, nil
 }
 
-// end is the end of a segment in some folder, on this node's line. The zero value
-// is none.
+// archiveEnd is a segment boundary on this node's timeline, in any folder. The zero value means none.
 type end struct {
-	epoch walstream.Epoch // of the folder
+	epoch walstream.Epoch // epoch of the folder
 	pos   walstream.Position
-	at    time.Time // of the newest commit before it
+	at    time.Time // commit time at pos
 }

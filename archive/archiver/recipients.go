@@ -9,15 +9,14 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// encrypting is a store that encrypts what it gets.
+// encrypting is implemented by stores that encrypt their objects.
 type encrypting interface {
-	// Current tells whether the folder of a manifest was written for those who are to read the
-	// archive now, and for no others.
+	// Current reports whether the manifest's folder is encrypted for exactly the current recipients.
 	Current(ctx context.Context, manifest string) (bool, error)
 }
 
-// renew has a snapshot made, once, if a restore would need something that was written for others than
-// those who are to read the archive now, or for everybody.
+// snapshotForNewRecipients requests a snapshot, at most once, if the plan needs an object that is
+// unencrypted or encrypted for other than the current recipients.
 func (a *Archiver) renew(ctx context.Context, s store.Store, d *Database, plan *restore.Plan) error {
 	e, ok := s.(encrypting)
 	if !ok || d.renewed {

@@ -11,18 +11,19 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// renewAt returns when a database that rests is archived whole again: a store's own rules may delete
-// what is old, and nothing else would ever write it anew.
+// renewAt returns when the snapshot of an idle database is rewritten. A store's lifecycle rules may delete
+// old objects, and nothing else would replace the snapshot.
 func (s *planner) renewAt() time.Time {
 	return s.snapshot.Add(max(s.policy.Retention, s.policy.Snapshot))
 }
 
-// levelSpare is where a snapshot is while its own place is written anew. A reader takes a whole database
-// from any level.
+// levelSpare holds a temporary copy of a snapshot while the original is replaced. Readers accept a complete
+// database from any level.
 const levelSpare = layout.LevelSnapshot - 1
 
-// putAnew puts a snapshot also where one of the same transaction is. An object is never written over, so
-// the old one is deleted; another copy stands in for it, and the archive is whole at any time.
+// replaceSnapshot uploads a snapshot even if one exists for the same transaction. Objects are never
+// overwritten, so it uploads a spare copy, deletes the old snapshot, uploads the new one and deletes the
+// spare. The archive is restorable at every step.
 func (a *Archiver) putAnew(ctx context.Context, s store.Store, d *Database, f *ltxfile.File,
 	c layout.Contents) (object, error) {
 	place := a.place(d, s)
@@ -35,7 +36,7 @@ func (a *Archiver) putAnew(ctx context.Context, s store.Store, d *Database, f *l
 	case err != nil:
 		return object{}, err
 	}
-	if err := s.Delete(ctx, spare); err != nil && !errors.Is(err, store.ErrDenied) { // of a try that was cut off
+	if err := s.Delete(ctx, spare); err != nil && !errors.Is(err, store.ErrDenied) { // left by an interrupted attempt
 		return object{}, err
 	}
 	o, err := a.putFile(ctx, s, d, place, levelSpare, f, c)

@@ -27,7 +27,7 @@ func newKey(t *testing.T) key {
 	return key{recipients[0], file}
 }
 
-// keys returns what encrypts for this key, and reads what is encrypted for older ones too.
+// keys returns a key set that encrypts for k and decrypts with k and the older keys.
 func (k key) keys(t *testing.T, older ...key) *sealed.Keys {
 	t.Helper()
 	files := []string{k.file}
@@ -41,9 +41,9 @@ func (k key) keys(t *testing.T, older ...key) *sealed.Keys {
 	return keys
 }
 
-// TestOtherRecipients: an archive begins unencrypted, and is then for one key after the other. Within
-// a minute the newest key alone restores it, also where nothing is committed, and an old one
-// opens what is old and nothing that is new.
+// TestOtherRecipients starts with an unencrypted archive and rotates through three keys. Within a minute of
+// each change the newest key alone must restore the database, even if it is idle. An old key must not open
+// new objects, and all keys together must restore the old states.
 func TestOtherRecipients(t *testing.T) {
 	first, second, third := newKey(t), newKey(t), newKey(t)
 	for _, atRest := range []bool{false, true} {
@@ -52,7 +52,7 @@ func TestOtherRecipients(t *testing.T) {
 			var ends []walstream.TXID
 			for i, keys := range []*sealed.Keys{
 				nil, first.keys(t), second.keys(t, first),
-				third.keys(t), // the older ones are lost
+				third.keys(t), // the older keys are lost
 			} {
 				w.seals = keys
 				w.newTerm(testPolicy())
@@ -90,12 +90,12 @@ func TestOtherRecipients(t *testing.T) {
 	}
 }
 
-// snapshots returns how many there are.
+// snapshots returns the number of snapshots in the store.
 func (w *world) snapshots() int {
 	return len(slices.DeleteFunc(w.store.Keys(), func(key string) bool { return !strings.Contains(key, "/0009/") }))
 }
 
-// TestEncryptionCostsNoWrites: an encrypted archive gets as many objects as another one.
+// TestEncryptionCostsNoWrites checks that encryption adds no uploads and no objects.
 func TestEncryptionCostsNoWrites(t *testing.T) {
 	var puts, gets, objects []int
 	for _, keys := range []*sealed.Keys{nil, newKey(t).keys(t)} {

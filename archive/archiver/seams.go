@@ -11,54 +11,54 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Log is the node's log, as [txlog.Log] has it.
+// Log is the part of [txlog.Log] that the archiver uses.
 type Log interface {
 	// Last returns the position after the last transaction of a database.
 	Last(db string) walstream.Position
-	// LastHeader returns the header of that transaction; false if there is none.
+	// LastHeader returns the header of the last transaction of a database, or false if there is none.
 	LastHeader(db string) (walstream.Header, bool)
 	compose.Log
 }
 
-// Node is what the archiver needs of the primary it runs in.
+// Node is the archiver's interface to the primary in which it runs.
 type Node interface {
-	// Store returns the store once it is shown that this cluster may write to it. It
-	// is called before each job.
+	// Store returns the store after verifying that this cluster may write to it. It is called before each job
+	// that uses the store.
 	Store(ctx context.Context) (store.Store, error)
-	// Majority returns the position of a database now, once a majority of the voters
-	// has it on disk, and this node is still primary.
+	// Majority returns the current position of a database, once that position is durable on a quorum and
+	// provided that this node is still primary.
 	Majority(ctx context.Context, db string) (walstream.Position, error)
-	// Open opens a database for reading at a position.
+	// Open opens a consistent view of a database for reading.
 	Open(ctx context.Context, db string) (*Source, error)
-	// Report returns what the cluster was told last of a database; the zero value if
-	// nothing was.
+	// Report returns the last report that the cluster received for a database, or the zero value if there is
+	// none.
 	Report(db string) Report
-	// Tell tells the cluster; it is durable on a majority on return.
+	// Tell publishes a report to the cluster. On success the report is durable on a quorum.
 	Tell(ctx context.Context, db string, r Report) error
 }
 
-// Source is a whole database at one position. Close it.
+// Source is a consistent view of a database at one position. The caller must close it.
 type Source struct {
 	Position  walstream.Position
-	Time      time.Time // of the newest commit in it
+	Time      time.Time // commit time at Position
 	PageSize  uint32
 	PageCount uint32
-	Read      func(no uint32, dst []byte) error // page 1 normalised
+	Read      func(no uint32, dst []byte) error // reads a page; page 1 is normalized
 	Close     func() error
 }
 
-// Event is something that was done to the archive of a database.
+// Event describes an operation on the archive of a database.
 type Event struct {
 	Database string
 	Kind     EventKind
-	Bytes    int64          // written, or of a test read
-	Objects  int            // deleted
-	TXID     walstream.TXID // up to which a test has restored
-	Err      error          // what a test has found damaged
+	Bytes    int64          // bytes written, or bytes read by a test restore
+	Objects  int            // number of objects deleted
+	TXID     walstream.TXID // last transaction restored by a test restore
+	Err      error          // the damage that a test restore found
 	Time     time.Time
 }
 
-// EventKind is what was done.
+// EventKind identifies the operation of an [Event].
 type EventKind string
 
 // The kinds of events.
@@ -67,30 +67,33 @@ const (
 	KindCompaction EventKind = "compaction"
 	KindSnapshot   EventKind = "snapshot"
 	KindDelete     EventKind = "delete"
-	KindError      EventKind = "error"  // a job failed, and is tried again
-	KindTest       EventKind = "test"   // it was restored to try it out, and is whole
-	KindDamage     EventKind = "damage" // that has found damage
+	KindError      EventKind = "error"  // a job failed and will be retried, or damage was detected
+	KindTest       EventKind = "test"   // a test restore succeeded
+	KindDamage     EventKind = "damage" // a test restore found damage
 )
 
-// Config is what an archiver works with. All fields are needed but Name, File, Encrypted, Observe, Test and Agree.
+// Config configures an [Archiver]. All fields are required except Name, File, Encrypted, Observe, Test and
+// Agree.
 type Config struct {
-	Log       Log
-	Node      Node
-	Cluster   string                 // ID
-	Self      string                 // ID of this node
-	Name      string                 // of this node, for people; "": none is kept
-	File      func(db string) string // how a database's file is called; default: none is kept
-	Epoch     walstream.Epoch
-	Encrypted bool                               // the store encrypts: for whom it did before is looked at soon
-	Start     func(db string) walstream.Position // where the term began, for people
-	Dir       string                             // for temporary files, which have no names
-	Policy    Policy                             // with its defaults; guarded by mu, SetPolicy changes it
-	Observe   func(Event)                        // told after each of them; must not block
-	// Test restores the newest state of a database into nothing, wherever that is no
-	// burden, as [restore.Source.Test] does. Default: this node does, at Policy.TestRate.
+	Log     Log
+	Node    Node
+	Cluster string                 // cluster ID
+	Self    string                 // ID of this node
+	Name    string                 // display name of this node; not recorded if empty
+	File    func(db string) string // returns a database's file name; by default none is recorded
+	Epoch   walstream.Epoch
+	// the store encrypts; existing folders' recipients are checked early in the term
+	Encrypted bool
+	Start     func(db string) walstream.Position // returns the position at which the term started, for the manifest
+	Dir       string                             // directory for unnamed temporary files
+	// with defaults applied; guarded by Archiver.mu because SetPolicy changes it
+	Policy  Policy
+	Observe func(Event) // called after each event; must not block
+	// Test runs a test restore of a database, as [restore.Source.Test] does, possibly on a less busy node. By
+	// default this node runs it, limited to Policy.TestRate.
 	Test func(ctx context.Context, db string) (restore.Result, error)
-	// Agree is told what a store's clock shows, zero if it has none of its own, and returns which clock is
-	// wrong: nothing is deleted then. Default: none is.
+	// Agree receives the time of a store's clock, or zero if the store has no clock of its own. It returns an
+	// error if a clock is wrong, and nothing is deleted in that case. By default all clocks are trusted.
 	Agree  func(store string, shows time.Time) error
 	Logger *slog.Logger
 }

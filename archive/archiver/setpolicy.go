@@ -8,15 +8,15 @@ import (
 	"github.com/lsnode/lsnode/archive/policy"
 )
 
-// Policy says how often what is written, and how long it is kept.
+// Policy specifies how often the archive is written and how long its objects are retained.
 type Policy = policy.Policy
 
-// ErrLevels: a policy with another number of levels can't be taken within a term.
+// ErrLevels is returned for an attempt to change the number of compaction levels within a term.
 var ErrLevels = errors.New("the number of levels to merge into can't change while a node is primary")
 
-// SetPolicy has the archiver go on by another policy, valid and with its defaults:
-// what is waited for is due by it from now on. It wraps [ErrLevels], and nothing
-// has changed, if the policy merges into more or fewer levels than the one before.
+// SetPolicy switches to p, which must be valid and have its defaults applied, and reschedules pending jobs
+// accordingly. If p has a different number of compaction levels, nothing changes and the error wraps
+// [ErrLevels].
 func (a *Archiver) SetPolicy(p Policy) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -39,7 +39,7 @@ func (a *Archiver) policy() Policy {
 	return a.cfg.Policy
 }
 
-// adopt: another policy holds, of as many levels.
+// adopt switches to a policy with the same number of levels, and reschedules compactions and the sweep.
 func (s *planner) adopt(p Policy, now time.Time) {
 	s.policy = p
 	for l := range s.due {

@@ -8,15 +8,15 @@ import (
 	"github.com/lsnode/lsnode/archive/restore"
 )
 
-// TestSetPolicy: another policy holds from when it is set, also for what waits
-// already, and one with other levels is refused as a whole.
+// TestSetPolicy checks that a new policy also applies to pending work, and that a policy with a different
+// number of levels is rejected entirely.
 func TestSetPolicy(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t
 		slow := Policy{Segment: time.Hour, Compaction: []time.Duration{2 * time.Hour, 3 * time.Hour, 4 * time.Hour}}.WithDefaults()
 		w.newTerm(slow)
 		w.run(time.Minute, time.Second)
-		before := w.did(KindSegment) // the first ones come with the beginning
+		before := w.did(KindSegment) // baseline after the start of the term
 		w.run(time.Minute, time.Second)
 		if n := w.did(KindSegment); n != before {
 			t.Errorf("%d segments in a minute by the slow policy", n-before)
@@ -33,7 +33,7 @@ func TestSetPolicy(t *testing.T) {
 		if err := w.archiver.SetPolicy(testPolicy()); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(5 * time.Second) // what has waited is written, at once
+		time.Sleep(5 * time.Second) // the pending commits are now due
 		if _, err := w.restored(restore.Target{}); err != nil {
 			t.Errorf("what has waited: %v", err)
 		}

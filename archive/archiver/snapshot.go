@@ -14,9 +14,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// snapshot writes the whole database as it is archived: made of the archive's own
-// objects, which are all verified by that, or of the database if they are not what
-// they should be.
+// snapshot uploads a snapshot at the archived position. It builds the snapshot from the archive's own
+// objects, which also verifies them. If they are damaged, it reads the database instead, at its current
+// position.
 func (a *Archiver) snapshot(ctx context.Context, d *Database) (err error) {
 	defer func() {
 		if err != nil {
@@ -67,8 +67,9 @@ func (a *Archiver) snapshot(ctx context.Context, d *Database) (err error) {
 	return nil
 }
 
-// writesAnew tells whether a snapshot is made though nobody waits for one and nothing has changed, for
-// the age of the one before or since that is damaged.
+// prepareSnapshot reports whether the snapshot may have to replace an existing one. That is the case if it
+// was not requested and nothing has changed, so it is due to the age of the previous snapshot or to damage.
+// If a test restore found damage, prepareSnapshot also sets d.heal.
 func (a *Archiver) writesAnew(d *Database) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -78,8 +79,8 @@ func (a *Archiver) writesAnew(d *Database) bool {
 	return !d.plan.wanted && !d.plan.changed
 }
 
-// Unusable tells whether an error of a restore says that the archive is not whole, or that what is there
-// was encrypted for keys which are gone.
+// Unusable reports whether a restore error means that the archive is incomplete, damaged, or encrypted for
+// keys that are not available.
 func Unusable(err error) bool {
 	return damaged(err) || errors.Is(err, store.ErrSealed) || errors.Is(err, restore.ErrMissing) ||
 		errors.Is(err, restore.ErrDamaged) || errors.Is(err, ltxfile.ErrPageSize) ||

@@ -13,15 +13,15 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// epochFolder is one folder of a database as a sweep finds it.
+// epochFolder is the listing of one folder of a database.
 type epochFolder struct {
 	layout.Epoch
-	levels [layout.LevelSnapshot + 1][]layout.Listed // in order
-	limit  walstream.TXID                            // what of it counts; 0: it is not on the chain of the newest
+	levels [layout.LevelSnapshot + 1][]layout.Listed // the objects of each level, in order
+	// last TXID that restores use; 0 if the folder is not on the newest epoch's chain
+	limit walstream.TXID
 }
 
-// look lists all folders of a database that have a manifest, in the order of their
-// epochs.
+// listFolders lists all folders of a database that have a manifest, in epoch order.
 func look(ctx context.Context, s store.Store, db string) ([]*epochFolder, error) {
 	epochs, err := restore.NewSource(s, db).Epochs(ctx)
 	if err != nil {
@@ -31,7 +31,8 @@ func look(ctx context.Context, s store.Store, db string) ([]*epochFolder, error)
 	for _, epoch := range epochs {
 		place := layout.EpochFolder(db, epoch, s.Directory())
 		text, err := readAll(ctx, s, place.Manifest())
-		if errors.Is(err, store.ErrNotFound) || errors.Is(err, store.ErrSealed) { // one that no key opens is left alone
+		// skip folders that no key can decrypt, too
+		if errors.Is(err, store.ErrNotFound) || errors.Is(err, store.ErrSealed) {
 			continue
 		}
 		if err != nil {
@@ -52,8 +53,8 @@ func look(ctx context.Context, s store.Store, db string) ([]*epochFolder, error)
 	return folders, nil
 }
 
-// chain sets what counts of each folder: all of the newest, of its parents what is
-// before the branch.
+// setChainLimits sets the limit of each folder on the chain: no limit for the newest folder, and the branch
+// point for each ancestor.
 func chain(folders []*epochFolder) {
 	want, limit := walstream.Epoch(0), ^walstream.TXID(0)
 	for i, f := range slices.Backward(folders) {
@@ -64,13 +65,12 @@ func chain(folders []*epochFolder) {
 	}
 }
 
-// sweepable returns what of a database need not be kept, and when more of it will
-// not need to be; zero: nothing, as long as nothing is added.
+// sweepable returns the expired objects of a database and the time when more will expire. That time is zero
+// if nothing will expire until objects are added.
 //
-// A snapshot is the base of the time that can be restored: the newest one that is
-// older than the retention. What is before it goes. So do segments that have been
-// merged, once they are as old as the detail of their level, and folders that no
-// later one goes on from, when all in them is older than the retention.
+// The base snapshot is the newest snapshot older than the retention period. Everything before it expires.
+// Merged segments expire once they are older than the Detail duration of their level. A folder that is not
+// on the chain expires once everything in it is older than the retention period.
 func sweepable(p Policy, folders []*epochFolder, now time.Time) (ranges []Range, next time.Time) {
 	w := &sweep{policy: p, now: now}
 	based := false
@@ -85,7 +85,7 @@ func sweepable(p Policy, folders []*epochFolder, now time.Time) (ranges []Range,
 	return w.ranges, w.next
 }
 
-// sweep is one look at what need not be kept.
+// sweep holds the state of one search for expired objects.
 type sweep struct {
 	policy Policy
 	now    time.Time
@@ -93,8 +93,8 @@ type sweep struct {
 	next   time.Time
 }
 
-// old tells whether something of that time is as old as a limit; if not, when it
-// will be is noted.
+// old reports whether t is at least limit in the past. If not, it lowers w.next to the time when it will
+// be.
 func (w *sweep) old(t time.Time, limit time.Duration) bool {
 	at := t.Add(limit)
 	if !at.After(w.now) {
@@ -106,7 +106,7 @@ func (w *sweep) old(t time.Time, limit time.Duration) bool {
 	return false
 }
 
-// base finds the base snapshot in a folder, and lets go of what is before it.
+// base reports whether f contains the base snapshot, and if so expires the objects of f that precede it.
 func (w *sweep) base(f *epochFolder) bool {
 	for _, sn := range slices.Backward(f.levels[layout.LevelSnapshot]) {
 		if sn.Max > f.limit || !w.old(sn.Written, w.policy.Retention) {
@@ -124,17 +124,16 @@ func (w *sweep) base(f *epochFolder) bool {
 	return false
 }
 
-// upTo lets go of the objects of a level that end at or before a transaction, if
-// there are any.
+// upTo expires the objects of a level that end at or before through, if there are any.
 func (w *sweep) upTo(f *epochFolder, l layout.Level, through walstream.TXID) {
 	if all := f.levels[l]; len(all) > 0 && all[0].Max <= through {
 		w.ranges = append(w.ranges, Range{Epoch: f.Epoch.Epoch, Level: l, Max: through, At: w.now})
 	}
 }
 
-// merged lets go of segments that have been merged long enough ago: of each level
-// from its beginning on, and only all that are in one of a higher level, so that
-// from the end of that one on the rest can be used.
+// merged expires old segments that have been merged. It expires only a prefix of each level, and only up to
+// the end of a covering segment in a higher level, so that the remaining segments stay usable from that
+// boundary.
 func (w *sweep) merged(f *epochFolder) {
 	for l, detail := range w.policy.Detail {
 		var through walstream.TXID
@@ -151,8 +150,8 @@ func (w *sweep) merged(f *epochFolder) {
 	}
 }
 
-// covering returns the segment of the lowest higher level that counts and has all
-// that one has.
+// covering returns a segment that contains all transactions of o and is within the folder's limit, from the
+// lowest level above l that has one.
 func (f *epochFolder) covering(l layout.Level, o layout.Segment) (layout.Segment, bool) {
 	for _, higher := range f.levels[l+1 : layout.LevelSnapshot] {
 		i, found := slices.BinarySearchFunc(higher, o.Min, func(h layout.Listed, txid walstream.TXID) int {
@@ -164,7 +163,7 @@ func (f *epochFolder) covering(l layout.Level, o layout.Segment) (layout.Segment
 			}
 			return 0
 		})
-		// a whole database has no history
+		// An object that starts at TXID 1 is a complete database and does not preserve history.
 		if found && higher[i].Min > 1 && higher[i].Max >= o.Max && higher[i].Max <= f.limit {
 			return higher[i].Segment, true
 		}
@@ -172,8 +171,8 @@ func (f *epochFolder) covering(l layout.Level, o layout.Segment) (layout.Segment
 	return layout.Segment{}, false
 }
 
-// folder lets go of a whole folder: one whose content is in a later base snapshot,
-// or one that nobody goes on from, if it is old.
+// folder expires an entire folder: immediately if a later base snapshot supersedes it (based), and
+// otherwise once its newest object is older than the retention period.
 func (w *sweep) folder(f *epochFolder, based bool) {
 	newest := f.Created
 	for _, level := range f.levels {
@@ -186,7 +185,8 @@ func (w *sweep) folder(f *epochFolder, based bool) {
 	}
 }
 
-// sweep looks for what need not be kept, and has the cluster know of it.
+// sweep finds expired objects and records them in the planner, so that the next report announces their
+// deletion.
 func (a *Archiver) sweep(ctx context.Context, s store.Store, d *Database, now time.Time) error {
 	folders, err := look(ctx, s, d.name)
 	if err != nil {
@@ -202,12 +202,12 @@ func (a *Archiver) sweep(ctx context.Context, s store.Store, d *Database, now ti
 	return nil
 }
 
-// deleteAtOnce is how many objects are deleted by one request.
+// deleteBatchSize is the maximum number of objects per delete request.
 const deleteAtOnce = 1000
 
-// remove deletes what was decided on long enough ago, if it is still not needed: a
-// recovery of a lost majority may have gone back to what was to go. Credentials that
-// may not delete are no failure: many have such ones for backups.
+// remove deletes the ranges whose grace period has passed. It first checks that they are still expired,
+// because a recovery from quorum loss may have branched from them. A denied deletion is not a failure,
+// since backup credentials often lack that permission.
 func (a *Archiver) remove(ctx context.Context, s store.Store, d *Database, now time.Time) error {
 	a.mu.Lock()
 	decided, void, next := d.plan.removable(now)
@@ -247,8 +247,7 @@ func (a *Archiver) remove(ctx context.Context, s store.Store, d *Database, now t
 	return nil
 }
 
-// removeRange deletes a range's objects, of a folder its manifest last, and
-// returns how many there were.
+// removeRange deletes the objects of a range and returns their number. It deletes a folder's manifest last.
 func removeRange(ctx context.Context, s store.Store, db string, r Range) (int, error) {
 	f := layout.EpochFolder(db, r.Epoch, s.Directory())
 	levels, through := []layout.Level{r.Level}, r.Max

@@ -11,7 +11,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// sweepPolicy lets merged segments go soon.
+// sweepPolicy returns a policy under which merged segments expire quickly.
 func sweepPolicy() Policy {
 	return Policy{
 		Compaction: []time.Duration{5 * time.Second, 30 * time.Second}, Snapshot: time.Hour, Retention: time.Hour,
@@ -19,8 +19,8 @@ func sweepPolicy() Policy {
 	}.WithDefaults()
 }
 
-// TestDeletesWait: nothing is deleted before the cluster knows of it, nor within the
-// grace after the decision.
+// TestDeletesWait checks that nothing is deleted before the deletion is reported to the cluster and its
+// grace period has passed.
 func TestDeletesWait(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t
@@ -48,8 +48,8 @@ func TestDeletesWait(t *testing.T) {
 	})
 }
 
-// mayGo tells whether the cluster was told that an object need not be kept, and it
-// was decided so long ago.
+// deletionAllowed reports whether the cluster received a deletion that covers key and was decided at least
+// grace ago.
 func (w *world) mayGo(key string, grace time.Duration) bool {
 	w.t.Helper()
 	dir, name := path.Split(key)
@@ -70,8 +70,8 @@ func (w *world) mayGo(key string, grace time.Duration) bool {
 	})
 }
 
-// TestMergedGo: segments that were merged go once they are old enough, also after a
-// time in which there was nothing that could go for long.
+// TestMergedGo checks that merged segments are deleted once they are old enough, even after a long idle
+// period.
 func TestMergedGo(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.newTerm(sweepPolicy())
@@ -89,8 +89,8 @@ func TestMergedGo(t *testing.T) {
 	})
 }
 
-// TestKeptWithoutDelete: where nothing may be deleted the archive goes on as it should,
-// and is cleaned once it may be.
+// TestKeptWithoutDelete checks that archiving continues without errors while deletions are denied, and that
+// cleanup resumes once they are allowed.
 func TestKeptWithoutDelete(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.store.Inject(store.Fault{Kind: store.KindDelete, Err: store.ErrDenied})

@@ -11,24 +11,23 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Between tests that fail.
+// Limits of the backoff between failed test restores.
 const (
 	testRetryFirst   = time.Minute
 	testRetryLongest = 6 * time.Hour
 )
 
-// tests is what a planner knows of real restores.
+// testState is the planner's state for test restores.
 type tests struct {
-	last    Proof         // the newest one that went well, in any term
-	after   time.Time     // none begins before
-	wait    time.Duration // until the next one, since the last has failed
-	damaged bool          // it has found damage, and there was no snapshot since
-	wanted  bool          // somebody waits for one
+	last    Proof         // the last successful test, in any term
+	after   time.Time     // earliest start of the next scheduled test
+	wait    time.Duration // current backoff after a failure
+	damaged bool          // a test found damage and no snapshot has been made since
+	wanted  bool          // a caller of Test is waiting
 }
 
-// testAt returns when the archive is restored for real; zero: not before something happens. Within the
-// last quarter of the interval the times are spread, so that many databases don't stay together that
-// once were.
+// testAt returns when the next test restore is due, or zero if none is scheduled. The time is jittered
+// within the last quarter of the interval, so that databases tested together drift apart.
 func (s *planner) testAt() time.Time {
 	t := &s.tests
 	switch every := s.policy.Test; {
@@ -48,24 +47,24 @@ func (s *planner) testAt() time.Time {
 	}
 }
 
-// passed: the archive was restored.
+// passed records a successful test restore.
 func (t *tests) passed(p Proof) { *t = tests{last: p} }
 
-// failed: it could not be tried, or was found damaged, and is tried again later.
+// failed records that a test restore could not run or found damage, and backs off.
 func (t *tests) failed(now time.Time, damaged bool) {
 	t.wait = min(max(2*t.wait, testRetryFirst), testRetryLongest)
 	t.after, t.damaged, t.wanted = now.Add(t.wait), damaged, false
 }
 
-// healed: there is a new snapshot. If the one before was damaged this one is tried out.
+// healed records a new snapshot. If the last test found damage, it schedules a test of the new snapshot.
 func (t *tests) healed(now time.Time) {
 	if t.damaged {
 		t.after, t.damaged, t.last.At = now.Add(t.wait), false, time.Time{}
 	}
 }
 
-// test restores the newest state of a database for real, into nothing. What it finds damaged is made
-// good by a snapshot of the database.
+// test restores the newest state of a database and discards the output. If it finds damage, it schedules a
+// snapshot from the database.
 func (a *Archiver) test(ctx context.Context, d *Database) error {
 	began, restoring := time.Now(), a.cfg.Test
 	if restoring == nil {
@@ -88,8 +87,8 @@ func (a *Archiver) test(ctx context.Context, d *Database) error {
 	return nil
 }
 
-// untested takes in that a test has failed. Only damage says something of the archive: a store that is
-// away is told of by what has to be written there.
+// recordTestFailure handles a failed test restore. Only damage affects the archive's status. An unreachable
+// store is reported by the jobs that write to it.
 func (a *Archiver) untested(ctx context.Context, d *Database, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -114,7 +113,7 @@ func (a *Archiver) untested(ctx context.Context, d *Database, err error) error {
 	return err
 }
 
-// testHere restores on this node.
+// testLocally runs a rate-limited test restore on this node.
 func (a *Archiver) testHere(ctx context.Context, name string) (restore.Result, error) {
 	s, err := a.cfg.Node.Store(ctx)
 	if err != nil {
@@ -123,8 +122,8 @@ func (a *Archiver) testHere(ctx context.Context, name string) (restore.Result, e
 	return restore.NewSource(pace.Reads(s, a.policy().TestRate), name).Test(ctx, restore.Options{Parallelism: 1})
 }
 
-// agrees compares what was restored with this node's log, if that goes back so far: the archive's own
-// checksums may be right, and of another line.
+// compareWithLog checks a restored position against this node's log, if the log reaches back that far. An
+// archive can have valid checksums and still belong to another timeline.
 func (a *Archiver) agrees(d *Database, pos walstream.Position) error {
 	own, ok := a.cfg.Log.At(d.name, pos.TXID)
 	if !ok || own.TXID != pos.TXID || own.Checksum == pos.Checksum {
@@ -133,8 +132,8 @@ func (a *Archiver) agrees(d *Database, pos walstream.Position) error {
 	return fmt.Errorf("%w: it restores to %s, and the database was at %s", restore.ErrDamaged, pos, own)
 }
 
-// Test restores the newest state of a database for real now, into nothing, and returns up to where that
-// went well. It returns the error of a try that fails; a damaged archive is made good all the same.
+// Test runs a test restore of a database now and returns the resulting proof. If the attempt fails, Test
+// returns its error. A damaged archive is still repaired in the background.
 func (a *Archiver) Test(ctx context.Context, name string) (Proof, error) {
 	a.mu.Lock()
 	d := a.databases[name]

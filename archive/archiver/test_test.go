@@ -9,7 +9,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// A database is restored for real soon and then once a week, however often its primary changes.
+// TestTested checks that a test restore runs soon after the first upload and then about weekly, regardless
+// of failovers.
 func TestTested(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.newTerm(testPolicy())
@@ -23,7 +24,7 @@ func TestTested(t *testing.T) {
 			w.newTerm(testPolicy())
 		}
 		time.Sleep(time.Minute)
-		if n := w.did(KindTest); n < 5 || n > 6 { // at three quarters of the interval at the earliest
+		if n := w.did(KindTest); n < 5 || n > 6 { // jitter shortens the interval by up to a quarter
 			w.t.Errorf("in four weeks it was tested %d times", n)
 		}
 		if r := w.Report(testDB); time.Since(r.Tested.At) > 7*24*time.Hour || r.Tested.TXID != w.pos.TXID {
@@ -32,7 +33,7 @@ func TestTested(t *testing.T) {
 	})
 }
 
-// Nothing is tested where that is not wanted, until somebody asks for it.
+// TestNeverTested checks that test restores run only on request if they are disabled by the policy.
 func TestNeverTested(t *testing.T) {
 	inWorld(t, func(w *world) {
 		p := testPolicy()
@@ -50,7 +51,8 @@ func TestNeverTested(t *testing.T) {
 	})
 }
 
-// flip changes a byte in the middle of the newest snapshot, where no plan looks.
+// corruptSnapshot flips a bit in the middle of the newest snapshot, which a restorability check does not
+// read.
 func (w *world) flip() (key string) {
 	w.t.Helper()
 	plan, err := restore.NewSource(w.store, testDB).Plan(w.t.Context(), restore.Target{})
@@ -67,8 +69,8 @@ func (w *world) flip() (key string) {
 	return key
 }
 
-// A wrong byte in the middle of a snapshot is found within a week, also where nobody writes, and made
-// good, also in a term that has archived nothing yet.
+// TestFindsWrongByte checks that a corrupt byte in a snapshot of an idle database is found and repaired
+// within a week, even in a term that has archived nothing.
 func TestFindsWrongByte(t *testing.T) {
 	for _, idle := range []bool{false, true} {
 		inWorld(t, func(w *world) {
@@ -96,8 +98,8 @@ func TestFindsWrongByte(t *testing.T) {
 	}
 }
 
-// What a restore needs of a database that rests is never older than twice the retention, and can be
-// restored also while it is written anew and the store fails.
+// TestRenewed checks that the objects needed to restore an idle database never get older than twice the
+// retention period, and that it stays restorable if the store fails while the snapshot is being replaced.
 func TestRenewed(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.newTerm(testPolicy())
@@ -133,12 +135,12 @@ func TestRenewed(t *testing.T) {
 	})
 }
 
-// An archive that nobody could prove for long is not well any more.
+// TestExpired checks that overdue restorability checks and test restores are reported as errors.
 func TestExpired(t *testing.T) {
 	now := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 	p, hour := testPolicy(), time.Hour
 	for _, c := range []struct {
-		proven, tested, since time.Duration // ago; 0: never
+		proven, tested, since time.Duration // time before now; 0 means never
 		want                  string
 	}{
 		{hour, 24 * hour, 1000 * hour, ""},

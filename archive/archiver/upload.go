@@ -13,7 +13,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// upload brings the archive of a database to where a majority has it now.
+// upload archives a database up to the position that is currently durable on a quorum.
 func (a *Archiver) upload(ctx context.Context, d *Database) error {
 	a.mu.Lock()
 	d.touched.Store(false)
@@ -74,9 +74,9 @@ func (a *Archiver) archived(d *Database) walstream.Position {
 	return d.plan.archived
 }
 
-// segment writes what follows a position, up to the goal or as much as one
-// segment takes; slow is how long the last one took. A segment that was tried before has the same bounds again, and
-// so the same bytes: if it is there after all it is this one.
+// uploadSegment uploads one segment with the transactions after from, up to goal or the segment's limits.
+// slow is the duration of the previous upload. A retry uses the same boundaries and therefore the same
+// bytes, so it recognizes an earlier attempt that did reach the store.
 func (a *Archiver) segment(ctx context.Context, s store.Store, d *Database, from, goal walstream.Position,
 	slow time.Duration) (err error) {
 	until := a.until(d, from, goal)
@@ -112,7 +112,8 @@ func (a *Archiver) segment(ctx context.Context, s store.Store, d *Database, from
 	return nil
 }
 
-// continues tells whether pages of this size can follow in a new folder on what its parent holds.
+// checkParent verifies that a new folder with the given page size can continue its parent. The error wraps
+// [compose.ErrGap] if the parent's manifest is unusable or has another page size.
 func (a *Archiver) continues(ctx context.Context, s store.Store, d *Database, pageSize uint32) error {
 	parent, ok := d.folder.before()
 	if !ok {
@@ -133,26 +134,25 @@ func (a *Archiver) continues(ctx context.Context, s store.Store, d *Database, pa
 	return nil
 }
 
-// collect takes the transactions after a position up to a TXID, or fewer if they
-// are large or a backlog of a longer time. It returns where they end, and when that was.
+// collect adds the transactions after from, up to until, to c. It stops early at the policy's size limit or
+// time span. It returns the position and commit time of the last transaction added.
 func (a *Archiver) collect(ctx context.Context, c *ltxfile.Collector, d *Database, from walstream.Position,
 	until walstream.TXID, slow time.Duration) (walstream.Position, time.Time, error) {
 	end, _ := a.cfg.Log.LastHeader(d.name)
-	policy, full := a.policy(), time.Time{} // later commits go into the next segment
+	policy, full := a.policy(), time.Time{} // commits at or after full go into the next segment
 	return compose.Collect(ctx, c, a.cfg.Log, d.name, from, until, func(t *walstream.Txn) bool {
 		if !full.IsZero() {
 			return d.until == 0 && (c.Bytes() >= policy.SegmentBytes || !t.Time.Before(full))
 		}
 		full = t.Time.Add(policy.Span(end.Time.Sub(t.Time), slow))
-		if rest := end.Time.Sub(full); rest < full.Sub(t.Time) { // too little to be one of its own
+		if rest := end.Time.Sub(full); rest < full.Sub(t.Time) { // the remainder is too short for a segment of its own
 			full = end.Time.Add(1)
 		}
 		return false
 	})
 }
 
-// base writes the whole database, from which the folder begins or, after a gap,
-// goes on.
+// uploadBase uploads a snapshot of the database, with which the folder starts, or continues after a gap.
 func (a *Archiver) base(ctx context.Context, s store.Store, d *Database) error {
 	f, c, err := a.fromDatabase(ctx, d)
 	if err != nil {
@@ -168,7 +168,8 @@ func (a *Archiver) base(ctx context.Context, s store.Store, d *Database) error {
 	return nil
 }
 
-// fromDatabase makes a snapshot by reading the database.
+// fromDatabase builds a snapshot by reading the database, and waits until its position is durable on a
+// quorum.
 func (a *Archiver) fromDatabase(ctx context.Context, d *Database) (*ltxfile.File, layout.Contents, error) {
 	src, err := a.cfg.Node.Open(ctx, d.name)
 	if err != nil {
@@ -196,7 +197,7 @@ func (a *Archiver) fromDatabase(ctx context.Context, d *Database) (*ltxfile.File
 	return f, layout.Contents{Epoch: pos.Epoch, Post: pos.Checksum, Time: src.Time}, nil
 }
 
-// putSnapshot puts a snapshot into this term's folder.
+// putSnapshot uploads a snapshot to this term's folder.
 func (a *Archiver) putSnapshot(ctx context.Context, s store.Store, d *Database, f *ltxfile.File,
 	c layout.Contents) (object, error) {
 	if err := a.begin(ctx, s, d, f.Header.PageSize); err != nil {

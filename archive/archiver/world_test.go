@@ -28,25 +28,24 @@ const (
 	testDB       = "app"
 )
 
-// world is a cluster of one with one database, in virtual time: a real log on
-// disk, a database in memory, a store in memory. It remembers the content after
-// each transaction.
+// world simulates a single-node cluster with one database in virtual time. It has a real log on disk, and
+// an in-memory database and store. It records the database's content after each transaction.
 type world struct {
 	t     *testing.T
 	rnd   *rand.Rand
 	dir   string
 	store *store.Memory
-	seals *sealed.Keys  // with which the next term encrypts; nil: it does not
-	own   store.Store   // as the present term has it
-	skew  time.Duration // how far its clock is behind in the next term
+	seals *sealed.Keys  // encryption keys for the next term; nil disables encryption
+	own   store.Store   // the store as the current term sees it
+	skew  time.Duration // how far the store's clock is behind in the next term
 	log   *txlog.Log
 	epoch walstream.Epoch
 
 	content sync.Mutex        // held while the content changes, and while the archiver opens it
-	pages   map[uint32][]byte // now
+	pages   map[uint32][]byte // current content
 	count   uint32
 	pos     walstream.Position
-	history map[walstream.TXID]map[uint32][]byte // after each transaction
+	history map[walstream.TXID]map[uint32][]byte // content after each transaction
 	times   map[walstream.TXID]time.Time
 
 	mu       sync.Mutex
@@ -54,17 +53,17 @@ type world struct {
 	tells    int
 	requests map[store.Kind]int
 	events   map[EventKind]int
-	sure     walstream.Position // what a majority has on disk; zero: all that is logged
+	sure     walstream.Position // position durable on a quorum; zero means the end of the log
 	opens    int                // how often the database was opened for reading
-	deaf     bool               // the cluster can't be told
-	decided  []Range            // all deletes that it was told of
-	doubt    error              // why nothing may be deleted by what clocks show
+	deaf     bool               // makes Tell fail
+	decided  []Range            // all deletions ever reported
+	doubt    error              // returned by Config.Agree
 
 	archiver *Archiver
 	end      func()
 }
 
-// inWorld runs a test in virtual time. The seed is printed.
+// inWorld runs a test in virtual time and logs its random seed.
 func inWorld(t *testing.T, test func(w *world)) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
@@ -100,7 +99,7 @@ func inWorld(t *testing.T, test func(w *world)) {
 	})
 }
 
-// adopt begins the log with a database of a few pages.
+// adopt starts the log with a database of a few pages.
 func (w *world) adopt() {
 	w.epoch = 1
 	w.count = 4
@@ -137,7 +136,7 @@ func (w *world) remember() {
 	w.history[w.pos.TXID], w.times[w.pos.TXID] = maps.Clone(w.pages), now()
 }
 
-// commit logs a transaction that changes a few pages, and the size now and then.
+// commit logs a transaction that changes a few pages and sometimes resizes the database.
 func (w *world) commit() {
 	w.t.Helper()
 	w.content.Lock()
@@ -187,17 +186,17 @@ func (w *world) append(t *walstream.Txn) {
 	}
 }
 
-// run commits at a rate for a time.
+// run commits at the given interval for the duration d.
 func (w *world) run(d time.Duration, every time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(every) {
 		w.commit()
 	}
 }
 
-// testPolicy is short enough for the size of a test.
+// testPolicy returns the default policy.
 func testPolicy() Policy { return Policy{}.WithDefaults() }
 
-// newTerm begins a new term, as after a restart or a failover.
+// newTerm starts a new term, as after a restart or a failover.
 func (w *world) newTerm(p Policy) {
 	w.t.Helper()
 	w.stop()
@@ -252,7 +251,7 @@ func (w *world) Store(context.Context) (store.Store, error) {
 	return w.own, nil
 }
 
-// open returns the store as somebody with these keys has it.
+// open returns the store as seen with the given keys, which may be nil.
 func (w *world) open(keys *sealed.Keys) store.Store {
 	if keys == nil {
 		return sealed.Guard(w.store)
@@ -270,21 +269,21 @@ func (w *world) Majority(ctx context.Context, db string) (walstream.Position, er
 	return w.log.Last(db), nil
 }
 
-// has sets what a majority has on disk; the zero value: all that is logged.
+// setCommitted sets the position that is durable on a quorum. The zero position means the end of the log.
 func (w *world) has(pos walstream.Position) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.sure = pos
 }
 
-// hears sets whether the cluster can be told.
+// allowReports sets whether Tell succeeds.
 func (w *world) hears(can bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.deaf = !can
 }
 
-// doubts sets why nothing may be deleted by what clocks show.
+// setClockErr sets the error that Config.Agree returns. A non-nil error suspends deletions.
 func (w *world) doubts(why error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -346,7 +345,7 @@ func (w *world) did(k EventKind) int {
 	return w.events[k]
 }
 
-// count returns the requests of some kinds so far.
+// requestCount returns the number of store requests of the given kinds so far.
 func (w *world) asked(kinds ...store.Kind) (n int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -372,11 +371,11 @@ func (f *memFile) WriteAt(b []byte, off int64) (int, error) {
 	return copy(f.content[off:], b), nil
 }
 
-// restored restores to a target and compares the result with what was there after
-// the transaction that it says it is.
+// restored restores to a target, compares the result with the recorded content of the transaction it
+// reached, and returns that transaction.
 func (w *world) restored(t restore.Target) (walstream.TXID, error) { return w.restoredWith(w.seals, t) }
 
-// restoredWith is restored by somebody with these keys.
+// restoredWith is like restored but decrypts with the given keys.
 func (w *world) restoredWith(keys *sealed.Keys, t restore.Target) (walstream.TXID, error) {
 	ctx, st := context.Background(), w.open(keys)
 	plan, err := restore.NewSource(st, testDB).Plan(ctx, t)
@@ -400,7 +399,7 @@ func (w *world) restoredWith(keys *sealed.Keys, t restore.Target) (walstream.TXI
 	return plan.TXID, nil
 }
 
-// wantRestored checks that the archive restores to a transaction.
+// wantRestored checks that a restore to t yields transaction want.
 func (w *world) wantRestored(t restore.Target, want walstream.TXID) {
 	w.t.Helper()
 	got, err := w.restored(t)
