@@ -17,7 +17,7 @@ import (
 )
 
 // laneConcurrency is the maximum number of concurrent jobs in each lane, across all databases.
-var atOnce = [lanes]int{laneUpload: 4, laneUpkeep: 2, laneTest: 1}
+var laneConcurrency = [lanes]int{laneUpload: 4, laneMaintenance: 2, laneTest: 1}
 
 // Archiver archives a node's databases during one term. It is safe for concurrent use. Create one with
 // [New] and start it with [Archiver.Run].
@@ -34,32 +34,32 @@ type Archiver struct {
 
 // Database holds the archiver's state for one database.
 type Database struct {
-	a       *Archiver
-	name    string
-	touched atomic.Bool   // a commit was seen since the last upload began
-	logged  atomic.Int64  // total bytes of all commits seen
-	telling chan struct{} // semaphore, held while a report is being published
-	tasks   [lanes]*task
+	a         *Archiver
+	name      string
+	touched   atomic.Bool   // a commit was seen since the last upload began
+	logged    atomic.Int64  // total bytes of all commits seen
+	reporting chan struct{} // semaphore, held while a report is being published
+	tasks     [lanes]*task
 
 	// Guarded by a.mu:
-	plan    *planner
-	gone    bool      // the database was removed by Forget
-	seen    time.Time // when touched was set
-	written int64     // the part of logged that is archived
-	errs    [lanes]error
-	waiting waiters          // callers waiting for a snapshot
-	flushes waiters          // callers waiting for an upload to finish
-	testers waiters          // callers waiting for a test restore to finish
-	sent    map[string]int64 // sizes, by key, of the objects uploaded since the last restorability check
+	plan            *planner
+	forgotten       bool      // the database was removed by Forget
+	seen            time.Time // when touched was set
+	written         int64     // the part of logged that is archived
+	errs            [lanes]error
+	snapshotWaiters waiters          // callers waiting for a snapshot
+	flushWaiters    waiters          // callers waiting for an upload to finish
+	testWaiters     waiters          // callers waiting for a test restore to finish
+	uploadedSizes   map[string]int64 // sizes, by key, of the objects uploaded since the last restorability check
 
 	// Used only by the running job of the upload lane:
-	until walstream.TXID // last TXID of a segment whose upload must be retried; 0 if none
+	retryEnd walstream.TXID // last TXID of a segment whose upload must be retried; 0 if none
 	// Used only by the running job of the maintenance lane:
-	heal    bool             // the archive is damaged, so build the next snapshot from the database
-	proven  map[string]int64 // sizes, by key, of the objects that passed the last check
-	outline *restore.Outline // outline of the last checked plan; nil forces a full listing
-	whole   time.Time        // time of the last full listing
-	renewed bool             // a snapshot for the current encryption recipients was requested
+	heal           bool             // the archive is damaged, so build the next snapshot from the database
+	proven         map[string]int64 // sizes, by key, of the objects that passed the last check
+	outline        *restore.Outline // outline of the last checked plan; nil forces a full listing
+	fullListAt     time.Time        // time of the last full listing
+	rekeyRequested bool             // a snapshot for the current encryption recipients was requested
 
 	folder folder
 }
@@ -96,16 +96,16 @@ func (a *Archiver) Database(name string) *Database {
 	if d := a.databases[name]; d != nil {
 		return d
 	}
-	now, told := time.Now(), a.cfg.Node.Report(name)
-	d := &Database{a: a, name: name, telling: make(chan struct{}, 1), plan: newPlanner(a.cfg.Policy, told, now)}
+	now, lastReport := time.Now(), a.cfg.Node.Report(name)
+	d := &Database{a: a, name: name, reporting: make(chan struct{}, 1), plan: newPlanner(a.cfg.Policy, lastReport, now)}
 	for l := range lanes {
 		d.tasks[l] = &task{d: d, lane: l, index: -1}
 	}
 	a.databases[name] = d
-	if last := a.cfg.Log.Last(name); last.TXID != told.TXID || last.Checksum != told.Checksum {
+	if last := a.cfg.Log.Last(name); last.TXID != lastReport.TXID || last.Checksum != lastReport.Checksum {
 		d.touchLocked(now)
 	}
-	if a.cfg.Encrypted && told.TXID != 0 {
+	if a.cfg.Encrypted && lastReport.TXID != 0 {
 		d.plan.proveBy(now.Add(proveAfter)) // check the recipients even if the database is idle
 	}
 	a.scheduleLocked(d, now)
@@ -125,13 +125,13 @@ func (a *Archiver) Forget(name string) {
 		return
 	}
 	delete(a.databases, name)
-	d.gone = true
+	d.forgotten = true
 	for l, t := range d.tasks {
 		a.queue.remove(t)
 		a.starved[l] = slices.DeleteFunc(a.starved[l], func(s *task) bool { return s == t })
 		t.starved = false
 	}
-	d.waiting.answer(ErrUnknown)
+	d.snapshotWaiters.notify(ErrUnknown)
 }
 
 // Touch notifies the archiver that a transaction of the given size was logged. It is cheap and blocks only
@@ -188,7 +188,7 @@ func (a *Archiver) startDue(ctx context.Context, jobs *sync.WaitGroup) time.Dura
 		a.starved[t.lane] = append(a.starved[t.lane], t)
 	}
 	for l := range lanes {
-		for a.running[l] < atOnce[l] && len(a.starved[l]) > 0 {
+		for a.running[l] < laneConcurrency[l] && len(a.starved[l]) > 0 {
 			t := a.starved[l][0]
 			a.starved[l] = a.starved[l][1:]
 			t.starved = false
@@ -218,24 +218,24 @@ func (a *Archiver) run(ctx context.Context, t *task, j job) {
 	a.running[t.lane]--
 	switch {
 	case t.lane == laneTest: // test restores record their own result in the planner
-		t.d.testers.answer(err)
+		t.d.testWaiters.notify(err)
 	case err == nil:
 		if t.d.plan.succeeded(t.lane, j) {
 			t.d.errs[t.lane] = nil
 		}
 		if !t.d.plan.wanted {
-			t.d.waiting.answer(nil)
+			t.d.snapshotWaiters.notify(nil)
 		}
 	case ctx.Err() == nil:
 		t.d.plan.failed(t.lane, j, now)
 		t.d.errs[t.lane] = err
-		t.d.waiting.answer(err)
+		t.d.snapshotWaiters.notify(err)
 		a.cfg.Observe(Event{Database: t.d.name, Kind: KindError, Time: now})
 		a.cfg.Logger.Warn("archiving goes on later", "database", t.d.name, "error", err,
 			"retry_in", t.d.plan.retry[t.lane].Sub(now))
 	}
 	if t.lane == laneUpload {
-		t.d.flushes.answer(err)
+		t.d.flushWaiters.notify(err)
 	}
 	a.scheduleLocked(t.d, now)
 	a.wakeUp()
@@ -246,11 +246,11 @@ func (a *Archiver) do(ctx context.Context, d *Database, j job) error {
 	case jobUpload:
 		return a.upload(ctx, d)
 	case jobReport:
-		return a.tell(ctx, d)
+		return a.publishReport(ctx, d)
 	case jobSnapshot:
 		return a.snapshot(ctx, d)
 	case jobCompact, jobProve, jobSweep, jobRemove:
-		return a.upkeep(ctx, d, j)
+		return a.maintain(ctx, d, j)
 	case jobTest:
 		return a.test(ctx, d)
 	}
@@ -259,7 +259,7 @@ func (a *Archiver) do(ctx context.Context, d *Database, j job) error {
 
 // maintain runs a job that works on existing objects: compaction, a restorability check, a sweep or a
 // deletion.
-func (a *Archiver) upkeep(ctx context.Context, d *Database, j job) error {
+func (a *Archiver) maintain(ctx context.Context, d *Database, j job) error {
 	s, err := a.cfg.Node.Store(ctx)
 	if err != nil {
 		return err
@@ -272,7 +272,7 @@ func (a *Archiver) upkeep(ctx context.Context, d *Database, j job) error {
 	}
 	now, err := a.storeTime(ctx, s)
 	if errors.Is(err, errClocks) {
-		a.putOff(d, err)
+		a.postponeDeletes(d, err)
 		return nil
 	}
 	if err != nil {
@@ -286,7 +286,7 @@ func (a *Archiver) upkeep(ctx context.Context, d *Database, j job) error {
 
 // scheduleLocked queues each idle lane of d for the time when its next job is due.
 func (a *Archiver) scheduleLocked(d *Database, now time.Time) {
-	if d.gone {
+	if d.forgotten {
 		return
 	}
 	for l, t := range d.tasks {
@@ -309,10 +309,10 @@ func (a *Archiver) wakeUp() {
 }
 
 // publishReport reports the archive progress of d to the cluster.
-func (a *Archiver) tell(ctx context.Context, d *Database) error {
+func (a *Archiver) publishReport(ctx context.Context, d *Database) error {
 	select {
-	case d.telling <- struct{}{}:
-		defer func() { <-d.telling }()
+	case d.reporting <- struct{}{}:
+		defer func() { <-d.reporting }()
 	case <-ctx.Done():
 		return fmt.Errorf("tell the cluster what is archived of %s: %w", d.name, ctx.Err())
 	}
@@ -334,7 +334,7 @@ func (a *Archiver) update(d *Database, change func(p *planner, now time.Time)) {
 }
 
 // termFolder returns the folder that receives this term's objects for d.
-func (a *Archiver) place(d *Database, s store.Store) layout.Folder {
+func (a *Archiver) termFolder(d *Database, s store.Store) layout.Folder {
 	return layout.EpochFolder(d.name, a.cfg.Epoch, s.Directory())
 }
 
@@ -367,7 +367,7 @@ func (a *Archiver) Status(name string) Status {
 		Proven: d.plan.proven.TXID, ProvenAt: d.plan.proven.At, Tested: d.plan.tests.last,
 		Found: !d.plan.archived.IsZero(), Err: errors.Join(append(d.errs[:], d.plan.expired(time.Now()))...)}
 	if s.TXID == 0 {
-		s.TXID, s.Checksum, s.Time = d.plan.told.TXID, d.plan.told.Checksum, d.plan.told.Time
+		s.TXID, s.Checksum, s.Time = d.plan.lastReport.TXID, d.plan.lastReport.Checksum, d.plan.lastReport.Time
 	}
 	if last := a.cfg.Log.Last(name).TXID; last > s.TXID {
 		s.Transactions = uint64(last - s.TXID)
@@ -386,7 +386,7 @@ func (a *Archiver) Snapshot(ctx context.Context, name string) (walstream.Positio
 		return walstream.Position{}, fmt.Errorf("archive a snapshot of %s: %w", name, ErrUnknown)
 	}
 	done := make(chan error, 1)
-	d.waiting = append(d.waiting, done)
+	d.snapshotWaiters = append(d.snapshotWaiters, done)
 	now := time.Now()
 	d.plan.wantSnapshot(a.cfg.Log.Last(name).TXID, now)
 	a.scheduleLocked(d, now)
@@ -400,10 +400,10 @@ func (a *Archiver) Snapshot(ctx context.Context, name string) (walstream.Positio
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	d.waiting = slices.DeleteFunc(d.waiting, func(c chan error) bool { return c == done })
+	d.snapshotWaiters = slices.DeleteFunc(d.snapshotWaiters, func(c chan error) bool { return c == done })
 	if err != nil {
 		return walstream.Position{}, fmt.Errorf("archive a snapshot of %s: %w", name,
-			errors.Join(err, d.errs[laneUpload], d.errs[laneUpkeep]))
+			errors.Join(err, d.errs[laneUpload], d.errs[laneMaintenance]))
 	}
 	return d.plan.snapshotPos, nil
 }
@@ -412,7 +412,7 @@ func (a *Archiver) Snapshot(ctx context.Context, name string) (walstream.Positio
 type waiters []chan error
 
 // notify sends the job's result to all waiters and clears the list.
-func (w *waiters) answer(err error) {
+func (w *waiters) notify(err error) {
 	for _, c := range *w {
 		c <- err
 	}

@@ -22,14 +22,14 @@ func TestArchive(t *testing.T) {
 		w.newTerm(testPolicy())
 		w.run(10*time.Minute, 200*time.Millisecond)
 		time.Sleep(2 * time.Second)
-		if n := w.did(KindSegment); n < 500 || n > 600 {
+		if n := w.eventCount(KindSegment); n < 500 || n > 600 {
 			t.Errorf("%d segments in 10 minutes", n)
 		}
-		if n := w.did(KindCompaction); n < 20 || n > 24 {
+		if n := w.eventCount(KindCompaction); n < 20 || n > 24 {
 			t.Errorf("%d compactions in 10 minutes, want 20 of 30 s and 2 of 5 min", n)
 		}
-		if w.tells > 65 {
-			t.Errorf("the cluster was told %d times in 10 minutes", w.tells)
+		if w.reportCount > 65 {
+			t.Errorf("the cluster was told %d times in 10 minutes", w.reportCount)
 		}
 		w.wantRestored(restore.Target{}, w.pos.TXID)
 		for range 10 {
@@ -45,9 +45,9 @@ func TestArchive(t *testing.T) {
 			}
 		}
 		time.Sleep(time.Hour) // let the pending jobs finish
-		puts, lists := w.asked(store.KindPut), w.asked(store.KindList)
+		puts, lists := w.requestCount(store.KindPut), w.requestCount(store.KindList)
 		time.Sleep(10 * time.Hour)
-		if n := w.asked(store.KindPut) - puts + w.asked(store.KindList) - lists; n != 0 {
+		if n := w.requestCount(store.KindPut) - puts + w.requestCount(store.KindList) - lists; n != 0 {
 			t.Errorf("%d requests in 10 idle hours", n)
 		}
 	})
@@ -67,15 +67,15 @@ func TestTerms(t *testing.T) {
 		w.newTerm(testPolicy())
 		time.Sleep(time.Minute) // wait for the restorability check and the report
 		w.wantRestored(restore.Target{}, w.pos.TXID)
-		if n := w.did(KindSnapshot); n != 1 {
+		if n := w.eventCount(KindSnapshot); n != 1 {
 			t.Errorf("%d snapshots, want the first one only", n)
 		}
-		before, puts := len(w.store.Keys()), w.asked(store.Kinds()...)
+		before, puts := len(w.store.Keys()), w.requestCount(store.Kinds()...)
 		for range 5 {
 			w.newTerm(testPolicy())
 			time.Sleep(time.Minute)
 		}
-		if after, asked := len(w.store.Keys()), w.asked(store.Kinds()...); after != before || asked != puts {
+		if after, asked := len(w.store.Keys()), w.requestCount(store.Kinds()...); after != before || asked != puts {
 			t.Errorf("idle terms: %d objects more, %d requests", after-before, asked-puts)
 		}
 	})
@@ -107,7 +107,7 @@ func TestMajority(t *testing.T) {
 		t := w.t
 		for _, begun := range []bool{false, true} {
 			sure := w.pos
-			w.has(sure)
+			w.setCommitted(sure)
 			if !begun {
 				w.commit()
 				w.newTerm(testPolicy())
@@ -123,7 +123,7 @@ func TestMajority(t *testing.T) {
 			} else if keys := w.store.Keys(); len(keys) > 0 {
 				t.Errorf("it is archived: %v", keys)
 			}
-			w.has(walstream.Position{})
+			w.setCommitted(walstream.Position{})
 			w.commit()
 			time.Sleep(retryLongest + 5*time.Second)
 			w.wantRestored(restore.Target{}, w.pos.TXID)
@@ -148,9 +148,9 @@ func TestBacklog(t *testing.T) {
 			t.Errorf("status with the store away: %+v", s)
 		}
 		w.store.Inject()
-		segments := w.did(KindSegment)
+		segments := w.eventCount(KindSegment)
 		time.Sleep(retryLongest + 20*time.Second)
-		if n := w.did(KindSegment) - segments; n < 10 {
+		if n := w.eventCount(KindSegment) - segments; n < 10 {
 			t.Errorf("%d segments, want the backlog in parts", n)
 		}
 		w.wantRestored(restore.Target{}, w.pos.TXID)
@@ -189,7 +189,7 @@ func TestGap(t *testing.T) {
 			in.Before = true
 			w.wantRestored(in, before)
 		}
-		if n := w.did(KindSnapshot); n != 2 {
+		if n := w.eventCount(KindSnapshot); n != 2 {
 			t.Errorf("%d snapshots, want 2", n)
 		}
 	})
@@ -224,7 +224,7 @@ func TestOtherLine(t *testing.T) {
 		w.run(20*time.Second, 100*time.Millisecond)
 		time.Sleep(2 * time.Second)
 		w.wantRestored(restore.Target{}, w.pos.TXID)
-		if n := w.did(KindSnapshot); n != 1 {
+		if n := w.eventCount(KindSnapshot); n != 1 {
 			t.Errorf("%d snapshots, want 1: a boundary was on the line", n)
 		}
 	})
@@ -283,9 +283,9 @@ func TestNewestIsRemoved(t *testing.T) {
 		if got, err := w.restored(restore.Target{}); err != nil || got >= w.pos.TXID || got+20 < w.pos.TXID {
 			t.Errorf("without %s: restored to %d of %d, %v", last, got, w.pos.TXID, err)
 		}
-		told := w.did(KindError)
+		lastReport := w.eventCount(KindError)
 		time.Sleep(2 * time.Minute)
-		if w.did(KindError) == told {
+		if w.eventCount(KindError) == lastReport {
 			t.Error("nobody has missed it")
 		}
 		w.wantRestored(restore.Target{}, w.pos.TXID)
@@ -338,9 +338,9 @@ func TestManyIdle(t *testing.T) {
 			w.archiver.Database("idle" + walstream.TXID(i).String())
 		}
 		time.Sleep(2 * time.Hour)
-		asked := w.asked(store.Kinds()...)
+		asked := w.requestCount(store.Kinds()...)
 		time.Sleep(24 * time.Hour)
-		if n := w.asked(store.Kinds()...) - asked; n < 1 || n > 5 {
+		if n := w.requestCount(store.Kinds()...) - asked; n < 1 || n > 5 {
 			t.Errorf("%d requests in an idle day", n)
 		}
 	})

@@ -34,17 +34,17 @@ func (a *Archiver) storeTime(ctx context.Context, s store.Store) (time.Time, err
 }
 
 // postponeDeletes delays the sweeps and deletions of d by retryClocks.
-func (a *Archiver) putOff(d *Database, why error) {
+func (a *Archiver) postponeDeletes(d *Database, why error) {
 	// Debug level is enough because the node's status reports the clock problem.
 	a.cfg.Logger.Debug("nothing is deleted from the archive", "database", d.name, "retry_in", retryClocks, "reason", why)
 	a.update(d, func(p *planner, now time.Time) {
-		p.keptUntil = now.Add(retryClocks)
-		p.sweepAt = later(p.sweepAt, p.keptUntil)
+		p.noDeletesUntil = now.Add(retryClocks)
+		p.sweepAt = later(p.sweepAt, p.noDeletesUntil)
 	})
 }
 
 // clampToNow returns t, or now if t is in the future because it was recorded by a clock that ran ahead.
-func past(t, now time.Time) time.Time {
+func clampToNow(t, now time.Time) time.Time {
 	if t.After(now) {
 		return now
 	}

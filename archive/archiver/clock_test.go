@@ -12,20 +12,20 @@ import (
 )
 
 // skewedStore is a store whose clock is behind this host's.
-type behind struct {
+type skewedStore struct {
 	store.Store
 	by time.Duration
 }
 
 // Stat implements [store.Store].
-func (b behind) Stat(ctx context.Context, key string) (store.Object, error) {
+func (b skewedStore) Stat(ctx context.Context, key string) (store.Object, error) {
 	o, err := b.Store.Stat(ctx, key)
 	o.Modified = o.Modified.Add(-b.by)
 	return o, err
 }
 
 // List implements [store.Store].
-func (b behind) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
+func (b skewedStore) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
 	return func(yield func(store.Object, error) bool) {
 		for o, err := range b.Store.List(ctx, prefix, after, delimited) {
 			o.Modified = o.Modified.Add(-b.by)
@@ -46,7 +46,7 @@ func TestStoreTells(t *testing.T) {
 		w.newTerm(p)
 		began := time.Now()
 		w.run(40*time.Minute, 6*time.Second)
-		if n := w.did(KindDelete); n == 0 {
+		if n := w.eventCount(KindDelete); n == 0 {
 			w.t.Error("nothing was deleted: merged segments should be")
 		}
 		for age := time.Minute; age < 35*time.Minute; age += time.Minute {
@@ -65,19 +65,19 @@ func TestNothingGoesInDoubt(t *testing.T) {
 		w.newTerm(sweepPolicy())
 		for range 2 {
 			w.run(10*time.Minute, 5*time.Second)
-			w.doubts(errTest)
+			w.setClockErr(errTest)
 			time.Sleep(time.Second) // let running jobs finish
-			deleted := w.did(KindDelete)
+			deleted := w.eventCount(KindDelete)
 			if deleted == 0 {
 				w.t.Fatal("nothing was deleted before")
 			}
 			w.run(10*time.Minute, 5*time.Second)
-			if n := w.did(KindDelete) - deleted; n > 0 {
+			if n := w.eventCount(KindDelete) - deleted; n > 0 {
 				w.t.Errorf("%d times something was deleted", n)
 			}
-			w.doubts(nil)
+			w.setClockErr(nil)
 			w.run(3*time.Minute, 5*time.Second)
-			if w.did(KindDelete) == deleted {
+			if w.eventCount(KindDelete) == deleted {
 				w.t.Error("nothing is deleted once the clocks agree")
 			}
 		}

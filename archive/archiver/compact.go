@@ -25,7 +25,7 @@ func (a *Archiver) compact(ctx context.Context, s store.Store, d *Database) erro
 		if len(inputs) == 0 {
 			return lost
 		}
-		err := a.mending(ctx, s, d, func() error { return a.merge(ctx, s, d, inputs) })
+		err := a.withRepair(ctx, s, d, func() error { return a.merge(ctx, s, d, inputs) })
 		hole, isHole := errors.AsType[*restore.Hole](err)
 		switch {
 		case err == nil:
@@ -36,7 +36,7 @@ func (a *Archiver) compact(ctx context.Context, s store.Store, d *Database) erro
 		lost, d.heal = fmt.Errorf("merge segments of %s: the archive is damaged, and goes on from a new snapshot: %w", d.name,
 			err), true
 		a.update(d, func(p *planner, now time.Time) {
-			p.lost(hole.Segment)
+			p.dropLost(hole.Segment)
 			p.wantSnapshot(max(p.archived.TXID, p.snapshotPos.TXID+1), now)
 		})
 	}
@@ -51,7 +51,7 @@ func (a *Archiver) merge(ctx context.Context, s store.Store, d *Database, inputs
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
 	c := layout.Contents{Epoch: last.Epoch, Pre: first.Pre, Post: last.Post, Time: last.Time}
-	o, err := a.putFile(ctx, s, d, a.place(d, s), first.Level+1, f, c)
+	o, err := a.putFile(ctx, s, d, a.termFolder(d, s), first.Level+1, f, c)
 	if err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func (a *Archiver) mergeSegments(ctx context.Context, s store.Store, d *Database
 	inputs []object) (_ *ltxfile.File, err error) {
 	c := ltxfile.NewCollector(a.cfg.Dir)
 	defer func() { err = errors.Join(err, c.Close()) }()
-	folder := &restore.Folder{Folder: a.place(d, s), Manifest: layout.Epoch{Epoch: a.cfg.Epoch}}
+	folder := &restore.Folder{Folder: a.termFolder(d, s), Manifest: layout.Epoch{Epoch: a.cfg.Epoch}}
 	for _, in := range inputs {
 		step := restore.Step{Folder: folder, Object: restore.Object{Segment: in.Segment}}
 		got, err := restore.ReadStep(ctx, s, step, c.AddFile)

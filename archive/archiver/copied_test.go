@@ -39,7 +39,7 @@ func TestGoesOnWithACopy(t *testing.T) {
 			if _, err := w.archiver.Snapshot(w.t.Context(), testDB); err != nil {
 				w.t.Error(err)
 			}
-			if n := w.did(KindError); n != 0 {
+			if n := w.eventCount(KindError); n != 0 {
 				w.t.Errorf("%d errors", n)
 			}
 			w.wantRestored(restore.Target{}, w.pos.TXID)

@@ -24,9 +24,9 @@ func (a *Archiver) Flush(ctx context.Context, name string) error {
 			return nil
 		}
 		ended := make(chan error, 1)
-		d.flushes = append(d.flushes, ended)
+		d.flushWaiters = append(d.flushWaiters, ended)
 		now := time.Now()
-		d.plan.hurry(now)
+		d.plan.requestFlush(now)
 		a.scheduleLocked(d, now)
 		a.mu.Unlock()
 		a.wakeUp()
@@ -38,7 +38,7 @@ func (a *Archiver) Flush(ctx context.Context, name string) error {
 		case <-ctx.Done():
 			a.mu.Lock()
 			defer a.mu.Unlock()
-			d.flushes = slices.DeleteFunc(d.flushes, func(c chan error) bool { return c == ended })
+			d.flushWaiters = slices.DeleteFunc(d.flushWaiters, func(c chan error) bool { return c == ended })
 			return fmt.Errorf("archive %s: %w", name, ctx.Err())
 		}
 	}

@@ -14,7 +14,7 @@ func TestEncryptedManifestLost(t *testing.T) {
 	keys := newKey(t).keys(t)
 	for name, bad := range map[string][]byte{"deleted": nil, "emptied": {}, "zeros": make([]byte, 100)} {
 		inWorld(t, func(w *world) {
-			w.seals = keys
+			w.sealKeys = keys
 			w.newTerm(testPolicy())
 			w.run(40*time.Second, 700*time.Millisecond)
 			for _, key := range w.store.Keys() {

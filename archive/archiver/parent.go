@@ -19,12 +19,12 @@ import (
 // Anything beyond it was archived by a primary whose last commits were lost in a recovery from quorum loss.
 // If the archive has nothing on this timeline, findEnd records nothing and the folder starts with a
 // snapshot.
-func (a *Archiver) find(ctx context.Context, s store.Store, d *Database) error {
+func (a *Archiver) findEnd(ctx context.Context, s store.Store, d *Database) error {
 	epochs, err := restore.NewSource(s, d.name).Epochs(ctx)
 	if err != nil {
 		return err
 	}
-	told := a.cfg.Node.Report(d.name)
+	lastReport := a.cfg.Node.Report(d.name)
 	for _, epoch := range slices.Backward(epochs) {
 		if epoch > a.cfg.Epoch {
 			a.cfg.Logger.Warn("the archive has a folder of a later epoch than this node's", "database", d.name, "epoch", epoch)
@@ -37,11 +37,11 @@ func (a *Archiver) find(ctx context.Context, s store.Store, d *Database) error {
 				return fmt.Errorf("look for where the archive of %s ends: %w", d.name, err)
 			}
 		}
-		e, err := a.endIn(ctx, s, d, epoch, told)
+		e, err := a.findEndInFolder(ctx, s, d, epoch, lastReport)
 		if err != nil {
 			return err
 		}
-		if !e.pos.IsZero() && (epoch == a.cfg.Epoch || d.folder.goOnFrom(e)) {
+		if !e.pos.IsZero() && (epoch == a.cfg.Epoch || d.folder.setParent(e)) {
 			var waiting []object
 			if epoch == a.cfg.Epoch {
 				if waiting, err = a.unmerged(ctx, s, d); err != nil {
@@ -62,8 +62,8 @@ func (a *Archiver) find(ctx context.Context, s store.Store, d *Database) error {
 // unregistered and registered again in this term, or if a response from the store was lost. The error wraps
 // [ErrForeign] if another node wrote the manifest.
 func (a *Archiver) resume(ctx context.Context, s store.Store, d *Database) error {
-	key := a.place(d, s).Manifest()
-	text, err := readAll(ctx, s, key)
+	key := a.termFolder(d, s).Manifest()
+	text, err := readManifest(ctx, s, key)
 	if err != nil {
 		return err
 	}
@@ -80,7 +80,7 @@ func (a *Archiver) resume(ctx context.Context, s store.Store, d *Database) error
 
 // unmerged returns the segments in this term's folder that have not been merged yet, in order.
 func (a *Archiver) unmerged(ctx context.Context, s store.Store, d *Database) (all []object, err error) {
-	f, top, merged := a.place(d, s), layout.Level(len(a.policy().Compaction)), walstream.TXID(0)
+	f, top, merged := a.termFolder(d, s), layout.Level(len(a.policy().Compaction)), walstream.TXID(0)
 	for l := top; l >= layout.LevelRaw; l-- {
 		segments, err := f.List(ctx, s, l, merged)
 		if err != nil {
@@ -111,19 +111,19 @@ func (a *Archiver) unmerged(ctx context.Context, s store.Store, d *Database) (al
 // findEndInFolder returns the newest boundary in the epoch's folder that is on this node's timeline, or one
 // with a zero position if there is none. If the last report names this folder and the log confirms it, only
 // raw segments after the reported position are listed.
-func (a *Archiver) endIn(ctx context.Context, s store.Store, d *Database, epoch walstream.Epoch,
-	told Report) (end, error) {
+func (a *Archiver) findEndInFolder(ctx context.Context, s store.Store, d *Database, epoch walstream.Epoch,
+	lastReport Report) (archiveEnd, error) {
 	f := layout.EpochFolder(d.name, epoch, s.Directory())
 	levels, after := layout.Levels(), walstream.TXID(0)
-	known := told.Epoch == epoch && told.TXID != 0 && a.confirms(d, told.TXID, told.Checksum)
+	known := lastReport.Epoch == epoch && lastReport.TXID != 0 && a.logConfirms(d, lastReport.TXID, lastReport.Checksum)
 	if known {
-		levels, after = []layout.Level{layout.LevelRaw}, told.TXID
+		levels, after = []layout.Level{layout.LevelRaw}, lastReport.TXID
 	}
 	var segments []layout.Segment
 	for _, l := range levels {
 		found, err := f.List(ctx, s, l, after)
 		if err != nil {
-			return end{}, err
+			return archiveEnd{}, err
 		}
 		for _, o := range found {
 			segments = append(segments, o.Segment)
@@ -132,28 +132,28 @@ func (a *Archiver) endIn(ctx context.Context, s store.Store, d *Database, epoch 
 	slices.SortFunc(segments, func(x, y layout.Segment) int {
 		return cmp.Or(cmp.Compare(x.Max, y.Max), cmp.Compare(x.Level, y.Level))
 	})
-	e, err := a.newest(ctx, s, d, f, segments)
+	e, err := a.newestConfirmed(ctx, s, d, f, segments)
 	if err != nil || !e.pos.IsZero() {
 		e.epoch = epoch
 		return e, err
 	}
 	if known {
-		pos := walstream.Position{Epoch: epoch, TXID: told.TXID, Checksum: told.Checksum}
-		return end{epoch: epoch, pos: pos, at: told.Time}, nil
+		pos := walstream.Position{Epoch: epoch, TXID: lastReport.TXID, Checksum: lastReport.Checksum}
+		return archiveEnd{epoch: epoch, pos: pos, at: lastReport.Time}, nil
 	}
 	// A restore would prefer these foreign segments as newer than this node's commits.
 	if n := len(segments); epoch == a.cfg.Epoch && n > 0 && segments[n-1].Max >= a.cfg.Log.Last(d.name).TXID {
-		return end{}, fmt.Errorf("look for where the archive of %s ends: %w: %s has other commits up to %d", d.name,
+		return archiveEnd{}, fmt.Errorf("look for where the archive of %s ends: %w: %s has other commits up to %d", d.name,
 			ErrForeign, f.Prefix, segments[n-1].Max)
 	}
-	return end{}, nil
+	return archiveEnd{}, nil
 }
 
 // newestConfirmed returns the last boundary of segments that is on this node's timeline. If one boundary is
 // on the timeline, so are all earlier ones, which allows a binary search.
-func (a *Archiver) newest(ctx context.Context, s store.Store, d *Database, f layout.Folder,
-	segments []layout.Segment) (end, error) {
-	var best end
+func (a *Archiver) newestConfirmed(ctx context.Context, s store.Store, d *Database, f layout.Folder,
+	segments []layout.Segment) (archiveEnd, error) {
+	var best archiveEnd
 	low, high := 0, len(segments)
 	for try := high - 1; low < high; try = (low + high) / 2 {
 		o, err := s.Stat(ctx, f.Key(segments[try]))
@@ -163,7 +163,7 @@ func (a *Archiver) newest(ctx context.Context, s store.Store, d *Database, f lay
 				high = min(high-1, len(segments))
 				continue
 			}
-			return end{}, err
+			return archiveEnd{}, err
 		}
 		if layout.Lost(o.Meta) { // copied without metadata, so its checksum is unknown
 			high = try
@@ -171,11 +171,11 @@ func (a *Archiver) newest(ctx context.Context, s store.Store, d *Database, f lay
 		}
 		c, err := layout.ParseContents(o.Meta)
 		if err != nil {
-			return end{}, fmt.Errorf("%s: %w", o.Key, err)
+			return archiveEnd{}, fmt.Errorf("%s: %w", o.Key, err)
 		}
 		txid := segments[try].Max
-		if a.confirms(d, txid, c.Post) {
-			best = end{pos: walstream.Position{Epoch: c.Epoch, TXID: txid, Checksum: c.Post}, at: c.Time}
+		if a.logConfirms(d, txid, c.Post) {
+			best = archiveEnd{pos: walstream.Position{Epoch: c.Epoch, TXID: txid, Checksum: c.Post}, at: c.Time}
 			low = try + 1
 		} else {
 			high = try
@@ -185,7 +185,7 @@ func (a *Archiver) newest(ctx context.Context, s store.Store, d *Database, f lay
 }
 
 // logConfirms reports whether this node's log has transaction txid with the database checksum sum.
-func (a *Archiver) confirms(d *Database, txid walstream.TXID, sum walstream.Checksum) bool {
+func (a *Archiver) logConfirms(d *Database, txid walstream.TXID, sum walstream.Checksum) bool {
 	pos, ok := a.cfg.Log.At(d.name, txid)
 	return ok && pos.TXID == txid && pos.Checksum == sum
 }

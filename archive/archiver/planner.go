@@ -28,9 +28,9 @@ const (
 type lane int
 
 const (
-	laneUpload lane = iota // jobUpload, jobReport
-	laneUpkeep             // all jobs that are in neither of the other lanes
-	laneTest               // jobTest
+	laneUpload      lane = iota // jobUpload, jobReport
+	laneMaintenance             // all jobs that are in neither of the other lanes
+	laneTest                    // jobTest
 	lanes
 )
 
@@ -38,7 +38,7 @@ const (
 const (
 	retryFirst   = time.Second
 	retryLongest = time.Minute
-	retryRefused = time.Hour
+	retryDenied  = time.Hour
 )
 
 // object is a segment or snapshot that was written in this term.
@@ -54,55 +54,55 @@ type planner struct {
 	policy Policy
 	began  time.Time // start of the term
 
-	dirty    time.Time          // when the oldest unarchived commit was seen; zero if none
-	hurried  bool               // a caller of Flush is waiting
-	folder   walstream.Epoch    // epoch of the folder in which the archive ends
-	archived walstream.Position // end of the archive on this node's timeline; zero if unknown
-	at       time.Time          // commit time at archived
-	keep     walstream.TXID     // a segment must end at this TXID; 0 if none
+	dirty          time.Time          // when the oldest unarchived commit was seen; zero if none
+	flushRequested bool               // a caller of Flush is waiting
+	folder         walstream.Epoch    // epoch of the folder in which the archive ends
+	archived       walstream.Position // end of the archive on this node's timeline; zero if unknown
+	at             time.Time          // commit time at archived
+	restorePoint   walstream.TXID     // a segment must end at this TXID; 0 if none
 
 	pending [][]object  // by level, the segments not yet merged into the next level, in order
 	due     []time.Time // by level, when the next merge is due; zero if nothing is pending
 
-	snapshot    time.Time          // when the newest snapshot was created
-	snapshotPos walstream.Position // position of this term's newest snapshot
-	changed     bool               // transactions were archived after the newest snapshot
-	sweepAt     time.Time          // next sweep; zero if none is scheduled
-	proveAt     time.Time          // next restorability check; zero if nothing is archived
-	proven      Proof              // the last successful restorability check
-	tests       tests              // state of test restores
-	distrusted  bool               // a test restore found damage, so build the next snapshot from the database
-	healAt      time.Time          // when an unrestorable archive gets a new snapshot; zero if it is restorable
-	healWait    time.Duration      // backoff before the next such snapshot
-	deletes     []Range
-	removeAt    time.Time // earliest time to execute an entry of deletes
-	keptUntil   time.Time // deletions are suspended until this time
-	told        Report
-	toldAt      time.Time      // when lastReport was published; zero if not in this term
-	wanted      bool           // a snapshot was requested
-	wantedTXID  walstream.TXID // the requested snapshot must include this transaction
+	snapshot       time.Time          // when the newest snapshot was created
+	snapshotPos    walstream.Position // position of this term's newest snapshot
+	changed        bool               // transactions were archived after the newest snapshot
+	sweepAt        time.Time          // next sweep; zero if none is scheduled
+	proveAt        time.Time          // next restorability check; zero if nothing is archived
+	proven         Proof              // the last successful restorability check
+	tests          testState          // state of test restores
+	distrusted     bool               // a test restore found damage, so build the next snapshot from the database
+	healAt         time.Time          // when an unrestorable archive gets a new snapshot; zero if it is restorable
+	healWait       time.Duration      // backoff before the next such snapshot
+	deletes        []Range
+	removeAt       time.Time // earliest time to execute an entry of deletes
+	noDeletesUntil time.Time // deletions are suspended until this time
+	lastReport     Report
+	reportedAt     time.Time      // when lastReport was published; zero if not in this term
+	wanted         bool           // a snapshot was requested
+	wantedTXID     walstream.TXID // the requested snapshot must include this transaction
 
-	failures [lanes]int
-	culprit  [lanes]job // the job that failed last in each lane
-	retry    [lanes]time.Time
+	failures   [lanes]int
+	lastFailed [lanes]job // the job that failed last in each lane
+	retry      [lanes]time.Time
 }
 
 // newPlanner returns a planner for the start of a term. lastReport is the last report that the cluster
 // received.
-func newPlanner(p Policy, told Report, now time.Time) *planner {
-	told.Snapshot, told.Proven.At, told.Tested.At = past(told.Snapshot, now), past(told.Proven.At, now),
-		past(told.Tested.At, now)
+func newPlanner(p Policy, lastReport Report, now time.Time) *planner {
+	lastReport.Snapshot, lastReport.Proven.At, lastReport.Tested.At = clampToNow(lastReport.Snapshot, now), clampToNow(lastReport.Proven.At, now),
+		clampToNow(lastReport.Tested.At, now)
 	s := &planner{
-		policy: p, began: now, told: told, keep: told.Keep, deletes: slices.Clone(told.Deletes), removeAt: now,
-		snapshot: told.Snapshot,
+		policy: p, began: now, lastReport: lastReport, restorePoint: lastReport.Keep, deletes: slices.Clone(lastReport.Deletes), removeAt: now,
+		snapshot: lastReport.Snapshot,
 		pending:  make([][]object, p.Levels()), due: make([]time.Time, p.Levels()),
-		proven: told.Proven, tests: tests{last: told.Tested, after: now.Add(proveAfter)},
+		proven: lastReport.Proven, tests: testState{last: lastReport.Tested, after: now.Add(proveAfter)},
 	}
 	if s.snapshot.IsZero() {
 		s.snapshot = now
 	}
-	if told.TXID != 0 {
-		s.proveAt = later(told.Proven.At.Add(proveIdle), now.Add(proveAfter))
+	if lastReport.TXID != 0 {
+		s.proveAt = later(lastReport.Proven.At.Add(proveIdle), now.Add(proveAfter))
 	}
 	return s
 }
@@ -157,7 +157,7 @@ func after(t time.Time, d time.Duration) time.Time {
 }
 
 func (s *planner) uploadAt() time.Time {
-	if s.hurried {
+	if s.flushRequested {
 		return s.dirty
 	}
 	return after(s.dirty, s.policy.Segment)
@@ -166,12 +166,12 @@ func (s *planner) uploadAt() time.Time {
 func (s *planner) reportAt() time.Time {
 	now := s.report()
 	switch {
-	case s.told.same(now):
+	case s.lastReport.same(now):
 		return time.Time{}
-	case s.toldAt.IsZero() || !slices.Equal(s.told.Deletes, now.Deletes):
+	case s.reportedAt.IsZero() || !slices.Equal(s.lastReport.Deletes, now.Deletes):
 		return longAgo
 	}
-	return s.toldAt.Add(s.policy.Progress)
+	return s.reportedAt.Add(s.policy.Progress)
 }
 
 // longAgo is the due time of a job that should run immediately.
@@ -180,10 +180,10 @@ var longAgo = time.Unix(0, 0)
 // removeDue returns when the next deletion is due. It returns the zero time unless a pending deletion has
 // been reported to the cluster.
 func (s *planner) removeDue() time.Time {
-	if !slices.ContainsFunc(s.deletes, func(r Range) bool { return slices.Contains(s.told.Deletes, r) }) {
+	if !slices.ContainsFunc(s.deletes, func(r Range) bool { return slices.Contains(s.lastReport.Deletes, r) }) {
 		return time.Time{}
 	}
-	return later(s.removeAt, s.keptUntil)
+	return later(s.removeAt, s.noDeletesUntil)
 }
 
 func (s *planner) snapshotAt() time.Time {
@@ -208,9 +208,9 @@ func (s *planner) sawCommit(now time.Time) {
 }
 
 // requestFlush makes the next upload due without waiting for the segment interval.
-func (s *planner) hurry(now time.Time) {
+func (s *planner) requestFlush(now time.Time) {
 	s.sawCommit(now)
-	s.hurried = true
+	s.flushRequested = true
 }
 
 // found records that the archive is complete up to pos on this node's timeline, and ends in the given
@@ -244,7 +244,7 @@ func (s *planner) uploaded(folder walstream.Epoch, o object, pos walstream.Posit
 
 // caughtUp records a finished upload. dirty is when the first commit since the start of the upload was
 // seen, or zero if there was none.
-func (s *planner) caughtUp(dirty time.Time) { s.dirty, s.hurried = dirty, false }
+func (s *planner) caughtUp(dirty time.Time) { s.dirty, s.flushRequested = dirty, false }
 
 // add schedules a sweep and, unless o is in the top level, queues o for merging into the next level.
 func (s *planner) add(o object, now time.Time) {
@@ -344,21 +344,21 @@ func (s *planner) madeSnapshot(pos walstream.Position, now time.Time) {
 
 // report returns the current report for the cluster.
 func (s *planner) report() Report {
-	r := s.told
+	r := s.lastReport
 	if !s.archived.IsZero() {
 		r = Report{Epoch: s.folder, TXID: s.archived.TXID, Checksum: s.archived.Checksum, Time: s.at,
 			Snapshot: s.snapshot.UTC()}
 	}
 	r.Deletes, r.Keep = slices.Clone(s.deletes), 0
 	r.Proven, r.Tested = s.proven, s.tests.last
-	if s.keep > r.TXID {
-		r.Keep = s.keep
+	if s.restorePoint > r.TXID {
+		r.Keep = s.restorePoint
 	}
 	return r
 }
 
 // reported records that r was published to the cluster.
-func (s *planner) reported(r Report, now time.Time) { s.told, s.toldAt = r, now }
+func (s *planner) reported(r Report, now time.Time) { s.lastReport, s.reportedAt = r, now }
 
 // swept records the result of a sweep: the expired ranges, and when more will expire (zero if nothing will
 // until more is written). Deletions that were already scheduled are unchanged.
@@ -393,7 +393,7 @@ func (s *planner) removable(now time.Time) (ranges, void []Range, next time.Dura
 			void = append(void, r)
 		case wait > 0:
 			next = min(next, wait)
-		case slices.Contains(s.told.Deletes, r):
+		case slices.Contains(s.lastReport.Deletes, r):
 			ranges = append(ranges, r)
 		}
 	}
@@ -407,24 +407,24 @@ func (s *planner) removed(ranges []Range, next time.Time) {
 }
 
 // deleteDenied suspends deletions for retryDenied because the store denied one. Other jobs are unaffected.
-func (s *planner) refused(now time.Time) { s.keptUntil = now.Add(retryRefused) }
+func (s *planner) deleteDenied(now time.Time) { s.noDeletesUntil = now.Add(retryDenied) }
 
 // failed delays the lane with exponential backoff. A failed maintenance job may indicate damage, so a
 // restorability check is scheduled first.
 func (s *planner) failed(l lane, j job, now time.Time) {
-	if l == laneUpkeep && s.healAt.IsZero() {
+	if l == laneMaintenance && s.healAt.IsZero() {
 		s.proveBy(now)
 	}
 	wait := min(retryFirst<<min(s.failures[l], 16), retryLongest)
 	s.failures[l]++
-	s.culprit[l], s.retry[l] = j, now.Add(wait)
+	s.lastFailed[l], s.retry[l] = j, now.Add(wait)
 }
 
 // succeeded clears the lane's retry delay and reports whether its run of failures has ended. A successful
 // restorability check does not end the failures of another job, which may still be failing.
 func (s *planner) succeeded(l lane, j job) bool {
 	s.retry[l] = time.Time{}
-	if j == jobProve && s.failures[l] > 0 && s.culprit[l] != jobProve {
+	if j == jobProve && s.failures[l] > 0 && s.lastFailed[l] != jobProve {
 		return false
 	}
 	s.failures[l] = 0

@@ -48,7 +48,7 @@ func (r Range) covers(o Range) bool {
 func (r Report) same(o Report) bool {
 	return r.Epoch == o.Epoch && r.TXID == o.TXID && r.Checksum == o.Checksum && r.Snapshot.Equal(o.Snapshot) &&
 		slices.Equal(r.Deletes, o.Deletes) &&
-		!o.Proven.news(r.Proven) && !o.Tested.news(r.Tested)
+		!o.Proven.worthReporting(r.Proven) && !o.Tested.worthReporting(r.Tested)
 }
 
 // Encode returns the report as it is stored in the Raft state.

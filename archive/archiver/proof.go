@@ -18,7 +18,7 @@ const (
 	// proofGrace is how long a proof may be overdue before the archive counts as failing.
 	proofGrace = 6 * time.Hour
 	// proofReportInterval is how much newer a proof of the same transaction must be to justify a new report.
-	proofNews = time.Hour
+	proofReportInterval = time.Hour
 )
 
 // Expired returns an error if the restorability check (due daily while the database is idle) or the test
@@ -49,7 +49,9 @@ func later(a, b time.Time) time.Time {
 
 // worthReporting reports whether p differs enough from the last reported proof to justify a report on its
 // own.
-func (p Proof) news(told Proof) bool { return p.TXID != told.TXID || p.At.Sub(told.At) >= proofNews }
+func (p Proof) worthReporting(lastReport Proof) bool {
+	return p.TXID != lastReport.TXID || p.At.Sub(lastReport.At) >= proofReportInterval
+}
 
 // expired calls [Report.Expired] for the primary's current report. A missing proof counts as made at the
 // start of the term.

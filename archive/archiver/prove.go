@@ -19,7 +19,7 @@ const (
 	proveIdle = 24 * time.Hour
 	// fullListInterval is how often a check lists all objects. Other checks list only the objects of the
 	// previous plan and newer ones.
-	proveWhole = time.Hour
+	fullListInterval = time.Hour
 	// healFirst and healLongest are the limits of the backoff between snapshots of an unrestorable archive. The
 	// delay doubles as long as the snapshots do not help.
 	healFirst   = 15 * time.Second
@@ -30,21 +30,21 @@ const (
 // node's state, and inspects the plan's objects. It repairs damage from the log where possible, and
 // otherwise schedules a snapshot from the database.
 func (a *Archiver) prove(ctx context.Context, s store.Store, d *Database) error {
-	if time.Since(d.whole) >= proveWhole {
-		d.outline, d.whole = nil, time.Now()
+	if time.Since(d.fullListAt) >= fullListInterval {
+		d.outline, d.fullListAt = nil, time.Now()
 	}
 	all := d.outline == nil
 	var plan *restore.Plan
 	var outline *restore.Outline
 	var good map[string]int64
-	err := a.mending(ctx, s, d, func() (err error) {
-		plan, outline, good, err = restore.NewSource(s, d.name).Prove(ctx, d.outline, a.seen(d))
+	err := a.withRepair(ctx, s, d, func() (err error) {
+		plan, outline, good, err = restore.NewSource(s, d.name).Prove(ctx, d.outline, a.trustedSizes(d))
 		return err
 	})
 	if Unusable(err) {
 		a.cfg.Observe(Event{Database: d.name, Kind: KindError, Time: time.Now()})
 		d.proven, d.outline, d.heal = nil, nil, true
-		d.folder.renew()
+		d.folder.invalidateManifest()
 		a.update(d, func(p *planner, now time.Time) { p.broken(now) })
 		return fmt.Errorf("the archive of %s can't be restored, and goes on from a snapshot of the database: %w", d.name, err)
 	}
@@ -52,21 +52,21 @@ func (a *Archiver) prove(ctx context.Context, s store.Store, d *Database) error 
 		return fmt.Errorf("look whether the archive of %s can be restored: %w", d.name, err)
 	}
 	if all {
-		err = a.mendDetail(ctx, s, d, plan)
+		err = a.repairLevelGaps(ctx, s, d, plan)
 	}
 	d.proven, d.outline = good, outline
 	a.update(d, func(p *planner, now time.Time) { p.proved(plan.TXID, now) })
-	return errors.Join(err, a.renewManifests(ctx, s, plan), a.renew(ctx, s, d, plan))
+	return errors.Join(err, a.renewManifests(ctx, s, plan), a.snapshotForNewRecipients(ctx, s, d, plan))
 }
 
 // trustedSizes returns the sizes, by key, of the objects that a check need not open if the store lists the
 // same size: those that passed the previous check and those uploaded since. It resets the latter set.
 // Compactions and test restores still read these objects in full.
-func (a *Archiver) seen(d *Database) map[string]int64 {
+func (a *Archiver) trustedSizes(d *Database) map[string]int64 {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	all := maps.Clone(d.sent)
-	d.sent = nil
+	all := maps.Clone(d.uploadedSizes)
+	d.uploadedSizes = nil
 	if all == nil {
 		return d.proven
 	}
@@ -97,7 +97,7 @@ func rewrite(ctx context.Context, s store.Store, key string) error {
 	if err != nil {
 		return err
 	}
-	text, err := readAll(ctx, s, key)
+	text, err := readManifest(ctx, s, key)
 	if err != nil {
 		return err
 	}

@@ -19,7 +19,7 @@ func TestHealsEncrypted(t *testing.T) { heals(t, newKey(t).keys(t)) }
 func heals(t *testing.T, keys *sealed.Keys) {
 	inWorld(t, func(w *world) {
 		t := w.t
-		w.seals = keys
+		w.sealKeys = keys
 		for i := range 30 {
 			if i%10 == 0 {
 				w.newTerm(testPolicy())
@@ -69,9 +69,9 @@ func TestFewRequests(t *testing.T) {
 		p.Compaction, p.Detail, p.Test = []time.Duration{}, []time.Duration{}, -1
 		w.newTerm(p)
 		w.run(20*time.Second, 500*time.Millisecond)
-		gets, segments := w.asked(store.KindGet), w.did(KindSegment)
+		gets, segments := w.requestCount(store.KindGet), w.eventCount(KindSegment)
 		w.run(2*time.Minute, 500*time.Millisecond)
-		gets, segments = w.asked(store.KindGet)-gets, w.did(KindSegment)-segments
+		gets, segments = w.requestCount(store.KindGet)-gets, w.eventCount(KindSegment)-segments
 		if segments < 50 || gets > 30 {
 			w.t.Errorf("%d objects were read while %d segments were written", gets, segments)
 		}

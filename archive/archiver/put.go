@@ -29,22 +29,22 @@ func (a *Archiver) putFile(ctx context.Context, s store.Store, d *Database, fold
 	key, meta := folder.Key(o.Segment), o.Contents.Meta()
 	err := s.Put(ctx, key, f, meta)
 	if errors.Is(err, store.ErrExists) {
-		return o, same(ctx, s, key, o.size, meta)
+		return o, verifyExisting(ctx, s, key, o.size, meta)
 	}
 	if err == nil {
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		if d.sent == nil {
-			d.sent = map[string]int64{}
+		if d.uploadedSizes == nil {
+			d.uploadedSizes = map[string]int64{}
 		}
-		d.sent[key] = o.size
+		d.uploadedSizes[key] = o.size
 	}
 	return o, err
 }
 
 // verifyExisting returns nil if the object has the given size and metadata. The metadata includes a
 // checksum, so the content then matches too.
-func same(ctx context.Context, s store.Store, key string, size int64, meta store.Meta) error {
+func verifyExisting(ctx context.Context, s store.Store, key string, size int64, meta store.Meta) error {
 	got, err := s.Stat(ctx, key)
 	switch {
 	case err != nil:
@@ -57,19 +57,19 @@ func same(ctx context.Context, s store.Store, key string, size int64, meta store
 
 // folder is the state of this term's folder for one database.
 type folder struct {
-	mu     sync.Mutex
-	parent end    // where the folder branches from its parent; guarded by mu
-	begun  bool   // the manifest is stored; guarded by mu
-	text   []byte // the encoded manifest, fixed at the first attempt to store it; guarded by mu
+	mu          sync.Mutex
+	parent      archiveEnd // where the folder branches from its parent; guarded by mu
+	hasManifest bool       // the manifest is stored; guarded by mu
+	text        []byte     // the encoded manifest, fixed at the first attempt to store it; guarded by mu
 }
 
 // ensureManifest stores the folder's manifest if necessary. It must be called before any other object is
 // written to the folder.
-func (a *Archiver) begin(ctx context.Context, s store.Store, d *Database, pageSize uint32) (err error) {
+func (a *Archiver) ensureManifest(ctx context.Context, s store.Store, d *Database, pageSize uint32) (err error) {
 	f := &d.folder
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.begun {
+	if f.hasManifest {
 		return nil
 	}
 	if f.text == nil {
@@ -82,26 +82,26 @@ func (a *Archiver) begin(ctx context.Context, s store.Store, d *Database, pageSi
 			return err
 		}
 	}
-	key := a.place(d, s).Manifest()
+	key := a.termFolder(d, s).Manifest()
 	err = s.Put(ctx, key, store.Bytes(f.text), layout.ManifestMeta(a.cfg.Name, a.cfg.File(d.name)))
 	if errors.Is(err, store.ErrExists) {
-		err = a.ownText(ctx, s, d, key, f.text)
+		err = a.verifyManifest(ctx, s, d, key, f.text)
 	}
 	if err != nil {
 		return fmt.Errorf("begin folder of %s: %w", d.name, err)
 	}
-	f.begun = true
-	a.cfg.Logger.Info("archiving into a new folder", "database", d.name, "folder", a.place(d, s).Prefix,
+	f.hasManifest = true
+	a.cfg.Logger.Info("archiving into a new folder", "database", d.name, "folder", a.termFolder(d, s).Prefix,
 		"parent", f.parent.epoch, "branch", f.parent.pos.TXID)
 	return nil
 }
 
 // invalidateManifest makes the next ensureManifest store the same manifest again if it is missing or
 // damaged. It reports whether the manifest's content is known.
-func (f *folder) renew() bool {
+func (f *folder) invalidateManifest() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.begun = false
+	f.hasManifest = false
 	return f.text != nil
 }
 
@@ -109,13 +109,13 @@ func (f *folder) renew() bool {
 func (f *folder) resume(m layout.Epoch, text []byte) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.parent = end{epoch: m.Parent, pos: walstream.Position{TXID: m.Branch, Checksum: m.BranchChecksum}}
-	f.text, f.begun = text, true
+	f.parent = archiveEnd{epoch: m.Parent, pos: walstream.Position{TXID: m.Branch, Checksum: m.BranchChecksum}}
+	f.text, f.hasManifest = text, true
 }
 
 // setParent sets the folder's branch point, unless a manifest may already be stored. It reports whether the
 // branch point equals e.
-func (f *folder) goOnFrom(e end) bool {
+func (f *folder) setParent(e archiveEnd) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.text == nil {
@@ -125,7 +125,7 @@ func (f *folder) goOnFrom(e end) bool {
 }
 
 // pendingParent returns the parent epoch, and reports whether the folder has a parent but no manifest yet.
-func (f *folder) before() (walstream.Epoch, bool) {
+func (f *folder) pendingParent() (walstream.Epoch, bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.parent.epoch, f.text == nil && f.parent.epoch != 0
@@ -133,12 +133,12 @@ func (f *folder) before() (walstream.Epoch, bool) {
 
 // verifyManifest returns nil if the stored manifest equals text. It replaces a corrupt manifest, such as an
 // empty one, with text. Any other manifest yields [ErrForeign].
-func (a *Archiver) ownText(ctx context.Context, s store.Store, d *Database, key string, text []byte) error {
+func (a *Archiver) verifyManifest(ctx context.Context, s store.Store, d *Database, key string, text []byte) error {
 	o, err := s.Stat(ctx, key)
 	if err != nil {
 		return err
 	}
-	got, err := readAll(ctx, s, key)
+	got, err := readManifest(ctx, s, key)
 	if errors.Is(err, store.ErrDamaged) {
 		got, err = nil, nil
 	}
@@ -153,7 +153,7 @@ func (a *Archiver) ownText(ctx context.Context, s store.Store, d *Database, key 
 }
 
 // readManifest returns the bytes of a manifest.
-func readAll(ctx context.Context, s store.Store, key string) ([]byte, error) {
+func readManifest(ctx context.Context, s store.Store, key string) ([]byte, error) {
 	r, _, err := s.Get(ctx, key, 0, layout.MaxManifest)
 	if err != nil {
 		return nil, err
@@ -166,7 +166,7 @@ func readAll(ctx context.Context, s store.Store, key string) ([]byte, error) {
 }
 
 // archiveEnd is a segment boundary on this node's timeline, in any folder. The zero value means none.
-type end struct {
+type archiveEnd struct {
 	epoch walstream.Epoch // epoch of the folder
 	pos   walstream.Position
 	at    time.Time // commit time at pos

@@ -17,9 +17,9 @@ type encrypting interface {
 
 // snapshotForNewRecipients requests a snapshot, at most once, if the plan needs an object that is
 // unencrypted or encrypted for other than the current recipients.
-func (a *Archiver) renew(ctx context.Context, s store.Store, d *Database, plan *restore.Plan) error {
+func (a *Archiver) snapshotForNewRecipients(ctx context.Context, s store.Store, d *Database, plan *restore.Plan) error {
 	e, ok := s.(encrypting)
-	if !ok || d.renewed {
+	if !ok || d.rekeyRequested {
 		return nil
 	}
 	for _, step := range plan.Steps {
@@ -31,7 +31,7 @@ func (a *Archiver) renew(ctx context.Context, s store.Store, d *Database, plan *
 		if current {
 			continue
 		}
-		d.renewed = true
+		d.rekeyRequested = true
 		a.cfg.Logger.Info("the archive is to be read by others than before: it goes on from a new snapshot",
 			"database", d.name, "last", manifest)
 		a.update(d, func(p *planner, now time.Time) { p.wantSnapshot(p.archived.TXID, now) })

@@ -24,11 +24,11 @@ const levelSpare = layout.LevelSnapshot - 1
 // replaceSnapshot uploads a snapshot even if one exists for the same transaction. Objects are never
 // overwritten, so it uploads a spare copy, deletes the old snapshot, uploads the new one and deletes the
 // spare. The archive is restorable at every step.
-func (a *Archiver) putAnew(ctx context.Context, s store.Store, d *Database, f *ltxfile.File,
+func (a *Archiver) replaceSnapshot(ctx context.Context, s store.Store, d *Database, f *ltxfile.File,
 	c layout.Contents) (object, error) {
-	place := a.place(d, s)
-	own := place.Key(layout.Segment{Level: layout.LevelSnapshot, Min: 1, Max: f.Header.Max})
-	spare := place.Key(layout.Segment{Level: levelSpare, Min: 1, Max: f.Header.Max})
+	termDir := a.termFolder(d, s)
+	own := termDir.Key(layout.Segment{Level: layout.LevelSnapshot, Min: 1, Max: f.Header.Max})
+	spare := termDir.Key(layout.Segment{Level: levelSpare, Min: 1, Max: f.Header.Max})
 	_, err := s.Stat(ctx, own)
 	switch {
 	case errors.Is(err, store.ErrNotFound):
@@ -39,7 +39,7 @@ func (a *Archiver) putAnew(ctx context.Context, s store.Store, d *Database, f *l
 	if err := s.Delete(ctx, spare); err != nil && !errors.Is(err, store.ErrDenied) { // left by an interrupted attempt
 		return object{}, err
 	}
-	o, err := a.putFile(ctx, s, d, place, levelSpare, f, c)
+	o, err := a.putFile(ctx, s, d, termDir, levelSpare, f, c)
 	if err != nil {
 		return object{}, err
 	}

@@ -54,7 +54,7 @@ func TestOtherRecipients(t *testing.T) {
 				nil, first.keys(t), second.keys(t, first),
 				third.keys(t), // the older keys are lost
 			} {
-				w.seals = keys
+				w.sealKeys = keys
 				w.newTerm(testPolicy())
 				if atRest && i > 0 {
 					time.Sleep(time.Minute)
@@ -100,14 +100,14 @@ func TestEncryptionCostsNoWrites(t *testing.T) {
 	var puts, gets, objects []int
 	for _, keys := range []*sealed.Keys{nil, newKey(t).keys(t)} {
 		inWorld(t, func(w *world) {
-			w.seals = keys
+			w.sealKeys = keys
 			w.newTerm(testPolicy())
 			for range 100 {
 				w.commit()
 				time.Sleep(700 * time.Millisecond)
 			}
 			time.Sleep(time.Minute)
-			puts, gets, objects = append(puts, w.asked(store.KindPut)), append(gets, w.asked(store.KindGet, store.KindHead)), append(objects, len(w.store.Keys()))
+			puts, gets, objects = append(puts, w.requestCount(store.KindPut)), append(gets, w.requestCount(store.KindGet, store.KindHead)), append(objects, len(w.store.Keys()))
 		})
 	}
 	t.Logf("for 100 commits: PUT %v, GET and HEAD %v, objects %v", puts, gets, objects)

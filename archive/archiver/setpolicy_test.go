@@ -16,9 +16,9 @@ func TestSetPolicy(t *testing.T) {
 		slow := Policy{Segment: time.Hour, Compaction: []time.Duration{2 * time.Hour, 3 * time.Hour, 4 * time.Hour}}.WithDefaults()
 		w.newTerm(slow)
 		w.run(time.Minute, time.Second)
-		before := w.did(KindSegment) // baseline after the start of the term
+		before := w.eventCount(KindSegment) // baseline after the start of the term
 		w.run(time.Minute, time.Second)
-		if n := w.did(KindSegment); n != before {
+		if n := w.eventCount(KindSegment); n != before {
 			t.Errorf("%d segments in a minute by the slow policy", n-before)
 		}
 		other := testPolicy()
@@ -27,7 +27,7 @@ func TestSetPolicy(t *testing.T) {
 			t.Errorf("fewer levels: %v", err)
 		}
 		w.run(time.Minute, time.Second)
-		if n := w.did(KindSegment); n != before {
+		if n := w.eventCount(KindSegment); n != before {
 			t.Errorf("the refused policy has written %d segments", n-before)
 		}
 		if err := w.archiver.SetPolicy(testPolicy()); err != nil {
@@ -38,10 +38,10 @@ func TestSetPolicy(t *testing.T) {
 			t.Errorf("what has waited: %v", err)
 		}
 		w.run(time.Minute, time.Second)
-		if n := w.did(KindSegment) - before; n < 25 || n > 61 {
+		if n := w.eventCount(KindSegment) - before; n < 25 || n > 61 {
 			t.Errorf("%d segments in a minute by the quick policy", n)
 		}
-		if n := w.did(KindCompaction); n < 1 {
+		if n := w.eventCount(KindCompaction); n < 1 {
 			t.Errorf("%d compactions", n)
 		}
 	})

@@ -29,9 +29,9 @@ func (a *Archiver) snapshot(ctx context.Context, d *Database) (err error) {
 	}
 	var f *ltxfile.File
 	var c layout.Contents
-	anew := a.writesAnew(d)
+	replace := a.prepareSnapshot(d)
 	if !d.heal {
-		err = a.mending(ctx, s, d, func() (err error) {
+		err = a.withRepair(ctx, s, d, func() (err error) {
 			f, c, err = compose.Snapshot(ctx, a.cfg.Dir, s, d.name, a.archived(d))
 			return err
 		})
@@ -49,8 +49,8 @@ func (a *Archiver) snapshot(ctx context.Context, d *Database) (err error) {
 		return err
 	}
 	put := a.putSnapshot
-	if anew || d.heal {
-		put = a.putAnew
+	if replace || d.heal {
+		put = a.replaceSnapshot
 	}
 	o, err := put(ctx, s, d, f, c)
 	if err = errors.Join(err, f.Close()); err != nil {
@@ -70,7 +70,7 @@ func (a *Archiver) snapshot(ctx context.Context, d *Database) (err error) {
 // prepareSnapshot reports whether the snapshot may have to replace an existing one. That is the case if it
 // was not requested and nothing has changed, so it is due to the age of the previous snapshot or to damage.
 // If a test restore found damage, prepareSnapshot also sets d.heal.
-func (a *Archiver) writesAnew(d *Database) bool {
+func (a *Archiver) prepareSnapshot(d *Database) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if d.plan.distrusted {

@@ -22,15 +22,15 @@ type epochFolder struct {
 }
 
 // listFolders lists all folders of a database that have a manifest, in epoch order.
-func look(ctx context.Context, s store.Store, db string) ([]*epochFolder, error) {
+func listFolders(ctx context.Context, s store.Store, db string) ([]*epochFolder, error) {
 	epochs, err := restore.NewSource(s, db).Epochs(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var folders []*epochFolder
 	for _, epoch := range epochs {
-		place := layout.EpochFolder(db, epoch, s.Directory())
-		text, err := readAll(ctx, s, place.Manifest())
+		termDir := layout.EpochFolder(db, epoch, s.Directory())
+		text, err := readManifest(ctx, s, termDir.Manifest())
 		// skip folders that no key can decrypt, too
 		if errors.Is(err, store.ErrNotFound) || errors.Is(err, store.ErrSealed) {
 			continue
@@ -40,22 +40,22 @@ func look(ctx context.Context, s store.Store, db string) ([]*epochFolder, error)
 		}
 		f := &epochFolder{}
 		if f.Epoch, err = layout.DecodeEpoch(text, db, epoch); err != nil {
-			return nil, fmt.Errorf("%s: %w", place.Manifest(), err)
+			return nil, fmt.Errorf("%s: %w", termDir.Manifest(), err)
 		}
 		for _, l := range layout.Levels() {
-			if f.levels[l], err = place.List(ctx, s, l, 0); err != nil {
+			if f.levels[l], err = termDir.List(ctx, s, l, 0); err != nil {
 				return nil, err
 			}
 		}
 		folders = append(folders, f)
 	}
-	chain(folders)
+	setChainLimits(folders)
 	return folders, nil
 }
 
 // setChainLimits sets the limit of each folder on the chain: no limit for the newest folder, and the branch
 // point for each ancestor.
-func chain(folders []*epochFolder) {
+func setChainLimits(folders []*epochFolder) {
 	want, limit := walstream.Epoch(0), ^walstream.TXID(0)
 	for i, f := range slices.Backward(folders) {
 		if i == len(folders)-1 || f.Epoch.Epoch == want {
@@ -188,7 +188,7 @@ func (w *sweep) folder(f *epochFolder, based bool) {
 // sweep finds expired objects and records them in the planner, so that the next report announces their
 // deletion.
 func (a *Archiver) sweep(ctx context.Context, s store.Store, d *Database, now time.Time) error {
-	folders, err := look(ctx, s, d.name)
+	folders, err := listFolders(ctx, s, d.name)
 	if err != nil {
 		return fmt.Errorf("look for what the archive of %s need not keep: %w", d.name, err)
 	}
@@ -203,7 +203,7 @@ func (a *Archiver) sweep(ctx context.Context, s store.Store, d *Database, now ti
 }
 
 // deleteBatchSize is the maximum number of objects per delete request.
-const deleteAtOnce = 1000
+const deleteBatchSize = 1000
 
 // remove deletes the ranges whose grace period has passed. It first checks that they are still expired,
 // because a recovery from quorum loss may have branched from them. A denied deletion is not a failure,
@@ -217,7 +217,7 @@ func (a *Archiver) remove(ctx context.Context, s store.Store, d *Database, now t
 		a.update(d, done)
 		return nil
 	}
-	folders, err := look(ctx, s, d.name)
+	folders, err := listFolders(ctx, s, d.name)
 	if err != nil {
 		return fmt.Errorf("look for what the archive of %s need not keep: %w", d.name, err)
 	}
@@ -230,9 +230,9 @@ func (a *Archiver) remove(ctx context.Context, s store.Store, d *Database, now t
 		n, err := removeRange(ctx, s, d.name, r)
 		deleted += n
 		if errors.Is(err, store.ErrDenied) {
-			a.update(d, func(p *planner, now time.Time) { p.refused(now) })
+			a.update(d, func(p *planner, now time.Time) { p.deleteDenied(now) })
 			a.cfg.Logger.Warn("the archive's credentials may not delete: what it need not keep stays, and is for a lifecycle rule or somebody else to delete",
-				"database", d.name, "retry_in", retryRefused, "error", err)
+				"database", d.name, "retry_in", retryDenied, "error", err)
 			return nil
 		}
 		if err != nil {
@@ -266,7 +266,7 @@ func removeRange(ctx context.Context, s store.Store, db string, r Range) (int, e
 			}
 		}
 	}
-	for part := range slices.Chunk(keys, deleteAtOnce) {
+	for part := range slices.Chunk(keys, deleteBatchSize) {
 		if err := s.Delete(ctx, part...); err != nil {
 			return 0, err
 		}

@@ -27,7 +27,7 @@ func TestDeletesWait(t *testing.T) {
 		w.newTerm(sweepPolicy())
 		before, gone := w.store.Keys(), 0
 		for second := range 1200 {
-			w.hears(second/200%2 == 0)
+			w.allowReports(second/200%2 == 0)
 			w.commit()
 			time.Sleep(time.Second)
 			now := w.store.Keys()
@@ -36,7 +36,7 @@ func TestDeletesWait(t *testing.T) {
 					continue
 				}
 				gone++
-				if !w.mayGo(key, sweepPolicy().Grace) {
+				if !w.deletionAllowed(key, sweepPolicy().Grace) {
 					t.Fatalf("%s was deleted after %d s; the cluster was told last of %+v", key, second, w.decided[max(0, len(w.decided)-3):])
 				}
 			}
@@ -50,7 +50,7 @@ func TestDeletesWait(t *testing.T) {
 
 // deletionAllowed reports whether the cluster received a deletion that covers key and was decided at least
 // grace ago.
-func (w *world) mayGo(key string, grace time.Duration) bool {
+func (w *world) deletionAllowed(key string, grace time.Duration) bool {
 	w.t.Helper()
 	dir, name := path.Split(key)
 	folder, level := path.Split(path.Clean(dir))
@@ -83,7 +83,7 @@ func TestMergedGo(t *testing.T) {
 				raw++
 			}
 		}
-		if all := w.did(KindSegment); raw == 0 || raw > all/3 {
+		if all := w.eventCount(KindSegment); raw == 0 || raw > all/3 {
 			w.t.Errorf("%d of %d segments are left after 10 minutes, want those of the last one or two", raw, all)
 		}
 	})
@@ -97,14 +97,14 @@ func TestKeptWithoutDelete(t *testing.T) {
 		w.newTerm(sweepPolicy())
 		w.run(30*time.Minute, time.Second)
 		all := len(w.store.Keys())
-		if s := w.archiver.Status(testDB); s.Err != nil || w.did(KindError) != 0 || w.did(KindDelete) != 0 {
-			w.t.Errorf("%v; %d errors, %d deletes", s.Err, w.did(KindError), w.did(KindDelete))
+		if s := w.archiver.Status(testDB); s.Err != nil || w.eventCount(KindError) != 0 || w.eventCount(KindDelete) != 0 {
+			w.t.Errorf("%v; %d errors, %d deletes", s.Err, w.eventCount(KindError), w.eventCount(KindDelete))
 		}
-		if tries := w.asked(store.KindDelete); tries == 0 || tries > 2 {
+		if tries := w.requestCount(store.KindDelete); tries == 0 || tries > 2 {
 			w.t.Errorf("%d requests to delete in half an hour", tries)
 		}
 		w.store.Inject()
-		w.run(retryRefused, time.Second)
+		w.run(retryDenied, time.Second)
 		if left := len(w.store.Keys()); left > all/2 {
 			w.t.Errorf("%d objects are left of %d once they may be deleted", left, all)
 		}

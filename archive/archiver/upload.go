@@ -41,7 +41,7 @@ func (a *Archiver) uploadTo(ctx context.Context, d *Database) error {
 	}
 	at := a.archived(d)
 	if at.IsZero() {
-		if err := a.find(ctx, s, d); err != nil {
+		if err := a.findEnd(ctx, s, d); err != nil {
 			return err
 		}
 		at = a.archived(d)
@@ -49,7 +49,7 @@ func (a *Archiver) uploadTo(ctx context.Context, d *Database) error {
 	for slow := time.Duration(0); at.TXID < goal.TXID; {
 		err, began := compose.ErrGap, time.Now()
 		if !at.IsZero() {
-			err = a.segment(ctx, s, d, at, goal, slow)
+			err = a.uploadSegment(ctx, s, d, at, goal, slow)
 			slow = time.Since(began)
 		}
 		if errors.Is(err, compose.ErrGap) {
@@ -57,8 +57,8 @@ func (a *Archiver) uploadTo(ctx context.Context, d *Database) error {
 				a.cfg.Logger.Warn("the log has lost commits that were not archived: the archive goes on from a snapshot, and can't restore to what is between",
 					"database", d.name, "archived", at, "now", goal, "reason", err)
 			}
-			d.until = 0
-			err = a.base(ctx, s, d)
+			d.retryEnd = 0
+			err = a.uploadBase(ctx, s, d)
 		}
 		if err != nil {
 			return err
@@ -77,11 +77,11 @@ func (a *Archiver) archived(d *Database) walstream.Position {
 // uploadSegment uploads one segment with the transactions after from, up to goal or the segment's limits.
 // slow is the duration of the previous upload. A retry uses the same boundaries and therefore the same
 // bytes, so it recognizes an earlier attempt that did reach the store.
-func (a *Archiver) segment(ctx context.Context, s store.Store, d *Database, from, goal walstream.Position,
+func (a *Archiver) uploadSegment(ctx context.Context, s store.Store, d *Database, from, goal walstream.Position,
 	slow time.Duration) (err error) {
-	until := a.until(d, from, goal)
-	if d.until != 0 {
-		until = d.until
+	until := a.segmentLimit(d, from, goal)
+	if d.retryEnd != 0 {
+		until = d.retryEnd
 	}
 	c := ltxfile.NewCollector(a.cfg.Dir)
 	defer func() { err = errors.Join(err, c.Close()) }()
@@ -94,19 +94,19 @@ func (a *Archiver) segment(ctx context.Context, s store.Store, d *Database, from
 		return err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	if err := a.continues(ctx, s, d, f.Header.PageSize); err != nil {
+	if err := a.checkParent(ctx, s, d, f.Header.PageSize); err != nil {
 		return err
 	}
-	if err := a.begin(ctx, s, d, f.Header.PageSize); err != nil {
+	if err := a.ensureManifest(ctx, s, d, f.Header.PageSize); err != nil {
 		return err
 	}
-	d.until = last.TXID
-	o, err := a.putFile(ctx, s, d, a.place(d, s), layout.LevelRaw, f,
+	d.retryEnd = last.TXID
+	o, err := a.putFile(ctx, s, d, a.termFolder(d, s), layout.LevelRaw, f,
 		layout.Contents{Epoch: last.Epoch, Pre: from.Checksum, Post: last.Checksum, Time: at})
 	if err != nil {
 		return err
 	}
-	d.until = 0
+	d.retryEnd = 0
 	a.update(d, func(p *planner, now time.Time) { p.uploaded(a.cfg.Epoch, o, last, now) })
 	a.cfg.Observe(Event{Database: d.name, Kind: KindSegment, Bytes: o.size, Time: time.Now()})
 	return nil
@@ -114,12 +114,12 @@ func (a *Archiver) segment(ctx context.Context, s store.Store, d *Database, from
 
 // checkParent verifies that a new folder with the given page size can continue its parent. The error wraps
 // [compose.ErrGap] if the parent's manifest is unusable or has another page size.
-func (a *Archiver) continues(ctx context.Context, s store.Store, d *Database, pageSize uint32) error {
-	parent, ok := d.folder.before()
+func (a *Archiver) checkParent(ctx context.Context, s store.Store, d *Database, pageSize uint32) error {
+	parent, ok := d.folder.pendingParent()
 	if !ok {
 		return nil
 	}
-	text, err := readAll(ctx, s, layout.EpochFolder(d.name, parent, s.Directory()).Manifest())
+	text, err := readManifest(ctx, s, layout.EpochFolder(d.name, parent, s.Directory()).Manifest())
 	if err != nil && !errors.Is(err, store.ErrNotFound) && !errors.Is(err, store.ErrSealed) &&
 		!errors.Is(err, store.ErrDamaged) {
 		return err
@@ -142,7 +142,7 @@ func (a *Archiver) collect(ctx context.Context, c *ltxfile.Collector, d *Databas
 	policy, full := a.policy(), time.Time{} // commits at or after full go into the next segment
 	return compose.Collect(ctx, c, a.cfg.Log, d.name, from, until, func(t *walstream.Txn) bool {
 		if !full.IsZero() {
-			return d.until == 0 && (c.Bytes() >= policy.SegmentBytes || !t.Time.Before(full))
+			return d.retryEnd == 0 && (c.Bytes() >= policy.SegmentBytes || !t.Time.Before(full))
 		}
 		full = t.Time.Add(policy.Span(end.Time.Sub(t.Time), slow))
 		if rest := end.Time.Sub(full); rest < full.Sub(t.Time) { // the remainder is too short for a segment of its own
@@ -153,7 +153,7 @@ func (a *Archiver) collect(ctx context.Context, c *ltxfile.Collector, d *Databas
 }
 
 // uploadBase uploads a snapshot of the database, with which the folder starts, or continues after a gap.
-func (a *Archiver) base(ctx context.Context, s store.Store, d *Database) error {
+func (a *Archiver) uploadBase(ctx context.Context, s store.Store, d *Database) error {
 	f, c, err := a.fromDatabase(ctx, d)
 	if err != nil {
 		return err
@@ -186,9 +186,9 @@ func (a *Archiver) fromDatabase(ctx context.Context, d *Database) (*ltxfile.File
 			errors.Join(fmt.Errorf("read the database for a snapshot: its pages have checksum %s, not %s as they should at %s",
 				f.Pages, pos.Checksum, pos), f.Close())
 	}
-	sure, err := a.cfg.Node.Majority(ctx, d.name)
-	if err == nil && sure.TXID < pos.TXID {
-		err = fmt.Errorf("it is at %s", sure)
+	committed, err := a.cfg.Node.Majority(ctx, d.name)
+	if err == nil && committed.TXID < pos.TXID {
+		err = fmt.Errorf("it is at %s", committed)
 	}
 	if err != nil {
 		return nil, layout.Contents{}, errors.Join(fmt.Errorf("wait until a majority has %s on disk: %w", pos, err),
@@ -200,10 +200,10 @@ func (a *Archiver) fromDatabase(ctx context.Context, d *Database) (*ltxfile.File
 // putSnapshot uploads a snapshot to this term's folder.
 func (a *Archiver) putSnapshot(ctx context.Context, s store.Store, d *Database, f *ltxfile.File,
 	c layout.Contents) (object, error) {
-	if err := a.begin(ctx, s, d, f.Header.PageSize); err != nil {
+	if err := a.ensureManifest(ctx, s, d, f.Header.PageSize); err != nil {
 		return object{}, err
 	}
-	o, err := a.putFile(ctx, s, d, a.place(d, s), layout.LevelSnapshot, f, c)
+	o, err := a.putFile(ctx, s, d, a.termFolder(d, s), layout.LevelSnapshot, f, c)
 	if err != nil {
 		return o, err
 	}

@@ -31,15 +31,15 @@ const (
 // world simulates a single-node cluster with one database in virtual time. It has a real log on disk, and
 // an in-memory database and store. It records the database's content after each transaction.
 type world struct {
-	t     *testing.T
-	rnd   *rand.Rand
-	dir   string
-	store *store.Memory
-	seals *sealed.Keys  // encryption keys for the next term; nil disables encryption
-	own   store.Store   // the store as the current term sees it
-	skew  time.Duration // how far the store's clock is behind in the next term
-	log   *txlog.Log
-	epoch walstream.Epoch
+	t         *testing.T
+	rnd       *rand.Rand
+	dir       string
+	store     *store.Memory
+	sealKeys  *sealed.Keys  // encryption keys for the next term; nil disables encryption
+	termStore store.Store   // the store as the current term sees it
+	skew      time.Duration // how far the store's clock is behind in the next term
+	log       *txlog.Log
+	epoch     walstream.Epoch
 
 	content sync.Mutex        // held while the content changes, and while the archiver opens it
 	pages   map[uint32][]byte // current content
@@ -48,16 +48,16 @@ type world struct {
 	history map[walstream.TXID]map[uint32][]byte // content after each transaction
 	times   map[walstream.TXID]time.Time
 
-	mu       sync.Mutex
-	report   Report
-	tells    int
-	requests map[store.Kind]int
-	events   map[EventKind]int
-	sure     walstream.Position // position durable on a quorum; zero means the end of the log
-	opens    int                // how often the database was opened for reading
-	deaf     bool               // makes Tell fail
-	decided  []Range            // all deletions ever reported
-	doubt    error              // returned by Config.Agree
+	mu          sync.Mutex
+	report      Report
+	reportCount int
+	requests    map[store.Kind]int
+	events      map[EventKind]int
+	committed   walstream.Position // position durable on a quorum; zero means the end of the log
+	opens       int                // how often the database was opened for reading
+	reportsFail bool               // makes Tell fail
+	decided     []Range            // all deletions ever reported
+	clockErr    error              // returned by Config.Agree
 
 	archiver *Archiver
 	end      func()
@@ -208,16 +208,16 @@ func (w *world) newTerm(p Policy) {
 		Pages:  walstream.NoPages,
 	})
 	start := w.pos
-	if w.own = w.open(w.seals); w.skew != 0 {
-		w.own = behind{w.own, w.skew}
+	if w.termStore = w.open(w.sealKeys); w.skew != 0 {
+		w.termStore = skewedStore{w.termStore, w.skew}
 	}
 	a := New(Config{
 		Log: w.log, Node: w, Cluster: "c", Self: "n1", Epoch: w.epoch, Start: func(string) walstream.Position { return start },
-		Dir: filepath.Join(w.dir, "spool"), Encrypted: w.seals != nil, Policy: p, Logger: slog.New(slog.DiscardHandler),
+		Dir: filepath.Join(w.dir, "spool"), Encrypted: w.sealKeys != nil, Policy: p, Logger: slog.New(slog.DiscardHandler),
 		Agree: func(string, time.Time) error {
 			w.mu.Lock()
 			defer w.mu.Unlock()
-			return w.doubt
+			return w.clockErr
 		},
 		Observe: func(e Event) {
 			w.mu.Lock()
@@ -248,7 +248,7 @@ func (w *world) stop() {
 
 // Store implements [Node].
 func (w *world) Store(context.Context) (store.Store, error) {
-	return w.own, nil
+	return w.termStore, nil
 }
 
 // open returns the store as seen with the given keys, which may be nil.
@@ -263,31 +263,31 @@ func (w *world) open(keys *sealed.Keys) store.Store {
 func (w *world) Majority(ctx context.Context, db string) (walstream.Position, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !w.sure.IsZero() {
-		return w.sure, nil
+	if !w.committed.IsZero() {
+		return w.committed, nil
 	}
 	return w.log.Last(db), nil
 }
 
 // setCommitted sets the position that is durable on a quorum. The zero position means the end of the log.
-func (w *world) has(pos walstream.Position) {
+func (w *world) setCommitted(pos walstream.Position) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.sure = pos
+	w.committed = pos
 }
 
 // allowReports sets whether Tell succeeds.
-func (w *world) hears(can bool) {
+func (w *world) allowReports(can bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.deaf = !can
+	w.reportsFail = !can
 }
 
 // setClockErr sets the error that Config.Agree returns. A non-nil error suspends deletions.
-func (w *world) doubts(why error) {
+func (w *world) setClockErr(why error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.doubt = why
+	w.clockErr = why
 }
 
 // opened returns how often the database was opened for reading.
@@ -326,27 +326,27 @@ func (w *world) Report(string) Report {
 func (w *world) Tell(_ context.Context, _ string, r Report) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.deaf {
+	if w.reportsFail {
 		return errTest
 	}
 	b, err := r.Encode()
 	if err != nil {
 		return err
 	}
-	w.tells++
+	w.reportCount++
 	w.report, err = ParseReport(b)
 	w.decided = append(w.decided, w.report.Deletes...)
 	return err
 }
 
-func (w *world) did(k EventKind) int {
+func (w *world) eventCount(k EventKind) int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.events[k]
 }
 
 // requestCount returns the number of store requests of the given kinds so far.
-func (w *world) asked(kinds ...store.Kind) (n int) {
+func (w *world) requestCount(kinds ...store.Kind) (n int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, k := range kinds {
@@ -373,7 +373,9 @@ func (f *memFile) WriteAt(b []byte, off int64) (int, error) {
 
 // restored restores to a target, compares the result with the recorded content of the transaction it
 // reached, and returns that transaction.
-func (w *world) restored(t restore.Target) (walstream.TXID, error) { return w.restoredWith(w.seals, t) }
+func (w *world) restored(t restore.Target) (walstream.TXID, error) {
+	return w.restoredWith(w.sealKeys, t)
+}
 
 // restoredWith is like restored but decrypts with the given keys.
 func (w *world) restoredWith(keys *sealed.Keys, t restore.Target) (walstream.TXID, error) {

@@ -15,7 +15,7 @@ import (
 
 // commitUnmerged waits until just after a compaction, commits for the duration d, and returns the keys of
 // the new raw segments.
-func (w *world) fresh(d time.Duration) []string {
+func (w *world) commitUnmerged(d time.Duration) []string {
 	interval := testPolicy().Compaction[0]
 	time.Sleep(time.Until(time.Now().Truncate(interval).Add(interval + 2*time.Second)))
 	before := w.store.Keys()
@@ -27,7 +27,7 @@ func (w *world) fresh(d time.Duration) []string {
 // stat returns the attributes of an object. It fails the test if the object is missing.
 func (w *world) stat(key string) store.Object {
 	w.t.Helper()
-	o, err := w.open(w.seals).Stat(w.t.Context(), key)
+	o, err := w.open(w.sealKeys).Stat(w.t.Context(), key)
 	if err != nil {
 		w.t.Error(err)
 	}
@@ -37,7 +37,7 @@ func (w *world) stat(key string) store.Object {
 // problems checks the entire archive and returns the problems found.
 func (w *world) problems() (all []string) {
 	w.t.Helper()
-	c, err := restore.NewSource(w.open(w.seals), testDB).Check(w.t.Context(), 1, nil)
+	c, err := restore.NewSource(w.open(w.sealKeys), testDB).Check(w.t.Context(), 1, nil)
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -53,7 +53,7 @@ func TestLostIsWrittenAgain(t *testing.T) {
 	for name, keys := range map[string]*sealed.Keys{"plain": nil, "encrypted": newKey(t).keys(t)} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {
-				w.seals = keys
+				w.sealKeys = keys
 				w.newTerm(testPolicy())
 				w.run(3*time.Second, 300*time.Millisecond)
 				for _, damage := range []struct {
@@ -62,7 +62,7 @@ func TestLostIsWrittenAgain(t *testing.T) {
 					again bool   // delete them again after they were repaired and merged
 					dies  bool   // the term ends before the primary notices the loss
 				}{{name: "gone"}, {name: "gone again", again: true}, {name: "emptied", bad: []byte{}}, {name: "gone for the next term", dies: true}, {name: "other bytes", bad: make([]byte, 2000)}} {
-					all := w.fresh(10 * time.Second)
+					all := w.commitUnmerged(10 * time.Second)
 					lost := []string{all[1], all[3], all[5]}
 					if !damage.dies { // only the term that wrote a manifest can rebuild it
 						lost = append(lost, layout.EpochFolder(testDB, w.epoch, false).Manifest())
@@ -80,7 +80,7 @@ func TestLostIsWrittenAgain(t *testing.T) {
 						for _, key := range lost {
 							w.store.Corrupt(key, nil)
 						}
-						time.Sleep(proveWhole)
+						time.Sleep(fullListInterval)
 						w.run(40*time.Second, 700*time.Millisecond)
 					}
 					time.Sleep(2 * time.Second)
@@ -94,7 +94,7 @@ func TestLostIsWrittenAgain(t *testing.T) {
 					}
 					w.wantRestored(restore.Target{}, w.pos.TXID)
 				}
-				if n := w.did(KindSnapshot); n != 1 || w.opened() != 1 {
+				if n := w.eventCount(KindSnapshot); n != 1 || w.opened() != 1 {
 					w.t.Errorf("%d snapshots, the database was read %d times: want the first one only", n, w.opened())
 				}
 				if err := w.archiver.Status(testDB).Err; err != nil {
@@ -112,20 +112,20 @@ func TestLostForGood(t *testing.T) {
 		t := w.t
 		w.newTerm(testPolicy())
 		w.run(3*time.Second, 300*time.Millisecond)
-		all := w.fresh(10 * time.Second)
+		all := w.commitUnmerged(10 * time.Second)
 		w.run(8*time.Second, 20*time.Millisecond)
 		time.Sleep(2 * time.Second)
 		if _, err := w.log.Trim(func(string) walstream.Position { return walstream.Position{} }, 100<<10); err != nil {
 			t.Fatal(err)
 		}
-		merged := w.did(KindCompaction)
+		merged := w.eventCount(KindCompaction)
 		w.store.Corrupt(all[2], nil)
 		w.store.Corrupt(all[5], []byte{})
 		time.Sleep(2 * time.Minute)
-		if n := w.did(KindSnapshot); n != 2 {
+		if n := w.eventCount(KindSnapshot); n != 2 {
 			t.Errorf("%d snapshots, want 2", n)
 		}
-		if n := w.did(KindCompaction) - merged; n < 3 {
+		if n := w.eventCount(KindCompaction) - merged; n < 3 {
 			t.Errorf("%d merges, want those of three parts", n)
 		}
 		w.wantRestored(restore.Target{}, w.pos.TXID)

@@ -18,7 +18,7 @@ const (
 )
 
 // testState is the planner's state for test restores.
-type tests struct {
+type testState struct {
 	last    Proof         // the last successful test, in any term
 	after   time.Time     // earliest start of the next scheduled test
 	wait    time.Duration // current backoff after a failure
@@ -31,7 +31,7 @@ type tests struct {
 func (s *planner) testAt() time.Time {
 	t := &s.tests
 	switch every := s.policy.Test; {
-	case s.archived.IsZero() && s.told.TXID == 0, t.damaged:
+	case s.archived.IsZero() && s.lastReport.TXID == 0, t.damaged:
 		return time.Time{}
 	case t.wanted:
 		return longAgo
@@ -48,16 +48,16 @@ func (s *planner) testAt() time.Time {
 }
 
 // passed records a successful test restore.
-func (t *tests) passed(p Proof) { *t = tests{last: p} }
+func (t *testState) passed(p Proof) { *t = testState{last: p} }
 
 // failed records that a test restore could not run or found damage, and backs off.
-func (t *tests) failed(now time.Time, damaged bool) {
+func (t *testState) failed(now time.Time, damaged bool) {
 	t.wait = min(max(2*t.wait, testRetryFirst), testRetryLongest)
 	t.after, t.damaged, t.wanted = now.Add(t.wait), damaged, false
 }
 
 // healed records a new snapshot. If the last test found damage, it schedules a test of the new snapshot.
-func (t *tests) healed(now time.Time) {
+func (t *testState) healed(now time.Time) {
 	if t.damaged {
 		t.after, t.damaged, t.last.At = now.Add(t.wait), false, time.Time{}
 	}
@@ -68,14 +68,14 @@ func (t *tests) healed(now time.Time) {
 func (a *Archiver) test(ctx context.Context, d *Database) error {
 	began, restoring := time.Now(), a.cfg.Test
 	if restoring == nil {
-		restoring = a.testHere
+		restoring = a.testLocally
 	}
 	r, err := restoring(ctx, d.name)
 	if err == nil {
-		err = a.agrees(d, r.Position)
+		err = a.compareWithLog(d, r.Position)
 	}
 	if err != nil {
-		return a.untested(ctx, d, err)
+		return a.recordTestFailure(ctx, d, err)
 	}
 	a.update(d, func(p *planner, now time.Time) {
 		p.tests.passed(Proof{TXID: r.Position.TXID, At: now.UTC()})
@@ -89,7 +89,7 @@ func (a *Archiver) test(ctx context.Context, d *Database) error {
 
 // recordTestFailure handles a failed test restore. Only damage affects the archive's status. An unreachable
 // store is reported by the jobs that write to it.
-func (a *Archiver) untested(ctx context.Context, d *Database, err error) error {
+func (a *Archiver) recordTestFailure(ctx context.Context, d *Database, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
@@ -103,7 +103,7 @@ func (a *Archiver) untested(ctx context.Context, d *Database, err error) error {
 	a.cfg.Observe(Event{Database: d.name, Kind: KindDamage, Err: err, Time: time.Now()})
 	err = fmt.Errorf("the archive of %s was restored to try it out, is damaged, and goes on from a snapshot of the database: %w",
 		d.name, err)
-	d.folder.renew()
+	d.folder.invalidateManifest()
 	a.update(d, func(p *planner, now time.Time) {
 		p.tests.failed(now, true)
 		p.broken(now)
@@ -114,7 +114,7 @@ func (a *Archiver) untested(ctx context.Context, d *Database, err error) error {
 }
 
 // testLocally runs a rate-limited test restore on this node.
-func (a *Archiver) testHere(ctx context.Context, name string) (restore.Result, error) {
+func (a *Archiver) testLocally(ctx context.Context, name string) (restore.Result, error) {
 	s, err := a.cfg.Node.Store(ctx)
 	if err != nil {
 		return restore.Result{}, err
@@ -124,7 +124,7 @@ func (a *Archiver) testHere(ctx context.Context, name string) (restore.Result, e
 
 // compareWithLog checks a restored position against this node's log, if the log reaches back that far. An
 // archive can have valid checksums and still belong to another timeline.
-func (a *Archiver) agrees(d *Database, pos walstream.Position) error {
+func (a *Archiver) compareWithLog(d *Database, pos walstream.Position) error {
 	own, ok := a.cfg.Log.At(d.name, pos.TXID)
 	if !ok || own.TXID != pos.TXID || own.Checksum == pos.Checksum {
 		return nil
@@ -142,7 +142,7 @@ func (a *Archiver) Test(ctx context.Context, name string) (Proof, error) {
 		return Proof{}, fmt.Errorf("try out the archive of %s: %w", name, ErrUnknown)
 	}
 	ended := make(chan error, 1)
-	d.testers = append(d.testers, ended)
+	d.testWaiters = append(d.testWaiters, ended)
 	d.plan.tests.wanted = true
 	a.scheduleLocked(d, time.Now())
 	a.mu.Unlock()
@@ -155,7 +155,7 @@ func (a *Archiver) Test(ctx context.Context, name string) (Proof, error) {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	d.testers = slices.DeleteFunc(d.testers, func(c chan error) bool { return c == ended })
+	d.testWaiters = slices.DeleteFunc(d.testWaiters, func(c chan error) bool { return c == ended })
 	if err != nil {
 		return Proof{}, err
 	}

@@ -16,15 +16,15 @@ func TestTested(t *testing.T) {
 		w.newTerm(testPolicy())
 		w.commit()
 		time.Sleep(time.Minute)
-		if s := w.archiver.Status(testDB); w.did(KindTest) != 1 || s.Tested.TXID != w.pos.TXID || s.Err != nil {
-			w.t.Errorf("after a minute it was tested %d times, %+v", w.did(KindTest), s)
+		if s := w.archiver.Status(testDB); w.eventCount(KindTest) != 1 || s.Tested.TXID != w.pos.TXID || s.Err != nil {
+			w.t.Errorf("after a minute it was tested %d times, %+v", w.eventCount(KindTest), s)
 		}
 		for range 4 * 7 * 2 {
 			time.Sleep(12 * time.Hour)
 			w.newTerm(testPolicy())
 		}
 		time.Sleep(time.Minute)
-		if n := w.did(KindTest); n < 5 || n > 6 { // jitter shortens the interval by up to a quarter
+		if n := w.eventCount(KindTest); n < 5 || n > 6 { // jitter shortens the interval by up to a quarter
 			w.t.Errorf("in four weeks it was tested %d times", n)
 		}
 		if r := w.Report(testDB); time.Since(r.Tested.At) > 7*24*time.Hour || r.Tested.TXID != w.pos.TXID {
@@ -41,11 +41,11 @@ func TestNeverTested(t *testing.T) {
 		w.newTerm(p)
 		w.commit()
 		time.Sleep(30 * 24 * time.Hour)
-		if n, s := w.did(KindTest), w.archiver.Status(testDB); n != 0 || s.Err != nil {
+		if n, s := w.eventCount(KindTest), w.archiver.Status(testDB); n != 0 || s.Err != nil {
 			w.t.Errorf("it was tested %d times: %v", n, s.Err)
 		}
 		got, err := w.archiver.Test(w.t.Context(), testDB)
-		if err != nil || got.TXID != w.pos.TXID || w.did(KindTest) != 1 {
+		if err != nil || got.TXID != w.pos.TXID || w.eventCount(KindTest) != 1 {
 			w.t.Errorf("%+v, %v, want transaction %d", got, err, w.pos.TXID)
 		}
 	})
@@ -53,14 +53,14 @@ func TestNeverTested(t *testing.T) {
 
 // corruptSnapshot flips a bit in the middle of the newest snapshot, which a restorability check does not
 // read.
-func (w *world) flip() (key string) {
+func (w *world) corruptSnapshot() (key string) {
 	w.t.Helper()
 	plan, err := restore.NewSource(w.store, testDB).Plan(w.t.Context(), restore.Target{})
 	if err != nil {
 		w.t.Fatal(err)
 	}
 	key = plan.Steps[0].Key()
-	b, err := readAll(w.t.Context(), w.store, key)
+	b, err := readManifest(w.t.Context(), w.store, key)
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -81,7 +81,7 @@ func TestFindsWrongByte(t *testing.T) {
 				w.newTerm(testPolicy())
 				time.Sleep(time.Minute)
 			}
-			key := w.flip()
+			key := w.corruptSnapshot()
 			if _, _, _, err := restore.NewSource(w.store, testDB).Prove(w.t.Context(), nil, nil); err != nil {
 				w.t.Errorf("the plan sees it: %v", err)
 			}
@@ -91,8 +91,8 @@ func TestFindsWrongByte(t *testing.T) {
 			time.Sleep(7 * 24 * time.Hour)
 			w.wantRestored(restore.Target{}, w.pos.TXID)
 			s := w.archiver.Status(testDB)
-			if w.did(KindDamage) != 1 || s.Err != nil || time.Since(s.Tested.At) > 7*24*time.Hour {
-				w.t.Errorf("idle %v: damage was found %d times: %+v", idle, w.did(KindDamage), s)
+			if w.eventCount(KindDamage) != 1 || s.Err != nil || time.Since(s.Tested.At) > 7*24*time.Hour {
+				w.t.Errorf("idle %v: damage was found %d times: %+v", idle, w.eventCount(KindDamage), s)
 			}
 		})
 	}

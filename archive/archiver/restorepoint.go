@@ -15,21 +15,21 @@ func (a *Archiver) Keep(ctx context.Context, name string, txid walstream.TXID) e
 	a.mu.Lock()
 	d := a.databases[name]
 	if d != nil {
-		d.plan.keep = txid
+		d.plan.restorePoint = txid
 	}
 	a.mu.Unlock()
 	if d == nil {
 		return fmt.Errorf("keep a point of %s: %w", name, ErrUnknown)
 	}
-	return a.tell(ctx, d)
+	return a.publishReport(ctx, d)
 }
 
 // segmentLimit returns the last TXID that a segment starting after from may contain: the pending restore
 // point if it lies between from and goal, and otherwise the TXID of goal.
-func (a *Archiver) until(d *Database, from, goal walstream.Position) walstream.TXID {
+func (a *Archiver) segmentLimit(d *Database, from, goal walstream.Position) walstream.TXID {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if keep := d.plan.keep; from.TXID < keep && keep < goal.TXID {
+	if keep := d.plan.restorePoint; from.TXID < keep && keep < goal.TXID {
 		return keep
 	}
 	return goal.TXID

@@ -39,7 +39,7 @@ func TestKeep(t *testing.T) {
 				t.Errorf("the cluster still knows of transaction %d", r.Keep)
 			}
 
-			w.hears(false)
+			w.allowReports(false)
 			if err := w.archiver.Keep(t.Context(), testDB, w.pos.TXID); !errors.Is(err, errTest) {
 				t.Errorf("with a cluster that can't be told: %v", err)
 			}

@@ -37,7 +37,7 @@ func TestTakenInAgain(t *testing.T) {
 			}
 			w.wantRestored(restore.Target{}, w.pos.TXID)
 		}
-		if n := w.did(KindSnapshot); n != 1 {
+		if n := w.eventCount(KindSnapshot); n != 1 {
 			t.Errorf("%d snapshots, want 1: each time the archive's end was on the line", n)
 		}
 	})

@@ -16,20 +16,20 @@ import (
 // withRepair calls do. If do fails on a missing or damaged object, withRepair rebuilds the object from the
 // log and calls do again. If the object cannot be repaired, it returns the [restore.Hole], and the caller
 // must arrange for a snapshot.
-func (a *Archiver) mending(ctx context.Context, s store.Store, d *Database, do func() error) error {
-	for mended := map[layout.Segment]bool{}; ; {
+func (a *Archiver) withRepair(ctx context.Context, s store.Store, d *Database, do func() error) error {
+	for repaired := map[layout.Segment]bool{}; ; {
 		err := do()
 		var hole *restore.Hole
-		if !errors.As(err, &hole) || mended[hole.Segment] {
+		if !errors.As(err, &hole) || repaired[hole.Segment] {
 			return err
 		}
-		mended[hole.Segment] = true
-		again := a.mend(ctx, s, d, hole)
-		if errors.Is(again, compose.ErrGap) {
+		repaired[hole.Segment] = true
+		repairErr := a.repair(ctx, s, d, hole)
+		if errors.Is(repairErr, compose.ErrGap) {
 			return err
 		}
-		if again != nil {
-			return fmt.Errorf("write again what the archive lacks: %w", again)
+		if repairErr != nil {
+			return fmt.Errorf("write again what the archive lacks: %w", repairErr)
 		}
 		a.cfg.Observe(Event{Database: d.name, Kind: KindError, Time: time.Now()})
 		a.cfg.Logger.Warn("the archive has lost something, which was written again", "database", d.name, "lost", err)
@@ -38,9 +38,9 @@ func (a *Archiver) mending(ctx context.Context, s store.Store, d *Database, do f
 
 // repairLevelGaps rebuilds segments that are missing from the middle of a level. A merged segment may cover
 // their transactions, but without them the database has fewer restore points.
-func (a *Archiver) mendDetail(ctx context.Context, s store.Store, d *Database, plan *restore.Plan) error {
+func (a *Archiver) repairLevelGaps(ctx context.Context, s store.Store, d *Database, plan *restore.Plan) error {
 	for _, hole := range plan.Holes() {
-		if err := a.mend(ctx, s, d, hole); err != nil && !errors.Is(err, compose.ErrGap) {
+		if err := a.repair(ctx, s, d, hole); err != nil && !errors.Is(err, compose.ErrGap) {
 			return fmt.Errorf("write again what the archive lacks: %w", err)
 		}
 	}
@@ -50,19 +50,19 @@ func (a *Archiver) mendDetail(ctx context.Context, s store.Store, d *Database, p
 // repair rewrites a missing or damaged object with the same bytes under the same key. In another term's
 // folder it only adds missing objects. The error wraps [compose.ErrGap] if the object cannot be repaired
 // from the log, as is the case for a snapshot.
-func (a *Archiver) mend(ctx context.Context, s store.Store, d *Database, hole *restore.Hole) (err error) {
+func (a *Archiver) repair(ctx context.Context, s store.Store, d *Database, hole *restore.Hole) (err error) {
 	folder := hole.Folder.Folder
-	own := folder == a.place(d, s)
-	if hole.IsManifest() && own && d.folder.renew() {
-		return a.begin(ctx, s, d, 0)
+	own := folder == a.termFolder(d, s)
+	if hole.IsManifest() && own && d.folder.invalidateManifest() {
+		return a.ensureManifest(ctx, s, d, 0)
 	}
 	a.mu.Lock()
 	end, segment := d.plan.report(), hole.Segment
 	if hole.Gone() {
-		segment = d.plan.first(segment)
+		segment = d.plan.firstMissing(segment)
 	}
 	a.mu.Unlock()
-	if segment.Min <= 1 || !own && !hole.Gone() || segment.Max > end.TXID || !a.confirms(d, end.TXID, end.Checksum) {
+	if segment.Min <= 1 || !own && !hole.Gone() || segment.Max > end.TXID || !a.logConfirms(d, end.TXID, end.Checksum) {
 		return compose.ErrGap
 	}
 	if e, ok := s.(encrypting); ok {
@@ -92,7 +92,7 @@ func (a *Archiver) mend(ctx context.Context, s store.Store, d *Database, hole *r
 
 // firstMissing returns the first segment of a missing range, with its original boundaries if the list of
 // pending segments still has them.
-func (s *planner) first(missing layout.Segment) layout.Segment {
+func (s *planner) firstMissing(missing layout.Segment) layout.Segment {
 	if int(missing.Level) >= len(s.pending) {
 		return missing
 	}
@@ -109,7 +109,7 @@ func (s *planner) first(missing layout.Segment) layout.Segment {
 
 // dropLost removes an unrecoverable segment from the pending list, so that its neighbors are merged without
 // it.
-func (s *planner) lost(segment layout.Segment) {
+func (s *planner) dropLost(segment layout.Segment) {
 	l := int(segment.Level)
 	s.pending[l] = slices.DeleteFunc(slices.Clone(s.pending[l]), func(o object) bool { return o.Segment == segment })
 	if len(s.pending[l]) == 0 {
