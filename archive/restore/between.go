@@ -11,9 +11,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// has returns an error that wraps [ErrBetween] if the chain has moments before and after a target, and
-// not the very one. txid is the target as a transaction; of a time, the newest boundary that is not
-// after it. A chain without one before is for others to tell of.
+// checkExact returns an error wrapping [ErrBetween] if the chain has restore points before and after the
+// target but not the target itself. txid is the target transaction or, for a time, the newest boundary not
+// after it. If there is no earlier restore point, checkExact returns nil and MakePlan reports the error.
 func (s *Source) has(ctx context.Context, chain Chain, t Target, txid walstream.TXID) error {
 	before := chain.newest(txid)
 	if before == 0 || txid == math.MaxUint64 || t.TXID == before {
@@ -47,17 +47,17 @@ func (s *Source) has(ctx context.Context, chain Chain, t Target, txid walstream.
 		strings.Join(near, ", and "))
 }
 
-// timeAt returns the time of a boundary.
+// timeAt returns the commit time of a boundary.
 func (s *Source) timeAt(ctx context.Context, chain Chain, end walstream.TXID) (time.Time, error) {
 	steps := chain.until(end)
 	return s.timeOf(ctx, steps[slices.IndexFunc(steps, func(step Step) bool { return step.Max == end })])
 }
 
-// ahead is how far the clock of a host that was right may be ahead of this one's.
+// maxClockSkew is how far a correct clock on another host may be ahead of this host's.
 const ahead = time.Minute
 
-// datedAhead tells whether what follows a boundary is of a time that is still to come: it was archived while
-// a clock was wrong, and may have been there at any time since the boundary.
+// nextIsFutureDated reports whether the next restore point after boundary has a timestamp in the future. It
+// was then archived while a clock was wrong, and may have been committed at any time after the boundary.
 func (s *Source) datedAhead(ctx context.Context, chain Chain, boundary walstream.TXID) (bool, error) {
 	next := chain.restorable(boundary+1, 1)
 	if next == 0 {
@@ -67,8 +67,8 @@ func (s *Source) datedAhead(ctx context.Context, chain Chain, boundary walstream
 	return time.Until(at) > ahead, err
 }
 
-// leadsOn tells whether what follows a boundary is known: an object has the next transaction, or there
-// is none. Behind a hole the chain goes on from a whole database, which has no history.
+// contiguousAfter reports whether the transaction after boundary is in an object, or the chain ends at
+// boundary. After a gap the chain continues from a snapshot, which has no history.
 func (c Chain) leadsOn(boundary walstream.TXID) bool {
 	more := false
 	for _, s := range c.until(math.MaxUint64) {
@@ -82,8 +82,8 @@ func (c Chain) leadsOn(boundary walstream.TXID) bool {
 	return !more
 }
 
-// restorable returns the nearest boundary to which the chain leads, from a transaction on upwards (1)
-// or downwards (-1); 0: there is none.
+// nearestRestorable returns the nearest restorable boundary at or after from (direction 1), or at or before
+// from (direction -1). It returns 0 if there is none.
 func (c Chain) restorable(from walstream.TXID, direction int) walstream.TXID {
 	var ends []walstream.TXID
 	for _, s := range c.until(math.MaxUint64) {

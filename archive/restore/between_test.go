@@ -14,8 +14,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// TestDatedAhead: while what follows a moment is dated later than now, as a clock was ahead, it is not known what
-// was then.
+// TestDatedAhead checks that a target time is rejected while the next segment has a future timestamp from a
+// clock that ran ahead, because the state at that time is unknown.
 func TestDatedAhead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := store.NewMemory(nil)
@@ -32,8 +32,8 @@ func TestDatedAhead(t *testing.T) {
 	})
 }
 
-// TestTimesThatGoBack: an archive of an earlier version, whose clock was ahead for a while, is restored to what was there
-// since.
+// TestTimesThatGoBack uses an archive of an earlier version whose clock ran ahead for a while, and checks
+// that times after the correction restore correctly.
 func TestTimesThatGoBack(t *testing.T) {
 	st := store.NewMemory(nil)
 	w := archivetest.Build(t, st, "app", "epoch 1\nsnapshot 1")
@@ -59,15 +59,15 @@ func TestTimesThatGoBack(t *testing.T) {
 	}
 }
 
-// TestMomentsBetween: what the archive has not got is an error that names what it has on both sides,
-// and which can be restored; a flag takes the earlier one.
+// TestMomentsBetween checks that a target between restore points yields an error naming the points on both
+// sides, and that Target.Before selects the earlier one.
 func TestMomentsBetween(t *testing.T) {
 	const hole = "epoch 1\nsnapshot 1\nraw 2-3 4-6\nsnapshot 12\nraw 13-14\nepoch 2 parent 1 branch 14\nsnapshot 20\nraw 21-22"
 	half := func(txid walstream.TXID) time.Time { return archivetest.Time(txid).Add(time.Second / 2) }
 	for _, tt := range []struct {
 		name, script  string
 		target        restore.Target
-		before, after string // "": it has the very moment
+		before, after string // empty if no error is expected
 		want          walstream.TXID
 	}{
 		{"within a segment", hole, restore.Target{TXID: 5}, "transaction 3, of", "transaction 6, of", 3},

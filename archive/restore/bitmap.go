@@ -1,13 +1,13 @@
 package restore
 
-// bitmap is a set of small numbers. It grows as need be.
+// bitmap is a set of small integers that grows as needed.
 type bitmap struct{ words []uint64 }
 
 func (b *bitmap) has(n uint32) bool {
 	return int(n/64) < len(b.words) && b.words[n/64]&(1<<(n%64)) != 0
 }
 
-// add puts n into the set; false says that it was there.
+// add inserts n and reports whether it was absent.
 func (b *bitmap) add(n uint32) bool {
 	if b.has(n) {
 		return false

@@ -17,30 +17,30 @@ import (
 	"github.com/lsnode/lsnode/walstream/pagesum"
 )
 
-// Checked is what a check found.
+// Checked is the result of [Source.Check].
 type Checked struct {
 	Database string    `json:"database"`
-	Objects  int       `json:"objects"` // that were read whole
+	Objects  int       `json:"objects"` // number of objects checked
 	Bytes    int64     `json:"bytes"`
-	Problems []Problem `json:"problems"` // those of objects that restores look at first
+	Problems []Problem `json:"problems"` // problems that affect restores come first
 	Strays   []string  `json:"strays,omitempty"`
 }
 
-// Problem is something that is not as it should be.
+// Problem describes one defect in an archive.
 type Problem struct {
 	Err error `json:"-"`
-	// Unread tells that no restore looks at the object: it is of an epoch that is
-	// not on the chain, or after a branch.
+	// Unread means that restores do not use the object, because its epoch is not on the chain or it lies beyond
+	// a branch point.
 	Unread bool   `json:"unread"`
 	Text   string `json:"error"`
 }
 
-// Check reads all objects whole, so many at once, and tells what is wrong with
-// them, with the manifests, or between them. An error is of the store; what is
-// found is no error.
+// Check reads all objects in full, up to parallelism at a time, and reports damaged objects and manifests,
+// gaps, and inconsistencies between objects. These findings are part of the result. An error means that the
+// check could not be completed.
 func (s *Source) Check(ctx context.Context, parallelism int, progress func(Progress)) (*Checked, error) {
 	all, err := s.survey(ctx)
-	if errors.Is(err, ErrMissing) || errors.Is(err, ErrDamaged) { // the newest manifest
+	if errors.Is(err, ErrMissing) || errors.Is(err, ErrDamaged) { // the newest manifest is unusable
 		return &Checked{Database: s.database, Problems: []Problem{{Err: err, Text: err.Error()}}}, nil
 	}
 	if err != nil {
@@ -83,7 +83,7 @@ type checkStep struct {
 	unread bool
 }
 
-// vanished is an object that was listed, and then not there.
+// vanished is an object that was listed but was missing when it was read.
 type vanished struct {
 	checkStep
 	err error
@@ -92,17 +92,16 @@ type vanished struct {
 type checker struct {
 	source   *Source
 	progress func(Progress)
-	posts    map[walstream.TXID]Step // an object of the chain that ends there
+	posts    map[walstream.TXID]Step // for each boundary, an object on the chain that ends there
 
 	mu       sync.Mutex
 	checked  Checked
 	vanished []vanished // guarded by mu
 	done     Progress
-	contents map[Step]layout.Contents // of the objects that are as they should be
+	contents map[Step]layout.Contents // metadata of the intact objects
 }
 
-// found notes problems. Those of an object that is not what it was are told by its
-// key, others in their own words.
+// addProblems records each non-nil error as a problem.
 func (c *checker) found(unread bool, errs ...error) {
 	for _, err := range errs {
 		if err != nil {
@@ -111,8 +110,9 @@ func (c *checker) found(unread bool, errs ...error) {
 	}
 }
 
-// whole tells what is missing, by a list of what is there that was made after all was read: what has
-// vanished and is listed no more, retention or a merge has deleted.
+// checkCompleteness records missing folders and objects. If objects vanished during the check, all must be
+// a listing made afterwards. A vanished object that is no longer listed was deleted by retention and is not
+// a problem.
 func (c *checker) whole(all *survey) {
 	c.found(false, all.lost)
 	c.found(false, all.chain.gaps()...)
@@ -135,7 +135,7 @@ func (c *checker) whole(all *survey) {
 	}
 }
 
-// readAll reads all objects.
+// readAll reads and verifies all objects in parallel.
 func (c *checker) readAll(ctx context.Context, steps []checkStep, parallelism int) error {
 	for _, s := range steps {
 		c.done.AllObjects++
@@ -174,8 +174,8 @@ func (c *checker) readAll(ctx context.Context, steps []checkStep, parallelism in
 	return g.Wait()
 }
 
-// read reads an object whole and compares it with its name and metadata; a
-// snapshot's pages also with the checksum of the database.
+// read reads an entire object and verifies it against its name and metadata. For a snapshot it also
+// verifies the database checksum.
 func (c *checker) read(ctx context.Context, step Step) (layout.Contents, error) {
 	sum, pages := walstream.ChecksumFlag, uint32(0)
 	contents, err := ReadStep(ctx, c.source.store, step, func(f *ltxfile.Reader) error {
@@ -202,8 +202,8 @@ func (c *checker) read(ctx context.Context, step Step) (layout.Contents, error) 
 	return contents, nil
 }
 
-// compare compares what is recorded with the objects of the chain: whatever ends at
-// a transaction leaves the same content, and whatever begins there begins with it.
+// compare checks that the recorded checksums on the chain agree. All objects that end at a transaction must
+// have the same database checksum, and every object or folder that continues from there must start with it.
 func (c *checker) compare(chain Chain, steps []checkStep) {
 	post := func(s Step) walstream.Checksum { return c.contents[s].Post }
 	for _, s := range steps {

@@ -11,8 +11,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// copied copies an archive as ordinary tools do: without what is kept beside its
-// objects.
+// copyWithoutMeta copies an archive as ordinary tools do, dropping the object metadata.
 func copied(t *testing.T, from *store.Memory, to store.Store) {
 	t.Helper()
 	for _, key := range from.Keys() {
@@ -22,8 +21,8 @@ func copied(t *testing.T, from *store.Memory, to store.Store) {
 	}
 }
 
-// A copy that has lost the metadata can be restored to every boundary and time, and
-// a cluster can begin from it.
+// An archive copied without metadata can still be restored by TXID and by time, and supports Find, List and
+// Check.
 func TestRestoreOfACopy(t *testing.T) {
 	for name, st := range stores(t) {
 		t.Run(name, func(t *testing.T) {
@@ -56,7 +55,7 @@ func TestRestoreOfACopy(t *testing.T) {
 	}
 }
 
-// Without metadata an object still has its own checksum.
+// An object without metadata is still protected by its embedded checksum.
 func TestDamageOfACopyIsTold(t *testing.T) {
 	original, st := store.NewMemory(nil), store.NewMemory(nil)
 	w := archivetest.Build(t, original, "app", twoEpochs)
@@ -70,8 +69,8 @@ func TestDamageOfACopyIsTold(t *testing.T) {
 	}
 }
 
-// The files of a Litestream replica that was copied have the times of the copy. Those of the commits
-// are in the files.
+// Copying a Litestream replica changes its files' modification times, so commit times must come from the
+// LTX headers.
 func TestTimesOfACopiedReplica(t *testing.T) {
 	for name, st := range stores(t) {
 		t.Run(name, func(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// content reads an object whole.
+// content returns the bytes of an object.
 func content(t *testing.T, st store.Store, key string) []byte {
 	t.Helper()
 	r, _, err := st.Get(t.Context(), key, 0, -1)
@@ -30,8 +30,8 @@ func content(t *testing.T, st store.Store, key string) []byte {
 	return b
 }
 
-// damages are the ways to spoil an object: removed, cut in each of its parts, and
-// with a bit altered in each of them.
+// damages returns damaged versions of an object, by description: removed (nil), truncated in each section,
+// and with a bit flipped in each section.
 func damages(rng *rand.Rand, good []byte) map[string][]byte {
 	all := map[string][]byte{"removed": nil}
 	n := len(good)
@@ -55,8 +55,8 @@ func damages(rng *rand.Rand, good []byte) map[string][]byte {
 	return all
 }
 
-// Whatever happens to one object: a restore gives the right database or an error
-// that names the object, or what is missing; a check always tells.
+// After any damage to one object, a restore returns either the correct database or an error that identifies
+// the damage. Check reports all damage except the removals listed in undetectable.
 func TestEveryDamageIsTold(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
@@ -93,7 +93,7 @@ func TestEveryDamageIsTold(t *testing.T) {
 			if !tells(checked, key) && !(bad == nil && unseen[shortKey(key)]) {
 				t.Errorf("%s %s: check tells %v", key, how, checked.Problems)
 			}
-			if bad == nil { // Corrupt can't bring it back
+			if bad == nil { // Corrupt cannot recreate a deleted object
 				if err := st.Put(t.Context(), key, store.Bytes(good), meta.Meta); err != nil {
 					t.Fatal(err)
 				}
@@ -109,18 +109,19 @@ func TestEveryDamageIsTold(t *testing.T) {
 	}
 }
 
-// unseen are the objects whose absence does not show: what is left is what the
-// archive was a moment before, or what retention could have left of it.
+// undetectable lists the objects whose removal cannot be detected, because the remainder looks like an
+// earlier state of the archive or like the result of retention.
 var unseen = map[string]bool{
-	"1/0/2-3": true, "1/1/2-4": true, "1/1/5-10": true, "3/0/11-11": true, "3/1/11-15": true, // each is in another level, too
+	// each is covered by another level
+	"1/0/2-3": true, "1/1/2-4": true, "1/1/5-10": true, "3/0/11-11": true, "3/1/11-15": true,
 	"1/0/4-4":   true,                                // bridged by a snapshot
 	"1/0/11-12": true,                                // after the branch
 	"3/0/17-20": true,                                // the newest
-	"1/9/1":     true, "1/9/4": true, "3/9/12": true, // snapshots of several
+	"1/9/1":     true, "1/9/4": true, "3/9/12": true, // other snapshots remain
 }
 
-// names tells whether an error names the object, or the level and the transaction
-// of one that is not there.
+// errorNamesKey reports whether err is a missing, damaged or too-early error that names the object or its
+// folder.
 func names(err error, key string) bool {
 	named := errors.Is(err, restore.ErrMissing) || errors.Is(err, restore.ErrDamaged) || errors.Is(err, restore.ErrTooEarly)
 	if strings.Contains(err.Error(), key) {
@@ -139,8 +140,8 @@ func tells(c *restore.Checked, key string) bool {
 	return false
 }
 
-// A bit altered in an LZ4 block may leave the page as it was, and with it the
-// checksum in the file. It is told all the same.
+// A flipped bit in an LZ4 block may decompress to the same page, so the embedded checksum still matches.
+// The damage must be detected anyway.
 func TestAlteredCompressionIsTold(t *testing.T) {
 	st := store.NewMemory(nil)
 	w := archivetest.Build(t, st, "app", "epoch 1\nsnapshot 1\nraw 2-3")

@@ -1,38 +1,35 @@
-// Package restore makes databases of what is in an archive: of lsnode's, or of a
-// replica that Litestream v0.5 wrote.
+// Package restore rebuilds databases from an lsnode archive or from a Litestream v0.5 replica.
 //
 //	Source: folders, newest first ─▶ Plan (pure) ─▶ Write, File ─▶ database
 //	        manifest, LIST           base, then     parallel GETs
 //	                                 the fewest segments
-//	        ─▶ List, Check: for people
+//	        ─▶ List, Check: reports for operators
 //
-// Which folders count is the chain: the newest epoch's folder, then the parent
-// that its manifest names, and so on; of a parent only what ends at the branch or
-// before. What a deposed primary added later is never looked at. Parents are read
-// only as far back as the newest snapshot that will do.
+// A restore uses the chain of folders: the newest epoch's folder, the parent that its manifest names, and
+// so on. In a parent, only objects that end at or before the branch point count, so anything that a deposed
+// primary added later is ignored. Parents are read only as far back as the newest suitable snapshot. A
+// boundary is a transaction at which an object ends, and a base is an object that holds the entire
+// database.
 //
-// A plan is executed from its newest object back to its base. The pages of each
-// object are claimed in that order, from its index, so that every page of the
-// database is written once, at its offset, by whichever of the parallel workers has
-// it. Memory: two bits a page, and about 3 MiB for each of Parallelism.
+// A plan is executed from its newest object back to its base. In that order, each object claims the pages
+// in its index that no newer object has. Every page is therefore written once, at its offset, by one of the
+// parallel workers. This needs two bits per page and about 3 MiB per unit of Parallelism.
 //
-//	objects, newest first ─▶ fetch ahead ─▶ claim, in order ─▶ chunks ─▶ workers: GET, check,
-//	                                        (one goroutine)              uncompress, write
+//	objects, newest first ─▶ prefetch ─▶ claim, in order ─▶ chunks ─▶ workers: GET, check,
+//	                                     (one goroutine)              uncompress, write
 //
 // Invariants:
-//   - Every object of a plan is read whole, also where none of its pages is needed,
-//     and has the checksum that it carries. In lsnode's archives it has also the
-//     checksum of its bytes, adjacent objects agree on the content between them, and
-//     the result has the checksum recorded with the last object.
-//     A copy that has lost the objects' metadata has the first of these alone.
-//   - A gap is an error, never a silently earlier state: so is a moment within one, and a
-//     transaction after which no object ends, unless the nearest one before is asked for. The end alone is not marked,
-//     since that would take another write for each segment: an archive that has lost
-//     its newest objects, and no others, is what it was before they came. Where it
-//     ends is what List shows and a restore says; the primary that archives into it
-//     reads its objects again when it merges them, and tells what is gone.
-//   - Under the target name there is nothing, or what was there, or the whole
-//     database, durably.
+//   - Every object of a plan is read in full, even if none of its pages is needed, and must match its
+//     embedded checksum. In an lsnode archive it must also match the checksum of its bytes, adjacent
+//     objects must agree on the database checksum between them, and the result must match the checksum
+//     recorded with the last object. If the archive was copied without object metadata, only the embedded
+//     checksums are verified.
+//   - A gap is an error and never silently yields an earlier state. The same holds for a time within a gap
+//     and for a transaction that is not a boundary, unless the caller asks for the nearest earlier point.
+//   - The end of the archive is not marked, because that would cost another write per segment. An archive
+//     that lost only its newest objects looks as it did before they were written. List and a restore report
+//     where it ends, and the primary detects the loss when it rereads the objects for compaction.
+//   - The target path holds either nothing, the previous file, or the complete and durable database.
 //
-// Nothing here writes to an archive.
+// This package never writes to an archive.
 package restore

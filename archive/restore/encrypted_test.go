@@ -26,7 +26,7 @@ func encrypted(t *testing.T, st store.Store) store.Store {
 	return sealed.New(st, keys)
 }
 
-// Of an encrypted archive nothing is given that was altered, whatever is.
+// A restore from an encrypted archive never returns wrong data, wherever an object is altered.
 func TestDamageOfAnEncryptedArchiveIsTold(t *testing.T) {
 	m := store.NewMemory(nil)
 	st := encrypted(t, m)

@@ -13,19 +13,19 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// opened is an object of which header, end and metadata are known; of a small one
-// all.
+// opened is an object whose header, trailer and metadata have been read. A small object is held in memory
+// entirely.
 type opened struct {
 	step      Step
 	header    ltxfile.Header
 	head      []byte // the header's bytes
-	end       int64  // where the end mark is
-	whole     []byte // nil: too large for that
+	end       int64  // offset of the end mark
+	whole     []byte // the entire object; nil if it is too large
 	described store.Object
 	contents  layout.Contents // zero in a Litestream replica
 }
 
-// open reads header and end of an object; all of it, if it has at most small bytes.
+// open reads the header and trailer of an object, or the entire object if it has at most small bytes.
 // Errors name the object.
 func open(ctx context.Context, st store.Store, step Step, small int64) (*opened, error) {
 	o := &opened{step: step}
@@ -68,9 +68,9 @@ func (o *opened) read(ctx context.Context, st store.Store, small int64) error {
 	return nil
 }
 
-// describes compares what the name, the manifest, the header and the metadata say
-// of an object, and returns the metadata, which a Litestream replica has not. A copy
-// may have lost it: then what the object says itself has to do.
+// validate checks an object's header against its name and its folder's manifest, and returns the object's
+// metadata. A Litestream replica has none. If the metadata was lost in a copy, validate returns only the
+// folder's epoch and the header's time.
 func (s Step) describes(h ltxfile.Header, o store.Object) (layout.Contents, error) {
 	if h.Min != s.Min || h.Max != s.Max {
 		return layout.Contents{}, fmt.Errorf("%w: it holds transactions %d to %d", ltxfile.ErrCorrupt, h.Min, h.Max)
@@ -101,7 +101,7 @@ func readHeader(ctx context.Context, st store.Store, step Step) (ltxfile.Header,
 	return o.header, nil
 }
 
-// fetch fills b with an object's bytes from an offset on.
+// fetch fills b with the object's bytes, starting at offset.
 func (o *opened) fetch(ctx context.Context, st store.Store, offset int64, b []byte) (err error) {
 	r, described, err := st.Get(ctx, o.step.Key(), offset, int64(len(b)))
 	if err != nil {
@@ -139,8 +139,8 @@ func (o *opened) index(ctx context.Context, st store.Store, chunk int64,
 	return index, nil
 }
 
-// chunk returns the bytes of a chunk; it reads them into buf, made larger if need
-// be, unless they are there.
+// chunk returns the bytes of a chunk. Unless the object is in memory, it reads them into buf, or into a new
+// buffer if buf is too small.
 func (o *opened) chunk(ctx context.Context, st store.Store, c ltxfile.Chunk, buf []byte) ([]byte, error) {
 	if o.whole != nil {
 		return o.whole[c.Offset : c.Offset+c.Length], nil
@@ -153,7 +153,7 @@ func (o *opened) chunk(ctx context.Context, st store.Store, c ltxfile.Chunk, buf
 	return buf, again.fetch(ctx, st, c.Offset, buf)
 }
 
-// verify compares the checksums of the whole object with those of its parts.
+// verify combines the checksums of the chunks and compares them with those recorded for the object.
 func (o *opened) verify(index *ltxfile.Index, sums []ltxfile.Sums) error {
 	all, err := index.Verify(o.head, sums)
 	if err == nil && o.contents.Recorded() && all.Raw() != o.contents.Sum {
@@ -166,7 +166,7 @@ func (o *opened) verify(index *ltxfile.Index, sums []ltxfile.Sums) error {
 	return nil
 }
 
-// position is where the object brings the database.
+// position returns the position of the database after the object is applied.
 func (o *opened) position() walstream.Position {
 	return walstream.Position{Epoch: o.contents.Epoch, TXID: o.step.Max, Checksum: o.contents.Post}
 }

@@ -15,29 +15,29 @@ import (
 )
 
 var (
-	// ErrExists: something is there where the database should go.
+	// ErrExists means that a file already exists at the target path.
 	ErrExists = errors.New("a file is in the way")
-	// ErrInUse: a SQLite or an lsnode has the database open that would be replaced.
+	// ErrInUse means that SQLite or lsnode has the database to be replaced open.
 	ErrInUse = errors.New("the database there is open in another process")
 )
 
-// FileOptions say how [File] makes a database file.
+// FileOptions configures [File].
 type FileOptions struct {
 	Options
-	// Force replaces a database that is there, with its -wal, -shm and -journal.
+	// Force replaces an existing database, along with its -wal, -shm and -journal files.
 	Force bool
 }
 
-// leftoverPrefix begins the names of databases that are being restored.
+// leftoverPrefix is the name prefix of the temporary file of a restore.
 const leftoverPrefix = ".lsnode-restore-"
 
-// File executes a plan into a file at path. It is built aside, in the same
-// directory, under a name that begins with [leftoverPrefix]; made durable; and then
-// put at path in one step, durably. Until then, and after an error, path is what
-// it was; only with Force, where a -wal, -shm or -journal has to go as well, is
-// there a moment without any file. A file that is replaced gives the new one its owner,
-// group and mode. What a File for this path that was killed left
-// behind is removed. Errors wrap [ErrExists], [ErrInUse], or are those of [Write].
+// File executes a plan and stores the database at path. It writes a temporary file in the same directory,
+// with a name that starts with [leftoverPrefix], syncs it, and renames it atomically and durably. Until
+// then, and after an error, path is unchanged. The exception is Force with an existing -wal, -shm or
+// -journal file: these must be removed first, so for a moment there is no file at path.
+//
+// The new file inherits the owner, group and mode of the file it replaces. File also removes the temporary
+// files of killed restores to the same path. Errors wrap [ErrExists] or [ErrInUse], or come from [Write].
 func File(ctx context.Context, st store.Store, p *Plan, path string, o FileOptions) (result Result, err error) {
 	defer func() {
 		if err != nil {
@@ -70,7 +70,7 @@ func File(ctx context.Context, st store.Store, p *Plan, path string, o FileOptio
 	if result, err = Write(ctx, st, p, f, o.Options); err != nil {
 		return Result{}, err
 	}
-	// A last page that is the lock-byte page is not written.
+	// Set the size explicitly, because Write skips the lock-byte page even if it is the last page.
 	if err := f.Truncate(int64(result.Pages) * int64(result.PageSize)); err != nil {
 		return Result{}, err
 	}
@@ -83,7 +83,8 @@ func File(ctx context.Context, st store.Store, p *Plan, path string, o FileOptio
 	return result, nil
 }
 
-// realPath follows links, so that a database is replaced and not a link to it.
+// realPath returns the absolute path with symbolic links resolved, so that a restore replaces the database
+// and not a link to it.
 func realPath(path string) (string, error) {
 	real, err := filepath.EvalSymlinks(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -95,7 +96,7 @@ func realPath(path string) (string, error) {
 	return filepath.Abs(real)
 }
 
-// place gives the new file its name.
+// renameIntoPlace renames f to path and syncs the directory. placed reports whether the rename happened.
 func place(f *os.File, path string, force bool) (placed bool, err error) {
 	old, err := inTheWay(path, force)
 	if err != nil {
@@ -108,7 +109,7 @@ func place(f *os.File, path string, force bool) (placed bool, err error) {
 	if err := old.removeBeside(path); err != nil {
 		return false, err
 	}
-	if runtime.GOOS == "windows" { // which renames nothing that is open
+	if runtime.GOOS == "windows" { // Windows cannot rename an open file
 		if err := f.Close(); err != nil {
 			return false, err
 		}
@@ -127,8 +128,8 @@ func place(f *os.File, path string, force bool) (placed bool, err error) {
 	return true, durable.SyncDir(filepath.Dir(path))
 }
 
-// createAside makes the file that is built. It stays locked as long as it is
-// open, which tells it from one whose maker was killed.
+// createTemp creates the temporary file for a restore to path. The file is locked while it is open, which
+// distinguishes it from the leftover of a killed process.
 func createAside(path string) (*os.File, error) {
 	for {
 		f, err := os.CreateTemp(filepath.Dir(path), leftoverPrefix+filepath.Base(path)+"-*")
@@ -138,7 +139,7 @@ func createAside(path string) (*os.File, error) {
 		if _, err := durable.Flock(f, true); err != nil && !errors.Is(err, errors.ErrUnsupported) {
 			return nil, errors.Join(err, f.Close(), os.Remove(f.Name()))
 		}
-		// Before it was locked somebody may have taken it for a leftover.
+		// Another restore may have removed the file as a leftover before it was locked.
 		if _, err := os.Lstat(f.Name()); err == nil {
 			return f, nil
 		} else if !errors.Is(err, fs.ErrNotExist) {
@@ -150,7 +151,7 @@ func createAside(path string) (*os.File, error) {
 	}
 }
 
-// removeLeftovers removes what was built for path by processes that are no more.
+// removeLeftovers removes the temporary files that dead processes left for path.
 func removeLeftovers(path string) error {
 	dir := filepath.Dir(path)
 	entries, err := os.ReadDir(dir)
@@ -180,11 +181,11 @@ func removeLeftover(name string) (err error) {
 	defer func() { err = errors.Join(err, f.Close()) }()
 	switch locked, err := durable.Flock(f, false); {
 	case errors.Is(err, errors.ErrUnsupported):
-		return nil // it may be being built
+		return nil // without locks, it may still be in use
 	case err != nil:
 		return err
 	case !locked:
-		return nil // it is being built
+		return nil // another restore is writing it
 	}
 	if err := os.Remove(name); !errors.Is(err, fs.ErrNotExist) {
 		return err

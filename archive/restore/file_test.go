@@ -21,7 +21,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable/durabletest"
 )
 
-// small is an archive, its database and the plan to its end.
+// smallArchive returns a small archive, its test world and a plan for its newest state.
 func small(t *testing.T) (*store.Memory, *archivetest.World, *restore.Plan) {
 	t.Helper()
 	st := store.NewMemory(nil)
@@ -66,7 +66,7 @@ func TestFileRefusesWhatIsInTheWay(t *testing.T) {
 	}
 }
 
-// Whoever could use the database that is replaced can use the new one.
+// The restored file inherits the owner, group and mode of the file it replaces.
 func TestFileKeepsOwnerAndMode(t *testing.T) {
 	st, _, plan := small(t)
 	path := filepath.Join(t.TempDir(), "a.db")
@@ -118,7 +118,7 @@ func TestFileFollowsLinks(t *testing.T) {
 	}
 }
 
-// A database that a SQLite has open in WAL mode is not replaced, whoever asks.
+// A database that SQLite has open in WAL mode is not replaced, even with Force.
 func TestFileReplacesNoOpenDatabase(t *testing.T) {
 	st, _, plan := small(t)
 	path := filepath.Join(t.TempDir(), "a.db")
@@ -174,7 +174,7 @@ func TestFileRemovesLeftoversOfTheDead(t *testing.T) {
 	}
 }
 
-// What fails leaves nothing, and with force what was there.
+// A failed restore leaves no new files, and with Force it leaves the old database unchanged.
 func TestFileLeavesNothingAfterAnError(t *testing.T) {
 	st, w, plan := small(t)
 	key := w.Key(1, 0, 2, 3)
@@ -211,8 +211,7 @@ func TestFileOnAFullDisk(t *testing.T) {
 	}
 }
 
-// What File has put at a path is there after power is lost, whatever else the disk
-// had written by then.
+// A file restored by File survives a power loss, regardless of which unsynced writes reached the disk.
 func TestFileSurvivesPowerLoss(t *testing.T) {
 	if why := testcluster.DiskMissing(); why != "" {
 		t.Skip(why)

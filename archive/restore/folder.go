@@ -12,50 +12,50 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// What a restore, or a check, can end with. Errors name the object or the range.
+// Errors of a restore or a check. The wrapping error names the object or the range.
 var (
-	// ErrNoDatabase: there is nothing of this database.
+	// ErrNoDatabase means that the archive has nothing for the database.
 	ErrNoDatabase = errors.New("the archive does not hold this database")
-	// ErrMissing: something that has to be there is not.
+	// ErrMissing means that a required object is missing.
 	ErrMissing = errors.New("missing in the archive")
-	// ErrTooEarly: the archive does not go back so far.
+	// ErrTooEarly means that the target precedes the oldest restore point.
 	ErrTooEarly = errors.New("the archive does not go back so far")
-	// ErrTooLate: the archive ends before that.
+	// ErrTooLate means that the archive ends before the target.
 	ErrTooLate = errors.New("the archive does not go so far")
-	// ErrBetween: the archive has moments before and after that, and not the very one.
+	// ErrBetween means that the archive has restore points before and after the target, but not the target
+	// itself.
 	ErrBetween = errors.New("the archive has not got just that moment")
-	// ErrUnread: the store does not give an object now.
+	// ErrUnread means that the store failed to return an object, possibly temporarily.
 	ErrUnread = errors.New("read")
-	// ErrDamaged: an object is not what was put there.
+	// ErrDamaged means that an object differs from what was uploaded.
 	ErrDamaged = errors.New("damaged in the archive")
 )
 
-// Object is an object with pages, as a list shows it. It is comparable.
+// Object is a segment or snapshot as it appears in a listing. It is comparable.
 type Object struct {
 	layout.Segment
 	Size int64 // bytes
 }
 
-// Folder is what is there of one epoch of a database, or a Litestream replica.
+// Folder is the listing of one epoch of a database, or of a Litestream replica.
 type Folder struct {
 	layout.Folder
 	Manifest layout.Epoch // zero in a Litestream replica
-	Written  time.Time    // when the manifest was
-	NodeName string       // of the primary, for people; empty: not kept
-	FileName string       // of the database's file; empty: not kept
-	Objects  []Object     // in ascending order of their levels, then of their names
-	Strays   []string     // keys of what belongs to no archive, the first few
+	Written  time.Time    // modification time of the manifest
+	NodeName string       // display name of the primary; empty if not recorded
+	FileName string       // name of the database file; empty if not recorded
+	Objects  []Object     // sorted by level, then by name
+	Strays   []string     // the first few keys that do not fit the archive layout
 }
 
-// maxStrays bounds how many strays are remembered of one folder.
+// maxStrays limits the number of stray keys recorded per folder.
 const maxStrays = 10
 
-// Litestream tells whether another program wrote it: there is no manifest, and no
-// checksum of the database.
+// Litestream reports whether f is a Litestream replica, which has no manifest and no database checksums.
 func (f *Folder) Litestream() bool { return f.Manifest.Epoch == 0 }
 
-// add puts an object into the folder by its key, of which rest is what follows
-// the folder's prefix. Level folders of both kinds of stores are known.
+// add records a listed key as an object or a stray. rest is the key without the folder's prefix. Both the
+// S3 and the directory layout are recognized.
 func (f *Folder) add(key, rest string, size int64) {
 	level, name, directory := splitLevel(rest)
 	segment, err := layout.ParseName(level, name)
@@ -69,7 +69,7 @@ func (f *Folder) add(key, rest string, size int64) {
 	f.Objects = append(f.Objects, Object{Segment: segment, Size: size})
 }
 
-// splitLevel divides "0003/NAME" or "ltx/3/NAME"; the level is -1 if it is neither.
+// splitLevel splits "0003/NAME" or "ltx/3/NAME". The level is -1 if rest has neither form.
 func splitLevel(rest string) (level layout.Level, name string, directory bool) {
 	tail, directory := strings.CutPrefix(rest, "ltx/")
 	digits, name, _ := strings.Cut(tail, "/")
@@ -85,11 +85,10 @@ func splitLevel(rest string) (level layout.Level, name string, directory bool) {
 	return layout.Level(digits[0] - '0'), name, directory
 }
 
-// Chain is folders of one database, the newest first, each followed by its
-// parent.
+// Chain is a list of folders of one database, newest first, each followed by its parent.
 type Chain []*Folder
 
-// limit returns up to which transaction the folder at index i counts.
+// limit returns the last TXID of the folder at index i that is part of the chain's history.
 func (c Chain) limit(i int) walstream.TXID {
 	limit := walstream.TXID(math.MaxUint64)
 	for _, child := range c[:i] {
@@ -110,7 +109,7 @@ type Step struct {
 // Key returns the object's key in the store.
 func (s Step) Key() string { return s.Folder.Key(s.Segment) }
 
-// until returns all objects that end at a transaction or before, and count.
+// stepsUntil returns all objects that end at or before both target and their folder's limit.
 func (c Chain) until(target walstream.TXID) []Step {
 	var steps []Step
 	for i, f := range c {
@@ -124,8 +123,8 @@ func (c Chain) until(target walstream.TXID) []Step {
 	return steps
 }
 
-// newest returns the newest boundary not after a transaction: where an object
-// ends. It is 0 if there is none.
+// newest returns the newest boundary at or before target, or 0 if there is none. A boundary is a
+// transaction at which an object ends.
 func (c Chain) newest(target walstream.TXID) (boundary walstream.TXID) {
 	for i, f := range c {
 		limit := min(target, c.limit(i))
@@ -138,8 +137,8 @@ func (c Chain) newest(target walstream.TXID) (boundary walstream.TXID) {
 	return boundary
 }
 
-// base returns the newest object not after a transaction that holds the whole
-// database; ok is false if there is none.
+// base returns the newest object at or before target that holds the entire database. ok is false if there
+// is none.
 func (c Chain) base(target walstream.TXID) (base Step, ok bool) {
 	for _, s := range c.until(target) {
 		if s.Min == 1 && (!ok || s.Max > base.Max || s.Max == base.Max && s.Size < base.Size) {
@@ -149,7 +148,7 @@ func (c Chain) base(target walstream.TXID) (base Step, ok bool) {
 	return base, ok
 }
 
-// suffices tells whether what is older than the chain cannot matter for a target.
+// suffices reports whether target can be planned without reading older folders.
 func (c Chain) suffices(target walstream.TXID) bool {
 	last := c.last().Manifest
 	if last.Parent == 0 {
@@ -159,8 +158,8 @@ func (c Chain) suffices(target walstream.TXID) bool {
 	return ok && base.Max >= last.Branch
 }
 
-// missingSegment is the error that transactions are in no object. Where they belong into several folders the
-// [Hole] is that of the first.
+// missingSegment returns the error for a range of transactions that no object contains. If the range spans
+// several folders, the [Hole] describes the part in the oldest one.
 func (c Chain) missingSegment(first, last walstream.TXID) error {
 	i := slices.IndexFunc(c, func(f *Folder) bool { return f.Manifest.Branch < first })
 	if i < 0 {

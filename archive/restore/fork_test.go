@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// An archive whose lines went different ways gives the newest one, or that which was chosen, to
-// any point of it.
+// If an archive has several timelines, a restore uses the newest one by default and the one of Target.Epoch
+// otherwise.
 func TestRestoreOfAnotherLine(t *testing.T) {
 	st := store.NewMemory(nil)
 	w := archivetest.Build(t, st, "app", twoEpochs)

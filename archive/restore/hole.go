@@ -10,8 +10,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// Hole is the error that something is missing in an archive, or damaged: an object; a folder's manifest, with the
-// zero segment; or transactions that are in no object, as the segment that they would be in their folder.
+// Hole is an error that identifies a missing or damaged part of an archive. Its Step is an object, a
+// folder's manifest (with the zero segment), or a range of missing transactions expressed as the segment
+// that would hold them.
 type Hole struct {
 	Step
 	Err error // wraps [ErrMissing] or [ErrDamaged]
@@ -20,16 +21,16 @@ type Hole struct {
 // Error implements error.
 func (h *Hole) Error() string { return h.Err.Error() }
 
-// Unwrap returns what it is.
+// Unwrap returns h.Err.
 func (h *Hole) Unwrap() error { return h.Err }
 
-// Gone tells whether nothing is at its place.
+// Gone reports whether the object is missing rather than damaged.
 func (h *Hole) Gone() bool { return errors.Is(h.Err, ErrMissing) }
 
-// IsManifest tells whether it is a folder's manifest.
+// IsManifest reports whether the hole is a folder's manifest.
 func (h *Hole) IsManifest() bool { return h.Max == 0 }
 
-// objectError names the object. What the store or the file says of it is kept.
+// objectError adds the object's key to err and classifies it as [ErrDamaged], [ErrMissing] or [ErrUnread].
 func objectError(step Step, err error) error {
 	for _, damage := range []error{ltxfile.ErrTruncated, ltxfile.ErrCorrupt, ltxfile.ErrNotLTX, ltxfile.ErrVersion,
 		layout.ErrManifest, store.ErrChanged, store.ErrDamaged} {
@@ -43,8 +44,8 @@ func objectError(step Step, err error) error {
 	return fmt.Errorf("%w %s: %w", ErrUnread, step.Key(), err)
 }
 
-// ReadStep has take read an object to its end, and compares it with its name and with what is recorded with it,
-// which it returns. Errors name the object.
+// ReadStep opens an object and passes it to consume, which must read it to the end. It verifies the object
+// against its name and metadata, and returns the metadata. Errors name the object.
 func ReadStep(ctx context.Context, st store.Store, step Step,
 	take func(*ltxfile.Reader) error) (_ layout.Contents, err error) {
 	defer func() {

@@ -11,52 +11,51 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Listing is what an archive has of a database, for people and programs.
+// Listing summarizes the archive of one database, for display or JSON output.
 type Listing struct {
 	Database string        `json:"database"`
 	Objects  int           `json:"objects"`
 	Bytes    int64         `json:"bytes"`
-	Ranges   []ListedRange `json:"ranges"` // what can be restored
-	Epochs   []ListedEpoch `json:"epochs"` // ascending
+	Ranges   []ListedRange `json:"ranges"` // restorable ranges
+	Epochs   []ListedEpoch `json:"epochs"` // in ascending order
 	Problems []string      `json:"problems,omitempty"`
 }
 
-// ListedRange is a [Range] with the times of its ends.
+// ListedRange is a [Range] with the commit times of its first and last transaction.
 type ListedRange struct {
 	First     walstream.TXID `json:"first"`
 	FirstTime time.Time      `json:"first_time"`
 	Last      walstream.TXID `json:"last"`
 	LastTime  time.Time      `json:"last_time"`
-	Points    int            `json:"points"` // boundaries to which one can restore
+	Points    int            `json:"points"` // number of restore points
 }
 
-// ListedEpoch is the folder of an epoch.
+// ListedEpoch summarizes the folder of an epoch.
 type ListedEpoch struct {
 	Epoch     walstream.Epoch  `json:"epoch"`
-	Node      string           `json:"node,omitempty"`      // ID
-	NodeName  string           `json:"node_name,omitempty"` // as it was called then; left out: not kept
+	Node      string           `json:"node,omitempty"`      // ID of the primary
+	NodeName  string           `json:"node_name,omitempty"` // the primary's name at the time, if recorded
 	Created   time.Time        `json:"created,omitzero"`
 	Parent    walstream.Epoch  `json:"parent"`
 	Branch    walstream.TXID   `json:"branch"`
-	OnChain   bool             `json:"on_chain"` // a restore looks at it
-	Beyond    int              `json:"beyond"`   // objects after the branch to a later epoch: they don't count
-	First     walstream.TXID   `json:"first"`    // of its segments
-	Last      walstream.TXID   `json:"last"`     // of its objects
-	Segments  int              `json:"segments"` // and compacted ones
+	OnChain   bool             `json:"on_chain"` // restores use this folder
+	Beyond    int              `json:"beyond"`   // number of ignored objects beyond a later epoch's branch point
+	First     walstream.TXID   `json:"first"`    // first TXID in any segment
+	Last      walstream.TXID   `json:"last"`     // last TXID in any object
+	Segments  int              `json:"segments"` // number of raw and compacted segments
 	Bytes     int64            `json:"bytes"`
 	Snapshots []ListedSnapshot `json:"snapshots"`
 }
 
-// ListedSnapshot is an object with the whole database.
+// ListedSnapshot describes a snapshot.
 type ListedSnapshot struct {
 	TXID  walstream.TXID `json:"txid"`
 	Time  time.Time      `json:"time"`
 	Bytes int64          `json:"bytes"`
 }
 
-// List reads what there is, but no object's content: one LIST a folder, and the
-// times of the snapshots and the ranges' ends. What is missing is told under
-// Problems.
+// List summarizes the archive without reading any pages. It lists each folder once and fetches the times of
+// the snapshots and of the ends of each range. Missing parts are reported in Problems.
 func (s *Source) List(ctx context.Context) (*Listing, error) {
 	all, err := s.survey(ctx)
 	if err != nil {
@@ -89,7 +88,8 @@ func (s *Source) List(ctx context.Context) (*Listing, error) {
 	return l, nil
 }
 
-// add adds a folder, of which objects after a limit don't count.
+// add adds a folder to the listing. If the folder is on the chain, objects that end after limit are counted
+// in Beyond.
 func (l *Listing) add(ctx context.Context, s *Source, f *Folder, onChain bool, limit walstream.TXID) error {
 	m := f.Manifest
 	e := ListedEpoch{Epoch: m.Epoch, Node: m.Node, NodeName: f.NodeName, Created: m.Created, Parent: m.Parent,

@@ -17,7 +17,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// outline writes a listing as JSON in one line, without sizes.
+// outline returns a listing as one line of JSON, with all sizes zeroed.
 func outline(t *testing.T, l *restore.Listing) string {
 	t.Helper()
 	l.Bytes = 0
@@ -96,7 +96,7 @@ func TestDatabases(t *testing.T) {
 	}
 }
 
-// What a check finds between objects that are all whole.
+// Check finds inconsistencies between objects that are each intact.
 func TestCheckComparesObjects(t *testing.T) {
 	st := store.NewMemory(nil)
 	archivetest.Build(t, st, "app", "epoch 1\nsnapshot 1\nraw 2-3\nepoch 2 parent 1 branch 3\nraw 4-5")
@@ -106,7 +106,7 @@ func TestCheckComparesObjects(t *testing.T) {
 	if checked, err := source.Check(t.Context(), 1, nil); err != nil || len(checked.Problems) != 0 || checked.Objects != 3 {
 		t.Fatalf("%v %v", checked, err)
 	}
-	// A segment of another database, whole and with its own metadata.
+	// Substitute an intact segment of another database, with its own metadata.
 	key := w.Key(1, 0, 2, 3)
 	o, err := other.Stat(t.Context(), key)
 	if err != nil {
@@ -117,7 +117,8 @@ func TestCheckComparesObjects(t *testing.T) {
 		t.Fatal(err)
 	}
 	checked, err := source.Check(t.Context(), 1, nil)
-	if err != nil || len(checked.Problems) != 3 { // after the snapshot, before the child's segment, at the branch
+	// mismatches with the snapshot, the child's segment and the branch point
+	if err != nil || len(checked.Problems) != 3 {
 		t.Errorf("%v %v", checked, err)
 	}
 	if _, _, err := inMemory(t, st, source, restore.Target{}); err == nil || !strings.Contains(err.Error(), key) {
@@ -150,8 +151,8 @@ func TestManySegments(t *testing.T) {
 	t.Logf("restored in %s", time.Since(began))
 }
 
-// A segment of another database that overlaps the snapshot, so that nothing is
-// compared between them: the checksum of the result tells.
+// A segment of another database that overlaps the snapshot escapes the adjacency check. The checksum of the
+// result must expose it.
 func TestRestoreComparesTheResult(t *testing.T) {
 	const script = "epoch 1\nsnapshot 4\nraw 3-6"
 	st, other := store.NewMemory(nil), store.NewMemory(nil)
@@ -172,7 +173,7 @@ func TestRestoreComparesTheResult(t *testing.T) {
 	}
 }
 
-// What retention or a merge deletes while a check reads is not missing.
+// Objects that retention deletes during a check are not reported as missing.
 func TestCheckWhileObjectsGo(t *testing.T) {
 	st := store.NewMemory(nil)
 	w := archivetest.Build(t, st, "app", "epoch 1\nsnapshot 1\nraw 2-5 6-9\nsnapshot 9\nraw 10-12")

@@ -22,7 +22,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster/s3server"
 )
 
-// litestream is the stock program, with the stores that it and lsnode share.
+// litestream runs the unmodified Litestream binary against stores that it shares with lsnode.
 type litestream struct {
 	t       *testing.T
 	program string
@@ -50,7 +50,7 @@ func newLitestream(t *testing.T) *litestream {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = l.s3.Stop() })
-	t.Setenv("AWS_CA_BUNDLE", "") // Litestream can't work with one, and needs none
+	t.Setenv("AWS_CA_BUNDLE", "") // Litestream fails with a CA bundle and needs none here
 	for _, entry := range s3server.Env() {
 		name, value, _ := strings.Cut(entry, "=")
 		t.Setenv(name, value)
@@ -58,14 +58,14 @@ func newLitestream(t *testing.T) *litestream {
 	return l
 }
 
-// in returns the same for a subtest.
+// in returns a copy of l for a subtest.
 func (l *litestream) in(t *testing.T) *litestream {
 	sub := *l
 	sub.t = t
 	return &sub
 }
 
-// urls are the URLs of a replica: as lsnode and as Litestream write them.
+// urls returns the URL of a replica in lsnode's syntax and in Litestream's.
 func (l *litestream) urls(kind, name string) (ours, theirs string) {
 	if kind == "directory" {
 		u := "file://" + filepath.Join(l.dir, name)
@@ -75,7 +75,7 @@ func (l *litestream) urls(kind, name string) (ours, theirs string) {
 	return s3server.URL(l.s3.Endpoint(), name), "s3://" + s3server.Bucket + "/" + name + "?" + q.Encode()
 }
 
-// restore runs the stock restore and returns what it made.
+// restore runs "litestream restore" and returns the restored file's content.
 func (l *litestream) restore(url string, args ...string) []byte {
 	l.t.Helper()
 	path := filepath.Join(l.t.TempDir(), "theirs.db")
@@ -90,7 +90,7 @@ func (l *litestream) restore(url string, args ...string) []byte {
 	return b
 }
 
-// replicate lets the stock program replicate a database while change works on it.
+// replicate runs "litestream replicate" on a database while change modifies it.
 func (l *litestream) replicate(path, url string, change func()) {
 	l.t.Helper()
 	ctx, cancel := context.WithTimeout(l.t.Context(), 5*time.Minute)
@@ -102,7 +102,7 @@ func (l *litestream) replicate(path, url string, change func()) {
 		l.t.Fatal(err)
 	}
 	change()
-	if err := cmd.Process.Signal(syscall.SIGINT); err != nil { // it sends what is left first
+	if err := cmd.Process.Signal(syscall.SIGINT); err != nil { // Litestream uploads pending changes before it exits
 		l.t.Fatal(err)
 	}
 	if err := cmd.Wait(); err != nil && ctx.Err() != nil {
@@ -110,7 +110,7 @@ func (l *litestream) replicate(path, url string, change func()) {
 	}
 }
 
-// stores that both know.
+// open opens the store at a URL in lsnode's syntax.
 func (l *litestream) open(url string) store.Store {
 	l.t.Helper()
 	st, err := open.Open(l.t.Context(), url, open.Options{})
@@ -120,8 +120,8 @@ func (l *litestream) open(url string) store.Store {
 	return st
 }
 
-// What the stock program replicates of a live database, which grows and shrinks, is
-// restored as it restores it itself, and is the database.
+// Litestream replicates a live database that grows and shrinks. lsnode's restore must match both
+// Litestream's restore and the original data.
 func TestRestoreWhatLitestreamReplicated(t *testing.T) {
 	l := newLitestream(t)
 	for _, kind := range []string{"directory", "s3"} {
@@ -209,7 +209,7 @@ func awaitMore(t *testing.T, st store.Store, n int) {
 	}
 }
 
-// compareBoundaries compares what both restore to some boundaries.
+// compareBoundaries compares lsnode's and Litestream's restores at several boundaries.
 func (l *litestream) compareBoundaries(st store.Store, source *restore.Source, url string) {
 	l.t.Helper()
 	listing, err := source.List(l.t.Context())
@@ -229,8 +229,7 @@ func (l *litestream) compareBoundaries(st store.Store, source *restore.Source, u
 	}
 }
 
-// The folder of an epoch that holds a snapshot is a replica for the stock program,
-// which makes of it what lsnode makes.
+// Litestream can restore from an epoch folder that holds a snapshot, with the same result as lsnode.
 func TestLitestreamRestoresAnEpoch(t *testing.T) {
 	l := newLitestream(t)
 	for _, kind := range []string{"directory", "s3"} {
@@ -252,7 +251,7 @@ func TestLitestreamRestoresAnEpoch(t *testing.T) {
 				got := l.restore(theirs)
 				var want []byte
 				if last == "9" {
-					want = w.At(1, 9) // it knows nothing of the branch
+					want = w.At(1, 9) // Litestream ignores the branch point
 				} else {
 					want = w.At(2, 30)
 					b, _, err := inMemory(t, st, restore.NewSource(st, "app"), restore.Target{})

@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// strange is a store in which somebody has put keys of any form: an object store
-// takes all.
+// extraFoldersStore lists additional top-level folders with arbitrary names, as an object store would
+// allow.
 type strange struct {
 	store.Store
 	folders []string
@@ -32,8 +32,8 @@ func (s strange) List(ctx context.Context, prefix, after string, delimited bool)
 	}
 }
 
-// A folder with a name that no database can have is no database: a restore of all
-// of them is not led out of its directory.
+// Folders with invalid database names are ignored, so that restoring all databases cannot write outside the
+// target directory.
 func TestNamesInAStore(t *testing.T) {
 	st := store.NewMemory(nil)
 	archivetest.Build(t, st, "app", "epoch 1\nsnapshot 1")

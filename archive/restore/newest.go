@@ -11,26 +11,27 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// Place is one of several places that are to hold the same databases.
+// Place is one of several archive destinations that should hold the same databases.
 type Place struct {
 	URL  string
-	Open func(context.Context) (store.Store, error) // called at most once for each search
+	Open func(context.Context) (store.Store, error) // called at most once per search
 }
 
-// Patience is how long the other places are waited for once one has answered, where an older state
-// would be taken for good. A list of hundreds of thousands of objects takes its time.
+// Patience is how long to wait for the other destinations after the first has responded, in cases where
+// choosing an older state would be permanent. It is long because listing hundreds of thousands of objects
+// is slow.
 const Patience = 10 * time.Minute
 
-// answer is what a place has said.
+// findResult is the result of searching one destination.
 type answer struct {
 	place int
 	point *Point
 	err   error
 }
 
-// Newest is [Find] in several places at once: of the points that they have it returns the newest.
-// rest says why others could not be asked, or have no such point. One that does not answer is
-// waited for no longer than patience if another one does.
+// Newest calls [Find] on several destinations concurrently and returns the newest point. rest holds the
+// errors of the destinations that failed or have no such point. Once one destination has returned a point,
+// Newest waits at most timeout for the others.
 func Newest(ctx context.Context, places []Place, name string, target Target,
 	patience time.Duration) (best *Point, rest []error, err error) {
 	if len(places) == 1 {
@@ -39,7 +40,7 @@ func Newest(ctx context.Context, places []Place, name string, target Target,
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	answers := make(chan answer, len(places)) // nobody waits for one that hangs in a disk which is gone
+	answers := make(chan answer, len(places)) // buffered, so that a search that is given up on can still exit
 	for i, p := range places {
 		go func() {
 			point, err := p.find(ctx, name, target)
@@ -57,7 +58,8 @@ func Newest(ctx context.Context, places []Place, name string, target Target,
 	return found.point, rest, nil
 }
 
-// gather returns the answer with the newest point, of equal ones that of the first place.
+// gather collects the results and returns the one with the newest point. On a tie, the destination listed
+// first wins.
 func gather(ctx context.Context, places []Place, answers <-chan answer,
 	patience time.Duration) (best answer, rest []error) {
 	silent := map[int]bool{}
@@ -107,8 +109,8 @@ func (p Place) find(ctx context.Context, name string, target Target) (*Point, er
 	return Find(ctx, st, name, target)
 }
 
-// DatabasesIn returns the names of the databases in places of which one can be read at least, in
-// ascending order.
+// DatabasesIn returns the sorted names of the databases in any of the destinations. It returns an error
+// only if it found no database and a destination could not be read.
 func DatabasesIn(ctx context.Context, places []Place) (names []string, err error) {
 	var errs []error
 	for _, p := range places {

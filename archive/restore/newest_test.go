@@ -14,18 +14,18 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Of several places that one serves which has the newest state, or any that answers.
+// Newest picks the destination with the newest state among those that respond.
 func TestNewest(t *testing.T) {
 	const short = "epoch 1\nsnapshot 1\nraw 2-5"
 	gone, never := store.Fault{Err: errors.New("the disk is gone")}, store.Fault{Delay: 1000 * time.Hour}
 	for _, tt := range []struct {
 		name          string
-		first, second string // scripts of their content
+		first, second string // archivetest scripts for the two destinations
 		fault         [2]store.Fault
 		target        walstream.TXID
-		want          string // which place
+		want          string // the destination expected to win
 		txid          walstream.TXID
-		rest          string // of what is said of the others
+		rest          string // expected substring of the other destination's error
 	}{
 		{name: "the second is behind", first: twoEpochs, second: short, want: "first", txid: 20},
 		{name: "the first is behind", first: short, second: twoEpochs, want: "second", txid: 20},
@@ -77,7 +77,7 @@ func TestNewest(t *testing.T) {
 	}
 }
 
-// Where an object turns out to be damaged while it is read, the other place gives all of it.
+// If an object turns out to be damaged during a restore, Use restarts the restore from another destination.
 func TestUse(t *testing.T) {
 	var places []restore.Place
 	for _, url := range []string{"first", "second", "third"} {

@@ -12,29 +12,28 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// outlineAbove is of how many objects on a folder is listed in parts: below that one or two
-// requests get all of it.
+// outlineAbove is the number of objects at which a folder is listed selectively. A smaller folder takes
+// only one or two requests to list in full.
 const outlineAbove = 2000
 
-// merged are the levels that segments are written to, the longest first.
+// segmentLevels lists the levels that hold segments, from the longest interval to the shortest.
 var merged = []layout.Level{layout.Level1h, layout.Level5m, layout.Level30s, layout.LevelRaw}
 
-// Outline is what is remembered of a plan to the newest state. The next one has to list only
-// what that plan needs and what has come since: a database that is written to all day has
-// hundreds of thousands of objects.
+// Outline summarizes a plan for the newest state, so that the next plan has to list only the objects of
+// this plan and newer ones. A database that is written all day has hundreds of thousands of objects.
 type Outline struct {
-	folders []outlined // the newest first
+	folders []outlined // newest first
 }
 
-// outlined is a folder of a chain.
+// folderOutline is the part of an Outline for one folder of the chain.
 type outlined struct {
 	epoch walstream.Epoch
-	count int                             // of objects, when all were listed
-	from  map[layout.Level]walstream.TXID // the first of each level from which on it matters
-	apart []layout.Segment                // that the plan needs before that
+	count int                             // number of objects at the last full listing, or more if more were seen since
+	from  map[layout.Level]walstream.TXID // for each level, the TXID from which to list
+	apart []layout.Segment                // segments of the plan that lie before from
 }
 
-// outline returns what to remember of a plan; before is what was remembered.
+// outline returns the outline of p. before is the outline from which p was planned, or nil.
 func (p *Plan) outline(before *Outline) *Outline {
 	o := &Outline{}
 	for i, f := range p.chain {
@@ -63,8 +62,8 @@ func (p *Plan) outline(before *Outline) *Outline {
 	return o
 }
 
-// follows returns where the first object of a level begins, there or to come, that may lead on
-// from a transaction: behind the last one that ends before it. from is where it is looked for.
+// nextStart returns the first TXID of the first object in a level, existing or future, that can continue
+// from txid. That is the TXID after the last object that ends at or before txid, but at least from.
 func (f *Folder) follows(level layout.Level, txid, from walstream.TXID) walstream.TXID {
 	for _, o := range f.Objects {
 		if o.Level == level && o.Max <= txid {
@@ -74,9 +73,8 @@ func (f *Folder) follows(level layout.Level, txid, from walstream.TXID) walstrea
 	return from
 }
 
-// PlanNewest returns how to restore the newest state, and what to remember of it for the next
-// time; before is that of the time before, or nil to look at everything. Errors are those of
-// [Source.Plan].
+// PlanNewest returns a plan for the newest state and an outline to pass to the next call. before is the
+// outline from the previous call, or nil to list everything. Errors are those of [Source.Plan].
 func (s *Source) PlanNewest(ctx context.Context, before *Outline) (*Plan, *Outline, error) {
 	if before != nil {
 		plan, err := s.leadOn(ctx, before)
@@ -94,8 +92,8 @@ func (s *Source) PlanNewest(ctx context.Context, before *Outline) (*Plan, *Outli
 	return plan, plan.outline(nil), nil
 }
 
-// leadOn plans with what an outline says that matters. An error that wraps [ErrMissing] says
-// that it is not enough.
+// planFromOutline plans from only the objects that the outline selects. The error wraps [ErrMissing] if
+// those are not sufficient.
 func (s *Source) leadOn(ctx context.Context, before *Outline) (*Plan, error) {
 	epochs, err := s.Epochs(ctx)
 	if err != nil {
@@ -118,7 +116,7 @@ func (s *Source) leadOn(ctx context.Context, before *Outline) (*Plan, error) {
 	return MakePlan(s.database, chain, math.MaxUint64)
 }
 
-// part reads what matters of a folder; of a small one all.
+// readOutlined lists the objects of a folder that x selects, or all objects if the folder is small.
 func (s *Source) part(ctx context.Context, x outlined) (*Folder, error) {
 	if x.count < outlineAbove {
 		return s.Folder(ctx, x.epoch)
@@ -140,7 +138,7 @@ func (s *Source) part(ctx context.Context, x outlined) (*Folder, error) {
 	for _, level := range append([]layout.Level{layout.LevelSnapshot}, merged...) {
 		prefix, after := f.Level(level), ""
 		if from := x.from[level]; from > 0 {
-			after = prefix + from.String() // before every object that begins there
+			after = prefix + from.String() // sorts before every key that starts at this TXID
 		}
 		if err := s.list(ctx, f, prefix, prefix[len(f.Prefix)+1:], after); err != nil {
 			return nil, err

@@ -30,15 +30,15 @@ func (l *listing) List(ctx context.Context, prefix, after string, delimited bool
 	}
 }
 
-// busyArchive is the archive of a database that is written to, merged and trimmed as an
-// archiver does, without content.
+// busyArchive simulates the uploads and compactions of an active database, using objects with dummy
+// content.
 type busyArchive struct {
 	t     *testing.T
 	rng   *rand.Rand
 	st    *store.Memory
 	epoch walstream.Epoch
 	end   walstream.TXID
-	done  map[layout.Level]walstream.TXID // up to where each level has everything
+	done  map[layout.Level]walstream.TXID // last TXID in each level
 }
 
 func (b *busyArchive) put(s layout.Segment) {
@@ -48,7 +48,7 @@ func (b *busyArchive) put(s layout.Segment) {
 	}
 }
 
-// begin begins an epoch after the end of the one before.
+// begin starts an epoch that branches at the end of the previous one.
 func (b *busyArchive) begin() {
 	m := layout.Epoch{Version: layout.Version, Cluster: "c", Database: "app", Epoch: b.epoch + 1, Node: "n", Created: time.Unix(1, 0).UTC(), PageSize: 4096, Parent: b.epoch, Branch: b.end}
 	text, err := m.Encode()
@@ -67,7 +67,7 @@ func (b *busyArchive) begin() {
 	}
 }
 
-// work archives a few commits, and merges what there is.
+// work archives a few commits and occasionally compacts or adds a snapshot.
 func (b *busyArchive) work() {
 	first := b.end + 1
 	b.end += 1 + walstream.TXID(b.rng.IntN(3))
@@ -87,8 +87,8 @@ func (b *busyArchive) work() {
 	}
 }
 
-// What is planned from an outline ends where a plan ends that has looked at everything, and
-// costs little of its lists, also after epochs, snapshots and losses.
+// A plan made from an outline equals one made from a full listing but lists far fewer objects. The plans
+// must also agree after new epochs, snapshots and lost objects.
 func TestPlanFromOutline(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
@@ -112,7 +112,7 @@ func TestPlanFromOutline(t *testing.T) {
 			t.Fatal(err)
 		}
 		all := l.listed
-		if err == nil && i > 3000 && b.rng.IntN(8) == 0 { // an object of the plan is gone: others may still lead there
+		if err == nil && i > 3000 && b.rng.IntN(8) == 0 { // delete an object of the plan; others may still cover it
 			step := plan.Steps[b.rng.IntN(len(plan.Steps))]
 			if err := b.st.Delete(t.Context(), step.Key()); err != nil {
 				t.Fatal(err)
@@ -125,7 +125,7 @@ func TestPlanFromOutline(t *testing.T) {
 		if (err == nil) != (gotErr == nil) || err == nil && got.TXID != plan.TXID {
 			t.Fatalf("round %d: %v, %v; with everything looked at %v, %v", i, got, gotErr, plan, err)
 		}
-		if err != nil { // the archiver goes on from a snapshot
+		if err != nil { // the archiver would continue from a snapshot
 			b.put(layout.Segment{Level: layout.LevelSnapshot, Min: 1, Max: b.end})
 			before = nil
 			continue

@@ -9,18 +9,18 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Plan is what has to be read to restore a database to a boundary.
+// Plan lists the objects to read in order to restore a database to a boundary.
 type Plan struct {
 	Database string
 	TXID     walstream.TXID // the boundary
-	Newest   bool           // the archive ends there
+	Newest   bool           // TXID is the end of the archive
 	Steps    []Step         // the base, then segments in ascending order
-	After    walstream.TXID // the boundary from which the steps lead on, without a base; 0: they make the whole database
+	After    walstream.TXID // for an incremental plan, which has no base, the starting TXID; otherwise 0
 
-	chain Chain // that it was made from
+	chain Chain // the chain from which the plan was made
 }
 
-// Bytes returns how much there is to read.
+// Bytes returns the total size of the plan's objects.
 func (p *Plan) Bytes() (n int64) {
 	for _, s := range p.Steps {
 		n += s.Size
@@ -28,10 +28,9 @@ func (p *Plan) Bytes() (n int64) {
 	return n
 }
 
-// MakePlan returns how to restore to the newest boundary not after a transaction:
-// the newest object with the whole database, then the fewest segments. Segments may
-// overlap: of each page the newest image counts. Errors wrap [ErrTooEarly] or, for
-// a gap, [ErrMissing].
+// MakePlan returns a plan for the newest boundary at or before target: the newest object that holds the
+// entire database, followed by the fewest segments. Segments may overlap, and the newest image of each page
+// wins. Errors wrap [ErrTooEarly] or, for a gap, [ErrMissing].
 func MakePlan(database string, chain Chain, target walstream.TXID) (*Plan, error) {
 	boundary := chain.newest(target)
 	base, ok := chain.base(boundary)
@@ -48,8 +47,8 @@ func MakePlan(database string, chain Chain, target walstream.TXID) (*Plan, error
 	}, nil
 }
 
-// lead returns the fewest segments that lead from one boundary to a later one. An error wraps [ErrMissing]:
-// there is a gap.
+// segmentPath returns the fewest segments that advance a database from at to boundary. It greedily picks
+// the segment that reaches furthest. The error wraps [ErrMissing] if there is a gap.
 func (c Chain) lead(at, boundary walstream.TXID) (steps []Step, err error) {
 	rest := slices.DeleteFunc(c.until(boundary), func(s Step) bool { return s.Max <= at || s.Min == 1 })
 	slices.SortStableFunc(rest, func(a, b Step) int { return cmp.Compare(a.Min, b.Min) })
@@ -74,14 +73,15 @@ func (c Chain) lead(at, boundary walstream.TXID) (steps []Step, err error) {
 	return steps, nil
 }
 
-// better tells whether a step leads further than another one that may follow the
-// same boundary, or as far with less to read; of two with the same, the one that is kept longer.
+// better reports whether s is preferable to another step that can follow the same boundary. In order, it
+// prefers the step that ends later, starts later, is in a higher level (which is retained longer), or is
+// smaller.
 func (s Step) better(than Step) bool {
 	return cmp.Or(cmp.Compare(s.Max, than.Max), cmp.Compare(s.Min, than.Min), cmp.Compare(s.Level, than.Level),
 		cmp.Compare(than.Size, s.Size)) > 0
 }
 
-// oldestBase returns the oldest object that holds the whole database; the zero value if there is none.
+// oldestBase returns the oldest object that holds the entire database, or the zero value if there is none.
 func (c Chain) oldestBase() (first Step) {
 	for _, s := range c.until(c.limit(0)) {
 		if s.Min == 1 && (first.Folder == nil || s.Max < first.Max) {
@@ -91,7 +91,7 @@ func (c Chain) oldestBase() (first Step) {
 	return first
 }
 
-// tooEarly is the error that there is no base for a target.
+// tooEarly returns the error for a target that has no base.
 func (c Chain) tooEarly(target walstream.TXID) error {
 	first, where := c.oldestBase().Max, c.last().Level(9)
 	if first == 0 {

@@ -10,7 +10,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// randomChain is a chain of one to three folders with objects of any ranges.
+// randomChain returns a chain of one to three folders with objects of random ranges.
 func randomChain(rng *rand.Rand) Chain {
 	var c Chain
 	branch := walstream.TXID(0)
@@ -35,8 +35,8 @@ func randomChain(rng *rand.Rand) Chain {
 	return c
 }
 
-// naive finds by trying all what MakePlan finds by a rule: the boundary, the base's
-// end and the least number of steps, 0 if there is no way.
+// naive is a brute-force reference for MakePlan. It returns the boundary, the end of the base and the
+// minimum number of steps, which is 0 if no plan exists.
 func naive(c Chain, target walstream.TXID) (boundary, base walstream.TXID, steps int) {
 	var counts []Object
 	limit := walstream.TXID(math.MaxUint64)
@@ -58,7 +58,7 @@ func naive(c Chain, target walstream.TXID) (boundary, base walstream.TXID, steps
 		return boundary, 0, 0
 	}
 	reached := map[walstream.TXID]int{base: 1}
-	for range counts { // no way is longer
+	for range counts { // no path has more steps than there are objects
 		for _, o := range counts {
 			for at, n := range reached {
 				if o.Min <= at+1 && o.Max > at && (reached[o.Max] == 0 || reached[o.Max] > n+1) {

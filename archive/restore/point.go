@@ -14,19 +14,20 @@ import (
 	"github.com/lsnode/lsnode/walstream/pagesum"
 )
 
-// Point is a point of a database to which the archive can bring it.
+// Point is a restore point of a database in one archive destination.
 type Point struct {
 	Store    store.Store
 	Plan     *Plan
 	Position walstream.Position
-	Time     time.Time // of its newest commit
+	Time     time.Time // commit time at Position
 
 	target Target
-	others []Place // that may have it too
+	others []Place // other destinations to fall back to
 }
 
-// Use has read read the point. Where its place turns out to be damaged, or does not give what it has,
-// read gets the newest point of the other places in which the point was looked for; told learns why.
+// Use calls read with p. If read fails because an object is damaged, missing or unreadable, Use retries
+// with the newest point among the other destinations that [Newest] searched. It passes the reasons for each
+// fallback to onFallback.
 func (p *Point) Use(ctx context.Context, told func(why error), read func(*Point) error) error {
 	for {
 		err := read(p)
@@ -45,7 +46,7 @@ func (p *Point) Use(ctx context.Context, told func(why error), read func(*Point)
 	}
 }
 
-// Find finds the newest point that is not after a target.
+// Find returns the restore point for a target, as planned by [Source.Plan].
 func Find(ctx context.Context, st store.Store, name string, target Target) (*Point, error) {
 	plan, err := NewSource(st, name).Plan(ctx, target)
 	if err != nil {
@@ -56,7 +57,7 @@ func Find(ctx context.Context, st store.Store, name string, target Target) (*Poi
 	if err != nil {
 		return nil, fmt.Errorf("look at %s: %w", last.Key(), err)
 	}
-	if layout.Lost(o.Meta) { // only the content itself tells then what it is: it is read twice
+	if layout.Lost(o.Meta) { // without metadata, the checksum must be computed by an extra restore
 		r, err := Write(ctx, st, plan, nowhere{}, Options{})
 		if err != nil {
 			return nil, err
@@ -71,13 +72,13 @@ func Find(ctx context.Context, st store.Store, name string, target Target) (*Poi
 	return &Point{Store: st, Plan: plan, Position: position, Time: contents.Time}, nil
 }
 
-// nowhere takes what is written, and forgets it.
+// discardWriter is an [io.WriterAt] that discards all data.
 type nowhere struct{}
 
 func (nowhere) WriteAt(b []byte, _ int64) (int, error) { return len(b), nil }
 
-// Write restores the point into a file and returns the checksums of its pages. mark
-// is that of page 1.
+// Write restores the point to w and returns a base header and the page checksums. mark is the mark for page
+// 1; see [Options].
 func (p *Point) Write(ctx context.Context, w io.WriterAt, mark byte,
 	progress func(Progress)) (*walstream.Header, *PageSums, error) {
 	sums := &PageSums{}
@@ -95,13 +96,13 @@ func (p *Point) Write(ctx context.Context, w io.WriterAt, mark byte,
 	}, sums, nil
 }
 
-// PageSums collects the checksums of pages that come in any order.
+// PageSums collects page checksums that arrive in any order.
 type PageSums struct {
 	mu   sync.Mutex
-	sums []walstream.Checksum // of page i+1; guarded by mu
+	sums []walstream.Checksum // sums[i] belongs to page i+1; guarded by mu
 }
 
-// Set sets that of a page: it is one of [Options].
+// Set records the checksum of a page. It can be used as Sums in [Options].
 func (p *PageSums) Set(no uint32, sum walstream.Checksum) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -111,7 +112,7 @@ func (p *PageSums) Set(no uint32, sum walstream.Checksum) {
 	p.sums[no-1] = sum
 }
 
-// Differ returns the pages that are not as a table says, in ascending order.
+// Differ returns the pages whose checksums differ from those in table, in ascending order.
 func (p *PageSums) Differ(table *pagesum.Table) (pages []uint32) {
 	for i, sum := range p.sums {
 		if no := uint32(i + 1); sum != table.Get(no) {
@@ -121,7 +122,7 @@ func (p *PageSums) Differ(table *pagesum.Table) (pages []uint32) {
 	return pages
 }
 
-// Into makes a table that of the pages collected.
+// Into replaces the contents of table with the collected checksums.
 func (p *PageSums) Into(table *pagesum.Table) {
 	table.Reset()
 	for i, sum := range p.sums {

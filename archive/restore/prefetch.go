@@ -7,8 +7,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// prefetcher opens objects, from the last step back, before they are asked for: so
-// many at once, and with the small ones' content in memory until they are done.
+// prefetcher opens a plan's objects concurrently and ahead of use, from the last step to the first. Small
+// objects stay in memory until they are released, so the number of unreleased objects is limited.
 type prefetcher struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
@@ -21,7 +21,7 @@ type fetched struct {
 	err error
 }
 
-// newPrefetcher begins. stop has to be called.
+// newPrefetcher starts prefetching, with at most 2*n objects unreleased. The caller must call stop.
 func newPrefetcher(ctx context.Context, st store.Store, steps []Step, n int) *prefetcher {
 	ctx, cancel := context.WithCancel(ctx)
 	a := &prefetcher{cancel: cancel, ready: make(chan (<-chan fetched), n), room: make(chan struct{}, 2*n)}
@@ -48,8 +48,7 @@ func newPrefetcher(ctx context.Context, st store.Store, steps []Step, n int) *pr
 	return a
 }
 
-// next returns the next object, and what is to be called when its content is no
-// longer needed.
+// next returns the next object and a function to call when its content is no longer needed.
 func (a *prefetcher) next() (*opened, func(), error) {
 	one, ok := <-a.ready
 	if !ok {
@@ -59,7 +58,7 @@ func (a *prefetcher) next() (*opened, func(), error) {
 	return f.o, func() { <-a.room }, f.err
 }
 
-// stop ends what runs and waits for it.
+// stop cancels the prefetcher and waits for its goroutines.
 func (a *prefetcher) stop() {
 	a.cancel()
 	a.wg.Wait()

@@ -5,13 +5,14 @@ import (
 	"fmt"
 )
 
-// proveSmall is up to how many bytes an object is read whole, which takes one request.
+// proveSmall is the size in bytes up to which Prove fetches an entire object, which takes a single request.
 const proveSmall = 64 << 10
 
-// Prove plans a restore to the newest state and looks at each object that it would read: whether it
-// is there, with its length and a whole end, and fits the others. seen are sizes by key of objects
-// that were found good before, and are not opened again; it returns those that are now. Errors are
-// those of [Source.Plan], and [ErrDamaged]. before is as in [Source.PlanNewest].
+// Prove plans a restore to the newest state and checks that each object of the plan exists, has the listed
+// size and a valid header and trailer, and has the same page size as the others. seen maps the keys of
+// objects that passed earlier to their sizes, and these are not opened again. Prove returns such a map for
+// the next call. before is as in [Source.PlanNewest]. Errors are those of [Source.Plan], or wrap
+// [ErrDamaged].
 func (s *Source) Prove(ctx context.Context, before *Outline,
 	seen map[string]int64) (*Plan, *Outline, map[string]int64, error) {
 	plan, outline, err := s.PlanNewest(ctx, before)

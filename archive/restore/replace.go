@@ -11,25 +11,25 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// beside are the names of what SQLite keeps beside a database, less the database's.
+// sidecarSuffixes are the suffixes of the files that SQLite creates next to a database.
 var beside = [...]string{"-wal", "-shm", "-journal"}
 
-// SQLite's locks on the database file: pending, reserved and shared. Whoever
-// has a database in WAL mode open holds a part of them. Source: SQLite's os.h.
+// The byte range of SQLite's pending, reserved and shared locks on the database file. Every connection that
+// has a WAL-mode database open locks part of it. Source: SQLite's os.h.
 const (
 	mainLockOffset = 0x40000000
 	mainLockLength = 512
 )
 
-// standing is what is at the target, locked as long as it is looked at, so that
-// no SQLite begins to use it.
+// existingFiles represents the files at the target path. They stay locked until close, so that SQLite
+// cannot start using them.
 type standing struct {
-	main, shm *os.File // nil: there is none
-	beside    []string // of the names above: those that exist
+	main, shm *os.File // nil if the file does not exist
+	beside    []string // suffixes of the sidecar files that exist
 }
 
-// inTheWay looks at what is at the target. Without force it must be nothing; with
-// it nothing that is open elsewhere.
+// lockExisting inspects and locks the files at path. Without force there must be none. With force they must
+// be regular files that are not in use.
 func inTheWay(path string, force bool) (_ *standing, err error) {
 	s := &standing{}
 	defer func() {
@@ -60,7 +60,7 @@ func inTheWay(path string, force bool) (_ *standing, err error) {
 	return s, err
 }
 
-// lock opens a file, if it exists, and locks a part of it.
+// lock opens a file and locks a byte range of it. It returns a nil file if the file does not exist.
 func lock(path string, off, n int64) (*os.File, error) {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -79,7 +79,7 @@ func lock(path string, off, n int64) (*os.File, error) {
 	return f, nil
 }
 
-// own gives the new file the owner, group and mode of the old one.
+// copyOwnership gives f the owner, group and mode of the old database, or mode 0644 if there is none.
 func (s *standing) own(f *os.File) error {
 	if s.main == nil {
 		return f.Chmod(0o644)
@@ -91,9 +91,9 @@ func (s *standing) own(f *os.File) error {
 	return durable.TakeOver(f, info)
 }
 
-// removeBeside removes what belongs to the old database only and would spoil the
-// new one: a -wal or -journal whose content is not yet in the database is lost with
-// it. The database goes first, so that it is never seen without them.
+// removeWithSidecars removes the old database and its sidecar files, which would corrupt the new database.
+// It does nothing if there are no sidecar files. Any data that is only in the -wal or -journal file is
+// lost. The database is removed first, so that it is never seen without its sidecar files.
 func (s *standing) removeBeside(path string) error {
 	if len(s.beside) == 0 {
 		return nil

@@ -26,7 +26,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// twoEpochs is an archive with a branch, of which a deposed primary wrote on.
+// twoEpochs describes an archive in which a deposed primary kept writing after the branch point.
 const twoEpochs = `
 	epoch 1
 	snapshot 1
@@ -66,7 +66,7 @@ func restoreTo(t *testing.T, st store.Store, source *restore.Source, target rest
 	return b, result, nil
 }
 
-// stores are those that the tests run on.
+// stores returns one empty store of each kind under test.
 func stores(t *testing.T) map[string]store.Store {
 	d, err := dir.New(t.TempDir(), nil)
 	if err != nil {
@@ -163,7 +163,7 @@ func TestPlanReadsTheFewest(t *testing.T) {
 	}
 }
 
-// short writes a plan as epoch/level/range of each object.
+// short formats a plan as the epoch/level/range of each object.
 func short(p *restore.Plan) string {
 	var all []string
 	for _, s := range p.Steps {
@@ -172,7 +172,7 @@ func short(p *restore.Plan) string {
 	return strings.Join(all, " ")
 }
 
-// shortKey writes "app/EPOCH/LEVEL/MIN-MAX.ltx" as epoch/level/range.
+// shortKey formats "app/EPOCH/LEVEL/MIN-MAX.ltx" as epoch/level/range.
 func shortKey(key string) string {
 	parts := strings.FieldsFunc(strings.TrimSuffix(key, ".ltx"), func(r rune) bool { return r == '/' || r == '-' })
 	if len(parts) != 5 {
@@ -211,7 +211,7 @@ func inMemory(t *testing.T, st store.Store, source *restore.Source, target resto
 func TestPlanNamesWhatIsMissing(t *testing.T) {
 	for _, tt := range []struct {
 		name, script string
-		remove       string // a key, or nothing
+		remove       string // key to delete, if any
 		target       restore.Target
 		want         error
 		says         string
@@ -242,8 +242,7 @@ func TestPlanNamesWhatIsMissing(t *testing.T) {
 	}
 }
 
-// The parent is not needed where a snapshot is newer than the branch: it may be
-// gone by then.
+// The parent folder is not needed if a snapshot is newer than the branch point, so retention may delete it.
 func TestPlanNeedsNoRetiredParent(t *testing.T) {
 	st := store.NewMemory(nil)
 	w := archivetest.Build(t, st, "app", twoEpochs)
@@ -320,7 +319,7 @@ func TestRestoreLargeObjects(t *testing.T) {
 	}
 }
 
-// The memory that a restore takes does not grow with the database.
+// A restore's memory use stays far below the size of the database.
 func TestRestoreInBoundedMemory(t *testing.T) {
 	const pageSize, pages = 4096, 40_000
 	st, err := dir.New(t.TempDir(), nil)
@@ -361,7 +360,7 @@ func TestRestoreInBoundedMemory(t *testing.T) {
 	}
 }
 
-// The lock-byte page is in no object, and nothing is written there.
+// No object contains the lock-byte page, and a restore does not write it.
 func TestRestoreAcrossTheLockBytePage(t *testing.T) {
 	if os.Getenv("LSNODE_LONG") == "" {
 		t.Skip("goes over 1 GiB; LSNODE_LONG=1 runs it")

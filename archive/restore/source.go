@@ -15,10 +15,10 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Source is one database in a store. Its methods may be called at once.
+// Source is one database in a store. It is safe for concurrent use.
 type Source struct {
 	store    store.Store
-	database string // "": the store is a Litestream replica
+	database string // empty if the store is a Litestream replica
 }
 
 // Databases returns the names of the databases in an archive, in ascending order.
@@ -43,13 +43,13 @@ func Databases(ctx context.Context, st store.Store) ([]string, error) {
 	return names, nil
 }
 
-// IsReplica tells whether a store is what Litestream v0.5 writes for one database.
+// IsReplica reports whether st is a Litestream v0.5 replica of one database.
 func IsReplica(ctx context.Context, st store.Store) (bool, error) {
 	levels, err := replicaLevels(ctx, st)
 	return len(levels) > 0, err
 }
 
-// replicaLevels returns the prefixes below which a replica's objects are.
+// replicaLevels returns the key prefixes that hold the objects of a Litestream replica.
 func replicaLevels(ctx context.Context, st store.Store) ([]string, error) {
 	var levels []string
 	for o, err := range st.List(ctx, "", "", true) {
@@ -63,15 +63,15 @@ func replicaLevels(ctx context.Context, st store.Store) ([]string, error) {
 	return levels, nil
 }
 
-// NewSource returns a database of an archive, there or not.
+// NewSource returns a Source for a database in an archive. It does not check that the database exists.
 func NewSource(st store.Store, database string) *Source {
 	return &Source{store: st, database: database}
 }
 
-// NewReplica returns the database of which the store is a Litestream replica.
+// NewReplica returns a Source for a store that is a Litestream replica.
 func NewReplica(st store.Store) *Source { return &Source{store: st} }
 
-// Epochs returns the epochs of which there are folders, in ascending order.
+// Epochs returns the epochs that have a folder, in ascending order.
 func (s *Source) Epochs(ctx context.Context) ([]walstream.Epoch, error) {
 	var epochs []walstream.Epoch
 	for o, err := range s.store.List(ctx, s.database+"/", "", true) {
@@ -88,9 +88,9 @@ func (s *Source) Epochs(ctx context.Context) ([]walstream.Epoch, error) {
 	return epochs, nil
 }
 
-// Folder reads what there is of an epoch: a GET of its manifest, and a LIST of its
-// objects. Without a manifest it is not known what its objects follow: an error
-// that wraps [ErrMissing], as for one that cannot be read [ErrDamaged].
+// Folder reads an epoch's manifest and lists its objects. The objects are unusable without the manifest,
+// which names their parent. The error wraps [ErrMissing] if the manifest is missing and [ErrDamaged] if it
+// is corrupt.
 func (s *Source) Folder(ctx context.Context, epoch walstream.Epoch) (*Folder, error) {
 	f := &Folder{Folder: layout.EpochFolder(s.database, epoch, s.store.Directory())}
 	if err := s.manifest(ctx, f, epoch); err != nil {
@@ -99,14 +99,14 @@ func (s *Source) Folder(ctx context.Context, epoch walstream.Epoch) (*Folder, er
 	return f, s.list(ctx, f, f.Prefix+"/", "", "")
 }
 
-// FileName returns how the database's file was called in an epoch; empty: that was not kept.
+// FileName returns the name of the database's file in an epoch, or "" if it was not recorded.
 func (s *Source) FileName(ctx context.Context, epoch walstream.Epoch) (string, error) {
 	f := &Folder{Folder: layout.EpochFolder(s.database, epoch, s.store.Directory())}
 	err := s.manifest(ctx, f, epoch)
 	return f.FileName, err
 }
 
-// manifest reads a folder's manifest and what is kept with it.
+// manifest reads a folder's manifest and its metadata into f.
 func (s *Source) manifest(ctx context.Context, f *Folder, epoch walstream.Epoch) (err error) {
 	key := f.Folder.Manifest()
 	r, object, err := s.store.Get(ctx, key, 0, layout.MaxManifest+1)
@@ -134,8 +134,8 @@ func (s *Source) manifest(ctx context.Context, f *Folder, epoch walstream.Epoch)
 	return nil
 }
 
-// list adds the objects below a prefix to a folder, those with keys above after; within is
-// what of the keys below it belongs to the folder, beside the prefix.
+// list adds to f the objects under prefix whose keys sort after after. within is the part of prefix that is
+// relative to the folder.
 func (s *Source) list(ctx context.Context, f *Folder, prefix, within, after string) error {
 	for o, err := range s.store.List(ctx, prefix, after, false) {
 		if err != nil {
@@ -148,7 +148,7 @@ func (s *Source) list(ctx context.Context, f *Folder, prefix, within, after stri
 	return nil
 }
 
-// replica reads what there is of a Litestream replica.
+// replica lists the objects of a Litestream replica.
 func (s *Source) replica(ctx context.Context) (*Folder, error) {
 	levels, err := replicaLevels(ctx, s.store)
 	if err != nil {
@@ -163,7 +163,7 @@ func (s *Source) replica(ctx context.Context) (*Folder, error) {
 	return f, nil
 }
 
-// chain begins the chain: with the folder of an epoch, or with the newest one.
+// chain returns a chain of one folder: that of the given epoch, or of the newest epoch if it is 0.
 func (s *Source) chain(ctx context.Context, epoch walstream.Epoch) (Chain, error) {
 	if s.database == "" {
 		f, err := s.replica(ctx)
@@ -192,7 +192,7 @@ func (s *Source) chain(ctx context.Context, epoch walstream.Epoch) (Chain, error
 	return Chain{f}, nil
 }
 
-// extend adds the parent of the oldest folder.
+// extend appends the parent of the chain's oldest folder.
 func (s *Source) extend(ctx context.Context, c Chain) (Chain, error) {
 	f, err := s.Folder(ctx, c.last().Manifest.Parent)
 	if err != nil {
@@ -201,8 +201,8 @@ func (s *Source) extend(ctx context.Context, c Chain) (Chain, error) {
 	return append(c, f), nil
 }
 
-// Plan returns how to restore the database to a target. Errors wrap this
-// package's, or are the store's.
+// Plan returns a plan to restore the database to a target. Errors wrap one of this package's errors or come
+// from the store.
 func (s *Source) Plan(ctx context.Context, t Target) (*Plan, error) {
 	chain, err := s.chain(ctx, t.Epoch)
 	if err != nil {

@@ -14,29 +14,29 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Target says to where a database is restored. The zero value means as far as the
-// archive goes; at most one of TXID and Time may be set. What the archive has not reached yet is
-// an error that wraps [ErrTooLate]: a transaction after its last one, or a time that is
-// still to come. A time since the last commit is none: in a database that rests, that
-// commit is what was there. [Plan.Newest] tells it from an earlier one.
+// Target specifies the point to which a database is restored. The zero value means the end of the archive.
+// At most one of TXID and Time may be set.
 //
-// Where the archive has not got just that moment, as within a segment or after an outage that
-// the primary's log did not outlast, it is an error that wraps [ErrBetween] and names the nearest
-// moments that it has.
+// A transaction after the last archived one, or a time in the future, yields an error wrapping
+// [ErrTooLate]. A past time after the last commit is valid, because an idle database was still in that
+// state. [Plan.Newest] identifies this case.
+//
+// If the archive lacks the exact target, the error wraps [ErrBetween] and names the nearest restore points.
+// This happens for a transaction inside a segment, or after an outage that outlasted the primary's log.
 type Target struct {
 	TXID walstream.TXID // the state after this transaction
-	Time time.Time      // the newest boundary whose newest commit is not after it
-	// Before takes the newest moment before where the archive has not got the very one.
+	Time time.Time      // the newest boundary committed at or before this time
+	// Before selects the nearest earlier restore point if the archive lacks the exact target.
 	Before bool
-	// Epoch is the last one that counts, where the archive has lines that went different ways:
-	// what it holds after the branch to a later epoch counts again. Default: the newest.
+	// Epoch selects the timeline if the archive has several. Later epochs are ignored, so this epoch's objects
+	// beyond their branch points are used. The default is the newest epoch.
 	Epoch walstream.Epoch
 }
 
-// at returns the newest boundary of the chain that is not after a time, and the
-// chain, made as long as that took. Times ascend, so it asks for a few objects' times only. In
-// archives of earlier versions they may go back, where a clock was set back: the newest ones are
-// asked first, since a clock is right again later.
+// boundaryAt returns the newest boundary committed at or before t, and the chain, extended as far as the
+// search required. Commit times ascend, so only a few objects are queried. In archives of earlier versions,
+// times can decrease where a clock was set back. The search starts at the newest objects because later
+// times are more likely to be correct.
 func (s *Source) at(ctx context.Context, chain Chain, t time.Time) (walstream.TXID, Chain, error) {
 	for i := 0; ; i++ {
 		boundary, err := s.within(ctx, chain[i].ends(chain.limit(i)), t)
@@ -46,7 +46,7 @@ func (s *Source) at(ctx context.Context, chain Chain, t time.Time) (walstream.TX
 		if chain.last().Manifest.Parent == 0 {
 			return 0, nil, s.beforeAll(ctx, chain, t)
 		}
-		// A parent that is gone was retired with its snapshots: nothing is that old.
+		// A missing parent was deleted by retention along with its snapshots, so t is too early.
 		longer, err := s.extend(ctx, chain)
 		if errors.Is(err, ErrMissing) && chain.suffices(chain.newest(chain.limit(0))) {
 			return 0, nil, errors.Join(s.beforeAll(ctx, chain, t), err)
@@ -58,8 +58,8 @@ func (s *Source) at(ctx context.Context, chain Chain, t time.Time) (walstream.TX
 	}
 }
 
-// reaches returns an error if the target is beyond the archive's end. The chain
-// suffices for the target.
+// checkNotPastEnd returns an error if the target is beyond the end of the archive. The chain must suffice
+// for the target.
 func (s *Source) reaches(ctx context.Context, chain Chain, t Target) error {
 	end := chain.newest(math.MaxUint64)
 	if end == 0 || t.TXID <= end && !t.Time.After(time.Now()) {
@@ -80,8 +80,8 @@ func (s *Source) reaches(ctx context.Context, chain Chain, t Target) error {
 		at.UTC().Format(time.RFC3339Nano))
 }
 
-// within returns the last of the steps' boundaries whose time is not after t, or 0. It looks from
-// the end on, in steps that double, and then between the last two.
+// searchByTime returns the last boundary in ends that was committed at or before t, or 0. It searches
+// backward from the end with doubling strides, and then does a binary search within the last stride.
 func (s *Source) within(ctx context.Context, ends []Step, t time.Time) (walstream.TXID, error) {
 	var failed error
 	later := func(i int) bool {
@@ -92,7 +92,7 @@ func (s *Source) within(ctx context.Context, ends []Step, t time.Time) (walstrea
 		failed = err
 		return at.After(t)
 	}
-	low, high := len(ends)-1, len(ends) // ends[high:] are later
+	low, high := len(ends)-1, len(ends) // ends[high:] are after t
 	for back := 1; low >= 0 && later(low); back *= 2 {
 		low, high = low-back, low
 	}
@@ -104,8 +104,7 @@ func (s *Source) within(ctx context.Context, ends []Step, t time.Time) (walstrea
 	return ends[n-1].Max, nil
 }
 
-// ends returns one object for each boundary of the folder up to a limit, in
-// ascending order.
+// ends returns one object for each of the folder's boundaries up to limit, in ascending order.
 func (f *Folder) ends(limit walstream.TXID) []Step {
 	byEnd := map[walstream.TXID]Object{}
 	for _, o := range f.Objects {
@@ -121,8 +120,9 @@ func (f *Folder) ends(limit walstream.TXID) []Step {
 	return ends
 }
 
-// timeOf returns the time of the newest commit in an object. That in its header is what a copy
-// keeps, of a Litestream replica as well: files get the time of the copy.
+// timeOf returns the time of the newest commit in an object. It uses lsnode's metadata if present, and
+// otherwise the LTX header. The header survives copying, whereas a copied file's modification time does
+// not.
 func (s *Source) timeOf(ctx context.Context, step Step) (time.Time, error) {
 	if !step.Folder.Litestream() {
 		o, err := s.store.Stat(ctx, step.Key())
@@ -141,7 +141,7 @@ func (s *Source) timeOf(ctx context.Context, step Step) (time.Time, error) {
 	return h.Time, err
 }
 
-// beforeAll is the error that a time is before everything.
+// timeTooEarly returns the error for a time before the oldest snapshot.
 func (s *Source) beforeAll(ctx context.Context, chain Chain, t time.Time) error {
 	first := chain.oldestBase()
 	if first.Folder == nil {

@@ -5,13 +5,14 @@ import (
 	"errors"
 )
 
-// testTries is how often a test begins anew because an object is gone that it was to read.
+// testTries is the maximum number of attempts of a test restore when planned objects turn out to be
+// missing.
 const testTries = 3
 
-// Test restores the newest state for real, into nothing: it reads every object that a restore reads,
-// makes every page of the database and compares the checksums, and keeps none of it. It takes the
-// memory of [Write] and no disk. What is deleted meanwhile since nothing needs it any more is no
-// damage. Errors are those of [Source.Plan] and [Write].
+// Test runs a test restore of the newest state. It reads every object that a restore would read, decodes
+// every page and verifies the checksums, but discards the output. It needs as much memory as [Write] and no
+// disk space. If an object is deleted during the test, Test plans again, since retention may have removed
+// it. Errors are those of [Source.Plan] and [Write].
 func (s *Source) Test(ctx context.Context, o Options) (Result, error) {
 	for try := 1; ; try++ {
 		plan, err := s.Plan(ctx, Target{})

@@ -12,8 +12,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// A byte that is wrong in the middle of a snapshot is in no list and at neither end of an object:
-// only a test that restores finds it.
+// A corrupt byte in the middle of a snapshot does not affect the listing, header or trailer. Prove misses
+// it, and a test restore finds it.
 func TestTest(t *testing.T) {
 	st := store.NewMemory(nil)
 	w := archivetest.New(t, st, "app", archivetest.Options{Pages: 300, Seed: 4}, "epoch 1\nsnapshot 5\nraw 6-7 8-9")
@@ -34,7 +34,7 @@ func TestTest(t *testing.T) {
 	}
 }
 
-// deleting is a store that tells of each object before it is read.
+// getHookStore calls reads with the key before each Get.
 type deleting struct {
 	store.Store
 	reads func(key string)
@@ -45,8 +45,7 @@ func (d *deleting) Get(ctx context.Context, key string, offset, length int64) (i
 	return d.Store.Get(ctx, key, offset, length)
 }
 
-// What retention deletes while a test runs, since nothing needs it any more, is no damage; what is
-// needed is.
+// An object that is deleted during a test restore causes an error only if no other object covers it.
 func TestTestWhileDeleted(t *testing.T) {
 	for _, needed := range []bool{false, true} {
 		st := store.NewMemory(nil)

@@ -13,43 +13,44 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Why a live copy can't be led on from where it stands.
+// Reasons why a replica cannot be updated incrementally from its position.
 var (
-	// ErrNoCopy: there is no copy, or it is not known what it holds.
+	// ErrNoCopy means that there is no replica or that its content is unknown.
 	ErrNoCopy = errors.New("there is no copy with a known content")
-	// ErrLeft: the copy holds commits that the database's history does not have any more.
+	// ErrLeft means that the replica has commits that are no longer on the database's timeline.
 	ErrLeft = errors.New("the database has gone another way since an earlier commit")
-	// ErrBegunAnew: a Litestream replica ends before what the copy has.
+	// ErrBegunAnew means that the Litestream replica being followed ends before the local position, so it must
+	// have been reinitialized.
 	ErrBegunAnew = errors.New("the replica was begun anew")
 )
 
-// few is how many new segments are taken one by one. Where there are more, it is looked for what they
-// were merged into.
+// maxRawSteps is the maximum number of new raw segments to apply without looking for compacted segments
+// that cover them.
 const few = 100
 
-// Trail leads a live copy to the newest state, again and again. It remembers where that was last, so that
-// a look at an archive at rest takes two small lists. One goroutine may use it.
+// Trail repeatedly plans how to bring a live replica to the newest state. It remembers where the archive
+// ended, so that polling an idle archive takes two small list requests. It is not safe for concurrent use.
 type Trail struct {
 	source *Source
-	newest *Folder        // without objects; nil: not known
-	from   walstream.TXID // where the last segment begins that was seen there; 0: not all of them were looked at
-	whole  walstream.TXID // the end of the newest whole database there
+	newest *Folder        // the newest folder, without its objects; nil if unknown
+	from   walstream.TXID // first TXID of the last raw segment seen in newest; 0 if unknown
+	whole  walstream.TXID // TXID of the newest snapshot seen in newest
 	avoid  avoided
 }
 
-// avoided are objects that are done without where there is another way, since one of them is damaged.
+// avoided holds the objects of a plan that failed because one of them is damaged. Later plans exclude them.
 type avoided struct {
 	keys map[string]bool
 	why  error
 }
 
-// NewTrail returns the trail of a database.
+// NewTrail returns a Trail for the database s.
 func NewTrail(s *Source) *Trail { return &Trail{source: s} }
 
-// Next returns the plan by which a copy at a position gets to the newest state; nil: it has all that
-// is there. The plan has the segments that lead on, or, where none do, the whole database: why says
-// what is in the way, or nothing if the whole is less to read. The zero position is that of no copy.
-// Errors are those of [Source.Plan].
+// Next returns a plan that brings a replica from at to the newest state, or nil if the replica is up to
+// date. The zero position means that there is no replica. The plan is incremental if possible, and
+// otherwise restores the entire database. In that case why gives the reason, or is nil if the full restore
+// is simply smaller. Errors are those of [Source.Plan].
 func (t *Trail) Next(ctx context.Context, at walstream.Position) (plan *Plan, why, err error) {
 	defer func() {
 		if err != nil {
@@ -70,8 +71,8 @@ func (t *Trail) Next(ctx context.Context, at walstream.Position) (plan *Plan, wh
 	return t.far(ctx, at)
 }
 
-// Write executes a plan of Next, as [Write] does. Where an object is damaged that was to lead on, the next
-// plan does without all of this one's.
+// Write executes a plan returned by Next, as [Write] does. If an incremental plan fails on a damaged
+// object, the next plan avoids all objects of that plan.
 func (t *Trail) Write(ctx context.Context, plan *Plan, w io.WriterAt, o Options) (Result, error) {
 	r, err := Write(ctx, t.source.store, plan, w, o)
 	if err == nil {
@@ -85,8 +86,9 @@ func (t *Trail) Write(ctx context.Context, plan *Plan, w io.WriterAt, o Options)
 	return r, err
 }
 
-// next returns the steps by which a copy at a position gets to the chain's end; none: it has that, as where
-// a new primary has not archived as much yet. why says that there is no way from there.
+// next returns the steps that bring a replica from at to the end of the chain. It returns none if the
+// replica is at or past the end, as when a new primary has not archived that far yet. why is non-nil if
+// there is no incremental path.
 func (c Chain) next(at walstream.Position) (steps []Step, why error) {
 	if at.IsZero() {
 		return nil, ErrNoCopy
@@ -104,7 +106,7 @@ func (c Chain) next(at walstream.Position) (steps []Step, why error) {
 	return c.lead(at.TXID, end)
 }
 
-// onward makes a plan of what next returns.
+// incrementalPlan builds a plan from the steps that next returned, or returns nil if there are none.
 func (c Chain) onward(database string, at walstream.TXID, steps []Step) *Plan {
 	if len(steps) == 0 {
 		return nil
@@ -112,8 +114,8 @@ func (c Chain) onward(database string, at walstream.TXID, steps []Step) *Plan {
 	return &Plan{Database: database, After: at, TXID: steps[len(steps)-1].Max, Newest: true, Steps: steps, chain: c}
 }
 
-// near returns the newest folder with the segments that have come to it since a transaction; nil: more has
-// to be seen.
+// pollNewest is the fast path of Next. It returns a chain of just the newest folder, with the raw segments
+// that may follow at. It returns nil if a full listing is needed.
 func (t *Trail) near(ctx context.Context, at walstream.TXID) (Chain, error) {
 	if t.avoid.why != nil {
 		return nil, nil
@@ -135,7 +137,7 @@ func (t *Trail) near(ctx context.Context, at walstream.TXID) (Chain, error) {
 		return nil, nil
 	case n > 0 && f.Objects[n-1].Max > at:
 		return Chain{f}, nil
-	case t.from == 0, f.Litestream(): // the copy may be within a segment; a replica may have been begun anew
+	case t.from == 0, f.Litestream(): // at may be inside a segment, or Litestream may have reinitialized its replica
 		return nil, nil
 	}
 	if more, err := t.beyond(ctx, at); err != nil || more {
@@ -144,7 +146,7 @@ func (t *Trail) near(ctx context.Context, at walstream.TXID) (Chain, error) {
 	return Chain{t.newest}, nil
 }
 
-// renew looks for the newest epoch.
+// loadNewestEpoch finds the newest epoch and reads its manifest.
 func (t *Trail) renew(ctx context.Context) error {
 	epochs, err := t.source.Epochs(ctx)
 	if err != nil {
@@ -162,11 +164,11 @@ func (t *Trail) renew(ctx context.Context) error {
 	return nil
 }
 
-// segments lists the raw segments of the newest folder that may have what follows on a transaction.
+// segments lists the raw segments of the newest folder that may contain transactions after at.
 func (t *Trail) segments(ctx context.Context, at walstream.TXID) (*Folder, error) {
 	f, from := *t.newest, at+1
 	if t.from != 0 {
-		from = min(from, t.from) // with another place's boundaries the copy may stand within a segment
+		from = min(from, t.from) // at may be inside a segment if it came from another destination
 	}
 	prefix := f.Level(layout.LevelRaw)
 	if err := t.source.list(ctx, &f, prefix, strings.TrimPrefix(prefix, f.Prefix+"/"), prefix+from.String()); err != nil {
@@ -178,8 +180,9 @@ func (t *Trail) segments(ctx context.Context, at walstream.TXID) (*Folder, error
 	return &f, nil
 }
 
-// beyond tells whether there is anything new behind all segments of the newest folder: a whole database that
-// is newer than a transaction, as after a hole, or another epoch. Their keys are the last ones.
+// hasNewSnapshotOrEpoch reports whether a snapshot after at (as follows a gap) or a newer epoch has
+// appeared, or the folder has disappeared. One listing suffices because these keys sort after all segments
+// of the newest folder.
 func (t *Trail) beyond(ctx context.Context, at walstream.TXID) (bool, error) {
 	f := t.newest
 	known := f.Key(layout.Segment{Level: layout.LevelSnapshot, Min: 1, Max: t.whole})
@@ -199,11 +202,12 @@ func (t *Trail) beyond(ctx context.Context, at walstream.TXID) (bool, error) {
 		}
 		t.whole = max(t.whole, s.Max)
 	}
-	// At least the manifest was there, which in a directory comes before all objects, or a whole database.
+	// An empty listing means that the folder is gone. It should include the known snapshot or the manifest,
+	// except that in a directory the manifest sorts before all objects.
 	return !there && (t.whole != 0 || !f.Directory), nil
 }
 
-// far looks at as many folders as it takes.
+// planFromChain is the slow path of Next. It lists as many folders as the plan requires.
 func (t *Trail) far(ctx context.Context, at walstream.Position) (plan *Plan, why, err error) {
 	chain, err := t.source.chain(ctx, 0)
 	if err != nil {
@@ -212,7 +216,7 @@ func (t *Trail) far(ctx context.Context, at walstream.Position) (plan *Plan, why
 	t.take(chain[0])
 	for !at.IsZero() && chain.last().Manifest.Branch > at.TXID {
 		longer, err := t.source.extend(ctx, chain)
-		if errors.Is(err, ErrMissing) { // it was retired
+		if errors.Is(err, ErrMissing) { // the parent was deleted by retention
 			break
 		}
 		if err != nil {
@@ -238,7 +242,7 @@ func (t *Trail) far(ctx context.Context, at walstream.Position) (plan *Plan, why
 		}
 	}
 	plan, err = MakePlan(t.source.database, t.avoid.without(chain), math.MaxUint64)
-	if err == nil && errors.Is(why, ErrMissing) && plan.TXID <= at.TXID { // the hole is at the end
+	if err == nil && errors.Is(why, ErrMissing) && plan.TXID <= at.TXID { // the gap is at the end of the archive
 		err = why
 	}
 	if err != nil {
@@ -247,7 +251,7 @@ func (t *Trail) far(ctx context.Context, at walstream.Position) (plan *Plan, why
 	return plan, why, nil
 }
 
-// take notes what the newest folder has.
+// cacheNewest remembers f as the newest folder, along with its last raw segment and snapshot.
 func (t *Trail) take(f *Folder) {
 	newest := *f
 	newest.Objects = nil
@@ -262,7 +266,7 @@ func (t *Trail) take(f *Folder) {
 	}
 }
 
-// without returns a chain without the objects that are avoided.
+// without returns c without the avoided objects. It does not modify c.
 func (a avoided) without(c Chain) Chain {
 	if a.why == nil {
 		return c

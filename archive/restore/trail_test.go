@@ -13,16 +13,16 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// By what a copy gets to the newest state, from where it stands and what is listed.
+// TestTrail checks the plans that Next returns for various replica positions and archive contents.
 func TestTrail(t *testing.T) {
 	const after = "epoch 1\nsnapshot 1\nraw 2-3 4-5\n"
 	for _, tt := range []struct {
 		name   string
 		script string
-		epoch  walstream.Epoch // where the copy stands
+		epoch  walstream.Epoch // with txid, the replica's position
 		txid   walstream.TXID
-		want   string // levels and ranges; empty: nothing
-		why    error  // the whole database is taken
+		want   string // levels and ranges of the plan; empty for no plan
+		why    error  // expected reason for a full restore
 	}{
 		{"no copy", after, 0, 0, "9:1-1 0:2-3 0:4-5", restore.ErrNoCopy},
 		{"at the end", after, 1, 5, "", nil},
@@ -51,7 +51,7 @@ func TestTrail(t *testing.T) {
 				at = archivetest.Build(t, store.NewMemory(nil), "app", tt.script).Position(1, tt.txid)
 			}
 			trail := restore.NewTrail(restore.NewSource(st, "app"))
-			for range 2 { // what it remembers makes no difference
+			for range 2 { // the cached state must not change the result
 				plan, why, err := trail.Next(t.Context(), at)
 				if got := steps(plan); err != nil || got != tt.want || !errors.Is(why, tt.why) {
 					t.Fatalf("%q, %v, %v; want %q, %v", got, why, err, tt.want, tt.why)
@@ -71,7 +71,7 @@ func steps(plan *restore.Plan) string {
 	return strings.Join(all, " ")
 }
 
-// What comes is found whatever it is, and as long as nothing comes a look takes two lists.
+// A Trail notices every kind of new object, and polling an idle archive takes two list requests.
 func TestTrailAtRest(t *testing.T) {
 	requests := map[store.Kind]int{}
 	count := func(r store.Request) { requests[r.Kind]++ }
@@ -118,7 +118,7 @@ func atRest(t *testing.T, st store.Store, requests map[store.Kind]int) {
 	}
 }
 
-// A Litestream replica that was begun anew is one of another database.
+// A Litestream replica that was reinitialized is treated as a different database and restored in full.
 func TestTrailOfReplica(t *testing.T) {
 	st := store.NewMemory(nil)
 	w := archivetest.New(t, st, "", archivetest.Options{Litestream: true}, "raw 1-1 2-4\nsnapshot 4\nraw 5-7")

@@ -13,22 +13,21 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Range is a run of transactions to whose boundaries a database can be restored.
+// Range is a span of transactions within which a database can be restored to any boundary.
 type Range struct {
 	First, Last walstream.TXID
 }
 
-// survey is all that there is of a database.
+// survey is the listing of all folders of a database.
 type survey struct {
 	chain  Chain
-	others []*Folder // folders that no restore looks at
-	lost   error     // why the chain ends where it does, if it should not
-	errs   []error   // of folders that are not on the chain
+	others []*Folder // folders that are not on the chain
+	lost   error     // why the chain ends prematurely, if it does
+	errs   []error   // errors from folders that are not on the chain
 }
 
-// survey reads all folders: those of the chain as far back as there are any, then
-// the others. A parent that is gone whole is no error if nothing needs it: it was
-// retired.
+// survey lists all folders: first the chain, as far back as it exists, and then the others. A parent that
+// is entirely gone is not an error if the newest state does not need it, because retention has deleted it.
 func (s *Source) survey(ctx context.Context) (*survey, error) {
 	chain, err := s.chain(ctx, 0)
 	if err != nil {
@@ -62,7 +61,8 @@ func (s *Source) survey(ctx context.Context) (*survey, error) {
 	return all, nil
 }
 
-// followParents makes the chain as long as there are folders of it among epochs.
+// followParents extends the chain until a folder has no parent or its parent is unusable. epochs lists the
+// folders that exist.
 func (s *Source) followParents(ctx context.Context, all *survey, epochs []walstream.Epoch) error {
 	for all.chain.last().Manifest.Parent != 0 {
 		longer, err := s.extend(ctx, all.chain)
@@ -82,14 +82,14 @@ func (s *Source) followParents(ctx context.Context, all *survey, epochs []walstr
 	return nil
 }
 
-// has tells whether an epoch's folder is on the chain, or was looked for in vain.
+// has reports whether an epoch's folder is on the chain or is the parent that could not be read.
 func (v *survey) has(epoch walstream.Epoch) bool {
 	last := v.chain.last().Manifest
 	return v.lost != nil && last.Parent == epoch ||
 		slices.ContainsFunc(v.chain, func(f *Folder) bool { return f.Manifest.Epoch == epoch })
 }
 
-// ranges returns what can be restored, in ascending order.
+// ranges returns the restorable ranges in ascending order.
 func (c Chain) ranges() []Range {
 	var bases []walstream.TXID
 	steps := c.until(math.MaxUint64)
@@ -120,8 +120,8 @@ func (c Chain) ranges() []Range {
 	return ranges
 }
 
-// gaps returns an error for each range of transactions that no object of the
-// chain has although later ones need it.
+// gaps returns an error if the newest boundary cannot be restored, because there is no snapshot or
+// transactions are missing after the last one.
 func (c Chain) gaps() []error {
 	newest := c.newest(math.MaxUint64)
 	ranges := c.ranges()
@@ -135,8 +135,8 @@ func (c Chain) gaps() []error {
 	return nil
 }
 
-// Holes returns what is missing in the levels of the plan's folders, though other levels may have it. It
-// is known only where everything was listed for the plan.
+// Holes returns the gaps within the levels of the plan's folders, even if other levels cover them. The
+// result is valid only if the plan was made from a full listing.
 func (p *Plan) Holes() (all []*Hole) {
 	for i, f := range p.chain {
 		limit := p.chain.limit(i)
@@ -145,8 +145,9 @@ func (p *Plan) Holes() (all []*Hole) {
 	return all
 }
 
-// holes returns the holes in the levels of a folder. Objects go from a
-// level's beginning only; a snapshot may bridge what was never archived.
+// holes returns the gaps between consecutive objects of each level. Retention deletes only from the start
+// of a level, so such a gap is a loss, unless it ends at a snapshot, which may bridge transactions that
+// were never archived.
 func (f *Folder) holes() (all []*Hole) {
 	bridged := map[walstream.TXID]bool{}
 	for _, o := range f.Objects {

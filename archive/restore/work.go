@@ -14,15 +14,15 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// objectWork is an object whose pages are claimed.
+// objectWork tracks an object whose pages have been claimed.
 type objectWork struct {
 	*opened
 	index *ltxfile.Index
-	owned []bitmap       // of each chunk: which of its pages are to be written
-	pages uint32         // so far in the chunk that is being claimed
-	sums  []ltxfile.Sums // of each chunk, written by the worker that has it
-	left  atomic.Int64   // chunks
-	done  func()         // the object's memory is free
+	owned []bitmap       // for each chunk, the indexes of the pages to write
+	pages uint32         // pages seen so far in the chunk being claimed
+	sums  []ltxfile.Sums // for each chunk, set by the worker that processes it
+	left  atomic.Int64   // number of unprocessed chunks
+	done  func()         // releases the object's prefetch slot
 }
 
 // task is one chunk of an object.
@@ -31,16 +31,16 @@ type task struct {
 	chunk int
 }
 
-// worker has the memory for one chunk at a time.
+// worker holds the buffers for processing one chunk at a time.
 type worker struct {
 	e      *execution
 	frames *ltxfile.Frames
 	buf    []byte // the chunk
-	page   []byte // one that is not needed
+	page   []byte // scratch space for pages that are not written
 	run    run
 }
 
-// work does tasks until there are no more.
+// work processes tasks until the channel is closed or a task fails.
 func (e *execution) work(ctx context.Context, tasks <-chan task) error {
 	w := &worker{e: e}
 	for t := range tasks {
@@ -93,7 +93,7 @@ func (w *worker) do(ctx context.Context, t task) error {
 	return nil
 }
 
-// take uncompresses a page, and writes it if it is owned.
+// processPage decompresses a page and, if this object owns it, buffers it for writing.
 func (w *worker) take(step Step, no uint32, owned bool) error {
 	dst := w.page
 	if owned {
@@ -122,7 +122,7 @@ func (w *worker) take(step Step, no uint32, owned bool) error {
 	return nil
 }
 
-// addContent adds a page to the checksum of the database.
+// addContent adds a page's checksum to the database checksum.
 func (e *execution) addContent(sum walstream.Checksum) {
 	for {
 		old := e.content.Load()
@@ -132,15 +132,15 @@ func (e *execution) addContent(sum walstream.Checksum) {
 	}
 }
 
-// run collects pages that follow each other, to write them at one go.
+// run buffers consecutive pages so that they can be written in one call.
 type run struct {
 	w        io.WriterAt
 	pageSize int
-	first    uint32 // page at the beginning of buf
+	first    uint32 // number of the first page in buf
 	buf      []byte
 }
 
-// runSize is how much is written at one go.
+// runSize is the maximum size of one write, in bytes.
 const runSize = 512 << 10
 
 func newRun(w io.WriterAt, h ltxfile.Header) run {
@@ -148,8 +148,8 @@ func newRun(w io.WriterAt, h ltxfile.Header) run {
 	return run{w: w, pageSize: int(h.PageSize), buf: make([]byte, 0, size)}
 }
 
-// room returns where page no goes; what cannot be written together with it is
-// written first.
+// reserve returns the buffer space for page no. It flushes first if the buffer is full or the page does not
+// follow the buffered ones.
 func (r *run) room(no uint32) ([]byte, error) {
 	n := len(r.buf)
 	if n == cap(r.buf) || n > 0 && no != r.first+uint32(n/r.pageSize) {
@@ -171,7 +171,7 @@ func (r *run) flush() error {
 	}
 	offset := int64(r.first-1) * int64(r.pageSize)
 	var err error
-	if file, is := r.w.(*os.File); is && len(r.buf) >= runSize/8 { // the disk works while the network does
+	if file, is := r.w.(*os.File); is && len(r.buf) >= runSize/8 { // overlap disk writes with downloads
 		err = durable.WriteThrough(file, r.buf, offset)
 	} else {
 		_, err = r.w.WriteAt(r.buf, offset)

@@ -17,25 +17,25 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Options say how a plan is executed.
+// Options configures the execution of a plan.
 type Options struct {
-	// Parallelism is how many requests and pages are worked on at once, at most 16.
-	// Default: 6.
+	// Parallelism is the number of concurrent workers that download and decode pages. The default is 6 and the
+	// maximum is 16.
 	Parallelism int
-	// Mark is what byte 18 of page 1 becomes. Default: as it is archived, which is
+	// Mark is the value to write to byte 18 of page 1. By default the archived value is kept, which is
 	// [sqlitefile.MarkWAL] in lsnode's archives.
 	Mark byte
-	// Sums, if not nil, gets the checksum of every page, page 1 normalised, from
-	// several goroutines at once and in no order: [pagesum.Table.Set] is one.
+	// Sums, if not nil, receives the checksum of every page written, with page 1 normalized. It is called
+	// concurrently and in no particular order. [pagesum.Table.Set] is suitable.
 	Sums func(no uint32, sum walstream.Checksum)
-	// Progress, if not nil, is told how far it is, by one goroutine at a time.
+	// Progress, if not nil, receives progress updates, from one goroutine at a time.
 	Progress func(Progress)
 }
 
 const (
 	defaultParallelism = 6
 	maxParallelism     = 16
-	chunkSize          = 2 << 20 // what is read at one go
+	chunkSize          = 2 << 20 // maximum bytes of frames per request
 )
 
 func (o Options) withDefaults() Options {
@@ -46,26 +46,26 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// Progress is how far a restore is.
+// Progress reports how much of a restore is complete.
 type Progress struct {
 	Objects, AllObjects int
-	Bytes, AllBytes     int64 // of the objects
+	Bytes, AllBytes     int64 // object bytes read so far, and in total
 }
 
-// Result is what was restored.
+// Result describes a completed restore.
 type Result struct {
-	Position walstream.Position // without an epoch if Litestream wrote it
-	Time     time.Time          // of the newest commit
+	Position walstream.Position // has no epoch for a Litestream replica
+	Time     time.Time          // commit time at Position
 	PageSize uint32             // bytes
 	Pages    uint32
-	Objects  int   // that were read
-	Bytes    int64 // of them
+	Objects  int   // number of objects read
+	Bytes    int64 // total size of the objects read
 }
 
-// Write executes a plan: it writes each page of the database once, at its offset,
-// but no lock-byte page. Of a plan that leads on from a boundary these are the pages that have changed since;
-// the result then has the checksum that is recorded, or none. Nothing is to be trusted in w until it returns
-// nil. Errors wrap [ErrMissing] or [ErrDamaged] and name the object, or are those of the store or of w.
+// Write executes a plan. It writes each page of the database once, at its offset, except for the lock-byte
+// page. For an incremental plan it writes only the changed pages, and the result has the recorded checksum,
+// if there is one. The contents of w must not be trusted unless Write returns nil. Errors wrap [ErrMissing]
+// or [ErrDamaged] and name the object, or come from the store or from w.
 func Write(ctx context.Context, st store.Store, p *Plan, w io.WriterAt, o Options) (Result, error) {
 	e := &execution{store: st, plan: p, w: w, options: o.withDefaults(),
 		progress: Progress{AllObjects: len(p.Steps), AllBytes: p.Bytes()}}
@@ -83,15 +83,15 @@ func (p *Plan) name() string {
 	return p.Database
 }
 
-// execution is one run of a plan. Its claim loop is one goroutine; workers and
-// fetchers are others.
+// execution is one run of a plan. One goroutine claims pages, while others prefetch objects and process
+// chunks.
 type execution struct {
 	store   store.Store
 	plan    *Plan
 	w       io.WriterAt
 	options Options
 
-	newest  *opened // set by the first object, before any worker begins
+	newest  *opened // set before the first task is sent to a worker
 	claimed bitmap
 	content atomic.Uint64 // XOR of the checksums of the pages written
 
@@ -115,8 +115,8 @@ func (e *execution) run(ctx context.Context) (Result, error) {
 	return e.result()
 }
 
-// claim goes over the objects from the newest one back, claims for each the pages
-// that no newer one had, and hands out its chunks.
+// claim visits the objects from newest to oldest. For each, it claims the pages that no newer object
+// contains and sends its chunks to the workers.
 func (e *execution) claim(ctx context.Context, tasks chan<- task) error {
 	prefetched := newPrefetcher(ctx, e.store, e.plan.Steps, e.options.Parallelism)
 	defer prefetched.stop()
@@ -145,7 +145,8 @@ func (e *execution) claim(ctx context.Context, tasks chan<- task) error {
 	return e.complete()
 }
 
-// follows checks that an object is of the same database as the next newer one.
+// checkOrder checks that o is consistent with the next newer object. If newer is nil, it records o as the
+// newest object.
 func (e *execution) follows(o, newer *opened) error {
 	if newer == nil {
 		e.newest = o
@@ -161,8 +162,8 @@ func (e *execution) follows(o, newer *opened) error {
 	return adjacent(o.step, o.contents, newer.step, newer.contents)
 }
 
-// adjacent checks that what one object leaves is what the next one begins with, if
-// it begins just there and both say.
+// adjacent checks that the database checksum after a equals the one before b, provided that b starts right
+// after a and both have recorded checksums.
 func adjacent(a Step, before layout.Contents, b Step, after layout.Contents) error {
 	if b.Min != a.Max+1 || !before.Recorded() || !after.Recorded() || before.Post == after.Pre {
 		return nil
@@ -171,8 +172,8 @@ func adjacent(a Step, before layout.Contents, b Step, after layout.Contents) err
 		after.Pre)
 }
 
-// claimObject reads an object's index. An object without pages has no chunks, and
-// is verified here.
+// claimObject reads an object's index and claims its unclaimed pages. An object without pages has no
+// chunks, so it is verified here.
 func (e *execution) claimObject(ctx context.Context, o *opened, done func()) (*objectWork, error) {
 	work := &objectWork{opened: o, done: done}
 	size := e.newest.header.Commit
@@ -201,7 +202,7 @@ func (e *execution) claimObject(ctx context.Context, o *opened, done func()) (*o
 	return work, nil
 }
 
-// complete checks that every page was found somewhere, if the plan makes the whole database.
+// complete checks that some object provided every page, unless the plan is incremental.
 func (e *execution) complete() error {
 	if e.plan.After != 0 {
 		return nil
@@ -216,7 +217,7 @@ func (e *execution) complete() error {
 	return nil
 }
 
-// finish is called with the last chunk of an object.
+// finish verifies and releases an object after its last chunk has been processed.
 func (e *execution) finish(work *objectWork) error {
 	if err := work.verify(work.index, work.sums); err != nil {
 		return err
@@ -226,7 +227,7 @@ func (e *execution) finish(work *objectWork) error {
 	return nil
 }
 
-// read counts what was read.
+// addProgress updates the progress counters and reports them.
 func (e *execution) read(bytes int64, objects int) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -237,7 +238,8 @@ func (e *execution) read(bytes int64, objects int) {
 	}
 }
 
-// result compares the content with what is recorded, if it is the whole database.
+// result builds the Result. For a full restore it first compares the database checksum with the recorded
+// one.
 func (e *execution) result() (Result, error) {
 	o := e.newest
 	position := o.position()
