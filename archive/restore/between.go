@@ -14,7 +14,7 @@ import (
 // checkExact returns an error wrapping [ErrBetween] if the chain has restore points before and after the
 // target but not the target itself. txid is the target transaction or, for a time, the newest boundary not
 // after it. If there is no earlier restore point, checkExact returns nil and MakePlan reports the error.
-func (s *Source) has(ctx context.Context, chain Chain, t Target, txid walstream.TXID) error {
+func (s *Source) checkExact(ctx context.Context, chain Chain, t Target, txid walstream.TXID) error {
 	before := chain.newest(txid)
 	if before == 0 || txid == math.MaxUint64 || t.TXID == before {
 		return nil
@@ -22,18 +22,18 @@ func (s *Source) has(ctx context.Context, chain Chain, t Target, txid walstream.
 	if _, ok := chain.base(before); !ok {
 		return nil
 	}
-	if t.TXID == 0 && chain.leadsOn(before) {
-		if dated, err := s.datedAhead(ctx, chain, before); err != nil || !dated {
+	if t.TXID == 0 && chain.contiguousAfter(before) {
+		if dated, err := s.nextIsFutureDated(ctx, chain, before); err != nil || !dated {
 			return err
 		}
 	}
-	asked := fmt.Sprintf("the state after transaction %d", t.TXID)
+	requested := fmt.Sprintf("the state after transaction %d", t.TXID)
 	if t.TXID == 0 {
-		asked = fmt.Sprintf("what was committed from transaction %d until %s", before+1,
+		requested = fmt.Sprintf("what was committed from transaction %d until %s", before+1,
 			t.Time.UTC().Format(time.RFC3339Nano))
 	}
 	var near []string
-	for _, end := range []walstream.TXID{chain.restorable(before, -1), chain.restorable(txid+1, 1)} {
+	for _, end := range []walstream.TXID{chain.nearestRestorable(before, -1), chain.nearestRestorable(txid+1, 1)} {
 		if end == 0 {
 			continue
 		}
@@ -43,35 +43,35 @@ func (s *Source) has(ctx context.Context, chain Chain, t Target, txid walstream.
 		}
 		near = append(near, fmt.Sprintf("transaction %d, of %s", end, at.UTC().Format(time.RFC3339Nano)))
 	}
-	return fmt.Errorf("%w: %s; the nearest that it has: %s (--or-before takes the earlier one)", ErrBetween, asked,
+	return fmt.Errorf("%w: %s; the nearest that it has: %s (--or-before takes the earlier one)", ErrBetween, requested,
 		strings.Join(near, ", and "))
 }
 
 // timeAt returns the commit time of a boundary.
 func (s *Source) timeAt(ctx context.Context, chain Chain, end walstream.TXID) (time.Time, error) {
-	steps := chain.until(end)
+	steps := chain.stepsUntil(end)
 	return s.timeOf(ctx, steps[slices.IndexFunc(steps, func(step Step) bool { return step.Max == end })])
 }
 
 // maxClockSkew is how far a correct clock on another host may be ahead of this host's.
-const ahead = time.Minute
+const maxClockSkew = time.Minute
 
 // nextIsFutureDated reports whether the next restore point after boundary has a timestamp in the future. It
 // was then archived while a clock was wrong, and may have been committed at any time after the boundary.
-func (s *Source) datedAhead(ctx context.Context, chain Chain, boundary walstream.TXID) (bool, error) {
-	next := chain.restorable(boundary+1, 1)
+func (s *Source) nextIsFutureDated(ctx context.Context, chain Chain, boundary walstream.TXID) (bool, error) {
+	next := chain.nearestRestorable(boundary+1, 1)
 	if next == 0 {
 		return false, nil
 	}
 	at, err := s.timeAt(ctx, chain, next)
-	return time.Until(at) > ahead, err
+	return time.Until(at) > maxClockSkew, err
 }
 
 // contiguousAfter reports whether the transaction after boundary is in an object, or the chain ends at
 // boundary. After a gap the chain continues from a snapshot, which has no history.
-func (c Chain) leadsOn(boundary walstream.TXID) bool {
+func (c Chain) contiguousAfter(boundary walstream.TXID) bool {
 	more := false
-	for _, s := range c.until(math.MaxUint64) {
+	for _, s := range c.stepsUntil(math.MaxUint64) {
 		if s.Max > boundary {
 			more = true
 			if s.Min <= boundary+1 && (s.Min > 1 || s.Max == boundary+1) {
@@ -84,9 +84,9 @@ func (c Chain) leadsOn(boundary walstream.TXID) bool {
 
 // nearestRestorable returns the nearest restorable boundary at or after from (direction 1), or at or before
 // from (direction -1). It returns 0 if there is none.
-func (c Chain) restorable(from walstream.TXID, direction int) walstream.TXID {
+func (c Chain) nearestRestorable(from walstream.TXID, direction int) walstream.TXID {
 	var ends []walstream.TXID
-	for _, s := range c.until(math.MaxUint64) {
+	for _, s := range c.stepsUntil(math.MaxUint64) {
 		if s.Max == from || s.Max > from == (direction > 0) {
 			ends = append(ends, s.Max)
 		}

@@ -64,7 +64,7 @@ func (s *Source) Check(ctx context.Context, parallelism int, progress func(Progr
 			return nil, fmt.Errorf("check %s: list again what is there, since objects went meanwhile: %w", s.database, err)
 		}
 	}
-	c.whole(all)
+	c.checkCompleteness(all)
 	c.compare(chain, steps)
 	slices.SortStableFunc(c.checked.Problems, func(a, b Problem) int {
 		if a.Unread != b.Unread {
@@ -102,7 +102,7 @@ type checker struct {
 }
 
 // addProblems records each non-nil error as a problem.
-func (c *checker) found(unread bool, errs ...error) {
+func (c *checker) addProblems(unread bool, errs ...error) {
 	for _, err := range errs {
 		if err != nil {
 			c.checked.Problems = append(c.checked.Problems, Problem{Err: err, Unread: unread, Text: err.Error()})
@@ -113,15 +113,15 @@ func (c *checker) found(unread bool, errs ...error) {
 // checkCompleteness records missing folders and objects. If objects vanished during the check, all must be
 // a listing made afterwards. A vanished object that is no longer listed was deleted by retention and is not
 // a problem.
-func (c *checker) whole(all *survey) {
-	c.found(false, all.lost)
-	c.found(false, all.chain.gaps()...)
-	c.found(true, all.errs...)
+func (c *checker) checkCompleteness(all *survey) {
+	c.addProblems(false, all.lost)
+	c.addProblems(false, all.chain.gaps()...)
+	c.addProblems(true, all.errs...)
 	listed := map[string]bool{}
 	for i, f := range append(slices.Clone(all.chain), all.others...) {
 		if i < len(all.chain) {
 			for _, hole := range f.holes() {
-				c.found(false, hole)
+				c.addProblems(false, hole)
 			}
 		}
 		for _, o := range f.Objects {
@@ -130,7 +130,7 @@ func (c *checker) whole(all *survey) {
 	}
 	for _, v := range c.vanished {
 		if listed[v.Key()] {
-			c.found(v.unread, v.err)
+			c.addProblems(v.unread, v.err)
 		}
 	}
 }
@@ -157,7 +157,7 @@ func (c *checker) readAll(ctx context.Context, steps []checkStep, parallelism in
 			if errors.Is(err, ErrMissing) {
 				c.vanished = append(c.vanished, vanished{s, err})
 			} else {
-				c.found(s.unread, err)
+				c.addProblems(s.unread, err)
 			}
 			if err == nil {
 				c.contents[s.Step] = contents
@@ -211,7 +211,7 @@ func (c *checker) compare(chain Chain, steps []checkStep) {
 			continue
 		}
 		if other, ok := c.posts[s.Max]; ok && post(other) != post(s.Step) {
-			c.found(false, fmt.Errorf("%w: %s leaves content %s, and %s content %s", ErrDamaged, s.Key(), post(s.Step),
+			c.addProblems(false, fmt.Errorf("%w: %s leaves content %s, and %s content %s", ErrDamaged, s.Key(), post(s.Step),
 				other.Key(), post(other)))
 		}
 		c.posts[s.Max] = s.Step
@@ -222,12 +222,12 @@ func (c *checker) compare(chain Chain, steps []checkStep) {
 		if s.unread || !good || !ok || s.Min == 1 {
 			continue
 		}
-		c.found(false, adjacent(before, c.contents[before], s.Step, contents))
+		c.addProblems(false, adjacent(before, c.contents[before], s.Step, contents))
 	}
 	for _, f := range chain {
 		m := f.Manifest
 		if before, ok := c.posts[m.Branch]; ok && m.Parent != 0 && post(before) != m.BranchChecksum {
-			c.found(false, fmt.Errorf("%w: %s branches from content %s, and %s leaves %s", ErrDamaged, f.Folder.Manifest(),
+			c.addProblems(false, fmt.Errorf("%w: %s branches from content %s, and %s leaves %s", ErrDamaged, f.Folder.Manifest(),
 				m.BranchChecksum, before.Key(), post(before)))
 		}
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 // copyWithoutMeta copies an archive as ordinary tools do, dropping the object metadata.
-func copied(t *testing.T, from *store.Memory, to store.Store) {
+func copyWithoutMeta(t *testing.T, from *store.Memory, to store.Store) {
 	t.Helper()
 	for _, key := range from.Keys() {
 		if err := to.Put(t.Context(), key, store.Bytes(content(t, from, key)), nil); err != nil {
@@ -28,7 +28,7 @@ func TestRestoreOfACopy(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			original := store.NewMemory(nil)
 			w := archivetest.Build(t, original, "app", twoEpochs)
-			copied(t, original, st)
+			copyWithoutMeta(t, original, st)
 			source := restore.NewSource(st, "app")
 			for _, txid := range []walstream.TXID{1, 3, 10, 12, 16, 20} {
 				for _, target := range []restore.Target{{TXID: txid}, {Time: archivetest.Time(txid)}} {
@@ -59,12 +59,12 @@ func TestRestoreOfACopy(t *testing.T) {
 func TestDamageOfACopyIsTold(t *testing.T) {
 	original, st := store.NewMemory(nil), store.NewMemory(nil)
 	w := archivetest.Build(t, original, "app", twoEpochs)
-	copied(t, original, st)
+	copyWithoutMeta(t, original, st)
 	key := w.Key(3, 0, 17, 20)
 	bad := bytes.Clone(content(t, st, key))
 	bad[len(bad)-1] ^= 1
 	st.Corrupt(key, bad)
-	if _, _, err := inMemory(t, st, restore.NewSource(st, "app"), restore.Target{}); !errors.Is(err, restore.ErrDamaged) || !names(err, key) {
+	if _, _, err := inMemory(t, st, restore.NewSource(st, "app"), restore.Target{}); !errors.Is(err, restore.ErrDamaged) || !errorNamesKey(err, key) {
 		t.Errorf("restore: %v", err)
 	}
 }
@@ -76,7 +76,7 @@ func TestTimesOfACopiedReplica(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			original := store.NewMemory(nil)
 			w := archivetest.New(t, original, "", archivetest.Options{Litestream: true}, "raw 1-1 2-4\nsnapshot 4\nraw 5-7 8-8")
-			copied(t, original, st)
+			copyWithoutMeta(t, original, st)
 			source := restore.NewReplica(st)
 			for _, txid := range []walstream.TXID{1, 4, 7, 8} {
 				got, result, err := inMemory(t, st, source, restore.Target{Time: archivetest.Time(txid)})

@@ -78,7 +78,7 @@ func TestEveryDamageIsTold(t *testing.T) {
 			for _, txid := range targets {
 				got, result, err := inMemory(t, st, source, restore.Target{TXID: txid})
 				switch {
-				case err != nil && names(err, key), bad == nil && (errors.Is(err, restore.ErrTooLate) || errors.Is(err, restore.ErrBetween)):
+				case err != nil && errorNamesKey(err, key), bad == nil && (errors.Is(err, restore.ErrTooLate) || errors.Is(err, restore.ErrBetween)):
 					told++
 				case err == nil && bytes.Equal(got, w.At(3, txid)) && result.Position.TXID == txid:
 					right++
@@ -90,7 +90,7 @@ func TestEveryDamageIsTold(t *testing.T) {
 			if err != nil {
 				t.Fatalf("%s %s: check: %v", key, how, err)
 			}
-			if !tells(checked, key) && !(bad == nil && unseen[shortKey(key)]) {
+			if !reportsKey(checked, key) && !(bad == nil && undetectable[shortKey(key)]) {
 				t.Errorf("%s %s: check tells %v", key, how, checked.Problems)
 			}
 			if bad == nil { // Corrupt cannot recreate a deleted object
@@ -111,7 +111,7 @@ func TestEveryDamageIsTold(t *testing.T) {
 
 // undetectable lists the objects whose removal cannot be detected, because the remainder looks like an
 // earlier state of the archive or like the result of retention.
-var unseen = map[string]bool{
+var undetectable = map[string]bool{
 	// each is covered by another level
 	"1/0/2-3": true, "1/1/2-4": true, "1/1/5-10": true, "3/0/11-11": true, "3/1/11-15": true,
 	"1/0/4-4":   true,                                // bridged by a snapshot
@@ -122,7 +122,7 @@ var unseen = map[string]bool{
 
 // errorNamesKey reports whether err is a missing, damaged or too-early error that names the object or its
 // folder.
-func names(err error, key string) bool {
+func errorNamesKey(err error, key string) bool {
 	named := errors.Is(err, restore.ErrMissing) || errors.Is(err, restore.ErrDamaged) || errors.Is(err, restore.ErrTooEarly)
 	if strings.Contains(err.Error(), key) {
 		return named
@@ -131,9 +131,9 @@ func names(err error, key string) bool {
 	return named && (strings.Contains(err.Error(), folder) || strings.Contains(err.Error(), folder[:len(folder)-4]))
 }
 
-func tells(c *restore.Checked, key string) bool {
+func reportsKey(c *restore.Checked, key string) bool {
 	for _, p := range c.Problems {
-		if names(p.Err, key) {
+		if errorNamesKey(p.Err, key) {
 			return true
 		}
 	}
@@ -156,10 +156,10 @@ func TestAlteredCompressionIsTold(t *testing.T) {
 		}
 		found++
 		st.Corrupt(key, bad)
-		if _, _, err := inMemory(t, st, source, restore.Target{}); !errors.Is(err, restore.ErrDamaged) || !names(err, key) {
+		if _, _, err := inMemory(t, st, source, restore.Target{}); !errors.Is(err, restore.ErrDamaged) || !errorNamesKey(err, key) {
 			t.Errorf("bit %d: restore: %v", bit, err)
 		}
-		if checked, err := source.Check(t.Context(), 1, nil); err != nil || !tells(checked, key) {
+		if checked, err := source.Check(t.Context(), 1, nil); err != nil || !reportsKey(checked, key) {
 			t.Errorf("bit %d: check: %+v %v", bit, checked, err)
 		}
 	}

@@ -16,13 +16,13 @@ import (
 // opened is an object whose header, trailer and metadata have been read. A small object is held in memory
 // entirely.
 type opened struct {
-	step      Step
-	header    ltxfile.Header
-	head      []byte // the header's bytes
-	end       int64  // offset of the end mark
-	whole     []byte // the entire object; nil if it is too large
-	described store.Object
-	contents  layout.Contents // zero in a Litestream replica
+	step     Step
+	header   ltxfile.Header
+	head     []byte // the header's bytes
+	end      int64  // offset of the end mark
+	data     []byte // the entire object; nil if it is too large
+	attrs    store.Object
+	contents layout.Contents // zero in a Litestream replica
 }
 
 // open reads the header and trailer of an object, or the entire object if it has at most small bytes.
@@ -41,11 +41,11 @@ func (o *opened) read(ctx context.Context, st store.Store, small int64) error {
 	}
 	var end []byte
 	if o.step.Size <= small {
-		o.whole = make([]byte, o.step.Size)
-		if err := o.fetch(ctx, st, 0, o.whole); err != nil {
+		o.data = make([]byte, o.step.Size)
+		if err := o.fetch(ctx, st, 0, o.data); err != nil {
 			return err
 		}
-		o.head, end = o.whole[:ltxfile.HeaderSize], o.whole[o.step.Size-ltxfile.EndSize:]
+		o.head, end = o.data[:ltxfile.HeaderSize], o.data[o.step.Size-ltxfile.EndSize:]
 	} else {
 		o.head, end = make([]byte, ltxfile.HeaderSize), make([]byte, ltxfile.EndSize)
 		if err := o.fetch(ctx, st, 0, o.head); err != nil {
@@ -62,7 +62,7 @@ func (o *opened) read(ctx context.Context, st store.Store, small int64) error {
 	if o.end, err = ltxfile.FindEnd(end, o.step.Size); err != nil {
 		return err
 	}
-	if o.contents, err = o.step.describes(o.header, o.described); err != nil {
+	if o.contents, err = o.step.validate(o.header, o.attrs); err != nil {
 		return err
 	}
 	return nil
@@ -71,7 +71,7 @@ func (o *opened) read(ctx context.Context, st store.Store, small int64) error {
 // validate checks an object's header against its name and its folder's manifest, and returns the object's
 // metadata. A Litestream replica has none. If the metadata was lost in a copy, validate returns only the
 // folder's epoch and the header's time.
-func (s Step) describes(h ltxfile.Header, o store.Object) (layout.Contents, error) {
+func (s Step) validate(h ltxfile.Header, o store.Object) (layout.Contents, error) {
 	if h.Min != s.Min || h.Max != s.Max {
 		return layout.Contents{}, fmt.Errorf("%w: it holds transactions %d to %d", ltxfile.ErrCorrupt, h.Min, h.Max)
 	}
@@ -111,8 +111,8 @@ func (o *opened) fetch(ctx context.Context, st store.Store, offset int64, b []by
 	if described.Size != o.step.Size {
 		return fmt.Errorf("%w: it has %d bytes, in the list %d", ltxfile.ErrTruncated, described.Size, o.step.Size)
 	}
-	if o.described.Key == "" {
-		o.described = described
+	if o.attrs.Key == "" {
+		o.attrs = described
 	}
 	if n, err := io.ReadFull(r, b); errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fmt.Errorf("%w: only %d bytes of %d at %d", ltxfile.ErrTruncated, n, len(b), offset)
@@ -126,8 +126,8 @@ func (o *opened) fetch(ctx context.Context, st store.Store, offset int64, b []by
 func (o *opened) index(ctx context.Context, st store.Store, chunk int64,
 	page func(chunk int, no uint32)) (_ *ltxfile.Index, err error) {
 	var r io.ReadCloser
-	if o.whole != nil {
-		r = io.NopCloser(bytes.NewReader(o.whole[o.end:]))
+	if o.data != nil {
+		r = io.NopCloser(bytes.NewReader(o.data[o.end:]))
 	} else if r, _, err = st.Get(ctx, o.step.Key(), o.end, -1); err != nil {
 		return nil, objectError(o.step, err)
 	}
@@ -142,14 +142,14 @@ func (o *opened) index(ctx context.Context, st store.Store, chunk int64,
 // chunk returns the bytes of a chunk. Unless the object is in memory, it reads them into buf, or into a new
 // buffer if buf is too small.
 func (o *opened) chunk(ctx context.Context, st store.Store, c ltxfile.Chunk, buf []byte) ([]byte, error) {
-	if o.whole != nil {
-		return o.whole[c.Offset : c.Offset+c.Length], nil
+	if o.data != nil {
+		return o.data[c.Offset : c.Offset+c.Length], nil
 	}
 	if int64(cap(buf)) < c.Length {
 		buf = make([]byte, c.Length)
 	}
 	buf = buf[:c.Length]
-	again := opened{step: o.step, described: o.described}
+	again := opened{step: o.step, attrs: o.attrs}
 	return buf, again.fetch(ctx, st, c.Offset, buf)
 }
 

@@ -47,14 +47,14 @@ func File(ctx context.Context, st store.Store, p *Plan, path string, o FileOptio
 	if path, err = realPath(path); err != nil {
 		return Result{}, err
 	}
-	old, err := inTheWay(path, o.Force)
+	old, err := lockExisting(path, o.Force)
 	if err != nil {
 		return Result{}, err
 	}
 	if err := errors.Join(old.close(), removeLeftovers(path)); err != nil {
 		return Result{}, err
 	}
-	f, err := createAside(path)
+	f, err := createTemp(path)
 	if err != nil {
 		return Result{}, err
 	}
@@ -77,7 +77,7 @@ func File(ctx context.Context, st store.Store, p *Plan, path string, o FileOptio
 	if err := f.Sync(); err != nil {
 		return Result{}, err
 	}
-	if placed, err = place(f, path, o.Force); err != nil {
+	if placed, err = renameIntoPlace(f, path, o.Force); err != nil {
 		return Result{}, err
 	}
 	return result, nil
@@ -97,16 +97,16 @@ func realPath(path string) (string, error) {
 }
 
 // renameIntoPlace renames f to path and syncs the directory. placed reports whether the rename happened.
-func place(f *os.File, path string, force bool) (placed bool, err error) {
-	old, err := inTheWay(path, force)
+func renameIntoPlace(f *os.File, path string, force bool) (placed bool, err error) {
+	old, err := lockExisting(path, force)
 	if err != nil {
 		return false, err
 	}
 	defer func() { err = errors.Join(err, old.close()) }()
-	if err := old.own(f); err != nil {
+	if err := old.copyOwnership(f); err != nil {
 		return false, err
 	}
-	if err := old.removeBeside(path); err != nil {
+	if err := old.removeWithSidecars(path); err != nil {
 		return false, err
 	}
 	if runtime.GOOS == "windows" { // Windows cannot rename an open file
@@ -130,7 +130,7 @@ func place(f *os.File, path string, force bool) (placed bool, err error) {
 
 // createTemp creates the temporary file for a restore to path. The file is locked while it is open, which
 // distinguishes it from the leftover of a killed process.
-func createAside(path string) (*os.File, error) {
+func createTemp(path string) (*os.File, error) {
 	for {
 		f, err := os.CreateTemp(filepath.Dir(path), leftoverPrefix+filepath.Base(path)+"-*")
 		if err != nil {

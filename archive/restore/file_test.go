@@ -22,7 +22,7 @@ import (
 )
 
 // smallArchive returns a small archive, its test world and a plan for its newest state.
-func small(t *testing.T) (*store.Memory, *archivetest.World, *restore.Plan) {
+func smallArchive(t *testing.T) (*store.Memory, *archivetest.World, *restore.Plan) {
 	t.Helper()
 	st := store.NewMemory(nil)
 	w := archivetest.Build(t, st, "app", "epoch 1\nsnapshot 1\nraw 2-3")
@@ -41,7 +41,7 @@ func write(t *testing.T, path, content string) {
 }
 
 func TestFileRefusesWhatIsInTheWay(t *testing.T) {
-	st, w, plan := small(t)
+	st, w, plan := smallArchive(t)
 	for _, name := range []string{"a.db", "a.db-wal", "a.db-shm", "a.db-journal"} {
 		dir := t.TempDir()
 		path := filepath.Join(dir, "a.db")
@@ -68,7 +68,7 @@ func TestFileRefusesWhatIsInTheWay(t *testing.T) {
 
 // The restored file inherits the owner, group and mode of the file it replaces.
 func TestFileKeepsOwnerAndMode(t *testing.T) {
-	st, _, plan := small(t)
+	st, _, plan := smallArchive(t)
 	path := filepath.Join(t.TempDir(), "a.db")
 	write(t, path, "old")
 	uid, gid := os.Getuid(), os.Getgid()
@@ -92,7 +92,7 @@ func TestFileWithoutRenameFlags(t *testing.T) {
 }
 
 func TestFileReplacesNoOtherThings(t *testing.T) {
-	st, _, plan := small(t)
+	st, _, plan := smallArchive(t)
 	dir := t.TempDir()
 	if _, err := restore.File(t.Context(), st, plan, dir, restore.FileOptions{Force: true}); !errors.Is(err, restore.ErrExists) {
 		t.Errorf("a directory: %v", err)
@@ -103,7 +103,7 @@ func TestFileReplacesNoOtherThings(t *testing.T) {
 }
 
 func TestFileFollowsLinks(t *testing.T) {
-	st, w, plan := small(t)
+	st, w, plan := smallArchive(t)
 	dir := t.TempDir()
 	real, link := filepath.Join(dir, "real.db"), filepath.Join(dir, "link.db")
 	write(t, real, "old")
@@ -120,7 +120,7 @@ func TestFileFollowsLinks(t *testing.T) {
 
 // A database that SQLite has open in WAL mode is not replaced, even with Force.
 func TestFileReplacesNoOpenDatabase(t *testing.T) {
-	st, _, plan := small(t)
+	st, _, plan := smallArchive(t)
 	path := filepath.Join(t.TempDir(), "a.db")
 	db, err := sql.Open("sqlite3", path)
 	if err != nil {
@@ -149,7 +149,7 @@ func TestFileReplacesNoOpenDatabase(t *testing.T) {
 }
 
 func TestFileRemovesLeftoversOfTheDead(t *testing.T) {
-	st, _, plan := small(t)
+	st, _, plan := smallArchive(t)
 	dir := t.TempDir()
 	dead, alive := filepath.Join(dir, ".lsnode-restore-a.db-123"), filepath.Join(dir, ".lsnode-restore-a.db-456")
 	other, user := filepath.Join(dir, ".lsnode-restore-b.db-123"), filepath.Join(dir, ".lsnode-restore-a.db-mine")
@@ -176,7 +176,7 @@ func TestFileRemovesLeftoversOfTheDead(t *testing.T) {
 
 // A failed restore leaves no new files, and with Force it leaves the old database unchanged.
 func TestFileLeavesNothingAfterAnError(t *testing.T) {
-	st, w, plan := small(t)
+	st, w, plan := smallArchive(t)
 	key := w.Key(1, 0, 2, 3)
 	st.Corrupt(key, content(t, st, key)[:200])
 	for _, force := range []bool{false, true} {
@@ -200,7 +200,7 @@ func TestFileOnAFullDisk(t *testing.T) {
 	if err := unix.Access("/dev/full", unix.W_OK); err != nil {
 		t.Skip("needs /dev/full")
 	}
-	st, _, plan := small(t)
+	st, _, plan := smallArchive(t)
 	full, err := os.OpenFile("/dev/full", os.O_RDWR, 0)
 	if err != nil {
 		t.Fatal(err)
@@ -216,7 +216,7 @@ func TestFileSurvivesPowerLoss(t *testing.T) {
 	if why := testcluster.DiskMissing(); why != "" {
 		t.Skip(why)
 	}
-	st, w, plan := small(t)
+	st, w, plan := smallArchive(t)
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	rng, dir := rand.New(rand.NewPCG(seed, 0)), t.TempDir()

@@ -110,7 +110,7 @@ type Step struct {
 func (s Step) Key() string { return s.Folder.Key(s.Segment) }
 
 // stepsUntil returns all objects that end at or before both target and their folder's limit.
-func (c Chain) until(target walstream.TXID) []Step {
+func (c Chain) stepsUntil(target walstream.TXID) []Step {
 	var steps []Step
 	for i, f := range c {
 		limit := min(target, c.limit(i))
@@ -140,7 +140,7 @@ func (c Chain) newest(target walstream.TXID) (boundary walstream.TXID) {
 // base returns the newest object at or before target that holds the entire database. ok is false if there
 // is none.
 func (c Chain) base(target walstream.TXID) (base Step, ok bool) {
-	for _, s := range c.until(target) {
+	for _, s := range c.stepsUntil(target) {
 		if s.Min == 1 && (!ok || s.Max > base.Max || s.Max == base.Max && s.Size < base.Size) {
 			base, ok = s, true
 		}

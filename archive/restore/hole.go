@@ -47,7 +47,7 @@ func objectError(step Step, err error) error {
 // ReadStep opens an object and passes it to consume, which must read it to the end. It verifies the object
 // against its name and metadata, and returns the metadata. Errors name the object.
 func ReadStep(ctx context.Context, st store.Store, step Step,
-	take func(*ltxfile.Reader) error) (_ layout.Contents, err error) {
+	consume func(*ltxfile.Reader) error) (_ layout.Contents, err error) {
 	defer func() {
 		if err != nil {
 			err = objectError(step, err)
@@ -62,11 +62,11 @@ func ReadStep(ctx context.Context, st store.Store, step Step,
 	if err != nil {
 		return layout.Contents{}, err
 	}
-	contents, err := step.describes(f.Header(), described)
+	contents, err := step.validate(f.Header(), described)
 	if err != nil {
 		return layout.Contents{}, err
 	}
-	if err := take(f); err != nil {
+	if err := consume(f); err != nil {
 		return layout.Contents{}, err
 	}
 	if contents.Recorded() && f.Raw() != contents.Sum {

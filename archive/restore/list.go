@@ -122,7 +122,7 @@ func (l *Listing) add(ctx context.Context, s *Source, f *Folder, onChain bool, l
 func (s *Source) listRange(ctx context.Context, chain Chain, r Range) (ListedRange, error) {
 	listed := ListedRange{First: r.First, Last: r.Last}
 	ends, points := map[walstream.TXID]Step{}, map[walstream.TXID]bool{}
-	for _, step := range chain.until(r.Last) {
+	for _, step := range chain.stepsUntil(r.Last) {
 		if step.Max == r.First || step.Max == r.Last {
 			ends[step.Max] = step
 		}

@@ -13,13 +13,13 @@ import (
 
 // extraFoldersStore lists additional top-level folders with arbitrary names, as an object store would
 // allow.
-type strange struct {
+type extraFoldersStore struct {
 	store.Store
 	folders []string
 }
 
 // List implements [store.Store].
-func (s strange) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
+func (s extraFoldersStore) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
 	return func(yield func(store.Object, error) bool) {
 		if prefix == "" {
 			for _, f := range s.folders {
@@ -37,7 +37,7 @@ func (s strange) List(ctx context.Context, prefix, after string, delimited bool)
 func TestNamesInAStore(t *testing.T) {
 	st := store.NewMemory(nil)
 	archivetest.Build(t, st, "app", "epoch 1\nsnapshot 1")
-	s := strange{st, []string{"..", ".", "../..", "/etc", "a b", "x\ny", "ü", "a\x00b", `..\x`, "", "~", "x\x1b[2J"}}
+	s := extraFoldersStore{st, []string{"..", ".", "../..", "/etc", "a b", "x\ny", "ü", "a\x00b", `..\x`, "", "~", "x\x1b[2J"}}
 	names, err := restore.Databases(t.Context(), s)
 	if err != nil || !slices.Equal(names, []string{"app"}) {
 		t.Errorf("%q, %v", names, err)

@@ -23,8 +23,8 @@ type Place struct {
 const Patience = 10 * time.Minute
 
 // findResult is the result of searching one destination.
-type answer struct {
-	place int
+type findResult struct {
+	index int
 	point *Point
 	err   error
 }
@@ -33,73 +33,73 @@ type answer struct {
 // errors of the destinations that failed or have no such point. Once one destination has returned a point,
 // Newest waits at most timeout for the others.
 func Newest(ctx context.Context, places []Place, name string, target Target,
-	patience time.Duration) (best *Point, rest []error, err error) {
+	timeout time.Duration) (best *Point, rest []error, err error) {
 	if len(places) == 1 {
 		best, err = places[0].find(ctx, name, target)
 		return best, nil, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	answers := make(chan answer, len(places)) // buffered, so that a search that is given up on can still exit
+	results := make(chan findResult, len(places)) // buffered, so that a search that is given up on can still exit
 	for i, p := range places {
 		go func() {
 			point, err := p.find(ctx, name, target)
 			if err != nil {
 				err = fmt.Errorf("%s: %w", p.URL, err)
 			}
-			answers <- answer{i, point, err}
+			results <- findResult{i, point, err}
 		}()
 	}
-	found, rest := gather(ctx, places, answers, patience)
+	found, rest := gather(ctx, places, results, timeout)
 	if found.point == nil {
 		return nil, nil, errors.Join(rest...)
 	}
-	found.point.target, found.point.others = target, slices.Delete(slices.Clone(places), found.place, found.place+1)
+	found.point.target, found.point.others = target, slices.Delete(slices.Clone(places), found.index, found.index+1)
 	return found.point, rest, nil
 }
 
 // gather collects the results and returns the one with the newest point. On a tie, the destination listed
 // first wins.
-func gather(ctx context.Context, places []Place, answers <-chan answer,
-	patience time.Duration) (best answer, rest []error) {
-	silent := map[int]bool{}
+func gather(ctx context.Context, places []Place, results <-chan findResult,
+	timeout time.Duration) (best findResult, rest []error) {
+	pending := map[int]bool{}
 	for i := range places {
-		silent[i] = true
+		pending[i] = true
 	}
 	var late <-chan time.Time
-	for len(silent) > 0 {
+	for len(pending) > 0 {
 		select {
-		case a := <-answers:
-			delete(silent, a.place)
+		case a := <-results:
+			delete(pending, a.index)
 			if a.err != nil {
 				rest = append(rest, a.err)
 				continue
 			}
 			if late == nil {
-				late = time.After(patience)
+				late = time.After(timeout)
 			}
-			if best.point == nil || cmp.Or(a.point.Position.Compare(best.point.Position), best.place-a.place) > 0 {
+			if best.point == nil || cmp.Or(a.point.Position.Compare(best.point.Position), best.index-a.index) > 0 {
 				best = a
 			}
 		case <-late:
-			return best, append(rest, unheard(places, silent, errSilent)...)
+			return best, append(rest, pendingErrors(places, pending, errNoResponse)...)
 		case <-ctx.Done():
-			return best, append(rest, unheard(places, silent, ctx.Err())...)
+			return best, append(rest, pendingErrors(places, pending, ctx.Err())...)
 		}
 	}
 	return best, rest
 }
 
-func unheard(places []Place, silent map[int]bool, why error) (all []error) {
+func pendingErrors(places []Place, pending map[int]bool, why error) (all []error) {
 	for i, p := range places {
-		if silent[i] {
+		if pending[i] {
 			all = append(all, fmt.Errorf("%s: %w", p.URL, why))
 		}
 	}
 	return all
 }
 
-var errSilent = errors.New("it does not answer")
+var errNoResponse = errors.New("it does not answer")
 
 func (p Place) find(ctx context.Context, name string, target Target) (*Point, error) {
 	st, err := p.Open(ctx)

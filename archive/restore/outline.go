@@ -17,40 +17,40 @@ import (
 const outlineAbove = 2000
 
 // segmentLevels lists the levels that hold segments, from the longest interval to the shortest.
-var merged = []layout.Level{layout.Level1h, layout.Level5m, layout.Level30s, layout.LevelRaw}
+var segmentLevels = []layout.Level{layout.Level1h, layout.Level5m, layout.Level30s, layout.LevelRaw}
 
 // Outline summarizes a plan for the newest state, so that the next plan has to list only the objects of
 // this plan and newer ones. A database that is written all day has hundreds of thousands of objects.
 type Outline struct {
-	folders []outlined // newest first
+	folders []folderOutline // newest first
 }
 
 // folderOutline is the part of an Outline for one folder of the chain.
-type outlined struct {
+type folderOutline struct {
 	epoch walstream.Epoch
 	count int                             // number of objects at the last full listing, or more if more were seen since
 	from  map[layout.Level]walstream.TXID // for each level, the TXID from which to list
-	apart []layout.Segment                // segments of the plan that lie before from
+	extra []layout.Segment                // segments of the plan that lie before from
 }
 
 // outline returns the outline of p. before is the outline from which p was planned, or nil.
 func (p *Plan) outline(before *Outline) *Outline {
 	o := &Outline{}
 	for i, f := range p.chain {
-		x := outlined{epoch: f.Manifest.Epoch, count: len(f.Objects), from: map[layout.Level]walstream.TXID{}}
-		var was outlined
+		x := folderOutline{epoch: f.Manifest.Epoch, count: len(f.Objects), from: map[layout.Level]walstream.TXID{}}
+		var was folderOutline
 		if before != nil {
 			was = before.folders[i]
 			x.count = max(x.count, was.count)
 		}
 		covered := max(f.Manifest.Branch, p.Steps[0].Max)
-		for _, level := range merged {
-			from, end := f.follows(level, covered, max(was.from[level], f.Manifest.Branch+1)), covered
+		for _, level := range segmentLevels {
+			from, end := f.nextStart(level, covered, max(was.from[level], f.Manifest.Branch+1)), covered
 			for _, s := range p.Steps[1:] {
 				switch {
 				case s.Folder != f || s.Level != level:
 				case s.Max <= covered: // between a snapshot and the first merge after it
-					x.apart = append(x.apart, s.Segment)
+					x.extra = append(x.extra, s.Segment)
 				default:
 					from, end = min(from, s.Min), max(end, s.Max)
 				}
@@ -64,7 +64,7 @@ func (p *Plan) outline(before *Outline) *Outline {
 
 // nextStart returns the first TXID of the first object in a level, existing or future, that can continue
 // from txid. That is the TXID after the last object that ends at or before txid, but at least from.
-func (f *Folder) follows(level layout.Level, txid, from walstream.TXID) walstream.TXID {
+func (f *Folder) nextStart(level layout.Level, txid, from walstream.TXID) walstream.TXID {
 	for _, o := range f.Objects {
 		if o.Level == level && o.Max <= txid {
 			from = max(from, o.Max+1)
@@ -77,7 +77,7 @@ func (f *Folder) follows(level layout.Level, txid, from walstream.TXID) walstrea
 // outline from the previous call, or nil to list everything. Errors are those of [Source.Plan].
 func (s *Source) PlanNewest(ctx context.Context, before *Outline) (*Plan, *Outline, error) {
 	if before != nil {
-		plan, err := s.leadOn(ctx, before)
+		plan, err := s.planFromOutline(ctx, before)
 		if err == nil {
 			return plan, plan.outline(before), nil
 		}
@@ -94,7 +94,7 @@ func (s *Source) PlanNewest(ctx context.Context, before *Outline) (*Plan, *Outli
 
 // planFromOutline plans from only the objects that the outline selects. The error wraps [ErrMissing] if
 // those are not sufficient.
-func (s *Source) leadOn(ctx context.Context, before *Outline) (*Plan, error) {
+func (s *Source) planFromOutline(ctx context.Context, before *Outline) (*Plan, error) {
 	epochs, err := s.Epochs(ctx)
 	if err != nil {
 		return nil, err
@@ -104,7 +104,7 @@ func (s *Source) leadOn(ctx context.Context, before *Outline) (*Plan, error) {
 	}
 	var chain Chain
 	for _, x := range before.folders {
-		f, err := s.part(ctx, x)
+		f, err := s.readOutlined(ctx, x)
 		if err != nil {
 			return nil, err
 		}
@@ -117,7 +117,7 @@ func (s *Source) leadOn(ctx context.Context, before *Outline) (*Plan, error) {
 }
 
 // readOutlined lists the objects of a folder that x selects, or all objects if the folder is small.
-func (s *Source) part(ctx context.Context, x outlined) (*Folder, error) {
+func (s *Source) readOutlined(ctx context.Context, x folderOutline) (*Folder, error) {
 	if x.count < outlineAbove {
 		return s.Folder(ctx, x.epoch)
 	}
@@ -125,7 +125,7 @@ func (s *Source) part(ctx context.Context, x outlined) (*Folder, error) {
 	if err := s.manifest(ctx, f, x.epoch); err != nil {
 		return nil, err
 	}
-	for _, segment := range x.apart {
+	for _, segment := range x.extra {
 		o, err := s.store.Stat(ctx, f.Key(segment))
 		if errors.Is(err, store.ErrNotFound) {
 			return nil, ErrMissing
@@ -135,7 +135,7 @@ func (s *Source) part(ctx context.Context, x outlined) (*Folder, error) {
 		}
 		f.Objects = append(f.Objects, Object{Segment: segment, Size: o.Size})
 	}
-	for _, level := range append([]layout.Level{layout.LevelSnapshot}, merged...) {
+	for _, level := range append([]layout.Level{layout.LevelSnapshot}, segmentLevels...) {
 		prefix, after := f.Level(level), ""
 		if from := x.from[level]; from > 0 {
 			after = prefix + from.String() // sorts before every key that starts at this TXID

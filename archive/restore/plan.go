@@ -37,7 +37,7 @@ func MakePlan(database string, chain Chain, target walstream.TXID) (*Plan, error
 	if !ok {
 		return nil, chain.tooEarly(target)
 	}
-	steps, err := chain.lead(base.Max, boundary)
+	steps, err := chain.segmentPath(base.Max, boundary)
 	if err != nil {
 		return nil, err
 	}
@@ -49,8 +49,8 @@ func MakePlan(database string, chain Chain, target walstream.TXID) (*Plan, error
 
 // segmentPath returns the fewest segments that advance a database from at to boundary. It greedily picks
 // the segment that reaches furthest. The error wraps [ErrMissing] if there is a gap.
-func (c Chain) lead(at, boundary walstream.TXID) (steps []Step, err error) {
-	rest := slices.DeleteFunc(c.until(boundary), func(s Step) bool { return s.Max <= at || s.Min == 1 })
+func (c Chain) segmentPath(at, boundary walstream.TXID) (steps []Step, err error) {
+	rest := slices.DeleteFunc(c.stepsUntil(boundary), func(s Step) bool { return s.Max <= at || s.Min == 1 })
 	slices.SortStableFunc(rest, func(a, b Step) int { return cmp.Compare(a.Min, b.Min) })
 	for at < boundary {
 		var best Step
@@ -83,7 +83,7 @@ func (s Step) better(than Step) bool {
 
 // oldestBase returns the oldest object that holds the entire database, or the zero value if there is none.
 func (c Chain) oldestBase() (first Step) {
-	for _, s := range c.until(c.limit(0)) {
+	for _, s := range c.stepsUntil(c.limit(0)) {
 		if s.Min == 1 && (first.Folder == nil || s.Max < first.Max) {
 			first = s
 		}

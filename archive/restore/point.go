@@ -28,7 +28,7 @@ type Point struct {
 // Use calls read with p. If read fails because an object is damaged, missing or unreadable, Use retries
 // with the newest point among the other destinations that [Newest] searched. It passes the reasons for each
 // fallback to onFallback.
-func (p *Point) Use(ctx context.Context, told func(why error), read func(*Point) error) error {
+func (p *Point) Use(ctx context.Context, onFallback func(why error), read func(*Point) error) error {
 	for {
 		err := read(p)
 		unserved := errors.Is(err, ErrDamaged) || errors.Is(err, ErrMissing) || errors.Is(err, ErrUnread)
@@ -40,7 +40,7 @@ func (p *Point) Use(ctx context.Context, told func(why error), read func(*Point)
 			return errors.Join(err, none)
 		}
 		for _, why := range append([]error{fmt.Errorf("%s: %w", p.Store.URL(), err)}, rest...) {
-			told(why)
+			onFallback(why)
 		}
 		p = next
 	}
@@ -58,7 +58,7 @@ func Find(ctx context.Context, st store.Store, name string, target Target) (*Poi
 		return nil, fmt.Errorf("look at %s: %w", last.Key(), err)
 	}
 	if layout.Lost(o.Meta) { // without metadata, the checksum must be computed by an extra restore
-		r, err := Write(ctx, st, plan, nowhere{}, Options{})
+		r, err := Write(ctx, st, plan, discardWriter{}, Options{})
 		if err != nil {
 			return nil, err
 		}
@@ -73,9 +73,9 @@ func Find(ctx context.Context, st store.Store, name string, target Target) (*Poi
 }
 
 // discardWriter is an [io.WriterAt] that discards all data.
-type nowhere struct{}
+type discardWriter struct{}
 
-func (nowhere) WriteAt(b []byte, _ int64) (int, error) { return len(b), nil }
+func (discardWriter) WriteAt(b []byte, _ int64) (int, error) { return len(b), nil }
 
 // Write restores the point to w and returns a base header and the page checksums. mark is the mark for page
 // 1; see [Options].

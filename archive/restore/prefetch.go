@@ -13,7 +13,7 @@ type prefetcher struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 	ready  chan (<-chan fetched) // in order
-	room   chan struct{}
+	slots  chan struct{}
 }
 
 type fetched struct {
@@ -24,12 +24,12 @@ type fetched struct {
 // newPrefetcher starts prefetching, with at most 2*n objects unreleased. The caller must call stop.
 func newPrefetcher(ctx context.Context, st store.Store, steps []Step, n int) *prefetcher {
 	ctx, cancel := context.WithCancel(ctx)
-	a := &prefetcher{cancel: cancel, ready: make(chan (<-chan fetched), n), room: make(chan struct{}, 2*n)}
+	a := &prefetcher{cancel: cancel, ready: make(chan (<-chan fetched), n), slots: make(chan struct{}, 2*n)}
 	a.wg.Go(func() {
 		defer close(a.ready)
 		for i := len(steps) - 1; i >= 0; i-- {
 			select {
-			case a.room <- struct{}{}:
+			case a.slots <- struct{}{}:
 			case <-ctx.Done():
 				return
 			}
@@ -55,7 +55,7 @@ func (a *prefetcher) next() (*opened, func(), error) {
 		return nil, nil, context.Canceled
 	}
 	f := <-one
-	return f.o, func() { <-a.room }, f.err
+	return f.o, func() { <-a.slots }, f.err
 }
 
 // stop cancels the prefetcher and waits for its goroutines.

@@ -12,7 +12,7 @@ import (
 )
 
 // sidecarSuffixes are the suffixes of the files that SQLite creates next to a database.
-var beside = [...]string{"-wal", "-shm", "-journal"}
+var sidecarSuffixes = [...]string{"-wal", "-shm", "-journal"}
 
 // The byte range of SQLite's pending, reserved and shared locks on the database file. Every connection that
 // has a WAL-mode database open locks part of it. Source: SQLite's os.h.
@@ -23,21 +23,21 @@ const (
 
 // existingFiles represents the files at the target path. They stay locked until close, so that SQLite
 // cannot start using them.
-type standing struct {
+type existingFiles struct {
 	main, shm *os.File // nil if the file does not exist
-	beside    []string // suffixes of the sidecar files that exist
+	sidecars  []string // suffixes of the sidecar files that exist
 }
 
 // lockExisting inspects and locks the files at path. Without force there must be none. With force they must
 // be regular files that are not in use.
-func inTheWay(path string, force bool) (_ *standing, err error) {
-	s := &standing{}
+func lockExisting(path string, force bool) (_ *existingFiles, err error) {
+	s := &existingFiles{}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, s.close())
 		}
 	}()
-	for _, suffix := range append([]string{""}, beside[:]...) {
+	for _, suffix := range append([]string{""}, sidecarSuffixes[:]...) {
 		info, err := os.Lstat(path + suffix)
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
@@ -50,7 +50,7 @@ func inTheWay(path string, force bool) (_ *standing, err error) {
 			return s, fmt.Errorf("%w: %s is not a regular file", ErrExists, path+suffix)
 		}
 		if suffix != "" {
-			s.beside = append(s.beside, suffix)
+			s.sidecars = append(s.sidecars, suffix)
 		}
 	}
 	if s.main, err = lock(path, mainLockOffset, mainLockLength); err != nil {
@@ -80,7 +80,7 @@ func lock(path string, off, n int64) (*os.File, error) {
 }
 
 // copyOwnership gives f the owner, group and mode of the old database, or mode 0644 if there is none.
-func (s *standing) own(f *os.File) error {
+func (s *existingFiles) copyOwnership(f *os.File) error {
 	if s.main == nil {
 		return f.Chmod(0o644)
 	}
@@ -94,11 +94,11 @@ func (s *standing) own(f *os.File) error {
 // removeWithSidecars removes the old database and its sidecar files, which would corrupt the new database.
 // It does nothing if there are no sidecar files. Any data that is only in the -wal or -journal file is
 // lost. The database is removed first, so that it is never seen without its sidecar files.
-func (s *standing) removeBeside(path string) error {
-	if len(s.beside) == 0 {
+func (s *existingFiles) removeWithSidecars(path string) error {
+	if len(s.sidecars) == 0 {
 		return nil
 	}
-	for _, suffix := range append([]string{""}, s.beside...) {
+	for _, suffix := range append([]string{""}, s.sidecars...) {
 		if err := os.Remove(path + suffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
@@ -111,7 +111,7 @@ func (s *standing) removeBeside(path string) error {
 	return durable.SyncDir(filepath.Dir(path))
 }
 
-func (s *standing) close() (err error) {
+func (s *existingFiles) close() (err error) {
 	for _, f := range []*os.File{s.main, s.shm} {
 		if f != nil {
 			err = errors.Join(err, f.Close())

@@ -213,7 +213,7 @@ func (s *Source) Plan(ctx context.Context, t Target) (*Plan, error) {
 	case t.TXID != 0:
 		target = t.TXID
 	case !t.Time.IsZero():
-		if target, chain, err = s.at(ctx, chain, t.Time); err != nil {
+		if target, chain, err = s.boundaryAt(ctx, chain, t.Time); err != nil {
 			return nil, fmt.Errorf("plan restore: %w", err)
 		}
 	}
@@ -223,7 +223,7 @@ func (s *Source) Plan(ctx context.Context, t Target) (*Plan, error) {
 		}
 	}
 	if !t.Before {
-		if err := cmp.Or(s.reaches(ctx, chain, t), s.has(ctx, chain, t, target)); err != nil {
+		if err := cmp.Or(s.checkNotPastEnd(ctx, chain, t), s.checkExact(ctx, chain, t, target)); err != nil {
 			return nil, fmt.Errorf("plan restore: %w", err)
 		}
 	}

@@ -37,19 +37,19 @@ type Target struct {
 // search required. Commit times ascend, so only a few objects are queried. In archives of earlier versions,
 // times can decrease where a clock was set back. The search starts at the newest objects because later
 // times are more likely to be correct.
-func (s *Source) at(ctx context.Context, chain Chain, t time.Time) (walstream.TXID, Chain, error) {
+func (s *Source) boundaryAt(ctx context.Context, chain Chain, t time.Time) (walstream.TXID, Chain, error) {
 	for i := 0; ; i++ {
-		boundary, err := s.within(ctx, chain[i].ends(chain.limit(i)), t)
+		boundary, err := s.searchByTime(ctx, chain[i].ends(chain.limit(i)), t)
 		if err != nil || boundary != 0 {
 			return boundary, chain, err
 		}
 		if chain.last().Manifest.Parent == 0 {
-			return 0, nil, s.beforeAll(ctx, chain, t)
+			return 0, nil, s.timeTooEarly(ctx, chain, t)
 		}
 		// A missing parent was deleted by retention along with its snapshots, so t is too early.
 		longer, err := s.extend(ctx, chain)
 		if errors.Is(err, ErrMissing) && chain.suffices(chain.newest(chain.limit(0))) {
-			return 0, nil, errors.Join(s.beforeAll(ctx, chain, t), err)
+			return 0, nil, errors.Join(s.timeTooEarly(ctx, chain, t), err)
 		}
 		if err != nil {
 			return 0, nil, err
@@ -60,7 +60,7 @@ func (s *Source) at(ctx context.Context, chain Chain, t time.Time) (walstream.TX
 
 // checkNotPastEnd returns an error if the target is beyond the end of the archive. The chain must suffice
 // for the target.
-func (s *Source) reaches(ctx context.Context, chain Chain, t Target) error {
+func (s *Source) checkNotPastEnd(ctx context.Context, chain Chain, t Target) error {
 	end := chain.newest(math.MaxUint64)
 	if end == 0 || t.TXID <= end && !t.Time.After(time.Now()) {
 		return nil
@@ -69,20 +69,20 @@ func (s *Source) reaches(ctx context.Context, chain Chain, t Target) error {
 	if err != nil {
 		return err
 	}
-	asked := fmt.Sprintf("transaction %d", t.TXID)
+	requested := fmt.Sprintf("transaction %d", t.TXID)
 	if t.TXID == 0 {
 		if !t.Time.After(at) { // the primary's clock is ahead of this one
 			return nil
 		}
-		asked = t.Time.UTC().Format(time.RFC3339Nano) + ", which is still to come"
+		requested = t.Time.UTC().Format(time.RFC3339Nano) + ", which is still to come"
 	}
-	return fmt.Errorf("%w: %s; it ends with transaction %d, of %s", ErrTooLate, asked, end,
+	return fmt.Errorf("%w: %s; it ends with transaction %d, of %s", ErrTooLate, requested, end,
 		at.UTC().Format(time.RFC3339Nano))
 }
 
 // searchByTime returns the last boundary in ends that was committed at or before t, or 0. It searches
 // backward from the end with doubling strides, and then does a binary search within the last stride.
-func (s *Source) within(ctx context.Context, ends []Step, t time.Time) (walstream.TXID, error) {
+func (s *Source) searchByTime(ctx context.Context, ends []Step, t time.Time) (walstream.TXID, error) {
 	var failed error
 	later := func(i int) bool {
 		if failed != nil {
@@ -142,7 +142,7 @@ func (s *Source) timeOf(ctx context.Context, step Step) (time.Time, error) {
 }
 
 // timeTooEarly returns the error for a time before the oldest snapshot.
-func (s *Source) beforeAll(ctx context.Context, chain Chain, t time.Time) error {
+func (s *Source) timeTooEarly(ctx context.Context, chain Chain, t time.Time) error {
 	first := chain.oldestBase()
 	if first.Folder == nil {
 		return chain.tooEarly(0)

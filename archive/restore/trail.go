@@ -26,16 +26,16 @@ var (
 
 // maxRawSteps is the maximum number of new raw segments to apply without looking for compacted segments
 // that cover them.
-const few = 100
+const maxRawSteps = 100
 
 // Trail repeatedly plans how to bring a live replica to the newest state. It remembers where the archive
 // ended, so that polling an idle archive takes two small list requests. It is not safe for concurrent use.
 type Trail struct {
-	source *Source
-	newest *Folder        // the newest folder, without its objects; nil if unknown
-	from   walstream.TXID // first TXID of the last raw segment seen in newest; 0 if unknown
-	whole  walstream.TXID // TXID of the newest snapshot seen in newest
-	avoid  avoided
+	source      *Source
+	newest      *Folder        // the newest folder, without its objects; nil if unknown
+	from        walstream.TXID // first TXID of the last raw segment seen in newest; 0 if unknown
+	snapshotEnd walstream.TXID // TXID of the newest snapshot seen in newest
+	avoid       avoided
 }
 
 // avoided holds the objects of a plan that failed because one of them is damaged. Later plans exclude them.
@@ -58,17 +58,17 @@ func (t *Trail) Next(ctx context.Context, at walstream.Position) (plan *Plan, wh
 		}
 	}()
 	if !at.IsZero() {
-		near, err := t.near(ctx, at.TXID)
+		near, err := t.pollNewest(ctx, at.TXID)
 		if err != nil {
 			return nil, nil, err
 		}
 		if near != nil {
 			if steps, why := near.next(at); why == nil {
-				return near.onward(t.source.database, at.TXID, steps), nil, nil
+				return near.incrementalPlan(t.source.database, at.TXID, steps), nil, nil
 			}
 		}
 	}
-	return t.far(ctx, at)
+	return t.planFromChain(ctx, at)
 }
 
 // Write executes a plan returned by Next, as [Write] does. If an incremental plan fails on a damaged
@@ -103,11 +103,11 @@ func (c Chain) next(at walstream.Position) (steps []Step, why error) {
 	if end < at.TXID && c[0].Litestream() {
 		return nil, fmt.Errorf("%w: it ends with transaction %d, and the copy is at %d", ErrBegunAnew, end, at.TXID)
 	}
-	return c.lead(at.TXID, end)
+	return c.segmentPath(at.TXID, end)
 }
 
 // incrementalPlan builds a plan from the steps that next returned, or returns nil if there are none.
-func (c Chain) onward(database string, at walstream.TXID, steps []Step) *Plan {
+func (c Chain) incrementalPlan(database string, at walstream.TXID, steps []Step) *Plan {
 	if len(steps) == 0 {
 		return nil
 	}
@@ -116,7 +116,7 @@ func (c Chain) onward(database string, at walstream.TXID, steps []Step) *Plan {
 
 // pollNewest is the fast path of Next. It returns a chain of just the newest folder, with the raw segments
 // that may follow at. It returns nil if a full listing is needed.
-func (t *Trail) near(ctx context.Context, at walstream.TXID) (Chain, error) {
+func (t *Trail) pollNewest(ctx context.Context, at walstream.TXID) (Chain, error) {
 	if t.avoid.why != nil {
 		return nil, nil
 	}
@@ -124,7 +124,7 @@ func (t *Trail) near(ctx context.Context, at walstream.TXID) (Chain, error) {
 		if t.source.database == "" {
 			return nil, nil
 		}
-		if err := t.renew(ctx); err != nil {
+		if err := t.loadNewestEpoch(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -133,21 +133,21 @@ func (t *Trail) near(ctx context.Context, at walstream.TXID) (Chain, error) {
 		return nil, err
 	}
 	switch n := len(f.Objects); {
-	case n > few:
+	case n > maxRawSteps:
 		return nil, nil
 	case n > 0 && f.Objects[n-1].Max > at:
 		return Chain{f}, nil
 	case t.from == 0, f.Litestream(): // at may be inside a segment, or Litestream may have reinitialized its replica
 		return nil, nil
 	}
-	if more, err := t.beyond(ctx, at); err != nil || more {
+	if more, err := t.hasNewSnapshotOrEpoch(ctx, at); err != nil || more {
 		return nil, err
 	}
 	return Chain{t.newest}, nil
 }
 
 // loadNewestEpoch finds the newest epoch and reads its manifest.
-func (t *Trail) renew(ctx context.Context) error {
+func (t *Trail) loadNewestEpoch(ctx context.Context) error {
 	epochs, err := t.source.Epochs(ctx)
 	if err != nil {
 		return err
@@ -160,7 +160,7 @@ func (t *Trail) renew(ctx context.Context) error {
 	if err := t.source.manifest(ctx, f, epoch); err != nil {
 		return err
 	}
-	t.newest, t.from, t.whole = f, 0, 0
+	t.newest, t.from, t.snapshotEnd = f, 0, 0
 	return nil
 }
 
@@ -183,37 +183,37 @@ func (t *Trail) segments(ctx context.Context, at walstream.TXID) (*Folder, error
 // hasNewSnapshotOrEpoch reports whether a snapshot after at (as follows a gap) or a newer epoch has
 // appeared, or the folder has disappeared. One listing suffices because these keys sort after all segments
 // of the newest folder.
-func (t *Trail) beyond(ctx context.Context, at walstream.TXID) (bool, error) {
+func (t *Trail) hasNewSnapshotOrEpoch(ctx context.Context, at walstream.TXID) (bool, error) {
 	f := t.newest
-	known := f.Key(layout.Segment{Level: layout.LevelSnapshot, Min: 1, Max: t.whole})
+	known := f.Key(layout.Segment{Level: layout.LevelSnapshot, Min: 1, Max: t.snapshotEnd})
 	there := false
 	for o, err := range t.source.store.List(ctx, t.source.database+"/", strings.TrimSuffix(known, ".ltx"), false) {
 		if err != nil {
 			return false, fmt.Errorf("list what is new: %w", err)
 		}
 		there = true
-		name, whole := strings.CutPrefix(o.Key, f.Level(layout.LevelSnapshot))
-		if !whole && strings.HasPrefix(o.Key, f.Prefix+"/") {
+		name, isSnapshot := strings.CutPrefix(o.Key, f.Level(layout.LevelSnapshot))
+		if !isSnapshot && strings.HasPrefix(o.Key, f.Prefix+"/") {
 			continue
 		}
 		s, err := layout.ParseName(layout.LevelSnapshot, name)
-		if !whole || err == nil && s.Max > at {
+		if !isSnapshot || err == nil && s.Max > at {
 			return true, nil
 		}
-		t.whole = max(t.whole, s.Max)
+		t.snapshotEnd = max(t.snapshotEnd, s.Max)
 	}
 	// An empty listing means that the folder is gone. It should include the known snapshot or the manifest,
 	// except that in a directory the manifest sorts before all objects.
-	return !there && (t.whole != 0 || !f.Directory), nil
+	return !there && (t.snapshotEnd != 0 || !f.Directory), nil
 }
 
 // planFromChain is the slow path of Next. It lists as many folders as the plan requires.
-func (t *Trail) far(ctx context.Context, at walstream.Position) (plan *Plan, why, err error) {
+func (t *Trail) planFromChain(ctx context.Context, at walstream.Position) (plan *Plan, why, err error) {
 	chain, err := t.source.chain(ctx, 0)
 	if err != nil {
 		return nil, nil, err
 	}
-	t.take(chain[0])
+	t.cacheNewest(chain[0])
 	for !at.IsZero() && chain.last().Manifest.Branch > at.TXID {
 		longer, err := t.source.extend(ctx, chain)
 		if errors.Is(err, ErrMissing) { // the parent was deleted by retention
@@ -229,10 +229,10 @@ func (t *Trail) far(ctx context.Context, at walstream.Position) (plan *Plan, why
 		if ahead, _ := chain.next(at); len(steps) == 0 && len(ahead) > 0 {
 			return nil, nil, t.avoid.why
 		}
-		plan = chain.onward(t.source.database, at.TXID, steps)
-		if whole, err := MakePlan(t.source.database, t.avoid.without(chain), math.MaxUint64); plan != nil && err == nil &&
-			whole.Bytes() < plan.Bytes() {
-			plan = whole
+		plan = chain.incrementalPlan(t.source.database, at.TXID, steps)
+		if full, err := MakePlan(t.source.database, t.avoid.without(chain), math.MaxUint64); plan != nil && err == nil &&
+			full.Bytes() < plan.Bytes() {
+			plan = full
 		}
 		return plan, nil, nil
 	}
@@ -252,16 +252,16 @@ func (t *Trail) far(ctx context.Context, at walstream.Position) (plan *Plan, why
 }
 
 // cacheNewest remembers f as the newest folder, along with its last raw segment and snapshot.
-func (t *Trail) take(f *Folder) {
+func (t *Trail) cacheNewest(f *Folder) {
 	newest := *f
 	newest.Objects = nil
-	t.newest, t.from, t.whole = &newest, 1, 0
+	t.newest, t.from, t.snapshotEnd = &newest, 1, 0
 	for _, o := range f.Objects {
 		switch o.Level {
 		case layout.LevelRaw:
 			t.from = max(t.from, o.Min)
 		case layout.LevelSnapshot:
-			t.whole = max(t.whole, o.Max)
+			t.snapshotEnd = max(t.snapshotEnd, o.Max)
 		}
 	}
 }

@@ -57,7 +57,7 @@ func (w *worker) do(ctx context.Context, t task) error {
 	if err != nil {
 		return objectError(o.step, err)
 	}
-	if o.whole == nil {
+	if o.data == nil {
 		w.buf = data
 	}
 	if w.frames == nil {
@@ -76,7 +76,7 @@ func (w *worker) do(ctx context.Context, t task) error {
 		if no == 0 {
 			break
 		}
-		if err := w.take(o.step, no, o.owned[t.chunk].has(i)); err != nil {
+		if err := w.processPage(o.step, no, o.owned[t.chunk].has(i)); err != nil {
 			return err
 		}
 	}
@@ -86,7 +86,7 @@ func (w *worker) do(ctx context.Context, t task) error {
 	if o.sums[t.chunk], err = w.frames.Close(); err != nil {
 		return objectError(o.step, err)
 	}
-	w.e.read(c.Length, 0)
+	w.e.addProgress(c.Length, 0)
 	if o.left.Add(-1) == 0 {
 		return w.e.finish(o)
 	}
@@ -94,11 +94,11 @@ func (w *worker) do(ctx context.Context, t task) error {
 }
 
 // processPage decompresses a page and, if this object owns it, buffers it for writing.
-func (w *worker) take(step Step, no uint32, owned bool) error {
+func (w *worker) processPage(step Step, no uint32, owned bool) error {
 	dst := w.page
 	if owned {
 		var err error
-		if dst, err = w.run.room(no); err != nil {
+		if dst, err = w.run.reserve(no); err != nil {
 			return err
 		}
 	}
@@ -150,7 +150,7 @@ func newRun(w io.WriterAt, h ltxfile.Header) run {
 
 // reserve returns the buffer space for page no. It flushes first if the buffer is full or the page does not
 // follow the buffered ones.
-func (r *run) room(no uint32) ([]byte, error) {
+func (r *run) reserve(no uint32) ([]byte, error) {
 	n := len(r.buf)
 	if n == cap(r.buf) || n > 0 && no != r.first+uint32(n/r.pageSize) {
 		if err := r.flush(); err != nil {

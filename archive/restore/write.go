@@ -126,7 +126,7 @@ func (e *execution) claim(ctx context.Context, tasks chan<- task) error {
 		if err != nil {
 			return err
 		}
-		if err := e.follows(o, newer); err != nil {
+		if err := e.checkOrder(o, newer); err != nil {
 			return err
 		}
 		newer = o
@@ -147,7 +147,7 @@ func (e *execution) claim(ctx context.Context, tasks chan<- task) error {
 
 // checkOrder checks that o is consistent with the next newer object. If newer is nil, it records o as the
 // newest object.
-func (e *execution) follows(o, newer *opened) error {
+func (e *execution) checkOrder(o, newer *opened) error {
 	if newer == nil {
 		e.newest = o
 		if o.header.Commit == 0 {
@@ -178,7 +178,7 @@ func (e *execution) claimObject(ctx context.Context, o *opened, done func()) (*o
 	work := &objectWork{opened: o, done: done}
 	size := e.newest.header.Commit
 	chunk := int64(chunkSize)
-	if o.whole != nil {
+	if o.data != nil {
 		chunk = o.step.Size
 	}
 	index, err := o.index(ctx, e.store, chunk, func(chunk int, no uint32) {
@@ -186,8 +186,8 @@ func (e *execution) claimObject(ctx context.Context, o *opened, done func()) (*o
 			work.owned = append(work.owned, bitmap{})
 			work.pages = 0
 		}
-		mine := no <= size && e.claimed.add(no)
-		work.owned[chunk].set(work.pages, mine)
+		claimed := no <= size && e.claimed.add(no)
+		work.owned[chunk].set(work.pages, claimed)
 		work.pages++
 	})
 	if err != nil {
@@ -195,7 +195,7 @@ func (e *execution) claimObject(ctx context.Context, o *opened, done func()) (*o
 	}
 	work.index, work.sums = index, make([]ltxfile.Sums, len(index.Chunks))
 	work.left.Store(int64(len(index.Chunks)))
-	e.read(o.step.Size-index.FramesLength(), 0)
+	e.addProgress(o.step.Size-index.FramesLength(), 0)
 	if len(index.Chunks) == 0 {
 		return work, e.finish(work)
 	}
@@ -223,12 +223,12 @@ func (e *execution) finish(work *objectWork) error {
 		return err
 	}
 	work.done()
-	e.read(0, 1)
+	e.addProgress(0, 1)
 	return nil
 }
 
 // addProgress updates the progress counters and reports them.
-func (e *execution) read(bytes int64, objects int) {
+func (e *execution) addProgress(bytes int64, objects int) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.progress.Bytes += bytes

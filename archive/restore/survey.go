@@ -92,7 +92,7 @@ func (v *survey) has(epoch walstream.Epoch) bool {
 // ranges returns the restorable ranges in ascending order.
 func (c Chain) ranges() []Range {
 	var bases []walstream.TXID
-	steps := c.until(math.MaxUint64)
+	steps := c.stepsUntil(math.MaxUint64)
 	for _, s := range steps {
 		if s.Min == 1 {
 			bases = append(bases, s.Max)

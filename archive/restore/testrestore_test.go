@@ -35,12 +35,12 @@ func TestTest(t *testing.T) {
 }
 
 // getHookStore calls reads with the key before each Get.
-type deleting struct {
+type getHookStore struct {
 	store.Store
 	reads func(key string)
 }
 
-func (d *deleting) Get(ctx context.Context, key string, offset, length int64) (io.ReadCloser, store.Object, error) {
+func (d *getHookStore) Get(ctx context.Context, key string, offset, length int64) (io.ReadCloser, store.Object, error) {
 	d.reads(key)
 	return d.Store.Get(ctx, key, offset, length)
 }
@@ -52,7 +52,7 @@ func TestTestWhileDeleted(t *testing.T) {
 		w := archivetest.Build(t, st, "app", "epoch 1\nsnapshot 5\nraw 6-7 8-9")
 		gone := w.Key(1, layout.LevelRaw, 6, 7)
 		first := true
-		source := restore.NewSource(&deleting{st, func(key string) {
+		source := restore.NewSource(&getHookStore{st, func(key string) {
 			if !first || key != gone {
 				return
 			}

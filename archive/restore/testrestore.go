@@ -19,7 +19,7 @@ func (s *Source) Test(ctx context.Context, o Options) (Result, error) {
 		if err != nil {
 			return Result{}, err
 		}
-		result, err := Write(ctx, s.store, plan, nowhere{}, o)
+		result, err := Write(ctx, s.store, plan, discardWriter{}, o)
 		if !errors.Is(err, ErrMissing) || try == testTries {
 			return result, err
 		}
