@@ -10,14 +10,14 @@ import (
 	"testing"
 )
 
-// Some servers list the folder after which a list should begin.
+// Some servers return the common prefix that a listing should start after. List must skip it.
 func TestListAfterFolder(t *testing.T) {
 	const answer = `<?xml version="1.0" encoding="UTF-8"?><ListBucketResult><IsTruncated>false</IsTruncated>
 <Contents><Key>PREFIX/marker/</Key><Size>0</Size></Contents><Contents><Key>PREFIX/c</Key><Size>1</Size></Contents>
 <CommonPrefixes><Prefix>PREFIX/a/</Prefix></CommonPrefixes><CommonPrefixes><Prefix>PREFIX/b/</Prefix></CommonPrefixes></ListBucketResult>`
 	prefix := ""
 	fake := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		_, _ = io.WriteString(w, strings.ReplaceAll(answer, "PREFIX", prefix)) // the client is this test
+		_, _ = io.WriteString(w, strings.ReplaceAll(answer, "PREFIX", prefix)) // a write error would show in the listing
 	}))
 	defer fake.Close()
 	o := options(fake.URL)
@@ -34,8 +34,7 @@ func TestListAfterFolder(t *testing.T) {
 	}
 }
 
-// firstVersion answers to lists as a server that knows only the first version of the
-// request, two keys at a time.
+// listV1Handler emulates a server that supports only version 1 of ListObjects, with two keys per page.
 func firstVersion(keys []string, refuses bool) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		q := r.URL.Query()
@@ -58,7 +57,8 @@ func firstVersion(keys []string, refuses bool) http.HandlerFunc {
 				page = append(page, entry)
 			}
 		}
-		_, _ = fmt.Fprintf(w, "<ListBucketResult><Name>b</Name><IsTruncated>%t</IsTruncated>%s</ListBucketResult>", // the client is this test
+		// a write error would show in the listing
+		_, _ = fmt.Fprintf(w, "<ListBucketResult><Name>b</Name><IsTruncated>%t</IsTruncated>%s</ListBucketResult>",
 			len(page) > 2, strings.Join(page[:min(2, len(page))], ""))
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store/exchange"
 )
 
-// deletes is how many objects one request may delete.
+// maxDeleteBatch is the maximum number of objects deleted by one request.
 const deletes = 1000
 
 // Delete implements [store.Store].
@@ -48,8 +48,8 @@ func (s *Store) deleteOne(ctx context.Context, key string) error {
 	return nil
 }
 
-// singly tells whether an answer may come of a server that deletes no more than one
-// object at once.
+// batchDeleteUnsupported reports whether err suggests that the server can delete only one object per
+// request.
 func singly(err error) bool {
 	switch status(err) {
 	case http.StatusBadRequest, http.StatusMethodNotAllowed, http.StatusNotImplemented:
@@ -82,8 +82,8 @@ func (s *Store) deleteMany(ctx context.Context, keys []string) error {
 	return nil
 }
 
-// withMD5 has a request carry Content-MD5 in place of the checksum that the SDK has
-// for it: a list of deletes needs one, and older servers know no other.
+// withMD5 replaces the SDK's default request checksum with Content-MD5. A batch delete requires a checksum,
+// and older servers support no other.
 func withMD5(stack *middleware.Stack) error {
 	if _, err := stack.Finalize.Remove("AWSChecksum:ComputeInputPayloadChecksum"); err != nil {
 		return err

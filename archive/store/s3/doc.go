@@ -1,23 +1,21 @@
-// Package s3 keeps objects in a bucket of Amazon S3 or of anything that speaks
-// its protocol.
+// Package s3 stores objects in a bucket of Amazon S3 or an S3-compatible server.
 //
-//	Put, Replace ─▶ PutObject, or parts ─┐   If-None-Match: * / If-Match: ETag
+//	Put, Replace ─▶ PutObject, or parts ─┐ If-None-Match: * / If-Match: ETag
 //	Get ─▶ reader, resumed by range ─────┤
 //	List, Stat, Delete ──────────────────┴─▶ SDK: signs, retries ─▶ exchange.Client:
-//	                                          counts, gives up what stands still
+//	                                          counts requests, aborts stalled ones
 //
 // Invariants:
-//   - Every write carries a condition; the server decides who was first.
-//   - A large object is put in parts that are read from its body as they are
-//     sent: memory does not grow with the object. Its name appears when the last
-//     request completes it.
-//   - No request waits longer than Options.Timeout without a byte moving, and none
-//     is repeated more often than Options.Attempts.
+//   - Every write is conditional, so the server decides which writer wins.
+//   - A large object is uploaded in parts that are streamed from its body, so memory use does not grow with
+//     the object. It becomes visible when the last request completes the upload.
+//   - No request stalls for longer than Options.Timeout or is sent more than Options.Attempts times.
 //
-// Credentials come from the standard chain of the AWS SDK (environment, shared
-// files, roles), certificates from the system or AWS_CA_BUNDLE. Protocol: the
-// Amazon S3 API Reference. Where servers differ from it, the common ground is taken
-// (Content-MD5 in place of checksums that only Amazon knows), or what a server shows by
-// its answers: its way with ETags, with lists and with lists of deletes, and whether it
-// is Google's. Nothing of that has to be configured.
+// Credentials come from the AWS SDK's default chain (environment, shared files, roles), and CA certificates
+// from the system or AWS_CA_BUNDLE.
+//
+// The protocol is defined by the Amazon S3 API Reference. Where servers deviate from it, the package either
+// uses the common subset (Content-MD5 instead of Amazon-only checksums) or adapts to the server's
+// responses. It detects the ETag format, the listing version, support for batch deletes, and Google Cloud
+// Storage, without any configuration.
 package s3

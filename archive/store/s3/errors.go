@@ -13,21 +13,21 @@ import (
 	"github.com/lsnode/lsnode/archive/store/exchange"
 )
 
-// Codes of S3's errors that say more than the status.
+// S3 error codes that are more specific than the HTTP status.
 const (
 	codeNoBucket = "NoSuchBucket"
 	codeNoUpload = "NoSuchUpload"
 )
 
-// denied are the codes by which servers refuse credentials with a status other
-// than 401 and 403.
+// deniedCodes holds the error codes with which servers reject credentials under a status other than 401 or
+// 403.
 var denied = map[string]bool{
 	"ExpiredToken": true, "InvalidToken": true, "TokenRefreshRequired": true, "InvalidAccessKeyId": true,
 	"AuthorizationHeaderMalformed": true,
-	"XAdminUserNotFound":           true, // Versity's
+	"XAdminUserNotFound":           true, // Versity gateway
 }
 
-// status returns the status of the answer that an error comes from, or 0.
+// status returns the HTTP status of the response that caused err, or 0.
 func status(err error) int {
 	if answer, ok := errors.AsType[*smithyhttp.ResponseError](err); ok {
 		return answer.HTTPStatusCode()
@@ -35,7 +35,7 @@ func status(err error) int {
 	return 0
 }
 
-// code returns the server's name of an error, or "".
+// code returns the server's error code for err, or "".
 func code(err error) string {
 	if answer, ok := errors.AsType[smithy.APIError](err); ok {
 		return answer.ErrorCode()
@@ -43,13 +43,12 @@ func code(err error) string {
 	return ""
 }
 
-// unimplemented tells whether a server says that it does not know a request, or a
-// header of it.
+// unimplemented reports whether the server does not support a request or one of its headers.
 func unimplemented(err error) bool {
 	return status(err) == http.StatusNotImplemented || code(err) == "NotImplemented"
 }
 
-// classify adds what a caller branches on.
+// classify wraps err with the matching error of package store, if there is one.
 func (s *Store) classify(err error) error {
 	if err == nil {
 		return nil
@@ -79,7 +78,7 @@ func (s *Store) classify(err error) error {
 	return err
 }
 
-// retryAfter is how long a server says that it wants to be left alone; 0: it does not.
+// retryAfter returns the Retry-After delay of the response that caused err, or 0.
 func retryAfter(err error) time.Duration {
 	if answer, ok := errors.AsType[*smithyhttp.ResponseError](err); ok && answer.Response != nil {
 		return exchange.RetryAfter(answer.Response.Header)
@@ -87,7 +86,7 @@ func retryAfter(err error) time.Duration {
 	return 0
 }
 
-// created is classify for a write that must create.
+// classifyCreate is classify for a create-only write, where a failed precondition means [store.ErrExists].
 func (s *Store) created(err error) error {
 	if status(err) == http.StatusPreconditionFailed {
 		return fmt.Errorf("%w: %w", store.ErrExists, err)

@@ -5,11 +5,11 @@ import (
 	"sync/atomic"
 )
 
-// etags is how the server wants an ETag written in If-Match of a write. HTTP has it in
-// quotes, as it comes; Ceph, and what is made of it, finds then that it is another one
-// and wants it bare. The first write that goes well shows which it is. Until then a
-// refusal says nothing, and the bare form is tried only where the object still is what
-// should be replaced: a server could take a condition that it can't read for none.
+// etags tracks whether the server expects the ETag in If-Match with or without quotes. HTTP requires
+// quotes, but Ceph and its derivatives treat a quoted ETag as a mismatch. The first successful replacement
+// settles the question. Until then a rejection is ambiguous, so Replace retries without quotes, but only
+// after checking that the object still has the expected version: a server might ignore a condition that it
+// cannot parse.
 type etags struct{ form atomic.Int32 }
 
 const (
@@ -20,7 +20,7 @@ const (
 
 func bare(etag string) string { return strings.Trim(etag, `"`) }
 
-// written returns an ETag as it is written now.
+// format returns etag in the form that the server is known to expect, or unchanged.
 func (e *etags) written(etag string) string {
 	if e.form.Load() == etagsBare {
 		return bare(etag)
@@ -28,10 +28,10 @@ func (e *etags) written(etag string) string {
 	return etag
 }
 
-// doubtful tells whether the server may have refused an ETag for its quotes.
+// mayNeedUnquoting reports whether the server may have rejected etag only because of its quotes.
 func (e *etags) doubtful(etag string) bool {
 	return e.form.Load() == etagsUnknown && bare(etag) != etag
 }
 
-// learn notes what a write has shown.
+// setForm records the form that the server accepted, unless it is already known.
 func (e *etags) learn(form int32) { e.form.CompareAndSwap(etagsUnknown, form) }

@@ -21,7 +21,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster/s3server"
 )
 
-// proxied returns a proxy before the server, and a store behind it.
+// proxied returns a fault-injecting proxy for the server and a store that connects through it.
 func proxied(t *testing.T, change func(*s3.Options)) (*s3server.Proxy, *s3.Store) {
 	t.Helper()
 	seed := rand.Uint64()
@@ -58,7 +58,7 @@ func read(t *testing.T, s store.Store, key string) ([]byte, store.Object, error)
 	return b, o, errors.Join(err, r.Close())
 }
 
-// keys lists what is in a store, by a way without faults.
+// keys clears the proxy's faults and returns all keys in the store.
 func keys(t *testing.T, p *s3server.Proxy, s store.Store) []string {
 	t.Helper()
 	p.Set(s3server.Faults{})
@@ -99,13 +99,12 @@ func TestRandomErrors(t *testing.T) {
 	}
 }
 
-// An error that stays is returned after the attempts that were asked for, and
-// nothing of an object is there.
+// A persistent error is returned after the expected number of attempts and leaves no partial object.
 func TestErrorClasses(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
 		answer   s3server.Answer
-		is       error // nil: none that a caller branches on
+		is       error // expected sentinel error; nil if none
 		attempts int64
 	}{
 		{"InternalError", s3server.InternalError, nil, 3},
@@ -154,7 +153,7 @@ func TestErrorClasses(t *testing.T) {
 			if got := keys(t, p, s); len(got) != 0 {
 				t.Errorf("keys %v", got)
 			}
-			// It recovers: nothing of the trouble is kept.
+			// The store works again once the faults are cleared.
 			if err := s.Put(t.Context(), "small", store.Bytes(body(100)), nil); err != nil {
 				t.Error(err)
 			}
@@ -162,7 +161,7 @@ func TestErrorClasses(t *testing.T) {
 	}
 }
 
-// An answer without content is no list of nothing.
+// An empty response body is an error, not an empty listing.
 func TestEmptyAnswer(t *testing.T) {
 	nobody := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer nobody.Close()
@@ -191,7 +190,7 @@ func TestDelay(t *testing.T) {
 	if n := p.Counts()[http.MethodPut].Requests; n != 1 {
 		t.Errorf("%d requests: a slow answer is not a lost one", n)
 	}
-	// A call with a deadline doesn't wait for an answer that never comes.
+	// A call returns at its deadline even if the server never responds.
 	p.Set(s3server.Faults{Hang: true})
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
@@ -200,7 +199,7 @@ func TestDelay(t *testing.T) {
 	}
 }
 
-// A server that takes requests and never answers is given up.
+// A request times out if the server accepts it but never responds.
 func TestHang(t *testing.T) {
 	p, s := proxied(t, func(o *s3.Options) { o.Timeout, o.Attempts = time.Second, 2 })
 	p.Set(s3server.Faults{Hang: true})
@@ -217,7 +216,7 @@ func TestHang(t *testing.T) {
 	}
 }
 
-// An object of which every answer breaks off is read in many requests.
+// An object can be read completely even if every response is cut short.
 func TestCutReads(t *testing.T) {
 	p, s := proxied(t, nil)
 	want := body(3 << 20)
@@ -239,7 +238,7 @@ func TestCutReads(t *testing.T) {
 	}
 }
 
-// What is read in parts is one version of an object.
+// A resumed read fails with ErrChanged instead of mixing two versions of an object.
 func TestChangedWhileRead(t *testing.T) {
 	p, s := proxied(t, nil)
 	version, err := s.Replace(t.Context(), "o", "", body(1<<20), nil)
@@ -263,8 +262,8 @@ func TestChangedWhileRead(t *testing.T) {
 	}
 }
 
-// An answer that is lost makes an object of one's own look like another's, and
-// never a half one.
+// After a lost response, a write may report a conflict with its own first attempt, but the object is always
+// complete.
 func TestLostAnswers(t *testing.T) {
 	p, s := proxied(t, func(o *s3.Options) { o.Attempts = 30 })
 	p.Set(s3server.Faults{Lost: 0.5})
@@ -336,7 +335,7 @@ func TestDenied(t *testing.T) {
 	}
 }
 
-// The server comes back with what it had while a write is repeated.
+// A write that is being retried succeeds once the server has restarted, and earlier objects survive.
 func TestServerAway(t *testing.T) {
 	o := options(server.Endpoint())
 	o.Attempts, o.MaxBackoff = 100, 100*time.Millisecond
@@ -367,7 +366,7 @@ func TestServerAway(t *testing.T) {
 	}
 }
 
-// An upload that fails leaves no parts behind, wherever it fails.
+// A multipart upload that conflicts or is canceled leaves no parts behind.
 func TestAbort(t *testing.T) {
 	p, s := proxied(t, func(o *s3.Options) { o.Attempts = 1 })
 	if err := s.Put(t.Context(), "there", store.Bytes(body(11<<20)), nil); err != nil {
@@ -389,7 +388,7 @@ func TestAbort(t *testing.T) {
 	}
 }
 
-// stopping is a body that ends its own context when it is read beyond some byte.
+// cancelingBody is a body that cancels its context when it is read beyond a given offset.
 type stopping struct {
 	cancel func()
 	after  int64
@@ -404,7 +403,7 @@ func (b stopping) ReadAt(p []byte, off int64) (int, error) {
 	return min(len(p), int(b.Size()-off)), nil
 }
 
-// parts finds the parts of uploads where the server keeps them.
+// parts returns the files of incomplete uploads in the server's data directory.
 func parts(t *testing.T) (found []string) {
 	t.Helper()
 	root := filepath.Join(server.DataDir(), ".sgwtmp", "multipart")
@@ -420,7 +419,7 @@ func parts(t *testing.T) (found []string) {
 	return found
 }
 
-// sized is a large body that takes no memory.
+// sized is a body of the given size that allocates no memory.
 type sized int64
 
 func (b sized) Size() int64 { return int64(b) }
@@ -433,7 +432,7 @@ func (b sized) ReadAt(p []byte, off int64) (int, error) {
 	return int(n), nil
 }
 
-// The memory in use while a large object goes up does not grow with it.
+// Uploading a large object does not allocate memory in proportion to its size.
 func TestBoundedMemory(t *testing.T) {
 	p, s := proxied(t, nil)
 	var before, after runtime.MemStats

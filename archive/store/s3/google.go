@@ -16,24 +16,23 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 )
 
-// google is what Google Cloud Storage has of its own. It ignores If-None-Match and
-// If-Match of a write, and has conditions on the generation of an object instead, a
-// number that each write makes larger:
+// google adapts requests to Google Cloud Storage, which ignores If-None-Match and If-Match on writes. Its
+// conditions use the object's generation instead, a number that increases with every write:
 //
-//	If-None-Match: *  ─▶  x-goog-if-generation-match: 0
-//	If-Match: VERSION ─▶  x-goog-if-generation-match: VERSION
-//	ETag: VERSION     ◀─  x-goog-generation: VERSION
+//	If-None-Match: *   ─▶ x-goog-if-generation-match: 0
+//	If-Match: VERSION  ─▶ x-goog-if-generation-match: VERSION
+//	ETag: VERSION      ◀─ x-goog-generation: VERSION
 //
-// Such a header may not be beside x-amz-… ones, so a write with a condition has none
-// of these and is signed in Google's way. The end of an upload in parts takes no
-// condition: every object is put as one, which may be as large as any there. Source:
-// Cloud Storage's documentation, "Request preconditions" and "Signatures".
+// That header cannot be combined with x-amz-… headers, so a conditional write renames them and uses
+// Google's signature scheme. Completing a multipart upload cannot be conditional, so every object is
+// uploaded in a single request, which Google allows up to its maximum object size. See "Request
+// preconditions" and "Signatures" in the Cloud Storage documentation.
 type google struct {
-	known atomic.Bool // that the store is Google's
+	known atomic.Bool // set once the server is identified as Google's
 }
 
-// at takes the endpoint of the store. One that has another name shows in its answers,
-// which come before anything is written: whoever writes has read before.
+// detectEndpoint recognizes Google by the endpoint's host name. Under any other name, translateResponse
+// recognizes it by its response headers. That is early enough, because every writer reads first.
 func (g *google) at(endpoint string) {
 	if u, err := url.Parse(endpoint); err == nil &&
 		(u.Hostname() == "googleapis.com" || strings.HasSuffix(u.Hostname(), ".googleapis.com")) {
@@ -49,7 +48,7 @@ const (
 	googleAlgorithm  = "GOOG4-HMAC-SHA256"
 )
 
-// answered has an answer say what S3 says.
+// translateResponse detects a response from Google and rewrites its headers to their S3 equivalents.
 func (g *google) answered(h http.Header) {
 	if h.Get(googleGeneration) == "" && h.Get("X-Guploader-Uploadid") == "" {
 		return
@@ -61,7 +60,7 @@ func (g *google) answered(h http.Header) {
 	rename(h, googlePrefix+"Meta-", amazonPrefix+"Meta-")
 }
 
-// rename changes the beginning of headers' names.
+// renameHeaders replaces the prefix from with to in all header names.
 func rename(h http.Header, from, to string) {
 	for _, name := range slices.Collect(maps.Keys(h)) {
 		if rest, ok := strings.CutPrefix(name, from); ok {
@@ -71,7 +70,7 @@ func rename(h http.Header, from, to string) {
 	}
 }
 
-// sign signs a request with a condition, and tells whether it is one.
+// sign translates and signs r if it is a conditional write to Google, and reports whether it did.
 func (g *google) sign(r *http.Request, keys aws.Credentials, payloadHash, region string, at time.Time) bool {
 	condition := strings.Trim(r.Header.Get("If-Match"), `"`)
 	if r.Header.Get("If-None-Match") == anything {

@@ -22,8 +22,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/s3server"
 )
 
-// cloudStorage answers as Google's documentation says that Cloud Storage does: writes
-// have conditions on generations and no others, and no headers of both kinds.
+// cloudStorage emulates Google Cloud Storage as documented: writes support only generation conditions, and
+// x-amz and x-goog headers cannot be mixed.
 type cloudStorage struct {
 	mu         sync.Mutex
 	generation int
@@ -47,7 +47,8 @@ func (c *cloudStorage) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	key, q := strings.TrimPrefix(r.URL.Path, "/"+s3server.Bucket+"/"), r.URL.Query()
 	o, there := c.objects[key]
 	switch {
-	case r.Method == http.MethodPost || q.Has("uploads") || q.Has("uploadId"): // no lists of deletes, and no parts are needed
+	// no batch deletes, and the store must not use multipart uploads
+	case r.Method == http.MethodPost || q.Has("uploads") || q.Has("uploadId"):
 		w.WriteHeader(http.StatusBadRequest)
 	case q.Has("list-type"):
 		c.list(w, q.Get("prefix"), max(q.Get("start-after"), q.Get("continuation-token")), q.Has("delimiter"))
@@ -73,7 +74,7 @@ func (c *cloudStorage) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (c *cloudStorage) put(w http.ResponseWriter, r *http.Request, key string, body []byte) {
 	meta, old := http.Header{}, "0"
 	for name, v := range r.Header {
-		if strings.HasPrefix(name, "X-Amz-") { // beside x-goog-…
+		if strings.HasPrefix(name, "X-Amz-") { // cannot be mixed with x-goog-… headers
 			w.WriteHeader(http.StatusBadRequest)
 			return
 		}
@@ -119,7 +120,7 @@ func (c *cloudStorage) list(w http.ResponseWriter, prefix, after string, delimit
 		len(page), more, last, strings.Join(page, ""))
 }
 
-// signedForGoogle computes the signature from the request as it has come.
+// signedForGoogle reports whether r carries a valid Google signature, by recomputing it.
 func signedForGoogle(r *http.Request) bool {
 	rest, ok := strings.CutPrefix(r.Header.Get("Authorization"), "GOOG4-HMAC-SHA256 Credential="+s3server.AccessKey+"/")
 	parts := strings.Split(rest, ", ")
@@ -147,14 +148,14 @@ func signedForGoogle(r *http.Request) bool {
 	return parts[2] == "Signature="+hex.EncodeToString(key)
 }
 
-// TestCloudStorage is the suite of all stores, on what Google's is like.
+// TestCloudStorage runs the conformance suite against the Google Cloud Storage emulation.
 func TestCloudStorage(t *testing.T) {
 	storetest.Run(t, func(t *testing.T) (first, second store.Store) {
 		fake := httptest.NewServer(&cloudStorage{objects: map[string]cloudObject{}})
 		t.Cleanup(fake.Close)
 		o := options(fake.URL)
 		first, second = open(t, o), open(t, o)
-		for _, s := range []store.Store{first, second} { // whoever writes has read before
+		for _, s := range []store.Store{first, second} { // read first, as real writers do, so that Google is detected
 			if listed(t, s, "") != "" {
 				t.Fatal("it is not empty")
 			}

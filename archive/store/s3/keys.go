@@ -14,20 +14,20 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// keys are the credentials. The SDK reads environment and files once. Where a server
-// refuses what it has read, they are read again, and if there are others now the
-// request is repeated with them.
+// credentialReloader is a credentials provider that picks up rotated credentials. The SDK reads the
+// environment and its files only once. When the server rejects the credentials, the reloader reads them
+// again and, if they have changed, has the request retried.
 type keys struct {
 	load func(context.Context) (aws.Config, error)
 
 	mu      sync.Mutex
 	source  aws.CredentialsProvider // guarded by mu
-	renewal int                     // how often there were others; guarded by mu
-	last    time.Time               // when there were others; guarded by mu
+	renewal int                     // number of times the credentials have changed; guarded by mu
+	last    time.Time               // time of the last change; guarded by mu
 }
 
-// Retrieve implements [aws.CredentialsProvider]. Of credentials that cannot be had it
-// says where they could come from.
+// Retrieve implements [aws.CredentialsProvider]. If no credentials are available, the error lists the ways
+// to provide them.
 func (k *keys) Retrieve(ctx context.Context) (aws.Credentials, error) {
 	source, _ := k.now()
 	c, err := source.Retrieve(ctx)
@@ -38,8 +38,8 @@ func (k *keys) Retrieve(ctx context.Context) (aws.Credentials, error) {
 	return c, err
 }
 
-// renewEvery bounds how often other credentials are tried. A role gives others each time
-// that it is asked, and what it may not do it may not do with any of them.
+// renewEvery is the minimum interval between credential changes. A role returns new credentials on every
+// request, all with the same permissions, so a real denial would otherwise be retried repeatedly.
 const renewEvery = time.Minute
 
 func (k *keys) now() (aws.CredentialsProvider, int) {
@@ -48,8 +48,8 @@ func (k *keys) now() (aws.CredentialsProvider, int) {
 	return k.source, k.renewal
 }
 
-// renewed tells whether there are other credentials by now than there were after so
-// many renewals.
+// renew reloads the credentials if necessary and reports whether they have changed since the counter had
+// the value renewal.
 func (k *keys) renewed(ctx context.Context, renewal int) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -63,7 +63,7 @@ func (k *keys) renewed(ctx context.Context, renewal int) bool {
 	if err != nil {
 		return false
 	}
-	old, _ := k.source.Retrieve(ctx) // none, where there were none
+	old, _ := k.source.Retrieve(ctx) // on error, old is empty
 	now, err := cfg.Credentials.Retrieve(ctx)
 	if err != nil || now.AccessKeyID == old.AccessKeyID && now.SecretAccessKey == old.SecretAccessKey &&
 		now.SessionToken == old.SessionToken {
@@ -75,7 +75,7 @@ func (k *keys) renewed(ctx context.Context, renewal int) bool {
 	return true
 }
 
-// install has every attempt of a request looked at.
+// install adds middleware that inspects every attempt of a request for rejected credentials.
 func (k *keys) install(stack *middleware.Stack) error {
 	return stack.Finalize.Insert(middleware.FinalizeMiddlewareFunc("RenewCredentials", k.attempt), "Retry",
 		middleware.After)
@@ -92,19 +92,19 @@ func (k *keys) attempt(ctx context.Context, in middleware.FinalizeInput,
 	return out, metadata, err
 }
 
-// refusesKeys tells whether an answer may be due to the credentials. That to a HEAD
-// has no code.
+// isCredentialsError reports whether err may be caused by the credentials. A HEAD response has no error
+// code, so status 400 counts as well.
 func refusesKeys(method string, err error) bool {
 	s := status(err)
 	return s == http.StatusUnauthorized || s == http.StatusForbidden || denied[code(err)] || method == http.MethodHead &&
 		s == http.StatusBadRequest
 }
 
-// outdatedError is a refusal of credentials in whose place there are others now.
+// outdatedError marks a rejection of credentials that have since been replaced.
 type outdatedError struct{ error }
 
-// Unwrap returns the refusal.
+// Unwrap returns the server's error.
 func (e *outdatedError) Unwrap() error { return e.error }
 
-// RetryableError tells the SDK to try again.
+// RetryableError makes the SDK retry the request.
 func (e *outdatedError) RetryableError() bool { return true }

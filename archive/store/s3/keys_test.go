@@ -15,8 +15,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster/s3server"
 )
 
-// The credentials are changed in their file and at the server while the store is in
-// use, by several at once.
+// Concurrent requests succeed after the credentials file is updated while the store is open.
 func TestCredentialsRenewed(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "credentials")
 	write := func(key, secret string) {
@@ -28,7 +27,8 @@ func TestCredentialsRenewed(t *testing.T) {
 	t.Setenv("AWS_ACCESS_KEY_ID", "")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "")
 	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", file)
-	for _, old := range []string{"former", s3server.AccessKey} { // another key, or another secret of the same
+	// a different access key, or the same key with an old secret
+	for _, old := range []string{"former", s3server.AccessKey} {
 		write(old, "formersecret")
 		s := open(t, options(server.Endpoint()))
 		write(s3server.AccessKey, s3server.SecretKey)
@@ -45,12 +45,11 @@ func TestCredentialsRenewed(t *testing.T) {
 	}
 }
 
-// A role has other credentials each time that it is asked. What they may not do is not
-// tried again and again.
+// A role returns new credentials on every request. A denied operation is retried only once with them.
 func TestRoleMayNot(t *testing.T) {
 	requests := 0
 	fake := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		requests++ // one after the other
+		requests++ // requests are sequential
 		refuse(t, w, http.StatusForbidden, "AccessDenied")
 	}))
 	defer fake.Close()

@@ -6,7 +6,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// kindOf names a request by how S3 tells its operations apart.
+// kindOf returns the billing category of a request, based on its method and query.
 func kindOf(r *http.Request) store.Kind {
 	q := r.URL.Query()
 	switch r.Method {

@@ -16,11 +16,11 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// errEmpty is an answer without content, which the SDK takes for a list of nothing: an
-// archive would seem to be new.
+// errEmpty reports a response with an empty body. The SDK would parse it as an empty listing, which would
+// make an existing archive look new.
 var errEmpty = errors.New("the server's answer is empty: is the endpoint one of S3?")
 
-// List implements [store.Store]. One request brings up to 1000 objects.
+// List implements [store.Store]. Each request returns up to 1000 objects.
 func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
 	return store.Listing(prefix, nil, func(yield func(store.Object, error) bool) error {
 		l := listing{store: s, prefix: s.name(prefix)}
@@ -36,8 +36,8 @@ func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) 
 				return s.noList(s.classify(err))
 			}
 			for _, o := range page {
-				// Servers differ in whether a folder is after its own name, and some begin
-				// from the beginning whatever they are asked.
+				// Some servers return the common prefix that the listing should start after, and some ignore the start
+				// position altogether.
 				if o.Key <= last {
 					continue
 				}
@@ -53,8 +53,9 @@ func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) 
 	})
 }
 
-// noList says what it means that there is no list although a bucket that does not exist is told otherwise:
-// the server takes the bucket's name, after an endpoint that has it too, for a key.
+// explainListError adds advice to a not-found error if the endpoint's host name already contains the
+// bucket. The server then interprets the bucket name in the path as a key. A bucket that really is missing
+// produces a different error.
 func (s *Store) noList(err error) error {
 	if !errors.Is(err, store.ErrNotFound) || !strings.Contains(s.options.Endpoint, "://"+s.options.Bucket+".") {
 		return err
@@ -63,19 +64,19 @@ func (s *Store) noList(err error) error {
 		strings.Replace(s.options.Endpoint, s.options.Bucket+".", "", 1), err)
 }
 
-// listing is a walk from one page of answers to the next. It begins with version 2 of
-// the request. A server that knows only the first one either says so, or answers as
-// to that one and gives nothing by which to go on: then it is asked in its own way.
+// listing pages through a bucket listing. It starts with ListObjectsV2. A server that supports only version
+// 1 either rejects that request or returns a truncated page without a continuation token; in both cases
+// listing falls back to ListObjects.
 type listing struct {
 	store             *Store
 	prefix, delimiter *string
-	after             *string // where the next page begins, if not with token; nil: at the beginning
-	token             *string // of version 2
-	first             bool    // the server knows only the first version
+	after             *string // key to start after when there is no token; nil starts at the beginning
+	token             *string // continuation token of ListObjectsV2
+	first             bool    // the server supports only version 1
 	done              bool
 }
 
-// next returns the objects and folders of the next page.
+// next returns the objects and common prefixes of the next page.
 func (l *listing) next(ctx context.Context) ([]store.Object, error) {
 	if l.first {
 		return l.nextFirst(ctx)
@@ -108,7 +109,7 @@ func (l *listing) nextFirst(ctx context.Context) ([]store.Object, error) {
 		return nil, errEmpty
 	}
 	if l.done = !aws.ToBool(page.IsTruncated); !l.done {
-		last := aws.ToString(page.NextMarker) // only some servers say it, and only with a delimiter
+		last := aws.ToString(page.NextMarker) // only some servers set it, and only with a delimiter
 		for _, o := range page.Contents {
 			last = max(last, aws.ToString(o.Key))
 		}
@@ -123,14 +124,13 @@ func (l *listing) nextFirst(ctx context.Context) ([]store.Object, error) {
 	return l.store.entries(page.Contents, page.CommonPrefixes), nil
 }
 
-// entries returns the objects and folders of one page in the order of their
-// keys.
+// entries returns the objects and common prefixes of one page in key order.
 func (s *Store) entries(contents []types.Object, folders []types.CommonPrefix) []store.Object {
 	entries := make([]store.Object, 0, len(contents)+len(folders))
 	for _, o := range contents {
 		key := strings.TrimPrefix(aws.ToString(o.Key), *s.name(""))
 		if strings.HasSuffix(key, "/") {
-			continue // what consoles put for an empty folder
+			continue // a web console's marker for an empty directory
 		}
 		entries = append(entries, store.Object{Key: key, Size: aws.ToInt64(o.Size), Modified: aws.ToTime(o.LastModified),
 			Version: aws.ToString(o.ETag)})

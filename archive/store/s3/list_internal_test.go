@@ -8,7 +8,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// An endpoint that has the bucket's name as well is told from an empty bucket.
+// If the endpoint's host name includes the bucket, the listing error suggests the correct endpoint.
 func TestEndpointWithBucket(t *testing.T) {
 	for endpoint, want := range map[string]string{
 		"https://backup.example.com": "name it as https://example.com: ",

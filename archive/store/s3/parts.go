@@ -16,8 +16,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store/exchange"
 )
 
-// putParts puts a large object. Its name appears with the last request. After an
-// error its parts are removed; those of a process that died, by a later one.
+// putParts uploads a large object as a multipart upload. The object becomes visible with the last request.
+// On error, putParts aborts the upload. If the process dies, a later process aborts it; see sweepUploads.
 func (s *Store) putParts(ctx context.Context, key string, body store.Body, meta store.Meta) error {
 	s.sweep.Do(func() { s.sweepUploads(ctx) })
 	out, err := s.client.CreateMultipartUpload(ctx,
@@ -38,14 +38,14 @@ func (s *Store) putParts(ctx context.Context, key string, body store.Body, meta 
 	return errors.Join(err, s.abort(after, s.name(key), u.id))
 }
 
-// upload is a large object on its way.
+// upload is a multipart upload in progress.
 type upload struct {
 	store *Store
 	key   string
 	id    *string
 }
 
-// send sends all parts, a few at once.
+// send uploads all parts, several at a time.
 func (u upload) send(ctx context.Context, body store.Body) ([]types.CompletedPart, error) {
 	size := max(u.store.options.PartSize, (body.Size()+maxParts-1)/maxParts)
 	parts := make([]types.CompletedPart, (body.Size()+size-1)/size)
@@ -76,7 +76,7 @@ func (u upload) complete(ctx context.Context, parts []types.CompletedPart) error
 		MultipartUpload: &types.CompletedMultipartUpload{Parts: parts},
 	})
 	if code(err) == codeNoUpload {
-		// If an answer was lost, this upload may be complete.
+		// An earlier attempt whose response was lost may have completed the upload.
 		if _, statErr := u.store.head(ctx, u.key); statErr == nil {
 			return fmt.Errorf("complete upload: %w", store.ErrExists)
 		}
@@ -88,7 +88,7 @@ func (u upload) complete(ctx context.Context, parts []types.CompletedPart) error
 	return nil
 }
 
-// abort removes the parts of an upload.
+// abort cancels a multipart upload, which deletes its parts.
 func (s *Store) abort(ctx context.Context, name, id *string) error {
 	_, err := s.client.AbortMultipartUpload(ctx,
 		&s3.AbortMultipartUploadInput{Bucket: s.bucket(), Key: name, UploadId: id})
@@ -98,14 +98,12 @@ func (s *Store) abort(ctx context.Context, name, id *string) error {
 	return nil
 }
 
-// uploadAge is how old an upload has to be to be taken for that of a process
-// which has died.
+// uploadAge is the age at which an incomplete upload is assumed to belong to a dead process.
 const uploadAge = 24 * time.Hour
 
-// sweepUploads removes the parts of this store's own uploads that were begun long ago
-// and never completed. They cost money and no correctness: a server that cannot list them
-// is left alone, and what cannot be removed now is tried again by the next
-// process.
+// sweepUploads aborts this store's own incomplete uploads that are older than uploadAge. They cost money
+// but do not affect correctness, so errors are ignored, including from servers that cannot list uploads.
+// The next process tries again.
 func (s *Store) sweepUploads(ctx context.Context) {
 	if s.options.Own == nil {
 		return

@@ -13,7 +13,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// A bucket may be shared: only the store's own uploads are aborted, and only old ones.
+// The bucket may be shared, so the sweep aborts only the store's own uploads, and only old ones.
 func TestForeignUploadsStay(t *testing.T) {
 	var mu sync.Mutex
 	var aborted []string

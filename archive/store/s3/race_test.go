@@ -14,21 +14,21 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// hasty looks at the conditions of a write before it takes the content. Those of one kind it looks at
-// once more afterwards.
+// earlyCheckServer evaluates write conditions before reading the body. It rechecks only one kind of
+// condition afterwards.
 type hasty struct {
-	again string // header
+	again string // name of the condition header that is rechecked
 
 	mu    sync.Mutex
 	etags map[string]string // by path
 	last  int
 }
 
-// holds tells whether the object is as a write wants it.
+// conditionMet reports whether the object satisfies the write's condition.
 func (h *hasty) holds(r *http.Request) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.etags[r.URL.Path] == r.Header.Get("If-Match") // with If-None-Match there is neither
+	return h.etags[r.URL.Path] == r.Header.Get("If-Match") // for a valid If-None-Match write, both are empty
 }
 
 func (h *hasty) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -51,7 +51,7 @@ func (h *hasty) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Etag", h.etags[r.URL.Path])
 }
 
-// One that takes one write a second of one object, and keeps the conditions, passes.
+// CheckRace passes on a server that enforces conditions but allows only one write per second to an object.
 func TestRaceOneWriteASecond(t *testing.T) {
 	var mu sync.Mutex
 	last := map[string]time.Time{}
@@ -72,8 +72,8 @@ func TestRaceOneWriteASecond(t *testing.T) {
 	}
 }
 
-// A server that looks at the condition before it takes the content, and not again, as Versity's gateway
-// before 1.8.0, lets two writers through at the same time. One after the other it does what it should.
+// CheckRace detects a server that evaluates conditions only before reading the body, as Versity's gateway
+// did before 1.8.0. Such a server handles sequential writes correctly but accepts two concurrent ones.
 func TestRace(t *testing.T) {
 	if err := store.CheckRace(t.Context(), open(t, options(server.Endpoint()))); err != nil {
 		t.Errorf("Versity's gateway: %v", err)

@@ -22,7 +22,7 @@ func (s *Store) Stat(ctx context.Context, key string) (store.Object, error) {
 func (s *Store) head(ctx context.Context, key string) (store.Object, error) {
 	out, err := s.client.HeadObject(ctx, &s3.HeadObjectInput{Bucket: s.bucket(), Key: s.name(key)})
 	if err = s.classify(err); errors.Is(err, store.ErrNotFound) {
-		// The answer to a HEAD does not say what it is that does not exist.
+		// A 404 response to HEAD does not distinguish a missing object from a missing bucket.
 		if _, noBucket := s.client.HeadBucket(ctx,
 			&s3.HeadBucketInput{Bucket: s.bucket()}); status(noBucket) == http.StatusNotFound {
 			return store.Object{}, fmt.Errorf("%w: %s", store.ErrNoBucket, s.options.Bucket)
@@ -43,11 +43,11 @@ func (s *Store) Get(ctx context.Context, key string, offset, length int64) (io.R
 		exchange.Retries{Attempts: s.options.Attempts, MaxBackoff: s.options.MaxBackoff})
 }
 
-// part is an [exchange.Ask].
+// getRange fetches a byte range of an object. It implements [exchange.Ask].
 func (s *Store) part(ctx context.Context, key string, from, to int64) (exchange.Part, error) {
 	in := &s3.GetObjectInput{Bucket: s.bucket(), Key: s.name(key)}
 	switch {
-	case from == to: // no range says that
+	case from == to: // HTTP cannot express an empty range
 		o, err := s.head(ctx, key)
 		return exchange.Part{Object: o}, err
 	case to >= 0:

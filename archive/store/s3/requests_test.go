@@ -14,8 +14,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store/s3"
 )
 
-// quirky returns a store behind a front end that may answer a request itself, or
-// change what is sent on to the server.
+// interceptedStore returns a store behind a proxy that calls front for each request. The function can
+// respond itself or modify the request before it is forwarded.
 func quirky(t *testing.T, front func(w http.ResponseWriter, r *http.Request) (answered bool)) *s3.Store {
 	t.Helper()
 	target, err := url.Parse(server.Endpoint())
@@ -24,7 +24,7 @@ func quirky(t *testing.T, front func(w http.ResponseWriter, r *http.Request) (an
 	}
 	forward := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
 		r.SetURL(target)
-		r.Out.Host = r.In.Host // it is signed
+		r.Out.Host = r.In.Host // the Host header is signed
 	}}
 	fake := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !front(w, r) {
@@ -35,7 +35,7 @@ func quirky(t *testing.T, front func(w http.ResponseWriter, r *http.Request) (an
 	return open(t, options(fake.URL))
 }
 
-// A front end changes what a client accepts, as Google's does.
+// Signatures stay valid if a front end rewrites Accept-Encoding, as Google's does.
 func TestAcceptEncodingChanged(t *testing.T) {
 	s := quirky(t, func(_ http.ResponseWriter, r *http.Request) bool {
 		r.Header.Set("Accept-Encoding", r.Header.Get("Accept-Encoding")+",gzip(gfe)")
@@ -46,7 +46,7 @@ func TestAcceptEncodingChanged(t *testing.T) {
 	}
 }
 
-// refuse answers as S3 does.
+// refuse writes an S3 error response and returns true.
 func refuse(t *testing.T, w http.ResponseWriter, status int, code string) bool {
 	t.Helper()
 	w.Header().Set("Content-Type", "application/xml")
@@ -71,8 +71,8 @@ func isDeletes(r *http.Request) bool {
 	return r.Method == http.MethodPost && r.URL.Query().Has("delete")
 }
 
-// Buckets with Object Lock take no content without Content-MD5 or a checksum, older
-// servers no list of deletes without Content-MD5.
+// Writes and batch deletes carry Content-MD5. Buckets with Object Lock require a checksum on writes, and
+// older servers require this one on batch deletes.
 func TestContentMD5(t *testing.T) {
 	s := quirky(t, func(w http.ResponseWriter, r *http.Request) bool {
 		if (r.Method == http.MethodPut || isDeletes(r)) && r.Header.Get("Content-MD5") == "" {
@@ -95,7 +95,7 @@ func TestContentMD5(t *testing.T) {
 	}
 }
 
-// listed returns the keys after one, joined by blanks.
+// listed returns the keys that sort after the given key, joined by spaces.
 func listed(t *testing.T, s store.Store, after string) string {
 	t.Helper()
 	var all []string
@@ -108,7 +108,7 @@ func listed(t *testing.T, s store.Store, after string) string {
 	return strings.Join(all, " ")
 }
 
-// A server may delete one object at a time only.
+// Delete falls back to one request per object if the server rejects batch deletes.
 func TestDeletesSingly(t *testing.T) {
 	for _, status := range []int{http.StatusBadRequest, http.StatusMethodNotAllowed, http.StatusNotImplemented} {
 		s := quirky(t, func(w http.ResponseWriter, r *http.Request) bool {
@@ -124,7 +124,7 @@ func TestDeletesSingly(t *testing.T) {
 	}
 }
 
-// Ceph, and what is made of it, knows its own ETags only without their quotes.
+// Replace works on servers that match ETags only without quotes, as Ceph and its derivatives do.
 func TestBareETag(t *testing.T) {
 	s := quirky(t, func(w http.ResponseWriter, r *http.Request) bool {
 		return r.Method == http.MethodPut && strings.Contains(r.Header.Get("If-Match"), `"`) && refuse(t, w, http.StatusPreconditionFailed, "PreconditionFailed")
@@ -147,7 +147,7 @@ func TestBareETag(t *testing.T) {
 	}
 }
 
-// The check says in words what a store lacks.
+// The error from Check names the feature that the server lacks.
 func TestCheckSaysWhatIsMissing(t *testing.T) {
 	for header, says := range map[string]string{"If-None-Match": "create an object only if there is none", "If-Match": "replace an object only if it is unchanged"} {
 		s := quirky(t, func(w http.ResponseWriter, r *http.Request) bool {
@@ -159,7 +159,8 @@ func TestCheckSaysWhatIsMissing(t *testing.T) {
 	}
 }
 
-// Tigris compares what this region has seen, unless each request says that it wants more.
+// Every request carries the signed X-Tigris-Consistent header. Without it, Tigris evaluates conditions
+// against one region's view only.
 func TestStrict(t *testing.T) {
 	s := quirky(t, func(_ http.ResponseWriter, r *http.Request) bool {
 		if r.Header.Get("X-Tigris-Consistent") != "true" || !strings.Contains(r.Header.Get("Authorization"), "x-tigris-consistent") {

@@ -24,31 +24,30 @@ import (
 
 var _ store.Store = (*Store)(nil)
 
-// Options say where objects are and how hard to try.
+// Options configures the location of a Store and its retry behavior.
 type Options struct {
 	Bucket   string
-	Prefix   string // of all keys, without "/" at either end; may be empty
-	Endpoint string // URL; default Amazon's, or that of AWS_ENDPOINT_URL_S3
-	Region   string // default that of the environment, or else us-east-1
-	// PathStyle says that the bucket is in the path, not in the name of the host; always so with an endpoint of the
-	// environment
+	Prefix   string // prepended to all keys; no leading or trailing "/"; may be empty
+	Endpoint string // URL; defaults to AWS_ENDPOINT_URL_S3, then to Amazon's
+	Region   string // defaults to the region in the environment, then to us-east-1
+	// PathStyle puts the bucket in the URL path instead of the host name. It is implied if the endpoint comes
+	// from the environment.
 	PathStyle bool
 
-	// Attempts is how often a request is sent before its error is returned.
-	// Default 6, which takes about 10 s with the waits between.
+	// Attempts is the maximum number of times a request is sent. The default is 6, which takes about 10 s
+	// including backoff.
 	Attempts int
-	// MaxBackoff bounds the wait before a request is repeated. Default 5 s.
+	// MaxBackoff is the maximum delay before a retry. The default is 5 s.
 	MaxBackoff time.Duration
-	// Timeout is how long a request may stand still, without a byte sent or
-	// received. Default 60 s.
+	// Timeout is how long a request may stall without sending or receiving a byte. The default is 60 s.
 	Timeout time.Duration
-	// PartSize is the size of an object's parts, and of the largest object that is
-	// put as one. Default and least: 16 MiB, more for objects that would have more
-	// than 10,000 parts. Servers refuse parts below 5 MiB.
+	// PartSize is the part size of multipart uploads, and the size of the largest object uploaded in a single
+	// request. The default is 16 MiB and the minimum, set by servers, is 5 MiB. Larger parts are used if an
+	// object would need more than 10,000.
 	PartSize int64
 
-	// Own tells whether a key is one that only users of this store put: others may share
-	// the bucket, and their unfinished uploads are left alone. Nil: none is.
+	// Own reports whether a key is written only by users of this store. Stale multipart uploads are aborted
+	// only for such keys, because the bucket may be shared. If Own is nil, stale uploads are never aborted.
 	Own func(key string) bool
 
 	Observer store.Observer // may be nil
@@ -58,7 +57,7 @@ const (
 	defaultRegion = "us-east-1"
 	minPart       = 5 << 20
 	maxParts      = 10_000
-	// cleanup bounds what is done after a failure.
+	// cleanupTimeout limits the time spent aborting a failed upload.
 	cleanup = 30 * time.Second
 )
 
@@ -70,7 +69,7 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// Validate returns what is wrong with the options, if anything is.
+// Validate returns an error if the options are invalid.
 func (o Options) Validate() error {
 	switch {
 	case o.Bucket == "" || strings.ContainsAny(o.Bucket, "/ "):
@@ -85,17 +84,17 @@ func (o Options) Validate() error {
 	return nil
 }
 
-// Store keeps objects in one bucket.
+// Store is a [store.Store] backed by one bucket.
 type Store struct {
 	client  *s3.Client
 	options Options
-	sweep   sync.Once // of uploads that were never completed
+	sweep   sync.Once // aborts stale multipart uploads
 	etags   etags
 	google  *google
 }
 
-// New returns a store. It reads the environment and the files of the AWS SDK, and
-// asks nothing of the server yet.
+// New returns a Store. It reads the environment and the AWS configuration files but does not contact the
+// server.
 func New(ctx context.Context, o Options) (*Store, error) {
 	if err := o.Validate(); err != nil {
 		return nil, fmt.Errorf("open S3: %w", err)
@@ -103,10 +102,10 @@ func New(ctx context.Context, o Options) (*Store, error) {
 	o = o.withDefaults()
 	load := func(ctx context.Context) (aws.Config, error) {
 		return config.LoadDefaultConfig(ctx,
-			// An empty region here is the one of the environment.
+			// If the region is empty, the SDK takes it from the environment.
 			config.WithRegion(o.Region),
 			config.WithDefaultRegion(defaultRegion),
-			// Without one the SDK makes it later, and only where AWS_CA_BUNDLE is set here.
+			// Without an explicit client, cfg.HTTPClient would be nil unless AWS_CA_BUNDLE is set.
 			config.WithHTTPClient(awshttp.NewBuildableClient()),
 			config.WithRetryer(func() aws.Retryer { return retryer(o) }),
 		)
@@ -121,7 +120,7 @@ func New(ctx context.Context, o Options) (*Store, error) {
 	cfg.HTTPClient = &exchange.Client{Next: cfg.HTTPClient, Kind: kindOf, Answered: google.answered, Timeout: o.Timeout,
 		Observer: o.Observer}
 	client := s3.NewFromConfig(cfg, func(so *s3.Options) {
-		// A server that is named in the environment is as little Amazon's as one in the options.
+		// An endpoint from the environment is assumed not to be Amazon's, so it gets path-style addressing.
 		so.UsePathStyle = o.PathStyle || o.Endpoint == "" && so.BaseEndpoint != nil
 		if o.Endpoint != "" {
 			so.BaseEndpoint = aws.String(o.Endpoint)
@@ -135,11 +134,10 @@ func New(ctx context.Context, o Options) (*Store, error) {
 	return &Store{client: client, options: o, google: google}, nil
 }
 
-// retryer repeats what the SDK repeats, and requests that the server could not order
-// among others at the same time, or has too many of: the status says so, the codes differ. It waits as
-// long as the server says, within its bound. How often depends
-// on the request alone: a budget shared by all requests, which the SDK has otherwise,
-// would be used up by an outage.
+// retryer retries what the SDK retries by default, plus conflicts between concurrent requests (409) and
+// throttling (429). It matches those by status because the error codes vary between servers. It honors
+// Retry-After up to MaxBackoff. The SDK's retry budget, which all requests share, is disabled because an
+// outage would exhaust it.
 func retryer(o Options) aws.Retryer {
 	return retry.NewStandard(func(ro *retry.StandardOptions) {
 		ro.MaxAttempts = o.Attempts
@@ -166,7 +164,7 @@ func (s *Store) URL() string {
 // Directory implements [store.Store].
 func (s *Store) Directory() bool { return false }
 
-// name is a key with the archive's prefix.
+// name returns the S3 key for key by prepending the archive's prefix.
 func (s *Store) name(key string) *string {
 	if s.options.Prefix == "" {
 		return aws.String(key)

@@ -16,14 +16,14 @@ import (
 	"github.com/lsnode/lsnode/testcluster/s3server"
 )
 
-// server is what all tests of this package share; each has a prefix of its own.
+// server is shared by all tests in this package. Each test uses its own prefix.
 var server *s3server.Server
 
 func TestMain(m *testing.M) { os.Exit(run(m)) }
 
 func run(m *testing.M) int {
 	if os.Getenv(childURL) != "" {
-		return m.Run() // as the process of TestCertificateAuthority
+		return m.Run() // child process of TestCertificateAuthority
 	}
 	dir, err := os.MkdirTemp("", "s3-*")
 	if err != nil {
@@ -59,7 +59,7 @@ func start(dir string) (*s3server.Server, error) {
 
 var prefixes atomic.Int64
 
-// options are those of a store that nothing is in, with short waits.
+// options returns options for an empty store with short backoff.
 func options(endpoint string) s3.Options {
 	return s3.Options{
 		Bucket: s3server.Bucket, Prefix: fmt.Sprintf("p%d/q", prefixes.Add(1)), Endpoint: endpoint, Region: s3server.Region, PathStyle: true,
@@ -83,7 +83,7 @@ func TestConformance(t *testing.T) {
 	}, storetest.Options{Large: 12<<20 + 12345})
 }
 
-// The server may be named by the environment alone, as for other programs.
+// The endpoint can be set through AWS_ENDPOINT_URL_S3 alone, as with other AWS tools.
 func TestEndpointOfEnvironment(t *testing.T) {
 	t.Setenv("AWS_ENDPOINT_URL_S3", strings.Replace(server.Endpoint(), "127.0.0.1", "localhost", 1))
 	o := options("")

@@ -11,21 +11,22 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 )
 
-// signer signs what reaches the server as it was sent. A front end may change
-// Accept-Encoding on the way, as Google's does: a signature over it would be wrong.
+// signer signs requests without their Accept-Encoding header. A front end such as Google's may rewrite that
+// header, which would invalidate the signature. The signer also applies the adaptations for Google and
+// Tigris.
 type signer struct {
 	google *google
-	named  bool // the server is not Amazon's
+	named  bool // an endpoint other than Amazon's default is configured
 
 	mu     sync.Mutex
-	secret string     // that next was made for; guarded by mu
+	secret string     // secret that next was created for; guarded by mu
 	next   *v4.Signer // guarded by mu
 }
 
 var _ s3.HTTPSignerV4 = (*signer)(nil)
 
-// of returns what signs with a secret. The SDK's signer keeps what it has derived from
-// one by the ID alone: a new secret of the same ID needs another signer.
+// signerFor returns an SDK signer for secret. The SDK's signer caches derived keys by access key ID only,
+// so a new secret for the same ID needs a new signer.
 func (s *signer) of(secret string) *v4.Signer {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -37,8 +38,9 @@ func (s *signer) of(secret string) *v4.Signer {
 
 const (
 	acceptEncoding = "Accept-Encoding"
-	// tigrisStrict has Tigris read, and compare, what was written last in any region. It may have any
-	// name; others leave the header alone.
+	// tigrisStrict is the header that makes Tigris serve reads and evaluate conditions against the latest write
+	// in any region. It is sent to every custom endpoint, since Tigris may run under any host name and other
+	// servers ignore it.
 	tigrisStrict = "X-Tigris-Consistent"
 )
 

@@ -21,12 +21,13 @@ import (
 	"github.com/lsnode/lsnode/testcluster/s3server"
 )
 
-// childURL names the endpoint for the process that TestCertificateAuthority
-// starts: the environment counts as it is at the start of a program.
+// childURL is the environment variable that passes the endpoint to the child process of
+// TestCertificateAuthority. The test uses a child so that the CA settings are in place when the process
+// starts.
 const childURL = "LSNODE_TEST_S3_ENDPOINT"
 
-// authority makes a certificate for 127.0.0.1 by an authority of its own, and
-// writes that one's certificate to a file.
+// authority creates a CA and a certificate for 127.0.0.1 signed by it. It returns the path of the CA bundle
+// and the server certificate.
 func authority(t *testing.T) (bundle string, server tls.Certificate) {
 	t.Helper()
 	make := func(c, parent *x509.Certificate, by *ecdsa.PrivateKey) (*x509.Certificate, *ecdsa.PrivateKey) {
@@ -71,7 +72,7 @@ func TestCertificateAuthority(t *testing.T) {
 		if err := store.Check(t.Context(), s); err != nil {
 			t.Fatal(err)
 		}
-		// In parts, and without a signature over the content.
+		// This exercises a multipart upload with an unsigned payload.
 		if err := s.Put(t.Context(), "large", store.Bytes(body(11<<20)), nil); err != nil {
 			t.Fatal(err)
 		}

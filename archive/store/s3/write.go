@@ -16,11 +16,11 @@ import (
 	"github.com/lsnode/lsnode/archive/store/exchange"
 )
 
-// anything is the condition that an object must not exist.
+// anyETag is the If-None-Match value that requires the object not to exist.
 const anything = "*"
 
-// contentMD5 returns the header Content-MD5 of a part of a body. Buckets with Object
-// Lock demand it, and it is the one checksum that every server knows.
+// contentMD5 returns the Content-MD5 header for n bytes of body starting at from. Buckets with Object Lock
+// require a checksum, and MD5 is the only one that every server supports.
 func contentMD5(body io.ReaderAt, from, n int64) (*string, error) {
 	sum, err := exchange.MD5(body, from, n)
 	return aws.String(base64.StdEncoding.EncodeToString(sum)), err
@@ -62,7 +62,7 @@ func (s *Store) Replace(ctx context.Context, key, version string, content []byte
 	}
 	now, err := s.replace(ctx, key, s.etags.written(version), content, meta)
 	if errors.Is(err, store.ErrChanged) && s.etags.doubtful(version) {
-		// It may be what the server says itself, but for the quotes.
+		// The version may be right, and the server may have rejected only the quotes.
 		if o, headErr := s.head(ctx, key); headErr == nil && o.Version == version {
 			if now, err = s.replace(ctx, key, bare(version), content, meta); err == nil {
 				s.etags.learn(etagsBare)
@@ -77,8 +77,8 @@ func (s *Store) Replace(ctx context.Context, key, version string, content []byte
 	return now, nil
 }
 
-// replace writes an object if it has this ETag, as the server wants it written; "":
-// if there is none.
+// replace writes an object if its ETag is etag, which is sent verbatim. An empty etag requires that the
+// object does not exist.
 func (s *Store) replace(ctx context.Context, key, etag string, content []byte, meta store.Meta) (string, error) {
 	sum, err := contentMD5(bytes.NewReader(content), 0, int64(len(content)))
 	if err != nil {

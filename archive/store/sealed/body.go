@@ -11,18 +11,18 @@ import (
 
 var _ store.Body = (*body)(nil)
 
-// body is an object as it is stored, encrypted anew at each reading: always to the same
-// bytes, and without more than a chunk in memory.
+// body is the encrypted form of a store.Body. It encrypts on demand, yields the same bytes on every read,
+// and caches at most one chunk.
 type body struct {
 	before  []byte // header and nonce
 	payload payload
 	plain   store.Body
-	recent  atomic.Pointer[chunk] // readers come with small buffers
+	recent  atomic.Pointer[chunk] // last chunk encrypted, cached for reads with small buffers
 }
 
 type chunk struct {
 	i int64
-	b []byte // never changed
+	b []byte // immutable
 }
 
 func newBody(h *header, plain store.Body) (*body, error) {
@@ -69,12 +69,12 @@ func (b *body) ReadAt(p []byte, off int64) (n int, err error) {
 	return n, nil
 }
 
-// length returns how long chunk i is as it is stored.
+// length returns the encrypted size of chunk i.
 func (b *body) length(i int64) int {
 	return int(min(sealedChunk, sealedSize(b.plain.Size())-i*sealedChunk))
 }
 
-// chunk returns chunk i as it is stored.
+// chunk returns encrypted chunk i, from the cache if possible.
 func (b *body) chunk(i int64) ([]byte, error) {
 	if c := b.recent.Load(); c != nil && c.i == i {
 		return c.b, nil
@@ -87,7 +87,7 @@ func (b *body) chunk(i int64) ([]byte, error) {
 	return c.b, nil
 }
 
-// fill puts chunk i, as it is stored, into dst, which is as long.
+// encryptChunk encrypts chunk i into dst, which must have exactly the chunk's encrypted size.
 func (b *body) fill(dst []byte, i int64) error {
 	plain := dst[:len(dst)-b.payload.aead.Overhead()]
 	if n, err := b.plain.ReadAt(plain, i*chunkSize); n < len(plain) {

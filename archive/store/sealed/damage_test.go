@@ -24,8 +24,8 @@ import (
 
 const segment = "app/0000000000000005/0000/0000000000000001-0000000000000001.ltx"
 
-// What was altered, cut off, made longer or put under another name is an error, and never wrong
-// content: also of a part that is not read.
+// Reading an object that was modified, truncated, extended or swapped for another fails with ErrDamaged and
+// never returns wrong content.
 func TestDamage(t *testing.T) {
 	rng := seeded(t)
 	keys, m := keysOf(t), store.NewMemory(nil)
@@ -49,7 +49,7 @@ func TestDamage(t *testing.T) {
 		if !errors.Is(err, store.ErrDamaged) || !bytes.HasPrefix(content, got) {
 			t.Errorf("%s: %d bytes, %+v, %v", what, len(got), o, err)
 		}
-		// Behind its end it is empty only if that is proven.
+		// A read past the end must detect truncation instead of returning no data.
 		if got, _, err := read(t, sealed.New(m, keys), segment, 1<<20, 5); len(b) < len(raw) && !errors.Is(err, store.ErrDamaged) {
 			t.Errorf("%s: behind the end: %d bytes, %v", what, len(got), err)
 		}
@@ -58,11 +58,11 @@ func TestDamage(t *testing.T) {
 		b := slices.Clone(raw)
 		at := rng.IntN(len(b))
 		if rng.IntN(2) == 0 {
-			at = rng.IntN(400) // the header
+			at = rng.IntN(400) // within the header
 		}
 		b[at] ^= 1 << rng.IntN(8)
 		if at == 0 {
-			continue // see below
+			continue // a damaged first byte is covered by "not encrypted" below
 		}
 		check("flipped a bit", b)
 		check("cut off", raw[:rng.IntN(len(raw))])
@@ -81,7 +81,8 @@ func TestDamage(t *testing.T) {
 	}
 }
 
-// Metadata of another object is refused, and what a copy has lost is missing.
+// Metadata is encrypted. An object copied without its metadata stays readable, and metadata taken from
+// another object is rejected.
 func TestMeta(t *testing.T) {
 	keys, m, copied := keysOf(t), store.NewMemory(nil), store.NewMemory(nil)
 	s := sealed.New(m, keys)
@@ -111,7 +112,7 @@ func TestMeta(t *testing.T) {
 	}
 }
 
-// A body that is read again, in whatever pieces, is the same: it may go over the wire twice.
+// An encrypted body yields the same bytes for any read size, because a retry may send it again.
 func TestSameBytesAgain(t *testing.T) {
 	rng := seeded(t)
 	content := random(rng, 300_000)
@@ -139,7 +140,7 @@ func TestSameBytesAgain(t *testing.T) {
 	}
 }
 
-// putter shows what is put.
+// putSpy passes the body of each Put to a callback instead of storing it.
 type putter struct {
 	*store.Memory
 	show func(store.Body)
@@ -203,7 +204,7 @@ func TestKeys(t *testing.T) {
 	}
 }
 
-// sshKey makes an SSH key, and returns the public one and the file of the private one.
+// sshKey generates an SSH key and returns the public key and the path of the private key file.
 func sshKey(t *testing.T, kind, passphrase string) (public, file string) {
 	t.Helper()
 	var key crypto.Signer
@@ -236,7 +237,8 @@ func sshKey(t *testing.T, kind, passphrase string) (public, file string) {
 	return public, file
 }
 
-// FuzzGet: whatever is in a store, nothing is given that was not encrypted for it, but for what is not encrypted at all.
+// FuzzGet checks that, whatever bytes are stored, Get returns either the original plaintext or stored bytes
+// that were never encrypted.
 func FuzzGet(f *testing.F) {
 	keys, m := keysOf(f), store.NewMemory(nil)
 	put(f, sealed.New(m, keys), "a", []byte("content"), nil)

@@ -1,26 +1,24 @@
-// Package sealed keeps the objects of another store encrypted with age.
+// Package sealed wraps a store and encrypts its objects with age.
 //
-//	Put(key, body, meta) ─▶ age header: who may read it, whose content it is ─┐
-//	                        nonce, chunks of 64 KiB, made as they are read   ─┼▶ store
-//	                        metadata, encrypted                              ─┘
-//	Get(key, range)      ◀─ the chunks that the range is in
+//	Put(key, body, meta) ─▶ age header: recipients, hash of the key      ─┐
+//	                        nonce, 64 KiB chunks encrypted on demand     ─┼▶ store
+//	                        encrypted metadata                           ─┘
+//	Get(key, range)      ◀─ only the chunks that cover the range
 //
-// Each object is an ordinary age file: age -d reads it. Its header has one more
-// stanza, which opens nothing and which the header's checksum covers: the SHA-256
-// of the object's key, so that no object passes for another one, and a tag by which
-// it is found out whether it was written for the recipients that there are now.
+// Each object is an ordinary age file that "age -d" can decrypt. Its header has one extra stanza, which
+// wraps no key but is covered by the header's MAC. The stanza holds the SHA-256 of the object's key, so
+// that one object cannot be substituted for another, and a tag that shows whether the object was encrypted
+// for the current recipients.
 //
-// Names, sizes and times stay visible. What an object holds besides, its
-// metadata too, does not: its checksums would tell of the content.
+// Names, sizes and times remain visible. Content and metadata are encrypted, the latter because its
+// checksums would leak information about the content.
 //
-// A list has to tell the sizes of the content without reading objects. One term
-// writes all objects of the folder of an epoch, so they are all encrypted for the
-// same recipients, with headers of one length, or none is. A later term puts back what
-// is missing there for these recipients only. The folder's manifest
-// tells which: an archive may have folders of both kinds. A manifest that is
-// written anew keeps its header for that reason.
+// A listing must report plaintext sizes without reading each object. This works because one term writes all
+// objects in an epoch's directory: either none is encrypted, or all are encrypted for the same recipients
+// and have headers of the same length. A later term re-uploads missing objects there only if it has the
+// same recipients. The directory's manifest shows which case applies, and an archive may have directories
+// of both kinds. For that reason a rewritten manifest keeps its original header.
 //
-// Age proves that content is whole, not who wrote it: whoever may write to the
-// store and knows a recipient, or puts a whole folder there that is not encrypted, is
-// believed.
+// Age guarantees integrity but does not authenticate the writer. Anyone with write access to the store can
+// forge data if they know a recipient, or by adding an entire unencrypted directory.
 package sealed

@@ -11,13 +11,13 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// folder is what is known of the folder of an epoch by its manifest. It is never changed.
+// folder records how an epoch's directory is encrypted, according to its manifest. It is immutable.
 type folder struct {
-	manifest *header // nil: nothing in it is encrypted
+	manifest *header // nil if the directory is not encrypted
 }
 
-// manifestOf returns the key of the manifest of the folder in which an object is; "": it is in
-// none.
+// manifestOf returns the key of the manifest of the epoch directory that contains key, or "" if key is not
+// in one.
 func manifestOf(key string) string {
 	parts := strings.SplitN(key, "/", 3)
 	if len(parts) < 3 {
@@ -30,7 +30,8 @@ func manifestOf(key string) string {
 	return layout.EpochFolder(database, epoch, false).Manifest()
 }
 
-// folderOf returns the folder in which an object is; nil: it is in none, or in one that has no manifest yet.
+// folderOf returns the state of the epoch directory that contains key. It returns nil if key is not in one
+// or the manifest does not exist yet.
 func (s *Store) folderOf(ctx context.Context, key string) (*folder, error) {
 	manifest := manifestOf(key)
 	if manifest == "" {
@@ -51,7 +52,7 @@ func (s *Store) folderOf(ctx context.Context, key string) (*folder, error) {
 	}
 	var h *header
 	if err == nil && o.raw != nil {
-		// Where it can't be opened, reading the manifest says so; sizes are known all the same.
+		// Sizes need only the header's length. If it cannot be decrypted, reading the manifest reports that.
 		if h, err = s.unlock(o, manifest, nil); err != nil {
 			h = &header{raw: o.raw}
 		}
@@ -59,19 +60,21 @@ func (s *Store) folderOf(ctx context.Context, key string) (*folder, error) {
 	return s.know(manifest, h), nil
 }
 
-// know remembers what the manifest of a folder tells.
+// cacheFolder caches h as the header of a directory's manifest and returns the directory's state. A nil h
+// means that the manifest is not encrypted.
 func (s *Store) know(manifest string, h *header) *folder {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if was := s.folders[manifest]; h == nil && was != nil && was.manifest != nil {
-		return was // the manifest was emptied or written over: what is in its folder is encrypted as it was
+		return was // The manifest was truncated or overwritten, but the other objects are still encrypted.
 	}
 	f := &folder{manifest: h}
 	s.folders[manifest] = f
 	return f
 }
 
-// known returns the header of a manifest that could be opened; nil: none is known.
+// cachedHeader returns the cached header of a manifest, or nil if none is cached or it could not be
+// decrypted.
 func (s *Store) known(manifest string) *header {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -81,15 +84,15 @@ func (s *Store) known(manifest string) *header {
 	return nil
 }
 
-// forget forgets what was known of a folder.
+// evictFolder removes a directory from the cache.
 func (s *Store) forget(manifest string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.folders, manifest)
 }
 
-// look reads the beginning of an object, with the description that belongs to it: another one
-// may have taken its place since it was described last.
+// fetchHeader reads an object's header and nonce. It also returns the attributes from the same response,
+// because the object may have been replaced since an earlier Stat or List.
 func (s *Store) look(ctx context.Context, key string) (_ *object, described store.Object, err error) {
 	r, described, err := s.Store.Get(ctx, key, 0, maxHeader+nonceSize)
 	if err != nil {
@@ -100,8 +103,9 @@ func (s *Store) look(ctx context.Context, key string) (_ *object, described stor
 	return start, described, err
 }
 
-// unlock opens the header of an object in a folder, nil for none; nil: it is not encrypted. What
-// does not open although the folder's manifest does was altered.
+// unlock decrypts the header of an object in directory f, which may be nil. It returns nil if the object is
+// not encrypted. It reports [store.ErrDamaged] for a plaintext object in an encrypted directory, and for an
+// object that no key decrypts although one decrypts the manifest.
 func (s *Store) unlock(o *object, key string, f *folder) (*header, error) {
 	if o.raw == nil {
 		if f != nil && f.manifest != nil {
@@ -119,14 +123,13 @@ func (s *Store) unlock(o *object, key string, f *folder) (*header, error) {
 	return h, err
 }
 
-// Encrypted tells whether the objects in the folder of a manifest are.
+// Encrypted reports whether the objects in a manifest's directory are encrypted.
 func (s *Store) Encrypted(ctx context.Context, manifest string) (bool, error) {
 	f, err := s.folderOf(ctx, manifest)
 	return f != nil && f.manifest != nil, err
 }
 
-// Current tells whether the folder of a manifest was written for the recipients that there
-// are now, and for no others.
+// Current reports whether a manifest's directory was encrypted for exactly the current recipients.
 func (s *Store) Current(ctx context.Context, manifest string) (bool, error) {
 	f, err := s.folderOf(ctx, manifest)
 	if err != nil || f == nil || f.manifest == nil || f.manifest.fileKey == nil {

@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store/sealed"
 )
 
-// What is in a folder stays readable when its manifest is written anew by who encrypts for others, or
-// encrypts and did not.
+// A directory stays readable after its manifest is rewritten by a store with different recipients, even if
+// the directory was not encrypted.
 func TestManifestWrittenAnew(t *testing.T) {
 	recipient, file := newKey(t)
 	other, otherFile := newKey(t)
@@ -50,7 +50,7 @@ func TestManifestWrittenAnew(t *testing.T) {
 	}
 }
 
-// A key that is added to the file of a node that runs is found there once it is needed.
+// A key added to the identity file of a running node is loaded when it is needed.
 func TestKeyAddedLater(t *testing.T) {
 	recipient, file := newKey(t)
 	other, otherFile := newKey(t)

@@ -10,12 +10,12 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// guarded is a store without keys.
+// guarded is the store returned by Guard.
 type guarded struct{ store.Store }
 
-// Guard returns a store that is read as it is, for who has no keys: it says of an object
-// that is encrypted that it is, with an error that wraps [store.ErrSealed], where it would else be taken for a damaged
-// one. It costs no request.
+// Guard wraps a store for a caller that has no keys. Reading an encrypted object from its start fails with
+// an error that wraps [store.ErrSealed]; without Guard, the object would appear corrupt. Guard adds no
+// requests.
 func Guard(st store.Store) store.Store { return guarded{st} }
 
 // Get implements [store.Store].
@@ -30,16 +30,16 @@ func (g guarded) Get(ctx context.Context, key string, offset, length int64) (io.
 		return nil, store.Object{}, errors.Join(fmt.Errorf("get %s: %w", key, store.ErrSealed), r.Close())
 	}
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		err = nil // what follows says how it ends
+		err = nil // a short object; the next Read reports how it ends
 	}
 	return &begun{ReadCloser: r, start: bytes.NewReader(start[:n]), err: err}, o, nil
 }
 
-// begun gives again what was read of the beginning.
+// replayReader returns the bytes that Get has already consumed, then the rest of the object.
 type begun struct {
 	io.ReadCloser
 	start *bytes.Reader
-	err   error // of that reading
+	err   error // error from reading start
 }
 
 // Read implements [io.Reader].

@@ -20,27 +20,27 @@ import (
 const (
 	// intro is the first line of an age file.
 	intro = "age-encryption.org/v1\n"
-	// ownStanza is the type of the stanza that tells of the object.
+	// ownStanza is the type of lsnode's extra stanza, which identifies the object.
 	ownStanza = "github.com/lsnode/lsnode"
-	// maxHeader bounds a header: there is room for hundreds of recipients.
+	// maxHeader is the maximum size of a header, enough for hundreds of recipients.
 	maxHeader = 64 << 10
 )
 
-// header is the header of an object, which says who may read it.
+// header is the age header of an object. It holds the file key, wrapped for each recipient.
 type header struct {
 	raw     []byte
-	fileKey []byte // nil: no private key opens it
-	tag     string // as [Keys.tag] has it
+	fileKey []byte // nil if no private key decrypts the header
+	tag     string // identifies the recipients; see [Keys.tag]
 }
 
-// before returns how many bytes stand before the first chunk.
+// chunkOffset returns the offset of the first chunk, which follows the header and nonce.
 func (h *header) before() int64 { return int64(len(h.raw)) + nonceSize }
 
-// derive makes a key for one purpose of that of an object.
+// derive derives a key for the given purpose from an object's file key.
 func derive(fileKey []byte, purpose string) []byte {
 	key, err := hkdf.Key(sha256.New, fileKey, nil, purpose, sha256.Size)
 	if err != nil {
-		panic(err) // the length is right
+		panic(err) // fails only for an invalid length
 	}
 	return key
 }
@@ -52,8 +52,8 @@ func nameSum(name string) string {
 	return encode(sum[:])
 }
 
-// ownRecipient stands among the recipients and has the header say what the object is. It
-// learns the key with which the content is encrypted.
+// ownRecipient is a pseudo-recipient that adds ownStanza to the header. It also captures the file key that
+// age generates.
 type ownRecipient struct {
 	keys    *Keys
 	name    string
@@ -73,7 +73,8 @@ func (r *ownRecipient) WrapWithLabels(fileKey []byte) ([]*age.Stanza, []string, 
 	return s, r.keys.labels, err
 }
 
-// newHeader makes a new key for an object, which the recipients can read.
+// newHeader generates a file key for the named object and returns a header that wraps it for all
+// recipients.
 func newHeader(k *Keys, name string) (*header, error) {
 	if len(k.recipients) == 0 {
 		return nil, fmt.Errorf("encrypt %s: no recipients were given", name)
@@ -89,8 +90,8 @@ func newHeader(k *Keys, name string) (*header, error) {
 	return &header{raw: b.Bytes()[:b.Len()-nonceSize], fileKey: own.fileKey, tag: own.tag}, nil
 }
 
-// readHeader reads the header of an object; nil: it is not encrypted, and nothing of it was
-// consumed.
+// readHeader reads an object's age header. If the object is not encrypted, it returns nil and consumes
+// nothing.
 func readHeader(r *bufio.Reader) ([]byte, error) {
 	start, err := r.Peek(len(intro))
 	if err != nil && !errors.Is(err, io.EOF) {
@@ -115,9 +116,8 @@ func readHeader(r *bufio.Reader) ([]byte, error) {
 	return nil, fmt.Errorf("%w: its header has no end", store.ErrDamaged)
 }
 
-// openHeader opens a header that was read. Errors wrap [store.ErrSealed] if none of the
-// private keys does, and [store.ErrDamaged] if it was altered, or is not that of the
-// object of this name.
+// openHeader decrypts a header. The error wraps [store.ErrSealed] if no identity matches, and
+// [store.ErrDamaged] if the header was altered or does not belong to the named object.
 func openHeader(raw []byte, name string, identities []age.Identity) (*header, error) {
 	if len(identities) == 0 {
 		return nil, store.ErrSealed
@@ -142,7 +142,7 @@ func openHeader(raw []byte, name string, identities []age.Identity) (*header, er
 	return nil, fmt.Errorf("%w: it was encrypted by another program", store.ErrDamaged)
 }
 
-// newNonce returns what makes the key of one payload.
+// newNonce returns a random nonce for deriving a payload key.
 func newNonce() []byte {
 	b := make([]byte, nonceSize)
 	rand.Read(b) //nolint:errcheck // never fails

@@ -13,8 +13,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// EnsureKey makes a key and writes the private one to a file that only its owner can read;
-// durable on return. One that is there already stays. It returns the recipients of the file's keys.
+// EnsureKey generates a private key and writes it durably to path, readable only by its owner. If the file
+// already exists, it is left unchanged. EnsureKey returns the recipients of the keys in the file and
+// whether it created the file.
 func EnsureKey(path string) (recipients []string, made bool, err error) {
 	key, err := age.GenerateX25519Identity()
 	if err != nil {
@@ -46,7 +47,7 @@ func EnsureKey(path string) (recipients []string, made bool, err error) {
 	return recipients, false, nil
 }
 
-// create writes a file that was not there.
+// create durably writes a new file. It fails if the file exists.
 func create(path, text string) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
@@ -54,7 +55,7 @@ func create(path, text string) error {
 	}
 	_, err = f.WriteString(text)
 	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return errors.Join(err, os.Remove(path)) // half a key would stay for good
+		return errors.Join(err, os.Remove(path)) // a partial key file would never be replaced
 	}
 	return durable.SyncDir(filepath.Dir(path))
 }

@@ -15,37 +15,37 @@ import (
 	"golang.org/x/crypto/ssh"
 )
 
-// What keys can be refused for.
+// Errors for unusable keys.
 var (
-	// ErrRecipient: it is no public key that age knows.
+	// ErrRecipient means that a recipient is not a public key that age supports.
 	ErrRecipient = errors.New("not a recipient")
-	// ErrIdentity: a file of private keys can't be used.
+	// ErrIdentity means that a private key file cannot be used.
 	ErrIdentity = errors.New("not a file of private keys that can be used here")
-	// ErrUnfit: what would be encrypted for the recipients, the private keys do not open.
+	// ErrUnfit means that none of the private keys can decrypt data encrypted for the recipients.
 	ErrUnfit = errors.New("none of the private keys belongs to a recipient")
 )
 
-// KeygenCommand makes a key, for messages.
+// KeygenCommand is the command that generates a key, for use in messages.
 const KeygenCommand = "lsnode archive keygen -o FILE"
 
-// maxIdentities bounds a file of private keys.
+// maxIdentityFileSize is the maximum size of a private key file.
 const maxIdentities = 1 << 20
 
-// Keys are those for whom objects are encrypted, and what opens them. They are safe for
-// concurrent use.
+// Keys holds the recipients that objects are encrypted for and the private keys that decrypt them. It is
+// safe for concurrent use.
 type Keys struct {
-	recipients []age.Recipient // none: nothing can be written
-	labels     []string        // that age wants all recipients of a file to have
-	names      string          // of the recipients, in one form and order
-	files      []string        // of identities
+	recipients []age.Recipient // empty if the keys are for reading only
+	labels     []string        // age requires all recipients of a file to have the same labels
+	names      string          // the recipients in canonical form and order
+	files      []string        // paths of the private key files
 
 	mu         sync.Mutex
 	identities []age.Identity // guarded by mu
 }
 
-// LoadKeys returns keys for these recipients, each an age1… or an SSH public key, and
-// with the private keys of these files. Without recipients what they open can only be read. With
-// them the files have to open what is written; else the error wraps [ErrUnfit].
+// LoadKeys parses the recipients, each an age1… or SSH public key, and reads the private keys in files.
+// Without recipients, the result can only decrypt. With recipients, one of the private keys must match one
+// of them, or the error wraps [ErrUnfit].
 func LoadKeys(recipients, files []string) (*Keys, error) {
 	k := &Keys{files: files}
 	var err error
@@ -75,14 +75,13 @@ func LoadKeys(recipients, files []string) (*Keys, error) {
 	return k, nil
 }
 
-// CheckRecipients returns an error that wraps [ErrRecipient] unless objects can be
-// encrypted for these.
+// CheckRecipients returns an error that wraps [ErrRecipient] if any recipient is invalid.
 func CheckRecipients(recipients []string) error {
 	_, _, err := parseRecipients(recipients)
 	return err
 }
 
-// parseRecipients also returns their names, in one form and order.
+// parseRecipients parses the recipients and also returns them as one string in canonical form and order.
 func parseRecipients(all []string) (recipients []age.Recipient, names string, err error) {
 	var sorted []string
 	for _, text := range all {
@@ -93,7 +92,7 @@ func parseRecipients(all []string) (recipients []age.Recipient, names string, er
 		}
 		recipients = append(recipients, r)
 		if fields := strings.Fields(text); len(fields) > 2 {
-			text = strings.Join(fields[:2], " ") // an SSH key has a comment behind it
+			text = strings.Join(fields[:2], " ") // drop the SSH key's trailing comment
 		}
 		sorted = append(sorted, text)
 	}
@@ -109,7 +108,7 @@ func parseRecipient(text string) (age.Recipient, error) {
 	}
 	switch {
 	case strings.Contains(strings.ToUpper(text), "SECRET-KEY") || strings.Contains(text, "PRIVATE KEY"):
-		return fail("this is a private key, which belongs into the identity's file") // and is not repeated
+		return fail("this is a private key, which belongs into the identity's file") // never echo the secret
 	case strings.HasPrefix(text, "ssh-"):
 		r, err := agessh.ParseRecipient(text)
 		if err != nil {
@@ -126,10 +125,10 @@ func parseRecipient(text string) (age.Recipient, error) {
 	return fail(fmt.Sprintf("%.100q", text))
 }
 
-// readIdentities reads files of private keys: age's, with one in each line, and SSH's.
+// readIdentities reads private key files, in age format (one key per line) or SSH format.
 func readIdentities(files []string) (all []age.Identity, err error) {
 	for _, path := range files {
-		// not repeated: it would be logged
+		// Reject a private key passed as a path without echoing it, because the error is logged.
 		if strings.Contains(strings.ToUpper(path), "SECRET-KEY-") || strings.Contains(path, "PRIVATE KEY") {
 			return nil, fmt.Errorf("%w: a private key was given and not the name of its file: put it into one, mode 0600",
 				ErrIdentity)
@@ -191,15 +190,15 @@ func parseIdentities(text []byte) ([]age.Identity, error) {
 	return keys, nil
 }
 
-// held returns the private keys.
+// currentIdentities returns the loaded private keys.
 func (k *Keys) held() []age.Identity {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.identities
 }
 
-// readAgain reads the files again: a key may have been added to them. If one can't be read the
-// keys stay as they are.
+// reloadIdentities rereads the private key files, in case a key was added, and returns the keys. If a file
+// cannot be read, the previous keys stay in use.
 func (k *Keys) readAgain() []age.Identity {
 	now, err := readIdentities(k.files)
 	k.mu.Lock()
@@ -210,7 +209,8 @@ func (k *Keys) readAgain() []age.Identity {
 	return k.identities
 }
 
-// tag shows who has the key of an object, and nobody else, for whom that was written.
+// tag returns a fingerprint of the recipient set. It is derived from an object's file key, so only someone
+// who can decrypt the object can verify it.
 func (k *Keys) tag(fileKey []byte) string {
 	return encode(derive(fileKey, "lsnode recipients "+k.names))
 }

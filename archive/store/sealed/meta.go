@@ -11,9 +11,10 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// Metadata is kept as one value: nonce and JSON, encrypted, in Base64. Its key comes from that of
-// the folder's manifest, so that a description of an object takes no second request; of an
-// object in no folder, from its own. The time also stays as it is: a directory shows it as that of the file.
+// Metadata is stored as a single Base64 value: a nonce followed by the encrypted JSON. Its key is derived
+// from the file key of the directory's manifest (metaByFolder), so that Stat needs no second request.
+// Manifests and objects outside epoch directories use their own file key (metaByOwn). The timestamp is also
+// stored in plaintext, because directory stores use it as the file's modification time.
 const (
 	metaByFolder = "lsnode-sealed"
 	metaByOwn    = "lsnode-sealed-own"
@@ -48,8 +49,8 @@ func sealMeta(meta store.Meta, name string, fileKey []byte, folder bool) (store.
 	return sealed, store.CheckMeta(sealed)
 }
 
-// openMeta decrypts what [sealMeta] made. Metadata that was lost stays lost; what no key
-// opens counts as lost.
+// openMeta decrypts the output of [sealMeta]. It returns meta unchanged if it has no encrypted value, and
+// nil if fileKey is nil.
 func openMeta(meta store.Meta, name string, fileKey []byte, folder bool) (store.Meta, error) {
 	value, ok := meta[metaKey(folder)]
 	if !ok {

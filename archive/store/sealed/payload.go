@@ -10,12 +10,12 @@ import (
 	"golang.org/x/crypto/chacha20poly1305"
 )
 
-// The form of an age file's payload: chunks, each with its authentication tag, of
-// which only the last one may be shorter. See https://c2sp.org/age.
+// An age payload is a sequence of chunks, each with an authentication tag. Only the last chunk may be
+// shorter than chunkSize. See https://c2sp.org/age.
 const (
 	chunkSize   = 64 << 10
 	sealedChunk = chunkSize + chacha20poly1305.Overhead
-	nonceSize   = 16 // of the payload; it stands before the first chunk
+	nonceSize   = 16 // size of the payload nonce, which precedes the first chunk
 )
 
 // payload encrypts and decrypts the chunks of one object.
@@ -33,8 +33,8 @@ func newPayload(fileKey, nonce []byte) (payload, error) {
 	return payload{aead}, nil
 }
 
-// chunkNonce tells chunks apart by their place, and the last one from the others: none can
-// be moved, and none left out at the end.
+// chunkNonce returns the nonce for chunk i. It encodes the position and a last-chunk flag, so that
+// reordering or truncation fails authentication.
 func chunkNonce(i int64, last bool) []byte {
 	nonce := make([]byte, chacha20poly1305.NonceSize)
 	binary.BigEndian.PutUint64(nonce[3:], uint64(i))
@@ -44,7 +44,7 @@ func chunkNonce(i int64, last bool) []byte {
 	return nonce
 }
 
-// seal encrypts chunk i in place; b has room for the tag.
+// seal encrypts chunk i in place. The slice b must have spare capacity for the tag.
 func (p payload) seal(b []byte, i int64, last bool) []byte {
 	return p.aead.Seal(b[:0], chunkNonce(i, last), b, nil)
 }
@@ -54,16 +54,16 @@ func (p payload) open(b []byte, i int64, last bool) ([]byte, error) {
 	return p.aead.Open(b[:0], chunkNonce(i, last), b, nil)
 }
 
-// chunksOf returns how many chunks a content of that size has: an empty one has one.
+// chunksOf returns the number of chunks for a plaintext of the given size. An empty plaintext has one
+// chunk.
 func chunksOf(plain int64) int64 { return max(1, (plain+chunkSize-1)/chunkSize) }
 
-// sealedSize returns the size of the payload of a content.
+// sealedSize returns the payload size for a plaintext of the given size.
 func sealedSize(plain int64) int64 {
 	return plain + chunksOf(plain)*chacha20poly1305.Overhead
 }
 
-// plainSize returns the size of the content of a payload; false if no payload has
-// that size.
+// plainSize is the inverse of sealedSize. It returns false if sealed is not a valid payload size.
 func plainSize(sealed int64) (int64, bool) {
 	chunks := (sealed + sealedChunk - 1) / sealedChunk
 	plain := sealed - chunks*chacha20poly1305.Overhead

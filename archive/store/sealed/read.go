@@ -11,23 +11,22 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// nearStart is up to which offset an object's content is read by the request that reads
-// its header.
+// nearStart is the largest offset for which Get fetches the header and the content in a single request.
 const nearStart = 4 * chunkSize
 
-// maxObjects bounds the objects of which the beginning is remembered.
+// maxObjects is the maximum number of cached object headers.
 const maxObjects = 1000
 
-// object is the beginning of an object. It is never changed once it is remembered.
+// object holds the header and nonce of a stored object. It is immutable once cached.
 type object struct {
-	raw     []byte // its header; nil: it is not encrypted
+	raw     []byte // encoded header; nil if the object is not encrypted
 	nonce   []byte
 	version string
-	header  *header // opened
+	header  *header // decrypted header
 	payload payload
 }
 
-// begin reads the beginning of an object.
+// readPrefix reads the header and nonce at the start of an object.
 func begin(r *bufio.Reader, o store.Object) (*object, error) {
 	raw, err := readHeader(r)
 	if err != nil || raw == nil {
@@ -42,8 +41,8 @@ func begin(r *bufio.Reader, o store.Object) (*object, error) {
 	return &object{raw: raw, nonce: nonce, version: o.Version}, nil
 }
 
-// Get implements [store.Store]. What was altered ends in an error that wraps [store.ErrDamaged],
-// now or when it is read; nothing is given that was not proven.
+// Get implements [store.Store]. If the object was altered, Get or a later Read returns an error that wraps
+// [store.ErrDamaged]. Decrypted data is returned only after it has been authenticated.
 func (s *Store) Get(ctx context.Context, key string, offset, length int64) (io.ReadCloser, store.Object, error) {
 	if err := cmp.Or(store.CheckKey(key), store.CheckRange(offset)); err != nil {
 		return nil, store.Object{}, err
@@ -74,7 +73,7 @@ func (s *Store) Get(ctx context.Context, key string, offset, length int64) (io.R
 		if r != nil {
 			return r, described, nil
 		}
-		if described.Key != "" { // it was replaced since
+		if described.Key != "" { // the object was replaced after its header was cached
 			o = nil
 		}
 	}
@@ -95,8 +94,9 @@ func (s *Store) remember(key string, o *object) {
 	s.objects[key] = o
 }
 
-// first reads an object of which nothing is known: its beginning and, if they are near, by the same request
-// the bytes that are wanted. The reader is nil if they are not.
+// getUncached reads and caches the header of an object. If the wanted range is near the start of an
+// encrypted object, the same request fetches it too. Otherwise the returned reader is nil, and the caller
+// must call getCached.
 func (s *Store) first(ctx context.Context, key string, f *folder,
 	want span) (_ io.ReadCloser, _ store.Object, _ *object, err error) {
 	before := int64(maxHeader + nonceSize)
@@ -133,13 +133,15 @@ func (s *Store) first(ctx context.Context, key string, f *folder,
 		return nil, plain, nil, err
 	}
 	body := newReader(ctx, buffered, r, o.payload, plain.Size, want)
-	if _, err := buffered.Discard(int(body.i * sealedChunk)); err != nil { // at most nearStart, and what that takes
+	// skips at most nearStart bytes plus their tags
+	if _, err := buffered.Discard(int(body.i * sealedChunk)); err != nil {
 		return nil, plain, nil, err
 	}
 	return body, plain, o, nil
 }
 
-// open opens the header of an object that was read.
+// open decrypts the header in o, checks it against the directory's manifest, and sets up payload
+// decryption.
 func (s *Store) open(o *object, key string, f *folder) (err error) {
 	if o.header, err = s.unlock(o, key, f); err != nil {
 		return err
@@ -157,7 +159,8 @@ func (s *Store) open(o *object, key string, f *folder) (err error) {
 	return err
 }
 
-// describe returns the description of the content of an encrypted object.
+// describe returns the plaintext size and metadata of an encrypted object. It fails if the stored size is
+// invalid.
 func (s *Store) describe(described store.Object, f *folder, o *object) (store.Object, error) {
 	if _, ok := plainSize(described.Size - o.header.before()); !ok {
 		return store.Object{}, fmt.Errorf("%w: it was cut off", store.ErrDamaged)
@@ -165,8 +168,8 @@ func (s *Store) describe(described store.Object, f *folder, o *object) (store.Ob
 	return describe(described, f, o.header)
 }
 
-// part reads a part of an object of which the beginning is known. The reader is nil if there is another
-// one by now.
+// getCached reads a range of an object whose header is cached. The returned reader is nil if the object has
+// been replaced since.
 func (s *Store) part(ctx context.Context, key string, f *folder, o *object,
 	want span) (io.ReadCloser, store.Object, error) {
 	if o.raw == nil {
@@ -192,7 +195,8 @@ func (s *Store) part(ctx context.Context, key string, f *folder, o *object,
 	if err != nil {
 		return nil, plain, errors.Join(err, r.Close())
 	}
-	if last := chunksOf(plain.Size) - 1; want.first() > last { // only the last chunk proves where the content ends
+	// The range starts past the end, and only the last chunk authenticates where the end is.
+	if last := chunksOf(plain.Size) - 1; want.first() > last {
 		if err := r.Close(); err != nil {
 			return nil, plain, err
 		}
@@ -203,13 +207,14 @@ func (s *Store) part(ctx context.Context, key string, f *folder, o *object,
 	return newReader(ctx, r, r, o.payload, plain.Size, want), plain, nil
 }
 
-// span is a part of a content; a length below zero means to its end.
+// span is a range of plaintext. A negative length extends to the end.
 type span struct{ offset, length int64 }
 
-// first returns the chunk in which the part begins.
+// first returns the index of the chunk in which the range starts.
 func (s span) first() int64 { return s.offset / chunkSize }
 
-// end returns up to where an object has to be read for the part; below zero: to its end.
+// end returns the stored offset up to which the object must be read to cover the range, given the offset of
+// its first chunk. It returns -1 for an open-ended range.
 func (s span) end(before int64) int64 {
 	if s.length < 0 {
 		return -1
@@ -217,22 +222,22 @@ func (s span) end(before int64) int64 {
 	return before + ((s.offset+max(s.length, 1)-1)/chunkSize+1)*sealedChunk
 }
 
-// reader decrypts a part of an object, chunk by chunk.
+// reader decrypts a range of an object, chunk by chunk.
 type reader struct {
 	io.Closer
 	ctx     context.Context
 	r       io.Reader
 	payload payload
-	size    int64 // of the whole content
-	i, last int64 // the next chunk, and the last one that is needed
-	skip    int64 // so much of the next chunk
-	left    int64 // that is wanted; below zero: all
+	size    int64 // total plaintext size
+	i, last int64 // indexes of the next chunk and of the last one needed
+	skip    int64 // bytes to skip in the next chunk
+	left    int64 // bytes still wanted; negative means all
 	buf     []byte
-	rest    []byte // decrypted and not given yet
+	rest    []byte // decrypted but not yet returned
 }
 
-// newReader returns what reads a part of a content of which r gives the chunks, from the one on in
-// which the part begins, or the last one.
+// newReader returns a reader for the range want of a plaintext of the given size. The reader r must be
+// positioned at the chunk in which the range starts, or at the last chunk if the range starts past the end.
 func newReader(ctx context.Context, r io.Reader, c io.Closer, p payload, size int64, want span) *reader {
 	end := chunksOf(size) - 1
 	d := &reader{Closer: c, ctx: ctx, r: r, payload: p, size: size, i: min(want.first(), end), last: end,
@@ -265,7 +270,7 @@ func (r *reader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// next decrypts a chunk.
+// next reads and decrypts the next chunk.
 func (r *reader) next() error {
 	end := chunksOf(r.size) - 1
 	length := min(sealedChunk, sealedSize(r.size)-r.i*sealedChunk)

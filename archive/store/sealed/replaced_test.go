@@ -10,7 +10,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store/sealed"
 )
 
-// changing is a store in which something happens each time after an object was described.
+// hookedStore calls a hook after each Stat and for each listed object.
 type changing struct {
 	store.Store
 	then func()
@@ -32,7 +32,8 @@ func (c changing) List(ctx context.Context, prefix, after string, delimited bool
 	}
 }
 
-// An object that takes the place of another one while that is looked at is described as itself.
+// If an object is replaced between fetching its attributes and its header, Stat and List describe the new
+// object consistently.
 func TestReplacedWhileDescribed(t *testing.T) {
 	inner, keys := store.NewMemory(nil), keysOf(t)
 	writer := sealed.New(inner, keys)

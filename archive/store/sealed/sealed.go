@@ -15,23 +15,23 @@ import (
 
 var _ store.Store = (*Store)(nil)
 
-// Store is another store with what is put into it encrypted. What is there unencrypted, in folders of
-// its own, can be read as well.
+// Store wraps another store and encrypts the objects written to it. It can also read unencrypted objects,
+// except in an encrypted epoch directory.
 type Store struct {
 	store.Store
 	keys *Keys
 
 	mu      sync.Mutex
-	folders map[string]*folder // by the key of the manifest; guarded by mu
-	objects map[string]*object // of which parts are read; guarded by mu
+	folders map[string]*folder // cached by manifest key; guarded by mu
+	objects map[string]*object // cached headers for range reads; guarded by mu
 }
 
-// New returns a store that encrypts what it puts into another one.
+// New returns a store that encrypts objects with keys and writes them to st.
 func New(st store.Store, keys *Keys) *Store {
 	return &Store{Store: st, keys: keys, folders: map[string]*folder{}, objects: map[string]*object{}}
 }
 
-// Put implements [store.Store]. The metadata has to leave some room for its encryption.
+// Put implements [store.Store]. Encryption enlarges the metadata, so its size limit is lower than usual.
 func (s *Store) Put(ctx context.Context, key string, content store.Body, meta store.Meta) error {
 	if err := cmp.Or(store.CheckKey(key), store.CheckMeta(meta)); err != nil {
 		return err
@@ -49,7 +49,8 @@ func (s *Store) Put(ctx context.Context, key string, content store.Body, meta st
 	if err != nil {
 		return fail(err)
 	}
-	// it was lost or damaged, and all in its folder needs its key
+	// When recreating a lost or damaged manifest, reuse its header: the metadata of all objects in the
+	// directory depends on its file key.
 	if was := s.known(manifest); key == manifest && was != nil {
 		h = was
 	}
@@ -67,7 +68,8 @@ func (s *Store) Put(ctx context.Context, key string, content store.Body, meta st
 		return fail(err)
 	}
 	if err = s.Store.Put(ctx, key, b, meta); key == manifest {
-		// After an error another one may be there, as of an answer that was lost.
+		// After an error the stored manifest is unknown: it may be another writer's, or this one if the response
+		// was lost.
 		if err == nil {
 			s.know(manifest, h)
 		} else if s.known(manifest) != h {
@@ -77,8 +79,8 @@ func (s *Store) Put(ctx context.Context, key string, content store.Body, meta st
 	return err
 }
 
-// Replace implements [store.Store], for content that leaves some room for its encryption. A
-// manifest stays encrypted as it was, since the other objects of its folder do.
+// Replace implements [store.Store]. Encryption enlarges the content, so its size limit is lower than usual.
+// A manifest keeps its existing header, or stays unencrypted, to match the other objects in its directory.
 func (s *Store) Replace(ctx context.Context, key, version string, content []byte, meta store.Meta) (string, error) {
 	if err := cmp.Or(store.CheckKey(key), store.CheckReplace(content), store.CheckMeta(meta)); err != nil {
 		return "", err
@@ -144,8 +146,8 @@ func (s *Store) Stat(ctx context.Context, key string) (store.Object, error) {
 	return o, nil
 }
 
-// describe returns the description of an object's content, by the folder in which it is or else
-// by its own header.
+// describe converts the size and metadata of o to their plaintext values. It uses the manifest header of f
+// or, if f is nil, the object's own header.
 func describe(o store.Object, f *folder, own *header) (store.Object, error) {
 	h, inFolder := own, f != nil && o.Key != manifestOf(o.Key)
 	if f != nil {
@@ -154,21 +156,21 @@ func describe(o store.Object, f *folder, own *header) (store.Object, error) {
 	if h == nil {
 		return o, nil
 	}
-	o.Size, _ = plainSize(o.Size - h.before()) // 0 for one that was cut off: reading it says so
+	o.Size, _ = plainSize(o.Size - h.before()) // 0 if the object is truncated; Get reports the damage
 	var err error
 	o.Meta, err = openMeta(o.Meta, o.Key, h.fileKey, inFolder)
 	return o, err
 }
 
-// List implements [store.Store]. For the size of an object that is in no folder of an epoch it asks for its
-// beginning.
+// List implements [store.Store]. To compute plaintext sizes, it makes an extra request for the header of
+// each object outside an epoch directory.
 func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
 	return func(yield func(store.Object, error) bool) {
 		for o, err := range s.Store.List(ctx, prefix, after, delimited) {
 			if err == nil && !strings.HasSuffix(o.Key, "/") {
 				o, err = s.listed(ctx, o)
 			}
-			if errors.Is(err, store.ErrNotFound) { // deleted meanwhile
+			if errors.Is(err, store.ErrNotFound) { // deleted since it was listed
 				continue
 			}
 			if !yield(o, err) || err != nil {

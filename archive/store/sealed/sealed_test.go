@@ -19,7 +19,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store/storetest"
 )
 
-// newKey makes a key and returns its recipient and its file.
+// newKey generates a key and returns its recipient and the path of its identity file.
 func newKey(t testing.TB) (recipient, file string) {
 	t.Helper()
 	key, err := age.GenerateX25519Identity()
@@ -42,7 +42,7 @@ func load(t testing.TB, recipients, files []string) *sealed.Keys {
 	return keys
 }
 
-// keysOf returns new keys.
+// newKeys returns Keys with one freshly generated key pair.
 func keysOf(t testing.TB) *sealed.Keys {
 	t.Helper()
 	recipient, file := newKey(t)
@@ -83,7 +83,7 @@ func put(t testing.TB, s store.Store, key string, content []byte, meta store.Met
 	}
 }
 
-// read reads a part of an object, in pieces of any size.
+// read returns a range of an object and the object's attributes.
 func read(t testing.TB, s store.Store, key string, offset, length int64) ([]byte, store.Object, error) {
 	t.Helper()
 	r, o, err := s.Get(t.Context(), key, offset, length)
@@ -109,7 +109,7 @@ func seeded(t testing.TB) *rand.Rand {
 	return rand.New(rand.NewPCG(seed, 0))
 }
 
-// Any part of any object is what was put there, in an age file that age itself reads.
+// Random ranges of objects of various sizes decrypt correctly, and the age library can decrypt each object.
 func TestRanges(t *testing.T) {
 	rng := seeded(t)
 	recipient, file := newKey(t)

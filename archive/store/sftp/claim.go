@@ -15,25 +15,25 @@ import (
 
 const (
 	private  = files.Private + "/sftp"
-	newDir   = private + "/new"   // what is being written
-	claimDir = private + "/claim" // who may name and remove which object
-	// refusals is how often a folder that nobody seems to hold may be refused, and
-	// breaks how often a claim may outlive being broken: then the server can't do it.
+	newDir   = private + "/new"   // staging directories of writes in progress
+	claimDir = private + "/claim" // claims that are currently held
+	// maxRejections limits failed renames onto a claim that has no holder, and maxBreaks limits attempts to
+	// break one claim. Beyond that, the server is assumed not to support the operation.
 	refusals = 20
 	breaks   = 3
 )
 
-// claim is a folder of one writer, with which it comes to have an object for itself.
-// See the package's description.
+// claim is a writer's staging directory, which also serves as its lock on an object once acquired. See the
+// package documentation.
 type claim struct {
 	store   *Store
 	session *session
 	id      string
-	outer   string // the folder that holds only the one of this claim
-	aside   string // the folder of this claim
+	outer   string // parent of dir: new/ID at first, claim/KEY once acquired
+	aside   string // directory that holds the staged files
 }
 
-// begin makes the folder of a claim for an object.
+// newClaim creates the staging directory for a write to key. It does not acquire the claim.
 func (s *Store) begin(c *session, key string) (*claim, error) {
 	if _, ok := c.HasExtension("posix-rename@openssh.com"); !ok {
 		return nil,
@@ -64,16 +64,17 @@ func (s *Store) begin(c *session, key string) (*claim, error) {
 	return k, nil
 }
 
-// path returns where a file of the claim is. Whoever renames it from or to there
-// fails once the claim is broken.
+// path returns the path of a file in the claim's directory. A rename from or to that path fails once the
+// claim is broken.
 func (k *claim) path(name string) string { return path.Join(k.aside, name) }
 
-// claimOf returns the folder that excludes other writers of an object.
+// claimOf returns the path of the directory that serves as the lock for key.
 func (s *Store) claimOf(key string) string {
 	return s.path(path.Join(claimDir, fmt.Sprintf("%.16x", sha256.Sum256([]byte(key)))))
 }
 
-// take waits until nobody else has the object, and claims it.
+// acquire blocks until it holds the claim on key. It breaks a claim whose holder has not changed for
+// Options.Patience.
 func (k *claim) take(ctx context.Context, key string) error {
 	at := k.store.claimOf(key)
 	holder, since, refused, broken := "", time.Now(), 0, 0
@@ -99,7 +100,7 @@ func (k *claim) take(ctx context.Context, key string) error {
 				return fmt.Errorf("the server can't rename a folder (%s to %s), by which writers exclude each other: %w", k.outer,
 					at, err)
 			}
-			// Some servers put a folder in the place of none only.
+			// Some servers cannot rename onto an existing directory, even an empty one.
 			if err := k.session.RemoveDirectory(at); lost(err) {
 				return err
 			}
@@ -119,7 +120,7 @@ func (k *claim) take(ctx context.Context, key string) error {
 	}
 }
 
-// holder returns whose claim a folder is, or "".
+// holder returns the ID of the writer that holds the claim directory at, or "".
 func (c *session) holder(at string) (string, error) {
 	infos, err := c.list(at)
 	if files.Absent(err) {
@@ -134,13 +135,14 @@ func (c *session) holder(at string) (string, error) {
 	return "", nil
 }
 
-// release gives the object free. What fails here is left to others, as after a crash.
+// release gives up the claim. It ignores errors: other writers clean up leftovers, as they do after a
+// crash.
 func (k *claim) release() {
 	k.session.discard(k.aside)
-	_ = k.session.RemoveDirectory(k.outer) // unless it is another one's by now
+	_ = k.session.RemoveDirectory(k.outer) // fails harmlessly if another writer holds it by now
 }
 
-// discard removes a folder with the files in it.
+// discard removes a directory and the files in it, ignoring errors.
 func (c *session) discard(dir string) {
 	if err := c.RemoveDirectory(dir); !failure(err) {
 		return
@@ -150,20 +152,20 @@ func (c *session) discard(dir string) {
 		return
 	}
 	for _, info := range infos {
-		_ = c.Remove(path.Join(dir, info.Name())) // the folder stays if this fails
+		_ = c.Remove(path.Join(dir, info.Name())) // on failure the directory remains
 	}
 	_ = c.RemoveDirectory(dir)
 }
 
-// abandon removes what an attempt left behind whose connection was lost.
+// abandon uses session c to remove the leftovers of an attempt that lost its connection.
 func (k *claim) abandon(c *session, key string) {
 	for _, outer := range []string{k.store.path(path.Join(newDir, k.id)), k.store.claimOf(key)} {
 		c.discard(path.Join(outer, k.id))
-		_ = c.RemoveDirectory(outer) // unless it is another one's
+		_ = c.RemoveDirectory(outer) // fails harmlessly if another writer holds it
 	}
 }
 
-// sweepOld removes what writers that crashed left behind, as far as it can.
+// sweepOld removes old leftovers of crashed writers, ignoring errors.
 func (s *Store) sweepOld(c *session) {
 	for _, top := range []string{newDir, claimDir} {
 		outers, err := c.ReadDir(s.path(top))
@@ -176,7 +178,7 @@ func (s *Store) sweepOld(c *session) {
 				c.discard(path.Join(dir, id))
 			}
 			if top == claimDir || files.Abandoned(outer.Name()) {
-				_ = c.RemoveDirectory(dir) // unless it is in use
+				_ = c.RemoveDirectory(dir) // fails harmlessly if it is in use
 			}
 		}
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/sshserver"
 )
 
-// holding returns a store, and a claim of another one on an object, for which the content
-// "late" is written.
+// storeWithHeldClaim returns a store, a claim on key held by a second store with content and metadata
+// staged, and the directory that both use.
 func holding(t *testing.T, key string) (*Store, *claim, string) {
 	t.Helper()
 	server, err := sshserver.Start(t.TempDir(), "internal-sftp")
@@ -53,8 +53,7 @@ func holding(t *testing.T, key string) (*Store, *claim, string) {
 	return both[0], k, root
 }
 
-// A writer that was taken for dead, and goes on at any point, changes nothing any more:
-// neither what others have put meanwhile, nor what is not there.
+// A writer whose claim was broken can no longer create, replace or delete the object.
 func TestBrokenClaim(t *testing.T) {
 	s, late, _ := holding(t, "a/b")
 	meta := store.Meta{"k": "v"}
@@ -75,13 +74,13 @@ func TestBrokenClaim(t *testing.T) {
 	}
 }
 
-// While a claim holds nobody else changes the object, however long he waits.
+// While a claim is held, other writers cannot modify the object.
 func TestClaimHolds(t *testing.T) {
 	s, first, _ := holding(t, "a")
 	s.options.Patience = time.Hour
 	done := make(chan error, 1)
 	go func() { done <- s.Put(t.Context(), "a", store.Bytes([]byte("x")), nil) }()
-	if err := s.Put(t.Context(), "b", store.Bytes([]byte("x")), nil); err != nil { // others are free
+	if err := s.Put(t.Context(), "b", store.Bytes([]byte("x")), nil); err != nil { // other keys are not blocked
 		t.Error(err)
 	}
 	if err := first.place("a", true, true); err != nil {
@@ -96,7 +95,7 @@ func TestClaimHolds(t *testing.T) {
 	}
 }
 
-// What writers that died have left is removed once it is old, and nothing else.
+// Leftovers of crashed writers are removed once they are old. Recent ones remain.
 func TestSweep(t *testing.T) {
 	s, young, root := holding(t, "a")
 	const old = "20200102T030405-X"

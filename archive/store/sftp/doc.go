@@ -1,44 +1,44 @@
-// Package sftp keeps objects as files on an SFTP server: what small teams own. It
-// needs no shell there, and a chroot is fine.
+// Package sftp stores objects as files on an SFTP server, which small teams often already have. It needs no
+// shell on the server and works in a chroot.
 //
 //	Put, Replace, Delete ─▶ claim ─┐
-//	Get, Stat, List ───────────────┴─▶ try ─▶ session: one SSH connection, any number
-//	                                          of requests at once
+//	Get, Stat, List ───────────────┴─▶ withRetry ─▶ session: one SSH connection,
+//	                                                many concurrent requests
 //
-// The directory is that of package files, so that package dir, Litestream and every
-// tool for files read it. Beside the objects it has
+// The directory layout is that of package files, so package dir, Litestream and ordinary file tools can
+// read it. In addition to the objects, it contains:
 //
-//	DIR/~lsnode/sftp/new/ID/ID/…      being written by the holder ID
-//	DIR/~lsnode/sftp/claim/KEY/ID/…   the same folder ID/, while ID names or removes
-//	                                  the object; KEY is a hash of its key
+//	DIR/~lsnode/sftp/new/ID/ID/…     files being staged by writer ID
+//	DIR/~lsnode/sftp/claim/KEY/ID/…  the same directory ID/, while ID installs or
+//	                                 removes an object; KEY is a hash of its key
 //
-// # Why writers on several hosts don't harm each other
+// # Mutual exclusion between hosts
 //
-// SFTP has no locks that end with their holder. A claim is taken by renaming new/ID
-// to claim/KEY, which a file system refuses unless that is absent or empty: so there
-// is at most one ID/ in a claim. Every change to an object is one rename of a file
-// out of claim/KEY/ID/ (a new content, new metadata) or into it (what is to be
-// removed), and so fails unless ID still has the claim at that instant. That is why
-// a claim may be broken at any time, by removing claim/KEY/ID: it can't be wrong about
-// whether its holder is dead, however the clocks go. A holder that was only slow finds its
-// folder gone, has changed nothing, and begins anew. Waiters break a claim that they
-// have seen unchanged for Options.Patience, and the writer itself one that it lost
-// with its connection.
+// SFTP has no locks that are released when their holder dies, so writers use claims. A writer acquires a
+// claim by renaming new/ID to claim/KEY. The file system rejects the rename unless the target is absent or
+// empty, so a claim contains at most one ID/.
 //
-// So what is compared under a claim (is there an object? is it still that version?)
-// holds until the rename that follows. Creating also uses the rename of SFTP itself,
-// which never replaces. Writers of package dir know nothing of claims: a directory
-// may be written to over SFTP or as a directory, not in both ways at once.
+// Every change to an object is a single rename out of claim/KEY/ID/ (new content or metadata) or into it (a
+// file to delete). The rename fails unless ID still holds the claim at that instant. It is therefore safe
+// to break a claim at any time by removing claim/KEY/ID, whether or not the holder is dead and regardless
+// of clocks. A holder that was merely slow finds its directory gone, can make no further change, and starts
+// over. Waiters break a claim that has had the same holder for Options.Patience. A writer also breaks its
+// own claim after losing its connection.
 //
-// # What is durable, and visible
+// As a result, a check made under a claim (does the object exist, does it still have this version) remains
+// valid until the rename that follows. Creating an object also uses the plain SFTP rename, which never
+// overwrites. Package dir does not know about claims, so a directory must not be written over SFTP and
+// directly at the same time.
 //
-// Content and metadata are synced before they are named, and their folder after each
-// name: an object is there whole and with its metadata or not at all. This takes the
-// extensions fsync@openssh.com, without which it depends on the server when data reach
-// the disk, and posix-rename@openssh.com, without which nothing is written. OpenSSH has both.
+// # Durability and visibility
+//
+// Content and metadata are synced before they are renamed into place, and their directory is synced after
+// each rename. An object is therefore either complete, with its metadata, or absent. This needs two
+// extensions, both provided by OpenSSH. Without fsync@openssh.com, durability depends on the server.
+// Without posix-rename@openssh.com, all writes fail.
 //
 // # Versions
 //
-// SFTP tells the time of modification in seconds, and no number of a file. A version is that
-// time, the size, and a hash of the first 32 KiB; Replace makes each time a later one.
+// SFTP reports modification times in whole seconds and has no inode numbers. A version consists of that
+// time, the size, and a hash of the first 32 KiB. Replace always advances the time.
 package sftp

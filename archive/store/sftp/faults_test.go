@@ -18,7 +18,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store/dir"
 )
 
-// content returns bytes that do not repeat soon.
+// content returns n bytes of a pattern with a long period.
 func content(n int) []byte {
 	b := make([]byte, n)
 	for i := range b {
@@ -27,7 +27,7 @@ func content(n int) []byte {
 	return b
 }
 
-// trapped is a body that does something when it is read from some byte on for the first time.
+// hookedBody is a body that calls hook the first time it is read at or beyond a given offset.
 type trapped struct {
 	*bytes.Reader
 	at     int64
@@ -55,8 +55,7 @@ func readAll(t *testing.T, s store.Store, key string) ([]byte, store.Object) {
 	return b, o
 }
 
-// A server that dies in the middle of a put gets it again, and nothing is left of the
-// first attempt.
+// If the server dies during a Put, the Put is retried and the first attempt leaves no files.
 func TestKilledInPut(t *testing.T) {
 	server, root := serve(t, "internal-sftp"), t.TempDir()
 	s := open(t, options(server, root))
@@ -76,7 +75,7 @@ func TestKilledInPut(t *testing.T) {
 	}
 }
 
-// written lists the files below a directory.
+// listFiles returns the sorted names of all files under root, joined by spaces.
 func written(t *testing.T, root string) string {
 	t.Helper()
 	out, err := exec.Command("find", root, "-type", "f", "-printf", "%P\n").Output()
@@ -88,7 +87,7 @@ func written(t *testing.T, root string) string {
 	return strings.Join(names, " ")
 }
 
-// A read goes on where it was when the server has died, unless the object is another one.
+// A read resumes at the same offset after the server dies, unless the object has changed.
 func TestKilledInGet(t *testing.T) {
 	server := serve(t, "internal-sftp")
 	s := open(t, options(server, t.TempDir()))
@@ -124,7 +123,7 @@ func TestKilledInGet(t *testing.T) {
 	}
 }
 
-// A server that is down is an error after some attempts, and no loss once it is back.
+// Operations fail after the configured attempts while the server is down, and succeed once it is back.
 func TestDown(t *testing.T) {
 	server := serve(t, "internal-sftp")
 	s := open(t, withAttempts(options(server, t.TempDir()), 2))
@@ -146,8 +145,8 @@ func TestDown(t *testing.T) {
 	}
 }
 
-// A server that falls silent is left for a new connection; whoever does not want to wait for
-// that need not.
+// The store reconnects when the server stops responding, and a canceled call returns without waiting for
+// that.
 func TestSilent(t *testing.T) {
 	server, root := serve(t, "internal-sftp"), t.TempDir()
 	o := options(server, root)
@@ -169,7 +168,7 @@ func TestSilent(t *testing.T) {
 	}
 	server.Freeze()
 	ctx, cancel := context.WithCancel(t.Context())
-	time.AfterFunc(10*time.Millisecond, cancel) // or before the call: both have to end
+	time.AfterFunc(10*time.Millisecond, cancel) // Put must return whether this fires before or during the call
 	if err := s.Put(ctx, "b", store.Bytes([]byte("x")), nil); !errors.Is(err, context.Canceled) {
 		t.Errorf("put: %v", err)
 	}
@@ -178,7 +177,7 @@ func TestSilent(t *testing.T) {
 	}
 }
 
-// Any number of calls share one connection.
+// Concurrent calls share one connection.
 func TestOneConnection(t *testing.T) {
 	server := serve(t, "internal-sftp")
 	s := open(t, options(server, t.TempDir()))
@@ -196,8 +195,7 @@ func TestOneConnection(t *testing.T) {
 	}
 }
 
-// The directory store reads what was written over SFTP, and the other way round, with the
-// same metadata and times.
+// The directory store and the SFTP store read each other's objects, with the same metadata and times.
 func TestSameDirectory(t *testing.T) {
 	server, root := serve(t, "internal-sftp"), t.TempDir()
 	there := open(t, options(server, root))
@@ -221,7 +219,7 @@ func TestSameDirectory(t *testing.T) {
 	}
 }
 
-// A full disk is an error that says so, and leaves nothing behind.
+// On a full disk, Put returns an error that names the cause and leaves no files behind.
 func TestFull(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("needs root to mount a small file system")
@@ -241,7 +239,7 @@ func TestFull(t *testing.T) {
 	}
 }
 
-// Who may only read can restore, and is told so when he writes.
+// A read-only account can read objects and gets an explanatory error when it writes.
 func TestReadOnly(t *testing.T) {
 	root := t.TempDir()
 	if err := open(t, options(serve(t, "internal-sftp"), root)).Put(t.Context(), "a", store.Bytes([]byte("x")), nil); err != nil {

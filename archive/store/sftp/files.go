@@ -17,15 +17,15 @@ import (
 )
 
 const (
-	// synced is after how many bytes a file is synced while it is written: a server that
-	// had to write all of a large one at the end would be silent for too long.
+	// syncEvery is the number of bytes written between syncs. Syncing a large file only at the end could keep
+	// the server busy past the timeout.
 	synced = 64 << 20
 	packet = 32 << 10
 )
 
 func parent(key string) string { return path.Dir(key) }
 
-// exists tells whether a name is taken.
+// exists reports whether a file or directory exists.
 func (c *session) exists(name string) (bool, error) {
 	_, err := c.Lstat(name)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -37,7 +37,7 @@ func (c *session) exists(name string) (bool, error) {
 	return true, nil
 }
 
-// there returns an error if the directory is not the one that is meant for a key.
+// checkAnchor returns [store.ErrAway] if an operation on key requires the anchor object and it is missing.
 func (s *Store) there(c *session, key string) error {
 	if s.options.Anchor == "" || key == s.options.Anchor {
 		return nil
@@ -49,7 +49,7 @@ func (s *Store) there(c *session, key string) error {
 	return err
 }
 
-// write writes a synced file into the folder of the claim.
+// write creates a file in the claim's directory, sets its time and mode, and syncs it.
 func (k *claim) write(ctx context.Context, as string, body store.Body, at time.Time) (err error) {
 	name := k.path(as)
 	f, err := k.session.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL)
@@ -76,7 +76,8 @@ func (k *claim) write(ctx context.Context, as string, body store.Body, at time.T
 	return nil
 }
 
-// fill writes a body, many packets at once. What follows the last sync is the caller's.
+// upload writes body to f with pipelined packets and syncs every syncEvery bytes. The caller must do the
+// final sync.
 func (c *session) fill(ctx context.Context, f *sftp.File, body store.Body) error {
 	r := &bodyReader{ctx: ctx, r: io.NewSectionReader(body, 0, body.Size())}
 	for r.n < body.Size() {
@@ -100,7 +101,8 @@ func (c *session) fill(ctx context.Context, f *sftp.File, body store.Body) error
 	return nil
 }
 
-// bodyReader reads a body until the context ends, and keeps the error.
+// bodyReader reads a body until its context is canceled. It records any error, so that it can be
+// distinguished from a server error.
 type bodyReader struct {
 	ctx context.Context
 	r   io.Reader
@@ -120,7 +122,7 @@ func (b *bodyReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// full adds that the disk is full, if it is: SFTP has no number for that.
+// explainDiskFull adds to err whether the server's disk is full, since SFTP has no status code for that.
 func (c *session) full(dir string, needed int64, err error) error {
 	if _, ok := c.HasExtension("statvfs@openssh.com"); !ok || !failure(err) {
 		return err
@@ -131,7 +133,7 @@ func (c *session) full(dir string, needed int64, err error) error {
 	return fmt.Errorf("the server does not say why; a quota can be the reason: %w", err)
 }
 
-// sync makes a file durable, where the server can do that.
+// sync makes a file durable if the server supports fsync.
 func (c *session) sync(f *sftp.File) error {
 	if _, ok := c.HasExtension("fsync@openssh.com"); !ok {
 		return nil
@@ -139,8 +141,7 @@ func (c *session) sync(f *sftp.File) error {
 	return f.Sync()
 }
 
-// mkdirAll makes a folder and what is missing above it, each durable before the
-// next one.
+// mkdirAll creates dir and any missing parents, making each durable before creating the next.
 func (c *session) mkdirAll(dir string) error {
 	info, err := c.Stat(dir)
 	if err == nil && info.IsDir() {
@@ -160,7 +161,7 @@ func (c *session) mkdirAll(dir string) error {
 		if there, look := c.exists(dir); look != nil || !there {
 			return fmt.Errorf("make folder %s: %w", dir, err)
 		}
-		return nil // another writer was faster
+		return nil // another writer created it first
 	}
 	if err := c.Chmod(dir, 0o700); err != nil {
 		return fmt.Errorf("set mode of %s: %w", dir, err)
@@ -173,8 +174,7 @@ func (c *session) mkdirAll(dir string) error {
 	return f.sync()
 }
 
-// folder is an open folder, whose names can be made durable; without a file where the
-// server opens none.
+// dirHandle is a directory opened for syncing. Its file is nil if the server cannot open directories.
 type folder struct {
 	session *session
 	file    *sftp.File

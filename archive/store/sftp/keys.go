@@ -13,22 +13,22 @@ import (
 	"golang.org/x/crypto/ssh/agent"
 )
 
-// keys are what this side shows who it is by. They are read for each connection, so
-// that a key can be changed while the program runs.
+// keys holds the client's SSH keys. They are reloaded for each connection, so that a key can be rotated
+// without a restart.
 type keys struct {
 	signers []ssh.Signer
-	from    []string // where each comes from, for people
-	unread  []string // what is there and of no use, and why
+	from    []string // fingerprint and source of each key, for error messages
+	unread  []string // keys that were found but cannot be used, with the reason
 	agent   net.Conn // nil if there is none
 }
 
 func (k *keys) close() {
 	if k.agent != nil {
-		_ = k.agent.Close() // nothing is written to it
+		_ = k.agent.Close() // no writes are pending
 	}
 }
 
-// defaultKeys are the files in ~/.ssh, in the order in which ssh takes them.
+// defaultKeys lists the key files in ~/.ssh that are tried, in order.
 var defaultKeys = []string{"id_ed25519", "id_ecdsa", "id_rsa"}
 
 func (o Options) keys() (*keys, error) {
@@ -62,7 +62,7 @@ func (o Options) keys() (*keys, error) {
 	return k, nil
 }
 
-// ask takes the keys of an agent.
+// loadAgent adds the keys of the SSH agent that listens on socket.
 func (k *keys) ask(socket string) (err error) {
 	if k.agent, err = net.Dial("unix", socket); err != nil {
 		k.agent = nil
@@ -99,7 +99,7 @@ func (k *keys) add(s ssh.Signer, from string) {
 	k.from = append(k.from, fmt.Sprintf("%s of %s", ssh.FingerprintSHA256(s.PublicKey()), from))
 }
 
-// String says what was tried.
+// String describes the keys that were tried, for error messages.
 func (k *keys) String() string {
 	text := "no key was found: make one by ssh-keygen"
 	if len(k.from) > 0 {
@@ -111,7 +111,7 @@ func (k *keys) String() string {
 	return text
 }
 
-// expand puts the home directory in the place of a "~".
+// expand replaces a leading "~/" with the home directory.
 func expand(file string) (string, error) {
 	rest, ok := strings.CutPrefix(file, "~/")
 	if !ok {

@@ -15,10 +15,10 @@ import (
 	"golang.org/x/crypto/ssh/knownhosts"
 )
 
-// known compares the server's key with those that are known of it.
+// hostVerifier checks the server's host key against known_hosts files.
 type known struct {
 	address string
-	files   []string // where a key is looked for; new ones go into the first
+	files   []string // known_hosts files; errors suggest adding new keys to the first
 	check   ssh.HostKeyCallback
 }
 
@@ -49,8 +49,8 @@ func (s *Store) known() (*known, error) {
 	return k, nil
 }
 
-// algorithms returns the kinds of keys that the server is asked for: where one is
-// known, another of its keys would look like a changed one. Nil means any.
+// algorithms returns the host key algorithms to negotiate, or nil for any. It allows only the key types
+// already known for the server, because a key of another type would look like a changed key.
 func (k *known) algorithms() []string {
 	nobody, err := ssh.NewPublicKey(ed25519.PublicKey(make([]byte, ed25519.PublicKeySize)))
 	if err != nil {
@@ -78,7 +78,7 @@ func (k *known) algorithms() []string {
 	return all
 }
 
-// isAuthority tells whether a line is about certificates, which are keys of every kind.
+// isAuthority reports whether k is a @cert-authority entry, which can vouch for keys of any type.
 func isAuthority(k knownhosts.KnownKey) bool {
 	text, err := os.ReadFile(k.Filename)
 	lines := bytes.Split(text, []byte("\n"))
@@ -86,8 +86,8 @@ func isAuthority(k knownhosts.KnownKey) bool {
 		bytes.HasPrefix(bytes.TrimSpace(lines[k.Line-1]), []byte("@cert-authority"))
 }
 
-// verify is the callback of the SSH client. Its errors say which command makes the
-// key known.
+// verify is the SSH host key callback. For an unknown or changed key, its error includes the shell command
+// that trusts the key.
 func (k *known) verify(address string, remote net.Addr, key ssh.PublicKey) error {
 	err := k.check(address, remote, key)
 	if err == nil {
@@ -112,5 +112,5 @@ func (k *known) verify(address string, remote net.Addr, key ssh.PublicKey) error
 		shown, was.Line, was.Filename, quote(knownhosts.Normalize(address)), quote(was.Filename), add)
 }
 
-// quote makes one word of a shell's command.
+// quote quotes s as a single shell word.
 func quote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }

@@ -10,8 +10,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store/files"
 )
 
-// List implements [store.Store]. A folder is read whole before its first object
-// comes.
+// List implements [store.Store]. It reads each directory completely before yielding its first object.
 func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
 	return store.Listing(prefix, s.options.Observer, func(yield func(store.Object, error) bool) error {
 		read := func(dir string) ([]fs.DirEntry, error) { return s.readDir(ctx, dir) }
@@ -19,7 +18,8 @@ func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) 
 	})
 }
 
-// readDir returns what a folder holds. One that is not there holds nothing.
+// readDir returns the entries of a directory. A missing directory is treated as empty, unless the anchor is
+// missing too.
 func (s *Store) readDir(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 	return try(ctx, s, func(c *session) ([]fs.DirEntry, error) {
 		infos, err := c.list(s.path(dir))
@@ -37,8 +37,8 @@ func (s *Store) readDir(ctx context.Context, dir string) ([]fs.DirEntry, error) 
 	}, nil)
 }
 
-// list returns what a folder holds, all of it: the client takes a connection that
-// breaks off for the folder's end, so one more answer has to come.
+// list returns all entries of a directory. The SFTP client mistakes a broken connection for the end of the
+// directory, so list makes one more request to confirm that the connection is alive.
 func (c *session) list(dir string) ([]fs.FileInfo, error) {
 	infos, err := c.ReadDir(dir)
 	if err != nil {

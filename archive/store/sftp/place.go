@@ -9,11 +9,11 @@ import (
 	"github.com/lsnode/lsnode/archive/store/files"
 )
 
-// errRestless is for a folder that others remove whenever it is made.
+// errDirKeepsVanishing reports that other writers repeatedly removed the object's directory.
 var errRestless = errors.New("its folder is removed again and again")
 
-// place gives what the claim has written its names. While the first one is missing the
-// folder may be empty, and be removed by whoever deleted the last object in it.
+// install renames the claim's staged files into place. It retries if the target directory disappears: until
+// the first rename it may be empty, and a concurrent Delete may prune it.
 func (k *claim) place(key string, hasMeta, fresh bool) error {
 	for range 10 {
 		err := k.placeOnce(key, hasMeta, fresh)
@@ -27,8 +27,8 @@ func (k *claim) place(key string, hasMeta, fresh bool) error {
 	return errRestless
 }
 
-// placeOnce names the metadata first, then the content, which has to be new if fresh;
-// each name is durable before the next step.
+// installOnce renames the metadata into place and then the content, syncing the directory after each. If
+// createOnly is set, the object must not exist.
 func (k *claim) placeOnce(key string, hasMeta, fresh bool) error {
 	dir := k.store.path(parent(key))
 	if err := k.session.mkdirAll(dir); err != nil {
@@ -52,7 +52,7 @@ func (k *claim) placeOnce(key string, hasMeta, fresh bool) error {
 	}
 	rename := k.session.PosixRename
 	if fresh {
-		rename = k.session.Rename // refuses to replace
+		rename = k.session.Rename // never overwrites
 	}
 	if err := rename(k.path(newContent), name); err != nil {
 		if there, look := k.session.exists(name); fresh && failure(err) && look == nil && there {
@@ -63,7 +63,8 @@ func (k *claim) placeOnce(key string, hasMeta, fresh bool) error {
 	return in.sync()
 }
 
-// remove moves a file, if there is one, into the folder of the claim, and removes it there.
+// remove deletes a file, if it exists, by first moving it into the claim's directory. It therefore fails if
+// the claim was broken.
 func (k *claim) remove(name, as string) error {
 	err := k.session.PosixRename(name, k.path(as))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -78,7 +79,7 @@ func (k *claim) remove(name, as string) error {
 	return nil
 }
 
-// held returns errBroken if the claim has been broken.
+// checkHeld returns errBroken if the claim has been broken.
 func (k *claim) held() error {
 	there, err := k.session.exists(k.aside)
 	if err == nil && !there {
@@ -87,14 +88,14 @@ func (k *claim) held() error {
 	return err
 }
 
-// prune removes a folder if it is empty, and so on upwards, and makes that durable.
+// prune removes dir and its parents as long as they are empty, and makes the removal durable.
 func (s *Store) prune(c *session, dir string) error {
 	for dir != "." && c.RemoveDirectory(s.path(dir)) == nil {
 		dir = parent(dir)
 	}
 	in, err := c.folder(s.path(dir))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil // another one has removed it
+		return nil // another writer removed it
 	}
 	if err != nil {
 		return err

@@ -19,9 +19,10 @@ import (
 )
 
 const (
-	// headSize is how much of an object is always read: one packet.
+	// headSize is the number of bytes, one packet's worth, that are read when an object is opened. They are
+	// hashed into its version.
 	headSize = 32 << 10
-	// chunk is how much is asked for at once, in packets.
+	// chunk is the number of bytes that a reader fetches at a time, as pipelined packets.
 	chunk = 1 << 20
 )
 
@@ -64,7 +65,7 @@ func (s *Store) Get(ctx context.Context, key string, offset,
 	return r, f.object, nil
 }
 
-// file is an open object, with its beginning.
+// file is an open object together with its first headSize bytes.
 type file struct {
 	*sftp.File
 	session *session
@@ -72,17 +73,16 @@ type file struct {
 	head    []byte
 }
 
-// close lets the server forget a file; nobody waits for that.
+// close closes the file without waiting for the server.
 func (f *file) close() { f.session.forget(f.File) }
 
-// forget closes a file that was read.
+// closeAsync closes a read-only file in the background.
 func (c *session) forget(f *sftp.File) {
-	go func() { _ = f.Close() }() // ends with the connection at the latest
+	go func() { _ = f.Close() }() // returns at the latest when the connection closes
 }
 
-// open opens an object with the metadata that belongs to it: whoever puts one writes
-// the metadata first, and whoever deletes it removes that last. So if it was the same
-// before and after the object was opened, it is the object's.
+// open opens an object and reads the matching metadata. Put writes the metadata first and Delete removes it
+// last. So if the metadata is the same before and after opening the object, it belongs to that object.
 func (s *Store) open(c *session, key string) (*file, error) {
 	for range 10 {
 		f, settled, err := s.openOnce(c, key)
@@ -99,7 +99,8 @@ func (s *Store) open(c *session, key string) (*file, error) {
 	return nil, errors.New("object is replaced again and again while it is read")
 }
 
-// openOnce returns an open file also with an error, and whether the metadata is its own.
+// openOnce makes one attempt to open an object, and reports whether the metadata is known to belong to it.
+// The caller must close a non-nil file even if there is an error.
 func (s *Store) openOnce(c *session, key string) (f *file, settled bool, err error) {
 	before, err := c.whole(s.path(files.MetaName(key)))
 	if err != nil {
@@ -127,8 +128,8 @@ func (s *Store) openOnce(c *session, key string) (f *file, settled bool, err err
 	return f, true, f.addMeta(after)
 }
 
-// bare looks again whether an object has no metadata. One with metadata that was put after
-// the first look, and deleted before the second one, seemed to have none either time.
+// confirmNoMeta rechecks that an object exists without metadata. An object that was created after the first
+// metadata read and deleted before the second would wrongly appear to have none.
 func (s *Store) bare(c *session, key string) (bool, error) {
 	if there, err := c.exists(s.path(key)); err != nil || !there {
 		return false, err
@@ -137,7 +138,7 @@ func (s *Store) bare(c *session, key string) (bool, error) {
 	return !meta, err
 }
 
-// whole returns the content of a small file, nil if there is none.
+// readFile returns the content of a small file, or nil if it does not exist.
 func (c *session) whole(name string) ([]byte, error) {
 	f, err := c.Open(name)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -155,7 +156,7 @@ func (c *session) whole(name string) ([]byte, error) {
 	return b, readFull(f, b, 0)
 }
 
-// describe reads what tells one content of an object from others.
+// describe sets f.object and f.head from the file's attributes and first bytes.
 func (f *file) describe(key string) error {
 	info, err := f.Stat()
 	if err != nil {
@@ -173,7 +174,8 @@ func (f *file) describe(key string) error {
 	return nil
 }
 
-// addMeta adds the metadata. It knows the time better than SFTP does.
+// addMeta decodes the metadata into f.object. If its timestamp matches the file's modification time, which
+// SFTP truncates to seconds, the more precise timestamp is used.
 func (f *file) addMeta(text []byte) (err error) {
 	if f.object.Meta, err = files.DecodeMeta(text); err != nil {
 		return fmt.Errorf("read %s: %w", files.MetaName(f.object.Key), err)
@@ -184,13 +186,13 @@ func (f *file) addMeta(text []byte) (err error) {
 	return nil
 }
 
-// version tells contents of one object apart.
+// version derives an object's version from its modification time, size and first bytes.
 func version(modified time.Time, size int64, head []byte) string {
 	return fmt.Sprintf("%d-%d-%.8x", modified.Unix(), size, sha256.Sum256(head))
 }
 
-// readFull fills b from an offset on. A file that ends before is one that was cut, or
-// its connection was.
+// readFull fills b from the given offset. An early EOF means that the file was truncated or the connection
+// broke, and is reported as [io.ErrUnexpectedEOF].
 func readFull(f *sftp.File, b []byte, offset int64) error {
 	n, err := f.ReadAt(b, offset)
 	if n == len(b) {
@@ -202,13 +204,13 @@ func readFull(f *sftp.File, b []byte, offset int64) error {
 	return err
 }
 
-// reader reads a part of an object, over more than one connection if need be.
+// reader reads a range of an object, reconnecting if necessary.
 type reader struct {
 	ctx     context.Context
 	store   *Store
 	file    *file
-	have    []byte // read and not yet given
-	at, end int64  // what is left on the server
+	have    []byte // fetched but not yet returned
+	at, end int64  // range that remains to be fetched
 	closed  bool
 }
 
@@ -233,13 +235,14 @@ func (r *reader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// piece is what one request of a reader brings.
+// piece is the result of one fetch by a reader.
 type piece struct {
-	file  *file // maybe another one than before
+	file  *file // differs from the reader's file after a reconnect
 	bytes []byte
 }
 
-// fill reads on, from the same content also after the connection was lost.
+// fill fetches the next chunk. After a reconnect it reopens the object, and returns [store.ErrChanged] if
+// the version differs.
 func (r *reader) fill() error {
 	was, at, size := r.file, r.at, min(chunk, r.end-r.at)
 	got, err := try(r.ctx, r.store, func(c *session) (piece, error) {

@@ -13,23 +13,23 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// session is a connection to the server, for any number of requests at once.
+// session is a connection to the server. It supports concurrent requests.
 type session struct {
 	*sftp.Client
 	conn   *ssh.Client
-	ended  chan struct{} // closed when no request is answered any more
-	reason error         // why; set before ended is closed
+	ended  chan struct{} // closed when the connection has ended
+	reason error         // why the connection ended; set before ended is closed
 }
 
-// watch waits for the end of the session.
+// watch waits for the session to end and records the reason.
 func (c *session) watch() {
-	_ = c.Client.Wait() // the connection knows more
+	_ = c.Client.Wait() // the SSH connection's error is more informative
 	_ = c.conn.Close()
 	c.reason = c.conn.Wait()
 	close(c.ended)
 }
 
-// connect returns the session that there is, or a new one.
+// connect returns the current session, or dials a new one if there is none or it has ended.
 func (s *Store) connect(ctx context.Context) (*session, error) {
 	select {
 	case s.connecting <- struct{}{}:
@@ -105,8 +105,8 @@ func (s *Store) dial(ctx context.Context) (_ *session, err error) {
 	return c, nil
 }
 
-// bounded is a connection that ends when nothing has come for a while: then nobody uses
-// it, or the server is dead or unreachable.
+// timeoutConn is a connection whose reads and writes time out. That closes the session when it is idle or
+// when the server is dead or unreachable.
 type bounded struct {
 	net.Conn
 	timeout time.Duration

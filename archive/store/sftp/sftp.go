@@ -17,34 +17,33 @@ import (
 
 var _ store.Store = (*Store)(nil)
 
-// Options are where the files are, and how the server is spoken to. Host and Path are
-// needed.
+// Options configures the location of a Store and its connection. Host and Path are required.
 type Options struct {
-	User string // default: the user that runs this program
-	Host string // name or address, with :PORT if that is not 22
-	Path string // of the directory; "/~/" at its beginning is the user's home on the server
+	User string // defaults to the user running this process
+	Host string // name or address, with :PORT unless the port is 22
+	Path string // directory; a leading "/~/" means the user's home on the server
 
-	// Key is the file with the private key. Default: the keys of the SSH agent, and
-	// id_ed25519, id_ecdsa and id_rsa in ~/.ssh.
+	// Key is the path of the private key. By default, the SSH agent's keys are used, followed by id_ed25519,
+	// id_ecdsa and id_rsa in ~/.ssh.
 	Key string
-	// KnownHosts is the file with the keys of servers. Default: ~/.ssh/known_hosts
-	// and /etc/ssh/ssh_known_hosts.
+	// KnownHosts is the path of the known_hosts file. By default, ~/.ssh/known_hosts and
+	// /etc/ssh/ssh_known_hosts are used.
 	KnownHosts string
 
-	// Attempts is how often something is tried while the connection fails. Default 6,
-	// which takes about 10 s with the waits between.
+	// Attempts is the maximum number of attempts per operation while the connection keeps failing. The default
+	// is 6.
 	Attempts int
-	// MaxBackoff bounds the wait before something is tried again. Default 5 s.
+	// MaxBackoff is the maximum delay before a retry. The default is 5 s.
 	MaxBackoff time.Duration
-	// Timeout is how long a server may be silent. A connection that nobody uses is
-	// closed after it too. Default 60 s.
+	// Timeout is how long to wait for data from the server. Idle connections are also closed after this time.
+	// The default is 60 s.
 	Timeout time.Duration
-	// Patience is for how long another writer may have an object for itself before it
-	// counts as dead. Default 10 s.
+	// Patience is how long another writer may hold the claim on an object before it is presumed dead and the
+	// claim is broken. The default is 10 s.
 	Patience time.Duration
 
-	// Anchor is the key of an object without which it is not the directory that is meant: nothing but
-	// that one is written there, and what is not found is [store.ErrAway]. Default: any directory is.
+	// Anchor is the key of an object that identifies the directory as the archive. While it is missing, writes
+	// to other keys and failed lookups return [store.ErrAway]. If Anchor is empty, there is no check.
 	Anchor string
 
 	Observer store.Observer // may be nil
@@ -65,7 +64,7 @@ func (o Options) withDefaults() (Options, error) {
 	return o, nil
 }
 
-// Validate returns what is wrong with the options, if anything is.
+// Validate returns an error if the options are invalid.
 func (o Options) Validate() error {
 	switch {
 	case o.Host == "":
@@ -78,18 +77,18 @@ func (o Options) Validate() error {
 	return nil
 }
 
-// Store keeps objects as files below a directory of one server.
+// Store is a [store.Store] that holds objects as files under a directory on one server.
 type Store struct {
 	options Options
 	address string // host:port
-	root    string // of the directory, as the server is told
+	root    string // directory path as sent to the server
 
-	connecting chan struct{} // holds one value while somebody looks at session
-	session    *session      // the last one; guarded by connecting
-	sweep      sync.Once     // of what crashed writers left behind
+	connecting chan struct{} // semaphore that guards session; unlike a mutex, waiting can be canceled
+	session    *session      // most recent session; guarded by connecting
+	sweep      sync.Once     // removes leftovers of crashed writers
 }
 
-// New returns a store. It reads no file and asks nothing of the server yet.
+// New returns a Store. It does not read key files or contact the server.
 func New(o Options) (*Store, error) {
 	if err := o.Validate(); err != nil {
 		return nil, fmt.Errorf("open SFTP: %w", err)
@@ -102,7 +101,7 @@ func New(o Options) (*Store, error) {
 	if _, _, err := net.SplitHostPort(o.Host); err != nil {
 		s.address = net.JoinHostPort(strings.Trim(o.Host, "[]"), "22")
 	}
-	// A path that does not begin with "/" begins at the user's home.
+	// The server resolves relative paths against the user's home directory.
 	if s.root == "/~" {
 		s.root = "."
 	}
@@ -119,5 +118,5 @@ func (s *Store) URL() string {
 // Directory implements [store.Store].
 func (s *Store) Directory() bool { return true }
 
-// path returns where something below the directory is, as the server is told.
+// path returns the server path of a name relative to the store's directory.
 func (s *Store) path(name string) string { return path.Join(s.root, name) }

@@ -42,7 +42,7 @@ func serve(t *testing.T, command string) *sshserver.Server {
 	return s
 }
 
-// options are for a directory on a server that knows the keys.
+// options returns options for dir on server s, with a key and known_hosts file that work for it.
 func options(s *sshserver.Server, dir string) sftp.Options {
 	return sftp.Options{User: s.User(), Host: s.Address(), Path: dir, Key: s.KeyFile(), KnownHosts: s.KnownHostsFile()}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster/sshserver"
 )
 
-// says fails the test unless err holds all the words.
+// wantErrorContains fails the test unless the message of err contains all the words.
 func says(t *testing.T, err error, words ...string) {
 	t.Helper()
 	for _, word := range words {
@@ -25,7 +25,7 @@ func says(t *testing.T, err error, words ...string) {
 	}
 }
 
-// commandIn cuts the command out of an error that ends with one.
+// commandIn returns the shell command suggested at the end of an error message.
 func commandIn(t *testing.T, err error) string {
 	t.Helper()
 	_, command, ok := strings.Cut(err.Error(), "run: ")
@@ -35,8 +35,7 @@ func commandIn(t *testing.T, err error) string {
 	return command
 }
 
-// Nothing is said to a server whose key nobody has checked; the command of the error
-// makes it known, also in place of an old key.
+// An unknown or changed host key is rejected, and the command suggested in the error makes the key trusted.
 func TestHostKey(t *testing.T) {
 	server := serve(t, "internal-sftp")
 	o := options(server, t.TempDir())
@@ -66,7 +65,7 @@ func TestHostKey(t *testing.T) {
 	follow(changed)
 }
 
-// A key that the server does not let in is named, and no other attempt is made.
+// If the server rejects the client's key, the error names the key and there is no retry.
 func TestWrongKey(t *testing.T) {
 	server := serve(t, "internal-sftp")
 	o := options(server, t.TempDir())
@@ -87,7 +86,7 @@ func TestWrongKey(t *testing.T) {
 	}
 }
 
-// Without a named key the agent's are taken, and those in ~/.ssh.
+// If no key is configured, keys from the SSH agent and ~/.ssh are used.
 func TestKeysFound(t *testing.T) {
 	server := serve(t, "internal-sftp")
 	home := t.TempDir()
@@ -132,9 +131,9 @@ func TestKeysFound(t *testing.T) {
 	}
 	defer func() {
 		_ = agent.Process.Kill()
-		_ = agent.Wait() // killed
+		_ = agent.Wait() // reports the kill signal
 	}()
-	if _, err := out.Read(make([]byte, 1)); err != nil { // it speaks once it listens
+	if _, err := out.Read(make([]byte, 1)); err != nil { // the agent prints a line once it is listening
 		t.Fatal(err)
 	}
 	t.Setenv("SSH_AUTH_SOCK", filepath.Join(home, "agent"))
@@ -144,7 +143,7 @@ func TestKeysFound(t *testing.T) {
 	}
 }
 
-// A server without SFTP, or without what is needed of it, is told from others by words.
+// If the server lacks SFTP or a required extension, the error names what is missing.
 func TestServerLacks(t *testing.T) {
 	for command, want := range map[string]string{
 		"internal-sftp -P posix-rename": "posix-rename@openssh.com",

@@ -15,9 +15,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// try runs f with a session, and again with another one while only the connection
-// fails. It returns as soon as ctx ends: f, which has to look at ctx between its requests,
-// then ends by itself, and late gets what it returns; nil does nothing.
+// withRetry calls f with a session and retries with backoff after a lost connection or a broken claim. It
+// returns as soon as ctx is canceled. In that case f, which must check ctx between requests, finishes in
+// the background, and a successful result is passed to cleanup unless that is nil.
 func try[T any](ctx context.Context, s *Store, f func(*session) (T, error), late func(T)) (T, error) {
 	for failed := 1; ; failed++ {
 		v, err := await(ctx, func() (v T, err error) {
@@ -37,7 +37,7 @@ func try[T any](ctx context.Context, s *Store, f func(*session) (T, error), late
 	}
 }
 
-// await returns what f returns, or the cause of ctx's end.
+// await runs f in a goroutine and returns its result, or the cause if ctx is canceled first.
 func await[T any](ctx context.Context, f func() (T, error), late func(T)) (v T, err error) {
 	if err := context.Cause(ctx); err != nil {
 		return v, err
@@ -47,7 +47,7 @@ func await[T any](ctx context.Context, f func() (T, error), late func(T)) (v T, 
 		err error
 	}
 	done := make(chan result)
-	// Its requests end at the latest with the connection, after Options.Timeout.
+	// The goroutine cannot leak: an unresponsive connection closes after Options.Timeout.
 	go func() {
 		v, err := f()
 		select {
@@ -66,7 +66,7 @@ func await[T any](ctx context.Context, f func() (T, error), late func(T)) (v T, 
 	}
 }
 
-// explain ends a session whose connection has failed, and says why that was.
+// explain closes the session if err is a connection failure, and adds the reason to err.
 func (c *session) explain(err error) error {
 	if !lost(err) {
 		return err
@@ -79,25 +79,25 @@ func (c *session) explain(err error) error {
 	return fmt.Errorf("%w (%v)", err, c.reason)
 }
 
-// refused is an error that no other attempt changes: one side does not trust the other.
+// trustError reports a failure of authentication or host key verification. It is not retried.
 type refused struct{ error }
 
 func (r refused) Unwrap() error { return r.error }
 
 func refuse(format string, args ...any) error { return refused{fmt.Errorf(format, args...)} }
 
-// bodyError is an error of what should be put.
+// bodyError wraps an error from reading the body to upload.
 type bodyError struct{ error }
 
 func (b bodyError) Unwrap() error { return b.error }
 
-// errBroken says that another writer has taken a claim away.
+// errBroken means that another writer has broken this writer's claim.
 var errBroken = errors.New("another writer took this one for dead")
 
-// transient tells whether another attempt may help.
+// transient reports whether a retry may succeed.
 func transient(err error) bool { return lost(err) || errors.Is(err, errBroken) }
 
-// lost tells whether an error is the connection's, and not an answer of the server.
+// isConnLost reports whether err is a connection failure, as opposed to a server response or a local error.
 func lost(err error) bool {
 	if failure(err) || own(err) {
 		return false
@@ -107,21 +107,21 @@ func lost(err error) bool {
 		errors.Is(err, io.ErrClosedPipe) || errors.Is(err, net.ErrClosed) || errors.As(err, &network)
 }
 
-// own tells whether an error comes from this side.
+// isLocalError reports whether err is a trustError or a bodyError.
 func own(err error) bool {
 	var trust refused
 	var body bodyError
 	return errors.As(err, &trust) || errors.As(err, &body)
 }
 
-// failure tells whether an error is the one by which SFTP says everything for which
-// it has no number: a name that is taken, a folder that is not empty, a full disk.
+// isStatusError reports whether err is a raw SFTP status. That is typically the generic failure used for
+// everything without its own code, such as an existing name, a non-empty directory or a full disk.
 func failure(err error) bool {
 	var answer *sftp.StatusError
 	return errors.As(err, &answer)
 }
 
-// classify adds what a caller branches on, if it was the server that answered.
+// classify wraps a permission error from the server with [store.ErrDenied].
 func (s *Store) classify(err error) error {
 	if !errors.Is(err, fs.ErrPermission) || own(err) {
 		return err

@@ -14,7 +14,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store/files"
 )
 
-// Names in the folder of a claim.
+// File names in a claim's directory.
 const (
 	newContent = "content"
 	newMeta    = "meta"
@@ -22,7 +22,7 @@ const (
 	oldMeta    = "old-meta"
 )
 
-// deletesAtOnce are done at the same time: each takes several requests.
+// maxConcurrentDeletes is the number of deletes that run in parallel, since each takes several round trips.
 const deletesAtOnce = 8
 
 // Put implements [store.Store].
@@ -38,7 +38,7 @@ func (s *Store) Put(ctx context.Context, key string, body store.Body, meta store
 		return err
 	}
 	err = s.change(ctx, key, func(c *session, k *claim) error {
-		// Before all is written: whoever comes late need not.
+		// Check early, to avoid uploading the whole body if the key already exists.
 		if there, err := c.exists(s.path(key)); err != nil || there {
 			return cmp.Or(err, store.ErrExists)
 		}
@@ -76,7 +76,7 @@ func (s *Store) Replace(ctx context.Context, key, old string, content []byte, me
 	if err != nil {
 		return "", err
 	}
-	versions := make(chan string, 1) // of the attempt that succeeds
+	versions := make(chan string, 1) // receives the version written by the successful attempt
 	err = s.change(ctx, key, func(c *session, k *claim) error {
 		at := time.Now()
 		if err := k.write(ctx, newContent, store.Bytes(content), at); err != nil {
@@ -118,7 +118,8 @@ func (s *Store) Replace(ctx context.Context, key, old string, content []byte, me
 	return <-versions, nil
 }
 
-// current returns the version of an object and its time; "" if there is none.
+// current returns an object's version and modification time. The version is "" if the object does not
+// exist.
 func (s *Store) current(c *session, key string) (string, time.Time, error) {
 	opened, err := c.Open(s.path(key))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -135,7 +136,7 @@ func (s *Store) current(c *session, key string) (string, time.Time, error) {
 	return f.object.Version, f.object.Modified, nil
 }
 
-// Delete implements [store.Store]. Folders that become empty are removed.
+// Delete implements [store.Store]. It also removes directories that become empty.
 func (s *Store) Delete(ctx context.Context, keys ...string) (err error) {
 	if err := store.CheckKeys(keys); err != nil {
 		return err
@@ -154,7 +155,7 @@ func (s *Store) Delete(ctx context.Context, keys ...string) (err error) {
 	return all.Wait()
 }
 
-// delete removes one object. The content goes first: see Store.open.
+// delete removes one object. It removes the content before the metadata, which Store.open relies on.
 func (s *Store) delete(ctx context.Context, key string) error {
 	there, err := try(ctx, s, func(c *session) (bool, error) {
 		info, err := c.Lstat(s.path(key))
@@ -180,9 +181,10 @@ func (s *Store) delete(ctx context.Context, key string) error {
 	})
 }
 
-// change runs f with a new claim, which f takes once it has written what it needs.
+// withClaim calls f with a new claim and releases it afterwards, retrying as withRetry does. The function f
+// must acquire the claim after staging its files.
 func (s *Store) change(ctx context.Context, key string, f func(*session, *claim) error) error {
-	var before *claim // of the last attempt
+	var before *claim // claim of the previous attempt
 	_, err := try(ctx, s, func(c *session) (struct{}, error) {
 		if before != nil {
 			before.abandon(c, key)

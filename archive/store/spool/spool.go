@@ -15,21 +15,21 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// Store is another store, of whose objects everything that [Store.Get] has read
-// to its end is kept. It is for objects that are never replaced. Its methods may
-// be called at once; one process uses a directory at a time.
+// Store wraps another store and caches every range from [Store.Get] that is read to its end. It is only
+// suitable for objects that are never replaced. It is safe for concurrent use, but only one process may use
+// a directory at a time.
 type Store struct {
 	store.Store
 	dir string
 }
 
-// Open returns a store that keeps what it reads of another one in dir, which is
-// made if it is not there. What an earlier one has kept there is of use.
+// Open returns a store that caches reads from s in dir, creating dir if necessary. It reuses the entries
+// already in dir.
 func Open(s store.Store, dir string) (*Store, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("open spool: %w", err)
 	}
-	cut, err := filepath.Glob(filepath.Join(dir, "*", "part-*")) // what a crash has left
+	cut, err := filepath.Glob(filepath.Join(dir, "*", "part-*")) // partial files left by a crash
 	for _, path := range cut {
 		err = errors.Join(err, os.Remove(path))
 	}
@@ -39,7 +39,7 @@ func Open(s store.Store, dir string) (*Store, error) {
 	return &Store{Store: s, dir: dir}, nil
 }
 
-// Remove removes what is kept. Nothing is being read.
+// Remove deletes the cache directory. No reads may be in progress.
 func (s *Store) Remove() error {
 	if err := os.RemoveAll(s.dir); err != nil {
 		return fmt.Errorf("remove spool: %w", err)
@@ -61,12 +61,12 @@ func (s *Store) Get(ctx context.Context, key string, offset, length int64) (io.R
 	}
 	k, err := newKeeper(r, dir, path, object, span(object, offset, length))
 	if err != nil {
-		return r, object, nil // read without being kept: the disk may be full
+		return r, object, nil // read without caching; the disk may be full
 	}
 	return k, object, nil
 }
 
-// span returns how many bytes a read gives.
+// span returns the number of bytes that a read of this range returns.
 func span(object store.Object, offset, length int64) int64 {
 	rest := max(object.Size-offset, 0)
 	if length < 0 {
@@ -75,7 +75,7 @@ func span(object store.Object, offset, length int64) int64 {
 	return min(length, rest)
 }
 
-// kept opens what was kept of a read, if it is all there.
+// openCached opens the cache file for a range, if it exists and has the expected size.
 func kept(path, key string, offset, length int64) (*os.File, store.Object, bool) {
 	var object store.Object
 	text, err := os.ReadFile(filepath.Join(filepath.Dir(path), "object.json"))
@@ -93,13 +93,13 @@ func kept(path, key string, offset, length int64) (*os.File, store.Object, bool)
 	return f, object, true
 }
 
-// keeper copies what is read from r, and puts it at path once it is all there.
-// Whether that succeeds is no matter to who reads.
+// cachingReader copies the bytes it reads to a temporary file, which it renames to path once complete.
+// Caching errors do not affect the caller.
 type keeper struct {
 	io.ReadCloser
 	path string
-	tmp  *os.File // nil: not kept
-	left int64    // bytes that are still to come
+	tmp  *os.File // nil once caching has finished or failed
+	left int64    // bytes not yet read
 }
 
 func newKeeper(r io.ReadCloser, dir, path string, object store.Object, length int64) (*keeper, error) {
@@ -120,10 +120,10 @@ func newKeeper(r io.ReadCloser, dir, path string, object store.Object, length in
 	return k, nil
 }
 
-// replace writes a small file in one step.
+// writeIfAbsent atomically writes a small file, unless it already exists.
 func replace(path string, text []byte) error {
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
-		return err // of an earlier read: objects don't change
+		return err // nil if an earlier read wrote it; objects never change
 	}
 	tmp, err := os.CreateTemp(filepath.Dir(path), "part-*")
 	if err != nil {
@@ -139,7 +139,7 @@ func replace(path string, text []byte) error {
 	return err
 }
 
-// Read reads, and keeps what it has read.
+// Read implements [io.Reader] and copies the data to the cache.
 func (k *keeper) Read(p []byte) (int, error) {
 	n, err := k.ReadCloser.Read(p)
 	k.left -= int64(n)
@@ -161,7 +161,7 @@ func (k *keeper) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Close ends the read; what was not read to its end is not kept.
+// Close closes the underlying reader and discards an incomplete cache file.
 func (k *keeper) Close() error {
 	k.drop()
 	return k.ReadCloser.Close()

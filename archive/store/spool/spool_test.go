@@ -13,7 +13,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store/spool"
 )
 
-// get reads up to limit bytes of what a Get gives; below zero: all.
+// get calls Get and reads up to limit bytes, or all of them if limit is negative.
 func get(t *testing.T, s store.Store, key string, offset, length, limit int64) ([]byte, store.Object) {
 	t.Helper()
 	r, object, err := s.Get(t.Context(), key, offset, length)
@@ -31,8 +31,8 @@ func get(t *testing.T, s store.Store, key string, offset, length, limit int64) (
 	return b, object
 }
 
-// What was read to its end is not asked for again, also by a later process; what
-// was not, is.
+// A range that was read completely is served from the cache, even after reopening. A partially read range
+// is fetched again.
 func TestGet(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
@@ -57,7 +57,7 @@ func TestGet(t *testing.T) {
 	}
 	reads := []struct{ offset, length int64 }{{0, -1}, {0, 10}, {5, 1000}, {99_990, 100}, {99_990, -1}, {100_000, 5}, {200_000, -1}}
 	s := open()
-	get(t, s, "a/b.ltx", 0, -1, 50_000) // cut off: not kept
+	get(t, s, "a/b.ltx", 0, -1, 50_000) // a partial read is not cached
 	gone := errors.New("gone")
 	memory.Inject(store.Fault{Kind: store.KindGet, Err: gone})
 	if _, _, err := s.Get(t.Context(), "a/b.ltx", 0, -1); !errors.Is(err, gone) {
@@ -78,7 +78,8 @@ func TestGet(t *testing.T) {
 		if got, _ := get(t, s, "a/empty", 0, -1, -1); len(got) != 0 {
 			t.Errorf("empty: %d bytes", len(got))
 		}
-		memory.Inject(store.Fault{Kind: store.KindGet, Err: gone}) // the second time it is another process, and the store is gone
+		// The second round simulates a new process while the store is unavailable.
+		memory.Inject(store.Fault{Kind: store.KindGet, Err: gone})
 		s = open()
 	}
 	if _, _, err := s.Get(t.Context(), "a/b.ltx", 1, 10); !errors.Is(err, gone) {
@@ -92,8 +93,7 @@ func TestGet(t *testing.T) {
 	}
 }
 
-// Damaged leftovers of a crash are dropped, or given as what they are: whoever
-// reads compares checksums.
+// Truncated cache files left by a crash are ignored, and partial files are removed.
 func TestLeftovers(t *testing.T) {
 	memory, dir := store.NewMemory(nil), t.TempDir()
 	if err := memory.Put(t.Context(), "k", store.Bytes([]byte("content")), nil); err != nil {

@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// RunAnchored checks a store of files below path, a directory of this machine, that is there only with
-// the object "anchor": its disk is mounted, not mounted, and mounted again.
+// RunAnchored tests a file-based store whose anchor is the object "anchor" and whose directory is the local
+// path. It simulates unmounting and remounting the disk.
 func RunAnchored(t *testing.T, path string, s store.Store) {
 	put := func(key string) error { return s.Put(t.Context(), key, store.Bytes([]byte("x")), store.Meta{"n": "1"}) }
 	away := func(when string) {

@@ -1,9 +1,9 @@
-// Package storetest is the suite that every store of package store passes.
+// Package storetest provides the conformance suite that every store.Store implementation must pass.
 //
 //	func TestConformance(t *testing.T) {
-//		storetest.Run(t, func(t *testing.T) store.Store { … })
+//		storetest.Run(t, func(t *testing.T) (first, second store.Store) { … }, storetest.Options{})
 //	}
 //
-// It tests what callers can rely on, by the contract of store.Store alone; what
-// goes wrong inside of one kind of store is for that one's own tests.
+// It tests only the store.Store contract. Failure modes specific to one implementation belong in that
+// implementation's tests.
 package storetest

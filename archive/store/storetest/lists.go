@@ -107,7 +107,7 @@ func (s suite) listMany(t *testing.T) {
 	defer cancel()
 	var err error
 	for _, err = range second.List(ctx, "", "", false) {
-		cancel() // at the latest for the next page
+		cancel() // must take effect by the next page at the latest
 	}
 	expect(t, "list on", err, context.Canceled)
 	if err := second.Delete(t.Context(), append(want, "db/0001/x")...); err != nil {
@@ -118,7 +118,7 @@ func (s suite) listMany(t *testing.T) {
 	}
 }
 
-// listFolders has more folders than one page takes.
+// listFolders tests delimited listings with many directories.
 func (s suite) listFolders(t *testing.T) {
 	first, second := s.open(t)
 	n := s.Many / 10
@@ -161,7 +161,8 @@ func (s suite) delete(t *testing.T) {
 	}
 }
 
-// keys asks for what no store takes; nothing may come of it.
+// keys checks that invalid keys, prefixes and metadata are rejected without effect, and that unusual valid
+// keys work.
 func (s suite) keys(t *testing.T) {
 	st, _ := s.open(t)
 	ctx := t.Context()
@@ -230,7 +231,7 @@ func (s suite) canceled(t *testing.T) {
 	expect(t, "read on", errors.Join(err, r.Close()), context.Canceled)
 }
 
-// broken is a body that cannot be read beyond some byte.
+// failingBody is a body whose reads fail after the first good bytes.
 type broken struct{ size, good int64 }
 
 var errBroken = errors.New("disk is broken")

@@ -7,7 +7,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// now: a store tells the time, again and again, and keeps no more than one object for it; a directory has none.
+// now checks that store.Now returns plausible, non-decreasing times (zero for a directory) and leaves at
+// most one object behind.
 func (s suite) now(t *testing.T) {
 	first, second := s.open(t)
 	var last time.Time

@@ -14,17 +14,16 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// Options are what a kind of store needs told.
+// Options adapts the suite to a store implementation.
 type Options struct {
-	// Large is the size of the object that is put as a large one; default 1 MiB.
+	// Large is the object size for the large-object tests. The default is 1 MiB.
 	Large int64
-	// Many is the number of objects of the lists; default 1100, more than one page.
+	// Many is the number of objects in the long-listing tests. The default is 1100, which exceeds one S3 page.
 	Many int
 }
 
-// Run tests stores of one kind. open returns an empty one, which is used by one
-// subtest; what it holds must be seen by a second one opened by reopen, which is
-// what another process would open (the same one for a store in memory).
+// Run runs the conformance suite. Each subtest calls open, which must return two handles to the same empty
+// store, as two processes would open it. For an in-memory store they may be identical.
 func Run(t *testing.T, open func(t *testing.T) (first, second store.Store), o Options) {
 	if o.Large == 0 {
 		o.Large = 1 << 20
@@ -57,7 +56,7 @@ type suite struct {
 	Options
 }
 
-// content returns n bytes that are the same in each run and do not repeat.
+// content returns n deterministic pseudo-random bytes.
 func content(n int64) []byte {
 	b := make([]byte, n)
 	rand.NewChaCha8([32]byte{1}).Read(b)
@@ -139,7 +138,7 @@ func (s suite) roundTrip(t *testing.T) {
 	expect(t, "get folder", err, store.ErrNotFound)
 }
 
-// A store may say of no metadata either nil or an empty map.
+// sameMeta reports whether a and b are equal, treating nil and empty as the same.
 func sameMeta(a, b store.Meta) bool { return len(a) == len(b) && maps.Equal(a, b) }
 
 func (s suite) createOnly(t *testing.T) {
@@ -161,7 +160,7 @@ func (s suite) createOnly(t *testing.T) {
 	}
 }
 
-// race runs n functions at once and returns their errors.
+// race calls f concurrently for 0 through n-1 and returns the errors.
 func race(n int, f func(i int) error) []error {
 	errs := make([]error, n)
 	start, done := make(chan struct{}), make(chan struct{})
@@ -238,8 +237,8 @@ func (s suite) replace(t *testing.T) {
 	expect(t, "replace by too much", err, store.ErrKey)
 }
 
-// Every writer adds its mark to what it has read: with one lost update a mark
-// would be missing.
+// replaceRace has concurrent writers each append a mark by read-modify-write. A lost update shows as a
+// missing mark.
 func (s suite) replaceRace(t *testing.T) {
 	first, second := s.open(t)
 	ctx := t.Context()
@@ -333,7 +332,7 @@ func (s suite) ranges(t *testing.T) {
 	expect(t, "get from before the start", err, store.ErrKey)
 }
 
-// Whoever sees an object sees its metadata too, at any instant.
+// visibleWithMeta checks that a concurrent reader never sees an object without its metadata.
 func (s suite) visibleWithMeta(t *testing.T) {
 	writer, reader := s.open(t)
 	done := make(chan error, 1)
