@@ -12,12 +12,12 @@ import (
 
 // Some servers return the common prefix that a listing should start after. List must skip it.
 func TestListAfterFolder(t *testing.T) {
-	const answer = `<?xml version="1.0" encoding="UTF-8"?><ListBucketResult><IsTruncated>false</IsTruncated>
+	const response = `<?xml version="1.0" encoding="UTF-8"?><ListBucketResult><IsTruncated>false</IsTruncated>
 <Contents><Key>PREFIX/marker/</Key><Size>0</Size></Contents><Contents><Key>PREFIX/c</Key><Size>1</Size></Contents>
 <CommonPrefixes><Prefix>PREFIX/a/</Prefix></CommonPrefixes><CommonPrefixes><Prefix>PREFIX/b/</Prefix></CommonPrefixes></ListBucketResult>`
 	prefix := ""
 	fake := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		_, _ = io.WriteString(w, strings.ReplaceAll(answer, "PREFIX", prefix)) // a write error would show in the listing
+		_, _ = io.WriteString(w, strings.ReplaceAll(response, "PREFIX", prefix)) // a write error would show in the listing
 	}))
 	defer fake.Close()
 	o := options(fake.URL)
@@ -35,7 +35,7 @@ func TestListAfterFolder(t *testing.T) {
 }
 
 // listV1Handler emulates a server that supports only version 1 of ListObjects, with two keys per page.
-func firstVersion(keys []string, refuses bool) http.HandlerFunc {
+func listV1Handler(keys []string, refuses bool) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		q := r.URL.Query()
 		if refuses && q.Has("list-type") {
@@ -66,7 +66,7 @@ func firstVersion(keys []string, refuses bool) http.HandlerFunc {
 func TestFirstVersionOfLists(t *testing.T) {
 	for _, refuses := range []bool{false, true} {
 		var keys []string
-		fake := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { firstVersion(keys, refuses)(w, r) }))
+		fake := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { listV1Handler(keys, refuses)(w, r) }))
 		defer fake.Close()
 		o := options(fake.URL)
 		for _, key := range strings.Fields("a/1 a/2 a/3 b c/1 d e") {

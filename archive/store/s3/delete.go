@@ -18,7 +18,7 @@ import (
 )
 
 // maxDeleteBatch is the maximum number of objects deleted by one request.
-const deletes = 1000
+const maxDeleteBatch = 1000
 
 // Delete implements [store.Store].
 func (s *Store) Delete(ctx context.Context, keys ...string) error {
@@ -28,9 +28,9 @@ func (s *Store) Delete(ctx context.Context, keys ...string) error {
 	if len(keys) == 1 {
 		return s.deleteOne(ctx, keys[0])
 	}
-	for batch := range slices.Chunk(keys, deletes) {
+	for batch := range slices.Chunk(keys, maxDeleteBatch) {
 		err := s.deleteMany(ctx, batch)
-		if singly(err) {
+		if batchDeleteUnsupported(err) {
 			err = exchange.Each(ctx, len(batch), func(ctx context.Context, i int) error { return s.deleteOne(ctx, batch[i]) })
 		}
 		if err != nil {
@@ -50,7 +50,7 @@ func (s *Store) deleteOne(ctx context.Context, key string) error {
 
 // batchDeleteUnsupported reports whether err suggests that the server can delete only one object per
 // request.
-func singly(err error) bool {
+func batchDeleteUnsupported(err error) bool {
 	switch status(err) {
 	case http.StatusBadRequest, http.StatusMethodNotAllowed, http.StatusNotImplemented:
 		return !errors.Is(err, store.ErrDenied)

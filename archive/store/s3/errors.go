@@ -21,7 +21,7 @@ const (
 
 // deniedCodes holds the error codes with which servers reject credentials under a status other than 401 or
 // 403.
-var denied = map[string]bool{
+var deniedCodes = map[string]bool{
 	"ExpiredToken": true, "InvalidToken": true, "TokenRefreshRequired": true, "InvalidAccessKeyId": true,
 	"AuthorizationHeaderMalformed": true,
 	"XAdminUserNotFound":           true, // Versity gateway
@@ -29,16 +29,16 @@ var denied = map[string]bool{
 
 // status returns the HTTP status of the response that caused err, or 0.
 func status(err error) int {
-	if answer, ok := errors.AsType[*smithyhttp.ResponseError](err); ok {
-		return answer.HTTPStatusCode()
+	if response, ok := errors.AsType[*smithyhttp.ResponseError](err); ok {
+		return response.HTTPStatusCode()
 	}
 	return 0
 }
 
 // code returns the server's error code for err, or "".
 func code(err error) string {
-	if answer, ok := errors.AsType[smithy.APIError](err); ok {
-		return answer.ErrorCode()
+	if response, ok := errors.AsType[smithy.APIError](err); ok {
+		return response.ErrorCode()
 	}
 	return ""
 }
@@ -53,10 +53,10 @@ func (s *Store) classify(err error) error {
 	if err == nil {
 		return nil
 	}
-	wrong := func(sentinel error) error { return fmt.Errorf("%w: %w", sentinel, err) }
+	wrap := func(sentinel error) error { return fmt.Errorf("%w: %w", sentinel, err) }
 	switch {
-	case denied[code(err)]:
-		return wrong(store.ErrDenied)
+	case deniedCodes[code(err)]:
+		return wrap(store.ErrDenied)
 	case code(err) == codeNoBucket:
 		return fmt.Errorf("%w: %s: %w", store.ErrNoBucket, s.options.Bucket, err)
 	}
@@ -65,13 +65,13 @@ func (s *Store) classify(err error) error {
 	}
 	switch status(err) {
 	case http.StatusUnauthorized, http.StatusForbidden:
-		return wrong(store.ErrDenied)
+		return wrap(store.ErrDenied)
 	case http.StatusNotFound:
-		return wrong(store.ErrNotFound)
+		return wrap(store.ErrNotFound)
 	case http.StatusMovedPermanently, http.StatusTemporaryRedirect:
 		return fmt.Errorf("bucket %s is in another region: add region=… to the URL: %w", s.options.Bucket, err)
 	case http.StatusPreconditionFailed:
-		return wrong(store.ErrChanged)
+		return wrap(store.ErrChanged)
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
 		return &store.BusyError{After: retryAfter(err), Err: err}
 	}
@@ -80,14 +80,14 @@ func (s *Store) classify(err error) error {
 
 // retryAfter returns the Retry-After delay of the response that caused err, or 0.
 func retryAfter(err error) time.Duration {
-	if answer, ok := errors.AsType[*smithyhttp.ResponseError](err); ok && answer.Response != nil {
-		return exchange.RetryAfter(answer.Response.Header)
+	if response, ok := errors.AsType[*smithyhttp.ResponseError](err); ok && response.Response != nil {
+		return exchange.RetryAfter(response.Response.Header)
 	}
 	return 0
 }
 
 // classifyCreate is classify for a create-only write, where a failed precondition means [store.ErrExists].
-func (s *Store) created(err error) error {
+func (s *Store) classifyCreate(err error) error {
 	if status(err) == http.StatusPreconditionFailed {
 		return fmt.Errorf("%w: %w", store.ErrExists, err)
 	}

@@ -18,20 +18,20 @@ const (
 	etagsBare
 )
 
-func bare(etag string) string { return strings.Trim(etag, `"`) }
+func unquote(etag string) string { return strings.Trim(etag, `"`) }
 
 // format returns etag in the form that the server is known to expect, or unchanged.
-func (e *etags) written(etag string) string {
+func (e *etags) format(etag string) string {
 	if e.form.Load() == etagsBare {
-		return bare(etag)
+		return unquote(etag)
 	}
 	return etag
 }
 
 // mayNeedUnquoting reports whether the server may have rejected etag only because of its quotes.
-func (e *etags) doubtful(etag string) bool {
-	return e.form.Load() == etagsUnknown && bare(etag) != etag
+func (e *etags) mayNeedUnquoting(etag string) bool {
+	return e.form.Load() == etagsUnknown && unquote(etag) != etag
 }
 
 // setForm records the form that the server accepted, unless it is already known.
-func (e *etags) learn(form int32) { e.form.CompareAndSwap(etagsUnknown, form) }
+func (e *etags) setForm(form int32) { e.form.CompareAndSwap(etagsUnknown, form) }

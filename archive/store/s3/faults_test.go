@@ -59,7 +59,7 @@ func read(t *testing.T, s store.Store, key string) ([]byte, store.Object, error)
 }
 
 // keys clears the proxy's faults and returns all keys in the store.
-func keys(t *testing.T, p *s3server.Proxy, s store.Store) []string {
+func credentialReloader(t *testing.T, p *s3server.Proxy, s store.Store) []string {
 	t.Helper()
 	p.Set(s3server.Faults{})
 	var all []string
@@ -94,7 +94,7 @@ func TestRandomErrors(t *testing.T) {
 	if err := s.Delete(t.Context(), "a", "b/c"); err != nil {
 		t.Error(err)
 	}
-	if got := strings.Join(keys(t, p, s), " "); got != "cluster.json large" {
+	if got := strings.Join(credentialReloader(t, p, s), " "); got != "cluster.json large" {
 		t.Errorf("keys %s", got)
 	}
 }
@@ -121,7 +121,7 @@ func TestErrorClasses(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			p, s := proxied(t, func(o *s3.Options) { o.Attempts = 3 })
 			all := []error{store.ErrNotFound, store.ErrExists, store.ErrChanged, store.ErrDenied, store.ErrNoBucket, store.ErrUnconditional}
-			look := func(what string, err error) {
+			checkErr := func(what string, err error) {
 				t.Helper()
 				if err == nil {
 					t.Errorf("%s: no error", what)
@@ -135,22 +135,22 @@ func TestErrorClasses(t *testing.T) {
 			fault := s3server.Faults{Answers: []s3server.Answer{tt.answer}, Rate: 1}
 			p.Set(fault)
 			err := s.Put(t.Context(), "small", store.Bytes(body(100)), nil)
-			look("put", err)
+			checkErr("put", err)
 			if n := p.Counts()[http.MethodPut].Requests; tt.attempts != 0 && n != tt.attempts {
 				t.Errorf("%d attempts, want %d", n, tt.attempts)
 			}
-			look("put large", s.Put(t.Context(), "large", store.Bytes(body(6<<20)), nil))
+			checkErr("put large", s.Put(t.Context(), "large", store.Bytes(body(6<<20)), nil))
 			_, err = s.Replace(t.Context(), "small", "", body(100), nil)
-			look("replace", err)
+			checkErr("replace", err)
 			_, _, err = s.Get(t.Context(), "small", 0, -1)
-			look("get", err)
+			checkErr("get", err)
 			for _, err := range s.List(t.Context(), "", "", false) {
-				look("list", err)
+				checkErr("list", err)
 			}
-			look("delete", s.Delete(t.Context(), "small"))
-			look("delete two", s.Delete(t.Context(), "small", "other"))
-			look("check", store.Check(t.Context(), s))
-			if got := keys(t, p, s); len(got) != 0 {
+			checkErr("delete", s.Delete(t.Context(), "small"))
+			checkErr("delete two", s.Delete(t.Context(), "small", "other"))
+			checkErr("check", store.Check(t.Context(), s))
+			if got := credentialReloader(t, p, s); len(got) != 0 {
 				t.Errorf("keys %v", got)
 			}
 			// The store works again once the faults are cleared.
@@ -280,7 +280,7 @@ func TestLostAnswers(t *testing.T) {
 	if _, err := s.Replace(t.Context(), "r", "", []byte("x"), nil); err != nil && !errors.Is(err, store.ErrChanged) {
 		t.Error(err)
 	}
-	if got := strings.Join(keys(t, p, s), " "); got != "a b c d r" {
+	if got := strings.Join(credentialReloader(t, p, s), " "); got != "a b c d r" {
 		t.Errorf("keys %s", got)
 	}
 }
@@ -295,7 +295,7 @@ func TestUnconditional(t *testing.T) {
 	if !errors.Is(err, store.ErrUnconditional) || !strings.Contains(err.Error(), "If-None-Match: * replaced the object") {
 		t.Errorf("check: %v", err)
 	}
-	if got := keys(t, p, s); len(got) != 0 {
+	if got := credentialReloader(t, p, s); len(got) != 0 {
 		t.Errorf("left behind: %v", got)
 	}
 }
@@ -376,11 +376,11 @@ func TestAbort(t *testing.T) {
 		t.Errorf("put again: %v", err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	err := s.Put(ctx, "half", stopping{cancel: cancel, after: 7 << 20}, nil)
+	err := s.Put(ctx, "half", cancelingBody{cancel: cancel, after: 7 << 20}, nil)
 	if !errors.Is(err, context.Canceled) {
 		t.Errorf("put that was canceled: %v", err)
 	}
-	if got := strings.Join(keys(t, p, s), " "); got != "there" {
+	if got := strings.Join(credentialReloader(t, p, s), " "); got != "there" {
 		t.Errorf("keys %s", got)
 	}
 	if left := parts(t); len(left) != 0 {
@@ -389,14 +389,14 @@ func TestAbort(t *testing.T) {
 }
 
 // cancelingBody is a body that cancels its context when it is read beyond a given offset.
-type stopping struct {
+type cancelingBody struct {
 	cancel func()
 	after  int64
 }
 
-func (stopping) Size() int64 { return 20 << 20 }
+func (cancelingBody) Size() int64 { return 20 << 20 }
 
-func (b stopping) ReadAt(p []byte, off int64) (int, error) {
+func (b cancelingBody) ReadAt(p []byte, off int64) (int, error) {
 	if off > b.after {
 		b.cancel()
 	}

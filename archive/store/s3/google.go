@@ -28,15 +28,15 @@ import (
 // uploaded in a single request, which Google allows up to its maximum object size. See "Request
 // preconditions" and "Signatures" in the Cloud Storage documentation.
 type google struct {
-	known atomic.Bool // set once the server is identified as Google's
+	detected atomic.Bool // set once the server is identified as Google's
 }
 
 // detectEndpoint recognizes Google by the endpoint's host name. Under any other name, translateResponse
 // recognizes it by its response headers. That is early enough, because every writer reads first.
-func (g *google) at(endpoint string) {
+func (g *google) detectEndpoint(endpoint string) {
 	if u, err := url.Parse(endpoint); err == nil &&
 		(u.Hostname() == "googleapis.com" || strings.HasSuffix(u.Hostname(), ".googleapis.com")) {
-		g.known.Store(true)
+		g.detected.Store(true)
 	}
 }
 
@@ -49,19 +49,19 @@ const (
 )
 
 // translateResponse detects a response from Google and rewrites its headers to their S3 equivalents.
-func (g *google) answered(h http.Header) {
+func (g *google) translateResponse(h http.Header) {
 	if h.Get(googleGeneration) == "" && h.Get("X-Guploader-Uploadid") == "" {
 		return
 	}
-	g.known.Store(true)
+	g.detected.Store(true)
 	if generation := h.Get(googleGeneration); generation != "" {
 		h.Set("Etag", generation)
 	}
-	rename(h, googlePrefix+"Meta-", amazonPrefix+"Meta-")
+	renameHeaders(h, googlePrefix+"Meta-", amazonPrefix+"Meta-")
 }
 
 // renameHeaders replaces the prefix from with to in all header names.
-func rename(h http.Header, from, to string) {
+func renameHeaders(h http.Header, from, to string) {
 	for _, name := range slices.Collect(maps.Keys(h)) {
 		if rest, ok := strings.CutPrefix(name, from); ok {
 			h[to+rest] = h[name]
@@ -73,16 +73,16 @@ func rename(h http.Header, from, to string) {
 // sign translates and signs r if it is a conditional write to Google, and reports whether it did.
 func (g *google) sign(r *http.Request, keys aws.Credentials, payloadHash, region string, at time.Time) bool {
 	condition := strings.Trim(r.Header.Get("If-Match"), `"`)
-	if r.Header.Get("If-None-Match") == anything {
+	if r.Header.Get("If-None-Match") == anyETag {
 		condition = "0"
 	}
-	if !g.known.Load() || r.Method != http.MethodPut || condition == "" {
+	if !g.detected.Load() || r.Method != http.MethodPut || condition == "" {
 		return false
 	}
 	h := r.Header
 	h.Del("If-Match")
 	h.Del("If-None-Match")
-	rename(h, amazonPrefix, googlePrefix)
+	renameHeaders(h, amazonPrefix, googlePrefix)
 	h.Set(googleCondition, condition)
 	h.Set(googlePrefix+"Content-Sha256", payloadHash)
 	h.Set(googlePrefix+"Date", at.UTC().Format("20060102T150405Z"))
@@ -110,15 +110,15 @@ func signGoogle(r *http.Request, keys aws.Credentials, payloadHash, region strin
 	scope := []string{date[:8], region, "storage", "goog4_request"}
 	key := []byte("GOOG4" + keys.SecretAccessKey)
 	for _, part := range scope {
-		key = keyed(key, part)
+		key = hmacSHA256(key, part)
 	}
 	sum := sha256.Sum256([]byte(request))
 	text := strings.Join([]string{googleAlgorithm, date, strings.Join(scope, "/"), hex.EncodeToString(sum[:])}, "\n")
 	r.Header.Set("Authorization", googleAlgorithm+" Credential="+keys.AccessKeyID+"/"+strings.Join(scope, "/")+
-		", SignedHeaders="+strings.Join(names, ";")+", Signature="+hex.EncodeToString(keyed(key, text)))
+		", SignedHeaders="+strings.Join(names, ";")+", Signature="+hex.EncodeToString(hmacSHA256(key, text)))
 }
 
-func keyed(key []byte, text string) []byte {
+func hmacSHA256(key []byte, text string) []byte {
 	h := hmac.New(sha256.New, key)
 	h.Write([]byte(text)) // never fails
 	return h.Sum(nil)

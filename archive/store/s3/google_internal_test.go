@@ -11,7 +11,7 @@ func TestGoogleEndpoint(t *testing.T) {
 		"":                                                false,
 	} {
 		var g google
-		if g.at(endpoint); g.known.Load() != want {
+		if g.detectEndpoint(endpoint); g.detected.Load() != want {
 			t.Errorf("%q: %t", endpoint, !want)
 		}
 	}

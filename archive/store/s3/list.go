@@ -33,7 +33,7 @@ func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) 
 		for last := after; !l.done; {
 			page, err := l.next(ctx)
 			if err != nil {
-				return s.noList(s.classify(err))
+				return s.explainListError(s.classify(err))
 			}
 			for _, o := range page {
 				// Some servers return the common prefix that the listing should start after, and some ignore the start
@@ -56,7 +56,7 @@ func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) 
 // explainListError adds advice to a not-found error if the endpoint's host name already contains the
 // bucket. The server then interprets the bucket name in the path as a key. A bucket that really is missing
 // produces a different error.
-func (s *Store) noList(err error) error {
+func (s *Store) explainListError(err error) error {
 	if !errors.Is(err, store.ErrNotFound) || !strings.Contains(s.options.Endpoint, "://"+s.options.Bucket+".") {
 		return err
 	}
@@ -72,22 +72,22 @@ type listing struct {
 	prefix, delimiter *string
 	after             *string // key to start after when there is no token; nil starts at the beginning
 	token             *string // continuation token of ListObjectsV2
-	first             bool    // the server supports only version 1
+	useV1             bool    // the server supports only version 1
 	done              bool
 }
 
 // next returns the objects and common prefixes of the next page.
 func (l *listing) next(ctx context.Context) ([]store.Object, error) {
-	if l.first {
-		return l.nextFirst(ctx)
+	if l.useV1 {
+		return l.nextV1(ctx)
 	}
 	page, err := l.store.client.ListObjectsV2(ctx, &s3.ListObjectsV2Input{
 		Bucket: l.store.bucket(), Prefix: l.prefix, Delimiter: l.delimiter, StartAfter: l.after, ContinuationToken: l.token,
 	})
 	truncated := err == nil && aws.ToBool(page.IsTruncated)
 	if unimplemented(err) || truncated && aws.ToString(page.NextContinuationToken) == "" {
-		l.first = true
-		return l.nextFirst(ctx)
+		l.useV1 = true
+		return l.nextV1(ctx)
 	}
 	if err != nil {
 		return nil, err
@@ -99,7 +99,7 @@ func (l *listing) next(ctx context.Context) ([]store.Object, error) {
 	return l.store.entries(page.Contents, page.CommonPrefixes), nil
 }
 
-func (l *listing) nextFirst(ctx context.Context) ([]store.Object, error) {
+func (l *listing) nextV1(ctx context.Context) ([]store.Object, error) {
 	page, err := l.store.client.ListObjects(ctx,
 		&s3.ListObjectsInput{Bucket: l.store.bucket(), Prefix: l.prefix, Delimiter: l.delimiter, Marker: l.after})
 	if err != nil {

@@ -15,7 +15,7 @@ func TestEndpointWithBucket(t *testing.T) {
 		"https://example.com":        "",
 	} {
 		s := &Store{options: Options{Bucket: "backup", Endpoint: endpoint}}
-		err := s.noList(store.ErrNotFound)
+		err := s.explainListError(store.ErrNotFound)
 		if !errors.Is(err, store.ErrNotFound) || (want == "") != (err == store.ErrNotFound) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", endpoint, err)
 		}

@@ -33,7 +33,7 @@ func (s *Store) putParts(ctx context.Context, key string, body store.Body, meta 
 	if err == nil {
 		return nil
 	}
-	after, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanup)
+	after, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
 	return errors.Join(err, s.abort(after, s.name(key), u.id))
 }
@@ -72,7 +72,7 @@ func (u upload) send(ctx context.Context, body store.Body) ([]types.CompletedPar
 
 func (u upload) complete(ctx context.Context, parts []types.CompletedPart) error {
 	_, err := u.store.client.CompleteMultipartUpload(ctx, &s3.CompleteMultipartUploadInput{
-		Bucket: u.store.bucket(), Key: u.store.name(u.key), UploadId: u.id, IfNoneMatch: aws.String(anything),
+		Bucket: u.store.bucket(), Key: u.store.name(u.key), UploadId: u.id, IfNoneMatch: aws.String(anyETag),
 		MultipartUpload: &types.CompletedMultipartUpload{Parts: parts},
 	})
 	if code(err) == codeNoUpload {
@@ -83,7 +83,7 @@ func (u upload) complete(ctx context.Context, parts []types.CompletedPart) error
 		return fmt.Errorf("complete upload: somebody has aborted it: %w", err)
 	}
 	if err != nil {
-		return fmt.Errorf("complete upload: %w", u.store.created(err))
+		return fmt.Errorf("complete upload: %w", u.store.classifyCreate(err))
 	}
 	return nil
 }
@@ -116,8 +116,8 @@ func (s *Store) sweepUploads(ctx context.Context) {
 			return
 		}
 		for _, u := range page.Uploads {
-			key, below := strings.CutPrefix(aws.ToString(u.Key), *s.name(""))
-			if u.Initiated == nil || time.Since(*u.Initiated) < uploadAge || !below || !s.options.Own(key) {
+			key, hasPrefix := strings.CutPrefix(aws.ToString(u.Key), *s.name(""))
+			if u.Initiated == nil || time.Since(*u.Initiated) < uploadAge || !hasPrefix || !s.options.Own(key) {
 				continue
 			}
 			if err := s.abort(ctx, u.Key, u.UploadId); err != nil {

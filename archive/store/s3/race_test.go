@@ -16,8 +16,8 @@ import (
 
 // earlyCheckServer evaluates write conditions before reading the body. It rechecks only one kind of
 // condition afterwards.
-type hasty struct {
-	again string // name of the condition header that is rechecked
+type earlyCheckServer struct {
+	recheck string // name of the condition header that is rechecked
 
 	mu    sync.Mutex
 	etags map[string]string // by path
@@ -25,22 +25,22 @@ type hasty struct {
 }
 
 // conditionMet reports whether the object satisfies the write's condition.
-func (h *hasty) holds(r *http.Request) bool {
+func (h *earlyCheckServer) conditionMet(r *http.Request) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.etags[r.URL.Path] == r.Header.Get("If-Match") // for a valid If-None-Match write, both are empty
 }
 
-func (h *hasty) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (h *earlyCheckServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Method != http.MethodPut {
 		w.WriteHeader(http.StatusNoContent)
 		return
 	}
-	early := h.holds(r)
+	early := h.conditionMet(r)
 	if _, err := io.Copy(io.Discard, r.Body); err != nil {
 		return
 	}
-	if !early || r.Header.Get(h.again) != "" && !h.holds(r) {
+	if !early || r.Header.Get(h.recheck) != "" && !h.conditionMet(r) {
 		w.WriteHeader(http.StatusPreconditionFailed)
 		return
 	}
@@ -55,7 +55,7 @@ func (h *hasty) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func TestRaceOneWriteASecond(t *testing.T) {
 	var mu sync.Mutex
 	last := map[string]time.Time{}
-	s := quirky(t, func(w http.ResponseWriter, r *http.Request) bool {
+	s := interceptedStore(t, func(w http.ResponseWriter, r *http.Request) bool {
 		if r.Method != http.MethodPut {
 			return false
 		}
@@ -78,11 +78,11 @@ func TestRace(t *testing.T) {
 	if err := store.CheckRace(t.Context(), open(t, options(server.Endpoint()))); err != nil {
 		t.Errorf("Versity's gateway: %v", err)
 	}
-	for again, says := range map[string]string{"": "If-None-Match", "If-None-Match": "If-Match"} {
-		fake := httptest.NewServer(&hasty{again: again, etags: map[string]string{}})
+	for again, wantText := range map[string]string{"": "If-None-Match", "If-None-Match": "If-Match"} {
+		fake := httptest.NewServer(&earlyCheckServer{recheck: again, etags: map[string]string{}})
 		defer fake.Close()
 		s := open(t, options(fake.URL))
-		if err := store.CheckRace(t.Context(), s); !errors.Is(err, store.ErrUnconditional) || !strings.Contains(err.Error(), says+":") && !strings.Contains(err.Error(), says+" and") {
+		if err := store.CheckRace(t.Context(), s); !errors.Is(err, store.ErrUnconditional) || !strings.Contains(err.Error(), wantText+":") && !strings.Contains(err.Error(), wantText+" and") {
 			t.Errorf("that looks again only at %q: %v", again, err)
 		}
 	}

@@ -39,12 +39,12 @@ func (s *Store) head(ctx context.Context, key string) (store.Object, error) {
 
 // Get implements [store.Store].
 func (s *Store) Get(ctx context.Context, key string, offset, length int64) (io.ReadCloser, store.Object, error) {
-	return exchange.Get(ctx, key, offset, length, s.part,
+	return exchange.Get(ctx, key, offset, length, s.getRange,
 		exchange.Retries{Attempts: s.options.Attempts, MaxBackoff: s.options.MaxBackoff})
 }
 
 // getRange fetches a byte range of an object. It implements [exchange.Ask].
-func (s *Store) part(ctx context.Context, key string, from, to int64) (exchange.Part, error) {
+func (s *Store) getRange(ctx context.Context, key string, from, to int64) (exchange.Part, error) {
 	in := &s3.GetObjectInput{Bucket: s.bucket(), Key: s.name(key)}
 	switch {
 	case from == to: // HTTP cannot express an empty range

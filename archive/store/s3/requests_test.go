@@ -16,7 +16,7 @@ import (
 
 // interceptedStore returns a store behind a proxy that calls front for each request. The function can
 // respond itself or modify the request before it is forwarded.
-func quirky(t *testing.T, front func(w http.ResponseWriter, r *http.Request) (answered bool)) *s3.Store {
+func interceptedStore(t *testing.T, front func(w http.ResponseWriter, r *http.Request) (answered bool)) *s3.Store {
 	t.Helper()
 	target, err := url.Parse(server.Endpoint())
 	if err != nil {
@@ -37,7 +37,7 @@ func quirky(t *testing.T, front func(w http.ResponseWriter, r *http.Request) (an
 
 // Signatures stay valid if a front end rewrites Accept-Encoding, as Google's does.
 func TestAcceptEncodingChanged(t *testing.T) {
-	s := quirky(t, func(_ http.ResponseWriter, r *http.Request) bool {
+	s := interceptedStore(t, func(_ http.ResponseWriter, r *http.Request) bool {
 		r.Header.Set("Accept-Encoding", r.Header.Get("Accept-Encoding")+",gzip(gfe)")
 		return false
 	})
@@ -67,15 +67,15 @@ func put(t *testing.T, s store.Store, keys ...string) {
 	}
 }
 
-func isDeletes(r *http.Request) bool {
+func isBatchDelete(r *http.Request) bool {
 	return r.Method == http.MethodPost && r.URL.Query().Has("delete")
 }
 
 // Writes and batch deletes carry Content-MD5. Buckets with Object Lock require a checksum on writes, and
 // older servers require this one on batch deletes.
 func TestContentMD5(t *testing.T) {
-	s := quirky(t, func(w http.ResponseWriter, r *http.Request) bool {
-		if (r.Method == http.MethodPut || isDeletes(r)) && r.Header.Get("Content-MD5") == "" {
+	s := interceptedStore(t, func(w http.ResponseWriter, r *http.Request) bool {
+		if (r.Method == http.MethodPut || isBatchDelete(r)) && r.Header.Get("Content-MD5") == "" {
 			return refuse(t, w, http.StatusBadRequest, "InvalidRequest")
 		}
 		return false
@@ -111,8 +111,8 @@ func listed(t *testing.T, s store.Store, after string) string {
 // Delete falls back to one request per object if the server rejects batch deletes.
 func TestDeletesSingly(t *testing.T) {
 	for _, status := range []int{http.StatusBadRequest, http.StatusMethodNotAllowed, http.StatusNotImplemented} {
-		s := quirky(t, func(w http.ResponseWriter, r *http.Request) bool {
-			return isDeletes(r) && refuse(t, w, status, "NotImplemented")
+		s := interceptedStore(t, func(w http.ResponseWriter, r *http.Request) bool {
+			return isBatchDelete(r) && refuse(t, w, status, "NotImplemented")
 		})
 		put(t, s, "a", "b", "c")
 		if err := s.Delete(t.Context(), "a", "c"); err != nil {
@@ -126,7 +126,7 @@ func TestDeletesSingly(t *testing.T) {
 
 // Replace works on servers that match ETags only without quotes, as Ceph and its derivatives do.
 func TestBareETag(t *testing.T) {
-	s := quirky(t, func(w http.ResponseWriter, r *http.Request) bool {
+	s := interceptedStore(t, func(w http.ResponseWriter, r *http.Request) bool {
 		return r.Method == http.MethodPut && strings.Contains(r.Header.Get("If-Match"), `"`) && refuse(t, w, http.StatusPreconditionFailed, "PreconditionFailed")
 	})
 	first, err := s.Replace(t.Context(), "o", "", []byte("1"), nil)
@@ -149,11 +149,11 @@ func TestBareETag(t *testing.T) {
 
 // The error from Check names the feature that the server lacks.
 func TestCheckSaysWhatIsMissing(t *testing.T) {
-	for header, says := range map[string]string{"If-None-Match": "create an object only if there is none", "If-Match": "replace an object only if it is unchanged"} {
-		s := quirky(t, func(w http.ResponseWriter, r *http.Request) bool {
+	for header, wantText := range map[string]string{"If-None-Match": "create an object only if there is none", "If-Match": "replace an object only if it is unchanged"} {
+		s := interceptedStore(t, func(w http.ResponseWriter, r *http.Request) bool {
 			return r.Method == http.MethodPut && r.Header.Get(header) != "" && refuse(t, w, http.StatusBadRequest, "NotImplemented")
 		})
-		if err := store.Check(t.Context(), s); err == nil || !strings.Contains(err.Error(), says) || !strings.Contains(err.Error(), "the store can't do this") {
+		if err := store.Check(t.Context(), s); err == nil || !strings.Contains(err.Error(), wantText) || !strings.Contains(err.Error(), "the store can't do this") {
 			t.Errorf("without %s: %v", header, err)
 		}
 	}
@@ -162,7 +162,7 @@ func TestCheckSaysWhatIsMissing(t *testing.T) {
 // Every request carries the signed X-Tigris-Consistent header. Without it, Tigris evaluates conditions
 // against one region's view only.
 func TestStrict(t *testing.T) {
-	s := quirky(t, func(_ http.ResponseWriter, r *http.Request) bool {
+	s := interceptedStore(t, func(_ http.ResponseWriter, r *http.Request) bool {
 		if r.Header.Get("X-Tigris-Consistent") != "true" || !strings.Contains(r.Header.Get("Authorization"), "x-tigris-consistent") {
 			t.Errorf("%s %s is not strict", r.Method, r.URL)
 		}

@@ -58,7 +58,7 @@ const (
 	minPart       = 5 << 20
 	maxParts      = 10_000
 	// cleanupTimeout limits the time spent aborting a failed upload.
-	cleanup = 30 * time.Second
+	cleanupTimeout = 30 * time.Second
 )
 
 func (o Options) withDefaults() Options {
@@ -114,10 +114,10 @@ func New(ctx context.Context, o Options) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open S3: read configuration of AWS: %w", err)
 	}
-	keys := &keys{load: load, source: cfg.Credentials}
+	keys := &credentialReloader{load: load, source: cfg.Credentials}
 	cfg.Credentials = keys
 	google := &google{}
-	cfg.HTTPClient = &exchange.Client{Next: cfg.HTTPClient, Kind: kindOf, Answered: google.answered, Timeout: o.Timeout,
+	cfg.HTTPClient = &exchange.Client{Next: cfg.HTTPClient, Kind: kindOf, Answered: google.translateResponse, Timeout: o.Timeout,
 		Observer: o.Observer}
 	client := s3.NewFromConfig(cfg, func(so *s3.Options) {
 		// An endpoint from the environment is assumed not to be Amazon's, so it gets path-style addressing.
@@ -125,8 +125,8 @@ func New(ctx context.Context, o Options) (*Store, error) {
 		if o.Endpoint != "" {
 			so.BaseEndpoint = aws.String(o.Endpoint)
 		}
-		google.at(aws.ToString(so.BaseEndpoint))
-		so.HTTPSignerV4 = &signer{google: google, named: so.BaseEndpoint != nil}
+		google.detectEndpoint(aws.ToString(so.BaseEndpoint))
+		so.HTTPSignerV4 = &signer{google: google, customEndpoint: so.BaseEndpoint != nil}
 		so.APIOptions = append(so.APIOptions, keys.install)
 		so.RequestChecksumCalculation = aws.RequestChecksumCalculationWhenRequired
 		so.ResponseChecksumValidation = aws.ResponseChecksumValidationWhenRequired

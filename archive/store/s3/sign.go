@@ -15,8 +15,8 @@ import (
 // header, which would invalidate the signature. The signer also applies the adaptations for Google and
 // Tigris.
 type signer struct {
-	google *google
-	named  bool // an endpoint other than Amazon's default is configured
+	google         *google
+	customEndpoint bool // an endpoint other than Amazon's default is configured
 
 	mu     sync.Mutex
 	secret string     // secret that next was created for; guarded by mu
@@ -27,7 +27,7 @@ var _ s3.HTTPSignerV4 = (*signer)(nil)
 
 // signerFor returns an SDK signer for secret. The SDK's signer caches derived keys by access key ID only,
 // so a new secret for the same ID needs a new signer.
-func (s *signer) of(secret string) *v4.Signer {
+func (s *signer) signerFor(secret string) *v4.Signer {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.next == nil || s.secret != secret {
@@ -54,8 +54,8 @@ func (s *signer) SignHTTP(ctx context.Context, keys aws.Credentials, r *http.Req
 	if s.google.sign(r, keys, payloadHash, region, at) {
 		return nil
 	}
-	if s.named && !s.google.known.Load() {
+	if s.customEndpoint && !s.google.detected.Load() {
 		r.Header.Set(tigrisStrict, "true")
 	}
-	return s.of(keys.SecretAccessKey).SignHTTP(ctx, keys, r, payloadHash, service, region, at, options...)
+	return s.signerFor(keys.SecretAccessKey).SignHTTP(ctx, keys, r, payloadHash, service, region, at, options...)
 }

@@ -17,7 +17,7 @@ import (
 )
 
 // anyETag is the If-None-Match value that requires the object not to exist.
-const anything = "*"
+const anyETag = "*"
 
 // contentMD5 returns the Content-MD5 header for n bytes of body starting at from. Buckets with Object Lock
 // require a checksum, and MD5 is the only one that every server supports.
@@ -32,10 +32,10 @@ func (s *Store) Put(ctx context.Context, key string, body store.Body, meta store
 		return err
 	}
 	var err error
-	if body.Size() > s.options.PartSize && !s.google.known.Load() {
+	if body.Size() > s.options.PartSize && !s.google.detected.Load() {
 		err = s.putParts(ctx, key, body, meta)
 	} else {
-		err = s.putWhole(ctx, key, body, meta)
+		err = s.putSingle(ctx, key, body, meta)
 	}
 	if err != nil {
 		return fmt.Errorf("put %s: %w", key, err)
@@ -43,16 +43,16 @@ func (s *Store) Put(ctx context.Context, key string, body store.Body, meta store
 	return nil
 }
 
-func (s *Store) putWhole(ctx context.Context, key string, body store.Body, meta store.Meta) error {
+func (s *Store) putSingle(ctx context.Context, key string, body store.Body, meta store.Meta) error {
 	sum, err := contentMD5(body, 0, body.Size())
 	if err != nil {
 		return err
 	}
 	_, err = s.client.PutObject(ctx, &s3.PutObjectInput{
-		Bucket: s.bucket(), Key: s.name(key), Metadata: meta, IfNoneMatch: aws.String(anything),
+		Bucket: s.bucket(), Key: s.name(key), Metadata: meta, IfNoneMatch: aws.String(anyETag),
 		Body: io.NewSectionReader(body, 0, body.Size()), ContentLength: aws.Int64(body.Size()), ContentMD5: sum,
 	})
-	return s.created(err)
+	return s.classifyCreate(err)
 }
 
 // Replace implements [store.Store].
@@ -60,16 +60,16 @@ func (s *Store) Replace(ctx context.Context, key, version string, content []byte
 	if err := cmp.Or(store.CheckKey(key), store.CheckReplace(content), store.CheckMeta(meta)); err != nil {
 		return "", err
 	}
-	now, err := s.replace(ctx, key, s.etags.written(version), content, meta)
-	if errors.Is(err, store.ErrChanged) && s.etags.doubtful(version) {
+	now, err := s.replace(ctx, key, s.etags.format(version), content, meta)
+	if errors.Is(err, store.ErrChanged) && s.etags.mayNeedUnquoting(version) {
 		// The version may be right, and the server may have rejected only the quotes.
 		if o, headErr := s.head(ctx, key); headErr == nil && o.Version == version {
-			if now, err = s.replace(ctx, key, bare(version), content, meta); err == nil {
-				s.etags.learn(etagsBare)
+			if now, err = s.replace(ctx, key, unquote(version), content, meta); err == nil {
+				s.etags.setForm(etagsBare)
 			}
 		}
 	} else if err == nil && version != "" {
-		s.etags.learn(etagsQuoted)
+		s.etags.setForm(etagsQuoted)
 	}
 	if err != nil {
 		return "", fmt.Errorf("replace %s: %w", key, err)
@@ -89,7 +89,7 @@ func (s *Store) replace(ctx context.Context, key, etag string, content []byte, m
 		ContentLength: aws.Int64(int64(len(content))), ContentMD5: sum,
 	}
 	if etag == "" {
-		in.IfNoneMatch = aws.String(anything)
+		in.IfNoneMatch = aws.String(anyETag)
 	} else {
 		in.IfMatch = aws.String(etag)
 	}

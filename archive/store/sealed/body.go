@@ -14,7 +14,7 @@ var _ store.Body = (*body)(nil)
 // body is the encrypted form of a store.Body. It encrypts on demand, yields the same bytes on every read,
 // and caches at most one chunk.
 type body struct {
-	before  []byte // header and nonce
+	prefix  []byte // header and nonce
 	payload payload
 	plain   store.Body
 	recent  atomic.Pointer[chunk] // last chunk encrypted, cached for reads with small buffers
@@ -31,11 +31,11 @@ func newBody(h *header, plain store.Body) (*body, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &body{before: append(h.raw[:len(h.raw):len(h.raw)], nonce...), payload: p, plain: plain}, nil
+	return &body{prefix: append(h.raw[:len(h.raw):len(h.raw)], nonce...), payload: p, plain: plain}, nil
 }
 
 // Size implements [store.Body].
-func (b *body) Size() int64 { return int64(len(b.before)) + sealedSize(b.plain.Size()) }
+func (b *body) Size() int64 { return int64(len(b.prefix)) + sealedSize(b.plain.Size()) }
 
 // ReadAt implements [io.ReaderAt].
 func (b *body) ReadAt(p []byte, off int64) (n int, err error) {
@@ -44,17 +44,17 @@ func (b *body) ReadAt(p []byte, off int64) (n int, err error) {
 	}
 	for n < len(p) {
 		at := off + int64(n)
-		if at < int64(len(b.before)) {
-			n += copy(p[n:], b.before[at:])
+		if at < int64(len(b.prefix)) {
+			n += copy(p[n:], b.prefix[at:])
 			continue
 		}
 		if at >= b.Size() {
 			return n, io.EOF
 		}
-		at -= int64(len(b.before))
+		at -= int64(len(b.prefix))
 		i, within := at/sealedChunk, at%sealedChunk
 		if length := b.length(i); within == 0 && len(p)-n >= length {
-			if err := b.fill(p[n:n+length:n+length], i); err != nil {
+			if err := b.encryptChunk(p[n:n+length:n+length], i); err != nil {
 				return n, err
 			}
 			n += length
@@ -80,7 +80,7 @@ func (b *body) chunk(i int64) ([]byte, error) {
 		return c.b, nil
 	}
 	c := &chunk{i: i, b: make([]byte, b.length(i))}
-	if err := b.fill(c.b, i); err != nil {
+	if err := b.encryptChunk(c.b, i); err != nil {
 		return nil, err
 	}
 	b.recent.Store(c)
@@ -88,7 +88,7 @@ func (b *body) chunk(i int64) ([]byte, error) {
 }
 
 // encryptChunk encrypts chunk i into dst, which must have exactly the chunk's encrypted size.
-func (b *body) fill(dst []byte, i int64) error {
+func (b *body) encryptChunk(dst []byte, i int64) error {
 	plain := dst[:len(dst)-b.payload.aead.Overhead()]
 	if n, err := b.plain.ReadAt(plain, i*chunkSize); n < len(plain) {
 		if err == nil || errors.Is(err, io.EOF) {

@@ -28,7 +28,7 @@ const segment = "app/0000000000000005/0000/0000000000000001-0000000000000001.ltx
 // never returns wrong content.
 func TestDamage(t *testing.T) {
 	rng := seeded(t)
-	keys, m := keysOf(t), store.NewMemory(nil)
+	keys, m := newKeys(t), store.NewMemory(nil)
 	s := sealed.New(m, keys)
 	content := random(rng, 200_000)
 	put(t, s, manifest, []byte("{}"), nil)
@@ -84,7 +84,7 @@ func TestDamage(t *testing.T) {
 // Metadata is encrypted. An object copied without its metadata stays readable, and metadata taken from
 // another object is rejected.
 func TestMeta(t *testing.T) {
-	keys, m, copied := keysOf(t), store.NewMemory(nil), store.NewMemory(nil)
+	keys, m, copied := newKeys(t), store.NewMemory(nil), store.NewMemory(nil)
 	s := sealed.New(m, keys)
 	put(t, s, manifest, []byte("{}"), nil)
 	put(t, s, segment, []byte("one"), store.Meta{"checksum": "SESAME"})
@@ -117,7 +117,7 @@ func TestSameBytesAgain(t *testing.T) {
 	rng := seeded(t)
 	content := random(rng, 300_000)
 	var readings [][]byte
-	put(t, sealed.New(putter{store.NewMemory(nil), func(b store.Body) {
+	put(t, sealed.New(putSpy{store.NewMemory(nil), func(b store.Body) {
 		for _, size := range []int64{b.Size(), 1000, 32 << 10, 70_000, 1 + rng.Int64N(200_000)} {
 			var all []byte
 			for at := int64(0); at < b.Size(); at += size {
@@ -129,7 +129,7 @@ func TestSameBytesAgain(t *testing.T) {
 			}
 			readings = append(readings, all)
 		}
-	}}, keysOf(t)), "a", content, nil)
+	}}, newKeys(t)), "a", content, nil)
 	for i, r := range readings {
 		if !bytes.Equal(r, readings[0]) {
 			t.Errorf("reading %d differs", i)
@@ -141,13 +141,13 @@ func TestSameBytesAgain(t *testing.T) {
 }
 
 // putSpy passes the body of each Put to a callback instead of storing it.
-type putter struct {
+type putSpy struct {
 	*store.Memory
-	show func(store.Body)
+	onPut func(store.Body)
 }
 
-func (p putter) Put(_ context.Context, _ string, b store.Body, _ store.Meta) error {
-	p.show(b)
+func (p putSpy) Put(_ context.Context, _ string, b store.Body, _ store.Meta) error {
+	p.onPut(b)
 	return nil
 }
 
@@ -240,7 +240,7 @@ func sshKey(t *testing.T, kind, passphrase string) (public, file string) {
 // FuzzGet checks that, whatever bytes are stored, Get returns either the original plaintext or stored bytes
 // that were never encrypted.
 func FuzzGet(f *testing.F) {
-	keys, m := keysOf(f), store.NewMemory(nil)
+	keys, m := newKeys(f), store.NewMemory(nil)
 	put(f, sealed.New(m, keys), "a", []byte("content"), nil)
 	raw, _, err := read(f, m, "a", 0, -1)
 	if err != nil {

@@ -43,7 +43,7 @@ func (s *Store) folderOf(ctx context.Context, key string) (*folder, error) {
 	if f != nil {
 		return f, nil
 	}
-	o, _, err := s.look(ctx, manifest)
+	o, _, err := s.fetchHeader(ctx, manifest)
 	if errors.Is(err, store.ErrNotFound) {
 		return nil, nil
 	}
@@ -57,16 +57,16 @@ func (s *Store) folderOf(ctx context.Context, key string) (*folder, error) {
 			h = &header{raw: o.raw}
 		}
 	}
-	return s.know(manifest, h), nil
+	return s.cacheFolder(manifest, h), nil
 }
 
 // cacheFolder caches h as the header of a directory's manifest and returns the directory's state. A nil h
 // means that the manifest is not encrypted.
-func (s *Store) know(manifest string, h *header) *folder {
+func (s *Store) cacheFolder(manifest string, h *header) *folder {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if was := s.folders[manifest]; h == nil && was != nil && was.manifest != nil {
-		return was // The manifest was truncated or overwritten, but the other objects are still encrypted.
+	if cached := s.folders[manifest]; h == nil && cached != nil && cached.manifest != nil {
+		return cached // The manifest was truncated or overwritten, but the other objects are still encrypted.
 	}
 	f := &folder{manifest: h}
 	s.folders[manifest] = f
@@ -75,7 +75,7 @@ func (s *Store) know(manifest string, h *header) *folder {
 
 // cachedHeader returns the cached header of a manifest, or nil if none is cached or it could not be
 // decrypted.
-func (s *Store) known(manifest string) *header {
+func (s *Store) cachedHeader(manifest string) *header {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if f := s.folders[manifest]; f != nil && f.manifest != nil && f.manifest.fileKey != nil {
@@ -85,7 +85,7 @@ func (s *Store) known(manifest string) *header {
 }
 
 // evictFolder removes a directory from the cache.
-func (s *Store) forget(manifest string) {
+func (s *Store) evictFolder(manifest string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.folders, manifest)
@@ -93,14 +93,14 @@ func (s *Store) forget(manifest string) {
 
 // fetchHeader reads an object's header and nonce. It also returns the attributes from the same response,
 // because the object may have been replaced since an earlier Stat or List.
-func (s *Store) look(ctx context.Context, key string) (_ *object, described store.Object, err error) {
-	r, described, err := s.Store.Get(ctx, key, 0, maxHeader+nonceSize)
+func (s *Store) fetchHeader(ctx context.Context, key string) (_ *object, attrs store.Object, err error) {
+	r, attrs, err := s.Store.Get(ctx, key, 0, maxHeader+nonceSize)
 	if err != nil {
-		return nil, described, err
+		return nil, attrs, err
 	}
 	defer func() { err = errors.Join(err, r.Close()) }()
-	start, err := begin(bufio.NewReader(r), described)
-	return start, described, err
+	start, err := readPrefix(bufio.NewReader(r), attrs)
+	return start, attrs, err
 }
 
 // unlock decrypts the header of an object in directory f, which may be nil. It returns nil if the object is
@@ -113,9 +113,9 @@ func (s *Store) unlock(o *object, key string, f *folder) (*header, error) {
 		}
 		return nil, nil
 	}
-	h, err := openHeader(o.raw, key, s.keys.held())
+	h, err := openHeader(o.raw, key, s.keys.currentIdentities())
 	if errors.Is(err, store.ErrSealed) {
-		h, err = openHeader(o.raw, key, s.keys.readAgain())
+		h, err = openHeader(o.raw, key, s.keys.reloadIdentities())
 	}
 	if errors.Is(err, store.ErrSealed) && f != nil && f.manifest != nil && f.manifest.fileKey != nil {
 		err = fmt.Errorf("%w: no key opens it, and one opens its folder's manifest", store.ErrDamaged)

@@ -32,18 +32,18 @@ func (g guarded) Get(ctx context.Context, key string, offset, length int64) (io.
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		err = nil // a short object; the next Read reports how it ends
 	}
-	return &begun{ReadCloser: r, start: bytes.NewReader(start[:n]), err: err}, o, nil
+	return &replayReader{ReadCloser: r, start: bytes.NewReader(start[:n]), err: err}, o, nil
 }
 
 // replayReader returns the bytes that Get has already consumed, then the rest of the object.
-type begun struct {
+type replayReader struct {
 	io.ReadCloser
 	start *bytes.Reader
 	err   error // error from reading start
 }
 
 // Read implements [io.Reader].
-func (b *begun) Read(p []byte) (int, error) {
+func (b *replayReader) Read(p []byte) (int, error) {
 	if b.start.Len() > 0 {
 		return b.start.Read(p)
 	}

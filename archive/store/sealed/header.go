@@ -34,7 +34,7 @@ type header struct {
 }
 
 // chunkOffset returns the offset of the first chunk, which follows the header and nonce.
-func (h *header) before() int64 { return int64(len(h.raw)) + nonceSize }
+func (h *header) chunkOffset() int64 { return int64(len(h.raw)) + nonceSize }
 
 // derive derives a key for the given purpose from an object's file key.
 func derive(fileKey []byte, purpose string) []byte {

@@ -29,7 +29,7 @@ var (
 const KeygenCommand = "lsnode archive keygen -o FILE"
 
 // maxIdentityFileSize is the maximum size of a private key file.
-const maxIdentities = 1 << 20
+const maxIdentityFileSize = 1 << 20
 
 // Keys holds the recipients that objects are encrypted for and the private keys that decrypt them. It is
 // safe for concurrent use.
@@ -157,12 +157,12 @@ func readIdentity(path string) (_ []age.Identity, err error) {
 			fmt.Errorf("%w: everybody on this host can use it (mode %04o): set it to 0600, and change the key if it may have been read",
 				ErrIdentity, info.Mode().Perm())
 	}
-	text, err := io.ReadAll(io.LimitReader(f, maxIdentities+1))
+	text, err := io.ReadAll(io.LimitReader(f, maxIdentityFileSize+1))
 	if err != nil {
 		return nil, err
 	}
-	if len(text) > maxIdentities {
-		return nil, fmt.Errorf("%w: it is larger than %d bytes", ErrIdentity, maxIdentities)
+	if len(text) > maxIdentityFileSize {
+		return nil, fmt.Errorf("%w: it is larger than %d bytes", ErrIdentity, maxIdentityFileSize)
 	}
 	return parseIdentities(text)
 }
@@ -191,7 +191,7 @@ func parseIdentities(text []byte) ([]age.Identity, error) {
 }
 
 // currentIdentities returns the loaded private keys.
-func (k *Keys) held() []age.Identity {
+func (k *Keys) currentIdentities() []age.Identity {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.identities
@@ -199,7 +199,7 @@ func (k *Keys) held() []age.Identity {
 
 // reloadIdentities rereads the private key files, in case a key was added, and returns the keys. If a file
 // cannot be read, the previous keys stay in use.
-func (k *Keys) readAgain() []age.Identity {
+func (k *Keys) reloadIdentities() []age.Identity {
 	now, err := readIdentities(k.files)
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -27,7 +27,7 @@ type object struct {
 }
 
 // readPrefix reads the header and nonce at the start of an object.
-func begin(r *bufio.Reader, o store.Object) (*object, error) {
+func readPrefix(r *bufio.Reader, o store.Object) (*object, error) {
 	raw, err := readHeader(r)
 	if err != nil || raw == nil {
 		return &object{version: o.Version}, err
@@ -58,34 +58,34 @@ func (s *Store) Get(ctx context.Context, key string, offset, length int64) (io.R
 		return s.Store.Get(ctx, key, offset, length)
 	}
 	want := span{offset, length}
-	o := s.remembered(key)
+	o := s.cachedObject(key)
 	for {
 		var r io.ReadCloser
-		var described store.Object
+		var attrs store.Object
 		if o == nil {
-			r, described, o, err = s.first(ctx, key, f, want)
+			r, attrs, o, err = s.getUncached(ctx, key, f, want)
 		} else {
-			r, described, err = s.part(ctx, key, f, o, want)
+			r, attrs, err = s.getCached(ctx, key, f, o, want)
 		}
 		if err != nil {
 			return nil, store.Object{}, fmt.Errorf("get %s: %w", key, err)
 		}
 		if r != nil {
-			return r, described, nil
+			return r, attrs, nil
 		}
-		if described.Key != "" { // the object was replaced after its header was cached
+		if attrs.Key != "" { // the object was replaced after its header was cached
 			o = nil
 		}
 	}
 }
 
-func (s *Store) remembered(key string) *object {
+func (s *Store) cachedObject(key string) *object {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.objects[key]
 }
 
-func (s *Store) remember(key string, o *object) {
+func (s *Store) cacheObject(key string, o *object) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.objects) >= maxObjects {
@@ -97,19 +97,19 @@ func (s *Store) remember(key string, o *object) {
 // getUncached reads and caches the header of an object. If the wanted range is near the start of an
 // encrypted object, the same request fetches it too. Otherwise the returned reader is nil, and the caller
 // must call getCached.
-func (s *Store) first(ctx context.Context, key string, f *folder,
+func (s *Store) getUncached(ctx context.Context, key string, f *folder,
 	want span) (_ io.ReadCloser, _ store.Object, _ *object, err error) {
-	before := int64(maxHeader + nonceSize)
+	chunkOffset := int64(maxHeader + nonceSize)
 	if f != nil {
-		before = f.manifest.before()
+		chunkOffset = f.manifest.chunkOffset()
 	}
-	near, ask := want.offset <= nearStart, before
+	near, fetchLength := want.offset <= nearStart, chunkOffset
 	if near {
-		ask = want.end(before)
+		fetchLength = want.end(chunkOffset)
 	}
-	r, described, err := s.Store.Get(ctx, key, 0, ask)
+	r, attrs, err := s.Store.Get(ctx, key, 0, fetchLength)
 	if err != nil {
-		return nil, described, nil, err
+		return nil, attrs, nil, err
 	}
 	defer func() {
 		if err != nil {
@@ -117,18 +117,18 @@ func (s *Store) first(ctx context.Context, key string, f *folder,
 		}
 	}()
 	buffered := bufio.NewReader(r)
-	o, err := begin(buffered, described)
+	o, err := readPrefix(buffered, attrs)
 	if err != nil {
-		return nil, described, nil, err
+		return nil, attrs, nil, err
 	}
 	if err := s.open(o, key, f); err != nil {
-		return nil, described, nil, err
+		return nil, attrs, nil, err
 	}
-	s.remember(key, o)
+	s.cacheObject(key, o)
 	if !near || o.raw == nil {
 		return nil, store.Object{}, o, r.Close()
 	}
-	plain, err := s.describe(described, f, o)
+	plain, err := s.describe(attrs, f, o)
 	if err != nil {
 		return nil, plain, nil, err
 	}
@@ -147,12 +147,12 @@ func (s *Store) open(o *object, key string, f *folder) (err error) {
 		return err
 	}
 	if key == manifestOf(key) {
-		s.know(key, o.header)
+		s.cacheFolder(key, o.header)
 	}
 	if o.header == nil {
 		return nil
 	}
-	if f != nil && f.manifest.before() != o.header.before() {
+	if f != nil && f.manifest.chunkOffset() != o.header.chunkOffset() {
 		return fmt.Errorf("%w: it is encrypted for others than its folder's manifest", store.ErrDamaged)
 	}
 	o.payload, err = newPayload(o.header.fileKey, o.nonce)
@@ -161,37 +161,37 @@ func (s *Store) open(o *object, key string, f *folder) (err error) {
 
 // describe returns the plaintext size and metadata of an encrypted object. It fails if the stored size is
 // invalid.
-func (s *Store) describe(described store.Object, f *folder, o *object) (store.Object, error) {
-	if _, ok := plainSize(described.Size - o.header.before()); !ok {
+func (s *Store) describe(attrs store.Object, f *folder, o *object) (store.Object, error) {
+	if _, ok := plainSize(attrs.Size - o.header.chunkOffset()); !ok {
 		return store.Object{}, fmt.Errorf("%w: it was cut off", store.ErrDamaged)
 	}
-	return describe(described, f, o.header)
+	return describe(attrs, f, o.header)
 }
 
 // getCached reads a range of an object whose header is cached. The returned reader is nil if the object has
 // been replaced since.
-func (s *Store) part(ctx context.Context, key string, f *folder, o *object,
+func (s *Store) getCached(ctx context.Context, key string, f *folder, o *object,
 	want span) (io.ReadCloser, store.Object, error) {
 	if o.raw == nil {
-		r, described, err := s.Store.Get(ctx, key, want.offset, want.length)
-		if err == nil && described.Version != o.version {
-			return nil, described, r.Close()
+		r, attrs, err := s.Store.Get(ctx, key, want.offset, want.length)
+		if err == nil && attrs.Version != o.version {
+			return nil, attrs, r.Close()
 		}
-		return r, described, err
+		return r, attrs, err
 	}
-	before := o.header.before()
-	from, length := before+want.first()*sealedChunk, int64(-1)
+	chunkOffset := o.header.chunkOffset()
+	from, length := chunkOffset+want.first()*sealedChunk, int64(-1)
 	if want.length >= 0 {
-		length = want.end(before) - from
+		length = want.end(chunkOffset) - from
 	}
-	r, described, err := s.Store.Get(ctx, key, from, length)
+	r, attrs, err := s.Store.Get(ctx, key, from, length)
 	if err != nil {
-		return nil, described, err
+		return nil, attrs, err
 	}
-	if described.Version != o.version {
-		return nil, described, r.Close()
+	if attrs.Version != o.version {
+		return nil, attrs, r.Close()
 	}
-	plain, err := s.describe(described, f, o)
+	plain, err := s.describe(attrs, f, o)
 	if err != nil {
 		return nil, plain, errors.Join(err, r.Close())
 	}
@@ -200,7 +200,7 @@ func (s *Store) part(ctx context.Context, key string, f *folder, o *object,
 		if err := r.Close(); err != nil {
 			return nil, plain, err
 		}
-		if r, _, err = s.Store.Get(ctx, key, before+last*sealedChunk, -1); err != nil {
+		if r, _, err = s.Store.Get(ctx, key, chunkOffset+last*sealedChunk, -1); err != nil {
 			return nil, plain, err
 		}
 	}
@@ -215,11 +215,11 @@ func (s span) first() int64 { return s.offset / chunkSize }
 
 // end returns the stored offset up to which the object must be read to cover the range, given the offset of
 // its first chunk. It returns -1 for an open-ended range.
-func (s span) end(before int64) int64 {
+func (s span) end(chunkOffset int64) int64 {
 	if s.length < 0 {
 		return -1
 	}
-	return before + ((s.offset+max(s.length, 1)-1)/chunkSize+1)*sealedChunk
+	return chunkOffset + ((s.offset+max(s.length, 1)-1)/chunkSize+1)*sealedChunk
 }
 
 // reader decrypts a range of an object, chunk by chunk.

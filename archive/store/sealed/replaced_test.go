@@ -11,20 +11,20 @@ import (
 )
 
 // hookedStore calls a hook after each Stat and for each listed object.
-type changing struct {
+type hookedStore struct {
 	store.Store
-	then func()
+	hook func()
 }
 
-func (c changing) Stat(ctx context.Context, key string) (store.Object, error) {
-	defer c.then()
+func (c hookedStore) Stat(ctx context.Context, key string) (store.Object, error) {
+	defer c.hook()
 	return c.Store.Stat(ctx, key)
 }
 
-func (c changing) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
+func (c hookedStore) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
 	return func(yield func(store.Object, error) bool) {
 		for o, err := range c.Store.List(ctx, prefix, after, delimited) {
-			c.then()
+			c.hook()
 			if !yield(o, err) {
 				return
 			}
@@ -35,11 +35,11 @@ func (c changing) List(ctx context.Context, prefix, after string, delimited bool
 // If an object is replaced between fetching its attributes and its header, Stat and List describe the new
 // object consistently.
 func TestReplacedWhileDescribed(t *testing.T) {
-	inner, keys := store.NewMemory(nil), keysOf(t)
+	inner, keys := store.NewMemory(nil), newKeys(t)
 	writer := sealed.New(inner, keys)
 	put(t, writer, "a/b", []byte("x"), store.Meta{"k": "old"})
 	long, replaced := strings.Repeat("longer", 10), 0
-	reader := sealed.New(changing{inner, func() {
+	reader := sealed.New(hookedStore{inner, func() {
 		replaced++
 		if err := writer.Delete(t.Context(), "a/b"); err != nil {
 			t.Error(err)

@@ -51,12 +51,12 @@ func (s *Store) Put(ctx context.Context, key string, content store.Body, meta st
 	}
 	// When recreating a lost or damaged manifest, reuse its header: the metadata of all objects in the
 	// directory depends on its file key.
-	if was := s.known(manifest); key == manifest && was != nil {
-		h = was
+	if cached := s.cachedHeader(manifest); key == manifest && cached != nil {
+		h = cached
 	}
 	metaFrom := h
 	if f != nil {
-		if metaFrom = f.manifest; metaFrom == nil || metaFrom.fileKey == nil || metaFrom.before() != h.before() {
+		if metaFrom = f.manifest; metaFrom == nil || metaFrom.fileKey == nil || metaFrom.chunkOffset() != h.chunkOffset() {
 			return fail(errors.New("its folder was begun without encryption, or for other recipients"))
 		}
 	}
@@ -71,9 +71,9 @@ func (s *Store) Put(ctx context.Context, key string, content store.Body, meta st
 		// After an error the stored manifest is unknown: it may be another writer's, or this one if the response
 		// was lost.
 		if err == nil {
-			s.know(manifest, h)
-		} else if s.known(manifest) != h {
-			s.forget(manifest)
+			s.cacheFolder(manifest, h)
+		} else if s.cachedHeader(manifest) != h {
+			s.evictFolder(manifest)
 		}
 	}
 	return err
@@ -133,7 +133,7 @@ func (s *Store) Stat(ctx context.Context, key string) (store.Object, error) {
 	var own *header
 	if f == nil {
 		var start *object
-		if start, o, err = s.look(ctx, key); err != nil {
+		if start, o, err = s.fetchHeader(ctx, key); err != nil {
 			return store.Object{}, fmt.Errorf("stat %s: %w", key, err)
 		}
 		if own, err = s.unlock(start, key, nil); err != nil {
@@ -156,7 +156,7 @@ func describe(o store.Object, f *folder, own *header) (store.Object, error) {
 	if h == nil {
 		return o, nil
 	}
-	o.Size, _ = plainSize(o.Size - h.before()) // 0 if the object is truncated; Get reports the damage
+	o.Size, _ = plainSize(o.Size - h.chunkOffset()) // 0 if the object is truncated; Get reports the damage
 	var err error
 	o.Meta, err = openMeta(o.Meta, o.Key, h.fileKey, inFolder)
 	return o, err
@@ -168,7 +168,7 @@ func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) 
 	return func(yield func(store.Object, error) bool) {
 		for o, err := range s.Store.List(ctx, prefix, after, delimited) {
 			if err == nil && !strings.HasSuffix(o.Key, "/") {
-				o, err = s.listed(ctx, o)
+				o, err = s.describeListed(ctx, o)
 			}
 			if errors.Is(err, store.ErrNotFound) { // deleted since it was listed
 				continue
@@ -180,19 +180,19 @@ func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) 
 	}
 }
 
-func (s *Store) listed(ctx context.Context, o store.Object) (store.Object, error) {
+func (s *Store) describeListed(ctx context.Context, o store.Object) (store.Object, error) {
 	f, err := s.folderOf(ctx, o.Key)
 	if err != nil {
 		return store.Object{}, fmt.Errorf("list %s: %w", o.Key, err)
 	}
 	var own *header
 	if f == nil {
-		start, described, err := s.look(ctx, o.Key)
+		start, attrs, err := s.fetchHeader(ctx, o.Key)
 		if err != nil && !errors.Is(err, store.ErrDamaged) {
 			return store.Object{}, fmt.Errorf("list %s: %w", o.Key, err)
 		}
 		if err == nil && start.raw != nil {
-			own, o = &header{raw: start.raw}, described
+			own, o = &header{raw: start.raw}, attrs
 		}
 	}
 	return describe(o, f, own)

@@ -43,14 +43,14 @@ func load(t testing.TB, recipients, files []string) *sealed.Keys {
 }
 
 // newKeys returns Keys with one freshly generated key pair.
-func keysOf(t testing.TB) *sealed.Keys {
+func newKeys(t testing.TB) *sealed.Keys {
 	t.Helper()
 	recipient, file := newKey(t)
 	return load(t, []string{recipient}, []string{file})
 }
 
 func TestConformance(t *testing.T) {
-	keys := keysOf(t)
+	keys := newKeys(t)
 	t.Run("Memory", func(t *testing.T) {
 		storetest.Run(t, func(*testing.T) (first, second store.Store) {
 			m := store.NewMemory(nil)

@@ -19,8 +19,8 @@ const (
 	claimDir = private + "/claim" // claims that are currently held
 	// maxRejections limits failed renames onto a claim that has no holder, and maxBreaks limits attempts to
 	// break one claim. Beyond that, the server is assumed not to support the operation.
-	refusals = 20
-	breaks   = 3
+	maxRejections = 20
+	maxBreaks     = 3
 )
 
 // claim is a writer's staging directory, which also serves as its lock on an object once acquired. See the
@@ -30,11 +30,11 @@ type claim struct {
 	session *session
 	id      string
 	outer   string // parent of dir: new/ID at first, claim/KEY once acquired
-	aside   string // directory that holds the staged files
+	dir     string // directory that holds the staged files
 }
 
 // newClaim creates the staging directory for a write to key. It does not acquire the claim.
-func (s *Store) begin(c *session, key string) (*claim, error) {
+func (s *Store) newClaim(c *session, key string) (*claim, error) {
 	if _, ok := c.HasExtension("posix-rename@openssh.com"); !ok {
 		return nil,
 			errors.New("the server's SFTP has no posix-rename@openssh.com, without which nothing can be written safely: " +
@@ -42,10 +42,10 @@ func (s *Store) begin(c *session, key string) (*claim, error) {
 	}
 	k := &claim{store: s, session: c, id: files.TempName()}
 	k.outer = s.path(path.Join(newDir, k.id))
-	k.aside = path.Join(k.outer, k.id)
+	k.dir = path.Join(k.outer, k.id)
 	err := c.Mkdir(k.outer)
 	if errors.Is(err, fs.ErrNotExist) {
-		if err := s.there(c, key); err != nil {
+		if err := s.checkAnchor(c, key); err != nil {
 			return nil, err
 		}
 		for _, dir := range []string{newDir, claimDir} {
@@ -58,15 +58,15 @@ func (s *Store) begin(c *session, key string) (*claim, error) {
 	if err != nil {
 		return nil, fmt.Errorf("make folder %s: %w", k.outer, err)
 	}
-	if err := c.Mkdir(k.aside); err != nil {
-		return nil, fmt.Errorf("make folder %s: %w", k.aside, err)
+	if err := c.Mkdir(k.dir); err != nil {
+		return nil, fmt.Errorf("make folder %s: %w", k.dir, err)
 	}
 	return k, nil
 }
 
 // path returns the path of a file in the claim's directory. A rename from or to that path fails once the
 // claim is broken.
-func (k *claim) path(name string) string { return path.Join(k.aside, name) }
+func (k *claim) path(name string) string { return path.Join(k.dir, name) }
 
 // claimOf returns the path of the directory that serves as the lock for key.
 func (s *Store) claimOf(key string) string {
@@ -75,42 +75,42 @@ func (s *Store) claimOf(key string) string {
 
 // acquire blocks until it holds the claim on key. It breaks a claim whose holder has not changed for
 // Options.Patience.
-func (k *claim) take(ctx context.Context, key string) error {
+func (k *claim) acquire(ctx context.Context, key string) error {
 	at := k.store.claimOf(key)
 	holder, since, refused, broken := "", time.Now(), 0, 0
 	for {
 		err := k.session.PosixRename(k.outer, at)
 		if err == nil {
-			k.outer, k.aside = at, path.Join(at, k.id)
+			k.outer, k.dir = at, path.Join(at, k.id)
 			return nil
 		}
-		if !failure(err) {
+		if !isStatusError(err) {
 			return fmt.Errorf("rename %s to %s: %w", k.outer, at, err)
 		}
-		now, look := k.session.holder(at)
-		if look != nil {
-			return look
+		current, checkErr := k.session.holder(at)
+		if checkErr != nil {
+			return checkErr
 		}
-		if now != "" {
+		if current != "" {
 			refused = 0
 		}
 		switch {
-		case now == "":
-			if refused++; refused >= refusals {
+		case current == "":
+			if refused++; refused >= maxRejections {
 				return fmt.Errorf("the server can't rename a folder (%s to %s), by which writers exclude each other: %w", k.outer,
 					at, err)
 			}
 			// Some servers cannot rename onto an existing directory, even an empty one.
-			if err := k.session.RemoveDirectory(at); lost(err) {
+			if err := k.session.RemoveDirectory(at); isConnLost(err) {
 				return err
 			}
-		case now != holder:
-			holder, since, broken = now, time.Now(), 0
+		case current != holder:
+			holder, since, broken = current, time.Now(), 0
 		case time.Since(since) > k.store.options.Patience:
-			if broken == breaks {
-				return fmt.Errorf("remove %s, which a dead writer has left: the server does not do it", path.Join(at, now))
+			if broken == maxBreaks {
+				return fmt.Errorf("remove %s, which a dead writer has left: the server does not do it", path.Join(at, current))
 			}
-			k.session.discard(path.Join(at, now))
+			k.session.discard(path.Join(at, current))
 			since = time.Now()
 			broken++
 		}
@@ -138,13 +138,13 @@ func (c *session) holder(at string) (string, error) {
 // release gives up the claim. It ignores errors: other writers clean up leftovers, as they do after a
 // crash.
 func (k *claim) release() {
-	k.session.discard(k.aside)
+	k.session.discard(k.dir)
 	_ = k.session.RemoveDirectory(k.outer) // fails harmlessly if another writer holds it by now
 }
 
 // discard removes a directory and the files in it, ignoring errors.
 func (c *session) discard(dir string) {
-	if err := c.RemoveDirectory(dir); !failure(err) {
+	if err := c.RemoveDirectory(dir); !isStatusError(err) {
 		return
 	}
 	infos, err := c.ReadDir(dir)

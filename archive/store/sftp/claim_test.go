@@ -13,7 +13,7 @@ import (
 
 // storeWithHeldClaim returns a store, a claim on key held by a second store with content and metadata
 // staged, and the directory that both use.
-func holding(t *testing.T, key string) (*Store, *claim, string) {
+func storeWithHeldClaim(t *testing.T, key string) (*Store, *claim, string) {
 	t.Helper()
 	server, err := sshserver.Start(t.TempDir(), "internal-sftp")
 	if errors.Is(err, sshserver.ErrMissing) {
@@ -38,7 +38,7 @@ func holding(t *testing.T, key string) (*Store, *claim, string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	k, err := both[1].begin(c, "key")
+	k, err := both[1].newClaim(c, "key")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,7 +47,7 @@ func holding(t *testing.T, key string) (*Store, *claim, string) {
 			t.Fatal(err)
 		}
 	}
-	if err := k.take(t.Context(), key); err != nil {
+	if err := k.acquire(t.Context(), key); err != nil {
 		t.Fatal(err)
 	}
 	return both[0], k, root
@@ -55,14 +55,14 @@ func holding(t *testing.T, key string) (*Store, *claim, string) {
 
 // A writer whose claim was broken can no longer create, replace or delete the object.
 func TestBrokenClaim(t *testing.T) {
-	s, late, _ := holding(t, "a/b")
+	s, late, _ := storeWithHeldClaim(t, "a/b")
 	meta := store.Meta{"k": "v"}
 	if err := s.Put(t.Context(), "a/b", store.Bytes([]byte("x")), meta); err != nil {
 		t.Fatal(err)
 	}
 	for what, err := range map[string]error{
-		"create":  late.place("a/b", true, true),
-		"replace": late.place("a/b", false, false),
+		"create":  late.install("a/b", true, true),
+		"replace": late.install("a/b", false, false),
 		"delete":  errors.Join(late.remove(s.path("a/b"), oldContent), late.remove(s.path("a/b~meta"), oldMeta)),
 	} {
 		if !errors.Is(err, errBroken) {
@@ -76,14 +76,14 @@ func TestBrokenClaim(t *testing.T) {
 
 // While a claim is held, other writers cannot modify the object.
 func TestClaimHolds(t *testing.T) {
-	s, first, _ := holding(t, "a")
+	s, first, _ := storeWithHeldClaim(t, "a")
 	s.options.Patience = time.Hour
 	done := make(chan error, 1)
 	go func() { done <- s.Put(t.Context(), "a", store.Bytes([]byte("x")), nil) }()
 	if err := s.Put(t.Context(), "b", store.Bytes([]byte("x")), nil); err != nil { // other keys are not blocked
 		t.Error(err)
 	}
-	if err := first.place("a", true, true); err != nil {
+	if err := first.install("a", true, true); err != nil {
 		t.Fatal(err)
 	}
 	first.release()
@@ -97,7 +97,7 @@ func TestClaimHolds(t *testing.T) {
 
 // Leftovers of crashed writers are removed once they are old. Recent ones remain.
 func TestSweep(t *testing.T) {
-	s, young, root := holding(t, "a")
+	s, young, root := storeWithHeldClaim(t, "a")
 	const old = "20200102T030405-X"
 	for _, dir := range []string{newDir + "/" + old, claimDir + "/0123"} {
 		if err := errors.Join(os.MkdirAll(filepath.Join(root, dir, old), 0o700), os.WriteFile(filepath.Join(root, dir, old, newContent), nil, 0o600)); err != nil {
@@ -108,7 +108,7 @@ func TestSweep(t *testing.T) {
 		t.Fatal(err)
 	}
 	left, err := filepath.Glob(filepath.Join(root, private, "*", "*", "*"))
-	if err != nil || len(left) != 1 || left[0] != young.aside {
-		t.Errorf("left: %v, %v; want %s", left, err, young.aside)
+	if err != nil || len(left) != 1 || left[0] != young.dir {
+		t.Errorf("left: %v, %v; want %s", left, err, young.dir)
 	}
 }

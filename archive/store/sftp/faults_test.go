@@ -28,16 +28,16 @@ func content(n int) []byte {
 }
 
 // hookedBody is a body that calls hook the first time it is read at or beyond a given offset.
-type trapped struct {
+type hookedBody struct {
 	*bytes.Reader
-	at     int64
-	once   sync.Once
-	spring func()
+	at   int64
+	once sync.Once
+	hook func()
 }
 
-func (b *trapped) ReadAt(p []byte, off int64) (int, error) {
+func (b *hookedBody) ReadAt(p []byte, off int64) (int, error) {
 	if off >= b.at {
-		b.once.Do(b.spring)
+		b.once.Do(b.hook)
 	}
 	return b.Reader.ReadAt(p, off)
 }
@@ -60,7 +60,7 @@ func TestKilledInPut(t *testing.T) {
 	server, root := serve(t, "internal-sftp"), t.TempDir()
 	s := open(t, options(server, root))
 	want := content(3 << 20)
-	body := &trapped{Reader: bytes.NewReader(want), at: 1 << 20, spring: server.Kill}
+	body := &hookedBody{Reader: bytes.NewReader(want), at: 1 << 20, hook: server.Kill}
 	if err := s.Put(t.Context(), "a/b", body, store.Meta{"k": "v"}); err != nil {
 		t.Fatal(err)
 	}
@@ -70,13 +70,13 @@ func TestKilledInPut(t *testing.T) {
 	if server.Accepted() != 2 {
 		t.Errorf("%d connections, want one more after the first was lost", server.Accepted())
 	}
-	if got := written(t, root); got != "a/b a/b~meta" {
+	if got := listFiles(t, root); got != "a/b a/b~meta" {
 		t.Errorf("files %s", got)
 	}
 }
 
 // listFiles returns the sorted names of all files under root, joined by spaces.
-func written(t *testing.T, root string) string {
+func listFiles(t *testing.T, root string) string {
 	t.Helper()
 	out, err := exec.Command("find", root, "-type", "f", "-printf", "%P\n").Output()
 	if err != nil {
@@ -132,12 +132,12 @@ func TestDown(t *testing.T) {
 	}
 	server.Stop()
 	_, err := s.Stat(t.Context(), "a")
-	says(t, err, "connect to "+server.Address())
+	wantErrorContains(t, err, "connect to "+server.Address())
 	if errors.Is(err, store.ErrNotFound) || errors.Is(err, store.ErrDenied) {
 		t.Errorf("down is taken for an answer: %v", err)
 	}
 	for _, err := range s.List(t.Context(), "", "", false) {
-		says(t, err, "connect to "+server.Address())
+		wantErrorContains(t, err, "connect to "+server.Address())
 	}
 	server.Resume()
 	if _, err := s.Stat(t.Context(), "a"); err != nil {
@@ -198,14 +198,14 @@ func TestOneConnection(t *testing.T) {
 // The directory store and the SFTP store read each other's objects, with the same metadata and times.
 func TestSameDirectory(t *testing.T) {
 	server, root := serve(t, "internal-sftp"), t.TempDir()
-	there := open(t, options(server, root))
+	exists := open(t, options(server, root))
 	here, err := dir.New(root, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	meta := store.Meta{store.MetaTime: at.Format(time.RFC3339Nano), "k": "v"}
-	for key, pair := range map[string][2]store.Store{"a/1": {there, here}, "a/2": {here, there}} {
+	for key, pair := range map[string][2]store.Store{"a/1": {exists, here}, "a/2": {here, exists}} {
 		if err := pair[0].Put(t.Context(), key, store.Bytes([]byte(key)), meta); err != nil {
 			t.Fatal(err)
 		}
@@ -230,8 +230,8 @@ func TestFull(t *testing.T) {
 	}
 	defer exec.Command("umount", "--lazy", root).Run()
 	s := open(t, options(server, root))
-	says(t, s.Put(t.Context(), "large", store.Bytes(make([]byte, 2<<20)), store.Meta{"k": "v"}), "disk is full")
-	if got := written(t, root); got != "" {
+	wantErrorContains(t, s.Put(t.Context(), "large", store.Bytes(make([]byte, 2<<20)), store.Meta{"k": "v"}), "disk is full")
+	if got := listFiles(t, root); got != "" {
 		t.Errorf("left behind: %s", got)
 	}
 	if err := s.Put(t.Context(), "small", store.Bytes(make([]byte, 1<<10)), nil); err != nil {
@@ -254,6 +254,6 @@ func TestReadOnly(t *testing.T) {
 			t.Errorf("%s: got %q", command, b)
 		}
 		err := s.Put(t.Context(), "b", store.Bytes([]byte("x")), nil)
-		says(t, err, why)
+		wantErrorContains(t, err, why)
 	}
 }

@@ -19,8 +19,8 @@ import (
 const (
 	// syncEvery is the number of bytes written between syncs. Syncing a large file only at the end could keep
 	// the server busy past the timeout.
-	synced = 64 << 20
-	packet = 32 << 10
+	syncEvery  = 64 << 20
+	packetSize = 32 << 10
 )
 
 func parent(key string) string { return path.Dir(key) }
@@ -38,12 +38,12 @@ func (c *session) exists(name string) (bool, error) {
 }
 
 // checkAnchor returns [store.ErrAway] if an operation on key requires the anchor object and it is missing.
-func (s *Store) there(c *session, key string) error {
+func (s *Store) checkAnchor(c *session, key string) error {
 	if s.options.Anchor == "" || key == s.options.Anchor {
 		return nil
 	}
-	there, err := c.exists(s.path(s.options.Anchor))
-	if err == nil && !there {
+	exists, err := c.exists(s.path(s.options.Anchor))
+	if err == nil && !exists {
 		err = store.ErrAway
 	}
 	return err
@@ -61,8 +61,8 @@ func (k *claim) write(ctx context.Context, as string, body store.Body, at time.T
 			err = fmt.Errorf("close %s: %w", name, closed)
 		}
 	}()
-	if err := k.session.fill(ctx, f, body); err != nil {
-		return fmt.Errorf("write %s: %w", name, k.session.full(k.outer, body.Size(), err))
+	if err := k.session.upload(ctx, f, body); err != nil {
+		return fmt.Errorf("write %s: %w", name, k.session.explainDiskFull(k.outer, body.Size(), err))
 	}
 	var both errgroup.Group
 	both.Go(func() error { return k.session.Chtimes(name, at, at) })
@@ -71,19 +71,19 @@ func (k *claim) write(ctx context.Context, as string, body store.Body, at time.T
 		return fmt.Errorf("set time and mode of %s: %w", name, err)
 	}
 	if err := k.session.sync(f); err != nil {
-		return fmt.Errorf("sync %s: %w", name, k.session.full(k.outer, 0, err))
+		return fmt.Errorf("sync %s: %w", name, k.session.explainDiskFull(k.outer, 0, err))
 	}
 	return nil
 }
 
 // upload writes body to f with pipelined packets and syncs every syncEvery bytes. The caller must do the
 // final sync.
-func (c *session) fill(ctx context.Context, f *sftp.File, body store.Body) error {
+func (c *session) upload(ctx context.Context, f *sftp.File, body store.Body) error {
 	r := &bodyReader{ctx: ctx, r: io.NewSectionReader(body, 0, body.Size())}
 	for r.n < body.Size() {
-		size := min(synced, body.Size()-r.n)
+		size := min(syncEvery, body.Size()-r.n)
 		end := r.n + size
-		_, err := f.ReadFromWithConcurrency(io.LimitReader(r, size), int(size/packet)+1)
+		_, err := f.ReadFromWithConcurrency(io.LimitReader(r, size), int(size/packetSize)+1)
 		switch {
 		case r.err != nil:
 			return bodyError{r.err}
@@ -123,11 +123,11 @@ func (b *bodyReader) Read(p []byte) (int, error) {
 }
 
 // explainDiskFull adds to err whether the server's disk is full, since SFTP has no status code for that.
-func (c *session) full(dir string, needed int64, err error) error {
-	if _, ok := c.HasExtension("statvfs@openssh.com"); !ok || !failure(err) {
+func (c *session) explainDiskFull(dir string, needed int64, err error) error {
+	if _, ok := c.HasExtension("statvfs@openssh.com"); !ok || !isStatusError(err) {
 		return err
 	}
-	if disk, no := c.StatVFS(dir); no == nil && disk.Bavail*disk.Frsize <= uint64(max(needed, packet)) {
+	if disk, statErr := c.StatVFS(dir); statErr == nil && disk.Bavail*disk.Frsize <= uint64(max(needed, packetSize)) {
 		return fmt.Errorf("the server's disk is full, with %d bytes left: %w", disk.Bavail*disk.Frsize, err)
 	}
 	return fmt.Errorf("the server does not say why; a quota can be the reason: %w", err)
@@ -158,7 +158,7 @@ func (c *session) mkdirAll(dir string) error {
 		return err
 	}
 	if err := c.Mkdir(dir); err != nil {
-		if there, look := c.exists(dir); look != nil || !there {
+		if exists, checkErr := c.exists(dir); checkErr != nil || !exists {
 			return fmt.Errorf("make folder %s: %w", dir, err)
 		}
 		return nil // another writer created it first
@@ -166,7 +166,7 @@ func (c *session) mkdirAll(dir string) error {
 	if err := c.Chmod(dir, 0o700); err != nil {
 		return fmt.Errorf("set mode of %s: %w", dir, err)
 	}
-	f, err := c.folder(above)
+	f, err := c.openDir(above)
 	if err != nil {
 		return err
 	}
@@ -175,24 +175,24 @@ func (c *session) mkdirAll(dir string) error {
 }
 
 // dirHandle is a directory opened for syncing. Its file is nil if the server cannot open directories.
-type folder struct {
+type dirHandle struct {
 	session *session
 	file    *sftp.File
 	name    string
 }
 
-func (c *session) folder(name string) (*folder, error) {
+func (c *session) openDir(name string) (*dirHandle, error) {
 	f, err := c.Open(name)
-	if failure(err) {
-		return &folder{}, nil
+	if isStatusError(err) {
+		return &dirHandle{}, nil
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open folder %s: %w", name, err)
 	}
-	return &folder{session: c, file: f, name: name}, nil
+	return &dirHandle{session: c, file: f, name: name}, nil
 }
 
-func (f *folder) sync() error {
+func (f *dirHandle) sync() error {
 	if f.file == nil {
 		return nil
 	}
@@ -202,8 +202,8 @@ func (f *folder) sync() error {
 	return nil
 }
 
-func (f *folder) close() {
+func (f *dirHandle) close() {
 	if f.file != nil {
-		f.session.forget(f.file)
+		f.session.closeAsync(f.file)
 	}
 }

@@ -16,10 +16,10 @@ import (
 // keys holds the client's SSH keys. They are reloaded for each connection, so that a key can be rotated
 // without a restart.
 type keys struct {
-	signers []ssh.Signer
-	from    []string // fingerprint and source of each key, for error messages
-	unread  []string // keys that were found but cannot be used, with the reason
-	agent   net.Conn // nil if there is none
+	signers  []ssh.Signer
+	from     []string // fingerprint and source of each key, for error messages
+	unusable []string // keys that were found but cannot be used, with the reason
+	agent    net.Conn // nil if there is none
 }
 
 func (k *keys) close() {
@@ -31,39 +31,39 @@ func (k *keys) close() {
 // defaultKeys lists the key files in ~/.ssh that are tried, in order.
 var defaultKeys = []string{"id_ed25519", "id_ecdsa", "id_rsa"}
 
-func (o Options) keys() (*keys, error) {
+func (o Options) loadKeys() (*keys, error) {
 	k := &keys{}
 	if o.Key != "" {
 		file, err := expand(o.Key)
 		if err == nil {
-			err = k.read(file)
+			err = k.loadFile(file)
 		}
 		if err != nil {
-			return nil, refuse("read the key that the URL names: %w", err)
+			return nil, trustErrorf("read the key that the URL names: %w", err)
 		}
 		return k, nil
 	}
 	if socket := os.Getenv("SSH_AUTH_SOCK"); socket != "" {
-		if err := k.ask(socket); err != nil {
-			k.unread = append(k.unread, fmt.Sprintf("the agent at %s (%v)", socket, err))
+		if err := k.loadAgent(socket); err != nil {
+			k.unusable = append(k.unusable, fmt.Sprintf("the agent at %s (%v)", socket, err))
 		}
 	}
 	home, err := os.UserHomeDir()
 	if err != nil {
-		k.unread = append(k.unread, fmt.Sprintf("~/.ssh (%v)", err))
+		k.unusable = append(k.unusable, fmt.Sprintf("~/.ssh (%v)", err))
 		return k, nil
 	}
 	for _, name := range defaultKeys {
 		file := filepath.Join(home, ".ssh", name)
-		if err := k.read(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			k.unread = append(k.unread, err.Error())
+		if err := k.loadFile(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			k.unusable = append(k.unusable, err.Error())
 		}
 	}
 	return k, nil
 }
 
 // loadAgent adds the keys of the SSH agent that listens on socket.
-func (k *keys) ask(socket string) (err error) {
+func (k *keys) loadAgent(socket string) (err error) {
 	if k.agent, err = net.Dial("unix", socket); err != nil {
 		k.agent = nil
 		return err
@@ -78,7 +78,7 @@ func (k *keys) ask(socket string) (err error) {
 	return nil
 }
 
-func (k *keys) read(file string) error {
+func (k *keys) loadFile(file string) error {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return err
@@ -105,8 +105,8 @@ func (k *keys) String() string {
 	if len(k.from) > 0 {
 		text = "tried " + strings.Join(k.from, ", ")
 	}
-	if len(k.unread) > 0 {
-		text += "; not usable: " + strings.Join(k.unread, ", ")
+	if len(k.unusable) > 0 {
+		text += "; not usable: " + strings.Join(k.unusable, ", ")
 	}
 	return text
 }

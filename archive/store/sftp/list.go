@@ -21,10 +21,10 @@ func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) 
 // readDir returns the entries of a directory. A missing directory is treated as empty, unless the anchor is
 // missing too.
 func (s *Store) readDir(ctx context.Context, dir string) ([]fs.DirEntry, error) {
-	return try(ctx, s, func(c *session) ([]fs.DirEntry, error) {
+	return withRetry(ctx, s, func(c *session) ([]fs.DirEntry, error) {
 		infos, err := c.list(s.path(dir))
 		if files.Absent(err) {
-			return nil, s.there(c, "")
+			return nil, s.checkAnchor(c, "")
 		}
 		if err != nil {
 			return nil, fmt.Errorf("read folder %s: %w", s.path(dir), err)

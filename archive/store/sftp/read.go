@@ -32,7 +32,7 @@ func (s *Store) Stat(ctx context.Context, key string) (_ store.Object, err error
 		return store.Object{}, err
 	}
 	defer func(start time.Time) { s.options.Observer.Observe(store.KindHead, 0, 0, start, err) }(time.Now())
-	f, err := try(ctx, s, func(c *session) (*file, error) { return s.open(c, key) }, (*file).close)
+	f, err := withRetry(ctx, s, func(c *session) (*file, error) { return s.open(c, key) }, (*file).close)
 	if err != nil {
 		return store.Object{}, fmt.Errorf("stat %s: %w", key, s.classify(err))
 	}
@@ -49,7 +49,7 @@ func (s *Store) Get(ctx context.Context, key string, offset,
 	}
 	var size int64
 	defer func(start time.Time) { s.options.Observer.Observe(store.KindGet, 0, size, start, err) }(time.Now())
-	f, err := try(ctx, s, func(c *session) (*file, error) { return s.open(c, key) }, (*file).close)
+	f, err := withRetry(ctx, s, func(c *session) (*file, error) { return s.open(c, key) }, (*file).close)
 	if err != nil {
 		return nil, store.Object{}, fmt.Errorf("get %s: %w", key, s.classify(err))
 	}
@@ -59,8 +59,8 @@ func (s *Store) Get(ctx context.Context, key string, offset,
 	}
 	r := &reader{ctx: ctx, store: s, file: f, at: offset, end: offset + size}
 	if offset < int64(len(f.head)) {
-		r.have = f.head[offset:min(int64(len(f.head)), r.end)]
-		r.at += int64(len(r.have))
+		r.buffered = f.head[offset:min(int64(len(f.head)), r.end)]
+		r.at += int64(len(r.buffered))
 	}
 	return r, f.object, nil
 }
@@ -74,10 +74,10 @@ type file struct {
 }
 
 // close closes the file without waiting for the server.
-func (f *file) close() { f.session.forget(f.File) }
+func (f *file) close() { f.session.closeAsync(f.File) }
 
 // closeAsync closes a read-only file in the background.
-func (c *session) forget(f *sftp.File) {
+func (c *session) closeAsync(f *sftp.File) {
 	go func() { _ = f.Close() }() // returns at the latest when the connection closes
 }
 
@@ -85,8 +85,8 @@ func (c *session) forget(f *sftp.File) {
 // last. So if the metadata is the same before and after opening the object, it belongs to that object.
 func (s *Store) open(c *session, key string) (*file, error) {
 	for range 10 {
-		f, settled, err := s.openOnce(c, key)
-		if err == nil && settled {
+		f, consistent, err := s.openOnce(c, key)
+		if err == nil && consistent {
 			return f, nil
 		}
 		if f != nil {
@@ -101,14 +101,14 @@ func (s *Store) open(c *session, key string) (*file, error) {
 
 // openOnce makes one attempt to open an object, and reports whether the metadata is known to belong to it.
 // The caller must close a non-nil file even if there is an error.
-func (s *Store) openOnce(c *session, key string) (f *file, settled bool, err error) {
-	before, err := c.whole(s.path(files.MetaName(key)))
+func (s *Store) openOnce(c *session, key string) (f *file, consistent bool, err error) {
+	before, err := c.readFile(s.path(files.MetaName(key)))
 	if err != nil {
 		return nil, false, err
 	}
 	opened, err := c.Open(s.path(key))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, false, cmp.Or(s.there(c, key), store.ErrNotFound)
+		return nil, false, cmp.Or(s.checkAnchor(c, key), store.ErrNotFound)
 	}
 	if err != nil {
 		return nil, false, fmt.Errorf("open %s: %w", s.path(key), err)
@@ -117,21 +117,21 @@ func (s *Store) openOnce(c *session, key string) (f *file, settled bool, err err
 	var after []byte
 	var both errgroup.Group
 	both.Go(func() error { return f.describe(key) })
-	both.Go(func() (err error) { after, err = c.whole(s.path(files.MetaName(key))); return err })
+	both.Go(func() (err error) { after, err = c.readFile(s.path(files.MetaName(key))); return err })
 	if err := both.Wait(); err != nil || !bytes.Equal(before, after) {
 		return f, false, err
 	}
 	if after == nil {
-		settled, err = s.bare(c, key)
-		return f, settled, err
+		consistent, err = s.confirmNoMeta(c, key)
+		return f, consistent, err
 	}
 	return f, true, f.addMeta(after)
 }
 
 // confirmNoMeta rechecks that an object exists without metadata. An object that was created after the first
 // metadata read and deleted before the second would wrongly appear to have none.
-func (s *Store) bare(c *session, key string) (bool, error) {
-	if there, err := c.exists(s.path(key)); err != nil || !there {
+func (s *Store) confirmNoMeta(c *session, key string) (bool, error) {
+	if exists, err := c.exists(s.path(key)); err != nil || !exists {
 		return false, err
 	}
 	meta, err := c.exists(s.path(files.MetaName(key)))
@@ -139,7 +139,7 @@ func (s *Store) bare(c *session, key string) (bool, error) {
 }
 
 // readFile returns the content of a small file, or nil if it does not exist.
-func (c *session) whole(name string) ([]byte, error) {
+func (c *session) readFile(name string) ([]byte, error) {
 	f, err := c.Open(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -147,7 +147,7 @@ func (c *session) whole(name string) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", name, err)
 	}
-	defer c.forget(f)
+	defer c.closeAsync(f)
 	info, err := f.Stat()
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", name, err)
@@ -206,12 +206,12 @@ func readFull(f *sftp.File, b []byte, offset int64) error {
 
 // reader reads a range of an object, reconnecting if necessary.
 type reader struct {
-	ctx     context.Context
-	store   *Store
-	file    *file
-	have    []byte // fetched but not yet returned
-	at, end int64  // range that remains to be fetched
-	closed  bool
+	ctx      context.Context
+	store    *Store
+	file     *file
+	buffered []byte // fetched but not yet returned
+	at, end  int64  // range that remains to be fetched
+	closed   bool
 }
 
 // Read implements [io.Reader].
@@ -222,16 +222,16 @@ func (r *reader) Read(p []byte) (int, error) {
 	if r.closed {
 		return 0, fs.ErrClosed
 	}
-	if len(r.have) == 0 && r.at < r.end && len(p) > 0 {
+	if len(r.buffered) == 0 && r.at < r.end && len(p) > 0 {
 		if err := r.fill(); err != nil {
 			return 0, fmt.Errorf("read %s at %d: %w", r.file.object.Key, r.at, r.store.classify(err))
 		}
 	}
-	if len(r.have) == 0 && r.at >= r.end {
+	if len(r.buffered) == 0 && r.at >= r.end {
 		return 0, io.EOF
 	}
-	n := copy(p, r.have)
-	r.have = r.have[n:]
+	n := copy(p, r.buffered)
+	r.buffered = r.buffered[n:]
 	return n, nil
 }
 
@@ -245,7 +245,7 @@ type piece struct {
 // the version differs.
 func (r *reader) fill() error {
 	was, at, size := r.file, r.at, min(chunk, r.end-r.at)
-	got, err := try(r.ctx, r.store, func(c *session) (piece, error) {
+	got, err := withRetry(r.ctx, r.store, func(c *session) (piece, error) {
 		p := piece{file: was, bytes: make([]byte, size)}
 		if c != was.session {
 			f, err := r.store.open(c, was.object.Key)
@@ -273,7 +273,7 @@ func (r *reader) fill() error {
 	if err != nil {
 		return err
 	}
-	r.file, r.have, r.at = got.file, got.bytes, at+size
+	r.file, r.buffered, r.at = got.file, got.bytes, at+size
 	return nil
 }
 

@@ -53,11 +53,11 @@ func (s *Store) connect(ctx context.Context) (*session, error) {
 }
 
 func (s *Store) dial(ctx context.Context) (_ *session, err error) {
-	known, err := s.known()
+	known, err := s.loadKnownHosts()
 	if err != nil {
 		return nil, err
 	}
-	keys, err := s.options.keys()
+	keys, err := s.options.loadKeys()
 	if err != nil {
 		return nil, err
 	}
@@ -77,7 +77,7 @@ func (s *Store) dial(ctx context.Context) (_ *session, err error) {
 		}
 	}()
 	var wrongHost error
-	link, channels, requests, err := ssh.NewClientConn(&bounded{conn, s.options.Timeout}, s.address, &ssh.ClientConfig{
+	link, channels, requests, err := ssh.NewClientConn(&timeoutConn{conn, s.options.Timeout}, s.address, &ssh.ClientConfig{
 		User:              s.options.User,
 		Auth:              []ssh.AuthMethod{ssh.PublicKeys(keys.signers...)},
 		HostKeyAlgorithms: known.algorithms(),
@@ -91,7 +91,7 @@ func (s *Store) dial(ctx context.Context) (_ *session, err error) {
 		return nil, wrongHost
 	case err != nil && (strings.Contains(err.Error(), "unable to authenticate") ||
 		strings.Contains(err.Error(), "authentication failures")):
-		return nil, refuse("%w: %v. The public key has to be in the user's authorized_keys on the server", store.ErrDenied,
+		return nil, trustErrorf("%w: %v. The public key has to be in the user's authorized_keys on the server", store.ErrDenied,
 			keys)
 	case err != nil:
 		return nil, err
@@ -107,19 +107,19 @@ func (s *Store) dial(ctx context.Context) (_ *session, err error) {
 
 // timeoutConn is a connection whose reads and writes time out. That closes the session when it is idle or
 // when the server is dead or unreachable.
-type bounded struct {
+type timeoutConn struct {
 	net.Conn
 	timeout time.Duration
 }
 
-func (b *bounded) Read(p []byte) (int, error) {
+func (b *timeoutConn) Read(p []byte) (int, error) {
 	if err := b.SetReadDeadline(time.Now().Add(b.timeout)); err != nil {
 		return 0, err
 	}
 	return b.Conn.Read(p)
 }
 
-func (b *bounded) Write(p []byte) (int, error) {
+func (b *timeoutConn) Write(p []byte) (int, error) {
 	if err := b.SetWriteDeadline(time.Now().Add(b.timeout)); err != nil {
 		return 0, err
 	}

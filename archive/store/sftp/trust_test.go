@@ -16,7 +16,7 @@ import (
 )
 
 // wantErrorContains fails the test unless the message of err contains all the words.
-func says(t *testing.T, err error, words ...string) {
+func wantErrorContains(t *testing.T, err error, words ...string) {
 	t.Helper()
 	for _, word := range words {
 		if err == nil || !strings.Contains(err.Error(), word) {
@@ -40,18 +40,18 @@ func TestHostKey(t *testing.T) {
 	server := serve(t, "internal-sftp")
 	o := options(server, t.TempDir())
 	o.KnownHosts = filepath.Join(t.TempDir(), "not yet", "known hosts")
-	follow := func(said error) {
+	runSuggestion := func(hostErr error) {
 		t.Helper()
-		if out, err := exec.Command("sh", "-c", commandIn(t, said)).CombinedOutput(); err != nil {
-			t.Fatalf("%v: %v: %s", said, err, out)
+		if out, err := exec.Command("sh", "-c", commandIn(t, hostErr)).CombinedOutput(); err != nil {
+			t.Fatalf("%v: %v: %s", hostErr, err, out)
 		}
 		if _, err := open(t, o).Stat(t.Context(), "a"); !errors.Is(err, store.ErrNotFound) {
-			t.Errorf("after %s: %v", commandIn(t, said), err)
+			t.Errorf("after %s: %v", commandIn(t, hostErr), err)
 		}
 	}
 	_, unknown := open(t, o).Stat(t.Context(), "a")
-	says(t, unknown, server.Address(), o.KnownHosts, "SHA256:")
-	follow(unknown)
+	wantErrorContains(t, unknown, server.Address(), o.KnownHosts, "SHA256:")
+	runSuggestion(unknown)
 
 	other, err := sshserver.NewKey(filepath.Join(t.TempDir(), "other"))
 	if err != nil {
@@ -61,8 +61,8 @@ func TestHostKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, changed := open(t, o).Stat(t.Context(), "a")
-	says(t, changed, server.Address(), "another one is in line 1 of "+o.KnownHosts)
-	follow(changed)
+	wantErrorContains(t, changed, server.Address(), "another one is in line 1 of "+o.KnownHosts)
+	runSuggestion(changed)
 }
 
 // If the server rejects the client's key, the error names the key and there is no retry.
@@ -74,13 +74,13 @@ func TestWrongKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := open(t, o).Stat(t.Context(), "a")
-	says(t, err, server.User(), server.Address(), o.Key, "authorized_keys")
+	wantErrorContains(t, err, server.User(), server.Address(), o.Key, "authorized_keys")
 	if !errors.Is(err, store.ErrDenied) || server.Accepted() != 1 {
 		t.Errorf("%v after %d connections", err, server.Accepted())
 	}
 	o.Key += "-absent"
 	_, err = open(t, o).Stat(t.Context(), "a")
-	says(t, err, o.Key, "no such file")
+	wantErrorContains(t, err, o.Key, "no such file")
 	if errors.Is(err, store.ErrNotFound) {
 		t.Error("without a key the archive looks empty")
 	}
@@ -98,7 +98,7 @@ func TestKeysFound(t *testing.T) {
 		_, err := open(t, o).Stat(t.Context(), "a")
 		return err
 	}
-	says(t, try(), "no key was found", "ssh-keygen")
+	wantErrorContains(t, try(), "no key was found", "ssh-keygen")
 
 	run := func(name string, args ...string) string {
 		out, err := exec.Command(name, args...).CombinedOutput()
@@ -119,7 +119,7 @@ func TestKeysFound(t *testing.T) {
 		t.Errorf("with a key in ~/.ssh: %v", err)
 	}
 	run("ssh-keygen", "-q", "-p", "-N", "sesame", "-f", key)
-	says(t, try(), key+" has a passphrase", "ssh-add")
+	wantErrorContains(t, try(), key+" has a passphrase", "ssh-add")
 
 	agent := exec.Command("ssh-agent", "-D", "-a", filepath.Join(home, "agent"))
 	out, err := agent.StdoutPipe()
@@ -150,7 +150,7 @@ func TestServerLacks(t *testing.T) {
 		"/bin/false":                    "Subsystem sftp",
 	} {
 		s := open(t, withAttempts(options(serve(t, command), t.TempDir()), 1))
-		says(t, store.Check(t.Context(), s), "try out "+s.URL(), want)
+		wantErrorContains(t, store.Check(t.Context(), s), "try out "+s.URL(), want)
 	}
 }
 

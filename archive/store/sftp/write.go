@@ -23,7 +23,7 @@ const (
 )
 
 // maxConcurrentDeletes is the number of deletes that run in parallel, since each takes several round trips.
-const deletesAtOnce = 8
+const maxConcurrentDeletes = 8
 
 // Put implements [store.Store].
 func (s *Store) Put(ctx context.Context, key string, body store.Body, meta store.Meta) (err error) {
@@ -37,9 +37,9 @@ func (s *Store) Put(ctx context.Context, key string, body store.Body, meta store
 	if err != nil {
 		return err
 	}
-	err = s.change(ctx, key, func(c *session, k *claim) error {
+	err = s.withClaim(ctx, key, func(c *session, k *claim) error {
 		// Check early, to avoid uploading the whole body if the key already exists.
-		if there, err := c.exists(s.path(key)); err != nil || there {
+		if exists, err := c.exists(s.path(key)); err != nil || exists {
 			return cmp.Or(err, store.ErrExists)
 		}
 		var both errgroup.Group
@@ -50,13 +50,13 @@ func (s *Store) Put(ctx context.Context, key string, body store.Body, meta store
 		if err := both.Wait(); err != nil {
 			return err
 		}
-		if err := k.take(ctx, key); err != nil {
+		if err := k.acquire(ctx, key); err != nil {
 			return err
 		}
-		if there, err := c.exists(s.path(key)); err != nil || there {
+		if exists, err := c.exists(s.path(key)); err != nil || exists {
 			return cmp.Or(err, store.ErrExists)
 		}
-		return k.place(key, len(meta) > 0, true)
+		return k.install(key, len(meta) > 0, true)
 	})
 	if err != nil {
 		return fmt.Errorf("put %s: %w", key, s.classify(err))
@@ -77,7 +77,7 @@ func (s *Store) Replace(ctx context.Context, key, old string, content []byte, me
 		return "", err
 	}
 	versions := make(chan string, 1) // receives the version written by the successful attempt
-	err = s.change(ctx, key, func(c *session, k *claim) error {
+	err = s.withClaim(ctx, key, func(c *session, k *claim) error {
 		at := time.Now()
 		if err := k.write(ctx, newContent, store.Bytes(content), at); err != nil {
 			return err
@@ -87,7 +87,7 @@ func (s *Store) Replace(ctx context.Context, key, old string, content []byte, me
 				return err
 			}
 		}
-		if err := k.take(ctx, key); err != nil {
+		if err := k.acquire(ctx, key); err != nil {
 			return err
 		}
 		is, modified, err := s.current(c, key)
@@ -103,7 +103,7 @@ func (s *Store) Replace(ctx context.Context, key, old string, content []byte, me
 				return err
 			}
 		}
-		if err := k.place(key, len(meta) > 0, old == ""); err != nil {
+		if err := k.install(key, len(meta) > 0, old == ""); err != nil {
 			return err
 		}
 		versions <- version(at, int64(len(content)), content[:min(len(content), headSize)])
@@ -143,7 +143,7 @@ func (s *Store) Delete(ctx context.Context, keys ...string) (err error) {
 	}
 	defer func(start time.Time) { s.options.Observer.Observe(store.KindDelete, 0, 0, start, err) }(time.Now())
 	all, ctx := errgroup.WithContext(ctx)
-	all.SetLimit(deletesAtOnce)
+	all.SetLimit(maxConcurrentDeletes)
 	for _, key := range keys {
 		all.Go(func() error {
 			if err := s.delete(ctx, key); err != nil {
@@ -157,18 +157,18 @@ func (s *Store) Delete(ctx context.Context, keys ...string) (err error) {
 
 // delete removes one object. It removes the content before the metadata, which Store.open relies on.
 func (s *Store) delete(ctx context.Context, key string) error {
-	there, err := try(ctx, s, func(c *session) (bool, error) {
+	exists, err := withRetry(ctx, s, func(c *session) (bool, error) {
 		info, err := c.Lstat(s.path(key))
 		if errors.Is(err, fs.ErrNotExist) {
 			return c.exists(s.path(files.MetaName(key)))
 		}
 		return err == nil && !info.IsDir(), err
 	}, nil)
-	if err != nil || !there {
+	if err != nil || !exists {
 		return err
 	}
-	return s.change(ctx, key, func(c *session, k *claim) error {
-		if err := k.take(ctx, key); err != nil {
+	return s.withClaim(ctx, key, func(c *session, k *claim) error {
+		if err := k.acquire(ctx, key); err != nil {
 			return err
 		}
 		if err := k.remove(s.path(key), oldContent); err != nil {
@@ -183,20 +183,20 @@ func (s *Store) delete(ctx context.Context, key string) error {
 
 // withClaim calls f with a new claim and releases it afterwards, retrying as withRetry does. The function f
 // must acquire the claim after staging its files.
-func (s *Store) change(ctx context.Context, key string, f func(*session, *claim) error) error {
+func (s *Store) withClaim(ctx context.Context, key string, f func(*session, *claim) error) error {
 	var before *claim // claim of the previous attempt
-	_, err := try(ctx, s, func(c *session) (struct{}, error) {
+	_, err := withRetry(ctx, s, func(c *session) (struct{}, error) {
 		if before != nil {
 			before.abandon(c, key)
 		}
-		k, err := s.begin(c, key)
+		k, err := s.newClaim(c, key)
 		if err != nil {
 			return struct{}{}, err
 		}
 		before = k
 		s.sweep.Do(func() { s.sweepOld(c) })
 		err = f(c, k)
-		if !lost(err) {
+		if !isConnLost(err) {
 			k.release()
 		}
 		return struct{}{}, err

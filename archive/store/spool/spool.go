@@ -29,8 +29,8 @@ func Open(s store.Store, dir string) (*Store, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("open spool: %w", err)
 	}
-	cut, err := filepath.Glob(filepath.Join(dir, "*", "part-*")) // partial files left by a crash
-	for _, path := range cut {
+	partial, err := filepath.Glob(filepath.Join(dir, "*", "part-*")) // partial files left by a crash
+	for _, path := range partial {
 		err = errors.Join(err, os.Remove(path))
 	}
 	if err != nil {
@@ -52,14 +52,14 @@ func (s *Store) Get(ctx context.Context, key string, offset, length int64) (io.R
 	sum := sha256.Sum256([]byte(key))
 	dir := filepath.Join(s.dir, hex.EncodeToString(sum[:16]))
 	path := filepath.Join(dir, fmt.Sprintf("%d-%d", offset, max(length, -1)))
-	if f, object, ok := kept(path, key, offset, length); ok {
+	if f, object, ok := openCached(path, key, offset, length); ok {
 		return f, object, nil
 	}
 	r, object, err := s.Store.Get(ctx, key, offset, length)
 	if err != nil {
 		return nil, object, err
 	}
-	k, err := newKeeper(r, dir, path, object, span(object, offset, length))
+	k, err := newCachingReader(r, dir, path, object, span(object, offset, length))
 	if err != nil {
 		return r, object, nil // read without caching; the disk may be full
 	}
@@ -76,7 +76,7 @@ func span(object store.Object, offset, length int64) int64 {
 }
 
 // openCached opens the cache file for a range, if it exists and has the expected size.
-func kept(path, key string, offset, length int64) (*os.File, store.Object, bool) {
+func openCached(path, key string, offset, length int64) (*os.File, store.Object, bool) {
 	var object store.Object
 	text, err := os.ReadFile(filepath.Join(filepath.Dir(path), "object.json"))
 	if err != nil || json.Unmarshal(text, &object) != nil || object.Key != key {
@@ -95,14 +95,14 @@ func kept(path, key string, offset, length int64) (*os.File, store.Object, bool)
 
 // cachingReader copies the bytes it reads to a temporary file, which it renames to path once complete.
 // Caching errors do not affect the caller.
-type keeper struct {
+type cachingReader struct {
 	io.ReadCloser
 	path string
 	tmp  *os.File // nil once caching has finished or failed
 	left int64    // bytes not yet read
 }
 
-func newKeeper(r io.ReadCloser, dir, path string, object store.Object, length int64) (*keeper, error) {
+func newCachingReader(r io.ReadCloser, dir, path string, object store.Object, length int64) (*cachingReader, error) {
 	text, err := json.Marshal(object)
 	if err != nil {
 		return nil, fmt.Errorf("keep %s: %w", object.Key, err)
@@ -110,10 +110,10 @@ func newKeeper(r io.ReadCloser, dir, path string, object store.Object, length in
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("keep %s: %w", object.Key, err)
 	}
-	if err := replace(filepath.Join(dir, "object.json"), text); err != nil {
+	if err := writeIfAbsent(filepath.Join(dir, "object.json"), text); err != nil {
 		return nil, fmt.Errorf("keep %s: %w", object.Key, err)
 	}
-	k := &keeper{ReadCloser: r, path: path, left: length}
+	k := &cachingReader{ReadCloser: r, path: path, left: length}
 	if k.tmp, err = os.CreateTemp(dir, "part-*"); err != nil {
 		return nil, fmt.Errorf("keep %s: %w", object.Key, err)
 	}
@@ -121,7 +121,7 @@ func newKeeper(r io.ReadCloser, dir, path string, object store.Object, length in
 }
 
 // writeIfAbsent atomically writes a small file, unless it already exists.
-func replace(path string, text []byte) error {
+func writeIfAbsent(path string, text []byte) error {
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
 		return err // nil if an earlier read wrote it; objects never change
 	}
@@ -140,7 +140,7 @@ func replace(path string, text []byte) error {
 }
 
 // Read implements [io.Reader] and copies the data to the cache.
-func (k *keeper) Read(p []byte) (int, error) {
+func (k *cachingReader) Read(p []byte) (int, error) {
 	n, err := k.ReadCloser.Read(p)
 	k.left -= int64(n)
 	if k.tmp != nil && n > 0 {
@@ -162,12 +162,12 @@ func (k *keeper) Read(p []byte) (int, error) {
 }
 
 // Close closes the underlying reader and discards an incomplete cache file.
-func (k *keeper) Close() error {
+func (k *cachingReader) Close() error {
 	k.drop()
 	return k.ReadCloser.Close()
 }
 
-func (k *keeper) drop() {
+func (k *cachingReader) drop() {
 	if k.tmp != nil {
 		k.tmp.Close()           //nolint:errcheck // what is in it is not wanted
 		os.Remove(k.tmp.Name()) //nolint:errcheck // it goes with the spool

@@ -12,7 +12,7 @@ import (
 // path. It simulates unmounting and remounting the disk.
 func RunAnchored(t *testing.T, path string, s store.Store) {
 	put := func(key string) error { return s.Put(t.Context(), key, store.Bytes([]byte("x")), store.Meta{"n": "1"}) }
-	away := func(when string) {
+	expectUnavailable := func(when string) {
 		t.Helper()
 		_, _, get := s.Get(t.Context(), "a/b", 0, -1)
 		_, stat := s.Stat(t.Context(), "a/b")
@@ -28,7 +28,7 @@ func RunAnchored(t *testing.T, path string, s store.Store) {
 			}
 		}
 	}
-	away("before it was begun")
+	expectUnavailable("before it was begun")
 	if _, err := s.Replace(t.Context(), "anchor", "", []byte("x"), nil); err != nil {
 		t.Fatalf("begin it: %v", err)
 	}
@@ -41,11 +41,11 @@ func RunAnchored(t *testing.T, path string, s store.Store) {
 	if err := os.Rename(path, path+"-disk"); err != nil {
 		t.Fatal(err)
 	}
-	away("without the directory")
+	expectUnavailable("without the directory")
 	if err := os.Mkdir(path, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	away("with an empty mount point")
+	expectUnavailable("with an empty mount point")
 	if err := os.Remove(path); err != nil {
 		t.Errorf("something was written to the mount point: %v", err)
 	}

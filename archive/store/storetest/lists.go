@@ -16,7 +16,7 @@ import (
 func (s suite) list(t *testing.T) {
 	first, second := s.open(t)
 	all := []string{"a-b/x", "a.b", "a/b-/q", "a/b-c", "a/b/1", "a/b/2", "a/bc", "a/c/d/e", "b", "ba/z"}
-	if len(keysOf(t, first, "", "", false)) != 0 {
+	if len(listKeys(t, first, "", "", false)) != 0 {
 		t.Error("an empty store has keys")
 	}
 	for i, key := range slices.Backward(all) {
@@ -48,7 +48,7 @@ func (s suite) list(t *testing.T) {
 		{"absent", "", true, ""},
 		{"b/", "", true, ""},
 	} {
-		got := strings.Join(keysOf(t, second, tt.prefix, tt.after, tt.delimited), " ")
+		got := strings.Join(listKeys(t, second, tt.prefix, tt.after, tt.delimited), " ")
 		if got != tt.want {
 			t.Errorf("list %q after %q, delimited %v:\n got %s\nwant %s", tt.prefix, tt.after, tt.delimited, got, tt.want)
 		}
@@ -85,13 +85,13 @@ func (s suite) listMany(t *testing.T) {
 		t.Fatal(err)
 	}
 	put(t, first, "db/0001/x", nil, nil)
-	if got := keysOf(t, second, "db/0000/", "", true); !slices.Equal(got, want) {
+	if got := listKeys(t, second, "db/0000/", "", true); !slices.Equal(got, want) {
 		t.Errorf("listed %d keys, want %d", len(got), len(want))
 	}
-	if got := keysOf(t, second, "db/", want[10], false); !slices.Equal(got, append(slices.Clone(want[11:]), "db/0001/x")) {
+	if got := listKeys(t, second, "db/", want[10], false); !slices.Equal(got, append(slices.Clone(want[11:]), "db/0001/x")) {
 		t.Errorf("listed %d keys after the eleventh of %d", len(got), len(want))
 	}
-	if got := keysOf(t, second, "db/", "", true); strings.Join(got, " ") != "db/0000/ db/0001/" {
+	if got := listKeys(t, second, "db/", "", true); strings.Join(got, " ") != "db/0000/ db/0001/" {
 		t.Errorf("listed folders %v", got)
 	}
 	n := 0
@@ -113,7 +113,7 @@ func (s suite) listMany(t *testing.T) {
 	if err := second.Delete(t.Context(), append(want, "db/0001/x")...); err != nil {
 		t.Fatal(err)
 	}
-	if got := keysOf(t, first, "", "", false); len(got) != 0 {
+	if got := listKeys(t, first, "", "", false); len(got) != 0 {
 		t.Errorf("%d keys after all were deleted", len(got))
 	}
 }
@@ -128,10 +128,10 @@ func (s suite) listFolders(t *testing.T) {
 		put(t, first, want[i]+"epoch.json", nil, nil)
 		put(t, first, want[i]+"0000/x", nil, nil)
 	}
-	if got := keysOf(t, second, "", "", true); !slices.Equal(got, want) {
+	if got := listKeys(t, second, "", "", true); !slices.Equal(got, want) {
 		t.Errorf("listed %v", got)
 	}
-	if got := keysOf(t, second, "db", want[n/2], true); !slices.Equal(got, want[n/2+1:]) {
+	if got := listKeys(t, second, "db", want[n/2], true); !slices.Equal(got, want[n/2+1:]) {
 		t.Errorf("listed after %s: %v", want[n/2], got)
 	}
 }
@@ -146,13 +146,13 @@ func (s suite) delete(t *testing.T) {
 	}
 	expect(t, "delete folder", second.Delete(ctx, "a/b"), nil)
 	expect(t, "delete", second.Delete(ctx, "a/b/c", "a/b/x", "e", "e"), nil)
-	if got := keysOf(t, first, "", "", false); strings.Join(got, " ") != "a/b/d" {
+	if got := listKeys(t, first, "", "", false); strings.Join(got, " ") != "a/b/d" {
 		t.Errorf("left: %v", got)
 	}
 	_, err := first.Stat(ctx, "e")
 	expect(t, "stat", err, store.ErrNotFound)
 	expect(t, "delete the last one", second.Delete(ctx, "a/b/d"), nil)
-	if got := keysOf(t, first, "", "", true); len(got) != 0 {
+	if got := listKeys(t, first, "", "", true); len(got) != 0 {
 		t.Errorf("left: %v", got)
 	}
 	put(t, second, "a/b/c", []byte("again"), nil)
@@ -189,7 +189,7 @@ func (s suite) keys(t *testing.T) {
 		{"a": strings.Repeat("x", 3000)}} {
 		expect(t, fmt.Sprint("put with ", meta), st.Put(ctx, "fine", store.Bytes(nil), meta), store.ErrKey)
 	}
-	if got := keysOf(t, st, "", "", false); len(got) != 0 {
+	if got := listKeys(t, st, "", "", false); len(got) != 0 {
 		t.Errorf("keys %v", got)
 	}
 	for _, key := range []string{"...", "a..b", ".hidden", "-", "_", "x.tmp", strings.Repeat("y", 200),
@@ -218,7 +218,7 @@ func (s suite) canceled(t *testing.T) {
 	for _, err = range st.List(ctx, "", "", false) {
 	}
 	expect(t, "list", err, context.Canceled)
-	if got := keysOf(t, st, "", "", false); strings.Join(got, " ") != "there" {
+	if got := listKeys(t, st, "", "", false); strings.Join(got, " ") != "there" {
 		t.Errorf("keys %v", got)
 	}
 	reading, stop := context.WithCancel(t.Context())
@@ -232,13 +232,13 @@ func (s suite) canceled(t *testing.T) {
 }
 
 // failingBody is a body whose reads fail after the first good bytes.
-type broken struct{ size, good int64 }
+type failingBody struct{ size, good int64 }
 
 var errBroken = errors.New("disk is broken")
 
-func (b broken) Size() int64 { return b.size }
+func (b failingBody) Size() int64 { return b.size }
 
-func (b broken) ReadAt(p []byte, off int64) (int, error) {
+func (b failingBody) ReadAt(p []byte, off int64) (int, error) {
 	n := min(int64(len(p)), b.good-off)
 	if n < int64(len(p)) {
 		return int(max(0, n)), errBroken
@@ -248,11 +248,11 @@ func (b broken) ReadAt(p []byte, off int64) (int, error) {
 
 func (s suite) brokenBody(t *testing.T) {
 	st, _ := s.open(t)
-	for _, body := range []broken{{100, 0}, {100, 50}, {s.Large, s.Large - 1}} {
+	for _, body := range []failingBody{{100, 0}, {100, 50}, {s.Large, s.Large - 1}} {
 		expect(t, fmt.Sprintf("put with a body that breaks at %d", body.good),
 			st.Put(t.Context(), "half", body, store.Meta{"k": "v"}), errBroken)
 	}
-	if got := keysOf(t, st, "", "", false); len(got) != 0 {
+	if got := listKeys(t, st, "", "", false); len(got) != 0 {
 		t.Errorf("keys %v after broken bodies", got)
 	}
 	put(t, st, "half", []byte("whole"), nil)
@@ -264,7 +264,7 @@ func (s suite) check(t *testing.T) {
 	if err := store.Check(t.Context(), st); err != nil {
 		t.Error(err)
 	}
-	if got := keysOf(t, st, "", "", false); strings.Join(got, " ") != "x" {
+	if got := listKeys(t, st, "", "", false); strings.Join(got, " ") != "x" {
 		t.Errorf("keys %v after a check", got)
 	}
 }

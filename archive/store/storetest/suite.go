@@ -90,7 +90,7 @@ func expect(t *testing.T, what string, err, want error) {
 	}
 }
 
-func keysOf(t *testing.T, s store.Store, prefix, after string, delimited bool) []string {
+func listKeys(t *testing.T, s store.Store, prefix, after string, delimited bool) []string {
 	t.Helper()
 	keys := []string{}
 	for o, err := range s.List(t.Context(), prefix, after, delimited) {

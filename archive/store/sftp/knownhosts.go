@@ -16,14 +16,14 @@ import (
 )
 
 // hostVerifier checks the server's host key against known_hosts files.
-type known struct {
+type hostVerifier struct {
 	address string
 	files   []string // known_hosts files; errors suggest adding new keys to the first
 	check   ssh.HostKeyCallback
 }
 
-func (s *Store) known() (*known, error) {
-	k := &known{address: s.address}
+func (s *Store) loadKnownHosts() (*hostVerifier, error) {
+	k := &hostVerifier{address: s.address}
 	if s.options.KnownHosts != "" {
 		file, err := expand(s.options.KnownHosts)
 		if err != nil {
@@ -36,28 +36,28 @@ func (s *Store) known() (*known, error) {
 		}
 		k.files = append(k.files, "/etc/ssh/ssh_known_hosts")
 	}
-	var there []string
+	var exists []string
 	for _, file := range k.files {
 		if _, err := os.Stat(file); err == nil {
-			there = append(there, file)
+			exists = append(exists, file)
 		}
 	}
 	var err error
-	if k.check, err = knownhosts.New(there...); err != nil {
-		return nil, refuse("read the keys of servers: %w", err)
+	if k.check, err = knownhosts.New(exists...); err != nil {
+		return nil, trustErrorf("read the keys of servers: %w", err)
 	}
 	return k, nil
 }
 
 // algorithms returns the host key algorithms to negotiate, or nil for any. It allows only the key types
 // already known for the server, because a key of another type would look like a changed key.
-func (k *known) algorithms() []string {
-	nobody, err := ssh.NewPublicKey(ed25519.PublicKey(make([]byte, ed25519.PublicKeySize)))
+func (k *hostVerifier) algorithms() []string {
+	dummyKey, err := ssh.NewPublicKey(ed25519.PublicKey(make([]byte, ed25519.PublicKeySize)))
 	if err != nil {
 		return nil
 	}
 	var found *knownhosts.KeyError
-	if !errors.As(k.check(k.address, &net.TCPAddr{}, nobody), &found) {
+	if !errors.As(k.check(k.address, &net.TCPAddr{}, dummyKey), &found) {
 		return nil
 	}
 	var all []string
@@ -88,7 +88,7 @@ func isAuthority(k knownhosts.KnownKey) bool {
 
 // verify is the SSH host key callback. For an unknown or changed key, its error includes the shell command
 // that trusts the key.
-func (k *known) verify(address string, remote net.Addr, key ssh.PublicKey) error {
+func (k *hostVerifier) verify(address string, remote net.Addr, key ssh.PublicKey) error {
 	err := k.check(address, remote, key)
 	if err == nil {
 		return nil
@@ -101,13 +101,13 @@ func (k *known) verify(address string, remote net.Addr, key ssh.PublicKey) error
 	var found *knownhosts.KeyError
 	switch {
 	case !errors.As(err, &found):
-		return refuse("the server's key %s: %w", shown, err)
+		return trustErrorf("the server's key %s: %w", shown, err)
 	case len(found.Want) == 0:
-		return refuse("the server's key is in none of %s. It is %s: if that is right, run: %s",
+		return trustErrorf("the server's key is in none of %s. It is %s: if that is right, run: %s",
 			strings.Join(k.files, ", "), shown, add)
 	}
 	was := found.Want[0]
-	return refuse("the server's key is %s, but another one is in line %d of %s. Somebody may stand in between. "+
+	return trustErrorf("the server's key is %s, but another one is in line %d of %s. Somebody may stand in between. "+
 		"If the server has a new key, run: ssh-keygen -R %s -f %s && %s",
 		shown, was.Line, was.Filename, quote(knownhosts.Normalize(address)), quote(was.Filename), add)
 }

@@ -18,7 +18,7 @@ import (
 // withRetry calls f with a session and retries with backoff after a lost connection or a broken claim. It
 // returns as soon as ctx is canceled. In that case f, which must check ctx between requests, finishes in
 // the background, and a successful result is passed to cleanup unless that is nil.
-func try[T any](ctx context.Context, s *Store, f func(*session) (T, error), late func(T)) (T, error) {
+func withRetry[T any](ctx context.Context, s *Store, f func(*session) (T, error), cleanup func(T)) (T, error) {
 	for failed := 1; ; failed++ {
 		v, err := await(ctx, func() (v T, err error) {
 			c, err := s.connect(ctx)
@@ -27,7 +27,7 @@ func try[T any](ctx context.Context, s *Store, f func(*session) (T, error), late
 			}
 			v, err = f(c)
 			return v, c.explain(err)
-		}, late)
+		}, cleanup)
 		if err == nil || !transient(err) || failed >= s.options.Attempts {
 			return v, err
 		}
@@ -38,7 +38,7 @@ func try[T any](ctx context.Context, s *Store, f func(*session) (T, error), late
 }
 
 // await runs f in a goroutine and returns its result, or the cause if ctx is canceled first.
-func await[T any](ctx context.Context, f func() (T, error), late func(T)) (v T, err error) {
+func await[T any](ctx context.Context, f func() (T, error), cleanup func(T)) (v T, err error) {
 	if err := context.Cause(ctx); err != nil {
 		return v, err
 	}
@@ -53,8 +53,8 @@ func await[T any](ctx context.Context, f func() (T, error), late func(T)) (v T, 
 		select {
 		case done <- result{v, err}:
 		case <-ctx.Done():
-			if err == nil && late != nil {
-				late(v)
+			if err == nil && cleanup != nil {
+				cleanup(v)
 			}
 		}
 	}()
@@ -68,7 +68,7 @@ func await[T any](ctx context.Context, f func() (T, error), late func(T)) (v T, 
 
 // explain closes the session if err is a connection failure, and adds the reason to err.
 func (c *session) explain(err error) error {
-	if !lost(err) {
+	if !isConnLost(err) {
 		return err
 	}
 	_ = c.conn.Close()
@@ -80,11 +80,11 @@ func (c *session) explain(err error) error {
 }
 
 // trustError reports a failure of authentication or host key verification. It is not retried.
-type refused struct{ error }
+type trustError struct{ error }
 
-func (r refused) Unwrap() error { return r.error }
+func (r trustError) Unwrap() error { return r.error }
 
-func refuse(format string, args ...any) error { return refused{fmt.Errorf(format, args...)} }
+func trustErrorf(format string, args ...any) error { return trustError{fmt.Errorf(format, args...)} }
 
 // bodyError wraps an error from reading the body to upload.
 type bodyError struct{ error }
@@ -95,11 +95,11 @@ func (b bodyError) Unwrap() error { return b.error }
 var errBroken = errors.New("another writer took this one for dead")
 
 // transient reports whether a retry may succeed.
-func transient(err error) bool { return lost(err) || errors.Is(err, errBroken) }
+func transient(err error) bool { return isConnLost(err) || errors.Is(err, errBroken) }
 
 // isConnLost reports whether err is a connection failure, as opposed to a server response or a local error.
-func lost(err error) bool {
-	if failure(err) || own(err) {
+func isConnLost(err error) bool {
+	if isStatusError(err) || isLocalError(err) {
 		return false
 	}
 	var network net.Error
@@ -108,22 +108,22 @@ func lost(err error) bool {
 }
 
 // isLocalError reports whether err is a trustError or a bodyError.
-func own(err error) bool {
-	var trust refused
+func isLocalError(err error) bool {
+	var trust trustError
 	var body bodyError
 	return errors.As(err, &trust) || errors.As(err, &body)
 }
 
 // isStatusError reports whether err is a raw SFTP status. That is typically the generic failure used for
 // everything without its own code, such as an existing name, a non-empty directory or a full disk.
-func failure(err error) bool {
-	var answer *sftp.StatusError
-	return errors.As(err, &answer)
+func isStatusError(err error) bool {
+	var status *sftp.StatusError
+	return errors.As(err, &status)
 }
 
 // classify wraps a permission error from the server with [store.ErrDenied].
 func (s *Store) classify(err error) error {
-	if !errors.Is(err, fs.ErrPermission) || own(err) {
+	if !errors.Is(err, fs.ErrPermission) || isLocalError(err) {
 		return err
 	}
 	return fmt.Errorf("%w: the user %s needs permission for it in %s on the server: %w", store.ErrDenied, s.options.User,

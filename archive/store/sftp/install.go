@@ -10,31 +10,31 @@ import (
 )
 
 // errDirKeepsVanishing reports that other writers repeatedly removed the object's directory.
-var errRestless = errors.New("its folder is removed again and again")
+var errDirKeepsVanishing = errors.New("its folder is removed again and again")
 
 // install renames the claim's staged files into place. It retries if the target directory disappears: until
 // the first rename it may be empty, and a concurrent Delete may prune it.
-func (k *claim) place(key string, hasMeta, fresh bool) error {
+func (k *claim) install(key string, hasMeta, createOnly bool) error {
 	for range 10 {
-		err := k.placeOnce(key, hasMeta, fresh)
+		err := k.installOnce(key, hasMeta, createOnly)
 		if !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
-		if err := k.held(); err != nil {
+		if err := k.checkHeld(); err != nil {
 			return err
 		}
 	}
-	return errRestless
+	return errDirKeepsVanishing
 }
 
 // installOnce renames the metadata into place and then the content, syncing the directory after each. If
 // createOnly is set, the object must not exist.
-func (k *claim) placeOnce(key string, hasMeta, fresh bool) error {
+func (k *claim) installOnce(key string, hasMeta, createOnly bool) error {
 	dir := k.store.path(parent(key))
 	if err := k.session.mkdirAll(dir); err != nil {
 		return err
 	}
-	in, err := k.session.folder(dir)
+	in, err := k.session.openDir(dir)
 	if err != nil {
 		return err
 	}
@@ -51,11 +51,11 @@ func (k *claim) placeOnce(key string, hasMeta, fresh bool) error {
 		return err
 	}
 	rename := k.session.PosixRename
-	if fresh {
+	if createOnly {
 		rename = k.session.Rename // never overwrites
 	}
 	if err := rename(k.path(newContent), name); err != nil {
-		if there, look := k.session.exists(name); fresh && failure(err) && look == nil && there {
+		if exists, checkErr := k.session.exists(name); createOnly && isStatusError(err) && checkErr == nil && exists {
 			return store.ErrExists
 		}
 		return fmt.Errorf("rename %s to %s: %w", k.path(newContent), name, err)
@@ -68,7 +68,7 @@ func (k *claim) placeOnce(key string, hasMeta, fresh bool) error {
 func (k *claim) remove(name, as string) error {
 	err := k.session.PosixRename(name, k.path(as))
 	if errors.Is(err, fs.ErrNotExist) {
-		return k.held()
+		return k.checkHeld()
 	}
 	if err != nil {
 		return fmt.Errorf("rename %s to %s: %w", name, k.path(as), err)
@@ -80,9 +80,9 @@ func (k *claim) remove(name, as string) error {
 }
 
 // checkHeld returns errBroken if the claim has been broken.
-func (k *claim) held() error {
-	there, err := k.session.exists(k.aside)
-	if err == nil && !there {
+func (k *claim) checkHeld() error {
+	exists, err := k.session.exists(k.dir)
+	if err == nil && !exists {
 		return errBroken
 	}
 	return err
@@ -93,7 +93,7 @@ func (s *Store) prune(c *session, dir string) error {
 	for dir != "." && c.RemoveDirectory(s.path(dir)) == nil {
 		dir = parent(dir)
 	}
-	in, err := c.folder(s.path(dir))
+	in, err := c.openDir(s.path(dir))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil // another writer removed it
 	}

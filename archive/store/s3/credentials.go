@@ -17,7 +17,7 @@ import (
 // credentialReloader is a credentials provider that picks up rotated credentials. The SDK reads the
 // environment and its files only once. When the server rejects the credentials, the reloader reads them
 // again and, if they have changed, has the request retried.
-type keys struct {
+type credentialReloader struct {
 	load func(context.Context) (aws.Config, error)
 
 	mu      sync.Mutex
@@ -28,8 +28,8 @@ type keys struct {
 
 // Retrieve implements [aws.CredentialsProvider]. If no credentials are available, the error lists the ways
 // to provide them.
-func (k *keys) Retrieve(ctx context.Context) (aws.Credentials, error) {
-	source, _ := k.now()
+func (k *credentialReloader) Retrieve(ctx context.Context) (aws.Credentials, error) {
+	source, _ := k.current()
 	c, err := source.Retrieve(ctx)
 	if err != nil && ctx.Err() == nil {
 		err = fmt.Errorf("%w: no credentials (AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, a shared credentials file or a role): %w",
@@ -42,7 +42,7 @@ func (k *keys) Retrieve(ctx context.Context) (aws.Credentials, error) {
 // request, all with the same permissions, so a real denial would otherwise be retried repeatedly.
 const renewEvery = time.Minute
 
-func (k *keys) now() (aws.CredentialsProvider, int) {
+func (k *credentialReloader) current() (aws.CredentialsProvider, int) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.source, k.renewal
@@ -50,7 +50,7 @@ func (k *keys) now() (aws.CredentialsProvider, int) {
 
 // renew reloads the credentials if necessary and reports whether they have changed since the counter had
 // the value renewal.
-func (k *keys) renewed(ctx context.Context, renewal int) bool {
+func (k *credentialReloader) renew(ctx context.Context, renewal int) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.renewal != renewal {
@@ -76,17 +76,17 @@ func (k *keys) renewed(ctx context.Context, renewal int) bool {
 }
 
 // install adds middleware that inspects every attempt of a request for rejected credentials.
-func (k *keys) install(stack *middleware.Stack) error {
+func (k *credentialReloader) install(stack *middleware.Stack) error {
 	return stack.Finalize.Insert(middleware.FinalizeMiddlewareFunc("RenewCredentials", k.attempt), "Retry",
 		middleware.After)
 }
 
-func (k *keys) attempt(ctx context.Context, in middleware.FinalizeInput,
+func (k *credentialReloader) attempt(ctx context.Context, in middleware.FinalizeInput,
 	next middleware.FinalizeHandler) (middleware.FinalizeOutput, middleware.Metadata, error) {
-	_, renewal := k.now()
+	_, renewal := k.current()
 	out, metadata, err := next.HandleFinalize(ctx, in)
-	if r, ok := in.Request.(*smithyhttp.Request); err != nil && ok && refusesKeys(r.Method, err) &&
-		k.renewed(ctx, renewal) {
+	if r, ok := in.Request.(*smithyhttp.Request); err != nil && ok && isCredentialsError(r.Method, err) &&
+		k.renew(ctx, renewal) {
 		err = &outdatedError{err}
 	}
 	return out, metadata, err
@@ -94,9 +94,9 @@ func (k *keys) attempt(ctx context.Context, in middleware.FinalizeInput,
 
 // isCredentialsError reports whether err may be caused by the credentials. A HEAD response has no error
 // code, so status 400 counts as well.
-func refusesKeys(method string, err error) bool {
+func isCredentialsError(method string, err error) bool {
 	s := status(err)
-	return s == http.StatusUnauthorized || s == http.StatusForbidden || denied[code(err)] || method == http.MethodHead &&
+	return s == http.StatusUnauthorized || s == http.StatusForbidden || deniedCodes[code(err)] || method == http.MethodHead &&
 		s == http.StatusBadRequest
 }
 
