@@ -15,25 +15,25 @@ import (
 	_ "github.com/mattn/go-sqlite3"
 )
 
-// appSpec is an application: a process of its own that knows nothing of lsnode.
+// appSpec configures a test application: a subprocess that uses SQLite and is unaware of lsnode.
 type appSpec struct {
 	Path        string
 	Seed        int64
-	Writer      int    // makes the IDs of several applications differ
-	Txns        int    // how many transactions; 0: until it is stopped
+	Writer      int    // keeps the row IDs of concurrent applications distinct
+	Txns        int    // number of transactions; 0 runs until stopped
 	Workload    string // "small", "mixed", "large"
 	Sync        string // default NORMAL
-	Auto        int    // wal_autocheckpoint; 0: SQLite's 1000; -1: off
-	Checkpoints int    // run one of all kinds after every so many transactions; 0: none
-	PauseMicros int    // after each transaction
+	Auto        int    // wal_autocheckpoint; 0 means 1000, and -1 disables it
+	Checkpoints int    // transactions between explicit checkpoints, which cycle through all modes; 0 for none
+	PauseMicros int    // sleep after each transaction
 }
 
-// appResult is what an application says of itself in the end.
+// appResult is the report that an application prints when it exits.
 type appResult struct {
-	IDs        []int64 // of rows of table log, each committed for sure
+	IDs        []int64 // IDs of the rows that it committed to the log table
 	Checkpoint []string
-	Slowest    time.Duration // of its checkpoints
-	Rate       float64       // transactions a second
+	Slowest    time.Duration // duration of its slowest explicit checkpoint
+	Rate       float64       // transactions per second
 }
 
 const appEnv = "CAPTURE_TEST_APP"
@@ -61,8 +61,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// startApp starts an application; the function that it returns waits for its
-// end.
+// startApp starts an application. The returned function waits for it to exit, first stopping it if s.Txns
+// is 0.
 func startApp(t testing.TB, s appSpec) (wait func() appResult) {
 	t.Helper()
 	text, err := json.Marshal(s)
@@ -86,7 +86,7 @@ func startApp(t testing.TB, s appSpec) (wait func() appResult) {
 	t.Cleanup(func() { cmd.Process.Kill() })
 	return func() appResult {
 		t.Helper()
-		in.Close() // tells it to stop
+		in.Close() // signals it to stop
 		var r appResult
 		if err := json.NewDecoder(bufio.NewReader(out)).Decode(&r); err != nil {
 			t.Errorf("result of the application: %v", err)
@@ -208,8 +208,8 @@ func (a *app) commit(statements ...string) error {
 	return nil
 }
 
-// mixed does what applications do: it grows, changes and shrinks, rolls back
-// what was spilled, changes the schema, vacuums.
+// mixed runs one random operation: an insert, update or delete, a rollback of spilled pages, a schema
+// change, or a vacuum.
 func (a *app) mixed(n int) error {
 	switch k := a.rnd.Intn(100); {
 	case k < 40:
@@ -232,8 +232,7 @@ func (a *app) mixed(n int) error {
 	return a.commit("delete from t")
 }
 
-// rollback writes more than the cache holds, so that frames are spilled into the
-// WAL, and takes it back.
+// rollback writes more than the page cache holds, so that frames spill into the WAL, and then rolls back.
 func (a *app) rollback() error {
 	tx, err := a.db.Begin()
 	if err != nil {

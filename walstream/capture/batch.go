@@ -14,45 +14,45 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// errFrames is wrapped when frames are not what the wal-index says of them.
+// errFrames is wrapped by errors about WAL frames that do not match the wal-index.
 var errFrames = errors.New("the WAL is not what the wal-index says")
 
-// point is a place between two frames of one generation of the WAL.
+// walPoint is a frame boundary in one generation of the WAL, which the salt identifies.
 type point struct {
 	salt  sqlitefile.Salt
-	frame uint32           // the last one before it; 0: the beginning
-	cksum sqlitefile.Cksum // of that frame; means nothing if frame is 0
+	frame uint32           // last frame before the boundary; 0 at the start of the WAL
+	cksum sqlitefile.Cksum // running checksum of that frame; undefined if frame is 0
 }
 
 func pointAt(h sqlitefile.IndexHeader) point { return point{h.Salt, h.MaxFrame, h.Cksum} }
 
-// ref is one page of a batch and where its newest image is.
+// pageRef identifies a page of a batch and the location of its newest image.
 type ref struct {
 	no    uint32
-	frame uint32 // 0: in the database file
+	frame uint32 // 0 means the database file
 	sum   walstream.Checksum
 }
 
-// batch is what the commits between two points change. It is good for as long
-// as the WAL can't restart; if it is in memory, for longer.
+// batch holds the changes made by the commits between two WAL points. Unless its images are in memory, it
+// is valid only while the WAL cannot restart.
 type batch struct {
 	db        *sqlitedb.DB
 	to        point
-	commits   int    // those of lsnode's own marks not counted
-	pageCount uint32 // after it
-	lowest    uint32 // size of the database after the smallest of its commits
-	marked    bool   // page 1 says read-only in the end
-	refs      []ref  // ascending, one for each page
-	images    []byte // of the refs, if inMemory
+	commits   int    // excludes lsnode's own fence and unfence commits
+	pageCount uint32 // database size after the batch
+	lowest    uint32 // smallest database size after any of its commits
+	marked    bool   // the final page 1 has a read-only mark
+	refs      []ref  // one per page, sorted by page number
+	images    []byte // page images in the order of refs, if inMemory
 	inMemory  bool
-	unsealed  bool // a commit's frames have no checksums
+	unsealed  bool // some frames were committed without checksums
 	frames    *frames
 }
 
-// reader reads batches, and uses its memory again for the next one.
+// reader reads batches from the WAL, reusing its buffers from one batch to the next.
 type reader struct {
 	db     *sqlitedb.DB
-	memory int // most bytes of pages that are kept in memory
+	memory int // limit on the bytes of page images held in memory
 	batch  batch
 	frames frames
 	page   []byte // see buffer
@@ -62,7 +62,7 @@ func newReader(db *sqlitedb.DB, memory int) *reader {
 	return &reader{db: db, memory: memory, frames: frames{db: db}}
 }
 
-// buffer returns memory for one page, for whatever needs it.
+// buffer returns a shared scratch buffer of one page.
 func (r *reader) buffer() []byte {
 	if r.page == nil {
 		r.page = make([]byte, r.db.PageSize())
@@ -70,15 +70,15 @@ func (r *reader) buffer() []byte {
 	return r.page
 }
 
-// rest gives back all memory. No batch is in use.
+// releaseBuffers frees all buffers. No batch may be in use.
 func (r *reader) rest() { r.batch, r.frames, r.page = batch{}, frames{db: r.db}, nil }
 
-// read reads what was committed after from, up to the header h. oldCount is the
-// size of the database at from. The batch is valid until the next read. The
-// caller holds a read transaction that keeps these frames.
+// read returns the changes committed after from, up to the wal-index header h. oldCount is the database
+// size at from. The batch is valid until the next read. The caller must hold a read lock that pins these
+// frames.
 //
-// Only the newest image of each page is looked at: under load the same few pages are
-// in the WAL again and again.
+// Only the newest image of each page is checksummed, because under load the WAL holds the same few pages
+// many times.
 func (r *reader) read(from point, oldCount uint32, h sqlitefile.IndexHeader) (*batch, error) {
 	b := &r.batch
 	*b = batch{
@@ -103,7 +103,8 @@ func (r *reader) read(from point, oldCount uint32, h sqlitefile.IndexHeader) (*b
 	return b, r.load(b)
 }
 
-// walk reads the headers of all frames in the order of the WAL.
+// scanFrames validates the frames from first to h.MaxFrame, adds a pageRef for each to b, and counts the
+// commits.
 func (r *reader) walk(b *batch, first uint32, h sqlitefile.IndexHeader) error {
 	var s commitScan
 	for frame := first; frame <= h.MaxFrame; frame++ {
@@ -134,7 +135,7 @@ func frameHeader(db *sqlitedb.DB, frame uint32) (sqlitefile.FrameHeader, error) 
 	return sqlitefile.ParseFrameHeader(b[:]), nil
 }
 
-// checkFrame compares a frame with what the wal-index says.
+// checkFrame verifies that the header f of frame no is consistent with the wal-index header h.
 func checkFrame(f sqlitefile.FrameHeader, no uint32, h sqlitefile.IndexHeader) error {
 	switch {
 	case f.Salt != h.Salt && !f.Unsealed():
@@ -147,15 +148,16 @@ func checkFrame(f sqlitefile.FrameHeader, no uint32, h sqlitefile.IndexHeader) e
 	return nil
 }
 
-// commitScan counts commits, and leaves out those that only fence or unfence:
-// page 1 alone, marked, or page 1 alone with the mark taken away.
+// commitScan counts commits, excluding those that only fence or unfence the database. Such a commit
+// consists of page 1 alone and either carries the mark or removes it.
 type commitScan struct {
 	commits int
-	frames  int  // of the transaction that is not complete yet
-	marked  bool // the newest page 1 is
+	frames  int  // frames so far in the current transaction
+	marked  bool // the newest page 1 has a read-only mark
 
-	// before is the checksum of page 1 before the first frame, where that may have
-	// been marked; 0: it was not.
+	// prevPage1Sum is the checksum of page 1 before the first frame, if that page may have been marked, and 0
+	// otherwise. Checksums ignore the mark, so a page 1 with the same checksum is taken to be an unfence
+	// commit.
 	before walstream.Checksum
 }
 
@@ -164,7 +166,7 @@ func (s *commitScan) add(f sqlitefile.FrameHeader, page []byte) {
 	mark := false
 	if f.PageNo == 1 {
 		before := s.marked
-		if s.before != 0 { // whatever SQLite commits counts page 1's changes in it
+		if s.before != 0 { // a real SQLite commit of page 1 changes its checksum
 			before, s.before = pagesum.Page(1, page) == s.before, 0
 		}
 		s.marked = sqlitefile.Mark(page) > sqlitefile.MarkWAL
@@ -178,7 +180,8 @@ func (s *commitScan) add(f sqlitefile.FrameHeader, page []byte) {
 	}
 }
 
-// newest keeps the last image of each page that the database still has.
+// dedupe sorts b.refs by page number, keeps only the newest frame of each page, and drops pages beyond the
+// end of the database.
 func (b *batch) newest() {
 	slices.SortFunc(b.refs, func(x, y ref) int {
 		return cmp.Or(cmp.Compare(x.no, y.no), cmp.Compare(y.frame, x.frame))
@@ -190,9 +193,9 @@ func (b *batch) newest() {
 	b.refs = b.refs[:end]
 }
 
-// grown adds the pages by which the database grew that have no frame here. A
-// page that was cut off and came back counts as grown: nobody but this rule says
-// what is in it.
+// addGrownPages adds the pages by which the database grew but which have no frame in the batch. This
+// includes pages that were truncated away and then came back, because a replica could not otherwise know
+// their content.
 func (r *reader) grown(b *batch, oldCount uint32) error {
 	have := b.refs
 	lock := sqlitefile.LockBytePage(r.db.PageSize())
@@ -216,8 +219,7 @@ func (r *reader) grown(b *batch, oldCount uint32) error {
 	return nil
 }
 
-// load reads the images for their checksums, and keeps them if they are not too
-// many.
+// load reads the page images and computes their checksums. It keeps the images in memory if they fit.
 func (r *reader) load(b *batch) error {
 	size := int(r.db.PageSize())
 	b.inMemory = len(b.refs)*size <= r.memory
@@ -238,7 +240,7 @@ func (r *reader) load(b *batch) error {
 	return nil
 }
 
-// image reads the page of ref i, page 1 normalised.
+// image reads the page of b.refs[i] into buf, normalising page 1.
 func (b *batch) image(i int, buf []byte) error {
 	e := b.refs[i]
 	if e.frame == 0 {
@@ -249,7 +251,7 @@ func (b *batch) image(i int, buf []byte) error {
 		last := i
 		for !b.frames.has(e.frame) && last+1 < len(b.refs) && b.refs[last+1].frame == b.refs[last].frame+1 &&
 			last-i < framesBytes/len(buf) {
-			last++ // a load has written its pages in this order
+			last++ // read ahead: bulk loads write pages in ascending order
 		}
 		raw, err := b.frames.get(e.frame, b.refs[last].frame)
 		if err != nil {
@@ -263,8 +265,8 @@ func (b *batch) image(i int, buf []byte) error {
 	return nil
 }
 
-// readImage reads a page from its frame, or from the database file: what is
-// beyond its end is zeros.
+// readImage reads a page from its WAL frame, or from the database file if e.frame is 0. Data beyond the end
+// of the file reads as zeros.
 func readImage(db *sqlitedb.DB, e ref, buf []byte) error {
 	if e.frame > 0 {
 		off := sqlitefile.FrameOffset(e.frame, db.PageSize()) + sqlitefile.FrameHeaderSize
@@ -281,7 +283,7 @@ func readImage(db *sqlitedb.DB, e ref, buf []byte) error {
 	return nil
 }
 
-// pages walks over the newest images.
+// pages yields the newest image of each page in the batch.
 func (b *batch) pages(yield func(walstream.Page, error) bool) {
 	size := int(b.db.PageSize())
 	var page []byte

@@ -11,15 +11,15 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Rewritten says which pages of the database file are not what was captured, though no commit has changed them:
-// somebody has written to it past SQLite, or the disk fails. It wraps [ErrRewritten].
+// Rewritten is the error for pages of the database file that differ from the captured content although no
+// commit changed them. Either a process bypassed SQLite or the disk is failing. It wraps [ErrRewritten].
 type Rewritten struct {
-	Pages []uint32           // ascending; of very many the first
-	Built bool               // a commit that is not captured yet rests on one of them
-	Sum   walstream.Checksum // of the whole database with these pages
+	Pages []uint32           // differing pages in ascending order; at most the first 4096
+	Built bool               // an uncaptured commit is based on such a page
+	Sum   walstream.Checksum // checksum of the whole database with these pages as they are now
 }
 
-// Error says what differs.
+// Error describes the difference.
 func (r *Rewritten) Error() string {
 	if r.Built {
 		return fmt.Sprintf("%v: somebody has gone on with a page that is not what was captured", ErrRewritten)
@@ -30,12 +30,12 @@ func (r *Rewritten) Error() string {
 // Unwrap returns [ErrRewritten].
 func (r *Rewritten) Unwrap() error { return ErrRewritten }
 
-// maxWrong bounds the pages that are named.
+// maxMismatches limits the number of differing pages that are reported.
 const maxWrong = 4096
 
-// Below returns which pages of a database file are not what they have to be below its WAL: table is that of the
-// commit which ends at frame. Page 1 and about as many others as pages says are compared, evenly spread. Those are
-// left out of which the WAL has frames that are not copied yet: nobody reads them in the file.
+// Below samples the main database file and returns the pages that do not match table, the checksum table as
+// of the commit that ends at frame. It compares page 1 and about pages others, evenly spaced. It skips
+// pages that have frames not yet checkpointed, because readers take those from the WAL.
 func Below(ctx context.Context, db *sqlitedb.DB, frame uint32, table *pagesum.Table,
 	pages uint32) (wrong []uint32, err error) {
 	conn, err := db.Conn(ctx)
@@ -61,20 +61,20 @@ func Below(ctx context.Context, db *sqlitedb.DB, frame uint32, table *pagesum.Ta
 	return wrong, nil
 }
 
-// comparison is of the pages of a database file with what they have to be after a frame of
-// its WAL.
+// comparison compares the pages of a database file with table, their expected checksums as of the given WAL
+// frame.
 type comparison struct {
 	db    *sqlitedb.DB
 	table *pagesum.Table
 	frame uint32
 }
 
-// some compares page 1 and about as many others, evenly spread. buf is as long as a page.
+// sample compares page 1 and about pages others, evenly spaced. buf must be one page long.
 func (s comparison) some(ctx context.Context, h sqlitefile.IndexHeader, pages uint32, buf []byte) ([]uint32, error) {
 	return s.each(ctx, h, 1, max(s.table.PageCount()/max(pages, 1), 1), buf)
 }
 
-// each compares every step's page from the first on.
+// compare checks the pages first, first+step, and so on, and returns those that differ.
 func (s comparison) each(ctx context.Context, h sqlitefile.IndexHeader, first, step uint32,
 	buf []byte) (wrong []uint32, err error) {
 	count := s.table.PageCount()
@@ -110,16 +110,16 @@ func (s comparison) each(ctx context.Context, h sqlitefile.IndexHeader, first, s
 	return wrong, nil
 }
 
-// hidden tells whether the newest image of a page is in the WAL alone.
+// onlyInWAL reports whether the newest image of page no has not been checkpointed yet.
 func (s comparison) hidden(no uint32, h sqlitefile.IndexHeader) (bool, error) {
 	copied := s.db.Index().Backfill()
 	frame, err := s.db.Index().Lookup(no, h.MaxFrame)
 	return frame > copied, err
 }
 
-// changed tells whether a commit that is not captured yet may have changed a page in the
-// database file: a checkpoint may have copied it there, or cut the page off. The commits
-// are in the WAL still.
+// changedByNewCommit reports whether an uncaptured commit can explain a difference in page no: a checkpoint
+// may have copied the new image into the file or truncated the page away. Uncaptured commits are always
+// still in the WAL.
 func (s comparison) changed(ctx context.Context, no uint32) (bool, error) {
 	now, err := s.db.Header(ctx)
 	if err != nil {
@@ -131,8 +131,8 @@ func (s comparison) changed(ctx context.Context, no uint32) (bool, error) {
 	return cutOff(s.db, no, s.frame, now.MaxFrame)
 }
 
-// Ignore has capture go on over pages of which it has told as [Rewritten]. What is committed on top of one is
-// still not captured.
+// Ignore lets capture continue despite pages that it reported in a [Rewritten]. Commits that are based on
+// such a page are still not captured.
 func (c *Capture) Ignore(ctx context.Context, pages []uint32) error {
 	if err := c.take(ctx); err != nil {
 		return err
@@ -142,17 +142,17 @@ func (c *Capture) Ignore(ctx context.Context, pages []uint32) error {
 	return nil
 }
 
-// Ignored returns the pages over which capture goes on.
+// Ignored returns the pages that were passed to Ignore.
 func (c *Capture) Ignored() []uint32 {
 	c.turn <- struct{}{}
 	defer c.give()
 	return slices.Clone(c.ignored)
 }
 
-// rewrittenLocked returns what is wrong with the file as an error, but for what is ignored. built says that a commit
-// is known to rest on a wrong page.
+// rewrittenLocked returns a [*Rewritten] for the mismatched pages that are not ignored, or nil if there is
+// nothing to report. built means that a commit is already known to be based on a bad page.
 func (c *Capture) rewrittenLocked(ctx context.Context, wrong []uint32, built bool) (err error) {
-	if !built { // one may have come while pages were compared
+	if !built { // such a commit may have arrived during the comparison
 		if built, err = c.builtOnLocked(ctx); err != nil {
 			return err
 		}
@@ -169,21 +169,22 @@ func (c *Capture) rewrittenLocked(ctx context.Context, wrong []uint32, built boo
 		update.Set(no, pagesum.Page(no, buf))
 	}
 	found := &Rewritten{Pages: wrong, Built: built, Sum: update.Checksum()}
-	if built { // the next checkpoint takes the proof away
+	if built { // remember it, because the next checkpoint destroys the evidence
 		c.built = found
 	}
 	return found
 }
 
-// builtOnLocked tells whether a commit that is not captured yet has changed a page which somebody had written
-// over in the file.
+// commitOnBadPageLocked reports whether an uncaptured commit modified a page that had been overwritten in
+// the database file. For each page in the new frames, it compares the previous image in the file, if that
+// is still there, with the checksum table.
 func (c *Capture) builtOnLocked(ctx context.Context) (bool, error) {
 	h, err := c.db.Header(ctx)
 	if err != nil {
 		return false, err
 	}
 	captured := c.at.frame
-	if h.Salt != c.at.salt { // the WAL has begun anew
+	if h.Salt != c.at.salt { // the WAL has restarted
 		captured = 0
 	}
 	index, buf, seen := c.db.Index(), c.reader.buffer(), map[uint32]bool{}
@@ -197,11 +198,11 @@ func (c *Capture) builtOnLocked(ctx context.Context) (bool, error) {
 		if before, err := index.Lookup(no, captured); err != nil {
 			return false, err
 		} else if before > index.Backfill() {
-			continue // it was read in the WAL
+			continue // the writer read the page from the WAL, not the file
 		} else if before > 0 && !c.hold.mayRestart() && !c.suspect && !slices.Contains(c.ignored, no) {
-			continue // a checkpoint that ends before a page's newest frame copies none of its frames
+			continue // the file may be outdated: a checkpoint skips a page whose newest frame lies beyond its limit
 		}
-		if index.Attempted() >= frame { // a checkpoint may have copied the new one
+		if index.Attempted() >= frame { // a checkpoint may have copied the new image
 			continue
 		}
 		if err := readImage(c.db, ref{no: no}, buf); err != nil {
@@ -217,8 +218,8 @@ func (c *Capture) builtOnLocked(ctx context.Context) (bool, error) {
 	return false, nil
 }
 
-// cutOff tells whether a commit after one frame and up to another one has left the database without a page: then a
-// checkpoint may have cut it off the file.
+// truncatedAway reports whether a commit in the frames (after, last] shrank the database to fewer than no
+// pages, so that a checkpoint may have removed page no from the file.
 func cutOff(db *sqlitedb.DB, no, after, last uint32) (bool, error) {
 	for frame := after + 1; frame <= last; frame++ {
 		f, err := frameHeader(db, frame)

@@ -11,7 +11,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/capture"
 )
 
-// discard is a Sink that reads what it gets and keeps nothing.
+// discard is a Sink that reads all pages and discards them.
 type discard struct{}
 
 func (discard) Ship(_ context.Context, t *walstream.Txn) error {
@@ -23,8 +23,8 @@ func (discard) Ship(_ context.Context, t *walstream.Txn) error {
 	return nil
 }
 
-// BenchmarkRatio measures applications at full speed with capture attached, over
-// the same without, in turns: commits a second, and the ratio of the medians.
+// BenchmarkRatio measures the commit rate of applications at full speed, alternately with and without
+// capture. It reports the median rates and their ratio.
 //
 //	go test ./walstream/capture -run xxx -bench Ratio -benchtime 5x
 func BenchmarkRatio(b *testing.B) {
@@ -46,8 +46,7 @@ func BenchmarkRatio(b *testing.B) {
 	}
 }
 
-// BenchmarkLag measures from a commit on an otherwise idle database to its
-// arrival at the Sink.
+// BenchmarkLag measures the time from a commit on an otherwise idle database to its arrival at the Sink.
 func BenchmarkLag(b *testing.B) {
 	for _, sync := range []string{"NORMAL", "FULL"} {
 		b.Run(sync, func(b *testing.B) {
@@ -65,7 +64,7 @@ func BenchmarkLag(b *testing.B) {
 				w.oracle.mu.Lock()
 				changed := w.oracle.changed
 				w.oracle.mu.Unlock()
-				time.Sleep(5 * time.Millisecond) // idle is what is measured
+				time.Sleep(5 * time.Millisecond) // let capture go idle first
 				if err := c.Exec("insert into t(v) values(1)"); err != nil {
 					b.Fatal(err)
 				}

@@ -14,10 +14,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Capture reads the WAL of one database, commit by commit, and ships what it
-// finds. Make it with New, give it its place with Resume (or Rebase), then Run
-// it; Drain, Snapshot and Position may be called meanwhile. It holds the WAL
-// until Close.
+// Capture reads the commits of one database from its WAL and ships them to a Sink. Create it with New,
+// position it with Resume or Rebase, and then call Run. Drain, Snapshot and Position may be called while it
+// runs. It pins the WAL with a read lock until Close.
 type Capture struct {
 	cfg   Config
 	db    *sqlitedb.DB
@@ -25,26 +24,26 @@ type Capture struct {
 	table *pagesum.Table
 	ckpt  *checkpointer
 
-	// turn is held, as one value in the channel, by whoever looks at the WAL. It
-	// guards the fields that follow.
+	// sem is a cancelable mutex, held by the goroutine that is reading the WAL. It guards the following fields,
+	// and methods named ...Locked require it.
 	turn        chan struct{}
 	hold        *walHold
 	reader      *reader
 	update      *pagesum.Update
 	at          point
 	resumed     bool
-	pending     *batch // in memory, read and not shipped; the WAL may be gone
-	unsealed    bool   // frames without checksums were captured: see reseal
+	pending     *batch // read into memory but not shipped yet; its frames may be gone from the WAL
+	unsealed    bool   // frames without checksums were captured; see resealLocked
 	load        load
 	forcing     backoff
-	cut         time.Time              // when it was looked last whether the WAL is too long
-	quiet       quiet                  // at the last look for who writes past SQLite
-	suspect     bool                   // somebody has, and the file was not found intact since
-	built       *Rewritten             // a commit rests on a wrong page: nothing more is captured
-	ignored     []uint32               // pages that are wrong in the file, over which capture goes on
-	forced      sqlitefile.Salt        // of the generation that was last forced to its end; zero: none
-	checkpoints sync.WaitGroup         // begun by Run
-	awaited     sqlitefile.IndexHeader // at which the end of a checkpoint was waited for last; the loop's own
+	cut         time.Time              // when the size of the -wal file was last checked
+	quiet       quiet                  // as of the last check for writes that bypass SQLite
+	suspect     bool                   // such a write is suspected, and no full comparison has passed since
+	built       *Rewritten             // set if a commit is based on a bad page; stops all further capture
+	ignored     []uint32               // bad pages that the caller chose to tolerate
+	forced      sqlitefile.Salt        // WAL generation of the last forced restart; zero if none
+	checkpoints sync.WaitGroup         // background checkpoints started by Run
+	awaited     sqlitefile.IndexHeader // header at which awaitCopied last waited; used only by Run's loop
 
 	mu struct {
 		sync.Mutex
@@ -54,22 +53,22 @@ type Capture struct {
 	}
 }
 
-// Stats counts what a Capture has done since New.
+// Stats holds the counters of a Capture since New.
 type Stats struct {
-	Transactions uint64        // shipped
-	Commits      uint64        // in them
-	Pages        uint64        // in them
-	Restarts     uint64        // of the WAL, seen
-	Checkpoints  uint64        // run by capture
-	Copying      time.Duration // that these took, in all
-	Forced       uint64        // times that writers were held so that the WAL could restart
-	Held         time.Duration // that they were, in all
-	LongestHold  time.Duration // of them
-	Rests        uint64        // times that what only a database in use needs was given back
-	WALFrames    uint32        // in the WAL now
+	Transactions uint64        // transactions shipped
+	Commits      uint64        // commits in the shipped transactions
+	Pages        uint64        // pages in the shipped transactions
+	Restarts     uint64        // WAL restarts observed
+	Checkpoints  uint64        // checkpoints run by capture
+	Copying      time.Duration // total duration of those checkpoints
+	Forced       uint64        // times that writers were blocked so that the WAL could restart
+	Held         time.Duration // total time that writers were blocked for this
+	LongestHold  time.Duration // longest single such block
+	Rests        uint64        // times that the resources of an idle database were released
+	WALFrames    uint32        // current number of frames in the WAL
 }
 
-// New makes a Capture. Nothing is opened or held before Resume.
+// New returns a Capture. It opens no files and takes no locks until Resume or Rebase.
 func New(cfg Config) (*Capture, error) {
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
@@ -88,22 +87,21 @@ func New(cfg Config) (*Capture, error) {
 	return c, nil
 }
 
-// Position returns the position after the last transaction that the Sink has
-// taken.
+// Position returns the position after the last transaction that the Sink accepted.
 func (c *Capture) Position() walstream.Position {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.mu.pos
 }
 
-// Place returns where in the WAL Position is.
+// Place returns the WAL location that corresponds to Position.
 func (c *Capture) Place() walstream.Place {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.mu.place
 }
 
-// Stats returns what was done so far.
+// Stats returns the current statistics.
 func (c *Capture) Stats() Stats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -114,8 +112,8 @@ func (c *Capture) Stats() Stats {
 	return s
 }
 
-// Close lets go of the WAL. Run must have returned; whoever else has the turn is
-// waited for. What needs the WAL returns [ErrNotResumed] from then on.
+// Close releases the read lock on the WAL. Run must have returned; Close waits for any other call in
+// progress. Afterwards, methods that need the WAL return [ErrNotResumed].
 func (c *Capture) Close() error {
 	c.turn <- struct{}{}
 	defer c.give()
@@ -126,11 +124,11 @@ func (c *Capture) Close() error {
 	return errors.Join(err, c.releaseLocked())
 }
 
-// releaseLocked lets go of the WAL.
+// releaseWALLocked waits for a running checkpoint and releases the read lock on the WAL.
 func (c *Capture) releaseLocked() error {
 	c.resumed = false
 	if c.ckpt != nil {
-		c.ckpt.Lock() // for good
+		c.ckpt.Lock() // never unlocked, so this checkpointer cannot run again
 		c.ckpt = nil
 	}
 	if c.hold == nil {
@@ -141,7 +139,7 @@ func (c *Capture) releaseLocked() error {
 	return h.close()
 }
 
-// take waits for the turn.
+// acquire waits for c.sem until ctx is done.
 func (c *Capture) take(ctx context.Context) error {
 	select {
 	case c.turn <- struct{}{}:
@@ -153,18 +151,18 @@ func (c *Capture) take(ctx context.Context) error {
 
 func (c *Capture) give() { <-c.turn }
 
-// look is what one step has seen.
+// pollResult describes what one poll of the WAL observed.
 type look struct {
 	header    sqlitefile.IndexHeader
-	copied    uint32 // frames in the database file, as far as was seen
-	idle      bool   // there was no reason for a step
+	copied    uint32 // frames that had been checkpointed at the time
+	idle      bool   // there was nothing to do
 	captured  bool   // there were new frames
-	behind    bool   // something was committed during the step: look again soon
-	unsettled bool   // all is copied, and yet the WAL can't restart
+	behind    bool   // the WAL or its locks changed during the step; poll again soon
+	unsettled bool   // everything is checkpointed, but our read lock still prevents a restart
 }
 
-// stepLocked captures what is committed, and then holds the WAL as is best. After an
-// error nothing has moved, except that a batch in memory may be pending.
+// stepLocked ships all committed changes and then switches to the most suitable read lock. If shipping
+// fails, the position does not advance, and a batch may remain pending in memory.
 func (c *Capture) stepLocked(ctx context.Context) (look, error) {
 	if !c.resumed {
 		return look{}, ErrNotResumed
@@ -186,7 +184,7 @@ func (c *Capture) stepLocked(ctx context.Context) (look, error) {
 	return l, c.tryResealLocked()
 }
 
-// tryResealLocked is resealLocked if nobody writes now.
+// tryResealLocked calls resealLocked if it is needed and the write lock is free.
 func (c *Capture) tryResealLocked() error {
 	if !c.unsealed {
 		return nil
@@ -198,12 +196,12 @@ func (c *Capture) tryResealLocked() error {
 	return errors.Join(c.resealLocked(), lock.Release())
 }
 
-// shiftLocked takes the lock that is best after everything up to the header h was
-// captured. It tells whether to look again soon.
+// switchReadLockLocked switches to the most suitable read lock after everything up to h has been captured.
+// It reports whether the caller should poll again soon.
 func (c *Capture) shiftLocked(h sqlitefile.IndexHeader) (again bool, err error) {
 	copied := c.db.Index().Backfill()
-	// A restart changes the header first. What is copied is then of a generation of which
-	// nothing was captured: only lock 0 may hold that.
+	// A restart changes the header before it resets the backfill count. If the salt has changed, copied belongs
+	// to a new generation of which nothing has been captured, and only read lock 0 protects that.
 	if now, ok := c.db.Index().Header(); !ok || now.Salt != h.Salt {
 		return true, nil
 	}
@@ -216,7 +214,7 @@ func (c *Capture) shiftLocked(h sqlitefile.IndexHeader) (again bool, err error) 
 	return !ok, err
 }
 
-// captureLocked ships everything up to the header h. Our read lock holds the WAL.
+// captureLocked ships everything up to the header h. The caller holds a read lock on the WAL.
 func (c *Capture) captureLocked(ctx context.Context, h sqlitefile.IndexHeader) error {
 	if err := c.intactLocked(ctx, h); err != nil {
 		return err
@@ -229,9 +227,9 @@ func (c *Capture) captureLocked(ctx context.Context, h sqlitefile.IndexHeader) e
 	return c.shipLocked(ctx, b)
 }
 
-// resealLocked makes good what SQLite has committed without checksums, since all of it is
-// lost with the wal-index: when the host fails, or nobody has the database open. Writers are
-// held.
+// resealLocked adds the checksums to frames that SQLite committed without them. Recovery would discard
+// those commits once the wal-index is gone, which happens when the host crashes or the last connection
+// closes. The caller holds the write lock.
 func (c *Capture) resealLocked() error {
 	if !c.unsealed {
 		return nil
@@ -247,8 +245,7 @@ func (c *Capture) resealLocked() error {
 	return nil
 }
 
-// readLocked reads everything up to the header h, after it has seen that this
-// follows what was captured.
+// readLocked verifies that h continues the captured WAL and reads the new commits up to h.
 func (c *Capture) readLocked(h sqlitefile.IndexHeader) (*batch, error) {
 	if h.PageSize != 0 && h.PageSize != c.db.PageSize() {
 		return nil, fmt.Errorf("%w: from %d to %d", ErrPageSize, c.db.PageSize(), h.PageSize)
@@ -259,8 +256,8 @@ func (c *Capture) readLocked(h sqlitefile.IndexHeader) (*batch, error) {
 	return c.reader.read(c.at, c.table.PageCount(), h)
 }
 
-// brokenLocked says why h can't follow the point that was captured, or "". By
-// SQLite's locks none of this can happen, as long as they are respected.
+// discontinuityLocked returns the reason why h cannot follow the captured point, or "" if it can. None of
+// these cases can occur while all processes respect SQLite's locks.
 func (c *Capture) brokenLocked(h sqlitefile.IndexHeader) string {
 	switch {
 	case h.Salt != c.at.salt && !c.hold.mayRestart() && c.at.frame > 0:
@@ -273,7 +270,7 @@ func (c *Capture) brokenLocked(h sqlitefile.IndexHeader) string {
 	return ""
 }
 
-// shipLocked ships a batch and then lets table, place and position follow.
+// shipLocked ships a batch and then advances the checksum table, WAL location and position.
 func (c *Capture) shipLocked(ctx context.Context, b *batch) error {
 	if b.marked {
 		return ErrFenced
@@ -282,7 +279,7 @@ func (c *Capture) shipLocked(ctx context.Context, b *batch) error {
 		c.reachedLocked(b.to, c.Position())
 		return nil
 	}
-	if c.db.Mixed() { // asked after the commits were read: it was not so when those of earlier batches were made
+	if c.db.Mixed() { // checked after reading the commits, so none of them can come from a mixture of two files
 		return fmt.Errorf("%w: another one has the path %s", ErrReplaced, c.db.Path())
 	}
 	u := c.table.Begin(b.pageCount, c.update)
@@ -299,7 +296,7 @@ func (c *Capture) shipLocked(ctx context.Context, b *batch) error {
 	return nil
 }
 
-// header returns that of the next transaction.
+// header returns the header of the next transaction.
 func (c *Capture) header(pageCount uint32, commits int, sum walstream.Checksum, to point) walstream.Header {
 	pre := c.Position()
 	return walstream.Header{
@@ -318,7 +315,7 @@ func pointOf(p walstream.Place) point {
 	return point{sqlitefile.Salt(p.Salt), p.Frame, sqlitefile.Cksum(p.FrameCk)}
 }
 
-// reachedLocked is the one place where position and place move.
+// advanceLocked sets the position and WAL location. No other method changes them.
 func (c *Capture) reachedLocked(to point, pos walstream.Position) {
 	restarted := to.salt != c.at.salt
 	c.at = to
@@ -339,7 +336,7 @@ func (c *Capture) countLocked(commits, pages int) {
 	c.mu.stats.Pages += uint64(pages)
 }
 
-// shipPendingLocked ships what was read while writers were held.
+// shipPendingLocked ships the batch, if any, that was read while writers were blocked.
 func (c *Capture) shipPendingLocked(ctx context.Context) error {
 	if c.pending == nil {
 		return nil

@@ -9,7 +9,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/capture"
 )
 
-// long tells whether the long selection of tests was asked for.
+// long reports whether LSNODE_LONG enables the long tests.
 func long() bool { return os.Getenv("LSNODE_LONG") != "" }
 
 func scale(short, full int) int {
@@ -25,7 +25,7 @@ func newSeed(t testing.TB) int64 {
 	return seed
 }
 
-// What one application does, of all kinds, is captured to the byte.
+// A mixed workload is captured byte for byte under various SQLite settings.
 func TestMixed(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -55,7 +55,7 @@ func TestMixed(t *testing.T) {
 				c.spec.Txns = 0
 			}
 			wait := startApp(t, c.spec)
-			if c.name == "rests" { // a busy machine leaves few gaps
+			if c.name == "rests" { // on a busy machine idle periods are rare, so wait for enough of them
 				eventually(t, "it rests ten times", func() bool { return w.c.Stats().Rests >= 10 })
 			}
 			r := wait()
@@ -78,8 +78,8 @@ func TestApplicationCheckpoints(t *testing.T) {
 	t.Logf("slowest checkpoint %v, %.0f/s, %+v", r.Slowest, r.Rate, w.c.Stats())
 }
 
-// Several writers at full speed: nothing is missed, and the WAL restarts again and again,
-// although they never checkpoint.
+// With several writers at full speed that never checkpoint, no commit is missed and the WAL still restarts
+// regularly.
 func TestSaturated(t *testing.T) {
 	w := newWorld(t, newDatabase(t))
 	w.begin(func(c *capture.Config) { c.ForceFrames = 2000 })
@@ -100,7 +100,7 @@ func TestSaturated(t *testing.T) {
 	w.finish(ids)
 }
 
-// An idle database is captured at once, not at the next poll.
+// A commit to an idle database is captured immediately, not at the next poll.
 func TestIdleAtOnce(t *testing.T) {
 	for _, sync := range []string{"NORMAL", "FULL"} {
 		t.Run(sync, func(t *testing.T) {

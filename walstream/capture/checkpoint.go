@@ -12,17 +12,17 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Bounds of keeping the WAL short.
+// Limits for checkpoints and forced WAL restarts.
 const (
-	passes      = 3                      // checkpoints in a row, as long as each leaves less
-	holdWait    = 250 * time.Millisecond // how long to wait for writers before holding them
-	longestHold = 25 * time.Millisecond  // how long to wait for another checkpoint while holding them
-	holdShare   = 10                     // writers are held for one part in so many, at most
+	passes      = 3                      // consecutive checkpoints, while each leaves fewer frames
+	holdWait    = 250 * time.Millisecond // timeout for acquiring the write lock
+	longestHold = 25 * time.Millisecond  // how long to wait for another process's checkpoint while writers are blocked
+	holdShare   = 10                     // after blocking writers, wait this many times as long before doing so again
 	lookAgain   = 100 * time.Microsecond
-	forceFirst  = 100 * time.Millisecond // pause after a forced restart that did not succeed
+	forceFirst  = 100 * time.Millisecond // initial delay after a failed forced restart
 	forceLast   = 10 * time.Second
-	nextPass    = 10 * time.Millisecond // pause between checkpoints that leave little
-	retryStuck  = time.Second           // pause after one that others kept from copying
+	nextPass    = 10 * time.Millisecond // delay between checkpoints that have little to copy
+	retryStuck  = time.Second           // delay after readers prevented a checkpoint from copying anything
 )
 
 // checkpointer runs checkpoints, one at a time.
@@ -32,13 +32,13 @@ type checkpointer struct {
 	sync.Mutex // held while a checkpoint runs
 	last       struct {
 		copied uint32
-		stuck  bool // readers kept it from copying anything
+		stuck  bool // readers prevented it from copying anything
 		salt   sqlitefile.Salt
 		at     time.Time
 	}
 }
 
-// running tells whether one runs.
+// running reports whether a checkpoint is in progress.
 func (k *checkpointer) running() bool {
 	if !k.TryLock() {
 		return true
@@ -47,7 +47,7 @@ func (k *checkpointer) running() bool {
 	return false
 }
 
-// idleFor tells whether none runs, and none has for so long.
+// idleFor reports whether no checkpoint has been running for longer than d.
 func (k *checkpointer) idleFor(d time.Duration) bool {
 	if !k.TryLock() {
 		return false
@@ -56,8 +56,8 @@ func (k *checkpointer) idleFor(d time.Duration) bool {
 	return time.Since(k.last.at) > d
 }
 
-// due tells whether a checkpoint is wanted: the WAL is long, and there is
-// something that can be copied. It is false while one runs.
+// due reports whether a checkpoint should start: the WAL has at least threshold frames, and some are not
+// copied yet. It returns false while a checkpoint is running.
 func (k *checkpointer) due(h sqlitefile.IndexHeader, copied, threshold uint32) bool {
 	if !k.TryLock() {
 		return false
@@ -66,8 +66,8 @@ func (k *checkpointer) due(h sqlitefile.IndexHeader, copied, threshold uint32) b
 	if h.MaxFrame < threshold || copied >= h.MaxFrame {
 		return false
 	}
-	// If the last one could not copy anything (a reader of others stays), another one
-	// at once can't either.
+	// If a long-running reader kept the last checkpoint from copying anything, an immediate retry would fail
+	// too.
 	pause := nextPass
 	if k.last.stuck && k.last.salt == h.Salt && k.last.copied == copied {
 		pause = retryStuck
@@ -75,7 +75,7 @@ func (k *checkpointer) due(h sqlitefile.IndexHeader, copied, threshold uint32) b
 	return h.MaxFrame-copied >= threshold && pause == nextPass || time.Since(k.last.at) > pause
 }
 
-// passes copies what can be copied.
+// passes runs up to maxPasses checkpoints, until no frames remain or their number stops falling.
 func (k *checkpointer) passes(ctx context.Context) error {
 	last := uint32(0)
 	for range passes {
@@ -88,8 +88,8 @@ func (k *checkpointer) passes(ctx context.Context) error {
 	return nil
 }
 
-// pass runs one checkpoint, and tells how many frames are left. busy tells that another
-// one runs.
+// pass runs one checkpoint and returns the number of frames that remain uncopied. busy reports that another
+// checkpoint was running.
 func (k *checkpointer) pass() (left uint32, busy bool, err error) {
 	before := k.db.Index().Backfill()
 	ran, err := k.db.Checkpoint(sqlitefile.AllFrames)
@@ -103,9 +103,10 @@ func (k *checkpointer) pass() (left uint32, busy bool, err error) {
 	return h.MaxFrame - min(copied, h.MaxFrame), !ran, nil
 }
 
-// copyAll is called with writers held, so that checkpoints of applications come
-// to an end. It waits for the one that runs by looking, since whoever held the
-// checkpoint lock for a moment would make an application's checkpoint fail.
+// copyAll checkpoints the whole WAL and returns the number of frames that remain. Writers must be blocked,
+// so that the application starts no further checkpoints. If one is running, copyAll polls rather than
+// queuing for the checkpoint lock, because holding that lock even briefly would make an application's
+// checkpoint fail.
 func (k *checkpointer) copyAll(ctx context.Context) (left uint32, err error) {
 	for start := time.Now(); ; time.Sleep(lookAgain) {
 		left, busy, err := k.pass()
@@ -115,7 +116,7 @@ func (k *checkpointer) copyAll(ctx context.Context) (left uint32, err error) {
 	}
 }
 
-// backoff is the pause between tries that do not succeed.
+// backoff schedules forced restarts, with an exponential delay after failures.
 type backoff struct {
 	next  time.Time
 	pause time.Duration
@@ -123,7 +124,8 @@ type backoff struct {
 
 func (b *backoff) ready() bool { return !time.Now().Before(b.next) }
 
-// succeeded bounds the share of the time for which writers are held.
+// succeeded resets the backoff and delays the next attempt in proportion to held, which limits the fraction
+// of time that writers are blocked.
 func (b *backoff) succeeded(held time.Duration) { *b = backoff{next: time.Now().Add(holdShare * held)} }
 
 func (b *backoff) failed() {
@@ -131,7 +133,7 @@ func (b *backoff) failed() {
 	b.next = time.Now().Add(b.pause)
 }
 
-// shortenLocked keeps the WAL short after a step that saw h.
+// shortenLocked starts a checkpoint or forces a restart if the WAL described by h is too long.
 func (c *Capture) shortenLocked(ctx context.Context, h sqlitefile.IndexHeader, t *filewatch.Target) error {
 	if c.cfg.NoCheckpoint {
 		return nil
@@ -140,29 +142,28 @@ func (c *Capture) shortenLocked(ctx context.Context, h sqlitefile.IndexHeader, t
 	if c.ckpt.due(h, copied, c.cfg.CheckpointFrames) {
 		c.checkpoint(ctx, t)
 	}
-	// If much is not copied, a checkpoint comes first; if that does not help, a
-	// reader of somebody else is in the way, and holding writers would be no use.
+	// If many frames are uncopied, let a checkpoint run first. If they stay uncopied, another process's reader
+	// is the cause, and blocking writers would not help.
 	if h.MaxFrame < c.cfg.ForceFrames || h.MaxFrame-min(copied, h.MaxFrame) > c.cfg.ForceFrames/2 || !c.forcing.ready() {
 		return nil
 	}
 	if c.forced == h.Salt {
-		// The last time did not help: somebody's read was on a mark when the next
-		// writer came.
+		// The last forced restart had no effect, because a reader still held a read mark when the next writer
+		// arrived.
 		c.forced = sqlitefile.Salt{}
 		c.forcing.failed()
 		return nil
 	}
 	if !c.ckpt.TryLock() {
-		return nil // a checkpoint runs: perhaps it is enough
+		return nil // a checkpoint is running and may be sufficient
 	}
 	defer c.ckpt.Unlock()
 	return c.forceLocked(ctx)
 }
 
-// forceLocked makes a moment with nothing left to copy, so that the WAL can
-// restart. Most was copied before, without any lock; only the last few frames
-// are copied, and synced, while writers are held. What was captured meanwhile is
-// kept in memory and shipped afterwards: the Sink may block.
+// forceRestartLocked briefly blocks writers to checkpoint the whole WAL, so that it can restart. Most
+// frames were copied earlier, so only the last few are copied and synced while writers wait. New commits
+// are buffered in memory and shipped after writers are unblocked, because the Sink may block.
 func (c *Capture) forceLocked(ctx context.Context) error {
 	wait, cancel := context.WithTimeout(ctx, holdWait)
 	defer cancel()
@@ -194,14 +195,14 @@ func (c *Capture) forceLocked(ctx context.Context) error {
 }
 
 const (
-	// keepWAL is how long in bytes a WAL may stay of which everything is copied.
+	// maxIdleWALBytes is the size above which a fully checkpointed -wal file is truncated.
 	keepWAL = 8 << 20
-	// cutPolls is after how many polls' time it is looked whether one is longer.
+	// sizeCheckPolls is the time between checks of that size, in multiples of Config.Poll.
 	cutPolls = 5
 )
 
-// cutLocked gives the room of a WAL back that was made long by one transaction, as SQLite does
-// when the last connection ends: here ours stays.
+// shrinkWALLocked reclaims the space of a -wal file that a large transaction has inflated. SQLite does so
+// when the last connection closes, which never happens while lsnode has the database open.
 func (c *Capture) cutLocked(ctx context.Context, h sqlitefile.IndexHeader) error {
 	if time.Since(c.cut) < cutPolls*c.cfg.Poll || c.cfg.NoCheckpoint ||
 		sqlitefile.FrameOffset(h.MaxFrame+1, c.db.PageSize()) > keepWAL/2 {
@@ -218,12 +219,13 @@ func (c *Capture) cutLocked(ctx context.Context, h sqlitefile.IndexHeader) error
 	return c.forceLocked(ctx)
 }
 
-// cutHeld makes the WAL an empty one, with the writers held and nothing left to copy.
+// truncateWAL restarts and truncates the WAL if its file is too large. Writers must be blocked, and all
+// frames must be checkpointed.
 func (c *Capture) cutHeld(ctx context.Context) error {
 	if size, err := c.db.WALBytes(); size <= keepWAL || err != nil {
 		return err
 	}
-	if err := c.db.SyncMain(); err != nil { // who has copied it may not have
+	if err := c.db.SyncMain(); err != nil { // the process that checkpointed may not have synced
 		return err
 	}
 	w := sqlitefile.NewWriter(c.db.Files())
@@ -231,14 +233,14 @@ func (c *Capture) cutHeld(ctx context.Context) error {
 		return err
 	}
 	now, cancel := context.WithCancel(ctx)
-	cancel() // one try
+	cancel() // try only once
 	_, err := w.Restart(now, keepWAL)
-	return errors.Join(err, w.Release()) // writers go on: whoever holds them was about to let them
+	return errors.Join(err, w.Release()) // this also unblocks writers, which the caller was about to do anyway
 }
 
-// restartLocked is called with writers held. It captures the rest into memory, copies
-// it (no reset of the WAL can race with that), and moves to lock 0: the next writer
-// restarts the WAL.
+// restartLocked reads the remaining commits into memory, checkpoints them, and switches to read lock 0, so
+// that the next writer restarts the WAL. It reports whether it got that far. The caller blocks writers, so
+// no WAL reset can race with these steps.
 func (c *Capture) restartLocked(ctx context.Context) (bool, error) {
 	if ok, err := c.detachLocked(ctx); !ok || err != nil {
 		return false, err
@@ -257,12 +259,11 @@ func (c *Capture) restartLocked(ctx context.Context) (bool, error) {
 	return loose, err
 }
 
-// detachLocked is called with writers held, and nothing pending. It reads what
-// is not captured into memory, as pending. It returns false if that is too much for
-// memory.
+// readPendingLocked reads the uncaptured commits into memory as c.pending. It returns false if they do not
+// fit or the wal-index is torn. Writers must be blocked, and no batch may be pending.
 func (c *Capture) detachLocked(ctx context.Context) (bool, error) {
 	if _, ok := c.db.Index().Header(); !ok {
-		return false, nil // torn: SQLite must recover it, for which it needs the lock
+		return false, nil // torn; SQLite needs the write lock to recover it
 	}
 	h, err := c.db.Header(ctx)
 	if err != nil {
@@ -288,12 +289,12 @@ func (c *Capture) noteHold(d time.Duration) {
 	c.mu.stats.LongestHold = max(c.mu.stats.LongestHold, d)
 }
 
-// checkpoint begins one beside the capture, since it waits for the disk. Run
-// waits for it in the end.
+// checkpoint starts a checkpoint in the background, so that capture does not wait for the disk. Run waits
+// for it before returning.
 func (c *Capture) checkpoint(ctx context.Context, t *filewatch.Target) {
 	k := c.ckpt
 	c.checkpoints.Go(func() {
-		if !k.TryLock() { // somebody does already
+		if !k.TryLock() { // a checkpoint is already running
 			return
 		}
 		start := time.Now()

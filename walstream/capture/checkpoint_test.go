@@ -7,16 +7,16 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// A checkpoint follows on the last one as soon as there is enough to copy again; what is
-// less, and what readers kept the last one from copying, waits.
+// A checkpoint is due immediately if enough frames have accumulated. It is delayed if there are only a few,
+// or if readers blocked the previous one.
 func TestCheckpointDue(t *testing.T) {
 	const threshold, hour = 100, time.Hour
 	salt := sqlitefile.Salt{1, 2}
 	for _, c := range []struct {
 		name           string
 		frames, copied uint32
-		stuck          bool          // the last one, at the same frame
-		ago            time.Duration // that it was
+		stuck          bool          // the previous checkpoint was blocked at the same frame
+		ago            time.Duration // time since the previous checkpoint
 		want           bool
 	}{
 		{"a short WAL", 99, 0, false, hour, false},
@@ -30,7 +30,7 @@ func TestCheckpointDue(t *testing.T) {
 		k := new(checkpointer)
 		k.last.at, k.last.salt, k.last.copied, k.last.stuck = time.Now().Add(-c.ago), salt, c.copied, c.stuck
 		if c.ago == 0 {
-			k.last.at = time.Now().Add(hour) // whenever this goes on
+			k.last.at = time.Now().Add(hour) // stays recent however slowly the test runs
 		}
 		if got := k.due(sqlitefile.IndexHeader{MaxFrame: c.frames, Salt: salt}, c.copied, threshold); got != c.want {
 			t.Errorf("%s: due is %v", c.name, got)

@@ -13,62 +13,56 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// Sink takes transactions, in order, one call at a time.
+// Sink receives captured transactions in order, one call at a time.
 type Sink interface {
-	// Ship takes one transaction. It may block: then capture waits, and the WAL
-	// grows. The transaction and its pages are valid until Ship returns; Pages may
-	// be walked several times. If it returns an error, capture stands where it
-	// stood before, and the same commits come again, perhaps with newer ones.
+	// Ship accepts one transaction. If it blocks, capture waits and the WAL grows. The transaction and its
+	// pages are valid until Ship returns, and Pages may be iterated several times. If Ship returns an error,
+	// capture does not advance, and later ships the same commits again, possibly together with newer ones.
 	Ship(ctx context.Context, t *walstream.Txn) error
 }
 
-// Config says what a Capture captures, and how.
+// Config configures a Capture.
 type Config struct {
-	// DB is the database. It stays open for as long as the Capture is in use.
+	// DB is the database. It must stay open while the Capture is in use.
 	DB *sqlitedb.DB
-	// Name is what the cluster calls the database.
+	// Name is the database's name in the cluster.
 	Name string
-	// Epoch is that of this term: the epoch of every position after a transaction.
+	// Epoch is the primary's current epoch, which the Post position of every shipped transaction carries.
 	Epoch walstream.Epoch
-	// Start is where the node's log stands. Zero: nothing was ever captured.
+	// Start is the position at the end of the node's log, or zero if nothing has been captured yet.
 	Start walstream.Position
-	// Place is where in the WAL Start is. Zero: not known.
+	// Place is the WAL location that corresponds to Start, or zero if it is unknown.
 	Place walstream.Place
-	// Table is at Start.
+	// Table is the checksum table at Start.
 	Table *pagesum.Table
-	// Sink takes what is captured.
+	// Sink receives the captured transactions.
 	Sink Sink
-	// Watcher wakes the Capture. Default: one of its own, while it runs.
+	// Watcher wakes the Capture when the files change. If it is nil, Run creates its own.
 	Watcher *filewatch.Watcher
-	// Later may lengthen a wait at rest, so that many databases are looked at
-	// together. Default: it stays as it is.
+	// Later, if set, may extend the poll delay of an idle database, so that many databases are polled together.
 	Later func(time.Duration) time.Duration
-	// Logger gets what is worth knowing. Default: nothing is logged.
+	// Logger receives log messages. If it is nil, nothing is logged.
 	Logger *slog.Logger
-	// Interval is the shortest time between two captures of a database under
-	// load, and four times as long beside an application that commits as fast as it
-	// can. Default 500 µs.
+	// Interval is the minimum time between two captures under load. It is quadrupled while the application
+	// commits at full speed. The default is 500 µs.
 	Interval time.Duration
-	// Poll is how often the database is looked at though nothing has told of a
-	// change. Default 1 s.
+	// Poll is how often the database is checked in the absence of notifications. The default is 1 s.
 	Poll time.Duration
-	// RestAfter is how long nothing happens before the connections are closed: then
-	// a lock alone holds the WAL, and the next commit opens them again, which takes
-	// it some tenths of a millisecond longer to be seen. At rest the database is
-	// looked at once in sixty times Poll. Default 5 s.
+	// RestAfter is how long the database must be inactive before capture releases its buffers and extra
+	// descriptor, and pins the WAL with only a lock. The next commit then takes a few tenths of a millisecond
+	// longer to capture. An idle database is polled once every 60 times Poll. The default is 5 s.
 	RestAfter time.Duration
-	// MemoryBytes bounds what is read of the WAL into memory; a transaction with
-	// more is read as it is walked over. Default 4 MiB.
+	// MemoryBytes limits the page images that are buffered in memory. The pages of a larger transaction are
+	// read from the WAL during iteration. The default is 4 MiB.
 	MemoryBytes int
-	// CheckpointFrames is how long the WAL is when capture runs checkpoints beside
-	// the application. Default 600: below the 1,000 frames at which an application
-	// begins to do it itself, with each of its commits.
+	// CheckpointFrames is the WAL length at which capture starts background checkpoints. The default of 600 is
+	// below the 1,000 frames at which SQLite makes the application checkpoint after every commit.
 	CheckpointFrames uint32
-	// ForceFrames is how long the WAL is when writers are held for a moment, so
-	// that it can restart. Default 900.
+	// ForceFrames is the WAL length at which capture briefly blocks writers so that the WAL can restart. The
+	// default is 900.
 	ForceFrames uint32
-	// NoCheckpoint leaves the length of the WAL to the application alone. Default
-	// false.
+	// NoCheckpoint disables capture's checkpoints and forced restarts, leaving the length of the WAL to the
+	// application.
 	NoCheckpoint bool
 }
 
@@ -100,39 +94,39 @@ func (c Config) validate() error {
 	return nil
 }
 
-// Errors of a Capture that its caller tells apart.
+// Errors that callers can test for with errors.Is.
 var (
-	// ErrDiscontinuous: it can't be proved that what is in the WAL follows the
-	// place that was captured last. The error is a [*Discontinuity].
+	// ErrDiscontinuous means that capture cannot prove that the WAL continues from the last captured location.
+	// The error is a [*Discontinuity].
 	ErrDiscontinuous = errors.New("the WAL does not continue what was captured")
-	// ErrFenced: page 1 carries a mark that says read-only. This node wrote none
-	// while it was primary, so somebody else said that it is not.
+	// ErrFenced means that page 1 has a read-only mark. This node writes none while it is primary, so another
+	// process has fenced the database.
 	ErrFenced = errors.New("the database was fenced by another process")
-	// ErrPageSize: the database has another page size than what was captured of
-	// it. It has to be started anew.
+	// ErrPageSize means that the database's page size differs from the captured one. Its replication must be
+	// reinitialized.
 	ErrPageSize = errors.New("the page size of the database has changed")
-	// ErrReplaced: the path leads to another file, or to none: then the error also
-	// wraps fs.ErrNotExist. Close the DB and open it again.
+	// ErrReplaced means that the path now refers to a different file, or to none, in which case the error also
+	// wraps fs.ErrNotExist. Close the DB and reopen it.
 	ErrReplaced = errors.New("the database file was replaced")
-	// ErrRewritten: the content of the database file was changed by something else
-	// than SQLite's WAL. The error is a [*Rewritten]. [Capture.Ignore] has capture go on over
-	// damaged pages. Or close the DB and open it again, since SQLite takes the size
-	// from the wal-index; then [Capture.Rebase] finds what is different now.
+	// ErrRewritten means that the database file was changed other than through SQLite's WAL. The error is a
+	// [*Rewritten]. Either call [Capture.Ignore] to continue despite the damaged pages, or reopen the DB
+	// (because SQLite takes the database size from the wal-index) and call [Capture.Rebase] to capture the
+	// differences.
 	ErrRewritten = errors.New("the database file was written to outside SQLite")
-	// ErrNotResumed: Run needs Resume or Rebase first.
+	// ErrNotResumed means that Resume or Rebase must be called first.
 	ErrNotResumed = errors.New("capture has no place in the WAL yet")
 )
 
-// Discontinuity says what speaks against continuity. It wraps
+// Discontinuity explains why the WAL cannot be shown to continue the captured data. It wraps
 // [ErrDiscontinuous].
 type Discontinuity struct {
 	What string
-	// SameFile tells that it is the same file in the same boot of the host: so
-	// everything that was captured before is in it, and what differs came later.
+	// SameFile reports that the file and the host's boot are unchanged. The file then contains everything
+	// captured earlier, and any difference is newer.
 	SameFile bool
 }
 
-// Error says what differs.
+// Error describes the discontinuity.
 func (d *Discontinuity) Error() string { return ErrDiscontinuous.Error() + ": " + d.What }
 
 // Unwrap returns [ErrDiscontinuous].

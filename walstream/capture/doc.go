@@ -1,69 +1,71 @@
-// Package capture reads the commits of a primary's database out of its WAL, and
-// ships them as transactions: whole pages, the newest image of each.
+// Package capture reads the commits of a primary's database from its WAL and ships them as transactions
+// that hold the newest image of each changed page.
 //
 //	application ──▶ -wal, -shm ──▶ Capture ──▶ Txn ──▶ Sink
-//	                    ▲             │ wakes: inotify (Watcher), 1 s poll
-//	                    │             ├─ walHold       which read lock holds the WAL
-//	                    │             ├─ reader, batch frames ─▶ newest pages
-//	                    └─────────────┴─ checkpointer  keeps the WAL short
+//	                    ▲             │  woken by inotify (Watcher) and a 1 s poll
+//	                    │             ├─ walHold        the read lock that pins the WAL
+//	                    │             ├─ reader, batch  frames ─▶ newest pages
+//	                    └─────────────┴─ checkpointer   keeps the WAL short
 //
 //	New ─▶ Resume ─────────────▶ Run … Run ─▶ Close
-//	         └─ discontinuous: Rebase ─┘  ├─ Drain     everything shipped, writers held
-//	                                      └─ Snapshot  a position, its pages, its table
+//	         └─ discontinuous: Rebase ─┘  ├─ Drain     ships everything, blocks writers
+//	                                      └─ Snapshot  a position, its pages, its checksum table
 //
 // Invariants:
 //
-//   - No commit is missed. Capture always holds one of two kinds of SQLite's read
-//     locks, as OFD locks and without a read: one whose mark nobody uses, so that the
-//     WAL can't restart, while all of it can be copied; or, once everything is captured
-//     and copied, lock 0, so that the WAL may restart once but none of its new frames
-//     can be copied, and so it can't restart again. The next lock is taken before the
-//     last one ends. At rest no SQLite connection is open.
-//   - Nothing counts as committed that the wal-index does not say is: a commit
-//     frame beyond its MaxFrame may never count.
-//   - If the Sink fails, position, place and table stand where they stood.
-//   - A start proves that the WAL continues where the log ends, or finds the
-//     difference with the page checksums. Where neither is possible it is an error.
-//   - A checkpoint of the application is not kept waiting: capture moves on to
-//     lock 0 as soon as all is copied.
+//   - No commit is missed. Capture always holds one of SQLite's read locks, as an OFD lock and without a
+//     read transaction. Normally it holds a lock whose read mark is unused, which prevents a WAL restart
+//     but lets checkpoints copy every frame. Once everything is captured and checkpointed, it holds read
+//     lock 0 instead. The WAL can then restart once, but no new frame can be checkpointed, so it cannot
+//     restart again. Each lock is acquired before the previous one is released. An idle Capture has no
+//     SQLite connection open.
+//   - Only the wal-index determines what is committed. A commit frame beyond its MaxFrame may never take
+//     effect.
+//   - If the Sink fails, the position, WAL location and checksum table do not change.
+//   - On start, capture either proves that the WAL continues where the log ends, or finds the difference by
+//     page checksums. If neither is possible, it returns an error.
+//   - Capture does not stall the application's checkpoints: it switches to read lock 0 as soon as every
+//     frame has been copied.
 //
-// What was found out about SQLite and shaped this:
+// # SQLite behavior that shaped the design
 //
-//   - The wal-index moves after the last write to a file, so after the last
-//     notification: by the fsync of the WAL (synchronous=FULL), or of the database
-//     (checkpoints). Rather than to look for commit frames beyond MaxFrame, capture
-//     asks who holds the write lock or the checkpoint lock (F_OFD_GETLK costs no
-//     one anything), and looks again soon as long as somebody does.
-//   - A read would do what a read lock does, but copying stops at its mark. Beside an
-//     application that commits without a pause that is always a commit behind, so its
-//     own checkpoints never came to their end, and from 1,000 frames on each of its
-//     commits tries one. Now the WAL may restart at the moment when such a checkpoint
-//     has ended, if capture moves to lock 0 before the next commit: so it watches
-//     the wal-index for that moment, on the processor that the application does not
-//     use while it waits for the disk.
-//   - Whoever commits large transactions one after the other finds the WAL long each time,
-//     and checkpoints itself, which waits for the disk twice. SQLite leaves that out while
-//     somebody has the checkpoint lock: so capture keeps that during a load, until the WAL
-//     has become long and the application pays its share.
-//   - When a checkpoint has copied everything, it still has lock 0 for a moment.
-//   - FULL, RESTART and TRUNCATE checkpoints wait for a reader whose mark is in their
-//     way. There is none with a lock whose mark nobody uses.
-//   - Those checkpoints hold the write lock while they wait for readers. So nobody
-//     who waits for the write lock may hold a read lock, or else has to go on
-//     handing over meanwhile (holdWritersLocked).
-//   - Where several write without a pause, there may never be a moment with nothing left
-//     to copy. So one is made, with writers held for a bounded share of the time. The
-//     sync of the last few frames has to happen while they are: a WAL may only restart
-//     when the database file is durable. All others happen before.
-//   - A one-shot inotify watch (IN_ONESHOT) is taken apart in the application's own
-//     write, which makes its commits up to a quarter slower at some hundred a second.
-//     So a watch stays. It is told to be quiet only if its file goes on telling of
-//     writes: that takes two system calls with a path, 80 µs of a lone commit's lag.
-//   - An empty WAL proves nothing: after the last connection is gone, every
-//     database has one, and its salts are 0.
+//   - The wal-index is updated after the last file write, and therefore after the last inotify event. The
+//     delay is the fsync of the WAL (synchronous=FULL) or of the database (checkpoints). Instead of
+//     searching for commit frames beyond MaxFrame, capture tests whether the write lock or checkpoint lock
+//     is held (F_OFD_GETLK disturbs no one), and polls rapidly while it is.
+//   - A read transaction would also pin the WAL, but checkpoints stop at its read mark. With an application
+//     that commits continuously, that mark is always one commit behind, so the application's checkpoints
+//     would never complete, and beyond 1,000 frames each of its commits would attempt one. With an unused
+//     mark they complete, and the WAL can restart if capture switches to read lock 0 before the next
+//     commit. Capture spins on the wal-index to catch that moment, using the CPU that the application
+//     leaves idle while it waits for the disk.
+//   - During a bulk load the WAL is long after every commit, so the application checkpoints each time and
+//     waits for two fsyncs. SQLite skips that checkpoint if another process holds the checkpoint lock.
+//     Capture therefore holds the lock during a bulk load, until the WAL grows so long that the application
+//     must share the work.
+//   - A checkpoint that has copied every frame still holds read lock 0 for a moment.
+//   - FULL, RESTART and TRUNCATE checkpoints wait for readers whose marks limit the copying. A lock with an
+//     unused mark does not limit it.
+//   - Those checkpoints hold the write lock while they wait for readers. Code that waits for the write lock
+//     must therefore hold no read lock, or must keep switching read locks while it waits
+//     (blockWritersLocked).
+//   - With several continuous writers, the WAL may never be fully checkpointed. Capture forces that state
+//     by blocking writers for a limited fraction of the time. The last few frames must be synced while
+//     writers are blocked, because the WAL may restart only when the database file is durable. All other
+//     frames are synced beforehand.
+//   - The kernel tears down a one-shot inotify watch (IN_ONESHOT) inside the application's write, which
+//     slows its commits by up to a quarter at a few hundred per second. Watches therefore persist. A watch
+//     is muted only if its file keeps reporting writes, because muting takes two system calls with a path
+//     lookup and would add 80 µs to the lag of an isolated commit.
+//   - An empty WAL proves nothing about continuity. Every database has one, with zero salts, after its last
+//     connection closes.
 //
-// Content that is changed past SQLite is noticed by a write to the database file that no
-// checkpoint has made, by the pages that new commits replace, and by samples; then it says which ones
-// differ, to everybody who asks, until they are ignored. It does not open or close the database, decide
-// what a difference means, write a mark, or know of other nodes.
+// # Writes that bypass SQLite
+//
+// Capture detects them by a write to the database file that no checkpoint explains, by checking the pages
+// that new commits replace, and by sampling. It then reports the differing pages on every call until the
+// caller ignores them.
+//
+// The package does not open or close the database, decide how to handle such differences, write the fence
+// mark, or know about other nodes.
 package capture

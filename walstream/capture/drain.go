@@ -11,11 +11,10 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// Drain holds writers, captures the rest, and returns once the Sink has taken
-// it: Position is then the last commit, and stays so while the lock is held.
-// The caller releases the lock, or hands it over to whoever fences the
-// database. It waits for a write transaction that is open, as long as ctx
-// allows. After an error nothing is held.
+// Drain blocks writers, ships the remaining commits, and returns the write lock. Position is the last
+// commit for as long as the lock is held. The caller must release the lock or pass it on to fence the
+// database. Drain waits for an open write transaction until ctx is done. On error it does not hold the
+// write lock.
 func (c *Capture) Drain(ctx context.Context) (_ *sqlitedb.WriteLock, err error) {
 	defer func() {
 		if err != nil {
@@ -26,7 +25,7 @@ func (c *Capture) Drain(ctx context.Context) (_ *sqlitedb.WriteLock, err error) 
 		return nil, err
 	}
 	defer c.give()
-	// First without holding anyone, so that little is left.
+	// Capture most commits before blocking writers.
 	if _, err := c.stepLocked(ctx); err != nil {
 		return nil, err
 	}
@@ -45,10 +44,9 @@ func (c *Capture) Drain(ctx context.Context) (_ *sqlitedb.WriteLock, err error) 
 	return lock, nil
 }
 
-// Snapshot begins a snapshot at a transaction boundary, while capture goes on,
-// and returns it with its position and a copy of the table. The Sink has taken
-// everything up to that position. The caller closes the snapshot; as long as it
-// is open, the WAL may not become shorter.
+// Snapshot opens a snapshot at a transaction boundary and returns it with its position and a copy of the
+// checksum table. The Sink has accepted everything up to that position, and capture continues. The caller
+// must close the snapshot, which can keep the WAL from restarting while it is open.
 func (c *Capture) Snapshot(ctx context.Context) (*sqlitedb.Snapshot, walstream.Position, *pagesum.Table, error) {
 	fail := func(err error) (*sqlitedb.Snapshot, walstream.Position, *pagesum.Table, error) {
 		return nil, walstream.Position{}, nil, fmt.Errorf("snapshot %s: %w", c.cfg.Name, err)
@@ -58,7 +56,7 @@ func (c *Capture) Snapshot(ctx context.Context) (*sqlitedb.Snapshot, walstream.P
 	}
 	defer c.give()
 	for {
-		// What is left after this is little, so that it fits into memory.
+		// Catch up first, so that the remainder fits in memory.
 		if _, err := c.stepLocked(ctx); err != nil {
 			return fail(err)
 		}
@@ -76,9 +74,8 @@ func (c *Capture) Snapshot(ctx context.Context) (*sqlitedb.Snapshot, walstream.P
 	}
 }
 
-// snapshotLocked holds writers for as long as it takes to read what is not
-// captured into memory and to begin the snapshot. It returns nil if that was
-// too much.
+// snapshotLocked blocks writers just long enough to read the uncaptured commits into memory and open the
+// snapshot. It returns nil if the commits could not be buffered.
 func (c *Capture) snapshotLocked(ctx context.Context) (s *sqlitedb.Snapshot, err error) {
 	lock, err := c.holdWritersLocked(ctx)
 	if err != nil {
@@ -91,9 +88,9 @@ func (c *Capture) snapshotLocked(ctx context.Context) (s *sqlitedb.Snapshot, err
 	return c.db.Snapshot(ctx, true)
 }
 
-// holdWritersLocked waits for the write lock and goes on capturing meanwhile: an
-// application's checkpoint that restarts the WAL has the write lock while it
-// waits for our reads to move on.
+// blockWritersLocked acquires the write lock, and keeps capturing while it waits. That avoids a deadlock
+// with an application's restarting checkpoint, which holds the write lock while it waits for our read lock
+// to move.
 func (c *Capture) holdWritersLocked(ctx context.Context) (*sqlitedb.WriteLock, error) {
 	type result struct {
 		lock *sqlitedb.WriteLock
@@ -124,9 +121,9 @@ func (c *Capture) holdWritersLocked(ctx context.Context) (*sqlitedb.WriteLock, e
 	}
 }
 
-// Flush captures everything that was committed before the call and returns the
-// position after it, once the Sink has taken it. It waits for no writer, unless SQLite has left
-// out checksums: then a power loss would take commits from the file, and they come first.
+// Flush ships everything committed before the call and returns the resulting position. It waits for writers
+// only if SQLite committed frames without checksums. Those must be resealed first, or a power loss would
+// remove the commits from the file.
 func (c *Capture) Flush(ctx context.Context) (walstream.Position, error) {
 	if err := c.take(ctx); err != nil {
 		return walstream.Position{}, fmt.Errorf("flush %s: %w", c.cfg.Name, err)
@@ -147,7 +144,7 @@ func (c *Capture) Flush(ctx context.Context) (walstream.Position, error) {
 	return c.Position(), nil
 }
 
-// resealSoonLocked is resealLocked once nobody writes.
+// waitAndResealLocked acquires the write lock and calls resealLocked.
 func (c *Capture) resealSoonLocked(ctx context.Context) error {
 	lock, err := c.holdWritersLocked(ctx)
 	if err != nil {

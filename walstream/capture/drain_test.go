@@ -9,8 +9,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/pagesum"
 )
 
-// Drain: once it has returned, everything that ever succeeded is shipped, and
-// nobody can write.
+// When Drain returns, every commit has been shipped, even though the application keeps trying to write.
 func TestDrain(t *testing.T) {
 	w := newWorld(t, newDatabase(t))
 	w.begin(nil)
@@ -57,7 +56,7 @@ func TestDrainGivesUp(t *testing.T) {
 	w.finish([]int64{1, 2})
 }
 
-// A snapshot taken while the application writes is the copy at its position.
+// A snapshot taken while the application writes matches the checksum of its position.
 func TestSnapshot(t *testing.T) {
 	w := newWorld(t, newDatabase(t))
 	w.begin(nil)

@@ -1,4 +1,4 @@
 package capture
 
-// Sample is what a start does at a header, for tests of what happens after that.
+// Sample exposes the page sampling of Resume, so that tests can run it with an outdated header.
 var Sample = (*Capture).sampleLocked

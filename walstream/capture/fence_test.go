@@ -11,12 +11,12 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// A mark that capture did not write ends it, and what came with it is not
+// A fence mark written by another process stops capture, and the commits read together with it are not
 // shipped.
 func TestFenced(t *testing.T) {
 	w := newWorld(t, newDatabase(t))
 	w.begin(nil)
-	shell(t, w.path, "insert into t(v) values(1)") // the place in an empty WAL proves nothing
+	shell(t, w.path, "insert into t(v) values(1)") // Resume cannot prove continuity in an empty WAL
 	w.settle()
 	if err := w.stop(); err != nil {
 		t.Fatal(err)
@@ -32,7 +32,7 @@ func TestFenced(t *testing.T) {
 	if !errors.Is(err, capture.ErrFenced) || w.oracle.position() != before {
 		t.Fatalf("Run: %v; at %s, was %s", err, w.oracle.position(), before)
 	}
-	// The commit before the fence counts as not captured, the fence does not.
+	// Uncaptured counts the commit before the fence, but not the fence itself.
 	check := func(want int) {
 		t.Helper()
 		n, proven, err := capture.Uncaptured(t.Context(), w.db, w.c.Place(), w.table)
@@ -56,8 +56,8 @@ func TestFenced(t *testing.T) {
 	w.finish([]int64{1, 2})
 }
 
-// A fence that is lifted is no commit, also when a checkpoint has put what it wrote
-// into the file since; what only changes page 1 after it is one.
+// Removing the fence mark does not count as a commit, even after a checkpoint has copied it into the file.
+// A later commit that changes only page 1 does count.
 func TestLiftedMarkCopied(t *testing.T) {
 	for want := range 2 {
 		t.Run(fmt.Sprint(want), func(t *testing.T) { liftedMarkCopied(t, want) })
@@ -137,7 +137,7 @@ func writeMark(t *testing.T, w *world, mark byte) {
 	commitPage(t, w, 1, page, s.PageCount())
 }
 
-// commitPage commits one page, by lsnode's own writer.
+// commitPage commits one page with lsnode's own WAL writer.
 func commitPage(t *testing.T, w *world, no uint32, page []byte, pageCount uint32) {
 	t.Helper()
 	wr := newWriter(w)

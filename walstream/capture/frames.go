@@ -9,27 +9,26 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// framesBytes is how much of the WAL is read at once.
+// framesBytes is the maximum size of one read from the WAL.
 const framesBytes = 256 << 10
 
-// frames reads the WAL a stretch at a time: a system call costs more than copying
-// what it may turn out that nobody needs. What it holds is good for as long as the
-// WAL can't restart over it.
+// frames is a read-ahead buffer for WAL frames. A system call costs more than copying frames that turn out
+// not to be needed. The buffered frames are valid only while the WAL cannot restart.
 type frames struct {
 	db    *sqlitedb.DB
 	buf   []byte
-	first uint32 // the frame with which buf begins; 0: nothing is held
+	first uint32 // first frame in buf; 0 if the buffer is empty
 	count uint32
 }
 
-// forget lets nothing be held.
+// reset empties the buffer.
 func (f *frames) forget() { f.first, f.count = 0, 0 }
 
-// has tells whether a frame is held.
+// has reports whether frame no is buffered.
 func (f *frames) has(no uint32) bool { return f.first != 0 && no >= f.first && no-f.first < f.count }
 
-// get returns a frame, its header before the page, valid until the next get. If it
-// is not held, it is read with those that follow, up to last.
+// get returns frame no, header followed by page, which is valid until the next get. If the frame is not
+// buffered, get reads ahead as far as frame last.
 func (f *frames) get(no, last uint32) ([]byte, error) {
 	size := sqlitefile.FrameHeaderSize + int(f.db.PageSize())
 	if !f.has(no) {
@@ -47,8 +46,8 @@ func (f *frames) get(no, last uint32) ([]byte, error) {
 	return f.buf[int(no-f.first)*size:][:size], nil
 }
 
-// readWAL reads from the WAL what its wal-index says is there. A WAL that ends before
-// has been truncated since.
+// readWAL reads bytes that must exist according to the wal-index. If the WAL has since been truncated, the
+// error wraps errFrames.
 func readWAL(db *sqlitedb.DB, buf []byte, off int64) error {
 	_, err := db.Wal().ReadAt(buf, off)
 	if errors.Is(err, io.EOF) {

@@ -9,27 +9,31 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// quiet is a moment at which nobody copied anything into the database file.
+// fileState records the checkpoint progress and the database file's stamp at one moment. If the stamp
+// changes without checkpoint progress, a process has bypassed SQLite.
 type quiet struct {
-	at                  time.Time // when pages were looked at last
+	at                  time.Time // when pages were last sampled
 	salt                sqlitefile.Salt
 	attempted, backfill uint32
 	file                sqlitedb.Stamp
 }
 
 const (
-	// someInUse is how many pages are looked at now and then while the database is in use.
+	// activeSamplePages is the number of pages sampled once per Config.Poll while the database is active.
 	someInUse = 8
-	// samplePages is how many are at a start, and when it comes to rest.
+	// samplePages is the number of pages sampled by Resume and when the database becomes idle.
 	samplePages = 256
-	// writtenPause is how long nobody may have written to the file for a cp to have ended.
+	// writeSettleTime is how long the file must stay unchanged before an external write, such as cp, is
+	// considered finished.
 	writtenPause = 50 * time.Millisecond
 )
 
-// intactLocked returns a [*Rewritten] if the database file is not what was captured: an application that goes on
-// after cp reads a mixture, and commits what rests on it. It is asked before anything is captured. It always reads the
-// pages that new commits replace, since a checkpoint hides in the file's times that somebody else has written too; all
-// pages only if there is a sign of that.
+// verifyFileLocked returns a [*Rewritten] if the database file does not match the captured content. It runs
+// before every capture, because an application that continues after a cp over its file reads a mixture of
+// two databases and commits changes based on it.
+//
+// It always checks the pages that new commits replace, since a checkpoint masks other writes in the file's
+// timestamps. It compares all pages only if there is a sign of an external write.
 func (c *Capture) intactLocked(ctx context.Context, h sqlitefile.IndexHeader) error {
 	if c.built != nil {
 		return c.built
@@ -54,10 +58,11 @@ func (c *Capture) intactLocked(ctx context.Context, h sqlitefile.IndexHeader) er
 	return err
 }
 
-// suspectLocked tells, once, whether somebody has written to the file who ran no checkpoint. Now and then it reads a
-// few pages to know.
+// detectWriteLocked reports whether the database file was written to by something other than a checkpoint.
+// A change of the file's stamp is reported only once. While checkpoints are possible, it also samples a few
+// pages once per Config.Poll.
 func (c *Capture) suspectLocked(ctx context.Context, h sqlitefile.IndexHeader, pages comparison) (bool, error) {
-	if c.hold.mayRestart() { // nobody may write to the file
+	if c.hold.mayRestart() { // read lock 0 prevents all legitimate writes to the file
 		now, err := c.db.Stamp()
 		if err != nil || now == c.hold.file {
 			return false, err
@@ -70,7 +75,8 @@ func (c *Capture) suspectLocked(ctx context.Context, h sqlitefile.IndexHeader, p
 	if err != nil {
 		return false, err
 	}
-	if now.file == (sqlitedb.Stamp{}) && now.copiedAs(last) { // a checkpoint is about to begin
+	// a checkpoint holds its lock but has not copied anything yet
+	if now.file == (sqlitedb.Stamp{}) && now.copiedAs(last) {
 		now.file = last.file
 	}
 	due, written := time.Since(last.at) >= c.cfg.Poll, now.written(last)
@@ -85,17 +91,17 @@ func (c *Capture) suspectLocked(ctx context.Context, h sqlitefile.IndexHeader, p
 	return len(some) > 0, err
 }
 
-// written tells whether somebody has written to the file since, who ran no checkpoint.
+// writtenSince reports whether the file changed between since and q without any checkpoint progress.
 func (q quiet) written(since quiet) bool {
 	return q.file != since.file && q.copiedAs(since) && since.file != (sqlitedb.Stamp{})
 }
 
-// copiedAs tells whether no checkpoint has copied anything between two moments.
+// sameCheckpoint reports whether q and other have the same checkpoint progress.
 func (q quiet) copiedAs(other quiet) bool {
 	return q.salt == other.salt && q.attempted == other.attempted && q.backfill == other.backfill
 }
 
-// quietNow returns how things are now, without a stamp if somebody is copying.
+// currentFileState returns the current state. Its stamp is zero if a checkpoint is in progress.
 func (c *Capture) quietNow(h sqlitefile.IndexHeader) (quiet, error) {
 	index := c.db.Index()
 	now := quiet{at: time.Now(), salt: h.Salt, attempted: index.Attempted(), backfill: index.Backfill()}
@@ -113,7 +119,8 @@ func (c *Capture) quietNow(h sqlitefile.IndexHeader) (quiet, error) {
 	return now, err
 }
 
-// written waits until nobody has written to the database file for a moment: cp takes a while.
+// awaitWritesDone waits until the database file has been unchanged for writeSettleTime, so that a running
+// cp can finish, and returns the final stamp.
 func (c *Capture) written(ctx context.Context, last sqlitedb.Stamp) (sqlitedb.Stamp, error) {
 	for {
 		select {
@@ -129,8 +136,8 @@ func (c *Capture) written(ctx context.Context, last sqlitedb.Stamp) (sqlitedb.St
 	}
 }
 
-// sampleLocked compares some pages once all of a busy time is in the database file: somebody may have written to
-// that while it was in use, and changed too little of it to be seen then.
+// sampleLocked verifies a sample of samplePages pages. It runs in Resume and after a busy period has been
+// checkpointed, to find external writes that were too small for the checks during that period.
 func (c *Capture) sampleLocked(ctx context.Context, h sqlitefile.IndexHeader) error {
 	wrong, err := comparison{c.db, c.table, c.at.frame}.some(ctx, h, samplePages, c.reader.buffer())
 	if err != nil || len(wrong) == 0 {

@@ -3,18 +3,18 @@ package capture
 import "time"
 
 const (
-	largeCommit = 100                   // pages
-	loadFrames  = 4000                  // in the WAL, from which on the application may checkpoint again
-	loadPause   = 50 * time.Millisecond // without a commit, after which a load has ended
+	largeCommit = 100                   // average pages per commit that count as large
+	loadFrames  = 4000                  // WAL length at which the application may checkpoint again
+	loadPause   = 50 * time.Millisecond // time without commits that ends a bulk load
 )
 
-// load notices large transactions that follow on one another.
+// bulkLoad detects a run of consecutive large transactions.
 type load struct {
-	large int       // captures in a row that found such
-	idle  time.Time // since when looks have found nothing; zero: the last one has
+	large int       // consecutive captures that found large commits
+	idle  time.Time // when polls began to find nothing; zero if the last poll found work
 }
 
-// captured takes in what a look has found.
+// noteCapture records the size of a shipped transaction.
 func (l *load) captured(commits, pages int) {
 	large := pages >= commits*largeCommit
 	if !large || l.paused() {
@@ -25,7 +25,7 @@ func (l *load) captured(commits, pages int) {
 	}
 }
 
-// looked takes in whether a look has found anything.
+// notePoll records whether a poll was idle.
 func (l *load) looked(idle bool) {
 	switch {
 	case !idle:
@@ -37,12 +37,12 @@ func (l *load) looked(idle bool) {
 
 func (l *load) paused() bool { return !l.idle.IsZero() && time.Since(l.idle) > loadPause }
 
-// on tells whether a load goes on.
+// active reports whether a bulk load is in progress.
 func (l *load) on() bool { return l.large > 1 && !l.paused() }
 
-// spareLoadLocked keeps an application from checkpointing as long as it loads: the WAL is
-// long after each of its commits, so that it would each time, and wait for the disk twice.
-// The WAL has so many frames.
+// holdCheckpointsLocked holds the checkpoint lock during a bulk load and releases it otherwise. Without
+// this, the application would checkpoint after each large commit and wait for two fsyncs each time. frames
+// is the current length of the WAL.
 func (c *Capture) spareLoadLocked(frames uint32) error {
 	loads := c.load.on() && !c.cfg.NoCheckpoint && frames < loadFrames
 	switch {
@@ -50,7 +50,7 @@ func (c *Capture) spareLoadLocked(frames uint32) error {
 		return nil
 	case loads:
 		return c.db.HoldCheckpoints()
-	case c.ckpt.running(): // its end wakes us
+	case c.ckpt.running(): // it wakes the loop when it finishes
 		return nil
 	}
 	return c.db.AllowCheckpoints()

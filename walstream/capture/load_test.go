@@ -7,8 +7,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/capture"
 )
 
-// While an application loads large transactions, checkpoints are left to lsnode. As soon
-// as it pauses others can again.
+// During a bulk load only lsnode checkpoints. Other processes can checkpoint again once the load pauses.
 func TestLoad(t *testing.T) {
 	w := newWorld(t, newDatabase(t))
 	w.begin(nil)
@@ -23,7 +22,7 @@ func TestLoad(t *testing.T) {
 	w.finish(r.IDs)
 }
 
-// A capture that ends in the middle of a load leaves checkpoints to others.
+// A capture that stops during a bulk load releases the checkpoint lock.
 func TestLoadOutlastsCapture(t *testing.T) {
 	w := newWorld(t, newDatabase(t))
 	w.begin(nil)
@@ -40,8 +39,7 @@ func TestLoadOutlastsCapture(t *testing.T) {
 	w.finish(r.IDs)
 }
 
-// Commits that were not captured can be counted while an application truncates the WAL
-// again and again.
+// Uncaptured succeeds while an application repeatedly truncates the WAL.
 func TestCountWhileTruncated(t *testing.T) {
 	w := newWorld(t, newDatabase(t))
 	w.begin(nil)

@@ -24,8 +24,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// oracle is a Sink that builds a plain copy of the database from what is
-// shipped, and checks each transaction against the rules.
+// oracle is a Sink that rebuilds the database in memory from the shipped transactions and validates each of
+// them.
 type oracle struct {
 	mu      sync.Mutex
 	size    int
@@ -33,7 +33,7 @@ type oracle struct {
 	pos     walstream.Position
 	place   walstream.Place
 	txns    int
-	fail    func(t *walstream.Txn) error // asked before a transaction is taken
+	fail    func(t *walstream.Txn) error // if set, called first; an error rejects the transaction
 	changed chan struct{}                // closed at the next transaction
 }
 
@@ -78,7 +78,7 @@ func (o *oracle) apply(t *walstream.Txn) error {
 	if int(lock) > old && int(lock) <= count {
 		missing--
 	}
-	for range 2 { // it may be walked more than once
+	for range 2 { // Pages must support repeated iteration
 		last, grown := uint32(0), 0
 		for p, err := range t.Pages {
 			switch {
@@ -102,7 +102,7 @@ func (o *oracle) apply(t *walstream.Txn) error {
 	return nil
 }
 
-// checksum is that of LTX's own library over the copy.
+// checksum computes the checksum of the rebuilt database with the LTX reference library.
 func (o *oracle) checksum() walstream.Checksum {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -121,7 +121,7 @@ func (o *oracle) position() walstream.Position {
 	return o.pos
 }
 
-// world is a database with its capture.
+// fixture is a test database with its Capture and oracle.
 type world struct {
 	t      testing.TB
 	path   string
@@ -132,10 +132,11 @@ type world struct {
 	stop   func() error
 }
 
-// made are databases as the sqlite3 shell has made them, by the pragmas.
+// templates caches the content of newly created databases, keyed by their pragmas.
 var made sync.Map
 
-// newDatabase makes a database in WAL mode with the sqlite3 shell, or copies one that was.
+// newDatabase creates a WAL database with the sqlite3 shell, or from the template cache, and returns its
+// path.
 func newDatabase(t testing.TB, pragmas ...string) string {
 	t.Helper()
 	path, key := filepath.Join(t.TempDir(), "app.db"), strings.Join(pragmas, ";")
@@ -155,7 +156,7 @@ func newDatabase(t testing.TB, pragmas ...string) string {
 	return path
 }
 
-// newWorld opens the database; capture is begun with begin.
+// newFixture opens the database at path. Call start to begin capturing.
 func newWorld(t testing.TB, path string) *world {
 	t.Helper()
 	w := &world{t: t, path: path, oracle: newOracle()}
@@ -173,7 +174,7 @@ func (w *world) openDB() {
 	}
 }
 
-// begin makes a capture that goes on where the oracle stands, and runs it.
+// start creates a Capture at the oracle's position, resumes or rebases it, and runs it.
 func (w *world) begin(change func(*capture.Config)) {
 	w.t.Helper()
 	w.make(change)
@@ -223,7 +224,7 @@ func (w *world) close() {
 	}
 }
 
-// behind tells how many commits are not captured; -1: it can't be told.
+// uncaptured returns the number of commits not yet captured, or -1 if it cannot be determined.
 func (w *world) behind() int {
 	w.t.Helper()
 	n, proven, err := capture.Uncaptured(w.t.Context(), w.db, w.c.Place(), nil)
@@ -237,10 +238,10 @@ func (w *world) behind() int {
 	if !proven && h.MaxFrame > 0 {
 		return -1
 	}
-	return n // an empty WAL proves nothing, but there is nothing in it either
+	return n // an empty WAL is unproven, but it holds no commits either
 }
 
-// blocker makes the Sink take nothing between the calls of the two functions.
+// sinkBlocker returns functions that block and unblock the Sink.
 func (w *world) blocker() (block, let func()) {
 	free, blocked := make(chan struct{}), atomic.Bool{}
 	w.oracle.fail = func(*walstream.Txn) error {
@@ -252,15 +253,14 @@ func (w *world) blocker() (block, let func()) {
 	return func() { blocked.Store(true) }, func() { close(free) }
 }
 
-// commits waits until an application has committed some more.
+// awaitCommits waits until five more commits have been shipped.
 func (w *world) commits() {
 	w.t.Helper()
 	from := w.oracle.position().TXID
 	eventually(w.t, "the application commits", func() bool { return w.oracle.position().TXID >= from+5 })
 }
 
-// settle waits until everything that is committed has been shipped. No
-// application may write meanwhile.
+// awaitCaptured waits until every commit has been shipped. No application may write meanwhile.
 func (w *world) settle() {
 	w.t.Helper()
 	deadline := time.Now().Add(patience)
@@ -278,8 +278,8 @@ func (w *world) settle() {
 	}
 }
 
-// finish ends the capture and compares: the copy with the bytes of the
-// database, its rows with those that the applications have seen committed.
+// finish stops the capture. It checks that the oracle matches the database byte for byte and that its log
+// table holds exactly ids.
 func (w *world) finish(ids []int64) {
 	w.t.Helper()
 	w.settle()
@@ -292,7 +292,7 @@ func (w *world) finish(ids []int64) {
 	w.compare(ids)
 }
 
-// compare is called while nothing of this process is open.
+// compare performs the checks of finish. This process must not have the database open.
 func (w *world) compare(ids []int64) {
 	w.t.Helper()
 	shell(w.t, w.path, "pragma wal_checkpoint(truncate)")

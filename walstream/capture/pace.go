@@ -6,52 +6,49 @@ import (
 	"github.com/lsnode/lsnode/walstream/filewatch"
 )
 
-// How soon the database is looked at again while a writer or a checkpointer is
-// about to finish what the files have told of: the wal-index moves after the
-// last write to a file, so after the last notification. The pause is a part of
-// how long it has taken so far, within these bounds.
+// Poll delays for when a writer or checkpointer is still in progress. The wal-index is updated after the
+// last file write, so no notification announces the update. The delay is the time since the last activity
+// divided by delayDivisor, clamped to these limits.
 const (
 	soonest      = 50 * time.Microsecond
 	latestWriter = 100 * time.Millisecond
 	latestOther  = 20 * time.Millisecond
 	part         = 4
-	unwatched    = 5 * time.Millisecond // if inotify is not to be had
-	restingPolls = 60                   // so many polls' time passes between two at rest
+	unwatched    = 5 * time.Millisecond // poll interval if inotify is unavailable
+	restingPolls = 60                   // multiplies Config.Poll for an idle database
 )
 
-// Applications copy a WAL of a thousand frames themselves, which takes some
-// milliseconds.
+// Applications checkpoint by themselves at 1,000 frames, which takes a few milliseconds. From longWAL
+// frames on, awaitCopied spins for up to longestCopy to catch the end of such a checkpoint.
 const (
 	longWAL     = 950
 	longestCopy = 20 * time.Millisecond
 )
 
-// What a load is: commits that follow on one another for a while, so soon on average.
-// Then the database is looked at without being told: a notification costs the
-// application a part of its commit.
+// A database is under load if the last loadWindow polls that found commits were at most loadGap apart on
+// average. It is then polled without inotify, because each notification slows the application's commit.
 const (
 	loadGap   = 1500 * time.Microsecond
 	loadLooks = 8
 )
 
-// An application that commits more often than once in fullSpeed waits for nothing
-// but the processor: then looks are so many times as rare, and leave it to the
-// application.
+// An application that commits more than once per fullSpeed is CPU-bound. The poll interval is then
+// multiplied by fullSpeedFactor to leave it more CPU time.
 const (
 	fullSpeed = 100 * time.Microsecond
 	rarer     = 4
 )
 
-// pace remembers when what was done. It belongs to the loop.
+// pacer tracks recent activity to decide when to poll next. Only Run's loop uses it.
 type pace struct {
 	shortest, poll time.Duration
-	interval       time.Duration // between two looks under load, at present
+	interval       time.Duration // current time between polls under load
 	lastArm        time.Time
 	lastLook       time.Time
 	lastName       time.Time
-	found          [loadLooks]time.Time // when looks found commits, the newest ones in turn
-	finds          int                  // how many did
-	since          time.Time            // of the last news: a notification, or a commit
+	found          [loadLooks]time.Time // ring buffer of the times at which polls found commits
+	finds          int                  // total number of polls that found commits
+	since          time.Time            // time of the last notification or commit
 	unwatched      bool
 }
 
@@ -61,7 +58,7 @@ func newPace(c Config) pace {
 
 func (p *pace) told() { p.since = time.Now() }
 
-// looked notes a look and how many commits it has found.
+// notePoll records a poll and the number of commits that it found.
 func (p *pace) looked(commits int) {
 	before := p.lastLook
 	p.lastLook = time.Now()
@@ -76,7 +73,7 @@ func (p *pace) looked(commits int) {
 	}
 }
 
-// loaded tells whether commits come one after the other.
+// underLoad reports whether commits are arriving in rapid succession.
 func (p *pace) loaded() bool {
 	if p.finds < loadLooks {
 		return false
@@ -90,8 +87,7 @@ func (p *pace) soon(latest time.Duration) time.Duration {
 	return min(max(time.Since(p.since)/part, soonest), latest)
 }
 
-// arm sets watches that have fired, at most once in an interval, and none under
-// load.
+// arm rearms the watches that have fired, at most once per interval and never under load.
 func (p *pace) arm(t *filewatch.Target, warn func(string, ...any)) {
 	now := time.Now()
 	if p.loaded() || t.Armed() || now.Sub(p.lastArm) < p.interval {

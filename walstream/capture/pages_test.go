@@ -12,15 +12,14 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// writer is one of our own, which can commit what SQLite hardly ever does.
+// newWriter returns a raw WAL writer, which can produce commits that SQLite rarely does.
 func newWriter(w *world) *sqlitefile.Writer {
 	return sqlitefile.NewWriter(sqlitefile.Files{
 		Main: w.db.Main(), Wal: w.db.Wal(), Shm: w.db.Shm(), Index: w.db.Index(), PageSize: w.db.PageSize(),
 	})
 }
 
-// commitSizes commits page 1 as it is, with one size of the database after the
-// other.
+// commitSizes commits the unchanged page 1 once for each of the given database sizes.
 func commitSizes(t *testing.T, w *world, sizes ...uint32) {
 	t.Helper()
 	s, err := w.db.Snapshot(t.Context(), false)
@@ -48,9 +47,9 @@ func commitSizes(t *testing.T, w *world, sizes ...uint32) {
 	}
 }
 
-// Pages that are cut off and come back within one capture, without a frame of
-// their own, are shipped as SQLite reads them: from older frames, from the file,
-// or as zeros. The oracle wants every page of growth, and compares all bytes.
+// Pages that are truncated away and come back within one capture, without a new frame, are shipped as
+// SQLite would read them: from older frames, from the file, or as zeros. The oracle requires every page by
+// which the database grows.
 func TestShrinkAndGrow(t *testing.T) {
 	for _, c := range []struct {
 		name  string
@@ -79,7 +78,7 @@ func TestShrinkAndGrow(t *testing.T) {
 				if err := w.c.Resume(t.Context()); err != nil {
 					t.Fatal(err)
 				}
-				// As SQLite sees it: a snapshot of the same moment.
+				// Compare with SQLite's view, using a snapshot of the same state.
 				s, err := w.db.Snapshot(t.Context(), false)
 				if err != nil {
 					t.Fatal(err)
@@ -102,8 +101,8 @@ func TestShrinkAndGrow(t *testing.T) {
 	}
 }
 
-// Where the application was the last one out, the WAL is gone, and the next one
-// is empty as well: that is no proof of anything.
+// If the application closes the last connection, SQLite deletes the WAL. The new WAL is empty, just like
+// the captured one, but Resume must not treat that as continuity.
 func TestEmptyWALProvesNothing(t *testing.T) {
 	w := newWorld(t, newDatabase(t))
 	w.begin(nil)
@@ -143,8 +142,8 @@ func TestRebaseWithoutDifference(t *testing.T) {
 	w.finish([]int64{1})
 }
 
-// A writer that dies while it changes the wal-index leaves a torn header. SQLite
-// makes it good, and capture goes on.
+// A writer that dies while updating the wal-index leaves a torn header. SQLite recovers it, and capture
+// continues.
 func TestTornIndex(t *testing.T) {
 	w := newWorld(t, newDatabase(t))
 	w.begin(nil)
@@ -165,8 +164,8 @@ func TestTornIndex(t *testing.T) {
 	w.finish([]int64{1})
 }
 
-// A database beyond 1 GiB has a page in which SQLite keeps its locks, and no
-// content: it is never shipped and never counted.
+// A database larger than 1 GiB has a lock-byte page, which holds no data. That page is never shipped or
+// checksummed.
 func TestLockBytePage(t *testing.T) {
 	if !long() {
 		t.Skip("writes more than 1 GiB: LSNODE_LONG=1 runs it")

@@ -47,8 +47,8 @@ func (l logFile) Ship(_ context.Context, t *walstream.Txn) error {
 	return err
 }
 
-// openLog reads all whole transactions, cuts a torn one, and leaves the file at
-// its end.
+// openLog calls each for every complete transaction, truncates a torn tail, and returns the log positioned
+// for appending.
 func openLog(path string, each func(*walstream.Txn) error) (logFile, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -90,8 +90,8 @@ func openLog(path string, each func(*walstream.Txn) error) (logFile, error) {
 	return logFile{f}, err
 }
 
-// runCaptureProcess captures a database until it is killed. All that it knows is
-// in its log and its table.
+// runCaptureProcess captures a database until the process is killed. Its only persistent state is its log
+// and checksum table.
 func runCaptureProcess(path string) error {
 	ctx := context.Background()
 	db, err := sqlitedb.Open(ctx, path, sqlitedb.Options{})
@@ -146,9 +146,8 @@ func runCaptureProcess(path string) error {
 	return c.Run(ctx)
 }
 
-// Capture is killed at random instants while the application goes on, with
-// restarts of the WAL in between: everything is captured in the end, by
-// continuity or by the scan.
+// The capture process is killed at random moments while the application keeps writing and restarting the
+// WAL. Every commit is eventually captured, through either Resume or Rebase.
 func TestKilled(t *testing.T) {
 	path := newDatabase(t)
 	seed := newSeed(t)
@@ -183,12 +182,12 @@ func TestKilled(t *testing.T) {
 		}
 		words[word]++
 		if rnd.Intn(3) == 0 {
-			time.Sleep(time.Duration(rnd.Intn(100)) * time.Millisecond) // the application goes on alone
+			time.Sleep(time.Duration(rnd.Intn(100)) * time.Millisecond) // let the application run without capture
 		}
 	}
 	r := wait()
 	t.Logf("%d commits, captures: %v", len(r.IDs), words)
-	if words["resumed"]+words["rebased"] == 0 { // TestAway shows each way by itself
+	if words["resumed"]+words["rebased"] == 0 { // TestAway covers each case separately
 		t.Errorf("no capture has gone on: %v", words)
 	}
 
@@ -207,13 +206,13 @@ func TestKilled(t *testing.T) {
 	w.finish(r.IDs)
 }
 
-// What the application commits while capture is away is found again, by its
-// place or by the scan.
+// Commits made while capture is stopped are found later, by Resume if the WAL is continuous and otherwise
+// by Rebase.
 func TestAway(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		script []string
-		want   bool // by its place
+		want   bool // Resume succeeds
 	}{
 		{"nothing", nil, true},
 		{"one commit", []string{"insert into log values(1)"}, true},
@@ -226,7 +225,7 @@ func TestAway(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			path := newDatabase(t)
-			// Another connection stays, so that the shell is not the last one out.
+			// Keep the database open, so that the shell does not delete the WAL on exit.
 			other, err := sqlitedb.Open(t.Context(), path, sqlitedb.Options{})
 			if err != nil {
 				t.Fatal(err)
@@ -264,8 +263,8 @@ func TestAway(t *testing.T) {
 	}
 }
 
-// A database that is restored over while capture is away, in place or by
-// another file, is new content on top, whatever is left of its WAL.
+// A backup that is restored while capture is stopped, in place or by rename, is shipped as new content,
+// whatever remains of the old WAL.
 func TestRestoredOver(t *testing.T) {
 	for _, c := range []struct {
 		name string
@@ -314,8 +313,8 @@ func TestRestoredOver(t *testing.T) {
 			}
 			w.run()
 			if c.name == "copied over, WAL left" {
-				// SQLite sees old frames on top of the file: no sound database, but it is
-				// captured as SQLite reads it.
+				// SQLite reads the old frames on top of the restored file. The result is not a valid database, but it
+				// is captured as SQLite sees it.
 				w.settle()
 				return
 			}

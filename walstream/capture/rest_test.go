@@ -10,7 +10,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/capture"
 )
 
-// openFiles counts what this process has open of a database.
+// openFiles counts this process's descriptors for the database and its -wal and -shm files.
 func openFiles(t *testing.T, path string) (n int) {
 	t.Helper()
 	fds, err := os.ReadDir("/proc/self/fd")
@@ -25,7 +25,7 @@ func openFiles(t *testing.T, path string) (n int) {
 	return n
 }
 
-// patience is how long a test waits on a machine that others keep busy.
+// testTimeout limits waits in tests. It is generous to allow for a busy machine.
 const patience = 2 * time.Minute
 
 func eventually(t testing.TB, what string, ok func() bool) {
@@ -37,9 +37,8 @@ func eventually(t testing.TB, what string, ok func() bool) {
 	}
 }
 
-// A database in which nothing happens has no SQLite connection, and yet its WAL
-// is held: what is committed then stays there until it is captured, however
-// often others checkpoint.
+// An idle database has no SQLite connection, but its WAL is still pinned. New commits stay in the WAL until
+// they are captured, however often other processes checkpoint.
 func TestRest(t *testing.T) {
 	w := newWorld(t, newDatabase(t))
 	block, let := w.blocker()
@@ -62,7 +61,8 @@ func TestRest(t *testing.T) {
 	w.finish([]int64{1, 2, 3, 4})
 }
 
-// What stops at rest holds the WAL until it is closed, and goes on from there.
+// An idle Capture can be stopped, resumed, drained and snapshotted. After Close, Drain returns
+// ErrNotResumed.
 func TestRestEnds(t *testing.T) {
 	w := newWorld(t, newDatabase(t))
 	rest := func(c *capture.Config) { c.RestAfter = time.Millisecond }

@@ -11,13 +11,12 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Resume takes hold of the WAL and proves that it continues what was captured:
-// the place that was logged with the start position is still in it, with the
-// same salts and the same running checksum, and what was captured lies below it. Then Run
-// may begin. Without that proof it holds nothing and returns a [*Discontinuity], or a
-// [*Rewritten]: the caller calls Rebase, or gives the database's content up.
+// Resume pins the WAL and verifies that it continues the captured data: the location logged with the start
+// position must still be in the WAL with the same salts and running checksum, and a sample of the database
+// file must match the checksum table. Resume then ships any newer commits, and Run may be called.
 //
-// It ends on any error as it began, and may be tried again.
+// If verification fails, Resume returns a [*Discontinuity] or a [*Rewritten], and the caller must call
+// Rebase or discard the database's content. After any error no lock is held, and Resume may be retried.
 func (c *Capture) Resume(ctx context.Context) (err error) {
 	defer func() {
 		if err != nil {
@@ -37,9 +36,9 @@ func (c *Capture) Resume(ctx context.Context) (err error) {
 	})
 }
 
-// Rebase takes hold of the WAL without proof: it compares every page with the
-// table, ships what differs as one transaction (everything, if the table is
-// empty), and returns how many pages that were. Then Run may begin.
+// Rebase pins the WAL without requiring continuity. It compares every page with the checksum table, ships
+// the differing pages as one transaction (all pages if the table is empty), and returns their number. Run
+// may be called afterwards.
 func (c *Capture) Rebase(ctx context.Context) (pages int, err error) {
 	defer func() {
 		if err != nil {
@@ -53,7 +52,7 @@ func (c *Capture) Rebase(ctx context.Context) (pages int, err error) {
 	return pages, err
 }
 
-// scanLocked ships what differs between a snapshot at header h and the table.
+// scanLocked ships the pages that differ between the snapshot s, taken at header h, and the checksum table.
 func (c *Capture) scanLocked(ctx context.Context, s *sqlitedb.Snapshot, h sqlitefile.IndexHeader) (int, error) {
 	d, err := Scan(ctx, s, c.table)
 	if err != nil {
@@ -79,8 +78,8 @@ func (c *Capture) scanLocked(ctx context.Context, s *sqlitedb.Snapshot, h sqlite
 	return d.Len(), nil
 }
 
-// start takes hold of the WAL and calls begin with the header of that moment,
-// and with a snapshot at it if one is wanted.
+// start resets the Capture, pins the WAL, and calls begin as holdLocked does. On error it releases the WAL
+// again.
 func (c *Capture) start(ctx context.Context, snapshot bool, begin beginFunc) (err error) {
 	if err := c.take(ctx); err != nil {
 		return err
@@ -102,8 +101,8 @@ func (c *Capture) start(ctx context.Context, snapshot bool, begin beginFunc) (er
 	return nil
 }
 
-// findUnsealedLocked looks for frames without checksums that were there before: nobody captured
-// then, or whoever did died before he had resealed them.
+// findUnsealedLocked checks for existing frames without checksums. They were committed while no capture was
+// running, or the previous capture died before it resealed them.
 func (c *Capture) findUnsealedLocked(ctx context.Context) error {
 	h, err := c.db.Header(ctx)
 	if err == nil {
@@ -114,8 +113,8 @@ func (c *Capture) findUnsealedLocked(ctx context.Context) error {
 
 type beginFunc func(sqlitefile.IndexHeader, *sqlitedb.Snapshot) error
 
-// holdLocked takes hold of the WAL with writers held, calls begin with the header of
-// that moment, and with a snapshot at it if one is wanted.
+// holdLocked pins the WAL and calls begin with the wal-index header of that moment and, if snapshot is set,
+// a snapshot at that header.
 func (c *Capture) holdLocked(ctx context.Context, snapshot bool, begin beginFunc) (err error) {
 	h, s, err := c.holdFirst(ctx, snapshot)
 	if s != nil {
@@ -127,9 +126,9 @@ func (c *Capture) holdLocked(ctx context.Context, snapshot bool, begin beginFunc
 	return begin(h, s)
 }
 
-// holdFirst takes the first read lock only when writers are held: a checkpoint that
-// restarts the WAL holds them while it waits for read locks, so whoever waits for
-// writers must not have any.
+// acquireFirstReadLock takes the initial read lock while briefly holding the write lock. The write lock
+// must come first: a restarting checkpoint holds it while waiting for read locks, so the opposite order
+// could deadlock.
 func (c *Capture) holdFirst(ctx context.Context,
 	snapshot bool) (h sqlitefile.IndexHeader, s *sqlitedb.Snapshot, err error) {
 	lock, err := c.db.LockWrite(ctx)
@@ -138,7 +137,7 @@ func (c *Capture) holdFirst(ctx context.Context,
 	}
 	h, ok := c.db.Index().Header()
 	if !ok {
-		// A writer died. SQLite needs the lock to make that good.
+		// A writer died and left the header torn. SQLite needs the write lock to recover it.
 		err := errors.Join(lock.Release(), c.db.Recover(ctx))
 		if err != nil {
 			return h, nil, err
@@ -151,7 +150,7 @@ func (c *Capture) holdFirst(ctx context.Context,
 	if h, err = c.db.Header(ctx); err != nil {
 		return h, nil, err
 	}
-	for ok := false; !ok; { // a checkpoint may have all of them for an instant
+	for ok := false; !ok; { // a checkpoint may briefly hold every read lock
 		if ok, err = c.hold.keep(); err == nil {
 			err = context.Cause(ctx)
 		}
@@ -165,7 +164,7 @@ func (c *Capture) holdFirst(ctx context.Context,
 	return h, s, err
 }
 
-// continues proves that the place is in the WAL with the header h.
+// checkContinuity returns a [*Discontinuity] unless the location p is in the WAL described by h.
 func continues(db *sqlitedb.DB, p walstream.Place, h sqlitefile.IndexHeader) error {
 	id, was := db.Identity(), sqlitedb.Identity{BootID: p.BootID, Device: p.Device, Inode: p.Inode}
 	no := func(format string, args ...any) error {
@@ -196,14 +195,14 @@ func continues(db *sqlitedb.DB, p walstream.Place, h sqlitefile.IndexHeader) err
 	}
 }
 
-// Uncaptured counts the commits that lie in the WAL beyond a place; lsnode's own
-// marks are none. table is that of the place, or nil if it is lost. If it can't be
-// proved that the WAL continues at the place, proven is false, and the number is that
-// of the commits in the WAL: there may have been more.
+// Uncaptured counts the commits in the WAL after place, excluding lsnode's own fence and unfence commits.
+// table is the checksum table at place, or nil if it is unavailable. If the WAL cannot be shown to continue
+// from place, proven is false and all commits in the WAL are counted; the true number may be higher.
 func Uncaptured(ctx context.Context, db *sqlitedb.DB, place walstream.Place,
 	table *pagesum.Table) (commits int, proven bool, err error) {
 	for range readTries {
-		// A reader that finds the whole WAL copied does not keep it from restarting meanwhile.
+		// A read transaction on a fully checkpointed WAL does not prevent a restart, so the frames can change
+		// during the count.
 		if commits, proven, err = uncaptured(ctx, db, place, table); !errors.Is(err, errFrames) {
 			break
 		}
@@ -214,7 +213,7 @@ func Uncaptured(ctx context.Context, db *sqlitedb.DB, place walstream.Place,
 	return commits, proven, err
 }
 
-// readTries is how often a WAL is read whose frames are not those of its wal-index.
+// readTries is the number of attempts to read a WAL whose frames do not match its wal-index.
 const readTries = 5
 
 func uncaptured(ctx context.Context, db *sqlitedb.DB, place walstream.Place,
@@ -249,8 +248,8 @@ func uncaptured(ctx context.Context, db *sqlitedb.DB, place walstream.Place,
 	return commits, proven, err
 }
 
-// page1At returns the checksum of page 1 after a frame of the WAL; 0 where it can't be
-// told, since a checkpoint may have put a newer page into the file.
+// page1At returns the checksum of page 1 as of the given WAL frame. It returns 0 if that is unknown because
+// a checkpoint may have written a newer page 1 to the file.
 func page1At(db *sqlitedb.DB, frame uint32, table *pagesum.Table) (walstream.Checksum, error) {
 	last, err := db.Index().Lookup(1, frame)
 	if err != nil {
@@ -269,7 +268,8 @@ func page1At(db *sqlitedb.DB, frame uint32, table *pagesum.Table) (walstream.Che
 	return pagesum.Page(1, page), nil
 }
 
-// countCommits walks over the frames after one, before which page 1 had a checksum.
+// countCommits counts the commits that follow the frame after. before is the checksum of page 1 at that
+// frame, or 0 if it is unknown.
 func countCommits(db *sqlitedb.DB, after uint32, h sqlitefile.IndexHeader, before walstream.Checksum) (int, error) {
 	s, wal := commitScan{before: before}, frames{db: db}
 	for frame := after + 1; frame <= h.MaxFrame; frame++ {

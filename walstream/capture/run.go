@@ -17,11 +17,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Run captures until ctx ends (then it returns nil) or something is wrong. It
-// still holds the WAL after that: Run may be called again, for instance after an
-// error of the Sink. What Run returns besides: [ErrFenced], [ErrReplaced],
-// [ErrRewritten], [ErrPageSize], [ErrDiscontinuous], errors of SQLite and of the
-// disk.
+// Run captures commits until ctx is done, in which case it returns nil, or until an error occurs. The WAL
+// stays pinned, so Run may be called again, for example after a Sink error. Other errors wrap [ErrFenced],
+// [ErrReplaced], [ErrRewritten], [ErrPageSize], [ErrDiscontinuous], or an SQLite or I/O error.
 func (c *Capture) Run(ctx context.Context) (err error) {
 	if !c.resumed {
 		return ErrNotResumed
@@ -43,7 +41,7 @@ func (c *Capture) Run(ctx context.Context) (err error) {
 	}
 	t := w.Watch(c.db.Wal(), c.db.Main())
 	defer t.Disarm()
-	// No other goroutine waits while nothing happens: there are many databases.
+	// Run the loop on this goroutine, so that each of many idle databases needs only one.
 	err = c.loop(running, t)
 	c.checkpoints.Wait()
 	err = errors.Join(err, c.db.AllowCheckpoints())
@@ -60,8 +58,8 @@ func (c *Capture) Run(ctx context.Context) (err error) {
 	return fmt.Errorf("capture %s: %w", c.cfg.Name, err)
 }
 
-// loop looks whenever there is a reason to. At rest it only waits, on a stack
-// that has never held more than that.
+// loop alternates between active polling and idle waiting. The polling runs on a temporary goroutine, so
+// that the stack of the waiting goroutine stays small.
 func (c *Capture) loop(ctx context.Context, t *filewatch.Target) error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -84,8 +82,8 @@ func (c *Capture) loop(ctx context.Context, t *filewatch.Target) error {
 	}
 }
 
-// untilRest looks until the database rests, and says for how long it may if
-// nothing tells before.
+// pollUntilIdle polls and captures until the database becomes idle. It returns how long to wait for a
+// notification before polling again.
 func (c *Capture) untilRest(ctx context.Context, t *filewatch.Target, timer *time.Timer,
 	p *pace) (time.Duration, error) {
 	for {
@@ -98,8 +96,8 @@ func (c *Capture) untilRest(ctx context.Context, t *filewatch.Target, timer *tim
 			return 0, err
 		}
 		p.looked(int(c.Position().TXID - before))
-		// Not before the look, since a commit waits for that: what follows sees what
-		// was missed between them.
+		// Arm after the poll, so as not to delay capturing the commit. nextPollDelay rechecks the wal-index for
+		// changes made in between.
 		p.arm(t, c.log.Warn)
 		if err := c.checkName(t, p); err != nil {
 			return 0, err
@@ -130,7 +128,7 @@ func (c *Capture) untilRest(ctx context.Context, t *filewatch.Target, timer *tim
 		case <-timer.C:
 		case <-t.C:
 			p.told()
-			// Under load no more often than once in an interval.
+			// Under load, poll at most once per interval.
 			if l.captured {
 				timer.Reset(time.Until(p.lastLook.Add(p.interval)))
 				select {
@@ -143,7 +141,7 @@ func (c *Capture) untilRest(ctx context.Context, t *filewatch.Target, timer *tim
 	}
 }
 
-// lookOnce takes the turn, looks, and sees to the length of the WAL.
+// pollOnce acquires c.sem, captures new commits, and keeps the WAL short.
 func (c *Capture) lookOnce(ctx context.Context, t *filewatch.Target) (look, error) {
 	if err := c.take(ctx); err != nil {
 		return look{}, err
@@ -173,8 +171,9 @@ func (c *Capture) lookOnce(ctx context.Context, t *filewatch.Target) (look, erro
 	return l, nil
 }
 
-// rest gives back what is not needed at rest, unless something has happened by now. What is not
-// copied yet is, so that the WAL is held with lock 0 the next time.
+// releaseIdleResources frees the resources that an idle database does not need, unless there is new
+// activity. If frames remain uncopied, it starts a checkpoint instead, so that capture can switch to read
+// lock 0 before the next call.
 func (c *Capture) rest(ctx context.Context, t *filewatch.Target) error {
 	if err := c.take(ctx); err != nil {
 		return err
@@ -207,7 +206,7 @@ func (c *Capture) rest(ctx context.Context, t *filewatch.Target) error {
 	return err
 }
 
-// lookLocked makes a step if there is a reason for one.
+// pollLocked calls stepLocked if there is work to do, and otherwise only checks the database file.
 func (c *Capture) lookLocked(ctx context.Context) (look, error) {
 	h, ok := c.db.Index().Header()
 	copied := c.db.Index().Backfill()
@@ -221,9 +220,9 @@ func (c *Capture) lookLocked(ctx context.Context) (look, error) {
 	return c.stepLocked(ctx)
 }
 
-// awaitCopied waits for the end of a checkpoint that an application runs, if all is
-// captured, and lets the WAL restart at that moment: with the application's next commit
-// there would be something to copy again, and the next checkpoint.
+// awaitCopied spins until an application's checkpoint of a long, fully captured WAL completes, and then
+// immediately allows the WAL to restart. If that moment is missed, the application's next commit adds
+// frames and triggers another checkpoint.
 func (c *Capture) awaitCopied(ctx context.Context, l look, t *filewatch.Target) error {
 	if l.header.MaxFrame < longWAL || l.copied == l.header.MaxFrame || l.header == c.awaited || runtime.NumCPU() == 1 {
 		return nil
@@ -236,7 +235,7 @@ func (c *Capture) awaitCopied(ctx context.Context, l look, t *filewatch.Target) 
 		return nil
 	}
 	defer end()
-	c.awaited = l.header // once: a checkpoint may take minutes
+	c.awaited = l.header // wait only once per header, since a checkpoint may take minutes
 	for began := time.Now(); ctx.Err() == nil && time.Since(began) < longestCopy; {
 		if h, ok := c.db.Index().Header(); !ok || h != l.header {
 			return nil
@@ -263,13 +262,13 @@ func (c *Capture) tryLoosen(ctx context.Context, h sqlitefile.IndexHeader) (bool
 	return c.hold.letRestart(h)
 }
 
-// yield lets another goroutine run, or another thread that waits for this processor.
+// yield gives up the processor to other goroutines and other threads.
 func yield() {
 	runtime.Gosched()
 	_, _, _ = unix.RawSyscall(unix.SYS_SCHED_YIELD, 0, 0, 0)
 }
 
-// pause decides when to look again if nothing tells before.
+// nextPollDelay returns how long to wait for a notification before polling again.
 func (c *Capture) pause(l look, resting bool, p *pace, t *filewatch.Target) (time.Duration, error) {
 	wait := p.poll
 	switch {
@@ -300,11 +299,11 @@ func (c *Capture) pause(l look, resting bool, p *pace, t *filewatch.Target) (tim
 	return min(wait, max(time.Until(p.lastArm.Add(p.interval)), 0)), nil
 }
 
-// pauseUnderWay returns wait, or less if a writer or a checkpointer is about to
-// finish something of which nothing will tell.
+// inProgressDelay returns wait, or a shorter delay if a writer or checkpointer is about to update the
+// wal-index, which causes no notification.
 func (c *Capture) pauseUnderWay(l look, p *pace, wait time.Duration) (time.Duration, error) {
-	// Also after a capture: the frames of the next commit may have been written
-	// before the watch was armed, and its header comes without a notification.
+	// Check even after a capture. The next commit's frames may have been written before the watch was armed,
+	// and its header update causes no notification.
 	writing, err := c.busy(sqlitefile.LockWrite, true)
 	if err != nil {
 		return 0, err
@@ -321,7 +320,7 @@ func (c *Capture) pauseUnderWay(l look, p *pace, wait time.Duration) (time.Durat
 	if copying {
 		wait = min(wait, max(p.soon(latestOther), p.interval/4))
 	}
-	// Who has let go of a lock since the look has written what it was held for.
+	// A process that released its lock after the poll has already updated the wal-index.
 	if h, ok := c.db.Index().Header(); !ok || h != l.header || c.db.Index().Backfill() != l.copied {
 		wait = min(wait, max(p.soon(latestOther), soonest))
 		if l.captured {
@@ -331,13 +330,14 @@ func (c *Capture) pauseUnderWay(l look, p *pace, wait time.Duration) (time.Durat
 	return wait, nil
 }
 
-// copying tells whether somebody checkpoints, if that matters. While only we can, the end
-// of one wakes us.
+// copying reports whether a checkpoint is running. It returns false without checking if matters is false or
+// if we hold the checkpoint lock, because our own checkpoints wake the loop when they finish.
 func (c *Capture) copying(matters bool) (bool, error) {
 	return c.busy(sqlitefile.LockCheckpoint, matters && !c.db.HoldsCheckpoints())
 }
 
-// busy tells whether somebody holds a lock, if that matters.
+// lockHeld reports whether the given wal-index lock is held. It returns false without checking if matters
+// is false.
 func (c *Capture) busy(lock int64, matters bool) (bool, error) {
 	if !matters {
 		return false, nil
@@ -346,8 +346,8 @@ func (c *Capture) busy(lock int64, matters bool) (bool, error) {
 	return held, err
 }
 
-// checkName sees whether the path still leads to the file that is open: when
-// its name has changed, and otherwise now and then.
+// checkPath verifies that the path still refers to the open file and that the WAL matches its index. It
+// checks after a rename or unlink event, and otherwise once per Config.Poll.
 func (c *Capture) checkName(t *filewatch.Target, p *pace) error {
 	if !t.TakeMoved() && time.Since(p.lastName) < c.cfg.Poll {
 		return nil
@@ -374,9 +374,8 @@ func (c *Capture) checkWAL() error {
 	return err
 }
 
-// checkFileLocked sees whether somebody wrote to the database file past SQLite,
-// at a moment when everything is in it and lock 0 keeps it as it is: page 1 must
-// be what the table says.
+// checkFileLocked checks for writes that bypassed SQLite while the WAL is fully checkpointed and read lock
+// 0 keeps the file from changing. In that state, page 1 in the file must match the checksum table.
 func (c *Capture) checkFileLocked(ctx context.Context, h sqlitefile.IndexHeader) error {
 	if !c.hold.mayRestart() || c.table.PageCount() == 0 || c.db.Index().Backfill() != h.MaxFrame {
 		return nil

@@ -9,10 +9,10 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Difference is what a database has otherwise than a table of page checksums
-// says. It reads the pages from the snapshot that it was made of.
+// Difference lists the pages of a database that do not match a checksum table. It reads their content from
+// the snapshot that was scanned.
 type Difference struct {
-	// Marked tells that page 1 says read-only.
+	// Marked reports that page 1 has a read-only mark.
 	Marked bool
 
 	snapshot *sqlitedb.Snapshot
@@ -20,8 +20,8 @@ type Difference struct {
 	pages    []ref
 }
 
-// Scan compares every page of a snapshot with the table, in the order of the
-// file. It holds a few bytes for each page that differs, no content.
+// Scan compares every page of a snapshot with the table, in file order. It keeps only the number and
+// checksum of each differing page in memory.
 func Scan(ctx context.Context, s *sqlitedb.Snapshot, table *pagesum.Table) (*Difference, error) {
 	if s.PageSize() != table.PageSize() {
 		return nil, ErrPageSize
@@ -51,12 +51,12 @@ func Scan(ctx context.Context, s *sqlitedb.Snapshot, table *pagesum.Table) (*Dif
 // Len returns how many pages differ.
 func (d *Difference) Len() int { return len(d.pages) }
 
-// Empty tells that there is no difference, in the size of the database neither.
+// Empty reports whether all pages and the database size match.
 func (d *Difference) Empty() bool {
 	return len(d.pages) == 0 && d.snapshot.PageCount() == d.table.PageCount()
 }
 
-// Pages walks over the pages that differ. The snapshot must still be open.
+// Pages yields the pages that differ. The snapshot must still be open.
 func (d *Difference) Pages(yield func(walstream.Page, error) bool) {
 	buf := make([]byte, d.snapshot.PageSize())
 	for _, p := range d.pages {
@@ -73,8 +73,7 @@ func (d *Difference) Pages(yield func(walstream.Page, error) bool) {
 	}
 }
 
-// Update returns the change that makes the table that of the snapshot. It has
-// not happened yet.
+// Update returns an uncommitted update that makes the table match the snapshot.
 func (d *Difference) Update() *pagesum.Update {
 	u := d.table.Begin(d.snapshot.PageCount(), nil)
 	for _, p := range d.pages {
@@ -83,7 +82,7 @@ func (d *Difference) Update() *pagesum.Update {
 	return u
 }
 
-// Few tells whether it is one or two pages that differ, and neither the first nor the size of the database.
+// Few reports whether only one or two pages differ, while page 1 and the database size are unchanged.
 func (d *Difference) Few() bool {
 	return len(d.pages) > 0 && len(d.pages) <= 2 && d.pages[0].no != 1 && d.snapshot.PageCount() == d.table.PageCount()
 }

@@ -21,7 +21,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// ended waits for the end of Run, closes the capture, and returns Run's error.
+// runUntilError calls run, closes the capture, and returns run's error. It fails the test if run takes 20
+// seconds.
 func ended(t *testing.T, c *capture.Capture, run func(context.Context) error) error {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
@@ -36,7 +37,7 @@ func ended(t *testing.T, c *capture.Capture, run func(context.Context) error) er
 	return err
 }
 
-// started is a world whose capture is resumed, but not running.
+// newRebasedFixture returns a fixture whose Capture is rebased but not running.
 func started(t *testing.T, change func(*capture.Config)) *world {
 	w := newWorld(t, newDatabase(t))
 	w.make(change)
@@ -46,7 +47,7 @@ func started(t *testing.T, change func(*capture.Config)) *world {
 	return w
 }
 
-// When the Sink fails, nothing moves, and the same commits come again.
+// When the Sink fails, capture does not advance, and ships the same commits again.
 func TestSinkFails(t *testing.T) {
 	w := started(t, nil)
 	before, table, broken := w.c.Position(), w.table.Checksum(), errors.New("the disk is full")
@@ -78,8 +79,8 @@ func TestSinkFails(t *testing.T) {
 	}
 }
 
-// A Sink that blocks holds nothing up but the WAL: what the application does
-// meanwhile, checkpoints included, is all there afterwards.
+// A blocked Sink does not block the application, and no commit is lost even if the application checkpoints
+// meanwhile.
 func TestSinkBlocks(t *testing.T) {
 	w := started(t, nil)
 	let := make(chan struct{})
@@ -90,8 +91,7 @@ func TestSinkBlocks(t *testing.T) {
 	w.finish(r.IDs)
 }
 
-// A start while an application commits and checkpoints takes nothing that it copies for
-// content that was changed past SQLite.
+// Resume does not mistake an application's concurrent checkpoints for writes that bypass SQLite.
 func TestResumeUnderLoad(t *testing.T) {
 	w := newWorld(t, newDatabase(t))
 	w.begin(nil)
@@ -117,7 +117,7 @@ func TestResumeUnderLoad(t *testing.T) {
 	w.finish(wait().IDs)
 }
 
-// A start doesn't take it for damage either that the file becomes smaller at that moment.
+// Resume does not mistake a file that VACUUM shrinks during the sampling for a damaged one.
 func TestResumeDuringVacuum(t *testing.T) {
 	w := newWorld(t, newDatabase(t))
 	shell(t, w.path, "insert into t(v) select randomblob(3000) from generate_series(1, 300)", "delete from t", "pragma wal_checkpoint(truncate)")
@@ -145,12 +145,11 @@ func TestResumeDuringVacuum(t *testing.T) {
 	w.finish([]int64{1})
 }
 
-// Whoever asks for everything just when the WAL restarts holds nothing of which
-// capture has not read the beginning.
+// A Flush that races with a WAL restart does not lose the first frames of the new WAL.
 func TestFlushAtRestart(t *testing.T) {
 	w := newWorld(t, newDatabase(t))
 	w.begin(nil)
-	// No sync: then the WAL restarts more often.
+	// Without fsync the WAL restarts more often.
 	wait := startApp(t, appSpec{Path: w.path, Workload: "small", Sync: "OFF", Auto: 2})
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan error, 1)
@@ -162,7 +161,7 @@ func TestFlushAtRestart(t *testing.T) {
 				return
 			}
 			flushes.Add(1)
-			time.Sleep(10 * time.Microsecond) // leave some of the processor to the application
+			time.Sleep(10 * time.Microsecond) // leave CPU time for the application
 		}
 		done <- nil
 	}()
@@ -180,9 +179,8 @@ func TestFlushAtRestart(t *testing.T) {
 	w.finish(r.IDs)
 }
 
-// Where readers use all marks, capture has one of theirs until a checkpoint gives them
-// back, also one that waits for all readers: for capture it waits no longer than for
-// anybody who leaves.
+// If readers use all read marks, capture shares one. Once the readers have finished, it does not block
+// FULL, RESTART or TRUNCATE checkpoints.
 func TestAllMarksInUse(t *testing.T) {
 	w := newWorld(t, newDatabase(t))
 	block, let := w.blocker()
@@ -226,8 +224,8 @@ func TestAllMarksInUse(t *testing.T) {
 	w.finish([]int64{1, 2, 3, 4, 5})
 }
 
-// Large transactions are read as they are walked over, several times, while the
-// application goes on.
+// Transactions larger than MemoryBytes are read from the WAL on each iteration, while the application keeps
+// writing.
 func TestLarge(t *testing.T) {
 	w := newWorld(t, newDatabase(t))
 	w.begin(func(c *capture.Config) { c.MemoryBytes = 20000 })
@@ -235,8 +233,7 @@ func TestLarge(t *testing.T) {
 	w.finish(r.IDs)
 }
 
-// A reader that stays does not keep commits from being captured; writers are not
-// held again and again because of it; when it leaves, the WAL becomes short.
+// A long-running reader does not prevent capture, and the WAL shrinks after the reader finishes.
 func TestForeignReader(t *testing.T) {
 	path := newDatabase(t)
 	w := newWorld(t, path)
@@ -263,8 +260,7 @@ func TestForeignReader(t *testing.T) {
 	w.finish(ids)
 }
 
-// A file that is renamed over, or disappears, or whose WAL is taken away is
-// noticed.
+// Run notices when the database file is replaced, removed or renamed, or its WAL is removed.
 func TestReplaced(t *testing.T) {
 	for _, c := range []struct {
 		name string
@@ -283,7 +279,7 @@ func TestReplaced(t *testing.T) {
 			w := started(t, nil)
 			err := ended(t, w.c, func(ctx context.Context) error {
 				go func() {
-					// Whether this is before or after Run has begun: it is noticed.
+					// Run must notice the change whether it happens before or after Run starts.
 					if err := c.do(t, w.path); err != nil {
 						t.Error(err)
 					}
@@ -297,7 +293,7 @@ func TestReplaced(t *testing.T) {
 	}
 }
 
-// Content that gets into the file past SQLite is noticed, and found by Rebase.
+// Run detects content written to the file without SQLite, and Rebase captures it.
 func TestRewritten(t *testing.T) {
 	w := started(t, func(c *capture.Config) { c.Poll = time.Hour })
 	other := newDatabase(t)
@@ -309,8 +305,7 @@ func TestRewritten(t *testing.T) {
 			shell(t, w.path, "insert into t(v) values(1)")
 			w.settle()
 			shell(t, w.path, "pragma wal_checkpoint(truncate)")
-			// By another process: closing the file in this one would drop the locks that
-			// the test is about.
+			// Copy in a separate process, because closing the file in this one would drop its POSIX locks.
 			if out, err := exec.Command("cp", other, w.path).CombinedOutput(); err != nil {
 				t.Errorf("cp: %v: %s", err, out)
 			}
@@ -320,8 +315,8 @@ func TestRewritten(t *testing.T) {
 	if !errors.Is(err, capture.ErrRewritten) {
 		t.Fatalf("Run: %v", err)
 	}
-	<-copied // it is noticed while the file is half written
-	// As long as anybody has it open, SQLite takes the size from the wal-index.
+	<-copied // Run may have returned before cp finished
+	// Reopen the database, because SQLite takes its size from the wal-index while any process has it open.
 	if err := w.db.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -334,7 +329,7 @@ func TestRewritten(t *testing.T) {
 	w.finish(nil)
 }
 
-// A new term goes on at its own epoch, without a gap in the TXIDs.
+// A new primary term continues with its own epoch and no gap in the TXIDs.
 func TestNextEpoch(t *testing.T) {
 	w := newWorld(t, newDatabase(t))
 	w.begin(nil)
@@ -353,7 +348,7 @@ func TestNextEpoch(t *testing.T) {
 	w.finish([]int64{1, 2})
 }
 
-// Many databases share one Watcher, and each is captured at once.
+// Many databases can share one Watcher, and each is captured without waiting for a poll.
 func TestManyDatabases(t *testing.T) {
 	watcher, err := filewatch.NewWatcher()
 	if err != nil {
@@ -384,7 +379,7 @@ func TestManyDatabases(t *testing.T) {
 	}
 }
 
-// What New and Run refuse.
+// New rejects an invalid Config, and Run fails before Resume.
 func TestMisuse(t *testing.T) {
 	w := newWorld(t, newDatabase(t))
 	w.make(nil)
@@ -406,7 +401,7 @@ func TestMisuse(t *testing.T) {
 	}
 }
 
-// A WAL that is not what its index says is an error, whatever is in it.
+// Run fails if any field of the last frame header disagrees with the wal-index.
 func TestDamagedFrames(t *testing.T) {
 	for _, at := range []int64{0, 4, 8, 16} { // page number, commit, salt, checksum
 		w := started(t, nil)
@@ -435,8 +430,8 @@ func TestDamagedFrames(t *testing.T) {
 	}
 }
 
-// What applications commit to another file that was moved over the database, beside the WAL that
-// was left, is a mixture of both, and never shipped.
+// If another file is moved over the database while the old WAL remains, new commits are based on a mixture
+// of both and are never shipped.
 func TestMixtureIsNotShipped(t *testing.T) {
 	w := started(t, nil)
 	before := w.c.Position()

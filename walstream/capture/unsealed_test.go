@@ -18,8 +18,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// unsealing is a transaction, not yet committed, whose frames SQLite up to 3.49 writes without
-// checksums.
+// unsealedSQL opens a transaction whose frames SQLite up to 3.49 writes without checksums. It does not
+// commit.
 const unsealing = `pragma cache_size=10; begin immediate; savepoint s;
 with recursive n(i) as (select 1 union all select i+1 from n where i<100) insert into t(v) select randomblob(900) from n;
 update t set v=randomblob(900) where k>60; rollback to s; release s; insert into log values(1);
@@ -63,11 +63,12 @@ func openShell(t *testing.T, path string) (run func(sql string), kill func()) {
 	}, kill
 }
 
-// recovered returns the rows of log that are found without the wal-index.
+// recoveredRows returns the IDs in the log table that survive WAL recovery without the wal-index.
 func recovered(t *testing.T, path string) string {
 	t.Helper()
 	copied := filepath.Join(t.TempDir(), "copy.db")
-	for _, suffix := range []string{"", "-wal"} { // by another process: this one would drop SQLite's locks
+	// copy in a subprocess; closing the files here would drop SQLite's locks
+	for _, suffix := range []string{"", "-wal"} {
 		if out, err := exec.Command("cp", path+suffix, copied+suffix).CombinedOutput(); err != nil {
 			t.Fatalf("cp: %v: %s", err, out)
 		}
@@ -75,7 +76,7 @@ func recovered(t *testing.T, path string) string {
 	return shell(t, copied, "select group_concat(id) from log")
 }
 
-// queued tells whether somebody waits for a lock of the database.
+// hasLockWaiter reports whether a process is waiting for a lock on the -shm file.
 func (w *world) queued() bool {
 	st, err := w.db.Shm().Stat()
 	if err != nil {
@@ -93,7 +94,7 @@ func (w *world) queued() bool {
 	return false
 }
 
-// needUnsealed skips the test where SQLite writes all checksums.
+// requireUnsealed skips the test if this version of SQLite wrote all frame checksums.
 func (w *world) needUnsealed() {
 	w.t.Helper()
 	h, err := w.db.Header(w.t.Context())
@@ -105,11 +106,11 @@ func (w *world) needUnsealed() {
 	}
 }
 
-// Commits without checksums get theirs also where a snapshot, which has waited for them, is the
-// first to read them.
+// Frames without checksums are resealed even if Snapshot, which was waiting for their commit, reads them
+// first.
 func TestSnapshotReadsUnsealedFirst(t *testing.T) {
 	t.Parallel()
-	w := started(t, func(c *capture.Config) { c.Interval = time.Hour }) // so that it only waits
+	w := started(t, func(c *capture.Config) { c.Interval = time.Hour }) // no polling while Snapshot waits
 	run, kill := openShell(t, w.path)
 	run(unsealing)
 	done := make(chan error, 1)
@@ -127,7 +128,7 @@ func TestSnapshotReadsUnsealedFirst(t *testing.T) {
 	}
 	w.needUnsealed()
 	kill()
-	if err := w.c.Close(); err != nil { // all is shipped: nothing else makes it look again
+	if err := w.c.Close(); err != nil { // everything is shipped, so only Close can trigger the reseal
 		t.Fatal(err)
 	}
 	if got := recovered(t, w.path); got != "1" {
@@ -135,13 +136,13 @@ func TestSnapshotReadsUnsealedFirst(t *testing.T) {
 	}
 }
 
-// Commits without checksums that were there before capture began get theirs as soon as nobody
-// writes, and nothing is told to be captured before.
+// Frames without checksums that predate the capture are resealed as soon as the write lock is free, and
+// Flush does not succeed before that.
 func TestUnsealedBeforeCapture(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, newDatabase(t))
 	run, kill := openShell(t, w.path)
-	run("insert into log values(0);" + unsealing + "commit;") // a recovery finds the first alone
+	run("insert into log values(0);" + unsealing + "commit;") // recovery would find only the first commit
 	w.needUnsealed()
 	w.begin(func(c *capture.Config) { c.Poll, c.RestAfter = 10*time.Millisecond, time.Hour })
 	if _, err := w.c.Flush(t.Context()); err != nil {

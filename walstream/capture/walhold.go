@@ -7,36 +7,35 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// none is a read lock that there is not.
+// noLock stands for the absence of a read lock.
 const none = -1
 
-// walHold holds the WAL with one of SQLite's read locks at every moment, and without a
-// read: the next lock is taken before the last one ends. Used under the Capture's
-// turn.
+// walHold pins the WAL with one of SQLite's read locks, without a read transaction. It acquires each lock
+// before releasing the previous one, so the WAL is never unprotected. It is guarded by Capture.sem.
 //
-//	one of 1 to 4, whose mark nobody uses   the WAL can't restart; all of it can be copied
-//	lock 0                                  nothing can be copied; it may restart once
+//	lock 1 to 4, mark unused   the WAL cannot restart; every frame can be checkpointed
+//	lock 0                     nothing can be checkpointed; the WAL may restart once
 type walHold struct {
 	db    *sqlitedb.DB
-	held  int  // the read lock, or none
-	bound bool // its mark is in use: others can copy only up to there
+	held  int  // index of the read lock, or noLock
+	bound bool // the lock's read mark is in use, so checkpoints stop there
 
-	file sqlitedb.Stamp // of the database when lock 0 was taken
+	file sqlitedb.Stamp // stamp of the database file when lock 0 was acquired
 }
 
 func newWALHold(db *sqlitedb.DB) *walHold { return &walHold{db: db, held: none} }
 
-// mayRestart tells whether the WAL may restart, once.
+// mayRestart reports whether read lock 0 is held, which lets the WAL restart once.
 func (h *walHold) mayRestart() bool { return h.held == 0 }
 
-// isBest tells whether another lock would be no better. copied is whether all of the
-// WAL is.
+// isBest reports whether the current lock is the most suitable one. copied specifies whether the whole WAL
+// has been checkpointed.
 func (h *walHold) isBest(copied bool) bool {
 	return h.held != none && !h.bound && h.mayRestart() == copied
 }
 
-// keep sees to it that the WAL can't restart. It returns false if no read lock is to be
-// had now: then all is as before.
+// preventRestart switches to a read lock that keeps the WAL from restarting. If none is available, it
+// changes nothing and returns false.
 func (h *walHold) keep() (bool, error) {
 	if h.held > 0 && !h.bound {
 		return true, nil
@@ -44,8 +43,8 @@ func (h *walHold) keep() (bool, error) {
 	next, err := h.take(func(i int) bool { _, used := h.db.Index().ReadMark(i); return !used })
 	bound := false
 	if next == none && err == nil && h.held <= 0 {
-		// The last one: a checkpoint gives marks back that no reader needs, one after the
-		// other, and may wait for ours. Then there is a better one.
+		// All marks are in use, so share one, preferring the last. A checkpoint frees unneeded marks in ascending
+		// order, so by the time it waits for ours, a better lock is available.
 		next, err = h.take(func(int) bool { return true })
 		bound = true
 	}
@@ -57,8 +56,8 @@ func (h *walHold) keep() (bool, error) {
 	return true, h.end(last)
 }
 
-// take takes a read lock that is as wanted, also when it is taken: only who has one
-// alone can change its mark.
+// tryLock acquires the highest available read lock other than 0 that satisfies wanted, or returns noLock.
+// It rechecks wanted after locking, because the mark can change until the lock is held.
 func (h *walHold) take(wanted func(int) bool) (int, error) {
 	for i := sqlitefile.ReadLocks - 1; i > 0; i-- {
 		if i == h.held || !wanted(i) {
@@ -80,9 +79,9 @@ func (h *walHold) take(wanted func(int) bool) (int, error) {
 	return none, nil
 }
 
-// letRestart lets the WAL restart if all of it is copied, up to a header at which
-// everything was captured. From then on nothing can be copied, so that what comes after
-// a restart stays until it is captured. It returns false if that can't be now.
+// allowRestart switches to read lock 0 if the WAL is still at the fully captured header at and is fully
+// checkpointed. The WAL can then restart, but nothing more can be checkpointed, so new frames stay in the
+// WAL until they are captured. It returns false if the switch is not possible now.
 func (h *walHold) letRestart(at sqlitefile.IndexHeader) (bool, error) {
 	if h.mayRestart() {
 		return true, nil
@@ -91,7 +90,7 @@ func (h *walHold) letRestart(at sqlitefile.IndexHeader) (bool, error) {
 	if h.held == none || index.Backfill() != at.MaxFrame {
 		return false, nil
 	}
-	// Who has copied all of it may still have lock 0 for a moment.
+	// The checkpoint that copied the last frames may still hold lock 0 for a moment.
 	ok, err := sqlitefile.TryLock(h.db.Shm(), sqlitefile.LockRead(0), 1, false)
 	if !ok || err != nil {
 		return false, err
@@ -105,7 +104,7 @@ func (h *walHold) letRestart(at sqlitefile.IndexHeader) (bool, error) {
 	return true, errors.Join(err, h.end(last))
 }
 
-// end gives up a read lock.
+// unlock releases a read lock.
 func (h *walHold) end(lock int) error {
 	if lock == none {
 		return nil
@@ -113,7 +112,7 @@ func (h *walHold) end(lock int) error {
 	return sqlitefile.Unlock(h.db.Shm(), sqlitefile.LockRead(lock), 1)
 }
 
-// close lets go of the WAL.
+// close releases the current read lock.
 func (h *walHold) close() error {
 	last := h.held
 	h.held, h.bound = none, false

@@ -13,15 +13,15 @@ import (
 	"github.com/lsnode/lsnode/walstream/capture"
 )
 
-// An older copy that is put back with cp is noticed though its first page is the same, and before anything is
-// captured that was committed on top of it. Capture can go on over pages that are merely wrong, but not over one with
-// which somebody has gone on. Another mode of the file is nothing at all.
+// An older version of the file restored with cp is detected even though page 1 is unchanged, and before any
+// later commit is shipped. Ignore lets capture continue unless a commit is based on a differing page.
+// Changing the file mode is not reported.
 func TestOlderCopyPutBack(t *testing.T) {
 	const other = "insert into log values(1)"
 	for _, file := range []struct {
-		pages  int // that differ
+		pages  int // number of pages that differ
 		commit string
-		built  bool // on one of them
+		built  bool // the commit modifies one of them
 	}{{1, other, false}, {3, other, false}, {1, "update t set v=v||'!'", true}} {
 		w := newWorld(t, newDatabase(t))
 		shell(t, w.path, "create table u1(v)", "create table u2(v)", "create table big(v)", "insert into big values(zeroblob(100000))", "insert into u1 values(1)", "insert into u2 values(1)", "pragma wal_checkpoint(truncate)")
@@ -71,8 +71,8 @@ func TestOlderCopyPutBack(t *testing.T) {
 	}
 }
 
-// A file that is written over while part of its WAL is not copied is noticed as well, also where
-// its first page is in the WAL, and while others checkpoint.
+// An overwritten file is also detected while part of the WAL is not checkpointed, even if page 1 is in the
+// WAL.
 func TestWrittenOverInUse(t *testing.T) {
 	other := newDatabase(t)
 	shell(t, other, "create table other(a)", "insert into t(v) values('other')", "pragma wal_checkpoint(truncate)")
@@ -85,7 +85,7 @@ func TestWrittenOverInUse(t *testing.T) {
 		}
 		err := ended(t, w.c, func(ctx context.Context) error {
 			go func() {
-				shell(t, w.path, commit) // of which a frame stays in the WAL
+				shell(t, w.path, commit) // leaves a frame in the WAL
 				w.settle()
 				if out, err := exec.Command("cp", other, w.path).CombinedOutput(); err != nil {
 					t.Errorf("cp: %v: %s", err, out)
@@ -99,7 +99,7 @@ func TestWrittenOverInUse(t *testing.T) {
 	}
 }
 
-// What is committed on top of an older page is not captured either where only part of the WAL is copied.
+// A commit based on an outdated page is not captured even if the WAL is only partly checkpointed.
 func TestOlderPageIsBuiltOn(t *testing.T) {
 	for _, commit := range []string{"insert into log values(3)", "insert into t(v) values('later')"} {
 		w := newWorld(t, newDatabase(t))
@@ -136,8 +136,8 @@ func TestOlderPageIsBuiltOn(t *testing.T) {
 	}
 }
 
-// A checkpoint just before the cp explains why the file's times have changed. What rests on an older page is not
-// captured all the same.
+// A checkpoint just before the overwrite explains the change in the file's timestamps. A commit based on an
+// outdated page is still not captured.
 func TestOlderPageAfterCheckpoint(t *testing.T) {
 	w := newWorld(t, newDatabase(t))
 	shell(t, w.path, "insert into log values(1)", "pragma wal_checkpoint(truncate)")
@@ -170,7 +170,7 @@ func TestOlderPageAfterCheckpoint(t *testing.T) {
 	}
 }
 
-// A WAL that one transaction made long is short again while the application goes on.
+// A -wal file inflated by one large transaction shrinks again while the application keeps writing.
 func TestLongWALIsCut(t *testing.T) {
 	w := newWorld(t, newDatabase(t))
 	w.begin(func(c *capture.Config) { c.Poll = 20 * time.Millisecond })
@@ -188,8 +188,8 @@ func TestLongWALIsCut(t *testing.T) {
 	w.finish(ids)
 }
 
-// What SQLite up to 3.49 commits without checksums is captured, and lasts when nobody has the
-// database open any more.
+// Commits that SQLite up to 3.49 writes without checksums are captured, and survive after the last
+// connection closes.
 func TestCommitsWithoutChecksums(t *testing.T) {
 	w := newWorld(t, newDatabase(t))
 	w.begin(nil)
