@@ -18,16 +18,16 @@ import (
 var errFrames = errors.New("the WAL is not what the wal-index says")
 
 // walPoint is a frame boundary in one generation of the WAL, which the salt identifies.
-type point struct {
+type walPoint struct {
 	salt  sqlitefile.Salt
 	frame uint32           // last frame before the boundary; 0 at the start of the WAL
 	cksum sqlitefile.Cksum // running checksum of that frame; undefined if frame is 0
 }
 
-func pointAt(h sqlitefile.IndexHeader) point { return point{h.Salt, h.MaxFrame, h.Cksum} }
+func pointAt(h sqlitefile.IndexHeader) walPoint { return walPoint{h.Salt, h.MaxFrame, h.Cksum} }
 
 // pageRef identifies a page of a batch and the location of its newest image.
-type ref struct {
+type pageRef struct {
 	no    uint32
 	frame uint32 // 0 means the database file
 	sum   walstream.Checksum
@@ -36,17 +36,17 @@ type ref struct {
 // batch holds the changes made by the commits between two WAL points. Unless its images are in memory, it
 // is valid only while the WAL cannot restart.
 type batch struct {
-	db        *sqlitedb.DB
-	to        point
-	commits   int    // excludes lsnode's own fence and unfence commits
-	pageCount uint32 // database size after the batch
-	lowest    uint32 // smallest database size after any of its commits
-	marked    bool   // the final page 1 has a read-only mark
-	refs      []ref  // one per page, sorted by page number
-	images    []byte // page images in the order of refs, if inMemory
-	inMemory  bool
-	unsealed  bool // some frames were committed without checksums
-	frames    *frames
+	db           *sqlitedb.DB
+	to           walPoint
+	commits      int       // excludes lsnode's own fence and unfence commits
+	pageCount    uint32    // database size after the batch
+	minPageCount uint32    // smallest database size after any of its commits
+	marked       bool      // the final page 1 has a read-only mark
+	refs         []pageRef // one per page, sorted by page number
+	images       []byte    // page images in the order of refs, if inMemory
+	inMemory     bool
+	unsealed     bool // some frames were committed without checksums
+	frames       *frames
 }
 
 // reader reads batches from the WAL, reusing its buffers from one batch to the next.
@@ -71,7 +71,7 @@ func (r *reader) buffer() []byte {
 }
 
 // releaseBuffers frees all buffers. No batch may be in use.
-func (r *reader) rest() { r.batch, r.frames, r.page = batch{}, frames{db: r.db}, nil }
+func (r *reader) releaseBuffers() { r.batch, r.frames, r.page = batch{}, frames{db: r.db}, nil }
 
 // read returns the changes committed after from, up to the wal-index header h. oldCount is the database
 // size at from. The batch is valid until the next read. The caller must hold a read lock that pins these
@@ -79,13 +79,13 @@ func (r *reader) rest() { r.batch, r.frames, r.page = batch{}, frames{db: r.db},
 //
 // Only the newest image of each page is checksummed, because under load the WAL holds the same few pages
 // many times.
-func (r *reader) read(from point, oldCount uint32, h sqlitefile.IndexHeader) (*batch, error) {
+func (r *reader) read(from walPoint, oldCount uint32, h sqlitefile.IndexHeader) (*batch, error) {
 	b := &r.batch
 	*b = batch{
-		db: r.db, to: pointAt(h), lowest: math.MaxUint32, pageCount: oldCount,
+		db: r.db, to: pointAt(h), minPageCount: math.MaxUint32, pageCount: oldCount,
 		refs: b.refs[:0], images: b.images[:0], inMemory: true, frames: &r.frames,
 	}
-	r.frames.forget()
+	r.frames.reset()
 	first := from.frame + 1
 	if from.salt != h.Salt {
 		first = 1
@@ -93,11 +93,11 @@ func (r *reader) read(from point, oldCount uint32, h sqlitefile.IndexHeader) (*b
 	if first > h.MaxFrame {
 		return b, nil
 	}
-	if err := r.walk(b, first, h); err != nil {
+	if err := r.scanFrames(b, first, h); err != nil {
 		return nil, err
 	}
-	b.newest()
-	if err := r.grown(b, oldCount); err != nil {
+	b.dedupe()
+	if err := r.addGrownPages(b, oldCount); err != nil {
 		return nil, err
 	}
 	return b, r.load(b)
@@ -105,7 +105,7 @@ func (r *reader) read(from point, oldCount uint32, h sqlitefile.IndexHeader) (*b
 
 // scanFrames validates the frames from first to h.MaxFrame, adds a pageRef for each to b, and counts the
 // commits.
-func (r *reader) walk(b *batch, first uint32, h sqlitefile.IndexHeader) error {
+func (r *reader) scanFrames(b *batch, first uint32, h sqlitefile.IndexHeader) error {
 	var s commitScan
 	for frame := first; frame <= h.MaxFrame; frame++ {
 		raw, err := r.frames.get(frame, h.MaxFrame)
@@ -117,10 +117,10 @@ func (r *reader) walk(b *batch, first uint32, h sqlitefile.IndexHeader) error {
 			return err
 		}
 		s.add(f, raw[sqlitefile.FrameHeaderSize:])
-		b.refs = append(b.refs, ref{no: f.PageNo, frame: frame})
+		b.refs = append(b.refs, pageRef{no: f.PageNo, frame: frame})
 		b.unsealed = b.unsealed || f.Unsealed()
 		if f.IsCommit() {
-			b.lowest = min(b.lowest, f.PageCount)
+			b.minPageCount = min(b.minPageCount, f.PageCount)
 		}
 	}
 	b.pageCount, b.commits, b.marked = h.PageCount, s.commits, s.marked
@@ -158,7 +158,7 @@ type commitScan struct {
 	// prevPage1Sum is the checksum of page 1 before the first frame, if that page may have been marked, and 0
 	// otherwise. Checksums ignore the mark, so a page 1 with the same checksum is taken to be an unfence
 	// commit.
-	before walstream.Checksum
+	prevPage1Sum walstream.Checksum
 }
 
 func (s *commitScan) add(f sqlitefile.FrameHeader, page []byte) {
@@ -166,8 +166,8 @@ func (s *commitScan) add(f sqlitefile.FrameHeader, page []byte) {
 	mark := false
 	if f.PageNo == 1 {
 		before := s.marked
-		if s.before != 0 { // a real SQLite commit of page 1 changes its checksum
-			before, s.before = pagesum.Page(1, page) == s.before, 0
+		if s.prevPage1Sum != 0 { // a real SQLite commit of page 1 changes its checksum
+			before, s.prevPage1Sum = pagesum.Page(1, page) == s.prevPage1Sum, 0
 		}
 		s.marked = sqlitefile.Mark(page) > sqlitefile.MarkWAL
 		mark = s.marked || before
@@ -182,12 +182,12 @@ func (s *commitScan) add(f sqlitefile.FrameHeader, page []byte) {
 
 // dedupe sorts b.refs by page number, keeps only the newest frame of each page, and drops pages beyond the
 // end of the database.
-func (b *batch) newest() {
-	slices.SortFunc(b.refs, func(x, y ref) int {
+func (b *batch) dedupe() {
+	slices.SortFunc(b.refs, func(x, y pageRef) int {
 		return cmp.Or(cmp.Compare(x.no, y.no), cmp.Compare(y.frame, x.frame))
 	})
-	b.refs = slices.CompactFunc(b.refs, func(x, y ref) bool { return x.no == y.no })
-	end, _ := slices.BinarySearchFunc(b.refs, b.pageCount, func(r ref, count uint32) int {
+	b.refs = slices.CompactFunc(b.refs, func(x, y pageRef) bool { return x.no == y.no })
+	end, _ := slices.BinarySearchFunc(b.refs, b.pageCount, func(r pageRef, count uint32) int {
 		return cmp.Compare(uint64(r.no), uint64(count)+1)
 	})
 	b.refs = b.refs[:end]
@@ -196,11 +196,11 @@ func (b *batch) newest() {
 // addGrownPages adds the pages by which the database grew but which have no frame in the batch. This
 // includes pages that were truncated away and then came back, because a replica could not otherwise know
 // their content.
-func (r *reader) grown(b *batch, oldCount uint32) error {
+func (r *reader) addGrownPages(b *batch, oldCount uint32) error {
 	have := b.refs
 	lock := sqlitefile.LockBytePage(r.db.PageSize())
 	next := 0
-	for no := uint64(min(b.lowest, oldCount)) + 1; no <= uint64(b.pageCount); no++ {
+	for no := uint64(min(b.minPageCount, oldCount)) + 1; no <= uint64(b.pageCount); no++ {
 		for next < len(have) && uint64(have[next].no) < no {
 			next++
 		}
@@ -211,10 +211,10 @@ func (r *reader) grown(b *batch, oldCount uint32) error {
 		if err != nil {
 			return err
 		}
-		b.refs = append(b.refs, ref{no: uint32(no), frame: frame})
+		b.refs = append(b.refs, pageRef{no: uint32(no), frame: frame})
 	}
 	if len(b.refs) > len(have) {
-		slices.SortFunc(b.refs, func(x, y ref) int { return cmp.Compare(x.no, y.no) })
+		slices.SortFunc(b.refs, func(x, y pageRef) int { return cmp.Compare(x.no, y.no) })
 	}
 	return nil
 }
@@ -267,7 +267,7 @@ func (b *batch) image(i int, buf []byte) error {
 
 // readImage reads a page from its WAL frame, or from the database file if e.frame is 0. Data beyond the end
 // of the file reads as zeros.
-func readImage(db *sqlitedb.DB, e ref, buf []byte) error {
+func readImage(db *sqlitedb.DB, e pageRef, buf []byte) error {
 	if e.frame > 0 {
 		off := sqlitefile.FrameOffset(e.frame, db.PageSize()) + sqlitefile.FrameHeaderSize
 		if err := readWAL(db, buf, off); err != nil {

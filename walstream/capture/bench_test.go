@@ -50,8 +50,8 @@ func BenchmarkRatio(b *testing.B) {
 func BenchmarkLag(b *testing.B) {
 	for _, sync := range []string{"NORMAL", "FULL"} {
 		b.Run(sync, func(b *testing.B) {
-			w := newWorld(b, newDatabase(b))
-			w.begin(nil)
+			w := newFixture(b, newDatabase(b))
+			w.start(nil)
 			c, err := w.db.Conn(b.Context())
 			if err != nil {
 				b.Fatal(err)
@@ -85,10 +85,10 @@ func median(v []float64) float64 {
 
 func rate(b *testing.B, writers int, sync string, captured bool) float64 {
 	path := newDatabase(b)
-	var w *world
+	var w *fixture
 	if captured {
-		w = newWorld(b, path)
-		w.begin(func(c *capture.Config) { c.Sink = discard{} })
+		w = newFixture(b, path)
+		w.start(func(c *capture.Config) { c.Sink = discard{} })
 	}
 	txns := 20000
 	if sync == "FULL" {

@@ -26,24 +26,24 @@ type Capture struct {
 
 	// sem is a cancelable mutex, held by the goroutine that is reading the WAL. It guards the following fields,
 	// and methods named ...Locked require it.
-	turn        chan struct{}
-	hold        *walHold
-	reader      *reader
-	update      *pagesum.Update
-	at          point
-	resumed     bool
-	pending     *batch // read into memory but not shipped yet; its frames may be gone from the WAL
-	unsealed    bool   // frames without checksums were captured; see resealLocked
-	load        load
-	forcing     backoff
-	cut         time.Time              // when the size of the -wal file was last checked
-	quiet       quiet                  // as of the last check for writes that bypass SQLite
-	suspect     bool                   // such a write is suspected, and no full comparison has passed since
-	built       *Rewritten             // set if a commit is based on a bad page; stops all further capture
-	ignored     []uint32               // bad pages that the caller chose to tolerate
-	forced      sqlitefile.Salt        // WAL generation of the last forced restart; zero if none
-	checkpoints sync.WaitGroup         // background checkpoints started by Run
-	awaited     sqlitefile.IndexHeader // header at which awaitCopied last waited; used only by Run's loop
+	sem           chan struct{}
+	hold          *walHold
+	reader        *reader
+	update        *pagesum.Update
+	at            walPoint
+	resumed       bool
+	pending       *batch // read into memory but not shipped yet; its frames may be gone from the WAL
+	unsealed      bool   // frames without checksums were captured; see resealLocked
+	load          bulkLoad
+	forceBackoff  backoff
+	lastSizeCheck time.Time              // when the size of the -wal file was last checked
+	lastFileState fileState              // as of the last check for writes that bypass SQLite
+	suspect       bool                   // such a write is suspected, and no full comparison has passed since
+	tainted       *Rewritten             // set if a commit is based on a bad page; stops all further capture
+	ignored       []uint32               // bad pages that the caller chose to tolerate
+	forcedSalt    sqlitefile.Salt        // WAL generation of the last forced restart; zero if none
+	checkpoints   sync.WaitGroup         // background checkpoints started by Run
+	awaited       sqlitefile.IndexHeader // header at which awaitCopied last waited; used only by Run's loop
 
 	mu struct {
 		sync.Mutex
@@ -79,7 +79,7 @@ func New(cfg Config) (*Capture, error) {
 		db:     cfg.DB,
 		log:    cfg.Logger.With("database", cfg.Name),
 		table:  cfg.Table,
-		turn:   make(chan struct{}, 1),
+		sem:    make(chan struct{}, 1),
 		reader: newReader(cfg.DB, cfg.MemoryBytes),
 		update: new(pagesum.Update),
 	}
@@ -115,17 +115,17 @@ func (c *Capture) Stats() Stats {
 // Close releases the read lock on the WAL. Run must have returned; Close waits for any other call in
 // progress. Afterwards, methods that need the WAL return [ErrNotResumed].
 func (c *Capture) Close() error {
-	c.turn <- struct{}{}
-	defer c.give()
+	c.sem <- struct{}{}
+	defer c.release()
 	var err error
 	if c.resumed {
 		err = c.tryResealLocked()
 	}
-	return errors.Join(err, c.releaseLocked())
+	return errors.Join(err, c.releaseWALLocked())
 }
 
 // releaseWALLocked waits for a running checkpoint and releases the read lock on the WAL.
-func (c *Capture) releaseLocked() error {
+func (c *Capture) releaseWALLocked() error {
 	c.resumed = false
 	if c.ckpt != nil {
 		c.ckpt.Lock() // never unlocked, so this checkpointer cannot run again
@@ -140,45 +140,45 @@ func (c *Capture) releaseLocked() error {
 }
 
 // acquire waits for c.sem until ctx is done.
-func (c *Capture) take(ctx context.Context) error {
+func (c *Capture) acquire(ctx context.Context) error {
 	select {
-	case c.turn <- struct{}{}:
+	case c.sem <- struct{}{}:
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 }
 
-func (c *Capture) give() { <-c.turn }
+func (c *Capture) release() { <-c.sem }
 
 // pollResult describes what one poll of the WAL observed.
-type look struct {
-	header    sqlitefile.IndexHeader
-	copied    uint32 // frames that had been checkpointed at the time
-	idle      bool   // there was nothing to do
-	captured  bool   // there were new frames
-	behind    bool   // the WAL or its locks changed during the step; poll again soon
-	unsettled bool   // everything is checkpointed, but our read lock still prevents a restart
+type pollResult struct {
+	header         sqlitefile.IndexHeader
+	copied         uint32 // frames that had been checkpointed at the time
+	idle           bool   // there was nothing to do
+	captured       bool   // there were new frames
+	behind         bool   // the WAL or its locks changed during the step; poll again soon
+	restartBlocked bool   // everything is checkpointed, but our read lock still prevents a restart
 }
 
 // stepLocked ships all committed changes and then switches to the most suitable read lock. If shipping
 // fails, the position does not advance, and a batch may remain pending in memory.
-func (c *Capture) stepLocked(ctx context.Context) (look, error) {
+func (c *Capture) stepLocked(ctx context.Context) (pollResult, error) {
 	if !c.resumed {
-		return look{}, ErrNotResumed
+		return pollResult{}, ErrNotResumed
 	}
 	if err := c.shipPendingLocked(ctx); err != nil {
-		return look{}, err
+		return pollResult{}, err
 	}
 	h, err := c.db.Header(ctx)
 	if err != nil {
-		return look{}, err
+		return pollResult{}, err
 	}
-	l := look{header: h, copied: c.db.Index().Backfill(), captured: pointAt(h) != c.at}
+	l := pollResult{header: h, copied: c.db.Index().Backfill(), captured: pointAt(h) != c.at}
 	if err := c.captureLocked(ctx, h); err != nil {
-		return look{}, err
+		return pollResult{}, err
 	}
-	if l.behind, err = c.shiftLocked(h); err != nil {
+	if l.behind, err = c.switchReadLockLocked(h); err != nil {
 		return l, err
 	}
 	return l, c.tryResealLocked()
@@ -198,7 +198,7 @@ func (c *Capture) tryResealLocked() error {
 
 // switchReadLockLocked switches to the most suitable read lock after everything up to h has been captured.
 // It reports whether the caller should poll again soon.
-func (c *Capture) shiftLocked(h sqlitefile.IndexHeader) (again bool, err error) {
+func (c *Capture) switchReadLockLocked(h sqlitefile.IndexHeader) (again bool, err error) {
 	copied := c.db.Index().Backfill()
 	// A restart changes the header before it resets the backfill count. If the salt has changed, copied belongs
 	// to a new generation of which nothing has been captured, and only read lock 0 protects that.
@@ -207,16 +207,16 @@ func (c *Capture) shiftLocked(h sqlitefile.IndexHeader) (again bool, err error) 
 	}
 	ok := false
 	if copied == h.MaxFrame {
-		ok, err = c.hold.letRestart(h)
+		ok, err = c.hold.allowRestart(h)
 	} else {
-		ok, err = c.hold.keep()
+		ok, err = c.hold.preventRestart()
 	}
 	return !ok, err
 }
 
 // captureLocked ships everything up to the header h. The caller holds a read lock on the WAL.
 func (c *Capture) captureLocked(ctx context.Context, h sqlitefile.IndexHeader) error {
-	if err := c.intactLocked(ctx, h); err != nil {
+	if err := c.verifyFileLocked(ctx, h); err != nil {
 		return err
 	}
 	b, err := c.readLocked(h)
@@ -238,7 +238,7 @@ func (c *Capture) resealLocked() error {
 		return err
 	}
 	if h, ok := c.db.Index().Header(); ok && h.Salt == c.at.salt && h.MaxFrame == c.at.frame {
-		c.reachedLocked(pointAt(h), c.Position())
+		c.advanceLocked(pointAt(h), c.Position())
 	}
 	c.unsealed = false
 	c.log.Info("gave commits checksums that SQLite had left out")
@@ -250,7 +250,7 @@ func (c *Capture) readLocked(h sqlitefile.IndexHeader) (*batch, error) {
 	if h.PageSize != 0 && h.PageSize != c.db.PageSize() {
 		return nil, fmt.Errorf("%w: from %d to %d", ErrPageSize, c.db.PageSize(), h.PageSize)
 	}
-	if what := c.brokenLocked(h); what != "" {
+	if what := c.discontinuityLocked(h); what != "" {
 		return nil, &Discontinuity{What: what, SameFile: true}
 	}
 	return c.reader.read(c.at, c.table.PageCount(), h)
@@ -258,7 +258,7 @@ func (c *Capture) readLocked(h sqlitefile.IndexHeader) (*batch, error) {
 
 // discontinuityLocked returns the reason why h cannot follow the captured point, or "" if it can. None of
 // these cases can occur while all processes respect SQLite's locks.
-func (c *Capture) brokenLocked(h sqlitefile.IndexHeader) string {
+func (c *Capture) discontinuityLocked(h sqlitefile.IndexHeader) string {
 	switch {
 	case h.Salt != c.at.salt && !c.hold.mayRestart() && c.at.frame > 0:
 		return "the WAL restarted although a read lock held it"
@@ -276,7 +276,7 @@ func (c *Capture) shipLocked(ctx context.Context, b *batch) error {
 		return ErrFenced
 	}
 	if b.commits == 0 {
-		c.reachedLocked(b.to, c.Position())
+		c.advanceLocked(b.to, c.Position())
 		return nil
 	}
 	if c.db.Mixed() { // checked after reading the commits, so none of them can come from a mixture of two files
@@ -291,13 +291,13 @@ func (c *Capture) shipLocked(ctx context.Context, b *batch) error {
 		return fmt.Errorf("ship %s of %s: %w", t.Post, c.cfg.Name, err)
 	}
 	u.Commit(t.Post)
-	c.reachedLocked(b.to, t.Post)
+	c.advanceLocked(b.to, t.Post)
 	c.countLocked(b.commits, len(b.refs))
 	return nil
 }
 
 // header returns the header of the next transaction.
-func (c *Capture) header(pageCount uint32, commits int, sum walstream.Checksum, to point) walstream.Header {
+func (c *Capture) header(pageCount uint32, commits int, sum walstream.Checksum, to walPoint) walstream.Header {
 	pre := c.Position()
 	return walstream.Header{
 		Database:  c.cfg.Name,
@@ -311,12 +311,12 @@ func (c *Capture) header(pageCount uint32, commits int, sum walstream.Checksum, 
 	}
 }
 
-func pointOf(p walstream.Place) point {
-	return point{sqlitefile.Salt(p.Salt), p.Frame, sqlitefile.Cksum(p.FrameCk)}
+func pointOf(p walstream.Place) walPoint {
+	return walPoint{sqlitefile.Salt(p.Salt), p.Frame, sqlitefile.Cksum(p.FrameCk)}
 }
 
 // advanceLocked sets the position and WAL location. No other method changes them.
-func (c *Capture) reachedLocked(to point, pos walstream.Position) {
+func (c *Capture) advanceLocked(to walPoint, pos walstream.Position) {
 	restarted := to.salt != c.at.salt
 	c.at = to
 	c.mu.Lock()
@@ -328,7 +328,7 @@ func (c *Capture) reachedLocked(to point, pos walstream.Position) {
 }
 
 func (c *Capture) countLocked(commits, pages int) {
-	c.load.captured(commits, pages)
+	c.load.noteCapture(commits, pages)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.stats.Transactions++

@@ -44,8 +44,8 @@ func TestMixed(t *testing.T) {
 		{"rests", "", appSpec{Checkpoints: 7, PauseMicros: 3000}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			w := newWorld(t, newDatabase(t, c.pragma))
-			w.begin(func(cfg *capture.Config) {
+			w := newFixture(t, newDatabase(t, c.pragma))
+			w.start(func(cfg *capture.Config) {
 				if c.name == "rests" {
 					cfg.RestAfter = 500 * time.Microsecond
 				}
@@ -68,8 +68,8 @@ func TestMixed(t *testing.T) {
 
 // The application's own checkpoints succeed while capture runs.
 func TestApplicationCheckpoints(t *testing.T) {
-	w := newWorld(t, newDatabase(t))
-	w.begin(nil)
+	w := newFixture(t, newDatabase(t))
+	w.start(nil)
 	r := startApp(t, appSpec{Path: w.path, Workload: "small", Txns: scale(4000, 40000), Auto: -1, Checkpoints: 50, Seed: newSeed(t)})()
 	w.finish(r.IDs)
 	if len(r.Checkpoint) > 0 {
@@ -81,8 +81,8 @@ func TestApplicationCheckpoints(t *testing.T) {
 // With several writers at full speed that never checkpoint, no commit is missed and the WAL still restarts
 // regularly.
 func TestSaturated(t *testing.T) {
-	w := newWorld(t, newDatabase(t))
-	w.begin(func(c *capture.Config) { c.ForceFrames = 2000 })
+	w := newFixture(t, newDatabase(t))
+	w.start(func(c *capture.Config) { c.ForceFrames = 2000 })
 	var waits []func() appResult
 	for i := range 3 {
 		waits = append(waits, startApp(t, appSpec{Path: w.path, Workload: "small", Auto: -1, Seed: int64(i), Writer: i + 1}))
@@ -104,13 +104,13 @@ func TestSaturated(t *testing.T) {
 func TestIdleAtOnce(t *testing.T) {
 	for _, sync := range []string{"NORMAL", "FULL"} {
 		t.Run(sync, func(t *testing.T) {
-			w := newWorld(t, newDatabase(t))
-			w.begin(func(c *capture.Config) { c.Poll = time.Hour })
+			w := newFixture(t, newDatabase(t))
+			w.start(func(c *capture.Config) { c.Poll = time.Hour })
 			var ids []int64
 			for i := range 10 {
 				ids = append(ids, int64(i+1))
 				shell(t, w.path, "pragma synchronous="+sync, fmt.Sprintf("insert into log values(%d)", i+1))
-				w.settle() // fails if nothing wakes the capture
+				w.awaitCaptured() // fails if nothing wakes the capture
 			}
 			w.finish(ids)
 		})

@@ -14,15 +14,15 @@ import (
 
 // Limits for checkpoints and forced WAL restarts.
 const (
-	passes      = 3                      // consecutive checkpoints, while each leaves fewer frames
-	holdWait    = 250 * time.Millisecond // timeout for acquiring the write lock
-	longestHold = 25 * time.Millisecond  // how long to wait for another process's checkpoint while writers are blocked
-	holdShare   = 10                     // after blocking writers, wait this many times as long before doing so again
-	lookAgain   = 100 * time.Microsecond
-	forceFirst  = 100 * time.Millisecond // initial delay after a failed forced restart
-	forceLast   = 10 * time.Second
-	nextPass    = 10 * time.Millisecond // delay between checkpoints that have little to copy
-	retryStuck  = time.Second           // delay after readers prevented a checkpoint from copying anything
+	maxPasses       = 3                      // consecutive checkpoints, while each leaves fewer frames
+	holdWait        = 250 * time.Millisecond // timeout for acquiring the write lock
+	longestHold     = 25 * time.Millisecond  // how long to wait for another process's checkpoint while writers are blocked
+	holdShare       = 10                     // after blocking writers, wait this many times as long before doing so again
+	checkpointRetry = 100 * time.Microsecond
+	minForceBackoff = 100 * time.Millisecond // initial delay after a failed forced restart
+	maxForceBackoff = 10 * time.Second
+	nextPass        = 10 * time.Millisecond // delay between checkpoints that have little to copy
+	retryStuck      = time.Second           // delay after readers prevented a checkpoint from copying anything
 )
 
 // checkpointer runs checkpoints, one at a time.
@@ -78,7 +78,7 @@ func (k *checkpointer) due(h sqlitefile.IndexHeader, copied, threshold uint32) b
 // passes runs up to maxPasses checkpoints, until no frames remain or their number stops falling.
 func (k *checkpointer) passes(ctx context.Context) error {
 	last := uint32(0)
-	for range passes {
+	for range maxPasses {
 		left, busy, err := k.pass()
 		if err != nil || busy || left == 0 || last != 0 && left >= last || ctx.Err() != nil {
 			return err
@@ -108,7 +108,7 @@ func (k *checkpointer) pass() (left uint32, busy bool, err error) {
 // queuing for the checkpoint lock, because holding that lock even briefly would make an application's
 // checkpoint fail.
 func (k *checkpointer) copyAll(ctx context.Context) (left uint32, err error) {
-	for start := time.Now(); ; time.Sleep(lookAgain) {
+	for start := time.Now(); ; time.Sleep(checkpointRetry) {
 		left, busy, err := k.pass()
 		if err != nil || left == 0 || !busy || ctx.Err() != nil || time.Since(start) > longestHold {
 			return left, err
@@ -129,7 +129,7 @@ func (b *backoff) ready() bool { return !time.Now().Before(b.next) }
 func (b *backoff) succeeded(held time.Duration) { *b = backoff{next: time.Now().Add(holdShare * held)} }
 
 func (b *backoff) failed() {
-	b.pause = min(max(2*b.pause, forceFirst), forceLast)
+	b.pause = min(max(2*b.pause, minForceBackoff), maxForceBackoff)
 	b.next = time.Now().Add(b.pause)
 }
 
@@ -144,32 +144,32 @@ func (c *Capture) shortenLocked(ctx context.Context, h sqlitefile.IndexHeader, t
 	}
 	// If many frames are uncopied, let a checkpoint run first. If they stay uncopied, another process's reader
 	// is the cause, and blocking writers would not help.
-	if h.MaxFrame < c.cfg.ForceFrames || h.MaxFrame-min(copied, h.MaxFrame) > c.cfg.ForceFrames/2 || !c.forcing.ready() {
+	if h.MaxFrame < c.cfg.ForceFrames || h.MaxFrame-min(copied, h.MaxFrame) > c.cfg.ForceFrames/2 || !c.forceBackoff.ready() {
 		return nil
 	}
-	if c.forced == h.Salt {
+	if c.forcedSalt == h.Salt {
 		// The last forced restart had no effect, because a reader still held a read mark when the next writer
 		// arrived.
-		c.forced = sqlitefile.Salt{}
-		c.forcing.failed()
+		c.forcedSalt = sqlitefile.Salt{}
+		c.forceBackoff.failed()
 		return nil
 	}
 	if !c.ckpt.TryLock() {
 		return nil // a checkpoint is running and may be sufficient
 	}
 	defer c.ckpt.Unlock()
-	return c.forceLocked(ctx)
+	return c.forceRestartLocked(ctx)
 }
 
 // forceRestartLocked briefly blocks writers to checkpoint the whole WAL, so that it can restart. Most
 // frames were copied earlier, so only the last few are copied and synced while writers wait. New commits
 // are buffered in memory and shipped after writers are unblocked, because the Sink may block.
-func (c *Capture) forceLocked(ctx context.Context) error {
+func (c *Capture) forceRestartLocked(ctx context.Context) error {
 	wait, cancel := context.WithTimeout(ctx, holdWait)
 	defer cancel()
-	lock, err := c.holdWritersLocked(wait)
+	lock, err := c.blockWritersLocked(wait)
 	if err != nil {
-		c.forcing.failed()
+		c.forceBackoff.failed()
 		if wait.Err() != nil {
 			return ctx.Err()
 		}
@@ -183,46 +183,46 @@ func (c *Capture) forceLocked(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if c.forced = c.at.salt; c.pending != nil {
-		c.forced = c.pending.to.salt
+	if c.forcedSalt = c.at.salt; c.pending != nil {
+		c.forcedSalt = c.pending.to.salt
 	}
 	if restarted {
-		c.forcing.succeeded(held)
+		c.forceBackoff.succeeded(held)
 	} else {
-		c.forcing.failed()
+		c.forceBackoff.failed()
 	}
 	return c.shipPendingLocked(ctx)
 }
 
 const (
 	// maxIdleWALBytes is the size above which a fully checkpointed -wal file is truncated.
-	keepWAL = 8 << 20
+	maxIdleWALBytes = 8 << 20
 	// sizeCheckPolls is the time between checks of that size, in multiples of Config.Poll.
-	cutPolls = 5
+	sizeCheckPolls = 5
 )
 
 // shrinkWALLocked reclaims the space of a -wal file that a large transaction has inflated. SQLite does so
 // when the last connection closes, which never happens while lsnode has the database open.
-func (c *Capture) cutLocked(ctx context.Context, h sqlitefile.IndexHeader) error {
-	if time.Since(c.cut) < cutPolls*c.cfg.Poll || c.cfg.NoCheckpoint ||
-		sqlitefile.FrameOffset(h.MaxFrame+1, c.db.PageSize()) > keepWAL/2 {
+func (c *Capture) shrinkWALLocked(ctx context.Context, h sqlitefile.IndexHeader) error {
+	if time.Since(c.lastSizeCheck) < sizeCheckPolls*c.cfg.Poll || c.cfg.NoCheckpoint ||
+		sqlitefile.FrameOffset(h.MaxFrame+1, c.db.PageSize()) > maxIdleWALBytes/2 {
 		return nil
 	}
-	c.cut = time.Now()
-	if size, err := c.db.WALBytes(); size <= keepWAL || err != nil {
+	c.lastSizeCheck = time.Now()
+	if size, err := c.db.WALBytes(); size <= maxIdleWALBytes || err != nil {
 		return err
 	}
 	if !c.ckpt.TryLock() {
 		return nil
 	}
 	defer c.ckpt.Unlock()
-	return c.forceLocked(ctx)
+	return c.forceRestartLocked(ctx)
 }
 
 // truncateWAL restarts and truncates the WAL if its file is too large. Writers must be blocked, and all
 // frames must be checkpointed.
-func (c *Capture) cutHeld(ctx context.Context) error {
-	if size, err := c.db.WALBytes(); size <= keepWAL || err != nil {
+func (c *Capture) truncateWAL(ctx context.Context) error {
+	if size, err := c.db.WALBytes(); size <= maxIdleWALBytes || err != nil {
 		return err
 	}
 	if err := c.db.SyncMain(); err != nil { // the process that checkpointed may not have synced
@@ -234,7 +234,7 @@ func (c *Capture) cutHeld(ctx context.Context) error {
 	}
 	now, cancel := context.WithCancel(ctx)
 	cancel() // try only once
-	_, err := w.Restart(now, keepWAL)
+	_, err := w.Restart(now, maxIdleWALBytes)
 	return errors.Join(err, w.Release()) // this also unblocks writers, which the caller was about to do anyway
 }
 
@@ -242,7 +242,7 @@ func (c *Capture) cutHeld(ctx context.Context) error {
 // that the next writer restarts the WAL. It reports whether it got that far. The caller blocks writers, so
 // no WAL reset can race with these steps.
 func (c *Capture) restartLocked(ctx context.Context) (bool, error) {
-	if ok, err := c.detachLocked(ctx); !ok || err != nil {
+	if ok, err := c.readPendingLocked(ctx); !ok || err != nil {
 		return false, err
 	}
 	if left, err := c.ckpt.copyAll(ctx); err != nil || left > 0 {
@@ -252,16 +252,16 @@ func (c *Capture) restartLocked(ctx context.Context) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	loose, err := c.hold.letRestart(h)
-	if err == nil && loose {
-		err = c.cutHeld(ctx)
+	allowed, err := c.hold.allowRestart(h)
+	if err == nil && allowed {
+		err = c.truncateWAL(ctx)
 	}
-	return loose, err
+	return allowed, err
 }
 
 // readPendingLocked reads the uncaptured commits into memory as c.pending. It returns false if they do not
 // fit or the wal-index is torn. Writers must be blocked, and no batch may be pending.
-func (c *Capture) detachLocked(ctx context.Context) (bool, error) {
+func (c *Capture) readPendingLocked(ctx context.Context) (bool, error) {
 	if _, ok := c.db.Index().Header(); !ok {
 		return false, nil // torn; SQLite needs the write lock to recover it
 	}
@@ -269,7 +269,7 @@ func (c *Capture) detachLocked(ctx context.Context) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	if err := c.intactLocked(ctx, h); err != nil {
+	if err := c.verifyFileLocked(ctx, h); err != nil {
 		return false, err
 	}
 	b, err := c.readLocked(h)

@@ -21,15 +21,15 @@ func (c *Capture) Drain(ctx context.Context) (_ *sqlitedb.WriteLock, err error) 
 			err = fmt.Errorf("drain %s: %w", c.cfg.Name, err)
 		}
 	}()
-	if err := c.take(ctx); err != nil {
+	if err := c.acquire(ctx); err != nil {
 		return nil, err
 	}
-	defer c.give()
+	defer c.release()
 	// Capture most commits before blocking writers.
 	if _, err := c.stepLocked(ctx); err != nil {
 		return nil, err
 	}
-	lock, err := c.holdWritersLocked(ctx)
+	lock, err := c.blockWritersLocked(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -51,10 +51,10 @@ func (c *Capture) Snapshot(ctx context.Context) (*sqlitedb.Snapshot, walstream.P
 	fail := func(err error) (*sqlitedb.Snapshot, walstream.Position, *pagesum.Table, error) {
 		return nil, walstream.Position{}, nil, fmt.Errorf("snapshot %s: %w", c.cfg.Name, err)
 	}
-	if err := c.take(ctx); err != nil {
+	if err := c.acquire(ctx); err != nil {
 		return fail(err)
 	}
-	defer c.give()
+	defer c.release()
 	for {
 		// Catch up first, so that the remainder fits in memory.
 		if _, err := c.stepLocked(ctx); err != nil {
@@ -77,12 +77,12 @@ func (c *Capture) Snapshot(ctx context.Context) (*sqlitedb.Snapshot, walstream.P
 // snapshotLocked blocks writers just long enough to read the uncaptured commits into memory and open the
 // snapshot. It returns nil if the commits could not be buffered.
 func (c *Capture) snapshotLocked(ctx context.Context) (s *sqlitedb.Snapshot, err error) {
-	lock, err := c.holdWritersLocked(ctx)
+	lock, err := c.blockWritersLocked(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, lock.Release()) }()
-	if ok, err := c.detachLocked(ctx); !ok || err != nil {
+	if ok, err := c.readPendingLocked(ctx); !ok || err != nil {
 		return nil, err
 	}
 	return c.db.Snapshot(ctx, true)
@@ -91,7 +91,7 @@ func (c *Capture) snapshotLocked(ctx context.Context) (s *sqlitedb.Snapshot, err
 // blockWritersLocked acquires the write lock, and keeps capturing while it waits. That avoids a deadlock
 // with an application's restarting checkpoint, which holds the write lock while it waits for our read lock
 // to move.
-func (c *Capture) holdWritersLocked(ctx context.Context) (*sqlitedb.WriteLock, error) {
+func (c *Capture) blockWritersLocked(ctx context.Context) (*sqlitedb.WriteLock, error) {
 	type result struct {
 		lock *sqlitedb.WriteLock
 		err  error
@@ -111,7 +111,7 @@ func (c *Capture) holdWritersLocked(ctx context.Context) (*sqlitedb.WriteLock, e
 			return r.lock, r.err
 		case <-tick.C:
 		}
-		if _, err := c.lookLocked(ctx); err != nil {
+		if _, err := c.pollLocked(ctx); err != nil {
 			cancel()
 			if r := <-got; r.lock != nil {
 				err = errors.Join(err, r.lock.Release())
@@ -125,10 +125,10 @@ func (c *Capture) holdWritersLocked(ctx context.Context) (*sqlitedb.WriteLock, e
 // only if SQLite committed frames without checksums. Those must be resealed first, or a power loss would
 // remove the commits from the file.
 func (c *Capture) Flush(ctx context.Context) (walstream.Position, error) {
-	if err := c.take(ctx); err != nil {
+	if err := c.acquire(ctx); err != nil {
 		return walstream.Position{}, fmt.Errorf("flush %s: %w", c.cfg.Name, err)
 	}
-	defer c.give()
+	defer c.release()
 	_, err := c.stepLocked(ctx)
 	if errors.Is(err, sqlitedb.ErrTornIndex) {
 		if err = c.db.Recover(ctx); err == nil {
@@ -136,7 +136,7 @@ func (c *Capture) Flush(ctx context.Context) (walstream.Position, error) {
 		}
 	}
 	if err == nil && c.unsealed {
-		err = c.resealSoonLocked(ctx)
+		err = c.waitAndResealLocked(ctx)
 	}
 	if err != nil {
 		return walstream.Position{}, fmt.Errorf("flush %s: %w", c.cfg.Name, err)
@@ -145,8 +145,8 @@ func (c *Capture) Flush(ctx context.Context) (walstream.Position, error) {
 }
 
 // waitAndResealLocked acquires the write lock and calls resealLocked.
-func (c *Capture) resealSoonLocked(ctx context.Context) error {
-	lock, err := c.holdWritersLocked(ctx)
+func (c *Capture) waitAndResealLocked(ctx context.Context) error {
+	lock, err := c.blockWritersLocked(ctx)
 	if err != nil {
 		return fmt.Errorf("wait for a writer to give commits the checksums that SQLite has left out: %w", err)
 	}

@@ -11,16 +11,16 @@ import (
 
 // When Drain returns, every commit has been shipped, even though the application keeps trying to write.
 func TestDrain(t *testing.T) {
-	w := newWorld(t, newDatabase(t))
-	w.begin(nil)
+	w := newFixture(t, newDatabase(t))
+	w.start(nil)
 	wait := startApp(t, appSpec{Path: w.path, Workload: "mixed", Seed: newSeed(t), Checkpoints: 10})
 	for range scale(5, 50) {
-		w.commits()
+		w.awaitCommits()
 		lock, err := w.c.Drain(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
-		if n := w.behind(); n != 0 {
+		if n := w.uncaptured(); n != 0 {
 			t.Errorf("%d commits were not captured (-1: not proven)", n)
 		}
 		if w.c.Position() != w.oracle.position() {
@@ -35,8 +35,8 @@ func TestDrain(t *testing.T) {
 
 // Drain gives up when an application keeps its transaction open.
 func TestDrainGivesUp(t *testing.T) {
-	w := newWorld(t, newDatabase(t))
-	w.begin(nil)
+	w := newFixture(t, newDatabase(t))
+	w.start(nil)
 	writer, err := w.db.Conn(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -58,11 +58,11 @@ func TestDrainGivesUp(t *testing.T) {
 
 // A snapshot taken while the application writes matches the checksum of its position.
 func TestSnapshot(t *testing.T) {
-	w := newWorld(t, newDatabase(t))
-	w.begin(nil)
+	w := newFixture(t, newDatabase(t))
+	w.start(nil)
 	wait := startApp(t, appSpec{Path: w.path, Workload: "mixed", Seed: newSeed(t), Checkpoints: 10})
 	for range scale(8, 80) {
-		w.commits()
+		w.awaitCommits()
 		s, pos, table, err := w.c.Snapshot(t.Context())
 		if err != nil {
 			t.Fatal(err)

@@ -14,21 +14,21 @@ import (
 // A fence mark written by another process stops capture, and the commits read together with it are not
 // shipped.
 func TestFenced(t *testing.T) {
-	w := newWorld(t, newDatabase(t))
-	w.begin(nil)
+	w := newFixture(t, newDatabase(t))
+	w.start(nil)
 	shell(t, w.path, "insert into t(v) values(1)") // Resume cannot prove continuity in an empty WAL
-	w.settle()
+	w.awaitCaptured()
 	if err := w.stop(); err != nil {
 		t.Fatal(err)
 	}
 	before := w.oracle.position()
-	w.make(nil)
+	w.newCapture(nil)
 	if err := w.c.Resume(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	shell(t, w.path, "insert into log values(1)")
 	writeMark(t, w, sqlitefile.MarkFenced)
-	err := ended(t, w.c, w.c.Run)
+	err := runUntilError(t, w.c, w.c.Run)
 	if !errors.Is(err, capture.ErrFenced) || w.oracle.position() != before {
 		t.Fatalf("Run: %v; at %s, was %s", err, w.oracle.position(), before)
 	}
@@ -45,7 +45,7 @@ func TestFenced(t *testing.T) {
 	check(1)
 	shell(t, w.path, "insert into log values(2)")
 	check(2)
-	w.make(nil)
+	w.newCapture(nil)
 	if err := w.c.Resume(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +65,7 @@ func TestLiftedMarkCopied(t *testing.T) {
 }
 
 func liftedMarkCopied(t *testing.T, want int) {
-	w := newWorld(t, newDatabase(t))
+	w := newFixture(t, newDatabase(t))
 	checkpoint := func() {
 		t.Helper()
 		if got := shell(t, w.path, "pragma wal_checkpoint(passive)"); !strings.HasPrefix(got, "0|") {
@@ -119,7 +119,7 @@ func liftedMarkCopied(t *testing.T, want int) {
 }
 
 // writeMark commits page 1 with a mark, as a fence does.
-func writeMark(t *testing.T, w *world, mark byte) {
+func writeMark(t *testing.T, w *fixture, mark byte) {
 	t.Helper()
 	var page []byte
 	s, err := w.db.Snapshot(t.Context(), false)
@@ -138,7 +138,7 @@ func writeMark(t *testing.T, w *world, mark byte) {
 }
 
 // commitPage commits one page with lsnode's own WAL writer.
-func commitPage(t *testing.T, w *world, no uint32, page []byte, pageCount uint32) {
+func commitPage(t *testing.T, w *fixture, no uint32, page []byte, pageCount uint32) {
 	t.Helper()
 	wr := newWriter(w)
 	if err := wr.Acquire(t.Context()); err != nil {

@@ -22,7 +22,7 @@ type frames struct {
 }
 
 // reset empties the buffer.
-func (f *frames) forget() { f.first, f.count = 0, 0 }
+func (f *frames) reset() { f.first, f.count = 0, 0 }
 
 // has reports whether frame no is buffered.
 func (f *frames) has(no uint32) bool { return f.first != 0 && no >= f.first && no-f.first < f.count }
@@ -32,7 +32,7 @@ func (f *frames) has(no uint32) bool { return f.first != 0 && no >= f.first && n
 func (f *frames) get(no, last uint32) ([]byte, error) {
 	size := sqlitefile.FrameHeaderSize + int(f.db.PageSize())
 	if !f.has(no) {
-		f.forget()
+		f.reset()
 		count := min(last-no+1, max(uint32(framesBytes/size), 1))
 		if need := int(count) * size; cap(f.buf) < need {
 			f.buf = make([]byte, need)

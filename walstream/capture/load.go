@@ -9,13 +9,13 @@ const (
 )
 
 // bulkLoad detects a run of consecutive large transactions.
-type load struct {
-	large int       // consecutive captures that found large commits
-	idle  time.Time // when polls began to find nothing; zero if the last poll found work
+type bulkLoad struct {
+	large     int       // consecutive captures that found large commits
+	idleSince time.Time // when polls began to find nothing; zero if the last poll found work
 }
 
 // noteCapture records the size of a shipped transaction.
-func (l *load) captured(commits, pages int) {
+func (l *bulkLoad) noteCapture(commits, pages int) {
 	large := pages >= commits*largeCommit
 	if !large || l.paused() {
 		l.large = 0
@@ -26,25 +26,25 @@ func (l *load) captured(commits, pages int) {
 }
 
 // notePoll records whether a poll was idle.
-func (l *load) looked(idle bool) {
+func (l *bulkLoad) notePoll(idle bool) {
 	switch {
 	case !idle:
-		l.idle = time.Time{}
-	case l.idle.IsZero():
-		l.idle = time.Now()
+		l.idleSince = time.Time{}
+	case l.idleSince.IsZero():
+		l.idleSince = time.Now()
 	}
 }
 
-func (l *load) paused() bool { return !l.idle.IsZero() && time.Since(l.idle) > loadPause }
+func (l *bulkLoad) paused() bool { return !l.idleSince.IsZero() && time.Since(l.idleSince) > loadPause }
 
 // active reports whether a bulk load is in progress.
-func (l *load) on() bool { return l.large > 1 && !l.paused() }
+func (l *bulkLoad) active() bool { return l.large > 1 && !l.paused() }
 
 // holdCheckpointsLocked holds the checkpoint lock during a bulk load and releases it otherwise. Without
 // this, the application would checkpoint after each large commit and wait for two fsyncs each time. frames
 // is the current length of the WAL.
-func (c *Capture) spareLoadLocked(frames uint32) error {
-	loads := c.load.on() && !c.cfg.NoCheckpoint && frames < loadFrames
+func (c *Capture) holdCheckpointsLocked(frames uint32) error {
+	loads := c.load.active() && !c.cfg.NoCheckpoint && frames < loadFrames
 	switch {
 	case loads == c.db.HoldsCheckpoints():
 		return nil

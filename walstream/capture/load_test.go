@@ -9,12 +9,12 @@ import (
 
 // During a bulk load only lsnode checkpoints. Other processes can checkpoint again once the load pauses.
 func TestLoad(t *testing.T) {
-	w := newWorld(t, newDatabase(t))
-	w.begin(nil)
+	w := newFixture(t, newDatabase(t))
+	w.start(nil)
 	wait := startApp(t, appSpec{Path: w.path, Workload: "large", PauseMicros: 5000, Seed: newSeed(t)})
 	eventually(t, "checkpoints are left to lsnode", w.db.HoldsCheckpoints)
 	r := wait()
-	w.settle()
+	w.awaitCaptured()
 	eventually(t, "a checkpoint of somebody else succeeds", func() bool {
 		return strings.HasPrefix(shell(t, w.path, "pragma wal_checkpoint(truncate)"), "0|")
 	})
@@ -24,8 +24,8 @@ func TestLoad(t *testing.T) {
 
 // A capture that stops during a bulk load releases the checkpoint lock.
 func TestLoadOutlastsCapture(t *testing.T) {
-	w := newWorld(t, newDatabase(t))
-	w.begin(nil)
+	w := newFixture(t, newDatabase(t))
+	w.start(nil)
 	wait := startApp(t, appSpec{Path: w.path, Workload: "large", PauseMicros: 5000, Seed: newSeed(t)})
 	eventually(t, "checkpoints are left to lsnode", w.db.HoldsCheckpoints)
 	if err := w.stop(); err != nil {
@@ -35,15 +35,15 @@ func TestLoadOutlastsCapture(t *testing.T) {
 		t.Error("nobody else can checkpoint")
 	}
 	r := wait()
-	w.begin(nil)
+	w.start(nil)
 	w.finish(r.IDs)
 }
 
 // Uncaptured succeeds while an application repeatedly truncates the WAL.
 func TestCountWhileTruncated(t *testing.T) {
-	w := newWorld(t, newDatabase(t))
-	w.begin(nil)
-	w.settle()
+	w := newFixture(t, newDatabase(t))
+	w.start(nil)
+	w.awaitCaptured()
 	if err := w.stop(); err != nil {
 		t.Fatal(err)
 	}

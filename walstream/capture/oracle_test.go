@@ -122,7 +122,7 @@ func (o *oracle) position() walstream.Position {
 }
 
 // fixture is a test database with its Capture and oracle.
-type world struct {
+type fixture struct {
 	t      testing.TB
 	path   string
 	db     *sqlitedb.DB
@@ -133,14 +133,14 @@ type world struct {
 }
 
 // templates caches the content of newly created databases, keyed by their pragmas.
-var made sync.Map
+var templates sync.Map
 
 // newDatabase creates a WAL database with the sqlite3 shell, or from the template cache, and returns its
 // path.
 func newDatabase(t testing.TB, pragmas ...string) string {
 	t.Helper()
 	path, key := filepath.Join(t.TempDir(), "app.db"), strings.Join(pragmas, ";")
-	if b, ok := made.Load(key); ok {
+	if b, ok := templates.Load(key); ok {
 		if err := os.WriteFile(path, b.([]byte), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -152,21 +152,21 @@ func newDatabase(t testing.TB, pragmas ...string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	made.Store(key, b)
+	templates.Store(key, b)
 	return path
 }
 
 // newFixture opens the database at path. Call start to begin capturing.
-func newWorld(t testing.TB, path string) *world {
+func newFixture(t testing.TB, path string) *fixture {
 	t.Helper()
-	w := &world{t: t, path: path, oracle: newOracle()}
+	w := &fixture{t: t, path: path, oracle: newOracle()}
 	w.openDB()
 	w.table = pagesum.New(w.db.PageSize())
 	t.Cleanup(w.close)
 	return w
 }
 
-func (w *world) openDB() {
+func (w *fixture) openDB() {
 	w.t.Helper()
 	var err error
 	if w.db, err = sqlitedb.Open(w.t.Context(), w.path, sqlitedb.Options{}); err != nil {
@@ -175,9 +175,9 @@ func (w *world) openDB() {
 }
 
 // start creates a Capture at the oracle's position, resumes or rebases it, and runs it.
-func (w *world) begin(change func(*capture.Config)) {
+func (w *fixture) start(change func(*capture.Config)) {
 	w.t.Helper()
-	w.make(change)
+	w.newCapture(change)
 	err := w.c.Resume(w.t.Context())
 	if errors.Is(err, capture.ErrDiscontinuous) {
 		_, err = w.c.Rebase(w.t.Context())
@@ -188,7 +188,7 @@ func (w *world) begin(change func(*capture.Config)) {
 	w.run()
 }
 
-func (w *world) make(change func(*capture.Config)) {
+func (w *fixture) newCapture(change func(*capture.Config)) {
 	w.t.Helper()
 	cfg := capture.Config{
 		DB: w.db, Name: "app", Epoch: 1, Start: w.oracle.pos, Place: w.oracle.place, Table: w.table, Sink: w.oracle,
@@ -202,7 +202,7 @@ func (w *world) make(change func(*capture.Config)) {
 	}
 }
 
-func (w *world) run() {
+func (w *fixture) run() {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	c := w.c
@@ -213,7 +213,7 @@ func (w *world) run() {
 	})
 }
 
-func (w *world) close() {
+func (w *fixture) close() {
 	if w.stop != nil {
 		if err := w.stop(); err != nil {
 			w.t.Error(err)
@@ -225,7 +225,7 @@ func (w *world) close() {
 }
 
 // uncaptured returns the number of commits not yet captured, or -1 if it cannot be determined.
-func (w *world) behind() int {
+func (w *fixture) uncaptured() int {
 	w.t.Helper()
 	n, proven, err := capture.Uncaptured(w.t.Context(), w.db, w.c.Place(), nil)
 	if err != nil {
@@ -242,7 +242,7 @@ func (w *world) behind() int {
 }
 
 // sinkBlocker returns functions that block and unblock the Sink.
-func (w *world) blocker() (block, let func()) {
+func (w *fixture) sinkBlocker() (block, unblock func()) {
 	free, blocked := make(chan struct{}), atomic.Bool{}
 	w.oracle.fail = func(*walstream.Txn) error {
 		if blocked.Load() {
@@ -254,17 +254,17 @@ func (w *world) blocker() (block, let func()) {
 }
 
 // awaitCommits waits until five more commits have been shipped.
-func (w *world) commits() {
+func (w *fixture) awaitCommits() {
 	w.t.Helper()
 	from := w.oracle.position().TXID
 	eventually(w.t, "the application commits", func() bool { return w.oracle.position().TXID >= from+5 })
 }
 
 // awaitCaptured waits until every commit has been shipped. No application may write meanwhile.
-func (w *world) settle() {
+func (w *fixture) awaitCaptured() {
 	w.t.Helper()
-	deadline := time.Now().Add(patience)
-	for n := w.behind(); n != 0; n = w.behind() {
+	deadline := time.Now().Add(testTimeout)
+	for n := w.uncaptured(); n != 0; n = w.uncaptured() {
 		if time.Now().After(deadline) {
 			w.t.Fatalf("%d commits are not captured (-1: not proven)", n)
 		}
@@ -280,9 +280,9 @@ func (w *world) settle() {
 
 // finish stops the capture. It checks that the oracle matches the database byte for byte and that its log
 // table holds exactly ids.
-func (w *world) finish(ids []int64) {
+func (w *fixture) finish(ids []int64) {
 	w.t.Helper()
-	w.settle()
+	w.awaitCaptured()
 	if err := w.stop(); err != nil {
 		w.t.Fatal(err)
 	}
@@ -293,7 +293,7 @@ func (w *world) finish(ids []int64) {
 }
 
 // compare performs the checks of finish. This process must not have the database open.
-func (w *world) compare(ids []int64) {
+func (w *fixture) compare(ids []int64) {
 	w.t.Helper()
 	shell(w.t, w.path, "pragma wal_checkpoint(truncate)")
 	want, err := os.ReadFile(w.path)

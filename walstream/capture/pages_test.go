@@ -13,14 +13,14 @@ import (
 )
 
 // newWriter returns a raw WAL writer, which can produce commits that SQLite rarely does.
-func newWriter(w *world) *sqlitefile.Writer {
+func newWriter(w *fixture) *sqlitefile.Writer {
 	return sqlitefile.NewWriter(sqlitefile.Files{
 		Main: w.db.Main(), Wal: w.db.Wal(), Shm: w.db.Shm(), Index: w.db.Index(), PageSize: w.db.PageSize(),
 	})
 }
 
 // commitSizes commits the unchanged page 1 once for each of the given database sizes.
-func commitSizes(t *testing.T, w *world, sizes ...uint32) {
+func commitSizes(t *testing.T, w *fixture, sizes ...uint32) {
 	t.Helper()
 	s, err := w.db.Snapshot(t.Context(), false)
 	if err != nil {
@@ -62,19 +62,19 @@ func TestShrinkAndGrow(t *testing.T) {
 	} {
 		for _, where := range []string{"in the WAL", "in the file"} {
 			t.Run(c.name+", "+where, func(t *testing.T) {
-				w := newWorld(t, newDatabase(t))
-				w.begin(nil)
+				w := newFixture(t, newDatabase(t))
+				w.start(nil)
 				shell(t, w.path, "insert into t(v) values(randomblob(40000))")
 				if where == "in the file" {
 					shell(t, w.path, "pragma wal_checkpoint(truncate)", "insert into log values(1)")
 				}
-				w.settle()
+				w.awaitCaptured()
 				if err := w.stop(); err != nil {
 					t.Fatal(err)
 				}
 				n := w.table.PageCount()
 				commitSizes(t, w, c.sizes(n)...)
-				w.make(nil)
+				w.newCapture(nil)
 				if err := w.c.Resume(t.Context()); err != nil {
 					t.Fatal(err)
 				}
@@ -104,8 +104,8 @@ func TestShrinkAndGrow(t *testing.T) {
 // If the application closes the last connection, SQLite deletes the WAL. The new WAL is empty, just like
 // the captured one, but Resume must not treat that as continuity.
 func TestEmptyWALProvesNothing(t *testing.T) {
-	w := newWorld(t, newDatabase(t))
-	w.begin(nil)
+	w := newFixture(t, newDatabase(t))
+	w.start(nil)
 	if err := errors.Join(w.stop(), w.db.Close()); err != nil {
 		t.Fatal(err)
 	}
@@ -114,7 +114,7 @@ func TestEmptyWALProvesNothing(t *testing.T) {
 		t.Fatalf("the WAL has %d bytes: this test is about one that is gone", st.Size())
 	}
 	w.openDB()
-	w.make(nil)
+	w.newCapture(nil)
 	if err := w.c.Resume(t.Context()); !errors.Is(err, capture.ErrDiscontinuous) {
 		t.Fatalf("resume: %v", err)
 	}
@@ -127,13 +127,13 @@ func TestEmptyWALProvesNothing(t *testing.T) {
 
 // A Rebase that finds nothing ships nothing.
 func TestRebaseWithoutDifference(t *testing.T) {
-	w := newWorld(t, newDatabase(t))
-	w.begin(nil)
+	w := newFixture(t, newDatabase(t))
+	w.start(nil)
 	if err := w.stop(); err != nil {
 		t.Fatal(err)
 	}
 	before := w.oracle.position()
-	w.make(nil)
+	w.newCapture(nil)
 	if n, err := w.c.Rebase(t.Context()); n != 0 || err != nil || w.c.Position() != before {
 		t.Fatalf("%d pages, %v, at %s", n, err, w.c.Position())
 	}
@@ -145,10 +145,10 @@ func TestRebaseWithoutDifference(t *testing.T) {
 // A writer that dies while updating the wal-index leaves a torn header. SQLite recovers it, and capture
 // continues.
 func TestTornIndex(t *testing.T) {
-	w := newWorld(t, newDatabase(t))
-	w.begin(nil)
+	w := newFixture(t, newDatabase(t))
+	w.start(nil)
 	shell(t, w.path, "insert into log values(1)")
-	w.settle()
+	w.awaitCaptured()
 	for off := range int64(4) {
 		var b [1]byte
 		if _, err := w.db.Shm().ReadAt(b[:], 16+off); err != nil {
@@ -159,7 +159,7 @@ func TestTornIndex(t *testing.T) {
 			t.Fatal(err)
 		}
 		shell(t, w.path, "insert into t(v) values(1)")
-		w.settle()
+		w.awaitCaptured()
 	}
 	w.finish([]int64{1})
 }
@@ -170,10 +170,10 @@ func TestLockBytePage(t *testing.T) {
 	if !long() {
 		t.Skip("writes more than 1 GiB: LSNODE_LONG=1 runs it")
 	}
-	w := newWorld(t, newDatabase(t, "pragma page_size=65536"))
+	w := newFixture(t, newDatabase(t, "pragma page_size=65536"))
 	lock := sqlitefile.LockBytePage(w.db.PageSize())
 	seen := false
-	w.begin(func(c *capture.Config) {
+	w.start(func(c *capture.Config) {
 		c.Sink = sinkFunc(func(x *walstream.Txn) error {
 			seen = seen || x.PageCount > lock
 			for p, err := range x.Pages {
@@ -188,7 +188,7 @@ func TestLockBytePage(t *testing.T) {
 		shell(t, w.path, "insert into t(v) values(zeroblob(400000000))")
 	}
 	shell(t, w.path, "insert into t(v) values(1)")
-	w.settle()
+	w.awaitCaptured()
 	if err := w.stop(); err != nil {
 		t.Fatal(err)
 	}

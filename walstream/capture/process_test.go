@@ -191,7 +191,7 @@ func TestKilled(t *testing.T) {
 		t.Errorf("no capture has gone on: %v", words)
 	}
 
-	w := newWorld(t, path)
+	w := newFixture(t, path)
 	if _, err := openLog(path+".log", func(x *walstream.Txn) error {
 		u := w.table.Begin(x.PageCount, nil)
 		for p := range x.Pages {
@@ -202,7 +202,7 @@ func TestKilled(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	w.begin(nil)
+	w.start(nil)
 	w.finish(r.IDs)
 }
 
@@ -231,15 +231,15 @@ func TestAway(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer other.Close()
-			w := &world{t: t, path: path, oracle: newOracle(), db: other, table: pagesum.New(other.PageSize())}
-			w.begin(nil)
+			w := &fixture{t: t, path: path, oracle: newOracle(), db: other, table: pagesum.New(other.PageSize())}
+			w.start(nil)
 			shell(t, path, "insert into t(v) values(1)")
-			w.settle()
+			w.awaitCaptured()
 			if err := w.stop(); err != nil {
 				t.Fatal(err)
 			}
 			shell(t, path, c.script...)
-			w.make(nil)
+			w.newCapture(nil)
 			err = w.c.Resume(t.Context())
 			if got := err == nil; got != c.want || err != nil && !errors.Is(err, capture.ErrDiscontinuous) && !errors.Is(err, capture.ErrRewritten) {
 				t.Fatalf("resume: %v, want success %v", err, c.want)
@@ -293,17 +293,17 @@ func TestRestoredOver(t *testing.T) {
 			backup := filepath.Join(t.TempDir(), "backup.db")
 			shell(t, path, "insert into log values(7)", "insert into t(v) values(zeroblob(50000))", "pragma wal_checkpoint(truncate)")
 			copyFile(t, path, backup)
-			w := newWorld(t, path)
-			w.begin(nil)
+			w := newFixture(t, path)
+			w.start(nil)
 			shell(t, path, "delete from log", "insert into t(v) values(randomblob(30000))", "create table other(a)",
 				"pragma wal_checkpoint(truncate)", "insert into t(v) values(1)")
-			w.settle()
+			w.awaitCaptured()
 			if err := errors.Join(w.stop(), w.db.Close()); err != nil {
 				t.Fatal(err)
 			}
 			c.do(t, backup, path)
 			w.openDB()
-			w.make(nil)
+			w.newCapture(nil)
 			if err := w.c.Resume(t.Context()); c.name != "by the backup interface" && !errors.Is(err, capture.ErrDiscontinuous) && !errors.Is(err, capture.ErrRewritten) {
 				t.Fatalf("resume: %v", err)
 			} else if err != nil {
@@ -315,7 +315,7 @@ func TestRestoredOver(t *testing.T) {
 			if c.name == "copied over, WAL left" {
 				// SQLite reads the old frames on top of the restored file. The result is not a valid database, but it
 				// is captured as SQLite sees it.
-				w.settle()
+				w.awaitCaptured()
 				return
 			}
 			w.finish([]int64{7})

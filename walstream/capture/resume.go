@@ -25,7 +25,7 @@ func (c *Capture) Resume(ctx context.Context) (err error) {
 	}()
 	return c.start(ctx, false, func(h sqlitefile.IndexHeader, _ *sqlitedb.Snapshot) error {
 		place := c.Place()
-		if err := continues(c.db, place, h); err != nil {
+		if err := checkContinuity(c.db, place, h); err != nil {
 			return err
 		}
 		c.at = pointOf(place)
@@ -63,7 +63,7 @@ func (c *Capture) scanLocked(ctx context.Context, s *sqlitedb.Snapshot, h sqlite
 	}
 	c.at = pointAt(h)
 	if d.Empty() {
-		c.reachedLocked(c.at, c.Position())
+		c.advanceLocked(c.at, c.Position())
 		return 0, nil
 	}
 	u := d.Update()
@@ -73,7 +73,7 @@ func (c *Capture) scanLocked(ctx context.Context, s *sqlitedb.Snapshot, h sqlite
 		return 0, fmt.Errorf("ship %s of %s: %w", t.Post, c.cfg.Name, err)
 	}
 	u.Commit(t.Post)
-	c.reachedLocked(c.at, t.Post)
+	c.advanceLocked(c.at, t.Post)
 	c.countLocked(1, d.Len())
 	return d.Len(), nil
 }
@@ -81,21 +81,21 @@ func (c *Capture) scanLocked(ctx context.Context, s *sqlitedb.Snapshot, h sqlite
 // start resets the Capture, pins the WAL, and calls begin as holdLocked does. On error it releases the WAL
 // again.
 func (c *Capture) start(ctx context.Context, snapshot bool, begin beginFunc) (err error) {
-	if err := c.take(ctx); err != nil {
+	if err := c.acquire(ctx); err != nil {
 		return err
 	}
-	defer c.give()
-	if err := c.releaseLocked(); err != nil {
+	defer c.release()
+	if err := c.releaseWALLocked(); err != nil {
 		return err
 	}
-	c.pending, c.suspect, c.built = nil, false, nil
+	c.pending, c.suspect, c.tainted = nil, false, nil
 	c.hold, c.ckpt = newWALHold(c.db), &checkpointer{db: c.db}
 	err = c.holdLocked(ctx, snapshot, begin)
 	if err == nil {
 		err = c.findUnsealedLocked(ctx)
 	}
 	if err != nil {
-		return errors.Join(err, c.releaseLocked())
+		return errors.Join(err, c.releaseWALLocked())
 	}
 	c.resumed = true
 	return nil
@@ -116,7 +116,7 @@ type beginFunc func(sqlitefile.IndexHeader, *sqlitedb.Snapshot) error
 // holdLocked pins the WAL and calls begin with the wal-index header of that moment and, if snapshot is set,
 // a snapshot at that header.
 func (c *Capture) holdLocked(ctx context.Context, snapshot bool, begin beginFunc) (err error) {
-	h, s, err := c.holdFirst(ctx, snapshot)
+	h, s, err := c.acquireFirstReadLock(ctx, snapshot)
 	if s != nil {
 		defer func() { err = errors.Join(err, s.Close()) }()
 	}
@@ -129,7 +129,7 @@ func (c *Capture) holdLocked(ctx context.Context, snapshot bool, begin beginFunc
 // acquireFirstReadLock takes the initial read lock while briefly holding the write lock. The write lock
 // must come first: a restarting checkpoint holds it while waiting for read locks, so the opposite order
 // could deadlock.
-func (c *Capture) holdFirst(ctx context.Context,
+func (c *Capture) acquireFirstReadLock(ctx context.Context,
 	snapshot bool) (h sqlitefile.IndexHeader, s *sqlitedb.Snapshot, err error) {
 	lock, err := c.db.LockWrite(ctx)
 	if err != nil {
@@ -151,7 +151,7 @@ func (c *Capture) holdFirst(ctx context.Context,
 		return h, nil, err
 	}
 	for ok := false; !ok; { // a checkpoint may briefly hold every read lock
-		if ok, err = c.hold.keep(); err == nil {
+		if ok, err = c.hold.preventRestart(); err == nil {
 			err = context.Cause(ctx)
 		}
 		if err != nil {
@@ -165,7 +165,7 @@ func (c *Capture) holdFirst(ctx context.Context,
 }
 
 // checkContinuity returns a [*Discontinuity] unless the location p is in the WAL described by h.
-func continues(db *sqlitedb.DB, p walstream.Place, h sqlitefile.IndexHeader) error {
+func checkContinuity(db *sqlitedb.DB, p walstream.Place, h sqlitefile.IndexHeader) error {
 	id, was := db.Identity(), sqlitedb.Identity{BootID: p.BootID, Device: p.Device, Inode: p.Inode}
 	no := func(format string, args ...any) error {
 		return &Discontinuity{What: fmt.Sprintf(format, args...), SameFile: was == id}
@@ -231,10 +231,10 @@ func uncaptured(ctx context.Context, db *sqlitedb.DB, place walstream.Place,
 		return 0, false, err
 	}
 	from := pointOf(place)
-	err = continues(db, place, h)
+	err = checkContinuity(db, place, h)
 	switch {
 	case errors.Is(err, ErrDiscontinuous):
-		from = point{}
+		from = walPoint{}
 	case err != nil:
 		return 0, false, err
 	default:
@@ -259,7 +259,7 @@ func page1At(db *sqlitedb.DB, frame uint32, table *pagesum.Table) (walstream.Che
 		return table.Get(1), nil
 	}
 	page := make([]byte, db.PageSize())
-	if err := readImage(db, ref{no: 1, frame: last}, page); err != nil {
+	if err := readImage(db, pageRef{no: 1, frame: last}, page); err != nil {
 		return 0, err
 	}
 	if last == 0 && db.Index().Attempted() > frame {
@@ -271,7 +271,7 @@ func page1At(db *sqlitedb.DB, frame uint32, table *pagesum.Table) (walstream.Che
 // countCommits counts the commits that follow the frame after. before is the checksum of page 1 at that
 // frame, or 0 if it is unknown.
 func countCommits(db *sqlitedb.DB, after uint32, h sqlitefile.IndexHeader, before walstream.Checksum) (int, error) {
-	s, wal := commitScan{before: before}, frames{db: db}
+	s, wal := commitScan{prevPage1Sum: before}, frames{db: db}
 	for frame := after + 1; frame <= h.MaxFrame; frame++ {
 		raw, err := wal.get(frame, h.MaxFrame)
 		if err != nil {

@@ -63,11 +63,11 @@ func (c *Capture) Run(ctx context.Context) (err error) {
 func (c *Capture) loop(ctx context.Context, t *filewatch.Target) error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	p := newPace(c.cfg)
+	p := newPacer(c.cfg)
 	for {
 		var wait time.Duration
 		var err error
-		sqlitedb.Apart(func() { wait, err = c.untilRest(ctx, t, timer, &p) })
+		sqlitedb.Apart(func() { wait, err = c.pollUntilIdle(ctx, t, timer, &p) })
 		if err != nil {
 			return err
 		}
@@ -77,38 +77,38 @@ func (c *Capture) loop(ctx context.Context, t *filewatch.Target) error {
 			return context.Cause(ctx)
 		case <-timer.C:
 		case <-t.C:
-			p.told()
+			p.noteEvent()
 		}
 	}
 }
 
 // pollUntilIdle polls and captures until the database becomes idle. It returns how long to wait for a
 // notification before polling again.
-func (c *Capture) untilRest(ctx context.Context, t *filewatch.Target, timer *time.Timer,
-	p *pace) (time.Duration, error) {
+func (c *Capture) pollUntilIdle(ctx context.Context, t *filewatch.Target, timer *time.Timer,
+	p *pacer) (time.Duration, error) {
 	for {
 		before := c.Position().TXID
-		l, err := c.lookOnce(ctx, t)
+		l, err := c.pollOnce(ctx, t)
 		if err != nil {
 			return 0, err
 		}
 		if err := c.awaitCopied(ctx, l, t); err != nil {
 			return 0, err
 		}
-		p.looked(int(c.Position().TXID - before))
+		p.notePoll(int(c.Position().TXID - before))
 		// Arm after the poll, so as not to delay capturing the commit. nextPollDelay rechecks the wal-index for
 		// changes made in between.
 		p.arm(t, c.log.Warn)
-		if err := c.checkName(t, p); err != nil {
+		if err := c.checkPath(t, p); err != nil {
 			return 0, err
 		}
-		resting := l.idle && time.Since(p.since) > c.cfg.RestAfter
+		resting := l.idle && time.Since(p.lastActivity) > c.cfg.RestAfter
 		if resting {
-			if err := c.rest(ctx, t); err != nil {
+			if err := c.releaseIdleResources(ctx, t); err != nil {
 				return 0, err
 			}
 		}
-		wait, err := c.pause(l, resting, p, t)
+		wait, err := c.nextPollDelay(l, resting, p, t)
 		if err != nil {
 			return 0, err
 		}
@@ -127,10 +127,10 @@ func (c *Capture) untilRest(ctx context.Context, t *filewatch.Target, timer *tim
 			return 0, context.Cause(ctx)
 		case <-timer.C:
 		case <-t.C:
-			p.told()
+			p.noteEvent()
 			// Under load, poll at most once per interval.
 			if l.captured {
-				timer.Reset(time.Until(p.lastLook.Add(p.interval)))
+				timer.Reset(time.Until(p.lastPoll.Add(p.interval)))
 				select {
 				case <-ctx.Done():
 					return 0, context.Cause(ctx)
@@ -142,43 +142,43 @@ func (c *Capture) untilRest(ctx context.Context, t *filewatch.Target, timer *tim
 }
 
 // pollOnce acquires c.sem, captures new commits, and keeps the WAL short.
-func (c *Capture) lookOnce(ctx context.Context, t *filewatch.Target) (look, error) {
-	if err := c.take(ctx); err != nil {
-		return look{}, err
+func (c *Capture) pollOnce(ctx context.Context, t *filewatch.Target) (pollResult, error) {
+	if err := c.acquire(ctx); err != nil {
+		return pollResult{}, err
 	}
-	defer c.give()
-	l, err := c.lookLocked(ctx)
+	defer c.release()
+	l, err := c.pollLocked(ctx)
 	if errors.Is(err, sqlitedb.ErrTornIndex) {
-		return look{behind: true}, c.db.Recover(ctx)
+		return pollResult{behind: true}, c.db.Recover(ctx)
 	}
 	if err != nil {
 		return l, err
 	}
-	c.load.looked(l.idle)
-	if l.idle && time.Since(c.quiet.at) >= c.cfg.Poll {
-		err = c.intactLocked(ctx, l.header)
+	c.load.notePoll(l.idle)
+	if l.idle && time.Since(c.lastFileState.at) >= c.cfg.Poll {
+		err = c.verifyFileLocked(ctx, l.header)
 	}
-	if err = errors.Join(err, c.cutLocked(ctx, l.header)); err != nil {
+	if err = errors.Join(err, c.shrinkWALLocked(ctx, l.header)); err != nil {
 		return l, err
 	}
-	if err := c.spareLoadLocked(l.header.MaxFrame); err != nil || l.idle {
+	if err := c.holdCheckpointsLocked(l.header.MaxFrame); err != nil || l.idle {
 		return l, err
 	}
 	if err := c.shortenLocked(ctx, l.header, t); err != nil {
-		return look{}, err
+		return pollResult{}, err
 	}
-	l.unsettled = !c.hold.mayRestart() && c.db.Index().Backfill() == c.at.frame
+	l.restartBlocked = !c.hold.mayRestart() && c.db.Index().Backfill() == c.at.frame
 	return l, nil
 }
 
 // releaseIdleResources frees the resources that an idle database does not need, unless there is new
 // activity. If frames remain uncopied, it starts a checkpoint instead, so that capture can switch to read
 // lock 0 before the next call.
-func (c *Capture) rest(ctx context.Context, t *filewatch.Target) error {
-	if err := c.take(ctx); err != nil {
+func (c *Capture) releaseIdleResources(ctx context.Context, t *filewatch.Target) error {
+	if err := c.acquire(ctx); err != nil {
 		return err
 	}
-	defer c.give()
+	defer c.release()
 	h, ok := c.db.Index().Header()
 	if !ok || pointAt(h) != c.at || c.pending != nil {
 		return nil
@@ -201,21 +201,21 @@ func (c *Capture) rest(ctx context.Context, t *filewatch.Target) error {
 		c.mu.stats.Rests++
 		c.mu.Unlock()
 	}
-	c.reader.rest()
+	c.reader.releaseBuffers()
 	c.update = new(pagesum.Update)
 	return err
 }
 
 // pollLocked calls stepLocked if there is work to do, and otherwise only checks the database file.
-func (c *Capture) lookLocked(ctx context.Context) (look, error) {
+func (c *Capture) pollLocked(ctx context.Context) (pollResult, error) {
 	h, ok := c.db.Index().Header()
 	copied := c.db.Index().Backfill()
 	if ok && c.hold != nil && pointAt(h) == c.at && c.pending == nil && !c.unsealed &&
 		c.hold.isBest(copied == h.MaxFrame) {
 		if err := c.checkFileLocked(ctx, h); err != nil {
-			return look{}, err
+			return pollResult{}, err
 		}
-		return look{header: h, copied: copied, idle: true}, nil
+		return pollResult{header: h, copied: copied, idle: true}, nil
 	}
 	return c.stepLocked(ctx)
 }
@@ -223,7 +223,7 @@ func (c *Capture) lookLocked(ctx context.Context) (look, error) {
 // awaitCopied spins until an application's checkpoint of a long, fully captured WAL completes, and then
 // immediately allows the WAL to restart. If that moment is missed, the application's next commit adds
 // frames and triggers another checkpoint.
-func (c *Capture) awaitCopied(ctx context.Context, l look, t *filewatch.Target) error {
+func (c *Capture) awaitCopied(ctx context.Context, l pollResult, t *filewatch.Target) error {
 	if l.header.MaxFrame < longWAL || l.copied == l.header.MaxFrame || l.header == c.awaited || runtime.NumCPU() == 1 {
 		return nil
 	}
@@ -244,22 +244,22 @@ func (c *Capture) awaitCopied(ctx context.Context, l look, t *filewatch.Target) 
 			yield()
 			continue
 		}
-		if done, err := c.tryLoosen(ctx, l.header); done || err != nil {
+		if done, err := c.tryAllowRestart(ctx, l.header); done || err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (c *Capture) tryLoosen(ctx context.Context, h sqlitefile.IndexHeader) (bool, error) {
-	if err := c.take(ctx); err != nil {
+func (c *Capture) tryAllowRestart(ctx context.Context, h sqlitefile.IndexHeader) (bool, error) {
+	if err := c.acquire(ctx); err != nil {
 		return false, err
 	}
-	defer c.give()
+	defer c.release()
 	if c.hold == nil || pointAt(h) != c.at || c.pending != nil {
 		return true, nil
 	}
-	return c.hold.letRestart(h)
+	return c.hold.allowRestart(h)
 }
 
 // yield gives up the processor to other goroutines and other threads.
@@ -269,24 +269,24 @@ func yield() {
 }
 
 // nextPollDelay returns how long to wait for a notification before polling again.
-func (c *Capture) pause(l look, resting bool, p *pace, t *filewatch.Target) (time.Duration, error) {
+func (c *Capture) nextPollDelay(l pollResult, resting bool, p *pacer, t *filewatch.Target) (time.Duration, error) {
 	wait := p.poll
 	switch {
 	case resting:
-		wait *= restingPolls
+		wait *= idlePollFactor
 	case l.idle:
-		wait = min(wait, max(c.cfg.RestAfter-time.Since(p.since), c.cfg.Interval))
+		wait = min(wait, max(c.cfg.RestAfter-time.Since(p.lastActivity), c.cfg.Interval))
 	}
 	if l.behind {
 		wait = p.interval
 	}
-	if l.unsettled {
-		wait = min(wait, max(p.soon(latestOther), p.interval/4))
+	if l.restartBlocked {
+		wait = min(wait, max(p.retryDelay(maxCheckpointDelay), p.interval/4))
 	}
-	if p.loaded() {
+	if p.underLoad() {
 		return min(wait, p.interval), nil
 	}
-	wait, err := c.pauseUnderWay(l, p, wait)
+	wait, err := c.inProgressDelay(l, p, wait)
 	if err != nil {
 		return 0, err
 	}
@@ -294,35 +294,35 @@ func (c *Capture) pause(l look, resting bool, p *pace, t *filewatch.Target) (tim
 		return wait, nil
 	}
 	if p.unwatched {
-		return min(wait, unwatched), nil
+		return min(wait, unwatchedPoll), nil
 	}
 	return min(wait, max(time.Until(p.lastArm.Add(p.interval)), 0)), nil
 }
 
 // inProgressDelay returns wait, or a shorter delay if a writer or checkpointer is about to update the
 // wal-index, which causes no notification.
-func (c *Capture) pauseUnderWay(l look, p *pace, wait time.Duration) (time.Duration, error) {
+func (c *Capture) inProgressDelay(l pollResult, p *pacer, wait time.Duration) (time.Duration, error) {
 	// Check even after a capture. The next commit's frames may have been written before the watch was armed,
 	// and its header update causes no notification.
-	writing, err := c.busy(sqlitefile.LockWrite, true)
+	writing, err := c.lockHeld(sqlitefile.LockWrite, true)
 	if err != nil {
 		return 0, err
 	}
 	if writing && l.captured {
 		wait = min(wait, p.interval)
 	} else if writing {
-		wait = min(wait, p.soon(latestWriter))
+		wait = min(wait, p.retryDelay(maxWriterDelay))
 	}
 	copying, err := c.copying(l.copied != l.header.MaxFrame || l.captured)
 	if err != nil {
 		return 0, err
 	}
 	if copying {
-		wait = min(wait, max(p.soon(latestOther), p.interval/4))
+		wait = min(wait, max(p.retryDelay(maxCheckpointDelay), p.interval/4))
 	}
 	// A process that released its lock after the poll has already updated the wal-index.
 	if h, ok := c.db.Index().Header(); !ok || h != l.header || c.db.Index().Backfill() != l.copied {
-		wait = min(wait, max(p.soon(latestOther), soonest))
+		wait = min(wait, max(p.retryDelay(maxCheckpointDelay), minPollDelay))
 		if l.captured {
 			wait = p.interval
 		}
@@ -333,12 +333,12 @@ func (c *Capture) pauseUnderWay(l look, p *pace, wait time.Duration) (time.Durat
 // copying reports whether a checkpoint is running. It returns false without checking if matters is false or
 // if we hold the checkpoint lock, because our own checkpoints wake the loop when they finish.
 func (c *Capture) copying(matters bool) (bool, error) {
-	return c.busy(sqlitefile.LockCheckpoint, matters && !c.db.HoldsCheckpoints())
+	return c.lockHeld(sqlitefile.LockCheckpoint, matters && !c.db.HoldsCheckpoints())
 }
 
 // lockHeld reports whether the given wal-index lock is held. It returns false without checking if matters
 // is false.
-func (c *Capture) busy(lock int64, matters bool) (bool, error) {
+func (c *Capture) lockHeld(lock int64, matters bool) (bool, error) {
 	if !matters {
 		return false, nil
 	}
@@ -348,11 +348,11 @@ func (c *Capture) busy(lock int64, matters bool) (bool, error) {
 
 // checkPath verifies that the path still refers to the open file and that the WAL matches its index. It
 // checks after a rename or unlink event, and otherwise once per Config.Poll.
-func (c *Capture) checkName(t *filewatch.Target, p *pace) error {
-	if !t.TakeMoved() && time.Since(p.lastName) < c.cfg.Poll {
+func (c *Capture) checkPath(t *filewatch.Target, p *pacer) error {
+	if !t.TakeMoved() && time.Since(p.lastPathCheck) < c.cfg.Poll {
 		return nil
 	}
-	p.lastName = time.Now()
+	p.lastPathCheck = time.Now()
 	replaced, err := c.db.Replaced()
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -380,11 +380,11 @@ func (c *Capture) checkFileLocked(ctx context.Context, h sqlitefile.IndexHeader)
 	if !c.hold.mayRestart() || c.table.PageCount() == 0 || c.db.Index().Backfill() != h.MaxFrame {
 		return nil
 	}
-	if err := c.intactLocked(ctx, h); err != nil {
+	if err := c.verifyFileLocked(ctx, h); err != nil {
 		return err
 	}
 	data := c.reader.buffer()
-	if err := readImage(c.db, ref{no: 1}, data); err != nil {
+	if err := readImage(c.db, pageRef{no: 1}, data); err != nil {
 		return err
 	}
 	if now, ok := c.db.Index().Header(); !ok || now != h {

@@ -17,7 +17,7 @@ type Difference struct {
 
 	snapshot *sqlitedb.Snapshot
 	table    *pagesum.Table
-	pages    []ref
+	pages    []pageRef
 }
 
 // Scan compares every page of a snapshot with the table, in file order. It keeps only the number and
@@ -42,7 +42,7 @@ func Scan(ctx context.Context, s *sqlitedb.Snapshot, table *pagesum.Table) (*Dif
 			return nil, context.Cause(ctx)
 		}
 		if sum := pagesum.Page(p.No, p.Data); sum != table.Get(p.No) {
-			d.pages = append(d.pages, ref{no: p.No, sum: sum})
+			d.pages = append(d.pages, pageRef{no: p.No, sum: sum})
 		}
 	}
 	return d, nil

@@ -23,7 +23,7 @@ import (
 
 // runUntilError calls run, closes the capture, and returns run's error. It fails the test if run takes 20
 // seconds.
-func ended(t *testing.T, c *capture.Capture, run func(context.Context) error) error {
+func runUntilError(t *testing.T, c *capture.Capture, run func(context.Context) error) error {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
@@ -38,9 +38,9 @@ func ended(t *testing.T, c *capture.Capture, run func(context.Context) error) er
 }
 
 // newRebasedFixture returns a fixture whose Capture is rebased but not running.
-func started(t *testing.T, change func(*capture.Config)) *world {
-	w := newWorld(t, newDatabase(t))
-	w.make(change)
+func newRebasedFixture(t *testing.T, change func(*capture.Config)) *fixture {
+	w := newFixture(t, newDatabase(t))
+	w.newCapture(change)
 	if _, err := w.c.Rebase(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -49,7 +49,7 @@ func started(t *testing.T, change func(*capture.Config)) *world {
 
 // When the Sink fails, capture does not advance, and ships the same commits again.
 func TestSinkFails(t *testing.T) {
-	w := started(t, nil)
+	w := newRebasedFixture(t, nil)
 	before, table, broken := w.c.Position(), w.table.Checksum(), errors.New("the disk is full")
 	var refused []walstream.Header
 	w.oracle.fail = func(x *walstream.Txn) error {
@@ -82,26 +82,26 @@ func TestSinkFails(t *testing.T) {
 // A blocked Sink does not block the application, and no commit is lost even if the application checkpoints
 // meanwhile.
 func TestSinkBlocks(t *testing.T) {
-	w := started(t, nil)
-	let := make(chan struct{})
-	w.oracle.fail = func(*walstream.Txn) error { <-let; return nil }
+	w := newRebasedFixture(t, nil)
+	unblock := make(chan struct{})
+	w.oracle.fail = func(*walstream.Txn) error { <-unblock; return nil }
 	w.run()
 	r := startApp(t, appSpec{Path: w.path, Workload: "mixed", Txns: 200, Seed: newSeed(t), Auto: 20})()
-	close(let)
+	close(unblock)
 	w.finish(r.IDs)
 }
 
 // Resume does not mistake an application's concurrent checkpoints for writes that bypass SQLite.
 func TestResumeUnderLoad(t *testing.T) {
-	w := newWorld(t, newDatabase(t))
-	w.begin(nil)
+	w := newFixture(t, newDatabase(t))
+	w.start(nil)
 	wait := startApp(t, appSpec{Path: w.path, Workload: "mixed", Seed: newSeed(t), Auto: 5})
-	w.commits()
+	w.awaitCommits()
 	for range scale(100, 2000) {
 		if err := w.stop(); err != nil {
 			t.Fatal(err)
 		}
-		w.make(nil)
+		w.newCapture(nil)
 		err := w.c.Resume(t.Context())
 		if gap := new(capture.Discontinuity); errors.As(err, &gap) {
 			if strings.HasPrefix(gap.What, "page ") {
@@ -119,11 +119,11 @@ func TestResumeUnderLoad(t *testing.T) {
 
 // Resume does not mistake a file that VACUUM shrinks during the sampling for a damaged one.
 func TestResumeDuringVacuum(t *testing.T) {
-	w := newWorld(t, newDatabase(t))
+	w := newFixture(t, newDatabase(t))
 	shell(t, w.path, "insert into t(v) select randomblob(3000) from generate_series(1, 300)", "delete from t", "pragma wal_checkpoint(truncate)")
-	w.begin(func(c *capture.Config) { c.NoCheckpoint = true })
+	w.start(func(c *capture.Config) { c.NoCheckpoint = true })
 	shell(t, w.path, "insert into log values(1)")
-	w.settle()
+	w.awaitCaptured()
 	header, err := w.db.Header(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -137,18 +137,18 @@ func TestResumeDuringVacuum(t *testing.T) {
 	if now, err := w.db.Header(t.Context()); err != nil || now.PageCount >= header.PageCount/2 {
 		t.Fatalf("%d pages, before %d: %v", now.PageCount, header.PageCount, err)
 	}
-	w.make(nil)
+	w.newCapture(nil)
 	if err := capture.Sample(w.c, t.Context(), header); err != nil {
 		t.Error(err)
 	}
-	w.begin(nil)
+	w.start(nil)
 	w.finish([]int64{1})
 }
 
 // A Flush that races with a WAL restart does not lose the first frames of the new WAL.
 func TestFlushAtRestart(t *testing.T) {
-	w := newWorld(t, newDatabase(t))
-	w.begin(nil)
+	w := newFixture(t, newDatabase(t))
+	w.start(nil)
 	// Without fsync the WAL restarts more often.
 	wait := startApp(t, appSpec{Path: w.path, Workload: "small", Sync: "OFF", Auto: 2})
 	ctx, stop := context.WithCancel(t.Context())
@@ -182,14 +182,14 @@ func TestFlushAtRestart(t *testing.T) {
 // If readers use all read marks, capture shares one. Once the readers have finished, it does not block
 // FULL, RESTART or TRUNCATE checkpoints.
 func TestAllMarksInUse(t *testing.T) {
-	w := newWorld(t, newDatabase(t))
-	block, let := w.blocker()
-	w.begin(nil)
+	w := newFixture(t, newDatabase(t))
+	block, unblock := w.sinkBlocker()
+	w.start(nil)
 	shell(t, w.path, "insert into log values(1)", "pragma wal_checkpoint(truncate)")
-	w.settle()
+	w.awaitCaptured()
 	eventually(t, "the WAL may restart", func() bool {
 		_, held, err := sqlitefile.Holder(w.db.Shm(), sqlitefile.LockRead(4))
-		return err == nil && !held && w.behind() == 0
+		return err == nil && !held && w.uncaptured() == 0
 	})
 	block()
 	var readers []*sqlitedb.Conn
@@ -209,8 +209,8 @@ func TestAllMarksInUse(t *testing.T) {
 			t.Fatalf("mark %d is not in use", i)
 		}
 	}
-	let()
-	w.settle()
+	unblock()
+	w.awaitCaptured()
 	for _, c := range readers {
 		if err := c.Close(); err != nil {
 			t.Fatal(err)
@@ -227,8 +227,8 @@ func TestAllMarksInUse(t *testing.T) {
 // Transactions larger than MemoryBytes are read from the WAL on each iteration, while the application keeps
 // writing.
 func TestLarge(t *testing.T) {
-	w := newWorld(t, newDatabase(t))
-	w.begin(func(c *capture.Config) { c.MemoryBytes = 20000 })
+	w := newFixture(t, newDatabase(t))
+	w.start(func(c *capture.Config) { c.MemoryBytes = 20000 })
 	r := startApp(t, appSpec{Path: w.path, Workload: "mixed", Txns: scale(100, 1000), Seed: newSeed(t), Checkpoints: 9})()
 	w.finish(r.IDs)
 }
@@ -236,8 +236,8 @@ func TestLarge(t *testing.T) {
 // A long-running reader does not prevent capture, and the WAL shrinks after the reader finishes.
 func TestForeignReader(t *testing.T) {
 	path := newDatabase(t)
-	w := newWorld(t, path)
-	w.begin(func(c *capture.Config) { c.CheckpointFrames, c.ForceFrames = 50, 200 })
+	w := newFixture(t, path)
+	w.start(func(c *capture.Config) { c.CheckpointFrames, c.ForceFrames = 50, 200 })
 	reader, err := w.db.Conn(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -247,7 +247,7 @@ func TestForeignReader(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := startApp(t, appSpec{Path: path, Workload: "small", Txns: 2000, Auto: -1})()
-	w.settle()
+	w.awaitCaptured()
 	if n := w.c.Stats().WALFrames; n < 2000 {
 		t.Errorf("the WAL has %d frames although a reader holds it", n)
 	}
@@ -276,8 +276,8 @@ func TestReplaced(t *testing.T) {
 		{"WAL removed", func(_ *testing.T, path string) error { return os.Remove(path + "-wal") }, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			w := started(t, nil)
-			err := ended(t, w.c, func(ctx context.Context) error {
+			w := newRebasedFixture(t, nil)
+			err := runUntilError(t, w.c, func(ctx context.Context) error {
 				go func() {
 					// Run must notice the change whether it happens before or after Run starts.
 					if err := c.do(t, w.path); err != nil {
@@ -295,15 +295,15 @@ func TestReplaced(t *testing.T) {
 
 // Run detects content written to the file without SQLite, and Rebase captures it.
 func TestRewritten(t *testing.T) {
-	w := started(t, func(c *capture.Config) { c.Poll = time.Hour })
+	w := newRebasedFixture(t, func(c *capture.Config) { c.Poll = time.Hour })
 	other := newDatabase(t)
 	shell(t, other, "create table other(a)", "pragma wal_checkpoint(truncate)")
 	copied := make(chan struct{})
-	err := ended(t, w.c, func(ctx context.Context) error {
+	err := runUntilError(t, w.c, func(ctx context.Context) error {
 		go func() {
 			defer close(copied)
 			shell(t, w.path, "insert into t(v) values(1)")
-			w.settle()
+			w.awaitCaptured()
 			shell(t, w.path, "pragma wal_checkpoint(truncate)")
 			// Copy in a separate process, because closing the file in this one would drop its POSIX locks.
 			if out, err := exec.Command("cp", other, w.path).CombinedOutput(); err != nil {
@@ -321,7 +321,7 @@ func TestRewritten(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.openDB()
-	w.make(nil)
+	w.newCapture(nil)
 	if n, err := w.c.Rebase(t.Context()); err != nil || n == 0 {
 		t.Fatalf("rebase: %d pages, %v", n, err)
 	}
@@ -331,17 +331,17 @@ func TestRewritten(t *testing.T) {
 
 // A new primary term continues with its own epoch and no gap in the TXIDs.
 func TestNextEpoch(t *testing.T) {
-	w := newWorld(t, newDatabase(t))
-	w.begin(nil)
+	w := newFixture(t, newDatabase(t))
+	w.start(nil)
 	shell(t, w.path, "insert into log values(1)")
-	w.settle()
+	w.awaitCaptured()
 	if err := w.stop(); err != nil {
 		t.Fatal(err)
 	}
 	shell(t, w.path, "insert into log values(2)")
 	last := w.oracle.position()
-	w.begin(func(c *capture.Config) { c.Epoch = 7 })
-	w.settle()
+	w.start(func(c *capture.Config) { c.Epoch = 7 })
+	w.awaitCaptured()
 	if p := w.oracle.position(); p.Epoch != 7 || p.TXID != last.TXID+1 {
 		t.Errorf("at %s after %s", p, last)
 	}
@@ -363,10 +363,10 @@ func TestManyDatabases(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	var worlds []*world
+	var worlds []*fixture
 	for range 10 {
-		w := newWorld(t, newDatabase(t))
-		w.begin(func(c *capture.Config) { c.Watcher, c.Poll = watcher, time.Hour })
+		w := newFixture(t, newDatabase(t))
+		w.start(func(c *capture.Config) { c.Watcher, c.Poll = watcher, time.Hour })
 		worlds = append(worlds, w)
 	}
 	for i := range 3 {
@@ -381,8 +381,8 @@ func TestManyDatabases(t *testing.T) {
 
 // New rejects an invalid Config, and Run fails before Resume.
 func TestMisuse(t *testing.T) {
-	w := newWorld(t, newDatabase(t))
-	w.make(nil)
+	w := newFixture(t, newDatabase(t))
+	w.newCapture(nil)
 	if err := w.c.Run(t.Context()); !errors.Is(err, capture.ErrNotResumed) {
 		t.Errorf("Run: %v", err)
 	}
@@ -404,7 +404,7 @@ func TestMisuse(t *testing.T) {
 // Run fails if any field of the last frame header disagrees with the wal-index.
 func TestDamagedFrames(t *testing.T) {
 	for _, at := range []int64{0, 4, 8, 16} { // page number, commit, salt, checksum
-		w := started(t, nil)
+		w := newRebasedFixture(t, nil)
 		shell(t, w.path, "insert into log values(1)", "insert into log values(2)")
 		h, ok := w.db.Index().Header()
 		if !ok {
@@ -423,7 +423,7 @@ func TestDamagedFrames(t *testing.T) {
 		if _, err := w.db.Wal().WriteAt(b[:], off); err != nil {
 			t.Fatal(err)
 		}
-		err := ended(t, w.c, w.c.Run)
+		err := runUntilError(t, w.c, w.c.Run)
 		if err == nil || !strings.Contains(err.Error(), "wal-index says") {
 			t.Errorf("byte %d of the frame header changed: Run: %v", at, err)
 		}
@@ -433,7 +433,7 @@ func TestDamagedFrames(t *testing.T) {
 // If another file is moved over the database while the old WAL remains, new commits are based on a mixture
 // of both and are never shipped.
 func TestMixtureIsNotShipped(t *testing.T) {
-	w := started(t, nil)
+	w := newRebasedFixture(t, nil)
 	before := w.c.Position()
 	copyFile(t, newDatabase(t), w.path+".new")
 	if err := os.Rename(w.path+".new", w.path); err != nil {

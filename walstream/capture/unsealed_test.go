@@ -20,7 +20,7 @@ import (
 
 // unsealedSQL opens a transaction whose frames SQLite up to 3.49 writes without checksums. It does not
 // commit.
-const unsealing = `pragma cache_size=10; begin immediate; savepoint s;
+const unsealedSQL = `pragma cache_size=10; begin immediate; savepoint s;
 with recursive n(i) as (select 1 union all select i+1 from n where i<100) insert into t(v) select randomblob(900) from n;
 update t set v=randomblob(900) where k>60; rollback to s; release s; insert into log values(1);
 `
@@ -64,7 +64,7 @@ func openShell(t *testing.T, path string) (run func(sql string), kill func()) {
 }
 
 // recoveredRows returns the IDs in the log table that survive WAL recovery without the wal-index.
-func recovered(t *testing.T, path string) string {
+func recoveredRows(t *testing.T, path string) string {
 	t.Helper()
 	copied := filepath.Join(t.TempDir(), "copy.db")
 	// copy in a subprocess; closing the files here would drop SQLite's locks
@@ -77,7 +77,7 @@ func recovered(t *testing.T, path string) string {
 }
 
 // hasLockWaiter reports whether a process is waiting for a lock on the -shm file.
-func (w *world) queued() bool {
+func (w *fixture) hasLockWaiter() bool {
 	st, err := w.db.Shm().Stat()
 	if err != nil {
 		w.t.Fatal(err)
@@ -95,7 +95,7 @@ func (w *world) queued() bool {
 }
 
 // requireUnsealed skips the test if this version of SQLite wrote all frame checksums.
-func (w *world) needUnsealed() {
+func (w *fixture) requireUnsealed() {
 	w.t.Helper()
 	h, err := w.db.Header(w.t.Context())
 	if err != nil {
@@ -110,9 +110,9 @@ func (w *world) needUnsealed() {
 // first.
 func TestSnapshotReadsUnsealedFirst(t *testing.T) {
 	t.Parallel()
-	w := started(t, func(c *capture.Config) { c.Interval = time.Hour }) // no polling while Snapshot waits
+	w := newRebasedFixture(t, func(c *capture.Config) { c.Interval = time.Hour }) // no polling while Snapshot waits
 	run, kill := openShell(t, w.path)
-	run(unsealing)
+	run(unsealedSQL)
 	done := make(chan error, 1)
 	go func() {
 		s, _, _, err := w.c.Snapshot(t.Context())
@@ -121,17 +121,17 @@ func TestSnapshotReadsUnsealedFirst(t *testing.T) {
 		}
 		done <- err
 	}()
-	eventually(t, "the snapshot waits for it", w.queued)
+	eventually(t, "the snapshot waits for it", w.hasLockWaiter)
 	run("commit;")
 	if err := <-done; err != nil {
 		t.Fatal(err)
 	}
-	w.needUnsealed()
+	w.requireUnsealed()
 	kill()
 	if err := w.c.Close(); err != nil { // everything is shipped, so only Close can trigger the reseal
 		t.Fatal(err)
 	}
-	if got := recovered(t, w.path); got != "1" {
+	if got := recoveredRows(t, w.path); got != "1" {
 		t.Errorf("without the wal-index the log has the rows %q, want 1", got)
 	}
 }
@@ -140,24 +140,24 @@ func TestSnapshotReadsUnsealedFirst(t *testing.T) {
 // Flush does not succeed before that.
 func TestUnsealedBeforeCapture(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, newDatabase(t))
+	w := newFixture(t, newDatabase(t))
 	run, kill := openShell(t, w.path)
-	run("insert into log values(0);" + unsealing + "commit;") // recovery would find only the first commit
-	w.needUnsealed()
-	w.begin(func(c *capture.Config) { c.Poll, c.RestAfter = 10*time.Millisecond, time.Hour })
+	run("insert into log values(0);" + unsealedSQL + "commit;") // recovery would find only the first commit
+	w.requireUnsealed()
+	w.start(func(c *capture.Config) { c.Poll, c.RestAfter = 10*time.Millisecond, time.Hour })
 	if _, err := w.c.Flush(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if got := recovered(t, w.path); got != "0,1" {
+	if got := recoveredRows(t, w.path); got != "0,1" {
 		t.Errorf("without the wal-index the log has the rows %q, want 0,1", got)
 	}
-	run(strings.ReplaceAll(unsealing, "values(1)", "values(2)") + "commit; begin immediate;")
+	run(strings.ReplaceAll(unsealedSQL, "values(1)", "values(2)") + "commit; begin immediate;")
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
-	if _, err := w.c.Flush(ctx); !errors.Is(err, context.DeadlineExceeded) && recovered(t, w.path) != "0,1,2" {
+	if _, err := w.c.Flush(ctx); !errors.Is(err, context.DeadlineExceeded) && recoveredRows(t, w.path) != "0,1,2" {
 		t.Errorf("flushed, though without the wal-index a commit is lost: %v", err)
 	}
 	kill()
-	eventually(t, "checksums", func() bool { return recovered(t, w.path) == "0,1,2" })
+	eventually(t, "checksums", func() bool { return recoveredRows(t, w.path) == "0,1,2" })
 	w.finish([]int64{0, 1, 2})
 }

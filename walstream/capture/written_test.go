@@ -23,7 +23,7 @@ func TestOlderCopyPutBack(t *testing.T) {
 		commit string
 		built  bool // the commit modifies one of them
 	}{{1, other, false}, {3, other, false}, {1, "update t set v=v||'!'", true}} {
-		w := newWorld(t, newDatabase(t))
+		w := newFixture(t, newDatabase(t))
 		shell(t, w.path, "create table u1(v)", "create table u2(v)", "create table big(v)", "insert into big values(zeroblob(100000))", "insert into u1 values(1)", "insert into u2 values(1)", "pragma wal_checkpoint(truncate)")
 		copy := func(from, to string) {
 			if out, err := exec.Command("cp", from, to).CombinedOutput(); err != nil {
@@ -32,11 +32,11 @@ func TestOlderCopyPutBack(t *testing.T) {
 		}
 		copy(w.path, w.path+".old")
 		shell(t, w.path, []string{"update t set v='later'", "update u1 set v=2", "update u2 set v=2"}[:file.pages]...)
-		w.begin(func(c *capture.Config) { c.Poll = time.Hour })
+		w.start(func(c *capture.Config) { c.Poll = time.Hour })
 		if err := w.stop(); err != nil {
 			t.Fatal(err)
 		}
-		w.make(nil)
+		w.newCapture(nil)
 		if err := w.c.Resume(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -77,16 +77,16 @@ func TestWrittenOverInUse(t *testing.T) {
 	other := newDatabase(t)
 	shell(t, other, "create table other(a)", "insert into t(v) values('other')", "pragma wal_checkpoint(truncate)")
 	for _, commit := range []string{"insert into log values(1)", "create table late(a)"} {
-		w := newWorld(t, newDatabase(t))
+		w := newFixture(t, newDatabase(t))
 		shell(t, w.path, "create table more(a)", "insert into more values(1)", "pragma wal_checkpoint(truncate)")
-		w.make(func(c *capture.Config) { c.Poll, c.NoCheckpoint = 10*time.Millisecond, true })
+		w.newCapture(func(c *capture.Config) { c.Poll, c.NoCheckpoint = 10*time.Millisecond, true })
 		if _, err := w.c.Rebase(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		err := ended(t, w.c, func(ctx context.Context) error {
+		err := runUntilError(t, w.c, func(ctx context.Context) error {
 			go func() {
 				shell(t, w.path, commit) // leaves a frame in the WAL
-				w.settle()
+				w.awaitCaptured()
 				if out, err := exec.Command("cp", other, w.path).CombinedOutput(); err != nil {
 					t.Errorf("cp: %v: %s", err, out)
 				}
@@ -102,7 +102,7 @@ func TestWrittenOverInUse(t *testing.T) {
 // A commit based on an outdated page is not captured even if the WAL is only partly checkpointed.
 func TestOlderPageIsBuiltOn(t *testing.T) {
 	for _, commit := range []string{"insert into log values(3)", "insert into t(v) values('later')"} {
-		w := newWorld(t, newDatabase(t))
+		w := newFixture(t, newDatabase(t))
 		shell(t, w.path, "create table big(v)", "insert into big values(zeroblob(100000))", "insert into log values(1)", "pragma wal_checkpoint(truncate)")
 		run := func(name string, args ...string) {
 			t.Helper()
@@ -112,7 +112,7 @@ func TestOlderPageIsBuiltOn(t *testing.T) {
 		}
 		run("cp", w.path, w.path+".old")
 		shell(t, w.path, "insert into log values(2)", "pragma wal_checkpoint(truncate)")
-		w.make(func(c *capture.Config) { c.Poll, c.NoCheckpoint = time.Hour, true })
+		w.newCapture(func(c *capture.Config) { c.Poll, c.NoCheckpoint = time.Hour, true })
 		if _, err := w.c.Rebase(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -139,14 +139,14 @@ func TestOlderPageIsBuiltOn(t *testing.T) {
 // A checkpoint just before the overwrite explains the change in the file's timestamps. A commit based on an
 // outdated page is still not captured.
 func TestOlderPageAfterCheckpoint(t *testing.T) {
-	w := newWorld(t, newDatabase(t))
+	w := newFixture(t, newDatabase(t))
 	shell(t, w.path, "insert into log values(1)", "pragma wal_checkpoint(truncate)")
 	older, err := exec.Command("cat", w.path).Output()
 	if err != nil {
 		t.Fatal(err)
 	}
 	shell(t, w.path, "insert into log values(2)", "pragma wal_checkpoint(truncate)")
-	w.make(func(c *capture.Config) { c.Poll, c.NoCheckpoint = time.Hour, true })
+	w.newCapture(func(c *capture.Config) { c.Poll, c.NoCheckpoint = time.Hour, true })
 	if _, err := w.c.Rebase(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -172,8 +172,8 @@ func TestOlderPageAfterCheckpoint(t *testing.T) {
 
 // A -wal file inflated by one large transaction shrinks again while the application keeps writing.
 func TestLongWALIsCut(t *testing.T) {
-	w := newWorld(t, newDatabase(t))
-	w.begin(func(c *capture.Config) { c.Poll = 20 * time.Millisecond })
+	w := newFixture(t, newDatabase(t))
+	w.start(func(c *capture.Config) { c.Poll = 20 * time.Millisecond })
 	shell(t, w.path, "create table big(v)", "insert into big values(zeroblob(20000000))", "drop table big")
 	if size, err := w.db.WALBytes(); err != nil || size < 20_000_000 {
 		t.Fatalf("the WAL has %d bytes: %v", size, err)
@@ -191,12 +191,12 @@ func TestLongWALIsCut(t *testing.T) {
 // Commits that SQLite up to 3.49 writes without checksums are captured, and survive after the last
 // connection closes.
 func TestCommitsWithoutChecksums(t *testing.T) {
-	w := newWorld(t, newDatabase(t))
-	w.begin(nil)
+	w := newFixture(t, newDatabase(t))
+	w.start(nil)
 	shell(t, w.path, "pragma cache_size=10", "begin immediate", "savepoint s",
 		"with recursive n(i) as (select 1 union all select i+1 from n where i<100) insert into t(v) select randomblob(900) from n",
 		"update t set v=randomblob(900) where k>60", "rollback to s", "release s", "insert into log values(1)", "commit")
-	w.settle()
+	w.awaitCaptured()
 	shell(t, w.path, "insert into log values(2)")
 	w.finish([]int64{1, 2})
 }

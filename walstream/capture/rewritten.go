@@ -31,13 +31,13 @@ func (r *Rewritten) Error() string {
 func (r *Rewritten) Unwrap() error { return ErrRewritten }
 
 // maxMismatches limits the number of differing pages that are reported.
-const maxWrong = 4096
+const maxMismatches = 4096
 
 // Below samples the main database file and returns the pages that do not match table, the checksum table as
 // of the commit that ends at frame. It compares page 1 and about pages others, evenly spaced. It skips
 // pages that have frames not yet checkpointed, because readers take those from the WAL.
 func Below(ctx context.Context, db *sqlitedb.DB, frame uint32, table *pagesum.Table,
-	pages uint32) (wrong []uint32, err error) {
+	pages uint32) (mismatched []uint32, err error) {
 	conn, err := db.Conn(ctx)
 	if err != nil {
 		return nil, err
@@ -54,11 +54,11 @@ func Below(ctx context.Context, db *sqlitedb.DB, frame uint32, table *pagesum.Ta
 	if err != nil {
 		return nil, err
 	}
-	wrong, err = comparison{db, table, frame}.some(ctx, h, pages, make([]byte, db.PageSize()))
+	mismatched, err = comparison{db, table, frame}.sample(ctx, h, pages, make([]byte, db.PageSize()))
 	if err != nil {
 		return nil, fmt.Errorf("see whether %s was written over: %w", db.Path(), err)
 	}
-	return wrong, nil
+	return mismatched, nil
 }
 
 // comparison compares the pages of a database file with table, their expected checksums as of the given WAL
@@ -70,48 +70,48 @@ type comparison struct {
 }
 
 // sample compares page 1 and about pages others, evenly spaced. buf must be one page long.
-func (s comparison) some(ctx context.Context, h sqlitefile.IndexHeader, pages uint32, buf []byte) ([]uint32, error) {
-	return s.each(ctx, h, 1, max(s.table.PageCount()/max(pages, 1), 1), buf)
+func (s comparison) sample(ctx context.Context, h sqlitefile.IndexHeader, pages uint32, buf []byte) ([]uint32, error) {
+	return s.compare(ctx, h, 1, max(s.table.PageCount()/max(pages, 1), 1), buf)
 }
 
 // compare checks the pages first, first+step, and so on, and returns those that differ.
-func (s comparison) each(ctx context.Context, h sqlitefile.IndexHeader, first, step uint32,
-	buf []byte) (wrong []uint32, err error) {
+func (s comparison) compare(ctx context.Context, h sqlitefile.IndexHeader, first, step uint32,
+	buf []byte) (mismatched []uint32, err error) {
 	count := s.table.PageCount()
 	if h.MaxFrame > 0 {
 		count = min(count, h.PageCount)
 	}
-	looked := 0
-	for next := uint64(first); next <= uint64(count) && len(wrong) < maxWrong; next += uint64(step) {
+	checked := 0
+	for next := uint64(first); next <= uint64(count) && len(mismatched) < maxMismatches; next += uint64(step) {
 		no := uint32(next)
-		if looked++; looked%1024 == 0 && ctx.Err() != nil {
-			return wrong, context.Cause(ctx)
+		if checked++; checked%1024 == 0 && ctx.Err() != nil {
+			return mismatched, context.Cause(ctx)
 		}
 		want := s.table.Get(no)
-		if hidden, err := s.hidden(no, h); err != nil {
-			return wrong, err
+		if hidden, err := s.onlyInWAL(no, h); err != nil {
+			return mismatched, err
 		} else if hidden || want == 0 {
 			continue
 		}
-		if err := readImage(s.db, ref{no: no}, buf); err != nil {
-			return wrong, err
+		if err := readImage(s.db, pageRef{no: no}, buf); err != nil {
+			return mismatched, err
 		}
 		if pagesum.Page(no, buf) == want {
 			continue
 		}
-		changed, err := s.changed(ctx, no)
+		changed, err := s.changedByNewCommit(ctx, no)
 		if err != nil {
-			return wrong, err
+			return mismatched, err
 		}
 		if !changed {
-			wrong = append(wrong, no)
+			mismatched = append(mismatched, no)
 		}
 	}
-	return wrong, nil
+	return mismatched, nil
 }
 
 // onlyInWAL reports whether the newest image of page no has not been checkpointed yet.
-func (s comparison) hidden(no uint32, h sqlitefile.IndexHeader) (bool, error) {
+func (s comparison) onlyInWAL(no uint32, h sqlitefile.IndexHeader) (bool, error) {
 	copied := s.db.Index().Backfill()
 	frame, err := s.db.Index().Lookup(no, h.MaxFrame)
 	return frame > copied, err
@@ -120,7 +120,7 @@ func (s comparison) hidden(no uint32, h sqlitefile.IndexHeader) (bool, error) {
 // changedByNewCommit reports whether an uncaptured commit can explain a difference in page no: a checkpoint
 // may have copied the new image into the file or truncated the page away. Uncaptured commits are always
 // still in the WAL.
-func (s comparison) changed(ctx context.Context, no uint32) (bool, error) {
+func (s comparison) changedByNewCommit(ctx context.Context, no uint32) (bool, error) {
 	now, err := s.db.Header(ctx)
 	if err != nil {
 		return false, err
@@ -128,49 +128,49 @@ func (s comparison) changed(ctx context.Context, no uint32) (bool, error) {
 	if frame, err := s.db.Index().Lookup(no, now.MaxFrame); frame > s.frame || err != nil {
 		return true, err
 	}
-	return cutOff(s.db, no, s.frame, now.MaxFrame)
+	return truncatedAway(s.db, no, s.frame, now.MaxFrame)
 }
 
 // Ignore lets capture continue despite pages that it reported in a [Rewritten]. Commits that are based on
 // such a page are still not captured.
 func (c *Capture) Ignore(ctx context.Context, pages []uint32) error {
-	if err := c.take(ctx); err != nil {
+	if err := c.acquire(ctx); err != nil {
 		return err
 	}
-	defer c.give()
+	defer c.release()
 	c.ignored = append(c.ignored, pages...)
 	return nil
 }
 
 // Ignored returns the pages that were passed to Ignore.
 func (c *Capture) Ignored() []uint32 {
-	c.turn <- struct{}{}
-	defer c.give()
+	c.sem <- struct{}{}
+	defer c.release()
 	return slices.Clone(c.ignored)
 }
 
 // rewrittenLocked returns a [*Rewritten] for the mismatched pages that are not ignored, or nil if there is
 // nothing to report. built means that a commit is already known to be based on a bad page.
-func (c *Capture) rewrittenLocked(ctx context.Context, wrong []uint32, built bool) (err error) {
+func (c *Capture) rewrittenLocked(ctx context.Context, mismatched []uint32, built bool) (err error) {
 	if !built { // such a commit may have arrived during the comparison
-		if built, err = c.builtOnLocked(ctx); err != nil {
+		if built, err = c.commitOnBadPageLocked(ctx); err != nil {
 			return err
 		}
 	}
-	wrong = slices.DeleteFunc(wrong, func(no uint32) bool { return slices.Contains(c.ignored, no) })
-	if len(wrong) == 0 && !built {
+	mismatched = slices.DeleteFunc(mismatched, func(no uint32) bool { return slices.Contains(c.ignored, no) })
+	if len(mismatched) == 0 && !built {
 		return nil
 	}
 	update, buf := c.table.Begin(c.table.PageCount(), nil), c.reader.buffer()
-	for _, no := range wrong {
-		if err := readImage(c.db, ref{no: no}, buf); err != nil {
+	for _, no := range mismatched {
+		if err := readImage(c.db, pageRef{no: no}, buf); err != nil {
 			return err
 		}
 		update.Set(no, pagesum.Page(no, buf))
 	}
-	found := &Rewritten{Pages: wrong, Built: built, Sum: update.Checksum()}
+	found := &Rewritten{Pages: mismatched, Built: built, Sum: update.Checksum()}
 	if built { // remember it, because the next checkpoint destroys the evidence
-		c.built = found
+		c.tainted = found
 	}
 	return found
 }
@@ -178,7 +178,7 @@ func (c *Capture) rewrittenLocked(ctx context.Context, wrong []uint32, built boo
 // commitOnBadPageLocked reports whether an uncaptured commit modified a page that had been overwritten in
 // the database file. For each page in the new frames, it compares the previous image in the file, if that
 // is still there, with the checksum table.
-func (c *Capture) builtOnLocked(ctx context.Context) (bool, error) {
+func (c *Capture) commitOnBadPageLocked(ctx context.Context) (bool, error) {
 	h, err := c.db.Header(ctx)
 	if err != nil {
 		return false, err
@@ -205,13 +205,13 @@ func (c *Capture) builtOnLocked(ctx context.Context) (bool, error) {
 		if index.Attempted() >= frame { // a checkpoint may have copied the new image
 			continue
 		}
-		if err := readImage(c.db, ref{no: no}, buf); err != nil {
+		if err := readImage(c.db, pageRef{no: no}, buf); err != nil {
 			return false, err
 		}
 		if pagesum.Page(no, buf) == want || index.Attempted() >= frame {
 			continue
 		}
-		if cut, err := cutOff(c.db, no, captured, frame); err != nil || !cut {
+		if cut, err := truncatedAway(c.db, no, captured, frame); err != nil || !cut {
 			return err == nil, err
 		}
 	}
@@ -220,7 +220,7 @@ func (c *Capture) builtOnLocked(ctx context.Context) (bool, error) {
 
 // truncatedAway reports whether a commit in the frames (after, last] shrank the database to fewer than no
 // pages, so that a checkpoint may have removed page no from the file.
-func cutOff(db *sqlitedb.DB, no, after, last uint32) (bool, error) {
+func truncatedAway(db *sqlitedb.DB, no, after, last uint32) (bool, error) {
 	for frame := after + 1; frame <= last; frame++ {
 		f, err := frameHeader(db, frame)
 		if err != nil || f.IsCommit() && f.PageCount < no {

@@ -11,7 +11,7 @@ import (
 
 // fileState records the checkpoint progress and the database file's stamp at one moment. If the stamp
 // changes without checkpoint progress, a process has bypassed SQLite.
-type quiet struct {
+type fileState struct {
 	at                  time.Time // when pages were last sampled
 	salt                sqlitefile.Salt
 	attempted, backfill uint32
@@ -20,12 +20,12 @@ type quiet struct {
 
 const (
 	// activeSamplePages is the number of pages sampled once per Config.Poll while the database is active.
-	someInUse = 8
+	activeSamplePages = 8
 	// samplePages is the number of pages sampled by Resume and when the database becomes idle.
 	samplePages = 256
 	// writeSettleTime is how long the file must stay unchanged before an external write, such as cp, is
 	// considered finished.
-	writtenPause = 50 * time.Millisecond
+	writeSettleTime = 50 * time.Millisecond
 )
 
 // verifyFileLocked returns a [*Rewritten] if the database file does not match the captured content. It runs
@@ -34,25 +34,25 @@ const (
 //
 // It always checks the pages that new commits replace, since a checkpoint masks other writes in the file's
 // timestamps. It compares all pages only if there is a sign of an external write.
-func (c *Capture) intactLocked(ctx context.Context, h sqlitefile.IndexHeader) error {
-	if c.built != nil {
-		return c.built
+func (c *Capture) verifyFileLocked(ctx context.Context, h sqlitefile.IndexHeader) error {
+	if c.tainted != nil {
+		return c.tainted
 	}
 	if c.table.PageCount() == 0 {
 		return nil
 	}
-	built, err := c.builtOnLocked(ctx)
+	built, err := c.commitOnBadPageLocked(ctx)
 	if err != nil {
 		return err
 	}
 	pages := comparison{c.db, c.table, c.at.frame}
-	suspect, err := c.suspectLocked(ctx, h, pages)
+	suspect, err := c.detectWriteLocked(ctx, h, pages)
 	if c.suspect = c.suspect || suspect || built; err != nil || !c.suspect {
 		return err
 	}
-	wrong, err := pages.each(ctx, h, 1, 1, c.reader.buffer())
+	mismatched, err := pages.compare(ctx, h, 1, 1, c.reader.buffer())
 	if err == nil {
-		err = c.rewrittenLocked(ctx, wrong, built)
+		err = c.rewrittenLocked(ctx, mismatched, built)
 	}
 	c.suspect = err != nil
 	return err
@@ -61,50 +61,50 @@ func (c *Capture) intactLocked(ctx context.Context, h sqlitefile.IndexHeader) er
 // detectWriteLocked reports whether the database file was written to by something other than a checkpoint.
 // A change of the file's stamp is reported only once. While checkpoints are possible, it also samples a few
 // pages once per Config.Poll.
-func (c *Capture) suspectLocked(ctx context.Context, h sqlitefile.IndexHeader, pages comparison) (bool, error) {
+func (c *Capture) detectWriteLocked(ctx context.Context, h sqlitefile.IndexHeader, pages comparison) (bool, error) {
 	if c.hold.mayRestart() { // read lock 0 prevents all legitimate writes to the file
 		now, err := c.db.Stamp()
 		if err != nil || now == c.hold.file {
 			return false, err
 		}
-		c.hold.file, err = c.written(ctx, now)
+		c.hold.file, err = c.awaitWritesDone(ctx, now)
 		return true, err
 	}
-	last := c.quiet
-	now, err := c.quietNow(h)
+	last := c.lastFileState
+	now, err := c.currentFileState(h)
 	if err != nil {
 		return false, err
 	}
 	// a checkpoint holds its lock but has not copied anything yet
-	if now.file == (sqlitedb.Stamp{}) && now.copiedAs(last) {
+	if now.file == (sqlitedb.Stamp{}) && now.sameCheckpoint(last) {
 		now.file = last.file
 	}
-	due, written := time.Since(last.at) >= c.cfg.Poll, now.written(last)
+	due, written := time.Since(last.at) >= c.cfg.Poll, now.writtenSince(last)
 	if !due {
 		now.at = last.at
 	}
-	if c.quiet = now; written || !due {
+	if c.lastFileState = now; written || !due {
 		return written, nil
 	}
-	step := max(c.table.PageCount()/someInUse, 1)
-	some, err := pages.each(ctx, h, 1+rand.Uint32N(step), step, c.reader.buffer())
+	step := max(c.table.PageCount()/activeSamplePages, 1)
+	some, err := pages.compare(ctx, h, 1+rand.Uint32N(step), step, c.reader.buffer())
 	return len(some) > 0, err
 }
 
 // writtenSince reports whether the file changed between since and q without any checkpoint progress.
-func (q quiet) written(since quiet) bool {
-	return q.file != since.file && q.copiedAs(since) && since.file != (sqlitedb.Stamp{})
+func (q fileState) writtenSince(since fileState) bool {
+	return q.file != since.file && q.sameCheckpoint(since) && since.file != (sqlitedb.Stamp{})
 }
 
 // sameCheckpoint reports whether q and other have the same checkpoint progress.
-func (q quiet) copiedAs(other quiet) bool {
+func (q fileState) sameCheckpoint(other fileState) bool {
 	return q.salt == other.salt && q.attempted == other.attempted && q.backfill == other.backfill
 }
 
 // currentFileState returns the current state. Its stamp is zero if a checkpoint is in progress.
-func (c *Capture) quietNow(h sqlitefile.IndexHeader) (quiet, error) {
+func (c *Capture) currentFileState(h sqlitefile.IndexHeader) (fileState, error) {
 	index := c.db.Index()
-	now := quiet{at: time.Now(), salt: h.Salt, attempted: index.Attempted(), backfill: index.Backfill()}
+	now := fileState{at: time.Now(), salt: h.Salt, attempted: index.Attempted(), backfill: index.Backfill()}
 	file, err := c.db.Stamp()
 	if err != nil {
 		return now, err
@@ -121,10 +121,10 @@ func (c *Capture) quietNow(h sqlitefile.IndexHeader) (quiet, error) {
 
 // awaitWritesDone waits until the database file has been unchanged for writeSettleTime, so that a running
 // cp can finish, and returns the final stamp.
-func (c *Capture) written(ctx context.Context, last sqlitedb.Stamp) (sqlitedb.Stamp, error) {
+func (c *Capture) awaitWritesDone(ctx context.Context, last sqlitedb.Stamp) (sqlitedb.Stamp, error) {
 	for {
 		select {
-		case <-time.After(writtenPause):
+		case <-time.After(writeSettleTime):
 		case <-ctx.Done():
 			return last, context.Cause(ctx)
 		}
@@ -139,10 +139,10 @@ func (c *Capture) written(ctx context.Context, last sqlitedb.Stamp) (sqlitedb.St
 // sampleLocked verifies a sample of samplePages pages. It runs in Resume and after a busy period has been
 // checkpointed, to find external writes that were too small for the checks during that period.
 func (c *Capture) sampleLocked(ctx context.Context, h sqlitefile.IndexHeader) error {
-	wrong, err := comparison{c.db, c.table, c.at.frame}.some(ctx, h, samplePages, c.reader.buffer())
-	if err != nil || len(wrong) == 0 {
+	mismatched, err := comparison{c.db, c.table, c.at.frame}.sample(ctx, h, samplePages, c.reader.buffer())
+	if err != nil || len(mismatched) == 0 {
 		return err
 	}
 	c.suspect = true
-	return c.rewrittenLocked(ctx, wrong, false)
+	return c.rewrittenLocked(ctx, mismatched, false)
 }

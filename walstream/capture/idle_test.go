@@ -26,11 +26,11 @@ func openFiles(t *testing.T, path string) (n int) {
 }
 
 // testTimeout limits waits in tests. It is generous to allow for a busy machine.
-const patience = 2 * time.Minute
+const testTimeout = 2 * time.Minute
 
 func eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	for end := time.Now().Add(patience); !ok(); time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(testTimeout); !ok(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatalf("never: %s", what)
 		}
@@ -40,11 +40,11 @@ func eventually(t testing.TB, what string, ok func() bool) {
 // An idle database has no SQLite connection, but its WAL is still pinned. New commits stay in the WAL until
 // they are captured, however often other processes checkpoint.
 func TestRest(t *testing.T) {
-	w := newWorld(t, newDatabase(t))
-	block, let := w.blocker()
-	w.begin(func(c *capture.Config) { c.RestAfter, c.Poll = time.Millisecond, time.Hour })
+	w := newFixture(t, newDatabase(t))
+	block, unblock := w.sinkBlocker()
+	w.start(func(c *capture.Config) { c.RestAfter, c.Poll = time.Millisecond, time.Hour })
 	shell(t, w.path, "insert into log values(1)", "pragma wal_checkpoint(truncate)")
-	w.settle()
+	w.awaitCaptured()
 	rested := func() bool { return openFiles(t, w.path) == 3 }
 	eventually(t, "only the three files are open", rested)
 
@@ -55,8 +55,8 @@ func TestRest(t *testing.T) {
 	if h, ok := w.db.Index().Header(); !ok || h.MaxFrame == 0 || w.db.Index().Backfill() != 0 {
 		t.Errorf("%d of %d frames were copied before they were captured", w.db.Index().Backfill(), h.MaxFrame)
 	}
-	let()
-	w.settle()
+	unblock()
+	w.awaitCaptured()
 	eventually(t, "it rests again", rested)
 	w.finish([]int64{1, 2, 3, 4})
 }
@@ -64,16 +64,16 @@ func TestRest(t *testing.T) {
 // An idle Capture can be stopped, resumed, drained and snapshotted. After Close, Drain returns
 // ErrNotResumed.
 func TestRestEnds(t *testing.T) {
-	w := newWorld(t, newDatabase(t))
+	w := newFixture(t, newDatabase(t))
 	rest := func(c *capture.Config) { c.RestAfter = time.Millisecond }
-	w.begin(rest)
+	w.start(rest)
 	for range 3 {
 		shell(t, w.path, "pragma wal_checkpoint(truncate)")
 		eventually(t, "only the three files are open", func() bool { return openFiles(t, w.path) == 3 })
 		if err := w.stop(); err != nil {
 			t.Fatal(err)
 		}
-		w.begin(rest)
+		w.start(rest)
 	}
 	lock, err := w.c.Drain(t.Context())
 	if err != nil {

@@ -1,0 +1,102 @@
+package capture
+
+import (
+	"time"
+
+	"github.com/lsnode/lsnode/walstream/filewatch"
+)
+
+// Poll delays for when a writer or checkpointer is still in progress. The wal-index is updated after the
+// last file write, so no notification announces the update. The delay is the time since the last activity
+// divided by delayDivisor, clamped to these limits.
+const (
+	minPollDelay       = 50 * time.Microsecond
+	maxWriterDelay     = 100 * time.Millisecond
+	maxCheckpointDelay = 20 * time.Millisecond
+	delayDivisor       = 4
+	unwatchedPoll      = 5 * time.Millisecond // poll interval if inotify is unavailable
+	idlePollFactor     = 60                   // multiplies Config.Poll for an idle database
+)
+
+// Applications checkpoint by themselves at 1,000 frames, which takes a few milliseconds. From longWAL
+// frames on, awaitCopied spins for up to longestCopy to catch the end of such a checkpoint.
+const (
+	longWAL     = 950
+	longestCopy = 20 * time.Millisecond
+)
+
+// A database is under load if the last loadWindow polls that found commits were at most loadGap apart on
+// average. It is then polled without inotify, because each notification slows the application's commit.
+const (
+	loadGap    = 1500 * time.Microsecond
+	loadWindow = 8
+)
+
+// An application that commits more than once per fullSpeed is CPU-bound. The poll interval is then
+// multiplied by fullSpeedFactor to leave it more CPU time.
+const (
+	fullSpeed       = 100 * time.Microsecond
+	fullSpeedFactor = 4
+)
+
+// pacer tracks recent activity to decide when to poll next. Only Run's loop uses it.
+type pacer struct {
+	minInterval, poll time.Duration
+	interval          time.Duration // current time between polls under load
+	lastArm           time.Time
+	lastPoll          time.Time
+	lastPathCheck     time.Time
+	found             [loadWindow]time.Time // ring buffer of the times at which polls found commits
+	finds             int                   // total number of polls that found commits
+	lastActivity      time.Time             // time of the last notification or commit
+	unwatched         bool
+}
+
+func newPacer(c Config) pacer {
+	return pacer{minInterval: c.Interval, interval: c.Interval, poll: c.Poll}
+}
+
+func (p *pacer) noteEvent() { p.lastActivity = time.Now() }
+
+// notePoll records a poll and the number of commits that it found.
+func (p *pacer) notePoll(commits int) {
+	before := p.lastPoll
+	p.lastPoll = time.Now()
+	if commits == 0 {
+		return
+	}
+	p.found[p.finds%loadWindow] = p.lastPoll
+	p.finds++
+	p.lastActivity, p.interval = p.lastPoll, p.minInterval
+	if p.underLoad() && p.lastPoll.Sub(before) < time.Duration(commits)*fullSpeed {
+		p.interval *= fullSpeedFactor
+	}
+}
+
+// underLoad reports whether commits are arriving in rapid succession.
+func (p *pacer) underLoad() bool {
+	if p.finds < loadWindow {
+		return false
+	}
+	oldest, newest := p.found[p.finds%loadWindow], p.found[(p.finds-1)%loadWindow]
+	gap := max(loadGap, p.interval)
+	return newest.Sub(oldest) <= loadWindow*gap && p.lastPoll.Sub(newest) <= 2*gap
+}
+
+func (p *pacer) retryDelay(latest time.Duration) time.Duration {
+	return min(max(time.Since(p.lastActivity)/delayDivisor, minPollDelay), latest)
+}
+
+// arm rearms the watches that have fired, at most once per interval and never under load.
+func (p *pacer) arm(t *filewatch.Target, warn func(string, ...any)) {
+	now := time.Now()
+	if p.underLoad() || t.Armed() || now.Sub(p.lastArm) < p.interval {
+		return
+	}
+	p.lastArm = now
+	err := t.Arm()
+	if err != nil && !p.unwatched {
+		warn("watch files: looking at them every few milliseconds instead", "error", err)
+	}
+	p.unwatched = err != nil
+}
