@@ -1,18 +1,19 @@
-// Package walstream holds the words of the data path: transactions, positions,
-// checksums, and the framing in which a transaction is logged and sent. The
-// packages below it hold the data path itself, in the order in which data takes
-// it:
+// Package walstream defines the core types of the replication data path: transactions, positions,
+// checksums, and the record format in which transactions are logged and sent. Its subpackages implement the
+// data path:
 //
 //	            primary                                       followers
 //	SQLite -wal ── capture ──▶ Txn ─┬▶ stream (NATS) ──▶ Txn ──▶ txlog ──▶ apply ──▶ SQLite -wal
 //	                                └▶ txlog ──▶ archive
 //
-//	sqlitefile  SQLite's file formats, locks and wal-index; imports none of ours
+//	sqlitefile  SQLite's file formats, locks and wal-index
+//	sqlitedb    the open files and connections of a database
 //	pagesum     the table of page checksums
-//	capture     the primary's WAL, read as transactions
-//	txlog       the log of every node
-//	stream      live messages, and pulling what is missing
-//	apply       transactions, written to a live copy; the fence
+//	capture     reads the primary's WAL as transactions
+//	txlog       the transaction log on every node
+//	stream      sends and receives live transactions
+//	pull        fetches data that a follower is missing
+//	apply       writes transactions to a replica, and fences it
 //
-// Nothing here knows of nodes, elections or object storage.
+// These packages know nothing about nodes, elections or object storage.
 package walstream

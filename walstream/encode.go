@@ -9,17 +9,16 @@ import (
 	"sync"
 )
 
-// recordPayload is how many bytes of pages Encode puts into one record. A
-// transaction below it is one record.
+// recordPayload is the amount of encoded page data at which Encode starts a new record.
 const recordPayload = 256 << 10
 
-// Encode writes a transaction as one or more records of about 256 KiB at most
-// (one page more, if pages are large) and hands each to emit, which must not
-// keep it. Memory is bounded whatever the transaction's size.
+// Encode encodes a transaction as one or more records, each with at most 256 KiB of page data plus one
+// page, and passes them to emit, which must not retain the slice. Memory use does not depend on the size of
+// the transaction.
 //
-// t.Post.Checksum is read after the pages have been walked over, so that the
-// walk may set it. Errors of the walk and of emit are returned as they are;
-// what was emitted before one is not a transaction.
+// Encode reads t.Post.Checksum after iterating over the pages, so the iterator may set it. Errors from the
+// iterator and from emit are returned unwrapped. After an error, the records already emitted do not form a
+// complete transaction.
 func Encode(t *Txn, emit func(record []byte) error) error {
 	if err := t.Validate(); err != nil {
 		return fmt.Errorf("encode transaction: %w", err)
@@ -44,7 +43,7 @@ func Encode(t *Txn, emit func(record []byte) error) error {
 	return emit(e.finish(t, true))
 }
 
-// EncodeOne is [EncodeWithin] for who keeps the record.
+// EncodeOne is like [EncodeWithin], but returns a copy of the record.
 func EncodeOne(t *Txn, max int) (record []byte, whole bool, err error) {
 	whole, err = EncodeWithin(t, max, func(b []byte) error {
 		record = slices.Clone(b)
@@ -53,9 +52,9 @@ func EncodeOne(t *Txn, max int) (record []byte, whole bool, err error) {
 	return record, whole, err
 }
 
-// EncodeWithin is [Encode] for a transaction whose only record has no more than max
-// bytes, or than [MaxRecordSize] where max is more. Otherwise it returns false, having
-// stopped walking over the pages, and emits nothing.
+// EncodeWithin encodes a transaction as a single record of at most max bytes, where max is capped at
+// [MaxRecordSize], and passes it to emit. If the transaction does not fit, it stops reading pages, emits
+// nothing, and returns false.
 func EncodeWithin(t *Txn, max int, emit func(record []byte) error) (bool, error) {
 	if err := t.Validate(); err != nil {
 		return false, fmt.Errorf("encode transaction: %w", err)
@@ -81,16 +80,16 @@ func EncodeWithin(t *Txn, max int, emit func(record []byte) error) (bool, error)
 	return true, emit(e.finish(t, true))
 }
 
-// encoders keeps encoders for reuse: a compressor's table alone is 128 KiB.
+// encoders pools encoders, because the compressor's hash table alone takes 128 KiB.
 var encoders = sync.Pool{New: func() any { return new(encoder) }}
 
 // encoder builds one record at a time in buf.
 type encoder struct {
 	pack  Packer
 	buf   []byte
-	body  int // where the pages begin in buf
+	body  int // offset of the first page in buf
 	part  int
-	maxNo uint32 // of the transaction
+	maxNo uint32 // highest page number so far in the transaction
 }
 
 func (e *encoder) begin(t *Txn, part int) {
@@ -107,7 +106,7 @@ func (e *encoder) begin(t *Txn, part int) {
 
 var errPage = errors.New("invalid page")
 
-// add appends one page, compressed if that makes it smaller.
+// add validates and appends one page, compressed if that saves enough space.
 func (e *encoder) add(t *Txn, p Page) error {
 	switch {
 	case t.Kind != KindPages:
@@ -122,7 +121,7 @@ func (e *encoder) add(t *Txn, p Page) error {
 	return nil
 }
 
-// finish fills in what is known only now, and returns the record.
+// finish fills in the flags, lengths and checksums, and returns the record.
 func (e *encoder) finish(t *Txn, last bool) []byte {
 	h := t.Header
 	flags := byte(0)

@@ -7,16 +7,15 @@ import (
 	"time"
 )
 
-// ErrHeader is wrapped by what [Header.Validate] returns: a header that no
-// honest writer makes.
+// ErrHeader is wrapped by the errors of [Header.Validate].
 var ErrHeader = errors.New("invalid transaction header")
 
 const (
 	minPageSize = 512
 	maxPageSize = 65536
 
-	// maxHeaderSize bounds what AppendHeader appends: a name of 64 bytes and the
-	// fixed fields.
+	// maxHeaderSize is the maximum size of an encoded header: the length byte, a 64-byte name, and the fixed
+	// fields.
 	maxHeaderSize = 1 + 64 + headerFixed
 	headerFixed   = 1 + 4 + 4 + 8 + 24 + 24 + placeSize
 	placeSize     = 16 + 8 + 8 + 8 + 4 + 8
@@ -24,10 +23,9 @@ const (
 	flagUncounted = 1 << 63
 )
 
-// Validate tells whether the header keeps the rules that log, wire and copies
-// rely on: a valid name, a page size of SQLite's, positions that only advance.
-// Errors wrap [ErrHeader]. It does not look at Post.Checksum, which may be
-// known only once the pages have been walked over.
+// Validate checks the rules that the log, the wire protocol and replicas rely on: a valid name, a valid
+// SQLite page size, and positions that advance. Errors wrap [ErrHeader]. It ignores Post.Checksum, which
+// may be unknown until the pages have been read.
 func (h *Header) Validate() error {
 	switch {
 	case !ValidName(h.Database):
@@ -66,14 +64,14 @@ func validPageSize(n uint32) bool {
 	return n >= minPageSize && n <= maxPageSize && n&(n-1) == 0
 }
 
-// AppendHeader appends the header's encoding, which is part of the record
-// format and therefore of its version; all numbers are big-endian:
+// AppendHeader appends the encoding of h to b. The encoding is part of the versioned record format. All
+// numbers are big-endian:
 //
 //	length of the name (1)  name  kind (1)  page size (4)  page count (4)
 //	time, Unix milliseconds (8)  position before (24)  position after (24)
-//	place: boot (16)  device (8)  inode (8)  salts (8)  frame (4)  checksum (8)
+//	Place: boot (16)  device (8)  inode (8)  salts (8)  frame (4)  checksum (8)
 //
-// The highest bit of the device, which no device has, is set if the commits are not counted.
+// The highest bit of the device number, which real devices do not use, stores h.Uncounted.
 func AppendHeader(b []byte, h *Header) []byte {
 	be := binary.BigEndian
 	b = append(b, byte(len(h.Database)))
@@ -99,7 +97,7 @@ func AppendHeader(b []byte, h *Header) []byte {
 	return be.AppendUint32(b, p.FrameCk[1])
 }
 
-// AppendPosition appends the 24 bytes of a position, as all formats have them: epoch, TXID and checksum,
+// AppendPosition appends the 24-byte encoding of p that all formats share: epoch, TXID and checksum,
 // big-endian.
 func AppendPosition(b []byte, p Position) []byte {
 	b = binary.BigEndian.AppendUint64(b, uint64(p.Epoch))
@@ -107,8 +105,8 @@ func AppendPosition(b []byte, p Position) []byte {
 	return binary.BigEndian.AppendUint64(b, uint64(p.Checksum))
 }
 
-// ParseHeader is the inverse of [AppendHeader] for exactly these bytes; times
-// come back in UTC. The result has been validated. Errors wrap [ErrCorrupt].
+// ParseHeader decodes and validates a header written by [AppendHeader]. b must contain nothing else. The
+// time is returned in UTC. Errors wrap [ErrCorrupt].
 func ParseHeader(b []byte) (Header, error) {
 	var h Header
 	err := parseHeader(b, &h)
@@ -143,7 +141,8 @@ func parseHeader(b []byte, h *Header) error {
 	return nil
 }
 
-// DecodePosition is the inverse of [AppendPosition]. b must have these bytes at its beginning.
+// DecodePosition is the inverse of [AppendPosition]. It reads the first 24 bytes of b, and panics if b is
+// shorter.
 func DecodePosition(b []byte) Position {
 	be := binary.BigEndian
 	return Position{Epoch(be.Uint64(b)), TXID(be.Uint64(b[8:])), Checksum(be.Uint64(b[16:]))}

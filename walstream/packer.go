@@ -7,26 +7,26 @@ import (
 	"github.com/pierrec/lz4/v4"
 )
 
-// Packer writes pages as records hold them, and frames of the pull protocol:
+// Packer encodes pages in the format used by records and by frames of the pull protocol:
 //
-//	page number (4)  length, highest bit: LZ4 block, else raw (4)  data
+//	page number (4)  length, with the highest bit set for an LZ4 block (4)  data
 //
-// Where page after page does not get much smaller, being compressed, encrypted or
-// random, it tries only a few of them until one does. The zero value is ready. One
-// goroutine uses it.
+// After a run of incompressible pages, such as encrypted or random data, it tries to compress only an
+// occasional page until one shrinks. The zero value is ready to use. A Packer is not safe for concurrent
+// use.
 type Packer struct {
 	lz4    lz4.Compressor
-	failed int // pages tried since the last that got smaller
-	skip   int // pages not to try
+	failed int // consecutive compression attempts that failed
+	skip   int // pages left to store without trying to compress them
 }
 
 const (
-	packPatience = 16 // pages that must fail in a row before any is skipped
-	packWorth    = 8  // the part of a page that must be saved
-	packSkip     = 15 // pages skipped after each one that fails from then on
+	packPatience = 16 // consecutive failures after which pages are skipped
+	packWorth    = 8  // compression must save at least 1/8 of the page
+	packSkip     = 15 // pages skipped after each further failure
 )
 
-// Reset forgets what earlier pages were like.
+// Reset clears the compression history, so that the next page is tried again.
 func (p *Packer) Reset() { p.failed, p.skip = 0, 0 }
 
 // Append appends a page to b.
@@ -39,7 +39,7 @@ func (p *Packer) Append(b []byte, no uint32, data []byte) []byte {
 	}
 	start := len(b)
 	b = slices.Grow(b, len(data))[:start+len(data)]
-	// The compressor gives up, returning 0, where the room does not suffice.
+	// CompressBlock returns 0 if the result does not fit in the destination.
 	n, err := p.lz4.CompressBlock(data, b[start:start+len(data)-len(data)/packWorth])
 	if err == nil && n > 0 {
 		p.failed = 0
@@ -53,9 +53,9 @@ func (p *Packer) Append(b []byte, no uint32, data []byte) []byte {
 	return b
 }
 
-// Unpack calls f for each page that a [Packer] has appended to b; data is valid during the call. Page
-// numbers must ascend from after on, up to count. It returns the last one. Errors are f's, or wrap
-// [ErrCorrupt].
+// Unpack calls f for each page that a [Packer] appended to b. data is valid only during the call. Page
+// numbers must be ascending, greater than after, and at most count. Unpack returns the last page number. An
+// error either comes from f or wraps [ErrCorrupt].
 func Unpack(b []byte, pageSize, after, count uint32, f func(no uint32, data []byte) error) (uint32, error) {
 	r := Record{Header: Header{PageSize: pageSize, PageCount: count}, pages: b, maxNo: after}
 	if err := r.checkPages(); err != nil {

@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Whatever is tried and whatever is not: what comes out is what went in, and pages
-// that can get smaller again soon do.
+// Pages round-trip whether or not compression was attempted, and compression resumes soon after a run of
+// incompressible pages.
 func TestPacker(t *testing.T) {
 	rnd := rand.New(rand.NewSource(1))
 	txn := &walstream.Txn{Header: walstream.Header{

@@ -13,11 +13,11 @@ import (
 	"strings"
 )
 
-// TXID counts the commits of a database: 1, 2, 3 …, across epochs without a
-// gap. Zero means "none".
+// TXID numbers the commits of a database consecutively from 1, without gaps across epochs. Zero means
+// "none".
 type TXID uint64
 
-// String returns 16 hex digits, so that names sort as numbers do.
+// String returns 16 hex digits, so that lexical order matches numeric order.
 func (t TXID) String() string { return fmt.Sprintf("%016x", uint64(t)) }
 
 // ParseTXID is the inverse of [TXID.String].
@@ -35,11 +35,11 @@ func (t *TXID) UnmarshalText(text []byte) (err error) {
 	return err
 }
 
-// Epoch is the number of a primary's term. Epochs only grow for the life of a
-// cluster's data. Zero means "none".
+// Epoch numbers the terms of primaries. It only increases during the lifetime of a cluster's data. Zero
+// means "none".
 type Epoch uint64
 
-// String returns 16 hex digits, so that names sort as numbers do.
+// String returns 16 hex digits, so that lexical order matches numeric order.
 func (e Epoch) String() string { return fmt.Sprintf("%016x", uint64(e)) }
 
 // ParseEpoch is the inverse of [Epoch.String].
@@ -84,22 +84,21 @@ func (c *Checksum) UnmarshalText(text []byte) (err error) {
 	return err
 }
 
-// XOR returns the checksum with the checksum of one page put in or taken out.
+// XOR adds the checksum of one page to the database checksum c, or removes it if it is already included.
 func (c Checksum) XOR(page Checksum) Checksum { return ChecksumFlag | (c ^ page) }
 
-// Position says where the log of a database stands: after which transaction,
-// logged in which epoch, with what content. It is comparable; the zero value
-// means "nothing yet".
+// Position identifies a point in a database's log: the last transaction, the epoch in which it was logged,
+// and the checksum of the resulting content. It is comparable. The zero value precedes all transactions.
 type Position struct {
 	Epoch    Epoch
 	TXID     TXID
 	Checksum Checksum
 }
 
-// IsZero tells whether there is nothing yet.
+// IsZero reports whether p is the zero Position.
 func (p Position) IsZero() bool { return p == Position{} }
 
-// Compare orders positions by (epoch, TXID): the higher one is more advanced.
+// Compare orders positions by epoch and then by TXID, ignoring the checksum. It returns -1, 0 or +1.
 func (p Position) Compare(q Position) int {
 	if c := cmp.Compare(p.Epoch, q.Epoch); c != 0 {
 		return c
@@ -112,8 +111,7 @@ func (p Position) String() string {
 	return p.Epoch.String() + "/" + p.TXID.String() + "/" + p.Checksum.String()
 }
 
-// MarshalText returns [Position.String], so that logs and JSON show it as people
-// read it.
+// MarshalText returns [Position.String], so that positions are readable in logs and JSON.
 func (p Position) MarshalText() ([]byte, error) { return []byte(p.String()), nil }
 
 // UnmarshalText is the inverse of [Position.MarshalText].
@@ -139,7 +137,8 @@ func ParsePosition(s string) (Position, error) {
 	return Position{Epoch(n[0]), TXID(n[1]), Checksum(n[2])}, nil
 }
 
-// CommitsBetween counts the commits between two positions of one line.
+// CommitsBetween returns the number of commits between two positions on the same timeline, or 0 if to is
+// not after from.
 func CommitsBetween(from, to Position) uint64 {
 	if to.TXID <= from.TXID {
 		return 0
@@ -147,25 +146,22 @@ func CommitsBetween(from, to Position) uint64 {
 	return uint64(to.TXID - from.TXID)
 }
 
-// ErrBookmark is wrapped by what [ParseBookmark] returns for text that no node
-// has made.
+// ErrBookmark is wrapped by the error of [ParseBookmark] for text that is not a valid bookmark.
 var ErrBookmark = errors.New("not a bookmark")
 
 const bookmarkPrefix = "lsb1-"
 
 var bookmarkEncoding = base32.HexEncoding.WithPadding(base32.NoPadding)
 
-// Bookmark returns the position as opaque text that an application hands
-// around to read its own writes on another node. It carries a check sum of its
-// own, so that a cut or mistyped one is refused.
+// Bookmark encodes the position as an opaque token, which an application can pass to another node to read
+// its own writes there. The token includes a CRC, so that a truncated or mistyped one is rejected.
 func (p Position) Bookmark() string {
 	b := AppendPosition(make([]byte, 0, 28), p)
 	b = binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 	return bookmarkPrefix + strings.ToLower(bookmarkEncoding.EncodeToString(b))
 }
 
-// ParseBookmark is the inverse of [Position.Bookmark]; letters may be of
-// either case.
+// ParseBookmark is the inverse of [Position.Bookmark]. It is case-insensitive.
 func ParseBookmark(s string) (Position, error) {
 	text, ok := strings.CutPrefix(strings.ToLower(s), bookmarkPrefix)
 	if !ok {
@@ -183,16 +179,17 @@ func ParseBookmark(s string) (Position, error) {
 
 const nameCharacters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-"
 
-// ValidName tells whether a database may have this name: 1 to 64 letters,
-// digits, dots, underscores and hyphens, and neither "." nor "..".
+// ValidName reports whether name is a valid database name: 1 to 64 ASCII letters, digits, dots, underscores
+// and hyphens, other than "." and "..".
 func ValidName(name string) bool {
 	return 1 <= len(name) && len(name) <= 64 && strings.TrimLeft(name, nameCharacters) == "" && name != "." && name != ".."
 }
 
-// NameFits tells whether a database's name fits any of some patterns, in which * stands for any text.
+// NameFits reports whether a database name matches any of the patterns, which use the syntax of
+// [path.Match].
 func NameFits(name string, patterns []string) bool {
 	return slices.ContainsFunc(patterns, func(pattern string) bool {
-		fits, _ := path.Match(pattern, name) // whoever has taken the pattern has tried it
+		fits, _ := path.Match(pattern, name) // callers validate patterns when they accept them
 		return fits
 	})
 }

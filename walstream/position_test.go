@@ -36,7 +36,7 @@ func TestPositionOrder(t *testing.T) {
 			}
 		}
 	}
-	other := Position{Epoch: 2, TXID: 1, Checksum: 5} // the content does not order
+	other := Position{Epoch: 2, TXID: 1, Checksum: 5} // Compare ignores the checksum
 	if other.Compare(ascending[3]) != 0 || other == ascending[3] {
 		t.Error("positions that differ by content only")
 	}
@@ -53,7 +53,7 @@ func TestBookmark(t *testing.T) {
 			t.Errorf("ParseBookmark(%s): %v, %v", text, got, err)
 		}
 	}
-	for i := len("lsb1-"); i < len(mark); i++ { // each letter counts, but for spare bits of the last
+	for i := len("lsb1-"); i < len(mark); i++ { // a changed character is detected, except in the padding bits of the last
 		changed := []byte(mark)
 		changed[i] = map[bool]byte{true: 'b', false: 'a'}[changed[i] == 'a']
 		if got, err := ParseBookmark(string(changed)); err == nil && got != pos {
@@ -78,7 +78,7 @@ func TestValidName(t *testing.T) {
 	}
 }
 
-// Whatever is parsed says the same when it is written again.
+// Any position or bookmark that parses survives a round trip.
 func FuzzPosition(f *testing.F) {
 	pos := Position{Epoch: 1, TXID: 2, Checksum: ChecksumFlag}
 	f.Add(pos.String())

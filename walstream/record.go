@@ -13,13 +13,13 @@ import (
 	"github.com/pierrec/lz4/v4"
 )
 
-// The ways in which bytes can fail to be a record.
+// Errors returned when decoding records.
 var (
-	// ErrTorn: the bytes end before the record does.
+	// ErrTorn means that the input ends in the middle of a record.
 	ErrTorn = errors.New("record is torn")
-	// ErrCorrupt: the bytes are not what a writer wrote, or no record at all.
+	// ErrCorrupt means that the input is damaged or is not a record.
 	ErrCorrupt = errors.New("record is corrupt")
-	// ErrVersion: an intact record of a version that this program does not know.
+	// ErrVersion means that a record has an intact header with an unsupported format version.
 	ErrVersion = errors.New("record has an unknown version")
 )
 
@@ -36,11 +36,12 @@ var (
 //
 //	page number (4)  length, highest bit: LZ4 block, else raw (4)  data
 const (
-	// RecordHeaderSize is how many bytes [RecordSize] and [RecordDatabase] need.
+	// RecordHeaderSize is the size of a record's fixed header, which is all that [RecordSize] and
+	// [RecordDatabase] need.
 	RecordHeaderSize = 28
-	// MaxRecordSize bounds a record, so that no reader ever makes room for more.
+	// MaxRecordSize is the maximum size of a record. Readers never need to allocate more.
 	MaxRecordSize = RecordHeaderSize + maxHeaderSize + maxPayload
-	// RecordVersion is the version of the format that is written.
+	// RecordVersion is the format version that this package writes.
 	RecordVersion = 1
 
 	maxPayload  = 1 << 20
@@ -53,13 +54,11 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// NameHash returns what the records of a database of this name carry in their
-// first bytes, see [RecordDatabase].
+// NameHash returns the hash of a database name as it is stored in record headers. See [RecordDatabase].
 func NameHash(database string) uint32 { return crc32.Checksum([]byte(database), castagnoli) }
 
-// RecordSize returns the length of the record that begins with b, of which it
-// needs [RecordHeaderSize] bytes. A length is only returned if those bytes are
-// intact, and never more than [MaxRecordSize].
+// RecordSize returns the total size of the record at the start of b, of which it needs [RecordHeaderSize]
+// bytes. It returns an error if that header is damaged or the size exceeds [MaxRecordSize].
 func RecordSize(b []byte) (int, error) {
 	switch {
 	case len(b) < RecordHeaderSize:
@@ -77,27 +76,25 @@ func RecordSize(b []byte) (int, error) {
 	return 0, fmt.Errorf("%w: longer than %d bytes", ErrCorrupt, MaxRecordSize)
 }
 
-// RecordDatabase returns the hash of the name of the database to which the
-// record belongs that begins with b, so that a reader can skip those of others
-// without reading them. The first bytes must have passed [RecordSize].
+// RecordDatabase returns the database name hash of the record at the start of b, so that a reader can skip
+// the records of other databases without decoding them. b must have been validated by [RecordSize].
 func RecordDatabase(b []byte) uint32 { return binary.BigEndian.Uint32(b[12:]) }
 
-// Record is one part of a transaction, decoded. Small transactions have one
-// part, which is the first and the last. It refers to the bytes it was decoded
-// from.
+// Record is one decoded part of a transaction. A small transaction has a single part, which is both First
+// and Last. A Record aliases the bytes that it was decoded from.
 type Record struct {
 	Header      // Post.Checksum is zero in all parts but the last
-	Part   int  // 0, 1, 2 … within the transaction
+	Part   int  // index within the transaction, from 0
 	First  bool // Part is 0
-	Last   bool // the transaction is complete with this part
+	Last   bool // this part completes the transaction
 	pages  []byte
-	minNo  uint32 // lowest and highest page number; 0: no pages
+	minNo  uint32 // lowest and highest page number; 0 if there are no pages
 	maxNo  uint32
 }
 
-// DecodeRecord checks length, CRC and structure of exactly one record. Errors
-// wrap [ErrTorn], [ErrCorrupt] or [ErrVersion]. It allocates little, whatever
-// the input. The result refers to b.
+// DecodeRecord decodes b, which must be exactly one record, and verifies its length, CRCs and structure.
+// Errors wrap [ErrTorn], [ErrCorrupt] or [ErrVersion]. No input causes a large allocation. The result
+// aliases b.
 func DecodeRecord(b []byte) (*Record, error) {
 	r := new(Record)
 	if err := r.decode(b); err != nil {
@@ -141,7 +138,7 @@ func (r *Record) decode(b []byte) error {
 	return r.checkPages()
 }
 
-// checkPages walks over the page headers without decoding any data.
+// checkPages validates the page headers and sets minNo and maxNo, without decompressing any data.
 func (r *Record) checkPages() error {
 	for b := r.pages; len(b) > 0; {
 		if len(b) < pageHeader {
@@ -164,7 +161,7 @@ func (r *Record) checkPages() error {
 	return nil
 }
 
-// AppendNumbers appends the numbers of the part's pages to all.
+// AppendNumbers appends the record's page numbers to all and returns the extended slice.
 func (r *Record) AppendNumbers(all []uint32) []uint32 {
 	for b := r.pages; len(b) > 0; {
 		all = append(all, binary.BigEndian.Uint32(b))
@@ -173,10 +170,10 @@ func (r *Record) AppendNumbers(all []uint32) []uint32 {
 	return all
 }
 
-// unpacked keeps memory for reuse: what was not in use lately is slower.
+// pageBuffers pools decompression buffers, because recently used memory is faster than a fresh allocation.
 var unpacked = sync.Pool{New: func() any { return new([]byte) }}
 
-// Pages walks over the part's pages.
+// Pages yields the record's pages, decompressing them as needed.
 func (r *Record) Pages(yield func(Page, error) bool) {
 	buf := unpacked.Get().(*[]byte)
 	defer unpacked.Put(buf)
@@ -199,8 +196,8 @@ func (r *Record) Pages(yield func(Page, error) bool) {
 	}
 }
 
-// Decode decodes a transaction that is one record. The result refers to b.
-// Errors as [DecodeRecord]; a part of a larger transaction is [ErrTorn].
+// Decode decodes a transaction that consists of a single record. The result aliases b. It returns the
+// errors of [DecodeRecord], and [ErrTorn] if b is only one part of a larger transaction.
 func Decode(b []byte) (*Txn, error) {
 	r, err := DecodeRecord(b)
 	if err != nil {
@@ -212,8 +209,8 @@ func Decode(b []byte) (*Txn, error) {
 	return &Txn{Header: r.Header, Pages: r.Pages}, nil
 }
 
-// PagesOf walks over the pages of records, which are those of one transaction in their
-// order. It ends with the first error.
+// PagesOf returns an iterator over the pages of records, which must be the parts of one transaction in
+// order. Iteration stops at the first error.
 func PagesOf(records iter.Seq2[*Record, error]) Pages {
 	return func(yield func(Page, error) bool) {
 		for r, err := range records {
@@ -238,8 +235,8 @@ type Sequence struct {
 	maxNo  uint32
 }
 
-// Add takes the next part; done tells that the transaction is complete with
-// it. Errors wrap [ErrCorrupt]; the sequence is of no use after one.
+// Add checks the next part and reports whether it completes the transaction. Errors wrap [ErrCorrupt], and
+// the Sequence must not be used after an error.
 func (s *Sequence) Add(r *Record) (done bool, err error) {
 	if s.next == 0 {
 		s.header = r.Header

@@ -31,7 +31,7 @@ func header(n uint32) Header {
 	}
 }
 
-// walk returns a walk over these pages.
+// pageSeq returns an iterator over pages.
 func walk(pages []Page) Pages {
 	return func(yield func(Page, error) bool) {
 		for _, p := range pages {
@@ -242,7 +242,7 @@ func TestDecodeRecordDamaged(t *testing.T) {
 	}
 }
 
-// seal makes the check sums of a changed record right again.
+// fixChecksums recomputes the length and CRCs of a modified record.
 func seal(b []byte) []byte {
 	if len(b) < RecordHeaderSize {
 		return b
@@ -253,7 +253,7 @@ func seal(b []byte) []byte {
 	return b
 }
 
-// What a hostile or broken writer may send under a right check sum.
+// Malformed records are rejected even if their CRCs are valid.
 func TestDecodeRecordStructure(t *testing.T) {
 	pagesAt := RecordHeaderSize + 1 + 3 + headerFixed
 	for name, tt := range map[string]struct {
@@ -349,8 +349,8 @@ func TestHeaderRoundTrip(t *testing.T) {
 	}
 }
 
-// No input panics, makes a large allocation, or is taken for what no writer
-// makes: what decodes encodes to a record of the same content.
+// No input causes a panic or a large allocation, and any single-record transaction that decodes can be
+// re-encoded with the same header and page numbers.
 func FuzzDecodeRecord(f *testing.F) {
 	b := smallRecord(f)
 	f.Add(b, false)

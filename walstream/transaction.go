@@ -5,67 +5,64 @@ import (
 	"time"
 )
 
-// Kind says what a transaction does to the copy that applies it.
+// Kind specifies the effect of a transaction on the replica that applies it.
 type Kind uint8
 
-// The kinds. Their numbers are part of the log's and the wire's format.
+// Transaction kinds. Their values are part of the log and wire formats.
 const (
-	// KindPages changes pages: the ordinary one.
+	// KindPages is an ordinary transaction that changes pages.
 	KindPages Kind = 1
-	// KindEpoch is an epoch record: a new primary's first, without pages. TXID
-	// and checksum stay, the epoch grows.
+	// KindEpoch is an epoch record, the first record of a new primary. It has no pages, and raises the epoch
+	// without changing the TXID or checksum.
 	KindEpoch Kind = 2
-	// KindBase starts a database's log anew at a position without saying how the
-	// content came to be (adopted, seeded, repaired). It has no pages and is
-	// never shipped.
+	// KindBase restarts a database's log at a position whose content came from outside the log, because the
+	// file was adopted, seeded or repaired. It has no pages and is never shipped.
 	KindBase Kind = 3
 )
 
-// Place says where in a primary's WAL a transaction ends. Only the node that
-// captured it can use it: to resume with proof that nothing was missed. It is
-// logged with the transaction. The zero value means "not captured here".
+// Place is the location in the primary's WAL at which a transaction ends. It is logged with the transaction
+// and is meaningful only on the capturing node, which uses it to prove on resuming that no commit was
+// missed. The zero value means "not captured on this node".
 type Place struct {
-	BootID  [16]byte // the host's boot
-	Device  uint64   // of the database file
-	Inode   uint64   // of the database file
+	BootID  [16]byte // the kernel's boot ID
+	Device  uint64   // device number of the database file
+	Inode   uint64   // inode number of the database file
 	Salt    [2]uint32
-	Frame   uint32    // the last frame of the transaction, 1-based; 0: WAL empty
+	Frame   uint32    // the transaction's last frame, from 1; 0 if the WAL is empty
 	FrameCk [2]uint32 // that frame's running checksum
 }
 
-// Header is all of a transaction but its pages.
+// Header holds all of a transaction's data except its pages.
 type Header struct {
 	Database  string
 	Kind      Kind
 	PageSize  uint32
-	PageCount uint32    // database size after it, in pages
-	Time      time.Time // of the newest commit in it as the primary saw it, to the millisecond
-	Pre       Position  // position before it; zero for KindBase
-	Post      Position  // position after it; under load it holds several commits, up to Post.TXID
+	PageCount uint32    // database size in pages after the transaction
+	Time      time.Time // when the primary captured the newest commit, to the millisecond
+	Pre       Position  // position before the transaction; zero for KindBase
+	Post      Position  // position after the transaction, which may combine several commits
 	Place     Place
-	// Uncounted tells that it may hold more commits than its positions say: nobody captured
-	// while they were made, and it was found by the pages that they changed.
+	// Uncounted reports that the transaction may contain more commits than its TXIDs indicate. They were made
+	// while capture was not running, and were found by comparing page checksums.
 	Uncounted bool
 }
 
 // Page is the newest image of one page. Page 1 is normalised (byte 18 is 2).
 type Page struct {
 	No   uint32
-	Data []byte // as long as the page size
+	Data []byte // exactly one page long
 }
 
-// Pages walks over the pages of a transaction in ascending order of their
-// numbers. Data is valid until the next step only. After an error the walk
-// ends. It may be walked more than once.
+// Pages iterates over the pages of a transaction in ascending order of page number. Data is valid only
+// until the next iteration step. Iteration stops after an error. A Pages may be iterated more than once.
 type Pages = iter.Seq2[Page, error]
 
-// Txn is one shipped step: whole pages and the size of the database after it.
-// A large one is not held in memory: its pages are read from the WAL or the log
-// as they are walked over.
+// Txn is the unit of replication: complete page images and the resulting database size. A large Txn is not
+// held in memory; its pages are read from the WAL or the log during iteration.
 type Txn struct {
 	Header
 	Pages Pages
 }
 
-// NoPages is the walk over nothing.
+// NoPages is a [Pages] that yields nothing.
 func NoPages(func(Page, error) bool) {}

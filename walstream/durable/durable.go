@@ -1,9 +1,9 @@
-// Package durable writes files so that a crash at any instant leaves either the old content or the new
-// one, whole, and so that what a call has reported as written is still there after a power loss.
+// Package durable writes files atomically and durably. A crash at any moment leaves either the complete old
+// content or the complete new content, and a write that has returned successfully survives a power loss.
 //
 //	write DIR/.NAME.RANDOM.tmp ──▶ fsync it ──▶ rename to DIR/NAME ──▶ fsync DIR
 //
-// What was made, renamed or removed in a directory lasts only once the directory itself is synced.
+// Creating, renaming or removing a file is durable only after its directory has been synced.
 package durable
 
 import (
@@ -13,8 +13,8 @@ import (
 	"runtime"
 )
 
-// SyncDir makes the names in a directory durable. Windows does so by itself, and can't be
-// asked to.
+// SyncDir makes the entries of a directory durable. It does nothing on Windows, which cannot sync a
+// directory.
 func SyncDir(dir string) error {
 	if runtime.GOOS == "windows" {
 		return nil

@@ -9,7 +9,8 @@ import (
 	"strings"
 )
 
-// Write writes a new file and fsyncs it. The directory is not fsynced.
+// Write creates or truncates a file, writes data, and fsyncs the file. It is not atomic and does not sync
+// the directory.
 func Write(path string, data []byte) (err error) {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
@@ -22,12 +23,13 @@ func Write(path string, data []byte) (err error) {
 	return f.Sync()
 }
 
-// Replace is [WriteFile] for a file of this user alone.
+// Replace is [WriteFile] with permissions 0600.
 func Replace(path string, data []byte) error { return WriteFile(path, data, 0o600) }
 
-// WriteFile replaces the content of path, or makes the file, with the given permissions. On return
-// without error content and name are durable; on an error the old content is still there, or possibly
-// (if only the last fsync of the directory went wrong) the new one. Calls for one path must not overlap.
+// WriteFile atomically creates or replaces the file at path with the given permissions. On success both the
+// content and the directory entry are durable. On error the old content remains, unless only the final sync
+// of the directory failed, in which case the file may have either content. Calls for the same path must not
+// run concurrently.
 func WriteFile(path string, data []byte, perm fs.FileMode) error {
 	temp, err := writeTemp(path, data, perm)
 	if err != nil {
@@ -39,14 +41,14 @@ func WriteFile(path string, data []byte, perm fs.FileMode) error {
 	return SyncDir(filepath.Dir(path))
 }
 
-// CreateFile is [WriteFile] for a file that must not be there yet: an existing
-// one stays as it is, and the error is [fs.ErrExist].
+// CreateFile is like [WriteFile], but if the file exists, it leaves it unchanged and returns an error that
+// wraps [fs.ErrExist].
 func CreateFile(path string, data []byte, perm fs.FileMode) error {
 	temp, err := writeTemp(path, data, perm)
 	if err != nil {
 		return fmt.Errorf("create %s: %w", path, err)
 	}
-	// A link, unlike a rename, refuses to replace.
+	// Unlike a rename, a link fails if the target exists.
 	err = errors.Join(os.Link(temp, path), os.Remove(temp))
 	if err != nil {
 		return fmt.Errorf("create %s: %w", path, err)
@@ -54,8 +56,8 @@ func CreateFile(path string, data []byte, perm fs.FileMode) error {
 	return SyncDir(filepath.Dir(path))
 }
 
-// writeTemp writes a synced file beside path and returns its name. Those that crashes have left behind
-// are removed first.
+// writeTemp writes and syncs a temporary file next to path and returns its name. It first removes any
+// temporary files for path that crashes left behind.
 func writeTemp(path string, data []byte, perm fs.FileMode) (name string, err error) {
 	dir, base := filepath.Dir(path), filepath.Base(path)
 	entries, err := os.ReadDir(dir)
@@ -87,8 +89,8 @@ func writeTemp(path string, data []byte, perm fs.FileMode) (name string, err err
 	return f.Name(), nil
 }
 
-// MkdirAll makes a directory and what is missing above it, each durable before
-// the next one, with permissions 0700 for those that it makes.
+// MkdirAll creates dir and any missing parents with permissions 0700, making each durable before it creates
+// the next.
 func MkdirAll(dir string) error {
 	info, err := os.Stat(dir)
 	if err == nil {
@@ -110,7 +112,7 @@ func MkdirAll(dir string) error {
 	return SyncDir(parent)
 }
 
-// Remove removes a file, if it is there, durably.
+// Remove durably removes a file. A missing file is not an error.
 func Remove(path string) error {
 	err := os.Remove(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -122,7 +124,8 @@ func Remove(path string) error {
 	return SyncDir(filepath.Dir(path))
 }
 
-// Nameless makes a file that has no name any more: it leaves nothing behind, whatever happens.
+// Nameless creates a temporary file in dir and unlinks it immediately, so that it disappears when it is
+// closed or the process dies.
 func Nameless(dir string) (*os.File, error) {
 	f, err := os.CreateTemp(dir, ".nameless-*")
 	if err != nil {

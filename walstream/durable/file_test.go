@@ -36,7 +36,7 @@ func content(t *testing.T, path string) string {
 func TestWriteFile(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "a.json")
-	// What a crash before the rename has left.
+	// Simulate a temporary file left by a crash before the rename.
 	if err := os.WriteFile(filepath.Join(dir, ".a.json.123.tmp"), []byte("half"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +56,7 @@ func TestWriteFile(t *testing.T) {
 	}
 }
 
-// TestWriteFileFails: the old content stays, and nothing is left lying about.
+// A failed WriteFile leaves the target unchanged and removes its temporary file.
 func TestWriteFileFails(t *testing.T) {
 	dir := t.TempDir()
 	target := filepath.Join(dir, "taken")

@@ -8,8 +8,8 @@ import (
 	"os"
 )
 
-// WriteJSON is [WriteFile] with the JSON of v, indented, since people look into
-// these files when something is wrong.
+// WriteJSON writes v as JSON with [WriteFile]. The output is indented, because operators read these files
+// when troubleshooting.
 func WriteJSON(path string, v any, perm fs.FileMode) error {
 	data, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {
@@ -18,8 +18,8 @@ func WriteJSON(path string, v any, perm fs.FileMode) error {
 	return WriteFile(path, append(data, '\n'), perm)
 }
 
-// ReadJSON reads what [WriteJSON] has written, with the field "version", of which this program knows
-// one. A file that is not there leaves v as it is and is no error.
+// ReadJSON decodes a file written by [WriteJSON] into v. The file's "version" field must equal version. If
+// the file does not exist, ReadJSON leaves v unchanged and returns nil.
 func ReadJSON(path string, version int, v any) error {
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -31,7 +31,8 @@ func ReadJSON(path string, version int, v any) error {
 	var head struct {
 		Version int `json:"version"`
 	}
-	if err := json.Unmarshal(text, &head); err != nil { // before what a later version may have changed
+	// check the version first, since other fields may have changed type
+	if err := json.Unmarshal(text, &head); err != nil {
 		return fmt.Errorf("read %s: %w", path, err)
 	}
 	if head.Version != version {

@@ -9,17 +9,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Line returns line i of a file that [WriteLine] has written with this length, or
-// what there is of it.
+// Line returns line i of text, the content of a file that [WriteLine] wrote with the given line length. The
+// result is shorter if text is truncated.
 func Line(text []byte, length, i int) []byte {
 	return text[min(i*length, len(text)):min((i+1)*length, len(text))]
 }
 
-// WriteLine writes line i of a file of two lines over, with one write and one fsync:
-// for small values that somebody waits for. A crash can tear that line and leaves the
-// other one, so each has a checksum of the caller's and the older one is written over.
-// Lines are filled up with spaces to a length in bytes. A file that isn't there, or has
-// another size, is written anew with both.
+// WriteLine overwrites line i of a two-line file with one write and one fsync. It is intended for small
+// values where latency matters. A crash can tear that line but not the other, so the caller should put a
+// checksum in each line and overwrite the older one.
+//
+// Lines are padded with spaces to length bytes, including the newline. If the file is missing or has the
+// wrong size, WriteLine replaces it with both lines.
 func WriteLine(path string, lines [2][]byte, length, i int) (err error) {
 	var text []byte
 	for _, line := range lines {

@@ -8,18 +8,18 @@ import (
 	"syscall"
 )
 
-// Place gives a file that was built under another name the one that it is for, unless
-// something has that: then the error wraps [fs.ErrExist]. The directory is not fsynced.
+// Place renames the file built to path without overwriting. If path exists, the error wraps [fs.ErrExist].
+// Place does not sync the directory.
 //
-// File systems that can't rename so, such as NFS and many of FUSE, get the file a second
-// name and then take the first away. A crash between leaves both: the first is a leftover
-// like any other, and removing it does the file no harm.
+// On file systems without RENAME_NOREPLACE, such as NFS and many FUSE file systems, it creates a hard link
+// and then removes the old name. A crash in between leaves both names, and the old one can safely be
+// removed.
 func Place(built, path string) error {
 	err := renameNew(built, path)
 	if !NoFlags(err) {
 		return named(path, err)
 	}
-	// NFS may say that the name is there since it has done it and its answer was lost.
+	// NFS can report that the name exists if the link succeeded but its response was lost.
 	if err := os.Link(built, path); err != nil && !same(built, path) {
 		return named(path, err)
 	}
@@ -33,8 +33,8 @@ func named(path string, err error) error {
 	return nil
 }
 
-// NoFlags tells whether a renameat2 has failed since the file system, or the kernel, does not
-// know its flags.
+// NoFlags reports whether err means that the file system or kernel does not support the flags passed to
+// renameat2.
 func NoFlags(err error) bool {
 	return errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported)
 }
@@ -48,9 +48,9 @@ func same(one, other string) bool {
 	return err == nil && os.SameFile(a, b)
 }
 
-// TakeOver gives a new file the owner, the group and the mode of the one whose place it
-// takes, so that whoever used that can go on. Only root can give files to others: where
-// that is refused the group is kept, if it can be.
+// TakeOver gives f the owner, group and mode of the file old that it replaces, so that the users of old
+// keep their access. Only root can change the owner. If that is denied, TakeOver still sets the group if it
+// can.
 func TakeOver(f *os.File, old fs.FileInfo) error {
 	if uid, gid, ok := owner(old); ok {
 		err := f.Chown(uid, gid)
@@ -67,8 +67,8 @@ func TakeOver(f *os.File, old fs.FileInfo) error {
 	return nil
 }
 
-// cannotGive tells whether a change of the owner was refused: to this process, of this user
-// in its namespace, or by the file system.
+// chownDenied reports whether chown failed because the process lacks permission, the ID is not mapped in
+// its user namespace, or the file system does not support it.
 func cannotGive(err error) bool {
 	return errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported)
 }

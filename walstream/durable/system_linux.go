@@ -10,30 +10,31 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// renameNew renames a file to a name that must be free.
+// renameNoReplace renames built to path, and fails if path exists.
 func renameNew(built, path string) error {
 	return unix.Renameat2(unix.AT_FDCWD, built, unix.AT_FDCWD, path, unix.RENAME_NOREPLACE)
 }
 
-// BeginSync has the kernel begin to write a part of a file to its disk, so that the sync in the end finds less to do.
-// That one tells of errors too.
+// BeginSync starts writeback of a range of f, so that the final fsync has less to do. It ignores errors,
+// which that fsync reports.
 func BeginSync(f *os.File, offset, length int64) {
 	_ = unix.SyncFileRange(int(f.Fd()), offset, length, unix.SYNC_FILE_RANGE_WRITE)
 }
 
-// WriteThrough writes a part of a large file, and has the kernel begin to write it to its disk at once. Where kernel
-// and file system can, they use its memory again after that, and so neither find new memory nor push other files out.
+// WriteThrough writes b at offset in a large file and starts writeback immediately. If the kernel and file
+// system support RWF_DONTCACHE, the pages are then dropped from the page cache, so the write does not evict
+// other files.
 func WriteThrough(f *os.File, b []byte, offset int64) error {
 	n, err := unix.Pwritev2(int(f.Fd()), [][]byte{b}, offset, unix.RWF_DONTCACHE)
 	if err == nil && n == len(b) {
 		return nil
 	}
-	_, err = f.WriteAt(b, offset) // it tells what is wrong, unless that was the flag
+	_, err = f.WriteAt(b, offset) // the flag may be unsupported; a real error recurs here
 	BeginSync(f, offset, int64(len(b)))
 	return err
 }
 
-// owner returns whose a file is.
+// owner returns the user and group IDs of a file.
 func owner(info fs.FileInfo) (uid, gid int, ok bool) {
 	st, ok := info.Sys().(*syscall.Stat_t)
 	if !ok {
@@ -42,7 +43,7 @@ func owner(info fs.FileInfo) (uid, gid int, ok bool) {
 	return int(st.Uid), int(st.Gid), true
 }
 
-// Inode returns the number that the file system gives a file, 0 if it is not known.
+// Inode returns the inode number of a file, or 0 if it is unknown.
 func Inode(info fs.FileInfo) uint64 {
 	if st, ok := info.Sys().(*syscall.Stat_t); ok {
 		return st.Ino
@@ -50,9 +51,9 @@ func Inode(info fs.FileInfo) uint64 {
 	return 0
 }
 
-// Flock locks a whole file against other openings of it, until it is closed or the process
-// dies. Where another one has the lock it waits, or returns false. Where there is no such
-// lock the error wraps [errors.ErrUnsupported].
+// Flock takes an exclusive flock(2) lock on f, which lasts until f is closed or the process exits. If the
+// file is already locked, Flock blocks if wait is set and otherwise returns false. On platforms other than
+// Linux, the error wraps [errors.ErrUnsupported].
 func Flock(f *os.File, wait bool) (bool, error) {
 	how := unix.LOCK_EX
 	if !wait {

@@ -9,10 +9,10 @@ import (
 	"os"
 )
 
-// renameNew has Place go on by a second name.
+// renameNoReplace is unsupported here, so Place falls back to a hard link.
 func renameNew(string, string) error { return errors.ErrUnsupported }
 
-// BeginSync does nothing: the sync in the end does it all.
+// BeginSync does nothing on this platform; the final fsync writes everything.
 func BeginSync(*os.File, int64, int64) {}
 
 // WriteThrough is an ordinary write.
@@ -23,10 +23,10 @@ func WriteThrough(f *os.File, b []byte, offset int64) error {
 
 func owner(fs.FileInfo) (uid, gid int, ok bool) { return 0, 0, false }
 
-// Inode returns 0: it is not known.
+// Inode returns 0, meaning unknown, on this platform.
 func Inode(fs.FileInfo) uint64 { return 0 }
 
-// Flock fails: the lock is used on Linux only.
+// Flock returns an error that wraps [errors.ErrUnsupported], because it is implemented only on Linux.
 func Flock(f *os.File, _ bool) (bool, error) {
 	return false, fmt.Errorf("lock %s: %w: this takes Linux", f.Name(), errors.ErrUnsupported)
 }

@@ -1,3 +1,3 @@
-// Package filewatch tells many captures when an application has written to a database or
-// its WAL, and when either got another name, through one inotify descriptor.
+// Package filewatch notifies captures when a database or its WAL is written to, renamed or unlinked. Many
+// databases share one inotify descriptor. Notifications are only hints, so callers must also poll.
 package filewatch

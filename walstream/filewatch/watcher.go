@@ -15,29 +15,29 @@ import (
 	"github.com/lsnode/lsnode/walstream/nudge"
 )
 
-// What wakes a capture. A file that goes on telling of writes though its capture knows is
-// made quiet until it is armed again, so that the application pays for two notifications
-// and not for each. Most commits are over before the first one is read: their file need
-// not be made quiet, which takes as long as to read what they have written.
-// (IN_ONESHOT would see to that too. But the kernel then takes the watch apart in the
-// application's write, and wakes threads of its own to free it, every time.)
+// The inotify masks of a watch. If a file reports another write after its capture was woken, its watch is
+// muted until it is rearmed, so the application pays for two notifications rather than one per write. Most
+// commits finish before the first event is read, which avoids the muting; that call takes as long as
+// reading the commit. IN_ONESHOT would have a similar effect, but the kernel then tears down the watch
+// inside the application's write and wakes kernel threads to free it, every time.
 //
-// IN_ATTRIB and IN_MOVE_SELF tell that a file was unlinked or renamed, or that another
-// one took its name.
+// IN_ATTRIB and IN_MOVE_SELF report that a file was unlinked, renamed, or replaced by another.
 const (
 	quietMask = unix.IN_ATTRIB | unix.IN_MOVE_SELF
 	armedMask = quietMask | unix.IN_MODIFY
 )
 
-// nappers bounds the threads that sleep in the kernel at one time.
+// maxSleepers limits the number of threads that sleep in Nap at the same time.
 const nappers = 4
 
-// Watcher tells many captures about changes of their files, through one inotify
-// descriptor. Its methods may be called by several goroutines.
+// Watcher notifies many captures of changes to their files through one inotify descriptor. It is safe for
+// concurrent use.
 type Watcher struct {
-	f    *os.File      // for reading; nil: others have all that this user may have; guarded by mu, as fd, until Run has it
-	fd   int           // the same; f.Fd would make it blocking
-	naps chan struct{} // one for each capture that may take a nap now
+	// f is the inotify descriptor, or nil while the user's limit of inotify instances is exhausted. f and fd
+	// are guarded by mu until they are set.
+	f    *os.File
+	fd   int           // f's descriptor number; calling f.Fd would make it blocking
+	naps chan struct{} // semaphore for Nap
 
 	done chan struct{} // closed by Close
 
@@ -46,30 +46,30 @@ type Watcher struct {
 	mu struct {
 		sync.Mutex
 		closed  bool
-		watches map[int32]*watch // that the kernel has, by its number
+		watches map[int32]*watch // active watches by watch descriptor
 	}
 }
 
 // watch is one file of one target. Its fields are guarded by the Watcher's mu.
 type watch struct {
 	target *Target
-	path   string // through /proc/self/fd: leads to the file that is open, whatever its name
-	armed  bool   // its target is woken by the next write
-	loud   bool   // the kernel tells of writes
-	wd     int32  // the kernel's number; valid if it is in the Watcher's map
+	path   string // a /proc/self/fd path, which refers to the open file even after a rename
+	armed  bool   // the next write wakes the target
+	loud   bool   // the kernel's mask includes IN_MODIFY
+	wd     int32  // watch descriptor; valid while the watch is in the Watcher's map
 }
 
-// Target is what one capture waits for.
+// Target represents the watched files of one database.
 type Target struct {
 	w     *Watcher
-	C     chan struct{} // gets a value when one of the files has changed since it was armed
+	C     chan struct{} // receives a value when a file changes after Arm
 	files [2]watch      // -wal, database
-	moved bool          // a file got another name, or none; guarded by w.mu
+	moved bool          // a file may have been renamed or unlinked; guarded by w.mu
 }
 
-// NewWatcher opens an inotify descriptor. Close it with [Watcher.Close]; run it
-// with [Watcher.Run]. Where other programs of the same user have all of them it tells of nothing,
-// until Run gets one: captures look by themselves now and then.
+// NewWatcher opens an inotify descriptor. Start the Watcher with [Watcher.Run] and release it with
+// [Watcher.Close]. If the user's inotify instances are exhausted, NewWatcher still succeeds, but delivers
+// no notifications until Run obtains a descriptor. Captures rely on polling meanwhile.
 func NewWatcher() (*Watcher, error) {
 	w := &Watcher{fd: -1, naps: make(chan struct{}, nappers), done: make(chan struct{})}
 	w.mu.watches = map[int32]*watch{}
@@ -79,7 +79,7 @@ func NewWatcher() (*Watcher, error) {
 	return w, nil
 }
 
-// open gets a descriptor.
+// open creates the inotify descriptor.
 func (w *Watcher) open() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -87,27 +87,28 @@ func (w *Watcher) open() error {
 	if err != nil {
 		return fmt.Errorf("open inotify: %w", err)
 	}
-	// Not blocking, so that the runtime polls it and Close ends a Read.
+	// The descriptor is non-blocking, so the runtime polls it and Close interrupts a Read.
 	w.f, w.fd = os.NewFile(uintptr(fd), "inotify"), fd
 	return nil
 }
 
-// Deaf tells whether there is no descriptor at present.
+// Deaf reports whether the Watcher currently has no inotify descriptor.
 func (w *Watcher) Deaf() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.f == nil
 }
 
-// openAgain is how long it takes until a descriptor is asked for again.
+// reopenInterval is the delay between attempts to obtain an inotify descriptor.
 const openAgain = 10 * time.Second
 
-// hear returns once there is a descriptor, or false if the Watcher is closed before.
+// awaitDescriptor retries until the Watcher has an inotify descriptor. It returns false if the Watcher is
+// closed first.
 func (w *Watcher) hear() bool {
 	for w.Deaf() {
 		select {
 		case <-time.After(openAgain):
-			_ = w.open() // or the next time
+			_ = w.open() // retried on the next iteration
 		case <-w.done:
 			return false
 		}
@@ -131,10 +132,9 @@ func (w *Watcher) Close() error {
 	return w.f.Close()
 }
 
-// Run hands on notifications until ctx ends or the Watcher is closed: then it
-// returns nil.
+// Run delivers notifications until ctx is done or the Watcher is closed, and then returns nil.
 func (w *Watcher) Run(ctx context.Context) error {
-	stop := context.AfterFunc(ctx, func() { _ = w.Close() }) // nothing was written that could be lost
+	stop := context.AfterFunc(ctx, func() { _ = w.Close() }) // a close error cannot lose data
 	defer stop()
 	if !w.hear() {
 		return nil
@@ -154,8 +154,8 @@ func (w *Watcher) Run(ctx context.Context) error {
 	}
 }
 
-// dispatch reads the kernel's events: watch number, mask, cookie, length of the
-// name that follows.
+// dispatch parses and handles inotify events. Each consists of a watch descriptor, mask, cookie and name
+// length, followed by the name.
 func (w *Watcher) dispatch(b []byte) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -177,12 +177,12 @@ func (w *Watcher) dispatch(b []byte) {
 	}
 }
 
-// firedLocked takes in what a watch has told. IN_IGNORED says that the kernel has dropped
-// it, with its file: its target arms another one.
+// handleEventLocked handles one event. IN_IGNORED means that the kernel has dropped the watch along with
+// its file, so the next Arm adds a new one.
 func (w *Watcher) firedLocked(wd int32, mask uint32) {
 	file := w.mu.watches[wd]
 	if file == nil {
-		return // it was removed
+		return // the watch was removed
 	}
 	moved := mask&quietMask != 0
 	switch {
@@ -191,7 +191,7 @@ func (w *Watcher) firedLocked(wd int32, mask uint32) {
 		file.loud = false
 	case !file.armed && !moved:
 		if file.loud && file.set(quietMask) != nil {
-			delete(w.mu.watches, wd) // its file is closed, and this capture about to end
+			delete(w.mu.watches, wd) // the file is closed, so its capture is about to stop
 			file.loud = false
 		}
 		return
@@ -201,7 +201,7 @@ func (w *Watcher) firedLocked(wd int32, mask uint32) {
 	file.target.Wake()
 }
 
-// set has the kernel tell of what mask says. The Watcher's mu is held.
+// set adds the inotify watch or changes its mask. The caller holds the Watcher's mu.
 func (f *watch) set(mask uint32) error {
 	wd, err := unix.InotifyAddWatch(f.target.w.fd, f.path, mask)
 	if err != nil {
@@ -222,12 +222,12 @@ func (w *Watcher) Watch(wal, db *os.File) *Target {
 	return t
 }
 
-// Wake makes a value ready in C.
+// Wake sends a value on C unless one is already pending.
 func (t *Target) Wake() { nudge.Send(t.C) }
 
-// Nap sleeps for less than a millisecond, in the kernel: a timer of the runtime
-// takes a whole one when the process is idle, which is most of the time that a
-// commit takes. It returns false, at once, if enough others do so.
+// Nap sleeps for a sub-millisecond duration with nanosleep. A runtime timer in an idle process takes a full
+// millisecond, which would dominate the lag of a commit. Nap returns false immediately if too many other
+// goroutines are in Nap.
 func (t *Target) Nap(d time.Duration) bool {
 	select {
 	case t.w.naps <- struct{}{}:
@@ -235,16 +235,16 @@ func (t *Target) Nap(d time.Duration) bool {
 		return false
 	}
 	defer func() { <-t.w.naps }()
-	// The kernel lets a thread sleep for 50 µs longer than it wants to, so that others
-	// wake with it: as long again as the nap. An old kernel that refuses does no harm.
+	// The default timer slack of 50 µs could double a short sleep, so minimize it. An error from an old kernel
+	// is harmless.
 	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, 1, 0, 0, 0)
 	ts := unix.NsecToTimespec(d.Nanoseconds())
-	_ = unix.Nanosleep(&ts, nil) // cut short by a signal: as good
+	_ = unix.Nanosleep(&ts, nil) // waking early on a signal is fine
 	return true
 }
 
-// Arm sets the watches that have fired. What happened before it returns may not
-// be told: look at the files after it.
+// Arm enables notification of the next write to either file. Changes made before Arm returns may not be
+// reported, so check the files afterwards.
 func (t *Target) Arm() error {
 	t.w.mu.Lock()
 	defer t.w.mu.Unlock()
@@ -266,14 +266,14 @@ func (t *Target) Arm() error {
 	return nil
 }
 
-// Armed tells whether all watches are set.
+// Armed reports whether both watches are armed.
 func (t *Target) Armed() bool {
 	t.w.mu.Lock()
 	defer t.w.mu.Unlock()
 	return t.files[0].armed && t.files[1].armed
 }
 
-// TakeMoved tells, once, whether the name of a file was changed.
+// TakeMoved reports whether a file may have been renamed or unlinked since the last call.
 func (t *Target) TakeMoved() bool {
 	t.w.mu.Lock()
 	defer t.w.mu.Unlock()
@@ -282,8 +282,8 @@ func (t *Target) TakeMoved() bool {
 	return moved
 }
 
-// TryStare lets one capture at a time look again and again without sleeping, which takes a
-// processor. It returns nil if another one does; who has it calls what is returned.
+// TryStare requests permission to busy-wait, which occupies a CPU and is granted to one capture at a time.
+// It returns a function that ends the permission, or nil if another capture has it.
 func (t *Target) TryStare() (end func()) {
 	if !t.w.staring.TryLock() {
 		return nil
@@ -302,6 +302,6 @@ func (t *Target) Disarm() {
 			continue
 		}
 		delete(t.w.mu.watches, file.wd)
-		_, _ = unix.InotifyRmWatch(t.w.fd, uint32(file.wd)) // the kernel may just have dropped it with its file
+		_, _ = unix.InotifyRmWatch(t.w.fd, uint32(file.wd)) // the kernel may already have dropped the watch
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// told waits until a target is woken.
+// awaitWake waits until target is woken.
 func told(t *testing.T, target *Target, why string) {
 	t.Helper()
 	select {
@@ -22,7 +22,7 @@ func told(t *testing.T, target *Target, why string) {
 	}
 }
 
-// telling returns how many files the kernel tells of writes of.
+// countWriteWatches returns the number of inotify watches whose mask includes IN_MODIFY.
 func telling(t *testing.T, w *Watcher) (n int) {
 	t.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/self/fdinfo/%d", w.fd))
@@ -45,8 +45,8 @@ func telling(t *testing.T, w *Watcher) (n int) {
 	return n
 }
 
-// A file tells of the first write after its watch was armed and of no other one, and of
-// its name at any time. It is made quiet if there are others.
+// Only the first write after Arm wakes the target, and further writes mute the watch. A rename wakes the
+// target even while the watch is muted.
 func TestWatcherToldOnce(t *testing.T) {
 	w, err := NewWatcher()
 	if err != nil {
@@ -70,13 +70,13 @@ func TestWatcherToldOnce(t *testing.T) {
 		}
 	}
 	a, b := w.Watch(files[0], files[1]), w.Watch(files[2], files[3])
-	// heard returns once everything was told that has happened so far.
+	// drainEvents returns once all earlier events have been handled.
 	heard := func() {
 		t.Helper()
 		if err := b.Arm(); err != nil {
 			t.Fatal(err)
 		}
-		write(files[3]) // the kernel tells of it after the others
+		write(files[3]) // this event is queued after all earlier ones
 		told(t, b, "a write to another database")
 		b.Disarm()
 	}

@@ -3,15 +3,15 @@ package notify
 
 import "sync"
 
-// Notifier wakes everyone who waits for a change. Its zero value is ready. Safe
-// for concurrent use.
+// Notifier wakes all goroutines that wait for a change. The zero value is ready to use. It is safe for
+// concurrent use.
 type Notifier struct {
 	mu sync.Mutex
-	ch chan struct{} // closed at the next change; nil if nobody waits
+	ch chan struct{} // closed by the next Notify; nil until Next is called
 }
 
-// Next returns a channel that is closed at the next change. Take it before
-// looking at what may change.
+// Next returns a channel that the next Notify closes. Call it before reading the shared state, so that no
+// change is missed.
 func (n *Notifier) Next() <-chan struct{} {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -21,7 +21,7 @@ func (n *Notifier) Next() <-chan struct{} {
 	return n.ch
 }
 
-// Notify wakes all that wait.
+// Notify wakes all current waiters.
 func (n *Notifier) Notify() {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -1,8 +1,8 @@
-// Package nudge tells a goroutine that there is something to do, without waiting for it.
+// Package nudge signals a goroutine that there is work to do, without blocking the sender.
 package nudge
 
-// Send leaves a token in a channel that has room for one, unless one is there: who takes it sees all that
-// has happened before.
+// Send puts a token in c, a channel with capacity 1, unless one is already pending. Signals are coalesced,
+// so the receiver must handle all outstanding work after each token.
 func Send(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:

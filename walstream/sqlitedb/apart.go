@@ -1,9 +1,8 @@
 package sqlitedb
 
-// Apart does something on a stack of its own and returns when it is done. A
-// goroutine's stack is as large as the deepest call on it has needed, long after
-// it: where thousands of goroutines wait most of the time, what they do in between
-// is better done apart from the waiting.
+// Apart runs do on a new goroutine and waits for it to return. A goroutine's stack stays large long after a
+// deep call, so running such calls through Apart saves memory when thousands of goroutines spend most of
+// their time waiting.
 func Apart(do func()) {
 	done := make(chan struct{})
 	go func() {

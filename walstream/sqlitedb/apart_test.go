@@ -9,7 +9,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// deep needs so many KB of stack.
+// useStack uses about kb KiB of stack.
 func deep(kb int) byte {
 	var page [1024]byte
 	page[kb%len(page)] = byte(kb)
@@ -19,18 +19,18 @@ func deep(kb int) byte {
 	return page[kb%len(page)] + page[0]
 }
 
-// Goroutines that wait have small stacks, whatever they did apart.
+// A goroutine's stack stays small after it runs a deep call through Apart.
 func TestApart(t *testing.T) {
-	const many, need, most = 100, 200, 32 // goroutines; KB
+	const many, need, most = 100, 200, 32 // goroutines, KiB of stack used, KiB allowed afterwards
 	stacks := func() int {
 		var s runtime.MemStats
-		runtime.GC() // also gives back stacks of goroutines that have ended
+		runtime.GC() // also frees the stacks of finished goroutines
 		runtime.ReadMemStats(&s)
 		return int(s.StackInuse)
 	}
 	before := stacks()
 	var did, all sync.WaitGroup
-	var sum atomic.Uint64 // so that the work is not left out
+	var sum atomic.Uint64 // keeps the compiler from removing the work
 	end := make(chan struct{})
 	did.Add(many)
 	for range many {

@@ -11,19 +11,19 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// checkpoints are those of a DB: one at a time.
+// checkpoints holds a DB's checkpoint state. Its mutex allows one checkpoint at a time.
 type checkpoints struct {
 	sync.Mutex
-	// shm takes their locks, beside those that DB.Shm has: nil until it is wanted.
+	// shm is a second descriptor of the -shm file, so that checkpoint locks are independent of the locks on
+	// DB.Shm. It is opened on demand.
 	shm  *os.File
-	held atomic.Bool // the checkpoint lock stays with it; changed with the Mutex held
-	// stamp is that of the database file after what was written last; zero: not known. See
-	// [DB.Touched].
+	held atomic.Bool // shm holds the checkpoint lock between checkpoints; written under the Mutex
+	// stamp is the database file's stamp after our own last write, or zero if it is unknown. See [DB.Touched].
 	stamp Stamp
 }
 
-// Checkpoint copies the WAL into the database file as far as readers allow, up to a
-// frame at most; see [sqlitefile.Checkpoint].
+// Checkpoint copies WAL frames up to limit into the database file, as far as readers allow. ran is false if
+// another checkpoint is in progress. See [sqlitefile.Checkpoint].
 func (db *DB) Checkpoint(limit uint32) (ran bool, err error) {
 	if !db.ckpt.TryLock() {
 		return false, nil
@@ -33,7 +33,7 @@ func (db *DB) Checkpoint(limit uint32) (ran bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	f.Stamp = &db.ckpt.stamp // else who has touched it before, or meanwhile, is still to be told of
+	f.Stamp = &db.ckpt.stamp // lets Touched distinguish this checkpoint's writes from those of other processes
 	copy := sqlitefile.Checkpoint
 	if db.ckpt.held.Load() {
 		copy = sqlitefile.CheckpointHeld
@@ -43,9 +43,9 @@ func (db *DB) Checkpoint(limit uint32) (ran bool, err error) {
 	return ran, err
 }
 
-// HoldCheckpoints leaves checkpoints to this DB alone, until [DB.AllowCheckpoints]: SQLite
-// leaves out what a connection would copy after its commit, and says busy to who asks for
-// a checkpoint. It does nothing if one runs now: see [DB.HoldsCheckpoints].
+// HoldCheckpoints takes the checkpoint lock until [DB.AllowCheckpoints], so that only this DB can
+// checkpoint. SQLite then skips automatic checkpoints and reports explicit ones as busy. HoldCheckpoints
+// does nothing if a checkpoint is running; use [DB.HoldsCheckpoints] to find out whether it took effect.
 func (db *DB) HoldCheckpoints() error {
 	if !db.ckpt.TryLock() {
 		return nil
@@ -60,10 +60,10 @@ func (db *DB) HoldCheckpoints() error {
 	return err
 }
 
-// HoldsCheckpoints tells whether only this DB can checkpoint.
+// HoldsCheckpoints reports whether only this DB can checkpoint.
 func (db *DB) HoldsCheckpoints() bool { return db.ckpt.held.Load() }
 
-// AllowCheckpoints lets others checkpoint again. It waits for one of this DB that runs.
+// AllowCheckpoints lets other connections checkpoint again. It waits for a running checkpoint of this DB.
 func (db *DB) AllowCheckpoints() error {
 	db.ckpt.Lock()
 	defer db.ckpt.Unlock()
@@ -74,7 +74,7 @@ func (db *DB) AllowCheckpoints() error {
 	return sqlitefile.Unlock(db.ckpt.shm, sqlitefile.LockCheckpoint, 1)
 }
 
-// AdmitReaders is [sqlitefile.AdmitReaders]. A checkpoint that runs does the same.
+// AdmitReaders calls [sqlitefile.AdmitReaders], unless a checkpoint is running, which has the same effect.
 func (db *DB) AdmitReaders() error {
 	if !db.ckpt.TryLock() {
 		return nil
@@ -87,8 +87,8 @@ func (db *DB) AdmitReaders() error {
 	return sqlitefile.AdmitReaders(f)
 }
 
-// MarkFile puts a mark on the first page in the database file itself, durably, whatever the WAL has of that page. It
-// waits for a checkpoint that runs: that may copy an older image.
+// MarkFile durably writes mark to page 1 in the database file itself, regardless of any newer page 1 in the
+// WAL. It waits for a running checkpoint, which could overwrite the page with an older image.
 func (db *DB) MarkFile(ctx context.Context, mark byte) (err error) {
 	db.ckpt.Lock()
 	defer db.ckpt.Unlock()
@@ -109,12 +109,12 @@ func (db *DB) MarkFile(ctx context.Context, mark byte) (err error) {
 	return sqlitefile.MarkFile(f, mark)
 }
 
-// checkpointFiles returns the files with the one whose locks are those of checkpoints. The
-// caller holds ckpt.
+// checkpointFiles returns the DB's files with Shm replaced by the descriptor for checkpoint locks. The
+// caller holds db.ckpt.
 func (db *DB) checkpointFiles() (sqlitefile.Files, error) {
 	f := db.Files()
 	if db.ckpt.shm == nil {
-		// By its path another file might be found.
+		// Reopen through /proc, because the path may now refer to a different file.
 		shm, err := db.openFile(fmt.Sprintf("/proc/self/fd/%d", db.shm.Fd()))
 		if err != nil {
 			return f, fmt.Errorf("checkpoint %s: %w", db.path, err)
@@ -125,8 +125,8 @@ func (db *DB) checkpointFiles() (sqlitefile.Files, error) {
 	return f, nil
 }
 
-// Rest gives back what only a database in use needs: memory, and the file that
-// checkpoints lock. It tells whether that was open.
+// Rest releases the resources that only an active database needs: memory and the descriptor for checkpoint
+// locks. It reports whether it closed that descriptor.
 func (db *DB) Rest() (closed bool, err error) {
 	if db.ckpt.TryLock() {
 		closed, err = db.endCheckpoints()
@@ -135,8 +135,8 @@ func (db *DB) Rest() (closed bool, err error) {
 	return closed, errors.Join(err, db.index.Rest())
 }
 
-// endCheckpoints closes the file that checkpoints lock, unless that would take the locks
-// away that SQLite's connections in this process have. The caller holds ckpt.
+// closeCheckpointFile closes the descriptor for checkpoint locks, unless that could drop the POSIX locks of
+// SQLite connections in this process. The caller holds db.ckpt.
 func (db *DB) endCheckpoints() (bool, error) {
 	db.mu.Lock()
 	defer db.mu.Unlock()

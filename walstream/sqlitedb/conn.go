@@ -13,27 +13,27 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Conn is one SQLite connection. It is used by one goroutine at a time. It never
-// checkpoints unless told to, and never deletes the WAL.
+// Conn is a SQLite connection. It never checkpoints automatically and never deletes the WAL. It is not safe
+// for concurrent use.
 type Conn struct {
 	db      *DB                 // nil while the DB is being opened
-	c       *sqlite3.SQLiteConn // nil: see StandStill
-	reading bool                // BeginRead's transaction lasts
-	begun   bool                // SQLite has the WAL open, which it does at the first read
+	c       *sqlite3.SQLiteConn // nil for a Conn created after StandStill
+	reading bool                // a transaction started by BeginRead is open
+	begun   bool                // SQLite has opened the WAL, which it does on the first read
 }
 
-// StandStill says that the caller has the write lock until the DB is closed. From then on no
-// connection is made for reads, which need none: SQLite opens files by their names, and this one
-// may have lost its own.
+// StandStill declares that the caller holds the write lock until the DB is closed. Page reads then need no
+// read transaction, so the DB opens no further SQLite connections. This matters because SQLite opens files
+// by name, and the file may have been renamed or unlinked.
 func (db *DB) StandStill() { db.still.Store(true) }
 
-// errStill is what statements get after [DB.StandStill].
+// errNoConnect is returned for statements on a Conn created after [DB.StandStill].
 var errStill = errors.New("nothing but reads of pages is possible any more: the database is about to be closed")
 
 // dial opens a connection to an existing file.
 func dial(path string, busy time.Duration) (*Conn, error) {
-	// SQLite's URI, so that any character may be in the path; go-sqlite3 reads its
-	// own parameters after the first question mark.
+	// Use an escaped URI, so that the path may contain any character. go-sqlite3 parses everything after the
+	// first question mark as parameters.
 	dsn := (&url.URL{Scheme: "file", OmitHost: true, Path: path}).String()
 	dsn += fmt.Sprintf("?mode=rw&_mutex=no&_busy_timeout=%d", busy.Milliseconds())
 	dc, err := (&sqlite3.SQLiteDriver{}).Open(dsn)
@@ -50,8 +50,8 @@ func dial(path string, busy time.Duration) (*Conn, error) {
 	return c, nil
 }
 
-// Conn opens another connection. It is closed with [Conn.Close], or by
-// [DB.Close]. A [*Refusal] says that the file has become one that nobody can open.
+// Conn opens a new connection, which is closed by [Conn.Close] or [DB.Close]. It returns a [*Refusal] if
+// the file has become too damaged to open.
 func (db *DB) Conn(ctx context.Context) (*Conn, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -97,8 +97,7 @@ func (c *Conn) Close() error {
 	return c.end()
 }
 
-// Exec runs statements that give no rows that matter. Each is finished before
-// the next one begins.
+// Exec runs the statements in sql in order and discards any rows.
 func (c *Conn) Exec(sql string) error {
 	if c.c == nil {
 		return errStill
@@ -107,9 +106,9 @@ func (c *Conn) Exec(sql string) error {
 	return err
 }
 
-// BeginRead begins a read transaction and really takes its lock: on a mark, or
-// on lock 0 if every frame has been copied. It waits for at most the busy
-// timeout, which only a recovery of the wal-index makes it do.
+// BeginRead starts a read transaction and acquires its read lock immediately: on a read mark, or lock 0 if
+// every frame has been checkpointed. It blocks only during a recovery of the wal-index, for at most the
+// busy timeout.
 func (c *Conn) BeginRead() error {
 	if c.reading {
 		return errors.New("begin read: one has begun already")
@@ -120,12 +119,12 @@ func (c *Conn) BeginRead() error {
 	// This pragma reads page 1 and needs no schema, so that nothing in the user's
 	// tables can make it slow or fail.
 	if err := c.Exec("BEGIN; PRAGMA user_version"); err != nil {
-		_ = c.Exec("ROLLBACK") // if it got so far
+		_ = c.Exec("ROLLBACK") // BEGIN may have succeeded
 		return fmt.Errorf("begin read: %w", err)
 	}
 	c.reading = true
 	if !c.begun && c.db != nil {
-		if moved, err := c.db.Replaced(); moved { // since Conn: it may have made a WAL beside another file
+		if moved, err := c.db.Replaced(); moved { // replaced since DB.Conn, so SQLite may have opened the wrong WAL
 			return errors.Join(fmt.Errorf("begin read of %s: %w", c.db.path, ErrMoved), err, c.EndRead())
 		}
 	}
@@ -145,7 +144,7 @@ func (c *Conn) EndRead() error {
 	return nil
 }
 
-// end closes the connection.
+// closeSQLite ends any read transaction and closes the underlying connection.
 func (c *Conn) end() error {
 	if c.c == nil {
 		return nil
@@ -153,8 +152,7 @@ func (c *Conn) end() error {
 	return errors.Join(c.EndRead(), c.c.Close())
 }
 
-// Row returns the columns of the first row of a query. Errors: [io.EOF] if
-// there is none.
+// Row returns the columns of a query's first row, or [io.EOF] if there are no rows.
 func (c *Conn) Row(sql string) (_ []driver.Value, err error) {
 	if c.c == nil {
 		return nil, errStill
@@ -171,20 +169,20 @@ func (c *Conn) Row(sql string) (_ []driver.Value, err error) {
 	return vals, nil
 }
 
-// Truncate runs SQLite's TRUNCATE checkpoint: it empties the WAL, if no one else needs
-// it. An error for want of room wraps [unix.ENOSPC].
+// Truncate runs a TRUNCATE checkpoint, which empties the WAL unless another connection needs it. If the
+// disk is full, the error wraps [unix.ENOSPC].
 func (c *Conn) Truncate() error {
 	_, err := c.Row("PRAGMA wal_checkpoint(TRUNCATE)")
 	switch {
 	case err == nil || isBusy(err):
 		return nil
 	case code(err) == sqlite3.ErrFull:
-		err = fmt.Errorf("%w: %w", err, unix.ENOSPC) // in the words of everything else that fills a disk
+		err = fmt.Errorf("%w: %w", err, unix.ENOSPC) // match the other disk-full errors
 	}
 	return fmt.Errorf("checkpoint TRUNCATE: %w", err)
 }
 
-// text returns the first column of the first row as text.
+// queryText returns the first column of the first row as text.
 func (c *Conn) text(sql string) (string, error) {
 	row, err := c.Row(sql)
 	if err != nil {

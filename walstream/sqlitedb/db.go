@@ -18,29 +18,28 @@ import (
 // ErrClosed is wrapped by the errors of a DB that has been closed.
 var ErrClosed = errors.New("database is closed")
 
-// ErrMoved is wrapped by the errors of a DB whose path, or whose WAL's, leads to another file by now: a
-// connection would be to that one, and make a WAL beside it that somebody is about to put there.
+// ErrMoved is wrapped by the errors of a DB whose database, -wal or -shm path now refers to a different
+// file or to none. A new connection would open the wrong file, and could create a WAL while another process
+// is about to restore one.
 var ErrMoved = errors.New("another file, or none, has its name or that of its WAL")
 
-// Options say how [Open] treats a file.
+// Options configures [Open].
 type Options struct {
-	// Convert puts a database that is in another journal mode in WAL mode. Default
-	// false: it is refused.
+	// Convert switches a database in another journal mode to WAL mode. By default such a database is rejected.
 	Convert bool
 	// BusyTimeout is how long a SQLite connection waits for another one's lock.
 	// Default 2 s.
 	BusyTimeout time.Duration
-	// Shared says that the application uses the database in this process, through the
-	// same SQLite library: then its files stay open when the DB is closed, and the
-	// next Open takes them up. Default false.
+	// Shared indicates that the application uses the database in this process through the same SQLite library.
+	// Close then leaves the files open, to preserve the application's POSIX locks, and the next Open reuses
+	// them.
 	Shared bool
 }
 
-// DB is the one owner of what this process has open of a database. Its methods
-// may be called by several goroutines.
+// DB owns this process's files and connections for one database. It is safe for concurrent use.
 type DB struct {
-	path     string // as given
-	real     string // without symbolic links: SQLite puts -wal and -shm beside that
+	path     string // as passed to Open
+	real     string // with symbolic links resolved; SQLite puts -wal and -shm next to it
 	pageSize uint32
 	identity Identity
 	busy     time.Duration
@@ -48,22 +47,21 @@ type DB struct {
 
 	main, wal, shm *os.File // never closed while a connection is open
 	index          *sqlitefile.Index
-	writing        chan struct{} // one token: whoever has it may take the write lock
+	writing        chan struct{} // semaphore that must be acquired before the write lock
 	ckpt           checkpoints
 	unsynced       unsynced
 	still          atomic.Bool // see StandStill
 
 	mu struct {
 		sync.Mutex
-		conns  map[*Conn]struct{} // all that are open
+		conns  map[*Conn]struct{} // open connections
 		closed bool
 	}
 }
 
-// Open opens a database. Errors are a [*Refusal] if the file is no fit
-// database, and [ErrTooMany]. The caller sees to it that this process has
-// nothing else open of it, and has opened nothing of it outside SQLite while
-// SQLite had.
+// Open opens a database. It returns a [*Refusal] if the file is not a usable database, and an error that
+// wraps [ErrTooMany] if file descriptors are exhausted. The caller must ensure that this process has no
+// other handle on the database, and has not opened its files outside SQLite while SQLite had them open.
 func Open(ctx context.Context, path string, o Options) (_ *DB, err error) {
 	o.BusyTimeout = cmp.Or(o.BusyTimeout, 2*time.Second)
 	db := &DB{path: path, busy: o.BusyTimeout, shared: o.Shared, writing: make(chan struct{}, 1)}
@@ -86,7 +84,7 @@ func Open(ctx context.Context, path string, o Options) (_ *DB, err error) {
 	if err != nil {
 		return nil, db.refuseSQLite(err)
 	}
-	// Its locks do what the DB's own do from then on.
+	// Once Open returns, the DB's own locks replace those of this connection.
 	defer func() { err = errors.Join(err, c.Close()) }()
 	if err := db.openSQLite(c, o.Convert); err != nil {
 		return nil, err
@@ -103,7 +101,7 @@ func Open(ctx context.Context, path string, o Options) (_ *DB, err error) {
 // Path returns the path that was opened.
 func (db *DB) Path() string { return db.path }
 
-// Files returns what a [sqlitefile.Writer] works on; the DB stays their owner.
+// Files returns the files for a [sqlitefile.Writer]. The DB still owns them.
 func (db *DB) Files() sqlitefile.Files {
 	return sqlitefile.Files{Main: db.Main(), Wal: db.Wal(), Shm: db.Shm(), Index: db.Index(), PageSize: db.PageSize()}
 }
@@ -111,23 +109,22 @@ func (db *DB) Files() sqlitefile.Files {
 // PageSize returns the page size in bytes.
 func (db *DB) PageSize() uint32 { return db.pageSize }
 
-// Main returns the database file, for reading. Nobody but the DB closes it.
+// Main returns the database file. The caller must not close it.
 func (db *DB) Main() *os.File { return db.main }
 
-// Wal returns the -wal file. Nobody but the DB closes it.
+// Wal returns the -wal file. The caller must not close it.
 func (db *DB) Wal() *os.File { return db.wal }
 
-// Shm returns the -shm file, through which locks are taken. Nobody but the DB
-// closes it.
+// Shm returns the -shm file, on which locks are taken. The caller must not close it.
 func (db *DB) Shm() *os.File { return db.shm }
 
 // Index returns the mapped wal-index.
 func (db *DB) Index() *sqlitefile.Index { return db.index }
 
-// Recover lets SQLite rebuild a wal-index whose header is torn, as any reader
-// does that finds it so. The caller does not hold the write lock.
+// Recover makes SQLite rebuild a wal-index with a torn header, by starting a read. The caller must not hold
+// the write lock.
 func (db *DB) Recover(ctx context.Context) (err error) {
-	if err := db.AllowCheckpoints(); err != nil { // SQLite takes that lock too
+	if err := db.AllowCheckpoints(); err != nil { // recovery needs the checkpoint lock
 		return err
 	}
 	c, err := db.Conn(ctx)
@@ -159,8 +156,8 @@ func (db *DB) Close() error {
 	}
 	clear(db.mu.conns)
 	if len(errs) > 0 {
-		// A connection that stays open keeps its locks only while the descriptors do
-		// too: better to leak than to let the WAL be reset under it.
+		// Closing the descriptors would drop the locks of a connection that failed to close. Leak them rather than
+		// let the WAL be reset under that connection.
 		return errors.Join(errs...)
 	}
 	if db.index != nil {

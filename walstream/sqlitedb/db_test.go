@@ -16,8 +16,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// A DB that is closed last leaves the WAL and its content in place, copies
-// nothing, and while it is open another process that closes does neither.
+// Closing a DB neither checkpoints nor deletes the WAL, and while the DB is open, neither does another
+// process that closes the database.
 func TestCloseKeepsWAL(t *testing.T) {
 	path := database(t)
 	db := open(t, path)
@@ -81,7 +81,7 @@ func TestLockWrite(t *testing.T) {
 	if err := c.Exec("begin immediate; insert into t values(1,1)"); err != nil {
 		t.Fatal(err)
 	}
-	// Who is in the way is named: it may be a backup that keeps writers out.
+	// The error names the process that holds the lock, which might be a backup, for example.
 	short, cancel = context.WithTimeout(t.Context(), 5*time.Millisecond)
 	defer cancel()
 	want := fmt.Sprintf("process %d (", os.Getpid())
@@ -119,7 +119,8 @@ func TestReplaced(t *testing.T) {
 	}
 }
 
-// An application that makes its database anew removes the old WAL itself, and fails if that is gone in that moment.
+// An application that recreates its database deletes the old WAL itself, and fails if the WAL vanishes at
+// that moment. RemoveStaleWAL therefore waits briefly first.
 func TestStaleWALBesideEmptyFile(t *testing.T) {
 	path := database(t)
 	db := open(t, path)
@@ -142,8 +143,8 @@ func TestStaleWALBesideEmptyFile(t *testing.T) {
 	}
 }
 
-// SQLite opens the WAL at a connection's first read. If it was taken away since, what that has made is not
-// the one that this DB has open.
+// SQLite opens the WAL on a connection's first read. If the WAL was removed before that, SQLite creates a
+// different one from the DB's, and BeginRead must fail.
 func TestMovedBeforeTheFirstRead(t *testing.T) {
 	path := database(t)
 	db := open(t, path)
@@ -187,15 +188,15 @@ func TestClosedConnects(t *testing.T) {
 	}
 }
 
-// A DB has no connection of its own, and keeps the WAL from others all the same;
-// what needs a connection gets one.
+// A DB protects the WAL from deletion without keeping an SQLite connection open, and opens one only on
+// demand.
 func TestNoConnectionIsNeeded(t *testing.T) {
 	path := database(t)
 	db, err := sqlitedb.Open(t.Context(), path, sqlitedb.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	shell(t, path, "insert into t values(1,'one')") // the last one to close, but for the DB
+	shell(t, path, "insert into t values(1,'one')") // would delete the WAL on exit if the DB were not open
 	h, ok := db.Index().Header()
 	if !ok || h.MaxFrame == 0 {
 		t.Errorf("header %+v %v: the other process reset the WAL when it closed", h, ok)
@@ -218,8 +219,7 @@ func TestNoConnectionIsNeeded(t *testing.T) {
 	}
 }
 
-// While checkpoints are held, nobody else can, lsnode itself can, and a torn index is
-// recovered all the same.
+// After HoldCheckpoints only the DB can checkpoint, and Recover can still repair a torn wal-index.
 func TestHoldCheckpoints(t *testing.T) {
 	path := database(t)
 	db := open(t, path)
@@ -234,7 +234,7 @@ func TestHoldCheckpoints(t *testing.T) {
 		t.Fatal(err)
 	}
 	checkpoint("1|")
-	for range 2 { // the lock stays
+	for range 2 { // the DB keeps the lock after its own checkpoint
 		if ran, err := db.Checkpoint(sqlitefile.AllFrames); !ran || err != nil {
 			t.Errorf("own checkpoint: %v, %v", ran, err)
 		}

@@ -1,27 +1,23 @@
-// Package sqlitedb owns everything that this process has open of a SQLite
-// database: the three files and the SQLite connections.
+// Package sqlitedb owns all of this process's handles on a SQLite database: the three files and the SQLite
+// connections.
 //
-//	DB ─┬─ Main, Wal, Shm   one descriptor each, opened once, closed last
-//	    ├─ Index            the wal-index, mapped
-//	    ├─ Conn …           SQLite connections, closed first
-//	    └─ Snapshot …       pages as of one wal-index header, read raw
+//	DB ─┬─ Main, Wal, Shm  one descriptor each, opened once, closed last
+//	    ├─ Index           the memory-mapped wal-index
+//	    ├─ Conn …          SQLite connections, closed first
+//	    └─ Snapshot …      raw pages as of one wal-index header
 //
 // Invariants:
 //
-//   - Closing any descriptor of a file drops all POSIX locks that SQLite holds
-//     on it in the process. So a process has at most one DB for a file, nobody
-//     else in it opens the database, its -wal or its -shm, and the descriptors
-//     are closed after the last connection.
-//   - While a DB is open, nobody is ever "the last one out", in any process: it
-//     holds an OFD lock, shared, on the range of the database file that SQLite
-//     locks exclusively before it deletes a WAL at the last close. It holds the
-//     DMS byte of the -shm likewise. Nor do its own connections checkpoint or
-//     delete the WAL when they are closed, or checkpoint at a commit.
-//   - The write lock is taken from outside SQLite through DB.Shm(). OFD locks of
-//     one descriptor do not exclude each other, so those who share a DB take it
-//     with [DB.LockWrite], one after the other.
+//   - Closing any descriptor of a file drops all POSIX locks that SQLite holds on it in the process. A
+//     process therefore has at most one DB per file, no other code in it opens the database, -wal or -shm
+//     file, and the descriptors are closed after the last connection.
+//   - While a DB is open, no connection in any process considers itself the last one and deletes the WAL.
+//     The DB holds a shared OFD lock on the range of the database file that SQLite locks exclusively before
+//     doing so, and another on the DMS byte of the -shm file. The DB's own connections neither delete nor
+//     checkpoint the WAL on close, and do not checkpoint on commit.
+//   - The write lock is acquired outside SQLite, through DB.Shm(). OFD locks on one descriptor do not
+//     exclude each other, so goroutines that share a DB must use [DB.LockWrite], which serializes them.
 //
-// It changes nothing in a database unless asked to: it can put one in WAL mode,
-// mark it, or lock writers out of it ([Lockout]). It knows nothing of
-// transactions, positions or other nodes.
+// The package changes a database only on request: it can convert one to WAL mode, mark it, or lock writers
+// out of it ([Lockout]). It knows nothing about transactions, positions or other nodes.
 package sqlitedb

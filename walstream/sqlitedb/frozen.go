@@ -118,7 +118,8 @@ func (f *Frozen) Stale() bool {
 	return replaced
 }
 
-// EachPage calls visit for every page, as it is once the database is in WAL mode, and returns the page count.
+// EachPage calls visit for every page and returns the page count. For a database in rollback-journal mode,
+// it passes page 1 as it will be after conversion to WAL mode.
 func (f *Frozen) EachPage(ctx context.Context, visit func(no uint32, data []byte)) (count uint32, err error) {
 	if !f.WAL() {
 		return f.eachRollbackPage(ctx, visit)

@@ -21,7 +21,7 @@ func shell(t *testing.T, path string, script ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// database makes a database in WAL mode with the shell.
+// newDatabase creates a WAL database with the sqlite3 shell, at a path that needs URI escaping.
 func database(t *testing.T, script ...string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "a ?%41#.db")

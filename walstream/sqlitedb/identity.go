@@ -15,23 +15,24 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Identity tells a file, in one boot of this host, from every other. It is
-// comparable.
+// Identity uniquely identifies a file within one boot of the host. It is comparable.
 type Identity struct {
 	BootID [16]byte
 	Device uint64
 	Inode  uint64
 }
 
-// SameFile tells whether two identities can be of one file. In another boot its device may have another number.
+// SameFile reports whether two identities may refer to the same file. Device numbers can change on reboot,
+// so they are compared only within one boot.
 func (id Identity) SameFile(other Identity) bool {
 	return id.Inode == other.Inode && (id.Device == other.Device || id.BootID != other.BootID)
 }
 
-// Identity returns which file was opened, in which boot.
+// Identity returns the identity of the open database file.
 func (db *DB) Identity() Identity { return db.identity }
 
-// Place returns the place in this file's WAL after a frame, which has a salt and a checksum.
+// Place returns the location in this database's WAL that follows the frame with the given salt and running
+// checksum.
 func (db *DB) Place(salt sqlitefile.Salt, frame uint32, cksum sqlitefile.Cksum) walstream.Place {
 	id := db.identity
 	return walstream.Place{
@@ -39,9 +40,9 @@ func (db *DB) Place(salt sqlitefile.Salt, frame uint32, cksum sqlitefile.Cksum) 
 	}
 }
 
-// Replaced tells whether the path leads to another file by now, or to none:
-// then err wraps [fs.ErrNotExist]. A -wal or -shm that is another file or gone
-// counts as well: SQLite would no longer share with this DB what is committed.
+// Replaced reports whether the path now refers to a different file or to none; in the latter case the error
+// wraps [fs.ErrNotExist]. A replaced or missing -wal or -shm file also counts, because this DB would no
+// longer see new connections' commits.
 func (db *DB) Replaced() (bool, error) {
 	same, err := sameFile(db.path, db.main)
 	if err != nil {
@@ -57,8 +58,8 @@ func (db *DB) Replaced() (bool, error) {
 	return !same, nil
 }
 
-// Mixed tells whether the path leads to another database file while the WAL of this one is in its
-// place: who opens that has it commit a mixture of both.
+// Mixed reports whether the path refers to a different database file while this DB's WAL is still next to
+// it. A client that opens the path then reads and commits a mixture of both databases.
 func (db *DB) Mixed() bool {
 	if same, err := sameFile(db.path, db.main); same || err != nil {
 		return false
@@ -67,11 +68,11 @@ func (db *DB) Mixed() bool {
 	return same && err == nil
 }
 
-// sameFile tells whether the path leads to the open file.
+// sameFile reports whether path refers to the open file f.
 func sameFile(path string, f *os.File) (bool, error) {
 	var there, open unix.Stat_t
 	if err := unix.Stat(path, &there); err != nil {
-		return false, err // a unix.Errno: errors.Is knows ENOENT as fs.ErrNotExist
+		return false, err // errors.Is matches ENOENT with fs.ErrNotExist
 	}
 	if err := unix.Fstat(int(f.Fd()), &open); err != nil {
 		return false, err
@@ -79,7 +80,7 @@ func sameFile(path string, f *os.File) (bool, error) {
 	return there.Dev == open.Dev && there.Ino == open.Ino, nil
 }
 
-// Identify tells which file is open, and in which boot.
+// Identify returns the identity of the open file f.
 func Identify(f *os.File) (Identity, error) {
 	var st unix.Stat_t
 	if err := unix.Fstat(int(f.Fd()), &st); err != nil {
@@ -98,15 +99,16 @@ func Identify(f *os.File) (Identity, error) {
 	return id, nil
 }
 
-// RemoveStaleWAL removes the -wal and the -shm that this DB has open from beside another file that took
-// the database's name, or from where none is: SQLite would take them for that file's own.
-// Whoever has them open goes on.
+// RemoveStaleWAL unlinks this DB's -wal and -shm files if the database file has been replaced or removed,
+// so that SQLite does not associate them with a new database at the path. Processes that have them open are
+// unaffected.
 func (db *DB) RemoveStaleWAL() error {
 	if same, err := sameFile(db.path, db.main); same || err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	err := removeOpen(db.shm)
-	// SQLite removes the WAL beside an empty file itself, and reports an I/O error if somebody else is quicker.
+	// SQLite itself deletes a WAL next to an empty file, and reports an I/O error if the WAL vanishes at that
+	// moment. Give it time to do so.
 	for end := time.Now().Add(emptyWait); time.Now().Before(end); time.Sleep(time.Millisecond) {
 		if st, err := os.Stat(db.path); err != nil || st.Size() > 0 {
 			break
@@ -115,14 +117,14 @@ func (db *DB) RemoveStaleWAL() error {
 	return errors.Join(err, removeOpen(db.wal))
 }
 
-// emptyWait is how long an application that has made an empty file gets to begin its database.
+// emptyWait is how long RemoveStaleWAL waits for an application to initialize an empty database file.
 const emptyWait = 100 * time.Millisecond
 
-// RemoveWAL removes the -wal and the -shm that this DB has open, if they are in their places: whoever
-// opens the database then has the file alone.
+// RemoveWAL unlinks this DB's -wal and -shm files if they are still at their paths, so that the next client
+// sees only the main file.
 func (db *DB) RemoveWAL() error { return errors.Join(removeOpen(db.wal), removeOpen(db.shm)) }
 
-// removeOpen removes an open file's name, unless that is another file's by now.
+// removeOpen unlinks f, unless its path no longer refers to it.
 func removeOpen(f *os.File) error {
 	if same, err := sameFile(f.Name(), f); !same || err != nil {
 		return nil //nolint:nilerr // it has no name

@@ -9,9 +9,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// LockWrite waits until no one writes to the database, and keeps writers out.
-// It is granted in the kernel's queue, also against writers that follow each
-// other without a gap. Several users of one DB get it one after the other.
+// LockWrite acquires the database's write lock, waiting until ctx is done. It waits in the kernel's lock
+// queue, so it succeeds even against back-to-back writers. Goroutines that share the DB get the lock one at
+// a time.
 func (db *DB) LockWrite(ctx context.Context) (*WriteLock, error) {
 	select {
 	case db.writing <- struct{}{}:
@@ -25,10 +25,11 @@ func (db *DB) LockWrite(ctx context.Context) (*WriteLock, error) {
 	return &WriteLock{db: db}, nil
 }
 
-// writer says who has the write lock, for messages; "" if that is not to be seen.
+// describeWriter returns an error message prefix that names the holder of the write lock, or "" if the
+// holder is unknown.
 func (db *DB) writer() string {
 	pid, held, err := sqlitefile.Holder(db.shm, sqlitefile.LockWrite)
-	if err != nil || !held || pid <= 0 { // a lock of lsnode's own names no process
+	if err != nil || !held || pid <= 0 { // lsnode's own OFD locks have no process ID
 		return ""
 	}
 	name, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
@@ -38,7 +39,7 @@ func (db *DB) writer() string {
 	return fmt.Sprintf("process %d (%s) keeps a write transaction open: ", pid, bytes.TrimSpace(name))
 }
 
-// TryLockWrite is LockWrite that returns nil instead of waiting.
+// TryLockWrite is like LockWrite, but returns nil instead of waiting.
 func (db *DB) TryLockWrite() (*WriteLock, error) {
 	select {
 	case db.writing <- struct{}{}:
@@ -53,10 +54,10 @@ func (db *DB) TryLockWrite() (*WriteLock, error) {
 	return &WriteLock{db: db}, nil
 }
 
-// WriteLock is the write lock of a database, held. It is used by one goroutine.
+// WriteLock represents a held write lock. It is not safe for concurrent use.
 type WriteLock struct{ db *DB }
 
-// Release lets writers in again. A second Release does nothing.
+// Release releases the write lock. Later calls do nothing.
 func (l *WriteLock) Release() error {
 	if l.db == nil {
 		return nil

@@ -14,8 +14,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Where SQLite's POSIX locks are in a database file: a reader of any kind has
-// the shared range locked as long as it is connected to a WAL database.
+// Offsets of SQLite's POSIX locks in a database file. Every connection to a WAL database holds a read lock
+// on the shared range until it closes.
 const (
 	pendingByte = 0x40000000
 	sharedFirst = pendingByte + 2
@@ -26,7 +26,7 @@ func (db *DB) refuse(reason Reason, err error) error {
 	return &Refusal{Path: db.path, Reason: reason, Err: err}
 }
 
-// openMain looks at the file, opens it, and reads its header.
+// openMain checks that the path is a regular file, opens it, and reads its header.
 func (db *DB) openMain() error {
 	st, err := os.Stat(db.path)
 	switch {
@@ -54,8 +54,8 @@ func (db *DB) openMain() error {
 	return db.readHeader(st.Size())
 }
 
-// readHeader takes the page size from the header of the file, or says what the
-// file is instead of a database.
+// readHeader reads the page size from the file header. If the file is not a usable database, it returns a
+// Refusal with the reason.
 func (db *DB) readHeader(size int64) error {
 	var head [sqlitefile.MinPageSize]byte
 	n, err := db.main.ReadAt(head[:], 0)
@@ -78,10 +78,10 @@ func (db *DB) readHeader(size int64) error {
 	return nil
 }
 
-// openSQLite sees that the database is in WAL mode, and that its -wal and -shm
-// exist.
+// openSQLite ensures that the database is in WAL mode, converting it if convert is set, and that its -wal
+// and -shm files exist.
 func (db *DB) openSQLite(c *Conn, convert bool) error {
-	// Asking for the mode alone does not look at the file's content.
+	// PRAGMA journal_mode alone does not read the file.
 	if err := c.Exec("PRAGMA schema_version"); err != nil {
 		return db.refuseSQLite(err)
 	}
@@ -110,11 +110,11 @@ func (db *DB) openSQLite(c *Conn, convert bool) error {
 	return nil
 }
 
-// openWAL opens -wal and -shm beside the connection that made them, and takes
-// the locks that keep others from taking them away.
+// openWAL opens the -wal and -shm files while c keeps them in existence, and takes the locks that prevent
+// other connections from deleting or resetting them.
 func (db *DB) openWAL(c *Conn) (err error) {
-	// The SQLite connection has this range locked, shared: so no one has it
-	// exclusively, and ours is granted at once.
+	// c holds a shared lock on this range, so no process holds an exclusive one and ours is granted
+	// immediately.
 	ok, err := sqlitefile.TryLock(db.main, sharedFirst, sharedSize, false)
 	if err != nil || !ok {
 		return db.refuse(Exclusive, err)
@@ -145,7 +145,8 @@ func (db *DB) refuseAccess(err error) error {
 	return fmt.Errorf("open database %s: %w", db.path, err)
 }
 
-// refuseSQLite says why SQLite would not read the file.
+// refuseSQLite converts an SQLite error from opening the file into a Refusal. Other errors are only
+// wrapped.
 func (db *DB) refuseSQLite(err error) error {
 	switch code(err) {
 	case sqlite3.ErrBusy, sqlite3.ErrLocked:
@@ -166,9 +167,8 @@ func (db *DB) refuseSQLite(err error) error {
 	return db.refuse(Unreadable, err)
 }
 
-// looksRandom tells encrypted bytes from those of other files by how many
-// different values there are: about 221 of 256 in 512 random bytes, less than
-// 100 in text.
+// looksRandom reports whether b looks encrypted, judging by its number of distinct byte values. 512 random
+// bytes have about 221, and text has fewer than 100.
 func looksRandom(b []byte) bool {
 	var seen [256]bool
 	n := 0

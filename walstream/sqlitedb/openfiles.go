@@ -11,15 +11,15 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// kept are the files of databases that this process's application uses too and
-// that nobody here has open at present: closing one would drop the locks that the
-// application's connections hold. It is of the process, as those locks are.
+// retained holds the unused descriptors of shared databases (see [Options.Shared]). They cannot be closed,
+// because that would drop the POSIX locks of the application's connections. Like those locks, it is
+// process-wide.
 var kept struct {
 	sync.Mutex
 	files map[fileKey][]*os.File
 }
 
-// fileKey tells files apart whatever they are called.
+// fileKey identifies a file independently of its name.
 type fileKey struct{ device, inode uint64 }
 
 func keyOf(st os.FileInfo) (key fileKey, ok bool) {
@@ -30,7 +30,7 @@ func keyOf(st os.FileInfo) (key fileKey, ok bool) {
 	return fileKey{device: uint64(sys.Dev), inode: sys.Ino}, true
 }
 
-// openFile opens a file, or takes up one that was kept.
+// openFile opens path. For a shared database it reuses a retained descriptor if there is one.
 func (db *DB) openFile(path string) (*os.File, error) {
 	if st, err := os.Stat(path); err == nil && db.shared {
 		kept.Lock()
@@ -46,15 +46,15 @@ func (db *DB) openFile(path string) (*os.File, error) {
 	return os.OpenFile(path, os.O_RDWR|unix.O_CLOEXEC, 0)
 }
 
-// closeFile closes a file, or keeps it without any lock of ours.
+// closeFile closes f. For a shared database it instead releases our locks on f and retains the descriptor.
 func (db *DB) closeFile(f *os.File) error {
 	if !db.shared {
 		return f.Close()
 	}
-	err := sqlitefile.Unlock(f, 0, 0) // to the end, wherever that is
+	err := sqlitefile.Unlock(f, 0, 0) // length 0 means the whole file
 	st, statErr := f.Stat()
 	if statErr != nil {
-		return errors.Join(err, statErr) // it stays open: better than a lock that is lost
+		return errors.Join(err, statErr) // leak the descriptor rather than drop the application's locks
 	}
 	kept.Lock()
 	defer kept.Unlock()

@@ -10,8 +10,8 @@ import (
 	_ "github.com/mattn/go-sqlite3"
 )
 
-// A reader of the application in this process keeps its place while lsnode closes
-// and opens the database: a checkpoint of another process can't pass it.
+// With Options.Shared, an application's reader in this process keeps its read lock when the DB is closed,
+// so it still blocks another process's checkpoint.
 func TestSharedKeepsTheApplicationsLocks(t *testing.T) {
 	for _, shared := range []bool{true, false} {
 		path := filepath.Join(t.TempDir(), "app.db")
@@ -46,7 +46,7 @@ func TestSharedKeepsTheApplicationsLocks(t *testing.T) {
 			return strings.TrimSpace(string(out))
 		}
 		other("INSERT INTO t VALUES(2)")
-		// "1|…" says that it had to leave frames to a reader.
+		// A result that starts with "1|" means that the checkpoint was blocked.
 		blocked := strings.HasPrefix(other("PRAGMA wal_checkpoint(RESTART)"), "1|")
 		if blocked != shared {
 			t.Errorf("shared %v: a checkpoint was held up by the reader: %v", shared, blocked)

@@ -6,12 +6,13 @@ import (
 	"time"
 )
 
-// PlacedFor is how long nothing in a database's place may have changed for a [Placing] to have ended.
+// PlacedFor is how long a database's files must stay unchanged before a [Placing] ends.
 const PlacedFor = time.Second
 
-// Placing tells when somebody has put something else in a database's place. That may take several steps:
-// a backup is copied back with its WAL, and a large one for a while. What is read in between is neither
-// file, and whoever opens it makes an empty WAL and index that the next step does not expect.
+// Placing detects when another process has finished replacing a database's files. A replacement can take
+// several steps and some time, for example when a large backup is copied back together with its WAL. Until
+// then the files are inconsistent, and opening them would create an empty WAL and wal-index that the next
+// step does not expect.
 type Placing struct {
 	files        []string
 	atMost       time.Duration
@@ -19,14 +20,15 @@ type Placing struct {
 	began, since time.Time
 }
 
-// NewPlacing looks at the files of a database: its path, and that of its WAL if that is replaced too. It
-// ends after some time whether they change or not.
+// NewPlacing starts observing at most two files: the database and, if it is being replaced too, its WAL.
+// The Placing ends after timeout even if the files keep changing.
 func NewPlacing(atMost time.Duration, files ...string) *Placing {
 	now := time.Now()
 	return &Placing{files: files, atMost: atMost, was: lies(files), began: now, since: now}
 }
 
-// Ended tells whether nothing has changed there for [PlacedFor], as far as calls have shown.
+// Ended polls the files and reports whether they have been unchanged for [PlacedFor] or the timeout has
+// expired.
 func (p *Placing) Ended() bool {
 	now := time.Now()
 	if is := lies(p.files); is != p.was {
@@ -35,14 +37,15 @@ func (p *Placing) Ended() bool {
 	return now.Sub(p.since) >= PlacedFor || now.Sub(p.began) >= p.atMost
 }
 
-// lying is what tells whether a file was changed.
+// fileVersion holds the attributes that reveal a change to a file.
 type lying struct {
 	inode   uint64
 	size    int64
 	changed syscall.Timespec
 }
 
-// lies returns what two files at most are now. An empty WAL, which readers make and remove, is none.
+// statFiles returns the current versions of at most two files. An empty file counts as missing, because
+// readers create and remove empty WALs.
 func lies(files []string) (now [2]lying) {
 	for i, path := range files {
 		if info, err := os.Lstat(path); err == nil && info.Size() > 0 {
@@ -54,10 +57,11 @@ func lies(files []string) (now [2]lying) {
 	return now
 }
 
-// Still tells whether nobody has changed any of these files for [PlacedFor]. An empty one, and none, count as still.
+// Still reports whether none of the files has changed within the last [PlacedFor]. Empty and missing files
+// count as unchanged.
 func Still(files ...string) bool {
 	for _, path := range files {
-		changed := lies([]string{path})[0].changed // of none it is zero, which is long ago
+		changed := lies([]string{path})[0].changed // zero, and so long ago, for a missing file
 		if since := time.Since(time.Unix(changed.Unix())); since >= 0 && since < PlacedFor {
 			return false
 		}

@@ -8,11 +8,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Reason says why a file can't be replicated. It is text for people, and
-// comparable.
+// Reason is a human-readable explanation of why a file cannot be replicated. Callers can compare it with
+// the constants.
 type Reason string
 
-// The reasons.
+// The reasons for a Refusal.
 const (
 	NotFound    Reason = "it does not exist"
 	NotRegular  Reason = "it is not a regular file"
@@ -28,20 +28,20 @@ const (
 	NoAccess    Reason = "access is denied: lsnode must be able to read and write the database, its -wal and its -shm"
 )
 
-// ErrTooMany says that this process, or its host, may have no more files open. It tells
-// nothing of the database, so it is no [Refusal].
+// ErrTooMany means that the process or the host has reached its limit of open files. It is not a [Refusal],
+// because it implies nothing about the database.
 var ErrTooMany = errors.New("too many open files, of which each database takes three: " +
 	"raise the limit of this process (ulimit -n, LimitNOFILE in systemd's unit) or of the host (fs.file-max)")
 
-// Refusal is the error of [Open] for a file that is no fit database. The file
-// may become one later: opening it can be tried again.
+// Refusal is the error that [Open] returns for a file that is not a usable database. The condition may be
+// temporary, so Open can be retried.
 type Refusal struct {
 	Path   string
 	Reason Reason
-	Err    error // what was found; may be nil
+	Err    error // underlying cause; may be nil
 }
 
-// Error says which file, why, and what was found.
+// Error returns the path, the reason and the underlying cause.
 func (r *Refusal) Error() string {
 	if r.Err == nil {
 		return fmt.Sprintf("open database %s: %s", r.Path, r.Reason)
@@ -49,10 +49,10 @@ func (r *Refusal) Error() string {
 	return fmt.Sprintf("open database %s: %s: %v", r.Path, r.Reason, r.Err)
 }
 
-// Unwrap returns what was found.
+// Unwrap returns the underlying cause.
 func (r *Refusal) Unwrap() error { return r.Err }
 
-// Refused returns why [Open] refused, or "" if err is no refusal.
+// Refused returns the Reason of the [Refusal] in err's chain, or "" if there is none.
 func Refused(err error) Reason {
 	if r, ok := errors.AsType[*Refusal](err); ok {
 		return r.Reason
@@ -60,7 +60,7 @@ func Refused(err error) Reason {
 	return ""
 }
 
-// exhausted tells whether a file could not be opened since too many are, whoever tried.
+// isFileLimit reports whether err, from SQLite or the operating system, is EMFILE or ENFILE.
 func exhausted(err error) bool {
 	if e, ok := errors.AsType[sqlite3.Error](err); ok && e.SystemErrno != 0 {
 		err = e.SystemErrno

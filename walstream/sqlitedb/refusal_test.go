@@ -16,7 +16,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// holder keeps a sqlite3 shell open that has run some statements.
+// startShell runs script in a sqlite3 shell that stays open, with its locks, until the test ends.
 func holder(t *testing.T, path string, script ...string) {
 	t.Helper()
 	cmd := exec.Command("sqlite3", "-bail", path)
@@ -47,8 +47,7 @@ func holder(t *testing.T, path string, script ...string) {
 	}
 }
 
-// Each file that is no fit database is refused with its reason, and left as it
-// was.
+// Open rejects each kind of unusable file with the corresponding Reason.
 func TestRefusals(t *testing.T) {
 	dir := t.TempDir()
 	file := func(name string, content []byte) string {
@@ -116,8 +115,8 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// Whichever of its files is one too many, the error speaks of the limit: who is told that the
-// database is unfit gives it up and fetches another copy.
+// Whichever open call hits the descriptor limit, the error is ErrTooMany. A Refusal would make the caller
+// discard the database and fetch a new replica.
 func TestTooManyFiles(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a.db")
 	shell(t, path, "pragma journal_mode=wal", "create table t(a)")
@@ -162,13 +161,13 @@ func TestConvert(t *testing.T) {
 	if got := shell(t, path, "pragma journal_mode", "select a from t"); got != "wal\n1" {
 		t.Errorf("got %q", got)
 	}
-	// While it is open nobody takes it out of WAL mode.
+	// The database cannot leave WAL mode while the DB is open.
 	if out, err := exec.Command("sqlite3", path, "pragma journal_mode=delete").CombinedOutput(); err == nil && strings.TrimSpace(string(out)) == "delete" {
 		t.Error("taken out of WAL mode")
 	}
 }
 
-// A database behind a symbolic link has its WAL beside the file itself.
+// For a database opened through a symbolic link, the WAL is next to the link's target.
 func TestSymlink(t *testing.T) {
 	path := database(t)
 	link := filepath.Join(t.TempDir(), "link.db")
@@ -194,7 +193,7 @@ func TestSymlink(t *testing.T) {
 	}
 }
 
-// A fenced copy can be opened: it is in WAL mode, and read-only.
+// A fenced replica can be opened and read, but not written.
 func TestOpenFenced(t *testing.T) {
 	path := database(t)
 	b, err := os.ReadFile(path)

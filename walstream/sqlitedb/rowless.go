@@ -8,9 +8,8 @@ import (
 	"strings"
 )
 
-// bookkeeping are the tables in which the tools that make an application's tables note what
-// they have done. On every host they fill them alike at an application's first start, but for
-// times and numbers that are drawn.
+// migrationTables lists the tables that frameworks and schema migration tools fill on an application's
+// first start. Their rows are the same on every host, apart from timestamps and random values.
 var bookkeeping = []string{
 	"schema_migrations", "ar_internal_metadata", // Rails
 	"django_migrations", "django_content_type", "auth_permission",
@@ -21,15 +20,16 @@ var bookkeeping = []string{
 	"doctrine_migration_versions",
 }
 
-// storing selects tables that hold an application's rows. A virtual table has none of its own, and
-// its module may be unknown here; of those that it keeps them in, some have rows from the beginning.
+// dataTablesFilter is a WHERE clause that selects the tables with application data. It excludes virtual
+// tables, which store no rows themselves and whose module may be unavailable here, and the FTS5 and R*Tree
+// shadow tables that have rows from the start.
 const storing = `WHERE type = 'table' AND rootpage <> 0 AND name NOT LIKE 'sqlite~_%' ESCAPE '~' AND NOT EXISTS (
 	SELECT 1 FROM sqlite_schema AS v WHERE v.type = 'table' AND v.rootpage = 0 AND (
 		v.sql LIKE '%fts5%' AND s.name IN (v.name || '_data', v.name || '_idx', v.name || '_config') OR
 		v.sql LIKE '%rtree%' AND s.name = v.name || '_node'))`
 
-// Rowless tells whether no table has a row, those left out in which tools note which tables
-// they have made: such a file is what an application makes when it starts for the first time.
+// Rowless reports whether all tables other than those of migration tools are empty, as they are after an
+// application's first start.
 func (c *Conn) Rowless() (bool, error) {
 	names, err := c.text("SELECT coalesce(group_concat(name, char(0)), '') FROM sqlite_schema AS s " + storing)
 	if err != nil {
@@ -51,8 +51,8 @@ func (c *Conn) Rowless() (bool, error) {
 	return true, nil
 }
 
-// Rowless is [Conn.Rowless] of a file that need not be in WAL mode: [Open] would have to change
-// it. What can't be read has rows. This process has nothing open of the file, since closing it
+// Rowless is like [Conn.Rowless] for the file at path. Unlike [Open], it accepts any journal mode. It
+// returns false if the file cannot be read. This process must not have the file open, because closing it
 // drops SQLite's locks.
 func Rowless(path string) bool {
 	c, err := dial(path, 0)

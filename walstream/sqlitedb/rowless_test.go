@@ -8,7 +8,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// An application's first start makes tables, also such as only its own SQLite knows.
+// Rowless ignores migration tables and the initial rows of virtual tables, even if our SQLite lacks their
+// module.
 func TestRowless(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {

@@ -11,31 +11,28 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// chunkBytes is how much of the database file a walk reads at once.
+// chunkBytes is the size of the reads that Pages makes from the database file.
 const chunkBytes = 1 << 20
 
-// Snapshot reads the pages of a database as of one wal-index header. It holds a
-// read transaction: until Close the WAL does not restart over its frames, and
-// they may keep it from becoming shorter. It is used by one goroutine at a time.
+// Snapshot reads the pages of a database as of one wal-index header. It holds a read transaction until
+// Close, which protects its frames and can keep the WAL from restarting. It is not safe for concurrent use.
 //
-// The rule by which it finds a page is SQLite's: the newest frame up to the
-// header's MaxFrame, else the database file, else zeros. If, under the write
-// lock and after the read began, every frame was copied, then the read may be
-// one that does not keep the WAL, and all is taken from the file: nobody can
-// change that while the read lasts.
+// It locates a page as SQLite does: in the newest frame up to the header's MaxFrame, otherwise in the
+// database file, otherwise as zeros. If every frame was already checkpointed when the snapshot began, its
+// read transaction may not pin the WAL. It then reads all pages from the file, which cannot change while
+// the transaction is open.
 type Snapshot struct {
 	db     *DB
 	conn   *Conn
 	header sqlitefile.IndexHeader
 	count  uint32
-	copied bool              // all is in the file
-	few    bool              // single pages are looked up in the wal-index, without frames
+	copied bool              // every frame was checkpointed, so read only from the file
+	few    bool              // look up single pages in the wal-index instead of building frames
 	frames map[uint32]uint32 // newest frame of each page in the WAL; built at first use
 }
 
-// Snapshot begins a snapshot of the newest commit. It takes the write lock for
-// a moment, unless writeLocked says that somebody in this process who shares the
-// DB holds it, and lets no commit happen during the call.
+// Snapshot opens a snapshot of the newest commit. It briefly takes the write lock, unless writeLocked
+// indicates that a user of this DB already holds it and will not commit during the call.
 func (db *DB) Snapshot(ctx context.Context, writeLocked bool) (_ *Snapshot, err error) {
 	defer func() {
 		if err != nil {
@@ -59,12 +56,13 @@ func (db *DB) Snapshot(ctx context.Context, writeLocked bool) (_ *Snapshot, err 
 	return s, nil
 }
 
-// Look begins a snapshot of the newest commit, or of one a moment ago, and holds up no writer for it. It is meant
-// for few pages.
+// Look opens a snapshot of the newest or a very recent commit without blocking writers. It is intended for
+// reading a few pages.
 //
-// The read transaction begins first. Either it keeps the WAL, or all that was committed before is in the file,
-// which nobody can change then: the WAL may restart once, and what is in it from then on stays. So any header that is
-// read afterwards is one to read by, if the number of copied frames belongs to it.
+// Look starts the read transaction before it reads the header. That transaction either pins the WAL, or
+// holds read lock 0 because all earlier commits are in the database file. In the second case the file
+// cannot change, and the WAL can restart only once and then keeps its frames. Any header read afterwards is
+// therefore safe to use, provided that the backfill count is read under the same header.
 func (db *DB) Look(ctx context.Context) (_ *Snapshot, err error) {
 	defer func() {
 		if err != nil {
@@ -98,10 +96,10 @@ func (db *DB) Look(ctx context.Context) (_ *Snapshot, err error) {
 	return s, err
 }
 
-// begin is called under the write lock, so that the header can't move.
+// begin starts the snapshot. The write lock must be held, so that the header cannot change.
 func (s *Snapshot) begin(ctx context.Context) error {
-	// First the header: if it is torn, a read would want the write lock to recover
-	// it, which it can't get while we have it.
+	// Read the header first. If it is torn, a read transaction would need the write lock to recover it, and we
+	// hold that lock.
 	h, err := s.db.Header(ctx)
 	if err != nil {
 		return err
@@ -117,9 +115,8 @@ func (s *Snapshot) begin(ctx context.Context) error {
 	return err
 }
 
-// fileCount returns the size of the database as SQLite knows it when its WAL has
-// never had a commit: page 1 says it, unless an old version of SQLite has
-// written since; then the length of the file does.
+// filePageCount returns the database size in pages for a WAL without commits. Like SQLite, it uses the size
+// in page 1, or the file length if an old SQLite version has left that field stale.
 func (db *DB) fileCount() (uint32, error) {
 	st, err := db.main.Stat()
 	if err != nil {
@@ -137,8 +134,8 @@ func (db *DB) fileCount() (uint32, error) {
 	return count, err
 }
 
-// Header reads a consistent header of the wal-index, which another process may
-// be writing at this moment.
+// Header returns a consistent wal-index header, retrying while another process updates it. If the header
+// stays inconsistent, the error wraps [ErrTornIndex].
 func (db *DB) Header(ctx context.Context) (sqlitefile.IndexHeader, error) {
 	for try := 0; ; try++ {
 		if h, ok := db.index.Header(); ok {
@@ -155,11 +152,10 @@ func (db *DB) Header(ctx context.Context) (sqlitefile.IndexHeader, error) {
 	}
 }
 
-// ErrTornIndex is wrapped by errors that mean: a writer died while it changed
-// the wal-index. [DB.Recover] lets SQLite repair it.
+// ErrTornIndex means that a writer died while updating the wal-index. [DB.Recover] makes SQLite repair it.
 var ErrTornIndex = errors.New("the header of the wal-index is torn")
 
-// Header returns the header of the wal-index that the snapshot is of.
+// Header returns the wal-index header at which the snapshot was taken.
 func (s *Snapshot) Header() sqlitefile.IndexHeader { return s.header }
 
 // PageSize returns the page size in bytes.
@@ -168,8 +164,8 @@ func (s *Snapshot) PageSize() uint32 { return s.db.pageSize }
 // PageCount returns the size of the database in pages.
 func (s *Snapshot) PageCount() uint32 { return s.count }
 
-// ReadPage reads page no, from 1 to PageCount, into buf, which is as long as
-// the page size. Page 1 is as it is in the database: its mark is not changed.
+// ReadPage reads page no, from 1 to PageCount, into buf, which must be one page long. It does not normalise
+// the mark on page 1.
 func (s *Snapshot) ReadPage(no uint32, buf []byte) error {
 	if len(buf) != int(s.db.pageSize) {
 		return fmt.Errorf("read page %d into %d bytes: pages have %d", no, len(buf), s.db.pageSize)
@@ -177,8 +173,8 @@ func (s *Snapshot) ReadPage(no uint32, buf []byte) error {
 	return s.ReadPages(no, buf)
 }
 
-// ReadPages is ReadPage of as many pages as buf has room for, from first on: those
-// in the database file are read at once.
+// ReadPages is like ReadPage, but fills buf with consecutive pages starting at first. It reads the database
+// file with a single call.
 func (s *Snapshot) ReadPages(first uint32, buf []byte) error {
 	size := int(s.db.pageSize)
 	count := len(buf) / size
@@ -208,7 +204,7 @@ func (s *Snapshot) ReadPages(first uint32, buf []byte) error {
 	return nil
 }
 
-// readFew reads a page without a map of all frames.
+// readViaIndex reads a page by looking it up in the wal-index, without building s.frames.
 func (s *Snapshot) readFew(no uint32, buf []byte) error {
 	if !s.copied {
 		frame, err := s.db.index.Lookup(no, s.header.MaxFrame)
@@ -222,8 +218,8 @@ func (s *Snapshot) readFew(no uint32, buf []byte) error {
 	return s.readFile(no, buf)
 }
 
-// Pages walks over the pages from first on, page 1 normalised, the lock-byte
-// page left out. It reads the file in its own order, a large part at once.
+// Pages returns an iterator over the pages from first on. It normalises page 1, skips the lock-byte page,
+// and reads the file sequentially in large chunks.
 func (s *Snapshot) Pages(first uint32) walstream.Pages {
 	return func(yield func(walstream.Page, error) bool) {
 		if err := s.mapFrames(); err != nil {
@@ -268,7 +264,7 @@ func (s *Snapshot) yieldPage(no uint32, data []byte, yield func(walstream.Page, 
 // Close ends the read transaction.
 func (s *Snapshot) Close() error { return s.conn.Close() }
 
-// mapFrames notes the newest frame of each page, once.
+// mapFrames builds s.frames if it has not been built yet.
 func (s *Snapshot) mapFrames() error {
 	if s.frames != nil {
 		return nil
@@ -296,7 +292,8 @@ func (s *Snapshot) readFrame(frame uint32, buf []byte) error {
 	return nil
 }
 
-// readFile reads from the database file; what is beyond its end is zeros.
+// readFile fills buf from the database file, starting at page no. Data beyond the end of the file reads as
+// zeros.
 func (s *Snapshot) readFile(no uint32, buf []byte) error {
 	n, err := s.db.main.ReadAt(buf, int64(no-1)*int64(s.db.pageSize))
 	if err != nil && err != io.EOF {

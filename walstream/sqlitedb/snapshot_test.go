@@ -16,7 +16,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// image reads a whole snapshot through Pages, and sees that ReadPage agrees.
+// image returns the whole content of a snapshot, and checks that Pages and ReadPage agree.
 func image(t *testing.T, s *sqlitedb.Snapshot) []byte {
 	t.Helper()
 	size := int(s.PageSize())
@@ -58,8 +58,7 @@ func query(t *testing.T, image []byte, statement string) string {
 	return shell(t, path, statement)
 }
 
-// A snapshot stays what it was, whatever is committed, copied and restarted
-// after it.
+// A snapshot is unaffected by later commits, checkpoints and WAL restarts.
 func TestSnapshotStays(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -102,9 +101,9 @@ func TestSnapshotStays(t *testing.T) {
 	}
 }
 
-// A database of which no frame was ever in this WAL has its size from the file.
+// If the WAL has no frames, the snapshot takes the database size from the file.
 func TestSnapshotWithoutWAL(t *testing.T) {
-	path := database(t, "insert into t values(1,randomblob(9000))") // its WAL went with the shell
+	path := database(t, "insert into t values(1,randomblob(9000))") // the shell deletes the WAL on exit
 	db := open(t, path)
 	s, err := db.Snapshot(t.Context(), false)
 	if err != nil {
@@ -121,7 +120,7 @@ func TestSnapshotWithoutWAL(t *testing.T) {
 	}
 }
 
-// A snapshot under a write lock that the caller holds.
+// Snapshot works while the caller holds the write lock.
 func TestSnapshotLocked(t *testing.T) {
 	path := database(t)
 	db := open(t, path)
@@ -139,7 +138,7 @@ func TestSnapshotLocked(t *testing.T) {
 	image(t, s)
 }
 
-// tear leaves the wal-index as a writer does that dies while it changes the header.
+// tearIndex corrupts the wal-index header, as if a writer had died while updating it.
 func tear(t *testing.T, db *sqlitedb.DB) {
 	t.Helper()
 	var b [1]byte
@@ -152,7 +151,7 @@ func tear(t *testing.T, db *sqlitedb.DB) {
 	}
 }
 
-// A wal-index with a torn header is an error, and Recover makes it good.
+// Header fails on a torn wal-index, and Recover repairs it.
 func TestRecover(t *testing.T) {
 	path := database(t)
 	db := open(t, path)
@@ -173,8 +172,7 @@ func TestRecover(t *testing.T) {
 	}
 }
 
-// A look that begins at any moment sees all of one commit, whatever is committed, copied and restarted
-// meanwhile.
+// Look always sees a consistent commit, despite concurrent commits, checkpoints and WAL restarts.
 func TestLookIsWhole(t *testing.T) {
 	path := database(t, "create table u(v)", "insert into t values(1,0)", "insert into u values(0)")
 	db := open(t, path)

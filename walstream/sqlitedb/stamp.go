@@ -6,18 +6,18 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Stamp changes with every write to a database file, also with some that change nothing of its
-// content.
+// Stamp is a value that changes with every write to a database file. It can also change when the content
+// does not.
 type Stamp = sqlitefile.Stamp
 
-// Stamp returns that of the database file now.
+// Stamp returns the current stamp of the database file.
 func (db *DB) Stamp() (Stamp, error) { return sqlitefile.StampOf(db.main) }
 
-// Written is when the database file was written to last, in nanoseconds, and how long it was then.
-// Another mode or owner, or a link to it, changes nothing of that.
+// Written is a database file's modification time, in Unix nanoseconds, and its size. Changing the file's
+// mode, owner or links does not affect it.
 type Written struct{ At, Size int64 }
 
-// Written returns that of the database file now.
+// Written returns the current modification time and size of the database file.
 func (db *DB) Written() (Written, error) {
 	info, err := db.main.Stat()
 	if err != nil {
@@ -26,11 +26,12 @@ func (db *DB) Written() (Written, error) {
 	return Written{At: info.ModTime().UnixNano(), Size: info.Size()}, nil
 }
 
-// Touched tells, once, whether anybody but [DB.Checkpoint] has written to the database file
-// since the last call. It is for a copy, to which nobody else has to.
+// Touched reports whether anything other than this DB has modified the database file since the last call.
+// It is intended for replicas, to which no other process should write. It returns false while this DB is
+// checkpointing.
 func (db *DB) Touched() (bool, error) { return db.touched(true) }
 
-// StillTouched tells whether [DB.Touched] has something to tell, and leaves that to it.
+// StillTouched is like [DB.Touched], but does not reset the condition.
 func (db *DB) StillTouched() (bool, error) { return db.touched(false) }
 
 func (db *DB) touched(told bool) (bool, error) {

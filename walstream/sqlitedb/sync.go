@@ -12,33 +12,33 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// unsynced is a sync of the database's files that has failed. Linux takes pages for clean that it
-// could not write, so that the next sync succeeds without them.
+// syncFailure remembers a failed fsync of the database's files. Linux marks pages as clean even if it could
+// not write them, so a later fsync would succeed although data is missing.
 type unsynced struct {
 	sync.Mutex
-	err  error           // nil: none has failed
-	main bool            // it was that of the database file
-	salt sqlitefile.Salt // of the WAL then; zero: not known yet
+	err  error           // nil if no failure is outstanding
+	main bool            // the main file failed, not only the WAL
+	salt sqlitefile.Salt // WAL generation at the time of the failure; zero if not known yet
 }
 
-// Sync makes everything that is committed durable in the database's own files. Once that has
-// failed, by whomever it was tried with this DB, it fails until the WAL has begun anew: by then a
-// checkpoint has written everything again, to the database file. If it was the sync of that, nothing
-// tells what is missing there, and Sync fails for good.
+// Sync makes all commits durable in the database's own files. After any fsync of the WAL through this DB
+// has failed, Sync keeps failing until the WAL has restarted, by which time a checkpoint has rewritten its
+// content to the database file. After a failed fsync of the database file, Sync fails permanently, because
+// the missing data cannot be identified.
 func (db *DB) Sync(ctx context.Context) error {
 	db.unsynced.Lock()
 	defer db.unsynced.Unlock()
 	if err := db.stillUnsyncedLocked(ctx); err != nil {
 		return fmt.Errorf("sync %s: %w", db.path, err)
 	}
-	// The WAL first: what a checkpoint has copied out of it since is in the file.
+	// Sync the WAL first, so that the second sync covers any frames checkpointed in between.
 	if err := db.syncLocked(db.wal); err != nil {
 		return err
 	}
 	return db.syncLocked(db.main)
 }
 
-// SyncMain makes the database file alone durable.
+// SyncMain fsyncs only the main database file.
 func (db *DB) SyncMain() error {
 	db.unsynced.Lock()
 	defer db.unsynced.Unlock()
@@ -70,7 +70,7 @@ func (db *DB) stillUnsyncedLocked(ctx context.Context) error {
 	if last.salt == (sqlitefile.Salt{}) {
 		last.salt = h.Salt
 	}
-	if h.Salt == last.salt || h.MaxFrame == 0 { // without a frame the old ones are still there
+	if h.Salt == last.salt || h.MaxFrame == 0 { // until a new frame is written, the old ones are still in the file
 		return fmt.Errorf("the disk has failed to write the WAL before, and what is missing there is not written again: "+
 			"this passes with the next commit after a checkpoint of everything (PRAGMA wal_checkpoint(RESTART)): %w", last.err)
 	}
@@ -86,8 +86,8 @@ func (db *DB) failedLocked(err error, main bool) {
 	}
 }
 
-// noteSync takes what a checkpoint has returned: its syncs are of the same open files, and the
-// kernel tells of a failure once.
+// noteSync records an fsync failure returned by a checkpoint. Checkpoints use the same descriptors as Sync,
+// and the kernel reports each failure only once.
 func (db *DB) noteSync(err error) {
 	if failed, ok := errors.AsType[*sqlitefile.SyncError](err); ok {
 		db.unsynced.Lock()

@@ -8,8 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// After a sync of the WAL has failed none succeeds until the WAL has begun anew, whether it was
-// tried by a checkpoint or not.
+// After an fsync of the WAL fails, in Sync or in a checkpoint, Sync keeps failing until the WAL restarts.
 func TestSyncFailsOn(t *testing.T) {
 	for _, by := range []string{"sync", "checkpoint"} {
 		t.Run(by, func(t *testing.T) {
@@ -43,7 +42,7 @@ func TestSyncFailsOn(t *testing.T) {
 	}
 }
 
-// breakSync puts a device that can't be synced behind a descriptor, until repair is called.
+// breakSync makes fsync on f fail by redirecting its descriptor to /dev/null, until repair is called.
 func breakSync(t *testing.T, f *os.File) (repair func()) {
 	t.Helper()
 	must := func(err error) {

@@ -16,22 +16,20 @@ import (
 	"time"
 )
 
-// The C library keeps what SQLite frees, in an arena for each thread: after
-// 1,000 databases have been opened that is more than all else that a node has in
-// memory. So it is given back once many connections were closed, and what Go has
-// free as well: opening has its peak.
+// The C library retains memory freed by SQLite in per-thread arenas. After 1,000 databases have been
+// opened, that exceeds all of the node's other memory. So after many connections have closed, we return it
+// to the operating system, together with the Go memory left over from opening them.
 const (
-	trimAfter = 100 // connections
+	trimAfter = 100 // closed connections that trigger a trim
 	trimPause = 5 * time.Second
-	// A collection halves stacks that are used to less than a quarter: those on
-	// which databases were opened are large.
+	// Opening a database grows the goroutine's stack. Each garbage collection only halves a stack that is less
+	// than a quarter full, so run several.
 	collections = 3
 )
 
-var closed atomic.Int64 // connections, since memory was given back
+var closed atomic.Int64 // connections closed since the last trim
 
-// connClosed counts a connection that was closed, and gives back memory soon if
-// there were many.
+// connClosed counts a closed connection and schedules a trim when the count reaches trimAfter.
 func connClosed() {
 	if closed.Add(1) == trimAfter {
 		time.AfterFunc(trimPause, func() {

@@ -1,4 +1,4 @@
-// Package durabletest repeats tests as if on another file system.
+// Package durabletest reruns tests under the limitations of other file systems.
 package durabletest
 
 import (
@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// WithoutRenameFlags repeats the tests of a pattern in a process where renameat2 knows no
-// flags, as on NFS and many of FUSE.
+// WithoutRenameFlags reruns the tests that match the pattern tests in a subprocess where renameat2 rejects
+// all flags, as it does on NFS and many FUSE file systems.
 func WithoutRenameFlags(t *testing.T, tests string) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0], "-test.v", "-test.run", tests)
@@ -22,7 +22,7 @@ func WithoutRenameFlags(t *testing.T, tests string) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		runtime.LockOSThread() // for good: the filter stays with the thread, which ends with this goroutine
+		runtime.LockOSThread() // never unlocked, so the filtered thread exits with this goroutine
 		if refused = refuseFlags(); refused == nil {
 			text, failed = cmd.CombinedOutput()
 		}
@@ -36,8 +36,8 @@ func WithoutRenameFlags(t *testing.T, tests string) {
 	}
 }
 
-// refuseFlags has the kernel answer EINVAL to a renameat2 with flags, of this thread and of
-// what it starts.
+// rejectRenameFlags installs a seccomp filter that makes renameat2 with flags fail with EINVAL in this
+// thread and the processes that it starts.
 func refuseFlags() error {
 	const number, flags = 0, 16 + 4*8 // offsets in struct seccomp_data
 	load := func(at uint32) unix.SockFilter {

@@ -1,5 +1,5 @@
-// Package wire holds what the live stream's messages and the pull protocol's frames are
-// made of. All numbers are big-endian.
+// Package wire provides the encoding primitives shared by the live stream's messages and the pull
+// protocol's frames. All numbers are big-endian.
 package wire
 
 import (
@@ -10,29 +10,29 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// MaxMessage bounds a live message and the payload of a frame of the pull
-// protocol: the longest record with what surrounds it.
+// MaxMessage is the maximum size of a live message or of a pull frame's payload: the largest record plus
+// its envelope.
 const MaxMessage = walstream.MaxRecordSize + 1024
 
-// Damaged bytes and later versions are told by the sentinels of the records:
-// walstream.ErrCorrupt, walstream.ErrVersion.
+// Both protocols report damaged input with walstream.ErrCorrupt, and unsupported versions with
+// walstream.ErrVersion.
 
-// CRC returns the CRC-32C of some bytes.
+// CRC returns the CRC-32C of b.
 func CRC(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)) }
 
-// AppendName appends a string of at most 255 bytes, its length before it.
+// AppendName appends s, which must be at most 255 bytes long, with a one-byte length prefix.
 func AppendName(b []byte, s string) []byte {
 	return append(append(b, byte(len(s))), s...)
 }
 
-// Reader takes values off a byte slice. After the first that isn't there it
-// returns zeros, and Err is set; it wraps walstream.ErrCorrupt.
+// Reader decodes values from the front of B. If B is too short, it sets Err, which wraps
+// walstream.ErrCorrupt, and returns zero values from then on.
 type Reader struct {
 	B   []byte
 	Err error
 }
 
-// Take returns the next n bytes, nil if there aren't so many.
+// Next consumes and returns the next n bytes, or nil if fewer remain.
 func (r *Reader) Take(n int) []byte {
 	if r.Err != nil {
 		return nil
@@ -46,7 +46,7 @@ func (r *Reader) Take(n int) []byte {
 	return p
 }
 
-// U8 takes one byte.
+// U8 reads one byte.
 func (r *Reader) U8() byte {
 	if p := r.Take(1); p != nil {
 		return p[0]
@@ -54,7 +54,7 @@ func (r *Reader) U8() byte {
 	return 0
 }
 
-// U16 takes a number of two bytes.
+// U16 reads a 16-bit integer.
 func (r *Reader) U16() uint16 {
 	if p := r.Take(2); p != nil {
 		return binary.BigEndian.Uint16(p)
@@ -62,7 +62,7 @@ func (r *Reader) U16() uint16 {
 	return 0
 }
 
-// U32 takes a number of four bytes.
+// U32 reads a 32-bit integer.
 func (r *Reader) U32() uint32 {
 	if p := r.Take(4); p != nil {
 		return binary.BigEndian.Uint32(p)
@@ -70,7 +70,7 @@ func (r *Reader) U32() uint32 {
 	return 0
 }
 
-// U64 takes a number of eight bytes.
+// U64 reads a 64-bit integer.
 func (r *Reader) U64() uint64 {
 	if p := r.Take(8); p != nil {
 		return binary.BigEndian.Uint64(p)
@@ -78,7 +78,7 @@ func (r *Reader) U64() uint64 {
 	return 0
 }
 
-// Position takes what [walstream.AppendPosition] wrote.
+// Position reads a position written by [walstream.AppendPosition].
 func (r *Reader) Position() walstream.Position {
 	return walstream.Position{
 		Epoch:    walstream.Epoch(r.U64()),
@@ -87,7 +87,7 @@ func (r *Reader) Position() walstream.Position {
 	}
 }
 
-// Database takes a database's name with its length before it.
+// Database reads and validates a length-prefixed database name.
 func (r *Reader) Database() string {
 	s := string(r.Take(int(r.U8())))
 	if r.Err == nil && !walstream.ValidName(s) {
@@ -96,7 +96,7 @@ func (r *Reader) Database() string {
 	return s
 }
 
-// End returns the first error, or one if bytes are left over.
+// End returns the first decoding error, or an error if unread bytes remain.
 func (r *Reader) End() error {
 	if r.Err == nil && len(r.B) > 0 {
 		r.Err = fmt.Errorf("%w: %d bytes too many", walstream.ErrCorrupt, len(r.B))

@@ -11,7 +11,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// MemLog is a log in memory, of one database.
+// MemLog is an in-memory transaction log for one database.
 type MemLog struct {
 	mu       sync.Mutex
 	db       string

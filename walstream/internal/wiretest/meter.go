@@ -6,13 +6,14 @@ import (
 	"sync/atomic"
 )
 
-// Dialer is what both kinds of connections are made with.
+// Dialer opens a connection for the live stream or the pull protocol.
 type Dialer = func(context.Context) (net.Conn, error)
 
-// Meter counts the bytes of connections and can break them.
+// Meter counts the bytes that pass through connections, and can close a connection after a given number of
+// bytes.
 type Meter struct {
 	In, Out atomic.Int64
-	Limit   func() int64 // of bytes in for the next connection; nil: none
+	Limit   func() int64 // returns how many bytes a new connection may read; nil means unlimited
 }
 
 func (m *Meter) Dialer(d Dialer) Dialer {
@@ -32,7 +33,7 @@ func (m *Meter) Dialer(d Dialer) Dialer {
 type metered struct {
 	net.Conn
 	m    *Meter
-	left int64 // bytes until it breaks; below 0: never. Used by the reader alone
+	left int64 // bytes to read before closing; negative means unlimited; used only by Read
 }
 
 func (c *metered) Read(b []byte) (int, error) {

@@ -1,4 +1,4 @@
-// Package wiretest has what the tests of the live stream and of the pull protocol share.
+// Package wiretest provides test helpers shared by the live stream and the pull protocol.
 package wiretest
 
 import (
@@ -19,17 +19,17 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Patience is how long a test waits for what should take milliseconds.
+// Timeout is how long a test waits for something that should take milliseconds.
 const Patience = 30 * time.Second
 
-// Seeded returns a random source whose seed is in the test's output.
+// Seeded returns a random number generator and logs its seed.
 func Seeded(t testing.TB) *mathrand.Rand {
 	seed := mathrand.Uint64()
 	t.Logf("seed %d", seed)
 	return mathrand.New(mathrand.NewPCG(seed, 0))
 }
 
-// Eventually waits until ok.
+// Eventually polls ok until it returns true, and fails the test after Timeout.
 func Eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(Patience); !ok(); time.Sleep(time.Millisecond) {
@@ -39,13 +39,13 @@ func Eventually(t testing.TB, what string, ok func() bool) {
 	}
 }
 
-// Port is a listener on loopback with mutual TLS 1.3, as the node's port is.
+// Port is a loopback listener that uses mutual TLS 1.3, like a node's port.
 type Port struct {
 	net.Listener
 	config *tls.Config
 }
 
-// Listen opens a port until the test ends.
+// Listen opens a Port that is closed when the test ends.
 func Listen(t testing.TB) *Port {
 	t.Helper()
 	_, key, err := ed25519.GenerateKey(rand.Reader)
@@ -79,13 +79,14 @@ func Listen(t testing.TB) *Port {
 	return &Port{l, config}
 }
 
-// Dial is a Dialer.
+// Dial connects to the port. It can be used as a Dialer.
 func (p *Port) Dial(ctx context.Context) (net.Conn, error) {
 	d := tls.Dialer{Config: p.config}
 	return d.DialContext(ctx, "tcp", p.Addr().String())
 }
 
-// Serve hands each accepted connection to f until the test ends, and waits.
+// Serve calls f in a new goroutine for each accepted connection. When the test ends, it cancels those calls
+// and waits for them.
 func (p *Port) Serve(t testing.TB, f func(ctx context.Context, conn net.Conn) error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -109,8 +110,8 @@ func (p *Port) Serve(t testing.TB, f func(ctx context.Context, conn net.Conn) er
 	})
 }
 
-// Txn returns a transaction of database db at txid of epoch 1, with pages of
-// random content: half of each page can be compressed.
+// Txn returns transaction txid of database db in epoch 1. It contains the given page numbers, with content
+// from [Page].
 func Txn(r *mathrand.Rand, db string, txid walstream.TXID, pageSize uint32, pages ...uint32) *walstream.Txn {
 	content := map[uint32][]byte{}
 	var count uint32
@@ -133,7 +134,8 @@ func Txn(r *mathrand.Rand, db string, txid walstream.TXID, pageSize uint32, page
 	}
 }
 
-// At returns a position whose checksum is made up from its other numbers.
+// At returns a position with a fake checksum derived from epoch and txid, or the zero Position if txid is
+// 0.
 func At(epoch walstream.Epoch, txid walstream.TXID) walstream.Position {
 	if txid == 0 {
 		return walstream.Position{}
@@ -142,7 +144,7 @@ func At(epoch walstream.Epoch, txid walstream.TXID) walstream.Position {
 		Checksum: walstream.ChecksumFlag | walstream.Checksum(txid)<<8 | walstream.Checksum(epoch)}
 }
 
-// Page returns a page of random content, of which half can be compressed.
+// Page returns a page whose first half is random and whose second half is zero.
 func Page(r *mathrand.Rand, size uint32) []byte {
 	b := make([]byte, size)
 	for i := uint32(0); i < size/2; i++ {
@@ -164,7 +166,7 @@ func Records(t testing.TB, x *walstream.Txn) [][]byte {
 	return all
 }
 
-// Soon bounds what a test waits for.
+// TimeoutContext returns a context that expires after twice Timeout or when the test ends.
 func Soon(t testing.TB) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*Patience)
 	t.Cleanup(cancel)
