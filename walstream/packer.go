@@ -21,9 +21,9 @@ type Packer struct {
 }
 
 const (
-	packPatience = 16 // consecutive failures after which pages are skipped
-	packWorth    = 8  // compression must save at least 1/8 of the page
-	packSkip     = 15 // pages skipped after each further failure
+	packMaxFailures = 16 // consecutive failures after which pages are skipped
+	packMinSavings  = 8  // compression must save at least 1/8 of the page
+	packSkip        = 15 // pages skipped after each further failure
 )
 
 // Reset clears the compression history, so that the next page is tried again.
@@ -40,13 +40,13 @@ func (p *Packer) Append(b []byte, no uint32, data []byte) []byte {
 	start := len(b)
 	b = slices.Grow(b, len(data))[:start+len(data)]
 	// CompressBlock returns 0 if the result does not fit in the destination.
-	n, err := p.lz4.CompressBlock(data, b[start:start+len(data)-len(data)/packWorth])
+	n, err := p.lz4.CompressBlock(data, b[start:start+len(data)-len(data)/packMinSavings])
 	if err == nil && n > 0 {
 		p.failed = 0
 		binary.BigEndian.PutUint32(b[start-4:], uint32(n)|lz4Bit)
 		return b[:start+n]
 	}
-	if p.failed++; p.failed >= packPatience {
+	if p.failed++; p.failed >= packMaxFailures {
 		p.skip = packSkip
 	}
 	copy(b[start:], data)

@@ -171,12 +171,12 @@ func (r *Record) AppendNumbers(all []uint32) []uint32 {
 }
 
 // pageBuffers pools decompression buffers, because recently used memory is faster than a fresh allocation.
-var unpacked = sync.Pool{New: func() any { return new([]byte) }}
+var pageBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // Pages yields the record's pages, decompressing them as needed.
 func (r *Record) Pages(yield func(Page, error) bool) {
-	buf := unpacked.Get().(*[]byte)
-	defer unpacked.Put(buf)
+	buf := pageBuffers.Get().(*[]byte)
+	defer pageBuffers.Put(buf)
 	for b := r.pages; len(b) > 0; {
 		no, word := binary.BigEndian.Uint32(b), binary.BigEndian.Uint32(b[4:])
 		data := b[pageHeader : pageHeader+word&^lz4Bit]

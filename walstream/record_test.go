@@ -32,7 +32,7 @@ func header(n uint32) Header {
 }
 
 // pageSeq returns an iterator over pages.
-func walk(pages []Page) Pages {
+func pageSeq(pages []Page) Pages {
 	return func(yield func(Page, error) bool) {
 		for _, p := range pages {
 			if !yield(p, nil) {
@@ -92,7 +92,7 @@ func TestEncodeRoundTrip(t *testing.T) {
 			h := header(uint32(n) + 1)
 			h.PageSize = uint32(size)
 			want := pages(n, size)
-			txn := &Txn{Header: h, Pages: walk(want)}
+			txn := &Txn{Header: h, Pages: pageSeq(want)}
 			records := encode(t, txn)
 			if n*size > 4*recordPayload && len(records) < 2 {
 				t.Errorf("%d pages of %d: %d records", n, size, len(records))
@@ -128,7 +128,7 @@ func TestEncodeReadsChecksumAfterTheWalk(t *testing.T) {
 	want := pages(200, 4096)
 	txn.Pages = func(yield func(Page, error) bool) {
 		txn.Post.Checksum = 0
-		walk(want)(yield)
+		pageSeq(want)(yield)
 		txn.Post.Checksum = ChecksumFlag | 42
 	}
 	records := encode(t, txn)
@@ -152,7 +152,7 @@ func TestEncodeReadsChecksumAfterTheWalk(t *testing.T) {
 }
 
 func TestEncodeOneFits(t *testing.T) {
-	txn := &Txn{Header: header(10), Pages: walk(pages(10, 4096))}
+	txn := &Txn{Header: header(10), Pages: pageSeq(pages(10, 4096))}
 	b, ok, err := EncodeOne(txn, MaxRecordSize)
 	if !ok || err != nil {
 		t.Fatal(ok, err)
@@ -165,7 +165,7 @@ func TestEncodeOneFits(t *testing.T) {
 			t.Errorf("max %d: %v, %v", tt.max, ok, err)
 		}
 	}
-	big := &Txn{Header: header(3000), Pages: walk(pages(1200, 4096))}
+	big := &Txn{Header: header(3000), Pages: pageSeq(pages(1200, 4096))}
 	if _, ok, err := EncodeOne(big, 1<<30); ok || err != nil {
 		t.Errorf("longer than a record may be: %v, %v", ok, err)
 	}
@@ -189,13 +189,13 @@ func TestEncodeRefuses(t *testing.T) {
 		"epoch falls":     {func(x *Txn) { x.Post.Epoch = 0 }, ErrHeader},
 		"base with pre":   {func(x *Txn) { x.Kind = KindBase }, ErrHeader},
 		"epoch with TXID": {func(x *Txn) { x.Kind, x.Post.Epoch = KindEpoch, 2 }, ErrHeader},
-		"page 0":          {func(x *Txn) { x.Pages = walk([]Page{{0, page.Data}}) }, errPage},
-		"page beyond":     {func(x *Txn) { x.Pages = walk([]Page{{6, page.Data}}) }, errPage},
-		"page twice":      {func(x *Txn) { x.Pages = walk([]Page{page, page}) }, errPage},
-		"page short":      {func(x *Txn) { x.Pages = walk([]Page{{1, page.Data[:9]}}) }, errPage},
+		"page 0":          {func(x *Txn) { x.Pages = pageSeq([]Page{{0, page.Data}}) }, errPage},
+		"page beyond":     {func(x *Txn) { x.Pages = pageSeq([]Page{{6, page.Data}}) }, errPage},
+		"page twice":      {func(x *Txn) { x.Pages = pageSeq([]Page{page, page}) }, errPage},
+		"page short":      {func(x *Txn) { x.Pages = pageSeq([]Page{{1, page.Data[:9]}}) }, errPage},
 		"walk":            {func(x *Txn) { x.Pages = func(y func(Page, error) bool) { y(Page{}, errWalk) } }, errWalk},
 	} {
-		txn := &Txn{Header: header(5), Pages: walk([]Page{page})}
+		txn := &Txn{Header: header(5), Pages: pageSeq([]Page{page})}
 		tt.change(txn)
 		if err := Encode(txn, func([]byte) error { return nil }); !errors.Is(err, tt.want) {
 			t.Errorf("%s: Encode: %v", name, err)
@@ -205,7 +205,7 @@ func TestEncodeRefuses(t *testing.T) {
 		}
 	}
 	errEmit := errors.New("emit")
-	txn := &Txn{Header: header(5), Pages: walk(nil)}
+	txn := &Txn{Header: header(5), Pages: pageSeq(nil)}
 	if err := Encode(txn, func([]byte) error { return errEmit }); err != errEmit {
 		t.Errorf("emit: %v", err)
 	}
@@ -215,7 +215,7 @@ func TestEncodeRefuses(t *testing.T) {
 func smallRecord(t testing.TB) []byte {
 	h := header(5)
 	h.PageSize = 512
-	b, ok, err := EncodeOne(&Txn{Header: h, Pages: walk(pages(2, 512))}, MaxRecordSize)
+	b, ok, err := EncodeOne(&Txn{Header: h, Pages: pageSeq(pages(2, 512))}, MaxRecordSize)
 	if !ok || err != nil {
 		t.Fatal(ok, err)
 	}
@@ -243,7 +243,7 @@ func TestDecodeRecordDamaged(t *testing.T) {
 }
 
 // fixChecksums recomputes the length and CRCs of a modified record.
-func seal(b []byte) []byte {
+func fixChecksums(b []byte) []byte {
 	if len(b) < RecordHeaderSize {
 		return b
 	}
@@ -275,7 +275,7 @@ func TestDecodeRecordStructure(t *testing.T) {
 		"page cut":     {func(b []byte) []byte { return b[:len(b)-1] }, ErrCorrupt},
 		"header cut":   {func(b []byte) []byte { return b[:pagesAt+5] }, ErrCorrupt},
 	} {
-		_, err := DecodeRecord(seal(tt.change(smallRecord(t))))
+		_, err := DecodeRecord(fixChecksums(tt.change(smallRecord(t))))
 		if !errors.Is(err, tt.want) {
 			t.Errorf("%s: %v, want %v", name, err, tt.want)
 		}
@@ -286,7 +286,7 @@ func TestDecodeRecordStructure(t *testing.T) {
 	b := smallRecord(t)
 	b[len(b)-1] ^= 0xff // in the second page, which is compressed
 	b[len(b)-2] ^= 0xff
-	r, err := DecodeRecord(seal(b))
+	r, err := DecodeRecord(fixChecksums(b))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -298,7 +298,7 @@ func TestDecodeRecordStructure(t *testing.T) {
 }
 
 func TestSequence(t *testing.T) {
-	txn := &Txn{Header: header(3000), Pages: walk(pages(400, 4096))}
+	txn := &Txn{Header: header(3000), Pages: pageSeq(pages(400, 4096))}
 	var rs []*Record
 	for _, b := range encode(t, txn) {
 		r, err := DecodeRecord(b)
@@ -358,7 +358,7 @@ func FuzzDecodeRecord(f *testing.F) {
 	f.Add([]byte("LSTX"), false)
 	f.Fuzz(func(t *testing.T, b []byte, fix bool) {
 		if fix {
-			b = seal(bytes.Clone(b))
+			b = fixChecksums(bytes.Clone(b))
 		}
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
@@ -389,7 +389,7 @@ func FuzzDecodeRecord(f *testing.F) {
 }
 
 func BenchmarkEncodeOne(b *testing.B) {
-	txn := &Txn{Header: header(10), Pages: walk(pages(4, 4096))}
+	txn := &Txn{Header: header(10), Pages: pageSeq(pages(4, 4096))}
 	b.ReportAllocs()
 	for b.Loop() {
 		if _, _, err := EncodeOne(txn, MaxRecordSize); err != nil {
@@ -399,7 +399,7 @@ func BenchmarkEncodeOne(b *testing.B) {
 }
 
 func BenchmarkDecode(b *testing.B) {
-	r, _, _ := EncodeOne(&Txn{Header: header(10), Pages: walk(pages(4, 4096))}, MaxRecordSize)
+	r, _, _ := EncodeOne(&Txn{Header: header(10), Pages: pageSeq(pages(4, 4096))}, MaxRecordSize)
 	b.ReportAllocs()
 	for b.Loop() {
 		txn, err := Decode(r)

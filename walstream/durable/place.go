@@ -15,18 +15,18 @@ import (
 // and then removes the old name. A crash in between leaves both names, and the old one can safely be
 // removed.
 func Place(built, path string) error {
-	err := renameNew(built, path)
+	err := renameNoReplace(built, path)
 	if !NoFlags(err) {
-		return named(path, err)
+		return wrapPlaceError(path, err)
 	}
 	// NFS can report that the name exists if the link succeeded but its response was lost.
-	if err := os.Link(built, path); err != nil && !same(built, path) {
-		return named(path, err)
+	if err := os.Link(built, path); err != nil && !sameFile(built, path) {
+		return wrapPlaceError(path, err)
 	}
 	return os.Remove(built)
 }
 
-func named(path string, err error) error {
+func wrapPlaceError(path string, err error) error {
 	if err != nil {
 		return fmt.Errorf("give %s its name: %w", path, err)
 	}
@@ -39,7 +39,7 @@ func NoFlags(err error) bool {
 	return errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported)
 }
 
-func same(one, other string) bool {
+func sameFile(one, other string) bool {
 	a, err := os.Lstat(one)
 	if err != nil {
 		return false
@@ -54,10 +54,10 @@ func same(one, other string) bool {
 func TakeOver(f *os.File, old fs.FileInfo) error {
 	if uid, gid, ok := owner(old); ok {
 		err := f.Chown(uid, gid)
-		if cannotGive(err) {
+		if chownDenied(err) {
 			err = f.Chown(-1, gid)
 		}
-		if err != nil && !cannotGive(err) {
+		if err != nil && !chownDenied(err) {
 			return fmt.Errorf("keep the owner of %s: %w", old.Name(), err)
 		}
 	}
@@ -69,6 +69,6 @@ func TakeOver(f *os.File, old fs.FileInfo) error {
 
 // chownDenied reports whether chown failed because the process lacks permission, the ID is not mapped in
 // its user namespace, or the file system does not support it.
-func cannotGive(err error) bool {
+func chownDenied(err error) bool {
 	return errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported)
 }

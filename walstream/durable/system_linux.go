@@ -11,7 +11,7 @@ import (
 )
 
 // renameNoReplace renames built to path, and fails if path exists.
-func renameNew(built, path string) error {
+func renameNoReplace(built, path string) error {
 	return unix.Renameat2(unix.AT_FDCWD, built, unix.AT_FDCWD, path, unix.RENAME_NOREPLACE)
 }
 

@@ -10,7 +10,7 @@ import (
 )
 
 // renameNoReplace is unsupported here, so Place falls back to a hard link.
-func renameNew(string, string) error { return errors.ErrUnsupported }
+func renameNoReplace(string, string) error { return errors.ErrUnsupported }
 
 // BeginSync does nothing on this platform; the final fsync writes everything.
 func BeginSync(*os.File, int64, int64) {}

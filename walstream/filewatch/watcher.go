@@ -23,25 +23,25 @@ import (
 //
 // IN_ATTRIB and IN_MOVE_SELF report that a file was unlinked, renamed, or replaced by another.
 const (
-	quietMask = unix.IN_ATTRIB | unix.IN_MOVE_SELF
-	armedMask = quietMask | unix.IN_MODIFY
+	mutedMask = unix.IN_ATTRIB | unix.IN_MOVE_SELF
+	armedMask = mutedMask | unix.IN_MODIFY
 )
 
 // maxSleepers limits the number of threads that sleep in Nap at the same time.
-const nappers = 4
+const maxSleepers = 4
 
 // Watcher notifies many captures of changes to their files through one inotify descriptor. It is safe for
 // concurrent use.
 type Watcher struct {
 	// f is the inotify descriptor, or nil while the user's limit of inotify instances is exhausted. f and fd
 	// are guarded by mu until they are set.
-	f    *os.File
-	fd   int           // f's descriptor number; calling f.Fd would make it blocking
-	naps chan struct{} // semaphore for Nap
+	f        *os.File
+	fd       int           // f's descriptor number; calling f.Fd would make it blocking
+	sleepers chan struct{} // semaphore for Nap
 
 	done chan struct{} // closed by Close
 
-	staring sync.Mutex // see TryStare
+	spinning sync.Mutex // see TryStare
 
 	mu struct {
 		sync.Mutex
@@ -52,11 +52,11 @@ type Watcher struct {
 
 // watch is one file of one target. Its fields are guarded by the Watcher's mu.
 type watch struct {
-	target *Target
-	path   string // a /proc/self/fd path, which refers to the open file even after a rename
-	armed  bool   // the next write wakes the target
-	loud   bool   // the kernel's mask includes IN_MODIFY
-	wd     int32  // watch descriptor; valid while the watch is in the Watcher's map
+	target        *Target
+	path          string // a /proc/self/fd path, which refers to the open file even after a rename
+	armed         bool   // the next write wakes the target
+	reportsWrites bool   // the kernel's mask includes IN_MODIFY
+	wd            int32  // watch descriptor; valid while the watch is in the Watcher's map
 }
 
 // Target represents the watched files of one database.
@@ -71,7 +71,7 @@ type Target struct {
 // [Watcher.Close]. If the user's inotify instances are exhausted, NewWatcher still succeeds, but delivers
 // no notifications until Run obtains a descriptor. Captures rely on polling meanwhile.
 func NewWatcher() (*Watcher, error) {
-	w := &Watcher{fd: -1, naps: make(chan struct{}, nappers), done: make(chan struct{})}
+	w := &Watcher{fd: -1, sleepers: make(chan struct{}, maxSleepers), done: make(chan struct{})}
 	w.mu.watches = map[int32]*watch{}
 	if err := w.open(); err != nil && !errors.Is(err, unix.EMFILE) {
 		return nil, err
@@ -100,14 +100,14 @@ func (w *Watcher) Deaf() bool {
 }
 
 // reopenInterval is the delay between attempts to obtain an inotify descriptor.
-const openAgain = 10 * time.Second
+const reopenInterval = 10 * time.Second
 
 // awaitDescriptor retries until the Watcher has an inotify descriptor. It returns false if the Watcher is
 // closed first.
-func (w *Watcher) hear() bool {
+func (w *Watcher) awaitDescriptor() bool {
 	for w.Deaf() {
 		select {
-		case <-time.After(openAgain):
+		case <-time.After(reopenInterval):
 			_ = w.open() // retried on the next iteration
 		case <-w.done:
 			return false
@@ -136,7 +136,7 @@ func (w *Watcher) Close() error {
 func (w *Watcher) Run(ctx context.Context) error {
 	stop := context.AfterFunc(ctx, func() { _ = w.Close() }) // a close error cannot lose data
 	defer stop()
-	if !w.hear() {
+	if !w.awaitDescriptor() {
 		return nil
 	}
 	buf := make([]byte, 64<<10)
@@ -169,30 +169,30 @@ func (w *Watcher) dispatch(b []byte) {
 		b = b[skip:]
 		if mask&unix.IN_Q_OVERFLOW != 0 {
 			for wd := range w.mu.watches {
-				w.firedLocked(wd, 0)
+				w.handleEventLocked(wd, 0)
 			}
 			continue
 		}
-		w.firedLocked(wd, mask)
+		w.handleEventLocked(wd, mask)
 	}
 }
 
 // handleEventLocked handles one event. IN_IGNORED means that the kernel has dropped the watch along with
 // its file, so the next Arm adds a new one.
-func (w *Watcher) firedLocked(wd int32, mask uint32) {
+func (w *Watcher) handleEventLocked(wd int32, mask uint32) {
 	file := w.mu.watches[wd]
 	if file == nil {
 		return // the watch was removed
 	}
-	moved := mask&quietMask != 0
+	moved := mask&mutedMask != 0
 	switch {
 	case mask&unix.IN_IGNORED != 0:
 		delete(w.mu.watches, wd)
-		file.loud = false
+		file.reportsWrites = false
 	case !file.armed && !moved:
-		if file.loud && file.set(quietMask) != nil {
+		if file.reportsWrites && file.set(mutedMask) != nil {
 			delete(w.mu.watches, wd) // the file is closed, so its capture is about to stop
-			file.loud = false
+			file.reportsWrites = false
 		}
 		return
 	}
@@ -207,7 +207,7 @@ func (f *watch) set(mask uint32) error {
 	if err != nil {
 		return fmt.Errorf("watch %s: %w", f.path, err)
 	}
-	f.wd, f.loud = int32(wd), mask == armedMask
+	f.wd, f.reportsWrites = int32(wd), mask == armedMask
 	f.target.w.mu.watches[f.wd] = f
 	return nil
 }
@@ -230,11 +230,11 @@ func (t *Target) Wake() { nudge.Send(t.C) }
 // goroutines are in Nap.
 func (t *Target) Nap(d time.Duration) bool {
 	select {
-	case t.w.naps <- struct{}{}:
+	case t.w.sleepers <- struct{}{}:
 	default:
 		return false
 	}
-	defer func() { <-t.w.naps }()
+	defer func() { <-t.w.sleepers }()
 	// The default timer slack of 50 µs could double a short sleep, so minimize it. An error from an old kernel
 	// is harmless.
 	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, 1, 0, 0, 0)
@@ -256,7 +256,7 @@ func (t *Target) Arm() error {
 		if file.armed {
 			continue
 		}
-		if !file.loud {
+		if !file.reportsWrites {
 			if err := file.set(armedMask); err != nil {
 				return err
 			}
@@ -285,10 +285,10 @@ func (t *Target) TakeMoved() bool {
 // TryStare requests permission to busy-wait, which occupies a CPU and is granted to one capture at a time.
 // It returns a function that ends the permission, or nil if another capture has it.
 func (t *Target) TryStare() (end func()) {
-	if !t.w.staring.TryLock() {
+	if !t.w.spinning.TryLock() {
 		return nil
 	}
-	return t.w.staring.Unlock
+	return t.w.spinning.Unlock
 }
 
 // Disarm removes the watches.
@@ -297,7 +297,7 @@ func (t *Target) Disarm() {
 	defer t.w.mu.Unlock()
 	for i := range t.files {
 		file := &t.files[i]
-		file.armed, file.loud = false, false
+		file.armed, file.reportsWrites = false, false
 		if t.w.mu.closed || t.w.mu.watches[file.wd] != file {
 			continue
 		}

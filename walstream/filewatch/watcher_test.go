@@ -13,7 +13,7 @@ import (
 )
 
 // awaitWake waits until target is woken.
-func told(t *testing.T, target *Target, why string) {
+func awaitWake(t *testing.T, target *Target, why string) {
 	t.Helper()
 	select {
 	case <-target.C:
@@ -23,7 +23,7 @@ func told(t *testing.T, target *Target, why string) {
 }
 
 // countWriteWatches returns the number of inotify watches whose mask includes IN_MODIFY.
-func telling(t *testing.T, w *Watcher) (n int) {
+func countWriteWatches(t *testing.T, w *Watcher) (n int) {
 	t.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/self/fdinfo/%d", w.fd))
 	if err != nil {
@@ -71,13 +71,13 @@ func TestWatcherToldOnce(t *testing.T) {
 	}
 	a, b := w.Watch(files[0], files[1]), w.Watch(files[2], files[3])
 	// drainEvents returns once all earlier events have been handled.
-	heard := func() {
+	drainEvents := func() {
 		t.Helper()
 		if err := b.Arm(); err != nil {
 			t.Fatal(err)
 		}
 		write(files[3]) // this event is queued after all earlier ones
-		told(t, b, "a write to another database")
+		awaitWake(t, b, "a write to another database")
 		b.Disarm()
 	}
 	for range 3 {
@@ -85,16 +85,16 @@ func TestWatcherToldOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 		write(files[0])
-		told(t, a, "a write")
-		heard()
-		if n := telling(t, w); a.Armed() || n != 2 {
+		awaitWake(t, a, "a write")
+		drainEvents()
+		if n := countWriteWatches(t, w); a.Armed() || n != 2 {
 			t.Fatalf("after a write was told of: armed: %v, %d files tell of writes, want both as before", a.Armed(), n)
 		}
 		for range 10 {
 			write(files[0])
 		}
-		heard()
-		if n := telling(t, w); n != 1 {
+		drainEvents()
+		if n := countWriteWatches(t, w); n != 1 {
 			t.Fatalf("after more writes %d files tell of writes, want the other one", n)
 		}
 		select {
@@ -106,7 +106,7 @@ func TestWatcherToldOnce(t *testing.T) {
 	if err := os.Rename(files[0].Name(), files[0].Name()+"-2"); err != nil {
 		t.Fatal(err)
 	}
-	told(t, a, "another name")
+	awaitWake(t, a, "another name")
 	if !a.TakeMoved() || a.TakeMoved() {
 		t.Error("another name is not told of once")
 	}
@@ -118,7 +118,7 @@ func TestWatcherToldOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	write(files[2])
-	told(t, b, "a write")
+	awaitWake(t, b, "a write")
 	if a.TakeMoved() {
 		t.Error("told of what has become of a file that nobody watches")
 	}

@@ -151,7 +151,7 @@ func encodeHello(from, to uint16) []byte {
 // decodeHello returns the versions that the client speaks.
 func decodeHello(b []byte) (from, to uint16, err error) {
 	r := &wire.Reader{B: b}
-	if name := r.Take(len(protocolName)); r.Err == nil && string(name) != protocolName {
+	if name := r.Next(len(protocolName)); r.Err == nil && string(name) != protocolName {
 		return 0, 0, fmt.Errorf("%w: not a hello", ErrProtocol)
 	}
 	from, to = r.U16(), r.U16()

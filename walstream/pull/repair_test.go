@@ -52,7 +52,7 @@ func TestRepairSendsWhatDiffers(t *testing.T) {
 			before := m.In.Load() + m.Out.Load()
 			sp := spool(t, t.TempDir()+"/s")
 			var last Progress
-			x, err := c.Repair(wiretest.Soon(t), Repair{Database: "db", Have: own, PageSize: 512, Spool: sp,
+			x, err := c.Repair(wiretest.TimeoutContext(t), Repair{Database: "db", Have: own, PageSize: 512, Spool: sp,
 				Progress: func(p Progress) { last = p }})
 			if err != nil {
 				t.Fatal(err)
@@ -96,7 +96,7 @@ func TestRepairOfAnotherSize(t *testing.T) {
 				}
 			}
 			_, c := serve(t, ServerConfig{Snapshot: db.snapshot})
-			x, err := c.Repair(wiretest.Soon(t), Repair{Database: "db", Have: own, PageSize: 512, Spool: spool(t, t.TempDir())})
+			x, err := c.Repair(wiretest.TimeoutContext(t), Repair{Database: "db", Have: own, PageSize: 512, Spool: spool(t, t.TempDir())})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -128,7 +128,7 @@ func TestSeedingSurvivesInterruptions(t *testing.T) {
 	for x == nil {
 		// Each time another process, whose predecessor may have died in any way.
 		sp := spool(t, dir)
-		ctx, cancel := context.WithCancel(wiretest.Soon(t))
+		ctx, cancel := context.WithCancel(wiretest.TimeoutContext(t))
 		die, lives = cancel, 1+r.IntN(3)
 		if attempts >= 25 {
 			m.Limit, lives = nil, 1
@@ -194,7 +194,7 @@ func TestSnapshotsExpireAndSeedingGoesOn(t *testing.T) {
 		}
 		return db.snapshot(ctx, name)
 	}})
-	x, err := c.Repair(wiretest.Soon(t), Repair{Database: "db", Spool: spool(t, t.TempDir())})
+	x, err := c.Repair(wiretest.TimeoutContext(t), Repair{Database: "db", Spool: spool(t, t.TempDir())})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -221,7 +221,7 @@ func TestRepairAcrossTheLockBytePage(t *testing.T) {
 	db.table.Set(lock, 0)
 	db.change(r, lock-1, lock+1, lock+2, lock+3)
 	_, c := serve(t, ServerConfig{Snapshot: db.snapshot})
-	x, err := c.Repair(wiretest.Soon(t), Repair{Database: "db", Have: own, PageSize: pageSize, Spool: spool(t, t.TempDir())})
+	x, err := c.Repair(wiretest.TimeoutContext(t), Repair{Database: "db", Have: own, PageSize: pageSize, Spool: spool(t, t.TempDir())})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -241,12 +241,12 @@ func TestRottenPageIsNotSent(t *testing.T) {
 	db.rotten = 300
 	_, c := serve(t, ServerConfig{Snapshot: db.snapshot})
 	sp := spool(t, t.TempDir())
-	_, err := c.Repair(wiretest.Soon(t), Repair{Database: "db", Spool: sp})
+	_, err := c.Repair(wiretest.TimeoutContext(t), Repair{Database: "db", Spool: sp})
 	if !errors.Is(err, ErrPeer) {
 		t.Fatalf("got %v, want ErrPeer", err)
 	}
 	db.rotten = 0 // another node
-	x, err := c.Repair(wiretest.Soon(t), Repair{Database: "db", Spool: sp})
+	x, err := c.Repair(wiretest.TimeoutContext(t), Repair{Database: "db", Spool: sp})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -258,14 +258,14 @@ func TestTablesThatLieAreNoticed(t *testing.T) {
 	db := newMemDB(r, 4096, 600)
 	db.position.Checksum ^= 1
 	_, c := serve(t, ServerConfig{Snapshot: db.snapshot})
-	if _, err := c.Repair(wiretest.Soon(t), Repair{Database: "db", Spool: spool(t, t.TempDir())}); !errors.Is(err, ErrChecksum) {
+	if _, err := c.Repair(wiretest.TimeoutContext(t), Repair{Database: "db", Spool: spool(t, t.TempDir())}); !errors.Is(err, ErrChecksum) {
 		t.Errorf("a wrong checksum: %v, want ErrChecksum", err)
 	}
 	hole := newMemDB(r, 4096, 600)
 	hole.table.Set(77, 0)
 	hole.position.Checksum = hole.table.Checksum()
 	_, c = serve(t, ServerConfig{Snapshot: hole.snapshot})
-	if _, err := c.Repair(wiretest.Soon(t), Repair{Database: "db", Spool: spool(t, t.TempDir())}); !errors.Is(err, ErrPeer) {
+	if _, err := c.Repair(wiretest.TimeoutContext(t), Repair{Database: "db", Spool: spool(t, t.TempDir())}); !errors.Is(err, ErrPeer) {
 		t.Errorf("a page without checksum: %v, want ErrPeer", err)
 	}
 }
@@ -278,11 +278,11 @@ func TestPageSizeChanged(t *testing.T) {
 	sp := spool(t, t.TempDir())
 	if _, err := func() (*walstream.Txn, error) {
 		_, c := serve(t, ServerConfig{Snapshot: old.snapshot})
-		return c.Repair(wiretest.Soon(t), Repair{Database: "db", Spool: sp})
+		return c.Repair(wiretest.TimeoutContext(t), Repair{Database: "db", Spool: sp})
 	}(); err != nil {
 		t.Fatal(err)
 	}
-	x, err := c.Repair(wiretest.Soon(t), Repair{Database: "db", Have: old.table, PageSize: 1024, Spool: sp})
+	x, err := c.Repair(wiretest.TimeoutContext(t), Repair{Database: "db", Have: old.table, PageSize: 1024, Spool: sp})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -301,11 +301,11 @@ func TestRepairsAreLimited(t *testing.T) {
 	first := make(chan error, 1)
 	sp := spool(t, t.TempDir())
 	go func() {
-		_, err := c.Repair(wiretest.Soon(t), Repair{Database: "db", Spool: sp})
+		_, err := c.Repair(wiretest.TimeoutContext(t), Repair{Database: "db", Spool: sp})
 		first <- err
 	}()
 	<-entered
-	if _, err := c.Repair(wiretest.Soon(t), Repair{Database: "db", Spool: spool(t, t.TempDir())}); !errors.Is(err, ErrBusy) {
+	if _, err := c.Repair(wiretest.TimeoutContext(t), Repair{Database: "db", Spool: spool(t, t.TempDir())}); !errors.Is(err, ErrBusy) {
 		t.Errorf("a second repair got %v, want ErrBusy", err)
 	}
 	close(leave)
@@ -320,7 +320,7 @@ func TestSpoolOfAnotherDatabaseIsEmptied(t *testing.T) {
 	_, c := serve(t, ServerConfig{Snapshot: db.snapshot})
 	dir := t.TempDir()
 	sp := spool(t, dir)
-	if _, err := c.Repair(wiretest.Soon(t), Repair{Database: "db", Spool: sp}); err != nil {
+	if _, err := c.Repair(wiretest.TimeoutContext(t), Repair{Database: "db", Spool: sp}); err != nil {
 		t.Fatal(err)
 	}
 	if err := sp.Close(); err != nil {
@@ -356,7 +356,7 @@ func TestSpoolThatFails(t *testing.T) {
 	if err := sp.sums.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.Repair(wiretest.Soon(t), Repair{Database: "db", Spool: sp}); !errors.Is(err, ErrLocal) {
+	if _, err := c.Repair(wiretest.TimeoutContext(t), Repair{Database: "db", Spool: sp}); !errors.Is(err, ErrLocal) {
 		t.Errorf("got %v, want ErrLocal", err)
 	}
 	if sp.Held() != 0 {

@@ -125,7 +125,7 @@ func (d *donor) compare(first uint32, n int) (bitmap, error) {
 		if err != nil {
 			return nil, err
 		}
-		if ours := rangeHash(sums); string(r.Take(hashSize)) != string(ours[:]) {
+		if ours := rangeHash(sums); string(r.Next(hashSize)) != string(ours[:]) {
 			differ.set(i)
 		}
 	}

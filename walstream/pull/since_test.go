@@ -62,7 +62,7 @@ func TestSinceSaysWhatItHas(t *testing.T) {
 		{"no name", Since{Database: "../db", After: wiretest.At(1, 5)}, 0, 0, ErrRefused},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			got, err := pull(wiretest.Soon(t), c, test.q)
+			got, err := pull(wiretest.TimeoutContext(t), c, test.q)
 			if !errors.Is(err, test.err) {
 				t.Fatalf("error %v, want %v", err, test.err)
 			}
@@ -95,7 +95,7 @@ func TestPullsShareAConnection(t *testing.T) {
 			return conn, err
 		}})
 		for range 5 {
-			if got, err := pull(wiretest.Soon(t), c, Since{Database: "db", After: log.First("db")}); err != nil || len(got) != 1 {
+			if got, err := pull(wiretest.TimeoutContext(t), c, Since{Database: "db", After: log.First("db")}); err != nil || len(got) != 1 {
 				t.Fatalf("pulled %v: %v", got, err)
 			}
 			if closes {
@@ -116,7 +116,7 @@ func TestHeads(t *testing.T) {
 	log.Append(t, wiretest.Txn(r, "db", 2, 4096, 1))
 	log.Drop(1)
 	_, c := serve(t, ServerConfig{Log: log})
-	heads, err := c.Heads(wiretest.Soon(t))
+	heads, err := c.Heads(wiretest.TimeoutContext(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -133,7 +133,7 @@ func TestFollowGetsWhatIsAppended(t *testing.T) {
 	port, _ := serve(t, ServerConfig{Log: log, PingInterval: time.Millisecond})
 	var m wiretest.Meter
 	c := NewClient(ClientConfig{Dial: m.Dialer(port.Dial)})
-	ctx, cancel := context.WithCancelCause(wiretest.Soon(t))
+	ctx, cancel := context.WithCancelCause(wiretest.TimeoutContext(t))
 	defer cancel(nil)
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -173,7 +173,7 @@ func TestTransactionsMustJoinUp(t *testing.T) {
 		log.Append(t, wiretest.Txn(r, "db", i, 4096, 1))
 	}
 	_, c := serve(t, ServerConfig{Log: log})
-	got, err := pull(wiretest.Soon(t), c, Since{Database: "db"})
+	got, err := pull(wiretest.TimeoutContext(t), c, Since{Database: "db"})
 	if len(got) != 2 || !errors.Is(err, ErrProtocol) {
 		t.Errorf("got %v and %v, want two and ErrProtocol", got, err)
 	}
@@ -219,7 +219,7 @@ func TestLargeTransactionIsPulledInBoundedMemory(t *testing.T) {
 	var before, now runtime.MemStats
 	runtime.ReadMemStats(&before)
 	var most uint64
-	for got, err := range c.Since(wiretest.Soon(t), Since{Database: "db", Until: wiretest.At(1, 1)}) {
+	for got, err := range c.Since(wiretest.TimeoutContext(t), Since{Database: "db", Until: wiretest.At(1, 1)}) {
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -267,7 +267,7 @@ func TestLargeTransactionNotWalkedIsSkipped(t *testing.T) {
 	log.Append(t, wiretest.Txn(r, "db", 2, 4096, 7))
 	_, c := serve(t, ServerConfig{Log: log})
 	var n, pages int
-	for x, err := range c.Since(wiretest.Soon(t), Since{Database: "db"}) {
+	for x, err := range c.Since(wiretest.TimeoutContext(t), Since{Database: "db"}) {
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -296,7 +296,7 @@ func TestBrokenConnectionWithinLargeTransaction(t *testing.T) {
 	port, _ := serve(t, ServerConfig{Log: log})
 	m := &wiretest.Meter{Limit: func() int64 { return 1 << 20 }}
 	c := NewClient(ClientConfig{Dial: m.Dialer(port.Dial)})
-	for x, err := range c.Since(wiretest.Soon(t), Since{Database: "db"}) {
+	for x, err := range c.Since(wiretest.TimeoutContext(t), Since{Database: "db"}) {
 		if err != nil {
 			if !errors.Is(err, net.ErrClosed) {
 				t.Errorf("got %v", err)
@@ -338,12 +338,12 @@ func TestStalledPeersAreDropped(t *testing.T) {
 			defer theirs.Close()
 			ended := make(chan error, 1)
 			go func() { ended <- s.Serve(t.Context(), ours) }()
-			if err := behave(newLink(theirs, wiretest.Patience)); err != nil {
+			if err := behave(newLink(theirs, wiretest.Timeout)); err != nil {
 				t.Fatal(err)
 			}
 			if name == "answers no ping" {
 				go func() {
-					l := newLink(theirs, wiretest.Patience)
+					l := newLink(theirs, wiretest.Timeout)
 					for {
 						if _, _, err := l.receive(wire.MaxMessage); err != nil {
 							return
@@ -356,7 +356,7 @@ func TestStalledPeersAreDropped(t *testing.T) {
 				if err == nil {
 					t.Error("the server ended without an error")
 				}
-			case <-time.After(wiretest.Patience):
+			case <-time.After(wiretest.Timeout):
 				t.Fatal("the server still waits")
 			}
 		})
@@ -380,7 +380,7 @@ func TestStalledServerIsNoticed(t *testing.T) {
 	theirs, ours := net.Pipe()
 	defer theirs.Close()
 	c := NewClient(ClientConfig{Stall: 50 * time.Millisecond, Dial: func(context.Context) (net.Conn, error) { return ours, nil }})
-	if _, err := pull(wiretest.Soon(t), c, Since{Database: "db"}); !errors.Is(err, os.ErrDeadlineExceeded) {
+	if _, err := pull(wiretest.TimeoutContext(t), c, Since{Database: "db"}); !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("got %v", err)
 	}
 }
@@ -393,7 +393,7 @@ func TestVersionsAreNegotiated(t *testing.T) {
 	theirs, ours := net.Pipe()
 	defer theirs.Close()
 	go s.Serve(t.Context(), ours)
-	l := newLink(theirs, wiretest.Patience)
+	l := newLink(theirs, wiretest.Timeout)
 	if err := l.sendNow(frameHello, encodeHello(2, 7)); err != nil {
 		t.Fatal(err)
 	}
@@ -408,7 +408,7 @@ func TestServerOfLaterVersion(t *testing.T) {
 	theirs, ours := net.Pipe()
 	defer theirs.Close()
 	go func() {
-		l := newLink(ours, wiretest.Patience)
+		l := newLink(ours, wiretest.Timeout)
 		_, err := l.expect(frameHello, maxControl)
 		if err == nil {
 			_, _, err = l.receive(maxControl)
@@ -420,7 +420,7 @@ func TestServerOfLaterVersion(t *testing.T) {
 			ours.Close() // the client says what it got instead
 		}
 	}()
-	err := begin(newLink(theirs, wiretest.Patience), frameHeads, nil)
+	err := begin(newLink(theirs, wiretest.Timeout), frameHeads, nil)
 	if !errors.Is(err, walstream.ErrVersion) || !strings.Contains(err.Error(), "node speaks pull protocol 3 to 4, this program 1: upgrade the older one") {
 		t.Errorf("got %v", err)
 	}
@@ -432,7 +432,7 @@ func TestLeavingAWalkWhoseContextEnded(t *testing.T) {
 	log.Append(t, wiretest.Txn(r, "db", 1, 4096, 1))
 	log.Append(t, wiretest.Txn(r, "db", 2, 4096, 1))
 	_, c := serve(t, ServerConfig{Log: log})
-	ctx, cancel := context.WithCancel(wiretest.Soon(t))
+	ctx, cancel := context.WithCancel(wiretest.TimeoutContext(t))
 	defer cancel()
 	n := 0
 	for _, err := range c.Since(ctx, Since{Database: "db"}) {

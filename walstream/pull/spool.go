@@ -144,7 +144,7 @@ func (s *Spool) readMeta() (uint32, bool) {
 		return 0, false
 	}
 	r := &wire.Reader{B: b[:len(b)-4]}
-	magic := string(r.Take(len(spoolMagic)))
+	magic := string(r.Next(len(spoolMagic)))
 	database, size := r.Database(), r.U32()
 	ok := r.End() == nil && magic == spoolMagic && database == s.database && sqlitefile.ValidPageSize(size)
 	return size, ok

@@ -91,7 +91,7 @@ func TestSeedFromLiveSQLite(t *testing.T) {
 	go func() { stopped <- transfer(app, stop, &transfers) }()
 
 	sp := spool(t, filepath.Join(dir, "spool"))
-	x, err := c.Repair(wiretest.Soon(t), Repair{Database: "db", Spool: sp})
+	x, err := c.Repair(wiretest.TimeoutContext(t), Repair{Database: "db", Spool: sp})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -107,7 +107,7 @@ func TestSeedFromLiveSQLite(t *testing.T) {
 	if err := <-stopped; err != nil {
 		t.Fatal(err)
 	}
-	again, err := c.Repair(wiretest.Soon(t), Repair{Database: "db", Have: table, PageSize: x.PageSize, Spool: spool(t, filepath.Join(dir, "again"))})
+	again, err := c.Repair(wiretest.TimeoutContext(t), Repair{Database: "db", Have: table, PageSize: x.PageSize, Spool: spool(t, filepath.Join(dir, "again"))})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -39,7 +39,7 @@ func TestLogIsCopiedToAnotherNode(t *testing.T) {
 	for i := range all {
 		all[i] = uint32(i + 1)
 	}
-	ctx := wiretest.Soon(t)
+	ctx := wiretest.TimeoutContext(t)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	end := walstream.Position{Epoch: 2, TXID: n}
@@ -140,7 +140,7 @@ func TestAnnouncedBeforeItIsLogged(t *testing.T) {
 	}
 	_, c := serve(t, ServerConfig{Log: log})
 	got := make(chan error, 1)
-	ctx, cancel := context.WithCancel(wiretest.Soon(t))
+	ctx, cancel := context.WithCancel(wiretest.TimeoutContext(t))
 	defer cancel()
 	go func() {
 		all, err := pull(ctx, c, Since{Database: "db", After: wiretest.At(1, 1), Until: wiretest.At(1, 2), Follow: true})

@@ -10,11 +10,11 @@ import (
 )
 
 // useStack uses about kb KiB of stack.
-func deep(kb int) byte {
+func useStack(kb int) byte {
 	var page [1024]byte
 	page[kb%len(page)] = byte(kb)
 	if kb > 0 {
-		page[0] = deep(kb - 1)
+		page[0] = useStack(kb - 1)
 	}
 	return page[kb%len(page)] + page[0]
 }
@@ -37,7 +37,7 @@ func TestApart(t *testing.T) {
 		all.Go(func() {
 			done := false
 			sqlitedb.Apart(func() {
-				sum.Add(uint64(deep(need)))
+				sum.Add(uint64(useStack(need)))
 				done = true
 			})
 			if !done {

@@ -129,7 +129,7 @@ func (db *DB) checkpointFiles() (sqlitefile.Files, error) {
 // locks. It reports whether it closed that descriptor.
 func (db *DB) Rest() (closed bool, err error) {
 	if db.ckpt.TryLock() {
-		closed, err = db.endCheckpoints()
+		closed, err = db.closeCheckpointFile()
 		db.ckpt.Unlock()
 	}
 	return closed, errors.Join(err, db.index.Rest())
@@ -137,7 +137,7 @@ func (db *DB) Rest() (closed bool, err error) {
 
 // closeCheckpointFile closes the descriptor for checkpoint locks, unless that could drop the POSIX locks of
 // SQLite connections in this process. The caller holds db.ckpt.
-func (db *DB) endCheckpoints() (bool, error) {
+func (db *DB) closeCheckpointFile() (bool, error) {
 	db.mu.Lock()
 	defer db.mu.Unlock()
 	if db.ckpt.shm == nil || db.shared || len(db.mu.conns) > 0 {

@@ -19,16 +19,16 @@ type Conn struct {
 	db      *DB                 // nil while the DB is being opened
 	c       *sqlite3.SQLiteConn // nil for a Conn created after StandStill
 	reading bool                // a transaction started by BeginRead is open
-	begun   bool                // SQLite has opened the WAL, which it does on the first read
+	walOpen bool                // SQLite has opened the WAL, which it does on the first read
 }
 
 // StandStill declares that the caller holds the write lock until the DB is closed. Page reads then need no
 // read transaction, so the DB opens no further SQLite connections. This matters because SQLite opens files
 // by name, and the file may have been renamed or unlinked.
-func (db *DB) StandStill() { db.still.Store(true) }
+func (db *DB) StandStill() { db.noConnect.Store(true) }
 
 // errNoConnect is returned for statements on a Conn created after [DB.StandStill].
-var errStill = errors.New("nothing but reads of pages is possible any more: the database is about to be closed")
+var errNoConnect = errors.New("nothing but reads of pages is possible any more: the database is about to be closed")
 
 // dial opens a connection to an existing file.
 func dial(path string, busy time.Duration) (*Conn, error) {
@@ -62,7 +62,7 @@ func (db *DB) Conn(ctx context.Context) (*Conn, error) {
 		return nil, fmt.Errorf("connect to %s: %w", db.path, ErrClosed)
 	}
 	c := new(Conn)
-	if !db.still.Load() {
+	if !db.noConnect.Load() {
 		if moved, err := db.Replaced(); moved {
 			return nil, errors.Join(fmt.Errorf("connect to %s: %w", db.path, ErrMoved), err)
 		}
@@ -70,8 +70,8 @@ func (db *DB) Conn(ctx context.Context) (*Conn, error) {
 			return nil, db.refuse(Malformed, ErrEmptied)
 		}
 		var err error
-		if c, err = dial(db.real, db.busy); err != nil {
-			if code(err) == sqlite3.ErrCorrupt || code(err) == sqlite3.ErrNotADB {
+		if c, err = dial(db.realPath, db.busyTimeout); err != nil {
+			if sqliteCode(err) == sqlite3.ErrCorrupt || sqliteCode(err) == sqlite3.ErrNotADB {
 				return nil, db.refuse(Malformed, err)
 			}
 			return nil, fmt.Errorf("connect to %s: %w", db.path, err)
@@ -86,7 +86,7 @@ func (db *DB) Conn(ctx context.Context) (*Conn, error) {
 func (c *Conn) Close() error {
 	defer connClosed()
 	if c.db == nil {
-		return c.end()
+		return c.closeSQLite()
 	}
 	c.db.mu.Lock()
 	defer c.db.mu.Unlock()
@@ -94,13 +94,13 @@ func (c *Conn) Close() error {
 		return nil
 	}
 	delete(c.db.mu.conns, c)
-	return c.end()
+	return c.closeSQLite()
 }
 
 // Exec runs the statements in sql in order and discards any rows.
 func (c *Conn) Exec(sql string) error {
 	if c.c == nil {
-		return errStill
+		return errNoConnect
 	}
 	_, err := c.c.Exec(sql, nil)
 	return err
@@ -123,12 +123,12 @@ func (c *Conn) BeginRead() error {
 		return fmt.Errorf("begin read: %w", err)
 	}
 	c.reading = true
-	if !c.begun && c.db != nil {
+	if !c.walOpen && c.db != nil {
 		if moved, err := c.db.Replaced(); moved { // replaced since DB.Conn, so SQLite may have opened the wrong WAL
 			return errors.Join(fmt.Errorf("begin read of %s: %w", c.db.path, ErrMoved), err, c.EndRead())
 		}
 	}
-	c.begun = true
+	c.walOpen = true
 	return nil
 }
 
@@ -145,7 +145,7 @@ func (c *Conn) EndRead() error {
 }
 
 // closeSQLite ends any read transaction and closes the underlying connection.
-func (c *Conn) end() error {
+func (c *Conn) closeSQLite() error {
 	if c.c == nil {
 		return nil
 	}
@@ -155,7 +155,7 @@ func (c *Conn) end() error {
 // Row returns the columns of a query's first row, or [io.EOF] if there are no rows.
 func (c *Conn) Row(sql string) (_ []driver.Value, err error) {
 	if c.c == nil {
-		return nil, errStill
+		return nil, errNoConnect
 	}
 	rows, err := c.c.Query(sql, nil)
 	if err != nil {
@@ -176,14 +176,14 @@ func (c *Conn) Truncate() error {
 	switch {
 	case err == nil || isBusy(err):
 		return nil
-	case code(err) == sqlite3.ErrFull:
+	case sqliteCode(err) == sqlite3.ErrFull:
 		err = fmt.Errorf("%w: %w", err, unix.ENOSPC) // match the other disk-full errors
 	}
 	return fmt.Errorf("checkpoint TRUNCATE: %w", err)
 }
 
 // queryText returns the first column of the first row as text.
-func (c *Conn) text(sql string) (string, error) {
+func (c *Conn) queryText(sql string) (string, error) {
 	row, err := c.Row(sql)
 	if err != nil {
 		return "", err
@@ -200,12 +200,12 @@ func (c *Conn) text(sql string) (string, error) {
 	return fmt.Sprint(row[0]), nil
 }
 
-func code(err error) sqlite3.ErrNo {
+func sqliteCode(err error) sqlite3.ErrNo {
 	e, _ := errors.AsType[sqlite3.Error](err) // any other error has code 0
 	return e.Code
 }
 
 func isBusy(err error) bool {
-	c := code(err)
+	c := sqliteCode(err)
 	return c == sqlite3.ErrBusy || c == sqlite3.ErrLocked
 }

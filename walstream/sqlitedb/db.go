@@ -38,19 +38,19 @@ type Options struct {
 
 // DB owns this process's files and connections for one database. It is safe for concurrent use.
 type DB struct {
-	path     string // as passed to Open
-	real     string // with symbolic links resolved; SQLite puts -wal and -shm next to it
-	pageSize uint32
-	identity Identity
-	busy     time.Duration
-	shared   bool
+	path        string // as passed to Open
+	realPath    string // with symbolic links resolved; SQLite puts -wal and -shm next to it
+	pageSize    uint32
+	identity    Identity
+	busyTimeout time.Duration
+	shared      bool
 
 	main, wal, shm *os.File // never closed while a connection is open
 	index          *sqlitefile.Index
-	writing        chan struct{} // semaphore that must be acquired before the write lock
+	writeSem       chan struct{} // semaphore that must be acquired before the write lock
 	ckpt           checkpoints
-	unsynced       unsynced
-	still          atomic.Bool // see StandStill
+	syncFailure    syncFailure
+	noConnect      atomic.Bool // see StandStill
 
 	mu struct {
 		sync.Mutex
@@ -64,10 +64,10 @@ type DB struct {
 // other handle on the database, and has not opened its files outside SQLite while SQLite had them open.
 func Open(ctx context.Context, path string, o Options) (_ *DB, err error) {
 	o.BusyTimeout = cmp.Or(o.BusyTimeout, 2*time.Second)
-	db := &DB{path: path, busy: o.BusyTimeout, shared: o.Shared, writing: make(chan struct{}, 1)}
+	db := &DB{path: path, busyTimeout: o.BusyTimeout, shared: o.Shared, writeSem: make(chan struct{}, 1)}
 	db.mu.conns = map[*Conn]struct{}{}
 	defer func() {
-		if exhausted(err) {
+		if isFileLimit(err) {
 			err = fmt.Errorf("open database %s: %w", path, ErrTooMany)
 		}
 		if err != nil {
@@ -80,7 +80,7 @@ func Open(ctx context.Context, path string, o Options) (_ *DB, err error) {
 	if err := db.openMain(); err != nil {
 		return nil, err
 	}
-	c, err := dial(db.real, db.busy)
+	c, err := dial(db.realPath, db.busyTimeout)
 	if err != nil {
 		return nil, db.refuseSQLite(err)
 	}
@@ -150,7 +150,7 @@ func (db *DB) Close() error {
 	db.mu.closed = true
 	var errs []error
 	for c := range db.mu.conns {
-		if err := c.end(); err != nil {
+		if err := c.closeSQLite(); err != nil {
 			errs = append(errs, fmt.Errorf("close connection to %s: %w", db.path, err))
 		}
 	}

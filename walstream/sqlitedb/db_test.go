@@ -19,7 +19,7 @@ import (
 // Closing a DB neither checkpoints nor deletes the WAL, and while the DB is open, neither does another
 // process that closes the database.
 func TestCloseKeepsWAL(t *testing.T) {
-	path := database(t)
+	path := newDatabase(t)
 	db := open(t, path)
 	shell(t, path, "insert into t values(1,'one')")
 	h, ok := db.Index().Header()
@@ -57,7 +57,7 @@ func TestCloseKeepsWAL(t *testing.T) {
 
 // Two users of one DB exclude each other, and both exclude SQLite.
 func TestLockWrite(t *testing.T) {
-	path := database(t)
+	path := newDatabase(t)
 	db := open(t, path)
 	lock, err := db.LockWrite(t.Context())
 	if err != nil {
@@ -100,7 +100,7 @@ func TestLockWrite(t *testing.T) {
 }
 
 func TestReplaced(t *testing.T) {
-	path := database(t)
+	path := newDatabase(t)
 	db := open(t, path)
 	if r, err := db.Replaced(); r || err != nil {
 		t.Fatal(r, err)
@@ -122,7 +122,7 @@ func TestReplaced(t *testing.T) {
 // An application that recreates its database deletes the old WAL itself, and fails if the WAL vanishes at
 // that moment. RemoveStaleWAL therefore waits briefly first.
 func TestStaleWALBesideEmptyFile(t *testing.T) {
-	path := database(t)
+	path := newDatabase(t)
 	db := open(t, path)
 	if err := errors.Join(os.Remove(path), os.WriteFile(path, nil, 0o600)); err != nil {
 		t.Fatal(err)
@@ -146,7 +146,7 @@ func TestStaleWALBesideEmptyFile(t *testing.T) {
 // SQLite opens the WAL on a connection's first read. If the WAL was removed before that, SQLite creates a
 // different one from the DB's, and BeginRead must fail.
 func TestMovedBeforeTheFirstRead(t *testing.T) {
-	path := database(t)
+	path := newDatabase(t)
 	db := open(t, path)
 	early, err := db.Conn(t.Context())
 	if err != nil {
@@ -176,7 +176,7 @@ func TestMovedBeforeTheFirstRead(t *testing.T) {
 }
 
 func TestClosedConnects(t *testing.T) {
-	db, err := sqlitedb.Open(t.Context(), database(t), sqlitedb.Options{})
+	db, err := sqlitedb.Open(t.Context(), newDatabase(t), sqlitedb.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -191,7 +191,7 @@ func TestClosedConnects(t *testing.T) {
 // A DB protects the WAL from deletion without keeping an SQLite connection open, and opens one only on
 // demand.
 func TestNoConnectionIsNeeded(t *testing.T) {
-	path := database(t)
+	path := newDatabase(t)
 	db, err := sqlitedb.Open(t.Context(), path, sqlitedb.Options{})
 	if err != nil {
 		t.Fatal(err)
@@ -221,7 +221,7 @@ func TestNoConnectionIsNeeded(t *testing.T) {
 
 // After HoldCheckpoints only the DB can checkpoint, and Recover can still repair a torn wal-index.
 func TestHoldCheckpoints(t *testing.T) {
-	path := database(t)
+	path := newDatabase(t)
 	db := open(t, path)
 	checkpoint := func(want string) {
 		t.Helper()
@@ -240,7 +240,7 @@ func TestHoldCheckpoints(t *testing.T) {
 		}
 		checkpoint("1|")
 	}
-	tear(t, db)
+	tearIndex(t, db)
 	if err := db.Recover(t.Context()); err != nil {
 		t.Error(err)
 	}

@@ -22,7 +22,7 @@ func shell(t *testing.T, path string, script ...string) string {
 }
 
 // newDatabase creates a WAL database with the sqlite3 shell, at a path that needs URI escaping.
-func database(t *testing.T, script ...string) string {
+func newDatabase(t *testing.T, script ...string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "a ?%41#.db")
 	shell(t, path, append([]string{"pragma journal_mode=wal", "create table t(k integer primary key, v)"}, script...)...)

@@ -14,20 +14,20 @@ import (
 // a time.
 func (db *DB) LockWrite(ctx context.Context) (*WriteLock, error) {
 	select {
-	case db.writing <- struct{}{}:
+	case db.writeSem <- struct{}{}:
 	case <-ctx.Done():
 		return nil, fmt.Errorf("take the write lock of %s: %w", db.path, context.Cause(ctx))
 	}
 	if err := sqlitefile.Lock(ctx, db.shm, sqlitefile.LockWrite, 1, true); err != nil {
-		<-db.writing
-		return nil, fmt.Errorf("keep writers out of %s: %s%w", db.path, db.writer(), err)
+		<-db.writeSem
+		return nil, fmt.Errorf("keep writers out of %s: %s%w", db.path, db.describeWriter(), err)
 	}
 	return &WriteLock{db: db}, nil
 }
 
 // describeWriter returns an error message prefix that names the holder of the write lock, or "" if the
 // holder is unknown.
-func (db *DB) writer() string {
+func (db *DB) describeWriter() string {
 	pid, held, err := sqlitefile.Holder(db.shm, sqlitefile.LockWrite)
 	if err != nil || !held || pid <= 0 { // lsnode's own OFD locks have no process ID
 		return ""
@@ -42,13 +42,13 @@ func (db *DB) writer() string {
 // TryLockWrite is like LockWrite, but returns nil instead of waiting.
 func (db *DB) TryLockWrite() (*WriteLock, error) {
 	select {
-	case db.writing <- struct{}{}:
+	case db.writeSem <- struct{}{}:
 	default:
 		return nil, nil
 	}
 	ok, err := sqlitefile.TryLock(db.shm, sqlitefile.LockWrite, 1, true)
 	if err != nil || !ok {
-		<-db.writing
+		<-db.writeSem
 		return nil, err
 	}
 	return &WriteLock{db: db}, nil
@@ -65,6 +65,6 @@ func (l *WriteLock) Release() error {
 	db := l.db
 	l.db = nil
 	err := sqlitefile.Unlock(db.shm, sqlitefile.LockWrite, 1)
-	<-db.writing
+	<-db.writeSem
 	return err
 }

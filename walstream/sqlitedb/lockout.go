@@ -61,10 +61,10 @@ func LockOut(ctx context.Context, path string, shared bool) (*Lockout, error) {
 }
 
 func (db *DB) lockOut(ctx context.Context) (err error) {
-	if db.real, err = filepath.EvalSymlinks(db.path); err != nil {
+	if db.realPath, err = filepath.EvalSymlinks(db.path); err != nil {
 		return err
 	}
-	if db.main, err = db.openFile(db.real); err != nil {
+	if db.main, err = db.openFile(db.realPath); err != nil {
 		return err
 	}
 	if err := sqlitefile.Lock(ctx, db.main, sharedFirst, sharedSize, false); err != nil {
@@ -97,7 +97,7 @@ func (db *DB) createIndex() error {
 	if err != nil {
 		return err
 	}
-	f, err := os.OpenFile(db.real+"-shm", os.O_RDWR|os.O_CREATE|os.O_EXCL|unix.O_CLOEXEC, 0o600)
+	f, err := os.OpenFile(db.realPath+"-shm", os.O_RDWR|os.O_CREATE|os.O_EXCL|unix.O_CLOEXEC, 0o600)
 	if errors.Is(err, fs.ErrExist) {
 		return nil
 	}
@@ -109,7 +109,7 @@ func (db *DB) createIndex() error {
 
 // openIndex opens and maps the -shm file without locking it.
 func (db *DB) openIndex() (err error) {
-	if db.shm, err = db.openFile(db.real + "-shm"); err == nil {
+	if db.shm, err = db.openFile(db.realPath + "-shm"); err == nil {
 		db.index, err = sqlitefile.MapIndex(db.shm)
 	}
 	return err
@@ -157,13 +157,13 @@ func CheckIndex(path string, shared bool) error {
 	db := &DB{path: path, shared: shared}
 	defer db.Close() // nothing is written
 	var err error
-	if db.real, err = filepath.EvalSymlinks(path); err != nil || db.openIndex() != nil {
+	if db.realPath, err = filepath.EvalSymlinks(path); err != nil || db.openIndex() != nil {
 		return nil //nolint:nilerr // see above
 	}
 	if _, used, err := sqlitefile.Holder(db.shm, sqlitefile.LockDMS); err != nil || !used {
 		return err
 	}
-	if db.wal, err = db.openFile(db.real + "-wal"); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if db.wal, err = db.openFile(db.realPath + "-wal"); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	return sqlitefile.CheckWAL(db.wal, db.index)

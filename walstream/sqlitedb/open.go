@@ -39,13 +39,13 @@ func (db *DB) openMain() error {
 	case !st.Mode().IsRegular():
 		return db.refuse(NotRegular, nil)
 	}
-	if db.real, err = filepath.EvalSymlinks(db.path); err == nil {
-		db.real, err = filepath.Abs(db.real)
+	if db.realPath, err = filepath.EvalSymlinks(db.path); err == nil {
+		db.realPath, err = filepath.Abs(db.realPath)
 	}
 	if err != nil {
 		return fmt.Errorf("open database %s: %w", db.path, err)
 	}
-	if db.main, err = db.openFile(db.real); err != nil {
+	if db.main, err = db.openFile(db.realPath); err != nil {
 		return db.refuseAccess(err)
 	}
 	if db.identity, err = Identify(db.main); err != nil {
@@ -85,7 +85,7 @@ func (db *DB) openSQLite(c *Conn, convert bool) error {
 	if err := c.Exec("PRAGMA schema_version"); err != nil {
 		return db.refuseSQLite(err)
 	}
-	mode, err := c.text("PRAGMA journal_mode")
+	mode, err := c.queryText("PRAGMA journal_mode")
 	if err != nil {
 		return db.refuseSQLite(err)
 	}
@@ -95,7 +95,7 @@ func (db *DB) openSQLite(c *Conn, convert bool) error {
 	if !convert {
 		return db.refuse(NotWAL, fmt.Errorf("its journal mode is %s", mode))
 	}
-	got, err := c.text("PRAGMA journal_mode=WAL")
+	got, err := c.queryText("PRAGMA journal_mode=WAL")
 	switch {
 	case err != nil && isBusy(err):
 		return db.refuse(NoWAL, fmt.Errorf("another process is using it in journal mode %s: %w", mode, err))
@@ -119,10 +119,10 @@ func (db *DB) openWAL(c *Conn) (err error) {
 	if err != nil || !ok {
 		return db.refuse(Exclusive, err)
 	}
-	if db.wal, err = db.openFile(db.real + "-wal"); err != nil {
+	if db.wal, err = db.openFile(db.realPath + "-wal"); err != nil {
 		return db.refuseAccess(err)
 	}
-	if db.shm, err = db.openFile(db.real + "-shm"); err != nil {
+	if db.shm, err = db.openFile(db.realPath + "-shm"); err != nil {
 		return db.refuseAccess(err)
 	}
 	ok, err = sqlitefile.TryLock(db.shm, sqlitefile.LockDMS, 1, false)
@@ -148,7 +148,7 @@ func (db *DB) refuseAccess(err error) error {
 // refuseSQLite converts an SQLite error from opening the file into a Refusal. Other errors are only
 // wrapped.
 func (db *DB) refuseSQLite(err error) error {
-	switch code(err) {
+	switch sqliteCode(err) {
 	case sqlite3.ErrBusy, sqlite3.ErrLocked:
 		pid, held, herr := sqlitefile.Holder(db.main, sharedFirst)
 		if herr == nil && held {

@@ -14,7 +14,7 @@ import (
 // retained holds the unused descriptors of shared databases (see [Options.Shared]). They cannot be closed,
 // because that would drop the POSIX locks of the application's connections. Like those locks, it is
 // process-wide.
-var kept struct {
+var retained struct {
 	sync.Mutex
 	files map[fileKey][]*os.File
 }
@@ -33,12 +33,12 @@ func keyOf(st os.FileInfo) (key fileKey, ok bool) {
 // openFile opens path. For a shared database it reuses a retained descriptor if there is one.
 func (db *DB) openFile(path string) (*os.File, error) {
 	if st, err := os.Stat(path); err == nil && db.shared {
-		kept.Lock()
-		defer kept.Unlock()
-		if key, ok := keyOf(st); ok && len(kept.files[key]) > 0 {
-			files := kept.files[key]
-			if kept.files[key] = files[1:]; len(files) == 1 {
-				delete(kept.files, key)
+		retained.Lock()
+		defer retained.Unlock()
+		if key, ok := keyOf(st); ok && len(retained.files[key]) > 0 {
+			files := retained.files[key]
+			if retained.files[key] = files[1:]; len(files) == 1 {
+				delete(retained.files, key)
 			}
 			return files[0], nil
 		}
@@ -56,13 +56,13 @@ func (db *DB) closeFile(f *os.File) error {
 	if statErr != nil {
 		return errors.Join(err, statErr) // leak the descriptor rather than drop the application's locks
 	}
-	kept.Lock()
-	defer kept.Unlock()
+	retained.Lock()
+	defer retained.Unlock()
 	if key, ok := keyOf(st); ok {
-		if kept.files == nil {
-			kept.files = map[fileKey][]*os.File{}
+		if retained.files == nil {
+			retained.files = map[fileKey][]*os.File{}
 		}
-		kept.files[key] = append(kept.files[key], f)
+		retained.files[key] = append(retained.files[key], f)
 	}
 	return err
 }

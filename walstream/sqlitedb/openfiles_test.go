@@ -57,18 +57,18 @@ func TestSharedKeepsTheApplicationsLocks(t *testing.T) {
 		if !shared {
 			continue
 		}
-		kept.Lock()
-		before := len(kept.files)
-		kept.Unlock()
+		retained.Lock()
+		before := len(retained.files)
+		retained.Unlock()
 		again, err := Open(t.Context(), path, Options{Shared: true})
 		if err != nil {
 			t.Fatal(err)
 		}
-		kept.Lock()
-		if got := len(kept.files); before < 3 || got != before-3 {
+		retained.Lock()
+		if got := len(retained.files); before < 3 || got != before-3 {
 			t.Errorf("%d files were kept and %d after they were taken up", before, got)
 		}
-		kept.Unlock()
+		retained.Unlock()
 		if err := again.Close(); err != nil {
 			t.Fatal(err)
 		}

@@ -14,31 +14,31 @@ const PlacedFor = time.Second
 // then the files are inconsistent, and opening them would create an empty WAL and wal-index that the next
 // step does not expect.
 type Placing struct {
-	files        []string
-	atMost       time.Duration
-	was          [2]lying
-	began, since time.Time
+	files             []string
+	timeout           time.Duration
+	last              [2]fileVersion
+	began, lastChange time.Time
 }
 
 // NewPlacing starts observing at most two files: the database and, if it is being replaced too, its WAL.
 // The Placing ends after timeout even if the files keep changing.
-func NewPlacing(atMost time.Duration, files ...string) *Placing {
+func NewPlacing(timeout time.Duration, files ...string) *Placing {
 	now := time.Now()
-	return &Placing{files: files, atMost: atMost, was: lies(files), began: now, since: now}
+	return &Placing{files: files, timeout: timeout, last: statFiles(files), began: now, lastChange: now}
 }
 
 // Ended polls the files and reports whether they have been unchanged for [PlacedFor] or the timeout has
 // expired.
 func (p *Placing) Ended() bool {
 	now := time.Now()
-	if is := lies(p.files); is != p.was {
-		p.was, p.since = is, now
+	if is := statFiles(p.files); is != p.last {
+		p.last, p.lastChange = is, now
 	}
-	return now.Sub(p.since) >= PlacedFor || now.Sub(p.began) >= p.atMost
+	return now.Sub(p.lastChange) >= PlacedFor || now.Sub(p.began) >= p.timeout
 }
 
 // fileVersion holds the attributes that reveal a change to a file.
-type lying struct {
+type fileVersion struct {
 	inode   uint64
 	size    int64
 	changed syscall.Timespec
@@ -46,11 +46,11 @@ type lying struct {
 
 // statFiles returns the current versions of at most two files. An empty file counts as missing, because
 // readers create and remove empty WALs.
-func lies(files []string) (now [2]lying) {
+func statFiles(files []string) (now [2]fileVersion) {
 	for i, path := range files {
 		if info, err := os.Lstat(path); err == nil && info.Size() > 0 {
 			if st, ok := info.Sys().(*syscall.Stat_t); ok {
-				now[i] = lying{inode: st.Ino, size: st.Size, changed: st.Ctim}
+				now[i] = fileVersion{inode: st.Ino, size: st.Size, changed: st.Ctim}
 			}
 		}
 	}
@@ -61,7 +61,7 @@ func lies(files []string) (now [2]lying) {
 // count as unchanged.
 func Still(files ...string) bool {
 	for _, path := range files {
-		changed := lies([]string{path})[0].changed // zero, and so long ago, for a missing file
+		changed := statFiles([]string{path})[0].changed // zero, and so long ago, for a missing file
 		if since := time.Since(time.Unix(changed.Unix())); since >= 0 && since < PlacedFor {
 			return false
 		}

@@ -61,7 +61,7 @@ func Refused(err error) Reason {
 }
 
 // isFileLimit reports whether err, from SQLite or the operating system, is EMFILE or ENFILE.
-func exhausted(err error) bool {
+func isFileLimit(err error) bool {
 	if e, ok := errors.AsType[sqlite3.Error](err); ok && e.SystemErrno != 0 {
 		err = e.SystemErrno
 	}

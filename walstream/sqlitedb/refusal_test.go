@@ -17,7 +17,7 @@ import (
 )
 
 // startShell runs script in a sqlite3 shell that stays open, with its locks, until the test ends.
-func holder(t *testing.T, path string, script ...string) {
+func startShell(t *testing.T, path string, script ...string) {
 	t.Helper()
 	cmd := exec.Command("sqlite3", "-bail", path)
 	in, err := cmd.StdinPipe()
@@ -77,9 +77,9 @@ func TestRefusals(t *testing.T) {
 	future := append([]byte(nil), content...)
 	future[19] = 9
 	exclusive := made("exclusive", "pragma journal_mode=wal", "create table t(a)")
-	holder(t, exclusive, "pragma locking_mode=exclusive", "begin exclusive", "insert into t values(1)", "commit")
+	startShell(t, exclusive, "pragma locking_mode=exclusive", "begin exclusive", "insert into t values(1)", "commit")
 	inUse := made("in use", "create table t(a)")
-	holder(t, inUse, "begin", "select count(*) from t")
+	startShell(t, inUse, "begin", "select count(*) from t")
 
 	for _, c := range []struct {
 		name, path string
@@ -169,7 +169,7 @@ func TestConvert(t *testing.T) {
 
 // For a database opened through a symbolic link, the WAL is next to the link's target.
 func TestSymlink(t *testing.T) {
-	path := database(t)
+	path := newDatabase(t)
 	link := filepath.Join(t.TempDir(), "link.db")
 	if err := os.Symlink(path, link); err != nil {
 		t.Fatal(err)
@@ -181,7 +181,7 @@ func TestSymlink(t *testing.T) {
 	if r, err := db.Replaced(); r || err != nil {
 		t.Errorf("replaced %v %v", r, err)
 	}
-	other := database(t)
+	other := newDatabase(t)
 	if err := os.Remove(link); err != nil {
 		t.Fatal(err)
 	}
@@ -195,7 +195,7 @@ func TestSymlink(t *testing.T) {
 
 // A fenced replica can be opened and read, but not written.
 func TestOpenFenced(t *testing.T) {
-	path := database(t)
+	path := newDatabase(t)
 	b, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)

@@ -10,7 +10,7 @@ import (
 
 // migrationTables lists the tables that frameworks and schema migration tools fill on an application's
 // first start. Their rows are the same on every host, apart from timestamps and random values.
-var bookkeeping = []string{
+var migrationTables = []string{
 	"schema_migrations", "ar_internal_metadata", // Rails
 	"django_migrations", "django_content_type", "auth_permission",
 	"migrations",      // Laravel, TypeORM
@@ -23,7 +23,7 @@ var bookkeeping = []string{
 // dataTablesFilter is a WHERE clause that selects the tables with application data. It excludes virtual
 // tables, which store no rows themselves and whose module may be unavailable here, and the FTS5 and R*Tree
 // shadow tables that have rows from the start.
-const storing = `WHERE type = 'table' AND rootpage <> 0 AND name NOT LIKE 'sqlite~_%' ESCAPE '~' AND NOT EXISTS (
+const dataTablesFilter = `WHERE type = 'table' AND rootpage <> 0 AND name NOT LIKE 'sqlite~_%' ESCAPE '~' AND NOT EXISTS (
 	SELECT 1 FROM sqlite_schema AS v WHERE v.type = 'table' AND v.rootpage = 0 AND (
 		v.sql LIKE '%fts5%' AND s.name IN (v.name || '_data', v.name || '_idx', v.name || '_config') OR
 		v.sql LIKE '%rtree%' AND s.name = v.name || '_node'))`
@@ -31,12 +31,12 @@ const storing = `WHERE type = 'table' AND rootpage <> 0 AND name NOT LIKE 'sqlit
 // Rowless reports whether all tables other than those of migration tools are empty, as they are after an
 // application's first start.
 func (c *Conn) Rowless() (bool, error) {
-	names, err := c.text("SELECT coalesce(group_concat(name, char(0)), '') FROM sqlite_schema AS s " + storing)
+	names, err := c.queryText("SELECT coalesce(group_concat(name, char(0)), '') FROM sqlite_schema AS s " + dataTablesFilter)
 	if err != nil {
 		return false, fmt.Errorf("list tables: %w", err)
 	}
 	for name := range strings.SplitSeq(names, "\x00") {
-		if name == "" || slices.Contains(bookkeeping, name) {
+		if name == "" || slices.Contains(migrationTables, name) {
 			continue
 		}
 		_, err := c.Row(`SELECT 1 FROM "` + strings.ReplaceAll(name, `"`, `""`) + `" LIMIT 1`)

@@ -22,13 +22,13 @@ const chunkBytes = 1 << 20
 // read transaction may not pin the WAL. It then reads all pages from the file, which cannot change while
 // the transaction is open.
 type Snapshot struct {
-	db     *DB
-	conn   *Conn
-	header sqlitefile.IndexHeader
-	count  uint32
-	copied bool              // every frame was checkpointed, so read only from the file
-	few    bool              // look up single pages in the wal-index instead of building frames
-	frames map[uint32]uint32 // newest frame of each page in the WAL; built at first use
+	db       *DB
+	conn     *Conn
+	header   sqlitefile.IndexHeader
+	count    uint32
+	copied   bool              // every frame was checkpointed, so read only from the file
+	useIndex bool              // look up single pages in the wal-index instead of building frames
+	frames   map[uint32]uint32 // newest frame of each page in the WAL; built at first use
 }
 
 // Snapshot opens a snapshot of the newest commit. It briefly takes the write lock, unless writeLocked
@@ -69,7 +69,7 @@ func (db *DB) Look(ctx context.Context) (_ *Snapshot, err error) {
 			err = fmt.Errorf("look into %s: %w", db.path, err)
 		}
 	}()
-	s := &Snapshot{db: db, few: true}
+	s := &Snapshot{db: db, useIndex: true}
 	if s.conn, err = db.Conn(ctx); err != nil {
 		return nil, err
 	}
@@ -91,7 +91,7 @@ func (db *DB) Look(ctx context.Context) (_ *Snapshot, err error) {
 		}
 	}
 	if s.count = s.header.PageCount; s.header.MaxFrame == 0 {
-		s.count, err = db.fileCount()
+		s.count, err = db.filePageCount()
 	}
 	return s, err
 }
@@ -110,14 +110,14 @@ func (s *Snapshot) begin(ctx context.Context) error {
 	s.header, s.count = h, h.PageCount
 	s.copied = s.db.index.Backfill() == h.MaxFrame
 	if s.count == 0 {
-		s.count, err = s.db.fileCount()
+		s.count, err = s.db.filePageCount()
 	}
 	return err
 }
 
 // filePageCount returns the database size in pages for a WAL without commits. Like SQLite, it uses the size
 // in page 1, or the file length if an old SQLite version has left that field stale.
-func (db *DB) fileCount() (uint32, error) {
+func (db *DB) filePageCount() (uint32, error) {
 	st, err := db.main.Stat()
 	if err != nil {
 		return 0, err
@@ -182,8 +182,8 @@ func (s *Snapshot) ReadPages(first uint32, buf []byte) error {
 		return fmt.Errorf("read page %d and what follows into %d bytes: the database has %d pages of %d bytes",
 			first, len(buf), s.count, size)
 	}
-	if s.few && count == 1 {
-		return s.readFew(first, buf)
+	if s.useIndex && count == 1 {
+		return s.readViaIndex(first, buf)
 	}
 	if err := s.mapFrames(); err != nil {
 		return err
@@ -205,7 +205,7 @@ func (s *Snapshot) ReadPages(first uint32, buf []byte) error {
 }
 
 // readViaIndex reads a page by looking it up in the wal-index, without building s.frames.
-func (s *Snapshot) readFew(no uint32, buf []byte) error {
+func (s *Snapshot) readViaIndex(no uint32, buf []byte) error {
 	if !s.copied {
 		frame, err := s.db.index.Lookup(no, s.header.MaxFrame)
 		if err != nil {

@@ -70,7 +70,7 @@ func TestSnapshotStays(t *testing.T) {
 		{"WAL cut", "insert into t values(5,5);\npragma wal_checkpoint(truncate)"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			path := database(t)
+			path := newDatabase(t)
 			db := open(t, path)
 			shell(t, path, "insert into t values(1,randomblob(20000))", c.before)
 			s, err := db.Snapshot(t.Context(), false)
@@ -103,7 +103,7 @@ func TestSnapshotStays(t *testing.T) {
 
 // If the WAL has no frames, the snapshot takes the database size from the file.
 func TestSnapshotWithoutWAL(t *testing.T) {
-	path := database(t, "insert into t values(1,randomblob(9000))") // the shell deletes the WAL on exit
+	path := newDatabase(t, "insert into t values(1,randomblob(9000))") // the shell deletes the WAL on exit
 	db := open(t, path)
 	s, err := db.Snapshot(t.Context(), false)
 	if err != nil {
@@ -122,7 +122,7 @@ func TestSnapshotWithoutWAL(t *testing.T) {
 
 // Snapshot works while the caller holds the write lock.
 func TestSnapshotLocked(t *testing.T) {
-	path := database(t)
+	path := newDatabase(t)
 	db := open(t, path)
 	lock, err := db.LockWrite(t.Context())
 	if err != nil {
@@ -139,7 +139,7 @@ func TestSnapshotLocked(t *testing.T) {
 }
 
 // tearIndex corrupts the wal-index header, as if a writer had died while updating it.
-func tear(t *testing.T, db *sqlitedb.DB) {
+func tearIndex(t *testing.T, db *sqlitedb.DB) {
 	t.Helper()
 	var b [1]byte
 	if _, err := db.Shm().ReadAt(b[:], 16); err != nil {
@@ -153,10 +153,10 @@ func tear(t *testing.T, db *sqlitedb.DB) {
 
 // Header fails on a torn wal-index, and Recover repairs it.
 func TestRecover(t *testing.T) {
-	path := database(t)
+	path := newDatabase(t)
 	db := open(t, path)
 	shell(t, path, "insert into t values(1,1)")
-	tear(t, db)
+	tearIndex(t, db)
 	if _, err := db.Header(t.Context()); !errors.Is(err, sqlitedb.ErrTornIndex) {
 		t.Fatalf("header of a torn index: %v", err)
 	}
@@ -174,7 +174,7 @@ func TestRecover(t *testing.T) {
 
 // Look always sees a consistent commit, despite concurrent commits, checkpoints and WAL restarts.
 func TestLookIsWhole(t *testing.T) {
-	path := database(t, "create table u(v)", "insert into t values(1,0)", "insert into u values(0)")
+	path := newDatabase(t, "create table u(v)", "insert into t values(1,0)", "insert into u values(0)")
 	db := open(t, path)
 	stop := make(chan struct{})
 	writers := make(chan struct{})
@@ -211,13 +211,13 @@ func TestLookIsWhole(t *testing.T) {
 		if err := s.Close(); err != nil {
 			t.Fatal(err)
 		}
-		said := strings.Fields(query(t, b, "pragma journal_mode=delete; pragma integrity_check; select v from t; select v from u where rowid=1"))
-		if len(said) != 4 || said[1] != "ok" || said[2] != said[3] {
-			t.Fatalf("it has %q", said)
+		fields := strings.Fields(query(t, b, "pragma journal_mode=delete; pragma integrity_check; select v from t; select v from u where rowid=1"))
+		if len(fields) != 4 || fields[1] != "ok" || fields[2] != fields[3] {
+			t.Fatalf("it has %q", fields)
 		}
-		now, err := strconv.Atoi(said[2])
+		now, err := strconv.Atoi(fields[2])
 		if err != nil || now < last {
-			t.Fatalf("%q after %d", said[2], last)
+			t.Fatalf("%q after %d", fields[2], last)
 		}
 		last = now
 	}

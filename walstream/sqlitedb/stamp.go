@@ -34,7 +34,7 @@ func (db *DB) Touched() (bool, error) { return db.touched(true) }
 // StillTouched is like [DB.Touched], but does not reset the condition.
 func (db *DB) StillTouched() (bool, error) { return db.touched(false) }
 
-func (db *DB) touched(told bool) (bool, error) {
+func (db *DB) touched(consume bool) (bool, error) {
 	if !db.ckpt.TryLock() {
 		return false, nil
 	}
@@ -44,7 +44,7 @@ func (db *DB) touched(told bool) (bool, error) {
 		return false, err
 	}
 	last := db.ckpt.stamp
-	if told {
+	if consume {
 		db.ckpt.stamp = now
 	}
 	return last != now && last != Stamp{}, nil

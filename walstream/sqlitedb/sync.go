@@ -14,7 +14,7 @@ import (
 
 // syncFailure remembers a failed fsync of the database's files. Linux marks pages as clean even if it could
 // not write them, so a later fsync would succeed although data is missing.
-type unsynced struct {
+type syncFailure struct {
 	sync.Mutex
 	err  error           // nil if no failure is outstanding
 	main bool            // the main file failed, not only the WAL
@@ -26,9 +26,9 @@ type unsynced struct {
 // content to the database file. After a failed fsync of the database file, Sync fails permanently, because
 // the missing data cannot be identified.
 func (db *DB) Sync(ctx context.Context) error {
-	db.unsynced.Lock()
-	defer db.unsynced.Unlock()
-	if err := db.stillUnsyncedLocked(ctx); err != nil {
+	db.syncFailure.Lock()
+	defer db.syncFailure.Unlock()
+	if err := db.checkSyncFailureLocked(ctx); err != nil {
 		return fmt.Errorf("sync %s: %w", db.path, err)
 	}
 	// Sync the WAL first, so that the second sync covers any frames checkpointed in between.
@@ -40,22 +40,22 @@ func (db *DB) Sync(ctx context.Context) error {
 
 // SyncMain fsyncs only the main database file.
 func (db *DB) SyncMain() error {
-	db.unsynced.Lock()
-	defer db.unsynced.Unlock()
+	db.syncFailure.Lock()
+	defer db.syncFailure.Unlock()
 	return db.syncLocked(db.main)
 }
 
 func (db *DB) syncLocked(f *os.File) error {
 	err := unix.Fdatasync(int(f.Fd()))
 	if err != nil {
-		db.failedLocked(err, f == db.main)
+		db.recordSyncFailureLocked(err, f == db.main)
 		return fmt.Errorf("sync %s: %w", f.Name(), err)
 	}
 	return nil
 }
 
-func (db *DB) stillUnsyncedLocked(ctx context.Context) error {
-	last := &db.unsynced
+func (db *DB) checkSyncFailureLocked(ctx context.Context) error {
+	last := &db.syncFailure
 	if last.err == nil {
 		return nil
 	}
@@ -78,8 +78,8 @@ func (db *DB) stillUnsyncedLocked(ctx context.Context) error {
 	return nil
 }
 
-func (db *DB) failedLocked(err error, main bool) {
-	last := &db.unsynced
+func (db *DB) recordSyncFailureLocked(err error, main bool) {
+	last := &db.syncFailure
 	last.err, last.main, last.salt = err, main || last.err != nil && last.main, sqlitefile.Salt{}
 	if h, ok := db.index.Header(); ok {
 		last.salt = h.Salt
@@ -90,8 +90,8 @@ func (db *DB) failedLocked(err error, main bool) {
 // and the kernel reports each failure only once.
 func (db *DB) noteSync(err error) {
 	if failed, ok := errors.AsType[*sqlitefile.SyncError](err); ok {
-		db.unsynced.Lock()
-		defer db.unsynced.Unlock()
-		db.failedLocked(failed.Err, failed.Main)
+		db.syncFailure.Lock()
+		defer db.syncFailure.Unlock()
+		db.recordSyncFailureLocked(failed.Err, failed.Main)
 	}
 }

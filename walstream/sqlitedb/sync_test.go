@@ -12,7 +12,7 @@ import (
 func TestSyncFailsOn(t *testing.T) {
 	for _, by := range []string{"sync", "checkpoint"} {
 		t.Run(by, func(t *testing.T) {
-			path := database(t)
+			path := newDatabase(t)
 			db := open(t, path)
 			shell(t, path, "INSERT INTO t(v) VALUES(1)")
 			if err := db.Sync(t.Context()); err != nil {

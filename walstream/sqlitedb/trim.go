@@ -27,13 +27,13 @@ const (
 	collections = 3
 )
 
-var closed atomic.Int64 // connections closed since the last trim
+var closedConns atomic.Int64 // connections closed since the last trim
 
 // connClosed counts a closed connection and schedules a trim when the count reaches trimAfter.
 func connClosed() {
-	if closed.Add(1) == trimAfter {
+	if closedConns.Add(1) == trimAfter {
 		time.AfterFunc(trimPause, func() {
-			closed.Store(0)
+			closedConns.Store(0)
 			C.trim()
 			for range collections {
 				debug.FreeOSMemory()

@@ -25,7 +25,7 @@ func natsServer(t testing.TB, port int) *server.Server {
 		t.Fatal(err)
 	}
 	s.Start()
-	if !s.ReadyForConnections(wiretest.Patience) {
+	if !s.ReadyForConnections(wiretest.Timeout) {
 		t.Fatal("NATS server is not ready")
 	}
 	t.Cleanup(func() {
@@ -120,7 +120,7 @@ func TestExternalNATSSeesNothingAndChangesNothing(t *testing.T) {
 		t.Errorf("got %v", m)
 	}
 
-	msg, err := heard.NextMsg(wiretest.Patience)
+	msg, err := heard.NextMsg(wiretest.Timeout)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -43,7 +43,7 @@ func TestBrokerBoundsWhatItIsSent(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		_ = conn.SetDeadline(time.Now().Add(wiretest.Patience))
+		_ = conn.SetDeadline(time.Now().Add(wiretest.Timeout))
 		_, _ = io.WriteString(conn, begin)
 		sent := 0
 		for ; sent < 256; sent++ {
@@ -61,7 +61,7 @@ func TestBrokerBoundsWhatItIsSent(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_ = conn.SetDeadline(time.Now().Add(wiretest.Patience))
+	_ = conn.SetDeadline(time.Now().Add(wiretest.Timeout))
 	_, _ = fmt.Fprintf(conn, "CONNECT {\"verbose\":false}\r\nPUB x %d\r\n", wire.MaxMessage+1) // and nothing of it
 	answer, _ := io.ReadAll(conn)                                                              // it may be reset
 	if !bytes.Contains(answer, []byte("Maximum Payload Violation")) {
@@ -86,7 +86,7 @@ func TestBrokerBoundsWhatItIsSent(t *testing.T) {
 		if m.Kind != Whole || m.Header.Database != "app" {
 			t.Errorf("the other follower has got %+v", m)
 		}
-	case <-time.After(wiretest.Patience):
+	case <-time.After(wiretest.Timeout):
 		t.Error("the other follower gets nothing any more")
 	}
 }

@@ -63,7 +63,7 @@ func follow(t testing.TB, cfg SubscriberConfig) *Subscriber {
 	})
 	select {
 	case <-ready:
-	case <-time.After(wiretest.Patience):
+	case <-time.After(wiretest.Timeout):
 		t.Fatal("subscriber is not ready")
 	}
 	return s
@@ -255,7 +255,7 @@ func TestSubscriberNoticesTheEnd(t *testing.T) {
 		if !errors.Is(err, ErrLost) {
 			t.Errorf("got %v, want ErrLost", err)
 		}
-	case <-time.After(wiretest.Patience):
+	case <-time.After(wiretest.Timeout):
 		t.Fatal("Run did not notice that the broker ended")
 	}
 	if err := s.Run(t.Context()); !errors.Is(err, ErrLost) {

@@ -82,7 +82,7 @@ func TestLoginWithFiles(t *testing.T) {
 
 func TestServerWithOwnAuthority(t *testing.T) {
 	cert, text := selfSigned(t)
-	s := natsWith(t, server.Options{TLS: true, TLSTimeout: wiretest.Patience.Seconds(), TLSConfig: &tls.Config{Certificates: []tls.Certificate{cert}, MinVersion: tls.VersionTLS12}})
+	s := natsWith(t, server.Options{TLS: true, TLSTimeout: wiretest.Timeout.Seconds(), TLSConfig: &tls.Config{Certificates: []tls.Certificate{cert}, MinVersion: tls.VersionTLS12}})
 	l := newLine(t, s.ClientURL(), Login{})
 	l.says(l.outbound, "name the authority of the server's certificate with --nats-ca")
 	l.says(l.ear, "name the authority of the server's certificate with --nats-ca")

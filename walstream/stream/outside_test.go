@@ -30,7 +30,7 @@ func natsWith(t testing.TB, o server.Options) *server.Server {
 		s.Shutdown()
 		s.WaitForShutdown()
 	})
-	if !s.ReadyForConnections(wiretest.Patience) {
+	if !s.ReadyForConnections(wiretest.Timeout) {
 		t.Fatal("NATS server is not ready")
 	}
 	return s

@@ -103,7 +103,7 @@ func TestFollowerReconnectsAndCatchesUp(t *testing.T) {
 	connected := make(chan struct{}, parts)
 	var have walstream.Position // owned by the follower's goroutine
 	runs := 0
-	ctx, cancel := context.WithCancel(wiretest.Soon(t))
+	ctx, cancel := context.WithCancel(wiretest.TimeoutContext(t))
 	defer cancel()
 	catchUp := func() {
 		got, err := pullAll(ctx, c, pull.Since{Database: "db", After: have})

@@ -108,7 +108,7 @@ func (s *Sealer) open(b []byte, db string) (*Message, error) {
 	}
 	r := &wire.Reader{B: b[2:]}
 	id, post := r.U32(), r.Position()
-	nonce := r.Take(chacha20poly1305.NonceSizeX)
+	nonce := r.Next(chacha20poly1305.NonceSizeX)
 	aead, ok := s.now.Load().all[id]
 	if !ok {
 		return nil, fmt.Errorf("open message: %w: key %08x is not ours", ErrSealed, id)

@@ -18,40 +18,40 @@ func WithoutRenameFlags(t *testing.T, tests string) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0], "-test.v", "-test.run", tests)
 	var text []byte
-	var refused, failed error
+	var filterErr, runErr error
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		runtime.LockOSThread() // never unlocked, so the filtered thread exits with this goroutine
-		if refused = refuseFlags(); refused == nil {
-			text, failed = cmd.CombinedOutput()
+		if filterErr = rejectRenameFlags(); filterErr == nil {
+			text, runErr = cmd.CombinedOutput()
 		}
 	}()
 	<-done
-	if refused != nil {
-		t.Skipf("needs seccomp: %v", refused)
+	if filterErr != nil {
+		t.Skipf("needs seccomp: %v", filterErr)
 	}
-	if failed != nil || !strings.Contains(string(text), "--- PASS") {
-		t.Errorf("without flags of renameat2: %v\n%s", failed, text)
+	if runErr != nil || !strings.Contains(string(text), "--- PASS") {
+		t.Errorf("without flags of renameat2: %v\n%s", runErr, text)
 	}
 }
 
 // rejectRenameFlags installs a seccomp filter that makes renameat2 with flags fail with EINVAL in this
 // thread and the processes that it starts.
-func refuseFlags() error {
+func rejectRenameFlags() error {
 	const number, flags = 0, 16 + 4*8 // offsets in struct seccomp_data
 	load := func(at uint32) unix.SockFilter {
 		return unix.SockFilter{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: at}
 	}
-	answer := func(what uint32) unix.SockFilter { return unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: what} }
+	ret := func(what uint32) unix.SockFilter { return unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: what} }
 	equal := func(to uint32, yes, no uint8) unix.SockFilter {
 		return unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: to, Jt: yes, Jf: no}
 	}
 	filter := []unix.SockFilter{
 		load(number), equal(unix.SYS_RENAMEAT2, 0, 3),
 		load(flags), equal(0, 1, 0),
-		answer(unix.SECCOMP_RET_ERRNO | uint32(unix.EINVAL)),
-		answer(unix.SECCOMP_RET_ALLOW),
+		ret(unix.SECCOMP_RET_ERRNO | uint32(unix.EINVAL)),
+		ret(unix.SECCOMP_RET_ALLOW),
 	}
 	program := unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {

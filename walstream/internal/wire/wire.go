@@ -33,7 +33,7 @@ type Reader struct {
 }
 
 // Next consumes and returns the next n bytes, or nil if fewer remain.
-func (r *Reader) Take(n int) []byte {
+func (r *Reader) Next(n int) []byte {
 	if r.Err != nil {
 		return nil
 	}
@@ -48,7 +48,7 @@ func (r *Reader) Take(n int) []byte {
 
 // U8 reads one byte.
 func (r *Reader) U8() byte {
-	if p := r.Take(1); p != nil {
+	if p := r.Next(1); p != nil {
 		return p[0]
 	}
 	return 0
@@ -56,7 +56,7 @@ func (r *Reader) U8() byte {
 
 // U16 reads a 16-bit integer.
 func (r *Reader) U16() uint16 {
-	if p := r.Take(2); p != nil {
+	if p := r.Next(2); p != nil {
 		return binary.BigEndian.Uint16(p)
 	}
 	return 0
@@ -64,7 +64,7 @@ func (r *Reader) U16() uint16 {
 
 // U32 reads a 32-bit integer.
 func (r *Reader) U32() uint32 {
-	if p := r.Take(4); p != nil {
+	if p := r.Next(4); p != nil {
 		return binary.BigEndian.Uint32(p)
 	}
 	return 0
@@ -72,7 +72,7 @@ func (r *Reader) U32() uint32 {
 
 // U64 reads a 64-bit integer.
 func (r *Reader) U64() uint64 {
-	if p := r.Take(8); p != nil {
+	if p := r.Next(8); p != nil {
 		return binary.BigEndian.Uint64(p)
 	}
 	return 0
@@ -89,7 +89,7 @@ func (r *Reader) Position() walstream.Position {
 
 // Database reads and validates a length-prefixed database name.
 func (r *Reader) Database() string {
-	s := string(r.Take(int(r.U8())))
+	s := string(r.Next(int(r.U8())))
 	if r.Err == nil && !walstream.ValidName(s) {
 		r.Err = fmt.Errorf("%w: database name %q", walstream.ErrCorrupt, s)
 	}

@@ -20,7 +20,7 @@ import (
 )
 
 // Timeout is how long a test waits for something that should take milliseconds.
-const Patience = 30 * time.Second
+const Timeout = 30 * time.Second
 
 // Seeded returns a random number generator and logs its seed.
 func Seeded(t testing.TB) *mathrand.Rand {
@@ -32,9 +32,9 @@ func Seeded(t testing.TB) *mathrand.Rand {
 // Eventually polls ok until it returns true, and fails the test after Timeout.
 func Eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(Patience); !ok(); time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(Timeout); !ok(); time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("not within %v: %s", Patience, what)
+			t.Fatalf("not within %v: %s", Timeout, what)
 		}
 	}
 }
@@ -167,8 +167,8 @@ func Records(t testing.TB, x *walstream.Txn) [][]byte {
 }
 
 // TimeoutContext returns a context that expires after twice Timeout or when the test ends.
-func Soon(t testing.TB) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), 2*Patience)
+func TimeoutContext(t testing.TB) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), 2*Timeout)
 	t.Cleanup(cancel)
 	return ctx
 }
