@@ -12,8 +12,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/pull"
 )
 
-// A database that has begun anew elsewhere: the node that had it before follows, and its commits
-// are in quarantine, also where it has learned of that beginning only meanwhile.
+// If a database was re-created on another node, the node that had the old one quarantines its commits and
+// follows, even if it learns of the new database only during the term.
 func TestBegunAnewElsewhere(t *testing.T) {
 	t.Parallel()
 	anew := began(walstream.Position{})
@@ -49,8 +49,8 @@ func TestBegunAnewElsewhere(t *testing.T) {
 	}
 }
 
-// A copy is fetched also where only the WAL of the one before was left, or the WAL of a backup came
-// after the node had put its first file aside.
+// Seeding succeeds beside a stray WAL, whether it is left over from the old replica or is part of a backup
+// and arrived after the placeholder.
 func TestSeedBesideStrayWAL(t *testing.T) {
 	t.Parallel()
 	primary, s, _, stop := followed(t)

@@ -8,15 +8,15 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// With an entry goes what the database was before its commits, captured or not:
-// from the log, and else from the cluster's database.
+// The state before a quarantine entry's commits, captured or not, can be reconstructed from the log's page
+// images, or else from the cluster's database.
 func TestBranchPointIsKept(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name string
 		cut  walstream.TXID
 		want string
-		base bool // the log has nothing of before the branch point
+		base bool // the log has nothing from before the branch point
 	}{
 		{"logged and not captured", 3, "1 2", false},
 		{"only not captured", 4, "1 2 3", false},
@@ -36,7 +36,7 @@ func TestBranchPointIsKept(t *testing.T) {
 			app.Insert(4, 5)
 			s.open()
 			if tt.base {
-				dbtest.Must(t, s.d.Open(t.Context(), false)) // with the table of page checksums
+				dbtest.Must(t, s.d.Open(t.Context(), false)) // opening also brings the checksum table up to date
 				last, _ := s.d.TXLog.LastHeader("app")
 				last.Kind, last.Pre = walstream.KindBase, walstream.Position{}
 				dbtest.Must(t, s.d.TXLog.Base(&last))

@@ -11,7 +11,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/pull"
 )
 
-// How far a copy is, is told while it is on its way, and of no other copy.
+// The status shows the progress of a seed only while it runs, and does not carry it over to a later repair.
 func TestCopyProgress(t *testing.T) {
 	d := &Database{Database: &dbfile.Database{Name: "app", Progress: dbfile.NewProgress(), Shared: &dbfile.Shared{Logger: slog.New(slog.DiscardHandler)}}}
 	told := func() *api.Progress { return d.Progress.Status("app", "", time.Now()).Progress }

@@ -12,33 +12,32 @@ import (
 	"github.com/lsnode/lsnode/node/internal/metrics"
 )
 
-// Database is one database of the cluster on this node: [local.Database] is what the node has
-// of it by itself. One role at a time moves it; the server of pulls may take snapshots
-// meanwhile.
+// Database is one replicated database on this node. The embedded [dbfile.Database] holds its local state.
+// Only one role drives it at a time, but the pull server may take snapshots concurrently.
 type Database struct {
 	*dbfile.Database
-	Syncs    batch.Group[api.Synced] // on a majority
-	Rolling  sync.Mutex              // held by the one rollback that is under way
-	Moving   atomic.Bool             // it is in the node's list of those that have moved
-	reported time.Time               // when a repair's progress was logged last; of the role
+	Syncs    batch.Group[api.Synced] // batches requests to sync to a quorum
+	Rolling  sync.Mutex              // held during a rollback
+	Moving   atomic.Bool             // set while the database is on the node's list of changed databases
+	reported time.Time               // when repair progress was last logged; used only by the current role
 }
 
-// New returns a database that is not open yet. Its state is kept in dir. moved is
-// called when readers see something newer, and must not block.
+// New returns an unopened database that stores its state in dir. moved is called whenever the position
+// visible to readers changes, and must not block.
 func New(s *dbfile.Shared, name, path, dir string, counts *metrics.Database, moved func(*Database)) *Database {
 	d := &Database{Syncs: batch.Group[api.Synced]{Overlap: syncOverlap, Gather: true}}
 	d.Database = dbfile.New(s, name, path, dir, counts, func() { moved(d) })
 	return d
 }
 
-// syncOverlap is how long a sync of a database may take before the next one begins
-// beside it. Until then whoever asks is served by the next: on a majority that is
-// near, one for many costs less and takes no longer than many at once.
+// syncOverlap is how long a sync may run before the next one starts concurrently. Requests that arrive in
+// the meantime share the next sync. With a nearby quorum, that is cheaper and no slower than one sync per
+// request.
 const syncOverlap = time.Millisecond
 
-// ErrNobodyHas says that no other node has anything of a database.
+// ErrNoSource indicates that no other reachable node has any data for a database.
 var ErrNobodyHas = errors.New("no other node that answers has anything of it")
 
-// ErrLost says that a database has a history and no node that answers a copy of it.
+// ErrLost indicates that a database has a history, but no reachable node has a replica of it.
 var ErrLost = errors.New("no node that answers has a copy of it: start the one that has. If there is none, lsnode unregister gives it up; " +
 	"then put a backup in its place on the primary, which lsnode restore makes from an archive, and begin it anew with lsnode register")

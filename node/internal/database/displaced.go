@@ -14,18 +14,17 @@ import (
 	"github.com/lsnode/lsnode/walstream/capture"
 )
 
-// handOverWithin is how long another node is asked to take over from one whose file was
-// displaced, unless the term says otherwise. After that it ends by itself.
+// handOverWithin is the default for [Session.HandOverWithin]: how long a primary whose file was replaced
+// tries to switch over before it ends its term without a successor.
 const handOverWithin = 15 * time.Second
 
-// displaced tells whether a capture has ended since the file is another one, or was written
-// to past SQLite.
+// displaced reports whether capture stopped because the file was replaced or modified outside SQLite.
 func displaced(err error) bool {
 	return errors.Is(err, capture.ErrReplaced) || errors.Is(err, capture.ErrRewritten)
 }
 
-// leave does what is decided about a file that is not the database any more, for which capture has ended. nil: it goes
-// on.
+// handleDisplaced carries out the decision of [reconcile.DecidePrimary] after capture has stopped on a
+// replaced or modified file. It returns nil if capture can continue.
 func (r *Primary) leave(ctx context.Context, c *capture.Capture, reason error) error {
 	d := r.Database
 	wrong, rewritten := errors.AsType[*capture.Rewritten](reason)
@@ -35,7 +34,7 @@ func (r *Primary) leave(ctx context.Context, c *capture.Capture, reason error) e
 		return c.Ignore(ctx, wrong.Pages)
 	case reconcile.HandOver:
 		return r.handOver(ctx, c, wrong)
-	case reconcile.Capture: // it is opened anew
+	case reconcile.Capture: // the returned error makes Run reopen the file
 		if rewritten {
 			d.MarkOverwritten(ctx)
 			return reason
@@ -43,18 +42,19 @@ func (r *Primary) leave(ctx context.Context, c *capture.Capture, reason error) e
 		d.RemoveStaleWAL()
 		return errors.Join(reason, d.AwaitReplacement(ctx))
 	}
-	if rewritten { // what is committed now may rest on what was written past SQLite
+	if rewritten { // new commits may depend on the externally written pages
 		d.MarkOverwritten(ctx)
 		return r.refuse(reason)
 	}
 	d.RemoveStaleWAL()
-	if d.File.Check() != nil { // the last commits cannot be captured, so there is nothing to hand over
+	if d.File.Check() != nil { // the last commits cannot be captured, so a switchover is pointless
 		return r.refuse(reason)
 	}
 	return r.giveWay(ctx, c, r.refuse(reason))
 }
 
-// refuse says that another node is to be primary, and why.
+// refuse marks the database as refused, logs why another node must become primary, and returns an error
+// that wraps [dbfile.ErrDisplaced].
 func (r *Primary) refuse(reason error) error {
 	d := r.Database
 	err := fmt.Errorf("%w: %w", dbfile.ErrDisplaced, reason)
@@ -64,11 +64,12 @@ func (r *Primary) refuse(reason error) error {
 	return err
 }
 
-// handOver lets another node be primary since pages of this one's file are damaged, so that they can be repaired. If
-// none can, the term ends where this node's log has them, and else it goes on.
+// handOver switches over to another node so that damaged pages in this node's file can be repaired. If no
+// node can take over, the term still ends if the local log has those pages; otherwise this node remains
+// primary.
 func (r *Primary) handOver(ctx context.Context, c *capture.Capture, wrong *capture.Rewritten) error {
 	d := r.Database
-	if err := c.Ignore(ctx, wrong.Pages); err != nil { // they keep nobody from capturing the rest
+	if err := c.Ignore(ctx, wrong.Pages); err != nil { // skip the damaged pages so that capture of the others continues
 		return err
 	}
 	d.ReportDamage(wrong.Pages)
@@ -80,10 +81,9 @@ func (r *Primary) handOver(ctx context.Context, c *capture.Capture, wrong *captu
 	return nil
 }
 
-// giveWay lets another node be primary: it has the database, and this one only a file that
-// is none of its commits. What was committed to the captured file goes along, since its
-// capture still holds the WAL. It returns once the term has ended, or with an error for
-// which it has to.
+// stepDown switches over to another node after this node's file was replaced. Commits to the old file are
+// still handed over, because capture holds its WAL open. stepDown returns when the term has ended, or with
+// an error that must end it.
 func (r *Primary) giveWay(ctx context.Context, c *capture.Capture, err error) error {
 	d, wait := r.Database, backoff.First
 	for began := time.Now(); ctx.Err() == nil; wait = backoff.Wait(ctx, wait) {
@@ -91,11 +91,12 @@ func (r *Primary) giveWay(ctx context.Context, c *capture.Capture, err error) er
 		if failed == nil {
 			break
 		}
-		if _, ferr := c.Flush(ctx); errors.Is(ferr, capture.ErrRewritten) { // then its last commits can't go along
+		if _, ferr := c.Flush(ctx); errors.Is(ferr, capture.ErrRewritten) { // the last commits cannot be handed over
 			return errors.Join(err, ferr, d.Replica.NoteOdd())
 		}
 		if time.Since(began) > cmp.Or(r.Session.HandOverWithin, handOverWithin) {
-			// Who has the file open that was captured is told, and nothing of it left behind.
+			// Capture the old file's remaining commits and fence it, so that applications that still have it open get
+			// an error.
 			if lock, lerr := c.Drain(ctx); lerr != nil || d.Replica.FenceHeld(ctx, lock) != nil {
 				d.Logger.Warn("an application may go on with a file that has no name any more", "database", d.Name, "path", d.Path)
 			}

@@ -1,14 +1,13 @@
-// Package database moves the databases of a node: as the follower of a primary, and as the
-// primary. Package node calls it; where the primary is ([Upstream]), and whether this node
-// may write ([Session]), it is told.
+// Package database replicates a single database, either as a follower or as the primary. The caller
+// supplies the location of the primary ([Upstream]) or this node's right to write ([Session]).
 //
-//	                open ── Settle ──▶ fenced, at the log's end
+//	                Open ── Settle ──▶ fenced, at the end of the log
 //	                                    │
-//	the node follows ── Follower.Run ◀──┴──▶ Primary.Run ── the node is primary
-//	live messages, pulls, seeds, repairs     capture, log, publish
+//	as follower ──── Follower.Run ◀─────┴─────▶ Primary.Run ──── as primary
+//	live messages, pulls, seeds, repairs        capture, log, publish
 //
-// A [Database] is moved by one role at a time; the server of pulls takes snapshots
-// meanwhile. What a node can do with its file and its log alone is in package local, and is
-// done the same in both roles. What is durable of a database, and in which order, is in the
-// documentation of package node. Nothing here knows of elections or of other databases.
+// Only one role drives a [Database] at a time, but the pull server may take snapshots concurrently.
+// Operations that need only the local file and log are in package dbfile and are shared by both roles. The
+// documentation of package node describes what is made durable, and in which order. This package does not
+// take part in elections.
 package database

@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// What an application commits to a file that it has made anew under a primary is in no log: a sync
-// says so, also while the primary still looks for another node to take over.
+// If an application re-creates the primary's file, its commits are not captured. Flush must fail, also
+// while the primary is still looking for a successor.
 func TestFlushOfAReplacedFile(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -48,8 +48,8 @@ func TestFlushOfAReplacedFile(t *testing.T) {
 	dbtest.Must(t, ended())
 }
 
-// Somebody removes the WAL and copies a backup over the file, while an application goes on with both. What it commits
-// on top is in no log, however often a switchover asks for it, and the term ends without waiting for one.
+// The WAL is removed and a backup is copied over the file while an application keeps using both. Its later
+// commits must not be logged, even by a switchover, and the term must end without waiting for a successor.
 func TestBackupUnderAnApplicationWithoutItsWAL(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)

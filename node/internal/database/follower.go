@@ -21,71 +21,74 @@ import (
 	"github.com/lsnode/lsnode/walstream/stream"
 )
 
-// errGap says that what came does not follow on what this node has.
+// errGap indicates that a received transaction does not continue the local log.
 var errGap = errors.New("a transaction is missing")
 
-// errAnnounced says that a transaction is too large for a message.
+// errAnnounced indicates that a transaction was too large for a live message and must be pulled.
 var errAnnounced = errors.New("a transaction is to be pulled")
 
-// inboxSize is how many live messages of one database wait while it applies an
-// earlier one. What does not fit is pulled later.
+// inboxSize is the number of live messages buffered per database. Further messages are dropped and their
+// transactions pulled later.
 const inboxSize = 256
 
-// Upstream is the primary of one term as a follower's databases see it.
+// Upstream describes the primary of one term. All databases on a follower share it.
 type Upstream struct {
-	Epoch   walstream.Epoch
-	Line    state.Line
-	Now     func() state.Line             // the line as it is by now: a database may have begun in this term; nil: Line
+	Epoch walstream.Epoch
+	Line  state.Line
+	// Now returns the current timeline, which includes databases added during this term. If Now is nil, Line is
+	// used.
+	Now     func() state.Line
 	Primary string                        // ID of the primary
-	Dial    func(node string) pull.Dialer // pulls from a node
+	Dial    func(node string) pull.Dialer // returns a dialer for pulling from the given node
 	Sources func() []string               // IDs of live nodes to seed from, best first
-	// Archive finds the newest point of a database in the cluster's archive, to seed from; nil: there
-	// is none.
+	// Archive returns the newest restore point of a database, for seeding. It is nil if the cluster has no
+	// archive.
 	Archive func(ctx context.Context, name string) (*restore.Point, error)
-	// Examine rereads a copy that somebody has written to, and has repaired what is damaged; nil: nobody does.
+	// Examine, if not nil, verifies a replica that another program has written to, and repairs any damage.
 	Examine func(context.Context, *Database)
-	// Last returns where the primary's log of a database ended when it was asked last, which
-	// is at most as long ago as there has been a live stream; false if that is not known. nil: never.
+	// Last, if not nil, returns the end of the primary's log for a database, or false if that is unknown. The
+	// value may be cached, but is never older than the current live stream.
 	Last func(ctx context.Context, db string) (walstream.Position, bool)
-	// Stood returns where the primary's log had a database with a checksum; zero if it had not. nil: it
-	// is not asked.
+	// LookupChecksum, if not nil, returns the position in the primary's log at which a database had the given
+	// checksum, or zero if there is none.
 	Stood func(ctx context.Context, db string, sum walstream.Checksum) (walstream.Position, error)
-	// Pulls has few databases pull at a time, so that they share connections; nil: all do at once.
+	// Pulls limits concurrent pulls, so that databases share connections. If it is nil, there is no limit.
 	Pulls dbfile.Limiter
 
-	clients sync.Map // of *pull.Client, by node
+	clients sync.Map // node ID to *pull.Client
 }
 
-// arrival is a live message with the time at which it came.
+// arrival is a live message and the time at which it was received.
 type arrival struct {
 	*stream.Message
 	at time.Time
 }
 
-// Follower is one database's part in a term: it takes live messages from its
-// inbox, pulls what is missing, logs and applies. One goroutine runs it.
+// Follower replicates one database from the primary for one term. It receives live messages, pulls missing
+// transactions, and logs and applies them. [Follower.Run] does this work in a single goroutine.
 type Follower struct {
 	Database *Database
 	Upstream *Upstream
 	inbox    chan arrival
-	missed   chan struct{}                      // holds a token when something was dropped or a newer tip is known
-	told     atomic.Pointer[walstream.Position] // what the last tip said
-	anew     chan struct{}                      // holds a token when renewals has something
-	asked    bool                               // the primary has said what it knows of an unknown file; Run's
+	missed   chan struct{}                      // signaled when a message was dropped or the primary is known to be ahead
+	told     atomic.Pointer[walstream.Position] // the primary's position in its previous tip message
+	anew     chan struct{}                      // signaled when a request is added to pendingRepairs
+	// the unknown local file was already looked up on the primary; used only by Run
+	asked bool
 
 	renewal  sync.Mutex
-	renewals []request       // of those who want the copy anew; guarded by renewal
-	renewing []chan struct{} // of those for whom that has begun; guarded by renewal
+	renewals []request       // repair requests not yet started; guarded by repairMu
+	renewing []chan struct{} // done channels of the repairs in progress; guarded by repairMu
 }
 
-// NewFollower returns a database's part in a term of another node as primary.
+// NewFollower returns a Follower that replicates d from upstream t.
 func NewFollower(d *Database, t *Upstream) *Follower {
 	return &Follower{Database: d, Upstream: t, inbox: make(chan arrival, inboxSize), missed: make(chan struct{}, 1),
 		anew: make(chan struct{}, 1)}
 }
 
-// Offer hands over a live message without waiting. One that finds the inbox
-// full is dropped, and what is missing then pulled.
+// Offer queues a live message without blocking. If the inbox is full, the message is dropped and its
+// transaction is pulled later.
 func (f *Follower) Offer(m *stream.Message) {
 	select {
 	case f.inbox <- arrival{m, time.Now()}:
@@ -94,11 +97,11 @@ func (f *Follower) Offer(m *stream.Message) {
 	}
 }
 
-// Nudge makes the follower ask the primary for what it lacks.
+// Nudge makes the follower pull any missing transactions.
 func (f *Follower) Nudge() { nudge.Send(f.missed) }
 
-// Run follows until ctx ends. What goes wrong is reported and tried again with
-// growing waits; readers keep the last good state meanwhile.
+// Run follows the primary until ctx is done. It reports errors and retries with backoff; readers see the
+// last good state in the meantime.
 func (f *Follower) Run(ctx context.Context) {
 	wait := backoff.First
 	for ctx.Err() == nil {
@@ -116,7 +119,7 @@ func (f *Follower) Run(ctx context.Context) {
 			wait = backoff.First
 		}
 		if f.Database.Gate.Refuses(f.Upstream.Epoch) {
-			<-ctx.Done() // nothing of this primary is taken any more, whoever comes next
+			<-ctx.Done() // a higher epoch was promised, so nothing more is accepted from this primary
 			return
 		}
 		if errors.Is(err, errAnew) {
@@ -130,7 +133,7 @@ func (f *Follower) Run(ctx context.Context) {
 	}
 }
 
-// once settles, repairs if need be, and streams until something goes wrong.
+// runOnce settles the database, seeds or repairs it if necessary, and then streams until an error occurs.
 func (f *Follower) once(ctx context.Context) error {
 	if err := f.Database.ResolveComparison(ctx, f.stood); err != nil {
 		return err
@@ -143,7 +146,7 @@ func (f *Follower) once(ctx context.Context) error {
 	}
 	turn()
 	if anew {
-		// What the copy had that the cluster has not is in quarantine by now.
+		// Settle has already quarantined any data that the cluster lacks.
 		repair, err = true, f.Database.makeWay(ctx, err)
 	}
 	switch {
@@ -162,14 +165,14 @@ func (f *Follower) once(ctx context.Context) error {
 	return f.stream(ctx)
 }
 
-// recognise asks the primary, once in a term, whether an unknown file at the copy's place is an
-// earlier state of the database.
+// recognise asks the primary, once per term, whether an unknown file at the replica's path is an earlier
+// state of the database.
 func (f *Follower) recognise(ctx context.Context) bool {
 	if f.asked || f.Upstream.Stood == nil {
 		return false
 	}
 	known, err := f.Database.Recognise(ctx, f.stood)
-	f.asked = err == nil // it takes reading the whole file
+	f.asked = err == nil // do not repeat it: it reads the whole file
 	if err != nil && ctx.Err() == nil {
 		f.Database.Logger.Warn("it is not known whether the file in the copy's place is an earlier state of the database",
 			"database", f.Database.Name, "error", err)
@@ -177,7 +180,7 @@ func (f *Follower) recognise(ctx context.Context) bool {
 	return known
 }
 
-// stood asks the primary at which position the database had a checksum.
+// lookupChecksum asks the primary at which position the database had the given checksum.
 func (f *Follower) stood(ctx context.Context, sum walstream.Checksum) (walstream.Position, error) {
 	if f.Upstream.Stood == nil {
 		return walstream.Position{}, nil
@@ -185,7 +188,7 @@ func (f *Follower) stood(ctx context.Context, sum walstream.Checksum) (walstream
 	return f.Upstream.Stood(ctx, f.Database.Name, sum)
 }
 
-// stream takes what the primary ships, in order, until it can't go on.
+// stream catches up and then applies the primary's transactions in order, until an error occurs.
 func (f *Follower) stream(ctx context.Context) error {
 	f.Database.Progress.SetState(api.StateCatchingUp, nil)
 	if !f.current(ctx) {
@@ -223,19 +226,21 @@ func (f *Follower) stream(ctx context.Context) error {
 	}
 }
 
-// placeLook is how often a follower looks whether its copy is still in its place.
+// fileCheckInterval is how often a follower checks that its replica has not been replaced or overwritten.
 const placeLook = 2 * time.Second
 
-// lookTurn is between two looks at different copies: so often a follower hears of its primary.
+// fileCheckStagger is the spacing between the checks of different replicas. It matches the interval at
+// which a follower receives tip messages.
 const lookTurn = 200 * time.Millisecond
 
-// nextLook returns what tells when to look at this copy. Those of thousands are not looked at all
-// at once, since a commit that comes meanwhile would wait for that.
+// nextFileCheck returns a channel that fires when this replica is due to be checked. Checks are staggered,
+// because checking thousands of replicas at once would delay incoming commits.
 func (f *Follower) nextLook() <-chan time.Time {
 	return aligned.AfterAmong(placeLook, lookTurn, f.Database.Name)
 }
 
-// look sees whether the copy is still what and where it was: else it is an error, and it is settled again.
+// checkFile returns an error if the replica was replaced or overwritten, which makes Run settle it again.
+// It starts a background verification if the quick check could not cover every page.
 func (f *Follower) look(ctx context.Context) error {
 	many, err := f.Database.CheckTampering(ctx)
 	if err == nil && many && f.Upstream.Examine != nil {
@@ -244,7 +249,7 @@ func (f *Follower) look(ctx context.Context) error {
 	return err
 }
 
-// current tells whether the log ends where the primary's does, so that nothing is to be pulled.
+// caughtUp reports whether the local log ends where the primary's does, so that no pull is needed.
 func (f *Follower) current(ctx context.Context) bool {
 	if f.Upstream.Last == nil {
 		return false
@@ -257,7 +262,7 @@ func (f *Follower) current(ctx context.Context) bool {
 	return true
 }
 
-// fill pulls what the live stream has left out, if anything.
+// fillGap pulls any transactions that the live stream missed.
 func (f *Follower) fill(ctx context.Context) error {
 	before := f.Database.TXLog.Last(f.Database.Name)
 	err := f.pull(ctx, pull.Since{})
@@ -267,17 +272,17 @@ func (f *Follower) fill(ctx context.Context) error {
 	return err
 }
 
-// take logs and applies one live message.
+// handleMessage logs and applies one live message.
 func (f *Follower) take(ctx context.Context, m arrival) error {
 	h := &m.Header
 	if h.Post.Epoch != f.Upstream.Epoch {
-		return nil // a deposed primary still ships, or the next one does already
+		return nil // sent by a deposed primary or by the next one
 	}
 	last := f.Database.TXLog.Last(f.Database.Name)
 	f.Database.Progress.ObservePrimary(h.Post, time.Now())
 	switch {
 	case h.Post.Compare(last) <= 0:
-		return nil // pulled already
+		return nil // duplicate, or already pulled
 	case h.Pre != last:
 		return errGap
 	case m.Kind != stream.Whole:
@@ -290,9 +295,8 @@ func (f *Follower) take(ctx context.Context, m arrival) error {
 	return nil
 }
 
-// receive logs a transaction that follows on the log's end, then applies it.
-// record is its encoded form, nil if it has to be made. It comes in the name of
-// the epoch authority.
+// receive logs and then applies a transaction that continues the log. record is its encoded form, or nil to
+// have the log encode it. authority is the sender's epoch, which the gate checks.
 func (d *Database) receive(ctx context.Context, authority walstream.Epoch, txn *walstream.Txn, record []byte) error {
 	var records [][]byte
 	if record != nil {
@@ -309,8 +313,8 @@ func (d *Database) receive(ctx context.Context, authority walstream.Epoch, txn *
 	return d.ApplyLogged(ctx, txn)
 }
 
-// Heard takes the primary's position from a tip. One that was told a whole tip
-// ago and is not reached with nothing on its way was lost.
+// ObserveTip handles a tip message, in which the primary periodically announces its position. If the log
+// has still not reached the previous tip, a live message was probably lost, so it triggers a pull.
 func (f *Follower) Heard(pos walstream.Position, now time.Time) {
 	f.Database.Progress.ObservePrimary(pos, now)
 	last := f.Database.TXLog.Last(f.Database.Name)

@@ -19,8 +19,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/stream"
 )
 
-// message is the live message of the transaction that follows a position in the
-// site's log.
+// message returns the live message for the transaction that follows position after in the node's log.
 func (s *site) message(after walstream.Position) *stream.Message {
 	s.t.Helper()
 	for txn, err := range s.d.TXLog.Since("app", after) {
@@ -38,7 +37,7 @@ func (s *site) message(after walstream.Position) *stream.Message {
 	return nil
 }
 
-// each inserts rows one by one, and returns the live message of each.
+// insertEach commits the rows one at a time, and returns the live message for each.
 func (s *site) each(app *dbtest.Application, rows ...int) []*stream.Message {
 	s.t.Helper()
 	var messages []*stream.Message
@@ -60,12 +59,12 @@ func TestLiveMessages(t *testing.T) {
 		messages := primary.each(app, 4, 5, 6)
 		before := s.counted()
 		f.Offer(messages[0])
-		f.Offer(messages[0]) // twice
+		f.Offer(messages[0]) // duplicate
 		f.Offer(messages[1])
-		f.Offer(messages[0]) // late
+		f.Offer(messages[0]) // out of order
 		deposed := *messages[2]
 		deposed.Header.Post.Epoch++
-		f.Offer(&deposed) // in the name of another epoch
+		f.Offer(&deposed) // from another epoch
 		s.shown(primary.at(6))
 		f.Offer(messages[2])
 		s.shown(primary.at(7))
@@ -78,7 +77,7 @@ func TestLiveMessages(t *testing.T) {
 	dbtest.WantRows(t, s.path, "1 2 3 4 5 6")
 }
 
-// A message that never came is noticed by the next one, and both are pulled.
+// The next message reveals that one was lost, and both transactions are pulled.
 func TestGapIsFilled(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -92,8 +91,8 @@ func TestGapIsFilled(t *testing.T) {
 	dbtest.WantRows(t, s.path, "1 2 3 4 5")
 }
 
-// The last message before the stream falls silent is noticed by tips: the first
-// may overtake it, the second says that it is lost.
+// If the last message is lost, tips reveal it. The first tip might merely have overtaken the message, so
+// only the second triggers a pull.
 func TestLostLastMessageIsFound(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -114,7 +113,7 @@ func TestLostLastMessageIsFound(t *testing.T) {
 	dbtest.WantRows(t, s.path, "1 2 3 4")
 }
 
-// A transaction that is too large for a message is pulled, and is no gap.
+// A transaction that is too large for a message is pulled, and is not counted as a gap.
 func TestAnnouncedIsPulled(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -139,7 +138,7 @@ func TestAnnouncedIsPulled(t *testing.T) {
 	}
 }
 
-// More than the inbox holds: what was dropped is pulled.
+// Transactions dropped from a full inbox are pulled.
 func TestFullInbox(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -147,7 +146,7 @@ func TestFullInbox(t *testing.T) {
 	s.following(primary, 1, began(), func(f *Follower) {
 		s.until("stream", func() bool { return s.status().State == "streaming" })
 		messages := primary.each(app, 4, 5)
-		unlock := s.d.LockContent() // the follower can't apply
+		unlock := s.d.LockContent() // block the follower from applying
 		for range 2 * inboxSize {
 			f.Offer(messages[0])
 		}
@@ -158,8 +157,8 @@ func TestFullInbox(t *testing.T) {
 	dbtest.WantRows(t, s.path, "1 2 3 4 5")
 }
 
-// After the promise to a higher epoch nothing of the lower one is logged, by
-// message or by pull.
+// After a higher epoch is promised, nothing is logged on behalf of the lower one, whether it arrives live
+// or by pull.
 func TestNothingOfALowerEpochIsLogged(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -187,8 +186,8 @@ func TestNothingOfALowerEpochIsLogged(t *testing.T) {
 	})
 }
 
-// What the primary can't give another node may have; but nothing is taken of
-// what is off the line.
+// If the primary is unreachable, the follower pulls from another node, but rejects transactions that are
+// not on the timeline.
 func TestGapIsFilledFromAnotherNode(t *testing.T) {
 	t.Parallel()
 	other, s, app, stop := followed(t)
@@ -221,8 +220,8 @@ func TestGapIsFilledFromAnotherNode(t *testing.T) {
 	}
 }
 
-// A primary whose lease is over logs and ships nothing more; what its
-// application still commits is counted as lost to the cluster.
+// A primary whose lease has expired logs and ships nothing. Later application commits are quarantined as
+// uncaptured.
 func TestNothingIsShippedWithoutLease(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -278,7 +277,7 @@ func TestAwait(t *testing.T) {
 	dbtest.Within(t, done, fmt.Sprintf("reach %s", primary.at(5)))
 }
 
-// A follower that stands where the primary does when a term begins asks it for nothing.
+// A follower that is already at the primary's position when a term starts does not pull.
 func TestNothingToPull(t *testing.T) {
 	t.Parallel()
 	primary, s, _, stop := followed(t)
@@ -301,8 +300,7 @@ func TestNothingToPull(t *testing.T) {
 	<-done
 }
 
-// Who has read a commit here is told a position that has it, also at the moment at
-// which it is applied.
+// MaxVisible includes every commit that a reader has seen, even while that commit is being applied.
 func TestSeenIsNeverBehindReaders(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -321,7 +319,7 @@ func TestSeenIsNeverBehindReaders(t *testing.T) {
 					t.Error(err)
 					return
 				}
-				// The table is the first commit, and each row is one.
+				// Creating the table is commit 1, so row n is commit n+1.
 				if seen := s.d.Progress.MaxVisible().TXID; seen < walstream.TXID(row+1) {
 					t.Errorf("row %d was read, and %s is what may have been seen", row, seen)
 					return

@@ -15,8 +15,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// A node that was stopped between its promotion and the moment at which it lifts
-// the fence does not lift it: it asks once more while nobody else can.
+// A node that stalls between promotion and unfencing must not lift the fence. Unfence rechecks the lease
+// while it holds the write lock.
 func TestNoFenceIsLiftedWithoutLease(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -35,7 +35,7 @@ func TestNoFenceIsLiftedWithoutLease(t *testing.T) {
 	}
 }
 
-// The guard knows of a database before its fence is lifted, and until it is up.
+// The guard tracks a database from before its fence is lifted until it is fenced again.
 func TestGuardIsToldWhatIsOpen(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -67,7 +67,7 @@ func TestGuardIsToldWhatIsOpen(t *testing.T) {
 	}
 }
 
-// A candidate gives up on a file that an application keeps busy, and says whose it is.
+// A candidate times out on a file with an open write transaction, and the error names the file.
 func TestSettleCandidateWithin(t *testing.T) {
 	t.Parallel()
 	s, app := deposed(t)

@@ -11,25 +11,24 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// handover is what a switchover, or a stop, keeps writers out with: [handover.Drain], then
-// [handover.Fence]. It owns that until all is closed. Whoever gives up before calls
-// [handover.Undo], whatever has failed.
+// handover blocks writers during a switchover or shutdown. Call [handover.Drain], then [handover.Fence]. It
+// owns the write locks until every database is fenced. A caller that gives up earlier, for any reason, must
+// call [handover.Undo].
 type handover struct {
 	mu   sync.Mutex
 	held map[*Database]*sqlitedb.WriteLock // guarded by mu
 }
 
-// undoWait bounds how long it takes to let writers in again.
+// undoWait is the timeout for [handover.Undo].
 const undoWait = 5 * time.Second
 
-// fenceAtOnce is how many databases are closed at a time: each waits for the disk.
+// fenceConcurrency is the number of databases fenced in parallel; each waits for an fsync.
 const fenceAtOnce = 8
 
-// NewHandover returns one that keeps nobody out yet.
+// NewHandover returns a handover that holds no locks yet.
 func NewHandover() *handover { return &handover{held: map[*Database]*sqlitedb.WriteLock{}} }
 
-// Drain keeps writers out of all databases at the same time and captures the
-// rest of each.
+// Drain concurrently acquires the write lock of each database and captures its remaining commits.
 func (h *handover) Drain(ctx context.Context, all []*Database) error {
 	group, ctx := errgroup.WithContext(ctx)
 	for _, d := range all {
@@ -51,8 +50,8 @@ func (h *handover) Drain(ctx context.Context, all []*Database) error {
 	return group.Wait()
 }
 
-// Fence closes all databases to writers, durably. After an error some may be closed, and nobody
-// can write to the others either. spread says that another node has everything too.
+// Fence durably fences all drained databases. After an error, some may be fenced and the others remain
+// locked. replicated is true if another node has all of their commits.
 func (h *handover) Fence(ctx context.Context, spread bool) error {
 	var group errgroup.Group
 	group.SetLimit(fenceAtOnce)
@@ -79,9 +78,9 @@ func (h *handover) Fence(ctx context.Context, spread bool) error {
 	return nil
 }
 
-// Undo lets writers in again wherever they are kept out, if this node may write still, as valid
-// says. It doesn't depend on what has ended the handover. After an error nobody can write to
-// some database, and the term has to end.
+// Undo lets writers back into the locked or fenced databases, provided that valid confirms this node's
+// lease. It uses its own timeout, since the handover's context may already be canceled. After an error,
+// some database remains unwritable and the term must end.
 func (h *handover) Undo(valid func() bool) error {
 	ctx, cancel := context.WithTimeout(context.Background(), undoWait)
 	defer cancel()

@@ -14,8 +14,8 @@ import (
 
 func always() bool { return true }
 
-// onSmallDisk is a site whose database has a file system of its own. fill leaves no room there, until
-// free is called. Only root can have one.
+// onSmallDisk returns a test node whose database is on its own small file system. fill uses up all the
+// space until free is called. The test is skipped unless it can mount, which needs root.
 func onSmallDisk(t *testing.T) (s *site, fill, free func()) {
 	t.Helper()
 	disk := t.TempDir()
@@ -36,9 +36,8 @@ func onSmallDisk(t *testing.T) (s *site, fill, free func()) {
 	return s, fill, func() { dbtest.Must(t, os.Remove(ballast)) }
 }
 
-// A switchover of several databases of which one can't be closed, since its disk is full, leaves all
-// as they were: applications that are connected write on, and are captured. With room again the next one
-// succeeds.
+// If one database cannot be fenced because its disk is full, the switchover is undone for all of them:
+// connected applications keep writing and are captured. Once there is space, the next switchover succeeds.
 func TestHandoverFails(t *testing.T) {
 	t.Parallel()
 	full, fill, free := onSmallDisk(t)
@@ -51,7 +50,8 @@ func TestHandoverFails(t *testing.T) {
 		term := &Session{Epoch: 1, Valid: always, Chosen: true, Sole: func() bool { return false }}
 		s.leadAs(term)
 		app := dbtest.NewApplication(t, s.path)
-		app.Run("CREATE TABLE u(a); INSERT INTO u VALUES(zeroblob(200000));") // the WAL's end is the file's
+		// grow the WAL, so that the fence commit needs new space
+		app.Run("CREATE TABLE u(a); INSERT INTO u VALUES(zeroblob(200000));")
 		all, apps, terms = append(all, s.d), append(apps, app), append(terms, term)
 	}
 	hand := func() error {

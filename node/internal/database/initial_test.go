@@ -32,7 +32,8 @@ func (s *site) aside() []string {
 	return files
 }
 
-// A connection that has run no statement holds no lock, like one that opens the file just before the rename.
+// The renamed file stays read-only if a process has it open. A connection that has run no statement holds
+// no lock, like one that opens the file just before the rename.
 func TestReplacedFileRejectsLateWriter(t *testing.T) {
 	t.Parallel()
 	eachJournalMode(t, func(t *testing.T, create string) {

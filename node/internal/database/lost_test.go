@@ -13,8 +13,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// A primary whose file is gone, like everybody's, serves nothing there and lets no application
-// begin another history in that place, until a node comes back that has a copy.
+// If no reachable node has the file, the primary refuses the database and prevents applications from
+// creating a new one, until a node with a replica returns.
 func TestPrimaryWithoutACopy(t *testing.T) {
 	t.Parallel()
 	away, s, _, stop := followed(t)
@@ -44,11 +44,12 @@ func TestPrimaryWithoutACopy(t *testing.T) {
 	back.Store(true)
 	s.until("capture", func() bool { return s.status().State == api.StatePrimary })
 	dbtest.SQLite(t, s.path, "INSERT INTO t VALUES(4)")
-	s.reach(6) // with the record that begins the term
+	s.reach(6) // five commits for the table and rows, and one that renews the schema
 	dbtest.WantRows(t, s.path, "1 2 3 4")
 }
 
-// What the log is to forget is durable in the copy first: it may be all that there is after a power loss.
+// SyncReplica makes applied transactions durable in the replica, which is required before the log drops
+// them.
 func TestSyncCopy(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -65,12 +66,12 @@ func TestSyncCopy(t *testing.T) {
 	})
 }
 
-// Whoever gives a lost database up can put a backup where its unusable file was.
+// After giving up on a lost database, an operator can put a backup in place of its unusable file.
 func TestLeaveUnrepaired(t *testing.T) {
 	t.Parallel()
 	_, s, _, stop := followed(t)
 	stop()
-	dbtest.Must(t, s.d.Fence(t.Context())) // so it is open, however early its following ended
+	dbtest.Must(t, s.d.Fence(t.Context())) // Fence opens the database, in case the follower stopped before doing so
 	dbtest.Must(t, s.d.Replica.Forget(t.Context()))
 	dbtest.Must(t, s.d.Close(t.Context()))
 	if !s.d.LacksReplica() {

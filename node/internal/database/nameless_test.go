@@ -9,13 +9,13 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// A former primary's file that has lost its name is kept if its last commits are in this node's log
-// alone: the log has no whole database, and is begun anew with the next copy.
+// A former primary's unlinked file is quarantined if its last commits exist only in this node's log. The
+// log cannot preserve them: it is not a complete database, and it restarts with the next replica.
 func TestLoggedTailOfAReplacedFileIsKept(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		replace bool
-		synced  walstream.TXID // what a majority has: row 1 or all
+		synced  walstream.TXID // last commit on a quorum: 2 covers row 1, 4 covers all rows
 	}{"removed": {false, 2}, "made anew": {true, 2}, "with nothing that is here alone": {false, 4}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -31,7 +31,7 @@ func TestLoggedTailOfAReplacedFileIsKept(t *testing.T) {
 				return
 			}
 			entry, copied := s.kept()
-			// Nobody has said yet whether the cluster has these two.
+			// It is not yet known whether the cluster has the last two commits, so the count is a lower bound.
 			if entry.Commits() != 1 || entry.Exact || entry.Uncaptured != 0 || entry.From != s.at(2).String() {
 				t.Errorf("kept %+v", entry)
 			}
@@ -40,8 +40,8 @@ func TestLoggedTailOfAReplacedFileIsKept(t *testing.T) {
 	}
 }
 
-// Where the file was removed while lsnode did not run, nothing is left to be kept: it is told what
-// the log had alone, unless that was kept before.
+// If the file was removed while lsnode was stopped, there is nothing to quarantine. The lost commits are
+// reported instead, unless they were quarantined earlier.
 func TestLostTailIsTold(t *testing.T) {
 	t.Parallel()
 	for _, kept := range []bool{false, true} {

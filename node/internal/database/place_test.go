@@ -18,8 +18,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// misplaced are the things that people and applications do to a copy's file, with what is
-// in quarantine afterwards, if anything is.
+// tamperings lists ways in which operators and applications interfere with a replica's files, each with the
+// rows expected in quarantine afterwards.
 var misplaced = []struct {
 	name string
 	do   func(t *testing.T, s *site)
@@ -54,7 +54,7 @@ var misplaced = []struct {
 	{"its WAL removed, and then a backup with its own put there", func(t *testing.T, s *site) {
 		hot := hotBackup(t, s.path, "DELETE FROM t WHERE a=1; INSERT INTO t VALUES(82);")
 		dbtest.Must(t, errors.Join(os.Remove(s.path+"-wal"), os.Remove(s.path+"-shm")))
-		soon(t, func() error { // into the file that is there
+		soon(t, func() error { // cp overwrites the existing inode
 			return errors.Join(exec.Command("cp", hot, s.path).Run(), exec.Command("cp", hot+"-wal", s.path+"-wal").Run())
 		})
 	}, "2 3 82"},
@@ -72,7 +72,8 @@ var misplaced = []struct {
 	}, "2 3 81"},
 }
 
-// hotBackup makes a backup as it is copied while an application uses the database: what that did last is in the WAL.
+// hotBackup returns a backup that was copied while an application had the database open, so that the
+// statements in last are only in its WAL.
 func hotBackup(t *testing.T, path, last string) string {
 	t.Helper()
 	backup := filepath.Join(t.TempDir(), "backup.db")
@@ -83,7 +84,7 @@ func hotBackup(t *testing.T, path, last string) string {
 	return backup + "-hot"
 }
 
-// soon does the second step of something when a node that looks has seen the first.
+// afterDelay runs step after a delay that gives the node time to notice the preceding change.
 func soon(t *testing.T, step func() error) {
 	done := make(chan error, 1)
 	time.AfterFunc(300*time.Millisecond, func() { done <- step() })
@@ -93,13 +94,14 @@ func soon(t *testing.T, step func() error) {
 func removeAll(t *testing.T, path string) {
 	t.Helper()
 	for _, suffix := range []string{"", "-wal", "-shm"} {
-		if err := os.Remove(path + suffix); !errors.Is(err, os.ErrNotExist) { // a primary that has noticed may be quicker
+		if err := os.Remove(path + suffix); !errors.Is(err, os.ErrNotExist) { // the primary may already have removed it
 			dbtest.Must(t, err)
 		}
 	}
 }
 
-// keeps fails the test unless just these rows are in quarantine.
+// wantQuarantined fails the test unless the quarantine has exactly one entry, with these rows, or is empty
+// if want is "".
 func (s *site) keeps(want string) {
 	s.t.Helper()
 	if want != "" {
@@ -112,8 +114,7 @@ func (s *site) keeps(want string) {
 	}
 }
 
-// Whatever is done to the file of a copy that follows, it is the primary's copy again, and
-// what lay there and the cluster has not is kept.
+// After any tampering, a follower restores its replica and quarantines the data that the cluster lacks.
 func TestCopyIsPutBackInItsPlace(t *testing.T) {
 	t.Parallel()
 	for _, how := range misplaced {
@@ -140,8 +141,8 @@ func TestCopyIsPutBackInItsPlace(t *testing.T) {
 	}
 }
 
-// A file that is put beside the copy's WAL is seen for what it is: read through that WAL it
-// looked like the copy, until the WAL began anew.
+// A file that is moved in beside the replica's WAL is detected, although it looks like the replica when
+// read through that WAL.
 func TestFileBesideTheWALOfTheCopy(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -163,8 +164,8 @@ func TestFileBesideTheWALOfTheCopy(t *testing.T) {
 	s.keeps("1 2 3 4 78")
 }
 
-// Another database that is written over a copy in use is kept, though the copy's first page is
-// in the WAL, from where it gets back into the file.
+// The replica is restored after another database is copied over it, even though page 1 is in the WAL and a
+// checkpoint would put it back into the file.
 func TestOtherDatabaseWrittenOverACopyInUse(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -191,8 +192,8 @@ func TestOtherDatabaseWrittenOverACopyInUse(t *testing.T) {
 	}
 }
 
-// An older page that is written over one which the WAL still has does not come to light once the WAL
-// begins anew.
+// An old page image written over a page that is still in the WAL must not become visible when the WAL
+// restarts.
 func TestOlderPageBelowTheWAL(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -214,7 +215,7 @@ func TestOlderPageBelowTheWAL(t *testing.T) {
 	checkpoint()
 	s.following(primary, 1, began(), func(*Follower) {
 		s.until("stream", func() bool { return s.status().State == "streaming" })
-		time.Sleep(dbtest.Briefly) // or the file's times are those of the checkpoint
+		time.Sleep(dbtest.Briefly) // so that the write gets a later timestamp than the checkpoint
 		file, err := os.OpenFile(s.path, os.O_RDWR, 0)
 		dbtest.Must(t, err)
 		last := len(before) - int(s.d.File.PageSize())
@@ -228,7 +229,7 @@ func TestOlderPageBelowTheWAL(t *testing.T) {
 	}
 }
 
-// What lies in the copy's place and can't even be opened is put aside, and the copy made anew.
+// A malformed file at the replica's path is renamed, and the replica is seeded again.
 func TestMalformedFileGivesWay(t *testing.T) {
 	t.Parallel()
 	primary, s, _, stop := followed(t)
@@ -248,8 +249,8 @@ func TestMalformedFileGivesWay(t *testing.T) {
 	dbtest.WantRows(t, s.path, "1 2 3")
 }
 
-// A candidate that has not noticed yet what was done to its file does so before it is
-// primary: what lies there is never taken for the database.
+// A candidate detects tampering before it becomes primary, and never mistakes the new file for the
+// database.
 func TestCandidateLooksAtItsPlace(t *testing.T) {
 	t.Parallel()
 	for _, how := range misplaced {
@@ -257,7 +258,8 @@ func TestCandidateLooksAtItsPlace(t *testing.T) {
 			t.Parallel()
 			_, s, _, stop := followed(t)
 			stop()
-			dbtest.Must(t, s.d.Fence(t.Context())) // so it is open, however early its following ended
+			// Fence opens the database, in case the follower stopped before doing so
+			dbtest.Must(t, s.d.Fence(t.Context()))
 			how.do(t, s)
 			repair, err := s.settle(began(), true)
 			if strings.HasPrefix(how.name, "removed") {
@@ -278,14 +280,14 @@ func TestCandidateLooksAtItsPlace(t *testing.T) {
 	}
 }
 
-// A copy that somebody has written to past SQLite, and that became primary before anybody saw
-// it, does not spread what was written: its term ends, and it is repaired.
+// If a replica that was modified outside SQLite becomes primary before that is noticed, it ships nothing.
+// Its term ends and it is repaired.
 func TestOverwrittenCopyIsNotShipped(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
 	app.Run("BEGIN; CREATE TABLE u(a); INSERT INTO u VALUES(77); COMMIT;")
 	s.follow(primary, 1, began(), primary.reach(5))
-	for i := range 2 { // so that u is in the file alone
+	for i := range 2 { // get table u out of the WAL and into the main file
 		s.close()
 		dbtest.SQLite(t, s.path, "PRAGMA wal_checkpoint(TRUNCATE)")
 		s.open()
@@ -299,7 +301,7 @@ func TestOverwrittenCopyIsNotShipped(t *testing.T) {
 	}
 	file, err := os.OpenFile(s.path, os.O_RDWR, 0)
 	dbtest.Must(t, err)
-	_, err = file.WriteAt([]byte{78}, 3*int64(primary.d.File.PageSize())-1) // the row of u
+	_, err = file.WriteAt([]byte{78}, 3*int64(primary.d.File.PageSize())-1) // corrupt the row of table u
 	dbtest.Must(t, errors.Join(err, file.Close()))
 	before := s.d.TXLog.Last("app").TXID
 	cancel, ended := s.begin(&Session{Epoch: 2, Chosen: true, Valid: func() bool { return true }, Sole: func() bool { return false }})
@@ -319,7 +321,8 @@ func TestOverwrittenCopyIsNotShipped(t *testing.T) {
 	}
 }
 
-// A file with tables and no row gives way to the first copy; one with a row is left as it is.
+// A file that has tables but no rows, apart from migration records, becomes the replica. A file with rows
+// is left alone.
 func TestTablesMadeBeforeTheCopy(t *testing.T) {
 	t.Parallel()
 	for _, made := range []struct {
@@ -357,8 +360,8 @@ func TestTablesMadeBeforeTheCopy(t *testing.T) {
 	}
 }
 
-// An application that has a file open which is put aside is told, instead of going on with it
-// while the cluster knows nothing of that.
+// An application that still has a renamed file open gets an error, instead of making writes that are never
+// replicated.
 func TestFilePutAsideIsClosedToWriters(t *testing.T) {
 	t.Parallel()
 	primary, _, _, stop := followed(t)
@@ -382,8 +385,8 @@ func TestFilePutAsideIsClosedToWriters(t *testing.T) {
 	dbtest.WantRows(t, s.path, "1 2 3")
 }
 
-// A primary without a file of a database that another node began, and nobody else copied,
-// gets it from there; that node then follows with nothing in quarantine.
+// A primary that lacks a database fetches it from the only node that has it. That node then follows without
+// quarantining anything.
 func TestPrimaryGetsTheOnlyCopy(t *testing.T) {
 	t.Parallel()
 	first, second := newSite(t), newSite(t)
@@ -401,14 +404,15 @@ func TestPrimaryGetsTheOnlyCopy(t *testing.T) {
 	defer stop()
 	dbtest.SQLite(t, second.path, "INSERT INTO t VALUES(3)")
 	goal := second.reach(2)
-	line.Terms = append(line.Terms, state.Term{Epoch: 2, Node: "n2"}) // it was promoted without
+	// promoted without a start position for this database
+	line.Terms = append(line.Terms, state.Term{Epoch: 2, Node: "n2"})
 	first.follow(second, 2, line, goal)
 	dbtest.WantRows(t, first.path, "1 2 3")
 	first.keeps("")
 }
 
-// A copy that becomes unreadable while it is open, as where a file is moved over it that an application
-// has open with another WAL, is put aside and made anew.
+// A replica that becomes unreadable while it is open is renamed and seeded again. That can happen when a
+// file that an application uses with another WAL is moved over it.
 func TestCopyBecomesUnreadable(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -416,7 +420,7 @@ func TestCopyBecomesUnreadable(t *testing.T) {
 	dbtest.Run(t, "sqlite3", s.path, "PRAGMA wal_checkpoint(TRUNCATE)")
 	f, err := os.OpenFile(s.path, os.O_RDWR, 0)
 	dbtest.Must(t, err)
-	_, err = f.WriteAt([]byte{0, 1, 0, 0}, 28) // more pages than there are
+	_, err = f.WriteAt([]byte{0, 1, 0, 0}, 28) // set the header's page count beyond the end of the file
 	dbtest.Must(t, errors.Join(err, f.Close()))
 	app.Insert(4)
 	s.follow(primary, 1, began(), primary.reach(5))
@@ -426,8 +430,8 @@ func TestCopyBecomesUnreadable(t *testing.T) {
 	}
 }
 
-// Where a copy is to be no application makes a database of its own; on a primary it can, and
-// whoever has looked meanwhile is told to look again.
+// The placeholder prevents applications from creating their own database, and a connection that opened it
+// gets an error once the replica arrives. A primary removes the placeholder.
 func TestPlaceIsHeldForTheCopy(t *testing.T) {
 	t.Parallel()
 	primary, _, _, stop := followed(t)
@@ -454,8 +458,8 @@ func TestPlaceIsHeldForTheCopy(t *testing.T) {
 	dbtest.Table(t, alone.path)
 }
 
-// Where no other node can take over from a primary whose file was removed, the term ends with all
-// in the log that was committed to it, and whoever has it open is told.
+// If the primary's file is removed and no other node can take over, the term ends with all commits logged,
+// and applications that have the file open get an error.
 func TestRemovedFileIsClosed(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)

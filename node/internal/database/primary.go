@@ -19,39 +19,41 @@ import (
 	"github.com/lsnode/lsnode/walstream/stream"
 )
 
-// Session is this node's work as primary in one term, as its databases see it.
+// Session describes this node's current term as primary. All of its databases share it.
 type Session struct {
 	Epoch     walstream.Epoch
-	Chosen    bool // the primary before has handed over all that was written there
+	Chosen    bool // the previous primary handed over all of its commits
 	Publisher *stream.Publisher
-	Valid     func() bool                                // the lease holds now
-	Handed    atomic.Bool                                // a switchover puts up the fence itself
-	Register  func(ctx context.Context, db string) error // a database begins in this term
-	// Registered tells whether the cluster knows a database, or an operator has taken it out; nil: always.
+	Valid     func() bool                                // reports whether the lease is currently held
+	Handed    atomic.Bool                                // set during a switchover, which fences the databases itself
+	Register  func(ctx context.Context, db string) error // adds a new database to the cluster state
+	// Registered reports whether the cluster state lists a database, as registered or as unregistered by an
+	// operator. If it is nil, every database counts as registered.
 	Registered func(db string) bool
-	Wrote      func()      // a transaction of this term was captured
-	Sole       func() bool // no other node can be primary
-	// Newest returns an error if another node has more of a database that was registered again in this
-	// term, with which this node can't go on then; nil: none has.
+	Wrote      func()      // called for each captured transaction that was written in this term
+	Sole       func() bool // reports whether no other node can become primary
+	// Newest, if not nil, returns an error if a database was re-registered in this term and another node has a
+	// newer position, in which case this node must not continue it.
 	Newest func(ctx context.Context, db string) error
-	// HandOver makes another node primary. It returns nil once this term has ended, or why
-	// no other node can take over.
+	// HandOver switches over to another node. It returns nil once this term has ended, or an error if no node
+	// can take over.
 	HandOver       func(ctx context.Context) error
-	HandOverWithin time.Duration // how long that is tried where it has to be; 0: a while
-	// Compare returns an error while this node may not adopt its file of a new database, because other hosts have, or
-	// may have, another file; nil: there is no comparison.
+	HandOverWithin time.Duration // how long to retry a required switchover; 0 means the default
+	// Compare, if not nil, returns an error while this node may not adopt its file for a new database because
+	// other hosts have, or may have, a different file.
 	Compare func(ctx context.Context, d *Database) error
-	// Fetch gets a database of which this node has no row from one that has some. An error
-	// wraps [ErrNobodyHas], or says why that has to be waited for.
+	// Fetch copies a database from another node when this node has no rows for it. The error wraps
+	// [ErrNoSource] if no node has any; other errors explain why the caller must wait.
 	Fetch    func(ctx context.Context, d *Database) error
-	Archiver *fanout.Archiver // nil: there is no archive
+	Archiver *fanout.Archiver // nil if there is no archive
 }
 
-// mayWrite tells whether applications may write on this node at this moment.
+// mayWrite reports whether applications may currently write on this node.
 func (t *Session) mayWrite() bool { return !t.Handed.Load() && t.Valid() }
 
-// goesOn returns true if the term turns out not to be over: a renewal may arrive just after
-// the lease's end was seen, and a switchover may fail. It returns false once ctx ends.
+// awaitWritable blocks until applications may write again and returns true, or returns false when ctx is
+// done. A term that seemed over can continue: a renewal may arrive just after the lease expired, or a
+// switchover may fail.
 func (t *Session) goesOn(ctx context.Context) bool {
 	for !t.mayWrite() {
 		if !backoff.Sleep(ctx, termLook) {
@@ -61,24 +63,24 @@ func (t *Session) goesOn(ctx context.Context) bool {
 	return ctx.Err() == nil
 }
 
-// termLook is how often it is looked whether a term that seemed over goes on.
+// termPollInterval is how often awaitWritable checks the lease.
 const termLook = 20 * time.Millisecond
 
-// Primary is one database's part in a term as primary. One goroutine runs it.
+// Primary captures and ships one database for one term. [Primary.Run] does this work in a single goroutine.
 type Primary struct {
 	Database *Database
 	Session  *Session
-	archive  fanout.Database // nil: there is no archive, or nothing is to be archived yet
-	open     bool            // what is captured now was written in this term
-	over     bool            // what is captured now came after its end
+	archive  fanout.Database // unset if there is no archive, or until capture has started
+	open     bool            // transactions captured now were written in this term
+	over     bool            // the term has ended, and its last commits are being captured
 }
 
-// NewPrimary returns a database's part in a term of this node as primary.
+// NewPrimary returns a Primary that replicates d during the given term.
 func NewPrimary(d *Database, term *Session) *Primary { return &Primary{Database: d, Session: term} }
 
-// Run captures and ships until ctx ends, and then returns nil with nothing of
-// capture left; the fence is the caller's. An error means that this node can't
-// be primary any longer. What may pass by itself is tried again.
+// Run captures and ships transactions until ctx is done, then stops capture and returns nil. The caller is
+// responsible for fencing. Transient errors are retried; a returned error means that this node can no
+// longer be primary.
 func (r *Primary) Run(ctx context.Context) error {
 	wait, last := backoff.First, ""
 	for ctx.Err() == nil {
@@ -98,10 +100,10 @@ func (r *Primary) Run(ctx context.Context) error {
 		why := err.Error()
 		if r.unmade(err) {
 			err = fmt.Errorf("%w: %w", dbfile.ErrNotCreated, err)
-			why = "unmade" // whether it has an empty file by now is no news
+			why = "unmade" // do not log again when a missing file becomes an empty one
 		}
 		r.Database.Progress.SetState(api.StateRefused, err)
-		if why != last { // the status says it for as long as it lasts
+		if why != last { // log each reason once; the status keeps showing it
 			r.tellRefused(err)
 			last = why
 		}
@@ -110,8 +112,8 @@ func (r *Primary) Run(ctx context.Context) error {
 	return nil
 }
 
-// handing tells whether the mark that capture has seen is a switchover's, which may have failed
-// since: then it is gone.
+// fencedBySwitchover reports whether the fence mark that stopped capture was set by a switchover. If the
+// mark has since disappeared, it belonged to a switchover that failed.
 func (r *Primary) handing() bool {
 	if r.Session.Handed.Load() {
 		return true
@@ -120,8 +122,8 @@ func (r *Primary) handing() bool {
 	return err == nil && !marked
 }
 
-// tellRefused says why the database is not replicated now. That an application has not made it
-// yet is nothing to worry about.
+// logRefused logs why the database is not being replicated. Expected conditions, such as a database that
+// the application has not created yet, are logged at info level.
 func (r *Primary) tellRefused(err error) {
 	d := r.Database
 	if r.unmade(err) {
@@ -133,7 +135,7 @@ func (r *Primary) tellRefused(err error) {
 		d.Logger.Info("the database is not replicated yet", "database", d.Name, "path", d.Path, "reason", err)
 		return
 	}
-	// one line for all of them, which a log can hold back
+	// Omit the database name, so that the logger can suppress repeats of this message.
 	if errors.Is(err, sqlitedb.ErrTooMany) || errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) {
 		d.Logger.Error("some databases are not replicated until that is put right", "error", sqlitedb.ErrTooMany)
 		return
@@ -142,18 +144,17 @@ func (r *Primary) tellRefused(err error) {
 		"path", d.Path, "error", err)
 }
 
-// unmade tells whether an error says that no application has made the database yet.
+// notCreated reports whether err means that no application has created the database yet.
 func (r *Primary) unmade(err error) bool {
 	return (errors.Is(err, dbfile.ErrAbsent) || sqlitedb.Refused(err) == sqlitedb.Empty) &&
 		r.Database.TXLog.Last(r.Database.Name).IsZero()
 }
 
-// once opens the database for writing and captures until its file has to be
-// opened anew, or this node is to be primary no longer.
+// runOnce unfences the database and captures it until the file must be reopened or the term ends.
 func (r *Primary) once(ctx context.Context) (err error) {
 	var c *capture.Capture
 	turn := r.Database.OpenLimiter.AcquireBriefly(ctx)
-	sqlitedb.Apart(func() { c, err = r.begin(ctx) }) // the rest mostly waits
+	sqlitedb.Apart(func() { c, err = r.begin(ctx) }) // only startup does heavy work; capture mostly waits
 	turn()
 	if err == nil {
 		err = r.keep(ctx, c)
@@ -167,8 +168,8 @@ func (r *Primary) once(ctx context.Context) (err error) {
 	return errors.Join(err, r.Database.Close(ctx))
 }
 
-// keep captures. Capture holds the WAL over what passes by itself (a full
-// disk), so that nothing is missed meanwhile.
+// runCapture runs c until ctx is done or an unrecoverable error occurs. After a transient error, such as a
+// full disk, it retries with the same capture, whose read lock on the WAL ensures that no commit is missed.
 func (r *Primary) keep(ctx context.Context, c *capture.Capture) (err error) {
 	r.Database.dropFetched()
 	r.Database.SetCapture(c)
@@ -191,9 +192,10 @@ func (r *Primary) keep(ctx context.Context, c *capture.Capture) (err error) {
 			if err = r.leave(ctx, c, err); err != nil {
 				return err
 			}
-			continue // over pages that are damaged
+			continue // resume, skipping the damaged pages
 		}
-		if errors.Is(err, dbfile.ErrDeposed) && r.Session.goesOn(ctx) { // nothing is missed: it holds the WAL
+		// no commit was missed: capture still holds its read lock
+		if errors.Is(err, dbfile.ErrDeposed) && r.Session.goesOn(ctx) {
 			r.Database.Logger.Info("the lease was renewed at the last moment: capture goes on", "database", r.Database.Name)
 			continue
 		}
@@ -210,9 +212,9 @@ func (r *Primary) keep(ctx context.Context, c *capture.Capture) (err error) {
 	}
 }
 
-// closeWithTail closes the database at the end of the term with all that was committed in the log: the
-// next candidate asks for that, and a file's last commits would be on this node alone. The log takes them
-// unless a later epoch was promised. What fails is left to who closes every database after this.
+// drainAndFence logs the last commits at the end of a term and fences the database. Without that, those
+// commits would exist only in this node's file, invisible to the next candidate. They are not logged if a
+// later epoch was already promised. Failures are left to the caller's later fencing of all databases.
 func (r *Primary) closeWithTail(c *capture.Capture) {
 	if r.Session.Handed.Load() || r.Session.Sole() {
 		return
@@ -230,19 +232,18 @@ func (r *Primary) closeWithTail(c *capture.Capture) {
 	}
 }
 
-// tailWait bounds how long that waits for a write transaction.
+// tailWait limits how long drainAndFence waits for a write transaction.
 const tailWait = 100 * time.Millisecond
 
-// final tells whether a capture can't go on by being run again.
+// unrecoverable reports whether rerunning the same capture cannot fix err.
 func final(err error) bool {
 	return slices.ContainsFunc([]error{
 		capture.ErrFenced, capture.ErrReplaced, capture.ErrPageSize, capture.ErrRewritten, capture.ErrDiscontinuous,
 	}, func(end error) bool { return errors.Is(err, end) })
 }
 
-// begin makes the database ready to be captured: adopted if it is new, its
-// epoch record logged and shipped, its fence lifted, and what the application
-// wrote while nobody captured shipped on top.
+// begin prepares the database for capture. It adopts the database if it is new, logs and ships the epoch
+// record, lifts the fence, and ships whatever the application wrote while capture was not running.
 func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 	d := r.Database
 	if err := r.openFirst(ctx); err != nil {
@@ -257,13 +258,13 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 		}
 	} else if err := r.newest(ctx); err != nil {
 		return nil, err
-	} else if r.Session.Registered != nil && !r.Session.Registered(d.Name) { // it was adopted by a process that died then
+	} else if r.Session.Registered != nil && !r.Session.Registered(d.Name) { // an earlier process adopted it but died before registering it
 		if err := r.Session.Register(ctx, d.Name); err != nil {
 			return nil, fmt.Errorf("register %s: %w", d.Name, err)
 		}
 	}
 	record := d.Replica.Record()
-	written := record.Open || !record.Mine // what applications have written on top is captured
+	written := record.Open || !record.Mine // applications may have committed beyond the log; capture will ship that
 	last, _ := d.TXLog.LastHeader(d.Name)
 	var err error
 	if last.Post.Epoch < r.Session.Epoch {
@@ -272,7 +273,7 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 		}
 	}
 	if !written {
-		if !r.Session.Chosen && !r.Session.Sole() { // else nothing of what the primary before wrote is lost
+		if !r.Session.Chosen && !r.Session.Sole() { // otherwise none of the previous primary's commits was lost
 			if last, err = d.RenewSchema(ctx, r.Session.Epoch, last, r.ship); err != nil {
 				return nil, err
 			}
@@ -289,7 +290,7 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 		last.Place = place
 	}
 	c, err := d.Resume(ctx, dbfile.CaptureOptions{Epoch: r.Session.Epoch, Sink: r, Sole: r.Session.Sole()}, last)
-	if err == nil && written { // whatever the file was before, it is the database now
+	if err == nil && written { // the file is now the database, whatever its origin
 		if err = d.Replica.ExpectWriters(); err != nil {
 			return nil, errors.Join(err, c.Close())
 		}
@@ -307,8 +308,8 @@ func (r *Primary) newest(ctx context.Context) error {
 	return r.Session.Newest(ctx, r.Database.Name)
 }
 
-// openFirst opens the database. Where this node has no row of it, and never had, another node
-// may.
+// openOrFetch opens the database. If this node has neither a log nor any rows for it, it first tries to
+// fetch it from another node.
 func (r *Primary) openFirst(ctx context.Context) error {
 	d := r.Database
 	if r.Session.Compare != nil && d.TXLog.Last(d.Name).IsZero() {
@@ -322,7 +323,8 @@ func (r *Primary) openFirst(ctx context.Context) error {
 		}
 	}
 	err := d.Open(ctx, true)
-	nothing := errors.Is(err, dbfile.ErrAbsent) || sqlitedb.Refused(err) == sqlitedb.Empty // which a reader makes
+	// a reader that opens a missing database creates an empty file
+	nothing := errors.Is(err, dbfile.ErrAbsent) || sqlitedb.Refused(err) == sqlitedb.Empty
 	if !d.TXLog.Last(d.Name).IsZero() || err != nil && !nothing {
 		return err
 	}
@@ -340,7 +342,7 @@ func (r *Primary) openFirst(ctx context.Context) error {
 	if r := d.Replica.Record(); !r.Mine || r.Open || !r.Position.IsZero() {
 		return nil
 	}
-	// It was to become a copy of what nobody has now: an application can go on with it.
+	// The file was fenced to become a replica, but no node has the database. Unfence it for the application.
 	if err := d.Replica.Fence(ctx); err != nil {
 		return err
 	}
@@ -348,8 +350,9 @@ func (r *Primary) openFirst(ctx context.Context) error {
 	return err
 }
 
-// findCopy gets a database of which this node has the log alone from one that has come back with a copy.
-// Until then no application can make another one in its place, which would be the cluster's.
+// findReplica fetches a database for which this node has only the log, from a node that has come back with
+// a replica. Meanwhile a placeholder prevents applications from creating a new file, which would replace
+// the cluster's database.
 func (r *Primary) findCopy(ctx context.Context) error {
 	d := r.Database
 	if d.Missing() {
@@ -364,9 +367,9 @@ func (r *Primary) findCopy(ctx context.Context) error {
 	return nil
 }
 
-// openEpoch logs and ships the record that begins the epoch for a database. It
-// has a place in the WAL: where a copy stands that holds the log and nothing
-// else, or the one logged last, behind which the application may have gone on.
+// openEpoch logs and ships the record that starts the epoch for this database. The record's WAL location is
+// where capture will resume: the current end of the WAL for a clean replica, or the last logged location if
+// applications may have written beyond it.
 func (r *Primary) openEpoch(ctx context.Context, last walstream.Header, written bool) (walstream.Header, error) {
 	h := last
 	h.Kind, h.Time, h.Pre, h.Post.Epoch = walstream.KindEpoch, r.Database.Now(), last.Post, r.Session.Epoch
@@ -395,7 +398,8 @@ func (r *Primary) Ship(_ context.Context, txn *walstream.Txn) error {
 	return nil
 }
 
-// ship logs before it publishes: what a follower has, a pull can find here.
+// ship logs a transaction and then publishes it. That order ensures that anything a follower has received
+// can also be pulled from this node.
 func (r *Primary) ship(txn *walstream.Txn) error {
 	if r.over {
 		release, err := r.Database.Gate.Enter(r.Session.Epoch)
@@ -411,7 +415,9 @@ func (r *Primary) ship(txn *walstream.Txn) error {
 			return err
 		}
 		r.archive.Touch(int64(len(record)))
-		if !r.over { // the next primary may go on without it, and no reader's copy goes back
+		// Do not publish after the term: the next primary may lack this commit, and replicas must not move
+		// backwards.
+		if !r.over {
 			r.published(r.Session.Publisher.Publish(&txn.Header, record))
 		}
 		return nil
@@ -430,8 +436,7 @@ func (r *Primary) ship(txn *walstream.Txn) error {
 	return nil
 }
 
-// published notes a message that could not be sent: followers will find the gap
-// and pull, so it stops nothing.
+// logPublishError logs a failure to publish. It is not fatal, because followers detect the gap and pull.
 func (r *Primary) published(err error) {
 	if err != nil {
 		r.Database.Logger.Debug("live message was not sent: followers will pull it", "database", r.Database.Name,

@@ -14,10 +14,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// pull gets everything that the primary has and this node lacks, until its
-// current end. What the primary can't give, because it is out of reach or its
-// log begins later, another node may have. A node that is too far behind for any
-// log, or not on its line, is repaired.
+// pull fetches all transactions up to the current end of the primary's log. If the primary is unreachable
+// or has truncated its log, pull tries the other nodes. If no log reaches back far enough, or the replica
+// has diverged, it requests a repair.
 func (f *Follower) pull(ctx context.Context, query pull.Since) error {
 	after := f.Database.TXLog.Last(f.Database.Name)
 	err := f.pullFrom(ctx, f.Upstream.Primary, query)
@@ -33,7 +32,8 @@ func (f *Follower) pull(ctx context.Context, query pull.Since) error {
 	return err
 }
 
-// now returns the line as it is, which says what a repair has to keep.
+// timeline returns the current timeline, or the one from the start of the term if a newer term has begun.
+// It determines what a repair must quarantine.
 func (t *Upstream) now() state.Line {
 	if t.Now != nil {
 		if line := t.Now(); line.Newest() == uint64(t.Epoch) {
@@ -43,14 +43,13 @@ func (t *Upstream) now() state.Line {
 	return t.Line
 }
 
-// unfit tells whether transactions came that this copy can't apply.
+// unappliable reports whether err means that received transactions do not fit this replica.
 func unfit(err error) bool {
 	return errors.Is(err, apply.ErrChecksum) || errors.Is(err, apply.ErrPageSize)
 }
 
-// pullAround asks the other nodes for what the primary could not give, and then
-// the primary for the rest. It returns why the primary could not, if that is
-// still so.
+// pullFromPeers pulls from the other nodes and, if that made progress, pulls the remainder from the
+// primary. Otherwise it returns reason, the primary's original error.
 func (f *Follower) pullAround(ctx context.Context, query pull.Since, reason error) error {
 	before := f.Database.TXLog.Last(f.Database.Name)
 	query.Follow = false
@@ -77,39 +76,41 @@ func (f *Follower) pullFrom(ctx context.Context, node string, query pull.Since) 
 	return f.Database.pullBy(ctx, f.Upstream.Epoch, f.Upstream.Line, f.Upstream.client(node), query)
 }
 
-// client returns the client by which all databases pull from a node.
+// client returns the pull client for a node, which all databases share.
 func (t *Upstream) client(node string) *pull.Client {
 	c, _ := t.clients.LoadOrStore(node, pull.NewClient(pull.ClientConfig{Dial: t.Dial(node)}))
 	return c.(*pull.Client)
 }
 
-// errQuiet says that no more large transactions seem to come.
+// errQuiet indicates that no further large transaction arrived within followLinger.
 var errQuiet = errors.New("nothing more to pull")
 
-// lingering is how long a pull that follows waits for the next large transaction:
-// during a load each would need a connection and a handshake of its own.
+// followLinger is how long a pull in follow mode waits for the next large transaction. Without it, each
+// transaction of a bulk load would need its own connection and handshake.
 const lingering = 20 * time.Millisecond
 
-// PullFrom logs and applies what a node's log has beyond ours, as far as it is on
-// the line: a node that has not settled yet may have more. With query.Follow it goes
-// on while large transactions come; small ones come live.
+// PullFrom logs and applies the transactions that another node has beyond the local log. It fails at the
+// first one that is not on the timeline, which a node that has not settled yet may send. With query.Follow
+// it continues for as long as large transactions keep arriving; small ones come through the live stream.
 func (d *Database) PullFrom(ctx context.Context, authority walstream.Epoch, line state.Line, dial pull.Dialer,
 	query pull.Since) error {
 	return d.pullBy(ctx, authority, line, pull.NewClient(pull.ClientConfig{Dial: dial}), query)
 }
 
-// pullBy is [Database.PullFrom] with a client that others use as well.
+// pullBy is [Database.PullFrom] with a shared client.
 func (d *Database) pullBy(ctx context.Context, authority walstream.Epoch, line state.Line, client *pull.Client,
 	query pull.Since) error {
 	ctx, cancel := d.Gate.WithEpoch(ctx, authority)
 	defer cancel()
 	asking, leave := context.WithCancelCause(ctx)
 	defer leave(nil)
-	quiet := time.AfterFunc(time.Hour, func() { leave(errQuiet) }) // runs only while nothing comes
+	// the timer runs only while waiting for the next transaction
+	quiet := time.AfterFunc(time.Hour, func() { leave(errQuiet) })
 	defer quiet.Stop()
 	kept := new(pull.RecordBuffer)
 	for pulled, err := range client.Since(asking, query) {
-		if errors.Is(err, errQuiet) || !quiet.Stop() { // what may just have come is announced as well
+		// dropping a transaction that just arrived is safe: it is also announced
+		if errors.Is(err, errQuiet) || !quiet.Stop() {
 			return nil
 		}
 		if err == nil && !onLine(line, d.Name, pulled.Txn.Post) {
@@ -131,8 +132,8 @@ func (d *Database) pullBy(ctx context.Context, authority walstream.Epoch, line s
 	return nil
 }
 
-// onLine tells whether a transaction's end is on the line. A large one's checksum
-// is known only once its pages were walked over, and compared then.
+// onTimeline reports whether a transaction's end position is on the timeline. A large transaction's
+// checksum is not known until its pages have been read, and is verified then.
 func onLine(line state.Line, name string, p walstream.Position) bool {
 	if end, ok := line.BranchPoint(name, p.Epoch); ok && p.Checksum == 0 && end.TXID == p.TXID {
 		p = end
@@ -140,9 +141,9 @@ func onLine(line state.Line, name string, p walstream.Position) bool {
 	return line.OnLine(name, p)
 }
 
-// receivePulled logs and applies a pulled transaction. The records of a large one can be
-// walked over once: they go to the log, and into the copy from memory, or from the log if
-// they are too many for that.
+// receivePulled logs and applies a pulled transaction. The records of a large transaction can be read only
+// once, so they are streamed to the log and then applied from memory, or read back from the log if they did
+// not fit in the buffer.
 func (d *Database) receivePulled(ctx context.Context, authority walstream.Epoch, pulled *pull.Pulled,
 	kept *pull.RecordBuffer) error {
 	txn, before := pulled.Txn, d.TXLog.Last(d.Name)

@@ -17,21 +17,21 @@ import (
 	"github.com/lsnode/lsnode/walstream/pagesum"
 )
 
-// imageOf is a database as it is now.
+// imageOf returns the current content of a database.
 func imageOf(t *testing.T, path string) dbfile.Content {
 	t.Helper()
 	pages, sums := dbtest.Content(t, path)
 	return dbfile.Content{Pages: pages, Sums: sums}
 }
 
-// back puts a site's database back.
+// rollBack rolls the node's database back to the given content.
 func (s *site) back(to dbfile.Content) (int, error) {
 	s.t.Helper()
 	return s.d.RollBack(s.t.Context(), to, func(walstream.Position) error { return nil }, func() bool { return true })
 }
 
-// An earlier content comes back as one commit: larger or smaller than what there
-// is, under readers, and followers get it as any other.
+// A rollback is a single commit, whether the database grows or shrinks. It does not disturb readers, and
+// replicates like any other commit.
 func TestPutBack(t *testing.T) {
 	t.Parallel()
 	primary, follower := newSite(t), newSite(t)
@@ -52,7 +52,7 @@ func TestPutBack(t *testing.T) {
 		tables, u string
 	}{{large, "1 2 3", "2", "300"}, {small, "1 2", "1", ""}, {large, "1 2 3", "2", "300"}} {
 		primary.reach(3)
-		before, err := primary.d.Flush(t.Context()) // all that was committed, however far its capture is
+		before, err := primary.d.Flush(t.Context()) // wait until every commit is captured
 		dbtest.Must(t, err)
 		written, err := primary.back(step.to)
 		dbtest.Must(t, err)
@@ -60,7 +60,7 @@ func TestPutBack(t *testing.T) {
 		if after.TXID != before.TXID+1 || written == 0 {
 			t.Errorf("%d pages took it from %s to %s", written, before, after)
 		}
-		// The connection that was there before sees it, with the other schema.
+		// An existing connection sees the restored rows and schema.
 		dbtest.WantSaid(t, app.Run("SELECT group_concat(a,' ') FROM t;"), step.rows)
 		dbtest.WantSaid(t, app.Run("SELECT count(*) FROM sqlite_schema;"), step.tables)
 		if step.u != "" {
@@ -78,8 +78,7 @@ func TestPutBack(t *testing.T) {
 	dbtest.WantRows(t, primary.path, "1 2 3 9")
 }
 
-// A connection that has been idle since before does not take a schema that is
-// made afterwards for the one that it knows.
+// A connection that was idle during a rollback must not mistake a later schema for the one it has cached.
 func TestPutBackForgetsNoSchema(t *testing.T) {
 	t.Parallel()
 	primary := newSite(t)
@@ -98,8 +97,8 @@ func TestPutBackForgetsNoSchema(t *testing.T) {
 	dbtest.WantRows(t, primary.path, "1")
 }
 
-// A transaction that is open is waited for and counts as before it; what fails on
-// the way leaves everything as it was, and writers go on.
+// A rollback waits for an open transaction and is ordered after it. A failed rollback changes nothing, and
+// writers can continue.
 func TestPutBackWaitsAndFails(t *testing.T) {
 	t.Parallel()
 	primary := newSite(t)
@@ -160,7 +159,7 @@ func TestPutBackWaitsAndFails(t *testing.T) {
 	dbtest.WantSaid(t, app.Run("SELECT count(*) FROM u;"), "300")
 }
 
-// afterBusy is closed once somebody waits for the write lock.
+// afterBusy returns a channel that is closed once a process is waiting for the write lock.
 func afterBusy(s *site) <-chan struct{} {
 	waits := make(chan struct{})
 	go func() {
@@ -171,7 +170,7 @@ func afterBusy(s *site) <-chan struct{} {
 			if errors.Join(err, err2) != nil {
 				return false
 			}
-			inode := fmt.Sprintf(":%d ", shm.Sys().(*syscall.Stat_t).Ino) // locks of others are there too
+			inode := fmt.Sprintf(":%d ", shm.Sys().(*syscall.Stat_t).Ino) // /proc/locks also lists locks on other files
 			for line := range strings.Lines(string(out)) {
 				if strings.Contains(line, "-> OFDLCK") && strings.Contains(line, inode) {
 					return true
@@ -183,7 +182,7 @@ func afterBusy(s *site) <-chan struct{} {
 	return waits
 }
 
-// Who closes the file waits for whoever writes beside capture: nobody uses what is closed.
+// Close waits for a rollback in progress, so that the rollback never uses closed files.
 func TestClosedBesidePutBack(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)

@@ -10,7 +10,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// forget takes away what a node knows of its copy.
+// wipeDataDir deletes the node's log and state, but not its database file.
 func (s *site) forget() {
 	s.t.Helper()
 	s.close()
@@ -19,15 +19,15 @@ func (s *site) forget() {
 	s.open()
 }
 
-// A host that comes back without its data dir has its own old copy brought up. A copy of another
-// cluster stays as it is.
+// A host that has lost its data directory reuses its old replica and catches up. A replica of another
+// cluster is left unchanged.
 func TestOldCopyIsRecognised(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
 	defer stop()
 	before, err := os.Stat(s.path)
 	dbtest.Must(t, err)
-	for _, row := range []int{4, 5} { // and so a second time
+	for _, row := range []int{4, 5} { // recognition must also work a second time
 		s.forget()
 		app.Insert(row)
 		s.follow(primary, 1, began(), primary.reach(walstream.TXID(row+1)))

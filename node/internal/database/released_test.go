@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// Earlier versions wrote into a file of its own that a database's file could differ from its log. The first look
-// takes that over, whatever the record says.
+// Earlier versions wrote a "doubt" file when a database could differ from its log. Open migrates it,
+// overriding the state record.
 func TestDoubtOfEarlierVersions(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{"reigned\n": "open", "repairing\n": "of no use", "something else\n": ""} {

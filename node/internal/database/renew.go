@@ -10,17 +10,17 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// request is one for a copy to be repaired whatever it seems to be.
+// repairRequest asks for a replica to be repaired even if it appears healthy.
 type request struct {
-	found *dbfile.Report // what is damaged; nil: all pages are compared
+	found *dbfile.Report // the damaged pages; nil to compare all pages
 	done  chan struct{}
 }
 
-// Renew asks for the copy to be compared with the primary's, or fetched whole if
-// it can't be opened. The channel is closed once it is current again.
+// RequestRepair requests that the replica be compared with the primary page by page, or fetched in full if
+// it cannot be opened. The returned channel is closed once the replica has caught up again.
 func (f *Follower) Renew() <-chan struct{} { return f.Distrust(nil) }
 
-// Distrust is [Follower.Renew] of pages that an examination has found damaged.
+// RequestPageRepair is like [Follower.RequestRepair], for the pages that verification found damaged.
 func (f *Follower) Distrust(found *dbfile.Report) <-chan struct{} {
 	done := make(chan struct{})
 	f.renewal.Lock()
@@ -30,11 +30,12 @@ func (f *Follower) Distrust(found *dbfile.Report) <-chan struct{} {
 	return done
 }
 
-// errAnew says that somebody wants the copy anew.
+// errRepairRequested interrupts streaming so that a requested repair can start.
 var errAnew = errors.New("the copy is repaired, as was asked for")
 
-// makeWay takes the error with which a copy that is wanted anew was opened. One that
-// nobody can open is put aside, and then there is none.
+// replaceUnopenable handles the error from settling a replica before a requested repair. If the file is
+// foreign or cannot be opened, it renames the file and returns [dbfile.ErrAbsent]. Otherwise it returns
+// err.
 func (d *Database) makeWay(ctx context.Context, err error) error {
 	if sqlitedb.Refused(err) == "" && !errors.Is(err, dbfile.ErrForeign) {
 		return err
@@ -46,8 +47,8 @@ func (d *Database) makeWay(ctx context.Context, err error) error {
 	return fmt.Errorf("open %s: %w", d.Path, dbfile.ErrAbsent)
 }
 
-// renewed tells those who wait that the copy is current, unless it has been asked
-// for again.
+// finishRepairs notifies the waiters of the repairs in progress that the replica has caught up. Requests
+// that arrived later stay pending.
 func (f *Follower) renewed() {
 	f.renewal.Lock()
 	defer f.renewal.Unlock()
@@ -57,7 +58,8 @@ func (f *Follower) renewed() {
 	f.renewing = nil
 }
 
-// takeRenewals tells whether the copy is wanted anew, and what is damaged, if only that is.
+// startRepairs marks the pending requests as in progress and reports whether there were any. found lists
+// the damaged pages if there was exactly one request and it named them.
 func (f *Follower) takeRenewals() (found *dbfile.Report, wanted bool) {
 	select {
 	case <-f.anew:

@@ -25,14 +25,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// errOffLine says that another node, or the archive, stands where the cluster's history does not.
+// errOffTimeline indicates that the source, a node or the archive, is at a position outside the cluster's
+// timeline.
 var errOffLine = errors.New("the other side is not on the cluster's line")
 
-// errBehind says that another node, or the archive, has less than this one's log.
+// errBehind indicates that the source, a node or the archive, is behind this node's log.
 var errBehind = errors.New("the other side is behind")
 
-// seed makes the first copy: from the archive if there is one, so that no node
-// reads its database for it, else from the best live node that has one.
+// seed creates the initial replica. It prefers the archive, which spares other nodes from reading their
+// database, and falls back to the live nodes, best first.
 func (f *Follower) seed(ctx context.Context) error {
 	var errs []error
 	if f.Upstream.Archive != nil {
@@ -41,7 +42,7 @@ func (f *Follower) seed(ctx context.Context) error {
 			return err
 		}
 		level := slog.LevelWarn
-		if errors.Is(err, restore.ErrNoDatabase) { // it is new
+		if errors.Is(err, restore.ErrNoDatabase) { // expected for a new database
 			level = slog.LevelInfo
 		}
 		f.Database.Logger.Log(ctx, level, "the archive can't seed this copy: another node will", "database", f.Database.Name,
@@ -53,15 +54,15 @@ func (f *Follower) seed(ctx context.Context) error {
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
-		if !slices.ContainsFunc(errs, func(e error) bool { return e.Error() == err.Error() }) { // all may say the same
+		if !slices.ContainsFunc(errs, func(e error) bool { return e.Error() == err.Error() }) { // skip duplicate errors
 			errs = append(errs, err)
 		}
 	}
 	return fmt.Errorf("seed %s: %w", f.Database.Name, errors.Join(errs...))
 }
 
-// seedFromArchive makes the copy that of the archive's newest point. What came
-// after it the logs have.
+// seedFromArchive restores the archive's newest point as the replica. Later transactions are then pulled
+// from the nodes' logs.
 func (f *Follower) seedFromArchive(ctx context.Context) error {
 	done, err := f.Database.FetchLimiter.Acquire(ctx)
 	if err != nil {
@@ -80,12 +81,12 @@ func (f *Follower) seedFromArchive(ctx context.Context) error {
 	return f.Database.MakePast(ctx, f.Upstream.Epoch, p)
 }
 
-// fit tells whether a copy may be brought to a position from elsewhere.
+// checkSource returns an error unless the replica may be reset to position at, which a source has offered.
 func (d *Database) fit(line state.Line, at walstream.Position) error {
 	if !line.OnLine(d.Name, at) {
 		return fmt.Errorf("%w: it stands at %s", errOffLine, at)
 	}
-	// What this node has acknowledged must not go from its log.
+	// The reset must not drop commits that this node has acknowledged.
 	own := d.LastOnTimeline(line)
 	if at.Compare(own) < 0 {
 		return fmt.Errorf("%w: it stands at %s, this node's log at %s", errBehind, at, own)
@@ -94,8 +95,8 @@ func (d *Database) fit(line state.Line, at walstream.Position) error {
 	return nil
 }
 
-// RestoreCopy makes the copy equal to another node's: by the pages that differ
-// where there is a file, else by all of them. What it had alone is kept in quarantine.
+// RestoreReplica makes the replica equal to another node's. It fetches only the differing pages if a file
+// exists, and all pages otherwise. Data that only this node had is quarantined first.
 func (d *Database) RestoreCopy(ctx context.Context, authority walstream.Epoch, dial pull.Dialer,
 	line state.Line) error {
 	_, err := d.Settle(ctx, line)
@@ -108,16 +109,17 @@ func (d *Database) RestoreCopy(ctx context.Context, authority walstream.Epoch, d
 	return d.repair(ctx, authority, dial, line, nil)
 }
 
-// repair gets the pages that differ from another node's, at that node's
-// position, and applies them as one transaction: readers stay on. The log begins
-// anew there. It rereads the file first, so that the table says what is in it, unless an
-// examination has just done so and named all that is wrong. What it found is
-// fetched in any case: that may be something that a page's checksum does not cover.
+// repair fetches the pages that differ from another node's replica and applies them as one transaction, so
+// that readers are not interrupted. The log then restarts at that node's position.
+//
+// It first rescans the file to bring the checksum table up to date, unless found, the result of a recent
+// verification, lists all the damage. The pages in found are always fetched, because page checksums do not
+// cover every fault.
 func (d *Database) repair(ctx context.Context, authority walstream.Epoch, dial pull.Dialer, line state.Line,
 	found *dbfile.Report) error {
-	damaged := 0 // that this node has told of as primary
+	damaged := 0 // damaged pages that this node reported while it was primary
 	if found == nil {
-		found = &dbfile.Report{Unlisted: 1} // nothing is known by its page
+		found = &dbfile.Report{Unlisted: 1} // no pages are listed, which forces a rescan
 		damaged = d.Progress.Status(d.Name, d.Path, time.Now()).DamagedPages
 	}
 	done, err := d.FetchLimiter.Acquire(ctx)
@@ -173,7 +175,8 @@ func (d *Database) repair(ctx context.Context, authority walstream.Epoch, dial p
 	return spool.Remove()
 }
 
-// makeCopy seeds a copy that does not exist, built aside and renamed into place.
+// createReplica seeds a replica that does not exist yet. The file is built under a temporary name and
+// renamed into place.
 func (d *Database) makeCopy(ctx context.Context, authority walstream.Epoch, dial pull.Dialer, line state.Line) error {
 	done, err := d.FetchLimiter.Acquire(ctx)
 	if err != nil {
@@ -191,8 +194,8 @@ func (d *Database) makeCopy(ctx context.Context, authority walstream.Epoch, dial
 	return spool.Remove()
 }
 
-// replaceCopy makes a copy anew whose page size has changed: those who have the
-// old file open are told to open the path again.
+// replaceReplica recreates a replica whose page size has changed. Connections to the old file get an error
+// and must reopen the path.
 func (d *Database) replaceCopy(ctx context.Context, authority walstream.Epoch, txn *walstream.Txn,
 	spool *pull.Spool) error {
 	if err := errors.Join(d.Replica.Forget(ctx), d.Replica.Retire()); err != nil {
@@ -225,8 +228,8 @@ func (d *Database) createFrom(ctx context.Context, authority walstream.Epoch, tx
 	return d.Fence(ctx)
 }
 
-// buildCopy makes the file, with its table of page checksums and its recorded
-// position. The spool, which has all pages, is closed: its file may be the copy now.
+// buildReplica creates the file, its checksum table and its state record from a spool that has every page.
+// It closes the spool, whose file may have become the replica.
 func (d *Database) buildCopy(ctx context.Context, txn *walstream.Txn, spool *pull.Spool) (err error) {
 	if err := d.clearCopy(); err != nil {
 		return err
@@ -249,8 +252,8 @@ func (d *Database) buildCopy(ctx context.Context, txn *walstream.Txn, spool *pul
 	return errors.Join(err, spool.Close())
 }
 
-// fetch gets the pages that differ into a spool on disk. It goes on where an
-// earlier attempt was cut off. The caller closes the spool.
+// fetch downloads the differing pages into a spool on disk, resuming an interrupted attempt if there was
+// one. The caller closes the spool.
 func (d *Database) fetch(ctx context.Context, dial pull.Dialer, line state.Line, have pull.Sums,
 	pageSize uint32) (*walstream.Txn, *pull.Spool, error) {
 	spool, err := pull.OpenSpool(d.spoolPath(), d.Name)
@@ -270,11 +273,10 @@ func (d *Database) fetch(ctx context.Context, dial pull.Dialer, line state.Line,
 	return txn, spool, nil
 }
 
-// spoolPath is where what other nodes send is kept until the copy has it.
+// spoolPath returns the path at which pages from other nodes are stored until they are applied.
 func (d *Database) spoolPath() string { return filepath.Join(d.Dir, "spool") }
 
-// dropFetched removes what was fetched for a copy that is in order by now, and that a
-// crash has left.
+// removeSpools removes downloads that a crash left behind and that the replica no longer needs.
 func (d *Database) dropFetched() {
 	for _, path := range []string{d.spoolPath(), d.archivedPath()} {
 		if err := os.RemoveAll(path); err != nil {
@@ -284,7 +286,7 @@ func (d *Database) dropFetched() {
 	}
 }
 
-// showProgress tells how far a repair or a seed is, and logs it every few seconds.
+// reportProgress publishes the progress of a repair or seed, and logs it every few seconds.
 func (d *Database) showProgress(p pull.Progress) {
 	d.Progress.SetCopied(api.Progress{Done: int64(p.Done), Total: int64(p.Total), Unit: "pages"})
 	if now := time.Now(); now.Sub(d.reported) > progressEvery || p.Done == p.Total {
@@ -295,9 +297,9 @@ func (d *Database) showProgress(p pull.Progress) {
 
 const progressEvery = 5 * time.Second
 
-// restored lets the log begin anew where the content now is, after that is
-// durable. A crash before finds a copy whose recorded position is not in the
-// log, and it is repaired again. So many pages were written to a copy that was there.
+// restartLog restarts the log at the position of a repaired or seeded replica, whose content must already
+// be durable. After a crash before this step, the replica's recorded position is not in the log, so it is
+// repaired again. pages is the number of pages written to an existing replica.
 func (d *Database) restored(ctx context.Context, txn *walstream.Txn, pages int) error {
 	base := txn.Header
 	base.Kind, base.Pre, base.Place = walstream.KindBase, walstream.Position{}, walstream.Place{}

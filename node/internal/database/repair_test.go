@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// promoted is a follower of a deposed primary that is primary in epoch 2 from the
-// primary's commit 3 on, with an application that has committed row 9.
+// promoted simulates a failover after commit 3. old is the deposed primary, with one more logged commit and
+// two uncaptured ones. next is the primary of epoch 2, where row 9 has been committed.
 func promoted(t *testing.T) (old, next *site, stop func()) {
 	t.Helper()
 	old = newSite(t)
@@ -27,7 +27,7 @@ func promoted(t *testing.T) (old, next *site, stop func()) {
 	next.follow(old, 1, began(), old.reach(3))
 	old.each(app, 3)
 	stopOld()
-	app.Insert(4, 5) // nobody captures
+	app.Insert(4, 5) // not captured
 	start := next.d.TXLog.Last("app")
 	if repair, err := next.settle(began(start), true); err != nil || repair {
 		t.Fatalf("settle the next primary: %t, %v", repair, err)
@@ -37,8 +37,8 @@ func promoted(t *testing.T) (old, next *site, stop func()) {
 	return old, next, stop
 }
 
-// A node that comes back with commits that the cluster has not keeps them, and
-// is repaired by the pages that differ, under its readers.
+// A node that rejoins with commits that the cluster lacks quarantines them, and is repaired page by page
+// without disturbing its readers.
 func TestRejoin(t *testing.T) {
 	t.Parallel()
 	old, next, stop := promoted(t)
@@ -70,8 +70,7 @@ func TestRejoin(t *testing.T) {
 	}
 }
 
-// A crash at any step of a rejoin: the next start goes on, and keeps nothing
-// twice.
+// After a crash at any step of a rejoin, the next start completes it and quarantines nothing twice.
 func TestRejoinIsCutOff(t *testing.T) {
 	t.Parallel()
 	old, next, stop := promoted(t)
@@ -110,7 +109,8 @@ func TestRejoinIsCutOff(t *testing.T) {
 	})
 }
 
-// A copy on another file system than the spool can't take over its file.
+// Seeding works if the replica is on another file system than the spool, so that the spool's file cannot be
+// moved into place.
 func TestSeedOntoAnotherFileSystem(t *testing.T) {
 	t.Parallel()
 	primary, _, _, stop := followed(t)
@@ -133,13 +133,13 @@ func TestSeedOntoAnotherFileSystem(t *testing.T) {
 	}
 }
 
-// A node that is off the cluster's line is no source.
+// A node that is not on the cluster's timeline is rejected as a source.
 func TestSourceOffTheLine(t *testing.T) {
 	t.Parallel()
 	old, next, stop := promoted(t)
 	defer stop()
 	s := newSite(t)
-	// By the line that this node knows, epoch 2 went on from elsewhere.
+	// On the timeline that this node knows, epoch 3 continues from commit 2, so epoch 2 is not part of it.
 	line := began(walstream.Position{Epoch: 1, TXID: 2, Checksum: dbtest.At(1, 2).Checksum})
 	line.Terms[1].Epoch = 3
 	if err := s.d.RestoreCopy(t.Context(), 3, next.dial(), line); !errors.Is(err, errOffLine) {
@@ -151,8 +151,8 @@ func TestSourceOffTheLine(t *testing.T) {
 	_ = old
 }
 
-// A page of the copy was changed by something else than lsnode. If that was while its node was
-// down it is found at the start; a repair compares all pages.
+// An external change to a replica's page is found at startup if the node was down, and otherwise by a
+// repair, which compares all pages.
 func TestStrayWriteIsRepaired(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -189,8 +189,8 @@ open(p, 'r+b').write(b.replace(b'good', b'evil'))`, s.path)
 	dbtest.WantRows(t, s.path, "1 2 3 4")
 }
 
-// Somebody has taken the mark off a copy while its node was down, and committed:
-// that is kept in quarantine, and the copy repaired.
+// If the fence mark is removed and a commit is made while the node is down, that commit is quarantined and
+// the replica is repaired.
 func TestUnmarkedCopyIsKept(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -211,8 +211,7 @@ func TestUnmarkedCopyIsKept(t *testing.T) {
 	dbtest.WantRows(t, s.path, "1 2 3 4")
 }
 
-// Another page size needs another file: the copy is made anew, and who has the
-// old one open keeps reading what it was.
+// A new page size requires a new replica file. An open read transaction continues to see the old content.
 func TestPageSizeChanges(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -245,8 +244,7 @@ func TestPageSizeChanges(t *testing.T) {
 	}
 }
 
-// A file that diverged while it was in doubt is rolled forward from the log
-// alone, if the log has every page that differs.
+// A file marked for repair is rolled forward from the log alone, if the log has every page that differs.
 func TestRollForward(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -259,7 +257,7 @@ func TestRollForward(t *testing.T) {
 	app.Insert(4)
 	s.follow(primary, 1, began(), primary.reach(5))
 	last := s.d.TXLog.Last("app")
-	s.close() // a power loss takes the file back to before, but not the log
+	s.close() // simulate a power loss that reverts the file but not the log
 	dbtest.Must(t, durable.Remove(s.path+"-wal"))
 	dbtest.Must(t, durable.Remove(s.path+"-shm"))
 	dbtest.Run(t, "cp", before, s.path)

@@ -20,10 +20,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// MakePast makes a copy that does not exist: the content of a point in the past,
-// fenced, from which the log begins anew. What it fetches is kept until it
-// has succeeded, so that it goes on where it was cut off. It comes in the name of the epoch
-// authority.
+// RestoreFromArchive creates a fenced replica from a restore point and restarts the log there. The replica
+// must not exist yet. Downloaded objects are kept until it succeeds, so an interrupted restore resumes.
+// authority is the epoch on whose behalf it acts.
 func (d *Database) MakePast(ctx context.Context, authority walstream.Epoch, p *restore.Point) error {
 	spooled, err := spool.Open(p.Store, d.archivedPath())
 	if err != nil {
@@ -32,7 +31,7 @@ func (d *Database) MakePast(ctx context.Context, authority walstream.Epoch, p *r
 	from := *p
 	from.Store = spooled
 	err = d.makePastOnce(ctx, authority, &from)
-	if errors.Is(err, restore.ErrDamaged) { // it may be what a crash has left in the spool
+	if errors.Is(err, restore.ErrDamaged) { // a crash may have corrupted the spool: retry without it
 		if rerr := spooled.Remove(); rerr != nil {
 			return errors.Join(err, rerr)
 		}
@@ -44,7 +43,7 @@ func (d *Database) MakePast(ctx context.Context, authority walstream.Epoch, p *r
 	return spooled.Remove()
 }
 
-// archivedPath is where what comes from the archive is kept until the copy is made.
+// archiveSpoolPath returns the path at which archive objects are stored until the replica is complete.
 func (d *Database) archivedPath() string { return filepath.Join(d.Dir, "archive") }
 
 func (d *Database) makePastOnce(ctx context.Context, authority walstream.Epoch, p *restore.Point) (err error) {
@@ -69,7 +68,7 @@ func (d *Database) makePastOnce(ctx context.Context, authority walstream.Epoch, 
 		}
 		sums.Into(table)
 		made = *h
-		// Only now: what was fetched has taken long, and a promise waits for this.
+		// Enter the gate only after the slow download, because holding it blocks promises to candidates.
 		leave, err := d.Gate.Enter(authority)
 		if err == nil {
 			release = leave
@@ -88,7 +87,7 @@ func (d *Database) makePastOnce(ctx context.Context, authority walstream.Epoch, 
 	return d.Fence(ctx)
 }
 
-// clearCopy makes room for a new copy's file, table and record.
+// prepareForReplica creates the directories for a new replica and removes the remains of an old one.
 func (d *Database) clearCopy() error {
 	if err := os.MkdirAll(d.Dir, 0o700); err != nil {
 		return fmt.Errorf("make state directory: %w", err)
@@ -107,14 +106,15 @@ func (d *Database) clearCopy() error {
 	return apply.RemoveLeftovers(d.Path)
 }
 
-// clearStrayWAL takes a -wal out of the way whose database is gone: SQLite would delete it. One beside a
-// place that is held for the copy came later, as the second file of a backup does.
+// clearStrayWAL renames a non-empty -wal whose database is gone, since SQLite would delete it. That
+// includes a -wal beside a placeholder, which must have arrived later, for example as the second file of a
+// backup.
 func (d *Database) clearStrayWAL() error {
 	if _, err := os.Lstat(d.Path); !errors.Is(err, fs.ErrNotExist) && !apply.Held(d.Path) {
 		return err
 	}
 	wal := d.Path + "-wal"
-	if st, err := os.Lstat(wal); err == nil && st.Size() > 0 { // of a file that was being put aside, perhaps
+	if st, err := os.Lstat(wal); err == nil && st.Size() > 0 { // it may belong to a file that was being renamed
 		aside := d.AsidePath() + "-wal"
 		d.Logger.Warn("put a WAL aside whose database is gone", "database", d.Name, "path", wal, "aside", aside)
 		if err := os.Rename(wal, aside); err != nil {
@@ -124,7 +124,7 @@ func (d *Database) clearStrayWAL() error {
 	return errors.Join(durable.Remove(wal), durable.Remove(d.Path+"-shm"))
 }
 
-// ShowRestore tells how far a restore is, and logs it every few seconds.
+// ReportRestore publishes the progress of a restore, and logs it every few seconds.
 func (d *Database) ShowRestore(p restore.Progress) {
 	d.Progress.SetCopied(api.Progress{Done: p.Bytes, Total: p.AllBytes, Unit: "bytes"})
 	if now := time.Now(); now.Sub(d.reported) > progressEvery {
@@ -134,23 +134,22 @@ func (d *Database) ShowRestore(p restore.Progress) {
 	}
 }
 
-// Way is what is at the path where a database is to be restored.
+// Occupant describes what is at the path to which a database is to be restored.
 type Way int
 
 const (
-	free    Way = iota // nothing
-	Ours               // what an attempt has made that was cut off before the log had it
-	Foreign            // something else
+	free    Way = iota // no file, or a placeholder
+	Ours               // the result of an earlier restore that was interrupted before it was logged
+	Foreign            // any other file
 )
 
-// InTheWay tells what is where the database is to be restored, of which the log
-// has nothing.
+// PathOccupant returns what is at the path of a database that is to be restored and has no log yet.
 func (d *Database) InTheWay(ctx context.Context) (Way, error) {
 	if _, err := os.Lstat(d.Path); errors.Is(err, fs.ErrNotExist) || apply.Held(d.Path) {
 		return free, nil
 	}
 	if _, err := os.Stat(d.AppliedPath()); err != nil {
-		return Foreign, nil // so it was not made here
+		return Foreign, nil // without a state record, this node did not create the file
 	}
 	if err := d.Open(ctx, false); err != nil {
 		return Foreign, nil

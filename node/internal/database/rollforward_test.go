@@ -12,8 +12,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// takenBack is a site that was primary in epoch 1 and logged the rows 1 to 4 as
-// commits 2 to 5, and whose file a power loss has taken back to row 2.
+// afterPowerLoss returns a node that was primary in epoch 1 and logged rows 1 to 4 as commits 2 to 5, but
+// whose file has reverted to row 2.
 func takenBack(t *testing.T) *site {
 	t.Helper()
 	s := newSite(t)
@@ -35,25 +35,24 @@ func takenBack(t *testing.T) *site {
 	app.Kill()
 	dbtest.Must(t, durable.Remove(s.path+"-shm"))
 	for _, suffix := range []string{"", "-wal"} {
-		dbtest.Run(t, "mv", before+suffix, s.path+suffix) // another file, so that nothing is proven by it
+		dbtest.Run(t, "mv", before+suffix, s.path+suffix) // use a new inode, so that the file's identity proves nothing
 	}
 	s.open()
 	return s
 }
 
-// A file that a power loss has left behind its log is brought to the log's end;
-// nothing of it is undone, nothing is shipped again, and what is off the line is
-// kept with all that the log had.
+// A file that is behind its log after a power loss is rolled forward. No commit is undone or shipped again,
+// and a diverged tail is quarantined with everything that the log had.
 func TestFileLosesPower(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		wrote  string // by an application that was there before lsnode
-		cut    int    // commits off the line
-		keep   bool   // the node is about to be primary
+		wrote  string // row that an application inserts before lsnode starts
+		cut    int    // number of commits that are not on the timeline
+		keep   bool   // settle as a candidate
 		repair bool
-		rows   string   // of the file afterwards
-		kept   []string // rows of each copy in quarantine
-		logged []uint64 // that each copy is said to hold
+		rows   string   // rows in the file afterwards
+		kept   []string // rows in each quarantine entry
+		logged []uint64 // logged commits that each entry reports
 	}{
 		"as follower":                 {rows: "1 2 3 4"},
 		"as candidate":                {keep: true, rows: "1 2 3 4"},
@@ -106,8 +105,7 @@ func TestFileLosesPower(t *testing.T) {
 	}
 }
 
-// What the log can't bring to its end is kept as it is, once, and left to a
-// repair.
+// A file that the log cannot roll forward is quarantined once, unchanged, and marked for repair.
 func TestLogDoesNotSuffice(t *testing.T) {
 	t.Parallel()
 	s := takenBack(t)

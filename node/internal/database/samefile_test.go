@@ -9,15 +9,15 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// What is put in the place of a primary's file while no lsnode runs, with the inode of that, is not
-// taken for what the application did: it is kept, and what was logged stays.
+// Content that replaces a primary's file under the same inode number while lsnode is stopped is not
+// mistaken for application commits. Foreign content is quarantined, and the log is unchanged.
 func TestFileWrittenOverWhileStopped(t *testing.T) {
 	t.Parallel()
 	const schema = "CREATE TABLE u(a);"
 	for _, c := range []struct {
-		name, first, later string // the application's statements before the file is adopted, and after
-		other              string // what makes another database; "": it is the same one as it was
-		anew               bool   // in a file that has got the inode's number
+		name, first, later string // the application's statements before and after adoption
+		other              string // SQL that creates the replacement; "" means an earlier state of the same database
+		anew               bool   // the replacement is a new file that reuses the inode number
 		kept               string
 	}{
 		{name: "an earlier state", kept: ""},
@@ -72,7 +72,7 @@ func TestFileWrittenOverWhileStopped(t *testing.T) {
 	}
 }
 
-// makeAnew puts an empty file in the place of another, with the same inode number.
+// recreateWithSameInode replaces a file with a new, empty one that has the same inode number.
 func makeAnew(t *testing.T, path string) {
 	t.Helper()
 	inode := func() uint64 {
@@ -90,7 +90,7 @@ func makeAnew(t *testing.T, path string) {
 		f, err := os.CreateTemp(aside, "")
 		dbtest.Must(t, err)
 		dbtest.Must(t, f.Close())
-		dbtest.Must(t, os.Rename(path, f.Name())) // it keeps its number from being given again
+		dbtest.Must(t, os.Rename(path, f.Name())) // keep this inode number in use, so that the next attempt gets another
 	}
 	t.Skip("this file system gives no inode's number again")
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// A connection that knows a table of commits that were given up takes no other one for it,
-// though both schemas are as many changes old.
+// A connection that cached a table lost in a failover must not mistake a new table for it, even though both
+// schemas have had the same number of changes.
 func TestConnectionForgetsLostTables(t *testing.T) {
 	t.Parallel()
 	old, heir, app, stop := followed(t)
@@ -34,7 +34,7 @@ func TestConnectionForgetsLostTables(t *testing.T) {
 	}
 }
 
-// Whoever has a copy open when its page size changes is told to open it again.
+// When the page size changes, connections to the old replica get an error and must reopen it.
 func TestReadersLeaveCopyOfAnotherPageSize(t *testing.T) {
 	t.Parallel()
 	primary, follower, app, stop := followed(t)
@@ -55,8 +55,8 @@ func TestReadersLeaveCopyOfAnotherPageSize(t *testing.T) {
 	}
 }
 
-// That commit of lsnode's own is none that anybody lost: alone it is not worth an entry in
-// quarantine, and it does not count in one.
+// The commit that renews the schema is not application data. It neither causes a quarantine entry nor
+// counts in one.
 func TestRenewedSchemaIsNoLostCommit(t *testing.T) {
 	t.Parallel()
 	for _, commits := range []uint64{0, 2} {
@@ -73,7 +73,7 @@ func TestRenewedSchemaIsNoLostCommit(t *testing.T) {
 		heir.reach(start.TXID + 1 + walstream.TXID(commits))
 		end()
 		line := began(start)
-		line.Terms[1].Epoch = 3 // another node went on from there
+		line.Terms[1].Epoch = 3 // another node continued from the same position
 		_, err := heir.settle(line, false)
 		dbtest.Must(t, err)
 		if commits == 0 {

@@ -14,8 +14,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// deposed is a site that was primary in epoch 1, with an application that still has
-// the database open: rows 1 to 3 are captured, as commits 2 to 4.
+// deposed returns a node that was primary in epoch 1, and an application that still has its database open.
+// Rows 1 to 3 are captured as commits 2 to 4.
 func deposed(t *testing.T) (*site, *dbtest.Application) {
 	t.Helper()
 	s := newSite(t)
@@ -23,7 +23,7 @@ func deposed(t *testing.T) (*site, *dbtest.Application) {
 	stop := s.lead(1)
 	s.reach(1)
 	app := dbtest.NewApplication(t, s.path)
-	for row := range 3 { // one by one: commits that come at once are one transaction
+	for row := range 3 { // wait for each, since capture merges commits that arrive together
 		app.Insert(row + 1)
 		s.reach(walstream.TXID(row + 2))
 	}
@@ -32,10 +32,10 @@ func deposed(t *testing.T) (*site, *dbtest.Application) {
 	return s, app
 }
 
-// counts are values of a database's metrics.
+// counts holds the values of a database's metrics.
 type counts struct{ quarantined, applied, steps, repairs, gaps, mismatches int }
 
-// counted returns what was counted since the site was opened.
+// counted returns the metrics collected since the node was opened.
 func (s *site) counted() counts {
 	c := s.d.Counts
 	return counts{
@@ -44,13 +44,13 @@ func (s *site) counted() counts {
 	}
 }
 
-// delays counts the apply delays that were measured.
+// delays returns the number of apply delays measured.
 func (s *site) delays() int {
 	n, _, _ := s.d.Counts.ApplyDelay.Values()
 	return int(n)
 }
 
-// at returns the position of the site's log after a commit.
+// at returns the log position after the given commit.
 func (s *site) at(txid walstream.TXID) walstream.Position {
 	s.t.Helper()
 	pos, ok := s.d.TXLog.At("app", txid)
@@ -60,13 +60,13 @@ func (s *site) at(txid walstream.TXID) walstream.Position {
 	return pos
 }
 
-// What the application wrote and nobody captured is kept, counted in the WAL,
-// with what was logged and is off the line; then the log is cut.
+// A deposed primary quarantines its uncaptured commits, counted from the WAL, together with the logged ones
+// that are not on the timeline. It then truncates its log.
 func TestDeposedPrimaryKeepsItsTail(t *testing.T) {
 	t.Parallel()
 	s, app := deposed(t)
 	s.close()
-	app.Insert(4, 5) // while no lsnode runs
+	app.Insert(4, 5) // while lsnode is stopped
 	s.open()
 	repair, err := s.settle(began(s.at(3)), false)
 	dbtest.Must(t, err)
@@ -91,7 +91,7 @@ func TestDeposedPrimaryKeepsItsTail(t *testing.T) {
 	if out := app.Run("INSERT INTO t VALUES(6);"); !strings.Contains(out, "readonly") {
 		t.Errorf("a write after it: %q", out)
 	}
-	// A second look, also after a crash, finds that there is nothing more to keep.
+	// Settling again, even after a crash, quarantines nothing more.
 	s.crash()
 	repair, err = s.settle(began(s.at(3)), false)
 	if err != nil || !repair {
@@ -100,8 +100,7 @@ func TestDeposedPrimaryKeepsItsTail(t *testing.T) {
 	s.kept()
 }
 
-// A crash after the copy was kept and before the log was cut: the log is cut,
-// and nothing kept twice.
+// After a crash between quarantining and truncating, the log is truncated and nothing is quarantined again.
 func TestLogIsCutAfterACrash(t *testing.T) {
 	t.Parallel()
 	s, app := deposed(t)
@@ -121,8 +120,8 @@ func TestLogIsCutAfterACrash(t *testing.T) {
 	}
 }
 
-// The WAL is gone, with the application that was the last to close the database:
-// only the pages show that there was more.
+// If the WAL was removed when the last connection closed, uncaptured commits are found by comparing pages,
+// and their count is not exact.
 func TestUncountedTailIsKept(t *testing.T) {
 	t.Parallel()
 	s, app := deposed(t)
@@ -145,7 +144,7 @@ func TestUncountedTailIsKept(t *testing.T) {
 	dbtest.WantRows(t, copied, "1 2 3 4 5")
 }
 
-// A primary that stopped with everything captured has nothing to keep.
+// A primary that stopped with all commits captured quarantines nothing.
 func TestNothingIsKeptWithoutNeed(t *testing.T) {
 	t.Parallel()
 	for what, gone := range map[string]bool{"with its WAL": false, "without": true} {
@@ -173,7 +172,7 @@ func TestNothingIsKeptWithoutNeed(t *testing.T) {
 	}
 }
 
-// About to be primary again, a node goes on with what its application wrote.
+// A node that becomes primary again captures what its application wrote in between.
 func TestCommitsStayForTheNextTerm(t *testing.T) {
 	t.Parallel()
 	s, app := deposed(t)
@@ -197,7 +196,7 @@ func TestCommitsStayForTheNextTerm(t *testing.T) {
 	dbtest.WantRows(t, s.path, "1 2 3 4 5")
 }
 
-// followed is a primary with rows 1 to 3 and a follower that has them.
+// followed returns a primary with rows 1 to 3, and a follower that has replicated them.
 func followed(t *testing.T) (primary, follower *site, app *dbtest.Application, stop func()) {
 	t.Helper()
 	primary = newSite(t)
@@ -211,8 +210,8 @@ func followed(t *testing.T) (primary, follower *site, app *dbtest.Application, s
 	return primary, follower, app, stop
 }
 
-// missed logs on the follower what the primary has and it lacks, and applies
-// nothing: as if it had died in between.
+// logWithoutApplying appends the primary's new transactions to the follower's log, as if the follower had
+// crashed before applying them.
 func (s *site) missed(primary *site) {
 	s.t.Helper()
 	for txn, err := range primary.d.TXLog.Since("app", s.d.TXLog.Last("app")) {
@@ -222,8 +221,8 @@ func (s *site) missed(primary *site) {
 	dbtest.Must(s.t, s.d.TXLog.Sync(s.t.Context()))
 }
 
-// A file behind its log is brought to its end in one step: no reader sees a
-// state in between.
+// A file that is behind its log catches up in one transaction, so that no reader sees an intermediate
+// state.
 func TestFileBehindItsLog(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -250,8 +249,8 @@ func TestFileBehindItsLog(t *testing.T) {
 	dbtest.WantRows(t, s.path, "11 12 13 14 15")
 }
 
-// The end of a follower's log is off the line and was never applied: the copy
-// that is kept holds it all the same, also where it isn't known how far the file was.
+// A follower's diverged tail is included in the quarantined database even if it was never applied, and even
+// if the state record is lost.
 func TestTailThatWasNotAppliedIsKept(t *testing.T) {
 	t.Parallel()
 	for _, unknown := range []bool{false, true} {
@@ -278,8 +277,7 @@ func TestTailThatWasNotAppliedIsKept(t *testing.T) {
 	}
 }
 
-// Without the table of page checksums nothing is known of the pages: the follower
-// finds that out before it shows anything wrong, and goes on.
+// A follower that has lost its checksum table rebuilds it and continues, without quarantining anything.
 func TestTableIsLost(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -298,7 +296,7 @@ func TestTableIsLost(t *testing.T) {
 	}
 }
 
-// The same on a primary: it can't know what it missed, so it compares.
+// A primary that has lost its checksum table cannot tell what it missed, so it scans the file.
 func TestPrimaryLosesItsTable(t *testing.T) {
 	t.Parallel()
 	s, app := deposed(t)
@@ -317,8 +315,8 @@ func TestPrimaryLosesItsTable(t *testing.T) {
 	dbtest.WantRows(t, follower.path, "1 2 3 4")
 }
 
-// What is no copy for another reason still, an ordinary database of somebody's or no
-// database at all, is told of in the same words: what to do is the same.
+// A file that is not in WAL mode, or not a database at all, gets the same error as any other foreign file,
+// because the remedy is the same.
 func TestForeignFileOfAnotherKind(t *testing.T) {
 	t.Parallel()
 	for name, make := range map[string]func(path string){
@@ -344,8 +342,7 @@ func TestForeignFileOfAnotherKind(t *testing.T) {
 	}
 }
 
-// A file that is no copy of this cluster's as far as the node knows is left
-// alone, or put aside whole.
+// A foreign file is left alone by default. With --replace it is renamed together with its WAL.
 func TestForeignFile(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -353,7 +350,7 @@ func TestForeignFile(t *testing.T) {
 	dbtest.Must(t, os.Chmod(s.path, 0o640))
 	app := dbtest.NewApplication(t, s.path)
 	app.Insert(1, 2)
-	app.Kill() // its rows are in the -wal
+	app.Kill() // leaves the rows in the -wal
 	if _, err := s.settle(began(), false); !errors.Is(err, dbfile.ErrForeign) {
 		t.Fatalf("settled with %v", err)
 	}
@@ -388,7 +385,7 @@ func TestForeignFile(t *testing.T) {
 	}
 }
 
-// With --replace a copy of this cluster's is not put aside.
+// --replace does not rename this cluster's own replica.
 func TestReplaceSparesOwnCopies(t *testing.T) {
 	t.Parallel()
 	primary, s, _, stop := followed(t)
@@ -401,7 +398,7 @@ func TestReplaceSparesOwnCopies(t *testing.T) {
 	}
 }
 
-// A follower whose data dir was wiped must not become a second primary.
+// A follower whose data directory was wiped must not become a second primary.
 func TestFencedFileIsNotAdopted(t *testing.T) {
 	t.Parallel()
 	_, follower, _, stop := followed(t)
@@ -427,8 +424,8 @@ func TestFencedFileIsNotAdopted(t *testing.T) {
 	s.wantRecord("nothing")
 }
 
-// Whatever has made a node forget that an application could write: what that wrote is
-// kept before another node's pages replace it.
+// Even if the state record is lost, an application's uncaptured commits are quarantined before a repair
+// overwrites them.
 func TestForgottenWritesAreKept(t *testing.T) {
 	t.Parallel()
 	s, app := deposed(t)
@@ -442,7 +439,7 @@ func TestForgottenWritesAreKept(t *testing.T) {
 	dbtest.Must(t, os.Remove(s.d.AppliedPath()))
 	s.open()
 	line := began(s.at(4))
-	other := newSite(t) // another node took over where the log ends
+	other := newSite(t) // another node takes over at the end of the log
 	dbtest.Run(t, "cp", "-a", filepath.Join(s.dir, "log"), other.dir)
 	other.restart()
 	dbtest.Must(t, os.Rename(asLogged, other.path))
@@ -458,8 +455,8 @@ func TestForgottenWritesAreKept(t *testing.T) {
 	dbtest.WantRows(t, copied, "1 2 3 4")
 }
 
-// Commits that were made while nobody captured, and whose WAL is gone, are shipped as one. Those
-// that end up in quarantine are not said to be counted.
+// Uncaptured commits whose WAL is gone are shipped as one transaction. If that is later quarantined, its
+// commit count is marked as inexact.
 func TestCommitsShippedAsOneAreNotCounted(t *testing.T) {
 	t.Parallel()
 	for _, uncounted := range []bool{false, true} {

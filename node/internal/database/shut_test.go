@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/apply"
 )
 
-// shut is a site that was primary and stopped in order, as the last one of several, with rows 1 to
-// 3 and some hundred pages. early is what its file was before the last row.
+// cleanlyStopped returns a node that was primary and shut down cleanly, as the last node of its cluster.
+// Its database has rows 1 to 3 and a few hundred pages. early is a copy of the file from before row 3.
 func shut(t *testing.T) (s *site, last walstream.Position, early string) {
 	t.Helper()
 	s = newSite(t)
@@ -32,7 +32,7 @@ func shut(t *testing.T) (s *site, last walstream.Position, early string) {
 		dbtest.Must(t, h.Fence(t.Context(), false))
 		stop()
 		s.close()
-		app.Quit() // which removes the WAL
+		app.Quit() // the last connection removes the WAL
 		if epoch == 0 {
 			dbtest.Run(t, "cp", s.path, early)
 			s.open()
@@ -41,8 +41,8 @@ func shut(t *testing.T) (s *site, last walstream.Position, early string) {
 	return s, last, early
 }
 
-// A file that was closed to writers in order has nothing of an application's that the log lacks:
-// whatever cp puts there is told from it, however it counts its changes.
+// After a clean shutdown the file has no commits beyond the log, so anything copied over it is detected,
+// whatever its change counters say.
 func TestWrittenOverAfterAnOrderlyStop(t *testing.T) {
 	t.Parallel()
 	for name, put := range map[string]func(t *testing.T, s *site, early string){
@@ -79,7 +79,7 @@ func TestWrittenOverAfterAnOrderlyStop(t *testing.T) {
 			if got := s.d.TXLog.Last("app"); got != last {
 				t.Errorf("the log stands at %s, not at %s", got, last)
 			}
-			if want != "1 2" { // which the log has
+			if want != "1 2" { // an earlier state of the log needs no quarantine
 				if _, copied := s.kept(); dbtest.Rows(t, copied) != want {
 					t.Errorf("it has kept %q, not %q", dbtest.Rows(t, copied), want)
 				}
@@ -88,7 +88,7 @@ func TestWrittenOverAfterAnOrderlyStop(t *testing.T) {
 	}
 }
 
-// Whoever releases a file may write to it, whatever he does, and has that captured.
+// After "lsnode release", any write to the file is captured, even a VACUUM.
 func TestReleasedAfterAnOrderlyStop(t *testing.T) {
 	t.Parallel()
 	for _, do := range []string{"INSERT INTO t VALUES(4)", "INSERT INTO t VALUES(4); DROP TABLE u; VACUUM"} {
@@ -110,7 +110,7 @@ func TestReleasedAfterAnOrderlyStop(t *testing.T) {
 	}
 }
 
-// Nothing is suspected of a file that others have only read.
+// A file that was only read while lsnode was stopped is still trusted.
 func TestReadAfterAnOrderlyStop(t *testing.T) {
 	t.Parallel()
 	s, last, _ := shut(t)
@@ -132,8 +132,8 @@ func TestReadAfterAnOrderlyStop(t *testing.T) {
 	}
 }
 
-// An older copy that cp puts over a stopped follower's, and that differs in one page of hundreds, is
-// found before anybody follows or leads with it.
+// An older copy written over a stopped follower's file is detected when the database is settled, even if
+// only one page in hundreds differs.
 func TestFollowersFileWrittenOverWhileStopped(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -142,7 +142,7 @@ func TestFollowersFileWrittenOverWhileStopped(t *testing.T) {
 	s.follow(primary, 1, began(), primary.reach(6))
 	s.close()
 	early := filepath.Join(t.TempDir(), "early.db")
-	dbtest.WantRows(t, s.path, "1 2 3") // by which all is in the file
+	dbtest.WantRows(t, s.path, "1 2 3") // this shell checkpoints the WAL into the file
 	dbtest.Run(t, "cp", s.path, early)
 	s.open()
 	app.Insert(4)

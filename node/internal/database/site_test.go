@@ -26,17 +26,17 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// site is a node without a cluster: one database, "app", with a real log and
-// real files. The test plays the cluster.
+// testNode is a node without a cluster. It has one database, "app", with a real log and real files. The
+// test acts as the cluster.
 type site struct {
 	t    *testing.T
 	dir  string
-	path string // of the database
+	path string // path of the database file
 	d    *Database
-	end  func() // of the time that it is open
+	end  func() // closes everything that open has created
 }
 
-// newSite opens a site in a directory of its own.
+// newTestNode opens a test node in its own temporary directory.
 func newSite(t *testing.T) *site {
 	t.Helper()
 	dir := t.TempDir()
@@ -58,7 +58,7 @@ func (s *site) open() {
 		s.t.Fatal(err)
 	}
 	watched := make(chan struct{})
-	go func() { defer close(watched); _ = watcher.Run(context.Background()) }() // until Close
+	go func() { defer close(watched); _ = watcher.Run(context.Background()) }() // runs until the watcher is closed
 	m := metrics.New(metrics.Sources{
 		Status: func() api.Status { return api.Status{} }, Lease: func() float64 { return 0 }, LogBytes: func() int64 { return 0 },
 		Followers: func() []metrics.Follower { return nil },
@@ -85,11 +85,11 @@ func (s *site) close() {
 	}
 }
 
-// restart closes everything in order and opens it again.
+// restart shuts the node down cleanly and opens it again.
 func (s *site) restart() { s.t.Helper(); s.close(); s.open() }
 
-// crash restarts as after SIGKILL: what is recorded of the copy is what was
-// recorded before the end, not what an orderly end records.
+// crash restarts the node as after SIGKILL: it discards the changes that a clean shutdown makes to the
+// state directory.
 func (s *site) crash() {
 	s.t.Helper()
 	before := filepath.Join(s.t.TempDir(), "state")
@@ -100,21 +100,21 @@ func (s *site) crash() {
 	s.open()
 }
 
-// lead lets the site capture in an epoch until the function that it returns
-// is called, which leaves the database as SIGKILL does: not fenced.
+// lead runs the node as primary in the given epoch until stop is called. stop leaves the database unfenced,
+// as SIGKILL would.
 func (s *site) lead(epoch walstream.Epoch) (stop func()) {
 	s.t.Helper()
 	return s.leadWhile(epoch, func() bool { return true })
 }
 
-// leadWhile is lead with a lease that holds while valid says so.
+// leadWhile is like lead, with a lease that is held while valid returns true.
 func (s *site) leadWhile(epoch walstream.Epoch, valid func() bool) (stop func()) {
 	s.t.Helper()
 	return s.leadAs(&Session{Epoch: epoch, Valid: valid, Chosen: true})
 }
 
-// leadAs is lead in a term of which nothing need be set but the epoch and the lease: no
-// other node can be primary then, and none has a database that this one lacks.
+// leadAs is like lead, with a custom session. Only Epoch and Valid are required. By default no other node
+// can become primary or supply a database.
 func (s *site) leadAs(term *Session) (stop func()) {
 	s.t.Helper()
 	cancel, ended := s.begin(term)
@@ -129,7 +129,8 @@ func (s *site) leadAs(term *Session) (stop func()) {
 	return stop
 }
 
-// begin is leadAs of a term that may end by itself: ended waits for that.
+// begin starts a term that may end on its own, without waiting for capture. ended waits for the term to end
+// and returns its error.
 func (s *site) begin(term *Session) (cancel func(), ended func() error) {
 	s.t.Helper()
 	broker, err := stream.NewBroker(stream.BrokerConfig{})
@@ -155,7 +156,7 @@ func (s *site) begin(term *Session) (cancel func(), ended func() error) {
 
 func (s *site) status() api.Database { return s.d.Progress.Status("app", s.path, time.Now()) }
 
-// until waits for a condition of which nobody is told.
+// until polls a condition, and fails the test if it does not become true in time.
 func (s *site) until(what string, is func() bool) {
 	s.t.Helper()
 	for end := time.Now().Add(dbtest.Soon); !is(); time.Sleep(time.Millisecond) {
@@ -165,7 +166,7 @@ func (s *site) until(what string, is func() bool) {
 	}
 }
 
-// reach waits until the log has n commits.
+// reach waits until the log has at least n commits, and returns its last position.
 func (s *site) reach(n walstream.TXID) walstream.Position {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(s.t.Context(), dbtest.Soon)
@@ -184,7 +185,7 @@ func (s *site) reach(n walstream.TXID) walstream.Position {
 	}
 }
 
-// dial connects to the site's server of pulls.
+// dial returns a dialer that connects to the node's pull server.
 func (s *site) dial() pull.Dialer {
 	return func(ctx context.Context) (net.Conn, error) {
 		server, err := pull.NewServer(pull.ServerConfig{
@@ -207,12 +208,12 @@ func (s *site) dial() pull.Dialer {
 		if err != nil {
 			return nil, errors.Join(err, ours.Close())
 		}
-		go func() { _ = server.Serve(context.WithoutCancel(ctx), theirs) }() // ends with the connection
+		go func() { _ = server.Serve(context.WithoutCancel(ctx), theirs) }() // returns when the connection is closed
 		return ours, nil
 	}
 }
 
-// follow lets a site follow another until its log stands at goal.
+// follow replicates from primary until readers see position goal.
 func (s *site) follow(primary *site, epoch walstream.Epoch, line state.Line, goal walstream.Position) {
 	s.t.Helper()
 	s.following(primary, epoch, line, func(*Follower) {
@@ -222,7 +223,7 @@ func (s *site) follow(primary *site, epoch walstream.Epoch, line state.Line, goa
 	})
 }
 
-// following lets a site follow another while the test does something.
+// following replicates from primary while do runs.
 func (s *site) following(primary *site, epoch walstream.Epoch, line state.Line, do func(*Follower)) {
 	s.t.Helper()
 	f := NewFollower(s.d, &Upstream{
@@ -240,7 +241,7 @@ func (s *site) following(primary *site, epoch walstream.Epoch, line state.Line, 
 	do(f)
 }
 
-// shown waits until readers see a position.
+// awaitVisible waits until readers see position goal.
 func (s *site) shown(goal walstream.Position) {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(s.t.Context(), dbtest.Soon)
@@ -258,7 +259,7 @@ func (s *site) shown(goal walstream.Position) {
 	}
 }
 
-// kept returns the only entry of the quarantine, and the copy's path.
+// quarantineEntry returns the only quarantine entry and the path of its database file.
 func (s *site) kept() (quarantine.Entry, string) {
 	s.t.Helper()
 	entries, err := s.d.Quarantine.List()
@@ -274,8 +275,9 @@ func (s *site) kept() (quarantine.Entry, string) {
 	return entries[0], copies[0]
 }
 
-// wantRecord fails the test unless the record beside the file says just this of it: "open" to applications, "a copy",
-// "of no use" any more, or "nothing".
+// wantRecord fails the test unless the state record describes the file as want: "open" (applications may
+// have written), "a copy" (clean replica), "of no use" (awaiting repair) or "nothing" (no record for this
+// file).
 func (s *site) wantRecord(want string) {
 	s.t.Helper()
 	r, err := apply.Recorded(s.d.AppliedPath(), s.path)
@@ -296,7 +298,8 @@ func (s *site) wantRecord(want string) {
 	}
 }
 
-// settle is what a follower does first, or a candidate whose log ends where the next term begins. Other nodes have copies.
+// settle settles the database as a follower, or as a candidate whose log ends where the next term starts.
+// It assumes that other nodes have replicas.
 func (s *site) settle(line state.Line, candidate bool) (repair bool, err error) {
 	s.t.Helper()
 	if candidate {
@@ -305,8 +308,8 @@ func (s *site) settle(line state.Line, candidate bool) (repair bool, err error) 
 	return s.d.Settle(s.t.Context(), line)
 }
 
-// began is a line that begins with epoch 1; each further position is where the
-// next epoch goes on.
+// timelineOf returns a timeline that starts with epoch 1. Each position adds an epoch that continues from
+// there.
 func began(starts ...walstream.Position) state.Line {
 	line := state.Line{Terms: []state.Term{{Epoch: 1, Node: "n1", Start: map[string]state.Position{"app": {}}}}}
 	for i, start := range starts {

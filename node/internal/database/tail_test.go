@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// What is committed between the end of a lease and the moment at which the database is closed is in
-// the log, so that the next candidate hears of it: unless that has asked already.
+// Commits made between lease expiry and fencing are logged, so that the next candidate learns of them,
+// unless this node has already promised a higher epoch.
 func TestLastCommitsOfATermAreLogged(t *testing.T) {
 	t.Parallel()
 	for _, promised := range []bool{false, true} {

@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// lapse has an application commit on a primary whose lease is over, until renew is called. before is
-// where the log stood before the commit.
+// lapse makes an application commit on a primary whose lease has expired. renew restores the lease. before
+// is the last TXID before that commit.
 func lapse(t *testing.T) (s *site, before walstream.TXID, renew func()) {
 	t.Helper()
 	s = newSite(t)
@@ -32,8 +32,7 @@ func lapse(t *testing.T) (s *site, before walstream.TXID, renew func()) {
 	return s, before, func() { lapsed.Store(false) }
 }
 
-// A lease that is renewed just after its end was seen costs no commit: whoever writes
-// meanwhile and later is captured.
+// If the lease is renewed just after it expired, commits made during and after the lapse are all captured.
 func TestLapseEndsNoCapture(t *testing.T) {
 	t.Parallel()
 	s, before, renew := lapse(t)
@@ -42,7 +41,7 @@ func TestLapseEndsNoCapture(t *testing.T) {
 	s.reach(before + 2)
 }
 
-// A switchover that comes just after a lapse of the lease takes along what was committed in it.
+// A switchover just after a lease lapse includes the commits made during the lapse.
 func TestHandoverAfterLapse(t *testing.T) {
 	t.Parallel()
 	s, before, renew := lapse(t)
@@ -55,7 +54,7 @@ func TestHandoverAfterLapse(t *testing.T) {
 	}
 }
 
-// A switchover waits for a database that is open to writers and not captured at the moment.
+// A switchover waits for capture to resume on a writable database.
 func TestHandoverWaitsForCapture(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -75,8 +74,8 @@ func TestHandoverWaitsForCapture(t *testing.T) {
 	dbtest.Must(t, h.Undo(always))
 }
 
-// A node that dies after it has taken a database in, and before the cluster knows of it, has
-// it registered by its next life: no other node would ever get a copy.
+// If a node dies between adopting a database and registering it, it registers the database after the
+// restart. Otherwise no other node would ever replicate it.
 func TestAdoptedIsRegisteredLater(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)

@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/apply"
 )
 
-// An application that goes on with a copy which was to be repaired, since an operator has released
-// it or the application has made a new file, has its commits kept before the repair.
+// If an application writes to a replica that awaits repair, because the file was released or re-created,
+// its commits are quarantined before the repair.
 func TestWritesToAnUnrepairedCopyAreKept(t *testing.T) {
 	t.Parallel()
 	for how, open := range map[string]func(*site){

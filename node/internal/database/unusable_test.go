@@ -11,9 +11,10 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// unusableFiles are states of a database's files in which the mark cannot be committed, or does not reach every
-// connection. backup is a valid database. kept is set if a commit that only the WAL has must end up in quarantine.
-// Other processes do the damage: closing a descriptor in this one would drop SQLite's locks.
+// unusableFiles lists states of a database's files in which the fence mark cannot be committed, or does not
+// reach every connection. In the scripts, $1 is the database and $2 a valid backup. kept is set if a commit
+// that only the WAL has must end up in quarantine. The scripts run in other processes, because closing a
+// descriptor in this one would drop SQLite's locks.
 var unusableFiles = []struct {
 	name, script string
 	kept         bool
@@ -50,7 +51,7 @@ func (s *site) wantLockedOut(app *dbtest.Application) {
 	}
 }
 
-// quarantined reports whether any database in quarantine has a row.
+// quarantined reports whether any database in quarantine has the given row.
 func (s *site) quarantined(row string) bool {
 	s.t.Helper()
 	copies, err := filepath.Glob(filepath.Join(s.d.Quarantine.Path, "*", "app.db"))
