@@ -165,7 +165,7 @@ func (n *Node) fetchFrom(ctx context.Context, d *database.Database, epoch walstr
 	target promote.Target, from string, repair *bool) error {
 	dial := n.roles.Pull(from)
 	if *repair {
-		if err := d.RestoreCopy(ctx, epoch, dial, line); err != nil {
+		if err := d.RestoreReplica(ctx, epoch, dial, line); err != nil {
 			return err
 		}
 		*repair = false

@@ -45,7 +45,7 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 	defer n.roles.Elected(&r.Lease)()
 	first := role.NewFirstWrite()
 	current := &role.Session{First: first, Session: &database.Session{
-		Epoch: walstream.Epoch(r.Epoch), Chosen: r.Chosen, Publisher: publisher, Wrote: first.Wrote,
+		Epoch: walstream.Epoch(r.Epoch), AfterSwitchover: r.Chosen, Publisher: publisher, OnWrite: first.Wrote,
 		Valid: func() bool { return r.Lease.Valid() && !n.shared.Guard.Fenced(r.Epoch) },
 		Register: func(ctx context.Context, db string) error {
 			return n.cluster.BeginDatabase(ctx, db, n.databases.FileName(db), r.Epoch)
@@ -243,7 +243,7 @@ func (n *Node) Handover(ctx context.Context, target string) (err error) {
 	defer func() {
 		if err != nil { // the term goes on
 			undone := h.Undo(r.Valid)
-			r.Handed.Store(false)
+			r.HandingOver.Store(false)
 			if undone != nil {
 				r.End(undone)
 			}
@@ -256,7 +256,7 @@ func (n *Node) Handover(ctx context.Context, target string) (err error) {
 	if err := n.others.ReachBoth(ctx, target); err != nil {
 		return err
 	}
-	r.Handed.Store(true)
+	r.HandingOver.Store(true)
 	if err := h.Fence(ctx, true); err != nil {
 		return err
 	}

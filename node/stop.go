@@ -123,7 +123,7 @@ func (n *Node) closeAlone() (left, err error) {
 	} else {
 		left = n.archives.Tail(n.handLeft())
 	}
-	r.Handed.Store(true)
+	r.HandingOver.Store(true)
 	closing, stop := context.WithTimeout(context.Background(), handoverWait) // the others have used that one up, perhaps
 	defer stop()
 	return left, h.Fence(closing, left == nil)

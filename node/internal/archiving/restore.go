@@ -25,7 +25,7 @@ type restoration struct {
 type restored struct {
 	d    *database.Database
 	past *restore.Point // nil: it was restored before
-	file database.Way
+	file database.Occupant
 }
 
 // files returns how their files are called here, and so on every node.
@@ -153,7 +153,7 @@ func (r *restoration) look(ctx context.Context, name string) error {
 		return err
 	}
 	r.epoch = max(r.epoch, p.Position.Epoch) // of what the archive's vote holds there may be no folder yet
-	file, err := d.InTheWay(ctx)
+	file, err := d.PathOccupant(ctx)
 	if err != nil {
 		return err
 	}
@@ -195,5 +195,5 @@ func (r *restoration) make(ctx context.Context, b restored) error {
 	}
 	b.d.Logger.Info("restoring a database from the archive", "database", b.d.Name, "path", b.d.Path,
 		"position", b.past.Position, "time", b.past.Time, "bytes", b.past.Plan.Bytes())
-	return r.all.archives.Use(ctx, b.past, func(p *restore.Point) error { return b.d.MakePast(ctx, 0, p) })
+	return r.all.archives.Use(ctx, b.past, func(p *restore.Point) error { return b.d.RestoreFromArchive(ctx, 0, p) })
 }

@@ -77,10 +77,10 @@ func (b *Rollbacks) Run(ctx context.Context, name string, to api.Point, preview 
 	if preview {
 		return back, nil
 	}
-	if !r.d.Rolling.TryLock() {
+	if !r.d.RollbackMu.TryLock() {
 		return back, fmt.Errorf("%w: another rollback of it is under way", api.ErrRefused)
 	}
-	defer r.d.Rolling.Unlock()
+	defer r.d.RollbackMu.Unlock()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(r.term.Ctx, cancel)()
@@ -143,7 +143,7 @@ func (r *rollback) run(ctx context.Context) (left walstream.Position, pages int,
 	var sums *restore.PageSums
 	err = r.archives.Use(ctx, r.past, func(p *restore.Point) (err error) {
 		r.past = p
-		h, sums, err = p.Write(ctx, f, 0, r.d.ShowRestore)
+		h, sums, err = p.Write(ctx, f, 0, r.d.ReportRestore)
 		return err
 	})
 	if err != nil {

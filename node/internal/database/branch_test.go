@@ -41,9 +41,9 @@ func TestBranchPointIsKept(t *testing.T) {
 				last.Kind, last.Pre = walstream.KindBase, walstream.Position{}
 				dbtest.Must(t, s.d.TXLog.Base(&last))
 			}
-			_, err := s.settle(began(s.at(tt.cut)), false)
+			_, err := s.settle(timelineOf(s.at(tt.cut)), false)
 			dbtest.Must(t, err)
-			entry, _ := s.kept()
+			entry, _ := s.quarantineEntry()
 			path := filepath.Join(t.TempDir(), "branch.db")
 			exact, err := s.d.Quarantine.BranchPoint(t.Context(), entry, now, path)
 			if err != nil || !exact {

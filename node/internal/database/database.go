@@ -16,10 +16,10 @@ import (
 // Only one role drives it at a time, but the pull server may take snapshots concurrently.
 type Database struct {
 	*dbfile.Database
-	Syncs    batch.Group[api.Synced] // batches requests to sync to a quorum
-	Rolling  sync.Mutex              // held during a rollback
-	Moving   atomic.Bool             // set while the database is on the node's list of changed databases
-	reported time.Time               // when repair progress was last logged; used only by the current role
+	Syncs      batch.Group[api.Synced] // batches requests to sync to a quorum
+	RollbackMu sync.Mutex              // held during a rollback
+	InDirtySet atomic.Bool             // set while the database is on the node's list of changed databases
+	reported   time.Time               // when repair progress was last logged; used only by the current role
 }
 
 // New returns an unopened database that stores its state in dir. moved is called whenever the position
@@ -36,7 +36,7 @@ func New(s *dbfile.Shared, name, path, dir string, counts *metrics.Database, mov
 const syncOverlap = time.Millisecond
 
 // ErrNoSource indicates that no other reachable node has any data for a database.
-var ErrNobodyHas = errors.New("no other node that answers has anything of it")
+var ErrNoSource = errors.New("no other node that answers has anything of it")
 
 // ErrLost indicates that a database has a history, but no reachable node has a replica of it.
 var ErrLost = errors.New("no node that answers has a copy of it: start the one that has. If there is none, lsnode unregister gives it up; " +

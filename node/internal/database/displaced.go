@@ -25,7 +25,7 @@ func displaced(err error) bool {
 
 // handleDisplaced carries out the decision of [reconcile.DecidePrimary] after capture has stopped on a
 // replaced or modified file. It returns nil if capture can continue.
-func (r *Primary) leave(ctx context.Context, c *capture.Capture, reason error) error {
+func (r *Primary) handleDisplaced(ctx context.Context, c *capture.Capture, reason error) error {
 	d := r.Database
 	wrong, rewritten := errors.AsType[*capture.Rewritten](reason)
 	switch reconcile.DecidePrimary(d.ObserveCaptureError(reason), r.Session.Sole()) {
@@ -50,7 +50,7 @@ func (r *Primary) leave(ctx context.Context, c *capture.Capture, reason error) e
 	if d.File.Check() != nil { // the last commits cannot be captured, so a switchover is pointless
 		return r.refuse(reason)
 	}
-	return r.giveWay(ctx, c, r.refuse(reason))
+	return r.stepDown(ctx, c, r.refuse(reason))
 }
 
 // refuse marks the database as refused, logs why another node must become primary, and returns an error
@@ -84,7 +84,7 @@ func (r *Primary) handOver(ctx context.Context, c *capture.Capture, wrong *captu
 // stepDown switches over to another node after this node's file was replaced. Commits to the old file are
 // still handed over, because capture holds its WAL open. stepDown returns when the term has ended, or with
 // an error that must end it.
-func (r *Primary) giveWay(ctx context.Context, c *capture.Capture, err error) error {
+func (r *Primary) stepDown(ctx context.Context, c *capture.Capture, err error) error {
 	d, wait := r.Database, backoff.First
 	for began := time.Now(); ctx.Err() == nil; wait = backoff.Wait(ctx, wait) {
 		failed := r.Session.HandOver(ctx)

@@ -15,7 +15,7 @@ import (
 // while the primary is still looking for a successor.
 func TestFlushOfAReplacedFile(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newTestNode(t)
 	dbtest.Table(t, s.path)
 	asked := make(chan struct{}, 1)
 	cancel, ended := s.begin(&Session{
@@ -52,7 +52,7 @@ func TestFlushOfAReplacedFile(t *testing.T) {
 // commits must not be logged, even by a switchover, and the term must end without waiting for a successor.
 func TestBackupUnderAnApplicationWithoutItsWAL(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newTestNode(t)
 	dbtest.Table(t, s.path)
 	dbtest.Run(t, "cp", s.path, s.path+".backup")
 	dbtest.SQLite(t, s.path, "INSERT INTO t VALUES(1); PRAGMA wal_checkpoint(TRUNCATE)")

@@ -51,7 +51,7 @@ type Upstream struct {
 	Last func(ctx context.Context, db string) (walstream.Position, bool)
 	// LookupChecksum, if not nil, returns the position in the primary's log at which a database had the given
 	// checksum, or zero if there is none.
-	Stood func(ctx context.Context, db string, sum walstream.Checksum) (walstream.Position, error)
+	LookupChecksum func(ctx context.Context, db string, sum walstream.Checksum) (walstream.Position, error)
 	// Pulls limits concurrent pulls, so that databases share connections. If it is nil, there is no limit.
 	Pulls dbfile.Limiter
 
@@ -67,24 +67,24 @@ type arrival struct {
 // Follower replicates one database from the primary for one term. It receives live messages, pulls missing
 // transactions, and logs and applies them. [Follower.Run] does this work in a single goroutine.
 type Follower struct {
-	Database *Database
-	Upstream *Upstream
-	inbox    chan arrival
-	missed   chan struct{}                      // signaled when a message was dropped or the primary is known to be ahead
-	told     atomic.Pointer[walstream.Position] // the primary's position in its previous tip message
-	anew     chan struct{}                      // signaled when a request is added to pendingRepairs
+	Database        *Database
+	Upstream        *Upstream
+	inbox           chan arrival
+	missed          chan struct{}                      // signaled when a message was dropped or the primary is known to be ahead
+	lastTip         atomic.Pointer[walstream.Position] // the primary's position in its previous tip message
+	repairRequested chan struct{}                      // signaled when a request is added to pendingRepairs
 	// the unknown local file was already looked up on the primary; used only by Run
-	asked bool
+	lookedUp bool
 
-	renewal  sync.Mutex
-	renewals []request       // repair requests not yet started; guarded by repairMu
-	renewing []chan struct{} // done channels of the repairs in progress; guarded by repairMu
+	repairMu       sync.Mutex
+	pendingRepairs []repairRequest // repair requests not yet started; guarded by repairMu
+	activeRepairs  []chan struct{} // done channels of the repairs in progress; guarded by repairMu
 }
 
 // NewFollower returns a Follower that replicates d from upstream t.
 func NewFollower(d *Database, t *Upstream) *Follower {
 	return &Follower{Database: d, Upstream: t, inbox: make(chan arrival, inboxSize), missed: make(chan struct{}, 1),
-		anew: make(chan struct{}, 1)}
+		repairRequested: make(chan struct{}, 1)}
 }
 
 // Offer queues a live message without blocking. If the inbox is full, the message is dropped and its
@@ -106,7 +106,7 @@ func (f *Follower) Run(ctx context.Context) {
 	wait := backoff.First
 	for ctx.Err() == nil {
 		started := time.Now()
-		err := f.once(ctx)
+		err := f.runOnce(ctx)
 		if ctx.Err() != nil {
 			return
 		}
@@ -122,7 +122,7 @@ func (f *Follower) Run(ctx context.Context) {
 			<-ctx.Done() // a higher epoch was promised, so nothing more is accepted from this primary
 			return
 		}
-		if errors.Is(err, errAnew) {
+		if errors.Is(err, errRepairRequested) {
 			f.Database.Logger.Info("the copy is compared with the primary's, page by page", "database", f.Database.Name,
 				"primary", f.Upstream.Primary)
 			continue
@@ -134,20 +134,20 @@ func (f *Follower) Run(ctx context.Context) {
 }
 
 // runOnce settles the database, seeds or repairs it if necessary, and then streams until an error occurs.
-func (f *Follower) once(ctx context.Context) error {
-	if err := f.Database.ResolveComparison(ctx, f.stood); err != nil {
+func (f *Follower) runOnce(ctx context.Context) error {
+	if err := f.Database.ResolveComparison(ctx, f.lookupChecksum); err != nil {
 		return err
 	}
-	found, anew := f.takeRenewals()
-	turn := f.Database.OpenLimiter.AcquireBriefly(ctx)
-	repair, err := f.Database.Settle(ctx, f.Upstream.now())
+	found, forceRepair := f.startRepairs()
+	release := f.Database.OpenLimiter.AcquireBriefly(ctx)
+	repair, err := f.Database.Settle(ctx, f.Upstream.timeline())
 	if errors.Is(err, dbfile.ErrForeign) && f.recognise(ctx) {
-		repair, err = f.Database.Settle(ctx, f.Upstream.now())
+		repair, err = f.Database.Settle(ctx, f.Upstream.timeline())
 	}
-	turn()
-	if anew {
+	release()
+	if forceRepair {
 		// Settle has already quarantined any data that the cluster lacks.
-		repair, err = true, f.Database.makeWay(ctx, err)
+		repair, err = true, f.Database.replaceUnopenable(ctx, err)
 	}
 	switch {
 	case errors.Is(err, dbfile.ErrAbsent):
@@ -157,7 +157,7 @@ func (f *Follower) once(ctx context.Context) error {
 		}
 	case err == nil && repair:
 		f.Database.Progress.SetState(api.StateRepairing, nil)
-		err = f.Database.repair(ctx, f.Upstream.Epoch, f.Upstream.Dial(f.Upstream.Primary), f.Upstream.now(), found)
+		err = f.Database.repair(ctx, f.Upstream.Epoch, f.Upstream.Dial(f.Upstream.Primary), f.Upstream.timeline(), found)
 	}
 	if err != nil {
 		return err
@@ -168,11 +168,11 @@ func (f *Follower) once(ctx context.Context) error {
 // recognise asks the primary, once per term, whether an unknown file at the replica's path is an earlier
 // state of the database.
 func (f *Follower) recognise(ctx context.Context) bool {
-	if f.asked || f.Upstream.Stood == nil {
+	if f.lookedUp || f.Upstream.LookupChecksum == nil {
 		return false
 	}
-	known, err := f.Database.Recognise(ctx, f.stood)
-	f.asked = err == nil // do not repeat it: it reads the whole file
+	known, err := f.Database.Recognise(ctx, f.lookupChecksum)
+	f.lookedUp = err == nil // do not repeat it: it reads the whole file
 	if err != nil && ctx.Err() == nil {
 		f.Database.Logger.Warn("it is not known whether the file in the copy's place is an earlier state of the database",
 			"database", f.Database.Name, "error", err)
@@ -181,42 +181,42 @@ func (f *Follower) recognise(ctx context.Context) bool {
 }
 
 // lookupChecksum asks the primary at which position the database had the given checksum.
-func (f *Follower) stood(ctx context.Context, sum walstream.Checksum) (walstream.Position, error) {
-	if f.Upstream.Stood == nil {
+func (f *Follower) lookupChecksum(ctx context.Context, sum walstream.Checksum) (walstream.Position, error) {
+	if f.Upstream.LookupChecksum == nil {
 		return walstream.Position{}, nil
 	}
-	return f.Upstream.Stood(ctx, f.Database.Name, sum)
+	return f.Upstream.LookupChecksum(ctx, f.Database.Name, sum)
 }
 
 // stream catches up and then applies the primary's transactions in order, until an error occurs.
 func (f *Follower) stream(ctx context.Context) error {
 	f.Database.Progress.SetState(api.StateCatchingUp, nil)
-	if !f.current(ctx) {
+	if !f.caughtUp(ctx) {
 		if err := f.pull(ctx, pull.Since{}); err != nil {
 			return err
 		}
 	}
-	f.Database.dropFetched()
+	f.Database.removeSpools()
 	f.Database.Progress.SetState(api.StateStreaming, nil)
-	f.renewed()
-	look := f.nextLook()
+	f.finishRepairs()
+	checkDue := f.nextFileCheck()
 	for {
 		var err error
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
 		case m := <-f.inbox:
-			err = f.take(ctx, m)
+			err = f.handleMessage(ctx, m)
 		case <-f.missed:
 			err = errGap
-		case <-f.anew:
-			err = errAnew
-		case <-look:
-			look, err = f.nextLook(), f.look(ctx)
+		case <-f.repairRequested:
+			err = errRepairRequested
+		case <-checkDue:
+			checkDue, err = f.nextFileCheck(), f.checkFile(ctx)
 		}
 		switch {
 		case errors.Is(err, errGap):
-			err = f.fill(ctx)
+			err = f.fillGap(ctx)
 		case errors.Is(err, errAnnounced):
 			err = f.pull(ctx, pull.Since{Follow: true})
 		}
@@ -227,21 +227,21 @@ func (f *Follower) stream(ctx context.Context) error {
 }
 
 // fileCheckInterval is how often a follower checks that its replica has not been replaced or overwritten.
-const placeLook = 2 * time.Second
+const fileCheckInterval = 2 * time.Second
 
 // fileCheckStagger is the spacing between the checks of different replicas. It matches the interval at
 // which a follower receives tip messages.
-const lookTurn = 200 * time.Millisecond
+const fileCheckStagger = 200 * time.Millisecond
 
 // nextFileCheck returns a channel that fires when this replica is due to be checked. Checks are staggered,
 // because checking thousands of replicas at once would delay incoming commits.
-func (f *Follower) nextLook() <-chan time.Time {
-	return aligned.AfterAmong(placeLook, lookTurn, f.Database.Name)
+func (f *Follower) nextFileCheck() <-chan time.Time {
+	return aligned.AfterAmong(fileCheckInterval, fileCheckStagger, f.Database.Name)
 }
 
 // checkFile returns an error if the replica was replaced or overwritten, which makes Run settle it again.
 // It starts a background verification if the quick check could not cover every page.
-func (f *Follower) look(ctx context.Context) error {
+func (f *Follower) checkFile(ctx context.Context) error {
 	many, err := f.Database.CheckTampering(ctx)
 	if err == nil && many && f.Upstream.Examine != nil {
 		go f.Upstream.Examine(ctx, f.Database)
@@ -250,7 +250,7 @@ func (f *Follower) look(ctx context.Context) error {
 }
 
 // caughtUp reports whether the local log ends where the primary's does, so that no pull is needed.
-func (f *Follower) current(ctx context.Context) bool {
+func (f *Follower) caughtUp(ctx context.Context) bool {
 	if f.Upstream.Last == nil {
 		return false
 	}
@@ -263,7 +263,7 @@ func (f *Follower) current(ctx context.Context) bool {
 }
 
 // fillGap pulls any transactions that the live stream missed.
-func (f *Follower) fill(ctx context.Context) error {
+func (f *Follower) fillGap(ctx context.Context) error {
 	before := f.Database.TXLog.Last(f.Database.Name)
 	err := f.pull(ctx, pull.Since{})
 	if f.Database.TXLog.Last(f.Database.Name) != before {
@@ -273,7 +273,7 @@ func (f *Follower) fill(ctx context.Context) error {
 }
 
 // handleMessage logs and applies one live message.
-func (f *Follower) take(ctx context.Context, m arrival) error {
+func (f *Follower) handleMessage(ctx context.Context, m arrival) error {
 	h := &m.Header
 	if h.Post.Epoch != f.Upstream.Epoch {
 		return nil // sent by a deposed primary or by the next one
@@ -315,11 +315,11 @@ func (d *Database) receive(ctx context.Context, authority walstream.Epoch, txn *
 
 // ObserveTip handles a tip message, in which the primary periodically announces its position. If the log
 // has still not reached the previous tip, a live message was probably lost, so it triggers a pull.
-func (f *Follower) Heard(pos walstream.Position, now time.Time) {
+func (f *Follower) ObserveTip(pos walstream.Position, now time.Time) {
 	f.Database.Progress.ObservePrimary(pos, now)
 	last := f.Database.TXLog.Last(f.Database.Name)
-	told := f.told.Swap(&pos)
-	if told != nil && last.Compare(*told) < 0 {
+	previous := f.lastTip.Swap(&pos)
+	if previous != nil && last.Compare(*previous) < 0 {
 		f.Nudge()
 	}
 }

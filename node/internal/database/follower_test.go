@@ -20,7 +20,7 @@ import (
 )
 
 // message returns the live message for the transaction that follows position after in the node's log.
-func (s *site) message(after walstream.Position) *stream.Message {
+func (s *testNode) message(after walstream.Position) *stream.Message {
 	s.t.Helper()
 	for txn, err := range s.d.TXLog.Since("app", after) {
 		dbtest.Must(s.t, err)
@@ -38,7 +38,7 @@ func (s *site) message(after walstream.Position) *stream.Message {
 }
 
 // insertEach commits the rows one at a time, and returns the live message for each.
-func (s *site) each(app *dbtest.Application, rows ...int) []*stream.Message {
+func (s *testNode) insertEach(app *dbtest.Application, rows ...int) []*stream.Message {
 	s.t.Helper()
 	var messages []*stream.Message
 	for _, row := range rows {
@@ -54,9 +54,9 @@ func TestLiveMessages(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
 	defer stop()
-	s.following(primary, 1, began(), func(f *Follower) {
+	s.following(primary, 1, timelineOf(), func(f *Follower) {
 		s.until("stream", func() bool { return s.status().State == "streaming" })
-		messages := primary.each(app, 4, 5, 6)
+		messages := primary.insertEach(app, 4, 5, 6)
 		before := s.counted()
 		f.Offer(messages[0])
 		f.Offer(messages[0]) // duplicate
@@ -65,9 +65,9 @@ func TestLiveMessages(t *testing.T) {
 		deposed := *messages[2]
 		deposed.Header.Post.Epoch++
 		f.Offer(&deposed) // from another epoch
-		s.shown(primary.at(6))
+		s.awaitVisible(primary.at(6))
 		f.Offer(messages[2])
-		s.shown(primary.at(7))
+		s.awaitVisible(primary.at(7))
 		after := s.counted()
 		if got := (counts{applied: after.applied - before.applied, steps: after.steps - before.steps, gaps: after.gaps - before.gaps}); got != (counts{applied: 3, steps: 3}) {
 			t.Errorf("counted %+v", got)
@@ -82,10 +82,10 @@ func TestGapIsFilled(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
 	defer stop()
-	s.following(primary, 1, began(), func(f *Follower) {
+	s.following(primary, 1, timelineOf(), func(f *Follower) {
 		s.until("stream", func() bool { return s.status().State == "streaming" })
-		f.Offer(primary.each(app, 4, 5)[1])
-		s.shown(primary.at(6))
+		f.Offer(primary.insertEach(app, 4, 5)[1])
+		s.awaitVisible(primary.at(6))
 		s.until("count of gaps", func() bool { return s.counted().gaps == 1 })
 	})
 	dbtest.WantRows(t, s.path, "1 2 3 4 5")
@@ -97,18 +97,18 @@ func TestLostLastMessageIsFound(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
 	defer stop()
-	s.following(primary, 1, began(), func(f *Follower) {
+	s.following(primary, 1, timelineOf(), func(f *Follower) {
 		s.until("stream", func() bool { return s.status().State == "streaming" })
-		primary.each(app, 4)
-		f.Heard(primary.at(5), time.Now())
+		primary.insertEach(app, 4)
+		f.ObserveTip(primary.at(5), time.Now())
 		if visible, _ := s.d.Progress.Position(); visible == primary.at(5) {
 			t.Error("the first tip made it pull")
 		}
 		if behind := s.status().LagTXIDs; behind != 1 {
 			t.Errorf("%d commits behind, want 1", behind)
 		}
-		f.Heard(primary.at(5), time.Now())
-		s.shown(primary.at(5))
+		f.ObserveTip(primary.at(5), time.Now())
+		s.awaitVisible(primary.at(5))
 	})
 	dbtest.WantRows(t, s.path, "1 2 3 4")
 }
@@ -118,7 +118,7 @@ func TestAnnouncedIsPulled(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
 	defer stop()
-	s.following(primary, 1, began(), func(f *Follower) {
+	s.following(primary, 1, timelineOf(), func(f *Follower) {
 		s.until("stream", func() bool { return s.status().State == "streaming" })
 		before := primary.d.TXLog.Last("app")
 		app.Run("INSERT INTO t VALUES(hex(randomblob(1000000)));")
@@ -128,7 +128,7 @@ func TestAnnouncedIsPulled(t *testing.T) {
 			t.Fatalf("2 MB travel as a message of kind %d", m.Kind)
 		}
 		f.Offer(m)
-		s.shown(goal)
+		s.awaitVisible(goal)
 		if n := s.counted().gaps; n != 0 {
 			t.Errorf("%d gaps", n)
 		}
@@ -143,16 +143,16 @@ func TestFullInbox(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
 	defer stop()
-	s.following(primary, 1, began(), func(f *Follower) {
+	s.following(primary, 1, timelineOf(), func(f *Follower) {
 		s.until("stream", func() bool { return s.status().State == "streaming" })
-		messages := primary.each(app, 4, 5)
+		messages := primary.insertEach(app, 4, 5)
 		unlock := s.d.LockContent() // block the follower from applying
 		for range 2 * inboxSize {
 			f.Offer(messages[0])
 		}
 		f.Offer(messages[1])
 		unlock()
-		s.shown(primary.at(6))
+		s.awaitVisible(primary.at(6))
 	})
 	dbtest.WantRows(t, s.path, "1 2 3 4 5")
 }
@@ -163,12 +163,12 @@ func TestNothingOfALowerEpochIsLogged(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
 	defer stop()
-	s.following(primary, 1, began(), func(f *Follower) {
+	s.following(primary, 1, timelineOf(), func(f *Follower) {
 		s.until("stream", func() bool { return s.status().State == "streaming" })
-		messages := primary.each(app, 4, 5)
+		messages := primary.insertEach(app, 4, 5)
 		s.d.Gate.Promise(2)
 		before := s.d.TXLog.Last("app")
-		err := f.take(t.Context(), arrival{messages[0], time.Now()})
+		err := f.handleMessage(t.Context(), arrival{messages[0], time.Now()})
 		if !errors.Is(err, dbfile.ErrPromised) {
 			t.Errorf("a message was taken with %v", err)
 		}
@@ -199,9 +199,9 @@ func TestGapIsFilledFromAnotherNode(t *testing.T) {
 		}
 		return func(context.Context) (net.Conn, error) { return nil, away }
 	}
-	other.each(app, 4, 5)
-	f := NewFollower(s.d, &Upstream{Epoch: 1, Line: began(), Primary: "n2", Dial: dial, Sources: func() []string { return []string{"n3", "n2"} }})
-	repair, err := s.settle(began(), false)
+	other.insertEach(app, 4, 5)
+	f := NewFollower(s.d, &Upstream{Epoch: 1, Line: timelineOf(), Primary: "n2", Dial: dial, Sources: func() []string { return []string{"n3", "n2"} }})
+	repair, err := s.settle(timelineOf(), false)
 	if err != nil || repair {
 		t.Fatalf("repair %v, %v", repair, err)
 	}
@@ -211,11 +211,11 @@ func TestGapIsFilledFromAnotherNode(t *testing.T) {
 	if last := s.d.TXLog.Last("app"); last != other.at(6) {
 		t.Errorf("stands at %s, want %s", last, other.at(6))
 	}
-	other.each(app, 6)
+	other.insertEach(app, 6)
 	at := other.at(6)
-	branched := state.Line{Terms: append(began().Terms, state.Term{Epoch: 2, Node: "n2", Start: map[string]state.Position{"app": at}})}
+	branched := state.Line{Terms: append(timelineOf().Terms, state.Term{Epoch: 2, Node: "n2", Start: map[string]state.Position{"app": at}})}
 	err = s.d.PullFrom(t.Context(), 1, branched, other.dial(), pull.Since{Database: "app", After: other.at(6)})
-	if !errors.Is(err, errOffLine) || s.d.TXLog.Last("app") != other.at(6) {
+	if !errors.Is(err, errOffTimeline) || s.d.TXLog.Last("app") != other.at(6) {
 		t.Errorf("off the line: %v, stands at %s", err, s.d.TXLog.Last("app"))
 	}
 }
@@ -224,7 +224,7 @@ func TestGapIsFilledFromAnotherNode(t *testing.T) {
 // uncaptured.
 func TestNothingIsShippedWithoutLease(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newTestNode(t)
 	dbtest.Table(t, s.path)
 	var over atomic.Bool
 	var refused atomic.Int32
@@ -235,7 +235,7 @@ func TestNothingIsShippedWithoutLease(t *testing.T) {
 		return !over.Load()
 	})
 	app := dbtest.NewApplication(t, s.path)
-	s.each(app, 1)
+	s.insertEach(app, 1)
 	over.Store(true)
 	app.Insert(2)
 	s.until("refusal to ship", func() bool { return refused.Load() > 0 })
@@ -245,10 +245,10 @@ func TestNothingIsShippedWithoutLease(t *testing.T) {
 	if end.TXID != 2 {
 		t.Errorf("the log stands at %s", end)
 	}
-	if _, err := s.settle(began(end), false); err != nil {
+	if _, err := s.settle(timelineOf(end), false); err != nil {
 		t.Fatal(err)
 	}
-	entry, copied := s.kept()
+	entry, copied := s.quarantineEntry()
 	if entry.Logged != 0 || entry.Uncaptured != 2 || !entry.Exact {
 		t.Errorf("kept %+v", entry)
 	}
@@ -262,7 +262,7 @@ func TestAwait(t *testing.T) {
 	n := s.d.Shared
 	ctx, cancel := context.WithTimeout(t.Context(), dbtest.Briefly)
 	defer cancel()
-	primary.each(app, 4)
+	primary.insertEach(app, 4)
 	if err := n.Await(ctx, "app", primary.at(5)); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("reached what it has not: %v", err)
 	}
@@ -273,7 +273,7 @@ func TestAwait(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	s.follow(primary, 1, began(), primary.at(5))
+	s.follow(primary, 1, timelineOf(), primary.at(5))
 	dbtest.Within(t, done, fmt.Sprintf("reach %s", primary.at(5)))
 }
 
@@ -283,9 +283,9 @@ func TestNothingToPull(t *testing.T) {
 	primary, s, _, stop := followed(t)
 	defer stop()
 	goal := primary.d.TXLog.Last("app")
-	s.follow(primary, 1, began(), goal)
+	s.follow(primary, 1, timelineOf(), goal)
 	f := NewFollower(s.d, &Upstream{
-		Epoch: 1, Line: began(), Primary: "n2", Sources: func() []string { return nil },
+		Epoch: 1, Line: timelineOf(), Primary: "n2", Sources: func() []string { return nil },
 		Dial: func(string) pull.Dialer {
 			t.Error("the primary is asked for what it has not")
 			return primary.dial()
@@ -306,7 +306,7 @@ func TestSeenIsNeverBehindReaders(t *testing.T) {
 	primary, s, app, stop := followed(t)
 	defer stop()
 	const first, last = 4, 600
-	s.following(primary, 1, began(), func(f *Follower) {
+	s.following(primary, 1, timelineOf(), func(f *Follower) {
 		s.until("stream", func() bool { return s.status().State == "streaming" })
 		db, err := sql.Open("sqlite3", "file:"+s.path+"?mode=ro&_busy_timeout=10000")
 		dbtest.Must(t, err)
@@ -327,7 +327,7 @@ func TestSeenIsNeverBehindReaders(t *testing.T) {
 			}
 		}()
 		for row := first; row <= last; row++ {
-			f.Offer(primary.each(app, row)[0])
+			f.Offer(primary.insertEach(app, row)[0])
 		}
 		<-done
 	})

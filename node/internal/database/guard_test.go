@@ -19,7 +19,7 @@ import (
 // while it holds the write lock.
 func TestNoFenceIsLiftedWithoutLease(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newTestNode(t)
 	dbtest.Table(t, s.path)
 	s.lead(1)()
 	dbtest.Must(t, s.d.Fence(t.Context()))
@@ -38,31 +38,31 @@ func TestNoFenceIsLiftedWithoutLease(t *testing.T) {
 // The guard tracks a database from before its fence is lifted until it is fenced again.
 func TestGuardIsToldWhatIsOpen(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newTestNode(t)
 	c, err := guard.Open(guard.Config{Command: []string{"none"}, Node: "a", Timing: cluster.TimingLAN(), Logger: slog.New(slog.DiscardHandler)})
 	dbtest.Must(t, err)
 	defer func() { dbtest.Must(t, c.Close()) }()
 	s.d.Guard = c
 	dbtest.Table(t, s.path)
 	s.lead(1)()
-	told := func() []guard.Database { return c.Databases() }
-	if got := told(); len(got) != 1 || got[0].Name != "app" || got[0].Path != s.path {
+	guarded := func() []guard.Database { return c.Databases() }
+	if got := guarded(); len(got) != 1 || got[0].Name != "app" || got[0].Path != s.path {
 		t.Errorf("open while it is primary: %v", got)
 	}
 	dbtest.Must(t, s.d.Fence(t.Context()))
-	if got := told(); len(got) != 0 {
+	if got := guarded(); len(got) != 0 {
 		t.Errorf("fenced: %v", got)
 	}
 	_, _, err = s.d.Unfence(t.Context(), func() bool {
-		if len(told()) != 1 {
+		if len(guarded()) != 1 {
 			t.Error("the guard does not know what is about to be opened")
 		}
 		return true
 	})
 	dbtest.Must(t, err)
-	_, err = s.settle(began(s.d.TXLog.Last("app")), false)
+	_, err = s.settle(timelineOf(s.d.TXLog.Last("app")), false)
 	dbtest.Must(t, err)
-	if got := told(); len(got) != 0 {
+	if got := guarded(); len(got) != 0 {
 		t.Errorf("settled: %v", got)
 	}
 }
@@ -72,13 +72,13 @@ func TestSettleCandidateWithin(t *testing.T) {
 	t.Parallel()
 	s, app := deposed(t)
 	app.Run("BEGIN IMMEDIATE; INSERT INTO t VALUES(4);")
-	_, err := s.d.SettleCandidate(t.Context(), began(), 50*time.Millisecond, nil)
+	_, err := s.d.SettleCandidate(t.Context(), timelineOf(), 50*time.Millisecond, nil)
 	if err == nil || !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), s.path) {
 		t.Fatalf("closed under an open transaction: %v", err)
 	}
 	if out := app.Run("COMMIT;"); out != "" {
 		t.Errorf("the transaction that was waited for: %s", out)
 	}
-	_, err = s.d.SettleCandidate(t.Context(), began(), dbtest.Soon, nil)
+	_, err = s.d.SettleCandidate(t.Context(), timelineOf(), dbtest.Soon, nil)
 	dbtest.Must(t, err)
 }

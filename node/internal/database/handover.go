@@ -23,7 +23,7 @@ type handover struct {
 const undoWait = 5 * time.Second
 
 // fenceConcurrency is the number of databases fenced in parallel; each waits for an fsync.
-const fenceAtOnce = 8
+const fenceConcurrency = 8
 
 // NewHandover returns a handover that holds no locks yet.
 func NewHandover() *handover { return &handover{held: map[*Database]*sqlitedb.WriteLock{}} }
@@ -52,9 +52,9 @@ func (h *handover) Drain(ctx context.Context, all []*Database) error {
 
 // Fence durably fences all drained databases. After an error, some may be fenced and the others remain
 // locked. replicated is true if another node has all of their commits.
-func (h *handover) Fence(ctx context.Context, spread bool) error {
+func (h *handover) Fence(ctx context.Context, replicated bool) error {
 	var group errgroup.Group
-	group.SetLimit(fenceAtOnce)
+	group.SetLimit(fenceConcurrency)
 	failed := make([]error, 0, len(h.held))
 	for d, lock := range h.held {
 		group.Go(func() error {
@@ -69,7 +69,7 @@ func (h *handover) Fence(ctx context.Context, spread bool) error {
 		return errors.Join(failed...)
 	}
 	for d := range h.held {
-		if spread {
+		if replicated {
 			d.RecordHandover()
 		}
 		d.Progress.SetState(api.StateFenced, nil)

@@ -16,14 +16,14 @@ func always() bool { return true }
 
 // onSmallDisk returns a test node whose database is on its own small file system. fill uses up all the
 // space until free is called. The test is skipped unless it can mount, which needs root.
-func onSmallDisk(t *testing.T) (s *site, fill, free func()) {
+func onSmallDisk(t *testing.T) (s *testNode, fill, free func()) {
 	t.Helper()
 	disk := t.TempDir()
 	if err := unix.Mount("tmpfs", disk, "tmpfs", 0, "size=4m"); err != nil {
 		t.Skipf("mount a small file system: %v", err)
 	}
 	t.Cleanup(func() { _ = unix.Unmount(disk, unix.MNT_DETACH) })
-	s = newSite(t)
+	s = newTestNode(t)
 	s.close()
 	s.path = filepath.Join(disk, "app.db")
 	s.open()
@@ -41,13 +41,13 @@ func onSmallDisk(t *testing.T) (s *site, fill, free func()) {
 func TestHandoverFails(t *testing.T) {
 	t.Parallel()
 	full, fill, free := onSmallDisk(t)
-	sites := []*site{newSite(t), full}
+	sites := []*testNode{newTestNode(t), full}
 	var all []*Database
 	var apps []*dbtest.Application
 	var terms []*Session
 	for _, s := range sites {
 		dbtest.Table(t, s.path)
-		term := &Session{Epoch: 1, Valid: always, Chosen: true, Sole: func() bool { return false }}
+		term := &Session{Epoch: 1, Valid: always, AfterSwitchover: true, Sole: func() bool { return false }}
 		s.leadAs(term)
 		app := dbtest.NewApplication(t, s.path)
 		// grow the WAL, so that the fence commit needs new space
@@ -58,13 +58,13 @@ func TestHandoverFails(t *testing.T) {
 		h := NewHandover()
 		dbtest.Must(t, h.Drain(t.Context(), all))
 		for _, term := range terms {
-			term.Handed.Store(true)
+			term.HandingOver.Store(true)
 		}
 		err := h.Fence(t.Context(), true)
 		if err != nil {
 			dbtest.Must(t, h.Undo(always))
 			for _, term := range terms {
-				term.Handed.Store(false)
+				term.HandingOver.Store(false)
 			}
 		}
 		return err

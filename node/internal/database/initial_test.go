@@ -25,7 +25,7 @@ func eachJournalMode(t *testing.T, test func(t *testing.T, create string)) {
 	}
 }
 
-func (s *site) aside() []string {
+func (s *testNode) aside() []string {
 	s.t.Helper()
 	files, err := filepath.Glob(s.path + ".replaced-*[0-9]")
 	dbtest.Must(s.t, err)
@@ -37,17 +37,17 @@ func (s *site) aside() []string {
 func TestReplacedFileRejectsLateWriter(t *testing.T) {
 	t.Parallel()
 	eachJournalMode(t, func(t *testing.T, create string) {
-		s := newSite(t)
+		s := newTestNode(t)
 		s.d.Replace = true
 		dbtest.SQLite(t, s.path, create)
 		opened, err := os.Open(s.path)
 		dbtest.Must(t, err)
 		defer opened.Close()
-		if _, err := s.settle(began(), false); !errors.Is(err, dbfile.ErrAbsent) || len(s.aside()) != 1 {
+		if _, err := s.settle(timelineOf(), false); !errors.Is(err, dbfile.ErrAbsent) || len(s.aside()) != 1 {
 			t.Fatalf("settled with %v, renamed %v", err, s.aside())
 		}
-		if said := dbtest.Ask(s.aside()[0], "INSERT INTO t VALUES(2)"); !strings.Contains(said, "readonly") {
-			t.Errorf("a write to the renamed file: %q", said)
+		if output := dbtest.Ask(s.aside()[0], "INSERT INTO t VALUES(2)"); !strings.Contains(output, "readonly") {
+			t.Errorf("a write to the renamed file: %q", output)
 		}
 		dbtest.WantRows(t, s.aside()[0], "1")
 	})
@@ -57,14 +57,14 @@ func TestReplacedFileRejectsLateWriter(t *testing.T) {
 func TestFreezeInitial(t *testing.T) {
 	t.Parallel()
 	eachJournalMode(t, func(t *testing.T, create string) {
-		s := newSite(t)
+		s := newTestNode(t)
 		dbtest.SQLite(t, s.path, create)
 		before, err := os.Stat(s.path)
 		dbtest.Must(t, err)
 		file, err := s.d.FreezeInitial(t.Context())
 		dbtest.Must(t, err)
-		if said := dbtest.Run(t, "sh", "-c", `sqlite3 "$0" 'INSERT INTO t VALUES(2)' 2>&1 || true`, s.path); !strings.Contains(said, "locked") {
-			t.Errorf("a write to the frozen file: %q", said)
+		if output := dbtest.Run(t, "sh", "-c", `sqlite3 "$0" 'INSERT INTO t VALUES(2)' 2>&1 || true`, s.path); !strings.Contains(output, "locked") {
+			t.Errorf("a write to the frozen file: %q", output)
 		}
 		dbtest.WantRows(t, s.path, "1")
 		after, err := os.Stat(s.path)
@@ -83,7 +83,7 @@ func TestFreezeInitial(t *testing.T) {
 func TestFollowerWithInitialFile(t *testing.T) {
 	t.Parallel()
 	eachJournalMode(t, func(t *testing.T, create string) {
-		original, primary := filepath.Join(t.TempDir(), "app.db"), newSite(t)
+		original, primary := filepath.Join(t.TempDir(), "app.db"), newTestNode(t)
 		dbtest.SQLite(t, original, create)
 		dbtest.Run(t, "cp", original, primary.path)
 		defer primary.lead(1)()
@@ -104,7 +104,7 @@ func TestFollowerWithInitialFile(t *testing.T) {
 			{name: "never compared", differs: true, state: api.StateRefused},
 			{name: "changed since", compared: true, edited: true, state: api.StateRefused},
 		} {
-			s := newSite(t)
+			s := newTestNode(t)
 			dbtest.Run(t, "cp", original, s.path)
 			if tt.differs {
 				dbtest.SQLite(t, s.path, "INSERT INTO t VALUES(8)")
@@ -119,7 +119,7 @@ func TestFollowerWithInitialFile(t *testing.T) {
 			}
 			ctx, stop := context.WithCancel(t.Context())
 			done := make(chan struct{})
-			f := NewFollower(s.d, &Upstream{Epoch: 1, Line: began(), Primary: "n1", Stood: stood,
+			f := NewFollower(s.d, &Upstream{Epoch: 1, Line: timelineOf(), Primary: "n1", LookupChecksum: stood,
 				Dial: func(string) pull.Dialer { return primary.dial() }, Sources: func() []string { return []string{"n1"} }})
 			go func() { defer close(done); f.Run(ctx) }()
 			s.until(tt.name, func() bool { return s.status().State == tt.state })
@@ -129,7 +129,7 @@ func TestFollowerWithInitialFile(t *testing.T) {
 				t.Errorf("%s: renamed %v, status %+v", tt.name, s.aside(), s.status())
 			}
 			if tt.state == api.StateStreaming {
-				s.shown(goal)
+				s.awaitVisible(goal)
 				dbtest.WantRows(t, s.path, "1 2")
 			}
 		}

@@ -19,7 +19,7 @@ func TestPrimaryWithoutACopy(t *testing.T) {
 	t.Parallel()
 	away, s, _, stop := followed(t)
 	stop()
-	if repair, err := away.settle(began(), false); repair || err != nil {
+	if repair, err := away.settle(timelineOf(), false); repair || err != nil {
 		t.Fatalf("its own file needs a repair: %v, %v", repair, err)
 	}
 	dbtest.Must(t, s.d.Close(t.Context()))
@@ -31,15 +31,15 @@ func TestPrimaryWithoutACopy(t *testing.T) {
 			if !back.Load() {
 				return errors.New("nobody answers")
 			}
-			return d.RestoreCopy(ctx, 2, away.dial(), began())
+			return d.RestoreReplica(ctx, 2, away.dial(), timelineOf())
 		},
 	})
 	defer func() { cancel(); dbtest.Must(t, ended()) }()
 	s.until("say that nobody has a copy", func() bool {
 		return s.status().State == api.StateRefused && strings.Contains(s.status().Error, ErrLost.Error())
 	})
-	if said := dbtest.NewApplication(t, s.path).Run("CREATE TABLE IF NOT EXISTS t(a);"); !strings.Contains(said, "readonly") {
-		t.Errorf("an application makes a database in its place: %q", said)
+	if output := dbtest.NewApplication(t, s.path).Run("CREATE TABLE IF NOT EXISTS t(a);"); !strings.Contains(output, "readonly") {
+		t.Errorf("an application makes a database in its place: %q", output)
 	}
 	back.Store(true)
 	s.until("capture", func() bool { return s.status().State == api.StatePrimary })
@@ -56,8 +56,8 @@ func TestSyncCopy(t *testing.T) {
 	defer stop()
 	app.Insert(4)
 	goal := primary.reach(5)
-	s.following(primary, 1, began(), func(*Follower) {
-		s.shown(goal)
+	s.following(primary, 1, timelineOf(), func(*Follower) {
+		s.awaitVisible(goal)
 		before := s.d.Replica.Durable()
 		dbtest.Must(t, s.d.SyncReplica(t.Context()))
 		if got := s.d.Replica.Durable(); got != goal || before == goal {

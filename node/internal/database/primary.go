@@ -21,16 +21,16 @@ import (
 
 // Session describes this node's current term as primary. All of its databases share it.
 type Session struct {
-	Epoch     walstream.Epoch
-	Chosen    bool // the previous primary handed over all of its commits
-	Publisher *stream.Publisher
-	Valid     func() bool                                // reports whether the lease is currently held
-	Handed    atomic.Bool                                // set during a switchover, which fences the databases itself
-	Register  func(ctx context.Context, db string) error // adds a new database to the cluster state
+	Epoch           walstream.Epoch
+	AfterSwitchover bool // the previous primary handed over all of its commits
+	Publisher       *stream.Publisher
+	Valid           func() bool                                // reports whether the lease is currently held
+	HandingOver     atomic.Bool                                // set during a switchover, which fences the databases itself
+	Register        func(ctx context.Context, db string) error // adds a new database to the cluster state
 	// Registered reports whether the cluster state lists a database, as registered or as unregistered by an
 	// operator. If it is nil, every database counts as registered.
 	Registered func(db string) bool
-	Wrote      func()      // called for each captured transaction that was written in this term
+	OnWrite    func()      // called for each captured transaction that was written in this term
 	Sole       func() bool // reports whether no other node can become primary
 	// Newest, if not nil, returns an error if a database was re-registered in this term and another node has a
 	// newer position, in which case this node must not continue it.
@@ -49,14 +49,14 @@ type Session struct {
 }
 
 // mayWrite reports whether applications may currently write on this node.
-func (t *Session) mayWrite() bool { return !t.Handed.Load() && t.Valid() }
+func (t *Session) mayWrite() bool { return !t.HandingOver.Load() && t.Valid() }
 
 // awaitWritable blocks until applications may write again and returns true, or returns false when ctx is
 // done. A term that seemed over can continue: a renewal may arrive just after the lease expired, or a
 // switchover may fail.
-func (t *Session) goesOn(ctx context.Context) bool {
+func (t *Session) awaitWritable(ctx context.Context) bool {
 	for !t.mayWrite() {
-		if !backoff.Sleep(ctx, termLook) {
+		if !backoff.Sleep(ctx, termPollInterval) {
 			return false
 		}
 	}
@@ -64,15 +64,15 @@ func (t *Session) goesOn(ctx context.Context) bool {
 }
 
 // termPollInterval is how often awaitWritable checks the lease.
-const termLook = 20 * time.Millisecond
+const termPollInterval = 20 * time.Millisecond
 
 // Primary captures and ships one database for one term. [Primary.Run] does this work in a single goroutine.
 type Primary struct {
-	Database *Database
-	Session  *Session
-	archive  fanout.Database // unset if there is no archive, or until capture has started
-	open     bool            // transactions captured now were written in this term
-	over     bool            // the term has ended, and its last commits are being captured
+	Database  *Database
+	Session   *Session
+	archive   fanout.Database // unset if there is no archive, or until capture has started
+	capturing bool            // transactions captured now were written in this term
+	termEnded bool            // the term has ended, and its last commits are being captured
 }
 
 // NewPrimary returns a Primary that replicates d during the given term.
@@ -84,13 +84,13 @@ func NewPrimary(d *Database, term *Session) *Primary { return &Primary{Database:
 func (r *Primary) Run(ctx context.Context) error {
 	wait, last := backoff.First, ""
 	for ctx.Err() == nil {
-		err := r.once(ctx)
+		err := r.runOnce(ctx)
 		if ctx.Err() != nil {
 			return nil
 		}
 		switch {
-		case errors.Is(err, dbfile.ErrDeposed), errors.Is(err, capture.ErrFenced) && r.handing():
-			if !r.Session.goesOn(ctx) {
+		case errors.Is(err, dbfile.ErrDeposed), errors.Is(err, capture.ErrFenced) && r.fencedBySwitchover():
+			if !r.Session.awaitWritable(ctx) {
 				return nil
 			}
 			continue
@@ -98,13 +98,13 @@ func (r *Primary) Run(ctx context.Context) error {
 			return fmt.Errorf("capture %s: %w", r.Database.Name, err)
 		}
 		why := err.Error()
-		if r.unmade(err) {
+		if r.notCreated(err) {
 			err = fmt.Errorf("%w: %w", dbfile.ErrNotCreated, err)
 			why = "unmade" // do not log again when a missing file becomes an empty one
 		}
 		r.Database.Progress.SetState(api.StateRefused, err)
 		if why != last { // log each reason once; the status keeps showing it
-			r.tellRefused(err)
+			r.logRefused(err)
 			last = why
 		}
 		wait = backoff.Wait(ctx, wait)
@@ -114,8 +114,8 @@ func (r *Primary) Run(ctx context.Context) error {
 
 // fencedBySwitchover reports whether the fence mark that stopped capture was set by a switchover. If the
 // mark has since disappeared, it belonged to a switchover that failed.
-func (r *Primary) handing() bool {
-	if r.Session.Handed.Load() {
+func (r *Primary) fencedBySwitchover() bool {
+	if r.Session.HandingOver.Load() {
 		return true
 	}
 	marked, err := r.Database.HasFenceMark()
@@ -124,9 +124,9 @@ func (r *Primary) handing() bool {
 
 // logRefused logs why the database is not being replicated. Expected conditions, such as a database that
 // the application has not created yet, are logged at info level.
-func (r *Primary) tellRefused(err error) {
+func (r *Primary) logRefused(err error) {
 	d := r.Database
-	if r.unmade(err) {
+	if r.notCreated(err) {
 		d.Logger.Info("waiting for the application to make its database: it is replicated from its first commit on",
 			"database", d.Name, "path", d.Path)
 		return
@@ -145,19 +145,19 @@ func (r *Primary) tellRefused(err error) {
 }
 
 // notCreated reports whether err means that no application has created the database yet.
-func (r *Primary) unmade(err error) bool {
+func (r *Primary) notCreated(err error) bool {
 	return (errors.Is(err, dbfile.ErrAbsent) || sqlitedb.Refused(err) == sqlitedb.Empty) &&
 		r.Database.TXLog.Last(r.Database.Name).IsZero()
 }
 
 // runOnce unfences the database and captures it until the file must be reopened or the term ends.
-func (r *Primary) once(ctx context.Context) (err error) {
+func (r *Primary) runOnce(ctx context.Context) (err error) {
 	var c *capture.Capture
-	turn := r.Database.OpenLimiter.AcquireBriefly(ctx)
+	release := r.Database.OpenLimiter.AcquireBriefly(ctx)
 	sqlitedb.Apart(func() { c, err = r.begin(ctx) }) // only startup does heavy work; capture mostly waits
-	turn()
+	release()
 	if err == nil {
-		err = r.keep(ctx, c)
+		err = r.runCapture(ctx, c)
 	}
 	switch {
 	case ctx.Err() != nil, errors.Is(err, dbfile.ErrDeposed), errors.Is(err, capture.ErrFenced):
@@ -170,15 +170,15 @@ func (r *Primary) once(ctx context.Context) (err error) {
 
 // runCapture runs c until ctx is done or an unrecoverable error occurs. After a transient error, such as a
 // full disk, it retries with the same capture, whose read lock on the WAL ensures that no commit is missed.
-func (r *Primary) keep(ctx context.Context, c *capture.Capture) (err error) {
-	r.Database.dropFetched()
+func (r *Primary) runCapture(ctx context.Context, c *capture.Capture) (err error) {
+	r.Database.removeSpools()
 	r.Database.SetCapture(c)
-	r.open = true
+	r.capturing = true
 	defer func() {
 		if ctx.Err() != nil {
-			r.closeWithTail(c)
+			r.drainAndFence(c)
 		}
-		r.open = false
+		r.capturing = false
 		r.Database.SetCapture(nil)
 		err = errors.Join(err, c.Close())
 	}()
@@ -189,17 +189,17 @@ func (r *Primary) keep(ctx context.Context, c *capture.Capture) (err error) {
 		started := time.Now()
 		err := c.Run(ctx)
 		if ctx.Err() == nil && displaced(err) {
-			if err = r.leave(ctx, c, err); err != nil {
+			if err = r.handleDisplaced(ctx, c, err); err != nil {
 				return err
 			}
 			continue // resume, skipping the damaged pages
 		}
 		// no commit was missed: capture still holds its read lock
-		if errors.Is(err, dbfile.ErrDeposed) && r.Session.goesOn(ctx) {
+		if errors.Is(err, dbfile.ErrDeposed) && r.Session.awaitWritable(ctx) {
 			r.Database.Logger.Info("the lease was renewed at the last moment: capture goes on", "database", r.Database.Name)
 			continue
 		}
-		if ctx.Err() != nil || final(err) {
+		if ctx.Err() != nil || unrecoverable(err) {
 			return err
 		}
 		if time.Since(started) > backoff.Longest {
@@ -215,14 +215,14 @@ func (r *Primary) keep(ctx context.Context, c *capture.Capture) (err error) {
 // drainAndFence logs the last commits at the end of a term and fences the database. Without that, those
 // commits would exist only in this node's file, invisible to the next candidate. They are not logged if a
 // later epoch was already promised. Failures are left to the caller's later fencing of all databases.
-func (r *Primary) closeWithTail(c *capture.Capture) {
-	if r.Session.Handed.Load() || r.Session.Sole() {
+func (r *Primary) drainAndFence(c *capture.Capture) {
+	if r.Session.HandingOver.Load() || r.Session.Sole() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), tailWait)
 	defer cancel()
-	r.over = true
-	defer func() { r.over = false }()
+	r.termEnded = true
+	defer func() { r.termEnded = false }()
 	lock, err := c.Drain(ctx)
 	if err == nil {
 		err = r.Database.FenceHeld(ctx, lock)
@@ -236,7 +236,7 @@ func (r *Primary) closeWithTail(c *capture.Capture) {
 const tailWait = 100 * time.Millisecond
 
 // unrecoverable reports whether rerunning the same capture cannot fix err.
-func final(err error) bool {
+func unrecoverable(err error) bool {
 	return slices.ContainsFunc([]error{
 		capture.ErrFenced, capture.ErrReplaced, capture.ErrPageSize, capture.ErrRewritten, capture.ErrDiscontinuous,
 	}, func(end error) bool { return errors.Is(err, end) })
@@ -246,7 +246,7 @@ func final(err error) bool {
 // record, lifts the fence, and ships whatever the application wrote while capture was not running.
 func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 	d := r.Database
-	if err := r.openFirst(ctx); err != nil {
+	if err := r.openOrFetch(ctx); err != nil {
 		return nil, err
 	}
 	if d.TXLog.Last(d.Name).IsZero() {
@@ -256,7 +256,7 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 		if err := d.EndComparison(); err != nil {
 			return nil, err
 		}
-	} else if err := r.newest(ctx); err != nil {
+	} else if err := r.checkNewest(ctx); err != nil {
 		return nil, err
 	} else if r.Session.Registered != nil && !r.Session.Registered(d.Name) { // an earlier process adopted it but died before registering it
 		if err := r.Session.Register(ctx, d.Name); err != nil {
@@ -273,7 +273,7 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 		}
 	}
 	if !written {
-		if !r.Session.Chosen && !r.Session.Sole() { // otherwise none of the previous primary's commits was lost
+		if !r.Session.AfterSwitchover && !r.Session.Sole() { // otherwise none of the previous primary's commits was lost
 			if last, err = d.RenewSchema(ctx, r.Session.Epoch, last, r.ship); err != nil {
 				return nil, err
 			}
@@ -301,7 +301,7 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 	return c, err
 }
 
-func (r *Primary) newest(ctx context.Context) error {
+func (r *Primary) checkNewest(ctx context.Context) error {
 	if r.Session.Newest == nil {
 		return nil
 	}
@@ -310,7 +310,7 @@ func (r *Primary) newest(ctx context.Context) error {
 
 // openOrFetch opens the database. If this node has neither a log nor any rows for it, it first tries to
 // fetch it from another node.
-func (r *Primary) openFirst(ctx context.Context) error {
+func (r *Primary) openOrFetch(ctx context.Context) error {
 	d := r.Database
 	if r.Session.Compare != nil && d.TXLog.Last(d.Name).IsZero() {
 		if err := r.Session.Compare(ctx, d); err != nil {
@@ -318,7 +318,7 @@ func (r *Primary) openFirst(ctx context.Context) error {
 		}
 	}
 	if d.LacksReplica() && !r.Session.Sole() {
-		if err := r.findCopy(ctx); err != nil {
+		if err := r.findReplica(ctx); err != nil {
 			return err
 		}
 	}
@@ -333,7 +333,7 @@ func (r *Primary) openFirst(ctx context.Context) error {
 			return err
 		}
 	}
-	if ferr := r.Session.Fetch(ctx, d); !errors.Is(ferr, ErrNobodyHas) {
+	if ferr := r.Session.Fetch(ctx, d); !errors.Is(ferr, ErrNoSource) {
 		return errors.Join(ferr, d.Open(ctx, true))
 	}
 	if err != nil {
@@ -353,7 +353,7 @@ func (r *Primary) openFirst(ctx context.Context) error {
 // findReplica fetches a database for which this node has only the log, from a node that has come back with
 // a replica. Meanwhile a placeholder prevents applications from creating a new file, which would replace
 // the cluster's database.
-func (r *Primary) findCopy(ctx context.Context) error {
+func (r *Primary) findReplica(ctx context.Context) error {
 	d := r.Database
 	if d.Missing() {
 		if err := d.CreatePlaceholder(); err != nil {
@@ -392,8 +392,8 @@ func (r *Primary) Ship(_ context.Context, txn *walstream.Txn) error {
 		return err
 	}
 	r.Database.Progress.SetVisible(txn.Post)
-	if r.open {
-		r.Session.Wrote()
+	if r.capturing {
+		r.Session.OnWrite()
 	}
 	return nil
 }
@@ -401,7 +401,7 @@ func (r *Primary) Ship(_ context.Context, txn *walstream.Txn) error {
 // ship logs a transaction and then publishes it. That order ensures that anything a follower has received
 // can also be pulled from this node.
 func (r *Primary) ship(txn *walstream.Txn) error {
-	if r.over {
+	if r.termEnded {
 		release, err := r.Database.Gate.Enter(r.Session.Epoch)
 		if err != nil {
 			return fmt.Errorf("log the last commits of %s: %w", txn.Database, err)
@@ -417,16 +417,16 @@ func (r *Primary) ship(txn *walstream.Txn) error {
 		r.archive.Touch(int64(len(record)))
 		// Do not publish after the term: the next primary may lack this commit, and replicas must not move
 		// backwards.
-		if !r.over {
-			r.published(r.Session.Publisher.Publish(&txn.Header, record))
+		if !r.termEnded {
+			r.logPublishError(r.Session.Publisher.Publish(&txn.Header, record))
 		}
 		return nil
 	})
 	if err == nil && !whole {
 		if txn.Post, err = r.Database.TXLog.AppendStream(&txn.Header, txn.Pages); err == nil {
 			r.archive.Touch(stream.MaxRecord)
-			if !r.over {
-				r.published(r.Session.Publisher.Announce(&txn.Header))
+			if !r.termEnded {
+				r.logPublishError(r.Session.Publisher.Announce(&txn.Header))
 			}
 		}
 	}
@@ -437,7 +437,7 @@ func (r *Primary) ship(txn *walstream.Txn) error {
 }
 
 // logPublishError logs a failure to publish. It is not fatal, because followers detect the gap and pull.
-func (r *Primary) published(err error) {
+func (r *Primary) logPublishError(err error) {
 	if err != nil {
 		r.Database.Logger.Debug("live message was not sent: followers will pull it", "database", r.Database.Name,
 			"error", err)

@@ -20,21 +20,21 @@ import (
 func (f *Follower) pull(ctx context.Context, query pull.Since) error {
 	after := f.Database.TXLog.Last(f.Database.Name)
 	err := f.pullFrom(ctx, f.Upstream.Primary, query)
-	if err != nil && ctx.Err() == nil && !errors.Is(err, txlog.ErrNotOnLine) && !unfit(err) {
-		err = f.pullAround(ctx, query, err)
+	if err != nil && ctx.Err() == nil && !errors.Is(err, txlog.ErrNotOnLine) && !unappliable(err) {
+		err = f.pullFromPeers(ctx, query, err)
 	}
-	if errors.Is(err, txlog.ErrTruncated) || errors.Is(err, txlog.ErrNotOnLine) || unfit(err) {
+	if errors.Is(err, txlog.ErrTruncated) || errors.Is(err, txlog.ErrNotOnLine) || unappliable(err) {
 		f.Database.Logger.Info("no log can bring this copy up: repairing it by its pages",
 			"database", f.Database.Name, "position", after, "reason", err)
-		f.Renew()
-		return errAnew
+		f.RequestRepair()
+		return errRepairRequested
 	}
 	return err
 }
 
 // timeline returns the current timeline, or the one from the start of the term if a newer term has begun.
 // It determines what a repair must quarantine.
-func (t *Upstream) now() state.Line {
+func (t *Upstream) timeline() state.Line {
 	if t.Now != nil {
 		if line := t.Now(); line.Newest() == uint64(t.Epoch) {
 			return line
@@ -44,13 +44,13 @@ func (t *Upstream) now() state.Line {
 }
 
 // unappliable reports whether err means that received transactions do not fit this replica.
-func unfit(err error) bool {
+func unappliable(err error) bool {
 	return errors.Is(err, apply.ErrChecksum) || errors.Is(err, apply.ErrPageSize)
 }
 
 // pullFromPeers pulls from the other nodes and, if that made progress, pulls the remainder from the
 // primary. Otherwise it returns reason, the primary's original error.
-func (f *Follower) pullAround(ctx context.Context, query pull.Since, reason error) error {
+func (f *Follower) pullFromPeers(ctx context.Context, query pull.Since, reason error) error {
 	before := f.Database.TXLog.Last(f.Database.Name)
 	query.Follow = false
 	for _, id := range f.Upstream.Sources() {
@@ -87,7 +87,7 @@ var errQuiet = errors.New("nothing more to pull")
 
 // followLinger is how long a pull in follow mode waits for the next large transaction. Without it, each
 // transaction of a bulk load would need its own connection and handshake.
-const lingering = 20 * time.Millisecond
+const followLinger = 20 * time.Millisecond
 
 // PullFrom logs and applies the transactions that another node has beyond the local log. It fails at the
 // first one that is not on the timeline, which a node that has not settled yet may send. With query.Follow
@@ -102,22 +102,22 @@ func (d *Database) pullBy(ctx context.Context, authority walstream.Epoch, line s
 	query pull.Since) error {
 	ctx, cancel := d.Gate.WithEpoch(ctx, authority)
 	defer cancel()
-	asking, leave := context.WithCancelCause(ctx)
-	defer leave(nil)
+	pullCtx, stopPull := context.WithCancelCause(ctx)
+	defer stopPull(nil)
 	// the timer runs only while waiting for the next transaction
-	quiet := time.AfterFunc(time.Hour, func() { leave(errQuiet) })
+	quiet := time.AfterFunc(time.Hour, func() { stopPull(errQuiet) })
 	defer quiet.Stop()
-	kept := new(pull.RecordBuffer)
-	for pulled, err := range client.Since(asking, query) {
+	buffer := new(pull.RecordBuffer)
+	for pulled, err := range client.Since(pullCtx, query) {
 		// dropping a transaction that just arrived is safe: it is also announced
 		if errors.Is(err, errQuiet) || !quiet.Stop() {
 			return nil
 		}
-		if err == nil && !onLine(line, d.Name, pulled.Txn.Post) {
-			err = fmt.Errorf("pull %s: %w: it sent %s", d.Name, errOffLine, pulled.Txn.Post)
+		if err == nil && !onTimeline(line, d.Name, pulled.Txn.Post) {
+			err = fmt.Errorf("pull %s: %w: it sent %s", d.Name, errOffTimeline, pulled.Txn.Post)
 		}
 		if err == nil {
-			err = d.receivePulled(ctx, authority, pulled, kept)
+			err = d.receivePulled(ctx, authority, pulled, buffer)
 		}
 		if err != nil {
 			return err
@@ -126,7 +126,7 @@ func (d *Database) pullBy(ctx context.Context, authority walstream.Epoch, line s
 			return nil
 		}
 		if quiet.Reset(time.Hour); query.Follow {
-			quiet.Reset(lingering)
+			quiet.Reset(followLinger)
 		}
 	}
 	return nil
@@ -134,7 +134,7 @@ func (d *Database) pullBy(ctx context.Context, authority walstream.Epoch, line s
 
 // onTimeline reports whether a transaction's end position is on the timeline. A large transaction's
 // checksum is not known until its pages have been read, and is verified then.
-func onLine(line state.Line, name string, p walstream.Position) bool {
+func onTimeline(line state.Line, name string, p walstream.Position) bool {
 	if end, ok := line.BranchPoint(name, p.Epoch); ok && p.Checksum == 0 && end.TXID == p.TXID {
 		p = end
 	}
@@ -145,7 +145,7 @@ func onLine(line state.Line, name string, p walstream.Position) bool {
 // once, so they are streamed to the log and then applied from memory, or read back from the log if they did
 // not fit in the buffer.
 func (d *Database) receivePulled(ctx context.Context, authority walstream.Epoch, pulled *pull.Pulled,
-	kept *pull.RecordBuffer) error {
+	buffer *pull.RecordBuffer) error {
 	txn, before := pulled.Txn, d.TXLog.Last(d.Name)
 	if pulled.Record != nil {
 		return d.receive(ctx, authority, txn, pulled.Record)
@@ -155,12 +155,12 @@ func (d *Database) receivePulled(ctx context.Context, authority walstream.Epoch,
 		return err
 	}
 	defer release()
-	post, err := d.TXLog.AppendRecords(kept.While(pulled.Records()))
+	post, err := d.TXLog.AppendRecords(buffer.While(pulled.Records()))
 	if err != nil {
 		return fmt.Errorf("log transaction %s: %w", txn.Post, err)
 	}
-	if kept.All {
-		logged := &walstream.Txn{Header: txn.Header, Pages: walstream.PagesOf(kept.Decoded)}
+	if buffer.All {
+		logged := &walstream.Txn{Header: txn.Header, Pages: walstream.PagesOf(buffer.Decoded)}
 		logged.Post = post
 		return d.ApplyLogged(ctx, logged)
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // wipeDataDir deletes the node's log and state, but not its database file.
-func (s *site) forget() {
+func (s *testNode) wipeDataDir() {
 	s.t.Helper()
 	s.close()
 	dbtest.Must(s.t, os.RemoveAll(filepath.Join(s.dir, "log")))
@@ -28,9 +28,9 @@ func TestOldCopyIsRecognised(t *testing.T) {
 	before, err := os.Stat(s.path)
 	dbtest.Must(t, err)
 	for _, row := range []int{4, 5} { // recognition must also work a second time
-		s.forget()
+		s.wipeDataDir()
 		app.Insert(row)
-		s.follow(primary, 1, began(), primary.reach(walstream.TXID(row+1)))
+		s.follow(primary, 1, timelineOf(), primary.reach(walstream.TXID(row+1)))
 	}
 	dbtest.WantRows(t, s.path, "1 2 3 4 5")
 	if after, err := os.Stat(s.path); err != nil || !os.SameFile(before, after) {
@@ -40,9 +40,9 @@ func TestOldCopyIsRecognised(t *testing.T) {
 	another, copied, writer, end := followed(t)
 	defer end()
 	writer.Insert(7)
-	copied.follow(another, 1, began(), another.reach(5))
-	copied.forget()
-	copied.following(primary, 1, began(), func(*Follower) {
+	copied.follow(another, 1, timelineOf(), another.reach(5))
+	copied.wipeDataDir()
+	copied.following(primary, 1, timelineOf(), func(*Follower) {
 		copied.until("another cluster's copy to be refused", func() bool { return copied.status().State == api.StateRefused })
 	})
 	dbtest.WantRows(t, copied.path, "1 2 3 7")

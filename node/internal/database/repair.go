@@ -27,7 +27,7 @@ import (
 
 // errOffTimeline indicates that the source, a node or the archive, is at a position outside the cluster's
 // timeline.
-var errOffLine = errors.New("the other side is not on the cluster's line")
+var errOffTimeline = errors.New("the other side is not on the cluster's line")
 
 // errBehind indicates that the source, a node or the archive, is behind this node's log.
 var errBehind = errors.New("the other side is behind")
@@ -50,7 +50,7 @@ func (f *Follower) seed(ctx context.Context) error {
 		errs = append(errs, err)
 	}
 	for _, id := range f.Upstream.Sources() {
-		err := f.Database.RestoreCopy(ctx, f.Upstream.Epoch, f.Upstream.Dial(id), f.Upstream.Line)
+		err := f.Database.RestoreReplica(ctx, f.Upstream.Epoch, f.Upstream.Dial(id), f.Upstream.Line)
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
@@ -73,18 +73,18 @@ func (f *Follower) seedFromArchive(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := f.Database.fit(f.Upstream.Line, p.Position); err != nil {
+	if err := f.Database.checkSource(f.Upstream.Line, p.Position); err != nil {
 		return fmt.Errorf("restore %s from the archive: %w", f.Database.Name, err)
 	}
 	f.Database.Logger.Info("seeding from the archive", "database", f.Database.Name, "path", f.Database.Path,
 		"position", p.Position, "time", p.Time, "bytes", p.Plan.Bytes())
-	return f.Database.MakePast(ctx, f.Upstream.Epoch, p)
+	return f.Database.RestoreFromArchive(ctx, f.Upstream.Epoch, p)
 }
 
 // checkSource returns an error unless the replica may be reset to position at, which a source has offered.
-func (d *Database) fit(line state.Line, at walstream.Position) error {
+func (d *Database) checkSource(line state.Line, at walstream.Position) error {
 	if !line.OnLine(d.Name, at) {
-		return fmt.Errorf("%w: it stands at %s", errOffLine, at)
+		return fmt.Errorf("%w: it stands at %s", errOffTimeline, at)
 	}
 	// The reset must not drop commits that this node has acknowledged.
 	own := d.LastOnTimeline(line)
@@ -97,12 +97,12 @@ func (d *Database) fit(line state.Line, at walstream.Position) error {
 
 // RestoreReplica makes the replica equal to another node's. It fetches only the differing pages if a file
 // exists, and all pages otherwise. Data that only this node had is quarantined first.
-func (d *Database) RestoreCopy(ctx context.Context, authority walstream.Epoch, dial pull.Dialer,
+func (d *Database) RestoreReplica(ctx context.Context, authority walstream.Epoch, dial pull.Dialer,
 	line state.Line) error {
 	_, err := d.Settle(ctx, line)
 	switch {
 	case errors.Is(err, dbfile.ErrAbsent):
-		return d.makeCopy(ctx, authority, dial, line)
+		return d.createReplica(ctx, authority, dial, line)
 	case err != nil:
 		return err
 	}
@@ -146,7 +146,7 @@ func (d *Database) repair(ctx context.Context, authority walstream.Epoch, dial p
 	if txn.PageSize != d.File.PageSize() {
 		d.Logger.Warn("the primary's page size has changed: the copy is made anew", "database", d.Name,
 			"was", d.File.PageSize(), "now", txn.PageSize)
-		return d.replaceCopy(ctx, authority, txn, spool)
+		return d.replaceReplica(ctx, authority, txn, spool)
 	}
 	release, err := d.Gate.Enter(authority)
 	if err != nil {
@@ -164,7 +164,7 @@ func (d *Database) repair(ctx context.Context, authority walstream.Epoch, dial p
 	if err := d.Replica.Sync(ctx); err != nil {
 		return err
 	}
-	if err := d.restored(ctx, txn, spool.Held()); err != nil {
+	if err := d.restartLog(ctx, txn, spool.Held()); err != nil {
 		return err
 	}
 	if damaged > 0 {
@@ -177,7 +177,7 @@ func (d *Database) repair(ctx context.Context, authority walstream.Epoch, dial p
 
 // createReplica seeds a replica that does not exist yet. The file is built under a temporary name and
 // renamed into place.
-func (d *Database) makeCopy(ctx context.Context, authority walstream.Epoch, dial pull.Dialer, line state.Line) error {
+func (d *Database) createReplica(ctx context.Context, authority walstream.Epoch, dial pull.Dialer, line state.Line) error {
 	done, err := d.FetchLimiter.Acquire(ctx)
 	if err != nil {
 		return err
@@ -196,7 +196,7 @@ func (d *Database) makeCopy(ctx context.Context, authority walstream.Epoch, dial
 
 // replaceReplica recreates a replica whose page size has changed. Connections to the old file get an error
 // and must reopen the path.
-func (d *Database) replaceCopy(ctx context.Context, authority walstream.Epoch, txn *walstream.Txn,
+func (d *Database) replaceReplica(ctx context.Context, authority walstream.Epoch, txn *walstream.Txn,
 	spool *pull.Spool) error {
 	if err := errors.Join(d.Replica.Forget(ctx), d.Replica.Retire()); err != nil {
 		return err
@@ -219,10 +219,10 @@ func (d *Database) createFrom(ctx context.Context, authority walstream.Epoch, tx
 		return err
 	}
 	defer release()
-	if err := d.buildCopy(ctx, txn, spool); err != nil {
+	if err := d.buildReplica(ctx, txn, spool); err != nil {
 		return err
 	}
-	if err := d.restored(ctx, txn, 0); err != nil {
+	if err := d.restartLog(ctx, txn, 0); err != nil {
 		return err
 	}
 	return d.Fence(ctx)
@@ -230,8 +230,8 @@ func (d *Database) createFrom(ctx context.Context, authority walstream.Epoch, tx
 
 // buildReplica creates the file, its checksum table and its state record from a spool that has every page.
 // It closes the spool, whose file may have become the replica.
-func (d *Database) buildCopy(ctx context.Context, txn *walstream.Txn, spool *pull.Spool) (err error) {
-	if err := d.clearCopy(); err != nil {
+func (d *Database) buildReplica(ctx context.Context, txn *walstream.Txn, spool *pull.Spool) (err error) {
+	if err := d.prepareForReplica(); err != nil {
 		return err
 	}
 	table, err := pagesum.Open(d.TablePath(), txn.PageSize)
@@ -262,10 +262,10 @@ func (d *Database) fetch(ctx context.Context, dial pull.Dialer, line state.Line,
 	}
 	client := pull.NewClient(pull.ClientConfig{Dial: dial, Logger: d.Logger})
 	txn, err := client.Repair(ctx, pull.Repair{
-		Database: d.Name, Have: have, PageSize: pageSize, Spool: spool, Progress: d.showProgress,
+		Database: d.Name, Have: have, PageSize: pageSize, Spool: spool, Progress: d.reportProgress,
 	})
 	if err == nil {
-		err = d.fit(line, txn.Post)
+		err = d.checkSource(line, txn.Post)
 	}
 	if err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("repair %s: %w", d.Name, err), spool.Close())
@@ -277,8 +277,8 @@ func (d *Database) fetch(ctx context.Context, dial pull.Dialer, line state.Line,
 func (d *Database) spoolPath() string { return filepath.Join(d.Dir, "spool") }
 
 // removeSpools removes downloads that a crash left behind and that the replica no longer needs.
-func (d *Database) dropFetched() {
-	for _, path := range []string{d.spoolPath(), d.archivedPath()} {
+func (d *Database) removeSpools() {
+	for _, path := range []string{d.spoolPath(), d.archiveSpoolPath()} {
 		if err := os.RemoveAll(path); err != nil {
 			d.Logger.Warn("what was fetched for a copy is of no use any more and takes up room", "database", d.Name,
 				"path", path, "error", err)
@@ -287,7 +287,7 @@ func (d *Database) dropFetched() {
 }
 
 // reportProgress publishes the progress of a repair or seed, and logs it every few seconds.
-func (d *Database) showProgress(p pull.Progress) {
+func (d *Database) reportProgress(p pull.Progress) {
 	d.Progress.SetCopied(api.Progress{Done: int64(p.Done), Total: int64(p.Total), Unit: "pages"})
 	if now := time.Now(); now.Sub(d.reported) > progressEvery || p.Done == p.Total {
 		d.reported = now
@@ -300,7 +300,7 @@ const progressEvery = 5 * time.Second
 // restartLog restarts the log at the position of a repaired or seeded replica, whose content must already
 // be durable. After a crash before this step, the replica's recorded position is not in the log, so it is
 // repaired again. pages is the number of pages written to an existing replica.
-func (d *Database) restored(ctx context.Context, txn *walstream.Txn, pages int) error {
+func (d *Database) restartLog(ctx context.Context, txn *walstream.Txn, pages int) error {
 	base := txn.Header
 	base.Kind, base.Pre, base.Place = walstream.KindBase, walstream.Position{}, walstream.Place{}
 	if err := d.TXLog.Base(&base); err != nil {

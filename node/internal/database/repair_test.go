@@ -16,24 +16,24 @@ import (
 
 // promoted simulates a failover after commit 3. old is the deposed primary, with one more logged commit and
 // two uncaptured ones. next is the primary of epoch 2, where row 9 has been committed.
-func promoted(t *testing.T) (old, next *site, stop func()) {
+func promoted(t *testing.T) (old, next *testNode, stop func()) {
 	t.Helper()
-	old = newSite(t)
+	old = newTestNode(t)
 	dbtest.Table(t, old.path)
 	stopOld := old.lead(1)
 	app := dbtest.NewApplication(t, old.path)
-	old.each(app, 1, 2)
-	next = newSite(t)
-	next.follow(old, 1, began(), old.reach(3))
-	old.each(app, 3)
+	old.insertEach(app, 1, 2)
+	next = newTestNode(t)
+	next.follow(old, 1, timelineOf(), old.reach(3))
+	old.insertEach(app, 3)
 	stopOld()
 	app.Insert(4, 5) // not captured
 	start := next.d.TXLog.Last("app")
-	if repair, err := next.settle(began(start), true); err != nil || repair {
+	if repair, err := next.settle(timelineOf(start), true); err != nil || repair {
 		t.Fatalf("settle the next primary: %t, %v", repair, err)
 	}
 	stop = next.lead(2)
-	next.each(dbtest.NewApplication(t, next.path), 9)
+	next.insertEach(dbtest.NewApplication(t, next.path), 9)
 	return old, next, stop
 }
 
@@ -48,8 +48,8 @@ func TestRejoin(t *testing.T) {
 	if got := reader.Run("SELECT count(*) FROM t;"); got != "5" {
 		t.Fatalf("the reader sees %s rows", got)
 	}
-	old.follow(next, 2, began(old.at(3)), next.reach(4))
-	entry, copied := old.kept()
+	old.follow(next, 2, timelineOf(old.at(3)), next.reach(4))
+	entry, copied := old.quarantineEntry()
 	if entry.Logged != 1 || entry.Uncaptured != 2 || !entry.Exact {
 		t.Errorf("kept %+v", entry)
 	}
@@ -75,7 +75,7 @@ func TestRejoinIsCutOff(t *testing.T) {
 	t.Parallel()
 	old, next, stop := promoted(t)
 	defer stop()
-	line := began(old.at(3))
+	line := timelineOf(old.at(3))
 	repaired := func() *walstream.Txn {
 		_, err := old.settle(line, false)
 		dbtest.Must(t, err)
@@ -91,14 +91,14 @@ func TestRejoinIsCutOff(t *testing.T) {
 		"before anything":                       func() {},
 		"after the file was kept":               func() { _, err := old.settle(line, false); dbtest.Must(t, err) },
 		"when it was repaired, not logged":      func() { repaired() },
-		"when what was fetched was still there": func() { dbtest.Must(t, old.d.restored(t.Context(), repaired(), 0)) },
+		"when what was fetched was still there": func() { dbtest.Must(t, old.d.restartLog(t.Context(), repaired(), 0)) },
 	}
 	for _, step := range []string{"before anything", "after the file was kept", "when it was repaired, not logged", "when what was fetched was still there"} {
 		steps[step]()
 		old.crash()
 	}
 	old.follow(next, 2, line, next.reach(4))
-	old.kept()
+	old.quarantineEntry()
 	dbtest.WantRows(t, old.path, "1 2 9")
 	old.wantRecord("a copy")
 	old.following(next, 2, line, func(*Follower) {
@@ -115,7 +115,7 @@ func TestSeedOntoAnotherFileSystem(t *testing.T) {
 	t.Parallel()
 	primary, _, _, stop := followed(t)
 	defer stop()
-	s, disk := newSite(t), t.TempDir()
+	s, disk := newTestNode(t), t.TempDir()
 	if err := unix.Mount("tmpfs", disk, "tmpfs", 0, "size=8m"); err != nil {
 		t.Skipf("mount a small file system: %v", err)
 	}
@@ -124,7 +124,7 @@ func TestSeedOntoAnotherFileSystem(t *testing.T) {
 	})
 	s.path = filepath.Join(disk, "app.db")
 	s.d.Path = s.path
-	dbtest.Must(t, s.d.RestoreCopy(t.Context(), 1, primary.dial(), began()))
+	dbtest.Must(t, s.d.RestoreReplica(t.Context(), 1, primary.dial(), timelineOf()))
 	if got, want := dbtest.SQLite(t, s.path, "SELECT * FROM t"), dbtest.SQLite(t, primary.path, "SELECT * FROM t"); got != want {
 		t.Errorf("the copy has %q, want %q", got, want)
 	}
@@ -138,11 +138,11 @@ func TestSourceOffTheLine(t *testing.T) {
 	t.Parallel()
 	old, next, stop := promoted(t)
 	defer stop()
-	s := newSite(t)
+	s := newTestNode(t)
 	// On the timeline that this node knows, epoch 3 continues from commit 2, so epoch 2 is not part of it.
-	line := began(walstream.Position{Epoch: 1, TXID: 2, Checksum: dbtest.At(1, 2).Checksum})
+	line := timelineOf(walstream.Position{Epoch: 1, TXID: 2, Checksum: dbtest.At(1, 2).Checksum})
 	line.Terms[1].Epoch = 3
-	if err := s.d.RestoreCopy(t.Context(), 3, next.dial(), line); !errors.Is(err, errOffLine) {
+	if err := s.d.RestoreReplica(t.Context(), 3, next.dial(), line); !errors.Is(err, errOffTimeline) {
 		t.Errorf("seeded with %v", err)
 	}
 	if !s.d.Missing() {
@@ -158,7 +158,7 @@ func TestStrayWriteIsRepaired(t *testing.T) {
 	primary, s, app, stop := followed(t)
 	defer stop()
 	app.Run("CREATE TABLE u(a); INSERT INTO u VALUES('good');")
-	s.follow(primary, 1, began(), primary.reach(6))
+	s.follow(primary, 1, timelineOf(), primary.reach(6))
 	write := func() {
 		dbtest.Run(t, "sqlite3", s.path, "PRAGMA wal_checkpoint(TRUNCATE)")
 		dbtest.Run(t, "python3", "-c", `
@@ -178,10 +178,10 @@ open(p, 'r+b').write(b.replace(b'good', b'evil'))`, s.path)
 	write()
 	s.open()
 	app.Insert(4)
-	s.follow(primary, 1, began(), primary.reach(7))
+	s.follow(primary, 1, timelineOf(), primary.reach(7))
 	good()
 	write()
-	dbtest.Must(t, s.d.repair(t.Context(), 1, primary.dial(), began(), nil))
+	dbtest.Must(t, s.d.repair(t.Context(), 1, primary.dial(), timelineOf(), nil))
 	good()
 	if n := s.d.Counts.RepairedPages.Value(); n == 0 || s.counted().repairs != 2 {
 		t.Errorf("%g pages in %d repairs were counted", n, s.counted().repairs)
@@ -202,8 +202,8 @@ func TestUnmarkedCopyIsKept(t *testing.T) {
 	s.open()
 	dbtest.Must(t, s.d.Fence(t.Context()))
 	app.Insert(4)
-	s.follow(primary, 1, began(), primary.reach(5))
-	entry, copied := s.kept()
+	s.follow(primary, 1, timelineOf(), primary.reach(5))
+	entry, copied := s.quarantineEntry()
 	if entry.Uncaptured != 1 {
 		t.Errorf("kept %+v", entry)
 	}
@@ -225,7 +225,7 @@ func TestPageSizeChanges(t *testing.T) {
 	primary.open()
 	defer primary.lead(1)()
 	goal := primary.reach(5)
-	s.follow(primary, 1, began(), goal)
+	s.follow(primary, 1, timelineOf(), goal)
 	if got := dbtest.SQLite(t, s.path, "PRAGMA page_size"); got != "8192" {
 		t.Errorf("the copy's page size is %s", got)
 	}
@@ -255,7 +255,7 @@ func TestRollForward(t *testing.T) {
 	dbtest.Run(t, "cp", s.path, before)
 	s.open()
 	app.Insert(4)
-	s.follow(primary, 1, began(), primary.reach(5))
+	s.follow(primary, 1, timelineOf(), primary.reach(5))
 	last := s.d.TXLog.Last("app")
 	s.close() // simulate a power loss that reverts the file but not the log
 	dbtest.Must(t, durable.Remove(s.path+"-wal"))

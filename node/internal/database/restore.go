@@ -23,19 +23,19 @@ import (
 // RestoreFromArchive creates a fenced replica from a restore point and restarts the log there. The replica
 // must not exist yet. Downloaded objects are kept until it succeeds, so an interrupted restore resumes.
 // authority is the epoch on whose behalf it acts.
-func (d *Database) MakePast(ctx context.Context, authority walstream.Epoch, p *restore.Point) error {
-	spooled, err := spool.Open(p.Store, d.archivedPath())
+func (d *Database) RestoreFromArchive(ctx context.Context, authority walstream.Epoch, p *restore.Point) error {
+	spooled, err := spool.Open(p.Store, d.archiveSpoolPath())
 	if err != nil {
 		return err
 	}
 	from := *p
 	from.Store = spooled
-	err = d.makePastOnce(ctx, authority, &from)
+	err = d.restoreOnce(ctx, authority, &from)
 	if errors.Is(err, restore.ErrDamaged) { // a crash may have corrupted the spool: retry without it
 		if rerr := spooled.Remove(); rerr != nil {
 			return errors.Join(err, rerr)
 		}
-		err = d.makePastOnce(ctx, authority, p)
+		err = d.restoreOnce(ctx, authority, p)
 	}
 	if err != nil {
 		return err
@@ -44,10 +44,10 @@ func (d *Database) MakePast(ctx context.Context, authority walstream.Epoch, p *r
 }
 
 // archiveSpoolPath returns the path at which archive objects are stored until the replica is complete.
-func (d *Database) archivedPath() string { return filepath.Join(d.Dir, "archive") }
+func (d *Database) archiveSpoolPath() string { return filepath.Join(d.Dir, "archive") }
 
-func (d *Database) makePastOnce(ctx context.Context, authority walstream.Epoch, p *restore.Point) (err error) {
-	if err := d.clearCopy(); err != nil {
+func (d *Database) restoreOnce(ctx context.Context, authority walstream.Epoch, p *restore.Point) (err error) {
+	if err := d.prepareForReplica(); err != nil {
 		return err
 	}
 	var (
@@ -59,7 +59,7 @@ func (d *Database) makePastOnce(ctx context.Context, authority walstream.Epoch, 
 	options := d.Create
 	options.StatePath = d.AppliedPath()
 	err = apply.CreateWith(ctx, d.Path, options, func(w io.WriterAt) (*walstream.Header, *pagesum.Table, error) {
-		h, sums, err := p.Write(ctx, w, sqlitefile.MarkFenced, d.ShowRestore)
+		h, sums, err := p.Write(ctx, w, sqlitefile.MarkFenced, d.ReportRestore)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -81,14 +81,14 @@ func (d *Database) makePastOnce(ctx context.Context, authority walstream.Epoch, 
 	if err != nil {
 		return err
 	}
-	if err := d.restored(ctx, &walstream.Txn{Header: made}, 0); err != nil {
+	if err := d.restartLog(ctx, &walstream.Txn{Header: made}, 0); err != nil {
 		return err
 	}
 	return d.Fence(ctx)
 }
 
 // prepareForReplica creates the directories for a new replica and removes the remains of an old one.
-func (d *Database) clearCopy() error {
+func (d *Database) prepareForReplica() error {
 	if err := os.MkdirAll(d.Dir, 0o700); err != nil {
 		return fmt.Errorf("make state directory: %w", err)
 	}
@@ -125,7 +125,7 @@ func (d *Database) clearStrayWAL() error {
 }
 
 // ReportRestore publishes the progress of a restore, and logs it every few seconds.
-func (d *Database) ShowRestore(p restore.Progress) {
+func (d *Database) ReportRestore(p restore.Progress) {
 	d.Progress.SetCopied(api.Progress{Done: p.Bytes, Total: p.AllBytes, Unit: "bytes"})
 	if now := time.Now(); now.Sub(d.reported) > progressEvery {
 		d.reported = now
@@ -135,16 +135,16 @@ func (d *Database) ShowRestore(p restore.Progress) {
 }
 
 // Occupant describes what is at the path to which a database is to be restored.
-type Way int
+type Occupant int
 
 const (
-	free    Way = iota // no file, or a placeholder
-	Ours               // the result of an earlier restore that was interrupted before it was logged
-	Foreign            // any other file
+	free    Occupant = iota // no file, or a placeholder
+	Ours                    // the result of an earlier restore that was interrupted before it was logged
+	Foreign                 // any other file
 )
 
 // PathOccupant returns what is at the path of a database that is to be restored and has no log yet.
-func (d *Database) InTheWay(ctx context.Context) (Way, error) {
+func (d *Database) PathOccupant(ctx context.Context) (Occupant, error) {
 	if _, err := os.Lstat(d.Path); errors.Is(err, fs.ErrNotExist) || apply.Held(d.Path) {
 		return free, nil
 	}

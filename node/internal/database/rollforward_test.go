@@ -14,9 +14,9 @@ import (
 
 // afterPowerLoss returns a node that was primary in epoch 1 and logged rows 1 to 4 as commits 2 to 5, but
 // whose file has reverted to row 2.
-func takenBack(t *testing.T) *site {
+func afterPowerLoss(t *testing.T) *testNode {
 	t.Helper()
-	s := newSite(t)
+	s := newTestNode(t)
 	dbtest.Table(t, s.path)
 	stop := s.lead(1)
 	s.reach(1)
@@ -63,7 +63,7 @@ func TestFileLosesPower(t *testing.T) {
 		"written to, and a tail, too": {wrote: "9", cut: 1, repair: true, rows: "1 2 3 4", kept: []string{"1 2 9", "1 2 3 4"}, logged: []uint64{0, 1}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := takenBack(t)
+			s := afterPowerLoss(t)
 			if c.wrote != "" {
 				s.close()
 				dbtest.SQLite(t, s.path, "INSERT INTO t VALUES("+c.wrote+")")
@@ -74,7 +74,7 @@ func TestFileLosesPower(t *testing.T) {
 			for range c.cut {
 				end = s.at(end.TXID - 1)
 			}
-			repair, err := s.settle(began(end), c.keep)
+			repair, err := s.settle(timelineOf(end), c.keep)
 			if err != nil || repair != c.repair {
 				t.Fatalf("repair %t, %v", repair, err)
 			}
@@ -108,7 +108,7 @@ func TestFileLosesPower(t *testing.T) {
 // A file that the log cannot roll forward is quarantined once, unchanged, and marked for repair.
 func TestLogDoesNotSuffice(t *testing.T) {
 	t.Parallel()
-	s := takenBack(t)
+	s := afterPowerLoss(t)
 	s.close()
 	for _, suffix := range []string{"-wal", "-shm"} {
 		dbtest.Must(t, durable.Remove(s.path+suffix))
@@ -117,11 +117,11 @@ func TestLogDoesNotSuffice(t *testing.T) {
 	dbtest.SQLite(t, other, "PRAGMA journal_mode=WAL; CREATE TABLE other(a); CREATE TABLE t(a); INSERT INTO t VALUES(7)")
 	dbtest.Run(t, "mv", other, s.path)
 	s.open()
-	repair, err := s.settle(began(s.d.TXLog.Last("app")), false)
+	repair, err := s.settle(timelineOf(s.d.TXLog.Last("app")), false)
 	if err != nil || !repair {
 		t.Fatalf("repair %t, %v", repair, err)
 	}
-	entry, copied := s.kept()
+	entry, copied := s.quarantineEntry()
 	if entry.Exact || entry.Uncaptured != 1 || entry.Logged != 0 {
 		t.Errorf("kept %+v", entry)
 	}

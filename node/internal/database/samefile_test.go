@@ -28,7 +28,7 @@ func TestFileWrittenOverWhileStopped(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			s := newSite(t)
+			s := newTestNode(t)
 			dbtest.Table(t, s.path)
 			dbtest.SQLite(t, s.path, c.first)
 			stop := s.lead(1)
@@ -55,13 +55,13 @@ func TestFileWrittenOverWhileStopped(t *testing.T) {
 			app.Kill()
 			dbtest.Run(t, "rm", "-f", s.path+"-wal", s.path+"-shm")
 			if c.anew {
-				makeAnew(t, s.path)
+				recreateWithSameInode(t, s.path)
 			}
 			dbtest.Run(t, "cp", from, s.path)
 			s.open()
-			repair, err := s.settle(began(last), true)
+			repair, err := s.settle(timelineOf(last), true)
 			dbtest.Must(t, err)
-			s.keeps(c.kept)
+			s.wantQuarantined(c.kept)
 			if !repair {
 				dbtest.WantRows(t, s.path, "1 2 3")
 			}
@@ -73,7 +73,7 @@ func TestFileWrittenOverWhileStopped(t *testing.T) {
 }
 
 // recreateWithSameInode replaces a file with a new, empty one that has the same inode number.
-func makeAnew(t *testing.T, path string) {
+func recreateWithSameInode(t *testing.T, path string) {
 	t.Helper()
 	inode := func() uint64 {
 		st, err := os.Stat(path)

@@ -12,25 +12,25 @@ import (
 // schemas have had the same number of changes.
 func TestConnectionForgetsLostTables(t *testing.T) {
 	t.Parallel()
-	old, heir, app, stop := followed(t)
+	old, successor, app, stop := followed(t)
 	stop()
 	app.Run("CREATE TABLE accounts(id INTEGER PRIMARY KEY, name);")
-	if said := app.Run("SELECT count(*) FROM accounts;"); said != "0" {
-		t.Fatalf("the table is not there: %q", said)
+	if output := app.Run("SELECT count(*) FROM accounts;"); output != "0" {
+		t.Fatalf("the table is not there: %q", output)
 	}
-	start := heir.d.TXLog.Last("app")
-	line := began(start)
-	if repair, err := heir.settle(line, true); repair || err != nil {
+	start := successor.d.TXLog.Last("app")
+	line := timelineOf(start)
+	if repair, err := successor.settle(line, true); repair || err != nil {
 		t.Fatalf("the heir needs a repair: %v, %v", repair, err)
 	}
-	defer heir.leadAs(&Session{Epoch: 2, Valid: func() bool { return true }, Sole: func() bool { return false }})()
-	dbtest.SQLite(t, heir.path, "CREATE TABLE secrets(id INTEGER PRIMARY KEY, token); INSERT INTO secrets(token) VALUES('s3cr3t')")
-	goal, err := heir.d.Flush(t.Context())
+	defer successor.leadAs(&Session{Epoch: 2, Valid: func() bool { return true }, Sole: func() bool { return false }})()
+	dbtest.SQLite(t, successor.path, "CREATE TABLE secrets(id INTEGER PRIMARY KEY, token); INSERT INTO secrets(token) VALUES('s3cr3t')")
+	goal, err := successor.d.Flush(t.Context())
 	dbtest.Must(t, err)
-	old.follow(heir, 2, line, goal)
+	old.follow(successor, 2, line, goal)
 	dbtest.WantRows(t, old.path, "1 2 3")
-	if said := app.Run("SELECT * FROM accounts;"); !strings.Contains(said, "no such table") {
-		t.Errorf("a connection that knew the lost table reads %q from it", said)
+	if output := app.Run("SELECT * FROM accounts;"); !strings.Contains(output, "no such table") {
+		t.Errorf("a connection that knew the lost table reads %q from it", output)
 	}
 }
 
@@ -39,8 +39,8 @@ func TestReadersLeaveCopyOfAnotherPageSize(t *testing.T) {
 	t.Parallel()
 	primary, follower, app, stop := followed(t)
 	reader := dbtest.NewApplication(t, follower.path)
-	if said := reader.Run("SELECT count(*) FROM t;"); said != "3" {
-		t.Fatalf("the copy has %q rows", said)
+	if output := reader.Run("SELECT count(*) FROM t;"); output != "3" {
+		t.Fatalf("the copy has %q rows", output)
 	}
 	stop()
 	primary.close()
@@ -48,10 +48,10 @@ func TestReadersLeaveCopyOfAnotherPageSize(t *testing.T) {
 	dbtest.SQLite(t, primary.path, "PRAGMA journal_mode=delete; PRAGMA page_size=8192; VACUUM; PRAGMA journal_mode=wal; INSERT INTO t VALUES(4)")
 	primary.open()
 	defer primary.lead(1)()
-	follower.follow(primary, 1, began(), primary.reach(5))
+	follower.follow(primary, 1, timelineOf(), primary.reach(5))
 	dbtest.WantRows(t, follower.path, "1 2 3 4")
-	if said := reader.Run("SELECT count(*) FROM t;"); !strings.Contains(said, "not a database") {
-		t.Errorf("who had the old copy open sees %q rows", said)
+	if output := reader.Run("SELECT count(*) FROM t;"); !strings.Contains(output, "not a database") {
+		t.Errorf("who had the old copy open sees %q rows", output)
 	}
 }
 
@@ -60,25 +60,25 @@ func TestReadersLeaveCopyOfAnotherPageSize(t *testing.T) {
 func TestRenewedSchemaIsNoLostCommit(t *testing.T) {
 	t.Parallel()
 	for _, commits := range []uint64{0, 2} {
-		_, heir, _, stop := followed(t)
+		_, successor, _, stop := followed(t)
 		stop()
-		start := heir.d.TXLog.Last("app")
-		if repair, err := heir.settle(began(start), true); repair || err != nil {
+		start := successor.d.TXLog.Last("app")
+		if repair, err := successor.settle(timelineOf(start), true); repair || err != nil {
 			t.Fatalf("the heir needs a repair: %v, %v", repair, err)
 		}
-		end := heir.leadAs(&Session{Epoch: 2, Valid: func() bool { return true }, Sole: func() bool { return false }})
+		end := successor.leadAs(&Session{Epoch: 2, Valid: func() bool { return true }, Sole: func() bool { return false }})
 		for range commits {
-			dbtest.SQLite(t, heir.path, "INSERT INTO t VALUES(9)")
+			dbtest.SQLite(t, successor.path, "INSERT INTO t VALUES(9)")
 		}
-		heir.reach(start.TXID + 1 + walstream.TXID(commits))
+		successor.reach(start.TXID + 1 + walstream.TXID(commits))
 		end()
-		line := began(start)
+		line := timelineOf(start)
 		line.Terms[1].Epoch = 3 // another node continued from the same position
-		_, err := heir.settle(line, false)
+		_, err := successor.settle(line, false)
 		dbtest.Must(t, err)
 		if commits == 0 {
-			heir.keeps("")
-		} else if entry, _ := heir.kept(); entry.Logged != commits {
+			successor.wantQuarantined("")
+		} else if entry, _ := successor.quarantineEntry(); entry.Logged != commits {
 			t.Errorf("%d commits were lost, the entry says %d", commits, entry.Logged)
 		}
 	}

@@ -16,9 +16,9 @@ import (
 
 // deposed returns a node that was primary in epoch 1, and an application that still has its database open.
 // Rows 1 to 3 are captured as commits 2 to 4.
-func deposed(t *testing.T) (*site, *dbtest.Application) {
+func deposed(t *testing.T) (*testNode, *dbtest.Application) {
 	t.Helper()
-	s := newSite(t)
+	s := newTestNode(t)
 	dbtest.Table(t, s.path)
 	stop := s.lead(1)
 	s.reach(1)
@@ -36,7 +36,7 @@ func deposed(t *testing.T) (*site, *dbtest.Application) {
 type counts struct{ quarantined, applied, steps, repairs, gaps, mismatches int }
 
 // counted returns the metrics collected since the node was opened.
-func (s *site) counted() counts {
+func (s *testNode) counted() counts {
 	c := s.d.Counts
 	return counts{
 		quarantined: int(c.Quarantined.Value()), applied: int(c.AppliedCommits.Value()), steps: int(c.AppliedTxns.Value()),
@@ -45,13 +45,13 @@ func (s *site) counted() counts {
 }
 
 // delays returns the number of apply delays measured.
-func (s *site) delays() int {
+func (s *testNode) delays() int {
 	n, _, _ := s.d.Counts.ApplyDelay.Values()
 	return int(n)
 }
 
 // at returns the log position after the given commit.
-func (s *site) at(txid walstream.TXID) walstream.Position {
+func (s *testNode) at(txid walstream.TXID) walstream.Position {
 	s.t.Helper()
 	pos, ok := s.d.TXLog.At("app", txid)
 	if !ok || pos.TXID != txid {
@@ -68,12 +68,12 @@ func TestDeposedPrimaryKeepsItsTail(t *testing.T) {
 	s.close()
 	app.Insert(4, 5) // while lsnode is stopped
 	s.open()
-	repair, err := s.settle(began(s.at(3)), false)
+	repair, err := s.settle(timelineOf(s.at(3)), false)
 	dbtest.Must(t, err)
 	if !repair {
 		t.Error("a file with other commits than the cluster's needs no repair")
 	}
-	entry, copied := s.kept()
+	entry, copied := s.quarantineEntry()
 	if entry.Logged != 1 || entry.Uncaptured != 2 || !entry.Exact || entry.Commits() != 3 || entry.Database != "app" || entry.Node != "n1" {
 		t.Errorf("kept %+v", entry)
 	}
@@ -93,11 +93,11 @@ func TestDeposedPrimaryKeepsItsTail(t *testing.T) {
 	}
 	// Settling again, even after a crash, quarantines nothing more.
 	s.crash()
-	repair, err = s.settle(began(s.at(3)), false)
+	repair, err = s.settle(timelineOf(s.at(3)), false)
 	if err != nil || !repair {
 		t.Errorf("settled again: repair %t, %v", repair, err)
 	}
-	s.kept()
+	s.quarantineEntry()
 }
 
 // After a crash between quarantining and truncating, the log is truncated and nothing is quarantined again.
@@ -108,7 +108,7 @@ func TestLogIsCutAfterACrash(t *testing.T) {
 	dbtest.Must(t, s.d.Fence(t.Context()))
 	dbtest.Must(t, s.d.Replica.Forget(t.Context()))
 	s.crash()
-	repair, err := s.settle(began(s.at(2)), false)
+	repair, err := s.settle(timelineOf(s.at(2)), false)
 	if err != nil || !repair {
 		t.Errorf("repair %t, %v", repair, err)
 	}
@@ -133,11 +133,11 @@ func TestUncountedTailIsKept(t *testing.T) {
 		t.Fatalf("the WAL is still there: %v", err)
 	}
 	s.open()
-	repair, err := s.settle(began(s.d.TXLog.Last("app")), false)
+	repair, err := s.settle(timelineOf(s.d.TXLog.Last("app")), false)
 	if err != nil || !repair {
 		t.Errorf("repair %t, %v", repair, err)
 	}
-	entry, copied := s.kept()
+	entry, copied := s.quarantineEntry()
 	if entry.Logged != 0 || entry.Uncaptured < 1 || entry.Uncaptured > 2 || entry.Exact {
 		t.Errorf("kept %+v", entry)
 	}
@@ -156,7 +156,7 @@ func TestNothingIsKeptWithoutNeed(t *testing.T) {
 				dbtest.WantRows(t, s.path, "1 2 3")
 			}
 			s.open()
-			repair, err := s.settle(began(s.d.TXLog.Last("app")), false)
+			repair, err := s.settle(timelineOf(s.d.TXLog.Last("app")), false)
 			if err != nil || repair {
 				t.Errorf("repair %t, %v", repair, err)
 			}
@@ -180,7 +180,7 @@ func TestCommitsStayForTheNextTerm(t *testing.T) {
 	app.Insert(4, 5)
 	s.open()
 	start := s.d.TXLog.Last("app")
-	repair, err := s.settle(began(start), true)
+	repair, err := s.settle(timelineOf(start), true)
 	if err != nil || repair {
 		t.Fatalf("repair %t, %v", repair, err)
 	}
@@ -197,22 +197,22 @@ func TestCommitsStayForTheNextTerm(t *testing.T) {
 }
 
 // followed returns a primary with rows 1 to 3, and a follower that has replicated them.
-func followed(t *testing.T) (primary, follower *site, app *dbtest.Application, stop func()) {
+func followed(t *testing.T) (primary, follower *testNode, app *dbtest.Application, stop func()) {
 	t.Helper()
-	primary = newSite(t)
+	primary = newTestNode(t)
 	dbtest.Table(t, primary.path)
 	stop = primary.lead(1)
 	primary.reach(1)
 	app = dbtest.NewApplication(t, primary.path)
 	app.Insert(1, 2, 3)
-	follower = newSite(t)
-	follower.follow(primary, 1, began(), primary.reach(4))
+	follower = newTestNode(t)
+	follower.follow(primary, 1, timelineOf(), primary.reach(4))
 	return primary, follower, app, stop
 }
 
 // logWithoutApplying appends the primary's new transactions to the follower's log, as if the follower had
 // crashed before applying them.
-func (s *site) missed(primary *site) {
+func (s *testNode) logWithoutApplying(primary *testNode) {
 	s.t.Helper()
 	for txn, err := range primary.d.TXLog.Since("app", s.d.TXLog.Last("app")) {
 		dbtest.Must(s.t, err)
@@ -233,10 +233,10 @@ func TestFileBehindItsLog(t *testing.T) {
 	primary.reach(6)
 	app.Run("UPDATE t SET a = a + 10;")
 	goal := primary.reach(7)
-	s.missed(primary)
+	s.logWithoutApplying(primary)
 	s.crash()
 	dbtest.WantRows(t, s.path, "1 2 3")
-	repair, err := s.settle(began(), false)
+	repair, err := s.settle(timelineOf(), false)
 	if err != nil || repair {
 		t.Fatalf("repair %t, %v", repair, err)
 	}
@@ -258,18 +258,18 @@ func TestTailThatWasNotAppliedIsKept(t *testing.T) {
 		app.Insert(4)
 		primary.reach(5)
 		stop()
-		s.missed(primary)
+		s.logWithoutApplying(primary)
 		s.crash()
 		if unknown {
 			s.close()
 			dbtest.Must(t, os.Remove(s.d.AppliedPath()))
 			s.open()
 		}
-		repair, err := s.settle(began(s.at(4)), false)
+		repair, err := s.settle(timelineOf(s.at(4)), false)
 		if err != nil || !repair {
 			t.Fatalf("repair %t, %v", repair, err)
 		}
-		entry, copied := s.kept()
+		entry, copied := s.quarantineEntry()
 		if entry.Logged != 1 || entry.Uncaptured != 0 || !entry.Exact {
 			t.Errorf("kept %+v", entry)
 		}
@@ -286,7 +286,7 @@ func TestTableIsLost(t *testing.T) {
 	dbtest.Must(t, os.Remove(filepath.Join(s.d.Dir, "pages")))
 	s.open()
 	app.Insert(4)
-	s.follow(primary, 1, began(), primary.reach(5))
+	s.follow(primary, 1, timelineOf(), primary.reach(5))
 	dbtest.WantRows(t, s.path, "1 2 3 4")
 	if got, want := s.d.Table.Checksum(), s.d.Replica.Applied().Checksum; got != want {
 		t.Errorf("the table says %s, the copy is at %s", got, want)
@@ -306,8 +306,8 @@ func TestPrimaryLosesItsTable(t *testing.T) {
 	s.open()
 	stop := s.lead(1)
 	end := s.reach(5)
-	follower := newSite(t)
-	follower.follow(s, 1, began(), end)
+	follower := newTestNode(t)
+	follower.follow(s, 1, timelineOf(), end)
 	stop()
 	if s.d.Table.Checksum() != end.Checksum {
 		t.Errorf("the table says %s, the log's end is %s", s.d.Table.Checksum(), end)
@@ -326,13 +326,13 @@ func TestForeignFileOfAnotherKind(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newSite(t)
+			s := newTestNode(t)
 			make(s.path)
-			if _, err := s.settle(began(), false); !errors.Is(err, dbfile.ErrForeign) || s.d.IsOpen() {
+			if _, err := s.settle(timelineOf(), false); !errors.Is(err, dbfile.ErrForeign) || s.d.IsOpen() {
 				t.Fatalf("settled with %v", err)
 			}
 			s.d.Replace = true
-			if _, err := s.settle(began(), false); !errors.Is(err, dbfile.ErrAbsent) {
+			if _, err := s.settle(timelineOf(), false); !errors.Is(err, dbfile.ErrAbsent) {
 				t.Fatalf("settled with %v", err)
 			}
 			if aside, err := filepath.Glob(s.path + ".replaced-*[0-9]"); err != nil || len(aside) != 1 {
@@ -345,13 +345,13 @@ func TestForeignFileOfAnotherKind(t *testing.T) {
 // A foreign file is left alone by default. With --replace it is renamed together with its WAL.
 func TestForeignFile(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newTestNode(t)
 	dbtest.Table(t, s.path)
 	dbtest.Must(t, os.Chmod(s.path, 0o640))
 	app := dbtest.NewApplication(t, s.path)
 	app.Insert(1, 2)
 	app.Kill() // leaves the rows in the -wal
-	if _, err := s.settle(began(), false); !errors.Is(err, dbfile.ErrForeign) {
+	if _, err := s.settle(timelineOf(), false); !errors.Is(err, dbfile.ErrForeign) {
 		t.Fatalf("settled with %v", err)
 	}
 	if s.d.IsOpen() {
@@ -361,7 +361,7 @@ func TestForeignFile(t *testing.T) {
 		t.Fatalf("put aside without being told: %v", aside)
 	}
 	s.d.Replace = true
-	if _, err := s.settle(began(), false); !errors.Is(err, dbfile.ErrAbsent) {
+	if _, err := s.settle(timelineOf(), false); !errors.Is(err, dbfile.ErrAbsent) {
 		t.Fatalf("settled with %v", err)
 	}
 	for _, path := range []string{s.path + "-wal", s.path + "-shm"} {
@@ -392,7 +392,7 @@ func TestReplaceSparesOwnCopies(t *testing.T) {
 	defer stop()
 	s.restart()
 	s.d.Replace = true
-	s.follow(primary, 1, began(), primary.reach(4))
+	s.follow(primary, 1, timelineOf(), primary.reach(4))
 	if aside, _ := filepath.Glob(s.path + ".replaced-*"); len(aside) != 0 {
 		t.Errorf("put aside: %v", aside)
 	}
@@ -404,7 +404,7 @@ func TestFencedFileIsNotAdopted(t *testing.T) {
 	_, follower, _, stop := followed(t)
 	stop()
 	follower.close()
-	s := newSite(t)
+	s := newTestNode(t)
 	dbtest.Run(t, "cp", follower.path, s.path)
 	if mark := dbtest.Run(t, "od", "-An", "-tu1", "-j18", "-N1", s.path); mark != "76" {
 		t.Fatalf("the copy's mark is %s", mark)
@@ -438,8 +438,8 @@ func TestForgottenWritesAreKept(t *testing.T) {
 	s.close()
 	dbtest.Must(t, os.Remove(s.d.AppliedPath()))
 	s.open()
-	line := began(s.at(4))
-	other := newSite(t) // another node takes over at the end of the log
+	line := timelineOf(s.at(4))
+	other := newTestNode(t) // another node takes over at the end of the log
 	dbtest.Run(t, "cp", "-a", filepath.Join(s.dir, "log"), other.dir)
 	other.restart()
 	dbtest.Must(t, os.Rename(asLogged, other.path))
@@ -451,7 +451,7 @@ func TestForgottenWritesAreKept(t *testing.T) {
 	dbtest.NewApplication(t, other.path).Insert(5)
 	s.follow(other, 2, line, other.reach(before+1))
 	dbtest.WantRows(t, s.path, "1 2 3 5")
-	_, copied := s.kept()
+	_, copied := s.quarantineEntry()
 	dbtest.WantRows(t, copied, "1 2 3 4")
 }
 
@@ -475,9 +475,9 @@ func TestCommitsShippedAsOneAreNotCounted(t *testing.T) {
 		s.reach(before + 1)
 		stop()
 		s.restart()
-		_, err := s.settle(began(s.at(4)), false)
+		_, err := s.settle(timelineOf(s.at(4)), false)
 		dbtest.Must(t, err)
-		if entry, _ := s.kept(); entry.Exact == uncounted {
+		if entry, _ := s.quarantineEntry(); entry.Exact == uncounted {
 			t.Errorf("with commits that nobody captured %t: %+v", uncounted, entry)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 func TestLastCommitsOfATermAreLogged(t *testing.T) {
 	t.Parallel()
 	for _, promised := range []bool{false, true} {
-		s := newSite(t)
+		s := newTestNode(t)
 		dbtest.Table(t, s.path)
 		var over atomic.Bool
 		stop := s.leadAs(&Session{Epoch: 1, Valid: func() bool { return !over.Load() }, Sole: func() bool { return false }})

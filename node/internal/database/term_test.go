@@ -12,9 +12,9 @@ import (
 
 // lapse makes an application commit on a primary whose lease has expired. renew restores the lease. before
 // is the last TXID before that commit.
-func lapse(t *testing.T) (s *site, before walstream.TXID, renew func()) {
+func lapse(t *testing.T) (s *testNode, before walstream.TXID, renew func()) {
 	t.Helper()
-	s = newSite(t)
+	s = newTestNode(t)
 	dbtest.Table(t, s.path)
 	var lapsed atomic.Bool
 	var refused atomic.Int32
@@ -57,7 +57,7 @@ func TestHandoverAfterLapse(t *testing.T) {
 // A switchover waits for capture to resume on a writable database.
 func TestHandoverWaitsForCapture(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newTestNode(t)
 	dbtest.Table(t, s.path)
 	s.lead(1)
 	c := s.d.AwaitCapture(t.Context())
@@ -78,11 +78,11 @@ func TestHandoverWaitsForCapture(t *testing.T) {
 // restart. Otherwise no other node would ever replicate it.
 func TestAdoptedIsRegisteredLater(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newTestNode(t)
 	dbtest.Table(t, s.path)
 	registered := false
 	term := func(epoch walstream.Epoch, register func(context.Context, string) error) *Session {
-		return &Session{Epoch: epoch, Chosen: true, Valid: func() bool { return true }, Register: register, Registered: func(string) bool { return registered }}
+		return &Session{Epoch: epoch, AfterSwitchover: true, Valid: func() bool { return true }, Register: register, Registered: func(string) bool { return registered }}
 	}
 	tried := make(chan struct{})
 	cancel, ended := s.begin(term(1, func(ctx context.Context, _ string) error {

@@ -14,9 +14,9 @@ import (
 // its commits are quarantined before the repair.
 func TestWritesToAnUnrepairedCopyAreKept(t *testing.T) {
 	t.Parallel()
-	for how, open := range map[string]func(*site){
-		"released": func(s *site) { dbtest.Must(t, apply.Release(t.Context(), s.path)) },
-		"made anew": func(s *site) {
+	for how, open := range map[string]func(*testNode){
+		"released": func(s *testNode) { dbtest.Must(t, apply.Release(t.Context(), s.path)) },
+		"made anew": func(s *testNode) {
 			dbtest.Run(t, "rm", "-f", s.path, s.path+"-wal", s.path+"-shm")
 			dbtest.Table(t, s.path)
 		},
@@ -25,7 +25,7 @@ func TestWritesToAnUnrepairedCopyAreKept(t *testing.T) {
 			t.Parallel()
 			s, app := deposed(t)
 			app.Kill()
-			line := began(s.at(3))
+			line := timelineOf(s.at(3))
 			if repair, err := s.settle(line, false); err != nil || !repair {
 				t.Fatalf("repair %t, %v", repair, err)
 			}

@@ -33,7 +33,7 @@ var unusableFiles = []struct {
 }
 
 // spoil runs a script of unusableFiles.
-func (s *site) spoil(script string) {
+func (s *testNode) spoil(script string) {
 	s.t.Helper()
 	backup := filepath.Join(s.t.TempDir(), "backup.db")
 	dbtest.Table(s.t, backup)
@@ -41,18 +41,18 @@ func (s *site) spoil(script string) {
 }
 
 // wantLockedOut fails the test if an open connection or a new one can commit.
-func (s *site) wantLockedOut(app *dbtest.Application) {
+func (s *testNode) wantLockedOut(app *dbtest.Application) {
 	s.t.Helper()
-	if said := app.Run(".timeout 1\nINSERT INTO t VALUES(98);"); said == "" {
+	if output := app.Run(".timeout 1\nINSERT INTO t VALUES(98);"); output == "" {
 		s.t.Error("an open connection can still commit")
 	}
-	if said := dbtest.NewApplication(s.t, s.path).Run(".timeout 1\nCREATE TABLE late(a);"); said == "" {
+	if output := dbtest.NewApplication(s.t, s.path).Run(".timeout 1\nCREATE TABLE late(a);"); output == "" {
 		s.t.Error("a new connection can commit")
 	}
 }
 
 // quarantined reports whether any database in quarantine has the given row.
-func (s *site) quarantined(row string) bool {
+func (s *testNode) quarantined(row string) bool {
 	s.t.Helper()
 	copies, err := filepath.Glob(filepath.Join(s.d.Quarantine.Path, "*", "app.db"))
 	dbtest.Must(s.t, err)
@@ -78,7 +78,7 @@ func TestFenceUnusableFiles(t *testing.T) {
 			dbtest.Must(t, old.d.Fence(t.Context()))
 			old.wantLockedOut(app)
 
-			line := began(old.d.TXLog.Last("app"))
+			line := timelineOf(old.d.TXLog.Last("app"))
 			defer next.lead(2)()
 			dbtest.SQLite(t, next.path, "INSERT INTO t VALUES(4)")
 			old.follow(next, 2, line, next.reach(5))
@@ -102,7 +102,7 @@ func TestFenceUnusableFilesAfterRestart(t *testing.T) {
 	s.spoil(`rm $1-wal`)
 	dbtest.Must(t, s.d.Fence(t.Context()))
 	s.wantLockedOut(app)
-	_, err := s.settle(began(), false)
+	_, err := s.settle(timelineOf(), false)
 	dbtest.Must(t, err)
 	dbtest.WantRows(t, s.path, "1 2 3")
 }
@@ -110,7 +110,7 @@ func TestFenceUnusableFilesAfterRestart(t *testing.T) {
 // A primary whose WAL and index disagree ends its term instead of retrying capture forever.
 func TestPrimaryResignsWhenWALAndIndexDisagree(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newTestNode(t)
 	dbtest.Table(t, s.path)
 	cancel, ended := s.begin(&Session{
 		Epoch: 1, Valid: func() bool { return true }, Sole: func() bool { return false },
@@ -143,11 +143,11 @@ func TestFollowerWithUnusableFiles(t *testing.T) {
 			primary, s, app, stop := followed(t)
 			defer stop()
 			app.Insert(4)
-			s.follow(primary, 1, began(), primary.reach(5))
+			s.follow(primary, 1, timelineOf(), primary.reach(5))
 			dbtest.NewApplication(t, s.path).Run("SELECT * FROM t;")
 			s.spoil(script)
 			app.Insert(5)
-			s.follow(primary, 1, began(), primary.reach(6))
+			s.follow(primary, 1, timelineOf(), primary.reach(6))
 			dbtest.WantRows(t, s.path, "1 2 3 4 5")
 		})
 	}
@@ -162,7 +162,7 @@ func TestCopiedOverFollowerThenStopped(t *testing.T) {
 			primary, s, app, stop := followed(t)
 			defer stop()
 			app.Insert(4)
-			s.follow(primary, 1, began(), primary.reach(5))
+			s.follow(primary, 1, timelineOf(), primary.reach(5))
 			if checkpointed {
 				_, err := s.d.File.Checkpoint(sqlitefile.AllFrames)
 				dbtest.Must(t, err)
@@ -175,9 +175,9 @@ func TestCopiedOverFollowerThenStopped(t *testing.T) {
 			dbtest.Ask(s.path, "SELECT * FROM t") // as the last connection it checkpoints whatever WAL is there
 			s.open()
 			app.Insert(5)
-			s.follow(primary, 1, began(), primary.reach(6))
+			s.follow(primary, 1, timelineOf(), primary.reach(6))
 			dbtest.WantRows(t, s.path, "1 2 3 4 5")
-			s.keeps("77")
+			s.wantQuarantined("77")
 		})
 	}
 }

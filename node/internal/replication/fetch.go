@@ -20,7 +20,7 @@ import (
 // primary takes a file in.
 func (o *Others) FetchFirst(ctx context.Context, d *database.Database, r cluster.PrimaryTerm) error {
 	if len(o.Cluster.State().Nodes) < 2 {
-		return database.ErrNobodyHas
+		return database.ErrNoSource
 	}
 	all := o.standings(ctx)
 	if slices.Contains(o.Cluster.State().Databases, d.Name) {
@@ -35,7 +35,7 @@ func (o *Others) FetchFirst(ctx context.Context, d *database.Database, r cluster
 	}
 	switch len(with) {
 	case 0:
-		return database.ErrNobodyHas
+		return database.ErrNoSource
 	case 1:
 		return o.LeaveToHolder(ctx, d, with[0], false)
 	}
@@ -122,9 +122,9 @@ func (o *Others) fetchBegun(ctx context.Context, d *database.Database, r cluster
 		one, other := all[a].Databases[d.Name], all[b].Databases[d.Name]
 		return cmp.Or(cmp.Compare(other.Epoch, one.Epoch), cmp.Compare(other.TXID, one.TXID), strings.Compare(a, b))
 	})
-	err := database.ErrNobodyHas
+	err := database.ErrNoSource
 	for _, from := range ids {
-		if err = d.RestoreCopy(ctx, walstream.Epoch(r.Epoch), o.Pull(from), o.Cluster.State().Line()); err == nil {
+		if err = d.RestoreReplica(ctx, walstream.Epoch(r.Epoch), o.Pull(from), o.Cluster.State().Line()); err == nil {
 			d.Logger.Info("got a database from the only node that had it", "database", d.Name,
 				"node", o.Cluster.State().Nodes[from].Name)
 			return nil

@@ -26,9 +26,9 @@ func (h *Heartbeats) Hear(from string, q quorum.Question) (compare func(own *quo
 				f.Database.Progress.SetSynced(live.Epoch(), txid)
 			}
 			if equal {
-				f.Heard(own.Positions[name], now)
+				f.ObserveTip(own.Positions[name], now)
 			} else if pos, told := q.Positions[name]; told {
-				f.Heard(pos, now)
+				f.ObserveTip(pos, now)
 				if silent && own.Positions[name].Compare(pos) < 0 {
 					f.Nudge()
 				}

@@ -67,7 +67,7 @@ func (r *Follower) Follow(ctx context.Context, t cluster.FollowerTerm,
 		Epoch: walstream.Epoch(t.Epoch), Line: t.Line, Primary: t.Primary,
 		Now:  func() state.Line { return r.Cluster.State().Line() },
 		Dial: r.Pull, Sources: func() []string { return r.seedSources(t.Primary) },
-		Examine: examine, Stood: r.stood(t.Primary), Pulls: make(dbfile.Limiter, pullsAtOnce),
+		Examine: examine, LookupChecksum: r.stood(t.Primary), Pulls: make(dbfile.Limiter, pullsAtOnce),
 	}}
 	if r.Config.Archive != "" {
 		l.upstream.Archive = r.findSeed
@@ -107,7 +107,7 @@ func (r *Follower) AnswerReseed(ctx context.Context, _ string, _ []byte) (any, e
 		return nil, errors.New("the node is no follower at present: only a follower's copies are fetched anew")
 	}
 	var waits []<-chan struct{}
-	l.Each(func(f *database.Follower) { waits = append(waits, f.Renew()) })
+	l.Each(func(f *database.Follower) { waits = append(waits, f.RequestRepair()) })
 	for _, done := range waits {
 		select {
 		case <-done:
@@ -127,7 +127,7 @@ func (r *Follower) Distrust(d *database.Database, found *dbfile.Report) (done <-
 	}
 	l.Each(func(f *database.Follower) {
 		if f.Database == d {
-			done = f.Distrust(found)
+			done = f.RequestPageRepair(found)
 		}
 	})
 	return done, true

@@ -26,7 +26,7 @@ func NewMovers() *Movers { return &Movers{wake: make(chan struct{}, 1)} }
 
 // Add is called for each commit.
 func (m *Movers) Add(d *database.Database) {
-	if d.Moving.Swap(true) {
+	if d.InDirtySet.Swap(true) {
 		return
 	}
 	m.mu.Lock()
@@ -42,7 +42,7 @@ func (m *Movers) take() []*database.Database {
 	all := m.all
 	m.all = nil
 	for _, d := range all {
-		d.Moving.Store(false)
+		d.InDirtySet.Store(false)
 	}
 	return all
 }

@@ -50,7 +50,7 @@ func (v *Archive) Fetch(ctx context.Context, d *database.Database, epoch walstre
 	}
 	v.Shared.Logger.Info("take a database from the archive, and what its vote holds on top", "database", d.Name,
 		"position", target.Position)
-	if err := d.RestoreCopy(ctx, epoch, dial, line); err != nil {
+	if err := d.RestoreReplica(ctx, epoch, dial, line); err != nil {
 		return err
 	}
 	*repair = false
@@ -77,7 +77,7 @@ func (v *Archive) archivedCopy(ctx context.Context, d *database.Database) (_ *vo
 			err = errors.Join(err, f.Close())
 		}
 	}()
-	h, sums, err := point.Write(ctx, f, sqlitefile.MarkWAL, d.ShowRestore)
+	h, sums, err := point.Write(ctx, f, sqlitefile.MarkWAL, d.ReportRestore)
 	if err != nil {
 		return nil, err
 	}

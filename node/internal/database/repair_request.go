@@ -11,32 +11,32 @@ import (
 )
 
 // repairRequest asks for a replica to be repaired even if it appears healthy.
-type request struct {
+type repairRequest struct {
 	found *dbfile.Report // the damaged pages; nil to compare all pages
 	done  chan struct{}
 }
 
 // RequestRepair requests that the replica be compared with the primary page by page, or fetched in full if
 // it cannot be opened. The returned channel is closed once the replica has caught up again.
-func (f *Follower) Renew() <-chan struct{} { return f.Distrust(nil) }
+func (f *Follower) RequestRepair() <-chan struct{} { return f.RequestPageRepair(nil) }
 
 // RequestPageRepair is like [Follower.RequestRepair], for the pages that verification found damaged.
-func (f *Follower) Distrust(found *dbfile.Report) <-chan struct{} {
+func (f *Follower) RequestPageRepair(found *dbfile.Report) <-chan struct{} {
 	done := make(chan struct{})
-	f.renewal.Lock()
-	f.renewals = append(f.renewals, request{found, done})
-	f.renewal.Unlock()
-	nudge.Send(f.anew)
+	f.repairMu.Lock()
+	f.pendingRepairs = append(f.pendingRepairs, repairRequest{found, done})
+	f.repairMu.Unlock()
+	nudge.Send(f.repairRequested)
 	return done
 }
 
 // errRepairRequested interrupts streaming so that a requested repair can start.
-var errAnew = errors.New("the copy is repaired, as was asked for")
+var errRepairRequested = errors.New("the copy is repaired, as was asked for")
 
 // replaceUnopenable handles the error from settling a replica before a requested repair. If the file is
 // foreign or cannot be opened, it renames the file and returns [dbfile.ErrAbsent]. Otherwise it returns
 // err.
-func (d *Database) makeWay(ctx context.Context, err error) error {
+func (d *Database) replaceUnopenable(ctx context.Context, err error) error {
 	if sqlitedb.Refused(err) == "" && !errors.Is(err, dbfile.ErrForeign) {
 		return err
 	}
@@ -49,31 +49,31 @@ func (d *Database) makeWay(ctx context.Context, err error) error {
 
 // finishRepairs notifies the waiters of the repairs in progress that the replica has caught up. Requests
 // that arrived later stay pending.
-func (f *Follower) renewed() {
-	f.renewal.Lock()
-	defer f.renewal.Unlock()
-	for _, done := range f.renewing {
+func (f *Follower) finishRepairs() {
+	f.repairMu.Lock()
+	defer f.repairMu.Unlock()
+	for _, done := range f.activeRepairs {
 		close(done)
 	}
-	f.renewing = nil
+	f.activeRepairs = nil
 }
 
 // startRepairs marks the pending requests as in progress and reports whether there were any. found lists
 // the damaged pages if there was exactly one request and it named them.
-func (f *Follower) takeRenewals() (found *dbfile.Report, wanted bool) {
+func (f *Follower) startRepairs() (found *dbfile.Report, wanted bool) {
 	select {
-	case <-f.anew:
+	case <-f.repairRequested:
 	default:
 	}
-	f.renewal.Lock()
-	defer f.renewal.Unlock()
-	for _, r := range f.renewals {
-		f.renewing = append(f.renewing, r.done)
+	f.repairMu.Lock()
+	defer f.repairMu.Unlock()
+	for _, r := range f.pendingRepairs {
+		f.activeRepairs = append(f.activeRepairs, r.done)
 		found = r.found
 	}
-	if wanted = len(f.renewals) > 0; len(f.renewals) != 1 {
+	if wanted = len(f.pendingRepairs) > 0; len(f.pendingRepairs) != 1 {
 		found = nil
 	}
-	f.renewals = nil
+	f.pendingRepairs = nil
 	return found, wanted
 }

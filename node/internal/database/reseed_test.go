@@ -16,19 +16,19 @@ import (
 // follows, even if it learns of the new database only during the term.
 func TestBegunAnewElsewhere(t *testing.T) {
 	t.Parallel()
-	anew := began(walstream.Position{})
-	early := began()
+	anew := timelineOf(walstream.Position{})
+	early := timelineOf()
 	early.Terms = append(early.Terms, state.Term{Epoch: 2, Node: "n2"})
 	for name, line := range map[string]state.Line{"known": anew, "learned meanwhile": early} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			old := newSite(t)
+			old := newTestNode(t)
 			dbtest.Table(t, old.path)
 			stop := old.lead(1)
 			dbtest.SQLite(t, old.path, "INSERT INTO t VALUES(1)")
 			old.reach(2)
 			stop()
-			next := newSite(t)
+			next := newTestNode(t)
 			dbtest.Table(t, next.path)
 			dbtest.SQLite(t, next.path, "INSERT INTO t VALUES(2)")
 			next.lead(2)
@@ -42,7 +42,7 @@ func TestBegunAnewElsewhere(t *testing.T) {
 			go func() { defer close(done); f.Run(ctx) }()
 			defer func() { cancel(); <-done }()
 			old.until("it follows", func() bool { return old.d.TXLog.Last("app") == goal })
-			if _, copied := old.kept(); copied == "" {
+			if _, copied := old.quarantineEntry(); copied == "" {
 				t.Error("what it had is not kept")
 			}
 		})
@@ -65,7 +65,7 @@ func TestSeedBesideStrayWAL(t *testing.T) {
 			if held {
 				dbtest.Must(t, s.d.CreatePlaceholder())
 			}
-			s.follow(primary, 1, began(), goal)
+			s.follow(primary, 1, timelineOf(), goal)
 			dbtest.WantRows(t, s.path, "1 2 3")
 			if aside, err := filepath.Glob(s.path + ".replaced-*-wal"); err != nil || wal != "" && len(aside) == 0 {
 				t.Errorf("held %v, WAL %q: put aside: %v, %v", held, wal, aside, err)

@@ -27,10 +27,10 @@ func TestLoggedTailOfAReplacedFileIsKept(t *testing.T) {
 			}
 			dbtest.Must(t, s.d.Fence(t.Context()))
 			if c.synced == 4 {
-				s.keeps("")
+				s.wantQuarantined("")
 				return
 			}
-			entry, copied := s.kept()
+			entry, copied := s.quarantineEntry()
 			// It is not yet known whether the cluster has the last two commits, so the count is a lower bound.
 			if entry.Commits() != 1 || entry.Exact || entry.Uncaptured != 0 || entry.From != s.at(2).String() {
 				t.Errorf("kept %+v", entry)
@@ -55,13 +55,13 @@ func TestLostTailIsTold(t *testing.T) {
 		s.close()
 		removeAll(t, s.path)
 		s.open()
-		var said strings.Builder
-		s.d.Logger = slog.New(slog.NewTextHandler(&said, nil))
-		if err := s.d.fit(began(cut), cut); err != nil {
+		var output strings.Builder
+		s.d.Logger = slog.New(slog.NewTextHandler(&output, nil))
+		if err := s.d.checkSource(timelineOf(cut), cut); err != nil {
 			t.Error(err)
 		}
-		if got := strings.Contains(said.String(), "commits=2"); got == kept {
-			t.Errorf("kept before: %t, and it says %q", kept, said.String())
+		if got := strings.Contains(output.String(), "commits=2"); got == kept {
+			t.Errorf("kept before: %t, and it says %q", kept, output.String())
 		}
 	}
 }

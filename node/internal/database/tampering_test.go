@@ -20,45 +20,45 @@ import (
 
 // tamperings lists ways in which operators and applications interfere with a replica's files, each with the
 // rows expected in quarantine afterwards.
-var misplaced = []struct {
+var tamperings = []struct {
 	name string
-	do   func(t *testing.T, s *site)
+	do   func(t *testing.T, s *testNode)
 	kept string
 }{
-	{"removed", func(t *testing.T, s *site) { removeAll(t, s.path) }, ""},
-	{"removed without its WAL", func(t *testing.T, s *site) { dbtest.Must(t, os.Remove(s.path)) }, ""},
-	{"its WAL removed", func(t *testing.T, s *site) { dbtest.Must(t, os.Remove(s.path+"-wal")) }, ""},
-	{"made anew by an application", func(t *testing.T, s *site) {
+	{"removed", func(t *testing.T, s *testNode) { removeAll(t, s.path) }, ""},
+	{"removed without its WAL", func(t *testing.T, s *testNode) { dbtest.Must(t, os.Remove(s.path)) }, ""},
+	{"its WAL removed", func(t *testing.T, s *testNode) { dbtest.Must(t, os.Remove(s.path+"-wal")) }, ""},
+	{"made anew by an application", func(t *testing.T, s *testNode) {
 		removeAll(t, s.path)
 		dbtest.Table(t, s.path)
 		dbtest.SQLite(t, s.path, "INSERT INTO t VALUES(77)")
 	}, "77"},
-	{"a backup put in its place", func(t *testing.T, s *site) {
+	{"a backup put in its place", func(t *testing.T, s *testNode) {
 		backup := filepath.Join(t.TempDir(), "backup.db")
 		dbtest.SQLite(t, s.path, "VACUUM INTO '"+backup+"'")
 		dbtest.SQLite(t, backup, "DELETE FROM t WHERE a=1; INSERT INTO t VALUES(78)")
 		dbtest.Must(t, os.Rename(backup, s.path))
 	}, "2 3 78"},
-	{"an older copy written over it", func(t *testing.T, s *site) {
+	{"an older copy written over it", func(t *testing.T, s *testNode) {
 		copy := filepath.Join(t.TempDir(), "copy.db")
 		dbtest.SQLite(t, s.path, "VACUUM INTO '"+copy+"'")
 		dbtest.SQLite(t, copy, "PRAGMA journal_mode=WAL; DELETE FROM t WHERE a=1; INSERT INTO t VALUES(79)")
 		dbtest.Run(t, "cp", copy, s.path)
 	}, "2 3 79"},
-	{"a backup put back in two steps", func(t *testing.T, s *site) {
+	{"a backup put back in two steps", func(t *testing.T, s *testNode) {
 		hot := hotBackup(t, s.path, "DELETE FROM t WHERE a=1; INSERT INTO t VALUES(80);")
 		removeAll(t, s.path)
 		dbtest.Run(t, "cp", hot, s.path)
-		soon(t, func() error { return exec.Command("cp", hot+"-wal", s.path+"-wal").Run() })
+		afterDelay(t, func() error { return exec.Command("cp", hot+"-wal", s.path+"-wal").Run() })
 	}, "2 3 80"},
-	{"its WAL removed, and then a backup with its own put there", func(t *testing.T, s *site) {
+	{"its WAL removed, and then a backup with its own put there", func(t *testing.T, s *testNode) {
 		hot := hotBackup(t, s.path, "DELETE FROM t WHERE a=1; INSERT INTO t VALUES(82);")
 		dbtest.Must(t, errors.Join(os.Remove(s.path+"-wal"), os.Remove(s.path+"-shm")))
-		soon(t, func() error { // cp overwrites the existing inode
+		afterDelay(t, func() error { // cp overwrites the existing inode
 			return errors.Join(exec.Command("cp", hot, s.path).Run(), exec.Command("cp", hot+"-wal", s.path+"-wal").Run())
 		})
 	}, "2 3 82"},
-	{"a backup written over it for a while", func(t *testing.T, s *site) {
+	{"a backup written over it for a while", func(t *testing.T, s *testNode) {
 		backup := filepath.Join(t.TempDir(), "backup.db")
 		dbtest.SQLite(t, s.path, "VACUUM INTO '"+backup+"'")
 		dbtest.SQLite(t, backup, "PRAGMA journal_mode=WAL; DELETE FROM t WHERE a=1; INSERT INTO t VALUES(81)")
@@ -68,7 +68,7 @@ var misplaced = []struct {
 		dbtest.Must(t, err)
 		_, err = f.Write(content[:4096])
 		dbtest.Must(t, err)
-		soon(t, func() error { _, err := f.Write(content[4096:]); return errors.Join(err, f.Close()) })
+		afterDelay(t, func() error { _, err := f.Write(content[4096:]); return errors.Join(err, f.Close()) })
 	}, "2 3 81"},
 }
 
@@ -85,7 +85,7 @@ func hotBackup(t *testing.T, path, last string) string {
 }
 
 // afterDelay runs step after a delay that gives the node time to notice the preceding change.
-func soon(t *testing.T, step func() error) {
+func afterDelay(t *testing.T, step func() error) {
 	done := make(chan error, 1)
 	time.AfterFunc(300*time.Millisecond, func() { done <- step() })
 	t.Cleanup(func() { dbtest.Must(t, <-done) })
@@ -102,10 +102,10 @@ func removeAll(t *testing.T, path string) {
 
 // wantQuarantined fails the test unless the quarantine has exactly one entry, with these rows, or is empty
 // if want is "".
-func (s *site) keeps(want string) {
+func (s *testNode) wantQuarantined(want string) {
 	s.t.Helper()
 	if want != "" {
-		_, path := s.kept()
+		_, path := s.quarantineEntry()
 		dbtest.WantRows(s.t, path, want)
 		return
 	}
@@ -117,12 +117,12 @@ func (s *site) keeps(want string) {
 // After any tampering, a follower restores its replica and quarantines the data that the cluster lacks.
 func TestCopyIsPutBackInItsPlace(t *testing.T) {
 	t.Parallel()
-	for _, how := range misplaced {
+	for _, how := range tamperings {
 		t.Run(how.name, func(t *testing.T) {
 			t.Parallel()
 			primary, s, app, stop := followed(t)
 			defer stop()
-			s.following(primary, 1, began(), func(f *Follower) {
+			s.following(primary, 1, timelineOf(), func(f *Follower) {
 				s.until("stream", func() bool { return s.status().State == "streaming" })
 				how.do(t, s)
 				s.until("the copy in its place", func() bool {
@@ -130,13 +130,13 @@ func TestCopyIsPutBackInItsPlace(t *testing.T) {
 					return err == nil && dbtest.Run(t, "sh", "-c", "sqlite3 '"+s.path+"' 'SELECT group_concat(a) FROM (SELECT a FROM t ORDER BY a)' 2>&1 || true") == "1,2,3"
 				})
 				s.until("stream", func() bool { return s.status().State == "streaming" })
-				for _, m := range primary.each(app, 4) {
+				for _, m := range primary.insertEach(app, 4) {
 					f.Offer(m)
 				}
-				s.shown(primary.at(5))
+				s.awaitVisible(primary.at(5))
 			})
 			dbtest.WantRows(t, s.path, "1 2 3 4")
-			s.keeps(how.kept)
+			s.wantQuarantined(how.kept)
 		})
 	}
 }
@@ -147,12 +147,12 @@ func TestFileBesideTheWALOfTheCopy(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
 	defer stop()
-	s.following(primary, 1, began(), func(f *Follower) {
+	s.following(primary, 1, timelineOf(), func(f *Follower) {
 		s.until("stream", func() bool { return s.status().State == "streaming" })
-		for _, m := range primary.each(app, 4) {
+		for _, m := range primary.insertEach(app, 4) {
 			f.Offer(m)
 		}
-		s.shown(primary.at(5))
+		s.awaitVisible(primary.at(5))
 		backup := filepath.Join(t.TempDir(), "backup.db")
 		dbtest.SQLite(t, s.path, "VACUUM INTO '"+backup+"'")
 		dbtest.SQLite(t, backup, "INSERT INTO t VALUES(78)")
@@ -161,7 +161,7 @@ func TestFileBesideTheWALOfTheCopy(t *testing.T) {
 		s.until("stream", func() bool { return s.status().State == "streaming" })
 	})
 	dbtest.WantRows(t, s.path, "1 2 3 4")
-	s.keeps("1 2 3 4 78")
+	s.wantQuarantined("1 2 3 4 78")
 }
 
 // The replica is restored after another database is copied over it, even though page 1 is in the WAL and a
@@ -174,14 +174,14 @@ func TestOtherDatabaseWrittenOverACopyInUse(t *testing.T) {
 	const fill = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<50) INSERT INTO u SELECT hex(randomblob(1500)) FROM n;"
 	dbtest.SQLite(t, other, "CREATE TABLE t(a); CREATE TABLE u(a); INSERT INTO t VALUES(77);"+fill)
 	app.Run("CREATE TABLE u(a); " + fill)
-	s.follow(primary, 1, began(), primary.reach(6))
-	s.following(primary, 1, began(), func(f *Follower) {
+	s.follow(primary, 1, timelineOf(), primary.reach(6))
+	s.following(primary, 1, timelineOf(), func(f *Follower) {
 		s.until("stream", func() bool { return s.status().State == "streaming" })
 		dbtest.Run(t, "sqlite3", s.path, "PRAGMA wal_checkpoint(TRUNCATE)")
 		app.Run("CREATE TABLE w(a);")
 		primary.reach(7)
 		f.Nudge()
-		s.shown(primary.at(7))
+		s.awaitVisible(primary.at(7))
 		dbtest.Run(t, "cp", other, s.path)
 		s.until("quarantine", func() bool { entries, _ := s.d.Quarantine.List(); return len(entries) > 0 })
 		s.until("stream", func() bool { return s.status().State == "streaming" })
@@ -199,7 +199,7 @@ func TestOlderPageBelowTheWAL(t *testing.T) {
 	primary, s, app, stop := followed(t)
 	defer stop()
 	app.Run("BEGIN; CREATE TABLE u(a); INSERT INTO u VALUES('older'); COMMIT;")
-	s.follow(primary, 1, began(), primary.reach(5))
+	s.follow(primary, 1, timelineOf(), primary.reach(5))
 	checkpoint := func() []byte {
 		t.Helper()
 		if ran, err := s.d.File.Checkpoint(sqlitefile.AllFrames); !ran || err != nil {
@@ -211,9 +211,9 @@ func TestOlderPageBelowTheWAL(t *testing.T) {
 	}
 	before := checkpoint()
 	app.Run("UPDATE u SET a='later';")
-	s.follow(primary, 1, began(), primary.reach(6))
+	s.follow(primary, 1, timelineOf(), primary.reach(6))
 	checkpoint()
-	s.following(primary, 1, began(), func(*Follower) {
+	s.following(primary, 1, timelineOf(), func(*Follower) {
 		s.until("stream", func() bool { return s.status().State == "streaming" })
 		time.Sleep(dbtest.Briefly) // so that the write gets a later timestamp than the checkpoint
 		file, err := os.OpenFile(s.path, os.O_RDWR, 0)
@@ -234,7 +234,7 @@ func TestMalformedFileGivesWay(t *testing.T) {
 	t.Parallel()
 	primary, s, _, stop := followed(t)
 	defer stop()
-	s.following(primary, 1, began(), func(*Follower) {
+	s.following(primary, 1, timelineOf(), func(*Follower) {
 		s.until("stream", func() bool { return s.status().State == "streaming" })
 		damaged := filepath.Join(t.TempDir(), "damaged.db")
 		dbtest.SQLite(t, s.path, "VACUUM INTO '"+damaged+"'")
@@ -253,7 +253,7 @@ func TestMalformedFileGivesWay(t *testing.T) {
 // database.
 func TestCandidateLooksAtItsPlace(t *testing.T) {
 	t.Parallel()
-	for _, how := range misplaced {
+	for _, how := range tamperings {
 		t.Run(how.name, func(t *testing.T) {
 			t.Parallel()
 			_, s, _, stop := followed(t)
@@ -261,7 +261,7 @@ func TestCandidateLooksAtItsPlace(t *testing.T) {
 			// Fence opens the database, in case the follower stopped before doing so
 			dbtest.Must(t, s.d.Fence(t.Context()))
 			how.do(t, s)
-			repair, err := s.settle(began(), true)
+			repair, err := s.settle(timelineOf(), true)
 			if strings.HasPrefix(how.name, "removed") {
 				if !errors.Is(err, dbfile.ErrAbsent) {
 					t.Errorf("a candidate without a file has settled: %v", err)
@@ -275,7 +275,7 @@ func TestCandidateLooksAtItsPlace(t *testing.T) {
 			if !repair {
 				dbtest.WantRows(t, s.path, "1 2 3")
 			}
-			s.keeps(how.kept)
+			s.wantQuarantined(how.kept)
 		})
 	}
 }
@@ -286,16 +286,16 @@ func TestOverwrittenCopyIsNotShipped(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
 	app.Run("BEGIN; CREATE TABLE u(a); INSERT INTO u VALUES(77); COMMIT;")
-	s.follow(primary, 1, began(), primary.reach(5))
+	s.follow(primary, 1, timelineOf(), primary.reach(5))
 	for i := range 2 { // get table u out of the WAL and into the main file
 		s.close()
 		dbtest.SQLite(t, s.path, "PRAGMA wal_checkpoint(TRUNCATE)")
 		s.open()
 		app.Insert(4 + i)
-		s.follow(primary, 1, began(), primary.reach(walstream.TXID(6+i)))
+		s.follow(primary, 1, timelineOf(), primary.reach(walstream.TXID(6+i)))
 	}
 	stop()
-	repair, err := s.settle(began(), true)
+	repair, err := s.settle(timelineOf(), true)
 	if repair || err != nil {
 		t.Fatalf("the candidate has settled: %v, %v", repair, err)
 	}
@@ -304,7 +304,7 @@ func TestOverwrittenCopyIsNotShipped(t *testing.T) {
 	_, err = file.WriteAt([]byte{78}, 3*int64(primary.d.File.PageSize())-1) // corrupt the row of table u
 	dbtest.Must(t, errors.Join(err, file.Close()))
 	before := s.d.TXLog.Last("app").TXID
-	cancel, ended := s.begin(&Session{Epoch: 2, Chosen: true, Valid: func() bool { return true }, Sole: func() bool { return false }})
+	cancel, ended := s.begin(&Session{Epoch: 2, AfterSwitchover: true, Valid: func() bool { return true }, Sole: func() bool { return false }})
 	defer cancel()
 	if err := ended(); !errors.Is(err, dbfile.ErrDisplaced) {
 		t.Errorf("the term has ended with %v", err)
@@ -312,7 +312,7 @@ func TestOverwrittenCopyIsNotShipped(t *testing.T) {
 	if last := s.d.TXLog.Last("app").TXID; last != before {
 		t.Errorf("it has shipped commit %s; the last one was %s", last, before)
 	}
-	if _, err := s.settle(began(), false); err != nil {
+	if _, err := s.settle(timelineOf(), false); err != nil {
 		t.Error(err)
 	}
 	dbtest.WantRows(t, s.path, "1 2 3 4 5")
@@ -340,9 +340,9 @@ func TestTablesMadeBeforeTheCopy(t *testing.T) {
 		{"wal", "CREATE TABLE t(a); CREATE TABLE schema_migrations(version PRIMARY KEY); INSERT INTO schema_migrations VALUES('20260101000000')", true},
 	} {
 		primary, _, _, stop := followed(t)
-		s := newSite(t)
+		s := newTestNode(t)
 		dbtest.SQLite(t, s.path, "PRAGMA journal_mode="+made.mode+"; "+made.sql)
-		s.following(primary, 1, began(), func(*Follower) {
+		s.following(primary, 1, timelineOf(), func(*Follower) {
 			want := api.StateStreaming
 			if !made.givesWay {
 				want = api.StateRefused
@@ -366,16 +366,16 @@ func TestFilePutAsideIsClosedToWriters(t *testing.T) {
 	t.Parallel()
 	primary, _, _, stop := followed(t)
 	defer stop()
-	s := newSite(t)
+	s := newTestNode(t)
 	s.d.Replace = true
 	dbtest.Table(t, s.path)
 	early := dbtest.NewApplication(t, s.path)
 	early.Insert(9)
-	s.following(primary, 1, began(), func(*Follower) {
+	s.following(primary, 1, timelineOf(), func(*Follower) {
 		s.until("stream", func() bool { return s.status().State == api.StateStreaming })
 	})
-	if said := early.Run("INSERT INTO t VALUES(10);"); !strings.Contains(said, "readonly") {
-		t.Errorf("an application still writes to a file that was put aside: %q", said)
+	if output := early.Run("INSERT INTO t VALUES(10);"); !strings.Contains(output, "readonly") {
+		t.Errorf("an application still writes to a file that was put aside: %q", output)
 	}
 	aside, err := filepath.Glob(s.path + ".replaced-*[0-9]")
 	if err != nil || len(aside) != 1 {
@@ -389,17 +389,17 @@ func TestFilePutAsideIsClosedToWriters(t *testing.T) {
 // quarantining anything.
 func TestPrimaryGetsTheOnlyCopy(t *testing.T) {
 	t.Parallel()
-	first, second := newSite(t), newSite(t)
+	first, second := newTestNode(t), newTestNode(t)
 	dbtest.Table(t, first.path)
 	dbtest.SQLite(t, first.path, "INSERT INTO t VALUES(1),(2)")
 	first.lead(1)()
-	line := began()
+	line := timelineOf()
 	if repair, err := first.settle(line, false); repair || err != nil {
 		t.Fatalf("its own file needs a repair: %v, %v", repair, err)
 	}
 	stop := second.leadAs(&Session{
 		Epoch: 2, Valid: func() bool { return true },
-		Fetch: func(ctx context.Context, d *Database) error { return d.RestoreCopy(ctx, 2, first.dial(), line) },
+		Fetch: func(ctx context.Context, d *Database) error { return d.RestoreReplica(ctx, 2, first.dial(), line) },
 	})
 	defer stop()
 	dbtest.SQLite(t, second.path, "INSERT INTO t VALUES(3)")
@@ -408,7 +408,7 @@ func TestPrimaryGetsTheOnlyCopy(t *testing.T) {
 	line.Terms = append(line.Terms, state.Term{Epoch: 2, Node: "n2"})
 	first.follow(second, 2, line, goal)
 	dbtest.WantRows(t, first.path, "1 2 3")
-	first.keeps("")
+	first.wantQuarantined("")
 }
 
 // A replica that becomes unreadable while it is open is renamed and seeded again. That can happen when a
@@ -423,7 +423,7 @@ func TestCopyBecomesUnreadable(t *testing.T) {
 	_, err = f.WriteAt([]byte{0, 1, 0, 0}, 28) // set the header's page count beyond the end of the file
 	dbtest.Must(t, errors.Join(err, f.Close()))
 	app.Insert(4)
-	s.follow(primary, 1, began(), primary.reach(5))
+	s.follow(primary, 1, timelineOf(), primary.reach(5))
 	dbtest.WantRows(t, s.path, "1 2 3 4")
 	if aside, err := filepath.Glob(s.path + ".replaced-*"); len(aside) == 0 || err != nil {
 		t.Errorf("put aside: %v, %v", aside, err)
@@ -436,23 +436,23 @@ func TestPlaceIsHeldForTheCopy(t *testing.T) {
 	t.Parallel()
 	primary, _, _, stop := followed(t)
 	defer stop()
-	s := newSite(t)
+	s := newTestNode(t)
 	dbtest.Must(t, s.d.CreatePlaceholder())
 	early := dbtest.NewApplication(t, s.path)
-	if said := early.Run("CREATE TABLE IF NOT EXISTS t(a);"); !strings.Contains(said, "readonly") {
-		t.Errorf("an application makes its table where the copy is to be: %q", said)
+	if output := early.Run("CREATE TABLE IF NOT EXISTS t(a);"); !strings.Contains(output, "readonly") {
+		t.Errorf("an application makes its table where the copy is to be: %q", output)
 	}
 	if !s.d.Missing() {
 		t.Error("the place that is held counts as the copy")
 	}
-	s.following(primary, 1, began(), func(*Follower) {
+	s.following(primary, 1, timelineOf(), func(*Follower) {
 		s.until("stream", func() bool { return s.status().State == api.StateStreaming })
 	})
 	dbtest.WantRows(t, s.path, "1 2 3")
-	if said := early.Run("SELECT count(*) FROM sqlite_master;"); !strings.Contains(said, "not a database") {
-		t.Errorf("who was there before the copy is told %q", said)
+	if output := early.Run("SELECT count(*) FROM sqlite_master;"); !strings.Contains(output, "not a database") {
+		t.Errorf("who was there before the copy is told %q", output)
 	}
-	alone := newSite(t)
+	alone := newTestNode(t)
 	dbtest.Must(t, alone.d.CreatePlaceholder())
 	dbtest.Must(t, alone.d.OpenIfExists(t.Context()))
 	dbtest.Table(t, alone.path)
@@ -462,7 +462,7 @@ func TestPlaceIsHeldForTheCopy(t *testing.T) {
 // and applications that have the file open get an error.
 func TestRemovedFileIsClosed(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newTestNode(t)
 	dbtest.Table(t, s.path)
 	cancel, ended := s.begin(&Session{
 		Epoch: 1, Valid: func() bool { return true }, Sole: func() bool { return false }, HandOverWithin: 200 * time.Millisecond,
@@ -481,7 +481,7 @@ func TestRemovedFileIsClosed(t *testing.T) {
 	if last := s.d.TXLog.Last("app").TXID; last != 4 {
 		t.Errorf("the log has %d commits of 4", last)
 	}
-	if said := app.Run("INSERT INTO t VALUES(4);"); !strings.Contains(said, "readonly") {
-		t.Errorf("an application writes to a file that is gone: %q", said)
+	if output := app.Run("INSERT INTO t VALUES(4);"); !strings.Contains(output, "readonly") {
+		t.Errorf("an application writes to a file that is gone: %q", output)
 	}
 }

@@ -25,7 +25,7 @@ func imageOf(t *testing.T, path string) dbfile.Content {
 }
 
 // rollBack rolls the node's database back to the given content.
-func (s *site) back(to dbfile.Content) (int, error) {
+func (s *testNode) rollBack(to dbfile.Content) (int, error) {
 	s.t.Helper()
 	return s.d.RollBack(s.t.Context(), to, func(walstream.Position) error { return nil }, func() bool { return true })
 }
@@ -34,7 +34,7 @@ func (s *site) back(to dbfile.Content) (int, error) {
 // replicates like any other commit.
 func TestPutBack(t *testing.T) {
 	t.Parallel()
-	primary, follower := newSite(t), newSite(t)
+	primary, follower := newTestNode(t), newTestNode(t)
 	dbtest.Table(t, primary.path)
 	defer primary.lead(1)()
 	app := dbtest.NewApplication(t, primary.path)
@@ -54,7 +54,7 @@ func TestPutBack(t *testing.T) {
 		primary.reach(3)
 		before, err := primary.d.Flush(t.Context()) // wait until every commit is captured
 		dbtest.Must(t, err)
-		written, err := primary.back(step.to)
+		written, err := primary.rollBack(step.to)
 		dbtest.Must(t, err)
 		after := primary.reach(before.TXID + 1)
 		if after.TXID != before.TXID+1 || written == 0 {
@@ -67,7 +67,7 @@ func TestPutBack(t *testing.T) {
 			dbtest.WantSaid(t, app.Run("SELECT count(*) FROM u;"), step.u)
 		}
 		dbtest.WantRows(t, primary.path, step.rows)
-		follower.follow(primary, 1, began(), after)
+		follower.follow(primary, 1, timelineOf(), after)
 		dbtest.WantRows(t, follower.path, step.rows)
 		if got := follower.d.TXLog.Last("app"); got != after {
 			t.Errorf("the follower is at %s, the primary at %s", got, after)
@@ -81,7 +81,7 @@ func TestPutBack(t *testing.T) {
 // A connection that was idle during a rollback must not mistake a later schema for the one it has cached.
 func TestPutBackForgetsNoSchema(t *testing.T) {
 	t.Parallel()
-	primary := newSite(t)
+	primary := newTestNode(t)
 	dbtest.Table(t, primary.path)
 	defer primary.lead(1)()
 	app := dbtest.NewApplication(t, primary.path)
@@ -90,7 +90,7 @@ func TestPutBackForgetsNoSchema(t *testing.T) {
 	app.Run("CREATE TABLE u(a, b); INSERT INTO u VALUES('a','b');")
 	idle := dbtest.NewApplication(t, primary.path)
 	dbtest.WantSaid(t, idle.Run("SELECT * FROM u;"), "a|b")
-	_, err := primary.back(earlier)
+	_, err := primary.rollBack(earlier)
 	dbtest.Must(t, err)
 	app.Run("CREATE TABLE u(x, a, b, y);")
 	dbtest.WantSaid(t, idle.Run("INSERT INTO u(a, b) VALUES('a','b'); SELECT x IS NULL, a, b FROM u;"), "1|a|b")
@@ -101,7 +101,7 @@ func TestPutBackForgetsNoSchema(t *testing.T) {
 // writers can continue.
 func TestPutBackWaitsAndFails(t *testing.T) {
 	t.Parallel()
-	primary := newSite(t)
+	primary := newTestNode(t)
 	dbtest.Table(t, primary.path)
 	defer primary.lead(1)()
 	app := dbtest.NewApplication(t, primary.path)
@@ -112,7 +112,7 @@ func TestPutBackWaitsAndFails(t *testing.T) {
 	app.Insert(2)
 
 	cut := dbfile.Content{Pages: strings.NewReader("SQLite format 3\x00"), Sums: earlier.Sums}
-	if _, err := primary.back(cut); err == nil {
+	if _, err := primary.rollBack(cut); err == nil {
 		t.Error("an image that ends at once was taken")
 	}
 	other := pagesum.New(4096)
@@ -120,7 +120,7 @@ func TestPutBackWaitsAndFails(t *testing.T) {
 		other.Set(no, earlier.Sums.Get(no))
 	}
 	other.Set(other.PageCount(), walstream.ChecksumFlag|1)
-	if _, err := primary.back(dbfile.Content{Pages: earlier.Pages, Sums: other}); err == nil || !strings.Contains(err.Error(), "not what was restored") {
+	if _, err := primary.rollBack(dbfile.Content{Pages: earlier.Pages, Sums: other}); err == nil || !strings.Contains(err.Error(), "not what was restored") {
 		t.Errorf("an image with another last page: %v", err)
 	}
 	no := errors.New("not now")
@@ -130,7 +130,7 @@ func TestPutBackWaitsAndFails(t *testing.T) {
 	if _, err := primary.d.RollBack(t.Context(), earlier, func(walstream.Position) error { return nil }, func() bool { return false }); !errors.Is(err, dbfile.ErrDeposed) {
 		t.Errorf("without a lease: %v", err)
 	}
-	if _, err := primary.back(dbfile.Content{Pages: earlier.Pages, Sums: pagesum.New(8192)}); !errors.Is(err, api.ErrRefused) {
+	if _, err := primary.rollBack(dbfile.Content{Pages: earlier.Pages, Sums: pagesum.New(8192)}); !errors.Is(err, api.ErrRefused) {
 		t.Errorf("another page size: %v", err)
 	}
 	app.Insert(3)
@@ -160,7 +160,7 @@ func TestPutBackWaitsAndFails(t *testing.T) {
 }
 
 // afterBusy returns a channel that is closed once a process is waiting for the write lock.
-func afterBusy(s *site) <-chan struct{} {
+func afterBusy(s *testNode) <-chan struct{} {
 	waits := make(chan struct{})
 	go func() {
 		defer close(waits)
@@ -185,7 +185,7 @@ func afterBusy(s *site) <-chan struct{} {
 // Close waits for a rollback in progress, so that the rollback never uses closed files.
 func TestClosedBesidePutBack(t *testing.T) {
 	t.Parallel()
-	s := newSite(t)
+	s := newTestNode(t)
 	dbtest.Table(t, s.path)
 	stop := s.lead(1)
 	holds, ended, closed := make(chan struct{}), make(chan struct{}), make(chan error, 1)

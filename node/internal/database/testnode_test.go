@@ -28,7 +28,7 @@ import (
 
 // testNode is a node without a cluster. It has one database, "app", with a real log and real files. The
 // test acts as the cluster.
-type site struct {
+type testNode struct {
 	t    *testing.T
 	dir  string
 	path string // path of the database file
@@ -37,16 +37,16 @@ type site struct {
 }
 
 // newTestNode opens a test node in its own temporary directory.
-func newSite(t *testing.T) *site {
+func newTestNode(t *testing.T) *testNode {
 	t.Helper()
 	dir := t.TempDir()
-	s := &site{t: t, dir: dir, path: filepath.Join(dir, "app.db")}
+	s := &testNode{t: t, dir: dir, path: filepath.Join(dir, "app.db")}
 	s.open()
 	t.Cleanup(func() { s.close() })
 	return s
 }
 
-func (s *site) open() {
+func (s *testNode) open() {
 	s.t.Helper()
 	quiet := slog.New(slog.NewTextHandler(s.t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
 	log, err := txlog.Open(filepath.Join(s.dir, "log"), txlog.Options{Logger: quiet})
@@ -78,7 +78,7 @@ func (s *site) open() {
 	}
 }
 
-func (s *site) close() {
+func (s *testNode) close() {
 	if s.end != nil {
 		s.end()
 		s.end = nil
@@ -86,11 +86,11 @@ func (s *site) close() {
 }
 
 // restart shuts the node down cleanly and opens it again.
-func (s *site) restart() { s.t.Helper(); s.close(); s.open() }
+func (s *testNode) restart() { s.t.Helper(); s.close(); s.open() }
 
 // crash restarts the node as after SIGKILL: it discards the changes that a clean shutdown makes to the
 // state directory.
-func (s *site) crash() {
+func (s *testNode) crash() {
 	s.t.Helper()
 	before := filepath.Join(s.t.TempDir(), "state")
 	dbtest.Run(s.t, "cp", "-a", s.d.Dir, before)
@@ -102,20 +102,20 @@ func (s *site) crash() {
 
 // lead runs the node as primary in the given epoch until stop is called. stop leaves the database unfenced,
 // as SIGKILL would.
-func (s *site) lead(epoch walstream.Epoch) (stop func()) {
+func (s *testNode) lead(epoch walstream.Epoch) (stop func()) {
 	s.t.Helper()
 	return s.leadWhile(epoch, func() bool { return true })
 }
 
 // leadWhile is like lead, with a lease that is held while valid returns true.
-func (s *site) leadWhile(epoch walstream.Epoch, valid func() bool) (stop func()) {
+func (s *testNode) leadWhile(epoch walstream.Epoch, valid func() bool) (stop func()) {
 	s.t.Helper()
-	return s.leadAs(&Session{Epoch: epoch, Valid: valid, Chosen: true})
+	return s.leadAs(&Session{Epoch: epoch, Valid: valid, AfterSwitchover: true})
 }
 
 // leadAs is like lead, with a custom session. Only Epoch and Valid are required. By default no other node
 // can become primary or supply a database.
-func (s *site) leadAs(term *Session) (stop func()) {
+func (s *testNode) leadAs(term *Session) (stop func()) {
 	s.t.Helper()
 	cancel, ended := s.begin(term)
 	stop = sync.OnceFunc(func() {
@@ -131,14 +131,14 @@ func (s *site) leadAs(term *Session) (stop func()) {
 
 // begin starts a term that may end on its own, without waiting for capture. ended waits for the term to end
 // and returns its error.
-func (s *site) begin(term *Session) (cancel func(), ended func() error) {
+func (s *testNode) begin(term *Session) (cancel func(), ended func() error) {
 	s.t.Helper()
 	broker, err := stream.NewBroker(stream.BrokerConfig{})
 	dbtest.Must(s.t, err)
 	publisher, err := broker.Publisher("test")
 	dbtest.Must(s.t, err)
 	ctx, cancel := context.WithCancel(context.Background())
-	term.Wrote, term.Publisher = func() {}, publisher
+	term.OnWrite, term.Publisher = func() {}, publisher
 	if term.Register == nil {
 		term.Register = func(context.Context, string) error { return nil }
 	}
@@ -146,7 +146,7 @@ func (s *site) begin(term *Session) (cancel func(), ended func() error) {
 		term.Sole = func() bool { return true }
 	}
 	if term.Fetch == nil {
-		term.Fetch = func(context.Context, *Database) error { return ErrNobodyHas }
+		term.Fetch = func(context.Context, *Database) error { return ErrNoSource }
 	}
 	r := &Primary{Database: s.d, Session: term}
 	done := make(chan error, 1)
@@ -154,10 +154,10 @@ func (s *site) begin(term *Session) (cancel func(), ended func() error) {
 	return cancel, func() error { return errors.Join(<-done, publisher.Close(), broker.Close()) }
 }
 
-func (s *site) status() api.Database { return s.d.Progress.Status("app", s.path, time.Now()) }
+func (s *testNode) status() api.Database { return s.d.Progress.Status("app", s.path, time.Now()) }
 
 // until polls a condition, and fails the test if it does not become true in time.
-func (s *site) until(what string, is func() bool) {
+func (s *testNode) until(what string, is func() bool) {
 	s.t.Helper()
 	for end := time.Now().Add(dbtest.Soon); !is(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
@@ -167,7 +167,7 @@ func (s *site) until(what string, is func() bool) {
 }
 
 // reach waits until the log has at least n commits, and returns its last position.
-func (s *site) reach(n walstream.TXID) walstream.Position {
+func (s *testNode) reach(n walstream.TXID) walstream.Position {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(s.t.Context(), dbtest.Soon)
 	defer cancel()
@@ -186,7 +186,7 @@ func (s *site) reach(n walstream.TXID) walstream.Position {
 }
 
 // dial returns a dialer that connects to the node's pull server.
-func (s *site) dial() pull.Dialer {
+func (s *testNode) dial() pull.Dialer {
 	return func(ctx context.Context) (net.Conn, error) {
 		server, err := pull.NewServer(pull.ServerConfig{
 			Log:      s.d.TXLog,
@@ -214,23 +214,23 @@ func (s *site) dial() pull.Dialer {
 }
 
 // follow replicates from primary until readers see position goal.
-func (s *site) follow(primary *site, epoch walstream.Epoch, line state.Line, goal walstream.Position) {
+func (s *testNode) follow(primary *testNode, epoch walstream.Epoch, line state.Line, goal walstream.Position) {
 	s.t.Helper()
 	s.following(primary, epoch, line, func(*Follower) {
 		for s.reach(goal.TXID).Compare(goal) < 0 {
 		}
-		s.shown(goal)
+		s.awaitVisible(goal)
 	})
 }
 
 // following replicates from primary while do runs.
-func (s *site) following(primary *site, epoch walstream.Epoch, line state.Line, do func(*Follower)) {
+func (s *testNode) following(primary *testNode, epoch walstream.Epoch, line state.Line, do func(*Follower)) {
 	s.t.Helper()
 	f := NewFollower(s.d, &Upstream{
 		Epoch: epoch, Line: line, Primary: "n2",
 		Dial:    func(string) pull.Dialer { return primary.dial() },
 		Sources: func() []string { return []string{"n2"} },
-		Stood: func(_ context.Context, db string, sum walstream.Checksum) (walstream.Position, error) {
+		LookupChecksum: func(_ context.Context, db string, sum walstream.Checksum) (walstream.Position, error) {
 			return primary.d.TXLog.Stood(db, sum)
 		},
 	})
@@ -242,7 +242,7 @@ func (s *site) following(primary *site, epoch walstream.Epoch, line state.Line, 
 }
 
 // awaitVisible waits until readers see position goal.
-func (s *site) shown(goal walstream.Position) {
+func (s *testNode) awaitVisible(goal walstream.Position) {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(s.t.Context(), dbtest.Soon)
 	defer cancel()
@@ -260,7 +260,7 @@ func (s *site) shown(goal walstream.Position) {
 }
 
 // quarantineEntry returns the only quarantine entry and the path of its database file.
-func (s *site) kept() (quarantine.Entry, string) {
+func (s *testNode) quarantineEntry() (quarantine.Entry, string) {
 	s.t.Helper()
 	entries, err := s.d.Quarantine.List()
 	dbtest.Must(s.t, err)
@@ -278,7 +278,7 @@ func (s *site) kept() (quarantine.Entry, string) {
 // wantRecord fails the test unless the state record describes the file as want: "open" (applications may
 // have written), "a copy" (clean replica), "of no use" (awaiting repair) or "nothing" (no record for this
 // file).
-func (s *site) wantRecord(want string) {
+func (s *testNode) wantRecord(want string) {
 	s.t.Helper()
 	r, err := apply.Recorded(s.d.AppliedPath(), s.path)
 	if s.d.IsOpen() {
@@ -300,7 +300,7 @@ func (s *site) wantRecord(want string) {
 
 // settle settles the database as a follower, or as a candidate whose log ends where the next term starts.
 // It assumes that other nodes have replicas.
-func (s *site) settle(line state.Line, candidate bool) (repair bool, err error) {
+func (s *testNode) settle(line state.Line, candidate bool) (repair bool, err error) {
 	s.t.Helper()
 	if candidate {
 		return s.d.SettleCandidate(s.t.Context(), line, 0, func(context.Context) bool { return false })
@@ -310,7 +310,7 @@ func (s *site) settle(line state.Line, candidate bool) (repair bool, err error) 
 
 // timelineOf returns a timeline that starts with epoch 1. Each position adds an epoch that continues from
 // there.
-func began(starts ...walstream.Position) state.Line {
+func timelineOf(starts ...walstream.Position) state.Line {
 	line := state.Line{Terms: []state.Term{{Epoch: 1, Node: "n1", Start: map[string]state.Position{"app": {}}}}}
 	for i, start := range starts {
 		line.Terms = append(line.Terms, state.Term{Epoch: uint64(i + 2), Node: "n2", Start: map[string]state.Position{"app": start}})

@@ -11,14 +11,14 @@ import (
 
 // cleanlyStopped returns a node that was primary and shut down cleanly, as the last node of its cluster.
 // Its database has rows 1 to 3 and a few hundred pages. early is a copy of the file from before row 3.
-func shut(t *testing.T) (s *site, last walstream.Position, early string) {
+func cleanlyStopped(t *testing.T) (s *testNode, last walstream.Position, early string) {
 	t.Helper()
-	s = newSite(t)
+	s = newTestNode(t)
 	dbtest.Table(t, s.path)
 	dbtest.SQLite(t, s.path, "CREATE TABLE u(a); INSERT INTO u SELECT zeroblob(3000) FROM generate_series(1,300)")
 	early = filepath.Join(t.TempDir(), "early.db")
 	for epoch, rows := range [][]int{{1, 2}, {3}} {
-		term := &Session{Epoch: walstream.Epoch(epoch + 1), Valid: func() bool { return true }, Chosen: true}
+		term := &Session{Epoch: walstream.Epoch(epoch + 1), Valid: func() bool { return true }, AfterSwitchover: true}
 		stop := s.leadAs(term)
 		app := dbtest.NewApplication(t, s.path)
 		for _, row := range rows {
@@ -28,7 +28,7 @@ func shut(t *testing.T) (s *site, last walstream.Position, early string) {
 		}
 		h := NewHandover()
 		dbtest.Must(t, h.Drain(t.Context(), []*Database{s.d}))
-		term.Handed.Store(true)
+		term.HandingOver.Store(true)
 		dbtest.Must(t, h.Fence(t.Context(), false))
 		stop()
 		s.close()
@@ -45,8 +45,8 @@ func shut(t *testing.T) (s *site, last walstream.Position, early string) {
 // whatever its change counters say.
 func TestWrittenOverAfterAnOrderlyStop(t *testing.T) {
 	t.Parallel()
-	for name, put := range map[string]func(t *testing.T, s *site, early string){
-		"another database": func(t *testing.T, s *site, _ string) {
+	for name, put := range map[string]func(t *testing.T, s *testNode, early string){
+		"another database": func(t *testing.T, s *testNode, _ string) {
 			other := filepath.Join(t.TempDir(), "other.db")
 			dbtest.Table(t, other)
 			for range 20 {
@@ -54,12 +54,12 @@ func TestWrittenOverAfterAnOrderlyStop(t *testing.T) {
 			}
 			dbtest.Run(t, "cp", other, s.path)
 		},
-		"an older copy": func(t *testing.T, s *site, early string) { dbtest.Run(t, "cp", early, s.path) },
-		"an older copy with its times": func(t *testing.T, s *site, early string) {
+		"an older copy": func(t *testing.T, s *testNode, early string) { dbtest.Run(t, "cp", early, s.path) },
+		"an older copy with its times": func(t *testing.T, s *testNode, early string) {
 			dbtest.Run(t, "touch", "-d", "yesterday", early)
 			dbtest.Run(t, "cp", "-p", early, s.path)
 		},
-		"an older copy that went on": func(t *testing.T, s *site, early string) {
+		"an older copy that went on": func(t *testing.T, s *testNode, early string) {
 			dbtest.Must(t, apply.Release(t.Context(), early))
 			dbtest.SQLite(t, early, "INSERT INTO t VALUES(78); CREATE TABLE v(a); DROP TABLE v; VACUUM; UPDATE u SET a=1")
 			dbtest.Run(t, "cp", early, s.path)
@@ -67,11 +67,11 @@ func TestWrittenOverAfterAnOrderlyStop(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s, last, early := shut(t)
+			s, last, early := cleanlyStopped(t)
 			put(t, s, early)
 			want := dbtest.Rows(t, s.path)
 			s.open()
-			repair, err := s.settle(began(s.at(last.TXID), s.at(last.TXID)), true)
+			repair, err := s.settle(timelineOf(s.at(last.TXID), s.at(last.TXID)), true)
 			dbtest.Must(t, err)
 			if !repair {
 				dbtest.WantRows(t, s.path, "1 2 3")
@@ -80,7 +80,7 @@ func TestWrittenOverAfterAnOrderlyStop(t *testing.T) {
 				t.Errorf("the log stands at %s, not at %s", got, last)
 			}
 			if want != "1 2" { // an earlier state of the log needs no quarantine
-				if _, copied := s.kept(); dbtest.Rows(t, copied) != want {
+				if _, copied := s.quarantineEntry(); dbtest.Rows(t, copied) != want {
 					t.Errorf("it has kept %q, not %q", dbtest.Rows(t, copied), want)
 				}
 			}
@@ -92,11 +92,11 @@ func TestWrittenOverAfterAnOrderlyStop(t *testing.T) {
 func TestReleasedAfterAnOrderlyStop(t *testing.T) {
 	t.Parallel()
 	for _, do := range []string{"INSERT INTO t VALUES(4)", "INSERT INTO t VALUES(4); DROP TABLE u; VACUUM"} {
-		s, last, _ := shut(t)
+		s, last, _ := cleanlyStopped(t)
 		dbtest.Must(t, apply.Release(t.Context(), s.path))
 		dbtest.SQLite(t, s.path, do)
 		s.open()
-		repair, err := s.settle(began(s.at(last.TXID)), true)
+		repair, err := s.settle(timelineOf(s.at(last.TXID)), true)
 		if err != nil || repair {
 			t.Fatalf("repair %t, %v", repair, err)
 		}
@@ -113,7 +113,7 @@ func TestReleasedAfterAnOrderlyStop(t *testing.T) {
 // A file that was only read while lsnode was stopped is still trusted.
 func TestReadAfterAnOrderlyStop(t *testing.T) {
 	t.Parallel()
-	s, last, _ := shut(t)
+	s, last, _ := cleanlyStopped(t)
 	s.open()
 	dbtest.Must(t, s.d.Open(t.Context(), false))
 	if doubt := s.d.Replica.Doubt(); doubt != apply.DoubtNothing {
@@ -122,7 +122,7 @@ func TestReadAfterAnOrderlyStop(t *testing.T) {
 	s.close()
 	dbtest.WantRows(t, s.path, "1 2 3")
 	s.open()
-	repair, err := s.settle(began(s.at(last.TXID)), true)
+	repair, err := s.settle(timelineOf(s.at(last.TXID)), true)
 	if err != nil || repair {
 		t.Errorf("repair %t, %v", repair, err)
 	}
@@ -139,7 +139,7 @@ func TestFollowersFileWrittenOverWhileStopped(t *testing.T) {
 	primary, s, app, stop := followed(t)
 	defer stop()
 	app.Run("CREATE TABLE u(a); INSERT INTO u SELECT zeroblob(3000) FROM generate_series(1,300);")
-	s.follow(primary, 1, began(), primary.reach(6))
+	s.follow(primary, 1, timelineOf(), primary.reach(6))
 	s.close()
 	early := filepath.Join(t.TempDir(), "early.db")
 	dbtest.WantRows(t, s.path, "1 2 3") // this shell checkpoints the WAL into the file
@@ -147,12 +147,12 @@ func TestFollowersFileWrittenOverWhileStopped(t *testing.T) {
 	s.open()
 	app.Insert(4)
 	last := primary.reach(7)
-	s.follow(primary, 1, began(), last)
+	s.follow(primary, 1, timelineOf(), last)
 	s.close()
 	dbtest.WantRows(t, s.path, "1 2 3 4")
 	dbtest.Run(t, "cp", early, s.path)
 	s.open()
-	repair, err := s.settle(began(), true)
+	repair, err := s.settle(timelineOf(), true)
 	if err != nil || repair {
 		t.Fatalf("repair %t, %v", repair, err)
 	}
