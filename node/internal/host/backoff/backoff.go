@@ -1,4 +1,4 @@
-// Package backoff waits between attempts, longer each time, and between looks that take long.
+// Package backoff provides exponential backoff between retries, and throttling for expensive polling loops.
 package backoff
 
 import (
@@ -6,23 +6,24 @@ import (
 	"time"
 )
 
-// Wait waits, unless ctx ends first, and returns the next wait.
+// Wait sleeps for wait, or until ctx is canceled. It returns the next delay: twice wait, capped at
+// [MaxDelay].
 func Wait(ctx context.Context, wait time.Duration) time.Duration {
 	Sleep(ctx, wait)
 	return min(2*wait, Longest)
 }
 
-// Rest waits after a look at something that changes all the time, unless ctx ends first: so long that
-// looks take a tenth of the time at most, and see many changes at once. It is never more than
-// [MostRest].
+// Throttle sleeps after a poll that lasted for took, or until ctx is canceled. It sleeps nine times as long
+// as the poll, so that polling uses a tenth of the time and each poll picks up many changes, but never
+// longer than [MaxThrottle].
 func Rest(ctx context.Context, took time.Duration) {
 	Wait(ctx, min(9*took, MostRest))
 }
 
-// MostRest bounds the wait between two looks.
+// MaxThrottle is the longest time that Throttle sleeps.
 const MostRest = 100 * time.Millisecond
 
-// First and Longest bound the waits between attempts.
+// MinDelay is the initial delay between retries and MaxDelay is the maximum.
 const (
 	First   = 50 * time.Millisecond
 	Longest = 2 * time.Second

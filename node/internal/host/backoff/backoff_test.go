@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Looks that take longer are further apart, up to a bound.
+// Throttle sleeps in proportion to the duration of the poll, up to MaxThrottle.
 func TestRest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for took, want := range map[time.Duration]time.Duration{

@@ -7,10 +7,10 @@ import (
 	"github.com/lsnode/lsnode/cluster/aligned"
 )
 
-// Sleep waits for d. It returns false if ctx ends first.
+// Sleep waits for d. It returns false if ctx is canceled first.
 func Sleep(ctx context.Context, d time.Duration) bool { return until(ctx, time.After(d)) }
 
-// SleepAligned is [Sleep] for what is done every d: see [aligned.After].
+// SleepAligned is like [Sleep] for periodic work with interval d. See [aligned.After].
 func SleepAligned(ctx context.Context, d time.Duration) bool { return until(ctx, aligned.After(d)) }
 
 func until(ctx context.Context, due <-chan time.Time) bool {

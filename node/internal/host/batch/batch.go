@@ -1,4 +1,4 @@
-// Package batch lets callers at the same time share work that takes long.
+// Package batch lets concurrent callers share one run of a slow operation, as in group commit.
 package batch
 
 import (
@@ -7,46 +7,46 @@ import (
 	"time"
 )
 
-// Group is runs of some work, each of which serves all who have come before it began.
-// The zero value is ready. It is safe for concurrent use.
+// Group batches calls to Do into runs. Each run serves all callers that arrived before it started. The zero
+// value is ready to use. It is safe for concurrent use.
 type Group[T any] struct {
-	// Overlap is after how long the next run may begin though the last one has not
-	// ended. Zero: never.
+	// Overlap is how long a run may take before the next one starts without waiting for it. If it is zero, runs
+	// never overlap.
 	Overlap time.Duration
-	// Gather has a run wait a little for callers who come again and again, as the threads
-	// of an application do: half of them would else miss every run, since they were just
-	// served by the one before.
+	// Gather delays a run briefly for callers that call in a loop, such as an application's threads. Without
+	// it, the callers that were just served miss the next run, so each run serves only about half of them.
 	Gather bool
 
 	mu   sync.Mutex
-	next *run[T] // has not begun; guarded by mu
-	busy *run[T] // began last; guarded by mu
-	vain int     // how many runs in a row have waited in vain; guarded by mu
-	rest int     // how many runs don't wait because of that; guarded by mu
+	next *run[T] // the run that has not started yet; guarded by mu
+	busy *run[T] // the run that started most recently; guarded by mu
+	vain int     // consecutive runs whose gathering failed; guarded by mu
+	rest int     // upcoming runs that skip gathering as a result; guarded by mu
 }
 
 type run[T any] struct {
 	callers int           // guarded by the Group's mu
-	enough  int           // so many are waited for; 0: none; guarded by the same
-	full    chan struct{} // closed when there are enough
-	begun   time.Time     // valid once it is busy
+	enough  int           // number of callers to gather, or 0; guarded by the Group's mu
+	full    chan struct{} // closed when callers reaches target
+	begun   time.Time     // set when the run starts
 	done    chan struct{}
-	ended   time.Time // valid once done is closed, as all below
-	there   int       // how many callers it had, and the next one when this one ended
+	ended   time.Time // this and the following fields are valid once done is closed
+	there   int       // callers of this run plus those waiting for the next when it ended
 	result  T
 	err     error
 }
 
 const (
-	// longestGather bounds how long a run waits: the one before may have waited long for
-	// something that is there now, and its callers have given up.
+	// maxGather limits how long a run waits for callers. The previous run may have been slow because of an
+	// outage that is now over, and its callers may have given up.
 	longestGather = 10 * time.Millisecond
-	// longestRest is the logarithm of how many runs don't wait after some have in vain.
+	// maxFailedGathers caps the gathering backoff: after n consecutive failures, 2^n-1 runs skip gathering.
 	longestRest = 6
 )
 
-// Do returns when a run of work that began after the call has ended, and with
-// what; or ctx's error, unless the run is the caller's own.
+// Do returns the result of a run of work that started after Do was called. The first caller of each run
+// executes its own work function. The other callers wait for it, and return ctx's error if ctx is canceled
+// first.
 func (s *Group[T]) Do(ctx context.Context, work func() (T, error)) (T, error) {
 	mine, before, leads := s.join()
 	if leads {
@@ -70,8 +70,8 @@ func (s *Group[T]) Do(ctx context.Context, work func() (T, error)) (T, error) {
 	}
 }
 
-// join adds a caller to the round that has not begun, and tells whether it is the one
-// to run it, after the round before.
+// join adds the caller to the next run. It returns that run, the previous run, and whether the caller is
+// the leader that must execute it.
 func (s *Group[T]) join() (mine, before *run[T], leads bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -85,7 +85,7 @@ func (s *Group[T]) join() (mine, before *run[T], leads bool) {
 	return mine, s.busy, leads
 }
 
-// end lets the callers of a round go, and the next one begin.
+// finish records the demand at the end of a run, and releases its callers and the next run.
 func (s *Group[T]) end(mine *run[T]) {
 	s.mu.Lock()
 	mine.there = mine.callers
@@ -97,9 +97,10 @@ func (s *Group[T]) end(mine *run[T]) {
 	close(mine.done)
 }
 
-// gather waits until all have come who were there when the round before ended, but no
-// longer than that one took: so long they would wait otherwise. Where fewer than half of
-// those come who are missing, that was in vain, and is tried ever more rarely.
+// gather waits until the run has as many callers as were present when the previous run ended. It waits no
+// longer than the previous run took, which is what a late caller would otherwise have to wait, and at most
+// maxGather. If fewer than half of the missing callers arrive, gathering has failed and backs off
+// exponentially.
 func (s *Group[T]) gather(mine, before *run[T]) {
 	wait := min(before.ended.Sub(before.begun), longestGather) - time.Since(before.ended)
 	half, worthwhile := s.expect(mine, before)
@@ -122,8 +123,8 @@ func (s *Group[T]) gather(mine, before *run[T]) {
 	s.rest = 1<<s.vain - 1
 }
 
-// expect says how many callers there will be if half of those come who are missing, and
-// whether to wait for them.
+// planGather reports whether the run should wait for more callers, and if so sets its target. It also
+// returns the caller count that is reached when half of the missing callers arrive.
 func (s *Group[T]) expect(mine, before *run[T]) (half int, worthwhile bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -135,7 +136,8 @@ func (s *Group[T]) expect(mine, before *run[T]) (half int, worthwhile bool) {
 	return (mine.callers + before.there + 1) / 2, true
 }
 
-// await returns true once the round has ended, or false when it was under way for so long.
+// await waits for the run to end and returns true. If overlap is not zero, it returns false once the run
+// has lasted that long.
 func (r *run[T]) await(overlap time.Duration) bool {
 	select {
 	case <-r.done:

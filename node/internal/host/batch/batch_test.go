@@ -34,7 +34,7 @@ func TestServeThoseWhoCameBefore(t *testing.T) {
 		}
 		time.Sleep(time.Millisecond)
 	}
-	for range 10 { // they came after the first began, so it does not serve them
+	for range 10 { // these arrive after the first run started, so it must not serve them
 		wg.Go(func() {
 			if run, err := s.Do(context.Background(), work); run < 2 || err != nil {
 				t.Errorf("served by run %d, %v", run, err)
@@ -75,14 +75,14 @@ func testOverlap(t *testing.T) {
 	first.Wait()
 }
 
-// Callers that come back at once share every run, and not every other one.
+// With Gather, callers that call in a loop share every run instead of alternating.
 func TestGather(t *testing.T) { synctest.Test(t, testGather) }
 
 func testGather(t *testing.T) {
 	const callers, times = 4, 50
 	for _, gather := range []bool{true, false} {
 		s := Group[int]{Gather: gather}
-		runs := 0 // one at a time
+		runs := 0 // runs do not overlap, so no lock is needed
 		var all sync.WaitGroup
 		for range callers {
 			all.Go(func() {
@@ -102,7 +102,7 @@ func testGather(t *testing.T) {
 	}
 }
 
-// Where nobody ever comes in time, hardly any run waits for it.
+// If the expected callers never arrive, gathering backs off to its limit.
 func TestGatherInVain(t *testing.T) { synctest.Test(t, testGatherInVain) }
 
 func testGatherInVain(t *testing.T) {
@@ -119,7 +119,7 @@ func testGatherInVain(t *testing.T) {
 			if left == 0 {
 				return 0, nil
 			}
-			calls.Go(func() { call(left - 1) }) // who comes during the run, and never again
+			calls.Go(func() { call(left - 1) }) // a caller that arrives during the run and does not call again
 			for !joined() {
 				time.Sleep(time.Millisecond)
 			}
@@ -133,7 +133,7 @@ func testGatherInVain(t *testing.T) {
 	}
 }
 
-// After a run that took very long nobody waits as long for others, who may have given up.
+// After a very slow run, gathering waits no longer than maxGather.
 func TestGatherIsBounded(t *testing.T) { synctest.Test(t, testGatherIsBounded) }
 
 func testGatherIsBounded(t *testing.T) {
@@ -149,7 +149,8 @@ func testGatherIsBounded(t *testing.T) {
 	})
 	<-begun
 	start := time.Now()
-	_, _ = s.Do(context.Background(), func() (int, error) { return 0, nil }) // two were there when the first ended
+	// two callers are present when the first run ends
+	_, _ = s.Do(context.Background(), func() (int, error) { return 0, nil })
 	if took := time.Since(start); took > time.Second+longestGather {
 		t.Errorf("took %v: it waited for the other one as long as that had taken", took)
 	}

@@ -1,9 +1,10 @@
-// Package clock tells the time that is written down, as that of a commit, and whether this host's clock
-// can be trusted. A wall clock jumps: where a host boots with a wrong one, or NTP sets it right.
+// Package clock provides the time used for recorded timestamps, such as those of commits, and reports
+// whether the host's clock can be trusted. A wall clock can jump, for example when a host boots with the
+// wrong time or NTP corrects it, so the package uses the time that most clocks agree on.
 //
-//	wall clock ────────────┐
-//	CLOCK_BOOTTIME ────────┼─▶ most that agree ─▶ Now
-//	the other nodes, store ┘                   ─▶ Doubt
+//	wall clock ─────────┐
+//	CLOCK_BOOTTIME ─────┼─▶ largest group that agrees ─▶ Now
+//	other nodes, store ─┘                             ─▶ CheckSkew
 package clock
 
 import (
@@ -17,36 +18,36 @@ import (
 )
 
 const (
-	// apart is how far two clocks that are right are apart at most.
+	// maxSkew is the largest difference at which two clocks still agree.
 	apart = time.Minute
-	// heardFor is how long what another clock has shown counts.
+	// readingTTL is how long a reading of another clock stays valid.
 	heardFor = 10 * time.Minute
 )
 
-// Clock tells the time. It is safe for concurrent use.
+// Clock provides timestamps that are robust against jumps of the wall clock. It is safe for concurrent use.
 type Clock struct {
 	read func() (wall time.Time, steady time.Duration)
 
 	mu     sync.Mutex
-	told   reading            // what Now has told last; guarded by mu
-	others map[string]reading // by name; guarded by mu
+	told   reading            // most recently chosen time; guarded by mu
+	others map[string]reading // latest readings of other clocks, by name; guarded by mu
 }
 
-// reading is what a clock showed, and when that was by the steady one.
+// reading pairs the time that a clock showed with the monotonic (steady) time at that moment.
 type reading struct {
 	time   time.Time
 	steady time.Duration
 }
 
-// at returns what the clock shows later, if it goes on.
+// at extrapolates the reading to the given monotonic time.
 func (r reading) at(steady time.Duration) time.Time { return r.time.Add(steady - r.steady) }
 
-// New returns a clock that begins with what this host's shows.
+// New returns a Clock that starts at the host's current time.
 func New() *Clock {
 	return newClock(func() (time.Time, time.Duration) {
 		var t unix.Timespec
 		if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &t); err != nil {
-			panic("read CLOCK_BOOTTIME: " + err.Error()) // every Linux has it
+			panic("read CLOCK_BOOTTIME: " + err.Error()) // always available on Linux
 		}
 		return time.Now().Round(0), time.Duration(t.Nano())
 	})
@@ -58,8 +59,8 @@ func newClock(read func() (time.Time, time.Duration)) *Clock {
 	return c
 }
 
-// Now returns the time. Where this host's clock has jumped by more than a minute it goes on as before, until
-// others agree with the jump.
+// Now returns the current time. If the host's clock jumps by more than a minute, Now ignores the jump until
+// other clocks agree with it.
 func (c *Clock) Now() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -79,11 +80,11 @@ func (c *Clock) nowLocked() (now, wall time.Time) {
 	return c.told.time, wall
 }
 
-// agreed returns the time that most clocks show. If as many show another one, what was told before goes on,
-// then this host's counts.
+// agreed returns the time that the most clocks agree with. In a tie it prefers the extrapolated previous
+// time, then the wall clock.
 func agreed(told, wall time.Time, others []time.Time) time.Time {
 	all := append([]time.Time{told, wall}, others...)
-	if near(told, wall) { // they are one clock
+	if near(told, wall) { // count them as one vote
 		all = all[1:]
 	}
 	best, most := time.Time{}, 0
@@ -101,7 +102,7 @@ func agreed(told, wall time.Time, others []time.Time) time.Time {
 	return best
 }
 
-// off says how far a clock is from another one.
+// describeOffset describes how far a is ahead of or behind b, for error messages.
 func off(a, b time.Time) string {
 	d := a.Sub(b).Round(time.Second)
 	if d < 0 {
@@ -112,7 +113,8 @@ func off(a, b time.Time) string {
 
 func near(a, b time.Time) bool { return a.Sub(b).Abs() <= apart }
 
-// Host returns an error if this host's clock does not show the time: what people say by it is another one.
+// CheckHost returns an error if the host's clock disagrees with Now. A time that a user reads from the
+// host's clock then does not match commit timestamps.
 func (c *Clock) Host() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -123,7 +125,7 @@ func (c *Clock) Host() error {
 	return nil
 }
 
-// Heard takes in what another clock shows now: a node's, or a store's.
+// Observe records the current time of another clock, that of a node or a store.
 func (c *Clock) Heard(name string, shows time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -131,7 +133,8 @@ func (c *Clock) Heard(name string, shows time.Time) {
 	c.others[name] = reading{shows, steady}
 }
 
-// Follow takes in what the primary of another node tells: if this node becomes primary it goes on from there.
+// Follow is like Observe for the primary's time. It also adopts that time if it disagrees with this clock,
+// so that timestamps stay continuous if this node becomes primary.
 func (c *Clock) Follow(name string, tells time.Time) {
 	c.Heard(name, tells)
 	c.mu.Lock()
@@ -141,7 +144,8 @@ func (c *Clock) Follow(name string, tells time.Time) {
 	}
 }
 
-// Doubt returns why this host's clock, or another one, can't be trusted; nil: they agree.
+// CheckSkew returns an error if the host's clock disagrees with another recently observed clock or with
+// Now.
 func (c *Clock) Doubt() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// host is one whose clocks are moved by hand.
+// host is a simulated host whose clocks the test advances manually.
 type host struct {
 	*Clock
 	right time.Time
@@ -20,8 +20,8 @@ func newHost(ahead time.Duration) *host {
 	return h
 }
 
-// TestJumps: a clock that jumps ahead, is right again and then behind, twice, does not change the time that is
-// told, and is told of; a small step is followed.
+// Large jumps of the wall clock in either direction do not affect Now, and CheckSkew reports them. Now
+// follows a small step.
 func TestJumps(t *testing.T) {
 	h := newHost(0)
 	for _, ahead := range []time.Duration{2 * time.Hour, 0, -2 * time.Hour, 40 * 24 * time.Hour, 0, -time.Hour, 5 * time.Second, 0} {
@@ -39,12 +39,12 @@ func TestJumps(t *testing.T) {
 	}
 }
 
-// TestOthers: what most clocks show is the time, and as long as one is off that is told.
+// Now follows the majority of clocks, and CheckSkew reports any clock that disagrees with the host's.
 func TestOthers(t *testing.T) {
 	const off = 2 * time.Hour
 	for _, tt := range []struct {
 		name          string
-		started, then time.Duration // this host's clock is ahead
+		started, then time.Duration // offset of the host's clock at startup and afterwards
 		others        []time.Duration
 		want          time.Duration
 		says          string
@@ -75,8 +75,8 @@ func TestOthers(t *testing.T) {
 	}
 }
 
-// TestFollow: a follower whose own clock is wrong goes on with the primary's time when it takes over, though nobody
-// is left to ask.
+// A follower with a wrong clock continues from the primary's time, even after its reading of the primary
+// has expired.
 func TestFollow(t *testing.T) {
 	h := newHost(2 * time.Hour)
 	h.Follow("n1", h.right)

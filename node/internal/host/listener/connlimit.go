@@ -1,5 +1,7 @@
-// Package listener bounds how many connections an HTTP server holds. Each takes a file
-// descriptor, and a node that has none left can't go on with its log.
+// Package listener provides helpers for a node's servers. [LimitConns] limits the connections of an HTTP
+// server, because each uses a file descriptor and a node that runs out of them cannot write its log.
+// [Inbox] is a listener for connections that were accepted elsewhere: on the node-to-node port, or by the
+// parent process.
 package listener
 
 import (
@@ -9,32 +11,31 @@ import (
 	"sync"
 )
 
-// Bound lets a server that doesn't serve yet hold so many connections at most. To
-// make room for one more the connection is closed that has been without a request
-// for the longest: the new one itself if all others are being answered. One that was
-// upgraded counts no more, since whoever answered has agreed to keep it. It sets the
-// server's ConnState.
+// LimitConns limits srv to maxConns connections. It sets srv.ConnState and must be called before the server
+// starts serving. When the limit is exceeded, the connection that has been idle the longest is closed,
+// which is the new one if all others are busy. Hijacked connections no longer count, because their handler
+// has taken them over.
 func Bound(srv *http.Server, most int) {
 	c := &limit{most: most, conns: map[net.Conn]uint64{}}
 	srv.ConnState = c.changed
 }
 
-// limit is the connections of one server.
+// limiter tracks the connections of one server.
 type limit struct {
 	most int
 
 	mu     sync.Mutex
-	conns  map[net.Conn]uint64 // by when they began to be without a request; 0: they have one; guarded by mu
-	clocks uint64              // counts such beginnings; guarded by mu
+	conns  map[net.Conn]uint64 // value of idleSeq when each became idle, or 0 while it is active; guarded by mu
+	clocks uint64              // incremented whenever a connection becomes idle; guarded by mu
 }
 
-// changed takes in what has become of a connection. The server calls it in order for
-// each, and for a new one before it accepts the next.
+// onStateChange is the server's ConnState hook. The server calls it in order for each connection, and for a
+// new connection before accepting the next.
 func (c *limit) changed(conn net.Conn, state http.ConnState) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if _, known := c.conns[conn]; !known && state != http.StateNew {
-		return // it had to make room, and ends
+		return // already evicted
 	}
 	switch state {
 	case http.StateNew, http.StateIdle:
@@ -50,8 +51,8 @@ func (c *limit) changed(conn net.Conn, state http.ConnState) {
 	}
 }
 
-// makeRoomLocked closes the connection that has been without a request for the
-// longest. There is one: it is called when one has just come.
+// evictLocked closes the connection that has been idle the longest. There always is one, because the limit
+// is only exceeded when a new connection arrives.
 func (c *limit) makeRoomLocked() {
 	var longest net.Conn
 	for conn, since := range c.conns {
@@ -61,7 +62,7 @@ func (c *limit) makeRoomLocked() {
 	}
 	delete(c.conns, longest)
 	if secure, ok := longest.(*tls.Conn); ok {
-		longest = secure.NetConn() // without a farewell, for which the other side could let us wait
+		longest = secure.NetConn() // skip the TLS close alert, which the peer could block
 	}
-	_ = longest.Close() // the server sees the end of it
+	_ = longest.Close() // the server notices the close and cleans up
 }

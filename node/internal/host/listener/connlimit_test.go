@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// named is a connection that notes when it is closed.
+// namedConn is a connection that records its name when it is closed.
 type named struct {
 	net.Conn
 	name   string
@@ -23,13 +23,13 @@ func (n *named) Close() error {
 	return nil
 }
 
-// Who has been without a request for the longest makes room.
+// The connection that has been idle the longest is evicted.
 func TestWhoMakesRoom(t *testing.T) {
 	const n, a, i, h, c = http.StateNew, http.StateActive, http.StateIdle, http.StateHijacked, http.StateClosed
 	type step struct {
 		name   string
 		states []http.ConnState
-		closed string // by it
+		closed string // connection that this step evicts
 	}
 	for _, tt := range []struct {
 		what  string
@@ -63,13 +63,13 @@ func TestWhoMakesRoom(t *testing.T) {
 	}
 }
 
-// watched are the connections of a server that are open, and what it last said of each.
+// connTracker records the latest state of each open connection of a server.
 type watched struct {
 	mu     sync.Mutex
 	states map[net.Conn]http.ConnState // guarded by mu
 }
 
-// watch notes what a server that Bound has been called for says of its connections.
+// watch tracks the connection states of srv. Call it after LimitConns.
 func watch(srv *http.Server) *watched {
 	w, bound := &watched{states: map[net.Conn]http.ConnState{}}, srv.ConnState
 	srv.ConnState = func(conn net.Conn, state http.ConnState) {
@@ -84,8 +84,7 @@ func watch(srv *http.Server) *watched {
 	return w
 }
 
-// wait returns once done says so of how many connections are open, and how many of
-// these have a request.
+// wait blocks until done returns true for the numbers of open and active connections.
 func (w *watched) wait(t *testing.T, done func(open, busy int) bool) {
 	t.Helper()
 	for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(time.Millisecond) {
@@ -106,8 +105,8 @@ func (w *watched) wait(t *testing.T, done func(open, busy int) bool) {
 	}
 }
 
-// Whoever comes to a real server gets an answer, however many connections others
-// leave lying, and so does who has waited for one all the time.
+// A real server responds to new clients however many idle connections others leave open, and does not evict
+// a long-running request.
 func TestBound(t *testing.T) {
 	for name, begin := range map[string]func(*httptest.Server){
 		"plain":  (*httptest.Server).Start,
@@ -126,7 +125,7 @@ func TestBound(t *testing.T) {
 			seen := watch(s.Config)
 			begin(s)
 			defer s.Close()
-			visit := func(path string) error { // on a connection that is kept
+			visit := func(path string) error { // uses a new connection and leaves it open
 				transport := s.Client().Transport.(*http.Transport).Clone()
 				t.Cleanup(transport.CloseIdleConnections)
 				resp, err := (&http.Client{Transport: transport, Timeout: 20 * time.Second}).Get(s.URL + path)
@@ -143,7 +142,8 @@ func TestBound(t *testing.T) {
 				if err := visit("/"); err != nil {
 					t.Fatalf("visitor %d: %v", i, err)
 				}
-				seen.wait(t, func(open, busy int) bool { return busy == 1 }) // its answer can be here before the server is done
+				// the response can arrive before the server marks the connection idle
+				seen.wait(t, func(open, busy int) bool { return busy == 1 })
 			}
 			seen.wait(t, func(open, busy int) bool { return open <= 3 })
 			close(end)

@@ -1,5 +1,4 @@
 package listener
 
-// OfFiles returns how many connections are a share of the files that the process may have open: Windows
-// has no such limit.
+// FileLimitShare returns a large constant, because Windows has no open file limit.
 func OfFiles(uint64) int { return 1 << 20 }

@@ -1,5 +1,3 @@
-// Package listener makes a listener of connections that come another way: from the node-to-node port, or
-// from the process that has started this one.
 package listener
 
 import (
@@ -7,17 +5,17 @@ import (
 	"sync"
 )
 
-// Inbox is the connections that were offered. It implements [net.Listener], and is safe for concurrent use.
+// Inbox is a [net.Listener] that accepts the connections passed to Offer. It is safe for concurrent use.
 type Inbox struct {
 	conns chan net.Conn
 	once  sync.Once
 	done  chan struct{} // closed by Close
 }
 
-// New returns one without any.
+// NewInbox returns an empty Inbox.
 func NewInbox() *Inbox { return &Inbox{conns: make(chan net.Conn), done: make(chan struct{})} }
 
-// Offer returns once a connection was accepted, or the inbox was closed and the connection with it.
+// Offer blocks until Accept has received conn. If the inbox is closed first, Offer closes conn.
 func (b *Inbox) Offer(conn net.Conn) {
 	select {
 	case b.conns <- conn:

@@ -1,6 +1,6 @@
-// Package logwriter has a writer that waits for nobody: what a process does for others must not
-// depend on who reads its log. A pipe whose reader hangs, a terminal that is stopped with Ctrl-S
-// and a full disk cost lines, which are counted.
+// Package logwriter provides a writer that never blocks, so that a process's work does not depend on the
+// reader of its log. If a pipe's reader hangs, a terminal is paused with Ctrl-S, or the disk is full, lines
+// are dropped and counted.
 package logwriter
 
 import (
@@ -11,50 +11,50 @@ import (
 )
 
 const (
-	// kept bounds the text that waits for the reader.
+	// maxQueued is the maximum number of bytes waiting to be written.
 	kept = 4 << 20
-	// flushTime bounds how long an end waits for the reader.
+	// flushTimeout is how long Close waits for the queue to drain.
 	flushTime = time.Second
-	// patience is for how long a reader may take nothing before it counts as one that hangs.
+	// stallTimeout is how long ReadFrom waits without progress before it considers the destination stalled.
 	patience = time.Second
 )
 
-// Writer writes what it is given to another one, later. Its methods are safe for concurrent use;
-// none comes after Close.
+// Writer queues writes and passes them to another writer in the background. It is safe for concurrent use,
+// but must not be used after Close.
 type Writer struct {
 	to     io.Writer
 	missed func(lines int)
-	more   chan struct{} // has a value when there may be something to write, or no more comes
-	room   chan struct{} // has a value when the queue has become shorter
-	done   chan struct{} // closed when the last was
+	more   chan struct{} // signaled when text is queued or the writer is closed
+	room   chan struct{} // signaled when the queue shrinks
+	done   chan struct{} // closed when run returns
 
 	mu     sync.Mutex
 	queue  [][]byte // guarded by mu
-	size   int      // of these together; guarded by mu
-	lost   int      // lines that were not written and not told of; guarded by mu
+	size   int      // total bytes in queue; guarded by mu
+	lost   int      // dropped lines not yet reported; guarded by mu
 	closed bool     // guarded by mu
 }
 
-// New returns a writer in front of another one, which may block, and fail. missed is told how many
-// lines could not be written, once lines can be written again; it may write to the writer. Nil:
-// nobody is told. Close ends it.
+// New returns a Writer for the destination to, which may block or fail. Once writing works again, onDropped
+// is called with the number of dropped lines. It may be nil, and it may write to the Writer. The caller
+// must call Close.
 func New(to io.Writer, missed func(lines int)) *Writer {
 	if missed == nil {
 		missed = func(int) {}
 	}
 	w := &Writer{to: to, missed: missed, more: make(chan struct{}, 1), room: make(chan struct{}, 1),
 		done: make(chan struct{})}
-	go w.run() // Close waits for it, for a moment
+	go w.run() // Close waits up to flushTimeout for it
 	return w
 }
 
-// To returns the writer that this one is in front of.
+// To returns the underlying writer.
 func (w *Writer) To() io.Writer { return w.to }
 
-// run writes what comes.
+// run writes queued text until the Writer is closed and the queue is empty.
 func (w *Writer) run() {
 	defer close(w.done)
-	for torn := false; ; { // torn: the last line was written in part
+	for torn := false; ; { // torn: the previous line was only partly written
 		text, ok := w.next()
 		if !ok {
 			return
@@ -72,7 +72,8 @@ func (w *Writer) run() {
 	}
 }
 
-// next returns what is written next, once there is something; false: nothing comes any more.
+// next blocks until text is queued and returns it. It returns false once the Writer is closed and the queue
+// is empty.
 func (w *Writer) next() ([]byte, bool) {
 	for {
 		w.mu.Lock()
@@ -92,8 +93,8 @@ func (w *Writer) next() ([]byte, bool) {
 	}
 }
 
-// caughtUp returns how many lines are to be told of, once all others are written: what tells of them
-// would be lost as well before.
+// takeDropped returns and resets the count of dropped lines if the queue is empty. Otherwise it returns 0,
+// because the report itself might be dropped.
 func (w *Writer) caughtUp() (lost int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -103,7 +104,7 @@ func (w *Writer) caughtUp() (lost int) {
 	return lost
 }
 
-// put takes text, if there is room.
+// enqueue queues a copy of text if there is room, and reports whether it did.
 func (w *Writer) put(text []byte) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -128,7 +129,7 @@ func signal(c chan struct{}) {
 	}
 }
 
-// Write implements [io.Writer]. It waits for nobody and never fails.
+// Write implements [io.Writer]. It never blocks and never fails.
 func (w *Writer) Write(text []byte) (int, error) {
 	if !w.put(text) {
 		w.lose(text)
@@ -136,8 +137,8 @@ func (w *Writer) Write(text []byte) (int, error) {
 	return len(text), nil
 }
 
-// ReadFrom implements [io.ReaderFrom]: it copies what another process writes. That is held up by a
-// reader that is slow, but not by one that takes nothing any more.
+// ReadFrom implements [io.ReaderFrom], for copying another process's output. A slow destination applies
+// backpressure, but a stalled one causes lines to be dropped.
 func (w *Writer) ReadFrom(r io.Reader) (total int64, err error) {
 	buffer := make([]byte, 32<<10)
 	for hangs := false; ; {
@@ -156,7 +157,8 @@ func (w *Writer) ReadFrom(r io.Reader) (total int64, err error) {
 	}
 }
 
-// offer is put that waits for room, unless the reader hangs already.
+// enqueueWait is like enqueue, but waits for room until the queue has made no progress for stallTimeout. If
+// stalled is already set, it does not wait.
 func (w *Writer) offer(text []byte, hangs bool) bool {
 	for !w.put(text) {
 		if hangs {

@@ -13,10 +13,10 @@ import (
 
 var line = strings.Repeat("x", 1<<12) + "\n"
 
-// reader takes what is written, or has it wait, or fails.
+// reader is a fake log destination that can accept writes, block, or fail.
 type reader struct {
 	mu    sync.Mutex
-	gate  chan struct{} // nil: it reads; else it does once this is closed
+	gate  chan struct{} // if not nil, writes block until it is closed
 	fails bool
 	text  strings.Builder
 }
@@ -43,7 +43,8 @@ func (r *reader) becomes(gate chan struct{}, fails bool) {
 	r.gate, r.fails = gate, fails
 }
 
-// What a reader that hangs does not get is counted, and told of once it reads; and so a second time.
+// Lines dropped while the destination hangs are counted and reported when it recovers, each time it
+// happens.
 func TestHangingReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, told := &reader{}, 0
@@ -72,7 +73,7 @@ func TestHangingReader(t *testing.T) {
 	})
 }
 
-// A full disk costs lines as long as it is full, and no others.
+// Lines are dropped while the disk is full, and later lines arrive intact.
 func TestFailingReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, told := &reader{fails: true}, 0
@@ -92,8 +93,8 @@ func TestFailingReader(t *testing.T) {
 	})
 }
 
-// Another process is held up by a slow reader, and not by one that hangs, which doesn't hold up an
-// end either.
+// ReadFrom waits for a slow destination without losing data. A hung destination delays ReadFrom and Close
+// only briefly.
 func TestReadFrom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, told := &reader{gate: make(chan struct{})}, 0
@@ -134,7 +135,7 @@ func (r *slowReader) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// A pipe that nobody reads holds up neither writes nor the end.
+// A pipe that is never read blocks neither Write nor Close.
 func TestFullPipe(t *testing.T) {
 	r, p, err := os.Pipe()
 	if err != nil {

@@ -1,13 +1,12 @@
-// Package maxprocs lets a process run on as many processors as it has work for.
+// Package maxprocs adapts GOMAXPROCS to the load of the process.
 //
-// While it uses little of them, one of its goroutines runs at a time: then a commit
-// passes from one to the next without another thread being woken for each, which takes
-// longer than what they do. (Go's scheduler wakes one whenever a goroutine becomes ready
-// and a processor is free.)
+// Under light load it sets GOMAXPROCS to 1. A commit then passes from one goroutine to the next without
+// waking another thread at each step, which costs more than the work itself. (The Go scheduler wakes a
+// thread whenever a goroutine becomes runnable and a processor is idle.)
 //
-// With one processor all wait for whatever holds it, be it a write to a slow disk. So little use
-// alone doesn't say that it is enough: hardly any goroutine may have had to wait for it. And where
-// thousands of databases change role, the lease can't wait until that was seen: see [Rush].
+// With one processor, every goroutine waits for the one that holds it, even during a write to a slow disk.
+// Low CPU usage alone is therefore not enough: scheduling latency must be low too. When thousands of
+// databases change role, lease renewal cannot wait for the next sample to detect the load; see [Boost].
 package maxprocs
 
 import (
@@ -25,24 +24,24 @@ import (
 
 const (
 	loadLook = 100 * time.Millisecond
-	calmLook = 400 * time.Millisecond // while one processor is enough: a look wakes an idle process
-	manyFrom = 0.5                    // of a processor used, from which on all of them may be
-	fewBelow = 0.4                    // of a processor used, below which one is enough
-	fewAfter = 10                     // looks in a row that found so little
-	longWait = 0.01                   // seconds that a goroutine was ready before it ran
-	// fewLate is how many goroutines waited so long since the last look, of which Go counts one in eight
+	calmLook = 400 * time.Millisecond // used while GOMAXPROCS is 1, because each sample wakes an idle process
+	manyFrom = 0.5                    // CPU usage, in cores, at which to restore all processors
+	fewBelow = 0.4                    // CPU usage, in cores, below which one processor is enough
+	fewAfter = 10                     // consecutive quiet samples needed before lowering
+	longWait = 0.01                   // scheduling latency, in seconds, that counts as late
+	// maxLate is the number of late goroutines tolerated per sample. The runtime records only one in eight.
 	fewLate = 3
 )
 
-// process is what was decided for this process, of which GOMAXPROCS is a property as well.
+// process holds the package's state. It is global because GOMAXPROCS is.
 var process struct {
 	sync.Mutex
 	load    load
 	lowered bool // GOMAXPROCS is 1
 }
 
-// Rush lets this process use all processors at once, and for a second at least. It is called where much
-// begins at the same moment; without [Adapt] it does nothing.
+// Boost immediately restores all processors, for about a second at least. Call it before a burst of work.
+// It has no effect unless [Adapt] is running.
 func Rush() {
 	process.Lock()
 	defer process.Unlock()
@@ -61,10 +60,9 @@ func setLocked(low bool) {
 	}
 }
 
-// Adapt sets GOMAXPROCS by how much this process does, until ctx ends; then it is the
-// default again. Whoever has set it in the environment has decided that: Adapt leaves it
-// alone and returns at once. It is for programs, of which it runs once, not for
-// libraries.
+// Adapt adjusts GOMAXPROCS to the load until ctx is canceled, and then restores the default. It returns
+// immediately if GOMAXPROCS is set in the environment or is already 1. A program should call it only once,
+// and a library not at all.
 func Adapt(ctx context.Context) {
 	if os.Getenv("GOMAXPROCS") != "" || runtime.GOMAXPROCS(0) == 1 {
 		return
@@ -72,8 +70,7 @@ func Adapt(ctx context.Context) {
 	adapt(ctx, cpuTime, late)
 }
 
-// adapt is Adapt with a clock of the processor time that was used, and what counts the goroutines
-// that had to wait for a processor.
+// adapt implements Adapt, with injectable sources for the CPU time and the count of late goroutines.
 func adapt(ctx context.Context, cpuTime func() time.Duration, late func() uint64) {
 	defer Rush()
 	last, used, waited := time.Now(), cpuTime(), late()
@@ -97,13 +94,14 @@ func adapt(ctx context.Context, cpuTime func() time.Duration, late func() uint64
 	}
 }
 
-// load tells whether a process has work for no more than one processor.
+// load decides from successive samples whether one processor is enough.
 type load struct {
 	low  bool
-	calm int // looks in a row that found little
+	calm int // consecutive quiet samples
 }
 
-// look takes how much of a processor was used since the last look, and how many goroutines had to wait.
+// addSample updates the decision with the CPU usage, in cores, and the number of late goroutines since the
+// previous sample.
 func (l *load) look(used float64, late uint64) {
 	if l.calm++; used >= fewBelow || late > fewLate {
 		l.calm = 0
@@ -111,8 +109,8 @@ func (l *load) look(used float64, late uint64) {
 	l.low = l.calm >= fewAfter || l.low && used < manyFrom && late <= fewLate
 }
 
-// late returns how many of the goroutines that Go counts were ready for long before they ran, since
-// this process began.
+// late returns how many of the runtime's scheduling latency samples have reached longWait since the process
+// started.
 func late() (n uint64) {
 	sample := []metrics.Sample{{Name: "/sched/latencies:seconds"}}
 	metrics.Read(sample)
@@ -128,7 +126,7 @@ func late() (n uint64) {
 	return n
 }
 
-// cpuTime returns how long this process has used processors, all threads together.
+// cpuTime returns the CPU time used by all threads of the process.
 func cpuTime() time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_PROCESS_CPUTIME_ID, &ts); err != nil {

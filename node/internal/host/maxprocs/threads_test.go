@@ -30,7 +30,7 @@ func TestLoad(t *testing.T) {
 	}
 }
 
-// A process that does nothing goes down to one processor, and back once it has work.
+// An idle process drops to one processor and returns to all of them when it gets busy.
 func TestAdapt(t *testing.T) {
 	all := runtime.GOMAXPROCS(0)
 	if all == 1 {

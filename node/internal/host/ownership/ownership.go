@@ -24,7 +24,7 @@ import (
 // Advisor suggests chown commands for one node. It is safe for concurrent use.
 type Advisor struct {
 	dataDir string
-	uid     int // of this process
+	uid     int // effective uid of this process
 	root    int // uid whose files are reported; tests use their own
 }
 
@@ -69,8 +69,8 @@ func (a Advisor) advice(err error) string {
 	return ""
 }
 
-// suggest returns the commands that give this process access to some paths, and to the files of a database unless
-// that is "". It returns "" if none of them belongs to root.
+// suggest returns advice with the chown commands that give this process access to paths and, unless
+// database is "", to that database's files. It returns "" if root owns none of them.
 func (a Advisor) suggest(paths []string, database string) string {
 	if a.uid == a.root {
 		return ""
@@ -105,7 +105,8 @@ func (a Advisor) suggest(paths []string, database string) string {
 		name, strings.Join(commands, " && "))
 }
 
-// inDataDir returns a path relative to the data directory, and whether it is that directory or inside it.
+// inDataDir returns path relative to the data directory, and reports whether it is that directory or inside
+// it.
 func (a Advisor) inDataDir(path string) (rel string, inside bool) {
 	dir, dirErr := filepath.Abs(a.dataDir)
 	path, pathErr := filepath.Abs(path)
@@ -113,7 +114,8 @@ func (a Advisor) inDataDir(path string) (rel string, inside bool) {
 	return rel, a.dataDir != "" && errors.Join(dirErr, pathErr, err) == nil && filepath.IsLocal(rel)
 }
 
-// belowRoots reports whether root owns a path in the data directory, or a directory above it up to the data directory.
+// hasRootOwnedAncestor reports whether root owns rel, a path in the data directory, or any of its parents
+// up to and including the data directory.
 func (a Advisor) belowRoots(rel string) bool {
 	for ; rel != "."; rel = filepath.Dir(rel) {
 		if a.isRoots(filepath.Join(a.dataDir, rel)) {

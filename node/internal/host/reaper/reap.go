@@ -1,5 +1,5 @@
-// Package reaper does for lsnode as process 1 of a container what an init does: it takes processes
-// away that have ended and that nobody waits for, as health checks and shells leave them behind.
+// Package reaper reaps zombie processes when lsnode runs as PID 1 in a container, as an init process would.
+// Health checks and shells leave such orphans behind.
 package reaper
 
 import (
@@ -14,14 +14,15 @@ import (
 )
 
 const (
-	// interval is how often it is looked while processes end.
+	// interval is the time between scans while zombies exist.
 	interval = 250 * time.Millisecond
-	// patience is how many looks those survive that lead a process group: such are the
-	// processes that lsnode has started itself, and waits for.
+	// leaderGraceScans is the number of scans for which a zombie that leads a process group is spared. The
+	// processes that lsnode starts are group leaders, and lsnode waits for them itself.
 	patience = 40
 )
 
-// Orphans does that until ctx ends, if this is process 1.
+// Orphans reaps orphaned zombies until ctx is canceled. It returns immediately unless this process is PID
+// 1.
 func Orphans(ctx context.Context) {
 	if os.Getpid() != 1 {
 		return
@@ -47,17 +48,17 @@ func Orphans(ctx context.Context) {
 	}
 }
 
-// look has those children of a process taken away that have ended and were there before, and
-// returns how often it has seen the others.
+// scan finds the zombie children of parent and calls reap for those that earlier scans have seen often
+// enough, according to the counts in before. It returns the updated counts for the remaining zombies.
 func look(parent int, before map[int]int, take func(pid int)) map[int]int {
 	now := map[int]int{}
 	paths, _ := filepath.Glob("/proc/[0-9]*/stat")
 	for _, path := range paths {
 		text, err := os.ReadFile(path)
 		if err != nil {
-			continue // it is gone
+			continue // the process has disappeared
 		}
-		// After the name in parentheses, which may hold any: state, parent, group.
+		// State, parent PID and process group follow the parenthesized name, which may itself contain parentheses.
 		f := bytes.Fields(text[bytes.LastIndexByte(text, ')')+1:])
 		if len(f) < 3 || string(f[0]) != "Z" || string(f[1]) != strconv.Itoa(parent) {
 			continue

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// A child that has ended is taken away at the second look, one that leads a group long after.
+// A zombie is reaped on the second scan, and a process group leader only after leaderGraceScans.
 func TestLook(t *testing.T) {
 	for _, leads := range []bool{false, true} {
 		cmd := exec.Command("true")
@@ -23,7 +23,7 @@ func TestLook(t *testing.T) {
 			if looks[pid] > 0 || taken != 0 {
 				rounds++
 			} else {
-				time.Sleep(time.Millisecond) // it has not ended yet
+				time.Sleep(time.Millisecond) // the child has not exited yet
 			}
 		}
 		want := 2

@@ -1,15 +1,15 @@
-// Package systemd makes a host one that runs a node under systemd as its configuration says.
+// Package systemd sets up a host to run a node as a systemd service.
 //
-//	/etc/lsnode/lsnode.yml          [Edit] changes single settings, and leaves all else as it is
-//	/etc/lsnode/environment         COMMAND, and what the service is to have in its environment
-//	/etc/lsnode/cluster.token       for a node that is no member yet
-//	lsnode.service.d/user.conf      [UserDropIn]
-//	lsnode.service.d/paths.conf     [Sandbox]: what the unit has to allow for the configuration
+//	/etc/lsnode/lsnode.yml       [Edit] changes individual settings and preserves the rest
+//	/etc/lsnode/environment      COMMAND and the service's environment variables
+//	/etc/lsnode/cluster.token    for a node that has not joined yet
+//	lsnode.service.d/user.conf   [UserDropIn]
+//	lsnode.service.d/paths.conf  [Sandbox]: the permissions that the configuration needs
 //
 // Invariants:
-//   - It remembers nothing. Each call looks at what is there, and does what is missing: so whatever was
-//     interrupted goes on when it is called again.
-//   - What runs was started with the files that are there: a node is stopped before they change, and
-//     started after that. So a node that runs needs no restart unless a file is to change.
-//   - A file that isn't named stays, and so does a setting.
+//   - The package keeps no state. Each call inspects the host and does what is missing, so an interrupted
+//     setup continues when it is run again.
+//   - A running node was started with the current files, because the node is stopped before they change and
+//     started afterwards. It therefore needs a restart only if a file changes.
+//   - Files and settings that the caller does not name are left unchanged.
 package systemd

@@ -8,15 +8,15 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// Setting is one key of a configuration file, and what it is to say.
+// Setting is a key in the configuration file and its desired value.
 type Setting struct {
 	Key    string
-	Values []string // one, unless List
+	Values []string // exactly one, unless List is set
 	List   bool
 }
 
-// Edit returns the text of a configuration file in which the settings say what they are to. All others
-// stay, and so do comments.
+// Edit applies settings to the text of a configuration file and returns the result. It preserves other
+// settings and comments.
 func Edit(text string, settings []Setting) (string, error) {
 	if len(settings) == 0 {
 		return text, nil
@@ -44,7 +44,7 @@ func Edit(text string, settings []Setting) (string, error) {
 	return before + string(out), nil
 }
 
-// Says tells whether a configuration file holds more than comments.
+// HasSettings reports whether a configuration file contains more than comments and blank lines.
 func Says(text string) bool {
 	for line := range strings.Lines(text) {
 		if line = strings.TrimSpace(line); line != "" && line != "---" && line[0] != '#' {
@@ -54,7 +54,7 @@ func Says(text string) bool {
 	return false
 }
 
-// put gives the key of a mapping its value.
+// applyTo replaces or appends the setting in a YAML mapping.
 func (s Setting) put(mapping *yaml.Node) {
 	for i := 0; i+1 < len(mapping.Content); i += 2 {
 		if mapping.Content[i].Value == s.Key {
@@ -76,7 +76,7 @@ func (s Setting) node() *yaml.Node {
 	return list
 }
 
-// plain returns a text, which is quoted where it would be read as none.
+// plain returns a YAML scalar for text, quoted if it would otherwise be parsed as null.
 func plain(text string) *yaml.Node {
 	n := &yaml.Node{Kind: yaml.ScalarNode, Value: text}
 	switch strings.ToLower(text) {
@@ -86,5 +86,5 @@ func plain(text string) *yaml.Node {
 	return n
 }
 
-// escape has the file's reader take a text as it is, and not for one that names variables.
+// escape protects "${" in text from variable expansion when the configuration is loaded.
 func escape(text string) string { return strings.ReplaceAll(text, "${", "$${") }

@@ -18,14 +18,14 @@ import (
 // Unit is the service's name.
 const Unit = "lsnode.service"
 
-// User is whom the service runs as.
+// User is the account that the service runs as.
 type User struct {
 	Name, Group string
 	uid, gid    uint32
 	groups      []uint32
 }
 
-// FindUser asks the host for a user, also one that is in none of its files.
+// FindUser looks up a user with id(1), which also finds users that are not in /etc/passwd.
 func FindUser(name string) (u User, err error) {
 	ask := func(what string) (answer string) {
 		if err != nil {
@@ -56,7 +56,8 @@ func FindUser(name string) (u User, err error) {
 	return u, err
 }
 
-// May tells whether the user may do with a file what the shell's test says, -w for one.
+// CanAccess reports whether test(1) succeeds for path when run as the user. The flag selects the check,
+// such as "-w".
 func (u User) May(what, path string) bool {
 	cmd := exec.Command("test", what, path)
 	cmd.Dir = "/"
@@ -66,7 +67,8 @@ func (u User) May(what, path string) bool {
 	return cmd.Run() == nil
 }
 
-// Folder makes a folder of the user's, unless there is one that the user can write to.
+// EnsureDir creates dir, owned by the user, if it does not exist. If it exists, it must be a directory that
+// the user can write to.
 func (u User) Folder(dir string) error {
 	st, err := os.Stat(dir)
 	switch {
@@ -85,15 +87,16 @@ func (u User) Folder(dir string) error {
 	return nil
 }
 
-// File says why the user can't write to a file, if it is there.
+// CheckWritable returns an error if the file exists and the user cannot write to it.
 func (u User) File(path string) error {
 	if _, err := os.Stat(path); err != nil || u.May("-w", path) {
-		return nil // what is not there yet is made in its folder
+		return nil // a missing file only needs a writable directory
 	}
 	return u.kept(path)
 }
 
-// kept says that the user can't write to something, and who can.
+// notWritableError returns an error that names the owner of path and suggests how to give the user write
+// access.
 func (u User) kept(path string) error {
 	owner := "its owner"
 	if out, err := exec.Command("stat", "-c", "%U", "--", path).Output(); err == nil {
@@ -103,17 +106,18 @@ func (u User) kept(path string) error {
 		u.Name, path, owner, owner, u.Name)
 }
 
-// File is one of the host's files as it is to be.
+// File describes the desired state of a file on the host.
 type File struct {
 	Path  string
 	Text  string
 	Mode  os.FileMode
-	Owner User // the zero value: root
-	// Later says that the node may run on while the file changes: it is read at a first start.
+	Owner User // the zero value means root
+	// NoRestart means that changing the file does not require stopping the node, because it is only read on the
+	// first start.
 	Later bool
 }
 
-// differs tells whether a file has to be written.
+// differs reports whether the file on disk is missing or differs in content or owner.
 func (f File) differs() bool {
 	text, err := os.ReadFile(f.Path)
 	if err != nil || strings.TrimSpace(string(text)) != strings.TrimSpace(f.Text) {
@@ -123,7 +127,7 @@ func (f File) differs() bool {
 	return err != nil || st.Sys().(*syscall.Stat_t).Uid != f.Owner.uid
 }
 
-// Write replaces the file: whoever reads it meanwhile gets the old one or the new one.
+// Write replaces the file atomically.
 func (f File) Write() (err error) {
 	if err := os.MkdirAll(filepath.Dir(f.Path), 0o755); err != nil {
 		return fmt.Errorf("write %s: %w", f.Path, err)
@@ -132,7 +136,7 @@ func (f File) Write() (err error) {
 	if err != nil {
 		return fmt.Errorf("write %s: %w", f.Path, err)
 	}
-	defer os.Remove(next.Name()) // it is not there any more if all went well
+	defer os.Remove(next.Name()) // fails harmlessly after a successful rename
 	_, err = next.WriteString(f.Text)
 	err = errors.Join(err, next.Chmod(f.Mode), next.Chown(int(f.Owner.uid), int(f.Owner.gid)), next.Sync(), next.Close())
 	if err == nil {
@@ -144,8 +148,8 @@ func (f File) Write() (err error) {
 	return nil
 }
 
-// Apply makes the files what they are to be, and has the node run with them, now and after a reboot.
-// It returns those for which the node was stopped.
+// Apply writes the files that differ, then enables and starts the service. It returns the paths of the
+// changed files that require a restart. If there are any, it stops a running service before writing.
 func Apply(files []File) (changed []string, err error) {
 	var write []File
 	for _, f := range files {
@@ -172,7 +176,7 @@ func Apply(files []File) (changed []string, err error) {
 	return changed, systemctl("enable", "--now", Unit)
 }
 
-// Active tells whether the service runs, or is about to.
+// Active reports whether the service is running or in transition, that is, neither inactive nor failed.
 func Active() bool {
 	out, _ := exec.Command("systemctl", "show", "--property=ActiveState", "--value", Unit).Output()
 	state := strings.TrimSpace(string(out))

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// A setting is changed or added, and all else stays.
+// Edit changes or adds settings and preserves everything else.
 func TestEdit(t *testing.T) {
 	const file = "# What the node does.\ndata-dir: /d # its own\n\n# The databases.\ndb:\n  - app=/srv/app.db\ntiming: wan\n"
 	settings := []Setting{
@@ -43,7 +43,7 @@ func TestEdit(t *testing.T) {
 	}
 }
 
-// The sandbox is opened for what a configuration names, and for nothing else.
+// The sandbox is relaxed only as far as the configuration requires.
 func TestSandbox(t *testing.T) {
 	for _, tt := range []struct {
 		needs Needs
@@ -60,7 +60,7 @@ func TestSandbox(t *testing.T) {
 	}
 }
 
-// A line takes the place of the one that has its name.
+// An override replaces the line with the same name.
 func TestEnvironment(t *testing.T) {
 	got := Environment([]string{"# keys", "A=1", "", "COMMAND=run"}, []string{"COMMAND=join\n", "B=x=y"})
 	if want := []string{"# keys", "A=1", "COMMAND=join", "B=x=y"}; !slices.Equal(got, want) {
@@ -68,7 +68,8 @@ func TestEnvironment(t *testing.T) {
 	}
 }
 
-// Folders are made for the user; what others keep for themselves is refused, with whose it is.
+// EnsureDir creates a directory for the user. It rejects a directory that the user cannot write to, and
+// names its owner.
 func TestFolder(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("it takes root")
@@ -77,7 +78,7 @@ func TestFolder(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir, err := os.MkdirTemp("/tmp", "lsnode-setup-") // one that others can enter
+	dir, err := os.MkdirTemp("/tmp", "lsnode-setup-") // under /tmp, so that other users can reach it
 	if err != nil {
 		t.Fatal(err)
 	}

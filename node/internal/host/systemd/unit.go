@@ -5,18 +5,18 @@ import (
 	"strings"
 )
 
-// Needs are what a configuration needs beyond what the unit's sandbox allows.
+// Needs lists what a configuration requires beyond the unit's default sandbox.
 type Needs struct {
-	Writes  []string // folders that lsnode or its application writes to, absolute
-	Program bool     // an application runs under the node
+	Writes  []string // absolute paths of directories that lsnode or the application writes to
+	Program bool     // the node runs an application as a child process
 }
 
-// UserDropIn has the service run as a user.
+// UserDropIn returns a drop-in that runs the service as the given user and group.
 func UserDropIn(user, group string) string {
 	return fmt.Sprintf("[Service]\nUser=%s\nGroup=%s\n", user, group)
 }
 
-// UserOf returns the user of such a drop-in; "" of none.
+// UserOf returns the user set by a drop-in, or "" if it sets none.
 func UserOf(dropIn string) string {
 	for line := range strings.Lines(dropIn) {
 		if user, ok := strings.CutPrefix(strings.TrimSpace(line), "User="); ok {
@@ -26,14 +26,14 @@ func UserOf(dropIn string) string {
 	return ""
 }
 
-// open are the folders below which the unit lets lsnode write by itself.
+// writableDirs lists the directories that the unit allows lsnode to write to by default.
 var open = []string{"/srv/", "/mnt/", "/var/lib/lsnode/"}
 
-// Sandbox returns the drop-in that allows what is needed.
+// Sandbox returns a drop-in that relaxes the unit's sandbox as far as needs requires.
 func Sandbox(needs Needs) string {
 	home, writes := "yes", ""
 	if needs.Program {
-		home = "read-only" // where many applications have their program
+		home = "read-only" // many applications are installed in a home directory
 	}
 	for _, dir := range needs.Writes {
 		if below(dir, "/home/", "/root/") {
@@ -47,7 +47,7 @@ func Sandbox(needs Needs) string {
 	if writes != "" {
 		text += "ReadWritePaths=" + writes + "\n"
 	}
-	if needs.Program { // languages that compile what they run want that
+	if needs.Program { // JIT compilers need writable executable memory
 		text += "MemoryDenyWriteExecute=no\n"
 	}
 	return text
@@ -62,8 +62,8 @@ func below(dir string, parents ...string) bool {
 	return false
 }
 
-// Environment returns the lines of a service's environment, "NAME=VALUE", with others in place of those
-// of the same name.
+// Environment merges two lists of NAME=VALUE lines. A line in overrides replaces the line with the same
+// name, or is appended.
 func Environment(lines, others []string) []string {
 	name := func(line string) string { before, _, _ := strings.Cut(line, "="); return strings.TrimSpace(before) }
 	at := map[string]int{}

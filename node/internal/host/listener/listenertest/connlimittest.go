@@ -1,4 +1,4 @@
-// Package listenertest tests that a server bounds its connections by package connlimit.
+// Package listenertest checks that a server limits its connections with listener.LimitConns.
 package listenertest
 
 import (
@@ -12,13 +12,13 @@ import (
 	"time"
 )
 
-// patience is shorter than servers wait for a request: after that they end silent
-// connections anyway.
+// timeout is shorter than the time that servers wait for a request, after which they close idle connections
+// anyway.
 const patience = 8 * time.Second
 
-// Bounded fails the test unless the plain HTTP server at address, of connections that
-// clients leave lying, keeps only the newest, as many as most, and answers GET path
-// with 200 on each of these. Nobody else may be connected.
+// CheckLimit opens 3*maxConns idle connections to the plain HTTP server at address. It fails the test
+// unless the server keeps only the newest maxConns and responds to GET path with 200 on each. No other
+// client may be connected.
 func Bounded(t *testing.T, address, path string, most int) {
 	t.Helper()
 	conns := make([]net.Conn, 3*most)
