@@ -38,7 +38,7 @@ func (n *Node) Status(context.Context) api.Status {
 	}
 	report.Timing = status.Timing(n.cluster.Timing(), s)
 	report.Newer = report.NewerThan(n.cfg.Version)
-	if err := n.shared.Clock.Doubt(); err != nil {
+	if err := n.shared.Clock.CheckSkew(); err != nil {
 		report.Clock = err.Error()
 	}
 	now := time.Now()

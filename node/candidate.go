@@ -48,7 +48,7 @@ func (n *Node) Prepare() {}
 // return, the files fenced still.
 func (n *Node) Advance(ctx context.Context, epoch uint64, line state.Line,
 	targets map[string]promote.Target) (map[string]state.Position, error) {
-	maxprocs.Rush()
+	maxprocs.Boost()
 	n.databases.TakeBack()
 	var mu sync.Mutex
 	starts, lost := map[string]state.Position{}, 0
@@ -217,6 +217,6 @@ var (
 
 // Follow implements [cluster.Data].
 func (n *Node) Follow(ctx context.Context, t cluster.Term) error {
-	maxprocs.Rush() // all databases begin at once
+	maxprocs.Boost() // all databases begin at once
 	return n.following.Follow(ctx, t, n.verifier.ExamineWritten)
 }

@@ -35,7 +35,7 @@ func (n *Node) Reign(ctx context.Context, r cluster.Reign) error { return n.RunP
 // RunPrimary implements [cluster.Data].
 func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error) {
 	defer n.tellDemoted(r.Epoch) // after the fence
-	maxprocs.Rush()              // all databases begin at once
+	maxprocs.Boost()             // all databases begin at once
 	publisher, done, err := n.stream.Publisher()
 	if err != nil {
 		return errors.Join(err, n.endTerm())
@@ -156,7 +156,7 @@ func (n *Node) keepPrimary(ctx context.Context, group *errgroup.Group, current *
 			})
 		}
 		n.databases.KeepOnly(ctx, names, begun, current.Archiver.Forget)
-		backoff.Rest(ctx, time.Since(looked))
+		backoff.Throttle(ctx, time.Since(looked))
 		select {
 		case <-ctx.Done():
 			return nil
@@ -203,7 +203,7 @@ func (n *Node) endTerm() error {
 		return nil
 	}
 	n.sql.Kill()
-	maxprocs.Rush()
+	maxprocs.Boost()
 	ctx, cancel := context.WithTimeout(context.Background(), n.closeLeft())
 	defer cancel()
 	return n.databases.Fence(ctx)

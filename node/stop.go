@@ -88,7 +88,7 @@ func (n *Node) handOver() error {
 func (n *Node) handOverToAny() error {
 	ctx, cancel := context.WithTimeout(context.Background(), stopWait)
 	defer cancel()
-	wait := backoff.First
+	wait := backoff.MinDelay
 	for began := time.Now(); ; wait = backoff.Wait(ctx, wait) {
 		err := n.cluster.StepDown(ctx)
 		alone := errors.Is(err, cluster.ErrUnreachable) && !errors.Is(err, cluster.ErrNotCaughtUp) &&

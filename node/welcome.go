@@ -25,7 +25,7 @@ func (n *Node) tellBeginning() {
 // tellReady says once when this node does what it is there for, where its page is and, while it
 // is alone, how another host joins it.
 func (n *Node) tellReady(ctx context.Context) error {
-	for wait := backoff.First; !n.settled(); {
+	for wait := backoff.MinDelay; !n.settled(); {
 		if wait = backoff.Wait(ctx, wait); ctx.Err() != nil {
 			return nil
 		}

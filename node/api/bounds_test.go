@@ -146,7 +146,7 @@ func TestSlowRequestsAreCutOff(t *testing.T) {
 // turned away.
 func TestConnectionsAreBounded(t *testing.T) {
 	c, stop := start(t, Config{Backend: &fakeBackend{}, MaxConns: 3})
-	listenertest.Bounded(t, c.Address, "/livez", 3)
+	listenertest.CheckLimit(t, c.Address, "/livez", 3)
 	if err := stop(); err != nil {
 		t.Error(err)
 	}

@@ -43,7 +43,7 @@ func (c Config) withDefaults() Config {
 		c.Metrics = http.HandlerFunc(notFound)
 	}
 	c.MaxWaits = cmp.Or(c.MaxWaits, 1024)
-	c.MaxConns = cmp.Or(c.MaxConns, min(2048, listener.OfFiles(8)))
+	c.MaxConns = cmp.Or(c.MaxConns, min(2048, listener.FileLimitShare(8)))
 	c.Logger = cmp.Or(c.Logger, slog.Default())
 	if c.Access == nil {
 		c.Access = new(Access)
@@ -96,7 +96,7 @@ func (s *Server) Run(ctx context.Context, ln net.Listener) error {
 		BaseContext:       func(net.Listener) context.Context { return requests },
 		ErrorLog:          slog.NewLogLogger(s.cfg.Logger.Handler(), slog.LevelDebug),
 	}
-	listener.Bound(srv, s.cfg.MaxConns)
+	listener.LimitConns(srv, s.cfg.MaxConns)
 	ended := make(chan error, 1)
 	go func() { // waited for below, on both ways out
 		if s.cfg.TLS != nil {

@@ -100,7 +100,7 @@ func (s *service) apply(given []systemd.Setting, user string) (changed []string,
 	if next.Text, err = systemd.Edit(s.text, given); err != nil {
 		return nil, err
 	}
-	token := systemd.File{Path: serviceToken, Text: s.token + "\n", Mode: 0o600, Owner: runs, Later: true}
+	token := systemd.File{Path: serviceToken, Text: s.token + "\n", Mode: 0o600, Owner: runs, NoRestart: true}
 	cfg, err := s.check(next, token)
 	if err != nil {
 		return nil, err
@@ -227,7 +227,7 @@ func places(cfg node.Config, runs systemd.User) (needs systemd.Needs, err error)
 	var folders []string
 	for _, db := range cfg.Databases {
 		folders = append(folders, filepath.Dir(db.Path))
-		err = errors.Join(err, runs.File(db.Path))
+		err = errors.Join(err, runs.CheckWritable(db.Path))
 	}
 	if cfg.DBDir != "" {
 		folders = append(folders, cfg.DBDir)
@@ -238,7 +238,7 @@ func places(cfg node.Config, runs systemd.User) (needs systemd.Needs, err error)
 		}
 	}
 	for _, dir := range folders {
-		err = errors.Join(err, runs.Folder(dir))
+		err = errors.Join(err, runs.EnsureDir(dir))
 	}
 	needs.Writes = append(needs.Writes, folders...)
 	return needs, err

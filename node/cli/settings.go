@@ -110,7 +110,7 @@ func flagNames(model *kong.Application) []string {
 // which ${NAME} stands for a variable of the environment. Each error names the file
 // and the line.
 func parseFile(path string, body []byte, known, environ []string) (map[string]fileValue, error) {
-	if !systemd.Says(string(body)) {
+	if !systemd.HasSettings(string(body)) {
 		return nil, nil
 	}
 	var doc yaml.Node

@@ -51,7 +51,7 @@ func (a *Sockets) Run(ctx context.Context) error {
 	for {
 		changed, found, looked := a.set.Cluster.Changed(), a.set.Registry.Changed(), time.Now()
 		a.Look(ctx)
-		backoff.Rest(ctx, time.Since(looked))
+		backoff.Throttle(ctx, time.Since(looked))
 		select {
 		case <-ctx.Done():
 			return nil

@@ -128,7 +128,7 @@ type Config struct {
 func (c Config) withDefaults() Config {
 	c.Rules = c.Rules.withDefaults()
 	c.MaxHeld = cmp.Or(c.MaxHeld, 1024)
-	c.MaxConns = cmp.Or(c.MaxConns, listener.OfFiles(4))
+	c.MaxConns = cmp.Or(c.MaxConns, listener.FileLimitShare(4))
 	if c.Count == nil {
 		c.Count = func(Outcome) {}
 	}

@@ -97,7 +97,7 @@ func run(ctx context.Context, ln net.Listener, h http.Handler, most int, logger 
 		ErrorLog:    slog.NewLogLogger(logger.Handler(), slog.LevelDebug),
 	}
 	if most > 0 {
-		listener.Bound(srv, most)
+		listener.LimitConns(srv, most)
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- srv.Serve(ln) }() // waited for below, on both ways out

@@ -70,7 +70,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- p.Run(ctx, ln) }()
-	listenertest.Bounded(t, ln.Addr().String(), "/", 3)
+	listenertest.CheckLimit(t, ln.Addr().String(), "/", 3)
 	stop()
 	if err := <-ended; err != nil {
 		t.Error(err)

@@ -62,9 +62,9 @@ func (a *Archives) newPlaceArchiver(r *role.Session, s *Place, reports *fanout.R
 // agree takes in what a place's clock shows, and returns why nothing is to be deleted by what clocks show.
 func (a *Archives) agree(url string, shows time.Time) error {
 	if !shows.IsZero() {
-		a.Shared.Clock.Heard(url, shows)
+		a.Shared.Clock.Observe(url, shows)
 	}
-	return a.Shared.Clock.Doubt()
+	return a.Shared.Clock.CheckSkew()
 }
 
 // count counts what was done to the archive.

@@ -111,7 +111,7 @@ func (b *Rollbacks) begin(ctx context.Context, name string, to api.Point) (*roll
 		return nil, fmt.Errorf("%w: this node has no archive to read the past from: start it with --archive URL",
 			api.ErrRefused)
 	}
-	if err := b.Shared.Clock.Host(); err != nil && !to.Time.IsZero() {
+	if err := b.Shared.Clock.CheckHost(); err != nil && !to.Time.IsZero() {
 		return nil, fmt.Errorf("%w: what time is meant is not known: %w; set the clock right, or name a commit with --txid",
 			api.ErrRefused, err)
 	}

@@ -87,7 +87,7 @@ func (f *Feeds) Run(ctx context.Context) error {
 				}
 			}
 		}
-		backoff.Rest(ctx, time.Since(checkedAt))
+		backoff.Throttle(ctx, time.Since(checkedAt))
 		select {
 		case <-ctx.Done():
 			return nil

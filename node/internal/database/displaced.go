@@ -85,7 +85,7 @@ func (r *Primary) handOver(ctx context.Context, c *capture.Capture, wrong *captu
 // still handed over, because capture holds its WAL open. stepDown returns when the term has ended, or with
 // an error that must end it.
 func (r *Primary) stepDown(ctx context.Context, c *capture.Capture, err error) error {
-	d, wait := r.Database, backoff.First
+	d, wait := r.Database, backoff.MinDelay
 	for began := time.Now(); ctx.Err() == nil; wait = backoff.Wait(ctx, wait) {
 		failed := r.Session.HandOver(ctx)
 		if failed == nil {

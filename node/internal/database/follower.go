@@ -103,7 +103,7 @@ func (f *Follower) Nudge() { nudge.Send(f.missed) }
 // Run follows the primary until ctx is done. It reports errors and retries with backoff; readers see the
 // last good state in the meantime.
 func (f *Follower) Run(ctx context.Context) {
-	wait := backoff.First
+	wait := backoff.MinDelay
 	for ctx.Err() == nil {
 		started := time.Now()
 		err := f.runOnce(ctx)
@@ -115,8 +115,8 @@ func (f *Follower) Run(ctx context.Context) {
 		} else {
 			f.Database.Progress.SetState(api.StateCatchingUp, err)
 		}
-		if time.Since(started) > backoff.Longest {
-			wait = backoff.First
+		if time.Since(started) > backoff.MaxDelay {
+			wait = backoff.MinDelay
 		}
 		if f.Database.Gate.Refuses(f.Upstream.Epoch) {
 			<-ctx.Done() // a higher epoch was promised, so nothing more is accepted from this primary

@@ -82,7 +82,7 @@ func NewPrimary(d *Database, term *Session) *Primary { return &Primary{Database:
 // responsible for fencing. Transient errors are retried; a returned error means that this node can no
 // longer be primary.
 func (r *Primary) Run(ctx context.Context) error {
-	wait, last := backoff.First, ""
+	wait, last := backoff.MinDelay, ""
 	for ctx.Err() == nil {
 		err := r.runOnce(ctx)
 		if ctx.Err() != nil {
@@ -182,7 +182,7 @@ func (r *Primary) runCapture(ctx context.Context, c *capture.Capture) (err error
 		r.Database.SetCapture(nil)
 		err = errors.Join(err, c.Close())
 	}()
-	wait := backoff.First
+	wait := backoff.MinDelay
 	for {
 		r.Database.Progress.SetVisible(c.Position())
 		r.Database.Progress.SetState(api.StatePrimary, nil)
@@ -202,8 +202,8 @@ func (r *Primary) runCapture(ctx context.Context, c *capture.Capture) (err error
 		if ctx.Err() != nil || unrecoverable(err) {
 			return err
 		}
-		if time.Since(started) > backoff.Longest {
-			wait = backoff.First
+		if time.Since(started) > backoff.MaxDelay {
+			wait = backoff.MinDelay
 		}
 		r.Database.Progress.SetState(api.StatePrimary, err)
 		r.Database.Logger.Error("commits are not captured at the moment; none is missed", "database", r.Database.Name,

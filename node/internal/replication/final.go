@@ -89,12 +89,12 @@ func (c *Confirmer) sayFinal(ctx context.Context, t *role.Session, d *database.D
 // Hear learns what is final of a database as soon as it is, until ctx ends. On the primary that is only hurried while
 // somebody reads.
 func (c *Confirmer) Hear(ctx context.Context, name string, read func() bool) {
-	wait := backoff.First
+	wait := backoff.MinDelay
 	for ctx.Err() == nil {
 		began := time.Now()
 		err := c.hearOnce(ctx, name, read)
 		if time.Since(began) > time.Second && err == nil {
-			wait = backoff.First
+			wait = backoff.MinDelay
 			continue
 		}
 		wait = backoff.Wait(ctx, wait)

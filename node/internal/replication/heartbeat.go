@@ -119,7 +119,7 @@ func (h *Heartbeats) send(ctx context.Context, r *role.Session, id string, own *
 		return
 	}
 	if answer.Clock != 0 {
-		h.Shared.Clock.Heard(h.Cluster.State().Nodes[id].Name, time.UnixMilli(answer.Clock))
+		h.Shared.Clock.Observe(h.Cluster.State().Nodes[id].Name, time.UnixMilli(answer.Clock))
 	}
 	r.Barrier.Has(id, h.followers.answered(id, own.Positions, synced, answer, time.Now()))
 	h.ShowSynced(r)

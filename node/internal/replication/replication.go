@@ -39,7 +39,7 @@ func (l *Replication) run(ctx context.Context) error {
 			f, err := l.begin(name)
 			if err != nil { // the others go on: this returns only when they have ended
 				l.role.Shared.Logger.Error("a database can't be followed yet", "database", name, "error", err)
-				again = time.After(backoff.Longest)
+				again = time.After(backoff.MaxDelay)
 				continue
 			}
 			if f != nil {
@@ -52,7 +52,7 @@ func (l *Replication) run(ctx context.Context) error {
 			}
 		}
 		l.role.Databases.KeepOnly(ctx, names, begun, l.end)
-		backoff.Rest(ctx, time.Since(looked))
+		backoff.Throttle(ctx, time.Since(looked))
 		select {
 		case <-ctx.Done():
 			return nil
@@ -99,15 +99,15 @@ func (l *Replication) Each(do func(*database.Follower)) {
 func (l *Replication) receive(ctx context.Context) {
 	troubles, end := l.role.stream.Listen()
 	defer end()
-	wait := backoff.First
+	wait := backoff.MinDelay
 	for ctx.Err() == nil {
 		started := time.Now()
 		err := l.subscribe(ctx, troubles)
 		if ctx.Err() != nil {
 			return
 		}
-		if time.Since(started) > backoff.Longest {
-			wait = backoff.First
+		if time.Since(started) > backoff.MaxDelay {
+			wait = backoff.MinDelay
 		}
 		l.role.Shared.Logger.Debug("live stream ended", "primary", l.upstream.Primary, "error", err, "retry_in", wait)
 		wait = backoff.Wait(ctx, wait)

@@ -93,7 +93,7 @@ func (w *Watcher) Run(ctx context.Context) error {
 			known = newest.epoch
 		}
 		was = &now
-		backoff.Rest(ctx, time.Since(begun))
+		backoff.Throttle(ctx, time.Since(begun))
 		select {
 		case <-ctx.Done():
 			return nil

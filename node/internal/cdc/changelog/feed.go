@@ -122,7 +122,7 @@ func (f *Feed) checkpointPath() string { return filepath.Join(f.cfg.Dir, "copy.j
 // Run maintains the change log until ctx is canceled. It logs errors, reports them in [Feed.State], and
 // retries with backoff.
 func (f *Feed) Run(ctx context.Context) {
-	wait := backoff.First
+	wait := backoff.MinDelay
 	for ctx.Err() == nil {
 		begun := time.Now()
 		err := f.run(ctx)
@@ -132,7 +132,7 @@ func (f *Feed) Run(ctx context.Context) {
 		f.publishState(err)
 		f.cfg.Logger.Warn("the list of changes stands still", "database", f.cfg.Name, "error", err)
 		if time.Since(begun) > time.Minute {
-			wait = backoff.First
+			wait = backoff.MinDelay
 		}
 		wait = backoff.Wait(ctx, wait)
 	}

@@ -179,7 +179,7 @@ func (s *Set) Drop(d *database.Database) {
 	ctx, cancel := context.WithTimeout(context.Background(), FenceWait)
 	defer cancel()
 	// One that never had a log is no copy, and as its owner has it.
-	for wait := backoff.First; !s.Shared.TXLog.Last(d.Name).IsZero(); {
+	for wait := backoff.MinDelay; !s.Shared.TXLog.Last(d.Name).IsZero(); {
 		// It is closed to writers first: what is written to a file that nobody
 		// replicates would be on one node only.
 		err := d.Fence(ctx)

@@ -45,7 +45,7 @@ func (s *Set) NameFiles(ctx context.Context) error {
 				s.Shared.Logger.Warn("tell other nodes how a database's file is called", "database", name, "path", at, "error", err)
 			}
 		}
-		backoff.Rest(ctx, time.Since(looked))
+		backoff.Throttle(ctx, time.Since(looked))
 		select {
 		case <-changed:
 		case <-ctx.Done():

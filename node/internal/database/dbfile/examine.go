@@ -30,7 +30,7 @@ func (d *Database) Examine(ctx context.Context, rest func(context.Context, time.
 		started := time.Now()
 		after, err := d.examinePart(ctx, next, e)
 		if errors.Is(err, ErrUnsettled) && ctx.Err() == nil && time.Since(waited) < SettleWait {
-			backoff.Wait(ctx, backoff.First)
+			backoff.Wait(ctx, backoff.MinDelay)
 			continue
 		}
 		if err != nil {

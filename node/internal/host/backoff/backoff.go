@@ -10,21 +10,21 @@ import (
 // [MaxDelay].
 func Wait(ctx context.Context, wait time.Duration) time.Duration {
 	Sleep(ctx, wait)
-	return min(2*wait, Longest)
+	return min(2*wait, MaxDelay)
 }
 
 // Throttle sleeps after a poll that lasted for took, or until ctx is canceled. It sleeps nine times as long
 // as the poll, so that polling uses a tenth of the time and each poll picks up many changes, but never
 // longer than [MaxThrottle].
-func Rest(ctx context.Context, took time.Duration) {
-	Wait(ctx, min(9*took, MostRest))
+func Throttle(ctx context.Context, took time.Duration) {
+	Wait(ctx, min(9*took, MaxThrottle))
 }
 
 // MaxThrottle is the longest time that Throttle sleeps.
-const MostRest = 100 * time.Millisecond
+const MaxThrottle = 100 * time.Millisecond
 
 // MinDelay is the initial delay between retries and MaxDelay is the maximum.
 const (
-	First   = 50 * time.Millisecond
-	Longest = 2 * time.Second
+	MinDelay = 50 * time.Millisecond
+	MaxDelay = 2 * time.Second
 )

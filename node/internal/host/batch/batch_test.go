@@ -128,8 +128,8 @@ func testGatherInVain(t *testing.T) {
 	}
 	call(200)
 	calls.Wait()
-	if s.vain != longestRest {
-		t.Errorf("after %d runs that waited in vain it was still tried", s.vain)
+	if s.failedGathers != maxFailedGathers {
+		t.Errorf("after %d runs that waited in vain it was still tried", s.failedGathers)
 	}
 }
 
@@ -151,7 +151,7 @@ func testGatherIsBounded(t *testing.T) {
 	start := time.Now()
 	// two callers are present when the first run ends
 	_, _ = s.Do(context.Background(), func() (int, error) { return 0, nil })
-	if took := time.Since(start); took > time.Second+longestGather {
+	if took := time.Since(start); took > time.Second+maxGather {
 		t.Errorf("took %v: it waited for the other one as long as that had taken", took)
 	}
 	first.Wait()

@@ -19,9 +19,9 @@ import (
 
 const (
 	// maxSkew is the largest difference at which two clocks still agree.
-	apart = time.Minute
+	maxSkew = time.Minute
 	// readingTTL is how long a reading of another clock stays valid.
-	heardFor = 10 * time.Minute
+	readingTTL = 10 * time.Minute
 )
 
 // Clock provides timestamps that are robust against jumps of the wall clock. It is safe for concurrent use.
@@ -29,7 +29,7 @@ type Clock struct {
 	read func() (wall time.Time, steady time.Duration)
 
 	mu     sync.Mutex
-	told   reading            // most recently chosen time; guarded by mu
+	last   reading            // most recently chosen time; guarded by mu
 	others map[string]reading // latest readings of other clocks, by name; guarded by mu
 }
 
@@ -55,7 +55,7 @@ func New() *Clock {
 
 func newClock(read func() (time.Time, time.Duration)) *Clock {
 	c := &Clock{read: read, others: map[string]reading{}}
-	c.told.time, c.told.steady = read()
+	c.last.time, c.last.steady = read()
 	return c
 }
 
@@ -72,19 +72,19 @@ func (c *Clock) nowLocked() (now, wall time.Time) {
 	wall, steady := c.read()
 	var others []time.Time
 	for _, r := range c.others {
-		if steady-r.steady < heardFor {
+		if steady-r.steady < readingTTL {
 			others = append(others, r.at(steady))
 		}
 	}
-	c.told = reading{agreed(c.told.at(steady), wall, others), steady}
-	return c.told.time, wall
+	c.last = reading{agreed(c.last.at(steady), wall, others), steady}
+	return c.last.time, wall
 }
 
 // agreed returns the time that the most clocks agree with. In a tie it prefers the extrapolated previous
 // time, then the wall clock.
-func agreed(told, wall time.Time, others []time.Time) time.Time {
-	all := append([]time.Time{told, wall}, others...)
-	if near(told, wall) { // count them as one vote
+func agreed(previous, wall time.Time, others []time.Time) time.Time {
+	all := append([]time.Time{previous, wall}, others...)
+	if near(previous, wall) { // count them as one vote
 		all = all[1:]
 	}
 	best, most := time.Time{}, 0
@@ -103,7 +103,7 @@ func agreed(told, wall time.Time, others []time.Time) time.Time {
 }
 
 // describeOffset describes how far a is ahead of or behind b, for error messages.
-func off(a, b time.Time) string {
+func describeOffset(a, b time.Time) string {
 	d := a.Sub(b).Round(time.Second)
 	if d < 0 {
 		return (-d).String() + " behind"
@@ -111,55 +111,55 @@ func off(a, b time.Time) string {
 	return d.String() + " ahead of"
 }
 
-func near(a, b time.Time) bool { return a.Sub(b).Abs() <= apart }
+func near(a, b time.Time) bool { return a.Sub(b).Abs() <= maxSkew }
 
 // CheckHost returns an error if the host's clock disagrees with Now. A time that a user reads from the
 // host's clock then does not match commit timestamps.
-func (c *Clock) Host() error {
+func (c *Clock) CheckHost() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if now, wall := c.nowLocked(); !near(now, wall) {
-		return fmt.Errorf("this host's clock is %s the time of commits, which is %s", off(wall, now),
+		return fmt.Errorf("this host's clock is %s the time of commits, which is %s", describeOffset(wall, now),
 			now.UTC().Format(time.RFC3339))
 	}
 	return nil
 }
 
 // Observe records the current time of another clock, that of a node or a store.
-func (c *Clock) Heard(name string, shows time.Time) {
+func (c *Clock) Observe(name string, remote time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	_, steady := c.read()
-	c.others[name] = reading{shows, steady}
+	c.others[name] = reading{remote, steady}
 }
 
 // Follow is like Observe for the primary's time. It also adopts that time if it disagrees with this clock,
 // so that timestamps stay continuous if this node becomes primary.
-func (c *Clock) Follow(name string, tells time.Time) {
-	c.Heard(name, tells)
+func (c *Clock) Follow(name string, primaryTime time.Time) {
+	c.Observe(name, primaryTime)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if _, steady := c.read(); !near(c.told.at(steady), tells) {
-		c.told = reading{tells, steady}
+	if _, steady := c.read(); !near(c.last.at(steady), primaryTime) {
+		c.last = reading{primaryTime, steady}
 	}
 }
 
 // CheckSkew returns an error if the host's clock disagrees with another recently observed clock or with
 // Now.
-func (c *Clock) Doubt() error {
+func (c *Clock) CheckSkew() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now, wall := c.nowLocked()
 	_, steady := c.read()
 	var why []string
 	for name, r := range c.others {
-		if steady-r.steady < heardFor && !near(r.at(steady), wall) {
-			why = append(why, off(wall, r.at(steady))+" that of "+name)
+		if steady-r.steady < readingTTL && !near(r.at(steady), wall) {
+			why = append(why, describeOffset(wall, r.at(steady))+" that of "+name)
 		}
 	}
 	if len(why) == 0 && !near(now, wall) {
 		why = append(why,
-			off(wall, now)+" the time that has passed since lsnode was started (if it is right now, restart lsnode)")
+			describeOffset(wall, now)+" the time that has passed since lsnode was started (if it is right now, restart lsnode)")
 	}
 	if len(why) == 0 {
 		return nil

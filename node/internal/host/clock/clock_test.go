@@ -9,14 +9,14 @@ import (
 // host is a simulated host whose clocks the test advances manually.
 type host struct {
 	*Clock
-	right time.Time
-	ahead time.Duration
+	trueTime time.Time
+	ahead    time.Duration
 }
 
 func newHost(ahead time.Duration) *host {
-	h := &host{right: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), ahead: ahead}
-	begun := h.right
-	h.Clock = newClock(func() (time.Time, time.Duration) { return h.right.Add(h.ahead), h.right.Sub(begun) })
+	h := &host{trueTime: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), ahead: ahead}
+	begun := h.trueTime
+	h.Clock = newClock(func() (time.Time, time.Duration) { return h.trueTime.Add(h.ahead), h.trueTime.Sub(begun) })
 	return h
 }
 
@@ -27,12 +27,12 @@ func TestJumps(t *testing.T) {
 	for _, ahead := range []time.Duration{2 * time.Hour, 0, -2 * time.Hour, 40 * 24 * time.Hour, 0, -time.Hour, 5 * time.Second, 0} {
 		h.ahead = ahead
 		for range 30 {
-			h.right = h.right.Add(time.Minute)
-			want, doubt := h.right, ahead.Abs() > apart
+			h.trueTime = h.trueTime.Add(time.Minute)
+			want, doubt := h.trueTime, ahead.Abs() > maxSkew
 			if !doubt {
 				want = want.Add(ahead)
 			}
-			if got, err := h.Now(), h.Doubt(); !got.Equal(want) || (err != nil) != doubt {
+			if got, err := h.Now(), h.CheckSkew(); !got.Equal(want) || (err != nil) != doubt {
 				t.Fatalf("%s ahead: %s, %v; want %s", ahead, got, err, want)
 			}
 		}
@@ -60,15 +60,15 @@ func TestOthers(t *testing.T) {
 			h := newHost(tt.started)
 			h.ahead = tt.then
 			for i, ahead := range tt.others {
-				h.Heard(string(rune('a'+i)), h.right.Add(ahead))
+				h.Observe(string(rune('a'+i)), h.trueTime.Add(ahead))
 			}
 			for range 3 {
-				h.right = h.right.Add(time.Minute)
-				if got := h.Now().Sub(h.right); (got - tt.want).Abs() > apart {
+				h.trueTime = h.trueTime.Add(time.Minute)
+				if got := h.Now().Sub(h.trueTime); (got - tt.want).Abs() > maxSkew {
 					t.Errorf("the time is %s ahead, want %s", got, tt.want)
 				}
 			}
-			if err := h.Doubt(); (err == nil) != (tt.says == "") || err != nil && !strings.Contains(err.Error(), tt.says) {
+			if err := h.CheckSkew(); (err == nil) != (tt.says == "") || err != nil && !strings.Contains(err.Error(), tt.says) {
 				t.Errorf("doubt: %v; want %q", err, tt.says)
 			}
 		})
@@ -79,11 +79,11 @@ func TestOthers(t *testing.T) {
 // has expired.
 func TestFollow(t *testing.T) {
 	h := newHost(2 * time.Hour)
-	h.Follow("n1", h.right)
+	h.Follow("n1", h.trueTime)
 	for range 100 {
-		h.right = h.right.Add(time.Minute)
-		if got := h.Now(); !got.Equal(h.right) {
-			t.Fatalf("%s, want %s", got, h.right)
+		h.trueTime = h.trueTime.Add(time.Minute)
+		if got := h.Now(); !got.Equal(h.trueTime) {
+			t.Fatalf("%s, want %s", got, h.trueTime)
 		}
 	}
 }

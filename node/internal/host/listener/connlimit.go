@@ -15,23 +15,23 @@ import (
 // starts serving. When the limit is exceeded, the connection that has been idle the longest is closed,
 // which is the new one if all others are busy. Hijacked connections no longer count, because their handler
 // has taken them over.
-func Bound(srv *http.Server, most int) {
-	c := &limit{most: most, conns: map[net.Conn]uint64{}}
-	srv.ConnState = c.changed
+func LimitConns(srv *http.Server, maxConns int) {
+	c := &limiter{maxConns: maxConns, conns: map[net.Conn]uint64{}}
+	srv.ConnState = c.onStateChange
 }
 
 // limiter tracks the connections of one server.
-type limit struct {
-	most int
+type limiter struct {
+	maxConns int
 
-	mu     sync.Mutex
-	conns  map[net.Conn]uint64 // value of idleSeq when each became idle, or 0 while it is active; guarded by mu
-	clocks uint64              // incremented whenever a connection becomes idle; guarded by mu
+	mu      sync.Mutex
+	conns   map[net.Conn]uint64 // value of idleSeq when each became idle, or 0 while it is active; guarded by mu
+	idleSeq uint64              // incremented whenever a connection becomes idle; guarded by mu
 }
 
 // onStateChange is the server's ConnState hook. The server calls it in order for each connection, and for a
 // new connection before accepting the next.
-func (c *limit) changed(conn net.Conn, state http.ConnState) {
+func (c *limiter) onStateChange(conn net.Conn, state http.ConnState) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if _, known := c.conns[conn]; !known && state != http.StateNew {
@@ -39,21 +39,21 @@ func (c *limit) changed(conn net.Conn, state http.ConnState) {
 	}
 	switch state {
 	case http.StateNew, http.StateIdle:
-		c.clocks++
-		c.conns[conn] = c.clocks
+		c.idleSeq++
+		c.conns[conn] = c.idleSeq
 	case http.StateActive:
 		c.conns[conn] = 0
 	case http.StateHijacked, http.StateClosed:
 		delete(c.conns, conn)
 	}
-	if len(c.conns) > c.most {
-		c.makeRoomLocked()
+	if len(c.conns) > c.maxConns {
+		c.evictLocked()
 	}
 }
 
 // evictLocked closes the connection that has been idle the longest. There always is one, because the limit
 // is only exceeded when a new connection arrives.
-func (c *limit) makeRoomLocked() {
+func (c *limiter) evictLocked() {
 	var longest net.Conn
 	for conn, since := range c.conns {
 		if since != 0 && (longest == nil || since < c.conns[longest]) {

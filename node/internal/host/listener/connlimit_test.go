@@ -12,13 +12,13 @@ import (
 )
 
 // namedConn is a connection that records its name when it is closed.
-type named struct {
+type namedConn struct {
 	net.Conn
 	name   string
 	closed *string
 }
 
-func (n *named) Close() error {
+func (n *namedConn) Close() error {
 	*n.closed += n.name
 	return nil
 }
@@ -47,10 +47,10 @@ func TestWhoMakesRoom(t *testing.T) {
 		}},
 	} {
 		srv, closed, conns := new(http.Server), "", map[string]net.Conn{}
-		Bound(srv, 2)
+		LimitConns(srv, 2)
 		for _, s := range tt.steps {
 			if conns[s.name] == nil {
-				conns[s.name] = &named{name: s.name, closed: &closed}
+				conns[s.name] = &namedConn{name: s.name, closed: &closed}
 			}
 			closed = ""
 			for _, state := range s.states {
@@ -64,14 +64,14 @@ func TestWhoMakesRoom(t *testing.T) {
 }
 
 // connTracker records the latest state of each open connection of a server.
-type watched struct {
+type connTracker struct {
 	mu     sync.Mutex
 	states map[net.Conn]http.ConnState // guarded by mu
 }
 
 // watch tracks the connection states of srv. Call it after LimitConns.
-func watch(srv *http.Server) *watched {
-	w, bound := &watched{states: map[net.Conn]http.ConnState{}}, srv.ConnState
+func watch(srv *http.Server) *connTracker {
+	w, bound := &connTracker{states: map[net.Conn]http.ConnState{}}, srv.ConnState
 	srv.ConnState = func(conn net.Conn, state http.ConnState) {
 		bound(conn, state)
 		w.mu.Lock()
@@ -85,7 +85,7 @@ func watch(srv *http.Server) *watched {
 }
 
 // wait blocks until done returns true for the numbers of open and active connections.
-func (w *watched) wait(t *testing.T, done func(open, busy int) bool) {
+func (w *connTracker) wait(t *testing.T, done func(open, busy int) bool) {
 	t.Helper()
 	for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(time.Millisecond) {
 		w.mu.Lock()
@@ -121,7 +121,7 @@ func TestBound(t *testing.T) {
 					<-end
 				}
 			}))
-			Bound(s.Config, 3)
+			LimitConns(s.Config, 3)
 			seen := watch(s.Config)
 			begin(s)
 			defer s.Close()

@@ -1,4 +1,4 @@
 package listener
 
 // FileLimitShare returns a large constant, because Windows has no open file limit.
-func OfFiles(uint64) int { return 1 << 20 }
+func FileLimitShare(uint64) int { return 1 << 20 }

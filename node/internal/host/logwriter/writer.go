@@ -12,37 +12,37 @@ import (
 
 const (
 	// maxQueued is the maximum number of bytes waiting to be written.
-	kept = 4 << 20
+	maxQueued = 4 << 20
 	// flushTimeout is how long Close waits for the queue to drain.
-	flushTime = time.Second
+	flushTimeout = time.Second
 	// stallTimeout is how long ReadFrom waits without progress before it considers the destination stalled.
-	patience = time.Second
+	stallTimeout = time.Second
 )
 
 // Writer queues writes and passes them to another writer in the background. It is safe for concurrent use,
 // but must not be used after Close.
 type Writer struct {
-	to     io.Writer
-	missed func(lines int)
-	more   chan struct{} // signaled when text is queued or the writer is closed
-	room   chan struct{} // signaled when the queue shrinks
-	done   chan struct{} // closed when run returns
+	to        io.Writer
+	onDropped func(lines int)
+	more      chan struct{} // signaled when text is queued or the writer is closed
+	room      chan struct{} // signaled when the queue shrinks
+	done      chan struct{} // closed when run returns
 
-	mu     sync.Mutex
-	queue  [][]byte // guarded by mu
-	size   int      // total bytes in queue; guarded by mu
-	lost   int      // dropped lines not yet reported; guarded by mu
-	closed bool     // guarded by mu
+	mu      sync.Mutex
+	queue   [][]byte // guarded by mu
+	size    int      // total bytes in queue; guarded by mu
+	dropped int      // dropped lines not yet reported; guarded by mu
+	closed  bool     // guarded by mu
 }
 
 // New returns a Writer for the destination to, which may block or fail. Once writing works again, onDropped
 // is called with the number of dropped lines. It may be nil, and it may write to the Writer. The caller
 // must call Close.
-func New(to io.Writer, missed func(lines int)) *Writer {
-	if missed == nil {
-		missed = func(int) {}
+func New(to io.Writer, onDropped func(lines int)) *Writer {
+	if onDropped == nil {
+		onDropped = func(int) {}
 	}
-	w := &Writer{to: to, missed: missed, more: make(chan struct{}, 1), room: make(chan struct{}, 1),
+	w := &Writer{to: to, onDropped: onDropped, more: make(chan struct{}, 1), room: make(chan struct{}, 1),
 		done: make(chan struct{})}
 	go w.run() // Close waits up to flushTimeout for it
 	return w
@@ -65,9 +65,9 @@ func (w *Writer) run() {
 		n, err := w.to.Write(text)
 		torn = err != nil && (torn || n > 0)
 		if err != nil {
-			w.lose(text)
-		} else if lost := w.caughtUp(); lost > 0 {
-			w.missed(lost)
+			w.countDropped(text)
+		} else if lost := w.takeDropped(); lost > 0 {
+			w.onDropped(lost)
 		}
 	}
 }
@@ -95,20 +95,20 @@ func (w *Writer) next() ([]byte, bool) {
 
 // takeDropped returns and resets the count of dropped lines if the queue is empty. Otherwise it returns 0,
 // because the report itself might be dropped.
-func (w *Writer) caughtUp() (lost int) {
+func (w *Writer) takeDropped() (lost int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if len(w.queue) == 0 {
-		lost, w.lost = w.lost, 0
+		lost, w.dropped = w.dropped, 0
 	}
 	return lost
 }
 
 // enqueue queues a copy of text if there is room, and reports whether it did.
-func (w *Writer) put(text []byte) bool {
+func (w *Writer) enqueue(text []byte) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.size > 0 && w.size+len(text) > kept {
+	if w.size > 0 && w.size+len(text) > maxQueued {
 		return false
 	}
 	w.queue, w.size = append(w.queue, bytes.Clone(text)), w.size+len(text)
@@ -116,10 +116,10 @@ func (w *Writer) put(text []byte) bool {
 	return true
 }
 
-func (w *Writer) lose(text []byte) {
+func (w *Writer) countDropped(text []byte) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.lost += 1 + bytes.Count(bytes.TrimSpace(text), []byte{'\n'})
+	w.dropped += 1 + bytes.Count(bytes.TrimSpace(text), []byte{'\n'})
 }
 
 func signal(c chan struct{}) {
@@ -131,8 +131,8 @@ func signal(c chan struct{}) {
 
 // Write implements [io.Writer]. It never blocks and never fails.
 func (w *Writer) Write(text []byte) (int, error) {
-	if !w.put(text) {
-		w.lose(text)
+	if !w.enqueue(text) {
+		w.countDropped(text)
 	}
 	return len(text), nil
 }
@@ -141,11 +141,11 @@ func (w *Writer) Write(text []byte) (int, error) {
 // backpressure, but a stalled one causes lines to be dropped.
 func (w *Writer) ReadFrom(r io.Reader) (total int64, err error) {
 	buffer := make([]byte, 32<<10)
-	for hangs := false; ; {
+	for stalled := false; ; {
 		n, err := r.Read(buffer)
 		if total += int64(n); n > 0 {
-			if hangs = !w.offer(buffer[:n], hangs); hangs {
-				w.lose(buffer[:n])
+			if stalled = !w.enqueueWait(buffer[:n], stalled); stalled {
+				w.countDropped(buffer[:n])
 			}
 		}
 		if err == io.EOF {
@@ -159,15 +159,15 @@ func (w *Writer) ReadFrom(r io.Reader) (total int64, err error) {
 
 // enqueueWait is like enqueue, but waits for room until the queue has made no progress for stallTimeout. If
 // stalled is already set, it does not wait.
-func (w *Writer) offer(text []byte, hangs bool) bool {
-	for !w.put(text) {
-		if hangs {
+func (w *Writer) enqueueWait(text []byte, stalled bool) bool {
+	for !w.enqueue(text) {
+		if stalled {
 			return false
 		}
 		select {
 		case <-w.room:
-		case <-time.After(patience):
-			hangs = true
+		case <-time.After(stallTimeout):
+			stalled = true
 		}
 	}
 	return true
@@ -181,7 +181,7 @@ func (w *Writer) Close() error {
 	signal(w.more)
 	select {
 	case <-w.done:
-	case <-time.After(flushTime):
+	case <-time.After(flushTimeout):
 	}
 	return nil
 }

@@ -37,7 +37,7 @@ func (r *reader) Write(b []byte) (int, error) {
 	return r.text.Write(b)
 }
 
-func (r *reader) becomes(gate chan struct{}, fails bool) {
+func (r *reader) set(gate chan struct{}, fails bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.gate, r.fails = gate, fails
@@ -47,13 +47,13 @@ func (r *reader) becomes(gate chan struct{}, fails bool) {
 // happens.
 func TestHangingReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, told := &reader{}, 0
-		w := New(r, func(lines int) { told += lines })
+		r, reported := &reader{}, 0
+		w := New(r, func(lines int) { reported += lines })
 		written := 0
 		for range 2 {
 			gate := make(chan struct{})
-			r.becomes(gate, false)
-			many := 2 * kept / len(line)
+			r.set(gate, false)
+			many := 2 * maxQueued / len(line)
 			for range many {
 				if n, err := io.WriteString(w, line); n != len(line) || err != nil {
 					t.Fatal(n, err)
@@ -61,10 +61,10 @@ func TestHangingReader(t *testing.T) {
 			}
 			written += many
 			close(gate)
-			r.becomes(nil, false)
+			r.set(nil, false)
 			synctest.Wait()
-			if got := strings.Count(r.text.String(), line); told == 0 || got+told != written {
-				t.Errorf("%d lines came, %d were told of as lost, of %d", got, told, written)
+			if got := strings.Count(r.text.String(), line); reported == 0 || got+reported != written {
+				t.Errorf("%d lines came, %d were told of as lost, of %d", got, reported, written)
 			}
 		}
 		if err := w.Close(); err != nil {
@@ -76,19 +76,19 @@ func TestHangingReader(t *testing.T) {
 // Lines are dropped while the disk is full, and later lines arrive intact.
 func TestFailingReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, told := &reader{fails: true}, 0
-		w := New(r, func(lines int) { told += lines })
+		r, reported := &reader{fails: true}, 0
+		w := New(r, func(lines int) { reported += lines })
 		for range 3 {
 			_, _ = io.WriteString(w, line)
 		}
 		synctest.Wait()
-		r.becomes(nil, false)
+		r.set(nil, false)
 		_, _ = io.WriteString(w, "a whole one\n")
 		if err := w.Close(); err != nil {
 			t.Error(err)
 		}
-		if got := r.text.String(); told != 3 || !strings.HasSuffix(got, "\na whole one\n") {
-			t.Errorf("%d lines are told of as lost, of 3; there is %q", told, got)
+		if got := r.text.String(); reported != 3 || !strings.HasSuffix(got, "\na whole one\n") {
+			t.Errorf("%d lines are told of as lost, of 3; there is %q", reported, got)
 		}
 	})
 }
@@ -97,15 +97,15 @@ func TestFailingReader(t *testing.T) {
 // only briefly.
 func TestReadFrom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, told := &reader{gate: make(chan struct{})}, 0
-		w := New(r, func(lines int) { told += lines })
-		text := strings.Repeat(line, 2*kept/len(line))
+		r, reported := &reader{gate: make(chan struct{})}, 0
+		w := New(r, func(lines int) { reported += lines })
+		text := strings.Repeat(line, 2*maxQueued/len(line))
 		began := time.Now()
 		if n, err := w.ReadFrom(strings.NewReader(text)); int(n) != len(text) || err != nil {
 			t.Error(n, err)
 		}
-		if took := time.Since(began); took != patience {
-			t.Errorf("a reader that hangs was waited for for %s, not %s", took, patience)
+		if took := time.Since(began); took != stallTimeout {
+			t.Errorf("a reader that hangs was waited for for %s, not %s", took, stallTimeout)
 		}
 		if err := w.Close(); err != nil {
 			t.Error(err)
@@ -130,7 +130,7 @@ func TestReadFrom(t *testing.T) {
 type slowReader struct{ size int }
 
 func (r *slowReader) Write(b []byte) (int, error) {
-	time.Sleep(patience / 2)
+	time.Sleep(stallTimeout / 2)
 	r.size += len(b)
 	return len(b), nil
 }
@@ -146,7 +146,7 @@ func TestFullPipe(t *testing.T) {
 	w, done := New(p, nil), make(chan struct{})
 	go func() {
 		defer close(done)
-		for range 2 * kept / len(line) {
+		for range 2 * maxQueued / len(line) {
 			_, _ = io.WriteString(w, line)
 		}
 		_ = w.Close()

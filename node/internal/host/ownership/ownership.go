@@ -86,8 +86,8 @@ func (a Advisor) suggest(paths []string, database string) string {
 	var files, commands []string
 	for _, path := range paths {
 		if rel, inside := a.inDataDir(path); inside {
-			inDataDir = inDataDir || a.belowRoots(rel)
-		} else if a.isRoots(path) {
+			inDataDir = inDataDir || a.hasRootOwnedAncestor(rel)
+		} else if a.ownedByRoot(path) {
 			files = append(files, quote(path))
 		}
 	}
@@ -116,16 +116,16 @@ func (a Advisor) inDataDir(path string) (rel string, inside bool) {
 
 // hasRootOwnedAncestor reports whether root owns rel, a path in the data directory, or any of its parents
 // up to and including the data directory.
-func (a Advisor) belowRoots(rel string) bool {
+func (a Advisor) hasRootOwnedAncestor(rel string) bool {
 	for ; rel != "."; rel = filepath.Dir(rel) {
-		if a.isRoots(filepath.Join(a.dataDir, rel)) {
+		if a.ownedByRoot(filepath.Join(a.dataDir, rel)) {
 			return true
 		}
 	}
-	return a.isRoots(a.dataDir)
+	return a.ownedByRoot(a.dataDir)
 }
 
-func (a Advisor) isRoots(path string) bool {
+func (a Advisor) ownedByRoot(path string) bool {
 	var st unix.Stat_t
 	return unix.Stat(path, &st) == nil && int(st.Uid) == a.root
 }

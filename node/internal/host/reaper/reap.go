@@ -18,7 +18,7 @@ const (
 	interval = 250 * time.Millisecond
 	// leaderGraceScans is the number of scans for which a zombie that leads a process group is spared. The
 	// processes that lsnode starts are group leaders, and lsnode waits for them itself.
-	patience = 40
+	leaderGraceScans = 40
 )
 
 // Orphans reaps orphaned zombies until ctx is canceled. It returns immediately unless this process is PID
@@ -30,16 +30,16 @@ func Orphans(ctx context.Context) {
 	ended := make(chan os.Signal, 1)
 	signal.Notify(ended, syscall.SIGCHLD)
 	defer signal.Stop(ended)
-	looks := map[int]int{}
+	seen := map[int]int{}
 	for {
-		if len(looks) == 0 {
+		if len(seen) == 0 {
 			select {
 			case <-ended:
 			case <-ctx.Done():
 				return
 			}
 		}
-		looks = look(os.Getpid(), looks, func(pid int) { _, _ = syscall.Wait4(pid, nil, syscall.WNOHANG, nil) })
+		seen = scan(os.Getpid(), seen, func(pid int) { _, _ = syscall.Wait4(pid, nil, syscall.WNOHANG, nil) })
 		select {
 		case <-time.After(interval):
 		case <-ctx.Done():
@@ -50,7 +50,7 @@ func Orphans(ctx context.Context) {
 
 // scan finds the zombie children of parent and calls reap for those that earlier scans have seen often
 // enough, according to the counts in before. It returns the updated counts for the remaining zombies.
-func look(parent int, before map[int]int, take func(pid int)) map[int]int {
+func scan(parent int, before map[int]int, reap func(pid int)) map[int]int {
 	now := map[int]int{}
 	paths, _ := filepath.Glob("/proc/[0-9]*/stat")
 	for _, path := range paths {
@@ -68,12 +68,12 @@ func look(parent int, before map[int]int, take func(pid int)) map[int]int {
 		if err != nil {
 			continue
 		}
-		least := 1
+		grace := 1
 		if string(f[2]) == name {
-			least = patience
+			grace = leaderGraceScans
 		}
-		if now[pid] = before[pid] + 1; now[pid] > least {
-			take(pid)
+		if now[pid] = before[pid] + 1; now[pid] > grace {
+			reap(pid)
 			delete(now, pid)
 		}
 	}

@@ -17,10 +17,10 @@ func TestLook(t *testing.T) {
 			t.Fatal(err)
 		}
 		pid, taken, rounds := cmd.Process.Pid, 0, 0
-		looks := map[int]int{}
+		seen := map[int]int{}
 		for end := time.Now().Add(time.Minute); taken == 0 && time.Now().Before(end); {
-			looks = look(os.Getpid(), looks, func(p int) { taken = p })
-			if looks[pid] > 0 || taken != 0 {
+			seen = scan(os.Getpid(), seen, func(p int) { taken = p })
+			if seen[pid] > 0 || taken != 0 {
 				rounds++
 			} else {
 				time.Sleep(time.Millisecond) // the child has not exited yet
@@ -28,7 +28,7 @@ func TestLook(t *testing.T) {
 		}
 		want := 2
 		if leads {
-			want = patience + 1
+			want = leaderGraceScans + 1
 		}
 		if taken != pid || rounds != want {
 			t.Errorf("leads a group %v: process %d, want %d, taken at look %d, want %d", leads, taken, pid, rounds, want)

@@ -22,7 +22,7 @@ func Edit(text string, settings []Setting) (string, error) {
 		return text, nil
 	}
 	before, root := text, &yaml.Node{Kind: yaml.MappingNode}
-	if Says(text) {
+	if HasSettings(text) {
 		var doc yaml.Node
 		if err := yaml.Load([]byte(text), &doc); err != nil {
 			return "", fmt.Errorf("parse the configuration: %w", err)
@@ -35,7 +35,7 @@ func Edit(text string, settings []Setting) (string, error) {
 		}
 	}
 	for _, s := range settings {
-		s.put(root)
+		s.applyTo(root)
 	}
 	out, err := yaml.Dump(root)
 	if err != nil {
@@ -45,7 +45,7 @@ func Edit(text string, settings []Setting) (string, error) {
 }
 
 // HasSettings reports whether a configuration file contains more than comments and blank lines.
-func Says(text string) bool {
+func HasSettings(text string) bool {
 	for line := range strings.Lines(text) {
 		if line = strings.TrimSpace(line); line != "" && line != "---" && line[0] != '#' {
 			return true
@@ -55,7 +55,7 @@ func Says(text string) bool {
 }
 
 // applyTo replaces or appends the setting in a YAML mapping.
-func (s Setting) put(mapping *yaml.Node) {
+func (s Setting) applyTo(mapping *yaml.Node) {
 	for i := 0; i+1 < len(mapping.Content); i += 2 {
 		if mapping.Content[i].Value == s.Key {
 			mapping.Content[i+1] = s.node()

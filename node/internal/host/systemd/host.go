@@ -27,12 +27,12 @@ type User struct {
 
 // FindUser looks up a user with id(1), which also finds users that are not in /etc/passwd.
 func FindUser(name string) (u User, err error) {
-	ask := func(what string) (answer string) {
+	runID := func(flag string) (output string) {
 		if err != nil {
 			return ""
 		}
 		var out []byte
-		if out, err = exec.Command("id", what, "--", name).Output(); err != nil {
+		if out, err = exec.Command("id", flag, "--", name).Output(); err != nil {
 			err = fmt.Errorf("find user %s: this host has none: make the application's user first, or name another with --user",
 				name)
 		}
@@ -45,7 +45,7 @@ func FindUser(name string) (u User, err error) {
 		}
 		return uint32(n)
 	}
-	uid, gid, groups, group := ask("-u"), ask("-g"), ask("-G"), ask("-gn")
+	uid, gid, groups, group := runID("-u"), runID("-g"), runID("-G"), runID("-gn")
 	if err != nil {
 		return u, err
 	}
@@ -58,8 +58,8 @@ func FindUser(name string) (u User, err error) {
 
 // CanAccess reports whether test(1) succeeds for path when run as the user. The flag selects the check,
 // such as "-w".
-func (u User) May(what, path string) bool {
-	cmd := exec.Command("test", what, path)
+func (u User) CanAccess(flag, path string) bool {
+	cmd := exec.Command("test", flag, path)
 	cmd.Dir = "/"
 	if u.uid != uint32(os.Getuid()) {
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: u.uid, Gid: u.gid, Groups: u.groups}}
@@ -69,7 +69,7 @@ func (u User) May(what, path string) bool {
 
 // EnsureDir creates dir, owned by the user, if it does not exist. If it exists, it must be a directory that
 // the user can write to.
-func (u User) Folder(dir string) error {
+func (u User) EnsureDir(dir string) error {
 	st, err := os.Stat(dir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -81,23 +81,23 @@ func (u User) Folder(dir string) error {
 		return fmt.Errorf("look for folder %s: %w", dir, err)
 	case !st.IsDir():
 		return fmt.Errorf("%s is no folder: name another path", dir)
-	case !u.May("-w", dir):
-		return u.kept(dir)
+	case !u.CanAccess("-w", dir):
+		return u.notWritableError(dir)
 	}
 	return nil
 }
 
 // CheckWritable returns an error if the file exists and the user cannot write to it.
-func (u User) File(path string) error {
-	if _, err := os.Stat(path); err != nil || u.May("-w", path) {
+func (u User) CheckWritable(path string) error {
+	if _, err := os.Stat(path); err != nil || u.CanAccess("-w", path) {
 		return nil // a missing file only needs a writable directory
 	}
-	return u.kept(path)
+	return u.notWritableError(path)
 }
 
 // notWritableError returns an error that names the owner of path and suggests how to give the user write
 // access.
-func (u User) kept(path string) error {
+func (u User) notWritableError(path string) error {
 	owner := "its owner"
 	if out, err := exec.Command("stat", "-c", "%U", "--", path).Output(); err == nil {
 		owner = strings.TrimSpace(string(out))
@@ -114,7 +114,7 @@ type File struct {
 	Owner User // the zero value means root
 	// NoRestart means that changing the file does not require stopping the node, because it is only read on the
 	// first start.
-	Later bool
+	NoRestart bool
 }
 
 // differs reports whether the file on disk is missing or differs in content or owner.
@@ -156,7 +156,7 @@ func Apply(files []File) (changed []string, err error) {
 		if !f.differs() {
 			continue
 		}
-		if write = append(write, f); !f.Later {
+		if write = append(write, f); !f.NoRestart {
 			changed = append(changed, f.Path)
 		}
 	}

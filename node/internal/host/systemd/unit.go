@@ -27,7 +27,7 @@ func UserOf(dropIn string) string {
 }
 
 // writableDirs lists the directories that the unit allows lsnode to write to by default.
-var open = []string{"/srv/", "/mnt/", "/var/lib/lsnode/"}
+var writableDirs = []string{"/srv/", "/mnt/", "/var/lib/lsnode/"}
 
 // Sandbox returns a drop-in that relaxes the unit's sandbox as far as needs requires.
 func Sandbox(needs Needs) string {
@@ -36,10 +36,10 @@ func Sandbox(needs Needs) string {
 		home = "read-only" // many applications are installed in a home directory
 	}
 	for _, dir := range needs.Writes {
-		if below(dir, "/home/", "/root/") {
+		if isUnder(dir, "/home/", "/root/") {
 			home = "no"
 		}
-		if !below(dir, open...) {
+		if !isUnder(dir, writableDirs...) {
 			writes += ` "-` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, "%", "%%").Replace(dir) + `"`
 		}
 	}
@@ -53,7 +53,7 @@ func Sandbox(needs Needs) string {
 	return text
 }
 
-func below(dir string, parents ...string) bool {
+func isUnder(dir string, parents ...string) bool {
 	for _, parent := range parents {
 		if strings.HasPrefix(dir+"/", parent) {
 			return true
@@ -64,11 +64,11 @@ func below(dir string, parents ...string) bool {
 
 // Environment merges two lists of NAME=VALUE lines. A line in overrides replaces the line with the same
 // name, or is appended.
-func Environment(lines, others []string) []string {
+func Environment(lines, overrides []string) []string {
 	name := func(line string) string { before, _, _ := strings.Cut(line, "="); return strings.TrimSpace(before) }
 	at := map[string]int{}
 	var all []string
-	for _, line := range append(append([]string{}, lines...), others...) {
+	for _, line := range append(append([]string{}, lines...), overrides...) {
 		line = strings.TrimSpace(line)
 		if line == "" {
 			continue

@@ -303,7 +303,7 @@ func (b *Barrier) neededLocked(id string, lacks, recent bool) bool {
 // askOne asks a node, again and again while somebody waits for what it lacks, or has
 // wanted something since the last time. The more that was, the longer it is to go on.
 func (b *Barrier) askOne(ctx context.Context, id string) {
-	wait, recent := backoff.First, uint64(1)
+	wait, recent := backoff.MinDelay, uint64(1)
 	for {
 		b.mu.Lock()
 		if !b.neededLocked(id, len(b.lackingLocked(id)) > 0, recent > 0) || ctx.Err() != nil {
@@ -332,10 +332,10 @@ func (b *Barrier) askOne(ctx context.Context, id string) {
 		}
 		switch {
 		case err == nil:
-			wait = backoff.First
+			wait = backoff.MinDelay
 			b.Has(id, lacking)
 		case grown.Load(): // not all: some databases don't wait for others
-			wait = backoff.First
+			wait = backoff.MinDelay
 		case call.Err() == nil:
 			if wait = backoff.Wait(ctx, wait); archivevoter.Is(id) {
 				wait = min(wait, archiveAgain)

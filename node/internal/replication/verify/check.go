@@ -37,7 +37,7 @@ func (v *Verifier) Check(ctx context.Context, d *database.Database,
 		Type: events.Repair, Change: events.ChangeDamaged, Database: d.Name, Pages: found.Count(),
 		Reason: found.Damaged[first],
 	})
-	left, wait := found, backoff.First
+	left, wait := found, backoff.MinDelay
 	for range repairTries {
 		err = v.repair(ctx, d, left)
 		now, lerr := d.Recheck(ctx, left)

@@ -180,7 +180,7 @@ func (v *Verifier) verifyHere(ctx context.Context, request verifyRequest) verify
 	answer, err := v.verified(ctx, request)
 	switch {
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, dbfile.ErrUnsettled):
-		backoff.Wait(ctx, backoff.First)
+		backoff.Wait(ctx, backoff.MinDelay)
 		return verifyAnswer{}
 	case err != nil:
 		return verifyAnswer{Done: true, Error: err.Error()}

@@ -87,11 +87,11 @@ func TestFolder(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 2 {
-		if err := nobody.Folder(dir + "/a/b"); err != nil || !nobody.May("-w", dir+"/a/b") || nobody.May("-w", dir+"/a") {
+		if err := nobody.EnsureDir(dir + "/a/b"); err != nil || !nobody.CanAccess("-w", dir+"/a/b") || nobody.CanAccess("-w", dir+"/a") {
 			t.Errorf("its own folder: %v", err)
 		}
 	}
-	if err := nobody.Folder(dir); err == nil || !strings.Contains(err.Error(), "belongs to root") {
+	if err := nobody.EnsureDir(dir); err == nil || !strings.Contains(err.Error(), "belongs to root") {
 		t.Errorf("root's folder: %v", err)
 	}
 	if _, err := FindUser("nobody-is-called-so"); err == nil {

@@ -23,14 +23,14 @@ import (
 )
 
 const (
-	loadLook = 100 * time.Millisecond
-	calmLook = 400 * time.Millisecond // used while GOMAXPROCS is 1, because each sample wakes an idle process
-	manyFrom = 0.5                    // CPU usage, in cores, at which to restore all processors
-	fewBelow = 0.4                    // CPU usage, in cores, below which one processor is enough
-	fewAfter = 10                     // consecutive quiet samples needed before lowering
-	longWait = 0.01                   // scheduling latency, in seconds, that counts as late
+	sampleInterval     = 100 * time.Millisecond
+	idleSampleInterval = 400 * time.Millisecond // used while GOMAXPROCS is 1, because each sample wakes an idle process
+	raiseThreshold     = 0.5                    // CPU usage, in cores, at which to restore all processors
+	lowerThreshold     = 0.4                    // CPU usage, in cores, below which one processor is enough
+	lowerAfterSamples  = 10                     // consecutive quiet samples needed before lowering
+	longWait           = 0.01                   // scheduling latency, in seconds, that counts as late
 	// maxLate is the number of late goroutines tolerated per sample. The runtime records only one in eight.
-	fewLate = 3
+	maxLate = 3
 )
 
 // process holds the package's state. It is global because GOMAXPROCS is.
@@ -42,7 +42,7 @@ var process struct {
 
 // Boost immediately restores all processors, for about a second at least. Call it before a burst of work.
 // It has no effect unless [Adapt] is running.
-func Rush() {
+func Boost() {
 	process.Lock()
 	defer process.Unlock()
 	process.load = load{}
@@ -72,12 +72,12 @@ func Adapt(ctx context.Context) {
 
 // adapt implements Adapt, with injectable sources for the CPU time and the count of late goroutines.
 func adapt(ctx context.Context, cpuTime func() time.Duration, late func() uint64) {
-	defer Rush()
+	defer Boost()
 	last, used, waited := time.Now(), cpuTime(), late()
 	for low := false; ; {
-		wait := loadLook
+		wait := sampleInterval
 		if low {
-			wait = calmLook
+			wait = idleSampleInterval
 		}
 		select {
 		case <-ctx.Done():
@@ -86,7 +86,7 @@ func adapt(ctx context.Context, cpuTime func() time.Duration, late func() uint64
 		}
 		now, usedNow, waitedNow := time.Now(), cpuTime(), late()
 		process.Lock()
-		process.load.look(float64(usedNow-used)/float64(now.Sub(last)), waitedNow-waited)
+		process.load.addSample(float64(usedNow-used)/float64(now.Sub(last)), waitedNow-waited)
 		low = process.load.low
 		setLocked(low)
 		process.Unlock()
@@ -96,17 +96,17 @@ func adapt(ctx context.Context, cpuTime func() time.Duration, late func() uint64
 
 // load decides from successive samples whether one processor is enough.
 type load struct {
-	low  bool
-	calm int // consecutive quiet samples
+	low          bool
+	quietSamples int // consecutive quiet samples
 }
 
 // addSample updates the decision with the CPU usage, in cores, and the number of late goroutines since the
 // previous sample.
-func (l *load) look(used float64, late uint64) {
-	if l.calm++; used >= fewBelow || late > fewLate {
-		l.calm = 0
+func (l *load) addSample(used float64, late uint64) {
+	if l.quietSamples++; used >= lowerThreshold || late > maxLate {
+		l.quietSamples = 0
 	}
-	l.low = l.calm >= fewAfter || l.low && used < manyFrom && late <= fewLate
+	l.low = l.quietSamples >= lowerAfterSamples || l.low && used < raiseThreshold && late <= maxLate
 }
 
 // late returns how many of the runtime's scheduling latency samples have reached longWait since the process

@@ -14,24 +14,24 @@ import (
 
 // timeout is shorter than the time that servers wait for a request, after which they close idle connections
 // anyway.
-const patience = 8 * time.Second
+const timeout = 8 * time.Second
 
 // CheckLimit opens 3*maxConns idle connections to the plain HTTP server at address. It fails the test
 // unless the server keeps only the newest maxConns and responds to GET path with 200 on each. No other
 // client may be connected.
-func Bounded(t *testing.T, address, path string, most int) {
+func CheckLimit(t *testing.T, address, path string, maxConns int) {
 	t.Helper()
-	conns := make([]net.Conn, 3*most)
+	conns := make([]net.Conn, 3*maxConns)
 	for i := range conns {
 		conn, err := net.Dial("tcp", address)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer conn.Close()
-		_ = conn.SetDeadline(time.Now().Add(patience))
+		_ = conn.SetDeadline(time.Now().Add(timeout))
 		conns[i] = conn
 	}
-	older := len(conns) - most
+	older := len(conns) - maxConns
 	for i, conn := range conns[:older] {
 		if n, err := io.Copy(io.Discard, conn); n > 0 || errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("connection %d of %d is still there: %d bytes, %v", i+1, len(conns), n, err)

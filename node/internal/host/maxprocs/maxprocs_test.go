@@ -17,12 +17,12 @@ func TestLoad(t *testing.T) {
 		looks int
 		low   bool
 	}{
-		{0.1, 0, fewAfter - 1, false}, {0.45, 0, 1, false}, {0.1, 0, fewAfter - 1, false}, {0.1, 0, 1, true},
-		{0.45, 0, 50, true}, {0.6, 0, 1, false}, {0.45, 0, 50, false}, {0, 0, fewAfter, true}, {1.8, 0, 1, false},
-		{0.1, fewLate, fewAfter, true}, {0.1, fewLate + 1, 1, false}, {0.1, fewLate + 1, 50, false}, {0.1, 0, fewAfter, true},
+		{0.1, 0, lowerAfterSamples - 1, false}, {0.45, 0, 1, false}, {0.1, 0, lowerAfterSamples - 1, false}, {0.1, 0, 1, true},
+		{0.45, 0, 50, true}, {0.6, 0, 1, false}, {0.45, 0, 50, false}, {0, 0, lowerAfterSamples, true}, {1.8, 0, 1, false},
+		{0.1, maxLate, lowerAfterSamples, true}, {0.1, maxLate + 1, 1, false}, {0.1, maxLate + 1, 50, false}, {0.1, 0, lowerAfterSamples, true},
 	} {
 		for range step.looks {
-			l.look(step.used, step.late)
+			l.addSample(step.used, step.late)
 		}
 		if l.low != step.low {
 			t.Fatalf("after %d looks that found %v used and %d late: low is %v, want %v", step.looks, step.used, step.late, l.low, step.low)
@@ -62,7 +62,7 @@ func TestAdapt(t *testing.T) {
 	until(all)
 	busy.Store(false)
 	until(1)
-	Rush()
+	Boost()
 	if now := runtime.GOMAXPROCS(0); now != all {
 		t.Errorf("GOMAXPROCS is %d in a rush, want %d", now, all)
 	}
@@ -88,14 +88,14 @@ func TestLate(t *testing.T) {
 	runtime.GOMAXPROCS(1)
 	before := late()
 	var wg sync.WaitGroup
-	for range 30 * fewLate {
+	for range 30 * maxLate {
 		wg.Go(func() {
 			for begun := time.Now(); time.Since(begun) < time.Duration(longWait*float64(time.Second)); {
 			}
 		})
 	}
 	wg.Wait()
-	if n := late() - before; n <= fewLate {
-		t.Errorf("%d of %d goroutines had to wait", n, 30*fewLate)
+	if n := late() - before; n <= maxLate {
+		t.Errorf("%d of %d goroutines had to wait", n, 30*maxLate)
 	}
 }
