@@ -34,7 +34,7 @@ func (r *Rewritten) Unwrap() error { return ErrRewritten }
 const maxMismatches = 4096
 
 // Below samples the main database file and returns the pages that do not match table, the checksum table as
-// of the commit that ends at frame. It compares page 1 and about pages others, evenly spaced. It skips
+// of the commit that ends at frame. It compares page 1 and about sampleSize evenly spaced pages. It skips
 // pages that have frames not yet checkpointed, because readers take those from the WAL.
 func Below(ctx context.Context, db *sqlitedb.DB, frame uint32, table *pagesum.Table,
 	pages uint32) (mismatched []uint32, err error) {
@@ -69,7 +69,7 @@ type comparison struct {
 	frame uint32
 }
 
-// sample compares page 1 and about pages others, evenly spaced. buf must be one page long.
+// sample compares page 1 and about sampleSize evenly spaced pages. buf must be one page long.
 func (s comparison) sample(ctx context.Context, h sqlitefile.IndexHeader, pages uint32, buf []byte) ([]uint32, error) {
 	return s.compare(ctx, h, 1, max(s.table.PageCount()/max(pages, 1), 1), buf)
 }
@@ -218,8 +218,8 @@ func (c *Capture) commitOnBadPageLocked(ctx context.Context) (bool, error) {
 	return false, nil
 }
 
-// truncatedAway reports whether a commit in the frames (after, last] shrank the database to fewer than no
-// pages, so that a checkpoint may have removed page no from the file.
+// truncatedAway reports whether a commit in the frame range (after, last] shrank the database so far that
+// the given page lay beyond its end. A checkpoint may then have removed that page from the file.
 func truncatedAway(db *sqlitedb.DB, no, after, last uint32) (bool, error) {
 	for frame := after + 1; frame <= last; frame++ {
 		f, err := frameHeader(db, frame)
