@@ -37,7 +37,7 @@ const maxMismatches = 4096
 // of the commit that ends at frame. It compares page 1 and about sampleSize evenly spaced pages. It skips
 // pages that have frames not yet checkpointed, because readers take those from the WAL.
 func Below(ctx context.Context, db *sqlitedb.DB, frame uint32, table *pagesum.Table,
-	pages uint32) (mismatched []uint32, err error) {
+	sampleSize uint32) (mismatched []uint32, err error) {
 	conn, err := db.Conn(ctx)
 	if err != nil {
 		return nil, err
@@ -54,7 +54,7 @@ func Below(ctx context.Context, db *sqlitedb.DB, frame uint32, table *pagesum.Ta
 	if err != nil {
 		return nil, err
 	}
-	mismatched, err = comparison{db, table, frame}.sample(ctx, h, pages, make([]byte, db.PageSize()))
+	mismatched, err = comparison{db, table, frame}.sample(ctx, h, sampleSize, make([]byte, db.PageSize()))
 	if err != nil {
 		return nil, fmt.Errorf("see whether %s was written over: %w", db.Path(), err)
 	}
@@ -70,8 +70,8 @@ type comparison struct {
 }
 
 // sample compares page 1 and about sampleSize evenly spaced pages. buf must be one page long.
-func (s comparison) sample(ctx context.Context, h sqlitefile.IndexHeader, pages uint32, buf []byte) ([]uint32, error) {
-	return s.compare(ctx, h, 1, max(s.table.PageCount()/max(pages, 1), 1), buf)
+func (s comparison) sample(ctx context.Context, h sqlitefile.IndexHeader, sampleSize uint32, buf []byte) ([]uint32, error) {
+	return s.compare(ctx, h, 1, max(s.table.PageCount()/max(sampleSize, 1), 1), buf)
 }
 
 // compare checks the pages first, first+step, and so on, and returns those that differ.
