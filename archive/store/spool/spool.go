@@ -154,7 +154,7 @@ func (k *cachingReader) Read(p []byte) (int, error) {
 			cerr = os.Rename(k.tmp.Name(), k.path)
 		}
 		if cerr != nil {
-			os.Remove(k.tmp.Name()) //nolint:errcheck // it is of no use, and goes with the spool
+			os.Remove(k.tmp.Name()) //nolint:errcheck // a leftover is removed with the spool
 		}
 		k.tmp = nil
 	}
@@ -169,8 +169,8 @@ func (k *cachingReader) Close() error {
 
 func (k *cachingReader) drop() {
 	if k.tmp != nil {
-		k.tmp.Close()           //nolint:errcheck // what is in it is not wanted
-		os.Remove(k.tmp.Name()) //nolint:errcheck // it goes with the spool
+		k.tmp.Close()           //nolint:errcheck // the content is being discarded
+		os.Remove(k.tmp.Name()) //nolint:errcheck // a leftover is removed with the spool
 		k.tmp = nil
 	}
 }
