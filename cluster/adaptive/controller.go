@@ -19,30 +19,30 @@ const (
 // Config holds the dependencies of a [Controller].
 type Config struct {
 	Timing member.Timing // as configured
-	Quiet  time.Duration // how long no renewal must be slow before the level falls
+	Quiet  time.Duration // how long renewals must stay fast before the level drops
 	Voter  *promise.Voter
 	Logger *slog.Logger
 }
 
-// Controller is one node's part in adaptive timing. It is safe for concurrent use.
+// Controller runs adaptive timing on one node. It is safe for concurrent use.
 type Controller struct {
 	member  *member.Member
 	config  Config
 	started time.Duration
-	stalls  chan stall // the stall that has not been reported yet
+	stalls  chan stall // holds at most one unreported stall
 
 	mu       sync.Mutex         // held while the leader decides on a change
 	settings map[string]setting // the last response of each member, by ID; guarded by mu
 	obstacle string             // why the level could not change, as last logged; guarded by mu
 }
 
-// New returns the controller of a member whose process starts now.
+// New returns a member's controller. The uptime that it reports counts from this call.
 func New(m *member.Member, config Config) *Controller {
 	return &Controller{member: m, config: config, started: clock.Now(), stalls: make(chan stall, 1),
 		settings: map[string]setting{}}
 }
 
-// Answer registers the controller's RPC methods.
+// RegisterHandlers registers the controller's RPC methods.
 func (c *Controller) Answer() {
 	c.member.Server.Handle(methodSetting, member.Method(func(context.Context, string, member.Empty) (setting, error) {
 		return c.ownSetting(), nil

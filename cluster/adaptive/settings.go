@@ -83,14 +83,14 @@ func decide(s *state.State, settings map[string]setting, wanted *state.TimingCha
 	}
 	level := lease.LevelOf(settings[explicit.ID].Lease)
 	switch {
-	case unknown != nil && !recorded: // it may be an older binary; after a change it cannot be
+	case unknown != nil && !recorded: // the unknown member may run an older binary, unless a change is already recorded
 		return nil, unknown
 	case explicit.ID != "" && (!recorded && !anyAuto || newest.Fixed && newest.Level == level):
 		return nil, nil
 	case explicit.ID != "":
 		return &state.TimingChange{Level: level, Fixed: true, Cause: state.TimingSetting,
 			Reason: fmt.Sprintf("%s runs with --timing %s", explicit.Name, level)}, nil
-	case newest.Fixed && unknown != nil: // it may be the one with the explicit setting
+	case newest.Fixed && unknown != nil: // the unknown member may be the one with the explicit setting
 		return nil, unknown
 	case newest.Fixed:
 		return &state.TimingChange{Level: newest.Level, Cause: state.TimingSetting,

@@ -16,9 +16,9 @@ import (
 
 // stall is a deposed primary's report. It exists only in that node's memory, so a crash leaves no evidence.
 type stall struct {
-	Name  string        `json:"name"`  // of the node
-	Level lease.Level   `json:"level"` // at the time
-	Delay time.Duration `json:"delay"` // of the renewal, when the term ended
+	Name  string        `json:"name"`  // the node's name
+	Level lease.Level   `json:"level"` // the level during the stall
+	Delay time.Duration `json:"delay"` // how late the renewal was when the term ended
 	Age   time.Duration `json:"age"`   // time since the stall began, when the report was sent
 	began time.Duration
 }
@@ -83,8 +83,8 @@ func (c *Controller) raiseAfter(ctx context.Context, s stall) (member.Empty, err
 			s.Delay.Round(10*time.Millisecond))})
 }
 
-// quorumSurvived reports whether a quorum of the voters has been running for at least age. If not, the primary was
-// deposed because the other nodes were down, which no longer lease prevents.
+// quorumSurvived reports whether a quorum of the voters has been running for at least age. If not, the
+// primary was deposed because the other nodes were down, and a longer lease would not have helped.
 func quorumSurvived(voters []string, settings map[string]setting, age time.Duration) bool {
 	running := 0
 	for _, id := range voters {

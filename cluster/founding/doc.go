@@ -1,5 +1,4 @@
-// Package founding has nodes that are started alike agree on the one of them that begins a
-// cluster: the one that has the durable votes of a majority, of which each gives one.
-// Package cluster calls it before a node belongs to anything. It begins no cluster itself,
-// and has no part in elections.
+// Package founding lets identically configured nodes agree on which of them bootstraps the cluster. Each
+// node casts one durable vote, and the node with a majority wins. Package cluster uses it before a node
+// belongs to a cluster. It does not perform the bootstrap, and has no part in Raft elections.
 package founding

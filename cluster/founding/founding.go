@@ -21,53 +21,52 @@ import (
 )
 
 const (
-	MethodMeet = "cluster.meet" // anyone to anyone, before they are members
-	methodVote = "cluster.vote" // who would found a cluster to the others
+	MethodMeet = "cluster.meet" // any node to any node: report node and cluster ID
+	methodVote = "cluster.vote" // would-be founder to the others: request a vote
 )
 
-// voteFile is DATA-DIR/founding.json: the one node that this one has agreed to
-// let found a cluster. It is never changed, and removed once this node is a member.
+// voteFile, in the data directory, records which node this node voted for to bootstrap the cluster. The
+// vote never changes. The file is removed once this node is a member.
 const (
 	voteFile    = "founding.json"
 	voteVersion = 1
 )
 
-// answerWait is how much longer than a lease a node may take to answer.
+// callTimeoutExtra is added to the lease duration to get the timeout of a request.
 const answerWait = time.Second
 
-// vote is a vote.
+// vote is the content of voteFile.
 type vote struct {
 	Version int    `json:"version"`
-	Founder string `json:"founder"` // ID
+	Founder string `json:"founder"` // node ID
 }
 
-// MeetAnswer is what a node tells of itself before it is known to be a member.
+// MeetAnswer is the response to [MethodMeet]. It describes a node that may not be a member yet.
 type MeetAnswer struct {
 	ID      string `json:"id"`
-	Cluster string `json:"cluster"` // its ID; empty: none yet
-	Expect  int    `json:"expect"`  // how many nodes it expects to found a cluster with
+	Cluster string `json:"cluster"` // cluster ID; empty if it has none yet
+	Expect  int    `json:"expect"`  // the number of nodes that it expects for the bootstrap
 }
 
-// voteRequest asks a node to let another one found the cluster.
+// voteRequest asks a node to vote for Founder to bootstrap the cluster.
 type voteRequest struct {
 	Founder string `json:"founder"`
 	Expect  int    `json:"expect"`
 }
 
-// founder is this node's part in founding a cluster of a given number of nodes
-// that are all alike. Each has one vote, durable, and whoever has the votes of a
-// majority begins the cluster: so no two do. That nobody is left without one, they
-// all vote for the lowest ID, once all of them have been seen.
+// founder is this node's state in the choice of the bootstrapping node. Each node has one durable vote and
+// the winner needs a majority, so there is at most one winner. To avoid a split vote, only the node with
+// the lowest ID requests votes, and only after it has seen all expected nodes.
 type founder struct {
 	member *member.Member
 	config Config
 	expect int
 
 	mu   sync.Mutex
-	vote string // ID; empty: not given yet; guarded by mu
+	vote string // ID of the node voted for, or empty; guarded by mu
 }
 
-// Config says what a node founds a cluster with.
+// Config configures a [Founding].
 type Config struct {
 	DataDir  string
 	Resolver discover.Resolver
@@ -75,20 +74,21 @@ type Config struct {
 	Logger   *slog.Logger
 }
 
-// Founding is what a node answers those who would found a cluster, and its own part in
-// that. It is safe for concurrent use.
+// Founding takes part in choosing the bootstrapping node, and serves the other nodes' requests. It is safe
+// for concurrent use.
 type Founding struct {
 	member  *member.Member
 	config  Config
-	founder atomic.Pointer[founder] // while, and after, a cluster is founded together
+	founder atomic.Pointer[founder] // nil until Begin
 }
 
-// New returns that of a member, which founds nothing until Begin is called.
+// New returns a member's Founding. It does not vote until Begin is called.
 func New(m *member.Member, config Config) *Founding {
 	return &Founding{member: m, config: config}
 }
 
-// Begin has this node be one of expect that found a cluster: it can give its vote then.
+// Begin makes this node one of expect nodes that bootstrap a cluster together, and loads its earlier vote,
+// if any. From then on the node can vote.
 func (g *Founding) Begin(expect int) error {
 	f := &founder{member: g.member, config: g.config, expect: expect}
 	var err error
@@ -99,8 +99,8 @@ func (g *Founding) Begin(expect int) error {
 	return nil
 }
 
-// Run finds out whether this node is the one that begins the cluster, or is to join it.
-// It tries until ctx ends. Begin comes first.
+// Run reports whether this node should bootstrap the cluster (true) or join an existing one (false). It
+// retries until that is decided or ctx is done. Begin must be called first.
 func (g *Founding) Run(ctx context.Context, peers []string) (begin bool, err error) {
 	f := g.founder.Load()
 	var p retry.Pause
@@ -119,13 +119,14 @@ func (g *Founding) Run(ctx context.Context, peers []string) (begin bool, err err
 	}
 }
 
-// round looks once who is there. joined says that there is a cluster.
+// round polls each peer once, and requests votes if this node may campaign. joined reports that a peer
+// already belongs to a cluster.
 func (f *founder) round(ctx context.Context, peers []string) (begin, joined bool, err error) {
 	addresses, err := discover.Expand(ctx, f.config.Resolver, peers)
 	if err != nil {
 		return false, false, err
 	}
-	met := map[string]string{f.member.Self(): ""} // nodes without a cluster: ID to address
+	met := map[string]string{f.member.Self(): ""} // addresses of the nodes without a cluster, by ID
 	var errs []error
 	for _, address := range addresses {
 		answer, err := f.meet(ctx, address)
@@ -161,8 +162,8 @@ func (f *founder) meet(ctx context.Context, address string) (answer MeetAnswer, 
 	return answer, err
 }
 
-// stands tells whether this node may ask for votes: all are there and it has the
-// lowest ID, or it has begun to before.
+// mayCampaign reports whether this node may request votes: it has already voted for itself, or it has not
+// voted, has seen all expected nodes and has the lowest ID.
 func (f *founder) stands(met map[string]string) bool {
 	f.mu.Lock()
 	vote := f.vote
@@ -173,7 +174,7 @@ func (f *founder) stands(met map[string]string) bool {
 	return len(met) >= f.expect && slices.Min(slices.Collect(maps.Keys(met))) == f.member.Self()
 }
 
-// elect asks for votes, its own first.
+// elect votes for this node and then requests the votes of the others.
 func (f *founder) elect(ctx context.Context, met map[string]string) (begin, joined bool, err error) {
 	if err := f.grant(f.member.Self(), f.expect); err != nil {
 		return false, false, err
@@ -200,7 +201,8 @@ func (f *founder) elect(ctx context.Context, met map[string]string) (begin, join
 	return true, false, nil
 }
 
-// grant gives this node's vote, durable on return, if it was not given to another.
+// grant durably casts this node's vote for id. It fails if the node has voted for another node or expects a
+// different number of nodes.
 func (f *founder) grant(id string, expect int) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -228,20 +230,19 @@ func readVote(dataDir string) (string, error) {
 	return v.Founder, err
 }
 
-// answerMeet tells whether this node is in a cluster.
+// handleMeet returns this node's ID, its cluster and the number of nodes that it expects.
 func (g *Founding) answerMeet() MeetAnswer {
 	answer := MeetAnswer{ID: g.member.Self()}
 	if f := g.founder.Load(); f != nil {
 		answer.Expect = f.expect
 	}
-	if g.member.InGossip() { // made once it belongs to one
+	if g.member.InGossip() { // gossip starts once the node belongs to a cluster
 		answer.Cluster = g.member.ID()
 	}
 	return answer
 }
 
-// answerVote gives this node's vote, unless it is a member already or has never
-// been asked to found anything.
+// handleVote grants a vote, unless this node is already a member or Begin has not been called.
 func (g *Founding) answerVote(r voteRequest) error {
 	f := g.founder.Load()
 	if f == nil || g.member.InGossip() {
@@ -250,7 +251,7 @@ func (g *Founding) answerVote(r voteRequest) error {
 	return f.grant(r.Founder, r.Expect)
 }
 
-// End removes this node's vote once it is a member.
+// End removes the vote file. Call it once the node is a member.
 func End(dataDir string) error {
 	if err := os.Remove(filepath.Join(dataDir, voteFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("end of founding: %w", err)
@@ -258,7 +259,7 @@ func End(dataDir string) error {
 	return nil
 }
 
-// Answer sets what this node answers those who would found a cluster.
+// Answer registers the RPC handlers of this package.
 func (g *Founding) Answer() {
 	g.member.Server.Handle(MethodMeet,
 		member.Method(func(context.Context, string, member.Empty) (MeetAnswer, error) { return g.answerMeet(), nil }))

@@ -12,7 +12,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// sameAddress says that a node would have another's address. here: that is the one which answers.
+// addressConflictError returns the error for a joining node that has the address of the member named other.
+// otherIsSelf means that other is the responding node, so the error does not suggest removing it.
 func sameAddress(address, other string, here bool) error {
 	gone := ""
 	if !here {
@@ -22,7 +23,7 @@ func sameAddress(address, other string, here bool) error {
 		"containers on two hosts may have the same one", member.ErrInvalid, address, other, gone)
 }
 
-// admit makes a node a member, at the primary, non-voter first.
+// admit handles a join request on the primary. It adds the node as a non-voter.
 func (j *Joining) admit(ctx context.Context, r nodeRequest) (joinResponse, error) {
 	term, err := j.primaries.Current()
 	if err != nil {
@@ -31,7 +32,7 @@ func (j *Joining) admit(ctx context.Context, r nodeRequest) (joinResponse, error
 	if err := checkTiming(j.member.State(), j.member.Timing(), r); err != nil {
 		return joinResponse{}, fmt.Errorf("admit node %s: %w", r.Node.Name, err)
 	}
-	if r.Promised > term.Epoch() { // else it would follow nobody
+	if r.Promised > term.Epoch() { // the node would reject this term's epoch
 		return joinResponse{}, fmt.Errorf("admit node %s: %w", r.Node.Name, term.GoBeyond(ctx, r.Promised))
 	}
 	if old, ok := j.member.State().Named(r.Node.Name); ok && old.ID != r.Node.ID {
@@ -63,12 +64,12 @@ func (j *Joining) admit(ctx context.Context, r nodeRequest) (joinResponse, error
 	err = term.Voters().Change(ctx, func(ctx context.Context, since uint64) error {
 		if slices.ContainsFunc(j.member.Raft.Configuration(),
 			func(m consensus.Member) bool { return m.ID == r.Node.ID && m.Voter }) {
-			return nil // it was admitted before, and asks again
+			return nil // a repeated request from a node that already votes
 		}
 		return j.member.Raft.AddNonvoter(ctx, r.Node.ID, r.Node.Address, since)
 	})
 	if err != nil {
-		if !known && !member.Retryable(err) { // who has not got in is in no list
+		if !known && !member.Retryable(err) { // roll back, so that a rejected node is not listed as a member
 			_, undo := j.member.Apply(context.WithoutCancel(ctx), state.Command{RemoveNode: &state.RemoveNode{ID: r.Node.ID}})
 			err = errors.Join(err, undo)
 		}
@@ -78,8 +79,8 @@ func (j *Joining) admit(ctx context.Context, r nodeRequest) (joinResponse, error
 	return joinResponse{ClusterID: j.member.ID()}, nil
 }
 
-// admitWitness is admit for a witness. One that a member doesn't know would be shown as
-// a copy that never comes.
+// admitWitness is admit for a witness. It rejects the witness if the cluster already has a third vote, or
+// if a member runs a version without witnesses, which would treat it as a replica that never catches up.
 func (j *Joining) admitWitness(ctx context.Context, r nodeRequest) (joinResponse, error) {
 	if _, err := j.primaries.Current(); err != nil {
 		return joinResponse{}, fmt.Errorf("admit witness %s: %w", r.Node.Name, err)
@@ -102,7 +103,9 @@ func (j *Joining) admitWitness(ctx context.Context, r nodeRequest) (joinResponse
 		if rpc.Code(err) == rpc.CodeUnknownMethod {
 			return errOldMember("node " + n.Name)
 		}
-		return nil // a primary of an older version counts no witness as a copy: it acknowledges nothing
+		// Ignore unreachable members. That is safe, because a witness never acknowledges a commit, so even an older
+		// primary cannot count it as a replica.
+		return nil
 	})
 	if err != nil {
 		return joinResponse{}, fmt.Errorf("admit witness %s: %w", r.Node.Name, err)
@@ -110,14 +113,15 @@ func (j *Joining) admitWitness(ctx context.Context, r nodeRequest) (joinResponse
 	return j.admit(ctx, r)
 }
 
-// errOldMember is returned to a witness that would join members who don't know what it is.
+// errOldMember returns the error for a witness that cannot join because a member does not support
+// witnesses.
 func errOldMember(who string) error {
 	return fmt.Errorf("%w: %s runs an lsnode that knows no witnesses and would wait for its copies: upgrade all nodes first",
 		member.ErrInvalid, who)
 }
 
-// joinedOld gives the error of a join its meaning: a witness asks by a method that older
-// programs don't know.
+// explainWitnessError converts an unknown-method error to errOldMember, because a witness joins through a
+// method that older versions lack. It returns other errors unchanged.
 func joinedOld(err error, who string) error {
 	if rpc.Code(err) == rpc.CodeUnknownMethod && !errors.Is(err, member.ErrInvalid) {
 		return errOldMember(who)

@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// Who joins with another's address learns what to do: one that answers is not to be removed.
+// The error for an address conflict suggests --advertise. It suggests removing the other member only if
+// that is not the responding node.
 func TestSameAddress(t *testing.T) {
 	for _, here := range []bool{true, false} {
 		got := sameAddress("172.17.0.2:7400", "n1", here).Error()

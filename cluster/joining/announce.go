@@ -11,15 +11,15 @@ import (
 	"github.com/lsnode/lsnode/cluster/secure"
 )
 
-// Run tells the leader once what has changed about this node since it
-// was last known, and again when no leader has been heard of for a while: a node
-// that was removed behind its back finds out in this way. A node at a new address
-// is not found by its leader, so it asks whoever it knows to pass that on.
+// Run announces this node's address and settings to the leader, retrying until it succeeds. It announces
+// again whenever the node has had no leader for a while, which is how a node learns that it was removed
+// without notice. The leader cannot reach a node whose address has changed, so the node also asks all known
+// peers to forward the announcement. Run returns when ctx is done or the node is no longer a member.
 func (j *Joining) Run(ctx context.Context) {
 	var (
 		p      retry.Pause
 		warned time.Time
-		failed time.Time // since when nobody could be told; zero: it has worked
+		failed time.Time // when announcements started to fail; zero after a success
 	)
 	for ctx.Err() == nil {
 		changed := j.member.Raft.Changed()
@@ -64,19 +64,19 @@ func (j *Joining) Run(ctx context.Context) {
 	}
 }
 
-// forsakenWarning is how long a node may reach nobody before it says so.
+// unreachableWarnAfter is how long announcements may fail before the node logs a warning.
 const forsakenWarning = 5 * time.Second
 
-// refusedInterval is how often a node says that the others refuse its token.
+// announceWarnInterval is the minimum time between log messages about a rejected token or an unreachable
+// leader.
 const refusedInterval = time.Minute
 
-// awaitForsaken returns when this node has not known a leader for so long that
-// the others would have elected one.
+// awaitLeaderless blocks until this node has had no leader for longer than an election takes.
 func (j *Joining) awaitForsaken(ctx context.Context) {
 	limit := 5*j.member.Timing().Raft + time.Second
 	for ctx.Err() == nil {
 		changed := j.member.Raft.Changed()
-		var forsaken <-chan time.Time // never, as long as there is a leader
+		var forsaken <-chan time.Time // nil while there is a leader
 		if j.member.Raft.Leader() == "" {
 			forsaken = time.After(limit)
 		}
@@ -89,7 +89,8 @@ func (j *Joining) awaitForsaken(ctx context.Context) {
 	}
 }
 
-// announce is one try of Run.
+// announce makes one attempt to announce this node, first directly to the leader and then through each
+// known peer.
 func (j *Joining) announce(ctx context.Context) error {
 	request := nodeRequest{Node: j.record(), Life: j.member.Life}
 	response, err := member.Attempt(ctx, j.member, methodAnnounce, request, j.readdress)
@@ -117,6 +118,6 @@ func (j *Joining) announce(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Refused tells whether other nodes refuse this node's token: the cluster's was
-// changed without this node.
+// Refused reports whether other nodes reject this node's token, because the token was rotated without this
+// node.
 func (j *Joining) Refused() bool { return j.refused.Load() }

@@ -11,17 +11,17 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// Origin is what a new cluster goes on from. The zero value stands for nothing:
-// a cluster that never was before.
+// Origin describes the earlier cluster that a new cluster continues. The zero value creates an entirely new
+// cluster.
 type Origin struct {
-	ID        string            // the cluster's; default: a new random one
-	Epoch     uint64            // the highest that is known of; the new cluster's are far above it
-	Databases []string          // registered from the beginning: this node's log has them
-	Files     map[string]string // how their files are called, as far as that is known
+	ID        string            // cluster ID; random by default
+	Epoch     uint64            // highest known epoch; the new cluster's epochs start far above it
+	Databases []string          // databases to register, which this node's log already has
+	Files     map[string]string // file names by database, where known
 }
 
-// Bootstrap makes a new cluster of this node alone, durable on return. After a crash in the
-// middle it goes on where it was, with the same origin.
+// Bootstrap creates a new cluster with this node as its only member. It is durable on return. After a
+// crash, calling it again with the same origin completes the bootstrap.
 func (j *Joining) Bootstrap(ctx context.Context, from Origin) error {
 	if !j.member.Raft.HasState() {
 		if err := j.member.Raft.Bootstrap(ctx); err != nil {
@@ -34,7 +34,7 @@ func (j *Joining) Bootstrap(ctx context.Context, from Origin) error {
 	if _, err := j.member.Raft.Lead(ctx); err != nil {
 		return fmt.Errorf("wait for leadership: %w", err)
 	}
-	// The barrier executes what an earlier attempt has left in the log.
+	// The barrier applies any entries that an earlier attempt left in the Raft log.
 	if err := j.member.Raft.Barrier(ctx); err != nil {
 		return err
 	}
@@ -53,8 +53,8 @@ func (j *Joining) Bootstrap(ctx context.Context, from Origin) error {
 	return j.belong(ctx, id)
 }
 
-// goOnFrom commits what the cluster goes on from, before anybody can stand for
-// primary.
+// commitOrigin commits the origin's epoch, databases and file names, before any node can become a
+// candidate.
 func (j *Joining) goOnFrom(ctx context.Context, from Origin) error {
 	if from.Epoch > 0 {
 		if _, err := j.member.Apply(ctx,
@@ -75,8 +75,8 @@ func (j *Joining) goOnFrom(ctx context.Context, from Origin) error {
 	return nil
 }
 
-// belong makes this data dir the cluster's, durable on return, and joins the
-// gossip.
+// finishJoin durably records the cluster ID in the data directory, removes the rejoin and vote files, and
+// starts gossip.
 func (j *Joining) belong(ctx context.Context, id string) error {
 	if err := j.config.Identity.SetWitness(j.config.Node.Witness); err != nil {
 		return err

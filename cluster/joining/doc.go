@@ -1,8 +1,8 @@
-// Package joining has a node become a member and stay known as one, and its other side: how
-// the primary takes members in. It begins a cluster or joins one, asks after a start whether
-// another process has the node's identity, says where the node is, and has a node join anew
-// that a recovery went on without. Package cluster calls it.
+// Package joining implements both sides of becoming a member: the new node's requests, and its admission by
+// the primary. It bootstraps or joins a cluster, checks at startup whether another process has the node's
+// identity, announces the node's address, and makes a node rejoin after a recovery dropped it. Package
+// cluster calls it.
 //
-// It decides neither who votes (package reconfig) nor who of several begins a cluster
+// It does not decide which members vote (package reconfig) or which of several nodes bootstraps a cluster
 // (package founding).
 package joining

@@ -41,7 +41,7 @@ type ArchivedRecovery struct {
 	Addresses []string // of the recovered cluster's members
 }
 
-// recoveryAnswer is the response to methodRecovery.
+// recoveryResponse is the response to methodRecovery.
 type recoveryAnswer struct {
 	Cluster  string         `json:"cluster"`
 	Recovery state.Recovery `json:"recovery"`
@@ -113,7 +113,8 @@ func (j *Joining) CheckRecovery(ctx context.Context) (replaced bool) {
 	if ctx.Err() != nil {
 		return j.Replaced()
 	}
-	// An operator who recovers this node later than the archive's recovery has decided against that one.
+	// Ignore the archive's recovery if an operator recovered this node later, which overrides it, or if it did
+	// not replace this cluster.
 	if archived.At.Before(s.RecoveredAt) || !j.droppedBy(ctx, archived.Recovery) {
 		archived = ArchivedRecovery{}
 	}
@@ -231,7 +232,7 @@ func (j *Joining) droppedBy(ctx context.Context, r state.Recovery) bool {
 			lived.Store(true)
 		}
 	})
-	// A cancelled caller has heard nobody, which is no evidence.
+	// After a cancellation, the lack of responses is no evidence.
 	return !lived.Load() && ctx.Err() == nil
 }
 

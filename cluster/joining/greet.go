@@ -12,12 +12,14 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// Greet is a member's first word to the others after a start: it asks whether they see another
-// process with its identity. What a copy of a member votes or promises would count as the member's
-// own, which has voted and promised otherwise since it was copied. So nobody takes part before this,
-// nor tells by gossip where it is. If somebody sees another one this node is none any more.
+// Greet asks the other members, at startup, whether another process is running with this node's identity.
+// If one is, Greet marks this node as removed with [member.ErrTwin].
 //
-// Who does not answer within a lease is not waited for: whoever leads looks again when this node
+// The votes and promises of a clone would count as the original's, and could contradict those that the
+// original has made since the data directory was copied. So a node does not vote, promise or gossip its
+// address until Greet has returned.
+//
+// Greet waits at most one lease duration for responses. The leader repeats the check when this node
 // announces itself.
 func (j *Joining) Greet(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, j.member.Timing().Lease)
@@ -42,16 +44,16 @@ func (j *Joining) Greet(ctx context.Context) {
 	asking.Wait()
 }
 
-// answerGreeting tells a member whether this node sees another process with its identity.
+// handleGreet returns [member.ErrTwin] if another process is running with the caller's identity.
 func (j *Joining) answerGreeting(ctx context.Context, r nodeRequest) error {
 	known, ok := j.member.State().Nodes[r.Node.ID]
 	if !ok {
-		return nil // the leader knows who was removed
+		return nil // the leader reports removals
 	}
 	return j.alone(ctx, known, r)
 }
 
-// AwaitGreeted returns once this node may promise.
+// AwaitGreeted blocks until this node may promise. It fails if the node is removed or ctx is done first.
 func (j *Joining) AwaitGreeted(ctx context.Context) error {
 	select {
 	case <-j.greeted:
@@ -63,8 +65,8 @@ func (j *Joining) AwaitGreeted(ctx context.Context) error {
 	}
 }
 
-// alone returns [ErrTwin] if a member that announces itself is alive where it was, as another
-// process: one identity has one body.
+// checkNoClone pings a member's last known address, and returns [member.ErrTwin] if the process there is
+// not the one that sent r.
 func (j *Joining) alone(ctx context.Context, known state.Node, r nodeRequest) error {
 	ctx, cancel := context.WithTimeout(ctx, j.member.Timing().Lease+time.Second)
 	defer cancel()

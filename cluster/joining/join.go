@@ -15,15 +15,14 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// Join makes this node a member of the cluster that the peers belong to, through whichever
-// of them answers. It tries until ctx ends or it is refused. On return the membership is
-// durable.
+// Join adds this node to the cluster of the given peers, through any peer that responds. It retries until
+// ctx is done or the node is rejected. On return the membership is durable.
 func (j *Joining) Join(ctx context.Context, peers []string) error {
 	self := j.record()
 	self.Joined = time.Now().UTC()
 	var (
 		p   retry.Pause
-		why error // of the last attempt that was not cut off
+		why error // from the last attempt that ctx did not interrupt
 	)
 	j.member.JoinBy(peers)
 	for {
@@ -48,7 +47,8 @@ func (j *Joining) Join(ctx context.Context, peers []string) error {
 	}
 }
 
-// askToJoin asks each peer once, and returns the cluster's ID.
+// requestJoin sends a join request to each peer in turn until one succeeds or fails permanently, and
+// returns the cluster ID.
 func (j *Joining) askToJoin(ctx context.Context, peers []string, self state.Node) (string, error) {
 	peers, err := discover.Expand(ctx, j.config.Resolver, peers)
 	if err != nil {
@@ -87,7 +87,7 @@ func (j *Joining) askToJoin(ctx context.Context, peers []string, self state.Node
 	return "", errors.Join(errs...)
 }
 
-// record is this node as it wants to be known.
+// nodeRecord returns this node's entry for the replicated state.
 func (j *Joining) record() state.Node {
 	node := j.config.Node
 	node.Address = j.member.Address()
@@ -96,10 +96,10 @@ func (j *Joining) record() state.Node {
 
 type nodeRequest struct {
 	Node state.Node `json:"node"`
-	Life string     `json:"life,omitempty"` // of its process; earlier versions don't tell
-	// Promised says that the node accepts no lower epoch.
+	Life string     `json:"life,omitempty"` // random ID of the process; older versions omit it
+	// Promised is the lowest epoch that the node accepts.
 	Promised uint64 `json:"promised,omitempty"`
-	// KnowsArchiveVote says, of one that joins, that its program knows voters without a host.
+	// KnowsArchiveVote is set by a joining node whose binary supports the archive voter.
 	KnowsArchiveVote bool `json:"knowsArchiveVote,omitempty"`
 	// KnowsTimingLevels is set by a joining node whose binary can read changes of the timing level.
 	KnowsTimingLevels bool `json:"knowsTimingLevels,omitempty"`

@@ -17,58 +17,59 @@ import (
 )
 
 const (
-	methodGreet        = "cluster.greet"        // a member that has started to the others
-	methodKnowsWitness = "cluster.knowsWitness" // anyone to anyone: whether it knows what a witness is
-	methodLived        = "cluster.lived"        // the primary to who was dropped by a recovery, first
-	methodDropped      = "cluster.dropped"      // the same, then
-	methodRecovery     = "cluster.recovery"     // a candidate to anyone: which recovery it continues from
-	methodMissed       = "cluster.missed"       // a candidate to the members: the archive records a recovery
-	methodJoin         = "cluster.join"         // the rest: to the leader, passed on by others
-	methodJoinWitness  = "cluster.joinWitness"  // as methodJoin, of which older programs would take the witness for a copy
+	methodGreet        = "cluster.greet"        // starting member to the others: check for a clone
+	methodKnowsWitness = "cluster.knowsWitness" // feature probe: supports witnesses
+	methodLived        = "cluster.lived"        // to a dropped node or a member: was its cluster alive at a given time?
+	methodDropped      = "cluster.dropped"      // recovered primary to a dropped node: it must rejoin
+	methodRecovery     = "cluster.recovery"     // candidate to any node: report the last recovery
+	methodMissed       = "cluster.missed"       // candidate to the members: the archive records a recovery
+	methodJoin         = "cluster.join"         // this and the following go to the leader; other nodes forward them
+	methodJoinWitness  = "cluster.joinWitness"  // separate, so that older versions do not admit a witness as a replica
 	methodAnnounce     = "cluster.announce"     //
-	methodForget       = "cluster.forget"       // by who was recovered by mistake
+	methodForget       = "cluster.forget"       // from a node that was recovered by mistake: remove it
 )
 
-// Config says who this node is, and what it has from earlier lives.
+// Config holds this node's identity and the dependencies of a [Joining].
 type Config struct {
 	DataDir   string
-	Node      state.Node // as it wants to be known, but for its address
+	Node      state.Node // this node's entry, without its address
 	Identity  *identity.Identity
 	Keys      *rotation.Keys
-	Promised  func() uint64 // the highest epoch that it has answered
+	Promised  func() uint64 // returns the highest epoch that this node has promised
 	Opened    time.Time
 	Primaries Primaries
 	Timing    member.Timing
 	Resolver  discover.Resolver
 	Logger    *slog.Logger
 
-	// ArchivedRecovery reads from the archive whether a recovery has replaced this cluster; nil: no archive.
+	// ArchivedRecovery reads from the archive whether a recovery has replaced this cluster. It is nil if there
+	// is no archive.
 	ArchivedRecovery func(context.Context) (ArchivedRecovery, error)
 }
 
-// Primaries is what this node knows of who is primary.
+// Primaries provides this node's view of the primary.
 type Primaries interface {
-	// Current returns this node as primary, or [member.ErrNoPrimary].
+	// Current returns this node's term if it is primary, and otherwise [member.ErrNoPrimary].
 	Current() (Primary, error)
-	// Heard returns the last sign of life of a state's primary, zero if there was none since
-	// this node has started.
+	// Heard returns when the state's primary was last heard from, or the zero time if it has not been since
+	// this node started.
 	Heard(s *state.State) time.Time
 }
 
-// Primary is this node as primary, who takes members in and out.
+// Primary is this node's term as primary, in which it adds and removes members.
 type Primary interface {
-	// Epoch returns its term's epoch, which is positive.
+	// Epoch returns the term's epoch, which is positive.
 	Epoch() uint64
-	// Voters returns those that the primary may change until the term ends.
+	// Voters returns the manager of membership changes, which is valid until the term ends.
 	Voters() *reconfig.Voters
-	// GoBeyond ends the term for one above an epoch that somebody else has reached, and
+	// GoBeyond ends the term so that the next term's epoch exceeds one that another node has reached. It always
 	// returns an error.
 	GoBeyond(ctx context.Context, epoch uint64) error
 }
 
-// Joining is how this node becomes a member and stays known as one, and how it takes others
-// in as primary. It is safe for concurrent use, but for Bootstrap, Join and Run, of which
-// each is called once.
+// Joining makes this node a member, keeps its entry up to date, and admits other nodes while this node is
+// primary. Bootstrap, Join and Run may each be called only once. The other methods are safe for concurrent
+// use.
 type Joining struct {
 	member    *member.Member
 	config    Config
@@ -79,12 +80,12 @@ type Joining struct {
 	missedMu  sync.Mutex    // held while the missed recovery is stored
 }
 
-// New returns that of a member.
+// New returns a member's Joining.
 func New(m *member.Member, config Config) *Joining {
 	return &Joining{member: m, config: config, primaries: config.Primaries, greeted: make(chan struct{})}
 }
 
-// Answer sets what this node answers other nodes, members or not yet.
+// Answer registers the RPC handlers of this package, for both members and joining nodes.
 func (j *Joining) Answer() {
 	j.member.Server.Handle(methodGreet,
 		member.Method(func(ctx context.Context, from string, r nodeRequest) (member.Empty, error) {
@@ -117,5 +118,5 @@ func (j *Joining) Answer() {
 // MayVote returns a channel that is closed once this node may vote and promise.
 func (j *Joining) MayVote() <-chan struct{} { return j.greeted }
 
-// TakePart has this node vote and promise from now on.
+// TakePart allows this node to vote and promise. It must be called at most once.
 func (j *Joining) TakePart() { close(j.greeted) }

@@ -9,26 +9,26 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// A node may be made to go on alone, by a recovery, while it was merely cut off and a majority went on
-// without it. Who has had its primaries all the time is the cluster: the node gives way. The steps are
-// in this order, so that no vote is ever that of a node which has forgotten what it has confirmed:
+// An operator may recover a node that was only partitioned, while a quorum continued without it. The side
+// that had a primary throughout remains the cluster, and the recovered node rejoins it. The order of the
+// steps ensures that a node that has discarded its Raft log never counts as a voter:
 //
-//	ask those it went on without ─▶ have them remove this node ─▶ forget its part in Raft ─▶ join
+//	query the dropped nodes ─▶ have them remove this node ─▶ discard the Raft state ─▶ join
 
-// livedRequest asks whether the other one's cluster has had its primaries through a moment.
+// livedRequest asks whether the receiver's cluster was alive, with a primary, at the time At.
 type livedRequest struct {
 	At time.Time `json:"at"`
 }
 
 type livedAnswer struct {
-	Lived   bool `json:"lived"`   // or it can't tell yet
-	Primary bool `json:"primary"` // it has one now
+	Lived   bool `json:"lived"`   // also true if the node cannot know yet
+	Primary bool `json:"primary"` // the cluster has a primary now
 }
 
-// silence is how long a cluster may be without a sign of its primary and still count as alive.
+// maxPrimarySilence is how long a cluster still counts as alive without contact from its primary.
 const silence = time.Minute
 
-// LivedThrough tells whether this node's cluster has been alive since before a moment.
+// LivedThrough reports whether this node's cluster has been alive since before the given time.
 func (j *Joining) LivedThrough(at time.Time) bool {
 	if at.IsZero() {
 		return false
@@ -38,8 +38,8 @@ func (j *Joining) LivedThrough(at time.Time) bool {
 	return time.Since(heard) < silence && s.LivedThrough(at, heard)
 }
 
-// answerLived answers [livedRequest]. A node that has just started hears of its primary soon, if there
-// is one, and can't tell before.
+// handleLived handles a [livedRequest]. A node that has just started and has not heard from a primary
+// cannot know yet, and responds with Lived set to be safe.
 func (j *Joining) answerLived(r livedRequest) livedAnswer {
 	if r.At.IsZero() {
 		return livedAnswer{}
@@ -51,9 +51,9 @@ func (j *Joining) answerLived(r livedRequest) livedAnswer {
 	return livedAnswer{Lived: j.LivedThrough(r.At), Primary: time.Since(heard) < j.member.Timing().Lease}
 }
 
-// livedOn asks the nodes that a recovery has gone on without whether they were away at all. by is one of
-// them that has a primary now, nil if none has. Who doesn't answer, or is of a version that can't,
-// was away.
+// droppedNodesLived asks the nodes that a recovery dropped whether their cluster was alive during that
+// recovery. by is one of them that has a primary now, or nil. A node that does not respond or does not
+// support the request counts as having been down.
 func (j *Joining) livedOn(ctx context.Context, s *state.State) (lived bool, by *state.Node) {
 	if s.RecoveredAt.IsZero() {
 		return false, nil
@@ -83,9 +83,10 @@ func (j *Joining) livedOn(ctx context.Context, s *state.State) (lived bool, by *
 	return lived, by
 }
 
-// yield has this node, which was recovered alone by mistake, join the cluster that lives: its own
-// commits since then are kept in quarantine there, as those of a former primary. Others may have joined
-// it meanwhile: then people have to choose. It returns false if nothing has changed.
+// yield makes this node, which was recovered by mistake, rejoin the live cluster. Its commits since the
+// recovery are then quarantined, like those of a former primary. If other nodes have joined this node
+// meanwhile, an operator must choose between the two clusters. yield returns false if this node is not set
+// to rejoin.
 func (j *Joining) yield(ctx context.Context, to state.Node) bool {
 	s := j.member.State()
 	if len(s.Nodes) > 1 {
@@ -113,7 +114,7 @@ func (j *Joining) yield(ctx context.Context, to state.Node) bool {
 	return true
 }
 
-// forget removes a member that is about to give up its part in Raft and to join anew, at the primary.
+// handleForget runs on the primary. It removes a member that is about to discard its Raft state and rejoin.
 func (j *Joining) forget(ctx context.Context, r member.IDRequest) (member.Empty, error) {
 	term, err := j.primaries.Current()
 	if err != nil {

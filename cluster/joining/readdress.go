@@ -10,7 +10,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// readdress takes a member's announcement, at the leader.
+// handleAnnounce runs on the leader. It checks that the node is still a member and not a clone, updates its
+// entry and its Raft address, and returns the leader's progress.
 func (j *Joining) readdress(ctx context.Context, r nodeRequest) (member.Progress, error) {
 	if err := j.member.Raft.Barrier(ctx); err != nil { // a new leader's state may lag behind
 		return member.Progress{}, err
@@ -18,7 +19,7 @@ func (j *Joining) readdress(ctx context.Context, r nodeRequest) (member.Progress
 	current := j.member.State()
 	known, ok := current.Nodes[r.Node.ID]
 	if j.member.Dropped(r.Node.ID) {
-		if lived, _ := j.livedOn(ctx, current); lived { // it may be this node that has to join
+		if lived, _ := j.livedOn(ctx, current); lived { // this node may be the one that has to rejoin
 			return member.Progress{}, fmt.Errorf("announce node %s: %w", r.Node.Name, member.ErrNoPrimary)
 		}
 		return member.Progress{}, fmt.Errorf("announce node %s: %w", r.Node.Name, member.ErrDropped)
@@ -42,8 +43,9 @@ func (j *Joining) readdress(ctx context.Context, r nodeRequest) (member.Progress
 	return member.Progress{Epoch: current.Epoch, Primary: current.Primary.Epoch}, nil
 }
 
-// moveMember has Raft's configuration say where a member is, if that is news. Whoever was at that
-// address has moved as well, and will say where: hosts may have got each other's addresses.
+// updateRaftAddress updates a member's address in the Raft configuration if it has changed. Hosts can swap
+// addresses, so another member that is listed at the new address gets an invalid one until it announces
+// itself.
 func (j *Joining) moveMember(ctx context.Context, to state.Node) error {
 	members := j.member.Raft.Configuration()
 	if slices.ContainsFunc(members, func(m consensus.Member) bool { return m.ID == to.ID && m.Address == to.Address }) {
@@ -54,14 +56,14 @@ func (j *Joining) moveMember(ctx context.Context, to state.Node) error {
 		if err != nil {
 			return err
 		}
-		if m.Voter { // the same kind of member at another address: no majority changes
+		if m.Voter { // only the address changes, so the quorum does not
 			return j.member.Raft.AddVoter(ctx, m.ID, address, since)
 		}
 		return j.member.Raft.AddNonvoter(ctx, m.ID, address, since)
 	}
 	for _, m := range members {
 		if m.ID != to.ID && m.Address == to.Address {
-			if err := move(m, m.ID+".invalid:7400"); err != nil { // Raft wants each address once
+			if err := move(m, m.ID+".invalid:7400"); err != nil { // Raft requires unique addresses
 				return err
 			}
 		}

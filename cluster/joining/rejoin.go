@@ -15,9 +15,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// rejoinFile is DATA-DIR/rejoin.json: this node was dropped by a recovery of the
-// cluster and is to join anew, with the data that it has. It is made first and
-// removed last.
+// rejoinFile, in the data directory, records that a recovery dropped this node and that it must rejoin with
+// its existing data. It is written before the Raft state is discarded, and removed after the node has
+// rejoined.
 const (
 	rejoinFile    = "rejoin.json"
 	rejoinVersion = 1
@@ -28,24 +28,23 @@ type rejoin struct {
 	Peers   []string `json:"peers"`
 }
 
-// droppedInterval is how often a primary tells those whom a recovery has dropped.
-// Of these a majority of the old configuration may come back at once, and would
-// elect a primary of their own until they are told.
+// droppedInterval is how often a primary notifies the nodes that a recovery dropped. If a quorum of the old
+// configuration returns together, it can elect its own primary until it is notified.
 const droppedInterval = 2 * time.Second
 
-// droppedRequest tells a node that it was dropped.
+// droppedRequest notifies a node that a recovery dropped it.
 type droppedRequest struct {
 	ID        string `json:"id"`
-	Recovered uint64 `json:"recovered"` // what the recovery has set the counter to
-	Address   string `json:"address"`   // of who tells, to join through
-	// At is when that was. Earlier versions don't say it.
+	Recovered uint64 `json:"recovered"` // the epoch that the recovery set
+	Address   string `json:"address"`   // the sender's address, to join through
+	// At is the time of the recovery. Older versions omit it.
 	At time.Time `json:"at,omitzero"`
 }
 
-// TellDropped tells, again and again, who is not a member any more since a
-// recovery; or has this node join them, if they were never away.
+// TellDropped runs on the primary and periodically notifies the nodes that a recovery dropped, until ctx is
+// done. If their cluster stayed alive during the recovery, it makes this node rejoin them instead.
 func (j *Joining) TellDropped(ctx context.Context) {
-	// Whoever was there all the time can tell by then.
+	// Allow for clock skew, so that a cluster that stayed alive has heard from its primary after the recovery.
 	select {
 	case <-time.After(min(2*state.ClocksDiffer-time.Since(j.member.State().RecoveredAt), 2*state.ClocksDiffer)):
 	case <-ctx.Done():
@@ -67,11 +66,11 @@ func (j *Joining) TellDropped(ctx context.Context) {
 	}
 }
 
-// drop tells those that are no members any more.
+// notifyDropped sends a droppedRequest to each node that is still dropped.
 func (j *Joining) drop(ctx context.Context, s *state.State) {
 	for id, n := range s.Dropped {
 		if !j.member.Dropped(id) {
-			continue // it has joined meanwhile
+			continue // it has rejoined meanwhile
 		}
 		tell, cancel := context.WithTimeout(ctx, j.member.Timing().Lease)
 		request := droppedRequest{ID: id, Recovered: s.Recovered, Address: j.member.Address(), At: s.RecoveredAt}
@@ -82,8 +81,8 @@ func (j *Joining) drop(ctx context.Context, s *state.State) {
 	}
 }
 
-// answerDropped takes the word of a recovered cluster's primary, unless this node
-// knows of that recovery and so has joined since, or its cluster was never away.
+// handleDropped handles a notice from a recovered cluster's primary, and sets this node to rejoin. It does
+// not if this node has already joined after that recovery, or if its cluster stayed alive.
 func (j *Joining) answerDropped(r droppedRequest) error {
 	if r.ID != j.member.Self() || r.Recovered <= j.member.State().Recovered {
 		return nil
@@ -94,8 +93,8 @@ func (j *Joining) answerDropped(r droppedRequest) error {
 	return j.setDropped(append([]string{r.Address}, j.member.Acquaintances()...))
 }
 
-// setDropped makes Run end, and the next Open begin to join anew through any of
-// the peers.
+// setDropped writes the rejoin file and marks this node as dropped. The node then stops running, and the
+// next Open prepares it to rejoin through the peers.
 func (j *Joining) setDropped(peers []string) error {
 	if j.member.Removal() != nil {
 		return nil
@@ -108,7 +107,7 @@ func (j *Joining) setDropped(peers []string) error {
 	return nil
 }
 
-// endRejoin is called once the data dir belongs to a cluster; durable on return.
+// endRejoin durably removes the rejoin file. It is called once the data directory belongs to a cluster.
 func endRejoin(dataDir string) error {
 	if err := durable.Remove(filepath.Join(dataDir, rejoinFile)); err != nil {
 		return fmt.Errorf("end of joining anew: %w", err)
@@ -116,16 +115,15 @@ func endRejoin(dataDir string) error {
 	return nil
 }
 
-// BeginRejoin, before the node is a member again, makes the data dir of a dropped node one that belongs to no
-// cluster, but for what it has promised and its databases. Its part in the old
-// Raft is worth nothing any more. It returns whom to join
-// through, those that are known besides included; none if it was not dropped.
+// BeginRejoin prepares a dropped node's data directory for rejoining. It deletes the obsolete Raft state
+// and clears the cluster ID, but keeps the promises and the databases. It returns the peers to join
+// through, including those in known. If the node was not dropped, it does nothing and returns nil.
 func BeginRejoin(dataDir string, identity *identity.Identity, known []string) (peers []string, err error) {
 	var r rejoin
 	if err := durable.ReadJSON(filepath.Join(dataDir, rejoinFile), rejoinVersion, &r); err != nil {
 		return nil, fmt.Errorf("join anew: %w", err)
 	}
-	if r.Version == 0 { // there is none
+	if r.Version == 0 { // no rejoin file
 		return nil, nil
 	}
 	if err := os.RemoveAll(filepath.Join(dataDir, "raft")); err != nil {

@@ -7,8 +7,7 @@ import (
 	"testing"
 )
 
-// TestFileOfLaterVersion: what a later version has left in the data dir is refused
-// with the words for what to do.
+// TestFileOfLaterVersion checks that a rejoin file from a newer version is rejected with advice to upgrade.
 func TestFileOfLaterVersion(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, rejoinFile), []byte(`{"version":3}`), 0o600); err != nil {

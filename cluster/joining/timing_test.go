@@ -26,7 +26,7 @@ func TestCheckTiming(t *testing.T) {
 		primary member.Timing
 		changes []state.TimingChange
 		request nodeRequest
-		want    string // part of the error; empty: admitted
+		want    string // substring of the error; empty if the node is admitted
 	}{
 		{"auto joins wan", wan, nil, node("new", 0), ""},
 		{"wan joins wan", wan, nil, node("new", wan.Lease), ""},

@@ -11,12 +11,13 @@ const (
 	slowWindow   = time.Minute
 )
 
-// Slow reports whether a renewal that reaches a quorum so much later than planned uses more than half the lease.
+// Slow reports whether a renewal that reaches a quorum with the given delay uses more than half the lease.
 func (t Timing) Slow(delay time.Duration) bool { return t.Renewal+delay > t.Lease/2 }
 
-// AfterStall returns the level that follows a stall, which delayed a renewal at the given level. It is the lowest
-// higher level that survives a stall half as long again. A delay beyond the longest lease is an outage that no
-// level would have survived. It says nothing about the size of the next stall, so the level rises by one step.
+// AfterStall returns the level to use after a stall delayed a renewal at the given level. That is the
+// lowest higher level that survives 1.5 times the delay, up to [LevelWAN]. A delay beyond the longest lease
+// is an outage that no level would have survived. It does not predict the length of the next stall, so the
+// level rises by only one step.
 func AfterStall(level Level, delay time.Duration) Level {
 	next := min(level+1, LevelWAN)
 	if delay > LevelWAN.Timing().Lease {
@@ -34,7 +35,7 @@ func AfterStall(level Level, delay time.Duration) Level {
 // slow. It falls by one step when, for a whole quiet period, no renewal would have been slow at the lower level.
 type Adapter struct {
 	quiet      time.Duration
-	level      Level         // to which the observations below belong
+	level      Level         // the level at which the observations below were made
 	quietSince time.Duration // the last renewal that would have been slow one level lower, or the start of the level
 	slow       []slowRenewal // oldest first
 }

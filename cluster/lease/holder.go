@@ -6,19 +6,19 @@ import (
 	"time"
 )
 
-// Forever is the end of a sole voter's lease.
+// Forever is the expiry time of a sole voter's lease.
 const Forever = time.Duration(math.MaxInt64)
 
-// Holder is the primary's side of the lease in one epoch. The zero time of its
-// answers is "never": a new holder holds nothing until a majority has answered.
+// Holder is the primary's side of the lease in one epoch. Unless it is the sole voter, a new Holder has no
+// lease until a quorum has responded, and [Holder.Until] returns zero.
 type Holder struct {
 	epoch  uint64
 	self   string
 	timing Timing
-	voters []string                 // of the newest configuration, committed or not
-	sent   map[string]time.Duration // by node: send time of its newest answered renewal
-	ends   map[string]time.Duration // by node: when what it has promised is over, margin taken off
-	grants map[string]Timing        // by node: the timing of the renewal that set its end; none for the archive voter
+	voters []string                 // from the newest configuration, committed or not
+	sent   map[string]time.Duration // by node: send time of the newest renewal that it granted
+	ends   map[string]time.Duration // by node: expiry of its promise, minus the margin
+	grants map[string]Timing        // by node: timing of the renewal that set its expiry; none for the archive voter
 	over   bool
 }
 
@@ -28,13 +28,12 @@ func NewHolder(epoch uint64, self string, timing Timing) *Holder {
 		ends: map[string]time.Duration{}, grants: map[string]Timing{}}
 }
 
-// Epoch returns the epoch whose lease it is.
+// Epoch returns the lease's epoch.
 func (h *Holder) Epoch() uint64 { return h.epoch }
 
-// SetVoters sets the voters of the newest configuration, also if it is not
-// committed yet, but never those that a later leader of Raft has made: their
-// promises to it are not known here. Nodes that are about to become voters should have been renewed
-// with before, so that the lease goes on.
+// SetVoters sets the voters of the newest configuration, even if it is not committed yet. The caller must
+// never pass a configuration from a later Raft leader, because the voters' promises to that leader are
+// unknown here. To keep the lease valid across a change, renew with new voters before they are added.
 func (h *Holder) SetVoters(ids []string) {
 	if !slices.Equal(h.voters, ids) {
 		h.voters = slices.Clone(ids)
@@ -44,9 +43,9 @@ func (h *Holder) SetVoters(ids []string) {
 // Answered is [Holder.Granted] for a renewal with the timing that was passed to [NewHolder].
 func (h *Holder) Answered(node string, sent time.Duration) { h.Granted(node, sent, h.timing) }
 
-// Granted records that a node, voter or not, has promised in response to a renewal sent at the given time. The
-// response is credited with the lease and margin of that renewal, whatever the level is by now. An earlier promise
-// that ends later still holds. The node itself is asked like any other.
+// Granted records that a node, voter or not, has promised in response to a renewal sent at the given time.
+// The response is credited with the lease and margin of that renewal, regardless of the current level. An
+// earlier promise that expires later still holds. The primary's own promise is recorded like any other.
 func (h *Holder) Granted(node string, sent time.Duration, timing Timing) {
 	h.sent[node] = max(h.sent[node], sent)
 	until := sent + timing.Lease - timing.Margin
@@ -55,42 +54,43 @@ func (h *Holder) Granted(node string, sent time.Duration, timing Timing) {
 	}
 }
 
-// Promised records until when a voter has promised that goes by other times than these,
-// its own margin taken off.
+// Promised records that a node's promise lasts until the given time, with the margin already subtracted. It
+// is called directly for a voter that has its own timing, such as the archive voter. An earlier promise
+// that expires later still holds.
 func (h *Holder) Promised(node string, until time.Duration) {
 	if old, ok := h.ends[node]; !ok || until > old {
 		h.ends[node] = until
 	}
 }
 
-// Votes tells whether a node is one of the voters.
+// Votes reports whether a node is a voter.
 func (h *Holder) Votes(node string) bool { return slices.Contains(h.voters, node) }
 
-// Strike has what a voter has promised count no more: it is about to be given up.
+// Strike stops counting a voter's promise, before that promise is released.
 func (h *Holder) Strike(node string) { delete(h.ends, node) }
 
-// Fresh tells whether a node's promise holds at a time, margin taken off.
+// Fresh reports whether a node's promise, minus the margin, still holds at now.
 func (h *Holder) Fresh(node string, now time.Duration) bool {
 	end, ok := h.ends[node]
 	return ok && now < end
 }
 
-// Heard returns when the newest renewal was sent that a node has answered; zero if it
-// has answered none.
+// Heard returns the send time of the newest renewal that a node has granted, or zero if there is none.
 func (h *Holder) Heard(node string) time.Duration { return h.sent[node] }
 
-// Resign ends the lease for good.
+// Resign ends the lease permanently.
 func (h *Holder) Resign() { h.over = true }
 
-// Sole tells whether the node is the only voter: then nobody else can be
-// primary, whatever becomes of its own term.
+// Sole reports whether this node is the only voter. No other node can then become primary, even after this
+// node's term ends.
 func (h *Holder) Sole() bool { return len(h.voters) == 1 && h.voters[0] == h.self }
 
-// Until returns when the lease ends, which is when the promises of a majority do:
-// Lease − Margin after the send time of a renewal that it has answered; [Forever] for a
-// sole voter; zero if there is none. Only the archive voter promises for longer than this
-// node's own record, and it is no majority alone. So no lease ends later than the recorded
-// duration from now, which is how long [Voter.Deposed] waits.
+// Until returns when the lease expires: the latest time up to which a quorum's promises hold, each for
+// Lease − Margin after its renewal was sent. It returns [Forever] for a sole voter, and zero if there is no
+// lease.
+//
+// Only the archive voter promises for longer than this node's own record, and it is not a quorum by itself.
+// So the lease never outlasts the recorded duration from now, which is how long [Voter.Deposed] waits.
 func (h *Holder) Until() time.Duration {
 	if h.over || !slices.Contains(h.voters, h.self) {
 		return 0
@@ -98,7 +98,7 @@ func (h *Holder) Until() time.Duration {
 	if len(h.voters) == 1 {
 		return Forever
 	}
-	var few [7]time.Duration // asked with every transaction: no memory of the heap
+	var few [7]time.Duration // avoids a heap allocation; Until is called for every transaction
 	times := few[:0]
 	for _, v := range h.voters {
 		if t, ok := h.ends[v]; ok {
@@ -125,5 +125,5 @@ func (h *Holder) Timing() Timing {
 	return timing
 }
 
-// Valid tells whether the primary may write at a time.
+// Valid reports whether the primary may write at now.
 func (h *Holder) Valid(now time.Duration) bool { return now < h.Until() }

@@ -36,7 +36,7 @@ func TestHolder(t *testing.T) {
 			h.SetVoters(c.voters)
 			for node, sent := range c.answered {
 				h.Answered(node, sent)
-				h.Answered(node, sent-5*ms) // a late one takes nothing away
+				h.Answered(node, sent-5*ms) // a late response does not shorten the lease
 			}
 			if got := h.Until(); got != c.want {
 				t.Errorf("until %v, want %v", got, c.want)
@@ -52,8 +52,8 @@ func TestHolder(t *testing.T) {
 	}
 }
 
-// TestHolderKeepsLeaseWhileVotersCome: members renewed with before they vote count
-// at once.
+// TestHolderKeepsLeaseWhileVotersCome checks that promises made before a member becomes a voter count
+// immediately.
 func TestHolderKeepsLeaseWhileVotersCome(t *testing.T) {
 	h := NewHolder(1, "a", lan)
 	h.SetVoters([]string{"a"})
@@ -71,12 +71,12 @@ func TestHolderKeepsLeaseWhileVotersCome(t *testing.T) {
 	}
 }
 
-// step is one thing that happens to a voter, and what it answers.
+// step is one event at a voter, with the expected result.
 type step struct {
 	at   time.Duration
-	what string // renew, ask, fenced, primary, deposed
+	what string // renew, ask, fenced, primary or deposed
 	arg  uint64 // epoch
-	last uint64 // ask: newest term
+	last uint64 // the newest term, for "ask"
 	want string // ok, no, refuse, or how long to wait
 }
 
@@ -171,10 +171,10 @@ func TestVoterRefusesLongerLease(t *testing.T) {
 	}
 }
 
-// TestNeverBoth: whatever the times of sending, promising and asking, a primary's
-// lease with a sole other voter is over before that voter answers.
+// TestNeverBoth checks with random timings that, with two voters, the primary's lease expires before the
+// other voter grants a position request.
 func TestNeverBoth(t *testing.T) {
-	held, answered := 0, 0 // when it was asked
+	held, answered := 0, 0 // how often each outcome occurred
 	err := quick.Check(func(sent, delay, pause uint16) bool {
 		at := time.Duration(sent) * ms
 		promised := at + time.Duration(delay%1000)*ms

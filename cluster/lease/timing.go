@@ -10,8 +10,8 @@ import (
 // states its duration.
 type Timing struct {
 	Renewal time.Duration // how often a primary renews. Default 100 ms.
-	Lease   time.Duration // L: how long a promise holds. Default 600 ms.
-	Margin  time.Duration // how long before its end a primary stops. Default 100 ms.
+	Lease   time.Duration // L, how long a promise holds. Default 600 ms.
+	Margin  time.Duration // how long before the expiry a primary stops writing. Default 100 ms.
 }
 
 // Shortened returns the timing of a renewal that asked for t and was granted the given lease: t itself unless the
@@ -28,11 +28,11 @@ func (t Timing) Shortened(lease time.Duration) Timing {
 	return short
 }
 
-// ErrTiming is wrapped by what is said of timings that don't fit together.
+// ErrTiming is wrapped by the error that [Timing.Validate] returns.
 var ErrTiming = errors.New("timings do not fit together")
 
-// Validate tells whether a primary can hold a lease with these timings: it needs
-// two renewals, one of which may be lost, before the margin begins.
+// Validate returns an error unless a primary can hold a lease with this timing. Two renewals must fit
+// before the margin starts, so that one may be lost.
 func (t Timing) Validate() error {
 	if t.Renewal <= 0 || t.Margin < 0 || t.Lease < t.Margin+2*t.Renewal {
 		return fmt.Errorf("%w: lease %v must be at least margin %v and two renewals of %v", ErrTiming, t.Lease, t.Margin,

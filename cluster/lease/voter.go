@@ -5,26 +5,26 @@ import (
 	"time"
 )
 
-// Voter is the promising side, on every node, on the primary too. It lives as
-// long as its process.
+// Voter is the side of the lease that makes promises. Every node has one for the lifetime of its process,
+// including the primary.
 //
-// Its record is the longest lease that it may promise. The record is on disk before the first such promise, because
-// a restarted voter has forgotten its promises and waits for that long instead. The caller stores the record: see
-// [Voter.NextRecord].
+// Its record is the longest lease that it may promise. The record must be on disk before the first such
+// promise, because a restarted voter has forgotten its promises and waits for the recorded duration
+// instead. The caller stores the record: see [Voter.NextRecord].
 type Voter struct {
-	timing    Timing        // as configured: the record is never below its lease
-	promised  uint64        // highest epoch of a position request it agreed to answer
-	started   time.Duration // of the process
-	held      time.Duration // end of the last promise or of the startup wait
+	timing    Timing        // as configured; the record is never below its lease
+	promised  uint64        // highest epoch whose position request it has granted
+	started   time.Duration // process start time
+	held      time.Duration // expiry of the last promise or of the startup wait
 	fenced    uint64        // highest term known to be fenced
-	primaryIn uint64        // this node's own term while it may write; 0: none
+	primaryIn uint64        // this node's epoch while it may write; otherwise 0
 
 	record time.Duration                   // the longest lease that it may promise now
 	needed map[time.Duration]time.Duration // by lease duration: until when the record should cover it
 }
 
-// NewVoter returns the voter of a process started at a time. promised is the
-// highest epoch that it ever answered, kept on disk.
+// NewVoter returns the voter of a process that started at the given time. promised is the highest epoch
+// that the node has ever promised, as read from disk.
 func NewVoter(timing Timing, promised uint64, started time.Duration) *Voter {
 	return &Voter{timing: timing, promised: promised, started: started, held: started + timing.Lease,
 		record: timing.Lease, needed: map[time.Duration]time.Duration{}}
@@ -40,9 +40,10 @@ func (v *Voter) Restore(record time.Duration) {
 // Record returns the longest lease that the voter may promise now.
 func (v *Voter) Record() time.Duration { return v.record }
 
-// Limit returns how much of a lease the record covers, and notes that the record should cover all of it. A voter
-// calls it for each renewal that it receives. A primary calls it on its own voter for each renewal that it sends and
-// asks for no more, so that [Voter.Deposed] and a restart outlast its lease.
+// Limit returns how much of a lease the record covers, and notes that the record should cover all of it. A
+// voter calls it for each renewal that it receives. A primary calls it on its own voter for each renewal
+// that it sends and requests no more, so that the waits after [Voter.Deposed] and after a restart outlast
+// its lease.
 func (v *Voter) Limit(now, lease time.Duration) time.Duration {
 	covered := min(lease, v.record)
 	v.need(now, lease)
@@ -63,7 +64,7 @@ func (v *Voter) NextRecord(now, floor time.Duration) time.Duration {
 	return next
 }
 
-// Recorded reports that the result of the last [Voter.NextRecord] is durable.
+// Recorded notes that the result of the last [Voter.NextRecord] is durable.
 func (v *Voter) Recorded(record time.Duration) { v.record = max(v.timing.Lease, record) }
 
 // need keeps the record from falling below a lease that starts now, until that lease has expired.
@@ -79,13 +80,13 @@ func (v *Voter) hold(now, lease time.Duration) {
 	v.need(now, lease)
 }
 
-// Promised returns the highest epoch that it answered: nothing of a lower epoch
-// may be accepted or acknowledged any more.
+// Promised returns the highest epoch whose position request the voter has granted. The node must not accept
+// or acknowledge anything from a lower epoch.
 func (v *Voter) Promised() uint64 { return v.promised }
 
-// Renew answers a primary's renewal and reports whether it promises. It does not
-// promise to a lower epoch than it has answered, to one that is fenced, nor for
-// longer than its record, which is how long it would wait after a restart.
+// Renew handles a primary's renewal and reports whether the voter promises. It refuses an epoch that is
+// fenced or lower than the promised one. It also refuses a lease longer than its record, which is how long
+// it would wait after a restart.
 func (v *Voter) Renew(now time.Duration, epoch uint64, lease time.Duration) bool {
 	if epoch < v.promised || epoch <= v.fenced || lease > v.record {
 		return false
@@ -94,19 +95,18 @@ func (v *Voter) Renew(now time.Duration, epoch uint64, lease time.Duration) bool
 	return true
 }
 
-// BecomePrimary says that this node itself is primary in an epoch: until Fenced or
-// Deposed it answers no higher epoch, however long that takes.
+// BecomePrimary records that this node is primary in an epoch. Until Fenced or Deposed is called, the voter
+// grants no position request, however long that takes.
 func (v *Voter) BecomePrimary(epoch uint64) { v.primaryIn = epoch }
 
-// Deposed says that this node's term is over although not all is fenced: it
-// waits for its recorded duration, which outlasts every lease that it has asked for.
+// Deposed records that this node's term has ended with some databases unfenced. The voter then waits for
+// its recorded duration, which outlasts every lease that the node has requested.
 func (v *Voter) Deposed(now time.Duration) {
 	v.primaryIn = 0
 	v.hold(now, v.record)
 }
 
-// Fenced records the primary's word that it can't write any more in an epoch, nor
-// can any primary of a lower one.
+// Fenced records a primary's notice that nothing can be written in epoch or any lower one.
 func (v *Voter) Fenced(epoch uint64) {
 	v.fenced = max(v.fenced, epoch)
 	if v.primaryIn <= epoch {
@@ -117,17 +117,16 @@ func (v *Voter) Fenced(epoch uint64) {
 // FencedUpTo returns the newest term that is known to be fenced.
 func (v *Voter) FencedUpTo() uint64 { return v.fenced }
 
-// Decision is what a voter does with a position request.
+// Decision is a voter's decision on a position request.
 type Decision struct {
-	Answer bool          // promised now: make it durable, then answer
-	Refuse bool          // it has answered a higher epoch: Promised says which
-	Wait   time.Duration // otherwise ask again after this, or as soon as anything was fenced
+	Answer bool          // granted: make the promise durable, then respond
+	Refuse bool          // rejected: Voter.Promised returns the higher epoch
+	Wait   time.Duration // otherwise, retry after this long or when an epoch is fenced
 }
 
-// Ask decides on a position request of an epoch, whose candidacy was committed
-// when term was the newest term (zero: there was none). If it says Answer, the
-// promise holds in memory from this moment: no renewal of a lower epoch gets
-// another answer.
+// Ask decides on a position request for epoch. term is the epoch of the newest term when the candidacy was
+// committed, or zero if there was none. If the decision is Answer, the promise takes effect in memory
+// immediately, and renewals for lower epochs are refused.
 func (v *Voter) Ask(now time.Duration, epoch, term uint64) Decision {
 	if epoch < v.promised {
 		return Decision{Refuse: true}

@@ -11,15 +11,14 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// Answers asks a member for a sign of life, which takes a moment at most.
+// Answers pings a member and reports whether it responded within one lease duration plus a second.
 func (m *Member) Answers(ctx context.Context, node string) bool {
 	ctx, cancel := context.WithTimeout(ctx, m.Timing().Lease+time.Second)
 	defer cancel()
 	return m.Call(ctx, node, MethodPing, Empty{}, nil) == nil
 }
 
-// resolve returns where a member is, "host:port", as gossip or the state know it,
-// or "".
+// resolve returns a member's "host:port" from gossip or the replicated state, or "" if it is unknown.
 func (m *Member) resolve(id string) string {
 	if known, ok := m.Gossip(id); ok && known.Alive && known.Address != "" {
 		return known.Address
@@ -27,8 +26,8 @@ func (m *Member) resolve(id string) string {
 	return m.State().Nodes[id].Address
 }
 
-// HostPort is resolve, with Raft's configuration as the last resort: right after
-// a start the state is still empty.
+// HostPort returns a member's "host:port", or "" if it is unknown. It falls back to the Raft configuration,
+// because gossip and the replicated state are empty right after a start.
 func (m *Member) HostPort(id string) string {
 	if id == m.Self() {
 		return m.advertise
@@ -44,7 +43,8 @@ func (m *Member) HostPort(id string) string {
 	return ""
 }
 
-// Acquaintances are the addresses of everyone else that this node has heard of.
+// Acquaintances returns the addresses of all other known nodes: the configured peers, the peers that this
+// node joined through, and the hosts in the Raft configuration.
 func (m *Member) Acquaintances() []string {
 	peers := m.config.Peers
 	if by := m.joinedBy.Load(); by != nil {
@@ -59,11 +59,10 @@ func (m *Member) Acquaintances() []string {
 	return out
 }
 
-// expandWait is how long names of peers are looked up.
+// expandTimeout limits the DNS lookups for peers.
 const expandWait = time.Second
 
-// expand returns the addresses that names of peers stand for; none where nothing
-// is known at present.
+// expand resolves peers to addresses. It omits peers that do not resolve at the moment.
 func (m *Member) expand(peers []string) []string {
 	ctx, cancel := context.WithTimeout(context.Background(), expandWait)
 	defer cancel()
@@ -74,5 +73,5 @@ func (m *Member) expand(peers []string) []string {
 	return slices.Clip(addresses)
 }
 
-// At is where a member was last known to be.
+// At returns a member's last known address in the form "ID@host:port".
 func At(n state.Node) string { return mux.At(n.ID, n.Address) }

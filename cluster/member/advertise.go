@@ -10,13 +10,13 @@ import (
 	"time"
 )
 
-// lookupWait bounds how long a name server may take to say where this host is.
+// lookupTimeout limits the DNS lookup of this host's name.
 const lookupWait = 2 * time.Second
 
-// advertised returns the address under which the others reach this node: what is
-// configured, with the real port in place of 0; otherwise what is listened on. An
-// unspecified address stands for the host's name, if that leads to an address of the host
-// that others can use; in a plain Debian it means 127.0.1.1. Else it is the host's address.
+// advertised returns the address at which other nodes reach this node. That is the configured address, with
+// the bound port in place of port 0, or otherwise the listen address. An unspecified listen address is
+// replaced by the host name if that resolves to a non-loopback address (a default Debian maps it to
+// 127.0.1.1), and otherwise by the host's IP address.
 func advertised(ctx context.Context, given string, bound *net.TCPAddr) (string, error) {
 	port := strconv.Itoa(bound.Port)
 	if given != "" {
@@ -43,7 +43,7 @@ func advertised(ctx context.Context, given string, bound *net.TCPAddr) (string, 
 	return net.JoinHostPort(ip.String(), port), nil
 }
 
-// leadsHere tells whether a name stands for an address of this host that is not for itself alone.
+// resolvesToNonLoopback reports whether the first address that name resolves to is not a loopback address.
 func leadsHere(ctx context.Context, name string) bool {
 	ctx, cancel := context.WithTimeout(ctx, lookupWait)
 	defer cancel()
@@ -51,8 +51,8 @@ func leadsHere(ctx context.Context, name string) bool {
 	return err == nil && len(found) > 0 && !found[0].Unmap().IsLoopback()
 }
 
-// hostIP returns the address from which this host reaches others; without a network that of
-// itself.
+// hostIP returns the source address of this host's outgoing connections. Without a route it returns an
+// interface's global unicast address, preferring IPv4, or else 127.0.0.1.
 func hostIP() (netip.Addr, error) {
 	// No packet is sent: the kernel only chooses a route.
 	if conn, err := net.Dial("udp", "192.0.2.1:9"); err == nil {

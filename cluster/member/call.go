@@ -14,16 +14,16 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// MethodPing is called by anyone of anyone, and answered by a [PingAnswer].
+// MethodPing is the liveness check between any two nodes. Its response is a [PingAnswer].
 const MethodPing = "cluster.ping"
 
-// Call calls a method of a member; this node itself can be called too.
+// Call calls an RPC method on a member, which may be this node.
 func (m *Member) Call(ctx context.Context, node, method string, in, out any) error {
 	return m.CallParts(ctx, node, method, in, nil, out)
 }
 
-// CallParts calls a method of a member whose answer may come in parts, as
-// [rpc.Client.CallParts] does.
+// CallParts calls an RPC method on a member whose response may arrive in parts, as [rpc.Client.CallParts]
+// does.
 func (m *Member) CallParts(ctx context.Context, node, method string, in any, part func(body []byte), out any) error {
 	address := m.HostPort(node)
 	if address == "" {
@@ -48,13 +48,13 @@ func (m *Member) CallAddress(ctx context.Context, address, method string, in, ou
 	return DecodeError(m.Client.Call(ctx, address, method, in, out))
 }
 
-// Handle lets connections of a protocol be handled: from is the ID of the node at
-// the other end. The handler owns the connection.
+// Handle registers the handler for incoming connections of an ALPN protocol. from is the remote node's ID.
+// The handler owns the connection.
 func (m *Member) Handle(alpn string, handler func(conn net.Conn, from string)) {
 	m.Mux.Handle(alpn, func(conn *mux.Conn) { handler(conn, conn.Peer()) })
 }
 
-// Dial connects to a member for a protocol.
+// Dial opens a connection to a member with the given ALPN protocol.
 func (m *Member) Dial(ctx context.Context, node, alpn string) (net.Conn, error) {
 	address := m.HostPort(node)
 	if address == "" {
@@ -63,8 +63,8 @@ func (m *Member) Dial(ctx context.Context, node, alpn string) (net.Conn, error) 
 	return m.Mux.Dial(ctx, mux.At(node, address), alpn)
 }
 
-// Method makes a typed function a method: it decodes the request and gives
-// errors the codes that they travel with.
+// Method adapts a typed function to an [rpc.Method]. It decodes the request, and attaches wire codes to
+// known errors.
 func Method[In, Out any](f func(ctx context.Context, from string, in In) (Out, error)) rpc.Method {
 	return func(ctx context.Context, from string, body []byte) (any, error) {
 		var in In
@@ -79,16 +79,17 @@ func Method[In, Out any](f func(ctx context.Context, from string, in In) (Out, e
 	}
 }
 
-// Know has this node answer a method by which others only ask whether its program knows it.
+// Know registers a no-op method that other nodes call to probe whether this binary supports a feature.
 func (m *Member) Know(method string) {
 	m.Server.Handle(method, Method(func(context.Context, string, Empty) (Empty, error) { return Empty{}, nil }))
 }
 
-// Empty is a request or an answer that says nothing.
+// Empty is a request or response without content.
 type Empty struct{}
 
-// AllKnow refuses where a member runs a program that doesn't know a method, and so can't do what
-// that stands for. One that does not answer catches up when it is back, or says that it must be upgraded.
+// AllKnow probes all members for a method, and returns an error if one runs a version that lacks it. cant
+// describes the missing feature in that error. Unreachable members are ignored: when they return, they
+// either catch up or report that they need an upgrade.
 func (m *Member) AllKnow(ctx context.Context, method, cant string) error {
 	return m.AskMembers(ctx, m.State().Members(), method, func(n state.Node, err error) error {
 		if rpc.Code(err) == rpc.CodeUnknownMethod {
@@ -98,7 +99,8 @@ func (m *Member) AllKnow(ctx context.Context, method, cant string) error {
 	})
 }
 
-// EachKnows is [Member.AllKnow] for what an older program would stop at: who does not answer may come back with one.
+// EachKnows is like [Member.AllKnow], but also fails if a member is unreachable. Use it before a command
+// that would stop an older version, since an unreachable member may be running one.
 func (m *Member) EachKnows(ctx context.Context, method string) error {
 	return m.AskMembers(ctx, m.State().Members(), method, func(n state.Node, err error) error {
 		switch {
@@ -113,8 +115,8 @@ func (m *Member) EachKnows(ctx context.Context, method string) error {
 	})
 }
 
-// AskMembers asks others by a method whether they can, all at once, and joins what verdict
-// makes of their answers.
+// AskMembers calls a method concurrently on the given nodes, except this one. It passes each outcome to
+// verdict, and joins the errors that verdict returns.
 func (m *Member) AskMembers(ctx context.Context, nodes []state.Node, method string,
 	verdict func(state.Node, error) error) error {
 	ctx, cancel := context.WithTimeout(ctx, m.Timing().Lease+time.Second)
@@ -130,7 +132,7 @@ func (m *Member) AskMembers(ctx context.Context, nodes []state.Node, method stri
 	return errors.Join(errs...)
 }
 
-// PingAnswer says who lives.
+// PingAnswer is the response to [MethodPing]. It identifies the responding process.
 type PingAnswer struct {
 	Life string `json:"life,omitempty"`
 }
@@ -140,7 +142,7 @@ func (m *Member) answerPing() {
 		Method(func(context.Context, string, Empty) (PingAnswer, error) { return PingAnswer{Life: m.Life}, nil }))
 }
 
-// IDRequest asks something about one node.
+// IDRequest is a request that concerns one node.
 type IDRequest struct {
 	ID string `json:"id"`
 }

@@ -1,7 +1,6 @@
-// Package member is what every part of a node's membership rests on: how the node reaches
-// the others (one port with Raft, RPC and gossip), the state that Raft replicates, and how
-// a command gets into it wherever the leader is. Package cluster and the packages
-// below it call it.
+// Package member is the foundation of a node's cluster membership. It connects the node to the others
+// (Raft, RPC and gossip on one port), holds the state that Raft replicates, and routes commands to the
+// leader. Package cluster and its subpackages build on it.
 //
-// What it does not do: decide who leads, votes, joins or goes; or load a token.
+// It does not decide which nodes lead, vote, join or leave, and does not load tokens.
 package member

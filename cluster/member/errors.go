@@ -10,53 +10,51 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// What callers branch on. They are the same whether the call was answered here or
-// forwarded to another node.
+// Errors that callers can test with [errors.Is], whether the request was handled locally or forwarded to
+// another node.
 var (
-	// ErrNoPrimary says that no node is primary at the moment; the call may be
-	// repeated.
+	// ErrNoPrimary means that no node is primary at the moment. The call may be retried.
 	ErrNoPrimary = errors.New("no node is primary at the moment")
-	// ErrUnknownNode says that no member has this name or ID.
+	// ErrUnknownNode means that no member has the given name or ID.
 	ErrUnknownNode = state.ErrUnknownNode
-	// ErrNameTaken says that a live member has this name.
+	// ErrNameTaken means that a live member has the given name.
 	ErrNameTaken = state.ErrNameTaken
-	// ErrStaleEpoch says that this node's term is over.
+	// ErrStaleEpoch means that this node's term has ended.
 	ErrStaleEpoch = state.ErrStaleEpoch
-	// ErrNotVoter says that the node is no voter, so it can't be primary.
+	// ErrNotVoter means that the node is not a voter, so it cannot be primary.
 	ErrNotVoter = errors.New("the node is not a voter")
-	// ErrNotCaughtUp says that a node lacks what others count on.
+	// ErrNotCaughtUp means that a node lacks acknowledged commits or does not keep up.
 	ErrNotCaughtUp = errors.New("the node has not caught up")
-	// ErrUnreachable says that a node does not answer.
+	// ErrUnreachable means that a node does not respond.
 	ErrUnreachable = errors.New("the node does not answer")
-	// ErrSoleVoter says that the cluster can't do without this node.
+	// ErrSoleVoter means that this node is the only voter and no member can replace it.
 	ErrSoleVoter = errors.New("the node is the only voter, and no other member can take its place")
-	// ErrIsPrimary says that the node is primary: switch over first.
+	// ErrIsPrimary means that the operation is not possible on the primary. Switch over first.
 	ErrIsPrimary = errors.New("the node is primary")
-	// ErrRemoved says that this node is not a member any more.
+	// ErrRemoved means that this node is no longer a member.
 	ErrRemoved = errors.New("the node has been removed from the cluster")
-	// ErrDropped says that a recovery of the cluster's lost majority went on without
-	// this node: it joins anew when it is opened the next time.
+	// ErrDropped means that the cluster was recovered from a lost quorum without this node. The node rejoins
+	// the next time it is opened.
 	ErrDropped = errors.New("the cluster was recovered without this node")
-	// ErrTwin says that another process with this node's identity is alive: its data dir was copied,
-	// as with a virtual machine.
+	// ErrTwin means that another process with this node's identity is running, because the data directory was
+	// copied, for example with a virtual machine.
 	ErrTwin = errors.New("another node with the same identity is alive")
-	// ErrUpgrade says that the cluster's state has something in it that only a later
-	// version of the program can read.
+	// ErrUpgrade means that the replicated state contains something that only a newer version can read.
 	ErrUpgrade = errors.New("this node's lsnode is older than what others run: install theirs here and start it again; nothing is lost")
-	// ErrNoToken says that a cluster can't be joined without its token.
+	// ErrNoToken means that the cluster token is required and missing.
 	ErrNoToken = errors.New("no cluster token given")
-	// ErrTokenRefused says that the cluster goes by another token than this node has.
+	// ErrTokenRefused means that the cluster uses a different token than this node.
 	ErrTokenRefused = errors.New("the cluster refuses this node's token")
-	// ErrNotFresh says that the data dir belongs to a cluster already.
+	// ErrNotFresh means that the data directory already belongs to a cluster.
 	ErrNotFresh = errors.New("the data dir belongs to a cluster already")
-	// ErrInvalid says that the request itself is wrong.
+	// ErrInvalid means that the request itself is invalid.
 	ErrInvalid = state.ErrInvalid
 )
 
-// errNotLeader says that a request has to go elsewhere.
+// errNotLeader means that the request must be sent to another node.
 var errNotLeader = errors.New("the node is not the leader")
 
-// coded are the errors that keep their meaning over the wire.
+// errorsByCode returns the errors that keep their identity across an RPC, by wire code.
 func coded() map[string]error {
 	return map[string]error{
 		"no-primary":    ErrNoPrimary,
@@ -80,7 +78,7 @@ func coded() map[string]error {
 	}
 }
 
-// encodeError gives an error the code that it travels with.
+// encodeError converts a known error to an RPC error with its wire code. It returns other errors unchanged.
 func encodeError(err error) error {
 	if err == nil {
 		return nil
@@ -102,8 +100,7 @@ func DecodeError(err error) error {
 	return &remoteError{err: err, known: known}
 }
 
-// Retryable tells whether something that failed may succeed at another leader, or
-// later.
+// Retryable reports whether a failed request may succeed later or at another leader.
 func Retryable(err error) bool {
 	for _, passing := range []error{
 		ErrNoPrimary, errNotLeader, consensus.ErrNotLeader, consensus.ErrUnknown,
@@ -113,10 +110,10 @@ func Retryable(err error) bool {
 			return true
 		}
 	}
-	return rpc.Code(err) == rpc.CodeUnknownMethod // not that far yet
+	return rpc.Code(err) == rpc.CodeUnknownMethod // the node may not have registered its handlers yet
 }
 
-// remoteError is another node's error, with the meaning that it had there.
+// remoteError wraps both an RPC error and the sentinel error that its code stands for.
 type remoteError struct {
 	err   error
 	known error

@@ -9,15 +9,15 @@ import (
 	"github.com/lsnode/lsnode/walstream/notify"
 )
 
-// gossiping is this node's part in gossip, which begins once the cluster's ID is
-// known: its changes are passed on to whoever waits for the cluster's.
+// gossipRunner owns the gossip instance, which starts once the cluster ID is known, and forwards its
+// changes to [Member.Changed].
 type gossiping struct {
 	gossip *gossip.Gossip
 	cancel context.CancelFunc
-	wg     sync.WaitGroup // pass
+	wg     sync.WaitGroup // waits for forwardChanges
 }
 
-// OpenGossip begins to gossip.
+// OpenGossip starts gossip.
 func (m *Member) OpenGossip(ctx context.Context) error {
 	own, err := hostIP()
 	if err != nil {
@@ -58,7 +58,7 @@ func (g *gossiping) pass(ctx context.Context, to *notify.Notifier) {
 	}
 }
 
-// Close ends gossip without a goodbye.
+// Close stops gossip without notifying the other nodes.
 func (g *gossiping) Close() error {
 	g.cancel()
 	err := g.gossip.Close()
@@ -66,7 +66,7 @@ func (g *gossiping) Close() error {
 	return err
 }
 
-// Gossip returns what is known of a member by gossip; ok is false if nothing is.
+// Gossip returns the gossip information about a member. ok is false if there is none.
 func (m *Member) Gossip(node string) (_ gossip.Member, ok bool) {
 	if g := m.gossiping.Load(); g != nil {
 		return g.gossip.Member(node)
@@ -74,8 +74,7 @@ func (m *Member) Gossip(node string) (_ gossip.Member, ok bool) {
 	return gossip.Member{}, false
 }
 
-// Version returns the program's version that a member has last said; "": none is
-// known.
+// Version returns the version that a member last advertised, or "" if it is unknown.
 func (m *Member) Version(node string) string {
 	if node == m.Self() {
 		return m.config.Version
@@ -84,8 +83,8 @@ func (m *Member) Version(node string) string {
 	return other.Version
 }
 
-// Alive tells whether a member seems to be alive; this node is. Nothing that must
-// be right may rest on it.
+// Alive reports whether gossip considers a member alive. It is always true for this node. The result is a
+// hint, and correctness must not depend on it.
 func (m *Member) Alive(node string) bool {
 	other, _ := m.Gossip(node)
 	return node == m.Self() || other.Alive
@@ -98,17 +97,17 @@ func gossipKeys(tokens []secure.Token) (keys [][]byte) {
 	return keys
 }
 
-// InGossip tells whether this node is in the cluster's gossip: it belongs to one, then.
+// InGossip reports whether gossip has started, which implies that this node belongs to a cluster.
 func (m *Member) InGossip() bool { return m.gossiping.Load() != nil }
 
-// AnnounceRole tells the others by gossip what this node is now.
+// AnnounceRole advertises this node's role and epoch by gossip.
 func (m *Member) AnnounceRole(role string, epoch uint64) {
 	if g := m.gossiping.Load(); g != nil {
 		g.gossip.Announce(role, epoch)
 	}
 }
 
-// Rekey has gossip use and accept other tokens.
+// Rekey changes the token that gossip encrypts with, and the additional tokens that it accepts.
 func (m *Member) Rekey(use secure.Token, accept []secure.Token) error {
 	if g := m.gossiping.Load(); g != nil {
 		return g.gossip.Rekey(use.GossipKey(), gossipKeys(accept)...)

@@ -16,8 +16,8 @@ func (m *Member) Timing() Timing {
 	return m.config.Timing.At(lease.Level(m.adopted.Load()))
 }
 
-// AdoptLease notes the lease that a primary has requested. A node with automatic timing uses its level as long as
-// the replicated state has none, which is the case beside older binaries.
+// AdoptLease notes the lease that a primary has requested. A node with automatic timing uses that lease's
+// level while the replicated state has none, as in a cluster with older binaries.
 func (m *Member) AdoptLease(length time.Duration) {
 	if level := int32(lease.LevelOf(length)); m.adopted.Swap(level) != level {
 		m.changed.Notify()
@@ -27,7 +27,7 @@ func (m *Member) AdoptLease(length time.Duration) {
 // RetimeRaft applies [Member.Timing] to Raft's timers.
 func (m *Member) RetimeRaft() error { return m.Raft.Retime(m.Timing().raft()) }
 
-// raft returns the timers of package consensus.
+// raft converts t to the timing of package consensus.
 func (t Timing) raft() consensus.Timing {
 	return consensus.Timing{Heartbeat: t.Raft, Election: t.Raft, LeaderLease: t.Raft, Silence: 2 * t.Renewal}
 }

@@ -11,35 +11,35 @@ import (
 	"github.com/lsnode/lsnode/walstream/notify"
 )
 
-// Machine keeps the replicated state. Raft calls Apply and Restore one at a time;
-// current may be read at any time.
+// Machine is the Raft state machine that holds the replicated state. Raft calls Apply and Restore one at a
+// time. State may be called at any time.
 type Machine struct {
 	current atomic.Pointer[state.State]
 	changed *notify.Notifier
 	logger  *slog.Logger
-	// failed is why the state is not what it should be, once it is not; set once.
-	// Nothing is applied then, and above all no snapshot is made: what could not be
-	// read stays in the log, for a program that can.
+	// failed is set once, when the machine meets an entry or snapshot from a newer version. From then on it
+	// applies nothing and, above all, takes no snapshot, so the unreadable data stays in the log for a binary
+	// that can read it.
 	failed    atomic.Pointer[error]
 	onFailure func(error) // called once, if not nil
 }
 
 var _ consensus.Machine = (*Machine)(nil)
 
-// Result is what Apply answers.
+// Result is the value that [Machine.Apply] returns.
 type Result struct {
-	epoch uint64 // the counter after it: of a candidacy, its epoch
-	Err   error  // why the command was refused
+	epoch uint64 // the epoch counter after the command; for a candidacy, its epoch
+	Err   error  // why the command was rejected
 }
 
-// NewMachine returns one with an empty state, which notifies changed.
+// NewMachine returns a Machine with an empty state. It notifies changed after every update.
 func NewMachine(changed *notify.Notifier, logger *slog.Logger) *Machine {
 	m := &Machine{changed: changed, logger: logger}
 	m.current.Store(state.New())
 	return m
 }
 
-// Apply implements [consensus.Machine]. Its result is an applied.
+// Apply implements [consensus.Machine]. It returns a [Result].
 func (m *Machine) Apply(index uint64, command []byte) any {
 	if err := m.Failure(); err != nil {
 		return Result{Err: err}
@@ -82,7 +82,7 @@ func (m *Machine) Restore(snapshot []byte) error {
 	return nil
 }
 
-// fail lets the machine stand still for good.
+// fail stops the machine permanently, and returns an error that wraps why and ErrUpgrade.
 func (m *Machine) fail(why error) error {
 	err := fmt.Errorf("%w; %w", why, ErrUpgrade)
 	m.failed.Store(&err)
@@ -92,10 +92,10 @@ func (m *Machine) fail(why error) error {
 	return err
 }
 
-// State returns the state as it is now.
+// State returns the current state.
 func (m *Machine) State() *state.State { return m.current.Load() }
 
-// Failure returns why the machine stands still; nil: it does not.
+// Failure returns the error that stopped the machine, or nil.
 func (m *Machine) Failure() error {
 	if err := m.failed.Load(); err != nil {
 		return *err

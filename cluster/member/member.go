@@ -21,33 +21,33 @@ import (
 	"github.com/lsnode/lsnode/walstream/notify"
 )
 
-// Config says which node this is and how others reach it.
+// Config identifies a node and configures how other nodes reach it.
 type Config struct {
 	DataDir   string
 	Name      string
 	Listen    string
-	Advertise string // default: what is listened on, or the host's name
+	Advertise string // defaults to the listen address or the host's name
 	HTTPAddr  string
 	Version   string
-	Peers     []string // who may know where the others are, in the forms of package discover
+	Peers     []string // nodes that may know the members' addresses, in the formats of package discover
 	Resolver  discover.Resolver
 	Timing    Timing
 	Logger    *slog.Logger
 }
 
-// Member is this node as the others know it: its connections, its part in Raft with the
-// state that this replicates, and gossip. It is safe for concurrent use, but for Start,
-// Serve, OpenGossip and Close, which come in this order, once.
+// Member is this node's presence in the cluster: its connections, its Raft instance with the replicated
+// state, and gossip. Call Start, Serve, OpenGossip and Close once each, in that order. The other methods
+// are safe for concurrent use.
 type Member struct {
 	config    Config
 	logger    *slog.Logger
 	self      string                    // the node's ID
-	id        atomic.Pointer[string]    // the cluster's; "" while it belongs to none
-	Machine   *Machine                  // what Raft keeps here
-	Life      string                    // tells this process from others with its identity
-	changed   notify.Notifier           // state, role or members
-	removed   chan struct{}             // closed once this node is no member any more, or can't be one
-	joinedBy  atomic.Pointer[[]string]  // peers through which it has joined in this life
+	id        atomic.Pointer[string]    // the cluster ID; "" until the node belongs to a cluster
+	Machine   *Machine                  // the Raft state machine
+	Life      string                    // random ID that distinguishes this process from others with the same identity
+	changed   notify.Notifier           // notified when the state, the role or the members change
+	removed   chan struct{}             // closed once this node cannot continue as a member
+	joinedBy  atomic.Pointer[[]string]  // the peers that this process joined through
 	gossiping atomic.Pointer[gossiping] // set once, when the cluster's ID is known
 	adopted   atomic.Int32              // a lease.Level; see AdoptLease
 
@@ -58,14 +58,15 @@ type Member struct {
 	Server    *rpc.Server
 	Client    *rpc.Client
 	Raft      *consensus.Consensus
-	stop      context.CancelFunc // ends what the RPC server does
+	stop      context.CancelFunc // stops the RPC server
 
 	mu         sync.Mutex
-	confirmed  *Progress // what the state holds at least; nil: not known yet; guarded by mu
+	confirmed  *Progress // progress that the state must reach to be current; nil if unknown; guarded by mu
 	whyRemoved error     // set when removed is closed; guarded by mu
 }
 
-// New returns the node self as a member of the cluster id, "" if it is of none yet.
+// New returns a Member with the node ID self and the cluster ID id, which is empty if the node has no
+// cluster yet.
 func New(config Config, self, id string) *Member {
 	m := &Member{config: config, logger: config.Logger, self: self, Life: identity.NewID(), removed: make(chan struct{})}
 	m.id.Store(&id)
@@ -74,8 +75,8 @@ func New(config Config, self, id string) *Member {
 	return m
 }
 
-// Start takes the port and begins to talk, with the tokens of a keyring. This node votes
-// once ready is closed.
+// Start opens the port and starts Raft, authenticating with the given keyring. The node does not vote until
+// ready is closed.
 func (m *Member) Start(ctx context.Context, keys *secure.Keyring, ready <-chan struct{}) (err error) {
 	m.keys = keys
 	m.Mux, err = mux.Listen(ctx, mux.Config{Listen: m.config.Listen, Keyring: keys,
@@ -102,20 +103,21 @@ func (m *Member) Start(ctx context.Context, keys *secure.Keyring, ready <-chan s
 		Timing:    m.config.Timing.raft(),
 		Logger:    m.logger,
 	})
-	if why := m.Machine.Failure(); why != nil { // Raft itself only says that it found no snapshot
+	// more informative than Raft's error, which only says that no snapshot could be loaded
+	if why := m.Machine.Failure(); why != nil {
 		return why
 	}
 	return err
 }
 
-// Serve begins to answer by the methods that were set.
+// Serve starts serving the registered RPC methods.
 func (m *Member) Serve() {
 	serving, stop := context.WithCancel(context.Background())
 	m.stop = stop
 	m.Server.ServeMux(serving, m.Mux)
 }
 
-// Close ends everything at once, without a goodbye.
+// Close stops Raft, gossip and all connections immediately, without notifying the other nodes.
 func (m *Member) Close() error {
 	var errs []error
 	closeOne := func(part io.Closer) { errs = append(errs, part.Close()) }
@@ -137,7 +139,7 @@ func (m *Member) Close() error {
 	return errors.Join(errs...)
 }
 
-// Fresh tells whether the data dir belongs to no cluster yet.
+// Fresh reports whether the data directory does not belong to a cluster yet.
 func (m *Member) Fresh() bool { return m.ID() == "" }
 
 // ID returns the cluster's ID, "" while the data dir is fresh.
@@ -149,17 +151,18 @@ func (m *Member) Self() string { return m.self }
 // Name returns this node's name.
 func (m *Member) Name() string { return m.config.Name }
 
-// Address returns the address under which the others reach this node.
+// Address returns the address at which other nodes reach this node.
 func (m *Member) Address() string { return m.advertise }
 
-// State returns the replicated state as this node has it. It is never changed.
+// State returns this node's current view of the replicated state. The returned value is immutable.
 func (m *Member) State() *state.State { return m.Machine.State() }
 
-// Changed returns a channel that is closed at the next change of state, role,
-// members or their liveness. Get it before looking.
+// Changed returns a channel that is closed at the next change of the state, the role, the members or their
+// liveness. To avoid missing a change, call it before reading those.
 func (m *Member) Changed() <-chan struct{} { return m.changed.Next() }
 
-// Await returns once done says so, which is asked at each change, or with ctx's error.
+// Await blocks until done returns true for the state, checking after each change. It returns ctx's error if
+// ctx is done first.
 func (m *Member) Await(ctx context.Context, done func(*state.State) bool) error {
 	for changed := m.Changed(); !done(m.State()); changed = m.Changed() {
 		select {
@@ -171,7 +174,8 @@ func (m *Member) Await(ctx context.Context, done func(*state.State) bool) error 
 	return nil
 }
 
-// NameOf returns a member's name, for people; its ID if it has none.
+// NameOf returns a member's name for display: "archive" for the archive voter, and the ID for an unknown
+// node.
 func (m *Member) NameOf(id string) string {
 	if n, ok := m.State().Nodes[id]; ok {
 		return n.Name
@@ -182,15 +186,15 @@ func (m *Member) NameOf(id string) string {
 	return id
 }
 
-// Patience is how long a candidate waits for answers, and others for a leader.
+// Patience returns the timeout for cluster operations, such as a candidate's position requests or a request
+// to the leader.
 func (m *Member) Patience() time.Duration { return 4*m.Timing().Lease + 10*time.Second }
 
-// Removed returns a channel that is closed once this node is no member any more, or
-// can't go on as one.
+// Removed returns a channel that is closed once this node is removed or cannot continue as a member.
 func (m *Member) Removed() <-chan struct{} { return m.removed }
 
-// SetRemoved says why this node is no member any more, or can't go on as one. The first
-// reason counts.
+// SetRemoved records why this node cannot continue as a member, and closes the Removed channel. Only the
+// first call has an effect.
 func (m *Member) SetRemoved(why error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -200,17 +204,18 @@ func (m *Member) SetRemoved(why error) {
 	}
 }
 
-// Removal returns why this node is no member any more, or can't go on as one; nil: it is one.
+// Removal returns why this node cannot continue as a member, or nil if it can.
 func (m *Member) Removal() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.whyRemoved
 }
 
-// Silence is how long no other host has answered when the voter without one is asked.
+// Silence returns how long the other hosts must be unresponsive before this node turns to the archive
+// voter.
 func (m *Member) Silence() time.Duration { return 2 * m.Timing().Renewal }
 
-// Token returns the cluster's secret as this node uses it.
+// Token returns the cluster token that this node authenticates with.
 func (m *Member) Token() secure.Token {
 	if m.keys == nil {
 		return secure.Token{}
@@ -218,8 +223,8 @@ func (m *Member) Token() secure.Token {
 	return m.keys.Tokens()[0]
 }
 
-// Tokens returns the tokens with which others may prove themselves to this node,
-// the one that it uses first. There are two while the cluster's token is changed.
+// Tokens returns the tokens that this node accepts, starting with the one that it uses. There are two
+// during a rotation.
 func (m *Member) Tokens() []secure.Token {
 	if m.keys == nil {
 		return nil
@@ -227,12 +232,12 @@ func (m *Member) Tokens() []secure.Token {
 	return m.keys.Tokens()
 }
 
-// Notify says that something has changed for which others wait by Changed.
+// Notify wakes the goroutines that are waiting on [Member.Changed].
 func (m *Member) Notify() { m.changed.Notify() }
 
-// JoinBy says through whom this node joins: if it is removed at once, Raft has told it of
-// nobody else.
+// JoinBy records the peers through which this node joins. They are its only contacts if it is removed
+// before it receives the Raft configuration.
 func (m *Member) JoinBy(peers []string) { m.joinedBy.Store(&peers) }
 
-// Belong says that this node belongs to a cluster from now on.
+// Belong sets the ID of the cluster that this node belongs to.
 func (m *Member) Belong(id string) { m.id.Store(&id) }

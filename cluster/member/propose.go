@@ -9,15 +9,15 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// methodPropose is called of the leader, and passed on by others.
+// methodPropose submits a command to the leader. Other nodes forward it.
 const methodPropose = "cluster.propose"
 
-// MethodAbsent is called by the primary of the other host: whether it can speak for the
-// archive. Who knows the method knows voters without a host.
+// MethodAbsent is called by the primary on the other host, to check that it can act for the archive voter.
+// It also serves as the feature probe for archive voter support.
 const MethodAbsent = "cluster.absent"
 
-// Apply proposes a command to Raft; only the leader can. It returns the epoch
-// counter after it.
+// Apply proposes a command to Raft, and returns the epoch counter after the command. It works only on the
+// leader.
 func (m *Member) Apply(ctx context.Context, command state.Command) (uint64, error) {
 	data, err := command.Encode()
 	if err != nil {
@@ -34,8 +34,9 @@ func (m *Member) Apply(ctx context.Context, command state.Command) (uint64, erro
 	return a.epoch, a.Err
 }
 
-// Ask proposes a command wherever the leader is, and returns when this node's own
-// state has it as well.
+// Ask proposes a command through the leader, retrying until it is committed or rejected, or ctx is done. If
+// the command registers a database, Ask also waits until the local state lists it. Other commands may not
+// be applied locally yet when Ask returns.
 func (m *Member) Ask(ctx context.Context, command state.Command) error {
 	command.Version = state.CommandVersion
 	_, err := Lead(ctx, m, methodPropose, command, m.propose)
@@ -49,8 +50,8 @@ func (m *Member) Ask(ctx context.Context, command state.Command) error {
 	return nil
 }
 
-// propose is apply for what other nodes may ask for: nothing that makes a primary
-// or changes who is a member.
+// propose applies a command from Ask on the leader. It accepts only the commands that any node may request,
+// which excludes those that promote a primary or change the membership.
 func (m *Member) propose(ctx context.Context, command state.Command) (proposeResponse, error) {
 	if command.AddDatabase == nil && command.RemoveDatabase == nil && command.Archive == nil &&
 		command.RaiseEpoch == nil && command.ResumeDatabase == nil &&
@@ -76,9 +77,8 @@ func (m *Member) propose(ctx context.Context, command state.Command) (proposeRes
 	return proposeResponse{Epoch: epoch}, err
 }
 
-// AtLeader does something at the leader: here if this node is, otherwise it passes
-// the request on. A request that comes from a member who takes this node for the
-// leader is not passed on again, so that none goes round in circles.
+// AtLeader calls do if this node is the leader, and otherwise forwards the request to the leader's method
+// name. To prevent loops, it does not forward a request back to its sender, from.
 func AtLeader[In, Out any](ctx context.Context, m *Member, from, name string, in In,
 	do func(context.Context, In) (Out, error)) (Out, error) {
 	var out Out
@@ -89,8 +89,7 @@ func AtLeader[In, Out any](ctx context.Context, m *Member, from, name string, in
 	if leader == "" || leader == m.Self() {
 		return out, ErrNoPrimary
 	}
-	// Members send to the leader themselves; only who is not one yet, or does not
-	// know the leader, needs this node's help.
+	// The sender believes that this node leads, and this node believes the reverse.
 	if leader == from {
 		return out, errNotLeader
 	}
@@ -98,15 +97,15 @@ func AtLeader[In, Out any](ctx context.Context, m *Member, from, name string, in
 	return out, err
 }
 
-// AnswerAtLeader has this node answer a method by [AtLeader].
+// AnswerAtLeader registers an RPC method that is handled through [AtLeader].
 func AnswerAtLeader[In, Out any](m *Member, name string, do func(context.Context, In) (Out, error)) {
 	m.Server.Handle(name, Method(func(ctx context.Context, from string, in In) (Out, error) {
 		return AtLeader(ctx, m, from, name, in, do)
 	}))
 }
 
-// Lead asks the leader to do something, wherever that is, again and again until
-// it is done, refused, or ctx ends. It must be something that may be done twice.
+// Lead runs a request on the leader, retrying until it succeeds, fails permanently, or ctx is done. The
+// request must be idempotent.
 func Lead[In, Out any](ctx context.Context, m *Member, name string, in In,
 	do func(context.Context, In) (Out, error)) (Out, error) {
 	var p retry.Pause
@@ -123,8 +122,8 @@ func Lead[In, Out any](ctx context.Context, m *Member, name string, in In,
 	}
 }
 
-// Attempt is one try of Lead, bounded so that a leader that is gone does not use
-// up the caller's time.
+// Attempt is one attempt of [Lead]. It has its own timeout, so that a dead leader does not use up the
+// caller's deadline.
 func Attempt[In, Out any](ctx context.Context, m *Member, name string, in In,
 	do func(context.Context, In) (Out, error)) (Out, error) {
 	ctx, cancel := context.WithTimeout(ctx, m.Patience())
@@ -132,9 +131,10 @@ func Attempt[In, Out any](ctx context.Context, m *Member, name string, in In,
 	return AtLeader(ctx, m, "", name, in, do)
 }
 
-// mayWishArchiveVote refuses, at the leader, where a witness has the third vote, or a member
-// runs a program that would stop at what it does not know. The members themselves are asked:
-// an older leader keeps nothing of what they have told it. done says that it is as wanted.
+// checkArchiveVoteChange runs on the leader. It rejects the change if a witness has the third vote, or if a
+// member may run a version that the command would stop. It probes the members directly, because an older
+// leader does not store the capabilities that they announce. done means that the setting already has the
+// wanted value.
 func (m *Member) mayWishArchiveVote(ctx context.Context, wanted bool) (done bool, err error) {
 	if err := m.Raft.Barrier(ctx); err != nil { // a new leader's state may lag behind
 		return false, err
@@ -150,7 +150,7 @@ func (m *Member) mayWishArchiveVote(ctx context.Context, wanted bool) (done bool
 				ErrInvalid, members[i].Name, members[i].Name)
 	}
 	if s.ArchiveVote != nil {
-		return false, nil // they know it already
+		return false, nil // the command was committed before, so all members support it
 	}
 	if err := m.EachKnows(ctx, MethodAbsent); err != nil {
 		return false, fmt.Errorf("have the archive vote: %w", err)

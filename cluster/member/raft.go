@@ -12,11 +12,11 @@ import (
 // not.
 func (m *Member) Voters() []string { return slices.Clone(m.Raft.Voters()) }
 
-// IsVoter tells whether a node is a voter.
+// IsVoter reports whether a node is a voter.
 func (m *Member) IsVoter(node string) bool { return slices.Contains(m.Voters(), node) }
 
-// SoleVoter tells whether this node is the only voter: then nobody else can be
-// promoted, and its databases are never fenced.
+// SoleVoter reports whether this node is the only voter. No other node can then be promoted, and this
+// node's databases are not fenced when its term ends.
 func (m *Member) SoleVoter() bool {
 	voters := m.Voters()
 	return len(voters) == 1 && voters[0] == m.Self()
@@ -25,10 +25,10 @@ func (m *Member) SoleVoter() bool {
 // Leader returns the ID of Raft's leader as far as this node knows, or "".
 func (m *Member) Leader() string { return m.Raft.Leader() }
 
-// VotingHosts returns the IDs of the voters that are hosts.
+// VotingHosts returns the IDs of the voters, without the archive voter.
 func (m *Member) VotingHosts() []string { return slices.DeleteFunc(m.Voters(), archivevoter.Is) }
 
-// ArchiveVoter returns the ID of the archive voter, "" if none votes.
+// ArchiveVoter returns the ID of the archive voter, or "" if the archive does not vote.
 func (m *Member) ArchiveVoter() string {
 	voters := m.Raft.Voters()
 	if i := slices.IndexFunc(voters, archivevoter.Is); i >= 0 {
@@ -37,14 +37,15 @@ func (m *Member) ArchiveVoter() string {
 	return ""
 }
 
-// Dropped tells whether a recovery went on without a node that has not joined
-// since. A leader of the old configuration would have this node follow it.
+// Dropped reports whether a recovery dropped a node that has not rejoined since. Raft rejects such a node,
+// because as leader of the old configuration it could make this node its follower.
 func (m *Member) Dropped(id string) bool {
 	_, dropped := m.State().Dropped[id]
 	return dropped
 }
 
-// Confirm says what the state held, at least, after this process had started.
+// Confirm records progress that the cluster was seen to have after this process started. See
+// [Member.Current].
 func (m *Member) Confirm(r Progress) {
 	m.mu.Lock()
 	m.confirmed = &r
@@ -52,9 +53,9 @@ func (m *Member) Confirm(r Progress) {
 	m.changed.Notify()
 }
 
-// Current returns the state if it is as new as what this process has been told
-// since it started. Before that Raft may still be replaying the log: by a history
-// that ends too early the newest transactions of this node would be off the line.
+// Current returns the state, and reports whether it has reached the progress passed to [Member.Confirm].
+// Until then Raft may still be replaying its log, and an outdated timeline would make this node's newest
+// transactions appear diverged.
 func (m *Member) Current() (*state.State, bool) {
 	m.mu.Lock()
 	least := m.confirmed
@@ -63,7 +64,7 @@ func (m *Member) Current() (*state.State, bool) {
 	return s, least != nil && s.Epoch >= least.Epoch && s.Primary.Epoch >= least.Primary
 }
 
-// VotersBut returns the IDs of the voters among members but for one.
+// VotersBut returns the IDs of the voters among members, except id.
 func VotersBut(members []consensus.Member, id string) []string {
 	var out []string
 	for _, other := range members {
@@ -74,8 +75,8 @@ func VotersBut(members []consensus.Member, id string) []string {
 	return out
 }
 
-// Progress is what the leader's state holds.
+// Progress summarizes how far the leader's state has advanced.
 type Progress struct {
-	Epoch   uint64 `json:"epoch"`   // the counter
+	Epoch   uint64 `json:"epoch"`   // the epoch counter
 	Primary uint64 `json:"primary"` // epoch of the newest primary
 }

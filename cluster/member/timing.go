@@ -8,15 +8,15 @@ import (
 	"github.com/lsnode/lsnode/cluster/lease"
 )
 
-// Timing is all that decides how fast a cluster fails over, set together.
+// Timing groups the settings that determine how fast a cluster fails over.
 type Timing struct {
 	lease.Timing
 	// Raft is the heartbeat and election timeout of Raft. Default 400 ms.
 	Raft time.Duration
-	// Archive is how long the archive's promises hold, where it votes.
+	// Archive is the timing of the archive voter's promises.
 	Archive archivevoter.Timing
-	// Auto makes the node follow the cluster's timing level, which replaces all values but Archive above
-	// [lease.LevelLAN]. Otherwise the values are fixed.
+	// Auto makes the node follow the cluster's timing level. At levels above [lease.LevelLAN], the level
+	// replaces all values except Archive. If Auto is false, the values are fixed.
 	Auto bool
 }
 
@@ -71,6 +71,7 @@ func ParseTiming(profile string) (Timing, error) {
 	return Timing{}, fmt.Errorf("parse timing %q: it is auto, lan or wan", profile)
 }
 
-// StartTogether is how much earlier than the node that was primary others may start after all were
-// stopped: it alone may have the last commits. Who has heard it since its own start does not wait.
+// StartTogether is how long after its own start a node waits for the last primary, which may be the only
+// node with the newest commits after a full shutdown. A node that has heard from that primary since it
+// started does not wait.
 const StartTogether = 5 * time.Second

@@ -9,8 +9,8 @@ import (
 
 // delays measures how much later than planned a quorum renews the lease.
 type delays struct {
-	deadline time.Duration // the newest one; zero: none, or a sole voter's
-	timing   lease.Timing  // of that deadline
+	deadline time.Duration // the newest lease deadline; zero if there is none or the node is the sole voter
+	timing   lease.Timing  // the timing that deadline was granted with
 	slow     time.Duration // the longest delay of the latest stall
 	slowAt   time.Duration // when that stall was last observed
 }
@@ -33,7 +33,8 @@ func (d *delays) recent(now time.Duration) time.Duration {
 	return d.slow
 }
 
-// measureLocked takes a new deadline and reports the delay of the renewal that extended the lease.
+// measureLocked records a new deadline, and passes the delay of the renewal that extended the lease to
+// Delayed.
 func (k *Keeper) measureLocked(deadline time.Duration, timing lease.Timing) {
 	d, now := &k.delays, clock.Now()
 	switch deadline {

@@ -1,7 +1,7 @@
-// Package promise keeps a primary's lease on both of its sides. A [Voter] promises not to
-// answer a later candidate for a while, and makes durable which epochs it has answered.
-// A [Keeper], on the primary, renews those promises and says until when their majority
-// allows it to write. Package lease decides; this one has the clock, the file and the
-// goroutines. Package cluster calls it, which also carries the requests: nothing here
-// talks to another node.
+// Package promise runs both sides of a primary's lease. A [Voter] promises not to support a later candidate
+// for a while, and durably records the highest epoch that it has granted. A [Keeper], on the primary,
+// renews those promises and reports until when a quorum of them allows writes.
+//
+// Package lease holds the rules; this package adds the clock, the file and the goroutines. It does no
+// network I/O: package cluster carries the requests.
 package promise

@@ -14,23 +14,23 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// promiseFile is DATA-DIR/promise.json: the highest epoch whose position request
-// this node has agreed to answer. It is durable before the answer leaves, and every
-// change of primary waits for that: so the file has two lines of one length, of which
-// the one with the lower epoch is written over. A line that is torn leaves the other.
+// promiseFile, in the data directory, holds the highest epoch whose position request this node has granted.
+// It must be durable before the response is sent, so every failover waits for the write. To make that fast,
+// the file has two fixed-length lines, and the one with the lower epoch is overwritten in place. A torn
+// write leaves the other line intact.
 //
-// Both lines also hold the record of the longest lease that this node may promise. The record
-// rarely changes, and then the whole file is replaced.
+// Both lines also hold the record of the longest lease that this node may promise. The record rarely
+// changes, and then the whole file is replaced.
 const (
 	promiseFile    = "promise.json"
-	promiseVersion = 2 // 1 was one object without a sum
+	promiseVersion = 2 // version 1 was a single object without a checksum
 	// raisedVersion marks a record above the configured lease. An older binary would wait only for the
 	// configured lease after a restart, so it must refuse the file.
 	raisedVersion = 3
 	promiseLine   = 128
 )
 
-// promise is one line.
+// promise is one line of promiseFile.
 type promise struct {
 	Version int    `json:"version"`
 	Epoch   uint64 `json:"epoch"`
@@ -59,15 +59,15 @@ func newPromise(epoch uint64, r record) promise {
 
 func (p promise) record() record { return record{lease: p.Lease, raised: p.Version == raisedVersion} }
 
-// promises is the file. It is used by one goroutine at a time.
+// promises is the in-memory state of promiseFile. It is not safe for concurrent use.
 type promises struct {
 	path   string
-	lines  [2]uint64 // their epochs
+	lines  [2]uint64 // the epoch in each line
 	record record
-	unsure bool // a line may hold another record: a write failed, or an older binary overwrote it
+	unsure bool // a line may hold a different record, because a write failed or an older binary overwrote it
 }
 
-// openPromises reads what was promised; nothing if there is no file.
+// openPromises reads promiseFile. A missing file means that nothing was promised.
 func openPromises(dataDir string) (*promises, error) {
 	p := &promises{path: filepath.Join(dataDir, promiseFile)}
 	text, err := os.ReadFile(p.path)
@@ -111,10 +111,10 @@ func (p *promises) parse(text []byte) error {
 	return nil
 }
 
-// highest returns the epoch that was promised last.
+// highest returns the highest promised epoch.
 func (p *promises) highest() uint64 { return max(p.lines[0], p.lines[1]) }
 
-// keep makes a higher promise durable. After an error the one before still is.
+// storeEpoch durably records a higher promised epoch. After an error the previous one is still durable.
 func (p *promises) keep(epoch uint64) error {
 	i := 0
 	if p.lines[1] < p.lines[0] {

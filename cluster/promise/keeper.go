@@ -19,37 +19,35 @@ import (
 // ErrLeaseLost ends a primary's term.
 var ErrLeaseLost = errors.New("no majority of the voters has renewed the lease in time")
 
-// Keeper keeps the lease of one epoch: it renews with every member that is a voter or
-// may become one, so that it counts at once when it does. Its methods are safe for
-// concurrent use.
+// Keeper maintains the lease of one epoch. It renews with every member that is or may become a voter, so
+// that a new voter's promise counts immediately. Its methods are safe for concurrent use.
 type Keeper struct {
 	epoch   uint64
 	self    string
 	began   time.Duration
-	timing  func() lease.Timing // of the current level
+	timing  func() lease.Timing // returns the current level's timing
 	logger  *slog.Logger
 	renew   RenewFunc
-	changed notify.Notifier // the lease's end moved, or the members changed
-	// Publish is told of the lease's end each time that it moves, with locks held, and of
-	// [lease.Forever] for a sole voter, also when its term has ended. Set before the first
-	// member is; nil: nobody is told.
+	changed notify.Notifier // notified when the deadline or the members change
+	// Publish, if set, is called with locks held whenever the lease's deadline changes. For a sole voter the
+	// deadline is [lease.Forever], even after its term has ended. Set it before the first call to SetMembers.
 	Publish func(epoch uint64, deadline time.Duration)
 	// PublishTiming is like Publish, and also receives the lease and margin that belong to the deadline.
 	PublishTiming func(epoch uint64, deadline time.Duration, timing lease.Timing)
-	// Delayed receives, for each extension of the lease, how much later than planned it came. It is called with locks
-	// held. Set it before the first member; it may be nil.
+	// Delayed, if set, is called with locks held for each extension of the lease, with how much later than
+	// planned it came. Set it before the first call to SetMembers.
 	Delayed func(delay time.Duration)
 
 	mu     sync.Mutex
 	holder *lease.Holder // guarded by mu
-	// voters returns those of the newest configuration, committed or not, and false
-	// once it may be a later leader's. Guarded by mu.
+	// voters returns the voters of the newest configuration, committed or not, and false once that
+	// configuration may come from a later Raft leader. Guarded by mu.
 	voters       func() ([]string, bool)
 	members      []string      // guarded by mu
-	unheardSince time.Duration // guarded by mu; when another voting host was heard before the first renewal
-	struck       bool          // guarded by mu; what the archive voter promises counts no more
+	unheardSince time.Duration // last contact with another voting host before the first renewal; guarded by mu
+	struck       bool          // the archive voter's promises no longer count; guarded by mu
 
-	// What was passed on last, if anything was; guarded by mu.
+	// The last published deadline, and whether there is one. Guarded by mu.
 	published  time.Duration
 	publishing bool
 	delays     delays
@@ -59,8 +57,8 @@ type Keeper struct {
 // may be shorter.
 type RenewFunc func(ctx context.Context, node string, length time.Duration) (granted time.Duration, err error)
 
-// NewKeeper returns the keeper of an epoch whose candidate is self. It renews nothing before
-// Run. Its timing is fixed, and renew returns nil if a member has promised the whole lease.
+// NewKeeper returns a Keeper with fixed timing for the epoch of the candidate self. Renewals start with
+// Run. renew must return nil only if the member has promised the full lease.
 func NewKeeper(epoch uint64, self string, timing lease.Timing, logger *slog.Logger,
 	renew func(context.Context, string) error) *Keeper {
 	return NewAdaptiveKeeper(epoch, self, func() lease.Timing { return timing }, logger,
@@ -79,16 +77,15 @@ func NewAdaptiveKeeper(epoch uint64, self string, timing func() lease.Timing, lo
 	}
 }
 
-// SetMembers takes whom to renew with, and where the voters are to be had. These
-// are looked at anew at every look at the lease: a change of theirs may be in
-// Raft's log long before, or after, whoever asked for it has an answer, and a
-// lease that counts voters of two changes ago excludes nobody. Once they may be a
-// later leader's the lease is over.
+// SetMembers sets the members to renew with, and the function that returns the current voters. That
+// function is called on every lease check, because a configuration change can reach the Raft log long
+// before or after its requester gets a result, and a quorum of a configuration that is two changes old need
+// not overlap the current one. Once it returns false, the lease ends permanently.
 func (k *Keeper) SetMembers(voters func() ([]string, bool), all []string) {
 	k.change(func() { k.voters, k.members = voters, all })
 }
 
-// change does something under mu that may move the lease's end, passes that on, and wakes who waits.
+// change runs do with mu held, publishes the deadline if it changed, and wakes the waiters.
 func (k *Keeper) change(do func()) {
 	k.mu.Lock()
 	do()
@@ -97,7 +94,7 @@ func (k *Keeper) change(do func()) {
 	k.changed.Notify()
 }
 
-// Run renews until ctx ends, and returns when all renewals have.
+// Run renews the lease until ctx is done, and returns after all renewal goroutines have exited.
 func (k *Keeper) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -122,7 +119,7 @@ func (k *Keeper) Run(ctx context.Context) {
 		}
 		select {
 		case <-changed:
-		case <-ctx.Done(): // which ends all renewals
+		case <-ctx.Done(): // also stops the renewal goroutines
 			return
 		}
 	}
@@ -152,8 +149,8 @@ func (k *Keeper) renewLoop(ctx context.Context, node string) {
 	}
 }
 
-// pace returns how often the lease is renewed and looked at. A sole voter's doesn't
-// end.
+// pace returns the interval between renewals and between lease checks. It is doubled for a sole voter,
+// whose lease does not expire.
 func (k *Keeper) pace(renewal time.Duration) time.Duration {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -174,7 +171,8 @@ func (k *Keeper) answered(node string, sent time.Duration, timing lease.Timing) 
 	}
 }
 
-// HeardOther returns when the newest renewal was sent that another voting host has answered.
+// HeardOther returns the send time of the newest renewal that another voting host has granted. Before the
+// first one, it returns the keeper's creation time as adjusted by Unheard.
 func (k *Keeper) HeardOther() time.Duration {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -187,14 +185,16 @@ func (k *Keeper) HeardOther() time.Duration {
 	return last
 }
 
-// Unheard says for how long no other voting host has answered before the first renewal.
+// Unheard records how long the other voting hosts had been unresponsive before the first renewal. At most
+// one lease duration is counted.
 func (k *Keeper) Unheard(length time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.unheardSince -= min(length, k.timing().Lease)
 }
 
-// ArchivePromised returns what takes the promises of the archive voter, until it is struck.
+// ArchivePromised returns a callback that records the archive voter's promises. They count until Strike is
+// called.
 func (k *Keeper) ArchivePromised(id string) func(until time.Duration) {
 	k.mu.Lock()
 	k.struck = false
@@ -208,8 +208,8 @@ func (k *Keeper) ArchivePromised(id string) func(until time.Duration) {
 	}
 }
 
-// Strike has the lease rest on other voters alone, also for those who were told of its end,
-// before that one's promise is given up.
+// Strike stops counting the archive voter's promise and publishes the resulting deadline. Call it before
+// releasing that promise.
 func (k *Keeper) Strike(id string) {
 	k.change(func() {
 		k.struck = true
@@ -217,19 +217,20 @@ func (k *Keeper) Strike(id string) {
 	})
 }
 
-// Fresh tells whether a member has promised lately.
+// Fresh reports whether a member's promise currently holds.
 func (k *Keeper) Fresh(node string) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.holder.Fresh(node, clock.Now())
 }
 
-// AwaitFresh returns once a member has promised lately, or ctx's error.
+// AwaitFresh blocks until a member's promise holds. It returns ctx's error if ctx is done first.
 func (k *Keeper) AwaitFresh(ctx context.Context, node string) error {
 	return k.await(ctx, func() bool { return k.Fresh(node) })
 }
 
-// await returns once something holds that is looked at after each change, or ctx's error.
+// await blocks until holds returns true, checking after each change. It returns ctx's error if ctx is done
+// first.
 func (k *Keeper) await(ctx context.Context, holds func() bool) error {
 	for {
 		changed := k.changed.Next()
@@ -244,24 +245,25 @@ func (k *Keeper) await(ctx context.Context, holds func() bool) error {
 	}
 }
 
-// Silent tells whether a member has not promised for two leases' length.
+// Silent reports whether a member has granted no renewal for two lease durations.
 func (k *Keeper) Silent(node string) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return clock.Now()-max(k.began, k.holder.Heard(node)) > 2*k.timing().Lease
 }
 
-// Resign ends the lease for good.
+// Resign ends the lease permanently.
 func (k *Keeper) Resign() { k.change(func() { k.holder.Resign() }) }
 
-// Until returns the lease's end on the clock of leases.
+// Until returns the lease's deadline on CLOCK_BOOTTIME.
 func (k *Keeper) Until() time.Duration {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.untilLocked()
 }
 
-// untilLocked is Until; it also passes the lease's end on if that has moved.
+// untilLocked refreshes the voters and returns the lease's deadline. It publishes the deadline if it has
+// changed.
 func (k *Keeper) untilLocked() time.Duration {
 	if k.voters != nil {
 		if voters, ok := k.voters(); ok {
@@ -273,7 +275,7 @@ func (k *Keeper) untilLocked() time.Duration {
 	until := k.holder.Until()
 	deadline := until
 	if k.holder.Sole() {
-		deadline = lease.Forever // also after its term: see Publish
+		deadline = lease.Forever // even after its term; see Publish
 	}
 	if deadline == k.published && k.publishing {
 		return until
@@ -290,7 +292,7 @@ func (k *Keeper) untilLocked() time.Duration {
 	return until
 }
 
-// AwaitValid returns once the lease is held.
+// AwaitValid blocks until the lease is held or ctx is done.
 func (k *Keeper) AwaitValid(ctx context.Context) error {
 	if err := k.await(ctx, func() bool { return k.Until() > clock.Now() }); err != nil {
 		return fmt.Errorf("wait for the lease of epoch %d: %w", k.epoch, err)
@@ -298,7 +300,8 @@ func (k *Keeper) AwaitValid(ctx context.Context) error {
 	return nil
 }
 
-// AwaitLost returns ErrLeaseLost once the lease is over, or ctx's error.
+// AwaitLost blocks until the lease has expired, and returns ErrLeaseLost. It returns ctx's error if ctx is
+// done first.
 func (k *Keeper) AwaitLost(ctx context.Context) error {
 	for {
 		changed := k.changed.Next()
@@ -309,7 +312,7 @@ func (k *Keeper) AwaitLost(ctx context.Context) error {
 		}
 		select {
 		case <-time.After(left):
-		case <-aligned.After(k.pace(k.timing().Renewal)): // nothing tells when the voters change
+		case <-aligned.After(k.pace(k.timing().Renewal)): // poll, because a change of voters is not signaled
 		case <-changed:
 		case <-ctx.Done():
 			return ctx.Err()
@@ -317,21 +320,21 @@ func (k *Keeper) AwaitLost(ctx context.Context) error {
 	}
 }
 
-// Lease returns what the databases look at.
+// Lease returns a read-only view of the lease.
 func (k *Keeper) Lease() Lease { return Lease{k} }
 
-// Lease tells until when a primary may write. Safe for concurrent use.
+// Lease reports how long a primary may write. It is safe for concurrent use.
 type Lease struct {
 	keeper *Keeper
 }
 
-// Valid tells whether the primary may write at this moment.
+// Valid reports whether the primary may write now.
 func (l Lease) Valid() bool { return clock.Now() < l.keeper.Until() }
 
-// Until returns when the lease ends unless it is renewed before: a wall time that
-// can be compared with time.Now. A sole voter's is far in the future.
+// Until returns when the lease expires unless it is renewed, as a time that can be compared with time.Now.
+// For a sole voter it is far in the future.
 func (l Lease) Until() time.Time { return clock.Wall(l.keeper.Until()) }
 
-// Deadline is [Lease.Until] on CLOCK_BOOTTIME, which all processes of a host
-// share; the largest Duration for a sole voter, zero once it is over for good.
+// Deadline is [Lease.Until] on CLOCK_BOOTTIME, which all processes of a host share. It is the largest
+// Duration for a sole voter, and zero once the lease has ended permanently.
 func (l Lease) Deadline() time.Duration { return l.keeper.Until() }

@@ -13,11 +13,11 @@ import (
 	"github.com/lsnode/lsnode/cluster/lease"
 )
 
-// lan is the timing of hosts that are near each other.
+// lan is the timing for hosts on a local network.
 var lan = lease.Timing{Renewal: 100 * time.Millisecond, Lease: 600 * time.Millisecond, Margin: 100 * time.Millisecond}
 
-// TestLeaseCountsNewVotersAtOnce: a sole voter's endless lease ends with the
-// configuration that has other voters, although nobody says so to the keeper.
+// TestLeaseCountsNewVotersAtOnce checks that a sole voter's unlimited lease ends as soon as the
+// configuration has other voters, without any call to the keeper.
 func TestLeaseCountsNewVotersAtOnce(t *testing.T) {
 	var voters atomic.Pointer[[]string]
 	set := func(ids ...string) { voters.Store(&ids) }
@@ -53,8 +53,8 @@ func TestLeaseCountsNewVotersAtOnce(t *testing.T) {
 	}
 }
 
-// The lease is over, for good, as soon as the voters may be a later leader's,
-// whoever has promised: one that became a voter there may still promise here.
+// The lease ends permanently as soon as the configuration may come from a later leader, regardless of
+// promises. A node that became a voter under that leader may still be granting this primary's renewals.
 func TestLeaseEndsWithItsTerm(t *testing.T) {
 	var past atomic.Bool
 	k := NewKeeper(3, "a", lan, slog.New(slog.DiscardHandler), nil)

@@ -39,7 +39,7 @@ func (v *Voter) KeepRecord(ctx context.Context, floor func() time.Duration, logg
 		short := v.short.Next()
 		err := v.StoreRecord(floor())
 		if err != nil {
-			short = nil // every renewal would retry
+			short = nil // back off, or every renewal would trigger another write
 			if !failing {
 				logger.Warn("this node grants no longer lease until its data directory is writable", "error", err)
 			}
@@ -64,7 +64,7 @@ func (v *Voter) StoreRecord(floor time.Duration) error {
 	v.mu.Unlock()
 	next := record{lease: length, raised: length > v.configured}
 	if !next.raised && length <= lease.LevelLAN.Timing().Lease {
-		next = record{} // every timing waits this long after a restart
+		next = record{} // no record is needed: every standard timing waits at least this long after a restart
 	}
 	if err := v.saved.setRecord(next); err != nil {
 		return err

@@ -12,14 +12,14 @@ import (
 	"github.com/lsnode/lsnode/walstream/notify"
 )
 
-// ErrPromised is returned for a request below an epoch that was answered.
+// ErrPromised is returned for a request whose epoch is lower than one that the voter has promised.
 var ErrPromised = errors.New("a higher epoch has been answered")
 
-// Voter does what lease.Voter decides. Safe for concurrent use.
+// Voter wraps a [lease.Voter] with a clock, a lock and durable storage. It is safe for concurrent use.
 type Voter struct {
-	changed    notify.Notifier // something was fenced, or a term ended
-	short      notify.Notifier // a renewal asked for more than the record covers
-	configured time.Duration   // the lease of the node's own timing
+	changed    notify.Notifier // notified when an epoch is fenced or this node's term ends
+	short      notify.Notifier // notified when a renewal requests more than the record covers
+	configured time.Duration   // the configured lease duration
 
 	mu   sync.Mutex
 	core *lease.Voter // guarded by mu
@@ -28,7 +28,7 @@ type Voter struct {
 	saved  *promises  // guarded by saveMu
 }
 
-// OpenVoter reads what was promised. The process is taken to start now.
+// OpenVoter loads the stored promises from the data directory. The voter's startup wait begins now.
 func OpenVoter(dataDir string, timing lease.Timing) (*Voter, error) {
 	saved, err := openPromises(dataDir)
 	if err != nil {
@@ -39,28 +39,28 @@ func OpenVoter(dataDir string, timing lease.Timing) (*Voter, error) {
 	return &Voter{core: core, saved: saved, configured: timing.Lease}, nil
 }
 
-// Promised returns the highest epoch answered: nothing lower may be accepted.
+// Promised returns the highest promised epoch. The node must not accept anything from a lower one.
 func (v *Voter) Promised() uint64 {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.core.Promised()
 }
 
-// Renew answers a renewal.
+// Renew handles a primary's renewal and reports whether the voter promises; see [lease.Voter.Renew].
 func (v *Voter) Renew(epoch uint64, length time.Duration) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.core.Renew(clock.Now(), epoch, length)
 }
 
-// BecomePrimary says that this node may write from now on.
+// BecomePrimary records that this node may write in epoch from now on.
 func (v *Voter) BecomePrimary(epoch uint64) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.core.BecomePrimary(epoch)
 }
 
-// Deposed says that this node's term as primary has ended without all being fenced.
+// Deposed records that this node's term as primary has ended with some databases unfenced.
 func (v *Voter) Deposed() {
 	v.mu.Lock()
 	v.core.Deposed(clock.Now())
@@ -68,7 +68,7 @@ func (v *Voter) Deposed() {
 	v.changed.Notify()
 }
 
-// Fenced takes the primary's word.
+// Fenced records a primary's notice that nothing can be written in epoch or any lower one.
 func (v *Voter) Fenced(epoch uint64) {
 	v.mu.Lock()
 	v.core.Fenced(epoch)
@@ -83,11 +83,12 @@ func (v *Voter) FencedUpTo() uint64 {
 	return v.core.FencedUpTo()
 }
 
-// Ask waits until a position request may be answered, of a candidate that knows of
-// primaries up to the epoch newest. On return without error the promise is durable, and so
-// the answer may leave. alone skips the wait, for the sole voter's own request: nobody else
-// can have been promised anything that matters. ErrPromised is wrapped if a higher epoch
-// has been answered.
+// Ask blocks until the voter may grant a position request for epoch. newest is the epoch of the newest
+// primary that the candidate knows of. If Ask returns nil, the promise is durable and the response may be
+// sent.
+//
+// alone skips the wait. It is for a sole voter's own request, since no other node can hold a promise that
+// matters. The error wraps ErrPromised if a higher epoch has been promised.
 func (v *Voter) Ask(ctx context.Context, epoch, newest uint64, alone bool) error {
 	for {
 		changed := v.changed.Next()

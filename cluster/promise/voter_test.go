@@ -23,7 +23,7 @@ func open(t *testing.T, dir string) *Voter {
 	return v
 }
 
-// TestPromiseSurvivesRestart: it is on disk before the answer.
+// TestPromiseSurvivesRestart checks that a promise is on disk when Ask returns.
 func TestPromiseSurvivesRestart(t *testing.T) {
 	dir := t.TempDir()
 	v := open(t, dir)
@@ -65,7 +65,7 @@ func TestPromiseThatCantBeKeptIsNotGiven(t *testing.T) {
 	}
 }
 
-// TestRequestIsHeld: until the promise ends, or what it was given for is fenced.
+// TestRequestIsHeld checks that Ask blocks until the earlier promise expires or its epoch is fenced.
 func TestRequestIsHeld(t *testing.T) {
 	v := open(t, t.TempDir())
 	began := clock.Now()
@@ -103,8 +103,8 @@ func TestBrokenPromiseFileIsRefused(t *testing.T) {
 	}
 }
 
-// overwrite writes a file of the same length anew. [os.WriteFile] would cut it to nothing
-// first, and then some file systems wait for the disk.
+// overwrite replaces a file's content in place with text of the same length. [os.WriteFile] would truncate
+// the file first, which makes some file systems wait for the disk.
 func overwrite(path string, text []byte) error {
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
@@ -114,8 +114,8 @@ func overwrite(path string, text []byte) error {
 	return errors.Join(err, f.Close())
 }
 
-// TestTornPromise: whatever a write that was cut off leaves of its line, the promise
-// before it is still there; and the file of an earlier version is read.
+// TestTornPromise checks that the previous promise survives a write that is torn at any byte, and that a
+// version 1 file can be read.
 func TestTornPromise(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, promiseFile)
@@ -156,8 +156,8 @@ func TestTornPromise(t *testing.T) {
 	}
 }
 
-// TestFileOfLaterVersion: what a later version has left in the data dir is refused
-// with the words for what to do.
+// TestFileOfLaterVersion checks that a promise file from a newer version is rejected with advice to
+// upgrade.
 func TestFileOfLaterVersion(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, promiseFile), []byte(`{"version":4}`), 0o600); err != nil {

@@ -1,17 +1,15 @@
-// Package promote decides what a candidate does with the positions that a
-// majority of the voters has answered: which position each database goes on from,
-// who has it, or whether another node should rather be candidate. It is pure: a
-// function of its arguments.
+// Package promote decides what a candidate does with the positions that a quorum of voters has reported:
+// from which position each database continues, which nodes have it, and whether another node should be the
+// candidate instead. The decision is a pure function of its input.
 //
-//	answers ──▶ those on the history's line ──▶ most advanced, for each database ──▶ Target
-//	                                        └─▶ another node has all that this one would have to seed ──▶ hand over
+//	answers ──▶ positions on the timeline ──▶ most advanced per database ──▶ Target
+//	                                          └─▶ a better candidate exists ──▶ hand over
 //
 // Invariants:
-//   - Every position that a majority had durable before the answers is at or
-//     below the target: the most advanced of any majority wins.
-//   - A position off the line does not compete. Nor does an empty copy against
-//     data.
-//   - Wishes (priority, no promotion) choose among nodes that have everything;
-//     they never choose a position.
-//   - A node whose disk is full hands over to any eligible node that has room ([Merit]).
+//   - Every position that was durable on a quorum before the responses is at or below the target, because
+//     the most advanced position in the responding quorum wins.
+//   - A position that is off the timeline is ignored, and an empty replica never wins over one with data.
+//   - Preferences (priority, declining promotion) affect only which node becomes primary, never the
+//     position. Priority causes a hand-over only between nodes that have everything.
+//   - A node whose disk is full hands over to any eligible node that has free space ([Merit]).
 package promote

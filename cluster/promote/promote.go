@@ -9,59 +9,56 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// ErrAbstain is returned when this node abstains from being primary and no other
-// can be handed over to.
+// ErrAbstain is returned if this node declines to be primary and there is no node to hand over to.
 var ErrAbstain = errors.New("this node abstains from being primary and no other one can be")
 
-// ErrNoMajority is returned when fewer than a majority of the voters have
-// answered, or this node has not.
+// ErrNoMajority is returned if the responding voters are not a quorum or do not include this node.
 var ErrNoMajority = errors.New("no majority has answered")
 
-// Answer is what one node says of itself. It has promised never to accept
-// anything of a lower epoch again, so that the positions are final.
+// Answer is a voter's response to a position request. The voter has promised to accept nothing more from a
+// lower epoch, so its positions cannot advance.
 type Answer struct {
 	Node      string                    `json:"node"`
-	Positions map[string]state.Position `json:"positions,omitempty"` // durable, cut back to the line
-	NoPromote bool                      `json:"noPromote,omitempty"` // it abstains from being primary
-	Priority  int                       `json:"priority,omitempty"`  // breaks ties: the higher one first
+	Positions map[string]state.Position `json:"positions,omitempty"` // durable positions, truncated to the timeline
+	NoPromote bool                      `json:"noPromote,omitempty"` // the node declines to be primary
+	Priority  int                       `json:"priority,omitempty"`  // breaks ties; the higher value wins
 	Full      bool                      `json:"full,omitempty"`      // see [Merit]
 }
 
-// Target is what a database has to stand at before its term begins.
+// Target is the position that a database must reach before the term starts.
 type Target struct {
-	Position state.Position // zero: nobody has anything
-	// From are the IDs of the nodes whose logs reach the position, this node
-	// first if its own does.
+	Position state.Position // zero if no node has any commit
+	// From lists the IDs of the nodes whose logs reach the position. This node comes first if it is one of
+	// them.
 	From []string
 }
 
-// Plan is what the candidate does: hands over if HandOver is set, otherwise
-// stands at the targets.
+// Plan is the candidate's next step: hand over if HandOver is set, and otherwise advance the databases to
+// Targets.
 type Plan struct {
-	HandOver string // the ID of the node that should be candidate instead
-	Reason   string // why it hands over, in words for the log
+	HandOver string // ID of the node that should be the candidate instead
+	Reason   string // the reason for the hand-over, for the log
 	Targets  map[string]Target
 }
 
-// Input is what the decision depends on.
+// Input holds everything that [Choose] depends on.
 type Input struct {
 	Self      string
-	Voters    []string // of the newest configuration
-	Databases []string // registered
+	Voters    []string // from the newest configuration
+	Databases []string // the registered databases
 	Line      state.Line
 	Answers   []Answer
-	// Chosen says that the primary before has handed over to this node on purpose:
-	// a higher priority is no reason then to hand over to another one.
+	// Chosen is true if the previous primary deliberately handed over to this node. Another node's higher
+	// priority is then no reason to hand over.
 	Chosen bool
-	// Former is the ID of the previous primary. If it has handed over on purpose, it is not eligible in place
-	// of a node whose disk is full: it may be stopping.
+	// Former is the ID of the previous primary. If Chosen is true, a node whose disk is full does not hand back
+	// to it, because it may be stopping.
 	Former string
-	// Excluded are nodes that it can't hand over to: it was tried.
+	// Excluded lists the nodes that must not receive a hand-over, for example because an earlier one failed.
 	Excluded []string
 }
 
-// Choose decides. Answers of nodes that are not voters don't count towards the
-// majority and are not chosen from.
+// Choose returns the candidate's plan. It ignores answers from nodes that are not voters.
 func Choose(in Input) (Plan, error) {
 	answers := in.counted()
 	if need := len(in.Voters)/2 + 1; len(answers) < need {
@@ -83,7 +80,7 @@ func Choose(in Input) (Plan, error) {
 	return plan, nil
 }
 
-// counted returns one answer of each voter, in the order of their IDs.
+// voterAnswers returns the first answer of each voter, sorted by node ID.
 func (in Input) counted() []Answer {
 	var out []Answer
 	for _, a := range in.Answers {
@@ -96,7 +93,7 @@ func (in Input) counted() []Answer {
 	return out
 }
 
-// position returns what a node has of a database that counts.
+// position returns a node's position for a database, or zero if it is off the timeline.
 func (in Input) position(db string, a Answer) state.Position {
 	if p := a.Positions[db]; in.Line.OnLine(db, p) {
 		return p
@@ -104,9 +101,9 @@ func (in Input) position(db string, a Answer) state.Position {
 	return state.Position{}
 }
 
-// target returns the most advanced position and who has it. Of two contents at
-// one position, which only a fault outside the protocol can make, the one that
-// more nodes have counts.
+// target returns a database's most advanced position and the nodes that have it. If nodes have different
+// checksums at that position, which only a fault outside the protocol can cause, the checksum that more
+// nodes have wins.
 func (in Input) target(db string, answers []Answer) Target {
 	var best Target
 	for _, a := range answers {
@@ -122,7 +119,7 @@ func (in Input) target(db string, answers []Answer) Target {
 	return best
 }
 
-// holders returns the nodes that stand at a position, this one first.
+// holders returns the nodes that are at position p, this node first.
 func (in Input) holders(db string, p state.Position, answers []Answer) []string {
 	var out []string
 	for _, a := range answers {
@@ -137,12 +134,13 @@ func (in Input) holders(db string, p state.Position, answers []Answer) []string 
 	return out
 }
 
-// better returns a node that should be candidate instead, and why. Unless this node abstains or its disk is
-// full, the other node has to be at every target, so that the next candidate has no reason to hand back.
+// betterCandidate returns a node that should be the candidate instead and the reason, or empty strings.
+// Unless this node abstains or its disk is full, the other node must be at every target, so that it has no
+// reason to hand back.
 func (in Input) better(self Answer, answers []Answer, targets map[string]Target) (string, string) {
 	merit := func(a Answer) Merit { return Merit{Full: a.Full, Behind: in.lacks(a, targets), Priority: a.Priority} }
 	own := merit(self)
-	var others []Answer // the best first
+	var others []Answer // sorted best first below
 	for _, a := range answers {
 		if a.Node != in.Self && !a.NoPromote && !slices.Contains(in.Excluded, a.Node) {
 			others = append(others, a)
@@ -171,7 +169,7 @@ func (in Input) better(self Answer, answers []Answer, targets map[string]Target)
 	return "", ""
 }
 
-// lacks counts the databases whose target a node does not stand at.
+// countBehind returns the number of databases for which a node is not at the target.
 func (in Input) lacks(a Answer, targets map[string]Target) int {
 	n := 0
 	for db, t := range targets {
@@ -182,7 +180,7 @@ func (in Input) lacks(a Answer, targets map[string]Target) int {
 	return n
 }
 
-// seeds tells whether a node has nothing of a database that others have.
+// needsFullCopy reports whether a node has nothing of a database that another node has.
 func (in Input) seeds(a Answer, targets map[string]Target) bool {
 	for db, t := range targets {
 		if !t.Position.IsZero() && in.position(db, a).IsZero() {

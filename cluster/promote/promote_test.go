@@ -15,7 +15,7 @@ func pos(epoch, txid uint64) state.Position {
 
 var none = state.Position{}
 
-// answer is a node's answer about "app" and, if given, "log".
+// answer builds a node's answer with positions for "app" and, optionally, "log".
 func answer(node string, positions ...state.Position) Answer {
 	a := Answer{Node: node, Positions: map[string]state.Position{}}
 	for i, p := range positions {
@@ -30,15 +30,16 @@ func (a Answer) noPromote() Answer                   { a.NoPromote = true; retur
 func (a Answer) priority(n int) Answer               { a.Priority = n; return a }
 func target(p state.Position, from ...string) Target { return Target{Position: p, From: from} }
 
-// The line: epoch 3 went on from 1/10 and is open; 1/11 and all of 2 are off it.
+// line is the timeline of the tests. For "app", the current epoch 3 continues from 1/10, so 1/11 and all of
+// epoch 2 are off the timeline.
 var line = state.Line{Terms: []state.Term{
 	{Epoch: 1, Start: map[string]state.Position{"app": {}, "log": {}}},
 	{Epoch: 2, Start: map[string]state.Position{"app": pos(1, 10), "log": {}}},
 	{Epoch: 3, Start: map[string]state.Position{"app": pos(1, 10), "log": pos(2, 7)}},
 }}
 
-// TestChosenStays: who was chosen by a switchover stays candidate against a higher
-// priority, and not if it has nothing.
+// TestChosenStays checks that the target of a switchover does not yield to a higher priority, but does hand
+// over if it is empty or abstains.
 func TestChosenStays(t *testing.T) {
 	for name, tt := range map[string]struct {
 		self Answer
