@@ -27,7 +27,7 @@ func (c *Cluster) registerHandlers() {
 	c.succession.Answer()
 	c.founding.Answer()
 	c.archive.Answer()
-	c.adaptive.Answer()
+	c.adaptive.RegisterHandlers()
 	c.registerVoterHandlers()
 	c.Know(methodTasks)
 	c.Know(methodSent)

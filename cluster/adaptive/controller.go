@@ -31,9 +31,9 @@ type Controller struct {
 	started time.Duration
 	stalls  chan stall // holds at most one unreported stall
 
-	mu       sync.Mutex         // held while the leader decides on a change
-	settings map[string]setting // the last response of each member, by ID; guarded by mu
-	obstacle string             // why the level could not change, as last logged; guarded by mu
+	mu          sync.Mutex         // held while the leader decides on a change
+	settings    map[string]setting // the last response of each member, by ID; guarded by mu
+	lastWarning string             // why the level could not change, as last logged; guarded by mu
 }
 
 // New returns a member's controller. The uptime that it reports counts from this call.
@@ -43,7 +43,7 @@ func New(m *member.Member, config Config) *Controller {
 }
 
 // RegisterHandlers registers the controller's RPC methods.
-func (c *Controller) Answer() {
+func (c *Controller) RegisterHandlers() {
 	c.member.Server.Handle(methodSetting, member.Method(func(context.Context, string, member.Empty) (setting, error) {
 		return c.ownSetting(), nil
 	}))

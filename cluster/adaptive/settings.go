@@ -108,8 +108,8 @@ func (c *Controller) changeLocked(ctx context.Context, from lease.Level, wanted 
 		wanted = nil
 	}
 	change, err := decide(s, c.settings, wanted)
-	if err != nil && wanted != nil && err.Error() != c.obstacle {
-		c.obstacle = err.Error()
+	if err != nil && wanted != nil && err.Error() != c.lastWarning {
+		c.lastWarning = err.Error()
 		c.config.Logger.Warn("cannot change the timing level", "wanted", wanted.Level, "reason", wanted.Reason, "error", err)
 	}
 	if change == nil {
@@ -120,7 +120,7 @@ func (c *Controller) changeLocked(ctx context.Context, from lease.Level, wanted 
 	if _, err := c.member.Apply(ctx, state.Command{SetTiming: change}); err != nil {
 		return fmt.Errorf("set timing level %s: %w", change.Level, err)
 	}
-	c.obstacle = ""
+	c.lastWarning = ""
 	c.config.Logger.Info("timing level changed", "timing", change.Level, "was", was, "reason", change.Reason)
 	return nil
 }

@@ -33,7 +33,7 @@ const (
 )
 
 // callTimeoutExtra is added to the lease duration to get the timeout of a request.
-const answerWait = time.Second
+const callTimeoutExtra = time.Second
 
 // vote is the content of voteFile.
 type vote struct {
@@ -148,7 +148,7 @@ func (f *founder) round(ctx context.Context, peers []string) (begin, joined bool
 			fmt.Errorf("%d nodes without a cluster are there, and %d are expected: start the others without an expected number once there is a cluster",
 				len(met), f.expect)
 	}
-	if !f.stands(met) {
+	if !f.mayCampaign(met) {
 		return false, false, errors.Join(append(errs,
 			fmt.Errorf("%d of %d nodes are there, or another one is to begin", len(met), f.expect))...)
 	}
@@ -156,7 +156,7 @@ func (f *founder) round(ctx context.Context, peers []string) (begin, joined bool
 }
 
 func (f *founder) meet(ctx context.Context, address string) (answer MeetAnswer, err error) {
-	ctx, cancel := context.WithTimeout(ctx, f.config.Timing.Lease+answerWait)
+	ctx, cancel := context.WithTimeout(ctx, f.config.Timing.Lease+callTimeoutExtra)
 	defer cancel()
 	err = f.member.CallAddress(ctx, address, MethodMeet, member.Empty{}, &answer)
 	return answer, err
@@ -164,7 +164,7 @@ func (f *founder) meet(ctx context.Context, address string) (answer MeetAnswer, 
 
 // mayCampaign reports whether this node may request votes: it has already voted for itself, or it has not
 // voted, has seen all expected nodes and has the lowest ID.
-func (f *founder) stands(met map[string]string) bool {
+func (f *founder) mayCampaign(met map[string]string) bool {
 	f.mu.Lock()
 	vote := f.vote
 	f.mu.Unlock()
@@ -184,7 +184,7 @@ func (f *founder) elect(ctx context.Context, met map[string]string) (begin, join
 		if id == f.member.Self() {
 			continue
 		}
-		ctx, cancel := context.WithTimeout(ctx, f.config.Timing.Lease+answerWait)
+		ctx, cancel := context.WithTimeout(ctx, f.config.Timing.Lease+callTimeoutExtra)
 		err := f.member.CallAddress(ctx, id+"@"+address, methodVote, voteRequest{Founder: f.member.Self(), Expect: f.expect},
 			nil)
 		cancel()
@@ -231,7 +231,7 @@ func readVote(dataDir string) (string, error) {
 }
 
 // handleMeet returns this node's ID, its cluster and the number of nodes that it expects.
-func (g *Founding) answerMeet() MeetAnswer {
+func (g *Founding) handleMeet() MeetAnswer {
 	answer := MeetAnswer{ID: g.member.Self()}
 	if f := g.founder.Load(); f != nil {
 		answer.Expect = f.expect
@@ -243,7 +243,7 @@ func (g *Founding) answerMeet() MeetAnswer {
 }
 
 // handleVote grants a vote, unless this node is already a member or Begin has not been called.
-func (g *Founding) answerVote(r voteRequest) error {
+func (g *Founding) handleVote(r voteRequest) error {
 	f := g.founder.Load()
 	if f == nil || g.member.InGossip() {
 		return fmt.Errorf("vote for node %s: %w: this node is not about to found a cluster", r.Founder, member.ErrInvalid)
@@ -262,12 +262,12 @@ func End(dataDir string) error {
 // Answer registers the RPC handlers of this package.
 func (g *Founding) Answer() {
 	g.member.Server.Handle(MethodMeet,
-		member.Method(func(context.Context, string, member.Empty) (MeetAnswer, error) { return g.answerMeet(), nil }))
+		member.Method(func(context.Context, string, member.Empty) (MeetAnswer, error) { return g.handleMeet(), nil }))
 	g.member.Server.Handle(methodVote,
 		member.Method(func(_ context.Context, from string, r voteRequest) (member.Empty, error) {
 			if r.Founder != from {
 				return member.Empty{}, fmt.Errorf("vote for node %s: %w: node %s asks", r.Founder, member.ErrInvalid, from)
 			}
-			return member.Empty{}, g.answerVote(r)
+			return member.Empty{}, g.handleVote(r)
 		}))
 }

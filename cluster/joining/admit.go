@@ -14,9 +14,9 @@ import (
 
 // addressConflictError returns the error for a joining node that has the address of the member named other.
 // otherIsSelf means that other is the responding node, so the error does not suggest removing it.
-func sameAddress(address, other string, here bool) error {
+func addressConflictError(address, other string, otherIsSelf bool) error {
 	gone := ""
-	if !here {
+	if !otherIsSelf {
 		gone = fmt.Sprintf("if that one is gone for good take it out with lsnode remove %s, and join again; else ", other)
 	}
 	return fmt.Errorf("%w: its address, %s, is that of %s: %sstart each with --advertise HOST:PORT, the address at which the other hosts reach it: "+
@@ -54,7 +54,7 @@ func (j *Joining) admit(ctx context.Context, r nodeRequest) (joinResponse, error
 	for _, other := range j.member.State().Nodes {
 		if other.Address == r.Node.Address && other.ID != r.Node.ID {
 			return joinResponse{}, fmt.Errorf("admit node %s: %w", r.Node.Name,
-				sameAddress(r.Node.Address, other.Name, other.ID == j.member.Self()))
+				addressConflictError(r.Node.Address, other.Name, other.ID == j.member.Self()))
 		}
 	}
 	_, known := j.member.State().Nodes[r.Node.ID]
@@ -122,7 +122,7 @@ func errOldMember(who string) error {
 
 // explainWitnessError converts an unknown-method error to errOldMember, because a witness joins through a
 // method that older versions lack. It returns other errors unchanged.
-func joinedOld(err error, who string) error {
+func explainWitnessError(err error, who string) error {
 	if rpc.Code(err) == rpc.CodeUnknownMethod && !errors.Is(err, member.ErrInvalid) {
 		return errOldMember(who)
 	}

@@ -29,7 +29,7 @@ func (j *Joining) Run(ctx context.Context) {
 			p.Reset()
 			failed = time.Time{}
 			j.refused.Store(false)
-			j.awaitForsaken(ctx)
+			j.awaitLeaderless(ctx)
 			continue
 		case errors.Is(err, member.ErrRemoved):
 			j.member.SetRemoved(member.ErrRemoved)
@@ -44,7 +44,7 @@ func (j *Joining) Run(ctx context.Context) {
 			j.config.Logger.Error("prepare to join anew", "error", err)
 		case errors.Is(err, secure.ErrKeyID):
 			j.refused.Store(true)
-			if time.Since(warned) > refusedInterval {
+			if time.Since(warned) > announceWarnInterval {
 				warned = time.Now()
 				j.config.Logger.Error("the other nodes refuse this node's token: the cluster's was changed without this node: "+
 					"stop it, put the new one, which every other node has in its data dir, in place of its own, and start it again",
@@ -54,7 +54,7 @@ func (j *Joining) Run(ctx context.Context) {
 			j.config.Logger.Warn("announce this node", "error", err)
 		case failed.IsZero():
 			failed = time.Now()
-		case time.Since(failed) > forsakenWarning && time.Since(warned) > refusedInterval:
+		case time.Since(failed) > unreachableWarnAfter && time.Since(warned) > announceWarnInterval:
 			warned = time.Now()
 			j.config.Logger.Warn("this node reaches none that knows who leads, and can't follow until it does: "+
 				"is a majority of the others up, and may this host open connections to them?", "for", time.Since(failed), "error",
@@ -65,23 +65,23 @@ func (j *Joining) Run(ctx context.Context) {
 }
 
 // unreachableWarnAfter is how long announcements may fail before the node logs a warning.
-const forsakenWarning = 5 * time.Second
+const unreachableWarnAfter = 5 * time.Second
 
 // announceWarnInterval is the minimum time between log messages about a rejected token or an unreachable
 // leader.
-const refusedInterval = time.Minute
+const announceWarnInterval = time.Minute
 
 // awaitLeaderless blocks until this node has had no leader for longer than an election takes.
-func (j *Joining) awaitForsaken(ctx context.Context) {
+func (j *Joining) awaitLeaderless(ctx context.Context) {
 	limit := 5*j.member.Timing().Raft + time.Second
 	for ctx.Err() == nil {
 		changed := j.member.Raft.Changed()
-		var forsaken <-chan time.Time // nil while there is a leader
+		var timeout <-chan time.Time // nil while there is a leader
 		if j.member.Raft.Leader() == "" {
-			forsaken = time.After(limit)
+			timeout = time.After(limit)
 		}
 		select {
-		case <-forsaken:
+		case <-timeout:
 			return
 		case <-changed:
 		case <-ctx.Done():
@@ -92,8 +92,8 @@ func (j *Joining) awaitForsaken(ctx context.Context) {
 // announce makes one attempt to announce this node, first directly to the leader and then through each
 // known peer.
 func (j *Joining) announce(ctx context.Context) error {
-	request := nodeRequest{Node: j.record(), Life: j.member.Life}
-	response, err := member.Attempt(ctx, j.member, methodAnnounce, request, j.readdress)
+	request := nodeRequest{Node: j.nodeRecord(), Life: j.member.Life}
+	response, err := member.Attempt(ctx, j.member, methodAnnounce, request, j.handleAnnounce)
 	if err == nil {
 		j.member.Confirm(response)
 		return nil

@@ -42,20 +42,20 @@ func (j *Joining) Bootstrap(ctx context.Context, from Origin) error {
 	if _, err := j.member.Apply(ctx, state.Command{Init: &state.Init{ClusterID: id}}); err != nil {
 		return err
 	}
-	if err := j.goOnFrom(ctx, from); err != nil {
+	if err := j.commitOrigin(ctx, from); err != nil {
 		return err
 	}
-	self := j.record()
+	self := j.nodeRecord()
 	self.Joined = time.Now().UTC()
 	if _, err := j.member.Apply(ctx, state.Command{PutNode: &self}); err != nil {
 		return err
 	}
-	return j.belong(ctx, id)
+	return j.finishJoin(ctx, id)
 }
 
 // commitOrigin commits the origin's epoch, databases and file names, before any node can become a
 // candidate.
-func (j *Joining) goOnFrom(ctx context.Context, from Origin) error {
+func (j *Joining) commitOrigin(ctx context.Context, from Origin) error {
 	if from.Epoch > 0 {
 		if _, err := j.member.Apply(ctx,
 			state.Command{RaiseEpoch: &state.RaiseEpoch{Floor: state.Beyond(from.Epoch, j.member.Self())}}); err != nil {
@@ -77,7 +77,7 @@ func (j *Joining) goOnFrom(ctx context.Context, from Origin) error {
 
 // finishJoin durably records the cluster ID in the data directory, removes the rejoin and vote files, and
 // starts gossip.
-func (j *Joining) belong(ctx context.Context, id string) error {
+func (j *Joining) finishJoin(ctx context.Context, id string) error {
 	if err := j.config.Identity.SetWitness(j.config.Node.Witness); err != nil {
 		return err
 	}

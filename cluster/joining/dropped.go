@@ -42,14 +42,14 @@ type ArchivedRecovery struct {
 }
 
 // recoveryResponse is the response to methodRecovery.
-type recoveryAnswer struct {
+type recoveryResponse struct {
 	Cluster  string         `json:"cluster"`
 	Recovery state.Recovery `json:"recovery"`
 	Address  string         `json:"address"` // of the responding node, to join through
 }
 
-func (j *Joining) answerRecovery(context.Context, string, member.Empty) (recoveryAnswer, error) {
-	return recoveryAnswer{Cluster: j.member.ID(), Recovery: j.member.State().LastRecovery(),
+func (j *Joining) handleRecovery(context.Context, string, member.Empty) (recoveryResponse, error) {
+	return recoveryResponse{Cluster: j.member.ID(), Recovery: j.member.State().LastRecovery(),
 		Address: j.member.Address()}, nil
 }
 
@@ -138,7 +138,7 @@ func (j *Joining) shareMissed(ctx context.Context, r state.Recovery) {
 	})
 }
 
-func (j *Joining) answerMissed(_ context.Context, _ string, r state.Recovery) (member.Empty, error) {
+func (j *Joining) handleMissed(_ context.Context, _ string, r state.Recovery) (member.Empty, error) {
 	if r.Epoch <= j.member.State().Recovered {
 		return member.Empty{}, nil
 	}
@@ -186,10 +186,10 @@ func (j *Joining) archivedRecovery(ctx context.Context) ArchivedRecovery {
 }
 
 // newestRecovery returns the response with the highest recovery among the nodes at the addresses.
-func (j *Joining) newestRecovery(ctx context.Context, addresses []string) (newest recoveryAnswer) {
+func (j *Joining) newestRecovery(ctx context.Context, addresses []string) (newest recoveryResponse) {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
-	answers := make([]recoveryAnswer, len(addresses))
+	answers := make([]recoveryResponse, len(addresses))
 	var wg sync.WaitGroup
 	for i, address := range addresses {
 		wg.Go(func() {
@@ -240,13 +240,13 @@ func (j *Joining) droppedBy(ctx context.Context, r state.Recovery) bool {
 // recovery.
 func (j *Joining) sawPrimaryThrough(ctx context.Context, n state.Node, r state.Recovery) bool {
 	// A member that has joined the recovered cluster would respond for that cluster.
-	var theirs recoveryAnswer
+	var theirs recoveryResponse
 	if j.member.CallAddress(ctx, member.At(n), methodRecovery, member.Empty{}, &theirs) == nil &&
 		theirs.Recovery.Epoch > j.member.State().Recovered {
 		return false
 	}
 	lived := func(at time.Time) (bool, error) {
-		var answer livedAnswer
+		var answer livedResponse
 		if err := j.member.CallAddress(ctx, member.At(n), methodLived, livedRequest{At: at}, &answer); err != nil {
 			return false, fmt.Errorf("ask node %s: %w", n.Name, err)
 		}

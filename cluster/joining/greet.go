@@ -24,7 +24,7 @@ import (
 func (j *Joining) Greet(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, j.member.Timing().Lease)
 	defer cancel()
-	own := nodeRequest{Node: j.record(), Life: j.member.Life}
+	own := nodeRequest{Node: j.nodeRecord(), Life: j.member.Life}
 	var asking sync.WaitGroup
 	for _, m := range j.member.Raft.Configuration() {
 		asking.Go(func() {
@@ -34,7 +34,7 @@ func (j *Joining) Greet(ctx context.Context) {
 			case m.ID != j.member.Self():
 				err = j.member.Call(ctx, m.ID, methodGreet, own, nil)
 			case m.Address != j.member.Address():
-				err = j.alone(ctx, state.Node{ID: m.ID, Name: j.member.Name(), Address: m.Address}, own)
+				err = j.checkNoClone(ctx, state.Node{ID: m.ID, Name: j.member.Name(), Address: m.Address}, own)
 			}
 			if errors.Is(err, member.ErrTwin) {
 				j.member.SetRemoved(err)
@@ -45,12 +45,12 @@ func (j *Joining) Greet(ctx context.Context) {
 }
 
 // handleGreet returns [member.ErrTwin] if another process is running with the caller's identity.
-func (j *Joining) answerGreeting(ctx context.Context, r nodeRequest) error {
+func (j *Joining) handleGreet(ctx context.Context, r nodeRequest) error {
 	known, ok := j.member.State().Nodes[r.Node.ID]
 	if !ok {
 		return nil // the leader reports removals
 	}
-	return j.alone(ctx, known, r)
+	return j.checkNoClone(ctx, known, r)
 }
 
 // AwaitGreeted blocks until this node may promise. It fails if the node is removed or ctx is done first.
@@ -67,7 +67,7 @@ func (j *Joining) AwaitGreeted(ctx context.Context) error {
 
 // checkNoClone pings a member's last known address, and returns [member.ErrTwin] if the process there is
 // not the one that sent r.
-func (j *Joining) alone(ctx context.Context, known state.Node, r nodeRequest) error {
+func (j *Joining) checkNoClone(ctx context.Context, known state.Node, r nodeRequest) error {
 	ctx, cancel := context.WithTimeout(ctx, j.member.Timing().Lease+time.Second)
 	defer cancel()
 	var there member.PingAnswer

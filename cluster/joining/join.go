@@ -18,20 +18,20 @@ import (
 // Join adds this node to the cluster of the given peers, through any peer that responds. It retries until
 // ctx is done or the node is rejected. On return the membership is durable.
 func (j *Joining) Join(ctx context.Context, peers []string) error {
-	self := j.record()
+	self := j.nodeRecord()
 	self.Joined = time.Now().UTC()
 	var (
-		p   retry.Pause
-		why error // from the last attempt that ctx did not interrupt
+		p       retry.Pause
+		lastErr error // from the last attempt that ctx did not interrupt
 	)
 	j.member.JoinBy(peers)
 	for {
-		id, err := j.askToJoin(ctx, peers, self)
+		id, err := j.requestJoin(ctx, peers, self)
 		if err == nil {
-			return j.belong(ctx, id)
+			return j.finishJoin(ctx, id)
 		}
-		if ctx.Err() != nil && why != nil {
-			return fmt.Errorf("join cluster: %w (%w)", why, ctx.Err())
+		if ctx.Err() != nil && lastErr != nil {
+			return fmt.Errorf("join cluster: %w (%w)", lastErr, ctx.Err())
 		}
 		if errors.Is(err, member.ErrTokenRefused) && j.config.Keys.Given() {
 			err = errors.Join(err, os.Remove(filepath.Join(j.config.DataDir, secure.TokenFile)))
@@ -39,7 +39,7 @@ func (j *Joining) Join(ctx context.Context, peers []string) error {
 		if !member.Retryable(err) && !errors.Is(err, state.ErrRotating) || ctx.Err() != nil {
 			return fmt.Errorf("join cluster: %w", err)
 		}
-		why = err
+		lastErr = err
 		j.config.Logger.Info("join cluster: try again", "error", err)
 		if p.Wait(ctx); ctx.Err() != nil {
 			return fmt.Errorf("join cluster: %w (%w)", err, ctx.Err())
@@ -49,7 +49,7 @@ func (j *Joining) Join(ctx context.Context, peers []string) error {
 
 // requestJoin sends a join request to each peer in turn until one succeeds or fails permanently, and
 // returns the cluster ID.
-func (j *Joining) askToJoin(ctx context.Context, peers []string, self state.Node) (string, error) {
+func (j *Joining) requestJoin(ctx context.Context, peers []string, self state.Node) (string, error) {
 	peers, err := discover.Expand(ctx, j.config.Resolver, peers)
 	if err != nil {
 		return "", fmt.Errorf("%w: %w", member.ErrUnreachable, err)
@@ -70,7 +70,7 @@ func (j *Joining) askToJoin(ctx context.Context, peers []string, self state.Node
 			return response.ClusterID, nil
 		}
 		if self.Witness {
-			err = joinedOld(err, "the node at "+peer)
+			err = explainWitnessError(err, "the node at "+peer)
 		}
 		errs = append(errs, err)
 		if errors.Is(err, secure.ErrKeyID) {
@@ -88,7 +88,7 @@ func (j *Joining) askToJoin(ctx context.Context, peers []string, self state.Node
 }
 
 // nodeRecord returns this node's entry for the replicated state.
-func (j *Joining) record() state.Node {
+func (j *Joining) nodeRecord() state.Node {
 	node := j.config.Node
 	node.Address = j.member.Address()
 	return node

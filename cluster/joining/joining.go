@@ -92,27 +92,27 @@ func (j *Joining) Answer() {
 			if r.Node.ID != from {
 				return member.Empty{}, fmt.Errorf("greet as node %s: %w: node %s does", r.Node.ID, member.ErrInvalid, from)
 			}
-			return member.Empty{}, j.answerGreeting(ctx, r)
+			return member.Empty{}, j.handleGreet(ctx, r)
 		}))
 	j.member.Know(methodKnowsWitness)
-	j.member.Server.Handle(methodRecovery, member.Method(j.answerRecovery))
-	j.member.Server.Handle(methodMissed, member.Method(j.answerMissed))
+	j.member.Server.Handle(methodRecovery, member.Method(j.handleRecovery))
+	j.member.Server.Handle(methodMissed, member.Method(j.handleMissed))
 	j.member.Server.Handle(methodLived,
-		member.Method(func(_ context.Context, _ string, r livedRequest) (livedAnswer, error) {
-			return j.answerLived(r), nil
+		member.Method(func(_ context.Context, _ string, r livedRequest) (livedResponse, error) {
+			return j.handleLived(r), nil
 		}))
 	j.member.Server.Handle(methodDropped,
 		member.Method(func(_ context.Context, _ string, r droppedRequest) (member.Empty, error) {
-			return member.Empty{}, j.answerDropped(r)
+			return member.Empty{}, j.handleDropped(r)
 		}))
 	member.AnswerAtLeader(j.member, methodJoin, j.admit)
 	j.member.Server.Handle(methodJoinWitness,
 		member.Method(func(ctx context.Context, from string, r nodeRequest) (joinResponse, error) {
 			response, err := member.AtLeader(ctx, j.member, from, methodJoinWitness, r, j.admitWitness)
-			return response, joinedOld(err, "the primary")
+			return response, explainWitnessError(err, "the primary")
 		}))
-	member.AnswerAtLeader(j.member, methodAnnounce, j.readdress)
-	member.AnswerAtLeader(j.member, methodForget, j.forget)
+	member.AnswerAtLeader(j.member, methodAnnounce, j.handleAnnounce)
+	member.AnswerAtLeader(j.member, methodForget, j.handleForget)
 }
 
 // MayVote returns a channel that is closed once this node may vote and promise.

@@ -20,13 +20,13 @@ type livedRequest struct {
 	At time.Time `json:"at"`
 }
 
-type livedAnswer struct {
+type livedResponse struct {
 	Lived   bool `json:"lived"`   // also true if the node cannot know yet
 	Primary bool `json:"primary"` // the cluster has a primary now
 }
 
 // maxPrimarySilence is how long a cluster still counts as alive without contact from its primary.
-const silence = time.Minute
+const maxPrimarySilence = time.Minute
 
 // LivedThrough reports whether this node's cluster has been alive since before the given time.
 func (j *Joining) LivedThrough(at time.Time) bool {
@@ -35,26 +35,26 @@ func (j *Joining) LivedThrough(at time.Time) bool {
 	}
 	s := j.member.State()
 	heard := j.primaries.Heard(s)
-	return time.Since(heard) < silence && s.LivedThrough(at, heard)
+	return time.Since(heard) < maxPrimarySilence && s.LivedThrough(at, heard)
 }
 
 // handleLived handles a [livedRequest]. A node that has just started and has not heard from a primary
 // cannot know yet, and responds with Lived set to be safe.
-func (j *Joining) answerLived(r livedRequest) livedAnswer {
+func (j *Joining) handleLived(r livedRequest) livedResponse {
 	if r.At.IsZero() {
-		return livedAnswer{}
+		return livedResponse{}
 	}
 	heard := j.primaries.Heard(j.member.State())
 	if heard.IsZero() && time.Since(j.config.Opened) < member.StartTogether {
-		return livedAnswer{Lived: true}
+		return livedResponse{Lived: true}
 	}
-	return livedAnswer{Lived: j.LivedThrough(r.At), Primary: time.Since(heard) < j.member.Timing().Lease}
+	return livedResponse{Lived: j.LivedThrough(r.At), Primary: time.Since(heard) < j.member.Timing().Lease}
 }
 
 // droppedNodesLived asks the nodes that a recovery dropped whether their cluster was alive during that
 // recovery. by is one of them that has a primary now, or nil. A node that does not respond or does not
 // support the request counts as having been down.
-func (j *Joining) livedOn(ctx context.Context, s *state.State) (lived bool, by *state.Node) {
+func (j *Joining) droppedNodesLived(ctx context.Context, s *state.State) (lived bool, by *state.Node) {
 	if s.RecoveredAt.IsZero() {
 		return false, nil
 	}
@@ -66,7 +66,7 @@ func (j *Joining) livedOn(ctx context.Context, s *state.State) (lived bool, by *
 	)
 	for _, n := range s.Dropped {
 		wg.Go(func() {
-			var answer livedAnswer
+			var answer livedResponse
 			if err := j.member.CallAddress(ctx, member.At(n), methodLived, livedRequest{At: s.RecoveredAt},
 				&answer); err != nil || !answer.Lived {
 				return
@@ -115,7 +115,7 @@ func (j *Joining) yield(ctx context.Context, to state.Node) bool {
 }
 
 // handleForget runs on the primary. It removes a member that is about to discard its Raft state and rejoin.
-func (j *Joining) forget(ctx context.Context, r member.IDRequest) (member.Empty, error) {
+func (j *Joining) handleForget(ctx context.Context, r member.IDRequest) (member.Empty, error) {
 	term, err := j.primaries.Current()
 	if err != nil {
 		return member.Empty{}, err

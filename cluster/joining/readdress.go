@@ -12,14 +12,14 @@ import (
 
 // handleAnnounce runs on the leader. It checks that the node is still a member and not a clone, updates its
 // entry and its Raft address, and returns the leader's progress.
-func (j *Joining) readdress(ctx context.Context, r nodeRequest) (member.Progress, error) {
+func (j *Joining) handleAnnounce(ctx context.Context, r nodeRequest) (member.Progress, error) {
 	if err := j.member.Raft.Barrier(ctx); err != nil { // a new leader's state may lag behind
 		return member.Progress{}, err
 	}
 	current := j.member.State()
 	known, ok := current.Nodes[r.Node.ID]
 	if j.member.Dropped(r.Node.ID) {
-		if lived, _ := j.livedOn(ctx, current); lived { // this node may be the one that has to rejoin
+		if lived, _ := j.droppedNodesLived(ctx, current); lived { // this node may be the one that has to rejoin
 			return member.Progress{}, fmt.Errorf("announce node %s: %w", r.Node.Name, member.ErrNoPrimary)
 		}
 		return member.Progress{}, fmt.Errorf("announce node %s: %w", r.Node.Name, member.ErrDropped)
@@ -27,7 +27,7 @@ func (j *Joining) readdress(ctx context.Context, r nodeRequest) (member.Progress
 	if !ok {
 		return member.Progress{}, fmt.Errorf("announce node %s: %w", r.Node.Name, member.ErrRemoved)
 	}
-	if err := j.alone(ctx, known, r); err != nil {
+	if err := j.checkNoClone(ctx, known, r); err != nil {
 		return member.Progress{}, err
 	}
 	wanted := r.Node
@@ -37,7 +37,7 @@ func (j *Joining) readdress(ctx context.Context, r nodeRequest) (member.Progress
 			return member.Progress{}, err
 		}
 	}
-	if err := j.moveMember(ctx, r.Node); err != nil {
+	if err := j.updateRaftAddress(ctx, r.Node); err != nil {
 		return member.Progress{}, err
 	}
 	return member.Progress{Epoch: current.Epoch, Primary: current.Primary.Epoch}, nil
@@ -46,7 +46,7 @@ func (j *Joining) readdress(ctx context.Context, r nodeRequest) (member.Progress
 // updateRaftAddress updates a member's address in the Raft configuration if it has changed. Hosts can swap
 // addresses, so another member that is listed at the new address gets an invalid one until it announces
 // itself.
-func (j *Joining) moveMember(ctx context.Context, to state.Node) error {
+func (j *Joining) updateRaftAddress(ctx context.Context, to state.Node) error {
 	members := j.member.Raft.Configuration()
 	if slices.ContainsFunc(members, func(m consensus.Member) bool { return m.ID == to.ID && m.Address == to.Address }) {
 		return nil

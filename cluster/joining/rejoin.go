@@ -51,12 +51,12 @@ func (j *Joining) TellDropped(ctx context.Context) {
 	}
 	for {
 		s := j.member.State()
-		if lived, by := j.livedOn(ctx, s); by != nil {
+		if lived, by := j.droppedNodesLived(ctx, s); by != nil {
 			if j.yield(ctx, *by) {
 				return
 			}
 		} else if !lived {
-			j.drop(ctx, s)
+			j.notifyDropped(ctx, s)
 		}
 		select {
 		case <-aligned.After(droppedInterval):
@@ -67,14 +67,14 @@ func (j *Joining) TellDropped(ctx context.Context) {
 }
 
 // notifyDropped sends a droppedRequest to each node that is still dropped.
-func (j *Joining) drop(ctx context.Context, s *state.State) {
+func (j *Joining) notifyDropped(ctx context.Context, s *state.State) {
 	for id, n := range s.Dropped {
 		if !j.member.Dropped(id) {
 			continue // it has rejoined meanwhile
 		}
-		tell, cancel := context.WithTimeout(ctx, j.member.Timing().Lease)
+		callCtx, cancel := context.WithTimeout(ctx, j.member.Timing().Lease)
 		request := droppedRequest{ID: id, Recovered: s.Recovered, Address: j.member.Address(), At: s.RecoveredAt}
-		if err := j.member.CallAddress(tell, member.At(n), methodDropped, request, nil); err != nil {
+		if err := j.member.CallAddress(callCtx, member.At(n), methodDropped, request, nil); err != nil {
 			j.config.Logger.Debug("tell a node that the cluster was recovered without it", "node", n.Name, "error", err)
 		}
 		cancel()
@@ -83,11 +83,11 @@ func (j *Joining) drop(ctx context.Context, s *state.State) {
 
 // handleDropped handles a notice from a recovered cluster's primary, and sets this node to rejoin. It does
 // not if this node has already joined after that recovery, or if its cluster stayed alive.
-func (j *Joining) answerDropped(r droppedRequest) error {
+func (j *Joining) handleDropped(r droppedRequest) error {
 	if r.ID != j.member.Self() || r.Recovered <= j.member.State().Recovered {
 		return nil
 	}
-	if j.answerLived(livedRequest{At: r.At}).Lived {
+	if j.handleLived(livedRequest{At: r.At}).Lived {
 		return fmt.Errorf("the cluster has lived on while the node at %s was recovered without it", r.Address)
 	}
 	return j.setDropped(append([]string{r.Address}, j.member.Acquaintances()...))

@@ -12,20 +12,20 @@ const Forever = time.Duration(math.MaxInt64)
 // Holder is the primary's side of the lease in one epoch. Unless it is the sole voter, a new Holder has no
 // lease until a quorum has responded, and [Holder.Until] returns zero.
 type Holder struct {
-	epoch  uint64
-	self   string
-	timing Timing
-	voters []string                 // from the newest configuration, committed or not
-	sent   map[string]time.Duration // by node: send time of the newest renewal that it granted
-	ends   map[string]time.Duration // by node: expiry of its promise, minus the margin
-	grants map[string]Timing        // by node: timing of the renewal that set its expiry; none for the archive voter
-	over   bool
+	epoch    uint64
+	self     string
+	timing   Timing
+	voters   []string                 // from the newest configuration, committed or not
+	sent     map[string]time.Duration // by node: send time of the newest renewal that it granted
+	expiries map[string]time.Duration // by node: expiry of its promise, minus the margin
+	grants   map[string]Timing        // by node: timing of the renewal that set its expiry; none for the archive voter
+	resigned bool
 }
 
 // NewHolder returns the holder of an epoch's lease on node self.
 func NewHolder(epoch uint64, self string, timing Timing) *Holder {
 	return &Holder{epoch: epoch, self: self, timing: timing, sent: map[string]time.Duration{},
-		ends: map[string]time.Duration{}, grants: map[string]Timing{}}
+		expiries: map[string]time.Duration{}, grants: map[string]Timing{}}
 }
 
 // Epoch returns the lease's epoch.
@@ -49,7 +49,7 @@ func (h *Holder) Answered(node string, sent time.Duration) { h.Granted(node, sen
 func (h *Holder) Granted(node string, sent time.Duration, timing Timing) {
 	h.sent[node] = max(h.sent[node], sent)
 	until := sent + timing.Lease - timing.Margin
-	if h.Promised(node, until); h.ends[node] == until {
+	if h.Promised(node, until); h.expiries[node] == until {
 		h.grants[node] = timing
 	}
 }
@@ -58,8 +58,8 @@ func (h *Holder) Granted(node string, sent time.Duration, timing Timing) {
 // is called directly for a voter that has its own timing, such as the archive voter. An earlier promise
 // that expires later still holds.
 func (h *Holder) Promised(node string, until time.Duration) {
-	if old, ok := h.ends[node]; !ok || until > old {
-		h.ends[node] = until
+	if old, ok := h.expiries[node]; !ok || until > old {
+		h.expiries[node] = until
 	}
 }
 
@@ -67,11 +67,11 @@ func (h *Holder) Promised(node string, until time.Duration) {
 func (h *Holder) Votes(node string) bool { return slices.Contains(h.voters, node) }
 
 // Strike stops counting a voter's promise, before that promise is released.
-func (h *Holder) Strike(node string) { delete(h.ends, node) }
+func (h *Holder) Strike(node string) { delete(h.expiries, node) }
 
 // Fresh reports whether a node's promise, minus the margin, still holds at now.
 func (h *Holder) Fresh(node string, now time.Duration) bool {
-	end, ok := h.ends[node]
+	end, ok := h.expiries[node]
 	return ok && now < end
 }
 
@@ -79,7 +79,7 @@ func (h *Holder) Fresh(node string, now time.Duration) bool {
 func (h *Holder) Heard(node string) time.Duration { return h.sent[node] }
 
 // Resign ends the lease permanently.
-func (h *Holder) Resign() { h.over = true }
+func (h *Holder) Resign() { h.resigned = true }
 
 // Sole reports whether this node is the only voter. No other node can then become primary, even after this
 // node's term ends.
@@ -92,16 +92,16 @@ func (h *Holder) Sole() bool { return len(h.voters) == 1 && h.voters[0] == h.sel
 // Only the archive voter promises for longer than this node's own record, and it is not a quorum by itself.
 // So the lease never outlasts the recorded duration from now, which is how long [Voter.Deposed] waits.
 func (h *Holder) Until() time.Duration {
-	if h.over || !slices.Contains(h.voters, h.self) {
+	if h.resigned || !slices.Contains(h.voters, h.self) {
 		return 0
 	}
 	if len(h.voters) == 1 {
 		return Forever
 	}
-	var few [7]time.Duration // avoids a heap allocation; Until is called for every transaction
-	times := few[:0]
+	var buf [7]time.Duration // avoids a heap allocation; Until is called for every transaction
+	times := buf[:0]
 	for _, v := range h.voters {
-		if t, ok := h.ends[v]; ok {
+		if t, ok := h.expiries[v]; ok {
 			times = append(times, t)
 		}
 	}
@@ -118,7 +118,7 @@ func (h *Holder) Until() time.Duration {
 func (h *Holder) Timing() Timing {
 	until, timing, found := h.Until(), h.timing, false
 	for _, v := range h.voters {
-		if t, ok := h.grants[v]; ok && h.ends[v] >= until && (!found || t.Lease < timing.Lease) {
+		if t, ok := h.grants[v]; ok && h.expiries[v] >= until && (!found || t.Lease < timing.Lease) {
 			timing, found = t, true
 		}
 	}

@@ -74,7 +74,7 @@ func TestHolderKeepsLeaseWhileVotersCome(t *testing.T) {
 // step is one event at a voter, with the expected result.
 type step struct {
 	at   time.Duration
-	what string // renew, ask, fenced, primary or deposed
+	op   string // renew, ask, fenced, primary or deposed
 	arg  uint64 // epoch
 	last uint64 // the newest term, for "ask"
 	want string // ok, no, refuse, or how long to wait
@@ -130,7 +130,7 @@ func TestVoter(t *testing.T) {
 			v := NewVoter(lan, c.promised, origin)
 			for i, s := range c.steps {
 				if got := s.do(v, origin); got != s.want {
-					t.Errorf("step %d, %s at %v: got %q, want %q", i, s.what, s.at, got, s.want)
+					t.Errorf("step %d, %s at %v: got %q, want %q", i, s.op, s.at, got, s.want)
 				}
 			}
 		})
@@ -139,7 +139,7 @@ func TestVoter(t *testing.T) {
 
 func (s step) do(v *Voter, origin time.Duration) string {
 	now := origin + s.at
-	switch s.what {
+	switch s.op {
 	case "renew":
 		if v.Renew(now, s.arg, lan.Lease) {
 			return "ok"

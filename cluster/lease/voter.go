@@ -12,12 +12,12 @@ import (
 // promise, because a restarted voter has forgotten its promises and waits for the recorded duration
 // instead. The caller stores the record: see [Voter.NextRecord].
 type Voter struct {
-	timing    Timing        // as configured; the record is never below its lease
-	promised  uint64        // highest epoch whose position request it has granted
-	started   time.Duration // process start time
-	held      time.Duration // expiry of the last promise or of the startup wait
-	fenced    uint64        // highest term known to be fenced
-	primaryIn uint64        // this node's epoch while it may write; otherwise 0
+	timing       Timing        // as configured; the record is never below its lease
+	promised     uint64        // highest epoch whose position request it has granted
+	started      time.Duration // process start time
+	heldUntil    time.Duration // expiry of the last promise or of the startup wait
+	fenced       uint64        // highest term known to be fenced
+	primaryEpoch uint64        // this node's epoch while it may write; otherwise 0
 
 	record time.Duration                   // the longest lease that it may promise now
 	needed map[time.Duration]time.Duration // by lease duration: until when the record should cover it
@@ -26,7 +26,7 @@ type Voter struct {
 // NewVoter returns the voter of a process that started at the given time. promised is the highest epoch
 // that the node has ever promised, as read from disk.
 func NewVoter(timing Timing, promised uint64, started time.Duration) *Voter {
-	return &Voter{timing: timing, promised: promised, started: started, held: started + timing.Lease,
+	return &Voter{timing: timing, promised: promised, started: started, heldUntil: started + timing.Lease,
 		record: timing.Lease, needed: map[time.Duration]time.Duration{}}
 }
 
@@ -76,7 +76,7 @@ func (v *Voter) need(now, lease time.Duration) {
 
 // hold delays answers to candidates for the duration of a lease that starts now.
 func (v *Voter) hold(now, lease time.Duration) {
-	v.held = max(v.held, now+lease)
+	v.heldUntil = max(v.heldUntil, now+lease)
 	v.need(now, lease)
 }
 
@@ -97,20 +97,20 @@ func (v *Voter) Renew(now time.Duration, epoch uint64, lease time.Duration) bool
 
 // BecomePrimary records that this node is primary in an epoch. Until Fenced or Deposed is called, the voter
 // grants no position request, however long that takes.
-func (v *Voter) BecomePrimary(epoch uint64) { v.primaryIn = epoch }
+func (v *Voter) BecomePrimary(epoch uint64) { v.primaryEpoch = epoch }
 
 // Deposed records that this node's term has ended with some databases unfenced. The voter then waits for
 // its recorded duration, which outlasts every lease that the node has requested.
 func (v *Voter) Deposed(now time.Duration) {
-	v.primaryIn = 0
+	v.primaryEpoch = 0
 	v.hold(now, v.record)
 }
 
 // Fenced records a primary's notice that nothing can be written in epoch or any lower one.
 func (v *Voter) Fenced(epoch uint64) {
 	v.fenced = max(v.fenced, epoch)
-	if v.primaryIn <= epoch {
-		v.primaryIn = 0
+	if v.primaryEpoch <= epoch {
+		v.primaryEpoch = 0
 	}
 }
 
@@ -131,11 +131,11 @@ func (v *Voter) Ask(now time.Duration, epoch, term uint64) Decision {
 	if epoch < v.promised {
 		return Decision{Refuse: true}
 	}
-	if v.primaryIn != 0 {
+	if v.primaryEpoch != 0 {
 		return Decision{Wait: v.timing.Renewal}
 	}
-	if v.fenced < term && now < v.held {
-		return Decision{Wait: v.held - now}
+	if v.fenced < term && now < v.heldUntil {
+		return Decision{Wait: v.heldUntil - now}
 	}
 	v.promised = epoch
 	return Decision{Answer: true}

@@ -60,11 +60,11 @@ func (m *Member) Acquaintances() []string {
 }
 
 // expandTimeout limits the DNS lookups for peers.
-const expandWait = time.Second
+const expandTimeout = time.Second
 
 // expand resolves peers to addresses. It omits peers that do not resolve at the moment.
 func (m *Member) expand(peers []string) []string {
-	ctx, cancel := context.WithTimeout(context.Background(), expandWait)
+	ctx, cancel := context.WithTimeout(context.Background(), expandTimeout)
 	defer cancel()
 	addresses, err := discover.Expand(ctx, m.config.Resolver, peers)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 )
 
 // lookupTimeout limits the DNS lookup of this host's name.
-const lookupWait = 2 * time.Second
+const lookupTimeout = 2 * time.Second
 
 // advertised returns the address at which other nodes reach this node. That is the configured address, with
 // the bound port in place of port 0, or otherwise the listen address. An unspecified listen address is
@@ -33,7 +33,7 @@ func advertised(ctx context.Context, given string, bound *net.TCPAddr) (string, 
 		return net.JoinHostPort(bound.IP.String(), port), nil
 	}
 	host, err := os.Hostname()
-	if err == nil && leadsHere(ctx, host) {
+	if err == nil && resolvesToNonLoopback(ctx, host) {
 		return net.JoinHostPort(host, port), nil
 	}
 	ip, err := hostIP()
@@ -44,8 +44,8 @@ func advertised(ctx context.Context, given string, bound *net.TCPAddr) (string, 
 }
 
 // resolvesToNonLoopback reports whether the first address that name resolves to is not a loopback address.
-func leadsHere(ctx context.Context, name string) bool {
-	ctx, cancel := context.WithTimeout(ctx, lookupWait)
+func resolvesToNonLoopback(ctx context.Context, name string) bool {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	found, err := net.DefaultResolver.LookupNetIP(ctx, "ip", name)
 	return err == nil && len(found) > 0 && !found[0].Unmap().IsLoopback()

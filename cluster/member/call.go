@@ -137,7 +137,7 @@ type PingAnswer struct {
 	Life string `json:"life,omitempty"`
 }
 
-func (m *Member) answerPing() {
+func (m *Member) registerPing() {
 	m.Server.Handle(MethodPing,
 		Method(func(context.Context, string, Empty) (PingAnswer, error) { return PingAnswer{Life: m.Life}, nil }))
 }

@@ -55,7 +55,7 @@ var (
 var errNotLeader = errors.New("the node is not the leader")
 
 // errorsByCode returns the errors that keep their identity across an RPC, by wire code.
-func coded() map[string]error {
+func errorsByCode() map[string]error {
 	return map[string]error{
 		"no-primary":    ErrNoPrimary,
 		"unknown-node":  ErrUnknownNode,
@@ -83,7 +83,7 @@ func encodeError(err error) error {
 	if err == nil {
 		return nil
 	}
-	for code, known := range coded() {
+	for code, known := range errorsByCode() {
 		if errors.Is(err, known) || known == errNotLeader && errors.Is(err, consensus.ErrNotLeader) {
 			return rpc.Errorf(code, "%s", err.Error())
 		}
@@ -93,7 +93,7 @@ func encodeError(err error) error {
 
 // DecodeError is the inverse of encodeError on the caller's side.
 func DecodeError(err error) error {
-	known, ok := coded()[rpc.Code(err)]
+	known, ok := errorsByCode()[rpc.Code(err)]
 	if !ok {
 		return err
 	}
@@ -102,11 +102,11 @@ func DecodeError(err error) error {
 
 // Retryable reports whether a failed request may succeed later or at another leader.
 func Retryable(err error) bool {
-	for _, passing := range []error{
+	for _, transient := range []error{
 		ErrNoPrimary, errNotLeader, consensus.ErrNotLeader, consensus.ErrUnknown,
 		rpc.ErrUnreachable, rpc.ErrLost, ErrUnreachable, context.DeadlineExceeded,
 	} {
-		if errors.Is(err, passing) {
+		if errors.Is(err, transient) {
 			return true
 		}
 	}

@@ -11,7 +11,7 @@ import (
 
 // gossipRunner owns the gossip instance, which starts once the cluster ID is known, and forwards its
 // changes to [Member.Changed].
-type gossiping struct {
+type gossipRunner struct {
 	gossip *gossip.Gossip
 	cancel context.CancelFunc
 	wg     sync.WaitGroup // waits for forwardChanges
@@ -40,13 +40,13 @@ func (m *Member) OpenGossip(ctx context.Context) error {
 		return err
 	}
 	passing, cancel := context.WithCancel(context.Background())
-	w := &gossiping{gossip: g, cancel: cancel}
-	w.wg.Go(func() { w.pass(passing, &m.changed) })
+	w := &gossipRunner{gossip: g, cancel: cancel}
+	w.wg.Go(func() { w.forwardChanges(passing, &m.changed) })
 	m.gossiping.Store(w)
 	return nil
 }
 
-func (g *gossiping) pass(ctx context.Context, to *notify.Notifier) {
+func (g *gossipRunner) forwardChanges(ctx context.Context, to *notify.Notifier) {
 	for {
 		changed := g.gossip.Changed()
 		to.Notify()
@@ -59,7 +59,7 @@ func (g *gossiping) pass(ctx context.Context, to *notify.Notifier) {
 }
 
 // Close stops gossip without notifying the other nodes.
-func (g *gossiping) Close() error {
+func (g *gossipRunner) Close() error {
 	g.cancel()
 	err := g.gossip.Close()
 	g.wg.Wait()

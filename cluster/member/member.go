@@ -41,15 +41,15 @@ type Config struct {
 type Member struct {
 	config    Config
 	logger    *slog.Logger
-	self      string                    // the node's ID
-	id        atomic.Pointer[string]    // the cluster ID; "" until the node belongs to a cluster
-	Machine   *Machine                  // the Raft state machine
-	Life      string                    // random ID that distinguishes this process from others with the same identity
-	changed   notify.Notifier           // notified when the state, the role or the members change
-	removed   chan struct{}             // closed once this node cannot continue as a member
-	joinedBy  atomic.Pointer[[]string]  // the peers that this process joined through
-	gossiping atomic.Pointer[gossiping] // set once, when the cluster's ID is known
-	adopted   atomic.Int32              // a lease.Level; see AdoptLease
+	self      string                       // the node's ID
+	id        atomic.Pointer[string]       // the cluster ID; "" until the node belongs to a cluster
+	Machine   *Machine                     // the Raft state machine
+	Life      string                       // random ID that distinguishes this process from others with the same identity
+	changed   notify.Notifier              // notified when the state, the role or the members change
+	removed   chan struct{}                // closed once this node cannot continue as a member
+	joinedBy  atomic.Pointer[[]string]     // the peers that this process joined through
+	gossiping atomic.Pointer[gossipRunner] // set once, when the cluster's ID is known
+	adopted   atomic.Int32                 // a lease.Level; see AdoptLease
 
 	// Set by Start, and not changed afterwards.
 	keys      *secure.Keyring
@@ -62,7 +62,7 @@ type Member struct {
 
 	mu         sync.Mutex
 	confirmed  *Progress // progress that the state must reach to be current; nil if unknown; guarded by mu
-	whyRemoved error     // set when removed is closed; guarded by mu
+	removalErr error     // set when removed is closed; guarded by mu
 }
 
 // New returns a Member with the node ID self and the cluster ID id, which is empty if the node has no
@@ -89,7 +89,7 @@ func (m *Member) Start(ctx context.Context, keys *secure.Keyring, ready <-chan s
 	}
 	m.Client = rpc.NewMuxClient(m.Mux)
 	m.Server = rpc.NewServer(m.logger)
-	m.answerPing()
+	m.registerPing()
 	AnswerAtLeader(m, methodPropose, m.propose)
 	m.Raft, err = consensus.Open(consensus.Config{
 		Dir:       filepath.Join(m.config.DataDir, "raft"),
@@ -198,8 +198,8 @@ func (m *Member) Removed() <-chan struct{} { return m.removed }
 func (m *Member) SetRemoved(why error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.whyRemoved == nil {
-		m.whyRemoved = why
+	if m.removalErr == nil {
+		m.removalErr = why
 		close(m.removed)
 	}
 }
@@ -208,7 +208,7 @@ func (m *Member) SetRemoved(why error) {
 func (m *Member) Removal() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.whyRemoved
+	return m.removalErr
 }
 
 // Silence returns how long the other hosts must be unresponsive before this node turns to the archive

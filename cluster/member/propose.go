@@ -69,7 +69,7 @@ func (m *Member) propose(ctx context.Context, command state.Command) (proposeRes
 				m.config.Name, ErrInvalid, command.Version, state.CommandVersion)
 	}
 	if command.SetArchiveVote != nil {
-		if done, err := m.mayWishArchiveVote(ctx, command.SetArchiveVote.Wanted); done || err != nil {
+		if done, err := m.checkArchiveVoteChange(ctx, command.SetArchiveVote.Wanted); done || err != nil {
 			return proposeResponse{Epoch: m.State().Epoch}, err
 		}
 	}
@@ -135,7 +135,7 @@ func Attempt[In, Out any](ctx context.Context, m *Member, name string, in In,
 // member may run a version that the command would stop. It probes the members directly, because an older
 // leader does not store the capabilities that they announce. done means that the setting already has the
 // wanted value.
-func (m *Member) mayWishArchiveVote(ctx context.Context, wanted bool) (done bool, err error) {
+func (m *Member) checkArchiveVoteChange(ctx context.Context, wanted bool) (done bool, err error) {
 	if err := m.Raft.Barrier(ctx); err != nil { // a new leader's state may lag behind
 		return false, err
 	}

@@ -61,10 +61,10 @@ func (p promise) record() record { return record{lease: p.Lease, raised: p.Versi
 
 // promises is the in-memory state of promiseFile. It is not safe for concurrent use.
 type promises struct {
-	path   string
-	lines  [2]uint64 // the epoch in each line
-	record record
-	unsure bool // a line may hold a different record, because a write failed or an older binary overwrote it
+	path         string
+	lines        [2]uint64 // the epoch in each line
+	record       record
+	needsRewrite bool // a line may hold a different record, because a write failed or an older binary overwrote it
 }
 
 // openPromises reads promiseFile. A missing file means that nothing was promised.
@@ -98,7 +98,7 @@ func (p *promises) parse(text []byte) error {
 			return fmt.Errorf("version is %d, this program knows %d: a later lsnode wrote it, upgrade this one", one.Version,
 				raisedVersion)
 		case one == newPromise(one.Epoch, one.record()):
-			p.unsure = valid && one.record() != p.record
+			p.needsRewrite = valid && one.record() != p.record
 			if one.Lease >= p.record.lease {
 				p.record = one.record()
 			}
@@ -115,7 +115,7 @@ func (p *promises) parse(text []byte) error {
 func (p *promises) highest() uint64 { return max(p.lines[0], p.lines[1]) }
 
 // storeEpoch durably records a higher promised epoch. After an error the previous one is still durable.
-func (p *promises) keep(epoch uint64) error {
+func (p *promises) storeEpoch(epoch uint64) error {
 	i := 0
 	if p.lines[1] < p.lines[0] {
 		i = 1
@@ -135,7 +135,7 @@ func (p *promises) keep(epoch uint64) error {
 
 // setRecord makes a record durable, unless it is already. After an error the file holds the old or the new one.
 func (p *promises) setRecord(r record) error {
-	if r == p.record && !p.unsure {
+	if r == p.record && !p.needsRewrite {
 		return nil
 	}
 	lines, err := encodeLines(p.lines, r)
@@ -143,7 +143,7 @@ func (p *promises) setRecord(r record) error {
 		text := fmt.Appendf(nil, "%-*s\n%-*s\n", promiseLine-1, lines[0], promiseLine-1, lines[1])
 		err = durable.WriteFile(p.path, text, 0o600)
 	}
-	if p.unsure = err != nil; p.unsure {
+	if p.needsRewrite = err != nil; p.needsRewrite {
 		return fmt.Errorf("record the longest lease in %s: %w", p.path, err)
 	}
 	p.record = r

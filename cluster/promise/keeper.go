@@ -42,15 +42,15 @@ type Keeper struct {
 	holder *lease.Holder // guarded by mu
 	// voters returns the voters of the newest configuration, committed or not, and false once that
 	// configuration may come from a later Raft leader. Guarded by mu.
-	voters       func() ([]string, bool)
-	members      []string      // guarded by mu
-	unheardSince time.Duration // last contact with another voting host before the first renewal; guarded by mu
-	struck       bool          // the archive voter's promises no longer count; guarded by mu
+	voters         func() ([]string, bool)
+	members        []string      // guarded by mu
+	unheardSince   time.Duration // last contact with another voting host before the first renewal; guarded by mu
+	archiveIgnored bool          // the archive voter's promises no longer count; guarded by mu
 
 	// The last published deadline, and whether there is one. Guarded by mu.
-	published  time.Duration
-	publishing bool
-	delays     delays
+	published    time.Duration
+	hasPublished bool
+	delays       delays
 }
 
 // RenewFunc asks one member to promise a lease of the given length, and returns the length that was granted, which
@@ -136,7 +136,7 @@ func (k *Keeper) renewLoop(ctx context.Context, node string) {
 		switch {
 		case err == nil:
 			granted = asked.Shortened(length)
-			k.answered(node, sent, granted)
+			k.recordGrant(node, sent, granted)
 		case errors.Is(err, state.ErrInvalid) && !warned:
 			k.logger.Warn("renew lease", "epoch", k.epoch, "error", err)
 			warned = true
@@ -160,7 +160,7 @@ func (k *Keeper) pace(renewal time.Duration) time.Duration {
 	return renewal
 }
 
-func (k *Keeper) answered(node string, sent time.Duration, timing lease.Timing) {
+func (k *Keeper) recordGrant(node string, sent time.Duration, timing lease.Timing) {
 	k.mu.Lock()
 	before := k.untilLocked()
 	k.holder.Granted(node, sent, timing)
@@ -197,11 +197,11 @@ func (k *Keeper) Unheard(length time.Duration) {
 // called.
 func (k *Keeper) ArchivePromised(id string) func(until time.Duration) {
 	k.mu.Lock()
-	k.struck = false
+	k.archiveIgnored = false
 	k.mu.Unlock()
 	return func(until time.Duration) {
 		k.change(func() {
-			if !k.struck {
+			if !k.archiveIgnored {
 				k.holder.Promised(id, until)
 			}
 		})
@@ -212,7 +212,7 @@ func (k *Keeper) ArchivePromised(id string) func(until time.Duration) {
 // releasing that promise.
 func (k *Keeper) Strike(id string) {
 	k.change(func() {
-		k.struck = true
+		k.archiveIgnored = true
 		k.holder.Strike(id)
 	})
 }
@@ -277,10 +277,10 @@ func (k *Keeper) untilLocked() time.Duration {
 	if k.holder.Sole() {
 		deadline = lease.Forever // even after its term; see Publish
 	}
-	if deadline == k.published && k.publishing {
+	if deadline == k.published && k.hasPublished {
 		return until
 	}
-	k.publishing, k.published = true, deadline
+	k.hasPublished, k.published = true, deadline
 	timing := k.holder.Timing()
 	k.measureLocked(deadline, timing)
 	if k.Publish != nil {

@@ -60,8 +60,8 @@ func TestLeaseEndsWithItsTerm(t *testing.T) {
 	k := NewKeeper(3, "a", lan, slog.New(slog.DiscardHandler), nil)
 	k.SetMembers(func() ([]string, bool) { return []string{"a", "b", "c"}, !past.Load() }, []string{"a", "b", "c"})
 	sent := clock.Now()
-	k.answered("a", sent, lan)
-	k.answered("b", sent, lan)
+	k.recordGrant("a", sent, lan)
+	k.recordGrant("b", sent, lan)
 	if until, want := k.Until(), sent+lan.Lease-lan.Margin; until != want {
 		t.Fatalf("two of three have promised: the lease ends at %v, want %v", until, want)
 	}
@@ -70,7 +70,7 @@ func TestLeaseEndsWithItsTerm(t *testing.T) {
 		t.Errorf("in a later term the lease ends at %v", until)
 	}
 	past.Store(false)
-	k.answered("c", clock.Now(), lan)
+	k.recordGrant("c", clock.Now(), lan)
 	if until := k.Until(); until != 0 {
 		t.Errorf("it has come back until %v", until)
 	}

@@ -27,7 +27,7 @@ func (v *Voter) Limit(length time.Duration) time.Duration {
 	covered := v.core.Limit(clock.Now(), length)
 	v.mu.Unlock()
 	if covered < length {
-		v.short.Notify()
+		v.recordTooShort.Notify()
 	}
 	return covered
 }
@@ -36,7 +36,7 @@ func (v *Voter) Limit(length time.Duration) time.Duration {
 // lease of the node's current timing level.
 func (v *Voter) KeepRecord(ctx context.Context, floor func() time.Duration, logger *slog.Logger) {
 	for failing := false; ; {
-		short := v.short.Next()
+		short := v.recordTooShort.Next()
 		err := v.StoreRecord(floor())
 		if err != nil {
 			short = nil // back off, or every renewal would trigger another write

@@ -100,8 +100,8 @@ func TestKeeperPublishesMarginAndMeasuresStall(t *testing.T) {
 	k.SetMembers(func() ([]string, bool) { return []string{"a", "b", "c"}, true }, nil)
 	renew := func(ago time.Duration, timing lease.Timing) {
 		sent := clock.Now() - ago
-		k.answered("a", sent, timing)
-		k.answered("b", sent, timing)
+		k.recordGrant("a", sent, timing)
+		k.recordGrant("b", sent, timing)
 		if published != timing {
 			t.Errorf("published %+v, want %+v", published, timing)
 		}

@@ -17,9 +17,9 @@ var ErrPromised = errors.New("a higher epoch has been answered")
 
 // Voter wraps a [lease.Voter] with a clock, a lock and durable storage. It is safe for concurrent use.
 type Voter struct {
-	changed    notify.Notifier // notified when an epoch is fenced or this node's term ends
-	short      notify.Notifier // notified when a renewal requests more than the record covers
-	configured time.Duration   // the configured lease duration
+	changed        notify.Notifier // notified when an epoch is fenced or this node's term ends
+	recordTooShort notify.Notifier // notified when a renewal requests more than the record covers
+	configured     time.Duration   // the configured lease duration
 
 	mu   sync.Mutex
 	core *lease.Voter // guarded by mu
@@ -124,5 +124,5 @@ func (v *Voter) save(epoch uint64) error {
 	if epoch <= v.saved.highest() {
 		return nil
 	}
-	return v.saved.keep(epoch)
+	return v.saved.storeEpoch(epoch)
 }

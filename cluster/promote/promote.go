@@ -60,7 +60,7 @@ type Input struct {
 
 // Choose returns the candidate's plan. It ignores answers from nodes that are not voters.
 func Choose(in Input) (Plan, error) {
-	answers := in.counted()
+	answers := in.voterAnswers()
 	if need := len(in.Voters)/2 + 1; len(answers) < need {
 		return Plan{}, fmt.Errorf("choose positions: %w: %d of %d voters, %d needed", ErrNoMajority, len(answers),
 			len(in.Voters), need)
@@ -73,7 +73,7 @@ func Choose(in Input) (Plan, error) {
 	for _, db := range in.Databases {
 		plan.Targets[db] = in.target(db, answers)
 	}
-	plan.HandOver, plan.Reason = in.better(answers[self], answers, plan.Targets)
+	plan.HandOver, plan.Reason = in.betterCandidate(answers[self], answers, plan.Targets)
 	if answers[self].NoPromote && plan.HandOver == "" {
 		return Plan{}, ErrAbstain
 	}
@@ -81,7 +81,7 @@ func Choose(in Input) (Plan, error) {
 }
 
 // voterAnswers returns the first answer of each voter, sorted by node ID.
-func (in Input) counted() []Answer {
+func (in Input) voterAnswers() []Answer {
 	var out []Answer
 	for _, a := range in.Answers {
 		seen := slices.ContainsFunc(out, func(b Answer) bool { return a.Node == b.Node })
@@ -137,8 +137,10 @@ func (in Input) holders(db string, p state.Position, answers []Answer) []string 
 // betterCandidate returns a node that should be the candidate instead and the reason, or empty strings.
 // Unless this node abstains or its disk is full, the other node must be at every target, so that it has no
 // reason to hand back.
-func (in Input) better(self Answer, answers []Answer, targets map[string]Target) (string, string) {
-	merit := func(a Answer) Merit { return Merit{Full: a.Full, Behind: in.lacks(a, targets), Priority: a.Priority} }
+func (in Input) betterCandidate(self Answer, answers []Answer, targets map[string]Target) (string, string) {
+	merit := func(a Answer) Merit {
+		return Merit{Full: a.Full, Behind: in.countBehind(a, targets), Priority: a.Priority}
+	}
 	own := merit(self)
 	var others []Answer // sorted best first below
 	for _, a := range answers {
@@ -161,7 +163,7 @@ func (in Input) better(self Answer, answers []Answer, targets map[string]Target)
 		return others[withRoom].Node, "a disk of this node is full and that node has room"
 	case best.Behind > 0 || best.YieldsTo(own):
 		return "", ""
-	case in.seeds(self, targets):
+	case in.needsFullCopy(self, targets):
 		return first, "this node would have to fetch a whole database and that one has everything"
 	case !in.Chosen && own.Behind == 0 && best.Compare(own) > 0:
 		return first, "that node has everything too and a higher priority"
@@ -170,7 +172,7 @@ func (in Input) better(self Answer, answers []Answer, targets map[string]Target)
 }
 
 // countBehind returns the number of databases for which a node is not at the target.
-func (in Input) lacks(a Answer, targets map[string]Target) int {
+func (in Input) countBehind(a Answer, targets map[string]Target) int {
 	n := 0
 	for db, t := range targets {
 		if in.position(db, a) != t.Position {
@@ -181,7 +183,7 @@ func (in Input) lacks(a Answer, targets map[string]Target) int {
 }
 
 // needsFullCopy reports whether a node has nothing of a database that another node has.
-func (in Input) seeds(a Answer, targets map[string]Target) bool {
+func (in Input) needsFullCopy(a Answer, targets map[string]Target) bool {
 	for db, t := range targets {
 		if !t.Position.IsZero() && in.position(db, a).IsZero() {
 			return true
