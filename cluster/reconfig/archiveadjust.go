@@ -12,8 +12,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// Adjust does the next step towards a third voter in the archive, or away from it.
-// done says that the voters are as they are to be, or were changed.
+// Adjust takes the next step toward adding or removing the archive voter. ready lists the members that
+// could become voters now. If done is true, the caller must not change the voters in this round.
 func (t *ArchiveSession) Adjust(ctx context.Context, members, ready []consensus.Member) (done bool, err error) {
 	vote, id := t.member.State().ArchiveVoter(), t.member.ArchiveVoter()
 	hosts := slices.DeleteFunc(member.VotersBut(members, ""), archivevoter.Is)
@@ -26,9 +26,10 @@ func (t *ArchiveSession) Adjust(ctx context.Context, members, ready []consensus.
 		case len(hosts) == 1 || all:
 			return true, t.drop(ctx, id)
 		}
-		return true, nil // they can't do without it now
+		return true, nil // the hosts still depend on the archive voter
 	}
-	// A primary may have lost its lease between taking the vote and forgetting the voter.
+	// Clean up if an earlier primary lost its lease after removing the voter from Raft, but before removing it
+	// from the state.
 	unneeded := len(hosts)+len(ready) != 2
 	if vote.ID != "" && (!wanted || unneeded || t.vote.lost(vote.ID)) {
 		return true, t.forget(ctx, vote.ID)
@@ -51,12 +52,14 @@ func (t *ArchiveSession) Adjust(ctx context.Context, members, ready []consensus.
 	return err == nil, nil
 }
 
-// tryPause is how seldom what did not work is tried again.
+// archiveRetryInterval is the minimum time between attempts to add the archive voter, and between checks
+// with the other host.
 const tryPause = 5 * time.Second
 
-// add makes voters of the second host and the archive, one after the other: two
-// voters fail more often than one. Before, the other host has signed the voter's
-// record, and this one has seen that: either can speak for it alone, and no one for a copy.
+// addArchiveVoter adds the second host and then the archive as voters, in direct succession, because two
+// voters are less available than one. First the other host signs the voter's record and this host verifies
+// the signature. That proves that both use the same record and not a copy, so either can act for the voter
+// alone.
 func (t *ArchiveSession) add(ctx context.Context, hosts []string, ready []consensus.Member) error {
 	ctx, cancel := context.WithTimeout(ctx, t.member.Patience())
 	defer cancel()
@@ -93,12 +96,13 @@ func (t *ArchiveSession) add(ctx context.Context, hosts []string, ready []consen
 			return err
 		}
 	}
-	t.vote.muted.Store(true) // it is asked nothing before the other host knows that it votes
+	t.vote.muted.Store(true) // do not use the voter until the other host knows that it votes
 	t.vote.Speak()
 	err = t.voters.Change(ctx, func(ctx context.Context, since uint64) error {
 		voters := member.VotersBut(t.member.Raft.Configuration(), "")
 		defer t.voters.Expect(voters)()
-		// What one host has alone could be lost by the other one and the archive, which has nothing yet.
+		// Both hosts must be caught up. Otherwise the lagging host and the still empty archive voter would form a
+		// quorum that lacks acknowledged commits.
 		if err := t.voters.AwaitCaughtUp(ctx, func() error { return t.voters.MajorityOf(voters) }); err != nil {
 			return err
 		}
@@ -113,7 +117,7 @@ func (t *ArchiveSession) add(ctx context.Context, hosts []string, ready []consen
 	return nil
 }
 
-// others returns the hosts but this one.
+// otherHosts returns the IDs in hosts and ready, except this node's.
 func (t *ArchiveSession) others(hosts []string, ready []consensus.Member) (ids []string) {
 	ids = slices.DeleteFunc(slices.Clone(hosts), func(id string) bool { return id == t.member.Self() })
 	for _, m := range ready {
@@ -122,7 +126,7 @@ func (t *ArchiveSession) others(hosts []string, ready []consensus.Member) (ids [
 	return ids
 }
 
-// drop takes the archive's vote.
+// removeArchiveVoter removes the archive voter from the Raft configuration, and then deletes it.
 func (t *ArchiveSession) drop(ctx context.Context, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, t.member.Patience())
 	defer cancel()
@@ -139,7 +143,8 @@ func (t *ArchiveSession) drop(ctx context.Context, id string) error {
 	return t.forget(ctx, id)
 }
 
-// forget has the state forget a voter that does not vote any more, then its record go.
+// deleteArchiveVoter removes a former voter from the replicated state, and then tries to delete its record
+// from the archive.
 func (t *ArchiveSession) forget(ctx context.Context, id string) error {
 	if _, err := t.member.Apply(ctx, state.Command{MakeVoter: &state.MakeVoter{}}); err != nil {
 		return fmt.Errorf("forget the archive's voter: %w", err)
@@ -152,8 +157,8 @@ func (t *ArchiveSession) forget(ctx context.Context, id string) error {
 	return nil
 }
 
-// otherLost asks the other host now and then whether it has seen that the voter's record
-// is not what it was.
+// otherHostLostRecord asks the other host whether it has found the voter's record missing or replaced. It
+// asks at most once per archiveRetryInterval, and only if all hosts are reachable.
 func (t *ArchiveSession) otherLost(ctx context.Context, hosts []string, all bool) bool {
 	if !all || time.Since(t.asked) < tryPause {
 		return false

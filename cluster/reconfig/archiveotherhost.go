@@ -7,18 +7,18 @@ import (
 	"github.com/lsnode/lsnode/cluster/member"
 )
 
-// otherRequest asks the other host whether it can speak for the voter.
+// otherHostRequest asks the other host whether it can act for the archive voter.
 type otherRequest struct {
 	ID   string `json:"id,omitempty"`
-	Sign bool   `json:"sign,omitempty"` // it has to come to know the voter, and to sign its record
+	Sign bool   `json:"sign,omitempty"` // the host must store the voter's identity and sign its record
 }
 
 type otherAnswer struct {
-	Lost bool   `json:"lost,omitempty"` // it can't speak for the voter any more
-	Mark string `json:"mark,omitempty"` // with which it has signed
+	Lost bool   `json:"lost,omitempty"` // the host can no longer act for the voter
+	Mark string `json:"mark,omitempty"` // the signature that the host wrote to the record
 }
 
-// answerOther is the other host's side.
+// handleOtherHost handles an otherHostRequest from the primary.
 func (a *ArchiveVoter) answerOther(ctx context.Context, _ string, r otherRequest) (otherAnswer, error) {
 	if !r.Sign {
 		return otherAnswer{Lost: a.lost(r.ID)}, nil
@@ -34,7 +34,7 @@ func (a *ArchiveVoter) answerOther(ctx context.Context, _ string, r otherRequest
 	return otherAnswer{Mark: mark}, err
 }
 
-// Answer sets what this node answers the other host.
+// Answer registers the handler for [member.MethodAbsent].
 func (a *ArchiveVoter) Answer() {
 	a.member.Server.Handle(member.MethodAbsent, member.Method(a.answerOther))
 }

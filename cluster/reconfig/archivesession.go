@@ -14,39 +14,37 @@ import (
 	"github.com/lsnode/lsnode/cluster/promise"
 )
 
-// steady is how long another host must have renewed the lease without a gap before the
-// archive's part in it is given up.
+// releaseDelay is how long the archive voter must be unneeded before the primary releases its claim on it.
 const steady = 3 * time.Second
 
-// ArchiveSessionConfig says for which primary's term the archive votes.
+// ArchiveSessionConfig identifies the primary's term for an [ArchiveSession].
 type ArchiveSessionConfig struct {
 	Epoch  uint64
-	Term   uint64 // of Raft
+	Term   uint64 // the Raft term
 	Keeper *promise.Keeper
 	Voters *Voters
 	Copies Copies
 }
 
-// ArchiveSession is a primary's use of the archive's vote in one term. It is safe for concurrent
-// use.
+// ArchiveSession is a primary's use of the archive voter in one term. It is safe for concurrent use.
 type ArchiveSession struct {
 	vote   *ArchiveVoter
 	member *member.Member
 	logger *slog.Logger
 	epoch  uint64
-	term   uint64 // of Raft
+	term   uint64 // the Raft term
 	keeper *promise.Keeper
 	voters *Voters
 	copies Copies
 
-	began atomic.Bool  // the databases have everything that a majority had
-	wants atomic.Int32 // who needs it although another host answers
-	owes  atomic.Bool  // its record may have this term's claim
-	tried time.Time    // when it could not be made a voter; of Adjust's goroutine
-	asked time.Time    // when the other host was asked for it; of Adjust's goroutine
+	began atomic.Bool  // the databases have every commit that a quorum had
+	wants atomic.Int32 // number of callers that need the archive voter even if another host responds
+	owes  atomic.Bool  // the voter's record may hold this term's claim to the lease
+	tried time.Time    // last failed attempt to add the voter; used only by Adjust
+	asked time.Time    // last check with the other host; used only by Adjust
 }
 
-// NewSession returns the use of the vote in a term that begins, before [Voters.Within].
+// NewSession returns the session for a new term. Call it before [Voters.Within].
 func (a *ArchiveVoter) NewSession(config ArchiveSessionConfig) *ArchiveSession {
 	t := &ArchiveSession{vote: a, member: a.member, logger: a.logger, epoch: config.Epoch, term: config.Term,
 		keeper: config.Keeper, voters: config.Voters, copies: config.Copies}
@@ -54,22 +52,23 @@ func (a *ArchiveVoter) NewSession(config ArchiveSessionConfig) *ArchiveSession {
 	return t
 }
 
-// Begin says that the databases have everything that a majority had.
+// Begin records that the databases have every commit that a quorum had.
 func (t *ArchiveSession) Begin() { t.began.Store(true) }
 
-// Holds tells whether the archive's record may have this term's claim.
+// Holds reports whether the archive voter's record may hold this term's claim to the lease.
 func (t *ArchiveSession) Holds() bool { return t.owes.Load() }
 
-// holding is a term's use of the archive voter: of the one goroutine that keeps it.
+// claimState is the state of the [ArchiveSession.Keep] loop. Only that goroutine uses it.
 type holding struct {
 	t      *ArchiveSession
-	v      *archivevoter.Voter // nil: none votes
-	claims bool                // the lease rests on it
-	needed time.Duration       // when it was needed last; 0: it was not
+	v      *archivevoter.Voter // nil if the archive does not vote or this node cannot act for it
+	claims bool                // the lease counts the archive voter's promise
+	needed time.Duration       // when the voter was last needed; 0 if never
 }
 
-// Keep has the archive hold the lease with this node while no other host does, and
-// gives that up when one does again. Between hosts nothing changes.
+// Keep renews the lease with the archive voter while no other host does, and releases the claim once
+// another host is back and caught up. It does not affect renewals between hosts. It returns when ctx is
+// done.
 func (t *ArchiveSession) Keep(ctx context.Context) {
 	h := &holding{t: t}
 	silent := t.member.Silence()
@@ -95,8 +94,8 @@ func (t *ArchiveSession) Keep(ctx context.Context) {
 	}
 }
 
-// step does what is due when another host has answered last so long ago, and returns how
-// long nothing else is.
+// step claims, renews or releases the lease in the archive as needed, and returns the time until the next
+// step. quiet is the time since another host last responded.
 func (h *holding) step(ctx context.Context, quiet time.Duration) time.Duration {
 	silent := h.t.member.Silence()
 	needed := quiet >= silent || h.t.wants.Load() > 0
@@ -115,7 +114,7 @@ func (h *holding) step(ctx context.Context, quiet time.Duration) time.Duration {
 		h.t.owes.Store(true)
 		h.v.Claim(&archivevoter.Claimant{Epoch: h.t.epoch, Held: h.t.heldNow, Renewed: h.t.keeper.ArchivePromised(h.v.ID())})
 		h.t.logger.Info("the archive holds the lease with this node: it is needed", "epoch", h.t.epoch, "silent", quiet)
-		if !h.t.began.Load() { // the promotion is about to be written, and takes the claim along
+		if !h.t.began.Load() { // the imminent write of the promotion will include the claim
 			return silent / 8
 		}
 	case calm && h.t.othersCaughtUp():
@@ -132,7 +131,7 @@ func (h *holding) step(ctx context.Context, quiet time.Duration) time.Duration {
 	return silent / 8
 }
 
-// renew writes the claim, unless somebody else who writes does.
+// renew writes the claim to the voter's record, unless a concurrent write has already renewed it.
 func (h *holding) renew(ctx context.Context) {
 	begun := clock.Now()
 	ctx, cancel := context.WithTimeout(ctx, h.v.Timing().Lease)
@@ -146,38 +145,41 @@ func (h *holding) renew(ctx context.Context) {
 	}
 }
 
-// release gives up what the record says, once the lease rests on other hosts alone.
+// release withdraws the claim from the voter's record. The lease must no longer depend on it.
 func (h *holding) release(ctx context.Context) {
 	if h.t.vote.release(ctx, h.v, h.t.epoch) {
 		h.t.owes.Store(false)
 		return
 	}
-	h.needed = clock.Now() // tried again after a while
+	h.needed = clock.Now() // retry after releaseDelay
 }
 
-// Release gives the claim up that the term may have left, whose databases are closed.
+// Release withdraws any claim that the term left in the voter's record. The term's databases must be
+// fenced.
 func (t *ArchiveSession) Release(ctx context.Context) {
 	if v := t.vote.voting(); v != nil && t.owes.Load() {
 		t.vote.release(context.WithoutCancel(ctx), v, t.epoch)
 	}
 }
 
-// Await has the archive hold the lease before it has to: where it and this node are
-// all voters that are left.
+// Await prepares for a removal that leaves only this node and the archive as voters. It activates the
+// archive voter early and waits for its promise, so that the lease continues. For any other remaining
+// voters it returns immediately.
 func (t *ArchiveSession) Await(ctx context.Context, remaining []string) error {
 	id := t.member.ArchiveVoter()
 	if id == "" || slices.ContainsFunc(remaining, func(v string) bool { return v != t.member.Self() && v != id }) {
 		return nil
 	}
 	t.wants.Add(1)
-	time.AfterFunc(ExpectAtMost, func() { t.wants.Add(-1) }) // by then the voters have changed, or not
+	time.AfterFunc(ExpectAtMost, func() { t.wants.Add(-1) }) // the removal has succeeded or failed by then
 	if err := t.keeper.AwaitFresh(ctx, id); err != nil {
 		return fmt.Errorf("wait for the archive to hold the lease: %w", err)
 	}
 	return nil
 }
 
-// heldNow is what the record is to hold: what it does, until the databases are open for writing.
+// heldNow returns the commits that the voter's record should hold. Before Begin it returns nil, which
+// leaves them unchanged.
 func (t *ArchiveSession) heldNow(old archivevoter.Held) archivevoter.Held {
 	if !t.began.Load() {
 		return nil
@@ -185,15 +187,16 @@ func (t *ArchiveSession) heldNow(old archivevoter.Held) archivevoter.Held {
 	return t.vote.config.Archive.Held(old)
 }
 
-// othersCaughtUp tells whether all other hosts that vote have what was acknowledged.
+// othersCaughtUp reports whether all other voting hosts have every acknowledged commit.
 func (t *ArchiveSession) othersCaughtUp() bool {
 	behind := func(id string) bool { return id != t.member.Self() && !t.copies.CaughtUp(id) }
 	return !slices.ContainsFunc(t.member.VotingHosts(), behind)
 }
 
-// AwaitNeeded returns once this primary needs the archive voter for its syncs: no
-// other host answers, or urgent ends, since one that answers does not take what is shipped; and its
-// store takes a write. [ArchiveVoter.Held] has what the record holds in this term then.
+// AwaitNeeded blocks until this primary needs the archive voter for its syncs and the store is ready for
+// another write. The voter is needed when no other host responds, or when urgent is done, which the caller
+// uses if a host responds but does not accept the shipped commits. Afterwards [ArchiveVoter.Held] returns
+// the commits that the record holds in this term.
 func (t *ArchiveSession) AwaitNeeded(ctx, urgent context.Context) error {
 	for wanted := false; ; {
 		switch v := t.vote.voting(); {
@@ -218,9 +221,9 @@ func (t *ArchiveSession) AwaitNeeded(ctx, urgent context.Context) error {
 	}
 }
 
-// Hold has the archive voter hold what this primary's [Archive.Held]
-// returns, unless it holds enough, and returns what that is once it is written with the
-// lease: from then on nobody can be primary without it.
+// Hold writes the result of [Archive.Held] to the archive voter's record together with the lease, unless
+// enough accepts what the record already holds. It returns the commits in the record. Every later primary
+// will have them.
 func (t *ArchiveSession) Hold(ctx context.Context, enough func(archivevoter.Held) bool) (archivevoter.Held, error) {
 	v := t.vote.voting()
 	if v == nil {

@@ -16,52 +16,52 @@ import (
 	"github.com/lsnode/lsnode/cluster/promote"
 )
 
-// Archive is what a node's archive does for the cluster's third voter, where two hosts
-// are all that there is (package archivevoter). Its methods may be called at once.
+// Archive is the node's archive in its role as the third voter of a two-host cluster (package
+// archivevoter). Implementations must be safe for concurrent use.
 type Archive interface {
-	// Place names the store that this node's configuration says. A record that is found in
-	// another one is a copy, and no voter's.
+	// Place identifies the store that this node is configured with. A record in any store other than the
+	// voter's original one is a copy and must not vote.
 	Place() string
-	// Open returns the store that has the voter's record. An error says why it can't
-	// vote, or why not now.
+	// Open returns the store that holds the voter's record. An error explains why the archive cannot vote,
+	// permanently or for now.
 	Open(ctx context.Context) (archivevoter.Store, error)
-	// Ready returns nil once, on a primary, the archive has every database, so that the
-	// voter need only hold what follows.
+	// Ready returns nil on a primary once the archive has every database, so that the voter needs to hold only
+	// later commits.
 	Ready() error
-	// Held returns what the voter's record is to hold of databases in this node's term,
-	// given what it does. It holds no less than that, and returns at once.
+	// Held returns the commits that the voter's record should hold in this node's term, given those that it
+	// holds now. The result must cover at least old. Held must not block.
 	Held(old archivevoter.Held) archivevoter.Held
-	// Drop removes the record of a voter that is none any more, and all that belongs to it.
+	// Drop deletes a former voter's record and all objects that belong to it.
 	Drop(ctx context.Context, id string) error
 }
 
-// ArchiveConfig says what this node has for the voter.
+// ArchiveConfig holds the dependencies of an [ArchiveVoter].
 type ArchiveConfig struct {
 	DataDir string
-	Name    string        // of the node
-	Archive Archive       // nil: it can't vote
-	Fenced  func() uint64 // the newest epoch that is known to be fenced
+	Name    string        // the node's name
+	Archive Archive       // nil if the archive cannot vote
+	Fenced  func() uint64 // returns the newest epoch that is known to be fenced
 	Timing  member.Timing
 	Logger  *slog.Logger
 }
 
-// ArchiveVoter is the archive voter as this node knows it. It is safe for concurrent
-// use.
+// ArchiveVoter is this node's handle on the archive voter, which has no process of its own: the node acts
+// for it by reading and writing its record. It is safe for concurrent use.
 type ArchiveVoter struct {
 	member *member.Member
 	config ArchiveConfig
 	logger *slog.Logger
 
-	muted atomic.Bool // it begins to vote, and the other host does not know yet
+	muted atomic.Bool // the voter is being added, and the other host does not know yet
 
 	mu    sync.Mutex
-	voter *archivevoter.Voter // guarded by mu; nil: this node can't speak for one
+	voter *archivevoter.Voter // nil if this node cannot act for a voter; guarded by mu
 	saved archivevoter.Saved  // guarded by mu
-	moved bool                // guarded by mu; its record is in another store than this node's
-	why   error               // guarded by mu; why there is none although it is wanted
+	moved bool                // the record is in another store than the configured one; guarded by mu
+	why   error               // why the archive does not vote although it should; guarded by mu
 }
 
-// OpenArchiveVoter reads what this node knows of the voter.
+// OpenArchiveVoter loads the archive voter's saved identity, if any, from the data directory.
 func OpenArchiveVoter(m *member.Member, config ArchiveConfig) (*ArchiveVoter, error) {
 	a := &ArchiveVoter{member: m, config: config, logger: config.Logger}
 	saved, err := archivevoter.Load(config.DataDir)
@@ -72,7 +72,7 @@ func OpenArchiveVoter(m *member.Member, config ArchiveConfig) (*ArchiveVoter, er
 	return a, nil
 }
 
-// take has this node speak for a voter from now on.
+// adopt makes this node act for the saved voter, unless its record is lost or in another store.
 func (a *ArchiveVoter) take(saved archivevoter.Saved) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -93,7 +93,7 @@ func (a *ArchiveVoter) take(saved archivevoter.Saved) {
 	})
 }
 
-// get returns the voter of an ID, if this node can speak for it.
+// get returns the voter with the given ID, or nil if this node cannot act for it.
 func (a *ArchiveVoter) get(id string) *archivevoter.Voter {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -103,7 +103,8 @@ func (a *ArchiveVoter) get(id string) *archivevoter.Voter {
 	return a.voter
 }
 
-// Speak has Raft ask the voter through this node, and wait for its answer.
+// Speak routes this node's Raft requests for the archive voter to its record. While the archive votes, it
+// also gives elections enough time for the store to respond.
 func (a *ArchiveVoter) Speak() {
 	if err := a.member.Raft.Unhurried(a.member.ArchiveVoter() != ""); err != nil {
 		a.logger.Warn("give elections the time that the archive's vote takes", "error", err)
@@ -117,7 +118,8 @@ func (a *ArchiveVoter) Speak() {
 	a.member.Raft.Speak(v)
 }
 
-// setWhy notes why the archive does not vote although it is wanted; nil: nothing is in the way.
+// setObstacle records why the archive does not vote although it should, and logs each new reason. nil
+// clears it.
 func (a *ArchiveVoter) setWhy(err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -127,7 +129,7 @@ func (a *ArchiveVoter) setWhy(err error) {
 	a.why = err
 }
 
-// voting returns the voter if it votes and this node can speak for it.
+// voting returns the archive voter if it votes and this node can act for it, and otherwise nil.
 func (a *ArchiveVoter) voting() *archivevoter.Voter {
 	if id := a.member.ArchiveVoter(); id != "" {
 		return a.get(id)
@@ -135,8 +137,8 @@ func (a *ArchiveVoter) voting() *archivevoter.Voter {
 	return nil
 }
 
-// learn has this node know a voter that the state names, durable on return, and read its
-// record once. The primary asks that of the other host before the voter votes.
+// learn waits until the replicated state names the voter id, then durably saves its identity and starts
+// acting for it. Both hosts do this before the voter is added.
 func (a *ArchiveVoter) learn(ctx context.Context, id string) error {
 	if a.config.Archive == nil {
 		return fmt.Errorf("%w: node %s has no archive that can vote: start it with the same --archive", member.ErrInvalid,
@@ -162,14 +164,14 @@ func (a *ArchiveVoter) learn(ctx context.Context, id string) error {
 	return nil
 }
 
-// Run keeps what this node knows of the voter in step with the cluster, until ctx ends.
+// Run keeps this node's saved voter in sync with the cluster until ctx is done.
 func (a *ArchiveVoter) Run(ctx context.Context) {
 	looked := ""
 	for {
 		id := a.member.ArchiveVoter()
 		a.Speak()
 		v := a.get(id)
-		if v != nil && looked != id { // once for each life: whether its record is still there
+		if v != nil && looked != id { // check once per process and voter that the record still exists
 			if _, err := v.Read(ctx); err == nil || errors.Is(err, archivevoter.ErrLost) {
 				looked = id
 			}
@@ -185,10 +187,12 @@ func (a *ArchiveVoter) Run(ctx context.Context) {
 	}
 }
 
-// numbersApart is by how much the number of a record on disk may be behind.
+// maxNumberLag is how far the saved record number may lag behind the newest one seen. It limits disk
+// writes.
 const numbersApart = 100
 
-// keep makes durable what has been seen of the record, and forgets a voter that is none.
+// persist saves the record's observed number and whether the record is lost. It deletes the saved voter
+// once the cluster no longer has it.
 func (a *ArchiveVoter) keep() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -209,7 +213,8 @@ func (a *ArchiveVoter) keep() error {
 	if errors.Is(status.Err, archivevoter.ErrLost) {
 		next.Lost = true
 	}
-	if next.Lost && a.member.ArchiveVoter() == next.ID { // else it did not vote yet, and why is known
+	// for a voter that was not added yet, setObstacle reports the reason
+	if next.Lost && a.member.ArchiveVoter() == next.ID {
 		a.logger.Error("the archive votes no more: its record was deleted or an old one was put back; with both hosts there it gets a new one",
 			"voter", next.ID)
 	}
@@ -226,16 +231,16 @@ func (a *ArchiveVoter) keep() error {
 	return nil
 }
 
-// lost tells whether this node can't speak for a voter any more: its record is not what it
-// was, or is not in this node's archive.
+// lost reports whether this node can no longer act for a voter, because its record was deleted or replaced,
+// or is not in this node's archive.
 func (a *ArchiveVoter) lost(id string) bool {
 	v := a.get(id)
 	return v == nil || errors.Is(v.Status().Err, archivevoter.ErrLost)
 }
 
-// Ask is a candidate's request for the voter's promise and positions, in a term of Raft. It
-// is asked once this node has closed its own databases, as closed says, and only if no other
-// host answers, or none can for long.
+// Ask requests the archive voter's promise and positions for a candidate in the given Raft term. It first
+// waits for closed, which signals that this node has fenced its own databases. It then waits until the
+// other hosts are unresponsive, but at most hostResponseWait.
 func (a *ArchiveVoter) Ask(ctx context.Context, id string, term, epoch uint64,
 	closed <-chan struct{}) (promote.Answer, error) {
 	select {
@@ -264,12 +269,12 @@ func (a *ArchiveVoter) Ask(ctx context.Context, id string, term, epoch uint64,
 	return promote.Answer{Node: id, Positions: held.Positions(), NoPromote: true}, nil
 }
 
-// askAfter is how long a candidate waits for a host that lives and does not say where
-// its databases stand.
+// hostResponseWait is how long a candidate waits for a live host's positions before it turns to the archive
+// voter.
 const askAfter = 3 * time.Second
 
-// Quiet tells whether no claim to the lease stands in the archive voter's record. A host that doesn't
-// hear the primary asks that. It takes a read of the record.
+// Quiet reads the archive voter's record and reports whether it holds no valid claim to the lease. A host
+// calls it when it stops hearing from the primary. It returns false if the record cannot be read.
 func (a *ArchiveVoter) Quiet(ctx context.Context, id string) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -281,8 +286,8 @@ func (a *ArchiveVoter) Quiet(ctx context.Context, id string) bool {
 	return err == nil && !stands
 }
 
-// Held returns what the archive voter holds of databases, for who leads Raft: a
-// candidate whom it has answered, and a primary that needs it.
+// Held returns the commits that the archive voter holds. It is meaningful only on the Raft leader: a
+// candidate that has the voter's response, or a primary that needs the voter.
 func (a *ArchiveVoter) Held() archivevoter.Held {
 	v := a.voting()
 	if v == nil {
@@ -292,17 +297,17 @@ func (a *ArchiveVoter) Held() archivevoter.Held {
 	return held
 }
 
-// ArchiveStatus is how the archive's vote is, as this node knows it.
+// ArchiveStatus is this node's view of the archive voter's status.
 type ArchiveStatus struct {
 	Wanted bool
 	Votes  bool
-	Needed bool          // this primary's lease and syncs rest on it: no other host answers
-	Silent time.Duration // for how long it has not answered; 0: it has, or was not asked
-	Err    error         // why it does not vote, or what its last answer was
+	Needed bool          // this primary's lease and syncs depend on the archive voter
+	Silent time.Duration // how long the store has not responded; 0 if it has, or was not queried
+	Err    error         // why the archive does not vote, or the last request's error
 }
 
-// Status returns how the archive's vote is now. needed says that this primary's lease and
-// syncs may rest on it.
+// Status returns the archive voter's current status. needed indicates that this primary's lease and syncs
+// may depend on it.
 func (a *ArchiveVoter) Status(needed bool) ArchiveStatus {
 	id := a.member.ArchiveVoter()
 	vote := ArchiveStatus{Wanted: a.member.State().ArchiveVoter().Wanted, Votes: id != "", Needed: id != "" && needed}
@@ -322,10 +327,10 @@ func (a *ArchiveVoter) Status(needed bool) ArchiveStatus {
 	return vote
 }
 
-// errMoved says why a node can't speak for a voter.
+// errMoved means that this node's archive is no longer the one that holds the voter's record.
 var errMoved = fmt.Errorf("%w: this node has another archive than when it began to vote", archivevoter.ErrLost)
 
-// lateStore is a store that is opened when it is used first.
+// lazyStore is a store that is opened on first use.
 type lateStore struct {
 	open func(context.Context) (archivevoter.Store, error)
 
@@ -373,8 +378,8 @@ func (s *lateStore) Delete(ctx context.Context, keys ...string) error {
 	return opened.Delete(ctx, keys...)
 }
 
-// release gives a claim of this node up, and tells whether that is known to be done. It
-// ends by itself otherwise.
+// release withdraws this node's claim, and reports whether that is known to have succeeded. Otherwise the
+// claim eventually expires.
 func (a *ArchiveVoter) release(ctx context.Context, v *archivevoter.Voter, epoch uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, v.Timing().Request/2)
 	defer cancel()

@@ -9,10 +9,11 @@ import (
 	"github.com/lsnode/lsnode/cluster/member"
 )
 
-// weighWitness says what becomes of a witness's vote: it makes an even number of voters
-// that keep databases an odd one, and an odd one would be worse with it than without.
-// ready are members that become voters now; a witness that is to be one comes last.
-// surplus is the ID of one that is to be none any more.
+// planWitnessVote decides whether the witness should vote. It should only if the number of voters with
+// databases is even, because a further vote beside an odd number reduces availability.
+//
+// ready lists the members that are about to become voters. planWitnessVote returns that list, with the
+// witness appended if it should be added. surplus is the ID of a witness that should stop voting.
 func (vs *Voters) weighWitness(members, ready []consensus.Member) (_ []consensus.Member, surplus string) {
 	s := vs.member.State()
 	keepers := len(ready)
@@ -37,9 +38,9 @@ func (vs *Voters) weighWitness(members, ready []consensus.Member) (_ []consensus
 	return ready, ""
 }
 
-// awaitFit returns nil once a member can be a voter: it promises, and has what was
-// acknowledged. For a witness that is wanted of the others instead: what one of two
-// voters has alone could be lost by the other one and the witness.
+// awaitEligible returns nil if a member can become a voter: its promise holds, and it has every
+// acknowledged commit. For a witness it waits for the other voters to catch up instead, because a lagging
+// voter and the witness would otherwise form a quorum that lacks commits.
 func (vs *Voters) awaitFit(ctx context.Context, id string) error {
 	switch {
 	case !vs.keeper.Fresh(id):

@@ -19,46 +19,46 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// Copies is what a primary's databases say of those that others have.
+// Copies is the primary's view of replication progress on the other nodes.
 type Copies interface {
-	// CaughtUp tells whether a member has durable everything whose sync was acknowledged,
-	// and keeps up with what is shipped: so that it may count as a voter.
+	// CaughtUp reports whether a member may count as a voter: every acknowledged commit is durable on it, and
+	// it keeps up with the shipped commits.
 	CaughtUp(node string) bool
-	// Expect answers no sync any more before the nodes that keep up have it durable too,
-	// until release is called, which may be called again.
+	// Expect delays each sync, until release is called, until the commit is also durable on those of the given
+	// nodes that keep up. release may be called more than once.
 	Expect(nodes []string) (release func())
 }
 
-// Config says for which primary's term voters change.
+// Config identifies the primary's term for a [Voters].
 type Config struct {
-	Term   uint64 // of Raft
+	Term   uint64 // the Raft term
 	Keeper *promise.Keeper
 	Copies Copies
 	Timing member.Timing
 	Logger *slog.Logger
 }
 
-// Voters changes who votes, and who is a member, in one term of a primary. Within comes
-// first; the other methods may be called at any time after it.
+// Voters changes the cluster's voters and members during one term of a primary. Call Within first. After
+// that, the other methods are safe for concurrent use.
 type Voters struct {
 	member  *member.Member
 	term    uint64
 	keeper  *promise.Keeper
 	copies  Copies
-	archive *ArchiveSession // what the archive does for them; set by NewSession
+	archive *ArchiveSession // set by NewSession
 	timing  member.Timing
 	logger  *slog.Logger
 
 	managing context.Context // set by Within
-	mu       sync.Mutex      // held while members change
+	mu       sync.Mutex      // held during a membership change
 	leaving  atomic.Bool     // see Leave
-	gathered time.Time       // when syncs last waited for voters to be; of Run's goroutine
+	gathered time.Time       // when syncs last waited for prospective voters; used only by Run's goroutine
 }
 
 // currentTiming returns the configured timing at the cluster's level.
 func (vs *Voters) currentTiming() member.Timing { return vs.timing.At(vs.member.Timing().Level()) }
 
-// New returns the voters as the keeper of the lease is to count them from now on.
+// New returns the Voters of a term, and passes the current Raft configuration to the lease keeper.
 func New(m *member.Member, config Config) *Voters {
 	vs := &Voters{member: m, term: config.Term, keeper: config.Keeper, copies: config.Copies, timing: config.Timing,
 		logger: config.Logger}
@@ -66,32 +66,34 @@ func New(m *member.Member, config Config) *Voters {
 	return vs
 }
 
-// Within says that members change only until ctx ends, which is before the term does.
+// Within allows membership changes until ctx is done, which must happen before the term ends.
 func (vs *Voters) Within(ctx context.Context) { vs.managing = ctx }
 
-// Done returns a channel that is closed once members change no more.
+// Done returns a channel that is closed once no more membership changes are allowed.
 func (vs *Voters) Done() <-chan struct{} { return vs.managing.Done() }
 
-// Settle waits for a change that is under way; none begins before resume is called.
+// Settle waits for a change in progress, and blocks further changes until resume is called.
 func (vs *Voters) Settle() (resume func()) {
 	vs.mu.Lock()
 	return vs.mu.Unlock
 }
 
-// Leave says that this node hands its place over, and that two voters are wanted for that,
-// until stay is called.
+// Leave marks this node as handing over its role, until stay is called. Meanwhile the cluster keeps a
+// second voter instead of demoting it.
 func (vs *Voters) Leave() (stay func()) {
 	vs.leaving.Store(true)
 	return func() { vs.leaving.Store(false) }
 }
 
-// Leaving tells whether this node hands its place over.
+// Leaving reports whether this node is handing over its role; see [Voters.Leave].
 func (vs *Voters) Leaving() bool { return vs.leaving.Load() }
 
-// Change runs a change of the members within the term, one at a time, while the
-// lease is held; the lease then counts over the new configuration. The change
-// gets a ctx that ends with the term, and the configuration that what it checks
-// is about: Raft refuses it if that is not the newest any more.
+// Change runs one membership change at a time, and then passes the new configuration to the lease keeper.
+// It returns [member.ErrNoPrimary] if the term has ended or the lease has expired.
+//
+// do receives a context that is canceled when the term ends, and the index of the current Raft
+// configuration. It passes that index to Raft, which rejects the change if the configuration has changed
+// since do checked it.
 func (vs *Voters) Change(ctx context.Context, do func(ctx context.Context, since uint64) error) error {
 	vs.mu.Lock()
 	defer vs.mu.Unlock()
@@ -111,7 +113,7 @@ func (vs *Voters) Change(ctx context.Context, do func(ctx context.Context, since
 	return err
 }
 
-// Remove takes a member out of Raft's configuration, then out of the state.
+// Remove removes a member from the Raft configuration, and then from the replicated state.
 func (vs *Voters) Remove(ctx context.Context, id string) error {
 	err := vs.Change(ctx, func(ctx context.Context, since uint64) error {
 		members := vs.member.Raft.Configuration()
@@ -137,12 +139,13 @@ func (vs *Voters) Remove(ctx context.Context, id string) error {
 	return nil
 }
 
-// FinishRemovals forgets members that Raft's configuration hasn't: an earlier primary was cut off
-// while it removed or admitted them. Nobody tells such a node anything; so it finds out. It is called
-// before anybody can join in this term.
+// FinishRemovals removes from the replicated state the members that are not in the Raft configuration,
+// which happens if an earlier primary was interrupted while removing or admitting them. Such a node
+// receives no Raft traffic, and learns of its removal when it next announces itself. Call FinishRemovals
+// before any node can join in this term.
 func (vs *Voters) FinishRemovals(ctx context.Context) {
 	if !vs.member.IsVoter(vs.member.Self()) {
-		return // the configuration is not known now
+		return // the configuration is not available
 	}
 	members := vs.member.Raft.Configuration()
 	for id, n := range vs.member.State().Nodes {
@@ -157,10 +160,12 @@ func (vs *Voters) FinishRemovals(ctx context.Context) {
 	}
 }
 
-// MajorityOf tells whether so many of these voters have everything that was
-// acknowledged that each majority has one of them: only then may they be the voters.
+// MajorityOf returns nil if every quorum of the given voters includes a node with all acknowledged commits,
+// which is required before they become the configuration. Otherwise the error wraps
+// [member.ErrNotCaughtUp].
 func (vs *Voters) MajorityOf(voters []string) error {
-	voters = slices.DeleteFunc(slices.Clone(voters), archivevoter.Is) // any majority with it has one of these as well
+	// every quorum with the archive voter also includes a host
+	voters = slices.DeleteFunc(slices.Clone(voters), archivevoter.Is)
 	have, keepers := 0, vs.member.State().Keepers(voters)
 	for _, v := range keepers {
 		if vs.copies.CaughtUp(v) {
@@ -173,9 +178,9 @@ func (vs *Voters) MajorityOf(voters []string) error {
 	return nil
 }
 
-// AwaitCaughtUp repeats a check for a few seconds while it fails because a node has
-// not caught up: under load every node lacks something at most moments. One that
-// has just come back is given a lease's length to be heard of.
+// AwaitCaughtUp retries check for a few seconds while it fails with [member.ErrNotCaughtUp], because under
+// load every node is briefly behind most of the time. It retries [member.ErrUnreachable] for one lease
+// duration, for a node that has just returned.
 func (vs *Voters) AwaitCaughtUp(ctx context.Context, check func() error) error {
 	ctx, cancel := context.WithTimeout(ctx, vs.currentTiming().Lease+3*time.Second)
 	defer cancel()
@@ -198,9 +203,9 @@ func (vs *Voters) AwaitCaughtUp(ctx context.Context, check func() error) error {
 	}
 }
 
-// Run makes voters of members that have caught up, and the reverse.
+// Run periodically adds caught-up members as voters and demotes surplus voters, until ctx is done.
 func (vs *Voters) Run(ctx context.Context) {
-	// What a node has durable changes all the time and is not notified here.
+	// Poll, because replication progress changes constantly and is not signaled.
 	for {
 		select {
 		case <-aligned.After(max(2*vs.currentTiming().Renewal, 100*time.Millisecond)):
@@ -213,8 +218,8 @@ func (vs *Voters) Run(ctx context.Context) {
 	}
 }
 
-// adjust does the next step. Two voters fail more often than one, so the second
-// voter comes only together with a third, and goes with it.
+// adjust makes the next change to the voters. Two voters are less available than one, so a second voter is
+// added only together with a third, and is demoted when the third goes.
 func (vs *Voters) adjust(ctx context.Context) error {
 	members := vs.member.Raft.Configuration()
 	ready, release := vs.gather(ctx, members)
@@ -256,9 +261,9 @@ func (vs *Voters) adjust(ctx context.Context) error {
 	return nil
 }
 
-// gather returns the members that can become voters now, and has them stay so
-// until release is called. Those that could but for what is acknowledged at every
-// moment are waited for a little, seldom: nothing is acknowledged meanwhile.
+// collectReady returns the members that can become voters now. Under continuous syncs a member may never be
+// fully caught up, so collectReady briefly makes syncs wait for such members, until release is called. That
+// delays acknowledgements, so it happens at most once per catchUpInterval.
 func (vs *Voters) gather(ctx context.Context, members []consensus.Member) (ready []consensus.Member, release func()) {
 	ready, near := vs.ready(members)
 	if len(near) == 0 || time.Since(vs.gathered) < gatherPause {
@@ -281,8 +286,8 @@ func (vs *Voters) gather(ctx context.Context, members []consensus.Member) (ready
 	return ready, release
 }
 
-// Expect is [Copies.Expect] for a while: a node that dies meanwhile holds up those
-// who sync no longer than that.
+// Expect is [Copies.Expect] limited to [ExpectAtMost], so that a node that dies meanwhile cannot block
+// syncs for longer.
 func (vs *Voters) Expect(nodes []string) (release func()) {
 	end := vs.copies.Expect(nodes)
 	timer := time.AfterFunc(ExpectAtMost, end)
@@ -293,17 +298,16 @@ func (vs *Voters) Expect(nodes []string) (release func()) {
 }
 
 const (
-	// gatherWait is how long nodes that are to become voters are waited for,
-	// gatherPause how seldom.
+	// catchUpTimeout is how long collectReady waits for prospective voters, and catchUpInterval is the minimum
+	// time between such waits.
 	gatherWait  = 250 * time.Millisecond
 	gatherPause = 2 * time.Second
-	// ExpectAtMost bounds how long those who sync wait for nodes that do not
-	// count for them.
+	// ExpectAtMost limits how long syncs wait for nodes that their quorum does not need.
 	ExpectAtMost = time.Second
 )
 
-// ready returns the members with databases that can become voters now, and the IDs of
-// those that want to and may lack something.
+// ready returns the members with databases that can become voters now, and the IDs of those that could once
+// they have caught up.
 func (vs *Voters) ready(members []consensus.Member) (ready []consensus.Member, others []string) {
 	nodes := vs.member.State().Nodes
 	for _, m := range members {
@@ -319,13 +323,13 @@ func (vs *Voters) ready(members []consensus.Member) (ready []consensus.Member, o
 	return ready, others
 }
 
-// AddVoter makes a member a voter that promises and has what was acknowledged.
+// AddVoter makes a member a voter, provided that its promise holds and it has every acknowledged commit.
 func (vs *Voters) AddVoter(ctx context.Context, m consensus.Member) error {
 	ctx, cancel := context.WithTimeout(ctx, vs.member.Patience())
 	defer cancel()
 	err := vs.Change(ctx, func(ctx context.Context, since uint64) error {
-		// It may have left since it was found to be ready, and Raft would take it for a
-		// new one: a voter that nobody knows, and that never answers.
+		// The member may have been removed since it was found ready. Raft would add it as a new voter that is
+		// unknown to the cluster and never responds.
 		if !slices.ContainsFunc(vs.member.Raft.Configuration(), func(now consensus.Member) bool { return now.ID == m.ID }) {
 			return member.ErrUnknownNode
 		}
@@ -357,22 +361,22 @@ func (vs *Voters) demote(ctx context.Context, id, reason string) error {
 	return nil
 }
 
-// refresh gives the keeper the members of the newest configuration.
+// refresh passes the members of the newest configuration to the lease keeper.
 func (vs *Voters) refresh() {
 	var all []string
 	for _, m := range vs.member.Raft.Configuration() {
-		if !archivevoter.Is(m.ID) { // package reconfig renews with it
+		if !archivevoter.Is(m.ID) { // ArchiveSession renews with the archive voter
 			all = append(all, m.ID)
 		}
 	}
 	vs.keeper.SetMembers(vs.Counting, all)
 }
 
-// Counting returns the voters of the newest configuration, committed or not, if it
-// is of the Raft term in which this one began, or an earlier one. A later leader may have
-// made voters of nodes that have promised it nothing but are counted here, and
-// have acknowledged here what they gave up to become voters there.
+// Counting returns the voters of the newest configuration, committed or not. ok is false once the Raft term
+// differs from the one in which this primary's term started. A later leader may have added voters that
+// would be counted here, although they discarded the commits that they acknowledged to this primary.
 func (vs *Voters) Counting() (ids []string, ok bool) {
-	ids = vs.member.Raft.Voters() // before the term: a later one is known before its entries are
+	// read before the term: Raft learns of a later term before it receives that term's entries
+	ids = vs.member.Raft.Voters()
 	return ids, vs.member.Raft.Status().Term == vs.term
 }

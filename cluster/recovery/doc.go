@@ -1,5 +1,5 @@
-// Package recovery looks at the membership of a node that does not run, and can make it
-// go on alone where the majority of the voters is gone for good. Command lsnode recover
-// reaches it through package cluster. It changes Raft's part of the data dir only, and
-// decides nothing: people do.
+// Package recovery reads the membership state of a stopped node, and can make that node continue alone
+// after a quorum of voters is permanently lost. The lsnode recover command uses it through package cluster.
+// A recovery changes only the Raft state in the data directory. The operator, not this package, decides
+// whether to recover.
 package recovery

@@ -20,9 +20,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/notify"
 )
 
-// Recovery is the membership of a node that is not running, looked at in order to
-// decide whether it is to go on alone: for a cluster that has lost the majority of
-// its voters for good. One goroutine uses it.
+// Recovery gives access to the membership state of a stopped node, so that it can continue alone after the
+// cluster has permanently lost its quorum. It is not safe for concurrent use.
 type Recovery struct {
 	dataDir  string
 	logger   *slog.Logger
@@ -35,8 +34,8 @@ type Recovery struct {
 	client   *rpc.Client
 }
 
-// Open takes the data dir, which must be that of a member; a running node
-// has it, and is named in the error. Nothing is changed.
+// Open locks and reads a member's data directory without changing it. If a running node holds the lock, the
+// error names that process.
 func Open(ctx context.Context, dataDir string, logger *slog.Logger) (_ *Recovery, err error) {
 	if _, err := os.Stat(filepath.Join(dataDir, "identity.json")); err != nil {
 		return nil, fmt.Errorf("open data dir: it is none of a node: %w", err)
@@ -78,7 +77,7 @@ func Open(ctx context.Context, dataDir string, logger *slog.Logger) (_ *Recovery
 	return r, r.connect(ctx)
 }
 
-// connect makes it possible to ask the others.
+// connect sets up an RPC client for calling the other members.
 func (r *Recovery) connect(ctx context.Context) error {
 	token, err := secure.LoadToken(filepath.Join(r.dataDir, secure.TokenFile))
 	if err != nil {
@@ -102,13 +101,13 @@ func (r *Recovery) connect(ctx context.Context) error {
 // Self returns this node's ID.
 func (r *Recovery) Self() string { return r.identity.Node() }
 
-// State returns the replicated state as this node has it.
+// State returns this node's copy of the replicated state.
 func (r *Recovery) State() *state.State { return r.state }
 
 // Voters returns the IDs of the voters as far as this node knows.
 func (r *Recovery) Voters() []string { return member.VotersBut(r.members, "") }
 
-// Promised returns the highest epoch that this node has answered or heard of.
+// Promised returns the highest epoch that this node has promised or seen in the replicated state.
 func (r *Recovery) Promised() uint64 { return max(r.promised, r.state.Epoch) }
 
 // CallParts calls a method of another member.
@@ -120,9 +119,9 @@ func (r *Recovery) CallParts(ctx context.Context, node, method string, in any, p
 	return member.DecodeError(r.client.CallParts(ctx, member.At(n), method, in, part, out))
 }
 
-// GoOnAlone makes this node the cluster's only member from its next start on,
-// with epochs above floor; the others are dropped ([member.ErrDropped]). It is durable on
-// return. After a crash in the middle it can be repeated.
+// GoOnAlone makes this node the cluster's only member from its next start, with epochs above floor. The
+// other members are dropped ([member.ErrDropped]). The change is durable on return, and the call can be
+// repeated after a crash.
 func (r *Recovery) GoOnAlone(floor uint64) error {
 	missed, err := LoadMissed(r.dataDir)
 	if err != nil {
@@ -138,7 +137,7 @@ func (r *Recovery) GoOnAlone(floor uint64) error {
 		&replaced{Machine: member.NewMachine(new(notify.Notifier), r.logger), next: next}, r.logger)
 }
 
-// Close lets go of the data dir.
+// Close closes the connections and unlocks the data directory.
 func (r *Recovery) Close() error {
 	var errs []error
 	if r.client != nil {
@@ -150,7 +149,7 @@ func (r *Recovery) Close() error {
 	return errors.Join(append(errs, r.lock.Release())...)
 }
 
-// replaced is a machine whose snapshot is a state that was decided upon.
+// recoveredMachine is a state machine whose snapshot is the recovered state, whatever entries it applies.
 type replaced struct {
 	*member.Machine
 	next *state.State

@@ -1,5 +1,5 @@
-// Package rotation has the tokens by which a node goes, and changes the cluster's while all
-// goes on: it loads them, begins a change, follows the phases that the state keeps, and
-// replaces the connections that were made with the old token. Package cluster calls it,
-// whose doc comment has the phases. What a token is and how it is kept is package secure's.
+// Package rotation manages a node's cluster tokens and rotates the token online. It loads the tokens,
+// starts a rotation, follows the phases in the replicated state, and replaces the connections that were
+// opened with the old token. The documentation of package cluster describes the phases. Package secure
+// defines tokens and their storage.
 package rotation

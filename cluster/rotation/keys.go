@@ -20,48 +20,47 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// methodTokens is asked by anyone of anyone: whether it can change the token.
+// methodTokens is the feature probe for token rotation.
 const methodTokens = "cluster.tokens"
 
 const (
-	// drainLook is how often it is looked whether connections that were made with the
-	// old token are gone.
+	// drainPollInterval is how often to check for connections that still use the old token.
 	drainLook = 50 * time.Millisecond
-	// drainRaft is how long those of Raft are left for the requests on them.
+	// drainGrace is how long Raft, gossip and restartable connections get to finish their requests.
 	drainRaft = 500 * time.Millisecond
-	// drainLimit bounds how long all others may last: as long as a call may take.
+	// drainLimit is how long all other connections may stay open. It allows for the longest calls.
 	drainLimit = time.Minute
 )
 
-// Config says where the tokens are and who else goes by them.
+// Config holds the token sources and the callbacks of a [Keys].
 type Config struct {
 	DataDir string
-	Token   secure.Token // the one that this start was given; default: that in the data dir
-	// The others are as those of package cluster's Config.
+	Token   secure.Token // the configured token; defaults to the one in the data directory
+	// The remaining fields are documented in package cluster's Config.
 	Rekeyed     func(tokens []secure.Token)
 	CloseIdle   func()
 	Restartable []string
 	Logger      *slog.Logger
 }
 
-// Keys are the tokens by which this node goes, and its part in changing the cluster's.
-// Load comes first, then Run; the other methods may be called at any time after Load.
+// Keys holds this node's tokens and performs its part of a rotation. Call Load first, then Run. The other
+// methods may be called at any time after Load.
 type Keys struct {
 	member *member.Member
 	config Config
 	logger *slog.Logger
 	keys   *secure.Keyring // set by Load
-	held   secure.Held     // of Run, once that has begun
+	held   secure.Held     // set by Load, then owned by Run's goroutine
 	given  bool            // see Given
 }
 
-// New returns the keys of a member.
+// New returns a member's Keys.
 func New(m *member.Member, config Config) *Keys {
 	return &Keys{member: m, config: config, logger: config.Logger}
 }
 
-// Load takes the token from the configuration or the data dir or, if create
-// says so, makes it, and what else of tokens the data dir holds.
+// Load returns a keyring with the token from the configuration or the data directory, and any further
+// accepted tokens from the data directory. If there is no token and create is true, it generates one.
 func (k *Keys) Load(create bool) (_ *secure.Keyring, err error) {
 	if k.held, err = secure.LoadHeld(k.config.DataDir); err != nil {
 		return nil, err
@@ -74,15 +73,14 @@ func (k *Keys) Load(create bool) (_ *secure.Keyring, err error) {
 	return k.keys, err
 }
 
-// Given tells whether the data dir has the token that this start was given, and had none
-// of a cluster.
+// Given reports whether Load stored the configured token in a data directory that did not belong to a
+// cluster yet.
 func (k *Keys) Given() bool { return k.given }
 
-// Answer sets what this node answers those who would change the token.
+// Answer registers the feature probe for token rotation.
 func (k *Keys) Answer() { k.member.Know(methodTokens) }
 
-// loadToken returns the token that this node uses, which is in the data dir on
-// return.
+// loadToken returns the token that this node uses, and ensures that it is stored in the data directory.
 func (k *Keys) loadToken(create bool) (secure.Token, error) {
 	given, dir := k.config.Token, k.config.DataDir
 	if given.IsZero() && create {
@@ -112,14 +110,14 @@ func (k *Keys) loadToken(create bool) (secure.Token, error) {
 	if given.IsZero() {
 		return own, nil
 	}
-	if k.member.Fresh() { // what an earlier attempt to join was given binds nobody
+	if k.member.Fresh() { // replace any token left by an earlier attempt to join
 		k.given = true
 		return given, secure.ReplaceToken(dir, given)
 	}
 	return given, secure.SaveToken(dir, given)
 }
 
-// Run does this node's part in each change of the cluster's token, until ctx ends.
+// Run performs this node's part of every token rotation, until ctx is done.
 func (k *Keys) Run(ctx context.Context) {
 	var p retry.Pause
 	for ctx.Err() == nil {
@@ -140,8 +138,9 @@ func (k *Keys) Run(ctx context.Context) {
 	}
 }
 
-// followTokens brings this node to where the state is. A state that is older than
-// what this node has done already, as Raft replays it after a start, is left alone.
+// followTokens applies the tokens in the replicated state to this node, and confirms the current phase. It
+// ignores a state that is older than what the node has already applied, as during Raft's log replay after a
+// start.
 func (k *Keys) followTokens(ctx context.Context) error {
 	s := k.member.State()
 	t := s.Tokens
@@ -152,7 +151,7 @@ func (k *Keys) followTokens(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if use.IsZero() { // of a change that was before this node was there
+	if use.IsZero() { // the state refers to a rotation from before this node joined
 		return nil
 	}
 	if err := k.takeTokens(use, accept, t.Serial); err != nil {
@@ -175,8 +174,8 @@ func (k *Keys) followTokens(ctx context.Context) error {
 		Node: k.member.Self()}})
 }
 
-// tokensFor returns the tokens that the state wants this node to use and to accept.
-// None: it has none of those that the state names.
+// tokensFor returns the token to use and the tokens to accept according to the state. use is zero if this
+// node has none of the tokens that the state names.
 func (k *Keys) tokensFor(t *state.Tokens) (use secure.Token, accept []secure.Token, err error) {
 	r := t.Rotation
 	if r == nil {
@@ -200,7 +199,7 @@ func (k *Keys) tokensFor(t *state.Tokens) (use secure.Token, accept []secure.Tok
 	return from, []secure.Token{to}, nil
 }
 
-// known returns the token of a key ID, or none.
+// known returns the token with the given key ID, or the zero token.
 func (k *Keys) known(keyID string) secure.Token {
 	for _, t := range k.keys.Tokens() {
 		if t.KeyID() == keyID {
@@ -210,8 +209,7 @@ func (k *Keys) known(keyID string) secure.Token {
 	return secure.Token{}
 }
 
-// takeTokens uses and accepts these from now on, durable before anybody can rely on
-// it.
+// applyTokens switches this node to the given tokens. It makes them durable before it uses them.
 func (k *Keys) takeTokens(use secure.Token, accept []secure.Token, serial uint64) error {
 	old := k.keys.Tokens()
 	wanted := append([]secure.Token{use}, accept...)
@@ -241,9 +239,9 @@ func (k *Keys) takeTokens(use secure.Token, accept []secure.Token, serial uint64
 	return nil
 }
 
-// drain replaces the connections that this node has made with the old token, without
-// breaking off what is under way on them, and returns when they are gone, when the
-// state is further, or when they have had long enough and were closed.
+// drain replaces the connections that this node opened with the old token, letting requests in progress
+// finish. It returns when none is left, when the rotation has moved on, or after drainLimit, when it closes
+// the remaining ones.
 func (k *Keys) drain(ctx context.Context, serial uint64) {
 	began := time.Now()
 	tick := time.NewTicker(drainLook)
@@ -254,7 +252,7 @@ func (k *Keys) drain(ctx context.Context, serial uint64) {
 		if k.config.CloseIdle != nil {
 			k.config.CloseIdle()
 		}
-		if time.Since(began) > drainRaft { // by now only what waits for entries to come
+		if time.Since(began) > drainRaft { // by now these are only waiting for new data
 			k.member.Mux.CloseOutdated(append(slices.Clone(k.config.Restartable), consensus.Protocol, gossip.Protocol)...)
 		}
 		left := k.member.Mux.Outdated()
@@ -275,7 +273,7 @@ func (k *Keys) drain(ctx context.Context, serial uint64) {
 	}
 }
 
-// outdatedFor tells which connections were made with another token.
+// outdatedFor returns a predicate that matches connections opened with a token other than keyID.
 func outdatedFor(keyID string) func(net.Conn) bool {
 	return func(conn net.Conn) bool {
 		m, ok := conn.(*mux.Conn)
@@ -283,7 +281,7 @@ func outdatedFor(keyID string) func(net.Conn) bool {
 	}
 }
 
-// succession binds a sealed token to its place.
+// sealContext returns the string that binds a sealed token to one cluster and one rotation.
 func succession(cluster, from, to string) string {
 	return "lsnode 1 succession of cluster " + cluster + " from " + from + " to " + to
 }

@@ -12,12 +12,13 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// RotateToken changes the cluster's token, to next or, if that is zero, to a new one,
-// and returns its key ID once every node goes by it and accepts no other. It may be
-// called on any node. A change that is under way, to the same or whatever comes of
-// it, is waited for. After an error that wraps ctx's the change goes on; it waits for
-// members that are not there. With leave it goes on without those that don't answer
-// now: they have to be given the new token by hand.
+// RotateToken changes the cluster's token to next, or to a generated token if next is zero. It returns the
+// new key ID once every node uses that token and accepts no other. It may be called on any node.
+//
+// If a rotation is in progress, RotateToken waits for it, provided that next is zero or that rotation's
+// token. If ctx is done first, the rotation continues in the background. A rotation waits for absent
+// members. If leave is true, it skips the members that do not respond now, and the operator must give them
+// the new token.
 func (k *Keys) RotateToken(ctx context.Context, next secure.Token, leave bool) (keyID string, err error) {
 	to, err := k.beginRotation(ctx, next)
 	if err == nil && leave {
@@ -32,7 +33,7 @@ func (k *Keys) RotateToken(ctx context.Context, next secure.Token, leave bool) (
 	return to, nil
 }
 
-// beginRotation returns what the token is changed to.
+// beginRotation starts a rotation unless a matching one is in progress, and returns the new token's key ID.
 func (k *Keys) beginRotation(ctx context.Context, next secure.Token) (to string, err error) {
 	if r := k.member.State().Rotation(); r != nil {
 		if !next.IsZero() && next.KeyID() != r.To {
@@ -48,7 +49,7 @@ func (k *Keys) beginRotation(ctx context.Context, next secure.Token) (to string,
 	if next.Equal(old) {
 		return "", fmt.Errorf("to %v: %w: that is the cluster's token already", next, member.ErrInvalid)
 	}
-	// A program that does not know how would not go along, and its state would differ from then on.
+	// An older version would not follow the rotation, and its state would diverge.
 	if err := k.member.AllKnow(ctx, methodTokens, "can't"); err != nil {
 		return "", err
 	}
@@ -65,8 +66,8 @@ func (k *Keys) beginRotation(ctx context.Context, next secure.Token) (to string,
 	return to, nil
 }
 
-// leaveBehind lets the change go on without those who have not confirmed and don't
-// answer.
+// leaveBehind lets the rotation continue without the members that have not confirmed the phase and do not
+// respond.
 func (k *Keys) leaveBehind(ctx context.Context, to string) error {
 	s := k.member.State()
 	var waited []state.Node
@@ -96,7 +97,8 @@ func (k *Keys) leaveBehind(ctx context.Context, to string) error {
 	return k.member.Ask(ctx, state.Command{LeaveBehind: &state.LeaveBehind{To: to, Nodes: gone}})
 }
 
-// awaitRotation returns once the change is done, here too.
+// awaitRotation blocks until the rotation is complete, on this node too. It fails if the rotation is
+// canceled.
 func (k *Keys) awaitRotation(ctx context.Context, to string) error {
 	seen := false
 	for {
@@ -118,8 +120,8 @@ func (k *Keys) awaitRotation(ctx context.Context, to string) error {
 	}
 }
 
-// RotationWait says what a change of the token that is under way waits for, for
-// people; "" if there is none.
+// RotationWait returns a human-readable description of what the current rotation is waiting for, or "" if
+// there is no rotation.
 func (k *Keys) RotationWait() string {
 	s := k.member.State()
 	r := s.Rotation()
@@ -142,8 +144,7 @@ func (k *Keys) RotationWait() string {
 	return text
 }
 
-// CancelRotation takes a change back that no node uses the new token of yet,
-// committed on return.
+// CancelRotation cancels a rotation whose new token no node uses yet. The change is committed on return.
 func (k *Keys) CancelRotation(ctx context.Context) error {
 	r := k.member.State().Rotation()
 	if r == nil {
@@ -152,8 +153,8 @@ func (k *Keys) CancelRotation(ctx context.Context) error {
 	return k.member.Ask(ctx, state.Command{CancelRotation: &state.CancelRotation{To: r.To}})
 }
 
-// ConfirmArchive says that the archive's proof is as a phase wants it, or that there
-// is no archive, committed on return. It is for the primary to say.
+// ConfirmArchive confirms that the archive's ownership proof is updated for the rotation's current phase,
+// or that there is no archive. The primary calls it. The change is committed on return.
 func (k *Keys) ConfirmArchive(ctx context.Context, r *state.Rotation) error {
 	return k.member.Ask(ctx, state.Command{ConfirmRotation: &state.ConfirmRotation{To: r.To, Phase: r.Phase,
 		Archive: true}})

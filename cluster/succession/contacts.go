@@ -8,54 +8,53 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// TermEnd is what a primary, or its guard, says when nothing can be written
-// there any more.
+// TermEnd describes how a term ended. A primary or its guard sends it once the databases are fenced.
 type TermEnd struct {
 	Reason state.Cause   `json:"reason,omitempty"`
-	Held   time.Duration `json:"held,omitempty"` // for how long writers have been kept out already
+	Held   time.Duration `json:"held,omitempty"` // how long writers have already been locked out
 	Heir   string        `json:"heir,omitempty"` // ID of the node that a switchover hands over to
 }
 
-// heardEnd is the end of a term as it was heard.
+// receivedTermEnd is a TermEnd with its epoch and its time of receipt.
 type heardEnd struct {
 	TermEnd
 	epoch uint64
 	at    time.Time
 }
 
-// Contacts is what was heard last of each node that has claimed to be primary,
-// for the record of a change of primary. By it is decided which of two nodes that have the
-// same takes over, and whether the last primary is waited for. It is safe for concurrent use.
+// Contacts tracks the last contact with each node that has claimed to be primary. It supplies the failover
+// record, tells a candidate whether it is the target of a switchover, and determines whether the candidate
+// must wait for the last primary. It is safe for concurrent use.
 type Contacts struct {
 	mu    sync.Mutex
 	heard map[string]time.Time // by ID; guarded by mu
 	words map[string]heardEnd  // by ID; guarded by mu
-	// followed is the newest epoch whose primary was heard as such; guarded by mu.
+	// followed is the newest epoch whose primary was heard from during its term. Guarded by mu.
 	followed uint64
 }
 
-// NewContacts returns those of a node that has heard nobody.
+// NewContacts returns an empty Contacts.
 func NewContacts() *Contacts {
 	return &Contacts{heard: map[string]time.Time{}, words: map[string]heardEnd{}}
 }
 
-// Hear notes a sign of life.
+// Hear records contact with a node at the given time.
 func (c *Contacts) Hear(node string, at time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.heard[node] = at
 }
 
-// Leave notes what was said at the end of an epoch; the first word counts.
+// Leave records the end of a node's term. Only the first notice for an epoch counts.
 func (c *Contacts) Leave(node string, epoch uint64, f TermEnd, at time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if w := c.words[node]; w.epoch < epoch { // the guard and the node may both say it
+	if w := c.words[node]; w.epoch < epoch { // both the guard and the node may send one
 		c.words[node] = heardEnd{TermEnd: f, epoch: epoch, at: at}
 	}
 }
 
-// Chosen tells whether the primary that was before has handed over to a node.
+// Chosen reports whether the previous primary, was, handed over to node.
 func (c *Contacts) Chosen(was state.Primary, node string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -63,8 +62,8 @@ func (c *Contacts) Chosen(was state.Primary, node string) bool {
 	return was.Node != "" && words.epoch == was.Epoch && words.Heir == node
 }
 
-// Before returns the beginning of a record: what is known of the primary that
-// was before. stopped is since when nobody could write, with the monotonic clock.
+// Before returns a failover record with the facts about the previous primary, was, filled in. stopped is
+// when writes stopped, with a monotonic clock reading, or zero if that is unknown.
 func (c *Contacts) Before(was state.Primary, self string) (f state.Failover, stopped time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -79,7 +78,7 @@ func (c *Contacts) Before(was state.Primary, self string) (f state.Failover, sto
 	case words.epoch == was.Epoch:
 		f.Cause, f.Fenced = cmp.Or(words.Reason, state.CauseFenced), state.Wall(words.at)
 		stopped = heard
-		if words.Held > 0 { // until then everything could be written
+		if words.Held > 0 { // writes were possible until the lockout
 			stopped = words.at.Add(-words.Held)
 		}
 	default:
@@ -89,21 +88,22 @@ func (c *Contacts) Before(was state.Primary, self string) (f state.Failover, sto
 	return f, stopped
 }
 
-// Last returns when a node was heard last; zero: not since this one has started.
+// Last returns when a node was last heard from, or the zero time if it has not been since this node
+// started.
 func (c *Contacts) Last(node string) time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.heard[node]
 }
 
-// Follow notes a sign of life of a primary in its term.
+// Follow records that a primary was heard from during its term.
 func (c *Contacts) Follow(p state.Primary) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.followed = max(c.followed, p.Epoch)
 }
 
-// Followed tells whether a primary was heard in its term since this node has started.
+// Followed reports whether p or a later primary was heard from during its term, since this node started.
 func (c *Contacts) Followed(p state.Primary) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -42,7 +42,7 @@ func TestContacts(t *testing.T) {
 	}
 }
 
-// TestChosen: a switchover's heir is known to be it until another term.
+// TestChosen checks that the target of a switchover counts as chosen only for the term that handed over.
 func TestChosen(t *testing.T) {
 	c := NewContacts()
 	c.Leave("a", 4, TermEnd{Reason: state.CauseSwitchover, Heir: "b"}, time.Now())

@@ -1,8 +1,7 @@
-// Package succession has a primary succeeded soon after it is heard no more. A
-// [Succession] has this node stand for election once no majority hears the primary; a
-// [Spokesman] tells the voters that a dead node can write no more, and asks the fittest to
-// stand; [Contacts] is what was heard last of each, for the record of a change. Package
-// cluster calls them, and a node's guard the Spokesman.
+// Package succession speeds up the replacement of an unresponsive primary. A [Succession] makes this node
+// campaign as soon as a quorum has stopped hearing from the primary. A [Spokesman], which the guard runs,
+// notifies the voters that a dead node is fenced and asks the best voter to campaign. [Contacts] tracks the
+// last contact with each primary for the failover record.
 //
-// It promotes nobody, and where it fails Raft's own timeouts elect.
+// The package does not promote a node. If it fails to start an election, Raft's own timeouts do.
 package succession

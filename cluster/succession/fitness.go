@@ -7,22 +7,23 @@ import (
 )
 
 const (
-	methodQuiet    = "cluster.quiet"    // a voter that doesn't hear the primary to the others
-	methodCampaign = "cluster.campaign" // a dead primary's guard to one voter
-	MethodFenced   = "cluster.fenced"   // former primary, or its guard, to every voter
+	methodQuiet    = "cluster.quiet"    // voter to voter: report fitness and time since the last renewal
+	methodCampaign = "cluster.campaign" // a dead primary's guard to one voter: start an election
+	MethodFenced   = "cluster.fenced"   // former primary or its guard to every voter: the epoch is fenced
 )
 
-// Fitness says how fit a voter is to be the next candidate.
+// Fitness describes how suitable a voter is as the next candidate.
 type Fitness struct {
-	LastIndex uint64 `json:"lastIndex"` // of its Raft log: with an older one than a majority's it can't be elected
-	Abstains  bool   `json:"abstains"`  // it does not want to be primary
+	LastIndex uint64 `json:"lastIndex"` // of its Raft log; a node whose log is behind a quorum's cannot be elected
+	Abstains  bool   `json:"abstains"`  // the node declines to be primary
 	Priority  int    `json:"priority"`
 	Full      bool   `json:"full,omitempty"` // see [promote.Merit]
 }
 
 func (f Fitness) merit() promote.Merit { return promote.Merit{Full: f.Full, Priority: f.Priority} }
 
-// compare tells which is fitter: less than 0 if it is the other one.
+// compare returns a positive number if f is the better candidate, a negative one if g is, and zero for a
+// tie.
 func (f Fitness) compare(g Fitness) int {
 	if f.Abstains != g.Abstains {
 		if f.Abstains {
@@ -34,7 +35,7 @@ func (f Fitness) compare(g Fitness) int {
 	return cmp.Or(cmp.Compare(f.LastIndex, g.LastIndex), f.merit().Compare(g.merit()))
 }
 
-// FencedRequest tells a voter that nothing can be written in an epoch or below any more.
+// FencedRequest notifies a voter that nothing can be written in Epoch or any lower epoch.
 type FencedRequest struct {
 	Epoch uint64 `json:"epoch"`
 	TermEnd

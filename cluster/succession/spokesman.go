@@ -18,25 +18,25 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// Peer is where a node can be called by another process of a member's host.
+// Peer is a node's ID and address, for use by another process on a member's host.
 type Peer struct {
 	ID      string `json:"id"`
 	Address string `json:"address"` // HOST:PORT
 }
 
-// campaignAnswer says whether a voter stands, or somebody leads.
+// campaignResponse reports whether the voter started an election or already knows a new leader.
 type campaignAnswer struct {
 	Began bool `json:"began"`
 }
 
-// Spokesman tells the voters what a node can't tell them itself any more: it is
-// the part of the guard that talks. It needs no port of its own.
+// Spokesman is the guard's RPC client. It notifies the voters on behalf of a node that has died or hangs.
+// It does not listen on a port.
 type Spokesman struct {
 	client *rpc.Client
 }
 
-// NewSpokesman returns one that speaks for a node, with the token in its data
-// dir.
+// NewSpokesman returns a Spokesman that authenticates as the given node, using the token from that node's
+// data directory.
 func NewSpokesman(token secure.Token, node string) (*Spokesman, error) {
 	credentials, err := secure.NewCredentials(token, node)
 	if err != nil {
@@ -48,7 +48,7 @@ func NewSpokesman(token secure.Token, node string) (*Spokesman, error) {
 	})}, nil
 }
 
-// Meet asks the node at an address, "HOST:PORT", which cluster it belongs to; "": none yet.
+// Meet returns the cluster ID of the node at "HOST:PORT", or "" if that node has no cluster yet.
 func (s *Spokesman) Meet(ctx context.Context, address string) (cluster string, err error) {
 	var answer founding.MeetAnswer
 	if err := s.client.Call(ctx, address, founding.MethodMeet, member.Empty{}, &answer); err != nil {
@@ -57,7 +57,8 @@ func (s *Spokesman) Meet(ctx context.Context, address string) (cluster string, e
 	return answer.Cluster, nil
 }
 
-// dialPeer connects to "ID@HOST:PORT", and to nobody else there, or to whoever is at "HOST:PORT".
+// dialPeer connects to "HOST:PORT" or "ID@HOST:PORT". With an ID, it fails if a different node is at that
+// address.
 func dialPeer(ctx context.Context, config *tls.Config, address string) (net.Conn, error) {
 	id, hostport, err := mux.SplitAddress(address)
 	if err != nil {
@@ -77,15 +78,14 @@ func dialPeer(ctx context.Context, config *tls.Config, address string) (net.Conn
 	return conn, nil
 }
 
-// Close ends the connections.
+// Close closes the connections.
 func (s *Spokesman) Close() error { return s.client.Close() }
 
-// TellFenced tells voters that nothing can be written in an epoch or below any
-// more, and then asks the one that is fittest to stand for election at once. It
-// returns when they have heard it or ctx ends; once a majority could have, the
-// rest is waited for a moment only. heard is how many have; one that has not
-// waits until its promises end. That nothing can be written is for the caller to
-// know.
+// TellFenced notifies the voters that nothing can be written in epoch or any lower one, and then asks the
+// best of them to campaign immediately. The caller must have made sure that the databases are fenced.
+//
+// It waits for the voters' responses until ctx is done, but only briefly once a quorum has responded. heard
+// is the number of voters that responded. A voter that misses the notice waits until its promises expire.
 func (s *Spokesman) TellFenced(ctx context.Context, epoch uint64, voters []Peer) (heard int, err error) {
 	told := s.tellAll(ctx, epoch, voters)
 	var errs []error
@@ -113,11 +113,11 @@ func (s *Spokesman) TellFenced(ctx context.Context, epoch uint64, voters []Peer)
 	return len(told), errors.Join(errs...)
 }
 
-// tellGrace is how long the last voters are waited for once a majority has
-// heard: those can elect already.
+// notifyGrace is how long to wait for the remaining voters once a quorum, which can already elect a leader,
+// has responded.
 const tellGrace = 30 * time.Millisecond
 
-// toldPeer is what a voter has answered.
+// notifyResult is one voter's response to a FencedRequest, or the error.
 type toldPeer struct {
 	peer   Peer
 	answer Fitness
@@ -153,7 +153,7 @@ func (s *Spokesman) tellAll(ctx context.Context, epoch uint64, voters []Peer) []
 		case <-grace:
 			return all
 		}
-		// The node that is spoken for is a voter too, and not among these.
+		// The fenced node is a voter too, but is not in voters.
 		if grace == nil && heard > (len(voters)+1)/2 {
 			grace = time.After(tellGrace)
 		}

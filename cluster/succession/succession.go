@@ -15,16 +15,15 @@ import (
 	"github.com/lsnode/lsnode/cluster/member"
 )
 
-// quiet is for how long no primary has renewed its lease here. It is safe for
-// concurrent use.
+// renewalTimer tracks the time since this node last granted a renewal. It is safe for concurrent use.
 type quiet struct {
-	over *time.Timer // fires when the lease is over, unless there is another renewal before
+	over *time.Timer // fires when the lease expires, unless it is renewed first
 
 	mu    sync.Mutex
-	after time.Duration // guarded by mu; how long the primary may write after the last renewal
-	last  time.Duration // guarded by mu; the clock of leases
-	from  string        // guarded by mu; the primary's ID
-	term  uint64        // guarded by mu; Raft's at that time
+	after time.Duration // how long the primary may write after a renewal; guarded by mu
+	last  time.Duration // time of the last renewal, on CLOCK_BOOTTIME; guarded by mu
+	from  string        // the primary's ID; guarded by mu
+	term  uint64        // the Raft term at the last renewal; guarded by mu
 }
 
 func newQuiet(after time.Duration) *quiet {
@@ -33,7 +32,7 @@ func newQuiet(after time.Duration) *quiet {
 	return q
 }
 
-// end takes a renewal.
+// reset records a renewal and restarts the timer.
 func (q *quiet) end(from string, term uint64, after time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -41,47 +40,46 @@ func (q *quiet) end(from string, term uint64, after time.Duration) {
 	q.over.Reset(q.after)
 }
 
-// limit returns for how long it has to be quiet before the primary's lease is over.
+// limit returns how long after the last renewal the primary's lease expires.
 func (q *quiet) limit() time.Duration {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.after
 }
 
-// since returns for how long it has been quiet, and whose renewals have stopped.
+// since returns the time since the last renewal, with that renewal's sender and Raft term.
 func (q *quiet) since() (length time.Duration, primary string, term uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return clock.Now() - q.last, q.from, q.term
 }
 
-// Config says how fit this node is to succeed a primary, and whom it asks besides
-// the other hosts.
+// Config holds this node's suitability as a candidate and the dependencies of a [Succession].
 type Config struct {
 	Timing   member.Timing
 	Priority int
-	Abstains func() bool // whether the databases don't want this node to be primary now
-	Full     func() bool // whether a disk of this node is full; nil: never
+	Abstains func() bool // reports whether this node currently declines to be primary
+	Full     func() bool // reports whether a disk of this node is full; may be nil
 	Archive  Archive
 	Logger   *slog.Logger
 }
 
-// Archive is the archive where it votes.
+// Archive gives access to the archive voter.
 type Archive interface {
-	// Quiet tells whether the voter of an ID knows that no claim to the lease stands. It
-	// takes a moment at most.
+	// Quiet reports whether the archive voter with the given ID is known to hold no valid claim to the lease.
+	// It must return within a short time.
 	Quiet(ctx context.Context, id string) bool
 }
 
-// Succession has this node stand for election where a primary is heard no more. It is safe
-// for concurrent use, but for Run, which is called once.
+// Succession makes this node campaign when the primary stops renewing its lease. Run must be called only
+// once. The other methods are safe for concurrent use.
 type Succession struct {
 	member *member.Member
 	config Config
 	quiet  *quiet
 }
 
-// New returns that of a member, which has heard a primary now.
+// New returns a member's Succession. Run does nothing until the first renewal is recorded.
 func New(m *member.Member, config Config) *Succession {
 	return &Succession{member: m, config: config, quiet: newQuiet(config.Timing.Lease - config.Timing.Margin)}
 }
@@ -95,16 +93,16 @@ func (s *Succession) RenewedFor(primary string, length time.Duration) {
 	s.quiet.end(primary, s.member.Raft.Status().Term, t.Lease-t.Margin)
 }
 
-// quietAnswer is what a voter says to one that doesn't hear the primary any more.
+// quietResponse is the response to methodQuiet.
 type quietAnswer struct {
 	Fitness
-	Quiet time.Duration `json:"quiet"` // for how long it has heard none either
+	Quiet time.Duration `json:"quiet"` // time since the voter last granted a renewal
 }
 
-// Run has this node stand for election as soon as a primary's lease is over
-// because no majority hears it. Raft's own followers wait for a random time, longer
-// than that, and for a second one if theirs don't end together. Where this fails it is
-// still Raft that elects.
+// Run starts an election as soon as the primary's lease has expired because a quorum has received no
+// renewal. That is faster than Raft's followers, which wait for a longer randomized timeout, and for a
+// second one if their timeouts do not coincide. If this election fails, Raft's own remains the fallback.
+// Run returns when ctx is done.
 func (s *Succession) Run(ctx context.Context) {
 	for {
 		select {
@@ -116,13 +114,15 @@ func (s *Succession) Run(ctx context.Context) {
 	}
 }
 
-// succeed returns when somebody else leads, or the primary is heard again. The fittest
-// of those that don't hear it stands first; if that comes to nothing, the next one.
+// replacePrimary polls the voters and campaigns when it is this node's turn. Among the voters that no
+// longer hear the primary, the best one campaigns first, and the next one follows every half lease. It
+// returns when there is a new leader or the primary renews again.
 func (s *Succession) succeed(ctx context.Context) {
 	for turn := 0; ctx.Err() == nil; {
 		length, primary, term := s.quiet.since()
 		leader := s.member.Leader()
-		// Who was elected since, or is candidate still, is at work: whether it lives is for Raft to say.
+		// Do not disturb a leader that was elected after the last renewal or is still a candidate. Raft detects its
+		// failure.
 		busy := leader != "" && (leader != primary || s.member.Raft.Status().Term != term ||
 			s.member.State().Candidate == leader)
 		if length < s.quiet.limit() || busy || !s.member.IsVoter(s.member.Self()) {
@@ -147,13 +147,13 @@ func (s *Succession) succeed(ctx context.Context) {
 	}
 }
 
-// askQuiet asks the other voters whether they hear the primary. wait is zero if no
-// majority does, and otherwise when to ask again. rank is how many of those that don't
-// are fitter to be elected than this node; -1: it is not to be.
+// pollVoters asks the other voters how long they have received no renewal. wait is zero if the lease has
+// expired on a quorum, and otherwise the time until the next poll. rank is the number of better candidates
+// among the voters on which it has expired, or -1 if this node must not campaign.
 func (s *Succession) askQuiet(ctx context.Context, primary string) (rank int, wait time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, s.member.Timing().Renewal)
 	defer cancel()
-	voters := s.member.Voters() // in the same order everywhere
+	voters := s.member.Voters() // the order is the same on every node, and breaks ties
 	answers := make([]quietAnswer, len(voters))
 	var wg sync.WaitGroup
 	for i, v := range voters {
@@ -175,7 +175,8 @@ func (s *Succession) askQuiet(ctx context.Context, primary string) (rank int, wa
 	return s.judgeQuiet(voters, answers)
 }
 
-// askArchive is what the archive voter says: whether its claim to the lease stands.
+// pollArchive builds the archive voter's response, which reports an expired lease if its record holds no
+// valid claim.
 func (s *Succession) askArchive(ctx context.Context, id string) quietAnswer {
 	answer := quietAnswer{Fitness: Fitness{Abstains: true}}
 	if s.config.Archive.Quiet(ctx, id) {
@@ -184,7 +185,8 @@ func (s *Succession) askArchive(ctx context.Context, id string) quietAnswer {
 	return answer
 }
 
-// judgeQuiet is askQuiet once all have answered, or not: then their answer is zero.
+// evaluateResponses computes the results of pollVoters. A voter that did not respond has a zero entry in
+// answers.
 func (s *Succession) judgeQuiet(voters []string, answers []quietAnswer) (rank int, wait time.Duration) {
 	self := slices.Index(voters, s.member.Self())
 	if self < 0 {
@@ -206,7 +208,7 @@ func (s *Succession) judgeQuiet(voters []string, answers []quietAnswer) (rank in
 	return rank, max(s.quiet.limit()-lengths[(len(lengths)-1)/2], 0)
 }
 
-// Fitness returns that of this node.
+// Fitness returns this node's suitability as a candidate.
 func (s *Succession) Fitness() Fitness {
 	return Fitness{
 		LastIndex: s.member.Raft.LastIndex(), Priority: s.config.Priority,
@@ -216,8 +218,8 @@ func (s *Succession) Fitness() Fitness {
 	}
 }
 
-// campaign stands for election at once, in place of a node that can't be primary any
-// more. Somebody who leads already is left alone.
+// campaign starts an election immediately to replace the node from, which can no longer be primary. If
+// another node already leads, it does nothing and returns true.
 func (s *Succession) campaign(ctx context.Context, from string) (began bool, err error) {
 	if leader := s.member.Leader(); leader != "" && leader != from {
 		return true, nil
@@ -225,7 +227,7 @@ func (s *Succession) campaign(ctx context.Context, from string) (began bool, err
 	return s.member.Raft.Campaign(ctx)
 }
 
-// Willing tells whether another voter answers that it can be primary now.
+// Willing reports whether another voter responds and can be primary now.
 func (s *Succession) Willing(ctx context.Context, id string) bool {
 	ctx, cancel := context.WithTimeout(ctx, s.member.Timing().Lease)
 	defer cancel()
@@ -234,7 +236,7 @@ func (s *Succession) Willing(ctx context.Context, id string) bool {
 		!answer.Abstains
 }
 
-// Fittest returns the other voters that keep databases and answer, the fittest first.
+// Fittest returns the other voters that have databases and respond, best candidate first.
 func (s *Succession) Fittest(ctx context.Context) []string {
 	others := slices.DeleteFunc(slices.Clone(s.member.State().Keepers(s.member.Voters())),
 		func(id string) bool { return id == s.member.Self() })
@@ -269,7 +271,7 @@ func (s *Succession) Survey(ctx context.Context, ids []string) map[string]Fitnes
 	return fitness
 }
 
-// Answer sets what this node answers those who hear no primary.
+// Answer registers the RPC handlers of this package.
 func (s *Succession) Answer() {
 	s.member.Server.Handle(methodQuiet, member.Method(func(context.Context, string, member.Empty) (quietAnswer, error) {
 		length, _, _ := s.quiet.since()
