@@ -19,12 +19,12 @@ func (t *ArchiveSession) Adjust(ctx context.Context, members, ready []consensus.
 	hosts := slices.DeleteFunc(member.VotersBut(members, ""), archivevoter.Is)
 	wanted := vote.Wanted && t.vote.config.Archive != nil
 	if id != "" {
-		all := !slices.ContainsFunc(hosts, func(h string) bool { return !t.keeper.Fresh(h) })
+		allReachable := !slices.ContainsFunc(hosts, func(h string) bool { return !t.keeper.Fresh(h) })
 		switch {
-		case len(hosts) == 2 && wanted && !t.vote.lost(id) && !t.otherLost(ctx, hosts, all):
+		case len(hosts) == 2 && wanted && !t.vote.lost(id) && !t.otherHostLostRecord(ctx, hosts, allReachable):
 			return len(ready) == 0, nil
-		case len(hosts) == 1 || all:
-			return true, t.drop(ctx, id)
+		case len(hosts) == 1 || allReachable:
+			return true, t.removeArchiveVoter(ctx, id)
 		}
 		return true, nil // the hosts still depend on the archive voter
 	}
@@ -32,35 +32,35 @@ func (t *ArchiveSession) Adjust(ctx context.Context, members, ready []consensus.
 	// from the state.
 	unneeded := len(hosts)+len(ready) != 2
 	if vote.ID != "" && (!wanted || unneeded || t.vote.lost(vote.ID)) {
-		return true, t.forget(ctx, vote.ID)
+		return true, t.deleteArchiveVoter(ctx, vote.ID)
 	}
 	if !wanted || unneeded || t.voters.Leaving() ||
 		slices.ContainsFunc(hosts, func(h string) bool { return !t.keeper.Fresh(h) }) {
 		return false, nil
 	}
 	if err := t.vote.config.Archive.Ready(); err != nil {
-		t.vote.setWhy(err)
+		t.vote.setObstacle(err)
 		return len(hosts) == 1, nil
 	}
-	if time.Since(t.tried) < tryPause {
+	if time.Since(t.lastAddFailure) < archiveRetryInterval {
 		return len(hosts) == 1, nil
 	}
-	if err = t.add(ctx, hosts, ready); err != nil {
-		t.tried = time.Now()
+	if err = t.addArchiveVoter(ctx, hosts, ready); err != nil {
+		t.lastAddFailure = time.Now()
 	}
-	t.vote.setWhy(err)
+	t.vote.setObstacle(err)
 	return err == nil, nil
 }
 
 // archiveRetryInterval is the minimum time between attempts to add the archive voter, and between checks
 // with the other host.
-const tryPause = 5 * time.Second
+const archiveRetryInterval = 5 * time.Second
 
 // addArchiveVoter adds the second host and then the archive as voters, in direct succession, because two
 // voters are less available than one. First the other host signs the voter's record and this host verifies
 // the signature. That proves that both use the same record and not a copy, so either can act for the voter
 // alone.
-func (t *ArchiveSession) add(ctx context.Context, hosts []string, ready []consensus.Member) error {
+func (t *ArchiveSession) addArchiveVoter(ctx context.Context, hosts []string, ready []consensus.Member) error {
 	ctx, cancel := context.WithTimeout(ctx, t.member.Patience())
 	defer cancel()
 	vote := t.member.State().ArchiveVoter()
@@ -81,9 +81,9 @@ func (t *ArchiveSession) add(ctx context.Context, hosts []string, ready []consen
 	if err != nil {
 		return err
 	}
-	for _, other := range t.others(hosts, ready) {
-		var answer otherAnswer
-		err := t.member.Call(ctx, other, member.MethodAbsent, otherRequest{ID: vote.ID, Sign: true}, &answer)
+	for _, other := range t.otherHosts(hosts, ready) {
+		var answer otherHostResponse
+		err := t.member.Call(ctx, other, member.MethodAbsent, otherHostRequest{ID: vote.ID, Sign: true}, &answer)
 		if err == nil {
 			err = v.Signed(ctx, answer.Mark)
 		}
@@ -118,7 +118,7 @@ func (t *ArchiveSession) add(ctx context.Context, hosts []string, ready []consen
 }
 
 // otherHosts returns the IDs in hosts and ready, except this node's.
-func (t *ArchiveSession) others(hosts []string, ready []consensus.Member) (ids []string) {
+func (t *ArchiveSession) otherHosts(hosts []string, ready []consensus.Member) (ids []string) {
 	ids = slices.DeleteFunc(slices.Clone(hosts), func(id string) bool { return id == t.member.Self() })
 	for _, m := range ready {
 		ids = append(ids, m.ID)
@@ -127,7 +127,7 @@ func (t *ArchiveSession) others(hosts []string, ready []consensus.Member) (ids [
 }
 
 // removeArchiveVoter removes the archive voter from the Raft configuration, and then deletes it.
-func (t *ArchiveSession) drop(ctx context.Context, id string) error {
+func (t *ArchiveSession) removeArchiveVoter(ctx context.Context, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, t.member.Patience())
 	defer cancel()
 	err := t.voters.Change(ctx, func(ctx context.Context, since uint64) error {
@@ -140,12 +140,12 @@ func (t *ArchiveSession) drop(ctx context.Context, id string) error {
 		return fmt.Errorf("take the archive's vote: %w", err)
 	}
 	t.logger.Info("the archive votes no more", "voter", id)
-	return t.forget(ctx, id)
+	return t.deleteArchiveVoter(ctx, id)
 }
 
 // deleteArchiveVoter removes a former voter from the replicated state, and then tries to delete its record
 // from the archive.
-func (t *ArchiveSession) forget(ctx context.Context, id string) error {
+func (t *ArchiveSession) deleteArchiveVoter(ctx context.Context, id string) error {
 	if _, err := t.member.Apply(ctx, state.Command{MakeVoter: &state.MakeVoter{}}); err != nil {
 		return fmt.Errorf("forget the archive's voter: %w", err)
 	}
@@ -159,15 +159,15 @@ func (t *ArchiveSession) forget(ctx context.Context, id string) error {
 
 // otherHostLostRecord asks the other host whether it has found the voter's record missing or replaced. It
 // asks at most once per archiveRetryInterval, and only if all hosts are reachable.
-func (t *ArchiveSession) otherLost(ctx context.Context, hosts []string, all bool) bool {
-	if !all || time.Since(t.asked) < tryPause {
+func (t *ArchiveSession) otherHostLostRecord(ctx context.Context, hosts []string, allReachable bool) bool {
+	if !allReachable || time.Since(t.lastHostCheck) < archiveRetryInterval {
 		return false
 	}
-	t.asked = time.Now()
-	for _, other := range t.others(hosts, nil) {
-		var answer otherAnswer
+	t.lastHostCheck = time.Now()
+	for _, other := range t.otherHosts(hosts, nil) {
+		var answer otherHostResponse
 		ctx, cancel := context.WithTimeout(ctx, t.member.Timing().Lease)
-		err := t.member.Call(ctx, other, member.MethodAbsent, otherRequest{ID: t.member.ArchiveVoter()}, &answer)
+		err := t.member.Call(ctx, other, member.MethodAbsent, otherHostRequest{ID: t.member.ArchiveVoter()}, &answer)
 		cancel()
 		if err == nil && answer.Lost {
 			return true

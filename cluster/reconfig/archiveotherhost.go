@@ -8,33 +8,33 @@ import (
 )
 
 // otherHostRequest asks the other host whether it can act for the archive voter.
-type otherRequest struct {
+type otherHostRequest struct {
 	ID   string `json:"id,omitempty"`
 	Sign bool   `json:"sign,omitempty"` // the host must store the voter's identity and sign its record
 }
 
-type otherAnswer struct {
+type otherHostResponse struct {
 	Lost bool   `json:"lost,omitempty"` // the host can no longer act for the voter
 	Mark string `json:"mark,omitempty"` // the signature that the host wrote to the record
 }
 
 // handleOtherHost handles an otherHostRequest from the primary.
-func (a *ArchiveVoter) answerOther(ctx context.Context, _ string, r otherRequest) (otherAnswer, error) {
+func (a *ArchiveVoter) handleOtherHost(ctx context.Context, _ string, r otherHostRequest) (otherHostResponse, error) {
 	if !r.Sign {
-		return otherAnswer{Lost: a.lost(r.ID)}, nil
+		return otherHostResponse{Lost: a.lost(r.ID)}, nil
 	}
 	if err := a.learn(ctx, r.ID); err != nil {
-		return otherAnswer{}, err
+		return otherHostResponse{}, err
 	}
 	v := a.get(r.ID)
 	if v == nil {
-		return otherAnswer{}, fmt.Errorf("%w: the archive's voter has changed meanwhile", member.ErrUnreachable)
+		return otherHostResponse{}, fmt.Errorf("%w: the archive's voter has changed meanwhile", member.ErrUnreachable)
 	}
 	mark, err := v.Sign(ctx)
-	return otherAnswer{Mark: mark}, err
+	return otherHostResponse{Mark: mark}, err
 }
 
 // Answer registers the handler for [member.MethodAbsent].
 func (a *ArchiveVoter) Answer() {
-	a.member.Server.Handle(member.MethodAbsent, member.Method(a.answerOther))
+	a.member.Server.Handle(member.MethodAbsent, member.Method(a.handleOtherHost))
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // releaseDelay is how long the archive voter must be unneeded before the primary releases its claim on it.
-const steady = 3 * time.Second
+const releaseDelay = 3 * time.Second
 
 // ArchiveSessionConfig identifies the primary's term for an [ArchiveSession].
 type ArchiveSessionConfig struct {
@@ -37,11 +37,11 @@ type ArchiveSession struct {
 	voters *Voters
 	copies Copies
 
-	began atomic.Bool  // the databases have every commit that a quorum had
-	wants atomic.Int32 // number of callers that need the archive voter even if another host responds
-	owes  atomic.Bool  // the voter's record may hold this term's claim to the lease
-	tried time.Time    // last failed attempt to add the voter; used only by Adjust
-	asked time.Time    // last check with the other host; used only by Adjust
+	began          atomic.Bool  // the databases have every commit that a quorum had
+	demand         atomic.Int32 // number of callers that need the archive voter even if another host responds
+	mayHoldClaim   atomic.Bool  // the voter's record may hold this term's claim to the lease
+	lastAddFailure time.Time    // last failed attempt to add the voter; used only by Adjust
+	lastHostCheck  time.Time    // last check with the other host; used only by Adjust
 }
 
 // NewSession returns the session for a new term. Call it before [Voters.Within].
@@ -56,21 +56,21 @@ func (a *ArchiveVoter) NewSession(config ArchiveSessionConfig) *ArchiveSession {
 func (t *ArchiveSession) Begin() { t.began.Store(true) }
 
 // Holds reports whether the archive voter's record may hold this term's claim to the lease.
-func (t *ArchiveSession) Holds() bool { return t.owes.Load() }
+func (t *ArchiveSession) Holds() bool { return t.mayHoldClaim.Load() }
 
 // claimState is the state of the [ArchiveSession.Keep] loop. Only that goroutine uses it.
-type holding struct {
-	t      *ArchiveSession
-	v      *archivevoter.Voter // nil if the archive does not vote or this node cannot act for it
-	claims bool                // the lease counts the archive voter's promise
-	needed time.Duration       // when the voter was last needed; 0 if never
+type claimState struct {
+	t          *ArchiveSession
+	v          *archivevoter.Voter // nil if the archive does not vote or this node cannot act for it
+	claims     bool                // the lease counts the archive voter's promise
+	lastNeeded time.Duration       // when the voter was last needed; 0 if never
 }
 
 // Keep renews the lease with the archive voter while no other host does, and releases the claim once
 // another host is back and caught up. It does not affect renewals between hosts. It returns when ctx is
 // done.
 func (t *ArchiveSession) Keep(ctx context.Context) {
-	h := &holding{t: t}
+	h := &claimState{t: t}
 	silent := t.member.Silence()
 	for {
 		wait := time.Second
@@ -96,22 +96,22 @@ func (t *ArchiveSession) Keep(ctx context.Context) {
 
 // step claims, renews or releases the lease in the archive as needed, and returns the time until the next
 // step. quiet is the time since another host last responded.
-func (h *holding) step(ctx context.Context, quiet time.Duration) time.Duration {
+func (h *claimState) step(ctx context.Context, quiet time.Duration) time.Duration {
 	silent := h.t.member.Silence()
-	needed := quiet >= silent || h.t.wants.Load() > 0
+	needed := quiet >= silent || h.t.demand.Load() > 0
 	if needed {
-		h.needed = clock.Now()
+		h.lastNeeded = clock.Now()
 	}
-	calm := clock.Now()-h.needed > steady
+	calm := clock.Now()-h.lastNeeded > releaseDelay
 	switch {
 	case !h.claims && !needed:
-		if calm && h.t.owes.Load() {
+		if calm && h.t.mayHoldClaim.Load() {
 			h.release(ctx)
 		}
 		return max(silent-quiet, silent/8)
 	case !h.claims:
 		h.claims = true
-		h.t.owes.Store(true)
+		h.t.mayHoldClaim.Store(true)
 		h.v.Claim(&archivevoter.Claimant{Epoch: h.t.epoch, Held: h.t.heldNow, Renewed: h.t.keeper.ArchivePromised(h.v.ID())})
 		h.t.logger.Info("the archive holds the lease with this node: it is needed", "epoch", h.t.epoch, "silent", quiet)
 		if !h.t.began.Load() { // the imminent write of the promotion will include the claim
@@ -132,7 +132,7 @@ func (h *holding) step(ctx context.Context, quiet time.Duration) time.Duration {
 }
 
 // renew writes the claim to the voter's record, unless a concurrent write has already renewed it.
-func (h *holding) renew(ctx context.Context) {
+func (h *claimState) renew(ctx context.Context) {
 	begun := clock.Now()
 	ctx, cancel := context.WithTimeout(ctx, h.v.Timing().Lease)
 	defer cancel()
@@ -146,18 +146,18 @@ func (h *holding) renew(ctx context.Context) {
 }
 
 // release withdraws the claim from the voter's record. The lease must no longer depend on it.
-func (h *holding) release(ctx context.Context) {
+func (h *claimState) release(ctx context.Context) {
 	if h.t.vote.release(ctx, h.v, h.t.epoch) {
-		h.t.owes.Store(false)
+		h.t.mayHoldClaim.Store(false)
 		return
 	}
-	h.needed = clock.Now() // retry after releaseDelay
+	h.lastNeeded = clock.Now() // retry after releaseDelay
 }
 
 // Release withdraws any claim that the term left in the voter's record. The term's databases must be
 // fenced.
 func (t *ArchiveSession) Release(ctx context.Context) {
-	if v := t.vote.voting(); v != nil && t.owes.Load() {
+	if v := t.vote.voting(); v != nil && t.mayHoldClaim.Load() {
 		t.vote.release(context.WithoutCancel(ctx), v, t.epoch)
 	}
 }
@@ -170,8 +170,8 @@ func (t *ArchiveSession) Await(ctx context.Context, remaining []string) error {
 	if id == "" || slices.ContainsFunc(remaining, func(v string) bool { return v != t.member.Self() && v != id }) {
 		return nil
 	}
-	t.wants.Add(1)
-	time.AfterFunc(ExpectAtMost, func() { t.wants.Add(-1) }) // the removal has succeeded or failed by then
+	t.demand.Add(1)
+	time.AfterFunc(ExpectAtMost, func() { t.demand.Add(-1) }) // the removal has succeeded or failed by then
 	if err := t.keeper.AwaitFresh(ctx, id); err != nil {
 		return fmt.Errorf("wait for the archive to hold the lease: %w", err)
 	}
@@ -210,8 +210,8 @@ func (t *ArchiveSession) AwaitNeeded(ctx, urgent context.Context) error {
 		}
 		if urgent.Err() != nil && !wanted {
 			wanted = true
-			t.wants.Add(1)
-			defer t.wants.Add(-1)
+			t.demand.Add(1)
+			defer t.demand.Add(-1)
 		}
 		select {
 		case <-time.After(t.member.Silence() / 8):

@@ -54,11 +54,11 @@ type ArchiveVoter struct {
 
 	muted atomic.Bool // the voter is being added, and the other host does not know yet
 
-	mu    sync.Mutex
-	voter *archivevoter.Voter // nil if this node cannot act for a voter; guarded by mu
-	saved archivevoter.Saved  // guarded by mu
-	moved bool                // the record is in another store than the configured one; guarded by mu
-	why   error               // why the archive does not vote although it should; guarded by mu
+	mu       sync.Mutex
+	voter    *archivevoter.Voter // nil if this node cannot act for a voter; guarded by mu
+	saved    archivevoter.Saved  // guarded by mu
+	moved    bool                // the record is in another store than the configured one; guarded by mu
+	obstacle error               // why the archive does not vote although it should; guarded by mu
 }
 
 // OpenArchiveVoter loads the archive voter's saved identity, if any, from the data directory.
@@ -68,12 +68,12 @@ func OpenArchiveVoter(m *member.Member, config ArchiveConfig) (*ArchiveVoter, er
 	if err != nil {
 		return nil, err
 	}
-	a.take(saved)
+	a.adopt(saved)
 	return a, nil
 }
 
 // adopt makes this node act for the saved voter, unless its record is lost or in another store.
-func (a *ArchiveVoter) take(saved archivevoter.Saved) {
+func (a *ArchiveVoter) adopt(saved archivevoter.Saved) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.saved, a.voter, a.moved = saved, nil, false
@@ -87,7 +87,7 @@ func (a *ArchiveVoter) take(saved archivevoter.Saved) {
 		return
 	}
 	a.voter = archivevoter.New(archivevoter.Config{
-		Store: &lateStore{open: a.config.Archive.Open}, ID: saved.ID, Key: saved.Key, Self: a.member.Self(),
+		Store: &lazyStore{open: a.config.Archive.Open}, ID: saved.ID, Key: saved.Key, Self: a.member.Self(),
 		Number: saved.Number,
 		Now:    clock.Now, Fenced: a.config.Fenced, Timing: a.config.Timing.Archive,
 	})
@@ -120,13 +120,13 @@ func (a *ArchiveVoter) Speak() {
 
 // setObstacle records why the archive does not vote although it should, and logs each new reason. nil
 // clears it.
-func (a *ArchiveVoter) setWhy(err error) {
+func (a *ArchiveVoter) setObstacle(err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if err != nil && (a.why == nil || a.why.Error() != err.Error()) {
+	if err != nil && (a.obstacle == nil || a.obstacle.Error() != err.Error()) {
 		a.logger.Info("the archive does not vote yet", "reason", err)
 	}
-	a.why = err
+	a.obstacle = err
 }
 
 // voting returns the archive voter if it votes and this node can act for it, and otherwise nil.
@@ -151,7 +151,7 @@ func (a *ArchiveVoter) learn(ctx context.Context, id string) error {
 			if err := saved.Save(a.config.DataDir); err != nil {
 				return err
 			}
-			a.take(saved)
+			a.adopt(saved)
 			a.Speak()
 			continue
 		}
@@ -166,17 +166,17 @@ func (a *ArchiveVoter) learn(ctx context.Context, id string) error {
 
 // Run keeps this node's saved voter in sync with the cluster until ctx is done.
 func (a *ArchiveVoter) Run(ctx context.Context) {
-	looked := ""
+	checked := ""
 	for {
 		id := a.member.ArchiveVoter()
 		a.Speak()
 		v := a.get(id)
-		if v != nil && looked != id { // check once per process and voter that the record still exists
+		if v != nil && checked != id { // check once per process and voter that the record still exists
 			if _, err := v.Read(ctx); err == nil || errors.Is(err, archivevoter.ErrLost) {
-				looked = id
+				checked = id
 			}
 		}
-		if err := a.keep(); err != nil {
+		if err := a.persist(); err != nil {
 			a.logger.Warn("keep what is known of the archive's vote", "error", err)
 		}
 		select {
@@ -189,11 +189,11 @@ func (a *ArchiveVoter) Run(ctx context.Context) {
 
 // maxNumberLag is how far the saved record number may lag behind the newest one seen. It limits disk
 // writes.
-const numbersApart = 100
+const maxNumberLag = 100
 
 // persist saves the record's observed number and whether the record is lost. It deletes the saved voter
 // once the cluster no longer has it.
-func (a *ArchiveVoter) keep() error {
+func (a *ArchiveVoter) persist() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.saved.ID == "" {
@@ -207,7 +207,7 @@ func (a *ArchiveVoter) keep() error {
 		return nil
 	}
 	status, next := a.voter.Status(), a.saved
-	if status.Number >= next.Number+numbersApart || next.Number == 0 {
+	if status.Number >= next.Number+maxNumberLag || next.Number == 0 {
 		next.Number = status.Number
 	}
 	if errors.Is(status.Err, archivevoter.ErrLost) {
@@ -248,7 +248,7 @@ func (a *ArchiveVoter) Ask(ctx context.Context, id string, term, epoch uint64,
 	case <-ctx.Done():
 		return promote.Answer{}, ctx.Err()
 	}
-	for begun := time.Now(); a.member.Raft.Silence() < a.member.Silence() && time.Since(begun) < askAfter; {
+	for begun := time.Now(); a.member.Raft.Silence() < a.member.Silence() && time.Since(begun) < hostResponseWait; {
 		select {
 		case <-time.After(a.member.Silence() / 8):
 		case <-ctx.Done():
@@ -271,7 +271,7 @@ func (a *ArchiveVoter) Ask(ctx context.Context, id string, term, epoch uint64,
 
 // hostResponseWait is how long a candidate waits for a live host's positions before it turns to the archive
 // voter.
-const askAfter = 3 * time.Second
+const hostResponseWait = 3 * time.Second
 
 // Quiet reads the archive voter's record and reports whether it holds no valid claim to the lease. A host
 // calls it when it stops hearing from the primary. It returns false if the record cannot be read.
@@ -282,8 +282,8 @@ func (a *ArchiveVoter) Quiet(ctx context.Context, id string) bool {
 	if v == nil {
 		return false
 	}
-	stands, err := v.Look(ctx)
-	return err == nil && !stands
+	claimed, err := v.Look(ctx)
+	return err == nil && !claimed
 }
 
 // Held returns the commits that the archive voter holds. It is meaningful only on the Raft leader: a
@@ -319,7 +319,7 @@ func (a *ArchiveVoter) Status(needed bool) ArchiveStatus {
 	case vote.Votes && a.moved:
 		vote.Err = errMoved
 	case !vote.Votes:
-		vote.Err = a.why
+		vote.Err = a.obstacle
 	case a.voter != nil:
 		s := a.voter.Status()
 		vote.Silent, vote.Err = s.Waits, s.Err
@@ -331,14 +331,14 @@ func (a *ArchiveVoter) Status(needed bool) ArchiveStatus {
 var errMoved = fmt.Errorf("%w: this node has another archive than when it began to vote", archivevoter.ErrLost)
 
 // lazyStore is a store that is opened on first use.
-type lateStore struct {
+type lazyStore struct {
 	open func(context.Context) (archivevoter.Store, error)
 
 	mu    sync.Mutex
 	store archivevoter.Store // guarded by mu
 }
 
-func (s *lateStore) get(ctx context.Context) (archivevoter.Store, error) {
+func (s *lazyStore) get(ctx context.Context) (archivevoter.Store, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.store == nil {
@@ -352,7 +352,7 @@ func (s *lateStore) get(ctx context.Context) (archivevoter.Store, error) {
 }
 
 // Read implements [archivevoter.Store].
-func (s *lateStore) Read(ctx context.Context, key string) ([]byte, string, error) {
+func (s *lazyStore) Read(ctx context.Context, key string) ([]byte, string, error) {
 	opened, err := s.get(ctx)
 	if err != nil {
 		return nil, "", err
@@ -361,7 +361,7 @@ func (s *lateStore) Read(ctx context.Context, key string) ([]byte, string, error
 }
 
 // Replace implements [archivevoter.Store].
-func (s *lateStore) Replace(ctx context.Context, key, version string, content []byte) (string, error) {
+func (s *lazyStore) Replace(ctx context.Context, key, version string, content []byte) (string, error) {
 	opened, err := s.get(ctx)
 	if err != nil {
 		return "", err
@@ -370,7 +370,7 @@ func (s *lateStore) Replace(ctx context.Context, key, version string, content []
 }
 
 // Delete implements [archivevoter.Store].
-func (s *lateStore) Delete(ctx context.Context, keys ...string) error {
+func (s *lazyStore) Delete(ctx context.Context, keys ...string) error {
 	opened, err := s.get(ctx)
 	if err != nil {
 		return err

@@ -49,10 +49,10 @@ type Voters struct {
 	timing  member.Timing
 	logger  *slog.Logger
 
-	managing context.Context // set by Within
-	mu       sync.Mutex      // held during a membership change
-	leaving  atomic.Bool     // see Leave
-	gathered time.Time       // when syncs last waited for prospective voters; used only by Run's goroutine
+	termCtx     context.Context // set by Within
+	mu          sync.Mutex      // held during a membership change
+	leaving     atomic.Bool     // see Leave
+	lastCatchUp time.Time       // when syncs last waited for prospective voters; used only by Run's goroutine
 }
 
 // currentTiming returns the configured timing at the cluster's level.
@@ -67,10 +67,10 @@ func New(m *member.Member, config Config) *Voters {
 }
 
 // Within allows membership changes until ctx is done, which must happen before the term ends.
-func (vs *Voters) Within(ctx context.Context) { vs.managing = ctx }
+func (vs *Voters) Within(ctx context.Context) { vs.termCtx = ctx }
 
 // Done returns a channel that is closed once no more membership changes are allowed.
-func (vs *Voters) Done() <-chan struct{} { return vs.managing.Done() }
+func (vs *Voters) Done() <-chan struct{} { return vs.termCtx.Done() }
 
 // Settle waits for a change in progress, and blocks further changes until resume is called.
 func (vs *Voters) Settle() (resume func()) {
@@ -99,8 +99,8 @@ func (vs *Voters) Change(ctx context.Context, do func(ctx context.Context, since
 	defer vs.mu.Unlock()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(vs.managing, cancel)()
-	if vs.managing.Err() != nil || vs.keeper.Until() <= clock.Now() {
+	defer context.AfterFunc(vs.termCtx, cancel)()
+	if vs.termCtx.Err() != nil || vs.keeper.Until() <= clock.Now() {
 		return member.ErrNoPrimary
 	}
 	since, err := vs.member.Raft.Settled(ctx)
@@ -195,7 +195,7 @@ func (vs *Voters) AwaitCaughtUp(ctx context.Context, check func() error) error {
 		}
 		select {
 		case <-ticker.C:
-		case <-vs.managing.Done():
+		case <-vs.termCtx.Done():
 			return member.ErrNoPrimary
 		case <-ctx.Done():
 			return err
@@ -222,9 +222,9 @@ func (vs *Voters) Run(ctx context.Context) {
 // added only together with a third, and is demoted when the third goes.
 func (vs *Voters) adjust(ctx context.Context) error {
 	members := vs.member.Raft.Configuration()
-	ready, release := vs.gather(ctx, members)
+	ready, release := vs.collectReady(ctx, members)
 	defer release()
-	ready, surplus := vs.weighWitness(members, ready)
+	ready, surplus := vs.planWitnessVote(members, ready)
 	voters := member.VotersBut(members, "")
 	for _, v := range voters {
 		if n, ok := vs.member.State().Nodes[v]; ok && n.Nonvoter && v != vs.member.Self() {
@@ -264,24 +264,24 @@ func (vs *Voters) adjust(ctx context.Context) error {
 // collectReady returns the members that can become voters now. Under continuous syncs a member may never be
 // fully caught up, so collectReady briefly makes syncs wait for such members, until release is called. That
 // delays acknowledgements, so it happens at most once per catchUpInterval.
-func (vs *Voters) gather(ctx context.Context, members []consensus.Member) (ready []consensus.Member, release func()) {
-	ready, near := vs.ready(members)
-	if len(near) == 0 || time.Since(vs.gathered) < gatherPause {
+func (vs *Voters) collectReady(ctx context.Context, members []consensus.Member) (ready []consensus.Member, release func()) {
+	ready, lagging := vs.ready(members)
+	if len(lagging) == 0 || time.Since(vs.lastCatchUp) < catchUpInterval {
 		return ready, func() {}
 	}
-	vs.gathered = time.Now()
-	release = vs.Expect(near)
-	ctx, cancel := context.WithTimeout(ctx, gatherWait)
+	vs.lastCatchUp = time.Now()
+	release = vs.Expect(lagging)
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	tick := time.NewTicker(2 * time.Millisecond)
 	defer tick.Stop()
-	for len(near) > 0 {
+	for len(lagging) > 0 {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return ready, release
 		}
-		ready, near = vs.ready(members)
+		ready, lagging = vs.ready(members)
 	}
 	return ready, release
 }
@@ -300,8 +300,8 @@ func (vs *Voters) Expect(nodes []string) (release func()) {
 const (
 	// catchUpTimeout is how long collectReady waits for prospective voters, and catchUpInterval is the minimum
 	// time between such waits.
-	gatherWait  = 250 * time.Millisecond
-	gatherPause = 2 * time.Second
+	catchUpTimeout  = 250 * time.Millisecond
+	catchUpInterval = 2 * time.Second
 	// ExpectAtMost limits how long syncs wait for nodes that their quorum does not need.
 	ExpectAtMost = time.Second
 )
@@ -333,7 +333,7 @@ func (vs *Voters) AddVoter(ctx context.Context, m consensus.Member) error {
 		if !slices.ContainsFunc(vs.member.Raft.Configuration(), func(now consensus.Member) bool { return now.ID == m.ID }) {
 			return member.ErrUnknownNode
 		}
-		if err := vs.awaitFit(ctx, m.ID); err != nil {
+		if err := vs.awaitEligible(ctx, m.ID); err != nil {
 			return err
 		}
 		return vs.member.Raft.AddVoter(ctx, m.ID, m.Address, since)

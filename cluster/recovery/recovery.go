@@ -134,7 +134,7 @@ func (r *Recovery) GoOnAlone(floor uint64) error {
 	next.RecoveredAt = state.Wall(time.Now())
 	self := consensus.Member{ID: r.Self(), Address: next.Nodes[r.Self()].Address, Voter: true}
 	return consensus.Recover(filepath.Join(r.dataDir, "raft"), self,
-		&replaced{Machine: member.NewMachine(new(notify.Notifier), r.logger), next: next}, r.logger)
+		&recoveredMachine{Machine: member.NewMachine(new(notify.Notifier), r.logger), next: next}, r.logger)
 }
 
 // Close closes the connections and unlocks the data directory.
@@ -150,10 +150,10 @@ func (r *Recovery) Close() error {
 }
 
 // recoveredMachine is a state machine whose snapshot is the recovered state, whatever entries it applies.
-type replaced struct {
+type recoveredMachine struct {
 	*member.Machine
 	next *state.State
 }
 
 // Snapshot implements [consensus.Machine].
-func (r *replaced) Snapshot() ([]byte, error) { return r.next.Encode() }
+func (r *recoveredMachine) Snapshot() ([]byte, error) { return r.next.Encode() }

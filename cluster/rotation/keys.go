@@ -25,9 +25,9 @@ const methodTokens = "cluster.tokens"
 
 const (
 	// drainPollInterval is how often to check for connections that still use the old token.
-	drainLook = 50 * time.Millisecond
+	drainPollInterval = 50 * time.Millisecond
 	// drainGrace is how long Raft, gossip and restartable connections get to finish their requests.
-	drainRaft = 500 * time.Millisecond
+	drainGrace = 500 * time.Millisecond
 	// drainLimit is how long all other connections may stay open. It allows for the longest calls.
 	drainLimit = time.Minute
 )
@@ -154,7 +154,7 @@ func (k *Keys) followTokens(ctx context.Context) error {
 	if use.IsZero() { // the state refers to a rotation from before this node joined
 		return nil
 	}
-	if err := k.takeTokens(use, accept, t.Serial); err != nil {
+	if err := k.applyTokens(use, accept, t.Serial); err != nil {
 		return err
 	}
 	r := t.Rotation
@@ -183,7 +183,7 @@ func (k *Keys) tokensFor(t *state.Tokens) (use secure.Token, accept []secure.Tok
 	}
 	from, to := k.known(r.From), k.known(r.To)
 	if to.IsZero() && !from.IsZero() {
-		if to, err = from.OpenSuccessor(r.Sealed, succession(k.member.ID(), r.From, r.To)); err != nil {
+		if to, err = from.OpenSuccessor(r.Sealed, sealContext(k.member.ID(), r.From, r.To)); err != nil {
 			return use, nil, err
 		}
 		if to.KeyID() != r.To {
@@ -210,7 +210,7 @@ func (k *Keys) known(keyID string) secure.Token {
 }
 
 // applyTokens switches this node to the given tokens. It makes them durable before it uses them.
-func (k *Keys) takeTokens(use secure.Token, accept []secure.Token, serial uint64) error {
+func (k *Keys) applyTokens(use secure.Token, accept []secure.Token, serial uint64) error {
 	old := k.keys.Tokens()
 	wanted := append([]secure.Token{use}, accept...)
 	same := slices.EqualFunc(old, wanted, secure.Token.Equal)
@@ -244,7 +244,7 @@ func (k *Keys) takeTokens(use secure.Token, accept []secure.Token, serial uint64
 // the remaining ones.
 func (k *Keys) drain(ctx context.Context, serial uint64) {
 	began := time.Now()
-	tick := time.NewTicker(drainLook)
+	tick := time.NewTicker(drainPollInterval)
 	defer tick.Stop()
 	for {
 		used := k.keys.KeyID()
@@ -252,7 +252,7 @@ func (k *Keys) drain(ctx context.Context, serial uint64) {
 		if k.config.CloseIdle != nil {
 			k.config.CloseIdle()
 		}
-		if time.Since(began) > drainRaft { // by now these are only waiting for new data
+		if time.Since(began) > drainGrace { // by now these are only waiting for new data
 			k.member.Mux.CloseOutdated(append(slices.Clone(k.config.Restartable), consensus.Protocol, gossip.Protocol)...)
 		}
 		left := k.member.Mux.Outdated()
@@ -282,6 +282,6 @@ func outdatedFor(keyID string) func(net.Conn) bool {
 }
 
 // sealContext returns the string that binds a sealed token to one cluster and one rotation.
-func succession(cluster, from, to string) string {
+func sealContext(cluster, from, to string) string {
 	return "lsnode 1 succession of cluster " + cluster + " from " + from + " to " + to
 }

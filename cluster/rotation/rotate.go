@@ -54,7 +54,7 @@ func (k *Keys) beginRotation(ctx context.Context, next secure.Token) (to string,
 		return "", err
 	}
 	to = next.KeyID()
-	sealed, err := old.SealSuccessor(next, succession(k.member.ID(), old.KeyID(), to))
+	sealed, err := old.SealSuccessor(next, sealContext(k.member.ID(), old.KeyID(), to))
 	if err != nil {
 		return "", err
 	}

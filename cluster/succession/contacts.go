@@ -16,7 +16,7 @@ type TermEnd struct {
 }
 
 // receivedTermEnd is a TermEnd with its epoch and its time of receipt.
-type heardEnd struct {
+type receivedTermEnd struct {
 	TermEnd
 	epoch uint64
 	at    time.Time
@@ -26,16 +26,16 @@ type heardEnd struct {
 // record, tells a candidate whether it is the target of a switchover, and determines whether the candidate
 // must wait for the last primary. It is safe for concurrent use.
 type Contacts struct {
-	mu    sync.Mutex
-	heard map[string]time.Time // by ID; guarded by mu
-	words map[string]heardEnd  // by ID; guarded by mu
+	mu       sync.Mutex
+	heard    map[string]time.Time       // by ID; guarded by mu
+	termEnds map[string]receivedTermEnd // by ID; guarded by mu
 	// followed is the newest epoch whose primary was heard from during its term. Guarded by mu.
 	followed uint64
 }
 
 // NewContacts returns an empty Contacts.
 func NewContacts() *Contacts {
-	return &Contacts{heard: map[string]time.Time{}, words: map[string]heardEnd{}}
+	return &Contacts{heard: map[string]time.Time{}, termEnds: map[string]receivedTermEnd{}}
 }
 
 // Hear records contact with a node at the given time.
@@ -49,8 +49,8 @@ func (c *Contacts) Hear(node string, at time.Time) {
 func (c *Contacts) Leave(node string, epoch uint64, f TermEnd, at time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if w := c.words[node]; w.epoch < epoch { // both the guard and the node may send one
-		c.words[node] = heardEnd{TermEnd: f, epoch: epoch, at: at}
+	if w := c.termEnds[node]; w.epoch < epoch { // both the guard and the node may send one
+		c.termEnds[node] = receivedTermEnd{TermEnd: f, epoch: epoch, at: at}
 	}
 }
 
@@ -58,8 +58,8 @@ func (c *Contacts) Leave(node string, epoch uint64, f TermEnd, at time.Time) {
 func (c *Contacts) Chosen(was state.Primary, node string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	words := c.words[was.Node]
-	return was.Node != "" && words.epoch == was.Epoch && words.Heir == node
+	termEnd := c.termEnds[was.Node]
+	return was.Node != "" && termEnd.epoch == was.Epoch && termEnd.Heir == node
 }
 
 // Before returns a failover record with the facts about the previous primary, was, filled in. stopped is
@@ -67,7 +67,7 @@ func (c *Contacts) Chosen(was state.Primary, node string) bool {
 func (c *Contacts) Before(was state.Primary, self string) (f state.Failover, stopped time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	heard, words := c.heard[was.Node], c.words[was.Node]
+	heard, termEnd := c.heard[was.Node], c.termEnds[was.Node]
 	switch {
 	case was.Node == "":
 		f.Cause = state.CauseStart
@@ -75,11 +75,11 @@ func (c *Contacts) Before(was state.Primary, self string) (f state.Failover, sto
 	case was.Node == self:
 		f.Cause, f.Contact = state.CauseRestart, state.Wall(heard) // the end of its own term
 		return f, stopped
-	case words.epoch == was.Epoch:
-		f.Cause, f.Fenced = cmp.Or(words.Reason, state.CauseFenced), state.Wall(words.at)
+	case termEnd.epoch == was.Epoch:
+		f.Cause, f.Fenced = cmp.Or(termEnd.Reason, state.CauseFenced), state.Wall(termEnd.at)
 		stopped = heard
-		if words.Held > 0 { // writes were possible until the lockout
-			stopped = words.at.Add(-words.Held)
+		if termEnd.Held > 0 { // writes were possible until the lockout
+			stopped = termEnd.at.Add(-termEnd.Held)
 		}
 	default:
 		f.Cause, stopped = state.CauseLost, heard

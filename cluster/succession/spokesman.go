@@ -25,7 +25,7 @@ type Peer struct {
 }
 
 // campaignResponse reports whether the voter started an election or already knows a new leader.
-type campaignAnswer struct {
+type campaignResponse struct {
 	Began bool `json:"began"`
 }
 
@@ -87,20 +87,20 @@ func (s *Spokesman) Close() error { return s.client.Close() }
 // It waits for the voters' responses until ctx is done, but only briefly once a quorum has responded. heard
 // is the number of voters that responded. A voter that misses the notice waits until its promises expire.
 func (s *Spokesman) TellFenced(ctx context.Context, epoch uint64, voters []Peer) (heard int, err error) {
-	told := s.tellAll(ctx, epoch, voters)
+	results := s.notifyAll(ctx, epoch, voters)
 	var errs []error
-	told = slices.DeleteFunc(told, func(t toldPeer) bool {
+	results = slices.DeleteFunc(results, func(t notifyResult) bool {
 		if t.err != nil {
 			errs = append(errs, t.err)
 		}
 		return t.err != nil
 	})
-	slices.SortStableFunc(told, func(a, b toldPeer) int { return b.answer.compare(a.answer) })
-	for _, t := range told {
-		if t.answer.Abstains {
+	slices.SortStableFunc(results, func(a, b notifyResult) int { return b.fitness.compare(a.fitness) })
+	for _, t := range results {
+		if t.fitness.Abstains {
 			break
 		}
-		var answer campaignAnswer
+		var answer campaignResponse
 		err := member.DecodeError(s.client.Call(ctx, mux.At(t.peer.ID, t.peer.Address), methodCampaign, member.Empty{},
 			&answer))
 		if err != nil {
@@ -110,36 +110,36 @@ func (s *Spokesman) TellFenced(ctx context.Context, epoch uint64, voters []Peer)
 			break
 		}
 	}
-	return len(told), errors.Join(errs...)
+	return len(results), errors.Join(errs...)
 }
 
 // notifyGrace is how long to wait for the remaining voters once a quorum, which can already elect a leader,
 // has responded.
-const tellGrace = 30 * time.Millisecond
+const notifyGrace = 30 * time.Millisecond
 
 // notifyResult is one voter's response to a FencedRequest, or the error.
-type toldPeer struct {
-	peer   Peer
-	answer Fitness
-	err    error
+type notifyResult struct {
+	peer    Peer
+	fitness Fitness
+	err     error
 }
 
-func (s *Spokesman) tellAll(ctx context.Context, epoch uint64, voters []Peer) []toldPeer {
+func (s *Spokesman) notifyAll(ctx context.Context, epoch uint64, voters []Peer) []notifyResult {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
-	results := make(chan toldPeer, len(voters))
+	results := make(chan notifyResult, len(voters))
 	request := FencedRequest{Epoch: epoch, TermEnd: TermEnd{Reason: state.CauseGuard}}
 	for _, p := range voters {
 		wg.Go(func() {
-			t := toldPeer{peer: p}
-			t.err = member.DecodeError(s.client.Call(ctx, mux.At(p.ID, p.Address), MethodFenced, request, &t.answer))
+			t := notifyResult{peer: p}
+			t.err = member.DecodeError(s.client.Call(ctx, mux.At(p.ID, p.Address), MethodFenced, request, &t.fitness))
 			results <- t
 		})
 	}
 	var (
-		all   []toldPeer
+		all   []notifyResult
 		heard int
 		grace <-chan time.Time
 	)
@@ -155,7 +155,7 @@ func (s *Spokesman) tellAll(ctx context.Context, epoch uint64, voters []Peer) []
 		}
 		// The fenced node is a voter too, but is not in voters.
 		if grace == nil && heard > (len(voters)+1)/2 {
-			grace = time.After(tellGrace)
+			grace = time.After(notifyGrace)
 		}
 	}
 	return all

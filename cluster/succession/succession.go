@@ -16,8 +16,8 @@ import (
 )
 
 // renewalTimer tracks the time since this node last granted a renewal. It is safe for concurrent use.
-type quiet struct {
-	over *time.Timer // fires when the lease expires, unless it is renewed first
+type renewalTimer struct {
+	expired *time.Timer // fires when the lease expires, unless it is renewed first
 
 	mu    sync.Mutex
 	after time.Duration // how long the primary may write after a renewal; guarded by mu
@@ -26,29 +26,29 @@ type quiet struct {
 	term  uint64        // the Raft term at the last renewal; guarded by mu
 }
 
-func newQuiet(after time.Duration) *quiet {
-	q := &quiet{after: after, over: time.NewTimer(after), last: clock.Now()}
-	q.over.Stop()
+func newRenewalTimer(after time.Duration) *renewalTimer {
+	q := &renewalTimer{after: after, expired: time.NewTimer(after), last: clock.Now()}
+	q.expired.Stop()
 	return q
 }
 
 // reset records a renewal and restarts the timer.
-func (q *quiet) end(from string, term uint64, after time.Duration) {
+func (q *renewalTimer) reset(from string, term uint64, after time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.last, q.from, q.term, q.after = clock.Now(), from, term, after
-	q.over.Reset(q.after)
+	q.expired.Reset(q.after)
 }
 
 // limit returns how long after the last renewal the primary's lease expires.
-func (q *quiet) limit() time.Duration {
+func (q *renewalTimer) limit() time.Duration {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.after
 }
 
 // since returns the time since the last renewal, with that renewal's sender and Raft term.
-func (q *quiet) since() (length time.Duration, primary string, term uint64) {
+func (q *renewalTimer) since() (length time.Duration, primary string, term uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return clock.Now() - q.last, q.from, q.term
@@ -74,14 +74,14 @@ type Archive interface {
 // Succession makes this node campaign when the primary stops renewing its lease. Run must be called only
 // once. The other methods are safe for concurrent use.
 type Succession struct {
-	member *member.Member
-	config Config
-	quiet  *quiet
+	member   *member.Member
+	config   Config
+	renewals *renewalTimer
 }
 
 // New returns a member's Succession. Run does nothing until the first renewal is recorded.
 func New(m *member.Member, config Config) *Succession {
-	return &Succession{member: m, config: config, quiet: newQuiet(config.Timing.Lease - config.Timing.Margin)}
+	return &Succession{member: m, config: config, renewals: newRenewalTimer(config.Timing.Lease - config.Timing.Margin)}
 }
 
 // Renewed is [Succession.RenewedFor] with the configured lease.
@@ -90,11 +90,11 @@ func (s *Succession) Renewed(primary string) { s.RenewedFor(primary, s.config.Ti
 // RenewedFor records that this node has granted the primary a lease of the given length.
 func (s *Succession) RenewedFor(primary string, length time.Duration) {
 	t := s.config.Timing.At(lease.LevelOf(length))
-	s.quiet.end(primary, s.member.Raft.Status().Term, t.Lease-t.Margin)
+	s.renewals.reset(primary, s.member.Raft.Status().Term, t.Lease-t.Margin)
 }
 
 // quietResponse is the response to methodQuiet.
-type quietAnswer struct {
+type quietResponse struct {
 	Fitness
 	Quiet time.Duration `json:"quiet"` // time since the voter last granted a renewal
 }
@@ -106,8 +106,8 @@ type quietAnswer struct {
 func (s *Succession) Run(ctx context.Context) {
 	for {
 		select {
-		case <-s.quiet.over.C:
-			s.succeed(ctx)
+		case <-s.renewals.expired.C:
+			s.replacePrimary(ctx)
 		case <-ctx.Done():
 			return
 		}
@@ -117,18 +117,18 @@ func (s *Succession) Run(ctx context.Context) {
 // replacePrimary polls the voters and campaigns when it is this node's turn. Among the voters that no
 // longer hear the primary, the best one campaigns first, and the next one follows every half lease. It
 // returns when there is a new leader or the primary renews again.
-func (s *Succession) succeed(ctx context.Context) {
+func (s *Succession) replacePrimary(ctx context.Context) {
 	for turn := 0; ctx.Err() == nil; {
-		length, primary, term := s.quiet.since()
+		length, primary, term := s.renewals.since()
 		leader := s.member.Leader()
 		// Do not disturb a leader that was elected after the last renewal or is still a candidate. Raft detects its
 		// failure.
 		busy := leader != "" && (leader != primary || s.member.Raft.Status().Term != term ||
 			s.member.State().Candidate == leader)
-		if length < s.quiet.limit() || busy || !s.member.IsVoter(s.member.Self()) {
+		if length < s.renewals.limit() || busy || !s.member.IsVoter(s.member.Self()) {
 			return
 		}
-		rank, wait := s.askQuiet(ctx, primary)
+		rank, wait := s.pollVoters(ctx, primary)
 		if wait == 0 {
 			if rank == turn {
 				s.config.Logger.Info("stand for election: no majority hears the primary", "primary", s.member.NameOf(primary),
@@ -150,44 +150,44 @@ func (s *Succession) succeed(ctx context.Context) {
 // pollVoters asks the other voters how long they have received no renewal. wait is zero if the lease has
 // expired on a quorum, and otherwise the time until the next poll. rank is the number of better candidates
 // among the voters on which it has expired, or -1 if this node must not campaign.
-func (s *Succession) askQuiet(ctx context.Context, primary string) (rank int, wait time.Duration) {
+func (s *Succession) pollVoters(ctx context.Context, primary string) (rank int, wait time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, s.member.Timing().Renewal)
 	defer cancel()
 	voters := s.member.Voters() // the order is the same on every node, and breaks ties
-	answers := make([]quietAnswer, len(voters))
+	answers := make([]quietResponse, len(voters))
 	var wg sync.WaitGroup
 	for i, v := range voters {
 		switch {
 		case v == primary:
 		case v == s.member.Self():
-			answers[i] = quietAnswer{Fitness: s.Fitness(), Quiet: s.quiet.limit()}
+			answers[i] = quietResponse{Fitness: s.Fitness(), Quiet: s.renewals.limit()}
 		case archivevoter.Is(v):
-			wg.Go(func() { answers[i] = s.askArchive(context.WithoutCancel(ctx), v) })
+			wg.Go(func() { answers[i] = s.pollArchive(context.WithoutCancel(ctx), v) })
 		default:
 			wg.Go(func() {
 				if err := s.member.Call(ctx, v, methodQuiet, member.Empty{}, &answers[i]); err != nil {
-					answers[i] = quietAnswer{}
+					answers[i] = quietResponse{}
 				}
 			})
 		}
 	}
 	wg.Wait()
-	return s.judgeQuiet(voters, answers)
+	return s.evaluateResponses(voters, answers)
 }
 
 // pollArchive builds the archive voter's response, which reports an expired lease if its record holds no
 // valid claim.
-func (s *Succession) askArchive(ctx context.Context, id string) quietAnswer {
-	answer := quietAnswer{Fitness: Fitness{Abstains: true}}
+func (s *Succession) pollArchive(ctx context.Context, id string) quietResponse {
+	answer := quietResponse{Fitness: Fitness{Abstains: true}}
 	if s.config.Archive.Quiet(ctx, id) {
-		answer.Quiet = s.quiet.limit()
+		answer.Quiet = s.renewals.limit()
 	}
 	return answer
 }
 
 // evaluateResponses computes the results of pollVoters. A voter that did not respond has a zero entry in
 // answers.
-func (s *Succession) judgeQuiet(voters []string, answers []quietAnswer) (rank int, wait time.Duration) {
+func (s *Succession) evaluateResponses(voters []string, answers []quietResponse) (rank int, wait time.Duration) {
 	self := slices.Index(voters, s.member.Self())
 	if self < 0 {
 		return -1, s.member.Timing().Lease
@@ -197,7 +197,7 @@ func (s *Succession) judgeQuiet(voters []string, answers []quietAnswer) (rank in
 	for i, a := range answers {
 		lengths = append(lengths, a.Quiet)
 		order := cmp.Or(a.compare(own.Fitness), cmp.Compare(self, i))
-		if a.Quiet >= s.quiet.limit() && order > 0 {
+		if a.Quiet >= s.renewals.limit() && order > 0 {
 			rank++
 		}
 	}
@@ -205,7 +205,7 @@ func (s *Succession) judgeQuiet(voters []string, answers []quietAnswer) (rank in
 		rank = -1
 	}
 	slices.Sort(lengths)
-	return rank, max(s.quiet.limit()-lengths[(len(lengths)-1)/2], 0)
+	return rank, max(s.renewals.limit()-lengths[(len(lengths)-1)/2], 0)
 }
 
 // Fitness returns this node's suitability as a candidate.
@@ -231,7 +231,7 @@ func (s *Succession) campaign(ctx context.Context, from string) (began bool, err
 func (s *Succession) Willing(ctx context.Context, id string) bool {
 	ctx, cancel := context.WithTimeout(ctx, s.member.Timing().Lease)
 	defer cancel()
-	var answer quietAnswer
+	var answer quietResponse
 	return !s.member.State().IsWitness(id) && s.member.Call(ctx, id, methodQuiet, member.Empty{}, &answer) == nil &&
 		!answer.Abstains
 }
@@ -258,7 +258,7 @@ func (s *Succession) Survey(ctx context.Context, ids []string) map[string]Fitnes
 	fitness := map[string]Fitness{}
 	for _, id := range ids {
 		asking.Go(func() {
-			var answer quietAnswer
+			var answer quietResponse
 			if err := s.member.Call(ctx, id, methodQuiet, member.Empty{}, &answer); err != nil {
 				return
 			}
@@ -273,13 +273,13 @@ func (s *Succession) Survey(ctx context.Context, ids []string) map[string]Fitnes
 
 // Answer registers the RPC handlers of this package.
 func (s *Succession) Answer() {
-	s.member.Server.Handle(methodQuiet, member.Method(func(context.Context, string, member.Empty) (quietAnswer, error) {
-		length, _, _ := s.quiet.since()
-		return quietAnswer{Fitness: s.Fitness(), Quiet: length}, nil
+	s.member.Server.Handle(methodQuiet, member.Method(func(context.Context, string, member.Empty) (quietResponse, error) {
+		length, _, _ := s.renewals.since()
+		return quietResponse{Fitness: s.Fitness(), Quiet: length}, nil
 	}))
 	s.member.Server.Handle(methodCampaign,
-		member.Method(func(ctx context.Context, from string, _ member.Empty) (campaignAnswer, error) {
+		member.Method(func(ctx context.Context, from string, _ member.Empty) (campaignResponse, error) {
 			began, err := s.campaign(ctx, from)
-			return campaignAnswer{Began: began}, err
+			return campaignResponse{Began: began}, err
 		}))
 }

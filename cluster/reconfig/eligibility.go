@@ -14,7 +14,7 @@ import (
 //
 // ready lists the members that are about to become voters. planWitnessVote returns that list, with the
 // witness appended if it should be added. surplus is the ID of a witness that should stop voting.
-func (vs *Voters) weighWitness(members, ready []consensus.Member) (_ []consensus.Member, surplus string) {
+func (vs *Voters) planWitnessVote(members, ready []consensus.Member) (_ []consensus.Member, surplus string) {
 	s := vs.member.State()
 	keepers := len(ready)
 	var votes, waits *consensus.Member
@@ -41,7 +41,7 @@ func (vs *Voters) weighWitness(members, ready []consensus.Member) (_ []consensus
 // awaitEligible returns nil if a member can become a voter: its promise holds, and it has every
 // acknowledged commit. For a witness it waits for the other voters to catch up instead, because a lagging
 // voter and the witness would otherwise form a quorum that lacks commits.
-func (vs *Voters) awaitFit(ctx context.Context, id string) error {
+func (vs *Voters) awaitEligible(ctx context.Context, id string) error {
 	switch {
 	case !vs.keeper.Fresh(id):
 	case vs.member.State().IsWitness(id):
