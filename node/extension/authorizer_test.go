@@ -12,7 +12,7 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// forbids has an application's authorizer refuse some actions on a connection from now on.
+// denyActions installs an authorizer on db that denies the given actions.
 func forbids(t *testing.T, db *sql.Conn, actions ...int) {
 	t.Helper()
 	err := db.Raw(func(c any) error {
@@ -31,8 +31,8 @@ func forbids(t *testing.T, db *sql.Conn, actions ...int) {
 	}
 }
 
-// marked writes the write version into a database's header, as a node does that closes a copy or
-// opens it. The file stays open: closing it would end SQLite's locks.
+// setWriteVersion sets the write version in a database header, as a node does to fence or unfence it. The
+// caller keeps f open, because closing it would release SQLite's POSIX locks.
 func marked(t *testing.T, f *os.File, version byte) {
 	t.Helper()
 	if _, err := f.WriteAt([]byte{version}, 18); err != nil {
@@ -40,8 +40,8 @@ func marked(t *testing.T, f *os.File, version byte) {
 	}
 }
 
-// Where an authorizer forbids pragmas a connection that has read a closed copy writes all the same
-// once that is open, and no write asks the node for more than its commit.
+// TestPragmasForbidden checks that a connection that read a fenced replica can write after unfencing even
+// if an authorizer denies pragmas, and that its writes send no role requests to the node.
 func TestPragmasForbidden(t *testing.T) {
 	node := &asked{role: api.RolePrimary}
 	path := filepath.Join(t.TempDir(), "app")
@@ -57,7 +57,7 @@ func TestPragmasForbidden(t *testing.T) {
 	forbids(t, db, sqlite3.SQLITE_PRAGMA)
 	refuses(t, db, "the copy is closed", "INSERT INTO t VALUES(1)")
 	marked(t, f, 2)
-	run(t, connect(t, path), "INSERT INTO t VALUES(2)") // so that the header is read anew
+	run(t, connect(t, path), "INSERT INTO t VALUES(2)") // makes the first connection reread the header
 	roles := node.roles.Load()
 	run(t, db, "INSERT INTO t VALUES(3)", "INSERT INTO t VALUES(4)")
 	if asked := node.roles.Load() - roles; asked > 0 {
@@ -65,8 +65,9 @@ func TestPragmasForbidden(t *testing.T) {
 	}
 }
 
-// Who asks SQLite for its error before the statement is reset, as this driver does, is told 1 and not
-// 28: the text says what has happened, and never what an authorizer has against that.
+// TestUnconfirmedText checks the error message of an unconfirmed commit. A driver that reads the error
+// before resetting the statement, as this one does, gets code 1 instead of 28, so the message must give the
+// reason and must never be an authorizer's error.
 func TestUnconfirmedText(t *testing.T) {
 	node := &asked{}
 	db, _, _ := attached(t, node)

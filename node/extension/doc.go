@@ -1,31 +1,30 @@
-// Package extension answers what lsnode.so, which applications load into their SQLite
-// connections, asks of a node. Package native holds that.
+// Package extension serves the requests of lsnode.so, the SQLite extension that applications load into
+// their connections. Package native holds the extension itself, which needs only a C compiler to build.
 //
 //	application ── COMMIT ──▶ SQLite ── wal_hook ──▶ lsnode.so ──┐ "sync majority …"
-//	                                                            ▼
-//	                                          app.db-lsnode, a socket ──▶ Server ──▶ node
-//	                                                            │
-//	COMMIT returns ◀─────────────────────────────── "+BOOKMARK" ┘ or "-why not"
+//	                                                             ▼
+//	                                           socket app.db-lsnode ──▶ Server ──▶ node
+//	                                                             │
+//	COMMIT returns ◀──────────────── "+BOOKMARK" or "-reason" ───┘
 //
-// The socket lies beside the database, where whoever uses the file finds it, and may be
-// used by who may read the file. There are no tokens, and nothing to configure. It stays
-// when the node stops: a socket on which nobody listens says that a commit can't be
-// confirmed, none at all that the database is nobody's.
+// The socket is next to the database file, and any user who can read that file can connect. There are no
+// tokens and no configuration. The socket remains when the node stops: a socket without a listener means
+// that commits cannot be confirmed, while a missing socket means that the database is not replicated.
 //
-// A question is a line, its last word the milliseconds that the answer may take:
+// A request is one line, whose last word is a timeout in milliseconds:
 //
-//	sync majority|archive SINCE   the bookmark up to which they have the database
-//	wait BOOKMARK                 the same, once readers here see it
-//	bookmark                      of what is committed here now
-//	role                          of this node: "primary" while it can be written to
-//	primary                       name of the node that can; empty: none is known
-//	exec BYTES                    runs a statement at the primary: so many bytes follow the line, and as many
-//	                              as its answer says that one (exec.go). Only who may write the file may
+//	sync majority|archive SINCE  waits until commits are durable there; returns a bookmark
+//	wait BOOKMARK                waits until local readers see the bookmark; returns it
+//	bookmark                     returns the bookmark of the latest local commit
+//	role                         returns this node's role, "primary" while it is writable
+//	primary                      returns the primary's name, or nothing if it is unknown
+//	exec BYTES                   runs a statement on the primary (see exec.go)
 //
-// SINCE is when the statement began that has committed, in nanoseconds of CLOCK_MONOTONIC.
-// A node that lost its role since, and has it again, can't tell what became of the commit.
+// For exec, BYTES bytes follow the request line, and the response line gives the length of the value that
+// follows it. exec requires write permission on the database file.
 //
-// It takes a C compiler and nothing else to build.
+// SINCE is the start time of the committing statement, in nanoseconds of CLOCK_MONOTONIC. If the node has
+// lost and regained the primary role since then, it cannot determine whether the commit survived.
 package extension
 
 //go:generate go run ./generate

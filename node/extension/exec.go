@@ -18,15 +18,16 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// maxExec bounds a statement with its arguments.
+// maxExec limits the encoded size of a statement and its arguments.
 const maxExec = 16 << 20
 
-// errGarbled ends a connection on which it isn't known any more where a question begins.
+// errGarbled means that the request framing was lost, so the connection must be closed.
 var errGarbled = errors.New("the statement did not come whole")
 
-// exec runs a statement at the primary, as a transaction of its own, and returns the first value of its
-// first row, or how many rows it has changed. Readers here see what it did by then. Both ways a value is a
-// letter for its type, its length, a colon and its bytes.
+// exec runs a statement on the primary in its own transaction, and waits for its effects to become visible
+// locally. It returns the first value of the first row or, if the statement has no result columns, the
+// number of rows changed. In both directions a value is encoded as a type letter, a length, a colon and the
+// bytes.
 func (s *Server) exec(ctx context.Context, conn net.Conn, in *bufio.Reader, question string) (string, error) {
 	words, timeout, err := wordsOf(question)
 	if err != nil || len(words) != 2 {
@@ -68,7 +69,7 @@ func (s *Server) exec(ctx context.Context, conn net.Conn, in *bufio.Reader, ques
 	return resultOf(answer.Body)
 }
 
-// resultOf reads the answer to a pipeline whose first request was the statement.
+// resultOf extracts and encodes the result of the first statement in a pipeline response.
 func resultOf(body []byte) (string, error) {
 	var answer struct {
 		Results []struct {
@@ -84,7 +85,7 @@ func resultOf(body []byte) (string, error) {
 		return "", fmt.Errorf("%w: %w", ErrUnknowable, answer.Results[0].Error)
 	case answer.Results[0].Error != nil:
 		e := answer.Results[0].Error
-		return "", fmt.Errorf("%d %w", e.SQLiteNumber(), e) // the extension fails with that
+		return "", fmt.Errorf("%d %w", e.SQLiteNumber(), e) // the extension uses the leading number as its error code
 	case len(result.Cols) == 0:
 		return encode(result.Affected), nil
 	case len(result.Rows) == 0:
@@ -95,7 +96,7 @@ func resultOf(body []byte) (string, error) {
 	}
 }
 
-// encode writes a value of SQLite's.
+// encode encodes an SQLite value for the exec response.
 func encode(value any) string {
 	kind, text := "n", ""
 	switch value := value.(type) {
@@ -111,7 +112,7 @@ func encode(value any) string {
 	return kind + strconv.Itoa(len(text)) + ":" + text
 }
 
-// decode reads values.
+// decode parses the sequence of values in an exec request.
 func decode(message []byte) (all []hrana.Value, err error) {
 	for len(message) > 0 {
 		head, rest, ok := bytes.Cut(message, []byte(":"))

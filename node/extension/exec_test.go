@@ -22,13 +22,13 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// executing is a node that runs statements in this process.
+// sqlNode is a fake node that runs statements in the test process.
 type executing struct {
 	memory
 	server *engine.Server
 	path   string
-	asked  atomic.Int64 // how often
-	lost   atomic.Bool  // it can't tell what became of a statement
+	asked  atomic.Int64 // number of SQL calls
+	lost   atomic.Bool  // report every outcome as unknown
 }
 
 func (e *executing) SQL(ctx context.Context, q api.SQLRequest) (api.SQLAnswer, error) {
@@ -46,7 +46,7 @@ func (e *executing) SQL(ctx context.Context, q api.SQLRequest) (api.SQLAnswer, e
 	return api.SQLAnswer{Body: bytes.ReplaceAll(body, was, is)}, errors.Join(err, merr)
 }
 
-// plain is a connection that is used without a context.
+// simpleConn adds methods without a context parameter to a connection.
 type plain struct{ *sql.Conn }
 
 func (p plain) Exec(text string, args ...any) (sql.Result, error) {
@@ -57,7 +57,7 @@ func (p plain) QueryRow(text string, args ...any) *sql.Row {
 	return p.QueryRowContext(context.Background(), text, args...)
 }
 
-// codeOf returns SQLite's code of an error.
+// codeOf returns the SQLite result code of err, or 0.
 func codeOf(err error) int {
 	var e sqlite3.Error
 	if errors.As(err, &e) {
@@ -66,7 +66,8 @@ func codeOf(err error) int {
 	return 0
 }
 
-// A statement with arguments of every type is run once by the node, and its first value comes back.
+// TestExec checks that lsnode_exec runs a statement exactly once, with arguments of every type, and returns
+// its first value.
 func TestExec(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "app.db")
 	node := &executing{server: engine.NewServer(), path: path}
@@ -113,7 +114,7 @@ func TestExec(t *testing.T) {
 	}
 }
 
-// A transaction that has written would wait for itself.
+// TestExecWithinWrite checks that lsnode_exec is rejected in a write transaction, where it would deadlock.
 func TestExecWithinWrite(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "app.db")
 	answers(t, &executing{server: engine.NewServer(), path: path}, path)
@@ -128,7 +129,7 @@ func TestExecWithinWrite(t *testing.T) {
 	}
 }
 
-// Only who may write the file may write through its socket.
+// TestMayWrite checks that writing through the socket requires write permission on the database file.
 func TestMayWrite(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "file")
 	near, far, err := pair(t)
@@ -147,7 +148,7 @@ func TestMayWrite(t *testing.T) {
 		t.Error("this user may not write a file of its own")
 	}
 	if os.Getuid() == 0 {
-		return // root may write everything
+		return // root can write any file
 	}
 	if err := os.Chmod(path, 0o444); err != nil {
 		t.Fatal(err)
@@ -157,7 +158,7 @@ func TestMayWrite(t *testing.T) {
 	}
 }
 
-// pair returns both ends of a socket.
+// pair returns the two ends of a Unix socket connection.
 func pair(t *testing.T) (near, far net.Conn, err error) {
 	t.Helper()
 	l, err := net.Listen("unix", filepath.Join(t.TempDir(), "s"))

@@ -19,17 +19,17 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 )
 
-// asked is a node that can lose its role and have it again, also while it is asked.
+// scriptedNode is a fake node that can lose and regain the primary role, even during a request.
 type asked struct {
 	memory
 	mu     sync.Mutex
-	closed int64 // when it had its role again last; guarded by mu
+	closed int64 // when the node last regained the role; guarded by mu
 	next   func() error
 	role   api.Role
-	roles  atomic.Int64 // how often it was asked for that
+	roles  atomic.Int64 // number of Status calls
 }
 
-// errNoMajority is why a node can't confirm a commit.
+// errNoMajority is the fake node's error for a commit that it cannot confirm.
 var errNoMajority = errors.New("no majority")
 
 func (a *asked) Status(context.Context) api.Status {
@@ -50,24 +50,24 @@ func (a *asked) Confirm(_ context.Context, _ string, begun int64) (string, error
 	return place.Bookmark(), nil
 }
 
-// lapse has the node lose its role, and be primary again.
+// lapse simulates losing the primary role and regaining it.
 func (a *asked) lapse() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.closed = dbfile.Clock()
 }
 
-// then has something happen while the next commit is confirmed.
+// onNextConfirm arranges for next to run during the next Confirm and supply its error.
 func (a *asked) then(next func() error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.next = next
 }
 
-// library is lsnode.so.
+// library compiles lsnode.so once and returns its bytes.
 var library = sync.OnceValues(func() ([]byte, error) { return native.Compile(context.Background()) })
 
-// answers has a node answer for a database until the test ends.
+// startServer serves the socket of the database at path until the test ends.
 func answers(t *testing.T, node Node, path string) {
 	t.Helper()
 	s, err := Listen(node, filepath.Base(path), path, NewRoom())
@@ -85,7 +85,7 @@ func answers(t *testing.T, node Node, path string) {
 	})
 }
 
-// installed writes lsnode.so into a file.
+// installLibrary writes lsnode.so to a temporary file and returns its path.
 func installed(t *testing.T) (path string) {
 	t.Helper()
 	built, err := library()
@@ -99,7 +99,7 @@ func installed(t *testing.T) (path string) {
 	return path
 }
 
-// connect opens a connection that has lsnode.so.
+// connect opens a connection with lsnode.so loaded.
 func connect(t *testing.T, path string) *sql.Conn {
 	t.Helper()
 	pool := sql.OpenDB(connector{path: path, driver: &sqlite3.SQLiteDriver{Extensions: []string{installed(t)}}})
@@ -112,7 +112,7 @@ func connect(t *testing.T, path string) *sql.Conn {
 	return db
 }
 
-// attached connects to one database with a table a, and has another one attached with a table b.
+// attached opens a database with table a and attaches a second one with table b.
 func attached(t *testing.T, node Node) (db *sql.Conn, first, second string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -141,7 +141,7 @@ func run(t *testing.T, db *sql.Conn, statements ...string) {
 	}
 }
 
-// refuses fails the test unless a statement ends with an error that isn't SQLite's own.
+// mustFail fails the test if statement succeeds.
 func refuses(t *testing.T, db *sql.Conn, why, statement string) {
 	t.Helper()
 	if _, err := db.ExecContext(t.Context(), statement); err == nil {
@@ -151,8 +151,8 @@ func refuses(t *testing.T, db *sql.Conn, why, statement string) {
 
 const both = "BEGIN; INSERT INTO a VALUES(1); INSERT INTO second.b VALUES(1); COMMIT"
 
-// No commit is confirmed that was made before the node lost its role, however much later it is
-// asked for.
+// TestCommitBeforeLapse checks that a commit made before the node lost the primary role is never confirmed,
+// however late the extension asks.
 func TestCommitBeforeLapse(t *testing.T) {
 	node := &asked{}
 	db, _, _ := attached(t, node)
@@ -171,8 +171,8 @@ func TestCommitBeforeLapse(t *testing.T) {
 	run(t, db, "SELECT 1 WHERE 0", both)
 }
 
-// What a backup into the database has committed, without a statement of its own, is waited for at the
-// end of the next one, and not confirmed if the node has lost its role since.
+// TestBackupIntoDatabase checks a commit made by the backup API, which has no statement. The next statement
+// must wait for it, and must fail if the node has lost the primary role in between.
 func TestBackupIntoDatabase(t *testing.T) {
 	node := &asked{}
 	db, _, _ := attached(t, node)
@@ -207,7 +207,8 @@ func TestBackupIntoDatabase(t *testing.T) {
 	run(t, db, "SELECT 1 WHERE 0")
 }
 
-// An application's error log has nothing of a load, be it the first or the second one.
+// TestLoadLogsNothing checks that loading the extension, once or twice, writes nothing to SQLite's error
+// log.
 func TestLoadLogsNothing(t *testing.T) {
 	shell, err := exec.LookPath("sqlite3")
 	if err != nil {
@@ -220,7 +221,8 @@ func TestLoadLogsNothing(t *testing.T) {
 	}
 }
 
-// untraced commits to two databases on a connection whose trace callback is the application's.
+// untraced is a Python script that replaces the extension's trace callback and then commits to two
+// databases.
 const untraced = `
 import sqlite3, sys
 db = sqlite3.connect(sys.argv[1], isolation_level=None)
@@ -235,7 +237,8 @@ for sql in sys.argv[4].split(";"):
 		print(e)
 `
 
-// The same holds where SQLite tells lsnode.so of no statement.
+// TestUntracedCommit checks that a role change during a commit is detected even if the application has
+// replaced the trace callback.
 func TestUntracedCommit(t *testing.T) {
 	if exec.Command("/usr/bin/python3", "-c", "import sqlite3; sqlite3.Connection.enable_load_extension").Run() != nil {
 		t.Skip("no Python here has an SQLite that takes extensions")
@@ -254,7 +257,8 @@ func TestUntracedCommit(t *testing.T) {
 	commit("warning message\n")
 }
 
-// lsnode_sync speaks for all databases of the connection, and doesn't change its mind.
+// TestSyncOfAttached checks that lsnode_sync covers all of a connection's databases, and keeps failing for
+// an unconfirmable commit until the next commit.
 func TestSyncOfAttached(t *testing.T) {
 	node := &asked{}
 	db, _, _ := attached(t, node)
@@ -278,13 +282,13 @@ func TestSyncOfAttached(t *testing.T) {
 	}
 }
 
-// A database that an application makes is in WAL mode before its first commit, as SQLite tells of
-// others' commits only, unless it is none of this node's to write to. What the application has
-// chosen for it stays.
+// TestNewDatabase checks that a new database on the primary is switched to WAL mode before its first
+// commit, because SQLite calls the WAL hook only in that mode. Other databases are left alone, and the
+// application's other settings are preserved.
 func TestNewDatabase(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
-		role  api.Role // empty: there is no node
+		role  api.Role // empty if there is no node
 		first []string
 		want  string
 	}{

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// mayWrite tells whether who is at the other end of a socket may write a file, by its mode.
+// mayWrite reports whether the mode bits of the file at path let the socket's peer write to it.
 func mayWrite(conn net.Conn, path string) bool {
 	socket, ok := conn.(*net.UnixConn)
 	if !ok {
@@ -43,9 +43,9 @@ func mayWrite(conn net.Conn, path string) bool {
 	return file.Mode&0o002 != 0
 }
 
-// peerGroups returns the further groups of who is at the other end.
+// peerGroups returns the supplementary groups of the socket's peer.
 func peerGroups(fd uintptr) []uint32 {
-	groups := make([]uint32, 1<<16) // as many as Linux lets a process have
+	groups := make([]uint32, 1<<16) // Linux's NGROUPS_MAX
 	size := uint32(len(groups) * 4)
 	_, _, errno := unix.Syscall6(unix.SYS_GETSOCKOPT, fd, unix.SOL_SOCKET, unix.SO_PEERGROUPS,
 		uintptr(unsafe.Pointer(&groups[0])), uintptr(unsafe.Pointer(&size)), 0)

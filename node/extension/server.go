@@ -21,60 +21,59 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Node is what a [Server] asks. Its methods may be called at once.
+// Node is the part of the node that a [Server] uses. It must be safe for concurrent use.
 type Node interface {
-	// Status, Archived and Wait are those of [api.Backend] and [api.ArchiveSyncer].
+	// Status, Archived and Wait are as in [api.Backend] and [api.ArchiveSyncer].
 	Status(ctx context.Context) api.Status
 	Archived(ctx context.Context, db string) error
 	Wait(ctx context.Context, db string, pos walstream.Position) error
-	// Confirm returns once everything that an application has committed here since begun,
-	// by [local.Clock], is durable on a majority, with the bookmark of that. It tries
-	// again what can pass until ctx ends. An error says that the commits may survive or not.
+	// Confirm blocks until everything committed locally since begun, a [dbfile.Clock] time, is durable on a
+	// quorum, and returns its bookmark. It retries transient failures until ctx is canceled. After an error the
+	// commits may or may not survive.
 	Confirm(ctx context.Context, db string, begun int64) (bookmark string, err error)
-	// Committed returns where the database stands here with everything that was
-	// committed before the call. Errors: ErrUnknownDatabase, ErrNotServed, ctx's.
+	// Committed returns a local position that includes every commit made before the call. It may fail with
+	// ErrUnknownDatabase, ErrNotServed or ctx's error.
 	Committed(ctx context.Context, db string) (walstream.Position, error)
-	// SQL is Do of [api.SQL].
+	// SQL runs a request, like Do of [api.SQL].
 	SQL(ctx context.Context, q api.SQLRequest) (api.SQLAnswer, error)
 }
 
-// ErrUnknowable says that a node can't tell, now or later, whether a commit has survived.
+// ErrUnknowable means that the node will never be able to determine whether a commit survived.
 var ErrUnknowable = errors.New("whether the commit has survived is not known here")
 
 const (
-	// suffix makes a socket's name of a database's.
+	// suffix is appended to a database's path to form its socket's path.
 	suffix = "-lsnode"
-	// maxLine bounds a question and an answer, as LINE_MAX_BYTES does there.
+	// maxLine limits a request or response line. It must match LINE_MAX_BYTES in node.h.
 	maxLine = 1024
-	// maxConnections is how many of applications' connections a node answers at a time.
-	// Each takes a file descriptor, which a node needs for its log too.
+	// maxConnections limits concurrent application connections per node, so that they cannot use up the file
+	// descriptors that the transaction log needs.
 	maxConnections = 2048
-	// answerTimeout is how long who asks may take to read the answer.
+	// ioTimeout is how long a client may take to read a response or to send an exec payload.
 	answerTimeout = 10 * time.Second
-	// maxTimeout bounds what a question may take.
+	// maxTimeout is the longest timeout that a request may specify.
 	maxTimeout = time.Hour
 )
 
-// SocketPath returns where the node of a database's file listens.
+// SocketPath returns the path of the socket for a database file.
 func SocketPath(database string) string { return database + suffix }
 
-// Server answers for one database. Serve may be called once.
+// Server serves the extension's requests for one database. Call Serve at most once.
 type Server struct {
 	node     Node
 	database string
 	room     *Room
-	path     string // of the database's file
+	path     string // database file
 	listener *net.UnixListener
 }
 
-// Room is how many connections a node's servers may have together.
+// ConnLimiter limits the total number of connections to a node's servers.
 type Room struct{ taken chan struct{} }
 
-// NewRoom returns the room of one node.
+// NewConnLimiter returns a limiter that admits maxConnections connections.
 func NewRoom() *Room { return &Room{taken: make(chan struct{}, maxConnections)} }
 
-// Listen makes the socket beside a database's file, in place of the one of an earlier
-// life.
+// Listen creates the socket next to the database file at path, replacing any left by an earlier run.
 func Listen(node Node, database, path string, room *Room) (*Server, error) {
 	s := &Server{node: node, database: database, room: room, path: path}
 	if err := s.listen(); err != nil {
@@ -83,8 +82,9 @@ func Listen(node Node, database, path string, room *Room) (*Server, error) {
 	return s, nil
 }
 
-// listen goes through an open directory, since a socket's address is short. The new socket takes
-// the place of the old one at once: where there is none a commit is not waited for.
+// listen binds a temporary socket and renames it into place. The replacement must be atomic, because
+// commits do not wait while the socket is missing. It binds through /proc/self/fd, because socket addresses
+// are limited in length.
 func (s *Server) listen() error {
 	at := SocketPath(s.path)
 	if is, err := os.Lstat(at); err == nil && is.Mode().Type() != fs.ModeSocket {
@@ -94,7 +94,7 @@ func (s *Server) listen() error {
 	if err != nil {
 		return err
 	}
-	defer dir.Close() // nothing was written through it
+	defer dir.Close() // only used as a path, so the error is irrelevant
 	fresh := fmt.Sprintf("/proc/self/fd/%d/.lsnode-%d-%s", dir.Fd(), os.Getpid(), s.database)
 	if err := os.Remove(fresh); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -112,8 +112,8 @@ func (s *Server) listen() error {
 	return nil
 }
 
-// Permit lets those use the socket who may read the database's file, as it is now. Until
-// there is one nobody but this user may.
+// SyncPermissions gives access to the socket to the users who can currently read the database file, and
+// reports whether that file exists. If it does not, the socket's permissions are left unchanged.
 func (s *Server) Permit() (there bool, err error) { return s.permit(SocketPath(s.path)) }
 
 func (s *Server) permit(socket string) (there bool, err error) {
@@ -130,16 +130,16 @@ func (s *Server) permit(socket string) (there bool, err error) {
 		}
 	}
 	readers := file.Mode & 0o444
-	if mode := readers | readers>>1; mode != own.Mode&0o777 { // who connects writes
+	if mode := readers | readers>>1; mode != own.Mode&0o777 { // connecting requires write permission
 		return true, os.Chmod(socket, fs.FileMode(mode))
 	}
 	return true, nil
 }
 
-// Remove takes the socket away: the database is nobody's any more.
+// Remove deletes the socket, which signals that the database is no longer replicated.
 func (s *Server) Remove() error { return Remove(s.path) }
 
-// Remove takes the socket beside a database's file away, if there is one.
+// Remove deletes the socket of a database file, if it exists.
 func Remove(database string) error {
 	at := SocketPath(database)
 	if is, err := os.Lstat(at); err != nil || is.Mode().Type() != fs.ModeSocket {
@@ -148,7 +148,7 @@ func Remove(database string) error {
 	return os.Remove(at)
 }
 
-// Serve answers until ctx ends, and returns when nobody is answered any more.
+// Serve accepts connections until ctx is canceled, and returns once all their handlers have finished.
 func (s *Server) Serve(ctx context.Context) error {
 	var all sync.WaitGroup
 	defer all.Wait()
@@ -163,7 +163,7 @@ func (s *Server) Serve(ctx context.Context) error {
 		if errors.Is(err, net.ErrClosed) {
 			return err
 		}
-		if err != nil { // no file descriptor is left: others are closed in time
+		if err != nil { // probably out of file descriptors; retry when some have been closed
 			backoff.Sleep(ctx, 100*time.Millisecond)
 			continue
 		}
@@ -171,9 +171,9 @@ func (s *Server) Serve(ctx context.Context) error {
 	}
 }
 
-// talk answers one connection's questions.
+// serveConn handles the requests on one connection.
 func (s *Server) talk(ctx context.Context, conn net.Conn) {
-	defer conn.Close() // nothing is under way
+	defer conn.Close() // no response is pending, so the error is irrelevant
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	full := false
 	select {
@@ -186,7 +186,7 @@ func (s *Server) talk(ctx context.Context, conn net.Conn) {
 	for {
 		line, err := in.ReadSlice('\n')
 		if err != nil {
-			return // it has gone, or talks something else
+			return // the client disconnected or sent an overlong line
 		}
 		text, value, err := "", "",
 			fmt.Errorf("%d connections of applications are open already, which is as many as a node answers", maxConnections)
@@ -207,7 +207,8 @@ func (s *Server) talk(ctx context.Context, conn net.Conn) {
 	}
 }
 
-// lineOf returns an answer as it is sent.
+// formatResponse returns a response line: "+" and text on success, "-" and the error on failure, or "!" and
+// the error for [ErrUnknowable].
 func lineOf(text string, err error) string {
 	sign := "+"
 	if err != nil {
@@ -219,7 +220,7 @@ func lineOf(text string, err error) string {
 	return sign + text[:min(len(text), maxLine-2)] + "\n"
 }
 
-// wordsOf returns a question without the time that the answer may take, and that.
+// parseRequest splits a request line into its words and its trailing timeout.
 func wordsOf(line string) (words []string, timeout time.Duration, err error) {
 	words = strings.Fields(line)
 	if len(words) < 2 {
@@ -233,7 +234,7 @@ func wordsOf(line string) (words []string, timeout time.Duration, err error) {
 	return words[:len(words)-1], timeout, nil
 }
 
-// answer answers one question.
+// handle executes any request other than exec and returns the response text.
 func (s *Server) answer(ctx context.Context, line string) (string, error) {
 	words, timeout, err := wordsOf(line)
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 
 var place = walstream.Position{Epoch: 1, TXID: 7, Checksum: 9}
 
-// memory is a node whose database is at place.
+// stubNode is a fake node whose database is always at testPos.
 type memory struct{ err error }
 
 func (m memory) Status(context.Context) api.Status {
@@ -42,7 +42,7 @@ func (m memory) Confirm(_ context.Context, db string, begun int64) (string, erro
 }
 func (m memory) Committed(context.Context, string) (walstream.Position, error) { return place, m.err }
 
-// serve listens beside a file in a directory whose name is longer than a socket's address.
+// serve starts a server for a database whose path is too long for a socket address.
 func serve(t *testing.T, room *Room) (path string) {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), strings.Repeat("long", 40))
@@ -128,7 +128,8 @@ func TestQuestions(t *testing.T) {
 	}
 }
 
-// Who may read the file may ask, and one that is not a socket is left alone.
+// TestWhoMayAsk checks that the socket's mode follows the database's read permissions, and that a regular
+// file at the socket's path is left alone.
 func TestWhoMayAsk(t *testing.T) {
 	path := serve(t, NewRoom())
 	if is, err := os.Lstat(SocketPath(path)); err != nil || is.Mode().Perm() != 0o660 {

@@ -11,21 +11,22 @@ import (
 )
 
 const (
-	// socketLook is how often it is looked which databases there are.
+	// reconcileInterval is how often the sockets are reconciled with the set of databases.
 	socketLook = time.Second
-	// restingSockets is in how many such looks it is looked once who may read a database.
+	// permissionRounds is the number of reconcile rounds between permission checks of an existing database
+	// file.
 	restingSockets = 30
 )
 
-// Sockets answers what lsnode.so asks in applications: one socket beside each
-// database. Its methods are called by one goroutine at a time.
+// Sockets maintains a [Server] and its socket for each of a node's databases. It is not safe for concurrent
+// use.
 type Sockets struct {
 	node   Node
 	set    *catalog.Set
 	log    *slog.Logger
 	room   *Room
 	open   map[string]*socket
-	failed map[string]string // by name, what was said of it in the log
+	failed map[string]string // last logged error, by database name
 	round  int
 	all    sync.WaitGroup
 }
@@ -33,17 +34,17 @@ type Sockets struct {
 type socket struct {
 	*Server
 	end   context.CancelFunc
-	there bool // the database has a file
+	there bool // the database file exists
 }
 
-// NewSockets returns those of a node, none of which is open yet.
+// NewSockets returns a Sockets that is not yet listening.
 func NewSockets(node Node, set *catalog.Set, log *slog.Logger) *Sockets {
 	return &Sockets{node: node, set: set, log: log, room: NewRoom(), open: map[string]*socket{},
 		failed: map[string]string{}}
 }
 
-// Run listens until ctx ends. The sockets stay, so that who commits then finds nobody there,
-// rather than no replication.
+// Run serves the sockets until ctx is canceled. It leaves the socket files in place, so that later commits
+// fail as unconfirmed instead of treating the database as unreplicated.
 func (a *Sockets) Run(ctx context.Context) error {
 	defer a.all.Wait()
 	tick := time.NewTicker(socketLook)
@@ -62,7 +63,7 @@ func (a *Sockets) Run(ctx context.Context) error {
 	}
 }
 
-// Leave takes away the sockets of an earlier life that had them: commits would wait for nobody.
+// RemoveAll deletes the sockets left by an earlier run, on which commits would otherwise wait in vain.
 func (a *Sockets) Leave() {
 	for _, name := range a.set.Names() {
 		if path, ok := a.set.Registry.Where(name); ok {
@@ -71,7 +72,8 @@ func (a *Sockets) Leave() {
 	}
 }
 
-// Look listens for databases that are new, and no more for those that are not replicated.
+// Reconcile opens sockets for new databases, refreshes permissions, and removes the sockets of databases
+// that are no longer replicated.
 func (a *Sockets) Look(ctx context.Context) {
 	known := map[string]bool{}
 	a.round++
@@ -83,7 +85,7 @@ func (a *Sockets) Look(ctx context.Context) {
 		}
 		d, err := a.set.Get(name)
 		if err != nil {
-			continue // its worker says so
+			continue // the database's own goroutine reports the error
 		}
 		if s == nil {
 			s, err = a.listen(ctx, name, d.Path)
@@ -120,7 +122,7 @@ func (a *Sockets) listen(ctx context.Context, name, path string) (*socket, error
 	return s, nil
 }
 
-// tell logs an error once.
+// logOnce logs err unless it repeats the previous error for the database.
 func (a *Sockets) tell(name string, err error) {
 	text := ""
 	if err != nil {

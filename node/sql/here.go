@@ -16,8 +16,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// writable returns this node's term as primary, if requests may write in it; nil otherwise. While the role
-// is handed over only open transactions may go on.
+// writable returns the current primary session if requests may write in it, and nil otherwise. During a
+// handover only requests in an open transaction, as indicated by open, may write.
 func (s *SQL) writable(open bool) *role.Session {
 	t := s.Session()
 	if t == nil || s.Now() != cluster.RolePrimary || !s.holds(t) || t.Leaving.Load() && !open {
@@ -26,13 +26,13 @@ func (s *SQL) writable(open bool) *role.Session {
 	return t
 }
 
-// holds tells whether a term goes on.
+// termActive reports whether t is still the node's current, valid term as primary.
 func (s *SQL) holds(t *role.Session) bool {
 	return t.Ctx.Err() == nil && t.Valid() && s.Session() == t
 }
 
-// here has the worker of this node run a request: all of it on the primary, else what only reads. open
-// tells that it is part of a transaction.
+// runLocal runs a request in this node's worker. The primary runs any request; other nodes return
+// errRefused for one that writes. open means that the request continues a transaction.
 func (s *SQL) here(ctx context.Context, q api.SQLRequest, open bool) (*outcome, error) {
 	term, d := s.writable(open), s.Databases.Known(q.Database)
 	if d == nil && term != nil {
@@ -79,7 +79,8 @@ func (s *SQL) here(ctx context.Context, q api.SQLRequest, open bool) (*outcome, 
 	}}, nil
 }
 
-// captured returns where the database stands with what was just committed; nothing if that is not sure.
+// capturedPosition returns a position that includes the commit just made, or the zero position if the term
+// ended or capture failed.
 func (s *SQL) captured(ctx context.Context, d *database.Database, term *role.Session) (none walstream.Position) {
 	pos, err := d.Flush(ctx)
 	if err != nil || pos.Epoch != term.Epoch || !s.holds(term) {
@@ -88,12 +89,13 @@ func (s *SQL) captured(ctx context.Context, d *database.Database, term *role.Ses
 	return pos
 }
 
-// End lets open transactions come to their end, for a handover, until ctx ends.
+// Drain prepares for a handover. It gives open transactions up to drainTimeout to finish, or until ctx is
+// canceled, and then kills the worker.
 func (s *SQL) End(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, endWait)
 	defer cancel()
 	s.worker.End(ctx)
 }
 
-// Kill ends whatever runs at once, since the databases are to be closed to writers.
+// Kill kills the worker immediately. It is called before the databases are fenced.
 func (s *SQL) Kill() { s.worker.Kill() }

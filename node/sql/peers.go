@@ -21,51 +21,53 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Protocol is what nodes speak with each other for SQL, on the node-to-node port: HTTP.
+// Protocol names the HTTP protocol with which nodes forward SQL over the node-to-node port.
 //
-//	POST /run     a pipeline; its number comes with it, and it is run once for that
-//	POST /again   the answer to the pipeline of a number, of which the connection broke; none comes after that
+//	POST /run     runs a pipeline, at most once per request number
+//	POST /again   returns the outcome of a request after a broken connection; if the
+//	              request has not arrived, it is prevented from running later
 //	POST /cancel  like /again, but interrupts the pipeline first; earlier versions treat it as /again
-//	GET  /keeps   whether a commit is part of what this primary goes on from
+//	GET  /keeps   reports whether a commit is part of this primary's history
 //
-// The answer to a pipeline has its body first. Then the primary waits for a majority, and says in the trailer
-// if there was none: so who has asked knows the commit, whatever becomes of the primary.
+// The primary sends a pipeline's response body first, then waits for a quorum, and reports a failure in an
+// HTTP trailer. The forwarding node thus knows the commit's position even if the primary dies while
+// waiting.
 const Protocol = "lsnode-sql/1"
 
-// Headers between nodes.
+// HTTP headers used between nodes.
 const (
-	headerAt          = "Lsnode-At"          // bookmark of what the answer shows
-	headerLength      = "Lsnode-Length"      // of the body
-	headerCommitted   = "Lsnode-Committed"   // something was: a trailer follows
-	headerUnconfirmed = "Lsnode-Unconfirmed" // the trailer: why it is not where it is to be
-	headerRows        = "Lsnode-Rows"        // the body goes on for as long as it is read
-	headerCode        = "Lsnode-Code"        // of an error that says that nothing was done
+	headerAt          = "Lsnode-At"          // bookmark of the state that the response reflects
+	headerLength      = "Lsnode-Length"      // length of the body
+	headerCommitted   = "Lsnode-Committed"   // the pipeline committed, so wait for the trailer
+	headerUnconfirmed = "Lsnode-Unconfirmed" // trailer: why durability could not be confirmed
+	headerRows        = "Lsnode-Rows"        // the body is a streamed cursor
+	headerCode        = "Lsnode-Code"        // error code of a request that had no effect
 )
 
 const (
-	// remembered is for how long the answer to another node's request is kept that has committed something.
+	// outcomeRetention is how long the outcome of a forwarded request is retained if it committed or failed.
 	remembered = time.Minute
-	// endWait is how long a handover waits for open transactions.
+	// drainTimeout is how long a handover waits for open transactions.
 	endWait = 2 * time.Second
-	// interruptWait bounds the attempt to interrupt a request on another node.
+	// interruptWait limits the attempt to interrupt a request on another node.
 	interruptWait = time.Second
-	// aliveLook is how often it is looked whether a node that was asked is alive.
+	// livenessInterval is how often to check that the target of a forwarded request is still alive.
 	aliveLook = 100 * time.Millisecond
 )
 
-// handled is a request of another node.
+// peerRequest tracks a request forwarded by another node.
 type handled struct {
-	done chan struct{} // closed when it has ended
-	out  *outcome      // valid then
-	err  error         // valid then
+	done chan struct{} // closed when the request has finished
+	out  *outcome      // valid once done is closed
+	err  error         // valid once done is closed
 
 	cancel context.CancelFunc // interrupts the request
 }
 
-// errBroken says that a connection broke after the request was sent.
+// errBroken means that the connection failed and the request may have been received.
 var errBroken = errors.New("the connection to the primary broke")
 
-// Run answers other nodes until ctx ends.
+// Run serves forwarded requests until ctx is canceled.
 func (s *SQL) Run(ctx context.Context) error {
 	defer s.there.CloseIdleConnections()
 	defer s.worker.Kill()
@@ -78,10 +80,10 @@ func (s *SQL) Run(ctx context.Context) error {
 	return nil
 }
 
-// CloseIdle closes connections to other nodes that have nothing to do.
+// CloseIdle closes the idle connections to other nodes.
 func (s *SQL) CloseIdle() { s.there.CloseIdleConnections() }
 
-// ServeHTTP implements [http.Handler], for other nodes.
+// ServeHTTP implements [http.Handler] for the requests of [Protocol].
 func (s *SQL) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	v := r.URL.Query()
 	if r.URL.Path == "/keeps" {
@@ -101,7 +103,7 @@ func (s *SQL) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path == "/run" {
 		body, err := io.ReadAll(r.Body)
 		if err != nil {
-			return // it has not come whole, and nobody is there
+			return // incomplete request; the sender has disconnected
 		}
 		q := requestOf(v, body)
 		run = func(ctx context.Context) (*outcome, error) { return s.here(ctx, q, v.Get("open") == "true") }
@@ -113,7 +115,7 @@ func (s *SQL) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	answer(w, r, out, err)
 }
 
-// cancel interrupts the request of a number if it is running.
+// cancel interrupts the request with the given number if it is running.
 func (s *SQL) cancel(number string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -122,8 +124,9 @@ func (s *SQL) cancel(number string) {
 	}
 }
 
-// once runs a request, unless one of its number has come before: then it returns what that has come to.
-// Without run it sees to it that none of that number is run from now on.
+// runOnce runs the request with the given number, or returns the earlier outcome if the number is known. If
+// run is nil, it records an unknown number as refused, so that a delayed copy of the request is not
+// executed.
 func (s *SQL) once(number string, run func(context.Context) (*outcome, error)) (*outcome, error) {
 	ctx := context.Background() // not the connection's: the sender may reconnect and ask for the result
 	s.mu.Lock()
@@ -136,7 +139,7 @@ func (s *SQL) once(number string, run func(context.Context) (*outcome, error)) (
 	s.mu.Unlock()
 	if known {
 		<-h.done
-		if h.out != nil && h.out.rows != nil { // they can be read once, and asked for again
+		if h.out != nil && h.out.rows != nil { // a row stream can be read only once, but the query is safe to retry
 			return nil, errRefused
 		}
 		return h.out, h.err
@@ -147,7 +150,7 @@ func (s *SQL) once(number string, run func(context.Context) (*outcome, error)) (
 	close(h.done)
 	keep := remembered
 	if run != nil && h.err == nil && h.out.confirm == nil {
-		keep = 0 // what has committed nothing can be done again
+		keep = 0 // a request that committed nothing is safe to repeat
 	}
 	time.AfterFunc(keep, func() {
 		s.mu.Lock()
@@ -157,7 +160,7 @@ func (s *SQL) once(number string, run func(context.Context) (*outcome, error)) (
 	return h.out, h.err
 }
 
-// answer tells another node what became of its request.
+// writeOutcome writes the response to a forwarded request.
 func answer(w http.ResponseWriter, r *http.Request, out *outcome, err error) {
 	refusal := new(api.SQLError)
 	switch {
@@ -177,10 +180,10 @@ func answer(w http.ResponseWriter, r *http.Request, out *outcome, err error) {
 		h.Set(headerAt, out.at.Bookmark())
 	}
 	if out.rows != nil {
-		defer out.rows.Close() // only read from: nothing is lost
+		defer out.rows.Close() // read-only, so the error is irrelevant
 		h.Set(headerRows, "true")
 		if _, err := io.Copy(w, out.rows); err != nil {
-			panic(http.ErrAbortHandler) // so that it doesn't look like all there is
+			panic(http.ErrAbortHandler) // abort, so that the truncated body does not look complete
 		}
 		return
 	}
@@ -192,7 +195,7 @@ func answer(w http.ResponseWriter, r *http.Request, out *outcome, err error) {
 	if _, err := w.Write(out.body); err != nil || out.confirm == nil {
 		return
 	}
-	_ = http.NewResponseController(w).Flush() // an error shows at the other end
+	_ = http.NewResponseController(w).Flush() // the peer notices a failure
 	ctx, cancel := context.WithTimeout(r.Context(), hold)
 	defer cancel()
 	if err := out.confirm(ctx); err != nil {
@@ -200,7 +203,7 @@ func answer(w http.ResponseWriter, r *http.Request, out *outcome, err error) {
 	}
 }
 
-// query returns a request as it travels, and requestOf reads it.
+// query encodes q as URL parameters, with a new random request number. requestOf decodes them.
 func query(q api.SQLRequest, open bool) url.Values {
 	return url.Values{
 		"db": {q.Database}, "write": {strconv.FormatBool(q.Write)}, "archived": {strconv.FormatBool(q.Archived)},
@@ -211,13 +214,13 @@ func query(q api.SQLRequest, open bool) url.Values {
 
 func requestOf(v url.Values, body []byte) api.SQLRequest {
 	is := func(name string) bool { return v.Get(name) == "true" }
-	took, _ := time.ParseDuration(v.Get("time")) // a node has written it
+	took, _ := time.ParseDuration(v.Get("time")) // written by a peer, so well-formed
 	return api.SQLRequest{Database: v.Get("db"), Write: is("write"), Archived: is("archived"), NoWait: is("nowait"),
 		Form: hrana.Form(v.Get("form")), Time: took, Pipeline: body}
 }
 
-// at has another node run a request. If only the connection breaks that node is asked again what became of
-// it.
+// forward runs a request on another node. If the connection breaks, it asks that node for the outcome
+// instead of resending the request.
 func (s *SQL) at(ctx context.Context, node string, q api.SQLRequest, open bool) (*outcome, error) {
 	v, sent := query(q, open), time.Now()
 	out, err := s.send(ctx, node, "/run", v, q.Pipeline)
@@ -227,7 +230,7 @@ func (s *SQL) at(ctx context.Context, node string, q api.SQLRequest, open bool) 
 		if !errors.Is(asked, errBroken) && !errors.Is(asked, errUnsent) {
 			return again, asked
 		}
-		if primary := s.Primary(); primary != "" && primary != node { // it is gone, and what it knew
+		if primary := s.Primary(); primary != "" && primary != node { // the node was replaced as primary, so give up
 			break
 		}
 		time.Sleep(look)
@@ -235,7 +238,7 @@ func (s *SQL) at(ctx context.Context, node string, q api.SQLRequest, open bool) 
 	// A rotation that closes the connection, or revokes the client's token, must not leave the request running.
 	abandoned := errors.Is(err, errBroken) && !errors.Is(err, errUnsent)
 	if abandoned && (ctx.Err() == nil || errors.Is(context.Cause(ctx), api.ErrRevoked)) {
-		go s.interrupt(ctx, node, v) // ends within interruptWait
+		go s.interrupt(ctx, node, v) // returns within interruptWait
 	}
 	return out, err
 }
@@ -244,13 +247,13 @@ func (s *SQL) at(ctx context.Context, node string, q api.SQLRequest, open bool) 
 func (s *SQL) interrupt(ctx context.Context, node string, v url.Values) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), interruptWait)
 	defer cancel()
-	_, _ = s.send(ctx, node, "/cancel", v, nil) // cancel releases the connection
+	_, _ = s.send(ctx, node, "/cancel", v, nil) // the deferred cancel releases the connection
 }
 
-// errUnsent says that a node was not reached.
+// errUnsent means that no connection was established, so the request was not sent.
 var errUnsent = fmt.Errorf("%w: it can't be reached", errRefused)
 
-// send sends one request to another node.
+// send sends one request to another node, and aborts it if that node appears to be dead.
 func (s *SQL) send(ctx context.Context, node, path string, v url.Values, body []byte) (*outcome, error) {
 	ctx, cancel := s.whileAlive(ctx, node)
 	connected := false
@@ -277,7 +280,7 @@ func (s *SQL) send(ctx context.Context, node, path string, v url.Values, body []
 	return out, nil
 }
 
-// closing is an answer's body, with what is to be ended after it.
+// cancelingBody is a response body that cancels its request's context when closed.
 type closing struct {
 	io.ReadCloser
 	end func()
@@ -289,11 +292,11 @@ func (c closing) Close() error {
 	return c.ReadCloser.Close()
 }
 
-// whileAlive returns a context that ends when a node seems to be dead: its host may have vanished, and
-// nothing else would say so for long.
+// whileAlive returns a context that is canceled when node appears to be dead. If its host has vanished, the
+// connection itself would take a long time to fail.
 func (s *SQL) whileAlive(ctx context.Context, node string) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
-	go func() { // it ends with ctx, which the caller cancels
+	go func() { // exits when the caller cancels ctx
 		tick := time.NewTicker(aliveLook)
 		defer tick.Stop()
 		for s.Cluster.Alive(node) {
@@ -308,7 +311,7 @@ func (s *SQL) whileAlive(ctx context.Context, node string) (context.Context, con
 	return ctx, cancel
 }
 
-// ask sends one request and reads its answer, but for the trailer.
+// roundTrip sends one request and reads the response, except for its trailer.
 func (s *SQL) ask(ctx context.Context, node, path string, v url.Values, body []byte) (*outcome, error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+node+path+"?"+v.Encode(), bytes.NewReader(body))
 	if err != nil {
@@ -321,12 +324,13 @@ func (s *SQL) ask(ctx context.Context, node, path string, v url.Values, body []b
 	return read(resp)
 }
 
-// read reads another node's answer.
+// readOutcome parses a peer's response. If the request committed, the outcome's confirm function reads the
+// trailer.
 func read(resp *http.Response) (out *outcome, err error) {
 	out = new(outcome)
 	defer func() {
 		if err != nil || out.confirm == nil && out.rows == nil {
-			_ = resp.Body.Close() // only read from: nothing is lost
+			_ = resp.Body.Close() // read-only, so the error is irrelevant
 		}
 	}()
 	if resp.StatusCode != http.StatusOK {
@@ -360,8 +364,8 @@ func read(resp *http.Response) (out *outcome, err error) {
 	if resp.Header.Get(headerCommitted) == "" {
 		return out, nil
 	}
-	out.confirm = func(context.Context) error { // that of the request bounds it
-		defer resp.Body.Close() // as above
+	out.confirm = func(context.Context) error { // the request's own context limits the wait
+		defer resp.Body.Close() // read-only, so the error is irrelevant
 		if _, err := io.Copy(io.Discard, resp.Body); err != nil {
 			return fmt.Errorf("%w: %w", errBroken, err)
 		}
@@ -373,10 +377,10 @@ func read(resp *http.Response) (out *outcome, err error) {
 	return out, nil
 }
 
-// maxText bounds why another node has not done something.
+// maxText limits the size of an error message read from another node.
 const maxText = 64 << 10
 
-// askKeeps asks a primary what keeps answers.
+// askSurvived asks the primary whether the commit at the given position survived the failover.
 func (s *SQL) askKeeps(ctx context.Context, node, name string, at walstream.Position) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, hold)
 	defer cancel()
@@ -387,9 +391,9 @@ func (s *SQL) askKeeps(ctx context.Context, node, name string, at walstream.Posi
 	}
 	resp, err := s.there.RoundTrip(r)
 	if err != nil {
-		return false, fmt.Errorf("%w: %w", errRefused, err) // it is asked again
+		return false, fmt.Errorf("%w: %w", errRefused, err) // errRefused makes the caller retry
 	}
-	defer resp.Body.Close() // only read from: nothing is lost
+	defer resp.Body.Close() // read-only, so the error is irrelevant
 	text, err := io.ReadAll(io.LimitReader(resp.Body, maxText))
 	if err != nil || resp.StatusCode != http.StatusOK {
 		return false, fmt.Errorf("%w: %s %w", errRefused, text, err)

@@ -10,14 +10,14 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// unknown says that a request may have been done.
+// outcomeUnknown returns the error for a request that may or may not have taken effect.
 func unknown(why error) *hrana.Error {
 	return &hrana.Error{Code: hrana.OutcomeUnknown,
 		Message: fmt.Sprintf("it isn't known whether this was done: look before you do it again: %v", why)}
 }
 
-// confirmed returns nil once what a request has committed is where it is to be. If the primary can't say
-// so, the next one is asked whether it has the commit.
+// awaitDurable returns nil once the request's commit is as durable as q requires. If the primary cannot
+// confirm that, awaitDurable asks the next primary whether the commit survived.
 func (s *SQL) confirmed(ctx context.Context, q api.SQLRequest, out *outcome) *hrana.Error {
 	waiting, cancel := context.WithTimeout(ctx, hold)
 	defer cancel()
@@ -44,8 +44,8 @@ func (s *SQL) confirmed(ctx context.Context, q api.SQLRequest, out *outcome) *hr
 	return nil
 }
 
-// keeps tells whether a commit of an earlier primary is part of what this one goes on from, and on a
-// majority then.
+// survived reports whether an earlier primary's commit is part of this primary's history. Before returning
+// true, it waits until the commit is durable on a quorum.
 func (s *SQL) keeps(ctx context.Context, name string, at walstream.Position) (bool, error) {
 	if s.writable(false) == nil {
 		return false, errRefused

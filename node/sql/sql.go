@@ -24,59 +24,60 @@ import (
 )
 
 const (
-	// catchUp is how long a read waits for the copy here before it goes to the primary.
+	// catchUpTimeout is how long a read waits for the local replica before it is sent to the primary.
 	catchUp = 250 * time.Millisecond
-	// hold is how long a request is kept while no primary takes it, and how long a majority, or the next
-	// primary's word, is waited for.
+	// primaryTimeout limits each wait on the cluster: for a primary to accept a request, for a quorum, and for
+	// the next primary to report on a commit.
 	hold = 10 * time.Second
-	// visible is how long an answer waits for the copy here to show what was written.
+	// visibleTimeout is how long, by default, a response waits for the local replica to apply the write.
 	visible = time.Second
-	// starting is for how long a node may speak no SQL yet that was just started.
+	// startupGrace is how long a newly started node may still reject the SQL protocol.
 	starting = time.Second
-	// look is how often it is looked whether there is a primary now.
+	// pollInterval is how often to check for a primary.
 	look = 20 * time.Millisecond
-	// keptConns is how many connections to another node are kept without a request.
+	// maxIdleConns is the number of idle connections retained per peer.
 	keptConns = 16
 	// maxReadIdle is an upper bound on how long the worker keeps an idle read transaction by default.
 	maxReadIdle = time.Minute
 )
 
-// Host is what the node does with a commit. Its methods are those of [extension.Node].
+// Host makes commits durable on behalf of the service. Confirm and Archived are as in [extension.Node].
 type Host interface {
 	Sync(ctx context.Context, database string) (api.Synced, error)
 	Confirm(ctx context.Context, database string, begun int64) (bookmark string, err error)
 	Archived(ctx context.Context, database string) error
 }
 
-// SQL is one node's. It is safe for concurrent use.
+// Service routes client SQL to the local replica or to the primary. It is safe for concurrent use.
 type SQL struct {
 	*role.Roles
 	host Host
 
 	worker worker.Worker
-	there  *http.Transport // to other nodes; the host of a URL is a node's ID
-	conns  *listener.Inbox // of other nodes
+	there  *http.Transport // connects to peers; the host in a URL is a node ID
+	conns  *listener.Inbox // incoming connections from peers
 	began  time.Time
 
 	mu      sync.Mutex
-	handled map[string]*handled // requests of other nodes, by their number; guarded by mu
+	handled map[string]*handled // forwarded requests by request number; guarded by mu
 }
 
 var _ api.SQL = (*SQL)(nil)
 
-// outcome is what a node has made of a request.
+// outcome is the result of running a request on some node.
 type outcome struct {
 	body []byte
-	rows io.ReadCloser      // in place of it, as in [worker.Answer]
-	at   walstream.Position // that a reader of the answer has seen; zero: not known
-	// confirm returns once what was committed is where it is to be; nil: nothing was committed.
+	rows io.ReadCloser      // replaces body for a streamed cursor
+	at   walstream.Position // position that the response reflects; zero if unknown
+	// confirm blocks until the commit is as durable as requested. It is nil if nothing was committed.
 	confirm func(ctx context.Context) error
 }
 
-// errRefused says that a node has done nothing of a request, and another one may.
+// errRefused means that a request had no effect and may be retried on another node.
 var errRefused = errors.New("nothing was done")
 
-// New returns a node's. command starts the worker, or is empty.
+// New returns the SQL service of a node. command is the worker's command line; if it is empty, the node
+// cannot run SQL itself.
 func New(r *role.Roles, host Host, command []string) *SQL {
 	m := r.Metrics
 	s := &SQL{
@@ -91,18 +92,18 @@ func New(r *role.Roles, host Host, command []string) *SQL {
 		},
 		DisableCompression: true, MaxIdleConnsPerHost: keptConns, IdleConnTimeout: time.Minute,
 	}
-	for _, result := range results { // present before the first request, so that a rate sees it
+	for _, result := range results { // initialize each series, so that rate() sees the first request
 		m.SQLRequests.WithLabelValues(result)
 	}
 	return s
 }
 
-// What requests come to, in metrics.
+// Values of the result label in the request metric.
 const (
 	resultRead    = "read"
 	resultWritten = "written"
-	resultRefused = "refused" // nothing was done
-	resultLost    = "lost"    // with a primary: nothing is left of it
+	resultRefused = "refused" // the request had no effect
+	resultLost    = "lost"    // the commit was lost in a failover
 	resultUnknown = "unknown"
 )
 
@@ -160,7 +161,7 @@ func openBaton(body []byte) string {
 	return string(baton)
 }
 
-// fail answers each part of a pipeline with the same error.
+// fail returns a response in which every request of p failed with e.
 func (s *SQL) fail(q api.SQLRequest, p *hrana.Pipeline, e *hrana.Error) (api.SQLAnswer, error) {
 	s.count(map[bool]string{true: resultUnknown, false: resultLost}[e.Code == hrana.OutcomeUnknown])
 	failed := p.Failed(e)
@@ -168,7 +169,9 @@ func (s *SQL) fail(q api.SQLRequest, p *hrana.Pipeline, e *hrana.Error) (api.SQL
 	return api.SQLAnswer{Body: body}, err
 }
 
-// route brings a request to where it can be run. After an error that is no [api.SQLError] it may have been.
+// route runs a request on the right node. It first tries the live node named in the baton, or else the
+// local replica if that has caught up with the client, and falls back to the primary. After an error other
+// than [api.SQLError], the outcome is unknown.
 func (s *SQL) route(ctx context.Context, q api.SQLRequest, p *hrana.Pipeline) (*outcome, error) {
 	self, baton := s.Cluster.Self(), hrana.ParseBaton(p.Baton)
 	run := func(node string) (*outcome, error) {
@@ -189,7 +192,8 @@ func (s *SQL) route(ctx context.Context, q api.SQLRequest, p *hrana.Pipeline) (*
 	return atPrimary(ctx, s, run)
 }
 
-// atPrimary has the primary do something, and the next one if that refuses.
+// atPrimary calls do with the current primary, and retries while there is none or do returns errRefused,
+// for up to primaryTimeout.
 func atPrimary[T any](ctx context.Context, s *SQL, do func(primary string) (T, error)) (got T, err error) {
 	held, cancel := context.WithTimeout(ctx, hold)
 	defer cancel()
@@ -218,7 +222,8 @@ func atPrimary[T any](ctx context.Context, s *SQL, do func(primary string) (T, e
 	}
 }
 
-// caughtUp tells whether the copy here has what the client has seen, or soon has.
+// caughtUp reports whether the local replica has everything that the client has seen, waiting up to
+// catchUpTimeout.
 func (s *SQL) caughtUp(ctx context.Context, q api.SQLRequest, txid uint64) bool {
 	d := s.Databases.Known(q.Database)
 	if d == nil {
@@ -242,7 +247,8 @@ func (s *SQL) caughtUp(ctx context.Context, q api.SQLRequest, txid uint64) bool 
 	}
 }
 
-// show waits until readers here see what was written. It has been, so an error changes nothing.
+// awaitVisible waits until the local replica has applied a write. A timeout is ignored, because the write
+// has already succeeded.
 func (s *SQL) show(ctx context.Context, q api.SQLRequest, at walstream.Position) {
 	if at.IsZero() || s.Databases.Known(q.Database) == nil {
 		return

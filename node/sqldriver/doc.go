@@ -1,5 +1,5 @@
-// Package sqldriver gives programs in Go that can't load lsnode.so the same two things: a
-// commit returns once it is safe, and a pool can write again after a failover.
+// Package sqldriver gives Go programs that cannot load lsnode.so its two main features: a commit returns
+// only once it is durable, and a connection pool can write again after a failover.
 //
 //	client, err := api.LocalClient("/var/lib/lsnode")
 //	syncer := client.Syncer("app", 5*time.Second)
@@ -9,6 +9,5 @@
 //	}))
 //	db, err := sql.Open("lsnode", "/srv/app/app.db")
 //
-// It goes around any driver for SQLite, of which it knows the interfaces of database/sql
-// alone.
+// It can wrap any SQLite driver, because it relies only on the interfaces of database/sql/driver.
 package sqldriver

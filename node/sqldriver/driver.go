@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 )
 
-// Unconfirmed is the error of a statement that has committed, and of which it isn't known
-// whether a failover can lose that. It is no reason to do the same again.
+// Unconfirmed is the error for a statement that committed locally but was not confirmed as durable, so a
+// failover may lose it. Do not retry the statement because of this error.
 type Unconfirmed struct{ Err error }
 
 // Error implements error.
@@ -17,13 +17,13 @@ func (e *Unconfirmed) Error() string {
 	return fmt.Sprintf("committed here, but not confirmed: %v", e.Err)
 }
 
-// Unwrap returns why.
+// Unwrap returns the reason that the commit was not confirmed.
 func (e *Unconfirmed) Unwrap() error { return e.Err }
 
-// Wrap returns a driver whose commits end with wait, the error of which they return as an
-// [*Unconfirmed]. The context is the statement's; a commit of a [database/sql.Tx] has that
-// of its beginning. Statements outside of transactions that may have written wait as well.
-// A nil wait waits for nothing.
+// Wrap returns a driver that calls wait after each commit, and returns wait's error as an [*Unconfirmed].
+// It also calls wait after any statement outside a transaction that may have written. wait receives the
+// statement's context or, for a [database/sql.Tx], the context that started the transaction. If wait is
+// nil, commits do not wait.
 func Wrap(d driver.Driver, wait func(context.Context) error) driver.Driver {
 	if wait == nil {
 		wait = func(context.Context) error { return nil }
@@ -34,8 +34,8 @@ func Wrap(d driver.Driver, wait func(context.Context) error) driver.Driver {
 type wrapped struct {
 	driver.Driver
 	wait    func(context.Context) error
-	opened  atomic.Int64 // connections up to now
-	refused atomic.Int64 // as many were opened when one that had been used was read-only
+	opened  atomic.Int64 // number of connections opened so far
+	refused atomic.Int64 // connections numbered up to this may be stuck read-only
 }
 
 // Open implements [driver.Driver].
@@ -48,22 +48,23 @@ func (d *wrapped) Open(name string) (driver.Conn, error) {
 	return &conn{Conn: c, d: d, number: number}, nil
 }
 
-// conn is used by one goroutine at a time, as database/sql does.
+// conn wraps a driver connection. database/sql uses it from one goroutine at a time.
 type conn struct {
 	driver.Conn
 	d      *wrapped
-	number int64 // of those that were opened
-	used   bool  // a statement was run on it before this one
-	closed bool  // SQLite has said that it is read-only
-	open   bool  // a transaction of database/sql is
+	number int64 // sequence number, in order of opening
+	used   bool  // an earlier statement ran on this connection
+	closed bool  // SQLite returned a read-only error
+	open   bool  // a database/sql transaction is open
 }
 
 // Unwrap returns the driver's own connection.
 func (c *conn) Unwrap() driver.Conn { return c.Conn }
 
-// failed sorts an error. SQLite keeps a connection read-only that has read while the
-// database was closed to writers: this one is given up, with all that are as old, and
-// database/sql tries another. A new one tells how it is now.
+// checkReadOnly inspects a statement's error. A connection that read the database while it was fenced stays
+// read-only, even after the node becomes primary. So after a read-only error on a used connection, all
+// existing connections are discarded and, outside a transaction, database/sql is told to retry on another.
+// On a new connection the error reflects the current state and is returned as is.
 func (c *conn) failed(err error) error {
 	used := c.used
 	c.used = true
@@ -75,15 +76,16 @@ func (c *conn) failed(err error) error {
 		c.d.refused.Store(c.d.opened.Load())
 	}
 	if used && !c.open {
-		return driver.ErrBadConn // nothing was done
+		return driver.ErrBadConn // safe to retry: the statement had no effect
 	}
 	return err
 }
 
-// stale tells whether SQLite may keep the connection read-only for what was before.
+// stale reports whether the connection may be stuck read-only and should be discarded.
 func (c *conn) stale() bool { return c.closed || c.number <= c.d.refused.Load() }
 
-// committed ends a statement that may have committed.
+// afterCommit finishes a statement that may have committed. If it succeeded outside a transaction,
+// afterCommit waits for durability.
 func (c *conn) committed(ctx context.Context, err error) error {
 	if err := c.failed(err); err != nil || c.open {
 		return err

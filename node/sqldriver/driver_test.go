@@ -13,7 +13,7 @@ import (
 	"github.com/mattn/go-sqlite3"
 )
 
-// connector opens a database by a driver that has no name.
+// connector opens a database with an unregistered driver.
 type connector struct {
 	d    driver.Driver
 	name string
@@ -22,7 +22,7 @@ type connector struct {
 func (c connector) Connect(context.Context) (driver.Conn, error) { return c.d.Open(c.name) }
 func (c connector) Driver() driver.Driver                        { return c.d }
 
-// What commits waits, by whatever way it does, and what only reads does not.
+// TestWaits checks that every way of committing calls wait, and that reads and rollbacks do not.
 func TestWaits(t *testing.T) {
 	var (
 		waits atomic.Int64
@@ -88,7 +88,8 @@ func TestWaits(t *testing.T) {
 	}
 }
 
-// Once a connection was refused to write, no other that is as old gets a transaction.
+// TestOldConnections checks that after one connection gets a read-only error, the pool discards all
+// existing connections.
 func TestOldConnections(t *testing.T) {
 	db := sql.OpenDB(connector{Wrap(&sqlite3.SQLiteDriver{}, nil), filepath.Join(t.TempDir(), "app.db")})
 	defer db.Close()
@@ -102,7 +103,8 @@ func TestOldConnections(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := c.ExecContext(t.Context(), "PRAGMA query_only = 1"); err != nil { // it says the same as a closed copy
+		// causes the same error as a fenced replica
+		if _, err := c.ExecContext(t.Context(), "PRAGMA query_only = 1"); err != nil {
 			t.Fatal(err)
 		}
 		held = append(held, c)

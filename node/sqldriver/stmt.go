@@ -43,7 +43,8 @@ func (s *stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (driv
 	return s.c.rows(ctx, s.query, r, err)
 }
 
-// rows returns those of a query, which commits when they are closed if it writes.
+// rows finishes a query. If the query may write outside a transaction, it wraps r to wait for the commit
+// that occurs when the rows are closed.
 func (c *conn) rows(ctx context.Context, query string, r driver.Rows, err error) (driver.Rows, error) {
 	if err := c.failed(err); err != nil {
 		return nil, err
@@ -54,7 +55,7 @@ func (c *conn) rows(ctx context.Context, query string, r driver.Rows, err error)
 	return &rows{Rows: r, c: c, ctx: ctx}, nil
 }
 
-// reads tells whether a statement does nothing but that, by its first word.
+// isReadOnly reports whether query is read-only, judging by its first keyword.
 func reads(query string) bool {
 	word, _, _ := strings.Cut(strings.TrimSpace(query), " ")
 	switch strings.ToUpper(strings.TrimSpace(word)) {
@@ -64,7 +65,7 @@ func reads(query string) bool {
 	return false
 }
 
-// rows are those of a statement that writes, such as INSERT … RETURNING.
+// rows wraps the result of a statement that may write, such as INSERT … RETURNING.
 type rows struct {
 	driver.Rows
 	c     *conn
@@ -72,7 +73,7 @@ type rows struct {
 	ended bool
 }
 
-// Next implements [driver.Rows]: the last row is followed by the commit.
+// Next implements [driver.Rows]. After the last row it waits for the commit to become durable.
 func (r *rows) Next(dest []driver.Value) error {
 	err := r.Rows.Next(dest)
 	if errors.Is(err, io.EOF) {

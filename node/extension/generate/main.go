@@ -1,6 +1,6 @@
-// Command generate builds lsnode.so into the folder that package native embeds. It is
-// run by "go generate ./node/extension", before the program is built. An argument names the
-// kind of machine that the compiler in CC builds for, as GOARCH does.
+// Command generate compiles lsnode.so into the directory that package native embeds. Run it with "go
+// generate ./node/extension" before building lsnode. An optional argument gives the GOARCH that the
+// compiler in CC targets.
 package main
 
 import (

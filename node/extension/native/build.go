@@ -1,6 +1,6 @@
-// Package native holds lsnode.so: its source, in C, and what "go generate ./node/extension"
-// has made of that, if it was made before the program was built. It rests on nothing else of
-// lsnode, since that is built with it.
+// Package native embeds the C source of lsnode.so and, if "go generate ./node/extension" ran before the
+// build, the compiled library. It imports no other lsnode package, because the generator uses it before
+// lsnode is built.
 package native
 
 import (
@@ -21,15 +21,15 @@ import (
 //go:embed source all:built
 var files embed.FS
 
-// flags make a library that names no C library: the process that loads it has one, and
-// the same file serves GNU's and musl.
+// flags build a library that does not link against a specific libc. The loading process provides one, so
+// the same file works with glibc and musl.
 var flags = []string{
 	"-O2", "-Wall", "-Wextra", "-shared", "-fPIC", "-fvisibility=hidden", "-fno-stack-protector", "-U_FORTIFY_SOURCE",
 	"-nostdlib",
 }
 
-// BuiltName is the name under which a built library is embedded: by the processor that it
-// is for, as Go calls it, and a digest of its source, so that one of another source is none.
+// BuiltName returns the file name of the embedded library for a GOARCH. The name includes a digest of the
+// source, so that a stale build is never used.
 func BuiltName(arch string) string {
 	h := sha256.New()
 	for _, name := range sources() {
@@ -38,9 +38,9 @@ func BuiltName(arch string) string {
 	return fmt.Sprintf("lsnode-%s-%s.so", arch, hex.EncodeToString(h.Sum(nil))[:16])
 }
 
-// sources returns the names of the source's files, sorted.
+// sources returns the sorted names of the C source files.
 func sources() (names []string) {
-	entries, _ := files.ReadDir("source") // embedded: it is there
+	entries, _ := files.ReadDir("source") // cannot fail: the directory is embedded
 	for _, e := range entries {
 		names = append(names, e.Name())
 	}
@@ -52,11 +52,11 @@ func source(name string) []byte {
 	return text
 }
 
-// ErrNoCompiler says that the extension is neither part of the program nor can be built.
+// ErrNoCompiler is returned when the extension must be compiled but no C compiler is available.
 var ErrNoCompiler = errors.New("this program was built without the extension, and there is no C compiler to build it with now: " +
 	"install one (gcc, clang), name it in CC, or take a released lsnode")
 
-// Load returns lsnode.so: the embedded one, or one that a C compiler makes now.
+// Load returns lsnode.so, compiling it if this binary does not embed it.
 func Load(ctx context.Context) ([]byte, error) {
 	if built, err := files.ReadFile("built/" + BuiltName(runtime.GOARCH)); err == nil {
 		return built, nil
@@ -64,8 +64,7 @@ func Load(ctx context.Context) ([]byte, error) {
 	return Compile(ctx)
 }
 
-// Compile makes lsnode.so with the C compiler that CC names, or cc. More flags may be
-// given.
+// Compile builds lsnode.so with the compiler in CC, or with cc, passing any additional flags in more.
 func Compile(ctx context.Context, more ...string) (_ []byte, err error) {
 	compiler := strings.Fields(os.Getenv("CC"))
 	if len(compiler) == 0 {
@@ -97,4 +96,4 @@ func Compile(ctx context.Context, more ...string) (_ []byte, err error) {
 	return os.ReadFile(filepath.Join(dir, "lsnode.so"))
 }
 
-func must(f fs.FS, _ error) fs.FS { return f } // the folder is embedded
+func must(f fs.FS, _ error) fs.FS { return f } // cannot fail: the directory is embedded

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// What the source says of SQLite is what SQLite's own headers say.
+// TestSQLiteHeader checks the offsets and constants in sqlite.h against SQLite's own headers.
 func TestSQLiteHeader(t *testing.T) {
 	if _, err := exec.LookPath("cc"); err != nil {
 		t.Skip("there is no C compiler")
@@ -41,7 +41,7 @@ func TestSQLiteHeader(t *testing.T) {
 	}
 }
 
-// The library names no C library, and needs nothing that one of them lacks.
+// TestNeedsNoLibrary checks that the library links against no libc and uses no glibc-only symbols.
 func TestNeedsNoLibrary(t *testing.T) {
 	if _, err := exec.LookPath("readelf"); err != nil {
 		t.Skip("readelf is not installed")

@@ -5,21 +5,21 @@ import (
 	"strings"
 )
 
-// Baton says where a stream is, and what another node has to know if that one has lost it. Nobody can
-// guess one; who changes his own harms himself.
+// Baton identifies a stream and its node, and carries the state that another node needs if that node is
+// lost. It is not signed: batons cannot be guessed, and a client that alters its own affects only itself.
 type Baton struct {
-	Node        string // ID of the node that has the stream; empty: none
-	Stream      string // random
-	Transaction bool   // one was open when the baton was given
+	Node        string // ID of the node that holds the stream, or empty
+	Stream      string // random stream ID
+	Transaction bool   // a transaction was open when the baton was issued
 	NoKeys      bool   // PRAGMA foreign_keys is off
 }
 
-// NewBaton returns one for a stream of a node.
+// NewBaton returns a baton with a new random stream ID.
 func NewBaton(node string, transaction, noKeys bool) Baton {
 	return Baton{Node: node, Stream: rand.Text(), Transaction: transaction, NoKeys: noKeys}
 }
 
-// String returns it as clients get it.
+// String encodes the baton for the client.
 func (b Baton) String() string {
 	flags := "s"
 	if b.Transaction {
@@ -31,7 +31,7 @@ func (b Baton) String() string {
 	return flags + "." + b.Node + "." + b.Stream
 }
 
-// ParseBaton reads one; what is none is a baton that nobody knows.
+// ParseBaton decodes a baton. Malformed text yields a baton that matches no stream.
 func ParseBaton(text string) Baton {
 	flags, rest, _ := strings.Cut(text, ".")
 	node, stream, _ := strings.Cut(rest, ".")

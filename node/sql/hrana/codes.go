@@ -5,21 +5,22 @@ import (
 	"strings"
 )
 
-// Codes of errors that are not SQLite's. After those of the first group nothing was done.
+// Error codes that do not come from SQLite. After NoPrimary, TransactionLost, TransactionTimeout or Busy,
+// the request has had no effect.
 const (
 	NoPrimary          = "NO_PRIMARY"
 	TransactionLost    = "TRANSACTION_LOST"
 	TransactionTimeout = "TRANSACTION_TIMEOUT"
 	Busy               = "TOO_MANY_REQUESTS"
 
-	OutcomeUnknown = "OUTCOME_UNKNOWN" // it may have been done
+	OutcomeUnknown = "OUTCOME_UNKNOWN" // the request may have taken effect
 
 	ResponseTooLarge = "RESPONSE_TOO_LARGE"
 	SQLNotStored     = "SQL_NOT_STORED"
 	BadRequest       = "BAD_REQUEST"
 )
 
-// sqliteCodes are the names of SQLite's results, each at its number.
+// sqliteCodes holds the names of SQLite's primary result codes, indexed by number.
 var sqliteCodes = []string{
 	"OK", "ERROR", "INTERNAL", "PERM", "ABORT", "BUSY", "LOCKED", "NOMEM", "READONLY", "INTERRUPT", "IOERR", "CORRUPT",
 	"NOTFOUND", "FULL",
@@ -29,7 +30,8 @@ var sqliteCodes = []string{
 
 const sqlitePrefix = "SQLITE_"
 
-// SQLiteCode returns the name of a result of SQLite's, which may be an extended one.
+// SQLiteCode returns the name of an SQLite result code, such as "SQLITE_BUSY". An extended code maps to its
+// primary code.
 func SQLiteCode(number int) string {
 	if number &= 0xff; number < len(sqliteCodes) {
 		return sqlitePrefix + sqliteCodes[number]
@@ -37,7 +39,8 @@ func SQLiteCode(number int) string {
 	return sqlitePrefix + "ERROR"
 }
 
-// SQLiteNumber returns what SQLite itself has for an error: 1 for those that are not its own.
+// SQLiteNumber returns the numeric SQLite result code of e, or 1 (SQLITE_ERROR) if e did not come from
+// SQLite.
 func (e *Error) SQLiteNumber() int {
 	return max(1, slices.Index(sqliteCodes, strings.TrimPrefix(e.Code, sqlitePrefix)))
 }

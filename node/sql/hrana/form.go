@@ -2,17 +2,18 @@ package hrana
 
 import "encoding/json"
 
-// Form is how a client writes what it wants done, and reads what that has come to.
+// Form is the wire format of a request and its response.
 type Form string
 
-// Forms. All but the first are made pipelines, and their answers of a pipeline's.
+// The supported forms. Every request is converted to a pipeline, and the pipeline's response is converted
+// back.
 const (
 	FormPipeline   Form = ""
 	FormCursor     Form = "cursor"
-	FormStatements Form = "statements" // as DBeaver has it: see statements.go
+	FormStatements Form = "statements" // legacy format used by DBeaver; see statements.go
 )
 
-// Read reads the body of a request.
+// Read decodes a request body into a pipeline.
 func (f Form) Read(body []byte) (*Pipeline, error) {
 	p := new(Pipeline)
 	switch f {
@@ -27,7 +28,7 @@ func (f Form) Read(body []byte) (*Pipeline, error) {
 	return p, json.Unmarshal(body, p)
 }
 
-// Write returns the body of an answer; entries are those that a cursor has written already.
+// Write encodes a as a response body. For a cursor, entries holds the lines that are already encoded.
 func (f Form) Write(a *Answer, entries []byte) ([]byte, error) {
 	switch f {
 	case FormCursor:
@@ -45,20 +46,21 @@ func (f Form) Write(a *Answer, entries []byte) ([]byte, error) {
 	return json.Marshal(a)
 }
 
-// Cursor is the body of POST …/cursor: a batch whose rows are to come one by one.
+// Cursor is the body of POST …/cursor: a batch whose results are returned one line per entry.
 type Cursor struct {
 	Baton string `json:"baton"`
 	Batch *Batch `json:"batch"`
 }
 
-// CursorHead is the first line that answers a cursor.
+// CursorHead is the first line of a cursor response.
 type CursorHead struct {
 	Baton   *string `json:"baton"`    // as in [Answer]
-	BaseURL *string `json:"base_url"` // as there
+	BaseURL *string `json:"base_url"` // as in [Answer]
 }
 
-// Entry is one of the lines after it. Which fields it has its type says: step_begin (Step, Cols), row,
-// step_end (Affected, RowID), step_error (Step, Error), or error, which ends them all.
+// Entry is a line of a cursor response after the first. Type determines the other fields: step_begin (Step,
+// Cols), row (Row), step_end (Affected, RowID), step_error (Step, Error), or error (Error), which ends the
+// response.
 type Entry struct {
 	Type     string  `json:"type"`
 	Step     *int    `json:"step,omitempty"`
@@ -69,13 +71,14 @@ type Entry struct {
 	Error    *Error  `json:"error,omitempty"`
 }
 
-// StepBegin, StepEnd and StepError are the entries around the rows of a step.
+// StepBegin returns the entry that precedes the rows of a step.
 func StepBegin(step int, cols []Col) Entry { return Entry{Type: "step_begin", Step: &step, Cols: cols} }
 
-// StepEnd comes after the last row.
+// StepEnd returns the entry that follows the last row of a step.
 func StepEnd(r *StmtResult) Entry {
 	return Entry{Type: "step_end", Affected: &r.Affected, RowID: r.RowID}
 }
 
-// StepError comes in place of it, or of all.
+// StepError returns the entry for a failed step. It replaces the step_end entry, and may be the step's only
+// entry.
 func StepError(step int, e *Error) Entry { return Entry{Type: "step_error", Step: &step, Error: e} }

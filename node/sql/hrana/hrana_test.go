@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// What SQLite has comes back as it was, over JSON too.
+// TestValuesRoundTrip checks that SQLite values survive JSON encoding unchanged.
 func TestValuesRoundTrip(t *testing.T) {
 	for _, want := range []any{
 		nil, int64(0), int64(math.MaxInt64), int64(math.MinInt64), 0.1, -1e300, "", "é\"\x00", []byte{}, []byte{0, 255, 7, 1},
@@ -61,7 +61,8 @@ func TestBaton(t *testing.T) {
 	}
 }
 
-// The node puts the number of the commit into a written answer, and into no text of a user's.
+// TestIndexInText checks that substituting the replication index in an encoded response leaves user data
+// untouched.
 func TestIndexInText(t *testing.T) {
 	text := `"replication_index":"@"`
 	body, err := json.Marshal(StmtResult{Cols: []Col{{Name: text}}, Rows: [][]Value{{ValueOf(text)}}, Index: Unset})
@@ -82,7 +83,7 @@ func TestIndexInText(t *testing.T) {
 	}
 }
 
-// After an answer that is lost a client that may be in a transaction has to roll back before it goes on.
+// TestFailed checks that after a lost response, a client that may be in a transaction must roll back.
 func TestFailed(t *testing.T) {
 	text := func(s string) *string { return &s }
 	open := NewBaton("n1", true, true).String()

@@ -13,15 +13,16 @@ type Pipeline struct {
 	Requests []Request `json:"requests"`
 }
 
-// Request is one step of a pipeline. Which fields it has its type says: execute (Stmt), batch, sequence
-// and describe (SQL or SQLID), store_sql (both), close_sql, get_autocommit, close.
+// Request is one request in a pipeline. Type determines the other fields: execute (Stmt), batch (Batch),
+// sequence and describe (SQL or SQLID), store_sql (SQL and SQLID), close_sql (SQLID), get_autocommit, or
+// close.
 type Request struct {
 	Type  string  `json:"type"`
 	Stmt  *Stmt   `json:"stmt,omitempty"`
 	Batch *Batch  `json:"batch,omitempty"`
 	SQL   *string `json:"sql,omitempty"`
 	SQLID *int32  `json:"sql_id,omitempty"`
-	// WantRows has a sequence answered by a [BatchResult]. Only "lsnode sql" knows of that.
+	// WantRows makes a sequence return a [BatchResult]. It is a protocol extension used by "lsnode sql".
 	WantRows bool `json:"want_rows,omitempty"`
 }
 
@@ -35,26 +36,26 @@ type Stmt struct {
 	Index     Index      `json:"replication_index,omitempty"`
 }
 
-// NamedArg is an argument that is bound by its name, with or without the sign before it.
+// NamedArg is an argument bound by name. The name may omit its ":", "@" or "$" prefix.
 type NamedArg struct {
 	Name  string `json:"name"`
 	Value Value  `json:"value"`
 }
 
-// Batch is statements of which each may depend on how others went.
+// Batch is a list of statements, each of which may be conditional on the results of earlier ones.
 type Batch struct {
 	Steps []Step `json:"steps"`
 	Index Index  `json:"replication_index,omitempty"`
 }
 
-// Step is one of them.
+// Step is one statement of a [Batch].
 type Step struct {
 	Condition *Condition `json:"condition,omitempty"`
 	Stmt      Stmt       `json:"stmt"`
 }
 
-// Condition says when a step is done. Its type is ok or error (of Step), not (Cond), and, or (Conds), or
-// is_autocommit.
+// Condition determines whether a step runs. Type is "ok" or "error" (with Step), "not" (with Cond), "and"
+// or "or" (with Conds), or "is_autocommit".
 type Condition struct {
 	Type  string      `json:"type"`
 	Step  int         `json:"step,omitempty"`
@@ -62,28 +63,28 @@ type Condition struct {
 	Conds []Condition `json:"conds,omitempty"`
 }
 
-// Answer is the body that answers a pipeline.
+// Answer is the response body for a [Pipeline].
 type Answer struct {
-	Baton   *string  `json:"baton"`    // nil: the stream is closed
-	BaseURL *string  `json:"base_url"` // always nil: any node passes requests on
+	Baton   *string  `json:"baton"`    // nil if the stream is closed
+	BaseURL *string  `json:"base_url"` // always nil, because every node forwards requests
 	Results []Result `json:"results"`
 }
 
-// Result is that of one request of a pipeline: one of the two.
+// Result is the outcome of one request in a pipeline. Either Response or Error is set.
 type Result struct {
 	Type     string    `json:"type"` // ok or error
 	Response *Response `json:"response,omitempty"`
 	Error    *Error    `json:"error,omitempty"`
 }
 
-// Response is what a request of the same type has come to.
+// Response is the result of a successful request. Type repeats the request's type.
 type Response struct {
 	Type         string `json:"type"`
 	Result       any    `json:"result,omitempty"` // a *StmtResult, *BatchResult or *Description
 	IsAutocommit *bool  `json:"is_autocommit,omitempty"`
 }
 
-// StmtResult is what a statement has given.
+// StmtResult is the result of executing a statement.
 type StmtResult struct {
 	Cols     []Col     `json:"cols"`
 	Rows     [][]Value `json:"rows"`
@@ -95,17 +96,17 @@ type StmtResult struct {
 // Col is a column of a result.
 type Col struct {
 	Name     string  `json:"name"`
-	DeclType *string `json:"decltype"` // nil: it is no table's column
+	DeclType *string `json:"decltype"` // nil if the column is an expression or has no declared type
 }
 
-// BatchResult has for each step its result, its error, or neither if it was not done.
+// BatchResult holds a result or an error for each step, or neither if the step was skipped.
 type BatchResult struct {
 	Results []*StmtResult `json:"step_results"`
 	Errors  []*Error      `json:"step_errors"`
 	Index   Index         `json:"replication_index,omitempty"`
 }
 
-// Description tells of a statement that was not run.
+// Description is the result of a describe request, which prepares a statement without running it.
 type Description struct {
 	Params     []Param `json:"params"`
 	Cols       []Col   `json:"cols"`
@@ -118,7 +119,8 @@ type Param struct {
 	Name *string `json:"name"`
 }
 
-// Error says why something was not done. Code is SQLITE_ and the name of a result, or one of those in codes.go.
+// Error is a protocol error. Code is an SQLite result code name, such as "SQLITE_BUSY", or one of this
+// package's error codes.
 type Error struct {
 	Message string `json:"message"`
 	Code    string `json:"code,omitempty"`
@@ -127,17 +129,19 @@ type Error struct {
 // Error implements error.
 func (e *Error) Error() string { return e.Message }
 
-// Index is the number of a commit that a client has seen. Clients send it as a number or as text.
+// Index is a replication index: the TXID of a commit that a client has seen. Clients send it as a JSON
+// number or string.
 type Index string
 
-// unset stands in an answer of the worker where the node puts the number of the commit. No text of a
-// user's can look so: a quotation mark within JSON's text has a backslash before it.
+// unset is the marker in a worker's encoded response that the node replaces with the TXID. User data cannot
+// match it, because quotation marks inside JSON strings are escaped.
 const unset = `"replication_index":"@"`
 
-// Unset is the index of each result until then.
+// Unset is the Index that the worker puts in results for the node to replace; see [IndexText].
 const Unset Index = "@"
 
-// IndexText returns what replaces [unset] in a written answer.
+// IndexText returns the encoded form of [Unset] and its replacement for txid, for substitution in an
+// encoded response.
 func IndexText(txid uint64) (was, is []byte) {
 	return []byte(unset), fmt.Appendf(nil, `"replication_index":"%d"`, txid)
 }
@@ -145,20 +149,20 @@ func IndexText(txid uint64) (was, is []byte) {
 // UnmarshalJSON implements [json.Unmarshaler].
 func (i *Index) UnmarshalJSON(b []byte) error {
 	var number json.Number
-	if err := json.Unmarshal(b, &number); err != nil { // it takes a number as text too
+	if err := json.Unmarshal(b, &number); err != nil { // json.Number also accepts a quoted number
 		return fmt.Errorf("replication_index: %w", err)
 	}
 	*i = Index(number)
 	return nil
 }
 
-// Number returns it; 0: there is none, or it is no number.
+// Number returns the index as an integer, or 0 if it is empty or invalid.
 func (i Index) Number() uint64 {
 	n, _ := strconv.ParseUint(string(i), 10, 64)
 	return n
 }
 
-// Seen returns the newest commit that a client says that it has seen; 0: it says nothing.
+// Seen returns the highest replication index in the pipeline, or 0 if there is none.
 func (p *Pipeline) Seen() (newest uint64) {
 	for _, r := range p.Requests {
 		if r.Stmt != nil {
@@ -171,10 +175,10 @@ func (p *Pipeline) Seen() (newest uint64) {
 	return newest
 }
 
-// begins finds statements that may leave a transaction open.
+// begins matches SQL that may open a transaction.
 var begins = regexp.MustCompile(`(?i)\b(BEGIN|SAVEPOINT)\b`)
 
-// inTransaction tells whether one may be open after the pipeline, as far as its client knows.
+// inTransaction reports whether the client may assume that a transaction is open after the pipeline.
 func (p *Pipeline) inTransaction() bool {
 	open := ParseBaton(p.Baton).Transaction
 	text := func(sql *string) { open = open || sql != nil && begins.MatchString(*sql) }
@@ -192,8 +196,8 @@ func (p *Pipeline) inTransaction() bool {
 	return open
 }
 
-// Failed returns the answer to a pipeline of which every request has failed alike. A client that may
-// be in a transaction has to roll back before it goes on.
+// Failed returns a response in which every request failed with e. If the client may be in a transaction,
+// the baton forces it to roll back before it continues.
 func (p *Pipeline) Failed(e *Error) Answer {
 	text := NewBaton("", p.inTransaction(), ParseBaton(p.Baton).NoKeys).String()
 	a := Answer{Baton: &text, Results: make([]Result, len(p.Requests))}

@@ -7,11 +7,12 @@ import (
 	"strings"
 )
 
-// DBeaver's driver speaks the protocol that libSQL's server had before this one. Its requests are
-// {"statements": [SQL, {"q": SQL, "params": VALUES}]}, with the values in an array or by name, and each is
-// a connection of its own. The answer is an array with results or an error for each statement.
+// This file implements libSQL's older HTTP protocol, which DBeaver's driver uses. A request has the form
+// {"statements": [SQL, {"q": SQL, "params": VALUES}]}, where VALUES is an array or an object keyed by name.
+// Each request gets its own connection. The response is an array with a result or an error for each
+// statement.
 
-// readStatements reads such a request.
+// readStatements converts a request in the older protocol to a pipeline.
 func readStatements(body []byte) (*Pipeline, error) {
 	var all struct{ Statements []json.RawMessage }
 	if err := json.Unmarshal(body, &all); err != nil {
@@ -37,7 +38,7 @@ func (s *Stmt) readParams(text []byte) error {
 		Params any
 	}
 	numbers := json.NewDecoder(bytes.NewReader(text))
-	numbers.UseNumber() // 2^53 is no limit
+	numbers.UseNumber() // preserve integers above 2^53
 	if err := numbers.Decode(&q); err != nil {
 		return err
 	}
@@ -58,7 +59,7 @@ func (s *Stmt) readParams(text []byte) error {
 	return nil
 }
 
-// plainValue returns a value of what JSON has for it.
+// plainValue converts a decoded JSON value to a Value.
 func plainValue(v any) Value {
 	switch v := v.(type) {
 	case json.Number:
@@ -75,7 +76,7 @@ func plainValue(v any) Value {
 	return ValueOf(nil)
 }
 
-// writeStatements answers such a request.
+// writeStatements encodes a response in the older protocol.
 func writeStatements(a *Answer) ([]byte, error) {
 	type results struct {
 		Columns []string `json:"columns"`
@@ -86,7 +87,7 @@ func writeStatements(a *Answer) ([]byte, error) {
 		Error   string   `json:"error,omitempty"`
 		Results *results `json:"results,omitempty"`
 	}
-	all := make([]answer, len(a.Results)-1) // the last one is of close
+	all := make([]answer, len(a.Results)-1) // omit the result of the final close request
 	for i := range all {
 		if e := a.Results[i].Error; e != nil {
 			all[i].Error = e.Message
@@ -109,7 +110,7 @@ func writeStatements(a *Answer) ([]byte, error) {
 	return json.Marshal(all)
 }
 
-// plain returns what JSON has for a value.
+// plain converts v to its JSON representation in the older protocol.
 func (v Value) plain() any {
 	switch v.Type {
 	case "integer":

@@ -17,7 +17,7 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// SQLite's results that matter here.
+// SQLite result codes used by this package.
 const (
 	codeError     = 1
 	codeBusy      = 5
@@ -29,9 +29,9 @@ const (
 	codeDone      = 101
 )
 
-// sqliteError is what SQLite says of a statement.
+// sqliteError is an error reported by SQLite.
 type sqliteError struct {
-	code    int // the extended one
+	code    int // extended result code
 	message string
 }
 
@@ -39,20 +39,21 @@ func (e *sqliteError) Error() string { return e.message }
 
 func (e *sqliteError) is(code int) bool { return e.code&0xff == code }
 
-// isCode tells whether an error is one of SQLite's of that kind.
+// isCode reports whether err is an SQLite error with the given primary result code.
 func isCode(err error, code int) bool {
 	var e *sqliteError
 	return errors.As(err, &e) && e.is(code)
 }
 
-// conn is one connection. It is used by one goroutine at a time, but for interrupt.
+// conn is an SQLite connection. Only interrupt may be called concurrently with other methods.
 type conn struct {
 	c *C.struct_connection
 
-	mu sync.Mutex // held while it is closed or interrupted
+	mu sync.Mutex // serializes close and interrupt
 }
 
-// open opens a database's file, which must exist.
+// open opens an existing database file. keys enables foreign key enforcement, and maxValue limits the size
+// of a string or blob.
 func open(path string, write, keys bool, maxValue int) (*conn, error) {
 	name := C.CString(path)
 	defer C.free(unsafe.Pointer(name))
@@ -72,7 +73,7 @@ func flag(b bool) C.int {
 	return 0
 }
 
-// close ends the connection, and rolls back what it has not committed.
+// close closes the connection, rolling back any open transaction.
 func (c *conn) close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -84,7 +85,7 @@ func (c *conn) close() {
 	c.c = nil
 }
 
-// interrupt ends the statement that runs, at any time and from anywhere.
+// interrupt aborts the running statement. It may be called from any goroutine, even after close.
 func (c *conn) interrupt() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -107,20 +108,21 @@ func (c *conn) keys() bool           { return C.connection_keys(c.c) != 0 }
 func (c *conn) rowID() int64         { return int64(C.sqlite3_last_insert_rowid(c.c.db)) }
 func (c *conn) setRowID(rowID int64) { C.sqlite3_set_last_insert_rowid(c.c.db, C.int64_t(rowID)) }
 
-// total returns how many rows the connection has changed, and changes how many its last statement has.
+// total returns the number of rows changed since the connection was opened. changes returns the number
+// changed by the last statement.
 func (c *conn) total() int64   { return int64(C.sqlite3_total_changes64(c.c.db)) }
 func (c *conn) changes() int64 { return int64(C.sqlite3_changes64(c.c.db)) }
 
-// writing tells whether the connection has the write lock.
+// writing reports whether the connection holds the write lock.
 func (c *conn) writing() bool { return C.sqlite3_txn_state(c.c.db, nil) == 2 }
 
 // stmt is a prepared statement.
 type stmt struct {
 	c *conn
-	s *C.sqlite3_stmt // nil: there was only white space, or a comment
+	s *C.sqlite3_stmt // nil if the SQL held only white space or comments
 }
 
-// textOf returns SQL as prepare takes it: with a zero byte at its end, and none before.
+// textOf returns sql as the NUL-terminated bytes that prepare expects. It rejects SQL that contains a NUL.
 func textOf(sql string) ([]byte, error) {
 	if strings.IndexByte(sql, 0) >= 0 {
 		return nil, &sqliteError{code: codeError,
@@ -129,7 +131,7 @@ func textOf(sql string) ([]byte, error) {
 	return append([]byte(sql), 0), nil
 }
 
-// prepare returns the first statement of a text, and how long it is.
+// prepare compiles the first statement in text and returns it with its length in bytes.
 func (c *conn) prepare(text []byte) (s stmt, length int, err error) {
 	used := C.int(0)
 	s.c = c
@@ -139,7 +141,7 @@ func (c *conn) prepare(text []byte) (s stmt, length int, err error) {
 	return s, min(int(used), len(text)-1), nil
 }
 
-// only prepares a text that is to be one statement.
+// prepareSingle compiles sql, which must contain exactly one statement.
 func (c *conn) only(sql string) (stmt, error) {
 	text, err := textOf(sql)
 	if err != nil {
@@ -182,7 +184,7 @@ func optional(text *C.char) *string {
 	return &s
 }
 
-// cols returns a statement's columns.
+// cols returns the statement's result columns.
 func (s stmt) cols() []hrana.Col {
 	all := make([]hrana.Col, C.sqlite3_column_count(s.s))
 	for i := range all {
@@ -192,7 +194,8 @@ func (s stmt) cols() []hrana.Col {
 	return all
 }
 
-// bind gives the statement its arguments: by place, then by name.
+// bind binds the positional arguments of q and then its named arguments. It rejects surplus and missing
+// arguments.
 func (s stmt) bind(q *hrana.Stmt) error {
 	count := int(C.sqlite3_bind_parameter_count(s.s))
 	if len(q.Args) > count {
@@ -225,7 +228,8 @@ func (s stmt) bind(q *hrana.Stmt) error {
 	return nil
 }
 
-// parameter returns the place of a parameter; 0: there is none. The sign before the name may be missing.
+// parameter returns the index of a named parameter, or 0 if there is none. The name may omit its ":", "@"
+// or "$" prefix.
 func (s stmt) parameter(name string) int {
 	for _, sign := range []string{"", ":", "@", "$"} {
 		text := C.CString(sign + name)
@@ -244,7 +248,7 @@ func (s stmt) bindValue(at int, v hrana.Value) error {
 		return err
 	}
 	var rc C.int
-	switch native := native.(type) { // null is what a parameter is without
+	switch native := native.(type) { // nil needs no case: unbound parameters are NULL
 	case int64:
 		rc = C.sqlite3_bind_int64(s.s, C.int(at), C.int64_t(native))
 	case float64:
@@ -261,7 +265,7 @@ func (s stmt) bindValue(at int, v hrana.Value) error {
 	return nil
 }
 
-// value returns what the present row has in a column.
+// value returns a column of the current row.
 func (s stmt) value(column int) any {
 	i := C.int(column)
 	switch C.sqlite3_column_type(s.s, i) {
@@ -270,7 +274,7 @@ func (s stmt) value(column int) any {
 	case 2:
 		return float64(C.sqlite3_column_double(s.s, i))
 	case 3:
-		text := C.sqlite3_column_text(s.s, i) // before its length is asked for
+		text := C.sqlite3_column_text(s.s, i) // must be called before sqlite3_column_bytes
 		return C.GoStringN((*C.char)(unsafe.Pointer(text)), C.sqlite3_column_bytes(s.s, i))
 	case 4:
 		blob := C.sqlite3_column_blob(s.s, i)
@@ -279,18 +283,19 @@ func (s stmt) value(column int) any {
 	return nil
 }
 
-// errTooLarge ends a statement whose rows are more than an answer may hold.
+// errTooLarge aborts a statement whose rows exceed the response size limit.
 var errTooLarge = errors.New("the rows are more than an answer holds")
 
-// run runs the statement to its end, and calls each with the values of a row and what they take in an
-// answer; nil: the rows are not wanted. Whatever ends it before, also an error of each, a write is undone.
+// run steps the statement to completion and calls each with every row and its approximate encoded size. If
+// each is nil, the rows are discarded. If ctx is canceled or each fails, run interrupts the statement, so
+// that SQLite rolls back its writes.
 func (s stmt) run(ctx context.Context, each func(row []hrana.Value, size int) error) (err error) {
 	defer context.AfterFunc(ctx, s.c.interrupt)()
 	columns := int(C.sqlite3_column_count(s.s))
 	for {
 		switch rc := C.sqlite3_step(s.s); rc {
 		case codeRow:
-		case codeDone: // if the last row was too much, nothing more is
+		case codeDone: // the statement completed before any interrupt took effect, so it counts as successful
 			return nil
 		default:
 			return errors.Join(err, s.c.fail(rc))
@@ -304,20 +309,20 @@ func (s stmt) run(ctx context.Context, each func(row []hrana.Value, size int) er
 			row[i] = hrana.ValueOf(v)
 			all += size(v)
 		}
-		if err = each(row, all); err != nil { // from here on SQLite ends it, so that it is undone whole
+		if err = each(row, all); err != nil { // keep stepping until SQLite aborts the statement and rolls it back
 			s.c.interrupt()
 		}
 	}
 }
 
-// size is about what a value takes in an answer.
+// size estimates the number of bytes that v occupies in a JSON response.
 func size(v any) int {
 	const around = len(`{"type":"integer","value":"1234567890"},`)
 	switch v := v.(type) {
 	case string:
 		n := around + len(v)
 		for i := range len(v) {
-			if c := v[i]; c < ' ' || c == '<' || c == '>' || c == '&' { // JSON has six characters for it
+			if c := v[i]; c < ' ' || c == '<' || c == '>' || c == '&' { // escaped as \uXXXX
 				n += 5
 			}
 		}

@@ -14,7 +14,8 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// cursor writes what a batch gives line by line. A nil one is that of a pipeline, and writes nothing.
+// cursor writes the results of a batch as one JSON entry per line. Ordinary pipelines have a nil cursor,
+// which writes nothing.
 type cursor struct {
 	to   *json.Encoder
 	step int
@@ -22,21 +23,23 @@ type cursor struct {
 
 func newCursor(w io.Writer) *cursor { return &cursor{to: json.NewEncoder(w)} }
 
-// say writes an entry. If nobody reads them the next row's error ends the statement.
+// write encodes an entry and ignores errors. If the client has gone, writing the next row fails and aborts
+// the statement.
 func (c *cursor) say(e hrana.Entry) {
 	if c != nil {
 		_ = c.to.Encode(e)
 	}
 }
 
-// begin tells of the columns of a step, before its rows.
+// begin writes the step_begin entry, which lists the current step's columns.
 func (c *cursor) begin(cols []hrana.Col) {
 	if c != nil {
 		c.say(hrana.StepBegin(c.step, cols))
 	}
 }
 
-// taker returns what takes a statement's rows: into its result, or into the cursor.
+// rowHandler returns a callback that appends each row to result, or writes it to the cursor if there is
+// one. The callback enforces the response size limit.
 func (r *request) taker(result *hrana.StmtResult) func(row []hrana.Value, size int) error {
 	return func(row []hrana.Value, size int) error {
 		if r.cursor == nil {
@@ -51,11 +54,12 @@ func (r *request) taker(result *hrana.StmtResult) func(row []hrana.Value, size i
 	}
 }
 
-// ofStream finds what only the stream knows that has inserted the row.
+// usesLastRowid matches SQL that depends on the stream's last inserted rowid.
 var ofStream = regexp.MustCompile(`(?i)last_insert_rowid`)
 
-// rows answers a cursor row by row, as the node takes them, if it is queries all through that need nothing
-// of an earlier request. Else it returns false, and has done nothing: such an answer is written whole.
+// streamCursor streams the rows of a cursor request as the node reads them, with no size limit. This
+// requires a batch of read-only queries that do not depend on earlier requests in the stream. Otherwise
+// streamCursor executes nothing and returns false, and the caller buffers the response.
 func (s *Server) rows(ctx context.Context, w http.ResponseWriter, t worker.Task, p *hrana.Pipeline) (bool, error) {
 	t.Primary, t.Write, t.Time = false, false, cmp.Or(t.Time, limitOf(t, true, false).all)
 	r := &request{stream: &stream{path: t.Path}, ctx: ctx, task: t, room: math.MaxInt, cursor: newCursor(w)}
@@ -76,7 +80,7 @@ func (s *Server) rows(ctx context.Context, w http.ResponseWriter, t worker.Task,
 		head.Baton = nil
 	}
 	if err := r.cursor.to.Encode(head); err != nil {
-		return true, nil // the node has gone, or its client
+		return true, nil // the node or its client has disconnected
 	}
 	if _, err := r.batch(batch); err != nil {
 		r.cursor.say(hrana.Entry{Type: "error", Error: r.explain(err)})
@@ -84,7 +88,8 @@ func (s *Server) rows(ctx context.Context, w http.ResponseWriter, t worker.Task,
 	return true, nil
 }
 
-// queries tells whether all steps of a batch have rows and write nothing.
+// canStream reports whether every step of b is a read-only query that has result columns and needs no
+// stream state.
 func (r *request) queries(b *hrana.Batch) bool {
 	if r.connect(false) != nil {
 		return false
@@ -106,7 +111,7 @@ func (r *request) queries(b *hrana.Batch) bool {
 	return true
 }
 
-// whole runs a pipeline and returns its answer as the node passes it on.
+// runBuffered runs a pipeline and returns the complete response body, encoded in the task's form.
 func (s *Server) whole(ctx context.Context, t worker.Task, p *hrana.Pipeline) (body []byte, commits int, err error) {
 	var (
 		entries bytes.Buffer

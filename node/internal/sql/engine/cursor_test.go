@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// cursor runs a batch in the client's stream, and returns the lines after the first one, and whether they
-// came one by one.
+// cursor runs statements as a cursor request. It returns the response without its first line, and whether
+// the rows were streamed.
 func (c *client) cursor(statements ...string) (lines string, asTheyCome bool) {
 	c.t.Helper()
 	batch := new(hrana.Batch)
@@ -35,7 +35,7 @@ func (c *client) cursor(statements ...string) (lines string, asTheyCome bool) {
 	return rest, w.Header().Get(worker.Rows) != ""
 }
 
-// post has a pipeline answered in a form.
+// post sends a pipeline to the server and requests the response in the given form.
 func (c *client) post(form hrana.Form, pipeline string) *httptest.ResponseRecorder {
 	task := c.task
 	task.Form = form
@@ -44,7 +44,7 @@ func (c *client) post(form hrana.Form, pipeline string) *httptest.ResponseRecord
 	return w
 }
 
-// DBeaver's requests, as its driver writes them, and what it asks of a schema.
+// TestStatements checks requests as DBeaver's driver sends them, including its schema queries.
 func TestStatements(t *testing.T) {
 	c := newClient(t)
 	for request, want := range map[string]string{
@@ -76,8 +76,8 @@ func TestStatements(t *testing.T) {
 	}
 }
 
-// What a cursor's batch gives is the same, line by line, whether its rows come as they are read or all at
-// the end, which is for what writes or rests on earlier requests.
+// TestCursor checks that a cursor has the same format whether it is streamed or buffered. Batches that
+// write or depend on earlier requests are buffered.
 func TestCursor(t *testing.T) {
 	c := newClient(t)
 	const id = `{"type":"step_begin","step":0,"cols":[{"name":"id","decltype":"INTEGER"}]}` + "\n"
@@ -113,7 +113,7 @@ func TestCursor(t *testing.T) {
 	}
 }
 
-// An answer may be larger than the worker would keep, but not within a transaction.
+// TestLargeCursor checks that a cursor may exceed the response size limit, except inside a transaction.
 func TestLargeCursor(t *testing.T) {
 	c := newClient(t)
 	const large = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<20) SELECT zeroblob(1000000) FROM n"

@@ -1,20 +1,31 @@
-// Package engine runs the SQL that people and programs send to a node. It is for the worker alone, a
-// process that can be killed at any instant: one of its own package, [worker], starts and kills it.
+// Package engine executes the SQL that clients send to a node. It runs only in the SQL worker, a separate
+// process that package worker starts and may kill at any time.
 //
-//	node ── POST /run, a pipeline ──▶ Server ──▶ stream ──▶ conn ──▶ SQLite ──▶ the database's file
+//	node ── POST /run (pipeline) ──▶ Server ──▶ stream ──▶ conn ──▶ SQLite ──▶ database file
 //
-// To SQLite's locks the worker is one more application beside the file. It has the SQLite that
-// mattn's package has compiled, and calls it directly: that package's driver makes times of what is in
-// columns declared datetime, and years of text that is no time.
+// As far as SQLite's locking is concerned, the worker is just another application using the file. It links
+// the SQLite compiled by mattn/go-sqlite3 but calls the C API directly, because that driver converts values
+// in datetime columns to times and mangles text that is not a time.
 //
-// Invariants:
-//   - A connection lives as long as a request, or the transaction that it has left open. So nothing has
-//     to be looked at anew when a file was replaced or a node has become primary.
-//   - On a follower nothing is written: what would, or can't be prepared there, is for the primary, and is
-//     done there from its beginning.
-//   - A transaction that has ended without the client's word, by time or by SQLite, leaves its stream
-//     refusing statements until the client rolls back: it would commit the rest one by one.
-//   - What a statement may do is a list, so that a later SQLite opens nothing by itself.
+// # Streams
 //
-// It knows nothing of nodes and of what a majority has.
+// The Hrana protocol groups a client's requests into a stream, which behaves like one connection. Each
+// response carries a baton that the client sends with its next pipeline. The server uses the baton to check
+// the stream out, runs the pipeline, and checks the stream back in under a new baton. Between pipelines it
+// keeps an SQLite connection only for an open transaction, with a timer that rolls it back. The baton
+// itself records whether a transaction is open and whether foreign keys are off, so any node can continue a
+// stream or report that its transaction was lost.
+//
+// # Invariants
+//
+//   - A connection lives only as long as a request, or the transaction that the request left open. No
+//     connection has to be refreshed when a file is replaced or the node becomes primary.
+//   - A follower never writes. If a statement would write or cannot be prepared there, the pipeline is
+//     abandoned and the node runs all of it on the primary.
+//   - If a timeout or SQLite ends a transaction, the stream rejects statements until the client sends
+//     ROLLBACK. Otherwise the remaining statements would be committed one by one.
+//   - Actions, pragmas and virtual table modules are checked against allowlists, so that an SQLite upgrade
+//     exposes no new ones. Functions use a denylist, which a test guards.
+//
+// The package knows nothing about the cluster or about durability on a quorum.
 package engine

@@ -15,19 +15,19 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// limits are those of a node that is told nothing.
+// limits are a node's default limits.
 var limits = worker.Limits{Idle: 2 * time.Second, Time: 10 * time.Second, Memory: 256 << 20}
 
-// client is one that asks a server, as the node does.
+// client sends pipelines to a Server, as the node does.
 type client struct {
 	t      *testing.T
 	server *Server
 	task   worker.Task
 	baton  string
-	made   int // commits of the last pipeline
+	made   int // commits made by the last pipeline
 }
 
-// newClient returns one of a new database with a table t of two rows.
+// newClient returns a client for a new database that has a table t with two rows.
 func newClient(t *testing.T) *client {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "app.db")
@@ -37,7 +37,7 @@ func newClient(t *testing.T) *client {
 	return c
 }
 
-// touch makes an empty database in WAL mode, as the node has them.
+// touch creates an empty database in WAL mode, the mode that a node uses.
 func touch(t *testing.T, path string) {
 	t.Helper()
 	if err := makeWAL(path); err != nil {
@@ -88,7 +88,7 @@ func (c *client) run(sql string, args ...any) string {
 	return strings.Join(rows, "\n")
 }
 
-// want fails the test unless statements succeed and the last one gives this.
+// want runs statements and fails the test unless all succeed and the last one returns want.
 func (c *client) want(want string, statements ...string) {
 	c.t.Helper()
 	for i, sql := range statements {
@@ -99,7 +99,7 @@ func (c *client) want(want string, statements ...string) {
 	}
 }
 
-// fails fails the test unless a statement fails with a code, and a text.
+// fails checks that sql fails with the given code and a message that contains text.
 func (c *client) fails(code, text, sql string) {
 	c.t.Helper()
 	if got := c.run(sql); !strings.HasPrefix(got, code+": ") || !strings.Contains(got, text) {
@@ -107,7 +107,7 @@ func (c *client) fails(code, text, sql string) {
 	}
 }
 
-// Columns come as they are in the file, whatever type they were declared with.
+// TestValuesAsTheyAre checks that values are returned as stored, regardless of the column's declared type.
 func TestValuesAsTheyAre(t *testing.T) {
 	c := newClient(t)
 	c.want("soon 1", "SELECT at, 1 FROM t WHERE id = 1")
@@ -131,7 +131,8 @@ func TestValuesAsTheyAre(t *testing.T) {
 	}
 }
 
-// On a follower what reads is answered, and all else is the primary's: nothing was done.
+// TestFollowerReads checks that a follower serves reads and refers everything else to the primary without
+// side effects.
 func TestFollowerReads(t *testing.T) {
 	c := newClient(t)
 	c.task.Primary = false
@@ -153,14 +154,15 @@ func TestFollowerReads(t *testing.T) {
 	c.want("2", "BEGIN READONLY", "SELECT count(*) FROM t")
 	c.fails("SQLITE_READONLY", "readonly database", "DELETE FROM t")
 	c.want("", "COMMIT")
-	c.task.Write = false // a client who may only read is told here
+	c.task.Write = false // a read-only client gets its error locally
 	c.fails("SQLITE_READONLY", "readonly database", "DELETE FROM t")
 	c.task.Primary = true
 	c.fails("SQLITE_READONLY", "readonly database", "DELETE FROM t")
 	c.want("2", "SELECT count(*) FROM t")
 }
 
-// Commits are counted, also of what changes the schema, so that the node waits for them.
+// TestCommitsAreCounted checks that all commits are counted, including schema changes, because the node
+// waits for durability only after a commit.
 func TestCommitsAreCounted(t *testing.T) {
 	c := newClient(t)
 	for _, tt := range []struct {
@@ -177,7 +179,8 @@ func TestCommitsAreCounted(t *testing.T) {
 	c.want("1 7", "SELECT count(*), (SELECT user_version FROM pragma_user_version) FROM u")
 }
 
-// A stream remembers what a connection would, also where another node goes on with it.
+// TestStreamGoesOn checks that a stream retains connection state between requests, and that the foreign key
+// setting carries over to another node.
 func TestStreamGoesOn(t *testing.T) {
 	c := newClient(t)
 	c.want("3", "INSERT INTO t(name) VALUES('three')", "SELECT last_insert_rowid()")
@@ -188,7 +191,7 @@ func TestStreamGoesOn(t *testing.T) {
 	c.want("1", "PRAGMA foreign_keys")
 }
 
-// What was open when its node was lost is not gone on with statement by statement.
+// TestTransactionLost checks that a transaction whose node was lost does not continue in autocommit mode.
 func TestTransactionLost(t *testing.T) {
 	c := newClient(t)
 	c.want("", "BEGIN", "INSERT INTO t(name) VALUES('x')")
@@ -200,7 +203,7 @@ func TestTransactionLost(t *testing.T) {
 	c.want("0", "SELECT count(*) FROM t WHERE name IN ('x', 'y')")
 }
 
-// One that SQLite has rolled back by itself is the same.
+// TestRolledBackBySQLite checks that a transaction that SQLite rolled back is treated as lost.
 func TestRolledBackBySQLite(t *testing.T) {
 	c := newClient(t)
 	c.want("", "BEGIN", "INSERT INTO t(name) VALUES('x')")
@@ -209,19 +212,20 @@ func TestRolledBackBySQLite(t *testing.T) {
 	c.want("2", "ROLLBACK", "SELECT count(*) FROM t")
 }
 
-// A client that falls silent keeps nobody out for long.
+// TestSilentClient checks that an idle transaction times out and releases the write lock.
 func TestSilentClient(t *testing.T) {
 	c := newClient(t)
 	c.task.Time = 50 * time.Millisecond
 	c.want("", "BEGIN IMMEDIATE", "DELETE FROM t")
 	other := &client{t: t, server: c.server, task: c.task}
 	other.task.Time = 0
-	other.want("3", "INSERT INTO t(name) VALUES('next')", "SELECT count(*) FROM t") // it waits for the lock
+	other.want("3", "INSERT INTO t(name) VALUES('next')", "SELECT count(*) FROM t") // blocks until the lock is released
 	c.fails(hrana.TransactionTimeout, "nothing came for", "COMMIT")
 	c.want("3", "ROLLBACK", "SELECT count(*) FROM t")
 }
 
-// What takes too long ends, and is undone whole.
+// TestEndlessStatement checks that a statement that exceeds a time or size limit is aborted and rolled
+// back.
 func TestEndlessStatement(t *testing.T) {
 	c := newClient(t)
 	c.task.Time = 100 * time.Millisecond
@@ -240,7 +244,7 @@ func TestEndlessStatement(t *testing.T) {
 	}
 }
 
-// A batch does the steps whose conditions hold, as libSQL's clients send them.
+// TestBatch checks conditional steps, in the pattern that libSQL clients use for transactions.
 func TestBatch(t *testing.T) {
 	c := newClient(t)
 	const text = `{"steps":[{"stmt":{"sql":"BEGIN"}},
@@ -273,7 +277,8 @@ func TestBatch(t *testing.T) {
 	}
 }
 
-// Texts are kept for the stream, and a follower keeps none that may be written with later.
+// TestStoredSQL checks that stored SQL persists within a stream, and that a follower forwards a pipeline
+// that leaves any stored, because a later request might write with it.
 func TestStoredSQL(t *testing.T) {
 	c := newClient(t)
 	id, sql := int32(1), "SELECT count(*) FROM t"

@@ -5,7 +5,7 @@ import (
 	"errors"
 )
 
-// makeWAL makes an empty database in WAL mode.
+// makeWAL creates an empty database in WAL mode.
 func makeWAL(path string) error {
 	db, err := sql.Open("sqlite3", path)
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// names returns the first column of what a query gives.
+// names returns the sorted, distinct rows of a single-column query.
 func (c *client) names(sql string) []string {
 	c.t.Helper()
 	all := strings.Split(c.run(sql), "\n")
@@ -16,7 +16,8 @@ func (c *client) names(sql string) []string {
 	return slices.Compact(all)
 }
 
-// Every pragma that this SQLite has is refused, unless it is on the lists: a later SQLite opens nothing.
+// TestPragmas checks that every pragma outside the allowlists is denied, including those that an SQLite
+// upgrade adds.
 func TestPragmas(t *testing.T) {
 	c := newClient(t)
 	asked, set := []string{}, []string{}
@@ -44,7 +45,8 @@ func TestPragmas(t *testing.T) {
 	}
 }
 
-// A function that a later SQLite brings is looked at before clients have it.
+// TestFunctions fails if an SQLite upgrade adds a function, so that it is reviewed before clients can call
+// it.
 func TestFunctions(t *testing.T) {
 	known := strings.Fields(`-> ->> abs acos acosh asin asinh atan atan2 atanh avg bm25 ceil ceiling changes char coalesce concat concat_ws cos cosh count cume_dist
 		current_date current_time current_timestamp date datetime degrees dense_rank exp first_value floor format fts3_tokenizer fts5 fts5_decode fts5_get_locale
@@ -63,7 +65,7 @@ func TestFunctions(t *testing.T) {
 	}
 }
 
-// Nothing that a client sends reads or writes another file.
+// TestOtherFiles checks that client SQL cannot read or write any other file.
 func TestOtherFiles(t *testing.T) {
 	c := newClient(t)
 	dir := t.TempDir()

@@ -6,25 +6,28 @@ import (
 	"github.com/lsnode/lsnode/node/internal/sql/worker"
 )
 
-// Bounds on what clients can make the worker hold. Rows are not counted, but what they take.
+// Limits on the resources that clients can hold in the worker. Responses are limited by size, not by row
+// count.
 const (
 	maxAnswer   = 16 << 20
 	maxValue    = 16 << 20
-	maxTexts    = 100 // that a stream keeps
+	maxTexts    = 100 // stored SQL texts per stream
 	maxText     = 64 << 10
-	atOnce      = 16  // requests that run
-	mayWait     = 256 // requests that wait for one of those to end
-	maxOpen     = 100 // transactions
-	maxCursors  = 16  // of which the rows go out as they come
+	atOnce      = 16  // requests running concurrently
+	mayWait     = 256 // requests waiting to run
+	maxOpen     = 100 // transactions open between requests
+	maxCursors  = 16  // cursors streaming rows
 	maxStreams  = 1000
-	streamsLive = 10 * time.Minute // without a transaction
+	streamsLive = 10 * time.Minute // how long an idle stream without a transaction is retained
 )
 
-// limit is how long a transaction may take, and be silent between two requests.
+// timeouts holds the maximum idle time between two requests of a transaction, and its maximum total
+// duration.
 type limit struct{ silent, all time.Duration }
 
-// limitOf returns that of a statement, or of the transaction that it is part of. One that has the write
-// lock keeps the application's own writers waiting; what only reads may always take longer.
+// timeoutsFor returns the timeouts of a statement or, if open is set, of its transaction. Writers get the
+// configured limits, because they block the application's own writes. Readers get at least as long.
+// Task.Time overrides both.
 func limitOf(t worker.Task, open, writes bool) limit {
 	l := limit{silent: max(30*time.Second, t.Limits.Idle), all: max(5*time.Minute, t.Limits.Time)}
 	if !open {

@@ -19,31 +19,31 @@ import (
 
 // Server runs pipelines. It is safe for concurrent use.
 type Server struct {
-	running chan struct{} // one token for each request that runs
-	waiting chan struct{} // and for each that waits for one
-	cursors chan struct{} // and for each that goes on for as long as its client reads
+	running chan struct{} // semaphore for running requests
+	waiting chan struct{} // semaphore for requests waiting to run
+	cursors chan struct{} // semaphore for streaming cursors
 
 	mu      sync.Mutex
-	streams map[string]*stream // that no request uses, by the random part of their baton; guarded by mu
-	active  int                // requests that run or are about to; guarded by mu
-	ending  bool               // the primary's writes and transactions are to begin elsewhere; guarded by mu
+	streams map[string]*stream // streams not in use, by Baton.Stream; guarded by mu
+	active  int                // number of admitted requests; guarded by mu
+	ending  bool               // new requests for the primary are refused; guarded by mu
 }
 
-// NewServer returns one.
+// NewServer returns a Server with no streams.
 func NewServer() *Server {
 	return &Server{running: make(chan struct{}, atOnce), waiting: make(chan struct{}, mayWait),
 		cursors: make(chan struct{}, maxCursors), streams: map[string]*stream{}}
 }
 
-// ServeHTTP implements [http.Handler]: POST /run answers a pipeline, and POST /end returns once no
-// transaction is open, and lets none begin.
+// ServeHTTP implements [http.Handler]. POST /run executes a pipeline. POST /end stops new transactions on
+// the primary and responds once none is open.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path == "/end" {
 		s.end(r.Context())
 		return
 	}
 	p := new(hrana.Pipeline)
-	if err := json.NewDecoder(r.Body).Decode(p); err != nil { // the node has bounded it
+	if err := json.NewDecoder(r.Body).Decode(p); err != nil { // the node has already limited the body's size
 		http.Error(w, fmt.Sprintf("read request: %v", err), http.StatusBadRequest)
 		return
 	}
@@ -54,7 +54,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		commits int
 		err     error
 	)
-	C.sqlite3_hard_heap_limit64(C.int64_t(t.Limits.Memory)) // for all requests together
+	C.sqlite3_hard_heap_limit64(C.int64_t(t.Limits.Memory)) // process-wide, so shared by all requests
 	if t.Form == hrana.FormCursor {
 		done, err = s.rows(r.Context(), w, t, p)
 	}
@@ -72,20 +72,21 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.Header().Set(worker.Commits, strconv.Itoa(commits))
-	_, _ = w.Write(body) // the node may have gone
+	_, _ = w.Write(body) // fails only if the node has disconnected
 }
 
-// Run answers a pipeline, and says how many commits that has made. After an error nothing was done.
+// Run executes a pipeline and returns its response and the number of commits it made. An error means that
+// the pipeline had no effect.
 func (s *Server) Run(ctx context.Context, t worker.Task, p *hrana.Pipeline) (_ *hrana.Answer, commits int, err error) {
 	return s.run(ctx, t, p, nil)
 }
 
-// run is Run for a pipeline, or for a cursor, which gets the rows.
+// run implements Run. If c is not nil, rows are written to it instead of to the response.
 func (s *Server) run(ctx context.Context, t worker.Task, p *hrana.Pipeline,
 	c *cursor) (_ *hrana.Answer, commits int, err error) {
 	st := s.take(p.Baton, t)
 	held := st.conn != nil
-	if !held { // who has a transaction open doesn't wait for those who wait for its end
+	if !held { // an open transaction skips the queue, which may be waiting for its lock
 		if err := s.enter(ctx); err != nil {
 			return nil, 0, err
 		}
@@ -97,14 +98,15 @@ func (s *Server) run(ctx context.Context, t worker.Task, p *hrana.Pipeline,
 	defer s.done()
 	r := &request{stream: st, ctx: ctx, task: t, held: held, room: maxAnswer, before: st.committed(), cursor: c}
 	results, err := r.do(p)
-	if err != nil || ctx.Err() != nil { // nobody goes on with it here
+	if err != nil || ctx.Err() != nil { // the client will not continue this stream here
 		st.closed = true
 	}
 	next := s.give(st, t)
 	return &hrana.Answer{Baton: next, Results: results}, st.committed() - r.before, err
 }
 
-// begin tells whether a request may begin, which may be the end of one that has.
+// admit counts a request as active and returns true. While the server is draining, it admits only exempt
+// requests: those in an open transaction and those not run as primary.
 func (s *Server) begin(still bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -121,7 +123,8 @@ func (s *Server) done() {
 	s.active--
 }
 
-// end lets no transaction begin on the primary any more, and returns once none is open, or ctx ends.
+// drain refuses new requests for the primary, and blocks until no request or transaction is active or ctx
+// is canceled.
 func (s *Server) end(ctx context.Context) {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
@@ -141,7 +144,7 @@ func (s *Server) end(ctx context.Context) {
 	}
 }
 
-// openLocked returns how many transactions are open between two requests.
+// openLocked returns the number of transactions that are open between requests.
 func (s *Server) openLocked() (n int) {
 	for _, st := range s.streams {
 		if st.conn != nil {
@@ -151,11 +154,11 @@ func (s *Server) openLocked() (n int) {
 	return n
 }
 
-// errBusy refuses what would be too much at once.
+// errBusy rejects a request that exceeds the concurrency limits.
 var errBusy = fmt.Errorf("%d requests run and %d wait already, or %d cursors are read, and nothing of this one was done: try again",
 	atOnce, mayWait, maxCursors)
 
-// enter waits until a request may run.
+// acquireSlot blocks until the request may run. It returns errBusy if the queue is full or ctx is canceled.
 func (s *Server) enter(ctx context.Context) error {
 	select {
 	case s.waiting <- struct{}{}:
@@ -171,8 +174,9 @@ func (s *Server) enter(ctx context.Context) error {
 	}
 }
 
-// take returns the stream of a baton, which nobody else has until [Server.give]. One that is not known
-// goes on as well as it can.
+// checkOut returns the stream for a baton. The caller has exclusive use of it until [Server.checkIn]. An
+// unknown baton gets a new stream initialized from the baton's flags; if they indicate an open transaction,
+// it is marked as lost.
 func (s *Server) take(text string, t worker.Task) *stream {
 	fresh := &stream{path: t.Path, write: t.Write}
 	if text == "" {
@@ -194,8 +198,9 @@ func (s *Server) take(text string, t worker.Task) *stream {
 	return fresh
 }
 
-// give keeps a stream for its next request, and returns the baton that this has to bring; nil: it is
-// closed.
+// checkIn ends a request's use of st and returns the baton for the next request, or nil if the stream is
+// closed. It closes the connection unless a transaction is open. The stream is retained, with an expiry
+// timer, only if it has state that the baton cannot carry.
 func (s *Server) give(st *stream, t worker.Task) *string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -219,7 +224,7 @@ func (s *Server) give(st *stream, t worker.Task) *string {
 	}
 	noKeys := open && !st.conn.keys() || !open && st.baton.NoKeys
 	if !open && (st.lost == nil && st.rowID == 0 && len(st.texts) == 0 || len(s.streams) >= maxStreams) {
-		text := hrana.NewBaton("", st.lost != nil, noKeys).String() // it says all that there is to know, on any node
+		text := hrana.NewBaton("", st.lost != nil, noKeys).String() // stateless baton, usable on any node
 		return &text
 	}
 	st.baton = hrana.NewBaton(t.Node, open || st.lost != nil, noKeys)
@@ -229,12 +234,13 @@ func (s *Server) give(st *stream, t worker.Task) *string {
 	return &text
 }
 
-// expire ends the transaction of a stream that was silent for too long, or drops one that has none.
+// expire runs when a stream's timer fires. It rolls back the stream's transaction, or forgets the stream if
+// it has none.
 func (s *Server) expire(st *stream, after time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.streams[st.baton.Stream] != st {
-		return // it is in use
+		return // a request has checked it out
 	}
 	if st.conn == nil {
 		delete(s.streams, st.baton.Stream)

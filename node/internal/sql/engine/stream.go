@@ -13,25 +13,26 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// stream is what one client does one after the other. Whoever has taken it from the [Server] uses it.
+// stream is the session state of one client. Only the request that checked it out of the [Server] may use
+// it.
 type stream struct {
-	baton hrana.Baton // which the client has; its flags are what other nodes would know
-	path  string      // of the database's file
-	write bool        // who has begun it may write
+	baton hrana.Baton // current baton; its flags carry the state that other nodes can restore
+	path  string      // database file
+	write bool        // the client has write permission
 	texts map[int32]string
 	rowID int64
 
-	conn     *conn        // open while a request runs, or a transaction is open
-	readonly bool         // conn can't write
-	reads    bool         // the transaction was begun as one that only reads
-	begun    time.Time    // when the transaction began, or took the write lock
-	commits  int          // of earlier connections
-	expiry   *time.Timer  // of the transaction that is open between two requests
-	lost     *hrana.Error // the transaction has ended without the client's word, who has not rolled back since
+	conn     *conn        // non-nil during a request or an open transaction
+	readonly bool         // conn was opened read-only
+	reads    bool         // the transaction was started with BEGIN READONLY
+	begun    time.Time    // when the transaction started or acquired the write lock
+	commits  int          // commits made on earlier connections
+	expiry   *time.Timer  // fires when the stream has been idle too long
+	lost     *hrana.Error // set if the transaction was aborted; cleared by the client's ROLLBACK
 	closed   bool
 }
 
-// errElsewhere says that a request is for the primary. Nothing of it was done.
+// errNeedsPrimary means that the pipeline had no effect and must run on the primary.
 var errElsewhere = errors.New("this is for the primary")
 
 var (
@@ -39,18 +40,19 @@ var (
 	rollback      = regexp.MustCompile(`(?i)^\s*ROLLBACK(\s+TRANSACTION)?\s*;?\s*$`)
 )
 
-// request is one pipeline that a stream runs.
+// request is the execution of one pipeline on a stream.
 type request struct {
 	*stream
 	ctx    context.Context
 	task   worker.Task
-	held   bool // a transaction was open before, and can't go elsewhere
-	room   int  // bytes that the answer may still take
-	before int  // commits of the stream
+	held   bool // a transaction was already open, so the pipeline cannot be forwarded
+	room   int  // bytes left before the response size limit
+	before int  // the stream's commit count when the request started
 	cursor *cursor
 }
 
-// do runs a pipeline. errElsewhere ends it, and nothing was done.
+// do runs the requests of a pipeline in order. A failed request yields an error result and does not stop
+// the others. Only errNeedsPrimary aborts the pipeline.
 func (r *request) do(p *hrana.Pipeline) ([]hrana.Result, error) {
 	results := make([]hrana.Result, 0, len(p.Requests))
 	for i := range p.Requests {
@@ -67,12 +69,12 @@ func (r *request) do(p *hrana.Pipeline) ([]hrana.Result, error) {
 	}
 	open := r.conn != nil && !r.conn.autocommit()
 	if !r.task.Primary && r.task.Write && (open && !r.reads || len(r.texts) > 0 && !r.closed) {
-		return nil, errElsewhere // what comes next may write
+		return nil, errElsewhere // later requests may write, so the stream's state belongs on the primary
 	}
 	return results, nil
 }
 
-// one runs one request of a pipeline.
+// dispatch runs one request of a pipeline.
 func (r *request) one(q *hrana.Request) (*hrana.Response, error) {
 	if r.closed {
 		return nil, &hrana.Error{Code: hrana.BadRequest, Message: "the stream is closed already"}
@@ -117,10 +119,12 @@ func (r *request) one(q *hrana.Request) (*hrana.Response, error) {
 
 func (r *request) isAutocommit() bool { return r.lost == nil && (r.conn == nil || r.conn.autocommit()) }
 
-// connect opens the database, if it isn't.
+// connect opens the stream's connection if necessary. It is writable only if write is set, this node is
+// primary and the client has write permission.
 func (r *request) connect(write bool) (err error) {
 	write = write && r.task.Primary && r.task.Write
-	if r.conn != nil && write && r.readonly && r.conn.autocommit() { // that was for a transaction which only read
+	// replace the connection left by a read-only transaction
+	if r.conn != nil && write && r.readonly && r.conn.autocommit() {
 		r.disconnect()
 	}
 	if r.conn != nil {
@@ -137,7 +141,7 @@ func (r *request) connect(write bool) (err error) {
 	return nil
 }
 
-// disconnect ends the connection, and a transaction that is open.
+// disconnect saves the session state and closes the connection, rolling back any open transaction.
 func (s *stream) disconnect() {
 	if s.conn == nil {
 		return
@@ -147,7 +151,7 @@ func (s *stream) disconnect() {
 	s.conn = nil
 }
 
-// committed returns how many commits the stream has made.
+// committed returns the number of commits that the stream has made.
 func (s *stream) committed() int {
 	if s.conn == nil {
 		return s.commits
@@ -155,7 +159,7 @@ func (s *stream) committed() int {
 	return s.commits + s.conn.commits()
 }
 
-// text returns the SQL that a request has, or refers to.
+// text returns a request's SQL, given either inline or as the ID of a stored text.
 func (r *request) text(sql *string, id *int32) (string, error) {
 	switch {
 	case sql != nil && id == nil:
@@ -171,7 +175,7 @@ func (r *request) text(sql *string, id *int32) (string, error) {
 	return stored, nil
 }
 
-// store keeps a text for later requests.
+// store saves an SQL text for later requests in the stream.
 func (r *request) store(q *hrana.Request) error {
 	if q.SQL == nil || q.SQLID == nil {
 		return &hrana.Error{Code: hrana.BadRequest, Message: "want sql and sql_id"}
@@ -199,7 +203,7 @@ func (r *request) execute(q *hrana.Stmt) (*hrana.StmtResult, error) {
 	}
 	write := true
 	if beginReadonly.MatchString(sql) && r.isAutocommit() {
-		r.disconnect() // the next connection can't write
+		r.disconnect() // so that connect opens a read-only connection
 		sql, write, r.reads = "BEGIN", false, true
 	}
 	if err := r.connect(write); err != nil {
@@ -219,10 +223,11 @@ func (r *request) execute(q *hrana.Stmt) (*hrana.StmtResult, error) {
 	return r.run(s, q.WantRows == nil || *q.WantRows)
 }
 
-// stays tells whether a request has to be done here.
+// mustRunLocally reports whether the request cannot be forwarded to the primary.
 func (r *request) stays() bool { return r.task.Primary || r.held }
 
-// orElsewhere is for what could not be prepared: the primary may have a newer schema.
+// prepareError maps a failure to prepare a statement to errNeedsPrimary if the request can be forwarded,
+// because the primary may have a newer schema.
 func (r *request) orElsewhere(err error) error {
 	if r.stays() {
 		return err
@@ -230,10 +235,12 @@ func (r *request) orElsewhere(err error) error {
 	return errElsewhere
 }
 
-// writes tells whether a statement is for the primary. Who may not write gets SQLite's error here.
+// needsPrimary reports whether s writes and must be forwarded. A client without write permission is not
+// forwarded and gets SQLite's read-only error here.
 func (r *request) writes(s stmt) bool { return !s.readonly() && !r.stays() && r.task.Write }
 
-// run runs a prepared statement within the time that is left for it.
+// run executes a prepared statement within the remaining time of its transaction. want selects whether rows
+// are returned.
 func (r *request) run(s stmt, want bool) (*hrana.StmtResult, error) {
 	c, open, write := r.conn, !r.conn.autocommit(), !s.readonly()
 	if !open || write && !c.writing() {
@@ -260,14 +267,15 @@ func (r *request) run(s stmt, want bool) (*hrana.StmtResult, error) {
 	return result, nil
 }
 
-// errTime is the cause of a context whose time is up.
+// errTimeout is the context cause when a statement or transaction exceeds its time limit.
 var errTime = errors.New("its time is up")
 
-// failed says what became of a statement, and of the transaction that was open.
+// handleFailure returns the error to report for a failed statement, and marks the transaction as lost if it
+// timed out or SQLite rolled it back. open means that a transaction was open before the statement.
 func (r *request) failed(err error, open, late bool, limit limit) error {
 	switch {
 	case isCode(err, codeReadonly) && !r.readonly && !r.held && r.committed() == r.before:
-		return errElsewhere // the file is closed to writers: another node is primary, or this one isn't yet
+		return errElsewhere // the file is fenced: this node is not, or not yet, the primary
 	case open && late:
 		r.disconnect()
 		r.lose(hrana.TransactionTimeout,
@@ -283,10 +291,11 @@ func (r *request) failed(err error, open, late bool, limit limit) error {
 	return err
 }
 
-// lose has the stream refuse statements until the client rolls back.
+// markLost makes the stream reject statements until the client sends ROLLBACK.
 func (s *stream) lose(code, why string) { s.lost = &hrana.Error{Code: code, Message: why} }
 
-// settle refuses what belongs to a transaction that is lost, and tells whether this was its rollback.
+// checkLost handles sql if the stream's transaction is lost. A ROLLBACK clears that state and returns done;
+// any other statement is rejected.
 func (r *request) settle(sql string) (done bool, err error) {
 	if r.lost == nil {
 		return false, nil
@@ -328,10 +337,11 @@ func (r *request) batch(b *hrana.Batch) (*hrana.BatchResult, error) {
 	return result, nil
 }
 
-// maxDepth bounds conditions of conditions.
+// maxDepth limits the nesting of batch conditions.
 const maxDepth = 100
 
-// holds tells whether a condition does, of which only steps before one may be part.
+// evalCondition evaluates c against the results so far. c may refer only to steps with an index less than
+// before.
 func (r *request) holds(c *hrana.Condition, so *hrana.BatchResult, before, depth int) (bool, error) {
 	wrong := &hrana.Error{Code: hrana.BadRequest,
 		Message: fmt.Sprintf("condition of step %d: it is not known, too deep, or about a later step", before)}
@@ -367,7 +377,7 @@ func (r *request) holds(c *hrana.Condition, so *hrana.BatchResult, before, depth
 	return false, wrong
 }
 
-// sequence runs a text of several statements until one fails, and returns their results if they are wanted.
+// sequence runs the statements of a script until one fails. It returns their results if q.WantRows is set.
 func (r *request) sequence(q *hrana.Request) (any, error) {
 	sql, err := r.text(q.SQL, q.SQLID)
 	if err != nil {
@@ -401,7 +411,7 @@ func (r *request) sequence(q *hrana.Request) (any, error) {
 	return all, nil
 }
 
-// next runs the first statement of a text, if there is one, and returns how long it is.
+// runNext runs the first statement in text, if any, and returns the number of bytes consumed.
 func (r *request) next(text []byte, want bool) (_ *hrana.StmtResult, length int, err error) {
 	if err := r.connect(true); err != nil {
 		return nil, 0, err
@@ -424,7 +434,7 @@ func (r *request) next(text []byte, want bool) (_ *hrana.StmtResult, length int,
 	return result, length, err
 }
 
-// describe tells of a statement without running it.
+// describe returns a statement's parameters and columns without running it.
 func (r *request) describe(q *hrana.Request) (*hrana.Description, error) {
 	sql, err := r.text(q.SQL, q.SQLID)
 	if err != nil {
@@ -441,7 +451,7 @@ func (r *request) describe(q *hrana.Request) (*hrana.Description, error) {
 	return &hrana.Description{Params: s.params(), Cols: s.cols(), IsExplain: s.isExplain(), IsReadonly: s.readonly()}, nil
 }
 
-// explain makes an error what clients get.
+// clientError converts err to the protocol error that is sent to the client.
 func (r *request) explain(err error) *hrana.Error {
 	var (
 		known  *hrana.Error

@@ -9,35 +9,34 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// Task says for what a pipeline is run. The node decides about it.
+// Task holds the parameters that the node sets for running a pipeline.
 type Task struct {
-	Node    string        // ID of this node, for batons
-	Path    string        // of the database's file
-	Primary bool          // this node is; else what writes is refused, with [Elsewhere]
-	Write   bool          // who asks may write
-	Form    hrana.Form    // of the answer
-	Time    time.Duration // that a transaction may take, and be silent; 0: as Limits have it
+	Node    string        // this node's ID, for use in batons
+	Path    string        // database file
+	Primary bool          // this node is primary; otherwise writes get [StatusNeedsPrimary]
+	Write   bool          // the client has write permission
+	Form    hrana.Form    // response format
+	Time    time.Duration // overrides the idle and total timeouts in Limits if not zero
 	Limits  Limits
 }
 
-// Limits are what the node's settings let clients take.
+// Limits are the node's configured resource limits for client SQL.
 type Limits struct {
-	Idle   time.Duration // that a transaction may be silent which has the write lock
-	Time   time.Duration // that such a transaction may take in all, or a statement that writes
-	Memory int64         // bytes of SQLite's in the process
+	Idle   time.Duration // maximum idle time of a transaction that holds the write lock
+	Time   time.Duration // maximum duration of a write transaction or statement
+	Memory int64         // SQLite heap limit for the whole process, in bytes
 }
 
 const (
-	// Elsewhere is the status of an answer that says that the pipeline is for the primary, and that
-	// nothing of it was done.
+	// StatusNeedsPrimary is the HTTP status for a pipeline that had no effect and must run on the primary.
 	Elsewhere = http.StatusMisdirectedRequest
-	// Commits is the header that says how many commits a pipeline has made.
+	// HeaderCommits is the response header with the number of commits that a pipeline made.
 	Commits = "Lsnode-Commits"
-	// Rows is the header of an answer to a cursor that goes on for as long as somebody reads it.
+	// HeaderRows is the response header that marks a streamed cursor.
 	Rows = "Lsnode-Rows"
 )
 
-// Query returns a task as it travels, and [TaskOf] reads it.
+// Query encodes the task as a URL query string, which [TaskOf] decodes.
 func (t Task) Query() string {
 	return url.Values{
 		"node": {t.Node}, "path": {t.Path}, "primary": {strconv.FormatBool(t.Primary)},
@@ -48,7 +47,7 @@ func (t Task) Query() string {
 	}.Encode()
 }
 
-// TaskOf reads what the node has written.
+// TaskOf decodes a task encoded by [Task.Query].
 func TaskOf(q url.Values) Task {
 	t := Task{Node: q.Get("node"), Path: q.Get("path"), Primary: q.Get("primary") == "true",
 		Write: q.Get("write") == "true", Form: hrana.Form(q.Get("form"))}

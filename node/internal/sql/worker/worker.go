@@ -1,12 +1,13 @@
-// Package worker is a node's hold on the process that runs SQL for it: it starts one when there is
-// something to run, and kills it at any instant. Package engine is what runs there.
+// Package worker manages the child process that runs SQL for a node. It starts the process on demand and
+// can kill it at any time. The process runs package engine.
 //
 //	node ── Worker ── HTTP/2 over a socket pair ──▶ lsnode sql-worker: engine.Server
 //
 // Invariants:
-//   - There is one process at most. A pipeline whose process has ended got no answer: it may have
-//     been done, and is not sent again.
-//   - A process ends with its node: it looks at the socket, and the node's guard knows its group.
+//   - At most one process exists at a time. If it exits before responding to a pipeline, the outcome is
+//     unknown and the pipeline is not resent.
+//   - The process never outlives its node. It exits when the socket closes, and the node's guard knows its
+//     process group.
 package worker
 
 import (
@@ -28,26 +29,26 @@ import (
 )
 
 const (
-	// Socket is the descriptor at which the process finds its end.
+	// Socket is the file descriptor on which the process inherits its end of the socket pair.
 	Socket = 3
-	// maxAhead bounds what is kept here of an answer that nobody has read yet.
+	// maxBuffered limits how much of an unread response the node buffers.
 	maxAhead = 256 << 10
-	// idle is after how long without a pipeline the process is ended.
+	// idleTimeout is how long the process is kept without a pipeline.
 	idle = 5 * time.Minute
 )
 
-// Worker is one node's. Its exported fields are set before use; it is safe for concurrent use.
+// Worker manages a node's SQL process. Set its exported fields before use. It is safe for concurrent use.
 type Worker struct {
-	Command []string       // the program and arguments that call engine.Main
-	Group   func(pgid int) // is told the process's group, and 0 before that is another's
-	Output  io.Writer      // of the process's standard error
-	Started func()         // is called for each process
+	Command []string       // command line of a program that calls engine.Main
+	Group   func(pgid int) // called with the process group ID, and with 0 before that ID can be reused
+	Output  io.Writer      // receives the process's standard error
+	Started func()         // called each time a process starts
 
 	mu   sync.Mutex
-	life *life // guarded by mu; nil: there is none
+	life *life // nil if no process is running; guarded by mu
 }
 
-// life is that of one process.
+// child is a running worker process and the connection to it.
 type life struct {
 	process *os.Process
 	conn    *http.ClientConn
@@ -55,19 +56,22 @@ type life struct {
 	unused  *time.Timer
 }
 
-// ErrNone says that no process could be started: nothing was done.
+// ErrUnavailable means that no process could be started, so the pipeline was not run.
 var ErrNone = errors.New("this node can't run SQL")
 
-// Answer is what a pipeline has come to.
+// Response is the worker's response to a pipeline.
 type Answer struct {
-	Status  int // 200, or [Elsewhere], or 503: nothing was done, as the body says
+	Status  int // 200 on success; after [StatusNeedsPrimary] or 503 the pipeline had no effect
 	Body    []byte
-	Rows    io.ReadCloser // in place of Body, of a cursor whose rows come one by one; nil: it is no such answer
+	Rows    io.ReadCloser // replaces Body for a streamed cursor; otherwise nil
 	Commits bool
 }
 
-// Run has the process run a pipeline. After an error other than [ErrNone] it may have been done, or not.
-// No process gets it that was started after still has said no.
+// Run sends a pipeline to the process, starting one if necessary. After any error other than
+// [ErrUnavailable], the outcome is unknown.
+//
+// allowed is called under the lock that Kill takes. Once it returns false, the pipeline cannot reach a
+// process started after a Kill.
 func (w *Worker) Run(ctx context.Context, t Task, pipeline []byte, still func() bool) (Answer, error) {
 	l, err := w.alive(ctx, still)
 	if err != nil {
@@ -80,7 +84,7 @@ func (w *Worker) Run(ctx context.Context, t Task, pipeline []byte, still func() 
 	if resp.Header.Get(Rows) != "" {
 		return Answer{Status: resp.StatusCode, Rows: resp.Body}, nil
 	}
-	defer resp.Body.Close() // only read from: nothing is lost
+	defer resp.Body.Close() // read-only, so the error is irrelevant
 	body, err := io.ReadAll(resp.Body)
 	if err != nil {
 		return Answer{}, fmt.Errorf("run SQL: %w", err)
@@ -94,15 +98,15 @@ func (l *life) post(ctx context.Context, path string, body []byte) (*http.Respon
 	if err != nil {
 		return nil, err
 	}
-	r.GetBody = nil // it is never sent again
+	r.GetBody = nil // prevent automatic retries
 	return l.conn.RoundTrip(r)
 }
 
-// alive returns the process, and starts one if there is none.
+// ensureRunning returns the current process, starting one if necessary.
 func (w *Worker) alive(ctx context.Context, still func() bool) (*life, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !still() { // Kill was called, or is about to be
+	if !still() { // Kill has been called or is about to be
 		return nil, fmt.Errorf("%w any more as primary", ErrNone)
 	}
 	if l := w.life; l != nil && l.conn.Err() == nil {
@@ -122,7 +126,7 @@ func (w *Worker) alive(ctx context.Context, still func() bool) (*life, error) {
 	return l, nil
 }
 
-// start starts a process.
+// start launches a process and connects to it.
 func (w *Worker) start(ctx context.Context) (*life, error) {
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -134,10 +138,10 @@ func (w *Worker) start(ctx context.Context) (*life, error) {
 		return nil, errors.Join(err, far.Close())
 	}
 	cmd := exec.Command(w.Command[0], w.Command[1:]...)
-	cmd.Args[0] = filepath.Base(os.Args[0]) // for lists of processes
+	cmd.Args[0] = filepath.Base(os.Args[0]) // the name shown by ps
 	cmd.Env = []string{}
 	cmd.Stderr = w.Output
-	cmd.ExtraFiles = []*os.File{far} // Socket
+	cmd.ExtraFiles = []*os.File{far} // becomes descriptor Socket
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := errors.Join(cmd.Start(), far.Close()); err != nil {
 		return nil, errors.Join(err, socket.Close())
@@ -145,10 +149,10 @@ func (w *Worker) start(ctx context.Context) (*life, error) {
 	w.Group(cmd.Process.Pid)
 	w.Started()
 	l := &life{process: cmd.Process, ended: make(chan struct{})}
-	go func() { // killLocked waits for it
+	go func() { // killLocked waits for this goroutine
 		defer close(l.ended)
 		_ = unix.Waitid(unix.P_PID, cmd.Process.Pid, nil, unix.WEXITED|unix.WNOWAIT, nil)
-		w.Group(0) // before its number can be another's
+		w.Group(0) // before Wait reaps the process and frees its ID
 		_ = cmd.Wait()
 	}()
 	transport := &http.Transport{
@@ -156,7 +160,7 @@ func (w *Worker) start(ctx context.Context) (*life, error) {
 		Protocols:   new(http.Protocols),
 		HTTP2:       &http.HTTP2Config{MaxReceiveBufferPerStream: maxAhead},
 	}
-	transport.Protocols.SetUnencryptedHTTP2(true) // many requests over the one socket
+	transport.Protocols.SetUnencryptedHTTP2(true) // multiplex requests over the single socket
 	if l.conn, err = transport.NewClientConn(ctx, "http", "worker:80"); err != nil {
 		_ = cmd.Process.Kill()
 		return nil, errors.Join(err, socket.Close())
@@ -164,8 +168,8 @@ func (w *Worker) start(ctx context.Context) (*life, error) {
 	return l, nil
 }
 
-// End lets what writes come to its end, and no more begin, until ctx ends. Then the process is killed,
-// with all that it has left open, and is gone on return.
+// Drain refuses new transactions and waits for open ones to finish, until ctx is canceled. It then kills
+// the process and waits for it to exit.
 func (w *Worker) End(ctx context.Context) {
 	w.mu.Lock()
 	l := w.life
@@ -182,7 +186,7 @@ func (w *Worker) End(ctx context.Context) {
 	}
 }
 
-// Kill ends the process at once, with all that it does, and returns when it is gone.
+// Kill kills the process immediately and waits for it to exit.
 func (w *Worker) Kill() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -194,13 +198,13 @@ func (w *Worker) killLocked() {
 		return
 	}
 	w.life.unused.Stop()
-	_ = w.life.process.Kill() // it may have ended
+	_ = w.life.process.Kill() // it may have exited already
 	<-w.life.ended
 	_ = w.life.conn.Close()
 	w.life = nil
 }
 
-// endUnused ends a process that nobody has used for a while.
+// killIfIdle kills l when its idle timer fires, unless a request is still in flight.
 func (w *Worker) endUnused(l *life) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -24,12 +24,12 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// bench is a worker with a database.
+// fixture is a Worker with a test database.
 type bench struct {
 	*worker.Worker
 	t       *testing.T
 	path    string
-	group   atomic.Int64 // as the guard would know it
+	group   atomic.Int64 // last process group reported through Group
 	started atomic.Int64
 	limits  worker.Limits
 }
@@ -63,7 +63,8 @@ func (b *bench) run(statement string) (string, error) {
 	return string(a.Body), err
 }
 
-// A process that is killed in the middle of a statement leaves nothing of it, and the next one goes on.
+// TestKilledAtAnyInstant checks that killing the process mid-statement leaves no partial write, and that
+// the next request starts a new process.
 func TestKilledAtAnyInstant(t *testing.T) {
 	b := newBench(t)
 	if got, err := b.run("INSERT INTO t VALUES(1)"); err != nil || !strings.Contains(got, `"affected_row_count":1`) {
@@ -92,7 +93,7 @@ func TestKilledAtAnyInstant(t *testing.T) {
 	}
 }
 
-// locked returns an error while somebody writes.
+// locked returns an error while another connection holds the write lock.
 func (b *bench) locked() error {
 	db, err := sql.Open("sqlite3", "file:"+b.path+"?_busy_timeout=0&_txlock=immediate")
 	if err != nil {
@@ -106,7 +107,7 @@ func (b *bench) locked() error {
 	return err
 }
 
-// One query can't take more memory than the node lets all of them.
+// TestMemory checks that a query cannot exceed the configured memory limit.
 func TestMemory(t *testing.T) {
 	b := newBench(t)
 	b.limits.Memory = 4 << 20
@@ -120,7 +121,8 @@ func TestMemory(t *testing.T) {
 	}
 }
 
-// Before databases are closed transactions get their time, none begins, and what is left open dies.
+// TestEnd checks that Drain waits for an open transaction and then kills it, and that no process starts
+// once the term is over.
 func TestEnd(t *testing.T) {
 	b := newBench(t)
 	if got, err := b.run("BEGIN IMMEDIATE"); err != nil || strings.Contains(got, `"error"`) {
