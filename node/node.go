@@ -38,7 +38,7 @@ type Node struct {
 	app        *app.Supervisor
 	hooks      *hook.Runner // nil: none are configured
 	proxies    *app.Proxies
-	sql        *sql.SQL
+	sql        *sql.Service
 	http       *httpEndpoints
 	shared     *dbfile.Shared
 

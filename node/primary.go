@@ -238,7 +238,7 @@ func (n *Node) Handover(ctx context.Context, target string) (err error) {
 	if err != nil {
 		return err
 	}
-	n.sql.End(ctx)
+	n.sql.Drain(ctx)
 	h := database.NewHandover()
 	defer func() {
 		if err != nil { // the term goes on

@@ -361,10 +361,10 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 // keepDatabases begins what a node with databases does for them in any role.
 func (n *Node) keepDatabases(life context.Context, group *errgroup.Group) {
 	if applications := extension.NewSockets(n, n.databases, n.log); n.cfg.Extension {
-		applications.Look(life) // before an application runs here
+		applications.Reconcile(life) // before an application runs here
 		group.Go(func() error { return applications.Run(life) })
 	} else {
-		applications.Leave()
+		applications.RemoveAll()
 	}
 	group.Go(func() error { return n.shared.Watcher.Run(life) })
 	group.Go(func() error { return n.upkeep(life) })

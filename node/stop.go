@@ -109,7 +109,7 @@ func (n *Node) closeAlone() (left, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), handoverWait)
 	defer cancel()
 	r.Leaving.Store(true)
-	n.sql.End(ctx)
+	n.sql.Drain(ctx)
 	h := database.NewHandover()
 	if err := h.Drain(ctx, n.databases.All()); err != nil {
 		return nil, errors.Join(err, h.Undo(r.Valid))

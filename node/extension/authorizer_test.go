@@ -13,7 +13,7 @@ import (
 )
 
 // denyActions installs an authorizer on db that denies the given actions.
-func forbids(t *testing.T, db *sql.Conn, actions ...int) {
+func denyActions(t *testing.T, db *sql.Conn, actions ...int) {
 	t.Helper()
 	err := db.Raw(func(c any) error {
 		c.(*sqlite3.SQLiteConn).RegisterAuthorizer(func(action int, _, _, _ string) int {
@@ -33,7 +33,7 @@ func forbids(t *testing.T, db *sql.Conn, actions ...int) {
 
 // setWriteVersion sets the write version in a database header, as a node does to fence or unfence it. The
 // caller keeps f open, because closing it would release SQLite's POSIX locks.
-func marked(t *testing.T, f *os.File, version byte) {
+func setWriteVersion(t *testing.T, f *os.File, version byte) {
 	t.Helper()
 	if _, err := f.WriteAt([]byte{version}, 18); err != nil {
 		t.Fatal(err)
@@ -43,20 +43,20 @@ func marked(t *testing.T, f *os.File, version byte) {
 // TestPragmasForbidden checks that a connection that read a fenced replica can write after unfencing even
 // if an authorizer denies pragmas, and that its writes send no role requests to the node.
 func TestPragmasForbidden(t *testing.T) {
-	node := &asked{role: api.RolePrimary}
+	node := &scriptedNode{role: api.RolePrimary}
 	path := filepath.Join(t.TempDir(), "app")
-	answers(t, node, path)
+	startServer(t, node, path)
 	run(t, connect(t, path), "CREATE TABLE t(x)", "PRAGMA wal_checkpoint(TRUNCATE)")
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { f.Close() })
-	marked(t, f, 76)
+	setWriteVersion(t, f, 76)
 	db := connect(t, path)
-	forbids(t, db, sqlite3.SQLITE_PRAGMA)
-	refuses(t, db, "the copy is closed", "INSERT INTO t VALUES(1)")
-	marked(t, f, 2)
+	denyActions(t, db, sqlite3.SQLITE_PRAGMA)
+	mustFail(t, db, "the copy is closed", "INSERT INTO t VALUES(1)")
+	setWriteVersion(t, f, 2)
 	run(t, connect(t, path), "INSERT INTO t VALUES(2)") // makes the first connection reread the header
 	roles := node.roles.Load()
 	run(t, db, "INSERT INTO t VALUES(3)", "INSERT INTO t VALUES(4)")
@@ -69,11 +69,11 @@ func TestPragmasForbidden(t *testing.T) {
 // before resetting the statement, as this one does, gets code 1 instead of 28, so the message must give the
 // reason and must never be an authorizer's error.
 func TestUnconfirmedText(t *testing.T) {
-	node := &asked{}
+	node := &scriptedNode{}
 	db, _, _ := attached(t, node)
 	unconfirmed := func() string {
 		t.Helper()
-		node.then(func() error { return errNoMajority })
+		node.onNextConfirm(func() error { return errNoMajority })
 		_, err := db.ExecContext(t.Context(), "INSERT INTO a VALUES(1)")
 		if err == nil {
 			t.Fatal("a commit that no majority has succeeds")
@@ -84,7 +84,7 @@ func TestUnconfirmedText(t *testing.T) {
 		t.Errorf("the commit fails with %q, want %q", got, want)
 	}
 	run(t, db, "INSERT INTO a VALUES(1)")
-	forbids(t, db, sqlite3.SQLITE_FUNCTION)
+	denyActions(t, db, sqlite3.SQLITE_FUNCTION)
 	if got := unconfirmed(); strings.Contains(got, "authorized") {
 		t.Errorf("with functions forbidden the commit fails with %q", got)
 	}

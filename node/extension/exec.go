@@ -28,8 +28,8 @@ var errGarbled = errors.New("the statement did not come whole")
 // locally. It returns the first value of the first row or, if the statement has no result columns, the
 // number of rows changed. In both directions a value is encoded as a type letter, a length, a colon and the
 // bytes.
-func (s *Server) exec(ctx context.Context, conn net.Conn, in *bufio.Reader, question string) (string, error) {
-	words, timeout, err := wordsOf(question)
+func (s *Server) exec(ctx context.Context, conn net.Conn, in *bufio.Reader, request string) (string, error) {
+	words, timeout, err := parseRequest(request)
 	if err != nil || len(words) != 2 {
 		return "", errGarbled
 	}
@@ -38,7 +38,7 @@ func (s *Server) exec(ctx context.Context, conn net.Conn, in *bufio.Reader, ques
 		return "", errGarbled
 	}
 	message := make([]byte, length)
-	if err := conn.SetReadDeadline(time.Now().Add(answerTimeout)); err != nil {
+	if err := conn.SetReadDeadline(time.Now().Add(ioTimeout)); err != nil {
 		return "", errGarbled
 	}
 	if _, err := io.ReadFull(in, message); err != nil {

@@ -23,16 +23,16 @@ import (
 )
 
 // sqlNode is a fake node that runs statements in the test process.
-type executing struct {
-	memory
+type sqlNode struct {
+	stubNode
 	server *engine.Server
 	path   string
-	asked  atomic.Int64 // number of SQL calls
+	calls  atomic.Int64 // number of SQL calls
 	lost   atomic.Bool  // report every outcome as unknown
 }
 
-func (e *executing) SQL(ctx context.Context, q api.SQLRequest) (api.SQLAnswer, error) {
-	e.asked.Add(1)
+func (e *sqlNode) SQL(ctx context.Context, q api.SQLRequest) (api.SQLAnswer, error) {
+	e.calls.Add(1)
 	p := new(hrana.Pipeline)
 	if err := json.Unmarshal(q.Pipeline, p); err != nil {
 		return api.SQLAnswer{}, err
@@ -47,13 +47,13 @@ func (e *executing) SQL(ctx context.Context, q api.SQLRequest) (api.SQLAnswer, e
 }
 
 // simpleConn adds methods without a context parameter to a connection.
-type plain struct{ *sql.Conn }
+type simpleConn struct{ *sql.Conn }
 
-func (p plain) Exec(text string, args ...any) (sql.Result, error) {
+func (p simpleConn) Exec(text string, args ...any) (sql.Result, error) {
 	return p.ExecContext(context.Background(), text, args...)
 }
 
-func (p plain) QueryRow(text string, args ...any) *sql.Row {
+func (p simpleConn) QueryRow(text string, args ...any) *sql.Row {
 	return p.QueryRowContext(context.Background(), text, args...)
 }
 
@@ -70,9 +70,9 @@ func codeOf(err error) int {
 // its first value.
 func TestExec(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "app.db")
-	node := &executing{server: engine.NewServer(), path: path}
-	answers(t, node, path)
-	db := plain{connect(t, path)}
+	node := &sqlNode{server: engine.NewServer(), path: path}
+	startServer(t, node, path)
+	db := simpleConn{connect(t, path)}
 	if _, err := db.Exec("PRAGMA journal_mode = WAL; CREATE TABLE t(id INTEGER PRIMARY KEY, v)"); err != nil {
 		t.Fatal(err)
 	}
@@ -91,7 +91,7 @@ func TestExec(t *testing.T) {
 	if err := db.QueryRow("SELECT lsnode_exec('DELETE FROM t WHERE id < 4')").Scan(&changed); err != nil || changed != 3 {
 		t.Errorf("%d rows were deleted, %v", changed, err)
 	}
-	before := node.asked.Load()
+	before := node.calls.Load()
 	for text, want := range map[string]string{
 		"SELECT lsnode_exec('INSERT INTO t(id) VALUES(5)')": "UNIQUE constraint failed: t.id",
 		"SELECT lsnode_exec('nonsense')":                    "syntax error",
@@ -102,14 +102,14 @@ func TestExec(t *testing.T) {
 			t.Errorf("%s: %v, want %s", text, err, want)
 		}
 	}
-	if got := node.asked.Load() - before; got != 3 {
+	if got := node.calls.Load() - before; got != 3 {
 		t.Errorf("the node was asked %d times for 3 statements", got)
 	}
 	node.lost.Store(true)
 	if _, err := db.Exec("SELECT lsnode_exec('INSERT INTO t(id) VALUES(9)')"); codeOf(err) != 28 {
 		t.Errorf("what may have been done: %v, want SQLite's code 28", err)
 	}
-	if got := node.asked.Load() - before; got != 4 {
+	if got := node.calls.Load() - before; got != 4 {
 		t.Errorf("a statement of which nobody knows was sent %d times", got-3)
 	}
 }
@@ -117,8 +117,8 @@ func TestExec(t *testing.T) {
 // TestExecWithinWrite checks that lsnode_exec is rejected in a write transaction, where it would deadlock.
 func TestExecWithinWrite(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "app.db")
-	answers(t, &executing{server: engine.NewServer(), path: path}, path)
-	db := plain{connect(t, path)}
+	startServer(t, &sqlNode{server: engine.NewServer(), path: path}, path)
+	db := simpleConn{connect(t, path)}
 	for _, text := range []string{"PRAGMA journal_mode = WAL", "CREATE TABLE t(v)", "BEGIN", "SELECT count(*) FROM t", "SELECT lsnode_exec('INSERT INTO t VALUES(1)')", "COMMIT", "BEGIN", "INSERT INTO t VALUES(2)"} {
 		if _, err := db.Exec(text); err != nil {
 			t.Fatal(text, err)

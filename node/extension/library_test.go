@@ -20,45 +20,45 @@ import (
 )
 
 // scriptedNode is a fake node that can lose and regain the primary role, even during a request.
-type asked struct {
-	memory
-	mu     sync.Mutex
-	closed int64 // when the node last regained the role; guarded by mu
-	next   func() error
-	role   api.Role
-	roles  atomic.Int64 // number of Status calls
+type scriptedNode struct {
+	stubNode
+	mu         sync.Mutex
+	regainedAt int64 // when the node last regained the role; guarded by mu
+	next       func() error
+	role       api.Role
+	roles      atomic.Int64 // number of Status calls
 }
 
 // errNoMajority is the fake node's error for a commit that it cannot confirm.
 var errNoMajority = errors.New("no majority")
 
-func (a *asked) Status(context.Context) api.Status {
+func (a *scriptedNode) Status(context.Context) api.Status {
 	a.roles.Add(1)
 	return api.Status{Role: a.role}
 }
 
-func (a *asked) Confirm(_ context.Context, _ string, begun int64) (string, error) {
+func (a *scriptedNode) Confirm(_ context.Context, _ string, begun int64) (string, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.closed > begun {
+	if a.regainedAt > begun {
 		return "", ErrUnknowable
 	}
 	if next := a.next; next != nil {
 		a.next = nil
-		return place.Bookmark(), next()
+		return testPos.Bookmark(), next()
 	}
-	return place.Bookmark(), nil
+	return testPos.Bookmark(), nil
 }
 
 // lapse simulates losing the primary role and regaining it.
-func (a *asked) lapse() {
+func (a *scriptedNode) lapse() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.closed = dbfile.Clock()
+	a.regainedAt = dbfile.Clock()
 }
 
 // onNextConfirm arranges for next to run during the next Confirm and supply its error.
-func (a *asked) then(next func() error) {
+func (a *scriptedNode) onNextConfirm(next func() error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.next = next
@@ -68,9 +68,9 @@ func (a *asked) then(next func() error) {
 var library = sync.OnceValues(func() ([]byte, error) { return native.Compile(context.Background()) })
 
 // startServer serves the socket of the database at path until the test ends.
-func answers(t *testing.T, node Node, path string) {
+func startServer(t *testing.T, node Node, path string) {
 	t.Helper()
-	s, err := Listen(node, filepath.Base(path), path, NewRoom())
+	s, err := Listen(node, filepath.Base(path), path, NewConnLimiter())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -86,7 +86,7 @@ func answers(t *testing.T, node Node, path string) {
 }
 
 // installLibrary writes lsnode.so to a temporary file and returns its path.
-func installed(t *testing.T) (path string) {
+func installLibrary(t *testing.T) (path string) {
 	t.Helper()
 	built, err := library()
 	if errors.Is(err, native.ErrNoCompiler) {
@@ -102,7 +102,7 @@ func installed(t *testing.T) (path string) {
 // connect opens a connection with lsnode.so loaded.
 func connect(t *testing.T, path string) *sql.Conn {
 	t.Helper()
-	pool := sql.OpenDB(connector{path: path, driver: &sqlite3.SQLiteDriver{Extensions: []string{installed(t)}}})
+	pool := sql.OpenDB(connector{path: path, driver: &sqlite3.SQLiteDriver{Extensions: []string{installLibrary(t)}}})
 	t.Cleanup(func() { pool.Close() })
 	db, err := pool.Conn(t.Context())
 	if err != nil {
@@ -117,8 +117,8 @@ func attached(t *testing.T, node Node) (db *sql.Conn, first, second string) {
 	t.Helper()
 	dir := t.TempDir()
 	first, second = filepath.Join(dir, "first"), filepath.Join(dir, "second")
-	answers(t, node, first)
-	answers(t, node, second)
+	startServer(t, node, first)
+	startServer(t, node, second)
 	db = connect(t, first)
 	run(t, db, "ATTACH '"+second+"' AS second", "CREATE TABLE a(x)", "CREATE TABLE second.b(x)")
 	return db, first, second
@@ -142,7 +142,7 @@ func run(t *testing.T, db *sql.Conn, statements ...string) {
 }
 
 // mustFail fails the test if statement succeeds.
-func refuses(t *testing.T, db *sql.Conn, why, statement string) {
+func mustFail(t *testing.T, db *sql.Conn, why, statement string) {
 	t.Helper()
 	if _, err := db.ExecContext(t.Context(), statement); err == nil {
 		t.Errorf("%s: %s succeeds", why, statement)
@@ -154,12 +154,12 @@ const both = "BEGIN; INSERT INTO a VALUES(1); INSERT INTO second.b VALUES(1); CO
 // TestCommitBeforeLapse checks that a commit made before the node lost the primary role is never confirmed,
 // however late the extension asks.
 func TestCommitBeforeLapse(t *testing.T) {
-	node := &asked{}
+	node := &scriptedNode{}
 	db, _, _ := attached(t, node)
 	run(t, db, both)
 
-	node.then(func() error { node.closed = dbfile.Clock(); return nil })
-	refuses(t, db, "the node lapses between the waits for two databases", both)
+	node.onNextConfirm(func() error { node.regainedAt = dbfile.Clock(); return nil })
+	mustFail(t, db, "the node lapses between the waits for two databases", both)
 	run(t, db, both)
 
 	rows, err := db.QueryContext(t.Context(), "INSERT INTO a VALUES(2), (3) RETURNING x")
@@ -167,14 +167,14 @@ func TestCommitBeforeLapse(t *testing.T) {
 		t.Fatal(err)
 	}
 	node.lapse()
-	refuses(t, db, "a statement was left before its end, and the node lapsed", "SELECT 1 WHERE 0")
+	mustFail(t, db, "a statement was left before its end, and the node lapsed", "SELECT 1 WHERE 0")
 	run(t, db, "SELECT 1 WHERE 0", both)
 }
 
 // TestBackupIntoDatabase checks a commit made by the backup API, which has no statement. The next statement
 // must wait for it, and must fail if the node has lost the primary role in between.
 func TestBackupIntoDatabase(t *testing.T) {
-	node := &asked{}
+	node := &scriptedNode{}
 	db, _, _ := attached(t, node)
 	from := connect(t, filepath.Join(t.TempDir(), "other"))
 	run(t, from, "CREATE TABLE c(x)")
@@ -196,14 +196,14 @@ func TestBackupIntoDatabase(t *testing.T) {
 	}
 	backup()
 	waited := false
-	node.then(func() error { waited = true; return nil })
+	node.onNextConfirm(func() error { waited = true; return nil })
 	run(t, db, "SELECT 1 WHERE 0")
 	if !waited {
 		t.Error("the next statement doesn't wait for the backup")
 	}
 	backup()
 	node.lapse()
-	refuses(t, db, "the node lapsed after a backup", "SELECT 1 WHERE 0")
+	mustFail(t, db, "the node lapsed after a backup", "SELECT 1 WHERE 0")
 	run(t, db, "SELECT 1 WHERE 0")
 }
 
@@ -214,10 +214,10 @@ func TestLoadLogsNothing(t *testing.T) {
 	if err != nil {
 		t.Skip(err)
 	}
-	load := ".load " + installed(t)
-	said, err := exec.Command(shell, "-cmd", ".log stdout", "-cmd", load, "-cmd", load, ":memory:", "SELECT lsnode_error() IS NULL").CombinedOutput()
-	if string(said) != "1\n" || err != nil {
-		t.Errorf("%v: %s", err, said)
+	load := ".load " + installLibrary(t)
+	output, err := exec.Command(shell, "-cmd", ".log stdout", "-cmd", load, "-cmd", load, ":memory:", "SELECT lsnode_error() IS NULL").CombinedOutput()
+	if string(output) != "1\n" || err != nil {
+		t.Errorf("%v: %s", err, output)
 	}
 }
 
@@ -243,24 +243,24 @@ func TestUntracedCommit(t *testing.T) {
 	if exec.Command("/usr/bin/python3", "-c", "import sqlite3; sqlite3.Connection.enable_load_extension").Run() != nil {
 		t.Skip("no Python here has an SQLite that takes extensions")
 	}
-	node := &asked{}
+	node := &scriptedNode{}
 	_, first, second := attached(t, node)
 	commit := func(want string) {
 		t.Helper()
-		said, err := exec.Command("/usr/bin/python3", "-c", untraced, first, second, installed(t), both+"; INSERT INTO second.b VALUES(1); "+both).CombinedOutput()
-		if string(said) != want || err != nil {
-			t.Errorf("%q, want %q: %v", said, want, err)
+		output, err := exec.Command("/usr/bin/python3", "-c", untraced, first, second, installLibrary(t), both+"; INSERT INTO second.b VALUES(1); "+both).CombinedOutput()
+		if string(output) != want || err != nil {
+			t.Errorf("%q, want %q: %v", output, want, err)
 		}
 	}
 	commit("")
-	node.then(func() error { node.closed = dbfile.Clock(); return nil })
+	node.onNextConfirm(func() error { node.regainedAt = dbfile.Clock(); return nil })
 	commit("warning message\n")
 }
 
 // TestSyncOfAttached checks that lsnode_sync covers all of a connection's databases, and keeps failing for
 // an unconfirmable commit until the next commit.
 func TestSyncOfAttached(t *testing.T) {
-	node := &asked{}
+	node := &scriptedNode{}
 	db, _, _ := attached(t, node)
 	const ask = "SELECT lsnode_sync()"
 	for name, commit := range map[string]func(){
@@ -268,16 +268,16 @@ func TestSyncOfAttached(t *testing.T) {
 			run(t, db, "SELECT lsnode_commit_waits('no')", "INSERT INTO second.b VALUES(1)", "SELECT lsnode_commit_waits('majority')")
 		},
 		"the first one was not confirmed, and nobody asked for the second": func() {
-			node.then(func() error { return errNoMajority })
-			refuses(t, db, "without a majority", both)
+			node.onNextConfirm(func() error { return errNoMajority })
+			mustFail(t, db, "without a majority", both)
 		},
 	} {
 		commit()
 		run(t, db, ask)
 		commit()
 		node.lapse()
-		refuses(t, db, name, ask)
-		refuses(t, db, name+", once more", ask)
+		mustFail(t, db, name, ask)
+		mustFail(t, db, name+", once more", ask)
 		run(t, db, both, ask)
 	}
 }
@@ -300,15 +300,15 @@ func TestNewDatabase(t *testing.T) {
 		{"nobody's", "", []string{"CREATE TABLE t(x)"}, "delete"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			node := &asked{role: tt.role}
+			node := &scriptedNode{role: tt.role}
 			path := filepath.Join(t.TempDir(), "new")
 			if tt.role != "" {
-				answers(t, node, path)
+				startServer(t, node, path)
 			}
 			db := connect(t, path)
 			run(t, db, "PRAGMA page_size = 8192", "PRAGMA auto_vacuum = 2", "PRAGMA encoding = 'UTF-16le'")
 			var waited bool
-			node.then(func() error { waited = true; return nil })
+			node.onNextConfirm(func() error { waited = true; return nil })
 			run(t, db, tt.first...)
 			if want := tt.want == "wal"; waited != want {
 				t.Errorf("the first commit was waited for: %v", waited)

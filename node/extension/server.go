@@ -50,7 +50,7 @@ const (
 	// descriptors that the transaction log needs.
 	maxConnections = 2048
 	// ioTimeout is how long a client may take to read a response or to send an exec payload.
-	answerTimeout = 10 * time.Second
+	ioTimeout = 10 * time.Second
 	// maxTimeout is the longest timeout that a request may specify.
 	maxTimeout = time.Hour
 )
@@ -62,20 +62,20 @@ func SocketPath(database string) string { return database + suffix }
 type Server struct {
 	node     Node
 	database string
-	room     *Room
+	limiter  *ConnLimiter
 	path     string // database file
 	listener *net.UnixListener
 }
 
 // ConnLimiter limits the total number of connections to a node's servers.
-type Room struct{ taken chan struct{} }
+type ConnLimiter struct{ slots chan struct{} }
 
 // NewConnLimiter returns a limiter that admits maxConnections connections.
-func NewRoom() *Room { return &Room{taken: make(chan struct{}, maxConnections)} }
+func NewConnLimiter() *ConnLimiter { return &ConnLimiter{slots: make(chan struct{}, maxConnections)} }
 
 // Listen creates the socket next to the database file at path, replacing any left by an earlier run.
-func Listen(node Node, database, path string, room *Room) (*Server, error) {
-	s := &Server{node: node, database: database, room: room, path: path}
+func Listen(node Node, database, path string, limiter *ConnLimiter) (*Server, error) {
+	s := &Server{node: node, database: database, limiter: limiter, path: path}
 	if err := s.listen(); err != nil {
 		return nil, fmt.Errorf("listen for applications at %s: %w", SocketPath(path), err)
 	}
@@ -104,7 +104,7 @@ func (s *Server) listen() error {
 		return err
 	}
 	l.SetUnlinkOnClose(false)
-	_, err = s.permit(fresh)
+	_, err = s.syncPermissions(fresh)
 	if err := errors.Join(err, os.Rename(fresh, at)); err != nil {
 		return errors.Join(err, l.Close(), os.Remove(fresh))
 	}
@@ -114,9 +114,11 @@ func (s *Server) listen() error {
 
 // SyncPermissions gives access to the socket to the users who can currently read the database file, and
 // reports whether that file exists. If it does not, the socket's permissions are left unchanged.
-func (s *Server) Permit() (there bool, err error) { return s.permit(SocketPath(s.path)) }
+func (s *Server) SyncPermissions() (exists bool, err error) {
+	return s.syncPermissions(SocketPath(s.path))
+}
 
-func (s *Server) permit(socket string) (there bool, err error) {
+func (s *Server) syncPermissions(socket string) (exists bool, err error) {
 	var file, own unix.Stat_t
 	if err := unix.Stat(s.path, &file); err != nil {
 		return false, nil //nolint:nilerr // it may come
@@ -167,18 +169,18 @@ func (s *Server) Serve(ctx context.Context) error {
 			backoff.Sleep(ctx, 100*time.Millisecond)
 			continue
 		}
-		all.Go(func() { s.talk(ctx, conn) })
+		all.Go(func() { s.serveConn(ctx, conn) })
 	}
 }
 
 // serveConn handles the requests on one connection.
-func (s *Server) talk(ctx context.Context, conn net.Conn) {
+func (s *Server) serveConn(ctx context.Context, conn net.Conn) {
 	defer conn.Close() // no response is pending, so the error is irrelevant
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	full := false
 	select {
-	case s.room.taken <- struct{}{}:
-		defer func() { <-s.room.taken }()
+	case s.limiter.slots <- struct{}{}:
+		defer func() { <-s.limiter.slots }()
 	default:
 		full = true
 	}
@@ -190,18 +192,18 @@ func (s *Server) talk(ctx context.Context, conn net.Conn) {
 		}
 		text, value, err := "", "",
 			fmt.Errorf("%d connections of applications are open already, which is as many as a node answers", maxConnections)
-		if question := string(line); !full && strings.HasPrefix(question, "exec ") {
-			if value, err = s.exec(ctx, conn, in, question); errors.Is(err, errGarbled) {
+		if request := string(line); !full && strings.HasPrefix(request, "exec ") {
+			if value, err = s.exec(ctx, conn, in, request); errors.Is(err, errGarbled) {
 				return
 			}
 			text = strconv.Itoa(len(value))
 		} else if !full {
-			text, err = s.answer(ctx, question)
+			text, err = s.handle(ctx, request)
 		}
-		if err := conn.SetWriteDeadline(time.Now().Add(answerTimeout)); err != nil {
+		if err := conn.SetWriteDeadline(time.Now().Add(ioTimeout)); err != nil {
 			return
 		}
-		if _, err := io.WriteString(conn, lineOf(text, err)+value); err != nil || full {
+		if _, err := io.WriteString(conn, formatResponse(text, err)+value); err != nil || full {
 			return
 		}
 	}
@@ -209,7 +211,7 @@ func (s *Server) talk(ctx context.Context, conn net.Conn) {
 
 // formatResponse returns a response line: "+" and text on success, "-" and the error on failure, or "!" and
 // the error for [ErrUnknowable].
-func lineOf(text string, err error) string {
+func formatResponse(text string, err error) string {
 	sign := "+"
 	if err != nil {
 		sign, text = "-", strings.Join(strings.Fields(err.Error()), " ")
@@ -221,7 +223,7 @@ func lineOf(text string, err error) string {
 }
 
 // parseRequest splits a request line into its words and its trailing timeout.
-func wordsOf(line string) (words []string, timeout time.Duration, err error) {
+func parseRequest(line string) (words []string, timeout time.Duration, err error) {
 	words = strings.Fields(line)
 	if len(words) < 2 {
 		return nil, 0, fmt.Errorf("question %q: want WORDS MILLISECONDS", line)
@@ -235,8 +237,8 @@ func wordsOf(line string) (words []string, timeout time.Duration, err error) {
 }
 
 // handle executes any request other than exec and returns the response text.
-func (s *Server) answer(ctx context.Context, line string) (string, error) {
-	words, timeout, err := wordsOf(line)
+func (s *Server) handle(ctx context.Context, line string) (string, error) {
+	words, timeout, err := parseRequest(line)
 	if err != nil {
 		return "", err
 	}

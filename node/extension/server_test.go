@@ -16,41 +16,43 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-var place = walstream.Position{Epoch: 1, TXID: 7, Checksum: 9}
+var testPos = walstream.Position{Epoch: 1, TXID: 7, Checksum: 9}
 
 // stubNode is a fake node whose database is always at testPos.
-type memory struct{ err error }
+type stubNode struct{ err error }
 
-func (m memory) Status(context.Context) api.Status {
+func (m stubNode) Status(context.Context) api.Status {
 	return api.Status{Role: api.RolePrimary, Primary: "n1"}
 }
-func (m memory) SQL(context.Context, api.SQLRequest) (api.SQLAnswer, error) {
+func (m stubNode) SQL(context.Context, api.SQLRequest) (api.SQLAnswer, error) {
 	return api.SQLAnswer{}, errors.New("no SQL here")
 }
-func (m memory) Archived(context.Context, string) error { return errors.New("no\narchive") }
-func (m memory) Wait(_ context.Context, _ string, pos walstream.Position) error {
-	if pos != place {
+func (m stubNode) Archived(context.Context, string) error { return errors.New("no\narchive") }
+func (m stubNode) Wait(_ context.Context, _ string, pos walstream.Position) error {
+	if pos != testPos {
 		return errors.New("another place")
 	}
 	return m.err
 }
-func (m memory) Confirm(_ context.Context, db string, begun int64) (string, error) {
+func (m stubNode) Confirm(_ context.Context, db string, begun int64) (string, error) {
 	if begun < 0 {
 		return "", fmt.Errorf("%w: %w", errors.New("long ago"), ErrUnknowable)
 	}
-	return place.Bookmark(), m.err
+	return testPos.Bookmark(), m.err
 }
-func (m memory) Committed(context.Context, string) (walstream.Position, error) { return place, m.err }
+func (m stubNode) Committed(context.Context, string) (walstream.Position, error) {
+	return testPos, m.err
+}
 
 // serve starts a server for a database whose path is too long for a socket address.
-func serve(t *testing.T, room *Room) (path string) {
+func serve(t *testing.T, limiter *ConnLimiter) (path string) {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), strings.Repeat("long", 40))
 	path = filepath.Join(dir, "app.db")
 	if err := errors.Join(os.Mkdir(dir, 0o755), os.WriteFile(path, nil, 0o640)); err != nil {
 		t.Fatal(err)
 	}
-	s, err := Listen(memory{}, "app", path, room)
+	s, err := Listen(stubNode{}, "app", path, limiter)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,8 +87,8 @@ func dial(t *testing.T, path string) (ask func(string) string) {
 	}
 	t.Cleanup(func() { conn.Close() })
 	in := bufio.NewReader(conn)
-	return func(question string) string {
-		if _, err := fmt.Fprintln(conn, question); err != nil {
+	return func(request string) string {
+		if _, err := fmt.Fprintln(conn, request); err != nil {
 			return err.Error()
 		}
 		if err := conn.SetReadDeadline(time.Now().Add(30 * time.Second)); err != nil {
@@ -101,8 +103,8 @@ func dial(t *testing.T, path string) (ask func(string) string) {
 }
 
 func TestQuestions(t *testing.T) {
-	ask := dial(t, serve(t, NewRoom()))
-	at := place.Bookmark()
+	ask := dial(t, serve(t, NewConnLimiter()))
+	at := testPos.Bookmark()
 	for _, tt := range []struct{ question, want string }{
 		{"sync majority 5 1000", "+" + at},
 		{"sync archive 5 1000", "-no archive"},
@@ -131,7 +133,7 @@ func TestQuestions(t *testing.T) {
 // TestWhoMayAsk checks that the socket's mode follows the database's read permissions, and that a regular
 // file at the socket's path is left alone.
 func TestWhoMayAsk(t *testing.T) {
-	path := serve(t, NewRoom())
+	path := serve(t, NewConnLimiter())
 	if is, err := os.Lstat(SocketPath(path)); err != nil || is.Mode().Perm() != 0o660 {
 		t.Errorf("%v, %v", is.Mode(), err)
 	}
@@ -139,7 +141,7 @@ func TestWhoMayAsk(t *testing.T) {
 	if err := os.WriteFile(SocketPath(other), []byte("mine"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Listen(memory{}, "app", other, NewRoom()); err == nil || !strings.Contains(err.Error(), "move it") {
+	if _, err := Listen(stubNode{}, "app", other, NewConnLimiter()); err == nil || !strings.Contains(err.Error(), "move it") {
 		t.Errorf("%v", err)
 	}
 	if err := Remove(other); err != nil {
@@ -151,8 +153,8 @@ func TestWhoMayAsk(t *testing.T) {
 }
 
 func TestRoom(t *testing.T) {
-	room := &Room{taken: make(chan struct{}, 1)}
-	path := serve(t, room)
+	limiter := &ConnLimiter{slots: make(chan struct{}, 1)}
+	path := serve(t, limiter)
 	if got := dial(t, path)("role 5"); got != "+primary" {
 		t.Error(got)
 	}

@@ -12,34 +12,34 @@ import (
 
 const (
 	// reconcileInterval is how often the sockets are reconciled with the set of databases.
-	socketLook = time.Second
+	reconcileInterval = time.Second
 	// permissionRounds is the number of reconcile rounds between permission checks of an existing database
 	// file.
-	restingSockets = 30
+	permissionRounds = 30
 )
 
 // Sockets maintains a [Server] and its socket for each of a node's databases. It is not safe for concurrent
 // use.
 type Sockets struct {
-	node   Node
-	set    *catalog.Set
-	log    *slog.Logger
-	room   *Room
-	open   map[string]*socket
-	failed map[string]string // last logged error, by database name
-	round  int
-	all    sync.WaitGroup
+	node    Node
+	set     *catalog.Set
+	log     *slog.Logger
+	limiter *ConnLimiter
+	open    map[string]*socket
+	failed  map[string]string // last logged error, by database name
+	round   int
+	all     sync.WaitGroup
 }
 
 type socket struct {
 	*Server
-	end   context.CancelFunc
-	there bool // the database file exists
+	cancel     context.CancelFunc
+	fileExists bool // the database file exists
 }
 
 // NewSockets returns a Sockets that is not yet listening.
 func NewSockets(node Node, set *catalog.Set, log *slog.Logger) *Sockets {
-	return &Sockets{node: node, set: set, log: log, room: NewRoom(), open: map[string]*socket{},
+	return &Sockets{node: node, set: set, log: log, limiter: NewConnLimiter(), open: map[string]*socket{},
 		failed: map[string]string{}}
 }
 
@@ -47,12 +47,12 @@ func NewSockets(node Node, set *catalog.Set, log *slog.Logger) *Sockets {
 // fail as unconfirmed instead of treating the database as unreplicated.
 func (a *Sockets) Run(ctx context.Context) error {
 	defer a.all.Wait()
-	tick := time.NewTicker(socketLook)
+	tick := time.NewTicker(reconcileInterval)
 	defer tick.Stop()
 	for {
-		changed, found, looked := a.set.Cluster.Changed(), a.set.Registry.Changed(), time.Now()
-		a.Look(ctx)
-		backoff.Throttle(ctx, time.Since(looked))
+		changed, found, checkedAt := a.set.Cluster.Changed(), a.set.Registry.Changed(), time.Now()
+		a.Reconcile(ctx)
+		backoff.Throttle(ctx, time.Since(checkedAt))
 		select {
 		case <-ctx.Done():
 			return nil
@@ -64,23 +64,23 @@ func (a *Sockets) Run(ctx context.Context) error {
 }
 
 // RemoveAll deletes the sockets left by an earlier run, on which commits would otherwise wait in vain.
-func (a *Sockets) Leave() {
+func (a *Sockets) RemoveAll() {
 	for _, name := range a.set.Names() {
 		if path, ok := a.set.Registry.Where(name); ok {
-			a.tell(name, Remove(path))
+			a.logOnce(name, Remove(path))
 		}
 	}
 }
 
 // Reconcile opens sockets for new databases, refreshes permissions, and removes the sockets of databases
 // that are no longer replicated.
-func (a *Sockets) Look(ctx context.Context) {
+func (a *Sockets) Reconcile(ctx context.Context) {
 	known := map[string]bool{}
 	a.round++
 	for i, name := range a.set.Names() {
 		known[name] = true
 		s := a.open[name]
-		if s != nil && s.there && (i+a.round)%restingSockets != 0 {
+		if s != nil && s.fileExists && (i+a.round)%permissionRounds != 0 {
 			continue
 		}
 		d, err := a.set.Get(name)
@@ -91,27 +91,27 @@ func (a *Sockets) Look(ctx context.Context) {
 			s, err = a.listen(ctx, name, d.Path)
 		}
 		if err == nil {
-			s.there, err = s.Permit()
+			s.fileExists, err = s.SyncPermissions()
 		}
-		a.tell(name, err)
+		a.logOnce(name, err)
 	}
 	for name, s := range a.open {
 		if known[name] {
 			continue
 		}
-		s.end()
+		s.cancel()
 		delete(a.open, name)
-		a.tell(name, s.Remove())
+		a.logOnce(name, s.Remove())
 	}
 }
 
 func (a *Sockets) listen(ctx context.Context, name, path string) (*socket, error) {
-	server, err := Listen(a.node, name, path, a.room)
+	server, err := Listen(a.node, name, path, a.limiter)
 	if err != nil {
 		return nil, err
 	}
 	ctx, end := context.WithCancel(ctx)
-	s := &socket{Server: server, end: end}
+	s := &socket{Server: server, cancel: end}
 	a.open[name] = s
 	a.all.Go(func() {
 		defer end()
@@ -123,7 +123,7 @@ func (a *Sockets) listen(ctx context.Context, name, path string) (*socket, error
 }
 
 // logOnce logs err unless it repeats the previous error for the database.
-func (a *Sockets) tell(name string, err error) {
+func (a *Sockets) logOnce(name string, err error) {
 	text := ""
 	if err != nil {
 		text = err.Error()

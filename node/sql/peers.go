@@ -46,17 +46,17 @@ const (
 
 const (
 	// outcomeRetention is how long the outcome of a forwarded request is retained if it committed or failed.
-	remembered = time.Minute
+	outcomeRetention = time.Minute
 	// drainTimeout is how long a handover waits for open transactions.
-	endWait = 2 * time.Second
+	drainTimeout = 2 * time.Second
 	// interruptWait limits the attempt to interrupt a request on another node.
 	interruptWait = time.Second
 	// livenessInterval is how often to check that the target of a forwarded request is still alive.
-	aliveLook = 100 * time.Millisecond
+	livenessInterval = 100 * time.Millisecond
 )
 
 // peerRequest tracks a request forwarded by another node.
-type handled struct {
+type peerRequest struct {
 	done chan struct{} // closed when the request has finished
 	out  *outcome      // valid once done is closed
 	err  error         // valid once done is closed
@@ -68,8 +68,8 @@ type handled struct {
 var errBroken = errors.New("the connection to the primary broke")
 
 // Run serves forwarded requests until ctx is canceled.
-func (s *SQL) Run(ctx context.Context) error {
-	defer s.there.CloseIdleConnections()
+func (s *Service) Run(ctx context.Context) error {
+	defer s.transport.CloseIdleConnections()
 	defer s.worker.Kill()
 	s.Cluster.Handle(Protocol, func(conn net.Conn, _ string) { s.conns.Offer(conn) })
 	server := &http.Server{Handler: s, ErrorLog: slog.NewLogLogger(s.Shared.Logger.Handler(), slog.LevelDebug)}
@@ -81,14 +81,14 @@ func (s *SQL) Run(ctx context.Context) error {
 }
 
 // CloseIdle closes the idle connections to other nodes.
-func (s *SQL) CloseIdle() { s.there.CloseIdleConnections() }
+func (s *Service) CloseIdle() { s.transport.CloseIdleConnections() }
 
 // ServeHTTP implements [http.Handler] for the requests of [Protocol].
-func (s *SQL) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	v := r.URL.Query()
 	if r.URL.Path == "/keeps" {
 		at, _ := walstream.ParseBookmark(v.Get("at"))
-		kept, err := s.keeps(r.Context(), v.Get("db"), at)
+		kept, err := s.survived(r.Context(), v.Get("db"), at)
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusMisdirectedRequest)
 			return
@@ -106,20 +106,20 @@ func (s *SQL) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return // incomplete request; the sender has disconnected
 		}
 		q := requestOf(v, body)
-		run = func(ctx context.Context) (*outcome, error) { return s.here(ctx, q, v.Get("open") == "true") }
+		run = func(ctx context.Context) (*outcome, error) { return s.runLocal(ctx, q, v.Get("open") == "true") }
 	} else if age, _ := time.ParseDuration(v.Get("age")); time.Since(s.began) < age+time.Second {
 		http.Error(w, "lsnode was started since", http.StatusInternalServerError)
 		return
 	}
-	out, err := s.once(v.Get("number"), run)
-	answer(w, r, out, err)
+	out, err := s.runOnce(v.Get("number"), run)
+	writeOutcome(w, r, out, err)
 }
 
 // cancel interrupts the request with the given number if it is running.
-func (s *SQL) cancel(number string) {
+func (s *Service) cancel(number string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if h := s.handled[number]; h != nil {
+	if h := s.peerRequests[number]; h != nil {
 		h.cancel()
 	}
 }
@@ -127,14 +127,14 @@ func (s *SQL) cancel(number string) {
 // runOnce runs the request with the given number, or returns the earlier outcome if the number is known. If
 // run is nil, it records an unknown number as refused, so that a delayed copy of the request is not
 // executed.
-func (s *SQL) once(number string, run func(context.Context) (*outcome, error)) (*outcome, error) {
+func (s *Service) runOnce(number string, run func(context.Context) (*outcome, error)) (*outcome, error) {
 	ctx := context.Background() // not the connection's: the sender may reconnect and ask for the result
 	s.mu.Lock()
-	h, known := s.handled[number]
+	h, known := s.peerRequests[number]
 	if !known {
-		h = &handled{done: make(chan struct{}), err: errRefused}
+		h = &peerRequest{done: make(chan struct{}), err: errRefused}
 		ctx, h.cancel = context.WithCancel(ctx)
-		s.handled[number] = h
+		s.peerRequests[number] = h
 	}
 	s.mu.Unlock()
 	if known {
@@ -148,20 +148,20 @@ func (s *SQL) once(number string, run func(context.Context) (*outcome, error)) (
 		h.out, h.err = run(ctx)
 	}
 	close(h.done)
-	keep := remembered
+	retention := outcomeRetention
 	if run != nil && h.err == nil && h.out.confirm == nil {
-		keep = 0 // a request that committed nothing is safe to repeat
+		retention = 0 // a request that committed nothing is safe to repeat
 	}
-	time.AfterFunc(keep, func() {
+	time.AfterFunc(retention, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		delete(s.handled, number)
+		delete(s.peerRequests, number)
 	})
 	return h.out, h.err
 }
 
 // writeOutcome writes the response to a forwarded request.
-func answer(w http.ResponseWriter, r *http.Request, out *outcome, err error) {
+func writeOutcome(w http.ResponseWriter, r *http.Request, out *outcome, err error) {
 	refusal := new(api.SQLError)
 	switch {
 	case errors.Is(err, errRefused):
@@ -196,7 +196,7 @@ func answer(w http.ResponseWriter, r *http.Request, out *outcome, err error) {
 		return
 	}
 	_ = http.NewResponseController(w).Flush() // the peer notices a failure
-	ctx, cancel := context.WithTimeout(r.Context(), hold)
+	ctx, cancel := context.WithTimeout(r.Context(), primaryTimeout)
 	defer cancel()
 	if err := out.confirm(ctx); err != nil {
 		h.Set(headerUnconfirmed, strings.Join(strings.Fields(err.Error()), " "))
@@ -221,19 +221,19 @@ func requestOf(v url.Values, body []byte) api.SQLRequest {
 
 // forward runs a request on another node. If the connection breaks, it asks that node for the outcome
 // instead of resending the request.
-func (s *SQL) at(ctx context.Context, node string, q api.SQLRequest, open bool) (*outcome, error) {
+func (s *Service) forward(ctx context.Context, node string, q api.SQLRequest, open bool) (*outcome, error) {
 	v, sent := query(q, open), time.Now()
 	out, err := s.send(ctx, node, "/run", v, q.Pipeline)
-	for errors.Is(err, errBroken) && !errors.Is(err, errUnsent) && time.Since(sent) < hold && ctx.Err() == nil {
+	for errors.Is(err, errBroken) && !errors.Is(err, errUnsent) && time.Since(sent) < primaryTimeout && ctx.Err() == nil {
 		v.Set("age", time.Since(sent).String())
-		again, asked := s.send(ctx, node, "/again", v, nil)
-		if !errors.Is(asked, errBroken) && !errors.Is(asked, errUnsent) {
-			return again, asked
+		again, retryErr := s.send(ctx, node, "/again", v, nil)
+		if !errors.Is(retryErr, errBroken) && !errors.Is(retryErr, errUnsent) {
+			return again, retryErr
 		}
 		if primary := s.Primary(); primary != "" && primary != node { // the node was replaced as primary, so give up
 			break
 		}
-		time.Sleep(look)
+		time.Sleep(pollInterval)
 	}
 	// A rotation that closes the connection, or revokes the client's token, must not leave the request running.
 	abandoned := errors.Is(err, errBroken) && !errors.Is(err, errUnsent)
@@ -244,7 +244,7 @@ func (s *SQL) at(ctx context.Context, node string, q api.SQLRequest, open bool) 
 }
 
 // interrupt stops a request that another node is running. If that fails, the request ends at its time limit.
-func (s *SQL) interrupt(ctx context.Context, node string, v url.Values) {
+func (s *Service) interrupt(ctx context.Context, node string, v url.Values) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), interruptWait)
 	defer cancel()
 	_, _ = s.send(ctx, node, "/cancel", v, nil) // the deferred cancel releases the connection
@@ -254,17 +254,17 @@ func (s *SQL) interrupt(ctx context.Context, node string, v url.Values) {
 var errUnsent = fmt.Errorf("%w: it can't be reached", errRefused)
 
 // send sends one request to another node, and aborts it if that node appears to be dead.
-func (s *SQL) send(ctx context.Context, node, path string, v url.Values, body []byte) (*outcome, error) {
+func (s *Service) send(ctx context.Context, node, path string, v url.Values, body []byte) (*outcome, error) {
 	ctx, cancel := s.whileAlive(ctx, node)
 	connected := false
 	traced := httptrace.WithClientTrace(ctx,
 		&httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected = true }})
-	out, err := s.ask(traced, node, path, v, body)
+	out, err := s.roundTrip(traced, node, path, v, body)
 	if err != nil && !connected {
 		err = fmt.Errorf("%w: %w", errUnsent, err)
 	}
 	if err == nil && out.rows != nil {
-		out.rows = closing{out.rows, cancel}
+		out.rows = cancelingBody{out.rows, cancel}
 		return out, nil
 	}
 	if err != nil || out.confirm == nil {
@@ -281,23 +281,23 @@ func (s *SQL) send(ctx context.Context, node, path string, v url.Values, body []
 }
 
 // cancelingBody is a response body that cancels its request's context when closed.
-type closing struct {
+type cancelingBody struct {
 	io.ReadCloser
 	end func()
 }
 
 // Close implements [io.Closer].
-func (c closing) Close() error {
+func (c cancelingBody) Close() error {
 	defer c.end()
 	return c.ReadCloser.Close()
 }
 
 // whileAlive returns a context that is canceled when node appears to be dead. If its host has vanished, the
 // connection itself would take a long time to fail.
-func (s *SQL) whileAlive(ctx context.Context, node string) (context.Context, context.CancelFunc) {
+func (s *Service) whileAlive(ctx context.Context, node string) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	go func() { // exits when the caller cancels ctx
-		tick := time.NewTicker(aliveLook)
+		tick := time.NewTicker(livenessInterval)
 		defer tick.Stop()
 		for s.Cluster.Alive(node) {
 			select {
@@ -312,21 +312,21 @@ func (s *SQL) whileAlive(ctx context.Context, node string) (context.Context, con
 }
 
 // roundTrip sends one request and reads the response, except for its trailer.
-func (s *SQL) ask(ctx context.Context, node, path string, v url.Values, body []byte) (*outcome, error) {
+func (s *Service) roundTrip(ctx context.Context, node, path string, v url.Values, body []byte) (*outcome, error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+node+path+"?"+v.Encode(), bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
-	resp, err := s.there.RoundTrip(r)
+	resp, err := s.transport.RoundTrip(r)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errBroken, err)
 	}
-	return read(resp)
+	return readOutcome(resp)
 }
 
 // readOutcome parses a peer's response. If the request committed, the outcome's confirm function reads the
 // trailer.
-func read(resp *http.Response) (out *outcome, err error) {
+func readOutcome(resp *http.Response) (out *outcome, err error) {
 	out = new(outcome)
 	defer func() {
 		if err != nil || out.confirm == nil && out.rows == nil {
@@ -381,15 +381,15 @@ func read(resp *http.Response) (out *outcome, err error) {
 const maxText = 64 << 10
 
 // askSurvived asks the primary whether the commit at the given position survived the failover.
-func (s *SQL) askKeeps(ctx context.Context, node, name string, at walstream.Position) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, hold)
+func (s *Service) askSurvived(ctx context.Context, node, name string, at walstream.Position) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, primaryTimeout)
 	defer cancel()
 	v := url.Values{"db": {name}, "at": {at.Bookmark()}}
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+node+"/keeps?"+v.Encode(), nil)
 	if err != nil {
 		return false, err
 	}
-	resp, err := s.there.RoundTrip(r)
+	resp, err := s.transport.RoundTrip(r)
 	if err != nil {
 		return false, fmt.Errorf("%w: %w", errRefused, err) // errRefused makes the caller retry
 	}

@@ -25,18 +25,18 @@ import (
 
 const (
 	// catchUpTimeout is how long a read waits for the local replica before it is sent to the primary.
-	catchUp = 250 * time.Millisecond
+	catchUpTimeout = 250 * time.Millisecond
 	// primaryTimeout limits each wait on the cluster: for a primary to accept a request, for a quorum, and for
 	// the next primary to report on a commit.
-	hold = 10 * time.Second
+	primaryTimeout = 10 * time.Second
 	// visibleTimeout is how long, by default, a response waits for the local replica to apply the write.
-	visible = time.Second
+	visibleTimeout = time.Second
 	// startupGrace is how long a newly started node may still reject the SQL protocol.
-	starting = time.Second
+	startupGrace = time.Second
 	// pollInterval is how often to check for a primary.
-	look = 20 * time.Millisecond
+	pollInterval = 20 * time.Millisecond
 	// maxIdleConns is the number of idle connections retained per peer.
-	keptConns = 16
+	maxIdleConns = 16
 	// maxReadIdle is an upper bound on how long the worker keeps an idle read transaction by default.
 	maxReadIdle = time.Minute
 )
@@ -49,20 +49,20 @@ type Host interface {
 }
 
 // Service routes client SQL to the local replica or to the primary. It is safe for concurrent use.
-type SQL struct {
+type Service struct {
 	*role.Roles
 	host Host
 
-	worker worker.Worker
-	there  *http.Transport // connects to peers; the host in a URL is a node ID
-	conns  *listener.Inbox // incoming connections from peers
-	began  time.Time
+	worker    worker.Worker
+	transport *http.Transport // connects to peers; the host in a URL is a node ID
+	conns     *listener.Inbox // incoming connections from peers
+	began     time.Time
 
-	mu      sync.Mutex
-	handled map[string]*handled // forwarded requests by request number; guarded by mu
+	mu           sync.Mutex
+	peerRequests map[string]*peerRequest // forwarded requests by request number; guarded by mu
 }
 
-var _ api.SQL = (*SQL)(nil)
+var _ api.SQL = (*Service)(nil)
 
 // outcome is the result of running a request on some node.
 type outcome struct {
@@ -78,19 +78,19 @@ var errRefused = errors.New("nothing was done")
 
 // New returns the SQL service of a node. command is the worker's command line; if it is empty, the node
 // cannot run SQL itself.
-func New(r *role.Roles, host Host, command []string) *SQL {
+func New(r *role.Roles, host Host, command []string) *Service {
 	m := r.Metrics
-	s := &SQL{
+	s := &Service{
 		Roles: r, host: host,
 		worker: worker.Worker{Command: command, Group: r.Shared.Guard.Worker, Output: os.Stderr, Started: m.SQLWorkers.Inc},
-		conns:  listener.NewInbox(), began: time.Now(), handled: map[string]*handled{},
+		conns:  listener.NewInbox(), began: time.Now(), peerRequests: map[string]*peerRequest{},
 	}
-	s.there = &http.Transport{
+	s.transport = &http.Transport{
 		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
 			node, _, _ := net.SplitHostPort(address)
 			return s.Cluster.Dial(ctx, node, Protocol)
 		},
-		DisableCompression: true, MaxIdleConnsPerHost: keptConns, IdleConnTimeout: time.Minute,
+		DisableCompression: true, MaxIdleConnsPerHost: maxIdleConns, IdleConnTimeout: time.Minute,
 	}
 	for _, result := range results { // initialize each series, so that rate() sees the first request
 		m.SQLRequests.WithLabelValues(result)
@@ -109,10 +109,10 @@ const (
 
 var results = []string{resultRead, resultWritten, resultRefused, resultLost, resultUnknown}
 
-func (s *SQL) count(result string) { s.Metrics.SQLRequests.WithLabelValues(result).Inc() }
+func (s *Service) count(result string) { s.Metrics.SQLRequests.WithLabelValues(result).Inc() }
 
 // Do implements [api.SQL].
-func (s *SQL) Do(ctx context.Context, q api.SQLRequest) (none api.SQLAnswer, err error) {
+func (s *Service) Do(ctx context.Context, q api.SQLRequest) (none api.SQLAnswer, err error) {
 	p, err := q.Form.Read(q.Pipeline)
 	if err == nil && q.Form != hrana.FormPipeline {
 		q.Pipeline, err = json.Marshal(p)
@@ -128,13 +128,13 @@ func (s *SQL) Do(ctx context.Context, q api.SQLRequest) (none api.SQLAnswer, err
 		s.count(resultRefused)
 		return none, err
 	case err != nil:
-		return s.fail(q, p, unknown(err))
+		return s.fail(q, p, outcomeUnknown(err))
 	case out.confirm != nil:
-		if lost := s.confirmed(ctx, q, out); lost != nil {
+		if lost := s.awaitDurable(ctx, q, out); lost != nil {
 			return s.fail(q, p, lost)
 		}
 		result = resultWritten
-		s.show(ctx, q, out.at)
+		s.awaitVisible(ctx, q, out.at)
 	}
 	s.count(result)
 	if out.rows != nil {
@@ -162,7 +162,7 @@ func openBaton(body []byte) string {
 }
 
 // fail returns a response in which every request of p failed with e.
-func (s *SQL) fail(q api.SQLRequest, p *hrana.Pipeline, e *hrana.Error) (api.SQLAnswer, error) {
+func (s *Service) fail(q api.SQLRequest, p *hrana.Pipeline, e *hrana.Error) (api.SQLAnswer, error) {
 	s.count(map[bool]string{true: resultUnknown, false: resultLost}[e.Code == hrana.OutcomeUnknown])
 	failed := p.Failed(e)
 	body, err := q.Form.Write(&failed, nil)
@@ -172,13 +172,13 @@ func (s *SQL) fail(q api.SQLRequest, p *hrana.Pipeline, e *hrana.Error) (api.SQL
 // route runs a request on the right node. It first tries the live node named in the baton, or else the
 // local replica if that has caught up with the client, and falls back to the primary. After an error other
 // than [api.SQLError], the outcome is unknown.
-func (s *SQL) route(ctx context.Context, q api.SQLRequest, p *hrana.Pipeline) (*outcome, error) {
+func (s *Service) route(ctx context.Context, q api.SQLRequest, p *hrana.Pipeline) (*outcome, error) {
 	self, baton := s.Cluster.Self(), hrana.ParseBaton(p.Baton)
 	run := func(node string) (*outcome, error) {
 		if node == self {
-			return s.here(ctx, q, baton.Transaction)
+			return s.runLocal(ctx, q, baton.Transaction)
 		}
-		return s.at(ctx, node, q, baton.Transaction)
+		return s.forward(ctx, node, q, baton.Transaction)
 	}
 	first := self
 	if baton.Node != "" && s.Cluster.Alive(baton.Node) {
@@ -194,10 +194,10 @@ func (s *SQL) route(ctx context.Context, q api.SQLRequest, p *hrana.Pipeline) (*
 
 // atPrimary calls do with the current primary, and retries while there is none or do returns errRefused,
 // for up to primaryTimeout.
-func atPrimary[T any](ctx context.Context, s *SQL, do func(primary string) (T, error)) (got T, err error) {
-	held, cancel := context.WithTimeout(ctx, hold)
+func atPrimary[T any](ctx context.Context, s *Service, do func(primary string) (T, error)) (got T, err error) {
+	held, cancel := context.WithTimeout(ctx, primaryTimeout)
 	defer cancel()
-	tick := time.NewTicker(look)
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	began := time.Now()
 	why := errors.New("no primary is known")
@@ -206,7 +206,7 @@ func atPrimary[T any](ctx context.Context, s *SQL, do func(primary string) (T, e
 			if got, err = do(primary); !errors.Is(err, errRefused) {
 				return got, err
 			}
-			if errors.Is(err, mux.ErrProtocol) && time.Since(began) > starting {
+			if errors.Is(err, mux.ErrProtocol) && time.Since(began) > startupGrace {
 				return got, &api.SQLError{Status: http.StatusServiceUnavailable, Code: hrana.NoPrimary,
 					Message: fmt.Sprintf("the primary, %s, runs an earlier version of lsnode, "+
 						"which takes no SQL from other nodes, and nothing was done: upgrade it", s.Cluster.NameOf(primary))}
@@ -217,19 +217,19 @@ func atPrimary[T any](ctx context.Context, s *SQL, do func(primary string) (T, e
 		case <-tick.C:
 		case <-held.Done():
 			return got, &api.SQLError{Status: http.StatusServiceUnavailable, Code: hrana.NoPrimary,
-				Message: fmt.Sprintf("no primary has taken this within %s, and nothing was done: %v: try again", hold, why)}
+				Message: fmt.Sprintf("no primary has taken this within %s, and nothing was done: %v: try again", primaryTimeout, why)}
 		}
 	}
 }
 
 // caughtUp reports whether the local replica has everything that the client has seen, waiting up to
 // catchUpTimeout.
-func (s *SQL) caughtUp(ctx context.Context, q api.SQLRequest, txid uint64) bool {
+func (s *Service) caughtUp(ctx context.Context, q api.SQLRequest, txid uint64) bool {
 	d := s.Databases.Known(q.Database)
 	if d == nil {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, catchUp)
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	if !q.Seen.IsZero() && s.Databases.Wait(ctx, q.Database, q.Seen) != nil {
 		return false
@@ -249,11 +249,11 @@ func (s *SQL) caughtUp(ctx context.Context, q api.SQLRequest, txid uint64) bool 
 
 // awaitVisible waits until the local replica has applied a write. A timeout is ignored, because the write
 // has already succeeded.
-func (s *SQL) show(ctx context.Context, q api.SQLRequest, at walstream.Position) {
+func (s *Service) awaitVisible(ctx context.Context, q api.SQLRequest, at walstream.Position) {
 	if at.IsZero() || s.Databases.Known(q.Database) == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(q.Visible, visible))
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(q.Visible, visibleTimeout))
 	defer cancel()
 	_ = s.Databases.Wait(ctx, q.Database, at)
 }

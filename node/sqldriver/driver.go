@@ -33,9 +33,9 @@ func Wrap(d driver.Driver, wait func(context.Context) error) driver.Driver {
 
 type wrapped struct {
 	driver.Driver
-	wait    func(context.Context) error
-	opened  atomic.Int64 // number of connections opened so far
-	refused atomic.Int64 // connections numbered up to this may be stuck read-only
+	wait      func(context.Context) error
+	opened    atomic.Int64 // number of connections opened so far
+	staleUpTo atomic.Int64 // connections numbered up to this may be stuck read-only
 }
 
 // Open implements [driver.Driver].
@@ -51,11 +51,11 @@ func (d *wrapped) Open(name string) (driver.Conn, error) {
 // conn wraps a driver connection. database/sql uses it from one goroutine at a time.
 type conn struct {
 	driver.Conn
-	d      *wrapped
-	number int64 // sequence number, in order of opening
-	used   bool  // an earlier statement ran on this connection
-	closed bool  // SQLite returned a read-only error
-	open   bool  // a database/sql transaction is open
+	d        *wrapped
+	number   int64 // sequence number, in order of opening
+	used     bool  // an earlier statement ran on this connection
+	readOnly bool  // SQLite returned a read-only error
+	inTx     bool  // a database/sql transaction is open
 }
 
 // Unwrap returns the driver's own connection.
@@ -65,29 +65,29 @@ func (c *conn) Unwrap() driver.Conn { return c.Conn }
 // read-only, even after the node becomes primary. So after a read-only error on a used connection, all
 // existing connections are discarded and, outside a transaction, database/sql is told to retry on another.
 // On a new connection the error reflects the current state and is returned as is.
-func (c *conn) failed(err error) error {
+func (c *conn) checkReadOnly(err error) error {
 	used := c.used
 	c.used = true
 	if err == nil || !strings.Contains(err.Error(), "readonly database") {
 		return err
 	}
-	c.closed = true
+	c.readOnly = true
 	if used {
-		c.d.refused.Store(c.d.opened.Load())
+		c.d.staleUpTo.Store(c.d.opened.Load())
 	}
-	if used && !c.open {
+	if used && !c.inTx {
 		return driver.ErrBadConn // safe to retry: the statement had no effect
 	}
 	return err
 }
 
 // stale reports whether the connection may be stuck read-only and should be discarded.
-func (c *conn) stale() bool { return c.closed || c.number <= c.d.refused.Load() }
+func (c *conn) stale() bool { return c.readOnly || c.number <= c.d.staleUpTo.Load() }
 
 // afterCommit finishes a statement that may have committed. If it succeeded outside a transaction,
 // afterCommit waits for durability.
-func (c *conn) committed(ctx context.Context, err error) error {
-	if err := c.failed(err); err != nil || c.open {
+func (c *conn) afterCommit(ctx context.Context, err error) error {
+	if err := c.checkReadOnly(err); err != nil || c.inTx {
 		return err
 	}
 	if err := c.d.wait(ctx); err != nil {
@@ -138,10 +138,10 @@ func (c *conn) BeginTx(ctx context.Context, o driver.TxOptions) (driver.Tx, erro
 		return nil, fmt.Errorf("begin: %T can't with a context", c.Conn)
 	}
 	t, err := b.BeginTx(ctx, o)
-	if err := c.failed(err); err != nil {
+	if err := c.checkReadOnly(err); err != nil {
 		return nil, err
 	}
-	c.open = true
+	c.inTx = true
 	return &tx{Tx: t, c: c, ctx: ctx}, nil
 }
 
@@ -154,13 +154,13 @@ type tx struct {
 // Commit implements [driver.Tx].
 func (t *tx) Commit() error {
 	err := t.Tx.Commit()
-	t.c.open = false
-	return t.c.committed(t.ctx, err)
+	t.c.inTx = false
+	return t.c.afterCommit(t.ctx, err)
 }
 
 // Rollback implements [driver.Tx].
 func (t *tx) Rollback() error {
-	t.c.open = false
+	t.c.inTx = false
 	return t.Tx.Rollback()
 }
 
@@ -174,7 +174,7 @@ func (c *conn) ExecContext(ctx context.Context, query string, args []driver.Name
 	if err == driver.ErrSkip { //nolint:errorlint // it is never wrapped
 		return nil, err
 	}
-	return result, c.committed(ctx, err)
+	return result, c.afterCommit(ctx, err)
 }
 
 // QueryContext implements [driver.QueryerContext].

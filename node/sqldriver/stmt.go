@@ -30,7 +30,7 @@ func (s *stmt) ExecContext(ctx context.Context, args []driver.NamedValue) (drive
 		return nil, fmt.Errorf("execute: %T can't with a context", s.Stmt)
 	}
 	result, err := e.ExecContext(ctx, args)
-	return result, s.c.committed(ctx, err)
+	return result, s.c.afterCommit(ctx, err)
 }
 
 // QueryContext implements [driver.StmtQueryContext].
@@ -46,17 +46,17 @@ func (s *stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (driv
 // rows finishes a query. If the query may write outside a transaction, it wraps r to wait for the commit
 // that occurs when the rows are closed.
 func (c *conn) rows(ctx context.Context, query string, r driver.Rows, err error) (driver.Rows, error) {
-	if err := c.failed(err); err != nil {
+	if err := c.checkReadOnly(err); err != nil {
 		return nil, err
 	}
-	if c.open || reads(query) {
+	if c.inTx || isReadOnly(query) {
 		return r, nil
 	}
 	return &rows{Rows: r, c: c, ctx: ctx}, nil
 }
 
 // isReadOnly reports whether query is read-only, judging by its first keyword.
-func reads(query string) bool {
+func isReadOnly(query string) bool {
 	word, _, _ := strings.Cut(strings.TrimSpace(query), " ")
 	switch strings.ToUpper(strings.TrimSpace(word)) {
 	case "SELECT", "VALUES", "EXPLAIN", "PRAGMA":
@@ -92,5 +92,5 @@ func (r *rows) end() error {
 		return nil
 	}
 	r.ended = true
-	return r.c.committed(r.ctx, r.Rows.Close())
+	return r.c.afterCommit(r.ctx, r.Rows.Close())
 }

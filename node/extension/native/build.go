@@ -90,8 +90,8 @@ func Compile(ctx context.Context, more ...string) (_ []byte, err error) {
 	}
 	cmd := exec.CommandContext(ctx, compiler[0], args...)
 	cmd.Dir = dir
-	if said, err := cmd.CombinedOutput(); err != nil {
-		return nil, fmt.Errorf("build lsnode.so: %s: %w: %s", cmd, err, said)
+	if output, err := cmd.CombinedOutput(); err != nil {
+		return nil, fmt.Errorf("build lsnode.so: %s: %w: %s", cmd, err, output)
 	}
 	return os.ReadFile(filepath.Join(dir, "lsnode.so"))
 }

@@ -36,8 +36,8 @@ func TestSQLiteHeader(t *testing.T) {
 	if err := os.WriteFile(path, []byte(check), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if said, err := exec.Command("cc", "-fsyntax-only", "-I", strings.TrimSpace(string(module)), path).CombinedOutput(); err != nil {
-		t.Errorf("%v: %s", err, said)
+	if output, err := exec.Command("cc", "-fsyntax-only", "-I", strings.TrimSpace(string(module)), path).CombinedOutput(); err != nil {
+		t.Errorf("%v: %s", err, output)
 	}
 }
 
@@ -54,12 +54,12 @@ func TestNeedsNoLibrary(t *testing.T) {
 	if err := os.WriteFile(path, built, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	said, err := exec.Command("readelf", "--dynamic", "--dyn-syms", "--wide", path).CombinedOutput()
+	output, err := exec.Command("readelf", "--dynamic", "--dyn-syms", "--wide", path).CombinedOutput()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if text := string(said); strings.Contains(text, "(NEEDED)") || strings.Contains(text, "_chk") || strings.Contains(text, "__isoc") || !strings.Contains(text, "sqlite3_lsnode_init") {
-		t.Errorf("%s", said)
+	if text := string(output); strings.Contains(text, "(NEEDED)") || strings.Contains(text, "_chk") || strings.Contains(text, "__isoc") || !strings.Contains(text, "sqlite3_lsnode_init") {
+		t.Errorf("%s", output)
 	}
 }
 

@@ -142,7 +142,7 @@ func (c *conn) prepare(text []byte) (s stmt, length int, err error) {
 }
 
 // prepareSingle compiles sql, which must contain exactly one statement.
-func (c *conn) only(sql string) (stmt, error) {
+func (c *conn) prepareSingle(sql string) (stmt, error) {
 	text, err := textOf(sql)
 	if err != nil {
 		return stmt{}, err

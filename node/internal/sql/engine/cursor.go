@@ -25,7 +25,7 @@ func newCursor(w io.Writer) *cursor { return &cursor{to: json.NewEncoder(w)} }
 
 // write encodes an entry and ignores errors. If the client has gone, writing the next row fails and aborts
 // the statement.
-func (c *cursor) say(e hrana.Entry) {
+func (c *cursor) write(e hrana.Entry) {
 	if c != nil {
 		_ = c.to.Encode(e)
 	}
@@ -34,20 +34,20 @@ func (c *cursor) say(e hrana.Entry) {
 // begin writes the step_begin entry, which lists the current step's columns.
 func (c *cursor) begin(cols []hrana.Col) {
 	if c != nil {
-		c.say(hrana.StepBegin(c.step, cols))
+		c.write(hrana.StepBegin(c.step, cols))
 	}
 }
 
 // rowHandler returns a callback that appends each row to result, or writes it to the cursor if there is
 // one. The callback enforces the response size limit.
-func (r *request) taker(result *hrana.StmtResult) func(row []hrana.Value, size int) error {
+func (r *request) rowHandler(result *hrana.StmtResult) func(row []hrana.Value, size int) error {
 	return func(row []hrana.Value, size int) error {
 		if r.cursor == nil {
 			result.Rows = append(result.Rows, row)
 		} else if err := r.cursor.to.Encode(hrana.Entry{Type: "row", Row: row}); err != nil {
 			return err
 		}
-		if r.room -= size; r.room < 0 {
+		if r.bytesLeft -= size; r.bytesLeft < 0 {
 			return errTooLarge
 		}
 		return nil
@@ -55,17 +55,17 @@ func (r *request) taker(result *hrana.StmtResult) func(row []hrana.Value, size i
 }
 
 // usesLastRowid matches SQL that depends on the stream's last inserted rowid.
-var ofStream = regexp.MustCompile(`(?i)last_insert_rowid`)
+var usesLastRowid = regexp.MustCompile(`(?i)last_insert_rowid`)
 
 // streamCursor streams the rows of a cursor request as the node reads them, with no size limit. This
 // requires a batch of read-only queries that do not depend on earlier requests in the stream. Otherwise
 // streamCursor executes nothing and returns false, and the caller buffers the response.
-func (s *Server) rows(ctx context.Context, w http.ResponseWriter, t worker.Task, p *hrana.Pipeline) (bool, error) {
-	t.Primary, t.Write, t.Time = false, false, cmp.Or(t.Time, limitOf(t, true, false).all)
-	r := &request{stream: &stream{path: t.Path}, ctx: ctx, task: t, room: math.MaxInt, cursor: newCursor(w)}
+func (s *Server) streamCursor(ctx context.Context, w http.ResponseWriter, t worker.Task, p *hrana.Pipeline) (bool, error) {
+	t.Primary, t.Write, t.Time = false, false, cmp.Or(t.Time, timeoutsFor(t, true, false).total)
+	r := &request{stream: &stream{path: t.Path}, ctx: ctx, task: t, bytesLeft: math.MaxInt, cursor: newCursor(w)}
 	defer r.disconnect()
 	batch := p.Requests[0].Batch
-	if hrana.ParseBaton(p.Baton).Transaction || batch == nil || !r.queries(batch) {
+	if hrana.ParseBaton(p.Baton).Transaction || batch == nil || !r.canStream(batch) {
 		return false, nil
 	}
 	select {
@@ -74,7 +74,7 @@ func (s *Server) rows(ctx context.Context, w http.ResponseWriter, t worker.Task,
 	default:
 		return false, errBusy
 	}
-	w.Header().Set(worker.Rows, "true")
+	w.Header().Set(worker.HeaderRows, "true")
 	head := hrana.CursorHead{Baton: &p.Baton}
 	if p.Baton == "" {
 		head.Baton = nil
@@ -83,22 +83,22 @@ func (s *Server) rows(ctx context.Context, w http.ResponseWriter, t worker.Task,
 		return true, nil // the node or its client has disconnected
 	}
 	if _, err := r.batch(batch); err != nil {
-		r.cursor.say(hrana.Entry{Type: "error", Error: r.explain(err)})
+		r.cursor.write(hrana.Entry{Type: "error", Error: r.clientError(err)})
 	}
 	return true, nil
 }
 
 // canStream reports whether every step of b is a read-only query that has result columns and needs no
 // stream state.
-func (r *request) queries(b *hrana.Batch) bool {
+func (r *request) canStream(b *hrana.Batch) bool {
 	if r.connect(false) != nil {
 		return false
 	}
 	for _, step := range b.Steps {
-		if step.Stmt.SQL == nil || ofStream.MatchString(*step.Stmt.SQL) {
+		if step.Stmt.SQL == nil || usesLastRowid.MatchString(*step.Stmt.SQL) {
 			return false
 		}
-		s, err := r.conn.only(*step.Stmt.SQL)
+		s, err := r.conn.prepareSingle(*step.Stmt.SQL)
 		if err != nil {
 			return false
 		}
@@ -112,7 +112,7 @@ func (r *request) queries(b *hrana.Batch) bool {
 }
 
 // runBuffered runs a pipeline and returns the complete response body, encoded in the task's form.
-func (s *Server) whole(ctx context.Context, t worker.Task, p *hrana.Pipeline) (body []byte, commits int, err error) {
+func (s *Server) runBuffered(ctx context.Context, t worker.Task, p *hrana.Pipeline) (body []byte, commits int, err error) {
 	var (
 		entries bytes.Buffer
 		c       *cursor

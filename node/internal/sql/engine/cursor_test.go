@@ -13,7 +13,7 @@ import (
 
 // cursor runs statements as a cursor request. It returns the response without its first line, and whether
 // the rows were streamed.
-func (c *client) cursor(statements ...string) (lines string, asTheyCome bool) {
+func (c *client) cursor(statements ...string) (lines string, streamed bool) {
 	c.t.Helper()
 	batch := new(hrana.Batch)
 	for _, sql := range statements {
@@ -32,7 +32,7 @@ func (c *client) cursor(statements ...string) (lines string, asTheyCome bool) {
 	if c.baton = ""; head.Baton != nil {
 		c.baton = *head.Baton
 	}
-	return rest, w.Header().Get(worker.Rows) != ""
+	return rest, w.Header().Get(worker.HeaderRows) != ""
 }
 
 // post sends a pipeline to the server and requests the response in the given form.
@@ -107,8 +107,8 @@ func TestCursor(t *testing.T) {
 `, true, []string{"SELECT abs(column1) AS x FROM (VALUES(1), (-9223372036854775808))"}},
 		{"nothing", "", true, nil},
 	} {
-		if got, asTheyCome := c.cursor(tt.statements...); got != tt.want || asTheyCome != tt.asTheyCome {
-			t.Errorf("%s: %v, %s\nwant %v, %s", tt.name, asTheyCome, got, tt.asTheyCome, tt.want)
+		if got, streamed := c.cursor(tt.statements...); got != tt.want || streamed != tt.asTheyCome {
+			t.Errorf("%s: %v, %s\nwant %v, %s", tt.name, streamed, got, tt.asTheyCome, tt.want)
 		}
 	}
 }
@@ -117,11 +117,11 @@ func TestCursor(t *testing.T) {
 func TestLargeCursor(t *testing.T) {
 	c := newClient(t)
 	const large = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<20) SELECT zeroblob(1000000) FROM n"
-	if got, asTheyCome := c.cursor(large); len(got) < maxAnswer || strings.Count(got, `"row"`) != 40 || !asTheyCome {
-		t.Errorf("%d bytes of %d rows: %v", len(got), strings.Count(got, `"row"`)/2, asTheyCome)
+	if got, streamed := c.cursor(large); len(got) < maxResponse || strings.Count(got, `"row"`) != 40 || !streamed {
+		t.Errorf("%d bytes of %d rows: %v", len(got), strings.Count(got, `"row"`)/2, streamed)
 	}
 	c.want("", "BEGIN")
-	if got, _ := c.cursor(large); len(got) > maxAnswer+2<<20 || !strings.Contains(got, hrana.ResponseTooLarge) {
+	if got, _ := c.cursor(large); len(got) > maxResponse+2<<20 || !strings.Contains(got, hrana.ResponseTooLarge) {
 		t.Errorf("%d bytes within a transaction: …%s", len(got), got[max(0, len(got)-200):])
 	}
 }

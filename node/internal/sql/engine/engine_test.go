@@ -20,11 +20,11 @@ var limits = worker.Limits{Idle: 2 * time.Second, Time: 10 * time.Second, Memory
 
 // client sends pipelines to a Server, as the node does.
 type client struct {
-	t      *testing.T
-	server *Server
-	task   worker.Task
-	baton  string
-	made   int // commits made by the last pipeline
+	t       *testing.T
+	server  *Server
+	task    worker.Task
+	baton   string
+	commits int // commits made by the last pipeline
 }
 
 // newClient returns a client for a new database that has a table t with two rows.
@@ -49,7 +49,7 @@ func touch(t *testing.T, path string) {
 func (c *client) pipeline(requests ...hrana.Request) ([]hrana.Result, error) {
 	c.t.Helper()
 	answer, commits, err := c.server.Run(context.Background(), c.task, &hrana.Pipeline{Baton: c.baton, Requests: requests})
-	c.made = commits
+	c.commits = commits
 	if err != nil {
 		return nil, err
 	}
@@ -143,8 +143,8 @@ func TestFollowerReads(t *testing.T) {
 		"INSERT INTO t(name) VALUES('x')", "INSERT INTO t(name) VALUES('x') RETURNING id", "WITH x AS (SELECT 1) DELETE FROM t", "BEGIN IMMEDIATE", "BEGIN",
 		"CREATE TABLE u(x)", "SELECT * FROM newer", "nonsense", "PRAGMA user_version = 3",
 	} {
-		if got := c.run(sql); got != errElsewhere.Error() || c.made != 0 {
-			t.Errorf("%s on a follower: %q, %d commits", sql, got, c.made)
+		if got := c.run(sql); got != errNeedsPrimary.Error() || c.commits != 0 {
+			t.Errorf("%s on a follower: %q, %d commits", sql, got, c.commits)
 		}
 	}
 	all := "SELECT 1; BEGIN; SELECT count(*) FROM t; COMMIT"
@@ -172,8 +172,8 @@ func TestCommitsAreCounted(t *testing.T) {
 		{"SELECT 1", 0}, {"UPDATE t SET name = name", 1}, {"CREATE TABLE u(x)", 1}, {"BEGIN", 0}, {"INSERT INTO u VALUES(1)", 0}, {"COMMIT", 1},
 		{"BEGIN", 0}, {"INSERT INTO u VALUES(1)", 0}, {"ROLLBACK", 0}, {"PRAGMA user_version = 7", 1},
 	} {
-		if got := c.run(tt.sql); got != "" && got != "1" || c.made != tt.made {
-			t.Errorf("%s: %q, %d commits, want %d", tt.sql, got, c.made, tt.made)
+		if got := c.run(tt.sql); got != "" && got != "1" || c.commits != tt.made {
+			t.Errorf("%s: %q, %d commits, want %d", tt.sql, got, c.commits, tt.made)
 		}
 	}
 	c.want("1 7", "SELECT count(*), (SELECT user_version FROM pragma_user_version) FROM u")
@@ -268,8 +268,8 @@ func TestBatch(t *testing.T) {
 	if want := []string{"true false", "true false", "false true", "false false", "true false"}; !reflect.DeepEqual(done, want) {
 		t.Errorf("steps: %v, want %v", done, want)
 	}
-	if !*results[1].Response.IsAutocommit || c.made != 0 {
-		t.Errorf("a transaction is open, or %d were committed", c.made)
+	if !*results[1].Response.IsAutocommit || c.commits != 0 {
+		t.Errorf("a transaction is open, or %d were committed", c.commits)
 	}
 	b.Steps[0].Condition = &hrana.Condition{Type: "ok", Step: 1}
 	if results, err := c.pipeline(hrana.Request{Type: "batch", Batch: &b}); err != nil || results[0].Error == nil {
@@ -293,7 +293,7 @@ func TestStoredSQL(t *testing.T) {
 	if _, err := c.pipeline(store, use, hrana.Request{Type: "close"}); err != nil {
 		t.Errorf("a text that is used and forgotten: %v", err)
 	}
-	if _, err := c.pipeline(store); !errors.Is(err, errElsewhere) {
+	if _, err := c.pipeline(store); !errors.Is(err, errNeedsPrimary) {
 		t.Errorf("a follower keeps a text: %v", err)
 	}
 }

@@ -20,16 +20,16 @@ func (c *client) names(sql string) []string {
 // upgrade adds.
 func TestPragmas(t *testing.T) {
 	c := newClient(t)
-	asked, set := []string{}, []string{}
+	readable, set := []string{}, []string{}
 	for _, name := range c.names("SELECT name FROM pragma_pragma_list") {
 		if got := c.run("PRAGMA " + name); !strings.HasPrefix(got, "SQLITE_AUTH") {
-			asked = append(asked, name)
+			readable = append(readable, name)
 		}
 		if got := c.run("PRAGMA " + name + " = 1"); !strings.HasPrefix(got, "SQLITE_AUTH") {
 			set = append(set, name)
 		}
 	}
-	tells := strings.Fields(`collation_list compile_options data_version database_list foreign_key_check foreign_key_list freelist_count function_list
+	informational := strings.Fields(`collation_list compile_options data_version database_list foreign_key_check foreign_key_list freelist_count function_list
 		index_info index_list index_xinfo integrity_check module_list page_count pragma_list quick_check table_info table_list table_xinfo`)
 	reads := strings.Fields(`application_id auto_vacuum busy_timeout cache_size defer_foreign_keys encoding foreign_keys journal_mode page_size
 		query_only recursive_triggers schema_version synchronous user_version`)
@@ -37,7 +37,7 @@ func TestPragmas(t *testing.T) {
 	for _, tt := range []struct {
 		what      string
 		got, want []string
-	}{{"told", asked, append(reads, tells...)}, {"set", set, append(sets, tells...)}} {
+	}{{"told", readable, append(reads, informational...)}, {"set", set, append(sets, informational...)}} {
 		slices.Sort(tt.want)
 		if !slices.Equal(tt.got, tt.want) {
 			t.Errorf("pragmas that are %s: %v, want %v", tt.what, tt.got, tt.want)

@@ -9,35 +9,35 @@ import (
 // Limits on the resources that clients can hold in the worker. Responses are limited by size, not by row
 // count.
 const (
-	maxAnswer   = 16 << 20
+	maxResponse = 16 << 20
 	maxValue    = 16 << 20
 	maxTexts    = 100 // stored SQL texts per stream
 	maxText     = 64 << 10
-	atOnce      = 16  // requests running concurrently
-	mayWait     = 256 // requests waiting to run
+	maxRunning  = 16  // requests running concurrently
+	maxWaiting  = 256 // requests waiting to run
 	maxOpen     = 100 // transactions open between requests
 	maxCursors  = 16  // cursors streaming rows
 	maxStreams  = 1000
-	streamsLive = 10 * time.Minute // how long an idle stream without a transaction is retained
+	streamTTL   = 10 * time.Minute // how long an idle stream without a transaction is retained
 )
 
 // timeouts holds the maximum idle time between two requests of a transaction, and its maximum total
 // duration.
-type limit struct{ silent, all time.Duration }
+type timeouts struct{ idle, total time.Duration }
 
 // timeoutsFor returns the timeouts of a statement or, if open is set, of its transaction. Writers get the
 // configured limits, because they block the application's own writes. Readers get at least as long.
 // Task.Time overrides both.
-func limitOf(t worker.Task, open, writes bool) limit {
-	l := limit{silent: max(30*time.Second, t.Limits.Idle), all: max(5*time.Minute, t.Limits.Time)}
+func timeoutsFor(t worker.Task, open, writes bool) timeouts {
+	l := timeouts{idle: max(30*time.Second, t.Limits.Idle), total: max(5*time.Minute, t.Limits.Time)}
 	if !open {
-		l.all = max(30*time.Second, t.Limits.Time)
+		l.total = max(30*time.Second, t.Limits.Time)
 	}
 	if writes {
-		l = limit{silent: t.Limits.Idle, all: t.Limits.Time}
+		l = timeouts{idle: t.Limits.Idle, total: t.Limits.Time}
 	}
 	if t.Time > 0 {
-		l.silent, l.all = t.Time, t.Time
+		l.idle, l.total = t.Time, t.Time
 	}
 	return l
 }

@@ -26,10 +26,10 @@ func Main() error {
 		return ErrNotStarted
 	}
 	_ = f.Close() // FileConn duplicated the descriptor
-	giveWay()
+	lowerPriority()
 	server := &http.Server{
 		Handler: NewServer(), Protocols: new(http.Protocols),
-		HTTP2: &http.HTTP2Config{MaxConcurrentStreams: atOnce + mayWait + maxOpen + maxCursors},
+		HTTP2: &http.HTTP2Config{MaxConcurrentStreams: maxRunning + maxWaiting + maxOpen + maxCursors},
 		ConnState: func(_ net.Conn, state http.ConnState) {
 			if state == http.StateClosed {
 				os.Exit(0) // safe even mid-statement: SQLite treats it as a crash
@@ -44,7 +44,7 @@ func Main() error {
 
 // lowerPriority makes the kernel favor the node over this process for CPU and memory, because the node must
 // renew its lease in time.
-func giveWay() {
+func lowerPriority() {
 	const nice, score = 5, "500"
 	_ = os.WriteFile("/proc/self/oom_score_adj", []byte(score), 0) // best effort
 	threads, _ := filepath.Glob("/proc/self/task/*")               // threads created later inherit the priority

@@ -23,15 +23,15 @@ type Server struct {
 	waiting chan struct{} // semaphore for requests waiting to run
 	cursors chan struct{} // semaphore for streaming cursors
 
-	mu      sync.Mutex
-	streams map[string]*stream // streams not in use, by Baton.Stream; guarded by mu
-	active  int                // number of admitted requests; guarded by mu
-	ending  bool               // new requests for the primary are refused; guarded by mu
+	mu       sync.Mutex
+	streams  map[string]*stream // streams not in use, by Baton.Stream; guarded by mu
+	active   int                // number of admitted requests; guarded by mu
+	draining bool               // new requests for the primary are refused; guarded by mu
 }
 
 // NewServer returns a Server with no streams.
 func NewServer() *Server {
-	return &Server{running: make(chan struct{}, atOnce), waiting: make(chan struct{}, mayWait),
+	return &Server{running: make(chan struct{}, maxRunning), waiting: make(chan struct{}, maxWaiting),
 		cursors: make(chan struct{}, maxCursors), streams: map[string]*stream{}}
 }
 
@@ -39,7 +39,7 @@ func NewServer() *Server {
 // the primary and responds once none is open.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path == "/end" {
-		s.end(r.Context())
+		s.drain(r.Context())
 		return
 	}
 	p := new(hrana.Pipeline)
@@ -56,22 +56,22 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	)
 	C.sqlite3_hard_heap_limit64(C.int64_t(t.Limits.Memory)) // process-wide, so shared by all requests
 	if t.Form == hrana.FormCursor {
-		done, err = s.rows(r.Context(), w, t, p)
+		done, err = s.streamCursor(r.Context(), w, t, p)
 	}
 	if !done && err == nil {
-		body, commits, err = s.whole(r.Context(), t, p)
+		body, commits, err = s.runBuffered(r.Context(), t, p)
 	}
 	switch {
 	case done:
 		return
-	case errors.Is(err, errElsewhere):
-		w.WriteHeader(worker.Elsewhere)
+	case errors.Is(err, errNeedsPrimary):
+		w.WriteHeader(worker.StatusNeedsPrimary)
 		return
 	case err != nil:
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
 	}
-	w.Header().Set(worker.Commits, strconv.Itoa(commits))
+	w.Header().Set(worker.HeaderCommits, strconv.Itoa(commits))
 	_, _ = w.Write(body) // fails only if the node has disconnected
 }
 
@@ -84,33 +84,33 @@ func (s *Server) Run(ctx context.Context, t worker.Task, p *hrana.Pipeline) (_ *
 // run implements Run. If c is not nil, rows are written to it instead of to the response.
 func (s *Server) run(ctx context.Context, t worker.Task, p *hrana.Pipeline,
 	c *cursor) (_ *hrana.Answer, commits int, err error) {
-	st := s.take(p.Baton, t)
+	st := s.checkOut(p.Baton, t)
 	held := st.conn != nil
 	if !held { // an open transaction skips the queue, which may be waiting for its lock
-		if err := s.enter(ctx); err != nil {
+		if err := s.acquireSlot(ctx); err != nil {
 			return nil, 0, err
 		}
 		defer func() { <-s.running }()
 	}
-	if !s.begin(held || !t.Primary) {
-		return nil, 0, errElsewhere
+	if !s.admit(held || !t.Primary) {
+		return nil, 0, errNeedsPrimary
 	}
 	defer s.done()
-	r := &request{stream: st, ctx: ctx, task: t, held: held, room: maxAnswer, before: st.committed(), cursor: c}
+	r := &request{stream: st, ctx: ctx, task: t, txnWasOpen: held, bytesLeft: maxResponse, commitsBefore: st.committed(), cursor: c}
 	results, err := r.do(p)
 	if err != nil || ctx.Err() != nil { // the client will not continue this stream here
 		st.closed = true
 	}
-	next := s.give(st, t)
-	return &hrana.Answer{Baton: next, Results: results}, st.committed() - r.before, err
+	next := s.checkIn(st, t)
+	return &hrana.Answer{Baton: next, Results: results}, st.committed() - r.commitsBefore, err
 }
 
 // admit counts a request as active and returns true. While the server is draining, it admits only exempt
 // requests: those in an open transaction and those not run as primary.
-func (s *Server) begin(still bool) bool {
+func (s *Server) admit(exempt bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.ending && !still {
+	if s.draining && !exempt {
 		return false
 	}
 	s.active++
@@ -125,12 +125,12 @@ func (s *Server) done() {
 
 // drain refuses new requests for the primary, and blocks until no request or transaction is active or ctx
 // is canceled.
-func (s *Server) end(ctx context.Context) {
+func (s *Server) drain(ctx context.Context) {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	for {
 		s.mu.Lock()
-		s.ending = true
+		s.draining = true
 		open := s.active + s.openLocked()
 		s.mu.Unlock()
 		if open == 0 {
@@ -156,10 +156,10 @@ func (s *Server) openLocked() (n int) {
 
 // errBusy rejects a request that exceeds the concurrency limits.
 var errBusy = fmt.Errorf("%d requests run and %d wait already, or %d cursors are read, and nothing of this one was done: try again",
-	atOnce, mayWait, maxCursors)
+	maxRunning, maxWaiting, maxCursors)
 
 // acquireSlot blocks until the request may run. It returns errBusy if the queue is full or ctx is canceled.
-func (s *Server) enter(ctx context.Context) error {
+func (s *Server) acquireSlot(ctx context.Context) error {
 	select {
 	case s.waiting <- struct{}{}:
 		defer func() { <-s.waiting }()
@@ -177,7 +177,7 @@ func (s *Server) enter(ctx context.Context) error {
 // checkOut returns the stream for a baton. The caller has exclusive use of it until [Server.checkIn]. An
 // unknown baton gets a new stream initialized from the baton's flags; if they indicate an open transaction,
 // it is marked as lost.
-func (s *Server) take(text string, t worker.Task) *stream {
+func (s *Server) checkOut(text string, t worker.Task) *stream {
 	fresh := &stream{path: t.Path, write: t.Write}
 	if text == "" {
 		return fresh
@@ -192,7 +192,7 @@ func (s *Server) take(text string, t worker.Task) *stream {
 	}
 	fresh.baton.NoKeys = baton.NoKeys
 	if baton.Transaction {
-		fresh.lose(hrana.TransactionLost, "the transaction was lost with the node that had it, and nothing of it was done, "+
+		fresh.markLost(hrana.TransactionLost, "the transaction was lost with the node that had it, and nothing of it was done, "+
 			"unless you have sent a COMMIT before and got no answer: send ROLLBACK, and do all of it again")
 	}
 	return fresh
@@ -201,22 +201,22 @@ func (s *Server) take(text string, t worker.Task) *stream {
 // checkIn ends a request's use of st and returns the baton for the next request, or nil if the stream is
 // closed. It closes the connection unless a transaction is open. The stream is retained, with an expiry
 // timer, only if it has state that the baton cannot carry.
-func (s *Server) give(st *stream, t worker.Task) *string {
+func (s *Server) checkIn(st *stream, t worker.Task) *string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if st.conn != nil && !st.conn.autocommit() && !st.closed && s.openLocked() >= maxOpen {
 		st.disconnect()
-		st.lose(hrana.TransactionLost,
+		st.markLost(hrana.TransactionLost,
 			fmt.Sprintf("%d transactions are open already, and this one was rolled back: send ROLLBACK, and do all of it again",
 				maxOpen))
 	}
-	live := streamsLive
+	live := streamTTL
 	open := st.conn != nil && !st.conn.autocommit() && !st.closed
 	if open {
-		limit := limitOf(t, true, st.conn.writing())
-		live = min(limit.silent, time.Until(st.begun.Add(limit.all)))
+		limit := timeoutsFor(t, true, st.conn.writing())
+		live = min(limit.idle, time.Until(st.begun.Add(limit.total)))
 	} else {
-		st.reads = false
+		st.readOnlyTxn = false
 		st.disconnect()
 	}
 	if st.closed {
@@ -247,8 +247,8 @@ func (s *Server) expire(st *stream, after time.Duration) {
 		return
 	}
 	st.disconnect()
-	st.lose(hrana.TransactionTimeout,
+	st.markLost(hrana.TransactionTimeout,
 		fmt.Sprintf("the transaction was rolled back, since nothing came for %s or it took too long: "+
 			"nothing of it was done: send ROLLBACK, and do all of it again", after.Round(time.Millisecond)))
-	st.expiry = time.AfterFunc(streamsLive, func() { s.expire(st, streamsLive) })
+	st.expiry = time.AfterFunc(streamTTL, func() { s.expire(st, streamTTL) })
 }

@@ -22,18 +22,18 @@ type stream struct {
 	texts map[int32]string
 	rowID int64
 
-	conn     *conn        // non-nil during a request or an open transaction
-	readonly bool         // conn was opened read-only
-	reads    bool         // the transaction was started with BEGIN READONLY
-	begun    time.Time    // when the transaction started or acquired the write lock
-	commits  int          // commits made on earlier connections
-	expiry   *time.Timer  // fires when the stream has been idle too long
-	lost     *hrana.Error // set if the transaction was aborted; cleared by the client's ROLLBACK
-	closed   bool
+	conn        *conn        // non-nil during a request or an open transaction
+	readonly    bool         // conn was opened read-only
+	readOnlyTxn bool         // the transaction was started with BEGIN READONLY
+	begun       time.Time    // when the transaction started or acquired the write lock
+	commits     int          // commits made on earlier connections
+	expiry      *time.Timer  // fires when the stream has been idle too long
+	lost        *hrana.Error // set if the transaction was aborted; cleared by the client's ROLLBACK
+	closed      bool
 }
 
 // errNeedsPrimary means that the pipeline had no effect and must run on the primary.
-var errElsewhere = errors.New("this is for the primary")
+var errNeedsPrimary = errors.New("this is for the primary")
 
 var (
 	beginReadonly = regexp.MustCompile(`(?i)^\s*BEGIN\s+(TRANSACTION\s+)?READONLY\s*;?\s*$`)
@@ -43,12 +43,12 @@ var (
 // request is the execution of one pipeline on a stream.
 type request struct {
 	*stream
-	ctx    context.Context
-	task   worker.Task
-	held   bool // a transaction was already open, so the pipeline cannot be forwarded
-	room   int  // bytes left before the response size limit
-	before int  // the stream's commit count when the request started
-	cursor *cursor
+	ctx           context.Context
+	task          worker.Task
+	txnWasOpen    bool // a transaction was already open, so the pipeline cannot be forwarded
+	bytesLeft     int  // bytes left before the response size limit
+	commitsBefore int  // the stream's commit count when the request started
+	cursor        *cursor
 }
 
 // do runs the requests of a pipeline in order. A failed request yields an error result and does not stop
@@ -56,26 +56,26 @@ type request struct {
 func (r *request) do(p *hrana.Pipeline) ([]hrana.Result, error) {
 	results := make([]hrana.Result, 0, len(p.Requests))
 	for i := range p.Requests {
-		response, err := r.one(&p.Requests[i])
-		if errors.Is(err, errElsewhere) {
+		response, err := r.dispatch(&p.Requests[i])
+		if errors.Is(err, errNeedsPrimary) {
 			return nil, err
 		}
 		if err != nil {
-			results = append(results, hrana.Result{Type: "error", Error: r.explain(err)})
+			results = append(results, hrana.Result{Type: "error", Error: r.clientError(err)})
 			continue
 		}
 		response.Type = p.Requests[i].Type
 		results = append(results, hrana.Result{Type: "ok", Response: response})
 	}
 	open := r.conn != nil && !r.conn.autocommit()
-	if !r.task.Primary && r.task.Write && (open && !r.reads || len(r.texts) > 0 && !r.closed) {
-		return nil, errElsewhere // later requests may write, so the stream's state belongs on the primary
+	if !r.task.Primary && r.task.Write && (open && !r.readOnlyTxn || len(r.texts) > 0 && !r.closed) {
+		return nil, errNeedsPrimary // later requests may write, so the stream's state belongs on the primary
 	}
 	return results, nil
 }
 
 // dispatch runs one request of a pipeline.
-func (r *request) one(q *hrana.Request) (*hrana.Response, error) {
+func (r *request) dispatch(q *hrana.Request) (*hrana.Response, error) {
 	if r.closed {
 		return nil, &hrana.Error{Code: hrana.BadRequest, Message: "the stream is closed already"}
 	}
@@ -133,7 +133,7 @@ func (r *request) connect(write bool) (err error) {
 	r.readonly = !write
 	if r.conn, err = open(r.path, !r.readonly, !r.baton.NoKeys, maxValue); err != nil {
 		if !r.task.Primary {
-			return errors.Join(errElsewhere, err)
+			return errors.Join(errNeedsPrimary, err)
 		}
 		return err
 	}
@@ -197,25 +197,25 @@ func (r *request) execute(q *hrana.Stmt) (*hrana.StmtResult, error) {
 	if err != nil {
 		return nil, err
 	}
-	if done, err := r.settle(sql); done || err != nil {
+	if done, err := r.checkLost(sql); done || err != nil {
 		r.cursor.begin([]hrana.Col{})
 		return &hrana.StmtResult{Cols: []hrana.Col{}, Rows: [][]hrana.Value{}}, err
 	}
 	write := true
 	if beginReadonly.MatchString(sql) && r.isAutocommit() {
 		r.disconnect() // so that connect opens a read-only connection
-		sql, write, r.reads = "BEGIN", false, true
+		sql, write, r.readOnlyTxn = "BEGIN", false, true
 	}
 	if err := r.connect(write); err != nil {
 		return nil, err
 	}
-	s, err := r.conn.only(sql)
+	s, err := r.conn.prepareSingle(sql)
 	if err != nil {
-		return nil, r.orElsewhere(err)
+		return nil, r.prepareError(err)
 	}
 	defer s.finalize()
-	if r.writes(s) {
-		return nil, errElsewhere
+	if r.needsPrimary(s) {
+		return nil, errNeedsPrimary
 	}
 	if err := s.bind(q); err != nil {
 		return nil, &sqliteError{code: codeError, message: err.Error()}
@@ -224,20 +224,22 @@ func (r *request) execute(q *hrana.Stmt) (*hrana.StmtResult, error) {
 }
 
 // mustRunLocally reports whether the request cannot be forwarded to the primary.
-func (r *request) stays() bool { return r.task.Primary || r.held }
+func (r *request) mustRunLocally() bool { return r.task.Primary || r.txnWasOpen }
 
 // prepareError maps a failure to prepare a statement to errNeedsPrimary if the request can be forwarded,
 // because the primary may have a newer schema.
-func (r *request) orElsewhere(err error) error {
-	if r.stays() {
+func (r *request) prepareError(err error) error {
+	if r.mustRunLocally() {
 		return err
 	}
-	return errElsewhere
+	return errNeedsPrimary
 }
 
 // needsPrimary reports whether s writes and must be forwarded. A client without write permission is not
 // forwarded and gets SQLite's read-only error here.
-func (r *request) writes(s stmt) bool { return !s.readonly() && !r.stays() && r.task.Write }
+func (r *request) needsPrimary(s stmt) bool {
+	return !s.readonly() && !r.mustRunLocally() && r.task.Write
+}
 
 // run executes a prepared statement within the remaining time of its transaction. want selects whether rows
 // are returned.
@@ -246,18 +248,18 @@ func (r *request) run(s stmt, want bool) (*hrana.StmtResult, error) {
 	if !open || write && !c.writing() {
 		r.begun = time.Now()
 	}
-	limit := limitOf(r.task, open, write || c.writing())
-	ctx, cancel := context.WithDeadlineCause(r.ctx, r.begun.Add(limit.all), errTime)
+	limit := timeoutsFor(r.task, open, write || c.writing())
+	ctx, cancel := context.WithDeadlineCause(r.ctx, r.begun.Add(limit.total), errTimeout)
 	defer cancel()
 	before := c.total()
 	result := &hrana.StmtResult{Cols: s.cols(), Rows: [][]hrana.Value{}, Index: hrana.Unset}
 	r.cursor.begin(result.Cols)
-	each := r.taker(result)
+	each := r.rowHandler(result)
 	if !want {
 		each = nil
 	}
 	if err := s.run(ctx, each); err != nil {
-		return nil, r.failed(err, open, context.Cause(ctx) == errTime, limit)
+		return nil, r.handleFailure(err, open, context.Cause(ctx) == errTimeout, limit)
 	}
 	rowID := strconv.FormatInt(c.rowID(), 10)
 	result.RowID = &rowID
@@ -268,35 +270,35 @@ func (r *request) run(s stmt, want bool) (*hrana.StmtResult, error) {
 }
 
 // errTimeout is the context cause when a statement or transaction exceeds its time limit.
-var errTime = errors.New("its time is up")
+var errTimeout = errors.New("its time is up")
 
 // handleFailure returns the error to report for a failed statement, and marks the transaction as lost if it
 // timed out or SQLite rolled it back. open means that a transaction was open before the statement.
-func (r *request) failed(err error, open, late bool, limit limit) error {
+func (r *request) handleFailure(err error, open, timedOut bool, limit timeouts) error {
 	switch {
-	case isCode(err, codeReadonly) && !r.readonly && !r.held && r.committed() == r.before:
-		return errElsewhere // the file is fenced: this node is not, or not yet, the primary
-	case open && late:
+	case isCode(err, codeReadonly) && !r.readonly && !r.txnWasOpen && r.committed() == r.commitsBefore:
+		return errNeedsPrimary // the file is fenced: this node is not, or not yet, the primary
+	case open && timedOut:
 		r.disconnect()
-		r.lose(hrana.TransactionTimeout,
+		r.markLost(hrana.TransactionTimeout,
 			fmt.Sprintf("the transaction took more than %s and was rolled back: do all of it again, in smaller parts",
-				limit.all))
+				limit.total))
 		return r.lost
 	case open && r.conn.autocommit():
-		r.lose(hrana.TransactionLost,
+		r.markLost(hrana.TransactionLost,
 			fmt.Sprintf("SQLite has rolled the transaction back: %s: send ROLLBACK, and do all of it again", err))
-	case late:
-		return fmt.Errorf("%w: it took more than %s", err, limit.all)
+	case timedOut:
+		return fmt.Errorf("%w: it took more than %s", err, limit.total)
 	}
 	return err
 }
 
 // markLost makes the stream reject statements until the client sends ROLLBACK.
-func (s *stream) lose(code, why string) { s.lost = &hrana.Error{Code: code, Message: why} }
+func (s *stream) markLost(code, why string) { s.lost = &hrana.Error{Code: code, Message: why} }
 
 // checkLost handles sql if the stream's transaction is lost. A ROLLBACK clears that state and returns done;
 // any other statement is rejected.
-func (r *request) settle(sql string) (done bool, err error) {
+func (r *request) checkLost(sql string) (done bool, err error) {
 	if r.lost == nil {
 		return false, nil
 	}
@@ -312,7 +314,7 @@ func (r *request) batch(b *hrana.Batch) (*hrana.BatchResult, error) {
 	result := &hrana.BatchResult{Results: make([]*hrana.StmtResult, len(b.Steps)),
 		Errors: make([]*hrana.Error, len(b.Steps)), Index: hrana.Unset}
 	for i := range b.Steps {
-		holds, err := r.holds(b.Steps[i].Condition, result, i, 0)
+		holds, err := r.evalCondition(b.Steps[i].Condition, result, i, 0)
 		if err != nil {
 			return nil, err
 		}
@@ -323,16 +325,16 @@ func (r *request) batch(b *hrana.Batch) (*hrana.BatchResult, error) {
 			r.cursor.step = i
 		}
 		done, err := r.execute(&b.Steps[i].Stmt)
-		if errors.Is(err, errElsewhere) {
+		if errors.Is(err, errNeedsPrimary) {
 			return nil, err
 		}
 		if err != nil {
-			result.Errors[i] = r.explain(err)
-			r.cursor.say(hrana.StepError(i, result.Errors[i]))
+			result.Errors[i] = r.clientError(err)
+			r.cursor.write(hrana.StepError(i, result.Errors[i]))
 			continue
 		}
 		result.Results[i] = done
-		r.cursor.say(hrana.StepEnd(done))
+		r.cursor.write(hrana.StepEnd(done))
 	}
 	return result, nil
 }
@@ -342,7 +344,7 @@ const maxDepth = 100
 
 // evalCondition evaluates c against the results so far. c may refer only to steps with an index less than
 // before.
-func (r *request) holds(c *hrana.Condition, so *hrana.BatchResult, before, depth int) (bool, error) {
+func (r *request) evalCondition(c *hrana.Condition, results *hrana.BatchResult, before, depth int) (bool, error) {
 	wrong := &hrana.Error{Code: hrana.BadRequest,
 		Message: fmt.Sprintf("condition of step %d: it is not known, too deep, or about a later step", before)}
 	if c == nil {
@@ -356,16 +358,16 @@ func (r *request) holds(c *hrana.Condition, so *hrana.BatchResult, before, depth
 		if c.Step < 0 || c.Step >= before {
 			return false, wrong
 		}
-		return c.Type == "ok" && so.Results[c.Step] != nil || c.Type == "error" && so.Errors[c.Step] != nil, nil
+		return c.Type == "ok" && results.Results[c.Step] != nil || c.Type == "error" && results.Errors[c.Step] != nil, nil
 	case "not":
 		if c.Cond == nil {
 			return false, wrong
 		}
-		is, err := r.holds(c.Cond, so, before, depth+1)
+		is, err := r.evalCondition(c.Cond, results, before, depth+1)
 		return !is, err
 	case "and", "or":
 		for i := range c.Conds {
-			is, err := r.holds(&c.Conds[i], so, before, depth+1)
+			is, err := r.evalCondition(&c.Conds[i], results, before, depth+1)
 			if err != nil || is == (c.Type == "or") {
 				return is, err
 			}
@@ -384,7 +386,7 @@ func (r *request) sequence(q *hrana.Request) (any, error) {
 		return nil, err
 	}
 	all := new(hrana.BatchResult)
-	if done, err := r.settle(sql); done || err != nil {
+	if done, err := r.checkLost(sql); done || err != nil {
 		return all, err
 	}
 	text, err := textOf(sql)
@@ -392,15 +394,15 @@ func (r *request) sequence(q *hrana.Request) (any, error) {
 		return nil, err
 	}
 	for len(text) > 1 {
-		result, length, err := r.next(text, q.WantRows)
-		if err != nil && (errors.Is(err, errElsewhere) || !q.WantRows) {
+		result, length, err := r.runNext(text, q.WantRows)
+		if err != nil && (errors.Is(err, errNeedsPrimary) || !q.WantRows) {
 			return nil, err
 		}
 		if result != nil || err != nil {
 			all.Results, all.Errors = append(all.Results, result), append(all.Errors, nil)
 		}
 		if err != nil {
-			all.Errors[len(all.Errors)-1] = r.explain(err)
+			all.Errors[len(all.Errors)-1] = r.clientError(err)
 			return all, nil
 		}
 		text = text[length:]
@@ -412,20 +414,20 @@ func (r *request) sequence(q *hrana.Request) (any, error) {
 }
 
 // runNext runs the first statement in text, if any, and returns the number of bytes consumed.
-func (r *request) next(text []byte, want bool) (_ *hrana.StmtResult, length int, err error) {
+func (r *request) runNext(text []byte, want bool) (_ *hrana.StmtResult, length int, err error) {
 	if err := r.connect(true); err != nil {
 		return nil, 0, err
 	}
 	s, length, err := r.conn.prepare(text)
 	if err != nil {
-		return nil, 0, r.orElsewhere(err)
+		return nil, 0, r.prepareError(err)
 	}
 	defer s.finalize()
 	if s.s == nil { // white space, or a comment
 		return nil, cmp.Or(length, len(text)-1), nil
 	}
-	if r.writes(s) {
-		return nil, 0, errElsewhere
+	if r.needsPrimary(s) {
+		return nil, 0, errNeedsPrimary
 	}
 	if err := s.bind(new(hrana.Stmt)); err != nil {
 		return nil, 0, &sqliteError{code: codeError, message: err.Error()}
@@ -443,16 +445,16 @@ func (r *request) describe(q *hrana.Request) (*hrana.Description, error) {
 	if err := r.connect(true); err != nil {
 		return nil, err
 	}
-	s, err := r.conn.only(sql)
+	s, err := r.conn.prepareSingle(sql)
 	if err != nil {
-		return nil, r.orElsewhere(err)
+		return nil, r.prepareError(err)
 	}
 	defer s.finalize()
 	return &hrana.Description{Params: s.params(), Cols: s.cols(), IsExplain: s.isExplain(), IsReadonly: s.readonly()}, nil
 }
 
 // clientError converts err to the protocol error that is sent to the client.
-func (r *request) explain(err error) *hrana.Error {
+func (r *request) clientError(err error) *hrana.Error {
 	var (
 		known  *hrana.Error
 		sqlite *sqliteError
@@ -461,7 +463,7 @@ func (r *request) explain(err error) *hrana.Error {
 	case errors.Is(err, errTooLarge):
 		return &hrana.Error{Code: hrana.ResponseTooLarge,
 			Message: fmt.Sprintf("the rows take more than the %d bytes that an answer holds, and nothing was changed: ask for fewer, with LIMIT",
-				maxAnswer)}
+				maxResponse)}
 	case errors.As(err, &known):
 		return known
 	case errors.As(err, &sqlite):

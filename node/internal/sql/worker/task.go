@@ -29,11 +29,11 @@ type Limits struct {
 
 const (
 	// StatusNeedsPrimary is the HTTP status for a pipeline that had no effect and must run on the primary.
-	Elsewhere = http.StatusMisdirectedRequest
+	StatusNeedsPrimary = http.StatusMisdirectedRequest
 	// HeaderCommits is the response header with the number of commits that a pipeline made.
-	Commits = "Lsnode-Commits"
+	HeaderCommits = "Lsnode-Commits"
 	// HeaderRows is the response header that marks a streamed cursor.
-	Rows = "Lsnode-Rows"
+	HeaderRows = "Lsnode-Rows"
 )
 
 // Query encodes the task as a URL query string, which [TaskOf] decodes.

@@ -32,9 +32,9 @@ const (
 	// Socket is the file descriptor on which the process inherits its end of the socket pair.
 	Socket = 3
 	// maxBuffered limits how much of an unread response the node buffers.
-	maxAhead = 256 << 10
+	maxBuffered = 256 << 10
 	// idleTimeout is how long the process is kept without a pipeline.
-	idle = 5 * time.Minute
+	idleTimeout = 5 * time.Minute
 )
 
 // Worker manages a node's SQL process. Set its exported fields before use. It is safe for concurrent use.
@@ -44,23 +44,23 @@ type Worker struct {
 	Output  io.Writer      // receives the process's standard error
 	Started func()         // called each time a process starts
 
-	mu   sync.Mutex
-	life *life // nil if no process is running; guarded by mu
+	mu    sync.Mutex
+	child *child // nil if no process is running; guarded by mu
 }
 
 // child is a running worker process and the connection to it.
-type life struct {
-	process *os.Process
-	conn    *http.ClientConn
-	ended   chan struct{}
-	unused  *time.Timer
+type child struct {
+	process   *os.Process
+	conn      *http.ClientConn
+	exited    chan struct{}
+	idleTimer *time.Timer
 }
 
 // ErrUnavailable means that no process could be started, so the pipeline was not run.
-var ErrNone = errors.New("this node can't run SQL")
+var ErrUnavailable = errors.New("this node can't run SQL")
 
 // Response is the worker's response to a pipeline.
-type Answer struct {
+type Response struct {
 	Status  int // 200 on success; after [StatusNeedsPrimary] or 503 the pipeline had no effect
 	Body    []byte
 	Rows    io.ReadCloser // replaces Body for a streamed cursor; otherwise nil
@@ -72,28 +72,28 @@ type Answer struct {
 //
 // allowed is called under the lock that Kill takes. Once it returns false, the pipeline cannot reach a
 // process started after a Kill.
-func (w *Worker) Run(ctx context.Context, t Task, pipeline []byte, still func() bool) (Answer, error) {
-	l, err := w.alive(ctx, still)
+func (w *Worker) Run(ctx context.Context, t Task, pipeline []byte, allowed func() bool) (Response, error) {
+	l, err := w.ensureRunning(ctx, allowed)
 	if err != nil {
-		return Answer{}, err
+		return Response{}, err
 	}
 	resp, err := l.post(ctx, "/run?"+t.Query(), pipeline)
 	if err != nil {
-		return Answer{}, fmt.Errorf("run SQL: %w", err)
+		return Response{}, fmt.Errorf("run SQL: %w", err)
 	}
-	if resp.Header.Get(Rows) != "" {
-		return Answer{Status: resp.StatusCode, Rows: resp.Body}, nil
+	if resp.Header.Get(HeaderRows) != "" {
+		return Response{Status: resp.StatusCode, Rows: resp.Body}, nil
 	}
 	defer resp.Body.Close() // read-only, so the error is irrelevant
 	body, err := io.ReadAll(resp.Body)
 	if err != nil {
-		return Answer{}, fmt.Errorf("run SQL: %w", err)
+		return Response{}, fmt.Errorf("run SQL: %w", err)
 	}
-	commits := resp.Header.Get(Commits)
-	return Answer{Status: resp.StatusCode, Body: body, Commits: commits != "" && commits != "0"}, nil
+	commits := resp.Header.Get(HeaderCommits)
+	return Response{Status: resp.StatusCode, Body: body, Commits: commits != "" && commits != "0"}, nil
 }
 
-func (l *life) post(ctx context.Context, path string, body []byte) (*http.Response, error) {
+func (l *child) post(ctx context.Context, path string, body []byte) (*http.Response, error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://worker"+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
@@ -103,31 +103,31 @@ func (l *life) post(ctx context.Context, path string, body []byte) (*http.Respon
 }
 
 // ensureRunning returns the current process, starting one if necessary.
-func (w *Worker) alive(ctx context.Context, still func() bool) (*life, error) {
+func (w *Worker) ensureRunning(ctx context.Context, allowed func() bool) (*child, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !still() { // Kill has been called or is about to be
-		return nil, fmt.Errorf("%w any more as primary", ErrNone)
+	if !allowed() { // Kill has been called or is about to be
+		return nil, fmt.Errorf("%w any more as primary", ErrUnavailable)
 	}
-	if l := w.life; l != nil && l.conn.Err() == nil {
-		l.unused.Reset(idle)
+	if l := w.child; l != nil && l.conn.Err() == nil {
+		l.idleTimer.Reset(idleTimeout)
 		return l, nil
 	}
 	if len(w.Command) == 0 {
-		return nil, fmt.Errorf("%w: its program was started without a way to", ErrNone)
+		return nil, fmt.Errorf("%w: its program was started without a way to", ErrUnavailable)
 	}
 	w.killLocked()
 	l, err := w.start(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("%w: start its worker: %w", ErrNone, err)
+		return nil, fmt.Errorf("%w: start its worker: %w", ErrUnavailable, err)
 	}
-	w.life = l
-	l.unused = time.AfterFunc(idle, func() { w.endUnused(l) })
+	w.child = l
+	l.idleTimer = time.AfterFunc(idleTimeout, func() { w.killIfIdle(l) })
 	return l, nil
 }
 
 // start launches a process and connects to it.
-func (w *Worker) start(ctx context.Context) (*life, error) {
+func (w *Worker) start(ctx context.Context) (*child, error) {
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil, err
@@ -148,9 +148,9 @@ func (w *Worker) start(ctx context.Context) (*life, error) {
 	}
 	w.Group(cmd.Process.Pid)
 	w.Started()
-	l := &life{process: cmd.Process, ended: make(chan struct{})}
+	l := &child{process: cmd.Process, exited: make(chan struct{})}
 	go func() { // killLocked waits for this goroutine
-		defer close(l.ended)
+		defer close(l.exited)
 		_ = unix.Waitid(unix.P_PID, cmd.Process.Pid, nil, unix.WEXITED|unix.WNOWAIT, nil)
 		w.Group(0) // before Wait reaps the process and frees its ID
 		_ = cmd.Wait()
@@ -158,7 +158,7 @@ func (w *Worker) start(ctx context.Context) (*life, error) {
 	transport := &http.Transport{
 		DialContext: func(context.Context, string, string) (net.Conn, error) { return socket, nil },
 		Protocols:   new(http.Protocols),
-		HTTP2:       &http.HTTP2Config{MaxReceiveBufferPerStream: maxAhead},
+		HTTP2:       &http.HTTP2Config{MaxReceiveBufferPerStream: maxBuffered},
 	}
 	transport.Protocols.SetUnencryptedHTTP2(true) // multiplex requests over the single socket
 	if l.conn, err = transport.NewClientConn(ctx, "http", "worker:80"); err != nil {
@@ -170,9 +170,9 @@ func (w *Worker) start(ctx context.Context) (*life, error) {
 
 // Drain refuses new transactions and waits for open ones to finish, until ctx is canceled. It then kills
 // the process and waits for it to exit.
-func (w *Worker) End(ctx context.Context) {
+func (w *Worker) Drain(ctx context.Context) {
 	w.mu.Lock()
-	l := w.life
+	l := w.child
 	w.mu.Unlock()
 	if l != nil && ctx.Err() == nil {
 		if resp, err := l.post(ctx, "/end", nil); err == nil {
@@ -181,7 +181,7 @@ func (w *Worker) End(ctx context.Context) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.life == l {
+	if w.child == l {
 		w.killLocked()
 	}
 }
@@ -194,24 +194,24 @@ func (w *Worker) Kill() {
 }
 
 func (w *Worker) killLocked() {
-	if w.life == nil {
+	if w.child == nil {
 		return
 	}
-	w.life.unused.Stop()
-	_ = w.life.process.Kill() // it may have exited already
-	<-w.life.ended
-	_ = w.life.conn.Close()
-	w.life = nil
+	w.child.idleTimer.Stop()
+	_ = w.child.process.Kill() // it may have exited already
+	<-w.child.exited
+	_ = w.child.conn.Close()
+	w.child = nil
 }
 
 // killIfIdle kills l when its idle timer fires, unless a request is still in flight.
-func (w *Worker) endUnused(l *life) {
+func (w *Worker) killIfIdle(l *child) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch {
-	case w.life != l:
+	case w.child != l:
 	case l.conn.InFlight() > 0:
-		l.unused.Reset(idle)
+		l.idleTimer.Reset(idleTimeout)
 	default:
 		w.killLocked()
 	}

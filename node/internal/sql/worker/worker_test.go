@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 }
 
 // fixture is a Worker with a test database.
-type bench struct {
+type fixture struct {
 	*worker.Worker
 	t       *testing.T
 	path    string
@@ -34,9 +34,9 @@ type bench struct {
 	limits  worker.Limits
 }
 
-func newBench(t *testing.T) *bench {
+func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	b := &bench{t: t, path: filepath.Join(t.TempDir(), "app.db")}
+	b := &fixture{t: t, path: filepath.Join(t.TempDir(), "app.db")}
 	db, err := sql.Open("sqlite3", b.path)
 	if err != nil {
 		t.Fatal(err)
@@ -57,7 +57,7 @@ func newBench(t *testing.T) *bench {
 
 func always() bool { return true }
 
-func (b *bench) run(statement string) (string, error) {
+func (b *fixture) run(statement string) (string, error) {
 	a, err := b.Run(context.Background(), worker.Task{Path: b.path, Primary: true, Write: true, Time: time.Minute, Limits: b.limits},
 		[]byte(`{"requests":[{"type":"execute","stmt":{"sql":"`+statement+`"}}]}`), always)
 	return string(a.Body), err
@@ -66,7 +66,7 @@ func (b *bench) run(statement string) (string, error) {
 // TestKilledAtAnyInstant checks that killing the process mid-statement leaves no partial write, and that
 // the next request starts a new process.
 func TestKilledAtAnyInstant(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	if got, err := b.run("INSERT INTO t VALUES(1)"); err != nil || !strings.Contains(got, `"affected_row_count":1`) {
 		t.Fatal(got, err)
 	}
@@ -79,7 +79,7 @@ func TestKilledAtAnyInstant(t *testing.T) {
 		time.Sleep(time.Millisecond)
 	}
 	b.Kill()
-	if err := <-ended; err == nil || errors.Is(err, worker.ErrNone) {
+	if err := <-ended; err == nil || errors.Is(err, worker.ErrUnavailable) {
 		t.Errorf("the statement has come to %v", err)
 	}
 	if b.group.Load() != 0 {
@@ -94,7 +94,7 @@ func TestKilledAtAnyInstant(t *testing.T) {
 }
 
 // locked returns an error while another connection holds the write lock.
-func (b *bench) locked() error {
+func (b *fixture) locked() error {
 	db, err := sql.Open("sqlite3", "file:"+b.path+"?_busy_timeout=0&_txlock=immediate")
 	if err != nil {
 		b.t.Fatal(err)
@@ -109,7 +109,7 @@ func (b *bench) locked() error {
 
 // TestMemory checks that a query cannot exceed the configured memory limit.
 func TestMemory(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.limits.Memory = 4 << 20
 	const large = "SELECT length(hex(zeroblob(5000000)))"
 	if got, err := b.run(large); err != nil || !strings.Contains(got, "SQLITE_NOMEM") {
@@ -124,20 +124,20 @@ func TestMemory(t *testing.T) {
 // TestEnd checks that Drain waits for an open transaction and then kills it, and that no process starts
 // once the term is over.
 func TestEnd(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	if got, err := b.run("BEGIN IMMEDIATE"); err != nil || strings.Contains(got, `"error"`) {
 		t.Fatal(got, err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	b.End(ctx)
+	b.Drain(ctx)
 	if ctx.Err() == nil {
 		t.Error("an open transaction got no time")
 	}
 	if err := b.locked(); err != nil {
 		t.Errorf("the lock is held still: %v", err)
 	}
-	if _, err := b.Run(t.Context(), worker.Task{Path: b.path, Primary: true, Write: true}, nil, func() bool { return false }); !errors.Is(err, worker.ErrNone) {
+	if _, err := b.Run(t.Context(), worker.Task{Path: b.path, Primary: true, Write: true}, nil, func() bool { return false }); !errors.Is(err, worker.ErrUnavailable) {
 		t.Errorf("a process is started for a term that is over: %v", err)
 	}
 }

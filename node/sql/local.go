@@ -18,22 +18,22 @@ import (
 
 // writable returns the current primary session if requests may write in it, and nil otherwise. During a
 // handover only requests in an open transaction, as indicated by open, may write.
-func (s *SQL) writable(open bool) *role.Session {
+func (s *Service) writable(open bool) *role.Session {
 	t := s.Session()
-	if t == nil || s.Now() != cluster.RolePrimary || !s.holds(t) || t.Leaving.Load() && !open {
+	if t == nil || s.Now() != cluster.RolePrimary || !s.termActive(t) || t.Leaving.Load() && !open {
 		return nil
 	}
 	return t
 }
 
 // termActive reports whether t is still the node's current, valid term as primary.
-func (s *SQL) holds(t *role.Session) bool {
+func (s *Service) termActive(t *role.Session) bool {
 	return t.Ctx.Err() == nil && t.Valid() && s.Session() == t
 }
 
 // runLocal runs a request in this node's worker. The primary runs any request; other nodes return
 // errRefused for one that writes. open means that the request continues a transaction.
-func (s *SQL) here(ctx context.Context, q api.SQLRequest, open bool) (*outcome, error) {
+func (s *Service) runLocal(ctx context.Context, q api.SQLRequest, open bool) (*outcome, error) {
 	term, d := s.writable(open), s.Databases.Known(q.Database)
 	if d == nil && term != nil {
 		return nil, &api.SQLError{Status: http.StatusNotFound, Code: "NO_DATABASE",
@@ -47,9 +47,9 @@ func (s *SQL) here(ctx context.Context, q api.SQLRequest, open bool) (*outcome, 
 		Node: s.Cluster.Self(), Path: d.Path, Primary: term != nil, Write: q.Write, Form: q.Form, Time: q.Time,
 		Limits: worker.Limits{Idle: s.Config.SQLIdle, Time: s.Config.SQLTime, Memory: s.Config.SQLMemory},
 	}
-	answer, err := s.worker.Run(ctx, task, q.Pipeline, func() bool { return term == nil || s.holds(term) })
+	answer, err := s.worker.Run(ctx, task, q.Pipeline, func() bool { return term == nil || s.termActive(term) })
 	switch {
-	case errors.Is(err, worker.ErrNone):
+	case errors.Is(err, worker.ErrUnavailable):
 		return nil, fmt.Errorf("%w: %w", errRefused, err)
 	case err != nil && (term == nil || !q.Write):
 		return nil, &api.SQLError{Status: http.StatusInternalServerError, Code: "READ_FAILED",
@@ -57,7 +57,7 @@ func (s *SQL) here(ctx context.Context, q api.SQLRequest, open bool) (*outcome, 
 				err)}
 	case err != nil:
 		return nil, err
-	case answer.Status == worker.Elsewhere:
+	case answer.Status == worker.StatusNeedsPrimary:
 		return nil, fmt.Errorf("%w: this node is not primary", errRefused)
 	case answer.Status == http.StatusServiceUnavailable:
 		return nil, &api.SQLError{Status: answer.Status, Code: hrana.Busy, Message: string(answer.Body)}
@@ -68,7 +68,7 @@ func (s *SQL) here(ctx context.Context, q api.SQLRequest, open bool) (*outcome, 
 	case !answer.Commits:
 		return &outcome{body: answer.Body, at: seen}, nil
 	}
-	return &outcome{body: answer.Body, at: s.captured(ctx, d, term), confirm: func(ctx context.Context) error {
+	return &outcome{body: answer.Body, at: s.capturedPosition(ctx, d, term), confirm: func(ctx context.Context) error {
 		if q.NoWait {
 			return nil
 		}
@@ -81,9 +81,9 @@ func (s *SQL) here(ctx context.Context, q api.SQLRequest, open bool) (*outcome, 
 
 // capturedPosition returns a position that includes the commit just made, or the zero position if the term
 // ended or capture failed.
-func (s *SQL) captured(ctx context.Context, d *database.Database, term *role.Session) (none walstream.Position) {
+func (s *Service) capturedPosition(ctx context.Context, d *database.Database, term *role.Session) (none walstream.Position) {
 	pos, err := d.Flush(ctx)
-	if err != nil || pos.Epoch != term.Epoch || !s.holds(term) {
+	if err != nil || pos.Epoch != term.Epoch || !s.termActive(term) {
 		return none
 	}
 	return pos
@@ -91,11 +91,11 @@ func (s *SQL) captured(ctx context.Context, d *database.Database, term *role.Ses
 
 // Drain prepares for a handover. It gives open transactions up to drainTimeout to finish, or until ctx is
 // canceled, and then kills the worker.
-func (s *SQL) End(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, endWait)
+func (s *Service) Drain(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
-	s.worker.End(ctx)
+	s.worker.Drain(ctx)
 }
 
 // Kill kills the worker immediately. It is called before the databases are fenced.
-func (s *SQL) Kill() { s.worker.Kill() }
+func (s *Service) Kill() { s.worker.Kill() }

@@ -11,32 +11,32 @@ import (
 )
 
 // outcomeUnknown returns the error for a request that may or may not have taken effect.
-func unknown(why error) *hrana.Error {
+func outcomeUnknown(why error) *hrana.Error {
 	return &hrana.Error{Code: hrana.OutcomeUnknown,
 		Message: fmt.Sprintf("it isn't known whether this was done: look before you do it again: %v", why)}
 }
 
 // awaitDurable returns nil once the request's commit is as durable as q requires. If the primary cannot
 // confirm that, awaitDurable asks the next primary whether the commit survived.
-func (s *SQL) confirmed(ctx context.Context, q api.SQLRequest, out *outcome) *hrana.Error {
-	waiting, cancel := context.WithTimeout(ctx, hold)
+func (s *Service) awaitDurable(ctx context.Context, q api.SQLRequest, out *outcome) *hrana.Error {
+	waiting, cancel := context.WithTimeout(ctx, primaryTimeout)
 	defer cancel()
 	err := out.confirm(waiting)
 	if err == nil {
 		return nil
 	}
 	if out.at.IsZero() || q.Archived || q.NoWait {
-		return unknown(err)
+		return outcomeUnknown(err)
 	}
-	kept, asked := atPrimary(ctx, s, func(primary string) (bool, error) {
+	kept, askErr := atPrimary(ctx, s, func(primary string) (bool, error) {
 		if primary == s.Cluster.Self() {
-			return s.keeps(ctx, q.Database, out.at)
+			return s.survived(ctx, q.Database, out.at)
 		}
-		return s.askKeeps(ctx, primary, q.Database, out.at)
+		return s.askSurvived(ctx, primary, q.Database, out.at)
 	})
 	switch {
-	case asked != nil:
-		return unknown(errors.Join(err, asked))
+	case askErr != nil:
+		return outcomeUnknown(errors.Join(err, askErr))
 	case !kept:
 		return &hrana.Error{Code: hrana.TransactionLost,
 			Message: "the primary was lost before another node had this, and nothing of it is left: do all of it again"}
@@ -46,11 +46,11 @@ func (s *SQL) confirmed(ctx context.Context, q api.SQLRequest, out *outcome) *hr
 
 // survived reports whether an earlier primary's commit is part of this primary's history. Before returning
 // true, it waits until the commit is durable on a quorum.
-func (s *SQL) keeps(ctx context.Context, name string, at walstream.Position) (bool, error) {
+func (s *Service) survived(ctx context.Context, name string, at walstream.Position) (bool, error) {
 	if s.writable(false) == nil {
 		return false, errRefused
 	}
-	ctx, cancel := context.WithTimeout(ctx, hold)
+	ctx, cancel := context.WithTimeout(ctx, primaryTimeout)
 	defer cancel()
 	err := s.Databases.Wait(ctx, name, at)
 	if errors.Is(err, api.ErrLineLost) {
