@@ -1,36 +1,39 @@
-// Package archive and the packages below it keep databases in object storage:
-// segments and snapshots as LTX files, from which any node, or nobody's node at
-// all, can rebuild every database at any archived boundary.
+// Package archive and its subpackages store databases in object storage as segments and snapshots in the
+// LTX format. From these, any database can be restored to any archived transaction boundary, with or
+// without a running cluster.
 //
-//	log (majority's part) ─▶ archiver ─▶ store (S3, SFTP, directory) ─▶ restore ─▶ file
-//	                          │   ▲
-//	                          ▼   │ compaction, snapshots, retention
-//	                        progress in the Raft state
+//	log (committed part) ─▶ archiver ─▶ store (S3, SFTP, directory) ─▶ restore ─▶ file
+//	                         │ ▲
+//	                         ▼ │ compaction, snapshots, retention
+//	                       progress in the Raft state
 //
-//	store     what an object store has to do; S3, SFTP, a directory, memory; encryption
-//	owner     whose an archive is: cluster.json, proved by the token
-//	compose   files, made of a node's log or of what is archived
-//	layout    names, folders, manifests: pure
-//	ltxfile   one LTX file: written from transactions, read whole and checked
-//	archiver  the primary's: segments, compaction, snapshots, retention
-//	restore   a plan (pure) over what is there, and its execution
-//	livecopy  a read-only copy that stays at the newest state
+// The subpackages are:
+//
+//	store     the object store interface, its implementations, and encryption
+//	owner     which cluster owns an archive: cluster.json, authenticated by the token
+//	policy    upload and compaction intervals, and retention
+//	compose   builds files from a node's log or from archived objects
+//	layout    keys, folders and manifests
+//	ltxfile   writes, reads and verifies one LTX file
+//	archiver  runs on the primary: segments, compaction, snapshots, retention
+//	restore   plans and executes restores
+//	livecopy  keeps a read-only replica at the archive's newest state
 //
 // Invariants:
-//   - Nothing is archived beyond the position that a majority of the voters has on
-//     disk: no archived segment can be on the wrong side of a branch.
-//   - Objects are created, never replaced (but cluster.json, by compare-and-swap).
-//     The folder of an epoch is written by that epoch's primary only; its manifest
-//     says up to which transaction its parent counts, and nothing beyond is read.
+//   - Nothing is archived beyond the position that is durable on a quorum of voters, so a failover never
+//     discards an archived transaction.
+//   - Segments and snapshots are created but never overwritten. cluster.json and manifests are replaced
+//     only by compare-and-swap. An epoch's folder is written only by that epoch's primary. Its manifest
+//     names the branch point in its parent, and restores ignore the parent's objects beyond that point.
 //   - Within one folder and level, objects become visible in TXID order.
-//   - What is lost is written again from the log at its place, so that both of these have an exception: a later primary
-//     adds to a folder what is missing there. What is damaged is deleted for that, in the own folder only.
-//   - What is to be deleted is decided by a commit to the Raft state first, and is old by the
-//     store's clock. While clocks disagree nothing is.
-//   - Times never go back from one transaction to the next.
-//   - A restored file has the checksum recorded with its last object, and every
-//     object that it was made of was read whole and had its own checksum: an altered
-//     archive gives an error that names the object, never a wrong database.
+//   - Repair is the exception to the previous two rules. A lost segment is rebuilt from the log under its
+//     original key, possibly by a later primary. A damaged segment is deleted and rebuilt, but only in the
+//     primary's own folder.
+//   - Retention deletes an object only after the decision is committed to the Raft state, and only if the
+//     object is old by the store's clock. It deletes nothing while clocks disagree.
+//   - Commit times never decrease from one transaction to the next.
+//   - A restored file matches the checksum recorded with its last object, and every object used is read in
+//     full and verified. An altered archive yields an error that names the object, never a wrong database.
 //
-// Nothing here knows of elections, or of SQLite beyond pages.
+// These packages know nothing about elections, or about SQLite beyond its pages.
 package archive

@@ -1,5 +1,5 @@
-// Package archivetest makes archives for tests out of words, with the content of
-// every transaction known:
+// Package archivetest builds test archives from short scripts, and knows the expected database content
+// after every transaction:
 //
 //	w := archivetest.Build(t, st, "app", `
 //		epoch 1
@@ -9,10 +9,9 @@
 //		epoch 3 parent 1 branch 7
 //		raw 8-10
 //	`)
-//	w.At(3, 10) // the database that has to come back
+//	w.At(3, 10) // the database that a restore must produce
 //
-// What it writes are real segments, by the LTX reference encoder, with manifests
-// and metadata as an archiver writes them. Transactions are random in their pages,
-// grow and shrink the database, and are the same for the same seed. Transaction n
-// of an epoch is made n seconds after [Origin].
+// It writes real segments with the LTX reference encoder, and the same manifests and metadata as an
+// archiver. Transactions change random pages and grow or shrink the database, deterministically for a given
+// seed. In every epoch, transaction n is committed n seconds after [Origin].
 package archivetest

@@ -22,10 +22,10 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Origin is when transaction 0 was made.
+// Origin is the commit time of transaction 0.
 var Origin = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 
-// World is an archive of one database, and what its transactions were.
+// World is the archive of one database, together with the transactions from which it was built.
 type World struct {
 	t        testing.TB
 	store    store.Store
@@ -36,43 +36,43 @@ type World struct {
 	present  *term
 }
 
-// Options say what a world's database is like.
+// Options configures the database of a World.
 type Options struct {
 	PageSize uint32 // default 512
-	Pages    uint32 // of the first transaction; default 20
+	Pages    uint32 // initial size of the database; default 20
 	Seed     uint64
-	// Litestream makes it a Litestream replica at the store's root: no manifest and
-	// no metadata but the time. The database name is then not used.
+	// Litestream writes a Litestream replica at the store's root, with no manifest and no metadata except the
+	// time. The database name is then ignored.
 	Litestream bool
-	// Compressible makes it of content that compresses to about a half.
+	// Compressible makes every page compress to about half its size.
 	Compressible bool
 }
 
-// term is one epoch: its own transactions follow its parent's up to the branch.
+// term is one epoch. Its transactions follow those of its parent up to branch.
 type term struct {
 	epoch   walstream.Epoch
 	parent  *term
 	branch  walstream.TXID
-	commits []commit // from branch+1 on
+	commits []commit // transactions from branch+1 on
 	folder  layout.Folder
-	table   *pagesum.Table // of the pages after the last of commits
+	table   *pagesum.Table // page checksums after the last element of commits
 }
 
 // commit is one transaction.
 type commit struct {
-	size  uint32 // of the database, in pages
+	size  uint32 // database size in pages
 	pages map[uint32][]byte
-	sum   walstream.Checksum // of the database afterwards
+	sum   walstream.Checksum // database checksum after the transaction
 }
 
-// Build makes an archive with [Options] of small pages.
+// Build calls [New] with the default options.
 func Build(t testing.TB, st store.Store, database, script string) *World {
 	return New(t, st, database, Options{}, script)
 }
 
-// New makes an archive by a script of one command a line: "epoch N [parent N
-// branch N]", or a level (raw, 30s, 5m, 1h, snapshot) and ranges of transactions,
-// of a snapshot only the last.
+// New builds an archive from a script with one command per line. A command is either "epoch N [parent N
+// branch N]", or a level (raw, 30s, 5m, 1h, snapshot) followed by TXID ranges. For a snapshot, give only
+// the last TXID.
 func New(t testing.TB, st store.Store, database string, o Options, script string) *World {
 	t.Helper()
 	if o.PageSize == 0 {
@@ -93,7 +93,7 @@ func New(t testing.TB, st store.Store, database string, o Options, script string
 	return w
 }
 
-// Run goes on with more of a script.
+// Run executes further script commands.
 func (w *World) Run(script string) {
 	w.t.Helper()
 	for line := range strings.Lines(script) {
@@ -120,7 +120,7 @@ var levels = map[string]layout.Level{
 	"snapshot": layout.LevelSnapshot,
 }
 
-// begin begins an epoch and writes its manifest.
+// begin starts an epoch and writes its manifest.
 func (w *World) begin(words []string) {
 	w.t.Helper()
 	numbers := map[string]uint64{}
@@ -159,7 +159,7 @@ func (w *World) number(s string) uint64 {
 	return n
 }
 
-// object writes an object of the present epoch.
+// object writes an object to the current epoch's folder.
 func (w *World) object(level layout.Level, word string) {
 	w.t.Helper()
 	first, last, ok := strings.Cut(word, "-")
@@ -174,7 +174,7 @@ func (w *World) object(level layout.Level, word string) {
 	}
 }
 
-// Meta returns what is recorded with an object of an epoch and these bytes.
+// Meta returns the metadata for segment s of an epoch, whose bytes are b.
 func (w *World) Meta(epoch walstream.Epoch, s layout.Segment, b []byte) store.Meta {
 	c := layout.Contents{
 		Epoch: epoch, Post: w.Checksum(epoch, s.Max), Time: Time(s.Max),
@@ -189,7 +189,7 @@ func (w *World) Meta(epoch walstream.Epoch, s layout.Segment, b []byte) store.Me
 	return c.Meta()
 }
 
-// Time returns when a transaction was made.
+// Time returns the commit time of a transaction.
 func Time(txid walstream.TXID) time.Time { return Origin.Add(time.Duration(txid) * time.Second) }
 
 // Encode returns the bytes of an object of an epoch.
@@ -227,7 +227,7 @@ func (w *World) Encode(epoch walstream.Epoch, s layout.Segment) []byte {
 	return b.Bytes()
 }
 
-// commit returns a transaction of an epoch's line, made up if it is new.
+// commit returns a transaction on r's timeline, generating it if necessary.
 func (w *World) commit(r *term, txid walstream.TXID) commit {
 	w.t.Helper()
 	if txid <= r.branch {
@@ -239,8 +239,7 @@ func (w *World) commit(r *term, txid walstream.TXID) commit {
 	return r.commits[txid-r.branch-1]
 }
 
-// invent makes the next transaction of an epoch. The pages by which it grows the
-// database are in it.
+// generate creates the next transaction of an epoch. It includes all pages by which the database grows.
 func (w *World) invent(r *term) commit {
 	c := commit{pages: map[uint32][]byte{}}
 	txid, old := r.branch+walstream.TXID(len(r.commits))+1, uint32(0)
@@ -269,7 +268,7 @@ func (w *World) invent(r *term) commit {
 	return c
 }
 
-// tableAt returns the checksums of all pages where an epoch begins.
+// tableAt returns the checksum table after txid on r's timeline.
 func (w *World) tableAt(r *term, txid walstream.TXID) *pagesum.Table {
 	table := pagesum.New(w.options.PageSize)
 	for n := walstream.TXID(1); n <= txid; n++ {
@@ -298,7 +297,7 @@ func (w *World) page(no uint32) []byte {
 	return page
 }
 
-// At returns the whole database after a transaction of an epoch's line.
+// At returns the database content after a transaction on an epoch's timeline.
 func (w *World) At(epoch walstream.Epoch, txid walstream.TXID) []byte {
 	w.t.Helper()
 	r := w.terms[epoch]
@@ -323,7 +322,7 @@ func (w *World) Checksum(epoch walstream.Epoch, txid walstream.TXID) walstream.C
 	return w.commit(w.terms[epoch], txid).sum
 }
 
-// Position returns where an epoch's line is after a transaction.
+// Position returns the position after a transaction on an epoch's timeline.
 func (w *World) Position(epoch walstream.Epoch, txid walstream.TXID) walstream.Position {
 	r := w.terms[epoch]
 	for txid <= r.branch {
@@ -337,5 +336,5 @@ func (w *World) Key(epoch walstream.Epoch, level layout.Level, first, last walst
 	return w.terms[epoch].folder.Key(layout.Segment{Level: level, Min: first, Max: last})
 }
 
-// String names the world, for messages.
+// String describes the world for test messages.
 func (w *World) String() string { return fmt.Sprintf("%s with seed %d", w.database, w.options.Seed) }

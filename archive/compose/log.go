@@ -1,6 +1,6 @@
-// Package compose makes the files of an archive: segments of what a node's log has, and snapshots of what is
-// archived. The same bounds of a segment give the same bytes, at any time and on every node, for as long as the
-// log goes back so far.
+// Package compose builds the files of an archive: segments from a node's log, and snapshots from archived
+// objects. The same segment boundaries produce the same bytes at any time and on any node, as long as the
+// log reaches back that far. The package does not upload anything.
 package compose
 
 import (
@@ -16,21 +16,22 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// ErrGap: the log does not have what follows a position.
+// ErrGap means that the log does not have the transactions after a position.
 var ErrGap = errors.New("the log no longer has what follows")
 
-// Log is what is read of a [txlog.Log].
+// Log is the part of [txlog.Log] that this package uses.
 type Log interface {
-	// At returns the position after the last transaction whose TXID is not above
-	// txid; false if the log has nothing so old.
+	// At returns the position after the last transaction with a TXID of at most txid. It returns false if the
+	// log does not reach back that far.
 	At(db string, txid walstream.TXID) (walstream.Position, bool)
-	// Since walks over every transaction after a position. Errors wrap
-	// [txlog.ErrTruncated] or [txlog.ErrNotOnLine] if the log has no such part.
+	// Since iterates over the transactions after a position. Errors wrap [txlog.ErrTruncated] or
+	// [txlog.ErrNotOnLine] if the log does not contain the position.
 	Since(db string, after walstream.Position) iter.Seq2[*walstream.Txn, error]
 }
 
-// Collect takes the transactions after a position up to a TXID, but none from the first on for which enough
-// returns true. It returns where they end, and when that was. Errors wrap [ErrGap] if the log has not got them.
+// Collect adds the transactions after from, up to until, to c. It stops before the first transaction for
+// which enough returns true. It returns the position and commit time of the last transaction added. Errors
+// wrap [ErrGap] if the log lacks the transactions.
 func Collect(ctx context.Context, c *ltxfile.Collector, log Log, db string, from walstream.Position,
 	until walstream.TXID, enough func(*walstream.Txn) bool) (last walstream.Position, at time.Time, err error) {
 	start, ok := log.At(db, from.TXID)
@@ -66,8 +67,8 @@ func Collect(ctx context.Context, c *ltxfile.Collector, log Log, db string, from
 	return last, at, nil
 }
 
-// Segment makes a segment again that was there before, its temporary file in dir, with what is recorded
-// with it. Errors wrap [ErrGap] if the log has not got that, or not with these bounds.
+// Segment rebuilds the segment s from the log and returns it with its metadata. Temporary files go in dir.
+// Errors wrap [ErrGap] if the log lacks the transactions or has no transaction at either boundary.
 func Segment(ctx context.Context, dir string, log Log, db string,
 	s layout.Segment) (_ *ltxfile.File, _ layout.Contents, err error) {
 	from, _ := log.At(db, s.Min-1)

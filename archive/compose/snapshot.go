@@ -12,8 +12,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Snapshot makes a snapshot of a database, as it was at goal, of the newest one in its archive and the
-// segments behind it. Its temporary files are in dir. Errors are those of [restore.Source.Plan] and [restore.ReadStep].
+// Snapshot builds a snapshot of a database at goal from the newest suitable snapshot in the archive and the
+// segments after it. Temporary files go in dir. Errors are those of [restore.Source.Plan] and
+// [restore.ReadStep].
 func Snapshot(ctx context.Context, dir string, s store.Store, db string,
 	goal walstream.Position) (_ *ltxfile.File, _ layout.Contents, err error) {
 	plan, err := restore.NewSource(s, db).Plan(ctx, restore.Target{TXID: goal.TXID})

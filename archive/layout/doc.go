@@ -1,13 +1,13 @@
-// Package layout says where in a store what is, as pure functions and values: no
-// I/O, no clock.
+// Package layout defines the keys, manifests and object metadata of an archive. It reads no clock and,
+// except for [Folder.List], does no I/O.
 //
-//	cluster.json                                 whose archive it is
-//	DATABASE/EPOCH16/epoch.json                  parent, branch, start
-//	DATABASE/EPOCH16/0000/MIN16-MAX16.ltx        raw segments (in a directory: ltx/0/)
-//	DATABASE/EPOCH16/0001/… 0003/…               compacted: 30 s, 5 min, 1 h
-//	DATABASE/EPOCH16/0009/0000000000000001-TXID16.ltx   snapshots
+//	cluster.json                                       the owning cluster
+//	DATABASE/EPOCH16/epoch.json                        parent, branch, start
+//	DATABASE/EPOCH16/0000/MIN16-MAX16.ltx              raw segments (in a directory: ltx/0/)
+//	DATABASE/EPOCH16/0001/… 0003/…                     compacted: 30 s, 5 min, 1 h
+//	DATABASE/EPOCH16/0009/0000000000000001-TXID16.ltx  snapshots
 //
-// The folder of an epoch is what Litestream v0.5 calls a replica, on either kind
-// of store, so its own restore reads one that holds a snapshot. Sources:
-// Litestream's replica_client.go and litestream.go, LTX's ltx.go.
+// On both kinds of store, an epoch's folder has the layout of a Litestream v0.5 replica, so Litestream can
+// restore from any folder that holds a snapshot. Sources: Litestream's replica_client.go and litestream.go,
+// and LTX's ltx.go.
 package layout

@@ -10,7 +10,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Levels returns the levels that there may be.
+// Levels returns all valid levels in ascending order.
 func Levels() []Level {
 	var all []Level
 	for l := LevelRaw; l <= LevelSnapshot; l++ {
@@ -19,13 +19,14 @@ func Levels() []Level {
 	return all
 }
 
-// Listed is a segment as a store lists it.
+// Listed is a segment with its modification time in the store.
 type Listed struct {
 	Segment
 	Written time.Time
 }
 
-// List returns the segments of a level that begin after a transaction, in order. Objects with other names are left out.
+// List returns the segments of a level that start after the given transaction, in order. It skips objects
+// whose names are not segment names.
 func (f Folder) List(ctx context.Context, s store.Store, l Level, after walstream.TXID) ([]Listed, error) {
 	var all []Listed
 	from := ""

@@ -14,59 +14,59 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Version is the version of the manifests and of the metadata that are written.
+// Version is the current format version of manifests and metadata.
 const Version = 1
 
-// MaxManifest bounds a manifest, so that no reader makes room for more.
+// MaxManifest is the maximum size of a manifest in bytes. It limits the memory that readers allocate.
 const MaxManifest = 64 << 10
 
-// What a manifest can be refused for.
+// Errors for manifests that cannot be decoded.
 var (
 	ErrVersion  = errors.New("written by a version of lsnode that this one does not know")
 	ErrManifest = errors.New("manifest is not what an lsnode wrote")
 )
 
-// ClusterKey is the key of the object that says whose archive it is.
+// ClusterKey is the key of the object that identifies the archive's owner.
 const ClusterKey = "cluster.json"
 
-// Epoch is the manifest of an epoch's folder, epoch.json: written once, before
-// the folder's first segment.
+// Epoch is epoch.json, the manifest of an epoch's folder. It is written before the folder's first segment,
+// and its content never changes.
 type Epoch struct {
 	Version  int             `json:"version"`
-	Cluster  string          `json:"cluster"` // ID
+	Cluster  string          `json:"cluster"` // cluster ID
 	Database string          `json:"database"`
 	Epoch    walstream.Epoch `json:"epoch"`
 	Node     string          `json:"node"` // ID of the primary
 	Created  time.Time       `json:"created"`
 	PageSize uint32          `json:"pageSize"`
 
-	// Parent is the epoch whose folder comes before, and counts up to and with
-	// transaction Branch of content BranchChecksum: the end of one of its segments.
-	// This folder's segments begin with Branch+1. Zero: there is none, and the
-	// folder begins with a snapshot.
+	// Parent is the epoch of the preceding folder. That folder is valid up to and including transaction Branch,
+	// which ends one of its segments and has the database checksum BranchChecksum. This folder's segments start
+	// at Branch+1. If Parent is zero, the folder starts with a snapshot.
 	Parent         walstream.Epoch    `json:"parent"`
 	Branch         walstream.TXID     `json:"branch"`
 	BranchChecksum walstream.Checksum `json:"branchChecksum"`
-	// Start is where the primary's term began: the last position of the epochs before it that counts.
+	// Start is the position at which the primary's term started: the last position of earlier epochs that is on
+	// this timeline.
 	Start walstream.Position `json:"start"`
 }
 
-// Left tells whether a position is one that the epoch did not go on from: commits that the history of the
-// database does not have any more. False also where the manifest does not say.
+// Left reports whether p is a position of an earlier epoch that this epoch's timeline has abandoned. It
+// returns false if the manifest has no Start.
 func (e Epoch) Left(p walstream.Position) bool {
 	s := e.Start
 	return p.Epoch < e.Epoch && !s.IsZero() &&
 		(p.Compare(s) > 0 || p.TXID > s.TXID || p.TXID == s.TXID && p.Checksum != s.Checksum)
 }
 
-// storedEpoch is a manifest as it is stored: with the CRC-32C of its JSON without
-// blanks.
+// storedEpoch is the stored form of a manifest. It adds the CRC-32C of the manifest's compact JSON
+// encoding.
 type storedEpoch struct {
 	Epoch
 	Sum string `json:"crc32c"`
 }
 
-// Encode returns the manifest as it is stored.
+// Encode returns the stored form of the manifest.
 func (e Epoch) Encode() ([]byte, error) {
 	compact, err := json.Marshal(e)
 	if err != nil {
@@ -83,9 +83,8 @@ func sumText(b []byte) string {
 	return fmt.Sprintf("%08x", crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)))
 }
 
-// DecodeEpoch is the inverse of [Epoch.Encode], for the folder that it was found
-// in. Errors wrap [ErrVersion] or [ErrManifest], which is also said of a manifest
-// of which a single bit was altered.
+// DecodeEpoch is the inverse of [Epoch.Encode]. database and epoch identify the folder in which the
+// manifest was found. Errors wrap [ErrVersion] or [ErrManifest]. Even a single flipped bit is detected.
 func DecodeEpoch(b []byte, database string, epoch walstream.Epoch) (Epoch, error) {
 	var e Epoch
 	if err := json.Unmarshal(b, &e); err != nil {
@@ -105,37 +104,36 @@ func DecodeEpoch(b []byte, database string, epoch walstream.Epoch) (Epoch, error
 	return e, nil
 }
 
-// metaNode and metaFile are kept with a manifest, not in it: a program that does not know
-// them would take the manifest for one that was altered.
+// These values are object metadata and not manifest fields, because a version that does not know a field
+// would reject the manifest as altered.
 const (
 	metaNode = "lsnode-node-name"
 	metaFile = "lsnode-file-name"
 )
 
-// ManifestMeta is what is kept with a manifest: the primary's name, for people, and how the database's
-// file is called. What is empty is left out.
+// ManifestMeta returns the object metadata for a manifest: the primary's display name and the name of the
+// database file. Empty values are omitted.
 func ManifestMeta(node, file string) store.Meta {
 	m := store.Meta{metaNode: node, metaFile: file}
 	maps.DeleteFunc(m, func(_, value string) bool { return value == "" })
 	return m
 }
 
-// FileName returns how the database's file was called, or "".
+// FileName returns the database file name from a manifest's metadata, or "".
 func FileName(m store.Meta) string { return m[metaFile] }
 
-// NodeName returns the name that is kept with a manifest, or "".
+// NodeName returns the primary's name from a manifest's metadata, or "".
 func NodeName(m store.Meta) string { return m[metaNode] }
 
-// Contents is what is recorded with a segment beside its pages: as metadata on
-// S3, in a file beside it in a directory.
+// Contents is the metadata of a segment. It is stored as object metadata on S3, and in a sidecar file in a
+// directory.
 type Contents struct {
-	Epoch walstream.Epoch    // in whose log the last transaction is
-	Pre   walstream.Checksum // of the database before it; zero in a snapshot
-	Post  walstream.Checksum // of the database after it
-	Time  time.Time          // of the newest commit in it
-	// Sum is the CRC-32C of the object's bytes. The checksum inside a segment
-	// covers what its pages hold, not how they are compressed: this one tells
-	// every altered byte.
+	Epoch walstream.Epoch    // epoch of the last transaction
+	Pre   walstream.Checksum // database checksum before the segment; zero for a snapshot
+	Post  walstream.Checksum // database checksum after the segment
+	Time  time.Time          // time of the segment's last commit
+	// Sum is the CRC-32C of the object's bytes. The checksum inside a segment covers only the uncompressed
+	// pages, whereas Sum also detects changes to their compressed form.
 	Sum uint32
 }
 
@@ -144,10 +142,10 @@ const (
 	metaPre   = "lsnode-pre"
 	metaPost  = "lsnode-post"
 	metaSum   = "lsnode-crc32c"
-	metaMeta  = "lsnode-meta-crc32c" // of the other values
+	metaMeta  = "lsnode-meta-crc32c" // checksum of the other values
 )
 
-// Meta returns the contents as a store keeps them.
+// Meta encodes c as object metadata.
 func (c Contents) Meta() store.Meta {
 	m := store.Meta{
 		metaEpoch: c.Epoch.String(), metaPre: c.Pre.String(), metaPost: c.Post.String(),
@@ -158,12 +156,12 @@ func (c Contents) Meta() store.Meta {
 	return m
 }
 
-// Recorded tells whether it is known what was recorded. A segment carries the time in
-// itself, and its folder tells the epoch; the checksums are in the metadata alone.
+// Recorded reports whether c has checksums. The time and epoch can be recovered from the segment and its
+// folder, but the checksums exist only in the metadata.
 func (c Contents) Recorded() bool { return c.Post != 0 }
 
-// Lost tells whether an object has nothing of the metadata that an lsnode gives to a
-// segment: ordinary tools leave it behind when they copy an archive.
+// Lost reports whether m has none of the keys that lsnode stores with a segment. Ordinary tools drop them
+// when they copy an archive.
 func Lost(m store.Meta) bool {
 	for _, key := range []string{metaEpoch, metaPre, metaPost, metaSum, metaMeta} {
 		if _, ok := m[key]; ok {
@@ -173,13 +171,13 @@ func Lost(m store.Meta) bool {
 	return true
 }
 
-// sumMeta returns the CRC-32C of the values, so that none is altered unseen.
+// sumMeta returns the CRC-32C of the metadata values, which detects changes to them.
 func sumMeta(m store.Meta) string {
 	return sumText([]byte(m[metaEpoch] + " " + m[metaPre] + " " + m[metaPost] + " " + m[metaSum] + " " + m[store.MetaTime]))
 }
 
-// ParseContents is the inverse of [Contents.Meta]. Errors wrap [ErrManifest]: also
-// for what lsnode did not write, as in a Litestream replica.
+// ParseContents is the inverse of [Contents.Meta]. Errors wrap [ErrManifest], including for metadata that
+// lsnode did not write, such as that of a Litestream replica.
 func ParseContents(m store.Meta) (c Contents, err error) {
 	fail := func(err error) (Contents, error) {
 		return Contents{}, fmt.Errorf("read metadata of segment: %w: %w", ErrManifest, err)

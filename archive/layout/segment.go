@@ -10,14 +10,14 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// ErrName says that a key is not one of this layout.
+// ErrName means that a key does not fit the archive layout.
 var ErrName = errors.New("not a name of an archive")
 
-// Level is how far segments have been merged: 0 raw, 1 to 3 compacted, 9 whole
-// databases.
+// Level is a compaction level: 0 for raw segments, 1 to 3 for compacted segments by default, and 9 for
+// snapshots.
 type Level int
 
-// The levels that are written. A reader takes any from 0 to 9.
+// The levels of the default policy. Readers accept any level from 0 to 9.
 const (
 	LevelRaw      Level = 0
 	Level30s      Level = 1
@@ -26,10 +26,10 @@ const (
 	LevelSnapshot Level = 9
 )
 
-// Folder is the place of one epoch of one database in a store. It is comparable.
+// Folder is the location of one epoch of one database in a store. It is comparable.
 type Folder struct {
-	Prefix    string // DATABASE/EPOCH16, or where a Litestream replica is; may be empty
-	Directory bool   // laid out as a directory is, not as S3 is
+	Prefix    string // DATABASE/EPOCH16, or the root of a Litestream replica; may be empty
+	Directory bool   // use the directory layout instead of the S3 layout
 }
 
 // EpochFolder returns the folder of an epoch of a database.
@@ -37,7 +37,7 @@ func EpochFolder(database string, epoch walstream.Epoch, directory bool) Folder 
 	return Folder{Prefix: database + "/" + epoch.String(), Directory: directory}
 }
 
-// Level returns the prefix of all keys of a level, with a "/" at its end.
+// Level returns the key prefix of a level, including the trailing "/".
 func (f Folder) Level(l Level) string {
 	if f.Directory {
 		return path.Join(f.Prefix, "ltx", strconv.Itoa(int(l))) + "/"
@@ -48,8 +48,8 @@ func (f Folder) Level(l Level) string {
 // Manifest returns the key of the folder's epoch.json.
 func (f Folder) Manifest() string { return path.Join(f.Prefix, "epoch.json") }
 
-// Segment names an object with pages: the changes of transactions Min to Max, or
-// in LevelSnapshot the whole database after Max. It is comparable.
+// Segment identifies an object that holds the changes of transactions Min to Max or, in LevelSnapshot, the
+// entire database after Max. It is comparable.
 type Segment struct {
 	Level    Level
 	Min, Max walstream.TXID
@@ -60,8 +60,8 @@ func (f Folder) Key(s Segment) string {
 	return f.Level(s.Level) + s.Min.String() + "-" + s.Max.String() + ".ltx"
 }
 
-// ParseName reads the last part of a key of a level, the inverse of
-// [Folder.Key]. Errors wrap [ErrName].
+// ParseName parses the last element of a segment's key. It is the inverse of [Folder.Key]. Errors wrap
+// [ErrName].
 func ParseName(l Level, name string) (Segment, error) {
 	base, ok := strings.CutSuffix(name, ".ltx")
 	low, high, dash := strings.Cut(base, "-")
@@ -82,8 +82,7 @@ func ParseName(l Level, name string) (Segment, error) {
 	return Segment{Level: l, Min: first, Max: last}, nil
 }
 
-// IsSegment tells whether a key is that of a segment in the folder of an epoch, as it
-// is on S3.
+// IsSegment reports whether key names a segment of an epoch's folder in the S3 layout.
 func IsSegment(key string) bool {
 	dir, name := path.Split(key)
 	folder, level := path.Split(strings.TrimSuffix(dir, "/"))
@@ -99,8 +98,7 @@ func IsSegment(key string) bool {
 	return err == nil && EpochFolder(database, epoch, false).Key(segment) == key
 }
 
-// ParseEpochFolder reads "DATABASE/EPOCH16/", as a delimited list has it. Errors
-// wrap [ErrName].
+// ParseEpochFolder parses "DATABASE/EPOCH16/", as returned by a delimited listing. Errors wrap [ErrName].
 func ParseEpochFolder(key string) (database string, epoch walstream.Epoch, err error) {
 	database, rest, _ := strings.Cut(strings.TrimSuffix(key, "/"), "/")
 	epoch, err = walstream.ParseEpoch(rest)

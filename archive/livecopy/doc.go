@@ -1,22 +1,22 @@
-// Package livecopy keeps a live, read-only copy of a database at the newest state that an archive has. It needs
-// nothing of the cluster that archives: no port, no token, no vote.
+// Package livecopy keeps a live, read-only replica of a database at the newest state in an archive. It
+// needs no connection to the cluster that writes the archive, no token and no vote.
 //
-//	places, each with a trail ─▶ plan (pure) ─▶ pages that have changed ─▶ one transaction in the copy's WAL
-//	       lists, in growing pauses             parallel GETs, into a file
+//	destinations ─▶ restore.Trail ─▶ plan ─▶ changed pages ─▶ one transaction in the replica's WAL
+//	                polls, with backoff      parallel GETs, into a temporary file
 //
-// A plan has the segments that lead from the copy's position to the newest one, or, where none do (a hole, another
-// line, a copy that stood still for longer than the archive keeps segments), the whole database, of which the pages
-// that differ are taken. Either way it is one transaction to readers. Only where the page size has changed a new file
-// takes the old one's place.
+// A plan normally contains the segments from the replica's position to the newest one. There may be no such
+// path: after a gap, on another timeline, or if the replica was stopped for longer than segments are
+// retained. The plan then restores the entire database, and only the pages that differ are applied. Readers
+// see one transaction in both cases. The file is replaced only if the page size has changed.
 //
 // Invariants:
-//   - A reader sees whole states of the archive, in order: what [apply.Replica] promises. He goes back only where the
-//     database itself has.
-//   - The table of page checksums is that of what the file holds: after an end that was not clean it is made anew from
-//     the file. So the checksum that the archive has recorded proves the whole copy, after each transaction.
-//   - What was recorded is where the copy stands, or an earlier position on its way. The archive keeps what came
-//     after, so that nothing but the position has to be durable here.
-//   - A file that this package has not made, and one that was released, is never written to.
+//   - Readers see complete archived states, in order, as [apply.Replica] guarantees. They see an earlier
+//     state only if the database itself was rolled back.
+//   - The checksum table matches the file, and is rebuilt from the file after an unclean shutdown. The
+//     archive's recorded checksum therefore verifies the entire replica after each transaction.
+//   - The recorded position is the replica's actual position or an earlier one on its timeline. The archive
+//     has everything after it, so only the position needs to be durable here.
+//   - The package never writes to a file that it did not create or that was released.
 //
-// What it needs beside the database is in a folder beside it: see [Folder].
+// The replica's state is stored in a directory next to the database; see [Folder].
 package livecopy

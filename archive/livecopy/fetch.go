@@ -14,18 +14,18 @@ import (
 	"github.com/lsnode/lsnode/walstream/pagesum"
 )
 
-// fetchedPrefix begins the names of files with pages that are on their way into the copy.
+// fetchedPrefix is the name prefix of temporary files with downloaded pages.
 const fetchedPrefix = "fetched-"
 
-// fetched is what a plan has given: pages in a file, each at its place.
+// fetched is the output of a plan: a temporary file with each page at its database offset.
 type fetched struct {
 	restore.Result
 	file    *os.File
-	whole   *restore.PageSums // of all pages; nil: they lead on from the copy's position
-	changed []uint32          // the pages that there are, if they lead on, in ascending order
+	whole   *restore.PageSums // checksums of all pages for a full restore; nil for an incremental plan
+	changed []uint32          // pages fetched by an incremental plan, in ascending order
 }
 
-// fetch executes a plan into a file in dir. The caller closes it.
+// fetch executes a plan into a temporary file in dir. The caller must close the result.
 func fetch(ctx context.Context, trail *restore.Trail, plan *restore.Plan, dir string,
 	progress func(restore.Progress)) (_ *fetched, err error) {
 	f := &fetched{}
@@ -56,7 +56,7 @@ func fetch(ctx context.Context, trail *restore.Trail, plan *restore.Plan, dir st
 	return f, nil
 }
 
-// close removes the file, unless it has become the copy.
+// close closes the file and removes it, unless it has become the replica.
 func (f *fetched) close() error {
 	err := f.file.Close()
 	if errors.Is(err, fs.ErrClosed) {
@@ -68,7 +68,7 @@ func (f *fetched) close() error {
 	return err
 }
 
-// txn makes one transaction of it, for a copy with these page checksums.
+// txn returns the fetched changes as one transaction for a replica at from with the given checksum table.
 func (f *fetched) txn(from walstream.Position, table *pagesum.Table) (*walstream.Txn, error) {
 	pages := f.changed
 	if f.whole != nil {
@@ -82,7 +82,7 @@ func (f *fetched) txn(from walstream.Position, table *pagesum.Table) (*walstream
 	if t.Post.Checksum != 0 || f.PageSize != table.PageSize() {
 		return t, nil
 	}
-	// Litestream records none: then it is that of what comes out.
+	// Litestream records no database checksum, so compute it from the table and the new pages.
 	u := table.Begin(f.Pages, nil)
 	for p, err := range t.Pages {
 		if err != nil {
@@ -94,7 +94,7 @@ func (f *fetched) txn(from walstream.Position, table *pagesum.Table) (*walstream
 	return t, nil
 }
 
-// walk reads pages from the file.
+// walk returns an iterator that reads the given pages from the file.
 func (f *fetched) walk(pages []uint32) walstream.Pages {
 	return func(yield func(walstream.Page, error) bool) {
 		buf := make([]byte, f.PageSize)

@@ -17,67 +17,70 @@ import (
 	"github.com/lsnode/lsnode/walstream/notify"
 )
 
-// Place is one of the places in which an archive has the database.
+// Place is an archive destination that holds the database.
 type Place struct {
 	URL  string
-	Open func(context.Context) (*restore.Source, error) // until it succeeds
+	Open func(context.Context) (*restore.Source, error) // called on each poll until it succeeds
 }
 
-// Config says what is followed, and where to.
+// Config configures a [Follower].
 type Config struct {
-	Path   string  // of the copy. Required
-	Places []Place // one or more. Required
-	// Interval is how long to wait after something has come. While nothing comes the pauses grow to
-	// [MaxPauses] times that. Default: one second.
+	Path   string  // path of the replica; required
+	Places []Place // at least one is required
+	// Interval is the delay after a poll that found new data. While polls find nothing, the delay doubles up to
+	// [MaxPauses] times Interval. The default is one second.
 	Interval time.Duration
-	Progress func(restore.Progress) // is told how far the first copy is. Default: nobody
+	Progress func(restore.Progress) // optional; receives the progress of the initial restore
 	Logger   *slog.Logger           // Default: slog.Default()
 }
 
-// ErrBehind says that a place has an older state than the copy, which has to be made good from one.
+// ErrBehind means that the replica needs a full restore, but the destination has only an older state than
+// the replica.
 var ErrBehind = errors.New("the archive is older than the copy")
 
-// MaxPauses is how many intervals the longest pause has.
+// MaxPauses is the longest backoff between polls, as a multiple of Config.Interval.
 const MaxPauses = 60
 
-// Status is what is known of a copy.
+// Status describes the state of a replica.
 type Status struct {
 	Path     string
-	Position walstream.Position // that readers see; zero: there is no copy yet
-	Time     time.Time          // of its newest commit; zero: not known since the start
-	// Current is when the copy was last known to have all that a place had; zero: not since the start.
+	Position walstream.Position // position visible to readers; zero if there is no replica yet
+	Time     time.Time          // commit time at Position; zero until this Follower has applied a change
+	// Current is the start time of the last successful poll, at which the replica had everything in that
+	// destination. It is zero before the first one.
 	Current time.Time
-	Anew    int // times that the whole database had to be read, since nothing led on
+	Anew    int // number of full restores into an existing replica
 	Places  []PlaceStatus
 }
 
-// PlaceStatus says whether a place of the archive can be read.
+// PlaceStatus reports whether a destination is readable.
 type PlaceStatus struct {
 	URL    string
-	Err    error // of the last poll; nil: it succeeded, or there was none
+	Err    error // error of the last poll, if any
 	Polled bool  // at least one poll has ended
 }
 
-// Follower keeps a copy at an archive's newest state. One Run at a time may be called; all else at any time.
+// Follower keeps a replica at an archive's newest state. Only one Run or Promote may be active at a time.
+// The other methods are safe for concurrent use.
 type Follower struct {
 	cfg    Config
-	places []*watched // of Run
+	places []*watched // used only by Run and Promote
 
 	mu      sync.Mutex
 	status  Status          // guarded by mu
 	changed notify.Notifier // notified when status changes
 }
 
-// watched is a place with what Run knows of it.
+// destination is a Place with its polling state.
 type watched struct {
 	Place
-	trail *restore.Trail // nil: it could not be opened yet
-	next  time.Time      // when to look again
+	trail *restore.Trail // nil until Open succeeds
+	next  time.Time      // time of the next poll
 	pause time.Duration
-	err   error // of the last look
+	err   error // error of the last poll
 }
 
-// New returns a follower that does nothing yet.
+// New returns a Follower. Call Run to start it.
 func New(cfg Config) *Follower {
 	if cfg.Interval <= 0 {
 		cfg.Interval = time.Second
@@ -91,7 +94,7 @@ func New(cfg Config) *Follower {
 	return f
 }
 
-// Status returns what is known now.
+// Status returns the current status.
 func (f *Follower) Status() Status {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -112,9 +115,10 @@ func (f *Follower) update(change func(*Status)) {
 	f.changed.Notify()
 }
 
-// Run follows until ctx ends, and returns nil then. While there is no copy yet, it is an error that none can be
-// made; later what fails is tried again. Other errors wrap [ErrFollowed], [ErrInTheWay], [ErrReleased] or
-// [ErrReplaced]. The copy stays, read-only, and the next Run goes on with it.
+// Run follows the archive until ctx is done, and then returns nil. If there is no replica yet and every
+// destination fails, Run returns their errors. Once a replica exists, failed polls are retried. Other
+// errors wrap [ErrFollowed], [ErrInTheWay], [ErrReleased] or [ErrReplaced]. The replica stays read-only
+// after Run returns, and the next Run resumes from it.
 func (f *Follower) Run(ctx context.Context) (err error) {
 	l, err := openLive(ctx, f.cfg.Path, f.cfg.Logger)
 	if err != nil {
@@ -146,15 +150,16 @@ func (f *Follower) Run(ctx context.Context) (err error) {
 		}
 		f.note(l, w, began, was)
 		w.pause = pause(w.pause, f.cfg.Interval, moved)
-		if err != nil { // what has taken long in vain is not to be tried all the time
+		if err != nil { // wait at least as long as the failed attempt took
 			w.pause = max(w.pause, time.Since(began))
 		}
 		w.next = time.Now().Add(w.pause)
 	}
 }
 
-// Promote brings the copy to the newest state that the places have, and makes it an ordinary database, to which
-// applications can write and which is followed no more. At least one place has to answer. No Run may be on.
+// Promote brings the replica to the newest state in the destinations and turns it into an ordinary,
+// writable database that is no longer followed. At least one destination must respond. Run must not be
+// active.
 func (f *Follower) Promote(ctx context.Context) (err error) {
 	l, err := openLive(ctx, f.cfg.Path, f.cfg.Logger)
 	if err != nil {
@@ -184,7 +189,7 @@ func (f *Follower) Promote(ctx context.Context) (err error) {
 	return nil
 }
 
-// hopeless returns why no place could be used, once every one was asked.
+// allFailed returns the destinations' errors if the last poll of each one failed, and nil otherwise.
 func (f *Follower) hopeless() error {
 	var errs []error
 	for _, w := range f.places {
@@ -196,7 +201,8 @@ func (f *Follower) hopeless() error {
 	return errors.Join(errs...)
 }
 
-// pause returns how long to wait after a look, by how long it was before.
+// nextDelay returns the delay before the next poll, given the previous delay and whether the last poll
+// found new data.
 func pause(before, interval time.Duration, moved bool) time.Duration {
 	if moved || before == 0 {
 		return interval
@@ -204,7 +210,8 @@ func pause(before, interval time.Duration, moved bool) time.Duration {
 	return min(2*before, MaxPauses*interval)
 }
 
-// note takes down how a look went that began then; was is the error of the one before.
+// recordPoll updates the status after a poll that started at began, and logs when a destination fails or
+// recovers. prevErr is the error of the previous poll.
 func (f *Follower) note(l *live, w *watched, began time.Time, was error) {
 	switch {
 	case w.err != nil && was == nil:
@@ -222,7 +229,8 @@ func (f *Follower) note(l *live, w *watched, began time.Time, was error) {
 	})
 }
 
-// look brings the copy to the newest state that a place has. moved tells whether it had anything new.
+// poll brings the replica to the newest state in one destination. moved reports whether it applied
+// anything.
 func (f *Follower) look(ctx context.Context, l *live, w *watched) (moved bool, err error) {
 	if w.trail == nil {
 		source, err := w.Open(ctx)
@@ -232,7 +240,7 @@ func (f *Follower) look(ctx context.Context, l *live, w *watched) (moved bool, e
 		w.trail = restore.NewTrail(source)
 	}
 	stood := l.at()
-	for at := stood; ; at = (walstream.Position{}) { // the second time whatever it holds
+	for at := stood; ; at = (walstream.Position{}) { // a retry uses the zero position, which forces a full restore
 		plan, why, err := w.trail.Next(ctx, at)
 		switch {
 		case err != nil:
@@ -242,7 +250,7 @@ func (f *Follower) look(ctx context.Context, l *live, w *watched) (moved bool, e
 		case plan == nil:
 			f.cfg.Logger.Warn("the copy is not what the archive has at its position", "path", l.path, "position", at)
 			continue
-		case at != stood && plan.TXID < stood.TXID: // readers would go back
+		case at != stood && plan.TXID < stood.TXID: // readers would see an earlier state
 			return false, fmt.Errorf("%w: it ends with transaction %d, and the copy had %d", ErrBehind, plan.TXID, stood.TXID)
 		}
 		err = f.take(ctx, l, w.trail, plan, why)
@@ -254,7 +262,8 @@ func (f *Follower) look(ctx context.Context, l *live, w *watched) (moved bool, e
 	}
 }
 
-// take executes a plan. why says what kept the copy from being led on.
+// applyPlan executes a plan and applies the result to the replica. why is the reason that the plan is not
+// incremental.
 func (f *Follower) take(ctx context.Context, l *live, trail *restore.Trail, plan *restore.Plan, why error) (err error) {
 	if plan.After == 0 && l.db != nil {
 		if why == nil {

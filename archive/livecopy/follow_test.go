@@ -15,18 +15,19 @@ import (
 	"github.com/lsnode/lsnode/walstream/apply"
 )
 
-// A copy is led on over all that happens to an archive, and says where it had to be made anew.
+// A replica follows new segments, failovers, gaps and timeline changes, and Status counts the full
+// restores.
 func TestFollow(t *testing.T) {
 	w := newWorld(t, store.NewMemory(nil))
 	path := filepath.Join(t.TempDir(), "copy.db")
 	f := follow(t, path, w.places()...)
 	f.reaches(w)
-	old := reader(t, path) // a connection that stays
+	old := reader(t, path) // stays open throughout the test
 	defer old.Close()
 	for _, tt := range []struct {
 		what string
 		do   func()
-		anew int // times, by then
+		anew int // cumulative number of full restores
 	}{
 		{"segments", func() { w.step(); w.step() }, 0},
 		{"a segment of several transactions", func() { w.commit(5); w.archive(layout.LevelRaw, len(w.line)-4) }, 0},
@@ -56,7 +57,8 @@ func TestFollow(t *testing.T) {
 	}
 }
 
-// Whoever comes back takes merged segments, and the whole database only if those are gone too.
+// A restarted follower catches up from merged segments, and does a full restore only if those are missing
+// too.
 func TestFollowAfterAbsence(t *testing.T) {
 	w := newWorld(t, store.NewMemory(nil))
 	path := filepath.Join(t.TempDir(), "copy.db")
@@ -64,10 +66,10 @@ func TestFollowAfterAbsence(t *testing.T) {
 	f := follow(t, path, w.places()...)
 	f.reaches(w)
 	must(t, f.end())
-	for range 4 { // 3 to 6
+	for range 4 { // transactions 3 to 6
 		w.step()
 	}
-	w.archive(layout.Level30s, 2, 5) // it begins before the copy's position
+	w.archive(layout.Level30s, 2, 5) // starts before the replica's position
 	for i := 2; i <= 5; i++ {
 		w.remove(1, layout.LevelRaw, i, i)
 	}
@@ -89,7 +91,7 @@ func TestFollowAfterAbsence(t *testing.T) {
 	}
 }
 
-// A replica that Litestream writes is followed too, and one that was begun anew is taken for what it is.
+// A Litestream replica can be followed too, and is restored in full after it is reinitialized.
 func TestFollowLitestream(t *testing.T) {
 	st := store.NewMemory(nil)
 	w := newApplication(t, st)
@@ -115,7 +117,7 @@ func TestFollowLitestream(t *testing.T) {
 	w.equals(path)
 }
 
-// A database with another page size takes the copy's place, and its readers are told.
+// If the page size changes, the replica's file is replaced and open connections get an error.
 func TestFollowPageSize(t *testing.T) {
 	w := newWorld(t, store.NewMemory(nil))
 	path := filepath.Join(t.TempDir(), "copy.db")
@@ -143,7 +145,7 @@ func TestFollowPageSize(t *testing.T) {
 	}
 }
 
-// A segment that is damaged, and a store that is away, are told, and followed over once that can be.
+// Status reports a damaged segment and an unreachable store, and following resumes once that is possible.
 func TestFollowFaults(t *testing.T) {
 	st := store.NewMemory(nil)
 	w := newWorld(t, st)
@@ -175,12 +177,12 @@ func TestFollowFaults(t *testing.T) {
 	w.commit(2)
 	first := len(w.line) - 1
 	key := w.folder(1).Key(layout.Segment{Min: w.line[first-1].Post.TXID, Max: w.line[first].Post.TXID})
-	st.Inject(store.Fault{Kind: store.KindList, Err: away}) // it is not seen before it is damaged
+	st.Inject(store.Fault{Kind: store.KindList, Err: away}) // hide the segment until it is damaged
 	w.archive(layout.LevelRaw, first)
 	st.Corrupt(key, []byte(strings.Repeat("x", 500)))
 	st.Inject()
 	fails(key)
-	w.archive(layout.Level30s, first) // which is made of the log
+	w.archive(layout.Level30s, first) // an intact segment with the same transactions
 	w.step()
 	f.reaches(w)
 	if s := f.Status(); s.Anew != 0 {
@@ -188,7 +190,7 @@ func TestFollowFaults(t *testing.T) {
 	}
 }
 
-// Of two places each is as good as the other, and one that is away is not missed.
+// A follower can switch between two destinations, and needs only one of them to be reachable.
 func TestFollowTwoPlaces(t *testing.T) {
 	one, two := store.NewMemory(nil), store.NewMemory(nil)
 	w := newWorld(t, one)
@@ -206,14 +208,14 @@ func TestFollowTwoPlaces(t *testing.T) {
 	two.Inject()
 	w.commit(2)
 	other.line = w.line
-	other.archive(layout.LevelRaw, 2, 5) // the copy is in the middle of it
+	other.archive(layout.LevelRaw, 2, 5) // the replica's position is inside this segment
 	f.reaches(w)
 	if s := f.Status(); s.Anew != 0 {
 		t.Errorf("%+v", s)
 	}
 }
 
-// A copy that is promoted has all that the archive has, and is an ordinary database, which nobody follows to.
+// A promoted replica has everything in the archive, is writable, and cannot be promoted again.
 func TestPromote(t *testing.T) {
 	st := store.NewMemory(nil)
 	w := newWorld(t, st)
@@ -248,7 +250,7 @@ func TestPromote(t *testing.T) {
 	}
 }
 
-// What was not made by following is left alone, and so is a copy that somebody else keeps or has released.
+// Run rejects an unrelated database, a replica that another follower maintains, and a released replica.
 func TestFollowRefuses(t *testing.T) {
 	w := newWorld(t, store.NewMemory(nil))
 	dir := t.TempDir()
@@ -288,7 +290,7 @@ func TestFollowRefuses(t *testing.T) {
 	}
 }
 
-// What lies there after the copy was removed or replaced is not written to.
+// Run fails with ErrReplaced if the replica's file is removed, and a new Run recreates it.
 func TestFollowReplaced(t *testing.T) {
 	w := newWorld(t, store.NewMemory(nil))
 	path := filepath.Join(t.TempDir(), "copy.db")

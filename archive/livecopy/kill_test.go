@@ -16,7 +16,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store/dir"
 )
 
-// TestMain also runs the process that follows and is killed.
+// TestMain runs a follower instead of the tests if FOLLOW_TEST_COPY is set. The kill tests use this for
+// their child process.
 func TestMain(m *testing.M) {
 	if path := os.Getenv("FOLLOW_TEST_COPY"); path != "" {
 		st, err := dir.New(os.Getenv("FOLLOW_TEST_ARCHIVE"), nil)
@@ -30,8 +31,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// A reader never sees a torn state, and never goes back, however often the process is killed that follows.
-// What it has left is taken up, and comes to the newest state.
+// A reader never sees a torn or an earlier state, however often the follower is killed. A new follower
+// resumes from the files left behind and reaches the newest state.
 func TestFollowKilled(t *testing.T) {
 	archive := t.TempDir()
 	st, err := dir.New(archive, nil)
@@ -57,7 +58,7 @@ func TestFollowKilled(t *testing.T) {
 			switch at := len(w.line); w.rng.IntN(12) {
 			case 0:
 				w.begin(w.epoch+1, at)
-			case 1: // a hole
+			case 1: // a gap, bridged by a snapshot
 				w.commit(2)
 				w.snapshot()
 			case 2:
@@ -73,16 +74,16 @@ func TestFollowKilled(t *testing.T) {
 			}
 		}
 		must(t, cmd.Process.Kill())
-		_ = cmd.Wait() // killed
+		_ = cmd.Wait() // the error only reports the kill
 	}
 	last := follow(t, path, w.places()...)
 	last.reaches(w)
-	endReading() // a read that is under way keeps the last pages in the WAL, and only the file is compared
+	endReading() // an open read would keep the last pages in the WAL, and only the main file is compared
 	must(t, last.end())
 	w.equals(path)
 }
 
-// process follows in a process of its own.
+// startFollowerProcess starts a follower in a child process.
 func process(t *testing.T, path, archive string) *exec.Cmd {
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), "FOLLOW_TEST_COPY="+path, "FOLLOW_TEST_ARCHIVE="+archive)
@@ -91,8 +92,8 @@ func process(t *testing.T, path, archive string) *exec.Cmd {
 	return cmd
 }
 
-// A process is killed that had more than was recorded, and the history of the database goes another way before
-// it is started again: nothing stays of what is lost.
+// A follower is killed after applying more than it recorded, and the timeline then branches before those
+// commits. After a restart, none of the lost commits remain.
 func TestFollowKilledBeforeALoss(t *testing.T) {
 	archive := t.TempDir()
 	st, err := dir.New(archive, nil)
@@ -110,7 +111,7 @@ func TestFollowKilledBeforeALoss(t *testing.T) {
 		time.Sleep(time.Millisecond)
 	}
 	must(t, cmd.Process.Kill())
-	_ = cmd.Wait() // killed
+	_ = cmd.Wait() // the error only reports the kill
 	w.begin(2, 2)
 	w.step()
 	last := follow(t, path, w.places()...)
@@ -119,7 +120,8 @@ func TestFollowKilledBeforeALoss(t *testing.T) {
 	w.equals(path)
 }
 
-// A process was killed, and only a place answers to which nothing is archived any more: nobody goes back to that.
+// After a follower is killed, only an outdated destination is reachable. The replica must not go back to
+// that destination's state.
 func TestFollowKilledThenAnOldPlace(t *testing.T) {
 	archive, old := t.TempDir(), t.TempDir()
 	st, err := dir.New(archive, nil)
@@ -138,7 +140,7 @@ func TestFollowKilledThenAnOldPlace(t *testing.T) {
 		time.Sleep(time.Millisecond)
 	}
 	must(t, cmd.Process.Kill())
-	_ = cmd.Wait() // killed
+	_ = cmd.Wait() // the error only reports the kill
 	behind, err := dir.New(old, nil)
 	must(t, err)
 	f := follow(t, path, placeOf(behind))
@@ -152,7 +154,8 @@ func TestFollowKilledThenAnOldPlace(t *testing.T) {
 	follow(t, path, placeOf(behind), placeOf(st)).reaches(w)
 }
 
-// readOn reads a copy on one connection, and now and then on a new one.
+// readUntilStopped reads the replica in a loop, reconnecting every 50 reads, and fails the test on a torn
+// or an earlier state.
 func readOn(t *testing.T, path string, stop <-chan struct{}) {
 	newest, reads := 0, 0
 	for {

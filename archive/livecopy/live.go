@@ -21,41 +21,41 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Why a path can't be followed to.
+// Errors for a path that cannot be used for a replica.
 var (
-	// ErrFollowed: another process keeps this copy.
+	// ErrFollowed means that another process maintains the replica.
 	ErrFollowed = errors.New("another process follows the archive there already")
-	// ErrInTheWay: what is there was not made by following an archive.
+	// ErrInTheWay means that the path holds a file that this package did not create.
 	ErrInTheWay = errors.New("a file is in the way that is no copy made by following: move it away, or name another path")
-	// ErrReleased: the copy was made an ordinary database.
+	// ErrReleased means that the replica was turned into an ordinary database.
 	ErrReleased = errors.New("it is an ordinary database by now, to which applications may have written: to follow again move it away, with its -wal and -shm")
-	// ErrReplaced: another file, or none, has the copy's name.
+	// ErrReplaced means that the replica's files were removed or replaced while they were open.
 	ErrReplaced = errors.New("the copy's file, its -wal or its -shm was removed or replaced while it was followed: start again, and what is missing is made anew")
 )
 
-// fenceWait bounds how long another process that writes to the copy is waited for.
+// fenceTimeout limits how long fencing waits for another process that is writing to the replica.
 const fenceWait = 10 * time.Second
 
-// Folder returns where what is needed beside a copy is kept: the position, the page checksums, a lock, and
-// pages that are being fetched. It may be removed together with the copy.
+// Folder returns the directory for the state of the replica at path: its position, the checksum table, a
+// lock file, and downloads in progress. It may be removed together with the replica.
 func Folder(path string) string {
 	return filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+"-follow")
 }
 
-// live is the copy and what belongs to it. One goroutine uses it.
+// live is a replica and its state directory. It is not safe for concurrent use.
 type live struct {
-	path, dir string // dir is its [Folder]
+	path, dir string // dir is the result of [Folder]
 	log       *slog.Logger
-	lock      *os.File // nobody else keeps the copy as long as it is open
+	lock      *os.File // excludes other followers while it is open
 
-	// Nil while there is no copy.
+	// These fields are nil while there is no replica.
 	db      *sqlitedb.DB
-	table   *pagesum.Table // of what the file holds
+	table   *pagesum.Table // checksums of the replica's pages
 	replica *apply.Replica
-	stop    func() // ends its upkeep
+	stop    func() // stops replica.Run and waits for it
 }
 
-// openLive takes the copy at a path up, or its place if there is none yet.
+// openLive locks the state directory for path and opens the replica, if it exists.
 func openLive(ctx context.Context, path string, log *slog.Logger) (_ *live, err error) {
 	if real, err := filepath.EvalSymlinks(path); err == nil {
 		path = real
@@ -69,7 +69,7 @@ func openLive(ctx context.Context, path string, log *slog.Logger) (_ *live, err 
 			err = fmt.Errorf("follow to %s: %w", path, errors.Join(err, l.close(ctx)))
 		}
 	}()
-	if _, err := l.ordinary(ctx); err != nil { // before anything is made beside it
+	if _, err := l.ordinary(ctx); err != nil { // check before creating the state directory
 		return nil, err
 	}
 	if err := os.Mkdir(l.dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
@@ -91,8 +91,8 @@ func openLive(ctx context.Context, path string, log *slog.Logger) (_ *live, err 
 
 func (l *live) file(name string) string { return filepath.Join(l.dir, name) }
 
-// ordinary returns an error if there is a database to which applications can write; there tells whether
-// there is any file.
+// checkPath returns an error if the path holds anything but a read-only replica made by this package.
+// exists is false if the file is missing, empty or a placeholder.
 func (l *live) ordinary(ctx context.Context) (there bool, err error) {
 	st, err := os.Stat(l.path)
 	if errors.Is(err, fs.ErrNotExist) || err == nil && (st.Size() == 0 || apply.Held(l.path)) {
@@ -111,7 +111,7 @@ func (l *live) ordinary(ctx context.Context) (there bool, err error) {
 	return true, nil
 }
 
-// removeFetched removes the pages that a process has left which was killed.
+// removeFetched removes the temporary files that a killed process left behind.
 func (l *live) removeFetched() error {
 	entries, err := os.ReadDir(l.dir)
 	for _, e := range entries {
@@ -122,7 +122,7 @@ func (l *live) removeFetched() error {
 	return err
 }
 
-// open opens the copy, if there is one, and closes it to all other writers.
+// open opens and fences the replica, if it exists.
 func (l *live) open(ctx context.Context) (err error) {
 	if there, err := l.ordinary(ctx); err != nil || !there {
 		return err
@@ -164,12 +164,12 @@ func (l *live) open(ctx context.Context) (err error) {
 	l.stop = func() { stop(); <-done }
 	go func() {
 		defer close(done)
-		_ = l.replica.Run(upkeep) // ends with upkeep only
+		_ = l.replica.Run(upkeep) // returns only when its context is canceled
 	}()
 	return nil
 }
 
-// scan makes the table that of what the file holds.
+// scan rebuilds the checksum table from the file.
 func (l *live) scan(ctx context.Context) (err error) {
 	snapshot, err := l.db.Snapshot(ctx, true)
 	if err != nil {
@@ -187,7 +187,8 @@ func (l *live) scan(ctx context.Context) (err error) {
 	return nil
 }
 
-// at returns the copy's position; zero: there is none. After a crash it may have more.
+// position returns the replica's recorded position, or zero if there is no replica. After a crash the file
+// may be ahead of it.
 func (l *live) at() walstream.Position {
 	if l.replica == nil {
 		return walstream.Position{}
@@ -195,12 +196,12 @@ func (l *live) at() walstream.Position {
 	return l.replica.Applied()
 }
 
-// sure tells whether the copy holds just what its position says.
+// matchesPosition reports whether the replica's content has the checksum of its recorded position.
 func (l *live) sure() bool {
 	return l.replica != nil && l.table.Checksum() == l.replica.Applied().Checksum
 }
 
-// inPlace returns an error if clients that open the path now would not get the copy.
+// checkNotReplaced returns an error if the path no longer refers to the open replica.
 func (l *live) inPlace() error {
 	if l.db == nil {
 		return nil
@@ -211,7 +212,7 @@ func (l *live) inPlace() error {
 	return nil
 }
 
-// take brings the copy to what was fetched: readers see all of it at once.
+// applyFetched applies fetched pages to the replica atomically, or creates the replica from them.
 func (l *live) take(ctx context.Context, f *fetched) error {
 	if f.whole != nil && (l.db == nil || l.table.PageSize() != f.PageSize) {
 		return l.replace(ctx, f)
@@ -223,13 +224,14 @@ func (l *live) take(ctx context.Context, f *fetched) error {
 	if err := l.replica.Repair(ctx, txn); err != nil || f.whole == nil {
 		return err
 	}
-	return l.replica.Sync(ctx) // what was that much to read is not read again
+	return l.replica.Sync(ctx) // avoid repeating a full download after a crash
 }
 
-// replace puts what was fetched in the place of the copy, if there is one: those who read that are told
-// to open the path again.
+// replace installs the fetched file as the replica. Connections to an old replica get an error and must
+// reopen the path.
 func (l *live) replace(ctx context.Context, f *fetched) error {
-	// It becomes the copy: SQLite's locks on that would end with any other opening of it here.
+	// Close the file before it becomes the replica. Closing it later would release this process's SQLite locks
+	// on it.
 	if err := f.file.Close(); err != nil {
 		return err
 	}
@@ -241,7 +243,7 @@ func (l *live) replace(ctx context.Context, f *fetched) error {
 		}
 	}
 	gone := []string{l.file("pages"), l.file("applied")}
-	if _, err := os.Stat(l.file("applied")); err == nil { // there was a copy: what is left of its WAL is of no use
+	if _, err := os.Stat(l.file("applied")); err == nil { // a previous replica may have left a stale WAL
 		gone = append(gone, l.path+"-wal", l.path+"-shm")
 	}
 	for _, path := range gone {
@@ -266,8 +268,8 @@ func (l *live) replace(ctx context.Context, f *fetched) error {
 	return l.open(ctx)
 }
 
-// clear takes the copy away. Its place is held for the next one. The names go first: a process that is killed
-// here leaves no file that can't be read.
+// clear removes the replica and leaves a placeholder at its path. It unlinks the files before it
+// invalidates them, so that a crash does not leave an unreadable file at the path.
 func (l *live) clear(ctx context.Context) error {
 	old, err := os.Stat(l.path)
 	if err != nil {
@@ -281,7 +283,7 @@ func (l *live) clear(ctx context.Context) error {
 	return errors.Join(apply.HoldLike(l.path, old), l.replica.Retire(), l.shut(ctx))
 }
 
-// shut records where the copy stands, and closes it. It stays read-only.
+// closeReplica records the replica's position and closes it. The replica stays read-only.
 func (l *live) shut(ctx context.Context) (err error) {
 	if l.stop != nil {
 		l.stop()
@@ -299,7 +301,7 @@ func (l *live) shut(ctx context.Context) (err error) {
 	return err
 }
 
-// close ends the following. Where no copy was made nothing stays.
+// close closes the replica and releases the lock. It removes the state directory if no replica was created.
 func (l *live) close(ctx context.Context) error {
 	err := l.shut(context.WithoutCancel(ctx))
 	if l.lock == nil {

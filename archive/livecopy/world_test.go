@@ -25,20 +25,20 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// world is an application with its database, and an archive of that. After commit n all rows of the table
-// say n, so that a reader sees whether a state is whole.
+// world simulates an application's database and its archive. Commit n sets every row of the table to n, so
+// that a reader can detect a torn state.
 type world struct {
 	t        testing.TB
 	st       store.Store
 	path     string
 	rng      *rand.Rand
 	pageSize int
-	n        int             // commits that were ever made
-	line     []commit        // transaction i+1 is in line[i]
-	epoch    walstream.Epoch // 0: it is a replica that Litestream writes
+	n        int             // number of commits on all timelines
+	line     []commit        // transaction i+1 is timeline[i]
+	epoch    walstream.Epoch // 0 simulates a Litestream replica
 }
 
-// commit is one transaction and what the database was after it.
+// commit is one transaction and the database file after it.
 type commit struct {
 	walstream.Txn
 	file []byte
@@ -53,14 +53,15 @@ func newWorld(t testing.TB, st store.Store) *world {
 	return w
 }
 
-// newApplication makes the database only.
+// newApplication returns a world without any commits or archived objects.
 func newApplication(t testing.TB, st store.Store) *world {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	return &world{t: t, st: st, path: filepath.Join(t.TempDir(), "source.db"), rng: rand.New(rand.NewPCG(seed, 0)), pageSize: 4096}
 }
 
-// begin begins an epoch that goes on from a transaction of the one before; 0: from none.
+// begin starts an epoch that branches from the previous one after transaction branch. If branch is 0, the
+// epoch has no parent.
 func (w *world) begin(epoch walstream.Epoch, branch int) {
 	w.t.Helper()
 	m := layout.Epoch{Version: layout.Version, Cluster: "test", Database: "app", Epoch: epoch, Node: "n", Created: time.Now(), PageSize: uint32(w.pageSize)}
@@ -85,7 +86,7 @@ func (w *world) folder(epoch walstream.Epoch) layout.Folder {
 	return layout.EpochFolder("app", epoch, w.st.Directory())
 }
 
-// commit commits so many transactions, with more statements in each; nothing of them is archived yet.
+// commit commits count transactions without archiving them. Each also runs the statements in more.
 func (w *world) commit(count int, more ...string) {
 	w.t.Helper()
 	for range count {
@@ -98,12 +99,12 @@ func (w *world) commit(count int, more ...string) {
 		must(w.t, err)
 		_, err = db.Exec("BEGIN; INSERT INTO t(pad) SELECT randomblob(value) FROM (WITH c(value) AS (SELECT 1 UNION ALL SELECT value+97 FROM c LIMIT ?) SELECT value FROM c);"+
 			"DELETE FROM t WHERE k % ? = 0; UPDATE t SET n=?;"+strings.Join(more, ";")+"; COMMIT", 1+w.rng.IntN(40), 2+w.rng.IntN(9), w.n)
-		must(w.t, errors.Join(err, db.Close())) // which leaves all in the file
+		must(w.t, errors.Join(err, db.Close())) // closing checkpoints the WAL into the file
 		w.take()
 	}
 }
 
-// take makes a transaction of what has changed in the file.
+// captureTxn records the changes to the database file as a transaction.
 func (w *world) take() {
 	w.t.Helper()
 	file, err := os.ReadFile(w.path)
@@ -138,7 +139,8 @@ func (w *world) take() {
 	w.line = append(w.line, c)
 }
 
-// archive writes the transactions from one to another as one segment; without an end up to the newest.
+// archive uploads a range of transactions as one segment. The end of the range defaults to the newest
+// transaction.
 func (w *world) archive(level layout.Level, from int, to ...int) {
 	w.t.Helper()
 	last := append(to, len(w.line))[0]
@@ -152,14 +154,14 @@ func (w *world) archive(level layout.Level, from int, to ...int) {
 	w.put(level, f)
 }
 
-// step commits once and archives that.
+// step commits one transaction and archives it.
 func (w *world) step() {
 	w.t.Helper()
 	w.commit(1)
 	w.archive(layout.LevelRaw, len(w.line))
 }
 
-// snapshot archives the newest state whole.
+// snapshot archives a snapshot of the newest state.
 func (w *world) snapshot() {
 	w.t.Helper()
 	c := w.line[len(w.line)-1]
@@ -188,28 +190,28 @@ func (w *world) put(level layout.Level, f *ltxfile.File) {
 	must(w.t, w.st.Put(w.t.Context(), key, f, meta))
 }
 
-// remove takes what a retention, or an accident, takes.
+// remove deletes a segment, as retention or an accident would.
 func (w *world) remove(epoch walstream.Epoch, level layout.Level, from, to int) {
 	w.t.Helper()
 	must(w.t, w.st.Delete(w.t.Context(), w.folder(epoch).Key(layout.Segment{Level: level, Min: walstream.TXID(from), Max: walstream.TXID(to)})))
 }
 
-// places are where the archive is.
+// places returns the world's store as the only destination.
 func (w *world) places() []Place { return []Place{placeOf(w.st)} }
 
 func placeOf(st store.Store) Place {
 	return Place{URL: st.URL(), Open: func(context.Context) (*restore.Source, error) { return restore.NewSource(st, "app"), nil }}
 }
 
-// following is a Follower that runs.
+// following is a running Follower.
 type following struct {
 	*Follower
 	t    testing.TB
 	path string
-	end  func() error // stops it in order
+	end  func() error // stops the follower cleanly
 }
 
-// follow begins to follow to a path.
+// follow starts a follower with its replica at path.
 func follow(t testing.TB, path string, places ...Place) *following {
 	t.Helper()
 	f := New(Config{Path: path, Places: places, Interval: time.Millisecond, Logger: slog.New(slog.NewTextHandler(t.Output(), nil))})
@@ -228,7 +230,8 @@ func follow(t testing.TB, path string, places ...Place) *following {
 	return x
 }
 
-// reaches waits until the copy has the newest state of the world, and compares it.
+// waitForNewest waits until the replica is at the world's newest position, and checks that readers see that
+// commit.
 func (f *following) reaches(w *world) {
 	f.t.Helper()
 	newest := w.line[len(w.line)-1]
@@ -249,7 +252,7 @@ func (f *following) reaches(w *world) {
 	}
 }
 
-// equals compares the file of a copy that is closed with the newest state, byte by byte but for the mark.
+// equals checks that a closed replica's file is identical to the newest state, except for the fence mark.
 func (w *world) equals(path string) {
 	w.t.Helper()
 	got, err := os.ReadFile(path)
@@ -264,7 +267,7 @@ type inMemory []byte
 
 func (b inMemory) WriteAt(p []byte, off int64) (int, error) { return copy(b[off:], p), nil }
 
-// read returns which commit a reader sees, and an error if it is not a whole one.
+// read returns the number of the commit that db sees, or an error if the state is torn.
 func read(db *sql.DB) (n int, err error) {
 	var low, high int
 	var check string
@@ -280,7 +283,7 @@ func read(db *sql.DB) (n int, err error) {
 	return high, err
 }
 
-// seen is read by a new connection.
+// visibleCommit returns the number of the commit that a new connection sees.
 func seen(t testing.TB, path string) int {
 	t.Helper()
 	db := reader(t, path)

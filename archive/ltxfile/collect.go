@@ -17,16 +17,15 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// collectInMemory is how many bytes of pages a collector holds in memory.
+// collectInMemory is the maximum page data, in bytes, that a Collector holds in memory.
 const collectInMemory = 16 << 20
 
-// ErrPageSize says that pages of two sizes can't go into one file.
+// ErrPageSize means that pages of different sizes were added to one file.
 var ErrPageSize = errors.New("page size has changed")
 
-// Collector makes one file out of steps that follow each other, transactions or
-// files: the newest image of each page. Memory is bounded; what does not fit is
-// kept in sorted runs in a file without a name. One goroutine may use it. Close
-// it.
+// Collector merges consecutive steps, which are transactions or LTX files, into one file with the newest
+// image of each page. Its memory is limited: pages that do not fit spill to sorted runs in an unnamed
+// temporary file. It is not safe for concurrent use, and the caller must close it.
 //
 //	Add, Add, … ─▶ batch ─▶ runs ─┬─▶ Build ─▶ File
 //	                     snapshot ┘
@@ -34,49 +33,48 @@ type Collector struct {
 	dir      string
 	pageSize uint32
 	commit   uint32 // size of the database after the newest step, in pages
-	least    uint32 // the smallest commit of all steps: a snapshot below counts up to it
+	least    uint32 // smallest commit of any step; base snapshot pages above it were truncated
 	steps    int
 
-	batch  map[uint32][]byte // newest images that are in memory, in blocks
+	batch  map[uint32][]byte // newest in-memory page images, backed by blocks
 	blocks []*block
-	free   []byte // of the last block
-	held   int    // bytes of the batch's pages
+	free   []byte // unused part of the last block
+	held   int    // bytes of page data allocated for batch
 	spool  *Spool
-	runs   []run // the oldest first
+	runs   []run // oldest first
 	total  int64
 }
 
-// run is a part of the spool with pages in ascending order, a number of four
-// bytes before each.
+// run is a section of the spool with pages in ascending order, each preceded by its 4-byte page number.
 type run struct {
 	start, end int64
-	last       uint32 // its highest page
-	limit      uint32 // pages above it were cut off by a later step
+	last       uint32 // highest page number
+	limit      uint32 // pages above limit were truncated by a later step
 }
 
-// block is memory for pages.
+// block is a unit of memory for page images.
 type block [256 << 10]byte
 
-// spare keeps blocks for the next collector: there is one each second, and memory
-// that is new to the process costs more than what is put into it.
+// blockPool recycles blocks between collectors. A collector is created about every second, and fresh memory
+// costs more than copying the pages into it.
 var spare = sync.Pool{New: func() any { return new(block) }}
 
-// NewCollector returns an empty collector whose file, if it needs one, is in dir.
+// NewCollector returns an empty collector that creates its temporary file, if it needs one, in dir.
 func NewCollector(dir string) *Collector {
 	return &Collector{dir: dir, batch: map[uint32][]byte{}, spool: NewSpool(dir), least: math.MaxUint32}
 }
 
-// Bytes returns about how much was collected: pages that came more than once may
-// count as often.
+// Bytes returns the approximate size of the collected pages. A page that was added several times may be
+// counted more than once.
 func (c *Collector) Bytes() int64 { return c.total + int64(c.held) }
 
-// Close gives back memory and file.
+// Close releases the collector's memory and temporary file.
 func (c *Collector) Close() error {
 	c.forget()
 	return c.spool.Close()
 }
 
-// forget empties the batch and gives back its memory.
+// resetBatch empties the batch and returns its blocks to the pool.
 func (c *Collector) forget() {
 	clear(c.batch)
 	for _, b := range c.blocks {
@@ -85,7 +83,7 @@ func (c *Collector) forget() {
 	c.blocks, c.free, c.held = nil, nil, 0
 }
 
-// Add takes a transaction with pages.
+// Add adds the pages of a transaction.
 func (c *Collector) Add(t *walstream.Txn) error {
 	if err := c.begin(t.PageSize, t.PageCount); err != nil {
 		return err
@@ -101,8 +99,7 @@ func (c *Collector) Add(t *walstream.Txn) error {
 	return nil
 }
 
-// AddFile takes a file, and reads it to its end: an error of the reader means
-// that the collector is of no use any more.
+// AddFile reads r to its end and adds its pages. After an error the collector is unusable.
 func (c *Collector) AddFile(r *Reader) error {
 	h := r.Header()
 	if err := c.begin(h.PageSize, h.Commit); err != nil {
@@ -122,7 +119,7 @@ func (c *Collector) AddFile(r *Reader) error {
 	}
 }
 
-// begin begins a step.
+// begin starts a step. If the step shrinks the database, earlier pages beyond the new size are dropped.
 func (c *Collector) begin(pageSize, commit uint32) error {
 	if c.steps > 0 && pageSize != c.pageSize {
 		return fmt.Errorf("collect pages: %w, from %d to %d", ErrPageSize, c.pageSize, pageSize)
@@ -163,8 +160,8 @@ func (c *Collector) put(no uint32, data []byte) error {
 	return nil
 }
 
-// flush moves the batch to the runs: to the end of the last one if its pages are
-// all above, as those of one large transaction are.
+// flush spills the batch to the spool. It extends the last run if all pages are above that run's pages, as
+// happens within one large transaction, and otherwise starts a new run.
 func (c *Collector) flush() error {
 	if len(c.batch) == 0 {
 		c.forget()
@@ -192,9 +189,9 @@ func (c *Collector) flush() error {
 	return nil
 }
 
-// Build makes the file. base is the snapshot on top of which the steps were made,
-// or nil; the file is a snapshot then. It is read to its end. h says what the file
-// covers; PageSize and Commit are set here.
+// Build writes the merged file. If base is not nil, it is the snapshot to which the steps apply. Build then
+// reads it to its end and produces a snapshot. h gives the file's TXID range and time, and Build sets
+// PageSize and Commit.
 func (c *Collector) Build(ctx context.Context, h Header, base *Reader) (_ *File, err error) {
 	if base != nil {
 		if err := c.below(base.Header()); err != nil {
@@ -212,7 +209,8 @@ func (c *Collector) Build(ctx context.Context, h Header, base *Reader) (_ *File,
 	return w.finish()
 }
 
-// below takes the header of what is below all steps.
+// setBase checks the page size of the base snapshot. If there are no steps, it adopts the snapshot's page
+// size and page count.
 func (c *Collector) below(h Header) error {
 	switch {
 	case c.steps == 0:
@@ -223,7 +221,8 @@ func (c *Collector) below(h Header) error {
 	return nil
 }
 
-// merge walks over the newest image of each page.
+// merge calls emit with the newest image of each page, in ascending page order. It is a k-way merge of the
+// base, the runs and the batch.
 func (c *Collector) merge(ctx context.Context, base *Reader, emit func(no uint32, data []byte) error) error {
 	var all cursors
 	add := func(limit uint32, next func(dst []byte) (uint32, error)) error {
@@ -269,7 +268,7 @@ func (c *Collector) merge(ctx context.Context, base *Reader, emit func(no uint32
 	return nil
 }
 
-// readRun walks over a run.
+// readRun returns a function that reads the next page of a run, or returns io.EOF.
 func (c *Collector) readRun(r run) func([]byte) (uint32, error) {
 	in := io.NewSectionReader(c.spool, r.start, r.end-r.start)
 	record := make([]byte, 4+c.pageSize)
@@ -282,7 +281,7 @@ func (c *Collector) readRun(r run) func([]byte) (uint32, error) {
 	}
 }
 
-// readBatch walks over what is in memory.
+// readBatch is like readRun for the pages in memory.
 func (c *Collector) readBatch() func([]byte) (uint32, error) {
 	pages := slices.Sorted(maps.Keys(c.batch))
 	return func(dst []byte) (uint32, error) {
@@ -296,7 +295,7 @@ func (c *Collector) readBatch() func([]byte) (uint32, error) {
 	}
 }
 
-// cursor is at one page of a source.
+// cursor holds the current page of one merge input.
 type cursor struct {
 	age   int // lower is newer
 	limit uint32
@@ -305,8 +304,8 @@ type cursor struct {
 	next  func(dst []byte) (uint32, error)
 }
 
-// step goes on to the next page that counts; false at the source's end. Those
-// that do not count are read as well, so that a file is verified whole.
+// step advances to the next page within the limit, and returns false at the end of the input. It reads the
+// skipped pages too, so that an input file is verified in full.
 func (c *cursor) step() (bool, error) {
 	for {
 		no, err := c.next(c.data)
@@ -323,7 +322,7 @@ func (c *cursor) step() (bool, error) {
 	}
 }
 
-// cursors is a heap: the lowest page first, of one page the newest image.
+// cursors is a heap ordered by page number, and then from newest to oldest.
 type cursors []*cursor
 
 func (h cursors) Len() int { return len(h) }

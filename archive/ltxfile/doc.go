@@ -1,29 +1,28 @@
-// Package ltxfile reads and writes LTX files, the format of segments and
-// snapshots, which Litestream and LiteFS have as well.
+// Package ltxfile reads and writes LTX files, the format of segments and snapshots. Litestream and LiteFS
+// use the same format.
 //
-//	header 100 │ frame, frame, … │ end mark 6 │ index │ its length 8 │ trailer 16
-//	             page number 4, flags 2,        │       post checksum 8, file checksum 8
-//	             length 4, LZ4 block            └ (number, offset, length)…, 0: varints
+//	header 100 │ frame, frame, … │ end mark 6 │ index │ index length 8 │ trailer 16
+//	frame:    page number 4, flags 2, length 4, LZ4 block
+//	index:    (page number, offset, length)…, 0, all as varints
+//	trailer:  post checksum 8, file checksum 8
 //
-// The file checksum is CRC-64/ISO over all of that but itself, with the pages
-// uncompressed. Files before LTX 0.5.1 have an LZ4 frame, without a length, in the
-// place of length and block. Source: github.com/superfly/ltx v0.5.3, encoder.go
-// and decoder.go.
+// Sizes are in bytes. The file checksum is the CRC-64/ISO of everything before it, with the pages
+// uncompressed. Files from before LTX 0.5.1 have an LZ4 frame in place of the length and block. Source:
+// github.com/superfly/ltx v0.5.3, encoder.go and decoder.go.
 //
-// A file is read in one of two ways, and both check the same things:
+// There are two ways to read a file, and both perform the same checks:
 //
-//	in order   Reader: Next … io.EOF, for merges
-//	in parts   ParseHeader, FindEnd, ReadIndex ─▶ Chunks ─▶ Frames … ─▶ Index.Verify
+//	sequential  Reader: Next … io.EOF, for merges
+//	chunked     ParseHeader, FindEnd, ReadIndex ─▶ Chunks ─▶ Frames … ─▶ Index.Verify
 //
-// The second one reads the index from the file's end, then the frames in chunks, in
-// any order and at once; the checksum of the whole is composed from those of
-// its parts, as CRC is linear.
+// Chunked reading starts with the index at the end of the file, and then reads chunks of frames
+// concurrently and in any order. Because a CRC is linear, the file checksum can be combined from the
+// checksums of the chunks.
 //
 // Invariants:
-//   - No error means that every byte of the file was read, that the frames are those
-//     of the index, without a gap between them, and that the checksum agrees.
-//     Until then, what was read is not to be trusted.
-//   - No input panics or makes a reader take more room than a frame needs.
+//   - A successful read means that every byte was read, that the frames match the index without gaps, and
+//     that the checksum is correct. The data must not be trusted before then.
+//   - No input causes a panic, or makes a reader allocate more for a frame than a valid frame needs.
 //
-// It knows nothing of stores, names or plans.
+// The package knows nothing about stores, keys or restore plans.
 package ltxfile

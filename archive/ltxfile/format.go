@@ -13,15 +13,15 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// What a file can be refused for.
+// Errors for invalid files.
 var (
-	// ErrNotLTX: it does not begin as an LTX file does.
+	// ErrNotLTX means that the file does not start with the LTX magic.
 	ErrNotLTX = errors.New("not an LTX file")
-	// ErrVersion: a later version of the format, or flags that are not known.
+	// ErrVersion means that the file has an unknown format version or unknown flags.
 	ErrVersion = errors.New("LTX file of an unknown version")
-	// ErrTruncated: it ends too early.
+	// ErrTruncated means that the file ends prematurely.
 	ErrTruncated = errors.New("LTX file is cut off")
-	// ErrCorrupt: it is whole, but not as it was written.
+	// ErrCorrupt means that the file's structure or checksum is invalid.
 	ErrCorrupt = errors.New("LTX file is damaged")
 )
 
@@ -29,7 +29,7 @@ var (
 const (
 	HeaderSize  = 100
 	TrailerSize = 16
-	// EndSize is what [FindEnd] needs of the end of a file.
+	// EndSize is the number of trailing bytes that [FindEnd] needs.
 	EndSize = indexLengthSize + TrailerSize
 
 	frameHeaderSize = 6
@@ -45,20 +45,18 @@ const (
 	frameFlagBlock = 1 << 0
 )
 
-// Header is the beginning of a file: what it changes from where to where. It is
-// comparable.
+// Header is the header of an LTX file, which covers transactions Min to Max. It is comparable.
 type Header struct {
 	PageSize uint32 // bytes
-	Commit   uint32 // size of the database afterwards, in pages
+	Commit   uint32 // size of the database after Max, in pages
 	Min, Max walstream.TXID
-	Time     time.Time // of the newest commit, to the millisecond
-	// Checksums tells whether the file carries checksums of the database, which
-	// lsnode's and Litestream's do not.
+	Time     time.Time // commit time of Max, with millisecond precision
+	// Checksums reports whether the file contains database checksums. Files written by lsnode and Litestream do
+	// not.
 	Checksums bool
 }
 
-// ParseHeader reads the first [HeaderSize] bytes of a file. Errors wrap one of
-// the package's.
+// ParseHeader parses the first [HeaderSize] bytes of a file. Errors wrap one of this package's errors.
 func ParseHeader(b []byte) (Header, error) {
 	if len(b) < HeaderSize {
 		return Header{}, fmt.Errorf("read header: %w: %d bytes", ErrTruncated, len(b))
@@ -87,21 +85,19 @@ func ParseHeader(b []byte) (Header, error) {
 	return h, nil
 }
 
-// has tells whether a file with this header may have a page, as the next one
-// after prev.
+// allowsPage reports whether page no may follow page prev in a file with this header.
 func (h Header) has(no, prev uint32) bool {
 	return no > prev && no <= h.Commit && no != sqlitefile.LockBytePage(h.PageSize)
 }
 
-// maxFrame returns the length of the longest frame that may come.
+// maxFrame returns the maximum length of a valid frame.
 func (h Header) maxFrame() int64 {
-	// An LZ4 frame has a header of at most 19 bytes, and 12 more around the block.
+	// An LZ4 frame has a header of at most 19 bytes, plus 12 bytes around the block.
 	return frameHeaderSize + 31 + int64(lz4.CompressBlockBound(int(h.PageSize)))
 }
 
-// FindEnd returns where, in a file of that size, the frames end and the end mark
-// begins, from the file's last [EndSize] bytes. Errors wrap [ErrTruncated] or
-// [ErrCorrupt].
+// FindEnd returns the offset of the end mark, which follows the last frame. b holds the last [EndSize]
+// bytes of a file of the given size. Errors wrap [ErrTruncated] or [ErrCorrupt].
 func FindEnd(b []byte, size int64) (int64, error) {
 	if len(b) != EndSize || size < minSize {
 		return 0, fmt.Errorf("read end: %w: %d bytes", ErrTruncated, size)

@@ -10,18 +10,18 @@ import (
 	"github.com/pierrec/lz4/v4"
 )
 
-// frame is one page as it is in a file.
+// frame is the encoded form of one page.
 type frame struct {
 	no    uint32
-	block bool   // an LZ4 block; else an LZ4 frame
-	head  []byte // number, flags and, of a block, its length
+	block bool   // data is an LZ4 block, not a legacy LZ4 frame
+	head  []byte // page number, flags and, for a block, its length
 	data  []byte // compressed
 }
 
 func (f frame) length() int64 { return int64(len(f.head) + len(f.data)) }
 
-// next reads a frame, or the end mark: then no is 0. The slices are good until
-// the next call.
+// next reads a frame. At the end mark it returns a frame with page number 0. The frame's slices are valid
+// until the next call.
 func (d *unpacker) next(r io.Reader) (frame, error) {
 	head := d.head[:frameHeaderSize]
 	if err := readFull(r, head); err != nil {
@@ -52,8 +52,8 @@ func (d *unpacker) next(r io.Reader) (frame, error) {
 	return f, nil
 }
 
-// legacy reads an LZ4 frame, whose length shows only as one walks over it.
-// Source: the LZ4 frame format, version 1.6.3.
+// legacy reads an LZ4 frame. There is no length prefix, so it parses the frame to find its end. Source: the
+// LZ4 frame format, version 1.6.3.
 func (d *unpacker) legacy(r io.Reader, f frame) (frame, error) {
 	f.data = d.packed[:0]
 	more := func(n int) ([]byte, error) {
@@ -64,7 +64,7 @@ func (d *unpacker) legacy(r io.Reader, f frame) (frame, error) {
 		f.data = f.data[:at+n]
 		return f.data[at:], readFull(r, f.data[at:])
 	}
-	head, err := more(7) // magic, flags, block size, header checksum at the earliest
+	head, err := more(7) // minimum header: magic, flags, block size, header checksum
 	if err != nil {
 		return frame{}, fmt.Errorf("read frame of page %d: %w", f.no, err)
 	}
@@ -87,7 +87,7 @@ func (d *unpacker) legacy(r io.Reader, f frame) (frame, error) {
 		if b, err = more(4); err != nil {
 			break
 		}
-		length = binary.LittleEndian.Uint32(b) &^ (1 << 31) // the bit: not compressed
+		length = binary.LittleEndian.Uint32(b) &^ (1 << 31) // the top bit marks an uncompressed block
 		n := int64(length)
 		if length != 0 && flags&blockChecksum != 0 {
 			n += 4
@@ -103,10 +103,10 @@ func (d *unpacker) legacy(r io.Reader, f frame) (frame, error) {
 	return f, nil
 }
 
-// unpacker reads frames and uncompresses pages, one after the other.
+// unpacker reads frames and decompresses their pages, one at a time.
 type unpacker struct {
 	head   [frameHeaderSize + frameLengthSize]byte
-	packed []byte // its capacity bounds what is compressed
+	packed []byte // buffer for compressed data; its capacity limits the frame size
 	lz4    *lz4.Reader
 }
 
@@ -114,7 +114,7 @@ func newUnpacker(h Header) *unpacker {
 	return &unpacker{packed: make([]byte, 0, h.maxFrame()-frameHeaderSize)}
 }
 
-// unpack uncompresses a frame into dst, which has the length of a page.
+// unpack decompresses a frame into dst, which must be one page long.
 func (d *unpacker) unpack(f frame, dst []byte) error {
 	n, err := 0, error(nil)
 	if f.block {
@@ -142,7 +142,7 @@ func (d *unpacker) unpack(f frame, dst []byte) error {
 	return nil
 }
 
-// readFull is [io.ReadFull], to which every end is too early.
+// readFull is like [io.ReadFull] but reports any EOF as [ErrTruncated].
 func readFull(r io.Reader, b []byte) error {
 	_, err := io.ReadFull(r, b)
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {

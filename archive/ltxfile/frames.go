@@ -11,31 +11,31 @@ import (
 	"github.com/lsnode/lsnode/walstream/pagesum"
 )
 
-// Frames reads chunks of files with one header's page size, one after the other:
-// Open, then Next and Page in turns, then Close. One goroutine may use it.
+// Frames decodes chunks, one at a time, from files that share a page size. For each chunk, call Open, then
+// Next and Page alternately, then Close. It is not safe for concurrent use.
 type Frames struct {
 	header Header
 	unpack *unpacker
-	shift  *shifter // by a page
+	shift  *shifter // shifts a CRC by the length of one page
 
 	r       bytes.Reader
 	chunk   Chunk
 	frame   frame
-	at      int64 // in the file, behind frame
+	at      int64 // file offset just after frame
 	index   uint32
 	pages   int
-	pending bool // Next gave a page that Page has not taken
+	pending bool // Next returned a page for which Page has not been called
 	sums    Sums
 	entry   []byte
 }
 
-// NewFrames returns a reader for files of a page size.
+// NewFrames returns a decoder for files with the page size of h.
 func NewFrames(h Header) *Frames {
 	return &Frames{header: h, unpack: newUnpacker(h), shift: newShifter(iso, int64(h.PageSize))}
 }
 
-// Open begins with a chunk of the file of a header, which has the page size that
-// the reader was made for. Data are its bytes.
+// Open starts decoding chunk c, whose bytes are data, of the file with header h. The page size must be the
+// one passed to NewFrames.
 func (f *Frames) Open(h Header, c Chunk, data []byte) error {
 	if int64(len(data)) != c.Length {
 		return fmt.Errorf("read frames at %d: %w: %d bytes of %d", c.Offset, ErrTruncated, len(data), c.Length)
@@ -71,15 +71,15 @@ func (f *Frames) Next() (uint32, error) {
 	return f.frame.no, nil
 }
 
-// Page uncompresses the page that Next named into dst, which has the length of a
-// page, and returns its checksum, as [pagesum.Page] would for all pages but the
-// first. Every page has to be taken: the file checksum is of its content.
+// Page decompresses the page that Next returned into dst, which must be one page long, and returns its
+// checksum. That equals [pagesum.Page] for all pages but page 1. Page must be called for every page,
+// because the file checksum covers the uncompressed data.
 func (f *Frames) Page(dst []byte) (walstream.Checksum, error) {
 	f.pending = false
 	if err := f.unpack.unpack(f.frame, dst); err != nil {
 		return 0, fmt.Errorf("at %d: %w", f.at-f.frame.length(), err)
 	}
-	// The content is gone over once, for both checksums.
+	// Hash the page once, and derive both the file checksum and the page checksum from the result.
 	content := pagesum.ISO(0, dst)
 	f.sums.content = f.shift.mul(crc64.Update(f.sums.content, isoTable, f.frame.head)) ^ content
 	f.sums.contentLength += int64(len(f.frame.head) + len(dst))
@@ -89,8 +89,8 @@ func (f *Frames) Page(dst []byte) (walstream.Checksum, error) {
 	return walstream.ChecksumFlag | walstream.Checksum(sum), nil
 }
 
-// Close returns the chunk's sums, after its end was reached. Errors wrap
-// [ErrCorrupt]: the frames are not those of the index.
+// Close returns the checksums of the chunk, which must have been read to its end. The error wraps
+// [ErrCorrupt] if the frames do not match the index.
 func (f *Frames) Close() (Sums, error) {
 	if f.r.Len() != 0 || f.pending || f.pages != f.chunk.Pages || f.index != f.chunk.index {
 		return Sums{}, fmt.Errorf("read frames at %d: %w: they are not those of the index", f.chunk.Offset, ErrCorrupt)

@@ -12,24 +12,23 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Chunk is a run of whole frames in a file, read at one go.
+// Chunk is a run of complete frames that is read in one request.
 type Chunk struct {
 	Offset, Length int64
 	Pages          int
 	index          uint32 // CRC-32C of the frames' entries in the index
 }
 
-// Index is what the end of a file says about its frames.
+// Index describes a file's frames, as read from the end of the file.
 type Index struct {
 	Chunks []Chunk
 	Pages  uint32
-	sums   Sums // of all from the end mark on
+	sums   Sums // checksums of everything from the end mark on
 	file   walstream.Checksum
 }
 
-// Verify compares the file's checksum with that of its parts: the header's
-// bytes, and the sums of all chunks in their order. It returns the sums of the
-// whole file. Errors wrap [ErrCorrupt].
+// Verify combines the header's bytes with the checksums of all chunks, given in file order, and compares
+// the result with the file checksum. It returns the checksums of the entire file. Errors wrap [ErrCorrupt].
 func (x *Index) Verify(header []byte, chunks []Sums) (Sums, error) {
 	var all Sums
 	all.add(header)
@@ -39,7 +38,7 @@ func (x *Index) Verify(header []byte, chunks []Sums) (Sums, error) {
 	return x.verify(all)
 }
 
-// verify takes the sums of all before the end mark.
+// verify is like Verify, given the checksums of everything before the end mark.
 func (x *Index) verify(before Sums) (Sums, error) {
 	all := before.Then(x.sums)
 	if got := walstream.ChecksumFlag | walstream.Checksum(all.content); got != x.file {
@@ -48,10 +47,10 @@ func (x *Index) verify(before Sums) (Sums, error) {
 	return all, nil
 }
 
-// ReadIndex reads a file of that size from its end mark, at offset from, to its
-// end. It divides the frames into chunks of at most max bytes, or of one frame, and
-// calls page for each in ascending order, with the number of the chunk. It keeps
-// nothing of a frame. Errors wrap one of the package's, or are the reader's.
+// ReadIndex reads a file of the given size from its end mark, at offset from, to its end. It groups the
+// frames into chunks of at most max bytes, or of a single frame if that is larger. It calls page for each
+// frame in ascending order, with the chunk's index, and retains no per-frame data. Errors wrap one of this
+// package's errors or come from r.
 func ReadIndex(r io.Reader, h Header, from, size, max int64, page func(chunk int, no uint32)) (*Index, error) {
 	x := &indexReader{r: bufio.NewReaderSize(r, bufferSize(size-from)), header: h, max: max, next: HeaderSize}
 	index, err := x.read(from, size, page)
@@ -65,8 +64,8 @@ type indexReader struct {
 	r      *bufio.Reader
 	header Header
 	max    int64
-	next   int64  // where the next frame has to be
-	prev   uint32 // the page before
+	next   int64  // expected offset of the next frame
+	prev   uint32 // previous page number
 	index  Index
 }
 
@@ -96,7 +95,7 @@ func (x *indexReader) read(from, size int64, page func(int, uint32)) (*Index, er
 	return &x.index, nil
 }
 
-// entry reads an entry, or the index's end.
+// entry reads one index entry. It returns false at the end of the index.
 func (x *indexReader) entry(page func(int, uint32)) (more bool, err error) {
 	var buf [3 * binary.MaxVarintLen64]byte
 	no, b, err := x.uvarint(buf[:0])
@@ -128,7 +127,7 @@ func (x *indexReader) entry(page func(int, uint32)) (more bool, err error) {
 	return true, nil
 }
 
-// chunk puts a frame of that length, the last one so far, into a chunk.
+// chunk adds the frame that was just indexed to the last chunk, or to a new chunk if it does not fit.
 func (x *indexReader) chunk(length int64) *Chunk {
 	x.index.Pages++
 	if n := len(x.index.Chunks); n == 0 || x.index.Chunks[n-1].Length+length > x.max {
@@ -172,7 +171,7 @@ func (x *indexReader) full(b []byte) error {
 	return nil
 }
 
-// uvarint reads a number and appends its bytes to buf.
+// uvarint reads a varint and appends its encoded bytes to buf.
 func (x *indexReader) uvarint(buf []byte) (uint64, []byte, error) {
 	start := len(buf)
 	for {
@@ -205,7 +204,7 @@ func appendEntry(b []byte, no uint32, offset, length int64) []byte {
 	return binary.AppendUvarint(b, uint64(length))
 }
 
-// FramesLength returns the length of all frames together, in bytes.
+// FramesLength returns the total length of all frames, in bytes.
 func (x *Index) FramesLength() (n int64) {
 	for _, c := range x.Chunks {
 		n += c.Length

@@ -9,7 +9,7 @@ import (
 	"io"
 )
 
-// Reader reads a file in order. One goroutine may use it.
+// Reader reads a file sequentially. It is not safe for concurrent use.
 type Reader struct {
 	r      *bufio.Reader
 	size   int64
@@ -19,13 +19,13 @@ type Reader struct {
 	at     int64
 	prev   uint32
 	pages  uint32
-	index  uint32 // CRC-32C of the entries that the frames should have
+	index  uint32 // CRC-32C of the index entries expected for the frames read so far
 	entry  []byte
-	err    error // of the first Next that gave one, [io.EOF] included
+	err    error // first error from Next, including [io.EOF]
 }
 
-// NewReader begins to read a file of that size. Errors wrap one of the package's,
-// or are r's.
+// NewReader reads the header of a file of the given size. Errors wrap one of this package's errors or come
+// from r.
 func NewReader(r io.Reader, size int64) (*Reader, error) {
 	f := &Reader{r: bufio.NewReaderSize(r, bufferSize(size)), size: size}
 	var b [HeaderSize]byte
@@ -48,10 +48,9 @@ func (f *Reader) Header() Header { return f.header }
 // Raw returns the CRC-32C of the file's bytes, once Next has returned [io.EOF].
 func (f *Reader) Raw() uint32 { return f.sums.raw }
 
-// Next reads the next page into dst, which has the length of a page, and returns
-// its number; pages come in ascending order. [io.EOF] says that the whole file
-// was read and is what it should be; other errors wrap one of the package's, or are
-// the reader's.
+// Next reads the next page into dst, which must be one page long, and returns its number. Pages are in
+// ascending order. [io.EOF] means that the entire file was read and verified. Other errors wrap one of this
+// package's errors or come from the underlying reader.
 func (f *Reader) Next(dst []byte) (uint32, error) {
 	if f.err != nil {
 		return 0, f.err
@@ -87,15 +86,15 @@ func (f *Reader) next(dst []byte) (uint32, error) {
 	return fr.no, nil
 }
 
-// finish reads what is behind the end mark.
+// finish reads the index and trailer, and verifies the file.
 func (f *Reader) finish() error {
-	mark := bytes.NewReader(make([]byte, endMarkSize)) // was read already
+	mark := bytes.NewReader(make([]byte, endMarkSize)) // ReadIndex expects the end mark, which next has consumed
 	index, err := ReadIndex(io.MultiReader(mark, f.r), f.header, f.at, f.size, f.size, func(int, uint32) {})
 	if err != nil {
 		return err
 	}
 	var sum uint32
-	for _, c := range index.Chunks { // one, or none
+	for _, c := range index.Chunks { // at most one chunk
 		sum = c.index
 	}
 	if index.Pages != f.pages || sum != f.index {
@@ -105,8 +104,8 @@ func (f *Reader) finish() error {
 	return err
 }
 
-// Verify reads a file of that size to its end and returns its header and the
-// CRC-32C of its bytes.
+// Verify reads and verifies a file of the given size. It returns the header and the CRC-32C of the file's
+// bytes.
 func Verify(r io.Reader, size int64) (Header, uint32, error) {
 	f, err := NewReader(r, size)
 	if err != nil {
@@ -121,5 +120,5 @@ func Verify(r io.Reader, size int64) (Header, uint32, error) {
 	return f.header, f.Raw(), nil
 }
 
-// bufferSize keeps the buffers of the many small segments small.
+// bufferSize returns a read buffer size for a file, so that the many small segments get small buffers.
 func bufferSize(size int64) int { return int(min(max(size, 512), 64<<10)) }

@@ -21,7 +21,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/pagesum"
 )
 
-// page is one page of a file as a test writes it.
+// page is a page of a test file.
 type page struct {
 	no   uint32
 	data []byte
@@ -89,7 +89,7 @@ func encodeLegacy(t testing.TB, pageSize, commit uint32, low, high walstream.TXI
 	return binary.BigEndian.AppendUint64(out, sum|uint64(walstream.ChecksumFlag))
 }
 
-// somePages are pages from nothing but zeros to what can't be compressed.
+// somePages returns pages that range from all zeros to mostly random data.
 func somePages(rng *rand.Rand, pageSize uint32, nos ...uint32) []page {
 	var pages []page
 	for i, no := range nos {
@@ -103,7 +103,7 @@ func somePages(rng *rand.Rand, pageSize uint32, nos ...uint32) []page {
 	return pages
 }
 
-// readInOrder reads a whole file with a Reader.
+// readInOrder reads an entire file with a Reader.
 func readInOrder(b []byte) (h Header, pages []page, raw uint32, err error) {
 	r, err := NewReader(iotest.OneByteReader(bytes.NewReader(b)), int64(len(b)))
 	if err != nil {
@@ -122,7 +122,7 @@ func readInOrder(b []byte) (h Header, pages []page, raw uint32, err error) {
 	}
 }
 
-// readInParts reads a whole file in chunks, the last one first.
+// readInParts reads an entire file in chunks, last chunk first.
 func readInParts(b []byte, maxChunk int64) (h Header, pages []page, raw uint32, err error) {
 	if h, err = ParseHeader(b); err != nil {
 		return h, nil, 0, err
@@ -269,7 +269,7 @@ func TestReadRefuses(t *testing.T) {
 			if !errors.Is(err, tt.want) && !(tt.name == "more at the end" && errors.Is(err, ErrTruncated)) {
 				t.Errorf("in parts: %v, want %v", err, tt.want)
 			}
-			if tt.name == "a huge index" { // of which a reader in order sees only that it differs
+			if tt.name == "a huge index" { // a sequential reader sees only that the index length is wrong
 				tt.want = ErrCorrupt
 			}
 			if _, _, _, err := readInOrder(tt.file); !errors.Is(err, tt.want) {
@@ -279,9 +279,8 @@ func TestReadRefuses(t *testing.T) {
 	}
 }
 
-// Every length at which a file is cut, and every bit that is altered, is told:
-// by the file checksum or, where an altered LZ4 block still gives the same page,
-// by the sum of the bytes.
+// Truncation at any length and any flipped bit are detected. If an altered LZ4 block still decompresses to
+// the same page, the CRC of the raw bytes detects it.
 func TestReadTellsEveryDamage(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 6))
 	for kind, good := range map[string][]byte{
@@ -353,8 +352,7 @@ func FuzzRead(f *testing.F) {
 	})
 }
 
-// An index that names other pages than there are is refused although the checksum
-// of the file is that of its content.
+// An index with wrong page numbers is rejected even if the file checksum is valid.
 func TestReadRefusesAnIndexThatLies(t *testing.T) {
 	zero := make([]byte, 512)
 	file := encode(t, 512, 8, 5, 6, page{3, zero}, page{4, zero})
@@ -378,7 +376,7 @@ func TestReadRefusesAnIndexThatLies(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	at := int(from) + endMarkSize + bytes.IndexByte(file[from+endMarkSize:], 4) // the number of the second page
+	at := int(from) + endMarkSize + bytes.IndexByte(file[from+endMarkSize:], 4) // the second page's number in the index
 	file[at] = 5
 	var all Sums
 	all.add(file[:HeaderSize])

@@ -8,20 +8,20 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// spoolInMemory is how much a spool holds before it goes to a file.
+// spoolInMemory is the number of bytes that a Spool buffers before it spills to a file.
 const spoolInMemory = 1 << 20
 
-// Spool holds what is written to it until it is read: in memory as long as it is
-// small, else in a file that has no name and so leaves nothing behind after a
-// crash. One goroutine writes it; when that is done, several may read. Close it.
+// Spool buffers written data for later reading. It uses memory while it is small, and otherwise an unnamed
+// file, which leaves nothing behind after a crash. One goroutine writes, and afterwards several may read.
+// The caller must close it.
 type Spool struct {
-	dir  string // for the file
-	buf  []byte // of the content, what is not in the file
+	dir  string // directory for the file
+	buf  []byte // data not yet written to the file
 	file *os.File
-	size int64 // of what is in the file
+	size int64 // bytes in the file
 }
 
-// NewSpool returns an empty spool whose file, if it needs one, is in dir.
+// NewSpool returns an empty spool that creates its file, if it needs one, in dir.
 func NewSpool(dir string) *Spool { return &Spool{dir: dir} }
 
 // Write appends to the spool.
@@ -36,7 +36,7 @@ func (s *Spool) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// flush moves what is in memory to the file.
+// flush moves the buffered data to the file.
 func (s *Spool) flush() error {
 	if s.file == nil {
 		f, err := durable.Nameless(s.dir)
@@ -73,7 +73,7 @@ func (s *Spool) ReadAt(p []byte, off int64) (n int, err error) {
 	return n, nil
 }
 
-// Close gives back memory and file.
+// Close releases the spool's memory and file.
 func (s *Spool) Close() error {
 	s.buf = nil
 	if s.file == nil {

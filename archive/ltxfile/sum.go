@@ -15,19 +15,19 @@ var (
 	castagnoli = field{one: 1 << 31, poly: crc32.Castagnoli}
 )
 
-// Sums are the checksums of a part of a file. Those of adjacent parts make those
-// of both together. The zero value is of nothing. It is comparable.
+// Sums holds the checksums of a section of a file. The Sums of adjacent sections can be combined with Then.
+// The zero value represents an empty section. It is comparable.
 type Sums struct {
-	content       uint64 // CRC-64/ISO of what the file checksum covers
+	content       uint64 // CRC-64/ISO of the data that the file checksum covers
 	contentLength int64
-	raw           uint32 // CRC-32C of the bytes as they are
+	raw           uint32 // CRC-32C of the stored bytes
 	rawLength     int64
 }
 
 // Raw returns the CRC-32C of the part's bytes.
 func (s Sums) Raw() uint32 { return s.raw }
 
-// Then returns the sums of this part and the one behind it.
+// Then returns the checksums of s's section followed by next's.
 func (s Sums) Then(next Sums) Sums {
 	return Sums{
 		content:       iso.mul(s.content, iso.shift(next.contentLength)) ^ next.content,
@@ -37,7 +37,7 @@ func (s Sums) Then(next Sums) Sums {
 	}
 }
 
-// add continues the sums with bytes that are covered as they are.
+// add adds uncompressed bytes, which count toward both checksums.
 func (s *Sums) add(b []byte) {
 	s.addContent(b)
 	s.addRaw(b)
@@ -53,11 +53,10 @@ func (s *Sums) addRaw(b []byte) {
 	s.rawLength += int64(len(b))
 }
 
-// field is arithmetic modulo the polynomial of a CRC, bits reflected: what
-// follows n zero bytes is a product with x to the power of 8n. Source: zlib's
-// crc32_combine, by Mark Adler.
+// field implements arithmetic modulo a CRC polynomial, with reflected bits. Shifting a CRC by n bytes is a
+// multiplication by x to the power of 8n. Source: zlib's crc32_combine, by Mark Adler.
 type field struct {
-	one  uint64 // the polynomial 1: the highest bit
+	one  uint64 // the polynomial 1, which is the highest bit
 	poly uint64
 }
 
@@ -79,7 +78,7 @@ func (f field) timesX(a uint64) uint64 {
 	return a >> 1
 }
 
-// shift returns the factor that stands for n bytes.
+// shift returns x to the power of 8n, the factor that shifts a CRC by n bytes.
 func (f field) shift(n int64) uint64 {
 	result, square := f.one, f.one>>8
 	for ; n > 0; n >>= 1 {
@@ -91,7 +90,7 @@ func (f field) shift(n int64) uint64 {
 	return result
 }
 
-// shifter multiplies with one factor, by tables.
+// shifter multiplies by a fixed factor, using lookup tables.
 type shifter [8][256]uint64
 
 func newShifter(f field, n int64) *shifter {
@@ -99,7 +98,7 @@ func newShifter(f field, n int64) *shifter {
 	for i := range s {
 		for bit := range 8 {
 			product := f.mul(1<<(8*i+bit), factor)
-			for b := range 1 << bit { // the sum of a bit and those below it
+			for b := range 1 << bit { // by linearity, combine this bit with each value of the lower bits
 				s[i][1<<bit|b] = product ^ s[i][b]
 			}
 		}

@@ -15,12 +15,12 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// File is a whole LTX file that is to be put somewhere. Close it.
+// File is a complete LTX file, ready for upload. The caller must close it.
 type File struct {
 	*Spool
 	Header Header
-	Sum    uint32             // CRC-32C of its bytes
-	Pages  walstream.Checksum // of its pages: of the database, if it is a snapshot
+	Sum    uint32             // CRC-32C of the file's bytes
+	Pages  walstream.Checksum // combined page checksums; for a snapshot, the database checksum
 }
 
 // writer writes one file to a spool.
@@ -31,7 +31,7 @@ type writer struct {
 	enc  *ltx.Encoder
 }
 
-// summer sums up what goes through it.
+// crcWriter computes the CRC-32C of the bytes that it passes to w.
 type summer struct {
 	w   io.Writer
 	sum uint32
@@ -43,7 +43,7 @@ func (s *summer) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// newWriter begins a file. Large spools and indexes go to files in dir.
+// newWriter starts a file with header h. Large contents and indexes spill to files in dir.
 func newWriter(dir string, h Header) (*writer, error) {
 	w := &writer{file: &File{Spool: NewSpool(dir), Header: h, Pages: walstream.ChecksumFlag}}
 	w.sum = &summer{w: w.file}
@@ -64,7 +64,7 @@ func newWriter(dir string, h Header) (*writer, error) {
 	return w, nil
 }
 
-// page adds a page; they come in ascending order, in a snapshot without a gap.
+// page adds a page. Pages must be in ascending order and, in a snapshot, without gaps.
 func (w *writer) page(no uint32, data []byte) error {
 	if err := w.enc.EncodePage(ltx.PageHeader{Pgno: no}, data); err != nil {
 		return fmt.Errorf("write page %d: %w", no, err)
@@ -73,7 +73,7 @@ func (w *writer) page(no uint32, data []byte) error {
 	return nil
 }
 
-// finish ends the file.
+// finish writes the index and trailer, and returns the file.
 func (w *writer) finish() (*File, error) {
 	err := w.enc.Close()
 	if err == nil {
@@ -86,11 +86,11 @@ func (w *writer) finish() (*File, error) {
 	return w.file, nil
 }
 
-// abort gives everything back.
+// abort releases the writer's resources.
 func (w *writer) abort() error { return errors.Join(w.enc.Cleanup(), w.file.Close()) }
 
-// Snapshot makes a snapshot of a database whose pages can be read one by one;
-// page 1 comes normalised. It goes to a file in dir if it is large.
+// Snapshot builds a snapshot by calling read for each page of a database. read must return page 1
+// normalized. A large snapshot spills to a file in dir.
 func Snapshot(ctx context.Context, dir string, h Header, read func(no uint32, dst []byte) error) (_ *File, err error) {
 	w, err := newWriter(dir, h)
 	if err != nil {

@@ -1,19 +1,20 @@
-// Package owner says whose an archive is, and lets nobody else write to it.
+// Package owner records which cluster owns an archive, so that no other cluster writes to it.
 //
 //	cluster.json  {version, cluster, proof}
-//	proof = HMAC-SHA256(key of the cluster's token for this purpose, cluster ID)
+//	proof = HMAC-SHA256(archive key derived from the cluster's token, cluster ID)
 //
-// A cluster takes an archive that is nobody's, and finds its own again by ID and
-// proof. Any other one is left alone, unless its operator has said that it is to
-// be taken over. The object is only ever created or replaced by compare-and-swap,
-// so of two clusters that want one archive one gets it and the other is told.
+// A cluster claims an unowned archive and later recognizes it by the ID and the proof. It does not touch
+// another cluster's archive unless the operator asks it to adopt that archive. cluster.json is only created
+// or replaced by compare-and-swap, so if two clusters race for an archive, one wins and the other gets an
+// error.
 //
-// When the cluster's token is changed its proof is: first the new token proves the
-// archive besides the old one, then alone. So whoever restores from it meanwhile can
-// do so with either.
+// Token rotation changes the proof in two steps, so that either token works for a restore in between:
 //
 //	proof: old ── Share ──▶ proof: new, also: old ── Retire ──▶ proof: new
 //
-// The proof does not keep anybody out who may write to the store: it keeps a
-// cluster from mistaking another's archive for its own.
+// A cluster that is bootstrapped from its archive keeps its ID and starts a new incarnation, whose epochs
+// are above [Owner.Floor]. Primaries of earlier incarnations are rejected.
+//
+// The proof is not access control: anyone with write access to the store can replace it. It only prevents a
+// cluster from mistaking another cluster's archive for its own.
 package owner

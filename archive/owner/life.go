@@ -11,24 +11,31 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// ErrOutlived: the cluster has begun anew from the archive since, somewhere else.
+// ErrOutlived means that a newer incarnation of the cluster, or another part of it after a recovery, has
+// taken over the archive.
 var ErrOutlived = errors.New("this cluster was begun anew from its archive, which goes on with that one")
 
-// Expect is what a primary expects of an archive. The zero value is nothing.
+// Expect holds a primary's expectations of an archive. The zero value expects nothing.
 type Expect struct {
-	There bool // it has written there, so that the archive must be somebody's
-	// Fresh is the age at which an owner is written anew, since a store's own rules may delete what is old; 0: never.
+	There bool // the primary has written to the archive, so it must have an owner
+	// Fresh is the age at which cluster.json is rewritten, because a store's lifecycle rules may delete old
+	// objects. Zero means never.
 	Fresh time.Duration
-	// Recovery is the last one of the primary's cluster.
+	// Recovery is the last recovery of the primary's cluster.
 	Recovery Recovery
 }
 
-// Keep is [Claim] by the primary of an epoch, in a cluster that began in another: that of the oldest
-// term it knows of, since a recovery may have brought it above any floor. It also has the archive say
-// where the members are, so that who would begin the cluster anew can ask them first. [ErrOutlived]:
-// somebody has, whom they did not hear. [ErrNone]: the archive is nobody's, against expectation, and
-// nothing was written. [*BeyondError]: the archive is the cluster's, from a later epoch on. With each
-// epoch the archive's owner changes, so that nobody begins anew below one that has come meanwhile.
+// Keep is [Claim] for the primary of the given epoch. began is the epoch of the oldest term that the
+// cluster knows. It identifies the incarnation, which the current epoch cannot do because a recovery may
+// have raised it above any floor.
+//
+// Keep also records the members' addresses, so that a node can contact them before it bootstraps from the
+// archive. It records each new epoch too, which makes a concurrent [Owner.Renew] with an outdated floor
+// fail.
+//
+// The error wraps [ErrOutlived] if the cluster has been superseded. It wraps [ErrNone], and nothing is
+// written, if the archive unexpectedly has no owner. A [*BeyondError] means that the cluster owns the
+// archive but may write only in a later epoch.
 func Keep(ctx context.Context, s store.Store, cluster string, began, epoch uint64, members []Member, expect Expect,
 	keys ...[]byte) error {
 	var err error
@@ -63,9 +70,9 @@ func Keep(ctx context.Context, s store.Store, cluster string, began, epoch uint6
 	return err
 }
 
-// Check returns nil if the archive, as it was read, is the cluster's by any of these keys, and has
-// not gone on without it since it began; zero: when that was is not known yet. Otherwise it is a
-// [*ForeignError], or wraps [ErrOutlived].
+// Check returns nil if o names the cluster, one of the keys matches its proof, and no newer incarnation has
+// started since the epoch began. began is zero if it is not yet known. Otherwise the error is a
+// [*ForeignError] or wraps [ErrOutlived].
 func (o Owner) Check(s store.Store, cluster string, began uint64, keys ...[]byte) error {
 	if o.Cluster == cluster && began > 0 && o.Floor > began {
 		with := "a node that has not said yet where it is"
@@ -79,33 +86,33 @@ func (o Owner) Check(s store.Store, cluster string, began uint64, keys ...[]byte
 	return o.check(s, cluster, keys...)
 }
 
-// Known returns the highest epoch that the archive's owner tells of. Of a cluster that has just begun it
-// is one that is to come.
+// Known returns the highest epoch that o records, and at least 1. For a cluster that has just been created,
+// this epoch may not have started yet.
 func (o Owner) Known() uint64 { return max(o.Floor, o.Epoch, 1) }
 
-// Renew has the archive go on with a cluster that begins anew from it, with epochs above floor,
-// unless somebody has changed its owner since that was read. The floor has to be above the one that
-// there is: who has set that may be alive.
+// Renew hands the archive to a new incarnation of the cluster, whose epochs are above floor. It fails if
+// cluster.json has changed since o was read. floor must exceed the current floor, because the incarnation
+// that set it may still be running.
 func (o Owner) Renew(ctx context.Context, s store.Store, floor uint64) error {
 	if floor <= o.Floor {
 		return fmt.Errorf("begin anew from archive %s above epoch %d: it goes on above epoch %d already", s.URL(), floor,
 			o.Floor)
 	}
 	next := o
-	next.Floor, next.Members = floor, nil // its primary will name them
+	next.Floor, next.Members = floor, nil // the new primary records its own members
 	next.Recovered, next.RecoveredAt, next.Refused = 0, time.Time{}, 0
 	return write(ctx, s, o, next)
 }
 
-// Raise has the archive go on above an epoch, as another one of the same cluster does that was there
-// when the cluster began anew. The members stay.
+// Raise raises the archive's floor to at least floor and leaves the members unchanged. It brings a
+// destination in line with another one from which the cluster started a new incarnation.
 func (o Owner) Raise(ctx context.Context, s store.Store, floor uint64) error {
 	next := o
 	next.Floor = max(o.Floor, floor)
 	return write(ctx, s, o, next)
 }
 
-// Places tells people where the members are.
+// Places formats the members' names and addresses for messages.
 func (o Owner) Places() string {
 	var all []string
 	for _, m := range o.Members {

@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// The archive names the members, also while the token is changed, and goes on with one life of a
-// cluster: a primary of a former one is told, and writes nothing.
+// cluster.json retains the members during token rotation, and belongs to one incarnation of a cluster. A
+// primary of an earlier incarnation gets an error and writes nothing.
 func TestOneLife(t *testing.T) {
 	s := store.NewMemory(nil)
 	first, second := []owner.Member{{Name: "n1", Address: "10.0.0.1:7400"}}, []owner.Member{{Name: "n2", Address: "10.0.0.2:7400"}}
@@ -58,7 +58,7 @@ func TestOneLife(t *testing.T) {
 	names(second)
 }
 
-// An owner that is old is written anew, and says the same.
+// cluster.json is rewritten with the same content once it is older than Expect.Fresh.
 func TestFresh(t *testing.T) {
 	s, members := store.NewMemory(nil), []owner.Member{{Name: "n1", Address: "10.0.0.1:7400"}}
 	keep := func(fresh time.Duration) owner.Owner {
@@ -81,7 +81,7 @@ func TestFresh(t *testing.T) {
 	}
 }
 
-// An archive that was written to and is nobody's stays so.
+// Keep does not claim an unowned archive if it expects an owner.
 func TestExpected(t *testing.T) {
 	s := store.NewMemory(nil)
 	if err := owner.Keep(t.Context(), s, "c", 1, 3, nil, owner.Expect{There: true}, keyA); !errors.Is(err, owner.ErrNone) || len(s.Keys()) > 0 {
@@ -89,10 +89,10 @@ func TestExpected(t *testing.T) {
 	}
 }
 
-// Of two parts of a cluster, each of which goes on as if it were all, one archives: who has had a
-// primary all the time, whoever else was recovered meanwhile, and else the newest recovery.
+// If two parts of a cluster run independently, only one may archive: the part that had a primary
+// throughout, or otherwise the recovered one.
 func TestOneOfTwoParts(t *testing.T) {
-	const alone = 1_000_700 // epoch of the node that was recovered
+	const alone = 1_000_700 // epoch of the recovered node
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	for _, lived := range []bool{true, false} {
 		s := store.NewMemory(nil)
@@ -111,7 +111,7 @@ func TestOneOfTwoParts(t *testing.T) {
 			}
 			continue
 		}
-		for range 2 { // until it is beyond
+		for range 2 { // the error repeats until the epoch is high enough
 			if beyond := new(owner.BeyondError); !errors.As(err, &beyond) || beyond.Epoch != alone+1 {
 				t.Errorf("those who lived on: %v", err)
 			}
@@ -126,11 +126,11 @@ func TestOneOfTwoParts(t *testing.T) {
 	}
 }
 
-// Two nodes of one cluster that were each recovered alone, and don't hear of each other, don't both
-// archive for longer than until each has looked again.
+// If two nodes of one cluster are recovered separately, repeated ownership checks settle on exactly one of
+// them.
 func TestOneOfTwoRecoveries(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	for _, lived := range []bool{true, false} { // the first one had a primary when the second was recovered
+	for _, lived := range []bool{true, false} { // whether the first had a primary when the second was recovered
 		for _, epochs := range [][2]uint64{{1_000_100, 1_000_700}, {1_000_700, 1_000_100}} {
 			s := store.NewMemory(nil)
 			parts := []owner.Recovery{
@@ -140,7 +140,7 @@ func TestOneOfTwoRecoveries(t *testing.T) {
 			archiving := func() (who []int) {
 				for i, r := range parts {
 					err := owner.Keep(t.Context(), s, "c", 1, epochs[i]+1, nil, owner.Expect{Recovery: r}, keyA)
-					if beyond := new(owner.BeyondError); errors.As(err, &beyond) { // it does from the next epoch on
+					if beyond := new(owner.BeyondError); errors.As(err, &beyond) { // it may archive in the next epoch
 						epochs[i] = beyond.Epoch + 1
 						err = nil
 					}

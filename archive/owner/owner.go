@@ -16,23 +16,23 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// What a caller branches on.
+// Errors that callers test for.
 var (
-	// ErrNone: the archive is nobody's yet.
+	// ErrNone means that the archive has no owner.
 	ErrNone = errors.New("the archive belongs to no cluster yet")
-	// ErrForeign: the archive is another cluster's, or the token is not its. It
-	// comes as a [*ForeignError].
+	// ErrForeign means that the archive belongs to another cluster or that the token does not match. It is
+	// wrapped in a [*ForeignError].
 	ErrForeign = errors.New("the archive belongs to another cluster")
 )
 
-// ForeignError says whose an archive is that must not be written to.
+// ForeignError identifies the owner of an archive that the caller must not write to.
 type ForeignError struct {
-	URL     string // of the archive
-	Cluster string // whose it is
-	Self    string // who wanted it; empty: a new cluster
+	URL     string // URL of the archive
+	Cluster string // ID of the owning cluster
+	Self    string // ID of the caller's cluster; empty for a new cluster
 }
 
-// Error says whose it is and what can be done.
+// Error names the owner and suggests remedies.
 func (e *ForeignError) Error() string {
 	who := "this node's is another"
 	switch e.Self {
@@ -49,30 +49,29 @@ func (e *ForeignError) Error() string {
 // Unwrap returns [ErrForeign].
 func (e *ForeignError) Unwrap() error { return ErrForeign }
 
-// Owner is what cluster.json says. The zero value stands for none.
+// Owner is the content of cluster.json. The zero value means no owner.
 type Owner struct {
-	Cluster string // ID
-	// Members are where the cluster's nodes were when its primary last said so. Earlier versions
-	// don't.
+	Cluster string // cluster ID
+	// Members lists the cluster's nodes as its primary last recorded them. Earlier versions do not record them.
 	Members []Member
-	// Floor is below the epochs of the cluster's present life, if that has begun from the archive:
-	// a primary of a lower epoch is of a former one.
+	// Floor is below all epochs of the cluster's current incarnation, if that was bootstrapped from the
+	// archive. A cluster that began below Floor is an earlier incarnation.
 	Floor uint64
-	// Epoch is that of the newest primary that has made sure of the archive, which it does before it
-	// writes there.
+	// Epoch is the highest epoch in which a primary has verified its ownership, which it does before it writes
+	// to the archive.
 	Epoch uint64
-	// Recovered is the recovery by which a node of the cluster went on alone that archives here, and
-	// RecoveredAt when that was. Refused is the newest whose node archives here no more, since the
-	// others had lived on. Zero: none.
+	// Recovered is the epoch of the single-node recovery whose cluster now writes to the archive, and
+	// RecoveredAt is the time of that recovery. Refused is the epoch of the newest recovery that was denied the
+	// archive because the other nodes had kept running. Zero means none.
 	Recovered   uint64
 	RecoveredAt time.Time
 	Refused     uint64
-	// Written is when that was written.
+	// Written is the modification time of cluster.json.
 	Written time.Time
 
 	proof   []byte
-	also    []byte // the proof that counts besides, while the token is changed; nil: none
-	version string // of the object, for compare-and-swap
+	also    []byte // second valid proof during token rotation, or empty
+	version string // object version, for compare-and-swap
 }
 
 // Member is a node of the cluster.
@@ -81,12 +80,12 @@ type Member struct {
 	Address string `json:"address"` // HOST:PORT for other nodes
 }
 
-// file is the form of cluster.json.
+// file is the JSON form of cluster.json.
 type file struct {
 	Version int      `json:"version"`
 	Cluster string   `json:"cluster"`
 	Proof   string   `json:"proof"`
-	Also    string   `json:"also,omitempty"` // another proof that counts, while the token is changed
+	Also    string   `json:"also,omitempty"` // second valid proof during token rotation
 	Members []Member `json:"members,omitempty"`
 	Floor   uint64   `json:"floor,omitempty"`
 	Epoch   uint64   `json:"epoch,omitempty"`
@@ -96,14 +95,14 @@ type file struct {
 	Refused     uint64    `json:"refused,omitempty"`
 }
 
-// proofOf is what shows that whoever wrote it has the token.
+// proofOf returns the HMAC that shows that its writer has the cluster's token.
 func proofOf(cluster string, key []byte) []byte {
 	h := hmac.New(sha256.New, key)
 	io.WriteString(h, "lsnode 1 archive of cluster "+cluster) //nolint:errcheck // a hash never fails
 	return h.Sum(nil)
 }
 
-// ProvedBy tells whether the owner was written with the key of any of these tokens.
+// ProvedBy reports whether any of the keys matches a proof of o.
 func (o Owner) ProvedBy(keys ...[]byte) bool {
 	return o.Cluster != "" && slices.ContainsFunc(keys, func(key []byte) bool {
 		proof := proofOf(o.Cluster, key)
@@ -111,8 +110,9 @@ func (o Owner) ProvedBy(keys ...[]byte) bool {
 	})
 }
 
-// Read returns whose the archive is. Errors: [ErrNone]; [layout.ErrVersion] or
-// [layout.ErrManifest] for a cluster.json that can't be understood; the store's.
+// Read returns the owner of the archive. The error wraps [ErrNone] if there is none, and
+// [layout.ErrVersion] or [layout.ErrManifest] if cluster.json cannot be decoded. Other errors come from the
+// store.
 func Read(ctx context.Context, s store.Store) (Owner, error) {
 	fail := func(err error) (Owner, error) {
 		return Owner{}, fmt.Errorf("read %s of archive %s: %w", layout.ClusterKey, s.URL(), err)
@@ -136,7 +136,7 @@ func Read(ctx context.Context, s store.Store) (Owner, error) {
 	return o, nil
 }
 
-// parse reads what encode makes.
+// parse is the inverse of encode.
 func parse(text []byte) (Owner, error) {
 	if len(text) > layout.MaxManifest {
 		return Owner{}, fmt.Errorf("%w: it is larger than %d bytes", layout.ErrManifest, layout.MaxManifest)
@@ -165,7 +165,7 @@ func parse(text []byte) (Owner, error) {
 	}, nil
 }
 
-// provedBy returns the owner as the first key proves it, and the second one, if there is one.
+// withProofs returns o with a proof for the first key and, if given, one for the second key.
 func (o Owner) provedBy(keys ...[]byte) Owner {
 	o.proof, o.also = proofOf(o.Cluster, keys[0]), nil
 	if len(keys) > 1 {
@@ -174,7 +174,7 @@ func (o Owner) provedBy(keys ...[]byte) Owner {
 	return o
 }
 
-// encode returns the owner's file.
+// encode returns the content of cluster.json.
 func (o Owner) encode() ([]byte, error) {
 	f := file{
 		Version: layout.Version, Cluster: o.Cluster, Proof: hex.EncodeToString(o.proof), Also: hex.EncodeToString(o.also),
@@ -188,11 +188,10 @@ func (o Owner) encode() ([]byte, error) {
 	return append(text, '\n'), nil
 }
 
-// Claim makes sure that the archive is a cluster's: it takes one that is
-// nobody's, durably, and finds out that it was taken before. keys are the keys of
-// the cluster's tokens for archives, of which any may have proved it; the first is
-// that of the one in use. A [*ForeignError] says that it is another's; nothing was
-// written then.
+// Claim durably claims an unowned archive for the cluster, or verifies that the cluster already owns it.
+// keys are the archive keys of the cluster's tokens, starting with the current one. Any of them may match
+// the proof. If another cluster owns the archive, Claim returns a [*ForeignError] and leaves the owner
+// unchanged.
 func Claim(ctx context.Context, s store.Store, cluster string, keys ...[]byte) error {
 	o, err := Read(ctx, s)
 	if errors.Is(err, ErrNone) && len(keys) > 0 {
@@ -204,17 +203,16 @@ func Claim(ctx context.Context, s store.Store, cluster string, keys ...[]byte) e
 	return o.check(s, cluster, keys...)
 }
 
-// Share lets an archive be proved by a new token besides the old one, durable on
-// return. One that is nobody's stays so, one that the new token proves stays as it
-// is: Share never makes a token count again that was retired. began is as in [Keep]: a
-// former life of the cluster changes nothing. still is asked right before anything is
-// written: an error leaves all as it is.
+// Share durably adds a proof for the key next alongside the proof for old. It does nothing if the archive
+// has no owner or next already matches, so it never revives a retired token. began is as in [Keep], and an
+// earlier incarnation of the cluster cannot change the proofs. still is called just before each write, and
+// an error from it aborts the change.
 func Share(ctx context.Context, s store.Store, cluster string, began uint64, old, next []byte,
 	still func() error) error {
 	return renew(ctx, s, cluster, began, still, [][]byte{next, old}, func(o Owner) bool { return o.ProvedBy(next) })
 }
 
-// Retire lets an archive be proved by a new token alone, durable on return. As Share.
+// Retire durably makes next the only valid key. The arguments are as for [Share].
 func Retire(ctx context.Context, s store.Store, cluster string, began uint64, old, next []byte,
 	still func() error) error {
 	return renew(ctx, s, cluster, began, still, [][]byte{next}, func(o Owner) bool {
@@ -222,11 +220,11 @@ func Retire(ctx context.Context, s store.Store, cluster string, began uint64, ol
 	}, old)
 }
 
-// renewTries bounds how often somebody else may change the owner meanwhile.
+// renewTries limits the compare-and-swap attempts when cluster.json changes concurrently.
 const renewTries = 5
 
-// renew replaces the proofs, by compare-and-swap, unless they are as wanted. known
-// are keys that may have proved it, besides those that are to.
+// replaceProofs replaces the proofs with those of keys by compare-and-swap, unless done reports that they
+// are already correct. known lists further keys that may match the current proofs.
 func renew(ctx context.Context, s store.Store, cluster string, began uint64, still func() error, keys [][]byte,
 	done func(Owner) bool, known ...[]byte) error {
 	var err error
@@ -250,8 +248,8 @@ func renew(ctx context.Context, s store.Store, cluster string, began uint64, sti
 	return err
 }
 
-// check returns nil if the archive, as it was read, is the cluster's by any of these
-// keys, and a [*ForeignError] otherwise.
+// check returns nil if o names the cluster and one of the keys matches its proof, and a [*ForeignError]
+// otherwise.
 func (o Owner) check(s store.Store, cluster string, keys ...[]byte) error {
 	if o.Cluster == cluster && o.ProvedBy(keys...) {
 		return nil
@@ -259,24 +257,23 @@ func (o Owner) check(s store.Store, cluster string, keys ...[]byte) error {
 	return &ForeignError{URL: s.URL(), Cluster: o.Cluster, Self: cluster}
 }
 
-// Adopt makes the archive a cluster's that is another's as it was read; durable on
-// return. The old owner finds itself shut out when it next makes sure. If somebody
-// else has changed it meanwhile, and not to this, the error wraps
-// [store.ErrChanged].
+// Adopt durably transfers the archive from old, as returned by [Read], to the given cluster. The previous
+// owner is rejected at its next ownership check. If cluster.json has changed since it was read, the error
+// wraps [store.ErrChanged], or is a [*ForeignError] if a third cluster now owns the archive.
 func Adopt(ctx context.Context, s store.Store, old Owner, cluster string, key []byte) error {
 	return write(ctx, s, old, Owner{Cluster: cluster}.provedBy(key))
 }
 
-// write replaces the owner that was read, after it has tried out that the store
-// keeps two from replacing it at once. An answer may have been lost: what is there
-// then tells.
+// write replaces old with next by compare-and-swap, after probing that the store supports conditional
+// writes. On a conflict it rereads cluster.json, because an earlier attempt may have succeeded and lost its
+// response.
 func write(ctx context.Context, s store.Store, old, next Owner) error {
 	text, err := next.encode()
 	if err != nil {
 		return err
 	}
 	err = store.Check(ctx, s)
-	if err == nil && old.Cluster != next.Cluster { // an archive that is this cluster's goes on
+	if err == nil && old.Cluster != next.Cluster { // probe for races only when the owner changes
 		err = store.CheckRace(ctx, s)
 	}
 	if err != nil {

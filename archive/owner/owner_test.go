@@ -16,7 +16,7 @@ import (
 
 var keyA, keyB = []byte("key of cluster a"), []byte("key of cluster b")
 
-// An archive is whose it was first; nobody else's claim changes anything.
+// The first cluster to claim an archive owns it, and other claims change nothing.
 func TestClaim(t *testing.T) {
 	s := store.NewMemory(nil)
 	if _, err := owner.Read(t.Context(), s); !errors.Is(err, owner.ErrNone) {
@@ -53,8 +53,7 @@ func TestClaim(t *testing.T) {
 	}
 }
 
-// Of many that want an archive at once one gets it, and all others are told whose
-// it is.
+// Of many concurrent claims exactly one succeeds, and the others get ErrForeign.
 func TestClaimRace(t *testing.T) {
 	s := store.NewMemory(nil)
 	errs := make([]error, 16)
@@ -74,7 +73,7 @@ func TestClaimRace(t *testing.T) {
 	}
 }
 
-// The old owner is shut out; who was overtaken has adopted nothing.
+// Adopt locks out the old owner, and a second Adopt based on the outdated owner fails.
 func TestAdopt(t *testing.T) {
 	s := store.NewMemory(nil)
 	if err := owner.Claim(t.Context(), s, "a", keyA); err != nil {
@@ -98,7 +97,7 @@ func TestAdopt(t *testing.T) {
 	}
 }
 
-// An answer that was lost is not taken for a refusal.
+// A claim whose response was lost succeeds when it is retried.
 func TestLostAnswer(t *testing.T) {
 	s := store.NewMemory(nil)
 	lost := errors.New("connection reset")
@@ -111,7 +110,7 @@ func TestLostAnswer(t *testing.T) {
 	}
 }
 
-// What is no cluster.json is an error, and nobody writes over it.
+// An invalid cluster.json is an error and is not overwritten.
 func TestUnreadable(t *testing.T) {
 	for text, want := range map[string]error{
 		"":                            layout.ErrManifest,

@@ -5,21 +5,21 @@ import (
 	"time"
 )
 
-// Recovery is what a primary's cluster knows of the last time that one of its nodes went on alone,
-// since a majority was lost. The zero value: there was none.
+// Recovery describes the last time that one node of the primary's cluster was recovered on its own after
+// quorum loss. The zero value means that this never happened.
 type Recovery struct {
-	Epoch uint64 // which the node has begun with
+	Epoch uint64 // the epoch with which the recovered node started
 	At    time.Time
-	// Lived tells whether the cluster has had its primaries through a moment, and so was not lost
-	// when somebody else took it for that. nil: it can't tell.
+	// Lived reports whether the cluster still had a primary at the given time, and so was not lost when another
+	// node was recovered. nil means that this is unknown.
 	Lived func(time.Time) bool
 	// Joined reports whether all the named nodes are members of the cluster and joined it at or after a
 	// time. nil means that this is unknown.
 	Joined func(names []string, since time.Time) bool
 }
 
-// BeyondError says that the archive has an epoch of a node that was recovered alone while the cluster
-// lived on. The archive goes on with the cluster from an epoch above that one.
+// BeyondError means that a recovered node archived up to Epoch while this cluster kept running. The cluster
+// owns the archive, but must move to a higher epoch before it writes.
 type BeyondError struct{ Epoch uint64 }
 
 // Error implements error.
@@ -28,9 +28,9 @@ func (e *BeyondError) Error() string {
 		e.Epoch)
 }
 
-// settle decides between two parts of one cluster of which each goes on as if it were all of it: the
-// archive is that of the one that has had its primaries all the time, and of the newest recovery where
-// none has. It returns what the archive is to say; with a [*BeyondError] that holds as well.
+// arbitrate decides which of two independently running parts of a cluster owns the archive. The part that
+// had a primary throughout wins. If neither did, the newest recovery wins. It returns the owner to store,
+// which is also valid if the error is a [*BeyondError].
 func (o Owner) settle(r Recovery, epoch uint64) (next Owner, err error) {
 	next = o
 	refused := r.Epoch > 0 && r.Epoch == o.Refused
@@ -79,7 +79,7 @@ func (o Owner) joined(r Recovery, since time.Time) bool {
 	return len(names) > 0 && r.Joined != nil && r.Joined(names, since)
 }
 
-// where tells people with whom the archive goes on.
+// describeMembers returns the part of an error message that names the members using the archive.
 func (o Owner) where() string {
 	if len(o.Members) == 0 {
 		return "and archives here"

@@ -12,7 +12,7 @@ import (
 
 func yes() error { return nil }
 
-// While the token is changed both prove the archive, afterwards only the new one.
+// Both tokens are valid during rotation, and only the new one afterwards.
 func TestRenewedProof(t *testing.T) {
 	s := store.NewMemory(nil)
 	proved := func(when string, a, b bool) {
@@ -49,7 +49,7 @@ func TestRenewedProof(t *testing.T) {
 		}
 		proved("retired", false, true)
 	}
-	// Who comes late makes nothing count again.
+	// A late Share must not revive the retired token.
 	if err := owner.Share(t.Context(), s, "c", 1, keyA, keyB, yes); err != nil {
 		t.Fatal(err)
 	}
@@ -71,7 +71,7 @@ func TestRenewedProof(t *testing.T) {
 	}
 }
 
-// Somebody else's change at the same moment is seen, and not written over.
+// Share detects a concurrent change and does not overwrite it.
 func TestRenewRace(t *testing.T) {
 	s := store.NewMemory(nil)
 	if err := owner.Claim(t.Context(), s, "c", keyA); err != nil {
@@ -92,7 +92,7 @@ func TestRenewRace(t *testing.T) {
 	}
 }
 
-// What is no second proof is an error.
+// A malformed second proof is an error.
 func TestUnreadableSecondProof(t *testing.T) {
 	s := store.NewMemory(nil)
 	if err := owner.Claim(t.Context(), s, "c", keyA); err != nil {

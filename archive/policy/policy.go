@@ -1,4 +1,4 @@
-// Package policy says how often an archive is written, and how long what is in it is kept.
+// Package policy defines how often an archive is written and how long its objects are retained.
 package policy
 
 import (
@@ -10,40 +10,36 @@ import (
 	"github.com/lsnode/lsnode/archive/layout"
 )
 
-// Policy says how often what is written, and how long it is kept. The zero value
-// of a field stands for its default.
+// Policy specifies an archive's intervals and retention periods. A zero field selects its default.
 type Policy struct {
-	// Segment is how long after a commit that is not archived it is written.
-	// Default 1s.
+	// Segment is the delay between the first unarchived commit and the upload of a segment. Default 1s.
 	Segment time.Duration
-	// Compaction are the intervals at whose ends the segments of a level are
-	// merged into one of the next, from level 1 on; they ascend. Default 30s, 5m, 1h.
+	// Compaction lists the compaction intervals of level 1 and up, in ascending order. At the end of each
+	// interval, the new segments of the level below are merged into one. Default 30s, 5m, 1h.
 	Compaction []time.Duration
-	// Snapshot is how often the whole database is written, if it has changed.
-	// Default 24h.
+	// Snapshot is the interval between snapshots of a database that has changed. Default 24h.
 	Snapshot time.Duration
-	// Retention is for how long back a database can be restored. Default 720h
-	// (30 days).
+	// Retention is how far back a database can be restored. Default 720h (30 days).
 	Retention time.Duration
-	// Detail is for how long segments are kept that have been merged, by level
-	// from 0 on; those of further levels for as long as Retention. Default 24h, 168h.
+	// Detail is how long segments are retained once they have been merged, by level, starting at level 0.
+	// Higher levels are retained for Retention. Default 24h, 168h.
 	Detail []time.Duration
-	// Grace is how long after the decision something is deleted: longer than a
-	// lease, and than a restore takes that has begun before. Default 10m.
+	// Grace is the delay between deciding to delete an object and deleting it. It must exceed the lease and the
+	// duration of a restore that is already running. Default 10m.
 	Grace time.Duration
-	// Progress is how often the cluster is told what is archived. Default 10s.
+	// Progress is the interval between progress reports to the cluster. Default 10s.
 	Progress time.Duration
-	// SegmentBytes is after how many bytes of pages a segment ends early, so that a
-	// backlog comes in parts. Default 64 MiB.
+	// SegmentBytes is the amount of page data at which a segment ends early, so that a backlog is uploaded in
+	// parts. Default 64 MiB.
 	SegmentBytes int64
-	// Test is how often the newest state is restored for real, into nothing; negative:
-	// never. Default 168h (a week).
+	// Test is the interval between test restores, which restore the newest state and discard the output. A
+	// negative value disables them. Default 168h (a week).
 	Test time.Duration
-	// TestRate is how many bytes a second that reads at most. Default 10 MB.
+	// TestRate limits the reads of a test restore, in bytes per second. Default 10 MB.
 	TestRate int64
 }
 
-// WithDefaults returns the policy with each field that is zero set to its default.
+// WithDefaults returns p with each zero field set to its default.
 func (p Policy) WithDefaults() Policy {
 	p.Segment = cmp.Or(p.Segment, time.Second)
 	p.Snapshot = cmp.Or(p.Snapshot, 24*time.Hour)
@@ -63,7 +59,7 @@ func (p Policy) WithDefaults() Policy {
 	return p
 }
 
-// Validate tells what can't work in a policy with its defaults.
+// Validate returns an error for each invalid setting. The defaults must already be applied.
 func (p Policy) Validate() error {
 	var errs []error
 	positive := func(what string, d time.Duration) {
@@ -102,7 +98,7 @@ func (p Policy) Validate() error {
 	return errors.Join(errs...)
 }
 
-// SweepEvery is how often it is looked for what need not be kept any more.
+// SweepEvery returns the interval between searches for expired objects.
 func (p Policy) SweepEvery() time.Duration {
 	least := p.Retention
 	for _, d := range p.Detail {
@@ -111,12 +107,14 @@ func (p Policy) SweepEvery() time.Duration {
 	return max(least/24, p.Segment)
 }
 
-// catchUp is how much faster than it was committed a backlog is archived at least.
+// catchUp is the minimum ratio of the commit time that a backlog segment spans to the duration of an
+// upload. It makes a backlog upload that much faster than it was committed.
 const catchUp = 30
 
-// Span is how far apart in time the commits of one segment may be where more than that waits: as they
-// would have been had each been archived at once. Of commits that are so old that only merged segments
-// are kept of them it is the interval of these. slow is how long the last segment took.
+// Span returns the range of commit times that one segment of a backlog may cover. age is the age of the
+// segment's commits, and slow is the duration of the previous upload. The span is normally the Segment
+// interval, as if there had been no backlog. It is longer if uploads are slow. For commits so old that only
+// merged segments would be retained, it is at least the compaction interval of those segments.
 func (p Policy) Span(age, slow time.Duration) time.Duration {
 	d := max(p.Segment, catchUp*slow)
 	for l, detail := range p.Detail {
@@ -127,5 +125,5 @@ func (p Policy) Span(age, slow time.Duration) time.Duration {
 	return d
 }
 
-// Levels is how many levels of segments there are, the raw one included.
+// Levels returns the number of segment levels, including the raw level.
 func (p Policy) Levels() int { return 1 + len(p.Compaction) }
