@@ -33,7 +33,7 @@ type World struct {
 	options  Options
 	rng      *rand.Rand
 	terms    map[walstream.Epoch]*term
-	present  *term
+	current  *term
 }
 
 // Options configures the database of a World.
@@ -86,8 +86,8 @@ func New(t testing.TB, st store.Store, database string, o Options, script string
 		rng: rand.New(rand.NewPCG(o.Seed, 77)), terms: map[walstream.Epoch]*term{},
 	}
 	if o.Litestream {
-		w.present = &term{folder: layout.Folder{Directory: st.Directory()}}
-		w.terms[0] = w.present
+		w.current = &term{folder: layout.Folder{Directory: st.Directory()}}
+		w.terms[0] = w.current
 	}
 	w.Run(script)
 	return w
@@ -147,7 +147,7 @@ func (w *World) begin(words []string) {
 	if err := w.store.Put(context.Background(), r.folder.Manifest(), store.Bytes(b), nil); err != nil {
 		w.t.Fatal(err)
 	}
-	w.terms[r.epoch], w.present = r, r
+	w.terms[r.epoch], w.current = r, r
 }
 
 func (w *World) number(s string) uint64 {
@@ -167,9 +167,9 @@ func (w *World) object(level layout.Level, word string) {
 		first, last = "1", word
 	}
 	s := layout.Segment{Level: level, Min: walstream.TXID(w.number(first)), Max: walstream.TXID(w.number(last))}
-	b := w.Encode(w.present.epoch, s)
-	if err := w.store.Put(context.Background(), w.present.folder.Key(s), store.Bytes(b),
-		w.Meta(w.present.epoch, s, b)); err != nil {
+	b := w.Encode(w.current.epoch, s)
+	if err := w.store.Put(context.Background(), w.current.folder.Key(s), store.Bytes(b),
+		w.Meta(w.current.epoch, s, b)); err != nil {
 		w.t.Fatal(err)
 	}
 }
@@ -234,13 +234,13 @@ func (w *World) commit(r *term, txid walstream.TXID) commit {
 		return w.commit(r.parent, txid)
 	}
 	for n := txid - r.branch; walstream.TXID(len(r.commits)) < n; {
-		r.commits = append(r.commits, w.invent(r))
+		r.commits = append(r.commits, w.generate(r))
 	}
 	return r.commits[txid-r.branch-1]
 }
 
 // generate creates the next transaction of an epoch. It includes all pages by which the database grows.
-func (w *World) invent(r *term) commit {
+func (w *World) generate(r *term) commit {
 	c := commit{pages: map[uint32][]byte{}}
 	txid, old := r.branch+walstream.TXID(len(r.commits))+1, uint32(0)
 	if txid == 1 {

@@ -21,7 +21,7 @@ const fetchedPrefix = "fetched-"
 type fetched struct {
 	restore.Result
 	file    *os.File
-	whole   *restore.PageSums // checksums of all pages for a full restore; nil for an incremental plan
+	allSums *restore.PageSums // checksums of all pages for a full restore; nil for an incremental plan
 	changed []uint32          // pages fetched by an incremental plan, in ascending order
 }
 
@@ -39,8 +39,8 @@ func fetch(ctx context.Context, trail *restore.Trail, plan *restore.Plan, dir st
 	}()
 	options := restore.Options{Progress: progress}
 	if plan.After == 0 {
-		f.whole = &restore.PageSums{}
-		options.Sums = f.whole.Set
+		f.allSums = &restore.PageSums{}
+		options.Sums = f.allSums.Set
 	} else {
 		var mu sync.Mutex
 		options.Sums = func(no uint32, _ walstream.Checksum) {
@@ -71,8 +71,8 @@ func (f *fetched) close() error {
 // txn returns the fetched changes as one transaction for a replica at from with the given checksum table.
 func (f *fetched) txn(from walstream.Position, table *pagesum.Table) (*walstream.Txn, error) {
 	pages := f.changed
-	if f.whole != nil {
-		pages = f.whole.Differ(table)
+	if f.allSums != nil {
+		pages = f.allSums.Differ(table)
 	}
 	t := &walstream.Txn{
 		Header: walstream.Header{Kind: walstream.KindPages, PageSize: f.PageSize, PageCount: f.Pages, Time: f.Time, Pre: from,

@@ -64,7 +64,7 @@ type PlaceStatus struct {
 // The other methods are safe for concurrent use.
 type Follower struct {
 	cfg    Config
-	places []*watched // used only by Run and Promote
+	places []*destination // used only by Run and Promote
 
 	mu      sync.Mutex
 	status  Status          // guarded by mu
@@ -72,7 +72,7 @@ type Follower struct {
 }
 
 // destination is a Place with its polling state.
-type watched struct {
+type destination struct {
 	Place
 	trail *restore.Trail // nil until Open succeeds
 	next  time.Time      // time of the next poll
@@ -88,7 +88,7 @@ func New(cfg Config) *Follower {
 	cfg.Logger = cmp.Or(cfg.Logger, slog.Default())
 	f := &Follower{cfg: cfg, status: Status{Path: cfg.Path}}
 	for _, p := range cfg.Places {
-		f.places = append(f.places, &watched{Place: p})
+		f.places = append(f.places, &destination{Place: p})
 		f.status.Places = append(f.status.Places, PlaceStatus{URL: p.URL})
 	}
 	return f
@@ -125,31 +125,31 @@ func (f *Follower) Run(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, l.close(ctx)) }()
-	f.update(func(s *Status) { s.Path, s.Position = l.path, l.at() })
+	f.update(func(s *Status) { s.Path, s.Position = l.path, l.position() })
 	for {
-		w := slices.MinFunc(f.places, func(a, b *watched) int { return a.next.Compare(b.next) })
+		w := slices.MinFunc(f.places, func(a, b *destination) int { return a.next.Compare(b.next) })
 		select {
 		case <-time.After(time.Until(w.next)):
 		case <-ctx.Done():
 			return nil
 		}
-		if err := l.inPlace(); err != nil {
+		if err := l.checkNotReplaced(); err != nil {
 			return fmt.Errorf("follow to %s: %w", l.path, err)
 		}
 		began := time.Now()
-		moved, err := f.look(ctx, l, w)
+		moved, err := f.poll(ctx, l, w)
 		if ctx.Err() != nil {
 			return nil
 		}
-		was := w.err
+		prevErr := w.err
 		w.err = err
 		if l.db == nil {
-			if err := f.hopeless(); err != nil {
+			if err := f.allFailed(); err != nil {
 				return fmt.Errorf("follow to %s: %w", l.path, err)
 			}
 		}
-		f.note(l, w, began, was)
-		w.pause = pause(w.pause, f.cfg.Interval, moved)
+		f.recordPoll(l, w, began, prevErr)
+		w.pause = nextDelay(w.pause, f.cfg.Interval, moved)
 		if err != nil { // wait at least as long as the failed attempt took
 			w.pause = max(w.pause, time.Since(began))
 		}
@@ -167,18 +167,18 @@ func (f *Follower) Promote(ctx context.Context) (err error) {
 	}
 	for _, w := range f.places {
 		for moved := true; moved && w.err == nil; {
-			moved, w.err = f.look(ctx, l, w)
+			moved, w.err = f.poll(ctx, l, w)
 		}
 		if w.err != nil {
 			f.cfg.Logger.Warn("the copy is promoted without what this place may have", "path", l.path, "archive", w.URL,
 				"error", w.err)
 		}
 	}
-	f.update(func(s *Status) { s.Position = l.at() })
-	if err = f.hopeless(); err != nil {
+	f.update(func(s *Status) { s.Position = l.position() })
+	if err = f.allFailed(); err != nil {
 		err = fmt.Errorf("%w; lsnode release makes it an ordinary database as it is", err)
 	}
-	if err = errors.Join(err, ctx.Err(), l.shut(ctx)); err == nil {
+	if err = errors.Join(err, ctx.Err(), l.closeReplica(ctx)); err == nil {
 		if err = apply.Release(ctx, l.path); err == nil {
 			err = os.RemoveAll(l.dir)
 		}
@@ -190,7 +190,7 @@ func (f *Follower) Promote(ctx context.Context) (err error) {
 }
 
 // allFailed returns the destinations' errors if the last poll of each one failed, and nil otherwise.
-func (f *Follower) hopeless() error {
+func (f *Follower) allFailed() error {
 	var errs []error
 	for _, w := range f.places {
 		if w.err == nil {
@@ -203,7 +203,7 @@ func (f *Follower) hopeless() error {
 
 // nextDelay returns the delay before the next poll, given the previous delay and whether the last poll
 // found new data.
-func pause(before, interval time.Duration, moved bool) time.Duration {
+func nextDelay(before, interval time.Duration, moved bool) time.Duration {
 	if moved || before == 0 {
 		return interval
 	}
@@ -212,18 +212,18 @@ func pause(before, interval time.Duration, moved bool) time.Duration {
 
 // recordPoll updates the status after a poll that started at began, and logs when a destination fails or
 // recovers. prevErr is the error of the previous poll.
-func (f *Follower) note(l *live, w *watched, began time.Time, was error) {
+func (f *Follower) recordPoll(l *live, w *destination, began time.Time, prevErr error) {
 	switch {
-	case w.err != nil && was == nil:
+	case w.err != nil && prevErr == nil:
 		f.cfg.Logger.Warn("the copy can't follow the archive; it is tried again", "path", l.path, "archive", w.URL,
 			"error", w.err)
-	case w.err == nil && was != nil:
+	case w.err == nil && prevErr != nil:
 		f.cfg.Logger.Info("the copy follows the archive again", "path", l.path, "archive", w.URL)
 	}
 	f.update(func(s *Status) {
 		place := &s.Places[slices.Index(f.places, w)]
 		place.Err, place.Polled = w.err, true
-		if s.Position = l.at(); w.err == nil {
+		if s.Position = l.position(); w.err == nil {
 			s.Current = began
 		}
 	})
@@ -231,7 +231,7 @@ func (f *Follower) note(l *live, w *watched, began time.Time, was error) {
 
 // poll brings the replica to the newest state in one destination. moved reports whether it applied
 // anything.
-func (f *Follower) look(ctx context.Context, l *live, w *watched) (moved bool, err error) {
+func (f *Follower) poll(ctx context.Context, l *live, w *destination) (moved bool, err error) {
 	if w.trail == nil {
 		source, err := w.Open(ctx)
 		if err != nil {
@@ -239,21 +239,21 @@ func (f *Follower) look(ctx context.Context, l *live, w *watched) (moved bool, e
 		}
 		w.trail = restore.NewTrail(source)
 	}
-	stood := l.at()
-	for at := stood; ; at = (walstream.Position{}) { // a retry uses the zero position, which forces a full restore
+	start := l.position()
+	for at := start; ; at = (walstream.Position{}) { // a retry uses the zero position, which forces a full restore
 		plan, why, err := w.trail.Next(ctx, at)
 		switch {
 		case err != nil:
 			return false, err
-		case plan == nil && l.sure():
+		case plan == nil && l.matchesPosition():
 			return false, nil
 		case plan == nil:
 			f.cfg.Logger.Warn("the copy is not what the archive has at its position", "path", l.path, "position", at)
 			continue
-		case at != stood && plan.TXID < stood.TXID: // readers would see an earlier state
-			return false, fmt.Errorf("%w: it ends with transaction %d, and the copy had %d", ErrBehind, plan.TXID, stood.TXID)
+		case at != start && plan.TXID < start.TXID: // readers would see an earlier state
+			return false, fmt.Errorf("%w: it ends with transaction %d, and the copy had %d", ErrBehind, plan.TXID, start.TXID)
 		}
-		err = f.take(ctx, l, w.trail, plan, why)
+		err = f.applyPlan(ctx, l, w.trail, plan, why)
 		if plan.After != 0 && (errors.Is(err, apply.ErrChecksum) || errors.Is(err, apply.ErrPageSize)) {
 			f.cfg.Logger.Warn("what is new in the archive does not fit the copy", "path", l.path, "position", at, "error", err)
 			continue
@@ -264,13 +264,13 @@ func (f *Follower) look(ctx context.Context, l *live, w *watched) (moved bool, e
 
 // applyPlan executes a plan and applies the result to the replica. why is the reason that the plan is not
 // incremental.
-func (f *Follower) take(ctx context.Context, l *live, trail *restore.Trail, plan *restore.Plan, why error) (err error) {
+func (f *Follower) applyPlan(ctx context.Context, l *live, trail *restore.Trail, plan *restore.Plan, why error) (err error) {
 	if plan.After == 0 && l.db != nil {
 		if why == nil {
 			why = errors.New("that is less than what has changed")
 		}
 		f.cfg.Logger.Warn("the whole database is read from the archive, and the pages that differ become one transaction",
-			"path", l.path, "position", l.at(), "to", plan.TXID, "bytes", plan.Bytes(), "reason", why)
+			"path", l.path, "position", l.position(), "to", plan.TXID, "bytes", plan.Bytes(), "reason", why)
 		f.update(func(s *Status) { s.Anew++ })
 	}
 	var progress func(restore.Progress)
@@ -278,7 +278,7 @@ func (f *Follower) take(ctx context.Context, l *live, trail *restore.Trail, plan
 		progress = f.cfg.Progress
 		defer func() {
 			if err == nil {
-				f.cfg.Logger.Info("the copy is there, and follows the archive", "path", l.path, "position", l.at())
+				f.cfg.Logger.Info("the copy is there, and follows the archive", "path", l.path, "position", l.position())
 			}
 		}()
 	}
@@ -287,11 +287,11 @@ func (f *Follower) take(ctx context.Context, l *live, trail *restore.Trail, plan
 		return err
 	}
 	defer func() { err = errors.Join(err, got.close()) }()
-	if err := l.take(ctx, got); err != nil {
+	if err := l.applyFetched(ctx, got); err != nil {
 		return err
 	}
-	f.cfg.Logger.Debug("the copy has moved on", "path", l.path, "position", l.at(), "objects", got.Objects,
+	f.cfg.Logger.Debug("the copy has moved on", "path", l.path, "position", l.position(), "objects", got.Objects,
 		"bytes", got.Bytes)
-	f.update(func(s *Status) { s.Position, s.Time = l.at(), got.Time })
+	f.update(func(s *Status) { s.Position, s.Time = l.position(), got.Time })
 	return nil
 }

@@ -21,7 +21,7 @@ func TestFollow(t *testing.T) {
 	w := newWorld(t, store.NewMemory(nil))
 	path := filepath.Join(t.TempDir(), "copy.db")
 	f := follow(t, path, w.places()...)
-	f.reaches(w)
+	f.waitForNewest(w)
 	old := reader(t, path) // stays open throughout the test
 	defer old.Close()
 	for _, tt := range []struct {
@@ -30,18 +30,18 @@ func TestFollow(t *testing.T) {
 		anew int // cumulative number of full restores
 	}{
 		{"segments", func() { w.step(); w.step() }, 0},
-		{"a segment of several transactions", func() { w.commit(5); w.archive(layout.LevelRaw, len(w.line)-4) }, 0},
-		{"a failover", func() { w.begin(2, len(w.line)); w.step() }, 0},
-		{"a failover, and what the old primary had archived last was not seen", func() { w.step(); w.begin(4, len(w.line)); w.step() }, 0},
+		{"a segment of several transactions", func() { w.commit(5); w.archive(layout.LevelRaw, len(w.timeline)-4) }, 0},
+		{"a failover", func() { w.begin(2, len(w.timeline)); w.step() }, 0},
+		{"a failover, and what the old primary had archived last was not seen", func() { w.step(); w.begin(4, len(w.timeline)); w.step() }, 0},
 		{"a hole", func() { w.commit(3); w.snapshot(); w.step() }, 1},
 		{"a hole at the end", func() { w.commit(3); w.snapshot() }, 2},
 		{"more segments", func() { w.step(); w.step(); w.step() }, 2},
-		{"a lost majority: the history goes on from an earlier commit", func() { w.begin(5, len(w.line)-2); w.step() }, 3},
+		{"a lost majority: the history goes on from an earlier commit", func() { w.begin(5, len(w.timeline)-2); w.step() }, 3},
 		{"more segments of that", func() { w.step() }, 3},
-		{"the same, and it has got further than the copy", func() { w.begin(6, len(w.line)-1); w.commit(4); w.archive(layout.LevelRaw, len(w.line)-3) }, 4},
+		{"the same, and it has got further than the copy", func() { w.begin(6, len(w.timeline)-1); w.commit(4); w.archive(layout.LevelRaw, len(w.timeline)-3) }, 4},
 	} {
 		tt.do()
-		f.reaches(w)
+		f.waitForNewest(w)
 		if n, err := read(old); err != nil || n != w.n {
 			t.Errorf("%s: who has been connected sees commit %d, not %d: %v", tt.what, n, w.n, err)
 		}
@@ -64,7 +64,7 @@ func TestFollowAfterAbsence(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "copy.db")
 	w.step()
 	f := follow(t, path, w.places()...)
-	f.reaches(w)
+	f.waitForNewest(w)
 	must(t, f.end())
 	for range 4 { // transactions 3 to 6
 		w.step()
@@ -74,7 +74,7 @@ func TestFollowAfterAbsence(t *testing.T) {
 		w.remove(1, layout.LevelRaw, i, i)
 	}
 	f = follow(t, path, w.places()...)
-	f.reaches(w)
+	f.waitForNewest(w)
 	must(t, f.end())
 	if s := f.Status(); s.Anew != 0 {
 		t.Errorf("%+v", s)
@@ -85,7 +85,7 @@ func TestFollowAfterAbsence(t *testing.T) {
 	w.step()
 	w.remove(1, layout.LevelRaw, 7, 7)
 	f = follow(t, path, w.places()...)
-	f.reaches(w)
+	f.waitForNewest(w)
 	if s := f.Status(); s.Anew != 1 {
 		t.Errorf("%+v", s)
 	}
@@ -99,17 +99,17 @@ func TestFollowLitestream(t *testing.T) {
 	w.step()
 	path := filepath.Join(t.TempDir(), "copy.db")
 	f := follow(t, path, Place{URL: "replica", Open: func(context.Context) (*restore.Source, error) { return restore.NewReplica(st), nil }})
-	f.reaches(w)
+	f.waitForNewest(w)
 	for range 3 {
 		w.step()
-		f.reaches(w)
+		f.waitForNewest(w)
 	}
 	must(t, st.Delete(t.Context(), st.Keys()...))
-	w.line = nil
+	w.timeline = nil
 	must(t, os.Remove(w.path))
 	w.step()
 	w.step()
-	f.reaches(w)
+	f.waitForNewest(w)
 	if s := f.Status(); s.Anew == 0 {
 		t.Errorf("%+v", s)
 	}
@@ -122,7 +122,7 @@ func TestFollowPageSize(t *testing.T) {
 	w := newWorld(t, store.NewMemory(nil))
 	path := filepath.Join(t.TempDir(), "copy.db")
 	f := follow(t, path, w.places()...)
-	f.reaches(w)
+	f.waitForNewest(w)
 	must(t, os.Chmod(path, 0o640))
 	old := reader(t, path)
 	defer old.Close()
@@ -134,9 +134,9 @@ func TestFollowPageSize(t *testing.T) {
 	w.begin(2, 0)
 	w.commit(3)
 	w.snapshot()
-	f.reaches(w)
+	f.waitForNewest(w)
 	w.step()
-	f.reaches(w)
+	f.waitForNewest(w)
 	if n, err := read(old); err == nil {
 		t.Errorf("who has the old file open reads commit %d from it", n)
 	}
@@ -151,7 +151,7 @@ func TestFollowFaults(t *testing.T) {
 	w := newWorld(t, st)
 	path := filepath.Join(t.TempDir(), "copy.db")
 	f := follow(t, path, w.places()...)
-	f.reaches(w)
+	f.waitForNewest(w)
 	fails := func(want string) {
 		t.Helper()
 		for late := time.After(30 * time.Second); ; {
@@ -171,12 +171,12 @@ func TestFollowFaults(t *testing.T) {
 	fails(away.Error())
 	w.commit(1)
 	st.Inject()
-	w.archive(layout.LevelRaw, len(w.line))
-	f.reaches(w)
+	w.archive(layout.LevelRaw, len(w.timeline))
+	f.waitForNewest(w)
 
 	w.commit(2)
-	first := len(w.line) - 1
-	key := w.folder(1).Key(layout.Segment{Min: w.line[first-1].Post.TXID, Max: w.line[first].Post.TXID})
+	first := len(w.timeline) - 1
+	key := w.folder(1).Key(layout.Segment{Min: w.timeline[first-1].Post.TXID, Max: w.timeline[first].Post.TXID})
 	st.Inject(store.Fault{Kind: store.KindList, Err: away}) // hide the segment until it is damaged
 	w.archive(layout.LevelRaw, first)
 	st.Corrupt(key, []byte(strings.Repeat("x", 500)))
@@ -184,7 +184,7 @@ func TestFollowFaults(t *testing.T) {
 	fails(key)
 	w.archive(layout.Level30s, first) // an intact segment with the same transactions
 	w.step()
-	f.reaches(w)
+	f.waitForNewest(w)
 	if s := f.Status(); s.Anew != 0 {
 		t.Errorf("%+v", s)
 	}
@@ -203,13 +203,13 @@ func TestFollowTwoPlaces(t *testing.T) {
 	f := follow(t, path, placeOf(two), placeOf(one))
 	w.step()
 	w.step()
-	f.reaches(w)
+	f.waitForNewest(w)
 	one.Inject(store.Fault{Err: errors.New("away")})
 	two.Inject()
 	w.commit(2)
-	other.line = w.line
+	other.timeline = w.timeline
 	other.archive(layout.LevelRaw, 2, 5) // the replica's position is inside this segment
-	f.reaches(w)
+	f.waitForNewest(w)
 	if s := f.Status(); s.Anew != 0 {
 		t.Errorf("%+v", s)
 	}
@@ -222,13 +222,13 @@ func TestPromote(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "copy.db")
 	promote := func() error { return New(Config{Path: path, Places: w.places()}).Promote(t.Context()) }
 	f := follow(t, path, w.places()...)
-	f.reaches(w)
+	f.waitForNewest(w)
 	if err := promote(); !errors.Is(err, ErrFollowed) {
 		t.Errorf("while it is followed: %v", err)
 	}
 	must(t, f.end())
 	w.step()
-	w.begin(2, len(w.line))
+	w.begin(2, len(w.timeline))
 	w.step()
 	st.Inject(store.Fault{Err: errors.New("away")})
 	if err := promote(); err == nil || !strings.Contains(err.Error(), "lsnode release") {
@@ -256,7 +256,7 @@ func TestFollowRefuses(t *testing.T) {
 	dir := t.TempDir()
 	run := func(path string) error { return New(Config{Path: path, Places: w.places()}).Run(t.Context()) }
 	foreign := filepath.Join(dir, "foreign.db")
-	must(t, os.WriteFile(foreign, w.line[0].file, 0o600))
+	must(t, os.WriteFile(foreign, w.timeline[0].file, 0o600))
 	if err := run(foreign); !errors.Is(err, ErrInTheWay) {
 		t.Errorf("a database that is there: %v", err)
 	}
@@ -266,7 +266,7 @@ func TestFollowRefuses(t *testing.T) {
 
 	path := filepath.Join(dir, "copy.db")
 	f := follow(t, path, w.places()...)
-	f.reaches(w)
+	f.waitForNewest(w)
 	if err := run(path); !errors.Is(err, ErrFollowed) {
 		t.Errorf("a second one: %v", err)
 	}
@@ -304,5 +304,5 @@ func TestFollowReplaced(t *testing.T) {
 	if err := <-done; !errors.Is(err, ErrReplaced) {
 		t.Errorf("%v", err)
 	}
-	follow(t, path, w.places()...).reaches(w)
+	follow(t, path, w.places()...).waitForNewest(w)
 }

@@ -40,7 +40,7 @@ func TestFollowKilled(t *testing.T) {
 	w := newWorld(t, st)
 	path := filepath.Join(t.TempDir(), "copy.db")
 	first := follow(t, path, w.places()...)
-	first.reaches(w)
+	first.waitForNewest(w)
 	must(t, first.end())
 
 	rounds := 8
@@ -48,14 +48,14 @@ func TestFollowKilled(t *testing.T) {
 		rounds = 50
 	}
 	stop, reading := make(chan struct{}), sync.WaitGroup{}
-	reading.Go(func() { readOn(t, path, stop) })
+	reading.Go(func() { readUntilStopped(t, path, stop) })
 	endReading := sync.OnceFunc(func() { close(stop); reading.Wait() })
 	defer endReading()
 	for range rounds {
-		cmd := process(t, path, archive)
+		cmd := startFollowerProcess(t, path, archive)
 		end := time.After(time.Duration(w.rng.Int64N(int64(300 * time.Millisecond))))
 		for running := true; running; {
-			switch at := len(w.line); w.rng.IntN(12) {
+			switch at := len(w.timeline); w.rng.IntN(12) {
 			case 0:
 				w.begin(w.epoch+1, at)
 			case 1: // a gap, bridged by a snapshot
@@ -77,14 +77,14 @@ func TestFollowKilled(t *testing.T) {
 		_ = cmd.Wait() // the error only reports the kill
 	}
 	last := follow(t, path, w.places()...)
-	last.reaches(w)
+	last.waitForNewest(w)
 	endReading() // an open read would keep the last pages in the WAL, and only the main file is compared
 	must(t, last.end())
 	w.equals(path)
 }
 
 // startFollowerProcess starts a follower in a child process.
-func process(t *testing.T, path, archive string) *exec.Cmd {
+func startFollowerProcess(t *testing.T, path, archive string) *exec.Cmd {
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), "FOLLOW_TEST_COPY="+path, "FOLLOW_TEST_ARCHIVE="+archive)
 	cmd.Stderr = t.Output()
@@ -101,13 +101,13 @@ func TestFollowKilledBeforeALoss(t *testing.T) {
 	w := newWorld(t, st)
 	path := filepath.Join(t.TempDir(), "copy.db")
 	first := follow(t, path, w.places()...)
-	first.reaches(w)
+	first.waitForNewest(w)
 	must(t, first.end())
 	w.step()
 	w.commit(1, "INSERT INTO note VALUES('lost')") // on a page that nothing else changes
 	w.archive(layout.LevelRaw, 3)
-	cmd := process(t, path, archive)
-	for seen(t, path) != w.n {
+	cmd := startFollowerProcess(t, path, archive)
+	for visibleCommit(t, path) != w.n {
 		time.Sleep(time.Millisecond)
 	}
 	must(t, cmd.Process.Kill())
@@ -115,7 +115,7 @@ func TestFollowKilledBeforeALoss(t *testing.T) {
 	w.begin(2, 2)
 	w.step()
 	last := follow(t, path, w.places()...)
-	last.reaches(w)
+	last.waitForNewest(w)
 	must(t, last.end())
 	w.equals(path)
 }
@@ -132,11 +132,11 @@ func TestFollowKilledThenAnOldPlace(t *testing.T) {
 	w.step()
 	path := filepath.Join(t.TempDir(), "copy.db")
 	first := follow(t, path, w.places()...)
-	first.reaches(w)
+	first.waitForNewest(w)
 	must(t, first.end())
 	w.step()
-	cmd := process(t, path, archive)
-	for seen(t, path) != w.n {
+	cmd := startFollowerProcess(t, path, archive)
+	for visibleCommit(t, path) != w.n {
 		time.Sleep(time.Millisecond)
 	}
 	must(t, cmd.Process.Kill())
@@ -148,15 +148,15 @@ func TestFollowKilledThenAnOldPlace(t *testing.T) {
 		<-f.Changed()
 	}
 	must(t, f.end())
-	if n := seen(t, path); n != w.n {
+	if n := visibleCommit(t, path); n != w.n {
 		t.Errorf("readers see commit %d after %d", n, w.n)
 	}
-	follow(t, path, placeOf(behind), placeOf(st)).reaches(w)
+	follow(t, path, placeOf(behind), placeOf(st)).waitForNewest(w)
 }
 
 // readUntilStopped reads the replica in a loop, reconnecting every 50 reads, and fails the test on a torn
 // or an earlier state.
-func readOn(t *testing.T, path string, stop <-chan struct{}) {
+func readUntilStopped(t *testing.T, path string, stop <-chan struct{}) {
 	newest, reads := 0, 0
 	for {
 		db := reader(t, path)

@@ -34,7 +34,7 @@ var (
 )
 
 // fenceTimeout limits how long fencing waits for another process that is writing to the replica.
-const fenceWait = 10 * time.Second
+const fenceTimeout = 10 * time.Second
 
 // Folder returns the directory for the state of the replica at path: its position, the checksum table, a
 // lock file, and downloads in progress. It may be removed together with the replica.
@@ -69,7 +69,7 @@ func openLive(ctx context.Context, path string, log *slog.Logger) (_ *live, err 
 			err = fmt.Errorf("follow to %s: %w", path, errors.Join(err, l.close(ctx)))
 		}
 	}()
-	if _, err := l.ordinary(ctx); err != nil { // check before creating the state directory
+	if _, err := l.checkPath(ctx); err != nil { // check before creating the state directory
 		return nil, err
 	}
 	if err := os.Mkdir(l.dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
@@ -93,7 +93,7 @@ func (l *live) file(name string) string { return filepath.Join(l.dir, name) }
 
 // checkPath returns an error if the path holds anything but a read-only replica made by this package.
 // exists is false if the file is missing, empty or a placeholder.
-func (l *live) ordinary(ctx context.Context) (there bool, err error) {
+func (l *live) checkPath(ctx context.Context) (exists bool, err error) {
 	st, err := os.Stat(l.path)
 	if errors.Is(err, fs.ErrNotExist) || err == nil && (st.Size() == 0 || apply.Held(l.path)) {
 		return false, nil
@@ -124,7 +124,7 @@ func (l *live) removeFetched() error {
 
 // open opens and fences the replica, if it exists.
 func (l *live) open(ctx context.Context) (err error) {
-	if there, err := l.ordinary(ctx); err != nil || !there {
+	if exists, err := l.checkPath(ctx); err != nil || !exists {
 		return err
 	}
 	if l.db, err = sqlitedb.Open(ctx, l.path, sqlitedb.Options{}); err != nil {
@@ -148,12 +148,12 @@ func (l *live) open(ctx context.Context) (err error) {
 	if l.replica.Start() == apply.StartUnknown {
 		return ErrInTheWay
 	}
-	fencing, cancel := context.WithTimeout(ctx, fenceWait)
+	fencing, cancel := context.WithTimeout(ctx, fenceTimeout)
 	defer cancel()
 	if err := l.replica.Fence(fencing); err != nil {
 		return fmt.Errorf("%w: does an lsnode run on it?", err)
 	}
-	if !known || l.replica.Start() != apply.StartClean || l.table.Position() != l.replica.Applied() || !l.sure() {
+	if !known || l.replica.Start() != apply.StartClean || l.table.Position() != l.replica.Applied() || !l.matchesPosition() {
 		l.log.Info("reading the copy, since it was not closed in order", "path", l.path, "start", l.replica.Start())
 		if err := l.scan(ctx); err != nil {
 			return err
@@ -181,7 +181,7 @@ func (l *live) scan(ctx context.Context) (err error) {
 		return fmt.Errorf("read the copy: %w", err)
 	}
 	at := l.replica.Applied()
-	if found.Update().Commit(at); l.sure() {
+	if found.Update().Commit(at); l.matchesPosition() {
 		l.replica.Settle(at)
 	}
 	return nil
@@ -189,7 +189,7 @@ func (l *live) scan(ctx context.Context) (err error) {
 
 // position returns the replica's recorded position, or zero if there is no replica. After a crash the file
 // may be ahead of it.
-func (l *live) at() walstream.Position {
+func (l *live) position() walstream.Position {
 	if l.replica == nil {
 		return walstream.Position{}
 	}
@@ -197,12 +197,12 @@ func (l *live) at() walstream.Position {
 }
 
 // matchesPosition reports whether the replica's content has the checksum of its recorded position.
-func (l *live) sure() bool {
+func (l *live) matchesPosition() bool {
 	return l.replica != nil && l.table.Checksum() == l.replica.Applied().Checksum
 }
 
 // checkNotReplaced returns an error if the path no longer refers to the open replica.
-func (l *live) inPlace() error {
+func (l *live) checkNotReplaced() error {
 	if l.db == nil {
 		return nil
 	}
@@ -213,15 +213,15 @@ func (l *live) inPlace() error {
 }
 
 // applyFetched applies fetched pages to the replica atomically, or creates the replica from them.
-func (l *live) take(ctx context.Context, f *fetched) error {
-	if f.whole != nil && (l.db == nil || l.table.PageSize() != f.PageSize) {
+func (l *live) applyFetched(ctx context.Context, f *fetched) error {
+	if f.allSums != nil && (l.db == nil || l.table.PageSize() != f.PageSize) {
 		return l.replace(ctx, f)
 	}
-	txn, err := f.txn(l.at(), l.table)
+	txn, err := f.txn(l.position(), l.table)
 	if err != nil {
 		return err
 	}
-	if err := l.replica.Repair(ctx, txn); err != nil || f.whole == nil {
+	if err := l.replica.Repair(ctx, txn); err != nil || f.allSums == nil {
 		return err
 	}
 	return l.replica.Sync(ctx) // avoid repeating a full download after a crash
@@ -255,7 +255,7 @@ func (l *live) replace(ctx context.Context, f *fetched) error {
 	if err != nil {
 		return err
 	}
-	f.whole.Into(table)
+	f.allSums.Into(table)
 	h := &walstream.Header{Kind: walstream.KindBase, Time: f.Time, PageSize: f.PageSize, PageCount: f.Pages,
 		Post: f.Position}
 	options := apply.CreateOptions{From: f.file.Name(), StatePath: l.file("applied")}
@@ -280,11 +280,11 @@ func (l *live) clear(ctx context.Context) error {
 			return err
 		}
 	}
-	return errors.Join(apply.HoldLike(l.path, old), l.replica.Retire(), l.shut(ctx))
+	return errors.Join(apply.HoldLike(l.path, old), l.replica.Retire(), l.closeReplica(ctx))
 }
 
 // closeReplica records the replica's position and closes it. The replica stays read-only.
-func (l *live) shut(ctx context.Context) (err error) {
+func (l *live) closeReplica(ctx context.Context) (err error) {
 	if l.stop != nil {
 		l.stop()
 	}
@@ -303,7 +303,7 @@ func (l *live) shut(ctx context.Context) (err error) {
 
 // close closes the replica and releases the lock. It removes the state directory if no replica was created.
 func (l *live) close(ctx context.Context) error {
-	err := l.shut(context.WithoutCancel(ctx))
+	err := l.closeReplica(context.WithoutCancel(ctx))
 	if l.lock == nil {
 		return err
 	}

@@ -34,7 +34,7 @@ type world struct {
 	rng      *rand.Rand
 	pageSize int
 	n        int             // number of commits on all timelines
-	line     []commit        // transaction i+1 is timeline[i]
+	timeline []commit        // transaction i+1 is timeline[i]
 	epoch    walstream.Epoch // 0 simulates a Litestream replica
 }
 
@@ -66,15 +66,15 @@ func (w *world) begin(epoch walstream.Epoch, branch int) {
 	w.t.Helper()
 	m := layout.Epoch{Version: layout.Version, Cluster: "test", Database: "app", Epoch: epoch, Node: "n", Created: time.Now(), PageSize: uint32(w.pageSize)}
 	if branch > 0 {
-		at := w.line[branch-1].Post
+		at := w.timeline[branch-1].Post
 		m.Parent, m.Branch, m.BranchChecksum, m.Start = w.epoch, at.TXID, at.Checksum, at
-		must(w.t, os.WriteFile(w.path, w.line[branch-1].file, 0o600))
+		must(w.t, os.WriteFile(w.path, w.timeline[branch-1].file, 0o600))
 	}
 	b, err := m.Encode()
 	must(w.t, err)
 	must(w.t, w.st.Put(w.t.Context(), w.folder(epoch).Manifest(), store.Bytes(b), nil))
 	if branch > 0 {
-		w.line = w.line[:branch:branch]
+		w.timeline = w.timeline[:branch:branch]
 	}
 	w.epoch = epoch
 }
@@ -100,20 +100,20 @@ func (w *world) commit(count int, more ...string) {
 		_, err = db.Exec("BEGIN; INSERT INTO t(pad) SELECT randomblob(value) FROM (WITH c(value) AS (SELECT 1 UNION ALL SELECT value+97 FROM c LIMIT ?) SELECT value FROM c);"+
 			"DELETE FROM t WHERE k % ? = 0; UPDATE t SET n=?;"+strings.Join(more, ";")+"; COMMIT", 1+w.rng.IntN(40), 2+w.rng.IntN(9), w.n)
 		must(w.t, errors.Join(err, db.Close())) // closing checkpoints the WAL into the file
-		w.take()
+		w.captureTxn()
 	}
 }
 
 // captureTxn records the changes to the database file as a transaction.
-func (w *world) take() {
+func (w *world) captureTxn() {
 	w.t.Helper()
 	file, err := os.ReadFile(w.path)
 	must(w.t, err)
 	c := commit{file: file, n: w.n}
 	sum, before := walstream.ChecksumFlag, []byte(nil)
-	if n := len(w.line); n > 0 {
-		if c.Pre = w.line[n-1].Post; w.line[n-1].PageSize == uint32(w.pageSize) {
-			before = w.line[n-1].file
+	if n := len(w.timeline); n > 0 {
+		if c.Pre = w.timeline[n-1].Post; w.timeline[n-1].PageSize == uint32(w.pageSize) {
+			before = w.timeline[n-1].file
 		}
 	}
 	size := w.pageSize
@@ -127,7 +127,7 @@ func (w *world) take() {
 	}
 	c.Header = walstream.Header{
 		Database: "app", Kind: walstream.KindPages, PageSize: uint32(size), PageCount: uint32(len(file) / size), Time: time.Now(), Pre: c.Pre,
-		Post: walstream.Position{Epoch: w.epoch, TXID: walstream.TXID(len(w.line) + 1), Checksum: sum},
+		Post: walstream.Position{Epoch: w.epoch, TXID: walstream.TXID(len(w.timeline) + 1), Checksum: sum},
 	}
 	c.Pages = func(yield func(walstream.Page, error) bool) {
 		for _, no := range changed {
@@ -136,20 +136,20 @@ func (w *world) take() {
 			}
 		}
 	}
-	w.line = append(w.line, c)
+	w.timeline = append(w.timeline, c)
 }
 
 // archive uploads a range of transactions as one segment. The end of the range defaults to the newest
 // transaction.
 func (w *world) archive(level layout.Level, from int, to ...int) {
 	w.t.Helper()
-	last := append(to, len(w.line))[0]
+	last := append(to, len(w.timeline))[0]
 	c := ltxfile.NewCollector(w.t.TempDir())
 	defer c.Close()
 	for i := from; i <= last; i++ {
-		must(w.t, c.Add(&w.line[i-1].Txn))
+		must(w.t, c.Add(&w.timeline[i-1].Txn))
 	}
-	f, err := c.Build(w.t.Context(), ltxfile.Header{Min: walstream.TXID(from), Max: walstream.TXID(last), Time: w.line[last-1].Time}, nil)
+	f, err := c.Build(w.t.Context(), ltxfile.Header{Min: walstream.TXID(from), Max: walstream.TXID(last), Time: w.timeline[last-1].Time}, nil)
 	must(w.t, err)
 	w.put(level, f)
 }
@@ -158,13 +158,13 @@ func (w *world) archive(level layout.Level, from int, to ...int) {
 func (w *world) step() {
 	w.t.Helper()
 	w.commit(1)
-	w.archive(layout.LevelRaw, len(w.line))
+	w.archive(layout.LevelRaw, len(w.timeline))
 }
 
 // snapshot archives a snapshot of the newest state.
 func (w *world) snapshot() {
 	w.t.Helper()
-	c := w.line[len(w.line)-1]
+	c := w.timeline[len(w.timeline)-1]
 	h := ltxfile.Header{PageSize: c.PageSize, Commit: c.PageCount, Min: 1, Max: c.Post.TXID, Time: c.Time}
 	f, err := ltxfile.Snapshot(w.t.Context(), w.t.TempDir(), h, func(no uint32, dst []byte) error {
 		copy(dst, c.file[int(no-1)*len(dst):])
@@ -177,10 +177,10 @@ func (w *world) snapshot() {
 func (w *world) put(level layout.Level, f *ltxfile.File) {
 	w.t.Helper()
 	defer f.Close()
-	last := w.line[f.Header.Max-1]
+	last := w.timeline[f.Header.Max-1]
 	c := layout.Contents{Epoch: last.Post.Epoch, Post: last.Post.Checksum, Time: last.Time, Sum: f.Sum}
 	if f.Header.Min > 1 {
-		c.Pre = w.line[f.Header.Min-1].Pre.Checksum
+		c.Pre = w.timeline[f.Header.Min-1].Pre.Checksum
 	}
 	key := w.folder(w.epoch).Key(layout.Segment{Level: level, Min: f.Header.Min, Max: f.Header.Max})
 	meta := c.Meta()
@@ -232,9 +232,9 @@ func follow(t testing.TB, path string, places ...Place) *following {
 
 // waitForNewest waits until the replica is at the world's newest position, and checks that readers see that
 // commit.
-func (f *following) reaches(w *world) {
+func (f *following) waitForNewest(w *world) {
 	f.t.Helper()
-	newest := w.line[len(w.line)-1]
+	newest := w.timeline[len(w.timeline)-1]
 	late := time.After(30 * time.Second)
 	for {
 		changed, s := f.Changed(), f.Status()
@@ -247,7 +247,7 @@ func (f *following) reaches(w *world) {
 			f.t.Fatalf("the copy is at %s, not %s: %+v", s.Position, newest.Post, s)
 		}
 	}
-	if n := seen(f.t, f.path); n != newest.n {
+	if n := visibleCommit(f.t, f.path); n != newest.n {
 		f.t.Fatalf("readers see commit %d, not %d", n, newest.n)
 	}
 }
@@ -258,7 +258,7 @@ func (w *world) equals(path string) {
 	got, err := os.ReadFile(path)
 	must(w.t, err)
 	must(w.t, sqlitefile.WriteMark(inMemory(got), sqlitefile.MarkWAL))
-	if want := w.line[len(w.line)-1].file; !bytes.Equal(got, want) {
+	if want := w.timeline[len(w.timeline)-1].file; !bytes.Equal(got, want) {
 		w.t.Fatalf("the copy has %d bytes, the database %d, and they differ", len(got), len(want))
 	}
 }
@@ -284,7 +284,7 @@ func read(db *sql.DB) (n int, err error) {
 }
 
 // visibleCommit returns the number of the commit that a new connection sees.
-func seen(t testing.TB, path string) int {
+func visibleCommit(t testing.TB, path string) int {
 	t.Helper()
 	db := reader(t, path)
 	defer db.Close()

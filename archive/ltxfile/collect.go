@@ -30,11 +30,11 @@ var ErrPageSize = errors.New("page size has changed")
 //	Add, Add, … ─▶ batch ─▶ runs ─┬─▶ Build ─▶ File
 //	                     snapshot ┘
 type Collector struct {
-	dir      string
-	pageSize uint32
-	commit   uint32 // size of the database after the newest step, in pages
-	least    uint32 // smallest commit of any step; base snapshot pages above it were truncated
-	steps    int
+	dir       string
+	pageSize  uint32
+	commit    uint32 // size of the database after the newest step, in pages
+	minCommit uint32 // smallest commit of any step; base snapshot pages above it were truncated
+	steps     int
 
 	batch  map[uint32][]byte // newest in-memory page images, backed by blocks
 	blocks []*block
@@ -57,11 +57,11 @@ type block [256 << 10]byte
 
 // blockPool recycles blocks between collectors. A collector is created about every second, and fresh memory
 // costs more than copying the pages into it.
-var spare = sync.Pool{New: func() any { return new(block) }}
+var blockPool = sync.Pool{New: func() any { return new(block) }}
 
 // NewCollector returns an empty collector that creates its temporary file, if it needs one, in dir.
 func NewCollector(dir string) *Collector {
-	return &Collector{dir: dir, batch: map[uint32][]byte{}, spool: NewSpool(dir), least: math.MaxUint32}
+	return &Collector{dir: dir, batch: map[uint32][]byte{}, spool: NewSpool(dir), minCommit: math.MaxUint32}
 }
 
 // Bytes returns the approximate size of the collected pages. A page that was added several times may be
@@ -70,15 +70,15 @@ func (c *Collector) Bytes() int64 { return c.total + int64(c.held) }
 
 // Close releases the collector's memory and temporary file.
 func (c *Collector) Close() error {
-	c.forget()
+	c.resetBatch()
 	return c.spool.Close()
 }
 
 // resetBatch empties the batch and returns its blocks to the pool.
-func (c *Collector) forget() {
+func (c *Collector) resetBatch() {
 	clear(c.batch)
 	for _, b := range c.blocks {
-		spare.Put(b)
+		blockPool.Put(b)
 	}
 	c.blocks, c.free, c.held = nil, nil, 0
 }
@@ -131,7 +131,7 @@ func (c *Collector) begin(pageSize, commit uint32) error {
 		}
 	}
 	c.steps++
-	c.pageSize, c.commit, c.least = pageSize, commit, min(c.least, commit)
+	c.pageSize, c.commit, c.minCommit = pageSize, commit, min(c.minCommit, commit)
 	return nil
 }
 
@@ -149,7 +149,7 @@ func (c *Collector) put(no uint32, data []byte) error {
 		}
 	}
 	if len(c.free) < len(data) {
-		b := spare.Get().(*block)
+		b := blockPool.Get().(*block)
 		c.blocks, c.free = append(c.blocks, b), b[:]
 	}
 	page := c.free[:len(data):len(data)]
@@ -164,7 +164,7 @@ func (c *Collector) put(no uint32, data []byte) error {
 // happens within one large transaction, and otherwise starts a new run.
 func (c *Collector) flush() error {
 	if len(c.batch) == 0 {
-		c.forget()
+		c.resetBatch()
 		return nil
 	}
 	pages := slices.Sorted(maps.Keys(c.batch))
@@ -185,7 +185,7 @@ func (c *Collector) flush() error {
 	}
 	c.runs[n-1].end, c.runs[n-1].last = c.spool.Size(), pages[len(pages)-1]
 	c.total += int64(c.held)
-	c.forget()
+	c.resetBatch()
 	return nil
 }
 
@@ -194,7 +194,7 @@ func (c *Collector) flush() error {
 // PageSize and Commit.
 func (c *Collector) Build(ctx context.Context, h Header, base *Reader) (_ *File, err error) {
 	if base != nil {
-		if err := c.below(base.Header()); err != nil {
+		if err := c.setBase(base.Header()); err != nil {
 			return nil, err
 		}
 	}
@@ -211,7 +211,7 @@ func (c *Collector) Build(ctx context.Context, h Header, base *Reader) (_ *File,
 
 // setBase checks the page size of the base snapshot. If there are no steps, it adopts the snapshot's page
 // size and page count.
-func (c *Collector) below(h Header) error {
+func (c *Collector) setBase(h Header) error {
 	switch {
 	case c.steps == 0:
 		c.pageSize, c.commit = h.PageSize, h.Commit
@@ -234,7 +234,7 @@ func (c *Collector) merge(ctx context.Context, base *Reader, emit func(no uint32
 		return nil
 	}
 	if base != nil {
-		if err := add(c.least, base.Next); err != nil {
+		if err := add(c.minCommit, base.Next); err != nil {
 			return err
 		}
 	}

@@ -86,7 +86,7 @@ func ParseHeader(b []byte) (Header, error) {
 }
 
 // allowsPage reports whether page no may follow page prev in a file with this header.
-func (h Header) has(no, prev uint32) bool {
+func (h Header) allowsPage(no, prev uint32) bool {
 	return no > prev && no <= h.Commit && no != sqlitefile.LockBytePage(h.PageSize)
 }
 

@@ -60,7 +60,7 @@ func (f *Frames) Next() (uint32, error) {
 	if f.frame, err = f.unpack.next(&f.r); err != nil {
 		return 0, fmt.Errorf("at %d: %w", f.at, err)
 	}
-	if !f.header.has(f.frame.no, 0) {
+	if !f.header.allowsPage(f.frame.no, 0) {
 		return 0, fmt.Errorf("at %d: %w: page %d of %d", f.at, ErrCorrupt, f.frame.no, f.header.Commit)
 	}
 	f.entry = appendEntry(f.entry[:0], f.frame.no, f.at, f.frame.length())

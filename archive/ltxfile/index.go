@@ -71,7 +71,7 @@ type indexReader struct {
 
 func (x *indexReader) read(from, size int64, page func(int, uint32)) (*Index, error) {
 	var mark [endMarkSize]byte
-	if err := x.full(mark[:]); err != nil {
+	if err := x.readSummed(mark[:]); err != nil {
 		return nil, err
 	}
 	if mark != [endMarkSize]byte{} {
@@ -114,7 +114,7 @@ func (x *indexReader) entry(page func(int, uint32)) (more bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if no > math.MaxUint32 || !x.header.has(uint32(no), x.prev) || offset != uint64(x.next) ||
+	if no > math.MaxUint32 || !x.header.allowsPage(uint32(no), x.prev) || offset != uint64(x.next) ||
 		length <= frameHeaderSize || length > uint64(x.header.maxFrame()) {
 		return false, fmt.Errorf("%w: page %d after %d, at %d, expected at %d, %d bytes", ErrCorrupt, no, x.prev, offset,
 			x.next, length)
@@ -142,11 +142,11 @@ func (x *indexReader) chunk(length int64) *Chunk {
 func (x *indexReader) trailer(room int64) error {
 	indexLength := x.index.sums.contentLength - endMarkSize
 	var b [EndSize]byte
-	if err := x.full(b[:indexLengthSize+TrailerSize-8]); err != nil {
+	if err := x.readSummed(b[:indexLengthSize+TrailerSize-8]); err != nil {
 		return err
 	}
-	if said := binary.BigEndian.Uint64(b[:]); said != uint64(indexLength) || room != endMarkSize+indexLength+EndSize {
-		return fmt.Errorf("%w: %d bytes long, where %d are said", ErrCorrupt, indexLength, said)
+	if recorded := binary.BigEndian.Uint64(b[:]); recorded != uint64(indexLength) || room != endMarkSize+indexLength+EndSize {
+		return fmt.Errorf("%w: %d bytes long, where %d are said", ErrCorrupt, indexLength, recorded)
 	}
 	if post := binary.BigEndian.Uint64(b[indexLengthSize:]); !x.header.Checksums && post != 0 {
 		return fmt.Errorf("%w: a checksum where the header says there is none", ErrCorrupt)
@@ -163,7 +163,7 @@ func (x *indexReader) trailer(room int64) error {
 	return nil
 }
 
-func (x *indexReader) full(b []byte) error {
+func (x *indexReader) readSummed(b []byte) error {
 	if err := readFull(x.r, b); err != nil {
 		return err
 	}

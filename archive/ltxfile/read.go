@@ -71,7 +71,7 @@ func (f *Reader) next(dst []byte) (uint32, error) {
 		}
 		return 0, io.EOF
 	}
-	if !f.header.has(fr.no, f.prev) {
+	if !f.header.allowsPage(fr.no, f.prev) {
 		return 0, fmt.Errorf("at %d: %w: page %d of %d after page %d", f.at, ErrCorrupt, fr.no, f.header.Commit, f.prev)
 	}
 	if err := f.unpack.unpack(fr, dst); err != nil {

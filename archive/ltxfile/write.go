@@ -27,17 +27,17 @@ type File struct {
 type writer struct {
 	file *File
 	buf  *bufio.Writer
-	sum  *summer
+	sum  *crcWriter
 	enc  *ltx.Encoder
 }
 
 // crcWriter computes the CRC-32C of the bytes that it passes to w.
-type summer struct {
+type crcWriter struct {
 	w   io.Writer
 	sum uint32
 }
 
-func (s *summer) Write(b []byte) (int, error) {
+func (s *crcWriter) Write(b []byte) (int, error) {
 	n, err := s.w.Write(b)
 	s.sum = crc32.Update(s.sum, castagnoliTable, b[:n])
 	return n, err
@@ -46,7 +46,7 @@ func (s *summer) Write(b []byte) (int, error) {
 // newWriter starts a file with header h. Large contents and indexes spill to files in dir.
 func newWriter(dir string, h Header) (*writer, error) {
 	w := &writer{file: &File{Spool: NewSpool(dir), Header: h, Pages: walstream.ChecksumFlag}}
-	w.sum = &summer{w: w.file}
+	w.sum = &crcWriter{w: w.file}
 	w.buf = bufio.NewWriterSize(w.sum, 32<<10)
 	enc, err := ltx.NewEncoder(w.buf)
 	if err != nil {

@@ -166,7 +166,7 @@ func parse(text []byte) (Owner, error) {
 }
 
 // withProofs returns o with a proof for the first key and, if given, one for the second key.
-func (o Owner) provedBy(keys ...[]byte) Owner {
+func (o Owner) withProofs(keys ...[]byte) Owner {
 	o.proof, o.also = proofOf(o.Cluster, keys[0]), nil
 	if len(keys) > 1 {
 		o.also = proofOf(o.Cluster, keys[1])
@@ -195,7 +195,7 @@ func (o Owner) encode() ([]byte, error) {
 func Claim(ctx context.Context, s store.Store, cluster string, keys ...[]byte) error {
 	o, err := Read(ctx, s)
 	if errors.Is(err, ErrNone) && len(keys) > 0 {
-		return write(ctx, s, Owner{}, Owner{Cluster: cluster}.provedBy(keys[0]))
+		return write(ctx, s, Owner{}, Owner{Cluster: cluster}.withProofs(keys[0]))
 	}
 	if err != nil {
 		return err
@@ -209,13 +209,13 @@ func Claim(ctx context.Context, s store.Store, cluster string, keys ...[]byte) e
 // an error from it aborts the change.
 func Share(ctx context.Context, s store.Store, cluster string, began uint64, old, next []byte,
 	still func() error) error {
-	return renew(ctx, s, cluster, began, still, [][]byte{next, old}, func(o Owner) bool { return o.ProvedBy(next) })
+	return replaceProofs(ctx, s, cluster, began, still, [][]byte{next, old}, func(o Owner) bool { return o.ProvedBy(next) })
 }
 
 // Retire durably makes next the only valid key. The arguments are as for [Share].
 func Retire(ctx context.Context, s store.Store, cluster string, began uint64, old, next []byte,
 	still func() error) error {
-	return renew(ctx, s, cluster, began, still, [][]byte{next}, func(o Owner) bool {
+	return replaceProofs(ctx, s, cluster, began, still, [][]byte{next}, func(o Owner) bool {
 		return len(o.also) == 0 && o.ProvedBy(next)
 	}, old)
 }
@@ -225,7 +225,7 @@ const renewTries = 5
 
 // replaceProofs replaces the proofs with those of keys by compare-and-swap, unless done reports that they
 // are already correct. known lists further keys that may match the current proofs.
-func renew(ctx context.Context, s store.Store, cluster string, began uint64, still func() error, keys [][]byte,
+func replaceProofs(ctx context.Context, s store.Store, cluster string, began uint64, still func() error, keys [][]byte,
 	done func(Owner) bool, known ...[]byte) error {
 	var err error
 	for range renewTries {
@@ -241,7 +241,7 @@ func renew(ctx context.Context, s store.Store, cluster string, began uint64, sti
 		if err := errors.Join(o.Check(s, cluster, began, append(known, keys...)...), still()); err != nil {
 			return err
 		}
-		if err = write(ctx, s, o, o.provedBy(keys...)); !errors.Is(err, store.ErrChanged) {
+		if err = write(ctx, s, o, o.withProofs(keys...)); !errors.Is(err, store.ErrChanged) {
 			return err
 		}
 	}
@@ -261,7 +261,7 @@ func (o Owner) check(s store.Store, cluster string, keys ...[]byte) error {
 // owner is rejected at its next ownership check. If cluster.json has changed since it was read, the error
 // wraps [store.ErrChanged], or is a [*ForeignError] if a third cluster now owns the archive.
 func Adopt(ctx context.Context, s store.Store, old Owner, cluster string, key []byte) error {
-	return write(ctx, s, old, Owner{Cluster: cluster}.provedBy(key))
+	return write(ctx, s, old, Owner{Cluster: cluster}.withProofs(key))
 }
 
 // write replaces old with next by compare-and-swap, after probing that the store supports conditional

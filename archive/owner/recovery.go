@@ -31,7 +31,7 @@ func (e *BeyondError) Error() string {
 // arbitrate decides which of two independently running parts of a cluster owns the archive. The part that
 // had a primary throughout wins. If neither did, the newest recovery wins. It returns the owner to store,
 // which is also valid if the error is a [*BeyondError].
-func (o Owner) settle(r Recovery, epoch uint64) (next Owner, err error) {
+func (o Owner) arbitrate(r Recovery, epoch uint64) (next Owner, err error) {
 	next = o
 	refused := r.Epoch > 0 && r.Epoch == o.Refused
 	switch {
@@ -45,11 +45,11 @@ func (o Owner) settle(r Recovery, epoch uint64) (next Owner, err error) {
 		return o,
 			fmt.Errorf("%w: this node was recovered alone while the others lived on, %s. Once it reaches them it joins them, "+
 				"and keeps in quarantine what only it has. If they are permanently lost, stop all nodes and run "+
-				"lsnode recover on the primary", ErrOutlived, o.where())
+				"lsnode recover on the primary", ErrOutlived, o.describeMembers())
 	case o.Supersedes(r, epoch):
 		return o,
 			fmt.Errorf("%w: a node was recovered alone after this one's cluster had lost its majority, %s. Once that reaches this node it has it join",
-				ErrOutlived, o.where())
+				ErrOutlived, o.describeMembers())
 	case r.Epoch < o.Recovered:
 		next.Refused = o.Recovered
 	}
@@ -80,7 +80,7 @@ func (o Owner) joined(r Recovery, since time.Time) bool {
 }
 
 // describeMembers returns the part of an error message that names the members using the archive.
-func (o Owner) where() string {
+func (o Owner) describeMembers() string {
 	if len(o.Members) == 0 {
 		return "and archives here"
 	}

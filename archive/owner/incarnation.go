@@ -47,11 +47,11 @@ func Keep(ctx context.Context, s store.Store, cluster string, began, epoch uint6
 		}
 		next := o
 		if none {
-			next = Owner{Cluster: cluster}.provedBy(keys[0])
+			next = Owner{Cluster: cluster}.withProofs(keys[0])
 		} else if err := o.Check(s, cluster, began, keys...); err != nil {
 			return err
 		}
-		next, beyond := next.settle(expect.Recovery, epoch)
+		next, beyond := next.arbitrate(expect.Recovery, epoch)
 		if errors.Is(beyond, ErrOutlived) {
 			return fmt.Errorf("archive %s: %w", s.URL(), beyond)
 		}
