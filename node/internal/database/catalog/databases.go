@@ -1,5 +1,3 @@
-// Package catalog holds all databases that a node has to do with: it makes them by their names,
-// says which there are, and does to all what is done to all.
 package catalog
 
 import (
@@ -22,33 +20,33 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// FenceWait bounds how long is waited at the end of a term for write transactions that are
-// open; the fence is tried again after it.
+// FenceWait limits the wait for open write transactions at the end of a term. After it expires, fencing is
+// retried.
 const FenceWait = 10 * time.Second
 
-// Set is all databases of a node. It is safe for concurrent use.
+// Set holds all databases of a node. It is safe for concurrent use.
 type Set struct {
 	Config   *config.Config
 	Cluster  *cluster.Cluster
 	Registry *Registry
 	Shared   *dbfile.Shared
 	Metrics  *metrics.Metrics
-	Moved    func(*database.Database) // readers of one see something newer; must not block
+	Moved    func(*database.Database) // called when a database's visible position changes; must not block
 
 	mu        sync.Mutex
 	databases map[string]*database.Database // guarded by mu
-	sorted    []*database.Database          // these by name, never changed; guarded by mu; nil: to be made
+	sorted    []*database.Database          // immutable cache of databases, sorted by name; nil if stale; guarded by mu
 }
 
-// New returns the databases of a node. moved is told of one of which readers see something newer, and
+// NewDatabases returns an empty Set. moved is called whenever a database's visible position changes, and
 // must not block.
 func NewDatabases(config *config.Config, cluster *cluster.Cluster, known *Registry, shared *dbfile.Shared,
 	metrics *metrics.Metrics, moved func(*database.Database)) *Set {
 	return &Set{Config: config, Cluster: cluster, Registry: known, Shared: shared, Metrics: metrics, Moved: moved}
 }
 
-// Names returns the databases that this node has to do with, sorted: those of
-// the cluster, and those that its operator named.
+// Names returns the sorted names of the cluster's databases and of those configured on this node, excluding
+// unregistered ones.
 func (s *Set) Names() []string {
 	all := s.Ours()
 	for name := range s.Registry.Local() {
@@ -59,13 +57,14 @@ func (s *Set) Names() []string {
 	return slices.Sorted(maps.Keys(all))
 }
 
-// unregistered tells whether a database was taken out. What this node has closed for that is not
-// touched before a role takes it back: the state may be of a time before.
+// unregistered reports whether a database was unregistered. The local record counts even if the cluster
+// state disagrees, because that state may be stale. Only [Set.Reclaim] clears it.
 func (s *Set) unregistered(name string) bool {
 	return s.Cluster.State().IsUnregistered(name) || s.Registry.Left(name)
 }
 
-// Ours returns the databases of the cluster, as far as this node knows them.
+// ClusterDatabases returns the names of the cluster's databases that this node replicates, as far as it
+// knows them.
 func (s *Set) Ours() map[string]bool {
 	all := map[string]bool{}
 	if s.Config.Witness {
@@ -78,8 +77,8 @@ func (s *Set) Ours() map[string]bool {
 	return all
 }
 
-// At returns the database of a name as it lies there, for who only looks at its place: this node does not
-// take it for one of its own by that. nil: no place is known.
+// Peek returns the named database for inspecting its file, without adding it to the set. It returns nil if
+// no path is known.
 func (s *Set) At(name string) *database.Database {
 	if d := s.Known(name); d != nil {
 		return d
@@ -91,7 +90,7 @@ func (s *Set) At(name string) *database.Database {
 	return database.New(s.Shared, name, path, s.Config.StateDir(name), nil, func(*database.Database) {})
 }
 
-// Get returns the database of a name, made if need be.
+// Get returns the named database, and adds it to the set if necessary.
 func (s *Set) Get(name string) (*database.Database, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -113,17 +112,16 @@ func (s *Set) Get(name string) (*database.Database, error) {
 	return d, nil
 }
 
-// Known returns a database that was made before, or nil.
+// Known returns the named database if it is in the set, and nil otherwise.
 func (s *Set) Known(name string) *database.Database {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.databases[name]
 }
 
-// All returns the databases that were made so far, by name. The slice is not to be
-// changed.
+// All returns the databases in the set, sorted by name. The caller must not modify the slice.
 func (s *Set) All() []*database.Database {
-	if s == nil { // nothing was opened yet
+	if s == nil { // the node has not created its Set yet
 		return nil
 	}
 	s.mu.Lock()
@@ -136,8 +134,8 @@ func (s *Set) All() []*database.Database {
 	return s.sorted
 }
 
-// Fence closes every database of the cluster to writers of which this node
-// has a file. One that is busy is queued for while the others go on.
+// Fence fences every cluster database for which this node has a file. It does so concurrently, so that a
+// busy database does not delay the others.
 func (s *Set) Fence(ctx context.Context) error {
 	var (
 		wg   sync.WaitGroup
@@ -149,7 +147,7 @@ func (s *Set) Fence(ctx context.Context) error {
 			continue
 		}
 		d, err := s.Get(name)
-		if err != nil { // the others are closed all the same
+		if err != nil { // still fence the others
 			mu.Lock()
 			errs = append(errs, err)
 			mu.Unlock()
@@ -173,15 +171,14 @@ func (s *Set) Fence(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Drop closes a database that is replicated no more, with its fence up, and
-// forgets it. Nobody moves it any more.
+// Drop fences and closes a database that is no longer replicated, and removes it from the set. No role may
+// still be using it.
 func (s *Set) Drop(d *database.Database) {
 	ctx, cancel := context.WithTimeout(context.Background(), FenceWait)
 	defer cancel()
-	// One that never had a log is no copy, and as its owner has it.
+	// A database without a log was never replicated, so its file is left as it is.
 	for wait := backoff.MinDelay; !s.Shared.TXLog.Last(d.Name).IsZero(); {
-		// It is closed to writers first: what is written to a file that nobody
-		// replicates would be on one node only.
+		// Fence first: later writes would exist on this node only.
 		err := d.Fence(ctx)
 		if err == nil || errors.Is(err, dbfile.ErrForeign) || ctx.Err() != nil {
 			if err != nil {

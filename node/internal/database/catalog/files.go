@@ -10,21 +10,22 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/backoff"
 )
 
-// FileName returns how a database's file is called on this node.
+// FileName returns the name of a database's file on this node.
 func (s *Set) FileName(name string) string {
 	path, _ := s.Registry.Where(name)
 	return config.FileName(name, path)
 }
 
-// ArchivedName returns how a database's file is to be called where it is restored.
+// ArchivedName returns the file name to use when the database is restored from the archive.
 func (s *Set) ArchivedName(name string) string {
 	return cmp.Or(s.Registry.File(name), s.FileName(name))
 }
 
-// NameFiles makes the cluster know how files are called that a node of an earlier version has
-// registered, and says which copies here are called otherwise, until ctx ends.
+// NameFiles runs until ctx is done. It publishes the file names of databases that an earlier version
+// registered without one, and warns about local replicas whose file name differs from the cluster's.
 func (s *Set) NameFiles(ctx context.Context) error {
-	tried, told := map[string]string{}, map[string]bool{} // tried: under which primary
+	// tried maps a database to the primary under which its name was last published
+	tried, told := map[string]string{}, map[string]bool{}
 	for {
 		changed, looked := s.Cluster.Changed(), time.Now()
 		for _, name := range s.Cluster.State().Databases {
@@ -40,7 +41,7 @@ func (s *Set) NameFiles(ctx context.Context) error {
 			if s.Registry.File(name) != "" || tried[name] == primary || filepath.Ext(at) == ".db" || !s.Registry.Found(name) {
 				continue
 			}
-			tried[name] = primary // an older leader forgets it
+			tried[name] = primary // retry under the next primary, since an older leader drops the name
 			if err := s.Cluster.NameFile(ctx, name, s.FileName(name)); err != nil && ctx.Err() == nil {
 				s.Shared.Logger.Warn("tell other nodes how a database's file is called", "database", name, "path", at, "error", err)
 			}

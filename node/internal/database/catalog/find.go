@@ -12,16 +12,16 @@ import (
 	"github.com/lsnode/lsnode/node/config"
 )
 
-// foundFile is a file of the watched directory that may be a database.
+// foundFile is a file in the watched directory that may be a database.
 type foundFile struct {
-	name  string // of the database
+	name  string // database name
 	path  string
-	shown string // as it is called in the directory
+	shown string // path relative to the watched directory
 	link  bool
 }
 
-// findDatabases lists what may be databases in a directory and, if nested, in the folders below
-// it. folders are those that were looked through; refused says what is left out, and why.
+// findDatabases lists the possible databases in dir and, if nested is true, in its subdirectories. folders
+// lists the directories scanned. refused maps each rejected file or directory to the reason.
 func findDatabases(dir string,
 	nested bool) (files []foundFile, folders []string, refused map[string]string, err error) {
 	refused = map[string]string{}
@@ -52,7 +52,7 @@ func findDatabases(dir string,
 				refused[path.Join(inside...)] = fmt.Sprintf("look for databases in %s: %s", filepath.Join(here, e.Name()), why)
 				continue
 			}
-			if err := look(inside); err != nil { // others are taken all the same
+			if err := look(inside); err != nil { // continue with the other directories
 				refused[path.Join(inside...)] = fmt.Sprintf("look for databases: %v", err)
 			}
 		}
@@ -62,7 +62,7 @@ func findDatabases(dir string,
 	return files, folders, refused, err
 }
 
-// linkedFolder tells whether an entry is a symbolic link to a folder.
+// linkedFolder reports whether an entry is a symbolic link to a directory.
 func linkedFolder(dir string, e fs.DirEntry) bool {
 	if e.Type() != fs.ModeSymlink {
 		return false
@@ -71,7 +71,7 @@ func linkedFolder(dir string, e fs.DirEntry) bool {
 	return err == nil && st.IsDir()
 }
 
-// leftOut says why a folder is not looked through; "": it is.
+// skipReason returns why a directory must not be scanned, or "" if it may be.
 func leftOut(e fs.DirEntry, depth int) string {
 	switch {
 	case e.Type() == fs.ModeSymlink:
@@ -82,8 +82,8 @@ func leftOut(e fs.DirEntry, depth int) string {
 	return config.UnfitPart(e.Name())
 }
 
-// databaseFile tells whether a directory entry is a database that is taken, and
-// the name it gets.
+// databaseFile reports whether a directory entry looks like a database file, and returns its name without
+// the extension.
 func databaseFile(e os.DirEntry) (string, bool) {
 	if !e.Type().IsRegular() && e.Type() != os.ModeSymlink || !config.DatabaseFile(e.Name()) {
 		return "", false

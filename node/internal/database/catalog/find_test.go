@@ -49,8 +49,7 @@ func TestNestedDirectory(t *testing.T) {
 	}
 }
 
-// Databases in folders that come later are found, also when they are there before anybody can
-// have looked.
+// Databases in new subdirectories are found, even if they are created before the subdirectory is watched.
 func TestWatchedFolders(t *testing.T) {
 	dir := t.TempDir()
 	r := registryAt(t, config.Config{DataDir: t.TempDir(), DBDir: dir, DBDirNested: true})

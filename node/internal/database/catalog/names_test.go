@@ -22,9 +22,8 @@ func tree(t *testing.T, dir string) (paths []string) {
 	return paths
 }
 
-// No name, whoever brings it, makes this node touch a path but the two directories
-// that are for copies: asked over HTTP to register it, or told by another node that
-// there is such a database.
+// A hostile database name is rejected and creates no file, whether it comes from a register request,
+// another node or the configuration.
 func TestNamesStayInTheirDirectory(t *testing.T) {
 	dir := t.TempDir()
 	dbtest.Must(t, os.WriteFile(filepath.Join(dir, "file.db"), nil, 0o600))

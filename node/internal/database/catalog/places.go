@@ -7,7 +7,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/apply"
 )
 
-// Missing returns the databases of which nothing is at their places yet.
+// Missing returns the databases that have no file yet, or only an empty one or a placeholder.
 func (s *Set) Missing() (names []string) {
 	for _, name := range s.Names() {
 		if d, err := s.Get(name); err == nil && d.Missing() {
@@ -17,7 +17,7 @@ func (s *Set) Missing() (names []string) {
 	return names
 }
 
-// Lacking returns the databases of which this node has a log and no copy to go on from.
+// WithoutReplica returns the databases for which this node has a log but no usable replica.
 func (s *Set) Lacking() (names []string) {
 	for _, name := range s.Shared.TXLog.Databases() {
 		if d := s.At(name); d == nil || d.LacksReplica() {
@@ -27,8 +27,8 @@ func (s *Set) Lacking() (names []string) {
 	return names
 }
 
-// Used returns the unregistered databases of which this node has an ordinary file: an application may
-// have written to it since.
+// UnregisteredWritable returns the unregistered databases whose local file is unfenced, so that an
+// application may have written to it.
 func (s *Set) Used(ctx context.Context) (names []string) {
 	for _, name := range s.Cluster.State().Unregistered {
 		if path, ok := s.Registry.Where(name); ok {
@@ -40,7 +40,7 @@ func (s *Set) Used(ctx context.Context) (names []string) {
 	return names
 }
 
-// SyncCopies makes what the log holds durable in the databases' own files, as far as that can be done.
+// SyncReplicas makes the logged transactions durable in the databases' own files. Failures are only logged.
 func (s *Set) SyncCopies(ctx context.Context) {
 	for _, d := range s.All() {
 		if err := d.SyncReplica(ctx); err != nil && ctx.Err() == nil {
@@ -49,22 +49,22 @@ func (s *Set) SyncCopies(ctx context.Context) {
 	}
 }
 
-// HoldPlaces keeps applications of a node that is to follow from making databases of their
-// own where its copies are to be.
+// CreatePlaceholders prevents applications on a future follower from creating their own databases at the
+// replicas' paths.
 func (s *Set) HoldPlaces() {
 	for _, name := range s.Missing() {
 		d, err := s.Get(name)
 		if err == nil {
 			err = d.CreatePlaceholder()
 		}
-		if err != nil { // the copy is tried nonetheless
+		if err != nil { // not fatal: seeding is still attempted
 			s.Shared.Logger.Warn("an application can make a database of its own where a copy is to be", "database", name,
 				"error", err)
 		}
 	}
 }
 
-// GiveBackPlaces undoes holdPlaces on a node that is no member.
+// RemovePlaceholders undoes [Set.CreatePlaceholders] on a node that is not a cluster member.
 func (s *Set) GiveBackPlaces() {
 	for _, d := range s.All() {
 		if err := apply.GiveBack(d.Path); err != nil {
@@ -73,8 +73,7 @@ func (s *Set) GiveBackPlaces() {
 	}
 }
 
-// Unadopted returns the databases that this node's operator named, and that have a file with
-// rows here and no log.
+// Unadopted returns the locally configured databases that have a file with rows but no log.
 func (s *Set) Unadopted(ctx context.Context) (names []string) {
 	for name := range s.Registry.Local() {
 		if d := s.At(name); d != nil && !s.unregistered(name) && d.Unadopted(ctx) {

@@ -9,11 +9,11 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/backoff"
 )
 
-// quarantineLook is how often it is looked whether the quarantine has changed.
+// quarantinePollInterval is how often to check the quarantine directory for changes.
 const quarantineLook = time.Second
 
-// CountQuarantined clears away what a crash has left in quarantine, and makes this node
-// know the databases of which commits are kept.
+// CountQuarantined removes incomplete quarantine entries left by a crash. It then adds each database with
+// quarantined commits to the set, unless it is unregistered, and sets the count in its status.
 func (s *Set) CountQuarantined() error {
 	if err := s.Shared.Quarantine.Sweep(); err != nil {
 		return fmt.Errorf("clear quarantine: %w", err)
@@ -33,7 +33,8 @@ func (s *Set) CountQuarantined() error {
 	return nil
 }
 
-// WatchQuarantine sees when a person has dropped an entry, until ctx ends.
+// WatchQuarantine refreshes the quarantine counts whenever the directory changes, for example when an
+// operator drops an entry. It runs until ctx is done.
 func (s *Set) WatchQuarantine(ctx context.Context) error {
 	var seen time.Time
 	for {

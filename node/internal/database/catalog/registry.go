@@ -18,48 +18,46 @@ import (
 	"github.com/lsnode/lsnode/walstream/notify"
 )
 
-// registryVersion is the version of DATA-DIR/databases.json.
+// registryVersion is the format version of DATA-DIR/databases.json.
 const registryVersion = 1
 
-// Registry knows which databases this node has and where their files are. The
-// paths of copies that this node placed itself are remembered, so that a
-// restart with other flags finds them again. It is safe for concurrent use.
+// Registry maps this node's databases to their paths. It persists the paths that it chose for replicas, so
+// that a restart with different flags still finds them. It is safe for concurrent use.
 type Registry struct {
-	// File returns how the cluster calls the file of a database; "": it doesn't say. Set before use.
+	// File returns the cluster's file name for a database, or "" if none is recorded. Set it before use.
 	File func(name string) string
 
 	file    string                         // DATA-DIR/databases.json
-	copy    func(name, file string) string // where the copy of a database without a path of its own goes
-	watched string                         // the directory whose files are taken, or empty
-	nested  bool                           // those in folders below it too
+	copy    func(name, file string) string // returns the default path for a replica
+	watched string                         // the watched directory, or empty
+	nested  bool                           // also watch its subdirectories
 	log     *slog.Logger
 
-	mu      sync.Mutex
-	flags   map[string]string // guarded by mu; name to path, from --db
-	placed  map[string]string // guarded by mu; name to path, as stored
-	added   map[string]string // guarded by mu; name to path, as stored: registered while the node ran
-	left    map[string]bool   // guarded by mu; as stored: unregistered, and let go of
-	found   map[string]string // guarded by mu; name to path, from the watched directory
-	gone    map[string]bool   // guarded by mu; names among them whose files the last look has not found
-	refused map[string]string // guarded by mu; name, file or folder to reason, of what the last look left out
-	folders []string          // guarded by mu; that were looked through last
-	fresh   notify.Notifier   // notified when something new is found
+	mu     sync.Mutex
+	flags  map[string]string // guarded by mu; name to path, from --db
+	placed map[string]string // guarded by mu; persisted; name to path that the node chose or found earlier
+	added  map[string]string // guarded by mu; persisted; name to path, registered at run time
+	left   map[string]bool   // guarded by mu; persisted; databases that were unregistered and closed here
+	found  map[string]string // guarded by mu; name to path, from the watched directory
+	gone   map[string]bool   // guarded by mu; names in found whose files were missing in the last scan
+	// guarded by mu; maps each name, file or directory that the last scan rejected to the reason
+	refused map[string]string
+	folders []string        // guarded by mu; directories visited by the last scan
+	fresh   notify.Notifier // notified when the set of databases changes
 }
 
-// registryFile is the stored form.
+// registryFile is the content of databases.json.
 type registryFile struct {
 	Version int               `json:"version"`
 	Paths   map[string]string `json:"paths"`
-	// Registered are those that were registered while the node ran. Programs that
-	// don't know them leave them out.
+	// Registered holds the databases registered at run time. Older versions ignore this field.
 	Registered map[string]string `json:"registered,omitempty"`
-	// Unregistered are those that were unregistered and closed here: whatever their files are by
-	// now is not touched, also at a start, before the node knows the cluster's state again.
-	// Programs that don't know them leave them out.
+	// Unregistered lists the databases that were unregistered and closed here. Their files are left alone, even
+	// at startup before the cluster state is known. Older versions ignore this field.
 	Unregistered []string `json:"unregistered,omitempty"`
 }
 
-// Open reads what the data dir knows.
+// Open loads the registry from the data directory.
 func Open(cfg config.Config) (*Registry, error) {
 	r := &Registry{
 		file:    filepath.Join(cfg.DataDir, "databases.json"),
@@ -89,8 +87,8 @@ func Open(cfg config.Config) (*Registry, error) {
 	return r, nil
 }
 
-// Local returns the databases that this node's operator named, by flag or by
-// putting a file into the watched directory.
+// Local returns the names and paths of the databases that the operator specified on this node: by flag, by
+// registering them, or through the watched directory.
 func (r *Registry) Local() map[string]string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -101,10 +99,9 @@ func (r *Registry) Local() map[string]string {
 	return all
 }
 
-// Declare takes the databases that the operator names now. added are the new ones;
-// moved are those that are named elsewhere than they are, which stay where they are;
-// gone are those that are named no more, which stay as well. Errors: for each new one whose
-// file is another database's already, which is left out.
+// Declare applies a reloaded list of configured databases. added lists the new ones. moved lists those
+// configured with a different path, and gone those no longer configured; neither of these changes takes
+// effect. A new database whose file already belongs to another is skipped and reported in err.
 func (r *Registry) Declare(databases []config.Database) (added, moved, gone []string, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -124,7 +121,7 @@ func (r *Registry) Declare(databases []config.Database) (added, moved, gone []st
 		case path != d.Path && config.FileIdentity(path) != config.FileIdentity(d.Path):
 			moved = append(moved, d.Name)
 		default:
-			r.flags[d.Name] = d.Path // found or placed before
+			r.flags[d.Name] = d.Path // the same file was already known
 		}
 	}
 	for name := range r.flags {
@@ -139,8 +136,8 @@ func (r *Registry) Declare(databases []config.Database) (added, moved, gone []st
 	return added, moved, gone, errors.Join(errs...)
 }
 
-// ownerLocked returns which other database than name has the file at a path, and where that is
-// said to be, if there is one.
+// ownerLocked returns the name and recorded path of a database, other than name, that uses the file at
+// path. It returns empty strings if there is none.
 func (r *Registry) ownerLocked(name, path string) (other, at string) {
 	id := config.FileIdentity(path)
 	for _, known := range []map[string]string{r.flags, r.added, r.found} {
@@ -153,7 +150,7 @@ func (r *Registry) ownerLocked(name, path string) (other, at string) {
 	return "", ""
 }
 
-// Named returns the databases that the operator has named, sorted.
+// Configured returns the databases from the node's configuration, sorted by name.
 func (r *Registry) Named() (all []config.Database) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -163,7 +160,7 @@ func (r *Registry) Named() (all []config.Database) {
 	return all
 }
 
-// knownLocked returns where a database is or belongs, if that was settled before.
+// knownLocked returns a database's path, if one has been assigned.
 func (r *Registry) knownLocked(name string) (path string, ok bool) {
 	for _, known := range []map[string]string{r.flags, r.added, r.found, r.placed} {
 		if path, ok := known[name]; ok {
@@ -173,18 +170,17 @@ func (r *Registry) knownLocked(name string) (path string, ok bool) {
 	return "", false
 }
 
-// Where returns where a database is or belongs, if that is settled.
+// Lookup returns a database's path, if one has been assigned.
 func (r *Registry) Where(name string) (path string, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.knownLocked(name)
 }
 
-// Path returns where the copy of a database is or belongs, and remembers a
-// place that it chose itself, durably.
+// Path returns a database's path. If it has none, Path chooses one and persists it.
 func (r *Registry) Path(name string) (string, error) { return r.Place(name, r.File(name)) }
 
-// Place is [Registry.Path] of a database whose file is called so.
+// AssignPath is like [Registry.Path], with an explicit file name for a new path.
 func (r *Registry) Place(name, file string) (string, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -201,9 +197,9 @@ func (r *Registry) Place(name, file string) (string, error) {
 	return path, nil
 }
 
-// Misnamed returns where a copy of this node's own placing is, and where it would be if it was called as
-// the cluster calls the file: earlier versions have called all copies NAME.db. ok is false if it is
-// there.
+// Misnamed reports whether a replica that was not configured explicitly has a different file name than the
+// cluster's, because earlier versions named every replica NAME.db. at is its current path, and want the
+// correct one.
 func (r *Registry) Misnamed(name string) (at, want string, ok bool) {
 	file := r.File(name)
 	r.mu.Lock()
@@ -215,7 +211,7 @@ func (r *Registry) Misnamed(name string) (at, want string, ok bool) {
 	return at, want, file != "" && known && !flag && !added && at != want && filepath.Dir(at) == filepath.Dir(want)
 }
 
-// changeLocked changes what is stored, durably. After an error all is as it was.
+// changeLocked applies a change and persists it. On error, it reverts the change.
 func (r *Registry) changeLocked(change func()) error {
 	placed, added, left := maps.Clone(r.placed), maps.Clone(r.added), maps.Clone(r.left)
 	change()
@@ -232,11 +228,11 @@ func (r *Registry) storeLocked() error {
 	}, 0o600)
 }
 
-// Leave notes, durably, that a database was unregistered and is closed here: from then on its file is
-// its user's.
+// Detach durably records that a database was unregistered and closed here. From then on, lsnode leaves its
+// file alone.
 func (r *Registry) Leave(name string) error { return r.setLeft(name, true) }
 
-// TakeBack notes, durably, that a database is the cluster's again.
+// Reattach durably records that a detached database is registered again.
 func (r *Registry) TakeBack(name string) error { return r.setLeft(name, false) }
 
 func (r *Registry) setLeft(name string, left bool) error {
@@ -252,15 +248,14 @@ func (r *Registry) setLeft(name string, left bool) error {
 	})
 }
 
-// Left tells whether this node has let go of a database.
+// Detached reports whether [Registry.Detach] is in effect for a database.
 func (r *Registry) Left(name string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.left[name]
 }
 
-// Register takes a database in, durably. A name or a path that is another's is
-// refused.
+// Register durably adds a database. It rejects a name or path that belongs to another database.
 func (r *Registry) Register(name, path string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -273,7 +268,7 @@ func (r *Registry) Register(name, path string) error {
 	}
 	for i, known := range []map[string]string{r.placed, r.flags, r.added, r.found} {
 		for other, at := range known {
-			moved := i == 0 && other == name // an earlier place binds nobody
+			moved := i == 0 && other == name // a remembered path does not prevent registering a new one
 			if (other == name) != (at == path) && !moved {
 				return fmt.Errorf("%w: %s is at %s", api.ErrRefused, other, at)
 			}
@@ -286,8 +281,8 @@ func (r *Registry) Register(name, path string) error {
 	return nil
 }
 
-// Forget takes back what register has done, durably. The place stays known: should
-// the database be registered again on another node, its copy goes there.
+// Forget durably undoes [Registry.Register]. The path is remembered, so that the replica goes there if the
+// database is registered again on another node.
 func (r *Registry) Forget(name string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -306,13 +301,12 @@ func (r *Registry) Forget(name string) error {
 	return nil
 }
 
-// Changed returns a channel that is closed when the next database is found.
+// Changed returns a channel that is closed when the set of databases next changes.
 func (r *Registry) Changed() <-chan struct{} {
 	return r.fresh.Next()
 }
 
-// Scan looks at the watched directory again. What can't be taken is said in the log when that is
-// news.
+// Scan rescans the watched directory. It logs each rejected file or directory when the rejection is new.
 func (r *Registry) Scan() error {
 	if r.watched == "" {
 		return nil
@@ -328,7 +322,7 @@ func (r *Registry) Scan() error {
 	for name := range r.found {
 		r.gone[name] = true
 	}
-	// Of two files with one name that is the database which was it before.
+	// If two files map to the same name, prefer the one that was the database before.
 	slices.SortStableFunc(files, func(a, b foundFile) int { return r.strangeLocked(a) - r.strangeLocked(b) })
 	fresh, placed := false, maps.Clone(r.placed)
 	for _, f := range files {
@@ -356,14 +350,14 @@ func (r *Registry) Scan() error {
 	return nil
 }
 
-// Looked returns the folders that were looked through last.
+// ScannedDirs returns the directories visited by the last scan.
 func (r *Registry) Looked() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.folders
 }
 
-// strangeLocked returns 0 for a file that is where its database was before, else 1.
+// rankLocked returns a sort key: 0 for a file at its database's remembered path, and 1 otherwise.
 func (r *Registry) strangeLocked(f foundFile) int {
 	if r.placed[f.name] == f.path {
 		return 0
@@ -371,16 +365,18 @@ func (r *Registry) strangeLocked(f foundFile) int {
 	return 1
 }
 
-// takeLocked takes a file in that may be a database. It tells whether that is news.
+// addFoundLocked adds a file from the watched directory, or records why it is rejected. It reports whether
+// a new file was added.
 func (r *Registry) takeLocked(f foundFile) bool {
 	have, taken := r.found[f.name]
 	flag, named := r.flags[f.name]
 	switch {
 	case f.link && taken:
-	case f.link: // it may lead anywhere, and who may write here is not who may read there
+	case f.link: // Links are not followed: a user who can write to this directory may not be allowed to read the target.
 		r.refused[f.name] = fmt.Sprintf("%s is a symbolic link, which is not followed: name the file with --db %s=PATH",
 			f.path, f.name)
-	case taken && have != f.path && r.left[f.name] && !isThere(have): // the name is free
+	// the database was unregistered and its file is gone, so the name is free
+	case taken && have != f.path && r.left[f.name] && !isThere(have):
 		r.found[f.name] = f.path
 		return true
 	case taken && have != f.path:
@@ -399,7 +395,7 @@ func (r *Registry) takeLocked(f foundFile) bool {
 	return false
 }
 
-// Found tells whether a database has its file in the watched directory.
+// Found reports whether a database was discovered in the watched directory.
 func (r *Registry) Found(name string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -411,16 +407,14 @@ func isThere(path string) bool {
 	return err == nil
 }
 
-// Vacant tells whether the last look at the watched directory has found no file of a name. False
-// before there was one.
+// Vacant reports whether the last scan found no file for the name. It returns false before the first scan.
 func (r *Registry) Vacant(name string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.folders != nil && (r.found[name] == "" || r.gone[name])
 }
 
-// Refusals returns what the watched directory holds and this node can't take,
-// with the reasons.
+// Refusals returns the entries of the watched directory that were rejected, with the reasons.
 func (r *Registry) Refusals() map[string]string {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// What is no file of its own in the watched directory is not taken: a link, which
-// may lead anywhere, a directory, a name that is none.
+// A scan skips symbolic links, which could lead out of the watched directory, as well as directories and
+// invalid names.
 func TestWatchedDirectoryIsNotLeft(t *testing.T) {
 	dir := t.TempDir()
 	watched := filepath.Join(dir, "watched")
@@ -23,7 +23,7 @@ func TestWatchedDirectoryIsNotLeft(t *testing.T) {
 	touch(t, filepath.Join(watched, "good.db"))
 	for _, name := range dbtest.Hostile {
 		if strings.ContainsAny(name, "/\x00") || len(name) > 250 || strings.Trim(name, ".") == "" {
-			continue // no file can be called so, or it is hidden
+			continue // not a valid file name, or a hidden one
 		}
 		touch(t, filepath.Join(watched, name+".db"))
 	}

@@ -99,8 +99,8 @@ func TestTwoFilesOfOneName(t *testing.T) {
 	}
 }
 
-// A name is vacant once its file is gone, whatever other files take its place. Before the first look
-// nothing is known.
+// A name is vacant while its file is gone, even if that was only renamed. No name is vacant before the
+// first scan.
 func TestVacantNames(t *testing.T) {
 	dir := t.TempDir()
 	r := registryAt(t, config.Config{DataDir: t.TempDir(), DBDir: dir})
@@ -125,7 +125,7 @@ func TestVacantNames(t *testing.T) {
 	vacant(false)
 }
 
-// What was unregistered is known after a restart, and its name is free for another file.
+// A database stays detached across a restart, and another file can take over its name.
 func TestLeftDatabases(t *testing.T) {
 	cfg := config.Config{DataDir: t.TempDir(), DBDir: t.TempDir()}
 	r := registryAt(t, cfg)
@@ -147,7 +147,7 @@ func TestLeftDatabases(t *testing.T) {
 	}
 }
 
-// What can't be taken is said in the log, once, and forgotten once it is put right.
+// A rejected file is logged once, and the refusal is cleared when the file is renamed.
 func TestRefusalsAreLogged(t *testing.T) {
 	var log bytes.Buffer
 	dir := t.TempDir()
@@ -185,8 +185,8 @@ func TestBadNames(t *testing.T) {
 	}
 }
 
-// Where a copy was placed is remembered, so that a start with other flags finds
-// it again; what the operator says goes before it.
+// A replica's path is remembered across a restart with different flags, but a configured path takes
+// precedence.
 func TestPlacesAreRemembered(t *testing.T) {
 	data, dir := t.TempDir(), t.TempDir()
 	path := func(r *Registry, name string) string {
@@ -233,8 +233,8 @@ func TestRegistryRefusesWhatItDoesNotKnow(t *testing.T) {
 	}
 }
 
-// A copy is called as the cluster calls the file. What an earlier version has called otherwise stays, until
-// somebody renames it.
+// A new replica gets the cluster's file name. One that an earlier version named differently keeps its name
+// until an operator renames it.
 func TestFilesAreCalledAlike(t *testing.T) {
 	cfg := config.Config{DataDir: t.TempDir(), DBDir: t.TempDir()}
 	old, right := filepath.Join(cfg.DBDir, "app.db"), filepath.Join(cfg.DBDir, "app.sqlite3")
@@ -261,7 +261,7 @@ func TestFilesAreCalledAlike(t *testing.T) {
 	if got, _ := r.Path("app"); got != right {
 		t.Errorf("renamed, it is looked for at %s", got)
 	}
-	touch(t, old) // an application that looks for that name
+	touch(t, old) // an application re-creates the file under the old name
 	r = opened()
 	if got, _ := r.Path("app"); got != right || !strings.Contains(r.Refusals()["app"], old) {
 		t.Errorf("beside another file it is looked for at %s; refused: %v", got, r.Refusals())

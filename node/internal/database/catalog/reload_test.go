@@ -39,7 +39,7 @@ func TestDeclare(t *testing.T) {
 	}
 }
 
-// A file is one database, however it is named.
+// One file cannot be two databases, even through different paths.
 func TestOneFileIsOneDatabase(t *testing.T) {
 	dir := t.TempDir()
 	file, link := filepath.Join(dir, "app.db"), filepath.Join(dir, "linked")
@@ -56,7 +56,7 @@ func TestOneFileIsOneDatabase(t *testing.T) {
 		}
 		touch(t, file)
 	}
-	// What is named through a link is what the watched directory has.
+	// A database configured through a symbolic link is recognized as the same file in the watched directory.
 	r = registryAt(t, config.Config{DataDir: t.TempDir(), DBDir: dir, Databases: []config.Database{{Name: "app", Path: again}}})
 	mustScan(t, r)
 	if got := r.Local(); len(got) != 1 || got["app"] != again || len(r.Refusals()) != 0 {

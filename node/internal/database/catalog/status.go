@@ -9,7 +9,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/ownership"
 )
 
-// Status describes all databases of this node.
+// Status returns the status of all databases, including the rejected entries of the watched directory.
 func (s *Set) Status(now time.Time) (all []api.Database) {
 	advisor := ownership.New(s.Config.DataDir)
 	for _, d := range s.All() {
@@ -26,11 +26,10 @@ func (s *Set) Status(now time.Time) (all []api.Database) {
 	return all
 }
 
-// Writable tells whether every database that can be is open for writing.
+// Writable reports whether every database that is expected to become writable on this primary has done so.
 func (s *Set) Writable() bool { return s.lastClosed() == "" }
 
-// lastClosed returns the last by name of the databases that can be open for writing and are not;
-// "" if all are.
+// lastPending returns the last name, in sorted order, for which isPending is true, or "" if there is none.
 func (s *Set) lastClosed() string {
 	for _, name := range slices.Backward(s.Names()) {
 		if s.isClosed(name) {
@@ -40,7 +39,7 @@ func (s *Set) lastClosed() string {
 	return ""
 }
 
-// isClosed tells whether a database can be open for writing and is not.
+// isPending reports whether a database is expected to become writable but is not yet.
 func (s *Set) isClosed(name string) bool {
 	d := s.Known(name)
 	if d == nil {
@@ -53,8 +52,8 @@ func (s *Set) isClosed(name string) bool {
 	return state != api.StatePrimary && state.Replicated()
 }
 
-// Dirs returns the directories that this node writes to, the data dir first. Some may be there
-// several times.
+// Dirs returns the directories that this node writes to, starting with the data directory. It may contain
+// duplicates.
 func (s *Set) Dirs() []string {
 	dirs := []string{s.Config.DataDir}
 	for _, d := range s.All() {

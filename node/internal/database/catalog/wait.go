@@ -11,17 +11,18 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// ErrWitness says that something takes databases.
+// ErrWitness indicates that an operation needs a database, but this node is a witness.
 var ErrWitness = errors.New("this node is a witness and keeps no databases")
 
-// OpenLook is how often it is looked whether all databases are open, of which nobody is told.
+// WritablePollInterval is how often to check whether all databases are writable. There is no notification
+// for that.
 const OpenLook = 10 * time.Millisecond
 
-// listAgain is how long one database that is still closed is enough to look at: of thousands the last
-// by name is mostly opened last. It may be none of this node's by then.
+// relistInterval is how long AwaitWritable polls a single database before it lists them all again. The last
+// one by name usually opens last, so polling it is enough, but it may have been removed in the meantime.
 const listAgain = 200 * time.Millisecond
 
-// Wait returns once readers here see a position of a database, as [api.Backend] has it.
+// Wait blocks until local readers see the given position of a database. See [api.Backend].
 func (s *Set) Wait(ctx context.Context, name string, pos walstream.Position) error {
 	d := s.Known(name)
 	if d == nil && s.Config.Witness {
@@ -48,8 +49,7 @@ func (s *Set) Wait(ctx context.Context, name string, pos walstream.Position) err
 	}
 }
 
-// AwaitWritable returns true once every database that can be is open for writing,
-// false when ctx ends.
+// AwaitWritable blocks until [Set.Writable] holds and returns true, or returns false when ctx is done.
 func (s *Set) AwaitWritable(ctx context.Context) bool {
 	closed, listed := s.lastClosed(), time.Now()
 	for closed != "" {

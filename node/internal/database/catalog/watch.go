@@ -17,14 +17,14 @@ import (
 )
 
 const (
-	// directoryEvents are what may make a file in a watched directory a database:
-	// it is made, moved there, or written and closed; and what ends one.
+	// directoryEvents are the inotify events that can add a database to a watched directory (create, move in,
+	// close after writing) or remove one.
 	directoryEvents = unix.IN_CREATE | unix.IN_MOVED_TO | unix.IN_CLOSE_WRITE | unix.IN_DELETE |
 		unix.IN_MOVED_FROM | unix.IN_ONLYDIR
-	// directoryPoll is how often a directory is looked at of which nothing tells.
+	// directoryPoll is the scan interval when inotify is unavailable.
 	directoryPoll = 2 * time.Second
-	// directoryRest is how many times longer than a look the rest after it is, up to
-	// directoryPoll: applications close thousands of databases all the time.
+	// directoryRest throttles scans: after a scan, the watcher sleeps for this multiple of its duration, at
+	// most directoryPoll. Applications with thousands of databases cause events constantly.
 	directoryRest = 20
 )
 
@@ -37,19 +37,19 @@ func pollDirectory(ctx context.Context, changed func() []string) error {
 	}
 }
 
-// watchDirectory calls changed whenever files in dir may have come or become
-// whole, until ctx ends. changed returns the folders in which that is wanted to be
-// known, dir among them. Its errors are those of inotify.
+// watchDirectory calls changed whenever database files in dir may have appeared, been completed or
+// disappeared, until ctx is done. changed returns the directories to watch, including dir. If an inotify
+// limit is reached, it falls back to polling; other inotify errors are returned.
 func watchDirectory(ctx context.Context, dir string, changed func() []string) (err error) {
 	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
-	if errors.Is(err, unix.EMFILE) { // others have all that there are
+	if errors.Is(err, unix.EMFILE) { // no inotify instance is available
 		return pollDirectory(ctx, changed)
 	}
 	if err != nil {
 		return fmt.Errorf("watch %s: %w", dir, err)
 	}
 	w := &folderWatch{fd: fd, watched: map[string]bool{}}
-	events := os.NewFile(uintptr(fd), "inotify") // non-blocking: Close ends a Read
+	events := os.NewFile(uintptr(fd), "inotify") // non-blocking, so Close interrupts a Read
 	if err := w.add([]string{dir}); err != nil {
 		return errors.Join(err, events.Close())
 	}
@@ -62,10 +62,11 @@ func watchDirectory(ctx context.Context, dir string, changed func() []string) (e
 	buf := make([]byte, 64<<10)
 	for {
 		began := time.Now()
-		for before := 0; before < len(w.watched); { // in a folder that is new files may have come before it was watched
+		// Rescan after adding a watch, because files may have appeared in a new directory before it was watched.
+		for before := 0; before < len(w.watched); {
 			before = len(w.watched)
 			err := w.add(changed())
-			if errors.Is(err, unix.ENOSPC) { // the host's limit, fs.inotify.max_user_watches
+			if errors.Is(err, unix.ENOSPC) { // fs.inotify.max_user_watches was reached
 				return pollDirectory(ctx, changed)
 			}
 			if err != nil {
@@ -88,13 +89,13 @@ func watchDirectory(ctx context.Context, dir string, changed func() []string) (e
 	}
 }
 
-// folderWatch is what one inotify descriptor tells of.
+// folderWatch is an inotify descriptor and the directories that it watches.
 type folderWatch struct {
 	fd      int
 	watched map[string]bool
 }
 
-// add watches folders that are not watched yet. One that is gone is left out.
+// add watches the directories that are not watched yet, skipping those that no longer exist.
 func (w *folderWatch) add(folders []string) error {
 	for _, dir := range folders {
 		if w.watched[dir] {
@@ -111,8 +112,8 @@ func (w *folderWatch) add(folders []string) error {
 	return nil
 }
 
-// news tells whether there may be another database or folder after some events. What is written
-// beside databases, such as their -wal, is none.
+// needsScan reports whether the events may have changed the set of databases or directories. It ignores
+// other files, such as a -wal.
 func (w *folderWatch) news(events []byte) (news bool) {
 	for len(events) >= unix.SizeofInotifyEvent {
 		mask := binary.NativeEndian.Uint32(events[4:])
@@ -121,7 +122,7 @@ func (w *folderWatch) news(events []byte) (news bool) {
 			return true
 		}
 		name, _, _ := bytes.Cut(events[unix.SizeofInotifyEvent:end], []byte{0})
-		if mask&unix.IN_IGNORED != 0 { // a folder is gone, and may come again
+		if mask&unix.IN_IGNORED != 0 { // a directory was removed; watch it again if it reappears
 			clear(w.watched)
 		}
 		news = news || mask&(unix.IN_ISDIR|unix.IN_Q_OVERFLOW|unix.IN_IGNORED) != 0 || config.DatabaseFile(string(name))
@@ -130,7 +131,7 @@ func (w *folderWatch) news(events []byte) (news bool) {
 	return news
 }
 
-// Watch takes databases in that come into the watched directory, until ctx ends.
+// Watch adds databases as they appear in the watched directory, until ctx is done.
 func (r *Registry) Watch(ctx context.Context, log *slog.Logger) error {
 	return watchDirectory(ctx, r.watched, func() []string {
 		if err := r.Scan(); err != nil {

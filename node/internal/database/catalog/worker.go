@@ -9,28 +9,28 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Worker is what moves one database in a role.
+// Worker is a handle on the goroutine that runs one database as follower or primary.
 type Worker struct {
 	D    *database.Database
 	stop context.CancelFunc
-	Done chan struct{} // closed when it has ended
+	Done chan struct{} // closed when the goroutine has exited
 }
 
-// NewWorker returns a worker and the context that it works in.
+// NewWorker returns a worker and the context in which its goroutine must run.
 func NewWorker(ctx context.Context, d *database.Database) (*Worker, context.Context) {
 	ctx, stop := context.WithCancel(ctx)
 	return &Worker{D: d, stop: stop, Done: make(chan struct{})}, ctx
 }
 
-// inUse is for how long after an application's last commit a database counts as in use.
+// inUse is how long a database counts as active after an application's last commit.
 const inUse = time.Minute
 
-// InUseFirst returns names in the order in which a new primary opens their databases: those that applications have
-// written lately come first, since the last of a thousand waits for seconds. last returns a log's newest header.
+// InUseFirst returns names in the order in which a new primary should open them. Recently written databases
+// come first, because opening a thousand takes seconds. last returns the newest header in a database's log.
 func InUseFirst(names []string, last func(name string) (walstream.Header, bool), now time.Time) []string {
 	var used, idle []string
 	for _, name := range names {
-		// What lsnode itself has logged has no place in a WAL, or no pages.
+		// Transactions that lsnode itself created have no WAL location or no pages.
 		if h, _ := last(name); h.Kind == walstream.KindPages && h.Place != (walstream.Place{}) && now.Sub(h.Time) < inUse {
 			used = append(used, name)
 		} else {
@@ -40,8 +40,8 @@ func InUseFirst(names []string, last func(name string) (walstream.Header, bool),
 	return append(used, idle...)
 }
 
-// KeepOnly ends the workers of databases that are not among names, which are sorted, and drops those
-// databases. forget is told of each in between.
+// KeepOnly stops the workers of databases that are not in names, which must be sorted, and drops those
+// databases. It calls forget for each, after the worker has stopped and before the drop.
 func (s *Set) KeepOnly(ctx context.Context, names []string, begun map[string]*Worker, forget func(name string)) {
 	for name, w := range begun {
 		if _, still := slices.BinarySearch(names, name); !still && ctx.Err() == nil {
@@ -55,8 +55,8 @@ func (s *Set) KeepOnly(ctx context.Context, names []string, begun map[string]*Wo
 	s.dropUnregistered(ctx, begun)
 }
 
-// dropUnregistered drops what this node has of databases that were unregistered, and has no worker:
-// it was away then, or its log had it before the state was known.
+// dropUnregistered drops unregistered databases that have no worker. They remain if the node was down when
+// they were unregistered, or found them in its log before it knew the cluster state.
 func (s *Set) dropUnregistered(ctx context.Context, begun map[string]*Worker) {
 	for _, name := range s.Cluster.State().Unregistered {
 		if begun[name] != nil || ctx.Err() != nil || s.Known(name) == nil &&
@@ -72,14 +72,13 @@ func (s *Set) dropUnregistered(ctx context.Context, begun map[string]*Worker) {
 	}
 }
 
-// Returned returns the databases that this node has let go of, and that the state has as the
-// cluster's.
+// Reregistered returns the databases that are detached locally but registered in the cluster state.
 func (s *Set) Returned() []string {
 	return slices.DeleteFunc(slices.Clone(s.Cluster.State().Databases),
 		func(name string) bool { return !s.Registry.Left(name) })
 }
 
-// TakeBack takes databases back that are registered again, as the newest state has it.
+// Reclaim reattaches the databases that [Set.Reregistered] returns. The cluster state must be up to date.
 func (s *Set) TakeBack() {
 	for _, name := range s.Returned() {
 		if err := s.Registry.TakeBack(name); err != nil {

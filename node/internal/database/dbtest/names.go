@@ -2,8 +2,8 @@ package dbtest
 
 import "strings"
 
-// Hostile are names that lead elsewhere where they become part of a path, or that
-// mean something to a shell, a terminal or a log.
+// Hostile lists database names that must be rejected: they escape a directory when used in a path, have
+// special meaning to a shell, terminal or log, or are otherwise invalid.
 var Hostile = []string{
 	"", ".", "..", "../x", "../../etc/cron.d/x", "/etc/passwd", "x/../../y", `..\x`, "x\x00y", "x\ny", "x\x1b[2J", "x y",
 	"$(id)", "~", "-/x",

@@ -1,5 +1,5 @@
-// Package dbtest has what the tests of a node and of its databases share: applications in
-// processes of their own, and limits for what is waited for.
+// Package dbtest provides helpers for the tests of a node and its databases: SQLite applications that run
+// in separate processes, assertions and timeouts.
 package dbtest
 
 import (
@@ -17,14 +17,14 @@ import (
 	"github.com/lsnode/lsnode/walstream/pagesum"
 )
 
-// Soon is a generous limit for what has to happen, briefly a time in which what
-// must not happen would have.
+// Soon is a generous timeout for something that must happen. Briefly is how long to wait before concluding
+// that something did not happen.
 const (
 	Soon    = time.Minute
 	Briefly = 50 * time.Millisecond
 )
 
-// Within fails the test if done is not closed soon.
+// Within fails the test unless done is closed within [Soon].
 func Within(t *testing.T, done <-chan struct{}, what string) {
 	t.Helper()
 	select {
@@ -34,6 +34,7 @@ func Within(t *testing.T, done <-chan struct{}, what string) {
 	}
 }
 
+// Must stops the test if err is not nil.
 func Must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
@@ -41,6 +42,7 @@ func Must(t *testing.T, err error) {
 	}
 }
 
+// Run runs a command and returns its trimmed output. It stops the test if the command fails.
 func Run(t *testing.T, name string, args ...string) string {
 	t.Helper()
 	out, err := exec.Command(name, args...).CombinedOutput()
@@ -50,14 +52,14 @@ func Run(t *testing.T, name string, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// SQLite runs statements in the sqlite3 shell, a process of its own: closing a
-// descriptor of a database in this one would drop the locks of SQLite.
+// SQLite runs statements in the sqlite3 shell and returns the output. It uses a separate process because
+// closing a database's descriptor in this one would drop SQLite's locks.
 func SQLite(t *testing.T, path, sql string) string {
 	t.Helper()
 	return Run(t, "sqlite3", "-bail", "-cmd", ".timeout 10000", path, sql)
 }
 
-// Ask is [SQLite] for statements that may fail: then it returns the reason.
+// TrySQLite is like [SQLite] for statements that may fail, in which case it returns the error text.
 func Ask(path, sql string) string {
 	out, err := exec.Command("sqlite3", "-bail", "-cmd", ".timeout 10000", path, sql).CombinedOutput()
 	if err != nil {
@@ -66,14 +68,14 @@ func Ask(path, sql string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// Table makes an application's database.
+// CreateTable creates a WAL-mode database with an empty table t.
 func Table(t *testing.T, path string) {
 	t.Helper()
 	SQLite(t, path, "PRAGMA journal_mode=WAL; CREATE TABLE t(a)")
 }
 
-// Application is a sqlite3 shell that has the database open for as long as the
-// test likes: so the WAL stays when lsnode goes.
+// Application is a sqlite3 shell that keeps a database open, so that its WAL survives when lsnode closes
+// it.
 type Application struct {
 	t    *testing.T
 	cmd  *exec.Cmd
@@ -82,6 +84,8 @@ type Application struct {
 	runs int
 }
 
+// NewApplication starts a shell on the database, with automatic checkpoints disabled. It is killed when the
+// test ends.
 func NewApplication(t *testing.T, path string) *Application {
 	t.Helper()
 	a := &Application{t: t, cmd: exec.Command("sqlite3", path)}
@@ -99,7 +103,7 @@ func NewApplication(t *testing.T, path string) *Application {
 	return a
 }
 
-// Run runs statements and returns what they print, errors too.
+// Run executes statements and returns their output, including error messages.
 func (a *Application) Run(sql string) string {
 	a.t.Helper()
 	a.runs++
@@ -117,7 +121,7 @@ func (a *Application) Run(sql string) string {
 	return ""
 }
 
-// Insert commits n rows, each in a transaction of its own.
+// Insert inserts each value into table t in its own transaction.
 func (a *Application) Insert(rows ...int) {
 	a.t.Helper()
 	for _, n := range rows {
@@ -127,7 +131,7 @@ func (a *Application) Insert(rows ...int) {
 	}
 }
 
-// Kill leaves -wal and -shm behind.
+// Kill kills the shell, which leaves the -wal and -shm files behind.
 func (a *Application) Kill() {
 	if a.cmd.ProcessState == nil {
 		_ = a.cmd.Process.Kill()
@@ -135,14 +139,15 @@ func (a *Application) Kill() {
 	}
 }
 
-// Quit ends it as applications do: the last one takes the WAL away.
+// Quit exits the shell cleanly. If it had the last connection, SQLite removes the WAL.
 func (a *Application) Quit() {
 	a.t.Helper()
 	Must(a.t, a.in.Close())
-	_ = a.cmd.Wait() // its status is that of its last statement
+	_ = a.cmd.Wait() // the exit status only reflects earlier statements
 }
 
-// Rows returns the rows of a database as another process sees them.
+// Rows checks the database's integrity from another process, and returns the sorted values of table t,
+// separated by spaces.
 func Rows(t *testing.T, path string) string {
 	t.Helper()
 	if got := SQLite(t, path, "PRAGMA integrity_check"); got != "ok" {
@@ -151,6 +156,7 @@ func Rows(t *testing.T, path string) string {
 	return SQLite(t, path, "SELECT group_concat(a,' ') FROM (SELECT a FROM t ORDER BY a)")
 }
 
+// WantRows fails the test unless [Rows] returns want.
 func WantRows(t *testing.T, path, want string) {
 	t.Helper()
 	if got := Rows(t, path); got != want {
@@ -158,11 +164,12 @@ func WantRows(t *testing.T, path, want string) {
 	}
 }
 
-// At is a position whose checksum follows from the rest.
+// At returns a position with a fake checksum derived from txid.
 func At(epoch walstream.Epoch, txid walstream.TXID) walstream.Position {
 	return walstream.Position{Epoch: epoch, TXID: txid, Checksum: walstream.ChecksumFlag | walstream.Checksum(txid)}
 }
 
+// WantOutput fails the test unless got equals want.
 func WantSaid(t *testing.T, got, want string) {
 	t.Helper()
 	if got != want {
@@ -170,7 +177,7 @@ func WantSaid(t *testing.T, got, want string) {
 	}
 }
 
-// Content returns a database as it is now: its pages and their checksums.
+// Content returns a copy of the database's current pages, and their checksums.
 func Content(t *testing.T, path string) (io.ReaderAt, *pagesum.Table) {
 	t.Helper()
 	kept := filepath.Join(t.TempDir(), "kept.db")

@@ -1,10 +1,10 @@
-// Package disk sees how the file systems are that a node writes to. One that has become read-only,
-// that fails or hangs tells nobody before somebody writes, and then mostly the application. So each
-// is tried now and then, by what writes nothing.
+// Package disk monitors the file systems that a node writes to. A file system that has become read-only,
+// has failed or hangs goes unnoticed until the next write, which is usually an application's. So the
+// package probes each one periodically, without writing data.
 //
-//	Run ──▶ a try for each file system, which may take for ever ──▶ Err, Status: as it is now
+//	Run ──▶ one probe per file system, which may hang ──▶ Err, Status: latest results
 //
-// What follows from that, who is primary and what is said, is for the callers.
+// The callers decide how to react, for example by giving up the primary role.
 package disk
 
 import (
@@ -24,51 +24,52 @@ import (
 )
 
 const (
-	// Every is how often the disks are tried.
+	// ProbeInterval is how often the disks are probed.
 	Every = 2 * time.Second
-	// hangs is how long a disk may take for next to nothing: a busy one takes a second or two.
+	// hangTimeout is how long a probe may take before the disk counts as hung. A busy disk takes a second or
+	// two.
 	hangs = 10 * time.Second
-	// moment is how long disks are waited for that answer.
+	// probeWait is how long [Disks.Probe] waits for results.
 	moment = 200 * time.Millisecond
 	// measureWait is how long an election waits for the free space to be measured.
 	measureWait = 20 * time.Millisecond
 )
 
-// Disks are the file systems that a node writes to. Safe for concurrent use.
+// Disks monitors the file systems that a node writes to. It is safe for concurrent use.
 type Disks struct {
 	dirs func() []string
 	try  func(dir string) error
 
 	mu    sync.Mutex
-	tries map[uint64]*trial // by device, the last one of each; guarded by mu
+	tries map[uint64]*trial // latest probe of each device; guarded by mu
 
 	measuring chan struct{} // closed when the running measurement ends; nil: none runs; guarded by mu
 	full      bool          // result of the last measurement; guarded by mu
 }
 
-// trial is one try of a file system.
+// probe is one check of a file system.
 type trial struct {
 	dir    string
 	began  time.Time
-	before error         // what the one before has found
-	done   chan struct{} // closed when it has ended
-	err    error         // valid then
+	before error         // result of the previous probe
+	done   chan struct{} // closed when the probe has finished
+	err    error         // valid once done is closed
 }
 
-// New returns the disks of the directories that dirs returns.
+// New returns a monitor for the file systems of the directories that dirs returns.
 func New(dirs func() []string) *Disks { return &Disks{dirs: dirs, try: try} }
 
-// Run looks now and then until ctx ends. Nobody waits for a disk that hangs.
+// Run probes the disks periodically until ctx is done. It does not wait for probes that hang.
 func (d *Disks) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		d.look()
-		d.Full() // keeps the result that a slow measurement falls back on recent
+		d.Full() // refresh the result that Full falls back on if a measurement is slow
 		backoff.SleepAligned(ctx, Every)
 	}
 	return nil
 }
 
-// Look tries all disks now, and returns what [Disks.Err] does a moment later.
+// Probe probes all disks now, waits briefly for the results, and returns [Disks.Err].
 func (d *Disks) Look() error {
 	ctx, cancel := context.WithTimeout(context.Background(), moment)
 	defer cancel()
@@ -81,7 +82,8 @@ func (d *Disks) Look() error {
 	return d.Err()
 }
 
-// look has a try under way for each file system, and forgets those that are gone.
+// startProbes starts a probe on each file system that has none running, and forgets file systems that are
+// no longer used.
 func (d *Disks) look() map[uint64]*trial {
 	all := systems(d.dirs())
 	d.mu.Lock()
@@ -98,7 +100,7 @@ func (d *Disks) look() map[uint64]*trial {
 			t.before = last.err
 		}
 		tries[s.device] = t
-		go func() { // ends when the disk answers
+		go func() { // exits when the disk responds
 			defer close(t.done)
 			t.err = d.try(t.dir)
 		}()
@@ -107,7 +109,7 @@ func (d *Disks) look() map[uint64]*trial {
 	return tries
 }
 
-// Err says which disks can't be written to, as far as was seen; nil: none. A full one can.
+// Err returns an error for each disk that was found unwritable, or nil. A full disk is not an error.
 func (d *Disks) Err() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -120,8 +122,8 @@ func (d *Disks) Err() error {
 	return errors.Join(errs...)
 }
 
-// Status returns the file systems, each once, that of the first directory first. One that can't be
-// asked for its size is left out.
+// Status returns one entry per file system, in the order of the directories. It omits file systems whose
+// size cannot be determined.
 func (d *Disks) Status() (all []api.Disk) {
 	for _, s := range systems(d.dirs()) {
 		var fs unix.Statfs_t
@@ -175,7 +177,8 @@ func (t *trial) ended() bool {
 	}
 }
 
-// found returns what is wrong with a disk, by this try or, until that has ended, the one before.
+// result returns the probe's error. While the probe is running, it returns the previous result, or a
+// timeout error after hangTimeout.
 func (t *trial) found() error {
 	if t.ended() {
 		return t.err
@@ -186,13 +189,14 @@ func (t *trial) found() error {
 	return t.before
 }
 
-// system is a file system, by one directory on it.
+// fileSystem identifies a file system by its device and one of its directories.
 type system struct {
 	dir    string
 	device uint64
 }
 
-// systems returns those of directories, each once. Not every one has an ID of its own in f_fsid.
+// fileSystems returns the distinct file systems of dirs. It compares device numbers, because f_fsid is not
+// always unique.
 func systems(dirs []string) (all []system) {
 	dirsSeen, seen := map[string]bool{}, map[uint64]bool{}
 	for _, dir := range dirs {
@@ -209,13 +213,12 @@ func systems(dirs []string) (all []system) {
 	return all
 }
 
-// nothing is a name that no file has.
+// nonexistentName is the name of a file that never exists.
 const nothing = ".lsnode-nothing"
 
-// try finds out whether the file system of a directory can be written to, without writing. To remove
-// what isn't there is refused on a read-only one, and waits on one that is frozen. An fsync with
-// nothing to write asks the device to write its cache, and fails on a file system that has shut itself
-// down after an error.
+// checkWritable checks whether a directory's file system accepts writes, without writing. Unlinking a
+// nonexistent file fails with EROFS on a read-only file system, and blocks on a frozen one. An fsync of the
+// directory makes the device flush its cache, and fails if the file system has shut down after an error.
 func try(dir string) error {
 	if err := unix.Unlink(filepath.Join(dir, nothing)); failed(err) {
 		return err
@@ -227,8 +230,8 @@ func try(dir string) error {
 	return errors.Join(only(f.Sync()), only(f.Close()))
 }
 
-// only returns an error that says that a disk can't be written to, and nil for any other: not every file
-// system knows what is asked here, and not every directory is there.
+// diskFault returns err if it means that the disk is unwritable, and nil otherwise. Other errors are
+// expected: a file system may not support the operation, or the directory may not exist.
 func only(err error) error {
 	if failed(err) {
 		return err

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A disk that takes long is believed to be as it was, until it takes too long; and it is as its answer
-// says once that comes.
+// A slow disk keeps its previous result until the probe times out, and gets the new result once the probe
+// returns.
 func TestHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		answers := make(chan error, 1)
@@ -44,8 +44,8 @@ func TestHangs(t *testing.T) {
 	})
 }
 
-// Two file systems are two, whatever they say of their IDs, and each is counted in its own unit. One that is
-// read-only is told, and so is its end.
+// Status lists each file system once, with its correct size. A read-only remount is detected, and so is the
+// recovery.
 func TestReadOnly(t *testing.T) {
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=4m"); err != nil {
@@ -82,7 +82,7 @@ func TestFull(t *testing.T) {
 		t.Skipf("mount a small file system: %v", err)
 	}
 	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
-	synctest.Test(t, func(t *testing.T) { // the clock stands still during system calls
+	synctest.Test(t, func(t *testing.T) { // synctest's fake clock does not advance during system calls
 		responds := make(chan struct{}, 1)
 		d := New(func() []string { <-responds; return []string{"/", dir} })
 		for _, used := range []int{0, 4 << 20, 0, 4 << 20} {

@@ -2,7 +2,7 @@ package reconcile
 
 import "slices"
 
-// elect has one node that is up stand, if there is no primary and a majority is up.
+// elect makes a running node campaign if there is neither a primary nor a candidate, and a quorum is up.
 func (w *world) elect() {
 	if w.primary != none {
 		if w.nodes[w.primary].up {
@@ -25,7 +25,7 @@ func (w *world) elect() {
 	}
 	up = slices.DeleteFunc(up, func(n *node) bool { return n.witness })
 	w.turn = (up[0].id + 1) % len(w.nodes)
-	for _, n := range w.nodes { // the lease is over by now
+	for _, n := range w.nodes { // the old lease has expired, so the guards have fenced
 		w.closeByGuard(n)
 	}
 	w.target = 0
@@ -42,7 +42,7 @@ func (w *world) elect() {
 	w.tell("n%d stands, to begin after %d", up[0].id, w.target)
 }
 
-// stuck lets another node stand if this one can't go on.
+// stuck counts a candidate's failed attempt, and ends its candidacy after the fourth.
 func (w *world) stuck(n *node) {
 	if n.role != candidate {
 		return
@@ -53,16 +53,17 @@ func (w *world) stuck(n *node) {
 	}
 }
 
-// promote begins a term. What is on top of the log is its first transaction: from then on the WAL proves all.
+// promote starts a term. Commits beyond the log are captured as its first transaction, after which the WAL
+// proves continuity.
 func (w *world) promote(n *node, o Observation) {
 	if w.synced != 0 && !w.within(w.synced, n.log.end) {
 		w.fail("a synced commit is lost: n%d leads from %d, without %d", n.id, n.log.end, w.synced)
 	}
 	w.epoch++
 	w.terms = append(w.terms, term{w.epoch, n.log.end})
-	w.lookFor(true) // a log's tail is no part of the line now, and its file may be damaged
+	w.lookFor(true) // excuse diverged tails: they have left the timeline, and their file may be damaged
 	last := w.entries[n.log.end]
-	at := w.endOf(n) // nobody writes to it yet
+	at := w.endOf(n) // the file is still fenced
 	n.log.end = w.newEntry(entry{parent: n.log.end, epoch: w.epoch, txid: last.txid + 1, after: last.after, place: at})
 	n.role, n.captured = primary, at
 	w.primary, w.standing = n.id, none
@@ -78,7 +79,7 @@ func (w *world) promote(n *node, o Observation) {
 	}
 }
 
-// sync is somebody who asks for one: true if a majority has it.
+// sync simulates a sync request, and reports whether a quorum has the primary's last commit.
 func (w *world) sync() bool {
 	if w.primary == none || !w.nodes[w.primary].up {
 		return false
@@ -98,7 +99,7 @@ func (w *world) sync() bool {
 	return false
 }
 
-// closeByGuard is the guard of an lsnode that has died.
+// fenceByGuard simulates the guard fencing the file after lsnode has died.
 func (w *world) closeByGuard(n *node) {
 	if !n.guard {
 		return
@@ -115,7 +116,7 @@ func (w *world) start(n *node) {
 	n.up, n.role, n.has, n.kept, n.taken, n.captured, n.guard, n.ready = true, follower, nothing, content{}, 0, place{}, false, false
 }
 
-// die ends the process. A guard closes the file later, unless it dies as well.
+// die ends the lsnode process. If guard is true, the guard survives and fences the file later.
 func (w *world) die(n *node, guard bool) {
 	n.guard = guard && n.has != nothing && n.role == primary && (n.rec.open && n.rec.file == n.has.file || w.rules.closeAny)
 	n.guarded = n.has
@@ -128,7 +129,7 @@ func (w *world) die(n *node, guard bool) {
 	}
 }
 
-// resign ends a term.
+// resign ends the node's term as primary.
 func (w *world) resign(n *node) {
 	w.primary, n.role, n.ready = none, follower, false
 	if n.has == nothing {

@@ -1,6 +1,7 @@
 package reconcile
 
-// alone tells whether no other node that answers has a copy that its log can bring to its end.
+// alone reports whether no other running node has a replica that is, or can be rolled forward to, the end
+// of its log on the timeline.
 func (w *world) alone(n *node) bool {
 	for _, o := range w.nodes {
 		if o == n || !o.up || o.at.file < 0 || o.log.end == 0 || w.files[o.at.file].garbage {
@@ -14,7 +15,8 @@ func (w *world) alone(n *node) bool {
 	return true
 }
 
-// source returns the most advanced node that can give whole copies, with all that this one's log has.
+// source returns the most advanced node that can serve a full replica and has everything that n's log has
+// on the timeline.
 func (w *world) source(n *node) (best *node) {
 	for _, s := range w.nodes {
 		if s == n || !s.up || s.has == nothing || s.log.end == 0 || best != nil && !w.further(s.log.end, best.log.end) {
@@ -32,7 +34,8 @@ func (w *world) source(n *node) (best *node) {
 	return best
 }
 
-// offered is from where whole copies are to be had: another node, else the archive. 0: from nowhere.
+// seedPosition returns the log entry at which n can get a full replica, from another node or else from the
+// archive. It returns 0 if there is no source.
 func (w *world) offered(n *node) int32 {
 	if s := w.source(n); s != nil {
 		return s.log.end
@@ -43,7 +46,7 @@ func (w *world) offered(n *node) int32 {
 	return 0
 }
 
-// fetch makes a whole copy. What is left of the file before it is put aside.
+// fetch creates a new replica, and moves any leftover WAL aside.
 func (w *world) fetch(n *node) {
 	from := w.offered(n)
 	if from == 0 {
@@ -51,7 +54,7 @@ func (w *world) fetch(n *node) {
 		return
 	}
 	made := w.makeFile(databaseFile{pages: w.entries[from].after, closed: true})
-	n.rec = record{file: made} // before it appears
+	n.rec = record{file: made} // the record is written before the file appears
 	if n.at.wal >= 0 {
 		c, _ := view(&databaseFile{}, &w.wals[n.at.wal])
 		n.aside = append(n.aside, c)
@@ -59,11 +62,12 @@ func (w *world) fetch(n *node) {
 	n.at, n.has, n.taken = pair{made, none}, nothing, from
 }
 
-// mend makes the file the log's end, or what another node has. One with another page size is made anew.
+// repair brings the file to the end of the log, or to another node's state. A file with a different page
+// size is fetched again.
 func (w *world) mend(n *node, o Observation, c content) {
 	if n.log.end != 0 && !o.MaybeDirty && !w.files[n.has.file].foreign && w.has(w.byContent[c], w.byContent[w.end(n)]) {
 		for s := w.byContent[c]; s != w.byContent[w.end(n)]; s = w.states[s].parent {
-			w.states[s].excused = true // the copy is beyond its log since a power loss, which this node says
+			w.states[s].excused = true // a power loss left the replica ahead of its log; the node reports that
 		}
 	}
 	switch {
@@ -76,7 +80,7 @@ func (w *world) mend(n *node, o Observation, c content) {
 	}
 }
 
-// copyFrom makes the file that of another node, by the pages that differ.
+// copyFrom repairs the file with the differing pages from another node or the archive.
 func (w *world) copyFrom(n *node, c content) {
 	from := w.offered(n)
 	if from == 0 || from == n.log.end && w.entries[from].after == c {
@@ -87,17 +91,17 @@ func (w *world) copyFrom(n *node, c content) {
 	w.apply(n, w.entries[from].after, c)
 }
 
-// apply writes what differs, as one commit.
+// apply writes the differing pages as one commit.
 func (w *world) apply(n *node, to, from content) {
 	w.healed(n)
 	mask := differing(from, to)
 	if l := &w.wals[n.has.wal]; l.copied == len(l.commits) && !w.rules.bareWAL {
-		mask |= 1 // each WAL of a copy begins with the mark
+		mask |= 1 // every WAL of a replica starts with the fence mark
 	}
 	w.write(n.has.wal, commit{mask: mask, pages: to, closed: true, own: true}, false)
 }
 
-// capture ships what is on top of the log's end.
+// capture logs the difference between the end of the log and content c.
 func (w *world) capture(n *node, c content) {
 	end := w.end(n)
 	was, is := w.byContent[end], w.byContent[c]
@@ -105,7 +109,7 @@ func (w *world) capture(n *node, c content) {
 	e := w.newEntry(entry{parent: n.log.end, epoch: w.epoch, txid: w.entries[n.log.end].txid + 1, mask: differing(end, c), after: c, place: at})
 	if !w.has(is, was) {
 		if n.unproven && n.blind {
-			w.counts.gap++ // that is said in the guarantees: nobody can tell
+			w.counts.gap++ // a documented limit: this foreign file is undetectable
 			w.over = true
 			return
 		}
@@ -116,7 +120,7 @@ func (w *world) capture(n *node, c content) {
 	w.counts.captured++
 }
 
-// endOf is where the WAL ends that a node has open.
+// endOf returns the end of the WAL that the node has open.
 func (w *world) endOf(n *node) place {
 	l := &w.wals[n.has.wal]
 	p := place{salt: l.salt, count: len(l.commits), file: n.has.file, boot: n.boot}
@@ -126,13 +130,13 @@ func (w *world) endOf(n *node) place {
 	return p
 }
 
-// goOn is the life of a node that is no primary while nothing is wrong.
+// proceed takes a normal step for a follower or candidate whose file needs no action.
 func (w *world) goOn(n *node, o Observation) {
 	switch {
 	case n.role == candidate && n.log.end == w.target:
 		w.promote(n, o)
 	case n.role == candidate && !w.within(n.log.end, w.target):
-		w.tries = 3 // somebody with more has come back
+		w.tries = 3 // a more advanced node has come back: give up
 		w.stuck(n)
 	case n.role == candidate:
 		w.follow(n, w.target)
@@ -146,7 +150,7 @@ func (w *world) goOn(n *node, o Observation) {
 	}
 }
 
-// follow takes the next entry on the way to a goal from a node that has both, or a copy.
+// follow pulls the next entry towards goal, or repairs from another node if no log can supply it.
 func (w *world) follow(n *node, goal int32) {
 	if w.pull(n, goal) {
 		return
@@ -155,7 +159,7 @@ func (w *world) follow(n *node, goal int32) {
 	w.copyFrom(n, c)
 }
 
-// pull takes the next entry on the way to a goal into the log.
+// pull appends the next entry towards goal to the node's log, and reports whether any node could supply it.
 func (w *world) pull(n *node, goal int32) bool {
 	if n.log.end == 0 || n.log.end == goal || !w.within(n.log.end, goal) {
 		return false
@@ -169,7 +173,8 @@ func (w *world) pull(n *node, goal int32) bool {
 	return false
 }
 
-// healed tells the judge that a file is the cluster's, whoever has put it there.
+// markHealed records, for the invariant checks, that the file now belongs to the cluster, whatever its
+// origin.
 func (w *world) healed(n *node) {
 	w.files[n.has.file].foreign, w.files[n.has.file].mixed, w.wals[n.has.wal].of, n.blind = false, false, n.has.file, false
 }

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// The table of docs/guarantees.md, row by row.
+// TestTable checks each row of the table in docs/guarantees.md.
 func TestTable(t *testing.T) {
 	copied := Observation{Quiescent: true, Readable: true, Fenced: true, MatchesRecord: true}
 	with := func(o Observation, change func(*Observation)) Observation { change(&o); return o }
@@ -60,7 +60,7 @@ type random struct{ *rand.Rand }
 
 func (r random) pick(n int) int { return r.IntN(n) }
 
-// chance is one schedule that is drawn: some eight events between the steps of nodes.
+// randomSchedule runs one random schedule, in which external events are interleaved with the nodes' steps.
 func chance(seed uint64, r *rules, story func(string)) *world {
 	c := random{rand.New(rand.NewPCG(seed, 11))}
 	w := newWorld(r, c, seed%3 == 0, story)
@@ -68,10 +68,10 @@ func chance(seed uint64, r *rules, story func(string)) *world {
 	return w.draw(c)
 }
 
-// draw lets steps and events happen by chance, and then all settle.
+// runRandom runs random steps and events, and then lets the cluster settle.
 func (w *world) draw(c random) *world {
 	length, often := 20+c.IntN(120), 2+c.IntN(8)
-	favourite := c.IntN(3) // one node gets most of the trouble
+	favourite := c.IntN(3) // one node gets most of the events
 	for range length {
 		if w.violation != "" || w.over {
 			return w
@@ -98,24 +98,26 @@ func (w *world) draw(c random) *world {
 	return w
 }
 
-// long tells whether the long selection is wanted, with LSNODE_LONG=1.
+// long reports whether LSNODE_LONG=1 has enabled the long test runs.
 func long() bool { return os.Getenv("LSNODE_LONG") == "1" }
 
-// tell runs a schedule again and logs its story.
+// logSchedule reruns a schedule and logs its trace.
 func tell(t *testing.T, seed uint64, r *rules) {
 	t.Helper()
 	chance(seed, r, func(line string) { t.Log(line) })
 }
 
-// Whatever people, applications, crashes and disks do: no accepted commit vanishes, nothing foreign enters the
-// cluster, readers see no mixture, and every node is ready soon after the trouble has ended.
+// Under any mix of operator actions, applications, crashes and disk faults, no accepted commit vanishes, no
+// foreign content enters the cluster, readers never see a mixed state, and every node recovers soon after
+// the faults stop.
 func TestNoViolation(t *testing.T) {
 	if total := tryMany(t, chance, 10_000, 3_000_000); total.terms < total.schedules {
 		t.Errorf("there were few terms: %+v", total)
 	}
 }
 
-// tryMany tries so many schedules of a kind, in the short selection or in the long one.
+// tryMany runs the given kind of schedule with short seeds, or many in a long run, and fails at the first
+// violation.
 func tryMany(t *testing.T, schedule func(uint64, *rules, func(string)) *world, short, many uint64) counts {
 	t.Helper()
 	n := short
@@ -137,7 +139,7 @@ func tryMany(t *testing.T, schedule func(uint64, *rules, func(string)) *world, s
 	return total
 }
 
-// TestTell tells the story of the schedule that LSNODE_SEED names.
+// TestTell logs the trace of the schedule whose seed is in LSNODE_SEED.
 func TestTell(t *testing.T) {
 	seed, err := strconv.ParseUint(os.Getenv("LSNODE_SEED"), 10, 64)
 	if err != nil {

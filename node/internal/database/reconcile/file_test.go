@@ -2,55 +2,55 @@ package reconcile
 
 import "slices"
 
-// pageCount is how many pages a database has here. Each write of a page has a number of its own, so that
-// a content tells all that it was made of.
+// pageCount is the size of a database in the model. Every write gives the page a unique number, so a
+// content value identifies the writes that produced it.
 const pageCount = 3
 
 type content [pageCount]int32
 
-// none is no file, or nothing open; held is a placeholder at a path.
+// Special file numbers: none means no file, and held means a placeholder.
 const (
 	none = -1
 	held = -2
 )
 
-// pair is a database file with its WAL, as numbers in the world.
+// pair is a database file and its WAL, as indexes into world.files and world.wals.
 type pair struct{ file, wal int }
 
 var nothing = pair{none, none}
 
-// databaseFile is what a path leads to. SQLite's crash safety is taken for granted: what was copied into it
-// is durable.
+// databaseFile models a main database file. The model assumes that SQLite is crash-safe, so checkpointed
+// pages are durable.
 type databaseFile struct {
 	pages    content
-	closed   bool // byte 18
-	released bool // the extended attribute
-	garbage  bool // no database
-	resized  bool // its pages have another size than the cluster's
-	foreign  bool // for the judge alone: people have put it there
-	mixed    bool // likewise: another file's WAL was copied into it
+	closed   bool // byte 18 has the fence mark
+	released bool // has the extended attribute that "lsnode release" sets
+	garbage  bool // not a valid database
+	resized  bool // has a different page size than the cluster's database
+	foreign  bool // put there by an operator; used only by the invariant checks
+	mixed    bool // another file's WAL was checkpointed into it; used only by the invariant checks
 }
 
-// walFile is one -wal with its -shm.
+// walFile models a -wal file and its -shm.
 type walFile struct {
-	salt    int32 // grows by one with each restart; another file's is far away
+	salt    int32 // incremented at each restart; different WALs have distant values
 	commits []commit
-	copied  int // of commits, into the database file
-	synced  int // of commits
-	of      int // for the judge alone: the file that it was made for; none: people have mixed it
+	copied  int // number of commits checkpointed into the database file
+	synced  int // number of commits that are durable
+	of      int // file that the WAL belongs to, or none if mixed up; used only by the invariant checks
 
 	disagrees bool // the index lists frames that the WAL lacks: the mark cannot be committed
 	revoked   bool // no connection can use the index
-	fenced    bool // for the judge alone: a node or guard has fenced it while it disagreed
+	fenced    bool // a node or guard fenced it while it disagreed; used only by the invariant checks
 }
 
-// commit is what one transaction has put into a WAL.
+// commit is one transaction in a WAL.
 type commit struct {
-	id     int32 // stands for the running checksum
-	mask   uint8 // the pages that it has
+	id     int32 // stands in for the running checksum
+	mask   uint8 // bit set of the pages written
 	pages  content
-	closed bool // byte 18, if it has page 0
-	own    bool // lsnode's: a mark, or what it applied
+	closed bool // the fence mark, if the commit includes page 0
+	own    bool // written by lsnode: a fence commit or an applied transaction
 }
 
 func (l *walFile) cut(n int) {
@@ -58,7 +58,7 @@ func (l *walFile) cut(n int) {
 	l.copied, l.synced = min(l.copied, n), min(l.synced, n)
 }
 
-// newest returns the last commit with a page, counted from 1; 0: none has it.
+// newest returns the 1-based index of the last commit that wrote page, or 0 if none did.
 func (l *walFile) newest(page int) int {
 	for i, c := range slices.Backward(l.commits) {
 		if c.mask&(1<<page) != 0 {
@@ -68,7 +68,7 @@ func (l *walFile) newest(page int) int {
 	return 0
 }
 
-// view is what SQLite reads.
+// view returns the content and fence mark that SQLite reads from a file and its WAL.
 func view(f *databaseFile, l *walFile) (c content, closed bool) {
 	c, closed = f.pages, f.closed
 	if l == nil {
@@ -85,7 +85,7 @@ func view(f *databaseFile, l *walFile) (c content, closed bool) {
 	return c, closed
 }
 
-// viewOf is what is read of a pair, whose WAL may be gone.
+// viewOf is view for a pair, whose WAL may be missing.
 func (w *world) viewOf(p pair) (c content, closed bool) {
 	if p.wal < 0 {
 		return view(&w.files[p.file], nil)
@@ -93,7 +93,8 @@ func (w *world) viewOf(p pair) (c content, closed bool) {
 	return view(&w.files[p.file], &w.wals[p.wal])
 }
 
-// checkpoint copies the WAL into the file as far as readers allow: a page that has a newer image stays.
+// checkpoint copies the WAL into the file as far as readers allow. It skips pages that have a newer image
+// beyond that point.
 func (w *world) checkpoint(p pair) bool {
 	f, l := &w.files[p.file], &w.wals[p.wal]
 	to := len(l.commits)
@@ -127,7 +128,8 @@ func differing(a, b content) (mask uint8) {
 	return mask
 }
 
-// write appends a commit, to a WAL that begins anew if all of it is copied and nobody needs it.
+// write appends a commit. It first restarts the WAL if that is fully checkpointed, has no readers, and keep
+// is false.
 func (w *world) write(wal int, c commit, keep bool) {
 	l := &w.wals[wal]
 	if l.copied == len(l.commits) && l.copied > 0 && !keep && !w.reads(wal) {
@@ -139,12 +141,12 @@ func (w *world) write(wal int, c commit, keep bool) {
 	l.commits = append(slices.Clip(l.commits), c)
 }
 
-// reads tells whether somebody reads in a WAL for long.
+// hasReader reports whether a long-running reader is using the WAL.
 func (w *world) reads(wal int) bool {
 	return slices.ContainsFunc(w.nodes[:], func(n *node) bool { return n.reader.wal == wal })
 }
 
-// makeFile and makeWAL make files that no path leads to yet.
+// makeFile and makeWAL create files that are not linked at any path yet.
 func (w *world) makeFile(f databaseFile) int {
 	w.files = append(w.files, f)
 	return len(w.files) - 1
@@ -156,15 +158,15 @@ func (w *world) makeWAL(of int, commits ...commit) int {
 	return len(w.wals) - 1
 }
 
-// state is a content that a database had: who made it out of what.
+// state is a node in the history graph: a database content and the state from which it was derived.
 type state struct {
-	parent   int32 // 0: nobody made it out of anything
+	parent   int32 // 0 for an initial state
 	content  content
-	accepted bool // an application's commit
-	excused  bool // people or disks have destroyed what had it
+	accepted bool // committed by an application
+	excused  bool // destroyed by an operator or a disk fault, so its loss is not a violation
 }
 
-// commit has an application write one page, and the first one too if header.
+// commit simulates an application writing one page, plus page 0 if header is true.
 func (w *world) commit(p pair, page int, header, keep bool) {
 	from, _ := w.viewOf(p)
 	to := from
@@ -177,13 +179,14 @@ func (w *world) commit(p pair, page int, header, keep bool) {
 	if w.wals[p.wal].of != p.file {
 		w.wals[p.wal].of = none
 	}
-	w.newState(parent, to, parent != 0 && w.wals[p.wal].of != none) // who goes on with a mixture is told not to
+	// commits on a mismatched file and WAL carry no guarantee
+	w.newState(parent, to, parent != 0 && w.wals[p.wal].of != none)
 	w.write(p.wal, commit{mask: differing(from, to), pages: to}, keep)
 }
 
 func (w *world) newImage() int32 { w.images++; return w.images }
 
-// newDatabase is one that has nothing to do with the cluster's.
+// newDatabase returns content that is unrelated to the cluster's database.
 func (w *world) newDatabase() (c content) {
 	for page := range c {
 		c[page] = w.newImage()
@@ -199,7 +202,7 @@ func (w *world) newState(parent int32, c content, accepted bool) int32 {
 	return id
 }
 
-// has tells whether a state was made out of another one, or is it.
+// descendsFrom reports whether state s equals other or was derived from it.
 func (w *world) has(s, other int32) bool {
 	for s != 0 && s != other {
 		s = w.states[s].parent

@@ -1,12 +1,13 @@
 package reconcile
 
-// application commits, over the connection that it has or a new one.
+// application simulates an application's commit on its existing connection or a new one. If ends is true,
+// it then disconnects.
 func (w *world) application(n *node, page int, header, ends bool) bool {
 	if n.app == nothing {
 		switch {
 		case n.at.file == held || n.second != nil:
 			return false
-		case n.at.file == none: // it makes its tables
+		case n.at.file == none: // the application creates a new database
 			n.at.file = w.makeFile(databaseFile{pages: w.newDatabase(), foreign: true})
 			n.at.wal = w.makeWAL(n.at.file)
 			n.acts++
@@ -21,18 +22,19 @@ func (w *world) application(n *node, page int, header, ends bool) bool {
 		n.app = n.at
 	}
 	p := n.app
-	if w.wals[p.wal].of != p.file && p.file != n.at.file { // it has a file open that has lost its name, and the WAL of the new one
+	// the connection has an unlinked file open with the new file's WAL
+	if w.wals[p.wal].of != p.file && p.file != n.at.file {
 		n.app = nothing
 		return false
 	}
 	if _, closed := w.viewOf(p); closed || w.wals[p.wal].revoked {
-		n.app = nothing // it connects again
+		n.app = nothing // the write fails; the application reconnects next time
 		return false
 	}
 	keep := false
 	for _, o := range w.nodes {
 		if o.up && o.has.wal == p.wal && o.locked {
-			return false // lsnode has the write lock
+			return false // lsnode holds the write lock
 		}
 		keep = keep || o.up && o.role == primary && o.has.wal == p.wal && o.captured != w.endOf(o)
 	}
@@ -52,11 +54,12 @@ func (w *world) application(n *node, page int, header, ends bool) bool {
 	return true
 }
 
-// disconnect closes the application's connection. The last one copies the WAL and removes it.
+// disconnect closes the application's connection. The last connection checkpoints and removes the WAL.
 func (w *world) disconnect(n *node) bool {
 	p := n.app
 	n.app = nothing
-	if n.up && n.has.file == p.file || n.guard && n.guarded.file == p.file || n.reader.wal == p.wal { // it was not the last one
+	// not the last connection
+	if n.up && n.has.file == p.file || n.guard && n.guarded.file == p.file || n.reader.wal == p.wal {
 		return true
 	}
 	if w.wals[p.wal].revoked { // it can neither checkpoint nor remove the WAL
@@ -65,14 +68,15 @@ func (w *world) disconnect(n *node) bool {
 	w.checkpoint(p)
 	if n.at.wal == p.wal {
 		n.at.wal = none
-		if n.at.file != p.file { // of another file by now
+		if n.at.file != p.file { // the removed WAL now belonged to another file
 			n.acts++
 		}
 	}
 	return true
 }
 
-// stop ends lsnode in order: the last commits are captured, and the file is closed with that recorded.
+// stop simulates a clean shutdown: lsnode captures the last commits, fences the file and records its
+// position.
 func (w *world) stop(n *node) bool {
 	if o, c, _ := w.observe(n); n.has != nothing && o.Path == SameFile && o.Readable && !o.DivergedTail && n.log.end != 0 {
 		is := Classify(o)
@@ -98,7 +102,7 @@ func (w *world) ends(n *node, guard bool) bool {
 	return true
 }
 
-// powerLoss leaves at least what was synced.
+// powerLoss stops the host and discards a random suffix of the unsynced log entries and WAL commits.
 func (w *world) powerLoss(n *node) bool {
 	w.die(n, false)
 	n.app, n.reader = nothing, nothing

@@ -20,8 +20,8 @@ var disagreement = event{"WAL and index disagree", people(func(w *world, n *node
 	return true
 })}
 
-// chanceOfDisagreement is chance with that event added. It is a separate kind of schedule so that the seeds noted for
-// the other kinds stay valid.
+// randomScheduleWithDisagreement is randomSchedule plus the disagreement event. It is a separate kind of
+// schedule so that the seeds recorded for the other kinds stay valid.
 func chanceOfDisagreement(seed uint64, r *rules, story func(string)) *world {
 	c := random{rand.New(rand.NewPCG(seed, 13))}
 	w := newWorld(r, c, seed%3 == 0, story)
@@ -30,13 +30,13 @@ func chanceOfDisagreement(seed uint64, r *rules, story func(string)) *world {
 	return w.draw(c)
 }
 
-// revoke fences a WAL that cannot take the mark.
+// revoke fences a WAL to which the mark cannot be committed.
 func (w *world) revoke(wal int) {
 	w.wals[wal].fenced, w.wals[wal].revoked = true, !w.rules.noRevoke
 }
 
-// leaveDisagreeing is leave for a file that is still at its path with a WAL that disagrees with its index. A crash can
-// follow each step.
+// closeDisagreeing is closeReplaced for a file that is still at its path but whose WAL disagrees with its
+// index. Each call performs one step, so a crash can follow any of them.
 func (w *world) leaveDisagreeing(n *node) {
 	c, _ := w.viewOf(n.has)
 	switch {

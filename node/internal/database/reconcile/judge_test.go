@@ -2,7 +2,8 @@ package reconcile
 
 import "slices"
 
-// lookFor looks for each commit that was accepted. What an event has destroyed is excused; what a node has is not.
+// checkCommits checks that every accepted commit still exists somewhere. After an external event, excuse is
+// true and missing commits are excused. After a node's own step, a missing commit is a violation.
 func (w *world) lookFor(excuse bool) {
 	w.knowKept()
 	for _, n := range w.nodes {
@@ -19,12 +20,14 @@ func (w *world) lookFor(excuse bool) {
 	w.judge(excuse)
 }
 
-// ownOnly tells whether only lsnode has written to a WAL: then the file alone is what somebody has put there.
+// ownOnly reports whether only lsnode has written to a WAL. If so, the main file alone is the content that
+// was put at the path.
 func (w *world) ownOnly(wal int) bool {
 	return !slices.ContainsFunc(w.wals[wal].commits, func(c commit) bool { return !c.own })
 }
 
-// knowKept begins with what is in quarantine, put aside, or the cluster's.
+// resetFound restarts the search with the states that are in quarantine, in renamed files, or in the
+// cluster's history.
 func (w *world) knowKept() {
 	w.known = append(w.known[:0], make([]bool, len(w.states))...)
 	for _, n := range w.living() {
@@ -40,7 +43,8 @@ func (w *world) knowKept() {
 	}
 }
 
-// holds notes what a node's file has, and what its log, and each that is on the line, can make of it.
+// markRecoverable marks as found the content of a node's file, and the states that its own log or a log on
+// the timeline can roll it forward to.
 func (w *world) holds(of *node, p pair, stays bool) {
 	if w.files[p.file].garbage {
 		return
@@ -55,7 +59,7 @@ func (w *world) holds(of *node, p pair, stays bool) {
 	if !w.files[p.file].mixed {
 		w.knows(c)
 	}
-	if w.files[p.file].resized { // no log has pages for it
+	if w.files[p.file].resized { // no log has pages of that size
 		return
 	}
 	for _, n := range w.living() {
@@ -67,14 +71,15 @@ func (w *world) holds(of *node, p pair, stays bool) {
 	}
 }
 
-// knows notes a content, and all of which it was made.
+// markFound marks content c and all its ancestors as found.
 func (w *world) knows(c content) {
 	for s := w.byContent[c]; s != 0; s = w.states[s].parent {
 		w.known[s] = true
 	}
 }
 
-// knowsPages notes the commits of which a mixture has the pages: somebody has damaged it before it was kept.
+// markFoundByPages marks as found the commits whose pages survive in c, if c is a mixture that was damaged
+// before it was saved.
 func (w *world) knowsPages(c content) {
 	if w.byContent[c] != 0 {
 		return
@@ -99,15 +104,16 @@ func (w *world) judge(excuse bool) {
 	}
 }
 
-// hide excuses what only a file has that somebody writes into another one: below a WAL in use, or closed as a
-// copy is. Nobody can tell it from damage.
+// excuseHidden excuses a commit that exists only in content copied over a file whose WAL is in use. That is
+// indistinguishable from damage.
 func (w *world) hide(c content) {
 	if s := w.byContent[c]; s != 0 {
 		w.states[s].excused = true
 	}
 }
 
-// read has somebody read where nobody has touched the file since it was ready.
+// checkReaders checks that readers see a logged state on every ready follower whose file has not been
+// tampered with since.
 func (w *world) read() {
 	for _, n := range w.nodes {
 		if !n.up || !n.ready || n.acts != n.acted || n.role != follower || n.at.file < 0 {
@@ -120,7 +126,8 @@ func (w *world) read() {
 	}
 }
 
-// account is made at the end. It counts commits that are in quarantine alone, and what is there without need.
+// finalCheck runs at the end of a schedule. It checks that no commit was lost, and counts commits that are
+// outside the cluster's history and unnecessary quarantine entries.
 func (w *world) account() {
 	w.knowKept()
 	if len(w.living()) == len(w.nodes) {

@@ -1,8 +1,9 @@
 package reconcile
 
-// Elections, leases and the line of history are taken as right: package sim of cluster tries them.
+// The model assumes that elections, leases and the timeline are correct. The cluster's own simulation tests
+// those.
 
-// entry is a transaction in logs. A log is the way from one entry back to another.
+// entry is a logged transaction. Entries form a tree, and a log is a path between two of them.
 type entry struct {
 	parent int32
 	epoch  int32
@@ -12,13 +13,13 @@ type entry struct {
 	place  place
 }
 
-// place is where in a WAL an entry ends.
+// walPosition is the point in a WAL at which an entry ends.
 type place struct {
 	salt  int32
-	count int   // of commits before it
-	id    int32 // of the last of them: its checksum
+	count int   // number of commits up to that point
+	id    int32 // ID of the last of those commits, standing in for the checksum
 	file  int
-	boot  int32 // of which host, and in which life of that
+	boot  int32 // identifies the host (hundreds) and its boot (remainder)
 }
 
 type logFile struct{ begin, end, synced int32 }
@@ -30,7 +31,7 @@ func (w *world) newEntry(e entry) int32 {
 	return int32(len(w.entries) - 1)
 }
 
-// within tells whether an entry leads to another one, or is it.
+// isAncestor reports whether entry e equals to or is one of its ancestors.
 func (w *world) within(e, to int32) bool {
 	for to != 0 && w.entries[to].txid > w.entries[e].txid {
 		to = w.entries[to].parent
@@ -38,7 +39,7 @@ func (w *world) within(e, to int32) bool {
 	return e != 0 && e == to
 }
 
-// onLine tells whether an entry is part of the cluster's history as far as it has gone.
+// onTimeline reports whether an entry is consistent with the start of every later term.
 func (w *world) onLine(e int32) bool {
 	for _, t := range w.terms {
 		if t.epoch > w.entries[e].epoch && !w.within(e, t.start) {
@@ -48,7 +49,7 @@ func (w *world) onLine(e int32) bool {
 	return true
 }
 
-// cutOf returns up to where a log is on the line; 0: nowhere.
+// cutOf returns the last entry of a log that is on the timeline, or 0 if there is none.
 func (w *world) cutOf(l logFile) int32 {
 	e := l.end
 	for e != 0 && !w.onLine(e) {
@@ -60,12 +61,12 @@ func (w *world) cutOf(l logFile) int32 {
 	return e
 }
 
-// inLog tells whether a log has an entry.
+// inLog reports whether a log contains an entry.
 func (w *world) inLog(l logFile, e int32) bool {
 	return e != 0 && l.end != 0 && w.within(e, l.end) && w.entries[e].txid >= w.entries[l.begin].txid
 }
 
-// next returns the entry after one on the way to another.
+// next returns the child of e on the path to entry to.
 func (w *world) next(e, to int32) int32 {
 	for to != 0 && w.entries[to].parent != e {
 		to = w.entries[to].parent
@@ -73,13 +74,14 @@ func (w *world) next(e, to int32) int32 {
 	return to
 }
 
-// further tells whether one entry is more advanced than another.
+// further reports whether entry a is more advanced than entry b.
 func (w *world) further(a, b int32) bool {
 	x, y := w.entries[a], w.entries[b]
 	return x.epoch > y.epoch || x.epoch == y.epoch && x.txid > y.txid
 }
 
-// compare says where in a log a content is, and whether the log has the pages that differ from its end.
+// compare classifies content c against a log, and reports whether the log has all the pages in which c
+// differs from its end.
 func (w *world) compare(log logFile, c content) (is Content, suffices bool) {
 	missing := differing(c, w.entries[log.end].after)
 	switch missing {

@@ -6,15 +6,15 @@ import (
 	"github.com/lsnode/lsnode/cluster/sim/simtest"
 )
 
-// search is how many schedules are tried to find a violation.
+// search is the number of schedules to try when looking for a violation.
 const search = 400_000
 
-// Without any one of the rules there is a schedule that shows what it is for. The short selection begins with one
-// that is known. When that one no longer does, since the model has changed, it searches as the long one does,
-// and says which one does now.
+// Disabling any one of these rules must lead to a violation in some schedule. A short run starts with the
+// recorded seed. If a change to the model has invalidated that seed, it searches like a long run and
+// reports a new one.
 func TestEachRuleIsNeeded(t *testing.T) {
 	for name, c := range map[string]struct {
-		found uint64 // the first seed that shows it
+		found uint64 // first seed that produces a violation
 		rules rules
 	}{
 		"what the cluster has not is kept before it is repaired":                          {2, rules{noKeep: true}},
@@ -47,8 +47,8 @@ func TestEachRuleIsNeeded(t *testing.T) {
 	}
 }
 
-// Some rules help users and not safety: without one there are more databases for an operator to choose,
-// or more in quarantine.
+// Some rules serve convenience, not safety. Without them, more databases need an operator's decision, or
+// more data ends up in quarantine.
 func TestEachRuleHelps(t *testing.T) {
 	tried := func(r rules) (total counts) {
 		for seed := range uint64(4000) {

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// takeIn has the first node be a primary that has just taken in an application's file. No other node has a log, a
-// record or a file yet.
+// adopt makes the first node a primary that has just adopted an application's file. No other node has a
+// log, a record or a file yet.
 func (w *world) takeIn() {
 	for _, n := range w.nodes[1:] {
 		n.log, n.rec, n.at = logFile{}, record{file: none}, nothing
@@ -19,7 +19,7 @@ func (w *world) takeIn() {
 	w.entries[p.log.end].place = p.captured
 }
 
-// chanceOfNew is [chance] for a database that is new.
+// randomScheduleForNewDatabase is [randomSchedule] for a database that was just adopted.
 func chanceOfNew(seed uint64, r *rules, story func(string)) *world {
 	c := random{rand.New(rand.NewPCG(seed, 12))}
 	w := newWorld(r, c, seed%3 == 0, story)
@@ -27,6 +27,6 @@ func chanceOfNew(seed uint64, r *rules, story func(string)) *world {
 	return w.draw(c)
 }
 
-// The same holds while a database has its first copies made: its only node may die, and applications on the others may
-// make files of their own where the copies are to be.
+// The invariants of TestNoViolation also hold while a new database is being seeded, when its only node may
+// die and applications on other nodes may create their own files at the replicas' paths.
 func TestNewDatabase(t *testing.T) { tryMany(t, chanceOfNew, 5000, 1_000_000) }

@@ -10,55 +10,56 @@ const (
 	primary
 )
 
-// record is the one durable thing that is known of a file beside it.
+// record models the state record, the only durable metadata about a database file.
 type record struct {
-	file int   // which one it is
-	open bool  // applications can have written to it
-	odd  bool  // this node has seen in it, while it was primary, what no application had committed
-	end  int32 // the log's end that it had when lsnode ended in order
+	file int   // the file that the record refers to
+	open bool  // applications may have written to the file
+	odd  bool  // as primary, the node found changes that no application had committed
+	end  int32 // end of the log at the last clean shutdown
 }
 
-// node is a host with lsnode, an application and people.
+// node models a host with lsnode, an application and an operator.
 type node struct {
 	id int
 
-	// On its disk.
+	// State on disk.
 	log        logFile
 	rec        record
 	quarantine []content
 	aside      []content
-	at         pair // what lies at the path
+	at         pair // the files at the database's path
 
-	// On the host.
-	app     pair   // of the application; nothing: it has no connection
-	reader  pair   // of somebody who reads for long
-	mark    int    // up to which commit of the WAL he reads
-	blind   bool   // people have acted on the file, and lsnode has not seen to it since
-	guard   bool   // lsnode has died, and its guard will close guarded
+	// State of the host.
+	app     pair   // files that the application has open; nothing if it is not connected
+	reader  pair   // files that a long-running reader has open
+	mark    int    // number of WAL commits in that reader's snapshot
+	blind   bool   // an operator changed the file, and lsnode has not dealt with it yet
+	guard   bool   // lsnode has died, and its guard will fence the files in guarded
 	guarded pair   //
-	witness bool   // it votes and has no database
-	dead    bool   // for good
-	boot    int32  // of the host
-	rotten  bool   // a page of a primary's file, and lsnode has not looked since: nobody could tell once it is copied over
-	second  func() // step of what somebody is doing to the file
-	acts    int    // of people and applications on the file
+	witness bool   // votes, but has no database
+	dead    bool   // permanently down
+	boot    int32  // boot ID of the host
+	rotten  bool   // the primary's file has undetected corruption; checkpoints, which would hide it, are suppressed
+	second  func() // pending second step of an operator's action
+	acts    int    // number of external changes to the files
 
-	// Of the process.
+	// State of the lsnode process.
 	up       bool
 	role     role
-	has      pair    // what it has open
-	locked   bool    // it holds SQLite's write lock there
-	captured place   // up to where
-	unproven bool    // what it takes in, as a candidate
-	kept     content // the last that went to quarantine
-	taken    int32   // the file is another node's as of this entry, and the log not yet
+	has      pair    // files that lsnode has open
+	locked   bool    // lsnode holds SQLite's write lock on them
+	captured place   // how far the WAL has been captured
+	unproven bool    // set while a candidate captures content that the WAL does not prove
+	kept     content // content most recently quarantined
+	taken    int32   // entry to which the file was repaired; the log has yet to restart there
 	ready    bool
-	acted    int // acts when it became ready
+	acted    int // value of acts when the node became ready
 }
 
 func (w *world) end(n *node) content { return w.entries[n.log.end].after }
 
-// observe looks at a node's file. c is what SQLite reads there, and marked whether that says "read-only".
+// observe inspects a node's file. c is the content that SQLite reads, and marked is whether it carries the
+// fence mark.
 func (w *world) observe(n *node) (o Observation, c content, marked bool) {
 	o = Observation{Quiescent: n.second == nil, Readable: true}
 	switch {
@@ -75,7 +76,7 @@ func (w *world) observe(n *node) (o Observation, c content, marked bool) {
 		o.Readable = false
 		return w.rules.see(o), c, false
 	case n.has == nothing && !o.Quiescent && !w.rules.noWait:
-		return o, c, false // whoever opens it makes a WAL that the next step does not expect
+		return o, c, false // opening the file would create a WAL that conflicts with the operator's second step
 	}
 	if n.has == nothing {
 		if n.at.wal < 0 {
@@ -114,7 +115,8 @@ func (w *world) observe(n *node) (o Observation, c content, marked bool) {
 	return w.rules.see(o), c, marked
 }
 
-// continues tells whether the WAL goes on where the log ends, and whether what was captured lies below it.
+// continues reports whether the WAL continues from the end of the log, and whether the captured pages
+// beneath it are intact.
 func (w *world) continues(n *node) (continues, below bool) {
 	f, l, at := &w.files[n.has.file], &w.wals[n.has.wal], w.from(n)
 	switch {
@@ -134,10 +136,10 @@ func (w *world) continues(n *node) (continues, below bool) {
 		for i, c := range l.commits {
 			switch {
 			case c.mask&(1<<page) == 0:
-			case i >= at.count: // it may have been copied, also before a power loss
+			case i >= at.count: // the page may have been checkpointed, even before a power loss
 				right = right || f.pages[page] == c.pages[page]
 			default:
-				want, right = c.pages[page], right || i >= l.copied // it is read in the WAL
+				want, right = c.pages[page], right || i >= l.copied // if not checkpointed, the page is read from the WAL
 			}
 		}
 		if !right && f.pages[page] != want {
@@ -147,7 +149,7 @@ func (w *world) continues(n *node) (continues, below bool) {
 	return true, true
 }
 
-// from is up to where this node has captured the WAL.
+// capturedUpTo returns how far this node has captured the WAL.
 func (w *world) from(n *node) place {
 	if n.role == primary {
 		return n.captured
@@ -155,7 +157,8 @@ func (w *world) from(n *node) place {
 	return w.lastHere(n)
 }
 
-// lastHere is where the log's end was captured. Terms in which nobody has written don't count.
+// lastHere returns the WAL position at which the end of the log was captured. It skips other hosts' terms
+// that had no writes.
 func (w *world) lastHere(n *node) place {
 	e := n.log.end
 	for e != n.log.begin && w.entries[e].mask == 0 && w.entries[e].place.boot/100 != n.boot/100 {
@@ -164,7 +167,7 @@ func (w *world) lastHere(n *node) place {
 	return w.entries[e].place
 }
 
-// step does the next thing.
+// step performs the node's next action.
 func (w *world) step(n *node) {
 	n.rotten = false
 	o, c, marked := w.observe(n)
@@ -182,7 +185,7 @@ func (w *world) step(n *node) {
 	}
 	a := w.rules.act(o, Decide(o))
 	if n.role == follower && w.primary == none && a != CloseReplaced && a != MarkDirty && a != Fence && a != CreatePlaceholder {
-		return // the line is not known
+		return // without a primary, the timeline is unknown
 	}
 	w.say(n, o, a, c)
 	if a != Proceed {
@@ -205,7 +208,7 @@ func (w *world) step(n *node) {
 		n.at, n.has = nothing, nothing
 	case MarkDirty:
 		if w.strayWAL(n, o, marked) {
-			n.at.wal, n.has = none, nothing // others may have it open
+			n.at.wal, n.has = none, nothing // unlink the WAL; other processes may still have it open
 			return
 		}
 		n.rec = w.recordOf(n, true)
@@ -223,11 +226,12 @@ func (w *world) step(n *node) {
 	}
 }
 
-// lead is a step of a primary.
+// lead performs one step of a primary.
 func (w *world) lead(n *node, o Observation, c content) {
 	if is := Classify(o); o.Path == SameFile && o.Fenced && (is == Equal || is == Ahead) {
 		n.ready = false
-		if is == Equal && !o.MaybeDirty && !w.rules.lateRecord { // that applications may write is recorded before they can
+		// record that applications may write before lifting the fence
+		if is == Equal && !o.MaybeDirty && !w.rules.lateRecord {
 			n.rec = w.recordOf(n, true)
 			n.rec.end = 0
 			return
@@ -252,7 +256,7 @@ func (w *world) lead(n *node, o Observation, c content) {
 		}
 		n.rec.odd = true
 		if o.LogSuffices || slices.ContainsFunc(w.nodes[:], func(f *node) bool { return f != n && f.ready && !f.witness }) {
-			w.resign(n) // it is repaired once it is closed, and may lead again
+			w.resign(n) // once fenced, the file is repaired and the node may be elected again
 		} else {
 			n.ready, n.rotten = true, true
 		}
@@ -262,19 +266,20 @@ func (w *world) lead(n *node, o Observation, c content) {
 			n.rec.odd = true
 		}
 		w.resign(n)
-		w.lookFor(true) // what was here alone, and somebody has damaged
+		w.lookFor(true) // excuse commits that existed only in the damaged file
 	}
 }
 
-// strayWAL tells whether the WAL belongs to what was there before: it has the mark, and the file has not, nor
-// the first page of any of its commits. Or it goes on where the log ends, and the record names another file.
+// strayWAL reports whether the WAL belongs to a previous file. That is so if the WAL has the fence mark
+// while the file does not, and none of its commits wrote the file's page 0; or if the WAL continues the log
+// but the record refers to another file.
 func (w *world) strayWAL(n *node, o Observation, marked bool) bool {
 	header := w.files[n.has.file].pages[0]
 	own := slices.ContainsFunc(w.wals[n.has.wal].commits, func(c commit) bool { return c.mask&1 != 0 && c.pages[0] == header })
 	return !w.rules.keepWAL && (marked && !own || o.WALContinues && !o.MatchesRecord)
 }
 
-// recordOf is a record of the file that is open.
+// recordOf returns a record for the file that the node has open.
 func (w *world) recordOf(n *node, open bool) record {
 	r := record{file: n.has.file, open: open}
 	if n.rec.file == n.has.file {
@@ -283,8 +288,8 @@ func (w *world) recordOf(n *node, open bool) record {
 	return r
 }
 
-// mark commits page 0 with or without the mark. That is written into the file itself as well, so that a file
-// that is put there later is told from it.
+// mark commits page 0 with or without the fence mark. The mark is also written to the main file, so that a
+// file that later replaces it can be detected.
 func (w *world) mark(p pair, closed bool) {
 	if w.wals[p.wal].disagrees {
 		w.revoke(p.wal)
@@ -298,7 +303,7 @@ func (w *world) mark(p pair, closed bool) {
 	w.wals[p.wal].synced = len(w.wals[p.wal].commits)
 }
 
-// leave closes what is open and has lost its name, or its WAL's.
+// closeReplaced performs one step of closing a file that was unlinked or has lost its WAL.
 func (w *world) leave(n *node) {
 	c, closed := w.viewOf(n.has)
 	switch l := &w.wals[n.has.wal]; {
@@ -316,13 +321,14 @@ func (w *world) leave(n *node) {
 	}
 }
 
-// elsewhere tells whether another node that answers has a content.
+// elsewhere reports whether another running node has content c.
 func (w *world) elsewhere(n *node, c content) bool {
 	is, _ := w.compare(n.log, c)
 	return is >= EarlierState && w.cutOf(n.log) == n.log.end && (w.source(n) != nil || w.rules.trustDead)
 }
 
-// keep is cut off after each of its parts.
+// quarantineStep performs one part of the Quarantine action per call, so that a crash can follow any of
+// them.
 func (w *world) keep(n *node, o Observation, c content) {
 	is := Classify(o)
 	switch {
@@ -337,7 +343,7 @@ func (w *world) keep(n *node, o Observation, c content) {
 	}
 }
 
-// settleFile records that nothing of an application's is in the file alone.
+// markClean records that the file has no commits that the log lacks.
 func (w *world) settleFile(n *node) {
 	n.log.synced = n.log.end
 	w.wals[n.has.wal].synced = len(w.wals[n.has.wal].commits)

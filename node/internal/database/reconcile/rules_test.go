@@ -1,17 +1,17 @@
 package reconcile
 
-// rules take out what the decision rests on, one by one.
+// rules has one switch for each rule of the algorithm. Setting a field disables that rule in the model.
 type rules struct {
 	noEarlier, anyCounters, giveWayDamaged, noHold, noWait, noSuspect, cutAtOnce, captureNothing bool
 	anyClosed, noKeep, trustPath, anyWhole, forgetOdd, noLast, lateRecord, anyCommits            bool
 
-	anySalt, anyFrame, notBelow, markInWAL, keepWAL                                  bool // of what is seen
-	dropNameless, bareWAL, trustDead, staleWAL, closeAny, repairOpen, markInWALAlone bool // of the steps
+	anySalt, anyFrame, notBelow, markInWAL, keepWAL                                  bool // rules about observation
+	dropNameless, bareWAL, trustDead, staleWAL, closeAny, repairOpen, markInWALAlone bool // rules about the steps
 
 	noRevoke bool // fencing gives up if the mark cannot be committed
 }
 
-// see leaves out of an observation what a rule that is taken out would have noticed.
+// weakenObservation alters an observation to hide what the disabled rules would have detected.
 func (r *rules) see(o Observation) Observation {
 	if r.noEarlier && o.Content == EarlierState {
 		o.Content = Differs
@@ -25,7 +25,7 @@ func (r *rules) see(o Observation) Observation {
 	return o
 }
 
-// act changes an action to what would be done without a rule.
+// weakenAction returns the action that would be taken without the disabled rules.
 func (r *rules) act(o Observation, a Action) Action {
 	switch {
 	case a == CreatePlaceholder && r.noHold:
@@ -42,5 +42,5 @@ func (r *rules) act(o Observation, a Action) Action {
 	return a
 }
 
-// cut is the log's tail cut off without being kept.
+// cut is a test-only action that truncates the log's tail without quarantining it.
 const cut Action = -1

@@ -5,20 +5,21 @@ import (
 	"testing"
 )
 
-// sole is a single voter: a file that nobody ever closes, and what its log ends with.
+// sole models a single voter: a file that is never fenced, and the content at the end of its log.
 type sole struct {
 	file, log content
-	before    []content // that the log has had
+	before    []content // earlier contents of the log
 	images    int32
-	rotten    uint8 // pages that have changed without a commit
-	committed uint8 // pages that commits have changed which are not captured yet
-	built     bool  // one of them was rotten before
-	replaced  bool  // another file lies there
+	rotten    uint8 // bit set of pages that changed without a commit
+	committed uint8 // bit set of pages changed by uncaptured commits
+	built     bool  // a commit has modified a corrupt page
+	replaced  bool  // another file is at the path
 }
 
 func (s *sole) image() int32 { s.images++; return s.images }
 
-// happen lets an application commit, a disk rot, or people put an older copy or another database there.
+// happen applies a random event: an application commit, disk corruption, or replacement by an older copy or
+// another database.
 func (s *sole) happen(c chooser) {
 	page := c.pick(pageCount)
 	switch c.pick(6) {
@@ -40,7 +41,7 @@ func (s *sole) happen(c chooser) {
 	}
 }
 
-// capture is what a primary does before it ships a commit.
+// capture observes the file, asks DecidePrimary, and updates the log accordingly.
 func (s *sole) capture() Action {
 	o := Observation{Quiescent: true, Readable: true, MaybeDirty: true, MatchesRecord: true, WALContinues: true, ExtraCommits: s.built}
 	switch {
@@ -66,8 +67,8 @@ func (s *sole) capture() Action {
 	return a
 }
 
-// A single voter's file counts, whatever it is, older copies too. Pages that no commit explains are not captured, so that
-// the archive keeps the good ones.
+// A single voter's file is authoritative, even if it is an older copy. Pages that changed without a commit
+// are not captured, so that the archive retains the good ones.
 func TestSingleVoter(t *testing.T) {
 	for seed := range uint64(5000) {
 		c := random{rand.New(rand.NewPCG(seed, 7))}

@@ -1,12 +1,13 @@
 package reconcile
 
-// event is something that people, applications, hosts and disks do.
+// event is an external action by an operator, an application, a host or a disk.
 type event struct {
 	name string
-	do   func(w *world, n *node) bool // false: it can't be done now
+	do   func(w *world, n *node) bool // returns false if the event is not possible now
 }
 
-// busy is how many of the events are what applications do all the time.
+// busy is the number of leading entries in events that are application commits, which are chosen more
+// often.
 const busy = 3
 
 var events = []event{
@@ -127,14 +128,15 @@ var events = []event{
 	})},
 }
 
-// atRest tells whether a file is what its log says, and watched or closed. Nobody could tell a page that rots
-// from what an application writes, elsewhere.
+// atRest reports whether a file matches its log and is either fenced or being captured. In any other state,
+// corruption would be indistinguishable from an application's write.
 func (w *world) atRest(n *node) bool {
 	c, closed := w.viewOf(n.at)
 	return n.log.end != 0 && c == w.end(n) && (closed && !n.rec.open || n.up && n.role == primary)
 }
 
-// people act on a file only while a majority has the database whole beside it: that keeps its disks.
+// byOperator wraps a destructive action so that it happens only while a majority of the voters have an
+// intact database elsewhere. The guarantees assume that a majority keep their disks.
 func people(do func(w *world, n *node) bool) func(w *world, n *node) bool {
 	return func(w *world, n *node) bool {
 		whole := 0
@@ -152,12 +154,13 @@ func people(do func(w *world, n *node) bool) func(w *world, n *node) bool {
 	}
 }
 
-// other makes a file that somebody puts somewhere.
+// other creates a random file for an operator to put at the path.
 func (w *world) other() int {
 	switch kind := w.pick(4); {
-	case kind == 0 && w.backup != (content{}): // an older copy
+	case kind == 0 && w.backup != (content{}): // an old backup
 		return w.makeFile(databaseFile{pages: w.backup, closed: w.backupClosed, foreign: true})
-	case kind == 1 && w.backup != (content{}): // with which somebody has gone on; another host's, closed by its guard
+	// a backup that was then written to; if fenced, another host's file that its guard fenced
+	case kind == 1 && w.backup != (content{}):
 		to := w.backup
 		to[1] = w.newImage()
 		w.newState(w.byContent[w.backup], to, true)
@@ -168,7 +171,7 @@ func (w *world) other() int {
 	return w.makeFile(databaseFile{pages: w.newDatabase(), foreign: true, resized: w.pick(3) == 0})
 }
 
-// copied is a file whose content is written into another one. Closed it is an older copy.
+// copied returns random content to copy over a file. It is fenced only if it is an old backup.
 func (w *world) copied() databaseFile {
 	from := w.files[w.other()]
 	from.closed = from.closed && from.pages == w.backup
@@ -183,7 +186,7 @@ func (w *world) place(n *node, p pair) bool {
 	return true
 }
 
-// copyOver writes the first pages of a file into the one that is there.
+// copyOver overwrites the first count pages of the file at the path.
 func (w *world) copyOver(n *node, from databaseFile, count int) bool {
 	if n.at.file < 0 {
 		return false
@@ -193,7 +196,7 @@ func (w *world) copyOver(n *node, from databaseFile, count int) bool {
 		return false
 	}
 	if n.at.wal >= 0 && w.wals[n.at.wal].copied < len(w.wals[n.at.wal].commits) && f.pages != from.pages {
-		w.wals[n.at.wal].of = none // SQLite reads it all the same
+		w.wals[n.at.wal].of = none // the WAL no longer belongs to the file, but SQLite still reads it
 		w.hide(from.pages)
 	}
 	copy(f.pages[:count], from.pages[:count])
@@ -202,7 +205,7 @@ func (w *world) copyOver(n *node, from databaseFile, count int) bool {
 	return true
 }
 
-// putBack copies a backup back whose last commit is in its WAL.
+// restoreBackup restores, in two steps, a backup whose last commit is in its WAL.
 func (w *world) putBack(n *node) bool {
 	if n.app != nothing || w.backup == (content{}) {
 		return false
@@ -215,7 +218,7 @@ func (w *world) putBack(n *node) bool {
 		if n.at.file != file {
 			return
 		}
-		if n.at.wal >= 0 && n.has == n.at { // its wal-index doesn't know of the frames
+		if n.at.wal >= 0 && n.has == n.at { // lsnode's wal-index does not know of the new frames
 			w.states[later].excused = true
 			w.fail("a backup's WAL is not seen: n%d has opened the first file", n.id)
 			return
@@ -225,7 +228,7 @@ func (w *world) putBack(n *node) bool {
 	return w.place(n, pair{file, none})
 }
 
-// release is lsnode release.
+// release simulates "lsnode release".
 func (w *world) release(n *node) bool {
 	if n.up || n.at.file < 0 || w.files[n.at.file].garbage || n.guard || n.reader != nothing {
 		return false

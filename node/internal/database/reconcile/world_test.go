@@ -5,53 +5,53 @@ import (
 	"slices"
 )
 
-// chooser decides what happens: by chance, or each way in turn.
+// chooser makes the model's nondeterministic choices.
 type chooser interface{ pick(n int) int }
 
-// world is one schedule.
+// world is the state of the model during one schedule.
 type world struct {
 	rules *rules
 	chooser
-	events []event // that can happen
+	events []event // the events that can occur
 
 	files     []databaseFile
 	wals      []walFile
 	states    []state
 	byContent map[content]int32
-	counters  map[int32]int32 // of the images of page 0
+	counters  map[int32]int32 // change counter of each image of page 0
 	images    int32
 	serial    int32
 
 	entries  []entry
 	terms    []term
 	epoch    int32
-	synced   int32 // the newest entry that a sync has answered for
-	archived int32 // where the archive ends
+	synced   int32 // newest entry that a sync has acknowledged
+	archived int32 // last archived entry
 
 	nodes        [3]*node
 	primary      int
-	standing     int   // who is a candidate
-	target       int32 // of it
+	standing     int   // ID of the candidate, or none
+	target       int32 // entry that the candidate must reach
 	turn, tries  int
 	backup       content
 	backupClosed bool
 	known        []bool
 
 	violation string
-	over      bool // what follows is nobody's promise
+	over      bool // the schedule has left the scope of the guarantees
 	said      [3]string
 	counts    counts
-	story     func(string) // nil: nobody listens
+	story     func(string) // receives trace lines; may be nil
 }
 
-// counts say what has happened in schedules.
+// counts holds statistics about schedules.
 type counts struct {
 	schedules, steps, events, terms, synced, captured, kept int
 
-	lost     int // databases of which an operator has to say whose file counts
-	gap      int // files that were taken in of which nobody can tell whose they are
-	off      int // commits that are in quarantine alone
-	needless int // copies there that are elsewhere too
+	lost     int // schedules after which an operator must choose the authoritative file
+	gap      int // undetectable foreign files that were captured
+	off      int // commits that are not in the cluster's final history
+	needless int // quarantine entries whose content the cluster also has
 }
 
 func (c *counts) add(d counts) {
@@ -81,7 +81,7 @@ func (w *world) tell(format string, args ...any) {
 	}
 }
 
-// say tells what a node does, once.
+// traceAction traces a node's action, omitting consecutive repeats.
 func (w *world) say(n *node, o Observation, a Action, c content) {
 	if w.story == nil {
 		return
@@ -92,7 +92,7 @@ func (w *world) say(n *node, o Observation, a Action, c content) {
 	}
 }
 
-// newWorld has three nodes with one database. The third may be a witness.
+// newWorld returns three nodes with one database. If witness is true, the third is a witness.
 func newWorld(r *rules, c chooser, witness bool, story func(string)) *world {
 	w := &world{rules: r, chooser: c, byContent: map[content]int32{}, counters: map[int32]int32{}, primary: none, standing: none, story: story}
 	w.events = events
@@ -115,14 +115,14 @@ func newWorld(r *rules, c chooser, witness bool, story func(string)) *world {
 	return w
 }
 
-// begin lets the nodes elect a primary, and follow it.
+// begin runs the nodes until they have elected a primary and are following it.
 func (w *world) begin() {
 	for i := range 90 {
 		w.turnOf(w.nodes[i%3])
 	}
 }
 
-// turnOf gives a node one step.
+// turnOf runs one step of a node and checks the invariants.
 func (w *world) turnOf(n *node) {
 	w.elect()
 	if !n.up || n.witness {
@@ -138,17 +138,17 @@ func (w *world) turnOf(n *node) {
 	w.read()
 }
 
-// happen lets an event happen to a node.
+// happen applies event e to node id, if that is possible.
 func (w *world) happen(e, id int) {
 	n := w.nodes[id]
 	if !n.witness && w.events[e].do(w, n) {
 		w.tell("n%d ! %s", id, w.events[e].name)
 		w.counts.events++
 	}
-	w.lookFor(true) // also what was made for it is nowhere
+	w.lookFor(true) // also excuses states that were created for the event but never stored
 }
 
-// wholes counts the nodes that have the database whole.
+// intactCount returns the number of nodes with an intact database.
 func (w *world) wholes() (count int) {
 	for _, n := range w.nodes {
 		if w.whole(n) {
@@ -158,7 +158,7 @@ func (w *world) wholes() (count int) {
 	return count
 }
 
-// whole tells whether a node's disk has all that its log has.
+// intact reports whether a node's disk can supply everything up to the end of its log.
 func (w *world) whole(n *node) bool {
 	if n.witness || n.dead || n.at.file < 0 || n.second != nil || n.log.end == 0 {
 		return false
@@ -175,7 +175,8 @@ func (w *world) whole(n *node) bool {
 	return is == AtLogEnd || suffices || !f.foreign && w.has(w.byContent[c], w.byContent[w.end(n)])
 }
 
-// reaches tells whether a node's log can bring its file to its end, and all logs together to a goal.
+// reaches reports whether a node's log can roll its file forward to the log's end, and the logs of all
+// nodes from there to goal.
 func (w *world) reaches(n *node, goal int32) bool {
 	if n.at.file < 0 || n.log.end == 0 || w.files[n.at.file].garbage || w.files[n.at.file].foreign {
 		return false
@@ -192,12 +193,13 @@ func (w *world) reaches(n *node, goal int32) bool {
 	return true
 }
 
-// settle ends all trouble. Every node has to be ready soon.
+// settle stops all external events and checks that every node soon becomes ready.
 func (w *world) settle() {
 	w.tell("people stop")
 	if w.nodes[2].witness && w.pick(2) == 0 {
 		n := w.nodes[w.pick(2)]
-		if n.dead = w.whole(w.nodes[1-n.id]); n.dead && n.up { // or no majority has kept its disks
+		// lose a node permanently only if the other has an intact database
+		if n.dead = w.whole(w.nodes[1-n.id]); n.dead && n.up {
 			w.die(n, false)
 		}
 		w.lookFor(true)
@@ -241,7 +243,7 @@ func (w *world) living() []*node {
 	return slices.DeleteFunc(slices.Clone(w.nodes[:]), func(n *node) bool { return n.dead })
 }
 
-// settled tells whether every node serves what the primary has.
+// settled reports whether every living data node is ready and serves the primary's content.
 func (w *world) settled() bool {
 	if w.primary < 0 {
 		return false
