@@ -16,7 +16,7 @@ func TestArchiveNotMounted(t *testing.T) {
 	k := newKept(t)
 	cfg := k.config()
 	path := cfg.Databases[0].Path
-	dbtest.Table(t, path)
+	dbtest.CreateTable(t, path)
 	dbtest.SQLite(t, path, "INSERT INTO t VALUES(1)")
 	n := start(t, cfg)
 	n.until("a term as primary", func() bool { return n.state("app") == api.StatePrimary })

@@ -38,7 +38,7 @@ func TestTwoPlaces(t *testing.T) {
 	a := newKept(t)
 	b := a.beside()
 	cfg := a.config()
-	dbtest.Table(t, cfg.Databases[0].Path)
+	dbtest.CreateTable(t, cfg.Databases[0].Path)
 	var committed []string
 	commit := func() {
 		t.Helper()
@@ -102,7 +102,7 @@ func TestRotationWaitsForAllPlaces(t *testing.T) {
 	b := a.beside()
 	cfg := a.config()
 	cfg.ArchiveAlso = []string{"file://" + b.dir}
-	dbtest.Table(t, cfg.Databases[0].Path)
+	dbtest.CreateTable(t, cfg.Databases[0].Path)
 	n := start(t, cfg)
 	for i := range 2 {
 		n.until("both places are the cluster's", func() bool {

@@ -15,7 +15,7 @@ func TestFollowerReportsArchiveState(t *testing.T) {
 	k := newKept(t)
 	cfg := k.config()
 	cfg.Listen, cfg.HTTP = freeAddress(t), "127.0.0.1:0" // the follower finds the primary again after its restart
-	dbtest.Table(t, cfg.Databases[0].Path)
+	dbtest.CreateTable(t, cfg.Databases[0].Path)
 	n1 := startWith(t, cfg)
 	reports := func(n *running, want api.ArchiveState) api.Archive {
 		t.Helper()

@@ -113,7 +113,7 @@ func (n *Node) unmade(d *database.Database) bool {
 // what it has begun with besides and, on the primary, those that its operator
 // named, also while they are not opened yet.
 func (n *Node) owed() map[string]bool {
-	owed := n.databases.Ours()
+	owed := n.databases.ClusterDatabases()
 	for _, d := range n.databases.All() {
 		owed[d.Name] = true
 	}

@@ -64,7 +64,7 @@ func (k *kept) epoch(name string, epoch walstream.Epoch) layout.Folder {
 func (k *kept) holds(name string, epoch walstream.Epoch, txid walstream.TXID, sql string) walstream.Position {
 	k.t.Helper()
 	path := filepath.Join(k.t.TempDir(), "content.db")
-	dbtest.Table(k.t, path)
+	dbtest.CreateTable(k.t, path)
 	dbtest.SQLite(k.t, path, sql)
 	pages, sums := dbtest.Content(k.t, path)
 	at := walstream.Position{Epoch: epoch, TXID: txid, Checksum: sums.Checksum()}
@@ -115,7 +115,7 @@ func (k *kept) wantPrimary(cfg Config, name, path, rows string) *running {
 	n := start(k.t, cfg)
 	n.until("a term as primary", func() bool { return n.metric(`lsnode_database_state{database="`+name+`",state="primary"}`) == 1 })
 	dbtest.WantRows(k.t, path, rows)
-	dbtest.WantSaid(k.t, dbtest.SQLite(k.t, path, "INSERT INTO t VALUES(99); DELETE FROM t WHERE a=99; SELECT changes()"), "1")
+	dbtest.WantOutput(k.t, dbtest.SQLite(k.t, path, "INSERT INTO t VALUES(99); DELETE FROM t WHERE a=99; SELECT changes()"), "1")
 	return n
 }
 
@@ -189,7 +189,7 @@ func TestBootstrapFileInTheWay(t *testing.T) {
 	t.Parallel()
 	for name, make := range map[string]func(t *testing.T, path string){
 		"database": func(t *testing.T, path string) {
-			dbtest.Table(t, path)
+			dbtest.CreateTable(t, path)
 			dbtest.SQLite(t, path, "INSERT INTO t VALUES(77)")
 		},
 		"letter": func(t *testing.T, path string) { dbtest.Must(t, os.WriteFile(path, []byte("Dear Sir"), 0o600)) },
@@ -279,7 +279,7 @@ func TestBootstrapNobodysArchive(t *testing.T) {
 	t.Parallel()
 	k := newKept(t)
 	cfg := k.config()
-	dbtest.Table(t, cfg.Databases[0].Path)
+	dbtest.CreateTable(t, cfg.Databases[0].Path)
 	n := k.wantPrimary(cfg, "app", cfg.Databases[0].Path, "")
 	o, err := owner.Read(t.Context(), k.store)
 	dbtest.Must(t, err)

@@ -49,7 +49,7 @@ func (n *Node) Prepare() {}
 func (n *Node) Advance(ctx context.Context, epoch uint64, line state.Line,
 	targets map[string]promote.Target) (map[string]state.Position, error) {
 	maxprocs.Boost()
-	n.databases.TakeBack()
+	n.databases.Reclaim()
 	var mu sync.Mutex
 	starts, lost := map[string]state.Position{}, 0
 	group, advancing := errgroup.WithContext(ctx) // which ends before the log is synced

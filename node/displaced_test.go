@@ -22,7 +22,7 @@ var displacements = []struct {
 	{"made anew", func(t *testing.T, path, _ string) bool {
 		removeDatabase(t, path)
 		// The copy may be back before, which is as good.
-		return dbtest.Ask(path, "CREATE TABLE t(a); INSERT INTO t VALUES(900)") == ""
+		return dbtest.TrySQLite(path, "CREATE TABLE t(a); INSERT INTO t VALUES(900)") == ""
 	}},
 	{"moved over", func(t *testing.T, path, other string) bool { dbtest.Must(t, os.Rename(other, path)); return true }},
 	{"copied over", func(t *testing.T, path, other string) bool {
@@ -46,18 +46,18 @@ func TestMadeAnewAgainAndAgain(t *testing.T) {
 	for i := range 20 {
 		dbtest.Must(t, os.Remove(path)) // without lsnode SQLite has removed the WAL by then
 		mode := []string{"delete", "wal"}[i%2]
-		made := dbtest.Ask(path, fmt.Sprintf("PRAGMA journal_mode=%s; CREATE TABLE u(a); INSERT INTO u VALUES(%d)", mode, i))
+		made := dbtest.TrySQLite(path, fmt.Sprintf("PRAGMA journal_mode=%s; CREATE TABLE u(a); INSERT INTO u VALUES(%d)", mode, i))
 		if made != mode {
 			t.Fatalf("run %d makes its database: %q", i, made)
 		}
-		if got, want := dbtest.Ask(path, "INSERT INTO u VALUES(-1); SELECT group_concat(a) FROM u"), fmt.Sprintf("%d,-1", i); got != want {
+		if got, want := dbtest.TrySQLite(path, "INSERT INTO u VALUES(-1); SELECT group_concat(a) FROM u"), fmt.Sprintf("%d,-1", i); got != want {
 			t.Fatalf("run %d has %q, not %q", i, got, want)
 		}
 		time.Sleep(time.Duration(i%4) * 100 * time.Millisecond) // lsnode is at another step of its own each time
 	}
 	n2 := startNonvoter(t, dir, n1)
 	copied := filepath.Join(dir, "n2", "db", "app.db")
-	n2.until("the last run's rows", func() bool { return dbtest.Ask(copied, "SELECT group_concat(a) FROM u") == "19,-1" })
+	n2.until("the last run's rows", func() bool { return dbtest.TrySQLite(copied, "SELECT group_concat(a) FROM u") == "19,-1" })
 }
 
 // A file that is put in the place of the primary's never becomes the cluster's database: the
@@ -81,7 +81,7 @@ func fileDisplaced(t *testing.T, w *trio) {
 				}
 			})
 			n.until(how.name+": the rows on "+n.cfg.Name, func() bool {
-				has = dbtest.Ask(n.path, rows)
+				has = dbtest.TrySQLite(n.path, rows)
 				return n.state("app").Served() && has == want
 			})
 		}
@@ -133,7 +133,7 @@ func pageChanged(t *testing.T, w *trio) {
 		two.Quit()
 		for _, n := range w.nodes {
 			n.until(how.name+": the page on "+n.cfg.Name, func() bool {
-				return n.state("app").Served() && strings.HasSuffix(dbtest.Ask(n.path, copied[1:]+"; SELECT a FROM d"), right)
+				return n.state("app").Served() && strings.HasSuffix(dbtest.TrySQLite(n.path, copied[1:]+"; SELECT a FROM d"), right)
 			})
 		}
 		w.settled()

@@ -144,7 +144,7 @@ func (r *Running) Changes() <-chan Change { return r.changes }
 func (r *Running) watch() {
 	defer close(r.changes)
 	var last *Change
-	tick := time.NewTicker(catalog.OpenLook) // whether databases are open, nobody is told
+	tick := time.NewTicker(catalog.WritablePollInterval) // whether databases are open, nobody is told
 	defer tick.Stop()
 	for {
 		var changed <-chan struct{}

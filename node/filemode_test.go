@@ -18,7 +18,7 @@ func TestPrivateFileStaysPrivate(t *testing.T) {
 			want = asked
 		}
 		path := filepath.Join(t.TempDir(), "app.db")
-		dbtest.Table(t, path)
+		dbtest.CreateTable(t, path)
 		dbtest.Must(t, os.Chmod(path, 0o600))
 		r := start(t, Config{Name: "n1", DataDir: filepath.Join(t.TempDir(), "data"), FileMode: asked, Databases: []Database{{Name: "app", Path: path}}})
 		r.until("capture", func() bool { return r.state("app") == api.StatePrimary })

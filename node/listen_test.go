@@ -18,7 +18,7 @@ func TestAnyPort(t *testing.T) {
 	t.Parallel()
 	data, archive := t.TempDir(), t.TempDir()
 	path := filepath.Join(t.TempDir(), "app.db")
-	dbtest.Table(t, path)
+	dbtest.CreateTable(t, path)
 	r := start(t, Config{Name: "n1", DataDir: data, Archive: "file://" + archive, Databases: []Database{{Name: "app", Path: path}}})
 	var st api.Status
 	r.until("the port", func() bool {

@@ -18,7 +18,7 @@ func TestClusterLivesOnce(t *testing.T) {
 	t.Parallel()
 	k := newKept(t)
 	first := k.config()
-	dbtest.Table(t, first.Databases[0].Path)
+	dbtest.CreateTable(t, first.Databases[0].Path)
 	dbtest.SQLite(t, first.Databases[0].Path, "INSERT INTO t VALUES(1)")
 	r := start(t, first)
 	r.until("its address in the archive", func() bool {

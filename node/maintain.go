@@ -82,7 +82,7 @@ func (n *Node) Register(ctx context.Context, name, path string) (err error) {
 // applications could write there. It is not begun in this term, or a next primary would find what
 // all others have of it off the line.
 func (n *Node) goOn(ctx context.Context, name string) error {
-	if d := n.databases.At(name); d != nil {
+	if d := n.databases.Peek(name); d != nil {
 		if err := d.AcceptCurrentFile(ctx); err != nil {
 			return err
 		}

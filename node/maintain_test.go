@@ -65,7 +65,7 @@ func (w *trio) everywhere(what, name string, is func(api.Database) bool) {
 func registerWhileRunning(t *testing.T, w *trio) {
 	primary := w.primary()
 	file := filepath.Join(w.dir, "more.db")
-	dbtest.Table(t, file)
+	dbtest.CreateTable(t, file)
 	ctx, wait := t.Context(), 20*time.Second
 	c := w.client(primary)
 	served := func(db api.Database) bool { return db.State.Served() }
@@ -187,7 +187,7 @@ func TestUnregisteredInSpiteOfFlags(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	path := filepath.Join(dir, "app.db")
-	dbtest.Table(t, path)
+	dbtest.CreateTable(t, path)
 	cfg := Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Path: path}}, AuditInterval: -1, Embedded: true}
 	n := start(t, cfg)
 	n.until("a term as primary", func() bool { return n.state("app") == api.StatePrimary })
@@ -235,7 +235,7 @@ func TestStartedAlike(t *testing.T) {
 		dbtest.Must(t, os.MkdirAll(filepath.Dir(path), 0o755))
 		paths = append(paths, path)
 		if i == 1 {
-			dbtest.Table(t, path)
+			dbtest.CreateTable(t, path)
 			dbtest.SQLite(t, path, "INSERT INTO t VALUES(7)")
 		}
 		starting.Go(func() {
@@ -262,9 +262,9 @@ func TestStartedAlike(t *testing.T) {
 		t.Errorf("%d nodes, clusters %v", len(runs), clusters)
 	}
 	for _, path := range paths {
-		for end := time.Now().Add(dbtest.Soon); dbtest.Ask(path, "SELECT a FROM t") != "7"; time.Sleep(50 * time.Millisecond) {
+		for end := time.Now().Add(dbtest.Soon); dbtest.TrySQLite(path, "SELECT a FROM t") != "7"; time.Sleep(50 * time.Millisecond) {
 			if time.Now().After(end) {
-				t.Fatalf("%s has %s", path, dbtest.Ask(path, "SELECT a FROM t"))
+				t.Fatalf("%s has %s", path, dbtest.TrySQLite(path, "SELECT a FROM t"))
 			}
 		}
 	}

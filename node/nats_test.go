@@ -44,7 +44,7 @@ func TestNATSDenies(t *testing.T) {
 	url := strings.Replace(s.ClientURL(), "nats://", "nats://lsnode:x@", 1)
 	dir := t.TempDir()
 	path := filepath.Join(dir, "app.db")
-	dbtest.Table(t, path)
+	dbtest.CreateTable(t, path)
 	n1 := start(t, Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Path: path}}, NATS: url})
 	n1.until("a term as primary", func() bool { return n1.metric(`lsnode_database_state{database="app",state="primary"}`) == 1 })
 	token, err := os.ReadFile(filepath.Join(dir, "n1", "cluster.token"))

@@ -94,12 +94,12 @@ func (h onceHost) Mark(ctx context.Context, db string) (string, error) {
 		if why := h.refused(db); why != "" {
 			return "", fmt.Errorf("%w: %s is not replicated: %s", api.ErrRefused, db, why)
 		}
-		if path, named := h.registry.Where(db); !named {
+		if path, named := h.registry.Lookup(db); !named {
 			return "", nil
 		} else if st, there := os.Stat(path); errors.Is(there, os.ErrNotExist) || there == nil && st.Size() == 0 {
 			return "", nil // a reader makes an empty one
 		}
-		if !backoff.Sleep(wait, catalog.OpenLook) {
+		if !backoff.Sleep(wait, catalog.WritablePollInterval) {
 			return "", err
 		}
 	}

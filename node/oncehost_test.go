@@ -20,7 +20,7 @@ func TestOnceForManyTenants(t *testing.T) {
 	dir := t.TempDir()
 	cfg := Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), DBDir: filepath.Join(dir, "db1"), AuditInterval: -1, Timing: "wan"}
 	dbtest.Must(t, os.Mkdir(cfg.DBDir, 0o755))
-	dbtest.Table(t, filepath.Join(cfg.DBDir, "t0.db"))
+	dbtest.CreateTable(t, filepath.Join(cfg.DBDir, "t0.db"))
 	database, err := os.ReadFile(filepath.Join(cfg.DBDir, "t0.db"))
 	dbtest.Must(t, err)
 	const tenants = state.MaxTaskDatabases + 2

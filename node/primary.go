@@ -128,7 +128,7 @@ func (n *Node) heedDisks(ctx context.Context, abandon func(context.Context) bool
 		if err := n.disks.Err(); err != nil && abandon != nil && abandon(ctx) {
 			return err
 		}
-		if !backoff.SleepAligned(ctx, disk.Every) {
+		if !backoff.SleepAligned(ctx, disk.ProbeInterval) {
 			return nil
 		}
 	}
@@ -140,7 +140,7 @@ func (n *Node) keepPrimary(ctx context.Context, group *errgroup.Group, current *
 	for {
 		changed, found, looked := n.cluster.Changed(), n.registry.Changed(), time.Now()
 		n.registerAnew(ctx, vacant)
-		n.databases.TakeBack()
+		n.databases.Reclaim()
 		names := n.databases.Names()
 		waiting := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return begun[name] != nil })
 		for _, name := range catalog.InUseFirst(waiting, n.shared.TXLog.LastHeader, n.shared.Clock.Now()) {
@@ -179,7 +179,7 @@ func (n *Node) registerAnew(ctx context.Context, vacant map[string]bool) {
 			continue
 		}
 		delete(vacant, name)
-		path, _ := n.registry.Where(name)
+		path, _ := n.registry.Lookup(name)
 		if _, released := apply.Ordinary(ctx, path, n.cfg.Embedded); released { // the same is back
 			continue
 		}

@@ -62,7 +62,7 @@ func (n *Node) reload(next Config) {
 // reloaded puts into the configuration what was applied to this node since.
 func (n *Node) reloaded(cfg *Config) {
 	cfg.ChangesTo = n.feeds.Receivers()
-	cfg.ArchivePolicy, cfg.Databases = n.archives.Policy(), n.registry.Named()
+	cfg.ArchivePolicy, cfg.Databases = n.archives.Policy(), n.registry.Configured()
 	files := n.http.TokenFiles()
 	cfg.HTTPAdminTokenFile, cfg.HTTPReadTokenFile, cfg.HTTPSQLTokenFile = files.Admin, files.Read, files.SQL
 }

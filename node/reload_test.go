@@ -38,8 +38,8 @@ func TestReload(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	first, second := filepath.Join(dir, "app.db"), filepath.Join(dir, "more.db")
-	dbtest.Table(t, first)
-	dbtest.Table(t, second)
+	dbtest.CreateTable(t, first)
+	dbtest.CreateTable(t, second)
 	reload := make(chan Config)
 	cfg := Config{
 		Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Path: first}}, Reload: reload,

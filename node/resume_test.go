@@ -20,7 +20,7 @@ func TestRegisteredAgainContinuesLine(t *testing.T) {
 	defer cancel()
 	dir := t.TempDir()
 	path := filepath.Join(dir, "app.db")
-	dbtest.Table(t, path)
+	dbtest.CreateTable(t, path)
 	term := func(do func(n *Node)) {
 		r, err := Start(ctx, Config{
 			Name: "n1", DataDir: filepath.Join(dir, "n1"), Listen: freeAddress(t), HTTP: "127.0.0.1:0",

@@ -41,7 +41,7 @@ func TestRollbackWithASlowStore(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	path := filepath.Join(dir, "app.db")
-	dbtest.Table(t, path)
+	dbtest.CreateTable(t, path)
 	ctx, cancel := context.WithCancel(t.Context())
 	told, done := make(chan *Node, 2), make(chan error, 1)
 	cfg := Config{
@@ -82,7 +82,7 @@ func TestRollbackWithASlowStore(t *testing.T) {
 				return
 			default:
 			}
-			if out := dbtest.Ask(path, "INSERT INTO t VALUES("+strconv.FormatInt(commits.Load()+1, 10)+")"); out != "" {
+			if out := dbtest.TrySQLite(path, "INSERT INTO t VALUES("+strconv.FormatInt(commits.Load()+1, 10)+")"); out != "" {
 				t.Errorf("an application can't write: %s", out)
 			}
 			commits.Add(1)

@@ -210,10 +210,10 @@ func (n *Node) enter(ctx context.Context) (err error) {
 			return err
 		}
 		if len(n.cfg.Peers) > 0 {
-			n.databases.HoldPlaces()
+			n.databases.CreatePlaceholders()
 			defer func() {
 				if err != nil {
-					n.databases.GiveBackPlaces()
+					n.databases.RemovePlaceholders()
 				}
 			}()
 		}

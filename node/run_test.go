@@ -82,7 +82,7 @@ func startWith(t *testing.T, cfg Config) *running {
 func startPrimary(t *testing.T, dir string) (n1 *running, path string) {
 	t.Helper()
 	path = filepath.Join(dir, "app.db")
-	dbtest.Table(t, path)
+	dbtest.CreateTable(t, path)
 	n1 = start(t, Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Path: path}}})
 	n1.until("a term as primary", func() bool { return n1.metric(`lsnode_database_state{database="app",state="primary"}`) == 1 })
 	return n1, path
@@ -213,11 +213,11 @@ func TestFilesAppear(t *testing.T) {
 	state := func(name, state string) bool {
 		return n.metric(`lsnode_database_state{database="`+name+`",state="`+state+`"}`) == 1
 	}
-	dbtest.Table(t, filepath.Join(watched, "first.db"))
+	dbtest.CreateTable(t, filepath.Join(watched, "first.db"))
 	n.until("first", func() bool { return state("first", "primary") })
 	dbtest.Must(t, os.WriteFile(filepath.Join(watched, "letter.db"), []byte(strings.Repeat("Dear Sir or Madam, ", 500)), 0o644))
 	n.until("letter", func() bool { return state("letter", "refused") })
-	dbtest.Table(t, filepath.Join(watched, "second.sqlite"))
+	dbtest.CreateTable(t, filepath.Join(watched, "second.sqlite"))
 	n.until("second", func() bool { return state("second", "primary") })
 	if !state("first", "primary") {
 		t.Error("the first database was disturbed")
@@ -240,7 +240,7 @@ func TestRunRefusesAtOnce(t *testing.T) {
 	}
 	dir := t.TempDir()
 	path := filepath.Join(dir, "app.db")
-	dbtest.Table(t, path)
+	dbtest.CreateTable(t, path)
 	cfg := Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Path: path}}, Listen: "127.0.0.1:0", HTTP: "127.0.0.1:0"}
 	start(t, cfg)
 	ctx, cancel := context.WithTimeout(t.Context(), dbtest.Soon)
@@ -255,7 +255,7 @@ func TestSocketsAreAskedFor(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	path := filepath.Join(dir, "app.db")
-	dbtest.Table(t, path)
+	dbtest.CreateTable(t, path)
 	cfg := Config{Name: "n1", DataDir: filepath.Join(dir, "data"), Databases: []Database{{Name: "app", Path: path}}, Embedded: true}
 	for _, wanted := range []bool{false, true, false} {
 		cfg.Extension = wanted

@@ -56,7 +56,7 @@ func TestChangesAreSent(t *testing.T) {
 	t.Cleanup(server.Close)
 	dir, reload := t.TempDir(), make(chan Config)
 	path := filepath.Join(dir, "app.db")
-	dbtest.Table(t, path)
+	dbtest.CreateTable(t, path)
 	cfg := Config{
 		Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Path: path}}, Changes: []string{"*"}, Reload: reload,
 		ChangesTo: []string{"crm=" + server.URL + "/hidden#secret=whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"},

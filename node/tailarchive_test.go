@@ -38,7 +38,7 @@ func TestStopArchivesTail(t *testing.T) {
 		k := newKept(t)
 		cfg := k.config()
 		cfg.ArchivePolicy = rarely
-		dbtest.Table(t, cfg.Databases[0].Path)
+		dbtest.CreateTable(t, cfg.Databases[0].Path)
 		n := start(t, cfg)
 		n.until("a term as primary", func() bool { return n.state("app") == api.StatePrimary })
 		dbtest.SQLite(t, cfg.Databases[0].Path, "INSERT INTO t VALUES(1)")
@@ -60,7 +60,7 @@ func TestStopArchivesTail(t *testing.T) {
 			cfg.Name, cfg.ArchivePolicy, cfg.Timing = name, rarely, "wan"
 			if len(nodes) == 0 {
 				first = cfg
-				dbtest.Table(t, first.Databases[0].Path)
+				dbtest.CreateTable(t, first.Databases[0].Path)
 			} else {
 				cfg.Peers = []string{nodes[0].peer()}
 			}

@@ -16,7 +16,7 @@ func TestReplicaTakesSome(t *testing.T) {
 	cfg := Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), DBDir: filepath.Join(dir, "db1"), DBDirNested: true, AuditInterval: -1, Timing: "wan"}
 	for _, tenant := range []string{"eu", "us"} {
 		dbtest.Must(t, os.MkdirAll(filepath.Join(cfg.DBDir, tenant), 0o755))
-		dbtest.Table(t, filepath.Join(cfg.DBDir, tenant, "app.db"))
+		dbtest.CreateTable(t, filepath.Join(cfg.DBDir, tenant, "app.db"))
 	}
 	first := start(t, cfg)
 	first.until("a term as primary", func() bool {
@@ -66,7 +66,7 @@ func TestOpenFilesAtRest(t *testing.T) {
 	dbtest.Must(t, os.Mkdir(cfg.DBDir, 0o755))
 	names := []string{"a", "b", "c"}
 	for _, name := range names {
-		dbtest.Table(t, filepath.Join(cfg.DBDir, name+".db"))
+		dbtest.CreateTable(t, filepath.Join(cfg.DBDir, name+".db"))
 	}
 	n := start(t, cfg)
 	for _, name := range names {

@@ -17,7 +17,7 @@ func TestTold(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	path, notes := filepath.Join(dir, "app.db"), filepath.Join(dir, "notes")
-	dbtest.Table(t, path)
+	dbtest.CreateTable(t, path)
 	note := "echo $LSNODE_EVENT $LSNODE_NODE $LSNODE_ROLE $LSNODE_EPOCH $LSNODE_PRIMARY >> " + notes
 	n1 := start(t, Config{
 		Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Path: path}}, Archive: "file://" + filepath.Join(dir, "archive"),

@@ -55,7 +55,7 @@ func newTrio(t *testing.T) *trio {
 			AuditInterval: -1, Embedded: true, Token: w.token, Timing: "wan", ProxyRules: proxy.Rules{Hold: dbtest.Soon},
 		}
 		if i == 0 {
-			dbtest.Table(t, n.path)
+			dbtest.CreateTable(t, n.path)
 		} else {
 			n.cfg.Peers = []string{w.nodes[0].peer()}
 		}

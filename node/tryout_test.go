@@ -20,7 +20,7 @@ func TestArchiveTriedOut(t *testing.T) {
 	archive := filepath.Join(dir, "archive")
 	path := filepath.Join(dir, "app.db")
 	dbtest.Must(t, os.Mkdir(archive, 0o755))
-	dbtest.Table(t, path)
+	dbtest.CreateTable(t, path)
 	dbtest.SQLite(t, path, "INSERT INTO t SELECT hex(randomblob(2000)) FROM generate_series(1,50)")
 	cfg := Config{
 		Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Name: "app", Path: path}}, Archive: "file://" + archive,

@@ -37,7 +37,7 @@ func (n *Node) upkeep(ctx context.Context) error {
 		// A log that could not be fsynced says nothing any more about what is on
 		// disk until it is opened anew: the node has to be started again. While the disk fails it could
 		// not start, and says here why it does nothing.
-		if err := n.shared.TXLog.Sync(ctx); errors.Is(err, txlog.ErrFailed) && n.disks.Look() == nil {
+		if err := n.shared.TXLog.Sync(ctx); errors.Is(err, txlog.ErrFailed) && n.disks.Probe() == nil {
 			return fmt.Errorf("stop: %w: start the node again once the disk is well", err)
 		}
 		n.trimLog(ctx)
@@ -53,7 +53,7 @@ func (n *Node) upkeep(ctx context.Context) error {
 // that fails the bound counts nonetheless, as the disk may be full.
 func (n *Node) trimLog(ctx context.Context) {
 	if n.shared.TXLog.Exceeds(n.cfg.LogBytes) {
-		n.databases.SyncCopies(ctx)
+		n.databases.SyncReplicas(ctx)
 	}
 	dropped, err := n.shared.TXLog.Trim(func(string) walstream.Position { return walstream.Position{} }, n.cfg.LogBytes)
 	if err != nil {

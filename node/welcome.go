@@ -35,13 +35,13 @@ func (n *Node) tellReady(ctx context.Context) error {
 	if n.cfg.HTTPCert != "" {
 		scheme = "https://"
 	}
-	n.log.Info("ready", "node", n.cfg.Name, "role", n.roles.Shown(), "databases", len(n.databases.Ours()),
+	n.log.Info("ready", "node", n.cfg.Name, "role", n.roles.Shown(), "databases", len(n.databases.ClusterDatabases()),
 		"page", scheme+page+"/")
 	s := n.cluster.State()
 	if len(s.Nodes) != 1 || n.cfg.Embedded || ctx.Err() != nil {
 		return nil
 	}
-	join := joinCommandLine{Address: n.cluster.Address(), HTTP: page, Databases: n.registry.Named(), Config: &n.cfg,
+	join := joinCommandLine{Address: n.cluster.Address(), HTTP: page, Databases: n.registry.Configured(), Config: &n.cfg,
 		Free: portFree}
 	n.log.Info("this node is alone: to have its databases on another host too, copy the token file there and run the command",
 		"token_file", filepath.Join(n.cfg.DataDir, secure.TokenFile), "command", join.String())

@@ -52,7 +52,7 @@ func TestFirstStartExplainsItself(t *testing.T) {
 	if got := r.database("app").State; got != api.StateUnmade {
 		t.Errorf("the database is %q", got)
 	}
-	dbtest.Table(t, path)
+	dbtest.CreateTable(t, path)
 	r.until("database", func() bool { return strings.Contains(r.get("/readyz"), "ready") })
 	if got := log.String(); strings.Count(got, "waiting for the application") != 1 {
 		t.Errorf("it says again and again that it waits:\n%s", got)

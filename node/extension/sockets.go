@@ -66,7 +66,7 @@ func (a *Sockets) Run(ctx context.Context) error {
 // RemoveAll deletes the sockets left by an earlier run, on which commits would otherwise wait in vain.
 func (a *Sockets) RemoveAll() {
 	for _, name := range a.set.Names() {
-		if path, ok := a.set.Registry.Where(name); ok {
+		if path, ok := a.set.Registry.Lookup(name); ok {
 			a.logOnce(name, Remove(path))
 		}
 	}

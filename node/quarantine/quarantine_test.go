@@ -32,7 +32,7 @@ func (p pagesOf) ReadPage(no uint32, buf []byte) error {
 func database4K(t *testing.T) pagesOf {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "app.db")
-	dbtest.Table(t, path)
+	dbtest.CreateTable(t, path)
 	dbtest.SQLite(t, path, "INSERT INTO t VALUES(1),(2); PRAGMA wal_checkpoint(TRUNCATE)")
 	content, err := os.ReadFile(path) // nothing in this process has it open
 	dbtest.Must(t, err)

@@ -112,7 +112,7 @@ func (a *Supervisor) startOnceThere(ctx context.Context) {
 		if !told {
 			a.Shared.Logger.Info("the application is started once its databases' copies are there", "databases", missing)
 		}
-		if !backoff.Sleep(ctx, catalog.OpenLook) {
+		if !backoff.Sleep(ctx, catalog.WritablePollInterval) {
 			return
 		}
 	}
@@ -141,7 +141,7 @@ func (a *Supervisor) awaitPart(ctx context.Context) bool {
 	wait, cancel := context.WithTimeout(ctx, partWait)
 	defer cancel()
 	for a.Cluster.Role() != cluster.RoleFollower && !a.Roles.Opened() {
-		if !backoff.Sleep(wait, catalog.OpenLook) {
+		if !backoff.Sleep(wait, catalog.WritablePollInterval) {
 			return ctx.Err() == nil
 		}
 	}

@@ -82,9 +82,9 @@ func (b *Bootstrap) Run(ctx context.Context) error {
 	}
 	b.Shared.Logger.Info("the archive's cluster is alive: this node joins it", "cluster", living.Cluster,
 		"peers", living.Members)
-	b.Databases.HoldPlaces()
+	b.Databases.CreatePlaceholders()
 	if err := b.Cluster.Join(ctx, living.Members); err != nil {
-		b.Databases.GiveBackPlaces()
+		b.Databases.RemovePlaceholders()
 		return err
 	}
 	return nil

@@ -123,7 +123,7 @@ func (r *restoration) look(ctx context.Context, name string) error {
 		return err
 	}
 	r.epoch = max(r.epoch, newest)
-	if _, err := r.all.Databases.Registry.Place(name, r.fileName(ctx, name, newest)); err != nil {
+	if _, err := r.all.Databases.Registry.AssignPath(name, r.fileName(ctx, name, newest)); err != nil {
 		return err
 	}
 	d, err := r.all.Databases.Get(name)

@@ -72,7 +72,7 @@ func (f *Feeds) Run(ctx context.Context) error {
 	}()
 	for {
 		changed, checkedAt := f.Cluster.Changed(), time.Now()
-		ours := f.Databases.Ours()
+		ours := f.Databases.ClusterDatabases()
 		for name := range ours {
 			if f.enabled(name) && f.all[name] == nil && f.Databases.Known(name) != nil {
 				f.startFeed(ctx, name)
@@ -170,7 +170,7 @@ func (f *Feeds) Status(all []api.Database) {
 // Changes implements [api.Changes].
 func (f *Feeds) Changes(ctx context.Context, db, since string, tables []string, send func(api.Change) error) error {
 	k := f.lookup(db)
-	if k == nil && !f.Databases.Ours()[db] {
+	if k == nil && !f.Databases.ClusterDatabases()[db] {
 		return fmt.Errorf("changes of %s: %w", db, api.ErrUnknownDatabase)
 	}
 	if k == nil {

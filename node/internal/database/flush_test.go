@@ -16,7 +16,7 @@ import (
 func TestFlushOfAReplacedFile(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)
-	dbtest.Table(t, s.path)
+	dbtest.CreateTable(t, s.path)
 	asked := make(chan struct{}, 1)
 	cancel, ended := s.begin(&Session{
 		Epoch: 1, Valid: func() bool { return true }, Sole: func() bool { return false }, HandOverWithin: dbtest.Soon,
@@ -34,7 +34,7 @@ func TestFlushOfAReplacedFile(t *testing.T) {
 		t.Error(err)
 	}
 	removeAll(t, s.path)
-	dbtest.Table(t, s.path)
+	dbtest.CreateTable(t, s.path)
 	dbtest.SQLite(t, s.path, "INSERT INTO t VALUES(1)")
 	for _, when := range []string{"at once", "while another node is asked"} {
 		if pos, err := s.d.Flush(t.Context()); !errors.Is(err, api.ErrNotServed) {
@@ -53,7 +53,7 @@ func TestFlushOfAReplacedFile(t *testing.T) {
 func TestBackupUnderAnApplicationWithoutItsWAL(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)
-	dbtest.Table(t, s.path)
+	dbtest.CreateTable(t, s.path)
 	dbtest.Run(t, "cp", s.path, s.path+".backup")
 	dbtest.SQLite(t, s.path, "INSERT INTO t VALUES(1); PRAGMA wal_checkpoint(TRUNCATE)")
 	asked, restored := make(chan struct{}, 1), make(chan struct{})

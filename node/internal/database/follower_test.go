@@ -225,7 +225,7 @@ func TestGapIsFilledFromAnotherNode(t *testing.T) {
 func TestNothingIsShippedWithoutLease(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)
-	dbtest.Table(t, s.path)
+	dbtest.CreateTable(t, s.path)
 	var over atomic.Bool
 	var refused atomic.Int32
 	stop := s.leadWhile(1, func() bool {

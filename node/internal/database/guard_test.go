@@ -20,7 +20,7 @@ import (
 func TestNoFenceIsLiftedWithoutLease(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)
-	dbtest.Table(t, s.path)
+	dbtest.CreateTable(t, s.path)
 	s.lead(1)()
 	dbtest.Must(t, s.d.Fence(t.Context()))
 	_, lifted, err := s.d.Unfence(t.Context(), func() bool { return false })
@@ -43,7 +43,7 @@ func TestGuardIsToldWhatIsOpen(t *testing.T) {
 	dbtest.Must(t, err)
 	defer func() { dbtest.Must(t, c.Close()) }()
 	s.d.Guard = c
-	dbtest.Table(t, s.path)
+	dbtest.CreateTable(t, s.path)
 	s.lead(1)()
 	guarded := func() []guard.Database { return c.Databases() }
 	if got := guarded(); len(got) != 1 || got[0].Name != "app" || got[0].Path != s.path {

@@ -46,7 +46,7 @@ func TestHandoverFails(t *testing.T) {
 	var apps []*dbtest.Application
 	var terms []*Session
 	for _, s := range sites {
-		dbtest.Table(t, s.path)
+		dbtest.CreateTable(t, s.path)
 		term := &Session{Epoch: 1, Valid: always, AfterSwitchover: true, Sole: func() bool { return false }}
 		s.leadAs(term)
 		app := dbtest.NewApplication(t, s.path)

@@ -46,7 +46,7 @@ func TestReplacedFileRejectsLateWriter(t *testing.T) {
 		if _, err := s.settle(timelineOf(), false); !errors.Is(err, dbfile.ErrAbsent) || len(s.aside()) != 1 {
 			t.Fatalf("settled with %v, renamed %v", err, s.aside())
 		}
-		if output := dbtest.Ask(s.aside()[0], "INSERT INTO t VALUES(2)"); !strings.Contains(output, "readonly") {
+		if output := dbtest.TrySQLite(s.aside()[0], "INSERT INTO t VALUES(2)"); !strings.Contains(output, "readonly") {
 			t.Errorf("a write to the renamed file: %q", output)
 		}
 		dbtest.WantRows(t, s.aside()[0], "1")

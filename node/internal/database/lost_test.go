@@ -82,7 +82,7 @@ func TestLeaveUnrepaired(t *testing.T) {
 		t.Error("it is in the way still")
 	}
 	backup := filepath.Join(t.TempDir(), "backup.db")
-	dbtest.Table(t, backup)
+	dbtest.CreateTable(t, backup)
 	dbtest.Must(t, os.Rename(backup, s.path))
 	if s.d.LacksReplica() {
 		t.Error("a backup counts as what it has replaced")

@@ -19,7 +19,7 @@ import (
 func promoted(t *testing.T) (old, next *testNode, stop func()) {
 	t.Helper()
 	old = newTestNode(t)
-	dbtest.Table(t, old.path)
+	dbtest.CreateTable(t, old.path)
 	stopOld := old.lead(1)
 	app := dbtest.NewApplication(t, old.path)
 	old.insertEach(app, 1, 2)

@@ -35,7 +35,7 @@ func (s *testNode) rollBack(to dbfile.Content) (int, error) {
 func TestPutBack(t *testing.T) {
 	t.Parallel()
 	primary, follower := newTestNode(t), newTestNode(t)
-	dbtest.Table(t, primary.path)
+	dbtest.CreateTable(t, primary.path)
 	defer primary.lead(1)()
 	app := dbtest.NewApplication(t, primary.path)
 	app.Insert(1, 2)
@@ -45,7 +45,7 @@ func TestPutBack(t *testing.T) {
 	app.Run("DROP TABLE u; VACUUM; INSERT INTO t VALUES(4);")
 	reader := dbtest.NewApplication(t, primary.path)
 	reader.Run("BEGIN;")
-	dbtest.WantSaid(t, reader.Run("SELECT group_concat(a,' ') FROM t;"), "1 2 3 4")
+	dbtest.WantOutput(t, reader.Run("SELECT group_concat(a,' ') FROM t;"), "1 2 3 4")
 	for _, step := range []struct {
 		to        dbfile.Content
 		rows      string
@@ -61,10 +61,10 @@ func TestPutBack(t *testing.T) {
 			t.Errorf("%d pages took it from %s to %s", written, before, after)
 		}
 		// An existing connection sees the restored rows and schema.
-		dbtest.WantSaid(t, app.Run("SELECT group_concat(a,' ') FROM t;"), step.rows)
-		dbtest.WantSaid(t, app.Run("SELECT count(*) FROM sqlite_schema;"), step.tables)
+		dbtest.WantOutput(t, app.Run("SELECT group_concat(a,' ') FROM t;"), step.rows)
+		dbtest.WantOutput(t, app.Run("SELECT count(*) FROM sqlite_schema;"), step.tables)
 		if step.u != "" {
-			dbtest.WantSaid(t, app.Run("SELECT count(*) FROM u;"), step.u)
+			dbtest.WantOutput(t, app.Run("SELECT count(*) FROM u;"), step.u)
 		}
 		dbtest.WantRows(t, primary.path, step.rows)
 		follower.follow(primary, 1, timelineOf(), after)
@@ -73,7 +73,7 @@ func TestPutBack(t *testing.T) {
 			t.Errorf("the follower is at %s, the primary at %s", got, after)
 		}
 	}
-	dbtest.WantSaid(t, reader.Run("SELECT group_concat(a,' ') FROM t;"), "1 2 3 4")
+	dbtest.WantOutput(t, reader.Run("SELECT group_concat(a,' ') FROM t;"), "1 2 3 4")
 	app.Insert(9)
 	dbtest.WantRows(t, primary.path, "1 2 3 9")
 }
@@ -82,18 +82,18 @@ func TestPutBack(t *testing.T) {
 func TestPutBackForgetsNoSchema(t *testing.T) {
 	t.Parallel()
 	primary := newTestNode(t)
-	dbtest.Table(t, primary.path)
+	dbtest.CreateTable(t, primary.path)
 	defer primary.lead(1)()
 	app := dbtest.NewApplication(t, primary.path)
 	app.Insert(1)
 	earlier := imageOf(t, primary.path)
 	app.Run("CREATE TABLE u(a, b); INSERT INTO u VALUES('a','b');")
 	idle := dbtest.NewApplication(t, primary.path)
-	dbtest.WantSaid(t, idle.Run("SELECT * FROM u;"), "a|b")
+	dbtest.WantOutput(t, idle.Run("SELECT * FROM u;"), "a|b")
 	_, err := primary.rollBack(earlier)
 	dbtest.Must(t, err)
 	app.Run("CREATE TABLE u(x, a, b, y);")
-	dbtest.WantSaid(t, idle.Run("INSERT INTO u(a, b) VALUES('a','b'); SELECT x IS NULL, a, b FROM u;"), "1|a|b")
+	dbtest.WantOutput(t, idle.Run("INSERT INTO u(a, b) VALUES('a','b'); SELECT x IS NULL, a, b FROM u;"), "1|a|b")
 	dbtest.WantRows(t, primary.path, "1")
 }
 
@@ -102,7 +102,7 @@ func TestPutBackForgetsNoSchema(t *testing.T) {
 func TestPutBackWaitsAndFails(t *testing.T) {
 	t.Parallel()
 	primary := newTestNode(t)
-	dbtest.Table(t, primary.path)
+	dbtest.CreateTable(t, primary.path)
 	defer primary.lead(1)()
 	app := dbtest.NewApplication(t, primary.path)
 	app.Run("CREATE TABLE u(a); INSERT INTO u SELECT zeroblob(5000) FROM generate_series(1,300);")
@@ -156,7 +156,7 @@ func TestPutBackWaitsAndFails(t *testing.T) {
 		t.Errorf("it left %s, want the commit after %s", left, at)
 	}
 	dbtest.WantRows(t, primary.path, "1")
-	dbtest.WantSaid(t, app.Run("SELECT count(*) FROM u;"), "300")
+	dbtest.WantOutput(t, app.Run("SELECT count(*) FROM u;"), "300")
 }
 
 // afterBusy returns a channel that is closed once a process is waiting for the write lock.
@@ -186,7 +186,7 @@ func afterBusy(s *testNode) <-chan struct{} {
 func TestClosedBesidePutBack(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)
-	dbtest.Table(t, s.path)
+	dbtest.CreateTable(t, s.path)
 	stop := s.lead(1)
 	holds, ended, closed := make(chan struct{}), make(chan struct{}), make(chan error, 1)
 	repaired, image := make(chan error, 1), imageOf(t, s.path)

@@ -17,7 +17,7 @@ import (
 func afterPowerLoss(t *testing.T) *testNode {
 	t.Helper()
 	s := newTestNode(t)
-	dbtest.Table(t, s.path)
+	dbtest.CreateTable(t, s.path)
 	stop := s.lead(1)
 	s.reach(1)
 	app := dbtest.NewApplication(t, s.path)

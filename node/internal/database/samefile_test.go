@@ -29,7 +29,7 @@ func TestFileWrittenOverWhileStopped(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			s := newTestNode(t)
-			dbtest.Table(t, s.path)
+			dbtest.CreateTable(t, s.path)
 			dbtest.SQLite(t, s.path, c.first)
 			stop := s.lead(1)
 			app := dbtest.NewApplication(t, s.path)
@@ -41,7 +41,7 @@ func TestFileWrittenOverWhileStopped(t *testing.T) {
 				dbtest.Run(t, "cp", s.path+"-wal", from+"-wal")
 				dbtest.SQLite(t, from, "PRAGMA wal_checkpoint(TRUNCATE)")
 			} else {
-				dbtest.Table(t, from)
+				dbtest.CreateTable(t, from)
 				dbtest.SQLite(t, from, c.other)
 			}
 			app.Insert(3)

@@ -19,7 +19,7 @@ import (
 func deposed(t *testing.T) (*testNode, *dbtest.Application) {
 	t.Helper()
 	s := newTestNode(t)
-	dbtest.Table(t, s.path)
+	dbtest.CreateTable(t, s.path)
 	stop := s.lead(1)
 	s.reach(1)
 	app := dbtest.NewApplication(t, s.path)
@@ -200,7 +200,7 @@ func TestCommitsStayForTheNextTerm(t *testing.T) {
 func followed(t *testing.T) (primary, follower *testNode, app *dbtest.Application, stop func()) {
 	t.Helper()
 	primary = newTestNode(t)
-	dbtest.Table(t, primary.path)
+	dbtest.CreateTable(t, primary.path)
 	stop = primary.lead(1)
 	primary.reach(1)
 	app = dbtest.NewApplication(t, primary.path)
@@ -346,7 +346,7 @@ func TestForeignFileOfAnotherKind(t *testing.T) {
 func TestForeignFile(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)
-	dbtest.Table(t, s.path)
+	dbtest.CreateTable(t, s.path)
 	dbtest.Must(t, os.Chmod(s.path, 0o640))
 	app := dbtest.NewApplication(t, s.path)
 	app.Insert(1, 2)

@@ -14,7 +14,7 @@ import (
 func cleanlyStopped(t *testing.T) (s *testNode, last walstream.Position, early string) {
 	t.Helper()
 	s = newTestNode(t)
-	dbtest.Table(t, s.path)
+	dbtest.CreateTable(t, s.path)
 	dbtest.SQLite(t, s.path, "CREATE TABLE u(a); INSERT INTO u SELECT zeroblob(3000) FROM generate_series(1,300)")
 	early = filepath.Join(t.TempDir(), "early.db")
 	for epoch, rows := range [][]int{{1, 2}, {3}} {
@@ -48,7 +48,7 @@ func TestWrittenOverAfterAnOrderlyStop(t *testing.T) {
 	for name, put := range map[string]func(t *testing.T, s *testNode, early string){
 		"another database": func(t *testing.T, s *testNode, _ string) {
 			other := filepath.Join(t.TempDir(), "other.db")
-			dbtest.Table(t, other)
+			dbtest.CreateTable(t, other)
 			for range 20 {
 				dbtest.SQLite(t, other, "CREATE TABLE v(a); DROP TABLE v; VACUUM; INSERT INTO t VALUES(77)")
 			}

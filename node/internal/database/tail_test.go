@@ -14,7 +14,7 @@ func TestLastCommitsOfATermAreLogged(t *testing.T) {
 	t.Parallel()
 	for _, promised := range []bool{false, true} {
 		s := newTestNode(t)
-		dbtest.Table(t, s.path)
+		dbtest.CreateTable(t, s.path)
 		var over atomic.Bool
 		stop := s.leadAs(&Session{Epoch: 1, Valid: func() bool { return !over.Load() }, Sole: func() bool { return false }})
 		app := dbtest.NewApplication(t, s.path)

@@ -30,7 +30,7 @@ var tamperings = []struct {
 	{"its WAL removed", func(t *testing.T, s *testNode) { dbtest.Must(t, os.Remove(s.path+"-wal")) }, ""},
 	{"made anew by an application", func(t *testing.T, s *testNode) {
 		removeAll(t, s.path)
-		dbtest.Table(t, s.path)
+		dbtest.CreateTable(t, s.path)
 		dbtest.SQLite(t, s.path, "INSERT INTO t VALUES(77)")
 	}, "77"},
 	{"a backup put in its place", func(t *testing.T, s *testNode) {
@@ -368,7 +368,7 @@ func TestFilePutAsideIsClosedToWriters(t *testing.T) {
 	defer stop()
 	s := newTestNode(t)
 	s.d.Replace = true
-	dbtest.Table(t, s.path)
+	dbtest.CreateTable(t, s.path)
 	early := dbtest.NewApplication(t, s.path)
 	early.Insert(9)
 	s.following(primary, 1, timelineOf(), func(*Follower) {
@@ -390,7 +390,7 @@ func TestFilePutAsideIsClosedToWriters(t *testing.T) {
 func TestPrimaryGetsTheOnlyCopy(t *testing.T) {
 	t.Parallel()
 	first, second := newTestNode(t), newTestNode(t)
-	dbtest.Table(t, first.path)
+	dbtest.CreateTable(t, first.path)
 	dbtest.SQLite(t, first.path, "INSERT INTO t VALUES(1),(2)")
 	first.lead(1)()
 	line := timelineOf()
@@ -455,7 +455,7 @@ func TestPlaceIsHeldForTheCopy(t *testing.T) {
 	alone := newTestNode(t)
 	dbtest.Must(t, alone.d.CreatePlaceholder())
 	dbtest.Must(t, alone.d.OpenIfExists(t.Context()))
-	dbtest.Table(t, alone.path)
+	dbtest.CreateTable(t, alone.path)
 }
 
 // If the primary's file is removed and no other node can take over, the term ends with all commits logged,
@@ -463,7 +463,7 @@ func TestPlaceIsHeldForTheCopy(t *testing.T) {
 func TestRemovedFileIsClosed(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)
-	dbtest.Table(t, s.path)
+	dbtest.CreateTable(t, s.path)
 	cancel, ended := s.begin(&Session{
 		Epoch: 1, Valid: func() bool { return true }, Sole: func() bool { return false }, HandOverWithin: 200 * time.Millisecond,
 		HandOver: func(context.Context) error { return errors.New("nobody is there") },

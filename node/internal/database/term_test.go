@@ -15,7 +15,7 @@ import (
 func lapse(t *testing.T) (s *testNode, before walstream.TXID, renew func()) {
 	t.Helper()
 	s = newTestNode(t)
-	dbtest.Table(t, s.path)
+	dbtest.CreateTable(t, s.path)
 	var lapsed atomic.Bool
 	var refused atomic.Int32
 	s.leadWhile(1, func() bool {
@@ -58,7 +58,7 @@ func TestHandoverAfterLapse(t *testing.T) {
 func TestHandoverWaitsForCapture(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)
-	dbtest.Table(t, s.path)
+	dbtest.CreateTable(t, s.path)
 	s.lead(1)
 	c := s.d.AwaitCapture(t.Context())
 	s.d.SetCapture(nil)
@@ -79,7 +79,7 @@ func TestHandoverWaitsForCapture(t *testing.T) {
 func TestAdoptedIsRegisteredLater(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)
-	dbtest.Table(t, s.path)
+	dbtest.CreateTable(t, s.path)
 	registered := false
 	term := func(epoch walstream.Epoch, register func(context.Context, string) error) *Session {
 		return &Session{Epoch: epoch, AfterSwitchover: true, Valid: func() bool { return true }, Register: register, Registered: func(string) bool { return registered }}

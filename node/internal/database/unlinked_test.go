@@ -23,7 +23,7 @@ func TestLoggedTailOfAReplacedFileIsKept(t *testing.T) {
 			s.d.Progress.SetSynced(1, c.synced)
 			removeAll(t, s.path)
 			if c.replace {
-				dbtest.Table(t, s.path)
+				dbtest.CreateTable(t, s.path)
 			}
 			dbtest.Must(t, s.d.Fence(t.Context()))
 			if c.synced == 4 {

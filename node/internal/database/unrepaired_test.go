@@ -18,7 +18,7 @@ func TestWritesToAnUnrepairedCopyAreKept(t *testing.T) {
 		"released": func(s *testNode) { dbtest.Must(t, apply.Release(t.Context(), s.path)) },
 		"made anew": func(s *testNode) {
 			dbtest.Run(t, "rm", "-f", s.path, s.path+"-wal", s.path+"-shm")
-			dbtest.Table(t, s.path)
+			dbtest.CreateTable(t, s.path)
 		},
 	} {
 		t.Run(how, func(t *testing.T) {

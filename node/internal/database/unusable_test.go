@@ -36,7 +36,7 @@ var unusableFiles = []struct {
 func (s *testNode) spoil(script string) {
 	s.t.Helper()
 	backup := filepath.Join(s.t.TempDir(), "backup.db")
-	dbtest.Table(s.t, backup)
+	dbtest.CreateTable(s.t, backup)
 	dbtest.Run(s.t, "sh", "-c", script+"; true", "sh", s.path, backup)
 }
 
@@ -57,7 +57,7 @@ func (s *testNode) quarantined(row string) bool {
 	copies, err := filepath.Glob(filepath.Join(s.d.Quarantine.Path, "*", "app.db"))
 	dbtest.Must(s.t, err)
 	for _, path := range copies {
-		if dbtest.Ask(path, "SELECT count(*) FROM t WHERE a="+row) == "1" {
+		if dbtest.TrySQLite(path, "SELECT count(*) FROM t WHERE a="+row) == "1" {
 			return true
 		}
 	}
@@ -111,7 +111,7 @@ func TestFenceUnusableFilesAfterRestart(t *testing.T) {
 func TestPrimaryResignsWhenWALAndIndexDisagree(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)
-	dbtest.Table(t, s.path)
+	dbtest.CreateTable(t, s.path)
 	cancel, ended := s.begin(&Session{
 		Epoch: 1, Valid: func() bool { return true }, Sole: func() bool { return false },
 		HandOver: func(context.Context) error { return errors.New("no other node") },
@@ -168,11 +168,11 @@ func TestCopiedOverFollowerThenStopped(t *testing.T) {
 				dbtest.Must(t, err)
 			}
 			other := filepath.Join(t.TempDir(), "other.db")
-			dbtest.Table(t, other)
+			dbtest.CreateTable(t, other)
 			dbtest.SQLite(t, other, "CREATE TABLE u(a); INSERT INTO t VALUES(77)")
 			dbtest.Run(t, "cp", other, s.path)
 			s.close()
-			dbtest.Ask(s.path, "SELECT * FROM t") // as the last connection it checkpoints whatever WAL is there
+			dbtest.TrySQLite(s.path, "SELECT * FROM t") // as the last connection it checkpoints whatever WAL is there
 			s.open()
 			app.Insert(5)
 			s.follow(primary, 1, timelineOf(), primary.reach(6))

@@ -19,7 +19,7 @@ const namesWait = time.Second
 // cluster doesn't know that: a node of an earlier version has registered those.
 func (r *Follower) learnNames(ctx context.Context, primary string, names []string) {
 	unknown := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
-		_, placed := r.Databases.Registry.Where(name)
+		_, placed := r.Databases.Registry.Lookup(name)
 		return placed || r.Databases.Registry.File(name) != ""
 	})
 	if len(unknown) == 0 {
@@ -36,7 +36,7 @@ func (r *Follower) learnNames(ctx context.Context, primary string, names []strin
 		if d.Path == "" || !slices.Contains(unknown, d.Name) {
 			continue
 		}
-		if _, err := r.Databases.Registry.Place(d.Name, config.FileName(d.Name, d.Path)); err != nil {
+		if _, err := r.Databases.Registry.AssignPath(d.Name, config.FileName(d.Name, d.Path)); err != nil {
 			r.Shared.Logger.Warn("settle where a copy belongs", "database", d.Name, "error", err)
 		}
 	}

@@ -28,11 +28,11 @@ func (l *Replication) run(ctx context.Context) error {
 		changed, looked := l.role.Cluster.Changed(), time.Now()
 		names := l.role.Config.Taken(l.role.Cluster.State().Databases)
 		var again <-chan time.Time
-		if back := l.role.Databases.Returned(); len(back) > 0 && time.Since(known) < replaying {
+		if back := l.role.Databases.Reregistered(); len(back) > 0 && time.Since(known) < replaying {
 			names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(back, name) })
 			again = time.After(replaying)
 		} else {
-			l.role.Databases.TakeBack()
+			l.role.Databases.Reclaim()
 		}
 		l.role.learnNames(ctx, l.upstream.Primary, names)
 		for _, name := range names {

@@ -61,7 +61,7 @@ func (r *Follower) Follow(ctx context.Context, t cluster.FollowerTerm,
 	}
 	r.Databases.Metrics.Took(cluster.RoleFollower)
 	r.learnNames(ctx, t.Primary, r.Config.Taken(r.Cluster.State().Databases))
-	r.Databases.HoldPlaces()
+	r.Databases.CreatePlaceholders()
 	r.Shared.Gate.Promise(walstream.Epoch(t.Epoch)) // nothing of an earlier primary any more
 	l := &Replication{role: r, followings: map[string]*database.Follower{}, upstream: &database.Upstream{
 		Epoch: walstream.Epoch(t.Epoch), Line: t.Line, Primary: t.Primary,

@@ -24,7 +24,7 @@ func ahead(s, of quorum.Standing) bool {
 func (o *Others) Inventory(ctx context.Context) quorum.Inventory {
 	return quorum.Inventory{
 		Epoch: max(o.Cluster.Promised(), o.Cluster.State().Epoch), Databases: standingOf(o.Shared.TXLog),
-		Files: o.Databases.Unadopted(ctx), Lacks: o.Databases.Lacking(), Used: o.Databases.Used(ctx),
+		Files: o.Databases.Unadopted(ctx), Lacks: o.Databases.WithoutReplica(), Used: o.Databases.UnregisteredWritable(ctx),
 	}
 }
 

@@ -48,7 +48,7 @@ func NewDatabases(config *config.Config, cluster *cluster.Cluster, known *Regist
 // Names returns the sorted names of the cluster's databases and of those configured on this node, excluding
 // unregistered ones.
 func (s *Set) Names() []string {
-	all := s.Ours()
+	all := s.ClusterDatabases()
 	for name := range s.Registry.Local() {
 		if !s.unregistered(name) {
 			all[name] = true
@@ -60,12 +60,12 @@ func (s *Set) Names() []string {
 // unregistered reports whether a database was unregistered. The local record counts even if the cluster
 // state disagrees, because that state may be stale. Only [Set.Reclaim] clears it.
 func (s *Set) unregistered(name string) bool {
-	return s.Cluster.State().IsUnregistered(name) || s.Registry.Left(name)
+	return s.Cluster.State().IsUnregistered(name) || s.Registry.Detached(name)
 }
 
 // ClusterDatabases returns the names of the cluster's databases that this node replicates, as far as it
 // knows them.
-func (s *Set) Ours() map[string]bool {
+func (s *Set) ClusterDatabases() map[string]bool {
 	all := map[string]bool{}
 	if s.Config.Witness {
 		return all
@@ -79,11 +79,11 @@ func (s *Set) Ours() map[string]bool {
 
 // Peek returns the named database for inspecting its file, without adding it to the set. It returns nil if
 // no path is known.
-func (s *Set) At(name string) *database.Database {
+func (s *Set) Peek(name string) *database.Database {
 	if d := s.Known(name); d != nil {
 		return d
 	}
-	path, ok := s.Registry.Where(name)
+	path, ok := s.Registry.Lookup(name)
 	if !ok {
 		return nil
 	}
@@ -142,8 +142,8 @@ func (s *Set) Fence(ctx context.Context) error {
 		mu   sync.Mutex
 		errs []error
 	)
-	for name := range s.Ours() {
-		if _, placed := s.Registry.Where(name); !placed {
+	for name := range s.ClusterDatabases() {
+		if _, placed := s.Registry.Lookup(name); !placed {
 			continue
 		}
 		d, err := s.Get(name)
@@ -195,7 +195,7 @@ func (s *Set) Drop(d *database.Database) {
 	if err := d.MoveUnrepairedAside(); err != nil {
 		s.Shared.Logger.Warn("put aside what was to be repaired", "database", d.Name, "error", err)
 	}
-	if err := s.Registry.Leave(d.Name); err != nil {
+	if err := s.Registry.Detach(d.Name); err != nil {
 		s.Shared.Logger.Warn("note that a database was unregistered: its file is closed to writers again at the next start",
 			"database", d.Name, "error", err)
 	}

@@ -12,7 +12,7 @@ import (
 
 // FileName returns the name of a database's file on this node.
 func (s *Set) FileName(name string) string {
-	path, _ := s.Registry.Where(name)
+	path, _ := s.Registry.Lookup(name)
 	return config.FileName(name, path)
 }
 
@@ -25,13 +25,13 @@ func (s *Set) ArchivedName(name string) string {
 // registered without one, and warns about local replicas whose file name differs from the cluster's.
 func (s *Set) NameFiles(ctx context.Context) error {
 	// tried maps a database to the primary under which its name was last published
-	tried, told := map[string]string{}, map[string]bool{}
+	tried, warned := map[string]string{}, map[string]bool{}
 	for {
-		changed, looked := s.Cluster.Changed(), time.Now()
+		changed, started := s.Cluster.Changed(), time.Now()
 		for _, name := range s.Cluster.State().Databases {
 			at, want, misnamed := s.Registry.Misnamed(name)
-			if misnamed && !told[name] {
-				told[name] = true
+			if misnamed && !warned[name] {
+				warned[name] = true
 				s.Shared.Logger.Warn("a copy is called otherwise than the database's file where it was registered: an application that opens that name here finds nothing, "+
 					"or makes a database that is not replicated. Stop lsnode on this host, rename the copy and its -wal, and start it again; "+
 					"if there is a file of the right name, look first whether it has rows that you need, and move it away",
@@ -46,7 +46,7 @@ func (s *Set) NameFiles(ctx context.Context) error {
 				s.Shared.Logger.Warn("tell other nodes how a database's file is called", "database", name, "path", at, "error", err)
 			}
 		}
-		backoff.Throttle(ctx, time.Since(looked))
+		backoff.Throttle(ctx, time.Since(started))
 		select {
 		case <-changed:
 		case <-ctx.Done():

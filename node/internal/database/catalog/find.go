@@ -14,10 +14,10 @@ import (
 
 // foundFile is a file in the watched directory that may be a database.
 type foundFile struct {
-	name  string // database name
-	path  string
-	shown string // path relative to the watched directory
-	link  bool
+	name    string // database name
+	path    string
+	relPath string // path relative to the watched directory
+	link    bool
 }
 
 // findDatabases lists the possible databases in dir and, if nested is true, in its subdirectories. folders
@@ -25,8 +25,8 @@ type foundFile struct {
 func findDatabases(dir string,
 	nested bool) (files []foundFile, folders []string, refused map[string]string, err error) {
 	refused = map[string]string{}
-	var look func(folder []string) error
-	look = func(folder []string) error {
+	var scan func(folder []string) error
+	scan = func(folder []string) error {
 		here := filepath.Join(append([]string{dir}, folder...)...)
 		entries, err := os.ReadDir(here)
 		if err != nil {
@@ -36,10 +36,10 @@ func findDatabases(dir string,
 		for _, e := range entries {
 			inside := append(slices.Clone(folder), e.Name())
 			if name, ok := databaseFile(e); ok {
-				f := foundFile{path: filepath.Join(here, e.Name()), shown: path.Join(inside...), link: e.Type() == fs.ModeSymlink}
+				f := foundFile{path: filepath.Join(here, e.Name()), relPath: path.Join(inside...), link: e.Type() == fs.ModeSymlink}
 				f.name = strings.Join(append(slices.Clone(folder), name), config.FolderMark)
 				if why := config.UnfitPart(name); len(folder) > 0 && why != "" {
-					refused[f.shown] = fmt.Sprintf("take %s: %s", f.path, why)
+					refused[f.relPath] = fmt.Sprintf("take %s: %s", f.path, why)
 					continue
 				}
 				files = append(files, f)
@@ -48,17 +48,17 @@ func findDatabases(dir string,
 			if !nested || strings.HasPrefix(e.Name(), ".") || !e.IsDir() && !linkedFolder(here, e) {
 				continue
 			}
-			if why := leftOut(e, len(inside)); why != "" {
+			if why := skipReason(e, len(inside)); why != "" {
 				refused[path.Join(inside...)] = fmt.Sprintf("look for databases in %s: %s", filepath.Join(here, e.Name()), why)
 				continue
 			}
-			if err := look(inside); err != nil { // continue with the other directories
+			if err := scan(inside); err != nil { // continue with the other directories
 				refused[path.Join(inside...)] = fmt.Sprintf("look for databases: %v", err)
 			}
 		}
 		return nil
 	}
-	err = look(nil)
+	err = scan(nil)
 	return files, folders, refused, err
 }
 
@@ -72,7 +72,7 @@ func linkedFolder(dir string, e fs.DirEntry) bool {
 }
 
 // skipReason returns why a directory must not be scanned, or "" if it may be.
-func leftOut(e fs.DirEntry, depth int) string {
+func skipReason(e fs.DirEntry, depth int) string {
 	switch {
 	case e.Type() == fs.ModeSymlink:
 		return "it is a symbolic link, which is not followed: mount the folder there, or name its files with --db NAME=PATH"

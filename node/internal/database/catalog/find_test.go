@@ -56,7 +56,7 @@ func TestWatchedFolders(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() {
-		done <- watchDirectory(ctx, dir, func() []string { _ = r.Scan(); return r.Looked() })
+		done <- watchDirectory(ctx, dir, func() []string { _ = r.Scan(); return r.ScannedDirs() })
 	}()
 	for _, name := range []string{"t1/app.db", "t2/sub/app.db", "t1/later.db"} {
 		changed := r.Changed()

@@ -10,7 +10,7 @@ import (
 )
 
 // quarantinePollInterval is how often to check the quarantine directory for changes.
-const quarantineLook = time.Second
+const quarantinePollInterval = time.Second
 
 // CountQuarantined removes incomplete quarantine entries left by a crash. It then adds each database with
 // quarantined commits to the set, unless it is unregistered, and sets the count in its status.
@@ -44,7 +44,7 @@ func (s *Set) WatchQuarantine(ctx context.Context) error {
 				d.RefreshQuarantined()
 			}
 		}
-		if !backoff.SleepAligned(ctx, quarantineLook) {
+		if !backoff.SleepAligned(ctx, quarantinePollInterval) {
 			return nil
 		}
 	}

@@ -27,23 +27,23 @@ type Registry struct {
 	// File returns the cluster's file name for a database, or "" if none is recorded. Set it before use.
 	File func(name string) string
 
-	file    string                         // DATA-DIR/databases.json
-	copy    func(name, file string) string // returns the default path for a replica
-	watched string                         // the watched directory, or empty
-	nested  bool                           // also watch its subdirectories
-	log     *slog.Logger
+	file        string                         // DATA-DIR/databases.json
+	replicaPath func(name, file string) string // returns the default path for a replica
+	watched     string                         // the watched directory, or empty
+	nested      bool                           // also watch its subdirectories
+	log         *slog.Logger
 
-	mu     sync.Mutex
-	flags  map[string]string // guarded by mu; name to path, from --db
-	placed map[string]string // guarded by mu; persisted; name to path that the node chose or found earlier
-	added  map[string]string // guarded by mu; persisted; name to path, registered at run time
-	left   map[string]bool   // guarded by mu; persisted; databases that were unregistered and closed here
-	found  map[string]string // guarded by mu; name to path, from the watched directory
-	gone   map[string]bool   // guarded by mu; names in found whose files were missing in the last scan
+	mu         sync.Mutex
+	flags      map[string]string // guarded by mu; name to path, from --db
+	remembered map[string]string // guarded by mu; persisted; name to path that the node chose or found earlier
+	added      map[string]string // guarded by mu; persisted; name to path, registered at run time
+	detached   map[string]bool   // guarded by mu; persisted; databases that were unregistered and closed here
+	found      map[string]string // guarded by mu; name to path, from the watched directory
+	gone       map[string]bool   // guarded by mu; names in found whose files were missing in the last scan
 	// guarded by mu; maps each name, file or directory that the last scan rejected to the reason
 	refused map[string]string
 	folders []string        // guarded by mu; directories visited by the last scan
-	fresh   notify.Notifier // notified when the set of databases changes
+	changed notify.Notifier // notified when the set of databases changes
 }
 
 // registryFile is the content of databases.json.
@@ -60,17 +60,17 @@ type registryFile struct {
 // Open loads the registry from the data directory.
 func Open(cfg config.Config) (*Registry, error) {
 	r := &Registry{
-		file:    filepath.Join(cfg.DataDir, "databases.json"),
-		File:    func(string) string { return "" },
-		copy:    cfg.CopyPlace,
-		watched: cfg.DBDir,
-		nested:  cfg.DBDirNested,
-		flags:   map[string]string{},
-		placed:  map[string]string{},
-		added:   map[string]string{},
-		left:    map[string]bool{},
-		found:   map[string]string{},
-		log:     cmp.Or(cfg.Logger, slog.Default()),
+		file:        filepath.Join(cfg.DataDir, "databases.json"),
+		File:        func(string) string { return "" },
+		replicaPath: cfg.CopyPlace,
+		watched:     cfg.DBDir,
+		nested:      cfg.DBDirNested,
+		flags:       map[string]string{},
+		remembered:  map[string]string{},
+		added:       map[string]string{},
+		detached:    map[string]bool{},
+		found:       map[string]string{},
+		log:         cmp.Or(cfg.Logger, slog.Default()),
 	}
 	for _, d := range cfg.Databases {
 		r.flags[d.Name] = d.Path
@@ -79,10 +79,10 @@ func Open(cfg config.Config) (*Registry, error) {
 	if err := durable.ReadJSON(r.file, registryVersion, &stored); err != nil {
 		return nil, err
 	}
-	maps.Copy(r.placed, stored.Paths)
+	maps.Copy(r.remembered, stored.Paths)
 	maps.Copy(r.added, stored.Registered)
 	for _, name := range stored.Unregistered {
-		r.left[name] = true
+		r.detached[name] = true
 	}
 	return r, nil
 }
@@ -131,7 +131,7 @@ func (r *Registry) Declare(databases []config.Database) (added, moved, gone []st
 	}
 	slices.Sort(gone)
 	if len(added) > 0 {
-		r.fresh.Notify()
+		r.changed.Notify()
 	}
 	return added, moved, gone, errors.Join(errs...)
 }
@@ -151,7 +151,7 @@ func (r *Registry) ownerLocked(name, path string) (other, at string) {
 }
 
 // Configured returns the databases from the node's configuration, sorted by name.
-func (r *Registry) Named() (all []config.Database) {
+func (r *Registry) Configured() (all []config.Database) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, name := range slices.Sorted(maps.Keys(r.flags)) {
@@ -162,7 +162,7 @@ func (r *Registry) Named() (all []config.Database) {
 
 // knownLocked returns a database's path, if one has been assigned.
 func (r *Registry) knownLocked(name string) (path string, ok bool) {
-	for _, known := range []map[string]string{r.flags, r.added, r.found, r.placed} {
+	for _, known := range []map[string]string{r.flags, r.added, r.found, r.remembered} {
 		if path, ok := known[name]; ok {
 			return path, true
 		}
@@ -171,27 +171,27 @@ func (r *Registry) knownLocked(name string) (path string, ok bool) {
 }
 
 // Lookup returns a database's path, if one has been assigned.
-func (r *Registry) Where(name string) (path string, ok bool) {
+func (r *Registry) Lookup(name string) (path string, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.knownLocked(name)
 }
 
 // Path returns a database's path. If it has none, Path chooses one and persists it.
-func (r *Registry) Path(name string) (string, error) { return r.Place(name, r.File(name)) }
+func (r *Registry) Path(name string) (string, error) { return r.AssignPath(name, r.File(name)) }
 
 // AssignPath is like [Registry.Path], with an explicit file name for a new path.
-func (r *Registry) Place(name, file string) (string, error) {
+func (r *Registry) AssignPath(name, file string) (string, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if path, ok := r.knownLocked(name); ok {
 		return path, nil
 	}
-	path := r.copy(name, file)
+	path := r.replicaPath(name, file)
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return "", fmt.Errorf("make directory for copies: %w", err)
 	}
-	if err := r.changeLocked(func() { r.placed[name] = path }); err != nil {
+	if err := r.changeLocked(func() { r.remembered[name] = path }); err != nil {
 		return "", err
 	}
 	return path, nil
@@ -205,7 +205,7 @@ func (r *Registry) Misnamed(name string) (at, want string, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	at, known := r.knownLocked(name)
-	want = r.copy(name, file)
+	want = r.replicaPath(name, file)
 	_, flag := r.flags[name]
 	_, added := r.added[name]
 	return at, want, file != "" && known && !flag && !added && at != want && filepath.Dir(at) == filepath.Dir(want)
@@ -213,46 +213,46 @@ func (r *Registry) Misnamed(name string) (at, want string, ok bool) {
 
 // changeLocked applies a change and persists it. On error, it reverts the change.
 func (r *Registry) changeLocked(change func()) error {
-	placed, added, left := maps.Clone(r.placed), maps.Clone(r.added), maps.Clone(r.left)
+	placed, added, left := maps.Clone(r.remembered), maps.Clone(r.added), maps.Clone(r.detached)
 	change()
 	err := r.storeLocked()
 	if err != nil {
-		r.placed, r.added, r.left = placed, added, left
+		r.remembered, r.added, r.detached = placed, added, left
 	}
 	return err
 }
 
 func (r *Registry) storeLocked() error {
 	return durable.WriteJSON(r.file, registryFile{
-		Version: registryVersion, Paths: r.placed, Registered: r.added, Unregistered: slices.Sorted(maps.Keys(r.left)),
+		Version: registryVersion, Paths: r.remembered, Registered: r.added, Unregistered: slices.Sorted(maps.Keys(r.detached)),
 	}, 0o600)
 }
 
 // Detach durably records that a database was unregistered and closed here. From then on, lsnode leaves its
 // file alone.
-func (r *Registry) Leave(name string) error { return r.setLeft(name, true) }
+func (r *Registry) Detach(name string) error { return r.setDetached(name, true) }
 
 // Reattach durably records that a detached database is registered again.
-func (r *Registry) TakeBack(name string) error { return r.setLeft(name, false) }
+func (r *Registry) Reattach(name string) error { return r.setDetached(name, false) }
 
-func (r *Registry) setLeft(name string, left bool) error {
+func (r *Registry) setDetached(name string, left bool) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.left[name] == left {
+	if r.detached[name] == left {
 		return nil
 	}
 	return r.changeLocked(func() {
-		if r.left[name] = left; !left {
-			delete(r.left, name)
+		if r.detached[name] = left; !left {
+			delete(r.detached, name)
 		}
 	})
 }
 
 // Detached reports whether [Registry.Detach] is in effect for a database.
-func (r *Registry) Left(name string) bool {
+func (r *Registry) Detached(name string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.left[name]
+	return r.detached[name]
 }
 
 // Register durably adds a database. It rejects a name or path that belongs to another database.
@@ -266,7 +266,7 @@ func (r *Registry) Register(name, path string) error {
 	if other, at := r.ownerLocked(name, path); other != "" {
 		return fmt.Errorf("%w: %s is at %s", api.ErrRefused, other, at)
 	}
-	for i, known := range []map[string]string{r.placed, r.flags, r.added, r.found} {
+	for i, known := range []map[string]string{r.remembered, r.flags, r.added, r.found} {
 		for other, at := range known {
 			moved := i == 0 && other == name // a remembered path does not prevent registering a new one
 			if (other == name) != (at == path) && !moved {
@@ -277,7 +277,7 @@ func (r *Registry) Register(name, path string) error {
 	if err := r.changeLocked(func() { r.added[name] = path }); err != nil {
 		return err
 	}
-	r.fresh.Notify()
+	r.changed.Notify()
 	return nil
 }
 
@@ -292,18 +292,18 @@ func (r *Registry) Forget(name string) error {
 	}
 	err := r.changeLocked(func() {
 		delete(r.added, name)
-		r.placed[name] = path
+		r.remembered[name] = path
 	})
 	if err != nil {
 		return err
 	}
-	r.fresh.Notify()
+	r.changed.Notify()
 	return nil
 }
 
 // Changed returns a channel that is closed when the set of databases next changes.
 func (r *Registry) Changed() <-chan struct{} {
-	return r.fresh.Next()
+	return r.changed.Next()
 }
 
 // Scan rescans the watched directory. It logs each rejected file or directory when the rejection is new.
@@ -323,19 +323,19 @@ func (r *Registry) Scan() error {
 		r.gone[name] = true
 	}
 	// If two files map to the same name, prefer the one that was the database before.
-	slices.SortStableFunc(files, func(a, b foundFile) int { return r.strangeLocked(a) - r.strangeLocked(b) })
-	fresh, placed := false, maps.Clone(r.placed)
+	slices.SortStableFunc(files, func(a, b foundFile) int { return r.rankLocked(a) - r.rankLocked(b) })
+	fresh, placed := false, maps.Clone(r.remembered)
 	for _, f := range files {
-		if r.takeLocked(f) {
+		if r.addFoundLocked(f) {
 			fresh = true
-			if filepath.Ext(f.path) != ".db" || r.placed[f.name] != "" {
-				r.placed[f.name] = f.path
+			if filepath.Ext(f.path) != ".db" || r.remembered[f.name] != "" {
+				r.remembered[f.name] = f.path
 			}
 		}
 	}
-	if !maps.Equal(placed, r.placed) {
+	if !maps.Equal(placed, r.remembered) {
 		if err := r.storeLocked(); err != nil {
-			r.placed = placed
+			r.remembered = placed
 			return err
 		}
 	}
@@ -345,21 +345,21 @@ func (r *Registry) Scan() error {
 		}
 	}
 	if fresh || !maps.Equal(was, r.gone) {
-		r.fresh.Notify()
+		r.changed.Notify()
 	}
 	return nil
 }
 
 // ScannedDirs returns the directories visited by the last scan.
-func (r *Registry) Looked() []string {
+func (r *Registry) ScannedDirs() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.folders
 }
 
 // rankLocked returns a sort key: 0 for a file at its database's remembered path, and 1 otherwise.
-func (r *Registry) strangeLocked(f foundFile) int {
-	if r.placed[f.name] == f.path {
+func (r *Registry) rankLocked(f foundFile) int {
+	if r.remembered[f.name] == f.path {
 		return 0
 	}
 	return 1
@@ -367,7 +367,7 @@ func (r *Registry) strangeLocked(f foundFile) int {
 
 // addFoundLocked adds a file from the watched directory, or records why it is rejected. It reports whether
 // a new file was added.
-func (r *Registry) takeLocked(f foundFile) bool {
+func (r *Registry) addFoundLocked(f foundFile) bool {
 	have, taken := r.found[f.name]
 	flag, named := r.flags[f.name]
 	switch {
@@ -376,7 +376,7 @@ func (r *Registry) takeLocked(f foundFile) bool {
 		r.refused[f.name] = fmt.Sprintf("%s is a symbolic link, which is not followed: name the file with --db %s=PATH",
 			f.path, f.name)
 	// the database was unregistered and its file is gone, so the name is free
-	case taken && have != f.path && r.left[f.name] && !isThere(have):
+	case taken && have != f.path && r.detached[f.name] && !exists(have):
 		r.found[f.name] = f.path
 		return true
 	case taken && have != f.path:
@@ -384,7 +384,7 @@ func (r *Registry) takeLocked(f foundFile) bool {
 	case taken:
 		delete(r.gone, f.name)
 	case !walstream.ValidName(f.name):
-		r.refused[f.shown] = fmt.Sprintf("take %s: %q can't be a database's name: use letters, digits, dots, hyphens and underscores, 64 at most",
+		r.refused[f.relPath] = fmt.Sprintf("take %s: %q can't be a database's name: use letters, digits, dots, hyphens and underscores, 64 at most",
 			f.path, f.name)
 	case named && flag != f.path && config.FileIdentity(flag) != config.FileIdentity(f.path):
 		r.refused[f.name] = fmt.Sprintf("%s and %s would both be called %q: rename one", flag, f.path, f.name)
@@ -402,7 +402,7 @@ func (r *Registry) Found(name string) bool {
 	return r.found[name] != ""
 }
 
-func isThere(path string) bool {
+func exists(path string) bool {
 	_, err := os.Lstat(path)
 	return err == nil
 }

@@ -131,8 +131,8 @@ func TestLeftDatabases(t *testing.T) {
 	r := registryAt(t, cfg)
 	touch(t, filepath.Join(cfg.DBDir, "app.db"))
 	mustScan(t, r)
-	dbtest.Must(t, r.Leave("app"))
-	if !r.Left("app") || !registryAt(t, cfg).Left("app") {
+	dbtest.Must(t, r.Detach("app"))
+	if !r.Detached("app") || !registryAt(t, cfg).Detached("app") {
 		t.Error("it is not known that it was left")
 	}
 	another := filepath.Join(cfg.DBDir, "app.sqlite3")
@@ -141,8 +141,8 @@ func TestLeftDatabases(t *testing.T) {
 	if got := r.Local()["app"]; got != another || len(r.Refusals()) > 0 {
 		t.Errorf("it is at %s, refused %v", got, r.Refusals())
 	}
-	dbtest.Must(t, r.TakeBack("app"))
-	if r.Left("app") || registryAt(t, cfg).Left("app") {
+	dbtest.Must(t, r.Reattach("app"))
+	if r.Detached("app") || registryAt(t, cfg).Detached("app") {
 		t.Error("it is still left")
 	}
 }

@@ -27,8 +27,8 @@ func TestDeclare(t *testing.T) {
 	if want := map[string]string{"a": "/srv/a", "b": "/srv/b", "c": "/srv/c"}; !reflect.DeepEqual(r.Local(), want) {
 		t.Errorf("names %v, want %v", r.Local(), want)
 	}
-	if want := []config.Database{{Name: "a", Path: "/srv/a"}, {Name: "b", Path: "/srv/b"}, {Name: "c", Path: "/srv/c"}}; !slices.Equal(r.Named(), want) {
-		t.Errorf("named: %v, want %v", r.Named(), want)
+	if want := []config.Database{{Name: "a", Path: "/srv/a"}, {Name: "b", Path: "/srv/b"}, {Name: "c", Path: "/srv/c"}}; !slices.Equal(r.Configured(), want) {
+		t.Errorf("named: %v, want %v", r.Configured(), want)
 	}
 	if path, err := r.Path("copy"); err != nil || path != placed {
 		t.Errorf("the copy is at %s, %v", path, err)

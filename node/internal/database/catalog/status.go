@@ -27,12 +27,12 @@ func (s *Set) Status(now time.Time) (all []api.Database) {
 }
 
 // Writable reports whether every database that is expected to become writable on this primary has done so.
-func (s *Set) Writable() bool { return s.lastClosed() == "" }
+func (s *Set) Writable() bool { return s.lastPending() == "" }
 
 // lastPending returns the last name, in sorted order, for which isPending is true, or "" if there is none.
-func (s *Set) lastClosed() string {
+func (s *Set) lastPending() string {
 	for _, name := range slices.Backward(s.Names()) {
-		if s.isClosed(name) {
+		if s.isPending(name) {
 			return name
 		}
 	}
@@ -40,7 +40,7 @@ func (s *Set) lastClosed() string {
 }
 
 // isPending reports whether a database is expected to become writable but is not yet.
-func (s *Set) isClosed(name string) bool {
+func (s *Set) isPending(name string) bool {
 	d := s.Known(name)
 	if d == nil {
 		return true
@@ -61,7 +61,7 @@ func (s *Set) Dirs() []string {
 	}
 	// The first election after a start may come before any database is opened.
 	for _, name := range s.Names() {
-		if path, ok := s.Registry.Where(name); ok && s.Known(name) == nil {
+		if path, ok := s.Registry.Lookup(name); ok && s.Known(name) == nil {
 			dirs = append(dirs, filepath.Dir(path))
 		}
 	}

@@ -16,11 +16,11 @@ var ErrWitness = errors.New("this node is a witness and keeps no databases")
 
 // WritablePollInterval is how often to check whether all databases are writable. There is no notification
 // for that.
-const OpenLook = 10 * time.Millisecond
+const WritablePollInterval = 10 * time.Millisecond
 
 // relistInterval is how long AwaitWritable polls a single database before it lists them all again. The last
 // one by name usually opens last, so polling it is enough, but it may have been removed in the meantime.
-const listAgain = 200 * time.Millisecond
+const relistInterval = 200 * time.Millisecond
 
 // Wait blocks until local readers see the given position of a database. See [api.Backend].
 func (s *Set) Wait(ctx context.Context, name string, pos walstream.Position) error {
@@ -51,13 +51,13 @@ func (s *Set) Wait(ctx context.Context, name string, pos walstream.Position) err
 
 // AwaitWritable blocks until [Set.Writable] holds and returns true, or returns false when ctx is done.
 func (s *Set) AwaitWritable(ctx context.Context) bool {
-	closed, listed := s.lastClosed(), time.Now()
+	closed, listed := s.lastPending(), time.Now()
 	for closed != "" {
-		if !backoff.Sleep(ctx, OpenLook) {
+		if !backoff.Sleep(ctx, WritablePollInterval) {
 			return false
 		}
-		if !s.isClosed(closed) || time.Since(listed) > listAgain {
-			closed, listed = s.lastClosed(), time.Now()
+		if !s.isPending(closed) || time.Since(listed) > relistInterval {
+			closed, listed = s.lastPending(), time.Now()
 		}
 	}
 	return ctx.Err() == nil

@@ -76,7 +76,7 @@ func watchDirectory(ctx context.Context, dir string, changed func() []string) (e
 		if !backoff.Sleep(ctx, min(directoryRest*time.Since(began), directoryPoll)) {
 			return nil
 		}
-		for news := false; !news; {
+		for rescan := false; !rescan; {
 			n, err := events.Read(buf)
 			if err != nil && ctx.Err() != nil {
 				return nil
@@ -84,7 +84,7 @@ func watchDirectory(ctx context.Context, dir string, changed func() []string) (e
 			if err != nil {
 				return fmt.Errorf("watch %s: %w", dir, err)
 			}
-			news = w.news(buf[:n])
+			rescan = w.needsScan(buf[:n])
 		}
 	}
 }
@@ -114,7 +114,7 @@ func (w *folderWatch) add(folders []string) error {
 
 // needsScan reports whether the events may have changed the set of databases or directories. It ignores
 // other files, such as a -wal.
-func (w *folderWatch) news(events []byte) (news bool) {
+func (w *folderWatch) needsScan(events []byte) (rescan bool) {
 	for len(events) >= unix.SizeofInotifyEvent {
 		mask := binary.NativeEndian.Uint32(events[4:])
 		end := unix.SizeofInotifyEvent + int(binary.NativeEndian.Uint32(events[12:]))
@@ -125,10 +125,10 @@ func (w *folderWatch) news(events []byte) (news bool) {
 		if mask&unix.IN_IGNORED != 0 { // a directory was removed; watch it again if it reappears
 			clear(w.watched)
 		}
-		news = news || mask&(unix.IN_ISDIR|unix.IN_Q_OVERFLOW|unix.IN_IGNORED) != 0 || config.DatabaseFile(string(name))
+		rescan = rescan || mask&(unix.IN_ISDIR|unix.IN_Q_OVERFLOW|unix.IN_IGNORED) != 0 || config.DatabaseFile(string(name))
 		events = events[end:]
 	}
-	return news
+	return rescan
 }
 
 // Watch adds databases as they appear in the watched directory, until ctx is done.
@@ -137,6 +137,6 @@ func (r *Registry) Watch(ctx context.Context, log *slog.Logger) error {
 		if err := r.Scan(); err != nil {
 			log.Warn("look for databases", "directory", r.watched, "error", err)
 		}
-		return r.Looked()
+		return r.ScannedDirs()
 	})
 }

@@ -42,25 +42,25 @@ func InUseFirst(names []string, last func(name string) (walstream.Header, bool),
 
 // KeepOnly stops the workers of databases that are not in names, which must be sorted, and drops those
 // databases. It calls forget for each, after the worker has stopped and before the drop.
-func (s *Set) KeepOnly(ctx context.Context, names []string, begun map[string]*Worker, forget func(name string)) {
-	for name, w := range begun {
+func (s *Set) KeepOnly(ctx context.Context, names []string, workers map[string]*Worker, forget func(name string)) {
+	for name, w := range workers {
 		if _, still := slices.BinarySearch(names, name); !still && ctx.Err() == nil {
 			w.stop()
 			<-w.Done
-			delete(begun, name)
+			delete(workers, name)
 			forget(name)
 			s.Drop(w.D)
 		}
 	}
-	s.dropUnregistered(ctx, begun)
+	s.dropUnregistered(ctx, workers)
 }
 
 // dropUnregistered drops unregistered databases that have no worker. They remain if the node was down when
 // they were unregistered, or found them in its log before it knew the cluster state.
-func (s *Set) dropUnregistered(ctx context.Context, begun map[string]*Worker) {
+func (s *Set) dropUnregistered(ctx context.Context, workers map[string]*Worker) {
 	for _, name := range s.Cluster.State().Unregistered {
-		if begun[name] != nil || ctx.Err() != nil || s.Known(name) == nil &&
-			(s.Registry.Left(name) || s.Shared.TXLog.Last(name).IsZero()) {
+		if workers[name] != nil || ctx.Err() != nil || s.Known(name) == nil &&
+			(s.Registry.Detached(name) || s.Shared.TXLog.Last(name).IsZero()) {
 			continue
 		}
 		d, err := s.Get(name)
@@ -73,15 +73,15 @@ func (s *Set) dropUnregistered(ctx context.Context, begun map[string]*Worker) {
 }
 
 // Reregistered returns the databases that are detached locally but registered in the cluster state.
-func (s *Set) Returned() []string {
+func (s *Set) Reregistered() []string {
 	return slices.DeleteFunc(slices.Clone(s.Cluster.State().Databases),
-		func(name string) bool { return !s.Registry.Left(name) })
+		func(name string) bool { return !s.Registry.Detached(name) })
 }
 
 // Reclaim reattaches the databases that [Set.Reregistered] returns. The cluster state must be up to date.
-func (s *Set) TakeBack() {
-	for _, name := range s.Returned() {
-		if err := s.Registry.TakeBack(name); err != nil {
+func (s *Set) Reclaim() {
+	for _, name := range s.Reregistered() {
+		if err := s.Registry.Reattach(name); err != nil {
 			s.Shared.Logger.Error("take a database back that is registered again", "database", name, "error", err)
 		}
 	}

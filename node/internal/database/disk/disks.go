@@ -25,55 +25,55 @@ import (
 
 const (
 	// ProbeInterval is how often the disks are probed.
-	Every = 2 * time.Second
+	ProbeInterval = 2 * time.Second
 	// hangTimeout is how long a probe may take before the disk counts as hung. A busy disk takes a second or
 	// two.
-	hangs = 10 * time.Second
+	hangTimeout = 10 * time.Second
 	// probeWait is how long [Disks.Probe] waits for results.
-	moment = 200 * time.Millisecond
+	probeWait = 200 * time.Millisecond
 	// measureWait is how long an election waits for the free space to be measured.
 	measureWait = 20 * time.Millisecond
 )
 
 // Disks monitors the file systems that a node writes to. It is safe for concurrent use.
 type Disks struct {
-	dirs func() []string
-	try  func(dir string) error
+	dirs  func() []string
+	check func(dir string) error
 
-	mu    sync.Mutex
-	tries map[uint64]*trial // latest probe of each device; guarded by mu
+	mu     sync.Mutex
+	probes map[uint64]*probe // latest probe of each device; guarded by mu
 
 	measuring chan struct{} // closed when the running measurement ends; nil: none runs; guarded by mu
 	full      bool          // result of the last measurement; guarded by mu
 }
 
 // probe is one check of a file system.
-type trial struct {
-	dir    string
-	began  time.Time
-	before error         // result of the previous probe
-	done   chan struct{} // closed when the probe has finished
-	err    error         // valid once done is closed
+type probe struct {
+	dir      string
+	began    time.Time
+	previous error         // result of the previous probe
+	done     chan struct{} // closed when the probe has finished
+	err      error         // valid once done is closed
 }
 
 // New returns a monitor for the file systems of the directories that dirs returns.
-func New(dirs func() []string) *Disks { return &Disks{dirs: dirs, try: try} }
+func New(dirs func() []string) *Disks { return &Disks{dirs: dirs, check: checkWritable} }
 
 // Run probes the disks periodically until ctx is done. It does not wait for probes that hang.
 func (d *Disks) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
-		d.look()
+		d.startProbes()
 		d.Full() // refresh the result that Full falls back on if a measurement is slow
-		backoff.SleepAligned(ctx, Every)
+		backoff.SleepAligned(ctx, ProbeInterval)
 	}
 	return nil
 }
 
 // Probe probes all disks now, waits briefly for the results, and returns [Disks.Err].
-func (d *Disks) Look() error {
-	ctx, cancel := context.WithTimeout(context.Background(), moment)
+func (d *Disks) Probe() error {
+	ctx, cancel := context.WithTimeout(context.Background(), probeWait)
 	defer cancel()
-	for _, t := range d.look() {
+	for _, t := range d.startProbes() {
 		select {
 		case <-t.done:
 		case <-ctx.Done():
@@ -84,28 +84,28 @@ func (d *Disks) Look() error {
 
 // startProbes starts a probe on each file system that has none running, and forgets file systems that are
 // no longer used.
-func (d *Disks) look() map[uint64]*trial {
-	all := systems(d.dirs())
+func (d *Disks) startProbes() map[uint64]*probe {
+	all := fileSystems(d.dirs())
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	tries := map[uint64]*trial{}
+	tries := map[uint64]*probe{}
 	for _, s := range all {
-		last := d.tries[s.device]
+		last := d.probes[s.device]
 		if last != nil && !last.ended() {
 			tries[s.device] = last
 			continue
 		}
-		t := &trial{dir: s.dir, began: time.Now(), done: make(chan struct{})}
+		t := &probe{dir: s.dir, began: time.Now(), done: make(chan struct{})}
 		if last != nil {
-			t.before = last.err
+			t.previous = last.err
 		}
 		tries[s.device] = t
 		go func() { // exits when the disk responds
 			defer close(t.done)
-			t.err = d.try(t.dir)
+			t.err = d.check(t.dir)
 		}()
 	}
-	d.tries = tries
+	d.probes = tries
 	return tries
 }
 
@@ -114,8 +114,8 @@ func (d *Disks) Err() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	var errs []error
-	for _, t := range d.tries {
-		if err := t.found(); err != nil {
+	for _, t := range d.probes {
+		if err := t.result(); err != nil {
 			errs = append(errs, fmt.Errorf("nothing can be written to the disk of %s: %w", t.dir, err))
 		}
 	}
@@ -125,15 +125,15 @@ func (d *Disks) Err() error {
 // Status returns one entry per file system, in the order of the directories. It omits file systems whose
 // size cannot be determined.
 func (d *Disks) Status() (all []api.Disk) {
-	for _, s := range systems(d.dirs()) {
+	for _, s := range fileSystems(d.dirs()) {
 		var fs unix.Statfs_t
 		if unix.Statfs(s.dir, &fs) != nil || fs.Blocks == 0 {
 			continue
 		}
 		one := api.Disk{Path: s.dir, SizeBytes: int64(fs.Blocks) * fs.Frsize, FreeBytes: int64(fs.Bavail) * fs.Frsize}
 		d.mu.Lock()
-		if t := d.tries[s.device]; t != nil && t.found() != nil {
-			one.Error = t.found().Error()
+		if t := d.probes[s.device]; t != nil && t.result() != nil {
+			one.Error = t.result().Error()
 		}
 		d.mu.Unlock()
 		all = append(all, one)
@@ -168,7 +168,7 @@ func (d *Disks) measure() {
 	d.full, d.measuring = full, nil
 }
 
-func (t *trial) ended() bool {
+func (t *probe) ended() bool {
 	select {
 	case <-t.done:
 		return true
@@ -179,25 +179,25 @@ func (t *trial) ended() bool {
 
 // result returns the probe's error. While the probe is running, it returns the previous result, or a
 // timeout error after hangTimeout.
-func (t *trial) found() error {
+func (t *probe) result() error {
 	if t.ended() {
 		return t.err
 	}
-	if took := time.Since(t.began); took > hangs {
+	if took := time.Since(t.began); took > hangTimeout {
 		return fmt.Errorf("it has not answered for %v", took.Round(time.Second))
 	}
-	return t.before
+	return t.previous
 }
 
 // fileSystem identifies a file system by its device and one of its directories.
-type system struct {
+type fileSystem struct {
 	dir    string
 	device uint64
 }
 
 // fileSystems returns the distinct file systems of dirs. It compares device numbers, because f_fsid is not
 // always unique.
-func systems(dirs []string) (all []system) {
+func fileSystems(dirs []string) (all []fileSystem) {
 	dirsSeen, seen := map[string]bool{}, map[uint64]bool{}
 	for _, dir := range dirs {
 		var st unix.Stat_t
@@ -207,39 +207,39 @@ func systems(dirs []string) (all []system) {
 		dirsSeen[dir] = true
 		if unix.Stat(dir, &st) == nil && !seen[st.Dev] {
 			seen[st.Dev] = true
-			all = append(all, system{dir, st.Dev})
+			all = append(all, fileSystem{dir, st.Dev})
 		}
 	}
 	return all
 }
 
 // nonexistentName is the name of a file that never exists.
-const nothing = ".lsnode-nothing"
+const nonexistentName = ".lsnode-nothing"
 
 // checkWritable checks whether a directory's file system accepts writes, without writing. Unlinking a
 // nonexistent file fails with EROFS on a read-only file system, and blocks on a frozen one. An fsync of the
 // directory makes the device flush its cache, and fails if the file system has shut down after an error.
-func try(dir string) error {
-	if err := unix.Unlink(filepath.Join(dir, nothing)); failed(err) {
+func checkWritable(dir string) error {
+	if err := unix.Unlink(filepath.Join(dir, nonexistentName)); isDiskFault(err) {
 		return err
 	}
 	f, err := os.Open(dir)
 	if err != nil {
-		return only(err)
+		return diskFault(err)
 	}
-	return errors.Join(only(f.Sync()), only(f.Close()))
+	return errors.Join(diskFault(f.Sync()), diskFault(f.Close()))
 }
 
 // diskFault returns err if it means that the disk is unwritable, and nil otherwise. Other errors are
 // expected: a file system may not support the operation, or the directory may not exist.
-func only(err error) error {
-	if failed(err) {
+func diskFault(err error) error {
+	if isDiskFault(err) {
 		return err
 	}
 	return nil
 }
 
-func failed(err error) bool {
+func isDiskFault(err error) bool {
 	faults := []error{unix.EROFS, unix.EIO, unix.EUCLEAN, unix.ENODEV, unix.ENXIO, unix.ENOMEDIUM, unix.ESHUTDOWN}
 	return slices.ContainsFunc(faults, func(one error) bool { return errors.Is(err, one) })
 }

@@ -18,17 +18,17 @@ func TestHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		answers := make(chan error, 1)
 		d := New(func() []string { return []string{"/"} })
-		d.try = func(string) error { return <-answers }
+		d.check = func(string) error { return <-answers }
 		want := func(what, text string) {
 			t.Helper()
-			if err := d.Look(); (err == nil) != (text == "") || err != nil && !strings.Contains(err.Error(), text) {
+			if err := d.Probe(); (err == nil) != (text == "") || err != nil && !strings.Contains(err.Error(), text) {
 				t.Errorf("%s: %v", what, err)
 			}
 		}
 		answers <- nil
 		want("at first", "")
 		want("it takes a moment", "")
-		time.Sleep(hangs)
+		time.Sleep(hangTimeout)
 		want("it hangs", "it has not answered for 10s")
 		answers <- unix.EIO
 		synctest.Wait()
@@ -65,7 +65,7 @@ func TestReadOnly(t *testing.T) {
 		if err := unix.Mount("tmpfs", dir, "tmpfs", flags, ""); err != nil {
 			t.Fatal(err)
 		}
-		if err := d.Look(); errors.Is(err, unix.EROFS) != readOnly {
+		if err := d.Probe(); errors.Is(err, unix.EROFS) != readOnly {
 			t.Errorf("read-only %t: %v", readOnly, err)
 		}
 		all := d.Status()

@@ -10,10 +10,10 @@ func (w *world) elect() {
 		}
 		w.primary = none
 	}
-	if w.standing != none && w.nodes[w.standing].up {
+	if w.candidate != none && w.nodes[w.candidate].up {
 		return
 	}
-	w.standing = none
+	w.candidate = none
 	var up []*node
 	for i := range w.nodes {
 		if n := w.nodes[(w.turn+i)%len(w.nodes)]; n.up {
@@ -26,7 +26,7 @@ func (w *world) elect() {
 	up = slices.DeleteFunc(up, func(n *node) bool { return n.witness })
 	w.turn = (up[0].id + 1) % len(w.nodes)
 	for _, n := range w.nodes { // the old lease has expired, so the guards have fenced
-		w.closeByGuard(n)
+		w.fenceByGuard(n)
 	}
 	w.target = 0
 	for _, n := range up {
@@ -38,8 +38,8 @@ func (w *world) elect() {
 	if w.target == 0 {
 		return
 	}
-	up[0].role, up[0].ready, w.standing, w.tries = candidate, false, up[0].id, 0
-	w.tell("n%d stands, to begin after %d", up[0].id, w.target)
+	up[0].role, up[0].ready, w.candidate, w.tries = candidate, false, up[0].id, 0
+	w.tracef("n%d stands, to begin after %d", up[0].id, w.target)
 }
 
 // stuck counts a candidate's failed attempt, and ends its candidacy after the fourth.
@@ -48,31 +48,31 @@ func (w *world) stuck(n *node) {
 		return
 	}
 	if w.tries++; w.tries > 3 {
-		w.tell("n%d can't lead", n.id)
-		n.role, w.standing = follower, none
+		w.tracef("n%d can't lead", n.id)
+		n.role, w.candidate = follower, none
 	}
 }
 
 // promote starts a term. Commits beyond the log are captured as its first transaction, after which the WAL
 // proves continuity.
 func (w *world) promote(n *node, o Observation) {
-	if w.synced != 0 && !w.within(w.synced, n.log.end) {
+	if w.synced != 0 && !w.isAncestor(w.synced, n.log.end) {
 		w.fail("a synced commit is lost: n%d leads from %d, without %d", n.id, n.log.end, w.synced)
 	}
 	w.epoch++
 	w.terms = append(w.terms, term{w.epoch, n.log.end})
-	w.lookFor(true) // excuse diverged tails: they have left the timeline, and their file may be damaged
+	w.checkCommits(true) // excuse diverged tails: they have left the timeline, and their file may be damaged
 	last := w.entries[n.log.end]
 	at := w.endOf(n) // the file is still fenced
 	n.log.end = w.newEntry(entry{parent: n.log.end, epoch: w.epoch, txid: last.txid + 1, after: last.after, place: at})
 	n.role, n.captured = primary, at
-	w.primary, w.standing = n.id, none
+	w.primary, w.candidate = n.id, none
 	w.counts.terms++
-	w.tell("n%d leads epoch %d", n.id, w.epoch)
+	w.tracef("n%d leads epoch %d", n.id, w.epoch)
 	if Classify(o) == Equal {
-		n.rec.odd = false
+		n.rec.tampered = false
 	}
-	if c, _ := w.viewOf(n.has); c != last.after && Classify(o) == Ahead {
+	if c, _ := w.viewOf(n.open); c != last.after && Classify(o) == Ahead {
 		n.unproven = !o.WALContinues
 		w.capture(n, c)
 		n.unproven = false
@@ -100,45 +100,45 @@ func (w *world) sync() bool {
 }
 
 // fenceByGuard simulates the guard fencing the file after lsnode has died.
-func (w *world) closeByGuard(n *node) {
+func (w *world) fenceByGuard(n *node) {
 	if !n.guard {
 		return
 	}
 	n.guard = false
-	if n.at == n.guarded {
-		if _, closed := w.viewOf(n.at); !closed {
-			w.mark(n.at, true)
+	if n.atPath == n.guarded {
+		if _, closed := w.viewOf(n.atPath); !closed {
+			w.mark(n.atPath, true)
 		}
 	}
 }
 
 func (w *world) start(n *node) {
-	n.up, n.role, n.has, n.kept, n.taken, n.captured, n.guard, n.ready = true, follower, nothing, content{}, 0, place{}, false, false
+	n.up, n.role, n.open, n.lastQuarantined, n.repairedTo, n.captured, n.guard, n.ready = true, follower, nothing, content{}, 0, walPosition{}, false, false
 }
 
 // die ends the lsnode process. If guard is true, the guard survives and fences the file later.
 func (w *world) die(n *node, guard bool) {
-	n.guard = guard && n.has != nothing && n.role == primary && (n.rec.open && n.rec.file == n.has.file || w.rules.closeAny)
-	n.guarded = n.has
-	n.up, n.role, n.ready, n.has = false, follower, false, nothing
+	n.guard = guard && n.open != nothing && n.role == primary && (n.rec.maybeDirty && n.rec.file == n.open.file || w.rules.closeAny)
+	n.guarded = n.open
+	n.up, n.role, n.ready, n.open = false, follower, false, nothing
 	if w.primary == n.id {
 		w.primary = none
 	}
-	if w.standing == n.id {
-		w.standing = none
+	if w.candidate == n.id {
+		w.candidate = none
 	}
 }
 
 // resign ends the node's term as primary.
 func (w *world) resign(n *node) {
 	w.primary, n.role, n.ready = none, follower, false
-	if n.has == nothing {
+	if n.open == nothing {
 		return
 	}
-	if n.at.file != n.has.file && n.at.wal == n.has.wal && !w.rules.staleWAL {
-		n.at.wal = none
+	if n.atPath.file != n.open.file && n.atPath.wal == n.open.wal && !w.rules.staleWAL {
+		n.atPath.wal = none
 	}
-	if n.rec.open && n.rec.file == n.has.file || w.rules.closeAny {
-		w.mark(n.has, true)
+	if n.rec.maybeDirty && n.rec.file == n.open.file || w.rules.closeAny {
+		w.mark(n.open, true)
 	}
 }

@@ -61,15 +61,15 @@ type random struct{ *rand.Rand }
 func (r random) pick(n int) int { return r.IntN(n) }
 
 // randomSchedule runs one random schedule, in which external events are interleaved with the nodes' steps.
-func chance(seed uint64, r *rules, story func(string)) *world {
+func randomSchedule(seed uint64, r *rules, trace func(string)) *world {
 	c := random{rand.New(rand.NewPCG(seed, 11))}
-	w := newWorld(r, c, seed%3 == 0, story)
+	w := newWorld(r, c, seed%3 == 0, trace)
 	w.begin()
-	return w.draw(c)
+	return w.runRandom(c)
 }
 
 // runRandom runs random steps and events, and then lets the cluster settle.
-func (w *world) draw(c random) *world {
+func (w *world) runRandom(c random) *world {
 	length, often := 20+c.IntN(120), 2+c.IntN(8)
 	favourite := c.IntN(3) // one node gets most of the events
 	for range length {
@@ -102,16 +102,16 @@ func (w *world) draw(c random) *world {
 func long() bool { return os.Getenv("LSNODE_LONG") == "1" }
 
 // logSchedule reruns a schedule and logs its trace.
-func tell(t *testing.T, seed uint64, r *rules) {
+func logSchedule(t *testing.T, seed uint64, r *rules) {
 	t.Helper()
-	chance(seed, r, func(line string) { t.Log(line) })
+	randomSchedule(seed, r, func(line string) { t.Log(line) })
 }
 
 // Under any mix of operator actions, applications, crashes and disk faults, no accepted commit vanishes, no
 // foreign content enters the cluster, readers never see a mixed state, and every node recovers soon after
 // the faults stop.
 func TestNoViolation(t *testing.T) {
-	if total := tryMany(t, chance, 10_000, 3_000_000); total.terms < total.schedules {
+	if total := tryMany(t, randomSchedule, 10_000, 3_000_000); total.terms < total.schedules {
 		t.Errorf("there were few terms: %+v", total)
 	}
 }
@@ -145,5 +145,5 @@ func TestTell(t *testing.T) {
 	if err != nil {
 		t.Skip("LSNODE_SEED names a schedule to be told")
 	}
-	tell(t, seed, &rules{})
+	logSchedule(t, seed, &rules{})
 }

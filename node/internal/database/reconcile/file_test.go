@@ -23,7 +23,7 @@ var nothing = pair{none, none}
 // pages are durable.
 type databaseFile struct {
 	pages    content
-	closed   bool // byte 18 has the fence mark
+	fenced   bool // byte 18 has the fence mark
 	released bool // has the extended attribute that "lsnode release" sets
 	garbage  bool // not a valid database
 	resized  bool // has a different page size than the cluster's database
@@ -49,7 +49,7 @@ type commit struct {
 	id     int32 // stands in for the running checksum
 	mask   uint8 // bit set of the pages written
 	pages  content
-	closed bool // the fence mark, if the commit includes page 0
+	fenced bool // the fence mark, if the commit includes page 0
 	own    bool // written by lsnode: a fence commit or an applied transaction
 }
 
@@ -70,7 +70,7 @@ func (l *walFile) newest(page int) int {
 
 // view returns the content and fence mark that SQLite reads from a file and its WAL.
 func view(f *databaseFile, l *walFile) (c content, closed bool) {
-	c, closed = f.pages, f.closed
+	c, closed = f.pages, f.fenced
 	if l == nil {
 		return c, closed
 	}
@@ -78,7 +78,7 @@ func view(f *databaseFile, l *walFile) (c content, closed bool) {
 		if n := l.newest(page); n > l.copied {
 			c[page] = l.commits[n-1].pages[page]
 			if page == 0 {
-				closed = l.commits[n-1].closed
+				closed = l.commits[n-1].fenced
 			}
 		}
 	}
@@ -111,7 +111,7 @@ func (w *world) checkpoint(p pair) bool {
 		if n := l.newest(page); n > l.copied && n <= to {
 			f.pages[page] = l.commits[n-1].pages[page]
 			if page == 0 {
-				f.closed = l.commits[n-1].closed
+				f.fenced = l.commits[n-1].fenced
 			}
 		}
 	}
@@ -132,7 +132,7 @@ func differing(a, b content) (mask uint8) {
 // is false.
 func (w *world) write(wal int, c commit, keep bool) {
 	l := &w.wals[wal]
-	if l.copied == len(l.commits) && l.copied > 0 && !keep && !w.reads(wal) {
+	if l.copied == len(l.commits) && l.copied > 0 && !keep && !w.hasReader(wal) {
 		l.salt++
 		l.commits, l.copied, l.synced = nil, 0, 0
 	}
@@ -142,7 +142,7 @@ func (w *world) write(wal int, c commit, keep bool) {
 }
 
 // hasReader reports whether a long-running reader is using the WAL.
-func (w *world) reads(wal int) bool {
+func (w *world) hasReader(wal int) bool {
 	return slices.ContainsFunc(w.nodes[:], func(n *node) bool { return n.reader.wal == wal })
 }
 
@@ -203,7 +203,7 @@ func (w *world) newState(parent int32, c content, accepted bool) int32 {
 }
 
 // descendsFrom reports whether state s equals other or was derived from it.
-func (w *world) has(s, other int32) bool {
+func (w *world) descendsFrom(s, other int32) bool {
 	for s != 0 && s != other {
 		s = w.states[s].parent
 	}

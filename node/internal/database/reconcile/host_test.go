@@ -5,25 +5,25 @@ package reconcile
 func (w *world) application(n *node, page int, header, ends bool) bool {
 	if n.app == nothing {
 		switch {
-		case n.at.file == held || n.second != nil:
+		case n.atPath.file == held || n.secondStep != nil:
 			return false
-		case n.at.file == none: // the application creates a new database
-			n.at.file = w.makeFile(databaseFile{pages: w.newDatabase(), foreign: true})
-			n.at.wal = w.makeWAL(n.at.file)
+		case n.atPath.file == none: // the application creates a new database
+			n.atPath.file = w.makeFile(databaseFile{pages: w.newDatabase(), foreign: true})
+			n.atPath.wal = w.makeWAL(n.atPath.file)
 			n.acts++
-			n.app = n.at
+			n.app = n.atPath
 			return true
-		case w.files[n.at.file].garbage:
+		case w.files[n.atPath.file].garbage:
 			return false
 		}
-		if n.at.wal < 0 {
-			n.at.wal = w.makeWAL(n.at.file)
+		if n.atPath.wal < 0 {
+			n.atPath.wal = w.makeWAL(n.atPath.file)
 		}
-		n.app = n.at
+		n.app = n.atPath
 	}
 	p := n.app
 	// the connection has an unlinked file open with the new file's WAL
-	if w.wals[p.wal].of != p.file && p.file != n.at.file {
+	if w.wals[p.wal].of != p.file && p.file != n.atPath.file {
 		n.app = nothing
 		return false
 	}
@@ -33,10 +33,10 @@ func (w *world) application(n *node, page int, header, ends bool) bool {
 	}
 	keep := false
 	for _, o := range w.nodes {
-		if o.up && o.has.wal == p.wal && o.locked {
+		if o.up && o.open.wal == p.wal && o.locked {
 			return false // lsnode holds the write lock
 		}
-		keep = keep || o.up && o.role == primary && o.has.wal == p.wal && o.captured != w.endOf(o)
+		keep = keep || o.up && o.role == primary && o.open.wal == p.wal && o.captured != w.endOf(o)
 	}
 	if w.wals[p.wal].fenced {
 		w.fail("two writers: an application commits on n%d after it was fenced", n.id)
@@ -44,8 +44,8 @@ func (w *world) application(n *node, page int, header, ends bool) bool {
 	was := w.wals[p.wal].salt
 	w.commit(p, page, header, keep)
 	for _, o := range w.nodes {
-		if o.up && o.role == primary && o.has.wal == p.wal && w.wals[p.wal].salt != was {
-			o.captured = place{salt: w.wals[p.wal].salt, file: p.file, boot: o.boot}
+		if o.up && o.role == primary && o.open.wal == p.wal && w.wals[p.wal].salt != was {
+			o.captured = walPosition{salt: w.wals[p.wal].salt, file: p.file, boot: o.boot}
 		}
 	}
 	if ends {
@@ -59,16 +59,16 @@ func (w *world) disconnect(n *node) bool {
 	p := n.app
 	n.app = nothing
 	// not the last connection
-	if n.up && n.has.file == p.file || n.guard && n.guarded.file == p.file || n.reader.wal == p.wal {
+	if n.up && n.open.file == p.file || n.guard && n.guarded.file == p.file || n.reader.wal == p.wal {
 		return true
 	}
 	if w.wals[p.wal].revoked { // it can neither checkpoint nor remove the WAL
 		return true
 	}
 	w.checkpoint(p)
-	if n.at.wal == p.wal {
-		n.at.wal = none
-		if n.at.file != p.file { // the removed WAL now belonged to another file
+	if n.atPath.wal == p.wal {
+		n.atPath.wal = none
+		if n.atPath.file != p.file { // the removed WAL now belonged to another file
 			n.acts++
 		}
 	}
@@ -78,7 +78,7 @@ func (w *world) disconnect(n *node) bool {
 // stop simulates a clean shutdown: lsnode captures the last commits, fences the file and records its
 // position.
 func (w *world) stop(n *node) bool {
-	if o, c, _ := w.observe(n); n.has != nothing && o.Path == SameFile && o.Readable && !o.DivergedTail && n.log.end != 0 {
+	if o, c, _ := w.observe(n); n.open != nothing && o.Path == SameFile && o.Readable && !o.DivergedTail && n.log.end != 0 {
 		is := Classify(o)
 		if n.role == primary && is == Ahead {
 			w.capture(n, c)
@@ -88,8 +88,8 @@ func (w *world) stop(n *node) bool {
 			w.resign(n)
 		}
 		if is == Equal && (o.MaybeDirty || o.Fenced) {
-			w.checkpoint(n.has)
-			w.settleFile(n)
+			w.checkpoint(n.open)
+			w.markClean(n)
 			n.rec.end = n.log.end
 		}
 	}
@@ -97,7 +97,7 @@ func (w *world) stop(n *node) bool {
 	return true
 }
 
-func (w *world) ends(n *node, guard bool) bool {
+func (w *world) kill(n *node, guard bool) bool {
 	w.die(n, guard)
 	return true
 }
@@ -110,12 +110,12 @@ func (w *world) powerLoss(n *node) bool {
 	for n.log.end != n.log.synced && n.log.end != n.log.begin && w.pick(2) == 0 {
 		n.log.end = w.entries[n.log.end].parent
 	}
-	if n.at.file >= 0 && n.at.wal >= 0 {
-		l := &w.wals[n.at.wal]
+	if n.atPath.file >= 0 && n.atPath.wal >= 0 {
+		l := &w.wals[n.atPath.wal]
 		for len(l.commits) > l.synced && w.pick(2) == 0 {
 			l.cut(len(l.commits) - 1)
 		}
-		w.files[n.at.file].mixed = w.files[n.at.file].mixed || w.files[n.at.file].foreign && l.copied > 0
+		w.files[n.atPath.file].mixed = w.files[n.atPath.file].mixed || w.files[n.atPath.file].foreign && l.copied > 0
 		l.copied = 0
 	}
 	return true

@@ -42,7 +42,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			simtest.Needed(t, c.found, search, func(seed uint64) string { return chance(seed, &c.rules, nil).violation })
+			simtest.Needed(t, c.found, search, func(seed uint64) string { return randomSchedule(seed, &c.rules, nil).violation })
 		})
 	}
 }
@@ -52,7 +52,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 func TestEachRuleHelps(t *testing.T) {
 	tried := func(r rules) (total counts) {
 		for seed := range uint64(4000) {
-			total.add(chance(seed, &r, nil).counts)
+			total.add(randomSchedule(seed, &r, nil).counts)
 		}
 		return total
 	}

@@ -12,10 +12,10 @@ const (
 
 // record models the state record, the only durable metadata about a database file.
 type record struct {
-	file int   // the file that the record refers to
-	open bool  // applications may have written to the file
-	odd  bool  // as primary, the node found changes that no application had committed
-	end  int32 // end of the log at the last clean shutdown
+	file       int   // the file that the record refers to
+	maybeDirty bool  // applications may have written to the file
+	tampered   bool  // as primary, the node found changes that no application had committed
+	end        int32 // end of the log at the last clean shutdown
 }
 
 // node models a host with lsnode, an application and an operator.
@@ -27,33 +27,33 @@ type node struct {
 	rec        record
 	quarantine []content
 	aside      []content
-	at         pair // the files at the database's path
+	atPath     pair // the files at the database's path
 
 	// State of the host.
-	app     pair   // files that the application has open; nothing if it is not connected
-	reader  pair   // files that a long-running reader has open
-	mark    int    // number of WAL commits in that reader's snapshot
-	blind   bool   // an operator changed the file, and lsnode has not dealt with it yet
-	guard   bool   // lsnode has died, and its guard will fence the files in guarded
-	guarded pair   //
-	witness bool   // votes, but has no database
-	dead    bool   // permanently down
-	boot    int32  // boot ID of the host
-	rotten  bool   // the primary's file has undetected corruption; checkpoints, which would hide it, are suppressed
-	second  func() // pending second step of an operator's action
-	acts    int    // number of external changes to the files
+	app             pair   // files that the application has open; nothing if it is not connected
+	reader          pair   // files that a long-running reader has open
+	mark            int    // number of WAL commits in that reader's snapshot
+	unnoticedChange bool   // an operator changed the file, and lsnode has not dealt with it yet
+	guard           bool   // lsnode has died, and its guard will fence the files in guarded
+	guarded         pair   //
+	witness         bool   // votes, but has no database
+	dead            bool   // permanently down
+	boot            int32  // boot ID of the host
+	corrupt         bool   // the primary's file has undetected corruption; checkpoints, which would hide it, are suppressed
+	secondStep      func() // pending second step of an operator's action
+	acts            int    // number of external changes to the files
 
 	// State of the lsnode process.
-	up       bool
-	role     role
-	has      pair    // files that lsnode has open
-	locked   bool    // lsnode holds SQLite's write lock on them
-	captured place   // how far the WAL has been captured
-	unproven bool    // set while a candidate captures content that the WAL does not prove
-	kept     content // content most recently quarantined
-	taken    int32   // entry to which the file was repaired; the log has yet to restart there
-	ready    bool
-	acted    int // value of acts when the node became ready
+	up              bool
+	role            role
+	open            pair        // files that lsnode has open
+	locked          bool        // lsnode holds SQLite's write lock on them
+	captured        walPosition // how far the WAL has been captured
+	unproven        bool        // set while a candidate captures content that the WAL does not prove
+	lastQuarantined content     // content most recently quarantined
+	repairedTo      int32       // entry to which the file was repaired; the log has yet to restart there
+	ready           bool
+	acted           int // value of acts when the node became ready
 }
 
 func (w *world) end(n *node) content { return w.entries[n.log.end].after }
@@ -61,41 +61,41 @@ func (w *world) end(n *node) content { return w.entries[n.log.end].after }
 // observe inspects a node's file. c is the content that SQLite reads, and marked is whether it carries the
 // fence mark.
 func (w *world) observe(n *node) (o Observation, c content, marked bool) {
-	o = Observation{Quiescent: n.second == nil, Readable: true}
+	o = Observation{Quiescent: n.secondStep == nil, Readable: true}
 	switch {
-	case n.has != nothing && n.at != n.has && !(w.rules.trustPath && n.role == primary):
+	case n.open != nothing && n.atPath != n.open && !(w.rules.trustPath && n.role == primary):
 		o.Path = OtherFile
 		return o, c, false
-	case n.at.file == none && n.has == nothing:
+	case n.atPath.file == none && n.open == nothing:
 		o.Path = NoFile
 		return o, c, false
-	case n.at.file == held:
+	case n.atPath.file == held:
 		o.Path = Placeholder
 		return o, c, false
-	case n.at.file >= 0 && w.files[n.at.file].garbage:
+	case n.atPath.file >= 0 && w.files[n.atPath.file].garbage:
 		o.Readable = false
-		return w.rules.see(o), c, false
-	case n.has == nothing && !o.Quiescent && !w.rules.noWait:
+		return w.rules.weakenObservation(o), c, false
+	case n.open == nothing && !o.Quiescent && !w.rules.noWait:
 		return o, c, false // opening the file would create a WAL that conflicts with the operator's second step
 	}
-	if n.has == nothing {
-		if n.at.wal < 0 {
-			n.at.wal = w.makeWAL(n.at.file)
+	if n.open == nothing {
+		if n.atPath.wal < 0 {
+			n.atPath.wal = w.makeWAL(n.atPath.file)
 		}
-		n.has, n.locked = n.at, false
+		n.open, n.locked = n.atPath, false
 	}
-	if w.wals[n.has.wal].disagrees {
+	if w.wals[n.open.wal].disagrees {
 		o.Path = OtherFile
 		return o, c, false
 	}
-	f := &w.files[n.has.file]
-	c, marked = w.viewOf(n.has)
-	o.Fenced = marked && (f.closed || w.rules.markInWAL)
+	f := &w.files[n.open.file]
+	c, marked = w.viewOf(n.open)
+	o.Fenced = marked && (f.fenced || w.rules.markInWAL)
 	n.locked = n.locked || o.Fenced
-	o.Released, o.MatchesRecord = f.released, n.rec.file == n.has.file
-	o.MaybeDirty = o.MatchesRecord && n.rec.open
+	o.Released, o.MatchesRecord = f.released, n.rec.file == n.open.file
+	o.MaybeDirty = o.MatchesRecord && n.rec.maybeDirty
 	if n.log.end == 0 {
-		return w.rules.see(o), c, marked
+		return w.rules.weakenObservation(o), c, marked
 	}
 	o.CountersPlausible = w.counters[c[0]] >= w.counters[w.end(n)[0]]
 	o.Content, o.LogSuffices = w.compare(n.log, c)
@@ -105,22 +105,22 @@ func (w *world) observe(n *node) (o Observation, c content, marked bool) {
 	o.DivergedTail = w.cutOf(n.log) != n.log.end
 	o.Promoting = n.role == candidate && n.log.end == w.target
 	last := w.lastHere(n)
-	o.HadFullLog = o.MatchesRecord && (n.rec.end == n.log.end || last.file == n.has.file && last.boot == n.boot)
-	o.Tampered = o.MatchesRecord && n.rec.odd
+	o.HadFullLog = o.MatchesRecord && (n.rec.end == n.log.end || last.file == n.open.file && last.boot == n.boot)
+	o.Tampered = o.MatchesRecord && n.rec.tampered
 	if o.WALContinues, o.CapturedIntact = w.continues(n); o.WALContinues {
-		l := &w.wals[n.has.wal]
-		o.ExtraCommits = slices.ContainsFunc(l.commits[min(w.from(n).count, len(l.commits)):], func(c commit) bool { return !c.own })
+		l := &w.wals[n.open.wal]
+		o.ExtraCommits = slices.ContainsFunc(l.commits[min(w.capturedUpTo(n).count, len(l.commits)):], func(c commit) bool { return !c.own })
 	}
 	o.OnlyReplica = n.role == candidate && w.alone(n)
-	return w.rules.see(o), c, marked
+	return w.rules.weakenObservation(o), c, marked
 }
 
 // continues reports whether the WAL continues from the end of the log, and whether the captured pages
 // beneath it are intact.
 func (w *world) continues(n *node) (continues, below bool) {
-	f, l, at := &w.files[n.has.file], &w.wals[n.has.wal], w.from(n)
+	f, l, at := &w.files[n.open.file], &w.wals[n.open.wal], w.capturedUpTo(n)
 	switch {
-	case at == (place{}):
+	case at == (walPosition{}):
 		return false, false
 	case l.salt == at.salt && at.count <= len(l.commits) && (at.count == 0 || l.commits[at.count-1].id == at.id || w.rules.anyFrame):
 	case w.rules.anySalt:
@@ -150,7 +150,7 @@ func (w *world) continues(n *node) (continues, below bool) {
 }
 
 // capturedUpTo returns how far this node has captured the WAL.
-func (w *world) from(n *node) place {
+func (w *world) capturedUpTo(n *node) walPosition {
 	if n.role == primary {
 		return n.captured
 	}
@@ -159,7 +159,7 @@ func (w *world) from(n *node) place {
 
 // lastHere returns the WAL position at which the end of the log was captured. It skips other hosts' terms
 // that had no writes.
-func (w *world) lastHere(n *node) place {
+func (w *world) lastHere(n *node) walPosition {
 	e := n.log.end
 	for e != n.log.begin && w.entries[e].mask == 0 && w.entries[e].place.boot/100 != n.boot/100 {
 		e = w.entries[e].parent
@@ -169,12 +169,12 @@ func (w *world) lastHere(n *node) place {
 
 // step performs the node's next action.
 func (w *world) step(n *node) {
-	n.rotten = false
+	n.corrupt = false
 	o, c, marked := w.observe(n)
-	if n.taken != 0 && o.Path == SameFile {
-		taken := n.taken
-		if n.taken = 0; w.entries[taken].after == c && !w.within(taken, w.cutOf(n.log)) {
-			w.tell("n%d: its log begins anew at %d", n.id, taken)
+	if n.repairedTo != 0 && o.Path == SameFile {
+		taken := n.repairedTo
+		if n.repairedTo = 0; w.entries[taken].after == c && !w.isAncestor(taken, w.cutOf(n.log)) {
+			w.tracef("n%d: its log begins anew at %d", n.id, taken)
 			n.log = logFile{taken, taken, taken}
 			return
 		}
@@ -183,46 +183,46 @@ func (w *world) step(n *node) {
 		w.lead(n, o, c)
 		return
 	}
-	a := w.rules.act(o, Decide(o))
+	a := w.rules.weakenAction(o, Decide(o))
 	if n.role == follower && w.primary == none && a != CloseReplaced && a != MarkDirty && a != Fence && a != CreatePlaceholder {
 		return // without a primary, the timeline is unknown
 	}
-	w.say(n, o, a, c)
+	w.traceAction(n, o, a, c)
 	if a != Proceed {
 		n.ready = false
 	}
 	switch a {
 	case Proceed:
 		if o.Fenced && c == w.end(n) {
-			w.healed(n)
+			w.markHealed(n)
 		}
-		w.goOn(n, o)
+		w.proceed(n, o)
 	case CloseReplaced:
-		w.leave(n)
+		w.closeReplaced(n)
 	case CreatePlaceholder:
-		n.at.file = held
+		n.atPath.file = held
 	case Fetch:
 		w.fetch(n)
 	case MoveAside:
-		n.aside = append(n.aside, w.files[n.at.file].pages)
-		n.at, n.has = nothing, nothing
+		n.aside = append(n.aside, w.files[n.atPath.file].pages)
+		n.atPath, n.open = nothing, nothing
 	case MarkDirty:
 		if w.strayWAL(n, o, marked) {
-			n.at.wal, n.has = none, nothing // unlink the WAL; other processes may still have it open
+			n.atPath.wal, n.open = none, nothing // unlink the WAL; other processes may still have it open
 			return
 		}
 		n.rec = w.recordOf(n, true)
 	case Fence:
-		w.mark(n.has, true)
+		w.mark(n.open, true)
 		n.locked = true
 	case Quarantine:
-		w.keep(n, o, c)
+		w.quarantineStep(n, o, c)
 	case cut:
 		w.cutLog(n)
 	case Repair:
-		w.mend(n, o, c)
+		w.repair(n, o, c)
 	case MarkClean:
-		w.settleFile(n)
+		w.markClean(n)
 	}
 }
 
@@ -236,37 +236,37 @@ func (w *world) lead(n *node, o Observation, c content) {
 			n.rec.end = 0
 			return
 		}
-		w.mark(n.has, false)
+		w.mark(n.open, false)
 		n.locked = false
 		return
 	}
-	a := w.rules.act(o, DecidePrimary(o, false))
-	w.say(n, o, a, c)
+	a := w.rules.weakenAction(o, DecidePrimary(o, false))
+	w.traceAction(n, o, a, c)
 	switch a {
 	case Proceed:
 		n.ready = true
-		w.files[n.has.file].released = false
+		w.files[n.open.file].released = false
 	case Capture:
 		w.capture(n, c)
 	case HandOver:
 		n.ready = false
 		if o.LogSuffices && w.rules.repairOpen {
-			w.write(n.has.wal, commit{mask: differing(c, w.end(n)), pages: w.end(n), own: true}, true)
+			w.write(n.open.wal, commit{mask: differing(c, w.end(n)), pages: w.end(n), own: true}, true)
 			return
 		}
-		n.rec.odd = true
+		n.rec.tampered = true
 		if o.LogSuffices || slices.ContainsFunc(w.nodes[:], func(f *node) bool { return f != n && f.ready && !f.witness }) {
 			w.resign(n) // once fenced, the file is repaired and the node may be elected again
 		} else {
-			n.ready, n.rotten = true, true
+			n.ready, n.corrupt = true, true
 		}
 	default:
 		n.ready = false
-		if n.at.file == n.has.file && n.rec.file == n.has.file {
-			n.rec.odd = true
+		if n.atPath.file == n.open.file && n.rec.file == n.open.file {
+			n.rec.tampered = true
 		}
 		w.resign(n)
-		w.lookFor(true) // excuse commits that existed only in the damaged file
+		w.checkCommits(true) // excuse commits that existed only in the damaged file
 	}
 }
 
@@ -274,16 +274,16 @@ func (w *world) lead(n *node, o Observation, c content) {
 // while the file does not, and none of its commits wrote the file's page 0; or if the WAL continues the log
 // but the record refers to another file.
 func (w *world) strayWAL(n *node, o Observation, marked bool) bool {
-	header := w.files[n.has.file].pages[0]
-	own := slices.ContainsFunc(w.wals[n.has.wal].commits, func(c commit) bool { return c.mask&1 != 0 && c.pages[0] == header })
+	header := w.files[n.open.file].pages[0]
+	own := slices.ContainsFunc(w.wals[n.open.wal].commits, func(c commit) bool { return c.mask&1 != 0 && c.pages[0] == header })
 	return !w.rules.keepWAL && (marked && !own || o.WALContinues && !o.MatchesRecord)
 }
 
 // recordOf returns a record for the file that the node has open.
 func (w *world) recordOf(n *node, open bool) record {
-	r := record{file: n.has.file, open: open}
-	if n.rec.file == n.has.file {
-		r.end, r.odd = n.rec.end, open && n.rec.odd
+	r := record{file: n.open.file, maybeDirty: open}
+	if n.rec.file == n.open.file {
+		r.end, r.tampered = n.rec.end, open && n.rec.tampered
 	}
 	return r
 }
@@ -296,28 +296,28 @@ func (w *world) mark(p pair, closed bool) {
 		return
 	}
 	if closed && !w.rules.markInWALAlone {
-		w.files[p.file].closed = true
+		w.files[p.file].fenced = true
 	}
 	c, _ := w.viewOf(p)
-	w.write(p.wal, commit{mask: 1, pages: c, closed: closed, own: true}, true)
+	w.write(p.wal, commit{mask: 1, pages: c, fenced: closed, own: true}, true)
 	w.wals[p.wal].synced = len(w.wals[p.wal].commits)
 }
 
 // closeReplaced performs one step of closing a file that was unlinked or has lost its WAL.
-func (w *world) leave(n *node) {
-	c, closed := w.viewOf(n.has)
-	switch l := &w.wals[n.has.wal]; {
-	case l.disagrees && n.at == n.has:
-		w.leaveDisagreeing(n)
-	case n.at.file != n.has.file && n.at.wal == n.has.wal && !w.rules.staleWAL:
-		n.at.wal = none
-	case !closed && n.at.file != n.has.file && !l.fenced:
-		w.mark(n.has, true)
-	case n.rec.open && n.rec.file == n.has.file && n.kept != c && !w.elsewhere(n, c) && !w.rules.dropNameless:
+func (w *world) closeReplaced(n *node) {
+	c, closed := w.viewOf(n.open)
+	switch l := &w.wals[n.open.wal]; {
+	case l.disagrees && n.atPath == n.open:
+		w.closeDisagreeing(n)
+	case n.atPath.file != n.open.file && n.atPath.wal == n.open.wal && !w.rules.staleWAL:
+		n.atPath.wal = none
+	case !closed && n.atPath.file != n.open.file && !l.fenced:
+		w.mark(n.open, true)
+	case n.rec.maybeDirty && n.rec.file == n.open.file && n.lastQuarantined != c && !w.elsewhere(n, c) && !w.rules.dropNameless:
 		n.quarantine = append(n.quarantine, c)
-		n.kept = c
+		n.lastQuarantined = c
 	default:
-		n.has = nothing
+		n.open = nothing
 	}
 }
 
@@ -329,26 +329,26 @@ func (w *world) elsewhere(n *node, c content) bool {
 
 // quarantineStep performs one part of the Quarantine action per call, so that a crash can follow any of
 // them.
-func (w *world) keep(n *node, o Observation, c content) {
+func (w *world) quarantineStep(n *node, o Observation, c content) {
 	is := Classify(o)
 	switch {
-	case n.kept != c:
+	case n.lastQuarantined != c:
 		n.quarantine = append(n.quarantine, c)
-		n.kept = c
+		n.lastQuarantined = c
 		w.counts.kept++
 	case o.DivergedTail && (!o.MaybeDirty && is != Other || is == Equal || is == Ahead && o.WALContinues):
 		w.cutLog(n)
 	default:
-		w.settleFile(n)
+		w.markClean(n)
 	}
 }
 
 // markClean records that the file has no commits that the log lacks.
-func (w *world) settleFile(n *node) {
+func (w *world) markClean(n *node) {
 	n.log.synced = n.log.end
-	w.wals[n.has.wal].synced = len(w.wals[n.has.wal].commits)
+	w.wals[n.open.wal].synced = len(w.wals[n.open.wal].commits)
 	n.rec = w.recordOf(n, false)
-	w.files[n.has.file].released = false
+	w.files[n.open.file].released = false
 }
 
 func (w *world) cutLog(n *node) {

@@ -12,7 +12,7 @@ type rules struct {
 }
 
 // weakenObservation alters an observation to hide what the disabled rules would have detected.
-func (r *rules) see(o Observation) Observation {
+func (r *rules) weakenObservation(o Observation) Observation {
 	if r.noEarlier && o.Content == EarlierState {
 		o.Content = Differs
 	}
@@ -26,7 +26,7 @@ func (r *rules) see(o Observation) Observation {
 }
 
 // weakenAction returns the action that would be taken without the disabled rules.
-func (r *rules) act(o Observation, a Action) Action {
+func (r *rules) weakenAction(o Observation, a Action) Action {
 	switch {
 	case a == CreatePlaceholder && r.noHold:
 		return Fetch

@@ -30,18 +30,18 @@ type world struct {
 
 	nodes        [3]*node
 	primary      int
-	standing     int   // ID of the candidate, or none
+	candidate    int   // ID of the candidate, or none
 	target       int32 // entry that the candidate must reach
 	turn, tries  int
 	backup       content
 	backupClosed bool
-	known        []bool
+	found        []bool
 
-	violation string
-	over      bool // the schedule has left the scope of the guarantees
-	said      [3]string
-	counts    counts
-	story     func(string) // receives trace lines; may be nil
+	violation  string
+	over       bool // the schedule has left the scope of the guarantees
+	lastTraced [3]string
+	counts     counts
+	trace      func(string) // receives trace lines; may be nil
 }
 
 // counts holds statistics about schedules.
@@ -71,30 +71,30 @@ func (c *counts) add(d counts) {
 func (w *world) fail(format string, args ...any) {
 	if w.violation == "" {
 		w.violation = fmt.Sprintf(format, args...)
-		w.tell("VIOLATION: %s", w.violation)
+		w.tracef("VIOLATION: %s", w.violation)
 	}
 }
 
-func (w *world) tell(format string, args ...any) {
-	if w.story != nil {
-		w.story(fmt.Sprintf(format, args...))
+func (w *world) tracef(format string, args ...any) {
+	if w.trace != nil {
+		w.trace(fmt.Sprintf(format, args...))
 	}
 }
 
 // traceAction traces a node's action, omitting consecutive repeats.
-func (w *world) say(n *node, o Observation, a Action, c content) {
-	if w.story == nil {
+func (w *world) traceAction(n *node, o Observation, a Action, c content) {
+	if w.trace == nil {
 		return
 	}
-	if said := fmt.Sprintf("n%d: %v, since it is %v (%v) %v", n.id, a, Classify(o), o, c); said != w.said[n.id] {
-		w.said[n.id] = said
-		w.tell("%s, log %d to %d", said, n.log.begin, n.log.end)
+	if said := fmt.Sprintf("n%d: %v, since it is %v (%v) %v", n.id, a, Classify(o), o, c); said != w.lastTraced[n.id] {
+		w.lastTraced[n.id] = said
+		w.tracef("%s, log %d to %d", said, n.log.begin, n.log.end)
 	}
 }
 
 // newWorld returns three nodes with one database. If witness is true, the third is a witness.
-func newWorld(r *rules, c chooser, witness bool, story func(string)) *world {
-	w := &world{rules: r, chooser: c, byContent: map[content]int32{}, counters: map[int32]int32{}, primary: none, standing: none, story: story}
+func newWorld(r *rules, c chooser, witness bool, trace func(string)) *world {
+	w := &world{rules: r, chooser: c, byContent: map[content]int32{}, counters: map[int32]int32{}, primary: none, candidate: none, trace: trace}
 	w.events = events
 	w.states, w.entries = make([]state, 1), make([]entry, 1)
 	begun := content{1, 2, 3}
@@ -104,12 +104,12 @@ func newWorld(r *rules, c chooser, witness bool, story func(string)) *world {
 	w.epoch, w.terms = 1, []term{{1, e}}
 	for i := range w.nodes {
 		n := &node{id: i, boot: int32(100 * (i + 1)), log: logFile{e, e, e}, app: nothing, reader: nothing}
-		n.at = pair{w.makeFile(databaseFile{pages: begun, closed: true}), none}
-		n.rec = record{file: n.at.file, end: e}
+		n.atPath = pair{w.makeFile(databaseFile{pages: begun, fenced: true}), none}
+		n.rec = record{file: n.atPath.file, end: e}
 		w.nodes[i] = n
 		w.start(n)
 		if witness && i == 2 {
-			n.witness, n.at, n.log = true, nothing, logFile{}
+			n.witness, n.atPath, n.log = true, nothing, logFile{}
 		}
 	}
 	return w
@@ -128,30 +128,30 @@ func (w *world) turnOf(n *node) {
 	if !n.up || n.witness {
 		return
 	}
-	before, log := w.wholes(), n.log
+	before, log := w.intactCount(), n.log
 	w.step(n)
 	w.counts.steps++
-	if before > 0 && w.wholes() == 0 && n.log == log {
+	if before > 0 && w.intactCount() == 0 && n.log == log {
 		w.fail("n%d has given up the last whole copy", n.id)
 	}
-	w.lookFor(false)
-	w.read()
+	w.checkCommits(false)
+	w.checkReaders()
 }
 
 // happen applies event e to node id, if that is possible.
 func (w *world) happen(e, id int) {
 	n := w.nodes[id]
 	if !n.witness && w.events[e].do(w, n) {
-		w.tell("n%d ! %s", id, w.events[e].name)
+		w.tracef("n%d ! %s", id, w.events[e].name)
 		w.counts.events++
 	}
-	w.lookFor(true) // also excuses states that were created for the event but never stored
+	w.checkCommits(true) // also excuses states that were created for the event but never stored
 }
 
 // intactCount returns the number of nodes with an intact database.
-func (w *world) wholes() (count int) {
+func (w *world) intactCount() (count int) {
 	for _, n := range w.nodes {
-		if w.whole(n) {
+		if w.intact(n) {
 			count++
 		}
 	}
@@ -159,34 +159,34 @@ func (w *world) wholes() (count int) {
 }
 
 // intact reports whether a node's disk can supply everything up to the end of its log.
-func (w *world) whole(n *node) bool {
-	if n.witness || n.dead || n.at.file < 0 || n.second != nil || n.log.end == 0 {
+func (w *world) intact(n *node) bool {
+	if n.witness || n.dead || n.atPath.file < 0 || n.secondStep != nil || n.log.end == 0 {
 		return false
 	}
-	f := &w.files[n.at.file]
-	if f.garbage || f.resized || n.at.wal >= 0 && w.wals[n.at.wal].of != n.at.file {
+	f := &w.files[n.atPath.file]
+	if f.garbage || f.resized || n.atPath.wal >= 0 && w.wals[n.atPath.wal].of != n.atPath.file {
 		return false
 	}
-	c, _ := w.viewOf(n.at)
+	c, _ := w.viewOf(n.atPath)
 	if f.foreign {
 		c = f.pages
 	}
 	is, suffices := w.compare(n.log, c)
-	return is == AtLogEnd || suffices || !f.foreign && w.has(w.byContent[c], w.byContent[w.end(n)])
+	return is == AtLogEnd || suffices || !f.foreign && w.descendsFrom(w.byContent[c], w.byContent[w.end(n)])
 }
 
 // reaches reports whether a node's log can roll its file forward to the log's end, and the logs of all
 // nodes from there to goal.
 func (w *world) reaches(n *node, goal int32) bool {
-	if n.at.file < 0 || n.log.end == 0 || w.files[n.at.file].garbage || w.files[n.at.file].foreign {
+	if n.atPath.file < 0 || n.log.end == 0 || w.files[n.atPath.file].garbage || w.files[n.atPath.file].foreign {
 		return false
 	}
-	c, _ := w.viewOf(n.at)
+	c, _ := w.viewOf(n.atPath)
 	if _, suffices := w.compare(n.log, c); !suffices {
 		return false
 	}
 	for e := n.log.end; e != goal; e = w.next(e, goal) {
-		if !w.within(e, goal) || !slices.ContainsFunc(w.nodes[:], func(o *node) bool { return w.inLog(o.log, e) && w.inLog(o.log, goal) }) {
+		if !w.isAncestor(e, goal) || !slices.ContainsFunc(w.nodes[:], func(o *node) bool { return w.inLog(o.log, e) && w.inLog(o.log, goal) }) {
 			return false
 		}
 	}
@@ -195,29 +195,29 @@ func (w *world) reaches(n *node, goal int32) bool {
 
 // settle stops all external events and checks that every node soon becomes ready.
 func (w *world) settle() {
-	w.tell("people stop")
+	w.tracef("people stop")
 	if w.nodes[2].witness && w.pick(2) == 0 {
 		n := w.nodes[w.pick(2)]
 		// lose a node permanently only if the other has an intact database
-		if n.dead = w.whole(w.nodes[1-n.id]); n.dead && n.up {
+		if n.dead = w.intact(w.nodes[1-n.id]); n.dead && n.up {
 			w.die(n, false)
 		}
-		w.lookFor(true)
+		w.checkCommits(true)
 	}
 	newest := int32(0)
 	for _, n := range w.living() {
-		if n.second != nil {
-			n.second()
-			n.second = nil
+		if n.secondStep != nil {
+			n.secondStep()
+			n.secondStep = nil
 			n.acts++
 		}
 		n.reader = nothing
 		if n.app != nothing {
 			w.disconnect(n)
 		}
-		w.lookFor(true)
+		w.checkCommits(true)
 		if !n.up {
-			w.closeByGuard(n)
+			w.fenceByGuard(n)
 			w.start(n)
 		}
 		if cut := w.cutOf(n.log); cut != 0 && (newest == 0 || w.further(cut, newest)) {
@@ -235,7 +235,7 @@ func (w *world) settle() {
 	case !w.settled():
 		w.fail("not every node is ready again")
 	default:
-		w.account()
+		w.finalCheck()
 	}
 }
 
@@ -253,10 +253,10 @@ func (w *world) settled() bool {
 		if n.witness {
 			continue
 		}
-		if !n.up || !n.ready || n.at.file < 0 || n.at.wal < 0 {
+		if !n.up || !n.ready || n.atPath.file < 0 || n.atPath.wal < 0 {
 			return false
 		}
-		if c, _ := w.viewOf(n.at); c != end {
+		if c, _ := w.viewOf(n.atPath); c != end {
 			return false
 		}
 	}

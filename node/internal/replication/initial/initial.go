@@ -65,7 +65,7 @@ func (f *Files) Close() {
 // cluster calls it first.
 func (f *Files) Expect(hosts int) error {
 	for name := range f.Databases.Registry.Local() {
-		if d := f.Databases.At(name); d != nil && hosts > 1 {
+		if d := f.Databases.Peek(name); d != nil && hosts > 1 {
 			if err := d.RecordComparison(dbfile.Comparison{Bootstrap: true, Hosts: hosts}); err != nil {
 				return fmt.Errorf("bootstrap database %s: %w", name, err)
 			}

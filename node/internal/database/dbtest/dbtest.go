@@ -60,7 +60,7 @@ func SQLite(t *testing.T, path, sql string) string {
 }
 
 // TrySQLite is like [SQLite] for statements that may fail, in which case it returns the error text.
-func Ask(path, sql string) string {
+func TrySQLite(path, sql string) string {
 	out, err := exec.Command("sqlite3", "-bail", "-cmd", ".timeout 10000", path, sql).CombinedOutput()
 	if err != nil {
 		return fmt.Sprintf("%v: %s", err, out)
@@ -69,7 +69,7 @@ func Ask(path, sql string) string {
 }
 
 // CreateTable creates a WAL-mode database with an empty table t.
-func Table(t *testing.T, path string) {
+func CreateTable(t *testing.T, path string) {
 	t.Helper()
 	SQLite(t, path, "PRAGMA journal_mode=WAL; CREATE TABLE t(a)")
 }
@@ -170,7 +170,7 @@ func At(epoch walstream.Epoch, txid walstream.TXID) walstream.Position {
 }
 
 // WantOutput fails the test unless got equals want.
-func WantSaid(t *testing.T, got, want string) {
+func WantOutput(t *testing.T, got, want string) {
 	t.Helper()
 	if got != want {
 		t.Errorf("it says %q, want %q", got, want)

@@ -18,9 +18,9 @@ func (s *Set) Missing() (names []string) {
 }
 
 // WithoutReplica returns the databases for which this node has a log but no usable replica.
-func (s *Set) Lacking() (names []string) {
+func (s *Set) WithoutReplica() (names []string) {
 	for _, name := range s.Shared.TXLog.Databases() {
-		if d := s.At(name); d == nil || d.LacksReplica() {
+		if d := s.Peek(name); d == nil || d.LacksReplica() {
 			names = append(names, name)
 		}
 	}
@@ -29,9 +29,9 @@ func (s *Set) Lacking() (names []string) {
 
 // UnregisteredWritable returns the unregistered databases whose local file is unfenced, so that an
 // application may have written to it.
-func (s *Set) Used(ctx context.Context) (names []string) {
+func (s *Set) UnregisteredWritable(ctx context.Context) (names []string) {
 	for _, name := range s.Cluster.State().Unregistered {
-		if path, ok := s.Registry.Where(name); ok {
+		if path, ok := s.Registry.Lookup(name); ok {
 			if ordinary, _ := apply.Ordinary(ctx, path, s.Config.Embedded); ordinary {
 				names = append(names, name)
 			}
@@ -41,7 +41,7 @@ func (s *Set) Used(ctx context.Context) (names []string) {
 }
 
 // SyncReplicas makes the logged transactions durable in the databases' own files. Failures are only logged.
-func (s *Set) SyncCopies(ctx context.Context) {
+func (s *Set) SyncReplicas(ctx context.Context) {
 	for _, d := range s.All() {
 		if err := d.SyncReplica(ctx); err != nil && ctx.Err() == nil {
 			s.Shared.Logger.Warn("make a database durable whose log is to be shortened", "database", d.Name, "error", err)
@@ -51,7 +51,7 @@ func (s *Set) SyncCopies(ctx context.Context) {
 
 // CreatePlaceholders prevents applications on a future follower from creating their own databases at the
 // replicas' paths.
-func (s *Set) HoldPlaces() {
+func (s *Set) CreatePlaceholders() {
 	for _, name := range s.Missing() {
 		d, err := s.Get(name)
 		if err == nil {
@@ -65,7 +65,7 @@ func (s *Set) HoldPlaces() {
 }
 
 // RemovePlaceholders undoes [Set.CreatePlaceholders] on a node that is not a cluster member.
-func (s *Set) GiveBackPlaces() {
+func (s *Set) RemovePlaceholders() {
 	for _, d := range s.All() {
 		if err := apply.GiveBack(d.Path); err != nil {
 			s.Shared.Logger.Warn("applications can't make a database here", "database", d.Name, "path", d.Path, "error", err)
@@ -76,7 +76,7 @@ func (s *Set) GiveBackPlaces() {
 // Unadopted returns the locally configured databases that have a file with rows but no log.
 func (s *Set) Unadopted(ctx context.Context) (names []string) {
 	for name := range s.Registry.Local() {
-		if d := s.At(name); d != nil && !s.unregistered(name) && d.Unadopted(ctx) {
+		if d := s.Peek(name); d != nil && !s.unregistered(name) && d.Unadopted(ctx) {
 			names = append(names, name)
 		}
 	}

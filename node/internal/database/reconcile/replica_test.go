@@ -4,10 +4,10 @@ package reconcile
 // of its log on the timeline.
 func (w *world) alone(n *node) bool {
 	for _, o := range w.nodes {
-		if o == n || !o.up || o.at.file < 0 || o.log.end == 0 || w.files[o.at.file].garbage {
+		if o == n || !o.up || o.atPath.file < 0 || o.log.end == 0 || w.files[o.atPath.file].garbage {
 			continue
 		}
-		c, _ := w.viewOf(o.at)
+		c, _ := w.viewOf(o.atPath)
 		if is, suffices := w.compare(o.log, c); (is == AtLogEnd || suffices) && w.cutOf(o.log) == o.log.end {
 			return false
 		}
@@ -19,7 +19,7 @@ func (w *world) alone(n *node) bool {
 // on the timeline.
 func (w *world) source(n *node) (best *node) {
 	for _, s := range w.nodes {
-		if s == n || !s.up || s.has == nothing || s.log.end == 0 || best != nil && !w.further(s.log.end, best.log.end) {
+		if s == n || !s.up || s.open == nothing || s.log.end == 0 || best != nil && !w.further(s.log.end, best.log.end) {
 			continue
 		}
 		o, _, _ := w.observe(s)
@@ -27,7 +27,7 @@ func (w *world) source(n *node) (best *node) {
 		if o.Path != SameFile || o.DivergedTail || !(is == Equal && (!o.MaybeDirty || s.role == primary) || is == Ahead && s.role == primary) {
 			continue
 		}
-		if own := w.cutOf(n.log); own == 0 || w.within(own, s.log.end) {
+		if own := w.cutOf(n.log); own == 0 || w.isAncestor(own, s.log.end) {
 			best = s
 		}
 	}
@@ -36,11 +36,11 @@ func (w *world) source(n *node) (best *node) {
 
 // seedPosition returns the log entry at which n can get a full replica, from another node or else from the
 // archive. It returns 0 if there is no source.
-func (w *world) offered(n *node) int32 {
+func (w *world) seedPosition(n *node) int32 {
 	if s := w.source(n); s != nil {
 		return s.log.end
 	}
-	if own := w.cutOf(n.log); w.archived != 0 && w.onLine(w.archived) && (own == 0 || w.within(own, w.archived)) {
+	if own := w.cutOf(n.log); w.archived != 0 && w.onTimeline(w.archived) && (own == 0 || w.isAncestor(own, w.archived)) {
 		return w.archived
 	}
 	return 0
@@ -48,30 +48,30 @@ func (w *world) offered(n *node) int32 {
 
 // fetch creates a new replica, and moves any leftover WAL aside.
 func (w *world) fetch(n *node) {
-	from := w.offered(n)
+	from := w.seedPosition(n)
 	if from == 0 {
 		w.stuck(n)
 		return
 	}
-	made := w.makeFile(databaseFile{pages: w.entries[from].after, closed: true})
+	made := w.makeFile(databaseFile{pages: w.entries[from].after, fenced: true})
 	n.rec = record{file: made} // the record is written before the file appears
-	if n.at.wal >= 0 {
-		c, _ := view(&databaseFile{}, &w.wals[n.at.wal])
+	if n.atPath.wal >= 0 {
+		c, _ := view(&databaseFile{}, &w.wals[n.atPath.wal])
 		n.aside = append(n.aside, c)
 	}
-	n.at, n.has, n.taken = pair{made, none}, nothing, from
+	n.atPath, n.open, n.repairedTo = pair{made, none}, nothing, from
 }
 
 // repair brings the file to the end of the log, or to another node's state. A file with a different page
 // size is fetched again.
-func (w *world) mend(n *node, o Observation, c content) {
-	if n.log.end != 0 && !o.MaybeDirty && !w.files[n.has.file].foreign && w.has(w.byContent[c], w.byContent[w.end(n)]) {
+func (w *world) repair(n *node, o Observation, c content) {
+	if n.log.end != 0 && !o.MaybeDirty && !w.files[n.open.file].foreign && w.descendsFrom(w.byContent[c], w.byContent[w.end(n)]) {
 		for s := w.byContent[c]; s != w.byContent[w.end(n)]; s = w.states[s].parent {
 			w.states[s].excused = true // a power loss left the replica ahead of its log; the node reports that
 		}
 	}
 	switch {
-	case w.files[n.has.file].resized:
+	case w.files[n.open.file].resized:
 		w.fetch(n)
 	case o.LogSuffices && n.log.end != 0:
 		w.apply(n, w.end(n), c)
@@ -82,23 +82,23 @@ func (w *world) mend(n *node, o Observation, c content) {
 
 // copyFrom repairs the file with the differing pages from another node or the archive.
 func (w *world) copyFrom(n *node, c content) {
-	from := w.offered(n)
+	from := w.seedPosition(n)
 	if from == 0 || from == n.log.end && w.entries[from].after == c {
 		w.stuck(n)
 		return
 	}
-	n.taken = from
+	n.repairedTo = from
 	w.apply(n, w.entries[from].after, c)
 }
 
 // apply writes the differing pages as one commit.
 func (w *world) apply(n *node, to, from content) {
-	w.healed(n)
+	w.markHealed(n)
 	mask := differing(from, to)
-	if l := &w.wals[n.has.wal]; l.copied == len(l.commits) && !w.rules.bareWAL {
+	if l := &w.wals[n.open.wal]; l.copied == len(l.commits) && !w.rules.bareWAL {
 		mask |= 1 // every WAL of a replica starts with the fence mark
 	}
-	w.write(n.has.wal, commit{mask: mask, pages: to, closed: true, own: true}, false)
+	w.write(n.open.wal, commit{mask: mask, pages: to, fenced: true, own: true}, false)
 }
 
 // capture logs the difference between the end of the log and content c.
@@ -107,8 +107,8 @@ func (w *world) capture(n *node, c content) {
 	was, is := w.byContent[end], w.byContent[c]
 	at := w.endOf(n)
 	e := w.newEntry(entry{parent: n.log.end, epoch: w.epoch, txid: w.entries[n.log.end].txid + 1, mask: differing(end, c), after: c, place: at})
-	if !w.has(is, was) {
-		if n.unproven && n.blind {
+	if !w.descendsFrom(is, was) {
+		if n.unproven && n.unnoticedChange {
 			w.counts.gap++ // a documented limit: this foreign file is undetectable
 			w.over = true
 			return
@@ -116,14 +116,14 @@ func (w *world) capture(n *node, c content) {
 		w.fail("something foreign enters the cluster: n%d ships %v on top of %v", n.id, c, end)
 	}
 	n.log.end, n.captured = e, at
-	w.files[n.has.file].released = false
+	w.files[n.open.file].released = false
 	w.counts.captured++
 }
 
 // endOf returns the end of the WAL that the node has open.
-func (w *world) endOf(n *node) place {
-	l := &w.wals[n.has.wal]
-	p := place{salt: l.salt, count: len(l.commits), file: n.has.file, boot: n.boot}
+func (w *world) endOf(n *node) walPosition {
+	l := &w.wals[n.open.wal]
+	p := walPosition{salt: l.salt, count: len(l.commits), file: n.open.file, boot: n.boot}
 	if p.count > 0 {
 		p.id = l.commits[p.count-1].id
 	}
@@ -131,11 +131,11 @@ func (w *world) endOf(n *node) place {
 }
 
 // proceed takes a normal step for a follower or candidate whose file needs no action.
-func (w *world) goOn(n *node, o Observation) {
+func (w *world) proceed(n *node, o Observation) {
 	switch {
 	case n.role == candidate && n.log.end == w.target:
 		w.promote(n, o)
-	case n.role == candidate && !w.within(n.log.end, w.target):
+	case n.role == candidate && !w.isAncestor(n.log.end, w.target):
 		w.tries = 3 // a more advanced node has come back: give up
 		w.stuck(n)
 	case n.role == candidate:
@@ -161,7 +161,7 @@ func (w *world) follow(n *node, goal int32) {
 
 // pull appends the next entry towards goal to the node's log, and reports whether any node could supply it.
 func (w *world) pull(n *node, goal int32) bool {
-	if n.log.end == 0 || n.log.end == goal || !w.within(n.log.end, goal) {
+	if n.log.end == 0 || n.log.end == goal || !w.isAncestor(n.log.end, goal) {
 		return false
 	}
 	for _, s := range w.nodes {
@@ -175,6 +175,6 @@ func (w *world) pull(n *node, goal int32) bool {
 
 // markHealed records, for the invariant checks, that the file now belongs to the cluster, whatever its
 // origin.
-func (w *world) healed(n *node) {
-	w.files[n.has.file].foreign, w.files[n.has.file].mixed, w.wals[n.has.wal].of, n.blind = false, false, n.has.file, false
+func (w *world) markHealed(n *node) {
+	w.files[n.open.file].foreign, w.files[n.open.file].mixed, w.wals[n.open.wal].of, n.unnoticedChange = false, false, n.open.file, false
 }

@@ -16,10 +16,10 @@ var events = []event{
 	{"an application commits and ends", func(w *world, n *node) bool { return w.application(n, 1+w.pick(2), false, true) }},
 	{"an application ends", func(w *world, n *node) bool { return n.app != nothing && w.disconnect(n) }},
 	{"somebody reads and ends", func(w *world, n *node) bool {
-		if n.at.file < 0 || n.at.wal < 0 || w.files[n.at.file].garbage || n.app != nothing {
+		if n.atPath.file < 0 || n.atPath.wal < 0 || w.files[n.atPath.file].garbage || n.app != nothing {
 			return false
 		}
-		n.app = n.at
+		n.app = n.atPath
 		return w.disconnect(n)
 	}},
 	{"somebody begins to read, or ends it", func(w *world, n *node) bool {
@@ -27,14 +27,14 @@ var events = []event{
 			n.reader = nothing
 			return true
 		}
-		if n.at.file < 0 || n.at.wal < 0 || w.files[n.at.file].garbage {
+		if n.atPath.file < 0 || n.atPath.wal < 0 || w.files[n.atPath.file].garbage {
 			return false
 		}
-		n.reader, n.mark = n.at, len(w.wals[n.at.wal].commits)
+		n.reader, n.mark = n.atPath, len(w.wals[n.atPath.wal].commits)
 		return true
 	}},
 	{"a checkpoint", func(w *world, n *node) bool {
-		return n.at.file >= 0 && n.at.wal >= 0 && !n.rotten && w.checkpoint(n.at)
+		return n.atPath.file >= 0 && n.atPath.wal >= 0 && !n.corrupt && w.checkpoint(n.atPath)
 	}},
 	{"a sync", func(w *world, n *node) bool { return n.id == 0 && w.sync() }},
 	{"the archive is brought up", func(w *world, n *node) bool {
@@ -45,16 +45,16 @@ var events = []event{
 		return true
 	}},
 	{"a backup", func(w *world, n *node) bool {
-		if n.at.file < 0 || n.at.wal < 0 || !n.ready {
+		if n.atPath.file < 0 || n.atPath.wal < 0 || !n.ready {
 			return false
 		}
-		w.backup, w.backupClosed = w.viewOf(n.at)
+		w.backup, w.backupClosed = w.viewOf(n.atPath)
 		return true
 	}},
 
 	{"lsnode is stopped", func(w *world, n *node) bool { return n.up && w.stop(n) }},
-	{"lsnode is killed", func(w *world, n *node) bool { return n.up && w.ends(n, true) }},
-	{"lsnode and its guard are killed", func(w *world, n *node) bool { return n.up && w.ends(n, false) }},
+	{"lsnode is killed", func(w *world, n *node) bool { return n.up && w.kill(n, true) }},
+	{"lsnode and its guard are killed", func(w *world, n *node) bool { return n.up && w.kill(n, false) }},
 	{"the host loses power", func(w *world, n *node) bool { return w.powerLoss(n) }},
 	{"lsnode is started", func(w *world, n *node) bool {
 		if n.up {
@@ -67,7 +67,7 @@ var events = []event{
 		if !n.guard {
 			return false
 		}
-		w.closeByGuard(n)
+		w.fenceByGuard(n)
 		return true
 	}},
 	{"the term ends", func(w *world, n *node) bool {
@@ -78,52 +78,52 @@ var events = []event{
 		return true
 	}},
 
-	{"the file is removed", people(func(w *world, n *node) bool { return w.place(n, nothing) })},
-	{"the file is removed without its WAL", people(func(w *world, n *node) bool { return w.place(n, pair{none, n.at.wal}) })},
-	{"the WAL is removed", people(func(w *world, n *node) bool {
-		return n.at.wal >= 0 && n.app == nothing && w.place(n, pair{n.at.file, none})
+	{"the file is removed", byOperator(func(w *world, n *node) bool { return w.setPath(n, nothing) })},
+	{"the file is removed without its WAL", byOperator(func(w *world, n *node) bool { return w.setPath(n, pair{none, n.atPath.wal}) })},
+	{"the WAL is removed", byOperator(func(w *world, n *node) bool {
+		return n.atPath.wal >= 0 && n.app == nothing && w.setPath(n, pair{n.atPath.file, none})
 	})},
-	{"a file is moved over", people(func(w *world, n *node) bool { return w.place(n, pair{w.other(), none}) })},
-	{"a file is moved over, and the WAL left", people(func(w *world, n *node) bool {
-		return n.at.wal >= 0 && w.place(n, pair{w.other(), n.at.wal})
+	{"a file is moved over", byOperator(func(w *world, n *node) bool { return w.setPath(n, pair{w.other(), none}) })},
+	{"a file is moved over, and the WAL left", byOperator(func(w *world, n *node) bool {
+		return n.atPath.wal >= 0 && w.setPath(n, pair{w.other(), n.atPath.wal})
 	})},
-	{"cp over it, after the application has ended", people(func(w *world, n *node) bool {
-		if n.app != nothing || n.at.file < 0 {
+	{"cp over it, after the application has ended", byOperator(func(w *world, n *node) bool {
+		if n.app != nothing || n.atPath.file < 0 {
 			return false
 		}
-		if n.at.wal >= 0 {
-			w.checkpoint(n.at)
-			if n.has == nothing && n.reader == nothing {
-				n.at.wal = none
+		if n.atPath.wal >= 0 {
+			w.checkpoint(n.atPath)
+			if n.open == nothing && n.reader == nothing {
+				n.atPath.wal = none
 			}
 		}
 		return w.copyOver(n, w.copied(), pageCount)
 	})},
-	{"cp over it in two steps", people(func(w *world, n *node) bool {
-		if n.app != nothing || n.at.file < 0 || w.primary == n.id {
+	{"cp over it in two steps", byOperator(func(w *world, n *node) bool {
+		if n.app != nothing || n.atPath.file < 0 || w.primary == n.id {
 			return false
 		}
 		from := w.copied()
-		n.second = func() { w.copyOver(n, from, pageCount) }
+		n.secondStep = func() { w.copyOver(n, from, pageCount) }
 		return w.copyOver(n, from, pageCount-1)
 	})},
-	{"a backup and its WAL are put back", people((*world).putBack)},
+	{"a backup and its WAL are put back", byOperator((*world).restoreBackup)},
 	{"the second step", func(w *world, n *node) bool {
-		if n.second == nil {
+		if n.secondStep == nil {
 			return false
 		}
-		n.second()
-		n.second = nil
+		n.secondStep()
+		n.secondStep = nil
 		n.acts++
 		return true
 	}},
-	{"lsnode release", people((*world).release)},
-	{"a page rots", people(func(w *world, n *node) bool {
-		if n.at.file < 0 || n.app != nothing || w.files[n.at.file].released || !w.atRest(n) || n.has != nothing && n.has != n.at {
+	{"lsnode release", byOperator((*world).release)},
+	{"a page rots", byOperator(func(w *world, n *node) bool {
+		if n.atPath.file < 0 || n.app != nothing || w.files[n.atPath.file].released || !w.atRest(n) || n.open != nothing && n.open != n.atPath {
 			return false
 		}
-		w.files[n.at.file].pages[1+w.pick(2)] = w.newImage()
-		n.rotten = w.primary == n.id
+		w.files[n.atPath.file].pages[1+w.pick(2)] = w.newImage()
+		n.corrupt = w.primary == n.id
 		return true
 	})},
 }
@@ -131,25 +131,25 @@ var events = []event{
 // atRest reports whether a file matches its log and is either fenced or being captured. In any other state,
 // corruption would be indistinguishable from an application's write.
 func (w *world) atRest(n *node) bool {
-	c, closed := w.viewOf(n.at)
-	return n.log.end != 0 && c == w.end(n) && (closed && !n.rec.open || n.up && n.role == primary)
+	c, closed := w.viewOf(n.atPath)
+	return n.log.end != 0 && c == w.end(n) && (closed && !n.rec.maybeDirty || n.up && n.role == primary)
 }
 
 // byOperator wraps a destructive action so that it happens only while a majority of the voters have an
 // intact database elsewhere. The guarantees assume that a majority keep their disks.
-func people(do func(w *world, n *node) bool) func(w *world, n *node) bool {
+func byOperator(do func(w *world, n *node) bool) func(w *world, n *node) bool {
 	return func(w *world, n *node) bool {
 		whole := 0
 		for _, o := range w.nodes {
-			if o != n && w.whole(o) && (w.synced == 0 || w.within(w.synced, o.log.end)) {
+			if o != n && w.intact(o) && (w.synced == 0 || w.isAncestor(w.synced, o.log.end)) {
 				whole++
 			}
 		}
-		if n.second != nil || 2*whole <= len(w.nodes) && !(w.nodes[2].witness && whole == 1) || !do(w, n) {
+		if n.secondStep != nil || 2*whole <= len(w.nodes) && !(w.nodes[2].witness && whole == 1) || !do(w, n) {
 			return false
 		}
 		n.acts++
-		n.blind = true
+		n.unnoticedChange = true
 		return true
 	}
 }
@@ -158,13 +158,13 @@ func people(do func(w *world, n *node) bool) func(w *world, n *node) bool {
 func (w *world) other() int {
 	switch kind := w.pick(4); {
 	case kind == 0 && w.backup != (content{}): // an old backup
-		return w.makeFile(databaseFile{pages: w.backup, closed: w.backupClosed, foreign: true})
+		return w.makeFile(databaseFile{pages: w.backup, fenced: w.backupClosed, foreign: true})
 	// a backup that was then written to; if fenced, another host's file that its guard fenced
 	case kind == 1 && w.backup != (content{}):
 		to := w.backup
 		to[1] = w.newImage()
 		w.newState(w.byContent[w.backup], to, true)
-		return w.makeFile(databaseFile{pages: to, foreign: true, closed: w.pick(3) == 0})
+		return w.makeFile(databaseFile{pages: to, foreign: true, fenced: w.pick(3) == 0})
 	case kind == 2:
 		return w.makeFile(databaseFile{garbage: true, foreign: true})
 	}
@@ -174,39 +174,39 @@ func (w *world) other() int {
 // copied returns random content to copy over a file. It is fenced only if it is an old backup.
 func (w *world) copied() databaseFile {
 	from := w.files[w.other()]
-	from.closed = from.closed && from.pages == w.backup
+	from.fenced = from.fenced && from.pages == w.backup
 	return from
 }
 
-func (w *world) place(n *node, p pair) bool {
-	if n.at == p {
+func (w *world) setPath(n *node, p pair) bool {
+	if n.atPath == p {
 		return false
 	}
-	n.at = p
+	n.atPath = p
 	return true
 }
 
 // copyOver overwrites the first count pages of the file at the path.
 func (w *world) copyOver(n *node, from databaseFile, count int) bool {
-	if n.at.file < 0 {
+	if n.atPath.file < 0 {
 		return false
 	}
-	f := &w.files[n.at.file]
-	if f.closed == from.closed && !f.garbage && f.pages == from.pages {
+	f := &w.files[n.atPath.file]
+	if f.fenced == from.fenced && !f.garbage && f.pages == from.pages {
 		return false
 	}
-	if n.at.wal >= 0 && w.wals[n.at.wal].copied < len(w.wals[n.at.wal].commits) && f.pages != from.pages {
-		w.wals[n.at.wal].of = none // the WAL no longer belongs to the file, but SQLite still reads it
-		w.hide(from.pages)
+	if n.atPath.wal >= 0 && w.wals[n.atPath.wal].copied < len(w.wals[n.atPath.wal].commits) && f.pages != from.pages {
+		w.wals[n.atPath.wal].of = none // the WAL no longer belongs to the file, but SQLite still reads it
+		w.excuseHidden(from.pages)
 	}
 	copy(f.pages[:count], from.pages[:count])
-	f.closed, f.garbage, f.resized, f.foreign = from.closed, from.garbage, from.resized, true
-	n.rotten = w.primary == n.id
+	f.fenced, f.garbage, f.resized, f.foreign = from.fenced, from.garbage, from.resized, true
+	n.corrupt = w.primary == n.id
 	return true
 }
 
 // restoreBackup restores, in two steps, a backup whose last commit is in its WAL.
-func (w *world) putBack(n *node) bool {
+func (w *world) restoreBackup(n *node) bool {
 	if n.app != nothing || w.backup == (content{}) {
 		return false
 	}
@@ -214,34 +214,34 @@ func (w *world) putBack(n *node) bool {
 	to[1] = w.newImage()
 	later := w.newState(w.byContent[w.backup], to, true)
 	file := w.makeFile(databaseFile{pages: w.backup, foreign: true})
-	n.second = func() {
-		if n.at.file != file {
+	n.secondStep = func() {
+		if n.atPath.file != file {
 			return
 		}
-		if n.at.wal >= 0 && n.has == n.at { // lsnode's wal-index does not know of the new frames
+		if n.atPath.wal >= 0 && n.open == n.atPath { // lsnode's wal-index does not know of the new frames
 			w.states[later].excused = true
 			w.fail("a backup's WAL is not seen: n%d has opened the first file", n.id)
 			return
 		}
-		n.at.wal = w.makeWAL(file, commit{id: 1, mask: 2, pages: to})
+		n.atPath.wal = w.makeWAL(file, commit{id: 1, mask: 2, pages: to})
 	}
-	return w.place(n, pair{file, none})
+	return w.setPath(n, pair{file, none})
 }
 
 // release simulates "lsnode release".
 func (w *world) release(n *node) bool {
-	if n.up || n.at.file < 0 || w.files[n.at.file].garbage || n.guard || n.reader != nothing {
+	if n.up || n.atPath.file < 0 || w.files[n.atPath.file].garbage || n.guard || n.reader != nothing {
 		return false
 	}
-	if n.at.wal < 0 {
-		n.at.wal = w.makeWAL(n.at.file)
+	if n.atPath.wal < 0 {
+		n.atPath.wal = w.makeWAL(n.atPath.file)
 	}
-	if c, closed := w.viewOf(n.at); !closed || n.log.end != 0 && !w.has(w.byContent[c], w.byContent[w.end(n)]) {
+	if c, closed := w.viewOf(n.atPath); !closed || n.log.end != 0 && !w.descendsFrom(w.byContent[c], w.byContent[w.end(n)]) {
 		return false
 	}
-	w.files[n.at.file].released = true
-	w.mark(n.at, false)
-	w.checkpoint(n.at)
-	n.at.wal = none
+	w.files[n.atPath.file].released = true
+	w.mark(n.atPath, false)
+	w.checkpoint(n.atPath)
+	n.atPath.wal = none
 	return true
 }

@@ -4,20 +4,20 @@ import "slices"
 
 // checkCommits checks that every accepted commit still exists somewhere. After an external event, excuse is
 // true and missing commits are excused. After a node's own step, a missing commit is a violation.
-func (w *world) lookFor(excuse bool) {
-	w.knowKept()
+func (w *world) checkCommits(excuse bool) {
+	w.resetFound()
 	for _, n := range w.nodes {
-		if n.at.file >= 0 && !n.dead {
-			w.holds(n, n.at, true)
-			if (n.at.wal < 0 || n.up && w.ownOnly(n.at.wal)) && !w.files[n.at.file].mixed {
-				w.knows(w.files[n.at.file].pages)
+		if n.atPath.file >= 0 && !n.dead {
+			w.markRecoverable(n, n.atPath, true)
+			if (n.atPath.wal < 0 || n.up && w.ownOnly(n.atPath.wal)) && !w.files[n.atPath.file].mixed {
+				w.markFound(w.files[n.atPath.file].pages)
 			}
 		}
-		if n.up && n.has != nothing && n.rec.open && n.rec.file == n.has.file && w.wals[n.has.wal].of == n.has.file {
-			w.holds(n, n.has, n.at.file == n.has.file)
+		if n.up && n.open != nothing && n.rec.maybeDirty && n.rec.file == n.open.file && w.wals[n.open.wal].of == n.open.file {
+			w.markRecoverable(n, n.open, n.atPath.file == n.open.file)
 		}
 	}
-	w.judge(excuse)
+	w.checkAllFound(excuse)
 }
 
 // ownOnly reports whether only lsnode has written to a WAL. If so, the main file alone is the content that
@@ -28,24 +28,24 @@ func (w *world) ownOnly(wal int) bool {
 
 // resetFound restarts the search with the states that are in quarantine, in renamed files, or in the
 // cluster's history.
-func (w *world) knowKept() {
-	w.known = append(w.known[:0], make([]bool, len(w.states))...)
+func (w *world) resetFound() {
+	w.found = append(w.found[:0], make([]bool, len(w.states))...)
 	for _, n := range w.living() {
 		for _, c := range slices.Concat(n.quarantine, n.aside) {
-			w.knows(c)
-			w.knowsPages(c)
+			w.markFound(c)
+			w.markFoundByPages(c)
 		}
 	}
 	if w.primary >= 0 {
-		w.knows(w.entries[w.nodes[w.primary].log.end].after)
+		w.markFound(w.entries[w.nodes[w.primary].log.end].after)
 	} else {
-		w.knows(w.entries[w.terms[len(w.terms)-1].start].after)
+		w.markFound(w.entries[w.terms[len(w.terms)-1].start].after)
 	}
 }
 
 // markRecoverable marks as found the content of a node's file, and the states that its own log or a log on
 // the timeline can roll it forward to.
-func (w *world) holds(of *node, p pair, stays bool) {
+func (w *world) markRecoverable(of *node, p pair, stays bool) {
 	if w.files[p.file].garbage {
 		return
 	}
@@ -57,43 +57,43 @@ func (w *world) holds(of *node, p pair, stays bool) {
 	}
 	c, _ := w.viewOf(p)
 	if !w.files[p.file].mixed {
-		w.knows(c)
+		w.markFound(c)
 	}
 	if w.files[p.file].resized { // no log has pages of that size
 		return
 	}
 	for _, n := range w.living() {
-		if n.log.end != 0 && (n == of || w.onLine(n.log.end) && (w.inLog(n.log, of.log.end) || w.inLog(of.log, n.log.end))) {
+		if n.log.end != 0 && (n == of || w.onTimeline(n.log.end) && (w.inLog(n.log, of.log.end) || w.inLog(of.log, n.log.end))) {
 			if is, suffices := w.compare(n.log, c); is == AtLogEnd || stays && (is == EarlierState || suffices) {
-				w.knows(w.end(n))
+				w.markFound(w.end(n))
 			}
 		}
 	}
 }
 
 // markFound marks content c and all its ancestors as found.
-func (w *world) knows(c content) {
+func (w *world) markFound(c content) {
 	for s := w.byContent[c]; s != 0; s = w.states[s].parent {
-		w.known[s] = true
+		w.found[s] = true
 	}
 }
 
 // markFoundByPages marks as found the commits whose pages survive in c, if c is a mixture that was damaged
 // before it was saved.
-func (w *world) knowsPages(c content) {
+func (w *world) markFoundByPages(c content) {
 	if w.byContent[c] != 0 {
 		return
 	}
 	for i, s := range w.states[1:] {
 		own := differing(s.content, w.states[s.parent].content)
-		w.known[i+1] = w.known[i+1] || differing(s.content, c)&own == 0
+		w.found[i+1] = w.found[i+1] || differing(s.content, c)&own == 0
 	}
 }
 
-func (w *world) judge(excuse bool) {
+func (w *world) checkAllFound(excuse bool) {
 	for i := range w.states {
 		s := &w.states[i]
-		if !s.accepted || s.excused || w.known[i] {
+		if !s.accepted || s.excused || w.found[i] {
 			continue
 		}
 		if !excuse {
@@ -106,7 +106,7 @@ func (w *world) judge(excuse bool) {
 
 // excuseHidden excuses a commit that exists only in content copied over a file whose WAL is in use. That is
 // indistinguishable from damage.
-func (w *world) hide(c content) {
+func (w *world) excuseHidden(c content) {
 	if s := w.byContent[c]; s != 0 {
 		w.states[s].excused = true
 	}
@@ -114,12 +114,12 @@ func (w *world) hide(c content) {
 
 // checkReaders checks that readers see a logged state on every ready follower whose file has not been
 // tampered with since.
-func (w *world) read() {
+func (w *world) checkReaders() {
 	for _, n := range w.nodes {
-		if !n.up || !n.ready || n.acts != n.acted || n.role != follower || n.at.file < 0 {
+		if !n.up || !n.ready || n.acts != n.acted || n.role != follower || n.atPath.file < 0 {
 			continue
 		}
-		c, _ := w.viewOf(n.at)
+		c, _ := w.viewOf(n.atPath)
 		if !slices.ContainsFunc(w.entries[1:], func(e entry) bool { return e.after == c }) {
 			w.fail("readers of n%d see a mixture: %v, the log ends with %v", n.id, c, w.end(n))
 		}
@@ -128,23 +128,23 @@ func (w *world) read() {
 
 // finalCheck runs at the end of a schedule. It checks that no commit was lost, and counts commits that are
 // outside the cluster's history and unnecessary quarantine entries.
-func (w *world) account() {
-	w.knowKept()
+func (w *world) finalCheck() {
+	w.resetFound()
 	if len(w.living()) == len(w.nodes) {
-		w.judge(false)
+		w.checkAllFound(false)
 	}
 	head := w.byContent[w.end(w.nodes[w.primary])]
-	if w.synced != 0 && !w.has(head, w.byContent[w.entries[w.synced].after]) {
+	if w.synced != 0 && !w.descendsFrom(head, w.byContent[w.entries[w.synced].after]) {
 		w.fail("a synced commit is lost at the end")
 	}
 	for i, s := range w.states {
-		if s.accepted && !s.excused && !w.has(head, int32(i)) {
+		if s.accepted && !s.excused && !w.descendsFrom(head, int32(i)) {
 			w.counts.off++
 		}
 	}
 	for _, n := range w.nodes {
 		for _, c := range n.quarantine {
-			if s := w.byContent[c]; s != 0 && w.has(head, s) {
+			if s := w.byContent[c]; s != 0 && w.descendsFrom(head, s) {
 				w.counts.needless++
 			}
 		}

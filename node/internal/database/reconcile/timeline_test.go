@@ -10,11 +10,11 @@ type entry struct {
 	txid   int32
 	mask   uint8
 	after  content
-	place  place
+	place  walPosition
 }
 
 // walPosition is the point in a WAL at which an entry ends.
-type place struct {
+type walPosition struct {
 	salt  int32
 	count int   // number of commits up to that point
 	id    int32 // ID of the last of those commits, standing in for the checksum
@@ -32,7 +32,7 @@ func (w *world) newEntry(e entry) int32 {
 }
 
 // isAncestor reports whether entry e equals to or is one of its ancestors.
-func (w *world) within(e, to int32) bool {
+func (w *world) isAncestor(e, to int32) bool {
 	for to != 0 && w.entries[to].txid > w.entries[e].txid {
 		to = w.entries[to].parent
 	}
@@ -40,9 +40,9 @@ func (w *world) within(e, to int32) bool {
 }
 
 // onTimeline reports whether an entry is consistent with the start of every later term.
-func (w *world) onLine(e int32) bool {
+func (w *world) onTimeline(e int32) bool {
 	for _, t := range w.terms {
-		if t.epoch > w.entries[e].epoch && !w.within(e, t.start) {
+		if t.epoch > w.entries[e].epoch && !w.isAncestor(e, t.start) {
 			return false
 		}
 	}
@@ -52,7 +52,7 @@ func (w *world) onLine(e int32) bool {
 // cutOf returns the last entry of a log that is on the timeline, or 0 if there is none.
 func (w *world) cutOf(l logFile) int32 {
 	e := l.end
-	for e != 0 && !w.onLine(e) {
+	for e != 0 && !w.onTimeline(e) {
 		if e == l.begin {
 			return 0
 		}
@@ -63,7 +63,7 @@ func (w *world) cutOf(l logFile) int32 {
 
 // inLog reports whether a log contains an entry.
 func (w *world) inLog(l logFile, e int32) bool {
-	return e != 0 && l.end != 0 && w.within(e, l.end) && w.entries[e].txid >= w.entries[l.begin].txid
+	return e != 0 && l.end != 0 && w.isAncestor(e, l.end) && w.entries[e].txid >= w.entries[l.begin].txid
 }
 
 // next returns the child of e on the path to entry to.
