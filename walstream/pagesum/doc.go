@@ -1,28 +1,26 @@
-// Package pagesum keeps the checksum of every page of a database, 8 bytes each,
-// in memory with a file behind it. With it the checksum of the whole database
-// after a step costs only the pages of the step, and two databases are compared
-// without moving their content.
+// Package pagesum maintains the checksum table of a database: an 8-byte checksum for every page, held in
+// memory and backed by a file. With the table, the database checksum after a transaction can be computed
+// from the changed pages alone, and two databases can be compared without transferring their content.
 //
 //	       Begin ─▶ Update: Set, Checksum ─▶ Commit ─▶ Table (memory)
-//	                └─ dropped: nothing happened        │ Flush(position)
+//	                └─ discarded: no effect            │ Flush(position)
 //	                                                   ▼
 //	file:  slot 0 │ slot 1 │ entry of page 1, 2, 3 …   (slots: position, size, CRC)
 //
-// Durable order of a flush: the changed blocks of entries, fsync, then the slot
-// that is not the newest one, fsync. So the newest valid slot always names a
-// position at which the entries were, as a whole, on disk. After a crash
-// entries of pages that changed after this position may already be newer. That
-// is made good by replaying the log from the position on: it sets exactly those
-// entries. (A log that starts anew at a position, without pages, breaks this:
-// flush at once after it.) Therefore flush only positions that the log has on
-// disk. Whether
-// table and log agree is then told by comparing [Table.Checksum] with the log's
-// last checksum; if they differ, throw the table away and scan.
+// A flush writes the changed blocks of entries, syncs, overwrites the older header slot, and syncs again.
+// The newest valid slot therefore always names a position for which all entries reached the disk. After a
+// crash, the entries of pages that changed after that position may already be newer. Replaying the log from
+// the position corrects this, because it sets exactly those entries. Two rules follow:
 //
-// The checksum of a database, as LTX defines it, is the XOR of its pages'
-// checksums. CRC is linear: the same change of the same bytes in two pages
-// cancels out in it. So it is a check against mishaps, and comparing two
-// databases goes by the entries, which package pull hashes with SHA-256.
+//   - Flush only positions that are durable in the log.
+//   - Flush immediately after the log is restarted at a new base, which has no pages to replay.
 //
-// Nothing here reads a database; nothing is shared between processes.
+// To verify that the table and the log agree, compare [Table.Checksum] with the log's last checksum. If
+// they differ, discard the table and scan the database.
+//
+// The checksum of a database, as LTX defines it, is the XOR of its page checksums. Because CRCs are linear,
+// the same change at the same offset in two pages cancels out. The database checksum therefore only guards
+// against accidents. To compare two databases, package pull hashes the individual entries with SHA-256.
+//
+// This package does not read databases, and a table is not shared between processes.
 package pagesum

@@ -13,18 +13,18 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// The file, all numbers big-endian:
+// File layout, with all integers big-endian:
 //
-//	0     slot 0, 4096 bytes of which 60 are used
+//	0     slot 0: 4096 bytes, of which 60 are used
 //	4096  slot 1
-//	8192  entries, 8 bytes a page, page 1 first
+//	8192  entries: 8 bytes per page, starting with page 1
 //
 //	slot: magic 8 │ version 2 │ 2 zeros │ page size 4 │ page count 4 │ sequence 8 │
-//	      epoch 8 │ TXID 8 │ checksum 8 │ zeros 4 │ CRC-32C of the 56 bytes before it 4
+//	      epoch 8 │ TXID 8 │ checksum 8 │ zeros 4 │ CRC-32C of the preceding 56 bytes 4
 //
-// The valid slot with the highest sequence counts. Entries beyond its page count
-// mean nothing. Entries have no check of their own: their XOR is the checksum of
-// the database, which the log has too.
+// The valid slot with the highest sequence number is the current one. Entries beyond its page count are
+// ignored. Entries have no CRC of their own: their XOR is the database checksum, which can be compared with
+// the log's.
 const (
 	magic        = "LSNSUMS\x00"
 	version      = 1
@@ -36,8 +36,7 @@ const (
 	blockEntries = blockSize / entrySize
 )
 
-// Errors of [Open] that callers tell apart: both mean that the table has to be
-// built anew by a scan.
+// Errors returned by [Open]. Both mean that the table must be rebuilt by scanning the database.
 var (
 	ErrCorrupt = errors.New("page checksum table is damaged")
 	ErrVersion = errors.New("page checksum table has a version that is not known")
@@ -45,7 +44,7 @@ var (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// slot is one of the two headers.
+// slot is one of the file's two alternating headers.
 type slot struct {
 	pageSize  uint32
 	pageCount uint32
@@ -66,7 +65,7 @@ func (s *slot) append(b []byte) []byte {
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b[start:], castagnoli))
 }
 
-// parseSlot reads a slot. Errors: ErrCorrupt, ErrVersion.
+// parseSlot decodes a slot. Its error wraps ErrCorrupt or ErrVersion.
 func parseSlot(b []byte) (slot, error) {
 	if len(b) < slotUsed || string(b[:8]) != magic {
 		return slot{}, fmt.Errorf("%w: no magic", ErrCorrupt)
@@ -85,16 +84,16 @@ func parseSlot(b []byte) (slot, error) {
 	}, nil
 }
 
-// file is the table on disk. It is used under the lock of its caller, and open only while it is
-// read or written: there are as many as databases, most of them at rest.
+// file is the on-disk form of a table. The caller serializes access to it. It is open only during a read or
+// flush, to save descriptors when there are many mostly idle databases.
 type file struct {
 	path string
-	f    *os.File // nil: it is not open
-	last slot     // as last written
-	done bool     // it is not to be written any more
+	f    *os.File // nil while the file is not open
+	last slot     // the newest slot on disk
+	done bool     // the table is closed, so open fails
 }
 
-// openFile opens or makes the file and reads what its newest slot names.
+// openFile opens or creates the file, and returns its newest slot and that slot's entries.
 func openFile(path string) (_ *file, _ slot, _ []walstream.Checksum, err error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -112,8 +111,8 @@ func openFile(path string) (_ *file, _ slot, _ []walstream.Checksum, err error) 
 	if err != nil {
 		return nil, slot{}, nil, err
 	}
-	// The size of the file bounds what is allocated, not the number in the slot.
-	// That of an empty table may end with a slot.
+	// Check the page count against the file's size before allocating. The file of an empty table may end after
+	// a slot.
 	if newest.pageCount > 0 && st.Size() < entriesAt+int64(newest.pageCount)*entrySize {
 		return nil, slot{}, nil, fmt.Errorf("%w: %d bytes are too few for %d pages", ErrCorrupt, st.Size(), newest.pageCount)
 	}
@@ -124,8 +123,8 @@ func openFile(path string) (_ *file, _ slot, _ []walstream.Checksum, err error) 
 	return &file{path: path, last: newest}, newest, sums, nil
 }
 
-// readSlots returns the newest valid slot. A file in which no flush has come to
-// its end yet has none: it is an empty table.
+// readSlots returns the newest valid slot. If no flush has ever completed, it returns the zero slot, which
+// denotes an empty table.
 func readSlots(f *os.File) (slot, error) {
 	var newest slot
 	var errs [2]error
@@ -145,8 +144,8 @@ func readSlots(f *os.File) (slot, error) {
 		}
 	}
 	if newest.sequence == 0 && blank < 2 {
-		// A first slot that was torn is no loss: nothing was promised yet. But a
-		// file in which neither is valid and both were written has lost its state.
+		// The first flush writes slot 1. If that slot is torn and slot 0 is blank, no flush has completed and
+		// nothing is lost. In every other case the file has lost its state.
 		if blank == 1 && errors.Is(errs[1], ErrCorrupt) {
 			return slot{}, nil
 		}
@@ -182,7 +181,7 @@ func (f *file) writeBlock(n uint32, sums []walstream.Checksum) error {
 	return nil
 }
 
-// commit makes the written blocks durable, and then says so in the older slot.
+// commit syncs the written blocks, then writes s over the older slot and syncs again.
 func (f *file) commit(s slot) error {
 	if err := f.f.Sync(); err != nil {
 		return fmt.Errorf("sync entries: %w", err)
@@ -198,7 +197,7 @@ func (f *file) commit(s slot) error {
 	return nil
 }
 
-// open lets the file be written until close.
+// open opens the file for a flush. The caller must call close afterwards.
 func (f *file) open() (err error) {
 	if f.done {
 		return os.ErrClosed

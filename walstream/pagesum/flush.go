@@ -9,24 +9,22 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Flush makes the table, as it is at the call, durable as that of pos. The
-// caller sees to it that the table is at pos at that moment, and that the log
-// has pos on disk. Other methods need not wait for it. After an error (a full
-// disk) the file is still good for the position of the last flush, nothing in
-// memory is lost, and Flush can be tried again. A table without a file has
-// nothing to do.
+// Flush makes the table's current content durable and labels it with pos. The caller must ensure that the
+// table is at pos and that pos is durable in the log. Other methods do not block on the I/O. After an
+// error, such as a full disk, the file is still valid for the previous flush's position, the table in
+// memory is intact, and Flush can be retried. Flush does nothing if the table has no file.
 func (t *Table) Flush(pos walstream.Position) error {
 	return t.flush(func() walstream.Position { return pos }, nil)
 }
 
-// FlushCurrent makes the table durable as that of [Table.Current], while others
-// may go on committing to it. Before anything is written it calls synced with
-// that position, which returns once the log has it on disk.
+// FlushCurrent is like [Table.Flush] at the position [Table.Current], and is safe while other goroutines
+// commit. Before writing anything it calls synced, if not nil, which must block until that position is
+// durable in the log.
 func (t *Table) FlushCurrent(synced func(walstream.Position) error) error {
 	return t.flush(func() walstream.Position { return t.mu.current }, synced)
 }
 
-// cut is what one flush writes.
+// flushBatch is the data that one flush writes.
 type cut struct {
 	slot   slot
 	blocks map[uint32][]walstream.Checksum
@@ -56,7 +54,7 @@ func (t *Table) flush(at func() walstream.Position, synced func(walstream.Positi
 	return nil
 }
 
-// cut copies what has changed since the last flush.
+// collectDirty copies the blocks changed since the last flush and marks them clean.
 func (t *Table) cut(at func() walstream.Position) cut {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -65,7 +63,7 @@ func (t *Table) cut(at func() walstream.Position) cut {
 		blocks: make(map[uint32][]walstream.Checksum, len(t.mu.dirty)),
 	}
 	for b := range t.mu.dirty {
-		// A block beyond the end means nothing any more.
+		// Skip blocks beyond the end of the database.
 		if first := int(b) * blockEntries; first < len(t.mu.sums) {
 			c.blocks[b] = slices.Clone(t.mu.sums[first:min(first+blockEntries, len(t.mu.sums))])
 		}

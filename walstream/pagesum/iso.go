@@ -7,17 +7,16 @@ import (
 
 var isoTable = crc64.MakeTable(crc64.ISO)
 
-// ISO continues a CRC-64/ISO with more data, as hash/crc64 does with its table of
-// that name, several times as fast.
+// ISO updates a CRC-64/ISO checksum with data. It returns the same result as hash/crc64 with the ISO table,
+// but is several times faster.
 //
-// Data is a polynomial over GF(2), of which the CRC is the remainder after division
-// by P = x⁶⁴+x⁴+x³+x+1. P has so few terms that no table is needed: squaring only
-// spreads them, so that
+// The CRC is the remainder of the data, read as a polynomial over GF(2), divided by P = x⁶⁴+x⁴+x³+x+1. P
+// has so few terms that no table is needed. Squaring only doubles the exponents, so
 //
-//	x^(64·d) = x^(4d)+x^(3d)+x^d+1 (mod P)   for d = 1, 2, 4, 8 …
+//	x^(64·d) = x^(4d)+x^(3d)+x^d+1 (mod P) for d = 1, 2, 4, 8 …
 //
-// With d = 64 the exponents on the right are whole words: a word of data may be
-// added to those 64, 63, 61 and 60 words after it instead, without a shift.
+// With d = 64, every exponent is a whole number of 64-bit words. A word can therefore be eliminated by
+// XORing it, without any shift, into the words 60, 61, 63 and 64 positions after it.
 func ISO(crc uint64, data []byte) uint64 {
 	if len(data) < 2*foldBytes {
 		return crc64.Update(crc, isoTable, data)
@@ -38,15 +37,15 @@ const (
 	foldBytes = 8 * foldWords
 )
 
-// fold adds the words of s to those of b that follow them.
+// fold eliminates the 64 words of s by XORing them into the next 64 words, b, and stores the result in s.
 func fold(s *[foldWords]uint64, b *[foldBytes]byte) {
-	// The first four reach words of s itself.
+	// The first four words also affect words within s.
 	s[60] ^= s[0]
 	s[61] ^= s[0] ^ s[1]
 	s[62] ^= s[1] ^ s[2]
 	s[63] ^= s[0] ^ s[2] ^ s[3]
 	a0, a1, a2, a3 := s[0], s[1], s[2], s[3]
-	for i := 0; i < foldWords-4; i += 4 { // slices of known length need no checks
+	for i := 0; i < foldWords-4; i += 4 { // array pointers avoid bounds checks
 		next, to, from := (*[4]uint64)(s[i+4:i+8]), (*[4]uint64)(s[i:i+4]), (*[32]byte)(b[8*i:8*i+32])
 		b0, b1, b2, b3 := next[0], next[1], next[2], next[3]
 		to[0] = binary.LittleEndian.Uint64(from[0:]) ^ a0 ^ a1 ^ a3 ^ b0
@@ -61,9 +60,9 @@ func fold(s *[foldWords]uint64, b *[foldBytes]byte) {
 	s[63] = binary.LittleEndian.Uint64(b[504:]) ^ a3
 }
 
-// remainder divides what is left: with d = 8, then 2, then 1. A word's lowest bit
-// is its highest power of x, so that a multiplication shifts to the right, and what
-// falls out belongs to the word before.
+// remainder reduces the final 64 words to the CRC, using the identity above with d = 8, then 2, then 1. A
+// word's lowest bit is its highest power of x, so multiplication shifts right, and the bits shifted out
+// belong to the preceding word.
 func remainder(s *[foldWords]uint64) uint64 {
 	for i := range foldWords - 8 {
 		v := s[i]
@@ -78,7 +77,7 @@ func remainder(s *[foldWords]uint64) uint64 {
 	return shift(shift(s[foldWords-2]) ^ s[foldWords-1])
 }
 
-// shift multiplies by x⁶⁴.
+// shift multiplies v by x⁶⁴ modulo P.
 func shift(v uint64) uint64 {
 	over := v<<63 ^ v<<61 ^ v<<60
 	return v ^ v>>1 ^ v>>3 ^ v>>4 ^ over ^ over>>1 ^ over>>3 ^ over>>4

@@ -8,14 +8,13 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// markOffset is where page 1 carries the mark that differs between a database
-// and its fenced copies.
+// markOffset is the offset of the write version in page 1, which differs between a writable database and
+// its fenced replicas.
 const markOffset = 18
 
-// Page returns the checksum of one page, as LTX's ChecksumPage does. Page 1
-// counts as if its mark were that of an ordinary WAL database, whatever it is;
-// data is not changed. The lock-byte page, which is no part of a database's
-// checksum, gives 0. The page size is taken from the length of data.
+// Page returns the checksum of one page, compatible with LTX's ChecksumPage. Page 1 is hashed as if it had
+// the mark of an ordinary WAL database; data is not modified. Page returns 0 for the lock-byte page, which
+// is excluded from the database checksum. The page size is len(data).
 func Page(no uint32, data []byte) walstream.Checksum {
 	if sqlitefile.ValidPageSize(uint32(len(data))) && no == sqlitefile.LockBytePage(uint32(len(data))) {
 		return 0
@@ -25,7 +24,7 @@ func Page(no uint32, data []byte) walstream.Checksum {
 	crc := ISO(0, head[:])
 	if no == 1 && sqlitefile.Mark(data) > sqlitefile.MarkWAL && sqlitefile.Checked(data) {
 		data = slices.Clone(data)
-		sqlitefile.Normalise(data) // also the checksum in it
+		sqlitefile.Normalise(data) // also updates the page's embedded checksum
 	}
 	if no == 1 && len(data) > markOffset {
 		crc = ISO(crc, data[:markOffset])

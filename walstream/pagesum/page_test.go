@@ -18,8 +18,8 @@ func randomPage(rnd *rand.Rand, size int) []byte {
 	return b
 }
 
-// Page agrees with LTX's own library, for every page size, page 1 and the
-// lock-byte page being what is special.
+// Page agrees with the LTX library for every page size, apart from its special handling of page 1 and the
+// lock-byte page.
 func TestPage(t *testing.T) {
 	rnd := rand.New(rand.NewSource(1))
 	for size := sqlitefile.MinPageSize; size <= sqlitefile.MaxPageSize; size *= 2 {
@@ -45,7 +45,7 @@ func TestPage(t *testing.T) {
 	}
 }
 
-// ISO is the standard library's CRC, for every length and from any state.
+// ISO matches hash/crc64 for every length and for random initial states.
 func TestISO(t *testing.T) {
 	rnd := rand.New(rand.NewSource(4))
 	table := crc64.MakeTable(crc64.ISO)
@@ -58,7 +58,7 @@ func TestISO(t *testing.T) {
 	}
 }
 
-// A fenced copy has the checksum of the database.
+// A fenced replica has the same checksum as the writable database.
 func TestPageMark(t *testing.T) {
 	data := randomPage(rand.New(rand.NewSource(2)), 4096)
 	sqlitefile.SetMark(data, sqlitefile.MarkWAL)

@@ -9,27 +9,26 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// MaxPages is the largest size of a database that SQLite has, in pages.
+// MaxPages is SQLite's maximum database size, in pages.
 const MaxPages = 0xfffffffe
 
-// ErrPageSize is wrapped by what [Open] returns for a table of a database with
-// another page size: the table is of no use then.
+// ErrPageSize is wrapped by the error from [Open] if the stored table has a different page size, which
+// makes it unusable.
 var ErrPageSize = errors.New("table has another page size")
 
-// Table is the checksums of all pages of one database. It is safe for
-// concurrent use; of several Updates begun at the same state only one may be
-// committed.
+// Table holds the checksums of all pages of one database. It is safe for concurrent use, but of several
+// Updates begun from the same state only one may be committed.
 type Table struct {
 	pageSize uint32
-	flushing sync.Mutex // held by the one flush that runs; taken before mu
-	file     *file      // nil: in memory only; used under flushing
+	flushing sync.Mutex // serializes flushes; acquired before mu
+	file     *file      // nil for an in-memory table; guarded by flushing
 
 	mu struct {
 		sync.RWMutex
-		sums     []walstream.Checksum // of page i+1; 0: not known, or the lock-byte page
+		sums     []walstream.Checksum // sums[i] is for page i+1; 0 if unknown or the lock-byte page
 		checksum walstream.Checksum   // XOR of sums
-		position walstream.Position   // of the last flush
-		current  walstream.Position   // of the last commit, or of the file when opened
+		position walstream.Position   // position of the last flush
+		current  walstream.Position   // position of the last commit, initially that of the file
 		dirty    map[uint32]struct{}  // blocks changed since the last flush
 	}
 }
@@ -41,9 +40,9 @@ func New(pageSize uint32) *Table {
 	return t
 }
 
-// Open opens the table in the file at path, or makes an empty one there.
-// Errors: [ErrPageSize]; [ErrCorrupt] for a file that is no table or has lost
-// both of its slots.
+// Open opens the table stored at path, creating an empty one if there is none. Its error wraps
+// [ErrPageSize], [ErrVersion], or [ErrCorrupt] if the file is not a table, is truncated or has no valid
+// slot.
 func Open(path string, pageSize uint32) (*Table, error) {
 	if !sqlitefile.ValidPageSize(pageSize) {
 		return nil, fmt.Errorf("open page checksums %s: page size %d is not one of SQLite's", path, pageSize)
@@ -65,7 +64,8 @@ func Open(path string, pageSize uint32) (*Table, error) {
 	return t, nil
 }
 
-// Close ends the table's part in the file. What was not flushed is not in it. No flush may run.
+// Close prevents further writes to the table's file, without flushing. It must not be called concurrently
+// with a flush.
 func (t *Table) Close() error {
 	if t.file != nil {
 		t.file.done = true
@@ -76,16 +76,16 @@ func (t *Table) Close() error {
 // PageSize returns the page size in bytes.
 func (t *Table) PageSize() uint32 { return t.pageSize }
 
-// Position returns the position of the last flush: what the file is good for
-// after a crash. It is zero if there was none.
+// Position returns the position of the last flush, from which the log must be replayed after a crash. It is
+// zero if the table was never flushed.
 func (t *Table) Position() walstream.Position {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	return t.mu.position
 }
 
-// Current returns the position that the last [Update.Commit] named; until there
-// was one, that of the file.
+// Current returns the position passed to the last [Update.Commit] or, before the first commit, the position
+// stored in the file.
 func (t *Table) Current() walstream.Position {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -99,7 +99,7 @@ func (t *Table) PageCount() uint32 {
 	return uint32(len(t.mu.sums))
 }
 
-// Checksum returns the checksum of the whole database. It costs nothing.
+// Checksum returns the checksum of the whole database in constant time.
 func (t *Table) Checksum() walstream.Checksum {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -117,8 +117,8 @@ func (t *Table) Get(no uint32) walstream.Checksum {
 	return t.mu.sums[no-1]
 }
 
-// Entries copies the checksums of the pages from first on into sums and returns
-// how many there were: fewer than len(sums) at the end of the database.
+// Entries copies the checksums of the pages starting at first into sums. It returns the number copied,
+// which is less than len(sums) at the end of the database.
 func (t *Table) Entries(first uint32, sums []walstream.Checksum) int {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -128,8 +128,8 @@ func (t *Table) Entries(first uint32, sums []walstream.Checksum) int {
 	return copy(sums, t.mu.sums[first-1:])
 }
 
-// Set sets the checksum of one page, growing the database to it if need be.
-// Pages 1 to MaxPages exist; others are ignored.
+// Set sets the checksum of one page, growing the table if necessary. Page numbers outside 1 to MaxPages are
+// ignored.
 func (t *Table) Set(no uint32, sum walstream.Checksum) {
 	if no == 0 || no > MaxPages {
 		return
@@ -142,8 +142,7 @@ func (t *Table) Set(no uint32, sum walstream.Checksum) {
 	t.setLocked(no, sum)
 }
 
-// Resize cuts or grows the database. New pages have no checksum until they are
-// set.
+// Resize truncates or extends the table. New pages have no checksum until they are set.
 func (t *Table) Resize(pageCount uint32) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -161,7 +160,7 @@ func (t *Table) Clone() *Table {
 	return c
 }
 
-// Reset makes the table empty, as before the first page.
+// Reset removes all pages from the table.
 func (t *Table) Reset() { t.Resize(0) }
 
 func (t *Table) setLocked(no uint32, sum walstream.Checksum) {
@@ -185,8 +184,7 @@ func (t *Table) resizeLocked(pageCount uint32) {
 	} else {
 		old := len(t.mu.sums)
 		t.mu.sums = append(t.mu.sums, make([]walstream.Checksum, n-old)...)
-		// The file may hold other entries there, of a time when the database was
-		// larger and that a crash kept from being cleared.
+		// Mark the new blocks dirty: the file may still hold stale entries there from when the database was larger.
 		for b := uint32(old) / blockEntries; t.file != nil && b <= uint32(n-1)/blockEntries; b++ {
 			t.mu.dirty[b] = struct{}{}
 		}

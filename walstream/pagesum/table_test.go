@@ -30,7 +30,7 @@ func at(n int) walstream.Position {
 	return walstream.Position{Epoch: 1, TXID: walstream.TXID(n), Checksum: 1}
 }
 
-// model is what a table should be: a map and a size.
+// model is the expected content of a table.
 type model struct {
 	count uint32
 	sums  map[uint32]walstream.Checksum
@@ -57,7 +57,7 @@ func (m *model) check(t *testing.T, table *pagesum.Table) {
 	}
 }
 
-// txn is a random transaction, applied to the model.
+// txn is a transaction's new page count and changed checksums.
 type txn struct {
 	count uint32
 	sums  map[uint32]walstream.Checksum
@@ -91,8 +91,8 @@ func (x txn) apply(table *pagesum.Table, pos walstream.Position) {
 	u.Commit(pos)
 }
 
-// After every kind of step the table is what the model says; after a crash at
-// any moment of a flush, replaying from the position of the file gives the same.
+// The table matches the model after every update. After a crash at any point in a flush, replaying from the
+// file's position restores the same table.
 func TestTableCrashes(t *testing.T) {
 	seed := time.Now().UnixNano()
 	t.Logf("seed %d", seed)
@@ -133,8 +133,8 @@ func TestTableCrashes(t *testing.T) {
 	}
 }
 
-// torn returns what the disk may hold when a flush is cut off: any of the
-// changed blocks, and the slot only if all of them are there.
+// torn returns a file that an interrupted flush could leave: any subset of the changed blocks, and the new
+// slot only if all blocks were written.
 func torn(rnd *rand.Rand, before, after []byte) []byte {
 	const block = 4096
 	b := append([]byte(nil), before...)
@@ -151,7 +151,7 @@ func torn(rnd *rand.Rand, before, after []byte) []byte {
 		copy(b[off:end], after[off:end])
 	}
 	if all && rnd.Intn(2) == 0 {
-		slots := after[:min(2*block, len(after))] // an empty table has no more
+		slots := after[:min(2*block, len(after))] // the file of an empty table can be shorter
 		b = append(b, make([]byte, max(len(slots)-len(b), 0))...)
 		copy(b, slots)
 	}
@@ -174,7 +174,7 @@ func write(t *testing.T, path string, b []byte) {
 	}
 }
 
-// An update that is dropped has not happened.
+// An uncommitted update does not change the table.
 func TestUpdateDropped(t *testing.T) {
 	table := pagesum.New(4096)
 	table.Set(1, 5)
@@ -195,8 +195,7 @@ func TestUpdateDropped(t *testing.T) {
 	}
 }
 
-// A damaged file is refused, each way with its error; one damaged slot of two is
-// no loss.
+// Open rejects each kind of damage with the right error, but tolerates one damaged slot.
 func TestOpenDamaged(t *testing.T) {
 	good := filepath.Join(t.TempDir(), "sums")
 	table := open(t, good)
@@ -238,8 +237,8 @@ func TestOpenDamaged(t *testing.T) {
 	}
 }
 
-// A full disk loses nothing: the file stays good for the position before, and
-// the flush succeeds when there is room again.
+// After a flush fails on a full disk, the file remains valid for the previous position, and a retry
+// succeeds once there is space.
 func TestDiskFull(t *testing.T) {
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=64k"); err != nil {
@@ -291,7 +290,7 @@ func TestDiskFull(t *testing.T) {
 	}
 }
 
-// What the log does not have is not flushed.
+// FlushCurrent does not flush a position that the log failed to sync.
 func TestFlushWaitsForLog(t *testing.T) {
 	table := open(t, filepath.Join(t.TempDir(), "sums"))
 	table.Begin(0, nil).Commit(at(3))
@@ -303,7 +302,7 @@ func TestFlushWaitsForLog(t *testing.T) {
 	}
 }
 
-// Tables are compared by their entries: changes may cancel out in the XOR.
+// Changes can cancel out in the database checksum, so tables are compared through Entries.
 func TestEntries(t *testing.T) {
 	a, b := pagesum.New(4096), pagesum.New(4096)
 	for no := uint32(1); no <= 1000; no++ {
@@ -322,7 +321,7 @@ func TestEntries(t *testing.T) {
 	}
 }
 
-// A clone goes its own way.
+// A clone is independent of the original table.
 func TestClone(t *testing.T) {
 	a := pagesum.New(512)
 	a.Begin(0, nil).Commit(at(4))
@@ -338,7 +337,7 @@ func TestClone(t *testing.T) {
 	}
 }
 
-// No file makes Open panic or allocate by a number in it.
+// No file content may make Open panic or allocate more entries than the file can hold.
 func FuzzOpen(f *testing.F) {
 	path := filepath.Join(f.TempDir(), "sums")
 	table, err := pagesum.Open(path, 4096)

@@ -2,9 +2,8 @@ package pagesum
 
 import "github.com/lsnode/lsnode/walstream"
 
-// Update is a change of a table that has not happened yet: what the table would
-// be after a transaction. It is used by one goroutine, and dropped or committed
-// before the next one is begun.
+// Update is a pending change to a table, used to compute the checksum after a transaction before applying
+// it. It is not safe for concurrent use, and must be committed or discarded before the next Update begins.
 type Update struct {
 	t         *Table
 	pageCount uint32
@@ -17,9 +16,8 @@ type entry struct {
 	sum walstream.Checksum
 }
 
-// Begin starts a change after which the database has pageCount pages. The
-// memory of reuse, an Update that is no longer needed, is used again; it may be
-// nil.
+// Begin starts an update after which the database has pageCount pages. If reuse is not nil, it must be an
+// Update that is no longer needed, and its memory is recycled.
 func (t *Table) Begin(pageCount uint32, reuse *Update) *Update {
 	u := reuse
 	if u == nil {
@@ -36,8 +34,8 @@ func (t *Table) Begin(pageCount uint32, reuse *Update) *Update {
 	return u
 }
 
-// Set sets the checksum of a page. Each page may be set once; one beyond the
-// size given to Begin is ignored.
+// Set sets the checksum of a page. Each page may be set at most once. Pages beyond the size passed to Begin
+// are ignored.
 func (u *Update) Set(no uint32, sum walstream.Checksum) {
 	if no == 0 || no > u.pageCount {
 		return
@@ -50,8 +48,8 @@ func (u *Update) Set(no uint32, sum walstream.Checksum) {
 // Checksum returns the checksum of the whole database after the change.
 func (u *Update) Checksum() walstream.Checksum { return u.checksum }
 
-// Commit makes the change in the table, which is then at pos. It can't fail; the
-// file follows with the next flush.
+// Commit applies the update to the table and sets its current position to pos. It changes only memory; the
+// next flush updates the file.
 func (u *Update) Commit(pos walstream.Position) {
 	t := u.t
 	t.mu.Lock()

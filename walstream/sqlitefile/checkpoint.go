@@ -13,18 +13,18 @@ import (
 )
 
 const (
-	// copyBytes is how much of the WAL is read, and of the database written, at once.
+	// copyBytes is the maximum number of page bytes that a checkpoint copies in one write.
 	copyBytes = 512 << 10
-	// reserveBytes is by how much a database has to grow for room to be found at once.
+	// reserveBytes is the minimum growth of the database file for which a checkpoint preallocates space.
 	reserveBytes = 256 << 10
 )
 
-// AllFrames is the limit of a [Checkpoint] that has none.
+// AllFrames, passed as the limit of [Checkpoint], means no limit.
 const AllFrames = math.MaxUint32
 
-// SyncError says that a checkpoint could not make a file durable.
+// SyncError reports that a checkpoint failed to sync a file.
 type SyncError struct {
-	Main bool // the database file; false: the WAL
+	Main bool // true for the database file, false for the WAL
 	Err  error
 }
 
@@ -37,20 +37,19 @@ func (e *SyncError) Error() string {
 
 func (e *SyncError) Unwrap() error { return e.Err }
 
-// Checkpoint copies the WAL into the database file as SQLite's PASSIVE checkpoint does:
-// as much as readers allow, without waiting for anyone, and frames up to limit at most.
-// It returns false if somebody else checkpoints, or if the wal-index has to be recovered
-// first; [Index.Backfill] tells how far it came. The database file is durable only if all
-// of the WAL is copied, as with SQLite. An error, for want of room for one, leaves what
-// readers see as it was.
+// Checkpoint copies WAL frames up to limit into the database file. Like SQLite's PASSIVE checkpoint, it
+// copies as much as readers allow and never waits for a lock. It returns false if another checkpoint is
+// running or the wal-index needs recovery. [Index.Backfill] reports how far it got. As in SQLite, the
+// database file is synced only if the whole WAL has been copied. An error, such as a full disk, does not
+// change what readers see.
 //
-// f.Shm is a file that was opened for checkpoints: through one that has locks on readers'
-// bytes they would be taken for nobody's.
+// f.Shm must be opened separately for checkpoints. OFD locks taken through the same open file do not
+// conflict, so read locks held through it would appear free.
 //
-// SQLite copies a page at a time. Here pages that follow on one another are read and
-// written at once. The order of locks and syncs is that of walCheckpoint in SQLite's
-// wal.c, but that lock 0 is taken before the header is read: a WAL that restarts between
-// the two can't be taken for the one before.
+// SQLite copies one page at a time; Checkpoint batches consecutive pages. The order of locks and syncs is
+// that of walCheckpoint in SQLite's wal.c, except that read lock 0 is acquired before the header is read.
+// This prevents a WAL that restarts between those two steps from being mistaken for the previous
+// generation.
 func Checkpoint(f Files, limit uint32) (ran bool, err error) {
 	if h, ok := f.Index.Header(); ok && f.Index.Backfill() == h.MaxFrame {
 		return true, nil
@@ -66,15 +65,15 @@ func Checkpoint(f Files, limit uint32) (ran bool, err error) {
 	return CheckpointHeld(f, limit)
 }
 
-// CheckpointHeld is [Checkpoint] for who has the checkpoint lock through f.Shm, and keeps
-// it.
+// CheckpointHeld is like [Checkpoint] for a caller that already holds the checkpoint lock through f.Shm. It
+// does not release that lock.
 func CheckpointHeld(f Files, limit uint32) (ran bool, err error) {
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("checkpoint %s: %w", f.Main.Name(), err)
 		}
 	}()
-	// Who reads the database file alone has this one.
+	// Readers that ignore the WAL and use only the database file hold read lock 0.
 	ok, err := TryLock(f.Shm, LockRead(0), 1, true)
 	if !ok || err != nil {
 		return true, err
@@ -94,9 +93,9 @@ func CheckpointHeld(f Files, limit uint32) (ran bool, err error) {
 	return true, c.run()
 }
 
-// AdmitReaders sees to it that those can read who may not write to the -shm: they need a mark
-// that somebody has set, and in a WAL that was begun by SQLite's recovery there is none. f.Shm
-// is a file that was opened for checkpoints, as there.
+// AdmitReaders initializes read mark 1 if it is unused. Clients without write access to the -shm file can
+// read only if a read mark is already set, and none may be after SQLite has recovered the WAL. f.Shm must
+// be opened separately, as for [Checkpoint].
 func AdmitReaders(f Files) error {
 	if _, used := f.Index.ReadMark(1); used {
 		return nil
@@ -111,24 +110,24 @@ func AdmitReaders(f Files) error {
 	return Unlock(f.Shm, LockRead(1), 1)
 }
 
-// copying is a checkpoint under way: the WAL can't restart meanwhile.
+// checkpointer holds the state of a running checkpoint, during which the WAL cannot restart.
 type copying struct {
 	Files
 	header   IndexHeader
-	from, to uint32 // frames: those after from, up to to
-	wal, out []byte // a stretch of the one, and of the other
+	from, to uint32 // frames in (from, to] are copied
+	wal, out []byte // buffers for frames read from the WAL and pages written to the database
 }
 
 // pageFrame is the newest frame of a page.
 type pageFrame struct{ page, frame uint32 }
 
-// allowed returns up to which frame readers allow copying. The marks that nobody uses
-// get out of the way.
+// safeFrame returns the last frame that can be copied without affecting active readers. It advances or
+// clears the read marks that no reader holds.
 func (c *copying) allowed() (uint32, error) {
 	safe := c.header.MaxFrame
 	for i := 1; i < ReadLocks; i++ {
 		mark, used := c.Index.ReadMark(i)
-		if mark >= safe && (used || i > 1) { // the first one is always set: see AdmitReaders
+		if mark >= safe && (used || i > 1) { // read mark 1 must always be set; see AdmitReaders
 			continue
 		}
 		ok, err := TryLock(c.Shm, LockRead(i), 1, true)
@@ -151,7 +150,7 @@ func (c *copying) allowed() (uint32, error) {
 	return safe, nil
 }
 
-// run copies. The WAL is durable before anything of it is in the database.
+// run copies the frames. It syncs the WAL before writing anything to the database file.
 func (c *copying) run() error {
 	pages, err := c.newest()
 	if err != nil {
@@ -172,7 +171,7 @@ func (c *copying) run() error {
 		}
 		pages = pages[n:]
 	}
-	// Unless something was committed meanwhile, of which more pages may be.
+	// Truncate and sync only if the whole WAL was copied. A later commit may have grown the database.
 	if c.Index.word(wordMaxFrame) == c.to {
 		if want := int64(c.header.PageCount) * int64(c.PageSize); size > want {
 			if err := c.stamped(func() error { return c.Main.Truncate(want) }); err != nil {
@@ -187,9 +186,9 @@ func (c *copying) run() error {
 	return nil
 }
 
-// newest returns the pages to copy, ascending: those whose newest frame may be copied,
-// and that the database still has. A page that has a newer one is read from there by all
-// who begin from now on.
+// pagesToCopy returns, in ascending order, the pages whose newest frame is at or before c.to and that are
+// within the database's size. A page with a later frame can be skipped, because new readers read it from
+// that frame.
 func (c *copying) newest() ([]pageFrame, error) {
 	pages := make([]pageFrame, 0, c.header.MaxFrame-c.from)
 	for frame := c.from + 1; frame <= c.header.MaxFrame; frame++ {
@@ -206,8 +205,8 @@ func (c *copying) newest() ([]pageFrame, error) {
 	return slices.DeleteFunc(pages, func(p pageFrame) bool { return p.frame > c.to || p.page > c.header.PageCount }), nil
 }
 
-// reserve has the file system find room at once for all pages that are added to the
-// file, and returns how long it is. If there is none, writing will tell.
+// reserve preallocates space for the pages that the checkpoint will add, and returns the file's current
+// size. It ignores allocation errors, because a full disk also fails the later writes.
 func (c *copying) reserve() (int64, error) {
 	st, err := c.Main.Stat()
 	if err != nil {
@@ -222,7 +221,7 @@ func (c *copying) reserve() (int64, error) {
 	return size, nil
 }
 
-// stretch returns how many of the pages follow on one another and are written at once.
+// runLength returns how many of the leading pages are consecutive and fit in one write.
 func (c *copying) stretch(pages []pageFrame) int {
 	n, most := 1, max(copyBytes/int(c.PageSize), 1)
 	for n < len(pages) && n < most && pages[n].page == pages[n-1].page+1 {
@@ -231,7 +230,7 @@ func (c *copying) stretch(pages []pageFrame) int {
 	return n
 }
 
-// copy copies pages that follow on one another.
+// copy copies a run of consecutive pages from the WAL to the database file.
 func (c *copying) copy(pages []pageFrame) error {
 	page, frame := int(c.PageSize), FrameHeaderSize+int(c.PageSize)
 	c.out = slices.Grow(c.out[:0], len(pages)*page)

@@ -23,7 +23,7 @@ func (f *files) checkpoint(t *testing.T, limit uint32) bool {
 	return ran
 }
 
-// alone returns what the database file holds without its WAL.
+// queryWithoutWAL runs query on a copy of the database file without its WAL.
 func (f *files) alone(t *testing.T, query string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "alone.db")
@@ -31,7 +31,7 @@ func (f *files) alone(t *testing.T, query string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Not by the path: to close the file would end SQLite's locks on it.
+	// Read through the open descriptor: opening and closing the path would release SQLite's locks.
 	b := make([]byte, st.Size())
 	if _, err := f.main.ReadAt(b, 0); err != nil {
 		t.Fatal(err)
@@ -42,20 +42,20 @@ func (f *files) alone(t *testing.T, query string) string {
 	return runShell(t, path, query)
 }
 
-// content sums up what a database holds.
+// content is a query that summarizes the rows of the test database.
 const content = "select count(*), sum(k), sum(length(v)), group_concat(substr(v, 1, 3)) from (select * from t order by k)"
 
-// staying is a sqlite3 shell whose read transaction lasts.
+// longReader is a sqlite3 shell that keeps a read transaction open.
 type staying struct {
 	cmd    *exec.Cmd
 	in     io.WriteCloser
 	out    *bufio.Reader
-	first  string // what it has read in the beginning
-	copied bool   // everything was, when it began
-	frame  uint32 // the last one of the WAL then
+	first  string // the result of its first query
+	copied bool   // the WAL was fully checkpointed when the transaction began
+	frame  uint32 // the last WAL frame when the transaction began
 }
 
-// stay begins a read transaction in another process.
+// startReader begins a read transaction in another process.
 func (f *files) stay(t *testing.T) *staying {
 	t.Helper()
 	h, _ := f.index.Header()
@@ -70,7 +70,7 @@ func (f *files) stay(t *testing.T) *staying {
 	return s
 }
 
-// reads returns the content as the transaction sees it.
+// query runs the statements in before, and returns the result of the content query.
 func (s *staying) reads(t *testing.T, before string) string {
 	t.Helper()
 	if _, err := io.WriteString(s.in, before+content+";\n"); err != nil {
@@ -83,7 +83,7 @@ func (s *staying) reads(t *testing.T, before string) string {
 	return line
 }
 
-// leave ends the transaction, in which nothing may have changed.
+// finish checks that the reader's snapshot has not changed, and ends its transaction.
 func (s *staying) leave(t *testing.T) {
 	t.Helper()
 	if now := s.reads(t, ""); now != s.first {
@@ -95,9 +95,9 @@ func (s *staying) leave(t *testing.T) {
 	}
 }
 
-// Checkpoints of ours and of SQLite take turns, up to any frame, while the database grows
-// and shrinks and readers stay on older commits: what they see does not change, they bound
-// what is copied, and once all is copied the file alone holds all.
+// Checkpoints with random limits alternate with SQLite's own while the database grows and shrinks and
+// readers hold older snapshots. The snapshots must not change, they must limit what is copied, and after a
+// full checkpoint the database file alone must hold all the data.
 func TestCheckpoint(t *testing.T) {
 	for _, size := range []string{"512", "4096", "65536"} {
 		t.Run(size, func(t *testing.T) {
@@ -115,7 +115,7 @@ func TestCheckpoint(t *testing.T) {
 			}
 			var readers []*staying
 			whole, bounded := 0, 0
-			// Now and then a reader stays all the time: go on until there was a moment without.
+			// Readers can block every full checkpoint, so continue until both full and partial ones have occurred.
 			for step := 0; step < 30 || step < 500 && (whole < 2 || bounded < 2); step++ {
 				if len(readers) < 3 && rnd.IntN(4) == 0 {
 					readers = append(readers, f.stay(t))
@@ -166,7 +166,7 @@ func TestCheckpoint(t *testing.T) {
 	}
 }
 
-// Where somebody else checkpoints, or reads the database file alone, nothing is copied.
+// Nothing is copied while another process holds the checkpoint lock or read lock 0.
 func TestCheckpointBesideOthers(t *testing.T) {
 	f := openFiles(t, "4096", "insert into t values(1, 'one')")
 	for _, c := range []struct {

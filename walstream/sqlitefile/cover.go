@@ -7,9 +7,10 @@ import (
 	"fmt"
 )
 
-// Cover adds pages to the transaction that a checkpoint had copied and somebody has written over in the
-// file since. They read right from the WAL, and what lies below them would come to light once that begins
-// anew; a checkpoint copies them again. It returns how many that were.
+// Cover finds pages that were checkpointed and then overwritten in the database file by another process,
+// and adds their WAL images to the current transaction. Readers still see the correct content in the WAL,
+// but the overwritten content would become visible when the WAL restarts. Rewriting the pages makes the
+// next checkpoint repair the file. Cover returns the number of pages added.
 func (w *Writer) Cover() (pages int, err error) {
 	count, err := w.PageCount()
 	if err != nil {
@@ -17,16 +18,16 @@ func (w *Writer) Cover() (pages int, err error) {
 	}
 	seen, size := map[uint32]bool{}, w.f.PageSize
 	buf, file, copied := make([]byte, size), make([]byte, size), w.f.Index.Backfill()
-	for frame := w.hdr.MaxFrame; frame > 0; frame-- { // the newest of each page comes first
+	for frame := w.hdr.MaxFrame; frame > 0; frame-- { // visit the newest frame of each page first
 		no := w.f.Index.PageNo(frame)
 		if seen[no] || no == 0 || no > count {
 			continue
 		}
 		seen[no] = true
 		if frame > copied {
-			continue // that is still to be copied
+			continue // not checkpointed yet
 		}
-		// ReadPage would read it in the file, since it is there.
+		// Compare the frame with the page in the database file.
 		if _, err := w.f.Wal.ReadAt(buf, FrameOffset(frame, size)+FrameHeaderSize); err != nil {
 			return pages, fmt.Errorf("read frame %d: %w", frame, err)
 		}

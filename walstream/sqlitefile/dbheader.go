@@ -10,12 +10,11 @@ import (
 // DBHeaderSize is the length of the header at the start of page 1.
 const DBHeaderSize = 100
 
-// The write versions that byte 18 of page 1 has in a replicated database. For
-// SQLite any value above 2 beside a read version that it knows means: treat the
-// database as read-only.
+// Values of the write version (byte 18 of page 1) in a replicated database. SQLite treats a database as
+// read-only if its write version is above 2 and its read version is supported.
 const (
 	MarkWAL    byte = 2  // an ordinary database in WAL mode
-	MarkFenced byte = 76 // a fenced copy: 'L'
+	MarkFenced byte = 76 // a fenced, read-only database: 'L'
 )
 
 const (
@@ -23,26 +22,25 @@ const (
 	offPageSize     = 16
 	offWriteVersion = 18
 	offReadVersion  = 19
-	pendingByte     = 0x40000000 // where SQLite's locks on the database file begin
+	pendingByte     = 0x40000000 // offset of SQLite's lock bytes in the database file
 )
 
-// MinPageSize and MaxPageSize bound a database's page size, a power of two.
+// MinPageSize and MaxPageSize are the limits of the page size, which must be a power of two.
 const (
 	MinPageSize = 512
 	MaxPageSize = 65536
 )
 
-// ErrNotDatabase is wrapped by what [ParseDBHeader] returns for bytes that do
-// not begin as a SQLite database does: another kind of file, or an encrypted
-// one.
+// ErrNotDatabase is wrapped by errors from [ParseDBHeader] when the bytes are not a SQLite header: the file
+// is of another kind, or encrypted.
 var ErrNotDatabase = errors.New("not a SQLite database, or an encrypted one")
 
-// DBHeader is what lsnode needs of the header of page 1.
+// DBHeader holds the fields of the database header on page 1 that lsnode uses.
 type DBHeader struct {
 	PageSize      uint32 // bytes; a power of two, 512..65536
-	WriteVersion  byte   // 1 rollback journal, 2 WAL, more: read-only
-	ReadVersion   byte   // 1 rollback journal, 2 WAL, more: can't be read
-	Reserved      byte   // bytes at the end of each page that SQLite leaves alone
+	WriteVersion  byte   // 1: rollback journal, 2: WAL, higher: read-only
+	ReadVersion   byte   // 1: rollback journal, 2: WAL, higher: unreadable
+	Reserved      byte   // bytes reserved for extensions at the end of each page
 	ChangeCounter uint32
 	PageCount     uint32 // valid only if ChangeCounter == VersionValid
 	SchemaCookie  uint32
@@ -81,13 +79,13 @@ func ParseDBHeader(page1 []byte) (DBHeader, error) {
 	}, nil
 }
 
-// ValidPageSize tells whether a database may have this page size.
+// ValidPageSize reports whether size is a legal SQLite page size.
 func ValidPageSize(size uint32) bool {
 	return size >= MinPageSize && size <= MaxPageSize && size&(size-1) == 0
 }
 
-// Mark returns the write version in byte 18 of page 1: [MarkWAL],
-// [MarkFenced], or what another program wrote. It is 0 if page1 is too short.
+// Mark returns the write version in byte 18 of page 1: [MarkWAL], [MarkFenced], or a value that another
+// program wrote. It returns 0 if page1 is too short.
 func Mark(page1 []byte) byte {
 	if len(page1) <= offWriteVersion {
 		return 0
@@ -95,16 +93,16 @@ func Mark(page1 []byte) byte {
 	return page1[offWriteVersion]
 }
 
-// SetMark changes byte 18 of page 1 in place, and a checksum that the page ends in. page1 too
-// short is left alone.
+// SetMark sets byte 18 of page 1 in place, and updates the page's trailing checksum if it has one. It does
+// nothing if page1 is too short.
 func SetMark(page1 []byte, mark byte) {
 	if len(page1) > offWriteVersion && page1[offWriteVersion] != mark {
 		edit(page1, func() { page1[offWriteVersion] = mark })
 	}
 }
 
-// WriteMark is [SetMark] of page 1 in a file that no one uses. What can't be read as well gets
-// the mark alone.
+// WriteMark applies [SetMark] to page 1 of a database file that is not in use. If w is not also an
+// io.ReaderAt, it writes only the mark byte.
 func WriteMark(w io.WriterAt, mark byte) error {
 	r, ok := w.(io.ReaderAt)
 	if !ok {
@@ -126,30 +124,28 @@ func WriteMark(w io.WriterAt, mark byte) error {
 	return err
 }
 
-// Normalise changes page 1 in place into what is hashed, logged and shipped:
-// its mark is [MarkWAL].
+// Normalise sets the mark of page 1 to [MarkWAL] in place. This is the form of the page that is hashed,
+// logged and shipped.
 func Normalise(page1 []byte) { SetMark(page1, MarkWAL) }
 
-// LockBytePage returns the number of the page that holds SQLite's lock bytes, at
-// offset 1 GiB. It never holds content, and is no part of any transaction or
-// checksum. pageSize must be valid.
+// LockBytePage returns the number of the page that contains SQLite's lock bytes, at offset 1 GiB. That page
+// never holds data and is excluded from transactions and checksums. pageSize must be valid.
 func LockBytePage(pageSize uint32) uint32 { return pendingByte/pageSize + 1 }
 
-// ReadonlyPage returns a whole database of one page, the smallest there can be,
-// without any table, that is read-only to SQLite. It is not in WAL mode, so that
-// nobody looks for a WAL beside it.
+// ReadonlyPage returns the smallest possible database: one page with no tables, marked read-only. It is not
+// in WAL mode, so SQLite does not create a WAL for it.
 func ReadonlyPage() []byte {
 	page := make([]byte, MinPageSize)
 	copy(page, dbMagic)
 	binary.BigEndian.PutUint16(page[offPageSize:], MinPageSize)
 	page[offWriteVersion], page[offReadVersion] = MarkFenced, 1
-	page[21], page[22], page[23] = 64, 32, 32        // payload fractions, always these
+	page[21], page[22], page[23] = 64, 32, 32        // payload fractions, fixed by the file format
 	binary.BigEndian.PutUint32(page[24:], 1)         // change counter
 	binary.BigEndian.PutUint32(page[28:], 1)         // size in pages
-	binary.BigEndian.PutUint32(page[92:], 1)         // the change counter that the size is valid for
-	binary.BigEndian.PutUint32(page[96:], 3_051_003) // version of the library
+	binary.BigEndian.PutUint32(page[92:], 1)         // version-valid-for number
+	binary.BigEndian.PutUint32(page[96:], 3_051_003) // SQLite library version
 	const leafOfTable = 13
 	page[DBHeaderSize] = leafOfTable
-	binary.BigEndian.PutUint16(page[DBHeaderSize+5:], MinPageSize) // where the cells begin
+	binary.BigEndian.PutUint16(page[DBHeaderSize+5:], MinPageSize) // start of the cell content area
 	return page
 }

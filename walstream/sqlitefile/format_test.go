@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// A checksum of another byte order, as a WAL from another kind of host has it,
-// written down by hand from the format's description.
+// Checksums are correct in both byte orders. The expected values were computed by hand from the file format
+// specification.
 func TestChecksum(t *testing.T) {
 	data := []byte{0, 0, 0, 1, 0, 0, 0, 2, 0, 0, 0, 3, 0, 0, 0, 4}
 	// s1 = 0+1+0 = 1, s2 = 0+2+1 = 3; s1 = 1+3+3 = 7, s2 = 3+4+7 = 14
@@ -29,7 +29,7 @@ func TestChecksum(t *testing.T) {
 	}
 }
 
-// Each field of the WAL header is checked by itself.
+// Corrupting any single field of the WAL header is detected.
 func TestParseWALHeader(t *testing.T) {
 	good, _ := sqlitefile.WALHeader{PageSize: 4096, CheckpointSeq: 7, Salt: sqlitefile.Salt{8, 9}}.Append(nil)
 	for name, change := range map[string]func(b []byte) []byte{

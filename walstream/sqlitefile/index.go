@@ -16,9 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Layout of the wal-index, in blocks of 32 KiB: page numbers of 4096 frames,
-// then a hash table of 8192 slots of two bytes. The first 136 bytes of the
-// first block are the header, so it holds 34 frames less.
+// The wal-index consists of 32 KiB blocks. Each holds the page numbers of 4096 frames, followed by a hash
+// table of 8192 two-byte slots. The first block starts with a 136-byte header, so it holds 34 fewer frames.
 const (
 	blockSize       = 32768
 	blockWords      = blockSize / 4
@@ -29,7 +28,7 @@ const (
 	firstFrames     = blockFrames - indexHeaderSize/4
 	hashFactor      = 383
 
-	wordMaxFrame   = 4  // of the header
+	wordMaxFrame   = 4  // mxFrame, in the first copy of the header
 	wordBackfill   = 24 // nBackfill, after two copies of the header
 	wordReadMark   = 25 // aReadMark[5]
 	wordAttempted  = 32 // nBackfillAttempted, after 8 lock bytes
@@ -40,60 +39,56 @@ const (
 // ReadLocks is the number of read locks, and of read marks.
 const ReadLocks = 5
 
-// ErrIndexClosed is returned by uses of an [Index] after its Close.
+// ErrIndexClosed is returned when an [Index] is used after Close.
 var ErrIndexClosed = errors.New("wal-index is closed")
 
-// IndexHeader is the header of the wal-index: what is committed. It is
-// comparable; two equal headers are the same snapshot of the database.
+// IndexHeader is the wal-index header, which describes the committed state. It is comparable: equal headers
+// denote the same snapshot of the database.
 type IndexHeader struct {
 	Version   uint32
 	Change    uint32 // counts transactions, modulo 2^32
-	Init      bool   // false: the index holds nothing yet
-	BigEndian bool   // the WAL's byte order of checksums
+	Init      bool   // false if the index is uninitialized
+	BigEndian bool   // byte order of the WAL's checksums
 	PageSize  uint32 // 0 in an index that has seen no frame yet
 	MaxFrame  uint32 // the last committed frame; 0: the WAL is empty
-	PageCount uint32 // of the database; valid only if MaxFrame is not 0
-	Cksum     Cksum  // of frame MaxFrame
-	Salt      Salt   // of the WAL's generation
+	PageCount uint32 // database size in pages; valid only if MaxFrame is not 0
+	Cksum     Cksum  // checksum of frame MaxFrame
+	Salt      Salt   // salt of the current WAL generation
 }
 
-// block is one 32 KiB block of the wal-index, as words of the host.
+// block is one 32 KiB block of the wal-index, as native-endian words.
 type block [blockWords]uint32
 
-// head is the beginning of the first block, of one page of memory, mapped by
-// itself: it is all that is looked at while nothing happens, and the kernel maps
-// everything around what is looked at.
+// head is the first 4 KiB of the wal-index, which has its own mapping. An idle database accesses nothing
+// else, and with a larger mapping the kernel would also fault in the surrounding pages.
 type head [headSize / 4]uint32
 
 const headSize = 4096
 
-// Index is a mapping of a -shm file, the wal-index, into memory. It follows the
-// file as it grows. It is safe for concurrent use, except for Close.
+// Index is a memory mapping of a -shm file, the wal-index. The mapping is extended as the file grows. All
+// methods except Close are safe for concurrent use.
 //
-// SQLite's processes and this one read and write it at the same time, mostly without a
-// lock. Processors such as ARM's reorder plain accesses, so each access here is atomic: in
-// Go those are seen by all in one order, on arm64 by the instructions LDAR and STLR. A
-// store is seen by others only after all that was stored before it, frames in the -wal
-// included, and nothing is read before a load that stands before it. SQLite has a full
-// barrier between the two copies of the header. So who finds a new header finds the
-// frames, page numbers and hash slots that it speaks of.
+// SQLite processes and this process access the wal-index concurrently, mostly without locks. Processors
+// such as ARM reorder plain memory accesses, so every access here is atomic. Go's atomics are sequentially
+// consistent (LDAR and STLR on arm64): a store becomes visible only after all earlier stores, including
+// frames written to the -wal, and no read moves ahead of an earlier load. SQLite itself puts a full barrier
+// between the two copies of the header. A reader that sees a new header therefore also sees the frames,
+// page numbers and hash slots that it refers to.
 type Index struct {
 	shm    *os.File
-	unit   int        // bytes that are mapped at once: a block, or a larger page of memory
-	mu     sync.Mutex // held while mapping more
+	unit   int        // bytes per mapping: one block, or one OS page if that is larger
+	mu     sync.Mutex // held while adding mappings
 	head   atomic.Pointer[head]
 	blocks atomic.Pointer[[]*block]
 }
 
-// MapIndex maps the -shm file of a database. The caller keeps shm open, and
-// holds a lock on its DMS byte (or keeps a SQLite connection open), for as long
-// as the Index is used: otherwise SQLite may truncate the file, and the index
-// then reads as torn.
+// MapIndex maps the -shm file of a database. While the Index is in use, the caller must keep shm open and
+// either hold a lock on its DMS byte or keep a SQLite connection open. Otherwise SQLite may truncate the
+// file, and the index then reads as torn.
 func MapIndex(shm *os.File) (*Index, error) { return mapIndex(shm, os.Getpagesize()) }
 
-// mapIndex is MapIndex where memory has pages of a size. Where they are of 64 KiB, as some
-// kernels for ARM have them, one page holds two blocks; SQLite too lets the file grow by
-// whole pages then.
+// mapIndex is MapIndex for a given OS page size. With 64 KiB pages, as on some ARM kernels, one page holds
+// two blocks, and the file grows by whole OS pages, as it does in SQLite.
 func mapIndex(shm *os.File, pageSize int) (*Index, error) {
 	x := &Index{shm: shm, unit: max(blockSize, pageSize)}
 	x.blocks.Store(&[]*block{})
@@ -103,8 +98,8 @@ func mapIndex(shm *os.File, pageSize int) (*Index, error) {
 	return x, nil
 }
 
-// Rest lets the system take back the memory of the mapping, which it reads again
-// when it is looked at.
+// Rest lets the kernel reclaim the resident memory of the mapped blocks. They are faulted in again on the
+// next access.
 func (x *Index) Rest() error {
 	p := x.blocks.Load()
 	if p == nil {
@@ -118,7 +113,7 @@ func (x *Index) Rest() error {
 	return nil
 }
 
-// mapped returns the memory of blocks as it was mapped.
+// mappings returns the memory regions behind blocks, one per mmap call.
 func (x *Index) mapped(blocks []*block) (all [][]byte) {
 	for i := 0; i < len(blocks); i += x.unit / blockSize {
 		all = append(all, unsafe.Slice((*byte)(unsafe.Pointer(blocks[i])), x.unit))
@@ -126,7 +121,7 @@ func (x *Index) mapped(blocks []*block) (all [][]byte) {
 	return all
 }
 
-// Close unmaps the index. No other method may run at the same time or after it.
+// Close unmaps the index. No other method may be called concurrently or afterwards.
 func (x *Index) Close() error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -147,7 +142,8 @@ func (x *Index) Close() error {
 	return nil
 }
 
-// first returns the first page, mapping it if it is there: nil, nil if it isn't.
+// mapHead returns the head of the index, mapping it if necessary. It returns nil, nil if the file is too
+// short.
 func (x *Index) first() (*head, error) {
 	if h := x.head.Load(); h != nil {
 		return h, nil
@@ -176,8 +172,7 @@ func (x *Index) first() (*head, error) {
 	return h, nil
 }
 
-// block returns block n, mapping the file as far as it reaches. It returns nil,
-// nil if the file does not reach that far.
+// block returns block n, extending the mapping if necessary. It returns nil, nil if the file is too short.
 func (x *Index) block(n int) (*block, error) {
 	p := x.blocks.Load()
 	if p == nil {
@@ -195,7 +190,7 @@ func (x *Index) block(n int) (*block, error) {
 	if err := unix.Fstat(int(x.shm.Fd()), &st); err != nil {
 		return nil, fmt.Errorf("map wal-index: stat: %w", err)
 	}
-	// What was stored is never changed: others read it without a lock.
+	// The slice is copy-on-write, because other goroutines read it without the lock.
 	for have := *p; len(have) <= n && int64(len(have))*blockSize+int64(x.unit) <= st.Size; {
 		mem, err := unix.Mmap(int(x.shm.Fd()), int64(len(have))*blockSize, x.unit,
 			unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
@@ -215,18 +210,17 @@ func (x *Index) block(n int) (*block, error) {
 	return nil, nil
 }
 
-// Header reads the header. ok is false if its two copies differ, its checksum is
-// wrong or nothing is in it: somebody is writing it at this moment, or died while
-// doing so. Read it again; if it stays so while the write lock is held, SQLite
-// must recover the index.
+// Header reads the wal-index header. ok is false if the two copies differ, the checksum is wrong or the
+// index is uninitialized. A writer may be updating the header, or may have died while doing so, so the
+// caller should retry. If the header is still invalid while the caller holds the write lock, SQLite must
+// recover the index.
 func (x *Index) Header() (h IndexHeader, ok bool) {
 	defer recoverFault(debug.SetPanicOnFault(true), nil)
 	b, err := x.first()
 	if b == nil || err != nil {
 		return IndexHeader{}, false
 	}
-	// SQLite writes the second copy first, so the first is read first. Atomic
-	// loads are the barriers.
+	// SQLite writes the second copy first, so read the first copy first. The atomic loads act as barriers.
 	var one, two [headerWords]uint32
 	for i := range one {
 		one[i] = atomic.LoadUint32(&b[i])
@@ -241,16 +235,16 @@ func (x *Index) Header() (h IndexHeader, ok bool) {
 	return h, h.Init && sum == (Cksum{one[10], one[11]})
 }
 
-// Backfill returns how many frames, from the first on, have been copied into
-// the database file. Equal to the header's MaxFrame: all of them.
+// Backfill returns the number of leading WAL frames that have been checkpointed. It equals the header's
+// MaxFrame when all of them have.
 func (x *Index) Backfill() uint32 { return x.word(wordBackfill) }
 
-// Attempted returns up to which frame the WAL may have been copied into the database:
-// a checkpoint says so before it begins.
+// Attempted returns the last frame that may have been copied into the database file. A checkpoint records
+// this value before it starts copying.
 func (x *Index) Attempted() uint32 { return max(x.word(wordAttempted), x.Backfill()) }
 
-// ReadMark returns read mark i, 0 to 4: the MaxFrame of the readers that hold
-// read lock i. ok is false if the mark is not in use.
+// ReadMark returns read mark i (0 to 4), which is the MaxFrame of the readers holding read lock i. ok is
+// false if the mark is unused.
 func (x *Index) ReadMark(i int) (mark uint32, ok bool) {
 	if i < 0 || i >= ReadLocks {
 		return 0, false
@@ -268,9 +262,8 @@ func (x *Index) word(i int) uint32 {
 	return atomic.LoadUint32(&b[i])
 }
 
-// PageNo returns the page that a frame holds, 0 if the index does not reach it.
-// It is right for frames up to the MaxFrame of a header for as long as the WAL
-// can't restart.
+// PageNo returns the number of the page stored in a frame, or 0 if the index does not cover the frame. The
+// result is valid for frames up to a header's MaxFrame, as long as the WAL cannot restart.
 func (x *Index) PageNo(frame uint32) uint32 {
 	defer recoverFault(debug.SetPanicOnFault(true), nil)
 	if frame == 0 {
@@ -284,9 +277,9 @@ func (x *Index) PageNo(frame uint32) uint32 {
 	return atomic.LoadUint32(&b[pageWord(n, idx)])
 }
 
-// Lookup returns the newest frame up to maxFrame that holds a page; 0: none,
-// the page is in the database file. The caller holds a read transaction (or the
-// write lock), so that the WAL can't restart.
+// Lookup returns the newest frame up to maxFrame that contains the page, or 0 if the page must be read from
+// the database file. The caller must hold a read transaction or the write lock, so that the WAL cannot
+// restart.
 func (x *Index) Lookup(page, maxFrame uint32) (frame uint32, err error) {
 	defer recoverFault(debug.SetPanicOnFault(true), &err)
 	if page == 0 || maxFrame == 0 {
@@ -317,8 +310,8 @@ func lookupBlock(b *block, n int, page, maxFrame uint32) (frame uint32, err erro
 		if idx == 0 {
 			return frame, nil
 		}
-		// Slots beyond maxFrame may be of a transaction that is being written, or
-		// left over from one that never committed.
+		// Ignore frames after maxFrame. They may belong to a transaction in progress, or to one that never
+		// committed.
 		f := zero + uint32(idx)
 		if f <= maxFrame && f > frame && idx <= blockFrames && atomic.LoadUint32(&b[pageWord(n, uint32(idx))]) == page {
 			frame = f
@@ -328,7 +321,7 @@ func lookupBlock(b *block, n int, page, maxFrame uint32) (frame uint32, err erro
 	return 0, fmt.Errorf("look up page %d: hash table of wal-index block %d has no end", page, n)
 }
 
-// frameBlock returns in which block a frame is, and its number there, from 1.
+// frameBlock returns the block that indexes a frame, and the frame's 1-based index within that block.
 func frameBlock(frame uint32) (n int, idx uint32) {
 	if frame <= firstFrames {
 		return 0, frame
@@ -337,7 +330,7 @@ func frameBlock(frame uint32) (n int, idx uint32) {
 	return n, frame - blockZero(n)
 }
 
-// blockZero is one less than the first frame of a block.
+// blockZero returns the number of the frame before the first one in block n.
 func blockZero(n int) uint32 {
 	if n == 0 {
 		return 0
@@ -345,7 +338,7 @@ func blockZero(n int) uint32 {
 	return firstFrames + uint32(n-1)*blockFrames
 }
 
-// pageWord is where in a block the page number of its frame idx is.
+// pageWord returns the index of the word in block n that holds the page number of the block's frame idx.
 func pageWord(n int, idx uint32) uint32 {
 	if n == 0 {
 		return (indexHeaderSize/4 + idx - 1) % blockWords
@@ -353,7 +346,7 @@ func pageWord(n int, idx uint32) uint32 {
 	return (idx - 1) % blockWords
 }
 
-// slotWord returns in which word of a block a hash slot is, and how far to shift.
+// slotWord returns the index of the word that contains a hash slot, and the slot's bit offset in that word.
 func slotWord(slot uint32) (word, shift uint32) {
 	shift = slot & 1 * 16
 	if NativeBigEndian() {
@@ -367,7 +360,7 @@ func loadSlot(b *block, slot uint32) uint16 {
 	return uint16(atomic.LoadUint32(&b[word]) >> shift)
 }
 
-// decodeIndexHeader returns the header and the checksum that it should carry.
+// decodeIndexHeader returns the decoded header and the checksum computed from its fields.
 func decodeIndexHeader(w *[headerWords]uint32) (IndexHeader, Cksum) {
 	var b [headerWords * 4]byte
 	for i, v := range w {

@@ -111,7 +111,7 @@ func TestIndexOfEmptyFile(t *testing.T) {
 	}
 }
 
-// Others read the index while it is mapped further: what is committed is found at any time.
+// Concurrent readers always find the committed frames while the mapping is being extended.
 func TestIndexGrowsBesideReaders(t *testing.T) {
 	f := openFiles(t, "512")
 	w := f.writer(t)
@@ -133,7 +133,7 @@ func TestIndexGrowsBesideReaders(t *testing.T) {
 			if !ok {
 				continue
 			}
-			// All frames are of page 1 from the first commit on.
+			// Every frame from the first commit onward contains page 1.
 			if frame, err := f.index.Lookup(1, h.MaxFrame); err != nil || frame != h.MaxFrame {
 				failed <- fmt.Errorf("the newest of %d frames is said to be %d, %v", h.MaxFrame, frame, err)
 				return
@@ -149,7 +149,7 @@ func TestIndexGrowsBesideReaders(t *testing.T) {
 			if i%1000 != 999 {
 				continue
 			}
-			for n := looked.Load(); looked.Load() == n && len(failed) == 0; { // the reader is at work
+			for n := looked.Load(); looked.Load() == n && len(failed) == 0; { // wait for the reader to make progress
 				runtime.Gosched()
 			}
 		}

@@ -13,16 +13,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// errIndexDamaged is what appending to a hash table without end gives; SQLite
-// calls it SQLITE_CORRUPT.
+// errIndexDamaged reports an inconsistent wal-index, such as a missing block or a hash table with no free
+// slot. It corresponds to SQLITE_CORRUPT.
 var errIndexDamaged = errors.New("wal-index is damaged")
 
-// The methods in this file change the wal-index. The caller holds the write
-// lock; for restart the checkpoint lock and read locks 1 to 4 as well. What a
-// checkpoint changes has locks of its own.
+// The methods in this file modify the wal-index. The caller holds the write lock and, for restart, also the
+// checkpoint lock and read locks 1 to 4. The fields that a checkpoint updates are protected by their own
+// locks.
 
-// publish makes a header visible: the second copy, then the first, so that a
-// reader that finds both equal knows them to be whole.
+// publish makes a header visible to readers. It writes the second copy and then the first, so a reader that
+// finds them equal knows that both are complete.
 func (x *Index) publish(h IndexHeader) (err error) {
 	defer recoverFault(debug.SetPanicOnFault(true), &err)
 	b, err := x.block(0)
@@ -42,10 +42,10 @@ func (x *Index) publish(h IndexHeader) (err error) {
 	return nil
 }
 
-// restart publishes the header of a new generation, and resets what belongs to
-// one. The count of copied frames goes first: should the process die before the header is
-// there, the frames are merely copied again. (SQLite resets it last; a death in between leaves
-// a count that hides the first frames of the new generation: see fixBackfill.)
+// restart publishes the header of a new WAL generation and resets the backfill counters and read marks. It
+// resets the backfill count first: if the process dies before publishing the header, the frames are merely
+// checkpointed again. (SQLite resets it last, so a crash in between leaves a count that hides the first
+// frames of the new generation; see fixBackfill.)
 func (x *Index) restart(h IndexHeader) (err error) {
 	defer recoverFault(debug.SetPanicOnFault(true), &err)
 	b, err := x.block(0)
@@ -67,8 +67,8 @@ func (x *Index) restart(h IndexHeader) (err error) {
 	return nil
 }
 
-// fixBackfill completes a restart in whose middle a SQLite writer died. maxFrame
-// is the header's.
+// fixBackfill completes a WAL restart that a dying SQLite writer left half done. maxFrame is the header's
+// MaxFrame.
 func (x *Index) fixBackfill(maxFrame uint32) {
 	if x.Backfill() > maxFrame {
 		x.setWord(wordBackfill, 0)
@@ -76,10 +76,10 @@ func (x *Index) fixBackfill(maxFrame uint32) {
 	}
 }
 
-// setReadMark sets a mark that nobody uses: the caller has its lock alone.
+// setReadMark sets read mark i. The caller holds read lock i exclusively.
 func (x *Index) setReadMark(i int, mark uint32) { x.setWord(wordReadMark+i, mark) }
 
-// setWord changes a word of the header. The caller holds the lock that it takes.
+// setWord stores word i of the header. The caller holds the lock that protects that word.
 func (x *Index) setWord(i int, v uint32) {
 	defer recoverFault(debug.SetPanicOnFault(true), nil)
 	if b, err := x.first(); b != nil && err == nil {
@@ -87,9 +87,8 @@ func (x *Index) setWord(i int, v uint32) {
 	}
 }
 
-// grow makes the file long enough for a frame. It writes zeros instead of
-// moving the end of the file: on a full disk that is an error here, where a hole
-// would be a SIGBUS in every process that reads the database.
+// grow extends the file to cover the given frame. It writes zeros rather than creating a hole, so that a
+// full disk causes an error here instead of a SIGBUS in every process that reads the database.
 func (x *Index) grow(frame uint32) error {
 	n, _ := frameBlock(frame)
 	if b, err := x.block(n); b != nil || err != nil {
@@ -115,9 +114,8 @@ func (x *Index) grow(frame uint32) error {
 	return err
 }
 
-// add notes that a frame holds a page. Frames are added in order; grow was
-// called. The number goes before the slot, so that whoever finds the slot finds
-// the number.
+// add records that a frame contains a page. Frames must be added in order, after a call to grow. The page
+// number is stored before the hash slot, so a reader that finds the slot also finds the number.
 func (x *Index) add(frame, page uint32) (err error) {
 	defer recoverFault(debug.SetPanicOnFault(true), &err)
 	n, idx := frameBlock(frame)
@@ -128,7 +126,7 @@ func (x *Index) add(frame, page uint32) (err error) {
 	if b == nil {
 		return errIndexDamaged
 	}
-	if idx == 1 { // the block is new to this generation
+	if idx == 1 { // first use of the block in this generation
 		clearBlock(b, n, 0)
 	}
 	key := page * hashFactor % blockSlots
@@ -143,9 +141,8 @@ func (x *Index) add(frame, page uint32) (err error) {
 	return nil
 }
 
-// cleanup removes what is noted of frames after maxFrame: left by a writer that
-// died, or by our own transaction that is given up. Later blocks are cleared
-// when their first frame is added.
+// cleanup removes the entries for frames after maxFrame, left by a writer that died or by an aborted
+// transaction. Later blocks are cleared when their first frame is added.
 func (x *Index) cleanup(maxFrame uint32) (err error) {
 	defer recoverFault(debug.SetPanicOnFault(true), &err)
 	if maxFrame == 0 {
@@ -175,15 +172,15 @@ func clearBlock(b *block, n int, idx uint32) {
 		last = firstFrames
 	}
 	for i := idx + 1; i <= last; i++ {
-		// Most are zero already, and a store would have the kernel note and write a whole page for nothing.
+		// Most words are already zero, and a store would needlessly dirty a whole memory page.
 		if word := &b[pageWord(n, i)]; atomic.LoadUint32(word) != 0 {
 			atomic.StoreUint32(word, 0)
 		}
 	}
 }
 
-// storeSlot stores two bytes atomically: the other half of the word belongs to
-// the same writer.
+// storeSlot atomically stores a two-byte hash slot. The read-modify-write of the word is safe because there
+// is only one writer.
 func storeSlot(b *block, slot uint32, v uint16) {
 	word, shift := slotWord(slot)
 	old := atomic.LoadUint32(&b[word])

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// Where a page of memory holds two blocks, the file grows by both at once, and what is
-// written there is what others find who map one block at a time.
+// If an OS page holds two blocks, the file grows by two blocks at a time, and its content is the same for a
+// process that maps one block at a time.
 func TestIndexWithLargePages(t *testing.T) {
 	shm, err := os.Create(filepath.Join(t.TempDir(), "app.db-shm"))
 	if err != nil {

@@ -13,20 +13,20 @@ import (
 
 // The lock bytes in the -shm file.
 const (
-	LockWrite      = 120 // the one writer
-	LockCheckpoint = 121 // the one checkpointer
-	LockRecover    = 122 // the index is being rebuilt
+	LockWrite      = 120 // held by the single writer
+	LockCheckpoint = 121 // held by the single checkpointer
+	LockRecover    = 122 // held while the index is rebuilt
 	lockRead0      = 123
-	LockDMS        = 128 // shared by all who have the -shm open ("dead man switch")
+	LockDMS        = 128 // "dead man switch", shared by all users of the -shm file
 )
 
-// LockRead returns the byte of read lock i, 0 to 4. Readers of lock 0 ignore
-// the WAL; those of the others read up to the mark of the same number.
+// LockRead returns the offset of read lock i (0 to 4). Readers holding lock 0 ignore the WAL; readers
+// holding lock i > 0 read the WAL up to read mark i.
 func LockRead(i int) int64 { return lockRead0 + int64(i) }
 
-// TryLock takes an OFD lock on n bytes from off, or returns false if somebody
-// else (not another user of the same *os.File) has one that conflicts. A lock
-// that shm has there already is replaced: shared by exclusive or the reverse.
+// TryLock acquires an OFD lock on n bytes starting at off. It returns false if there is a conflicting lock;
+// users of the same *os.File never conflict. A lock that shm already holds on the range is upgraded or
+// downgraded.
 func TryLock(shm *os.File, off, n int64, exclusive bool) (bool, error) {
 	err := fcntl(shm, unix.F_OFD_SETLK, flock(off, n, exclusive))
 	switch {
@@ -38,16 +38,16 @@ func TryLock(shm *os.File, off, n int64, exclusive bool) (bool, error) {
 	return false, fmt.Errorf("lock byte %d of %s: %w", off, shm.Name(), err)
 }
 
-// TryLockMain takes all of SQLite's locks on a database file itself, exclusively,
-// as OFD locks, or returns false if somebody has one of them: whoever reads or
-// writes, in any journal mode. They end when main is closed.
+// TryLockMain acquires all of SQLite's lock bytes in the database file exclusively, as an OFD lock. It
+// returns false if any reader or writer, in any journal mode, holds one of them. Closing main releases the
+// lock.
 func TryLockMain(main *os.File) (bool, error) {
 	const pendingReservedShared = 1 + 1 + 510
 	return TryLock(main, pendingByte, pendingReservedShared, true)
 }
 
-// Unlock gives up what shm has locked in n bytes from off. It is no error if
-// that is nothing.
+// Unlock releases the locks that shm holds on n bytes starting at off. It is not an error if there are
+// none.
 func Unlock(shm *os.File, off, n int64) error {
 	lk := unix.Flock_t{Type: unix.F_UNLCK, Whence: io.SeekStart, Start: off, Len: n}
 	if err := fcntl(shm, unix.F_OFD_SETLK, lk); err != nil {
@@ -56,8 +56,8 @@ func Unlock(shm *os.File, off, n int64) error {
 	return nil
 }
 
-// Holder tells whether somebody else holds a lock on the byte at off, and which
-// process: -1 if it is an OFD lock, as lsnode's own are.
+// Holder reports whether the byte at off is locked other than through shm, and by which process. pid is -1
+// for an OFD lock, such as lsnode's own.
 func Holder(shm *os.File, off int64) (pid int, held bool, err error) {
 	lk := flock(off, 1, true)
 	if err := unix.FcntlFlock(shm.Fd(), unix.F_OFD_GETLK, &lk); err != nil {

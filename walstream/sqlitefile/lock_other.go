@@ -8,13 +8,13 @@ import (
 	"os"
 )
 
-// The lock bytes in the -shm file that a restore looks at.
+// The lock bytes in the -shm file that a restore checks.
 const (
 	LockWrite = 120
 	LockDMS   = 128
 )
 
-// TryLock fails: it needs Linux's OFD locks.
+// TryLock always fails on this platform, because it requires Linux's OFD locks.
 func TryLock(f *os.File, _, _ int64, _ bool) (bool, error) {
 	return false,
 		fmt.Errorf("find out whether %s is in use: %w: move it away by hand, with its -wal and -shm, once nothing has it open",

@@ -20,7 +20,7 @@ import (
 
 const holderEnv = "SQLITEFILE_TEST_HOLDER"
 
-// TestMain also runs the processes that hold a lock for a test.
+// TestMain also acts as the child process that startHolder runs.
 func TestMain(m *testing.M) {
 	if off := os.Getenv(holderEnv); off != "" {
 		if err := holdLock(os.Args[1], off); err != nil {
@@ -32,7 +32,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// holdLock holds a POSIX lock, as SQLite's are, until standard input ends.
+// holdLock holds a POSIX lock, the kind that SQLite uses, until standard input is closed.
 func holdLock(shm, off string) error {
 	f, err := os.OpenFile(shm, os.O_RDWR, 0)
 	if err != nil {
@@ -50,7 +50,7 @@ func holdLock(shm, off string) error {
 	return err
 }
 
-// startHolder has another process take a POSIX lock until the returned function is called.
+// startHolder starts a process that holds a POSIX lock until the returned function is called.
 func startHolder(t *testing.T, shm string, off int64) func() {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), os.Args[0], shm)
@@ -69,7 +69,7 @@ func startHolder(t *testing.T, shm string, off int64) func() {
 	return stop
 }
 
-// Our lock and SQLite's exclude each other, in one process too.
+// OFD locks and SQLite's locks exclude each other, even within one process.
 func TestLockExcludesSQLite(t *testing.T) {
 	f := openFiles(t, "4096")
 	f.exec(t, "pragma busy_timeout=0")
@@ -93,7 +93,7 @@ func TestLockExcludesSQLite(t *testing.T) {
 	f.exec(t, "rollback")
 }
 
-// queued returns once somebody waits in the kernel for a lock on a file.
+// waitForLockWaiter blocks until /proc/locks shows a waiter for a lock on the file.
 func queued(t *testing.T, file *os.File) {
 	t.Helper()
 	var st unix.Stat_t
@@ -132,7 +132,7 @@ func TestLockWaits(t *testing.T) {
 	}
 }
 
-// Giving up leaves neither a lock nor a thread in the kernel's queue behind.
+// A canceled Lock leaves neither a held lock nor a waiter in the kernel's queue.
 func TestLockGivesUp(t *testing.T) {
 	f := openFiles(t, "4096")
 	for range 20 {

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// CurrentMark reads the mark of a database as the newest commit left it. It
-// takes no lock, so that it can be asked at any time, while others write.
+// CurrentMark returns the database's mark as of the latest commit. It takes no lock, so it can be called at
+// any time, even while other processes write.
 func CurrentMark(f Files) (byte, error) {
 	b, err := currentHeader(f)
 	if err != nil {
@@ -22,7 +22,7 @@ func CurrentMark(f Files) (byte, error) {
 	return Mark(b[:]), nil
 }
 
-// CurrentDBHeader is [CurrentMark] for all of the header.
+// CurrentDBHeader is like [CurrentMark] but returns the whole database header.
 func CurrentDBHeader(f Files) (h DBHeader, err error) {
 	b, err := currentHeader(f)
 	if err == nil {
@@ -34,7 +34,7 @@ func CurrentDBHeader(f Files) (h DBHeader, err error) {
 	return h, nil
 }
 
-// FileMark reads the mark that the database file itself has, below its WAL.
+// FileMark returns the mark in the database file itself, ignoring the WAL.
 func FileMark(f Files) (byte, error) {
 	var b [offWriteVersion + 1]byte
 	if _, err := f.Main.ReadAt(b[:], 0); err != nil {
@@ -43,8 +43,8 @@ func FileMark(f Files) (byte, error) {
 	return Mark(b[:]), nil
 }
 
-// MarkFile puts a mark on page 1 in the database file itself, durably. The WAL has a newer image of that page, or it
-// says the same. The caller has the checkpoint lock.
+// MarkFile sets the mark on page 1 of the database file itself, and syncs the file. The WAL must either
+// contain a newer image of page 1 or agree with the mark. The caller holds the checkpoint lock.
 func MarkFile(f Files, mark byte) error {
 	page1 := make([]byte, f.PageSize)
 	_, err := f.Main.ReadAt(page1, 0)
@@ -62,8 +62,9 @@ func MarkFile(f Files, mark byte) error {
 	return nil
 }
 
-// Stray tells whether a WAL belongs to another database file than the one that lies there: the WAL says that
-// nobody may write, the file says otherwise, and it has none of the first pages of the WAL.
+// Stray reports whether the WAL belongs to a different database file. That is the case if the WAL's newest
+// page 1 is marked read-only, the file's is not, and the file's page 1 matches no image of page 1 in the
+// WAL, ignoring the mark.
 func Stray(f Files) (bool, error) {
 	h, ok := f.Index.Header()
 	if !ok {
@@ -97,15 +98,15 @@ func currentHeader(f Files) (b [DBHeaderSize]byte, err error) {
 	for range 10000 {
 		h, ok := f.Index.Header()
 		if !ok {
-			runtime.Gosched() // being written at this moment
+			runtime.Gosched() // a writer is probably updating the header
 			continue
 		}
 		b, same, err := headerAt(f, h)
 		if err != nil {
 			return b, err
 		}
-		// Frames of one generation are never overwritten; if the WAL has restarted
-		// meanwhile, anything may have been read.
+		// Committed frames are never overwritten within one generation. If the WAL restarted during the read, the
+		// bytes may be garbage, so retry.
 		if now, ok := f.Index.Header(); same && ok && now.Salt == h.Salt {
 			return b, nil
 		}
@@ -113,8 +114,8 @@ func currentHeader(f Files) (b [DBHeaderSize]byte, err error) {
 	return b, ErrTornIndex
 }
 
-// headerAt reads the header of page 1 as of one of the wal-index. same is false if the WAL has
-// another generation by now.
+// headerAt reads the database header as of the wal-index header h. same is false if the WAL has since
+// restarted.
 func headerAt(f Files, h IndexHeader) (b [DBHeaderSize]byte, same bool, err error) {
 	frame, err := f.Index.Lookup(1, h.MaxFrame)
 	if err != nil {
@@ -126,7 +127,7 @@ func headerAt(f Files, h IndexHeader) (b [DBHeaderSize]byte, same bool, err erro
 	}
 	var raw [FrameHeaderSize + DBHeaderSize]byte
 	if _, err := f.Wal.ReadAt(raw[:], FrameOffset(frame, f.PageSize)); err != nil {
-		// Cut by a restart, or damaged: the caller sees which by the header.
+		// The WAL was truncated by a restart, or is damaged. The caller retries with a fresh header.
 		if errors.Is(err, io.EOF) {
 			return b, false, nil
 		}

@@ -2,15 +2,15 @@ package sqlitefile
 
 import "encoding/binary"
 
-// offReserved is where page 1 says how many bytes at the end of each page SQLite leaves alone.
-// With eight of them they can be a checksum of the page, which SQLite's extension cksumvfs,
-// and drivers that do as it does, compare whenever they read the page.
+// offReserved is the offset in page 1 of the number of reserved bytes at the end of each page. If that
+// number is 8, the bytes may be a page checksum, which SQLite's cksumvfs extension and compatible drivers
+// verify on every read.
 const (
 	offReserved   = 20
 	checkedLength = 8
 )
 
-// Checked tells whether page 1 ends in a checksum of itself that is right.
+// Checked reports whether page 1 ends in a valid cksumvfs checksum.
 func Checked(page1 []byte) bool {
 	if len(page1) < MinPageSize || page1[offReserved] != checkedLength {
 		return false
@@ -23,7 +23,8 @@ func checkOf(b []byte) Cksum {
 	return Cksum{binary.LittleEndian.Uint32(b), binary.LittleEndian.Uint32(b[4:])}
 }
 
-// edit changes page 1 such that a checksum that it ends in stays right.
+// editPage1 calls change, which modifies page1, and then updates the page's trailing checksum if it was
+// valid before.
 func edit(page1 []byte, change func()) {
 	checked := Checked(page1)
 	change()

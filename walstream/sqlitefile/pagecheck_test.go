@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// checkedPage is a page 1 that ends in its checksum, as cksumvfs leaves it. The sum is written
-// out here once more, from SQLite's description of it.
+// checkedPage returns a page 1 that ends in a cksumvfs checksum. The checksum is computed independently of
+// the package, from SQLite's documentation.
 func checkedPage() []byte {
 	page := make([]byte, 4096)
 	copy(page, "SQLite format 3\x00\x10\x00\x02\x02\x08\x40\x20\x20")
@@ -31,7 +31,7 @@ func sumPage(page []byte) {
 	binary.LittleEndian.PutUint32(page[4092:], b)
 }
 
-// The mark of a copy leaves page 1's own checksum right, and is no difference to lsnode's.
+// Setting the mark keeps the cksumvfs checksum of page 1 valid, and does not change lsnode's page checksum.
 func TestMarkKeepsChecksumOfPage(t *testing.T) {
 	t.Parallel()
 	page := checkedPage()
@@ -49,7 +49,7 @@ func TestMarkKeepsChecksumOfPage(t *testing.T) {
 	if !bytes.Equal(marked, page) {
 		t.Error("without its mark page 1 is another one than before")
 	}
-	page[4090]++ // so it is no checksum, but what some other extension keeps there
+	page[4090]++ // now the reserved bytes look like another extension's data, not a checksum
 	marked = bytes.Clone(page)
 	sqlitefile.SetMark(marked, sqlitefile.MarkFenced)
 	if !bytes.Equal(marked[4088:], page[4088:]) {

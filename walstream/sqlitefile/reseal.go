@@ -8,16 +8,16 @@ import (
 	"fmt"
 )
 
-// SQLite up to 3.49 can commit frames without salts and checksums: when a statement failed
-// after its transaction had spilled pages into the WAL, or was rolled back to a savepoint.
-// Every reader takes them, by the wal-index. But a recovery, which goes by the frames, takes
-// the WAL for one that ends before them.
+// SQLite up to 3.49 can commit frames that have no salts or checksums, called unsealed frames here. This
+// happens when a transaction has spilled pages into the WAL and then a statement fails or rolls back to a
+// savepoint. Readers see these frames because they use the wal-index. Recovery validates the frames
+// themselves, so it treats the WAL as ending before them.
 
-// Unsealed tells whether a committed frame has neither salts nor checksum.
+// Unsealed reports whether a committed frame lacks its salts and checksum.
 func (f FrameHeader) Unsealed() bool { return f.Salt == Salt{} }
 
-// HasUnsealed tells whether the WAL has frames without checksums among those committed up to h.
-// The caller keeps it from restarting.
+// HasUnsealed reports whether any frame up to h.MaxFrame is unsealed. The caller must prevent the WAL from
+// restarting.
 func HasUnsealed(f Files, h IndexHeader) (bool, error) {
 	first, err := (&Writer{f: f, hdr: h}).firstUnsealed()
 	if err != nil {
@@ -26,8 +26,8 @@ func HasUnsealed(f Files, h IndexHeader) (bool, error) {
 	return first != 0, nil
 }
 
-// Reseal gives all committed frames the salts and checksums that they should have. Readers
-// notice nothing. The caller has the write lock, by the descriptor of f.Shm, and keeps it.
+// Reseal writes the correct salts and checksums to all committed frames. Readers are not affected. The
+// caller holds the write lock through f.Shm, and Reseal does not release it.
 func Reseal(f Files) error {
 	h, ok := f.Index.Header()
 	if !ok {
@@ -49,8 +49,8 @@ func (w *Writer) reseal() (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	// The header first, the frames from the last one back: a process that dies in between
-	// leaves one without salts, by which the next writer begins again.
+	// Publish the header first and then rewrite the frames from last to first. If the process dies midway, an
+	// unsealed frame remains, from which the next writer starts again.
 	h := w.hdr
 	h.Cksum = sealed[len(sealed)-1]
 	if err := w.f.Index.publish(h); err != nil {
@@ -70,7 +70,7 @@ func (w *Writer) reseal() (bool, error) {
 	return true, w.SyncWAL()
 }
 
-// firstUnsealed returns the first frame without salts; 0 if there is none.
+// firstUnsealed returns the first frame without salts, or 0 if there is none.
 func (w *Writer) firstUnsealed() (uint32, error) {
 	for frame := uint32(1); frame <= w.hdr.MaxFrame; frame++ {
 		f, err := w.frame(frame, nil)
@@ -81,7 +81,7 @@ func (w *Writer) firstUnsealed() (uint32, error) {
 	return 0, nil
 }
 
-// sealsFrom returns the checksums of all committed frames from one on.
+// checksumsFrom computes the checksums of the committed frames from first onward.
 func (w *Writer) sealsFrom(first uint32) (all []Cksum, err error) {
 	var last Cksum
 	if first > 1 {
@@ -112,7 +112,7 @@ func (w *Writer) sealsFrom(first uint32) (all []Cksum, err error) {
 	return all, nil
 }
 
-// frame reads a frame's header, and its page if that is wanted.
+// readFrame reads a frame's header and, if page is not nil, its page.
 func (w *Writer) frame(no uint32, page []byte) (FrameHeader, error) {
 	var b [FrameHeaderSize]byte
 	off := FrameOffset(no, w.f.PageSize)

@@ -14,7 +14,8 @@ const unsealing = `PRAGMA cache_size=10; BEGIN IMMEDIATE; SAVEPOINT s;
 WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<100) INSERT INTO t(v) SELECT randomblob(900) FROM n;
 UPDATE t SET v=randomblob(900) WHERE k>60; ROLLBACK TO s; RELEASE s; INSERT INTO t(v) VALUES('kept'); COMMIT;`
 
-// unsealed runs it in the sqlite3 shell.
+// writeUnsealed runs the unsealing transaction in the sqlite3 shell. It skips the test if no unsealed
+// frames result.
 func (f *files) unsealed(t *testing.T) {
 	t.Helper()
 	f.shell(t, unsealing)
@@ -39,11 +40,13 @@ func (f *files) frame(t *testing.T, no uint32) sqlitefile.FrameHeader {
 	return sqlitefile.ParseFrameHeader(b[:])
 }
 
-// recovered returns the rows that a recovery finds, which has no wal-index.
+// recovered returns the rows that SQLite recovers from a copy of the database and WAL without the
+// wal-index.
 func (f *files) recovered(t *testing.T) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "copy.db")
-	for _, suffix := range []string{"", "-wal"} { // not by this process: that would drop SQLite's locks
+	// copy with cp: closing the files in this process would release SQLite's locks
+	for _, suffix := range []string{"", "-wal"} {
 		if out, err := exec.Command("cp", f.path+suffix, path+suffix).CombinedOutput(); err != nil {
 			t.Fatalf("%v: %s", err, out)
 		}
@@ -55,9 +58,8 @@ func (f *files) recovered(t *testing.T) string {
 	return strings.TrimSpace(string(out))
 }
 
-// Commits that SQLite has written without checksums outlive the wal-index once they are
-// resealed, whether they are the last ones or others came after, and so does what a writer of
-// ours adds.
+// After resealing, commits that SQLite wrote without checksums survive the loss of the wal-index, whether
+// or not other commits followed them. So do commits made afterwards.
 func TestReseal(t *testing.T) {
 	t.Parallel()
 	for _, later := range []string{"", "INSERT INTO t(v) VALUES('later')"} {
@@ -76,7 +78,7 @@ func TestReseal(t *testing.T) {
 		if err := w.Acquire(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if later != "" { // the last frame is as it should be, so the writer did not look further
+		if later != "" { // the last frame is sealed, so Acquire did not reseal
 			if err := sqlitefile.Reseal(files); err != nil {
 				t.Fatal(err)
 			}

@@ -13,17 +13,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Restart lets the next transaction begin the WAL anew, if all of it is in the
-// database file and no reader needs it; false means not now. For a
-// checkpoint that runs, and for readers that are on a mark, it waits until ctx
-// ends: as long as nothing is appended, new readers take lock 0, which does not
-// matter. The caller has made the database file
-// durable, and has no transaction in hand. A -wal longer than keep bytes is cut
-// to nothing.
+// Restart resets the WAL so that the next transaction starts at its first frame. It returns false if the
+// WAL is not fully checkpointed or a reader still needs it. It waits for a running checkpoint and for
+// readers holding read locks 1 to 4 until ctx is done. As long as nothing is appended, new readers use read
+// lock 0, which does not block a restart.
 //
-// The locks are those of SQLite's own TRUNCATE checkpoint: the checkpoint lock,
-// everything copied, read locks 1 to 4. Then the header of an empty WAL with new
-// salts, the marks, the file.
+// The caller must hold the write lock, have synced the database file and have no transaction in progress. A
+// -wal file longer than keep bytes is truncated to zero.
+//
+// Like SQLite's TRUNCATE checkpoint, Restart acquires the checkpoint lock, verifies that all frames are
+// copied and acquires read locks 1 to 4. It then publishes the header of an empty WAL with new salts,
+// resets the read marks and truncates the file.
 func (w *Writer) Restart(ctx context.Context, keep int64) (done bool, err error) {
 	if !w.held || w.dirty || len(w.pages) > 0 {
 		return false, errors.New("restart WAL: write lock not held, or in a transaction")
@@ -31,8 +31,8 @@ func (w *Writer) Restart(ctx context.Context, keep int64) (done bool, err error)
 	if w.hdr.MaxFrame == 0 {
 		return true, nil
 	}
-	// Without the checkpoint lock a checkpoint of an older SQLite, begun before
-	// the restart, could go on after it with frames of the new generation.
+	// Without the checkpoint lock, a checkpoint that an older SQLite version started before the restart could
+	// continue afterwards with frames of the new generation.
 	if ok, err := lockWithin(ctx, w.f.Shm, LockCheckpoint, 1); err != nil || !ok {
 		return false, err
 	}
@@ -54,7 +54,7 @@ func (w *Writer) Restart(ctx context.Context, keep int64) (done bool, err error)
 	return true, w.cut(keep)
 }
 
-// lockWithin takes an exclusive lock; false means that ctx ended first.
+// lockWithin acquires an exclusive lock. It returns false if ctx is done first.
 func lockWithin(ctx context.Context, shm *os.File, off, n int64) (bool, error) {
 	err := Lock(ctx, shm, off, n, true)
 	if err != nil && ctx.Err() != nil {
@@ -63,7 +63,7 @@ func lockWithin(ctx context.Context, shm *os.File, off, n int64) (bool, error) {
 	return err == nil, err
 }
 
-// cut gives the room of a WAL that holds nothing back, if it is much.
+// truncateWAL truncates the logically empty WAL file if it is longer than keep bytes.
 func (w *Writer) cut(keep int64) error {
 	st, err := w.f.Wal.Stat()
 	if err != nil {
@@ -78,7 +78,8 @@ func (w *Writer) cut(keep int64) error {
 	return nil
 }
 
-// nextSalt is what a restart makes of a salt: one more, and random.
+// nextSalt returns the salt of the next WAL generation: the first word is incremented and the second is
+// random.
 func nextSalt(s Salt) Salt {
 	var b [4]byte
 	_, _ = rand.Read(b[:]) // never fails

@@ -14,8 +14,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// files are the three files of a database, opened once and closed after the
-// SQLite connection that the test keeps open on it.
+// files holds the three files of a test database. They are opened once, and closed only after the test's
+// SQLite connection.
 type files struct {
 	path           string
 	main, wal, shm *os.File
@@ -23,8 +23,8 @@ type files struct {
 	conn           *sql.Conn
 }
 
-// openFiles makes a database of the page size in WAL mode, runs the statements,
-// and keeps a connection of this process open.
+// openFiles creates a WAL-mode database with the given page size, runs the statements and keeps an
+// in-process connection open.
 func openFiles(t *testing.T, pageSize string, statements ...string) *files {
 	t.Helper()
 	f := &files{path: filepath.Join(t.TempDir(), "a.db")}
@@ -75,8 +75,8 @@ func (f *files) exec(t *testing.T, statements ...string) {
 	}
 }
 
-// shell runs statements in the sqlite3 shell, another process and another
-// version of SQLite, and returns what it prints.
+// shell runs a script in the sqlite3 shell, which is a separate process and SQLite build, and returns its
+// output.
 func (f *files) shell(t *testing.T, script string) string {
 	t.Helper()
 	out, err := exec.Command("sqlite3", f.path, script).CombinedOutput()

@@ -8,13 +8,14 @@ import (
 	"syscall"
 )
 
-// Stamp changes with every write to a file, also with some that change nothing of its content.
+// Stamp is a file's change time and size, used to detect writes. It changes with every write, including
+// some that leave the content unchanged.
 type Stamp struct {
-	changed syscall.Timespec // ctime, which nobody can set
+	changed syscall.Timespec // ctime, which programs cannot set
 	size    int64
 }
 
-// StampOf returns that of an open file now.
+// StampOf returns the current Stamp of an open file.
 func StampOf(f *os.File) (Stamp, error) {
 	info, err := f.Stat()
 	if err != nil {
@@ -27,8 +28,9 @@ func StampOf(f *os.File) (Stamp, error) {
 	return Stamp{changed: st.Ctim, size: info.Size()}, nil
 }
 
-// stamped writes to the database file, so that the stamp stays that of what was written here last:
-// who has written to it in between keeps it as it was.
+// writeStamped calls write, which modifies the database file, and then updates c.Stamp. If another process
+// has written to the file since c.Stamp was taken, c.Stamp is left stale so that the foreign write remains
+// detectable.
 func (c *copying) stamped(write func() error) error {
 	if c.Stamp == nil {
 		return write()
@@ -38,7 +40,7 @@ func (c *copying) stamped(write func() error) error {
 		return err
 	}
 	if err = write(); before == *c.Stamp {
-		*c.Stamp, _ = StampOf(c.Main) // zero if it isn't known
+		*c.Stamp, _ = StampOf(c.Main) // zero on error
 	}
 	return err
 }

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// Who writes to the database between two writes of a checkpoint is known of after it.
+// A foreign write between two writes of a checkpoint remains detectable afterwards.
 func TestStamped(t *testing.T) {
 	for _, foreign := range []bool{false, true} {
 		f, err := os.Create(filepath.Join(t.TempDir(), "app.db"))
@@ -21,7 +21,8 @@ func TestStamped(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		write := func(size int64) error { return f.Truncate(size) } // a change of size is seen on any file system
+		// a size change is visible even with coarse timestamps
+		write := func(size int64) error { return f.Truncate(size) }
 		c := &copying{Files: Files{Main: f, Stamp: &stamp}}
 		err = c.stamped(func() error { return write(1) })
 		if foreign {

@@ -10,12 +10,11 @@ import (
 	"math/rand/v2"
 )
 
-// ErrIncompatible is wrapped by what [Supersede] returns: connections that are
-// open on the one content could not go on with the other.
+// ErrIncompatible is wrapped by errors from [Supersede] when connections that are open on the current
+// content could not continue with the other content.
 var ErrIncompatible = errors.New("the two contents can't follow each other in one file")
 
-// Where page 1 has what connections keep in memory for as long as it does not
-// change, or for good.
+// Offsets in page 1 of the values that connections cache, either until they change or permanently.
 const (
 	offChangeCounter = 24
 	offSchemaCookie  = 40
@@ -23,25 +22,28 @@ const (
 	offVersionValid  = 92
 )
 
-// RenewSchema takes the mark from page 1 and gives it a schema cookie that no connection can
-// have seen: each reads the schema again.
+// RenewSchema resets the mark of page 1 to [MarkWAL] and advances its schema cookie by a large random
+// amount, so that every connection reloads the schema.
 func RenewSchema(page1 []byte) {
 	SetMark(page1, MarkWAL)
 	edit(page1, func() {
 		cookie := binary.BigEndian.Uint32(page1[offSchemaCookie:])
-		const far = 1 << 20 // beyond what a lost end of the history can have counted
+		const far = 1 << 20 // more schema changes than a discarded tail of the timeline can contain
 		cookie = (cookie + far + rand.Uint32N(math.MaxInt32-far)) & math.MaxInt32
 		binary.BigEndian.PutUint32(page1[offSchemaCookie:], cookie)
 	})
 }
 
-// Supersede changes page1, that of an earlier content of a database, such that
-// it may follow on the present one in a transaction: its counters go forward,
-// never back. A connection keeps the schema that it has read until the schema
-// cookie is another one. If the cookie of the earlier content came back, later
-// changes of the schema would make values that some connection has seen with
-// another schema, and it would write by that. (Database File Format, 1.3.7 and
-// 1.3.9.) Errors wrap [ErrIncompatible].
+// Supersede modifies page1, which comes from an earlier state of the database, so that it can be committed
+// on top of present, the current page 1. It advances the change counter and schema cookie beyond their
+// values in both pages.
+//
+// A connection caches the schema until the cookie changes. If the old cookie were restored, later schema
+// changes would reuse values that a connection may have seen with a different schema, and that connection
+// would write using its stale schema. (See Database File Format, 1.3.7 and 1.3.9.)
+//
+// The error wraps [ErrIncompatible] if the page size, reserved bytes or text encoding differ, and
+// [ErrNotDatabase] if a header is invalid.
 func Supersede(page1, present []byte) error {
 	then, err := ParseDBHeader(page1)
 	if err != nil {
@@ -59,7 +61,7 @@ func Supersede(page1, present []byte) error {
 		return fmt.Errorf("%w: %d bytes of each page reserved, now %d", ErrIncompatible, then.Reserved, now.Reserved)
 	}
 	was, is := be.Uint32(page1[offEncoding:]), be.Uint32(present[offEncoding:])
-	if was != is && was != 0 && is != 0 { // zero: nothing was ever written that has one
+	if was != is && was != 0 && is != 0 { // zero means that no encoding has been chosen yet
 		return fmt.Errorf("%w: text encoding %d, now %d", ErrIncompatible, was, is)
 	}
 	Normalise(page1)
@@ -67,7 +69,7 @@ func Supersede(page1, present []byte) error {
 		page1[offReadVersion] = present[offReadVersion]
 		change := max(then.ChangeCounter, now.ChangeCounter) + 1
 		be.PutUint32(page1[offChangeCounter:], change)
-		be.PutUint32(page1[offVersionValid:], change) // so that the page count of the header is believed
+		be.PutUint32(page1[offVersionValid:], change) // so that SQLite trusts the header's page count
 		be.PutUint32(page1[offSchemaCookie:], max(then.SchemaCookie, now.SchemaCookie)+1)
 	})
 	return nil

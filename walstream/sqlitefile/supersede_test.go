@@ -8,7 +8,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// page1 is a page 1 with these fields, everything else zero.
+// page1 returns a page 1 with the given header fields.
 func page1(pageSize uint16, mark, reserved byte, change, cookie, encoding, valid uint32) []byte {
 	b := make([]byte, 512)
 	copy(b, "SQLite format 3\x00")
@@ -22,8 +22,8 @@ func page1(pageSize uint16, mark, reserved byte, change, cookie, encoding, valid
 	return b
 }
 
-// The counters of an earlier page 1 go on above both; what connections could not
-// live with is refused, and changes nothing.
+// Supersede advances the counters beyond those of both pages. It rejects incompatible pages without
+// modifying them.
 func TestSupersede(t *testing.T) {
 	for _, tt := range []struct {
 		name          string

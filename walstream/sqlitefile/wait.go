@@ -26,11 +26,12 @@ import (
 // }
 import "C"
 
-// Lock is TryLock that waits, in the kernel's queue, so that it is granted when
-// the holder leaves, also against others who try again and again. When ctx ends
-// it gives up and returns ctx's error; the lock is then not held. The waiting
-// thread is told by a signal (SIGRTMIN+13), whose handler Lock installs: the Go
-// runtime's own handlers make the kernel go on waiting.
+// Lock is like [TryLock] but blocks until the lock is granted. It waits in the kernel's queue, so it is
+// woken as soon as the holder releases the lock and is not starved by processes that poll. If ctx is done
+// first, Lock returns ctx's error without holding the lock.
+//
+// The wait is interrupted with the signal SIGRTMIN+13, for which Lock installs its own handler, because the
+// Go runtime's handlers make the kernel restart the system call.
 func Lock(ctx context.Context, shm *os.File, off, n int64, exclusive bool) error {
 	if ok, err := TryLock(shm, off, n, exclusive); ok || err != nil {
 		return err
@@ -43,7 +44,7 @@ func Lock(ctx context.Context, shm *os.File, off, n int64, exclusive bool) error
 		return fmt.Errorf("lock byte %d of %s: install wake signal: %w", off, shm.Name(), unix.Errno(-sig))
 	}
 	tids, done := make(chan int, 1), make(chan error, 1)
-	// The thread stays with the wait, so that the wake signal can only reach it.
+	// Pin the goroutine to its thread, so that the wake signal can be sent to the thread that is waiting.
 	go func() {
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
@@ -67,8 +68,8 @@ func Lock(ctx context.Context, shm *os.File, off, n int64, exclusive bool) error
 	return nil
 }
 
-// waitLock blocks in the kernel until the lock is granted, or a signal comes
-// while ctx has ended. Other signals of the Go runtime restart the wait.
+// waitLock blocks in the kernel until the lock is granted, or until a signal arrives after ctx is done.
+// Other signals restart the wait.
 func waitLock(ctx context.Context, shm *os.File, lk unix.Flock_t) error {
 	for {
 		err := fcntl(shm, unix.F_OFD_SETLKW, lk)
@@ -81,13 +82,13 @@ func waitLock(ctx context.Context, shm *os.File, lk unix.Flock_t) error {
 	}
 }
 
-// interrupt signals the waiting thread until its wait has ended: one signal may
-// come just before the thread enters the kernel, and be lost.
+// interrupt signals the waiting thread repeatedly until its wait ends. A single signal could be lost by
+// arriving just before the thread enters the kernel.
 func interrupt(tid int, sig unix.Signal, done <-chan error) error {
 	tick := time.NewTicker(2 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		// An error can only mean that the thread is gone, and done is filled.
+		// An error can only mean that the thread has exited, in which case done has a result.
 		_ = unix.Tgkill(os.Getpid(), tid, sig)
 		select {
 		case err := <-done:

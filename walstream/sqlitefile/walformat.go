@@ -14,25 +14,23 @@ const (
 )
 
 const (
-	walMagic   = 0x377f0682 // its lowest bit says that checksums are big-endian
+	walMagic   = 0x377f0682 // the lowest bit is set if checksums are big-endian
 	walVersion = 3007000
 )
 
-// ErrWALHeader is wrapped by what [ParseWALHeader] returns for bytes that are no
-// valid header: SQLite then takes the WAL for empty.
+// ErrWALHeader is wrapped by errors from [ParseWALHeader]. SQLite treats a WAL with an invalid header as
+// empty.
 var ErrWALHeader = errors.New("not a valid WAL header")
 
-// Cksum is a running checksum of a WAL, as the header and every frame carry it.
-// It is comparable.
+// Cksum is the running checksum stored in the WAL header and in every frame. It is comparable.
 type Cksum [2]uint32
 
-// Salt is the pair of numbers that is new in each generation of a WAL. It is
-// comparable; both numbers are read as big-endian, wherever they are stored.
+// Salt is the pair of numbers that identifies a generation of a WAL; it changes at each restart. It is
+// comparable. Both numbers are always decoded as big-endian, even from the wal-index.
 type Salt [2]uint32
 
-// Checksum adds data, whose length must be a multiple of 8 (a remainder is left
-// out), to a running checksum. big tells in which byte order data is read as
-// numbers: [WALHeader.BigEndian].
+// Checksum adds data to the running checksum c. The length of data should be a multiple of 8; any remainder
+// is ignored. big selects the byte order in which data is read; see [WALHeader.BigEndian].
 func Checksum(big bool, c Cksum, data []byte) Cksum {
 	s1, s2 := c[0], c[1]
 	if big {
@@ -51,8 +49,8 @@ func Checksum(big bool, c Cksum, data []byte) Cksum {
 	return Cksum{s1, s2}
 }
 
-// NativeBigEndian tells the byte order of this host, which is the one that a WAL
-// begun here has its checksums in.
+// NativeBigEndian reports whether this host is big-endian. A WAL created on this host uses the host's byte
+// order for its checksums.
 func NativeBigEndian() bool {
 	return binary.NativeEndian.Uint16([]byte{0, 1}) == 1
 }
@@ -61,9 +59,9 @@ func NativeBigEndian() bool {
 type WALHeader struct {
 	BigEndian     bool // the byte order of checksums
 	PageSize      uint32
-	CheckpointSeq uint32 // counts restarts; per connection, proves nothing
+	CheckpointSeq uint32 // restart counter; unreliable, because each connection counts separately
 	Salt          Salt
-	Cksum         Cksum // of the header; the first frame's checksum continues it
+	Cksum         Cksum // checksum of the header, which the first frame's checksum continues
 }
 
 // ParseWALHeader reads and checks the first [WALHeaderSize] bytes of a -wal file.
@@ -95,8 +93,8 @@ func ParseWALHeader(b []byte) (WALHeader, error) {
 	return h, nil
 }
 
-// Append appends the header's [WALHeaderSize] bytes and returns its checksum,
-// which it computes: h.Cksum is not looked at.
+// Append appends the [WALHeaderSize] bytes of the encoded header to b. It computes and also returns the
+// checksum; h.Cksum is ignored.
 func (h WALHeader) Append(b []byte) ([]byte, Cksum) {
 	start, magic := len(b), uint32(walMagic)
 	if h.BigEndian {
@@ -113,17 +111,17 @@ func (h WALHeader) Append(b []byte) ([]byte, Cksum) {
 // FrameHeader is the header of one frame. It is comparable.
 type FrameHeader struct {
 	PageNo    uint32
-	PageCount uint32 // of the database after the commit; 0: not a commit frame
+	PageCount uint32 // database size in pages after the commit; 0 if not a commit frame
 	Salt      Salt
-	Cksum     Cksum // of the WAL header and all frames up to this one
+	Cksum     Cksum // running checksum of the WAL header and all frames up to this one
 }
 
-// IsCommit tells whether the frame is the last of its transaction.
+// IsCommit reports whether the frame is the last of its transaction.
 func (f FrameHeader) IsCommit() bool { return f.PageCount != 0 }
 
-// ParseFrameHeader reads the [FrameHeaderSize] bytes before a page in the -wal.
-// It checks nothing: that takes the salts of the WAL and the checksum of the
-// frame before, see [FrameHeader.Next]. b too short gives the zero header.
+// ParseFrameHeader decodes the [FrameHeaderSize] bytes that precede a page in the -wal. It does not
+// validate them, because that requires the WAL's salts and the previous frame's checksum; see
+// [FrameHeader.Next]. It returns the zero header if b is too short.
 func ParseFrameHeader(b []byte) FrameHeader {
 	if len(b) < FrameHeaderSize {
 		return FrameHeader{}
@@ -136,9 +134,9 @@ func ParseFrameHeader(b []byte) FrameHeader {
 	}
 }
 
-// Next returns the checksum that this frame must have after a frame (or WAL
-// header) with the checksum prev, its page being page. The frame is valid if
-// its page number is not 0, its salt is the WAL header's, and Cksum equals this.
+// Next computes this frame's expected checksum from its page and from prev, the checksum of the previous
+// frame or the WAL header. The frame is valid if its page number is not 0, its salt matches the WAL
+// header's, and its Cksum equals the result.
 func (f FrameHeader) Next(big bool, prev Cksum, page []byte) Cksum {
 	var b [8]byte
 	binary.BigEndian.PutUint32(b[:], f.PageNo)
@@ -146,7 +144,7 @@ func (f FrameHeader) Next(big bool, prev Cksum, page []byte) Cksum {
 	return Checksum(big, Checksum(big, prev, b[:]), page)
 }
 
-// Append appends the header's [FrameHeaderSize] bytes as they are.
+// Append appends the [FrameHeaderSize] bytes of the encoded header to b, without recomputing the checksum.
 func (f FrameHeader) Append(b []byte) []byte {
 	for _, v := range [...]uint32{f.PageNo, f.PageCount, f.Salt[0], f.Salt[1], f.Cksum[0], f.Cksum[1]} {
 		b = binary.BigEndian.AppendUint32(b, v)
@@ -154,8 +152,8 @@ func (f FrameHeader) Append(b []byte) []byte {
 	return b
 }
 
-// FrameOffset returns where in the -wal the header of a frame begins. Frames
-// count from 1; FrameOffset(n+1) is how long a WAL of n frames is.
+// FrameOffset returns the offset of a frame's header in the -wal. Frames are numbered from 1, so the offset
+// of frame n+1 is the length of a WAL with n frames.
 func FrameOffset(frame, pageSize uint32) int64 {
 	return WALHeaderSize + int64(frame-1)*int64(pageSize+FrameHeaderSize)
 }
@@ -164,8 +162,8 @@ func be32pair(b []byte) [2]uint32 {
 	return [2]uint32{binary.BigEndian.Uint32(b), binary.BigEndian.Uint32(b[4:])}
 }
 
-// hostFromBE turns a number that lies in memory as big-endian bytes and was
-// loaded as a word of this host into its value, and back.
+// hostFromBE converts between a big-endian value loaded as a native word and its numeric value. It is its
+// own inverse.
 func hostFromBE(v uint32) uint32 {
 	if NativeBigEndian() {
 		return v

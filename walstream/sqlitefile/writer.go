@@ -13,63 +13,60 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ErrTornIndex is returned by [Writer.Acquire] when the header of the wal-index
-// is not whole: a writer died while it wrote it, or the index is empty. The
-// write lock is not held then. Any SQLite connection recovers the index when it
-// next begins a read; after that Acquire will do.
+// ErrTornIndex is wrapped by errors from [Writer.Acquire] when the wal-index header is invalid: a writer
+// died while updating it, or the index is uninitialized. The write lock is not held in that case. Any
+// SQLite connection recovers the index when it next starts a read, after which Acquire can be retried.
 var ErrTornIndex = errors.New("wal-index has no valid header")
 
-// ErrWALDiffers is wrapped by what [Writer.Acquire] returns when the -wal does
-// not end as the wal-index says: it was cut, or replaced, by something that is
-// not SQLite. Nothing may be appended then.
+// ErrWALDiffers is wrapped by errors from [Writer.Acquire] when the end of the -wal does not match the
+// wal-index, because something other than SQLite truncated or replaced the file. Nothing may be appended to
+// such a WAL.
 var ErrWALDiffers = errors.New("WAL is not what its index says")
 
-// errUnsealed says that the last frame is a commit that has no checksum, or another one.
+// errUnsealed means that the last commit frame has no checksum, or one that differs from the wal-index.
 var errUnsealed = errors.New("the last frame has not the checksum that the wal-index says")
 
-// writeBatch is how many bytes of frames are gathered before they are written.
+// writeBatch is the number of bytes of frames that are buffered before writing.
 const writeBatch = 256 << 10
 
-// Files are what a [Writer] works on. It neither opens nor closes them.
+// Files holds the open files of one database. This package neither opens nor closes them.
 type Files struct {
 	Main, Wal, Shm *os.File // opened for reading and writing
-	Index          *Index   // of Shm
+	Index          *Index   // mapping of Shm
 	PageSize       uint32
-	Stamp          *Stamp // of Main after the last write of a checkpoint; nil: nobody asks
+	Stamp          *Stamp // stamp of Main after a checkpoint's last write; nil disables tracking
 }
 
-// Writer appends transactions to a WAL as SQLite's own writer does: frames,
-// then the hash table, then the header of the wal-index, which makes the
-// transaction visible to every reader at once.
+// Writer appends transactions to a WAL in the same order as SQLite's own writer: frames, then the hash
+// table, then the wal-index header, which makes the transaction visible to all readers atomically.
 //
 //	Acquire ─▶ Page, Page, … Commit ─▶ … ─▶ Restart ─▶ Page … ─▶ Release
 //	                        └ Abort
 //
-// The frame that would commit is written only in Commit: whatever happens
-// before, nobody, not even a recovery after a crash, takes what was written so
-// far for a transaction.
+// The commit frame is written only by Commit. Until then, neither readers nor crash recovery treat the
+// frames written so far as a transaction.
 //
-// A Writer is used by one goroutine at a time.
+// A Writer is not safe for concurrent use.
 type Writer struct {
 	f    Files
-	held bool        // the write lock
-	hdr  IndexHeader // the committed one; nobody else changes it while held
+	held bool        // the write lock is held
+	hdr  IndexHeader // the committed header; only this Writer changes it while held is true
 
-	// The transaction that is being written.
-	buf     []byte   // frames not yet in the file; the last one still without checksum
-	pages   []uint32 // the pages of the frames in buf
+	// State of the transaction in progress.
+	buf     []byte   // frames not yet written; the last has no checksum yet
+	pages   []uint32 // page numbers of the frames in buf
 	written uint32   // the last frame in the file and in the hash table
-	cksum   Cksum    // of the last frame that is sealed
-	dirty   bool     // something of it may be in the file or the hash table
-	ending  bool     // its commit frame may be in the file
+	cksum   Cksum    // checksum of the last sealed frame
+	dirty   bool     // part of the transaction may be in the file or the hash table
+	ending  bool     // the commit frame may be in the file
 }
 
 // NewWriter returns a writer that does not hold the write lock yet.
 func NewWriter(f Files) *Writer { return &Writer{f: f} }
 
-// Acquire takes the write lock, waiting for a transaction that is being
-// written until ctx ends, and makes sure that the index is whole. Errors:
-// [ErrTornIndex], [ErrWALDiffers], [ErrRevoked], ctx's. On error the lock is not held.
+// Acquire acquires the write lock, waiting for any other writer until ctx is done, and verifies that the
+// wal-index is valid. Its error may wrap [ErrTornIndex], [ErrWALDiffers], [ErrRevoked] or ctx's error. On
+// error the lock is not held.
 func (w *Writer) Acquire(ctx context.Context) error {
 	if w.held {
 		return nil
@@ -80,7 +77,7 @@ func (w *Writer) Acquire(ctx context.Context) error {
 	return w.begin()
 }
 
-// TryAcquire is Acquire that returns false instead of waiting.
+// TryAcquire is like Acquire but returns false instead of waiting.
 func (w *Writer) TryAcquire() (bool, error) {
 	if w.held {
 		return true, nil
@@ -95,8 +92,8 @@ func (w *Writer) TryAcquire() (bool, error) {
 	return true, nil
 }
 
-// begin checks what is there while the write lock is held; on error it is given
-// up.
+// begin validates the wal-index and the end of the WAL after the write lock has been acquired, and cleans
+// up after a writer that died. It releases the lock on error.
 func (w *Writer) begin() (err error) {
 	defer func() {
 		if err != nil {
@@ -131,8 +128,9 @@ func (w *Writer) begin() (err error) {
 	return nil
 }
 
-// resealed reseals what ends in a frame that has no checksum, or another one than the index says
-// after a writer died that did so.
+// resealTail reseals a WAL whose last frame has no checksum, or whose checksum differs from the index
+// because an earlier reseal was interrupted. It returns the updated header, or [ErrWALDiffers] if no frame
+// was unsealed.
 func (w *Writer) resealed(h IndexHeader) (IndexHeader, error) {
 	w.hdr = h
 	resealed, err := w.reseal()
@@ -160,10 +158,10 @@ func (w *Writer) checkEnd(h IndexHeader) error {
 	return nil
 }
 
-// Held tells whether the write lock is held.
+// Held reports whether the write lock is held.
 func (w *Writer) Held() bool { return w.held }
 
-// Header returns what is committed. It is current while the lock is held.
+// Header returns the committed wal-index header. It is current as long as the write lock is held.
 func (w *Writer) Header() IndexHeader { return w.hdr }
 
 // PageCount returns the size of the database after the last commit, in pages.
@@ -171,16 +169,15 @@ func (w *Writer) PageCount() (uint32, error) {
 	if w.hdr.PageCount != 0 {
 		return w.hdr.PageCount, nil
 	}
-	st, err := w.f.Main.Stat() // no frame was ever seen: the file says it
+	st, err := w.f.Main.Stat() // the index has never seen a frame, so use the file's size
 	if err != nil {
 		return 0, fmt.Errorf("read size of database: %w", err)
 	}
 	return uint32(st.Size() / int64(w.f.PageSize)), nil
 }
 
-// ReadPage reads the newest committed image of a page into buf, which is as
-// long as a page. A page beyond the end of the file reads as zeros. The write
-// lock is held: nobody else can restart the WAL.
+// ReadPage reads the newest committed image of a page into buf, which must be one page long. A page beyond
+// the end of the file reads as zeros. The write lock must be held, so that the WAL cannot restart.
 func (w *Writer) ReadPage(no uint32, buf []byte) error {
 	frame, err := w.f.Index.Lookup(no, w.hdr.MaxFrame)
 	if err != nil {
@@ -203,8 +200,7 @@ func (w *Writer) ReadPage(no uint32, buf []byte) error {
 	return nil
 }
 
-// Page adds a page to the transaction. data is copied. After an error the
-// transaction must be given up with Abort.
+// Page adds a copy of data to the transaction as page no. After an error the caller must call Abort.
 func (w *Writer) Page(no uint32, data []byte) error {
 	if !w.held || no == 0 || uint32(len(data)) != w.f.PageSize {
 		return fmt.Errorf("write page %d of %d bytes: not a page, or write lock not held", no, len(data))
@@ -231,9 +227,9 @@ func (w *Writer) Page(no uint32, data []byte) error {
 	return nil
 }
 
-// Commit ends the transaction, which has at least one page: the database is
-// pageCount pages long after it. With sync it is durable before it is visible.
-// On error nothing is visible, and the transaction must be given up with Abort.
+// Commit commits the transaction, which must contain at least one page. pageCount is the new size of the
+// database. If sync is set, the transaction is durable before it becomes visible. On error nothing is
+// visible, and the caller must call Abort.
 func (w *Writer) Commit(pageCount uint32, sync bool) (IndexHeader, error) {
 	if len(w.pages) == 0 || pageCount == 0 {
 		return w.hdr, fmt.Errorf("commit: %d pages, database of %d pages", len(w.pages), pageCount)
@@ -259,8 +255,8 @@ func (w *Writer) Commit(pageCount uint32, sync bool) (IndexHeader, error) {
 	return h, nil
 }
 
-// Abort gives up the transaction. If it failed in Commit, what it left in the
-// file is made invalid, so that no recovery can take it for a commit.
+// Abort discards the transaction. After a failed Commit it also invalidates the frames left in the file, so
+// that recovery cannot mistake them for a commit.
 func (w *Writer) Abort() error {
 	dirty, ending := w.dirty, w.ending
 	w.reset()
@@ -280,7 +276,7 @@ func (w *Writer) Abort() error {
 	return errors.Join(err, werr)
 }
 
-// SyncWAL makes all that was committed durable.
+// SyncWAL makes all committed transactions durable.
 func (w *Writer) SyncWAL() error {
 	if err := unix.Fdatasync(int(w.f.Wal.Fd())); err != nil {
 		return fmt.Errorf("sync WAL: %w", err)
@@ -288,8 +284,7 @@ func (w *Writer) SyncWAL() error {
 	return nil
 }
 
-// Release gives up the write lock; a transaction that was not committed is
-// given up first.
+// Release aborts any uncommitted transaction and releases the write lock.
 func (w *Writer) Release() error {
 	if !w.held {
 		return nil
@@ -299,17 +294,16 @@ func (w *Writer) Release() error {
 	return errors.Join(err, Unlock(w.f.Shm, LockWrite, 1))
 }
 
-// reset forgets the transaction in hand.
+// reset clears the state of the transaction in progress.
 func (w *Writer) reset() {
 	w.buf, w.pages = w.buf[:0], w.pages[:0]
 	w.written, w.cksum, w.dirty, w.ending = w.hdr.MaxFrame, w.hdr.Cksum, false, false
 }
 
-// next is the number that the next frame gets; 0 if there is none left.
+// next returns the number of the next frame, or 0 if frame numbers are exhausted.
 func (w *Writer) next() uint32 { return w.written + uint32(len(w.pages)) + 1 }
 
-// seal gives the last frame in buf its checksum, and its commit mark if
-// pageCount is not 0.
+// seal sets the checksum of the last frame in buf. A nonzero pageCount makes it a commit frame.
 func (w *Writer) seal(pageCount uint32) {
 	frame := w.buf[len(w.buf)-FrameHeaderSize-int(w.f.PageSize):]
 	binary.BigEndian.PutUint32(frame[4:], pageCount)
@@ -319,12 +313,12 @@ func (w *Writer) seal(pageCount uint32) {
 	binary.BigEndian.PutUint32(frame[20:], w.cksum[1])
 }
 
-// flush writes the frames in buf, all sealed, and notes them in the hash table.
+// flush writes the frames in buf, which must all be sealed, and adds them to the hash table.
 func (w *Writer) flush() error {
 	if len(w.pages) == 0 {
 		return nil
 	}
-	// Room in the index comes first: the frames may end in a commit mark.
+	// Grow the index first, so that a full disk is detected before a commit frame is written.
 	if err := w.f.Index.grow(w.next() - 1); err != nil {
 		return err
 	}
@@ -342,9 +336,8 @@ func (w *Writer) flush() error {
 	return nil
 }
 
-// startWAL writes the header of a new generation and makes it durable before
-// any frame: a frame that reached the disk before its header could be taken for
-// one of the generation before.
+// startWAL writes the header of a new WAL generation and syncs it before any frame is written. A frame that
+// reached the disk before its header could be mistaken for part of the previous generation.
 func (w *Writer) startWAL() error {
 	h := WALHeader{BigEndian: NativeBigEndian(), PageSize: w.f.PageSize}
 	var old [WALHeaderSize]byte
@@ -353,8 +346,8 @@ func (w *Writer) startWAL() error {
 			h.CheckpointSeq = o.CheckpointSeq + 1
 		}
 	}
-	// Salts of an index that nobody has used yet may be the file's old ones, with
-	// which frames of a dead writer could still be valid: always new ones.
+	// Always use new salts. An unused index may still have the file's old salts, under which the frames of a
+	// dead writer could be valid.
 	h.Salt = nextSalt(w.hdr.Salt)
 	b, c := h.Append(old[:0])
 	if _, err := w.f.Wal.WriteAt(b, 0); err != nil {
@@ -363,7 +356,7 @@ func (w *Writer) startWAL() error {
 	if err := w.SyncWAL(); err != nil {
 		return err
 	}
-	// Not yet published: what is committed is still nothing.
+	// Do not publish the header yet: the WAL is still empty until the first commit.
 	w.hdr.Salt, w.hdr.BigEndian, w.hdr.PageSize, w.hdr.Cksum = h.Salt, h.BigEndian, h.PageSize, c
 	w.cksum = c
 	return nil

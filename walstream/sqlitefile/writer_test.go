@@ -28,8 +28,8 @@ func (f *files) writer(t *testing.T) *sqlitefile.Writer {
 	return w
 }
 
-// source is a database changed by the sqlite3 shell only; no connection of this
-// process is ever open on it, so it may be read as a plain file.
+// source is a database that only the sqlite3 shell modifies. This process never opens a connection to it,
+// so it is safe to read as a plain file.
 type source struct {
 	path     string
 	pageSize int
@@ -71,8 +71,8 @@ func ship(t *testing.T, w *sqlitefile.Writer, pageSize int, old, now []byte) {
 	}
 }
 
-// Transactions of another database, with growth, shrinking and many index
-// blocks, read by two versions of SQLite.
+// The Writer replays another database's transactions, which grow it, shrink it and span several index
+// blocks. Both the sqlite3 shell and the linked SQLite must read the result.
 func TestWriterPageSizes(t *testing.T) {
 	for _, size := range []string{"512", "1024", "4096", "65536"} {
 		t.Run(size, func(t *testing.T) {
@@ -116,7 +116,7 @@ func TestWriterPageSizes(t *testing.T) {
 	}
 }
 
-// restart tries once, without waiting for readers.
+// restart tries to restart the WAL once, without waiting for readers.
 func restart(w *sqlitefile.Writer) (bool, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -128,8 +128,7 @@ func runShell(t *testing.T, path, script string) string {
 	return (&files{path: path}).shell(t, script)
 }
 
-// A transaction that is given up leaves no trace, neither for readers nor for a
-// recovery from the WAL alone.
+// An aborted transaction is invisible both to readers and to recovery from the WAL alone.
 func TestWriterAbort(t *testing.T) {
 	f, s := openFiles(t, "512"), newSource(t, "512")
 	w := f.writer(t)
@@ -161,8 +160,8 @@ func TestWriterAbort(t *testing.T) {
 	checkWAL(t, f)
 }
 
-// copyTo copies database and WAL without the index, as another process would
-// find them after a power loss. It reads through the descriptors at hand.
+// copyTo copies the database and WAL without the wal-index, as they would be found after a power loss. It
+// reads through the open descriptors so that SQLite's locks are not released.
 func (f *files) copyTo(t *testing.T, path string) {
 	t.Helper()
 	for file, name := range map[*os.File]string{f.main: path, f.wal: path + "-wal"} {
@@ -180,8 +179,7 @@ func (f *files) copyTo(t *testing.T, path string) {
 	}
 }
 
-// A header that a dying writer left torn is found, SQLite recovers it, and then
-// writing goes on.
+// Acquire detects a header torn by a dying writer, and succeeds once SQLite has recovered the index.
 func TestWriterTornIndex(t *testing.T) {
 	f, s := openFiles(t, "4096"), newSource(t, "4096")
 	w := f.writer(t)
@@ -191,7 +189,7 @@ func TestWriterTornIndex(t *testing.T) {
 	if err := w.Release(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := f.shm.WriteAt([]byte{1, 2, 3}, 48+16); err != nil { // only the second copy
+	if _, err := f.shm.WriteAt([]byte{1, 2, 3}, 48+16); err != nil { // corrupt only the second copy of the header
 		t.Fatal(err)
 	}
 	if err := w.Acquire(t.Context()); !errors.Is(err, sqlitefile.ErrTornIndex) {
@@ -213,14 +211,13 @@ func TestWriterTornIndex(t *testing.T) {
 	}
 }
 
-// What a writer that died left in the hash table beyond the committed frames
-// is removed before anything is added.
+// A new writer removes the uncommitted hash table entries of a dead writer before appending.
 func TestWriterLeftovers(t *testing.T) {
 	f, s := openFiles(t, "512"), newSource(t, "512")
 	w := f.writer(t)
 	one := s.run(t, "insert into t values(1,'one')")
 	ship(t, w, 512, nil, one)
-	for no := uint32(1); no < 4000; no++ { // flushed in part, never committed
+	for no := uint32(1); no < 4000; no++ { // partly flushed, never committed
 		if err := w.Page(no, make([]byte, 512)); err != nil {
 			t.Fatal(err)
 		}
@@ -229,7 +226,7 @@ func TestWriterLeftovers(t *testing.T) {
 	if next == 0 {
 		t.Fatal("nothing of the transaction is in the index yet: the test tests nothing")
 	}
-	// The dead writer's lock is gone with it; a new one starts from what is there.
+	// Simulate the writer's death by releasing its lock without aborting.
 	if err := sqlitefile.Unlock(f.shm, sqlitefile.LockWrite, 1); err != nil {
 		t.Fatal(err)
 	}
@@ -244,7 +241,7 @@ func TestWriterLeftovers(t *testing.T) {
 	}
 }
 
-// The WAL restarts only if all is copied and no reader needs it.
+// The WAL restarts only if it is fully checkpointed and no reader needs it.
 func TestWriterRestartRules(t *testing.T) {
 	f, s := openFiles(t, "4096"), newSource(t, "4096")
 	w := f.writer(t)
@@ -256,10 +253,10 @@ func TestWriterRestartRules(t *testing.T) {
 		}
 	}
 	expect(false, "nothing copied")
-	f.exec(t, "begin", "select * from t") // on a mark
+	f.exec(t, "begin", "select * from t") // holds one of read locks 1 to 4
 	f.shell(t, "pragma wal_checkpoint(passive)")
 	expect(false, "a reader on a mark")
-	f.exec(t, "commit", "pragma wal_checkpoint(passive)", "begin", "select * from t") // on lock 0
+	f.exec(t, "commit", "pragma wal_checkpoint(passive)", "begin", "select * from t") // holds read lock 0
 	before := w.Header()
 	expect(true, "all copied, a reader on lock 0")
 	after := w.Header()
@@ -273,7 +270,7 @@ func TestWriterRestartRules(t *testing.T) {
 	}
 }
 
-// A checkpoint of another process in the middle of its work forbids a restart.
+// A checkpoint in progress in another process prevents a restart.
 func TestWriterRestartNeedsCheckpointLock(t *testing.T) {
 	f, s := openFiles(t, "4096"), newSource(t, "4096")
 	w := f.writer(t)
@@ -289,7 +286,7 @@ func TestWriterRestartNeedsCheckpointLock(t *testing.T) {
 	}
 }
 
-// The WAL ends in a frame that the index does not know: no appending.
+// Acquire rejects a WAL whose last frame does not match the wal-index.
 func TestWriterRefusesForeignWAL(t *testing.T) {
 	f := openFiles(t, "4096", "insert into t values(1,1)")
 	h, _ := f.index.Header()
@@ -310,8 +307,8 @@ func TestWriterRefusesForeignWAL(t *testing.T) {
 	}
 }
 
-// A writer that died in the middle of a restart leaves a count of copied frames
-// that would hide the new generation's first frames from readers.
+// Acquire repairs the stale backfill count left by a writer that died during a restart, which would hide
+// the new generation's first frames from readers.
 func TestWriterTornRestart(t *testing.T) {
 	f, s := openFiles(t, "4096"), newSource(t, "4096")
 	w := f.writer(t)
@@ -338,13 +335,13 @@ func TestWriterTornRestart(t *testing.T) {
 	}
 }
 
-// The mark is read without a lock while others write and the WAL restarts: it is that of a
-// commit that was the newest one at some time during the call.
+// CurrentMark runs without a lock while a writer commits and restarts the WAL. It must return the mark of a
+// commit that was the latest at some point during the call.
 func TestCurrentMark(t *testing.T) {
 	f := openFiles(t, "512")
 	w := f.writer(t)
-	const marks = 200 // in turn, so that a mark says which commit it is of
-	const other = 255 // in the place of the mark in page 2
+	const marks = 200 // commits cycle through this many marks, so that a mark identifies its commit
+	const other = 255 // sentinel stored at the mark's offset in page 2
 	markOf := func(commit int64) byte { return sqlitefile.MarkWAL + byte(commit%marks) }
 	var begun, done, beside atomic.Int64
 	ctx, stop := context.WithCancel(t.Context())
@@ -368,11 +365,11 @@ func TestCurrentMark(t *testing.T) {
 	if err := errors.Join(w.ReadPage(1, page), w.ReadPage(2, second)); err != nil {
 		t.Fatal(err)
 	}
-	sqlitefile.SetMark(second, other) // no cell of an empty table is there
+	sqlitefile.SetMark(second, other) // this byte is unused in an empty table's page
 	for n := int64(1); len(failed) == 0 && (n <= marks || beside.Load() < 10); n++ {
 		begun.Store(n)
 		sqlitefile.SetMark(page, markOf(n))
-		if n/10%2 == 1 { // where page 1 was in the generation before
+		if n/10%2 == 1 { // put page 2 in frames that held page 1 in the previous generation
 			if err := w.Page(2, second); err != nil {
 				t.Fatal(err)
 			}
@@ -398,8 +395,7 @@ func TestCurrentMark(t *testing.T) {
 	}
 }
 
-// Where the database file or the WAL are cut short, or things are asked for that
-// can't be, there is an error, and nothing is committed.
+// Invalid calls return an error and commit nothing. A page beyond the end of the file reads as zeros.
 func TestWriterMisuse(t *testing.T) {
 	f := openFiles(t, "4096", "insert into t values(1,1)")
 	h, _ := f.index.Header()
