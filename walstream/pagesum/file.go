@@ -87,10 +87,10 @@ func parseSlot(b []byte) (slot, error) {
 // file is the on-disk form of a table. The caller serializes access to it. It is open only during a read or
 // flush, to save descriptors when there are many mostly idle databases.
 type file struct {
-	path string
-	f    *os.File // nil while the file is not open
-	last slot     // the newest slot on disk
-	done bool     // the table is closed, so open fails
+	path   string
+	f      *os.File // nil while the file is not open
+	last   slot     // the newest slot on disk
+	closed bool     // the table is closed, so open fails
 }
 
 // openFile opens or creates the file, and returns its newest slot and that slot's entries.
@@ -199,7 +199,7 @@ func (f *file) commit(s slot) error {
 
 // open opens the file for a flush. The caller must call close afterwards.
 func (f *file) open() (err error) {
-	if f.done {
+	if f.closed {
 		return os.ErrClosed
 	}
 	f.f, err = os.OpenFile(f.path, os.O_RDWR, 0)

@@ -25,7 +25,7 @@ func (t *Table) FlushCurrent(synced func(walstream.Position) error) error {
 }
 
 // flushBatch is the data that one flush writes.
-type cut struct {
+type flushBatch struct {
 	slot   slot
 	blocks map[uint32][]walstream.Checksum
 }
@@ -36,7 +36,7 @@ func (t *Table) flush(at func() walstream.Position, synced func(walstream.Positi
 	}
 	t.flushing.Lock()
 	defer t.flushing.Unlock()
-	c := t.cut(at)
+	c := t.collectDirty(at)
 	if len(c.blocks) == 0 && t.file.last.sequence > 0 && c.slot.position == t.file.last.position {
 		return nil
 	}
@@ -55,10 +55,10 @@ func (t *Table) flush(at func() walstream.Position, synced func(walstream.Positi
 }
 
 // collectDirty copies the blocks changed since the last flush and marks them clean.
-func (t *Table) cut(at func() walstream.Position) cut {
+func (t *Table) collectDirty(at func() walstream.Position) flushBatch {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	c := cut{
+	c := flushBatch{
 		slot:   slot{pageSize: t.pageSize, pageCount: uint32(len(t.mu.sums)), position: at()},
 		blocks: make(map[uint32][]walstream.Checksum, len(t.mu.dirty)),
 	}
@@ -72,7 +72,7 @@ func (t *Table) cut(at func() walstream.Position) cut {
 	return c
 }
 
-func (t *Table) write(c cut, synced func(walstream.Position) error) (err error) {
+func (t *Table) write(c flushBatch, synced func(walstream.Position) error) (err error) {
 	if synced != nil {
 		if err := synced(c.slot.position); err != nil {
 			return err

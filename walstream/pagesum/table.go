@@ -68,7 +68,7 @@ func Open(path string, pageSize uint32) (*Table, error) {
 // with a flush.
 func (t *Table) Close() error {
 	if t.file != nil {
-		t.file.done = true
+		t.file.closed = true
 	}
 	return nil
 }

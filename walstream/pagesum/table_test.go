@@ -284,8 +284,8 @@ func TestDiskFull(t *testing.T) {
 	if err := table.Flush(at(2)); err != nil {
 		t.Fatal(err)
 	}
-	whole := open(t, path)
-	if whole.Position() != at(2) || whole.Checksum() != table.Checksum() {
+	flushed := open(t, path)
+	if flushed.Position() != at(2) || flushed.Checksum() != table.Checksum() {
 		t.Error("what could not be flushed was lost")
 	}
 }
@@ -295,10 +295,10 @@ func TestFlushWaitsForLog(t *testing.T) {
 	table := open(t, filepath.Join(t.TempDir(), "sums"))
 	table.Begin(0, nil).Commit(at(3))
 	broken := errors.New("no log")
-	var asked walstream.Position
-	err := table.FlushCurrent(func(p walstream.Position) error { asked = p; return broken })
-	if !errors.Is(err, broken) || asked != at(3) || !table.Position().IsZero() {
-		t.Errorf("%v, asked for %s, at %s", err, asked, table.Position())
+	var requested walstream.Position
+	err := table.FlushCurrent(func(p walstream.Position) error { requested = p; return broken })
+	if !errors.Is(err, broken) || requested != at(3) || !table.Position().IsZero() {
+		t.Errorf("%v, asked for %s, at %s", err, requested, table.Position())
 	}
 }
 

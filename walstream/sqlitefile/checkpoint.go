@@ -83,8 +83,8 @@ func CheckpointHeld(f Files, limit uint32) (ran bool, err error) {
 	if !ok {
 		return false, nil
 	}
-	c := copying{Files: f, header: h, from: f.Index.Backfill()}
-	if c.to, err = c.allowed(); err != nil {
+	c := checkpointer{Files: f, header: h, from: f.Index.Backfill()}
+	if c.to, err = c.safeFrame(); err != nil {
 		return true, err
 	}
 	if c.to = min(c.to, limit); c.to <= c.from {
@@ -111,7 +111,7 @@ func AdmitReaders(f Files) error {
 }
 
 // checkpointer holds the state of a running checkpoint, during which the WAL cannot restart.
-type copying struct {
+type checkpointer struct {
 	Files
 	header   IndexHeader
 	from, to uint32 // frames in (from, to] are copied
@@ -123,7 +123,7 @@ type pageFrame struct{ page, frame uint32 }
 
 // safeFrame returns the last frame that can be copied without affecting active readers. It advances or
 // clears the read marks that no reader holds.
-func (c *copying) allowed() (uint32, error) {
+func (c *checkpointer) safeFrame() (uint32, error) {
 	safe := c.header.MaxFrame
 	for i := 1; i < ReadLocks; i++ {
 		mark, used := c.Index.ReadMark(i)
@@ -151,8 +151,8 @@ func (c *copying) allowed() (uint32, error) {
 }
 
 // run copies the frames. It syncs the WAL before writing anything to the database file.
-func (c *copying) run() error {
-	pages, err := c.newest()
+func (c *checkpointer) run() error {
+	pages, err := c.pagesToCopy()
 	if err != nil {
 		return err
 	}
@@ -165,7 +165,7 @@ func (c *copying) run() error {
 		return err
 	}
 	for len(pages) > 0 {
-		n := c.stretch(pages)
+		n := c.runLength(pages)
 		if err := c.copy(pages[:n]); err != nil {
 			return err
 		}
@@ -174,7 +174,7 @@ func (c *copying) run() error {
 	// Truncate and sync only if the whole WAL was copied. A later commit may have grown the database.
 	if c.Index.word(wordMaxFrame) == c.to {
 		if want := int64(c.header.PageCount) * int64(c.PageSize); size > want {
-			if err := c.stamped(func() error { return c.Main.Truncate(want) }); err != nil {
+			if err := c.writeStamped(func() error { return c.Main.Truncate(want) }); err != nil {
 				return err
 			}
 		}
@@ -189,7 +189,7 @@ func (c *copying) run() error {
 // pagesToCopy returns, in ascending order, the pages whose newest frame is at or before c.to and that are
 // within the database's size. A page with a later frame can be skipped, because new readers read it from
 // that frame.
-func (c *copying) newest() ([]pageFrame, error) {
+func (c *checkpointer) pagesToCopy() ([]pageFrame, error) {
 	pages := make([]pageFrame, 0, c.header.MaxFrame-c.from)
 	for frame := c.from + 1; frame <= c.header.MaxFrame; frame++ {
 		no := c.Index.PageNo(frame)
@@ -207,14 +207,14 @@ func (c *copying) newest() ([]pageFrame, error) {
 
 // reserve preallocates space for the pages that the checkpoint will add, and returns the file's current
 // size. It ignores allocation errors, because a full disk also fails the later writes.
-func (c *copying) reserve() (int64, error) {
+func (c *checkpointer) reserve() (int64, error) {
 	st, err := c.Main.Stat()
 	if err != nil {
 		return 0, err
 	}
 	size := st.Size()
 	if grows := int64(c.header.PageCount)*int64(c.PageSize) - size; grows >= reserveBytes {
-		_ = c.stamped(func() error {
+		_ = c.writeStamped(func() error {
 			return unix.Fallocate(int(c.Main.Fd()), unix.FALLOC_FL_KEEP_SIZE, size, grows)
 		})
 	}
@@ -222,16 +222,16 @@ func (c *copying) reserve() (int64, error) {
 }
 
 // runLength returns how many of the leading pages are consecutive and fit in one write.
-func (c *copying) stretch(pages []pageFrame) int {
-	n, most := 1, max(copyBytes/int(c.PageSize), 1)
-	for n < len(pages) && n < most && pages[n].page == pages[n-1].page+1 {
+func (c *checkpointer) runLength(pages []pageFrame) int {
+	n, maxPages := 1, max(copyBytes/int(c.PageSize), 1)
+	for n < len(pages) && n < maxPages && pages[n].page == pages[n-1].page+1 {
 		n++
 	}
 	return n
 }
 
 // copy copies a run of consecutive pages from the WAL to the database file.
-func (c *copying) copy(pages []pageFrame) error {
+func (c *checkpointer) copy(pages []pageFrame) error {
 	page, frame := int(c.PageSize), FrameHeaderSize+int(c.PageSize)
 	c.out = slices.Grow(c.out[:0], len(pages)*page)
 	for rest := pages; len(rest) > 0; {
@@ -248,7 +248,7 @@ func (c *copying) copy(pages []pageFrame) error {
 		}
 		rest = rest[n:]
 	}
-	err := c.stamped(func() error {
+	err := c.writeStamped(func() error {
 		_, err := c.Main.WriteAt(c.out, int64(pages[0].page-1)*int64(c.PageSize))
 		return err
 	})

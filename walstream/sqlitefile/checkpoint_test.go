@@ -24,7 +24,7 @@ func (f *files) checkpoint(t *testing.T, limit uint32) bool {
 }
 
 // queryWithoutWAL runs query on a copy of the database file without its WAL.
-func (f *files) alone(t *testing.T, query string) string {
+func (f *files) queryWithoutWAL(t *testing.T, query string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "alone.db")
 	st, err := f.main.Stat()
@@ -46,7 +46,7 @@ func (f *files) alone(t *testing.T, query string) string {
 const content = "select count(*), sum(k), sum(length(v)), group_concat(substr(v, 1, 3)) from (select * from t order by k)"
 
 // longReader is a sqlite3 shell that keeps a read transaction open.
-type staying struct {
+type longReader struct {
 	cmd    *exec.Cmd
 	in     io.WriteCloser
 	out    *bufio.Reader
@@ -56,22 +56,22 @@ type staying struct {
 }
 
 // startReader begins a read transaction in another process.
-func (f *files) stay(t *testing.T) *staying {
+func (f *files) startReader(t *testing.T) *longReader {
 	t.Helper()
 	h, _ := f.index.Header()
-	s := &staying{cmd: exec.CommandContext(t.Context(), "sqlite3", f.path), frame: h.MaxFrame, copied: f.index.Backfill() == h.MaxFrame}
+	s := &longReader{cmd: exec.CommandContext(t.Context(), "sqlite3", f.path), frame: h.MaxFrame, copied: f.index.Backfill() == h.MaxFrame}
 	s.in, _ = s.cmd.StdinPipe()
 	out, _ := s.cmd.StdoutPipe()
 	s.out = bufio.NewReader(out)
 	if err := s.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	s.first = s.reads(t, "pragma cache_size=2; begin;")
+	s.first = s.query(t, "pragma cache_size=2; begin;")
 	return s
 }
 
 // query runs the statements in before, and returns the result of the content query.
-func (s *staying) reads(t *testing.T, before string) string {
+func (s *longReader) query(t *testing.T, before string) string {
 	t.Helper()
 	if _, err := io.WriteString(s.in, before+content+";\n"); err != nil {
 		t.Fatal(err)
@@ -84,9 +84,9 @@ func (s *staying) reads(t *testing.T, before string) string {
 }
 
 // finish checks that the reader's snapshot has not changed, and ends its transaction.
-func (s *staying) leave(t *testing.T) {
+func (s *longReader) finish(t *testing.T) {
 	t.Helper()
-	if now := s.reads(t, ""); now != s.first {
+	if now := s.query(t, ""); now != s.first {
 		t.Errorf("a reader had\n%.300s\nand now\n%.300s", s.first, now)
 	}
 	s.in.Close()
@@ -113,12 +113,12 @@ func TestCheckpoint(t *testing.T) {
 				"delete from t where k%3=0 and k>1",
 				"delete from t where k>1; vacuum",
 			}
-			var readers []*staying
-			whole, bounded := 0, 0
+			var readers []*longReader
+			full, partial := 0, 0
 			// Readers can block every full checkpoint, so continue until both full and partial ones have occurred.
-			for step := 0; step < 30 || step < 500 && (whole < 2 || bounded < 2); step++ {
+			for step := 0; step < 30 || step < 500 && (full < 2 || partial < 2); step++ {
 				if len(readers) < 3 && rnd.IntN(4) == 0 {
-					readers = append(readers, f.stay(t))
+					readers = append(readers, f.startReader(t))
 				}
 				f.exec(t, steps[rnd.IntN(len(steps))])
 				h, _ := f.index.Header()
@@ -142,14 +142,14 @@ func TestCheckpoint(t *testing.T) {
 					t.Fatalf("%d frames copied of %d, want %d: limit %d, %d before, %d readers", copied, h.MaxFrame, want, limit, before, len(readers))
 				}
 				if now := f.shell(t, "pragma integrity_check; "+content); copied != h.MaxFrame {
-					bounded++
-				} else if alone := f.alone(t, "pragma integrity_check; "+content); alone != now || !strings.HasPrefix(now, "ok\n") {
+					partial++
+				} else if alone := f.queryWithoutWAL(t, "pragma integrity_check; "+content); alone != now || !strings.HasPrefix(now, "ok\n") {
 					t.Fatalf("the file alone has\n%.300s\nthe database\n%.300s", alone, now)
 				} else {
-					whole++
+					full++
 				}
 				if len(readers) > 0 && rnd.IntN(2) == 0 {
-					readers[0].leave(t)
+					readers[0].finish(t)
 					readers = readers[1:]
 				}
 				if rnd.IntN(10) == 0 {
@@ -157,10 +157,10 @@ func TestCheckpoint(t *testing.T) {
 				}
 			}
 			for _, r := range readers {
-				r.leave(t)
+				r.finish(t)
 			}
-			if whole < 2 || bounded < 2 {
-				t.Errorf("all was copied %d times, and a part %d times", whole, bounded)
+			if full < 2 || partial < 2 {
+				t.Errorf("all was copied %d times, and a part %d times", full, partial)
 			}
 		})
 	}
@@ -173,11 +173,11 @@ func TestCheckpointBesideOthers(t *testing.T) {
 		lock int64
 		ran  bool
 	}{{sqlitefile.LockCheckpoint, false}, {sqlitefile.LockRead(0), true}} {
-		leave := startHolder(t, f.path+"-shm", c.lock)
+		release := startHolder(t, f.path+"-shm", c.lock)
 		if ran := f.checkpoint(t, sqlitefile.AllFrames); ran != c.ran || f.index.Backfill() != 0 {
 			t.Errorf("lock %d: ran %v, %d frames copied", c.lock, ran, f.index.Backfill())
 		}
-		leave()
+		release()
 	}
 	if h, _ := f.index.Header(); !f.checkpoint(t, sqlitefile.AllFrames) || f.index.Backfill() != h.MaxFrame {
 		t.Errorf("%d of %d frames copied", f.index.Backfill(), h.MaxFrame)

@@ -5,7 +5,7 @@ import "encoding/binary"
 // CountChange increments the change counter in page 1, as a commit in rollback-journal mode does. Connections discard
 // their cached pages when they see a new value.
 func CountChange(page1 []byte) {
-	edit(page1, func() {
+	editPage1(page1, func() {
 		counter := binary.BigEndian.Uint32(page1[24:])
 		if binary.BigEndian.Uint32(page1[92:]) == counter { // the size in the header is valid, and must stay so
 			binary.BigEndian.PutUint32(page1[92:], counter+1)
@@ -18,7 +18,7 @@ func CountChange(page1 []byte) {
 // version of SQLite.
 func ConvertToWAL(page1 []byte, libraryVersion uint32) {
 	CountChange(page1)
-	edit(page1, func() {
+	editPage1(page1, func() {
 		page1[offWriteVersion], page1[offReadVersion] = MarkWAL, MarkWAL
 		binary.BigEndian.PutUint32(page1[96:], libraryVersion)
 	})

@@ -97,7 +97,7 @@ func Mark(page1 []byte) byte {
 // nothing if page1 is too short.
 func SetMark(page1 []byte, mark byte) {
 	if len(page1) > offWriteVersion && page1[offWriteVersion] != mark {
-		edit(page1, func() { page1[offWriteVersion] = mark })
+		editPage1(page1, func() { page1[offWriteVersion] = mark })
 	}
 }
 

@@ -92,7 +92,7 @@ func MapIndex(shm *os.File) (*Index, error) { return mapIndex(shm, os.Getpagesiz
 func mapIndex(shm *os.File, pageSize int) (*Index, error) {
 	x := &Index{shm: shm, unit: max(blockSize, pageSize)}
 	x.blocks.Store(&[]*block{})
-	if _, err := x.first(); err != nil {
+	if _, err := x.mapHead(); err != nil {
 		return nil, err
 	}
 	return x, nil
@@ -105,7 +105,7 @@ func (x *Index) Rest() error {
 	if p == nil {
 		return ErrIndexClosed
 	}
-	for _, mem := range x.mapped(*p) {
+	for _, mem := range x.mappings(*p) {
 		if err := unix.Madvise(mem, unix.MADV_DONTNEED); err != nil {
 			return fmt.Errorf("rest wal-index: %w", err)
 		}
@@ -114,7 +114,7 @@ func (x *Index) Rest() error {
 }
 
 // mappings returns the memory regions behind blocks, one per mmap call.
-func (x *Index) mapped(blocks []*block) (all [][]byte) {
+func (x *Index) mappings(blocks []*block) (all [][]byte) {
 	for i := 0; i < len(blocks); i += x.unit / blockSize {
 		all = append(all, unsafe.Slice((*byte)(unsafe.Pointer(blocks[i])), x.unit))
 	}
@@ -130,7 +130,7 @@ func (x *Index) Close() error {
 		return nil
 	}
 	var errs []error
-	for _, mem := range x.mapped(*blocks) {
+	for _, mem := range x.mappings(*blocks) {
 		errs = append(errs, unix.Munmap(mem))
 	}
 	if h := x.head.Swap(nil); h != nil {
@@ -144,7 +144,7 @@ func (x *Index) Close() error {
 
 // mapHead returns the head of the index, mapping it if necessary. It returns nil, nil if the file is too
 // short.
-func (x *Index) first() (*head, error) {
+func (x *Index) mapHead() (*head, error) {
 	if h := x.head.Load(); h != nil {
 		return h, nil
 	}
@@ -216,7 +216,7 @@ func (x *Index) block(n int) (*block, error) {
 // recover the index.
 func (x *Index) Header() (h IndexHeader, ok bool) {
 	defer recoverFault(debug.SetPanicOnFault(true), nil)
-	b, err := x.first()
+	b, err := x.mapHead()
 	if b == nil || err != nil {
 		return IndexHeader{}, false
 	}
@@ -255,7 +255,7 @@ func (x *Index) ReadMark(i int) (mark uint32, ok bool) {
 
 func (x *Index) word(i int) uint32 {
 	defer recoverFault(debug.SetPanicOnFault(true), nil)
-	b, err := x.first()
+	b, err := x.mapHead()
 	if b == nil || err != nil {
 		return 0
 	}

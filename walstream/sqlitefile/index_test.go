@@ -119,7 +119,7 @@ func TestIndexGrowsBesideReaders(t *testing.T) {
 	if err := w.ReadPage(1, page); err != nil {
 		t.Fatal(err)
 	}
-	var looked atomic.Int64
+	var lookups atomic.Int64
 	failed, stop := make(chan error, 1), make(chan struct{})
 	reader := func() {
 		for {
@@ -138,7 +138,7 @@ func TestIndexGrowsBesideReaders(t *testing.T) {
 				failed <- fmt.Errorf("the newest of %d frames is said to be %d, %v", h.MaxFrame, frame, err)
 				return
 			}
-			looked.Add(1)
+			lookups.Add(1)
 		}
 	}
 	for _, frames := range []int{1, 4000, 4000, 4000, 4000, 4000} {
@@ -149,7 +149,7 @@ func TestIndexGrowsBesideReaders(t *testing.T) {
 			if i%1000 != 999 {
 				continue
 			}
-			for n := looked.Load(); looked.Load() == n && len(failed) == 0; { // wait for the reader to make progress
+			for n := lookups.Load(); lookups.Load() == n && len(failed) == 0; { // wait for the reader to make progress
 				runtime.Gosched()
 			}
 		}

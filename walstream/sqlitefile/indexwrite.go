@@ -82,7 +82,7 @@ func (x *Index) setReadMark(i int, mark uint32) { x.setWord(wordReadMark+i, mark
 // setWord stores word i of the header. The caller holds the lock that protects that word.
 func (x *Index) setWord(i int, v uint32) {
 	defer recoverFault(debug.SetPanicOnFault(true), nil)
-	if b, err := x.first(); b != nil && err == nil {
+	if b, err := x.mapHead(); b != nil && err == nil {
 		atomic.StoreUint32(&b[i], v)
 	}
 }

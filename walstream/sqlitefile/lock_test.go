@@ -94,7 +94,7 @@ func TestLockExcludesSQLite(t *testing.T) {
 }
 
 // waitForLockWaiter blocks until /proc/locks shows a waiter for a lock on the file.
-func queued(t *testing.T, file *os.File) {
+func waitForLockWaiter(t *testing.T, file *os.File) {
 	t.Helper()
 	var st unix.Stat_t
 	if err := unix.Fstat(int(file.Fd()), &st); err != nil {
@@ -119,7 +119,7 @@ func TestLockWaits(t *testing.T) {
 	f.exec(t, "begin immediate")
 	got := make(chan error, 1)
 	go func() { got <- sqlitefile.Lock(t.Context(), f.shm, sqlitefile.LockWrite, 1, true) }()
-	queued(t, f.shm)
+	waitForLockWaiter(t, f.shm)
 	if len(got) > 0 {
 		t.Fatalf("lock granted while SQLite has it: %v", <-got)
 	}
@@ -140,7 +140,7 @@ func TestLockGivesUp(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		got := make(chan error, 1)
 		go func() { got <- sqlitefile.Lock(ctx, f.shm, sqlitefile.LockWrite, 1, true) }()
-		queued(t, f.shm)
+		waitForLockWaiter(t, f.shm)
 		cancel()
 		if err := <-got; !errors.Is(err, context.Canceled) {
 			t.Fatalf("got %v", err)

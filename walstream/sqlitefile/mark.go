@@ -50,8 +50,8 @@ func MarkFile(f Files, mark byte) error {
 	_, err := f.Main.ReadAt(page1, 0)
 	if err == nil {
 		SetMark(page1, mark)
-		c := copying{Files: f}
-		err = c.stamped(func() error {
+		c := checkpointer{Files: f}
+		err = c.writeStamped(func() error {
 			_, err := f.Main.WriteAt(page1, 0)
 			return errors.Join(err, unix.Fdatasync(int(f.Main.Fd())))
 		})

@@ -6,30 +6,30 @@ import "encoding/binary"
 // number is 8, the bytes may be a page checksum, which SQLite's cksumvfs extension and compatible drivers
 // verify on every read.
 const (
-	offReserved   = 20
-	checkedLength = 8
+	offReserved      = 20
+	pageChecksumSize = 8
 )
 
 // Checked reports whether page 1 ends in a valid cksumvfs checksum.
 func Checked(page1 []byte) bool {
-	if len(page1) < MinPageSize || page1[offReserved] != checkedLength {
+	if len(page1) < MinPageSize || page1[offReserved] != pageChecksumSize {
 		return false
 	}
-	end := len(page1) - checkedLength
-	return Checksum(false, Cksum{}, page1[:end]) == checkOf(page1[end:])
+	end := len(page1) - pageChecksumSize
+	return Checksum(false, Cksum{}, page1[:end]) == parsePageChecksum(page1[end:])
 }
 
-func checkOf(b []byte) Cksum {
+func parsePageChecksum(b []byte) Cksum {
 	return Cksum{binary.LittleEndian.Uint32(b), binary.LittleEndian.Uint32(b[4:])}
 }
 
 // editPage1 calls change, which modifies page1, and then updates the page's trailing checksum if it was
 // valid before.
-func edit(page1 []byte, change func()) {
+func editPage1(page1 []byte, change func()) {
 	checked := Checked(page1)
 	change()
 	if checked {
-		end := len(page1) - checkedLength
+		end := len(page1) - pageChecksumSize
 		c := Checksum(false, Cksum{}, page1[:end])
 		binary.LittleEndian.PutUint32(page1[end:], c[0])
 		binary.LittleEndian.PutUint32(page1[end+4:], c[1])

@@ -45,7 +45,7 @@ func (w *Writer) reseal() (bool, error) {
 	if first == 0 || err != nil {
 		return false, err
 	}
-	sealed, err := w.sealsFrom(first)
+	sealed, err := w.checksumsFrom(first)
 	if err != nil {
 		return false, err
 	}
@@ -73,7 +73,7 @@ func (w *Writer) reseal() (bool, error) {
 // firstUnsealed returns the first frame without salts, or 0 if there is none.
 func (w *Writer) firstUnsealed() (uint32, error) {
 	for frame := uint32(1); frame <= w.hdr.MaxFrame; frame++ {
-		f, err := w.frame(frame, nil)
+		f, err := w.readFrame(frame, nil)
 		if err != nil || f.Unsealed() {
 			return frame, err
 		}
@@ -82,10 +82,10 @@ func (w *Writer) firstUnsealed() (uint32, error) {
 }
 
 // checksumsFrom computes the checksums of the committed frames from first onward.
-func (w *Writer) sealsFrom(first uint32) (all []Cksum, err error) {
+func (w *Writer) checksumsFrom(first uint32) (all []Cksum, err error) {
 	var last Cksum
 	if first > 1 {
-		before, err := w.frame(first-1, nil)
+		before, err := w.readFrame(first-1, nil)
 		if err != nil {
 			return nil, err
 		}
@@ -102,7 +102,7 @@ func (w *Writer) sealsFrom(first uint32) (all []Cksum, err error) {
 	}
 	page := make([]byte, w.f.PageSize)
 	for frame := first; frame <= w.hdr.MaxFrame; frame++ {
-		f, err := w.frame(frame, page)
+		f, err := w.readFrame(frame, page)
 		if err != nil {
 			return nil, err
 		}
@@ -113,7 +113,7 @@ func (w *Writer) sealsFrom(first uint32) (all []Cksum, err error) {
 }
 
 // readFrame reads a frame's header and, if page is not nil, its page.
-func (w *Writer) frame(no uint32, page []byte) (FrameHeader, error) {
+func (w *Writer) readFrame(no uint32, page []byte) (FrameHeader, error) {
 	var b [FrameHeaderSize]byte
 	off := FrameOffset(no, w.f.PageSize)
 	_, err := w.f.Wal.ReadAt(b[:], off)

@@ -16,7 +16,7 @@ UPDATE t SET v=randomblob(900) WHERE k>60; ROLLBACK TO s; RELEASE s; INSERT INTO
 
 // writeUnsealed runs the unsealing transaction in the sqlite3 shell. It skips the test if no unsealed
 // frames result.
-func (f *files) unsealed(t *testing.T) {
+func (f *files) writeUnsealed(t *testing.T) {
 	t.Helper()
 	f.shell(t, unsealing)
 	frames := 0
@@ -64,7 +64,7 @@ func TestReseal(t *testing.T) {
 	t.Parallel()
 	for _, later := range []string{"", "INSERT INTO t(v) VALUES('later')"} {
 		f := openFiles(t, "4096", "INSERT INTO t(v) VALUES('before')")
-		f.unsealed(t)
+		f.writeUnsealed(t)
 		want := "before,kept"
 		if later != "" {
 			f.shell(t, later)

@@ -51,7 +51,7 @@ func (w *Writer) Restart(ctx context.Context, keep int64) (done bool, err error)
 	}
 	w.hdr = h
 	w.reset()
-	return true, w.cut(keep)
+	return true, w.truncateWAL(keep)
 }
 
 // lockWithin acquires an exclusive lock. It returns false if ctx is done first.
@@ -64,7 +64,7 @@ func lockWithin(ctx context.Context, shm *os.File, off, n int64) (bool, error) {
 }
 
 // truncateWAL truncates the logically empty WAL file if it is longer than keep bytes.
-func (w *Writer) cut(keep int64) error {
+func (w *Writer) truncateWAL(keep int64) error {
 	st, err := w.f.Wal.Stat()
 	if err != nil {
 		return fmt.Errorf("cut WAL: %w", err)

@@ -31,7 +31,7 @@ func StampOf(f *os.File) (Stamp, error) {
 // writeStamped calls write, which modifies the database file, and then updates c.Stamp. If another process
 // has written to the file since c.Stamp was taken, c.Stamp is left stale so that the foreign write remains
 // detectable.
-func (c *copying) stamped(write func() error) error {
+func (c *checkpointer) writeStamped(write func() error) error {
 	if c.Stamp == nil {
 		return write()
 	}

@@ -23,12 +23,12 @@ func TestStamped(t *testing.T) {
 		}
 		// a size change is visible even with coarse timestamps
 		write := func(size int64) error { return f.Truncate(size) }
-		c := &copying{Files: Files{Main: f, Stamp: &stamp}}
-		err = c.stamped(func() error { return write(1) })
+		c := &checkpointer{Files: Files{Main: f, Stamp: &stamp}}
+		err = c.writeStamped(func() error { return write(1) })
 		if foreign {
 			err = errors.Join(err, write(2))
 		}
-		err = errors.Join(err, c.stamped(func() error { return write(3) }))
+		err = errors.Join(err, c.writeStamped(func() error { return write(3) }))
 		now, serr := StampOf(f)
 		if err := errors.Join(err, serr); err != nil {
 			t.Fatal(err)

@@ -26,7 +26,7 @@ const (
 // amount, so that every connection reloads the schema.
 func RenewSchema(page1 []byte) {
 	SetMark(page1, MarkWAL)
-	edit(page1, func() {
+	editPage1(page1, func() {
 		cookie := binary.BigEndian.Uint32(page1[offSchemaCookie:])
 		const far = 1 << 20 // more schema changes than a discarded tail of the timeline can contain
 		cookie = (cookie + far + rand.Uint32N(math.MaxInt32-far)) & math.MaxInt32
@@ -65,7 +65,7 @@ func Supersede(page1, present []byte) error {
 		return fmt.Errorf("%w: text encoding %d, now %d", ErrIncompatible, was, is)
 	}
 	Normalise(page1)
-	edit(page1, func() {
+	editPage1(page1, func() {
 		page1[offReadVersion] = present[offReadVersion]
 		change := max(then.ChangeCounter, now.ChangeCounter) + 1
 		be.PutUint32(page1[offChangeCounter:], change)

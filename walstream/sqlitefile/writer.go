@@ -53,12 +53,12 @@ type Writer struct {
 	hdr  IndexHeader // the committed header; only this Writer changes it while held is true
 
 	// State of the transaction in progress.
-	buf     []byte   // frames not yet written; the last has no checksum yet
-	pages   []uint32 // page numbers of the frames in buf
-	written uint32   // the last frame in the file and in the hash table
-	cksum   Cksum    // checksum of the last sealed frame
-	dirty   bool     // part of the transaction may be in the file or the hash table
-	ending  bool     // the commit frame may be in the file
+	buf        []byte   // frames not yet written; the last has no checksum yet
+	pages      []uint32 // page numbers of the frames in buf
+	written    uint32   // the last frame in the file and in the hash table
+	cksum      Cksum    // checksum of the last sealed frame
+	dirty      bool     // part of the transaction may be in the file or the hash table
+	committing bool     // the commit frame may be in the file
 }
 
 // NewWriter returns a writer that does not hold the write lock yet.
@@ -113,7 +113,7 @@ func (w *Writer) begin() (err error) {
 	if h.MaxFrame > 0 {
 		err := w.checkEnd(h)
 		if errors.Is(err, errUnsealed) {
-			h, err = w.resealed(h)
+			h, err = w.resealTail(h)
 		}
 		if err != nil {
 			return fmt.Errorf("check WAL of %s: %w", w.f.Main.Name(), err)
@@ -131,7 +131,7 @@ func (w *Writer) begin() (err error) {
 // resealTail reseals a WAL whose last frame has no checksum, or whose checksum differs from the index
 // because an earlier reseal was interrupted. It returns the updated header, or [ErrWALDiffers] if no frame
 // was unsealed.
-func (w *Writer) resealed(h IndexHeader) (IndexHeader, error) {
+func (w *Writer) resealTail(h IndexHeader) (IndexHeader, error) {
 	w.hdr = h
 	resealed, err := w.reseal()
 	if err == nil && !resealed {
@@ -235,7 +235,7 @@ func (w *Writer) Commit(pageCount uint32, sync bool) (IndexHeader, error) {
 		return w.hdr, fmt.Errorf("commit: %d pages, database of %d pages", len(w.pages), pageCount)
 	}
 	w.seal(pageCount)
-	w.ending = true
+	w.committing = true
 	if err := w.flush(); err != nil {
 		return w.hdr, err
 	}
@@ -258,13 +258,13 @@ func (w *Writer) Commit(pageCount uint32, sync bool) (IndexHeader, error) {
 // Abort discards the transaction. After a failed Commit it also invalidates the frames left in the file, so
 // that recovery cannot mistake them for a commit.
 func (w *Writer) Abort() error {
-	dirty, ending := w.dirty, w.ending
+	dirty, committing := w.dirty, w.committing
 	w.reset()
 	if !dirty {
 		return nil
 	}
 	err := w.f.Index.cleanup(w.hdr.MaxFrame)
-	if !ending {
+	if !committing {
 		return err
 	}
 	off := FrameOffset(w.hdr.MaxFrame+1, w.f.PageSize)
@@ -297,7 +297,7 @@ func (w *Writer) Release() error {
 // reset clears the state of the transaction in progress.
 func (w *Writer) reset() {
 	w.buf, w.pages = w.buf[:0], w.pages[:0]
-	w.written, w.cksum, w.dirty, w.ending = w.hdr.MaxFrame, w.hdr.Cksum, false, false
+	w.written, w.cksum, w.dirty, w.committing = w.hdr.MaxFrame, w.hdr.Cksum, false, false
 }
 
 // next returns the number of the next frame, or 0 if frame numbers are exhausted.

@@ -343,7 +343,7 @@ func TestCurrentMark(t *testing.T) {
 	const marks = 200 // commits cycle through this many marks, so that a mark identifies its commit
 	const other = 255 // sentinel stored at the mark's offset in page 2
 	markOf := func(commit int64) byte { return sqlitefile.MarkWAL + byte(commit%marks) }
-	var begun, done, beside atomic.Int64
+	var begun, done, overlapped atomic.Int64
 	ctx, stop := context.WithCancel(t.Context())
 	failed := make(chan error, 1)
 	var reader sync.WaitGroup
@@ -357,7 +357,7 @@ func TestCurrentMark(t *testing.T) {
 				return
 			}
 			if to > from {
-				beside.Add(1)
+				overlapped.Add(1)
 			}
 		}
 	})
@@ -366,7 +366,7 @@ func TestCurrentMark(t *testing.T) {
 		t.Fatal(err)
 	}
 	sqlitefile.SetMark(second, other) // this byte is unused in an empty table's page
-	for n := int64(1); len(failed) == 0 && (n <= marks || beside.Load() < 10); n++ {
+	for n := int64(1); len(failed) == 0 && (n <= marks || overlapped.Load() < 10); n++ {
 		begun.Store(n)
 		sqlitefile.SetMark(page, markOf(n))
 		if n/10%2 == 1 { // put page 2 in frames that held page 1 in the previous generation
