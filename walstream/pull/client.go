@@ -13,42 +13,41 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Dialer returns a new connection to a node, authenticated already. It gives up
-// when ctx ends.
+// Dialer returns a new, authenticated connection to a node. It must return when ctx is done.
 type Dialer func(ctx context.Context) (net.Conn, error)
 
 // ClientConfig configures a [Client].
 type ClientConfig struct {
 	// Dial connects to the node to pull from. Required.
 	Dial Dialer
-	// Stall is how long one frame may take to get through. It must be longer
-	// than the server's PingInterval. Default 30s.
+	// Stall is the timeout for sending or receiving one frame. It must be longer than the server's
+	// PingInterval. The default is 30s.
 	Stall time.Duration
-	// Logger gets what is tried again. Default: nothing is logged.
+	// Logger receives reports of retries. By default nothing is logged.
 	Logger *slog.Logger
 }
 
-// Client pulls from one node. Many calls may run at once, each on a connection of its own. After a
-// [Client.Since] that does not follow, the connection stays for a moment, for the next one: a follower of a thousand
-// databases asks for each when a term begins, and a handshake costs more than the answer.
+// Client pulls from one node. It is safe for concurrent use, and each call uses its own connection. After a
+// [Client.Since] without Follow, the connection is kept briefly for reuse: a follower with a thousand
+// databases sends a request for each at the start of a term, and a handshake costs more than the response.
 type Client struct {
 	cfg ClientConfig
 
 	mu   sync.Mutex
-	idle map[*link]*time.Timer // with what closes each; guarded by mu
+	idle map[*link]*time.Timer // idle connections and the timers that close them; guarded by mu
 }
 
-// idleFor is how long a connection waits for the next request.
+// idleTimeout is how long an idle connection is kept for reuse.
 const idleFor = 500 * time.Millisecond
 
-// NewClient returns a client; it doesn't connect. cfg.Dial must be set.
+// NewClient returns a client without connecting. cfg.Dial must be set.
 func NewClient(cfg ClientConfig) *Client {
 	cfg.Stall = cmp.Or(cfg.Stall, 30*time.Second)
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	return &Client{cfg: cfg, idle: map[*link]*time.Timer{}}
 }
 
-// Heads returns where the node's log stands, for all its databases.
+// Heads returns the log positions of all of the node's databases.
 func (c *Client) Heads(ctx context.Context) ([]Head, error) {
 	var heads []Head
 	err := c.request(ctx, frameHeads, nil, func(l *link) error {
@@ -77,11 +76,11 @@ func (c *Client) Heads(ctx context.Context) ([]Head, error) {
 	return heads, nil
 }
 
-// maxHeads bounds what a peer can make Heads hold.
+// maxHeads limits the number of databases that Heads accepts from a peer.
 const maxHeads = 1 << 16
 
-// request connects, sends one request and lets answer take it from there. The connection is closed afterwards, or when
-// ctx ends, whose error is then returned.
+// request opens a connection, sends one request, calls handle to process the response and closes the
+// connection. If ctx is done first, it closes the connection and returns ctx's cause.
 func (c *Client) request(ctx context.Context, t frameType, payload []byte, answer func(l *link) error) error {
 	l, err := c.connect(ctx, t, payload)
 	if err != nil {
@@ -91,11 +90,12 @@ func (c *Client) request(ctx context.Context, t frameType, payload []byte, answe
 	return within(ctx, l, answer)
 }
 
-// requestAgain is request on a connection that an earlier one has left, if there is one, and leaves it in turn.
+// requestPooled is like request, but reuses an idle connection if there is one, and keeps the connection
+// for reuse on success.
 func (c *Client) requestAgain(ctx context.Context, t frameType, payload []byte, answer func(*link) error) (err error) {
 	l := c.takeIdle()
 	if l != nil && within(ctx, l, func(l *link) error { return begin(l, t, payload) }) != nil {
-		l.conn.Close() // as a node of an earlier version has done after its one answer
+		l.conn.Close() // probably closed by the peer; older servers close after one response
 		l = nil
 	}
 	if l == nil {
@@ -118,7 +118,7 @@ func (c *Client) requestAgain(ctx context.Context, t frameType, payload []byte, 
 	return nil
 }
 
-// takeIdle returns a connection that waits for a request, or nil.
+// takeIdle removes and returns an idle connection, or nil if there is none.
 func (c *Client) takeIdle() *link {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -131,7 +131,7 @@ func (c *Client) takeIdle() *link {
 	return nil
 }
 
-// connect returns a new connection on which a request was sent.
+// connect opens a new connection and sends a request on it.
 func (c *Client) connect(ctx context.Context, t frameType, payload []byte) (*link, error) {
 	conn, err := c.cfg.Dial(ctx)
 	if err != nil {
@@ -145,19 +145,20 @@ func (c *Client) connect(ctx context.Context, t frameType, payload []byte) (*lin
 	return l, nil
 }
 
-// within does something on a connection, which is closed if ctx ends meanwhile.
+// closeOnCancel calls do, and closes the connection if ctx is done in the meantime.
 func within(ctx context.Context, l *link, do func(*link) error) error {
 	defer context.AfterFunc(ctx, func() { l.conn.Close() })()
 	err := do(l)
-	if ctx.Err() != nil && err != nil && err != errStopped { // a walk that was left must not go on
+	// keep errStopped, so that Since does not yield after a break
+	if ctx.Err() != nil && err != nil && err != errStopped {
 		return context.Cause(ctx)
 	}
 	return err
 }
 
-// begin sends a request, and agrees on the version.
+// sendRequest sends a hello and a request, and verifies the protocol version in the server's hello.
 func begin(l *link, t frameType, payload []byte) error {
-	// The request goes out with the hello: no round trip for the version alone.
+	// Send the request together with the hello, to save a round trip.
 	if err := l.send(frameHello, encodeHello(protocolVersion, protocolVersion)); err != nil {
 		return err
 	}
@@ -176,5 +177,5 @@ func begin(l *link, t frameType, payload []byte) error {
 	return err
 }
 
-// errStopped ends a walk because its consumer wants no more.
+// errStopped signals that the consumer has broken out of an iteration.
 var errStopped = errors.New("stopped")

@@ -1,20 +1,21 @@
-// Package pull gets from another node what a copy lacks: the rest of its log, or pages.
+// Package pull fetches the data that a replica is missing from another node, as either log records or
+// pages.
 //
 //	Server (log, snapshots) ◀── conn, ordinary backpressure ──── Client: Since, Repair
 //
-// A client asks any node for what that node's log has after a position, once or for as
-// long as it likes, so that it replaces the live stream (package stream) where that is
-// lost. And it repairs or seeds a copy by comparing tables of page checksums.
+// A client can request the transactions after a position from any node's log, either once or continuously.
+// Pulling thus replaces the live stream (package stream) when that is unavailable. A client can also repair
+// or seed a replica by comparing checksum tables and fetching the pages that differ.
 //
 // Invariants:
 //
-//   - Nothing that a peer sends causes a panic or an allocation beyond a few MiB.
-//     Each frame is checked by length and CRC before it is decoded.
-//   - A peer that stalls is dropped by a deadline.
-//   - Pages that don't match the sender's checksum table are never sent, and
-//     pages that don't match the sum the sender gave are never delivered.
+//   - No input from a peer causes a panic or an allocation of more than a few MiB. Each frame's length and
+//     CRC are checked before it is decoded.
+//   - A peer that stalls is disconnected after a timeout.
+//   - The server never sends a page that does not match its checksum table, and the client never delivers
+//     pages that do not add up to the server's database checksum.
 //
-// Connections come in as functions ([Dialer]) or accepted ones, and are authenticated
-// already. Whether a transaction may be applied is for the caller to decide, who
-// writes log and database.
+// The caller provides connections that are already authenticated, either through a [Dialer] or to
+// [Server.Serve]. The caller also decides whether a transaction may be applied, and writes the log and the
+// database.
 package pull

@@ -61,9 +61,9 @@ func FuzzPages(f *testing.F) {
 	})
 }
 
-// script is a connection whose peer says what it is given and then goes.
+// script is a connection that returns fixed bytes followed by EOF, and discards writes.
 type script struct {
-	net.Conn // nil: nothing else is called
+	net.Conn // nil; the remaining methods are never called
 	r        *bytes.Reader
 }
 
@@ -74,7 +74,7 @@ func (s script) SetReadDeadline(time.Time) error  { return nil }
 func (s script) SetWriteDeadline(time.Time) error { return nil }
 func (s script) RemoteAddr() net.Addr             { return &net.TCPAddr{} }
 
-// frames is what a peer says, as bytes.
+// frames returns the bytes that f sends on a link.
 func frames(f func(l *link) error) []byte {
 	var b bytes.Buffer
 	l := newLink(&recorder{w: &b}, time.Minute)
@@ -91,7 +91,7 @@ type recorder struct {
 
 func (r *recorder) Write(b []byte) (int, error) { return r.w.Write(b) }
 
-// FuzzServer: whatever a client says.
+// FuzzServer feeds arbitrary client input to a server.
 func FuzzServer(f *testing.F) {
 	r := wiretest.Seeded(f)
 	db := newMemDB(r, 512, 600)
@@ -121,7 +121,7 @@ func FuzzServer(f *testing.F) {
 	})
 }
 
-// FuzzClient: whatever a server says.
+// FuzzClient feeds arbitrary server input to a client.
 func FuzzClient(f *testing.F) {
 	r := wiretest.Seeded(f)
 	x := wiretest.Txn(r, "db", 1, 512, 1, 2, 3)

@@ -16,22 +16,22 @@ import (
 const (
 	frameHead9  = 9 // length 4, CRC 4, type 1
 	linkBuffer  = 64 << 10
-	maxControl  = 4 << 10  // what a server takes before it knows what is asked for
-	frameTarget = 64 << 10 // of pages: what is lost when a connection breaks
+	maxControl  = 4 << 10  // size limit for frames that carry no records or pages
+	frameTarget = 64 << 10 // target size of a pages frame, which is lost if the connection breaks
 )
 
 // link sends and receives the frames of the pull protocol:
 //
-//	length of the payload 4 | CRC-32C of type and payload 4 | type 1 | payload
+//	payload length 4 | CRC-32C of type and payload 4 | type 1 | payload
 //
-// One goroutine may send while another receives. A frame that doesn't get
-// through within the stall time is an error.
+// One goroutine may send while another receives. Sending or receiving a frame fails if it takes longer than
+// the stall timeout.
 type link struct {
 	conn  net.Conn
 	stall time.Duration
 	r     *bufio.Reader
 	w     *bufio.Writer
-	in    []byte // the payload received last; grows to the longest frame, at most wire.MaxMessage
+	in    []byte // last payload received; grows to the longest frame, at most wire.MaxMessage
 }
 
 func newLink(conn net.Conn, stall time.Duration) *link {
@@ -39,7 +39,7 @@ func newLink(conn net.Conn, stall time.Duration) *link {
 		r: bufio.NewReaderSize(conn, linkBuffer), w: bufio.NewWriterSize(conn, linkBuffer)}
 }
 
-// send buffers one frame; flush sends what is buffered.
+// send buffers one frame. Call flush to make sure that it is sent.
 func (l *link) send(t frameType, payload []byte) error {
 	if len(payload) > wire.MaxMessage {
 		return fmt.Errorf("send frame of %d bytes: it is longer than %d", len(payload), wire.MaxMessage)
@@ -74,7 +74,7 @@ func (l *link) flush() error {
 	return nil
 }
 
-// sendNow sends one frame and what was buffered before it.
+// sendNow sends one frame and flushes the buffer.
 func (l *link) sendNow(t frameType, payload []byte) error {
 	if err := l.send(t, payload); err != nil {
 		return err
@@ -82,9 +82,8 @@ func (l *link) sendNow(t frameType, payload []byte) error {
 	return l.flush()
 }
 
-// receive returns the next frame, of at most limit bytes. The payload is valid
-// until the next call. The connection's end between two frames is io.EOF;
-// within one it is io.ErrUnexpectedEOF.
+// receive returns the next frame, whose payload may have at most limit bytes and is valid until the next
+// call. If the connection ends, the error wraps io.EOF between frames and io.ErrUnexpectedEOF within one.
 func (l *link) receive(limit int) (frameType, []byte, error) {
 	if err := l.conn.SetReadDeadline(time.Now().Add(l.stall)); err != nil {
 		return 0, nil, fmt.Errorf("receive frame: %w", err)
@@ -92,7 +91,7 @@ func (l *link) receive(limit int) (frameType, []byte, error) {
 	return l.receiveWithin(limit)
 }
 
-// receiveWithin is receive under the deadline that is set already.
+// readFrame is like receive but does not set the read deadline.
 func (l *link) receiveWithin(limit int) (frameType, []byte, error) {
 	var head [frameHead9]byte
 	if _, err := io.ReadFull(l.r, head[:]); err != nil {
@@ -119,8 +118,8 @@ func (l *link) receiveWithin(limit int) (frameType, []byte, error) {
 	return frameType(head[8]), l.in, nil
 }
 
-// expect receives a frame that must be of one type. The peer's error frame
-// becomes its error.
+// expect receives a frame that must have the given type. If the peer sends an error frame, expect returns
+// that error.
 func (l *link) expect(want frameType, limit int) ([]byte, error) {
 	t, payload, err := l.receive(limit)
 	switch {

@@ -10,29 +10,30 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// The pull protocol runs over a connection of its own. Both sides send
-// frames (see link); the client begins:
+// frameType identifies a frame of the pull protocol. The protocol runs over a dedicated connection on which
+// both sides send frames (see link), starting with the client:
 //
 //	client                              server
-//	hello  "lsnode pull", versions  ─▶
-//	                                ◀─  hello  version
+//	hello "lsnode pull", versions   ─▶
+//	                                ◀─  hello version
 //	heads                           ─▶
 //	                                ◀─  head … (one for each database), end
 //
-//	since  database, position, …    ─▶
-//	                                ◀─  record …, end (following: ping …, never an end)
+//	since database, position, …     ─▶
+//	                                ◀─  record …, end (when following, also ping …)
 //	pong                            ─▶
 //
 //	repair database, expired        ─▶
-//	                                ◀─  snapshot  position and size
-//	compare  hashes of ranges       ─▶       ┐
-//	                                ◀─  differ    │ for each window
-//	sums   of ranges that differ    ─▶       │ of ranges
-//	                                ◀─  pages …, settled ┘
+//	                                ◀─  snapshot position and size
+//	compare hashes of ranges        ─▶                    ┐
+//	                                ◀─  differ            │ for each window
+//	sums of ranges that differ      ─▶                    │ of ranges
+//	                                ◀─  pages …, settled  ┘
 //	                                ◀─  end
 //
-// Instead of any of its frames the server may send error, and closes. After the end of a since that does not follow,
-// the client may begin again with hello; servers of earlier versions have closed by then.
+// The server may send an error frame in place of any other, and then closes the connection. After the end
+// of a since request without follow, the client may send another hello and request. Older servers close the
+// connection at that point.
 type frameType uint8
 
 const (
@@ -59,25 +60,25 @@ const (
 	protocolVersion = 1
 )
 
-// The ways in which a node answers that it can't serve a request, beside
-// [txlog.ErrTruncated], [txlog.ErrNotOnLine] and [walstream.ErrVersion].
+// Errors of the pull protocol. A server can also report [txlog.ErrTruncated], [txlog.ErrNotOnLine] and
+// [walstream.ErrVersion].
 var (
-	// ErrUnknownDatabase: the node does not have it.
+	// ErrUnknownDatabase means that the node does not have the database.
 	ErrUnknownDatabase = errors.New("unknown database")
-	// ErrBusy: the node repairs as many others as it may. Try later, or another.
+	// ErrBusy means that the node is serving its maximum number of repairs. Retry later or use another node.
 	ErrBusy = errors.New("node is busy")
-	// ErrExpired: a snapshot was held for too long. What was received counts; the
-	// client goes on by itself.
+	// ErrExpired means that the server held a snapshot for too long and released it. The pages received remain
+	// valid, and the client resumes automatically.
 	ErrExpired = errors.New("snapshot expired")
-	// ErrRefused: the node did not understand the request.
+	// ErrRefused means that the node did not understand the request.
 	ErrRefused = errors.New("request refused")
-	// ErrPeer: the node failed for a reason of its own, told as text.
+	// ErrPeer means that the node failed for another reason, described in the error's text.
 	ErrPeer = errors.New("node failed")
-	// ErrProtocol: the peer sent what it may not.
+	// ErrProtocol means that the peer violated the protocol.
 	ErrProtocol = errors.New("protocol violated")
 )
 
-// errorCode is an error on the wire.
+// errorCode identifies the kind of error in an error frame.
 type errorCode uint16
 
 const (
@@ -93,7 +94,7 @@ const (
 
 const maxErrorText = 512
 
-// codes pairs each code with what a client's caller can test for.
+// codes maps each error code to its sentinel error.
 func codes() map[errorCode]error {
 	return map[errorCode]error{
 		codePeer: ErrPeer, codeUnknown: ErrUnknownDatabase,
@@ -116,7 +117,7 @@ func encodeError(err error) []byte {
 	return append(binary.BigEndian.AppendUint16(nil, uint16(code)), text...)
 }
 
-// decodeError is what an error frame means to the client.
+// decodeError converts the payload of an error frame to an error.
 func decodeError(b []byte) error {
 	r := &wire.Reader{B: b}
 	code := errorCode(r.U16())
@@ -125,21 +126,21 @@ func decodeError(b []byte) error {
 	}
 	sentinel, ok := codes()[code]
 	if !ok {
-		sentinel = ErrPeer // of a later version
+		sentinel = ErrPeer // a code from a newer version
 	}
 	return &RemoteError{Text: string(r.B), kind: sentinel}
 }
 
-// RemoteError is an error that a peer reported. errors.Is tells its kind.
+// RemoteError is an error reported by a peer. Use errors.Is to test its kind.
 type RemoteError struct {
-	Text string // the peer's words
+	Text string // the peer's error message
 	kind error
 }
 
-// Error returns the peer's words, marked as such.
+// Error returns the peer's message, quoted and attributed to the peer.
 func (e *RemoteError) Error() string { return fmt.Sprintf("peer says: %q", e.Text) }
 
-// Unwrap returns the sentinel for what went wrong there.
+// Unwrap returns the sentinel error for the peer's error code.
 func (e *RemoteError) Unwrap() error { return e.kind }
 
 func encodeHello(from, to uint16) []byte {
@@ -148,7 +149,7 @@ func encodeHello(from, to uint16) []byte {
 	return binary.BigEndian.AppendUint16(b, to)
 }
 
-// decodeHello returns the versions that the client speaks.
+// decodeHello returns the range of protocol versions that the peer supports.
 func decodeHello(b []byte) (from, to uint16, err error) {
 	r := &wire.Reader{B: b}
 	if name := r.Next(len(protocolName)); r.Err == nil && string(name) != protocolName {
@@ -158,12 +159,12 @@ func decodeHello(b []byte) (from, to uint16, err error) {
 	return from, to, r.End()
 }
 
-// sinceRequest asks for records of the log.
+// sinceRequest requests the log records after a position.
 type sinceRequest struct {
 	database string
 	after    walstream.Position
-	until    walstream.Position // zero: the log's end
-	follow   bool               // stay, and send what is appended
+	until    walstream.Position // zero means the end of the log
+	follow   bool               // keep streaming records as they are appended
 }
 
 func (q *sinceRequest) encode() []byte {
@@ -189,10 +190,10 @@ func decodeSince(b []byte) (*sinceRequest, error) {
 	return q, nil
 }
 
-// repairRequest asks for what differs.
+// repairRequest requests the pages that differ from the client's.
 type repairRequest struct {
 	database string
-	expired  uint8 // how many snapshots have expired for this client in a row
+	expired  uint8 // number of snapshots that have expired during this repair
 }
 
 func (q *repairRequest) encode() []byte { return append(wire.AppendName(nil, q.database), q.expired) }
@@ -203,12 +204,12 @@ func decodeRepair(b []byte) (*repairRequest, error) {
 	return q, r.End()
 }
 
-// Head says where a node's log of one database stands.
+// Head describes a node's log for one database.
 type Head struct {
 	Database string
-	First    walstream.Position // before the oldest transaction it has
-	Last     walstream.Position // after the newest
-	Durable  walstream.Position // what is on disk for good
+	First    walstream.Position // position before the oldest retained transaction
+	Last     walstream.Position // position after the newest transaction
+	Durable  walstream.Position // last position synced to disk
 }
 
 func (h *Head) encode() []byte {

@@ -15,16 +15,16 @@ import (
 	"github.com/lsnode/lsnode/walstream/pagesum"
 )
 
-// memDB is a database in memory that gives snapshots. Its content is made from
-// a seed for each page, so that large ones take no room.
+// memDB is an in-memory database that provides snapshots. Each page is generated from a seed, so large
+// databases need little memory.
 type memDB struct {
 	mu       sync.Mutex
 	pageSize uint32
 	position walstream.Position
-	seeds    []uint64 // of page i+1
+	seeds    []uint64 // seeds[i] generates page i+1
 	table    *pagesum.Table
-	opened   atomic.Int64 // snapshots now
-	rotten   uint32       // a page whose content isn't what the table says
+	opened   atomic.Int64 // number of open snapshots
+	rotten   uint32       // a page whose content does not match the table, or 0
 }
 
 func newMemDB(r *mathrand.Rand, pageSize uint32, pages int) *memDB {
@@ -44,7 +44,7 @@ func (d *memDB) sum(no uint32, seed uint64) walstream.Checksum {
 	return pagesum.Page(no, buf)
 }
 
-// fill makes a page from a seed. Some can't be compressed, most can.
+// fill generates a page from a seed. One page in eight is incompressible.
 func fill(buf []byte, seed uint64) {
 	n := 16
 	if seed%8 == 0 {
@@ -95,7 +95,7 @@ func (d *memDB) snapshot(_ context.Context, db string) (*Snapshot, error) {
 					buf[100] ^= 1
 				}
 				if no == 1 {
-					buf[18] = 76 // a fenced copy: it must be normalised
+					buf[18] = 76 // the fence mark, which the server must normalize
 				}
 				buf = buf[d.pageSize:]
 			}
@@ -105,8 +105,7 @@ func (d *memDB) snapshot(_ context.Context, db string) (*Snapshot, error) {
 	}, nil
 }
 
-// check compares what a copy becomes with the database as it is now: own pages,
-// with those of the transaction put in.
+// check verifies that applying x to a replica with the checksum table own yields the current database.
 func (d *memDB) check(t testing.TB, own *pagesum.Table, x *walstream.Txn) {
 	t.Helper()
 	d.mu.Lock()
@@ -135,7 +134,7 @@ func (d *memDB) check(t testing.TB, own *pagesum.Table, x *walstream.Txn) {
 	}
 }
 
-// puller serves log and db behind a port with TLS and returns a client of it.
+// serve runs a Server with cfg on a TLS port, and returns the port and a client for it.
 func serve(t testing.TB, cfg ServerConfig) (*wiretest.Port, *Client) {
 	t.Helper()
 	if cfg.Log == nil {

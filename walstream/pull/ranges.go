@@ -8,35 +8,32 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Tables of page checksums are compared in ranges of rangePages pages, and a
-// window of windowRanges ranges at a time: the client sends a hash of each
-// range, the server says which differ, the client sends the sums of those. A
-// range that is equal costs 16 bytes; what either side holds of the other's
-// table is a window's, at most 1 MiB.
+// Checksum tables are compared in ranges of rangePages pages, one window of windowRanges ranges at a time.
+// The client sends a hash of each range, the server responds with the ranges that differ, and the client
+// sends the page checksums of those ranges. An equal range costs 16 bytes, and the server holds at most one
+// window (1 MiB) of the client's table.
 const (
 	rangePages   = 256
 	windowRanges = 512
 	hashSize     = 16
 )
 
-// Sums is a table of page checksums; *pagesum.Table has it. It must not change
-// while it is compared.
+// Sums is a checksum table, such as a *pagesum.Table. It must not change during a comparison.
 type Sums interface {
-	// PageCount is how many pages the database has.
+	// PageCount returns the size of the database in pages.
 	PageCount() uint32
-	// Entries copies the checksums of the pages from first on, and returns how
-	// many there were. The lock-byte page has 0, and so may a page that is not
-	// known.
+	// Entries copies the checksums of the pages starting at first into sums, and returns the number copied. The
+	// checksum is 0 for the lock-byte page, and may be 0 for an unknown page.
 	Entries(first uint32, sums []walstream.Checksum) int
 }
 
-// noSums is the table of nothing.
+// noSums is an empty checksum table.
 type noSums struct{}
 
 func (noSums) PageCount() uint32                        { return 0 }
 func (noSums) Entries(uint32, []walstream.Checksum) int { return 0 }
 
-// rangeCount returns how many ranges a database of so many pages has.
+// rangeCount returns the number of ranges in a database with the given number of pages.
 func rangeCount(pages uint32) uint32 {
 	return uint32((uint64(pages) + rangePages - 1) / rangePages)
 }
@@ -44,19 +41,19 @@ func rangeCount(pages uint32) uint32 {
 // rangeFirst returns the first page of range n.
 func rangeFirst(n uint32) uint32 { return n*rangePages + 1 }
 
-// rangeLast returns the last page of range n in a database of so many pages.
+// rangeLast returns the last page of range n in a database with the given number of pages.
 func rangeLast(n, pages uint32) uint32 {
 	return uint32(min((uint64(n)+1)*rangePages, uint64(pages)))
 }
 
-// rangeSums returns the checksums of those pages of range n that s has.
+// rangeSums returns the checksums in range n of s. The last range may be short.
 func rangeSums(s Sums, n uint32) []walstream.Checksum {
 	sums := make([]walstream.Checksum, rangePages)
 	return sums[:s.Entries(rangeFirst(n), sums)]
 }
 
-// rangeHash hashes what rangeSums returned. It is a cryptographic hash because
-// tables may differ in ways that an XOR of the sums hides.
+// rangeHash hashes the checksums of a range. It uses a cryptographic hash because differences can cancel
+// out in an XOR of CRCs.
 func rangeHash(sums []walstream.Checksum) [hashSize]byte {
 	b := make([]byte, 0, rangePages*8)
 	for _, sum := range sums {
@@ -66,8 +63,7 @@ func rangeHash(sums []walstream.Checksum) [hashSize]byte {
 	return [hashSize]byte(full[:hashSize])
 }
 
-// isLockByte tells whether no is the page that SQLite never uses, which has no
-// checksum and isn't sent.
+// isLockByte reports whether no is SQLite's lock-byte page, which has no checksum and is never sent.
 func isLockByte(no, pageSize uint32) bool { return no == sqlitefile.LockBytePage(pageSize) }
 
 // bitmap has one bit for each range of a window.

@@ -1,19 +1,19 @@
 package pull
 
-// ReadAhead reads the pages of a snapshot in order, many at a time.
+// ReadAhead buffers sequential page reads from a snapshot.
 type ReadAhead struct {
 	s     *Snapshot
 	buf   []byte
-	first uint32 // the page with which buf begins
+	first uint32 // number of the first page in buf
 }
 
-// NewReadAhead returns one that has read nothing of a snapshot yet.
+// NewReadAhead returns a ReadAhead for s with an empty buffer.
 func NewReadAhead(s *Snapshot) *ReadAhead { return &ReadAhead{s: s} }
 
 const readAheadBytes = 256 << 10
 
-// Read reads one page. One that can't be read is an error of its own, and not of its
-// neighbours.
+// Read reads page no into page. If reading ahead fails, it retries with only that page, so that an
+// unreadable page does not cause errors for its neighbors.
 func (r *ReadAhead) Read(no uint32, page []byte) error {
 	size := len(page)
 	if i := int64(no) - int64(r.first); i < 0 || i >= int64(len(r.buf)/size) {

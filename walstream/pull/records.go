@@ -6,18 +6,19 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// bufferBytes is how much of a transaction is kept in memory while it is logged.
+// bufferBytes is the maximum size of a transaction that a RecordBuffer retains in full.
 const bufferBytes = 4 << 20
 
-// RecordBuffer are copies of a transaction's records, unless they are too long. Their
-// memory is used for the next transaction.
+// RecordBuffer retains copies of a transaction's records, up to a size limit, while they are written to the
+// log. Its memory is reused for the next transaction.
 type RecordBuffer struct {
 	records [][]byte
-	All     bool // none is missing
+	All     bool // every record seen so far is buffered
 	spare   [][]byte
 }
 
-// While walks over the records and keeps them.
+// While resets the buffer and returns an iterator that passes records through while buffering copies of
+// them.
 func (k *RecordBuffer) While(records iter.Seq2[[]byte, error]) iter.Seq2[[]byte, error] {
 	k.spare, k.records, k.All = append(k.spare, k.records...), k.records[:0], true
 	return func(yield func([]byte, error) bool) {
@@ -35,7 +36,7 @@ func (k *RecordBuffer) While(records iter.Seq2[[]byte, error]) iter.Seq2[[]byte,
 	}
 }
 
-// Decoded walks over what was kept.
+// Decoded iterates over the buffered records in decoded form.
 func (k *RecordBuffer) Decoded(yield func(*walstream.Record, error) bool) {
 	for _, b := range k.records {
 		if !yield(walstream.DecodeRecord(b)) {
@@ -44,7 +45,7 @@ func (k *RecordBuffer) Decoded(yield func(*walstream.Record, error) bool) {
 	}
 }
 
-// memory returns what the record of an earlier transaction has left, if any did.
+// spareBuffer returns an empty buffer recycled from an earlier transaction, or nil.
 func (k *RecordBuffer) memory() []byte {
 	n := len(k.spare)
 	if n == 0 {

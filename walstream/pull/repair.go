@@ -15,46 +15,44 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// ErrChecksum says that the pages received and the caller's do not make up the
-// database that the node has: the caller's table or the node's is wrong.
+// ErrChecksum means that the received pages and the caller's pages together do not match the node's
+// database checksum. Either the caller's checksum table or the node's is wrong.
 var ErrChecksum = errors.New("checksum of the database differs")
 
-// Repair says what to repair, or to seed.
+// Repair describes a request to repair or seed a replica.
 type Repair struct {
 	Database string
-	// Have is the table of page checksums of the caller's copy, which must not
-	// change before Repair returns. Default: the caller has nothing (seeding).
+	// Have is the checksum table of the caller's replica. It must not change until Repair returns. Leave it nil
+	// to seed a new replica.
 	Have Sums
-	// PageSize is that of the caller's copy. A node with another one sends all of
-	// its pages. Default: the caller has nothing.
+	// PageSize is the page size of the caller's replica. If the node's page size differs, all pages are
+	// fetched. Leave it zero to seed a new replica.
 	PageSize uint32
-	// Spool takes the pages. Required. What it holds already isn't asked for again.
+	// Spool stores the received pages. Up-to-date pages that it already holds are not fetched again. Required.
 	Spool *Spool
-	// Progress, if given, is told now and then how far it is. It must not block.
+	// Progress, if set, is called periodically. It must not block.
 	Progress func(Progress)
 }
 
-// Progress says how far a repair is.
+// Progress describes how far a repair has advanced.
 type Progress struct {
-	Done, Total uint32 // pages compared and received, of all pages
-	Received    uint64 // pages received by this call; pages may come more than once
+	Done, Total uint32 // pages compared and, if necessary, received so far; pages in the database
+	Received    uint64 // pages received by this call, including duplicates
 }
 
-// maxBarren is how often in a row a repair is tried again without having
-// received anything.
+// maxEmptyRetries limits the consecutive retries of a repair that receive no pages.
 const maxBarren = 3
 
-// Repair makes the caller's copy equal to the node's: it compares checksum
-// tables and returns one transaction with just the pages that differ, at the
-// node's position. Its Pre is zero, for the caller to fill in; its Pages read
-// from the spool, as often as one likes, until the spool is closed. Together
-// with the caller's pages they have been checked against the node's checksum.
+// Repair fetches the pages needed to make the caller's replica equal to the node's database. It compares
+// checksum tables and returns one transaction that contains only the differing pages and ends at the node's
+// position. The caller must fill in its Pre, which is zero. Its Pages read from the spool, and can be
+// iterated repeatedly until the spool is closed. Combined with the caller's pages, they have been verified
+// against the node's checksum.
 //
-// A connection that breaks, or a snapshot that the node no longer holds, is
-// followed by another attempt as long as pages arrive; then ends in an error.
-// The spool keeps what was received: call it again, with any node. Errors:
-// [ErrUnknownDatabase], [ErrBusy], [ErrPeer], [ErrChecksum] (the tables lie:
-// scan the copy, or ask another node), a context's cause.
+// If the connection breaks or the node's snapshot expires, Repair retries for as long as attempts make
+// progress. After an error the spool retains the received pages, so the caller can resume with any node.
+// Errors include [ErrUnknownDatabase], [ErrBusy], [ErrPeer], ctx's cause and [ErrChecksum], after which the
+// caller should rescan its replica or use another node.
 func (c *Client) Repair(ctx context.Context, q Repair) (*walstream.Txn, error) {
 	if q.Spool == nil || q.Spool.database != q.Database {
 		return nil, fmt.Errorf("repair %s: no spool for it", q.Database)
@@ -85,7 +83,7 @@ func (c *Client) Repair(ctx context.Context, q Repair) (*walstream.Txn, error) {
 	}
 }
 
-// again tells whether another attempt may do better.
+// retryable reports whether another attempt could succeed after err.
 func again(err error) bool {
 	if _, remote := errors.AsType[*RemoteError](err); remote {
 		return errors.Is(err, ErrExpired)
@@ -94,22 +92,22 @@ func again(err error) bool {
 	return !slices.ContainsFunc(final, func(one error) bool { return errors.Is(err, one) })
 }
 
-// ErrLocal says that the spool could not be written.
+// ErrLocal means that the spool could not be written.
 var ErrLocal = errors.New("spool fails")
 
-// acceptor is the client's side of repairs, over one connection after another.
+// repairReceiver is the client side of one repair, which may span several connections.
 type acceptor struct {
 	q        Repair
 	received uint64
 
-	// Of the attempt under way:
+	// State of the current attempt.
 	l      *link
-	header walstream.Header // the node's database
-	have   overlay          // what the caller and the spool have
-	last   uint32           // the page received last
+	header walstream.Header // describes the node's snapshot
+	have   overlay          // checksums of the caller's replica, overlaid with the spool's
+	last   uint32           // number of the last page received
 }
 
-// run makes one attempt.
+// run performs one attempt over l.
 func (a *acceptor) run(l *link) error {
 	a.l = l
 	payload, err := l.expect(frameSnapshot, maxControl)
@@ -137,7 +135,7 @@ func (a *acceptor) run(l *link) error {
 	return a.verify()
 }
 
-// begin checks the node's header and makes ready for its pages.
+// begin validates the snapshot's header and prepares the spool for its pages.
 func (a *acceptor) begin() error {
 	h := &a.header
 	if h.Database != a.q.Database || !sqlitefile.ValidPageSize(h.PageSize) || h.PageCount > pagesum.MaxPages ||
@@ -159,7 +157,7 @@ func (a *acceptor) begin() error {
 	return nil
 }
 
-// window settles n ranges from first on.
+// window compares n ranges starting at first, and receives the pages that differ.
 func (a *acceptor) window(first uint32, n int) error {
 	b := binary.BigEndian.AppendUint32(nil, first)
 	b = binary.BigEndian.AppendUint16(b, uint16(n))
@@ -193,8 +191,8 @@ func (a *acceptor) window(first uint32, n int) error {
 	return a.takePages(rangeLast(first+uint32(n)-1, a.header.PageCount))
 }
 
-// takePages receives a window's pages, up to the given number. What has come counts,
-// however it ends.
+// receivePages receives the pages of one window, whose numbers are at most upTo. It flushes the received
+// pages to the spool even if it fails.
 func (a *acceptor) takePages(upTo uint32) (err error) {
 	defer func() {
 		if ferr := a.q.Spool.flush(); ferr != nil {
@@ -238,7 +236,7 @@ func (a *acceptor) report(done uint32) {
 	}
 }
 
-// verify checks that what the caller and the spool have is the node's database.
+// verify checks that the caller's pages and the spool together have the node's database checksum.
 func (a *acceptor) verify() error {
 	sum := walstream.ChecksumFlag
 	for n := range rangeCount(a.header.PageCount) {

@@ -39,7 +39,7 @@ func TestRepairSendsWhatDiffers(t *testing.T) {
 	for _, test := range []struct {
 		name    string
 		changed []uint32
-		most    int64 // bytes on the wire, both ways
+		most    int64 // limit on bytes transferred in both directions
 	}{
 		{"nothing", nil, 16 << 10},
 		{"one page", []uint32{50_000}, 24 << 10},
@@ -92,7 +92,7 @@ func TestRepairOfAnotherSize(t *testing.T) {
 			own.Resize(uint32(test.own))
 			for no := uint32(1); no <= uint32(test.own); no++ {
 				if own.Get(no) == 0 || no%97 == 1 {
-					own.Set(no, walstream.ChecksumFlag|walstream.Checksum(no)) // of another content
+					own.Set(no, walstream.ChecksumFlag|walstream.Checksum(no)) // differs from the server's page
 				}
 			}
 			_, c := serve(t, ServerConfig{Snapshot: db.snapshot})
@@ -109,9 +109,10 @@ func TestSeedingSurvivesInterruptions(t *testing.T) {
 	r := wiretest.Seeded(t)
 	const pages = 8_000
 	db := newMemDB(r, 512, pages)
-	m := &wiretest.Meter{Limit: func() int64 { return 1 + r.Int64N(200<<10) }} // three are too few
+	// three connections are not enough to finish
+	m := &wiretest.Meter{Limit: func() int64 { return 1 + r.Int64N(200<<10) }}
 	port, _ := serve(t, ServerConfig{Snapshot: db.snapshot})
-	// A process has a few connections, each of which breaks, and then dies.
+	// Each simulated process gets a few connections, which all break, and then dies.
 	var die context.CancelFunc
 	lives := 0
 	dial := func(ctx context.Context) (net.Conn, error) {
@@ -126,7 +127,7 @@ func TestSeedingSurvivesInterruptions(t *testing.T) {
 	var x *walstream.Txn
 	attempts := 0
 	for x == nil {
-		// Each time another process, whose predecessor may have died in any way.
+		// Each iteration simulates a new process that resumes after a crash.
 		sp := spool(t, dir)
 		ctx, cancel := context.WithCancel(wiretest.TimeoutContext(t))
 		die, lives = cancel, 1+r.IntN(3)
@@ -156,7 +157,7 @@ func TestSeedingSurvivesInterruptions(t *testing.T) {
 	}
 }
 
-// damage does to a spool what a crash may.
+// damage corrupts a spool as a crash might.
 func damage(t *testing.T, r *mathrand.Rand, dir string) {
 	t.Helper()
 	path := filepath.Join(dir, []string{spoolPages, spoolSums}[r.IntN(2)])
@@ -182,8 +183,7 @@ func damage(t *testing.T, r *mathrand.Rand, dir string) {
 	}
 }
 
-// While a seeding goes on, the database changes, and no snapshot is held for
-// long: the rest is repaired from newer ones.
+// Seeding completes from newer snapshots when snapshots expire and the database keeps changing.
 func TestSnapshotsExpireAndSeedingGoesOn(t *testing.T) {
 	r := wiretest.Seeded(t)
 	db := newMemDB(r, 4096, 4000)
@@ -210,7 +210,7 @@ func TestRepairAcrossTheLockBytePage(t *testing.T) {
 	r := wiretest.Seeded(t)
 	db := newMemDB(r, pageSize, 1)
 	db.seeds = make([]uint64, lock+3)
-	for i := range db.seeds { // zeros where nothing changed, which makes it fast
+	for i := range db.seeds { // use fake checksums for the unchanged pages, for speed
 		if no := uint32(i + 1); no != lock {
 			db.table.Set(no, walstream.ChecksumFlag|walstream.Checksum(no))
 		}
@@ -245,7 +245,7 @@ func TestRottenPageIsNotSent(t *testing.T) {
 	if !errors.Is(err, ErrPeer) {
 		t.Fatalf("got %v, want ErrPeer", err)
 	}
-	db.rotten = 0 // another node
+	db.rotten = 0 // simulate switching to a healthy node
 	x, err := c.Repair(wiretest.TimeoutContext(t), Repair{Database: "db", Spool: sp})
 	if err != nil {
 		t.Fatal(err)
@@ -345,7 +345,7 @@ func TestSpoolOfAnotherDatabaseIsEmptied(t *testing.T) {
 	}
 }
 
-// A spool that can't be written must end the repair, not make it try for ever.
+// A spool write error must end the repair instead of causing endless retries.
 func TestSpoolThatFails(t *testing.T) {
 	r := wiretest.Seeded(t)
 	_, c := serve(t, ServerConfig{Snapshot: newMemDB(r, 4096, 50).snapshot})

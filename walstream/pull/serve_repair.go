@@ -13,9 +13,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// repair compares the client's table of page checksums with that of a snapshot
-// and sends the pages that differ. Where many databases are copied one of them waits for a moment:
-// each is done soon, mostly, and to ask again costs more.
+// repair compares the client's checksum table with that of a snapshot, and sends the pages that differ. If
+// MaxRepairs are already running, it waits briefly before returning ErrBusy, because most repairs finish
+// quickly and waiting is cheaper than a retry.
 func (s *Server) repair(ctx context.Context, l *link, q *repairRequest) (err error) {
 	db := q.database
 	busy := time.NewTimer(s.cfg.Stall / 10)
@@ -45,20 +45,19 @@ func (s *Server) repair(ctx context.Context, l *link, q *repairRequest) (err err
 	return nil
 }
 
-// donorRead is how many bytes of neighbouring pages are read at once.
+// repairReadBytes is the maximum size of one read of consecutive pages.
 const donorRead = 256 << 10
 
-// maxDoublings bounds how much longer a snapshot is held for a client for whom
-// others have expired.
+// maxDoublings limits how many times SnapshotAge is doubled for a client whose earlier snapshots expired.
 const maxDoublings = 8
 
-// donor sends one client what differs from one snapshot.
+// repairSender is the server side of a repair. It sends one client the pages that differ from one snapshot.
 type donor struct {
 	l     *link
 	snap  *Snapshot
-	until time.Time // when the snapshot is given up
+	until time.Time // when the snapshot expires
 
-	buf   []byte // pages as read
+	buf   []byte // read buffer for pages
 	batch []byte // the pages frame being filled
 	pack  walstream.Packer
 }
@@ -82,7 +81,7 @@ func (d *donor) run(ctx context.Context, db string) error {
 	return d.l.sendNow(frameEnd, walstream.AppendPosition(nil, d.snap.Position))
 }
 
-// window settles n ranges from first on: hashes, then sums, then pages.
+// window handles n ranges starting at first: it compares hashes, receives checksums and sends pages.
 func (d *donor) window(ctx context.Context, first uint32, n int) error {
 	differ, err := d.compare(first, n)
 	if err != nil {
@@ -109,7 +108,7 @@ func (d *donor) window(ctx context.Context, first uint32, n int) error {
 	return d.l.sendNow(frameSettled, nil)
 }
 
-// compare receives the hashes of a window's ranges and returns which differ.
+// compare receives the hashes of a window's ranges and returns the set of ranges that differ.
 func (d *donor) compare(first uint32, n int) (bitmap, error) {
 	payload, err := d.l.expect(frameCompare, 6+windowRanges*hashSize)
 	if err != nil {
@@ -132,8 +131,8 @@ func (d *donor) compare(first uint32, n int) (bitmap, error) {
 	return differ, r.End()
 }
 
-// ours returns the snapshot's checksums of a range. A page without one could
-// pass for equal to one that the client doesn't have.
+// localSums returns the snapshot's checksums for range n. A missing checksum is an error, because it would
+// compare equal to a page that the client does not have.
 func (d *donor) ours(n uint32) ([]walstream.Checksum, error) {
 	sums := rangeSums(d.snap.Sums, n)
 	for i, sum := range sums {
@@ -144,9 +143,8 @@ func (d *donor) ours(n uint32) ([]walstream.Checksum, error) {
 	return sums, nil
 }
 
-// receiveSums receives the client's checksums of those ranges that differ. All
-// of a window's are taken before the first page is sent: nobody sends while the
-// other doesn't receive.
+// receiveSums receives the client's checksums for the ranges that differ. It reads them all before any page
+// is sent, so that both sides never block sending at the same time.
 func (d *donor) receiveSums(first uint32, n int, differ bitmap) ([][]walstream.Checksum, error) {
 	theirs := make([][]walstream.Checksum, n)
 	for i := range n {
@@ -169,8 +167,7 @@ func (d *donor) receiveSums(first uint32, n int, differ bitmap) ([][]walstream.C
 	return theirs, nil
 }
 
-// sendRange sends those pages of a range that the client lacks. Neighbours are read
-// at once.
+// sendRange sends the pages of range n that the client lacks. Consecutive pages are read in one call.
 func (d *donor) sendRange(ctx context.Context, n uint32, theirs []walstream.Checksum) error {
 	sums, err := d.ours(n)
 	if err != nil {
@@ -199,8 +196,8 @@ func (d *donor) sendRange(ctx context.Context, n uint32, theirs []walstream.Chec
 	return nil
 }
 
-// addPages puts pages into the batch and sends it whenever it is full. A page that
-// isn't what the table says must not spread.
+// addPages reads consecutive pages into the batch, and sends the batch whenever it is full. It verifies
+// each page against the checksum table, so that corruption does not spread to other nodes.
 func (d *donor) addPages(first uint32, sums []walstream.Checksum) error {
 	size := int(d.snap.PageSize)
 	buf := d.buf[:len(sums)*size]
@@ -238,7 +235,7 @@ func (d *donor) sendBatch() error {
 	return err
 }
 
-// appendSums encodes the checksums of range n: n 4, then 8 bytes each.
+// appendSums appends the range number n (4 bytes) and the range's checksums (8 bytes each).
 func appendSums(b []byte, n uint32, sums []walstream.Checksum) []byte {
 	b = binary.BigEndian.AppendUint32(b, n)
 	for _, sum := range sums {

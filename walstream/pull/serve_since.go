@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// since sends all records after a position, and, if the client follows, those
-// appended later, until it has what it wants or goes.
+// since sends the records after the requested position. If the client follows, it keeps sending newly
+// appended records until it reaches q.until or the client disconnects.
 func (s *Server) since(ctx context.Context, l *link, q *sinceRequest) error {
 	if s.cfg.Log.Last(q.database).IsZero() {
 		return fmt.Errorf("%w: %s", ErrUnknownDatabase, q.database)
@@ -25,22 +25,22 @@ func (s *Server) since(ctx context.Context, l *link, q *sinceRequest) error {
 			cancel(f.hear())
 		}()
 		defer func() {
-			l.conn.Close() // wakes hear
+			l.conn.Close() // unblocks readPongs
 			<-ended
 		}()
 	}
 	return f.run(ctx)
 }
 
-// feed is one client that gets records.
+// feed sends log records to one client.
 type feed struct {
 	cfg *ServerConfig
 	l   *link
 	q   *sinceRequest
 
-	after   walstream.Position        // what the client has when all that was sent arrives
+	after   walstream.Position        // position after the last complete transaction sent
 	pinged  time.Time                 // when the last ping was sent
-	pending atomic.Pointer[time.Time] // when the oldest ping without an answer was sent; nil: none
+	pending atomic.Pointer[time.Time] // send time of the oldest unanswered ping, or nil
 }
 
 func (f *feed) run(ctx context.Context) error {
@@ -62,8 +62,8 @@ func (f *feed) run(ctx context.Context) error {
 	}
 }
 
-// sendRecords sends what the log has now; done tells that the client then has
-// all it asked for.
+// sendRecords sends the records currently in the log. done reports whether the requested end position has
+// been reached.
 func (f *feed) sendRecords(ctx context.Context) (done bool, err error) {
 	if f.reached() {
 		return true, nil
@@ -95,12 +95,12 @@ func (f *feed) sendRecords(ctx context.Context) (done bool, err error) {
 	return false, nil
 }
 
-// reached tells whether the client then has all that it asked for.
+// reached reports whether the requested end position has been sent.
 func (f *feed) reached() bool {
 	return !f.q.until.IsZero() && f.after.Compare(f.q.until) >= 0
 }
 
-// wait returns at the next append. Meanwhile it pings.
+// wait blocks until the next append, and pings the client in the meantime.
 func (f *feed) wait(ctx context.Context, appended <-chan struct{}) error {
 	tick := time.NewTicker(f.cfg.PingInterval)
 	defer tick.Stop()
@@ -121,7 +121,8 @@ func (f *feed) wait(ctx context.Context, appended <-chan struct{}) error {
 	}
 }
 
-// ping asks a following client for a sign of life if it is time to.
+// ping sends a ping to a following client if one is due. It returns an error if the client has not
+// responded for twice the stall timeout.
 func (f *feed) ping(now time.Time) error {
 	if !f.q.follow || now.Sub(f.pinged) < f.cfg.PingInterval {
 		return nil
@@ -134,8 +135,8 @@ func (f *feed) ping(now time.Time) error {
 	return f.l.send(framePing, nil)
 }
 
-// hear takes the client's answers until it goes, and says why it went. A later
-// ping may still be unanswered when an answer comes; the next one tells.
+// readPongs reads the client's pongs until the connection fails, and returns the error. Any pong clears
+// f.pending, even if a later ping is still unanswered; a stall is then detected from the next ping.
 func (f *feed) hear() error {
 	if err := f.l.conn.SetReadDeadline(time.Time{}); err != nil {
 		return err

@@ -15,39 +15,41 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Log is what the server needs of a node's log; *txlog.Log has it.
+// Log is the part of a node's transaction log that the server uses. *txlog.Log implements it.
 type Log interface {
-	// Databases names those that the log has.
+	// Databases returns the names of the databases in the log.
 	Databases() []string
-	// First is the position before the oldest transaction kept. Zero: from the start.
+	// First returns the position before the oldest retained transaction. It is zero if the log is complete from
+	// the beginning.
 	First(db string) walstream.Position
-	// Last is the position after the newest transaction. Zero: there is none.
+	// Last returns the position after the newest transaction, or zero if there is none.
 	Last(db string) walstream.Position
-	// Durable is the position after the newest transaction that is on disk for good.
+	// Durable returns the position after the newest transaction that is synced to disk.
 	Durable(db string) walstream.Position
-	// Records walks over the records of all transactions after a position until
-	// the end that the log has then. Errors: txlog.ErrTruncated, txlog.ErrNotOnLine.
+	// Records iterates over the records of all transactions after a position, up to the current end of the log.
+	// It may yield txlog.ErrTruncated or txlog.ErrNotOnLine.
 	Records(db string, after walstream.Position) iter.Seq2[[]byte, error]
 	// Notify returns a channel that is closed at the next append to db.
 	Notify(db string) <-chan struct{}
 }
 
-// Snapshot is a database at one position, which a peer is repaired from. It
-// stays as it is until Close, whatever is written meanwhile.
+// Snapshot is a view of a database at one position, from which a peer is repaired. Concurrent writes do not
+// change it until it is closed.
 type Snapshot struct {
 	Position  walstream.Position
-	Time      time.Time // of the newest commit in it, if known
+	Time      time.Time // time of the newest commit, if known
 	PageSize  uint32
 	PageCount uint32
 	// Sums are the checksums of all its pages.
 	Sums Sums
-	// ReadPages reads pages from first on into buf, whose length says how many.
+	// ReadPages fills buf with consecutive pages, starting at page first.
 	ReadPages func(first uint32, buf []byte) error
-	// Close releases it. Called once.
+	// Close releases the snapshot. It is called once.
 	Close func() error
 }
 
-// SnapshotIn is the snapshot after a transaction, of which a file has all pages. It takes the file over.
+// SnapshotIn returns a snapshot backed by f, which must hold the whole database as of the transaction with
+// header h. Closing the snapshot closes f.
 func SnapshotIn(f *os.File, h walstream.Header, sums Sums) *Snapshot {
 	return &Snapshot{
 		Position: h.Post, Time: h.Time, PageSize: h.PageSize, PageCount: h.PageCount, Sums: sums, Close: f.Close,
@@ -62,33 +64,33 @@ func SnapshotIn(f *os.File, h walstream.Header, sums Sums) *Snapshot {
 type ServerConfig struct {
 	// Log is this node's log. Required.
 	Log Log
-	// Snapshot opens a snapshot of a database for one repair. Its errors reach
-	// the peer as text; ErrUnknownDatabase and ErrBusy as such. Required.
+	// Snapshot opens a snapshot of a database for one repair. The peer receives the text of any error, and can
+	// recognize ErrUnknownDatabase and ErrBusy with errors.Is. Required.
 	Snapshot func(ctx context.Context, db string) (*Snapshot, error)
-	// Stall is how long one frame may take to get through. Default 30s.
+	// Stall is the timeout for sending or receiving one frame. The default is 30s.
 	Stall time.Duration
-	// PingInterval is how often a follower is asked for a sign of life. One that
-	// owes an answer for twice Stall is dropped. Default 5s.
+	// PingInterval is how often a following client is pinged. A client that does not respond for twice Stall is
+	// disconnected. The default is 5s.
 	PingInterval time.Duration
-	// MaxRepairs is how many peers are repaired at a time. Default 4.
+	// MaxRepairs is the maximum number of concurrent repairs. The default is 4.
 	MaxRepairs int
-	// SnapshotAge is how long a snapshot is held for a peer, which keeps a WAL
-	// from restarting; after that the peer goes on with a new one. Each time that
-	// happens to it, the next one is held twice as long, so that it comes to an
-	// end however fast the database changes. Default 1m.
+	// SnapshotAge limits how long a snapshot is held for a peer, because a snapshot prevents the WAL from
+	// restarting. When it expires, the peer resumes with a new snapshot. Each expiry doubles the limit for that
+	// repair, up to 256 times SnapshotAge, so that the repair can finish even if the database changes quickly.
+	// The default is 1m.
 	SnapshotAge time.Duration
-	// Logger gets what went wrong with peers. Default: nothing is logged.
+	// Logger receives reports of failed requests. By default nothing is logged.
 	Logger *slog.Logger
 }
 
-// Server answers the pull requests of other nodes from this node's log and
-// databases. It keeps no state between requests.
+// Server serves other nodes' pull requests from this node's log and databases. It keeps no state between
+// requests.
 type Server struct {
 	cfg     ServerConfig
-	repairs chan struct{} // holds a token for each repair under way
+	repairs chan struct{} // semaphore with one token per running repair
 }
 
-// NewServer returns a server; it starts nothing.
+// NewServer returns a server. It does not listen or start any goroutine.
 func NewServer(cfg ServerConfig) (*Server, error) {
 	if cfg.Log == nil || cfg.Snapshot == nil {
 		return nil, errors.New("make pull server: log or snapshots missing")
@@ -101,9 +103,9 @@ func NewServer(cfg ServerConfig) (*Server, error) {
 	return &Server{cfg: cfg, repairs: make(chan struct{}, cfg.MaxRepairs)}, nil
 }
 
-// Serve answers the requests of an accepted connection and closes it. It
-// returns when the last one is answered, the peer has gone or stalls, or ctx
-// ends. An error that the peer was told is returned too.
+// Serve handles the requests on an accepted connection and then closes it. It returns after the last
+// response, when the peer disconnects or stalls, or when ctx is done. An error that is sent to the peer is
+// also returned.
 func (s *Server) Serve(ctx context.Context, conn net.Conn) error {
 	defer conn.Close()
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
@@ -119,17 +121,18 @@ func (s *Server) Serve(ctx context.Context, conn net.Conn) error {
 	if err == nil || gone(err) {
 		return nil
 	}
-	_ = l.sendNow(frameError, encodeError(err)) // the peer may have gone
+	_ = l.sendNow(frameError, encodeError(err)) // best effort: the peer may have disconnected
 	s.cfg.Logger.Debug("pull request failed", "peer", conn.RemoteAddr(), "error", err)
 	return fmt.Errorf("serve %s: %w", conn.RemoteAddr(), err)
 }
 
-// gone tells whether the peer left between two frames.
+// isDisconnect reports whether err means that the connection was closed, either locally or by the peer
+// between two frames.
 func gone(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed)
 }
 
-// answer answers one request. more: another one may follow.
+// serveRequest handles one request. more reports whether the connection can carry another.
 func (s *Server) answer(ctx context.Context, l *link) (more bool, err error) {
 	if err := greet(l); err != nil {
 		return false, err
@@ -158,7 +161,7 @@ func (s *Server) answer(ctx context.Context, l *link) (more bool, err error) {
 	}
 }
 
-// greet agrees on the protocol's version.
+// negotiateVersion reads the client's hello and responds with the protocol version to use.
 func greet(l *link) error {
 	payload, err := l.expect(frameHello, maxControl)
 	if err != nil {

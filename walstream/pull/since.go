@@ -9,34 +9,33 @@ import (
 	"github.com/lsnode/lsnode/walstream/internal/wire"
 )
 
-// Since says what to pull from a node's log.
+// Since describes which transactions to pull from a node's log.
 type Since struct {
 	Database string
-	// After is the position that the caller has. Zero: from the beginning.
+	// After is the caller's current position. Zero means the beginning.
 	After walstream.Position
-	// Until is the position to stop at, compared by epoch and TXID, or beyond if
-	// that is within a transaction. Default: the end of the node's log.
+	// Until is the position to stop at, compared by epoch and TXID. If it lies within a transaction, that whole
+	// transaction is included. The default is the end of the node's log.
 	Until walstream.Position
-	// Follow stays until Until is reached, or for good, and gets what the node
-	// appends as it does. Default: what it has now.
+	// Follow keeps the request open and streams transactions as the node appends them, until Until is reached
+	// or indefinitely if Until is zero. By default only the transactions already in the log are sent.
 	Follow bool
 }
 
-// Pulled is one transaction pulled from a log. Each follows on the one before:
-// its Pre is that one's Post. It is valid until the next one is asked for.
+// Pulled is one transaction pulled from a log. Its Pre equals the previous transaction's Post. It is valid
+// until the next iteration.
 type Pulled struct {
-	// Txn is the transaction. Unless Record is set, its pages come from the
-	// connection: either they or Records can be walked over, once, and
-	// Post.Checksum is known after that.
+	// Txn is the transaction. If Record is nil, its pages are streamed from the connection: the caller can
+	// iterate over either Txn.Pages or Records, only once, and Post.Checksum is set only afterwards.
 	Txn *walstream.Txn
-	// Record is the encoded transaction if it is one record, as in the log.
+	// Record is the encoded transaction, as stored in the log, if it consists of a single record.
 	Record []byte
 
-	parts *parts // of one that is several records
+	parts *parts // set if the transaction has several records
 }
 
-// Records walks over the encoded transaction, for a log. A record is valid until
-// the next step.
+// Records iterates over the transaction's encoded records, for appending to a log. Each record is valid
+// until the next iteration.
 func (p *Pulled) Records() iter.Seq2[[]byte, error] {
 	if p.parts != nil {
 		return p.parts.records
@@ -44,14 +43,14 @@ func (p *Pulled) Records() iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) { yield(p.Record, nil) }
 }
 
-// Since walks over the transactions that the node's log has after a position.
-// It ends without an error when the caller has all that was asked for. Errors,
-// after which the walk ends: txlog.ErrTruncated (the node no longer has what
-// follows on After), txlog.ErrNotOnLine (After is on another line),
-// [ErrUnknownDatabase], [ErrPeer]; what the network says; a context's cause.
-// Whatever was yielded is good. Memory is bounded whatever a transaction's size.
-// A consumer that takes longer than a minute over a transaction may lose the
-// connection.
+// Since iterates over the transactions in the node's log after q.After. Memory use is limited regardless of
+// transaction size. A consumer that spends too long on one transaction may lose the connection; see
+// [ServerConfig.Stall].
+//
+// The iteration ends when the request is satisfied, or at the first error: txlog.ErrTruncated (the node no
+// longer has the transactions after q.After), txlog.ErrNotOnLine (q.After is on another timeline),
+// [ErrUnknownDatabase], [ErrPeer], a network error or ctx's cause. Transactions that were received
+// completely before an error are valid.
 func (c *Client) Since(ctx context.Context, q Since) iter.Seq2[*Pulled, error] {
 	return func(yield func(*Pulled, error) bool) {
 		request := sinceRequest{database: q.Database, after: q.After, until: q.Until, follow: q.Follow}
@@ -69,10 +68,10 @@ func (c *Client) Since(ctx context.Context, q Since) iter.Seq2[*Pulled, error] {
 	}
 }
 
-// puller reads the answer to one since request.
+// puller reads the response to one since request.
 type puller struct {
 	l  *link
-	at walstream.Position // after the last complete transaction
+	at walstream.Position // position after the last complete transaction
 }
 
 func (p *puller) run(yield func(*Pulled) bool) error {
@@ -97,7 +96,7 @@ func (p *puller) run(yield func(*Pulled) bool) error {
 	}
 }
 
-// record returns the next record, or nil at the end. It answers pings.
+// record returns the next record, or nil at the end of the response. It responds to pings.
 func (p *puller) record() (*walstream.Record, []byte, error) {
 	for {
 		t, payload, err := p.l.receive(wire.MaxMessage)
@@ -122,7 +121,7 @@ func (p *puller) record() (*walstream.Record, []byte, error) {
 	}
 }
 
-// ended checks that the node thinks we have what we have.
+// checkEnd verifies that the position in the server's end frame matches the position received.
 func (p *puller) ended(payload []byte) error {
 	r := &wire.Reader{B: payload}
 	at := r.Position()
@@ -135,8 +134,8 @@ func (p *puller) ended(payload []byte) error {
 	return nil
 }
 
-// large yields a transaction of several records, which are read from the
-// connection while the consumer walks over them. What it leaves is skipped.
+// yieldLarge yields a transaction of several records, which are read from the connection as the consumer
+// iterates. Any records that the consumer does not read are skipped.
 func (p *puller) large(first *walstream.Record, raw []byte, yield func(*Pulled) bool) error {
 	s := &parts{p: p, rec: first, raw: raw, txn: &walstream.Txn{Header: first.Header}}
 	if _, err := s.seq.Add(first); err != nil {
@@ -149,18 +148,18 @@ func (p *puller) large(first *walstream.Record, raw []byte, yield func(*Pulled) 
 	return s.finish()
 }
 
-// parts is a large transaction on its way in.
+// largeTxn is a multi-record transaction that is being received.
 type parts struct {
 	p      *puller
 	txn    *walstream.Txn
 	seq    walstream.Sequence
-	rec    *walstream.Record // the part received last
-	raw    []byte            // it, encoded
+	rec    *walstream.Record // the last record received
+	raw    []byte            // the encoded form of rec
 	walked bool
-	err    error // why no more parts come
+	err    error // the first error, after which no more records are read
 }
 
-// pages is the transaction's Pages.
+// pages implements Txn.Pages.
 func (s *parts) pages(yield func(walstream.Page, error) bool) {
 	err := s.each(func() bool {
 		for page, err := range s.rec.Pages {
@@ -179,14 +178,14 @@ func (s *parts) pages(yield func(walstream.Page, error) bool) {
 	}
 }
 
-// records is the transaction's Records.
+// records implements Pulled.Records.
 func (s *parts) records(yield func([]byte, error) bool) {
 	if err := s.each(func() bool { return yield(s.raw, nil) }); err != nil {
 		yield(nil, err)
 	}
 }
 
-// each receives one part after another and calls f for it, until f wants no more.
+// each calls f for each record as it is received, until f returns false. It can be used only once.
 func (s *parts) each(f func() bool) error {
 	if s.walked {
 		return fmt.Errorf("walk over %s at %v: it was already taken from the connection", s.txn.Database, s.txn.Post)
@@ -207,7 +206,7 @@ func (s *parts) each(f func() bool) error {
 	return nil
 }
 
-// next receives the next part.
+// next receives the next record.
 func (s *parts) next() error {
 	rec, raw, err := s.p.record()
 	switch {
@@ -223,7 +222,7 @@ func (s *parts) next() error {
 	return nil
 }
 
-// finish skips what the consumer left.
+// finish reads and discards the records that the consumer did not read.
 func (s *parts) finish() error {
 	s.walked = true
 	for s.err == nil && !s.rec.Last {

@@ -18,7 +18,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// pull returns the positions of what Since gives, and its error.
+// pull consumes Since and returns the end position of each transaction, and any error.
 func pull(ctx context.Context, c *Client, q Since) (got []walstream.Position, err error) {
 	for x, err := range c.Since(ctx, q) {
 		if err != nil {
@@ -45,7 +45,7 @@ func TestSinceSaysWhatItHas(t *testing.T) {
 	for _, test := range []struct {
 		name        string
 		q           Since
-		first, last walstream.TXID // 0: nothing
+		first, last walstream.TXID // expected range; 0 if none
 		err         error
 	}{
 		{"from the oldest", Since{Database: "db", After: wiretest.At(1, 2)}, 3, 10, nil},
@@ -82,7 +82,7 @@ func TestSinceSaysWhatItHas(t *testing.T) {
 	}
 }
 
-// One pull after the other needs one connection, and works as well where each is closed after its answer.
+// Sequential pulls reuse one connection, and still work if the connection is closed after each response.
 func TestPullsShareAConnection(t *testing.T) {
 	log := wiretest.NewMemLog("db")
 	log.Append(t, wiretest.Txn(wiretest.Seeded(t), "db", 1, 4096, 1, 2))
@@ -102,7 +102,7 @@ func TestPullsShareAConnection(t *testing.T) {
 				conns[len(conns)-1].Close()
 			}
 		}
-		// On a busy machine one may have waited for too long.
+		// Allow extra connections: on a busy machine an idle one may time out.
 		if len(conns) < want || len(conns) > want+2 {
 			t.Errorf("closed after each answer: %t: %d connections, want %d", closes, len(conns), want)
 		}
@@ -156,7 +156,7 @@ func TestFollowGetsWhatIsAppended(t *testing.T) {
 		}
 		i := next
 		wg.Go(func() {
-			for before := m.In.Load(); m.In.Load() == before && ctx.Err() == nil; { // a ping
+			for before := m.In.Load(); m.In.Load() == before && ctx.Err() == nil; { // wait for a ping
 				time.Sleep(time.Millisecond)
 			}
 			log.Append(t, wiretest.Txn(r, "db", i, 4096, 1))
@@ -165,7 +165,7 @@ func TestFollowGetsWhatIsAppended(t *testing.T) {
 	t.Fatal("following ended without a reason")
 }
 
-// A peer whose log has a gap must not make one in ours.
+// The client rejects a gap in the peer's log.
 func TestTransactionsMustJoinUp(t *testing.T) {
 	r := wiretest.Seeded(t)
 	log := wiretest.NewMemLog("db")
@@ -179,7 +179,7 @@ func TestTransactionsMustJoinUp(t *testing.T) {
 	}
 }
 
-// endless is a log of one large transaction that is made while it is read.
+// generatedLog is a log of one large transaction that is generated as it is read.
 type endless struct {
 	*wiretest.MemLog
 	x *walstream.Txn
@@ -284,7 +284,7 @@ func TestLargeTransactionNotWalkedIsSkipped(t *testing.T) {
 	}
 }
 
-// A transaction that breaks off must not look complete.
+// A transaction interrupted by a broken connection must not appear complete.
 func TestBrokenConnectionWithinLargeTransaction(t *testing.T) {
 	r := wiretest.Seeded(t)
 	log := wiretest.NewMemLog("db")
@@ -334,7 +334,7 @@ func TestStalledPeersAreDropped(t *testing.T) {
 		"compares nothing":     ask(frameRepair, (&repairRequest{database: "db"}).encode()),
 	} {
 		t.Run(name, func(t *testing.T) {
-			theirs, ours := net.Pipe() // no buffers: what isn't read stalls at once
+			theirs, ours := net.Pipe() // unbuffered, so a write blocks until it is read
 			defer theirs.Close()
 			ended := make(chan error, 1)
 			go func() { ended <- s.Serve(t.Context(), ours) }()
@@ -363,7 +363,7 @@ func TestStalledPeersAreDropped(t *testing.T) {
 	}
 }
 
-// ask says hello and asks, and then does nothing more.
+// requestThenStall returns a client that exchanges hellos, sends one request and then does nothing.
 func ask(t frameType, payload []byte) func(*link) error {
 	return func(l *link) error {
 		if err := l.sendNow(frameHello, encodeHello(1, 1)); err != nil {
@@ -403,7 +403,7 @@ func TestVersionsAreNegotiated(t *testing.T) {
 	}
 }
 
-// TestServerOfLaterVersion: the other way round.
+// The client rejects a server that supports only newer protocol versions.
 func TestServerOfLaterVersion(t *testing.T) {
 	theirs, ours := net.Pipe()
 	defer theirs.Close()
@@ -417,7 +417,7 @@ func TestServerOfLaterVersion(t *testing.T) {
 			err = l.sendNow(frameHello, encodeHello(3, 4))
 		}
 		if err != nil {
-			ours.Close() // the client says what it got instead
+			ours.Close() // makes the client fail, which the test reports
 		}
 	}()
 	err := begin(newLink(theirs, wiretest.Timeout), frameHeads, nil)
@@ -441,7 +441,7 @@ func TestLeavingAWalkWhoseContextEnded(t *testing.T) {
 		}
 		n++
 		cancel()
-		break // a walk that goes on after this panics
+		break // the runtime panics if Since yields again after this
 	}
 	if n != 1 {
 		t.Errorf("%d transactions", n)

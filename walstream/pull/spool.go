@@ -17,41 +17,43 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Spool keeps the pages that a repair has received, in a directory of its own,
-// so that a broken connection, another node or a new process goes on where the
-// last one stopped. Nothing in it needs to be durable: what a crash damages is
-// found by checksum and received again.
+// Spool stores the pages that a repair has received in a dedicated directory, so that the repair can resume
+// after a broken connection, with another node or in a new process. It is never synced: pages damaged by a
+// crash are detected by checksum and fetched again.
 //
-// Three files: "meta" says of which database and page size; "pages" is sparse,
-// page n at (n-1) × page size; "sums" has 8 bytes a page, its checksum, 0 where
-// "pages" has nothing. One goroutine uses a Spool at a time, and one process.
+// The directory contains three files:
+//
+//   - "meta" holds the database name and page size.
+//   - "pages" is a sparse file with page n at offset (n-1) × page size.
+//   - "sums" holds an 8-byte checksum for each page, or 0 if the page is absent.
+//
+// A Spool is not safe for concurrent use by goroutines or processes.
 type Spool struct {
 	dir      string
 	database string
-	pageSize uint32 // 0: nothing received yet
+	pageSize uint32 // 0 until the first snapshot header arrives
 	pages    *os.File
 	sums     *os.File
 
-	// Only what was received takes memory: a peer that names a page far out makes
-	// one block.
+	// blocks is a sparse checksum table, so that a very high page number from a peer allocates only one block.
 	blocks map[uint32]*sumBlock
 	count  int // pages held
 
-	// Pages that were put and not written yet, in a row:
+	// A run of consecutive pages, starting at first, that put has buffered but flush has not written.
 	first   uint32
 	run     []byte
 	runSums []walstream.Checksum
 
-	outFrom, outTo int64 // written to "pages", and not handed to the disk yet
+	outFrom, outTo int64 // range of the pages file whose writeback has not been started
 }
 
 const (
 	blockPages    = 4096
-	spoolRun      = 256 << 10 // bytes of neighbours written at once
+	spoolRun      = 256 << 10 // maximum bytes of consecutive pages per write
 	writeOutBytes = 16 << 20
 )
 
-// sumBlock holds the sums of blockPages pages; 0: not held.
+// sumBlock holds the checksums of blockPages pages. 0 means that the page is absent.
 type sumBlock [blockPages]walstream.Checksum
 
 const (
@@ -61,9 +63,8 @@ const (
 	spoolMagic = "lsnode spool 1\n"
 )
 
-// OpenSpool opens the spool in dir, making the directory if need be. Of what is
-// there, pages of this database that are intact are kept and the rest is
-// dropped; this reads all of it.
+// OpenSpool opens the spool in dir, creating the directory if necessary. It reads and verifies all existing
+// content, keeps the intact pages of the given database and discards the rest.
 func OpenSpool(dir, database string) (_ *Spool, err error) {
 	if !walstream.ValidName(database) {
 		return nil, fmt.Errorf("open spool: database name %q is not valid", database)
@@ -94,7 +95,7 @@ func OpenSpool(dir, database string) (_ *Spool, err error) {
 // Held returns how many pages the spool holds.
 func (s *Spool) Held() int { return s.count }
 
-// Close closes the files and leaves them for another time. It may be called again.
+// Close closes the files but leaves them on disk for a later repair. It is idempotent.
 func (s *Spool) Close() error {
 	var err error
 	if s.pages != nil {
@@ -107,12 +108,11 @@ func (s *Spool) Close() error {
 	return err
 }
 
-// File returns the file in which page n is at (n-1) × the page size. If the caller
-// had nothing, it is the whole database, but for what may follow its last page. It
-// is not fsynced.
+// File returns the path of the file that holds page n at offset (n-1) × page size. After seeding a new
+// replica, it contains the whole database, possibly followed by stale pages. It is not synced.
 func (s *Spool) File() string { return filepath.Join(s.dir, spoolPages) }
 
-// SumsInto makes a table that of the pages held, of a database of so many.
+// SumsInto resets table to a database of pageCount pages and fills in the checksums of the spooled pages.
 func (s *Spool) SumsInto(table *pagesum.Table, pageCount uint32) {
 	table.Reset()
 	table.Resize(pageCount)
@@ -125,8 +125,8 @@ func (s *Spool) SumsInto(table *pagesum.Table, pageCount uint32) {
 	}
 }
 
-// Remove closes the spool and removes it with its directory. Walks over what it
-// holds must have ended.
+// Remove closes the spool and deletes its files and directory. All iterations over its pages must have
+// finished.
 func (s *Spool) Remove() error {
 	err := s.Close()
 	for _, name := range []string{spoolMeta, spoolPages, spoolSums} {
@@ -137,7 +137,8 @@ func (s *Spool) Remove() error {
 	return errors.Join(err, os.Remove(s.dir))
 }
 
-// readMeta returns the page size, if the spool is of this database.
+// readMeta returns the stored page size, or false if the meta file is missing, invalid or for another
+// database.
 func (s *Spool) readMeta() (uint32, bool) {
 	b, err := os.ReadFile(filepath.Join(s.dir, spoolMeta))
 	if err != nil || len(b) < 4 || len(b) > 256 || wire.CRC(b[:len(b)-4]) != binary.BigEndian.Uint32(b[len(b)-4:]) {
@@ -150,7 +151,7 @@ func (s *Spool) readMeta() (uint32, bool) {
 	return size, ok
 }
 
-// reset empties the spool for pages of another size; 0: not known yet.
+// reset empties the spool and sets its page size. 0 means that the size is not known yet.
 func (s *Spool) reset(pageSize uint32) error {
 	meta := filepath.Join(s.dir, spoolMeta)
 	if err := os.Remove(meta); err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -170,9 +171,8 @@ func (s *Spool) reset(pageSize uint32) error {
 	return os.WriteFile(meta, b, 0o600)
 }
 
-// empty truncates a file that has something in it. Truncating one that has nothing
-// isn't free: ext4 then writes to disk what it has when it is closed (auto_da_alloc),
-// also if it is removed at once.
+// truncateIfNonEmpty truncates f unless it is already empty. Truncating has a cost even for an empty file:
+// ext4 then flushes the file's data on close (auto_da_alloc), even if the file is removed right away.
 func empty(f *os.File) error {
 	info, err := f.Stat()
 	if err != nil || info.Size() == 0 {
@@ -181,15 +181,15 @@ func empty(f *os.File) error {
 	return f.Truncate(0)
 }
 
-// load reads the sums and checks the pages against them. It skips holes, so
-// that it takes as long as there is content.
+// load reads the stored checksums and verifies the pages against them. It skips holes, so its cost is
+// proportional to the data present.
 func (s *Spool) load() error {
 	buf := make([]byte, blockPages*8)
 	page := make([]byte, s.pageSize)
 	for off := int64(0); ; off += int64(len(buf)) {
 		at, err := unix.Seek(int(s.sums.Fd()), off, unix.SEEK_DATA)
 		if errors.Is(err, unix.ENXIO) {
-			return nil // only holes follow, or the end
+			return nil // no more data in the file
 		}
 		if err != nil {
 			return fmt.Errorf("read sums: %w", err)
@@ -205,8 +205,7 @@ func (s *Spool) load() error {
 	}
 }
 
-// loadBlock takes over those sums whose pages are there; the first is of page
-// first+1.
+// loadBlock records each checksum in sums whose page is intact. The first checksum is for page first+1.
 func (s *Spool) loadBlock(first uint64, sums, page []byte) error {
 	for i := 0; i < len(sums); i += 8 {
 		sum := walstream.Checksum(binary.BigEndian.Uint64(sums[i:]))
@@ -225,8 +224,8 @@ func (s *Spool) loadBlock(first uint64, sums, page []byte) error {
 	return nil
 }
 
-// put takes a page, which is held once flush has written it. Neighbours are written
-// at once.
+// put buffers a page, so that consecutive pages are written together. The page counts as held once flush
+// has written it.
 func (s *Spool) put(no uint32, data []byte) error {
 	if len(s.run) > 0 && (no != s.first+uint32(len(s.runSums)) || len(s.run)+len(data) > spoolRun) {
 		if err := s.flush(); err != nil {
@@ -241,8 +240,7 @@ func (s *Spool) put(no uint32, data []byte) error {
 	return nil
 }
 
-// flush writes the pages that were put. If that fails, older images of them are not
-// held either.
+// flush writes the buffered pages. If it fails, older images of those pages no longer count as held either.
 func (s *Spool) flush() error {
 	if len(s.run) == 0 {
 		return nil
@@ -268,8 +266,8 @@ func (s *Spool) flush() error {
 	return nil
 }
 
-// writeOut lets the kernel begin to write what will have to be on disk in the end,
-// if many pages in a row make up a new copy.
+// startWriteback starts asynchronous writeback after every writeOutBytes of consecutive pages. Such long
+// runs usually form a new replica, which has to be synced eventually.
 func (s *Spool) writeOut(off, length int64) {
 	if off != s.outTo {
 		s.outFrom = off
@@ -281,7 +279,7 @@ func (s *Spool) writeOut(off, length int64) {
 	}
 }
 
-// hold notes the checksum of a page that is held; 0: it is not.
+// setSum records the checksum of a held page. A sum of 0 marks the page as absent.
 func (s *Spool) hold(no uint32, sum walstream.Checksum) {
 	n, i := (no-1)/blockPages, (no-1)%blockPages
 	b := s.blocks[n]
@@ -301,8 +299,8 @@ func (s *Spool) hold(no uint32, sum walstream.Checksum) {
 	b[i] = sum
 }
 
-// walk yields the pages held, up to the given number, in ascending order. Each
-// is checked. It may be walked more than once, until Close.
+// walk iterates in ascending order over the held pages with numbers up to upTo, verifying each. The
+// iterator can be used repeatedly until Close.
 func (s *Spool) walk(upTo uint32) walstream.Pages {
 	return func(yield func(walstream.Page, error) bool) {
 		buf := make([]byte, s.pageSize)
@@ -335,8 +333,7 @@ func (s *Spool) read(no uint32, sum walstream.Checksum, buf []byte) error {
 	return nil
 }
 
-// overlay is a table of page checksums in which the pages held count instead of
-// the caller's.
+// overlay is a checksum table in which the spool's pages take precedence over the caller's.
 type overlay struct {
 	Sums
 	spool *Spool

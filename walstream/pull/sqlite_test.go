@@ -18,8 +18,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// snapshots gives snapshots of a live database, as a node does, but for the
-// table, which a node has already.
+// snapshots returns a function that opens snapshots of a live database. Unlike a node, it computes the
+// checksum table each time.
 func snapshots(t testing.TB, path string) func(context.Context, string) (*Snapshot, error) {
 	db, err := sqlitedb.Open(t.Context(), path, sqlitedb.Options{})
 	if err != nil {
@@ -49,8 +49,8 @@ func snapshots(t testing.TB, path string) func(context.Context, string) (*Snapsh
 	}
 }
 
-// A new copy is seeded from a live SQLite database, over several snapshots,
-// while an application writes it; then repaired once more.
+// A new replica is seeded from several snapshots of a SQLite database while an application writes to it,
+// and is then repaired again.
 func TestSeedFromLiveSQLite(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "app.db")
@@ -73,13 +73,13 @@ func TestSeedFromLiveSQLite(t *testing.T) {
 	const age = 5 * time.Millisecond
 	_, c := serve(t, ServerConfig{SnapshotAge: age, Snapshot: func(ctx context.Context, db string) (*Snapshot, error) {
 		n := taken.Add(1)
-		if n <= 3 { // the database changes between them
+		if n <= 3 { // wait for the database to change between snapshots
 			for n := transfers.Load(); transfers.Load() == n && ctx.Err() == nil; {
 				time.Sleep(time.Millisecond)
 			}
 		}
 		snap, err := snapshot(ctx, db)
-		if err == nil && n <= 2 { // it expires in the middle
+		if err == nil && n <= 2 { // make the snapshot expire midway
 			read := snap.ReadPages
 			snap.ReadPages = func(first uint32, buf []byte) error {
 				time.Sleep(4 * age)
@@ -118,7 +118,7 @@ func TestSeedFromLiveSQLite(t *testing.T) {
 	}
 }
 
-// transfer moves money around until told to stop.
+// transfer moves money between accounts until stop is closed.
 func transfer(app *sql.DB, stop chan struct{}, done *atomic.Int64) error {
 	for i := 0; ; i++ {
 		select {
@@ -136,7 +136,7 @@ func transfer(app *sql.DB, stop chan struct{}, done *atomic.Int64) error {
 	}
 }
 
-// assemble writes a repair's pages into a file that nobody has open.
+// assemble writes a repair's pages into a database file that is not in use.
 func assemble(t *testing.T, path string, x *walstream.Txn, table *pagesum.Table) {
 	t.Helper()
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)

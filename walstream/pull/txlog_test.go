@@ -23,8 +23,7 @@ func openLog(t testing.TB) *txlog.Log {
 	return l
 }
 
-// One node's log becomes another's, through connections that break, while it
-// grows.
+// A growing log is copied to another node over connections that keep breaking.
 func TestLogIsCopiedToAnotherNode(t *testing.T) {
 	r := wiretest.Seeded(t)
 	from, to := openLog(t), openLog(t)
@@ -69,7 +68,7 @@ func TestLogIsCopiedToAnotherNode(t *testing.T) {
 		}
 	})
 
-	breakAt := wiretest.Seeded(t) // the other source belongs to the writer
+	breakAt := wiretest.Seeded(t) // r is in use by the writer goroutine
 	port, _ := serve(t, ServerConfig{Log: from})
 	m := &wiretest.Meter{Limit: func() int64 { return 10_000 + breakAt.Int64N(2<<20) }}
 	c := NewClient(ClientConfig{Dial: m.Dialer(port.Dial)})
@@ -89,12 +88,12 @@ func TestLogIsCopiedToAnotherNode(t *testing.T) {
 				_, err = to.AppendStream(&x.Txn.Header, x.Txn.Pages)
 			}
 			if err != nil {
-				t.Logf("append: %v", err) // the connection broke within
+				t.Logf("append: %v", err) // the connection broke within a transaction
 			}
 		}
 	}
 	t.Logf("copied over %d connections that broke", breaks)
-	if breaks < 2 { // 6 MB have to pass
+	if breaks < 2 { // the transfer is about 6 MB, and a connection carries at most about 2 MB
 		t.Error("the connections were too good")
 	}
 	if to.Last("db") != from.Last("db") {
@@ -130,8 +129,7 @@ func compareLogs(t *testing.T, a, b *txlog.Log, after walstream.Position) {
 	}
 }
 
-// The announced transaction is pulled once it is in the log, also if the
-// announcement comes first.
+// An announced transaction is pulled once it is in the log, even if the request arrives first.
 func TestAnnouncedBeforeItIsLogged(t *testing.T) {
 	r := wiretest.Seeded(t)
 	log := openLog(t)

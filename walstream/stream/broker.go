@@ -17,39 +17,37 @@ import (
 
 // BrokerConfig configures a [Broker].
 type BrokerConfig struct {
-	// MaxPending is how much is kept for one follower that does not keep up,
-	// in bytes. Above three quarters of it messages are dropped for that
-	// follower; it sees a gap. Default 32 MiB.
+	// MaxPending is the number of bytes buffered for a follower that is falling behind. Above three quarters of
+	// it, messages to that follower are dropped and it sees a gap. The default is 32 MiB.
 	MaxPending int64
 	// StallTimeout is how long one write to a follower may take before its
 	// connection is closed. Default 5s.
 	StallTimeout time.Duration
-	// Logger gets what the broker has to say. Default: nothing is logged.
+	// Logger receives the NATS server's log messages. By default nothing is logged.
 	Logger *slog.Logger
 }
 
-// brokerPing is how often an idle follower is asked for a sign of life; two missing answers close its
-// connection.
+// brokerPing is how often an idle follower is pinged. Its connection is closed after two unanswered pings.
 const brokerPing = 2 * time.Second
 
-// ErrClosed says that a broker, publisher or client was closed.
+// ErrClosed means that the broker has been closed.
 var ErrClosed = errors.New("closed")
 
-// Broker is a NATS server inside this process. It opens no port: connections
-// come in through [Broker.ServeConn], already authenticated, and through
-// [Broker.Publisher]. It keeps no message. All methods may be called at once.
+// Broker is an embedded NATS server. It does not listen on a port: clients connect through
+// [Broker.ServeConn], already authenticated, or through [Broker.Publisher]. It does not store messages. It
+// is safe for concurrent use.
 type Broker struct {
 	cfg BrokerConfig
 	srv *server.Server
 
-	ctx    context.Context // ends with Close, and with it all connections
+	ctx    context.Context // canceled by Close, which ends all connections
 	cancel context.CancelCauseFunc
 
-	mu     sync.Mutex     // orders ServeConn's start before or after Close
-	served sync.WaitGroup // the ServeConn calls under way
+	mu     sync.Mutex     // prevents ServeConn from starting concurrently with Close
+	served sync.WaitGroup // running ServeConn calls
 }
 
-// NewBroker starts a NATS server that listens nowhere. It runs until Close.
+// NewBroker starts an embedded NATS server, which runs until Close.
 func NewBroker(cfg BrokerConfig) (*Broker, error) {
 	cfg.MaxPending = cmp.Or(cfg.MaxPending, 32<<20)
 	cfg.StallTimeout = cmp.Or(cfg.StallTimeout, 5*time.Second)
@@ -83,9 +81,9 @@ func NewBroker(cfg BrokerConfig) (*Broker, error) {
 	return b, nil
 }
 
-// ServeConn serves one follower's connection until it ends, the broker is
-// closed or ctx ends, and closes it. The error says why it ended; nil if the
-// follower went by itself. Call it in a goroutine of the connection.
+// ServeConn serves one follower's connection until it ends, the broker is closed or ctx is done, and then
+// closes it. It returns the cause, or nil if the connection was closed normally. It blocks, so call it in
+// the connection's own goroutine.
 func (b *Broker) ServeConn(ctx context.Context, conn net.Conn) error {
 	if !b.enter() {
 		return errors.Join(fmt.Errorf("serve follower: broker: %w", ErrClosed), conn.Close())
@@ -105,8 +103,7 @@ func (b *Broker) ServeConn(ctx context.Context, conn net.Conn) error {
 	return nil
 }
 
-// Close ends all connections and the server, and waits for both: for a moment,
-// or for as long as a connection takes to close. A second Close does nothing.
+// Close closes all connections, shuts down the server and waits for both to finish. It is idempotent.
 func (b *Broker) Close() error {
 	b.mu.Lock()
 	b.cancel(ErrClosed)
@@ -127,8 +124,8 @@ func (b *Broker) enter() bool {
 	return true
 }
 
-// brokerLog passes what the NATS server logs on to slog. Its notices are
-// about its own start and stop, so they count as details here.
+// brokerLog adapts the NATS server's logger to slog. Notices only concern the server's startup and
+// shutdown, so they are logged at debug level.
 type brokerLog struct{ to *slog.Logger }
 
 func (l *brokerLog) log(level slog.Level, format string, v []any) {

@@ -1,27 +1,27 @@
-// Package stream brings what a primary captures to its followers live, over NATS.
+// Package stream delivers a primary's captured transactions to its followers in real time, over NATS.
 //
-//	primary                                                   follower
-//	Publisher ─▶ Broker (NATS, in process) ─▶ conn ─────────▶ Subscriber ─▶ handler
-//	   │                                                          ┊
-//	   └──────▶ external NATS (every message sealed) ──────────▶  ┊ a gap, or announced, or NATS lost: package pull
+//	primary                                                     follower
+//	Publisher ─▶ Broker (NATS, in process) ─▶ conn ───────────▶ Subscriber ─▶ handler
+//	   │                                                          ▲
+//	   └──────▶ external NATS server (every message sealed) ──────┘
 //
-// The live stream is fast and may lose messages. Small transactions travel whole; a
-// large one is announced and then pulled. Nothing that a follower does can slow the
-// publisher: what a slow one can't take is dropped for it, and it finds the gap
-// because a message says what position it follows on.
+// The live stream is fast but may lose messages. A small transaction is sent in one message. A large one is
+// only announced, and followers fetch it with package pull, which they also use after a gap or while NATS
+// is unavailable. A follower cannot slow the publisher: messages that a slow follower cannot accept are
+// dropped for it. It detects the gap because each transaction names the position that it follows.
 //
 // Invariants:
 //
-//   - Order within one database is kept. A message is delivered once or not at
-//     all, unless somebody on an external NATS repeats it: the receiver compares
-//     its position with Pre, and refuses lower epochs.
-//   - Nothing that a peer sends causes a panic or an allocation beyond a few MiB.
-//   - A peer that stalls is dropped by a deadline.
+//   - Messages of one database are delivered in order and at most once. A third party on an external NATS
+//     server can replay a message, so the receiver must compare its position with Pre and reject lower
+//     epochs.
+//   - No input from a peer causes a panic or an allocation of more than a few MiB.
+//   - A peer that stalls is disconnected after a timeout.
 //
-// The package doesn't know nodes or elections: connections are authenticated
-// already. It doesn't decide whether a transaction may be applied.
+// The package knows nothing about nodes or elections, and expects connections to be authenticated already.
+// It does not decide whether a transaction may be applied.
 //
-// Sealing uses XChaCha20-Poly1305, whose nonces of 192 bits may be random for any
-// number of messages; with the 96 bits of AES-GCM a busy database would come
-// near the safe bound within days.
+// Messages on an external server are sealed (encrypted and authenticated) with XChaCha20-Poly1305. Its
+// 192-bit nonces can be random for any practical number of messages, whereas a busy database would approach
+// the safe limit of AES-GCM's 96-bit nonces within days.
 package stream

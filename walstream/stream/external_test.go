@@ -17,7 +17,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/internal/wiretest"
 )
 
-// natsServer starts a NATS server with a TCP port, as a user would have one.
+// natsServer starts a NATS server on a TCP port, to act as an external server.
 func natsServer(t testing.TB, port int) *server.Server {
 	t.Helper()
 	s, err := server.NewServer(&server.Options{Host: "127.0.0.1", Port: port, NoSigs: true, NoLog: true})
@@ -90,7 +90,7 @@ func TestExternalNATSSeesNothingAndChangesNothing(t *testing.T) {
 	sub := follow(t, SubscriberConfig{URL: url, Sealer: sealer(t, cluster, 1), Handle: in.handle})
 	p := external(t, url, sealer(t, cluster, 1))
 
-	// Somebody else on that server takes down each message.
+	// An eavesdropper on the same server records every message.
 	eve, err := nats.Connect(url)
 	if err != nil {
 		t.Fatal(err)
@@ -133,7 +133,7 @@ func TestExternalNATSSeesNothingAndChangesNothing(t *testing.T) {
 		t.Error("a message can be read")
 	}
 
-	// Whatever is sent in its place is refused.
+	// Modified and forged messages are rejected.
 	rejected := sub.refused.Load()
 	try := func(what, subj string, data []byte) {
 		t.Helper()
@@ -167,8 +167,8 @@ func TestExternalNATSSeesNothingAndChangesNothing(t *testing.T) {
 	}
 	try("another key's under our ID", msg.Subject, s.seal(nil, "db", x.Post, encodeWhole(nil, record)))
 
-	// A replay can't be told from the first time here; it carries its old
-	// position, and its epoch can't be raised.
+	// The subscriber cannot detect a replay, but the replayed message still carries its original position and
+	// epoch.
 	before := in.count()
 	if err := eve.Publish(msg.Subject, msg.Data); err != nil {
 		t.Fatal(err)
@@ -211,7 +211,7 @@ func TestExternalNATSGoneAndBack(t *testing.T) {
 		t.Errorf("Run ended with %v", err)
 	}
 	for range 1000 {
-		_ = p.Standing("db", wiretest.At(1, 2)) // dropped, and says so or not: nothing waits for NATS
+		_ = p.Standing("db", wiretest.At(1, 2)) // must not block; the drop may or may not be reported as an error
 	}
 	wiretest.Eventually(t, "drops counted", func() bool { return p.dropped.Load() > 0 })
 
@@ -227,11 +227,11 @@ func TestQueueDropsWhatDoesNotFit(t *testing.T) {
 	q := newSendQueue(100, func(subject string, data []byte) error {
 		enter <- struct{}{}
 		<-leave
-		handed = append(handed, subject) // by the queue's goroutine, which close waits for
+		handed = append(handed, subject) // no race: close waits for the queue's goroutine
 		return nil
 	})
 	took := []bool{q.put("a", make([]byte, 60))}
-	<-enter // it hangs: what it has counts until it is gone
+	<-enter // "a" is being published, and still counts toward the limit
 	took = append(took, q.put("b", make([]byte, 60)), q.put("c", make([]byte, 40)), q.put("d", make([]byte, 1)))
 	close(leave)
 	q.close()

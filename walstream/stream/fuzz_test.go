@@ -42,7 +42,7 @@ func FuzzSealed(f *testing.F) {
 	f.Add(good)
 	f.Add(good[:sealedHead+24])
 	f.Fuzz(func(t *testing.T, b []byte) {
-		// Each process of the fuzzer has sealed its own good one.
+		// Each fuzz worker seals with its own nonce, so compare the content rather than the bytes.
 		if m, err := s.open(b, "db"); err == nil && (m.Kind != Standing || m.Header.Post != h.Post) {
 			t.Errorf("%x opened", b)
 		}

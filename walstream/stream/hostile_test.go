@@ -17,8 +17,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/internal/wiretest"
 )
 
-// A follower, one that has the token even, may send what it likes: it loses its
-// own connection, and the broker keeps nothing of it.
+// An authenticated follower that sends garbage only loses its own connection, and the broker does not
+// retain the data.
 func TestBrokerBoundsWhatItIsSent(t *testing.T) {
 	r := wiretest.Seeded(t)
 	b, port := broker(t, BrokerConfig{})
@@ -62,13 +62,14 @@ func TestBrokerBoundsWhatItIsSent(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = conn.SetDeadline(time.Now().Add(wiretest.Timeout))
-	_, _ = fmt.Fprintf(conn, "CONNECT {\"verbose\":false}\r\nPUB x %d\r\n", wire.MaxMessage+1) // and nothing of it
-	answer, _ := io.ReadAll(conn)                                                              // it may be reset
+	_, _ = fmt.Fprintf(conn, "CONNECT {\"verbose\":false}\r\nPUB x %d\r\n", wire.MaxMessage+1) // no payload follows
+	// the connection may be reset
+	answer, _ := io.ReadAll(conn)
 	if !bytes.Contains(answer, []byte("Maximum Payload Violation")) {
 		t.Errorf("one byte more than a message may have: %q", answer)
 	}
 	_ = conn.Close()
-	runtime.GC() // what is garbage isn't held
+	runtime.GC() // count only live memory
 	runtime.ReadMemStats(&after)
 	if grown := int64(after.HeapAlloc) - int64(before.HeapAlloc); grown > 64<<20 {
 		t.Errorf("%d bytes more are held", grown)
@@ -91,7 +92,7 @@ func TestBrokerBoundsWhatItIsSent(t *testing.T) {
 	}
 }
 
-// handing passes on what comes.
+// forwardTo returns a handler that sends each message to a channel.
 func handing(to chan<- *Message) func(context.Context, *Message) error {
 	return func(ctx context.Context, m *Message) error {
 		select {

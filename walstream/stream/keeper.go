@@ -12,31 +12,31 @@ import (
 )
 
 const (
-	// keepTime is how long a server may take to accept a connection, or to keep a message.
+	// jetStreamTimeout limits how long the server may take to accept a connection or acknowledge a message.
 	keepTime = 10 * time.Second
-	// keepHeader is room for the header of a message, which counts like its content.
+	// headerReserve is the space reserved for message headers, which count toward the server's payload limit.
 	keepHeader = 4 << 10
 )
 
-// ErrNotKept says that no stream of the server keeps what is published on a subject.
+// ErrNotKept means that no JetStream stream on the server stores the subject.
 var ErrNotKept = errors.New("no stream of NATS keeps it")
 
-// Keeper is a server of somebody else that keeps messages in streams of JetStream. It is safe for concurrent use.
+// Keeper publishes messages to JetStream streams on an external NATS server. It is safe for concurrent use.
 type Keeper struct {
-	ctx   context.Context // of its connections
+	ctx   context.Context // canceling it closes the connection
 	url   string
 	login Login
 
 	mu sync.Mutex
-	js jetstream.JetStream // nil: none was needed yet; guarded by mu
+	js jetstream.JetStream // nil until first use; guarded by mu
 }
 
-// NewKeeper returns one whose connections end with ctx.
+// NewKeeper returns a Keeper that connects on first use. Its connections are closed when ctx is done.
 func NewKeeper(ctx context.Context, url string, login Login) *Keeper {
 	return &Keeper{ctx: ctx, url: url, login: login}
 }
 
-// connect returns a connection that works, as far as is known.
+// connect returns the current connection, or dials a new one if it is not connected.
 func (k *Keeper) connect() (jetstream.JetStream, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -56,7 +56,7 @@ func (k *Keeper) connect() (jetstream.JetStream, error) {
 	return k.js, nil
 }
 
-// Most returns how large a message may be.
+// Most returns the maximum size of a message's data, in bytes.
 func (k *Keeper) Most() (int, error) {
 	js, err := k.connect()
 	if err != nil {
@@ -65,7 +65,8 @@ func (k *Keeper) Most() (int, error) {
 	return int(js.Conn().MaxPayload()) - keepHeader, nil
 }
 
-// Keep returns nil once a stream has a message. One with an ID that the stream has had lately is dropped there.
+// Keep publishes a message and returns nil once a stream has acknowledged it. The server discards the
+// message as a duplicate if the stream has recently seen its id.
 func (k *Keeper) Keep(ctx context.Context, subject, id string, header map[string][]string, data []byte) error {
 	js, err := k.connect()
 	if err != nil {

@@ -15,10 +15,10 @@ import (
 	"github.com/lsnode/lsnode/walstream/internal/wiretest"
 )
 
-// cluster is the cluster of all tests here.
+// cluster is the cluster ID used by these tests.
 const cluster = "c0ffee"
 
-// broker starts a broker behind a port with TLS.
+// broker starts a broker and serves it on a TLS port.
 func broker(t testing.TB, cfg BrokerConfig) (*Broker, *wiretest.Port) {
 	t.Helper()
 	b, err := NewBroker(cfg)
@@ -147,7 +147,7 @@ func TestStalledFollowerDisturbsNobody(t *testing.T) {
 		seen.Store(uint64(m.Header.Post.TXID))
 		return nil
 	}})
-	// The stalled one subscribes, then never reads again.
+	// The stalled follower subscribes and then never reads again.
 	stalledConn := make(chan *stallConn, 1)
 	dial := func(ctx context.Context) (net.Conn, error) {
 		c, err := port.Dial(ctx)
@@ -164,7 +164,7 @@ func TestStalledFollowerDisturbsNobody(t *testing.T) {
 	close(conn.stalled)
 
 	p := publisher(t, b)
-	const n = 200 // 20 MB: more than sockets and MaxPending hold
+	const n = 200 // 20 MB, more than the socket buffers and MaxPending hold
 	x := wiretest.Txn(r, "db", 1, 65536, 1, 2, 3)
 	for i := walstream.TXID(1); i <= n; i++ {
 		x.Pre, x.Post = wiretest.At(1, i-1), wiretest.At(1, i)
@@ -183,7 +183,7 @@ func TestStalledFollowerDisturbsNobody(t *testing.T) {
 	wiretest.Eventually(t, "stalled connection dropped", func() bool { return served.Load() == 1 })
 }
 
-// stallConn is a connection whose reader stops for good once stalled is closed.
+// stallConn is a connection whose reads block until Close once stalled is closed.
 type stallConn struct {
 	net.Conn
 	stalled, closed chan struct{}
@@ -205,7 +205,7 @@ func (c *stallConn) Close() error {
 	return c.Conn.Close()
 }
 
-// What a handler can't take in time is dropped, counted, and shows as a gap.
+// Messages that a slow handler cannot keep up with are dropped and counted, leaving a gap.
 func TestSlowHandlerSeesAGap(t *testing.T) {
 	r := wiretest.Seeded(t)
 	b, port := broker(t, BrokerConfig{})
@@ -263,8 +263,8 @@ func TestSubscriberNoticesTheEnd(t *testing.T) {
 	}
 }
 
-// A node that is primary no more may take a connection and say nothing, and name servers may be away: who
-// gives that node up is not held up.
+// A former primary may accept a connection and never respond, and DNS may be unavailable. Neither may delay
+// Run's return after cancellation.
 func TestSubscriberLeavesASilentNode(t *testing.T) {
 	names := net.DefaultResolver
 	t.Cleanup(func() { net.DefaultResolver = names })
@@ -360,7 +360,7 @@ func BenchmarkLive(b *testing.B) {
 		first = append(first, time.Since(start))
 		<-arrived
 		both = append(both, time.Since(start))
-		time.Sleep(100 * time.Microsecond) // commits don't come back to back
+		time.Sleep(100 * time.Microsecond) // simulate a pause between commits
 	}
 	slices.Sort(first)
 	slices.Sort(both)
@@ -369,7 +369,8 @@ func BenchmarkLive(b *testing.B) {
 	b.ReportMetric(float64(both[len(both)*99/100].Microseconds()), "µs-p99-both")
 }
 
-// Standing says where a node stands with a database: the smallest message that there is.
+// Standing publishes a Standing message with the given position. Tests use it as the smallest possible
+// message.
 func (p *Publisher) Standing(db string, at walstream.Position) error {
 	h := &walstream.Header{Database: db, Kind: walstream.KindBase, Time: time.Now(), Post: at}
 	return p.send(h, encodeNotice(nil, Standing, h))

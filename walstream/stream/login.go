@@ -12,16 +12,15 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// Login is what a NATS server of somebody else wants to see of this node, or this node
-// of it, beside its URL. The files are read again for each connection, so that they can
-// be replaced while a node runs. The zero value asks for nothing.
+// Login names the files used for authentication between this node and an external NATS server. They are
+// reread for each connection, so they can be replaced while the node runs. The zero value uses no files.
 type Login struct {
-	Credentials string // file with a user's JWT and the seed of its nkey, as nsc writes them; default none
-	Nkey        string // file with the seed of a user's nkey; default none
-	CA          string // file with the authorities of the server's certificate, PEM; default the system's
+	Credentials string // optional file with a user's JWT and nkey seed, as written by nsc
+	Nkey        string // optional file with a user's nkey seed
+	CA          string // PEM file of CAs for the server's certificate; defaults to the system's
 }
 
-// Check tells whether the files can be used as they are now.
+// Check returns an error if any of the files is currently unreadable or invalid.
 func (l Login) Check() error {
 	given, err := l.options()
 	if err != nil {
@@ -41,7 +40,7 @@ func (l Login) Check() error {
 	return nil
 }
 
-// fileError says which file of a Login can't be used, and why.
+// fileError reports that one of a Login's files is unusable.
 type fileError struct {
 	what, file string
 	err        error
@@ -52,7 +51,7 @@ func (e *fileError) Error() string {
 }
 func (e *fileError) Unwrap() error { return e.err }
 
-// options returns the client's options for the files.
+// options returns the NATS client options for the configured files.
 func (l Login) options() (all []nats.Option, err error) {
 	add := func(what, file string, option nats.Option) {
 		all = append(all, func(o *nats.Options) error {
@@ -78,7 +77,7 @@ func (l Login) options() (all []nats.Option, err error) {
 	return all, nil
 }
 
-// Dial connects once to a server of somebody else. The connection ends with ctx.
+// Dial makes one attempt to connect to an external NATS server. The connection is closed when ctx is done.
 func (l Login) Dial(ctx context.Context, servers string, timeout time.Duration,
 	more ...nats.Option) (*nats.Conn, error) {
 	options, err := l.options()
@@ -90,13 +89,13 @@ func (l Login) Dial(ctx context.Context, servers string, timeout time.Duration,
 	nc, err := nats.Connect(servers, append(options, more...)...)
 	var bad *url.Error
 	if errors.As(err, &bad) {
-		err = bad.Err // without the URL, which may have a password
+		err = bad.Err // omit the URL, which may contain a password
 	}
 	return nc, err
 }
 
-// boundDialer makes connections that end with ctx: the client itself waits for a silent server until its
-// timeout, whoever wants to end it.
+// ctxDialer creates connections that are closed when ctx is done. Without it, the NATS client's wait for an
+// unresponsive server could not be canceled before its timeout.
 type boundDialer struct {
 	ctx     context.Context
 	timeout time.Duration
@@ -125,7 +124,8 @@ func (c *boundConn) Close() error {
 	return c.Conn.Close()
 }
 
-// PublicURL leaves a name and a password out of what was meant to be a URL, or several.
+// PublicURL removes the user name and password from text, which is a possibly malformed URL or list of
+// URLs.
 func PublicURL(text string) string {
 	at := strings.LastIndex(text, "@")
 	if at < 0 {

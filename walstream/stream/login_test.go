@@ -19,7 +19,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/internal/wiretest"
 )
 
-// Two users of an account of an operator that exist for these tests only.
+// A NATS operator, an account and two users' keys, generated only for these tests.
 const (
 	operator   = "OAEZFA77PIRFYNBLUBJK6MN3CYI77UMMOEPV7V5IEWYMLUUPVUCZXJC5"
 	account    = "ADVZ4MYUOGMFAKJG7YWB5KICFQVFMOGF5QIF7UAAKPEZUFFXF4OSJ7T7"
@@ -44,7 +44,7 @@ func write(t *testing.T, path, text string) string {
 	return path
 }
 
-// A file that is replaced is used without a restart, also one with another key.
+// A replaced login file takes effect without a restart, even if it contains a different key.
 func TestLoginWithFiles(t *testing.T) {
 	accounts := &server.MemAccResolver{}
 	if err := accounts.Store(account, accountJWT); err != nil {
@@ -94,7 +94,7 @@ func TestServerWithOwnAuthority(t *testing.T) {
 	newLine(t, s.ClientURL(), login).works()
 }
 
-// selfSigned returns a certificate for 127.0.0.1 that is its own authority.
+// selfSigned returns a self-signed certificate for 127.0.0.1, and its PEM encoding.
 func selfSigned(t *testing.T) (tls.Certificate, string) {
 	t.Helper()
 	_, key, err := ed25519.GenerateKey(rand.Reader)

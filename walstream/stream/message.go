@@ -8,41 +8,40 @@ import (
 	"github.com/lsnode/lsnode/walstream/internal/wire"
 )
 
-// MessageKind says what a live message brings.
+// MessageKind is the type of a live message.
 type MessageKind uint8
 
-// The kinds. Their numbers are part of the wire's format.
+// The message kinds. Their values are part of the wire format.
 const (
-	// Whole brings a transaction: Record holds all of it.
+	// Whole carries a complete transaction in Record.
 	Whole MessageKind = 1
-	// Announced says that a transaction too large for a message is in the
-	// sender's log: the receiver pulls what follows on Header.Pre up to
-	// Header.Post.
+	// Announced reports that the sender's log contains a transaction too large for a message. The receiver
+	// pulls the range from Header.Pre to Header.Post.
 	Announced MessageKind = 2
-	// Standing says that the sender stands at Header.Post and has had nothing
-	// new: so that a lost last message is noticed, and lag known, while idle.
-	// Only Database and Post of its header are set.
+	// Standing is a heartbeat that reports the sender's position in Header.Post. It lets an idle receiver
+	// detect a lost final message and measure its lag. Only Database and Post of the header are meaningful.
 	Standing MessageKind = 3
 
-	sealedKind MessageKind = 0x80 // any of them, sealed: see seal.go
+	sealedKind MessageKind = 0x80 // an encrypted message of any other kind; see seal.go
 )
 
 // Message is one message of the live stream.
 type Message struct {
 	Kind   MessageKind
-	Header walstream.Header // without Place, unless Whole
-	Record []byte           // the encoded transaction of a Whole message, checked; the receiver may keep it
-	Txn    *walstream.Txn   // Record decoded, for a Whole message
+	Header walstream.Header // Place is set only for Whole
+	Record []byte           // the verified, encoded transaction of a Whole message; the receiver may retain it
+	Txn    *walstream.Txn   // the decoded Record of a Whole message
 }
 
 const messageVersion = 1
 
-// The plain form of a message, all numbers big-endian:
+// encodeWhole appends a Whole message to b. The unencrypted form of every message is as follows, with all
+// integers big-endian:
 //
 //	version 1 | kind 1 | body
 //
-// The body of Whole is a record of the log, which has a CRC of its own. That of
-// the others is a header (walstream.AppendHeader) and a CRC-32C of everything before.
+// The body of Whole is a log record, which has its own CRC. The body of the other kinds is a header
+// (walstream.AppendHeader) followed by a CRC-32C of all preceding bytes.
 
 func encodeWhole(b, record []byte) []byte {
 	b = append(b, messageVersion, byte(Whole))
@@ -53,12 +52,13 @@ func encodeNotice(b []byte, kind MessageKind, h *walstream.Header) []byte {
 	start := len(b)
 	b = append(b, messageVersion, byte(kind))
 	clean := *h
-	clean.Place = walstream.Place{} // means nothing to another node
+	clean.Place = walstream.Place{} // the WAL location is meaningless on another node
 	b = walstream.AppendHeader(b, &clean)
 	return binary.BigEndian.AppendUint32(b, wire.CRC(b[start:]))
 }
 
-// decodeMessage reads a plain message. b must not change afterwards.
+// decodeMessage decodes an unencrypted message. The result refers to b, which must not be modified
+// afterwards.
 func decodeMessage(b []byte) (*Message, error) {
 	if len(b) < 2 || len(b) > wire.MaxMessage {
 		return nil, fmt.Errorf("read message of %d bytes: %w", len(b), walstream.ErrCorrupt)

@@ -9,8 +9,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/internal/wiretest"
 )
 
-// TestMessagesOfLaterVersions: a live message that can't be read is refused, plain
-// or sealed.
+// A message with a newer version is rejected, whether plain or sealed.
 func TestMessagesOfLaterVersions(t *testing.T) {
 	x := wiretest.Txn(wiretest.Seeded(t), "db", 2, 512, 1, 2)
 	message := encodeWhole(nil, wiretest.Records(t, x)[0])

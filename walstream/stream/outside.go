@@ -18,23 +18,22 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// ExternalConfig says where a NATS server of somebody else is.
+// ExternalConfig configures a publisher's connection to an external NATS server.
 type ExternalConfig struct {
-	// URL is nats://[user:password@]host:port or tls://…, several separated by
-	// commas. Required.
+	// URL is nats://[user:password@]host:port or tls://…, or a comma-separated list of these. Required.
 	URL string
-	// Login is what else the server wants. Default: nothing.
+	// Login holds optional credentials and CA certificates for the server.
 	Login Login
 	// Cluster is the cluster's ID. Required.
 	Cluster string
-	// Sealer seals and opens messages. Required: others may use that server.
+	// Sealer encrypts messages. It is required because the server may be shared with others.
 	Sealer *Sealer
-	// Logger gets when the connection is lost and found. Default: nothing is logged.
+	// Logger receives connection problems and recoveries if Troubles is nil. By default nothing is logged.
 	Logger *slog.Logger
-	// Troubles are told what goes wrong. Default: new ones, which only Logger gets.
+	// Troubles records current problems with the server. The default is a new Troubles that logs to Logger.
 	Troubles *Troubles
 
-	look time.Duration // how often it is looked whether a trouble is over; default 2s
+	look time.Duration // how often to check whether a problem has cleared; default 2s
 }
 
 func (c ExternalConfig) withDefaults() (ExternalConfig, error) {
@@ -54,9 +53,9 @@ func (c ExternalConfig) withDefaults() (ExternalConfig, error) {
 	return c, nil
 }
 
-// ConnectPublisher returns a publisher to a NATS server of somebody else. It
-// returns at once even if that server can't be reached or refuses this node: it
-// goes on trying, and until then messages are dropped.
+// ConnectPublisher returns a publisher for an external NATS server. It returns immediately, even if the
+// server is unreachable or rejects this node. The publisher retries in the background and drops messages
+// while it is disconnected.
 func ConnectPublisher(cfg ExternalConfig) (*Publisher, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -68,33 +67,31 @@ func ConnectPublisher(cfg ExternalConfig) (*Publisher, error) {
 }
 
 const (
-	// outsideTimeout bounds one attempt to connect and one write.
+	// externalTimeout limits each connection attempt and each write.
 	outsideTimeout = 5 * time.Second
-	// queueBytes is how much waits for a slow server before messages are dropped.
+	// queueBytes is how many bytes are queued for a slow server before messages are dropped.
 	queueBytes = 16 << 20
-	// redialWait is between two attempts to connect.
+	// redialWait is the delay between connection attempts.
 	redialWait = 500 * time.Millisecond
-	// reconnects is how often the client tries each server that it knows, also those
-	// that it has learned of, before it is made anew: then files are read again that
-	// it keeps in memory, and why it fails is known.
+	// maxReconnects is how often the NATS client retries each known server, including discovered ones, before
+	// it is replaced by a new client. A new client rereads the login files and reports why connecting fails.
 	reconnects = 8
-	// renewAfter is after how many looks a connection is made anew because its server
-	// takes small messages only: it tells of a new limit nobody who is connected.
+	// reconnectAfterPolls is the number of polls after which the publisher reconnects to a server whose
+	// max_payload is too small. The server does not notify connected clients of a new limit.
 	renewAfter = 5
 )
 
-// outside is a publisher's connection to a server of somebody else. It owns a goroutine
-// that connects and looks after the connection; newOutside starts it and close ends it.
+// externalConn is a publisher's connection to an external NATS server. It owns a goroutine that connects
+// and monitors the connection; newExternalConn starts it and close stops it.
 type outside struct {
 	cfg   ExternalConfig
 	queue *sendQueue
 	stop  context.CancelFunc
-	done  chan struct{}             // closed when the goroutine has ended
-	tried chan struct{}             // closed when the first attempt to connect has ended: messages wait for it
-	nc    atomic.Pointer[nats.Conn] // nil: there was no connection yet
+	done  chan struct{}             // closed when the goroutine has exited
+	tried chan struct{}             // closed after the first connection attempt, which queued messages wait for
+	nc    atomic.Pointer[nats.Conn] // nil until the first successful connection
 
-	// sending is held while a message is handed on and while nc is replaced, so that
-	// messages keep their order.
+	// sending is held while a message is published and while nc is replaced, to preserve message order.
 	sending sync.Mutex
 
 	mu     sync.Mutex
@@ -114,20 +111,21 @@ func newOutside(cfg ExternalConfig, hand func(*nats.Conn, string, []byte) error)
 	return o
 }
 
-// put seals a message and has it sent, or says that too many wait.
+// put seals a message and queues it for sending. It returns false if the queue is full or closed.
 func (o *outside) put(h *walstream.Header, subj string, plain []byte) bool {
 	return o.queue.put(subj, o.cfg.Sealer.seal(make([]byte, 0, len(plain)+128), h.Database, h.Post, plain))
 }
 
-// takes tells whether the server takes a record of so many bytes, as far as is known.
+// fits reports whether a record of the given size fits in the server's max_payload once sealed. It returns
+// true if there has been no connection yet.
 func (o *outside) takes(record int) bool {
 	nc := o.nc.Load()
 	return nc == nil || int64(record+aroundRecord) <= nc.MaxPayload()
 }
 
-// close sends what waits, for a moment, and ends the connection.
+// close makes a brief attempt to send the queued messages, and closes the connection.
 func (o *outside) close() {
-	late := time.AfterFunc(closing, o.stop) // the first attempt to connect may be under way
+	late := time.AfterFunc(closing, o.stop) // abort the first connection attempt if it is still blocking the queue
 	defer late.Stop()
 	o.queue.close()
 	if nc := o.nc.Load(); nc != nil {
@@ -137,7 +135,7 @@ func (o *outside) close() {
 	<-o.done
 }
 
-// run has a connection, again and again, until ctx ends.
+// run connects, and reconnects whenever necessary, until ctx is done.
 func (o *outside) run(ctx context.Context) {
 	defer close(o.done)
 	tried := sync.OnceFunc(func() { close(o.tried) })
@@ -163,8 +161,7 @@ func (o *outside) run(ctx context.Context) {
 	}
 }
 
-// replace uses a connection from now on. What is on its way through the one before arrives
-// first.
+// replace switches to nc. It flushes the previous connection first to preserve message order.
 func (o *outside) replace(nc *nats.Conn) {
 	o.sending.Lock()
 	defer o.sending.Unlock()
@@ -174,19 +171,19 @@ func (o *outside) replace(nc *nats.Conn) {
 	}
 }
 
-// connect connects once. lost is closed when the client has given up for good: after the
-// same refusal twice, or when none of its servers can be reached for a while.
+// connect makes one connection attempt. lost is closed when the NATS client stops reconnecting, which
+// happens after the same authentication error twice in a row or when it runs out of retries.
 func (o *outside) connect(ctx context.Context, lost chan struct{}) (*nats.Conn, error) {
 	return o.cfg.Login.Dial(ctx, o.cfg.URL, outsideTimeout,
 		nats.Name("lsnode publisher"), nats.FlusherTimeout(outsideTimeout),
 		nats.MaxReconnects(reconnects), nats.ReconnectWait(redialWait),
-		nats.ReconnectBufSize(-1), // a late message is a useless one
+		nats.ReconnectBufSize(-1), // do not buffer while disconnected: late messages are useless
 		nats.NoCallbacksAfterClientClose(),
 		nats.DisconnectErrHandler(func(_ *nats.Conn, err error) {
 			if err == nil {
 				err = nats.ErrDisconnected
 			}
-			if ctx.Err() == nil { // else it ends on purpose
+			if ctx.Err() == nil { // not a deliberate shutdown
 				o.cfg.Troubles.tell(toConnect, err, remedyFor(err))
 			}
 		}),
@@ -196,7 +193,8 @@ func (o *outside) connect(ctx context.Context, lost chan struct{}) (*nats.Conn, 
 	)
 }
 
-// watch looks after a connection until it is lost, or to be made anew while it is used.
+// watch monitors a connection. It returns true when the connection is lost or ctx is done, and false when
+// the connection still works but should be replaced to refresh the server's max_payload.
 func (o *outside) watch(ctx context.Context, nc *nats.Conn, lost <-chan struct{}) (gone bool) {
 	looks := time.NewTicker(o.cfg.look)
 	defer looks.Stop()
@@ -216,7 +214,8 @@ func (o *outside) watch(ctx context.Context, nc *nats.Conn, lost <-chan struct{}
 	}
 }
 
-// small tells whether the server takes smaller messages only than this node has.
+// checkPayloadLimit reports whether the server's limit is below MaxMessage, and updates Troubles
+// accordingly.
 func (o *outside) small(limit int64) bool {
 	if limit >= MaxMessage {
 		o.cfg.Troubles.over(toSendLarge)
@@ -227,7 +226,8 @@ func (o *outside) small(limit int64) bool {
 	return true
 }
 
-// refused takes an error of which the server tells some time after a message.
+// onAsyncError handles an asynchronous error from the server. It records the subjects on which publishing
+// was denied.
 func (o *outside) refused(err error) {
 	if !errors.Is(err, nats.ErrPermissionViolation) {
 		return
@@ -243,13 +243,13 @@ func (o *outside) refused(err error) {
 	o.cfg.Troubles.tell(toPublish, err, allow(o.cfg.Cluster))
 }
 
-// allow is the remedy for a permission that is missing.
+// permissionRemedy returns the advice for a missing NATS permission.
 func allow(cluster string) string {
 	return fmt.Sprintf("allow this node's user there to publish and to subscribe to %s", subjectAll(cluster))
 }
 
-// tryDenied finds out which subjects are denied no more: the server doesn't tell. What it
-// sends there says that this node stands nowhere, of which followers take no notice.
+// probeDenied checks whether publishing on the denied subjects is now allowed, which the server does not
+// announce. The probe is a Standing message with a zero position, which followers ignore.
 func (o *outside) tryDenied(nc *nats.Conn) {
 	o.mu.Lock()
 	denied := slices.Collect(maps.Keys(o.denied))
@@ -260,7 +260,7 @@ func (o *outside) tryDenied(nc *nats.Conn) {
 		message := o.cfg.Sealer.seal(nil, db, nowhere.Post, encodeNotice(nil, Standing, nowhere))
 		before := nc.LastError()
 		if nc.Publish(subj, message) != nil || nc.FlushTimeout(outsideTimeout) != nil || nc.LastError() != before {
-			return // denied still, or nothing can be said
+			return // still denied, or the probe failed
 		}
 		o.mu.Lock()
 		delete(o.denied, subj)

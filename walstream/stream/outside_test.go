@@ -17,7 +17,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/internal/wiretest"
 )
 
-// natsWith starts a NATS server of somebody else with these options.
+// natsWith starts an external NATS server with the given options.
 func natsWith(t testing.TB, o server.Options) *server.Server {
 	t.Helper()
 	o.Host, o.Port, o.NoSigs, o.NoLog = "127.0.0.1", -1, true, true
@@ -36,7 +36,7 @@ func natsWith(t testing.TB, o server.Options) *server.Server {
 	return s
 }
 
-// reload changes a server's options as an operator does in its configuration.
+// reload changes a running server's options, as a configuration reload does.
 func reload(t testing.TB, s *server.Server, o server.Options) {
 	t.Helper()
 	o.Host, o.Port, o.NoSigs, o.NoLog = "127.0.0.1", -1, true, true
@@ -45,14 +45,14 @@ func reload(t testing.TB, s *server.Server, o server.Options) {
 	}
 }
 
-// as returns a server's URL with a name and a password.
+// urlWithUser returns a server's URL with the given user name and password.
 func as(s *server.Server, name, password string) string {
 	u, _ := url.Parse(s.ClientURL())
 	u.User = url.UserPassword(name, password)
 	return u.String()
 }
 
-// diary is a log that can be read while it is written.
+// logBuffer collects log output. It is safe for concurrent use.
 type diary struct {
 	mu   sync.Mutex
 	text bytes.Buffer
@@ -70,7 +70,7 @@ func (d *diary) count(text string) int {
 	return strings.Count(d.text.String(), text)
 }
 
-// line is a publisher and a subscriber of one server, with what each says of it.
+// pubSub is a publisher and a subscriber on one server, each with its own Troubles.
 type line struct {
 	t             *testing.T
 	url           string
@@ -78,10 +78,10 @@ type line struct {
 	in            inbox
 	out           *Publisher
 	outbound, ear *Troubles
-	ready         atomic.Int64 // times that the subscriber was
+	ready         atomic.Int64 // number of times the subscriber became ready
 }
 
-// newLine connects both. The subscriber tries again and again, as a node has it do.
+// newPubSub starts a publisher and a subscriber. The subscriber reconnects in a loop, as it does in a node.
 func newLine(t *testing.T, url string, login Login) *line {
 	t.Helper()
 	l := &line{t: t, url: url}
@@ -98,7 +98,7 @@ func newLine(t *testing.T, url string, login Login) *line {
 	var running sync.WaitGroup
 	running.Go(func() {
 		for t.Context().Err() == nil {
-			_ = sub.Run(t.Context()) // ear has it
+			_ = sub.Run(t.Context()) // the error is recorded in subTroubles
 			time.Sleep(10 * time.Millisecond)
 		}
 	})
@@ -113,7 +113,7 @@ func newLine(t *testing.T, url string, login Login) *line {
 	return l
 }
 
-// works waits until a message gets through and nothing is said to be wrong.
+// waitHealthy waits until a message is delivered and neither side reports a problem.
 func (l *line) works() {
 	l.t.Helper()
 	n := l.in.count()
@@ -121,7 +121,7 @@ func (l *line) works() {
 	wiretest.Eventually(l.t, "nothing is wrong", func() bool { return l.outbound.String() == "" && l.ear.String() == "" })
 }
 
-// says waits until troubles have all the words.
+// waitForTrouble waits until the description of troubles has contained each of the given strings.
 func (l *line) says(troubles *Troubles, words ...string) {
 	l.t.Helper()
 	for _, word := range words {
@@ -129,11 +129,11 @@ func (l *line) says(troubles *Troubles, words ...string) {
 	}
 }
 
-// gate lets in whoever has the password, and counts those who have not.
+// passwordAuth accepts clients with the right password and counts rejected attempts.
 type gate struct {
 	mu       sync.Mutex
 	password string
-	refused  map[string]int // by the client's name
+	refused  map[string]int // by client name
 }
 
 // Check implements server.Authentication.
@@ -160,7 +160,8 @@ func (g *gate) count(name string) int {
 	return g.refused[name]
 }
 
-// The client of NATS gives up after the same refusal twice; a node doesn't.
+// The NATS client stops reconnecting after the same authentication error twice, but a node must keep
+// retrying.
 func TestPasswordThatBecomesRight(t *testing.T) {
 	g := &gate{}
 	g.set("old")
@@ -178,7 +179,7 @@ func TestPasswordThatBecomesRight(t *testing.T) {
 	g.set("new")
 	l.works()
 
-	// It is changed on the server first, which then ends what is connected.
+	// Change the password on the server first, and disconnect its clients.
 	g.set("newer")
 	conns, err := s.Connz(nil)
 	if err != nil {
@@ -230,7 +231,7 @@ func TestDeniedSubjectIsTold(t *testing.T) {
 	l.works()
 }
 
-// What the server does not take for its size is announced, so that followers pull it.
+// A transaction that exceeds the server's max_payload is announced, so that followers pull it.
 func TestSmallMaxPayload(t *testing.T) {
 	s := natsWith(t, server.Options{MaxPayload: 10_000})
 	l := newLine(t, s.ClientURL(), Login{})
@@ -259,7 +260,7 @@ func TestSmallMaxPayload(t *testing.T) {
 	gets(Whole)
 }
 
-// The longest message is as long as is said.
+// MaxMessage is exactly the size of the largest sealed message.
 func TestMaxMessage(t *testing.T) {
 	sealed := sealer(t, cluster, 1).seal(nil, "db", wiretest.At(1, 1), encodeWhole(nil, make([]byte, MaxRecord)))
 	if len(sealed) != MaxMessage {

@@ -13,47 +13,48 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// ErrTooLarge says that a record doesn't fit in a message: announce it.
+// ErrTooLarge means that a record does not fit in a message. Use [Publisher.Announce] instead.
 var ErrTooLarge = errors.New("transaction too large for a message")
 
-// MaxRecord is the longest record that Publish takes, in bytes.
+// MaxRecord is the maximum size in bytes of a record that Publish accepts.
 const MaxRecord = 512 << 10
 
-// ErrDropped says that a message was not handed to NATS, which is absent or does
-// not keep up. It is lost; followers pull what they lack.
+// ErrDropped means that a message was discarded because NATS is unavailable or too slow. Followers pull the
+// missing transaction.
 var ErrDropped = errors.New("message dropped")
 
-// Publisher publishes the transactions that this node captured. Its methods may
-// be called at once; the messages of one database keep the order of the calls.
-// None of them waits for a follower, nor, outside the process, for NATS.
+// Publisher publishes the transactions that this node captured. It is safe for concurrent use, and the
+// messages of one database are sent in call order. Publishing never waits for a follower or for an external
+// NATS server.
 type Publisher struct {
 	cluster string
-	nc      *nats.Conn // to the broker in this process, whose pipe is always drained; nil: outside
-	outside *outside   // a server of somebody else; nil: in process
+	nc      *nats.Conn // connection to the embedded broker, which always drains it; nil if external is set
+	outside *outside   // connection to an external server; nil if nc is set
 
-	dropped atomic.Uint64 // messages that were lost before NATS had them
+	dropped atomic.Uint64 // messages lost before reaching NATS
 }
 
-// Publisher returns a publisher for a cluster that hands messages to b in the
-// process. Close it before b.
+// Publisher returns an in-process publisher on b for the given cluster. Close it before closing b.
 func (b *Broker) Publisher(cluster string) (*Publisher, error) {
 	if !validCluster(cluster) {
 		return nil, fmt.Errorf("make publisher: cluster ID %q: want letters, digits, - and _", cluster)
 	}
 	nc, err := nats.Connect("", nats.InProcessServer(b.srv), nats.Name("publisher"),
 		nats.MaxReconnects(-1), nats.ReconnectWait(10*time.Millisecond), nats.ReconnectBufSize(-1),
-		nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {})) // hand counts what is lost
+		nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {})) // publishOn counts dropped messages
 	if err != nil {
 		return nil, fmt.Errorf("connect publisher to message broker: %w", err)
 	}
 	return &Publisher{cluster: cluster, nc: nc}, nil
 }
 
-// Publish sends a transaction whole: record is its encoded form, one record of
-// the log. h tells its database and position. The record may be reused on
-// return. [ErrTooLarge]: announce it instead. Any other error means that it is
-// lost to the live stream, which followers repair by pulling; log it, go on. What a
-// server of somebody else does not take for its size is announced instead.
+// Publish sends a transaction that consists of one log record. h is its header and record its encoded form,
+// which the caller may reuse after the call. If the record exceeds an external server's max_payload,
+// Publish announces it instead.
+//
+// If Publish returns [ErrTooLarge], the caller should call Announce. Any other error means that the live
+// stream lost the transaction. Followers recover by pulling it, so the caller can log the error and
+// continue.
 func (p *Publisher) Publish(h *walstream.Header, record []byte) error {
 	if len(record) > MaxRecord {
 		return fmt.Errorf("publish %s of %d bytes: %w", h.Database, len(record), ErrTooLarge)
@@ -67,16 +68,16 @@ func (p *Publisher) Publish(h *walstream.Header, record []byte) error {
 	return p.send(h, *message)
 }
 
-// messages keeps memory for reuse: NATS copies what it sends.
+// messages pools message buffers. They can be reused because NATS copies the data it sends.
 var messages = sync.Pool{New: func() any { return new([]byte) }}
 
-// Announce says that a large transaction can be pulled. Call it once the
-// transaction is in the log from which this node serves.
+// Announce notifies followers of a large transaction for them to pull. Call it once the transaction is in
+// the log that this node serves.
 func (p *Publisher) Announce(h *walstream.Header) error {
 	return p.send(h, encodeNotice(nil, Announced, h))
 }
 
-// Close flushes what is on its way for a moment, and ends the connection.
+// Close makes a brief attempt to flush pending messages, and closes the connection.
 func (p *Publisher) Close() error {
 	if p.outside != nil {
 		p.outside.close()
@@ -87,16 +88,16 @@ func (p *Publisher) Close() error {
 	return nil
 }
 
-// closing bounds how long what is on its way is flushed.
+// flushTimeout limits how long pending messages are flushed before a connection is closed.
 const closing = 2 * time.Second
 
 func flush(nc *nats.Conn) {
 	if nc.IsConnected() {
-		_ = nc.FlushTimeout(closing) // what doesn't arrive is pulled
+		_ = nc.FlushTimeout(closing) // followers pull any lost transactions
 	}
 }
 
-// send seals the message if it leaves the process, and hands it on.
+// send publishes a message on the embedded broker, or seals and queues it for an external server.
 func (p *Publisher) send(h *walstream.Header, plain []byte) error {
 	if !walstream.ValidName(h.Database) {
 		return fmt.Errorf("publish: database name %q is not valid", h.Database)
@@ -104,8 +105,8 @@ func (p *Publisher) send(h *walstream.Header, plain []byte) error {
 	subj := subject(p.cluster, h.Database)
 	if p.outside == nil {
 		err := p.hand(p.nc, subj, plain)
-		// The client hands over in a goroutine of its own. Let it run now, on this
-		// thread: otherwise it waits for the caller to pause, or for a thread to wake.
+		// The NATS client writes from its own goroutine. Yield so that it runs now on this thread, instead of
+		// waiting for the caller to block or another thread to wake.
 		runtime.Gosched()
 		return err
 	}
@@ -116,7 +117,8 @@ func (p *Publisher) send(h *walstream.Header, plain []byte) error {
 	return nil
 }
 
-// hand gives a message to the client; nil: there is no connection.
+// publishOn publishes a message on nc, which is nil if there is no connection. It counts failures as
+// dropped messages.
 func (p *Publisher) hand(nc *nats.Conn, subj string, data []byte) error {
 	err := nats.ErrDisconnected
 	if nc != nil {

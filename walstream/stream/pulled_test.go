@@ -13,7 +13,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/pull"
 )
 
-// serveLog serves a log to pulls, and returns a client of it.
+// serveLog starts a pull server for log and returns a client for it.
 func serveLog(t testing.TB, log pull.Log) *pull.Client {
 	t.Helper()
 	s, err := pull.NewServer(pull.ServerConfig{Log: log, Snapshot: func(_ context.Context, db string) (*pull.Snapshot, error) {
@@ -27,7 +27,7 @@ func serveLog(t testing.TB, log pull.Log) *pull.Client {
 	return pull.NewClient(pull.ClientConfig{Dial: p.Dial})
 }
 
-// pullAll returns where the transactions end that a client gets.
+// pullAll pulls the requested transactions and returns their end positions.
 func pullAll(ctx context.Context, c *pull.Client, q pull.Since) (got []walstream.Position, err error) {
 	for x, err := range c.Since(ctx, q) {
 		if err != nil {
@@ -69,9 +69,9 @@ func TestGapIsFilled(t *testing.T) {
 		log.Append(t, x)
 		var err error
 		switch {
-		case i%10 == 5, i%10 == 6: // lost on its way
+		case i%10 == 5, i%10 == 6: // simulate lost messages
 		case i == 60:
-			err = p.Standing("db", wiretest.At(1, 60)) // the message itself was lost
+			err = p.Standing("db", wiretest.At(1, 60)) // the last transaction is lost, and only a heartbeat reveals it
 		case i%10 == 9:
 			err = p.Announce(&x.Header)
 		default:
@@ -88,16 +88,16 @@ func TestGapIsFilled(t *testing.T) {
 	})
 }
 
-// What a node does: whenever the live stream is lost, connect again, and pull
-// what was missed once the subscription stands.
+// Like a node, the follower reconnects whenever the live stream is lost, and pulls the missed transactions
+// once it has subscribed.
 func TestFollowerReconnectsAndCatchesUp(t *testing.T) {
 	r, breakAt := wiretest.Seeded(t), wiretest.Seeded(t)
 	b, live := broker(t, BrokerConfig{})
 	log := wiretest.NewMemLog("db")
 	c := serveLog(t, log)
 	p := publisher(t, b)
-	// A part comes once there is a new connection, and is longer than any of them lives:
-	// so one breaks in the middle of each part.
+	// Each part is published after a new connection is established and exceeds any connection's byte limit, so
+	// a connection breaks within every part.
 	const parts, part = 4, 100
 	const n = parts * part
 	connected := make(chan struct{}, parts)
@@ -115,14 +115,14 @@ func TestFollowerReconnectsAndCatchesUp(t *testing.T) {
 		}
 		select {
 		case connected <- struct{}{}:
-		default: // the last part has begun
+		default: // the writer needs no more signals
 		}
 	}
 	m := &wiretest.Meter{Limit: func() int64 { return 5_000 + breakAt.Int64N(500_000) }}
 	s, err := NewSubscriber(SubscriberConfig{Cluster: cluster, Dial: m.Dialer(live.Dial), Ready: catchUp,
 		Handle: func(_ context.Context, m *Message) error {
 			switch {
-			case m.Header.Post.Compare(have) <= 0: // pulled already
+			case m.Header.Post.Compare(have) <= 0: // already pulled
 			case m.Header.Pre == have:
 				have = m.Header.Post
 			default:
@@ -153,7 +153,7 @@ func TestFollowerReconnectsAndCatchesUp(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		for ctx.Err() == nil { // the last may be lost like any other
+		for ctx.Err() == nil { // republish the last message, which may also be lost
 			_ = p.Publish(&log.Txns[n-1].Header, log.Txns[n-1].Records[0])
 			time.Sleep(time.Millisecond)
 		}

@@ -6,21 +6,20 @@ import (
 	"github.com/lsnode/lsnode/walstream/nudge"
 )
 
-// sendQueue holds messages for a NATS server outside the process, whose writes
-// may block, and drops what would make it hold too many bytes. It owns one
-// goroutine, which newSendQueue starts and close ends.
+// sendQueue buffers messages for an external NATS server, because writes to it may block. It drops messages
+// that would exceed its byte limit. It owns one goroutine, which newSendQueue starts and close stops.
 type sendQueue struct {
 	limit int
-	hand  func(subject string, data []byte) error // called by the goroutine alone
+	hand  func(subject string, data []byte) error // called only by the queue's goroutine
 
 	mu struct {
 		sync.Mutex
 		waiting []queued
-		bytes   int // of waiting
+		bytes   int // total size of the messages waiting or being published
 		closed  bool
 	}
-	wake chan struct{} // holds one token when waiting or closed changed
-	done chan struct{} // closed when the goroutine has ended
+	wake chan struct{} // signaled when waiting or closed changes
+	done chan struct{} // closed when the goroutine has exited
 }
 
 type queued struct {
@@ -34,7 +33,7 @@ func newSendQueue(limit int, hand func(string, []byte) error) *sendQueue {
 	return q
 }
 
-// put takes a message, or says that the queue is full or closed. It never waits.
+// put enqueues a message without blocking. It returns false if the queue is full or closed.
 func (q *sendQueue) put(subject string, data []byte) bool {
 	q.mu.Lock()
 	if q.mu.closed || q.mu.bytes+len(data) > q.limit {
@@ -48,7 +47,7 @@ func (q *sendQueue) put(subject string, data []byte) bool {
 	return true
 }
 
-// close hands on what waits and ends the goroutine.
+// close publishes the remaining messages and waits for the goroutine to exit.
 func (q *sendQueue) close() {
 	q.mu.Lock()
 	q.mu.closed = true
@@ -62,7 +61,7 @@ func (q *sendQueue) loop() {
 	for range q.wake {
 		batch, closed := q.take()
 		for _, m := range batch {
-			// The publisher counts what NATS refuses; followers pull it.
+			// The publisher counts failed messages, and followers pull the missing transactions.
 			_ = q.hand(m.subject, m.data)
 			q.sent(len(m.data))
 		}

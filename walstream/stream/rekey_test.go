@@ -6,8 +6,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/internal/wiretest"
 )
 
-// Keys are changed one end at a time while messages go on: each is opened as long as
-// its key is there, and none afterwards.
+// Keys are rotated one side at a time while messages flow. A message opens as long as its key is installed,
+// and not afterwards.
 func TestSealerChangesKeys(t *testing.T) {
 	r := wiretest.Seeded(t)
 	x := wiretest.Txn(r, "db", 7, 4096, 1, 2)

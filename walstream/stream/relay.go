@@ -15,14 +15,13 @@ import (
 
 const relayBuffer = 64 << 10
 
-// relay copies bytes both ways between a follower's connection and the
-// broker's end of it until either ends or ctx does, then closes both and waits.
-// The NATS server takes connections from inside the process only as pipes, so
-// this is how one that was accepted elsewhere reaches it. A write to a follower
-// that stalls blocks the pipe, which blocks the server's writer for that
-// follower alone; after the stall timeout the connection is closed. (The server
-// has a write deadline too, but its closing the pipe doesn't end a write to the
-// follower.)
+// relay copies bytes in both directions between a follower's connection and inner, a pipe to the broker.
+// When either side ends or ctx is done, it closes both and waits for the copying to stop. It is needed
+// because the embedded NATS server accepts in-process connections only as pipes.
+//
+// A stalled write to a follower blocks the pipe, which blocks only the server's writer for that follower.
+// The connection is closed after the stall timeout. (The server has its own write deadline, but closing the
+// pipe would not interrupt the write to the follower.)
 func relay(ctx context.Context, conn, inner net.Conn, stall time.Duration) error {
 	closeBoth := func() {
 		conn.Close()
@@ -44,11 +43,9 @@ func relay(ctx context.Context, conn, inner net.Conn, stall time.Duration) error
 	return errors.Join(in, out)
 }
 
-// pump copies from src to dst. What was read waits for more until complete, which
-// is told of every byte once, says that nothing more is about to come, or the
-// buffer is full. It isn't io.Copy, whose choice of ReadFrom and WriteTo and of
-// buffer size would be a matter of the connections' types. The end of either side
-// is no error.
+// pump copies from src to dst. It passes each chunk that it reads to complete, and buffers the data until
+// complete returns true or the buffer is full. It does not use io.Copy, whose buffer size and use of
+// ReadFrom or WriteTo depend on the connection types. A closed connection on either side is not an error.
 func pump(dst, src net.Conn, stall time.Duration, complete func([]byte) bool) error {
 	buf := make([]byte, relayBuffer)
 	held := 0
@@ -57,7 +54,7 @@ func pump(dst, src net.Conn, stall time.Duration, complete func([]byte) bool) er
 		whole := complete(buf[held : held+n])
 		held += n
 		if held > 0 && (whole || held == len(buf) || err != nil) {
-			// An error of SetWriteDeadline means a closed connection: Write says it.
+			// SetWriteDeadline fails only on a closed connection, which Write reports.
 			_ = dst.SetWriteDeadline(time.Now().Add(stall))
 			if _, werr := dst.Write(buf[:held]); werr != nil {
 				return endOfConn(werr)
@@ -70,16 +67,16 @@ func pump(dst, src net.Conn, stall time.Duration, complete func([]byte) bool) er
 	}
 }
 
-// framer follows what a NATS server sends: lines, and after those that begin with
-// MSG and end with a length as many bytes and a line's end. The server hands over
-// one message in several pieces; sent one by one, each would be a TLS record and a
-// packet of its own, and wake the follower for nothing.
+// framer tracks message boundaries in the output of a NATS server. The protocol consists of lines; a MSG
+// line ends with a length and is followed by that many bytes and CRLF. The server writes one message in
+// several pieces. Forwarding each separately would cost a TLS record and a packet, and wake the follower
+// needlessly.
 type framer struct {
-	line []byte // the beginning of one whose end has not come
-	body int    // bytes of a message that are still to come
+	line []byte // the incomplete current line
+	body int    // remaining bytes of the current message's payload
 }
 
-// complete takes the next bytes and tells whether they end with a line or message.
+// complete consumes the next bytes and reports whether they end at a line or message boundary.
 func (f *framer) complete(b []byte) bool {
 	for len(b) > 0 {
 		if f.body > 0 {
@@ -100,7 +97,8 @@ func (f *framer) complete(b []byte) bool {
 	return f.body == 0
 }
 
-// bodyOf returns how many bytes belong to a line and follow it.
+// payloadSize returns the number of bytes, including the final CRLF, that follow a MSG line. It returns 0
+// for other lines.
 func bodyOf(line []byte) int {
 	if !bytes.HasPrefix(line, []byte("MSG ")) {
 		return 0
@@ -108,7 +106,7 @@ func bodyOf(line []byte) int {
 	line = bytes.TrimRight(line, "\r\n")
 	n, err := strconv.Atoi(string(line[bytes.LastIndexByte(line, ' ')+1:]))
 	if err != nil || n < 0 || n > wire.MaxMessage {
-		return 0 // the follower's client will say what is wrong with it
+		return 0 // malformed; the follower's NATS client will report it
 	}
 	return n + len("\r\n")
 }

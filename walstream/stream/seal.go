@@ -14,26 +14,27 @@ import (
 	"github.com/lsnode/lsnode/walstream/internal/wire"
 )
 
-// ErrSealed says that a message could not be opened: it was made with another
-// key, for another cluster, database or position, or it was changed.
+// ErrSealed means that a message could not be decrypted and authenticated. It was modified, or sealed with
+// another key or for another cluster, database or position.
 var ErrSealed = errors.New("message does not open")
 
-// Key is a secret with which messages on a NATS server of somebody else are
-// sealed. ID says which key it is when keys are rotated; it travels in clear.
+// Key is a secret for sealing messages on an external NATS server. ID identifies the key during rotation,
+// and is sent in the clear.
 type Key struct {
 	ID     uint32
 	Secret [32]byte
 }
 
-// Sealer seals and opens messages of one cluster. It may be used by many at once.
+// Sealer seals (encrypts and authenticates) and opens the messages of one cluster. It is safe for
+// concurrent use.
 type Sealer struct {
 	cluster string
 	now     atomic.Pointer[sealKeys]
 }
 
-// sealKeys are never changed.
+// sealKeys is an immutable set of keys.
 type sealKeys struct {
-	newest uint32 // the ID of the key that seals
+	newest uint32 // ID of the key used for sealing
 	all    map[uint32]cipher.AEAD
 }
 
@@ -49,7 +50,7 @@ func NewSealer(cluster string, keys ...Key) (*Sealer, error) {
 	return s, nil
 }
 
-// SetKeys changes the keys: the first seals from now on, and any opens.
+// SetKeys replaces the keys. The first is used for sealing, and all are accepted for opening.
 func (s *Sealer) SetKeys(keys ...Key) error {
 	if len(keys) == 0 {
 		return errors.New("no key")
@@ -66,18 +67,18 @@ func (s *Sealer) SetKeys(keys ...Key) error {
 	return nil
 }
 
-// A sealed message:
+// sealedHead is the length of a sealed message's header, up to the nonce. The layout, with sizes in bytes,
+// is:
 //
-//	version 1 | kind 0x80 1 | key ID 4 | position after it 24 | nonce 24 | sealed plain message
+//	version 1 | kind 0x80 1 | key ID 4 | Post position 24 | nonce 24 | encrypted message
 //
-// Associated data are the bytes before the nonce, the cluster ID and the
-// database's name, each with its length before it.
+// The associated data is a fixed label, the header, and the length-prefixed cluster ID and database name.
 const sealedHead = 2 + 4 + 24
 
-// aroundRecord is how many bytes the sealed message of a record has beside it.
+// sealOverhead is the number of bytes that a sealed Whole message adds to its record.
 const aroundRecord = sealedHead + chacha20poly1305.NonceSizeX + 2 + chacha20poly1305.Overhead
 
-// MaxMessage is the longest message on a NATS server of somebody else, in bytes.
+// MaxMessage is the maximum size in bytes of a message sent to an external NATS server.
 const MaxMessage = MaxRecord + aroundRecord
 
 // seal appends the sealed form of a plain message.
@@ -90,11 +91,11 @@ func (s *Sealer) seal(b []byte, db string, post walstream.Position, plain []byte
 	b = walstream.AppendPosition(b, post)
 	aad := s.associated(b[start:], db)
 	nonce := make([]byte, aead.NonceSize())
-	_, _ = rand.Read(nonce) // crypto/rand ends the program rather than fail
+	_, _ = rand.Read(nonce) // crypto/rand.Read never returns an error
 	return aead.Seal(append(b, nonce...), nonce, plain, aad)
 }
 
-// open returns the message inside a sealed one that came on db's subject.
+// open decrypts, verifies and decodes a sealed message received on the subject of db.
 func (s *Sealer) open(b []byte, db string) (*Message, error) {
 	if len(b) < sealedHead+chacha20poly1305.NonceSizeX || len(b) > wire.MaxMessage {
 		return nil, fmt.Errorf("open message of %d bytes: %w", len(b), walstream.ErrCorrupt)

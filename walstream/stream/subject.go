@@ -12,20 +12,19 @@ const (
 	maxClusterLen = 128
 )
 
-// validCluster tells whether id can be one token of a NATS subject.
+// validCluster reports whether id can be used as one token of a NATS subject.
 func validCluster(id string) bool {
 	const allowed = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
 	return id != "" && len(id) <= maxClusterLen && strings.TrimLeft(id, allowed) == ""
 }
 
-// subject returns lsnode.CLUSTER.DB. A dot in a database's name would separate
-// tokens, and a leading one make an empty token, so it travels as a tilde, which
-// no name has.
+// subject returns lsnode.CLUSTER.DB. Dots separate tokens in NATS, so each dot in the database name is
+// replaced by a tilde, which valid names never contain.
 func subject(cluster, db string) string {
 	return subjectRoot + cluster + "." + strings.ReplaceAll(db, ".", "~")
 }
 
-// subjectAll matches the subjects of all databases of a cluster.
+// subjectAll returns a wildcard subject that matches all databases of a cluster.
 func subjectAll(cluster string) string { return subjectRoot + cluster + ".*" }
 
 // databaseOf is the inverse of subject.

@@ -16,40 +16,39 @@ import (
 	"github.com/lsnode/lsnode/walstream/pull"
 )
 
-// ErrLost says that the connection to the message broker ended.
+// ErrLost means that the connection to the broker failed or could not be established.
 var ErrLost = errors.New("live stream lost")
 
 // SubscriberConfig configures a [Subscriber].
 type SubscriberConfig struct {
 	// Cluster is the cluster's ID. Required.
 	Cluster string
-	// Dial connects to the broker of a node. Required, unless URL is given.
+	// Dial connects to a node's embedded broker. Exactly one of Dial and URL must be set.
 	Dial pull.Dialer
-	// URL is a NATS server of somebody else, as in [ExternalConfig]. Default: Dial.
+	// URL is the address of an external NATS server, as in [ExternalConfig].
 	URL string
-	// Login is what else that server wants. Default: nothing.
+	// Login holds optional credentials and CA certificates for the external server.
 	Login Login
-	// Troubles are told what goes wrong with that server. Default: new ones, which only
-	// Logger gets.
+	// Troubles records current problems with the external server. The default is a new Troubles that logs to
+	// Logger.
 	Troubles *Troubles
 	// Sealer opens messages. Required with URL, not used otherwise.
 	Sealer *Sealer
-	// Handle gets each message, in order, one at a time. While it runs, messages
-	// wait up to Pending; it should pass them on to workers of each database. An
-	// error ends Run, which returns it. Required.
+	// Handle is called for each message, sequentially and in order. Up to Pending bytes are buffered while it
+	// runs, so it should dispatch messages to per-database workers. If it returns an error, Run returns that
+	// error. Required.
 	Handle func(ctx context.Context, m *Message) error
-	// Ready, if given, is called once the broker has taken the subscription: what
-	// is published from then on arrives. Pull what came before after that.
+	// Ready, if set, is called once the broker has confirmed the subscription, so that later messages are
+	// delivered. Pull earlier transactions only after this call.
 	Ready func()
-	// Pending is how many bytes wait for Handle before messages are dropped.
-	// Default 64 MiB.
+	// Pending is how many bytes are buffered for Handle before messages are dropped. The default is 64 MiB.
 	Pending int
-	// Timeout bounds connecting and subscribing. Default 5s.
+	// Timeout limits connecting and subscribing. The default is 5s.
 	Timeout time.Duration
-	// PingInterval is how often an idle broker is asked for a sign of life; two
-	// missing answers end Run. Default 2s.
+	// PingInterval is how often an idle broker is pinged. Run fails after two unanswered pings. The default is
+	// 2s.
 	PingInterval time.Duration
-	// Logger gets what was dropped and why. Default: nothing is logged.
+	// Logger receives reports of dropped and rejected messages. By default nothing is logged.
 	Logger *slog.Logger
 }
 
@@ -77,11 +76,11 @@ func (c SubscriberConfig) withDefaults() (SubscriberConfig, error) {
 // Subscriber receives the live stream of one broker.
 type Subscriber struct {
 	cfg     SubscriberConfig
-	refused atomic.Uint64 // messages that were damaged, did not open or were not ours
-	dropped atomic.Uint64 // messages for which Handle was too slow: they show as a gap
+	refused atomic.Uint64 // messages that were corrupt, failed authentication or had an invalid subject
+	dropped atomic.Uint64 // messages dropped because Handle was too slow
 }
 
-// NewSubscriber checks cfg. It doesn't connect.
+// NewSubscriber validates cfg and returns a subscriber without connecting.
 func NewSubscriber(cfg SubscriberConfig) (*Subscriber, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -90,10 +89,10 @@ func NewSubscriber(cfg SubscriberConfig) (*Subscriber, error) {
 	return &Subscriber{cfg: cfg}, nil
 }
 
-// Run connects, subscribes, and hands messages to Handle until ctx ends (it
-// returns nil), Handle fails (its error), or the connection can't be made or is
-// lost ([ErrLost]). It doesn't reconnect: call it again, and then pull what was
-// missed. No handler runs after it returned. One Run at a time.
+// Run connects, subscribes and passes messages to Handle. It returns nil when ctx is done, Handle's error
+// if that fails, and [ErrLost] if the connection cannot be established or is lost. It does not reconnect:
+// call Run again, and then pull the missed transactions. Handle is never called after Run returns. Run must
+// not be called concurrently.
 func (s *Subscriber) Run(ctx context.Context) error {
 	nc, err := s.connect(ctx)
 	if err != nil {
@@ -108,7 +107,7 @@ func (s *Subscriber) Run(ctx context.Context) error {
 	return err
 }
 
-// lost returns why there is no live stream, and tells it of a server of somebody else.
+// lostError wraps err in ErrLost. For an external server, it also records the problem in Troubles.
 func (s *Subscriber) lost(ctx context.Context, doing string, err error) error {
 	switch {
 	case s.cfg.URL == "" || ctx.Err() != nil:
@@ -120,28 +119,28 @@ func (s *Subscriber) lost(ctx context.Context, doing string, err error) error {
 	return fmt.Errorf("%s: %w: %w", doing, ErrLost, err)
 }
 
-// connect connects once; the connection isn't made again when it is lost, since
-// only the caller knows who is primary then.
+// connect connects once, with automatic reconnection disabled, because only the caller knows which node is
+// primary after a disconnect.
 func (s *Subscriber) connect(ctx context.Context) (*nats.Conn, error) {
 	opts := []nats.Option{
 		nats.Name("lsnode subscriber"), nats.NoReconnect(), nats.Timeout(s.cfg.Timeout),
 		nats.PingInterval(s.cfg.PingInterval), nats.MaxPingsOutstanding(2),
 		nats.ErrorHandler(func(nc *nats.Conn, _ *nats.Subscription, err error) {
 			if errors.Is(err, nats.ErrPermissionViolation) {
-				nc.Close() // a subscription that ends so says nothing itself
+				nc.Close() // otherwise the denied subscription would block silently
 			}
 		}),
 	}
 	if s.cfg.URL != "" {
 		return s.cfg.Login.Dial(ctx, s.cfg.URL, s.cfg.Timeout, opts...)
 	}
-	// The dialer decides whom this is. To ask a name server could take longer than a failover may.
+	// The dialer chooses the peer, so skip the DNS lookup, which could take longer than a failover.
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) { return s.cfg.Dial(ctx) }
 	opts = append(opts, nats.SkipHostLookup(), nats.SetCustomDialer(boundDialer{ctx, s.cfg.Timeout, dial}))
 	return nats.Connect("nats://node", opts...)
 }
 
-// subscribe returns once the broker has taken the subscription.
+// subscribe subscribes to all databases and waits for the broker's confirmation.
 func (s *Subscriber) subscribe(nc *nats.Conn) (*nats.Subscription, error) {
 	sub, err := nc.SubscribeSync(subjectAll(s.cfg.Cluster))
 	if err == nil {
@@ -151,12 +150,13 @@ func (s *Subscriber) subscribe(nc *nats.Conn) (*nats.Subscription, error) {
 		err = nc.FlushTimeout(s.cfg.Timeout)
 	}
 	if denied := nc.LastError(); errors.Is(denied, nats.ErrPermissionViolation) {
-		err = denied // which came before the flush's end
+		err = denied // a denial arrives before the flush completes
 	}
 	return sub, err
 }
 
-// receive subscribes, and hands on messages until the connection is lost.
+// receive subscribes and passes messages to Handle until the connection is lost, Handle fails or ctx is
+// done.
 func (s *Subscriber) receive(ctx context.Context, nc *nats.Conn) error {
 	sub, err := s.subscribe(nc)
 	if err != nil {
@@ -179,8 +179,7 @@ func (s *Subscriber) receive(ctx context.Context, nc *nats.Conn) error {
 		}
 		m, err := s.read(msg)
 		if err != nil {
-			// On a server of somebody else anybody may send us anything, so the log
-			// has the 1st, 2nd, 4th, 8th … only.
+			// Any client of an external server can send invalid messages, so log only the 1st, 2nd, 4th, 8th and so on.
 			if n := s.refused.Add(1); n&(n-1) == 0 {
 				s.cfg.Logger.Warn("refused a live message", "subject", msg.Subject, "refused", n, "error", err)
 			}
@@ -192,9 +191,9 @@ func (s *Subscriber) receive(ctx context.Context, nc *nats.Conn) error {
 	}
 }
 
-// countDropped adds what was dropped since the last call, when it was counted.
-// (That NextMsg returns ErrSlowConsumer is not enough: the client forgets it as
-// soon as a message fits again.)
+// countDropped adds newly dropped messages to s.dropped. counted is the subscription's total at the
+// previous call, and the new total is returned. Relying on ErrSlowConsumer is not enough, because the NATS
+// client clears it as soon as a message fits again.
 func (s *Subscriber) countDropped(sub *nats.Subscription, counted int) int {
 	n, err := sub.Dropped()
 	if err != nil || n == counted {
@@ -205,7 +204,7 @@ func (s *Subscriber) countDropped(sub *nats.Subscription, counted int) int {
 	return n
 }
 
-// read opens and decodes a message.
+// read decodes a message, decrypting it first if it came from an external server.
 func (s *Subscriber) read(msg *nats.Msg) (*Message, error) {
 	db, err := databaseOf(s.cfg.Cluster, msg.Subject)
 	if err != nil {

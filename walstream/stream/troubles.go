@@ -13,15 +13,14 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// Troubles are what is wrong just now between this node and a NATS server of somebody
-// else. The log has each once when it begins and once when it is over. They are safe
-// for concurrent use.
+// Troubles tracks the current problems between this node and an external NATS server. It logs each problem
+// once when it starts and once when it clears. It is safe for concurrent use.
 type Troubles struct {
-	server string // without a password
+	server string // the server's URL without credentials
 	log    *slog.Logger
 
 	mu  sync.Mutex
-	all map[string]trouble // by what was tried; guarded by mu
+	all map[string]trouble // by operation; guarded by mu
 }
 
 type trouble struct {
@@ -29,7 +28,7 @@ type trouble struct {
 	remedy string
 }
 
-// The troubles by what was tried; that of publishing is one for all databases.
+// The operations that can have a problem. opPublish covers all databases.
 const (
 	toConnect   = "connect"
 	toPublish   = "publish"
@@ -37,16 +36,16 @@ const (
 	toSendLarge = "publish large transactions"
 )
 
-// meanwhile is what troubles do to a cluster.
+// impactNote explains to the operator how a problem affects the cluster.
 const meanwhile = "no commit is lost: followers pull them over the node-to-node port until then, up to a second later"
 
-// NewTroubles returns none yet, with the server of a URL.
+// NewTroubles returns an empty Troubles for the server at url.
 func NewTroubles(url string, log *slog.Logger) *Troubles {
 	return &Troubles{server: PublicURL(url), log: log, all: map[string]trouble{}}
 }
 
-// String says what was tried, on which server, why it failed and what to do. It is
-// empty if nothing is wrong.
+// String describes each problem: the operation, the server, the cause and the remedy. It returns "" if
+// there are none.
 func (t *Troubles) String() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -61,8 +60,8 @@ func (t *Troubles) String() string {
 	return strings.Join(append(texts, meanwhile), "; ")
 }
 
-// Silent tells whether no live message, or none of some database, gets through. Nil
-// troubles are none.
+// Silent reports whether a problem blocks the live messages of at least one database. It returns false if t
+// is nil.
 func (t *Troubles) Silent() bool {
 	if t == nil {
 		return false
@@ -70,15 +69,15 @@ func (t *Troubles) Silent() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for tried := range t.all {
-		if tried != toSendLarge { // those are announced
+		if tried != toSendLarge { // large transactions are still announced
 			return true
 		}
 	}
 	return false
 }
 
-// tell takes a trouble. An attempt that fails again is told anew only if something else
-// is to be done about it: its words may have a port that differs each time.
+// report records a problem with an operation. A repeated failure is logged again only if its remedy
+// differs, because the error text may contain a port number that changes with each attempt.
 func (t *Troubles) tell(tried string, why error, remedy string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -90,7 +89,7 @@ func (t *Troubles) tell(tried string, why error, remedy string) {
 	}
 }
 
-// over ends a trouble, if there is one.
+// resolve clears the problem with an operation, if there is one.
 func (t *Troubles) over(tried string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -100,11 +99,11 @@ func (t *Troubles) over(tried string) {
 	}
 }
 
-// remedyFor says what to do about a connection that can't be made or is lost.
+// remedyFor returns advice for the operator about a connection error.
 func remedyFor(err error) string {
 	var authority x509.UnknownAuthorityError
 	var file *fileError
-	text := strings.ToLower(err.Error()) // the client passes on what the server says
+	text := strings.ToLower(err.Error()) // server errors are only available as text
 	switch {
 	case errors.As(err, &file) || strings.Contains(text, "signing nonce"):
 		return "put a file there that can be used; it is read again all the time"
