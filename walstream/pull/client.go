@@ -38,7 +38,7 @@ type Client struct {
 }
 
 // idleTimeout is how long an idle connection is kept for reuse.
-const idleFor = 500 * time.Millisecond
+const idleTimeout = 500 * time.Millisecond
 
 // NewClient returns a client without connecting. cfg.Dial must be set.
 func NewClient(cfg ClientConfig) *Client {
@@ -81,20 +81,20 @@ const maxHeads = 1 << 16
 
 // request opens a connection, sends one request, calls handle to process the response and closes the
 // connection. If ctx is done first, it closes the connection and returns ctx's cause.
-func (c *Client) request(ctx context.Context, t frameType, payload []byte, answer func(l *link) error) error {
+func (c *Client) request(ctx context.Context, t frameType, payload []byte, handle func(l *link) error) error {
 	l, err := c.connect(ctx, t, payload)
 	if err != nil {
 		return err
 	}
 	defer l.conn.Close()
-	return within(ctx, l, answer)
+	return closeOnCancel(ctx, l, handle)
 }
 
 // requestPooled is like request, but reuses an idle connection if there is one, and keeps the connection
 // for reuse on success.
-func (c *Client) requestAgain(ctx context.Context, t frameType, payload []byte, answer func(*link) error) (err error) {
+func (c *Client) requestPooled(ctx context.Context, t frameType, payload []byte, handle func(*link) error) (err error) {
 	l := c.takeIdle()
-	if l != nil && within(ctx, l, func(l *link) error { return begin(l, t, payload) }) != nil {
+	if l != nil && closeOnCancel(ctx, l, func(l *link) error { return sendRequest(l, t, payload) }) != nil {
 		l.conn.Close() // probably closed by the peer; older servers close after one response
 		l = nil
 	}
@@ -103,13 +103,13 @@ func (c *Client) requestAgain(ctx context.Context, t frameType, payload []byte, 
 			return err
 		}
 	}
-	if err := within(ctx, l, answer); err != nil {
+	if err := closeOnCancel(ctx, l, handle); err != nil {
 		l.conn.Close()
 		return err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.idle[l] = time.AfterFunc(idleFor, func() {
+	c.idle[l] = time.AfterFunc(idleTimeout, func() {
 		c.mu.Lock()
 		delete(c.idle, l)
 		c.mu.Unlock()
@@ -138,7 +138,7 @@ func (c *Client) connect(ctx context.Context, t frameType, payload []byte) (*lin
 		return nil, fmt.Errorf("connect: %w", err)
 	}
 	l := newLink(conn, c.cfg.Stall)
-	if err := within(ctx, l, func(l *link) error { return begin(l, t, payload) }); err != nil {
+	if err := closeOnCancel(ctx, l, func(l *link) error { return sendRequest(l, t, payload) }); err != nil {
 		conn.Close()
 		return nil, err
 	}
@@ -146,7 +146,7 @@ func (c *Client) connect(ctx context.Context, t frameType, payload []byte) (*lin
 }
 
 // closeOnCancel calls do, and closes the connection if ctx is done in the meantime.
-func within(ctx context.Context, l *link, do func(*link) error) error {
+func closeOnCancel(ctx context.Context, l *link, do func(*link) error) error {
 	defer context.AfterFunc(ctx, func() { l.conn.Close() })()
 	err := do(l)
 	// keep errStopped, so that Since does not yield after a break
@@ -157,7 +157,7 @@ func within(ctx context.Context, l *link, do func(*link) error) error {
 }
 
 // sendRequest sends a hello and a request, and verifies the protocol version in the server's hello.
-func begin(l *link, t frameType, payload []byte) error {
+func sendRequest(l *link, t frameType, payload []byte) error {
 	// Send the request together with the hello, to save a round trip.
 	if err := l.send(frameHello, encodeHello(protocolVersion, protocolVersion)); err != nil {
 		return err

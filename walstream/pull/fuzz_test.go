@@ -151,7 +151,7 @@ func FuzzClient(f *testing.F) {
 			t.Fatal(err)
 		}
 		s := spool(t, own)
-		a := &acceptor{q: Repair{Database: "db", Spool: s, Have: noSums{}}}
+		a := &repairReceiver{q: Repair{Database: "db", Spool: s, Have: noSums{}}}
 		_ = c.request(t.Context(), frameRepair, nil, a.run)
 		if err := s.Remove(); err != nil {
 			t.Error(err)

@@ -14,10 +14,10 @@ import (
 )
 
 const (
-	frameHead9  = 9 // length 4, CRC 4, type 1
-	linkBuffer  = 64 << 10
-	maxControl  = 4 << 10  // size limit for frames that carry no records or pages
-	frameTarget = 64 << 10 // target size of a pages frame, which is lost if the connection breaks
+	frameHeaderSize = 9 // length 4, CRC 4, type 1
+	linkBuffer      = 64 << 10
+	maxControl      = 4 << 10  // size limit for frames that carry no records or pages
+	frameTarget     = 64 << 10 // target size of a pages frame, which is lost if the connection breaks
 )
 
 // link sends and receives the frames of the pull protocol:
@@ -44,7 +44,7 @@ func (l *link) send(t frameType, payload []byte) error {
 	if len(payload) > wire.MaxMessage {
 		return fmt.Errorf("send frame of %d bytes: it is longer than %d", len(payload), wire.MaxMessage)
 	}
-	var head [frameHead9]byte
+	var head [frameHeaderSize]byte
 	head[8] = byte(t)
 	sum := crc32.Update(wire.CRC(head[8:]), crc32.MakeTable(crc32.Castagnoli), payload)
 	binary.BigEndian.PutUint32(head[:], uint32(len(payload)))
@@ -88,12 +88,12 @@ func (l *link) receive(limit int) (frameType, []byte, error) {
 	if err := l.conn.SetReadDeadline(time.Now().Add(l.stall)); err != nil {
 		return 0, nil, fmt.Errorf("receive frame: %w", err)
 	}
-	return l.receiveWithin(limit)
+	return l.readFrame(limit)
 }
 
 // readFrame is like receive but does not set the read deadline.
-func (l *link) receiveWithin(limit int) (frameType, []byte, error) {
-	var head [frameHead9]byte
+func (l *link) readFrame(limit int) (frameType, []byte, error) {
+	var head [frameHeaderSize]byte
 	if _, err := io.ReadFull(l.r, head[:]); err != nil {
 		return 0, nil, fmt.Errorf("receive frame: %w", err)
 	}

@@ -25,7 +25,7 @@ func (k *RecordBuffer) While(records iter.Seq2[[]byte, error]) iter.Seq2[[]byte,
 		size := 0
 		for b, err := range records {
 			if size += len(b); err == nil && size <= bufferBytes {
-				k.records = append(k.records, append(k.memory(), b...))
+				k.records = append(k.records, append(k.spareBuffer(), b...))
 			} else {
 				k.All = false
 			}
@@ -46,7 +46,7 @@ func (k *RecordBuffer) Decoded(yield func(*walstream.Record, error) bool) {
 }
 
 // spareBuffer returns an empty buffer recycled from an earlier transaction, or nil.
-func (k *RecordBuffer) memory() []byte {
+func (k *RecordBuffer) spareBuffer() []byte {
 	n := len(k.spare)
 	if n == 0 {
 		return nil

@@ -41,7 +41,7 @@ type Progress struct {
 }
 
 // maxEmptyRetries limits the consecutive retries of a repair that receive no pages.
-const maxBarren = 3
+const maxEmptyRetries = 3
 
 // Repair fetches the pages needed to make the caller's replica equal to the node's database. It compares
 // checksum tables and returns one transaction that contains only the differing pages and ends at the node's
@@ -57,46 +57,46 @@ func (c *Client) Repair(ctx context.Context, q Repair) (*walstream.Txn, error) {
 	if q.Spool == nil || q.Spool.database != q.Database {
 		return nil, fmt.Errorf("repair %s: no spool for it", q.Database)
 	}
-	a := &acceptor{q: q}
+	a := &repairReceiver{q: q}
 	request := repairRequest{database: q.Database}
-	for barren := 0; ; barren++ {
+	for emptyRetries := 0; ; emptyRetries++ {
 		before := a.received
 		err := c.request(ctx, frameRepair, request.encode(), a.run)
 		if err == nil {
 			return a.txn(), nil
 		}
 		if a.received > before {
-			barren = 0
+			emptyRetries = 0
 		}
 		if errors.Is(err, ErrExpired) && request.expired < math.MaxUint8 {
 			request.expired++
 		}
-		if ctx.Err() != nil || !again(err) || barren >= maxBarren {
+		if ctx.Err() != nil || !retryable(err) || emptyRetries >= maxEmptyRetries {
 			return nil, fmt.Errorf("repair %s: %w", q.Database, err)
 		}
 		c.cfg.Logger.Info("repair goes on after an interruption", "database", q.Database,
 			"received", a.received, "error", err)
 		select {
-		case <-time.After(50 * time.Millisecond << barren):
+		case <-time.After(50 * time.Millisecond << emptyRetries):
 		case <-ctx.Done():
 		}
 	}
 }
 
 // retryable reports whether another attempt could succeed after err.
-func again(err error) bool {
+func retryable(err error) bool {
 	if _, remote := errors.AsType[*RemoteError](err); remote {
 		return errors.Is(err, ErrExpired)
 	}
-	final := []error{ErrChecksum, ErrProtocol, ErrLocal, walstream.ErrVersion}
-	return !slices.ContainsFunc(final, func(one error) bool { return errors.Is(err, one) })
+	permanent := []error{ErrChecksum, ErrProtocol, ErrLocal, walstream.ErrVersion}
+	return !slices.ContainsFunc(permanent, func(one error) bool { return errors.Is(err, one) })
 }
 
 // ErrLocal means that the spool could not be written.
 var ErrLocal = errors.New("spool fails")
 
 // repairReceiver is the client side of one repair, which may span several connections.
-type acceptor struct {
+type repairReceiver struct {
 	q        Repair
 	received uint64
 
@@ -108,7 +108,7 @@ type acceptor struct {
 }
 
 // run performs one attempt over l.
-func (a *acceptor) run(l *link) error {
+func (a *repairReceiver) run(l *link) error {
 	a.l = l
 	payload, err := l.expect(frameSnapshot, maxControl)
 	if err != nil {
@@ -136,7 +136,7 @@ func (a *acceptor) run(l *link) error {
 }
 
 // begin validates the snapshot's header and prepares the spool for its pages.
-func (a *acceptor) begin() error {
+func (a *repairReceiver) begin() error {
 	h := &a.header
 	if h.Database != a.q.Database || !sqlitefile.ValidPageSize(h.PageSize) || h.PageCount > pagesum.MaxPages ||
 		h.Post.IsZero() {
@@ -158,7 +158,7 @@ func (a *acceptor) begin() error {
 }
 
 // window compares n ranges starting at first, and receives the pages that differ.
-func (a *acceptor) window(first uint32, n int) error {
+func (a *repairReceiver) window(first uint32, n int) error {
 	b := binary.BigEndian.AppendUint32(nil, first)
 	b = binary.BigEndian.AppendUint16(b, uint16(n))
 	for i := range n {
@@ -188,12 +188,12 @@ func (a *acceptor) window(first uint32, n int) error {
 	if err := a.l.flush(); err != nil {
 		return err
 	}
-	return a.takePages(rangeLast(first+uint32(n)-1, a.header.PageCount))
+	return a.receivePages(rangeLast(first+uint32(n)-1, a.header.PageCount))
 }
 
 // receivePages receives the pages of one window, whose numbers are at most upTo. It flushes the received
 // pages to the spool even if it fails.
-func (a *acceptor) takePages(upTo uint32) (err error) {
+func (a *repairReceiver) receivePages(upTo uint32) (err error) {
 	defer func() {
 		if ferr := a.q.Spool.flush(); ferr != nil {
 			err = fmt.Errorf("%w: %w", ErrLocal, ferr)
@@ -211,7 +211,7 @@ func (a *acceptor) takePages(upTo uint32) (err error) {
 		case t != framePages:
 			return fmt.Errorf("%w: frame of type %d among pages", ErrProtocol, t)
 		}
-		a.last, err = walstream.Unpack(payload, a.header.PageSize, a.last, upTo, a.keep)
+		a.last, err = walstream.Unpack(payload, a.header.PageSize, a.last, upTo, a.storePage)
 		if err != nil {
 			return err
 		}
@@ -219,7 +219,7 @@ func (a *acceptor) takePages(upTo uint32) (err error) {
 	}
 }
 
-func (a *acceptor) keep(no uint32, data []byte) error {
+func (a *repairReceiver) storePage(no uint32, data []byte) error {
 	if isLockByte(no, a.header.PageSize) {
 		return fmt.Errorf("%w: the lock-byte page was sent", ErrProtocol)
 	}
@@ -230,14 +230,14 @@ func (a *acceptor) keep(no uint32, data []byte) error {
 	return nil
 }
 
-func (a *acceptor) report(done uint32) {
+func (a *repairReceiver) report(done uint32) {
 	if a.q.Progress != nil {
 		a.q.Progress(Progress{Done: done, Total: a.header.PageCount, Received: a.received})
 	}
 }
 
 // verify checks that the caller's pages and the spool together have the node's database checksum.
-func (a *acceptor) verify() error {
+func (a *repairReceiver) verify() error {
 	sum := walstream.ChecksumFlag
 	for n := range rangeCount(a.header.PageCount) {
 		for _, s := range rangeSums(a.have, n) {
@@ -250,7 +250,7 @@ func (a *acceptor) verify() error {
 	return nil
 }
 
-func (a *acceptor) txn() *walstream.Txn {
+func (a *repairReceiver) txn() *walstream.Txn {
 	h := a.header
 	h.Kind = walstream.KindPages
 	return &walstream.Txn{Header: h, Pages: a.q.Spool.walk(h.PageCount)}

@@ -114,9 +114,9 @@ func TestSeedingSurvivesInterruptions(t *testing.T) {
 	port, _ := serve(t, ServerConfig{Snapshot: db.snapshot})
 	// Each simulated process gets a few connections, which all break, and then dies.
 	var die context.CancelFunc
-	lives := 0
+	connsLeft := 0
 	dial := func(ctx context.Context) (net.Conn, error) {
-		if lives--; lives < 0 {
+		if connsLeft--; connsLeft < 0 {
 			die()
 			return nil, ctx.Err()
 		}
@@ -130,9 +130,9 @@ func TestSeedingSurvivesInterruptions(t *testing.T) {
 		// Each iteration simulates a new process that resumes after a crash.
 		sp := spool(t, dir)
 		ctx, cancel := context.WithCancel(wiretest.TimeoutContext(t))
-		die, lives = cancel, 1+r.IntN(3)
+		die, connsLeft = cancel, 1+r.IntN(3)
 		if attempts >= 25 {
-			m.Limit, lives = nil, 1
+			m.Limit, connsLeft = nil, 1
 		}
 		var err error
 		x, err = c.Repair(ctx, Repair{Database: "db", Spool: sp})
@@ -235,17 +235,17 @@ func TestRepairAcrossTheLockBytePage(t *testing.T) {
 	}
 }
 
-func TestRottenPageIsNotSent(t *testing.T) {
+func TestCorruptPageIsNotSent(t *testing.T) {
 	r := wiretest.Seeded(t)
 	db := newMemDB(r, 4096, 600)
-	db.rotten = 300
+	db.corruptPage = 300
 	_, c := serve(t, ServerConfig{Snapshot: db.snapshot})
 	sp := spool(t, t.TempDir())
 	_, err := c.Repair(wiretest.TimeoutContext(t), Repair{Database: "db", Spool: sp})
 	if !errors.Is(err, ErrPeer) {
 		t.Fatalf("got %v, want ErrPeer", err)
 	}
-	db.rotten = 0 // simulate switching to a healthy node
+	db.corruptPage = 0 // simulate switching to a healthy node
 	x, err := c.Repair(wiretest.TimeoutContext(t), Repair{Database: "db", Spool: sp})
 	if err != nil {
 		t.Fatal(err)
@@ -253,7 +253,7 @@ func TestRottenPageIsNotSent(t *testing.T) {
 	db.check(t, pagesum.New(4096), x)
 }
 
-func TestTablesThatLieAreNoticed(t *testing.T) {
+func TestWrongChecksumTableIsDetected(t *testing.T) {
 	r := wiretest.Seeded(t)
 	db := newMemDB(r, 4096, 600)
 	db.position.Checksum ^= 1

@@ -37,8 +37,8 @@ func (s *Server) repair(ctx context.Context, l *link, q *repairRequest) (err err
 		return fmt.Errorf("snapshot of %s: %d pages of %d bytes, table of %d", db, snap.PageCount, snap.PageSize,
 			snap.Sums.PageCount())
 	}
-	d := &donor{l: l, snap: snap, until: time.Now().Add(s.cfg.SnapshotAge << min(q.expired, maxDoublings)),
-		buf: make([]byte, max(donorRead, snap.PageSize))}
+	d := &repairSender{l: l, snap: snap, expiry: time.Now().Add(s.cfg.SnapshotAge << min(q.expired, maxDoublings)),
+		buf: make([]byte, max(repairReadBytes, snap.PageSize))}
 	if err := d.run(ctx, db); err != nil {
 		return fmt.Errorf("repair %s: %w", db, err)
 	}
@@ -46,23 +46,23 @@ func (s *Server) repair(ctx context.Context, l *link, q *repairRequest) (err err
 }
 
 // repairReadBytes is the maximum size of one read of consecutive pages.
-const donorRead = 256 << 10
+const repairReadBytes = 256 << 10
 
 // maxDoublings limits how many times SnapshotAge is doubled for a client whose earlier snapshots expired.
 const maxDoublings = 8
 
 // repairSender is the server side of a repair. It sends one client the pages that differ from one snapshot.
-type donor struct {
-	l     *link
-	snap  *Snapshot
-	until time.Time // when the snapshot expires
+type repairSender struct {
+	l      *link
+	snap   *Snapshot
+	expiry time.Time // when the snapshot expires
 
 	buf   []byte // read buffer for pages
 	batch []byte // the pages frame being filled
 	pack  walstream.Packer
 }
 
-func (d *donor) run(ctx context.Context, db string) error {
+func (d *repairSender) run(ctx context.Context, db string) error {
 	h := walstream.Header{
 		Database: db, Kind: walstream.KindBase, Time: d.snap.Time,
 		PageSize: d.snap.PageSize, PageCount: d.snap.PageCount, Post: d.snap.Position,
@@ -82,7 +82,7 @@ func (d *donor) run(ctx context.Context, db string) error {
 }
 
 // window handles n ranges starting at first: it compares hashes, receives checksums and sends pages.
-func (d *donor) window(ctx context.Context, first uint32, n int) error {
+func (d *repairSender) window(ctx context.Context, first uint32, n int) error {
 	differ, err := d.compare(first, n)
 	if err != nil {
 		return err
@@ -109,7 +109,7 @@ func (d *donor) window(ctx context.Context, first uint32, n int) error {
 }
 
 // compare receives the hashes of a window's ranges and returns the set of ranges that differ.
-func (d *donor) compare(first uint32, n int) (bitmap, error) {
+func (d *repairSender) compare(first uint32, n int) (bitmap, error) {
 	payload, err := d.l.expect(frameCompare, 6+windowRanges*hashSize)
 	if err != nil {
 		return nil, err
@@ -120,7 +120,7 @@ func (d *donor) compare(first uint32, n int) (bitmap, error) {
 	}
 	differ := newBitmap(n)
 	for i := range n {
-		sums, err := d.ours(first + uint32(i))
+		sums, err := d.localSums(first + uint32(i))
 		if err != nil {
 			return nil, err
 		}
@@ -133,7 +133,7 @@ func (d *donor) compare(first uint32, n int) (bitmap, error) {
 
 // localSums returns the snapshot's checksums for range n. A missing checksum is an error, because it would
 // compare equal to a page that the client does not have.
-func (d *donor) ours(n uint32) ([]walstream.Checksum, error) {
+func (d *repairSender) localSums(n uint32) ([]walstream.Checksum, error) {
 	sums := rangeSums(d.snap.Sums, n)
 	for i, sum := range sums {
 		if no := rangeFirst(n) + uint32(i); sum == 0 && !isLockByte(no, d.snap.PageSize) {
@@ -145,7 +145,7 @@ func (d *donor) ours(n uint32) ([]walstream.Checksum, error) {
 
 // receiveSums receives the client's checksums for the ranges that differ. It reads them all before any page
 // is sent, so that both sides never block sending at the same time.
-func (d *donor) receiveSums(first uint32, n int, differ bitmap) ([][]walstream.Checksum, error) {
+func (d *repairSender) receiveSums(first uint32, n int, differ bitmap) ([][]walstream.Checksum, error) {
 	theirs := make([][]walstream.Checksum, n)
 	for i := range n {
 		if !differ.has(i) {
@@ -168,8 +168,8 @@ func (d *donor) receiveSums(first uint32, n int, differ bitmap) ([][]walstream.C
 }
 
 // sendRange sends the pages of range n that the client lacks. Consecutive pages are read in one call.
-func (d *donor) sendRange(ctx context.Context, n uint32, theirs []walstream.Checksum) error {
-	sums, err := d.ours(n)
+func (d *repairSender) sendRange(ctx context.Context, n uint32, theirs []walstream.Checksum) error {
+	sums, err := d.localSums(n)
 	if err != nil {
 		return err
 	}
@@ -198,7 +198,7 @@ func (d *donor) sendRange(ctx context.Context, n uint32, theirs []walstream.Chec
 
 // addPages reads consecutive pages into the batch, and sends the batch whenever it is full. It verifies
 // each page against the checksum table, so that corruption does not spread to other nodes.
-func (d *donor) addPages(first uint32, sums []walstream.Checksum) error {
+func (d *repairSender) addPages(first uint32, sums []walstream.Checksum) error {
 	size := int(d.snap.PageSize)
 	buf := d.buf[:len(sums)*size]
 	if err := d.snap.ReadPages(first, buf); err != nil {
@@ -219,14 +219,14 @@ func (d *donor) addPages(first uint32, sums []walstream.Checksum) error {
 		if err := d.sendBatch(); err != nil {
 			return err
 		}
-		if time.Now().After(d.until) {
+		if time.Now().After(d.expiry) {
 			return fmt.Errorf("%w at page %d", ErrExpired, no)
 		}
 	}
 	return nil
 }
 
-func (d *donor) sendBatch() error {
+func (d *repairSender) sendBatch() error {
 	if len(d.batch) == 0 {
 		return nil
 	}

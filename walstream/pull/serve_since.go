@@ -22,7 +22,7 @@ func (s *Server) since(ctx context.Context, l *link, q *sinceRequest) error {
 		ended := make(chan struct{})
 		go func() {
 			defer close(ended)
-			cancel(f.hear())
+			cancel(f.readPongs())
 		}()
 		defer func() {
 			l.conn.Close() // unblocks readPongs
@@ -127,8 +127,8 @@ func (f *feed) ping(now time.Time) error {
 	if !f.q.follow || now.Sub(f.pinged) < f.cfg.PingInterval {
 		return nil
 	}
-	if since, patience := f.pending.Load(), 2*f.cfg.Stall; since != nil && now.Sub(*since) > patience {
-		return fmt.Errorf("%w: no sign of life for %v", ErrProtocol, patience)
+	if since, timeout := f.pending.Load(), 2*f.cfg.Stall; since != nil && now.Sub(*since) > timeout {
+		return fmt.Errorf("%w: no sign of life for %v", ErrProtocol, timeout)
 	}
 	f.pinged = now
 	f.pending.CompareAndSwap(nil, &now)
@@ -137,12 +137,12 @@ func (f *feed) ping(now time.Time) error {
 
 // readPongs reads the client's pongs until the connection fails, and returns the error. Any pong clears
 // f.pending, even if a later ping is still unanswered; a stall is then detected from the next ping.
-func (f *feed) hear() error {
+func (f *feed) readPongs() error {
 	if err := f.l.conn.SetReadDeadline(time.Time{}); err != nil {
 		return err
 	}
 	for {
-		t, _, err := f.l.receiveWithin(maxControl)
+		t, _, err := f.l.readFrame(maxControl)
 		if err != nil {
 			return err
 		}

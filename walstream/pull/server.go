@@ -111,14 +111,14 @@ func (s *Server) Serve(ctx context.Context, conn net.Conn) error {
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
 	defer stop()
 	l := newLink(conn, s.cfg.Stall)
-	more, err := s.answer(ctx, l)
+	more, err := s.serveRequest(ctx, l)
 	for more && err == nil {
-		more, err = s.answer(ctx, l)
+		more, err = s.serveRequest(ctx, l)
 	}
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	if err == nil || gone(err) {
+	if err == nil || isDisconnect(err) {
 		return nil
 	}
 	_ = l.sendNow(frameError, encodeError(err)) // best effort: the peer may have disconnected
@@ -128,13 +128,13 @@ func (s *Server) Serve(ctx context.Context, conn net.Conn) error {
 
 // isDisconnect reports whether err means that the connection was closed, either locally or by the peer
 // between two frames.
-func gone(err error) bool {
+func isDisconnect(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed)
 }
 
 // serveRequest handles one request. more reports whether the connection can carry another.
-func (s *Server) answer(ctx context.Context, l *link) (more bool, err error) {
-	if err := greet(l); err != nil {
+func (s *Server) serveRequest(ctx context.Context, l *link) (more bool, err error) {
+	if err := negotiateVersion(l); err != nil {
 		return false, err
 	}
 	t, payload, err := l.receive(maxControl)
@@ -162,7 +162,7 @@ func (s *Server) answer(ctx context.Context, l *link) (more bool, err error) {
 }
 
 // negotiateVersion reads the client's hello and responds with the protocol version to use.
-func greet(l *link) error {
+func negotiateVersion(l *link) error {
 	payload, err := l.expect(frameHello, maxControl)
 	if err != nil {
 		return err

@@ -31,7 +31,7 @@ type Pulled struct {
 	// Record is the encoded transaction, as stored in the log, if it consists of a single record.
 	Record []byte
 
-	parts *parts // set if the transaction has several records
+	parts *largeTxn // set if the transaction has several records
 }
 
 // Records iterates over the transaction's encoded records, for appending to a log. Each record is valid
@@ -54,7 +54,7 @@ func (p *Pulled) Records() iter.Seq2[[]byte, error] {
 func (c *Client) Since(ctx context.Context, q Since) iter.Seq2[*Pulled, error] {
 	return func(yield func(*Pulled, error) bool) {
 		request := sinceRequest{database: q.Database, after: q.After, until: q.Until, follow: q.Follow}
-		send := c.requestAgain
+		send := c.requestPooled
 		if q.Follow {
 			send = c.request
 		}
@@ -90,7 +90,7 @@ func (p *puller) run(yield func(*Pulled) bool) error {
 			}
 			continue
 		}
-		if err := p.large(rec, raw, yield); err != nil {
+		if err := p.yieldLarge(rec, raw, yield); err != nil {
 			return err
 		}
 	}
@@ -109,7 +109,7 @@ func (p *puller) record() (*walstream.Record, []byte, error) {
 				return nil, nil, err
 			}
 		case frameEnd:
-			return nil, nil, p.ended(payload)
+			return nil, nil, p.checkEnd(payload)
 		case frameError:
 			return nil, nil, decodeError(payload)
 		case frameRecord:
@@ -122,7 +122,7 @@ func (p *puller) record() (*walstream.Record, []byte, error) {
 }
 
 // checkEnd verifies that the position in the server's end frame matches the position received.
-func (p *puller) ended(payload []byte) error {
+func (p *puller) checkEnd(payload []byte) error {
 	r := &wire.Reader{B: payload}
 	at := r.Position()
 	if err := r.End(); err != nil {
@@ -136,8 +136,8 @@ func (p *puller) ended(payload []byte) error {
 
 // yieldLarge yields a transaction of several records, which are read from the connection as the consumer
 // iterates. Any records that the consumer does not read are skipped.
-func (p *puller) large(first *walstream.Record, raw []byte, yield func(*Pulled) bool) error {
-	s := &parts{p: p, rec: first, raw: raw, txn: &walstream.Txn{Header: first.Header}}
+func (p *puller) yieldLarge(first *walstream.Record, raw []byte, yield func(*Pulled) bool) error {
+	s := &largeTxn{p: p, rec: first, raw: raw, txn: &walstream.Txn{Header: first.Header}}
 	if _, err := s.seq.Add(first); err != nil {
 		return err
 	}
@@ -149,18 +149,18 @@ func (p *puller) large(first *walstream.Record, raw []byte, yield func(*Pulled) 
 }
 
 // largeTxn is a multi-record transaction that is being received.
-type parts struct {
-	p      *puller
-	txn    *walstream.Txn
-	seq    walstream.Sequence
-	rec    *walstream.Record // the last record received
-	raw    []byte            // the encoded form of rec
-	walked bool
-	err    error // the first error, after which no more records are read
+type largeTxn struct {
+	p        *puller
+	txn      *walstream.Txn
+	seq      walstream.Sequence
+	rec      *walstream.Record // the last record received
+	raw      []byte            // the encoded form of rec
+	consumed bool
+	err      error // the first error, after which no more records are read
 }
 
 // pages implements Txn.Pages.
-func (s *parts) pages(yield func(walstream.Page, error) bool) {
+func (s *largeTxn) pages(yield func(walstream.Page, error) bool) {
 	err := s.each(func() bool {
 		for page, err := range s.rec.Pages {
 			if err != nil {
@@ -179,18 +179,18 @@ func (s *parts) pages(yield func(walstream.Page, error) bool) {
 }
 
 // records implements Pulled.Records.
-func (s *parts) records(yield func([]byte, error) bool) {
+func (s *largeTxn) records(yield func([]byte, error) bool) {
 	if err := s.each(func() bool { return yield(s.raw, nil) }); err != nil {
 		yield(nil, err)
 	}
 }
 
 // each calls f for each record as it is received, until f returns false. It can be used only once.
-func (s *parts) each(f func() bool) error {
-	if s.walked {
+func (s *largeTxn) each(f func() bool) error {
+	if s.consumed {
 		return fmt.Errorf("walk over %s at %v: it was already taken from the connection", s.txn.Database, s.txn.Post)
 	}
-	s.walked = true
+	s.consumed = true
 	for f() {
 		switch {
 		case s.err != nil:
@@ -207,7 +207,7 @@ func (s *parts) each(f func() bool) error {
 }
 
 // next receives the next record.
-func (s *parts) next() error {
+func (s *largeTxn) next() error {
 	rec, raw, err := s.p.record()
 	switch {
 	case err != nil:
@@ -223,8 +223,8 @@ func (s *parts) next() error {
 }
 
 // finish reads and discards the records that the consumer did not read.
-func (s *parts) finish() error {
-	s.walked = true
+func (s *largeTxn) finish() error {
+	s.consumed = true
 	for s.err == nil && !s.rec.Last {
 		s.err = s.next()
 	}

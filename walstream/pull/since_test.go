@@ -34,7 +34,7 @@ func pull(ctx context.Context, c *Client, q Since) (got []walstream.Position, er
 	return got, nil
 }
 
-func TestSinceSaysWhatItHas(t *testing.T) {
+func TestSinceRangesAndErrors(t *testing.T) {
 	r := wiretest.Seeded(t)
 	log := wiretest.NewMemLog("db")
 	for i := walstream.TXID(1); i <= 10; i++ {
@@ -180,14 +180,14 @@ func TestTransactionsMustJoinUp(t *testing.T) {
 }
 
 // generatedLog is a log of one large transaction that is generated as it is read.
-type endless struct {
+type generatedLog struct {
 	*wiretest.MemLog
 	x *walstream.Txn
 }
 
-func (l endless) Last(string) walstream.Position { return l.x.Post }
+func (l generatedLog) Last(string) walstream.Position { return l.x.Post }
 
-func (l endless) Records(string, walstream.Position) iter.Seq2[[]byte, error] {
+func (l generatedLog) Records(string, walstream.Position) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		stop := errors.New("stop")
 		err := walstream.Encode(l.x, func(b []byte) error {
@@ -214,7 +214,7 @@ func TestLargeTransactionIsPulledInBoundedMemory(t *testing.T) {
 			}
 		}
 	}
-	_, c := serve(t, ServerConfig{Log: endless{wiretest.NewMemLog("db"), x}})
+	_, c := serve(t, ServerConfig{Log: generatedLog{wiretest.NewMemLog("db"), x}})
 	runtime.GC()
 	var before, now runtime.MemStats
 	runtime.ReadMemStats(&before)
@@ -329,9 +329,9 @@ func TestStalledPeersAreDropped(t *testing.T) {
 		"says nothing":         func(*link) error { return nil },
 		"says half a frame":    func(l *link) error { _, err := l.conn.Write([]byte{0, 0, 0}); return err },
 		"asks nothing":         func(l *link) error { return l.sendNow(frameHello, encodeHello(1, 1)) },
-		"doesn't take records": ask(frameSince, (&sinceRequest{database: "db"}).encode()),
-		"answers no ping":      ask(frameSince, (&sinceRequest{database: "db", after: wiretest.At(1, 100), follow: true}).encode()),
-		"compares nothing":     ask(frameRepair, (&repairRequest{database: "db"}).encode()),
+		"doesn't take records": requestThenStall(frameSince, (&sinceRequest{database: "db"}).encode()),
+		"answers no ping":      requestThenStall(frameSince, (&sinceRequest{database: "db", after: wiretest.At(1, 100), follow: true}).encode()),
+		"compares nothing":     requestThenStall(frameRepair, (&repairRequest{database: "db"}).encode()),
 	} {
 		t.Run(name, func(t *testing.T) {
 			theirs, ours := net.Pipe() // unbuffered, so a write blocks until it is read
@@ -364,7 +364,7 @@ func TestStalledPeersAreDropped(t *testing.T) {
 }
 
 // requestThenStall returns a client that exchanges hellos, sends one request and then does nothing.
-func ask(t frameType, payload []byte) func(*link) error {
+func requestThenStall(t frameType, payload []byte) func(*link) error {
 	return func(l *link) error {
 		if err := l.sendNow(frameHello, encodeHello(1, 1)); err != nil {
 			return err
@@ -420,7 +420,7 @@ func TestServerOfLaterVersion(t *testing.T) {
 			ours.Close() // makes the client fail, which the test reports
 		}
 	}()
-	err := begin(newLink(theirs, wiretest.Timeout), frameHeads, nil)
+	err := sendRequest(newLink(theirs, wiretest.Timeout), frameHeads, nil)
 	if !errors.Is(err, walstream.ErrVersion) || !strings.Contains(err.Error(), "node speaks pull protocol 3 to 4, this program 1: upgrade the older one") {
 		t.Errorf("got %v", err)
 	}

@@ -159,7 +159,7 @@ func (s *Spool) reset(pageSize uint32) error {
 	}
 	s.blocks, s.count, s.pageSize = map[uint32]*sumBlock{}, 0, pageSize
 	s.run, s.runSums, s.outFrom, s.outTo = nil, nil, 0, 0
-	if err := errors.Join(empty(s.pages), empty(s.sums)); err != nil {
+	if err := errors.Join(truncateIfNonEmpty(s.pages), truncateIfNonEmpty(s.sums)); err != nil {
 		return err
 	}
 	if pageSize == 0 {
@@ -173,7 +173,7 @@ func (s *Spool) reset(pageSize uint32) error {
 
 // truncateIfNonEmpty truncates f unless it is already empty. Truncating has a cost even for an empty file:
 // ext4 then flushes the file's data on close (auto_da_alloc), even if the file is removed right away.
-func empty(f *os.File) error {
+func truncateIfNonEmpty(f *os.File) error {
 	info, err := f.Stat()
 	if err != nil || info.Size() == 0 {
 		return err
@@ -218,7 +218,7 @@ func (s *Spool) loadBlock(first uint64, sums, page []byte) error {
 			return fmt.Errorf("read page %d: %w", no, err)
 		}
 		if err == nil && pagesum.Page(uint32(no), page) == sum {
-			s.hold(uint32(no), sum)
+			s.setSum(uint32(no), sum)
 		}
 	}
 	return nil
@@ -249,7 +249,7 @@ func (s *Spool) flush() error {
 	s.run, s.runSums = s.run[:0], s.runSums[:0]
 	encoded := make([]byte, 0, len(sums)*8)
 	for i, sum := range sums {
-		s.hold(s.first+uint32(i), 0)
+		s.setSum(s.first+uint32(i), 0)
 		encoded = binary.BigEndian.AppendUint64(encoded, uint64(sum))
 	}
 	off := int64(s.first-1) * int64(s.pageSize)
@@ -260,15 +260,15 @@ func (s *Spool) flush() error {
 		return fmt.Errorf("keep page %d: %w", s.first, err)
 	}
 	for i, sum := range sums {
-		s.hold(s.first+uint32(i), sum)
+		s.setSum(s.first+uint32(i), sum)
 	}
-	s.writeOut(off, int64(len(run)))
+	s.startWriteback(off, int64(len(run)))
 	return nil
 }
 
 // startWriteback starts asynchronous writeback after every writeOutBytes of consecutive pages. Such long
 // runs usually form a new replica, which has to be synced eventually.
-func (s *Spool) writeOut(off, length int64) {
+func (s *Spool) startWriteback(off, length int64) {
 	if off != s.outTo {
 		s.outFrom = off
 	}
@@ -280,7 +280,7 @@ func (s *Spool) writeOut(off, length int64) {
 }
 
 // setSum records the checksum of a held page. A sum of 0 marks the page as absent.
-func (s *Spool) hold(no uint32, sum walstream.Checksum) {
+func (s *Spool) setSum(no uint32, sum walstream.Checksum) {
 	n, i := (no-1)/blockPages, (no-1)%blockPages
 	b := s.blocks[n]
 	if b == nil {

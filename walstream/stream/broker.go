@@ -85,7 +85,7 @@ func NewBroker(cfg BrokerConfig) (*Broker, error) {
 // closes it. It returns the cause, or nil if the connection was closed normally. It blocks, so call it in
 // the connection's own goroutine.
 func (b *Broker) ServeConn(ctx context.Context, conn net.Conn) error {
-	if !b.enter() {
+	if !b.registerConn() {
 		return errors.Join(fmt.Errorf("serve follower: broker: %w", ErrClosed), conn.Close())
 	}
 	defer b.served.Done()
@@ -114,7 +114,7 @@ func (b *Broker) Close() error {
 	return nil
 }
 
-func (b *Broker) enter() bool {
+func (b *Broker) registerConn() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.ctx.Err() != nil {

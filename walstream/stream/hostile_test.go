@@ -23,7 +23,7 @@ func TestBrokerBoundsWhatItIsSent(t *testing.T) {
 	r := wiretest.Seeded(t)
 	b, port := broker(t, BrokerConfig{})
 	got := make(chan *Message, 10)
-	follow(t, SubscriberConfig{Dial: port.Dial, Handle: handing(got)})
+	follow(t, SubscriberConfig{Dial: port.Dial, Handle: forwardTo(got)})
 	p := publisher(t, b)
 	random := make([]byte, 1<<20)
 	rnd := rand.NewChaCha8([32]byte{1})
@@ -93,7 +93,7 @@ func TestBrokerBoundsWhatItIsSent(t *testing.T) {
 }
 
 // forwardTo returns a handler that sends each message to a channel.
-func handing(to chan<- *Message) func(context.Context, *Message) error {
+func forwardTo(to chan<- *Message) func(context.Context, *Message) error {
 	return func(ctx context.Context, m *Message) error {
 		select {
 		case to <- m:

@@ -85,7 +85,7 @@ func (l Login) Dial(ctx context.Context, servers string, timeout time.Duration,
 		return nil, err
 	}
 	options = append(options, nats.Timeout(timeout), nats.PingInterval(2*time.Second), nats.MaxPingsOutstanding(2),
-		nats.SkipHostLookup(), nats.SetCustomDialer(boundDialer{ctx, timeout, new(net.Dialer).DialContext}))
+		nats.SkipHostLookup(), nats.SetCustomDialer(ctxDialer{ctx, timeout, new(net.Dialer).DialContext}))
 	nc, err := nats.Connect(servers, append(options, more...)...)
 	var bad *url.Error
 	if errors.As(err, &bad) {
@@ -96,31 +96,31 @@ func (l Login) Dial(ctx context.Context, servers string, timeout time.Duration,
 
 // ctxDialer creates connections that are closed when ctx is done. Without it, the NATS client's wait for an
 // unresponsive server could not be canceled before its timeout.
-type boundDialer struct {
+type ctxDialer struct {
 	ctx     context.Context
 	timeout time.Duration
 	dial    func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
 // Dial implements nats.CustomDialer.
-func (d boundDialer) Dial(network, address string) (net.Conn, error) {
+func (d ctxDialer) Dial(network, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(d.ctx, d.timeout)
 	defer cancel()
 	conn, err := d.dial(ctx, network, address)
 	if err != nil {
 		return nil, err
 	}
-	return &boundConn{Conn: conn, unbind: context.AfterFunc(d.ctx, func() { conn.Close() })}, nil
+	return &ctxConn{Conn: conn, stopAfterFunc: context.AfterFunc(d.ctx, func() { conn.Close() })}, nil
 }
 
-type boundConn struct {
+type ctxConn struct {
 	net.Conn
-	unbind func() bool
+	stopAfterFunc func() bool
 }
 
 // Close implements net.Conn.
-func (c *boundConn) Close() error {
-	c.unbind()
+func (c *ctxConn) Close() error {
+	c.stopAfterFunc()
 	return c.Conn.Close()
 }
 

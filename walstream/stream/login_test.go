@@ -69,13 +69,13 @@ func TestLoginWithFiles(t *testing.T) {
 			if err := os.Remove(file); err != nil {
 				t.Fatal(err)
 			}
-			l := newLine(t, natsWith(t, tt.server).ClientURL(), login)
-			l.says(l.outbound, "of NATS from "+file, "put a file there that can be used")
+			l := newPubSub(t, natsWith(t, tt.server).ClientURL(), login)
+			l.waitForTrouble(l.pubTroubles, "of NATS from "+file, "put a file there that can be used")
 			write(t, file, tt.wrong)
-			l.says(l.outbound, "the credentials or the nkey")
-			l.says(l.ear, "the credentials or the nkey")
+			l.waitForTrouble(l.pubTroubles, "the credentials or the nkey")
+			l.waitForTrouble(l.subTroubles, "the credentials or the nkey")
 			write(t, file, tt.right)
-			l.works()
+			l.waitHealthy()
 		})
 	}
 }
@@ -83,15 +83,15 @@ func TestLoginWithFiles(t *testing.T) {
 func TestServerWithOwnAuthority(t *testing.T) {
 	cert, text := selfSigned(t)
 	s := natsWith(t, server.Options{TLS: true, TLSTimeout: wiretest.Timeout.Seconds(), TLSConfig: &tls.Config{Certificates: []tls.Certificate{cert}, MinVersion: tls.VersionTLS12}})
-	l := newLine(t, s.ClientURL(), Login{})
-	l.says(l.outbound, "name the authority of the server's certificate with --nats-ca")
-	l.says(l.ear, "name the authority of the server's certificate with --nats-ca")
+	l := newPubSub(t, s.ClientURL(), Login{})
+	l.waitForTrouble(l.pubTroubles, "name the authority of the server's certificate with --nats-ca")
+	l.waitForTrouble(l.subTroubles, "name the authority of the server's certificate with --nats-ca")
 
 	login := Login{CA: write(t, filepath.Join(t.TempDir(), "ca.pem"), text)}
 	if err := login.Check(); err != nil {
 		t.Fatal(err)
 	}
-	newLine(t, s.ClientURL(), login).works()
+	newPubSub(t, s.ClientURL(), login).waitHealthy()
 }
 
 // selfSigned returns a self-signed certificate for 127.0.0.1, and its PEM encoding.

@@ -27,9 +27,9 @@ var ErrDropped = errors.New("message dropped")
 // messages of one database are sent in call order. Publishing never waits for a follower or for an external
 // NATS server.
 type Publisher struct {
-	cluster string
-	nc      *nats.Conn // connection to the embedded broker, which always drains it; nil if external is set
-	outside *outside   // connection to an external server; nil if nc is set
+	cluster  string
+	nc       *nats.Conn    // connection to the embedded broker, which always drains it; nil if external is set
+	external *externalConn // connection to an external server; nil if nc is set
 
 	dropped atomic.Uint64 // messages lost before reaching NATS
 }
@@ -59,7 +59,7 @@ func (p *Publisher) Publish(h *walstream.Header, record []byte) error {
 	if len(record) > MaxRecord {
 		return fmt.Errorf("publish %s of %d bytes: %w", h.Database, len(record), ErrTooLarge)
 	}
-	if p.outside != nil && !p.outside.takes(len(record)) {
+	if p.external != nil && !p.external.fits(len(record)) {
 		return p.Announce(h)
 	}
 	message := messages.Get().(*[]byte)
@@ -79,8 +79,8 @@ func (p *Publisher) Announce(h *walstream.Header) error {
 
 // Close makes a brief attempt to flush pending messages, and closes the connection.
 func (p *Publisher) Close() error {
-	if p.outside != nil {
-		p.outside.close()
+	if p.external != nil {
+		p.external.close()
 		return nil
 	}
 	flush(p.nc)
@@ -89,11 +89,11 @@ func (p *Publisher) Close() error {
 }
 
 // flushTimeout limits how long pending messages are flushed before a connection is closed.
-const closing = 2 * time.Second
+const flushTimeout = 2 * time.Second
 
 func flush(nc *nats.Conn) {
 	if nc.IsConnected() {
-		_ = nc.FlushTimeout(closing) // followers pull any lost transactions
+		_ = nc.FlushTimeout(flushTimeout) // followers pull any lost transactions
 	}
 }
 
@@ -103,14 +103,14 @@ func (p *Publisher) send(h *walstream.Header, plain []byte) error {
 		return fmt.Errorf("publish: database name %q is not valid", h.Database)
 	}
 	subj := subject(p.cluster, h.Database)
-	if p.outside == nil {
-		err := p.hand(p.nc, subj, plain)
+	if p.external == nil {
+		err := p.publishOn(p.nc, subj, plain)
 		// The NATS client writes from its own goroutine. Yield so that it runs now on this thread, instead of
 		// waiting for the caller to block or another thread to wake.
 		runtime.Gosched()
 		return err
 	}
-	if !p.outside.put(h, subj, plain) {
+	if !p.external.put(h, subj, plain) {
 		p.dropped.Add(1)
 		return fmt.Errorf("publish %s: %w: NATS does not keep up", h.Database, ErrDropped)
 	}
@@ -119,7 +119,7 @@ func (p *Publisher) send(h *walstream.Header, plain []byte) error {
 
 // publishOn publishes a message on nc, which is nil if there is no connection. It counts failures as
 // dropped messages.
-func (p *Publisher) hand(nc *nats.Conn, subj string, data []byte) error {
+func (p *Publisher) publishOn(nc *nats.Conn, subj string, data []byte) error {
 	err := nats.ErrDisconnected
 	if nc != nil {
 		err = nc.Publish(subj, data)

@@ -9,12 +9,12 @@ import (
 // sendQueue buffers messages for an external NATS server, because writes to it may block. It drops messages
 // that would exceed its byte limit. It owns one goroutine, which newSendQueue starts and close stops.
 type sendQueue struct {
-	limit int
-	hand  func(subject string, data []byte) error // called only by the queue's goroutine
+	limit   int
+	publish func(subject string, data []byte) error // called only by the queue's goroutine
 
 	mu struct {
 		sync.Mutex
-		waiting []queued
+		waiting []queuedMessage
 		bytes   int // total size of the messages waiting or being published
 		closed  bool
 	}
@@ -22,13 +22,13 @@ type sendQueue struct {
 	done chan struct{} // closed when the goroutine has exited
 }
 
-type queued struct {
+type queuedMessage struct {
 	subject string
 	data    []byte
 }
 
-func newSendQueue(limit int, hand func(string, []byte) error) *sendQueue {
-	q := &sendQueue{limit: limit, hand: hand, wake: make(chan struct{}, 1), done: make(chan struct{})}
+func newSendQueue(limit int, publish func(string, []byte) error) *sendQueue {
+	q := &sendQueue{limit: limit, publish: publish, wake: make(chan struct{}, 1), done: make(chan struct{})}
 	go q.loop() // close waits for done
 	return q
 }
@@ -40,7 +40,7 @@ func (q *sendQueue) put(subject string, data []byte) bool {
 		q.mu.Unlock()
 		return false
 	}
-	q.mu.waiting = append(q.mu.waiting, queued{subject, data})
+	q.mu.waiting = append(q.mu.waiting, queuedMessage{subject, data})
 	q.mu.bytes += len(data)
 	q.mu.Unlock()
 	nudge.Send(q.wake)
@@ -59,10 +59,10 @@ func (q *sendQueue) close() {
 func (q *sendQueue) loop() {
 	defer close(q.done)
 	for range q.wake {
-		batch, closed := q.take()
+		batch, closed := q.drain()
 		for _, m := range batch {
 			// The publisher counts failed messages, and followers pull the missing transactions.
-			_ = q.hand(m.subject, m.data)
+			_ = q.publish(m.subject, m.data)
 			q.sent(len(m.data))
 		}
 		if closed {
@@ -71,7 +71,7 @@ func (q *sendQueue) loop() {
 	}
 }
 
-func (q *sendQueue) take() ([]queued, bool) {
+func (q *sendQueue) drain() ([]queuedMessage, bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	batch := q.mu.waiting

@@ -51,18 +51,18 @@ func pump(dst, src net.Conn, stall time.Duration, complete func([]byte) bool) er
 	held := 0
 	for {
 		n, err := src.Read(buf[held:])
-		whole := complete(buf[held : held+n])
+		atBoundary := complete(buf[held : held+n])
 		held += n
-		if held > 0 && (whole || held == len(buf) || err != nil) {
+		if held > 0 && (atBoundary || held == len(buf) || err != nil) {
 			// SetWriteDeadline fails only on a closed connection, which Write reports.
 			_ = dst.SetWriteDeadline(time.Now().Add(stall))
 			if _, werr := dst.Write(buf[:held]); werr != nil {
-				return endOfConn(werr)
+				return ignoreClosed(werr)
 			}
 			held = 0
 		}
 		if err != nil {
-			return endOfConn(err)
+			return ignoreClosed(err)
 		}
 	}
 }
@@ -91,7 +91,7 @@ func (f *framer) complete(b []byte) bool {
 			return false
 		}
 		f.line = append(f.line, b[:end]...)
-		f.body = bodyOf(f.line)
+		f.body = payloadSize(f.line)
 		f.line, b = f.line[:0], b[end:]
 	}
 	return f.body == 0
@@ -99,7 +99,7 @@ func (f *framer) complete(b []byte) bool {
 
 // payloadSize returns the number of bytes, including the final CRLF, that follow a MSG line. It returns 0
 // for other lines.
-func bodyOf(line []byte) int {
+func payloadSize(line []byte) int {
 	if !bytes.HasPrefix(line, []byte("MSG ")) {
 		return 0
 	}
@@ -111,7 +111,7 @@ func bodyOf(line []byte) int {
 	return n + len("\r\n")
 }
 
-func endOfConn(err error) error {
+func ignoreClosed(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrClosedPipe) || errors.Is(err, net.ErrClosed) {
 		return nil
 	}

@@ -29,7 +29,7 @@ type Key struct {
 // concurrent use.
 type Sealer struct {
 	cluster string
-	now     atomic.Pointer[sealKeys]
+	keys    atomic.Pointer[sealKeys]
 }
 
 // sealKeys is an immutable set of keys.
@@ -63,7 +63,7 @@ func (s *Sealer) SetKeys(keys ...Key) error {
 		}
 		next.all[k.ID] = aead
 	}
-	s.now.Store(next)
+	s.keys.Store(next)
 	return nil
 }
 
@@ -76,14 +76,14 @@ func (s *Sealer) SetKeys(keys ...Key) error {
 const sealedHead = 2 + 4 + 24
 
 // sealOverhead is the number of bytes that a sealed Whole message adds to its record.
-const aroundRecord = sealedHead + chacha20poly1305.NonceSizeX + 2 + chacha20poly1305.Overhead
+const sealOverhead = sealedHead + chacha20poly1305.NonceSizeX + 2 + chacha20poly1305.Overhead
 
 // MaxMessage is the maximum size in bytes of a message sent to an external NATS server.
-const MaxMessage = MaxRecord + aroundRecord
+const MaxMessage = MaxRecord + sealOverhead
 
 // seal appends the sealed form of a plain message.
 func (s *Sealer) seal(b []byte, db string, post walstream.Position, plain []byte) []byte {
-	keys := s.now.Load()
+	keys := s.keys.Load()
 	aead := keys.all[keys.newest]
 	start := len(b)
 	b = append(b, messageVersion, byte(sealedKind))
@@ -110,7 +110,7 @@ func (s *Sealer) open(b []byte, db string) (*Message, error) {
 	r := &wire.Reader{B: b[2:]}
 	id, post := r.U32(), r.Position()
 	nonce := r.Next(chacha20poly1305.NonceSizeX)
-	aead, ok := s.now.Load().all[id]
+	aead, ok := s.keys.Load().all[id]
 	if !ok {
 		return nil, fmt.Errorf("open message: %w: key %08x is not ours", ErrSealed, id)
 	}

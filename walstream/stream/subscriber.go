@@ -96,7 +96,7 @@ func NewSubscriber(cfg SubscriberConfig) (*Subscriber, error) {
 func (s *Subscriber) Run(ctx context.Context) error {
 	nc, err := s.connect(ctx)
 	if err != nil {
-		err = s.lost(ctx, "connect to live stream", err)
+		err = s.lostError(ctx, "connect to live stream", err)
 	} else {
 		defer nc.Close()
 		err = s.receive(ctx, nc)
@@ -108,15 +108,15 @@ func (s *Subscriber) Run(ctx context.Context) error {
 }
 
 // lostError wraps err in ErrLost. For an external server, it also records the problem in Troubles.
-func (s *Subscriber) lost(ctx context.Context, doing string, err error) error {
+func (s *Subscriber) lostError(ctx context.Context, op string, err error) error {
 	switch {
 	case s.cfg.URL == "" || ctx.Err() != nil:
 	case errors.Is(err, nats.ErrPermissionViolation):
-		s.cfg.Troubles.tell(toSubscribe, err, allow(s.cfg.Cluster))
+		s.cfg.Troubles.report(opSubscribe, err, permissionRemedy(s.cfg.Cluster))
 	default:
-		s.cfg.Troubles.tell(toConnect, err, remedyFor(err))
+		s.cfg.Troubles.report(opConnect, err, remedyFor(err))
 	}
-	return fmt.Errorf("%s: %w: %w", doing, ErrLost, err)
+	return fmt.Errorf("%s: %w: %w", op, ErrLost, err)
 }
 
 // connect connects once, with automatic reconnection disabled, because only the caller knows which node is
@@ -136,7 +136,7 @@ func (s *Subscriber) connect(ctx context.Context) (*nats.Conn, error) {
 	}
 	// The dialer chooses the peer, so skip the DNS lookup, which could take longer than a failover.
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) { return s.cfg.Dial(ctx) }
-	opts = append(opts, nats.SkipHostLookup(), nats.SetCustomDialer(boundDialer{ctx, s.cfg.Timeout, dial}))
+	opts = append(opts, nats.SkipHostLookup(), nats.SetCustomDialer(ctxDialer{ctx, s.cfg.Timeout, dial}))
 	return nats.Connect("nats://node", opts...)
 }
 
@@ -160,10 +160,10 @@ func (s *Subscriber) subscribe(nc *nats.Conn) (*nats.Subscription, error) {
 func (s *Subscriber) receive(ctx context.Context, nc *nats.Conn) error {
 	sub, err := s.subscribe(nc)
 	if err != nil {
-		return s.lost(ctx, "subscribe", err)
+		return s.lostError(ctx, "subscribe", err)
 	}
-	s.cfg.Troubles.over(toConnect)
-	s.cfg.Troubles.over(toSubscribe)
+	s.cfg.Troubles.resolve(opConnect)
+	s.cfg.Troubles.resolve(opSubscribe)
 	if s.cfg.Ready != nil {
 		s.cfg.Ready()
 	}
@@ -175,7 +175,7 @@ func (s *Subscriber) receive(ctx context.Context, nc *nats.Conn) error {
 		case errors.Is(err, nats.ErrSlowConsumer):
 			continue
 		case err != nil:
-			return s.lost(ctx, "receive live stream", cmp.Or(nc.LastError(), err))
+			return s.lostError(ctx, "receive live stream", cmp.Or(nc.LastError(), err))
 		}
 		m, err := s.read(msg)
 		if err != nil {

@@ -24,20 +24,20 @@ type Troubles struct {
 }
 
 type trouble struct {
-	why    error
+	cause  error
 	remedy string
 }
 
 // The operations that can have a problem. opPublish covers all databases.
 const (
-	toConnect   = "connect"
-	toPublish   = "publish"
-	toSubscribe = "subscribe"
-	toSendLarge = "publish large transactions"
+	opConnect      = "connect"
+	opPublish      = "publish"
+	opSubscribe    = "subscribe"
+	opPublishLarge = "publish large transactions"
 )
 
 // impactNote explains to the operator how a problem affects the cluster.
-const meanwhile = "no commit is lost: followers pull them over the node-to-node port until then, up to a second later"
+const impactNote = "no commit is lost: followers pull them over the node-to-node port until then, up to a second later"
 
 // NewTroubles returns an empty Troubles for the server at url.
 func NewTroubles(url string, log *slog.Logger) *Troubles {
@@ -50,14 +50,14 @@ func (t *Troubles) String() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var texts []string
-	for _, tried := range slices.Sorted(maps.Keys(t.all)) {
-		now := t.all[tried]
-		texts = append(texts, fmt.Sprintf("%s on %s: %v: %s", tried, t.server, now.why, now.remedy))
+	for _, op := range slices.Sorted(maps.Keys(t.all)) {
+		now := t.all[op]
+		texts = append(texts, fmt.Sprintf("%s on %s: %v: %s", op, t.server, now.cause, now.remedy))
 	}
 	if len(texts) == 0 {
 		return ""
 	}
-	return strings.Join(append(texts, meanwhile), "; ")
+	return strings.Join(append(texts, impactNote), "; ")
 }
 
 // Silent reports whether a problem blocks the live messages of at least one database. It returns false if t
@@ -68,8 +68,8 @@ func (t *Troubles) Silent() bool {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for tried := range t.all {
-		if tried != toSendLarge { // large transactions are still announced
+	for op := range t.all {
+		if op != opPublishLarge { // large transactions are still announced
 			return true
 		}
 	}
@@ -78,24 +78,24 @@ func (t *Troubles) Silent() bool {
 
 // report records a problem with an operation. A repeated failure is logged again only if its remedy
 // differs, because the error text may contain a port number that changes with each attempt.
-func (t *Troubles) tell(tried string, why error, remedy string) {
+func (t *Troubles) report(op string, cause error, remedy string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	before, known := t.all[tried]
-	t.all[tried] = trouble{why, remedy}
+	before, known := t.all[op]
+	t.all[op] = trouble{cause, remedy}
 	if !known || before.remedy != remedy {
-		t.log.Warn("the NATS server does not serve this node; "+meanwhile, "tried", tried, "server", t.server, "error", why,
+		t.log.Warn("the NATS server does not serve this node; "+impactNote, "tried", op, "server", t.server, "error", cause,
 			"remedy", remedy)
 	}
 }
 
 // resolve clears the problem with an operation, if there is one.
-func (t *Troubles) over(tried string) {
+func (t *Troubles) resolve(op string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if _, ok := t.all[tried]; ok {
-		delete(t.all, tried)
-		t.log.Info("the NATS server serves this node again", "tried", tried, "server", t.server)
+	if _, ok := t.all[op]; ok {
+		delete(t.all, op)
+		t.log.Info("the NATS server serves this node again", "tried", op, "server", t.server)
 	}
 }
 

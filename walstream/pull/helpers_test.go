@@ -18,13 +18,13 @@ import (
 // memDB is an in-memory database that provides snapshots. Each page is generated from a seed, so large
 // databases need little memory.
 type memDB struct {
-	mu       sync.Mutex
-	pageSize uint32
-	position walstream.Position
-	seeds    []uint64 // seeds[i] generates page i+1
-	table    *pagesum.Table
-	opened   atomic.Int64 // number of open snapshots
-	rotten   uint32       // a page whose content does not match the table, or 0
+	mu          sync.Mutex
+	pageSize    uint32
+	position    walstream.Position
+	seeds       []uint64 // seeds[i] generates page i+1
+	table       *pagesum.Table
+	opened      atomic.Int64 // number of open snapshots
+	corruptPage uint32       // a page whose content does not match the table, or 0
 }
 
 func newMemDB(r *mathrand.Rand, pageSize uint32, pages int) *memDB {
@@ -91,7 +91,7 @@ func (d *memDB) snapshot(_ context.Context, db string) (*Snapshot, error) {
 		ReadPages: func(first uint32, buf []byte) error {
 			for no := first; len(buf) > 0; no++ {
 				fill(buf[:d.pageSize], seeds[no-1])
-				if no == d.rotten {
+				if no == d.corruptPage {
 					buf[100] ^= 1
 				}
 				if no == 1 {

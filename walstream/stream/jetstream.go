@@ -13,9 +13,9 @@ import (
 
 const (
 	// jetStreamTimeout limits how long the server may take to accept a connection or acknowledge a message.
-	keepTime = 10 * time.Second
+	jetStreamTimeout = 10 * time.Second
 	// headerReserve is the space reserved for message headers, which count toward the server's payload limit.
-	keepHeader = 4 << 10
+	headerReserve = 4 << 10
 )
 
 // ErrNotKept means that no JetStream stream on the server stores the subject.
@@ -46,7 +46,7 @@ func (k *Keeper) connect() (jetstream.JetStream, error) {
 	if k.js != nil {
 		k.js.Conn().Close()
 	}
-	conn, err := k.login.Dial(k.ctx, k.url, keepTime, nats.Name("lsnode changes"), nats.NoReconnect())
+	conn, err := k.login.Dial(k.ctx, k.url, jetStreamTimeout, nats.Name("lsnode changes"), nats.NoReconnect())
 	if err == nil {
 		k.js, err = jetstream.New(conn)
 	}
@@ -62,7 +62,7 @@ func (k *Keeper) Most() (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	return int(js.Conn().MaxPayload()) - keepHeader, nil
+	return int(js.Conn().MaxPayload()) - headerReserve, nil
 }
 
 // Keep publishes a message and returns nil once a stream has acknowledged it. The server discards the
@@ -72,7 +72,7 @@ func (k *Keeper) Keep(ctx context.Context, subject, id string, header map[string
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, keepTime)
+	ctx, cancel := context.WithTimeout(ctx, jetStreamTimeout)
 	defer cancel()
 	_, err = js.PublishMsg(ctx, &nats.Msg{Subject: subject, Header: header, Data: data}, jetstream.WithMsgID(id))
 	if errors.Is(err, jetstream.ErrNoStreamResponse) {

@@ -33,7 +33,7 @@ type ExternalConfig struct {
 	// Troubles records current problems with the server. The default is a new Troubles that logs to Logger.
 	Troubles *Troubles
 
-	look time.Duration // how often to check whether a problem has cleared; default 2s
+	pollInterval time.Duration // how often to check whether a problem has cleared; default 2s
 }
 
 func (c ExternalConfig) withDefaults() (ExternalConfig, error) {
@@ -41,7 +41,7 @@ func (c ExternalConfig) withDefaults() (ExternalConfig, error) {
 	if c.Troubles == nil {
 		c.Troubles = NewTroubles(c.URL, c.Logger)
 	}
-	c.look = cmp.Or(c.look, 2*time.Second)
+	c.pollInterval = cmp.Or(c.pollInterval, 2*time.Second)
 	switch {
 	case c.URL == "":
 		return c, errors.New("no URL")
@@ -62,34 +62,34 @@ func ConnectPublisher(cfg ExternalConfig) (*Publisher, error) {
 		return nil, fmt.Errorf("connect publisher: %w", err)
 	}
 	p := &Publisher{cluster: cfg.Cluster}
-	p.outside = newOutside(cfg, p.hand)
+	p.external = newExternalConn(cfg, p.publishOn)
 	return p, nil
 }
 
 const (
 	// externalTimeout limits each connection attempt and each write.
-	outsideTimeout = 5 * time.Second
+	externalTimeout = 5 * time.Second
 	// queueBytes is how many bytes are queued for a slow server before messages are dropped.
 	queueBytes = 16 << 20
 	// redialWait is the delay between connection attempts.
 	redialWait = 500 * time.Millisecond
 	// maxReconnects is how often the NATS client retries each known server, including discovered ones, before
 	// it is replaced by a new client. A new client rereads the login files and reports why connecting fails.
-	reconnects = 8
+	maxReconnects = 8
 	// reconnectAfterPolls is the number of polls after which the publisher reconnects to a server whose
 	// max_payload is too small. The server does not notify connected clients of a new limit.
-	renewAfter = 5
+	reconnectAfterPolls = 5
 )
 
 // externalConn is a publisher's connection to an external NATS server. It owns a goroutine that connects
 // and monitors the connection; newExternalConn starts it and close stops it.
-type outside struct {
-	cfg   ExternalConfig
-	queue *sendQueue
-	stop  context.CancelFunc
-	done  chan struct{}             // closed when the goroutine has exited
-	tried chan struct{}             // closed after the first connection attempt, which queued messages wait for
-	nc    atomic.Pointer[nats.Conn] // nil until the first successful connection
+type externalConn struct {
+	cfg          ExternalConfig
+	queue        *sendQueue
+	stop         context.CancelFunc
+	done         chan struct{}             // closed when the goroutine has exited
+	firstAttempt chan struct{}             // closed after the first connection attempt, which queued messages wait for
+	nc           atomic.Pointer[nats.Conn] // nil until the first successful connection
 
 	// sending is held while a message is published and while nc is replaced, to preserve message order.
 	sending sync.Mutex
@@ -98,34 +98,34 @@ type outside struct {
 	denied map[string]bool // subjects on which this node may not publish; guarded by mu
 }
 
-func newOutside(cfg ExternalConfig, hand func(*nats.Conn, string, []byte) error) *outside {
+func newExternalConn(cfg ExternalConfig, publish func(*nats.Conn, string, []byte) error) *externalConn {
 	ctx, stop := context.WithCancel(context.Background())
-	o := &outside{cfg: cfg, stop: stop, done: make(chan struct{}), tried: make(chan struct{}), denied: map[string]bool{}}
+	o := &externalConn{cfg: cfg, stop: stop, done: make(chan struct{}), firstAttempt: make(chan struct{}), denied: map[string]bool{}}
 	o.queue = newSendQueue(queueBytes, func(subj string, data []byte) error {
-		<-o.tried
+		<-o.firstAttempt
 		o.sending.Lock()
 		defer o.sending.Unlock()
-		return hand(o.nc.Load(), subj, data)
+		return publish(o.nc.Load(), subj, data)
 	})
 	go o.run(ctx) // close waits for done
 	return o
 }
 
 // put seals a message and queues it for sending. It returns false if the queue is full or closed.
-func (o *outside) put(h *walstream.Header, subj string, plain []byte) bool {
+func (o *externalConn) put(h *walstream.Header, subj string, plain []byte) bool {
 	return o.queue.put(subj, o.cfg.Sealer.seal(make([]byte, 0, len(plain)+128), h.Database, h.Post, plain))
 }
 
 // fits reports whether a record of the given size fits in the server's max_payload once sealed. It returns
 // true if there has been no connection yet.
-func (o *outside) takes(record int) bool {
+func (o *externalConn) fits(record int) bool {
 	nc := o.nc.Load()
-	return nc == nil || int64(record+aroundRecord) <= nc.MaxPayload()
+	return nc == nil || int64(record+sealOverhead) <= nc.MaxPayload()
 }
 
 // close makes a brief attempt to send the queued messages, and closes the connection.
-func (o *outside) close() {
-	late := time.AfterFunc(closing, o.stop) // abort the first connection attempt if it is still blocking the queue
+func (o *externalConn) close() {
+	late := time.AfterFunc(flushTimeout, o.stop) // abort the first connection attempt if it is still blocking the queue
 	defer late.Stop()
 	o.queue.close()
 	if nc := o.nc.Load(); nc != nil {
@@ -136,9 +136,9 @@ func (o *outside) close() {
 }
 
 // run connects, and reconnects whenever necessary, until ctx is done.
-func (o *outside) run(ctx context.Context) {
+func (o *externalConn) run(ctx context.Context) {
 	defer close(o.done)
-	tried := sync.OnceFunc(func() { close(o.tried) })
+	tried := sync.OnceFunc(func() { close(o.firstAttempt) })
 	defer tried()
 	defer func() { o.nc.Load().Close() }()
 	for ctx.Err() == nil {
@@ -146,9 +146,9 @@ func (o *outside) run(ctx context.Context) {
 		nc, err := o.connect(ctx, lost)
 		if err == nil {
 			o.replace(nc)
-			o.cfg.Troubles.over(toConnect)
+			o.cfg.Troubles.resolve(opConnect)
 		} else if ctx.Err() == nil {
-			o.cfg.Troubles.tell(toConnect, err, remedyFor(err))
+			o.cfg.Troubles.report(opConnect, err, remedyFor(err))
 		}
 		tried()
 		if err == nil && !o.watch(ctx, nc, lost) {
@@ -162,7 +162,7 @@ func (o *outside) run(ctx context.Context) {
 }
 
 // replace switches to nc. It flushes the previous connection first to preserve message order.
-func (o *outside) replace(nc *nats.Conn) {
+func (o *externalConn) replace(nc *nats.Conn) {
 	o.sending.Lock()
 	defer o.sending.Unlock()
 	if before := o.nc.Swap(nc); before != nil {
@@ -173,10 +173,10 @@ func (o *outside) replace(nc *nats.Conn) {
 
 // connect makes one connection attempt. lost is closed when the NATS client stops reconnecting, which
 // happens after the same authentication error twice in a row or when it runs out of retries.
-func (o *outside) connect(ctx context.Context, lost chan struct{}) (*nats.Conn, error) {
-	return o.cfg.Login.Dial(ctx, o.cfg.URL, outsideTimeout,
-		nats.Name("lsnode publisher"), nats.FlusherTimeout(outsideTimeout),
-		nats.MaxReconnects(reconnects), nats.ReconnectWait(redialWait),
+func (o *externalConn) connect(ctx context.Context, lost chan struct{}) (*nats.Conn, error) {
+	return o.cfg.Login.Dial(ctx, o.cfg.URL, externalTimeout,
+		nats.Name("lsnode publisher"), nats.FlusherTimeout(externalTimeout),
+		nats.MaxReconnects(maxReconnects), nats.ReconnectWait(redialWait),
 		nats.ReconnectBufSize(-1), // do not buffer while disconnected: late messages are useless
 		nats.NoCallbacksAfterClientClose(),
 		nats.DisconnectErrHandler(func(_ *nats.Conn, err error) {
@@ -184,31 +184,31 @@ func (o *outside) connect(ctx context.Context, lost chan struct{}) (*nats.Conn, 
 				err = nats.ErrDisconnected
 			}
 			if ctx.Err() == nil { // not a deliberate shutdown
-				o.cfg.Troubles.tell(toConnect, err, remedyFor(err))
+				o.cfg.Troubles.report(opConnect, err, remedyFor(err))
 			}
 		}),
-		nats.ReconnectHandler(func(*nats.Conn) { o.cfg.Troubles.over(toConnect) }),
+		nats.ReconnectHandler(func(*nats.Conn) { o.cfg.Troubles.resolve(opConnect) }),
 		nats.ClosedHandler(func(*nats.Conn) { close(lost) }),
-		nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { o.refused(err) }),
+		nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { o.onAsyncError(err) }),
 	)
 }
 
 // watch monitors a connection. It returns true when the connection is lost or ctx is done, and false when
 // the connection still works but should be replaced to refresh the server's max_payload.
-func (o *outside) watch(ctx context.Context, nc *nats.Conn, lost <-chan struct{}) (gone bool) {
-	looks := time.NewTicker(o.cfg.look)
-	defer looks.Stop()
-	for look := 1; ; look++ {
-		small := nc.IsConnected() && o.small(nc.MaxPayload())
+func (o *externalConn) watch(ctx context.Context, nc *nats.Conn, lost <-chan struct{}) (gone bool) {
+	ticker := time.NewTicker(o.cfg.pollInterval)
+	defer ticker.Stop()
+	for polls := 1; ; polls++ {
+		small := nc.IsConnected() && o.checkPayloadLimit(nc.MaxPayload())
 		select {
 		case <-ctx.Done():
 			return true
 		case <-lost:
 			return true
-		case <-looks.C:
+		case <-ticker.C:
 		}
-		o.tryDenied(nc)
-		if small && look%renewAfter == 0 {
+		o.probeDenied(nc)
+		if small && polls%reconnectAfterPolls == 0 {
 			return false
 		}
 	}
@@ -216,19 +216,19 @@ func (o *outside) watch(ctx context.Context, nc *nats.Conn, lost <-chan struct{}
 
 // checkPayloadLimit reports whether the server's limit is below MaxMessage, and updates Troubles
 // accordingly.
-func (o *outside) small(limit int64) bool {
+func (o *externalConn) checkPayloadLimit(limit int64) bool {
 	if limit >= MaxMessage {
-		o.cfg.Troubles.over(toSendLarge)
+		o.cfg.Troubles.resolve(opPublishLarge)
 		return false
 	}
-	o.cfg.Troubles.tell(toSendLarge, fmt.Errorf("it takes messages of %d bytes at most", limit),
+	o.cfg.Troubles.report(opPublishLarge, fmt.Errorf("it takes messages of %d bytes at most", limit),
 		fmt.Sprintf("set max_payload of the server, and of the account if it has one, to %d or more", MaxMessage))
 	return true
 }
 
 // onAsyncError handles an asynchronous error from the server. It records the subjects on which publishing
 // was denied.
-func (o *outside) refused(err error) {
+func (o *externalConn) onAsyncError(err error) {
 	if !errors.Is(err, nats.ErrPermissionViolation) {
 		return
 	}
@@ -240,33 +240,33 @@ func (o *outside) refused(err error) {
 	o.mu.Lock()
 	o.denied[subj] = true
 	o.mu.Unlock()
-	o.cfg.Troubles.tell(toPublish, err, allow(o.cfg.Cluster))
+	o.cfg.Troubles.report(opPublish, err, permissionRemedy(o.cfg.Cluster))
 }
 
 // permissionRemedy returns the advice for a missing NATS permission.
-func allow(cluster string) string {
+func permissionRemedy(cluster string) string {
 	return fmt.Sprintf("allow this node's user there to publish and to subscribe to %s", subjectAll(cluster))
 }
 
 // probeDenied checks whether publishing on the denied subjects is now allowed, which the server does not
 // announce. The probe is a Standing message with a zero position, which followers ignore.
-func (o *outside) tryDenied(nc *nats.Conn) {
+func (o *externalConn) probeDenied(nc *nats.Conn) {
 	o.mu.Lock()
 	denied := slices.Collect(maps.Keys(o.denied))
 	o.mu.Unlock()
 	for i, subj := range denied {
 		db, _ := databaseOf(o.cfg.Cluster, subj)
-		nowhere := &walstream.Header{Database: db, Kind: walstream.KindBase, Time: time.Now()}
-		message := o.cfg.Sealer.seal(nil, db, nowhere.Post, encodeNotice(nil, Standing, nowhere))
+		probe := &walstream.Header{Database: db, Kind: walstream.KindBase, Time: time.Now()}
+		message := o.cfg.Sealer.seal(nil, db, probe.Post, encodeNotice(nil, Standing, probe))
 		before := nc.LastError()
-		if nc.Publish(subj, message) != nil || nc.FlushTimeout(outsideTimeout) != nil || nc.LastError() != before {
+		if nc.Publish(subj, message) != nil || nc.FlushTimeout(externalTimeout) != nil || nc.LastError() != before {
 			return // still denied, or the probe failed
 		}
 		o.mu.Lock()
 		delete(o.denied, subj)
 		o.mu.Unlock()
 		if i == len(denied)-1 {
-			o.cfg.Troubles.over(toPublish)
+			o.cfg.Troubles.resolve(opPublish)
 		}
 	}
 }

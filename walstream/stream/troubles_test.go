@@ -46,52 +46,52 @@ func reload(t testing.TB, s *server.Server, o server.Options) {
 }
 
 // urlWithUser returns a server's URL with the given user name and password.
-func as(s *server.Server, name, password string) string {
+func urlWithUser(s *server.Server, name, password string) string {
 	u, _ := url.Parse(s.ClientURL())
 	u.User = url.UserPassword(name, password)
 	return u.String()
 }
 
 // logBuffer collects log output. It is safe for concurrent use.
-type diary struct {
+type logBuffer struct {
 	mu   sync.Mutex
 	text bytes.Buffer
 }
 
-func (d *diary) Write(b []byte) (int, error) {
+func (d *logBuffer) Write(b []byte) (int, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.text.Write(b)
 }
 
-func (d *diary) count(text string) int {
+func (d *logBuffer) count(text string) int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return strings.Count(d.text.String(), text)
 }
 
 // pubSub is a publisher and a subscriber on one server, each with its own Troubles.
-type line struct {
-	t             *testing.T
-	url           string
-	log           diary
-	in            inbox
-	out           *Publisher
-	outbound, ear *Troubles
-	ready         atomic.Int64 // number of times the subscriber became ready
+type pubSub struct {
+	t                        *testing.T
+	url                      string
+	log                      logBuffer
+	in                       inbox
+	out                      *Publisher
+	pubTroubles, subTroubles *Troubles
+	ready                    atomic.Int64 // number of times the subscriber became ready
 }
 
 // newPubSub starts a publisher and a subscriber. The subscriber reconnects in a loop, as it does in a node.
-func newLine(t *testing.T, url string, login Login) *line {
+func newPubSub(t *testing.T, url string, login Login) *pubSub {
 	t.Helper()
-	l := &line{t: t, url: url}
+	l := &pubSub{t: t, url: url}
 	log := slog.New(slog.NewTextHandler(&l.log, nil))
-	l.outbound, l.ear = NewTroubles(url, log), NewTroubles(url, log)
+	l.pubTroubles, l.subTroubles = NewTroubles(url, log), NewTroubles(url, log)
 	var err error
-	if l.out, err = ConnectPublisher(ExternalConfig{URL: url, Login: login, Cluster: cluster, Sealer: sealer(t, cluster, 1), Troubles: l.outbound, look: 10 * time.Millisecond}); err != nil {
+	if l.out, err = ConnectPublisher(ExternalConfig{URL: url, Login: login, Cluster: cluster, Sealer: sealer(t, cluster, 1), Troubles: l.pubTroubles, pollInterval: 10 * time.Millisecond}); err != nil {
 		t.Fatal(err)
 	}
-	sub, err := NewSubscriber(SubscriberConfig{URL: url, Login: login, Cluster: cluster, Sealer: sealer(t, cluster, 1), Handle: l.in.handle, Troubles: l.ear, Ready: func() { l.ready.Add(1) }})
+	sub, err := NewSubscriber(SubscriberConfig{URL: url, Login: login, Cluster: cluster, Sealer: sealer(t, cluster, 1), Handle: l.in.handle, Troubles: l.subTroubles, Ready: func() { l.ready.Add(1) }})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -104,9 +104,9 @@ func newLine(t *testing.T, url string, login Login) *line {
 	})
 	t.Cleanup(func() {
 		running.Wait()
-		before := l.outbound.String()
+		before := l.pubTroubles.String()
 		l.out.Close()
-		if after := l.outbound.String(); after != before {
+		if after := l.pubTroubles.String(); after != before {
 			t.Errorf("closing is told as a trouble: %s", after)
 		}
 	})
@@ -114,15 +114,15 @@ func newLine(t *testing.T, url string, login Login) *line {
 }
 
 // waitHealthy waits until a message is delivered and neither side reports a problem.
-func (l *line) works() {
+func (l *pubSub) waitHealthy() {
 	l.t.Helper()
 	n := l.in.count()
 	wiretest.Eventually(l.t, "a message gets through", func() bool { _ = l.out.Standing("db", wiretest.At(1, 1)); return l.in.count() > n })
-	wiretest.Eventually(l.t, "nothing is wrong", func() bool { return l.outbound.String() == "" && l.ear.String() == "" })
+	wiretest.Eventually(l.t, "nothing is wrong", func() bool { return l.pubTroubles.String() == "" && l.subTroubles.String() == "" })
 }
 
 // waitForTrouble waits until the description of troubles has contained each of the given strings.
-func (l *line) says(troubles *Troubles, words ...string) {
+func (l *pubSub) waitForTrouble(troubles *Troubles, words ...string) {
 	l.t.Helper()
 	for _, word := range words {
 		wiretest.Eventually(l.t, "it is told: "+word+": "+troubles.String(), func() bool { return strings.Contains(troubles.String(), word) })
@@ -130,14 +130,14 @@ func (l *line) says(troubles *Troubles, words ...string) {
 }
 
 // passwordAuth accepts clients with the right password and counts rejected attempts.
-type gate struct {
+type passwordAuth struct {
 	mu       sync.Mutex
 	password string
 	refused  map[string]int // by client name
 }
 
 // Check implements server.Authentication.
-func (g *gate) Check(c server.ClientAuthentication) bool {
+func (g *passwordAuth) Check(c server.ClientAuthentication) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	o := c.GetOpts()
@@ -148,13 +148,13 @@ func (g *gate) Check(c server.ClientAuthentication) bool {
 	return true
 }
 
-func (g *gate) set(password string) {
+func (g *passwordAuth) set(password string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.password, g.refused = password, map[string]int{}
 }
 
-func (g *gate) count(name string) int {
+func (g *passwordAuth) count(name string) int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.refused[name]
@@ -163,12 +163,12 @@ func (g *gate) count(name string) int {
 // The NATS client stops reconnecting after the same authentication error twice, but a node must keep
 // retrying.
 func TestPasswordThatBecomesRight(t *testing.T) {
-	g := &gate{}
+	g := &passwordAuth{}
 	g.set("old")
 	s := natsWith(t, server.Options{CustomClientAuthentication: g})
-	l := newLine(t, as(s, "lsnode", "new"), Login{})
-	l.says(l.outbound, "connect on nats://…@127.0.0.1:", "Authorization Violation", "correct the password")
-	l.says(l.ear, "correct the password")
+	l := newPubSub(t, urlWithUser(s, "lsnode", "new"), Login{})
+	l.waitForTrouble(l.pubTroubles, "connect on nats://…@127.0.0.1:", "Authorization Violation", "correct the password")
+	l.waitForTrouble(l.subTroubles, "correct the password")
 	wiretest.Eventually(t, "many refusals", func() bool { return g.count("lsnode publisher") > 3 && g.count("lsnode subscriber") > 3 })
 	if n := l.log.count("level=WARN"); n != 2 {
 		t.Errorf("it is told %d times, want once for each", n)
@@ -177,7 +177,7 @@ func TestPasswordThatBecomesRight(t *testing.T) {
 		t.Error("the log has the password")
 	}
 	g.set("new")
-	l.works()
+	l.waitHealthy()
 
 	// Change the password on the server first, and disconnect its clients.
 	g.set("newer")
@@ -190,22 +190,22 @@ func TestPasswordThatBecomesRight(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	l.says(l.outbound, "correct the password")
+	l.waitForTrouble(l.pubTroubles, "correct the password")
 	wiretest.Eventually(t, "many refusals", func() bool { return g.count("lsnode publisher") > 3 })
 	g.set("new")
-	l.works()
+	l.waitHealthy()
 }
 
-func TestDeniedSubjectIsTold(t *testing.T) {
+func TestDeniedSubjectIsReported(t *testing.T) {
 	user := func(publish, subscribe string) server.Options {
 		return server.Options{Users: []*server.User{{Username: "lsnode", Password: "x", Permissions: &server.Permissions{
 			Publish: &server.SubjectPermission{Allow: []string{publish}}, Subscribe: &server.SubjectPermission{Allow: []string{subscribe}},
 		}}}}
 	}
 	s := natsWith(t, user("other.>", "other.>"))
-	l := newLine(t, as(s, "lsnode", "x"), Login{})
+	l := newPubSub(t, urlWithUser(s, "lsnode", "x"), Login{})
 	const remedy = "allow this node's user there to publish and to subscribe to lsnode." + cluster + ".*"
-	l.says(l.ear, "subscribe on ", "Permissions Violation for Subscription", remedy)
+	l.waitForTrouble(l.subTroubles, "subscribe on ", "Permissions Violation for Subscription", remedy)
 	if l.ready.Load() != 0 {
 		t.Error("the subscriber is ready without a subscription")
 	}
@@ -214,28 +214,28 @@ func TestDeniedSubjectIsTold(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	l.says(l.outbound, "publish on ", "Permissions Violation for Publish", remedy)
-	if !l.outbound.Silent() || !l.ear.Silent() {
+	l.waitForTrouble(l.pubTroubles, "publish on ", "Permissions Violation for Publish", remedy)
+	if !l.pubTroubles.Silent() || !l.subTroubles.Silent() {
 		t.Error("followers are not to pull at once")
 	}
 
 	reload(t, s, user("lsnode.>", "lsnode.>"))
-	l.works()
+	l.waitHealthy()
 	if n := l.log.count("tried=publish "); n != 2 {
 		t.Errorf("publishing is told of %d times, want once when it fails and once when it works", n)
 	}
 
 	reload(t, s, user("lsnode.>", "other.>"))
-	l.says(l.ear, remedy)
+	l.waitForTrouble(l.subTroubles, remedy)
 	reload(t, s, user("lsnode.>", "lsnode.>"))
-	l.works()
+	l.waitHealthy()
 }
 
 // A transaction that exceeds the server's max_payload is announced, so that followers pull it.
 func TestSmallMaxPayload(t *testing.T) {
 	s := natsWith(t, server.Options{MaxPayload: 10_000})
-	l := newLine(t, s.ClientURL(), Login{})
-	l.says(l.outbound, "it takes messages of 10000 bytes at most", "set max_payload of the server, and of the account if it has one, to 524360 or more")
+	l := newPubSub(t, s.ClientURL(), Login{})
+	l.waitForTrouble(l.pubTroubles, "it takes messages of 10000 bytes at most", "set max_payload of the server, and of the account if it has one, to 524360 or more")
 	wiretest.Eventually(t, "a small message gets through", func() bool { _ = l.out.Standing("db", wiretest.At(1, 1)); return l.in.count() > 0 })
 
 	x := wiretest.Txn(wiretest.Seeded(t), "db", 7, 4096, 1, 2, 3, 4, 5, 6, 7, 8)
@@ -252,11 +252,11 @@ func TestSmallMaxPayload(t *testing.T) {
 		})
 	}
 	gets(Announced)
-	if l.outbound.Silent() {
+	if l.pubTroubles.Silent() {
 		t.Error("followers are to pull at once what is announced")
 	}
 	reload(t, s, server.Options{MaxPayload: MaxMessage})
-	l.works()
+	l.waitHealthy()
 	gets(Whole)
 }
 
