@@ -1,16 +1,16 @@
 /*
-** The statement goes to the node with its arguments, each as a letter for its type, its length, a colon
-** and its bytes. The node has the primary run it, and answers with a value in the same form once readers
-** here see what it has done.
+** lsnode_exec sends a statement and its arguments to the node, each encoded as a type letter, a length, a
+** colon and the bytes. The node runs the statement on the primary and, once the effects are visible
+** locally, responds with a value in the same encoding.
 **
-** Where no node has ever been, as on a developer's machine, the statement runs on a second connection, so
-** that it is a transaction of its own there too.
+** If the database is not replicated, as on a developer's machine, the statement runs on a second
+** connection, so that it is a separate transaction there too.
 */
 #include "exec.h"
 #include <stdio.h>
 #include <string.h>
 
-enum { HEAD = 24 }; /* bytes that stand before a value at most */
+enum { HEAD = 24 }; /* maximum size of a value's prefix */
 
 static void put(char **at, char type, const void *bytes, int length) {
 	*at += snprintf(*at, HEAD, "%c%d:", type, length);
@@ -18,7 +18,7 @@ static void put(char **at, char type, const void *bytes, int length) {
 	*at += length;
 }
 
-/* encode returns the message, which the caller frees: NULL if memory is out. */
+/* encode returns the request payload, which the caller must free, or NULL if allocation fails. */
 static char *encode(int count, sqlite3_value **args, size_t *length) {
 	long long room = 1;
 	for (int i = 0; i < count; i++) room += 2 * HEAD + sqlite3_value_bytes(args[i]);
@@ -30,13 +30,13 @@ static char *encode(int count, sqlite3_value **args, size_t *length) {
 		case SQLITE_INTEGER:
 			put(&at, 'i', text, snprintf(text, sizeof text, "%lld", sqlite3_value_int64(args[i])));
 			break;
-		case SQLITE_FLOAT: /* its bits: digits depend on the locale */
+		case SQLITE_FLOAT: /* send the bit pattern, because decimal formatting depends on the locale */
 			real = sqlite3_value_double(args[i]);
 			memcpy(&integer, &real, sizeof real);
 			put(&at, 'f', text, snprintf(text, sizeof text, "%lld", integer));
 			break;
 		case SQLITE_TEXT: {
-			const void *bytes = sqlite3_value_text(args[i]); /* before its length: it may be UTF-16 */
+			const void *bytes = sqlite3_value_text(args[i]); /* call before sqlite3_value_bytes, because it may convert from UTF-16 */
 			put(&at, 't', bytes, sqlite3_value_bytes(args[i]));
 			break;
 		}
@@ -53,7 +53,7 @@ static char *encode(int count, sqlite3_value **args, size_t *length) {
 	return message;
 }
 
-/* give makes the node's answer the function's result. */
+/* give decodes the node's response value and makes it the SQL function's result. */
 static void give(sqlite3_context *ctx, const char *value, size_t size) {
 	const char *bytes = size ? memchr(value, ':', size) : NULL;
 	long long integer;
@@ -82,7 +82,7 @@ static void give(sqlite3_context *ctx, const char *value, size_t size) {
 	}
 }
 
-/* alone runs the statement where there is no node. */
+/* alone runs the statement on a second connection, for a database that is not replicated. */
 static void alone(sqlite3_context *ctx, sqlite3 *db, int timeout, int count, sqlite3_value **args) {
 	sqlite3 *other = NULL;
 	sqlite3_stmt *s = NULL;
@@ -137,7 +137,7 @@ void exec(sqlite3_context *ctx, sqlite3 *db, struct node *n, int timeout, int co
 		sqlite3_result_error(ctx, reply, -1);
 		sqlite3_result_error_code(ctx, SQLITE_WARNING);
 		break;
-	case ANSWER_NO: /* SQLite's number stands before what SQLite has refused */
+	case ANSWER_NO: /* an SQLite error message is prefixed with its result code */
 		sqlite3_result_error(ctx, reply + strspn(reply, "0123456789 "), -1);
 		if (node_number(reply) > 0) sqlite3_result_error_code(ctx, (int)node_number(reply));
 	}

@@ -1,15 +1,15 @@
 /*
-** lsnode.so is loaded into an application's SQLite connections. Then a COMMIT returns once
-** lsnode has it on a majority of its nodes, and a connection can write again after a
-** failover. docs/applications.md tells how it is used.
+** lsnode.so is an SQLite extension for an application's connections. With it, COMMIT returns only once the
+** transaction is durable on a quorum, and a connection can write again after a failover. See
+** docs/applications.md for usage.
 **
-**   statement begins ─▶ begins    ─▶ a database that is about to be made: mode.c
-**                                 ─▶ a connection that is read-only from the past: reopen.c
-**   transaction has been committed ─▶ committed ─▶ asks the node, and waits: node.c
+**   statement starts ─▶ begins()    ─▶ switch a new database to WAL mode: mode.c
+**                                   ─▶ clear a stale read-only state: reopen.c
+**   commit completes ─▶ committed() ─▶ wait for the node to confirm it: node.c
 **
-** All that belongs to a connection is in its struct connection, and is used by the thread
-** that uses the connection. There is no other thread, and nothing is shared but where SQLite's
-** functions are.
+** All state of a connection is in its struct connection and is accessed only by the thread using that
+** connection. The extension starts no threads, and its only shared state is the pointer to SQLite's
+** function table.
 */
 #include "exec.h"
 #include "mode.h"
@@ -25,38 +25,38 @@
 
 void **lsnode_api;
 
-/* What a commit waits for. */
+/* The durability level that a commit waits for. */
 enum waits { UNSET, NO, MAJORITY, ARCHIVE };
 static const char *const waits_names[] = {"", "no", "majority", "archive"};
 
 enum {
 	DEFAULT_TIMEOUT = 5000, /* milliseconds */
 	MAX_SECONDS = 3600,
-	ROLE_TIMEOUT = 500,     /* milliseconds in which a node is to tell its role before a database is made */
-	REOPEN_PAUSE = 100000000, /* nanoseconds between tries before statements that only read */
+	ROLE_TIMEOUT = 500,     /* milliseconds to wait for the node's role before a database is created */
+	REOPEN_PAUSE = 100000000, /* nanoseconds between reopen attempts triggered by read-only statements */
 };
 
 struct connection {
 	sqlite3 *db;
-	struct node *nodes;      /* of the databases that were committed to */
-	enum waits waits;        /* of each commit; UNSET: a majority, where there is a node */
-	enum waits transaction;  /* of the one that is open; UNSET: as any */
+	struct node *nodes;      /* one entry per database file used so far */
+	enum waits waits;        /* level for all commits; UNSET means majority if the database is replicated */
+	enum waits transaction;  /* override for the open transaction, or UNSET */
 	int timeout;             /* milliseconds */
-	int checkpoint;          /* frames in the WAL from which a commit checkpoints; 0: none does */
-	int busy;                /* the extension runs statements itself */
-	int inside;              /* the last statement began in a transaction that had been begun */
-	long long begun;         /* when the last statement began; 0: that is not known, or used up */
-	long long ended;         /* when the last statement ended, or was left */
-	long long left;          /* when one was left before its last row that has written; 0: none was */
-	long long moment;        /* of the last commit, for all of its databases */
-	int hopeless;            /* lsnode_sync has said that it can't be known whether they are safe */
-	int place;               /* of the database that SQLite has told of last */
-	long long reopened;      /* when a statement that only reads has tried last */
-	char error[LINE_MAX_BYTES * 2]; /* why the last commit is not confirmed; empty if it is, or none was tried since */
+	int checkpoint;          /* WAL size in frames at which a commit checkpoints; 0 disables this */
+	int busy;                /* the extension is running its own statements */
+	int inside;              /* the last statement started inside an explicit transaction */
+	long long begun;         /* start time of the last statement; 0 if unknown or already used */
+	long long ended;         /* time at which the last statement finished or was reset */
+	long long left;          /* time at which an unfinished write statement was reset, or 0 */
+	long long moment;        /* start time of the last commit, shared by all its databases */
+	int hopeless;            /* lsnode_sync has reported that the outcome can never be known */
+	int place;               /* index of the database in the last WAL hook call */
+	long long reopened;      /* time of the last reopen attempt by a read-only statement */
+	char error[LINE_MAX_BYTES * 2]; /* why the last commit is unconfirmed; cleared by the next write or transaction */
 };
 
-/* node_of returns the node of one of the connection's databases: NULL if that is in memory,
-** or memory is out, which *rc tells. */
+/* node_of returns the entry for one of the connection's databases, creating it if necessary. It returns
+** NULL for a database without a file, or with *rc set to SQLITE_NOMEM if allocation fails. */
 static struct node *node_of(struct connection *c, const char *schema, int *rc) {
 	static const char suffix[] = "-lsnode";
 	const char *path = sqlite3_db_filename(c->db, schema);
@@ -80,16 +80,17 @@ static struct node *node_of(struct connection *c, const char *schema, int *rc) {
 	return n;
 }
 
-/* now returns nanoseconds by the clock that the node goes by as well. */
+/* now returns CLOCK_MONOTONIC in nanoseconds, the same clock that the node uses. */
 static long long now(void) {
 	struct timespec t;
 	clock_gettime(CLOCK_MONOTONIC, &t);
 	return t.tv_sec * 1000000000LL + t.tv_nsec;
 }
 
-/* another tells whether SQLite tells of another commit than the last time, where the
-** application has taken the trace callback for itself: it tells of one's databases in their
-** order. A commit to a later one alone looks like the last commit then, which does no harm. */
+/* another reports whether this WAL hook call belongs to a new commit. It is needed when the application has
+** replaced the trace callback. SQLite calls the hook for a commit's databases in index order, so an index
+** that does not increase means a new commit. A commit to only a later database is mistaken for part of the
+** previous one, which is harmless. */
 static int another(struct connection *c, const char *schema) {
 	const char *name;
 	int place = 0, last = c->place;
@@ -98,15 +99,15 @@ static int another(struct connection *c, const char *schema) {
 	return !c->moment || (name && place <= last);
 }
 
-/* moment_of returns when the statement began that has committed to a database. SQLite tells of
-** one database after the other, and each is waited for. All stand on the same moment, or the
-** node's role could be lost and regained in the first wait, and with it what the second has
-** committed. */
+/* moment_of returns the start time of the statement that committed to a database. SQLite calls the WAL hook
+** once per database, and each call waits. All calls must use the same time: otherwise the node could lose
+** and regain the primary role during the first wait, and the loss of the second database's commit would go
+** unnoticed. */
 static long long moment_of(struct connection *c, struct node *n, const char *schema) {
 	int new = another(c, schema);
 	if (c->begun || new) {
 		c->moment = c->begun ? c->begun : now();
-		for (struct node *other = c->hopeless ? c->nodes : NULL; other; other = other->next) other->doubted = 0; /* that was said */
+		for (struct node *other = c->hopeless ? c->nodes : NULL; other; other = other->next) other->doubted = 0; /* already reported */
 		c->hopeless = 0;
 	}
 	c->begun = c->left = 0;
@@ -114,12 +115,13 @@ static long long moment_of(struct connection *c, struct node *n, const char *sch
 	return c->moment;
 }
 
-/* doubt keeps for lsnode_sync from when on commits to a database may not be safe. */
+/* doubt records, for lsnode_sync, the start time of the database's earliest unconfirmed commit. */
 static void doubt(struct node *n, long long begun) {
 	if (!n->doubted) n->doubted = begun;
 }
 
-/* doubt_others does so for the databases that SQLite doesn't tell of once one has failed. */
+/* doubt_others marks the remaining databases as unconfirmed, because SQLite skips their WAL hook calls once
+** one has failed. */
 static void doubt_others(struct connection *c) {
 	const char *schema;
 	int rc;
@@ -129,7 +131,8 @@ static void doubt_others(struct connection *c) {
 	}
 }
 
-/* confirm waits until the node has what was committed to a database. */
+/* confirm waits until the node confirms the commit to a database. If it does not, confirm sets c->error and
+** returns SQLITE_WARNING. */
 static int confirm(struct connection *c, const char *schema) {
 	enum waits waits = c->transaction ? c->transaction : c->waits;
 	int rc, must = waits != UNSET && strcmp(schema, "main") == 0;
@@ -150,18 +153,18 @@ static int confirm(struct connection *c, const char *schema) {
 	return SQLITE_WARNING;
 }
 
-/* explain makes the reason the connection's error message. SQLite lets sqlite3_step return 1 for
-** what a commit's callback returns, and tells the code itself only once the statement is reset:
-** who asks before that has this text to go by. */
+/* explain makes c->error the connection's error message. When the WAL hook fails, sqlite3_step returns
+** SQLITE_ERROR, and the hook's own code appears only after the statement is reset. A caller that checks
+** earlier has only this message. */
 static void explain(struct connection *c) {
 	c->busy = 1;
 	int rc = sqlite3_exec(c->db, "SELECT lsnode_error()", NULL, NULL, NULL);
-	if (rc != SQLITE_WARNING) sqlite3_exec(c->db, "", NULL, NULL, NULL); /* an authorizer forbids it: that isn't the reason */
+	if (rc != SQLITE_WARNING) sqlite3_exec(c->db, "", NULL, NULL, NULL); /* denied by an authorizer; clear that misleading error */
 	c->busy = 0;
 }
 
-/* committed is called after each commit, when others can write already. What it returns
-** becomes the result of the statement that has committed. */
+/* committed is the WAL hook. SQLite calls it after each commit, with the write lock already released. Its
+** return value becomes the result of the committing statement. */
 static int committed(void *arg, sqlite3 *db, const char *schema, int frames) {
 	struct connection *c = arg;
 	int rc = confirm(c, schema);
@@ -170,8 +173,8 @@ static int committed(void *arg, sqlite3 *db, const char *schema, int frames) {
 	return rc;
 }
 
-/* hook sees to it that SQLite calls committed. PRAGMA wal_autocheckpoint puts SQLite's own
-** function in its place, with the number of frames for its argument, or none. */
+/* hook installs committed as the WAL hook. PRAGMA wal_autocheckpoint replaces the hook with SQLite's own,
+** whose argument is the frame threshold, so hook takes that threshold over. */
 static void hook(struct connection *c) {
 	void *was = sqlite3_wal_hook(c->db, committed, c);
 	if (was == c) return;
@@ -179,8 +182,8 @@ static void hook(struct connection *c) {
 	if ((uintptr_t)was > INT_MAX) sqlite3_log(SQLITE_WARNING, "lsnode: another sqlite3_wal_hook of this connection is not called any more");
 }
 
-/* ends is called when a statement has ended, or is left before it has. One that is left commits
-** now, and SQLite tells of it at the end of another one, which may begin much later. */
+/* ends is called when a statement finishes or is reset early. A write statement that is reset early commits
+** now, but SQLite calls the WAL hook only at the end of a later statement, so the time is recorded here. */
 static void ends(struct connection *c, sqlite3_stmt *statement) {
 	c->ended = now();
 	if (c->left || !sqlite3_stmt_busy(statement) || !sqlite3_get_autocommit(c->db)) return;
@@ -188,9 +191,9 @@ static void ends(struct connection *c, sqlite3_stmt *statement) {
 	c->left = c->ended;
 }
 
-/* want_wal sees to it that SQLite will tell of commits to a database that the application makes,
-** or has just made. A follower's is left alone, and so is one that is nobody's, unless its commits
-** have to wait nonetheless. */
+/* want_wal switches databases that the application is creating to WAL mode, so that their commits invoke
+** the WAL hook. It skips databases on a follower. It also skips unreplicated ones, except for a main
+** database whose commits are explicitly configured to wait. */
 static void want_wal(struct connection *c) {
 	const char *schema;
 	char role[LINE_MAX_BYTES];
@@ -203,19 +206,20 @@ static void want_wal(struct connection *c) {
 	}
 }
 
-/* begins is called when a statement begins to run. One that writes, or is the first of a
-** transaction and may be followed by one that does, needs a connection that can. */
+/* begins is called when a statement starts. If the statement writes, or runs in a transaction that may
+** write later, begins tries to clear a stale read-only state. */
 static void begins(struct connection *c, sqlite3_stmt *statement, const char *sql) {
 	hook(c);
 	int alone = sqlite3_get_autocommit(c->db), reads = sqlite3_stmt_readonly(statement);
-	/* At the end of one that can't commit SQLite tells of what was committed without a statement:
-	** a BLOB's handle and a backup do that. */
+	/* A read-only statement cannot commit, but at its end SQLite calls the WAL hook for earlier commits made
+	** without a statement, by a BLOB handle or a backup. Those date from the end of the previous statement at
+	** the earliest. */
 	c->begun = c->left ? c->left : alone && reads && c->ended ? c->ended : now();
-	if (alone) c->transaction = UNSET; /* the one that this was for is over */
-	if (!reads || (!alone && !c->inside)) c->error[0] = 0; /* and so is the commit that this is about */
+	if (alone) c->transaction = UNSET; /* the override ended with its transaction */
+	if (!reads || (!alone && !c->inside)) c->error[0] = 0; /* the error was about an earlier commit */
 	c->inside = !alone;
 	c->busy = 1;
-	/* A pragma may choose the page size of a file that is to be made. */
+	/* Skip pragmas, which may still set the page size of a new file. */
 	if (c->waits != NO && !(reads && alone) && strncasecmp(sql, "PRAGMA", 6) != 0 && idle(c->db, statement)) want_wal(c);
 	c->busy = 0;
 	if (reads) {
@@ -236,7 +240,8 @@ static int traced(unsigned what, void *arg, void *statement, void *sql) {
 	return 0;
 }
 
-/* timeout_of reads an argument in seconds. */
+/* timeout_of converts an argument in seconds to milliseconds. If it is invalid, timeout_of sets an SQL
+** error and returns 0. */
 static int timeout_of(sqlite3_context *ctx, sqlite3_value *v, int *timeout) {
 	double seconds = sqlite3_value_double(v);
 	if (sqlite3_value_type(v) != SQLITE_NULL && seconds >= 0 && seconds <= MAX_SECONDS) {
@@ -254,8 +259,8 @@ static enum waits waits_of(const char *name) {
 	return UNSET;
 }
 
-/* answer_of makes a question to a node a function's result. One that nobody could answer is
-** NULL, or an error if it must have an answer. */
+/* answer_of sends a request to the node and makes the response the SQL function's result. For an
+** unreplicated database the result is NULL, or an error if must is set. */
 static enum answer answer_of(sqlite3_context *ctx, struct node *n, const char *question, int timeout, int must) {
 	char reply[LINE_MAX_BYTES];
 	enum answer got = n ? node_ask(n, question, timeout, 0, reply) : ANSWER_NOBODY;
@@ -271,7 +276,7 @@ static enum answer answer_of(sqlite3_context *ctx, struct node *n, const char *q
 	return got;
 }
 
-/* answer is answer_of the node of the main database. */
+/* answer calls answer_of for the main database. */
 static void answer(sqlite3_context *ctx, struct connection *c, const char *question, int timeout, int must) {
 	int rc;
 	struct node *n = node_of(c, "main", &rc);
@@ -297,13 +302,14 @@ static void bookmark_function(sqlite3_context *ctx, int count, sqlite3_value **a
 	answer(ctx, c, "bookmark", c->timeout, 0);
 }
 
-/* sync_one asks for all commits to one database. It returns 1 if they are safe. */
+/* sync_one waits for all commits to one database. It returns 1 if they are durable, or if the database is
+** unreplicated and must is 0. */
 static int sync_one(sqlite3_context *ctx, struct connection *c, struct node *n, int must) {
 	char question[64];
 	snprintf(question, sizeof question, "sync %s %lld", waits_names[c->waits == ARCHIVE ? ARCHIVE : MAJORITY], n && n->doubted ? n->doubted : now());
 	enum answer got = answer_of(ctx, n, question, c->timeout, must);
 	if (n && (got == ANSWER_YES || got == ANSWER_NOBODY)) n->doubted = 0;
-	if (got == ANSWER_NEVER) c->hopeless = 1; /* until another commit begins anew */
+	if (got == ANSWER_NEVER) c->hopeless = 1; /* cleared by the next commit */
 	return got == ANSWER_YES || (got == ANSWER_NOBODY && !must);
 }
 
@@ -330,7 +336,7 @@ static void wait_function(sqlite3_context *ctx, int count, sqlite3_value **args)
 	size_t length = bookmark ? strlen(bookmark) : 0;
 	if (count > 1 && !timeout_of(ctx, args[1], &timeout)) return;
 	for (size_t i = 0; i < length; i++) {
-		if (bookmark[i] <= ' ' || bookmark[i] > '~') length = 0; /* it would be another question */
+		if (bookmark[i] <= ' ' || bookmark[i] > '~') length = 0; /* white space could inject another request */
 	}
 	if (length == 0 || length > sizeof question - sizeof "wait ") {
 		sqlite3_result_error(ctx, "lsnode_wait: want a bookmark, as lsnode_bookmark() returns it", -1);
@@ -340,7 +346,8 @@ static void wait_function(sqlite3_context *ctx, int count, sqlite3_value **args)
 	answer(ctx, c, question, timeout, 1);
 }
 
-/* waits_argument reads what is to be waited for. */
+/* waits_argument parses a durability level. If it is invalid, the function sets an SQL error and returns
+** UNSET. */
 static enum waits waits_argument(sqlite3_context *ctx, sqlite3_value *v) {
 	enum waits waits = waits_of((const char *)sqlite3_value_text(v));
 	if (waits == UNSET) sqlite3_result_error(ctx, "what a commit waits for: want 'majority', 'archive' or 'no'", -1);
@@ -371,7 +378,7 @@ static void transaction_waits_function(sqlite3_context *ctx, int count, sqlite3_
 static void error_function(sqlite3_context *ctx, int count, sqlite3_value **args) {
 	struct connection *c = sqlite3_user_data(ctx);
 	(void)count, (void)args;
-	if (c->busy) { /* explain asks */
+	if (c->busy) { /* called from explain */
 		sqlite3_result_error(ctx, c->error, -1);
 		sqlite3_result_error_code(ctx, SQLITE_WARNING);
 	} else if (c->error[0]) {
@@ -383,7 +390,7 @@ static void reopen_function(sqlite3_context *ctx, int count, sqlite3_value **arg
 	struct connection *c = sqlite3_user_data(ctx);
 	(void)count, (void)args;
 	c->busy = 1;
-	if (reopen(c->db, NULL)) sqlite3_exec(c->db, "PRAGMA schema_version", NULL, NULL, NULL); /* it looks at the file */
+	if (reopen(c->db, NULL)) sqlite3_exec(c->db, "PRAGMA schema_version", NULL, NULL, NULL); /* forces a read of the file header */
 	c->busy = 0;
 	sqlite3_result_int(ctx, sqlite3_db_readonly(c->db, "main") == 0);
 }
@@ -412,7 +419,7 @@ static const struct {
 	int count;
 	sqlite_function *call;
 } functions[] = {
-	{"lsnode_error", 0, error_function}, /* the first one owns the connection's state */
+	{"lsnode_error", 0, error_function}, /* must be first: its destructor frees the connection's state */
 	{"lsnode_role", 0, role_function},
 	{"lsnode_primary", 0, primary_function},
 	{"lsnode_bookmark", 0, bookmark_function},
@@ -427,27 +434,27 @@ static const struct {
 };
 enum { FUNCTIONS = sizeof functions / sizeof *functions };
 
-/* define makes the functions known. After an error there are none. */
+/* define registers the SQL functions. After an error, none of them is registered. */
 static int define(struct connection *c) {
 	const int flags = SQLITE_UTF8 | SQLITE_DIRECTONLY;
 	int rc = SQLITE_OK, i;
 	for (i = 0; i < FUNCTIONS && rc == SQLITE_OK; i++) {
 		rc = sqlite3_create_function_v2(c->db, functions[i].name, functions[i].count, flags, c, functions[i].call, NULL, NULL, i ? NULL : forget);
 	}
-	if (rc == SQLITE_OK || i == 1) return rc; /* what fails is forgotten by SQLite */
+	if (rc == SQLITE_OK || i == 1) return rc; /* if the first one failed, SQLite has already called forget */
 	while (--i >= 0) sqlite3_create_function_v2(c->db, functions[i].name, functions[i].count, flags, NULL, NULL, NULL, NULL, NULL);
 	return rc;
 }
 
-/* loading is what a load hands through SQLite to define_once. */
+/* loading carries arguments and the result through sqlite3_exec to define_once. */
 struct loading {
 	struct connection *c;
-	int rc; /* of define; -1: it was not called */
+	int rc; /* result of define, or -1 if it was not called */
 };
 
-/* define_once is a callback of sqlite3_exec. While a statement runs SQLite refuses to define what
-** is defined already: so a connection that has the functions says so, and nothing gets into
-** SQLite's error log, as it does when one asks for a function that isn't there. */
+/* define_once is an sqlite3_exec callback that calls define. While a statement is running, SQLite refuses
+** to redefine a function with SQLITE_BUSY, which reveals that the extension is already loaded. Probing by
+** calling a function instead would write to SQLite's error log on the first load. */
 static int define_once(void *arg, int count, char **columns, char **names) {
 	struct loading *l = arg;
 	(void)count, (void)columns, (void)names;
@@ -455,7 +462,7 @@ static int define_once(void *arg, int count, char **columns, char **names) {
 	return 0;
 }
 
-/* configure takes the defaults from the environment. It returns NULL or what is wrong. */
+/* configure reads the defaults from the environment. It returns an error message, or NULL on success. */
 static const char *configure(struct connection *c) {
 	const char *waits = getenv("LSNODE_COMMIT_WAITS"), *timeout = getenv("LSNODE_COMMIT_TIMEOUT");
 	if (waits && waits[0] && (c->waits = waits_of(waits)) == UNSET) return "lsnode: LSNODE_COMMIT_WAITS: want majority, archive or no";
@@ -471,7 +478,7 @@ static const char *configure(struct connection *c) {
 
 __attribute__((visibility("default"))) int sqlite3_lsnode_init(sqlite3 *db, char **error, void **api) {
 	const char *wrong = NULL;
-	void **known = __atomic_load_n(&lsnode_api, __ATOMIC_ACQUIRE); /* other threads may be here too */
+	void **known = __atomic_load_n(&lsnode_api, __ATOMIC_ACQUIRE); /* other threads may be loading concurrently */
 	if (!known && __atomic_compare_exchange_n(&lsnode_api, &known, api, 0, __ATOMIC_ACQ_REL, __ATOMIC_ACQUIRE)) known = api;
 	if (known != api) {
 		*error = ((char *(*)(const char *, ...))api[AT_mprintf])("lsnode: this process has another copy of SQLite that has loaded this file: give each a copy of the file");
@@ -491,13 +498,13 @@ __attribute__((visibility("default"))) int sqlite3_lsnode_init(sqlite3 *db, char
 	}
 	struct loading l = {c, -1};
 	sqlite3_exec(db, "SELECT 1", define_once, &l, NULL);
-	if (l.rc == SQLITE_BUSY) return SQLITE_OK; /* loaded before */
-	if (l.rc == -1) l.rc = define(c); /* an authorizer forbids the statement */
+	if (l.rc == SQLITE_BUSY) return SQLITE_OK; /* already loaded */
+	if (l.rc == -1) l.rc = define(c); /* an authorizer denied the statement */
 	if (l.rc != SQLITE_OK) return l.rc;
 	hook(c);
 	sqlite3_trace_v2(db, SQLITE_TRACE_STMT | SQLITE_TRACE_PROFILE, traced, c);
 	return SQLITE_OK;
 }
 
-/* The name that SQLite looks for first: the file may have any name then. */
+/* SQLite tries this entry point first, so the library file can have any name. */
 __attribute__((visibility("default"), alias("sqlite3_lsnode_init"))) int sqlite3_extension_init(sqlite3 *db, char **error, void **api);

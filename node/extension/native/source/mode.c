@@ -1,31 +1,30 @@
 /*
-** SQLite calls the wal hook for commits in WAL mode only. The node puts each database into that
-** when it takes it in, but an application's first commits come before. So the extension does it
-** before the first statement that writes.
+** SQLite calls the WAL hook only in WAL mode. The node switches each database to that mode when it starts
+** replicating it, but an application's first commits to a new database come earlier. The extension
+** therefore switches the mode before the first write statement.
 **
-** The application's own connection can't change the mode while a statement is under way, and
-** SQLite tells of no earlier moment at which it is known that one writes. A second connection
-** can: the first one has no lock yet, and finds the mode changed when the statement takes one.
+** The application's connection cannot change the mode while a statement is running, and SQLite offers no
+** earlier callback that identifies a write. A second connection can: the first one holds no lock yet, and
+** sees the new mode when its statement takes one.
 **
-** Nothing may read the file over the first connection here: it would keep that lock until the
-** statement's end, and in WAL mode a state that may be too old to be written to.
+** Nothing here may read the database through the first connection. It would hold that lock until the
+** statement ends and, in WAL mode, a snapshot that may be too old to write to.
 **
-** A new file also gets its page size there, which the application may have chosen for its
-** connection. Where a file may be encrypted, or isn't an ordinary one, it is left alone.
+** Switching also fixes the page size of a new file, so the second connection copies the application's
+** setting. Files that may be encrypted or use a custom VFS are left alone.
 */
 #include "mode.h"
 #include <stdio.h>
 #include <string.h>
 
-/* keep is a callback of sqlite3_exec that keeps the first column of the last row. */
+/* keep is an sqlite3_exec callback that stores the first column of the last row. */
 static int keep(void *to, int count, char **columns, char **names) {
 	(void)names;
 	if (count > 0 && columns[0]) snprintf(to, 16, "%s", columns[0]);
 	return 0;
 }
 
-/* ask returns what a pragma says of a database, of those that don't read the file: "" if that
-** isn't to be had. */
+/* ask returns the value of a pragma, or "" on failure. The pragma must not read the file. */
 static const char *ask(sqlite3 *db, const char *schema, const char *pragma, char *said) {
 	said[0] = 0;
 	char *sql = sqlite3_mprintf("PRAGMA \"%w\".%s", schema, pragma);
@@ -34,7 +33,7 @@ static const char *ask(sqlite3 *db, const char *schema, const char *pragma, char
 	return said;
 }
 
-/* file is the beginning of what SQLite calls sqlite3_file. */
+/* file mirrors the first fields of SQLite's sqlite3_file. */
 struct file {
 	const struct {
 		int version;
@@ -44,14 +43,15 @@ struct file {
 };
 
 int mode_is_wal(sqlite3 *db, const char *schema) {
-	enum { READ_VERSION = 19, WAL = 2 }; /* in the file's header */
+	enum { READ_VERSION = 19, WAL = 2 }; /* offset and value in the database header */
 	struct file *f = NULL;
 	unsigned char version = 0;
 	sqlite3_file_control(db, schema, SQLITE_FCNTL_FILE_POINTER, &f);
 	return f && f->methods && f->methods->read(f, &version, 1, READ_VERSION) == SQLITE_OK && version == WAL;
 }
 
-/* ordinary tells whether another connection sees the same file in the same way. */
+/* ordinary reports whether the database uses the unix VFS without encryption, so that a second connection
+** sees the same content. */
 static int ordinary(sqlite3 *db, const char *schema) {
 	char *vfs = NULL;
 	sqlite3_file_control(db, schema, SQLITE_FCNTL_VFSNAME, &vfs);

@@ -2,13 +2,12 @@
 #define LSNODE_MODE_H
 #include "sqlite.h"
 
-/* mode_is_wal tells whether the file of one of the connection's databases is in WAL mode. */
+/* mode_is_wal reports whether the header of one of the connection's database files indicates WAL mode. */
 int mode_is_wal(sqlite3 *db, const char *schema);
 
 /*
-** mode_set_wal puts a database into WAL mode that the application has just made, or is about
-** to; nothing of the connection may be under way but the statement that begins at this moment.
-** Whether it could is seen at the next look.
+** mode_set_wal switches a new database to WAL mode. The connection must be idle, apart from the statement
+** that is just starting. Errors are ignored; the next call to mode_is_wal shows the result.
 */
 void mode_set_wal(sqlite3 *db, const char *schema);
 #endif

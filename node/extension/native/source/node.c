@@ -13,8 +13,8 @@
 #include <time.h>
 #include <unistd.h>
 
-/* How long to wait before a node that doesn't listen is tried again, and for an answer
-** beyond the time that the node has for it. Milliseconds. */
+/* RETRY is the delay between connection attempts. GRACE is the extra time allowed for a response beyond the
+** timeout given to the node. Both are in milliseconds. */
 enum { RETRY = 20, GRACE = 2000 };
 
 static long long now(void) {
@@ -25,7 +25,7 @@ static long long now(void) {
 
 long long node_number(const char *digits) {
 	int minus = *digits == '-';
-	long long n = 0; /* the least number has no positive one */
+	long long n = 0; /* accumulate negatively, because LLONG_MIN has no positive counterpart */
 	for (digits += minus; *digits >= '0' && *digits <= '9'; digits++) n = n * 10 - (*digits - '0');
 	return minus ? n : -n;
 }
@@ -40,8 +40,8 @@ void node_hang_up(struct node *n) {
 	n->fd = -1;
 }
 
-/* address fills in where to connect. A path that is too long for a socket's address is
-** reached through its directory, which stays open as *dir. */
+/* address fills in the socket address for path. A path too long for sun_path is reached through its
+** directory in /proc/self/fd; the caller must then close *dir. */
 static int address(const char *path, struct sockaddr_un *a, int *dir) {
 	const char *name = strrchr(path, '/');
 	size_t length = strlen(path);
@@ -65,7 +65,7 @@ static int address(const char *path, struct sockaddr_un *a, int *dir) {
 	return ENAMETOOLONG;
 }
 
-/* dial connects, unless that is done. It returns 0 or why it can't. */
+/* dial connects to the node unless this process is already connected. It returns 0 or an errno value. */
 static int dial(struct node *n) {
 	struct sockaddr_un a;
 	int dir, err;
@@ -85,7 +85,8 @@ static int dial(struct node *n) {
 	return 0;
 }
 
-/* await returns 0 once something can be read, or sent, or why not. */
+/* await waits until fd is ready for the given poll events or the deadline passes. It returns 0 or an errno
+** value. */
 static int await(int fd, short what, long long end) {
 	struct pollfd p = {fd, what, 0};
 	for (;;) {
@@ -96,7 +97,7 @@ static int await(int fd, short what, long long end) {
 	}
 }
 
-/* say sends all of something. It returns 0 or why that has failed. */
+/* say sends all length bytes. It returns 0 or an errno value. */
 static int say(int fd, const char *bytes, size_t length, long long end) {
 	while (length > 0) {
 		ssize_t sent = send(fd, bytes, length, MSG_NOSIGNAL);
@@ -109,7 +110,7 @@ static int say(int fd, const char *bytes, size_t length, long long end) {
 	return 0;
 }
 
-/* talk sends a line and reads one. It returns 0 or why that has failed. */
+/* talk sends a request line and reads the response line. It returns 0 or an errno value. */
 static int talk(int fd, const char *line, size_t length, char *reply, long long end) {
 	size_t got = 0;
 	int err = say(fd, line, length, end);
@@ -129,8 +130,8 @@ static int talk(int fd, const char *line, size_t length, char *reply, long long 
 	return strchr("+-!", reply[0]) ? 0 : EPROTO;
 }
 
-/* again waits before a node is tried again that could not be reached, or could not answer. If there is no time
-** for that, or no use, it returns 0 and reply says why. */
+/* again sleeps and returns 1 if a failed attempt should be retried. If the deadline has passed or the error
+** is permanent, it writes the reason to reply and returns 0. */
 static int again(struct node *n, int err, long long end, char *reply) {
 	if (err != EACCES && err != ENAMETOOLONG && left(end) > 0) {
 		poll(0, 0, left(end) < RETRY ? left(end) : RETRY);
@@ -154,13 +155,13 @@ enum answer node_ask(struct node *n, const char *question, int timeout, int must
 				memmove(reply, reply + 1, strlen(reply));
 				return answer;
 			}
-			node_hang_up(n); /* an answer that comes late is nobody's */
+			node_hang_up(n); /* so that a late response is not matched to the next request */
 		}
 		if (!again(n, err, err == EMSGSIZE ? 0 : end, reply)) return ANSWER_NO;
 	}
 }
 
-/* hear reads so many bytes. It returns 0 or why that has failed. */
+/* hear reads exactly length bytes. It returns 0 or an errno value. */
 static int hear(int fd, char *bytes, size_t length, long long end) {
 	while (length > 0) {
 		int err = await(fd, POLLIN, end);
@@ -175,14 +176,14 @@ static int hear(int fd, char *bytes, size_t length, long long end) {
 	return 0;
 }
 
-/* exchange sends a statement and reads its answer: a line as any other, after which come so many bytes
-** as stand behind the +. */
+/* exchange sends an exec request and reads the response line. On success the line gives the length of the
+** value that follows, which exchange reads into *value. */
 static int exchange(int fd, const char *message, size_t length, int timeout, long long end, char *reply, char **value, size_t *size) {
 	char line[64];
 	size_t got = 0;
 	int words = snprintf(line, sizeof line, "exec %zu %d\n", length, timeout), err = say(fd, line, words, end);
 	if (!err) err = say(fd, message, length, end);
-	do { /* what follows the line is not for reply */
+	do { /* read byte by byte, so that the value does not end up in reply */
 		if (!err) err = got < LINE_MAX_BYTES ? hear(fd, reply + got, 1, end) : EPROTO;
 		if (err) return err;
 	} while (reply[got++] != '\n');
@@ -202,7 +203,7 @@ enum answer node_exec(struct node *n, const char *message, size_t length, int ti
 	struct pollfd old = {n->fd, POLLIN, 0};
 	int err;
 	*value = NULL;
-	if (n->fd >= 0 && poll(&old, 1, 0) != 0) node_hang_up(n); /* the node has gone since it was asked last */
+	if (n->fd >= 0 && poll(&old, 1, 0) != 0) node_hang_up(n); /* the node closed the connection after the last request */
 	while ((err = dial(n)) != 0) {
 		if (err == ENOENT && !n->seen) return ANSWER_NOBODY;
 		if (!again(n, err, end, reply)) return ANSWER_NO;

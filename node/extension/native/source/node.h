@@ -1,50 +1,52 @@
 /*
-** What the extension asks of the node that replicates a database. The node listens on a
-** socket beside the database's file, PATH-lsnode, for whoever may read that file. Each
-** question is a line, and so is its answer: + and what was asked for, - and why not, or ! and why it
-** never will be.
+** The client side of the protocol between the extension and the node. The node listens on the socket
+** PATH-lsnode next to the database file, open to any user who can read that file. Requests and responses
+** are single lines. A response is "+" and the result, "-" and an error message, or "!" and the reason that
+** the outcome can never be known.
 */
 #ifndef LSNODE_NODE_H
 #define LSNODE_NODE_H
 
 #include <stddef.h>
 
-/* A line has no more bytes than this, its end included. */
+/* Maximum length of a line, including the newline. */
 #define LINE_MAX_BYTES 1024
 
-/* One database of a connection, by its file. */
+/* The state for one database file of a connection. */
 struct node {
 	struct node *next;
-	int fd;            /* the connection to the node, -1: none */
-	int pid;           /* of the process that made it: after a fork it is the parent's */
-	int seen;          /* the node was there once: the database is replicated */
+	int fd;            /* socket connected to the node, or -1 */
+	int pid;           /* process that opened fd, to detect a fork */
+	int seen;          /* a connection succeeded once, so the database is replicated */
 	int wal;           /* the database is in WAL mode */
-	long long told;    /* when the statement began whose commit SQLite has told of last */
-	long long doubted; /* when the first one began whose commit may not be safe; 0: none */
-	char path[1];      /* of the socket; goes on */
+	long long told;    /* start time of the commit in the last WAL hook call for this database */
+	long long doubted; /* start time of the earliest unconfirmed commit, or 0 */
+	char path[1];      /* socket path; allocated beyond the end of the struct */
 };
 
-/* How a question has ended. */
+/* The outcome of a request: success, failure, unknowable, or no node because the database is not
+** replicated. */
 enum answer { ANSWER_YES, ANSWER_NO, ANSWER_NEVER, ANSWER_NOBODY };
 
 /*
-** node_ask asks a question within a timeout in milliseconds, which the node is told as the
-** last word of the line. reply gets LINE_MAX_BYTES: what was asked for, or why it was not to
-** be had. A node that can't be reached is tried again until then. ANSWER_NOBODY is returned
-** at once if no node has ever listened there, unless one must.
+** node_ask sends a request and waits for the response. timeout is in milliseconds and is appended to the
+** request line. reply must hold LINE_MAX_BYTES and receives the result or the error message. An unreachable
+** node is retried until the timeout. If the socket does not exist and was never seen, node_ask returns
+** ANSWER_NOBODY immediately, unless must is set.
 */
 enum answer node_ask(struct node *n, const char *question, int timeout, int must, char *reply);
 
 /*
-** node_exec has the node run a statement, of which the message tells with its arguments. It is sent
-** once: ANSWER_NEVER says that it may have been run. The answer to ANSWER_YES is *size bytes, which
-** the caller frees with sqlite3_free; after anything else reply says why.
+** node_exec asks the node to run the statement and arguments encoded in message. The request is sent at
+** most once, and ANSWER_NEVER means that it may have run. After ANSWER_YES, *value holds *size bytes, which
+** the caller must free with sqlite3_free. After ANSWER_NO or ANSWER_NEVER, reply holds the reason.
 */
 enum answer node_exec(struct node *n, const char *message, size_t length, int timeout, char *reply, char **value, size_t *size);
 
-/* node_number reads digits, with a sign. The C libraries' functions have other names in each. */
+/* node_number parses a signed decimal integer. It replaces strtoll, whose symbol name differs between C
+** libraries. */
 long long node_number(const char *digits);
 
-/* node_hang_up ends the connection. */
+/* node_hang_up closes the connection to the node. */
 void node_hang_up(struct node *n);
 #endif

@@ -1,23 +1,21 @@
 /*
-** SQLite remembers for the life of a connection that it has read a closed copy (in
-** BtShared.btsFlags), and refuses each write from then on, also once the node is primary.
-** It forgets that when a transaction begins while SQLITE_DBCONFIG_RESET_DATABASE is on.
-** But while that is on a database looks empty, and a write would make it so. Hence:
+** Once a connection has read a fenced replica, SQLite marks it read-only for its lifetime (in
+** BtShared.btsFlags) and rejects all writes, even after the node becomes primary. SQLite clears the flag
+** when a transaction starts while SQLITE_DBCONFIG_RESET_DATABASE is on. But with that setting the database
+** appears empty, and a write would really erase it. These rules make it safe:
 **
-**   - The transaction is a read that a backup of nothing begins and ends within one call,
-**     sqlite3_backup_step. No statement runs in it, and nothing is written: a process that
-**     dies there leaves nothing behind.
-**   - The setting is on for that call alone. The connection's thread is in it, and holds the
-**     connection's mutex if there is one, so no other thread can use the connection.
-**   - SQLite ends the transaction only if no second statement is reading, and begins none if
-**     one is open already. So nothing is done unless the connection is idle but for the one
-**     statement that has just begun and has not touched the database yet.
-**   - A cache that connections share is left alone.
+**   - The transaction is a read that a zero-page backup starts and ends within one call to
+**     sqlite3_backup_step. No statement runs in it and nothing is written, so a crash is harmless.
+**   - The setting is on only for that call. The connection's own thread makes the call and holds
+**     the connection's mutex, if there is one, so no other thread can use the connection.
+**   - SQLite ends the transaction only if no second statement is reading, and starts none if one
+**     is already open. So nothing is done unless the connection is idle, apart from the statement
+**     that is just starting and has not yet touched the database.
+**   - Databases in shared-cache mode are skipped.
 **
-** The setting makes prepared statements expire, the one that begins among them: it would
-** fail. So the schema is forgotten first: then the statement finds that it was prepared for
-** another one before it does anything, and sqlite3_step prepares it again, as after any
-** change of the schema.
+** Changing the setting expires all prepared statements, which would make the starting statement fail. The
+** schema is therefore reset first. The statement then detects a schema change before it does anything, and
+** sqlite3_step prepares it again as usual.
 */
 #include "reopen.h"
 #include <stddef.h>
@@ -51,7 +49,7 @@ int idle(sqlite3 *db, sqlite3_stmt *running) {
 	return busy <= (running == NULL);
 }
 
-/* shared tells whether other connections may use the same cache. */
+/* shared reports whether other connections may use the same page cache. */
 static int shared(sqlite3 *db, const char *schema) {
 	int all = 0, own = 0, peak;
 	const char *cache = sqlite3_uri_parameter(sqlite3_db_filename(db, schema), "cache");
@@ -61,7 +59,8 @@ static int shared(sqlite3 *db, const char *schema) {
 	return all != own;
 }
 
-/* look_anew has SQLite forget what it remembers of one file. */
+/* look_anew clears SQLite's cached read-only flag for one database. nowhere is a scratch backup
+** destination. */
 static void look_anew(sqlite3 *db, const char *schema, sqlite3 *nowhere) {
 	sqlite3_backup *nothing = sqlite3_backup_init(nowhere, "main", db, schema);
 	if (!nothing) return;
@@ -71,7 +70,7 @@ static void look_anew(sqlite3 *db, const char *schema, sqlite3 *nowhere) {
 	sqlite3_backup_finish(nothing);
 }
 
-/* forget_schema has SQLite read the schema anew. It returns 0 if that can't be done. */
+/* forget_schema makes SQLite reload the schema. It returns 0 on failure. */
 static int forget_schema(sqlite3 *db) {
 	int writable_schema = 0, used = 0, peak;
 	sqlite3_db_config(db, SQLITE_DBCONFIG_WRITABLE_SCHEMA, -1, &writable_schema);
@@ -79,7 +78,7 @@ static int forget_schema(sqlite3 *db) {
 		if (writable_schema) sqlite3_db_config(db, SQLITE_DBCONFIG_WRITABLE_SCHEMA, 1, NULL);
 		return 1;
 	}
-	/* An authorizer forbids it. SQLite's shell forgets a schema in this way, which an SQLite may lack. */
+	/* An authorizer denied the pragma. Fall back to the method of SQLite's shell, which some builds omit. */
 	sqlite3_test_control(SQLITE_TESTCTRL_IMPOSTER, db, "main", 0, 1);
 	sqlite3_db_status(db, SQLITE_DBSTATUS_SCHEMA_USED, &used, &peak, 0);
 	return used == 0;

@@ -3,20 +3,20 @@
 #include "sqlite.h"
 
 /*
-** reopen lets a connection write again that SQLite holds read-only because it has read a
-** closed copy, if the file is open for writing by now; running is the statement that
-** begins at this moment, or NULL. It returns 1 if SQLite was made to look at the file anew.
+** reopen makes a connection writable again if it became read-only by reading a fenced replica and the file
+** has since been unfenced. running is the statement that is just starting, or NULL. It returns 1 if it
+** attempted the reset.
 */
 int reopen(sqlite3 *db, sqlite3_stmt *running);
 
-/* idle tells whether no statement is under way but one, and no transaction has a lock. SQLite
-** before 3.34 doesn't tell. */
+/* idle reports whether the connection holds no lock and runs no statement besides the current one. It
+** always returns 0 before SQLite 3.34, which cannot report this. */
 int idle(sqlite3 *db, sqlite3_stmt *running);
 
-/* schema_name returns the name of the i-th database of a connection, NULL after the last. Of
-** an SQLite before 3.39 it knows the main one only. */
+/* schema_name returns the name of the connection's i-th database, or NULL after the last one. Before SQLite
+** 3.39 it finds only the main database. */
 const char *schema_name(sqlite3 *db, int i);
 
-/* reopen_wanted tells whether SQLite holds a replicated file of the connection read-only. */
+/* reopen_wanted reports whether SQLite treats any of the connection's database files as read-only. */
 int reopen_wanted(sqlite3 *db);
 #endif

@@ -1,7 +1,7 @@
 /*
-** What the extension uses of SQLite. A program hands an extension its own SQLite as a
-** table of functions, which only ever grows at its end, so that a function is known by
-** its place. That spares whoever builds this SQLite's headers.
+** The subset of SQLite's API that the extension uses. The host program passes its SQLite to an extension as
+** a table of function pointers. The table only grows at the end, so each function has a fixed index, and
+** the extension builds without SQLite's headers.
 */
 #ifndef LSNODE_SQLITE_H
 #define LSNODE_SQLITE_H
@@ -47,7 +47,7 @@ typedef int sqlite_trace(unsigned, void *, void *, void *);
 #define SQLITE_DBSTATUS_CACHE_USED_SHARED 11
 #define SQLITE_TESTCTRL_IMPOSTER 25
 
-/* Places in the table: struct sqlite3_api_routines of sqlite3ext.h. */
+/* Indexes into the table, which is struct sqlite3_api_routines in sqlite3ext.h. */
 enum {
 	AT_bind_value = 12,
 	AT_busy_timeout = 14,
@@ -105,10 +105,10 @@ enum {
 	AT_db_name = 264,
 };
 
-/* Versions with sqlite3_txn_state, PRAGMA writable_schema=RESET and sqlite3_db_name. */
+/* First versions with sqlite3_txn_state, PRAGMA writable_schema=RESET and sqlite3_db_name. */
 enum { HAS_TXN_STATE = 3034000, HAS_SCHEMA_RESET = 3037000, HAS_DB_NAME = 3039000 };
 
-extern void **lsnode_api __attribute__((visibility("hidden"))); /* the table */
+extern void **lsnode_api __attribute__((visibility("hidden"))); /* the function table */
 
 #define SQLITE_CALL(name, type) ((type)lsnode_api[AT_##name])
 #define sqlite3_backup_finish SQLITE_CALL(backup_finish, int (*)(sqlite3_backup *))

@@ -11,29 +11,29 @@ enum {
 	LIMIT_LENGTH = 0, LIMIT_ATTACHED = 7, LIMIT_THREADS = 11,
 };
 
-/* What SQLite asks an authorizer about. */
+/* Authorizer action codes. */
 enum {
 	CREATE_INDEX = 1, CREATE_TABLE = 2, CREATE_TRIGGER = 7, CREATE_VIEW = 8, DELETE = 9, DROP_INDEX = 10, DROP_TABLE = 11,
 	DROP_TRIGGER = 16, DROP_VIEW = 17, INSERT = 18, PRAGMA = 19, READ = 20, SELECT = 21, TRANSACTION = 22, UPDATE = 23,
 	ALTER_TABLE = 26, REINDEX = 27, ANALYZE = 28, CREATE_VTABLE = 29, DROP_VTABLE = 30, FUNCTION = 31, SAVEPOINT = 32, RECURSIVE = 33,
 };
 
-/* Pragmas that only tell, whatever their argument. */
+/* Pragmas that only report information, with or without an argument. */
 static const char *const tell[] = {
 	"collation_list", "compile_options", "data_version", "database_list", "foreign_key_check", "foreign_key_list", "freelist_count",
 	"function_list", "index_info", "index_list", "index_xinfo", "integrity_check", "module_list", "page_count", "pragma_list",
 	"quick_check", "table_info", "table_list", "table_xinfo", 0,
 };
-/* Pragmas that tell without an argument. */
+/* Pragmas that may be read, that is, used without an argument. */
 static const char *const ask[] = {
 	"application_id", "auto_vacuum", "busy_timeout", "cache_size", "defer_foreign_keys", "encoding", "foreign_keys", "journal_mode", "page_size",
 	"query_only", "recursive_triggers", "schema_version", "synchronous", "user_version", 0,
 };
 /* Pragmas that may be set. */
 static const char *const set[] = {"application_id", "defer_foreign_keys", "foreign_keys", "user_version", 0};
-/* What virtual tables may be made of: these keep their rows in ordinary ones. */
+/* Allowed virtual table modules. They store their data in ordinary tables. */
 static const char *const modules[] = {"fts3", "fts4", "fts5", "rtree", "rtree_i32", 0};
-/* Functions that do more than compute. */
+/* Denied functions, which have side effects. */
 static const char *const effects[] = {"fts3_tokenizer", "load_extension", 0};
 
 static int among(const char *const *list, const char *name) {
@@ -43,7 +43,7 @@ static int among(const char *const *list, const char *name) {
 	return 0;
 }
 
-/* authorize is asked about each thing that a statement would do. */
+/* authorize is the SQLite authorizer. It denies every action that is not listed. */
 static int authorize(void *arg, int action, const char *first, const char *second, const char *schema, const char *by) {
 	int may = 0;
 	(void)arg, (void)schema, (void)by;
@@ -66,8 +66,8 @@ static int authorize(void *arg, int action, const char *first, const char *secon
 	return may ? OK : DENY;
 }
 
-/* committed is called after each commit. The node checkpoints: this takes the place of SQLite's own
-** function, which would. */
+/* committed is the WAL hook, which counts commits. Installing it also disables SQLite's automatic
+** checkpoints, which are the node's job. */
 static int committed(void *arg, sqlite3 *db, const char *schema, int frames) {
 	struct connection *c = arg;
 	(void)db, (void)schema, (void)frames;
@@ -88,13 +88,13 @@ int connection_open(struct connection *c, const char *path, int write, int keys,
 	sqlite3_limit(c->db, LIMIT_LENGTH, max_value);
 	sqlite3_limit(c->db, LIMIT_ATTACHED, 0);
 	sqlite3_limit(c->db, LIMIT_THREADS, 0);
-	rc = sqlite3_exec(c->db, "PRAGMA temp_store = MEMORY", 0, 0, 0); /* a sort fills no disk */
+	rc = sqlite3_exec(c->db, "PRAGMA temp_store = MEMORY", 0, 0, 0); /* so that a large sort cannot fill the disk */
 	sqlite3_wal_hook(c->db, committed, c);
 	sqlite3_set_authorizer(c->db, authorize, 0);
 	return rc;
 }
 
-/* connection_prepare tells how much of the text the statement is. */
+/* connection_prepare compiles the first statement in sql and stores its length in *used. */
 int connection_prepare(struct connection *c, const char *sql, int length, sqlite3_stmt **s, int *used) {
 	const char *rest = sql;
 	int rc = sqlite3_prepare_v3(c->db, sql, length, 0, s, &rest);
@@ -102,14 +102,14 @@ int connection_prepare(struct connection *c, const char *sql, int length, sqlite
 	return rc;
 }
 
-/* connection_keys tells whether foreign keys are enforced. */
+/* connection_keys reports whether foreign keys are enforced. */
 int connection_keys(struct connection *c) {
 	int on = 0;
 	sqlite3_db_config(c->db, CONFIG_FOREIGN_KEYS, -1, &on);
 	return on;
 }
 
-/* SQLite copies what is bound with this. */
+/* SQLITE_TRANSIENT: SQLite makes its own copy of the bound value. */
 #define TRANSIENT ((void (*)(void *))-1)
 
 int statement_bind_text(sqlite3_stmt *s, int at, const char *text, int length) { return sqlite3_bind_text(s, at, text, length, TRANSIENT); }

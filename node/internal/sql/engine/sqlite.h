@@ -1,7 +1,7 @@
 /*
-** SQLite as this package calls it. The functions are those of the SQLite that mattn's package has
-** compiled into the same program. They are declared weak, so that cgo can link what it looks at
-** before that is there; in the program they are always found.
+** Declarations of the SQLite functions that this package calls. The definitions come from mattn/go-sqlite3,
+** in the same binary. They are declared weak so that cgo's trial link, which does not include that package,
+** succeeds. The final link always resolves them.
 */
 #include <stdint.h>
 
@@ -94,7 +94,7 @@ int64_t sqlite3_total_changes64(sqlite3 *);
 int sqlite3_txn_state(sqlite3 *, const char *);
 void *sqlite3_wal_hook(sqlite3 *, wal_hook *, void *);
 
-/* A connection, and how many commits it has made. */
+/* An SQLite connection and the number of commits it has made. */
 struct connection {
 	sqlite3 *db;
 	int commits;
