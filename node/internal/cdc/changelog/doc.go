@@ -9,7 +9,7 @@
 // The node's transaction log holds page images. A [Feed] derives row changes by comparing them with the
 // previous pages (see package rows), which it reads from a private copy of the database. The copy is always
 // at exactly the position up to which events exist. The feed reads only transactions that are durable on a
-// quorum, so no failover can undo an event, and there is no rollback code.
+// quorum, so no failover can undo an event.
 //
 // # Durability order
 //

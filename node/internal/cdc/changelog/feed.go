@@ -44,7 +44,7 @@ type Database interface {
 	CanPause(at walstream.Position) bool
 	// Snapshot opens a snapshot of the current database.
 	Snapshot(ctx context.Context) (*pull.Snapshot, error)
-	// Clone makes the new file to share the blocks of the database file, if the file system supports that. It
+	// Clone makes a new file share the blocks of the database file, if the file system supports that. It
 	// only saves space: the cloned content need not be consistent.
 	Clone(to *os.File) error
 }
