@@ -229,8 +229,7 @@ func (f *Follower) stream(ctx context.Context) error {
 // fileCheckInterval is how often a follower checks that its replica has not been replaced or overwritten.
 const fileCheckInterval = 2 * time.Second
 
-// fileCheckStagger is the spacing between the checks of different replicas. It matches the interval at
-// which a follower receives tip messages.
+// fileCheckStagger is the spacing between the checks of different replicas.
 const fileCheckStagger = 200 * time.Millisecond
 
 // nextFileCheck returns a channel that fires when this replica is due to be checked. Checks are staggered,

@@ -154,7 +154,7 @@ func (r *Primary) notCreated(err error) bool {
 func (r *Primary) runOnce(ctx context.Context) (err error) {
 	var c *capture.Capture
 	release := r.Database.OpenLimiter.AcquireBriefly(ctx)
-	sqlitedb.Apart(func() { c, err = r.begin(ctx) }) // only startup does heavy work; capture mostly waits
+	sqlitedb.Apart(func() { c, err = r.begin(ctx) }) // keeps this long-lived goroutine's stack small
 	release()
 	if err == nil {
 		err = r.runCapture(ctx, c)
