@@ -25,8 +25,8 @@ func (a *access) verdict(epoch uint64) verdict {
 	return verdict{State: api.ArchiveOK}
 }
 
-// use returns the store of a destination for writing in an epoch, and records a success. Only [Archives.keep]
-// records failures, because it retries until the record is cleared.
+// storeForEpoch returns the store of a destination for writing in an epoch, and records a success. Only
+// [Archives.maintainOwnerRecord] records failures, because it retries until the failure is cleared.
 func (a *Archives) use(ctx context.Context, s *Place, epoch uint64) (store.Store, error) {
 	st, err := s.get(ctx)
 	if err == nil {

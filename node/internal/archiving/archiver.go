@@ -19,8 +19,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// NewArchiver returns what archives during a term; nil if no archive is
-// configured.
+// NewArchiver returns the archiver for one term as primary, or nil if no archive is configured.
 func (a *Archives) NewArchiver(r *role.Session) (*fanout.Archiver, error) {
 	if a.Config.Archive == "" {
 		return nil, nil
@@ -37,7 +36,7 @@ func (a *Archives) NewArchiver(r *role.Session) (*fanout.Archiver, error) {
 	return fanout.New(places...), nil
 }
 
-// newPlaceArchiver returns what archives to one place during a term.
+// newDestinationArchiver returns the archiver that writes to one destination during a term.
 func (a *Archives) newPlaceArchiver(r *role.Session, s *Place, reports *fanout.Reports,
 	dir string) *archiver.Archiver {
 	log := a.Shared.Logger
@@ -59,7 +58,8 @@ func (a *Archives) newPlaceArchiver(r *role.Session, s *Place, reports *fanout.R
 	})
 }
 
-// agree takes in what a place's clock shows, and returns why nothing is to be deleted by what clocks show.
+// checkClocks records the time reported by a destination, unless it is zero. It returns an error if the
+// known clocks disagree, in which case the archiver must not delete objects by age.
 func (a *Archives) agree(url string, shows time.Time) error {
 	if !shows.IsZero() {
 		a.Shared.Clock.Observe(url, shows)
@@ -67,7 +67,7 @@ func (a *Archives) agree(url string, shows time.Time) error {
 	return a.Shared.Clock.CheckSkew()
 }
 
-// count counts what was done to the archive.
+// recordEvent updates the metrics and the event log for an archiver event.
 func (a *Archives) count(e archiver.Event) {
 	counts := a.Metrics.Database(e.Database)
 	switch e.Kind {
@@ -95,8 +95,7 @@ func (a *Archives) count(e archiver.Event) {
 	counts.ArchivedAt.Set(float64(e.Time.UnixMilli()) / 1000)
 }
 
-// archived is what the archiver of a place needs of the node that is primary. It implements
-// [archiver.Node].
+// archiverNode gives the archiver of one destination access to the primary. It implements [archiver.Node].
 type archived struct {
 	all     *Archives
 	term    *role.Session
@@ -157,13 +156,14 @@ func (a *archived) Report(db string) archiver.Report {
 	return a.all.report(a.reports, db, a.place.number)
 }
 
-// reports returns what the cluster knows of the places of the archive.
+// reports returns a view of the archive progress recorded in the replicated state.
 func (a *Archives) reports() *fanout.Reports {
 	return fanout.NewReports(a.Config.Archives(),
 		func(db string) json.RawMessage { return a.Cluster.State().Archive[db] }, a.Cluster.SetArchive)
 }
 
-// report returns what the cluster knows of a database in a place.
+// report returns the recorded progress of a database at the destination with the given index. It logs a
+// record that cannot be decoded.
 func (a *Archives) report(all *fanout.Reports, db string, place int) archiver.Report {
 	r, err := all.Of(db, place)
 	if err != nil {

@@ -9,26 +9,26 @@ import (
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 )
 
-// Archives is the archive of a cluster as one of its nodes uses it, in all its places. It is
-// safe for concurrent use.
+// Archives is one node's access to all destinations of the cluster's archive. It is safe for concurrent
+// use.
 type Archives struct {
 	*role.Roles
-	seals *sealed.Keys // with which the archive is encrypted; nil: it is not
+	seals *sealed.Keys // nil if the archive is not encrypted
 
-	Floor Highest // of the epochs of this life of the cluster, as its archives tell
+	Floor Highest // highest epoch floor seen at any destination; see syncEpochFloor
 
-	policy  atomic.Pointer[archiver.Policy] // since the configuration was read again; nil: the one of Config
+	policy  atomic.Pointer[archiver.Policy] // set by a configuration reload; nil means use Config
 	places  []*Place
 	tryouts *Runner
-	proving atomic.Pointer[string] // why the archive's proof could not be renewed; nil: nothing is wrong
+	proving atomic.Pointer[string] // error of the last attempt to renew the ownership proof, or nil
 	born    time.Time
 
-	accesses []atomic.Pointer[access] // by destination; nil: not tried yet
-	received atomic.Pointer[verdicts] // the primary's last verdict; nil: none yet
-	given    verdictCache             // on the primary
+	accesses []atomic.Pointer[access] // by destination index; nil until the first attempt
+	received atomic.Pointer[verdicts] // the last verdict received from the primary, or nil
+	given    verdictCache             // the last response that this node gave as primary
 }
 
-// New returns the archive in the places that the configuration names. None is asked for anything yet.
+// NewArchives returns an Archives for the configured destinations. It does not contact them.
 func NewArchives(r *role.Roles, seals *sealed.Keys) *Archives {
 	a := &Archives{Roles: r, seals: seals, born: time.Now()}
 	a.places, a.tryouts = a.openPlaces(), NewRunner(a.restoreNowhere, damagedArchive)
@@ -36,11 +36,11 @@ func NewArchives(r *role.Roles, seals *sealed.Keys) *Archives {
 	return a
 }
 
-// Close ends what is under way for others.
+// Close cancels any test restore that this node runs for the primary, and waits for it to stop.
 func (a *Archives) Close() { a.tryouts.Close() }
 
-// Proving returns why the archive's proof could not be renewed for a change of the token; "":
-// nothing is wrong.
+// ProofError returns the reason why the archive's ownership proof could not be renewed during a token
+// rotation, or "" if the last attempt did not fail.
 func (a *Archives) Proving() string {
 	if why := a.proving.Load(); why != nil {
 		return *why

@@ -1,5 +1,3 @@
-// Package archiving begins a cluster of one node: from nothing, or from what its archive holds,
-// once it is known that no cluster lives that the archive belongs to.
 package archiving
 
 import (
@@ -21,20 +19,20 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Bootstrap begins clusters for a node.
+// Bootstrap starts a new cluster with this node as its only member.
 type Bootstrap struct {
 	*role.Roles
 	archives *Archives
 }
 
-// New returns what begins clusters for a node.
+// NewBootstrap returns a Bootstrap for this node.
 func NewBootstrap(r *role.Roles, a *Archives) *Bootstrap {
 	return &Bootstrap{Roles: r, archives: a}
 }
 
-// begin begins a cluster of one: from nothing, or from what its archive holds.
-// It needs to know which databases it is for: a node that was meant to join, and
-// whose operator forgot to say so, must not become a cluster of its own.
+// createCluster creates a one-node cluster, either empty or restored from the archive. The databases must
+// be named by the configuration or found in the archive: a node that was meant to join a cluster, but whose
+// operator forgot to say so, must not form a cluster of its own.
 func (b *Bootstrap) begin(ctx context.Context) error {
 	if err := b.Databases.Registry.Scan(); err != nil {
 		return err
@@ -57,11 +55,11 @@ func (b *Bootstrap) begin(ctx context.Context) error {
 	return b.Cluster.Bootstrap(ctx, origin)
 }
 
-// Origin finds out what the new cluster goes on from, and restores it. An archive
-// that is nobody's is taken; one that is another cluster's only if it is to be
-// adopted. After a crash anywhere in it, it goes on: the token and then the
-// archive's owner are written first, and a database counts as restored once the
-// log begins with it.
+// Origin determines the initial state of the new cluster and restores its databases from the archive. It
+// claims an unowned archive, and takes over another cluster's archive only with --adopt-archive.
+//
+// Origin can be repeated after a crash at any point. It writes the token first and the archive's owner
+// record second, and a database counts as restored once the log has an entry for it.
 func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 	if b.Config.Archive == "" {
 		return cluster.Origin{}, nil
@@ -100,8 +98,9 @@ func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 		return cluster.Origin{}, err
 	}
 	known := max(uint64(r.epoch), past.Known())
-	if past.Cluster != "" { // its former life, should it go on somewhere, is told
-		b.archives.Floor.Raise(state.Beyond(known, b.Cluster.Self())) // for the places that are not reached now
+	if past.Cluster != "" { // make the cluster's previous incarnation stop, if it still runs somewhere
+		// applied later to destinations that are unreachable now
+		b.archives.Floor.Raise(state.Beyond(known, b.Cluster.Self()))
 		if err := past.Renew(ctx, b.archives.Floor.Load()); err != nil {
 			return cluster.Origin{}, err
 		}
@@ -109,9 +108,9 @@ func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 	return cluster.Origin{ID: id, Epoch: known, Databases: r.names(), Files: r.files()}, nil
 }
 
-// token returns the token that was given or that the data dir has, or a new
-// one. It is durable in the data dir if it can show that an archive is this
-// cluster's: an attempt after a crash has to have the same.
+// token returns the configured token, else the token in the data directory, else a new one. The caller
+// saves it in the data directory before claiming an archive with it, because a retry after a crash must use
+// the same token.
 func (b *Bootstrap) token() (secure.Token, error) {
 	if b.Config.Token != "" {
 		return secure.ParseToken(b.Config.Token)
@@ -123,13 +122,12 @@ func (b *Bootstrap) token() (secure.Token, error) {
 	return token, err
 }
 
-// refuseFenced refuses a file that is a copy of some cluster, before anything is
-// made of it: a follower whose data dir was lost must not become a second
-// primary.
+// refuseFenced returns an error if the file at path is fenced, which makes it a replica of some cluster. A
+// follower that lost its data directory must not become a second primary.
 func refuseFenced(ctx context.Context, path string, shared bool) (err error) {
 	db, err := sqlitedb.Open(ctx, path, sqlitedb.Options{Shared: shared})
 	if err != nil {
-		return nil // what is no database, or not there yet, is refused in its own time
+		return nil // a missing or invalid file is handled later
 	}
 	defer func() { err = errors.Join(err, db.Close()) }()
 	mark, err := sqlitefile.CurrentMark(db.Files())

@@ -16,8 +16,9 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// With has the archiver do something with a database of which it can have all that was
-// committed before the call. what names that in errors. Only the primary can do it.
+// WithArchiver captures all commits made to the named database before the call, and then calls do with the
+// current term's archiver. The context passed to do is canceled when the term ends. op names the operation
+// in errors. WithArchiver fails unless this node is the primary.
 func (a *Archives) With(ctx context.Context, what, name string,
 	do func(context.Context, *fanout.Archiver) error) error {
 	r, err := a.Roles.Serving(ctx)
@@ -61,24 +62,24 @@ func (a *Archives) Snapshot(ctx context.Context, name string) (api.Snapshotted, 
 }
 
 const (
-	// tailArchiveWait is how long a stop waits for the archive at least.
+	// finalFlushTimeout is the minimum time that shutdown allows for the last uploads.
 	tailArchiveWait = 3 * time.Second
-	// tailsAtOnce bounds the databases that are looked at together.
+	// finalFlushConcurrency limits how many databases are flushed concurrently at shutdown.
 	tailsAtOnce = 16
 )
 
-// Archived returns once everything that was committed to the database before the call is in the
-// archive, in one of its places at least, whatever the interval of archiving. Only the primary can
-// do it. It implements [api.ArchiveSyncer].
+// Archived blocks until at least one destination has all commits made to the database before the call,
+// regardless of the archiving interval. It fails unless this node is the primary. It implements
+// [api.ArchiveSyncer].
 func (a *Archives) Archived(ctx context.Context, name string) error {
 	return a.With(ctx, "archive", name, func(ctx context.Context, a *fanout.Archiver) error {
 		return a.Flush(ctx, name)
 	})
 }
 
-// Tail has the archive get what was committed last before a primary stops that nobody
-// follows: its disk may go with it. It waits for longer where there is time left. The
-// error names the databases of which some is missing there.
+// FlushOnShutdown uploads the last commits before a primary stops without a successor, because its disk may
+// disappear with it. It waits up to left or finalFlushTimeout, whichever is longer. The error names the
+// databases whose last commits reached no destination.
 func (a *Archives) Tail(left time.Duration) error {
 	r := a.Roles.Session()
 	if r == nil || r.Archiver == nil {
@@ -86,7 +87,8 @@ func (a *Archives) Tail(left time.Duration) error {
 	}
 	ctx, cancel := context.WithTimeout(r.Ctx, max(tailArchiveWait, left))
 	defer cancel()
-	rest, end := context.WithTimeout(r.Ctx, tailArchiveWait) // for places beside the first that has it
+	// limits the wait for further destinations once one has succeeded
+	rest, end := context.WithTimeout(r.Ctx, tailArchiveWait)
 	defer end()
 	var (
 		mu      sync.Mutex
@@ -97,7 +99,7 @@ func (a *Archives) Tail(left time.Duration) error {
 	group.SetLimit(tailsAtOnce)
 	for _, d := range a.Databases.All() {
 		group.Go(func() error {
-			_, _ = d.Flush(ctx) // one that was closed to writers has all in the log; others say what is wrong themselves
+			_, _ = d.Flush(ctx) // a fenced database is already fully logged; other failures are reported elsewhere
 			lacking, err := r.Archiver.FlushAll(ctx, rest, d.Name)
 			for _, why := range lacking {
 				a.Shared.Logger.Warn("a place of the archive lacks the last commits: it gets them once a node is primary again; another place has them",
@@ -112,7 +114,7 @@ func (a *Archives) Tail(left time.Duration) error {
 			return nil
 		})
 	}
-	_ = group.Wait() // none fails
+	_ = group.Wait() // the goroutines always return nil
 	if len(missing) == 0 {
 		return nil
 	}

@@ -14,26 +14,26 @@ import (
 	"github.com/lsnode/lsnode/cluster/secure"
 )
 
-// LivingError says that the cluster which an archive belongs to is alive, so that it must not be
-// begun anew from it.
+// ClusterAliveError reports that the cluster that owns an archive is still running, so a new cluster must
+// not be bootstrapped from that archive.
 type LivingError struct {
 	Archive string   // URL
 	Cluster string   // ID
-	Members []string // addresses of those that have answered
+	Members []string // addresses of the members that responded
 }
 
-// Error says what to do.
+// Error describes the problem and how to join the running cluster.
 func (e *LivingError) Error() string {
 	return fmt.Sprintf("archive %s is that of cluster %s, which is alive: beside it this node would be a second primary. "+
 		"Join it: lsnode join --peers %s with the same flags (or lsnode run --or-join, which does so by itself)",
 		e.Archive, e.Cluster, strings.Join(e.Members, ","))
 }
 
-// meetWait bounds how long members are waited for that may be alive.
+// memberProbeTimeout limits how long to wait for the members of the archive's cluster to respond.
 const meetWait = 5 * time.Second
 
-// askLiving returns a [*LivingError] if a member of the cluster answers, by the addresses that its
-// archive names.
+// checkClusterDown contacts the members listed in the archive's owner record. It returns a
+// [*ClusterAliveError] if any of them responds as a member of that cluster.
 func (b *Bootstrap) askLiving(ctx context.Context, url string, own owner.Owner, token secure.Token) (err error) {
 	s, err := cluster.NewSpokesman(token, b.Cluster.Self())
 	if err != nil {
@@ -68,8 +68,8 @@ func (b *Bootstrap) askLiving(ctx context.Context, url string, own owner.Owner, 
 	return nil
 }
 
-// Run begins a cluster or, if that of its archive lives and the operator wants it so,
-// joins that one.
+// Run bootstraps a cluster. If the archive's cluster is still running and --or-join is set, Run joins that
+// cluster instead.
 func (b *Bootstrap) Run(ctx context.Context) error {
 	err := b.begin(ctx)
 	if err == nil && b.Config.Token != "" && b.Config.Archive == "" && b.Config.Expect == 0 {

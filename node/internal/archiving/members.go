@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// members returns the members as the archive is to name them.
+// members returns the cluster's members in the form stored in an owner record.
 func (a *Archives) members() (all []owner.Member) {
 	for _, m := range a.Cluster.State().Members() {
 		all = append(all, owner.Member{Name: m.Name, Address: m.Address})
@@ -17,7 +17,8 @@ func (a *Archives) members() (all []owner.Member) {
 	return all
 }
 
-// Keep has all places name the members whenever they change, until ctx ends.
+// MaintainOwnerRecords keeps the member list in every destination's owner record up to date until ctx is
+// done.
 func (a *Archives) Keep(ctx context.Context) error {
 	var all errgroup.Group
 	for _, s := range a.places {
@@ -26,11 +27,12 @@ func (a *Archives) Keep(ctx context.Context) error {
 	return all.Wait()
 }
 
-// keepRetry is the first pause after a destination has failed. It doubles up to ownedFor.
+// ownerRetryDelay is the first delay after a destination has failed. It doubles up to ownershipTTL.
 const keepRetry = 2 * time.Second
 
-// keep accesses one destination at the start of the term and whenever the members change. It records a failure for
-// status, since an archiver that has nothing to upload does not notice, and retries.
+// maintainOwnerRecord accesses one destination at the start of the term and whenever the members change,
+// which updates its owner record. After a failure it retries. It also records the failure for status,
+// because an archiver with nothing to upload would not notice it.
 func (a *Archives) keep(ctx context.Context, s *Place) error {
 	var named []owner.Member
 	epoch, retry := a.Cluster.State().Primary.Epoch, keepRetry

@@ -13,40 +13,41 @@ import (
 	"github.com/lsnode/lsnode/cluster/identity"
 )
 
-// Ownership is what the places of an archive say of a cluster that is to begin: whose they are, and from
-// which of them it can go on.
+// Ownership describes, for a cluster about to be bootstrapped, who owns each destination of the archive and
+// which destinations it can be restored from.
 type Ownership struct {
-	Cluster string       // ID of the one whose the archive is, by the key; "": of none
-	Owned   []PlaceOwner // the places that are somebody's and can be read
+	Cluster string       // ID of the owning cluster whose proof matches the key, or ""
+	Owned   []PlaceOwner // the readable destinations that have an owner
 
 	o      OwnershipOptions
-	places []ownedPlace // those that can be read
+	places []ownedPlace // all readable destinations
 }
 
-// PlaceOwner is whose one place is.
+// DestinationOwner is the owner record of one destination.
 type PlaceOwner struct {
 	URL   string
 	Owner owner.Owner
 }
 
-// OwnershipOptions are what [FindOwnership] works with. All fields are needed.
+// OwnershipOptions configures [FindOwnership]. All fields except Adopt are required.
 type OwnershipOptions struct {
 	URLs   []string
 	Open   func(ctx context.Context, url string) (store.Store, error)
-	Key    []byte // of the cluster's token for archives
-	Adopt  bool   // take what is another cluster's
+	Key    []byte // archive key derived from the cluster's token
+	Adopt  bool   // take over destinations that belong to another cluster
 	Logger *slog.Logger
 }
 
 type ownedPlace struct {
 	store store.Store
 	owner owner.Owner
-	none  bool // it is nobody's
+	none  bool // the destination has no owner record
 }
 
-// FindOwnership finds out whose the archive is. A place that can't be read is done without if another one is
-// this cluster's: it is brought up to date once it is back. If none is, that one may be, and it is an
-// error. So is a place of another cluster that is not to be adopted, a [*owner.ForeignError].
+// FindOwnership reads the owner record of each destination. It skips an unreadable destination if another
+// one belongs to this cluster; the skipped one is updated when it becomes reachable. Otherwise it returns
+// an error, because the unreadable destination may hold this cluster's data. It returns a
+// [*owner.ForeignError] if a destination belongs to another cluster and o.Adopt is false.
 func FindOwnership(ctx context.Context, o OwnershipOptions) (*Ownership, error) {
 	p := &Ownership{o: o}
 	var unread []error
@@ -90,12 +91,12 @@ func (p *Ownership) read(ctx context.Context, url string) (at ownedPlace, err er
 	return at, err
 }
 
-// owns tells whether a place is the cluster's that the key proves.
+// owns reports whether a destination belongs to the cluster identified by the key.
 func (p *Ownership) owns(at ownedPlace) bool {
 	return !at.none && at.owner.Cluster == p.Cluster && at.owner.ProvedBy(p.o.Key)
 }
 
-// URLs names the places that can be read.
+// URLs returns the URLs of the readable destinations, separated by commas.
 func (p *Ownership) URLs() string {
 	var all []string
 	for _, at := range p.places {
@@ -104,8 +105,8 @@ func (p *Ownership) URLs() string {
 	return strings.Join(all, ", ")
 }
 
-// Places returns those from which databases are restored: beside one that is somebody's, what is in
-// nobody's may be anything.
+// RestoreSources returns the destinations from which to restore databases. If any destination has an owner,
+// the unowned ones are omitted because their content is of unknown origin.
 func (p *Ownership) Places() (all []restore.Place) {
 	for _, at := range p.places {
 		if !at.none || len(p.Owned) == 0 {
@@ -116,8 +117,8 @@ func (p *Ownership) Places() (all []restore.Place) {
 	return all
 }
 
-// Take makes all places the cluster's that are not, and returns that cluster's ID. save makes the token
-// durable, before an archive becomes a new cluster's.
+// Claim makes the cluster the owner of every readable destination and returns the cluster's ID. If the
+// cluster is new, Claim first calls save, which must make the token durable.
 func (p *Ownership) Take(ctx context.Context, save func() error) (id string, err error) {
 	id = p.Cluster
 	if id == "" {
@@ -139,7 +140,7 @@ func (p *Ownership) Take(ctx context.Context, save func() error) (id string, err
 	})
 }
 
-// Known returns the highest epoch that the cluster's places tell of; 0: none is its.
+// HighestEpoch returns the highest epoch in this cluster's owner records, or 0 if it owns no destination.
 func (p *Ownership) Known() (epoch uint64) {
 	for _, at := range p.places {
 		if p.owns(at) {
@@ -149,8 +150,8 @@ func (p *Ownership) Known() (epoch uint64) {
 	return epoch
 }
 
-// Renew records in the archive that the cluster goes on in a new life above an epoch, so that what is left of
-// the former one stops.
+// Renew records in the archive that a new incarnation of the cluster uses epochs above floor, so that
+// surviving nodes of the previous incarnation stop.
 func (p *Ownership) Renew(ctx context.Context, floor uint64) error {
 	return p.each(func(at ownedPlace) error {
 		if !p.owns(at) {
@@ -160,8 +161,9 @@ func (p *Ownership) Renew(ctx context.Context, floor uint64) error {
 	})
 }
 
-// each writes to all places. One that takes nothing is done without if another one does, but not one
-// that somebody else has changed: two clusters would begin.
+// writeAll calls write for each readable destination. It tolerates failures as long as one destination
+// succeeds. A destination that another process has claimed or changed is always an error, because two
+// clusters could start otherwise.
 func (p *Ownership) each(write func(ownedPlace) error) error {
 	var errs []error
 	for _, at := range p.places {

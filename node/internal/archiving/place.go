@@ -18,28 +18,29 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// ownedFor is how long it is believed that the archive is still this cluster's:
-// an operator may have given it to another one meanwhile.
+// ownershipTTL is how long a successful ownership check of a destination is trusted. An operator may hand
+// the destination to another cluster at any time.
 const ownedFor = time.Minute
 
-// Place is a place of the archive as this node writes to it, for all its terms.
+// destination is this node's write access to one destination of the archive. It outlives individual terms.
 type Place struct {
 	all    *Archives
 	url    string
-	number int // in the configuration; 0: the first one
+	number int // position in the configuration, starting at 0
 
 	mu    sync.Mutex
-	store store.Store // nil: not opened yet; guarded by mu
-	owned time.Time   // when it was seen to be this cluster's; guarded by mu
-	tried bool        // it keeps conditions on writes; guarded by mu
+	store store.Store // nil until opened; guarded by mu
+	owned time.Time   // last successful ownership check; guarded by mu
+	tried bool        // the store passed the conditional write check; guarded by mu
 
-	members []owner.Member // that it names; guarded by mu
-	epoch   uint64         // that it knows of; guarded by mu
+	members []owner.Member // members as of the last ownership check; guarded by mu
+	epoch   uint64         // epoch as of the last ownership check; guarded by mu
 }
 
-// get returns the store once it is shown that this cluster may write to it, and that
-// it keeps conditions on writes: it may be another one than that in which the archive
-// was begun. An archive that is nobody's becomes this cluster's by that.
+// writableStore returns the store after verifying that this cluster may write to it and that it enforces
+// conditional writes. The second check is needed because the archive may have been created in a different
+// store. An unowned destination is claimed for this cluster, unless a marker file shows that this node has
+// used it before.
 func (s *Place) get(ctx context.Context) (_ store.Store, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -75,7 +76,7 @@ func (s *Place) get(ctx context.Context) (_ store.Store, err error) {
 		if err := s.know(s.store); err != nil {
 			return nil, err
 		}
-		// From now on a directory without the owner's object is not the archive: its disk is not mounted.
+		// From now on, treat a directory without the owner record as an unmounted disk and not as the archive.
 		here, err := opener.Open(ctx, s.url, opener.Options{Observer: s.all.CountRequest, Keys: s.all.seals,
 			Anchor: layout.ClusterKey})
 		if err != nil {
@@ -86,14 +87,15 @@ func (s *Place) get(ctx context.Context) (_ store.Store, err error) {
 	return s.store, nil
 }
 
-// knownPath is the file with the URL of the first place to which this node has written: earlier
-// versions know no other.
+// markerPath returns the path of the marker file for the first destination. A marker file holds the URL of
+// a destination that this node has written to. Earlier versions read only this marker.
 func (s *Place) knownPath() string { return filepath.Join(s.all.Config.DataDir, "archive", "known") }
 
-// knownBeside is the file with a URL that has no place in that one.
+// extraMarkerPath returns the path of the marker file for any other destination.
 func (s *Place) knownBeside(url string) string { return s.knownPath() + "-" + fanout.ID(url) }
 
-// known returns the file that says that this node has written to the place; "": none does.
+// findMarker returns the path of the marker file that records a write by this node to st, or "" if there is
+// none.
 func (s *Place) known(st store.Store) string {
 	for _, path := range []string{s.knownPath(), s.knownBeside(st.URL())} {
 		if known, err := os.ReadFile(path); err == nil && string(known) == st.URL() {
@@ -103,9 +105,9 @@ func (s *Place) known(st store.Store) string {
 	return ""
 }
 
-// unexpected returns the error for a place that is nobody's although this node has written to it, as
-// the file "known" says: its disk is not mounted, or it was lost, and what is written there would be
-// no continuation.
+// explainMissingOwner replaces [owner.ErrNone] with an error for the operator, and returns other errors
+// unchanged. If the marker file shows that this node has written to a destination that now has no owner,
+// the disk is unmounted or its content was lost, and new uploads would not continue the archive.
 func unexpected(st store.Store, known string, err error) error {
 	if !errors.Is(err, owner.ErrNone) {
 		return err
@@ -114,7 +116,7 @@ func unexpected(st store.Store, known string, err error) error {
 		"if it was emptied on purpose, remove %s, and it is begun anew", st.URL(), known)
 }
 
-// know remembers that this node may write to the place from now on.
+// writeMarker durably records that this node writes to st.
 func (s *Place) know(st store.Store) error {
 	if s.known(st) != "" {
 		return nil
@@ -125,7 +127,7 @@ func (s *Place) know(st store.Store) error {
 	if s.number > 0 {
 		return durable.Replace(s.knownBeside(st.URL()), []byte(st.URL()))
 	}
-	// Another place may have been the first one, and be one still.
+	// Preserve the marker of the previous first destination, which may still be configured.
 	if before, err := os.ReadFile(s.knownPath()); err == nil && len(before) > 0 {
 		if err := durable.Replace(s.knownBeside(string(before)), before); err != nil {
 			return err
@@ -134,8 +136,8 @@ func (s *Place) know(st store.Store) error {
 	return durable.Replace(s.knownPath(), []byte(st.URL()))
 }
 
-// Through has this node write to the first place through a store that wraps it, until undo: to see
-// what a store does that is slow, or fails.
+// WrapStore routes this node's writes to the first destination through wrap until undo is called. Tests use
+// it to simulate a slow or failing store.
 func (a *Archives) Through(ctx context.Context, wrap func(store.Store) store.Store) (undo func(), err error) {
 	s := a.places[0]
 	as, err := s.get(ctx)

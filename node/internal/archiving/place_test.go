@@ -11,7 +11,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 )
 
-// It is remembered of each place that this node has written there, whichever is the first one.
+// A node remembers every destination that it has written to, even if their order changes.
 func TestKnownPlaces(t *testing.T) {
 	dir := t.TempDir()
 	places := func(urls ...string) []*Place {
@@ -34,9 +34,10 @@ func TestKnownPlaces(t *testing.T) {
 	}
 	a, b := "file://"+dir+"/a", "file://"+dir+"/b"
 	dbtest.Must(t, os.MkdirAll(filepath.Join(dir, "archive"), 0o700))
-	dbtest.Must(t, os.WriteFile(filepath.Join(dir, "archive", "known"), []byte(a), 0o600)) // by an earlier version
+	// as an earlier version writes it
+	dbtest.Must(t, os.WriteFile(filepath.Join(dir, "archive", "known"), []byte(a), 0o600))
 	knows("before", "a", a, b)
-	for _, s := range places(b, a)[:1] { // the other one is away
+	for _, s := range places(b, a)[:1] { // destination a is unreachable
 		st, err := s.all.OpenStore(context.Background(), s.url)
 		dbtest.Must(t, err)
 		dbtest.Must(t, s.know(st))

@@ -2,7 +2,7 @@ package archiving
 
 import "github.com/lsnode/lsnode/archive/archiver"
 
-// Policy is the archive's policy that holds now.
+// Policy returns the current archive policy.
 func (a *Archives) Policy() archiver.Policy {
 	if p := a.policy.Load(); p != nil {
 		return *p
@@ -10,7 +10,7 @@ func (a *Archives) Policy() archiver.Policy {
 	return a.Config.ArchivePolicy
 }
 
-// Adopt has this term and the later ones archive by another policy.
+// SetPolicy changes the archive policy for the current term and all later ones.
 func (a *Archives) Adopt(p archiver.Policy) {
 	a.policy.Store(&p)
 	r := a.Roles.Session()

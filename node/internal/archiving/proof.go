@@ -12,14 +12,14 @@ import (
 )
 
 const (
-	// proveWait bounds one attempt to renew the archive's proof, proveRetry is how
-	// long it takes until the next.
+	// proofTimeout limits one attempt to renew the archive's ownership proof. proofRetryInterval is the delay
+	// between attempts.
 	proveWait  = 30 * time.Second
 	proveRetry = time.Second
 )
 
-// Keys returns the keys by which an archive may be proved to be this
-// cluster's, the one to prove it with first.
+// Keys returns the keys that can prove this cluster's ownership of an archive. New proofs use the first
+// one.
 func (a *Archives) Keys() (keys [][]byte) {
 	for _, t := range a.Cluster.Tokens() {
 		keys = append(keys, t.ArchiveKey())
@@ -27,8 +27,8 @@ func (a *Archives) Keys() (keys [][]byte) {
 	return keys
 }
 
-// Prove renews the archive's proof, while this node is primary, as a change of
-// the cluster's token wants it, until ctx ends.
+// RenewProofs updates the archive's ownership proof whenever a token rotation requires it and this node is
+// primary. It runs until ctx is done.
 func (a *Archives) Prove(ctx context.Context) error {
 	for {
 		changed := a.Cluster.Changed()
@@ -42,7 +42,7 @@ func (a *Archives) Prove(ctx context.Context) error {
 		tick := aligned.After(proveRetry)
 		select {
 		case <-changed:
-			// What changes all the time must not make a store that fails be asked as often.
+			// Do not let frequent state changes speed up retries against a failing store.
 			if err != nil {
 				<-tick
 			}
@@ -55,10 +55,11 @@ func (a *Archives) Prove(ctx context.Context) error {
 	}
 }
 
-// errSuperseded says that somebody else has to renew the proof, or has.
+// errSuperseded reports that this node lost the primary role or that the rotation has moved on.
 var errSuperseded = errors.New("this node is not primary any more, or the change is further")
 
-// proveOnce does what there is to do at the moment.
+// renewProofsOnce renews the proof at every destination if the rotation is waiting for that, and then
+// confirms the renewal to the cluster.
 func (a *Archives) proveOnce(ctx context.Context) error {
 	r := a.Cluster.State().Rotation()
 	if r == nil || !r.WaitsForArchive() || a.Roles.Now() != cluster.RolePrimary {
@@ -66,7 +67,7 @@ func (a *Archives) proveOnce(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, proveWait)
 	defer cancel()
-	// All places are waited for: one that still had the old proof would be shut to this cluster.
+	// Every destination must succeed: one that kept the old proof would reject this cluster after the rotation.
 	all, errs := true, []error(nil)
 	for _, s := range a.places {
 		done, err := a.renewProof(ctx, r, s.url)
@@ -78,8 +79,8 @@ func (a *Archives) proveOnce(ctx context.Context) error {
 	return a.Cluster.Keys.ConfirmArchive(ctx, r)
 }
 
-// renewProof makes the proof of a place of the archive what a phase wants. It is not done while this
-// node has not taken the phase's tokens.
+// renewProof updates one destination's proof for the current phase of the rotation. done is false if this
+// node has not loaded the tokens for that phase yet, or if the attempt was superseded.
 func (a *Archives) renewProof(ctx context.Context, r *state.Rotation, url string) (done bool, err error) {
 	var old, next []byte
 	for _, t := range a.Cluster.Tokens() {

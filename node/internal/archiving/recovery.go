@@ -11,8 +11,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// ArchivedRecovery returns the newest recovery by which another part of this cluster holds the archive, or
-// the zero value. It fails if no destination records one and any destination cannot be read.
+// ArchivedRecovery returns the newest recovery through which another part of this cluster has taken over
+// the archive, or the zero value. It fails if no destination records such a recovery and any destination
+// cannot be read.
 func (a *Archives) ArchivedRecovery(ctx context.Context) (newest cluster.ArchivedRecovery, err error) {
 	owners, errs := make([]owner.Owner, len(a.places)), make([]error, len(a.places))
 	var wg sync.WaitGroup

@@ -11,10 +11,10 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// restorableWait bounds that.
+// restorableTimeout limits a call to [Archives.Restorable].
 const restorableWait = 30 * time.Second
 
-// Restorable finds out what can be restored of each database.
+// Restorable returns the latest restorable time range of each database.
 func (a *Archives) Restorable(ctx context.Context) (all []api.Restorable) {
 	ctx, cancel := context.WithTimeout(ctx, restorableWait)
 	defer cancel()
@@ -25,13 +25,14 @@ func (a *Archives) Restorable(ctx context.Context) (all []api.Restorable) {
 		listing.Go(func() { places[i] = a.listPlace(ctx, s.url, names) })
 	}
 	listing.Wait()
-	for i := range names { // of the place that leads to the newest state
+	for i := range names { // use the destination whose range ends last
 		all = append(all, slices.MaxFunc(places, func(a, b []api.Restorable) int { return a[i].To.Compare(b[i].To) })[i])
 	}
 	return all
 }
 
-// listPlace finds out what a place of the archive has of each database.
+// listRestorable returns the latest restorable time range of each named database at one destination, in the
+// order of names.
 func (a *Archives) listPlace(ctx context.Context, url string, names []string) (all []api.Restorable) {
 	st, err := a.Read(ctx, url)
 	for _, name := range names {

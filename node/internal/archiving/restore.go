@@ -13,22 +13,23 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// restoration is the restoration of all databases of an archive.
+// bootstrapRestore restores all databases of an archive during bootstrap.
 type restoration struct {
 	all    *Bootstrap
-	places []restore.Place // of which the one with the newest state is taken, for each database
-	epoch  walstream.Epoch // the highest of which there is a folder
-	found  []restored      // by name
+	places []restore.Place // each database comes from the destination with its newest state
+	epoch  walstream.Epoch // highest epoch found in the archive
+	found  []restored      // sorted by name
 }
 
-// restored is one database of it.
+// plannedRestore describes the restore of one database.
 type restored struct {
 	d    *database.Database
-	past *restore.Point // nil: it was restored before
+	past *restore.Point // nil if an earlier attempt already restored the database
 	file database.Occupant
 }
 
-// files returns how their files are called here, and so on every node.
+// files returns each database's file name on this node, keyed by database name. The other nodes use the
+// same file names.
 func (r *restoration) files() map[string]string {
 	files := map[string]string{}
 	for _, b := range r.found {
@@ -44,14 +45,14 @@ func (r *restoration) names() (names []string) {
 	return names
 }
 
-// survey finds out what is to be restored, and whether it can be, before anything
+// plan determines which databases to restore and checks that each can be restored, before any database file
 // is changed.
 func (r *restoration) survey(ctx context.Context) error {
 	names, err := restore.DatabasesIn(ctx, r.places)
 	if err != nil {
 		return err
 	}
-	held, err := voterlog.Databases(ctx, r.places) // one that was new has no folder in the archive yet
+	held, err := voterlog.Databases(ctx, r.places) // a new database may exist only in the archive voter's record
 	if err != nil {
 		return err
 	}
@@ -65,8 +66,8 @@ func (r *restoration) survey(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// newestEpoch returns the highest epoch of which there is a folder of a database in the places that can
-// be read.
+// newestEpoch returns the highest epoch for which any readable destination has a directory of the database.
+// It fails only if no destination is readable.
 func (r *restoration) newestEpoch(ctx context.Context, name string) (newest walstream.Epoch, err error) {
 	var errs []error
 	for _, p := range r.places {
@@ -86,7 +87,8 @@ func (r *restoration) newestEpoch(ctx context.Context, name string) (newest wals
 	return newest, nil
 }
 
-// fileName returns how a database's file was called where it was archived; "": no place knows.
+// fileName returns the file name that the database had on the node that archived it, or "" if no
+// destination records it.
 func (r *restoration) fileName(ctx context.Context, name string, epoch walstream.Epoch) string {
 	for _, p := range r.places {
 		if st, err := p.Open(ctx); err == nil {
@@ -98,7 +100,8 @@ func (r *restoration) fileName(ctx context.Context, name string, epoch walstream
 	return ""
 }
 
-// onlyBegun tells whether no place has more of a database than the beginning of an epoch.
+// hasOnlyManifest reports whether every destination has either nothing of the database, or only the
+// manifest of the given epoch with no parent and no segments.
 func (r *restoration) onlyBegun(ctx context.Context, name string, epoch walstream.Epoch) bool {
 	for _, p := range r.places {
 		st, err := p.Open(ctx)
@@ -116,7 +119,8 @@ func (r *restoration) onlyBegun(ctx context.Context, name string, epoch walstrea
 	return true
 }
 
-// look surveys one database.
+// planDatabase finds the restore point of one database, checks that its path is available, and adds it to
+// r.planned.
 func (r *restoration) look(ctx context.Context, name string) error {
 	newest, err := r.newestEpoch(ctx, name)
 	if err != nil {
@@ -138,13 +142,14 @@ func (r *restoration) look(ctx context.Context, name string) error {
 	places := voterlog.Restoring{Dir: r.all.Config.DataDir,
 		Warn: func(why error) { r.all.Shared.Logger.Warn("restore a database", "reason", why) }}.Places(r.places, name)
 	p, err := r.all.archives.FindIn(ctx, places, name, restore.Target{}, restore.Patience)
-	// its primary may have ended before it had archived anything
+	// The primary may have stopped before it uploaded any content.
 	if errors.Is(err, restore.ErrMissing) && r.onlyBegun(ctx, name, newest) {
 		r.all.Shared.Logger.Warn("the archive has a database's beginning and no content of it", "database", name,
 			"epoch", newest)
 		return nil
 	}
-	if errors.Is(err, restore.ErrNoDatabase) { // the vote has the end of one that was taken out of the archive
+	// the archive voter still holds the tail of a database that was removed from the archive
+	if errors.Is(err, restore.ErrNoDatabase) {
 		r.all.Shared.Logger.Warn("the archive's vote has the end of a database that the archive doesn't have",
 			"database", name)
 		return nil
@@ -152,7 +157,7 @@ func (r *restoration) look(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	r.epoch = max(r.epoch, p.Position.Epoch) // of what the archive's vote holds there may be no folder yet
+	r.epoch = max(r.epoch, p.Position.Epoch) // an epoch held only by the archive voter may have no directory yet
 	file, err := d.PathOccupant(ctx)
 	if err != nil {
 		return err
@@ -166,7 +171,7 @@ func (r *restoration) look(ctx context.Context, name string) error {
 	return nil
 }
 
-// restore makes what was found to be missing.
+// restore restores every planned database that has not been restored yet.
 func (r *restoration) restore(ctx context.Context) error {
 	for _, b := range r.found {
 		if b.past == nil {
@@ -179,7 +184,7 @@ func (r *restoration) restore(ctx context.Context) error {
 	return nil
 }
 
-// make restores one database.
+// restoreDatabase clears the database's path and restores it from the archive.
 func (r *restoration) make(ctx context.Context, b restored) error {
 	switch b.file {
 	case database.Ours:

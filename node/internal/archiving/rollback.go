@@ -1,5 +1,3 @@
-// Package archiving writes an earlier content of a database, from the archive, on top of the present
-// one, as one transaction.
 package archiving
 
 import (
@@ -19,31 +17,31 @@ import (
 	"github.com/lsnode/lsnode/walstream/pagesum"
 )
 
-// Rollbacks puts databases back to earlier points.
+// Rollbacks rolls databases back to earlier points in the archive.
 type Rollbacks struct {
 	*role.Roles
 	archives *Archives
 	sync     func(ctx context.Context, database string) (api.Synced, error)
 }
 
-// New returns what puts databases back. sync makes a database's commits safe.
+// NewRollbacks returns a Rollbacks. sync must block until a database's commits are durable on a quorum.
 func NewRollbacks(r *role.Roles, a *Archives, sync func(context.Context, string) (api.Synced, error)) *Rollbacks {
 	return &Rollbacks{Roles: r, archives: a, sync: sync}
 }
 
 const (
-	// rollbackHold bounds how long writers are kept out until the cluster knows that the
-	// archive has to keep what a rollback is about to leave: applications wait for a
-	// second and more.
+	// rollbackHoldTimeout limits how long writers are blocked while the cluster records that the archive must
+	// retain the pre-rollback state. It is short because applications may wait as little as one second for a
+	// lock.
 	rollbackHold = 500 * time.Millisecond
-	// rollbackTries is how many attempts that time has room for.
+	// rollbackAttempts is how many times a rollback is attempted if rollbackHoldTimeout expires.
 	rollbackTries = 5
-	// rollbackSettle bounds how long is waited, after it is done, until the archive has
-	// what it has left.
+	// rollbackArchiveTimeout limits how long a completed rollback waits for the archive to receive the
+	// pre-rollback state.
 	rollbackSettle = 10 * time.Second
 )
 
-// rollback is one database that is put back.
+// rollback is the rollback of one database.
 type rollback struct {
 	d    *database.Database
 	term *role.Session
@@ -52,9 +50,9 @@ type rollback struct {
 	archives *Archives
 }
 
-// Run implements [api.Backend]. The earlier content is restored beside the
-// database, and compared with it while writers are held: only what differs is
-// written.
+// Run rolls the named database back to a point in the archive; with preview it only reports that point. It
+// restores the earlier content to a temporary file, compares it with the database while writers are
+// blocked, and writes only the pages that differ.
 func (b *Rollbacks) Run(ctx context.Context, name string, to api.Point, preview bool) (back api.RolledBack, err error) {
 	defer func() {
 		if err != nil {
@@ -97,7 +95,7 @@ func (b *Rollbacks) Run(ctx context.Context, name string, to api.Point, preview 
 	return back, nil
 }
 
-// begin finds out whether and to where the database can be put back.
+// prepare checks that the database can be rolled back and finds the restore point.
 func (b *Rollbacks) begin(ctx context.Context, name string, to api.Point) (*rollback, error) {
 	r, err := b.Roles.Serving(ctx)
 	if err != nil {
@@ -118,7 +116,7 @@ func (b *Rollbacks) begin(ctx context.Context, name string, to api.Point) (*roll
 	if _, err := d.Flush(ctx); err != nil {
 		return nil, err
 	}
-	if err := r.Archiver.Flush(ctx, name); err != nil { // so that the newest points are there to be found
+	if err := r.Archiver.Flush(ctx, name); err != nil { // make the latest commits available as restore points
 		return nil, err
 	}
 	p, err := b.archives.Find(ctx, name, restore.Target{TXID: to.TXID, Time: to.Time, Before: to.Before})
@@ -131,8 +129,8 @@ func (b *Rollbacks) begin(ctx context.Context, name string, to api.Point) (*roll
 	return &rollback{d: d, term: r, past: p, archives: b.archives}, err
 }
 
-// run restores the earlier content and puts it on top. It returns the position
-// that was left, and how many pages were written.
+// run restores the earlier content and writes it over the database. It returns the position before the
+// rollback and the number of pages written.
 func (r *rollback) run(ctx context.Context) (left walstream.Position, pages int, err error) {
 	f, err := durable.Nameless(r.d.Dir)
 	if err != nil {
@@ -181,8 +179,8 @@ func (r *rollback) run(ctx context.Context) (left walstream.Position, pages int,
 	}
 }
 
-// settle waits until the archive has what was left, so that the rollback can be rolled back.
-// The archive goes on by itself where that takes longer.
+// awaitArchived waits until the archive has the pre-rollback state, so that the rollback can be undone.
+// After a timeout it only logs a warning; archiving continues in the background.
 func (r *rollback) settle(ctx context.Context, left walstream.Position) {
 	ctx, cancel := context.WithTimeout(ctx, rollbackSettle)
 	defer cancel()
@@ -192,7 +190,7 @@ func (r *rollback) settle(ctx context.Context, left walstream.Position) {
 	}
 }
 
-// archived returns once the archive has all that is captured.
+// flushArchive blocks until the archive has all captured commits.
 func (r *rollback) archived(ctx context.Context) error {
 	err := r.term.Archiver.Flush(ctx, r.d.Name)
 	if errors.Is(err, archiver.ErrUnknown) {

@@ -10,8 +10,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// lagsAfter is how old a commit is that is not archived when the archive counts
-// as lagging.
+// lagThreshold is the minimum age of an unarchived commit at which the archive is reported as lagging.
 const lagsAfter = 10 * time.Second
 
 // Status describes the archive: on the primary from its archivers, elsewhere from the primary's verdict and the
@@ -25,7 +24,7 @@ func (a *Archives) Status(now time.Time) api.Archive {
 	return all
 }
 
-// placeStatus describes each destination.
+// destinationStatus describes each destination.
 func (a *Archives) placeStatus(now time.Time) []api.ArchivePlace {
 	session := a.Roles.Session()
 	if session == nil || session.Archiver == nil {
@@ -68,7 +67,8 @@ func (a *Archives) reportedStatus(primary bool, now time.Time) (places []api.Arc
 	return places
 }
 
-// archiveOf describes one database on the primary. An empty database has no commit to archive yet.
+// primaryDatabaseStatus describes the archive of one database on the primary. An empty database has no
+// commit to archive yet.
 func archiveOf(name string, s archiver.Status, empty bool, interval time.Duration,
 	now time.Time) (api.ArchiveDatabase, api.ArchiveState) {
 	db := api.ArchiveDatabase{Name: name, Backlog: s.Transactions, BacklogBytes: s.Bytes}
@@ -93,8 +93,9 @@ func archiveOf(name string, s archiver.Status, empty bool, interval time.Duratio
 	return db, api.ArchiveOK
 }
 
-// reportedOf describes one database from the replicated progress, on a node that was started at born. That progress
-// can only make the primary's verdict worse: "ok" means that it shows no problem.
+// reportedDatabaseStatus describes the archive of one database from the replicated progress, on a node that
+// was started at startedAt. The result can only make the primary's verdict worse: "ok" means that the
+// progress shows no problem.
 func reportedOf(d *database.Database, r archiver.Report, p archiver.Policy, born,
 	now time.Time) (api.ArchiveDatabase, api.ArchiveState) {
 	db := api.ArchiveDatabase{Name: d.Name}
@@ -117,8 +118,8 @@ func reportedOf(d *database.Database, r archiver.Report, p archiver.Policy, born
 	return db, api.ArchiveOK
 }
 
-// CountEarly counts what was dropped from the log because of its bound: where
-// there is an archive, what that has not.
+// CountEarlyDrops counts the commits that the log dropped because of its size limit. If an archive is
+// configured, it counts only commits that no destination has, and logs a warning.
 func (a *Archives) CountEarly(d txlog.Dropped) {
 	if !d.Early {
 		return
@@ -126,7 +127,7 @@ func (a *Archives) CountEarly(d txlog.Dropped) {
 	from := d.From.TXID
 	if a.Config.Archive != "" {
 		reports := a.reports()
-		for place := range a.places { // what one of them has can be restored
+		for place := range a.places { // a commit can be restored if any destination has it
 			from = max(from, a.report(reports, d.Database, place).TXID)
 		}
 	}

@@ -11,7 +11,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/archiving/fanout"
 )
 
-// A follower repeats only a recent verdict of the current primary on the same destination.
+// A follower reports the primary's verdict only if it is recent, from the current term, and about the same
+// destination.
 func TestVerdictNeedsEvidence(t *testing.T) {
 	now, primary := time.Now(), state.Primary{Node: "n1", Epoch: 3}
 	from := func(p state.Primary, age time.Duration, urls ...string) *verdicts {
@@ -41,7 +42,7 @@ func TestVerdictNeedsEvidence(t *testing.T) {
 	}
 }
 
-// The primary reports a database as archived only if the store has shown that.
+// The primary reports a database as archived only after it has seen the database in the store.
 func TestPrimaryNeedsEvidence(t *testing.T) {
 	now := time.Now()
 	for name, tt := range map[string]struct {

@@ -12,7 +12,7 @@ import (
 	opener "github.com/lsnode/lsnode/archive/store/open"
 )
 
-// OpenStore opens a place of the archive. Its requests are counted.
+// OpenStore opens a destination without checking its owner. Requests to it are counted in the metrics.
 func (a *Archives) OpenStore(ctx context.Context, url string) (store.Store, error) {
 	return opener.Open(ctx, url, opener.Options{Observer: a.CountRequest, Keys: a.seals})
 }
@@ -20,7 +20,7 @@ func (a *Archives) OpenStore(ctx context.Context, url string) (store.Store, erro
 // CountRequest counts one request to the archive's store.
 func (a *Archives) CountRequest(r store.Request) { a.Metrics.ArchiveRequests.Count(r) }
 
-// Read opens a place of the archive if it is this cluster's.
+// OpenOwned opens a destination for reading and checks that it belongs to this cluster.
 func (a *Archives) Read(ctx context.Context, url string) (store.Store, error) {
 	st, err := a.OpenStore(ctx, url)
 	if err != nil {
@@ -33,7 +33,7 @@ func (a *Archives) Read(ctx context.Context, url string) (store.Store, error) {
 	return st, own.Check(st, a.Cluster.ID(), a.Cluster.State().Began(), a.Keys()...)
 }
 
-// openPlaces returns the places of the archive as this node writes to them.
+// newDestinations returns a destination for each configured URL, without opening it.
 func (a *Archives) openPlaces() (all []*Place) {
 	for i, url := range a.Config.Archives() {
 		all = append(all, &Place{all: a, url: url, number: i})
@@ -41,7 +41,8 @@ func (a *Archives) openPlaces() (all []*Place) {
 	return all
 }
 
-// Places returns the places to read from, if they are this cluster's.
+// RestoreSources returns the configured destinations for reading. Opening one fails unless it belongs to
+// this cluster.
 func (a *Archives) Places() (all []restore.Place) {
 	for _, url := range a.Config.Archives() {
 		all = append(all,
@@ -50,13 +51,13 @@ func (a *Archives) Places() (all []restore.Place) {
 	return all
 }
 
-// Find finds the newest point of a database that is not after a target, in the place of the
-// archive that has the newest.
+// Find returns the newest restore point of a database at or before target, across all destinations.
 func (a *Archives) Find(ctx context.Context, name string, target restore.Target) (*restore.Point, error) {
 	return a.FindIn(ctx, a.Places(), name, target, restore.Patience)
 }
 
-// FindIn is that in places of which may be known more than in those of the configuration.
+// FindIn is like [Archives.Find] but searches the given destinations. Once one has returned a point, it
+// waits up to timeout for the others.
 func (a *Archives) FindIn(ctx context.Context, places []restore.Place, name string, target restore.Target,
 	patience time.Duration) (*restore.Point, error) {
 	p, rest, err := restore.Newest(ctx, places, name, target, patience)
@@ -66,7 +67,8 @@ func (a *Archives) FindIn(ctx context.Context, places []restore.Place, name stri
 	return p, err
 }
 
-// Use has read read a point, or where its place turns out to be damaged that of another one.
+// ReadPoint calls read with p. If p's destination turns out to be damaged, it calls read again with a point
+// from another destination.
 func (a *Archives) Use(ctx context.Context, p *restore.Point, read func(*restore.Point) error) error {
 	return p.Use(ctx, func(why error) { a.unserved(p.Plan.Database, why) }, read)
 }
@@ -75,14 +77,15 @@ func (a *Archives) unserved(name string, why error) {
 	a.Shared.Logger.Warn("a place of the archive does not serve: another one does", "database", name, "reason", why)
 }
 
-// recovery returns what the cluster knows of its last recovery, for the archive's record of its owner.
+// recovery describes the cluster's last recovery for the archive's owner record.
 func (a *Archives) recovery() owner.Recovery {
 	s := a.Cluster.State()
 	return owner.Recovery{Epoch: s.Recovered, At: s.RecoveredAt, Lived: a.Cluster.LivedThrough, Joined: s.HasJoined}
 }
 
-// shareFloor has a place that was away when the cluster began anew from another one go on above the
-// same epoch: a former life of the cluster is shut out of all then.
+// syncEpochFloor raises a destination's epoch floor to the highest one seen at any destination. A
+// destination that was unreachable when the cluster was restored from another one then also rejects the
+// cluster's previous incarnation.
 func (a *Archives) shareFloor(ctx context.Context, st store.Store) error {
 	if len(a.places) < 2 {
 		return nil
@@ -100,9 +103,10 @@ func (a *Archives) shareFloor(ctx context.Context, st store.Store) error {
 	return nil
 }
 
-// Highest is a number that only grows. It is safe for concurrent use.
+// HighWaterMark is a number that only increases. It is safe for concurrent use.
 type Highest struct{ atomic.Uint64 }
 
+// Raise sets the value to to, unless it is already higher.
 func (h *Highest) Raise(to uint64) {
 	for {
 		is := h.Load()

@@ -8,9 +8,9 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// Overall describes an archive of these places, the first one first. Where there are several, a
-// database is archived as far as the place that has most of it: so far it can be restored. The state
-// is that of the place which does worst, since somebody has to look after it.
+// CombineStatus merges the statuses of the destinations, given in configuration order, into the status of
+// the archive. A database's progress is that of the most advanced destination, because it can be restored
+// that far. The overall state is that of the worst destination, because that one needs attention.
 func Overall(places []api.ArchivePlace) api.Archive {
 	first := places[0]
 	if len(places) == 1 {
@@ -30,8 +30,8 @@ func Overall(places []api.ArchivePlace) api.Archive {
 	return all
 }
 
-// Add adds a database in the given state to a destination. If that state is worse than the destination's, it
-// replaces the destination's state, and the reason for that is dropped.
+// AddDatabaseStatus adds a database in the given state to a destination's status. If that state is worse
+// than the destination's, it replaces the destination's state and clears the old reason.
 func Add(p *api.ArchivePlace, db api.ArchiveDatabase, state api.ArchiveState) {
 	if worse(p.State, state) != p.State {
 		p.Reason = ""
@@ -47,9 +47,9 @@ func worse(a, b api.ArchiveState) api.ArchiveState {
 	})
 }
 
-// overall describes one database, of which there is a row for each place.
+// combineDatabaseStatus merges the statuses of one database. rows has one entry per destination.
 func overall(places []api.ArchivePlace, rows []api.ArchiveDatabase) api.ArchiveDatabase {
-	// TXIDs are hexadecimal and of one length, or empty: their order is that of texts.
+	// TXIDs are fixed-width hexadecimal or empty, so they can be compared as strings.
 	best := slices.MaxFunc(rows, func(a, b api.ArchiveDatabase) int {
 		return cmp.Or(cmp.Compare(a.TXID, b.TXID), cmp.Compare(b.Backlog, a.Backlog))
 	})

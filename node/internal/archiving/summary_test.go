@@ -7,7 +7,7 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// An archive is as far as the place that has most, and as well as the one that does worst.
+// The combined status has the progress of the most advanced destination and the state of the worst one.
 func TestOverall(t *testing.T) {
 	const five, nine = "0000000000000005", "0000000000000009"
 	place := func(url string, rows ...api.ArchiveDatabase) api.ArchivePlace {

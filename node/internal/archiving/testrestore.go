@@ -18,11 +18,11 @@ import (
 	"github.com/lsnode/lsnode/node/internal/archiving/fanout"
 )
 
-// MethodTryOut asks a node to restore a database from the archive, into nothing.
+// MethodTestRestore is the RPC that asks a node to run a test restore of a database.
 const MethodTryOut = "node.tryout"
 
-// tryOut has a follower restore a database from a place of the archive, into nothing, or does so itself if
-// none can.
+// testRestore runs a test restore of a database from one destination. It uses a follower if one is able to,
+// and this node otherwise.
 func (a *Archives) tryOut(ctx context.Context, url, name string) (restore.Result, error) {
 	q := Request{Database: name, Place: url, Rate: a.Policy().TestRate}
 	r, err := Ask(ctx, a.helpers(name), func(ctx context.Context, node string, q Request,
@@ -36,7 +36,8 @@ func (a *Archives) tryOut(ctx context.Context, url, name string) (restore.Result
 	return r, err
 }
 
-// helpers returns the other nodes that are alive, for each database another one first.
+// testRestoreNodes returns the other live nodes that store databases. The list is rotated by a hash of the
+// database name to spread the load.
 func (a *Archives) helpers(name string) (all []string) {
 	if all = a.Roles.Copying(); len(all) == 0 {
 		return nil
@@ -45,7 +46,7 @@ func (a *Archives) helpers(name string) (all []string) {
 	return append(all[first:], all[:first]...)
 }
 
-// restoreNowhere restores a database from this node's archive, into nothing.
+// testRestoreLocally restores a database from the archive on this node and discards the result.
 func (a *Archives) restoreNowhere(ctx context.Context, q Request) (restore.Result, error) {
 	if !slices.Contains(a.Config.Archives(), q.Place) {
 		return restore.Result{}, fmt.Errorf("this node has no archive at %s: start all nodes with the same --archive",
@@ -58,13 +59,13 @@ func (a *Archives) restoreNowhere(ctx context.Context, q Request) (restore.Resul
 	return restore.NewSource(pace.Reads(st, q.Rate), q.Database).Test(ctx, restore.Options{Parallelism: 1})
 }
 
-// damagedArchive tells whether an error of a restore is the archive's fault. A node without the key of
-// an encrypted one knows nothing of it.
+// isArchiveDamage reports whether a restore error shows that the archive is damaged. A missing decryption
+// key does not.
 func damagedArchive(err error) bool {
 	return archiver.Unusable(err) && !errors.Is(err, store.ErrSealed)
 }
 
-// AnswerTryOut implements MethodTryOut.
+// HandleTestRestore serves [MethodTestRestore].
 func (a *Archives) AnswerTryOut(ctx context.Context, _ string, body []byte) (any, error) {
 	var q Request
 	if err := rpc.Decode(body, &q); err != nil {
@@ -87,7 +88,7 @@ func (a *Archives) Test(ctx context.Context, name string) (api.ArchiveTested, er
 		nil
 }
 
-// proofs adds to what is said of a database's archive when it was proven.
+// setProofs adds to a database's status when its archive was last verified and last test-restored.
 func proofs(db *api.ArchiveDatabase, proven, tested archiver.Proof) {
 	if proven.TXID != 0 {
 		db.ProvenTXID, db.ProvenAt = proven.TXID.String(), proven.At.UTC().Format(time.RFC3339)

@@ -10,21 +10,23 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/backoff"
 )
 
-// ErrNobody: no other node could restore it, for reasons that need not be the archive's.
+// ErrNoTestRestoreNode reports that no other node could run a test restore. It does not imply that the
+// archive is damaged.
 var ErrNobody = errors.New("no other node could restore it")
 
 const (
-	// patience is for how long a node is asked again that has begun and does not answer.
+	// testRestoreUnreachableTimeout is how long to keep polling a node that has responded before and is now
+	// unreachable.
 	patience = 30 * time.Second
-	// pause is between two such requests.
+	// testRestorePollInterval is the delay between two requests.
 	pause = time.Second
 )
 
-// Call asks a node by its ID.
+// TestRestoreCall sends one request to the node with the given ID.
 type Call func(ctx context.Context, node string, q Request, a *Answer) error
 
-// Ask has one of some nodes restore a database, the first that can, and returns how that went. Errors
-// are [restore.ErrDamaged], [ErrNobody] or ctx's.
+// DelegateTestRestore tries the nodes in order until one completes the test restore, and returns its
+// result. An error matches [restore.ErrDamaged], [ErrNoTestRestoreNode] or ctx.Err().
 func Ask(ctx context.Context, nodes []string, call Call, q Request) (restore.Result, error) {
 	errs := []error{ErrNobody}
 	for _, node := range nodes {
@@ -40,9 +42,9 @@ func Ask(ctx context.Context, nodes []string, call Call, q Request) (restore.Res
 	return restore.Result{}, errors.Join(errs...)
 }
 
-// askOne asks a node until it is done.
+// pollTestRestore polls one node until its test restore is done or the node is unreachable.
 func askOne(ctx context.Context, node string, call Call, q Request) (restore.Result, error) {
-	var heard time.Time // when it last answered; zero: never
+	var heard time.Time // zero until the node first responds
 	for {
 		var a Answer
 		one, cancel := context.WithTimeout(ctx, 2*step)

@@ -10,65 +10,66 @@ import (
 )
 
 const (
-	// step bounds how long one request is worked on.
+	// testRestoreRequestTimeout limits how long one request waits for the restore to finish.
 	step = 5 * time.Second
-	// silence is after how long without a request nobody wants to know any more.
+	// testRestoreIdleTimeout is how long a restore or its result is kept without being polled.
 	silence = time.Minute
 )
 
-// Request is which database to restore, and how.
+// TestRestoreRequest specifies a test restore.
 type Request struct {
 	Database string `json:"database"`
-	Place    string `json:"place"` // the archive's URL
-	Rate     int64  `json:"rate"`  // bytes to read a second, at most
+	Place    string `json:"place"` // URL of the destination
+	Rate     int64  `json:"rate"`  // read limit in bytes per second
 }
 
-// Answer is how it went. The zero value means that it is not done yet.
+// TestRestoreResponse is the outcome of a test restore. The zero value means that it is not done yet.
 type Answer struct {
 	Done    bool           `json:"done"`
 	Result  restore.Result `json:"result"`
-	Damaged bool           `json:"damaged,omitempty"` // what Error says is the archive's fault
+	Damaged bool           `json:"damaged,omitempty"` // Error describes damage to the archive
 	Error   string         `json:"error,omitempty"`
 }
 
-// Runner restores for others. It is safe for concurrent use. Close it.
+// TestRestoreRunner runs test restores for other nodes, one at a time. It is safe for concurrent use and
+// must be closed.
 type Runner struct {
 	restore func(context.Context, Request) (restore.Result, error)
 	damaged func(error) bool
-	life    context.Context // ends with Close
+	life    context.Context // canceled by Close
 	end     context.CancelFunc
 	work    sync.WaitGroup
 
 	mu  sync.Mutex
-	now *run // guarded by mu; nil: nothing is under way, nor waits to be fetched
+	now *run // running restore or uncollected result, or nil; guarded by mu
 }
 
 type run struct {
 	Request
-	quiet  *time.Timer // ends it
+	quiet  *time.Timer // cancels the job when polling stops
 	done   chan struct{}
 	answer Answer // valid once done is closed
 }
 
-// isOf tells whether it is what somebody asks for.
+// matches reports whether q requests this job's database and destination.
 func (r *run) isOf(q Request) bool { return r.Database == q.Database && r.Place == q.Place }
 
-// NewRunner returns a Runner that restores with a function; damaged tells whether an error of that is
-// the archive's fault.
+// NewTestRestoreRunner returns a runner that calls restore for each test restore. damaged reports whether
+// an error from restore shows that the archive is damaged.
 func NewRunner(restore func(context.Context, Request) (restore.Result, error), damaged func(error) bool) *Runner {
 	r := &Runner{restore: restore, damaged: damaged}
 	r.life, r.end = context.WithCancel(context.Background())
 	return r
 }
 
-// Close ends what is under way, and waits for that.
+// Close cancels the running restore and waits for it to stop.
 func (r *Runner) Close() {
 	r.end()
 	r.work.Wait()
 }
 
-// Answer begins what is asked for, or takes part in it, and answers within a bounded time, done or not.
-// Another database waits for its turn.
+// Poll starts the requested restore or joins it, and waits up to testRestoreRequestTimeout for the result.
+// It returns the zero response if the restore is not done or if a different job occupies the runner.
 func (r *Runner) Answer(ctx context.Context, q Request) Answer {
 	ctx, cancel := context.WithTimeout(ctx, step)
 	defer cancel()
@@ -85,7 +86,7 @@ func (r *Runner) Answer(ctx context.Context, q Request) Answer {
 	return mine.answer
 }
 
-// join returns what is under way; it begins what is asked for if nothing is.
+// startOrJoin returns the current job. If there is none, it starts one for q.
 func (r *Runner) join(q Request) *run {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -114,7 +115,7 @@ func (r *Runner) join(q Request) *run {
 	return mine
 }
 
-// drop makes room for the next one.
+// release frees the runner for the next job, if old is still the current one.
 func (r *Runner) drop(old *run) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -124,15 +125,15 @@ func (r *Runner) drop(old *run) {
 	}
 }
 
-// damage is what another node has found in the archive.
+// remoteDamageError describes damage that another node found in the archive.
 type damage string
 
 func (d damage) Error() string { return string(d) }
 
-// Is makes it a [restore.ErrDamaged].
+// Is reports whether target is [restore.ErrDamaged].
 func (d damage) Is(target error) bool { return target == restore.ErrDamaged }
 
-// outcome is the answer as the function returned it that restores.
+// outcome converts the response back to the return values of the restore function.
 func (a Answer) outcome() (restore.Result, error) {
 	switch {
 	case a.Damaged:

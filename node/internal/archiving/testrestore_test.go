@@ -17,13 +17,14 @@ import (
 
 var errStore = errors.New("the store is away")
 
-// nodes are some that each take an hour; what their names begin with tells how it ends.
+// fakeNodes simulates nodes on which a test restore takes an hour. A node whose name starts with "unable"
+// fails immediately, and one whose name starts with "bad" finds damage.
 type nodes struct {
 	runners map[string]*archiving.Runner
 
 	mu    sync.Mutex
-	began []string             // guarded by mu
-	cut   map[string]time.Time // away until then; guarded by mu
+	began []string             // "node database" for each restore started; guarded by mu
+	cut   map[string]time.Time // by node; guarded by mu
 }
 
 func newNodes(t *testing.T, names ...string) *nodes {
@@ -64,7 +65,7 @@ func (n *nodes) call(ctx context.Context, node string, q archiving.Request, a *a
 	return nil
 }
 
-// The first node that can restores; what it finds damaged is not asked of the next one.
+// The first capable node runs the restore. If it finds damage, no further node is tried.
 func TestAsk(t *testing.T) {
 	for _, c := range []struct {
 		ask, began string
@@ -85,8 +86,8 @@ func TestAsk(t *testing.T) {
 	}
 }
 
-// Another primary goes on with the restore that the one before had asked for; so does the same one
-// after its connection was gone for a moment.
+// A new primary joins the restore that its predecessor requested, and a brief disconnection does not
+// restart the restore.
 func TestGoesOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, start := newNodes(t, "good"), time.Now()
@@ -107,7 +108,7 @@ func TestGoesOn(t *testing.T) {
 	})
 }
 
-// What nobody asks for any more ends, and the next database has its turn.
+// A restore that is no longer polled is canceled, so that the next database can be restored.
 func TestAbandoned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, start := newNodes(t, "good"), time.Now()

@@ -21,19 +21,21 @@ import (
 const MethodVerdict = "node.archive"
 
 const (
-	// verdictEvery is how often a node polls the primary, and how long the primary reuses a response.
+	// verdictPollInterval is how often a node polls the primary. The primary reuses a response for half as
+	// long.
 	verdictEvery = time.Second
 	// verdictTimeout limits one request.
 	verdictTimeout = 3 * time.Second
-	// verdictLasts is how long a verdict counts as evidence.
+	// verdictTTL is how long a verdict remains valid.
 	verdictLasts = 10 * time.Second
-	// verdictErrors limits the databases whose errors a verdict lists: there may be thousands.
+	// maxVerdictErrors limits how many database errors a verdict lists, because there may be thousands of
+	// databases.
 	verdictErrors = 20
 )
 
 // verdict is the state of one destination on the primary.
 type verdict struct {
-	ID     string            `json:"id"` // [archiving.ID] of the destination
+	ID     string            `json:"id"` // [fanout.ID] of the destination
 	State  api.ArchiveState  `json:"state"`
 	Reason string            `json:"reason,omitempty"`
 	Errors map[string]string `json:"errors,omitempty"` // by database
@@ -66,13 +68,14 @@ func summarize(p api.ArchivePlace) verdict {
 	return v
 }
 
-// of returns the verdict on a destination, one of count that this node has. It is "unknown" unless the current
-// primary has given it recently. v may be nil.
+// forDestination returns the verdict on the destination at url. count is the number of destinations
+// configured on this node. The result is "unknown" unless the current primary sent it recently. v may be
+// nil.
 func (v *verdicts) of(url string, count int, primary state.Primary, now time.Time) verdict {
 	if v == nil || v.primary.Node != primary.Node || v.primary.Epoch != primary.Epoch || now.Sub(v.at) > verdictLasts {
 		return unknown("no recent report from the primary: run lsnode status there")
 	}
-	if count == 1 && len(v.Places) == 1 { // nodes may name their only destination in different ways
+	if count == 1 && len(v.Places) == 1 { // nodes may use different URLs for their only destination
 		return v.Places[0]
 	}
 	id := fanout.ID(url)
@@ -82,7 +85,7 @@ func (v *verdicts) of(url string, count int, primary state.Primary, now time.Tim
 	return unknown("the primary does not archive to this destination: start all nodes with the same --archive")
 }
 
-// AnswerVerdict implements MethodVerdict.
+// HandleVerdict serves [MethodVerdict].
 func (a *Archives) AnswerVerdict(context.Context, string, []byte) (any, error) {
 	if a.Roles.Session() == nil {
 		return nil, fmt.Errorf("report the state of the archive: %w", api.ErrNotPrimary)
@@ -113,7 +116,7 @@ func (a *Archives) WatchPrimary(ctx context.Context) error {
 	return nil
 }
 
-// poll requests a verdict once. After a failure the previous verdict stays until it expires.
+// pollVerdict requests a verdict once. After a failure the previous verdict stays until it expires.
 func (a *Archives) poll(ctx context.Context, primary state.Primary) {
 	ctx, cancel := context.WithTimeout(ctx, verdictTimeout)
 	defer cancel()

@@ -7,8 +7,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store/open"
 )
 
-// Validate says which URLs name no place, or not beside each other: databases of a place inside of
-// another one would be taken for the other's.
+// Validate returns an error for each invalid URL and for each pair of destinations that are equal or
+// nested. The databases of a nested destination would be mistaken for those of the outer one.
 func Validate(urls []string) (errs []error) {
 	var all []open.Location
 	for _, url := range urls {
@@ -28,7 +28,7 @@ func Validate(urls []string) (errs []error) {
 	return errs
 }
 
-// within tells whether a place is another one or in it, by their names.
+// within reports whether l is equal to or inside other, judging by their URLs only.
 func within(l, other open.Location) bool {
 	path, above := strings.Trim(l.Path, "/")+"/", strings.Trim(other.Path, "/")+"/"
 	l.Path, other.Path = "", ""

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Places that are one or in each other are refused.
+// Validate rejects invalid URLs and destinations that are equal or nested.
 func TestValidate(t *testing.T) {
 	for urls, good := range map[string]bool{
 		"file:///a":                               true,

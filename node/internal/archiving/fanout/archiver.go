@@ -10,20 +10,19 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Place is one place to which a term is archived.
+// Destination is the archiver for one destination during a term.
 type Place struct {
 	URL string
 	*archiver.Archiver
 }
 
-// Archiver archives the databases of a node during one term, to all of its places. It is safe for
-// concurrent use.
+// Archiver archives a node's databases to all destinations during one term. It is safe for concurrent use.
 type Archiver struct{ places []Place }
 
-// New returns an archiver of one place or more.
+// New returns an Archiver for one or more destinations.
 func New(places ...Place) *Archiver { return &Archiver{places} }
 
-// Run archives until ctx ends. It returns with nothing under way.
+// Run archives until ctx is done. It returns after all destinations' archivers have stopped.
 func (a *Archiver) Run(ctx context.Context) error {
 	ended := make(chan error, len(a.places))
 	for _, p := range a.places {
@@ -36,10 +35,10 @@ func (a *Archiver) Run(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Database is one database's part in it.
+// Database holds one database's handle in each destination's archiver.
 type Database []*archiver.Database
 
-// Database takes a database in, or returns it if it was.
+// Database registers the named database with each archiver if necessary, and returns its handles.
 func (a *Archiver) Database(name string) (d Database) {
 	for _, p := range a.places {
 		d = append(d, p.Database(name))
@@ -47,15 +46,15 @@ func (a *Archiver) Database(name string) (d Database) {
 	return d
 }
 
-// Touch says that a transaction of that many bytes was logged. It costs next to nothing and never
-// blocks for long. Of a nil database it does nothing.
+// Touch notifies the archivers that a transaction of the given size was logged. It is cheap and never
+// blocks for long. It does nothing if d is nil.
 func (d Database) Touch(bytes int64) {
 	for _, in := range d {
 		in.Touch(bytes)
 	}
 }
 
-// Forget lets a database go that is replicated no more. Of a nil archiver it does nothing.
+// Forget stops archiving a database that is no longer replicated. It does nothing if a is nil.
 func (a *Archiver) Forget(name string) {
 	if a == nil {
 		return
@@ -65,9 +64,9 @@ func (a *Archiver) Forget(name string) {
 	}
 }
 
-// SetPolicy is [archiver.Archiver.SetPolicy] of each place.
+// SetPolicy calls [archiver.Archiver.SetPolicy] for each destination.
 func (a *Archiver) SetPolicy(policy archiver.Policy) error {
-	for _, p := range a.places { // one refuses what all refuse
+	for _, p := range a.places { // all archivers reject the same policies, so none is changed on error
 		if err := p.SetPolicy(policy); err != nil {
 			return err
 		}
@@ -75,7 +74,7 @@ func (a *Archiver) SetPolicy(policy archiver.Policy) error {
 	return nil
 }
 
-// Status returns how the archive of a database stands in each place, in their order.
+// Status returns the status of a database at each destination, in configuration order.
 func (a *Archiver) Status(name string) (all []archiver.Status) {
 	for _, p := range a.places {
 		all = append(all, p.Status(name))
@@ -83,9 +82,9 @@ func (a *Archiver) Status(name string) (all []archiver.Status) {
 	return all
 }
 
-// Keep makes the last transaction that is logged a point to which the archive can be restored. A place
-// that is behind by more than one such point has the last one only; one of them has all, since
-// [Archiver.Flush] comes before it.
+// PinRestorePoint makes txid, the last logged transaction, a restore point at every destination. A
+// destination that lags by more than one such point keeps only the last. At least one destination has each
+// point, because callers call [Archiver.Flush] first.
 func (a *Archiver) Keep(ctx context.Context, name string, txid walstream.TXID) error {
 	for _, p := range a.places {
 		if err := p.Keep(ctx, name, txid); err != nil {
@@ -95,8 +94,8 @@ func (a *Archiver) Keep(ctx context.Context, name string, txid walstream.TXID) e
 	return nil
 }
 
-// Flush returns once one of the places has everything that was logged before the call. The others go
-// on by themselves. Where none gets it, the error is that of all.
+// Flush blocks until one destination has everything that was logged before the call. The others continue in
+// the background. If all fail, it returns their joined errors.
 func (a *Archiver) Flush(ctx context.Context, name string) error {
 	_, err := a.first(ctx, func(ctx context.Context, p Place) (walstream.Position, error) {
 		return walstream.Position{}, p.Flush(ctx, name)
@@ -104,8 +103,8 @@ func (a *Archiver) Flush(ctx context.Context, name string) error {
 	return err
 }
 
-// Snapshot writes the whole database now, to all places. It returns once one has it: which, and where
-// the database stands there.
+// Snapshot starts a snapshot of the database at every destination. It returns the URL and the position of
+// the first one that completes.
 func (a *Archiver) Snapshot(ctx context.Context, name string) (url string, pos walstream.Position, err error) {
 	done, err := a.first(ctx, func(ctx context.Context, p Place) (walstream.Position, error) {
 		return p.Snapshot(ctx, name)
@@ -113,14 +112,15 @@ func (a *Archiver) Snapshot(ctx context.Context, name string) (url string, pos w
 	return done.URL, done.pos, err
 }
 
-// outcome is what a place has made of a wish.
+// outcome is the result of an operation at one destination.
 type outcome struct {
 	Place
 	pos walstream.Position
 	err error
 }
 
-// in has all places do something and returns how it went as they are done with it.
+// runAll calls do concurrently for each destination. The returned channel delivers the outcomes in order of
+// completion and is then closed.
 func (a *Archiver) in(ctx context.Context, do func(context.Context, Place) (walstream.Position, error)) <-chan outcome {
 	outcomes := make(chan outcome, len(a.places))
 	var all sync.WaitGroup
@@ -140,7 +140,8 @@ func (a *Archiver) in(ctx context.Context, do func(context.Context, Place) (wals
 	return outcomes
 }
 
-// first returns the outcome of the place that succeeds first.
+// firstSuccess calls do for all destinations and returns the first successful outcome, canceling the other
+// calls. If all fail, it returns their joined errors.
 func (a *Archiver) first(ctx context.Context,
 	do func(context.Context, Place) (walstream.Position, error)) (outcome, error) {
 	ctx, cancel := context.WithCancel(ctx)
@@ -155,9 +156,9 @@ func (a *Archiver) first(ctx context.Context,
 	return outcome{}, errors.Join(errs...)
 }
 
-// FlushAll returns once all places have everything that was logged before the call, or have failed to
-// take it. After rest has ended no other place is waited for than the first that gets it. lacking says
-// of the others why they have not got it, err of all if none has.
+// FlushAll blocks until every destination has either received everything that was logged before the call or
+// failed. Once one has succeeded, it waits for the others only until othersCtx is done. If any destination
+// succeeded, failures holds the errors of the rest; otherwise err joins all errors.
 func (a *Archiver) FlushAll(ctx, rest context.Context, name string) (lacking []error, err error) {
 	return a.all(ctx, rest, func(ctx context.Context, p Place) (walstream.Position, error) {
 		return walstream.Position{}, p.Flush(ctx, name)
@@ -183,11 +184,11 @@ func (a *Archiver) all(ctx, rest context.Context,
 	return lacking, nil
 }
 
-// Test restores the newest state of a database from each place, into nothing, and returns what that has
-// proven of the place which is behind.
+// Test runs a test restore of the database's newest state from each destination, and returns the proof with
+// the lowest TXID.
 func (a *Archiver) Test(ctx context.Context, name string) (least archiver.Proof, err error) {
 	var errs []error
-	for i, p := range a.places { // each, also where one fails: the others matter all the more
+	for i, p := range a.places { // continue after a failure, which makes the other destinations more important
 		proof, err := p.Test(ctx, name)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", p.URL, err))

@@ -10,7 +10,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// story is how places take what they are asked for: after a time, by their URLs, and whether they do.
+// script specifies, by URL, how long each destination takes to respond and which error it returns.
 type story map[string]struct {
 	after time.Duration
 	err   error
@@ -27,12 +27,12 @@ func (s story) do(ctx context.Context, p Place) (walstream.Position, error) {
 
 var errFull = errors.New("the disk is full")
 
-// What one place has done is done: no other is waited for, and an error is one only if all have failed.
+// firstSuccess returns as soon as one destination succeeds, and fails only if all of them fail.
 func TestFirst(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		story story
-		want  string // URL; "": none
+		want  string // URL of the winning destination, or "" if all fail
 		after time.Duration
 	}{
 		{"the second is quicker", story{"a": {5 * time.Second, nil}, "b": {2 * time.Second, nil}}, "b", 2 * time.Second},
@@ -56,7 +56,7 @@ func TestFirst(t *testing.T) {
 	}
 }
 
-// The end of a node waits for every place for a while, and for longer only until one has everything.
+// At shutdown a node waits briefly for every destination, and longer only until one has succeeded.
 func TestAll(t *testing.T) {
 	for _, tt := range []struct {
 		name    string

@@ -1,11 +1,11 @@
-// Package fanout lets a node archive to several places, each of which can bring everything back
-// alone.
+// Package fanout archives to several destinations, each of which is sufficient for a full restore.
 //
-//	             ┌─▶ archiver.Archiver ─▶ first place
+//	             ┌─▶ archiver.Archiver ─▶ first destination
 //	transactions ┤
-//	             └─▶ archiver.Archiver ─▶ another one
+//	             └─▶ archiver.Archiver ─▶ another destination
 //
-// A place waits for nothing of another one: each has its position, its retention and its errors. What
-// is asked of "the archive" is done once one of them has done it; what the cluster is told of them goes
-// into one record, of which earlier versions know the part of the first place.
+// Destinations do not wait for each other: each has its own position, retention and errors. A flush or
+// snapshot succeeds as soon as one destination completes it. The progress of all destinations is stored in
+// one record per database in the replicated state. Earlier versions read only the first destination's part
+// of that record.
 package fanout

@@ -11,22 +11,23 @@ import (
 	"github.com/lsnode/lsnode/archive/archiver"
 )
 
-// ID is what a place is called where its URL would be too long or tell too much: in the cluster's
-// state and in names of files.
+// ID returns a short hash that identifies a destination in the replicated state and in file names, where
+// its URL would be too long or reveal too much.
 func ID(url string) string {
 	sum := sha256.Sum256([]byte(url))
 	return hex.EncodeToString(sum[:8])
 }
 
-// told is what the cluster was told of a database's archive.
+// progressRecord is one database's archive progress as stored in the replicated state.
 type told struct {
-	archiver.Report // of one place: earlier versions know this much
-	// Place is the ID of that one; "": an earlier version has told it, of its only one
+	archiver.Report // the writer's first destination; earlier versions read only this
+	// Place is the ID of the destination that Report describes. It is empty if the record was written by an
+	// earlier version, which has only one destination.
 	Place  string                     `json:"place,omitempty"`
 	Others map[string]archiver.Report `json:"others,omitempty"`
 }
 
-// parse reads what [Reports.Tell] has told, or an earlier version.
+// parse decodes a record written by [Reports.Publish] or by an earlier version.
 func parse(raw json.RawMessage) (t told, err error) {
 	if t.Report, err = archiver.ParseReport(raw); err != nil || len(raw) == 0 {
 		return t, err
@@ -34,11 +35,11 @@ func parse(raw json.RawMessage) (t told, err error) {
 	if err := json.Unmarshal(raw, &t); err != nil {
 		return told{}, fmt.Errorf("decode archive report: %w", err)
 	}
-	t.Version = 0 // means nothing in memory
+	t.Version = 0 // only meaningful in the encoded form
 	return t, nil
 }
 
-// of returns what was told of one of these places.
+// reportFor returns the report of destination id. ids lists this node's destinations.
 func (t told) of(ids []string, id string) archiver.Report {
 	other, known := t.Others[id]
 	switch {
@@ -46,25 +47,25 @@ func (t told) of(ids []string, id string) archiver.Report {
 		return other
 	case t.Place == id, t.Place == "" && id == ids[0]:
 		return t.Report
-	case len(ids) == 1 && len(t.Others) == 0: // the nodes name their only place in different ways
+	case len(ids) == 1 && len(t.Others) == 0: // the nodes use different URLs for their only destination
 		return t.Report
 	}
 	return archiver.Report{}
 }
 
-// Reports keeps in the cluster's state what is archived where, during one term or none. It is safe for
-// concurrent use.
+// Reports reads and writes each destination's archive progress in the replicated state. It caches what it
+// has written, so a writer needs a new Reports for each term. It is safe for concurrent use.
 type Reports struct {
-	ids []string // of the places, the first one first
-	// state returns what the cluster was told last of a database, tell tells it.
+	ids []string // destination IDs in configuration order
+	// load reads a database's record from the replicated state, and save replaces it.
 	state func(db string) json.RawMessage
 	tell  func(ctx context.Context, db string, raw json.RawMessage) error
 
 	mu      sync.Mutex
-	telling map[string]chan told // by database: what was told last, while nobody tells more; guarded by mu
+	telling map[string]chan told // by database; see slot; guarded by mu
 }
 
-// NewReports returns the reports of places, by their URLs.
+// NewReports returns a Reports for the destinations with the given URLs.
 func NewReports(urls []string, state func(db string) json.RawMessage,
 	tell func(context.Context, string, json.RawMessage) error) *Reports {
 	r := &Reports{state: state, tell: tell, telling: map[string]chan told{}}
@@ -74,18 +75,18 @@ func NewReports(urls []string, state func(db string) json.RawMessage,
 	return r
 }
 
-// Of returns what the cluster knows of a database in a place, by its number.
+// Get returns the recorded progress of a database at the destination with the given index.
 func (r *Reports) Of(db string, place int) (archiver.Report, error) {
 	t, err := parse(r.state(db))
 	return t.of(r.ids, r.ids[place]), err
 }
 
-// Tell tells the cluster how a database stands in a place. What it knows of the other places stays, of
-// those that this node has.
+// Publish records the progress of a database at the destination with the given index. It preserves the
+// reports of this node's other destinations and drops those of unknown destinations.
 func (r *Reports) Tell(ctx context.Context, db string, place int, report archiver.Report) error {
 	last := r.last(db)
 	var was told
-	select { // or two places would undo what the other one has told
+	select { // serialize updates, or two destinations would overwrite each other's reports
 	case was = <-last:
 	case <-ctx.Done():
 		return ctx.Err()
@@ -109,19 +110,20 @@ func (r *Reports) Tell(ctx context.Context, db string, place int, report archive
 	if err == nil {
 		err = r.tell(ctx, db, raw)
 	}
-	// What could not be told, or not be heard to have been, is told again and true all the same.
+	// Keep the record even if saving failed. It is still accurate, and the next update includes it.
 	last <- next
 	return err
 }
 
-// last returns what holds the report that was told last of a database.
+// slot returns the channel that holds a database's latest record. It also serves as a lock: a writer
+// receives the record and sends back the updated one.
 func (r *Reports) last(db string) chan told {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	last := r.telling[db]
 	if last == nil {
 		last = make(chan told, 1)
-		t, _ := parse(r.state(db)) // what can't be read was said to be so, and is replaced
+		t, _ := parse(r.state(db)) // callers of Get log an undecodable record; it is overwritten here
 		last <- t
 		r.telling[db] = last
 	}
@@ -133,7 +135,7 @@ func (t told) encode() (json.RawMessage, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := json.Unmarshal(head, &t.Report); err != nil { // with its version
+	if err := json.Unmarshal(head, &t.Report); err != nil { // copies the format version into t
 		return nil, fmt.Errorf("encode archive report: %w", err)
 	}
 	raw, err := json.Marshal(t)

@@ -13,12 +13,12 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// cluster remembers what it was told, like the Raft state.
+// cluster stands in for the replicated state. It maps each database to its record.
 type cluster map[string]json.RawMessage
 
 func (c cluster) reports(urls ...string) *Reports {
 	return NewReports(urls, func(db string) json.RawMessage { return c[db] }, func(_ context.Context, db string, raw json.RawMessage) error {
-		time.Sleep(time.Second) // so that two may meet
+		time.Sleep(time.Second) // let concurrent updates overlap
 		c[db] = raw
 		return nil
 	})
@@ -28,7 +28,7 @@ func upTo(txid walstream.TXID) archiver.Report {
 	return archiver.Report{Epoch: 1, TXID: txid, Deletes: []archiver.Range{{Epoch: 1, Max: txid}}}
 }
 
-// want compares what is known of places, by TXIDs; 0: nothing.
+// want checks the recorded TXID of each destination. 0 means no report.
 func (c cluster) want(t *testing.T, what string, urls []string, want ...walstream.TXID) {
 	t.Helper()
 	for i := range urls {
@@ -39,8 +39,8 @@ func (c cluster) want(t *testing.T, what string, urls []string, want ...walstrea
 	}
 }
 
-// Places come, go and change their order while nodes are started anew: each goes on from what was told of
-// it, and earlier versions see the first one.
+// Destinations can be added, removed and reordered across restarts. Each keeps its own report, and earlier
+// versions read the first one's.
 func TestReports(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		released, err := upTo(7).Encode()
@@ -52,7 +52,7 @@ func TestReports(t *testing.T) {
 
 		both := c.reports("a", "b")
 		done := make(chan error)
-		for place, r := range []archiver.Report{upTo(9), upTo(4)} { // at once: none undoes the other
+		for place, r := range []archiver.Report{upTo(9), upTo(4)} { // concurrent updates must not overwrite each other
 			go func() { done <- both.Tell(t.Context(), "app", place, r) }()
 		}
 		for range 2 {

@@ -9,8 +9,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// Metrics answers GET /metrics. The names are not those of a node, of which a rule may want a guard, or a
-// primary that is near.
+// Metrics returns the handler for GET /metrics. The metric names differ from a node's, because alerting
+// rules for nodes may expect a guard or a nearby primary.
 func (s *Standby) Metrics() http.Handler {
 	registry := prometheus.NewRegistry()
 	labels := prometheus.Labels{"database": s.database}
@@ -43,7 +43,7 @@ func unix(t time.Time) float64 {
 	return float64(t.UnixMilli()) / 1000
 }
 
-// failing returns what is wrong with the places that can't be read.
+// destinationErrors returns the errors of the destinations that could not be read.
 func (s *Standby) failing() (errs []error) {
 	for _, place := range s.follower.Status().Places {
 		if place.Err != nil {

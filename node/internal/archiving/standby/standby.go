@@ -1,6 +1,6 @@
-// Package standby answers for a copy that follows an archive what a node answers for its own: on the same
-// endpoints, in the same form, so that load balancers, Prometheus and lsnode's own commands ask it likewise.
-// There is no cluster here: nothing can be changed, and no primary is known.
+// Package standby serves the HTTP API for a replica that follows an archive. It uses the same endpoints and
+// formats as a node, so load balancers, Prometheus and lsnode's commands can query both alike. A standby is
+// not a cluster member: it accepts no changes and knows no primary.
 package standby
 
 import (
@@ -19,23 +19,23 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Standby is a copy of one database that follows an archive. Any number of requests may call its methods
-// at once.
+// Standby serves the status of one database replica that follows an archive. It is safe for concurrent use.
 type Standby struct {
-	api.Backend // nil: whatever else a node can do is behind a token, and here there is none
+	api.Backend // nil: the methods not implemented here require a token, and a standby accepts none
 
 	name, version, database string
 	requests                *metrics.Requests
 	follower                *livecopy.Follower
 }
 
-// New returns the standby of a database that a follower follows, with the requests of that to the archive.
+// New returns a Standby for the database that f follows. requests holds the counters of f's requests to the
+// archive.
 func New(version, database string, f *livecopy.Follower, requests *metrics.Requests) *Standby {
-	name, _ := os.Hostname() // for people
+	name, _ := os.Hostname() // only for display
 	return &Standby{name: name, version: version, database: database, requests: requests, follower: f}
 }
 
-// Run follows until ctx ends, as [livecopy.Follower.Run] does, and answers HTTP on an address meanwhile.
+// Run calls [livecopy.Follower.Run] and serves HTTP on address until ctx is done or either of them stops.
 func (s *Standby) Run(ctx context.Context, address string, log *slog.Logger) error {
 	listener, err := net.Listen("tcp", address)
 	if err != nil {
@@ -67,7 +67,7 @@ func (s *Standby) Status(context.Context) api.Status {
 	switch {
 	case p.IsZero():
 		db.State, db.LagMS, db.LagUnknown = api.StateSeeding, 0, true
-	case f.Current.IsZero(): // how old it is, is not known yet
+	case f.Current.IsZero(): // the lag is not known yet
 		db.State, db.LagMS, db.LagUnknown = api.StateCatchingUp, 0, true
 	}
 	archive := api.Archive{State: api.ArchiveOK}
@@ -99,7 +99,7 @@ func (s *Standby) Status(context.Context) api.Status {
 	}
 }
 
-// Ready implements [api.Backend]: there is a copy to read.
+// Ready implements [api.Backend]. It returns nil once the replica exists.
 func (s *Standby) Ready() error {
 	if s.follower.Status().Position.IsZero() {
 		return fmt.Errorf("database %s is being restored from the archive", s.database)

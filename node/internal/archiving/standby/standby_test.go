@@ -17,7 +17,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/metrics"
 )
 
-// What can be asked is answered before there is a copy too, and what changes a cluster is refused.
+// The read-only endpoints respond even before the replica exists, and requests that would change a cluster
+// are rejected.
 func TestAnswers(t *testing.T) {
 	f := livecopy.New(livecopy.Config{Path: filepath.Join(t.TempDir(), "app.db"), Places: []livecopy.Place{
 		{URL: "memory", Open: func(context.Context) (*restore.Source, error) {
@@ -55,7 +56,7 @@ func TestAnswers(t *testing.T) {
 	}
 }
 
-// Where nothing can be followed all ends.
+// Run returns an error if the archive does not have the database.
 func TestRunEnds(t *testing.T) {
 	f := livecopy.New(livecopy.Config{Path: filepath.Join(t.TempDir(), "app.db"), Places: []livecopy.Place{
 		{URL: "memory", Open: func(context.Context) (*restore.Source, error) {

@@ -17,35 +17,36 @@ import (
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 )
 
-// Archive is what this node's archive does where it votes as the third of two hosts.
-// It implements [cluster.Archive].
+// Archive lets the cluster use the archive's first destination as a third voter beside two hosts. It
+// implements [cluster.Archive].
 type Archive struct {
 	Config *config.Config
 
-	*role.Roles // from Begin on
+	*role.Roles // nil until Start
 	archives    *archiving.Archives
-	ready       chan struct{} // closed by Begin
+	ready       chan struct{} // closed by Start
 
 	mu    sync.Mutex
-	store store.Store // guarded by mu; nil: not opened yet
+	store store.Store // nil until opened; guarded by mu
 
-	holding atomic.Pointer[holding] // of this node's term as primary; nil: it has none
+	holding atomic.Pointer[holding] // nil unless this node is primary
 }
 
 var _ cluster.Archive = (*Archive)(nil)
 
-// New returns the vote of an archive of which nothing is asked before [Archive.Begin].
+// New returns an Archive. Its requests to the store block until [Archive.Start] is called.
 func New(c *config.Config) *Archive {
 	return &Archive{Config: c, ready: make(chan struct{})}
 }
 
-// Begin lets the archive be asked, once the node is open: its requests are counted from then on.
+// Start allows requests to the store. It is called once the node is open, so that they can be counted in
+// the metrics.
 func (v *Archive) Begin(r *role.Roles, a *archiving.Archives) {
 	v.Roles, v.archives = r, a
 	close(v.ready)
 }
 
-// open returns the store as it is: what the vote puts there is sealed by itself.
+// rawStore returns the cached store, without the archive's encryption: the voter encrypts its own objects.
 func (v *Archive) open(ctx context.Context) (store.Store, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -59,7 +60,8 @@ func (v *Archive) open(ctx context.Context) (store.Store, error) {
 	return v.store, nil
 }
 
-// opened returns a store that sends each request so often at most.
+// openStore opens the store with the given maximum number of attempts per request. It blocks until
+// [Archive.Start] has been called.
 func (v *Archive) opened(ctx context.Context, attempts int) (store.Store, error) {
 	if err := config.MayVote(v.Config.Archive); err != nil {
 		return nil, err
@@ -77,7 +79,7 @@ func (v *Archive) Place() string { return v.Config.Archive }
 
 // Open implements [cluster.Archive].
 func (v *Archive) Open(ctx context.Context) (archivevoter.Store, error) {
-	st, err := v.opened(ctx, 1) // what the record is to have may be more by the next time
+	st, err := v.opened(ctx, 1) // no retries here: the caller's next attempt may have a newer record to write
 	if err != nil {
 		return nil, err
 	}
@@ -118,7 +120,8 @@ func (v *Archive) Drop(ctx context.Context, id string) error {
 	return errors.Join(err, st.Delete(ctx, archivevoter.Key(id)))
 }
 
-// keysBeside returns the keys of all that lies beside a voter's record.
+// listVoterObjects returns the keys of all objects in a voter's directory, which does not include the
+// record itself.
 func keysBeside(ctx context.Context, st store.Store, id string) (keys []string, err error) {
 	for o, err := range st.List(ctx, archivevoter.Folder(id), "", false) {
 		if err != nil {

@@ -1,4 +1,5 @@
-// Package voter is a node's part in having the archive vote beside two hosts: what the voter's
-// record holds of the databases while one host is away (package holdings), what a candidate fetches
-// from there, and what people are told of it. How it votes is package archivevoter of cluster's.
+// Package voter implements a node's side of using the archive as the third voter of a two-host cluster.
+// While one host is down, the primary stores its unarchived commits with the voter (see package voterlog),
+// and a candidate fetches them from there. The package also reports the voter's status. The voting protocol
+// itself is in cluster/archivevoter.
 package voter

@@ -21,8 +21,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// Fetch takes up what the vote holds of a database: from this node's own position on, if
-// that is in it, else on top of what the archive has.
+// Fetch advances a database to target with the transactions that the archive voter holds. If the tail
+// continues from this node's position and *repair is false, it pulls only the missing transactions.
+// Otherwise it rebuilds the replica from the archive and the tail, and clears *repair.
 func (v *Archive) Fetch(ctx context.Context, d *database.Database, epoch walstream.Epoch, line state.Line,
 	target promote.Target, repair *bool) error {
 	source := &voterlog.Source{
@@ -58,7 +59,8 @@ func (v *Archive) Fetch(ctx context.Context, d *database.Database, epoch walstre
 		Until: target.Position})
 }
 
-// archivedCopy brings a database from the archive into a file without a name.
+// restoreToTemp restores the newest state of a database from the first destination into an unnamed
+// temporary file.
 func (v *Archive) archivedCopy(ctx context.Context, d *database.Database) (_ *voterlog.Copy, err error) {
 	point, err := v.archives.FindIn(ctx, v.archives.Places()[:1], d.Name, restore.Target{}, restore.Patience)
 	if err != nil {

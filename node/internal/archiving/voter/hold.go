@@ -16,8 +16,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// archived returns up to where the archive has a database for sure, in this term; zero: nothing on
-// which this node's log goes on.
+// archivedPosition returns the position up to which this term's archiver knows the first destination to
+// have a database. It returns zero if this node's log does not continue from that position.
 func (v *Archive) archived(r *role.Session, name string) walstream.Position {
 	if r.Archiver == nil {
 		return walstream.Position{}
@@ -30,12 +30,13 @@ func (v *Archive) archived(r *role.Session, name string) walstream.Position {
 	return at
 }
 
-// from returns from where on the vote is to hold a database: the other host can go on there
-// by itself if it has been away for moments only, and the archive has all before it.
+// tailStart returns the position after which the voter should hold a database's transactions. That is the
+// archived position, or the other host's position if it is earlier and still in the log, so that a host
+// that was briefly down can catch up from the tail.
 func (v *Archive) from(r *role.Session, name string) walstream.Position {
 	log := v.Shared.TXLog
 	at := v.archived(r, name)
-	for !at.IsZero() && at.Epoch > 0 { // an epoch that has begun there is nothing that the archive has
+	for !at.IsZero() && at.Epoch > 0 { // include epoch records at this TXID, which the archive does not store
 		before, ok := log.Floor(name, walstream.Position{Epoch: at.Epoch - 1, TXID: at.TXID})
 		if !ok || before.TXID != at.TXID || before.Checksum != at.Checksum {
 			break
@@ -52,24 +53,23 @@ func (v *Archive) from(r *role.Session, name string) walstream.Position {
 	return at
 }
 
-// holding is what the vote is given in one term of this node's as primary, and all that is known of
-// it meanwhile. It ends with the term.
+// termState is the primary's state for writing to the archive voter during one term.
 type holding struct {
 	*Archive
 	term *role.Session
 	work sync.WaitGroup
 
 	mu     sync.Mutex
-	maker  *voterlog.Maker // guarded by mu; of the voter that there is; nil: none was needed yet
-	swept  time.Time       // guarded by mu; when it was looked last for what lies beside the record
-	beside []string        // guarded by mu; what was there then
+	maker  *voterlog.Maker // for the current voter; nil until needed; guarded by mu
+	swept  time.Time       // start of the last sweep; guarded by mu
+	beside []string        // the voter's objects as listed by the last sweep; guarded by mu
 
-	compared bool  // it is known whether the store lets only one of two writers through; of [holding.compares]
-	unfit    error // why it does not
+	compared bool  // checkConditionalWrites has a conclusive result
+	unfit    error // the last result of checkConditionalWrites
 }
 
-// compares finds out, once in a term, whether of two hosts that write the record at the same time only
-// one can succeed. Its caller is one goroutine.
+// checkConditionalWrites verifies that the store lets only one of two concurrent conditional writes
+// succeed. A conclusive result is cached for the term. It is not safe for concurrent use.
 func (h *holding) compares() error {
 	if h.compared {
 		return h.unfit
@@ -86,10 +86,11 @@ func (h *holding) compares() error {
 	return err
 }
 
-// raceWithin bounds how long that may take.
+// raceCheckTimeout limits one call to checkConditionalWrites.
 const raceWithin = 30 * time.Second
 
-// makerOf returns what makes the tails for the voter that there is.
+// currentBuilder returns the tail builder for the current voter. It creates a new one if the voter has
+// changed.
 func (h *holding) makerOf() *voterlog.Maker {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -111,7 +112,7 @@ func (h *holding) makerOf() *voterlog.Maker {
 			}
 			return create(ctx, st, key, body)
 		},
-		Publish: func(ctx context.Context, key string, reader []byte) error { // encrypted as the archive is
+		Publish: func(ctx context.Context, key string, reader []byte) error { // uses the archive's encryption
 			st, err := h.archives.OpenStore(ctx, h.Config.Archive)
 			if err != nil {
 				return err
@@ -122,8 +123,8 @@ func (h *holding) makerOf() *voterlog.Maker {
 	return h.maker
 }
 
-// create puts an object of which nobody else knows the key: one that is there already is this one,
-// whose answer was lost.
+// create writes an object under a random key. If the object already exists, an earlier attempt succeeded
+// and its response was lost, so that is not an error.
 func create(ctx context.Context, st store.Store, key string, body store.Body) error {
 	if err := st.Put(ctx, key, body, nil); !errors.Is(err, store.ErrExists) {
 		return err
@@ -140,12 +141,15 @@ func (v *Archive) Held(old archivevoter.Held) archivevoter.Held {
 	return h.makerOf().Held(old)
 }
 
-// sweepEvery is how often what lies beside the vote's record is looked through.
+// sweepInterval is the minimum time between two sweeps for unreferenced objects.
 const sweepEvery = 2 * time.Minute
 
-// sweep removes what nobody needs, given what the record holds, of what has lain there since the last
-// time: who reads the record for a restore may still want what was in it a moment ago. What another
-// host's term puts there is not among it, whatever the clocks show: this one's would be over by now.
+// sweep deletes unreferenced objects in the background, at most once per sweepInterval. held is the content
+// of the voter's record.
+//
+// Only objects listed by the previous sweep are deleted, because a running restore may still need objects
+// from a slightly older record. This also protects the uploads of a later primary without relying on
+// clocks: had they been in that listing, this term would have ended by now.
 func (h *holding) sweep(held archivevoter.Held) {
 	h.mu.Lock()
 	maker, beside, due := h.maker, h.beside, time.Since(h.swept) > sweepEvery
@@ -176,15 +180,16 @@ func (h *holding) sweep(held archivevoter.Held) {
 	})
 }
 
-// await returns once the archive is needed for syncs, and takes a write.
+// awaitWritable blocks until syncs need the archive voter and it can accept a write.
 func (h *holding) await(ctx context.Context) error {
 	urgent, cancel := context.WithTimeout(ctx, slowDisk)
 	defer cancel()
 	return h.Cluster.AwaitArchive(ctx, urgent)
 }
 
-// ask has the vote hold positions, after [holding.await]. It implements the
-// barrier's call for the archive voter.
+// requestDurable writes the tails up to positions to the voter's record, and calls onDurable with the
+// positions that the record then holds. It is the [quorum.RequestFunc] for the archive voter, and is called
+// after [termState.awaitWritable].
 func (h *holding) ask(ctx context.Context, positions map[string]walstream.Position,
 	has func(map[string]walstream.Position)) error {
 	lacking := h.prepare(ctx, slices.Sorted(maps.Keys(positions)))
@@ -212,8 +217,9 @@ func (h *holding) ask(ctx context.Context, positions map[string]walstream.Positi
 	return nil
 }
 
-// prepare makes the tails of databases, and returns which are not ready, and why. Those that take long
-// go on: what they send would be sent again and again otherwise, and the others need not wait for them.
+// prepare builds the tails of the named databases concurrently, and returns an error for each that is not
+// ready. Once one is ready, it waits only batchDelay for the rest. Slow uploads continue in the background,
+// so that they neither delay other databases nor restart on every call.
 func (h *holding) prepare(ctx context.Context, names []string) (lacking map[string]error) {
 	type result struct {
 		db  string
@@ -226,7 +232,7 @@ func (h *holding) prepare(ctx context.Context, names []string) (lacking map[stri
 		lacking[db] = errSlow
 		h.work.Go(func() { done <- result{db, maker.Prepare(ctx, h.term.Ctx, db, taken[db])} })
 	}
-	var late <-chan time.Time // once one is ready
+	var late <-chan time.Time // set when the first database is ready
 	for range names {
 		select {
 		case one := <-done:
@@ -249,17 +255,18 @@ func (h *holding) prepare(ctx context.Context, names []string) (lacking map[stri
 	return lacking
 }
 
-// together is how long the databases that are ready wait for others, to share a write.
+// batchDelay is how long ready databases wait for others so that they can share one write.
 const together = 20 * time.Millisecond
 
 var errSlow = errors.New("what the archive's vote is to hold is still being sent")
 
-// slowDisk is how long the other host may take to have something on disk, while it answers
-// otherwise, before the archive is asked instead.
+// slowDiskTimeout is how long a responsive peer may take to make a commit durable before the archive voter
+// is used instead.
 const slowDisk = time.Second
 
-// Asker returns what asks any voter in a term that begins, and what waits until one can be asked: the
-// archive is one where it votes.
+// BeginTerm sets up the state for a new term and returns two functions for its [quorum.Barrier]. request
+// sends a request to any voter, whether a host or the archive. await blocks until that voter can accept a
+// request.
 func (v *Archive) Asker(r *role.Session) (ask quorum.Asker, await func(context.Context, string) error) {
 	hosts, h := quorum.AskHosts(v.Cluster, r.Epoch), &holding{Archive: v, term: r}
 	v.holding.Store(h)
@@ -278,7 +285,8 @@ func (v *Archive) Asker(r *role.Session) (ask quorum.Asker, await func(context.C
 	}
 }
 
-// Settle ends what is known of a term whose context has ended, once nothing is prepared for it any more.
+// EndTerm discards the term's state and waits for its background work. The term's context must already be
+// done.
 func (v *Archive) Settle() {
 	if h := v.holding.Swap(nil); h != nil {
 		h.work.Wait()

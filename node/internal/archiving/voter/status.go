@@ -12,7 +12,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/backoff"
 )
 
-// Wish says once for each start what the configuration wishes, until the cluster has heard it.
+// ApplyConfig tells the cluster whether the archive should vote, if this node's configuration specifies
+// that. It is called once per start and retries until it succeeds or ctx is done.
 func (v *Archive) Wish(ctx context.Context) {
 	if v.Config.ArchiveVotes == nil {
 		return
@@ -32,13 +33,14 @@ func (v *Archive) Wish(ctx context.Context) {
 	}
 }
 
-// Status describes the archive as a voter, as this node knows it; nil: there is nothing to say.
+// Status describes the archive voter as this node sees it. It returns nil if the archive does not vote, is
+// not configured to, and would not be useful as a voter.
 func (v *Archive) Status(a api.Archive) *api.ArchiveVote {
 	if v.Config.Archive == "" {
 		return nil
 	}
 	vote, hosts := v.Cluster.ArchiveVote(), v.Cluster.VotingHosts()
-	able, alive, witness := 0, 0, false // which has the third vote already
+	able, alive, witness := 0, 0, false // a witness already provides the third vote
 	for _, m := range v.Cluster.State().Nodes {
 		witness = witness || m.Witness
 		if !m.Nonvoter {
@@ -72,7 +74,8 @@ func (v *Archive) Status(a api.Archive) *api.ArchiveVote {
 	return s
 }
 
-// voting describes an archive that votes. both says that both hosts are alive.
+// votingStatus returns the status of an archive that is a voter. bothAlive says whether both hosts are
+// alive.
 func voting(vote cluster.ArchiveVote, both bool) *api.ArchiveVote {
 	s := &api.ArchiveVote{State: api.VoteReady}
 	if vote.Needed {
@@ -87,10 +90,10 @@ func voting(vote cluster.ArchiveVote, both bool) *api.ArchiveVote {
 	return s
 }
 
-// unanswered is how long a request for the archive's vote may take before it counts as out of reach.
+// unreachableAfter is how long the archive voter may fail to respond before it is reported as unreachable.
 const unanswered = 5 * time.Second
 
-// archivingState is that of the place which votes.
+// archivingState returns the state of the first destination, which is the one that votes.
 func archivingState(a api.Archive) api.ArchiveState {
 	if len(a.Places) > 0 {
 		return a.Places[0].State
@@ -98,5 +101,5 @@ func archivingState(a api.Archive) api.ArchiveState {
 	return a.State
 }
 
-// wishAgain is how often that is tried.
+// configRetryInterval is the delay between attempts in [Archive.ApplyConfig].
 const wishAgain = 2 * time.Second

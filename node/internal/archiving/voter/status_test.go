@@ -10,7 +10,8 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// One host may fail only where the other one could go on with the archive.
+// The status reports that one host may fail only if the other host and the archive would still form a
+// quorum.
 func TestVoting(t *testing.T) {
 	for name, c := range map[string]struct {
 		vote cluster.ArchiveVote

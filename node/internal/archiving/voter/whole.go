@@ -14,11 +14,12 @@ import (
 	"github.com/lsnode/lsnode/walstream/pull"
 )
 
-// errUnopened: it is not known yet what the archive has, which may be all.
+// errNotOpen reports that the database's archive status is not known yet. The archive may already have
+// everything, which would make a full upload unnecessary.
 var errUnopened = errors.New("the database is not open for writing yet")
 
-// whole returns a database as one transaction from nothing, whose pages are in a temporary file: it
-// may take long to send them, and the WAL is not to grow for that.
+// snapshotTxn returns a full database as one transaction from the zero position. It copies the pages to a
+// temporary file first, because the upload may be slow and an open snapshot would make the WAL grow.
 func (v *Archive) whole(ctx context.Context, r *role.Session,
 	name string) (_ *walstream.Txn, done func() error, err error) {
 	d := v.Roles.Databases.Known(name)
@@ -65,7 +66,7 @@ func (v *Archive) spool(ctx context.Context, snap *pull.Snapshot) (*ltxfile.File
 	return f, err
 }
 
-// onDisk returns once this host's log has a position on disk.
+// awaitDurable blocks until this host's log has pos on disk.
 func (v *Archive) onDisk(ctx context.Context, name string, pos walstream.Position) error {
 	if err := v.Shared.Await(ctx, name, pos); err != nil {
 		return err
@@ -73,7 +74,7 @@ func (v *Archive) onDisk(ctx context.Context, name string, pos walstream.Positio
 	return v.Shared.TXLog.Sync(ctx)
 }
 
-// pagesOf walks over the pages of a file.
+// pagesOf returns an iterator over the pages of an LTX file.
 func pagesOf(f *ltxfile.File) walstream.Pages {
 	return func(yield func(walstream.Page, error) bool) {
 		r, err := ltxfile.NewReader(io.NewSectionReader(f, 0, f.Size()), f.Size())

@@ -1,22 +1,23 @@
-// Package voterlog is what the archive voter holds of databases: the transactions that a
-// primary has logged and the archive may lack, as the log has them. With two hosts, of
-// which one is left, a sync means this host and that.
+// Package voterlog writes and reads the transactions held by the archive voter. For each database the voter
+// holds a tail: the log records that the primary has logged and the archive may lack. When only one of two
+// hosts is left, a sync needs the commit on that host and in the tail.
 //
-//	log ── Maker.Prepare ──▶ parts ── Maker.Held ──▶ the voter's record (cluster/archivevoter)
-//	                                                     │
-//	log of the successor ◀── pull ◀── Source ◀───────────┤   and the archive's snapshot below it
-//	a restore without hosts ◀── Extended ◀── Restoring ◀─┘   as more segments of the archive
+//	log ── Builder.Prepare ──▶ parts ── Builder.Held ──▶ the voter's record (cluster/archivevoter)
+//	                                                         │
+//	log of the next primary ◀── pull ◀── Source ◀────────────┤ on top of the archived state
+//	restore without hosts ◀── Overlay ◀── Restorer ◀─────────┘ as additional archive segments
 //
-// Small parts stand in the record itself, larger ones in objects beside it that it names.
-// Those that the archive has are kept for a while: by them a host that was away for
-// moments catches up without reading the whole database.
+// A tail consists of parts. Small parts are stored inline in the voter's record, and larger ones in
+// separate objects that the record references. Parts that the archive already has are retained for a while,
+// so that a host that was briefly down can catch up without reading the whole database.
 //
-// Where the log does not go back to what the archive has, a tail begins with the whole
-// database. To wait for the archive would be to wait for ever: it gets only what a majority
-// has, and with one host left that takes the voter.
+// If the log does not reach back to the archived position, the tail starts with the full database. Waiting
+// for the archive instead would deadlock: the archive receives only commits that are durable on a quorum,
+// and with one host left the quorum needs the voter.
 //
-// All of it is sealed with the voter's key, and what the archive lacks once more with one
-// that is derived from it and lies in the archive, encrypted as that is.
+// Everything is encrypted with the voter's key. The parts that the archive lacks are also stored encrypted
+// with a restore key, which is derived from the voter's key. The restore key is stored in the archive,
+// under the archive's own encryption if it has any.
 //
-// What it does not do: decide when the voter is asked, or change a database.
+// The package does not decide when to use the voter, and it does not modify databases.
 package voterlog

@@ -17,23 +17,24 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Extended is an archive's store with segments that are not there. It is safe for concurrent use.
+// Overlay wraps an archive's store and adds virtual segments built from a voter's tail. It is safe for
+// concurrent use.
 type Extended struct {
 	store.Store
-	segments []segment // in ascending order of their keys
-	begun    string    // a folder that is not there; "": none
+	segments []segment // sorted by key
+	begun    string    // prefix of the virtual epoch directory, or "" if there is none
 }
 
 var _ store.Store = (*Extended)(nil)
 
 type segment struct {
 	store.Object
-	file *ltxfile.File // without a name: it ends with the store
+	file *ltxfile.File // unnamed temporary file, which lives as long as the Overlay
 }
 
-// extend makes segments of what follows a position: one for each part, which ends where
-// somebody was told that all before is safe. The zero position is that of an archive without the
-// database, which begins with a snapshot then.
+// addTail builds segments from the tail's transactions after position at. A segment ends wherever a part
+// ends, because a sync was acknowledged there. If at is zero, the archive lacks the database and the first
+// segment is a snapshot.
 func (s *Extended) extend(ctx context.Context, source *Source, at walstream.Position, dir string) (err error) {
 	manifest, err := s.manifest(ctx, source, at, dir)
 	if err != nil {
@@ -45,7 +46,7 @@ func (s *Extended) extend(ctx context.Context, source *Source, at walstream.Posi
 	}
 	c := ltxfile.NewCollector(dir)
 	defer func() { err = errors.Join(err, c.Close()) }()
-	from, next := at, at // of the segment, of the transaction
+	from, next := at, at // start of the current segment and of the next transaction
 	for r, err := range source.records(ctx) {
 		if err != nil {
 			return err
@@ -53,7 +54,7 @@ func (s *Extended) extend(ctx context.Context, source *Source, at walstream.Posi
 		if r.Post.TXID <= at.TXID || r.Kind != walstream.KindPages {
 			continue
 		}
-		if r.Pre.IsZero() { // the whole database, whatever was before
+		if r.Pre.IsZero() { // a full database replaces any earlier state
 			r.Pre = next
 		}
 		if r.Pre.TXID != next.TXID || r.Pre.Checksum != next.Checksum || r.PageSize != manifest.PageSize {
@@ -80,7 +81,7 @@ func (s *Extended) extend(ctx context.Context, source *Source, at walstream.Posi
 	return nil
 }
 
-// add makes a segment of what was collected.
+// addSegment builds a segment from the pages collected in c.
 func (s *Extended) add(ctx context.Context, c *ltxfile.Collector, in layout.Epoch, from, to walstream.Position,
 	at time.Time) error {
 	f, err := c.Build(ctx, ltxfile.Header{Min: from.TXID + 1, Max: to.TXID, Time: at}, nil)
@@ -104,8 +105,8 @@ func (s *Extended) put(o store.Object, f *ltxfile.File) {
 	slices.SortFunc(s.segments, func(x, y segment) int { return strings.Compare(x.Key, y.Key) })
 }
 
-// manifest returns that of the folder in which the segments are. Where the archive has none of the
-// database it is made.
+// manifest returns the manifest of the epoch directory that receives the segments. If the archive lacks the
+// database, it adds a virtual directory and manifest.
 func (s *Extended) manifest(ctx context.Context, source *Source, at walstream.Position,
 	dir string) (m layout.Epoch, err error) {
 	if !at.IsZero() {
@@ -170,8 +171,8 @@ func (s *Extended) Stat(ctx context.Context, key string) (store.Object, error) {
 	return s.Store.Stat(ctx, key)
 }
 
-// List implements [store.Store]. Of what has one key this store's own is listed, as [Extended.Get]
-// returns it: the other one has been archived since.
+// List implements [store.Store]. If a key exists both as a virtual segment and in the underlying store,
+// where it was archived later, List returns the virtual segment, as [Overlay.Get] does.
 func (s *Extended) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
 	return func(yield func(store.Object, error) bool) {
 		var own []segment

@@ -17,68 +17,68 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Log is what is needed of a node's log; *txlog.Log has it.
+// Log is the subset of *txlog.Log that a [Builder] uses.
 type Log interface {
 	Durable(db string) walstream.Position
 	Floor(db string, limit walstream.Position) (walstream.Position, bool)
 	Records(db string, after walstream.Position) iter.Seq2[[]byte, error]
 }
 
-// Config is what a maker works with.
+// Config configures a [Builder].
 type Config struct {
 	Log Log
-	// Put writes an object that the record is to name, durable on return.
+	// Put durably writes an object that the voter's record will reference.
 	Put func(ctx context.Context, key string, body store.Body) error
-	// From returns from which position on the voter has to hold a database: the archive
-	// has all before it, in this term's line. Zero: it has nothing on which this host's log
-	// goes on.
+	// From returns the position after which the voter must hold a database's transactions. The archive has
+	// everything up to it, on this term's timeline. From returns zero if this host's log does not continue from
+	// any archived position.
 	From func(db string) walstream.Position
-	// Whole returns a database as one transaction from nothing, once this host has that on disk.
-	// done is called after its pages were walked over.
+	// Snapshot returns the full database as one transaction from the zero position, once its position is
+	// durable on this host. The Builder calls done after reading the pages.
 	Whole func(ctx context.Context, db string) (txn *walstream.Txn, done func() error, err error)
-	// Archived returns up to where the archive has a database for sure.
+	// Archived returns the position up to which the archive is known to have a database.
 	Archived func(db string) walstream.Position
-	// Publish creates an object with the key of who restores the archive, which can read it, and
-	// nobody else.
+	// Publish stores the restore key in an object that only those who can read the archive can read.
 	Publish func(ctx context.Context, key string, reader []byte) error
-	ID      string // the voter's
-	Key     []byte // what it seals with
+	ID      string // the voter's ID
+	Key     []byte // the voter's encryption key
 }
 
-// Bounds on what a record has to carry.
+// Size limits for the voter's record and its objects.
 const (
-	maxInline  = 32 << 10 // of one part
-	minObject  = 1 << 10  // an object for less is dearer, also with thousands of databases
+	maxInline  = 32 << 10 // largest part stored inline
+	minObject  = 1 << 10  // parts up to this size are always inline, since an object would cost more
 	allInline  = 256 << 10
-	maxPart    = 4 << 20 // of an object, before it is packed
-	keptParts  = 100     // of a database, that the archive has already
+	maxPart    = 4 << 20 // uncompressed size at which an object is cut
+	keptParts  = 100     // per database; beyond this, parts that are already archived are dropped
 	keptObject = 64 << 20
 )
 
-// Maker makes the tails of one term. It is safe for concurrent use.
+// Builder builds the tails for one term. It is safe for concurrent use.
 type Maker struct {
 	cfg Config
 
 	mu     sync.Mutex
-	tails  map[string]archivevoter.Tail // guarded by mu; complete parts only
+	tails  map[string]archivevoter.Tail // guarded by mu; contains only completely uploaded parts
 	making map[string]chan struct{}
-	wholes chan struct{} // full while enough whole databases are sent
+	wholes chan struct{} // semaphore that limits concurrent uploads of full databases
 
 	publishing sync.Mutex
-	published  string // key of the object with the key of who restores; guarded by publishing
+	published  string // name of the object that holds the restore key; guarded by publishMu
 }
 
-// NewMaker returns the maker of a term.
+// NewBuilder returns a Builder for one term.
 func NewMaker(cfg Config) *Maker {
 	return &Maker{cfg: cfg, tails: map[string]archivevoter.Tail{}, making: map[string]chan struct{}{},
 		wholes: make(chan struct{}, wholeAtOnce)}
 }
 
-// Voter returns the ID of the voter that it works for.
+// Voter returns the ID of the voter for which m builds tails.
 func (m *Maker) Voter() string { return m.cfg.ID }
 
-// Prepare makes the tail of a database reach as far as this host's disk does. held is what the
-// voter has of it. term bounds the work, ctx the wait for another call that is at it.
+// Prepare extends the tail of a database to the durable end of this host's log, uploading objects as
+// needed. held is the tail in the voter's record. Canceling term aborts the work; canceling ctx only aborts
+// the wait for a concurrent Prepare of the same database.
 func (m *Maker) Prepare(ctx, term context.Context, db string, held archivevoter.Tail) error {
 	release, err := m.enter(ctx, db)
 	if err != nil {
@@ -100,7 +100,7 @@ func (m *Maker) Prepare(ctx, term context.Context, db string, held archivevoter.
 	parts, err := m.parts(term, db, t.End())
 	if err != nil {
 		m.mu.Lock()
-		delete(m.tails, db) // it begins anew, from where the archive is then
+		delete(m.tails, db) // the next call starts over from the voter's record or the archive
 		m.mu.Unlock()
 		return fmt.Errorf("hold %s in the archive's vote: %w", db, err)
 	}
@@ -114,7 +114,7 @@ func (m *Maker) Prepare(ctx, term context.Context, db string, held archivevoter.
 	return nil
 }
 
-// enter lets one at a time work on a database.
+// lockDatabase acquires the lock that serializes work on one database.
 func (m *Maker) enter(ctx context.Context, db string) (release func(), err error) {
 	m.mu.Lock()
 	turn := m.making[db]
@@ -131,8 +131,9 @@ func (m *Maker) enter(ctx context.Context, db string) (release func(), err error
 	}
 }
 
-// begin returns where a tail begins: with what the voter has, if this log goes on there and
-// all can be read by who restores, so that nothing is sent twice, else at what the archive has.
+// initialTail returns the tail to extend. To avoid uploading anything twice, it reuses held if this log
+// continues from its end and every unarchived object has a copy for restores. Otherwise it returns an empty
+// tail that starts at [Config.From].
 func (m *Maker) begin(db string, held archivevoter.Tail) archivevoter.Tail {
 	end := held.End()
 	closed := slices.ContainsFunc(m.lacking(db, held).Parts,
@@ -143,7 +144,7 @@ func (m *Maker) begin(db string, held archivevoter.Tail) archivevoter.Tail {
 	return archivevoter.Tail{Archived: m.cfg.From(db)}
 }
 
-// trim leaves out what the archive has, but for the newest of it.
+// trim drops the oldest archived parts while the tail exceeds maxRetainedParts or maxRetainedBytes.
 func (m *Maker) trim(db string, t archivevoter.Tail) archivevoter.Tail {
 	archived := m.cfg.Archived(db)
 	done, size := 0, int64(0)
@@ -153,7 +154,7 @@ func (m *Maker) trim(db string, t archivevoter.Tail) archivevoter.Tail {
 		}
 		size += p.Size
 	}
-	// all parts of a transaction
+	// The last condition drops the remaining parts of a partly dropped transaction.
 	for done > 0 && (len(t.Parts) > keptParts || size > keptObject || t.Parts[0].To == t.Archived) {
 		size -= t.Parts[0].Size
 		t.Archived, t.Parts = t.Parts[0].To, t.Parts[1:]
@@ -162,7 +163,7 @@ func (m *Maker) trim(db string, t archivevoter.Tail) archivevoter.Tail {
 	return t
 }
 
-// inline returns how many bytes all tails have in the record.
+// inlineBytes returns the total size of the inline parts of all tails.
 func (m *Maker) inline() (n int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -174,14 +175,15 @@ func (m *Maker) inline() (n int) {
 	return n
 }
 
-// parts returns what the log has after a position.
+// buildParts returns parts with the log's durable records after a position. It uploads the parts that are
+// too large to be stored inline.
 func (m *Maker) parts(ctx context.Context, db string, after walstream.Position) (parts []archivevoter.Part, err error) {
 	goal := m.cfg.Log.Durable(db)
 	if goal.Compare(after) <= 0 {
 		return nil, nil
 	}
 	var buf []byte
-	whole := 0 // parts that end with a transaction
+	whole := 0 // number of parts whose To is set
 	for b, err := range m.cfg.Log.Records(db, after) {
 		if err != nil {
 			return nil, err
@@ -201,11 +203,11 @@ func (m *Maker) parts(ctx context.Context, db string, after walstream.Position) 
 		if !record.Last {
 			continue
 		}
-		for ; whole < len(parts); whole++ { // also those that end within it: without it they are nothing
+		for ; whole < len(parts); whole++ { // a part cut inside a transaction gets that transaction's end position
 			parts[whole].To = record.Post
 		}
 		if after = record.Post; after.Compare(goal) >= 0 {
-			break // what follows is not on disk yet
+			break // later records are not durable yet
 		}
 	}
 	if len(buf) == 0 {
@@ -221,7 +223,8 @@ func (m *Maker) parts(ctx context.Context, db string, after walstream.Position) 
 	return append(parts, last), nil
 }
 
-// object writes records beside the voter's: for the members, and for who restores.
+// uploadPart writes records to two objects: one encrypted with the voter's key, for the members, and one
+// with the restore key.
 func (m *Maker) object(ctx context.Context, db string, records []byte) (archivevoter.Part, error) {
 	part := archivevoter.Part{Object: archivevoter.Folder(m.cfg.ID) + db + "/" + rand.Text()}
 	part.Copy = part.Object + ".open"
@@ -240,8 +243,8 @@ func (m *Maker) object(ctx context.Context, db string, records []byte) (archivev
 	return part, group.Wait()
 }
 
-// Held returns what the record is to hold, given what it does: no less than that. It does
-// not block.
+// Held returns the tails to store in the voter's record, given the tails it holds now. No tail ends earlier
+// than in old. Held does not wait for I/O.
 func (m *Maker) Held(old archivevoter.Held) archivevoter.Held {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -255,8 +258,8 @@ func (m *Maker) Held(old archivevoter.Held) archivevoter.Held {
 	return next
 }
 
-// Unneeded returns those of some keys beside the record that nothing needs any more: neither the
-// record as it is, nor the one that is about to be written, nor what is being sent.
+// Unneeded returns the keys of the objects that can be deleted: those that neither the current record nor
+// the next one references, and that belong to no database with a Prepare in progress.
 func (m *Maker) Unneeded(keys []string, held archivevoter.Held) []string {
 	m.publishing.Lock()
 	reader := m.published
@@ -272,7 +275,8 @@ func (m *Maker) Unneeded(keys []string, held archivevoter.Held) []string {
 	})
 }
 
-// Covers tells whether a record holds positions.
+// Covers reports whether, for every database in positions, its tail in held ends in the same epoch at or
+// after that position.
 func Covers(held archivevoter.Held, positions map[string]walstream.Position) bool {
 	for db, pos := range positions {
 		if end := held[db].End(); end.Epoch != pos.Epoch || end.TXID < pos.TXID {

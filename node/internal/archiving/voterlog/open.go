@@ -11,25 +11,27 @@ import (
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 )
 
-// opened is [archivevoter.Tail.Open]: what the archive lacks of a database, for who can read the
-// archive. The voter's own key opens Raft's part too, and is lost with the hosts.
+// restoreTail is the JSON content of [archivevoter.Tail.Open]: the unarchived part of a tail, readable by
+// anyone who can read the archive. A restore cannot use the voter's key, which also decrypts the Raft state
+// and is lost with the hosts.
 type opened struct {
-	Epoch  uint64 `json:"epoch"` // where it ends: without a checksum, which would tell of the content
+	Epoch  uint64 `json:"epoch"` // with TXID, the end of the tail; a checksum would leak information about the content
 	TXID   uint64 `json:"txid"`
-	Key    string `json:"key"`    // of the object that has the key of what is sealed
-	Sealed []byte `json:"sealed"` // a [archivevoter.Tail], whose objects are the copies
+	Key    string `json:"key"`    // name of the object that holds the restore key
+	Sealed []byte `json:"sealed"` // encrypted [archivevoter.Tail] that references the objects' restore copies
 }
 
-// readerKey returns the key of who restores, which does not tell the voter's.
+// deriveRestoreKey derives the restore key from the voter's key. The result does not reveal the voter's
+// key.
 func readerKey(voters []byte) []byte {
 	key, err := hkdf.Key(sha256.New, voters, nil, "lsnode: who restores the archive", archivevoter.KeySize)
 	if err != nil {
-		panic(err) // only for a length that no such key has
+		panic(err) // fails only for an invalid key length
 	}
 	return key
 }
 
-// lacking returns the part of a tail that the archive does not have.
+// unarchived returns t without the parts that the archive already has.
 func (m *Maker) lacking(db string, t archivevoter.Tail) archivevoter.Tail {
 	archived := m.cfg.Archived(db)
 	t.Open = nil
@@ -39,7 +41,7 @@ func (m *Maker) lacking(db string, t archivevoter.Tail) archivevoter.Tail {
 	return t
 }
 
-// open returns a tail's part for who restores.
+// encodeRestoreTail returns the encoded [restoreTail] for t, or nil if the archive has all of t.
 func (m *Maker) open(ctx context.Context, db string, t archivevoter.Tail) ([]byte, error) {
 	t = m.lacking(db, t)
 	if len(t.Parts) == 0 {
@@ -64,8 +66,8 @@ func (m *Maker) open(ctx context.Context, db string, t archivevoter.Tail) ([]byt
 	return json.Marshal(o)
 }
 
-// publish puts the key of who restores the archive there, once in a term: the archive's recipients may
-// be others in the next one.
+// publishRestoreKey stores the restore key in the archive and returns the object's name. It does so once
+// per term, because the archive's encryption recipients may differ between terms.
 func (m *Maker) publish(ctx context.Context, reader []byte) (string, error) {
 	m.publishing.Lock()
 	defer m.publishing.Unlock()
@@ -79,7 +81,7 @@ func (m *Maker) publish(ctx context.Context, reader []byte) (string, error) {
 	return m.published, nil
 }
 
-// Named returns the keys of all objects that a record needs.
+// Referenced returns the keys of all objects that the tails in held reference.
 func Named(held archivevoter.Held) map[string]bool {
 	named := map[string]bool{}
 	for _, t := range held {
@@ -95,5 +97,5 @@ func Named(held archivevoter.Held) map[string]bool {
 	return named
 }
 
-// bound is what the sealed part belongs to.
+// associatedData returns the authenticated data that binds an encrypted tail to its voter and database.
 func bound(id, db string) []byte { return []byte(id + " " + db) }

@@ -10,12 +10,12 @@ import (
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 )
 
-// Register is a store as the archive's vote needs it.
+// Register adapts a [store.Store] to the compare-and-swap interface [archivevoter.Store].
 type Register struct{ store.Store }
 
 var _ archivevoter.Store = Register{}
 
-// maxRegister is what a store replaces at once.
+// maxRegister is the size limit of an object that a store replaces atomically.
 const maxRegister = 1 << 20
 
 // Read implements [archivevoter.Store].

@@ -16,14 +16,14 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Restoring is how what the archive's vote holds is read for a restore.
+// Restorer makes the transactions held by the archive voter available to a restore.
 type Restoring struct {
-	Dir string // for what does not fit into memory
-	// Warn is told why what the vote holds of a database can't follow what the archive has.
+	Dir string // directory for temporary files
+	// Warn is called when a tail is ignored because it does not continue from the archived state.
 	Warn func(error)
 }
 
-// Places returns places in which a database goes as far as the archive's vote holds it there.
+// Wrap returns the destinations wrapped by [Restorer.Open], so that each includes its voter's tail of db.
 func (r Restoring) Places(places []restore.Place, db string) []restore.Place {
 	places = slices.Clone(places)
 	for i, p := range places {
@@ -38,16 +38,17 @@ func (r Restoring) Places(places []restore.Place, db string) []restore.Place {
 	return places
 }
 
-// Holds tells whether the archive's vote holds anything of a database.
+// Holds reports whether an archive voter in st holds a tail of db that a restore can use.
 func (r Restoring) Holds(ctx context.Context, st store.Store, db string) (bool, error) {
 	held, _, err := furthest(ctx, st, db)
 	return held != nil, err
 }
 
-// Open returns an archive's store in which what its vote holds of a database beyond the
-// archive's end looks like segments of the archive.
+// Open returns a view of st in which the voter's transactions of db beyond the end of the archive appear as
+// segments. It returns st itself if there are none or if they do not continue the archive.
 func (r Restoring) Open(ctx context.Context, st store.Store, db string) (store.Store, error) {
-	// before the archive's end is looked up: what is archived meanwhile is held no more
+	// Read the tail before the archive's end. In the other order, commits archived in between could be missing
+	// from both.
 	held, id, err := furthest(ctx, st, db)
 	if err != nil || held == nil {
 		return st, err
@@ -58,7 +59,7 @@ func (r Restoring) Open(ctx context.Context, st store.Store, db string) (store.S
 	case err == nil:
 		from = point.Position
 	case !errors.Is(err, restore.ErrNoDatabase):
-		return st, nil // nothing can follow it, and who restores is told why
+		return st, nil // the restore itself will run into this error and report it
 	}
 	if held.end().Compare(from) <= 0 {
 		return st, nil
@@ -81,16 +82,16 @@ func (r Restoring) Open(ctx context.Context, st store.Store, db string) (store.S
 	return s, nil
 }
 
-// errApart: the tail does not follow what the archive has.
+// errDiscontinuous reports that a tail does not continue from the archived state.
 var errApart = errors.New("it does not go on where the archive ends")
 
-// Databases returns the names of all of which the votes of the places hold anything that can be read,
-// each once.
+// Databases returns the sorted names of the databases for which an archive voter at any destination holds a
+// restorable tail.
 func Databases(ctx context.Context, places []restore.Place) (names []string, err error) {
 	for _, p := range places {
 		st, err := p.Open(ctx)
 		if err != nil {
-			continue // another place may have it; whoever reads the archive is told
+			continue // try the other destinations; reading the archive reports this error
 		}
 		err = eachVoter(ctx, st, func(_ string, tails map[string][]byte) error {
 			names = slices.AppendSeq(names, maps.Keys(tails))
@@ -104,8 +105,8 @@ func Databases(ctx context.Context, places []restore.Place) (names []string, err
 	return slices.Compact(names), nil
 }
 
-// furthest returns what goes furthest of what the archive's votes hold of a database, and
-// whose it is; nil: they hold nothing. There is more than one where a voter's record was left.
+// newestTail returns the most advanced tail of db and the ID of its voter, or nil if there is none. A store
+// has several voter records if an old one was not deleted.
 func furthest(ctx context.Context, st store.Store, db string) (best *opened, id string, err error) {
 	err = eachVoter(ctx, st, func(voter string, tails map[string][]byte) error {
 		if tails[db] == nil {
@@ -123,7 +124,7 @@ func furthest(ctx context.Context, st store.Store, db string) (best *opened, id 
 	return best, id, err
 }
 
-// eachVoter calls a function with what each of the archive's votes holds of databases.
+// eachVoter calls do with the ID and the encoded restore tails of each voter record in st.
 func eachVoter(ctx context.Context, st store.Store, do func(id string, tails map[string][]byte) error) error {
 	for o, err := range st.List(ctx, archivevoter.Prefix, "", true) {
 		if err != nil {
@@ -134,7 +135,7 @@ func eachVoter(ctx context.Context, st store.Store, do func(id string, tails map
 			continue
 		}
 		tails, err := archivevoter.Tails(ctx, Register{st}, o.Key)
-		if errors.Is(err, archivevoter.ErrAbsent) { // it was a voter until just now
+		if errors.Is(err, archivevoter.ErrAbsent) { // the record was deleted after the listing
 			continue
 		}
 		if err == nil {
@@ -147,12 +148,12 @@ func eachVoter(ctx context.Context, st store.Store, do func(id string, tails map
 	return nil
 }
 
-// end returns where it ends, without the checksum.
+// end returns the position at which the tail ends, without a checksum.
 func (o *opened) end() walstream.Position {
 	return walstream.Position{Epoch: walstream.Epoch(o.Epoch), TXID: walstream.TXID(o.TXID)}
 }
 
-// source opens what is sealed.
+// source reads the restore key from st, decrypts the tail, and returns a [Source] for it.
 func (o *opened) source(ctx context.Context, st store.Store, id, db string) (*Source, error) {
 	s := &Source{Database: db, Get: func(ctx context.Context, key string) (io.ReadCloser, store.Object, error) {
 		return st.Get(ctx, key, 0, -1)

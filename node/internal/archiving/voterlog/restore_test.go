@@ -19,14 +19,14 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// lone is a primary without another host: its log, the archive, and the archive's vote.
+// lonePrimary simulates a primary whose peer is down, with its log, the archive and the archive voter.
 type lone struct {
 	t        *testing.T
 	world    *archivetest.World
 	log      *txlog.Log
 	plain    *store.Memory
-	archive  store.Store    // the same, as it is read and written by who has the archive's keys
-	archived walstream.TXID // 0: the log does not go back to it
+	archive  store.Store    // plain, wrapped with the archive's encryption if there is any
+	archived walstream.TXID // last archived TXID; 0 if the log does not reach back to it
 	voter    *archivevoter.Voter
 	key      []byte
 	held     archivevoter.Held
@@ -34,7 +34,7 @@ type lone struct {
 
 func newLone(t *testing.T, keys *sealed.Keys) *lone { return newLoneFrom(t, keys, 1) }
 
-// newLoneFrom returns one whose log begins after a transaction.
+// newLonePrimaryFrom returns a lonePrimary whose log starts after the transaction first.
 func newLoneFrom(t *testing.T, keys *sealed.Keys, first walstream.TXID) *lone {
 	t.Helper()
 	log, err := txlog.Open(t.TempDir(), txlog.Options{})
@@ -90,7 +90,7 @@ func newLoneFrom(t *testing.T, keys *sealed.Keys, first walstream.TXID) *lone {
 	return l
 }
 
-// commit logs the world's transactions up to one, and syncs them with the vote.
+// commit logs the generated transactions up to TXID to, and writes them to the archive voter.
 func (l *lone) commit(to walstream.TXID) {
 	l.t.Helper()
 	for at := l.log.Last("app").TXID; at < to; at++ {
@@ -127,8 +127,8 @@ func (l *lone) commit(to walstream.TXID) {
 	}
 }
 
-// restored fails the test unless the archive and the vote make the database after a
-// transaction, and returns what was warned of.
+// checkRestore restores target from the archive and the voter, and fails the test unless the result is the
+// database at TXID want. It returns the warnings.
 func (l *lone) restored(want walstream.TXID, target restore.Target) (warned []string) {
 	l.t.Helper()
 	r := Restoring{Dir: l.t.TempDir(), Warn: func(err error) { warned = append(warned, err.Error()) }}
@@ -148,8 +148,8 @@ func (l *lone) restored(want walstream.TXID, target restore.Target) (warned []st
 	return warned
 }
 
-// With all hosts lost a restore has what the archive's vote held, and needs no key for it but
-// the archive's own.
+// After all hosts are lost, a restore includes the commits held by the archive voter and needs only the
+// archive's own key.
 func TestRestoresWhatIsHeld(t *testing.T) {
 	for name, encrypted := range map[string]bool{"plain": false, "encrypted": true} {
 		t.Run(name, func(t *testing.T) {
@@ -162,7 +162,7 @@ func TestRestoresWhatIsHeld(t *testing.T) {
 			l.commit(5)
 			l.restored(5, restore.Target{})
 			l.commit(6)
-			l.commit(150) // in an object of its own
+			l.commit(150) // large enough for a separate object
 			l.restored(150, restore.Target{})
 			l.restored(6, restore.Target{TXID: 149, Before: true})
 			l.restored(5, restore.Target{Time: archivetest.Time(5)})
@@ -179,7 +179,7 @@ func TestRestoresWhatIsHeld(t *testing.T) {
 	}
 }
 
-// What does not follow what the archive has is told, and left out.
+// A tail that does not continue from the archived state is ignored with a warning.
 func TestHeldApart(t *testing.T) {
 	l := newLone(t, nil)
 	l.world.Run("raw 4-6")

@@ -19,19 +19,20 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// Source serves one database from what the archive voter holds: it answers pulls as another node does.
+// Source serves one database from the archive voter's tail. It speaks the pull protocol, like a node.
 type Source struct {
 	Database string
 	Tail     archivevoter.Tail
-	Key      []byte // what the voter seals with
-	// Get opens an object that the record names.
+	Key      []byte // decrypts the tail's objects
+	// Get opens an object that the tail references.
 	Get func(ctx context.Context, key string) (io.ReadCloser, store.Object, error)
-	// Archived returns the database at the newest point that the archive has.
+	// Archived returns the newest archived state of the database.
 	Archived func(ctx context.Context) (*Copy, error)
-	Dir      string // for a whole database that the voter holds
+	Dir      string // directory for the temporary file if the tail starts with the full database
 }
 
-// Dialer returns connections to a server of pulls in this process. Each ends with ctx.
+// Dialer returns a dialer for an in-process pull server that serves s. Its connections end when ctx is
+// done.
 func (s *Source) Dialer(ctx context.Context) (pull.Dialer, error) {
 	server, err := pull.NewServer(pull.ServerConfig{Log: &reader{ctx: ctx, s: s},
 		Snapshot: func(ctx context.Context, _ string) (*pull.Snapshot, error) { return s.snapshot(ctx) }})
@@ -40,13 +41,13 @@ func (s *Source) Dialer(ctx context.Context) (pull.Dialer, error) {
 	}
 	return func(context.Context) (net.Conn, error) {
 		own, other := newPipe()
-		go func() { _ = server.Serve(ctx, other) }() // ends with the connection; who pulls is told what went wrong
+		go func() { _ = server.Serve(ctx, other) }() // exits with the connection; the client sees any error
 		return own, nil
 	}, nil
 }
 
-// pipe is an end of [net.Pipe] that takes deadlines after the other end is closed, as a connection
-// does: what came before may be read still.
+// pipe is one end of a [net.Pipe] that, like a TCP connection, accepts a read deadline after the peer has
+// closed. The reader may still have buffered data to consume.
 type pipe struct{ net.Conn }
 
 func newPipe() (own, other net.Conn) {
@@ -59,18 +60,18 @@ func (p pipe) SetReadDeadline(t time.Time) error {
 	if err := p.Conn.SetReadDeadline(t); !errors.Is(err, io.ErrClosedPipe) {
 		return err
 	}
-	return nil // the next read says what is closed
+	return nil // the next read reports that the pipe is closed
 }
 
-// Copy is a database in a file without a name, as it is after a transaction.
+// TempDatabase is the state of a database after some transaction, stored in an unnamed temporary file.
 type Copy struct {
 	File   *os.File
 	Header walstream.Header
-	Table  *pagesum.Table // nil: it has nothing yet
+	Table  *pagesum.Table // nil until the first write
 }
 
-// snapshot makes the database as it is at the tail's end. What the archive has is older than
-// what a host may have acknowledged, whose log must not go back.
+// snapshot builds the database as of the end of the tail. The archived state alone is not enough: a host
+// may have acknowledged later commits, and its log must not move backwards.
 func (s *Source) snapshot(ctx context.Context) (_ *pull.Snapshot, err error) {
 	c, err := s.base(ctx)
 	if err != nil {
@@ -82,7 +83,7 @@ func (s *Source) snapshot(ctx context.Context) (_ *pull.Snapshot, err error) {
 		}
 	}()
 	at := c.Header.Post
-	// An epoch that has begun changes no page.
+	// Ignore the epoch, because an epoch record changes no page.
 	same := func(p walstream.Position) bool { return p.TXID == at.TXID && p.Checksum == at.Checksum }
 	follows := same(s.Tail.Archived)
 	for r, err := range s.records(ctx) {
@@ -112,7 +113,8 @@ func (s *Source) snapshot(ctx context.Context) (_ *pull.Snapshot, err error) {
 	return pull.SnapshotIn(c.File, c.Header, c.Table), nil
 }
 
-// base returns what the tail follows.
+// base returns the state to which the tail applies: the archived database, or an empty one if the tail
+// starts with the full database.
 func (s *Source) base(ctx context.Context) (*Copy, error) {
 	if s.Tail.Archived.IsZero() {
 		return newCopy(s.Dir)
@@ -120,7 +122,7 @@ func (s *Source) base(ctx context.Context) (*Copy, error) {
 	return s.Archived(ctx)
 }
 
-// newCopy returns one that has nothing yet.
+// newTempDatabase returns an empty TempDatabase in dir.
 func newCopy(dir string) (*Copy, error) {
 	f, err := durable.Nameless(dir)
 	if err != nil {
@@ -129,7 +131,7 @@ func newCopy(dir string) (*Copy, error) {
 	return &Copy{File: f}, nil
 }
 
-// write changes the pages that a transaction has, or a part of one.
+// write applies the pages of a transaction, or of one of its records.
 func (c *Copy) write(h walstream.Header, pages walstream.Pages) error {
 	if c.Table == nil || c.Table.PageSize() != h.PageSize {
 		c.Table = pagesum.New(h.PageSize)
@@ -148,13 +150,13 @@ func (c *Copy) write(h walstream.Header, pages walstream.Pages) error {
 	return nil
 }
 
-// record is one of a tail, decoded.
+// record is a log record of a tail, in decoded and encoded form.
 type record struct {
 	*walstream.Record
 	encoded []byte
 }
 
-// records walks over all records of the tail. It ends with the first error.
+// records iterates over all records of the tail. It stops after the first error.
 func (s *Source) records(ctx context.Context) iter.Seq2[record, error] {
 	return func(yield func(record, error) bool) {
 		for _, part := range s.Tail.Parts {
@@ -195,10 +197,10 @@ func (s *Source) read(ctx context.Context, part archivevoter.Part) ([]byte, erro
 	return archivevoter.Open(s.Key, []byte(part.Object), sealed, maxObject)
 }
 
-// maxObject bounds what an object unpacks to.
+// maxObject limits the decompressed size of an object.
 const maxObject = wholePart + walstream.MaxRecordSize
 
-// reader is the tail as a log. It implements [pull.Log].
+// tailLog presents a tail as a [pull.Log].
 type reader struct {
 	ctx context.Context
 	s   *Source
@@ -218,7 +220,7 @@ func (r *reader) Last(string) walstream.Position { return r.s.Tail.End() }
 // Durable implements [pull.Log].
 func (r *reader) Durable(db string) walstream.Position { return r.Last(db) }
 
-// Notify implements [pull.Log]: nothing is ever appended.
+// Notify implements [pull.Log]. It returns nil because a tailLog never grows.
 func (r *reader) Notify(string) <-chan struct{} { return nil }
 
 // Records implements [pull.Log].

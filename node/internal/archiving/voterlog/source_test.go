@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Who reads what the vote holds may be behind when all is sent and the other end closed: with a
-// reader's buffer between, the next deadline comes before what is in it.
+// A client with a buffered reader may set a deadline after the server has sent everything and closed its
+// end. That must not fail, or the buffered data would be lost.
 func TestPipeTakesDeadlines(t *testing.T) {
 	own, other := newPipe()
 	if err := other.Close(); err != nil {

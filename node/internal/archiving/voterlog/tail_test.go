@@ -16,7 +16,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// bench is a primary's log, the store, and what the voter's record holds.
+// fixture holds a primary's log, a store, and the tails in the voter's record.
 type bench struct {
 	t        *testing.T
 	log      *txlog.Log
@@ -59,7 +59,7 @@ func (b *bench) newMaker() *Maker {
 	})
 }
 
-// commit logs a transaction of so many pages.
+// commit logs a transaction with the given number of random pages.
 func (b *bench) commit(pages int) {
 	b.t.Helper()
 	pre := b.log.Last("app")
@@ -86,7 +86,7 @@ func (b *bench) commit(pages int) {
 	}
 }
 
-// hold has the record hold what the log has.
+// hold extends the held tail to the end of the log.
 func (b *bench) hold() {
 	b.t.Helper()
 	if err := b.maker.Prepare(b.t.Context(), b.t.Context(), "app", b.held["app"]); err != nil {
@@ -107,7 +107,7 @@ func (b *bench) source() *Source {
 	}
 }
 
-// records returns all that follows a position, in one piece.
+// records returns the concatenated log records after a position.
 func records(log pull.Log, after walstream.Position) (all []byte, err error) {
 	for r, err := range log.Records("app", after) {
 		if err != nil {
@@ -118,8 +118,7 @@ func records(log pull.Log, after walstream.Position) (all []byte, err error) {
 	return all, nil
 }
 
-// taken fails the test unless who stood at any position gets from the record what the log has
-// after it.
+// checkRecords fails the test unless the tail and the log return the same records after a position.
 func (b *bench) taken(after walstream.Position) {
 	b.t.Helper()
 	want, err := records(b.log, after)
@@ -132,12 +131,11 @@ func (b *bench) taken(after walstream.Position) {
 	}
 }
 
-// What the record holds is what the log has, whatever the transactions' sizes, and from each
-// position on.
+// The tail returns the same records as the log, for transactions of any size and from every position.
 func TestHoldsLog(t *testing.T) {
 	b := newBench(t)
 	at := []walstream.Position{b.archived}
-	for _, pages := range []int{1, 2, 30, 1, 2500, 1, 1} { // in the record, in one object, in several
+	for _, pages := range []int{1, 2, 30, 1, 2500, 1, 1} { // sizes that fit inline, in one object, and in several
 		b.commit(pages)
 		at = append(at, b.log.Last("app"))
 		if b.random.IntN(2) == 0 {
@@ -166,8 +164,7 @@ func TestHoldsLog(t *testing.T) {
 	}
 }
 
-// It never holds less than before, also under another primary; what the archive has for long
-// it leaves out.
+// A tail's end never moves backwards, even in a new term, and old archived parts are dropped.
 func TestNeverLess(t *testing.T) {
 	b := newBench(t)
 	for range 3 {
@@ -175,7 +172,7 @@ func TestNeverLess(t *testing.T) {
 	}
 	b.hold()
 	before := b.held["app"].End()
-	b.maker = b.newMaker() // of the next term
+	b.maker = b.newMaker() // simulate the next term
 	if got := b.maker.Held(b.held); got["app"].End() != before {
 		t.Errorf("without a word of the new term it holds up to %s, want %s", got["app"].End(), before)
 	}
@@ -191,7 +188,7 @@ func TestNeverLess(t *testing.T) {
 	b.taken(b.archived)
 }
 
-// What can't be read or written is not held.
+// If the database cannot be read or an upload fails, Prepare returns the error and adds no tail.
 func TestCannotHold(t *testing.T) {
 	b := newBench(t)
 	b.commit(1)
@@ -214,7 +211,7 @@ func TestCannotHold(t *testing.T) {
 	b.taken(archived)
 }
 
-// What is being sent, what the record is about to name and what it names stays; the rest goes.
+// Objects that are referenced or being uploaded are retained. Those of an aborted upload become unneeded.
 func TestUnneeded(t *testing.T) {
 	b := newBench(t)
 	b.commit(100)
@@ -224,7 +221,7 @@ func TestUnneeded(t *testing.T) {
 		t.Errorf("%q is not needed", got)
 	}
 
-	b.commit(2500) // three objects
+	b.commit(2500) // three parts
 	last := make(chan struct{}, 1)
 	b.store.Inject(store.Fault{Kind: store.KindPut, Skip: 4, Delay: time.Hour})
 	ctx, cancel := context.WithCancel(t.Context())

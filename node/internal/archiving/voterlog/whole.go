@@ -10,21 +10,20 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// A tail that begins nowhere, with a zero Archived, has the whole database as its first
-// transaction. That is so where this host's log does not go back to what the archive has: the
-// archive gets only what a majority has, and with one host left the voter makes that majority.
+// A tail whose Archived position is zero has the full database as its first transaction. The package
+// comment explains when that is necessary.
 
-// ErrTooLarge: the record can't name as many objects as a whole database takes.
+// ErrTooLarge reports that a full database needs more objects than the voter's record can reference.
 var ErrTooLarge = errors.New("the whole database, which the archive lacks, is too large for its vote: the other host has to come back, or the archive to catch up")
 
-// Bounds on whole databases.
+// Limits for uploading full databases.
 const (
-	wholePart   = 8 << 20 // of an object, before it is packed
-	wholeParts  = 500     // of all tails
-	wholeAtOnce = 2       // databases, and objects of one, as each takes memory
+	wholePart   = 8 << 20 // uncompressed size at which an object is cut
+	wholeParts  = 500     // across all tails
+	wholeAtOnce = 2       // limits memory use: applies to databases, and to the objects of each
 )
 
-// first returns the position from which on others can go on with a tail.
+// firstPosition returns the earliest position from which a reader can continue with the tail's records.
 func first(t archivevoter.Tail) walstream.Position {
 	if t.Archived.IsZero() && len(t.Parts) > 0 {
 		return t.Parts[0].To
@@ -32,7 +31,7 @@ func first(t archivevoter.Tail) walstream.Position {
 	return t.Archived
 }
 
-// whole returns a tail that has the whole database.
+// snapshotTail uploads the full database and returns a tail that consists of it.
 func (m *Maker) whole(ctx context.Context, db string) (t archivevoter.Tail, err error) {
 	select {
 	case m.wholes <- struct{}{}:
@@ -81,7 +80,7 @@ func (m *Maker) whole(ctx context.Context, db string) (t archivevoter.Tail, err 
 	return t, nil
 }
 
-// count returns how many parts all tails have.
+// partCount returns the number of parts in all tails.
 func (m *Maker) count() (n int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -17,7 +17,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// whole is the database after a transaction, as one transaction from nothing.
+// snapshotTxn returns the full database at a TXID as one transaction from the zero position.
 func (l *lone) whole(at walstream.TXID) *walstream.Txn {
 	content := l.world.At(1, at)
 	h := walstream.Header{Database: "app", Kind: walstream.KindPages, PageSize: 512, PageCount: uint32(len(content) / 512), Time: archivetest.Time(at), Post: l.world.Position(1, at)}
@@ -30,14 +30,14 @@ func (l *lone) whole(at walstream.TXID) *walstream.Txn {
 	}}
 }
 
-// source is what a successor takes up.
+// source returns the Source from which a new primary would fetch the tail.
 func (l *lone) source() *Source {
 	return &Source{Database: "app", Tail: l.held["app"], Key: l.key, Dir: l.t.TempDir(), Get: func(ctx context.Context, key string) (io.ReadCloser, store.Object, error) {
 		return l.plain.Get(ctx, key, 0, -1)
 	}}
 }
 
-// copied fails the test unless a source makes the database after a transaction.
+// checkSnapshot fails the test unless the snapshot of s is the database at TXID want.
 func (l *lone) copied(s *Source, want walstream.TXID) {
 	l.t.Helper()
 	snap, err := s.snapshot(l.t.Context())
@@ -51,7 +51,7 @@ func (l *lone) copied(s *Source, want walstream.TXID) {
 	}
 }
 
-// archivedAt has a source find the archive at a transaction.
+// archivedAt makes s see an archive that ends at the given TXID.
 func (l *lone) archivedAt(s *Source, at walstream.TXID) {
 	s.Archived = func(context.Context) (*Copy, error) {
 		c, err := newCopy(s.Dir)
@@ -63,8 +63,8 @@ func (l *lone) archivedAt(s *Source, at walstream.TXID) {
 	}
 }
 
-// A host that had acknowledged more than the archive has takes up all that the vote holds, from
-// whichever point the archive ends at, also where an epoch has begun there. A gap is an error.
+// A snapshot reaches the end of the tail wherever within the tail the archive ends, including at an epoch
+// change. A gap between the archive and the tail is an error.
 func TestCopiesToEnd(t *testing.T) {
 	l := newLone(t, nil)
 	l.commit(5)
@@ -87,8 +87,8 @@ func TestCopiesToEnd(t *testing.T) {
 	}
 }
 
-// Where the log begins after what the archive has, the vote gets the whole database: the archive gets
-// nothing before the vote has it. A successor has all from the vote, and a restore too.
+// If the log starts after the archived position, the voter receives the full database, because nothing can
+// be archived before the voter has it. Both a new primary and a restore can then read it from the voter.
 func TestHoldsWhole(t *testing.T) {
 	l := newLoneFrom(t, nil, 10)
 	l.commit(12)
@@ -114,7 +114,7 @@ func TestHoldsWhole(t *testing.T) {
 	l.restored(16, restore.Target{})
 }
 
-// A database of which the archive has nothing is restored from the vote alone.
+// A database that is missing from the archive is restored from the voter alone.
 func TestRestoresUnarchived(t *testing.T) {
 	l := newLoneFrom(t, nil, 10)
 	if err := l.plain.Delete(t.Context(), slices.DeleteFunc(l.plain.Keys(), func(key string) bool { return !strings.HasPrefix(key, "app/") })...); err != nil {
@@ -131,7 +131,7 @@ func TestRestoresUnarchived(t *testing.T) {
 	}
 }
 
-// Of a transaction in several objects all are left out, or none.
+// trim drops either all parts of a transaction or none.
 func TestTrimsWhole(t *testing.T) {
 	b := newBench(t)
 	b.commit(1)
