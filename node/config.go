@@ -22,7 +22,7 @@ type Hooks = config.Hooks
 
 // LivingError says that the cluster which an archive belongs to is alive, so that it must not
 // be begun anew from it.
-type LivingError = archiving.LivingError
+type LivingError = archiving.ClusterAliveError
 
 // What a configuration's texts may say.
 const (

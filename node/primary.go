@@ -68,7 +68,7 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 		HandOver: func(ctx context.Context) error { return n.others.LeaveTo(ctx, "") },
 		Fetch:    func(ctx context.Context, d *database.Database) error { return n.others.FetchFirst(ctx, d, r) },
 	}}
-	ask, await := n.vote.Asker(current)
+	ask, await := n.vote.BeginTerm(current)
 	current.Barrier = quorum.NewBarrier(current.Epoch, n.cluster.Self(), r.Voters, ask)
 	current.Barrier.Await = await
 	current.Barrier.Keepers = func(voters []string) []string { return n.cluster.State().Keepers(voters) }
@@ -91,15 +91,15 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 	current.Ctx = ctx
 	n.handed.Store(false)
 	over := n.roles.Begin(current)
-	defer n.vote.Settle()
+	defer n.vote.EndTerm()
 	defer current.Barrier.Close()
 	defer over()
 	group.Go(func() error { n.heartbeats.Send(ctx, current); return nil })
 	group.Go(func() error { n.flushTables(ctx); return nil })
 	if current.Archiver != nil {
-		n.archives.Adopt(n.archives.Policy()) // it may have changed since the archiver was made
+		n.archives.SetPolicy(n.archives.Policy()) // it may have changed since the archiver was made
 		group.Go(func() error { return current.Archiver.Run(ctx) })
-		group.Go(func() error { return n.archives.Keep(ctx) })
+		group.Go(func() error { return n.archives.MaintainOwnerRecords(ctx) })
 	}
 	group.Go(func() error { return n.heedGuard(ctx, r.Epoch) })
 	group.Go(func() error { return n.heedDisks(ctx, r.Abandon) })

@@ -50,7 +50,7 @@ func (n *Node) reload(next Config) {
 	}
 	archive := !reflect.DeepEqual(n.archives.Policy(), next.ArchivePolicy)
 	if archive {
-		n.archives.Adopt(next.ArchivePolicy)
+		n.archives.SetPolicy(next.ArchivePolicy)
 	}
 	n.feeds.SetReceivers(next.ChangesTo)
 	for _, name := range config.Fixed(n.cfg, next) {

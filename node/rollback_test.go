@@ -71,7 +71,7 @@ func TestRollbackWithASlowStore(t *testing.T) {
 	app.Insert(1)
 
 	var commits atomic.Int64
-	undo, err := n.archives.Through(ctx, func(quick store.Store) store.Store { return patient{quick, &commits} })
+	undo, err := n.archives.WrapStore(ctx, func(quick store.Store) store.Store { return patient{quick, &commits} })
 	dbtest.Must(t, err)
 	stop, stopped := make(chan struct{}), make(chan struct{})
 	go func() {

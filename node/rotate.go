@@ -64,7 +64,7 @@ func (n *Node) tokenStatus() api.Token {
 	}
 	if r.WaitsForArchive() {
 		t.Rotation.Archive = true
-		t.Rotation.ArchiveError = n.archives.Proving()
+		t.Rotation.ArchiveError = n.archives.ProofError()
 	}
 	return t
 }

@@ -187,7 +187,7 @@ func (n *Node) assemble(seals *sealed.Keys) {
 	n.disks = disk.New(n.databases.Dirs)
 	n.roles = role.New(n.databases, n.disks)
 	n.archives = archiving.NewArchives(n.roles, seals)
-	n.vote.Begin(n.roles, n.archives)
+	n.vote.Start(n.roles, n.archives)
 	n.app = app.NewSupervisor(n.roles)
 	n.proxies = app.NewProxies(n.roles, n.Sync, n.app.Writes)
 	n.sql = sql.New(n.roles, n, n.cfg.Worker)
@@ -274,8 +274,8 @@ func (n *Node) handle() error {
 	n.cluster.Server.Handle(replication.MethodOverview, n.overviews.Answer)
 	n.cluster.Server.Handle(replication.MethodReseed, n.following.AnswerReseed)
 	n.cluster.Server.Handle(replication.MethodStood, n.following.AnswerStood)
-	n.cluster.Server.Handle(archiving.MethodTryOut, n.archives.AnswerTryOut)
-	n.cluster.Server.Handle(archiving.MethodVerdict, n.archives.AnswerVerdict)
+	n.cluster.Server.Handle(archiving.MethodTestRestore, n.archives.HandleTestRestore)
+	n.cluster.Server.Handle(archiving.MethodVerdict, n.archives.HandleVerdict)
 	n.cluster.Handle(role.ProtocolPull, func(conn net.Conn, from string) {
 		if err := pulls.Serve(context.Background(), conn); err != nil {
 			n.log.Debug("serve a pull", "node", from, "error", err)
@@ -376,8 +376,8 @@ func (n *Node) keepDatabases(life context.Context, group *errgroup.Group) {
 	group.Go(func() error { return n.recordKept(life) })
 	group.Go(func() error { return n.overviews.KeepLag(life) })
 	group.Go(func() error { return n.overviews.KeepRestorable(life) })
-	group.Go(func() error { return n.archives.Prove(life) })
-	group.Go(func() error { n.vote.Wish(life); return nil })
+	group.Go(func() error { return n.archives.RenewProofs(life) })
+	group.Go(func() error { n.vote.ApplyConfig(life); return nil })
 	if n.cfg.AuditInterval > 0 {
 		group.Go(func() error { return n.verifier.Audit(life) })
 	}

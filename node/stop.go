@@ -61,7 +61,7 @@ func (n *Node) handOver() error {
 		return nil
 	}
 	if n.cluster.SoleVoter() {
-		return n.archives.Tail(n.handLeft())
+		return n.archives.FlushOnShutdown(n.handLeft())
 	}
 	why := errors.New("failover is paused: no node is primary until this one is back, or lsnode resume")
 	if n.cluster.State().Paused == nil {
@@ -121,7 +121,7 @@ func (n *Node) closeAlone() (left, err error) {
 		left = fmt.Errorf("the last commits of %s are on this node alone: start it again before the others go on without them",
 			strings.Join(behind, ", "))
 	} else {
-		left = n.archives.Tail(n.handLeft())
+		left = n.archives.FlushOnShutdown(n.handLeft())
 	}
 	r.HandingOver.Store(true)
 	closing, stop := context.WithTimeout(context.Background(), handoverWait) // the others have used that one up, perhaps

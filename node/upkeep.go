@@ -61,7 +61,7 @@ func (n *Node) trimLog(ctx context.Context) {
 	}
 	for _, d := range dropped {
 		n.log.Info("dropped old transactions from the log", "database", d.Database, "from", d.From, "to", d.To)
-		n.archives.CountEarly(d)
+		n.archives.CountEarlyDrops(d)
 		if b := n.databases.Known(d.Database); b != nil {
 			if err := b.FlushTable(context.Background()); err != nil {
 				n.log.Warn("flush page checksums", "database", d.Database, "error", err)

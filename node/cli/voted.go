@@ -8,11 +8,11 @@ import (
 )
 
 // voted reads archives with what their vote holds beyond them.
-type voted = voterlog.Restoring
+type voted = voterlog.Restorer
 
 // withoutVote returns the archive itself of what voted has opened.
 func withoutVote(st store.Store) store.Store {
-	if e, ok := st.(*voterlog.Extended); ok {
+	if e, ok := st.(*voterlog.Overlay); ok {
 		return e.Store
 	}
 	return st

@@ -27,10 +27,10 @@ func (a *access) verdict(epoch uint64) verdict {
 
 // storeForEpoch returns the store of a destination for writing in an epoch, and records a success. Only
 // [Archives.maintainOwnerRecord] records failures, because it retries until the failure is cleared.
-func (a *Archives) use(ctx context.Context, s *Place, epoch uint64) (store.Store, error) {
-	st, err := s.get(ctx)
+func (a *Archives) storeForEpoch(ctx context.Context, dest *destination, epoch uint64) (store.Store, error) {
+	st, err := dest.writableStore(ctx)
 	if err == nil {
-		a.accesses[s.number].Store(&access{epoch: epoch})
+		a.accesses[dest.index].Store(&access{epoch: epoch})
 	}
 	return st, err
 }

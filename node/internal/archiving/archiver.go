@@ -29,22 +29,22 @@ func (a *Archives) NewArchiver(r *role.Session) (*fanout.Archiver, error) {
 		return nil, fmt.Errorf("make directory for the archive's temporary files: %w", err)
 	}
 	reports := a.reports()
-	var places []fanout.Place
-	for _, s := range a.places {
-		places = append(places, fanout.Place{URL: s.url, Archiver: a.newPlaceArchiver(r, s, reports, dir)})
+	var places []fanout.Destination
+	for _, s := range a.destinations {
+		places = append(places, fanout.Destination{URL: s.url, Archiver: a.newDestinationArchiver(r, s, reports, dir)})
 	}
 	return fanout.New(places...), nil
 }
 
 // newDestinationArchiver returns the archiver that writes to one destination during a term.
-func (a *Archives) newPlaceArchiver(r *role.Session, s *Place, reports *fanout.Reports,
+func (a *Archives) newDestinationArchiver(r *role.Session, dest *destination, reports *fanout.Reports,
 	dir string) *archiver.Archiver {
 	log := a.Shared.Logger
-	if len(a.places) > 1 {
-		log = log.With("archive", s.url)
+	if len(a.destinations) > 1 {
+		log = log.With("archive", dest.url)
 	}
 	return archiver.New(archiver.Config{
-		Log: a.Shared.TXLog, Node: &archived{all: a, term: r, place: s, reports: reports}, Cluster: a.Cluster.ID(),
+		Log: a.Shared.TXLog, Node: &archiverNode{archives: a, term: r, dest: dest, reports: reports}, Cluster: a.Cluster.ID(),
 		Self: a.Cluster.Self(), Name: a.Config.Name, File: a.Databases.ArchivedName, Epoch: r.Epoch, Dir: dir,
 		Start: func(db string) walstream.Position {
 			history := a.Cluster.State().History
@@ -53,22 +53,22 @@ func (a *Archives) newPlaceArchiver(r *role.Session, s *Place, reports *fanout.R
 			}
 			return history[len(history)-1].Start[db]
 		},
-		Encrypted: a.seals != nil, Policy: a.Policy(), Observe: a.count, Logger: log, Agree: a.agree,
-		Test: func(ctx context.Context, db string) (restore.Result, error) { return a.tryOut(ctx, s.url, db) },
+		Encrypted: a.encryptionKeys != nil, Policy: a.Policy(), Observe: a.recordEvent, Logger: log, Agree: a.checkClocks,
+		Test: func(ctx context.Context, db string) (restore.Result, error) { return a.testRestore(ctx, dest.url, db) },
 	})
 }
 
 // checkClocks records the time reported by a destination, unless it is zero. It returns an error if the
 // known clocks disagree, in which case the archiver must not delete objects by age.
-func (a *Archives) agree(url string, shows time.Time) error {
-	if !shows.IsZero() {
-		a.Shared.Clock.Observe(url, shows)
+func (a *Archives) checkClocks(url string, storeTime time.Time) error {
+	if !storeTime.IsZero() {
+		a.Shared.Clock.Observe(url, storeTime)
 	}
 	return a.Shared.Clock.CheckSkew()
 }
 
 // recordEvent updates the metrics and the event log for an archiver event.
-func (a *Archives) count(e archiver.Event) {
+func (a *Archives) recordEvent(e archiver.Event) {
 	counts := a.Metrics.Database(e.Database)
 	switch e.Kind {
 	case archiver.KindSegment:
@@ -96,29 +96,29 @@ func (a *Archives) count(e archiver.Event) {
 }
 
 // archiverNode gives the archiver of one destination access to the primary. It implements [archiver.Node].
-type archived struct {
-	all     *Archives
-	term    *role.Session
-	place   *Place
-	reports *fanout.Reports
+type archiverNode struct {
+	archives *Archives
+	term     *role.Session
+	dest     *destination
+	reports  *fanout.Reports
 }
 
 // Store implements [archiver.Node].
-func (a *archived) Store(ctx context.Context) (store.Store, error) {
-	return a.all.use(ctx, a.place, uint64(a.term.Epoch))
+func (a *archiverNode) Store(ctx context.Context) (store.Store, error) {
+	return a.archives.storeForEpoch(ctx, a.dest, uint64(a.term.Epoch))
 }
 
 // Majority implements [archiver.Node].
-func (a *archived) Majority(ctx context.Context, db string) (walstream.Position, error) {
+func (a *archiverNode) Majority(ctx context.Context, db string) (walstream.Position, error) {
 	r := a.term
-	pos := a.all.Shared.TXLog.Last(db)
+	pos := a.archives.Shared.TXLog.Last(db)
 	if pos.Epoch != r.Epoch {
 		return pos, fmt.Errorf("%w: it stands at %s", dbfile.ErrDeposed, pos)
 	}
-	if err := a.all.Shared.TXLog.Sync(ctx); err != nil {
+	if err := a.archives.Shared.TXLog.Sync(ctx); err != nil {
 		return pos, err
 	}
-	r.Barrier.Has(a.all.Cluster.Self(), map[string]walstream.Position{db: pos})
+	r.Barrier.Has(a.archives.Cluster.Self(), map[string]walstream.Position{db: pos})
 	if _, err := r.Barrier.Wait(ctx, r.Ctx, db, pos); err != nil {
 		return pos, err
 	}
@@ -129,8 +129,8 @@ func (a *archived) Majority(ctx context.Context, db string) (walstream.Position,
 }
 
 // Open implements [archiver.Node].
-func (a *archived) Open(ctx context.Context, db string) (*archiver.Source, error) {
-	d := a.all.Databases.Known(db)
+func (a *archiverNode) Open(ctx context.Context, db string) (*archiver.Source, error) {
+	d := a.archives.Databases.Known(db)
 	if d == nil {
 		return nil, api.ErrUnknownDatabase
 	}
@@ -145,15 +145,15 @@ func (a *archived) Open(ctx context.Context, db string) (*archiver.Source, error
 			return s.ReadPages(no, dst)
 		},
 	}
-	if last, ok := a.all.Shared.TXLog.LastHeader(db); ok && last.Post == s.Position {
+	if last, ok := a.archives.Shared.TXLog.LastHeader(db); ok && last.Post == s.Position {
 		src.Time = last.Time
 	}
 	return src, nil
 }
 
 // Report implements [archiver.Node].
-func (a *archived) Report(db string) archiver.Report {
-	return a.all.report(a.reports, db, a.place.number)
+func (a *archiverNode) Report(db string) archiver.Report {
+	return a.archives.report(a.reports, db, a.dest.index)
 }
 
 // reports returns a view of the archive progress recorded in the replicated state.
@@ -164,8 +164,8 @@ func (a *Archives) reports() *fanout.Reports {
 
 // report returns the recorded progress of a database at the destination with the given index. It logs a
 // record that cannot be decoded.
-func (a *Archives) report(all *fanout.Reports, db string, place int) archiver.Report {
-	r, err := all.Of(db, place)
+func (a *Archives) report(reports *fanout.Reports, db string, index int) archiver.Report {
+	r, err := reports.Get(db, index)
 	if err != nil {
 		a.Shared.Logger.Error("read what was archived", "database", db, "error", err)
 	}
@@ -173,6 +173,6 @@ func (a *Archives) report(all *fanout.Reports, db string, place int) archiver.Re
 }
 
 // Tell implements [archiver.Node].
-func (a *archived) Tell(ctx context.Context, db string, r archiver.Report) error {
-	return a.reports.Tell(ctx, db, a.place.number, r)
+func (a *archiverNode) Tell(ctx context.Context, db string, r archiver.Report) error {
+	return a.reports.Publish(ctx, db, a.dest.index, r)
 }

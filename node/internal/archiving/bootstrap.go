@@ -33,7 +33,7 @@ func NewBootstrap(r *role.Roles, a *Archives) *Bootstrap {
 // createCluster creates a one-node cluster, either empty or restored from the archive. The databases must
 // be named by the configuration or found in the archive: a node that was meant to join a cluster, but whose
 // operator forgot to say so, must not form a cluster of its own.
-func (b *Bootstrap) begin(ctx context.Context) error {
+func (b *Bootstrap) createCluster(ctx context.Context) error {
 	if err := b.Databases.Registry.Scan(); err != nil {
 		return err
 	}
@@ -68,40 +68,40 @@ func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 	if err != nil {
 		return cluster.Origin{}, err
 	}
-	past, err := FindOwnership(ctx, OwnershipOptions{URLs: b.Config.Archives(),
+	ownership, err := FindOwnership(ctx, OwnershipOptions{URLs: b.Config.Archives(),
 		Open: b.archives.OpenStore, Key: token.ArchiveKey(), Adopt: b.Config.Adopt, Logger: b.Shared.Logger})
 	if err != nil {
 		return cluster.Origin{}, err
 	}
-	for _, p := range past.Owned {
+	for _, p := range ownership.Owned {
 		if b.Config.Adopt {
 			break
 		}
-		if err := b.askLiving(ctx, p.URL, p.Owner, token); err != nil {
+		if err := b.checkClusterDown(ctx, p.URL, p.Owner, token); err != nil {
 			return cluster.Origin{}, err
 		}
 	}
-	r := &restoration{all: b, places: past.Places()}
-	if err := r.survey(ctx); err != nil {
+	r := &bootstrapRestore{bootstrap: b, sources: ownership.RestoreSources()}
+	if err := r.plan(ctx); err != nil {
 		return cluster.Origin{}, err
 	}
-	if len(past.Owned) == 0 && len(r.found) > 0 && !b.Config.Adopt {
+	if len(ownership.Owned) == 0 && len(r.planned) > 0 && !b.Config.Adopt {
 		return cluster.Origin{}, fmt.Errorf("archive %s holds databases (%s) and no %s that says whose it is: "+
 			"name another archive, or give --adopt-archive, which takes it and the databases in it over for this cluster",
-			past.URLs(), strings.Join(r.names(), ", "), layout.ClusterKey)
+			ownership.URLs(), strings.Join(r.names(), ", "), layout.ClusterKey)
 	}
-	id, err := past.Take(ctx, func() error { return secure.SaveToken(b.Config.DataDir, token) })
+	id, err := ownership.Claim(ctx, func() error { return secure.SaveToken(b.Config.DataDir, token) })
 	if err != nil {
 		return cluster.Origin{}, err
 	}
 	if err := r.restore(ctx); err != nil {
 		return cluster.Origin{}, err
 	}
-	known := max(uint64(r.epoch), past.Known())
-	if past.Cluster != "" { // make the cluster's previous incarnation stop, if it still runs somewhere
+	known := max(uint64(r.epoch), ownership.HighestEpoch())
+	if ownership.Cluster != "" { // make the cluster's previous incarnation stop, if it still runs somewhere
 		// applied later to destinations that are unreachable now
-		b.archives.Floor.Raise(state.Beyond(known, b.Cluster.Self()))
-		if err := past.Renew(ctx, b.archives.Floor.Load()); err != nil {
+		b.archives.EpochFloor.Raise(state.Beyond(known, b.Cluster.Self()))
+		if err := ownership.Renew(ctx, b.archives.EpochFloor.Load()); err != nil {
 			return cluster.Origin{}, err
 		}
 	}

@@ -19,21 +19,21 @@ import (
 // WithArchiver captures all commits made to the named database before the call, and then calls do with the
 // current term's archiver. The context passed to do is canceled when the term ends. op names the operation
 // in errors. WithArchiver fails unless this node is the primary.
-func (a *Archives) With(ctx context.Context, what, name string,
+func (a *Archives) WithArchiver(ctx context.Context, op, name string,
 	do func(context.Context, *fanout.Archiver) error) error {
 	r, err := a.Roles.Serving(ctx)
 	switch {
 	case err != nil:
-		return fmt.Errorf("%s %s: %w", what, name, err)
+		return fmt.Errorf("%s %s: %w", op, name, err)
 	case r.Archiver == nil:
-		return fmt.Errorf("%s %s: %w: this node has no archive: start it with --archive URL", what, name, api.ErrRefused)
+		return fmt.Errorf("%s %s: %w: this node has no archive: start it with --archive URL", op, name, api.ErrRefused)
 	}
 	d := a.Databases.Known(name)
 	if d == nil {
-		return fmt.Errorf("%s %s: %w", what, name, api.ErrUnknownDatabase)
+		return fmt.Errorf("%s %s: %w", op, name, api.ErrUnknownDatabase)
 	}
 	if _, err := d.Flush(ctx); err != nil {
-		return fmt.Errorf("%s %s: %w", what, name, err)
+		return fmt.Errorf("%s %s: %w", op, name, err)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -51,7 +51,7 @@ func (a *Archives) Snapshot(ctx context.Context, name string) (api.Snapshotted, 
 		pos walstream.Position
 		url string
 	)
-	err := a.With(ctx, "archive a snapshot of", name, func(ctx context.Context, a *fanout.Archiver) (err error) {
+	err := a.WithArchiver(ctx, "archive a snapshot of", name, func(ctx context.Context, a *fanout.Archiver) (err error) {
 		url, pos, err = a.Snapshot(ctx, name)
 		return err
 	})
@@ -63,16 +63,16 @@ func (a *Archives) Snapshot(ctx context.Context, name string) (api.Snapshotted, 
 
 const (
 	// finalFlushTimeout is the minimum time that shutdown allows for the last uploads.
-	tailArchiveWait = 3 * time.Second
+	finalFlushTimeout = 3 * time.Second
 	// finalFlushConcurrency limits how many databases are flushed concurrently at shutdown.
-	tailsAtOnce = 16
+	finalFlushConcurrency = 16
 )
 
 // Archived blocks until at least one destination has all commits made to the database before the call,
 // regardless of the archiving interval. It fails unless this node is the primary. It implements
 // [api.ArchiveSyncer].
 func (a *Archives) Archived(ctx context.Context, name string) error {
-	return a.With(ctx, "archive", name, func(ctx context.Context, a *fanout.Archiver) error {
+	return a.WithArchiver(ctx, "archive", name, func(ctx context.Context, a *fanout.Archiver) error {
 		return a.Flush(ctx, name)
 	})
 }
@@ -80,27 +80,27 @@ func (a *Archives) Archived(ctx context.Context, name string) error {
 // FlushOnShutdown uploads the last commits before a primary stops without a successor, because its disk may
 // disappear with it. It waits up to left or finalFlushTimeout, whichever is longer. The error names the
 // databases whose last commits reached no destination.
-func (a *Archives) Tail(left time.Duration) error {
+func (a *Archives) FlushOnShutdown(left time.Duration) error {
 	r := a.Roles.Session()
 	if r == nil || r.Archiver == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(r.Ctx, max(tailArchiveWait, left))
+	ctx, cancel := context.WithTimeout(r.Ctx, max(finalFlushTimeout, left))
 	defer cancel()
 	// limits the wait for further destinations once one has succeeded
-	rest, end := context.WithTimeout(r.Ctx, tailArchiveWait)
-	defer end()
+	othersCtx, cancelOthers := context.WithTimeout(r.Ctx, finalFlushTimeout)
+	defer cancelOthers()
 	var (
 		mu      sync.Mutex
 		missing []string
 		why     error
 		group   errgroup.Group
 	)
-	group.SetLimit(tailsAtOnce)
+	group.SetLimit(finalFlushConcurrency)
 	for _, d := range a.Databases.All() {
 		group.Go(func() error {
 			_, _ = d.Flush(ctx) // a fenced database is already fully logged; other failures are reported elsewhere
-			lacking, err := r.Archiver.FlushAll(ctx, rest, d.Name)
+			lacking, err := r.Archiver.FlushAll(ctx, othersCtx, d.Name)
 			for _, why := range lacking {
 				a.Shared.Logger.Warn("a place of the archive lacks the last commits: it gets them once a node is primary again; another place has them",
 					"database", d.Name, "reason", why)

@@ -19,31 +19,31 @@ func (a *Archives) members() (all []owner.Member) {
 
 // MaintainOwnerRecords keeps the member list in every destination's owner record up to date until ctx is
 // done.
-func (a *Archives) Keep(ctx context.Context) error {
+func (a *Archives) MaintainOwnerRecords(ctx context.Context) error {
 	var all errgroup.Group
-	for _, s := range a.places {
-		all.Go(func() error { return a.keep(ctx, s) })
+	for _, s := range a.destinations {
+		all.Go(func() error { return a.maintainOwnerRecord(ctx, s) })
 	}
 	return all.Wait()
 }
 
 // ownerRetryDelay is the first delay after a destination has failed. It doubles up to ownershipTTL.
-const keepRetry = 2 * time.Second
+const ownerRetryDelay = 2 * time.Second
 
 // maintainOwnerRecord accesses one destination at the start of the term and whenever the members change,
 // which updates its owner record. After a failure it retries. It also records the failure for status,
 // because an archiver with nothing to upload would not notice it.
-func (a *Archives) keep(ctx context.Context, s *Place) error {
-	var named []owner.Member
-	epoch, retry := a.Cluster.State().Primary.Epoch, keepRetry
+func (a *Archives) maintainOwnerRecord(ctx context.Context, dest *destination) error {
+	var recorded []owner.Member
+	epoch, retry := a.Cluster.State().Primary.Epoch, ownerRetryDelay
 	for {
-		changed, wait := a.Cluster.Changed(), ownedFor
-		if members := a.members(); !slices.Equal(named, members) {
-			if _, err := a.use(ctx, s, epoch); err == nil {
-				named, retry = members, keepRetry
+		changed, wait := a.Cluster.Changed(), ownershipTTL
+		if members := a.members(); !slices.Equal(recorded, members) {
+			if _, err := a.storeForEpoch(ctx, dest, epoch); err == nil {
+				recorded, retry = members, ownerRetryDelay
 			} else if ctx.Err() == nil {
-				a.accesses[s.number].Store(&access{epoch: epoch, err: err})
-				named, changed, wait, retry = nil, nil, retry, min(2*retry, ownedFor)
+				a.accesses[dest.index].Store(&access{epoch: epoch, err: err})
+				recorded, changed, wait, retry = nil, nil, retry, min(2*retry, ownershipTTL)
 			}
 		}
 		select {

@@ -16,15 +16,15 @@ import (
 // Ownership describes, for a cluster about to be bootstrapped, who owns each destination of the archive and
 // which destinations it can be restored from.
 type Ownership struct {
-	Cluster string       // ID of the owning cluster whose proof matches the key, or ""
-	Owned   []PlaceOwner // the readable destinations that have an owner
+	Cluster string             // ID of the owning cluster whose proof matches the key, or ""
+	Owned   []DestinationOwner // the readable destinations that have an owner
 
-	o      OwnershipOptions
-	places []ownedPlace // all readable destinations
+	opts     OwnershipOptions
+	readable []readableDestination // all readable destinations
 }
 
 // DestinationOwner is the owner record of one destination.
-type PlaceOwner struct {
+type DestinationOwner struct {
 	URL   string
 	Owner owner.Owner
 }
@@ -38,10 +38,10 @@ type OwnershipOptions struct {
 	Logger *slog.Logger
 }
 
-type ownedPlace struct {
-	store store.Store
-	owner owner.Owner
-	none  bool // the destination has no owner record
+type readableDestination struct {
+	store   store.Store
+	owner   owner.Owner
+	unowned bool // the destination has no owner record
 }
 
 // FindOwnership reads the owner record of each destination. It skips an unreadable destination if another
@@ -49,21 +49,21 @@ type ownedPlace struct {
 // an error, because the unreadable destination may hold this cluster's data. It returns a
 // [*owner.ForeignError] if a destination belongs to another cluster and o.Adopt is false.
 func FindOwnership(ctx context.Context, o OwnershipOptions) (*Ownership, error) {
-	p := &Ownership{o: o}
+	p := &Ownership{opts: o}
 	var unread []error
 	for _, url := range o.URLs {
-		at, err := p.read(ctx, url)
+		dest, err := p.read(ctx, url)
 		if err != nil {
 			unread = append(unread, err)
 			continue
 		}
-		p.places = append(p.places, at)
-		if at.none {
+		p.readable = append(p.readable, dest)
+		if dest.unowned {
 			continue
 		}
-		p.Owned = append(p.Owned, PlaceOwner{at.store.URL(), at.owner})
-		if p.Cluster == "" && at.owner.ProvedBy(o.Key) {
-			p.Cluster = at.owner.Cluster
+		p.Owned = append(p.Owned, DestinationOwner{dest.store.URL(), dest.owner})
+		if p.Cluster == "" && dest.owner.ProvedBy(o.Key) {
+			p.Cluster = dest.owner.Cluster
 		}
 	}
 	if p.Cluster == "" && len(unread) > 0 {
@@ -72,34 +72,34 @@ func FindOwnership(ctx context.Context, o OwnershipOptions) (*Ownership, error) 
 	for _, err := range unread {
 		o.Logger.Warn("a place of the archive can't be read: the cluster begins from what another one holds", "reason", err)
 	}
-	for _, at := range p.places {
-		if !at.none && !p.owns(at) && !o.Adopt {
-			return nil, &owner.ForeignError{URL: at.store.URL(), Cluster: at.owner.Cluster, Self: p.Cluster}
+	for _, dest := range p.readable {
+		if !dest.unowned && !p.owns(dest) && !o.Adopt {
+			return nil, &owner.ForeignError{URL: dest.store.URL(), Cluster: dest.owner.Cluster, Self: p.Cluster}
 		}
 	}
 	return p, nil
 }
 
-func (p *Ownership) read(ctx context.Context, url string) (at ownedPlace, err error) {
-	if at.store, err = p.o.Open(ctx, url); err != nil {
-		return at, err
+func (p *Ownership) read(ctx context.Context, url string) (dest readableDestination, err error) {
+	if dest.store, err = p.opts.Open(ctx, url); err != nil {
+		return dest, err
 	}
-	at.owner, err = owner.Read(ctx, at.store)
-	if at.none = errors.Is(err, owner.ErrNone); at.none {
+	dest.owner, err = owner.Read(ctx, dest.store)
+	if dest.unowned = errors.Is(err, owner.ErrNone); dest.unowned {
 		err = nil
 	}
-	return at, err
+	return dest, err
 }
 
 // owns reports whether a destination belongs to the cluster identified by the key.
-func (p *Ownership) owns(at ownedPlace) bool {
-	return !at.none && at.owner.Cluster == p.Cluster && at.owner.ProvedBy(p.o.Key)
+func (p *Ownership) owns(dest readableDestination) bool {
+	return !dest.unowned && dest.owner.Cluster == p.Cluster && dest.owner.ProvedBy(p.opts.Key)
 }
 
 // URLs returns the URLs of the readable destinations, separated by commas.
 func (p *Ownership) URLs() string {
 	var all []string
-	for _, at := range p.places {
+	for _, at := range p.readable {
 		all = append(all, at.store.URL())
 	}
 	return strings.Join(all, ", ")
@@ -107,9 +107,9 @@ func (p *Ownership) URLs() string {
 
 // RestoreSources returns the destinations from which to restore databases. If any destination has an owner,
 // the unowned ones are omitted because their content is of unknown origin.
-func (p *Ownership) Places() (all []restore.Place) {
-	for _, at := range p.places {
-		if !at.none || len(p.Owned) == 0 {
+func (p *Ownership) RestoreSources() (all []restore.Place) {
+	for _, at := range p.readable {
+		if !at.unowned || len(p.Owned) == 0 {
 			all = append(all, restore.Place{URL: at.store.URL(),
 				Open: func(context.Context) (store.Store, error) { return at.store, nil }})
 		}
@@ -119,7 +119,7 @@ func (p *Ownership) Places() (all []restore.Place) {
 
 // Claim makes the cluster the owner of every readable destination and returns the cluster's ID. If the
 // cluster is new, Claim first calls save, which must make the token durable.
-func (p *Ownership) Take(ctx context.Context, save func() error) (id string, err error) {
+func (p *Ownership) Claim(ctx context.Context, save func() error) (id string, err error) {
 	id = p.Cluster
 	if id == "" {
 		if err := save(); err != nil {
@@ -127,22 +127,22 @@ func (p *Ownership) Take(ctx context.Context, save func() error) (id string, err
 		}
 		id = identity.NewID()
 	}
-	return id, p.each(func(at ownedPlace) error {
+	return id, p.writeAll(func(at readableDestination) error {
 		switch {
 		case p.owns(at):
 			return nil
-		case at.none:
-			return owner.Claim(ctx, at.store, id, p.o.Key)
+		case at.unowned:
+			return owner.Claim(ctx, at.store, id, p.opts.Key)
 		}
-		p.o.Logger.Warn("taking an archive over: its cluster can't write to it any more", "archive", at.store.URL(),
+		p.opts.Logger.Warn("taking an archive over: its cluster can't write to it any more", "archive", at.store.URL(),
 			"of", at.owner.Cluster, "for", id)
-		return owner.Adopt(ctx, at.store, at.owner, id, p.o.Key)
+		return owner.Adopt(ctx, at.store, at.owner, id, p.opts.Key)
 	})
 }
 
 // HighestEpoch returns the highest epoch in this cluster's owner records, or 0 if it owns no destination.
-func (p *Ownership) Known() (epoch uint64) {
-	for _, at := range p.places {
+func (p *Ownership) HighestEpoch() (epoch uint64) {
+	for _, at := range p.readable {
 		if p.owns(at) {
 			epoch = max(epoch, at.owner.Known())
 		}
@@ -153,7 +153,7 @@ func (p *Ownership) Known() (epoch uint64) {
 // Renew records in the archive that a new incarnation of the cluster uses epochs above floor, so that
 // surviving nodes of the previous incarnation stop.
 func (p *Ownership) Renew(ctx context.Context, floor uint64) error {
-	return p.each(func(at ownedPlace) error {
+	return p.writeAll(func(at readableDestination) error {
 		if !p.owns(at) {
 			return nil
 		}
@@ -164,9 +164,9 @@ func (p *Ownership) Renew(ctx context.Context, floor uint64) error {
 // writeAll calls write for each readable destination. It tolerates failures as long as one destination
 // succeeds. A destination that another process has claimed or changed is always an error, because two
 // clusters could start otherwise.
-func (p *Ownership) each(write func(ownedPlace) error) error {
+func (p *Ownership) writeAll(write func(readableDestination) error) error {
 	var errs []error
-	for _, at := range p.places {
+	for _, at := range p.readable {
 		err := write(at)
 		if errors.Is(err, owner.ErrForeign) || errors.Is(err, store.ErrChanged) {
 			return err
@@ -175,11 +175,11 @@ func (p *Ownership) each(write func(ownedPlace) error) error {
 			errs = append(errs, err)
 		}
 	}
-	if len(errs) == len(p.places) {
+	if len(errs) == len(p.readable) {
 		return errors.Join(errs...)
 	}
 	for _, err := range errs {
-		p.o.Logger.Warn("a place of the archive can't be written to: the cluster begins with another one", "reason", err)
+		p.opts.Logger.Warn("a place of the archive can't be written to: the cluster begins with another one", "reason", err)
 	}
 	return nil
 }

@@ -11,7 +11,7 @@ func (a *Archives) Policy() archiver.Policy {
 }
 
 // SetPolicy changes the archive policy for the current term and all later ones.
-func (a *Archives) Adopt(p archiver.Policy) {
+func (a *Archives) SetPolicy(p archiver.Policy) {
 	a.policy.Store(&p)
 	r := a.Roles.Session()
 	if r == nil || r.Archiver == nil {

@@ -14,8 +14,8 @@ import (
 const (
 	// proofTimeout limits one attempt to renew the archive's ownership proof. proofRetryInterval is the delay
 	// between attempts.
-	proveWait  = 30 * time.Second
-	proveRetry = time.Second
+	proofTimeout       = 30 * time.Second
+	proofRetryInterval = time.Second
 )
 
 // Keys returns the keys that can prove this cluster's ownership of an archive. New proofs use the first
@@ -29,17 +29,17 @@ func (a *Archives) Keys() (keys [][]byte) {
 
 // RenewProofs updates the archive's ownership proof whenever a token rotation requires it and this node is
 // primary. It runs until ctx is done.
-func (a *Archives) Prove(ctx context.Context) error {
+func (a *Archives) RenewProofs(ctx context.Context) error {
 	for {
 		changed := a.Cluster.Changed()
-		err := a.proveOnce(ctx)
-		a.proving.Store(nil)
+		err := a.renewProofsOnce(ctx)
+		a.proofErr.Store(nil)
 		if err != nil && ctx.Err() == nil {
 			text := err.Error()
-			a.proving.Store(&text)
-			a.Shared.Logger.Warn("renew the archive's proof for the cluster's new token", "error", err, "retry_in", proveRetry)
+			a.proofErr.Store(&text)
+			a.Shared.Logger.Warn("renew the archive's proof for the cluster's new token", "error", err, "retry_in", proofRetryInterval)
 		}
-		tick := aligned.After(proveRetry)
+		tick := aligned.After(proofRetryInterval)
 		select {
 		case <-changed:
 			// Do not let frequent state changes speed up retries against a failing store.
@@ -60,16 +60,16 @@ var errSuperseded = errors.New("this node is not primary any more, or the change
 
 // renewProofsOnce renews the proof at every destination if the rotation is waiting for that, and then
 // confirms the renewal to the cluster.
-func (a *Archives) proveOnce(ctx context.Context) error {
+func (a *Archives) renewProofsOnce(ctx context.Context) error {
 	r := a.Cluster.State().Rotation()
 	if r == nil || !r.WaitsForArchive() || a.Roles.Now() != cluster.RolePrimary {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, proveWait)
+	ctx, cancel := context.WithTimeout(ctx, proofTimeout)
 	defer cancel()
 	// Every destination must succeed: one that kept the old proof would reject this cluster after the rotation.
 	all, errs := true, []error(nil)
-	for _, s := range a.places {
+	for _, s := range a.destinations {
 		done, err := a.renewProof(ctx, r, s.url)
 		all, errs = all && done, append(errs, err)
 	}
@@ -98,7 +98,7 @@ func (a *Archives) renewProof(ctx context.Context, r *state.Rotation, url string
 	if err != nil {
 		return false, err
 	}
-	still := func() error {
+	checkCurrent := func() error {
 		now := a.Cluster.State().Rotation()
 		if now == nil || now.To != r.To || now.Phase != r.Phase || a.Roles.Now() != cluster.RolePrimary {
 			return errSuperseded
@@ -109,7 +109,7 @@ func (a *Archives) renewProof(ctx context.Context, r *state.Rotation, url string
 	if r.Phase == state.RotationRetire {
 		renew = owner.Retire
 	}
-	err = renew(ctx, st, a.Cluster.ID(), a.Cluster.State().Began(), old, next, still)
+	err = renew(ctx, st, a.Cluster.ID(), a.Cluster.State().Began(), old, next, checkCurrent)
 	if errors.Is(err, errSuperseded) {
 		return false, nil
 	}

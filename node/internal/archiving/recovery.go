@@ -15,9 +15,9 @@ import (
 // the archive, or the zero value. It fails if no destination records such a recovery and any destination
 // cannot be read.
 func (a *Archives) ArchivedRecovery(ctx context.Context) (newest cluster.ArchivedRecovery, err error) {
-	owners, errs := make([]owner.Owner, len(a.places)), make([]error, len(a.places))
+	owners, errs := make([]owner.Owner, len(a.destinations)), make([]error, len(a.destinations))
 	var wg sync.WaitGroup
-	for i, p := range a.places {
+	for i, p := range a.destinations {
 		wg.Go(func() { owners[i], errs[i] = a.readOwner(ctx, p.url) })
 	}
 	wg.Wait()

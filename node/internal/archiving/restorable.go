@@ -12,29 +12,29 @@ import (
 )
 
 // restorableTimeout limits a call to [Archives.Restorable].
-const restorableWait = 30 * time.Second
+const restorableTimeout = 30 * time.Second
 
 // Restorable returns the latest restorable time range of each database.
 func (a *Archives) Restorable(ctx context.Context) (all []api.Restorable) {
-	ctx, cancel := context.WithTimeout(ctx, restorableWait)
+	ctx, cancel := context.WithTimeout(ctx, restorableTimeout)
 	defer cancel()
 	names := a.Cluster.State().Databases
-	places := make([][]api.Restorable, len(a.places))
+	byDestination := make([][]api.Restorable, len(a.destinations))
 	var listing sync.WaitGroup
-	for i, s := range a.places {
-		listing.Go(func() { places[i] = a.listPlace(ctx, s.url, names) })
+	for i, s := range a.destinations {
+		listing.Go(func() { byDestination[i] = a.listRestorable(ctx, s.url, names) })
 	}
 	listing.Wait()
 	for i := range names { // use the destination whose range ends last
-		all = append(all, slices.MaxFunc(places, func(a, b []api.Restorable) int { return a[i].To.Compare(b[i].To) })[i])
+		all = append(all, slices.MaxFunc(byDestination, func(a, b []api.Restorable) int { return a[i].To.Compare(b[i].To) })[i])
 	}
 	return all
 }
 
 // listRestorable returns the latest restorable time range of each named database at one destination, in the
 // order of names.
-func (a *Archives) listPlace(ctx context.Context, url string, names []string) (all []api.Restorable) {
-	st, err := a.Read(ctx, url)
+func (a *Archives) listRestorable(ctx context.Context, url string, names []string) (all []api.Restorable) {
+	st, err := a.OpenOwned(ctx, url)
 	for _, name := range names {
 		r := api.Restorable{Database: name}
 		if err != nil {

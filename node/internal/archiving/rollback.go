@@ -33,19 +33,19 @@ const (
 	// rollbackHoldTimeout limits how long writers are blocked while the cluster records that the archive must
 	// retain the pre-rollback state. It is short because applications may wait as little as one second for a
 	// lock.
-	rollbackHold = 500 * time.Millisecond
+	rollbackHoldTimeout = 500 * time.Millisecond
 	// rollbackAttempts is how many times a rollback is attempted if rollbackHoldTimeout expires.
-	rollbackTries = 5
+	rollbackAttempts = 5
 	// rollbackArchiveTimeout limits how long a completed rollback waits for the archive to receive the
 	// pre-rollback state.
-	rollbackSettle = 10 * time.Second
+	rollbackArchiveTimeout = 10 * time.Second
 )
 
 // rollback is the rollback of one database.
 type rollback struct {
-	d    *database.Database
-	term *role.Session
-	past *restore.Point
+	d     *database.Database
+	term  *role.Session
+	point *restore.Point
 
 	archives *Archives
 }
@@ -53,50 +53,50 @@ type rollback struct {
 // Run rolls the named database back to a point in the archive; with preview it only reports that point. It
 // restores the earlier content to a temporary file, compares it with the database while writers are
 // blocked, and writes only the pages that differ.
-func (b *Rollbacks) Run(ctx context.Context, name string, to api.Point, preview bool) (back api.RolledBack, err error) {
+func (b *Rollbacks) Run(ctx context.Context, name string, to api.Point, preview bool) (result api.RolledBack, err error) {
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("roll %s back: %w", name, err)
 		}
 	}()
-	r, err := b.begin(ctx, name, to)
+	r, err := b.prepare(ctx, name, to)
 	if err != nil {
-		return back, err
+		return result, err
 	}
 	now := b.Shared.TXLog.Last(name)
-	back = api.RolledBack{
-		Database: name, From: now.TXID.String(), To: r.past.Position.TXID.String(),
-		Time: r.past.Time.UTC().Format(time.RFC3339Nano),
+	result = api.RolledBack{
+		Database: name, From: now.TXID.String(), To: r.point.Position.TXID.String(),
+		Time: r.point.Time.UTC().Format(time.RFC3339Nano),
 	}
-	if r.past.Position.TXID >= now.TXID {
-		return back, fmt.Errorf("%w: it stands at commit %d, and the newest point there is to go back to is commit %d",
-			api.ErrRefused, uint64(now.TXID), uint64(r.past.Position.TXID))
+	if r.point.Position.TXID >= now.TXID {
+		return result, fmt.Errorf("%w: it stands at commit %d, and the newest point there is to go back to is commit %d",
+			api.ErrRefused, uint64(now.TXID), uint64(r.point.Position.TXID))
 	}
 	if preview {
-		return back, nil
+		return result, nil
 	}
 	if !r.d.RollbackMu.TryLock() {
-		return back, fmt.Errorf("%w: another rollback of it is under way", api.ErrRefused)
+		return result, fmt.Errorf("%w: another rollback of it is under way", api.ErrRefused)
 	}
 	defer r.d.RollbackMu.Unlock()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(r.term.Ctx, cancel)()
-	left, pages, err := r.run(ctx)
+	before, pages, err := r.run(ctx)
 	if err != nil {
-		return back, err
+		return result, err
 	}
-	back.From, back.TXID, back.Pages = left.TXID.String(), (left.TXID + 1).String(), pages
+	result.From, result.TXID, result.Pages = before.TXID.String(), (before.TXID + 1).String(), pages
 	synced, err := b.sync(ctx, name)
 	if err != nil {
-		return back, fmt.Errorf("it is done on this node, and not confirmed by a majority: %w", err)
+		return result, fmt.Errorf("it is done on this node, and not confirmed by a majority: %w", err)
 	}
-	back.Bookmark = synced.Bookmark
-	return back, nil
+	result.Bookmark = synced.Bookmark
+	return result, nil
 }
 
 // prepare checks that the database can be rolled back and finds the restore point.
-func (b *Rollbacks) begin(ctx context.Context, name string, to api.Point) (*rollback, error) {
+func (b *Rollbacks) prepare(ctx context.Context, name string, to api.Point) (*rollback, error) {
 	r, err := b.Roles.Serving(ctx)
 	if err != nil {
 		return nil, err
@@ -126,54 +126,54 @@ func (b *Rollbacks) begin(ctx context.Context, name string, to api.Point) (*roll
 	if errors.Is(err, restore.ErrTooEarly) || errors.Is(err, restore.ErrBetween) || errors.Is(err, restore.ErrNoDatabase) {
 		err = fmt.Errorf("%w: %w", api.ErrRefused, err)
 	}
-	return &rollback{d: d, term: r, past: p, archives: b.archives}, err
+	return &rollback{d: d, term: r, point: p, archives: b.archives}, err
 }
 
 // run restores the earlier content and writes it over the database. It returns the position before the
 // rollback and the number of pages written.
-func (r *rollback) run(ctx context.Context) (left walstream.Position, pages int, err error) {
+func (r *rollback) run(ctx context.Context) (before walstream.Position, pages int, err error) {
 	f, err := durable.Nameless(r.d.Dir)
 	if err != nil {
-		return left, 0, fmt.Errorf("make room for the earlier content: %w", err)
+		return before, 0, fmt.Errorf("make room for the earlier content: %w", err)
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
 	var h *walstream.Header
 	var sums *restore.PageSums
-	err = r.archives.Use(ctx, r.past, func(p *restore.Point) (err error) {
-		r.past = p
+	err = r.archives.ReadPoint(ctx, r.point, func(p *restore.Point) (err error) {
+		r.point = p
 		h, sums, err = p.Write(ctx, f, 0, r.d.ReportRestore)
 		return err
 	})
 	if err != nil {
-		return left, 0, err
+		return before, 0, err
 	}
 	to := dbfile.Content{Pages: f, Sums: pagesum.New(h.PageSize)}
 	sums.Into(to.Sums)
 	for try := 1; ; try++ {
-		if err := r.archived(ctx); err != nil {
-			return left, 0, err
+		if err := r.flushArchive(ctx); err != nil {
+			return before, 0, err
 		}
-		late := false
+		timedOut := false
 		pages, err = r.d.RollBack(ctx, to, func(at walstream.Position) error {
-			hold, cancel := context.WithTimeout(ctx, rollbackHold)
+			hold, cancel := context.WithTimeout(ctx, rollbackHoldTimeout)
 			defer cancel()
-			left = at
-			err := r.term.Archiver.Keep(hold, r.d.Name, at.TXID)
-			late = err != nil && hold.Err() != nil && ctx.Err() == nil
+			before = at
+			err := r.term.Archiver.PinRestorePoint(hold, r.d.Name, at.TXID)
+			timedOut = err != nil && hold.Err() != nil && ctx.Err() == nil
 			return err
 		}, r.term.Valid)
 		switch {
 		case err == nil:
-			r.d.Logger.Warn("rolled the database back", "database", r.d.Name, "from", left, "to", r.past.Position,
-				"time", r.past.Time, "pages", pages)
-			r.settle(ctx, left)
-			return left, pages, nil
-		case !late:
-			return left, 0, err
-		case try == rollbackTries:
-			return left, 0,
+			r.d.Logger.Warn("rolled the database back", "database", r.d.Name, "from", before, "to", r.point.Position,
+				"time", r.point.Time, "pages", pages)
+			r.awaitArchived(ctx, before)
+			return before, pages, nil
+		case !timedOut:
+			return before, 0, err
+		case try == rollbackAttempts:
+			return before, 0,
 				fmt.Errorf("%w: the cluster can't be told of the present state as long as writers can be kept out (%s): %w",
-					api.ErrNotServed, rollbackHold, err)
+					api.ErrNotServed, rollbackHoldTimeout, err)
 		}
 		r.d.Logger.Info("a rollback lets writers in again and is tried anew", "database", r.d.Name, "error", err)
 	}
@@ -181,17 +181,17 @@ func (r *rollback) run(ctx context.Context) (left walstream.Position, pages int,
 
 // awaitArchived waits until the archive has the pre-rollback state, so that the rollback can be undone.
 // After a timeout it only logs a warning; archiving continues in the background.
-func (r *rollback) settle(ctx context.Context, left walstream.Position) {
-	ctx, cancel := context.WithTimeout(ctx, rollbackSettle)
+func (r *rollback) awaitArchived(ctx context.Context, before walstream.Position) {
+	ctx, cancel := context.WithTimeout(ctx, rollbackArchiveTimeout)
 	defer cancel()
-	if err := r.archived(ctx); err != nil {
-		r.d.Logger.Warn("the archive has not got yet what a rollback has left", "database", r.d.Name, "left", left,
+	if err := r.flushArchive(ctx); err != nil {
+		r.d.Logger.Warn("the archive has not got yet what a rollback has left", "database", r.d.Name, "left", before,
 			"error", err)
 	}
 }
 
 // flushArchive blocks until the archive has all captured commits.
-func (r *rollback) archived(ctx context.Context) error {
+func (r *rollback) flushArchive(ctx context.Context) error {
 	err := r.term.Archiver.Flush(ctx, r.d.Name)
 	if errors.Is(err, archiver.ErrUnknown) {
 		err = fmt.Errorf("%w: %w", api.ErrNotServed, err)

@@ -11,7 +11,7 @@ import (
 )
 
 // lagThreshold is the minimum age of an unarchived commit at which the archive is reported as lagging.
-const lagsAfter = 10 * time.Second
+const lagThreshold = 10 * time.Second
 
 // Status describes the archive: on the primary from its archivers, elsewhere from the primary's verdict and the
 // replicated progress. It reports "ok" only on evidence, and otherwise "unknown" with a reason.
@@ -19,27 +19,27 @@ func (a *Archives) Status(now time.Time) api.Archive {
 	if a.Config.Archive == "" {
 		return api.Archive{State: api.ArchiveOff}
 	}
-	all := Overall(a.placeStatus(now))
-	all.Encrypted = a.seals != nil
+	all := CombineStatus(a.destinationStatus(now))
+	all.Encrypted = a.encryptionKeys != nil
 	return all
 }
 
 // destinationStatus describes each destination.
-func (a *Archives) placeStatus(now time.Time) []api.ArchivePlace {
+func (a *Archives) destinationStatus(now time.Time) []api.ArchivePlace {
 	session := a.Roles.Session()
 	if session == nil || session.Archiver == nil {
 		return a.reportedStatus(session != nil, now)
 	}
 	var places []api.ArchivePlace
-	for _, s := range a.places {
-		v := a.accesses[s.number].Load().verdict(uint64(session.Epoch))
+	for _, s := range a.destinations {
+		v := a.accesses[s.index].Load().verdict(uint64(session.Epoch))
 		places = append(places, api.ArchivePlace{URL: s.url, State: v.State, Reason: v.Reason})
 	}
 	for _, d := range a.Databases.All() {
 		empty := a.Shared.TXLog.Last(d.Name).TXID == 0
 		for i, s := range session.Archiver.Status(d.Name) {
-			db, state := archiveOf(d.Name, s, empty, a.Policy().Segment, now)
-			Add(&places[i], db, state)
+			db, state := primaryDatabaseStatus(d.Name, s, empty, a.Policy().Segment, now)
+			AddDatabaseStatus(&places[i], db, state)
 			if places[i].State == api.ArchiveUnknown && places[i].Reason == "" {
 				places[i].Reason = "nothing shows yet that " + d.Name + " is archived here"
 			}
@@ -50,17 +50,17 @@ func (a *Archives) placeStatus(now time.Time) []api.ArchivePlace {
 
 // reportedStatus describes each destination on a node that runs no archiver.
 func (a *Archives) reportedStatus(primary bool, now time.Time) (places []api.ArchivePlace) {
-	reports, received := a.reports(), a.received.Load()
-	for i, s := range a.places {
-		v := received.of(s.url, len(a.places), a.Cluster.State().Primary, now)
+	reports, received := a.reports(), a.primaryVerdicts.Load()
+	for i, s := range a.destinations {
+		v := received.forDestination(s.url, len(a.destinations), a.Cluster.State().Primary, now)
 		if primary {
 			v = verdict{State: api.ArchiveFailing, Reason: "the primary could not start archiving: its log says why"}
 		}
 		place := api.ArchivePlace{URL: s.url, State: v.State, Reason: v.Reason}
 		for _, d := range a.Databases.All() {
-			db, state := reportedOf(d, a.report(reports, d.Name, i), a.Policy(), a.born, now)
+			db, state := reportedDatabaseStatus(d, a.report(reports, d.Name, i), a.Policy(), a.startedAt, now)
 			db.Error = cmp.Or(v.Errors[d.Name], db.Error)
-			Add(&place, db, state)
+			AddDatabaseStatus(&place, db, state)
 		}
 		places = append(places, place)
 	}
@@ -69,13 +69,13 @@ func (a *Archives) reportedStatus(primary bool, now time.Time) (places []api.Arc
 
 // primaryDatabaseStatus describes the archive of one database on the primary. An empty database has no
 // commit to archive yet.
-func archiveOf(name string, s archiver.Status, empty bool, interval time.Duration,
+func primaryDatabaseStatus(name string, s archiver.Status, empty bool, interval time.Duration,
 	now time.Time) (api.ArchiveDatabase, api.ArchiveState) {
 	db := api.ArchiveDatabase{Name: name, Backlog: s.Transactions, BacklogBytes: s.Bytes}
 	if s.TXID != 0 {
 		db.TXID, db.At = s.TXID.String(), s.Time.UTC().Format(time.RFC3339Nano)
 	}
-	proofs(&db, archiver.Proof{TXID: s.Proven, At: s.ProvenAt}, s.Tested)
+	setProofs(&db, archiver.Proof{TXID: s.Proven, At: s.ProvenAt}, s.Tested)
 	age := time.Duration(0)
 	if s.Transactions > 0 && !s.Since.IsZero() {
 		age = now.Sub(s.Since)
@@ -85,7 +85,7 @@ func archiveOf(name string, s archiver.Status, empty bool, interval time.Duratio
 	case s.Err != nil:
 		db.Error = s.Err.Error()
 		return db, api.ArchiveFailing
-	case age > max(lagsAfter, 3*interval):
+	case age > max(lagThreshold, 3*interval):
 		return db, api.ArchiveLagging
 	case !empty && !s.Found: // an earlier term may have reported on another store
 		return db, api.ArchiveUnknown
@@ -96,7 +96,7 @@ func archiveOf(name string, s archiver.Status, empty bool, interval time.Duratio
 // reportedDatabaseStatus describes the archive of one database from the replicated progress, on a node that
 // was started at startedAt. The result can only make the primary's verdict worse: "ok" means that the
 // progress shows no problem.
-func reportedOf(d *database.Database, r archiver.Report, p archiver.Policy, born,
+func reportedDatabaseStatus(d *database.Database, r archiver.Report, p archiver.Policy, startedAt,
 	now time.Time) (api.ArchiveDatabase, api.ArchiveState) {
 	db := api.ArchiveDatabase{Name: d.Name}
 	visible, _ := d.Progress.Position()
@@ -104,14 +104,14 @@ func reportedOf(d *database.Database, r archiver.Report, p archiver.Policy, born
 		return db, api.ArchiveOK
 	}
 	db.TXID, db.At = r.TXID.String(), r.Time.UTC().Format(time.RFC3339Nano)
-	proofs(&db, r.Proven, r.Tested)
-	if err := r.Expired(p, born, now); err != nil {
+	setProofs(&db, r.Proven, r.Tested)
+	if err := r.Expired(p, startedAt, now); err != nil {
 		db.Error = err.Error()
 		return db, api.ArchiveFailing
 	}
 	if visible.TXID > r.TXID {
 		db.Backlog = uint64(visible.TXID - r.TXID)
-		if since := d.Progress.AheadOfFor(r.TXID, now); since > 3*(p.Segment+p.Progress)+lagsAfter {
+		if since := d.Progress.AheadOfFor(r.TXID, now); since > 3*(p.Segment+p.Progress)+lagThreshold {
 			return db, api.ArchiveLagging
 		}
 	}
@@ -120,14 +120,14 @@ func reportedOf(d *database.Database, r archiver.Report, p archiver.Policy, born
 
 // CountEarlyDrops counts the commits that the log dropped because of its size limit. If an archive is
 // configured, it counts only commits that no destination has, and logs a warning.
-func (a *Archives) CountEarly(d txlog.Dropped) {
+func (a *Archives) CountEarlyDrops(d txlog.Dropped) {
 	if !d.Early {
 		return
 	}
 	from := d.From.TXID
 	if a.Config.Archive != "" {
 		reports := a.reports()
-		for place := range a.places { // a commit can be restored if any destination has it
+		for place := range a.destinations { // a commit can be restored if any destination has it
 			from = max(from, a.report(reports, d.Database, place).TXID)
 		}
 	}

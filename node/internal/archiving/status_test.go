@@ -30,12 +30,12 @@ func TestVerdictNeedsEvidence(t *testing.T) {
 		"recent":                      {from(primary, time.Second, "b", "a"), 2, api.ArchiveOK},
 		"only one, named differently": {from(primary, 0, "b"), 1, api.ArchiveOK},
 		"never received":              {nil, 1, api.ArchiveUnknown},
-		"expired":                     {from(primary, verdictLasts+time.Second, "a"), 1, api.ArchiveUnknown},
+		"expired":                     {from(primary, verdictTTL+time.Second, "a"), 1, api.ArchiveUnknown},
 		"of an earlier term":          {from(state.Primary{Node: "n1", Epoch: 2}, 0, "a"), 1, api.ArchiveUnknown},
 		"primary has no archive":      {from(primary, 0), 1, api.ArchiveUnknown},
 		"primary lacks this one":      {from(primary, 0, "b"), 2, api.ArchiveUnknown},
 	} {
-		got := tt.received.of("a", tt.count, primary, now)
+		got := tt.received.forDestination("a", tt.count, primary, now)
 		if got.State != tt.want || (got.Reason != "") != (tt.want == api.ArchiveUnknown) {
 			t.Errorf("%s: %+v, want %s", name, got, tt.want)
 		}
@@ -57,7 +57,7 @@ func TestPrimaryNeedsEvidence(t *testing.T) {
 		"first upload hangs":    {archiver.Status{Transactions: 1, Since: now.Add(-time.Minute)}, false, api.ArchiveLagging},
 		"first upload failed":   {archiver.Status{Err: errors.New("refused")}, false, api.ArchiveFailing},
 	} {
-		if _, got := archiveOf("app", tt.status, tt.empty, time.Second, now); got != tt.want {
+		if _, got := primaryDatabaseStatus("app", tt.status, tt.empty, time.Second, now); got != tt.want {
 			t.Errorf("%s: %s, want %s", name, got, tt.want)
 		}
 	}

@@ -14,14 +14,14 @@ import (
 
 // OpenStore opens a destination without checking its owner. Requests to it are counted in the metrics.
 func (a *Archives) OpenStore(ctx context.Context, url string) (store.Store, error) {
-	return opener.Open(ctx, url, opener.Options{Observer: a.CountRequest, Keys: a.seals})
+	return opener.Open(ctx, url, opener.Options{Observer: a.CountRequest, Keys: a.encryptionKeys})
 }
 
 // CountRequest counts one request to the archive's store.
 func (a *Archives) CountRequest(r store.Request) { a.Metrics.ArchiveRequests.Count(r) }
 
 // OpenOwned opens a destination for reading and checks that it belongs to this cluster.
-func (a *Archives) Read(ctx context.Context, url string) (store.Store, error) {
+func (a *Archives) OpenOwned(ctx context.Context, url string) (store.Store, error) {
 	st, err := a.OpenStore(ctx, url)
 	if err != nil {
 		return nil, err
@@ -34,46 +34,46 @@ func (a *Archives) Read(ctx context.Context, url string) (store.Store, error) {
 }
 
 // newDestinations returns a destination for each configured URL, without opening it.
-func (a *Archives) openPlaces() (all []*Place) {
+func (a *Archives) newDestinations() (all []*destination) {
 	for i, url := range a.Config.Archives() {
-		all = append(all, &Place{all: a, url: url, number: i})
+		all = append(all, &destination{archives: a, url: url, index: i})
 	}
 	return all
 }
 
 // RestoreSources returns the configured destinations for reading. Opening one fails unless it belongs to
 // this cluster.
-func (a *Archives) Places() (all []restore.Place) {
+func (a *Archives) RestoreSources() (all []restore.Place) {
 	for _, url := range a.Config.Archives() {
 		all = append(all,
-			restore.Place{URL: url, Open: func(ctx context.Context) (store.Store, error) { return a.Read(ctx, url) }})
+			restore.Place{URL: url, Open: func(ctx context.Context) (store.Store, error) { return a.OpenOwned(ctx, url) }})
 	}
 	return all
 }
 
 // Find returns the newest restore point of a database at or before target, across all destinations.
 func (a *Archives) Find(ctx context.Context, name string, target restore.Target) (*restore.Point, error) {
-	return a.FindIn(ctx, a.Places(), name, target, restore.Patience)
+	return a.FindIn(ctx, a.RestoreSources(), name, target, restore.Patience)
 }
 
 // FindIn is like [Archives.Find] but searches the given destinations. Once one has returned a point, it
 // waits up to timeout for the others.
-func (a *Archives) FindIn(ctx context.Context, places []restore.Place, name string, target restore.Target,
-	patience time.Duration) (*restore.Point, error) {
-	p, rest, err := restore.Newest(ctx, places, name, target, patience)
-	for _, why := range rest {
-		a.unserved(name, why)
+func (a *Archives) FindIn(ctx context.Context, sources []restore.Place, name string, target restore.Target,
+	timeout time.Duration) (*restore.Point, error) {
+	p, failures, err := restore.Newest(ctx, sources, name, target, timeout)
+	for _, why := range failures {
+		a.logUnusableDestination(name, why)
 	}
 	return p, err
 }
 
 // ReadPoint calls read with p. If p's destination turns out to be damaged, it calls read again with a point
 // from another destination.
-func (a *Archives) Use(ctx context.Context, p *restore.Point, read func(*restore.Point) error) error {
-	return p.Use(ctx, func(why error) { a.unserved(p.Plan.Database, why) }, read)
+func (a *Archives) ReadPoint(ctx context.Context, p *restore.Point, read func(*restore.Point) error) error {
+	return p.Use(ctx, func(why error) { a.logUnusableDestination(p.Plan.Database, why) }, read)
 }
 
-func (a *Archives) unserved(name string, why error) {
+func (a *Archives) logUnusableDestination(name string, why error) {
 	a.Shared.Logger.Warn("a place of the archive does not serve: another one does", "database", name, "reason", why)
 }
 
@@ -86,16 +86,16 @@ func (a *Archives) recovery() owner.Recovery {
 // syncEpochFloor raises a destination's epoch floor to the highest one seen at any destination. A
 // destination that was unreachable when the cluster was restored from another one then also rejects the
 // cluster's previous incarnation.
-func (a *Archives) shareFloor(ctx context.Context, st store.Store) error {
-	if len(a.places) < 2 {
+func (a *Archives) syncEpochFloor(ctx context.Context, st store.Store) error {
+	if len(a.destinations) < 2 {
 		return nil
 	}
 	own, err := owner.Read(ctx, st)
 	if err != nil {
 		return err
 	}
-	a.Floor.Raise(own.Floor)
-	if floor := a.Floor.Load(); own.Floor < floor {
+	a.EpochFloor.Raise(own.Floor)
+	if floor := a.EpochFloor.Load(); own.Floor < floor {
 		if err := own.Raise(ctx, st, floor); err != nil && !errors.Is(err, store.ErrChanged) {
 			return err
 		}
@@ -104,13 +104,13 @@ func (a *Archives) shareFloor(ctx context.Context, st store.Store) error {
 }
 
 // HighWaterMark is a number that only increases. It is safe for concurrent use.
-type Highest struct{ atomic.Uint64 }
+type HighWaterMark struct{ atomic.Uint64 }
 
 // Raise sets the value to to, unless it is already higher.
-func (h *Highest) Raise(to uint64) {
+func (h *HighWaterMark) Raise(to uint64) {
 	for {
-		is := h.Load()
-		if is >= to || h.CompareAndSwap(is, to) {
+		current := h.Load()
+		if current >= to || h.CompareAndSwap(current, to) {
 			return
 		}
 	}

@@ -19,26 +19,26 @@ import (
 )
 
 // MethodTestRestore is the RPC that asks a node to run a test restore of a database.
-const MethodTryOut = "node.tryout"
+const MethodTestRestore = "node.tryout"
 
 // testRestore runs a test restore of a database from one destination. It uses a follower if one is able to,
 // and this node otherwise.
-func (a *Archives) tryOut(ctx context.Context, url, name string) (restore.Result, error) {
-	q := Request{Database: name, Place: url, Rate: a.Policy().TestRate}
-	r, err := Ask(ctx, a.helpers(name), func(ctx context.Context, node string, q Request,
-		answer *Answer) error {
-		return a.Cluster.Call(ctx, node, MethodTryOut, q, answer)
+func (a *Archives) testRestore(ctx context.Context, url, name string) (restore.Result, error) {
+	q := TestRestoreRequest{Database: name, Place: url, Rate: a.Policy().TestRate}
+	r, err := DelegateTestRestore(ctx, a.testRestoreNodes(name), func(ctx context.Context, node string, q TestRestoreRequest,
+		answer *TestRestoreResponse) error {
+		return a.Cluster.Call(ctx, node, MethodTestRestore, q, answer)
 	}, q)
-	if errors.Is(err, ErrNobody) {
+	if errors.Is(err, ErrNoTestRestoreNode) {
 		a.Shared.Logger.Debug("the primary tries the archive out itself", "database", name, "reason", err)
-		return a.restoreNowhere(ctx, q)
+		return a.testRestoreLocally(ctx, q)
 	}
 	return r, err
 }
 
 // testRestoreNodes returns the other live nodes that store databases. The list is rotated by a hash of the
 // database name to spread the load.
-func (a *Archives) helpers(name string) (all []string) {
+func (a *Archives) testRestoreNodes(name string) (all []string) {
 	if all = a.Roles.Copying(); len(all) == 0 {
 		return nil
 	}
@@ -47,12 +47,12 @@ func (a *Archives) helpers(name string) (all []string) {
 }
 
 // testRestoreLocally restores a database from the archive on this node and discards the result.
-func (a *Archives) restoreNowhere(ctx context.Context, q Request) (restore.Result, error) {
+func (a *Archives) testRestoreLocally(ctx context.Context, q TestRestoreRequest) (restore.Result, error) {
 	if !slices.Contains(a.Config.Archives(), q.Place) {
 		return restore.Result{}, fmt.Errorf("this node has no archive at %s: start all nodes with the same --archive",
 			q.Place)
 	}
-	st, err := a.Read(ctx, q.Place)
+	st, err := a.OpenOwned(ctx, q.Place)
 	if err != nil {
 		return restore.Result{}, err
 	}
@@ -61,23 +61,23 @@ func (a *Archives) restoreNowhere(ctx context.Context, q Request) (restore.Resul
 
 // isArchiveDamage reports whether a restore error shows that the archive is damaged. A missing decryption
 // key does not.
-func damagedArchive(err error) bool {
+func isArchiveDamage(err error) bool {
 	return archiver.Unusable(err) && !errors.Is(err, store.ErrSealed)
 }
 
 // HandleTestRestore serves [MethodTestRestore].
-func (a *Archives) AnswerTryOut(ctx context.Context, _ string, body []byte) (any, error) {
-	var q Request
+func (a *Archives) HandleTestRestore(ctx context.Context, _ string, body []byte) (any, error) {
+	var q TestRestoreRequest
 	if err := rpc.Decode(body, &q); err != nil {
 		return nil, err
 	}
-	return a.tryouts.Answer(ctx, q), nil
+	return a.testRestores.Poll(ctx, q), nil
 }
 
 // Test implements [api.ArchiveTester].
 func (a *Archives) Test(ctx context.Context, name string) (api.ArchiveTested, error) {
 	var proof archiver.Proof
-	err := a.With(ctx, "try out the archive of", name, func(ctx context.Context, a *fanout.Archiver) (err error) {
+	err := a.WithArchiver(ctx, "try out the archive of", name, func(ctx context.Context, a *fanout.Archiver) (err error) {
 		proof, err = a.Test(ctx, name)
 		return err
 	})
@@ -89,7 +89,7 @@ func (a *Archives) Test(ctx context.Context, name string) (api.ArchiveTested, er
 }
 
 // setProofs adds to a database's status when its archive was last verified and last test-restored.
-func proofs(db *api.ArchiveDatabase, proven, tested archiver.Proof) {
+func setProofs(db *api.ArchiveDatabase, proven, tested archiver.Proof) {
 	if proven.TXID != 0 {
 		db.ProvenTXID, db.ProvenAt = proven.TXID.String(), proven.At.UTC().Format(time.RFC3339)
 	}

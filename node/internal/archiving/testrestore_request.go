@@ -12,25 +12,25 @@ import (
 
 // ErrNoTestRestoreNode reports that no other node could run a test restore. It does not imply that the
 // archive is damaged.
-var ErrNobody = errors.New("no other node could restore it")
+var ErrNoTestRestoreNode = errors.New("no other node could restore it")
 
 const (
 	// testRestoreUnreachableTimeout is how long to keep polling a node that has responded before and is now
 	// unreachable.
-	patience = 30 * time.Second
+	testRestoreUnreachableTimeout = 30 * time.Second
 	// testRestorePollInterval is the delay between two requests.
-	pause = time.Second
+	testRestorePollInterval = time.Second
 )
 
 // TestRestoreCall sends one request to the node with the given ID.
-type Call func(ctx context.Context, node string, q Request, a *Answer) error
+type TestRestoreCall func(ctx context.Context, node string, q TestRestoreRequest, a *TestRestoreResponse) error
 
 // DelegateTestRestore tries the nodes in order until one completes the test restore, and returns its
 // result. An error matches [restore.ErrDamaged], [ErrNoTestRestoreNode] or ctx.Err().
-func Ask(ctx context.Context, nodes []string, call Call, q Request) (restore.Result, error) {
-	errs := []error{ErrNobody}
+func DelegateTestRestore(ctx context.Context, nodes []string, call TestRestoreCall, q TestRestoreRequest) (restore.Result, error) {
+	errs := []error{ErrNoTestRestoreNode}
 	for _, node := range nodes {
-		result, err := askOne(ctx, node, call, q)
+		result, err := pollTestRestore(ctx, node, call, q)
 		if err == nil || errors.Is(err, restore.ErrDamaged) {
 			return result, err
 		}
@@ -43,12 +43,12 @@ func Ask(ctx context.Context, nodes []string, call Call, q Request) (restore.Res
 }
 
 // pollTestRestore polls one node until its test restore is done or the node is unreachable.
-func askOne(ctx context.Context, node string, call Call, q Request) (restore.Result, error) {
-	var heard time.Time // zero until the node first responds
+func pollTestRestore(ctx context.Context, node string, call TestRestoreCall, q TestRestoreRequest) (restore.Result, error) {
+	var lastResponse time.Time // zero until the node first responds
 	for {
-		var a Answer
-		one, cancel := context.WithTimeout(ctx, 2*step)
-		err := call(one, node, q, &a)
+		var a TestRestoreResponse
+		callCtx, cancel := context.WithTimeout(ctx, 2*testRestoreRequestTimeout)
+		err := call(callCtx, node, q, &a)
 		cancel()
 		switch {
 		case err == nil && a.Done:
@@ -56,11 +56,11 @@ func askOne(ctx context.Context, node string, call Call, q Request) (restore.Res
 		case ctx.Err() != nil:
 			return restore.Result{}, ctx.Err()
 		case err == nil:
-			heard = time.Now()
-		case heard.IsZero() || time.Since(heard) > patience:
+			lastResponse = time.Now()
+		case lastResponse.IsZero() || time.Since(lastResponse) > testRestoreUnreachableTimeout:
 			return restore.Result{}, err
 		}
-		if !backoff.Sleep(ctx, pause) {
+		if !backoff.Sleep(ctx, testRestorePollInterval) {
 			return restore.Result{}, ctx.Err()
 		}
 	}

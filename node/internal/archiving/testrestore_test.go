@@ -19,20 +19,20 @@ var errStore = errors.New("the store is away")
 
 // fakeNodes simulates nodes on which a test restore takes an hour. A node whose name starts with "unable"
 // fails immediately, and one whose name starts with "bad" finds damage.
-type nodes struct {
-	runners map[string]*archiving.Runner
+type fakeNodes struct {
+	runners map[string]*archiving.TestRestoreRunner
 
-	mu    sync.Mutex
-	began []string             // "node database" for each restore started; guarded by mu
-	cut   map[string]time.Time // by node; guarded by mu
+	mu               sync.Mutex
+	started          []string             // "node database" for each restore started; guarded by mu
+	unreachableUntil map[string]time.Time // by node; guarded by mu
 }
 
-func newNodes(t *testing.T, names ...string) *nodes {
-	n := &nodes{runners: map[string]*archiving.Runner{}, cut: map[string]time.Time{}}
+func newFakeNodes(t *testing.T, names ...string) *fakeNodes {
+	n := &fakeNodes{runners: map[string]*archiving.TestRestoreRunner{}, unreachableUntil: map[string]time.Time{}}
 	for _, name := range names {
-		r := archiving.NewRunner(func(ctx context.Context, q archiving.Request) (restore.Result, error) {
+		r := archiving.NewTestRestoreRunner(func(ctx context.Context, q archiving.TestRestoreRequest) (restore.Result, error) {
 			n.mu.Lock()
-			n.began = append(n.began, name+" "+q.Database)
+			n.started = append(n.started, name+" "+q.Database)
 			n.mu.Unlock()
 			if strings.HasPrefix(name, "unable") {
 				return restore.Result{}, errStore
@@ -53,34 +53,34 @@ func newNodes(t *testing.T, names ...string) *nodes {
 	return n
 }
 
-func (n *nodes) call(ctx context.Context, node string, q archiving.Request, a *archiving.Answer) error {
+func (n *fakeNodes) call(ctx context.Context, node string, q archiving.TestRestoreRequest, a *archiving.TestRestoreResponse) error {
 	n.mu.Lock()
-	away := time.Now().Before(n.cut[node])
+	away := time.Now().Before(n.unreachableUntil[node])
 	n.mu.Unlock()
 	r := n.runners[node]
 	if r == nil || away {
 		return errors.New("it does not answer")
 	}
-	*a = r.Answer(ctx, q)
+	*a = r.Poll(ctx, q)
 	return nil
 }
 
 // The first capable node runs the restore. If it finds damage, no further node is tried.
-func TestAsk(t *testing.T) {
+func TestDelegateTestRestore(t *testing.T) {
 	for _, c := range []struct {
 		ask, began string
 		want       error
 	}{
 		{"away unable good other", "unable app,good app", nil},
 		{"bad good", "bad app", restore.ErrDamaged},
-		{"away unable", "unable app", archiving.ErrNobody},
-		{"", "", archiving.ErrNobody},
+		{"away unable", "unable app", archiving.ErrNoTestRestoreNode},
+		{"", "", archiving.ErrNoTestRestoreNode},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			n := newNodes(t, "unable", "good", "other", "bad")
-			r, err := archiving.Ask(t.Context(), strings.Fields(c.ask), n.call, archiving.Request{Database: "app"})
-			if !errors.Is(err, c.want) || err == nil && r.Bytes != 7 || strings.Join(n.began, ",") != c.began {
-				t.Errorf("%s: %+v, %v, began %v", c.ask, r, err, n.began)
+			n := newFakeNodes(t, "unable", "good", "other", "bad")
+			r, err := archiving.DelegateTestRestore(t.Context(), strings.Fields(c.ask), n.call, archiving.TestRestoreRequest{Database: "app"})
+			if !errors.Is(err, c.want) || err == nil && r.Bytes != 7 || strings.Join(n.started, ",") != c.began {
+				t.Errorf("%s: %+v, %v, began %v", c.ask, r, err, n.started)
 			}
 		})
 	}
@@ -88,22 +88,22 @@ func TestAsk(t *testing.T) {
 
 // A new primary joins the restore that its predecessor requested, and a brief disconnection does not
 // restart the restore.
-func TestGoesOn(t *testing.T) {
+func TestRestoreSurvivesFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, start := newNodes(t, "good"), time.Now()
+		n, start := newFakeNodes(t, "good"), time.Now()
 		first, cancel := context.WithTimeout(t.Context(), 40*time.Minute)
 		defer cancel()
-		if _, err := archiving.Ask(first, []string{"good"}, n.call, archiving.Request{Database: "app"}); !errors.Is(err, context.DeadlineExceeded) {
+		if _, err := archiving.DelegateTestRestore(first, []string{"good"}, n.call, archiving.TestRestoreRequest{Database: "app"}); !errors.Is(err, context.DeadlineExceeded) {
 			t.Error(err)
 		}
 		time.AfterFunc(10*time.Minute, func() {
 			n.mu.Lock()
 			defer n.mu.Unlock()
-			n.cut["good"] = time.Now().Add(20 * time.Second)
+			n.unreachableUntil["good"] = time.Now().Add(20 * time.Second)
 		})
-		_, err := archiving.Ask(t.Context(), []string{"good"}, n.call, archiving.Request{Database: "app"})
-		if took := time.Since(start); err != nil || took > time.Hour+time.Minute || len(n.began) != 1 {
-			t.Errorf("%v after %s, began %v", err, took, n.began)
+		_, err := archiving.DelegateTestRestore(t.Context(), []string{"good"}, n.call, archiving.TestRestoreRequest{Database: "app"})
+		if took := time.Since(start); err != nil || took > time.Hour+time.Minute || len(n.started) != 1 {
+			t.Errorf("%v after %s, began %v", err, took, n.started)
 		}
 	})
 }
@@ -111,11 +111,11 @@ func TestGoesOn(t *testing.T) {
 // A restore that is no longer polled is canceled, so that the next database can be restored.
 func TestAbandoned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, start := newNodes(t, "good"), time.Now()
-		n.runners["good"].Answer(t.Context(), archiving.Request{Database: "app"})
-		_, err := archiving.Ask(t.Context(), []string{"good"}, n.call, archiving.Request{Database: "other"})
-		if took := time.Since(start); err != nil || took > time.Hour+2*time.Minute || !slices.Equal(n.began, []string{"good app", "good other"}) {
-			t.Errorf("%v after %s, began %v", err, took, n.began)
+		n, start := newFakeNodes(t, "good"), time.Now()
+		n.runners["good"].Poll(t.Context(), archiving.TestRestoreRequest{Database: "app"})
+		_, err := archiving.DelegateTestRestore(t.Context(), []string{"good"}, n.call, archiving.TestRestoreRequest{Database: "other"})
+		if took := time.Since(start); err != nil || took > time.Hour+2*time.Minute || !slices.Equal(n.started, []string{"good app", "good other"}) {
+			t.Errorf("%v after %s, began %v", err, took, n.started)
 		}
 	})
 }

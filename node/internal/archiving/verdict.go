@@ -23,14 +23,14 @@ const MethodVerdict = "node.archive"
 const (
 	// verdictPollInterval is how often a node polls the primary. The primary reuses a response for half as
 	// long.
-	verdictEvery = time.Second
+	verdictPollInterval = time.Second
 	// verdictTimeout limits one request.
 	verdictTimeout = 3 * time.Second
 	// verdictTTL is how long a verdict remains valid.
-	verdictLasts = 10 * time.Second
+	verdictTTL = 10 * time.Second
 	// maxVerdictErrors limits how many database errors a verdict lists, because there may be thousands of
 	// databases.
-	verdictErrors = 20
+	maxVerdictErrors = 20
 )
 
 // verdict is the state of one destination on the primary.
@@ -61,7 +61,7 @@ func unknown(reason string) verdict { return verdict{State: api.ArchiveUnknown, 
 func summarize(p api.ArchivePlace) verdict {
 	v := verdict{ID: fanout.ID(p.URL), State: p.State, Reason: p.Reason, Errors: map[string]string{}}
 	for _, db := range p.Databases {
-		if db.Error != "" && len(v.Errors) < verdictErrors {
+		if db.Error != "" && len(v.Errors) < maxVerdictErrors {
 			v.Errors[db.Name] = db.Error
 		}
 	}
@@ -71,8 +71,8 @@ func summarize(p api.ArchivePlace) verdict {
 // forDestination returns the verdict on the destination at url. count is the number of destinations
 // configured on this node. The result is "unknown" unless the current primary sent it recently. v may be
 // nil.
-func (v *verdicts) of(url string, count int, primary state.Primary, now time.Time) verdict {
-	if v == nil || v.primary.Node != primary.Node || v.primary.Epoch != primary.Epoch || now.Sub(v.at) > verdictLasts {
+func (v *verdicts) forDestination(url string, count int, primary state.Primary, now time.Time) verdict {
+	if v == nil || v.primary.Node != primary.Node || v.primary.Epoch != primary.Epoch || now.Sub(v.at) > verdictTTL {
 		return unknown("no recent report from the primary: run lsnode status there")
 	}
 	if count == 1 && len(v.Places) == 1 { // nodes may use different URLs for their only destination
@@ -86,29 +86,29 @@ func (v *verdicts) of(url string, count int, primary state.Primary, now time.Tim
 }
 
 // HandleVerdict serves [MethodVerdict].
-func (a *Archives) AnswerVerdict(context.Context, string, []byte) (any, error) {
+func (a *Archives) HandleVerdict(context.Context, string, []byte) (any, error) {
 	if a.Roles.Session() == nil {
 		return nil, fmt.Errorf("report the state of the archive: %w", api.ErrNotPrimary)
 	}
-	a.given.mu.Lock()
-	defer a.given.mu.Unlock()
-	if now := time.Now(); now.Sub(a.given.last.at) >= verdictEvery/2 {
-		a.given.last = verdicts{at: now}
-		for _, p := range a.placeStatus(now) {
-			a.given.last.Places = append(a.given.last.Places, summarize(p))
+	a.verdictCache.mu.Lock()
+	defer a.verdictCache.mu.Unlock()
+	if now := time.Now(); now.Sub(a.verdictCache.last.at) >= verdictPollInterval/2 {
+		a.verdictCache.last = verdicts{at: now}
+		for _, p := range a.destinationStatus(now) {
+			a.verdictCache.last.Places = append(a.verdictCache.last.Places, summarize(p))
 		}
 	}
-	return a.given.last, nil
+	return a.verdictCache.last, nil
 }
 
 // WatchPrimary polls the primary for its verdict while another node is primary, until ctx ends.
 func (a *Archives) WatchPrimary(ctx context.Context) error {
-	for len(a.places) > 0 {
+	for len(a.destinations) > 0 {
 		if primary := a.Cluster.State().Primary; primary.Node != "" && primary.Node != a.Cluster.Self() {
-			a.poll(ctx, primary)
+			a.pollVerdict(ctx, primary)
 		}
 		select {
-		case <-aligned.After(verdictEvery):
+		case <-aligned.After(verdictPollInterval):
 		case <-ctx.Done():
 			return nil
 		}
@@ -117,7 +117,7 @@ func (a *Archives) WatchPrimary(ctx context.Context) error {
 }
 
 // pollVerdict requests a verdict once. After a failure the previous verdict stays until it expires.
-func (a *Archives) poll(ctx context.Context, primary state.Primary) {
+func (a *Archives) pollVerdict(ctx context.Context, primary state.Primary) {
 	ctx, cancel := context.WithTimeout(ctx, verdictTimeout)
 	defer cancel()
 	v := verdicts{primary: primary, at: time.Now()}
@@ -125,5 +125,5 @@ func (a *Archives) poll(ctx context.Context, primary state.Primary) {
 		a.Shared.Logger.Debug("request the state of the archive from the primary", "error", err)
 		return
 	}
-	a.received.Store(&v)
+	a.primaryVerdicts.Store(&v)
 }

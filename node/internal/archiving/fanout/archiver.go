@@ -11,25 +11,25 @@ import (
 )
 
 // Destination is the archiver for one destination during a term.
-type Place struct {
+type Destination struct {
 	URL string
 	*archiver.Archiver
 }
 
 // Archiver archives a node's databases to all destinations during one term. It is safe for concurrent use.
-type Archiver struct{ places []Place }
+type Archiver struct{ destinations []Destination }
 
 // New returns an Archiver for one or more destinations.
-func New(places ...Place) *Archiver { return &Archiver{places} }
+func New(destinations ...Destination) *Archiver { return &Archiver{destinations} }
 
 // Run archives until ctx is done. It returns after all destinations' archivers have stopped.
 func (a *Archiver) Run(ctx context.Context) error {
-	ended := make(chan error, len(a.places))
-	for _, p := range a.places {
+	ended := make(chan error, len(a.destinations))
+	for _, p := range a.destinations {
 		go func() { ended <- p.Run(ctx) }()
 	}
 	var errs []error
-	for range a.places {
+	for range a.destinations {
 		errs = append(errs, <-ended)
 	}
 	return errors.Join(errs...)
@@ -40,7 +40,7 @@ type Database []*archiver.Database
 
 // Database registers the named database with each archiver if necessary, and returns its handles.
 func (a *Archiver) Database(name string) (d Database) {
-	for _, p := range a.places {
+	for _, p := range a.destinations {
 		d = append(d, p.Database(name))
 	}
 	return d
@@ -59,14 +59,14 @@ func (a *Archiver) Forget(name string) {
 	if a == nil {
 		return
 	}
-	for _, p := range a.places {
+	for _, p := range a.destinations {
 		p.Forget(name)
 	}
 }
 
 // SetPolicy calls [archiver.Archiver.SetPolicy] for each destination.
 func (a *Archiver) SetPolicy(policy archiver.Policy) error {
-	for _, p := range a.places { // all archivers reject the same policies, so none is changed on error
+	for _, p := range a.destinations { // all archivers reject the same policies, so none is changed on error
 		if err := p.SetPolicy(policy); err != nil {
 			return err
 		}
@@ -76,7 +76,7 @@ func (a *Archiver) SetPolicy(policy archiver.Policy) error {
 
 // Status returns the status of a database at each destination, in configuration order.
 func (a *Archiver) Status(name string) (all []archiver.Status) {
-	for _, p := range a.places {
+	for _, p := range a.destinations {
 		all = append(all, p.Status(name))
 	}
 	return all
@@ -85,8 +85,8 @@ func (a *Archiver) Status(name string) (all []archiver.Status) {
 // PinRestorePoint makes txid, the last logged transaction, a restore point at every destination. A
 // destination that lags by more than one such point keeps only the last. At least one destination has each
 // point, because callers call [Archiver.Flush] first.
-func (a *Archiver) Keep(ctx context.Context, name string, txid walstream.TXID) error {
-	for _, p := range a.places {
+func (a *Archiver) PinRestorePoint(ctx context.Context, name string, txid walstream.TXID) error {
+	for _, p := range a.destinations {
 		if err := p.Keep(ctx, name, txid); err != nil {
 			return err
 		}
@@ -97,7 +97,7 @@ func (a *Archiver) Keep(ctx context.Context, name string, txid walstream.TXID) e
 // Flush blocks until one destination has everything that was logged before the call. The others continue in
 // the background. If all fail, it returns their joined errors.
 func (a *Archiver) Flush(ctx context.Context, name string) error {
-	_, err := a.first(ctx, func(ctx context.Context, p Place) (walstream.Position, error) {
+	_, err := a.firstSuccess(ctx, func(ctx context.Context, p Destination) (walstream.Position, error) {
 		return walstream.Position{}, p.Flush(ctx, name)
 	})
 	return err
@@ -106,7 +106,7 @@ func (a *Archiver) Flush(ctx context.Context, name string) error {
 // Snapshot starts a snapshot of the database at every destination. It returns the URL and the position of
 // the first one that completes.
 func (a *Archiver) Snapshot(ctx context.Context, name string) (url string, pos walstream.Position, err error) {
-	done, err := a.first(ctx, func(ctx context.Context, p Place) (walstream.Position, error) {
+	done, err := a.firstSuccess(ctx, func(ctx context.Context, p Destination) (walstream.Position, error) {
 		return p.Snapshot(ctx, name)
 	})
 	return done.URL, done.pos, err
@@ -114,20 +114,20 @@ func (a *Archiver) Snapshot(ctx context.Context, name string) (url string, pos w
 
 // outcome is the result of an operation at one destination.
 type outcome struct {
-	Place
+	Destination
 	pos walstream.Position
 	err error
 }
 
 // runAll calls do concurrently for each destination. The returned channel delivers the outcomes in order of
 // completion and is then closed.
-func (a *Archiver) in(ctx context.Context, do func(context.Context, Place) (walstream.Position, error)) <-chan outcome {
-	outcomes := make(chan outcome, len(a.places))
+func (a *Archiver) runAll(ctx context.Context, do func(context.Context, Destination) (walstream.Position, error)) <-chan outcome {
+	outcomes := make(chan outcome, len(a.destinations))
 	var all sync.WaitGroup
-	for _, p := range a.places {
+	for _, p := range a.destinations {
 		all.Go(func() {
 			pos, err := do(ctx, p)
-			if err != nil && len(a.places) > 1 {
+			if err != nil && len(a.destinations) > 1 {
 				err = fmt.Errorf("%s: %w", p.URL, err)
 			}
 			outcomes <- outcome{p, pos, err}
@@ -142,12 +142,12 @@ func (a *Archiver) in(ctx context.Context, do func(context.Context, Place) (wals
 
 // firstSuccess calls do for all destinations and returns the first successful outcome, canceling the other
 // calls. If all fail, it returns their joined errors.
-func (a *Archiver) first(ctx context.Context,
-	do func(context.Context, Place) (walstream.Position, error)) (outcome, error) {
+func (a *Archiver) firstSuccess(ctx context.Context,
+	do func(context.Context, Destination) (walstream.Position, error)) (outcome, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var errs []error
-	for o := range a.in(ctx, do) {
+	for o := range a.runAll(ctx, do) {
 		if o.err == nil {
 			return o, nil
 		}
@@ -159,36 +159,36 @@ func (a *Archiver) first(ctx context.Context,
 // FlushAll blocks until every destination has either received everything that was logged before the call or
 // failed. Once one has succeeded, it waits for the others only until othersCtx is done. If any destination
 // succeeded, failures holds the errors of the rest; otherwise err joins all errors.
-func (a *Archiver) FlushAll(ctx, rest context.Context, name string) (lacking []error, err error) {
-	return a.all(ctx, rest, func(ctx context.Context, p Place) (walstream.Position, error) {
+func (a *Archiver) FlushAll(ctx, othersCtx context.Context, name string) (failures []error, err error) {
+	return a.awaitAll(ctx, othersCtx, func(ctx context.Context, p Destination) (walstream.Position, error) {
 		return walstream.Position{}, p.Flush(ctx, name)
 	})
 }
 
-func (a *Archiver) all(ctx, rest context.Context,
-	do func(context.Context, Place) (walstream.Position, error)) (lacking []error, err error) {
+func (a *Archiver) awaitAll(ctx, othersCtx context.Context,
+	do func(context.Context, Destination) (walstream.Position, error)) (failures []error, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	done := false
-	for o := range a.in(ctx, do) {
+	for o := range a.runAll(ctx, do) {
 		if o.err != nil {
-			lacking = append(lacking, o.err)
+			failures = append(failures, o.err)
 		} else if !done {
 			done = true
-			context.AfterFunc(rest, cancel)
+			context.AfterFunc(othersCtx, cancel)
 		}
 	}
 	if !done {
-		return nil, errors.Join(lacking...)
+		return nil, errors.Join(failures...)
 	}
-	return lacking, nil
+	return failures, nil
 }
 
 // Test runs a test restore of the database's newest state from each destination, and returns the proof with
 // the lowest TXID.
 func (a *Archiver) Test(ctx context.Context, name string) (least archiver.Proof, err error) {
 	var errs []error
-	for i, p := range a.places { // continue after a failure, which makes the other destinations more important
+	for i, p := range a.destinations { // continue after a failure, which makes the other destinations more important
 		proof, err := p.Test(ctx, name)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", p.URL, err))

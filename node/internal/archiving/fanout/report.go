@@ -19,7 +19,7 @@ func ID(url string) string {
 }
 
 // progressRecord is one database's archive progress as stored in the replicated state.
-type told struct {
+type progressRecord struct {
 	archiver.Report // the writer's first destination; earlier versions read only this
 	// Place is the ID of the destination that Report describes. It is empty if the record was written by an
 	// earlier version, which has only one destination.
@@ -28,19 +28,19 @@ type told struct {
 }
 
 // parse decodes a record written by [Reports.Publish] or by an earlier version.
-func parse(raw json.RawMessage) (t told, err error) {
+func parse(raw json.RawMessage) (t progressRecord, err error) {
 	if t.Report, err = archiver.ParseReport(raw); err != nil || len(raw) == 0 {
 		return t, err
 	}
 	if err := json.Unmarshal(raw, &t); err != nil {
-		return told{}, fmt.Errorf("decode archive report: %w", err)
+		return progressRecord{}, fmt.Errorf("decode archive report: %w", err)
 	}
 	t.Version = 0 // only meaningful in the encoded form
 	return t, nil
 }
 
 // reportFor returns the report of destination id. ids lists this node's destinations.
-func (t told) of(ids []string, id string) archiver.Report {
+func (t progressRecord) reportFor(ids []string, id string) archiver.Report {
 	other, known := t.Others[id]
 	switch {
 	case known:
@@ -58,17 +58,17 @@ func (t told) of(ids []string, id string) archiver.Report {
 type Reports struct {
 	ids []string // destination IDs in configuration order
 	// load reads a database's record from the replicated state, and save replaces it.
-	state func(db string) json.RawMessage
-	tell  func(ctx context.Context, db string, raw json.RawMessage) error
+	load func(db string) json.RawMessage
+	save func(ctx context.Context, db string, raw json.RawMessage) error
 
-	mu      sync.Mutex
-	telling map[string]chan told // by database; see slot; guarded by mu
+	mu    sync.Mutex
+	slots map[string]chan progressRecord // by database; see slot; guarded by mu
 }
 
 // NewReports returns a Reports for the destinations with the given URLs.
-func NewReports(urls []string, state func(db string) json.RawMessage,
-	tell func(context.Context, string, json.RawMessage) error) *Reports {
-	r := &Reports{state: state, tell: tell, telling: map[string]chan told{}}
+func NewReports(urls []string, load func(db string) json.RawMessage,
+	save func(context.Context, string, json.RawMessage) error) *Reports {
+	r := &Reports{load: load, save: save, slots: map[string]chan progressRecord{}}
 	for _, url := range urls {
 		r.ids = append(r.ids, ID(url))
 	}
@@ -76,39 +76,39 @@ func NewReports(urls []string, state func(db string) json.RawMessage,
 }
 
 // Get returns the recorded progress of a database at the destination with the given index.
-func (r *Reports) Of(db string, place int) (archiver.Report, error) {
-	t, err := parse(r.state(db))
-	return t.of(r.ids, r.ids[place]), err
+func (r *Reports) Get(db string, index int) (archiver.Report, error) {
+	t, err := parse(r.load(db))
+	return t.reportFor(r.ids, r.ids[index]), err
 }
 
 // Publish records the progress of a database at the destination with the given index. It preserves the
 // reports of this node's other destinations and drops those of unknown destinations.
-func (r *Reports) Tell(ctx context.Context, db string, place int, report archiver.Report) error {
-	last := r.last(db)
-	var was told
+func (r *Reports) Publish(ctx context.Context, db string, index int, report archiver.Report) error {
+	last := r.slot(db)
+	var prev progressRecord
 	select { // serialize updates, or two destinations would overwrite each other's reports
-	case was = <-last:
+	case prev = <-last:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	next := told{Place: r.ids[0]}
+	next := progressRecord{Place: r.ids[0]}
 	for i, id := range r.ids {
-		is := was.of(r.ids, id)
-		if i == place {
-			is = report
+		current := prev.reportFor(r.ids, id)
+		if i == index {
+			current = report
 		}
 		if i == 0 {
-			next.Report = is
+			next.Report = current
 			continue
 		}
 		if next.Others == nil {
 			next.Others = map[string]archiver.Report{}
 		}
-		next.Others[id] = is
+		next.Others[id] = current
 	}
 	raw, err := next.encode()
 	if err == nil {
-		err = r.tell(ctx, db, raw)
+		err = r.save(ctx, db, raw)
 	}
 	// Keep the record even if saving failed. It is still accurate, and the next update includes it.
 	last <- next
@@ -117,20 +117,20 @@ func (r *Reports) Tell(ctx context.Context, db string, place int, report archive
 
 // slot returns the channel that holds a database's latest record. It also serves as a lock: a writer
 // receives the record and sends back the updated one.
-func (r *Reports) last(db string) chan told {
+func (r *Reports) slot(db string) chan progressRecord {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	last := r.telling[db]
+	last := r.slots[db]
 	if last == nil {
-		last = make(chan told, 1)
-		t, _ := parse(r.state(db)) // callers of Get log an undecodable record; it is overwritten here
+		last = make(chan progressRecord, 1)
+		t, _ := parse(r.load(db)) // callers of Get log an undecodable record; it is overwritten here
 		last <- t
-		r.telling[db] = last
+		r.slots[db] = last
 	}
 	return last
 }
 
-func (t told) encode() (json.RawMessage, error) {
+func (t progressRecord) encode() (json.RawMessage, error) {
 	head, err := t.Report.Encode()
 	if err != nil {
 		return nil, err

@@ -32,7 +32,7 @@ func upTo(txid walstream.TXID) archiver.Report {
 func (c cluster) want(t *testing.T, what string, urls []string, want ...walstream.TXID) {
 	t.Helper()
 	for i := range urls {
-		r, err := c.reports(urls...).Of("app", i)
+		r, err := c.reports(urls...).Get("app", i)
 		if err != nil || r.TXID != want[i] {
 			t.Errorf("%s: of place %s is known %+v, %v; want up to %d", what, urls[i], r, err, want[i])
 		}
@@ -53,7 +53,7 @@ func TestReports(t *testing.T) {
 		both := c.reports("a", "b")
 		done := make(chan error)
 		for place, r := range []archiver.Report{upTo(9), upTo(4)} { // concurrent updates must not overwrite each other
-			go func() { done <- both.Tell(t.Context(), "app", place, r) }()
+			go func() { done <- both.Publish(t.Context(), "app", place, r) }()
 		}
 		for range 2 {
 			if err := <-done; err != nil {
@@ -71,7 +71,7 @@ func TestReports(t *testing.T) {
 			t.Errorf("it is written as %s", text)
 		}
 
-		if err := c.reports("b").Tell(t.Context(), "app", 0, upTo(12)); err != nil {
+		if err := c.reports("b").Publish(t.Context(), "app", 0, upTo(12)); err != nil {
 			t.Error(err)
 		}
 		c.want(t, "the first one is taken away", []string{"b", "a"}, 12, 0)

@@ -23,12 +23,12 @@ func (s *Standby) Metrics() http.Handler {
 		gauge("txid", "TXID of the position of a copy that follows an archive.",
 			func() float64 { return float64(s.follower.Status().Position.TXID) }),
 		gauge("commit_timestamp_seconds", "Unix time of its newest commit; 0 until one came since the start.",
-			func() float64 { return unix(s.follower.Status().Time) }),
+			func() float64 { return unixSeconds(s.follower.Status().Time) }),
 		gauge("current_timestamp_seconds",
 			"Unix time at which it last had everything that the archive had; 0: not since the start.",
-			func() float64 { return unix(s.follower.Status().Current) }),
+			func() float64 { return unixSeconds(s.follower.Status().Current) }),
 		gauge("failing_places", "Places of the archive that could not be read at the last look.",
-			func() float64 { return float64(len(s.failing())) }),
+			func() float64 { return float64(len(s.destinationErrors())) }),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Namespace: "lsnode", Subsystem: "copy", Name: "rereads_total", ConstLabels: labels,
 			Help: "Times that the whole database was read from the archive, since nothing led on from the copy's position.",
@@ -36,7 +36,7 @@ func (s *Standby) Metrics() http.Handler {
 	return promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: 4})
 }
 
-func unix(t time.Time) float64 {
+func unixSeconds(t time.Time) float64 {
 	if t.IsZero() {
 		return 0
 	}
@@ -44,7 +44,7 @@ func unix(t time.Time) float64 {
 }
 
 // destinationErrors returns the errors of the destinations that could not be read.
-func (s *Standby) failing() (errs []error) {
+func (s *Standby) destinationErrors() (errs []error) {
 	for _, place := range s.follower.Status().Places {
 		if place.Err != nil {
 			errs = append(errs, place.Err)

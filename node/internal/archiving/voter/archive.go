@@ -29,7 +29,7 @@ type Archive struct {
 	mu    sync.Mutex
 	store store.Store // nil until opened; guarded by mu
 
-	holding atomic.Pointer[holding] // nil unless this node is primary
+	current atomic.Pointer[termState] // nil unless this node is primary
 }
 
 var _ cluster.Archive = (*Archive)(nil)
@@ -41,17 +41,17 @@ func New(c *config.Config) *Archive {
 
 // Start allows requests to the store. It is called once the node is open, so that they can be counted in
 // the metrics.
-func (v *Archive) Begin(r *role.Roles, a *archiving.Archives) {
+func (v *Archive) Start(r *role.Roles, a *archiving.Archives) {
 	v.Roles, v.archives = r, a
 	close(v.ready)
 }
 
 // rawStore returns the cached store, without the archive's encryption: the voter encrypts its own objects.
-func (v *Archive) open(ctx context.Context) (store.Store, error) {
+func (v *Archive) rawStore(ctx context.Context) (store.Store, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.store == nil {
-		st, err := v.opened(ctx, 2)
+		st, err := v.openStore(ctx, 2)
 		if err != nil {
 			return nil, err
 		}
@@ -62,7 +62,7 @@ func (v *Archive) open(ctx context.Context) (store.Store, error) {
 
 // openStore opens the store with the given maximum number of attempts per request. It blocks until
 // [Archive.Start] has been called.
-func (v *Archive) opened(ctx context.Context, attempts int) (store.Store, error) {
+func (v *Archive) openStore(ctx context.Context, attempts int) (store.Store, error) {
 	if err := config.MayVote(v.Config.Archive); err != nil {
 		return nil, err
 	}
@@ -79,7 +79,7 @@ func (v *Archive) Place() string { return v.Config.Archive }
 
 // Open implements [cluster.Archive].
 func (v *Archive) Open(ctx context.Context) (archivevoter.Store, error) {
-	st, err := v.opened(ctx, 1) // no retries here: the caller's next attempt may have a newer record to write
+	st, err := v.openStore(ctx, 1) // no retries here: the caller's next attempt may have a newer record to write
 	if err != nil {
 		return nil, err
 	}
@@ -96,24 +96,24 @@ func (v *Archive) Ready() error {
 		return cluster.ErrNoPrimary
 	}
 	for _, name := range v.Cluster.State().Databases {
-		if !v.Shared.TXLog.Last(name).IsZero() && v.archived(r, name).IsZero() {
+		if !v.Shared.TXLog.Last(name).IsZero() && v.archivedPosition(r, name).IsZero() {
 			return fmt.Errorf("database %s is not in the archive yet", name)
 		}
 	}
-	h := v.holding.Load()
+	h := v.current.Load()
 	if h == nil {
 		return cluster.ErrNoPrimary
 	}
-	return h.compares()
+	return h.checkConditionalWrites()
 }
 
 // Drop implements [cluster.Archive].
 func (v *Archive) Drop(ctx context.Context, id string) error {
-	st, err := v.open(ctx)
+	st, err := v.rawStore(ctx)
 	if err != nil {
 		return err
 	}
-	keys, err := keysBeside(ctx, st, id)
+	keys, err := listVoterObjects(ctx, st, id)
 	if err == nil && len(keys) > 0 {
 		err = st.Delete(ctx, keys...)
 	}
@@ -122,7 +122,7 @@ func (v *Archive) Drop(ctx context.Context, id string) error {
 
 // listVoterObjects returns the keys of all objects in a voter's directory, which does not include the
 // record itself.
-func keysBeside(ctx context.Context, st store.Store, id string) (keys []string, err error) {
+func listVoterObjects(ctx context.Context, st store.Store, id string) (keys []string, err error) {
 	for o, err := range st.List(ctx, archivevoter.Folder(id), "", false) {
 		if err != nil {
 			return nil, err

@@ -24,18 +24,18 @@ import (
 // Fetch advances a database to target with the transactions that the archive voter holds. If the tail
 // continues from this node's position and *repair is false, it pulls only the missing transactions.
 // Otherwise it rebuilds the replica from the archive and the tail, and clears *repair.
-func (v *Archive) Fetch(ctx context.Context, d *database.Database, epoch walstream.Epoch, line state.Line,
+func (v *Archive) Fetch(ctx context.Context, d *database.Database, epoch walstream.Epoch, timeline state.Line,
 	target promote.Target, repair *bool) error {
 	source := &voterlog.Source{
 		Database: d.Name, Tail: v.Cluster.Held()[d.Name], Key: v.Cluster.State().ArchiveVoter().Key,
 		Get: func(ctx context.Context, key string) (io.ReadCloser, store.Object, error) {
-			st, err := v.open(ctx)
+			st, err := v.rawStore(ctx)
 			if err != nil {
 				return nil, store.Object{}, err
 			}
 			return st.Get(ctx, key, 0, -1)
 		},
-		Archived: func(ctx context.Context) (*voterlog.Copy, error) { return v.archivedCopy(ctx, d) },
+		Archived: func(ctx context.Context) (*voterlog.TempDatabase, error) { return v.restoreToTemp(ctx, d) },
 		Dir:      d.Dir,
 	}
 	dial, err := source.Dialer(ctx)
@@ -43,7 +43,7 @@ func (v *Archive) Fetch(ctx context.Context, d *database.Database, epoch walstre
 		return err
 	}
 	if !*repair {
-		err := d.PullFrom(ctx, epoch, line, dial, pull.Since{Database: d.Name, After: v.Shared.TXLog.Last(d.Name),
+		err := d.PullFrom(ctx, epoch, timeline, dial, pull.Since{Database: d.Name, After: v.Shared.TXLog.Last(d.Name),
 			Until: target.Position})
 		if !errors.Is(err, txlog.ErrTruncated) && !errors.Is(err, txlog.ErrNotOnLine) {
 			return err
@@ -51,18 +51,18 @@ func (v *Archive) Fetch(ctx context.Context, d *database.Database, epoch walstre
 	}
 	v.Shared.Logger.Info("take a database from the archive, and what its vote holds on top", "database", d.Name,
 		"position", target.Position)
-	if err := d.RestoreReplica(ctx, epoch, dial, line); err != nil {
+	if err := d.RestoreReplica(ctx, epoch, dial, timeline); err != nil {
 		return err
 	}
 	*repair = false
-	return d.PullFrom(ctx, epoch, line, dial, pull.Since{Database: d.Name, After: v.Shared.TXLog.Last(d.Name),
+	return d.PullFrom(ctx, epoch, timeline, dial, pull.Since{Database: d.Name, After: v.Shared.TXLog.Last(d.Name),
 		Until: target.Position})
 }
 
 // restoreToTemp restores the newest state of a database from the first destination into an unnamed
 // temporary file.
-func (v *Archive) archivedCopy(ctx context.Context, d *database.Database) (_ *voterlog.Copy, err error) {
-	point, err := v.archives.FindIn(ctx, v.archives.Places()[:1], d.Name, restore.Target{}, restore.Patience)
+func (v *Archive) restoreToTemp(ctx context.Context, d *database.Database) (_ *voterlog.TempDatabase, err error) {
+	point, err := v.archives.FindIn(ctx, v.archives.RestoreSources()[:1], d.Name, restore.Target{}, restore.Patience)
 	if err != nil {
 		return nil, err
 	}
@@ -85,5 +85,5 @@ func (v *Archive) archivedCopy(ctx context.Context, d *database.Database) (_ *vo
 	}
 	table := pagesum.New(h.PageSize)
 	sums.Into(table)
-	return &voterlog.Copy{File: f, Header: *h, Table: table}, nil
+	return &voterlog.TempDatabase{File: f, Header: *h, Table: table}, nil
 }

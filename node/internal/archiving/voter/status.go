@@ -14,7 +14,7 @@ import (
 
 // ApplyConfig tells the cluster whether the archive should vote, if this node's configuration specifies
 // that. It is called once per start and retries until it succeeds or ctx is done.
-func (v *Archive) Wish(ctx context.Context) {
+func (v *Archive) ApplyConfig(ctx context.Context) {
 	if v.Config.ArchiveVotes == nil {
 		return
 	}
@@ -27,7 +27,7 @@ func (v *Archive) Wish(ctx context.Context) {
 			v.Shared.Logger.Info("the archive's vote is not changed yet", "wanted", *v.Config.ArchiveVotes, "reason", err)
 			last = text
 		}
-		if !backoff.Sleep(ctx, wishAgain) {
+		if !backoff.Sleep(ctx, configRetryInterval) {
 			return
 		}
 	}
@@ -56,9 +56,9 @@ func (v *Archive) Status(a api.Archive) *api.ArchiveVote {
 	switch {
 	case vote.Votes:
 		if archivingState(a) == api.ArchiveFailing {
-			vote.Silent = max(vote.Silent, unanswered+1)
+			vote.Silent = max(vote.Silent, unreachableAfter+1)
 		}
-		s = voting(vote, alive == len(hosts) && len(hosts) == 2)
+		s = votingStatus(vote, alive == len(hosts) && len(hosts) == 2)
 	case vote.Wanted && len(hosts) > 2:
 		s.State, s.MayFail = api.VoteUnneeded, max(0, alive-len(hosts)/2-1)
 	case vote.Wanted:
@@ -76,22 +76,22 @@ func (v *Archive) Status(a api.Archive) *api.ArchiveVote {
 
 // votingStatus returns the status of an archive that is a voter. bothAlive says whether both hosts are
 // alive.
-func voting(vote cluster.ArchiveVote, both bool) *api.ArchiveVote {
+func votingStatus(vote cluster.ArchiveVote, bothAlive bool) *api.ArchiveVote {
 	s := &api.ArchiveVote{State: api.VoteReady}
 	if vote.Needed {
 		s.State = api.VoteNeeded
 	}
 	switch {
-	case vote.Silent > unanswered || errors.Is(vote.Err, archivevoter.ErrLost):
+	case vote.Silent > unreachableAfter || errors.Is(vote.Err, archivevoter.ErrLost):
 		s.State = api.VoteUnreachable
-	case !vote.Needed && both:
+	case !vote.Needed && bothAlive:
 		s.MayFail = 1
 	}
 	return s
 }
 
 // unreachableAfter is how long the archive voter may fail to respond before it is reported as unreachable.
-const unanswered = 5 * time.Second
+const unreachableAfter = 5 * time.Second
 
 // archivingState returns the state of the first destination, which is the one that votes.
 func archivingState(a api.Archive) api.ArchiveState {
@@ -102,4 +102,4 @@ func archivingState(a api.Archive) api.ArchiveState {
 }
 
 // configRetryInterval is the delay between attempts in [Archive.ApplyConfig].
-const wishAgain = 2 * time.Second
+const configRetryInterval = 2 * time.Second

@@ -24,7 +24,7 @@ func TestVoting(t *testing.T) {
 		"no answer":                 {cluster.ArchiveVote{Silent: time.Minute}, true, api.ArchiveVote{State: api.VoteUnreachable}},
 		"no record":                 {cluster.ArchiveVote{Err: errors.Join(archivevoter.ErrLost)}, true, api.ArchiveVote{State: api.VoteUnreachable}},
 	} {
-		if got := voting(c.vote, c.both); *got != c.want {
+		if got := votingStatus(c.vote, c.both); *got != c.want {
 			t.Errorf("%s: %+v, want %+v", name, *got, c.want)
 		}
 	}

@@ -17,14 +17,14 @@ import (
 )
 
 // Restorer makes the transactions held by the archive voter available to a restore.
-type Restoring struct {
+type Restorer struct {
 	Dir string // directory for temporary files
 	// Warn is called when a tail is ignored because it does not continue from the archived state.
 	Warn func(error)
 }
 
 // Wrap returns the destinations wrapped by [Restorer.Open], so that each includes its voter's tail of db.
-func (r Restoring) Places(places []restore.Place, db string) []restore.Place {
+func (r Restorer) Places(places []restore.Place, db string) []restore.Place {
 	places = slices.Clone(places)
 	for i, p := range places {
 		places[i].Open = func(ctx context.Context) (store.Store, error) {
@@ -39,17 +39,17 @@ func (r Restoring) Places(places []restore.Place, db string) []restore.Place {
 }
 
 // Holds reports whether an archive voter in st holds a tail of db that a restore can use.
-func (r Restoring) Holds(ctx context.Context, st store.Store, db string) (bool, error) {
-	held, _, err := furthest(ctx, st, db)
+func (r Restorer) Holds(ctx context.Context, st store.Store, db string) (bool, error) {
+	held, _, err := newestTail(ctx, st, db)
 	return held != nil, err
 }
 
 // Open returns a view of st in which the voter's transactions of db beyond the end of the archive appear as
 // segments. It returns st itself if there are none or if they do not continue the archive.
-func (r Restoring) Open(ctx context.Context, st store.Store, db string) (store.Store, error) {
+func (r Restorer) Open(ctx context.Context, st store.Store, db string) (store.Store, error) {
 	// Read the tail before the archive's end. In the other order, commits archived in between could be missing
 	// from both.
-	held, id, err := furthest(ctx, st, db)
+	held, id, err := newestTail(ctx, st, db)
 	if err != nil || held == nil {
 		return st, err
 	}
@@ -71,8 +71,8 @@ func (r Restoring) Open(ctx context.Context, st store.Store, db string) (store.S
 	if from.IsZero() && !source.Tail.Archived.IsZero() {
 		return st, nil
 	}
-	s := &Extended{Store: st}
-	if err := s.extend(ctx, source, from, r.Dir); errors.Is(err, errApart) {
+	s := &Overlay{Store: st}
+	if err := s.addTail(ctx, source, from, r.Dir); errors.Is(err, errDiscontinuous) {
 		r.Warn(fmt.Errorf("%s is restored without what the archive's vote holds of it up to commit %d: %w", db, held.TXID,
 			err))
 		return st, nil
@@ -83,7 +83,7 @@ func (r Restoring) Open(ctx context.Context, st store.Store, db string) (store.S
 }
 
 // errDiscontinuous reports that a tail does not continue from the archived state.
-var errApart = errors.New("it does not go on where the archive ends")
+var errDiscontinuous = errors.New("it does not go on where the archive ends")
 
 // Databases returns the sorted names of the databases for which an archive voter at any destination holds a
 // restorable tail.
@@ -107,12 +107,12 @@ func Databases(ctx context.Context, places []restore.Place) (names []string, err
 
 // newestTail returns the most advanced tail of db and the ID of its voter, or nil if there is none. A store
 // has several voter records if an old one was not deleted.
-func furthest(ctx context.Context, st store.Store, db string) (best *opened, id string, err error) {
+func newestTail(ctx context.Context, st store.Store, db string) (best *restoreTail, id string, err error) {
 	err = eachVoter(ctx, st, func(voter string, tails map[string][]byte) error {
 		if tails[db] == nil {
 			return nil
 		}
-		var held opened
+		var held restoreTail
 		if err := json.Unmarshal(tails[db], &held); err != nil {
 			return err
 		}
@@ -149,12 +149,12 @@ func eachVoter(ctx context.Context, st store.Store, do func(id string, tails map
 }
 
 // end returns the position at which the tail ends, without a checksum.
-func (o *opened) end() walstream.Position {
+func (o *restoreTail) end() walstream.Position {
 	return walstream.Position{Epoch: walstream.Epoch(o.Epoch), TXID: walstream.TXID(o.TXID)}
 }
 
 // source reads the restore key from st, decrypts the tail, and returns a [Source] for it.
-func (o *opened) source(ctx context.Context, st store.Store, id, db string) (*Source, error) {
+func (o *restoreTail) source(ctx context.Context, st store.Store, id, db string) (*Source, error) {
 	s := &Source{Database: db, Get: func(ctx context.Context, key string) (io.ReadCloser, store.Object, error) {
 		return st.Get(ctx, key, 0, -1)
 	}}
@@ -166,7 +166,7 @@ func (o *opened) source(ctx context.Context, st store.Store, id, db string) (*So
 	if err = errors.Join(err, body.Close()); err != nil {
 		return nil, err
 	}
-	plain, err := archivevoter.Open(s.Key, bound(id, db), o.Sealed, maxRegister)
+	plain, err := archivevoter.Open(s.Key, associatedData(id, db), o.Sealed, maxRegister)
 	if err != nil {
 		return nil, err
 	}

@@ -20,7 +20,7 @@ import (
 )
 
 // lonePrimary simulates a primary whose peer is down, with its log, the archive and the archive voter.
-type lone struct {
+type lonePrimary struct {
 	t        *testing.T
 	world    *archivetest.World
 	log      *txlog.Log
@@ -32,17 +32,19 @@ type lone struct {
 	held     archivevoter.Held
 }
 
-func newLone(t *testing.T, keys *sealed.Keys) *lone { return newLoneFrom(t, keys, 1) }
+func newLonePrimary(t *testing.T, keys *sealed.Keys) *lonePrimary {
+	return newLonePrimaryFrom(t, keys, 1)
+}
 
 // newLonePrimaryFrom returns a lonePrimary whose log starts after the transaction first.
-func newLoneFrom(t *testing.T, keys *sealed.Keys, first walstream.TXID) *lone {
+func newLonePrimaryFrom(t *testing.T, keys *sealed.Keys, first walstream.TXID) *lonePrimary {
 	t.Helper()
 	log, err := txlog.Open(t.TempDir(), txlog.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = log.Close() })
-	l := &lone{t: t, log: log, plain: store.NewMemory(nil), archived: 3}
+	l := &lonePrimary{t: t, log: log, plain: store.NewMemory(nil), archived: 3}
 	if l.archive = l.plain; keys != nil {
 		l.archive = sealed.New(l.plain, keys)
 	}
@@ -61,13 +63,13 @@ func newLoneFrom(t *testing.T, keys *sealed.Keys, first walstream.TXID) *lone {
 		}
 		return l.world.Position(1, txid)
 	}
-	maker := NewMaker(Config{
+	maker := NewBuilder(Config{
 		Log: log, ID: "voter-x", Key: key,
 		Put:      func(ctx context.Context, key string, body store.Body) error { return l.plain.Put(ctx, key, body, nil) },
 		From:     func(string) walstream.Position { return position(min(l.archived, 3)) },
 		Archived: func(string) walstream.Position { return position(l.archived) },
-		Whole: func(_ context.Context, db string) (*walstream.Txn, func() error, error) {
-			return l.whole(log.Last(db).TXID), func() error { return nil }, nil
+		Snapshot: func(_ context.Context, db string) (*walstream.Txn, func() error, error) {
+			return l.snapshotTxn(log.Last(db).TXID), func() error { return nil }, nil
 		},
 		Publish: func(ctx context.Context, key string, reader []byte) error {
 			return l.archive.Put(ctx, key, store.Bytes(reader), nil)
@@ -91,7 +93,7 @@ func newLoneFrom(t *testing.T, keys *sealed.Keys, first walstream.TXID) *lone {
 }
 
 // commit logs the generated transactions up to TXID to, and writes them to the archive voter.
-func (l *lone) commit(to walstream.TXID) {
+func (l *lonePrimary) commit(to walstream.TXID) {
 	l.t.Helper()
 	for at := l.log.Last("app").TXID; at < to; at++ {
 		old, now := l.world.At(1, at), l.world.At(1, at+1)
@@ -129,9 +131,9 @@ func (l *lone) commit(to walstream.TXID) {
 
 // checkRestore restores target from the archive and the voter, and fails the test unless the result is the
 // database at TXID want. It returns the warnings.
-func (l *lone) restored(want walstream.TXID, target restore.Target) (warned []string) {
+func (l *lonePrimary) checkRestore(want walstream.TXID, target restore.Target) (warned []string) {
 	l.t.Helper()
-	r := Restoring{Dir: l.t.TempDir(), Warn: func(err error) { warned = append(warned, err.Error()) }}
+	r := Restorer{Dir: l.t.TempDir(), Warn: func(err error) { warned = append(warned, err.Error()) }}
 	places := r.Places([]restore.Place{{Open: func(context.Context) (store.Store, error) { return l.archive, nil }}}, "app")
 	point, _, err := restore.Newest(l.t.Context(), places, "app", target, time.Minute)
 	if err != nil {
@@ -157,22 +159,22 @@ func TestRestoresWhatIsHeld(t *testing.T) {
 			if encrypted {
 				keys = newKeys(t)
 			}
-			l := newLone(t, keys)
-			l.restored(3, restore.Target{})
+			l := newLonePrimary(t, keys)
+			l.checkRestore(3, restore.Target{})
 			l.commit(5)
-			l.restored(5, restore.Target{})
+			l.checkRestore(5, restore.Target{})
 			l.commit(6)
 			l.commit(150) // large enough for a separate object
-			l.restored(150, restore.Target{})
-			l.restored(6, restore.Target{TXID: 149, Before: true})
-			l.restored(5, restore.Target{Time: archivetest.Time(5)})
+			l.checkRestore(150, restore.Target{})
+			l.checkRestore(6, restore.Target{TXID: 149, Before: true})
+			l.checkRestore(5, restore.Target{Time: archivetest.Time(5)})
 			if n := len(slices.DeleteFunc(l.plain.Keys(), func(key string) bool { return !strings.HasPrefix(key, "voter-x/app/") })); n != 2 {
 				t.Errorf("%d objects beside the record, want one for the members and one for who restores", n)
 			}
 
 			l.world.Run("raw 4-6 7-200")
 			l.archived = 200
-			if warned := l.restored(200, restore.Target{}); len(warned) > 0 {
+			if warned := l.checkRestore(200, restore.Target{}); len(warned) > 0 {
 				t.Errorf("where the archive has all it warns: %s", warned)
 			}
 		})
@@ -180,8 +182,8 @@ func TestRestoresWhatIsHeld(t *testing.T) {
 }
 
 // A tail that does not continue from the archived state is ignored with a warning.
-func TestHeldApart(t *testing.T) {
-	l := newLone(t, nil)
+func TestDiscontinuousTail(t *testing.T) {
+	l := newLonePrimary(t, nil)
 	l.world.Run("raw 4-6")
 	l.commit(6)
 	l.archived = 6
@@ -189,7 +191,7 @@ func TestHeldApart(t *testing.T) {
 	if err := l.plain.Delete(t.Context(), l.world.Key(1, 0, 4, 6)); err != nil {
 		t.Fatal(err)
 	}
-	if warned := l.restored(3, restore.Target{}); len(warned) != 1 || !strings.Contains(warned[0], "up to commit 9") {
+	if warned := l.checkRestore(3, restore.Target{}); len(warned) != 1 || !strings.Contains(warned[0], "up to commit 9") {
 		t.Errorf("it warns %q", warned)
 	}
 }

@@ -27,14 +27,14 @@ type Source struct {
 	// Get opens an object that the tail references.
 	Get func(ctx context.Context, key string) (io.ReadCloser, store.Object, error)
 	// Archived returns the newest archived state of the database.
-	Archived func(ctx context.Context) (*Copy, error)
+	Archived func(ctx context.Context) (*TempDatabase, error)
 	Dir      string // directory for the temporary file if the tail starts with the full database
 }
 
 // Dialer returns a dialer for an in-process pull server that serves s. Its connections end when ctx is
 // done.
 func (s *Source) Dialer(ctx context.Context) (pull.Dialer, error) {
-	server, err := pull.NewServer(pull.ServerConfig{Log: &reader{ctx: ctx, s: s},
+	server, err := pull.NewServer(pull.ServerConfig{Log: &tailLog{ctx: ctx, s: s},
 		Snapshot: func(ctx context.Context, _ string) (*pull.Snapshot, error) { return s.snapshot(ctx) }})
 	if err != nil {
 		return nil, err
@@ -64,7 +64,7 @@ func (p pipe) SetReadDeadline(t time.Time) error {
 }
 
 // TempDatabase is the state of a database after some transaction, stored in an unnamed temporary file.
-type Copy struct {
+type TempDatabase struct {
 	File   *os.File
 	Header walstream.Header
 	Table  *pagesum.Table // nil until the first write
@@ -115,24 +115,24 @@ func (s *Source) snapshot(ctx context.Context) (_ *pull.Snapshot, err error) {
 
 // base returns the state to which the tail applies: the archived database, or an empty one if the tail
 // starts with the full database.
-func (s *Source) base(ctx context.Context) (*Copy, error) {
+func (s *Source) base(ctx context.Context) (*TempDatabase, error) {
 	if s.Tail.Archived.IsZero() {
-		return newCopy(s.Dir)
+		return newTempDatabase(s.Dir)
 	}
 	return s.Archived(ctx)
 }
 
 // newTempDatabase returns an empty TempDatabase in dir.
-func newCopy(dir string) (*Copy, error) {
+func newTempDatabase(dir string) (*TempDatabase, error) {
 	f, err := durable.Nameless(dir)
 	if err != nil {
 		return nil, err
 	}
-	return &Copy{File: f}, nil
+	return &TempDatabase{File: f}, nil
 }
 
 // write applies the pages of a transaction, or of one of its records.
-func (c *Copy) write(h walstream.Header, pages walstream.Pages) error {
+func (c *TempDatabase) write(h walstream.Header, pages walstream.Pages) error {
 	if c.Table == nil || c.Table.PageSize() != h.PageSize {
 		c.Table = pagesum.New(h.PageSize)
 	}
@@ -198,33 +198,33 @@ func (s *Source) read(ctx context.Context, part archivevoter.Part) ([]byte, erro
 }
 
 // maxObject limits the decompressed size of an object.
-const maxObject = wholePart + walstream.MaxRecordSize
+const maxObject = snapshotPartSize + walstream.MaxRecordSize
 
 // tailLog presents a tail as a [pull.Log].
-type reader struct {
+type tailLog struct {
 	ctx context.Context
 	s   *Source
 }
 
-var _ pull.Log = (*reader)(nil)
+var _ pull.Log = (*tailLog)(nil)
 
 // Databases implements [pull.Log].
-func (r *reader) Databases() []string { return []string{r.s.Database} }
+func (r *tailLog) Databases() []string { return []string{r.s.Database} }
 
 // First implements [pull.Log].
-func (r *reader) First(string) walstream.Position { return first(r.s.Tail) }
+func (r *tailLog) First(string) walstream.Position { return firstPosition(r.s.Tail) }
 
 // Last implements [pull.Log].
-func (r *reader) Last(string) walstream.Position { return r.s.Tail.End() }
+func (r *tailLog) Last(string) walstream.Position { return r.s.Tail.End() }
 
 // Durable implements [pull.Log].
-func (r *reader) Durable(db string) walstream.Position { return r.Last(db) }
+func (r *tailLog) Durable(db string) walstream.Position { return r.Last(db) }
 
 // Notify implements [pull.Log]. It returns nil because a tailLog never grows.
-func (r *reader) Notify(string) <-chan struct{} { return nil }
+func (r *tailLog) Notify(string) <-chan struct{} { return nil }
 
 // Records implements [pull.Log].
-func (r *reader) Records(db string, after walstream.Position) iter.Seq2[[]byte, error] {
+func (r *tailLog) Records(db string, after walstream.Position) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		if after.Compare(r.First(db)) < 0 {
 			yield(nil, txlog.ErrTruncated)

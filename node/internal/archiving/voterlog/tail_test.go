@@ -17,18 +17,18 @@ import (
 )
 
 // fixture holds a primary's log, a store, and the tails in the voter's record.
-type bench struct {
+type fixture struct {
 	t        *testing.T
 	log      *txlog.Log
 	store    *store.Memory
 	key      []byte
 	random   *rand.Rand
 	archived walstream.Position
-	maker    *Maker
+	builder  *Builder
 	held     archivevoter.Held
 }
 
-func newBench(t *testing.T) *bench {
+func newFixture(t *testing.T) *fixture {
 	t.Helper()
 	log, err := txlog.Open(t.TempDir(), txlog.Options{})
 	if err != nil {
@@ -37,22 +37,22 @@ func newBench(t *testing.T) *bench {
 	t.Cleanup(func() { _ = log.Close() })
 	seed := rand.Uint64()
 	t.Log("seed", seed)
-	b := &bench{t: t, log: log, store: store.NewMemory(nil), key: archivevoter.NewKey(), random: rand.New(rand.NewPCG(seed, 0))}
+	b := &fixture{t: t, log: log, store: store.NewMemory(nil), key: archivevoter.NewKey(), random: rand.New(rand.NewPCG(seed, 0))}
 	b.commit(1)
 	b.archived = log.Last("app")
-	b.maker = b.newMaker()
+	b.builder = b.newBuilder()
 	return b
 }
 
 var errClosed = errors.New("closed")
 
-func (b *bench) newMaker() *Maker {
-	return NewMaker(Config{
+func (b *fixture) newBuilder() *Builder {
+	return NewBuilder(Config{
 		Log: b.log, ID: "voter-x", Key: b.key,
 		Put:      func(ctx context.Context, key string, body store.Body) error { return b.store.Put(ctx, key, body, nil) },
 		From:     func(string) walstream.Position { return b.archived },
 		Archived: func(string) walstream.Position { return b.archived },
-		Whole:    func(context.Context, string) (*walstream.Txn, func() error, error) { return nil, nil, errClosed },
+		Snapshot: func(context.Context, string) (*walstream.Txn, func() error, error) { return nil, nil, errClosed },
 		Publish: func(ctx context.Context, key string, reader []byte) error {
 			return b.store.Put(ctx, key, store.Bytes(reader), nil)
 		},
@@ -60,7 +60,7 @@ func (b *bench) newMaker() *Maker {
 }
 
 // commit logs a transaction with the given number of random pages.
-func (b *bench) commit(pages int) {
+func (b *fixture) commit(pages int) {
 	b.t.Helper()
 	pre := b.log.Last("app")
 	page := make([]byte, 4096)
@@ -87,18 +87,18 @@ func (b *bench) commit(pages int) {
 }
 
 // hold extends the held tail to the end of the log.
-func (b *bench) hold() {
+func (b *fixture) hold() {
 	b.t.Helper()
-	if err := b.maker.Prepare(b.t.Context(), b.t.Context(), "app", b.held["app"]); err != nil {
+	if err := b.builder.Prepare(b.t.Context(), b.t.Context(), "app", b.held["app"]); err != nil {
 		b.t.Fatal(err)
 	}
-	b.held = b.maker.Held(b.held)
+	b.held = b.builder.Held(b.held)
 	if last := b.log.Last("app"); !Covers(b.held, map[string]walstream.Position{"app": last}) {
 		b.t.Fatalf("it holds up to %s, the log has %s", b.held["app"].End(), last)
 	}
 }
 
-func (b *bench) source() *Source {
+func (b *fixture) source() *Source {
 	return &Source{
 		Database: "app", Tail: b.held["app"], Key: b.key,
 		Get: func(ctx context.Context, key string) (io.ReadCloser, store.Object, error) {
@@ -119,13 +119,13 @@ func records(log pull.Log, after walstream.Position) (all []byte, err error) {
 }
 
 // checkRecords fails the test unless the tail and the log return the same records after a position.
-func (b *bench) taken(after walstream.Position) {
+func (b *fixture) checkRecords(after walstream.Position) {
 	b.t.Helper()
 	want, err := records(b.log, after)
 	if err != nil {
 		b.t.Fatal(err)
 	}
-	got, err := records(&reader{ctx: b.t.Context(), s: b.source()}, after)
+	got, err := records(&tailLog{ctx: b.t.Context(), s: b.source()}, after)
 	if err != nil || !bytes.Equal(got, want) {
 		b.t.Errorf("after %s: %d bytes, %v; the log has %d", after, len(got), err, len(want))
 	}
@@ -133,7 +133,7 @@ func (b *bench) taken(after walstream.Position) {
 
 // The tail returns the same records as the log, for transactions of any size and from every position.
 func TestHoldsLog(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	at := []walstream.Position{b.archived}
 	for _, pages := range []int{1, 2, 30, 1, 2500, 1, 1} { // sizes that fit inline, in one object, and in several
 		b.commit(pages)
@@ -144,80 +144,80 @@ func TestHoldsLog(t *testing.T) {
 	}
 	b.hold()
 	for _, after := range at {
-		b.taken(after)
+		b.checkRecords(after)
 	}
 	inline := 0
 	for _, p := range b.held["app"].Parts {
 		inline += len(p.Data)
 	}
-	if inline > allInline || len(b.store.Keys()) < 3 {
+	if inline > maxTotalInline || len(b.store.Keys()) < 3 {
 		t.Errorf("%d bytes in the record, %d objects", inline, len(b.store.Keys()))
 	}
-	r := &reader{ctx: t.Context(), s: b.source()}
+	r := &tailLog{ctx: t.Context(), s: b.source()}
 	other := at[2]
 	other.Checksum++
 	if _, err := records(r, other); !errors.Is(err, txlog.ErrNotOnLine) {
 		t.Errorf("after another content: %v", err)
 	}
-	if _, err := records(&reader{ctx: t.Context(), s: &Source{Database: "app", Tail: archivevoter.Tail{Archived: at[1]}}}, at[0]); !errors.Is(err, txlog.ErrTruncated) {
+	if _, err := records(&tailLog{ctx: t.Context(), s: &Source{Database: "app", Tail: archivevoter.Tail{Archived: at[1]}}}, at[0]); !errors.Is(err, txlog.ErrTruncated) {
 		t.Errorf("before what it holds: %v", err)
 	}
 }
 
 // A tail's end never moves backwards, even in a new term, and old archived parts are dropped.
-func TestNeverLess(t *testing.T) {
-	b := newBench(t)
+func TestTailNeverShrinks(t *testing.T) {
+	b := newFixture(t)
 	for range 3 {
 		b.commit(1)
 	}
 	b.hold()
 	before := b.held["app"].End()
-	b.maker = b.newMaker() // simulate the next term
-	if got := b.maker.Held(b.held); got["app"].End() != before {
+	b.builder = b.newBuilder() // simulate the next term
+	if got := b.builder.Held(b.held); got["app"].End() != before {
 		t.Errorf("without a word of the new term it holds up to %s, want %s", got["app"].End(), before)
 	}
 	first := b.archived
-	for range keptParts + 10 {
+	for range maxRetainedParts + 10 {
 		b.commit(1)
 		b.archived = b.log.Last("app")
 		b.hold()
 	}
-	if parts := len(b.held["app"].Parts); parts > keptParts+2 || b.held["app"].Archived == first {
+	if parts := len(b.held["app"].Parts); parts > maxRetainedParts+2 || b.held["app"].Archived == first {
 		t.Errorf("%d parts after %s", parts, b.held["app"].Archived)
 	}
-	b.taken(b.archived)
+	b.checkRecords(b.archived)
 }
 
 // If the database cannot be read or an upload fails, Prepare returns the error and adds no tail.
 func TestCannotHold(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.commit(1)
 	archived := b.archived
 	b.archived = walstream.Position{}
-	if err := b.maker.Prepare(t.Context(), t.Context(), "app", archivevoter.Tail{}); !errors.Is(err, errClosed) {
+	if err := b.builder.Prepare(t.Context(), t.Context(), "app", archivevoter.Tail{}); !errors.Is(err, errClosed) {
 		t.Errorf("without an archive, and of a database that is closed: %v", err)
 	}
 	b.archived = archived
 	b.commit(100)
 	full := errors.New("no room")
 	b.store.Inject(store.Fault{Kind: store.KindPut, Times: 1, Err: full})
-	if err := b.maker.Prepare(t.Context(), t.Context(), "app", archivevoter.Tail{}); !errors.Is(err, full) {
+	if err := b.builder.Prepare(t.Context(), t.Context(), "app", archivevoter.Tail{}); !errors.Is(err, full) {
 		t.Errorf("in a full store: %v", err)
 	}
-	if held := b.maker.Held(nil); len(held) != 0 {
+	if held := b.builder.Held(nil); len(held) != 0 {
 		t.Errorf("it holds %v", held)
 	}
 	b.hold()
-	b.taken(archived)
+	b.checkRecords(archived)
 }
 
 // Objects that are referenced or being uploaded are retained. Those of an aborted upload become unneeded.
 func TestUnneeded(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.commit(100)
 	b.hold()
 	first := b.store.Keys()
-	if got := b.maker.Unneeded(first, b.held); len(got) > 0 {
+	if got := b.builder.Unneeded(first, b.held); len(got) > 0 {
 		t.Errorf("%q is not needed", got)
 	}
 
@@ -227,7 +227,7 @@ func TestUnneeded(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() {
 		defer close(last)
-		if err := b.maker.Prepare(ctx, ctx, "app", b.held["app"]); !errors.Is(err, context.Canceled) {
+		if err := b.builder.Prepare(ctx, ctx, "app", b.held["app"]); !errors.Is(err, context.Canceled) {
 			t.Errorf("prepare: %v", err)
 		}
 	}()
@@ -235,12 +235,12 @@ func TestUnneeded(t *testing.T) {
 		time.Sleep(time.Millisecond)
 	}
 	all := b.store.Keys()
-	if got := b.maker.Unneeded(all, b.held); len(got) > 0 {
+	if got := b.builder.Unneeded(all, b.held); len(got) > 0 {
 		t.Errorf("%q is on its way, and not needed", got)
 	}
 	cancel()
 	<-last
-	if got := b.maker.Unneeded(all, b.held); len(got) != 4 {
+	if got := b.builder.Unneeded(all, b.held); len(got) != 4 {
 		t.Errorf("%q of what was sent in vain is not needed, want 4 objects", got)
 	}
 }

@@ -18,7 +18,7 @@ import (
 )
 
 // snapshotTxn returns the full database at a TXID as one transaction from the zero position.
-func (l *lone) whole(at walstream.TXID) *walstream.Txn {
+func (l *lonePrimary) snapshotTxn(at walstream.TXID) *walstream.Txn {
 	content := l.world.At(1, at)
 	h := walstream.Header{Database: "app", Kind: walstream.KindPages, PageSize: 512, PageCount: uint32(len(content) / 512), Time: archivetest.Time(at), Post: l.world.Position(1, at)}
 	return &walstream.Txn{Header: h, Pages: func(yield func(walstream.Page, error) bool) {
@@ -31,14 +31,14 @@ func (l *lone) whole(at walstream.TXID) *walstream.Txn {
 }
 
 // source returns the Source from which a new primary would fetch the tail.
-func (l *lone) source() *Source {
+func (l *lonePrimary) source() *Source {
 	return &Source{Database: "app", Tail: l.held["app"], Key: l.key, Dir: l.t.TempDir(), Get: func(ctx context.Context, key string) (io.ReadCloser, store.Object, error) {
 		return l.plain.Get(ctx, key, 0, -1)
 	}}
 }
 
 // checkSnapshot fails the test unless the snapshot of s is the database at TXID want.
-func (l *lone) copied(s *Source, want walstream.TXID) {
+func (l *lonePrimary) checkSnapshot(s *Source, want walstream.TXID) {
 	l.t.Helper()
 	snap, err := s.snapshot(l.t.Context())
 	if err != nil {
@@ -52,13 +52,13 @@ func (l *lone) copied(s *Source, want walstream.TXID) {
 }
 
 // archivedAt makes s see an archive that ends at the given TXID.
-func (l *lone) archivedAt(s *Source, at walstream.TXID) {
-	s.Archived = func(context.Context) (*Copy, error) {
-		c, err := newCopy(s.Dir)
+func (l *lonePrimary) archivedAt(s *Source, at walstream.TXID) {
+	s.Archived = func(context.Context) (*TempDatabase, error) {
+		c, err := newTempDatabase(s.Dir)
 		if err != nil {
 			return nil, err
 		}
-		txn := l.whole(at)
+		txn := l.snapshotTxn(at)
 		return c, c.write(txn.Header, txn.Pages)
 	}
 }
@@ -66,7 +66,7 @@ func (l *lone) archivedAt(s *Source, at walstream.TXID) {
 // A snapshot reaches the end of the tail wherever within the tail the archive ends, including at an epoch
 // change. A gap between the archive and the tail is an error.
 func TestCopiesToEnd(t *testing.T) {
-	l := newLone(t, nil)
+	l := newLonePrimary(t, nil)
 	l.commit(5)
 	pre := l.log.Last("app")
 	post := pre
@@ -79,7 +79,7 @@ func TestCopiesToEnd(t *testing.T) {
 	s := l.source()
 	for _, at := range []walstream.TXID{3, 4, 5, 9} {
 		l.archivedAt(s, at)
-		l.copied(s, 9)
+		l.checkSnapshot(s, 9)
 	}
 	l.archivedAt(s, 2)
 	if _, err := s.snapshot(t.Context()); err == nil {
@@ -89,42 +89,42 @@ func TestCopiesToEnd(t *testing.T) {
 
 // If the log starts after the archived position, the voter receives the full database, because nothing can
 // be archived before the voter has it. Both a new primary and a restore can then read it from the voter.
-func TestHoldsWhole(t *testing.T) {
-	l := newLoneFrom(t, nil, 10)
+func TestHoldsFullDatabase(t *testing.T) {
+	l := newLonePrimaryFrom(t, nil, 10)
 	l.commit(12)
 	l.commit(14)
-	r := &reader{ctx: t.Context(), s: l.source()}
+	r := &tailLog{ctx: t.Context(), s: l.source()}
 	for _, after := range []walstream.Position{{}, l.world.Position(1, 11)} {
 		if _, err := records(r, after); !errors.Is(err, txlog.ErrTruncated) {
 			t.Errorf("after %s: %v", after, err)
 		}
 	}
-	l.copied(l.source(), 14)
+	l.checkSnapshot(l.source(), 14)
 	first := l.world.Position(1, 12)
 	want, _ := records(l.log, first)
 	if rest, err := records(r, first); err != nil || !bytes.Equal(rest, want) {
 		t.Errorf("%d bytes follow, %v; want %d", len(rest), err, len(want))
 	}
-	l.restored(14, restore.Target{})
-	l.restored(3, restore.Target{TXID: 3})
+	l.checkRestore(14, restore.Target{})
+	l.checkRestore(3, restore.Target{TXID: 3})
 
 	l.world.Run("raw 4-12")
 	l.archived = 12
 	l.commit(16)
-	l.restored(16, restore.Target{})
+	l.checkRestore(16, restore.Target{})
 }
 
 // A database that is missing from the archive is restored from the voter alone.
 func TestRestoresUnarchived(t *testing.T) {
-	l := newLoneFrom(t, nil, 10)
+	l := newLonePrimaryFrom(t, nil, 10)
 	if err := l.plain.Delete(t.Context(), slices.DeleteFunc(l.plain.Keys(), func(key string) bool { return !strings.HasPrefix(key, "app/") })...); err != nil {
 		t.Fatal(err)
 	}
 	l.commit(12)
-	l.restored(12, restore.Target{})
+	l.checkRestore(12, restore.Target{})
 	l.commit(14)
-	l.restored(14, restore.Target{})
-	l.restored(12, restore.Target{TXID: 12})
+	l.checkRestore(14, restore.Target{})
+	l.checkRestore(12, restore.Target{TXID: 12})
 	places := []restore.Place{{Open: func(context.Context) (store.Store, error) { return l.archive, nil }}}
 	if names, err := Databases(t.Context(), places); err != nil || !slices.Equal(names, []string{"app"}) {
 		t.Errorf("the vote holds %q, %v", names, err)
@@ -133,14 +133,14 @@ func TestRestoresUnarchived(t *testing.T) {
 
 // trim drops either all parts of a transaction or none.
 func TestTrimsWhole(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.commit(1)
 	b.hold()
 	part := b.held["app"].Parts[0]
-	part.Size = keptObject/2 + 1
+	part.Size = maxRetainedBytes/2 + 1
 	big := archivevoter.Tail{Archived: b.held["app"].Archived, Parts: []archivevoter.Part{part, part, part}}
 	b.archived = part.To
-	if got := b.maker.trim("app", big); len(got.Parts) != 0 || got.Archived != part.To {
+	if got := b.builder.trim("app", big); len(got.Parts) != 0 || got.Archived != part.To {
 		t.Errorf("%d parts after %s", len(got.Parts), got.Archived)
 	}
 }

@@ -16,19 +16,19 @@ import (
 
 // errNotOpen reports that the database's archive status is not known yet. The archive may already have
 // everything, which would make a full upload unnecessary.
-var errUnopened = errors.New("the database is not open for writing yet")
+var errNotOpen = errors.New("the database is not open for writing yet")
 
 // snapshotTxn returns a full database as one transaction from the zero position. It copies the pages to a
 // temporary file first, because the upload may be slow and an open snapshot would make the WAL grow.
-func (v *Archive) whole(ctx context.Context, r *role.Session,
+func (v *Archive) snapshotTxn(ctx context.Context, r *role.Session,
 	name string) (_ *walstream.Txn, done func() error, err error) {
 	d := v.Roles.Databases.Known(name)
 	if d == nil {
-		return nil, nil, errUnopened
+		return nil, nil, errNotOpen
 	}
 	if r.Archiver != nil {
 		if s := r.Archiver.Status(name)[0]; s.TXID == 0 && s.Transactions == 0 {
-			return nil, nil, errUnopened
+			return nil, nil, errNotOpen
 		}
 	}
 	snap, err := d.Snapshot(ctx)
@@ -39,7 +39,7 @@ func (v *Archive) whole(ctx context.Context, r *role.Session,
 		"database", name, "position", snap.Position, "pages", snap.PageCount)
 	f, err := v.spool(ctx, snap)
 	if err = errors.Join(err, snap.Close()); err == nil {
-		err = v.onDisk(ctx, name, snap.Position)
+		err = v.awaitDurable(ctx, name, snap.Position)
 	}
 	if err != nil {
 		if f != nil {
@@ -67,7 +67,7 @@ func (v *Archive) spool(ctx context.Context, snap *pull.Snapshot) (*ltxfile.File
 }
 
 // awaitDurable blocks until this host's log has pos on disk.
-func (v *Archive) onDisk(ctx context.Context, name string, pos walstream.Position) error {
+func (v *Archive) awaitDurable(ctx context.Context, name string, pos walstream.Position) error {
 	if err := v.Shared.Await(ctx, name, pos); err != nil {
 		return err
 	}

@@ -16,39 +16,39 @@ import (
 
 // ClusterAliveError reports that the cluster that owns an archive is still running, so a new cluster must
 // not be bootstrapped from that archive.
-type LivingError struct {
+type ClusterAliveError struct {
 	Archive string   // URL
 	Cluster string   // ID
 	Members []string // addresses of the members that responded
 }
 
 // Error describes the problem and how to join the running cluster.
-func (e *LivingError) Error() string {
+func (e *ClusterAliveError) Error() string {
 	return fmt.Sprintf("archive %s is that of cluster %s, which is alive: beside it this node would be a second primary. "+
 		"Join it: lsnode join --peers %s with the same flags (or lsnode run --or-join, which does so by itself)",
 		e.Archive, e.Cluster, strings.Join(e.Members, ","))
 }
 
 // memberProbeTimeout limits how long to wait for the members of the archive's cluster to respond.
-const meetWait = 5 * time.Second
+const memberProbeTimeout = 5 * time.Second
 
 // checkClusterDown contacts the members listed in the archive's owner record. It returns a
 // [*ClusterAliveError] if any of them responds as a member of that cluster.
-func (b *Bootstrap) askLiving(ctx context.Context, url string, own owner.Owner, token secure.Token) (err error) {
+func (b *Bootstrap) checkClusterDown(ctx context.Context, url string, own owner.Owner, token secure.Token) (err error) {
 	s, err := cluster.NewSpokesman(token, b.Cluster.Self())
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
-	ctx, cancel := context.WithTimeout(ctx, meetWait)
+	ctx, cancel := context.WithTimeout(ctx, memberProbeTimeout)
 	defer cancel()
 	var (
 		mu     sync.Mutex
-		living []string
-		asking sync.WaitGroup
+		alive  []string
+		probes sync.WaitGroup
 	)
 	for _, m := range own.Members {
-		asking.Go(func() {
+		probes.Go(func() {
 			if id, err := s.Meet(ctx, m.Address); err != nil || id != own.Cluster {
 				b.Shared.Logger.Info("a member of the archive's cluster does not answer", "node", m.Name, "address", m.Address,
 					"cluster", id, "error", err)
@@ -56,12 +56,12 @@ func (b *Bootstrap) askLiving(ctx context.Context, url string, own owner.Owner, 
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			living = append(living, m.Address)
+			alive = append(alive, m.Address)
 		})
 	}
-	asking.Wait()
-	if slices.Sort(living); len(living) > 0 {
-		return &LivingError{Archive: url, Cluster: own.Cluster, Members: living}
+	probes.Wait()
+	if slices.Sort(alive); len(alive) > 0 {
+		return &ClusterAliveError{Archive: url, Cluster: own.Cluster, Members: alive}
 	}
 	b.Shared.Logger.Warn("no member of the archive's cluster answers: it begins anew on this node, from what the archive holds",
 		"archive", url, "cluster", own.Cluster, "members", own.Places())
@@ -71,19 +71,19 @@ func (b *Bootstrap) askLiving(ctx context.Context, url string, own owner.Owner, 
 // Run bootstraps a cluster. If the archive's cluster is still running and --or-join is set, Run joins that
 // cluster instead.
 func (b *Bootstrap) Run(ctx context.Context) error {
-	err := b.begin(ctx)
+	err := b.createCluster(ctx)
 	if err == nil && b.Config.Token != "" && b.Config.Archive == "" && b.Config.Expect == 0 {
 		b.Shared.Logger.Warn("a new cluster begins here with a token that was given, and nothing names its other nodes: whether one of that token is alive already could not be asked. " +
 			"If one is, stop this node, empty its data dir, and start it with lsnode join --peers HOST:PORT")
 	}
-	var living *LivingError
-	if !errors.As(err, &living) || !b.Config.OrJoin {
+	var alive *ClusterAliveError
+	if !errors.As(err, &alive) || !b.Config.OrJoin {
 		return err
 	}
-	b.Shared.Logger.Info("the archive's cluster is alive: this node joins it", "cluster", living.Cluster,
-		"peers", living.Members)
+	b.Shared.Logger.Info("the archive's cluster is alive: this node joins it", "cluster", alive.Cluster,
+		"peers", alive.Members)
 	b.Databases.CreatePlaceholders()
-	if err := b.Cluster.Join(ctx, living.Members); err != nil {
+	if err := b.Cluster.Join(ctx, alive.Members); err != nil {
 		b.Databases.RemovePlaceholders()
 		return err
 	}

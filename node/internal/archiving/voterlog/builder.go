@@ -35,7 +35,7 @@ type Config struct {
 	From func(db string) walstream.Position
 	// Snapshot returns the full database as one transaction from the zero position, once its position is
 	// durable on this host. The Builder calls done after reading the pages.
-	Whole func(ctx context.Context, db string) (txn *walstream.Txn, done func() error, err error)
+	Snapshot func(ctx context.Context, db string) (txn *walstream.Txn, done func() error, err error)
 	// Archived returns the position up to which the archive is known to have a database.
 	Archived func(db string) walstream.Position
 	// Publish stores the restore key in an object that only those who can read the archive can read.
@@ -46,41 +46,41 @@ type Config struct {
 
 // Size limits for the voter's record and its objects.
 const (
-	maxInline  = 32 << 10 // largest part stored inline
-	minObject  = 1 << 10  // parts up to this size are always inline, since an object would cost more
-	allInline  = 256 << 10
-	maxPart    = 4 << 20 // uncompressed size at which an object is cut
-	keptParts  = 100     // per database; beyond this, parts that are already archived are dropped
-	keptObject = 64 << 20
+	maxInline        = 32 << 10 // largest part stored inline
+	alwaysInline     = 1 << 10  // parts up to this size are always inline, since an object would cost more
+	maxTotalInline   = 256 << 10
+	maxPart          = 4 << 20 // uncompressed size at which an object is cut
+	maxRetainedParts = 100     // per database; beyond this, parts that are already archived are dropped
+	maxRetainedBytes = 64 << 20
 )
 
 // Builder builds the tails for one term. It is safe for concurrent use.
-type Maker struct {
+type Builder struct {
 	cfg Config
 
-	mu     sync.Mutex
-	tails  map[string]archivevoter.Tail // guarded by mu; contains only completely uploaded parts
-	making map[string]chan struct{}
-	wholes chan struct{} // semaphore that limits concurrent uploads of full databases
+	mu            sync.Mutex
+	tails         map[string]archivevoter.Tail // guarded by mu; contains only completely uploaded parts
+	locks         map[string]chan struct{}
+	snapshotSlots chan struct{} // semaphore that limits concurrent uploads of full databases
 
-	publishing sync.Mutex
-	published  string // name of the object that holds the restore key; guarded by publishMu
+	publishMu        sync.Mutex
+	restoreKeyObject string // name of the object that holds the restore key; guarded by publishMu
 }
 
 // NewBuilder returns a Builder for one term.
-func NewMaker(cfg Config) *Maker {
-	return &Maker{cfg: cfg, tails: map[string]archivevoter.Tail{}, making: map[string]chan struct{}{},
-		wholes: make(chan struct{}, wholeAtOnce)}
+func NewBuilder(cfg Config) *Builder {
+	return &Builder{cfg: cfg, tails: map[string]archivevoter.Tail{}, locks: map[string]chan struct{}{},
+		snapshotSlots: make(chan struct{}, snapshotConcurrency)}
 }
 
 // Voter returns the ID of the voter for which m builds tails.
-func (m *Maker) Voter() string { return m.cfg.ID }
+func (m *Builder) Voter() string { return m.cfg.ID }
 
 // Prepare extends the tail of a database to the durable end of this host's log, uploading objects as
 // needed. held is the tail in the voter's record. Canceling term aborts the work; canceling ctx only aborts
 // the wait for a concurrent Prepare of the same database.
-func (m *Maker) Prepare(ctx, term context.Context, db string, held archivevoter.Tail) error {
-	release, err := m.enter(ctx, db)
+func (m *Builder) Prepare(ctx, term context.Context, db string, held archivevoter.Tail) error {
+	release, err := m.lockDatabase(ctx, db)
 	if err != nil {
 		return err
 	}
@@ -89,15 +89,15 @@ func (m *Maker) Prepare(ctx, term context.Context, db string, held archivevoter.
 	t, ok := m.tails[db]
 	m.mu.Unlock()
 	if !ok {
-		t = m.begin(db, held)
+		t = m.initialTail(db, held)
 	}
 	if t.End().IsZero() {
-		if t, err = m.whole(term, db); err != nil {
+		if t, err = m.snapshotTail(term, db); err != nil {
 			return fmt.Errorf("hold all of %s in the archive's vote: %w", db, err)
 		}
 	}
 	t = m.trim(db, t)
-	parts, err := m.parts(term, db, t.End())
+	parts, err := m.buildParts(term, db, t.End())
 	if err != nil {
 		m.mu.Lock()
 		delete(m.tails, db) // the next call starts over from the voter's record or the archive
@@ -105,7 +105,7 @@ func (m *Maker) Prepare(ctx, term context.Context, db string, held archivevoter.
 		return fmt.Errorf("hold %s in the archive's vote: %w", db, err)
 	}
 	t.Parts = append(slices.Clip(t.Parts), parts...)
-	if t.Open, err = m.open(term, db, t); err != nil {
+	if t.Open, err = m.encodeRestoreTail(term, db, t); err != nil {
 		return fmt.Errorf("hold %s in the archive's vote for who restores it: %w", db, err)
 	}
 	m.mu.Lock()
@@ -115,17 +115,17 @@ func (m *Maker) Prepare(ctx, term context.Context, db string, held archivevoter.
 }
 
 // lockDatabase acquires the lock that serializes work on one database.
-func (m *Maker) enter(ctx context.Context, db string) (release func(), err error) {
+func (m *Builder) lockDatabase(ctx context.Context, db string) (release func(), err error) {
 	m.mu.Lock()
-	turn := m.making[db]
-	if turn == nil {
-		turn = make(chan struct{}, 1)
-		m.making[db] = turn
+	lock := m.locks[db]
+	if lock == nil {
+		lock = make(chan struct{}, 1)
+		m.locks[db] = lock
 	}
 	m.mu.Unlock()
 	select {
-	case turn <- struct{}{}:
-		return func() { <-turn }, nil
+	case lock <- struct{}{}:
+		return func() { <-lock }, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
@@ -134,18 +134,18 @@ func (m *Maker) enter(ctx context.Context, db string) (release func(), err error
 // initialTail returns the tail to extend. To avoid uploading anything twice, it reuses held if this log
 // continues from its end and every unarchived object has a copy for restores. Otherwise it returns an empty
 // tail that starts at [Config.From].
-func (m *Maker) begin(db string, held archivevoter.Tail) archivevoter.Tail {
+func (m *Builder) initialTail(db string, held archivevoter.Tail) archivevoter.Tail {
 	end := held.End()
-	closed := slices.ContainsFunc(m.lacking(db, held).Parts,
+	lacksRestoreCopy := slices.ContainsFunc(m.unarchived(db, held).Parts,
 		func(p archivevoter.Part) bool { return p.Object != "" && p.Copy == "" })
-	if at, ok := m.cfg.Log.Floor(db, end); !end.IsZero() && ok && at == end && !closed {
+	if at, ok := m.cfg.Log.Floor(db, end); !end.IsZero() && ok && at == end && !lacksRestoreCopy {
 		return held
 	}
 	return archivevoter.Tail{Archived: m.cfg.From(db)}
 }
 
 // trim drops the oldest archived parts while the tail exceeds maxRetainedParts or maxRetainedBytes.
-func (m *Maker) trim(db string, t archivevoter.Tail) archivevoter.Tail {
+func (m *Builder) trim(db string, t archivevoter.Tail) archivevoter.Tail {
 	archived := m.cfg.Archived(db)
 	done, size := 0, int64(0)
 	for _, p := range t.Parts {
@@ -155,7 +155,7 @@ func (m *Maker) trim(db string, t archivevoter.Tail) archivevoter.Tail {
 		size += p.Size
 	}
 	// The last condition drops the remaining parts of a partly dropped transaction.
-	for done > 0 && (len(t.Parts) > keptParts || size > keptObject || t.Parts[0].To == t.Archived) {
+	for done > 0 && (len(t.Parts) > maxRetainedParts || size > maxRetainedBytes || t.Parts[0].To == t.Archived) {
 		size -= t.Parts[0].Size
 		t.Archived, t.Parts = t.Parts[0].To, t.Parts[1:]
 		done--
@@ -164,7 +164,7 @@ func (m *Maker) trim(db string, t archivevoter.Tail) archivevoter.Tail {
 }
 
 // inlineBytes returns the total size of the inline parts of all tails.
-func (m *Maker) inline() (n int) {
+func (m *Builder) inlineBytes() (n int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, t := range m.tails {
@@ -177,13 +177,13 @@ func (m *Maker) inline() (n int) {
 
 // buildParts returns parts with the log's durable records after a position. It uploads the parts that are
 // too large to be stored inline.
-func (m *Maker) parts(ctx context.Context, db string, after walstream.Position) (parts []archivevoter.Part, err error) {
+func (m *Builder) buildParts(ctx context.Context, db string, after walstream.Position) (parts []archivevoter.Part, err error) {
 	goal := m.cfg.Log.Durable(db)
 	if goal.Compare(after) <= 0 {
 		return nil, nil
 	}
 	var buf []byte
-	whole := 0 // number of parts whose To is set
+	finished := 0 // number of parts whose To is set
 	for b, err := range m.cfg.Log.Records(db, after) {
 		if err != nil {
 			return nil, err
@@ -194,7 +194,7 @@ func (m *Maker) parts(ctx context.Context, db string, after walstream.Position) 
 		}
 		buf = append(buf, b...)
 		if len(buf) >= maxPart {
-			part, err := m.object(ctx, db, buf)
+			part, err := m.uploadPart(ctx, db, buf)
 			if err != nil {
 				return nil, err
 			}
@@ -203,8 +203,8 @@ func (m *Maker) parts(ctx context.Context, db string, after walstream.Position) 
 		if !record.Last {
 			continue
 		}
-		for ; whole < len(parts); whole++ { // a part cut inside a transaction gets that transaction's end position
-			parts[whole].To = record.Post
+		for ; finished < len(parts); finished++ { // a part cut inside a transaction gets that transaction's end position
+			parts[finished].To = record.Post
 		}
 		if after = record.Post; after.Compare(goal) >= 0 {
 			break // later records are not durable yet
@@ -214,8 +214,8 @@ func (m *Maker) parts(ctx context.Context, db string, after walstream.Position) 
 		return parts, nil
 	}
 	last := archivevoter.Part{Data: buf}
-	if len(buf) > maxInline || len(buf) > minObject && m.inline()+len(buf) > allInline {
-		if last, err = m.object(ctx, db, buf); err != nil {
+	if len(buf) > maxInline || len(buf) > alwaysInline && m.inlineBytes()+len(buf) > maxTotalInline {
+		if last, err = m.uploadPart(ctx, db, buf); err != nil {
 			return nil, err
 		}
 	}
@@ -225,7 +225,7 @@ func (m *Maker) parts(ctx context.Context, db string, after walstream.Position) 
 
 // uploadPart writes records to two objects: one encrypted with the voter's key, for the members, and one
 // with the restore key.
-func (m *Maker) object(ctx context.Context, db string, records []byte) (archivevoter.Part, error) {
+func (m *Builder) uploadPart(ctx context.Context, db string, records []byte) (archivevoter.Part, error) {
 	part := archivevoter.Part{Object: archivevoter.Folder(m.cfg.ID) + db + "/" + rand.Text()}
 	part.Copy = part.Object + ".open"
 	sealed, err := archivevoter.Seal(m.cfg.Key, []byte(part.Object), records)
@@ -233,19 +233,19 @@ func (m *Maker) object(ctx context.Context, db string, records []byte) (archivev
 		return part, err
 	}
 	part.Size = int64(len(sealed))
-	opened, err := archivevoter.Seal(readerKey(m.cfg.Key), []byte(part.Copy), records)
+	restoreCopy, err := archivevoter.Seal(deriveRestoreKey(m.cfg.Key), []byte(part.Copy), records)
 	if err != nil {
 		return part, err
 	}
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return m.cfg.Put(ctx, part.Object, store.Bytes(sealed)) })
-	group.Go(func() error { return m.cfg.Put(ctx, part.Copy, store.Bytes(opened)) })
+	group.Go(func() error { return m.cfg.Put(ctx, part.Copy, store.Bytes(restoreCopy)) })
 	return part, group.Wait()
 }
 
 // Held returns the tails to store in the voter's record, given the tails it holds now. No tail ends earlier
 // than in old. Held does not wait for I/O.
-func (m *Maker) Held(old archivevoter.Held) archivevoter.Held {
+func (m *Builder) Held(old archivevoter.Held) archivevoter.Held {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	next := make(archivevoter.Held, len(old)+len(m.tails))
@@ -260,18 +260,18 @@ func (m *Maker) Held(old archivevoter.Held) archivevoter.Held {
 
 // Unneeded returns the keys of the objects that can be deleted: those that neither the current record nor
 // the next one references, and that belong to no database with a Prepare in progress.
-func (m *Maker) Unneeded(keys []string, held archivevoter.Held) []string {
-	m.publishing.Lock()
-	reader := m.published
-	m.publishing.Unlock()
+func (m *Builder) Unneeded(keys []string, held archivevoter.Held) []string {
+	m.publishMu.Lock()
+	keyObject := m.restoreKeyObject
+	m.publishMu.Unlock()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	named := Named(held)
-	maps.Copy(named, Named(m.tails))
-	named[reader] = true
+	referenced := Referenced(held)
+	maps.Copy(referenced, Referenced(m.tails))
+	referenced[keyObject] = true
 	return slices.DeleteFunc(slices.Clone(keys), func(key string) bool {
 		db, _, _ := strings.Cut(strings.TrimPrefix(key, archivevoter.Folder(m.cfg.ID)), "/")
-		return named[key] || len(m.making[db]) > 0 || archivevoter.IsContent(m.cfg.ID, key)
+		return referenced[key] || len(m.locks[db]) > 0 || archivevoter.IsContent(m.cfg.ID, key)
 	})
 }
 

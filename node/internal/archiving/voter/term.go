@@ -18,13 +18,13 @@ import (
 
 // archivedPosition returns the position up to which this term's archiver knows the first destination to
 // have a database. It returns zero if this node's log does not continue from that position.
-func (v *Archive) archived(r *role.Session, name string) walstream.Position {
+func (v *Archive) archivedPosition(r *role.Session, name string) walstream.Position {
 	if r.Archiver == nil {
 		return walstream.Position{}
 	}
-	has := r.Archiver.Status(name)[0]
-	at, ok := v.Shared.TXLog.At(name, has.TXID)
-	if !ok || at.TXID != has.TXID || at.Checksum != has.Checksum {
+	status := r.Archiver.Status(name)[0]
+	at, ok := v.Shared.TXLog.At(name, status.TXID)
+	if !ok || at.TXID != status.TXID || at.Checksum != status.Checksum {
 		return walstream.Position{}
 	}
 	return at
@@ -33,9 +33,9 @@ func (v *Archive) archived(r *role.Session, name string) walstream.Position {
 // tailStart returns the position after which the voter should hold a database's transactions. That is the
 // archived position, or the other host's position if it is earlier and still in the log, so that a host
 // that was briefly down can catch up from the tail.
-func (v *Archive) from(r *role.Session, name string) walstream.Position {
+func (v *Archive) tailStart(r *role.Session, name string) walstream.Position {
 	log := v.Shared.TXLog
-	at := v.archived(r, name)
+	at := v.archivedPosition(r, name)
 	for !at.IsZero() && at.Epoch > 0 { // include epoch records at this TXID, which the archive does not store
 		before, ok := log.Floor(name, walstream.Position{Epoch: at.Epoch - 1, TXID: at.TXID})
 		if !ok || before.TXID != at.TXID || before.Checksum != at.Checksum {
@@ -44,9 +44,9 @@ func (v *Archive) from(r *role.Session, name string) walstream.Position {
 		at = before
 	}
 	for id := range v.Cluster.State().Nodes {
-		if has := r.Barrier.StandsAt(id, name); id != v.Cluster.Self() && !has.IsZero() && has.Compare(at) < 0 {
-			if there, ok := log.Floor(name, has); ok && there == has {
-				at = has
+		if peerPos := r.Barrier.StandsAt(id, name); id != v.Cluster.Self() && !peerPos.IsZero() && peerPos.Compare(at) < 0 {
+			if there, ok := log.Floor(name, peerPos); ok && there == peerPos {
+				at = peerPos
 			}
 		}
 	}
@@ -54,59 +54,59 @@ func (v *Archive) from(r *role.Session, name string) walstream.Position {
 }
 
 // termState is the primary's state for writing to the archive voter during one term.
-type holding struct {
+type termState struct {
 	*Archive
 	term *role.Session
 	work sync.WaitGroup
 
-	mu     sync.Mutex
-	maker  *voterlog.Maker // for the current voter; nil until needed; guarded by mu
-	swept  time.Time       // start of the last sweep; guarded by mu
-	beside []string        // the voter's objects as listed by the last sweep; guarded by mu
+	mu      sync.Mutex
+	builder *voterlog.Builder // for the current voter; nil until needed; guarded by mu
+	sweptAt time.Time         // start of the last sweep; guarded by mu
+	listed  []string          // the voter's objects as listed by the last sweep; guarded by mu
 
-	compared bool  // checkConditionalWrites has a conclusive result
-	unfit    error // the last result of checkConditionalWrites
+	raceChecked bool  // checkConditionalWrites has a conclusive result
+	raceErr     error // the last result of checkConditionalWrites
 }
 
 // checkConditionalWrites verifies that the store lets only one of two concurrent conditional writes
 // succeed. A conclusive result is cached for the term. It is not safe for concurrent use.
-func (h *holding) compares() error {
-	if h.compared {
-		return h.unfit
+func (h *termState) checkConditionalWrites() error {
+	if h.raceChecked {
+		return h.raceErr
 	}
-	ctx, cancel := context.WithTimeout(h.term.Ctx, raceWithin)
+	ctx, cancel := context.WithTimeout(h.term.Ctx, raceCheckTimeout)
 	defer cancel()
-	st, err := h.open(ctx)
+	st, err := h.rawStore(ctx)
 	if err != nil {
 		return err
 	}
 	err = store.CheckRace(ctx, st)
-	h.compared = err == nil || errors.Is(err, store.ErrUnconditional)
-	h.unfit = err
+	h.raceChecked = err == nil || errors.Is(err, store.ErrUnconditional)
+	h.raceErr = err
 	return err
 }
 
 // raceCheckTimeout limits one call to checkConditionalWrites.
-const raceWithin = 30 * time.Second
+const raceCheckTimeout = 30 * time.Second
 
 // currentBuilder returns the tail builder for the current voter. It creates a new one if the voter has
 // changed.
-func (h *holding) makerOf() *voterlog.Maker {
+func (h *termState) currentBuilder() *voterlog.Builder {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	vote := h.Cluster.State().ArchiveVoter()
-	if h.maker != nil && h.maker.Voter() == vote.ID {
-		return h.maker
+	if h.builder != nil && h.builder.Voter() == vote.ID {
+		return h.builder
 	}
-	h.maker, h.swept, h.beside = voterlog.NewMaker(voterlog.Config{
+	h.builder, h.sweptAt, h.listed = voterlog.NewBuilder(voterlog.Config{
 		Log: h.Shared.TXLog, ID: vote.ID, Key: vote.Key,
-		From:     func(db string) walstream.Position { return h.from(h.term, db) },
-		Archived: func(db string) walstream.Position { return h.archived(h.term, db) },
-		Whole: func(ctx context.Context, db string) (*walstream.Txn, func() error, error) {
-			return h.whole(ctx, h.term, db)
+		From:     func(db string) walstream.Position { return h.tailStart(h.term, db) },
+		Archived: func(db string) walstream.Position { return h.archivedPosition(h.term, db) },
+		Snapshot: func(ctx context.Context, db string) (*walstream.Txn, func() error, error) {
+			return h.snapshotTxn(ctx, h.term, db)
 		},
 		Put: func(ctx context.Context, key string, body store.Body) error {
-			st, err := h.open(ctx)
+			st, err := h.rawStore(ctx)
 			if err != nil {
 				return err
 			}
@@ -120,7 +120,7 @@ func (h *holding) makerOf() *voterlog.Maker {
 			return create(ctx, st, key, store.Bytes(reader))
 		},
 	}), time.Time{}, nil
-	return h.maker
+	return h.builder
 }
 
 // create writes an object under a random key. If the object already exists, an earlier attempt succeeded
@@ -134,15 +134,15 @@ func create(ctx context.Context, st store.Store, key string, body store.Body) er
 
 // Held implements [cluster.Archive].
 func (v *Archive) Held(old archivevoter.Held) archivevoter.Held {
-	h := v.holding.Load()
+	h := v.current.Load()
 	if h == nil {
 		return old
 	}
-	return h.makerOf().Held(old)
+	return h.currentBuilder().Held(old)
 }
 
 // sweepInterval is the minimum time between two sweeps for unreferenced objects.
-const sweepEvery = 2 * time.Minute
+const sweepInterval = 2 * time.Minute
 
 // sweep deletes unreferenced objects in the background, at most once per sweepInterval. held is the content
 // of the voter's record.
@@ -150,11 +150,11 @@ const sweepEvery = 2 * time.Minute
 // Only objects listed by the previous sweep are deleted, because a running restore may still need objects
 // from a slightly older record. This also protects the uploads of a later primary without relying on
 // clocks: had they been in that listing, this term would have ended by now.
-func (h *holding) sweep(held archivevoter.Held) {
+func (h *termState) sweep(held archivevoter.Held) {
 	h.mu.Lock()
-	maker, beside, due := h.maker, h.beside, time.Since(h.swept) > sweepEvery
+	builder, listed, due := h.builder, h.listed, time.Since(h.sweptAt) > sweepInterval
 	if due {
-		h.swept, h.beside = time.Now(), nil
+		h.sweptAt, h.listed = time.Now(), nil
 	}
 	h.mu.Unlock()
 	if !due {
@@ -162,27 +162,27 @@ func (h *holding) sweep(held archivevoter.Held) {
 	}
 	h.work.Go(func() {
 		ctx := h.term.Ctx
-		st, err := h.open(ctx)
-		if unneeded := maker.Unneeded(beside, held); err == nil && len(unneeded) > 0 {
+		st, err := h.rawStore(ctx)
+		if unneeded := builder.Unneeded(listed, held); err == nil && len(unneeded) > 0 {
 			err = st.Delete(ctx, unneeded...)
 		}
 		if err == nil {
-			beside, err = keysBeside(ctx, st, maker.Voter())
+			listed, err = listVoterObjects(ctx, st, builder.Voter())
 		}
 		if err != nil && ctx.Err() == nil {
 			h.Shared.Logger.Info("remove what the archive's vote needs no more", "error", err)
 		}
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		if err == nil && h.maker == maker {
-			h.beside = beside
+		if err == nil && h.builder == builder {
+			h.listed = listed
 		}
 	})
 }
 
 // awaitWritable blocks until syncs need the archive voter and it can accept a write.
-func (h *holding) await(ctx context.Context) error {
-	urgent, cancel := context.WithTimeout(ctx, slowDisk)
+func (h *termState) awaitWritable(ctx context.Context) error {
+	urgent, cancel := context.WithTimeout(ctx, slowDiskTimeout)
 	defer cancel()
 	return h.Cluster.AwaitArchive(ctx, urgent)
 }
@@ -190,14 +190,14 @@ func (h *holding) await(ctx context.Context) error {
 // requestDurable writes the tails up to positions to the voter's record, and calls onDurable with the
 // positions that the record then holds. It is the [quorum.RequestFunc] for the archive voter, and is called
 // after [termState.awaitWritable].
-func (h *holding) ask(ctx context.Context, positions map[string]walstream.Position,
-	has func(map[string]walstream.Position)) error {
-	lacking := h.prepare(ctx, slices.Sorted(maps.Keys(positions)))
-	if len(lacking) == len(positions) {
-		return errors.Join(slices.Collect(maps.Values(lacking))...)
+func (h *termState) requestDurable(ctx context.Context, positions map[string]walstream.Position,
+	onDurable func(map[string]walstream.Position)) error {
+	notReady := h.prepare(ctx, slices.Sorted(maps.Keys(positions)))
+	if len(notReady) == len(positions) {
+		return errors.Join(slices.Collect(maps.Values(notReady))...)
 	}
 	ready := maps.Clone(positions)
-	for db := range lacking {
+	for db := range notReady {
 		delete(ready, db)
 	}
 	held, err := h.Cluster.HoldInArchive(h.term.Ctx,
@@ -205,11 +205,11 @@ func (h *holding) ask(ctx context.Context, positions map[string]walstream.Positi
 	if err != nil {
 		return err
 	}
-	there := map[string]walstream.Position{}
+	durable := map[string]walstream.Position{}
 	for db, t := range held {
-		there[db] = t.End()
+		durable[db] = t.End()
 	}
-	has(there)
+	onDurable(durable)
 	h.sweep(held)
 	if !voterlog.Covers(held, positions) {
 		return errors.New("the archive voter does not hold all positions yet")
@@ -220,66 +220,66 @@ func (h *holding) ask(ctx context.Context, positions map[string]walstream.Positi
 // prepare builds the tails of the named databases concurrently, and returns an error for each that is not
 // ready. Once one is ready, it waits only batchDelay for the rest. Slow uploads continue in the background,
 // so that they neither delay other databases nor restart on every call.
-func (h *holding) prepare(ctx context.Context, names []string) (lacking map[string]error) {
+func (h *termState) prepare(ctx context.Context, names []string) (notReady map[string]error) {
 	type result struct {
 		db  string
 		err error
 	}
-	maker, taken := h.makerOf(), h.Cluster.Held()
+	builder, held := h.currentBuilder(), h.Cluster.Held()
 	done := make(chan result, len(names))
-	lacking = map[string]error{}
+	notReady = map[string]error{}
 	for _, db := range names {
-		lacking[db] = errSlow
-		h.work.Go(func() { done <- result{db, maker.Prepare(ctx, h.term.Ctx, db, taken[db])} })
+		notReady[db] = errSlow
+		h.work.Go(func() { done <- result{db, builder.Prepare(ctx, h.term.Ctx, db, held[db])} })
 	}
-	var late <-chan time.Time // set when the first database is ready
+	var deadline <-chan time.Time // set when the first database is ready
 	for range names {
 		select {
 		case one := <-done:
-			if lacking[one.db] = one.err; one.err != nil {
+			if notReady[one.db] = one.err; one.err != nil {
 				if ctx.Err() == nil {
 					h.Shared.Logger.Info("the archive's vote can't hold a database", "database", one.db, "error", one.err)
 				}
 				continue
 			}
-			delete(lacking, one.db)
-			if late == nil {
-				late = time.After(together)
+			delete(notReady, one.db)
+			if deadline == nil {
+				deadline = time.After(batchDelay)
 			}
-		case <-late:
-			return lacking
+		case <-deadline:
+			return notReady
 		case <-ctx.Done():
-			return lacking
+			return notReady
 		}
 	}
-	return lacking
+	return notReady
 }
 
 // batchDelay is how long ready databases wait for others so that they can share one write.
-const together = 20 * time.Millisecond
+const batchDelay = 20 * time.Millisecond
 
 var errSlow = errors.New("what the archive's vote is to hold is still being sent")
 
 // slowDiskTimeout is how long a responsive peer may take to make a commit durable before the archive voter
 // is used instead.
-const slowDisk = time.Second
+const slowDiskTimeout = time.Second
 
 // BeginTerm sets up the state for a new term and returns two functions for its [quorum.Barrier]. request
 // sends a request to any voter, whether a host or the archive. await blocks until that voter can accept a
 // request.
-func (v *Archive) Asker(r *role.Session) (ask quorum.Asker, await func(context.Context, string) error) {
-	hosts, h := quorum.AskHosts(v.Cluster, r.Epoch), &holding{Archive: v, term: r}
-	v.holding.Store(h)
-	ask = func(ctx context.Context, voter string, positions map[string]walstream.Position, more int,
-		has func(map[string]walstream.Position)) error {
+func (v *Archive) BeginTerm(r *role.Session) (request quorum.Asker, await func(context.Context, string) error) {
+	hosts, h := quorum.AskHosts(v.Cluster, r.Epoch), &termState{Archive: v, term: r}
+	v.current.Store(h)
+	request = func(ctx context.Context, voter string, positions map[string]walstream.Position, more int,
+		onDurable func(map[string]walstream.Position)) error {
 		if archivevoter.Is(voter) {
-			return h.ask(ctx, positions, has)
+			return h.requestDurable(ctx, positions, onDurable)
 		}
-		return hosts(ctx, voter, positions, more, has)
+		return hosts(ctx, voter, positions, more, onDurable)
 	}
-	return ask, func(ctx context.Context, voter string) error {
+	return request, func(ctx context.Context, voter string) error {
 		if archivevoter.Is(voter) {
-			return h.await(ctx)
+			return h.awaitWritable(ctx)
 		}
 		return nil
 	}
@@ -287,8 +287,8 @@ func (v *Archive) Asker(r *role.Session) (ask quorum.Asker, await func(context.C
 
 // EndTerm discards the term's state and waits for its background work. The term's context must already be
 // done.
-func (v *Archive) Settle() {
-	if h := v.holding.Swap(nil); h != nil {
+func (v *Archive) EndTerm() {
+	if h := v.current.Swap(nil); h != nil {
 		h.work.Wait()
 	}
 }

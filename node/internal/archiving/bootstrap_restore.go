@@ -14,32 +14,32 @@ import (
 )
 
 // bootstrapRestore restores all databases of an archive during bootstrap.
-type restoration struct {
-	all    *Bootstrap
-	places []restore.Place // each database comes from the destination with its newest state
-	epoch  walstream.Epoch // highest epoch found in the archive
-	found  []restored      // sorted by name
+type bootstrapRestore struct {
+	bootstrap *Bootstrap
+	sources   []restore.Place  // each database comes from the destination with its newest state
+	epoch     walstream.Epoch  // highest epoch found in the archive
+	planned   []plannedRestore // sorted by name
 }
 
 // plannedRestore describes the restore of one database.
-type restored struct {
-	d    *database.Database
-	past *restore.Point // nil if an earlier attempt already restored the database
-	file database.Occupant
+type plannedRestore struct {
+	d        *database.Database
+	point    *restore.Point // nil if an earlier attempt already restored the database
+	occupant database.Occupant
 }
 
 // files returns each database's file name on this node, keyed by database name. The other nodes use the
 // same file names.
-func (r *restoration) files() map[string]string {
+func (r *bootstrapRestore) files() map[string]string {
 	files := map[string]string{}
-	for _, b := range r.found {
-		files[b.d.Name] = r.all.Databases.FileName(b.d.Name)
+	for _, b := range r.planned {
+		files[b.d.Name] = r.bootstrap.Databases.FileName(b.d.Name)
 	}
 	return files
 }
 
-func (r *restoration) names() (names []string) {
-	for _, b := range r.found {
+func (r *bootstrapRestore) names() (names []string) {
+	for _, b := range r.planned {
 		names = append(names, b.d.Name)
 	}
 	return names
@@ -47,19 +47,19 @@ func (r *restoration) names() (names []string) {
 
 // plan determines which databases to restore and checks that each can be restored, before any database file
 // is changed.
-func (r *restoration) survey(ctx context.Context) error {
-	names, err := restore.DatabasesIn(ctx, r.places)
+func (r *bootstrapRestore) plan(ctx context.Context) error {
+	names, err := restore.DatabasesIn(ctx, r.sources)
 	if err != nil {
 		return err
 	}
-	held, err := voterlog.Databases(ctx, r.places) // a new database may exist only in the archive voter's record
+	held, err := voterlog.Databases(ctx, r.sources) // a new database may exist only in the archive voter's record
 	if err != nil {
 		return err
 	}
 	names = slices.Compact(slices.Sorted(slices.Values(append(names, held...))))
 	var errs []error
 	for _, name := range names {
-		if err := r.look(ctx, name); err != nil {
+		if err := r.planDatabase(ctx, name); err != nil {
 			errs = append(errs, fmt.Errorf("restore database %s: %w", name, err))
 		}
 	}
@@ -68,9 +68,9 @@ func (r *restoration) survey(ctx context.Context) error {
 
 // newestEpoch returns the highest epoch for which any readable destination has a directory of the database.
 // It fails only if no destination is readable.
-func (r *restoration) newestEpoch(ctx context.Context, name string) (newest walstream.Epoch, err error) {
+func (r *bootstrapRestore) newestEpoch(ctx context.Context, name string) (newest walstream.Epoch, err error) {
 	var errs []error
-	for _, p := range r.places {
+	for _, p := range r.sources {
 		st, err := p.Open(ctx)
 		if err == nil {
 			var epochs []walstream.Epoch
@@ -81,7 +81,7 @@ func (r *restoration) newestEpoch(ctx context.Context, name string) (newest wals
 			errs = append(errs, err)
 		}
 	}
-	if len(errs) == len(r.places) {
+	if len(errs) == len(r.sources) {
 		return 0, errors.Join(errs...)
 	}
 	return newest, nil
@@ -89,8 +89,8 @@ func (r *restoration) newestEpoch(ctx context.Context, name string) (newest wals
 
 // fileName returns the file name that the database had on the node that archived it, or "" if no
 // destination records it.
-func (r *restoration) fileName(ctx context.Context, name string, epoch walstream.Epoch) string {
-	for _, p := range r.places {
+func (r *bootstrapRestore) fileName(ctx context.Context, name string, epoch walstream.Epoch) string {
+	for _, p := range r.sources {
 		if st, err := p.Open(ctx); err == nil {
 			if file, err := restore.NewSource(st, name).FileName(ctx, epoch); err == nil && file != "" {
 				return file
@@ -102,8 +102,8 @@ func (r *restoration) fileName(ctx context.Context, name string, epoch walstream
 
 // hasOnlyManifest reports whether every destination has either nothing of the database, or only the
 // manifest of the given epoch with no parent and no segments.
-func (r *restoration) onlyBegun(ctx context.Context, name string, epoch walstream.Epoch) bool {
-	for _, p := range r.places {
+func (r *bootstrapRestore) hasOnlyManifest(ctx context.Context, name string, epoch walstream.Epoch) bool {
+	for _, p := range r.sources {
 		st, err := p.Open(ctx)
 		if err != nil {
 			return false
@@ -121,36 +121,36 @@ func (r *restoration) onlyBegun(ctx context.Context, name string, epoch walstrea
 
 // planDatabase finds the restore point of one database, checks that its path is available, and adds it to
 // r.planned.
-func (r *restoration) look(ctx context.Context, name string) error {
+func (r *bootstrapRestore) planDatabase(ctx context.Context, name string) error {
 	newest, err := r.newestEpoch(ctx, name)
 	if err != nil {
 		return err
 	}
 	r.epoch = max(r.epoch, newest)
-	if _, err := r.all.Databases.Registry.AssignPath(name, r.fileName(ctx, name, newest)); err != nil {
+	if _, err := r.bootstrap.Databases.Registry.AssignPath(name, r.fileName(ctx, name, newest)); err != nil {
 		return err
 	}
-	d, err := r.all.Databases.Get(name)
+	d, err := r.bootstrap.Databases.Get(name)
 	if err != nil {
 		return err
 	}
-	if at := r.all.Shared.TXLog.Last(name); !at.IsZero() {
-		r.all.Shared.Logger.Info("database was restored before", "database", name, "path", d.Path, "position", at)
-		r.found = append(r.found, restored{d: d})
+	if at := r.bootstrap.Shared.TXLog.Last(name); !at.IsZero() {
+		r.bootstrap.Shared.Logger.Info("database was restored before", "database", name, "path", d.Path, "position", at)
+		r.planned = append(r.planned, plannedRestore{d: d})
 		return nil
 	}
-	places := voterlog.Restoring{Dir: r.all.Config.DataDir,
-		Warn: func(why error) { r.all.Shared.Logger.Warn("restore a database", "reason", why) }}.Places(r.places, name)
-	p, err := r.all.archives.FindIn(ctx, places, name, restore.Target{}, restore.Patience)
+	places := voterlog.Restorer{Dir: r.bootstrap.Config.DataDir,
+		Warn: func(why error) { r.bootstrap.Shared.Logger.Warn("restore a database", "reason", why) }}.Places(r.sources, name)
+	p, err := r.bootstrap.archives.FindIn(ctx, places, name, restore.Target{}, restore.Patience)
 	// The primary may have stopped before it uploaded any content.
-	if errors.Is(err, restore.ErrMissing) && r.onlyBegun(ctx, name, newest) {
-		r.all.Shared.Logger.Warn("the archive has a database's beginning and no content of it", "database", name,
+	if errors.Is(err, restore.ErrMissing) && r.hasOnlyManifest(ctx, name, newest) {
+		r.bootstrap.Shared.Logger.Warn("the archive has a database's beginning and no content of it", "database", name,
 			"epoch", newest)
 		return nil
 	}
 	// the archive voter still holds the tail of a database that was removed from the archive
 	if errors.Is(err, restore.ErrNoDatabase) {
-		r.all.Shared.Logger.Warn("the archive's vote has the end of a database that the archive doesn't have",
+		r.bootstrap.Shared.Logger.Warn("the archive's vote has the end of a database that the archive doesn't have",
 			"database", name)
 		return nil
 	}
@@ -162,22 +162,22 @@ func (r *restoration) look(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	if file == database.Foreign && !r.all.Config.Replace {
+	if file == database.Foreign && !r.bootstrap.Config.Replace {
 		return fmt.Errorf("a file is in the way: %s; the archive has the database up to commit %d, of %s: move that file away or give --replace, "+
 			"which keeps it aside; to begin with that file instead, give it another name (--db NAME=PATH) or another archive",
 			d.Path, uint64(p.Position.TXID), p.Time.Local().Format("2006-01-02 15:04:05.000"))
 	}
-	r.found = append(r.found, restored{d: d, past: p, file: file})
+	r.planned = append(r.planned, plannedRestore{d: d, point: p, occupant: file})
 	return nil
 }
 
 // restore restores every planned database that has not been restored yet.
-func (r *restoration) restore(ctx context.Context) error {
-	for _, b := range r.found {
-		if b.past == nil {
+func (r *bootstrapRestore) restore(ctx context.Context) error {
+	for _, b := range r.planned {
+		if b.point == nil {
 			continue
 		}
-		if err := r.make(ctx, b); err != nil {
+		if err := r.restoreDatabase(ctx, b); err != nil {
 			return fmt.Errorf("restore database %s: %w", b.d.Name, err)
 		}
 	}
@@ -185,8 +185,8 @@ func (r *restoration) restore(ctx context.Context) error {
 }
 
 // restoreDatabase clears the database's path and restores it from the archive.
-func (r *restoration) make(ctx context.Context, b restored) error {
-	switch b.file {
+func (r *bootstrapRestore) restoreDatabase(ctx context.Context, b plannedRestore) error {
+	switch b.occupant {
 	case database.Ours:
 		for _, suffix := range []string{"", "-wal", "-shm"} {
 			if err := durable.Remove(b.d.Path + suffix); err != nil {
@@ -199,6 +199,6 @@ func (r *restoration) make(ctx context.Context, b restored) error {
 		}
 	}
 	b.d.Logger.Info("restoring a database from the archive", "database", b.d.Name, "path", b.d.Path,
-		"position", b.past.Position, "time", b.past.Time, "bytes", b.past.Plan.Bytes())
-	return r.all.archives.Use(ctx, b.past, func(p *restore.Point) error { return b.d.RestoreFromArchive(ctx, 0, p) })
+		"position", b.point.Position, "time", b.point.Time, "bytes", b.point.Plan.Bytes())
+	return r.bootstrap.archives.ReadPoint(ctx, b.point, func(p *restore.Point) error { return b.d.RestoreFromArchive(ctx, 0, p) })
 }

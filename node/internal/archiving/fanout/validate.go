@@ -30,7 +30,7 @@ func Validate(urls []string) (errs []error) {
 
 // within reports whether l is equal to or inside other, judging by their URLs only.
 func within(l, other open.Location) bool {
-	path, above := strings.Trim(l.Path, "/")+"/", strings.Trim(other.Path, "/")+"/"
+	path, parent := strings.Trim(l.Path, "/")+"/", strings.Trim(other.Path, "/")+"/"
 	l.Path, other.Path = "", ""
-	return l == other && (above == "/" || strings.HasPrefix(path, above))
+	return l == other && (parent == "/" || strings.HasPrefix(path, parent))
 }

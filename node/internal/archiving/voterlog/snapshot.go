@@ -18,13 +18,13 @@ var ErrTooLarge = errors.New("the whole database, which the archive lacks, is to
 
 // Limits for uploading full databases.
 const (
-	wholePart   = 8 << 20 // uncompressed size at which an object is cut
-	wholeParts  = 500     // across all tails
-	wholeAtOnce = 2       // limits memory use: applies to databases, and to the objects of each
+	snapshotPartSize    = 8 << 20 // uncompressed size at which an object is cut
+	maxSnapshotParts    = 500     // across all tails
+	snapshotConcurrency = 2       // limits memory use: applies to databases, and to the objects of each
 )
 
 // firstPosition returns the earliest position from which a reader can continue with the tail's records.
-func first(t archivevoter.Tail) walstream.Position {
+func firstPosition(t archivevoter.Tail) walstream.Position {
 	if t.Archived.IsZero() && len(t.Parts) > 0 {
 		return t.Parts[0].To
 	}
@@ -32,33 +32,33 @@ func first(t archivevoter.Tail) walstream.Position {
 }
 
 // snapshotTail uploads the full database and returns a tail that consists of it.
-func (m *Maker) whole(ctx context.Context, db string) (t archivevoter.Tail, err error) {
+func (m *Builder) snapshotTail(ctx context.Context, db string) (t archivevoter.Tail, err error) {
 	select {
-	case m.wholes <- struct{}{}:
-		defer func() { <-m.wholes }()
+	case m.snapshotSlots <- struct{}{}:
+		defer func() { <-m.snapshotSlots }()
 	case <-ctx.Done():
 		return t, ctx.Err()
 	}
-	txn, done, err := m.cfg.Whole(ctx, db)
+	txn, done, err := m.cfg.Snapshot(ctx, db)
 	if err != nil {
 		return t, err
 	}
 	defer func() { err = errors.Join(err, done()) }()
-	room := wholeParts - m.count()
+	room := maxSnapshotParts - m.partCount()
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(wholeAtOnce)
+	group.SetLimit(snapshotConcurrency)
 	var parts []*archivevoter.Part
 	put := func(records []byte) {
 		part := new(archivevoter.Part)
 		parts = append(parts, part)
 		group.Go(func() (err error) {
-			*part, err = m.object(ctx, db, records)
+			*part, err = m.uploadPart(ctx, db, records)
 			return err
 		})
 	}
 	var buf []byte
 	err = walstream.Encode(txn, func(record []byte) error {
-		if buf = append(buf, record...); len(buf) >= wholePart {
+		if buf = append(buf, record...); len(buf) >= snapshotPartSize {
 			put(buf)
 			buf = nil
 		}
@@ -81,7 +81,7 @@ func (m *Maker) whole(ctx context.Context, db string) (t archivevoter.Tail, err 
 }
 
 // partCount returns the number of parts in all tails.
-func (m *Maker) count() (n int) {
+func (m *Builder) partCount() (n int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, t := range m.tails {

@@ -12,19 +12,19 @@ import (
 )
 
 // A node remembers every destination that it has written to, even if their order changes.
-func TestKnownPlaces(t *testing.T) {
+func TestDestinationMarkers(t *testing.T) {
 	dir := t.TempDir()
-	places := func(urls ...string) []*Place {
+	destinations := func(urls ...string) []*destination {
 		a := &Archives{Roles: &role.Roles{Config: &config.Config{DataDir: dir, Archive: urls[0], ArchiveAlso: urls[1:]}}}
-		return a.openPlaces()
+		return a.newDestinations()
 	}
-	knows := func(what string, want string, urls ...string) {
+	wantMarkers := func(what string, want string, urls ...string) {
 		t.Helper()
 		got := ""
-		for _, s := range places(urls...) {
-			st, err := s.all.OpenStore(context.Background(), s.url)
+		for _, s := range destinations(urls...) {
+			st, err := s.archives.OpenStore(context.Background(), s.url)
 			dbtest.Must(t, err)
-			if s.known(st) != "" {
+			if s.findMarker(st) != "" {
 				got += filepath.Base(s.url)
 			}
 		}
@@ -36,13 +36,13 @@ func TestKnownPlaces(t *testing.T) {
 	dbtest.Must(t, os.MkdirAll(filepath.Join(dir, "archive"), 0o700))
 	// as an earlier version writes it
 	dbtest.Must(t, os.WriteFile(filepath.Join(dir, "archive", "known"), []byte(a), 0o600))
-	knows("before", "a", a, b)
-	for _, s := range places(b, a)[:1] { // destination a is unreachable
-		st, err := s.all.OpenStore(context.Background(), s.url)
+	wantMarkers("before", "a", a, b)
+	for _, s := range destinations(b, a)[:1] { // destination a is unreachable
+		st, err := s.archives.OpenStore(context.Background(), s.url)
 		dbtest.Must(t, err)
-		dbtest.Must(t, s.know(st))
+		dbtest.Must(t, s.writeMarker(st))
 	}
-	knows("after another one became the first", "ab", a, b)
+	wantMarkers("after another one became the first", "ab", a, b)
 	if first, err := os.ReadFile(filepath.Join(dir, "archive", "known")); err != nil || string(first) != b {
 		t.Errorf("an earlier version reads %q, %v", first, err)
 	}

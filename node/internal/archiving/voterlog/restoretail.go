@@ -14,7 +14,7 @@ import (
 // restoreTail is the JSON content of [archivevoter.Tail.Open]: the unarchived part of a tail, readable by
 // anyone who can read the archive. A restore cannot use the voter's key, which also decrypts the Raft state
 // and is lost with the hosts.
-type opened struct {
+type restoreTail struct {
 	Epoch  uint64 `json:"epoch"` // with TXID, the end of the tail; a checksum would leak information about the content
 	TXID   uint64 `json:"txid"`
 	Key    string `json:"key"`    // name of the object that holds the restore key
@@ -23,8 +23,8 @@ type opened struct {
 
 // deriveRestoreKey derives the restore key from the voter's key. The result does not reveal the voter's
 // key.
-func readerKey(voters []byte) []byte {
-	key, err := hkdf.Key(sha256.New, voters, nil, "lsnode: who restores the archive", archivevoter.KeySize)
+func deriveRestoreKey(voterKey []byte) []byte {
+	key, err := hkdf.Key(sha256.New, voterKey, nil, "lsnode: who restores the archive", archivevoter.KeySize)
 	if err != nil {
 		panic(err) // fails only for an invalid key length
 	}
@@ -32,7 +32,7 @@ func readerKey(voters []byte) []byte {
 }
 
 // unarchived returns t without the parts that the archive already has.
-func (m *Maker) lacking(db string, t archivevoter.Tail) archivevoter.Tail {
+func (m *Builder) unarchived(db string, t archivevoter.Tail) archivevoter.Tail {
 	archived := m.cfg.Archived(db)
 	t.Open = nil
 	for len(t.Parts) > 0 && t.Parts[0].To.Compare(archived) <= 0 {
@@ -42,8 +42,8 @@ func (m *Maker) lacking(db string, t archivevoter.Tail) archivevoter.Tail {
 }
 
 // encodeRestoreTail returns the encoded [restoreTail] for t, or nil if the archive has all of t.
-func (m *Maker) open(ctx context.Context, db string, t archivevoter.Tail) ([]byte, error) {
-	t = m.lacking(db, t)
+func (m *Builder) encodeRestoreTail(ctx context.Context, db string, t archivevoter.Tail) ([]byte, error) {
+	t = m.unarchived(db, t)
 	if len(t.Parts) == 0 {
 		return nil, nil
 	}
@@ -51,16 +51,16 @@ func (m *Maker) open(ctx context.Context, db string, t archivevoter.Tail) ([]byt
 	for i, p := range t.Parts {
 		t.Parts[i].Object, t.Parts[i].Copy = p.Copy, ""
 	}
-	reader := readerKey(m.cfg.Key)
+	restoreKey := deriveRestoreKey(m.cfg.Key)
 	text, err := json.Marshal(t)
 	if err != nil {
 		return nil, err
 	}
-	o := opened{Epoch: uint64(t.End().Epoch), TXID: uint64(t.End().TXID)}
-	if o.Key, err = m.publish(ctx, reader); err != nil {
+	o := restoreTail{Epoch: uint64(t.End().Epoch), TXID: uint64(t.End().TXID)}
+	if o.Key, err = m.publishRestoreKey(ctx, restoreKey); err != nil {
 		return nil, err
 	}
-	if o.Sealed, err = archivevoter.Seal(reader, bound(m.cfg.ID, db), text); err != nil {
+	if o.Sealed, err = archivevoter.Seal(restoreKey, associatedData(m.cfg.ID, db), text); err != nil {
 		return nil, err
 	}
 	return json.Marshal(o)
@@ -68,27 +68,27 @@ func (m *Maker) open(ctx context.Context, db string, t archivevoter.Tail) ([]byt
 
 // publishRestoreKey stores the restore key in the archive and returns the object's name. It does so once
 // per term, because the archive's encryption recipients may differ between terms.
-func (m *Maker) publish(ctx context.Context, reader []byte) (string, error) {
-	m.publishing.Lock()
-	defer m.publishing.Unlock()
-	if m.published == "" {
+func (m *Builder) publishRestoreKey(ctx context.Context, restoreKey []byte) (string, error) {
+	m.publishMu.Lock()
+	defer m.publishMu.Unlock()
+	if m.restoreKeyObject == "" {
 		key := archivevoter.Folder(m.cfg.ID) + "restore-" + rand.Text()
-		if err := m.cfg.Publish(ctx, key, reader); err != nil {
+		if err := m.cfg.Publish(ctx, key, restoreKey); err != nil {
 			return "", err
 		}
-		m.published = key
+		m.restoreKeyObject = key
 	}
-	return m.published, nil
+	return m.restoreKeyObject, nil
 }
 
 // Referenced returns the keys of all objects that the tails in held reference.
-func Named(held archivevoter.Held) map[string]bool {
+func Referenced(held archivevoter.Held) map[string]bool {
 	named := map[string]bool{}
 	for _, t := range held {
 		for _, p := range t.Parts {
 			named[p.Object], named[p.Copy] = true, true
 		}
-		var o opened
+		var o restoreTail
 		if json.Unmarshal(t.Open, &o) == nil {
 			named[o.Key] = true
 		}
@@ -98,4 +98,4 @@ func Named(held archivevoter.Held) map[string]bool {
 }
 
 // associatedData returns the authenticated data that binds an encrypted tail to its voter and database.
-func bound(id, db string) []byte { return []byte(id + " " + db) }
+func associatedData(id, db string) []byte { return []byte(id + " " + db) }

@@ -19,13 +19,13 @@ import (
 
 // Overlay wraps an archive's store and adds virtual segments built from a voter's tail. It is safe for
 // concurrent use.
-type Extended struct {
+type Overlay struct {
 	store.Store
-	segments []segment // sorted by key
-	begun    string    // prefix of the virtual epoch directory, or "" if there is none
+	segments   []segment // sorted by key
+	virtualDir string    // prefix of the virtual epoch directory, or "" if there is none
 }
 
-var _ store.Store = (*Extended)(nil)
+var _ store.Store = (*Overlay)(nil)
 
 type segment struct {
 	store.Object
@@ -35,7 +35,7 @@ type segment struct {
 // addTail builds segments from the tail's transactions after position at. A segment ends wherever a part
 // ends, because a sync was acknowledged there. If at is zero, the archive lacks the database and the first
 // segment is a snapshot.
-func (s *Extended) extend(ctx context.Context, source *Source, at walstream.Position, dir string) (err error) {
+func (s *Overlay) addTail(ctx context.Context, source *Source, at walstream.Position, dir string) (err error) {
 	manifest, err := s.manifest(ctx, source, at, dir)
 	if err != nil {
 		return err
@@ -58,7 +58,7 @@ func (s *Extended) extend(ctx context.Context, source *Source, at walstream.Posi
 			r.Pre = next
 		}
 		if r.Pre.TXID != next.TXID || r.Pre.Checksum != next.Checksum || r.PageSize != manifest.PageSize {
-			return fmt.Errorf("%w: that is %s, and what follows begins at %s with pages of %d bytes", errApart, next, r.Pre,
+			return fmt.Errorf("%w: that is %s, and what follows begins at %s with pages of %d bytes", errDiscontinuous, next, r.Pre,
 				r.PageSize)
 		}
 		if err := c.Add(&walstream.Txn{Header: r.Header, Pages: r.Pages}); err != nil {
@@ -70,7 +70,7 @@ func (s *Extended) extend(ctx context.Context, source *Source, at walstream.Posi
 		if next = r.Post; !ends[next.TXID] {
 			continue
 		}
-		if err := s.add(ctx, c, manifest, from, next, r.Time); err != nil {
+		if err := s.addSegment(ctx, c, manifest, from, next, r.Time); err != nil {
 			return err
 		}
 		if err := c.Close(); err != nil {
@@ -82,7 +82,7 @@ func (s *Extended) extend(ctx context.Context, source *Source, at walstream.Posi
 }
 
 // addSegment builds a segment from the pages collected in c.
-func (s *Extended) add(ctx context.Context, c *ltxfile.Collector, in layout.Epoch, from, to walstream.Position,
+func (s *Overlay) addSegment(ctx context.Context, c *ltxfile.Collector, manifest layout.Epoch, from, to walstream.Position,
 	at time.Time) error {
 	f, err := c.Build(ctx, ltxfile.Header{Min: from.TXID + 1, Max: to.TXID, Time: at}, nil)
 	if err != nil {
@@ -93,13 +93,13 @@ func (s *Extended) add(ctx context.Context, c *ltxfile.Collector, in layout.Epoc
 	if from.IsZero() {
 		level = layout.LevelSnapshot
 	}
-	key := layout.EpochFolder(in.Database, in.Epoch,
+	key := layout.EpochFolder(manifest.Database, manifest.Epoch,
 		s.Directory()).Key(layout.Segment{Level: level, Min: from.TXID + 1, Max: to.TXID})
 	s.put(store.Object{Key: key, Modified: at, Meta: contents.Meta()}, f)
 	return nil
 }
 
-func (s *Extended) put(o store.Object, f *ltxfile.File) {
+func (s *Overlay) put(o store.Object, f *ltxfile.File) {
 	o.Size, o.Version = f.Size(), "held"
 	s.segments = append(s.segments, segment{o, f})
 	slices.SortFunc(s.segments, func(x, y segment) int { return strings.Compare(x.Key, y.Key) })
@@ -107,7 +107,7 @@ func (s *Extended) put(o store.Object, f *ltxfile.File) {
 
 // manifest returns the manifest of the epoch directory that receives the segments. If the archive lacks the
 // database, it adds a virtual directory and manifest.
-func (s *Extended) manifest(ctx context.Context, source *Source, at walstream.Position,
+func (s *Overlay) manifest(ctx context.Context, source *Source, at walstream.Position,
 	dir string) (m layout.Epoch, err error) {
 	if !at.IsZero() {
 		database := restore.NewSource(s.Store, source.Database)
@@ -121,7 +121,7 @@ func (s *Extended) manifest(ctx context.Context, source *Source, at walstream.Po
 		}
 		return folder.Manifest, nil
 	}
-	m = layout.Epoch{Version: layout.Version, Database: source.Database, Epoch: first(source.Tail).Epoch}
+	m = layout.Epoch{Version: layout.Version, Database: source.Database, Epoch: firstPosition(source.Tail).Epoch}
 	for r, err := range source.records(ctx) {
 		if err != nil {
 			return m, err
@@ -139,11 +139,11 @@ func (s *Extended) manifest(ctx context.Context, source *Source, at walstream.Po
 	}
 	folder := layout.EpochFolder(m.Database, m.Epoch, s.Directory())
 	s.put(store.Object{Key: folder.Manifest(), Modified: m.Created, Meta: layout.ManifestMeta("", "")}, f)
-	s.begun = folder.Prefix + "/"
+	s.virtualDir = folder.Prefix + "/"
 	return m, nil
 }
 
-func (s *Extended) find(key string) (segment, bool) {
+func (s *Overlay) find(key string) (segment, bool) {
 	i := slices.IndexFunc(s.segments, func(o segment) bool { return o.Key == key })
 	if i < 0 {
 		return segment{}, false
@@ -152,7 +152,7 @@ func (s *Extended) find(key string) (segment, bool) {
 }
 
 // Get implements [store.Store].
-func (s *Extended) Get(ctx context.Context, key string, offset, length int64) (io.ReadCloser, store.Object, error) {
+func (s *Overlay) Get(ctx context.Context, key string, offset, length int64) (io.ReadCloser, store.Object, error) {
 	o, ok := s.find(key)
 	if !ok {
 		return s.Store.Get(ctx, key, offset, length)
@@ -164,7 +164,7 @@ func (s *Extended) Get(ctx context.Context, key string, offset, length int64) (i
 }
 
 // Stat implements [store.Store].
-func (s *Extended) Stat(ctx context.Context, key string) (store.Object, error) {
+func (s *Overlay) Stat(ctx context.Context, key string) (store.Object, error) {
 	if o, ok := s.find(key); ok {
 		return o.Object, nil
 	}
@@ -173,33 +173,33 @@ func (s *Extended) Stat(ctx context.Context, key string) (store.Object, error) {
 
 // List implements [store.Store]. If a key exists both as a virtual segment and in the underlying store,
 // where it was archived later, List returns the virtual segment, as [Overlay.Get] does.
-func (s *Extended) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
+func (s *Overlay) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
 	return func(yield func(store.Object, error) bool) {
-		var own []segment
+		var virtual []segment
 		for _, o := range s.segments {
 			if rest, ok := strings.CutPrefix(o.Key, prefix); ok && o.Key > after && !(delimited && strings.Contains(rest, "/")) {
-				own = append(own, o)
+				virtual = append(virtual, o)
 			}
 		}
-		if rest, ok := strings.CutPrefix(s.begun, prefix); ok && delimited && s.begun > after &&
+		if rest, ok := strings.CutPrefix(s.virtualDir, prefix); ok && delimited && s.virtualDir > after &&
 			strings.Count(rest, "/") == 1 {
-			own = []segment{{Object: store.Object{Key: s.begun}}}
+			virtual = []segment{{Object: store.Object{Key: s.virtualDir}}}
 		}
 		for o, err := range s.Store.List(ctx, prefix, after, delimited) {
-			for err == nil && len(own) > 0 && own[0].Key < o.Key {
-				if !yield(own[0].Object, nil) {
+			for err == nil && len(virtual) > 0 && virtual[0].Key < o.Key {
+				if !yield(virtual[0].Object, nil) {
 					return
 				}
-				own = own[1:]
+				virtual = virtual[1:]
 			}
-			if err == nil && len(own) > 0 && own[0].Key == o.Key {
+			if err == nil && len(virtual) > 0 && virtual[0].Key == o.Key {
 				continue
 			}
 			if !yield(o, err) || err != nil {
 				return
 			}
 		}
-		for _, o := range own {
+		for _, o := range virtual {
 			if !yield(o.Object, nil) {
 				return
 			}
