@@ -11,7 +11,8 @@ import (
 	"github.com/lsnode/lsnode/archive/restore"
 )
 
-// archiveCmd are the commands that look into an archive, which they don't change, and make a key for it.
+// archiveCmd groups the commands that inspect and test an archive, and the command that generates its
+// encryption key.
 type archiveCmd struct {
 	List   archiveListCmd   `cmd:"" help:"Show to where the databases of an archive can be restored, and what it holds of them."`
 	Check  archiveCheckCmd  `cmd:"" help:"Read every object of an archive whole, and tell what is missing or damaged."`
@@ -51,7 +52,7 @@ func (c *archiveListCmd) Run(a *app) error {
 	return nil
 }
 
-// writeListing writes a database's part of an archive for people.
+// writeListing prints a database's restorable ranges, problems, epochs and snapshots as text.
 func writeListing(w io.Writer, p palette, l *restore.Listing) error {
 	name := cmp.Or(l.Database, "Litestream replica")
 	fmt.Fprintf(w, "%s: %s, %s\n", printable(name), counted(l.Objects, "object"), size(l.Bytes))
@@ -85,10 +86,10 @@ func writeListing(w io.Writer, p palette, l *restore.Listing) error {
 	return table.print(w)
 }
 
-// exactly shows the time of a commit such that --timestamp with it finds that commit.
+// exactTime formats a commit time at full precision, so that passing it to --timestamp selects that commit.
 func exactly(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
 
-// followsOf says what an epoch goes on from.
+// describeParent returns the FOLLOWS column for e: its parent epoch and the TXID at which it branched off.
 func followsOf(e restore.ListedEpoch) string {
 	switch {
 	case !e.OnChain:
@@ -121,7 +122,7 @@ type archiveCheckCmd struct {
 	Parallelism int    `help:"Objects read at once, 1 to 16." default:"6" placeholder:"N"`
 }
 
-// errBadArchive says that the check found something.
+// errBadArchive indicates that "archive check" found at least one problem.
 var errBadArchive = errors.New("the archive is not as it should be")
 
 // Run implements "lsnode archive check".
@@ -162,7 +163,7 @@ func (c *archiveCheckCmd) Run(a *app) error {
 	return nil
 }
 
-// writeChecked writes what was found in a database's part for people.
+// writeChecked prints the result of checking one database as text.
 func writeChecked(w io.Writer, name string, c *restore.Checked) {
 	fmt.Fprintf(w, "%s: %s, %s, read whole: %s\n", printable(name), counted(c.Objects, "object"), size(c.Bytes),
 		counted(len(c.Problems), "problem"))

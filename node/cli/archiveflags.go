@@ -13,13 +13,13 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// archiveURL is where a place of the archive is. In the environment several are separated by commas; a
-// comma within one, which is not followed by the next, belongs to it.
+// archiveURL is the URL of an archive destination. In an environment variable, commas separate the URLs,
+// but a comma that is not followed by "scheme://" is part of the URL.
 type archiveURL string
 
 var nextURL = regexp.MustCompile(`,[a-z][a-z0-9+.-]*://`)
 
-// splitURLs splits what stands in the environment.
+// splitURLs splits the value of an environment variable into archive URLs.
 func splitURLs(value string) (all []string) {
 	for {
 		next := nextURL.FindStringIndex(value)
@@ -30,7 +30,7 @@ func splitURLs(value string) (all []string) {
 	}
 }
 
-// texts returns the URLs that are not empty, as those are that stand for none.
+// nonEmptyURLs converts urls to strings and drops the empty ones: "--archive=" means no archive.
 func texts(urls []archiveURL) (all []string) {
 	for _, url := range urls {
 		if url != "" {
@@ -40,7 +40,8 @@ func texts(urls []archiveURL) (all []string) {
 	return all
 }
 
-// archivePlaces returns the places of an archive that has one or more.
+// archiveDestinations returns the status of each destination of a. If a lists none, its top-level fields
+// describe the only destination.
 func archivePlaces(a api.Archive) []api.ArchivePlace {
 	if len(a.Places) > 0 {
 		return a.Places
@@ -48,16 +49,19 @@ func archivePlaces(a api.Archive) []api.ArchivePlace {
 	return []api.ArchivePlace{{URL: a.URL, State: a.State, Reason: a.Reason, Databases: a.Databases}}
 }
 
-// archiveFlags say where the archive is for commands to which no URL is given.
+// archiveFlags specify the archive to use when a command is not given a URL, and the keys to decrypt it.
 type archiveFlags struct {
 	Archive []archiveURL `help:"Where the archive is if no URL is given, as for lsnode run; repeat for its other places: the one that has the newest state and can be read is taken." placeholder:"URL" sep:"none"`
 	identityFlag
-	spool string // where a restore keeps what does not fit into memory
+	spool string // directory for restore data that does not fit in memory
 }
 
-// find returns the databases that are meant by a URL or by a name in the archive, or all of the archive
-// if nothing is named. Each is where its newest point is that is not after a target. look is for who only
-// looks at the archive, also at what can't be restored; else what its vote holds counts as well.
+// find resolves named, which is a URL, the name of a database in --archive, or empty for all databases in
+// --archive. With --archive, each database is read from the destination that has the newest restore point
+// at or before target.
+//
+// If inspect is true, the caller only inspects the archive, so databases that cannot be restored are
+// returned too. Otherwise the transactions that only the archive voter holds are included.
 func (f *archiveFlags) find(a *app, named string, target restore.Target, look bool) ([]*place, error) {
 	urls := texts(f.Archive)
 	keys, err := f.keys()
@@ -107,7 +111,7 @@ func (f *archiveFlags) find(a *app, named string, target restore.Target, look bo
 	return all, nil
 }
 
-// placesAt returns the places at URLs. None is asked for anything yet.
+// parseDestinations parses urls into archive destinations without contacting them.
 func placesAt(urls []string, options open.Options) (places []restore.Place, err error) {
 	for _, url := range urls {
 		at, err := open.Parse(url)
@@ -120,7 +124,8 @@ func placesAt(urls []string, options open.Options) (places []restore.Place, err 
 	return places, nil
 }
 
-// newest returns the place that has the newest point, and tells why if others do not serve.
+// newestLocation returns the destination with the database's newest restore point for target. It prints a
+// message for each destination that could not be used.
 func (a *app) newest(places []restore.Place, name string, target restore.Target) (*place, error) {
 	point, rest, err := restore.Newest(a.ctx, places, name, target, restore.Patience)
 	if err != nil {
@@ -132,7 +137,8 @@ func (a *app) newest(places []restore.Place, name string, target restore.Target)
 	return &place{url: point.Store.URL(), store: point.Store, name: name, point: point}, nil
 }
 
-// holding returns the first place that has anything of a database which can't be restored, or why not.
+// firstWithData is the fallback for a database that cannot be restored. It returns the first destination
+// that has any epoch of the database, or restoreErr if none does.
 func (a *app) holding(places []restore.Place, name string, why error) (*place, error) {
 	for _, p := range places {
 		st, err := p.Open(a.ctx)
@@ -146,7 +152,7 @@ func (a *app) holding(places []restore.Place, name string, why error) (*place, e
 	return nil, why
 }
 
-// findOne is find where one database is wanted.
+// findOne is like find, but returns a usage error if several databases match.
 func (f *archiveFlags) findOne(a *app, named string, target restore.Target) (*place, error) {
 	all, err := f.find(a, named, target, false)
 	if err != nil {

@@ -10,9 +10,9 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// bar shows progress on a terminal, and nothing anywhere else.
+// bar is a progress bar. It prints nothing unless its output is a terminal.
 type bar struct {
-	w     io.Writer // nil: no terminal
+	w     io.Writer // nil if the output is not a terminal
 	shown time.Time
 }
 
@@ -25,7 +25,8 @@ func newBar(w io.Writer) *bar {
 	return &bar{}
 }
 
-// show is called by one goroutine at a time.
+// show draws the progress of a restore or check, at most every 100 ms until all objects are read. It is not
+// safe for concurrent use.
 func (b *bar) show(p restore.Progress) {
 	if b.w == nil || p.AllBytes == 0 || time.Since(b.shown) < 100*time.Millisecond && p.Objects < p.AllObjects {
 		return
@@ -33,7 +34,7 @@ func (b *bar) show(p restore.Progress) {
 	b.draw(line(p))
 }
 
-// draw shows a line in place of the one before.
+// draw overwrites the current terminal line with text.
 func (b *bar) draw(text string) {
 	if b.w == nil {
 		return
@@ -42,14 +43,14 @@ func (b *bar) draw(text string) {
 	fmt.Fprintf(b.w, "\r%s\x1b[K", text)
 }
 
-// line is the bar as text.
+// restoreProgressLine formats p as a progress bar with byte and object counts.
 func line(p restore.Progress) string {
 	return fmt.Sprintf("%s  %s of %s, %d of %d objects", gauge(p.Bytes, p.AllBytes), size(p.Bytes), size(p.AllBytes),
 		p.Objects, p.AllObjects)
 }
 
-// copyLine is the bar, as text, of the first copy that is on its way; empty:
-// none is.
+// replicaProgressLine formats a progress bar for the first database that reports progress, and counts the
+// others that do. It returns "" if there is none.
 func copyLine(databases []api.Database) string {
 	first, more := "", 0
 	for _, db := range databases {
@@ -70,7 +71,7 @@ func copyLine(databases []api.Database) string {
 	return first
 }
 
-// gauge draws how much is done.
+// gauge formats done out of total as a bar and a percentage. total must be positive.
 func gauge(done, total int64) string {
 	done = min(max(done, 0), total)
 	full := int(barWidth * done / total)

@@ -17,14 +17,15 @@ import (
 	"github.com/lsnode/lsnode/walstream/rows"
 )
 
-// between shows which rows differ between two points in time, by the archive alone.
+// diffArchive implements "lsnode changes --to". It restores the database at two points in time into
+// temporary files and prints the rows that differ. It needs no running node.
 func (c *changesCmd) between(a *app) (err error) {
 	now := time.Now()
 	from, err := parseTime(c.From, now)
 	if err != nil {
 		return usagef("--from %q: with --to it is a time: %w", c.From, err)
 	}
-	target := restore.Target{} // the newest state
+	target := restore.Target{} // the zero target selects the newest state
 	if c.To != "now" {
 		if target.Time, err = parseTime(c.To, now); err != nil {
 			return usagef("--to %q: %w", c.To, err)
@@ -40,12 +41,12 @@ func (c *changesCmd) between(a *app) (err error) {
 	if err != nil {
 		return err
 	}
-	defer before.Close() // only read from
+	defer before.Close() // opened read-only, so the error is irrelevant
 	after, is, err := c.restored(a, target, filepath.Join(dir, "to"))
 	if err != nil {
 		return err
 	}
-	defer after.Close() // as above
+	defer after.Close()
 	a.tell("Between transaction %d, of %s, and %d, of %s:\n", was.Position.TXID, was.Time.Local().Format(time.DateTime),
 		is.Position.TXID, is.Time.Local().Format(time.DateTime))
 	if was.PageSize != is.PageSize {
@@ -59,7 +60,7 @@ func (c *changesCmd) between(a *app) (err error) {
 	return err
 }
 
-// restored makes a file of the database as it was.
+// restoreAndOpen restores the database at target to path and opens the file for reading.
 func (c *changesCmd) restored(a *app, target restore.Target, path string) (*os.File, restore.Result, error) {
 	_, _, r, err := c.restoreTo(a, path, c.Database, target, restore.FileOptions{Force: true})
 	if err != nil {
@@ -69,7 +70,8 @@ func (c *changesCmd) restored(a *app, target restore.Target, path string) (*os.F
 	return f, r, err
 }
 
-// differences prints the rows that differ, and returns how many events that were.
+// printDiff prints an event for each row or table definition that differs between before and after, and
+// returns the number of events.
 func (c *changesCmd) differences(a *app, before, after filePages, txid uint64) (count int, err error) {
 	changed, err := before.differ(after)
 	if err != nil {
@@ -79,7 +81,7 @@ func (c *changesCmd) differences(a *app, before, after filePages, txid uint64) (
 	if err != nil {
 		return 0, err
 	}
-	// when each row changed is not known
+	// The time of each change is unknown. A zero Unix time omits it from the text output.
 	source := debezium.Source{Database: c.Database, TXID: txid, Time: time.UnixMilli(0)}
 	keyed := rows.Keyed{Emit: func(e rows.Event) error {
 		if e.Table.Internal || !c.wants(e.Table.Name) && (e.Was == nil || !c.wants(e.Was.Name)) {
@@ -104,7 +106,7 @@ func (c *changesCmd) wants(table string) bool {
 	return len(c.Table) == 0 || slices.ContainsFunc(c.Table, func(t string) bool { return strings.EqualFold(t, table) })
 }
 
-// filePages are the pages of a database file that nobody writes to. It implements [rows.Pages].
+// filePages implements [rows.Pages] for a database file that is not being written.
 type filePages struct {
 	file  io.ReaderAt
 	size  int
@@ -115,17 +117,17 @@ func pagesOf(f *os.File, r restore.Result) filePages {
 	return filePages{file: f, size: int(r.PageSize), count: r.Pages}
 }
 
-// PageCount returns the size of the database.
+// PageCount returns the size of the database in pages.
 func (p filePages) PageCount() uint32 { return p.count }
 
-// Page reads a page.
+// Page reads page number no. The first page is 1.
 func (p filePages) Page(no uint32) ([]byte, error) {
 	b := make([]byte, p.size)
 	_, err := p.file.ReadAt(b, int64(no-1)*int64(p.size))
 	return b, err
 }
 
-// differ returns the numbers of the pages that another database has otherwise.
+// changedPages returns the numbers of the pages of q that differ from p or lie beyond the end of p.
 func (p filePages) differ(q filePages) (numbers []uint32, err error) {
 	a, b := make([]byte, p.size), make([]byte, p.size)
 	for no := uint32(1); no <= q.count; no++ {
@@ -145,7 +147,8 @@ func (p filePages) differ(q filePages) (numbers []uint32, err error) {
 	return numbers, nil
 }
 
-// isPlace tells whether a text is meant to name a place in a list of changes.
+// isChangeCursor reports whether from looks like a position in the change log (empty, "start", a bookmark
+// or a change ID) rather than a time.
 func isPlace(from string) bool {
 	return from == "" || from == "start" || strings.HasPrefix(strings.ToLower(from), "lsb1-")
 }

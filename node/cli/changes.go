@@ -23,7 +23,8 @@ type changesCmd struct {
 	JSON     bool     `name:"json" help:"Print each change as a line of JSON, for programs."`
 }
 
-// Run implements "lsnode changes": it follows until it is interrupted, also over a restart of the node.
+// Run implements "lsnode changes". Without --to it streams changes until it is interrupted, and reconnects
+// if the node restarts.
 func (c *changesCmd) Run(a *app) error {
 	if c.To != "" {
 		return c.between(a)
@@ -44,7 +45,7 @@ func (c *changesCmd) Run(a *app) error {
 			return c.print(a.out, change)
 		})
 		if answer := new(api.Error); errors.As(err, &answer) && answer.Code == http.StatusServiceUnavailable {
-			err = fmt.Errorf("%w: %s", io.EOF, err) // it makes its list, and will have it
+			err = fmt.Errorf("%w: %s", io.EOF, err) // the change log is not ready yet; io.EOF causes a retry
 		}
 		return err
 	})
@@ -62,7 +63,7 @@ func (c *changesCmd) print(w io.Writer, change api.Change) error {
 	return printEvent(w, c.JSON, event, describeChange(change.Type, change.Data))
 }
 
-// changed is what people are told of an event.
+// changeEvent holds the fields of a change event that the text output uses.
 type changed struct {
 	Op            string
 	Key           json.RawMessage
@@ -76,7 +77,8 @@ type changed struct {
 	TableChanges []struct{ Type, ID string }
 }
 
-// describeChange writes an event for people, in one line; "" if it says nothing to them.
+// describeChange formats a change event as one line of text. It returns "" for events that the text output
+// omits.
 func describeChange(kind string, data []byte) string {
 	var e changed
 	if err := json.Unmarshal(data, &e); err != nil {
@@ -108,7 +110,7 @@ func describeChange(kind string, data []byte) string {
 	return time.UnixMilli(e.Source.TS).Local().Format("2006-01-02 15:04:05.000") + "  " + printable(what)
 }
 
-// row says what has happened to a row.
+// describeRow formats a row event. For an update it lists only the columns that changed.
 func (e *changed) row() string {
 	before, after := fieldsOf(e.Before), fieldsOf(e.After)
 	var parts []string
@@ -132,13 +134,14 @@ func (e *changed) row() string {
 	return ": " + strings.Join(parts, ", ")
 }
 
-// field is a member of a JSON object. Their order counts: it is that of the columns.
+// field is a member of a JSON object. Fields are kept in a slice rather than a map to preserve the column
+// order.
 type field struct {
 	name  string
 	value json.RawMessage
 }
 
-// String writes it as "name=value".
+// String formats f as "name=value".
 func (f field) String() string { return f.name + "=" + valueText(f.value) }
 
 func fieldsOf(object json.RawMessage) (all []field) {
@@ -168,7 +171,7 @@ func keyText(key json.RawMessage) string {
 	return strings.Join(values, "/")
 }
 
-// longValue is how much of a text people are shown.
+// maxValueRunes is the length at which the text output truncates a string value.
 const longValue = 60
 
 func valueText(value json.RawMessage) string {

@@ -11,7 +11,8 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// cli is the whole command line.
+// cli is the kong grammar of the command line. Its field names and tags define the commands and global
+// flags.
 type cli struct {
 	Help        helpFlag    `short:"h" help:"Show what a command does and takes, and end."`
 	ShowVersion versionFlag `name:"version" hidden:"" help:"Show the version, and end."`
@@ -60,20 +61,20 @@ type cli struct {
 	Version    versionCmd    `cmd:"" help:"Show the version."`
 }
 
-// app is what commands act with and on.
+// app holds the process state that commands use: context, standard streams and settings.
 type app struct {
-	ctx      context.Context                         // ends with the first SIGINT or SIGTERM, see also hangsUp
-	in       io.Reader                               // answers to questions; nil: nobody is there
-	out, err io.Writer                               // results; messages
-	settings *settings                               // where flags that are not given come from
-	runNode  func(context.Context, nodeConfig) error // runs a node until the context ends
+	ctx      context.Context                         // canceled by the first SIGINT or SIGTERM; see also cancelOnHangup
+	in       io.Reader                               // standard input; nil if there is none
+	out, err io.Writer                               // out receives results, err receives messages and the log
+	settings *settings                               // supplies the flags that are not on the command line
+	runNode  func(context.Context, nodeConfig) error // runs a node until the context is canceled
 	program  Program                                 // provided by the main package
-	args     []string                                // the command line
-	level    string                                  // of the log; known once the command line is parsed
-	logLevel slog.LevelVar                           // the same, for the logger
+	args     []string                                // the command line, without the program name
+	level    string                                  // name of the log level; set when the command line is parsed
+	logLevel slog.LevelVar                           // the same level, shared by all loggers
 }
 
-// usageError is an error of whoever called us: exit status 2.
+// usageError wraps an error caused by wrong usage. It results in exit status 2.
 type usageError struct{ err error }
 
 func (e usageError) Error() string { return e.err.Error() }
@@ -81,7 +82,7 @@ func (e usageError) Unwrap() error { return e.err }
 
 func usagef(format string, args ...any) error { return usageError{fmt.Errorf(format, args...)} }
 
-// main does what args say and returns the exit status.
+// main runs the command in args, prints any error, and returns the exit status.
 func (a *app) main(args []string) int {
 	a.args = args
 	defer a.attach()
@@ -100,7 +101,8 @@ func (a *app) main(args []string) int {
 	return 1
 }
 
-// execute returns, beside the error, the command that was recognised.
+// execute parses args and runs the command. It returns the name of the command, as far as it was
+// recognized, even on error.
 func (a *app) execute(args []string) (command string, err error) {
 	command, parsed, err := a.parse(args)
 	if err != nil {
@@ -110,13 +112,13 @@ func (a *app) execute(args []string) (command string, err error) {
 	return command, parsed.Run()
 }
 
-// parsed is a command line with the settings from elsewhere.
+// parsed is a parsed command line, including the settings from the environment and the configuration file.
 type parsed struct {
 	*kong.Context
 	cli *cli
 }
 
-// parser returns what reads a command line into c.
+// parser returns a parser that stores the command line in c.
 func (a *app) parser(c *cli) (*kong.Kong, error) {
 	parser, err := kong.New(c,
 		kong.Name("lsnode"),
@@ -135,8 +137,8 @@ func (a *app) parser(c *cli) (*kong.Kong, error) {
 	return parser, nil
 }
 
-// parse reads the command line, the environment and the file. It returns the
-// command as far as it was recognised.
+// parse reads the command line, the environment and the configuration file. It returns the name of the
+// command, as far as it was recognized, even on error.
 func (a *app) parse(args []string) (command string, _ *parsed, err error) {
 	if err := checkText(args, a.settings.environ); err != nil {
 		return "", nil, usageError{err}
@@ -161,7 +163,7 @@ func (a *app) parse(args []string) (command string, _ *parsed, err error) {
 	return commandOf(read), &parsed{Context: read, cli: &c}, nil
 }
 
-// commandOf returns the names of the commands recognised so far.
+// commandOf returns the command and subcommand names recognized so far, separated by spaces.
 func commandOf(ctx *kong.Context) string {
 	var names []string
 	for _, p := range ctx.Path {
@@ -172,24 +174,25 @@ func commandOf(ctx *kong.Context) string {
 	return strings.Join(names, " ")
 }
 
-// describe adds the default and the name in the environment to a flag's help.
+// formatHelp returns the help text of v. For a flag it appends the default and the name of the environment
+// variable.
 func describe(v *kong.Value) string {
 	if v.Flag == nil || !configurable(v.Flag) {
 		return v.Help
 	}
 	help := v.Help
-	if v.HasDefault && v.Flag.PlaceHolder != "" { // the placeholder stands where the default would
+	if v.HasDefault && v.Flag.PlaceHolder != "" { // kong prints the placeholder instead of the default
 		help += " Default: " + v.Default + "."
 	}
 	return help + " ($" + envName(v.Flag.Name) + ")"
 }
 
-// errShown ends a call that asked for help or the version.
+// errShown stops parsing after the help or the version was printed. It results in exit status 0.
 var errShown = errors.New("shown")
 
 type helpFlag bool
 
-// BeforeReset shows the help before anything else is looked at.
+// BeforeReset is a kong hook that prints the help before other flags and arguments are validated.
 func (helpFlag) BeforeReset(ctx *kong.Context) error {
 	if err := ctx.PrintUsage(false); err != nil {
 		return err

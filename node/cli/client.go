@@ -10,8 +10,8 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// A node takes Linux and SQLite itself, which is C. Programs without them are clients of
-// nodes elsewhere and of archives; the commands that work on a node's own files say so.
+// Running a node requires Linux and cgo, for SQLite. A build without them is only a client of remote nodes
+// and archives, so the commands that need a local node are replaced by a stub.
 
 type (
 	runCmd        = hostCmd
@@ -32,12 +32,12 @@ type (
 	nodeConfig    struct{}
 )
 
-// hostCmd is a command that this program can't do.
+// hostCmd is the stub for a command that a client-only build does not support.
 type hostCmd struct {
 	Args []string `arg:"" optional:"" passthrough:"" help:"What the command takes on Linux."`
 }
 
-// Run says what it takes, and how to get that.
+// Run returns an error that explains what the command requires and how to get it.
 func (hostCmd) Run(ctx *kong.Context) error {
 	const works = "restore, archive, status --http and whatever else asks a node elsewhere works here"
 	if runtime.GOOS == "linux" {

@@ -8,26 +8,26 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// candidate is a word that may stand where the cursor is.
+// candidate is a possible completion of the word at the cursor, with its description.
 type candidate struct{ word, help string }
 
-// What a shell is told to look for by itself, in place of a candidate.
+// These pseudo-candidates make the completion script complete file or directory names itself.
 const (
 	anyFile      = ":file"
 	anyDirectory = ":directory"
 )
 
-// completion finds what may come next on a command line.
+// completion is the parser state after the words that precede the cursor.
 type completion struct {
-	node  *kong.Node   // the command recognised so far
-	flag  *kong.Flag   // whose value is next; nil: none's
-	args  int          // positional arguments given so far
-	rest  bool         // "--" was given: no flags any more
-	given []*kong.Flag // flags that are there
+	node  *kong.Node   // the command recognized so far
+	flag  *kong.Flag   // the flag whose value comes next, or nil
+	args  int          // number of positional arguments so far
+	rest  bool         // "--" was seen, so no more flags follow
+	given []*kong.Flag // flags already on the command line
 }
 
-// completeWords returns what the last of words may become, given those before it.
-// None of them is lsnode itself.
+// completeWords returns the completions of the last element of words, given the preceding ones. words does
+// not include the program name.
 func completeWords(model *kong.Application, words []string) []candidate {
 	words = joinAssignments(words)
 	c := &completion{node: model.Node}
@@ -41,8 +41,7 @@ func completeWords(model *kong.Application, words []string) []candidate {
 	return c.candidates(words[last])
 }
 
-// joinAssignments undoes what bash does to --flag=value: it makes three words of
-// it.
+// joinAssignments rejoins "--flag=value", which bash splits into three words.
 func joinAssignments(words []string) (joined []string) {
 	for i := 0; i < len(words); i++ {
 		n := len(joined) - 1
@@ -59,7 +58,7 @@ func joinAssignments(words []string) (joined []string) {
 	return joined
 }
 
-// take goes on by one word that is complete.
+// consume advances the state past one complete word.
 func (c *completion) take(word string) {
 	switch {
 	case c.flag != nil:
@@ -88,7 +87,7 @@ func (c *completion) take(word string) {
 
 func (c *completion) flags() []*kong.Flag { return slices.Concat(c.node.AllFlags(true)...) }
 
-// find returns the flag of a name with its dashes, or nil.
+// findFlag returns the flag with the given name, such as "--db" or "-o", or nil if there is none.
 func (c *completion) find(name string) *kong.Flag {
 	for _, f := range c.flags() {
 		if name == "--"+f.Name || f.Short != 0 && name == "-"+string(f.Short) {
@@ -98,7 +97,7 @@ func (c *completion) find(name string) *kong.Flag {
 	return nil
 }
 
-// candidates returns what a word that has been begun may become.
+// candidates returns the completions of a partially typed word.
 func (c *completion) candidates(word string) (all []candidate) {
 	name, value, assigned := strings.Cut(word, "=")
 	switch {
@@ -134,12 +133,12 @@ func (c *completion) candidates(word string) (all []candidate) {
 	return all
 }
 
-// valuesOf returns the values that v may have, behind prefix; what is told as a
-// kind of file the shell knows itself.
+// completeValue returns the completions of partial as a value of v, each preceded by prefix. If v is not an
+// enum and its placeholder, kind, denotes a file or directory, it returns anyFile or anyDirectory.
 func valuesOf(v *kong.Value, kind, prefix, begun string) (all []candidate) {
 	if v.Enum != "" {
 		before := ""
-		if v.IsSlice() { // only the last of several is being written
+		if v.IsSlice() { // complete only the last of the comma-separated values
 			before = begun[:strings.LastIndex(begun, ",")+1]
 		}
 		for _, word := range v.EnumSlice() {
@@ -158,7 +157,7 @@ func valuesOf(v *kong.Value, kind, prefix, begun string) (all []candidate) {
 	return nil
 }
 
-// brief returns the first sentence of a help text.
+// firstSentence returns the first sentence of a help text, without its period.
 func brief(help string) string {
 	first, _, _ := strings.Cut(help, ". ")
 	return strings.TrimSuffix(strings.Join(strings.Fields(first), " "), ".")
@@ -180,8 +179,8 @@ type completeCmd struct {
 	Words []string `arg:"" optional:""`
 }
 
-// Run implements "lsnode complete", which the scripts call: one candidate a line,
-// with what it is behind a tab.
+// Run implements "lsnode complete", which the completion scripts call. It prints one candidate per line,
+// followed by a tab and its description.
 func (c *completeCmd) Run(a *app, k *kong.Kong) error {
 	words := c.Words
 	if len(words) > 0 && words[0] == "--" {

@@ -1,7 +1,7 @@
 package cli
 
-// completionScripts ask the program itself what may come next: so they are right
-// for the version that is installed, whenever they were written.
+// completionScripts holds the completion script for each shell. The scripts get their candidates from
+// "lsnode complete", so they stay correct after an upgrade.
 var completionScripts = map[string]string{
 	"bash": `# bash completion for lsnode
 _lsnode() {

@@ -37,17 +37,17 @@ func (c *configCheckCmd) Run(a *app) error {
 	return c.showLine(a, map[string]any{"file": c.File, "keys": checked.keys, "missing": checked.missing}, text)
 }
 
-// checkedFile is a configuration file that a node can run with.
+// checkedFile describes a configuration file that passed validation.
 type checkedFile struct {
 	config  node.Config
-	command string   // that it is for: run or join
-	keys    []string // that it sets
-	missing []string // what the command line or the environment has to add
+	command string   // the command that the file is for: "run" or "join"
+	keys    []string // the keys that the file sets, sorted
+	missing []string // required settings that must come from flags or the environment
 }
 
-// checkFile reads a configuration file as --config would, and says what is wrong with it on this host.
-// What the file says is looked at, not what LSNODE_ variables would say instead; those of the
-// environment that it refers to must be set.
+// checkFile reads a configuration file as --config would and validates it against this host. LSNODE_
+// variables do not override the file here, but every variable that the file references must be set in
+// environ.
 func (a *app) checkFile(path string, environ []string) (c checkedFile, err error) {
 	checked := &app{ctx: a.ctx, program: a.program, out: a.out, err: a.err, settings: &settings{environ: environ, fileOnly: true}}
 	c.command = "run"
@@ -84,5 +84,6 @@ func (a *app) checkFile(path string, environ []string) (c checkedFile, err error
 	return c, nil
 }
 
-// ofFile makes an error one of the file's, not of how this program was called.
+// asFileError drops the error chain of err, so that an invalid file results in exit status 1 instead of
+// being treated as a usage error.
 func ofFile(err error) error { return errors.New(err.Error()) }

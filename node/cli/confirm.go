@@ -6,16 +6,16 @@ import (
 	"strings"
 )
 
-// confirm asks a person, and returns nil if the answer is yes.
+// confirm prompts the user and returns an error unless the answer is "yes".
 func (a *app) confirm(question string) error { return a.confirmWith("--yes", question) }
 
-// confirmWith is confirm where another flag does without asking.
+// confirmWith is like confirm, but its error names flag as the way to skip the prompt.
 func (a *app) confirmWith(flag, question string) error {
 	a.tell("%s [yes/no] ", question)
 	answer := ""
 	if a.in != nil {
 		scanner := bufio.NewScanner(a.in)
-		scanner.Scan() // no line is no answer
+		scanner.Scan() // end of input or a read error counts as "no"
 		answer = strings.TrimSpace(scanner.Text())
 	}
 	if !strings.EqualFold(answer, "yes") {

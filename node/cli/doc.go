@@ -1,25 +1,23 @@
-// Package cli implements the commands of the lsnode binary.
+// Package cli implements the commands of the lsnode binary. The main ones are:
 //
-//	lsnode run, join        be a node, in the foreground, until told to stop
-//	lsnode status, wait     ask a node
-//	lsnode switchover,
-//	       leave, remove    change the cluster
-//	lsnode release          make a follower's copy an ordinary database again
-//	lsnode rollback, snapshot  put a database back; a snapshot for the archive now
-//	lsnode restore, archive  a database file of an archive; what is in it
-//	lsnode demo             three nodes on this machine; ends by itself
-//	lsnode completion       a script for a shell
+//	lsnode run, join                   run a node in the foreground
+//	lsnode status, wait                query a node
+//	lsnode switchover, leave, remove   change the cluster
+//	lsnode release                     turn a replica into an ordinary database
+//	lsnode rollback, snapshot          roll a database back; archive a snapshot now
+//	lsnode restore, archive            restore from an archive; inspect an archive
+//	lsnode demo                        run three nodes on this machine, then exit
+//	lsnode completion                  print a shell completion script
 //
-// A setting comes, in this order, from its flag, from the environment
-// (--data-dir is LSNODE_DATA_DIR), from the file named by --config (key
-// data-dir), or is the default. Lists are given by repeating the flag, with
-// commas in the environment, as a sequence in the file.
+// A setting is read from the first of these sources that has it: its flag, the environment (--data-dir is
+// LSNODE_DATA_DIR), the file named by --config (key data-dir), and its default. A list is a repeated flag,
+// a comma-separated environment variable, or a YAML sequence.
 //
-// Results go to standard output, for people or, with --json, as one JSON value of
-// a stable form; messages and the log to standard error. The exit status is 0 when
-// it is done, 1 when it failed, 2 when it was asked for wrongly. SIGINT and SIGTERM stop a node in good order; a second
-// one at once. SIGHUP has it read its configuration again, and stops any other command in good order.
+// Results go to standard output, as text or, with --json, as one JSON value in a stable format. Messages
+// and the log go to standard error. The exit status is 0 for success, 1 for failure and 2 for wrong usage.
+// SIGINT and SIGTERM stop a node gracefully, and a second signal stops it immediately. SIGHUP makes a node
+// reload its configuration, and stops any other command gracefully.
 //
-// One file holds one command. The package only turns words into calls: what they
-// do is in package node and below it.
+// Most commands have a file of their own. The package only translates command lines into calls and formats
+// the results; the work is done in packages node and archive and their subpackages.
 package cli

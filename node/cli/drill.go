@@ -20,15 +20,16 @@ type drillCmd struct {
 	Timeout    time.Duration `help:"How long it may take." default:"60s"`
 }
 
-// Help says more about it.
+// Help returns the detailed help text of the command.
 func (drillCmd) Help() string {
 	return `It does the real thing in the running cluster, and shows what came of it, step by step, as "lsnode history" does.`
 }
 
 const (
-	// drillPoll is how often it is asked what has come of a drill.
+	// drillPollInterval is how often to poll for the outcome of a drill.
 	drillPoll = 50 * time.Millisecond
-	// drillPatience is how long a first commit is waited for: there may be none.
+	// firstCommitTimeout is how long to wait for the new primary's first commit. An idle application may never
+	// commit.
 	drillPatience = 3 * time.Second
 )
 
@@ -88,7 +89,7 @@ func (c *drillCmd) question(st api.Status) string {
 		st.Primary)
 }
 
-// do is the drill itself.
+// trigger requests the switchover, or the kill of the primary's lsnode process.
 func (c *drillCmd) do(ctx context.Context, a *app, client *api.Client, before api.Status) error {
 	if c.Switchover {
 		return a.ask(&c.localFlags, c.Timeout, func(ctx context.Context) error {
@@ -98,13 +99,14 @@ func (c *drillCmd) do(ctx context.Context, a *app, client *api.Client, before ap
 	}
 	_, err := client.Drill(ctx, c.Timeout)
 	if _, answered := errors.AsType[*api.Error](err); !answered && before.Node == before.Primary {
-		return nil // who was asked is dead, as it should be
+		return nil // the request went to the primary itself, which died without responding
 	}
 	return err
 }
 
-// watchers returns those who can tell what has come of a drill: the node that
-// is asked, and others that can be reached from here; never who is to be killed.
+// watchers returns clients for the nodes that can report the outcome of the drill: the node that local
+// connects to, and the other live non-primary nodes reachable from this host. It never includes the node to
+// be killed.
 func (c *drillCmd) watchers(ctx context.Context, asked *api.Client, st api.Status) (all []*api.Client) {
 	if !c.Kill || st.Node != st.Primary {
 		all = append(all, asked)
@@ -122,8 +124,8 @@ func (c *drillCmd) watchers(ctx context.Context, asked *api.Client, st api.Statu
 	return all
 }
 
-// outcomeOf waits until a later primary than that of an epoch is open for writing,
-// and a moment for its first commit, and returns how it became primary.
+// awaitFailover waits until a primary with an epoch later than epoch accepts writes, then briefly for its
+// first commit, and returns the record of that failover.
 func outcomeOf(ctx context.Context, watchers []*api.Client, epoch uint64) (api.Failover, error) {
 	var (
 		found  api.Failover

@@ -22,14 +22,14 @@ type eventsCmd struct {
 	Types []string `help:"Only events of these types: ${enum}." enum:"started,stopped,role,primary,member,database,commit,fence,guard,archive,quarantine,repair,hook,timing" placeholder:"TYPE"`
 }
 
-// eventsRetry is how long it takes between attempts to reach a node again.
+// reconnectDelay is the pause before reconnecting to a node that ended a stream.
 const eventsRetry = time.Second
 
-// errOutput ends what can't be printed.
+// errOutput indicates that an event could not be printed, which ends the command.
 var errOutput = errors.New("print event")
 
-// Run implements "lsnode events": it follows until it is interrupted, also over a
-// restart of the node.
+// Run implements "lsnode events". It streams events until it is interrupted, and reconnects if the node
+// restarts.
 func (c *eventsCmd) Run(a *app) error {
 	client, err := c.reader()
 	if err != nil {
@@ -60,8 +60,9 @@ func (c *eventsCmd) Run(a *app) error {
 	})
 }
 
-// follow has a node stream something until a is interrupted, and again whenever the node or the connection ends that.
-// stream calls heard with all that comes. A first connection that fails, and whatever the node refuses, is an error.
+// followStream calls stream until the command is interrupted, and calls it again whenever the node or the
+// connection ends the stream. stream must call received for every event. followStream gives up with an
+// error if the first connection fails, the node rejects a request, or the output cannot be written.
 func (a *app) follow(f *localFlags, what string, stream func(heard func()) error) error {
 	lost, some := false, false
 	for first := true; ; first = false {
@@ -87,7 +88,7 @@ func (c *eventsCmd) print(w io.Writer, e events.Event) error {
 	return printEvent(w, c.JSON, e, describeEvent(e))
 }
 
-// printEvent writes a line of what is followed: the event as JSON, or else its text, if it has one.
+// printEvent prints one line: event as JSON if asJSON is set, and otherwise text, unless text is empty.
 func printEvent(w io.Writer, asJSON bool, event any, text string) (err error) {
 	if asJSON {
 		err = json.NewEncoder(w).Encode(event)
@@ -100,7 +101,7 @@ func printEvent(w io.Writer, asJSON bool, event any, text string) (err error) {
 	return nil
 }
 
-// describeEvent writes an event for people, in one line.
+// describeEvent formats an event as one line of text.
 func describeEvent(e events.Event) string {
 	var what string
 	switch e.Type {

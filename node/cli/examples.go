@@ -6,10 +6,10 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// example is a command line and what it is for.
+// example is a sample command line and its explanation.
 type example struct{ line, why string }
 
-// examples are those of each command's help.
+// examples maps each command to the examples shown in its help.
 var examples = map[string][]example{
 	"run": {
 		{"lsnode run --name n1 --data-dir /var/lib/lsnode --db /srv/app.db", "a cluster of one, to which others can join"},
@@ -196,7 +196,7 @@ var examples = map[string][]example{
 	},
 }
 
-// addExamples puts them below what each command's help says.
+// addExamples appends the examples to the detailed help of each command.
 func addExamples(model *kong.Application) {
 	for _, leaf := range model.Leaves(true) {
 		all := examples[leaf.Path()]

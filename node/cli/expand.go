@@ -7,15 +7,14 @@ import (
 	"strings"
 )
 
-// reference is "${NAME}", or "$${", which stands for "${" itself. What begins
-// like a reference and is none is matched as well, so that it can be refused.
+// reference matches "${NAME}" and "$${", the escape for a literal "${". It also matches malformed
+// references, so that expand can reject them.
 var reference = regexp.MustCompile(`\$\$\{|\$\{([^}]*)\}?`)
 
 var variableName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 
-// expand puts the environment's values in place of ${NAME}. A variable that is
-// not set is an error; one that is set to nothing stands for nothing. Other
-// dollar signs stay, as shell commands have them.
+// expand replaces each ${NAME} in text with the value of that environment variable. An unset variable is an
+// error, but an empty one is not. Other dollar signs are left alone, because values may be shell commands.
 func expand(text string, environ []string) (string, error) {
 	var failed error
 	out := reference.ReplaceAllStringFunc(text, func(found string) string {
@@ -37,7 +36,8 @@ func expand(text string, environ []string) (string, error) {
 	return out, failed
 }
 
-// lookup returns a variable's value, of several the last.
+// lookupEnv returns the value of a variable in environ. If the variable occurs more than once, the last
+// entry wins.
 func lookup(environ []string, name string) (value string, set bool) {
 	for _, entry := range slices.Backward(environ) {
 		if value, ok := strings.CutPrefix(entry, name+"="); ok {

@@ -18,18 +18,19 @@ type extensionCmd struct {
 	Output string `short:"o" help:"Write it to this file. Default: one in this user's cache directory." placeholder:"FILE"`
 }
 
-// Run implements "lsnode extension": the path goes to stdout alone.
+// Run implements "lsnode extension". It prints only the path of the file, for use in scripts.
 func (c *extensionCmd) Run(a *app) error {
 	path, err := c.path()
 	if err != nil {
 		return err
 	}
-	if _, err := os.Stat(path); err != nil || c.Output != "" { // the default name says what is in it
+	// the default name identifies the content, so an existing file is reused
+	if _, err := os.Stat(path); err != nil || c.Output != "" {
 		built, err := native.Load(a.ctx)
 		if err != nil {
 			return err
 		}
-		if err := durable.Replace(path, built); err != nil { // an application that has loaded the old one keeps it
+		if err := durable.Replace(path, built); err != nil { // applications that have loaded the old file are unaffected
 			return fmt.Errorf("write extension: %w", err)
 		}
 		if err := os.Chmod(path, 0o644); err != nil {
@@ -39,7 +40,8 @@ func (c *extensionCmd) Run(a *app) error {
 	return c.showLine(a, map[string]string{"path": path}, path)
 }
 
-// path returns where the file is to be.
+// path returns the absolute output path. Without -o it is in the user's cache directory, where path creates
+// a subdirectory if needed.
 func (c *extensionCmd) path() (string, error) {
 	if c.Output != "" {
 		return filepath.Abs(c.Output)

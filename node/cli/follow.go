@@ -17,7 +17,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// follow keeps a copy at the newest state until interrupted.
+// follow implements "lsnode restore --follow". It keeps a read-only replica up to date with the archive
+// until it is interrupted or, with --promote, promotes that replica.
 func (c *restoreCmd) follow(a *app) error {
 	if c.FollowInterval < 10*time.Millisecond || c.FollowInterval > time.Hour {
 		return usagef("--follow-interval %s: want 10ms to 1h", c.FollowInterval)
@@ -48,7 +49,7 @@ func (c *restoreCmd) follow(a *app) error {
 	return standby.New(a.version(), name, f, requests).Run(a.ctx, c.HTTP, a.logger())
 }
 
-// promote makes the copy an ordinary database.
+// promote turns the replica into an ordinary, writable database.
 func (c *restoreCmd) promote(a *app, f *livecopy.Follower) error {
 	if err := f.Promote(a.ctx); err != nil {
 		return err
@@ -59,7 +60,8 @@ func (c *restoreCmd) promote(a *app, f *livecopy.Follower) error {
 	return err
 }
 
-// followed returns the database's name and where it is. For a promotion what the archive's vote holds counts too.
+// followSources returns the name of the database to follow and the destinations to read it from. With
+// --promote they include the transactions that only the archive voter holds.
 func (c *restoreCmd) followed(a *app, options open.Options) (name string, all []livecopy.Place, err error) {
 	urls := texts(c.Archive)
 	held := voted{Dir: filepath.Dir(c.Out), Warn: func(why error) { a.tell("%v\n", why) }}

@@ -2,7 +2,7 @@
 
 package cli
 
-// follow says that this program can't: a live copy takes SQLite's locks as they are on Linux.
+// follow returns a usage error, because updating a live replica relies on SQLite's Linux file locks.
 func (c *restoreCmd) follow(*app) error {
 	return usagef("--follow works on Linux only: restore again and again instead, with --force")
 }

@@ -2,7 +2,7 @@ package cli
 
 import "time"
 
-// followFlags make a restore one that goes on.
+// followFlags are the flags of "lsnode restore --follow".
 type followFlags struct {
 	Follow         bool          `short:"f" help:"Go on: keep the file at the archive's newest state, as a read-only copy, until interrupted. The next call goes on with it."`
 	FollowInterval time.Duration `help:"How long to wait, following, after something new has come. While nothing comes the pauses grow to 60 times that." default:"1s" placeholder:"DURATION"`

@@ -12,16 +12,16 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/guard"
 )
 
-// guardCmd is the process that a running node starts beside itself. Whoever
-// looks at the list of processes sees by its flag whose it is.
+// guardCmd runs the guard, a companion process that each node starts. Its --data-dir flag shows in a
+// process listing which node it belongs to.
 type guardCmd struct {
 	DataDir string `help:"The node's data dir." placeholder:"DIR"`
 }
 
 // Run implements "lsnode guard".
 func (c *guardCmd) Run(a *app) error {
-	// It ends when its node has, and nothing is left to be done: a signal that is
-	// meant for all processes of a service, or of a terminal, is not for it.
+	// The guard must outlive its node to fence the databases, and exits on its own afterwards. It therefore
+	// ignores signals sent to all processes of a service or terminal.
 	signal.Ignore(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT)
 	a.detach()
 	log := a.logger().With(slog.Int("guard_pid", os.Getpid()))
@@ -32,8 +32,8 @@ func (c *guardCmd) Run(a *app) error {
 	return err
 }
 
-// guardCommand is how a node starts its guard: from the program file that it
-// runs itself, also when another one is at its path by now.
+// guardCommand returns the command line with which a node starts its guard. /proc/self/exe is the binary
+// that the node runs, even if an upgrade has since replaced the file.
 func guardCommand(dataDir, level string) []string {
 	return []string{"/proc/self/exe", "guard", "--data-dir", dataDir, "--log-level", level}
 }

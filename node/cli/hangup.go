@@ -6,8 +6,9 @@ import (
 	"syscall"
 )
 
-// hangsUp has the signal of a terminal that is closed end a command in good order, as SIGTERM does, unless it
-// was to go on without one (nohup). end ends that. For a node the signal means something else, see reloads.
+// cancelOnHangup makes SIGHUP cancel a.ctx, as SIGTERM does, so that a command stops gracefully when its
+// terminal closes. Calling end removes the handler. It does nothing if SIGHUP is ignored (nohup), or for
+// "run" and "join", which reload on SIGHUP; see reloadOnHangup.
 func (a *app) hangsUp(command string) (end func()) {
 	if command == "run" || command == "join" || signal.Ignored(syscall.SIGHUP) {
 		return func() {}

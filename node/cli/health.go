@@ -13,9 +13,9 @@ type healthCmd struct {
 	jsonFlag
 }
 
-// Run implements "lsnode health". The answer is waited for for seconds only:
-// whoever calls it, such as a container engine, asks again. A node that waits for an application
-// to make its database is healthy: the application may be started only once it is.
+// Run implements "lsnode health". It times out after a few seconds, because callers such as container
+// engines retry. A node that is waiting for an application to create its database counts as healthy,
+// because the application may not be started until the node is healthy.
 func (c *healthCmd) Run(a *app) error {
 	client, err := c.reader()
 	if err != nil {
@@ -37,8 +37,8 @@ func (c *healthCmd) Run(a *app) error {
 	return c.showLine(a, answer, said)
 }
 
-// ready asks a node whether it serves its databases. unmade are those that it waits for an
-// application to make, and for nothing else.
+// checkReady asks a node whether it serves its databases. A node that is only waiting for applications to
+// create databases counts as ready, and unmade lists those databases.
 func ready(ctx context.Context, client *api.Client) (said string, unmade []string, err error) {
 	err = client.Ready(ctx)
 	if e := new(api.Error); errors.As(err, &e) && len(e.Unmade) > 0 {

@@ -51,7 +51,7 @@ func (c *historyCmd) Run(a *app) error {
 	return err
 }
 
-// writeHistory writes all changes of primary for people, a line each.
+// writeHistory writes a table with one row for each change of primary.
 func writeHistory(b *strings.Builder, p palette, h api.History) {
 	if len(h.Failovers) == 0 {
 		b.WriteString("no change of primary is kept\n")
@@ -63,7 +63,7 @@ func writeHistory(b *strings.Builder, p palette, h api.History) {
 			f.Cause,
 			outage(f), quarantined(f))
 	}
-	_ = table.print(b) // into memory
+	_ = table.print(b) // a strings.Builder never fails
 	b.WriteByte('\n')
 }
 
@@ -88,7 +88,7 @@ func quarantined(f api.Failover) string {
 	return strconv.FormatUint(f.QuarantinedCommits, 10)
 }
 
-// causes say in words what is told as a cause.
+// causes maps each failover cause to its description.
 var causes = map[string]string{
 	"start":      "the first primary",
 	"restart":    "the same node again",
@@ -98,8 +98,8 @@ var causes = map[string]string{
 	"lost":       "nothing was heard of the former primary any more",
 }
 
-// writeFailover writes one change of primary for people, step by step, with the
-// time since the first step.
+// writeFailover writes the details of one change of primary, including each step with the time elapsed
+// since the first.
 func writeFailover(b *strings.Builder, f api.Failover) {
 	fmt.Fprintf(b, "epoch %d: %s", f.Epoch, printable(f.Primary))
 	if f.Was != "" && f.Was != f.Primary {
@@ -115,7 +115,7 @@ func writeFailover(b *strings.Builder, f api.Failover) {
 		}
 		table.row(s.At.Local().Format("15:04:05.000"), "+"+millis(s.At.Sub(first)), s.Text)
 	}
-	_ = table.print(b) // into memory
+	_ = table.print(b) // a strings.Builder never fails
 	for _, c := range f.Candidates {
 		var at []string
 		for _, db := range slices.Sorted(maps.Keys(c.Positions)) {
@@ -139,7 +139,7 @@ func writeFailover(b *strings.Builder, f api.Failover) {
 	}
 }
 
-// position writes EPOCH/TXID for people.
+// formatPosition converts "EPOCH/TXID" to the form "commit 16 of epoch 1".
 func position(s string) string {
 	epoch, txid, _ := strings.Cut(s, "/")
 	return fmt.Sprintf("commit %s of epoch %s", decimal(txid), epoch)

@@ -15,12 +15,13 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/reaper"
 )
 
-// What the rest of the command line needs of the packages that run a node is in this
-// file; client.go has it for programs without them.
+// nodeConfig is the configuration of a node. This file holds the declarations that depend on the node's
+// packages; client.go has stubs of them for client-only builds.
 
 type nodeConfig = node.Config
 
-// runNode runs a node until ctx ends, on as many processors as it has work for.
+// runNode runs a node until ctx is canceled. Meanwhile it adapts GOMAXPROCS to the load and reaps orphaned
+// processes.
 func runNode(ctx context.Context, cfg node.Config) error {
 	adapting, stop := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -31,7 +32,7 @@ func runNode(ctx context.Context, cfg node.Config) error {
 	return node.Run(ctx, cfg)
 }
 
-// node returns the configuration of the node that the command line is to run.
+// node returns the node configuration of a parsed "run" or "join" command.
 func (p *parsed) node(a *app) (node.Config, error) {
 	if p.Selected().Name == "join" {
 		return p.cli.Join.node(a)
@@ -39,8 +40,8 @@ func (p *parsed) node(a *app) (node.Config, error) {
 	return p.cli.Run.node(a)
 }
 
-// childStatus returns the exit status of the application under --exec, if it is its end
-// that err tells of.
+// childStatus reports whether err is caused by the exit of a child command (--exec or "lsnode once"), and
+// returns that command's exit status.
 func childStatus(err error) (status int, ended bool) {
 	if e, ok := errors.AsType[*child.Ended](err); ok {
 		return e.Status, true
@@ -48,7 +49,7 @@ func childStatus(err error) (status int, ended bool) {
 	return 0, false
 }
 
-// misconfigured tells whether err is about what a node was told.
+// misconfigured reports whether err is caused by an invalid node configuration.
 func misconfigured(err error) bool { return errors.Is(err, node.ErrConfig) }
 
 func sqliteVersion() string {
@@ -56,5 +57,5 @@ func sqliteVersion() string {
 	return version
 }
 
-// onlyClient is true in a program that can't run a node.
+// onlyClient is true in a build that cannot run a node.
 const onlyClient = false

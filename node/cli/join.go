@@ -16,7 +16,7 @@ type joinCmd struct {
 	Replace bool `help:"If a file lies where a copy is to be, and is not this cluster's copy, put that file aside." group:"Files:"`
 }
 
-// node is what the node is told.
+// node builds the node configuration from the flags.
 func (c *joinCmd) node(a *app) (node.Config, error) {
 	cfg, err := c.config(a)
 	if err != nil {

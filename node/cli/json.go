@@ -5,17 +5,16 @@ import (
 	"fmt"
 )
 
-// jsonFlag is the flag of every command that has a result. All of them print JSON
-// in one shape: a single value, indented, with fields in snake_case, those of the
-// endpoint that answers the same question where there is one; transactions are 16
-// hex digits, times RFC 3339. It is all that goes to standard output. Errors go
-// to standard error as always, and into the exit status. What goes on until it is
-// interrupted, events and status --watch, writes a value a line instead.
+// jsonFlag adds --json to each command that has a result. The output is a single indented value with
+// snake_case fields, the same as those of the corresponding HTTP endpoint if there is one. TXIDs are 16 hex
+// digits and times are RFC 3339. Nothing else goes to standard output; errors are still reported on
+// standard error and in the exit status. Streaming commands, such as events and status --watch, print one
+// value per line instead.
 type jsonFlag struct {
 	JSON bool `name:"json" help:"Print the result as JSON, for programs: one value, fields in snake_case, times in RFC 3339."`
 }
 
-// show prints a result: as JSON where that was asked for, else by people.
+// show prints result as JSON if --json is set, and otherwise calls printText.
 func (f jsonFlag) show(a *app, result any, people func() error) error {
 	if !f.JSON {
 		return people()
@@ -23,7 +22,7 @@ func (f jsonFlag) show(a *app, result any, people func() error) error {
 	return a.printJSON(result)
 }
 
-// showLine is show where people get a line on standard output.
+// showLine is like show, but the text form is one line on standard output.
 func (f jsonFlag) showLine(a *app, result any, line string) error {
 	return f.show(a, result, func() error {
 		_, err := fmt.Fprintln(a.out, line)
@@ -31,7 +30,7 @@ func (f jsonFlag) showLine(a *app, result any, line string) error {
 	})
 }
 
-// showTold is show where people get a message only, see [app.tell].
+// showMessage is like show, but the text form is a message on standard error; see [app.messagef].
 func (f jsonFlag) showTold(a *app, result any, format string, values ...any) error {
 	if !f.JSON {
 		a.tell(format, values...)

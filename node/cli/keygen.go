@@ -29,13 +29,13 @@ func (c *archiveKeygenCmd) Run(a *app) error {
 	})
 }
 
-// identityFlag is for commands that read an archive.
+// identityFlag adds --identity, the private keys of an encrypted archive, to commands that read an archive.
 type identityFlag struct {
 	Identity []string `help:"Read an encrypted archive with the private keys in this file, of age or SSH; repeat for more." placeholder:"FILE" sep:"none"`
 }
 
-// tellPlain tells people that what they have restored with their key was encrypted in part only, if so:
-// nobody needs a key to put something there.
+// warnIfUnencrypted prints a warning if a restore with a key read from an unencrypted epoch. Anyone with
+// write access to the store could have put such objects there without a key.
 func (a *app) tellPlain(st store.Store, plan *restore.Plan) error {
 	s, ok := withoutVote(st).(*sealed.Store)
 	if !ok {
@@ -55,7 +55,7 @@ func (a *app) tellPlain(st store.Store, plan *restore.Plan) error {
 	return nil
 }
 
-// keys returns the keys that were given; nil: none.
+// keys loads the --identity files. It returns nil if there are none.
 func (f identityFlag) keys() (*sealed.Keys, error) {
 	if len(f.Identity) == 0 {
 		return nil, nil

@@ -38,22 +38,22 @@ func (c *leaveCmd) Run(a *app) error {
 	})
 }
 
-// departed is what "leave --json" prints.
+// leaveResult is the output of "leave --json".
 type departed struct {
 	Node   string `json:"node"`
 	Copies copies `json:"copies"`
 }
 
-// copies are files that stay where they were, read-only.
+// replicaFiles lists the files that remain on a node, read-only, after their replication ends.
 type copies []fileOf
 
-// fileOf says where a database is on this node.
+// databaseFile is the name of a database and its path on a node.
 type fileOf struct {
 	Database string `json:"database"`
 	Path     string `json:"path"`
 }
 
-// copiesOf returns the files of one database, or of all if none is named.
+// replicaFilesOf returns the file of database db, or the files of all databases if db is empty.
 func copiesOf(st api.Status, db string) copies {
 	all := copies{}
 	for _, d := range st.Databases {
@@ -64,7 +64,7 @@ func copiesOf(st api.Status, db string) copies {
 	return all
 }
 
-// release tells how to make the copies ordinary databases.
+// printReleaseCommands prints, for each file, the command that turns it into an ordinary database.
 func (all copies) release(a *app) {
 	for _, c := range all {
 		a.tell("  lsnode release %s\n", c.Path)

@@ -18,12 +18,11 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// grace is how much longer than its own timeout a request may take to be
-// answered.
+// responseGrace is how long the client waits for a response beyond the timeout that it passes to the node.
 const grace = 5 * time.Second
 
-// localFlags say which node a command talks to: the one of a data dir on this
-// host, or the one at an address.
+// localFlags select the node that a command connects to, by data directory on this host or by address, and
+// the credentials to use.
 type localFlags struct {
 	DataDir        string `help:"Data dir of a node on this host: its address and the token are found there." placeholder:"DIR"`
 	HTTP           string `name:"http" help:"Address of a node's endpoints, https://HOST:PORT if they are served over TLS. Default: found in --data-dir, else 127.0.0.1:7480." placeholder:"HOST:PORT"`
@@ -35,8 +34,8 @@ type localFlags struct {
 	HTTPClientKey  string `name:"http-client-key" help:"The key of --http-client-cert, PEM." placeholder:"FILE"`
 }
 
-// reader returns a client that can ask but not change anything, unless a token was
-// given.
+// readClient returns a client for requests that need no admin token. It uses the token of --http-token-file
+// or, without --data-dir, that of --token or --token-file.
 func (f *localFlags) reader() (*api.Client, error) {
 	c, err := f.client()
 	if err != nil {
@@ -60,7 +59,8 @@ func (f *localFlags) setToken(c *api.Client) (err error) {
 	return err
 }
 
-// changer returns a client that has a token.
+// adminClient returns a client with a token, for requests that require one. If no flag provides a token, it
+// reads the cluster token from the data directory.
 func (f *localFlags) changer() (*api.Client, error) {
 	c, err := f.reader()
 	if err != nil || c.Token != "" {
@@ -89,7 +89,8 @@ func firstToken(path string) (string, error) {
 	return tokens[0], nil
 }
 
-// client returns one that has no token.
+// client returns a client for the node of --data-dir. It falls back to --http if no address is recorded
+// there, and to the default address if neither flag is set. It does not apply the token flags.
 func (f *localFlags) client() (*api.Client, error) {
 	if f.DataDir != "" {
 		c, err := api.LocalClient(f.DataDir)
@@ -104,7 +105,7 @@ func (f *localFlags) client() (*api.Client, error) {
 	return f.at(cmp.Or(f.HTTP, "127.0.0.1:7480"))
 }
 
-// at returns a client of the node at an address.
+// clientAt returns a client for the node at address.
 func (f *localFlags) at(address string) (*api.Client, error) {
 	address, secure, err := api.ParseURL(address)
 	if err != nil {
@@ -120,9 +121,9 @@ func (f *localFlags) at(address string) (*api.Client, error) {
 	return c, err
 }
 
-// reach returns a client that reads from another node of a cluster, by what the one that was
-// asked says of its address, and that node's status. The cluster's token is not told there: another host's
-// loopback may be this one's, and somebody else's.
+// connectPeer returns a client for cluster member n, at the HTTP address that another node reported, and
+// n's status. It fails if a different node responds. It never sends the cluster token, because the address
+// may be a loopback address that belongs to an unrelated process on this host.
 func (f *localFlags) reach(ctx context.Context, cluster string, n api.Node) (*api.Client, api.Status, error) {
 	c, err := f.at(n.HTTP)
 	if err == nil && f.HTTPTokenFile != "" {
@@ -138,8 +139,8 @@ func (f *localFlags) reach(ctx context.Context, cluster string, n api.Node) (*ap
 	return c, st, err
 }
 
-// ask calls do with the time that a request may take, and says what to do about
-// an error where it can be known.
+// request calls do with a deadline of timeout plus responseGrace. It adds advice to common connection,
+// authentication and TLS errors.
 func (a *app) ask(f *localFlags, timeout time.Duration, do func(ctx context.Context) error) error {
 	ctx, cancel := context.WithTimeout(a.ctx, timeout+grace)
 	defer cancel()
@@ -155,7 +156,7 @@ func (a *app) ask(f *localFlags, timeout time.Duration, do func(ctx context.Cont
 	return withTLSAdvice(err)
 }
 
-// answerTo is [app.ask] for a request that has an answer.
+// requestValue is like [app.request] for a request that returns a value.
 func answerTo[T any](a *app, f *localFlags, timeout time.Duration,
 	do func(context.Context) (T, error)) (answer T, err error) {
 	err = a.ask(f, timeout, func(ctx context.Context) (err error) {
@@ -165,7 +166,7 @@ func answerTo[T any](a *app, f *localFlags, timeout time.Duration,
 	return answer, err
 }
 
-// changed lets a client that has the token do something.
+// adminRequest is like [app.request], but passes do a client from [localFlags.adminClient].
 func (a *app) changed(f *localFlags, timeout time.Duration, do func(context.Context, *api.Client) error) error {
 	client, err := f.changer()
 	if err != nil {
@@ -174,7 +175,7 @@ func (a *app) changed(f *localFlags, timeout time.Duration, do func(context.Cont
 	return a.ask(f, timeout, func(ctx context.Context) error { return do(ctx, client) })
 }
 
-// refused says why a node may have refused the token, or that there was none.
+// unauthorizedHint returns the likely reason for a 401 response: a wrong token or a missing one.
 func (f *localFlags) refused() string {
 	switch {
 	case f.HTTPTokenFile != "":
@@ -190,7 +191,7 @@ func (f *localFlags) refused() string {
 	return "the token is another cluster's"
 }
 
-// withTLSAdvice adds to an error of TLS what to do about it.
+// withTLSAdvice appends advice to a TLS error, and returns other errors unchanged.
 func withTLSAdvice(err error) error {
 	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
 		return fmt.Errorf("%w: give the authority that has signed it with --http-ca", err)
@@ -198,7 +199,7 @@ func withTLSAdvice(err error) error {
 	if _, ok := errors.AsType[tls.RecordHeaderError](err); ok {
 		return fmt.Errorf("%w: it speaks no TLS: name it without https://", err)
 	}
-	// An alert of TLS has a type that is not exported.
+	// crypto/tls does not export the type of a received alert, so match on Op.
 	if remote, ok := errors.AsType[*net.OpError](err); ok && remote.Op == "remote error" {
 		return fmt.Errorf("%w: if the node wants a certificate of its clients, give --http-client-cert and --http-client-key",
 			err)
@@ -206,7 +207,7 @@ func withTLSAdvice(err error) error {
 	return err
 }
 
-// tokenOf returns the token given as such or in a file, or none.
+// resolveToken returns token or the token in file, or "" if neither is set. Setting both is a usage error.
 func tokenOf(token, file string) (string, error) {
 	if token != "" && file != "" {
 		return "", usagef("--token and --token-file are both given: give one of them")

@@ -12,18 +12,18 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/logwriter"
 )
 
-// setLevel has all loggers of this program log from a level on.
+// setLevel sets the minimum level of all loggers created by a.
 func (a *app) setLevel(name string) {
 	a.level = name
 	var level slog.Level
 	if err := level.UnmarshalText([]byte(name)); err != nil {
-		level = slog.LevelInfo // the command line takes no other words than those
+		level = slog.LevelInfo // not expected: kong has validated the name
 	}
 	a.logLevel.Set(level)
 }
 
-// logger logs to standard error: text for people on a terminal, JSON otherwise. What is
-// tried again all the time is told less and less often.
+// logger returns a logger that writes to standard error, as text on a terminal and as JSON otherwise.
+// Repeated records are throttled.
 func (a *app) logger() *slog.Logger {
 	options := &slog.HandlerOptions{Level: &a.logLevel, ReplaceAttr: withUnits}
 	if !isTerminal(a.err) {
@@ -38,7 +38,7 @@ func (a *app) logger() *slog.Logger {
 	return slog.New(calmly(slog.NewTextHandler(a.err, options)))
 }
 
-// withUnits writes durations as text such as 1.5s: in JSON they would be bare numbers.
+// withUnits formats durations as strings such as "1.5s". In JSON they would otherwise be bare numbers.
 func withUnits(_ []string, attr slog.Attr) slog.Attr {
 	if attr.Value.Kind() == slog.KindDuration {
 		attr.Value = slog.StringValue(attr.Value.Duration().String())
@@ -46,11 +46,11 @@ func withUnits(_ []string, attr slog.Attr) slog.Attr {
 	return attr
 }
 
-// detach has this process wait for nobody who reads its messages: what it does for others must not
-// depend on that.
+// unblockStderr makes writes to a.err non-blocking, so that a slow or absent log reader cannot stall a node
+// or its guard. Lines that cannot be written are dropped and counted.
 func (a *app) detach() {
-	// A write to a pipe that nobody reads any more would end it, unless the signal is asked for. To
-	// ignore it would pass on to children.
+	// By default, a write to standard error with no reader kills the process with SIGPIPE. Use Notify rather
+	// than Ignore, because children inherit ignored signals.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	var log *slog.Logger
 	a.err = logwriter.New(a.err, func(lines int) {
@@ -59,11 +59,11 @@ func (a *app) detach() {
 	log = a.logger()
 }
 
-// attach ends that, once the messages are written or have waited for a moment.
+// restoreStderr undoes unblockStderr. It waits briefly for buffered messages to be written.
 func (a *app) attach() {
 	if w, ok := a.err.(*logwriter.Writer); ok {
 		a.err = w.To()
-		_ = w.Close() // it never fails
+		_ = w.Close() // Close never fails
 	}
 }
 

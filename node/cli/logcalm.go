@@ -9,34 +9,35 @@ import (
 )
 
 const (
-	// calmAfter is how often one line may come before it is held back.
+	// throttleAfter is how many times a record is logged before its repetitions are suppressed.
 	calmAfter = 3
-	// calmFirst and calmMost bound how long it is held back then, longer each time.
+	// minSuppression is the first suppression period. It doubles each time, up to maxSuppression.
 	calmFirst = time.Minute
 	calmMost  = time.Hour
-	// calmKept bounds the lines that are remembered.
+	// maxTrackedRecords limits the number of distinct records tracked. At the limit, all are forgotten.
 	calmKept = 1000
 )
 
-// calm is a handler that holds lines back which say the same again and again: what fails every
-// two seconds for a day is one fault. The next one that is let through says how many were not.
+// throttleHandler is a [slog.Handler] that suppresses identical records, so that an operation that fails
+// every two seconds does not flood the log. The next record that passes has the number suppressed in its
+// "repeated" attribute. Debug records are never suppressed.
 type calm struct {
 	slog.Handler
-	within string // attributes and groups that all lines of this handler have
+	within string // the handler's attributes and groups, part of each record's key
 	seen   *seen
 }
 
-// seen is what the handlers of one log have in common.
+// throttleState is shared by a handler and the handlers derived from it.
 type seen struct {
 	mu    sync.Mutex
 	lines map[string]*repeated // guarded by mu
 }
 
-// repeated is one line.
+// repeatState tracks the repetitions of one record.
 type repeated struct {
-	count int           // since it was last let through, or begun
-	until time.Time     // it is held back; zero: it is not
-	next  time.Duration // for how long then
+	count int           // occurrences since the current suppression period began, or in total before the first
+	until time.Time     // end of the suppression period; zero before the first
+	next  time.Duration // length of the next suppression period
 	last  time.Time
 }
 
@@ -83,7 +84,8 @@ func (c *calm) Handle(ctx context.Context, r slog.Record) error {
 	return c.Handler.Handle(ctx, r)
 }
 
-// textOf is what tells one line from another: how long something took, or is waited for, does not.
+// attrKey returns the part of a record's key for attribute a. Durations are left out, so records that
+// differ only in an elapsed time or a retry delay count as identical.
 func textOf(a slog.Attr) string {
 	if a.Value.Resolve().Kind() == slog.KindDuration {
 		return ""
@@ -91,7 +93,8 @@ func textOf(a slog.Attr) string {
 	return " " + a.Key + "=" + a.Value.String()
 }
 
-// pass tells whether a line is let through, and how many were held back before it.
+// allow reports whether the record with key line should be logged, and how many repetitions were suppressed
+// since it was last logged.
 func (s *seen) pass(line string, now time.Time) (held int, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -108,7 +111,7 @@ func (s *seen) pass(line string, now time.Time) (held int, ok bool) {
 	switch {
 	case l.until.IsZero() && l.count < calmAfter:
 		return 0, true
-	case l.until.IsZero(): // the last one that comes at once
+	case l.until.IsZero(): // the last occurrence before suppression starts
 	case now.Before(l.until):
 		return 0, false
 	default:

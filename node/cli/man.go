@@ -14,8 +14,8 @@ type manCmd struct {
 	Dir string `arg:"" placeholder:"DIR" help:"The folder that they go into."`
 }
 
-// Run implements "lsnode man": a page for each command and one for all, of what their
-// --help says, for packages.
+// Run implements "lsnode man", which is used for packaging. It generates an overview page and one page per
+// command from the help texts.
 func (c *manCmd) Run(a *app, k *kong.Kong) error {
 	pages := map[string]string{"lsnode": overviewPage(k.Model)}
 	for _, n := range k.Model.Leaves(true) {
@@ -33,7 +33,7 @@ func (c *manCmd) Run(a *app, k *kong.Kong) error {
 	return nil
 }
 
-// overviewPage is the page of the program itself.
+// overviewPage returns the body of lsnode(1), which lists all commands.
 func overviewPage(model *kong.Application) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, ".SH NAME\nlsnode \\- %s\n", troff(brief(model.Help)))
@@ -46,7 +46,7 @@ func overviewPage(model *kong.Application) string {
 	return b.String()
 }
 
-// commandPage is the page of one command.
+// commandPage returns the body of one command's man page.
 func commandPage(n *kong.Node) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, ".SH NAME\nlsnode\\-%s \\- %s\n", troff(strings.ReplaceAll(n.Path(), " ", "-")), troff(brief(n.Help)))
@@ -74,7 +74,7 @@ func commandPage(n *kong.Node) string {
 	return b.String()
 }
 
-// flagForm is how a flag is given.
+// flagSyntax returns the syntax of a flag, such as "-o, --output=FILE".
 func flagForm(f *kong.Flag) string {
 	form := "--" + f.Name
 	if f.Short != 0 {
@@ -86,8 +86,8 @@ func flagForm(f *kong.Flag) string {
 	return form + "=" + cmp.Or(f.FormatPlaceHolder(), strings.ToUpper(f.Name))
 }
 
-// troff makes a text one that is printed as it is: no line of it is taken for a request,
-// and its dashes can be copied.
+// escapeTroff escapes text so that troff prints it literally: no line is interpreted as a request, and
+// dashes remain ASCII so that flags can be copied.
 func troff(text string) string {
 	text = strings.NewReplacer(`\`, `\e`, "-", `\-`).Replace(text)
 	lines := strings.Split(text, "\n")

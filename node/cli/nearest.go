@@ -8,10 +8,11 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// aboutCommand finds the word in the parser's message about a command that there is not.
+// unknownCommandError matches kong's error for an unknown command, if kong made no suggestion, and captures
+// the command.
 var aboutCommand = regexp.MustCompile(`^unexpected argument (\S+)$`)
 
-// suggest adds the nearest command to such a message, where the parser knows of none near enough.
+// suggest appends the most similar command to an unknown-command error for which kong made no suggestion.
 func suggest(err error, model *kong.Application, at *kong.ParseError) error {
 	word := aboutCommand.FindStringSubmatch(err.Error())
 	if word == nil {
@@ -30,8 +31,8 @@ func suggest(err error, model *kong.Application, at *kong.ParseError) error {
 	return fmt.Errorf("%w%s", err, hint(word[1], known))
 }
 
-// hint returns what to add to a message about an unknown word: the known one
-// nearest to it, unless none is near.
+// didYouMean returns a "did you mean" suffix for an error about an unknown word, or "" if no known word is
+// similar.
 func hint(word string, known []string) string {
 	if near := nearest(word, known); near != "" {
 		return fmt.Sprintf("; did you mean %q?", near)
@@ -39,8 +40,8 @@ func hint(word string, known []string) string {
 	return ""
 }
 
-// nearest returns the known word that differs least from word, or nothing if
-// each of them differs in more than a third of it.
+// nearest returns the known word with the smallest edit distance to word, or "" if every distance exceeds a
+// third of word's length, rounded up.
 func nearest(word string, known []string) string {
 	best, bestDistance := "", (len(word)+2)/3+1
 	for _, k := range known {
@@ -51,12 +52,12 @@ func nearest(word string, known []string) string {
 	return best
 }
 
-// normal takes away what is most often confused.
+// normalize lowercases s and removes underscores and hyphens, which users often mix up.
 func normal(s string) string {
 	return strings.NewReplacer("_", "", "-", "").Replace(strings.ToLower(s))
 }
 
-// distance counts the letters to insert, delete or replace to turn a into b.
+// editDistance returns the Levenshtein distance between a and b, in bytes.
 func distance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {

@@ -18,7 +18,7 @@ import (
 	"github.com/lsnode/lsnode/node/proxy"
 )
 
-// nodeFlags are the flags of a node that runs, however it came into its cluster.
+// nodeFlags are the flags that "run" and "join" share.
 type nodeFlags struct {
 	Name                    string          `help:"Name of this node, for people. Two live nodes can't have the same. Default: the host's name." placeholder:"NAME"`
 	DataDir                 string          `help:"Directory of this node's own state. It is made if there is none." placeholder:"DIR"`
@@ -86,7 +86,7 @@ type nodeFlags struct {
 	FileGroup               string          `help:"Group of copies, name or number." placeholder:"GROUP" group:"Files:"`
 }
 
-// config makes a node's configuration of the flags.
+// config builds a node configuration from the flags.
 func (f *nodeFlags) config(a *app) (node.Config, error) {
 	token, err := tokenOf(f.Token, f.TokenFile)
 	if err != nil {
@@ -120,10 +120,10 @@ func (f *nodeFlags) config(a *app) (node.Config, error) {
 		Logger: a.logger(), Version: a.version(),
 	}
 	if cfg.AuditInterval = f.AuditInterval; cfg.AuditInterval <= 0 {
-		cfg.AuditInterval = -1 // zero means the default there
+		cfg.AuditInterval = -1 // disabled; in node.Config, zero selects the default
 	}
 	if f.ArchiveTestInterval <= 0 {
-		cfg.ArchivePolicy.Test = -1 // as above
+		cfg.ArchivePolicy.Test = -1 // disabled; zero would select the default
 	}
 	if urls := texts(f.Archive); len(urls) > 0 {
 		cfg.Archive, cfg.ArchiveAlso = urls[0], append(cfg.ArchiveAlso, urls[1:]...)
@@ -141,7 +141,7 @@ func (f *nodeFlags) config(a *app) (node.Config, error) {
 	return cfg, nil
 }
 
-// proxies sets what the flags say of proxies.
+// configureProxies copies the proxy flags into cfg.
 func (f *nodeFlags) proxies(cfg *node.Config) error {
 	for _, s := range f.Proxy {
 		route, err := proxy.ParseRoute(s)
@@ -155,13 +155,14 @@ func (f *nodeFlags) proxies(cfg *node.Config) error {
 		Hold: f.ProxyHold, Sync: f.ProxySync}
 	for _, d := range []*time.Duration{&cfg.ProxyRules.Wait, &cfg.ProxyRules.Hold} {
 		if *d <= 0 {
-			*d = -1 // zero means the default there
+			*d = -1 // no wait; in proxy.Rules, zero selects the default
 		}
 	}
 	return nil
 }
 
-// run runs a node, as a command configures it, until it is told to stop.
+// run builds a node configuration with configure and runs the node until it stops, reloading the
+// configuration on SIGHUP.
 func (a *app) run(configure func(*app) (node.Config, error), model *kong.Application) error {
 	a.detach()
 	cfg, err := configure(a)
@@ -171,7 +172,7 @@ func (a *app) run(configure func(*app) (node.Config, error), model *kong.Applica
 	if err := cfg.Validate(); err != nil {
 		return err
 	}
-	named, err := cfg.WithDefaults() // for what is said here
+	named, err := cfg.WithDefaults() // for the node's name in the messages below
 	if err != nil {
 		return err
 	}
@@ -190,8 +191,8 @@ func (a *app) run(configure func(*app) (node.Config, error), model *kong.Applica
 	return nil
 }
 
-// seenByAll returns a warning for each secret on the command line, which every user
-// of the host can read.
+// secretWarnings returns a warning for each secret on the command line, where every user of the host can
+// read it.
 func (a *app) seenByAll() (warnings []string) {
 	for i, arg := range a.args {
 		next := ""
@@ -217,10 +218,10 @@ func (a *app) seenByAll() (warnings []string) {
 // fileMode is a file's permission bits, written in octal.
 type fileMode os.FileMode
 
-// String is how it is written.
+// String formats m as four octal digits.
 func (m fileMode) String() string { return fmt.Sprintf("%04o", uint32(m)) }
 
-// UnmarshalText reads "0660" or "660".
+// UnmarshalText parses an octal mode such as "0660" or "660".
 func (m *fileMode) UnmarshalText(text []byte) error {
 	n, err := strconv.ParseUint(string(text), 8, 32)
 	if err != nil || n > 0o777 {

@@ -32,14 +32,14 @@ type onceCmd struct {
 }
 
 const (
-	// onceRetry is how long it takes until a node is asked again that was not there.
+	// onceRetryDelay is the pause before retrying an unreachable node.
 	onceRetry = 200 * time.Millisecond
-	// onceEndWait is how long it may take until a majority has what the command did.
+	// onceEndTimeout is how long to wait for the command's commits to become durable on a quorum.
 	onceEndWait = 5 * time.Minute
-	maxShown    = 200 // bytes of a command, as others are told of it
+	maxShown    = 200 // length in bytes at which the command text sent to the node is truncated
 )
 
-// errNoNode says that no node answers, which may pass.
+// errNoNode indicates that the node is unreachable. The caller retries.
 var errNoNode = errors.New("no node answers")
 
 // Run implements "lsnode once".
@@ -71,14 +71,15 @@ func (c *onceCmd) Run(a *app) error {
 	}
 }
 
-// ask is what the node is told.
+// buildRequest returns the request to send to the node. Without --id it derives the release ID from the
+// command and its files.
 func (c *onceCmd) ask(a *app) (api.Once, error) {
 	ask := api.Once{ID: c.ID, Digest: once.Digest(c.Command), Retry: c.Retry}
 	ask.Command = strings.ToValidUTF8(strings.Join(c.Command, " "), "?")
 	if len(ask.Command) > maxShown {
 		ask.Command = strings.ToValidUTF8(ask.Command[:maxShown], "") + "…"
 	}
-	for _, s := range c.DB { // the configuration has NAME=PATH
+	for _, s := range c.DB { // values from a node's configuration file may be NAME=PATH
 		db, err := node.ParseDatabase(s)
 		if err != nil {
 			return ask, usageError{err}
@@ -101,17 +102,17 @@ func (c *onceCmd) ask(a *app) (api.Once, error) {
 	return ask, nil
 }
 
-// onceRun is one call.
+// onceRun is the state of one invocation of "lsnode once".
 type onceRun struct {
 	cmd     *onceCmd
 	app     *app
 	ask     api.Once
-	late    *time.Timer // ends the waiting
-	waiting string      // for what
-	ran     bool        // the command has run here
+	late    *time.Timer // enforces --timeout until the command starts
+	waiting string      // the last reported reason for waiting
+	ran     bool        // the node told this host to run the command
 }
 
-// waits tells what is waited for, when that changes.
+// reportWaiting prints the reason for waiting, if it has changed.
 func (o *onceRun) waits(why string) {
 	if why != o.waiting {
 		o.app.tell("lsnode: waiting: %s\n", printable(why))
@@ -119,8 +120,8 @@ func (o *onceRun) waits(why string) {
 	}
 }
 
-// attempt asks the node and does what it says, until that is over. It wraps errNoNode if the
-// node is not there, or goes away while nothing runs here.
+// attempt sends the request and follows the node's instructions until the stream ends. The error wraps
+// errNoNode if the node is unreachable, or goes away before the command has started here.
 func (o *onceRun) attempt(ctx context.Context) error {
 	client, err := o.cmd.changer()
 	if errors.Is(err, api.ErrNoAddress) || errors.Is(err, fs.ErrNotExist) {
@@ -129,7 +130,8 @@ func (o *onceRun) attempt(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	asking, hangUp := context.WithCancel(context.WithoutCancel(ctx)) // a signal is the command's once that runs
+	// once the command runs, signals go to it and must not close the connection
+	asking, hangUp := context.WithCancel(context.WithoutCancel(ctx))
 	defer hangUp()
 	stop := context.AfterFunc(ctx, hangUp)
 	var running *command
@@ -178,7 +180,7 @@ func (o *onceRun) attempt(ctx context.Context) error {
 	return nil
 }
 
-// begins says that the command runs here now, and how to go back.
+// reportStart announces that the command runs on this host, and how to roll back its changes.
 func (o *onceRun) begins(step api.OnceStep) {
 	o.app.tell("lsnode: this host is the primary's and runs %s\n", printable(o.ask.Command))
 	if step.Text != "" {
@@ -189,7 +191,8 @@ func (o *onceRun) begins(step api.OnceStep) {
 	}
 }
 
-// back says how databases are put back to what they held before.
+// rollbackHint returns a message suffix with the commands that restore the databases to their earlier
+// state, or "" if step has no restore point.
 func (o *onceRun) back(step api.OnceStep) string {
 	node := ""
 	if o.cmd.DataDir != "" {
@@ -210,11 +213,13 @@ func (o *onceRun) back(step api.OnceStep) string {
 	return "; to go back, on the primary: " + strings.Join(all, "; ")
 }
 
-// start runs the command beside the connection to the node, which hangUp ends.
+// start starts the command in the background. When the command exits, its status is reported to the node,
+// and hangUp is called to close the connection.
 func (o *onceRun) start(client *api.Client, attempt uint64, hangUp func()) (*command, error) {
 	r, err := startCommand(o.cmd.Command, o.app)
 	if err != nil {
-		// It is told as a failure: another host's program may be there, but all run one release.
+		// Report status 127, as a shell does. Another host is unlikely to do better, because all hosts run the same
+		// release.
 		_, ended := client.EndOnce(context.WithoutCancel(o.app.ctx), api.OnceEnd{ID: o.ask.ID, Attempt: attempt, Status: 127},
 			onceEndWait)
 		return nil, errors.Join(err, ended)

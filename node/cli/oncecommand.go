@@ -13,41 +13,41 @@ import (
 	"time"
 )
 
-// commandGrace is how long a command that is to end may take from SIGTERM to SIGKILL.
+// commandGrace is how long a command has to exit after SIGTERM before it receives SIGKILL.
 const commandGrace = 10 * time.Second
 
-// passedOn are the signals that a command gets which this program gets.
+// forwardedSignals are the signals that lsnode forwards to the command.
 var passedOn = []os.Signal{syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1,
 	syscall.SIGUSR2}
 
-// command runs with this program's input, output and signals.
+// command is a child process that shares lsnode's standard streams and receives its signals.
 type command struct {
 	cmd     *exec.Cmd
-	own     bool // it leads a process group
+	own     bool // the child leads its own process group
 	after   func(status int) error
 	signals chan os.Signal
-	exited  chan struct{} // closed when the process has ended
-	done    chan struct{} // closed when after has returned
-	err     error         // of after; set when done is closed
+	exited  chan struct{} // closed when the process has exited
+	done    chan struct{} // closed when onExit has returned
+	err     error         // result of onExit; valid once done is closed
 }
 
-// startCommand starts one, which dies with this program.
+// startCommand starts argv as a child process, which the kernel kills if lsnode dies.
 func startCommand(argv []string, a *app) (*command, error) {
 	c := &command{cmd: exec.Command(argv[0], argv[1:]...), signals: make(chan os.Signal, 16), exited: make(chan struct{}),
 		done: make(chan struct{})}
 	c.cmd.Stdin, c.cmd.Stdout, c.cmd.Stderr = a.in, a.out, a.err
 	in, ok := a.in.(*os.File)
-	c.own = !ok || !isTerminal(in) // on a terminal another group could not read from it
+	c.own = !ok || !isTerminal(in) // a background process group cannot read from the terminal
 	c.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: c.own, Pdeathsig: syscall.SIGKILL}
 	signal.Notify(c.signals, passedOn...)
 	started := make(chan error)
-	go func() { // wait waits for exited
-		runtime.LockOSThread() // whose end would be taken for this program's
+	go func() { // ends when the child exits
+		runtime.LockOSThread() // Pdeathsig fires when the thread that started the child exits, so keep it alive
 		defer runtime.UnlockOSThread()
 		err := c.cmd.Start()
 		started <- err
 		if err == nil {
-			_ = c.cmd.Wait() // its state says how it has ended
+			_ = c.cmd.Wait() // the exit status is in ProcessState
 			close(c.exited)
 		}
 	}()
@@ -58,14 +58,15 @@ func startCommand(argv []string, a *app) (*command, error) {
 	return c, nil
 }
 
-// wait passes signals on until the command has ended, and says how.
+// wait forwards signals until the command exits, then calls onExit with its exit status.
 func (c *command) wait() {
 	defer close(c.done)
 	defer signal.Stop(c.signals)
 	for {
 		select {
 		case s := <-c.signals:
-			if c.own || s != syscall.SIGINT && s != syscall.SIGQUIT { // those a terminal has sent to it as well
+			// in a shared process group, the terminal sends these two to the child directly
+			if c.own || s != syscall.SIGINT && s != syscall.SIGQUIT {
 				c.signal(s.(syscall.Signal))
 			}
 		case <-c.exited:
@@ -75,7 +76,8 @@ func (c *command) wait() {
 	}
 }
 
-// status is as a shell gives it.
+// status returns the exit status as a shell reports it: 128 plus the signal number if a signal killed the
+// command.
 func (c *command) status() int {
 	if ws, ok := c.cmd.ProcessState.Sys().(syscall.WaitStatus); ok && ws.Signaled() {
 		return 128 + int(ws.Signal())
@@ -88,17 +90,18 @@ func (c *command) signal(s syscall.Signal) {
 	if c.own {
 		pid = -pid
 	}
-	_ = syscall.Kill(pid, s) // it may just have ended
+	_ = syscall.Kill(pid, s) // the process may have just exited
 }
 
-// errCutOff says that a command was ended because it could not write any more.
+// errCutOff indicates that the command was terminated because the local node is gone or is no longer
+// primary.
 var errCutOff = errors.New("it was ended: this host's node is not primary any more, or is gone; lsnode once says on the next primary how to go on")
 
-// outcome returns how the command has ended, once the connection to the node has. If that was
-// first, nobody keeps other hosts from running it: it is ended.
+// outcome returns the command's result. It is called after the connection to the node has closed. If the
+// command is still running, nothing prevents another host from running it too, so outcome terminates it.
 func (c *command) outcome() error {
 	select {
-	case <-c.exited: // its end is being told, or was
+	case <-c.exited: // wait until the exit status has been reported to the node
 		<-c.done
 		return c.err
 	default:

@@ -11,19 +11,20 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// place is what a URL leads to: an archive with its databases, one of these, or a
-// replica that Litestream wrote.
+// archiveLocation is a resolved archive URL. It refers to an entire archive, one database in an archive, or
+// a Litestream replica.
 type place struct {
 	url       string
-	store     store.Store // of the archive or of the replica
-	name      string      // of the database, if the URL names one
+	store     store.Store // root of the archive or of the Litestream replica
+	name      string      // name of the database, if the URL names one
 	replica   bool
-	databases []string // of the archive, if the URL names none
+	databases []string // the archive's databases, if the URL names none
 
-	point *restore.Point // that was looked for in several places; nil: there is this one
+	point *restore.Point // restore point already chosen among the --archive destinations, or nil
 }
 
-// plan returns the point of the one database that is meant.
+// plan returns the restore point for target, or the point already chosen. The location must refer to a
+// single database.
 func (p *place) plan(ctx context.Context, target restore.Target) (*restore.Point, error) {
 	if p.point != nil {
 		return p.point, nil
@@ -36,7 +37,8 @@ func (p *place) plan(ctx context.Context, target restore.Target) (*restore.Point
 	return &restore.Point{Store: p.store, Plan: plan}, err
 }
 
-// findPlace looks what is at a URL.
+// resolveLocation determines what the URL raw refers to. It tries, in order, a database named by the last
+// path element, a Litestream replica, and an entire archive.
 func findPlace(ctx context.Context, raw string, options open.Options) (*place, error) {
 	at, err := open.Parse(raw)
 	if err != nil {
@@ -52,7 +54,7 @@ func findPlace(ctx context.Context, raw string, options open.Options) (*place, e
 			return nil, err
 		}
 		held := false
-		if len(epochs) == 0 { // one that is new may be held by the archive voter alone
+		if len(epochs) == 0 { // a new database may exist only in the archive voter's log
 			if held, err = (voted{}).Holds(ctx, p.store, name); err != nil {
 				return nil, err
 			}
@@ -78,7 +80,7 @@ func findPlace(ctx context.Context, raw string, options open.Options) (*place, e
 	return p, nil
 }
 
-// source returns the one database that is meant.
+// source returns the database that p refers to, or a usage error if p is an entire archive.
 func (p *place) source() (*restore.Source, error) {
 	switch {
 	case p.replica:
@@ -90,7 +92,7 @@ func (p *place) source() (*restore.Source, error) {
 	return restore.NewSource(p.store, p.name), nil
 }
 
-// sourcesOf returns all databases of some places, with their names.
+// sourcesOf returns the names and sources of all databases at the given locations.
 func sourcesOf(places []*place) (names []string, sources []*restore.Source) {
 	for _, p := range places {
 		switch {

@@ -10,14 +10,14 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// pointFlags name a point in the past of a database.
+// pointFlags select a point in a database's history, by TXID or by time.
 type pointFlags struct {
 	TXID      string `name:"txid" help:"The commit of this number is the last one: 16 hex digits, or a decimal number." placeholder:"X"`
 	Timestamp string `help:"The newest commit not after this time is the last one: RFC 3339, \"2006-01-02 15:04:05\" in local time, or a time ago, such as 1h30m." placeholder:"T"`
 	OrBefore  bool   `help:"Where the archive has not got just that moment, take the nearest one before it."`
 }
 
-// point returns what was named; both are zero if nothing was.
+// point parses --txid or --timestamp. Both results are zero if neither flag is set.
 func (f *pointFlags) point(now time.Time) (txid walstream.TXID, at time.Time, err error) {
 	switch {
 	case f.TXID != "" && f.Timestamp != "":
@@ -33,8 +33,8 @@ func (f *pointFlags) point(now time.Time) (txid walstream.TXID, at time.Time, er
 	return txid, at, err
 }
 
-// parseTXID reads a commit's number as status prints it, for programs or for
-// people.
+// parseTXID parses a nonzero TXID, either as 16 hex digits (as in JSON output) or in decimal (as in text
+// output).
 func parseTXID(s string) (walstream.TXID, error) {
 	txid, err := walstream.ParseTXID(s)
 	if err != nil {
@@ -48,7 +48,7 @@ func parseTXID(s string) (walstream.TXID, error) {
 	return txid, nil
 }
 
-// parseTime reads a point in time, or how long before now it was.
+// parseTime parses an RFC 3339 time, a local date with an optional time, or a duration before now.
 func parseTime(s string, now time.Time) (time.Time, error) {
 	if at, err := time.Parse(time.RFC3339Nano, s); err == nil {
 		return at, nil
@@ -66,8 +66,8 @@ func parseTime(s string, now time.Time) (time.Time, error) {
 			s)
 }
 
-// knownZone refuses to read a local time where the time zone is not known: Go takes UTC
-// then and does not say so.
+// checkTimeZone returns an error if TZ names an unknown time zone. Go silently falls back to UTC in that
+// case, which would misinterpret a local time.
 func knownZone() error {
 	zone := strings.TrimPrefix(os.Getenv("TZ"), ":")
 	if zone == "" || zone == "UTC" || time.Local.String() != "UTC" {

@@ -16,8 +16,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// quarantineCmd are the commands about commits that a node had and the cluster
-// has not.
+// quarantineCmd groups the commands for quarantined commits: those that a node had but the cluster does
+// not.
 type quarantineCmd struct {
 	List   quarantineListCmd   `cmd:"" help:"Show what is kept."`
 	Show   quarantineShowCmd   `cmd:"" help:"Show what an entry's commits did and the database has not, as SQL that brings it back."`
@@ -25,7 +25,7 @@ type quarantineCmd struct {
 	Drop   quarantineDropCmd   `cmd:"" help:"Remove an entry for good."`
 }
 
-// quarantineFlags say whose quarantine it is. The node need not run.
+// quarantineFlags select a node's quarantine. The node does not need to be running.
 type quarantineFlags struct {
 	DataDir string `help:"Data dir of the node on this host that keeps it." placeholder:"DIR"`
 }
@@ -83,7 +83,7 @@ func (c *quarantineListCmd) Run(a *app) error {
 	return err
 }
 
-// txidOf returns the TXID of a position's text as a number.
+// txidOf returns the TXID of a position string in decimal, or "-" if the string is invalid.
 func txidOf(position string) string {
 	pos, err := walstream.ParsePosition(position)
 	if err != nil {
@@ -92,8 +92,7 @@ func txidOf(position string) string {
 	return strconv.FormatUint(uint64(pos.TXID), 10)
 }
 
-// commitsOf says how many commits an entry has, and how many of them were never
-// captured.
+// describeCommits formats the number of commits in an entry, and how many of them were never captured.
 func commitsOf(e node.Kept) string {
 	text := strconv.FormatUint(e.Commits(), 10)
 	if !e.Exact {
@@ -105,7 +104,7 @@ func commitsOf(e node.Kept) string {
 	return text
 }
 
-// madeAt says from when to when an entry's commits were made, as far as known.
+// describeTimeRange formats the period in which an entry's commits were made, as far as it is known.
 func madeAt(e node.Kept) string {
 	first, last := e.Begun, e.Ended
 	if e.Written.After(last) {
@@ -130,8 +129,7 @@ type quarantineShowCmd struct {
 	Limit int    `help:"Rows shown of each table; what is left out is counted." default:"100" placeholder:"N"`
 }
 
-// Run implements "lsnode quarantine show". The databases are only read, and
-// only by SQLite.
+// Run implements "lsnode quarantine show". It only reads the databases, and only through SQLite.
 func (c *quarantineShowCmd) Run(a *app) (err error) {
 	if c.Limit < 1 {
 		return usagef("--limit %d: want at least 1", c.Limit)
@@ -187,25 +185,26 @@ func (c *quarantineShowCmd) Run(a *app) (err error) {
 	return errors.Join(a.printJSON(differ), err)
 }
 
-// differing is what "quarantine show --json" prints.
+// quarantineDiff is the output of "quarantine show --json".
 type differing struct {
 	ID       string           `json:"id"`
 	Database string           `json:"database"`
-	With     string           `json:"with"`   // the file it was compared with
-	Branch   bool             `json:"branch"` // whether it is known what the database was before the entry's commits
-	Schema   int              `json:"schema"` // definitions that differ
-	Tables   []differingTable `json:"tables"` // those that differ
-	SQL      string           `json:"sql"`    // brings the entry's rows back
+	With     string           `json:"with"`   // the file that the entry was compared with
+	Branch   bool             `json:"branch"` // whether the database's state before the entry's commits is known
+	Schema   int              `json:"schema"` // number of schema definitions that differ
+	Tables   []differingTable `json:"tables"` // the tables that differ
+	SQL      string           `json:"sql"`    // statements that reapply the entry's changes
 }
 
-// differingTable counts the rows of a table that differ.
+// tableDiff counts the rows of a table that differ.
 type differingTable struct {
 	Table   string `json:"table"`
 	Kept    int64  `json:"kept"` // rows that only the entry has
 	Now     int64  `json:"now"`  // rows that only the database has
 	Changed int64  `json:"changed"`
-	LeftOut int64  `json:"left_out"` // of all these, how many are not in the SQL
-	// Conflicts says of how many the SQL only tells, since both sides may be right.
+	LeftOut int64  `json:"left_out"` // differing rows that are omitted from the SQL
+	// Conflicts counts the rows that the SQL only mentions in comments, because either version may be the right
+	// one.
 	Conflicts int64 `json:"conflicts"`
 }
 

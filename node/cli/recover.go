@@ -31,7 +31,7 @@ func (c *recoverCmd) Run(a *app) error {
 		all = surveyed(s)
 		out := a.out
 		if c.JSON {
-			out = a.err // for who is to answer
+			out = a.err // show the survey to the user, but keep standard output valid JSON
 		}
 		if err := showSurvey(a, out, s); err != nil || c.Yes {
 			return err
@@ -47,12 +47,12 @@ func (c *recoverCmd) Run(a *app) error {
 		alone.Name)
 }
 
-// recovered is what "recover --json" prints: which node goes on alone, and what
-// the members had when that was decided.
+// recoverResult is the output of "recover --json": the surviving node, and each member's positions at the
+// time of the recovery.
 type recovered struct {
 	Cluster string            `json:"cluster"`
 	Node    string            `json:"node"`
-	Ahead   []string          `json:"ahead"` // nodes that had more than it
+	Ahead   []string          `json:"ahead"` // nodes that had commits that the surviving node lacks
 	Members []recoveredMember `json:"members"`
 }
 
@@ -60,7 +60,7 @@ type recoveredMember struct {
 	Name      string                   `json:"name"`
 	Address   string                   `json:"address"`
 	Voter     bool                     `json:"voter"`
-	Error     string                   `json:"error"` // why it did not answer; empty: it did
+	Error     string                   `json:"error"` // why the member did not respond; empty if it did
 	Databases map[string]node.Standing `json:"databases"`
 }
 
@@ -79,7 +79,7 @@ func surveyed(s node.Survey) recovered {
 	return r
 }
 
-// showSurvey prints what each member has, and what that means.
+// showSurvey prints each member's positions and warns about the commits that the recovery may lose.
 func showSurvey(a *app, out io.Writer, s node.Survey) error {
 	table := newTable(a.palette(out), "NODE", "ADDRESS", "VOTER", "DATABASE", "EPOCH", "TXID", "MADE")
 	lost := []string{}

@@ -14,18 +14,17 @@ type releaseCmd struct {
 	Path []string `arg:"" help:"The file, or several."`
 }
 
-// Run implements "lsnode release". A file that can't be released keeps none of
-// the others from it.
+// Run implements "lsnode release". If one file cannot be released, it continues with the others.
 func (c *releaseCmd) Run(a *app) error {
 	var errs []error
 	all := []released{}
 	for _, path := range c.Path {
 		err := apply.Release(a.ctx, path)
 		if err == nil {
-			err = extension.Remove(path) // no node is asked any more
+			err = extension.Remove(path) // the extension must no longer contact a node for this file
 		}
 		if err != nil {
-			errs = append(errs, err) // it says "release PATH"
+			errs = append(errs, err) // the error already names the operation and the path
 			all = append(all, released{Path: path, Error: err.Error()})
 			continue
 		}
@@ -38,9 +37,9 @@ func (c *releaseCmd) Run(a *app) error {
 	return errors.Join(errs...)
 }
 
-// released is what "release --json" prints of each file.
+// releaseResult is the output of "release --json" for one file.
 type released struct {
 	Path     string `json:"path"`
 	Released bool   `json:"released"`
-	Error    string `json:"error"` // empty: none
+	Error    string `json:"error"` // empty on success
 }

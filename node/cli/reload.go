@@ -11,10 +11,11 @@ import (
 	"github.com/lsnode/lsnode/node"
 )
 
-// reloads sends the configuration anew each time that this process gets SIGHUP:
-// from the same command line and environment, and the files as they are by then. end
-// ends that and waits for it. If the signal says that the terminal is gone in which
-// the node runs, it calls leave instead.
+// reloadOnHangup rereads the configuration on each SIGHUP and sends it on configs. The command line and
+// environment stay the same, but files are read again. An invalid configuration is logged and ignored. If
+// the SIGHUP comes from the node's terminal closing, it calls stopNode instead.
+//
+// Calling end stops the goroutine and waits for it to exit.
 func (a *app) reloads(ctx context.Context, cfg node.Config, leave func()) (configs <-chan node.Config, end func()) {
 	person := isTerminal(a.err)
 	log := cfg.Logger
@@ -22,7 +23,7 @@ func (a *app) reloads(ctx context.Context, cfg node.Config, leave func()) (confi
 	signal.Notify(signals, syscall.SIGHUP)
 	ctx, cancel := context.WithCancel(ctx)
 	out, done := make(chan node.Config), make(chan struct{})
-	go func() { // end waits for it
+	go func() {
 		defer close(done)
 		for {
 			select {
@@ -57,7 +58,7 @@ func (a *app) reloads(ctx context.Context, cfg node.Config, leave func()) (confi
 	}
 }
 
-// reread reads the whole configuration once more.
+// rereadConfig parses the command line, environment and configuration file again, and validates the result.
 func (a *app) reread() (cfg node.Config, level string, err error) {
 	again := &app{ctx: a.ctx, program: a.program, out: a.out, err: a.err, settings: &settings{environ: a.settings.environ}}
 	_, parsed, err := again.parse(a.args)

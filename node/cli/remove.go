@@ -38,8 +38,8 @@ func (c *removeCmd) Run(a *app) error {
 		"%s is no member any more. Its copies stay read-only until \"lsnode release PATH\" on its host.\n", c.Node)
 }
 
-// askIfAlive has a person confirm that a node is to go which is alive and votes. It returns
-// whether that was asked.
+// confirmIfLiveVoter asks the user for confirmation if the node to remove is a live voter. It reports
+// whether it asked, and returns an error if the user declined.
 func (c *removeCmd) askIfAlive(a *app, client *api.Client) (asked bool, err error) {
 	st, err := answerTo(a, &c.localFlags, c.Timeout, client.Status)
 	if err != nil {

@@ -28,18 +28,18 @@ func (c *reseedCmd) Run(a *app) error {
 	return c.show(a, map[string]string{"node": c.Node}, func() error { return nil })
 }
 
-// reseedLook is how often a follower is asked how far it is.
+// reseedPollInterval is how often to poll the follower's progress.
 const reseedLook = 200 * time.Millisecond
 
-// showProgress lets a bar show how far the follower is, as long as it can be asked
-// from here. end ends that and waits for it.
+// showProgress polls the follower in the background and draws its progress on b whenever it is reachable.
+// Calling end stops the polling and waits for it to finish.
 func (c *reseedCmd) showProgress(ctx context.Context, asked *api.Client, b *bar) (end func()) {
 	if b.w == nil {
 		return func() {}
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
-	go func() { // end waits for it
+	go func() {
 		defer close(done)
 		defer b.end()
 		for {
@@ -58,7 +58,7 @@ func (c *reseedCmd) showProgress(ctx context.Context, asked *api.Client, b *bar)
 	return func() { cancel(); <-done }
 }
 
-// statusOf returns the status of a node that another one knows by name.
+// statusOf returns the status of the named node, whose HTTP address it looks up through client.
 func (f *localFlags) statusOf(ctx context.Context, asked *api.Client, name string) (api.Status, error) {
 	st, err := asked.Status(ctx)
 	if err != nil || st.Node == name {
@@ -73,5 +73,5 @@ func (f *localFlags) statusOf(ctx context.Context, asked *api.Client, name strin
 	return st, fmt.Errorf("ask %s: %w", name, errNoEndpoints)
 }
 
-// errNoEndpoints says that a node's endpoints are not known.
+// errNoEndpoints indicates that a node's HTTP address is unknown.
 var errNoEndpoints = errors.New("its endpoints are not known here")

@@ -22,7 +22,7 @@ type restoreCmd struct {
 	Force       bool   `help:"Replace a database that is there. Nothing may have it open."`
 }
 
-// restored is what "restore --json" prints.
+// restoreResult is the output of "restore --json".
 type restored struct {
 	Database string             `json:"database"`
 	Path     string             `json:"path"`
@@ -84,7 +84,8 @@ func (c *restoreCmd) Run(a *app) error {
 		counted(done.Objects, "object"), size(done.Bytes), done.Seconds))
 }
 
-// restoreTo makes a file of the one database that is meant, and returns its name and the point that was read.
+// restoreTo restores the database identified by named to path, falling back to another destination if one
+// fails. It returns the database's name and the restore point that was used.
 func (f *archiveFlags) restoreTo(a *app, path, named string, target restore.Target,
 	o restore.FileOptions) (name string, point *restore.Point, r restore.Result, err error) {
 	f.spool = filepath.Dir(path)

@@ -17,8 +17,7 @@ type rollbackCmd struct {
 	Timeout time.Duration `help:"How long it may take." default:"1h"`
 }
 
-// Run implements "lsnode rollback": it prints the bookmark of the transaction
-// that puts the database back.
+// Run implements "lsnode rollback". It prints the bookmark of the transaction that performs the rollback.
 func (c *rollbackCmd) Run(a *app) error {
 	var to api.Point
 	var err error
@@ -59,8 +58,8 @@ func (c *rollbackCmd) Run(a *app) error {
 	})
 }
 
-// confirm shows what would be done and asks. It returns the very point that was
-// shown: what is newest until then may be another one by now.
+// confirm prints the preview and asks for confirmation. It returns the previewed point as a TXID, because
+// the requested time might resolve to a different commit by now.
 func (c *rollbackCmd) confirm(a *app, would api.RolledBack) (api.Point, error) {
 	from, err := parseTXID(would.From)
 	if err != nil {
@@ -77,7 +76,7 @@ func (c *rollbackCmd) confirm(a *app, would api.RolledBack) (api.Point, error) {
 	return api.Point{TXID: to}, a.confirm(fmt.Sprintf("Roll %s back to commit %d?", c.DB, uint64(to)))
 }
 
-// localTime shows a time of an answer to people.
+// localTime formats an RFC 3339 time from an API response in the local time zone.
 func localTime(s string) string {
 	at, err := time.Parse(time.RFC3339Nano, s)
 	if err != nil {

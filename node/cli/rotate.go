@@ -10,7 +10,7 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// maxTokenText bounds what is read as a token.
+// maxTokenText limits the number of bytes read from standard input for a token.
 const maxTokenText = 4096
 
 type tokenRotateCmd struct {
@@ -55,7 +55,7 @@ func (c *tokenRotateCmd) Run(a *app) error {
 	})
 }
 
-// newToken returns the token of the operator's own choice, or none.
+// newToken returns the token from --new-token-file, or "" if that flag is not set.
 func (c *tokenRotateCmd) newToken(a *app) (string, error) {
 	if c.NewTokenFile != "-" {
 		if c.NewTokenFile == "" {

@@ -15,7 +15,7 @@ type runCmd struct {
 	Replace      bool `help:"If a file lies where a database is to be restored, put that file aside." group:"Archive:"`
 }
 
-// node is what the node is told.
+// node builds the node configuration from the flags.
 func (c *runCmd) node(a *app) (node.Config, error) {
 	cfg, err := c.config(a)
 	cfg.Adopt, cfg.Replace, cfg.OrJoin = c.AdoptArchive, c.Replace, c.OrJoin

@@ -20,7 +20,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
 )
 
-// Where a host that runs lsnode as a service has its files.
+// Paths used on a host that runs lsnode as a systemd service.
 const (
 	serviceData   = "/var/lib/lsnode"
 	serviceConfig = "/etc/lsnode/lsnode.yml"
@@ -30,20 +30,20 @@ const (
 	servicePaths  = "/etc/systemd/system/lsnode.service.d/paths.conf"
 )
 
-// service is lsnode as this host runs it, or is to.
+// service is the state of this host's lsnode systemd service, which "lsnode setup" reads and updates.
 type service struct {
 	app         *app
-	text        string               // of its configuration
-	values      map[string]fileValue // that this has
-	environment []string             // NAME=VALUE
-	user        string               // as which it runs; empty: not said
-	fresh       bool                 // nobody has set it up
-	member      bool                 // of a cluster
-	token       string               // the cluster's, or the one to join it with; empty: none
-	given       string               // the token that it was told now; empty: none
+	text        string               // content of the configuration file
+	values      map[string]fileValue // the settings parsed from text
+	environment []string             // the service's environment, as NAME=VALUE
+	user        string               // the user that the service runs as; empty if not configured
+	fresh       bool                 // setup has never run on this host
+	member      bool                 // the node already belongs to a cluster
+	token       string               // token of the cluster that the node is in or will join; empty if none
+	given       string               // token passed to this invocation; empty if none
 }
 
-// openService looks at what is there.
+// openService reads the service's current configuration, environment, user and token.
 func (a *app) openService() (*service, error) {
 	var errs []error
 	read := func(path string) string {
@@ -59,7 +59,7 @@ func (a *app) openService() (*service, error) {
 	errs = append(errs, err)
 	from := serviceToken
 	if s.member = cluster != ""; s.member {
-		from = filepath.Join(serviceData, api.TokenFile) // newer, if it was changed since
+		from = filepath.Join(serviceData, api.TokenFile) // this file is current even after a token rotation
 	}
 	s.token = strings.TrimSpace(read(from))
 	parser, err := a.parser(new(cli))
@@ -72,7 +72,8 @@ func (a *app) openService() (*service, error) {
 	return s, err
 }
 
-// apply has the host run a node with these settings, and returns what is new.
+// apply merges the given settings into the configuration, validates it, and installs the service's files.
+// It returns the keys of the changed settings or, if there are none, the changed files.
 func (s *service) apply(given []systemd.Setting, user string) (changed []string, err error) {
 	switch {
 	case s.given != "" && s.member && s.given != s.token:
@@ -125,8 +126,9 @@ func (s *service) apply(given []systemd.Setting, user string) (changed []string,
 	return changed, err
 }
 
-// differing returns the settings that the configuration doesn't have yet. What a member was told to
-// join with is of no use any more.
+// changedSettings returns the given settings that differ from the configuration. On a cluster member it
+// ignores peers and bootstrap-expect, which only matter for joining, and adds databases to the existing
+// list.
 func (s *service) differing(given []systemd.Setting) (all []systemd.Setting, err error) {
 	for _, one := range given {
 		have := s.values[one.Key].values
@@ -145,8 +147,8 @@ func (s *service) differing(given []systemd.Setting) (all []systemd.Setting, err
 	return all, nil
 }
 
-// replicated returns the databases of a member's configuration. In one that comes with the package, and
-// was never set up, only those count that the node knows.
+// replicatedDatabases returns the db values of a member's configuration. If setup has never run, the file
+// may be the packaged default, so only databases with state in the data directory count.
 func (s *service) replicated() []string {
 	return slices.DeleteFunc(slices.Clone(s.values["db"].values), func(text string) bool {
 		db, err := node.ParseDatabase(text)
@@ -158,8 +160,8 @@ func (s *service) replicated() []string {
 	})
 }
 
-// databases returns those that a node has, and after them what is new of those that it is to have. To
-// replicate one no more takes "lsnode unregister", on purpose.
+// mergeDatabases returns have, followed by the databases of want that it lacks. It fails if a name would
+// get a different path. It never drops a database: that deliberately requires "lsnode unregister".
 func databases(have, want []string) ([]string, error) {
 	all, paths := slices.Clone(have), map[string]string{}
 	for _, text := range have {
@@ -185,16 +187,17 @@ func databases(have, want []string) ([]string, error) {
 	return all, nil
 }
 
-// check says what is wrong with the configuration before anything is stopped for it.
+// check validates the new configuration, including that its proxy ports are free, before the running node
+// is stopped.
 func (s *service) check(next, token systemd.File) (c checkedFile, err error) {
-	if err := token.Write(); err != nil { // a node that runs doesn't look at it, and the configuration names it
+	if err := token.Write(); err != nil { // the configuration refers to this file, and a running node does not read it
 		return c, err
 	}
 	next.Path += ".new"
 	if err := next.Write(); err != nil {
 		return c, err
 	}
-	defer os.Remove(next.Path) // it was only for this
+	defer os.Remove(next.Path)
 	if c, err = s.app.checkFile(next.Path, s.environment); err != nil {
 		return c, err
 	}
@@ -202,7 +205,7 @@ func (s *service) check(next, token systemd.File) (c checkedFile, err error) {
 	for _, route := range c.config.Proxies {
 		if running && slices.ContainsFunc(s.values["proxy"].values,
 			func(one string) bool { return strings.HasPrefix(one, route.Listen+"=") }) {
-			continue // the node has it
+			continue // the running node holds this port
 		}
 		listener, err := net.Listen("tcp", route.Listen)
 		if errors.Is(err, syscall.EADDRINUSE) {
@@ -220,8 +223,8 @@ func (s *service) check(next, token systemd.File) (c checkedFile, err error) {
 	return c, nil
 }
 
-// places makes the folders that a configuration names, for the user as whom the node runs, and
-// returns what it has to be allowed.
+// prepareDirs creates the database and archive directories of cfg for the service's user, and returns the
+// access that the systemd sandbox must allow.
 func places(cfg node.Config, runs systemd.User) (needs systemd.Needs, err error) {
 	needs = systemd.Needs{Writes: []string{cfg.DataDir}, Program: cfg.Exec != ""}
 	var folders []string

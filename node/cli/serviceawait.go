@@ -16,15 +16,15 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
 )
 
-// How long a node that was set up may take until it does all that it is to.
+// Timing of "lsnode setup --await".
 const (
 	serviceWait = 90 * time.Second
 	serviceLook = 500 * time.Millisecond
-	archiveWait = 20 * time.Second // for one database at a time
+	archiveWait = 20 * time.Second // per database
 )
 
-// await waits until the node does what its configuration says: it serves the databases, the archive
-// has them, and the application that it runs answers.
+// await waits until the node serves its databases, the archive has them, and the application that the node
+// runs accepts connections.
 func (s *service) await() error {
 	cfg, err := s.app.checkFile(serviceConfig, s.environment)
 	if err != nil {
@@ -53,7 +53,8 @@ func (s *service) await() error {
 	}
 }
 
-// does says how a node does what its configuration says, or what it doesn't do.
+// checkService performs the checks of [service.await] once. It returns a summary, or an error for the first
+// check that fails.
 func does(ctx context.Context, cfg node.Config) (said string, err error) {
 	client, err := api.LocalClient(cfg.DataDir)
 	if err != nil {
@@ -85,9 +86,10 @@ func does(ctx context.Context, cfg node.Config) (said string, err error) {
 	return said, nil
 }
 
-// archived says what an archive lacks. The primary alone knows, and what it was told by the one before may be
-// about another archive: so it is asked to archive what it has. Of databases that nobody has made yet there is
-// nothing.
+// checkArchived waits until each replicated database is archived, except those in unmade, which do not
+// exist yet. It does nothing on a follower, because only the primary knows the archive's state. It requests
+// a sync rather than trusting the status, which may come from the previous primary and describe a different
+// archive.
 func archived(ctx context.Context, client *api.Client, st api.Status, unmade []string) error {
 	if st.Archive.State == api.ArchiveOff || st.Role != api.RolePrimary {
 		return nil

@@ -17,35 +17,35 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
 )
 
-// maxConfigFile bounds the file named by --config.
+// maxConfigFile is the maximum size in bytes of the file named by --config.
 const maxConfigFile = 1 << 20
 
-// settings gives flags that are not on the command line their values: from the
-// environment, else from the file. It implements [kong.Resolver].
+// settings is a [kong.Resolver] that supplies the flags missing from the command line, first from the
+// environment and then from the configuration file.
 type settings struct {
 	environ  []string // "KEY=value"
-	fileOnly bool     // the environment is for the file to refer to, and sets nothing itself
-	path     string   // of the file; empty: none
+	fileOnly bool     // use environ only to expand ${NAME} in the file, not to set flags
+	path     string   // path of the configuration file; empty if there is none
 	file     map[string]fileValue
 }
 
 // fileValue is the value of one key of the file.
 type fileValue struct {
 	line   int
-	values []string // one, unless list
+	values []string // exactly one element unless list is true
 	list   bool
 }
 
-// envName is what a flag is called in the environment.
+// envName returns the name of a flag's environment variable.
 func envName(flag string) string {
 	return "LSNODE_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// configurable tells whether a flag may come from elsewhere than the command
-// line.
+// configurable reports whether a flag can be set in the environment or the configuration file.
 func configurable(flag *kong.Flag) bool { return flag.Name != "help" && flag.Name != "version" }
 
-// env returns a variable's value; an empty one is as good as none.
+// env returns the value of an environment variable, or "" if fileOnly is set. Callers treat an empty
+// variable as unset.
 func (s *settings) env(name string) string {
 	if s.fileOnly {
 		return ""
@@ -54,8 +54,8 @@ func (s *settings) env(name string) string {
 	return value
 }
 
-// load reads the file that --config or LSNODE_CONFIG names, if any, and refuses
-// keys that are no flag of any command.
+// load reads the file named by --config or LSNODE_CONFIG, if any. It rejects keys that are not a flag of
+// any command.
 func (s *settings) load(args []string, model *kong.Application) error {
 	s.path = cmp.Or(configPath(args), s.env(envName("config")))
 	if s.path == "" {
@@ -76,8 +76,8 @@ func (s *settings) load(args []string, model *kong.Application) error {
 	return err
 }
 
-// configPath finds --config before the command line is parsed: what the file
-// says is needed by then.
+// configPath scans args for the value of --config. It cannot use the parser, which needs the file's
+// settings.
 func configPath(args []string) string {
 	path := ""
 	for i, arg := range args {
@@ -93,10 +93,10 @@ func configPath(args []string) string {
 	return path
 }
 
-// flagNames returns the names that a file may use as keys.
+// flagNames returns the valid keys of a configuration file, sorted.
 func flagNames(model *kong.Application) []string {
 	var names []string
-	_ = kong.Visit(model, func(n kong.Visitable, next kong.Next) error { // only next could fail
+	_ = kong.Visit(model, func(n kong.Visitable, next kong.Next) error { // the visitor never returns an error
 		if flag, ok := n.(*kong.Flag); ok && configurable(flag) && flag.Name != "config" {
 			names = append(names, flag.Name)
 		}
@@ -106,9 +106,8 @@ func flagNames(model *kong.Application) []string {
 	return slices.Compact(names)
 }
 
-// parseFile reads one YAML mapping from keys to scalars or lists of scalars, in
-// which ${NAME} stands for a variable of the environment. Each error names the file
-// and the line.
+// parseFile parses a YAML mapping from keys to scalars or lists of scalars, and expands ${NAME} from
+// environ in the values. Errors include the path and the line number.
 func parseFile(path string, body []byte, known, environ []string) (map[string]fileValue, error) {
 	if !systemd.HasSettings(string(body)) {
 		return nil, nil
@@ -127,7 +126,7 @@ func parseFile(path string, body []byte, known, environ []string) (map[string]fi
 	values := map[string]fileValue{}
 	for i := 0; i+1 < len(root.Content); i += 2 {
 		key, value := root.Content[i], root.Content[i+1]
-		if !slices.Contains(known, key.Value) && !onlyClient { // a node has more
+		if !slices.Contains(known, key.Value) && !onlyClient { // a client-only build does not know the node's flags
 			return nil, fmt.Errorf("%s:%d: unknown key %q%s", path, key.Line, key.Value, hint(key.Value, known))
 		}
 		if first, ok := values[key.Value]; ok {
@@ -171,8 +170,8 @@ func parseValue(n *yaml.Node, environ []string) (fileValue, error) {
 // Validate implements [kong.Resolver].
 func (s *settings) Validate(*kong.Application) error { return nil }
 
-// Resolve implements [kong.Resolver]: it returns a string, for a list of strings
-// these as []any, or nil when neither the environment nor the file says anything.
+// Resolve implements [kong.Resolver]. It returns a []any for a list of strings, a string for any other
+// flag, or nil if neither the environment nor the file sets the flag.
 func (s *settings) Resolve(_ *kong.Context, _ *kong.Path, flag *kong.Flag) (any, error) {
 	if !configurable(flag) {
 		return nil, nil
@@ -192,7 +191,7 @@ func (s *settings) Resolve(_ *kong.Context, _ *kong.Path, flag *kong.Flag) (any,
 	switch {
 	case !ok:
 		return nil, nil
-	case !text: // kong parses those as it does on the command line
+	case !text: // kong splits other lists at commas, as on the command line
 		return strings.Join(v.values, ","), nil
 	case list:
 		return anys(v.values), nil
@@ -203,8 +202,8 @@ func (s *settings) Resolve(_ *kong.Context, _ *kong.Path, flag *kong.Flag) (any,
 	}
 }
 
-// locate adds to an error about a flag's value in which line of the file that is,
-// if it comes from there.
+// addFileLine prefixes an error about a flag's value with the path and line number, if the value came from
+// the configuration file.
 func (s *settings) locate(err error, args []string) error {
 	name := strings.TrimPrefix(aboutFlag.FindString(err.Error()), "--")
 	v, ok := s.file[name]
@@ -225,9 +224,8 @@ func anys(values []string) []any {
 	return out
 }
 
-// misspelt returns a warning for each variable that looks like a setting and is
-// none. It is no more than a warning: others put variables of this form into the
-// environment too, Kubernetes for one.
+// misspelledVariables returns a warning for each LSNODE_ variable that resembles a setting but is not one.
+// It is not an error, because other software, such as Kubernetes, also sets variables with this prefix.
 func (s *settings) misspelt(model *kong.Application) []string {
 	known := append(flagNames(model), "config")
 	var warnings []string

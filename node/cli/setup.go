@@ -59,7 +59,7 @@ func (c *setupCmd) Run(a *app, k *kong.Context) error {
 	return err
 }
 
-// given returns the settings that are on the command line.
+// explicitSettings returns the node settings that are on the command line, with --port expanded to --proxy.
 func (c *setupCmd) given(k *kong.Context) (all []systemd.Setting, err error) {
 	has := func(key string) bool {
 		return slices.ContainsFunc(all, func(s systemd.Setting) bool { return s.Key == key })
@@ -82,13 +82,14 @@ func (c *setupCmd) given(k *kong.Context) (all []systemd.Setting, err error) {
 		}
 		all = append(all, systemd.Setting{Key: "proxy", Values: proxies(c.Port), List: true})
 	}
-	if has("exec") && !has("exec-restart") { // an application that knows nothing of lsnode can write then
+	// connections opened on a follower stay read-only, so restart the application on promotion
+	if has("exec") && !has("exec-restart") {
 		all = append(all, systemd.Setting{Key: "exec-restart", Values: []string{node.RestartPromote}})
 	}
 	return all, nil
 }
 
-// proxies returns what --port is short for.
+// expandPorts converts --port values to --proxy values.
 func proxies(ports []string) (all []string) {
 	for _, port := range ports {
 		listen, application, ok := strings.Cut(port, "=")
@@ -106,7 +107,7 @@ func proxies(ports []string) (all []string) {
 	return all
 }
 
-// settingOf returns what a flag is on the command line as a configuration file has it.
+// settingOf converts a parsed flag to a setting for the configuration file.
 func settingOf(flag *kong.Flag) systemd.Setting {
 	value := reflect.Indirect(flag.Target)
 	s := systemd.Setting{Key: flag.Name, List: value.Kind() == reflect.Slice}
@@ -120,7 +121,8 @@ func settingOf(flag *kong.Flag) systemd.Setting {
 	return s
 }
 
-// secrets gives the service the cluster's token and the environment that were given.
+// loadSecrets stores the token from the flags and the variables from --env in s. A nonempty LSNODE_TOKEN in
+// --env replaces the token, and is not added to the service's environment.
 func (c *setupCmd) secrets(s *service) (err error) {
 	if s.given, err = tokenOf(c.Token, c.TokenFile); err != nil || c.Env == "" {
 		return err
@@ -131,7 +133,7 @@ func (c *setupCmd) secrets(s *service) (err error) {
 		if err != nil {
 			return fmt.Errorf("read the service's environment: %w", err)
 		}
-		defer f.Close() // only read from: nothing is lost
+		defer f.Close() // opened read-only, so the error is irrelevant
 		in = f
 	}
 	text, err := io.ReadAll(io.LimitReader(in, maxConfigFile))

@@ -15,8 +15,7 @@ type snapshotCmd struct {
 	Timeout time.Duration `help:"How long it may take." default:"1h"`
 }
 
-// Run implements "lsnode snapshot": it prints the boundary, in the form that
-// --txid takes.
+// Run implements "lsnode snapshot". It prints the snapshot's TXID in the form that --txid accepts.
 func (c *snapshotCmd) Run(a *app) error {
 	var made api.Snapshotted
 	err := a.changed(&c.localFlags, c.Timeout, func(ctx context.Context, client *api.Client) (err error) {

@@ -49,7 +49,8 @@ func (c *sqlCmd) Run(a *app) error {
 	return errors.Join(err, s.close(err == nil))
 }
 
-// sqlSession is a stream of statements to one database.
+// sqlSession is a Hrana stream of statements to one database. Each response returns a baton, which
+// identifies the stream in the next request.
 type sqlSession struct {
 	*sqlCmd
 	app    *app
@@ -58,7 +59,7 @@ type sqlSession struct {
 	token  string // content of the token file at the last request
 }
 
-// run runs statements, and shows what each has given, until one fails.
+// run executes the statements in text and prints their results, up to the first that fails.
 func (s *sqlSession) run(text string) error {
 	results, err := s.send(hrana.Request{Type: "sequence", SQL: &text, WantRows: true})
 	if err != nil {
@@ -78,7 +79,8 @@ func (s *sqlSession) run(text string) error {
 	return nil
 }
 
-// close ends the stream, in which a transaction may be open.
+// close closes the stream, which rolls back any open transaction. If report is true, it returns an error
+// for a failed close or an open transaction; otherwise it returns nil.
 func (s *sqlSession) close(told bool) error {
 	open := hrana.ParseBaton(s.baton).Transaction
 	if s.baton != "" {
@@ -125,5 +127,6 @@ func (s *sqlSession) send(q hrana.Request) (none hrana.BatchResult, err error) {
 	return result.Response.Result, nil
 }
 
-// sqlPatience is how long an answer may take: as long as a read may, and then the search for a primary.
+// sqlTimeout is the minimum timeout of a SQL request. It covers the time limit of a read plus the search
+// for a primary.
 const sqlPatience = time.Minute

@@ -10,10 +10,10 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// maxCell is how many characters of a value a table for people shows.
+// maxCell is the number of characters at which table output truncates a value.
 const maxCell = 200
 
-// show prints what a statement has given: rows, or how many it has changed.
+// show prints a statement's rows or, if it has no result columns, the number of rows that it changed.
 func (s *sqlSession) show(r *hrana.StmtResult) error {
 	if len(r.Cols) == 0 {
 		if r.Affected > 0 {
@@ -28,7 +28,7 @@ func (s *sqlSession) show(r *hrana.StmtResult) error {
 	for i, col := range r.Cols {
 		names[i] = printable(col.Name)
 	}
-	t := newTable(false, names...) // names and values are the user's, and no states
+	t := newTable(false, names...) // no colors: user data could look like a state column
 	for _, row := range r.Rows {
 		cells := make([]string, len(row))
 		for i, v := range row {
@@ -43,7 +43,7 @@ func (s *sqlSession) show(r *hrana.StmtResult) error {
 	return t.print(s.app.out)
 }
 
-// cellOf writes a value as SQL does, but for text.
+// formatCell formats v as a SQL literal, except that text is not quoted.
 func cellOf(v hrana.Value) string {
 	native, err := v.Native()
 	switch native := native.(type) {
@@ -62,7 +62,7 @@ func cellOf(v hrana.Value) string {
 	return "NULL"
 }
 
-// showCSV prints rows for programs: NULL as nothing, and what is binary as it is.
+// showCSV prints rows as CSV, with NULL as an empty field and blobs as raw bytes.
 func (s *sqlSession) showCSV(r *hrana.StmtResult) error {
 	w := csv.NewWriter(s.app.out)
 	line := make([]string, len(r.Cols))
@@ -95,15 +95,16 @@ func (s *sqlSession) showCSV(r *hrana.StmtResult) error {
 	return nil
 }
 
-// sqlResult is what --json prints for each statement.
+// sqlResult is the --json output for one statement.
 type sqlResult struct {
 	Columns   []string `json:"columns"`
-	Rows      [][]any  `json:"rows"` // a value of bytes is {"base64":"…"}
+	Rows      [][]any  `json:"rows"` // a blob is encoded as {"base64":"…"}
 	Changed   int64    `json:"changed"`
 	LastRowID int64    `json:"last_insert_rowid"`
 }
 
-// showJSON prints all results as one value, also if the last statement has failed.
+// showJSON prints the results as one JSON array. If a statement failed, it prints the preceding results and
+// returns the error.
 func (s *sqlSession) showJSON(all hrana.BatchResult) error {
 	results := []sqlResult{}
 	for i, r := range all.Results {
@@ -128,7 +129,7 @@ func (s *sqlSession) showJSON(all hrana.BatchResult) error {
 	return s.app.printJSON(results)
 }
 
-// failed prints what was done before a statement failed.
+// showPartial prints the results that precede a failed statement and returns that statement's error.
 func (s *sqlSession) failed(results []sqlResult, why error) error {
 	if err := s.app.printJSON(results); err != nil {
 		return err
@@ -142,7 +143,7 @@ func jsonOf(v hrana.Value) any {
 	case []byte:
 		return map[string][]byte{"base64": native}
 	case int64:
-		return json.Number(strconv.FormatInt(native, 10)) // whole, however large
+		return json.Number(strconv.FormatInt(native, 10)) // preserves all 64 bits
 	}
 	return native
 }

@@ -11,14 +11,15 @@ import (
 	"golang.org/x/term"
 )
 
-// shellHelp is what .help shows.
+// shellHelp is the output of .help.
 const shellHelp = `A statement ends with a semicolon, and may have several lines.
 .tables          names of tables and views
 .schema [TABLE]  how they were made
 .quit            end; so does Ctrl-D
 `
 
-// shell runs statements that a person types. done is false if no person is there.
+// shell runs the interactive SQL shell. It returns false without doing anything if standard input is not a
+// terminal.
 func (s *sqlSession) shell() (done bool, err error) {
 	in, ok := s.app.in.(*os.File)
 	if !ok || !term.IsTerminal(int(in.Fd())) {
@@ -33,13 +34,14 @@ func (s *sqlSession) shell() (done bool, err error) {
 		io.Reader
 		io.Writer
 	}{in, s.app.out}, "")
-	// a terminal in this mode has to be told where a line begins
+	// Raw mode needs "\r\n" line endings, so send all output through t, which converts them.
 	s.app = &app{ctx: s.app.ctx, out: t, err: t, settings: s.app.settings}
 	s.app.tell("%s, through the node at %s. .help says what there is beside SQL.\n", s.DB, s.client.Address)
 	return true, errors.Join(s.read(t.ReadLine, t.SetPrompt), s.close(false))
 }
 
-// read runs statements line by line until there are no more, or .quit. What fails is told.
+// readLoop reads lines and executes each complete statement, until end of input or .quit. It prints a
+// statement's error and continues.
 func (s *sqlSession) read(line func() (string, error), prompt func(string)) error {
 	for text := ""; ; {
 		prompt(map[bool]string{true: s.DB + "> ", false: strings.Repeat(" ", len(s.DB)-1) + "-> "}[text == ""])
@@ -68,7 +70,8 @@ func (s *sqlSession) read(line func() (string, error), prompt func(string)) erro
 	}
 }
 
-// dotCommand returns the SQL that a command stands for. Errors: [io.EOF] ends the session.
+// dotCommand translates a command such as .tables into SQL. It returns [io.EOF] for .quit and .exit, and
+// the help text as an error for anything unknown.
 func dotCommand(line string) (sql string, err error) {
 	const objects = "SELECT %s FROM sqlite_schema WHERE name NOT LIKE 'sqlite\\_%%' ESCAPE '\\' AND %s ORDER BY name;"
 	words := strings.Fields(line)
@@ -87,14 +90,15 @@ func dotCommand(line string) (sql string, err error) {
 }
 
 var (
-	// opaque is what a semicolon doesn't end a statement in: literals, names and comments.
+	// quotedOrComment matches string literals, quoted identifiers and comments, in which a semicolon does not
+	// end a statement.
 	opaque     = regexp.MustCompile("(?s)'[^']*'|\"[^\"]*\"|`[^`]*`|\\[[^]]*\\]|--[^\n]*|/\\*.*?\\*/")
 	unclosed   = regexp.MustCompile("['\"`\\[]|/\\*")
 	trigger    = regexp.MustCompile(`(?i)^\s*CREATE\s+(TEMP\s+|TEMPORARY\s+)?TRIGGER\b`)
 	triggerEnd = regexp.MustCompile(`(?i);\s*END\s*;\s*$`)
 )
 
-// complete tells whether a text ends where a statement does.
+// endsStatement reports whether text ends with a complete SQL statement.
 func complete(text string) bool {
 	text = opaque.ReplaceAllString(text, " x ")
 	if unclosed.MatchString(text) {

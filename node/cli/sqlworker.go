@@ -9,12 +9,12 @@ import (
 	"github.com/lsnode/lsnode/node/internal/sql/engine"
 )
 
-// sqlWorkerCmd is the process that a running node starts when somebody sends it SQL.
+// sqlWorkerCmd runs the worker process that a node starts on demand to execute clients' SQL.
 type sqlWorkerCmd struct{}
 
 // Run implements "lsnode sql-worker".
 func (*sqlWorkerCmd) Run(*app) error {
-	signal.Ignore(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT) // its node ends it
+	signal.Ignore(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT) // the node stops the worker itself
 	if err := engine.Main(); err != nil {
 		return usageError{err}
 	}

@@ -12,8 +12,7 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// writeStatus writes a status for people. Nothing of it is for programs: they
-// take the JSON.
+// writeStatus prints st as text. The format is not stable; scripts should use --json.
 func writeStatus(w io.Writer, p palette, st api.Status) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "cluster %s   epoch %d   primary %s   this node %s (%s)\n",
@@ -38,7 +37,7 @@ func writeStatus(w io.Writer, p palette, st api.Status) error {
 		nodes.row(n.Name, cmp.Or(string(n.Role), "-"), yesNo(n.Voter), yesNo(n.Alive), cmp.Or(n.Version, "-"), n.Address,
 			cmp.Or(n.HTTP, "-"))
 	}
-	_ = nodes.print(&b) // into memory
+	_ = nodes.print(&b) // a strings.Builder never fails
 	if st.Voters.Note != "" {
 		fmt.Fprintf(&b, "\n%s\n", p.paint(red, printable(st.Voters.Note)))
 	}
@@ -84,8 +83,7 @@ func writeStatus(w io.Writer, p palette, st api.Status) error {
 	return nil
 }
 
-// writeToken says what is under way with the cluster's token, or wrong with this
-// node's.
+// writeToken writes any error with this node's token, and the progress of a token rotation.
 func writeToken(b *strings.Builder, p palette, t api.Token) {
 	if t.Error != "" {
 		fmt.Fprintf(b, "%s: %s\n\n", p.paint(red, "this node's token"), printable(t.Error))
@@ -109,8 +107,8 @@ func writeToken(b *strings.Builder, p palette, t api.Token) {
 	b.WriteByte('\n')
 }
 
-// writeVersions says that the nodes run different versions, and loudly if this one's
-// is not the newest.
+// writeVersions writes a warning if the nodes run different versions, and a stronger one if another node is
+// newer than this one.
 func writeVersions(b *strings.Builder, p palette, st api.Status) {
 	versions := st.Versions()
 	if len(versions) < 2 {
@@ -130,7 +128,7 @@ func writeDatabases(b *strings.Builder, p palette, databases []api.Database) {
 		table.row(db.Name, stateOf(db), strconv.FormatUint(db.Epoch, 10), decimal(db.TXID), decimal(db.SyncedTXID),
 			lag(db), strconv.FormatUint(db.LagTXIDs, 10), size(db.WALBytes), db.Path)
 	}
-	_ = table.print(b) // into memory
+	_ = table.print(b) // a strings.Builder never fails
 	for _, db := range databases {
 		if db.Error != "" {
 			fmt.Fprintf(b, "\n%s: %s\n", printable(db.Name), printable(db.Error))
@@ -149,7 +147,7 @@ func writeDatabases(b *strings.Builder, p palette, databases []api.Database) {
 	}
 }
 
-// writeReceivers says how far changed rows were sent.
+// writeSinks writes the delivery progress and errors of each change data capture sink.
 func writeReceivers(b *strings.Builder, p palette, databases []api.Database) {
 	table, waits := newTable(p, "RECEIVER", "DATABASE", "SENT", "OF", "TO"), ""
 	some := false
@@ -168,7 +166,7 @@ func writeReceivers(b *strings.Builder, p palette, databases []api.Database) {
 	}
 	if some {
 		b.WriteByte('\n')
-		_ = table.print(b) // into memory
+		_ = table.print(b) // a strings.Builder never fails
 		b.WriteString(waits)
 	}
 }
@@ -199,7 +197,7 @@ func writeArchive(b *strings.Builder, p palette, a api.ArchivePlace, encrypted b
 		table.row(db.Name, decimal(db.TXID), of, backlog, waiting, proof(db.ProvenTXID, db.ProvenAt),
 			proof(db.TestedTXID, db.TestedAt))
 	}
-	_ = table.print(b) // into memory
+	_ = table.print(b) // a strings.Builder never fails
 	for _, db := range a.Databases {
 		if db.Error != "" {
 			fmt.Fprintf(b, "\narchive of %s: %s\n", printable(db.Name), printable(db.Error))
@@ -207,8 +205,8 @@ func writeArchive(b *strings.Builder, p palette, a api.ArchivePlace, encrypted b
 	}
 }
 
-// writeVote says what the archive does as the third voter of two hosts, and loudly if no host
-// may fail.
+// writeVote writes the state of the archive voter, with a warning if the cluster cannot currently survive
+// the loss of a host.
 func writeVote(b *strings.Builder, p palette, v *api.ArchiveVote) {
 	if v == nil {
 		return
@@ -233,7 +231,8 @@ func writeVote(b *strings.Builder, p palette, v *api.ArchiveVote) {
 	}
 }
 
-// proof says up to where the archive could be restored, and when that was shown.
+// describeRestoreCheck formats the TXID up to which the archive was shown to be restorable, and the time of
+// that check.
 func proof(txid, at string) string {
 	if at == "" {
 		return "-"
@@ -241,7 +240,7 @@ func proof(txid, at string) string {
 	return fmt.Sprintf("up to %s, %s", decimal(txid), localTime(at))
 }
 
-// stateOf says what is done with a database, and how much of a copy is there.
+// describeState returns a database's state, followed by a percentage if it reports progress.
 func stateOf(db api.Database) string {
 	if db.Progress == nil {
 		if db.State == api.StateUnmade {
@@ -252,7 +251,7 @@ func stateOf(db api.Database) string {
 	return fmt.Sprintf("%s %d%%", db.State, db.Progress.Percent())
 }
 
-// notMade is what is said of a database that no application has made yet.
+// notCreatedLabel is the state shown for a database that no application has created yet.
 const notMade = "not made yet"
 
 func yesNo(b bool) string {
@@ -262,7 +261,7 @@ func yesNo(b bool) string {
 	return "no"
 }
 
-// decimal writes a TXID as the number that it is.
+// decimal converts a hexadecimal TXID to decimal. It returns "-" if txid is empty or invalid.
 func decimal(txid string) string {
 	n, err := strconv.ParseUint(txid, 16, 64)
 	if err != nil {

@@ -15,7 +15,7 @@ type switchoverCmd struct {
 	Timeout time.Duration `help:"How long it may take." default:"30s"`
 }
 
-// Run implements "lsnode switchover": it prints the new primary's name.
+// Run implements "lsnode switchover". It prints the new primary's name.
 func (c *switchoverCmd) Run(a *app) error {
 	client, err := c.changer()
 	if err != nil {

@@ -15,7 +15,7 @@ type syncCmd struct {
 	Timeout  time.Duration `help:"How long to wait." default:"5s"`
 }
 
-// Run implements "lsnode sync": the bookmark goes to stdout alone.
+// Run implements "lsnode sync". It prints only the bookmark, for use in scripts.
 func (c *syncCmd) Run(a *app) error {
 	client, err := c.reader()
 	if err != nil {

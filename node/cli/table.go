@@ -8,10 +8,10 @@ import (
 	"unicode/utf8"
 )
 
-// palette tells whether to write in colour.
+// palette is true if output should be colored.
 type palette bool
 
-// The colours, as a terminal's own theme has them.
+// ANSI escape sequences. The actual shades depend on the terminal's theme.
 const (
 	bold    = "\x1b[1m"
 	red     = "\x1b[31m"
@@ -20,15 +20,14 @@ const (
 	unpaint = "\x1b[0m"
 )
 
-// palette is for what goes to w: colours on a terminal, unless the person, by
-// NO_COLOR, or the terminal wants none.
+// palette enables colors if w is a terminal, unless NO_COLOR is nonempty or TERM is "dumb".
 func (a *app) palette(w io.Writer) palette {
 	no, _ := lookup(a.settings.environ, "NO_COLOR")
 	kind, _ := lookup(a.settings.environ, "TERM")
 	return palette(isTerminal(w) && no == "" && kind != "dumb")
 }
 
-// paint writes text in a colour.
+// paint returns text in the given color, if colors are enabled.
 func (p palette) paint(colour, text string) string {
 	if !bool(p) || colour == "" || text == "" {
 		return text
@@ -36,13 +35,14 @@ func (p palette) paint(colour, text string) string {
 	return colour + text + unpaint
 }
 
-// state paints a word that says how something is.
+// state returns a role or state in the color that colorOf assigns to it.
 func (p palette) state(word string) string { return p.paint(colourOf(word), word) }
 
-// colourOf returns the colour of a role, a state or a result: green for what is
-// as it should be, yellow for what is on its way, red for what needs a person.
+// colorOf returns the color of a role, state or result: green for healthy, yellow for transitional or
+// uncertain, and red if an operator must act.
 func colourOf(word string) string {
-	if state, _, ok := strings.Cut(word, " "); ok && strings.HasSuffix(word, "%") { // how far it is
+	// strip the percentage, as in "seeding 49%"
+	if state, _, ok := strings.Cut(word, " "); ok && strings.HasSuffix(word, "%") {
 		word = state
 	}
 	switch word {
@@ -56,7 +56,7 @@ func colourOf(word string) string {
 	return ""
 }
 
-// table lines up cells in columns, two blanks apart.
+// table aligns cells in columns separated by two spaces.
 type table struct {
 	palette palette
 	indent  string
@@ -66,8 +66,7 @@ type table struct {
 
 func newTable(p palette, header ...string) *table { return &table{palette: p, header: header} }
 
-// row adds cells that others have chosen, without what would move a terminal's
-// cursor.
+// row appends a row. Cells may hold untrusted text, so control characters are replaced.
 func (t *table) row(cells ...string) {
 	for i, c := range cells {
 		cells[i] = printable(c)
@@ -99,7 +98,8 @@ func (t *table) print(w io.Writer) error {
 	return nil
 }
 
-// line writes one row. Colours take no place; the last cell is not filled up.
+// writeRow writes one row. Escape sequences do not count toward a column's width, and the last cell is not
+// padded.
 func (t *table) line(b *strings.Builder, cells []string, widths []int, colour func(column int) string) {
 	blanks := len(t.indent)
 	for i, c := range cells {
@@ -113,8 +113,8 @@ func (t *table) line(b *strings.Builder, cells []string, widths []int, colour fu
 	b.WriteByte('\n')
 }
 
-// colour returns that of a cell: only columns that hold states have any, since
-// names are free to be what they like.
+// cellColor returns the color of a cell. Only state columns are colored, so that a node named "primary" is
+// not.
 func (t *table) colour(column int, cell string) string {
 	if column >= len(t.header) {
 		return ""
@@ -128,7 +128,7 @@ func (t *table) colour(column int, cell string) string {
 	return ""
 }
 
-// counted writes a number of things: of one, without the s.
+// pluralize formats a count and a noun, such as "1 row" or "2 rows".
 func counted(n int, thing string) string {
 	if n == 1 {
 		return "1 " + thing

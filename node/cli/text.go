@@ -8,13 +8,13 @@ import (
 	"unicode/utf8"
 )
 
-// tell writes a message for people to standard error. Names, paths and other programs' errors in
-// it can't move a terminal's cursor.
+// messagef prints a message to standard error. It replaces control characters, so that names, paths and
+// remote errors cannot inject terminal escape sequences.
 func (a *app) tell(format string, values ...any) {
 	fmt.Fprint(a.err, readable(fmt.Sprintf(format, values...)))
 }
 
-// readable puts question marks for what a terminal would obey, in text of several lines.
+// printableLines is like printable, but preserves newlines.
 func readable(text string) string {
 	lines := strings.Split(text, "\n")
 	for i, line := range lines {
@@ -23,7 +23,8 @@ func readable(text string) string {
 	return strings.Join(lines, "\n")
 }
 
-// printable does that for one line: a line break is one more thing that goes.
+// printable replaces tabs with spaces, and other non-printable characters, including newlines, with
+// question marks.
 func printable(s string) string {
 	return strings.Map(func(r rune) rune {
 		switch {
@@ -36,12 +37,14 @@ func printable(s string) string {
 	}, s)
 }
 
-// localOnly are the commands that take file names and tell no node of them.
+// localOnly lists the commands that never send file names to a node, and can therefore accept names that
+// are not UTF-8.
 var localOnly = []string{"restore", "release", "archive", "quarantine", "config", "token", "completion", "complete",
 	"demo", "demo-app", "guard", "sql-worker"}
 
-// checkText refuses settings that can't be told as they are: nodes and files of a data dir speak
-// UTF-8, in which other bytes would become another name.
+// checkUTF8 rejects arguments and LSNODE_ variables that are not valid UTF-8. The API and the files in the
+// data directory use UTF-8, so invalid bytes would silently change a name. Arguments of localOnly commands
+// are exempt.
 func checkText(args, environ []string) error {
 	for i, arg := range args {
 		if utf8.ValidString(arg) || slices.Contains(localOnly, args[0]) {
@@ -59,10 +62,10 @@ func checkText(args, environ []string) error {
 	return nil
 }
 
-// word is one of several that a flag takes, in capitals too.
+// enumValue is the value of a case-insensitive enum flag.
 type word string
 
-// UnmarshalText reads it.
+// UnmarshalText stores text in lower case.
 func (w *word) UnmarshalText(text []byte) error {
 	*w = word(strings.ToLower(string(text)))
 	return nil

@@ -35,6 +35,6 @@ func writeTimingChanges(b *strings.Builder, p palette, changes []api.TimingChang
 	for _, c := range changes {
 		table.row(strconv.FormatUint(c.Epoch, 10), c.At.Local().Format(time.DateTime), c.Level, c.Was, c.Cause, c.Reason)
 	}
-	_ = table.print(b) // into memory
+	_ = table.print(b) // a strings.Builder never fails
 	b.WriteByte('\n')
 }

@@ -14,7 +14,8 @@ type tokenNewCmd struct {
 	Output string   `short:"o" help:"Write it to this file, which only its owner can read; a token that is there already stays. Default: show it." placeholder:"FILE"`
 }
 
-// addSQL adds a token to a file, and shows it, since it is for a client.
+// addSQL adds a new SQL token to the -o file. It also prints the token, because the user has to pass it to
+// a client.
 func (c *tokenNewCmd) addSQL(a *app) error {
 	if c.Output == "" || c.HTTP {
 		return usagef("--for-sql needs the file to which the token is added, as -o, and no --for-http")

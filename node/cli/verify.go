@@ -21,11 +21,10 @@ type verifyCmd struct {
 	Timeout time.Duration `help:"How long one database may take." default:"30m"`
 }
 
-// errDiffers says that some node has not what the primary has, or had not.
+// errDiffers indicates that a node differs from the primary, had damaged pages, or could not be verified.
 var errDiffers = errors.New("not all nodes have what the primary has, undamaged")
 
-// Run implements "lsnode verify". Damage that was found is an error also when it
-// is repaired by now.
+// Run implements "lsnode verify". It fails if damage was found, even if the damage has been repaired.
 func (c *verifyCmd) Run(a *app) error {
 	client, err := c.changer()
 	if err != nil {
@@ -86,7 +85,7 @@ func writeVerified(w io.Writer, p palette, all []api.Verified) error {
 	return nil
 }
 
-// resultOf says in short what was found on a node.
+// describeResult returns the RESULT column for a node.
 func resultOf(n api.VerifiedNode) string {
 	switch {
 	case n.Equal:

@@ -17,10 +17,10 @@ func (c versionCmd) Run(a *app) error {
 		fmt.Sprintf("lsnode %s\nSQLite %s, %s, %s/%s", a.version(), sqlite, runtime.Version(), runtime.GOOS, runtime.GOARCH))
 }
 
-// versionFlag is "lsnode version" as most other programs know it.
+// versionFlag implements --version, the conventional equivalent of "lsnode version".
 type versionFlag bool
 
-// BeforeReset shows the version before anything else is looked at.
+// BeforeReset is a kong hook that prints the version before other flags and arguments are validated.
 func (versionFlag) BeforeReset(a *app) error {
 	if err := (versionCmd{}).Run(a); err != nil {
 		return err
@@ -28,8 +28,8 @@ func (versionFlag) BeforeReset(a *app) error {
 	return errShown
 }
 
-// version is what the linker was told, or what the Go command has written into the
-// program: a release's tag, or the revision it was built from.
+// version returns the version set by the linker. Without one it uses the module version or VCS revision
+// from the build information, and finally "devel".
 func (a *app) version() string {
 	if a.program.Release != "" {
 		return a.program.Release

@@ -7,10 +7,11 @@ import (
 	"github.com/lsnode/lsnode/node/internal/archiving/voterlog"
 )
 
-// voted reads archives with what their vote holds beyond them.
+// voted opens archives so that they include the transactions that only the archive voter holds.
 type voted = voterlog.Restorer
 
-// withoutVote returns the archive itself of what voted has opened.
+// withoutVote returns the underlying archive of a store that voted opened. It returns any other store
+// unchanged.
 func withoutVote(st store.Store) store.Store {
 	if e, ok := st.(*voterlog.Overlay); ok {
 		return e.Store

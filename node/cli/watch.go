@@ -23,11 +23,11 @@ const (
 	minInterval     = 100 * time.Millisecond
 )
 
-// interval is the value of a flag that may be given without one: --watch,
-// --watch=2s, --watch 2s. Zero means that it was not given.
+// interval is the value of a duration flag whose argument is optional: --watch, --watch=2s or --watch 2s.
+// Zero means that the flag is absent.
 type interval time.Duration
 
-// IsBool lets the flag stand alone.
+// IsBool makes kong accept the flag without a value.
 func (*interval) IsBool() bool { return true }
 
 // Decode implements [kong.MapperValue].
@@ -45,8 +45,8 @@ func (i *interval) Decode(ctx *kong.DecodeContext) error {
 	return nil
 }
 
-// watch shows what get returns, again and again, until the program is told to
-// stop. A node that can't be reached at first is an error; later it is waited for.
+// watch polls get and shows each status on v until the command is interrupted. It returns an error if the
+// first call of get fails. Later failures are shown and retried.
 func (a *app) watch(every time.Duration, v view, get func() (api.Status, error)) (err error) {
 	defer func() { err = errors.Join(err, v.end()) }()
 	for reached := false; ; {
@@ -71,15 +71,14 @@ func (a *app) watch(every time.Duration, v view, get func() (api.Status, error))
 	}
 }
 
-// view is where a watched status is shown. Only one goroutine uses it.
+// view displays the output of "status --watch". It is used by one goroutine only.
 type view interface {
-	show(st api.Status) error // st is what the node knows now
-	lost(cause error) error   // the node can't be asked at present
+	show(st api.Status) error // displays the latest status
+	lost(cause error) error   // reports that the node is currently unreachable
 	end() error
 }
 
-// newView returns one that redraws a terminal, or writes line by line what
-// changes to anything else, and where JSON is wanted.
+// newView returns a screenView for text output to a terminal, and an appendView otherwise.
 func (c *statusCmd) newView(a *app) view {
 	if f, ok := a.out.(*os.File); ok && isTerminal(f) && !c.JSON {
 		return &screen{
@@ -90,12 +89,12 @@ func (c *statusCmd) newView(a *app) view {
 	return &changes{w: a.out, err: a.err, json: c.JSON}
 }
 
-// changes writes each status that differs from the one before.
+// appendView prints each status that differs from the previous one.
 type changes struct {
 	w, err io.Writer
 	json   bool
-	last   []byte // what was shown last, without clocks
-	gone   bool   // it was said that the node can't be asked
+	last   []byte // JSON of the last status printed, after withoutClocks
+	gone   bool   // the current outage has already been reported
 }
 
 func (v *changes) show(st api.Status) error {
@@ -135,7 +134,7 @@ func (v *changes) lost(cause error) error {
 
 func (v *changes) end() error { return nil }
 
-// withoutClocks returns what of a status changes only when something happens.
+// withoutClocks returns st with the fields zeroed that change merely because time passes.
 func withoutClocks(st api.Status) api.Status {
 	st.Databases = slices.Clone(st.Databases)
 	for i := range st.Databases {
@@ -149,7 +148,7 @@ func withoutClocks(st api.Status) api.Status {
 	return st
 }
 
-// withoutWaiting returns archived databases without what grows by itself.
+// withoutBacklogAge returns a copy of databases with BacklogSeconds zeroed.
 func withoutWaiting(databases []api.ArchiveDatabase) []api.ArchiveDatabase {
 	databases = slices.Clone(databases)
 	for i := range databases {
@@ -158,14 +157,14 @@ func withoutWaiting(databases []api.ArchiveDatabase) []api.ArchiveDatabase {
 	return databases
 }
 
-// screen redraws a terminal in place, without a flicker. Long lines are cut off
-// at the terminal's edge, and what is below its last line is counted.
+// screenView redraws a terminal in place, without flicker. Long lines are clipped at the right edge, and
+// lines that do not fit below are replaced by their count.
 type screen struct {
 	w       io.Writer
 	palette palette
 	every   time.Duration
-	height  func() int // of the terminal, in lines
-	body    string     // the status shown last
+	height  func() int // returns the terminal's height in lines
+	body    string     // text of the most recent status
 	drawn   bool
 }
 
@@ -180,8 +179,8 @@ func (v *screen) show(st api.Status) error {
 
 func (v *screen) lost(cause error) error { return v.draw(printable(cause.Error()) + ": asking again") }
 
-// What a terminal is told: to hide the cursor, to cut lines off, to clear; and
-// the opposite.
+// screenBegin hides the cursor, disables line wrapping and clears the screen. screenEnd restores wrapping
+// and the cursor.
 const (
 	screenBegin = "\x1b[?25l\x1b[?7l\x1b[2J"
 	screenEnd   = "\x1b[?7h\x1b[?25h"
