@@ -28,12 +28,12 @@ type archiveListCmd struct {
 
 // Run implements "lsnode archive list".
 func (c *archiveListCmd) Run(a *app) error {
-	places, err := c.find(a, c.URL, restore.Target{}, true)
+	locations, err := c.find(a, c.URL, restore.Target{}, true)
 	if err != nil {
 		return err
 	}
 	listings := []*restore.Listing{}
-	_, sources := sourcesOf(places)
+	_, sources := sourcesOf(locations)
 	for _, source := range sources {
 		l, err := source.List(a.ctx)
 		if err != nil {
@@ -55,10 +55,10 @@ func (c *archiveListCmd) Run(a *app) error {
 // writeListing prints a database's restorable ranges, problems, epochs and snapshots as text.
 func writeListing(w io.Writer, p palette, l *restore.Listing) error {
 	name := cmp.Or(l.Database, "Litestream replica")
-	fmt.Fprintf(w, "%s: %s, %s\n", printable(name), counted(l.Objects, "object"), size(l.Bytes))
+	fmt.Fprintf(w, "%s: %s, %s\n", printable(name), pluralize(l.Objects, "object"), formatSize(l.Bytes))
 	for _, r := range l.Ranges {
 		fmt.Fprintf(w, "  can be restored from transaction %d (%s) to %d (%s), at %s\n",
-			r.First, exactly(r.FirstTime), r.Last, exactly(r.LastTime), counted(r.Points, "point"))
+			r.First, exactTime(r.FirstTime), r.Last, exactTime(r.LastTime), pluralize(r.Points, "point"))
 	}
 	for _, e := range l.Epochs {
 		if e.Last > e.Branch && (!e.OnChain || e.Beyond > 0) {
@@ -73,24 +73,24 @@ func writeListing(w io.Writer, p palette, l *restore.Listing) error {
 	table := newTable(p, "EPOCH", "FOLLOWS", "FROM", "TO", "SEGMENTS", "SNAPSHOTS", "SIZE", "BEGUN", "NODE")
 	table.indent = "  "
 	for _, e := range l.Epochs {
-		table.row(strconv.FormatUint(uint64(e.Epoch), 10), followsOf(e), strconv.FormatUint(uint64(e.First), 10),
+		table.row(strconv.FormatUint(uint64(e.Epoch), 10), describeParent(e), strconv.FormatUint(uint64(e.First), 10),
 			strconv.FormatUint(uint64(e.Last), 10),
-			segmentsOf(e), strconv.Itoa(len(e.Snapshots)), size(e.Bytes), begunOf(e), cmp.Or(e.NodeName, e.Node))
+			describeSegments(e), strconv.Itoa(len(e.Snapshots)), formatSize(e.Bytes), describeCreated(e), cmp.Or(e.NodeName, e.Node))
 	}
 	for _, e := range l.Epochs {
 		for _, s := range e.Snapshots {
 			table.row("snapshot", "epoch "+strconv.FormatUint(uint64(e.Epoch), 10), "", strconv.FormatUint(uint64(s.TXID), 10),
-				"", "", size(s.Bytes), exactly(s.Time), "")
+				"", "", formatSize(s.Bytes), exactTime(s.Time), "")
 		}
 	}
 	return table.print(w)
 }
 
 // exactTime formats a commit time at full precision, so that passing it to --timestamp selects that commit.
-func exactly(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
+func exactTime(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
 
 // describeParent returns the FOLLOWS column for e: its parent epoch and the TXID at which it branched off.
-func followsOf(e restore.ListedEpoch) string {
+func describeParent(e restore.ListedEpoch) string {
 	switch {
 	case !e.OnChain:
 		return "(not read)"
@@ -100,7 +100,7 @@ func followsOf(e restore.ListedEpoch) string {
 	return fmt.Sprintf("epoch %d, %d", e.Parent, e.Branch)
 }
 
-func segmentsOf(e restore.ListedEpoch) string {
+func describeSegments(e restore.ListedEpoch) string {
 	text := strconv.Itoa(e.Segments)
 	if e.Beyond > 0 {
 		text += fmt.Sprintf(" (%d after the branch)", e.Beyond)
@@ -108,7 +108,7 @@ func segmentsOf(e restore.ListedEpoch) string {
 	return text
 }
 
-func begunOf(e restore.ListedEpoch) string {
+func describeCreated(e restore.ListedEpoch) string {
 	if e.Created.IsZero() {
 		return "-"
 	}
@@ -130,17 +130,17 @@ func (c *archiveCheckCmd) Run(a *app) error {
 	if c.Parallelism < 1 || c.Parallelism > 16 {
 		return usagef("--parallelism %d: want 1 to 16", c.Parallelism)
 	}
-	places, err := c.find(a, c.URL, restore.Target{}, true)
+	locations, err := c.find(a, c.URL, restore.Target{}, true)
 	if err != nil {
 		return err
 	}
 	all := []*restore.Checked{}
 	var first string
-	names, sources := sourcesOf(places)
+	names, sources := sourcesOf(locations)
 	for i, source := range sources {
 		bar := newBar(a.err)
 		checked, err := source.Check(a.ctx, c.Parallelism, bar.show)
-		bar.end()
+		bar.finish()
 		if err != nil {
 			return err
 		}
@@ -158,15 +158,15 @@ func (c *archiveCheckCmd) Run(a *app) error {
 		}
 	}
 	if first != "" {
-		return fmt.Errorf("check %s: %w: %s", places[0].url, errBadArchive, first)
+		return fmt.Errorf("check %s: %w: %s", locations[0].url, errBadArchive, first)
 	}
 	return nil
 }
 
 // writeChecked prints the result of checking one database as text.
 func writeChecked(w io.Writer, name string, c *restore.Checked) {
-	fmt.Fprintf(w, "%s: %s, %s, read whole: %s\n", printable(name), counted(c.Objects, "object"), size(c.Bytes),
-		counted(len(c.Problems), "problem"))
+	fmt.Fprintf(w, "%s: %s, %s, read whole: %s\n", printable(name), pluralize(c.Objects, "object"), formatSize(c.Bytes),
+		pluralize(len(c.Problems), "problem"))
 	for _, p := range c.Problems {
 		unread := ""
 		if p.Unread {

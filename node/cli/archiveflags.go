@@ -31,7 +31,7 @@ func splitURLs(value string) (all []string) {
 }
 
 // nonEmptyURLs converts urls to strings and drops the empty ones: "--archive=" means no archive.
-func texts(urls []archiveURL) (all []string) {
+func nonEmptyURLs(urls []archiveURL) (all []string) {
 	for _, url := range urls {
 		if url != "" {
 			all = append(all, string(url))
@@ -42,7 +42,7 @@ func texts(urls []archiveURL) (all []string) {
 
 // archiveDestinations returns the status of each destination of a. If a lists none, its top-level fields
 // describe the only destination.
-func archivePlaces(a api.Archive) []api.ArchivePlace {
+func archiveDestinations(a api.Archive) []api.ArchivePlace {
 	if len(a.Places) > 0 {
 		return a.Places
 	}
@@ -62,24 +62,24 @@ type archiveFlags struct {
 //
 // If inspect is true, the caller only inspects the archive, so databases that cannot be restored are
 // returned too. Otherwise the transactions that only the archive voter holds are included.
-func (f *archiveFlags) find(a *app, named string, target restore.Target, look bool) ([]*place, error) {
-	urls := texts(f.Archive)
+func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect bool) ([]*archiveLocation, error) {
+	urls := nonEmptyURLs(f.Archive)
 	keys, err := f.keys()
 	if err != nil {
 		return nil, err
 	}
-	held := voted{Dir: f.spool, Warn: func(why error) { a.tell("%v\n", why) }}
+	held := voted{Dir: f.spool, Warn: func(why error) { a.messagef("%v\n", why) }}
 	if named != "" && (len(urls) == 0 || !walstream.ValidName(named)) {
-		p, err := findPlace(a.ctx, named, open.Options{Keys: keys})
-		if err == nil && !look && p.name != "" {
+		p, err := resolveLocation(a.ctx, named, open.Options{Keys: keys})
+		if err == nil && !inspect && p.name != "" {
 			p.store, err = held.Open(a.ctx, p.store, p.name)
 		}
-		return []*place{p}, err
+		return []*archiveLocation{p}, err
 	}
 	if len(urls) == 0 {
 		return nil, usagef("no archive is named: give its URL, or --archive as for lsnode run")
 	}
-	places, err := placesAt(urls, open.Options{Keys: keys})
+	places, err := parseDestinations(urls, open.Options{Keys: keys})
 	if err != nil {
 		return nil, err
 	}
@@ -93,15 +93,15 @@ func (f *archiveFlags) find(a *app, named string, target restore.Target, look bo
 			return nil, fmt.Errorf("look at %s: %w", strings.Join(urls, ", "), restore.ErrNoDatabase)
 		}
 	}
-	var all []*place
+	var all []*archiveLocation
 	for _, name := range names {
 		in := places
-		if !look {
+		if !inspect {
 			in = held.Places(places, name)
 		}
-		p, err := a.newest(in, name, target)
-		if err != nil && look {
-			p, err = a.holding(places, name, err)
+		p, err := a.newestLocation(in, name, target)
+		if err != nil && inspect {
+			p, err = a.firstWithData(places, name, err)
 		}
 		if err != nil {
 			return nil, err
@@ -112,7 +112,7 @@ func (f *archiveFlags) find(a *app, named string, target restore.Target, look bo
 }
 
 // parseDestinations parses urls into archive destinations without contacting them.
-func placesAt(urls []string, options open.Options) (places []restore.Place, err error) {
+func parseDestinations(urls []string, options open.Options) (places []restore.Place, err error) {
 	for _, url := range urls {
 		at, err := open.Parse(url)
 		if err != nil {
@@ -126,34 +126,34 @@ func placesAt(urls []string, options open.Options) (places []restore.Place, err 
 
 // newestLocation returns the destination with the database's newest restore point for target. It prints a
 // message for each destination that could not be used.
-func (a *app) newest(places []restore.Place, name string, target restore.Target) (*place, error) {
+func (a *app) newestLocation(places []restore.Place, name string, target restore.Target) (*archiveLocation, error) {
 	point, rest, err := restore.Newest(a.ctx, places, name, target, restore.Patience)
 	if err != nil {
 		return nil, err
 	}
 	for _, why := range rest {
-		a.tell("%s is read from %s, since another place does not serve: %v\n", name, point.Store.URL(), why)
+		a.messagef("%s is read from %s, since another place does not serve: %v\n", name, point.Store.URL(), why)
 	}
-	return &place{url: point.Store.URL(), store: point.Store, name: name, point: point}, nil
+	return &archiveLocation{url: point.Store.URL(), store: point.Store, name: name, point: point}, nil
 }
 
 // firstWithData is the fallback for a database that cannot be restored. It returns the first destination
 // that has any epoch of the database, or restoreErr if none does.
-func (a *app) holding(places []restore.Place, name string, why error) (*place, error) {
+func (a *app) firstWithData(places []restore.Place, name string, restoreErr error) (*archiveLocation, error) {
 	for _, p := range places {
 		st, err := p.Open(a.ctx)
 		if err != nil {
 			continue
 		}
 		if epochs, err := restore.NewSource(st, name).Epochs(a.ctx); err == nil && len(epochs) > 0 {
-			return &place{url: p.URL, store: st, name: name}, nil
+			return &archiveLocation{url: p.URL, store: st, name: name}, nil
 		}
 	}
-	return nil, why
+	return nil, restoreErr
 }
 
 // findOne is like find, but returns a usage error if several databases match.
-func (f *archiveFlags) findOne(a *app, named string, target restore.Target) (*place, error) {
+func (f *archiveFlags) findOne(a *app, named string, target restore.Target) (*archiveLocation, error) {
 	all, err := f.find(a, named, target, false)
 	if err != nil {
 		return nil, err

@@ -18,7 +18,7 @@ type archiveTestCmd struct {
 // Run implements "lsnode archive test".
 func (c *archiveTestCmd) Run(a *app) error {
 	var tested api.ArchiveTested
-	err := a.changed(&c.localFlags, c.Timeout, func(ctx context.Context, client *api.Client) (err error) {
+	err := a.adminRequest(&c.localFlags, c.Timeout, func(ctx context.Context, client *api.Client) (err error) {
 		tested, err = client.TestArchive(ctx, c.DB, c.Timeout)
 		return err
 	})

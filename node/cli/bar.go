@@ -12,8 +12,8 @@ import (
 
 // bar is a progress bar. It prints nothing unless its output is a terminal.
 type bar struct {
-	w     io.Writer // nil if the output is not a terminal
-	shown time.Time
+	w         io.Writer // nil if the output is not a terminal
+	lastDrawn time.Time
 }
 
 const barWidth = 30
@@ -28,10 +28,10 @@ func newBar(w io.Writer) *bar {
 // show draws the progress of a restore or check, at most every 100 ms until all objects are read. It is not
 // safe for concurrent use.
 func (b *bar) show(p restore.Progress) {
-	if b.w == nil || p.AllBytes == 0 || time.Since(b.shown) < 100*time.Millisecond && p.Objects < p.AllObjects {
+	if b.w == nil || p.AllBytes == 0 || time.Since(b.lastDrawn) < 100*time.Millisecond && p.Objects < p.AllObjects {
 		return
 	}
-	b.draw(line(p))
+	b.draw(restoreProgressLine(p))
 }
 
 // draw overwrites the current terminal line with text.
@@ -39,19 +39,19 @@ func (b *bar) draw(text string) {
 	if b.w == nil {
 		return
 	}
-	b.shown = time.Now()
+	b.lastDrawn = time.Now()
 	fmt.Fprintf(b.w, "\r%s\x1b[K", text)
 }
 
 // restoreProgressLine formats p as a progress bar with byte and object counts.
-func line(p restore.Progress) string {
-	return fmt.Sprintf("%s  %s of %s, %d of %d objects", gauge(p.Bytes, p.AllBytes), size(p.Bytes), size(p.AllBytes),
+func restoreProgressLine(p restore.Progress) string {
+	return fmt.Sprintf("%s  %s of %s, %d of %d objects", gauge(p.Bytes, p.AllBytes), formatSize(p.Bytes), formatSize(p.AllBytes),
 		p.Objects, p.AllObjects)
 }
 
 // replicaProgressLine formats a progress bar for the first database that reports progress, and counts the
 // others that do. It returns "" if there is none.
-func copyLine(databases []api.Database) string {
+func replicaProgressLine(databases []api.Database) string {
 	first, more := "", 0
 	for _, db := range databases {
 		p := db.Progress
@@ -78,8 +78,8 @@ func gauge(done, total int64) string {
 	return fmt.Sprintf("[%s%s] %3d%%", strings.Repeat("#", full), strings.Repeat(".", barWidth-full), 100*done/total)
 }
 
-func (b *bar) end() {
-	if !b.shown.IsZero() {
+func (b *bar) finish() {
+	if !b.lastDrawn.IsZero() {
 		fmt.Fprintln(b.w)
 	}
 }

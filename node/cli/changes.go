@@ -27,20 +27,20 @@ type changesCmd struct {
 // if the node restarts.
 func (c *changesCmd) Run(a *app) error {
 	if c.To != "" {
-		return c.between(a)
+		return c.diffArchive(a)
 	}
-	if !isPlace(c.From) {
+	if !isChangeCursor(c.From) {
 		return usagef("--from %q is no bookmark and no ID of a change: to see what has changed since a time give --to now as well, and --archive",
 			c.From)
 	}
-	client, err := c.changer()
+	client, err := c.adminClient()
 	if err != nil {
 		return err
 	}
 	since := c.From
-	return a.follow(&c.localFlags, "changes of "+c.Database, func(heard func()) error {
+	return a.followStream(&c.localFlags, "changes of "+c.Database, func(received func()) error {
 		err := client.Changes(a.ctx, c.Database, since, c.Table, func(change api.Change) error {
-			heard()
+			received()
 			since = change.ID
 			return c.print(a.out, change)
 		})
@@ -64,7 +64,7 @@ func (c *changesCmd) print(w io.Writer, change api.Change) error {
 }
 
 // changeEvent holds the fields of a change event that the text output uses.
-type changed struct {
+type changeEvent struct {
 	Op            string
 	Key           json.RawMessage
 	Before, After json.RawMessage
@@ -80,7 +80,7 @@ type changed struct {
 // describeChange formats a change event as one line of text. It returns "" for events that the text output
 // omits.
 func describeChange(kind string, data []byte) string {
-	var e changed
+	var e changeEvent
 	if err := json.Unmarshal(data, &e); err != nil {
 		return printable(kind + " " + string(data))
 	}
@@ -102,7 +102,7 @@ func describeChange(kind string, data []byte) string {
 	case "renumbered":
 		what = e.Source.Table + ": its rows have the rowids 1, 2, 3 … now"
 	default:
-		what = e.Source.Table + " " + keyText(e.Key) + e.row()
+		what = e.Source.Table + " " + keyText(e.Key) + e.describeRow()
 	}
 	if e.Source.TS == 0 {
 		return printable(what)
@@ -111,16 +111,16 @@ func describeChange(kind string, data []byte) string {
 }
 
 // describeRow formats a row event. For an update it lists only the columns that changed.
-func (e *changed) row() string {
-	before, after := fieldsOf(e.Before), fieldsOf(e.After)
+func (e *changeEvent) describeRow() string {
+	before, after := parseFields(e.Before), parseFields(e.After)
 	var parts []string
 	switch e.Op {
 	case "d":
-		return " deleted: " + strings.Join(written(before), ", ")
+		return " deleted: " + strings.Join(formatFields(before), ", ")
 	case "c":
-		return " added: " + strings.Join(written(after), ", ")
+		return " added: " + strings.Join(formatFields(after), ", ")
 	case "r":
-		return ": " + strings.Join(written(after), ", ")
+		return ": " + strings.Join(formatFields(after), ", ")
 	}
 	for i, f := range after {
 		if i >= len(before) || !bytes.Equal(before[i].value, f.value) {
@@ -144,7 +144,7 @@ type field struct {
 // String formats f as "name=value".
 func (f field) String() string { return f.name + "=" + valueText(f.value) }
 
-func fieldsOf(object json.RawMessage) (all []field) {
+func parseFields(object json.RawMessage) (all []field) {
 	d := json.NewDecoder(bytes.NewReader(object))
 	if t, err := d.Token(); err != nil || t != json.Delim('{') {
 		return nil
@@ -165,27 +165,27 @@ func fieldsOf(object json.RawMessage) (all []field) {
 
 func keyText(key json.RawMessage) string {
 	var values []string
-	for _, f := range fieldsOf(key) {
+	for _, f := range parseFields(key) {
 		values = append(values, valueText(f.value))
 	}
 	return strings.Join(values, "/")
 }
 
 // maxValueRunes is the length at which the text output truncates a string value.
-const longValue = 60
+const maxValueRunes = 60
 
 func valueText(value json.RawMessage) string {
 	var s string
 	if json.Unmarshal(value, &s) != nil || string(value) == "null" {
 		return strings.ReplaceAll(string(value), "null", "NULL")
 	}
-	if runes := []rune(s); len(runes) > longValue {
-		s = string(runes[:longValue]) + "…"
+	if runes := []rune(s); len(runes) > maxValueRunes {
+		s = string(runes[:maxValueRunes]) + "…"
 	}
 	return s
 }
 
-func written(fields []field) (all []string) {
+func formatFields(fields []field) (all []string) {
 	for _, f := range fields {
 		all = append(all, f.String())
 	}

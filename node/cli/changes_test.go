@@ -127,9 +127,9 @@ func follows(t *testing.T, h host, line string, want ...string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var said strings.Builder
+	var summary strings.Builder
 	for lines := bufio.NewScanner(out); len(want) > 0 && lines.Scan(); {
-		said.WriteString(lines.Text() + "\n")
+		summary.WriteString(lines.Text() + "\n")
 		if strings.Contains(lines.Text(), want[0]) {
 			want = want[1:]
 		}
@@ -137,7 +137,7 @@ func follows(t *testing.T, h host, line string, want ...string) {
 	cancel()
 	_ = cmd.Wait() // it was killed
 	if len(want) > 0 {
-		t.Errorf("%s: no %q in\n%s", line, want, said.String())
+		t.Errorf("%s: no %q in\n%s", line, want, summary.String())
 	}
 }
 
@@ -147,7 +147,7 @@ func TestFollowConnectsAgain(t *testing.T) {
 		ctx, interrupt := context.WithCancel(t.Context())
 		a := &app{ctx: ctx, err: io.Discard, settings: new(settings)}
 		reset, streams := errors.New("connection reset"), 0
-		err := a.follow(new(localFlags), "events", func(heard func()) error {
+		err := a.followStream(new(localFlags), "events", func(heard func()) error {
 			if streams++; streams == 3 {
 				interrupt()
 			}
@@ -158,7 +158,7 @@ func TestFollowConnectsAgain(t *testing.T) {
 			t.Errorf("%d streams, %v", streams, err)
 		}
 		a.ctx = t.Context()
-		if err := a.follow(new(localFlags), "events", func(func()) error { return reset }); !errors.Is(err, reset) {
+		if err := a.followStream(new(localFlags), "events", func(func()) error { return reset }); !errors.Is(err, reset) {
 			t.Errorf("a node that can't be reached: %v", err)
 		}
 	})

@@ -17,7 +17,7 @@ type cli struct {
 	Help        helpFlag    `short:"h" help:"Show what a command does and takes, and end."`
 	ShowVersion versionFlag `name:"version" hidden:"" help:"Show the version, and end."`
 	Config      string      `help:"Read settings from this YAML file; its keys are the flags' names, $${NAME} in a value is a variable of the environment. A running node reads it again on SIGHUP." placeholder:"FILE"`
-	LogLevel    word        `help:"Log from this level on: ${enum}." enum:"debug,info,warn,error" default:"info"`
+	LogLevel    enumValue   `help:"Log from this level on: ${enum}." enum:"debug,info,warn,error" default:"info"`
 
 	Run        runCmd        `cmd:"" help:"Run a node. With an empty data dir it starts a new cluster of one; with a used one it resumes."`
 	Join       joinCmd       `cmd:"" help:"Join a cluster through any of its nodes, and run."`
@@ -85,17 +85,17 @@ func usagef(format string, args ...any) error { return usageError{fmt.Errorf(for
 // main runs the command in args, prints any error, and returns the exit status.
 func (a *app) main(args []string) int {
 	a.args = args
-	defer a.attach()
+	defer a.restoreStderr()
 	command, err := a.execute(args)
 	if err == nil || errors.Is(err, errShown) {
 		return 0
 	}
-	a.tell("lsnode: %v\n", err)
+	a.messagef("lsnode: %v\n", err)
 	if status, ended := childStatus(err); ended {
 		return status
 	}
 	if _, usage := errors.AsType[usageError](err); usage || misconfigured(err) {
-		a.tell("%q says what there is to give.\n", strings.TrimSpace("lsnode "+command)+" --help")
+		a.messagef("%q says what there is to give.\n", strings.TrimSpace("lsnode "+command)+" --help")
 		return 2
 	}
 	return 1
@@ -108,7 +108,7 @@ func (a *app) execute(args []string) (command string, err error) {
 	if err != nil {
 		return command, err
 	}
-	defer a.hangsUp(command)()
+	defer a.cancelOnHangup(command)()
 	return command, parsed.Run()
 }
 
@@ -125,7 +125,7 @@ func (a *app) parser(c *cli) (*kong.Kong, error) {
 		kong.Description("Replicates ordinary SQLite files between hosts: one primary, live copies, automatic failover."),
 		kong.NoDefaultHelp(),
 		kong.ConfigureHelp(kong.HelpOptions{Compact: true}),
-		kong.ValueFormatter(describe),
+		kong.ValueFormatter(formatHelp),
 		kong.Writers(a.out, a.err),
 		kong.Resolvers(a.settings),
 		kong.Bind(a),
@@ -140,7 +140,7 @@ func (a *app) parser(c *cli) (*kong.Kong, error) {
 // parse reads the command line, the environment and the configuration file. It returns the name of the
 // command, as far as it was recognized, even on error.
 func (a *app) parse(args []string) (command string, _ *parsed, err error) {
-	if err := checkText(args, a.settings.environ); err != nil {
+	if err := checkUTF8(args, a.settings.environ); err != nil {
 		return "", nil, usageError{err}
 	}
 	var c cli
@@ -157,7 +157,7 @@ func (a *app) parse(args []string) (command string, _ *parsed, err error) {
 		if errors.As(err, &p) && p.Context != nil {
 			command = commandOf(p.Context)
 		}
-		return command, nil, usageError{suggest(a.settings.locate(err, args), parser.Model, p)}
+		return command, nil, usageError{suggest(a.settings.addFileLine(err, args), parser.Model, p)}
 	}
 	a.setLevel(string(c.LogLevel))
 	return commandOf(read), &parsed{Context: read, cli: &c}, nil
@@ -176,7 +176,7 @@ func commandOf(ctx *kong.Context) string {
 
 // formatHelp returns the help text of v. For a flag it appends the default and the name of the environment
 // variable.
-func describe(v *kong.Value) string {
+func formatHelp(v *kong.Value) string {
 	if v.Flag == nil || !configurable(v.Flag) {
 		return v.Help
 	}

@@ -275,7 +275,7 @@ func TestStatusShowsProgress(t *testing.T) {
 	if !strings.Contains(got.out, "\napp       seeding 49%     ") || !strings.Contains(got.out, "\nb         repairing 100%  ") {
 		t.Error(got.out)
 	}
-	if colourOf("seeding 49%") != yellow {
+	if colorOf("seeding 49%") != yellow {
 		t.Error("its colour is not that of seeding")
 	}
 }

@@ -19,11 +19,11 @@ const (
 
 // completion is the parser state after the words that precede the cursor.
 type completion struct {
-	node  *kong.Node   // the command recognized so far
-	flag  *kong.Flag   // the flag whose value comes next, or nil
-	args  int          // number of positional arguments so far
-	rest  bool         // "--" was seen, so no more flags follow
-	given []*kong.Flag // flags already on the command line
+	node        *kong.Node   // the command recognized so far
+	flag        *kong.Flag   // the flag whose value comes next, or nil
+	args        int          // number of positional arguments so far
+	afterDashes bool         // "--" was seen, so no more flags follow
+	given       []*kong.Flag // flags already on the command line
 }
 
 // completeWords returns the completions of the last element of words, given the preceding ones. words does
@@ -36,7 +36,7 @@ func completeWords(model *kong.Application, words []string) []candidate {
 	}
 	last := len(words) - 1
 	for _, word := range words[:last] {
-		c.take(word)
+		c.consume(word)
 	}
 	return c.candidates(words[last])
 }
@@ -59,15 +59,15 @@ func joinAssignments(words []string) (joined []string) {
 }
 
 // consume advances the state past one complete word.
-func (c *completion) take(word string) {
+func (c *completion) consume(word string) {
 	switch {
 	case c.flag != nil:
 		c.flag = nil
 	case word == "--":
-		c.rest = true
-	case strings.HasPrefix(word, "-") && !c.rest:
+		c.afterDashes = true
+	case strings.HasPrefix(word, "-") && !c.afterDashes:
 		name, _, assigned := strings.Cut(word, "=")
-		flag := c.find(name)
+		flag := c.findFlag(name)
 		if flag == nil {
 			return
 		}
@@ -88,7 +88,7 @@ func (c *completion) take(word string) {
 func (c *completion) flags() []*kong.Flag { return slices.Concat(c.node.AllFlags(true)...) }
 
 // findFlag returns the flag with the given name, such as "--db" or "-o", or nil if there is none.
-func (c *completion) find(name string) *kong.Flag {
+func (c *completion) findFlag(name string) *kong.Flag {
 	for _, f := range c.flags() {
 		if name == "--"+f.Name || f.Short != 0 && name == "-"+string(f.Short) {
 			return f
@@ -102,32 +102,32 @@ func (c *completion) candidates(word string) (all []candidate) {
 	name, value, assigned := strings.Cut(word, "=")
 	switch {
 	case c.flag != nil:
-		return valuesOf(c.flag.Value, c.flag.PlaceHolder, "", word)
-	case strings.HasPrefix(word, "-") && assigned && !c.rest:
-		if f := c.find(name); f != nil {
-			return valuesOf(f.Value, f.PlaceHolder, name+"=", value)
+		return completeValue(c.flag.Value, c.flag.PlaceHolder, "", word)
+	case strings.HasPrefix(word, "-") && assigned && !c.afterDashes:
+		if f := c.findFlag(name); f != nil {
+			return completeValue(f.Value, f.PlaceHolder, name+"=", value)
 		}
 		return nil
-	case !strings.HasPrefix(word, "-") || c.rest:
+	case !strings.HasPrefix(word, "-") || c.afterDashes:
 		for _, n := range c.node.Children {
 			if !n.Hidden && strings.HasPrefix(n.Name, word) {
-				all = append(all, candidate{n.Name, brief(n.Help)})
+				all = append(all, candidate{n.Name, firstSentence(n.Help)})
 			}
 		}
 		if args := c.node.Positional; len(args) > 0 {
 			at := min(c.args, len(args)-1)
 			if c.args < len(args) || args[at].IsCumulative() {
-				all = append(all, valuesOf(args[at], strings.ToUpper(args[at].Name), "", word)...)
+				all = append(all, completeValue(args[at], strings.ToUpper(args[at].Name), "", word)...)
 			}
 		}
 	}
-	if c.rest || len(all) > 0 || len(c.node.Children) > 0 && word == "" {
+	if c.afterDashes || len(all) > 0 || len(c.node.Children) > 0 && word == "" {
 		return all
 	}
 	for _, f := range c.flags() {
 		again := f.IsCumulative() || !slices.Contains(c.given, f)
 		if again && strings.HasPrefix("--"+f.Name, word) {
-			all = append(all, candidate{"--" + f.Name, brief(f.Help)})
+			all = append(all, candidate{"--" + f.Name, firstSentence(f.Help)})
 		}
 	}
 	return all
@@ -135,14 +135,14 @@ func (c *completion) candidates(word string) (all []candidate) {
 
 // completeValue returns the completions of partial as a value of v, each preceded by prefix. If v is not an
 // enum and its placeholder, kind, denotes a file or directory, it returns anyFile or anyDirectory.
-func valuesOf(v *kong.Value, kind, prefix, begun string) (all []candidate) {
+func completeValue(v *kong.Value, kind, prefix, partial string) (all []candidate) {
 	if v.Enum != "" {
 		before := ""
 		if v.IsSlice() { // complete only the last of the comma-separated values
-			before = begun[:strings.LastIndex(begun, ",")+1]
+			before = partial[:strings.LastIndex(partial, ",")+1]
 		}
 		for _, word := range v.EnumSlice() {
-			if strings.HasPrefix(before+word, begun) {
+			if strings.HasPrefix(before+word, partial) {
 				all = append(all, candidate{prefix + before + word, ""})
 			}
 		}
@@ -158,7 +158,7 @@ func valuesOf(v *kong.Value, kind, prefix, begun string) (all []candidate) {
 }
 
 // firstSentence returns the first sentence of a help text, without its period.
-func brief(help string) string {
+func firstSentence(help string) string {
 	first, _, _ := strings.Cut(help, ". ")
 	return strings.TrimSuffix(strings.Join(strings.Fields(first), " "), ".")
 }

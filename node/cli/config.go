@@ -57,11 +57,11 @@ func (a *app) checkFile(path string, environ []string) (c checkedFile, err error
 		_, parsed, err = checked.parse([]string{c.command, "--config=" + path})
 	}
 	if err != nil {
-		return c, ofFile(err)
+		return c, asFileError(err)
 	}
 	cfg, err := parsed.node(checked)
 	if err != nil {
-		return c, ofFile(err)
+		return c, asFileError(err)
 	}
 	c.config, c.missing = cfg, []string{}
 	if _, ok := checked.settings.file["data-dir"]; !ok {
@@ -78,7 +78,7 @@ func (a *app) checkFile(path string, environ []string) (c checkedFile, err error
 		cfg.Databases = []node.Database{{Name: "given-there", Path: "/given-there"}}
 	}
 	if err := cfg.Check(); err != nil {
-		return c, ofFile(fmt.Errorf("%s: %w", path, err))
+		return c, asFileError(fmt.Errorf("%s: %w", path, err))
 	}
 	c.keys = slices.Sorted(maps.Keys(checked.settings.file))
 	return c, nil
@@ -86,4 +86,4 @@ func (a *app) checkFile(path string, environ []string) (c checkedFile, err error
 
 // asFileError drops the error chain of err, so that an invalid file results in exit status 1 instead of
 // being treated as a usage error.
-func ofFile(err error) error { return errors.New(err.Error()) }
+func asFileError(err error) error { return errors.New(err.Error()) }

@@ -11,7 +11,7 @@ func (a *app) confirm(question string) error { return a.confirmWith("--yes", que
 
 // confirmWith is like confirm, but its error names flag as the way to skip the prompt.
 func (a *app) confirmWith(flag, question string) error {
-	a.tell("%s [yes/no] ", question)
+	a.messagef("%s [yes/no] ", question)
 	answer := ""
 	if a.in != nil {
 		scanner := bufio.NewScanner(a.in)

@@ -380,13 +380,13 @@ func TestPagesMetricsAndAlerts(t *testing.T) {
 			alerts[name] = true
 		}
 	}
-	for name, said := range functions {
-		if !said {
+	for name, summary := range functions {
+		if !summary {
 			t.Errorf("no page says what %s() does", name)
 		}
 	}
-	for name, said := range alerts {
-		if !said {
+	for name, summary := range alerts {
+		if !summary {
 			t.Errorf("no page says what the alert %s means", name)
 		}
 	}

@@ -27,10 +27,10 @@ func (drillCmd) Help() string {
 
 const (
 	// drillPollInterval is how often to poll for the outcome of a drill.
-	drillPoll = 50 * time.Millisecond
+	drillPollInterval = 50 * time.Millisecond
 	// firstCommitTimeout is how long to wait for the new primary's first commit. An idle application may never
 	// commit.
-	drillPatience = 3 * time.Second
+	firstCommitTimeout = 3 * time.Second
 )
 
 // Run implements "lsnode drill".
@@ -41,13 +41,13 @@ func (c *drillCmd) Run(a *app) error {
 	if c.Kill && c.To != "" {
 		return usagef("drill: --to goes with --switchover: after a kill the cluster elects")
 	}
-	client, err := c.changer()
+	client, err := c.adminClient()
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(a.ctx, c.Timeout)
 	defer cancel()
-	before, err := answerTo(a, &c.localFlags, 5*time.Second, client.Status)
+	before, err := requestValue(a, &c.localFlags, 5*time.Second, client.Status)
 	if err != nil {
 		return fmt.Errorf("drill: %w", err)
 	}
@@ -64,10 +64,10 @@ func (c *drillCmd) Run(a *app) error {
 			return fmt.Errorf("drill: %w", err)
 		}
 	}
-	if err := c.do(ctx, a, client, before); err != nil {
+	if err := c.trigger(ctx, a, client, before); err != nil {
 		return fmt.Errorf("drill: %w", err)
 	}
-	f, err := outcomeOf(ctx, watchers, before.Epoch)
+	f, err := awaitFailover(ctx, watchers, before.Epoch)
 	if err != nil {
 		return fmt.Errorf("drill: %w", err)
 	}
@@ -90,9 +90,9 @@ func (c *drillCmd) question(st api.Status) string {
 }
 
 // trigger requests the switchover, or the kill of the primary's lsnode process.
-func (c *drillCmd) do(ctx context.Context, a *app, client *api.Client, before api.Status) error {
+func (c *drillCmd) trigger(ctx context.Context, a *app, client *api.Client, before api.Status) error {
 	if c.Switchover {
-		return a.ask(&c.localFlags, c.Timeout, func(ctx context.Context) error {
+		return a.request(&c.localFlags, c.Timeout, func(ctx context.Context) error {
 			_, err := client.Switchover(ctx, c.To, c.Timeout)
 			return err
 		})
@@ -107,16 +107,16 @@ func (c *drillCmd) do(ctx context.Context, a *app, client *api.Client, before ap
 // watchers returns clients for the nodes that can report the outcome of the drill: the node that local
 // connects to, and the other live non-primary nodes reachable from this host. It never includes the node to
 // be killed.
-func (c *drillCmd) watchers(ctx context.Context, asked *api.Client, st api.Status) (all []*api.Client) {
+func (c *drillCmd) watchers(ctx context.Context, local *api.Client, st api.Status) (all []*api.Client) {
 	if !c.Kill || st.Node != st.Primary {
-		all = append(all, asked)
+		all = append(all, local)
 	}
 	for _, n := range st.Nodes {
 		if n.HTTP == "" || n.Name == st.Node || n.Name == st.Primary || !n.Alive {
 			continue
 		}
-		look, cancel := context.WithTimeout(ctx, time.Second)
-		if other, _, err := c.reach(look, st.Cluster, n); err == nil {
+		probeCtx, cancel := context.WithTimeout(ctx, time.Second)
+		if other, _, err := c.connectPeer(probeCtx, st.Cluster, n); err == nil {
 			all = append(all, other)
 		}
 		cancel()
@@ -126,7 +126,7 @@ func (c *drillCmd) watchers(ctx context.Context, asked *api.Client, st api.Statu
 
 // awaitFailover waits until a primary with an epoch later than epoch accepts writes, then briefly for its
 // first commit, and returns the record of that failover.
-func outcomeOf(ctx context.Context, watchers []*api.Client, epoch uint64) (api.Failover, error) {
+func awaitFailover(ctx context.Context, watchers []*api.Client, epoch uint64) (api.Failover, error) {
 	var (
 		found  api.Failover
 		opened time.Time
@@ -149,7 +149,7 @@ func outcomeOf(ctx context.Context, watchers []*api.Client, epoch uint64) (api.F
 		if found.Epoch != 0 && opened.IsZero() {
 			opened = time.Now()
 		}
-		if _, wrote := found.Find("wrote"); wrote || found.Epoch != 0 && time.Since(opened) > drillPatience {
+		if _, wrote := found.Find("wrote"); wrote || found.Epoch != 0 && time.Since(opened) > firstCommitTimeout {
 			return found, nil
 		}
 		select {
@@ -158,7 +158,7 @@ func outcomeOf(ctx context.Context, watchers []*api.Client, epoch uint64) (api.F
 				return found, nil
 			}
 			return found, errors.Join(fmt.Errorf("wait for another primary to be open for writing: %w", ctx.Err()), last)
-		case <-time.After(drillPoll):
+		case <-time.After(drillPollInterval):
 		}
 	}
 }

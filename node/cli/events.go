@@ -23,7 +23,7 @@ type eventsCmd struct {
 }
 
 // reconnectDelay is the pause before reconnecting to a node that ended a stream.
-const eventsRetry = time.Second
+const reconnectDelay = time.Second
 
 // errOutput indicates that an event could not be printed, which ends the command.
 var errOutput = errors.New("print event")
@@ -31,7 +31,7 @@ var errOutput = errors.New("print event")
 // Run implements "lsnode events". It streams events until it is interrupted, and reconnects if the node
 // restarts.
 func (c *eventsCmd) Run(a *app) error {
-	client, err := c.reader()
+	client, err := c.readClient()
 	if err != nil {
 		return err
 	}
@@ -44,7 +44,7 @@ func (c *eventsCmd) Run(a *app) error {
 			since = int64(e.ID)
 		}
 		if e.Type == events.Gap {
-			a.tell("lsnode: some events before the next one are not kept any more\n")
+			a.messagef("lsnode: some events before the next one are not kept any more\n")
 			return nil
 		}
 		if len(c.Types) > 0 && !slices.Contains(c.Types, string(e.Type)) {
@@ -52,9 +52,9 @@ func (c *eventsCmd) Run(a *app) error {
 		}
 		return c.print(a.out, e)
 	}
-	return a.follow(&c.localFlags, "events", func(heard func()) error {
+	return a.followStream(&c.localFlags, "events", func(received func()) error {
 		return client.Events(a.ctx, since, func(e events.Event) error {
-			heard()
+			received()
 			return show(e)
 		})
 	})
@@ -63,23 +63,23 @@ func (c *eventsCmd) Run(a *app) error {
 // followStream calls stream until the command is interrupted, and calls it again whenever the node or the
 // connection ends the stream. stream must call received for every event. followStream gives up with an
 // error if the first connection fails, the node rejects a request, or the output cannot be written.
-func (a *app) follow(f *localFlags, what string, stream func(heard func()) error) error {
-	lost, some := false, false
+func (a *app) followStream(f *localFlags, what string, stream func(received func()) error) error {
+	lost, receivedAny := false, false
 	for first := true; ; first = false {
-		err := stream(func() { lost, some = false, true })
+		err := stream(func() { lost, receivedAny = false, true })
 		switch _, refused := errors.AsType[*api.Error](err); {
 		case a.ctx.Err() != nil:
 			return nil
-		case errors.Is(err, errOutput), refused, first && !some && !errors.Is(err, io.EOF):
-			return a.ask(f, 0, func(context.Context) error { return fmt.Errorf("follow %s: %w", what, err) })
+		case errors.Is(err, errOutput), refused, first && !receivedAny && !errors.Is(err, io.EOF):
+			return a.request(f, 0, func(context.Context) error { return fmt.Errorf("follow %s: %w", what, err) })
 		case !lost:
 			lost = true
-			a.tell("lsnode: the node ended the stream (%v): connecting again\n", err)
+			a.messagef("lsnode: the node ended the stream (%v): connecting again\n", err)
 		}
 		select {
 		case <-a.ctx.Done():
 			return nil
-		case <-time.After(eventsRetry):
+		case <-time.After(reconnectDelay):
 		}
 	}
 }

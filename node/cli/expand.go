@@ -22,7 +22,7 @@ func expand(text string, environ []string) (string, error) {
 			return "${"
 		}
 		name, closed := strings.CutSuffix(strings.TrimPrefix(found, "${"), "}")
-		value, set := lookup(environ, name)
+		value, set := lookupEnv(environ, name)
 		switch {
 		case failed != nil:
 		case !closed || !variableName.MatchString(name):
@@ -38,7 +38,7 @@ func expand(text string, environ []string) (string, error) {
 
 // lookupEnv returns the value of a variable in environ. If the variable occurs more than once, the last
 // entry wins.
-func lookup(environ []string, name string) (value string, set bool) {
+func lookupEnv(environ []string, name string) (value string, set bool) {
 	for _, entry := range slices.Backward(environ) {
 		if value, ok := strings.CutPrefix(entry, name+"="); ok {
 			return value, true

@@ -28,14 +28,14 @@ func (c *restoreCmd) follow(a *app) error {
 		return err
 	}
 	requests := metrics.NewRequests()
-	name, places, err := c.followed(a, open.Options{Keys: keys, Observer: requests.Count})
+	name, places, err := c.followSources(a, open.Options{Keys: keys, Observer: requests.Count})
 	if err != nil {
 		return err
 	}
 	bar := newBar(a.err)
 	shown := func(p restore.Progress) {
 		if bar.show(p); p.Objects == p.AllObjects {
-			bar.end()
+			bar.finish()
 		}
 	}
 	f := livecopy.New(livecopy.Config{Path: c.Out, Places: places, Interval: c.FollowInterval, Progress: shown,
@@ -62,9 +62,9 @@ func (c *restoreCmd) promote(a *app, f *livecopy.Follower) error {
 
 // followSources returns the name of the database to follow and the destinations to read it from. With
 // --promote they include the transactions that only the archive voter holds.
-func (c *restoreCmd) followed(a *app, options open.Options) (name string, all []livecopy.Place, err error) {
-	urls := texts(c.Archive)
-	held := voted{Dir: filepath.Dir(c.Out), Warn: func(why error) { a.tell("%v\n", why) }}
+func (c *restoreCmd) followSources(a *app, options open.Options) (name string, all []livecopy.Place, err error) {
+	urls := nonEmptyURLs(c.Archive)
+	held := voted{Dir: filepath.Dir(c.Out), Warn: func(why error) { a.messagef("%v\n", why) }}
 	if c.URL != "" && (len(urls) == 0 || !walstream.ValidName(c.URL)) {
 		at, err := open.Parse(c.URL)
 		if err != nil {
@@ -73,7 +73,7 @@ func (c *restoreCmd) followed(a *app, options open.Options) (name string, all []
 		_, name := at.Split()
 		return cmp.Or(name, "replica"), []livecopy.Place{{URL: at.String(),
 			Open: func(ctx context.Context) (*restore.Source, error) {
-				p, err := findPlace(ctx, c.URL, options)
+				p, err := resolveLocation(ctx, c.URL, options)
 				if err == nil && c.Promote && p.name != "" {
 					p.store, err = held.Open(ctx, p.store, p.name)
 				}
@@ -87,7 +87,7 @@ func (c *restoreCmd) followed(a *app, options open.Options) (name string, all []
 		return "", nil,
 			usagef("name the database that is to be followed: by its URL, or by its name in the archive of --archive")
 	}
-	places, err := placesAt(urls, options)
+	places, err := parseDestinations(urls, options)
 	if c.Promote {
 		places = held.Places(places, c.URL)
 	}

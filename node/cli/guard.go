@@ -23,7 +23,7 @@ func (c *guardCmd) Run(a *app) error {
 	// The guard must outlive its node to fence the databases, and exits on its own afterwards. It therefore
 	// ignores signals sent to all processes of a service or terminal.
 	signal.Ignore(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT)
-	a.detach()
+	a.unblockStderr()
 	log := a.logger().With(slog.Int("guard_pid", os.Getpid()))
 	err := guard.Watch(c.DataDir, log)
 	if errors.Is(err, guard.ErrNotStarted) {

@@ -9,7 +9,7 @@ import (
 // cancelOnHangup makes SIGHUP cancel a.ctx, as SIGTERM does, so that a command stops gracefully when its
 // terminal closes. Calling end removes the handler. It does nothing if SIGHUP is ignored (nohup), or for
 // "run" and "join", which reload on SIGHUP; see reloadOnHangup.
-func (a *app) hangsUp(command string) (end func()) {
+func (a *app) cancelOnHangup(command string) (end func()) {
 	if command == "run" || command == "join" || signal.Ignored(syscall.SIGHUP) {
 		return func() {}
 	}

@@ -17,14 +17,14 @@ type healthCmd struct {
 // engines retry. A node that is waiting for an application to create its database counts as healthy,
 // because the application may not be started until the node is healthy.
 func (c *healthCmd) Run(a *app) error {
-	client, err := c.reader()
+	client, err := c.readClient()
 	if err != nil {
 		return err
 	}
-	var said string
+	var summary string
 	var unmade []string
-	err = a.ask(&c.localFlags, 0, func(ctx context.Context) (err error) {
-		said, unmade, err = ready(ctx, client)
+	err = a.request(&c.localFlags, 0, func(ctx context.Context) (err error) {
+		summary, unmade, err = checkReady(ctx, client)
 		return err
 	})
 	if err != nil {
@@ -34,12 +34,12 @@ func (c *healthCmd) Run(a *app) error {
 		Status string   `json:"status"`
 		Unmade []string `json:"unmade,omitempty"`
 	}{"ready", unmade}
-	return c.showLine(a, answer, said)
+	return c.showLine(a, answer, summary)
 }
 
 // checkReady asks a node whether it serves its databases. A node that is only waiting for applications to
 // create databases counts as ready, and unmade lists those databases.
-func ready(ctx context.Context, client *api.Client) (said string, unmade []string, err error) {
+func checkReady(ctx context.Context, client *api.Client) (summary string, unmade []string, err error) {
 	err = client.Ready(ctx)
 	if e := new(api.Error); errors.As(err, &e) && len(e.Unmade) > 0 {
 		return "ready, " + e.Message, e.Unmade, nil

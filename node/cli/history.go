@@ -21,11 +21,11 @@ type historyCmd struct {
 
 // Run implements "lsnode history".
 func (c *historyCmd) Run(a *app) error {
-	client, err := c.reader()
+	client, err := c.readClient()
 	if err != nil {
 		return err
 	}
-	h, err := answerTo(a, &c.localFlags, 5*time.Second, client.History)
+	h, err := requestValue(a, &c.localFlags, 5*time.Second, client.History)
 	if err != nil {
 		return fmt.Errorf("get history: %w", err)
 	}
@@ -61,27 +61,27 @@ func writeHistory(b *strings.Builder, p palette, h api.History) {
 	for _, f := range h.Failovers {
 		table.row(strconv.FormatUint(f.Epoch, 10), f.At.Local().Format("2006-01-02 15:04:05"), f.Primary, cmp.Or(f.Was, "-"),
 			f.Cause,
-			outage(f), quarantined(f))
+			formatOutage(f), formatQuarantined(f))
 	}
 	_ = table.print(b) // a strings.Builder never fails
 	b.WriteByte('\n')
 }
 
-func outage(f api.Failover) string {
+func formatOutage(f api.Failover) string {
 	if f.OutageMS == 0 {
 		return "-"
 	}
-	return millis(time.Duration(f.OutageMS * float64(time.Millisecond)))
+	return formatMillis(time.Duration(f.OutageMS * float64(time.Millisecond)))
 }
 
-func millis(d time.Duration) string {
+func formatMillis(d time.Duration) string {
 	if d < 10*time.Second {
 		return fmt.Sprintf("%.0f ms", float64(d.Microseconds())/1000)
 	}
 	return d.Round(100 * time.Millisecond).String()
 }
 
-func quarantined(f api.Failover) string {
+func formatQuarantined(f api.Failover) string {
 	if f.QuarantinedCommits == 0 {
 		return "-"
 	}
@@ -113,13 +113,13 @@ func writeFailover(b *strings.Builder, f api.Failover) {
 		if first.IsZero() {
 			first = s.At
 		}
-		table.row(s.At.Local().Format("15:04:05.000"), "+"+millis(s.At.Sub(first)), s.Text)
+		table.row(s.At.Local().Format("15:04:05.000"), "+"+formatMillis(s.At.Sub(first)), s.Text)
 	}
 	_ = table.print(b) // a strings.Builder never fails
 	for _, c := range f.Candidates {
 		var at []string
 		for _, db := range slices.Sorted(maps.Keys(c.Positions)) {
-			at = append(at, db+" at "+position(c.Positions[db]))
+			at = append(at, db+" at "+formatPosition(c.Positions[db]))
 		}
 		if c.More > 0 {
 			at = append(at, fmt.Sprintf("and %d more", c.More))
@@ -127,7 +127,7 @@ func writeFailover(b *strings.Builder, f api.Failover) {
 		fmt.Fprintf(b, "  %s had: %s\n", printable(c.Node), printable(cmp.Or(strings.Join(at, ", "), "nothing")))
 	}
 	if f.OutageMS > 0 {
-		fmt.Fprintf(b, "  nobody could write for %s\n", outage(f))
+		fmt.Fprintf(b, "  nobody could write for %s\n", formatOutage(f))
 	}
 	for _, q := range f.Quarantined {
 		least := "at least "
@@ -140,7 +140,7 @@ func writeFailover(b *strings.Builder, f api.Failover) {
 }
 
 // formatPosition converts "EPOCH/TXID" to the form "commit 16 of epoch 1".
-func position(s string) string {
+func formatPosition(s string) string {
 	epoch, txid, _ := strings.Cut(s, "/")
 	return fmt.Sprintf("commit %s of epoch %s", decimal(txid), epoch)
 }

@@ -15,9 +15,9 @@ type jsonFlag struct {
 }
 
 // show prints result as JSON if --json is set, and otherwise calls printText.
-func (f jsonFlag) show(a *app, result any, people func() error) error {
+func (f jsonFlag) show(a *app, result any, printText func() error) error {
 	if !f.JSON {
-		return people()
+		return printText()
 	}
 	return a.printJSON(result)
 }
@@ -31,9 +31,9 @@ func (f jsonFlag) showLine(a *app, result any, line string) error {
 }
 
 // showMessage is like show, but the text form is a message on standard error; see [app.messagef].
-func (f jsonFlag) showTold(a *app, result any, format string, values ...any) error {
+func (f jsonFlag) showMessage(a *app, result any, format string, values ...any) error {
 	if !f.JSON {
-		a.tell(format, values...)
+		a.messagef(format, values...)
 		return nil
 	}
 	return a.printJSON(result)

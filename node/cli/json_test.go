@@ -97,7 +97,7 @@ func TestResultsAsJSON(t *testing.T) {
 func TestReleaseAsJSON(t *testing.T) {
 	missing := filepath.Join(t.TempDir(), "missing")
 	got := call(t, nil, nil, "release", "--json", missing)
-	var all []released
+	var all []releaseResult
 	if err := json.Unmarshal([]byte(got.out), &all); err != nil || got.code != 1 || len(all) != 1 || all[0].Released || all[0].Path != missing || all[0].Error == "" {
 		t.Errorf("%+v, %v", got, err)
 	}
@@ -106,11 +106,11 @@ func TestReleaseAsJSON(t *testing.T) {
 func TestQuarantineAsJSON(t *testing.T) {
 	data, entry := keptEntry(t)
 	got := call(t, nil, nil, "quarantine", "show", entry.ID, "--data-dir", data, "--json")
-	var shown differing
+	var shown quarantineDiff
 	if err := json.Unmarshal([]byte(got.out), &shown); err != nil || got.code != 0 {
 		t.Fatalf("show: %+v, %v", got, err)
 	}
-	if want := []differingTable{{Table: "t", Kept: 1, Now: 1}}; !reflect.DeepEqual(shown.Tables, want) || !strings.Contains(shown.SQL, "VALUES(2, 'kept');") {
+	if want := []tableDiff{{Table: "t", Kept: 1, Now: 1}}; !reflect.DeepEqual(shown.Tables, want) || !strings.Contains(shown.SQL, "VALUES(2, 'kept');") {
 		t.Errorf("show: %+v, want tables %+v", shown, want)
 	}
 	for _, args := range [][]string{{"export", entry.ID, "-o", filepath.Join(data, "out.db")}, {"drop", entry.ID, "--yes"}} {
@@ -127,7 +127,7 @@ func TestQuarantineAsJSON(t *testing.T) {
 func TestRecoveredAsJSON(t *testing.T) {
 	has := node.Standing{TXID: 7, Epoch: 2, At: time.Unix(1_800_000_000, 0).UTC()}
 	more := node.Standing{TXID: 9, Epoch: 2, At: has.At}
-	text, err := json.Marshal(surveyed(node.Survey{Cluster: "c1", Databases: []string{"app"}, Nodes: []node.Surveyed{
+	text, err := json.Marshal(newRecoverResult(node.Survey{Cluster: "c1", Databases: []string{"app"}, Nodes: []node.Surveyed{
 		{Name: "n1", Address: "a:1", Voter: true, Self: true, Databases: map[string]node.Standing{"app": has}},
 		{Name: "n2", Address: "b:1", Databases: map[string]node.Standing{"app": more}},
 		{Name: "n3", Address: "c:1", Voter: true, Err: errors.New("no answer")},

@@ -22,7 +22,7 @@ func (c *archiveKeygenCmd) Run(a *app) error {
 	}
 	return c.show(a, map[string]any{"path": c.Output, "made": made, "recipients": recipients}, func() error {
 		if !made {
-			a.tell("%s holds a key already, which stays.\n", c.Output)
+			a.messagef("%s holds a key already, which stays.\n", c.Output)
 		}
 		_, err := fmt.Fprintln(a.out, strings.Join(recipients, "\n"))
 		return err
@@ -36,7 +36,7 @@ type identityFlag struct {
 
 // warnIfUnencrypted prints a warning if a restore with a key read from an unencrypted epoch. Anyone with
 // write access to the store could have put such objects there without a key.
-func (a *app) tellPlain(st store.Store, plan *restore.Plan) error {
+func (a *app) warnIfUnencrypted(st store.Store, plan *restore.Plan) error {
 	s, ok := withoutVote(st).(*sealed.Store)
 	if !ok {
 		return nil
@@ -47,7 +47,7 @@ func (a *app) tellPlain(st store.Store, plan *restore.Plan) error {
 			return err
 		}
 		if !encrypted {
-			a.tell("%s is not encrypted, and was read: is it from before the archive was? Whoever may write to the archive can put such objects there.\n",
+			a.messagef("%s is not encrypted, and was read: is it from before the archive was? Whoever may write to the archive can put such objects there.\n",
 				step.Key())
 			return nil
 		}

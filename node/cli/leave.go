@@ -16,12 +16,12 @@ type leaveCmd struct {
 
 // Run implements "lsnode leave".
 func (c *leaveCmd) Run(a *app) error {
-	client, err := c.changer()
+	client, err := c.adminClient()
 	if err != nil {
 		return err
 	}
 	var st api.Status
-	err = a.ask(&c.localFlags, c.Timeout, func(ctx context.Context) error {
+	err = a.request(&c.localFlags, c.Timeout, func(ctx context.Context) error {
 		if st, err = client.Status(ctx); err != nil {
 			return err
 		}
@@ -30,43 +30,43 @@ func (c *leaveCmd) Run(a *app) error {
 	if err != nil {
 		return fmt.Errorf("leave the cluster: %w", err)
 	}
-	left := departed{Node: st.Node, Copies: copiesOf(st, "")}
+	left := leaveResult{Node: st.Node, Copies: replicaFilesOf(st, "")}
 	return c.show(a, left, func() error {
-		a.tell("%s has left the cluster. Its copies stay read-only; to make one an ordinary database again:\n", st.Node)
-		left.Copies.release(a)
+		a.messagef("%s has left the cluster. Its copies stay read-only; to make one an ordinary database again:\n", st.Node)
+		left.Copies.printReleaseCommands(a)
 		return nil
 	})
 }
 
 // leaveResult is the output of "leave --json".
-type departed struct {
-	Node   string `json:"node"`
-	Copies copies `json:"copies"`
+type leaveResult struct {
+	Node   string       `json:"node"`
+	Copies replicaFiles `json:"copies"`
 }
 
 // replicaFiles lists the files that remain on a node, read-only, after their replication ends.
-type copies []fileOf
+type replicaFiles []databaseFile
 
 // databaseFile is the name of a database and its path on a node.
-type fileOf struct {
+type databaseFile struct {
 	Database string `json:"database"`
 	Path     string `json:"path"`
 }
 
 // replicaFilesOf returns the file of database db, or the files of all databases if db is empty.
-func copiesOf(st api.Status, db string) copies {
-	all := copies{}
+func replicaFilesOf(st api.Status, db string) replicaFiles {
+	all := replicaFiles{}
 	for _, d := range st.Databases {
 		if db == "" || d.Name == db {
-			all = append(all, fileOf{d.Name, d.Path})
+			all = append(all, databaseFile{d.Name, d.Path})
 		}
 	}
 	return all
 }
 
 // printReleaseCommands prints, for each file, the command that turns it into an ordinary database.
-func (all copies) release(a *app) {
+func (all replicaFiles) printReleaseCommands(a *app) {
 	for _, c := range all {
-		a.tell("  lsnode release %s\n", c.Path)
+		a.messagef("  lsnode release %s\n", c.Path)
 	}
 }

@@ -19,7 +19,7 @@ import (
 )
 
 // responseGrace is how long the client waits for a response beyond the timeout that it passes to the node.
-const grace = 5 * time.Second
+const responseGrace = 5 * time.Second
 
 // localFlags select the node that a command connects to, by data directory on this host or by address, and
 // the credentials to use.
@@ -36,7 +36,7 @@ type localFlags struct {
 
 // readClient returns a client for requests that need no admin token. It uses the token of --http-token-file
 // or, without --data-dir, that of --token or --token-file.
-func (f *localFlags) reader() (*api.Client, error) {
+func (f *localFlags) readClient() (*api.Client, error) {
 	c, err := f.client()
 	if err != nil {
 		return nil, err
@@ -52,7 +52,7 @@ func (f *localFlags) reader() (*api.Client, error) {
 
 // setToken passes the token of --token or --token-file to a client.
 func (f *localFlags) setToken(c *api.Client) (err error) {
-	c.Token, err = tokenOf(f.Token, f.TokenFile)
+	c.Token, err = resolveToken(f.Token, f.TokenFile)
 	if st, statErr := os.Stat(f.TokenFile); statErr == nil && st.Mode().IsRegular() { // a pipe can be read only once
 		c.TokenFile = f.TokenFile
 	}
@@ -61,8 +61,8 @@ func (f *localFlags) setToken(c *api.Client) (err error) {
 
 // adminClient returns a client with a token, for requests that require one. If no flag provides a token, it
 // reads the cluster token from the data directory.
-func (f *localFlags) changer() (*api.Client, error) {
-	c, err := f.reader()
+func (f *localFlags) adminClient() (*api.Client, error) {
+	c, err := f.readClient()
 	if err != nil || c.Token != "" {
 		return c, err
 	}
@@ -102,11 +102,11 @@ func (f *localFlags) client() (*api.Client, error) {
 				f.DataDir, err)
 		}
 	}
-	return f.at(cmp.Or(f.HTTP, "127.0.0.1:7480"))
+	return f.clientAt(cmp.Or(f.HTTP, "127.0.0.1:7480"))
 }
 
 // clientAt returns a client for the node at address.
-func (f *localFlags) at(address string) (*api.Client, error) {
+func (f *localFlags) clientAt(address string) (*api.Client, error) {
 	address, secure, err := api.ParseURL(address)
 	if err != nil {
 		return nil, usageError{err}
@@ -124,8 +124,8 @@ func (f *localFlags) at(address string) (*api.Client, error) {
 // connectPeer returns a client for cluster member n, at the HTTP address that another node reported, and
 // n's status. It fails if a different node responds. It never sends the cluster token, because the address
 // may be a loopback address that belongs to an unrelated process on this host.
-func (f *localFlags) reach(ctx context.Context, cluster string, n api.Node) (*api.Client, api.Status, error) {
-	c, err := f.at(n.HTTP)
+func (f *localFlags) connectPeer(ctx context.Context, cluster string, n api.Node) (*api.Client, api.Status, error) {
+	c, err := f.clientAt(n.HTTP)
 	if err == nil && f.HTTPTokenFile != "" {
 		c.Token, err = firstToken(f.HTTPTokenFile)
 	}
@@ -141,8 +141,8 @@ func (f *localFlags) reach(ctx context.Context, cluster string, n api.Node) (*ap
 
 // request calls do with a deadline of timeout plus responseGrace. It adds advice to common connection,
 // authentication and TLS errors.
-func (a *app) ask(f *localFlags, timeout time.Duration, do func(ctx context.Context) error) error {
-	ctx, cancel := context.WithTimeout(a.ctx, timeout+grace)
+func (a *app) request(f *localFlags, timeout time.Duration, do func(ctx context.Context) error) error {
+	ctx, cancel := context.WithTimeout(a.ctx, timeout+responseGrace)
 	defer cancel()
 	err := do(ctx)
 	switch answer, answered := errors.AsType[*api.Error](err); {
@@ -151,15 +151,15 @@ func (a *app) ask(f *localFlags, timeout time.Duration, do func(ctx context.Cont
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return fmt.Errorf("%w: no node listens there: give its --data-dir, or its address with --http", err)
 	case answered && answer.Code == http.StatusUnauthorized:
-		return fmt.Errorf("%w: %s", err, f.refused())
+		return fmt.Errorf("%w: %s", err, f.unauthorizedHint())
 	}
 	return withTLSAdvice(err)
 }
 
 // requestValue is like [app.request] for a request that returns a value.
-func answerTo[T any](a *app, f *localFlags, timeout time.Duration,
+func requestValue[T any](a *app, f *localFlags, timeout time.Duration,
 	do func(context.Context) (T, error)) (answer T, err error) {
-	err = a.ask(f, timeout, func(ctx context.Context) (err error) {
+	err = a.request(f, timeout, func(ctx context.Context) (err error) {
 		answer, err = do(ctx)
 		return err
 	})
@@ -167,16 +167,16 @@ func answerTo[T any](a *app, f *localFlags, timeout time.Duration,
 }
 
 // adminRequest is like [app.request], but passes do a client from [localFlags.adminClient].
-func (a *app) changed(f *localFlags, timeout time.Duration, do func(context.Context, *api.Client) error) error {
-	client, err := f.changer()
+func (a *app) adminRequest(f *localFlags, timeout time.Duration, do func(context.Context, *api.Client) error) error {
+	client, err := f.adminClient()
 	if err != nil {
 		return err
 	}
-	return a.ask(f, timeout, func(ctx context.Context) error { return do(ctx, client) })
+	return a.request(f, timeout, func(ctx context.Context) error { return do(ctx, client) })
 }
 
 // unauthorizedHint returns the likely reason for a 401 response: a wrong token or a missing one.
-func (f *localFlags) refused() string {
+func (f *localFlags) unauthorizedHint() string {
 	switch {
 	case f.HTTPTokenFile != "":
 		return "the first token of " + f.HTTPTokenFile + " is none of this node's"
@@ -208,7 +208,7 @@ func withTLSAdvice(err error) error {
 }
 
 // resolveToken returns token or the token in file, or "" if neither is set. Setting both is a usage error.
-func tokenOf(token, file string) (string, error) {
+func resolveToken(token, file string) (string, error) {
 	if token != "" && file != "" {
 		return "", usagef("--token and --token-file are both given: give one of them")
 	}

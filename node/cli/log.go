@@ -27,7 +27,7 @@ func (a *app) setLevel(name string) {
 func (a *app) logger() *slog.Logger {
 	options := &slog.HandlerOptions{Level: &a.logLevel, ReplaceAttr: withUnits}
 	if !isTerminal(a.err) {
-		return slog.New(calmly(slog.NewJSONHandler(a.err, options)))
+		return slog.New(newThrottleHandler(slog.NewJSONHandler(a.err, options)))
 	}
 	options.ReplaceAttr = func(groups []string, attr slog.Attr) slog.Attr {
 		if len(groups) == 0 && attr.Key == slog.TimeKey {
@@ -35,7 +35,7 @@ func (a *app) logger() *slog.Logger {
 		}
 		return attr
 	}
-	return slog.New(calmly(slog.NewTextHandler(a.err, options)))
+	return slog.New(newThrottleHandler(slog.NewTextHandler(a.err, options)))
 }
 
 // withUnits formats durations as strings such as "1.5s". In JSON they would otherwise be bare numbers.
@@ -48,7 +48,7 @@ func withUnits(_ []string, attr slog.Attr) slog.Attr {
 
 // unblockStderr makes writes to a.err non-blocking, so that a slow or absent log reader cannot stall a node
 // or its guard. Lines that cannot be written are dropped and counted.
-func (a *app) detach() {
+func (a *app) unblockStderr() {
 	// By default, a write to standard error with no reader kills the process with SIGPIPE. Use Notify rather
 	// than Ignore, because children inherit ignored signals.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
@@ -60,7 +60,7 @@ func (a *app) detach() {
 }
 
 // restoreStderr undoes unblockStderr. It waits briefly for buffered messages to be written.
-func (a *app) attach() {
+func (a *app) restoreStderr() {
 	if w, ok := a.err.(*logwriter.Writer); ok {
 		a.err = w.To()
 		_ = w.Close() // Close never fails

@@ -25,7 +25,7 @@ func (c *manCmd) Run(a *app, k *kong.Kong) error {
 		return fmt.Errorf("write man pages: %w", err)
 	}
 	for name, text := range pages {
-		text = fmt.Sprintf(".TH %s 1 \"\" \"lsnode %s\" \"lsnode\"\n%s", strings.ToUpper(name), troff(a.version()), text)
+		text = fmt.Sprintf(".TH %s 1 \"\" \"lsnode %s\" \"lsnode\"\n%s", strings.ToUpper(name), escapeTroff(a.version()), text)
 		if err := os.WriteFile(filepath.Join(c.Dir, name+".1"), []byte(text), 0o644); err != nil {
 			return fmt.Errorf("write man pages: %w", err)
 		}
@@ -36,10 +36,10 @@ func (c *manCmd) Run(a *app, k *kong.Kong) error {
 // overviewPage returns the body of lsnode(1), which lists all commands.
 func overviewPage(model *kong.Application) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, ".SH NAME\nlsnode \\- %s\n", troff(brief(model.Help)))
+	fmt.Fprintf(&b, ".SH NAME\nlsnode \\- %s\n", escapeTroff(firstSentence(model.Help)))
 	b.WriteString(".SH SYNOPSIS\n.B lsnode\n.I COMMAND\n[\\fIFLAGS\\fR]\n.SH COMMANDS\n")
 	for _, n := range model.Leaves(true) {
-		fmt.Fprintf(&b, ".TP\n.BR lsnode\\-%s (1)\n%s\n", troff(strings.ReplaceAll(n.Path(), " ", "-")), troff(n.Help))
+		fmt.Fprintf(&b, ".TP\n.BR lsnode\\-%s (1)\n%s\n", escapeTroff(strings.ReplaceAll(n.Path(), " ", "-")), escapeTroff(n.Help))
 	}
 	b.WriteString(".SH FILES\n.TP\n.I /etc/lsnode/lsnode.yml\nSettings: the flags' names as keys.\n" +
 		".SH SEE ALSO\nhttps://github.com/lsnode/lsnode\n")
@@ -49,11 +49,11 @@ func overviewPage(model *kong.Application) string {
 // commandPage returns the body of one command's man page.
 func commandPage(n *kong.Node) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, ".SH NAME\nlsnode\\-%s \\- %s\n", troff(strings.ReplaceAll(n.Path(), " ", "-")), troff(brief(n.Help)))
-	fmt.Fprintf(&b, ".SH SYNOPSIS\n.B lsnode\n%s\n", troff(n.Summary()))
-	fmt.Fprintf(&b, ".SH DESCRIPTION\n%s\n", troff(n.Help))
+	fmt.Fprintf(&b, ".SH NAME\nlsnode\\-%s \\- %s\n", escapeTroff(strings.ReplaceAll(n.Path(), " ", "-")), escapeTroff(firstSentence(n.Help)))
+	fmt.Fprintf(&b, ".SH SYNOPSIS\n.B lsnode\n%s\n", escapeTroff(n.Summary()))
+	fmt.Fprintf(&b, ".SH DESCRIPTION\n%s\n", escapeTroff(n.Help))
 	for _, arg := range n.Positional {
-		fmt.Fprintf(&b, ".TP\n.I %s\n%s\n", troff(arg.Summary()), troff(describe(arg)))
+		fmt.Fprintf(&b, ".TP\n.I %s\n%s\n", escapeTroff(arg.Summary()), escapeTroff(formatHelp(arg)))
 	}
 	b.WriteString(".SH OPTIONS\n")
 	for _, flags := range n.AllFlags(true) {
@@ -61,21 +61,21 @@ func commandPage(n *kong.Node) string {
 		for _, f := range flags {
 			if f.Group != nil && f.Group.Title != group {
 				group = f.Group.Title
-				fmt.Fprintf(&b, ".SS %s\n", troff(group))
+				fmt.Fprintf(&b, ".SS %s\n", escapeTroff(group))
 			}
-			fmt.Fprintf(&b, ".TP\n.B %s\n%s\n", troff(flagForm(f)), troff(describe(f.Value)))
+			fmt.Fprintf(&b, ".TP\n.B %s\n%s\n", escapeTroff(flagSyntax(f)), escapeTroff(formatHelp(f.Value)))
 		}
 	}
 	if n.Detail != "" {
 		text := strings.TrimPrefix(n.Detail, "Examples:\n\n")
-		fmt.Fprintf(&b, ".SH EXAMPLES\n.nf\n%s\n.fi\n", troff(text))
+		fmt.Fprintf(&b, ".SH EXAMPLES\n.nf\n%s\n.fi\n", escapeTroff(text))
 	}
 	b.WriteString(".SH SEE ALSO\n.BR lsnode (1)\n")
 	return b.String()
 }
 
 // flagSyntax returns the syntax of a flag, such as "-o, --output=FILE".
-func flagForm(f *kong.Flag) string {
+func flagSyntax(f *kong.Flag) string {
 	form := "--" + f.Name
 	if f.Short != 0 {
 		form = "-" + string(f.Short) + ", " + form
@@ -88,7 +88,7 @@ func flagForm(f *kong.Flag) string {
 
 // escapeTroff escapes text so that troff prints it literally: no line is interpreted as a request, and
 // dashes remain ASCII so that flags can be copied.
-func troff(text string) string {
+func escapeTroff(text string) string {
 	text = strings.NewReplacer(`\`, `\e`, "-", `\-`).Replace(text)
 	lines := strings.Split(text, "\n")
 	for i, line := range lines {

@@ -10,11 +10,11 @@ import (
 
 // unknownCommandError matches kong's error for an unknown command, if kong made no suggestion, and captures
 // the command.
-var aboutCommand = regexp.MustCompile(`^unexpected argument (\S+)$`)
+var unknownCommandError = regexp.MustCompile(`^unexpected argument (\S+)$`)
 
 // suggest appends the most similar command to an unknown-command error for which kong made no suggestion.
 func suggest(err error, model *kong.Application, at *kong.ParseError) error {
-	word := aboutCommand.FindStringSubmatch(err.Error())
+	word := unknownCommandError.FindStringSubmatch(err.Error())
 	if word == nil {
 		return err
 	}
@@ -28,12 +28,12 @@ func suggest(err error, model *kong.Application, at *kong.ParseError) error {
 			known = append(known, child.Name)
 		}
 	}
-	return fmt.Errorf("%w%s", err, hint(word[1], known))
+	return fmt.Errorf("%w%s", err, didYouMean(word[1], known))
 }
 
 // didYouMean returns a "did you mean" suffix for an error about an unknown word, or "" if no known word is
 // similar.
-func hint(word string, known []string) string {
+func didYouMean(word string, known []string) string {
 	if near := nearest(word, known); near != "" {
 		return fmt.Sprintf("; did you mean %q?", near)
 	}
@@ -45,7 +45,7 @@ func hint(word string, known []string) string {
 func nearest(word string, known []string) string {
 	best, bestDistance := "", (len(word)+2)/3+1
 	for _, k := range known {
-		if d := distance(normal(word), normal(k)); d < bestDistance {
+		if d := editDistance(normalize(word), normalize(k)); d < bestDistance {
 			best, bestDistance = k, d
 		}
 	}
@@ -53,12 +53,12 @@ func nearest(word string, known []string) string {
 }
 
 // normalize lowercases s and removes underscores and hyphens, which users often mix up.
-func normal(s string) string {
+func normalize(s string) string {
 	return strings.NewReplacer("_", "", "-", "").Replace(strings.ToLower(s))
 }
 
 // editDistance returns the Levenshtein distance between a and b, in bytes.
-func distance(a, b string) int {
+func editDistance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {
 		row[j] = j

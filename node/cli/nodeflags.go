@@ -59,7 +59,7 @@ type nodeFlags struct {
 	Nonvoter                bool            `help:"Be a read replica: never vote, and never be primary." group:"Role:"`
 	NoPromote               bool            `help:"Vote, but never be primary: for a small host that helps to make a majority." group:"Role:"`
 	Priority                int             `help:"If several nodes have everything, the one with the highest priority becomes primary." default:"0" placeholder:"N" group:"Role:"`
-	Timing                  word            `help:"How long leases and elections last. auto adapts to hosts that stall or are far apart; lan and wan are fixed: ${enum}." enum:"auto,lan,wan" default:"auto" group:"Between the nodes:"`
+	Timing                  enumValue       `help:"How long leases and elections last. auto adapts to hosts that stall or are far apart; lan and wan are fixed: ${enum}." enum:"auto,lan,wan" default:"auto" group:"Between the nodes:"`
 	LogBytes                int64           `help:"How many bytes the log of commits may have on disk. If a node was away for longer than the log reaches back, it compares pages instead." placeholder:"N" default:"1073741824" group:"Files:"`
 	AuditInterval           time.Duration   `help:"How often every page is read from disk and compared with its checksum; 0: never." default:"24h" group:"Files:"`
 	Exec                    string          `help:"Run this shell command as long as the node. If the command ends by itself, the node ends too, with the same exit status." placeholder:"CMD" group:"Application and hooks:"`
@@ -68,13 +68,13 @@ type nodeFlags struct {
 	ChangesKeep             time.Duration   `help:"How far back each of these lists goes. A reader who was away for longer gets all rows." default:"168h" group:"Files:"`
 	ChangesBytes            int64           `help:"How many bytes each of these lists may have on disk." placeholder:"N" default:"1073741824" group:"Files:"`
 	ChangesTo               []string        `help:"Send these changes, from the primary, to a webhook: NAME=https://HOST/PATH#secret=FILE, or to a stream of NATS: NAME=nats://HOST:PORT/SUBJECT; repeat for more. Give the same on every node. Read again on SIGHUP." placeholder:"NAME=URL" sep:"none" group:"Files:"`
-	ExecRestart             word            `name:"exec-restart" help:"When to restart the command: never, or when this node becomes primary, once its databases are open. SQLite connections that were opened on a follower stay read-only, unless they have loaded lsnode.so: ${enum}." enum:"never,promote" default:"never" group:"Application and hooks:"`
-	ExecOn                  word            `name:"exec-on" help:"When to run the command: always, or only while this node is primary and its databases are open: ${enum}." enum:"always,primary" default:"always" group:"Application and hooks:"`
+	ExecRestart             enumValue       `name:"exec-restart" help:"When to restart the command: never, or when this node becomes primary, once its databases are open. SQLite connections that were opened on a follower stay read-only, unless they have loaded lsnode.so: ${enum}." enum:"never,promote" default:"never" group:"Application and hooks:"`
+	ExecOn                  enumValue       `name:"exec-on" help:"When to run the command: always, or only while this node is primary and its databases are open: ${enum}." enum:"always,primary" default:"always" group:"Application and hooks:"`
 	OnPromote               string          `help:"Run this shell command when this node has become primary and its databases are open. This and the next two get LSNODE_EVENT, LSNODE_NODE, LSNODE_ROLE, LSNODE_EPOCH, LSNODE_PRIMARY, LSNODE_PRIMARY_ADDRESS and LSNODE_PRIMARY_HTTP. They run one at a time, and nothing waits for them." placeholder:"CMD" group:"Application and hooks:"`
 	OnDemote                string          `help:"Run this shell command when this node is not primary any more and its databases are closed. If the node was killed, the command runs at its next start." placeholder:"CMD" group:"Application and hooks:"`
 	OnPrimaryChange         string          `help:"Run this shell command when this node learns of a new primary." placeholder:"CMD" group:"Application and hooks:"`
 	HookTimeout             time.Duration   `help:"When to kill such a command." default:"30s" group:"Application and hooks:"`
-	HookFailure             word            `help:"What to do if --on-promote fails: ignore it, or hand over to another node: ${enum}." enum:"ignore,stepdown" default:"ignore" group:"Application and hooks:"`
+	HookFailure             enumValue       `help:"What to do if --on-promote fails: ignore it, or hand over to another node: ${enum}." enum:"ignore,stepdown" default:"ignore" group:"Application and hooks:"`
 	Proxy                   []string        `help:"Listen at LISTEN for the users of the application at TARGET, on this host. What writes goes to the primary's application. What reads is answered here, once the copy has what the user has seen. Give it on every node; repeat for more applications, in the same order." placeholder:"LISTEN=TARGET" sep:"none" group:"Proxy in front of applications:"`
 	ProxyAlwaysPrimary      []string        `help:"Send requests to these paths to the primary, whatever their method; * stands for any text." placeholder:"PATTERN" group:"Proxy in front of applications:"`
 	ProxyPassthrough        []string        `help:"Answer requests to these paths here, at once, whatever their method: they have nothing to do with a database." placeholder:"PATTERN" group:"Proxy in front of applications:"`
@@ -88,7 +88,7 @@ type nodeFlags struct {
 
 // config builds a node configuration from the flags.
 func (f *nodeFlags) config(a *app) (node.Config, error) {
-	token, err := tokenOf(f.Token, f.TokenFile)
+	token, err := resolveToken(f.Token, f.TokenFile)
 	if err != nil {
 		return node.Config{}, err
 	}
@@ -125,10 +125,10 @@ func (f *nodeFlags) config(a *app) (node.Config, error) {
 	if f.ArchiveTestInterval <= 0 {
 		cfg.ArchivePolicy.Test = -1 // disabled; zero would select the default
 	}
-	if urls := texts(f.Archive); len(urls) > 0 {
+	if urls := nonEmptyURLs(f.Archive); len(urls) > 0 {
 		cfg.Archive, cfg.ArchiveAlso = urls[0], append(cfg.ArchiveAlso, urls[1:]...)
 	}
-	if err := f.proxies(&cfg); err != nil {
+	if err := f.configureProxies(&cfg); err != nil {
 		return node.Config{}, err
 	}
 	for _, s := range f.DB {
@@ -142,7 +142,7 @@ func (f *nodeFlags) config(a *app) (node.Config, error) {
 }
 
 // configureProxies copies the proxy flags into cfg.
-func (f *nodeFlags) proxies(cfg *node.Config) error {
+func (f *nodeFlags) configureProxies(cfg *node.Config) error {
 	for _, s := range f.Proxy {
 		route, err := proxy.ParseRoute(s)
 		if err != nil {
@@ -164,7 +164,7 @@ func (f *nodeFlags) proxies(cfg *node.Config) error {
 // run builds a node configuration with configure and runs the node until it stops, reloading the
 // configuration on SIGHUP.
 func (a *app) run(configure func(*app) (node.Config, error), model *kong.Application) error {
-	a.detach()
+	a.unblockStderr()
 	cfg, err := configure(a)
 	if err != nil {
 		return err
@@ -176,12 +176,12 @@ func (a *app) run(configure func(*app) (node.Config, error), model *kong.Applica
 	if err != nil {
 		return err
 	}
-	for _, w := range append(a.settings.misspelt(model), a.seenByAll()...) {
+	for _, w := range append(a.settings.misspelledVariables(model), a.secretWarnings()...) {
 		cfg.Logger.Warn(w)
 	}
-	ctx, leave := context.WithCancel(a.ctx)
-	defer leave()
-	reload, end := a.reloads(ctx, cfg, leave)
+	ctx, stopNode := context.WithCancel(a.ctx)
+	defer stopNode()
+	reload, end := a.reloadOnHangup(ctx, cfg, stopNode)
 	defer end()
 	cfg.Reload = reload
 	if err := a.runNode(ctx, cfg); err != nil {
@@ -193,7 +193,7 @@ func (a *app) run(configure func(*app) (node.Config, error), model *kong.Applica
 
 // secretWarnings returns a warning for each secret on the command line, where every user of the host can
 // read it.
-func (a *app) seenByAll() (warnings []string) {
+func (a *app) secretWarnings() (warnings []string) {
 	for i, arg := range a.args {
 		next := ""
 		if i+1 < len(a.args) {

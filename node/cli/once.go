@@ -33,10 +33,10 @@ type onceCmd struct {
 
 const (
 	// onceRetryDelay is the pause before retrying an unreachable node.
-	onceRetry = 200 * time.Millisecond
+	onceRetryDelay = 200 * time.Millisecond
 	// onceEndTimeout is how long to wait for the command's commits to become durable on a quorum.
-	onceEndWait = 5 * time.Minute
-	maxShown    = 200 // length in bytes at which the command text sent to the node is truncated
+	onceEndTimeout = 5 * time.Minute
+	maxCommandText = 200 // length in bytes at which the command text sent to the node is truncated
 )
 
 // errNoNode indicates that the node is unreachable. The caller retries.
@@ -44,78 +44,78 @@ var errNoNode = errors.New("no node answers")
 
 // Run implements "lsnode once".
 func (c *onceCmd) Run(a *app) error {
-	ask, err := c.ask(a)
+	req, err := c.buildRequest(a)
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(a.ctx)
 	defer cancel()
-	o := &onceRun{cmd: c, app: a, ask: ask, late: time.AfterFunc(c.Timeout, cancel)}
-	defer o.late.Stop()
+	o := &onceRun{cmd: c, app: a, req: req, waitTimer: time.AfterFunc(c.Timeout, cancel)}
+	defer o.waitTimer.Stop()
 	for {
 		err := o.attempt(ctx)
 		if err == nil || o.ran || !errors.Is(err, errNoNode) && ctx.Err() == nil {
 			return err
 		}
 		if ctx.Err() == nil {
-			o.waits(err.Error())
+			o.reportWaiting(err.Error())
 		}
 		select {
-		case <-time.After(onceRetry):
+		case <-time.After(onceRetryDelay):
 		case <-ctx.Done():
 			if a.ctx.Err() != nil {
-				return fmt.Errorf("run %q once: interrupted while waiting: %s", ask.Command, o.waiting)
+				return fmt.Errorf("run %q once: interrupted while waiting: %s", req.Command, o.waiting)
 			}
-			return fmt.Errorf("run %q once: not within %s: %s", ask.Command, c.Timeout, o.waiting)
+			return fmt.Errorf("run %q once: not within %s: %s", req.Command, c.Timeout, o.waiting)
 		}
 	}
 }
 
 // buildRequest returns the request to send to the node. Without --id it derives the release ID from the
 // command and its files.
-func (c *onceCmd) ask(a *app) (api.Once, error) {
-	ask := api.Once{ID: c.ID, Digest: once.Digest(c.Command), Retry: c.Retry}
-	ask.Command = strings.ToValidUTF8(strings.Join(c.Command, " "), "?")
-	if len(ask.Command) > maxShown {
-		ask.Command = strings.ToValidUTF8(ask.Command[:maxShown], "") + "…"
+func (c *onceCmd) buildRequest(a *app) (api.Once, error) {
+	req := api.Once{ID: c.ID, Digest: once.Digest(c.Command), Retry: c.Retry}
+	req.Command = strings.ToValidUTF8(strings.Join(c.Command, " "), "?")
+	if len(req.Command) > maxCommandText {
+		req.Command = strings.ToValidUTF8(req.Command[:maxCommandText], "") + "…"
 	}
 	for _, s := range c.DB { // values from a node's configuration file may be NAME=PATH
 		db, err := node.ParseDatabase(s)
 		if err != nil {
-			return ask, usageError{err}
+			return req, usageError{err}
 		}
-		ask.Databases = append(ask.Databases, db.Name)
+		req.Databases = append(req.Databases, db.Name)
 	}
-	if ask.ID != "" {
-		return ask, nil
+	if req.ID != "" {
+		return req, nil
 	}
 	dir, err := os.Getwd()
 	if err != nil {
-		return ask, fmt.Errorf("find the release: %w: name it with --id", err)
+		return req, fmt.Errorf("find the release: %w: name it with --id", err)
 	}
 	release, err := once.ReleaseOf(dir, c.Command, c.Files)
 	if err != nil {
-		return ask, err
+		return req, err
 	}
-	a.tell("lsnode: release %s, by the command and %d files: --id names another\n", release.ID, release.Files)
-	ask.ID = release.ID
-	return ask, nil
+	a.messagef("lsnode: release %s, by the command and %d files: --id names another\n", release.ID, release.Files)
+	req.ID = release.ID
+	return req, nil
 }
 
 // onceRun is the state of one invocation of "lsnode once".
 type onceRun struct {
-	cmd     *onceCmd
-	app     *app
-	ask     api.Once
-	late    *time.Timer // enforces --timeout until the command starts
-	waiting string      // the last reported reason for waiting
-	ran     bool        // the node told this host to run the command
+	cmd       *onceCmd
+	app       *app
+	req       api.Once
+	waitTimer *time.Timer // enforces --timeout until the command starts
+	waiting   string      // the last reported reason for waiting
+	ran       bool        // the node told this host to run the command
 }
 
 // reportWaiting prints the reason for waiting, if it has changed.
-func (o *onceRun) waits(why string) {
+func (o *onceRun) reportWaiting(why string) {
 	if why != o.waiting {
-		o.app.tell("lsnode: waiting: %s\n", printable(why))
+		o.app.messagef("lsnode: waiting: %s\n", printable(why))
 		o.waiting = why
 	}
 }
@@ -123,7 +123,7 @@ func (o *onceRun) waits(why string) {
 // attempt sends the request and follows the node's instructions until the stream ends. The error wraps
 // errNoNode if the node is unreachable, or goes away before the command has started here.
 func (o *onceRun) attempt(ctx context.Context) error {
-	client, err := o.cmd.changer()
+	client, err := o.cmd.adminClient()
 	if errors.Is(err, api.ErrNoAddress) || errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%w: %w", errNoNode, err)
 	}
@@ -131,30 +131,30 @@ func (o *onceRun) attempt(ctx context.Context) error {
 		return err
 	}
 	// once the command runs, signals go to it and must not close the connection
-	asking, hangUp := context.WithCancel(context.WithoutCancel(ctx))
+	requestCtx, hangUp := context.WithCancel(context.WithoutCancel(ctx))
 	defer hangUp()
 	stop := context.AfterFunc(ctx, hangUp)
 	var running *command
-	err = client.Once(asking, o.ask, func(step api.OnceStep) error {
+	err = client.Once(requestCtx, o.req, func(step api.OnceStep) error {
 		switch step.Step {
 		case api.OnceWaiting:
-			o.waits(step.Text)
+			o.reportWaiting(step.Text)
 		case api.OnceRun:
-			if !stop() || !o.late.Stop() {
+			if !stop() || !o.waitTimer.Stop() {
 				return context.Canceled
 			}
-			o.begins(step)
+			o.reportStart(step)
 			o.ran = true
 			var err error
 			if running, err = o.start(client, step.Attempt, hangUp); err != nil {
 				return err
 			}
 		case api.OnceStop:
-			o.app.tell("lsnode: the command is ended: %s\n", step.Text)
+			o.app.messagef("lsnode: the command is ended: %s\n", step.Text)
 		case api.OnceDone:
-			o.app.tell("lsnode: %s\n", printable(step.Text))
+			o.app.messagef("lsnode: %s\n", printable(step.Text))
 		case api.OnceFailed:
-			if back := o.back(step); back != "" {
+			if back := o.rollbackHint(step); back != "" {
 				return errors.New(step.Text + back + "; after that, or as it is, --retry runs it again")
 			}
 			return errors.New(step.Text)
@@ -166,34 +166,34 @@ func (o *onceRun) attempt(ctx context.Context) error {
 	}
 	if answer, ok := errors.AsType[*api.Error](err); ok && answer.Code == 404 {
 		return fmt.Errorf("run %q once: the node at %s runs an earlier version of lsnode, which can't: upgrade it first",
-			o.ask.Command, client.Address)
+			o.req.Command, client.Address)
 	}
 	if errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
 		errors.Is(err, syscall.ECONNRESET) {
 		return fmt.Errorf("%w: %w", errNoNode, err)
 	}
 	if err != nil {
-		return o.app.ask(&o.cmd.localFlags, 0, func(context.Context) error {
-			return fmt.Errorf("run %q once: %w", o.ask.Command, err)
+		return o.app.request(&o.cmd.localFlags, 0, func(context.Context) error {
+			return fmt.Errorf("run %q once: %w", o.req.Command, err)
 		})
 	}
 	return nil
 }
 
 // reportStart announces that the command runs on this host, and how to roll back its changes.
-func (o *onceRun) begins(step api.OnceStep) {
-	o.app.tell("lsnode: this host is the primary's and runs %s\n", printable(o.ask.Command))
+func (o *onceRun) reportStart(step api.OnceStep) {
+	o.app.messagef("lsnode: this host is the primary's and runs %s\n", printable(o.req.Command))
 	if step.Text != "" {
-		o.app.tell("lsnode: %s\n", printable(step.Text))
+		o.app.messagef("lsnode: %s\n", printable(step.Text))
 	}
-	if back := o.back(step); back != "" {
-		o.app.tell("lsnode: %s\n", strings.TrimPrefix(back, "; "))
+	if back := o.rollbackHint(step); back != "" {
+		o.app.messagef("lsnode: %s\n", strings.TrimPrefix(back, "; "))
 	}
 }
 
 // rollbackHint returns a message suffix with the commands that restore the databases to their earlier
 // state, or "" if step has no restore point.
-func (o *onceRun) back(step api.OnceStep) string {
+func (o *onceRun) rollbackHint(step api.OnceStep) string {
 	node := ""
 	if o.cmd.DataDir != "" {
 		node = " --data-dir " + o.cmd.DataDir
@@ -220,21 +220,21 @@ func (o *onceRun) start(client *api.Client, attempt uint64, hangUp func()) (*com
 	if err != nil {
 		// Report status 127, as a shell does. Another host is unlikely to do better, because all hosts run the same
 		// release.
-		_, ended := client.EndOnce(context.WithoutCancel(o.app.ctx), api.OnceEnd{ID: o.ask.ID, Attempt: attempt, Status: 127},
-			onceEndWait)
+		_, ended := client.EndOnce(context.WithoutCancel(o.app.ctx), api.OnceEnd{ID: o.req.ID, Attempt: attempt, Status: 127},
+			onceEndTimeout)
 		return nil, errors.Join(err, ended)
 	}
-	r.after = func(status int) error {
+	r.onExit = func(status int) error {
 		defer hangUp()
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(o.app.ctx), onceEndWait+grace)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(o.app.ctx), onceEndTimeout+responseGrace)
 		defer cancel()
-		_, err := client.EndOnce(ctx, api.OnceEnd{ID: o.ask.ID, Attempt: attempt, Status: status, Databases: o.ask.Databases},
-			onceEndWait)
+		_, err := client.EndOnce(ctx, api.OnceEnd{ID: o.req.ID, Attempt: attempt, Status: status, Databases: o.req.Databases},
+			onceEndTimeout)
 		if status != 0 {
-			return errors.Join(fmt.Errorf("run %q once: %w", o.ask.Command, &child.Ended{Status: status}), err)
+			return errors.Join(fmt.Errorf("run %q once: %w", o.req.Command, &child.Ended{Status: status}), err)
 		}
 		if err != nil {
-			return fmt.Errorf("run %q once: it has ended well, but counts as cut off: %w", o.ask.Command, err)
+			return fmt.Errorf("run %q once: it has ended well, but counts as cut off: %w", o.req.Command, err)
 		}
 		return nil
 	}

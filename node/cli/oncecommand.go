@@ -17,18 +17,18 @@ import (
 const commandGrace = 10 * time.Second
 
 // forwardedSignals are the signals that lsnode forwards to the command.
-var passedOn = []os.Signal{syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1,
+var forwardedSignals = []os.Signal{syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1,
 	syscall.SIGUSR2}
 
 // command is a child process that shares lsnode's standard streams and receives its signals.
 type command struct {
-	cmd     *exec.Cmd
-	own     bool // the child leads its own process group
-	after   func(status int) error
-	signals chan os.Signal
-	exited  chan struct{} // closed when the process has exited
-	done    chan struct{} // closed when onExit has returned
-	err     error         // result of onExit; valid once done is closed
+	cmd      *exec.Cmd
+	ownGroup bool // the child leads its own process group
+	onExit   func(status int) error
+	signals  chan os.Signal
+	exited   chan struct{} // closed when the process has exited
+	done     chan struct{} // closed when onExit has returned
+	err      error         // result of onExit; valid once done is closed
 }
 
 // startCommand starts argv as a child process, which the kernel kills if lsnode dies.
@@ -37,9 +37,9 @@ func startCommand(argv []string, a *app) (*command, error) {
 		done: make(chan struct{})}
 	c.cmd.Stdin, c.cmd.Stdout, c.cmd.Stderr = a.in, a.out, a.err
 	in, ok := a.in.(*os.File)
-	c.own = !ok || !isTerminal(in) // a background process group cannot read from the terminal
-	c.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: c.own, Pdeathsig: syscall.SIGKILL}
-	signal.Notify(c.signals, passedOn...)
+	c.ownGroup = !ok || !isTerminal(in) // a background process group cannot read from the terminal
+	c.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: c.ownGroup, Pdeathsig: syscall.SIGKILL}
+	signal.Notify(c.signals, forwardedSignals...)
 	started := make(chan error)
 	go func() { // ends when the child exits
 		runtime.LockOSThread() // Pdeathsig fires when the thread that started the child exits, so keep it alive
@@ -66,11 +66,11 @@ func (c *command) wait() {
 		select {
 		case s := <-c.signals:
 			// in a shared process group, the terminal sends these two to the child directly
-			if c.own || s != syscall.SIGINT && s != syscall.SIGQUIT {
+			if c.ownGroup || s != syscall.SIGINT && s != syscall.SIGQUIT {
 				c.signal(s.(syscall.Signal))
 			}
 		case <-c.exited:
-			c.err = c.after(c.status())
+			c.err = c.onExit(c.status())
 			return
 		}
 	}
@@ -87,7 +87,7 @@ func (c *command) status() int {
 
 func (c *command) signal(s syscall.Signal) {
 	pid := c.cmd.Process.Pid
-	if c.own {
+	if c.ownGroup {
 		pid = -pid
 	}
 	_ = syscall.Kill(pid, s) // the process may have just exited

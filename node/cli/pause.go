@@ -16,13 +16,13 @@ type pauseCmd struct {
 
 // Run implements "lsnode pause".
 func (c *pauseCmd) Run(a *app) error {
-	err := a.changed(&c.localFlags, c.Timeout, func(ctx context.Context, client *api.Client) error {
+	err := a.adminRequest(&c.localFlags, c.Timeout, func(ctx context.Context, client *api.Client) error {
 		return client.Pause(ctx, c.Timeout)
 	})
 	if err != nil {
 		return fmt.Errorf("pause failover: %w", err)
 	}
-	return c.showTold(a, map[string]bool{"paused": true},
+	return c.showMessage(a, map[string]bool{"paused": true},
 		"Failover is paused: if the primary dies, no other node takes over until lsnode resume.\n")
 }
 
@@ -34,7 +34,7 @@ type resumeCmd struct {
 
 // Run implements "lsnode resume".
 func (c *resumeCmd) Run(a *app) error {
-	err := a.changed(&c.localFlags, c.Timeout, func(ctx context.Context, client *api.Client) error {
+	err := a.adminRequest(&c.localFlags, c.Timeout, func(ctx context.Context, client *api.Client) error {
 		return client.Resume(ctx, c.Timeout)
 	})
 	if err != nil {

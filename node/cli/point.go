@@ -55,7 +55,7 @@ func parseTime(s string, now time.Time) (time.Time, error) {
 	}
 	for _, layout := range []string{"2006-01-02 15:04:05.999999999", "2006-01-02 15:04", time.DateOnly} {
 		if at, err := time.ParseInLocation(layout, s, time.Local); err == nil {
-			return at, knownZone()
+			return at, checkTimeZone()
 		}
 	}
 	if ago, err := time.ParseDuration(strings.TrimPrefix(s, "-")); err == nil && ago >= 0 {
@@ -68,7 +68,7 @@ func parseTime(s string, now time.Time) (time.Time, error) {
 
 // checkTimeZone returns an error if TZ names an unknown time zone. Go silently falls back to UTC in that
 // case, which would misinterpret a local time.
-func knownZone() error {
+func checkTimeZone() error {
 	zone := strings.TrimPrefix(os.Getenv("TZ"), ":")
 	if zone == "" || zone == "UTC" || time.Local.String() != "UTC" {
 		return nil

@@ -69,13 +69,13 @@ func (c *quarantineListCmd) Run(a *app) error {
 		return errors.Join(a.printJSON(entries), err)
 	}
 	if len(entries) == 0 {
-		a.tell("nothing is in quarantine\n")
+		a.messagef("nothing is in quarantine\n")
 		return err
 	}
 	table := newTable(a.palette(a.out), "ID", "DATABASE", "NODE", "EPOCH", "AFTER", "TO", "COMMITS", "MADE")
 	for _, e := range entries {
-		table.row(e.ID, e.Database, e.Node, strconv.FormatUint(e.Epoch, 10), txidOf(e.From), txidOf(e.To), commitsOf(e),
-			madeAt(e))
+		table.row(e.ID, e.Database, e.Node, strconv.FormatUint(e.Epoch, 10), txidOf(e.From), txidOf(e.To), describeCommits(e),
+			describeTimeRange(e))
 	}
 	if flushed := table.print(a.out); flushed != nil {
 		return flushed
@@ -93,7 +93,7 @@ func txidOf(position string) string {
 }
 
 // describeCommits formats the number of commits in an entry, and how many of them were never captured.
-func commitsOf(e node.Kept) string {
+func describeCommits(e node.Kept) string {
 	text := strconv.FormatUint(e.Commits(), 10)
 	if !e.Exact {
 		text = "at least " + text
@@ -105,21 +105,21 @@ func commitsOf(e node.Kept) string {
 }
 
 // describeTimeRange formats the period in which an entry's commits were made, as far as it is known.
-func madeAt(e node.Kept) string {
+func describeTimeRange(e node.Kept) string {
 	first, last := e.Begun, e.Ended
 	if e.Written.After(last) {
 		last = e.Written
 	}
 	switch {
 	case last.IsZero():
-		return "before " + stamp(e.Found)
+		return "before " + formatUTC(e.Found)
 	case first.IsZero():
-		return "until " + stamp(last)
+		return "until " + formatUTC(last)
 	}
-	return stamp(first) + " to " + stamp(last)
+	return formatUTC(first) + " to " + formatUTC(last)
 }
 
-func stamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }
+func formatUTC(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
 type quarantineShowCmd struct {
 	quarantineFlags
@@ -149,8 +149,8 @@ func (c *quarantineShowCmd) Run(a *app) (err error) {
 	}
 	defer func() { err = errors.Join(err, out.Flush()) }()
 	out.Comment("quarantine %s: database %s of node %s, epoch %d, after transaction %s to %s: %s commits, made %s",
-		entry.ID, entry.Database, entry.Node, entry.Epoch, txidOf(entry.From), txidOf(entry.To), commitsOf(entry),
-		madeAt(entry))
+		entry.ID, entry.Database, entry.Node, entry.Epoch, txidOf(entry.From), txidOf(entry.To), describeCommits(entry),
+		describeTimeRange(entry))
 	out.Comment("compared with %s as it is now. To bring back what the statements do, on the primary: sqlite3 -bail PATH <FILE",
 		with)
 	known := false
@@ -171,11 +171,11 @@ func (c *quarantineShowCmd) Run(a *app) (err error) {
 	if report.Equal() {
 		out.Comment("nothing differs")
 	}
-	differ := differing{ID: entry.ID, Database: entry.Database, With: with, Branch: known, Schema: report.Schema,
-		Tables: []differingTable{}}
+	differ := quarantineDiff{ID: entry.ID, Database: entry.Database, With: with, Branch: known, Schema: report.Schema,
+		Tables: []tableDiff{}}
 	for _, t := range report.Tables {
 		err = errors.Join(err, t.Err)
-		differ.Tables = append(differ.Tables, differingTable{t.Name, t.Kept, t.Now, t.Changed, t.LeftOut, t.Conflicts})
+		differ.Tables = append(differ.Tables, tableDiff{t.Name, t.Kept, t.Now, t.Changed, t.LeftOut, t.Conflicts})
 	}
 	if !c.JSON {
 		return err
@@ -186,18 +186,18 @@ func (c *quarantineShowCmd) Run(a *app) (err error) {
 }
 
 // quarantineDiff is the output of "quarantine show --json".
-type differing struct {
-	ID       string           `json:"id"`
-	Database string           `json:"database"`
-	With     string           `json:"with"`   // the file that the entry was compared with
-	Branch   bool             `json:"branch"` // whether the database's state before the entry's commits is known
-	Schema   int              `json:"schema"` // number of schema definitions that differ
-	Tables   []differingTable `json:"tables"` // the tables that differ
-	SQL      string           `json:"sql"`    // statements that reapply the entry's changes
+type quarantineDiff struct {
+	ID       string      `json:"id"`
+	Database string      `json:"database"`
+	With     string      `json:"with"`   // the file that the entry was compared with
+	Branch   bool        `json:"branch"` // whether the database's state before the entry's commits is known
+	Schema   int         `json:"schema"` // number of schema definitions that differ
+	Tables   []tableDiff `json:"tables"` // the tables that differ
+	SQL      string      `json:"sql"`    // statements that reapply the entry's changes
 }
 
 // tableDiff counts the rows of a table that differ.
-type differingTable struct {
+type tableDiff struct {
 	Table   string `json:"table"`
 	Kept    int64  `json:"kept"` // rows that only the entry has
 	Now     int64  `json:"now"`  // rows that only the database has
@@ -225,7 +225,7 @@ func (c *quarantineExportCmd) Run(a *app) error {
 	if err := q.Export(entry, c.Out, c.Force); err != nil {
 		return err
 	}
-	return c.showTold(a, map[string]string{"id": entry.ID, "database": entry.Database, "node": entry.Node, "path": c.Out},
+	return c.showMessage(a, map[string]string{"id": entry.ID, "database": entry.Database, "node": entry.Node, "path": c.Out},
 		"%s is %s as %s had it, an ordinary database.\n", c.Out, entry.Database, entry.Node)
 }
 
@@ -243,7 +243,7 @@ func (c *quarantineDropCmd) Run(a *app) error {
 		return err
 	}
 	if !c.Yes {
-		question := fmt.Sprintf("Remove %s, %s commits of %s that are nowhere else, for good?", entry.ID, commitsOf(entry),
+		question := fmt.Sprintf("Remove %s, %s commits of %s that are nowhere else, for good?", entry.ID, describeCommits(entry),
 			entry.Database)
 		if err := a.confirm(question); err != nil {
 			return fmt.Errorf("drop quarantine entry %s: %w", entry.ID, err)
@@ -252,6 +252,6 @@ func (c *quarantineDropCmd) Run(a *app) error {
 	if err := q.Drop(entry); err != nil {
 		return err
 	}
-	return c.showTold(a, map[string]string{"id": entry.ID, "database": entry.Database, "node": entry.Node},
+	return c.showMessage(a, map[string]string{"id": entry.ID, "database": entry.Database, "node": entry.Node},
 		"%s is removed.\n", entry.ID)
 }

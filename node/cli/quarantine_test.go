@@ -100,8 +100,8 @@ func TestQuarantineShowsWhatWasLost(t *testing.T) {
 	}
 	writeFile(t, filepath.Join(data, "quarantine", entry.ID, "entry.json"), string(text))
 	got := call(t, nil, nil, "quarantine", "show", entry.ID, "--data-dir", data, "--json")
-	var differ differing
-	if err := json.Unmarshal([]byte(got.out), &differ); err != nil || !differ.Branch || len(differ.Tables) != 1 || differ.Tables[0] != (differingTable{Table: "t", Kept: 1}) {
+	var differ quarantineDiff
+	if err := json.Unmarshal([]byte(got.out), &differ); err != nil || !differ.Branch || len(differ.Tables) != 1 || differ.Tables[0] != (tableDiff{Table: "t", Kept: 1}) {
 		t.Fatalf("%v: %+v", err, got)
 	}
 	if out, err := sqlite(t, entry.Path, "\n"+differ.SQL+"SELECT group_concat(id||v,' ') FROM t"); err != nil || out != "1both 2kept 3now" {

@@ -23,12 +23,12 @@ func (c *recoverCmd) Run(a *app) error {
 		return usagef("which node is to go on alone: give its --data-dir")
 	}
 	var (
-		alone node.Surveyed
-		all   recovered
+		survivor node.Surveyed
+		all      recoverResult
 	)
 	err := node.Recover(a.ctx, c.DataDir, a.logger(), func(s node.Survey) error {
-		alone = s.Nodes[0]
-		all = surveyed(s)
+		survivor = s.Nodes[0]
+		all = newRecoverResult(s)
 		out := a.out
 		if c.JSON {
 			out = a.err // show the survey to the user, but keep standard output valid JSON
@@ -36,20 +36,20 @@ func (c *recoverCmd) Run(a *app) error {
 		if err := showSurvey(a, out, s); err != nil || c.Yes {
 			return err
 		}
-		return a.confirm(fmt.Sprintf("Let %s go on alone?", alone.Name))
+		return a.confirm(fmt.Sprintf("Let %s go on alone?", survivor.Name))
 	})
 	if err != nil {
 		return fmt.Errorf("recover: %w", err)
 	}
-	return c.showTold(a, all,
+	return c.showMessage(a, all,
 		"%s is the cluster's only member. Start it as before (lsnode run); then let new nodes join.\n"+
 			"Members of before that come back join anew by themselves; what they have more will be in their quarantine.\n",
-		alone.Name)
+		survivor.Name)
 }
 
 // recoverResult is the output of "recover --json": the surviving node, and each member's positions at the
 // time of the recovery.
-type recovered struct {
+type recoverResult struct {
 	Cluster string            `json:"cluster"`
 	Node    string            `json:"node"`
 	Ahead   []string          `json:"ahead"` // nodes that had commits that the surviving node lacks
@@ -64,8 +64,8 @@ type recoveredMember struct {
 	Databases map[string]node.Standing `json:"databases"`
 }
 
-func surveyed(s node.Survey) recovered {
-	r := recovered{Cluster: s.Cluster, Node: s.Nodes[0].Name, Ahead: append([]string{}, s.Ahead()...)}
+func newRecoverResult(s node.Survey) recoverResult {
+	r := recoverResult{Cluster: s.Cluster, Node: s.Nodes[0].Name, Ahead: append([]string{}, s.Ahead()...)}
 	for _, n := range s.Nodes {
 		m := recoveredMember{Name: n.Name, Address: n.Address, Voter: n.Voter, Databases: n.Databases}
 		if n.Err != nil {
@@ -103,13 +103,13 @@ func showSurvey(a *app, out io.Writer, s node.Survey) error {
 		return err
 	}
 	if len(lost) > 0 {
-		a.tell("What %s had more than %s is lost, also if a sync was answered for it: every commit after those shown.\n",
+		a.messagef("What %s had more than %s is lost, also if a sync was answered for it: every commit after those shown.\n",
 			strings.Join(lost, " and "), s.Nodes[0].Name)
 	}
 	if ahead := s.Ahead(); len(ahead) > 0 {
-		a.tell("%s has more than %s: recover there instead, and less is lost.\n", strings.Join(ahead, " and "),
+		a.messagef("%s has more than %s: recover there instead, and less is lost.\n", strings.Join(ahead, " and "),
 			s.Nodes[0].Name)
 	}
-	a.tell("Be sure that the others are not at work somewhere out of this host's sight: two primaries would go different ways.\n")
+	a.messagef("Be sure that the others are not at work somewhere out of this host's sight: two primaries would go different ways.\n")
 	return nil
 }

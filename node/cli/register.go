@@ -28,11 +28,11 @@ func (c *registerCmd) Run(a *app) error {
 	if db.Path, err = filepath.Abs(db.Path); err != nil {
 		return fmt.Errorf("register %s: %w", c.DB, err)
 	}
-	err = a.changed(&c.localFlags, c.Timeout, func(ctx context.Context, client *api.Client) error {
+	err = a.adminRequest(&c.localFlags, c.Timeout, func(ctx context.Context, client *api.Client) error {
 		return client.Register(ctx, db.Name, db.Path, c.Timeout)
 	})
 	if err != nil {
 		return fmt.Errorf("register %s: %w", c.DB, err)
 	}
-	return c.showLine(a, fileOf{db.Name, db.Path}, db.Name)
+	return c.showLine(a, databaseFile{db.Name, db.Path}, db.Name)
 }

@@ -17,7 +17,7 @@ type releaseCmd struct {
 // Run implements "lsnode release". If one file cannot be released, it continues with the others.
 func (c *releaseCmd) Run(a *app) error {
 	var errs []error
-	all := []released{}
+	all := []releaseResult{}
 	for _, path := range c.Path {
 		err := apply.Release(a.ctx, path)
 		if err == nil {
@@ -25,12 +25,12 @@ func (c *releaseCmd) Run(a *app) error {
 		}
 		if err != nil {
 			errs = append(errs, err) // the error already names the operation and the path
-			all = append(all, released{Path: path, Error: err.Error()})
+			all = append(all, releaseResult{Path: path, Error: err.Error()})
 			continue
 		}
-		all = append(all, released{Path: path, Released: true})
+		all = append(all, releaseResult{Path: path, Released: true})
 		if !c.JSON {
-			a.tell("%s is an ordinary database: connections opened from now on can write.\n", path)
+			a.messagef("%s is an ordinary database: connections opened from now on can write.\n", path)
 		}
 	}
 	errs = append(errs, c.show(a, all, func() error { return nil }))
@@ -38,7 +38,7 @@ func (c *releaseCmd) Run(a *app) error {
 }
 
 // releaseResult is the output of "release --json" for one file.
-type released struct {
+type releaseResult struct {
 	Path     string `json:"path"`
 	Released bool   `json:"released"`
 	Error    string `json:"error"` // empty on success

@@ -16,8 +16,8 @@ import (
 // the SIGHUP comes from the node's terminal closing, it calls stopNode instead.
 //
 // Calling end stops the goroutine and waits for it to exit.
-func (a *app) reloads(ctx context.Context, cfg node.Config, leave func()) (configs <-chan node.Config, end func()) {
-	person := isTerminal(a.err)
+func (a *app) reloadOnHangup(ctx context.Context, cfg node.Config, stopNode func()) (configs <-chan node.Config, end func()) {
+	hadTerminal := isTerminal(a.err)
 	log := cfg.Logger
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGHUP)
@@ -31,11 +31,11 @@ func (a *app) reloads(ctx context.Context, cfg node.Config, leave func()) (confi
 			case <-ctx.Done():
 				return
 			}
-			if person && !isTerminal(a.err) {
-				leave()
+			if hadTerminal && !isTerminal(a.err) {
+				stopNode()
 				return
 			}
-			cfg, level, err := a.reread()
+			cfg, level, err := a.rereadConfig()
 			if err != nil {
 				log.Error("read the configuration again: this node goes on with the one that it has", "error", err)
 				continue
@@ -59,7 +59,7 @@ func (a *app) reloads(ctx context.Context, cfg node.Config, leave func()) (confi
 }
 
 // rereadConfig parses the command line, environment and configuration file again, and validates the result.
-func (a *app) reread() (cfg node.Config, level string, err error) {
+func (a *app) rereadConfig() (cfg node.Config, level string, err error) {
 	again := &app{ctx: a.ctx, program: a.program, out: a.out, err: a.err, settings: &settings{environ: a.settings.environ}}
 	_, parsed, err := again.parse(a.args)
 	if err != nil {

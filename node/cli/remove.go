@@ -18,30 +18,30 @@ type removeCmd struct {
 
 // Run implements "lsnode remove".
 func (c *removeCmd) Run(a *app) error {
-	client, err := c.changer()
+	client, err := c.adminClient()
 	if err != nil {
 		return err
 	}
 	remove := client.Remove
 	if c.Force {
 		remove = client.ForceRemove
-	} else if asked, err := c.askIfAlive(a, client); err != nil {
+	} else if asked, err := c.confirmIfLiveVoter(a, client); err != nil {
 		return fmt.Errorf("remove node %s: %w", c.Node, err)
 	} else if asked {
 		remove = client.ForceRemove
 	}
-	err = a.ask(&c.localFlags, c.Timeout, func(ctx context.Context) error { return remove(ctx, c.Node, c.Timeout) })
+	err = a.request(&c.localFlags, c.Timeout, func(ctx context.Context) error { return remove(ctx, c.Node, c.Timeout) })
 	if err != nil {
 		return fmt.Errorf("remove node %s: %w", c.Node, err)
 	}
-	return c.showTold(a, map[string]string{"node": c.Node},
+	return c.showMessage(a, map[string]string{"node": c.Node},
 		"%s is no member any more. Its copies stay read-only until \"lsnode release PATH\" on its host.\n", c.Node)
 }
 
 // confirmIfLiveVoter asks the user for confirmation if the node to remove is a live voter. It reports
 // whether it asked, and returns an error if the user declined.
-func (c *removeCmd) askIfAlive(a *app, client *api.Client) (asked bool, err error) {
-	st, err := answerTo(a, &c.localFlags, c.Timeout, client.Status)
+func (c *removeCmd) confirmIfLiveVoter(a *app, client *api.Client) (asked bool, err error) {
+	st, err := requestValue(a, &c.localFlags, c.Timeout, client.Status)
 	if err != nil {
 		return false, err
 	}

@@ -18,7 +18,7 @@ type reseedCmd struct {
 
 // Run implements "lsnode reseed".
 func (c *reseedCmd) Run(a *app) error {
-	err := a.changed(&c.localFlags, c.Timeout, func(ctx context.Context, client *api.Client) error {
+	err := a.adminRequest(&c.localFlags, c.Timeout, func(ctx context.Context, client *api.Client) error {
 		defer c.showProgress(ctx, client, newBar(a.err))()
 		return client.Reseed(ctx, c.Node, c.Timeout)
 	})
@@ -29,11 +29,11 @@ func (c *reseedCmd) Run(a *app) error {
 }
 
 // reseedPollInterval is how often to poll the follower's progress.
-const reseedLook = 200 * time.Millisecond
+const reseedPollInterval = 200 * time.Millisecond
 
 // showProgress polls the follower in the background and draws its progress on b whenever it is reachable.
 // Calling end stops the polling and waits for it to finish.
-func (c *reseedCmd) showProgress(ctx context.Context, asked *api.Client, b *bar) (end func()) {
+func (c *reseedCmd) showProgress(ctx context.Context, client *api.Client, b *bar) (end func()) {
 	if b.w == nil {
 		return func() {}
 	}
@@ -41,17 +41,17 @@ func (c *reseedCmd) showProgress(ctx context.Context, asked *api.Client, b *bar)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		defer b.end()
+		defer b.finish()
 		for {
-			if st, err := c.statusOf(ctx, asked, c.Node); err == nil {
-				if text := copyLine(st.Databases); text != "" {
+			if st, err := c.statusOf(ctx, client, c.Node); err == nil {
+				if text := replicaProgressLine(st.Databases); text != "" {
 					b.draw(text)
 				}
 			}
 			select {
 			case <-ctx.Done():
 				return
-			case <-time.After(reseedLook):
+			case <-time.After(reseedPollInterval):
 			}
 		}
 	}()
@@ -59,14 +59,14 @@ func (c *reseedCmd) showProgress(ctx context.Context, asked *api.Client, b *bar)
 }
 
 // statusOf returns the status of the named node, whose HTTP address it looks up through client.
-func (f *localFlags) statusOf(ctx context.Context, asked *api.Client, name string) (api.Status, error) {
-	st, err := asked.Status(ctx)
+func (f *localFlags) statusOf(ctx context.Context, client *api.Client, name string) (api.Status, error) {
+	st, err := client.Status(ctx)
 	if err != nil || st.Node == name {
 		return st, err
 	}
 	for _, n := range st.Nodes {
 		if n.Name == name && n.HTTP != "" {
-			_, there, err := f.reach(ctx, st.Cluster, n)
+			_, there, err := f.connectPeer(ctx, st.Cluster, n)
 			return there, err
 		}
 	}

@@ -23,7 +23,7 @@ type restoreCmd struct {
 }
 
 // restoreResult is the output of "restore --json".
-type restored struct {
+type restoreResult struct {
 	Database string             `json:"database"`
 	Path     string             `json:"path"`
 	TXID     walstream.TXID     `json:"txid"`
@@ -66,7 +66,7 @@ func (c *restoreCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	if err := a.tellPlain(point.Store, point.Plan); err != nil {
+	if err := a.warnIfUnencrypted(point.Store, point.Plan); err != nil {
 		return err
 	}
 	if point.Plan.Newest && target.Time.After(r.Time) {
@@ -74,14 +74,14 @@ func (c *restoreCmd) Run(a *app) error {
 			"The archive ends with transaction %d, of %s: what may have been committed from then to %s is not in it.\n",
 			point.Plan.TXID, r.Time.UTC().Format(time.RFC3339Nano), target.Time.UTC().Format(time.RFC3339Nano))
 	}
-	done := restored{
+	done := restoreResult{
 		Database: name, Path: c.Out, TXID: r.Position.TXID, Epoch: r.Position.Epoch, Checksum: r.Position.Checksum,
 		Time:     r.Time,
 		PageSize: r.PageSize, Pages: r.Pages, Objects: r.Objects, Bytes: r.Bytes, Seconds: time.Since(began).Seconds(),
 	}
 	return c.showLine(a, done, fmt.Sprintf("%s is the database after transaction %d of %s: %s, from %s of %s, in %.1f s.",
-		printable(c.Out), done.TXID, exactly(done.Time), size(int64(done.Pages)*int64(done.PageSize)),
-		counted(done.Objects, "object"), size(done.Bytes), done.Seconds))
+		printable(c.Out), done.TXID, exactTime(done.Time), formatSize(int64(done.Pages)*int64(done.PageSize)),
+		pluralize(done.Objects, "object"), formatSize(done.Bytes), done.Seconds))
 }
 
 // restoreTo restores the database identified by named to path, falling back to another destination if one
@@ -96,10 +96,10 @@ func (f *archiveFlags) restoreTo(a *app, path, named string, target restore.Targ
 	if point, err = p.plan(a.ctx, target); err != nil {
 		return "", nil, r, err
 	}
-	told := func(why error) { a.tell("another place is read, since one does not serve: %v\n", why) }
-	err = point.Use(a.ctx, told, func(from *restore.Point) (err error) {
+	onFallback := func(why error) { a.messagef("another place is read, since one does not serve: %v\n", why) }
+	err = point.Use(a.ctx, onFallback, func(from *restore.Point) (err error) {
 		bar := newBar(a.err)
-		defer bar.end()
+		defer bar.finish()
 		point, o.Progress = from, bar.show
 		r, err = restore.File(a.ctx, from.Store, from.Plan, path, o)
 		return err

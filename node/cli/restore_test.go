@@ -73,7 +73,7 @@ func TestRestoreCommandPrintsJSON(t *testing.T) {
 	url, w := archiveIn(t)
 	path := filepath.Join(t.TempDir(), "out.db")
 	o := call(t, nil, nil, "restore", url+"/app", "-o", path, "--json")
-	var got restored
+	var got restoreResult
 	if err := json.Unmarshal([]byte(o.out), &got); err != nil {
 		t.Fatalf("%v: %s%s", err, o.out, o.err)
 	}
@@ -185,7 +185,7 @@ func TestBarLine(t *testing.T) {
 		{restore.Progress{Objects: 1, AllObjects: 3, Bytes: 500, AllBytes: 1000}, "[###############...............]  50%  500 B of 1000 B, 1 of 3 objects"},
 		{restore.Progress{Objects: 3, AllObjects: 3, Bytes: 1000, AllBytes: 1000}, "[##############################] 100%  1000 B of 1000 B, 3 of 3 objects"},
 	} {
-		if got := line(tt.p); got != tt.want {
+		if got := restoreProgressLine(tt.p); got != tt.want {
 			t.Errorf("%s, want\n%s", got, tt.want)
 		}
 	}

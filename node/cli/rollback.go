@@ -28,17 +28,17 @@ func (c *rollbackCmd) Run(a *app) error {
 		return usagef("roll %s back: to when: give --timestamp T or --txid X", c.DB)
 	}
 	to.Before = c.OrBefore
-	client, err := c.changer()
+	client, err := c.adminClient()
 	if err != nil {
 		return err
 	}
-	ask := func(preview bool) (api.RolledBack, error) {
-		return answerTo(a, &c.localFlags, c.Timeout, func(ctx context.Context) (api.RolledBack, error) {
+	rollback := func(preview bool) (api.RolledBack, error) {
+		return requestValue(a, &c.localFlags, c.Timeout, func(ctx context.Context) (api.RolledBack, error) {
 			return client.Rollback(ctx, c.DB, to, preview, c.Timeout)
 		})
 	}
 	if !c.Yes {
-		would, err := ask(true)
+		would, err := rollback(true)
 		if err != nil {
 			return err
 		}
@@ -46,12 +46,12 @@ func (c *rollbackCmd) Run(a *app) error {
 			return fmt.Errorf("roll %s back: %w", c.DB, err)
 		}
 	}
-	back, err := ask(false)
+	back, err := rollback(false)
 	if err != nil {
 		return err
 	}
 	return c.show(a, back, func() error {
-		a.tell("%s is as it was after commit %s, of %s: commit %s has changed %d pages. To undo that, roll back to commit %s.\n",
+		a.messagef("%s is as it was after commit %s, of %s: commit %s has changed %d pages. To undo that, roll back to commit %s.\n",
 			c.DB, decimal(back.To), localTime(back.Time), decimal(back.TXID), back.Pages, decimal(back.From))
 		_, err := fmt.Fprintln(a.out, back.Bookmark)
 		return err
@@ -60,19 +60,19 @@ func (c *rollbackCmd) Run(a *app) error {
 
 // confirm prints the preview and asks for confirmation. It returns the previewed point as a TXID, because
 // the requested time might resolve to a different commit by now.
-func (c *rollbackCmd) confirm(a *app, would api.RolledBack) (api.Point, error) {
-	from, err := parseTXID(would.From)
+func (c *rollbackCmd) confirm(a *app, preview api.RolledBack) (api.Point, error) {
+	from, err := parseTXID(preview.From)
 	if err != nil {
 		return api.Point{}, err
 	}
-	to, err := parseTXID(would.To)
+	to, err := parseTXID(preview.To)
 	if err != nil {
 		return api.Point{}, err
 	}
-	a.tell("%s stands at commit %d. It would get the content that it had after commit %d, of %s: what %d commits, and those that come meanwhile, "+
+	a.messagef("%s stands at commit %d. It would get the content that it had after commit %d, of %s: what %d commits, and those that come meanwhile, "+
 		"have changed is undone by one new transaction, on all nodes, while applications go on.\n"+
 		"All of them stay in the archive: lsnode restore and a rollback the other way find them.\n",
-		c.DB, uint64(from), uint64(to), localTime(would.Time), uint64(from-to))
+		c.DB, uint64(from), uint64(to), localTime(preview.Time), uint64(from-to))
 	return api.Point{TXID: to}, a.confirm(fmt.Sprintf("Roll %s back to commit %d?", c.DB, uint64(to)))
 }
 

@@ -33,7 +33,7 @@ func (c *tokenRotateCmd) Run(a *app) error {
 		return err
 	}
 	var done api.Rotated
-	err = a.changed(&c.localFlags, c.Timeout, func(ctx context.Context, client *api.Client) (err error) {
+	err = a.adminRequest(&c.localFlags, c.Timeout, func(ctx context.Context, client *api.Client) (err error) {
 		done, err = client.RotateToken(ctx, wanted, c.Timeout)
 		return err
 	})
@@ -42,14 +42,14 @@ func (c *tokenRotateCmd) Run(a *app) error {
 	}
 	return c.show(a, done, func() error {
 		if done.Cancelled {
-			a.tell("The change is cancelled: the cluster goes by the token that it had (key %s).\n", done.KeyID)
+			a.messagef("The change is cancelled: the cluster goes by the token that it had (key %s).\n", done.KeyID)
 			return nil
 		}
-		a.tell("The cluster goes by the new token (key %s) and accepts no other. It is cluster.token in each node's data dir:\n"+
+		a.messagef("The cluster goes by the new token (key %s) and accepts no other. It is cluster.token in each node's data dir:\n"+
 			"put it where you keep a copy, and wherever nodes are given one (--token-file, the configuration, a secret of Kubernetes).\n",
 			done.KeyID)
 		for _, name := range done.Left {
-			a.tell("%s was left behind: put the new token in its data dir before it is started again.\n", printable(name))
+			a.messagef("%s was left behind: put the new token in its data dir before it is started again.\n", printable(name))
 		}
 		return nil
 	})

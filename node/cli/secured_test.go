@@ -328,7 +328,7 @@ func TestSecretsOnTheCommandLine(t *testing.T) {
 		{[]string{"run", "--nats-ca", "/srv/ca@home.pem"}, 0},
 	} {
 		a.args = tt.args
-		got := a.seenByAll()
+		got := a.secretWarnings()
 		if len(got) != tt.want || strings.Contains(strings.Join(got, " "), "lsn1-x") || strings.Contains(strings.Join(got, " "), "u:p") {
 			t.Errorf("%q: %q", tt.args, got)
 		}

@@ -40,7 +40,7 @@ type service struct {
 	fresh       bool                 // setup has never run on this host
 	member      bool                 // the node already belongs to a cluster
 	token       string               // token of the cluster that the node is in or will join; empty if none
-	given       string               // token passed to this invocation; empty if none
+	givenToken  string               // token passed to this invocation; empty if none
 }
 
 // openService reads the service's current configuration, environment, user and token.
@@ -76,17 +76,17 @@ func (a *app) openService() (*service, error) {
 // It returns the keys of the changed settings or, if there are none, the changed files.
 func (s *service) apply(given []systemd.Setting, user string) (changed []string, err error) {
 	switch {
-	case s.given != "" && s.member && s.given != s.token:
+	case s.givenToken != "" && s.member && s.givenToken != s.token:
 		return nil, fmt.Errorf("its node belongs to a cluster with another token than the one given: "+
 			"\"lsnode leave --data-dir %s\" takes it out of that; with an empty %s it can join this one", serviceData,
 			serviceData)
-	case s.given != "":
-		s.token = s.given
+	case s.givenToken != "":
+		s.token = s.givenToken
 	case s.token == "":
 		s.token = node.NewToken()
 	}
 	user = cmp.Or(user, s.user, "lsnode")
-	runs, err := systemd.FindUser(user)
+	account, err := systemd.FindUser(user)
 	if err != nil {
 		return nil, err
 	}
@@ -94,19 +94,19 @@ func (s *service) apply(given []systemd.Setting, user string) (changed []string,
 	if _, ok := s.values["data-dir"]; !ok {
 		given = append(given, systemd.Setting{Key: "data-dir", Values: []string{serviceData}})
 	}
-	if given, err = s.differing(given); err != nil {
+	if given, err = s.changedSettings(given); err != nil {
 		return nil, err
 	}
 	next := systemd.File{Path: serviceConfig, Mode: 0o644}
 	if next.Text, err = systemd.Edit(s.text, given); err != nil {
 		return nil, err
 	}
-	token := systemd.File{Path: serviceToken, Text: s.token + "\n", Mode: 0o600, Owner: runs, NoRestart: true}
+	token := systemd.File{Path: serviceToken, Text: s.token + "\n", Mode: 0o600, Owner: account, NoRestart: true}
 	cfg, err := s.check(next, token)
 	if err != nil {
 		return nil, err
 	}
-	needs, err := places(cfg.config, runs)
+	needs, err := prepareDirs(cfg.config, account)
 	if err != nil {
 		return nil, err
 	}
@@ -114,7 +114,7 @@ func (s *service) apply(given []systemd.Setting, user string) (changed []string,
 		token, next,
 		{Path: serviceEnv, Text: strings.Join(systemd.Environment(s.environment, []string{"COMMAND=" + cfg.command}), "\n"),
 			Mode: 0o600},
-		{Path: serviceUser, Text: systemd.UserDropIn(runs.Name, runs.Group), Mode: 0o644},
+		{Path: serviceUser, Text: systemd.UserDropIn(account.Name, account.Group), Mode: 0o644},
 		{Path: servicePaths, Text: systemd.Sandbox(needs), Mode: 0o644},
 	})
 	for _, one := range given {
@@ -129,14 +129,14 @@ func (s *service) apply(given []systemd.Setting, user string) (changed []string,
 // changedSettings returns the given settings that differ from the configuration. On a cluster member it
 // ignores peers and bootstrap-expect, which only matter for joining, and adds databases to the existing
 // list.
-func (s *service) differing(given []systemd.Setting) (all []systemd.Setting, err error) {
+func (s *service) changedSettings(given []systemd.Setting) (all []systemd.Setting, err error) {
 	for _, one := range given {
 		have := s.values[one.Key].values
 		if s.member && (one.Key == "peers" || one.Key == "bootstrap-expect") {
 			continue
 		}
 		if s.member && one.Key == "db" {
-			if one.Values, err = databases(s.replicated(), one.Values); err != nil {
+			if one.Values, err = mergeDatabases(s.replicatedDatabases(), one.Values); err != nil {
 				return nil, err
 			}
 		}
@@ -149,7 +149,7 @@ func (s *service) differing(given []systemd.Setting) (all []systemd.Setting, err
 
 // replicatedDatabases returns the db values of a member's configuration. If setup has never run, the file
 // may be the packaged default, so only databases with state in the data directory count.
-func (s *service) replicated() []string {
+func (s *service) replicatedDatabases() []string {
 	return slices.DeleteFunc(slices.Clone(s.values["db"].values), func(text string) bool {
 		db, err := node.ParseDatabase(text)
 		if err != nil || !s.fresh {
@@ -162,7 +162,7 @@ func (s *service) replicated() []string {
 
 // mergeDatabases returns have, followed by the databases of want that it lacks. It fails if a name would
 // get a different path. It never drops a database: that deliberately requires "lsnode unregister".
-func databases(have, want []string) ([]string, error) {
+func mergeDatabases(have, want []string) ([]string, error) {
 	all, paths := slices.Clone(have), map[string]string{}
 	for _, text := range have {
 		if db, err := node.ParseDatabase(text); err == nil {
@@ -225,24 +225,24 @@ func (s *service) check(next, token systemd.File) (c checkedFile, err error) {
 
 // prepareDirs creates the database and archive directories of cfg for the service's user, and returns the
 // access that the systemd sandbox must allow.
-func places(cfg node.Config, runs systemd.User) (needs systemd.Needs, err error) {
+func prepareDirs(cfg node.Config, account systemd.User) (needs systemd.Needs, err error) {
 	needs = systemd.Needs{Writes: []string{cfg.DataDir}, Program: cfg.Exec != ""}
-	var folders []string
+	var dirs []string
 	for _, db := range cfg.Databases {
-		folders = append(folders, filepath.Dir(db.Path))
-		err = errors.Join(err, runs.CheckWritable(db.Path))
+		dirs = append(dirs, filepath.Dir(db.Path))
+		err = errors.Join(err, account.CheckWritable(db.Path))
 	}
 	if cfg.DBDir != "" {
-		folders = append(folders, cfg.DBDir)
+		dirs = append(dirs, cfg.DBDir)
 	}
 	for _, url := range cfg.Archives() {
 		if at, err := open.Parse(url); err == nil && at.Scheme == "file" {
-			folders = append(folders, at.Path)
+			dirs = append(dirs, at.Path)
 		}
 	}
-	for _, dir := range folders {
-		err = errors.Join(err, runs.EnsureDir(dir))
+	for _, dir := range dirs {
+		err = errors.Join(err, account.EnsureDir(dir))
 	}
-	needs.Writes = append(needs.Writes, folders...)
+	needs.Writes = append(needs.Writes, dirs...)
 	return needs, err
 }

@@ -18,9 +18,9 @@ import (
 
 // Timing of "lsnode setup --await".
 const (
-	serviceWait = 90 * time.Second
-	serviceLook = 500 * time.Millisecond
-	archiveWait = 20 * time.Second // per database
+	serviceTimeout      = 90 * time.Second
+	servicePollInterval = 500 * time.Millisecond
+	archiveTimeout      = 20 * time.Second // per database
 )
 
 // await waits until the node serves its databases, the archive has them, and the application that the node
@@ -30,12 +30,12 @@ func (s *service) await() error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(s.app.ctx, serviceWait)
+	ctx, cancel := context.WithTimeout(s.app.ctx, serviceTimeout)
 	defer cancel()
 	for {
-		said, err := does(ctx, cfg.config)
+		summary, err := checkService(ctx, cfg.config)
 		if err == nil {
-			_, err = fmt.Fprintln(s.app.out, said)
+			_, err = fmt.Fprintln(s.app.out, summary)
 			return err
 		}
 		if !systemd.Active() {
@@ -43,24 +43,24 @@ func (s *service) await() error {
 				"One that has left its cluster joins anew once %s is empty", cfg.config.DataDir)
 		}
 		select {
-		case <-time.After(serviceLook):
+		case <-time.After(servicePollInterval):
 			continue
 		case <-ctx.Done():
 		}
 		log, _ := exec.Command("journalctl", "--unit=lsnode", "--lines=15", "--output=cat", "--no-pager").Output()
 		return fmt.Errorf("wait for this host's node: it doesn't do all that %s says after %s: %w\nThe end of its log:\n%s",
-			serviceConfig, serviceWait, err, bytes.TrimSpace(log))
+			serviceConfig, serviceTimeout, err, bytes.TrimSpace(log))
 	}
 }
 
 // checkService performs the checks of [service.await] once. It returns a summary, or an error for the first
 // check that fails.
-func does(ctx context.Context, cfg node.Config) (said string, err error) {
+func checkService(ctx context.Context, cfg node.Config) (summary string, err error) {
 	client, err := api.LocalClient(cfg.DataDir)
 	if err != nil {
 		return "", err
 	}
-	said, unmade, err := ready(ctx, client)
+	summary, unmade, err := checkReady(ctx, client)
 	if err != nil {
 		return "", err
 	}
@@ -68,7 +68,7 @@ func does(ctx context.Context, cfg node.Config) (said string, err error) {
 	if err != nil {
 		return "", err
 	}
-	if err := archived(ctx, client, st, unmade); err != nil {
+	if err := checkArchived(ctx, client, st, unmade); err != nil {
 		return "", err
 	}
 	for _, route := range cfg.Proxies {
@@ -76,21 +76,21 @@ func does(ctx context.Context, cfg node.Config) (said string, err error) {
 		switch {
 		case err == nil:
 			_ = conn.Close()
-			said += ", answers on " + route.Listen
+			summary += ", answers on " + route.Listen
 		case cfg.Exec != "" && (st.Role == api.RolePrimary || cfg.ExecOn == node.ExecAlways && len(unmade) == 0):
 			return "", fmt.Errorf("the application doesn't answer: %w", err)
 		case cfg.Exec == "":
-			said += fmt.Sprintf("; %s answers once your application listens on %s", route.Listen, route.Target)
+			summary += fmt.Sprintf("; %s answers once your application listens on %s", route.Listen, route.Target)
 		}
 	}
-	return said, nil
+	return summary, nil
 }
 
 // checkArchived waits until each replicated database is archived, except those in unmade, which do not
 // exist yet. It does nothing on a follower, because only the primary knows the archive's state. It requests
 // a sync rather than trusting the status, which may come from the previous primary and describe a different
 // archive.
-func archived(ctx context.Context, client *api.Client, st api.Status, unmade []string) error {
+func checkArchived(ctx context.Context, client *api.Client, st api.Status, unmade []string) error {
 	if st.Archive.State == api.ArchiveOff || st.Role != api.RolePrimary {
 		return nil
 	}
@@ -98,7 +98,7 @@ func archived(ctx context.Context, client *api.Client, st api.Status, unmade []s
 		if slices.Contains(unmade, db.Name) || !db.State.Replicated() {
 			continue
 		}
-		if _, err := client.SyncArchived(ctx, db.Name, archiveWait); err != nil {
+		if _, err := client.SyncArchived(ctx, db.Name, archiveTimeout); err != nil {
 			return fmt.Errorf("archive %s in %s: %w", db.Name, st.Archive.URL, err)
 		}
 	}

@@ -50,7 +50,7 @@ func (s *settings) env(name string) string {
 	if s.fileOnly {
 		return ""
 	}
-	value, _ := lookup(s.environ, name)
+	value, _ := lookupEnv(s.environ, name)
 	return value
 }
 
@@ -127,7 +127,7 @@ func parseFile(path string, body []byte, known, environ []string) (map[string]fi
 	for i := 0; i+1 < len(root.Content); i += 2 {
 		key, value := root.Content[i], root.Content[i+1]
 		if !slices.Contains(known, key.Value) && !onlyClient { // a client-only build does not know the node's flags
-			return nil, fmt.Errorf("%s:%d: unknown key %q%s", path, key.Line, key.Value, hint(key.Value, known))
+			return nil, fmt.Errorf("%s:%d: unknown key %q%s", path, key.Line, key.Value, didYouMean(key.Value, known))
 		}
 		if first, ok := values[key.Value]; ok {
 			return nil, fmt.Errorf("%s:%d: key %q is given twice, first in line %d", path, key.Line, key.Value, first.line)
@@ -180,10 +180,10 @@ func (s *settings) Resolve(_ *kong.Context, _ *kong.Path, flag *kong.Flag) (any,
 	text := !list || flag.Target.Type().Elem().Kind() == reflect.String
 	if value := s.env(envName(flag.Name)); value != "" {
 		if list && flag.Target.Type().Elem() == reflect.TypeFor[archiveURL]() {
-			return anys(splitURLs(value)), nil
+			return toAnySlice(splitURLs(value)), nil
 		}
 		if list && text {
-			return anys(strings.Split(value, ",")), nil
+			return toAnySlice(strings.Split(value, ",")), nil
 		}
 		return value, nil
 	}
@@ -194,7 +194,7 @@ func (s *settings) Resolve(_ *kong.Context, _ *kong.Path, flag *kong.Flag) (any,
 	case !text: // kong splits other lists at commas, as on the command line
 		return strings.Join(v.values, ","), nil
 	case list:
-		return anys(v.values), nil
+		return toAnySlice(v.values), nil
 	case v.list:
 		return nil, fmt.Errorf("%s:%d: %s: want one value, not a list", s.path, v.line, flag.Name)
 	default:
@@ -204,8 +204,8 @@ func (s *settings) Resolve(_ *kong.Context, _ *kong.Path, flag *kong.Flag) (any,
 
 // addFileLine prefixes an error about a flag's value with the path and line number, if the value came from
 // the configuration file.
-func (s *settings) locate(err error, args []string) error {
-	name := strings.TrimPrefix(aboutFlag.FindString(err.Error()), "--")
+func (s *settings) addFileLine(err error, args []string) error {
+	name := strings.TrimPrefix(leadingFlag.FindString(err.Error()), "--")
 	v, ok := s.file[name]
 	given := func(arg string) bool { return arg == "--"+name || strings.HasPrefix(arg, "--"+name+"=") }
 	if !ok || s.env(envName(name)) != "" || slices.ContainsFunc(args, given) {
@@ -214,9 +214,9 @@ func (s *settings) locate(err error, args []string) error {
 	return fmt.Errorf("%s:%d: %w", s.path, v.line, err)
 }
 
-var aboutFlag = regexp.MustCompile(`^--[a-z][a-z-]*`)
+var leadingFlag = regexp.MustCompile(`^--[a-z][a-z-]*`)
 
-func anys(values []string) []any {
+func toAnySlice(values []string) []any {
 	out := make([]any, len(values))
 	for i, v := range values {
 		out[i] = v
@@ -226,7 +226,7 @@ func anys(values []string) []any {
 
 // misspelledVariables returns a warning for each LSNODE_ variable that resembles a setting but is not one.
 // It is not an error, because other software, such as Kubernetes, also sets variables with this prefix.
-func (s *settings) misspelt(model *kong.Application) []string {
+func (s *settings) misspelledVariables(model *kong.Application) []string {
 	known := append(flagNames(model), "config")
 	var warnings []string
 	for _, entry := range s.environ {

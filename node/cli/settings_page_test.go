@@ -115,8 +115,8 @@ func settingsRow(f *kong.Flag, only string) string {
 	default:
 		form += " " + cmp.Or(f.PlaceHolder, strings.ToUpper(f.Value.Name))
 	}
-	if before, said, ok := strings.Cut(help, " Default: "); ok {
-		help, standard = before, asCode(strings.TrimSuffix(said, "."))
+	if before, summary, ok := strings.Cut(help, " Default: "); ok {
+		help, standard = before, asCode(strings.TrimSuffix(summary, "."))
 	}
 	if f.HasDefault && f.Default != "" {
 		standard = "`" + f.Default + "`"

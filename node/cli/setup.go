@@ -37,30 +37,30 @@ func (c *setupCmd) Run(a *app, k *kong.Context) error {
 	if c.Await {
 		return s.await()
 	}
-	given, err := c.given(k)
+	given, err := c.explicitSettings(k)
 	if err != nil {
 		return err
 	}
-	if err := c.secrets(s); err != nil {
+	if err := c.loadSecrets(s); err != nil {
 		return err
 	}
 	changed, err := s.apply(given, c.User)
 	if err != nil {
 		return fmt.Errorf("set this host up: %w", err)
 	}
-	said := "nothing to change"
+	summary := "nothing to change"
 	switch {
 	case s.fresh:
-		said = "set up"
+		summary = "set up"
 	case len(changed) > 0:
-		said = "changed " + strings.Join(changed, ", ")
+		summary = "changed " + strings.Join(changed, ", ")
 	}
-	_, err = fmt.Fprintln(a.out, said)
+	_, err = fmt.Fprintln(a.out, summary)
 	return err
 }
 
 // explicitSettings returns the node settings that are on the command line, with --port expanded to --proxy.
-func (c *setupCmd) given(k *kong.Context) (all []systemd.Setting, err error) {
+func (c *setupCmd) explicitSettings(k *kong.Context) (all []systemd.Setting, err error) {
 	has := func(key string) bool {
 		return slices.ContainsFunc(all, func(s systemd.Setting) bool { return s.Key == key })
 	}
@@ -80,7 +80,7 @@ func (c *setupCmd) given(k *kong.Context) (all []systemd.Setting, err error) {
 		if has("proxy") {
 			return nil, usagef("--port is short for --proxy: give one of them")
 		}
-		all = append(all, systemd.Setting{Key: "proxy", Values: proxies(c.Port), List: true})
+		all = append(all, systemd.Setting{Key: "proxy", Values: expandPorts(c.Port), List: true})
 	}
 	// connections opened on a follower stay read-only, so restart the application on promotion
 	if has("exec") && !has("exec-restart") {
@@ -90,7 +90,7 @@ func (c *setupCmd) given(k *kong.Context) (all []systemd.Setting, err error) {
 }
 
 // expandPorts converts --port values to --proxy values.
-func proxies(ports []string) (all []string) {
+func expandPorts(ports []string) (all []string) {
 	for _, port := range ports {
 		listen, application, ok := strings.Cut(port, "=")
 		if !ok {
@@ -123,8 +123,8 @@ func settingOf(flag *kong.Flag) systemd.Setting {
 
 // loadSecrets stores the token from the flags and the variables from --env in s. A nonempty LSNODE_TOKEN in
 // --env replaces the token, and is not added to the service's environment.
-func (c *setupCmd) secrets(s *service) (err error) {
-	if s.given, err = tokenOf(c.Token, c.TokenFile); err != nil || c.Env == "" {
+func (c *setupCmd) loadSecrets(s *service) (err error) {
+	if s.givenToken, err = resolveToken(c.Token, c.TokenFile); err != nil || c.Env == "" {
 		return err
 	}
 	in := s.app.in
@@ -145,7 +145,7 @@ func (c *setupCmd) secrets(s *service) (err error) {
 		if token, ok := strings.CutPrefix(strings.TrimSpace(line), "LSNODE_TOKEN="); !ok {
 			lines = append(lines, line)
 		} else if token != "" {
-			s.given = token
+			s.givenToken = token
 		}
 	}
 	s.environment = systemd.Environment(s.environment, lines)

@@ -27,7 +27,7 @@ func TestSetupDatabases(t *testing.T) {
 		{[]string{"log=/data/log.db"}, nil, "database log is /srv/log.db on this host, and /data/log.db was named"},
 		{[]string{""}, nil, "path is missing"},
 	} {
-		all, err := databases(have, tt.want)
+		all, err := mergeDatabases(have, tt.want)
 		if !slices.Equal(all, tt.all) || (err == nil) != (tt.err == "") || err != nil && !strings.Contains(err.Error(), tt.err) {
 			t.Errorf("%q: %q, %v; want %q, %q", tt.want, all, err, tt.all, tt.err)
 		}
@@ -35,7 +35,7 @@ func TestSetupDatabases(t *testing.T) {
 }
 
 func TestSetupPorts(t *testing.T) {
-	got := proxies([]string{"3000", "8080=3000", "10.0.0.1:80=10.0.0.9:3000"})
+	got := expandPorts([]string{"3000", "8080=3000", "10.0.0.1:80=10.0.0.9:3000"})
 	if want := []string{":80=127.0.0.1:3000", ":8080=127.0.0.1:3000", "10.0.0.1:80=10.0.0.9:3000"}; !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
 	}
@@ -88,7 +88,7 @@ func TestSetupDropsNoFlag(t *testing.T) {
 			t.Errorf("%s: the test has no valid value", arg)
 			continue
 		}
-		given, err := c.Setup.given(k)
+		given, err := c.Setup.explicitSettings(k)
 		if err == nil && !slices.ContainsFunc(given, func(s systemd.Setting) bool { return s.Key == flag.Name }) {
 			t.Errorf("%s is silently dropped", arg)
 		}

@@ -18,7 +18,7 @@ type snapshotCmd struct {
 // Run implements "lsnode snapshot". It prints the snapshot's TXID in the form that --txid accepts.
 func (c *snapshotCmd) Run(a *app) error {
 	var made api.Snapshotted
-	err := a.changed(&c.localFlags, c.Timeout, func(ctx context.Context, client *api.Client) (err error) {
+	err := a.adminRequest(&c.localFlags, c.Timeout, func(ctx context.Context, client *api.Client) (err error) {
 		made, err = client.Snapshot(ctx, c.DB, c.Timeout)
 		return err
 	})
@@ -26,7 +26,7 @@ func (c *snapshotCmd) Run(a *app) error {
 		return err
 	}
 	return c.show(a, made, func() error {
-		a.tell("%s is archived whole as of commit %s: restore it with --txid %s\n", c.DB, decimal(made.TXID),
+		a.messagef("%s is archived whole as of commit %s: restore it with --txid %s\n", c.DB, decimal(made.TXID),
 			printable(made.TXID))
 		_, err := fmt.Fprintln(a.out, made.TXID)
 		return err

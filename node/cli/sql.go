@@ -16,7 +16,7 @@ type sqlCmd struct {
 	localFlags
 	jsonFlag
 	CSV    bool          `name:"csv" help:"Print rows as comma-separated values, with a line of names first."`
-	Commit word          `help:"What a write waits for: ${enum}." enum:"majority,archive,no" default:"majority"`
+	Commit enumValue     `help:"What a write waits for: ${enum}." enum:"majority,archive,no" default:"majority"`
 	Time   time.Duration `help:"How long a transaction may take and be silent, while the application's own writers wait for it. Default: 10s, and 2s between two statements." placeholder:"DURATION"`
 	DB     string        `arg:"" name:"db" help:"Name of the database."`
 	SQL    string        `arg:"" optional:"" name:"sql" help:"Statements. Default: those of standard input; on a terminal, one after the other."`
@@ -27,7 +27,7 @@ func (c *sqlCmd) Run(a *app) error {
 	if c.CSV && c.JSON {
 		return usagef("--csv and --json are both given: give one of them")
 	}
-	client, err := c.changer()
+	client, err := c.adminClient()
 	if err != nil {
 		return err
 	}
@@ -81,14 +81,14 @@ func (s *sqlSession) run(text string) error {
 
 // close closes the stream, which rolls back any open transaction. If report is true, it returns an error
 // for a failed close or an open transaction; otherwise it returns nil.
-func (s *sqlSession) close(told bool) error {
+func (s *sqlSession) close(report bool) error {
 	open := hrana.ParseBaton(s.baton).Transaction
 	if s.baton != "" {
-		if _, err := s.send(hrana.Request{Type: "close"}); err != nil && told {
+		if _, err := s.send(hrana.Request{Type: "close"}); err != nil && report {
 			return err
 		}
 	}
-	if open && told {
+	if open && report {
 		return errors.New("a transaction was left open and is rolled back: end it with COMMIT")
 	}
 	return nil
@@ -101,26 +101,26 @@ func (s *sqlSession) send(q hrana.Request) (none hrana.BatchResult, err error) {
 		return none, err
 	}
 	s.token = s.fileToken()
-	err = s.app.ask(&s.localFlags, max(s.Time, sqlPatience), func(ctx context.Context) (err error) {
+	err = s.app.request(&s.localFlags, max(s.Time, sqlTimeout), func(ctx context.Context) (err error) {
 		body, err = s.client.SQL(ctx, s.DB, body, string(s.Commit), s.Time)
 		return err
 	})
 	if err != nil {
 		return none, err
 	}
-	var answer struct {
+	var response struct {
 		Baton   string
 		Results []struct {
 			Response struct{ Result hrana.BatchResult }
 			Error    *hrana.Error
 		}
 	}
-	if err := json.Unmarshal(body, &answer); err != nil || len(answer.Results) != 1 {
+	if err := json.Unmarshal(body, &response); err != nil || len(response.Results) != 1 {
 		return none, fmt.Errorf("read answer of node at %s: %w", s.client.Address,
 			errors.Join(err, errors.New("it is no answer to SQL")))
 	}
-	s.baton = answer.Baton
-	result := answer.Results[0]
+	s.baton = response.Baton
+	result := response.Results[0]
 	if result.Error != nil {
 		return none, result.Error
 	}
@@ -129,4 +129,4 @@ func (s *sqlSession) send(q hrana.Request) (none hrana.BatchResult, err error) {
 
 // sqlTimeout is the minimum timeout of a SQL request. It covers the time limit of a read plus the search
 // for a primary.
-const sqlPatience = time.Minute
+const sqlTimeout = time.Minute

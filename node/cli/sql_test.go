@@ -26,7 +26,7 @@ func TestStatementIsComplete(t *testing.T) {
 		"CREATE TRIGGER a AFTER INSERT ON t BEGIN DELETE FROM t;":           false,
 		"create temp trigger a after insert on t begin delete from t; end;": true,
 	} {
-		if got := complete(text); got != want {
+		if got := endsStatement(text); got != want {
 			t.Errorf("%q is complete: %v", text, got)
 		}
 	}

@@ -17,7 +17,7 @@ const maxCell = 200
 func (s *sqlSession) show(r *hrana.StmtResult) error {
 	if len(r.Cols) == 0 {
 		if r.Affected > 0 {
-			s.app.tell("%s changed\n", counted(int(r.Affected), "row"))
+			s.app.messagef("%s changed\n", pluralize(int(r.Affected), "row"))
 		}
 		return nil
 	}
@@ -32,7 +32,7 @@ func (s *sqlSession) show(r *hrana.StmtResult) error {
 	for _, row := range r.Rows {
 		cells := make([]string, len(row))
 		for i, v := range row {
-			text := []rune(cellOf(v))
+			text := []rune(formatCell(v))
 			if len(text) > maxCell {
 				text = append(text[:maxCell], '…')
 			}
@@ -44,7 +44,7 @@ func (s *sqlSession) show(r *hrana.StmtResult) error {
 }
 
 // formatCell formats v as a SQL literal, except that text is not quoted.
-func cellOf(v hrana.Value) string {
+func formatCell(v hrana.Value) string {
 	native, err := v.Native()
 	switch native := native.(type) {
 	case string:
@@ -78,7 +78,7 @@ func (s *sqlSession) showCSV(r *hrana.StmtResult) error {
 			case []byte:
 				line[i] = string(native)
 			default:
-				line[i] = cellOf(v)
+				line[i] = formatCell(v)
 			}
 		}
 		if err == nil {
@@ -109,7 +109,7 @@ func (s *sqlSession) showJSON(all hrana.BatchResult) error {
 	results := []sqlResult{}
 	for i, r := range all.Results {
 		if err := all.Errors[i]; err != nil {
-			return s.failed(results, err)
+			return s.showPartial(results, err)
 		}
 		one := sqlResult{Columns: []string{}, Rows: make([][]any, len(r.Rows)), Changed: r.Affected}
 		if r.RowID != nil && r.Affected > 0 {
@@ -130,7 +130,7 @@ func (s *sqlSession) showJSON(all hrana.BatchResult) error {
 }
 
 // showPartial prints the results that precede a failed statement and returns that statement's error.
-func (s *sqlSession) failed(results []sqlResult, why error) error {
+func (s *sqlSession) showPartial(results []sqlResult, why error) error {
 	if err := s.app.printJSON(results); err != nil {
 		return err
 	}

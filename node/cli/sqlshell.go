@@ -36,13 +36,13 @@ func (s *sqlSession) shell() (done bool, err error) {
 	}{in, s.app.out}, "")
 	// Raw mode needs "\r\n" line endings, so send all output through t, which converts them.
 	s.app = &app{ctx: s.app.ctx, out: t, err: t, settings: s.app.settings}
-	s.app.tell("%s, through the node at %s. .help says what there is beside SQL.\n", s.DB, s.client.Address)
-	return true, errors.Join(s.read(t.ReadLine, t.SetPrompt), s.close(false))
+	s.app.messagef("%s, through the node at %s. .help says what there is beside SQL.\n", s.DB, s.client.Address)
+	return true, errors.Join(s.readLoop(t.ReadLine, t.SetPrompt), s.close(false))
 }
 
 // readLoop reads lines and executes each complete statement, until end of input or .quit. It prints a
 // statement's error and continues.
-func (s *sqlSession) read(line func() (string, error), prompt func(string)) error {
+func (s *sqlSession) readLoop(line func() (string, error), prompt func(string)) error {
 	for text := ""; ; {
 		prompt(map[bool]string{true: s.DB + "> ", false: strings.Repeat(" ", len(s.DB)-1) + "-> "}[text == ""])
 		next, err := s.awaitLine(line)
@@ -56,15 +56,15 @@ func (s *sqlSession) read(line func() (string, error), prompt func(string)) erro
 			if next, err = dotCommand(next); errors.Is(err, io.EOF) {
 				return nil
 			} else if err != nil {
-				s.app.tell("%v\n", err)
+				s.app.messagef("%v\n", err)
 				continue
 			}
 		}
-		if text += next + "\n"; strings.TrimSpace(text) != "" && !complete(text) {
+		if text += next + "\n"; strings.TrimSpace(text) != "" && !endsStatement(text) {
 			continue
 		}
 		if err := s.run(text); err != nil {
-			s.app.tell("%v\n", err)
+			s.app.messagef("%v\n", err)
 		}
 		text = ""
 	}
@@ -92,15 +92,15 @@ func dotCommand(line string) (sql string, err error) {
 var (
 	// quotedOrComment matches string literals, quoted identifiers and comments, in which a semicolon does not
 	// end a statement.
-	opaque     = regexp.MustCompile("(?s)'[^']*'|\"[^\"]*\"|`[^`]*`|\\[[^]]*\\]|--[^\n]*|/\\*.*?\\*/")
-	unclosed   = regexp.MustCompile("['\"`\\[]|/\\*")
-	trigger    = regexp.MustCompile(`(?i)^\s*CREATE\s+(TEMP\s+|TEMPORARY\s+)?TRIGGER\b`)
-	triggerEnd = regexp.MustCompile(`(?i);\s*END\s*;\s*$`)
+	quotedOrComment = regexp.MustCompile("(?s)'[^']*'|\"[^\"]*\"|`[^`]*`|\\[[^]]*\\]|--[^\n]*|/\\*.*?\\*/")
+	unclosed        = regexp.MustCompile("['\"`\\[]|/\\*")
+	trigger         = regexp.MustCompile(`(?i)^\s*CREATE\s+(TEMP\s+|TEMPORARY\s+)?TRIGGER\b`)
+	triggerEnd      = regexp.MustCompile(`(?i);\s*END\s*;\s*$`)
 )
 
 // endsStatement reports whether text ends with a complete SQL statement.
-func complete(text string) bool {
-	text = opaque.ReplaceAllString(text, " x ")
+func endsStatement(text string) bool {
+	text = quotedOrComment.ReplaceAllString(text, " x ")
 	if unclosed.MatchString(text) {
 		return false
 	}

@@ -32,7 +32,7 @@ func TestShellFollowsRotation(t *testing.T) {
 		}
 	}
 	setToken("old")
-	client, err := c.changer()
+	client, err := c.adminClient()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -42,7 +42,7 @@ func TestShellFollowsRotation(t *testing.T) {
 	}
 	<-tokens
 	setToken("new")
-	err = s.read(func() (string, error) {
+	err = s.readLoop(func() (string, error) {
 		select {
 		case got := <-tokens:
 			if got != "Bearer new" {

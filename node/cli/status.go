@@ -15,12 +15,12 @@ type statusCmd struct {
 
 // Run implements "lsnode status".
 func (c *statusCmd) Run(a *app) error {
-	client, err := c.reader()
+	client, err := c.readClient()
 	if err != nil {
 		return err
 	}
 	get := func() (api.Status, error) {
-		st, err := answerTo(a, &c.localFlags, 5*time.Second, client.Status)
+		st, err := requestValue(a, &c.localFlags, 5*time.Second, client.Status)
 		if err != nil {
 			err = fmt.Errorf("get status: %w", err)
 		}

@@ -51,7 +51,7 @@ func writeStatus(w io.Writer, p palette, st api.Status) error {
 		b.WriteString("no databases\n")
 	} else {
 		writeDatabases(&b, p, st.Databases)
-		writeReceivers(&b, p, st.Databases)
+		writeSinks(&b, p, st.Databases)
 	}
 	if st.Guard.State == api.GuardAbsent {
 		fmt.Fprintf(&b, "\n%s: %s\n", p.paint(red, "this node has no guard at present"),
@@ -61,7 +61,7 @@ func writeStatus(w io.Writer, p palette, st api.Status) error {
 		fmt.Fprintf(&b, "\n%s: %s\n", p.paint(yellow, "the NATS server does not serve this node"), printable(st.NATS.Error))
 	}
 	for _, d := range st.Disks {
-		switch free := fmt.Sprintf("%s of %s are free; make room there", size(d.FreeBytes), size(d.SizeBytes)); {
+		switch free := fmt.Sprintf("%s of %s are free; make room there", formatSize(d.FreeBytes), formatSize(d.SizeBytes)); {
 		case d.Error != "":
 			fmt.Fprintf(&b, "\n%s: %s\n", p.paint(red, "nothing can be written to the disk of "+printable(d.Path)),
 				printable(d.Error))
@@ -72,7 +72,7 @@ func writeStatus(w io.Writer, p palette, st api.Status) error {
 		}
 	}
 	if st.Archive.State != api.ArchiveOff && st.Archive.State != "" {
-		for _, place := range archivePlaces(st.Archive) {
+		for _, place := range archiveDestinations(st.Archive) {
 			writeArchive(&b, p, place, st.Archive.Encrypted)
 		}
 		writeVote(&b, p, st.Archive.Vote)
@@ -125,8 +125,8 @@ func writeVersions(b *strings.Builder, p palette, st api.Status) {
 func writeDatabases(b *strings.Builder, p palette, databases []api.Database) {
 	table := newTable(p, "DATABASE", "STATE", "EPOCH", "TXID", "SYNCED", "LAG", "BEHIND", "WAL", "PATH")
 	for _, db := range databases {
-		table.row(db.Name, stateOf(db), strconv.FormatUint(db.Epoch, 10), decimal(db.TXID), decimal(db.SyncedTXID),
-			lag(db), strconv.FormatUint(db.LagTXIDs, 10), size(db.WALBytes), db.Path)
+		table.row(db.Name, describeState(db), strconv.FormatUint(db.Epoch, 10), decimal(db.TXID), decimal(db.SyncedTXID),
+			formatLag(db), strconv.FormatUint(db.LagTXIDs, 10), formatSize(db.WALBytes), db.Path)
 	}
 	_ = table.print(b) // a strings.Builder never fails
 	for _, db := range databases {
@@ -148,7 +148,7 @@ func writeDatabases(b *strings.Builder, p palette, databases []api.Database) {
 }
 
 // writeSinks writes the delivery progress and errors of each change data capture sink.
-func writeReceivers(b *strings.Builder, p palette, databases []api.Database) {
+func writeSinks(b *strings.Builder, p palette, databases []api.Database) {
 	table, waits := newTable(p, "RECEIVER", "DATABASE", "SENT", "OF", "TO"), ""
 	some := false
 	for _, db := range databases {
@@ -191,11 +191,11 @@ func writeArchive(b *strings.Builder, p palette, a api.ArchivePlace, encrypted b
 			of = localTime(db.At)
 		}
 		if db.Backlog > 0 {
-			backlog = fmt.Sprintf("%d commits, %s", db.Backlog, size(db.BacklogBytes))
+			backlog = fmt.Sprintf("%d commits, %s", db.Backlog, formatSize(db.BacklogBytes))
 			waiting = time.Duration(db.BacklogSeconds * float64(time.Second)).Round(100 * time.Millisecond).String()
 		}
-		table.row(db.Name, decimal(db.TXID), of, backlog, waiting, proof(db.ProvenTXID, db.ProvenAt),
-			proof(db.TestedTXID, db.TestedAt))
+		table.row(db.Name, decimal(db.TXID), of, backlog, waiting, describeRestoreCheck(db.ProvenTXID, db.ProvenAt),
+			describeRestoreCheck(db.TestedTXID, db.TestedAt))
 	}
 	_ = table.print(b) // a strings.Builder never fails
 	for _, db := range a.Databases {
@@ -233,7 +233,7 @@ func writeVote(b *strings.Builder, p palette, v *api.ArchiveVote) {
 
 // describeRestoreCheck formats the TXID up to which the archive was shown to be restorable, and the time of
 // that check.
-func proof(txid, at string) string {
+func describeRestoreCheck(txid, at string) string {
 	if at == "" {
 		return "-"
 	}
@@ -241,10 +241,10 @@ func proof(txid, at string) string {
 }
 
 // describeState returns a database's state, followed by a percentage if it reports progress.
-func stateOf(db api.Database) string {
+func describeState(db api.Database) string {
 	if db.Progress == nil {
 		if db.State == api.StateUnmade {
-			return notMade
+			return notCreatedLabel
 		}
 		return string(db.State)
 	}
@@ -252,7 +252,7 @@ func stateOf(db api.Database) string {
 }
 
 // notCreatedLabel is the state shown for a database that no application has created yet.
-const notMade = "not made yet"
+const notCreatedLabel = "not made yet"
 
 func yesNo(b bool) string {
 	if b {
@@ -270,7 +270,7 @@ func decimal(txid string) string {
 	return strconv.FormatUint(n, 10)
 }
 
-func lag(db api.Database) string {
+func formatLag(db api.Database) string {
 	switch {
 	case db.State == api.StatePrimary, !db.State.Replicated():
 		return "-"
@@ -286,7 +286,7 @@ func lag(db api.Database) string {
 	}
 }
 
-func size(bytes int64) string {
+func formatSize(bytes int64) string {
 	switch n := float64(bytes); {
 	case bytes < 10_000:
 		return fmt.Sprintf("%d B", bytes)

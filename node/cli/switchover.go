@@ -17,11 +17,11 @@ type switchoverCmd struct {
 
 // Run implements "lsnode switchover". It prints the new primary's name.
 func (c *switchoverCmd) Run(a *app) error {
-	client, err := c.changer()
+	client, err := c.adminClient()
 	if err != nil {
 		return err
 	}
-	switched, err := answerTo(a, &c.localFlags, c.Timeout, func(ctx context.Context) (api.Switched, error) {
+	switched, err := requestValue(a, &c.localFlags, c.Timeout, func(ctx context.Context) (api.Switched, error) {
 		return client.Switchover(ctx, c.To, c.Timeout)
 	})
 	if err != nil {

@@ -17,16 +17,16 @@ type syncCmd struct {
 
 // Run implements "lsnode sync". It prints only the bookmark, for use in scripts.
 func (c *syncCmd) Run(a *app) error {
-	client, err := c.reader()
+	client, err := c.readClient()
 	if err != nil {
 		return err
 	}
-	ask := client.Sync
+	syncDB := client.Sync
 	if c.Archived {
-		ask = client.SyncArchived
+		syncDB = client.SyncArchived
 	}
-	synced, err := answerTo(a, &c.localFlags, c.Timeout, func(ctx context.Context) (api.Synced, error) {
-		return ask(ctx, c.DB, c.Timeout)
+	synced, err := requestValue(a, &c.localFlags, c.Timeout, func(ctx context.Context) (api.Synced, error) {
+		return syncDB(ctx, c.DB, c.Timeout)
 	})
 	if err != nil {
 		return err

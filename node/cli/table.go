@@ -13,34 +13,34 @@ type palette bool
 
 // ANSI escape sequences. The actual shades depend on the terminal's theme.
 const (
-	bold    = "\x1b[1m"
-	red     = "\x1b[31m"
-	green   = "\x1b[32m"
-	yellow  = "\x1b[33m"
-	unpaint = "\x1b[0m"
+	bold       = "\x1b[1m"
+	red        = "\x1b[31m"
+	green      = "\x1b[32m"
+	yellow     = "\x1b[33m"
+	resetColor = "\x1b[0m"
 )
 
 // palette enables colors if w is a terminal, unless NO_COLOR is nonempty or TERM is "dumb".
 func (a *app) palette(w io.Writer) palette {
-	no, _ := lookup(a.settings.environ, "NO_COLOR")
-	kind, _ := lookup(a.settings.environ, "TERM")
+	no, _ := lookupEnv(a.settings.environ, "NO_COLOR")
+	kind, _ := lookupEnv(a.settings.environ, "TERM")
 	return palette(isTerminal(w) && no == "" && kind != "dumb")
 }
 
 // paint returns text in the given color, if colors are enabled.
-func (p palette) paint(colour, text string) string {
-	if !bool(p) || colour == "" || text == "" {
+func (p palette) paint(color, text string) string {
+	if !bool(p) || color == "" || text == "" {
 		return text
 	}
-	return colour + text + unpaint
+	return color + text + resetColor
 }
 
 // state returns a role or state in the color that colorOf assigns to it.
-func (p palette) state(word string) string { return p.paint(colourOf(word), word) }
+func (p palette) state(word string) string { return p.paint(colorOf(word), word) }
 
 // colorOf returns the color of a role, state or result: green for healthy, yellow for transitional or
 // uncertain, and red if an operator must act.
-func colourOf(word string) string {
+func colorOf(word string) string {
 	// strip the percentage, as in "seeding 49%"
 	if state, _, ok := strings.Cut(word, " "); ok && strings.HasSuffix(word, "%") {
 		word = state
@@ -48,7 +48,7 @@ func colourOf(word string) string {
 	switch word {
 	case "primary", "follower", "streaming", "ok", "alive", "equal":
 		return green
-	case "candidate", "catching-up", "seeding", "repairing", "lagging", "unknown", "damaged, repaired", notMade:
+	case "candidate", "catching-up", "seeding", "repairing", "lagging", "unknown", "damaged, repaired", notCreatedLabel:
 		return yellow
 	case "fenced", "refused", "failing", "absent", "DAMAGED", "DIFFERS":
 		return red
@@ -87,10 +87,10 @@ func (t *table) print(w io.Writer) error {
 	}
 	var b strings.Builder
 	if len(t.header) > 0 {
-		t.line(&b, t.header, widths, func(int) string { return bold })
+		t.writeRow(&b, t.header, widths, func(int) string { return bold })
 	}
 	for _, cells := range t.rows {
-		t.line(&b, cells, widths, func(column int) string { return t.colour(column, cells[column]) })
+		t.writeRow(&b, cells, widths, func(column int) string { return t.cellColor(column, cells[column]) })
 	}
 	if _, err := io.WriteString(w, b.String()); err != nil {
 		return fmt.Errorf("write table: %w", err)
@@ -100,12 +100,12 @@ func (t *table) print(w io.Writer) error {
 
 // writeRow writes one row. Escape sequences do not count toward a column's width, and the last cell is not
 // padded.
-func (t *table) line(b *strings.Builder, cells []string, widths []int, colour func(column int) string) {
+func (t *table) writeRow(b *strings.Builder, cells []string, widths []int, color func(column int) string) {
 	blanks := len(t.indent)
 	for i, c := range cells {
 		if c != "" {
 			b.WriteString(strings.Repeat(" ", blanks))
-			b.WriteString(t.palette.paint(colour(i), c))
+			b.WriteString(t.palette.paint(color(i), c))
 			blanks = 0
 		}
 		blanks += widths[i] - utf8.RuneCountInString(c) + 2
@@ -115,13 +115,13 @@ func (t *table) line(b *strings.Builder, cells []string, widths []int, colour fu
 
 // cellColor returns the color of a cell. Only state columns are colored, so that a node named "primary" is
 // not.
-func (t *table) colour(column int, cell string) string {
+func (t *table) cellColor(column int, cell string) string {
 	if column >= len(t.header) {
 		return ""
 	}
 	switch t.header[column] {
 	case "ROLE", "STATE", "RESULT":
-		return cmp.Or(colourOf(cell), map[bool]string{true: red}[strings.HasPrefix(cell, "unknown: ")])
+		return cmp.Or(colorOf(cell), map[bool]string{true: red}[strings.HasPrefix(cell, "unknown: ")])
 	case "ALIVE":
 		return map[string]string{"yes": green, "no": red}[cell]
 	}
@@ -129,7 +129,7 @@ func (t *table) colour(column int, cell string) string {
 }
 
 // pluralize formats a count and a noun, such as "1 row" or "2 rows".
-func counted(n int, thing string) string {
+func pluralize(n int, thing string) string {
 	if n == 1 {
 		return "1 " + thing
 	}

@@ -36,9 +36,9 @@ func TestTable(t *testing.T) {
 		t.Errorf("without colours\n%s, want\n%s", got, want)
 	}
 	for _, part := range []string{
-		" " + bold + "NODE" + unpaint + "     " + bold + "ROLE",
-		" primary  " + green + "primary" + unpaint + "  " + red + "no" + unpaint + "\n",
-		"  " + red + "fenced" + unpaint + "   " + green + "yes" + unpaint + "    fenced\n",
+		" " + bold + "NODE" + resetColor + "     " + bold + "ROLE",
+		" primary  " + green + "primary" + resetColor + "  " + red + "no" + resetColor + "\n",
+		"  " + red + "fenced" + resetColor + "   " + green + "yes" + resetColor + "    fenced\n",
 	} {
 		if !strings.Contains(lines[1], part) {
 			t.Errorf("no %q in %q", part, lines[1])
@@ -95,7 +95,7 @@ func TestColoursOnTerminal(t *testing.T) {
 
 func TestCounted(t *testing.T) {
 	for n, want := range []string{"0 points", "1 point", "2 points"} {
-		if got := counted(n, "point"); got != want {
+		if got := pluralize(n, "point"); got != want {
 			t.Errorf("%d: %q", n, got)
 		}
 	}

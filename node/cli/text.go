@@ -10,12 +10,12 @@ import (
 
 // messagef prints a message to standard error. It replaces control characters, so that names, paths and
 // remote errors cannot inject terminal escape sequences.
-func (a *app) tell(format string, values ...any) {
-	fmt.Fprint(a.err, readable(fmt.Sprintf(format, values...)))
+func (a *app) messagef(format string, values ...any) {
+	fmt.Fprint(a.err, printableLines(fmt.Sprintf(format, values...)))
 }
 
 // printableLines is like printable, but preserves newlines.
-func readable(text string) string {
+func printableLines(text string) string {
 	lines := strings.Split(text, "\n")
 	for i, line := range lines {
 		lines[i] = printable(line)
@@ -45,7 +45,7 @@ var localOnly = []string{"restore", "release", "archive", "quarantine", "config"
 // checkUTF8 rejects arguments and LSNODE_ variables that are not valid UTF-8. The API and the files in the
 // data directory use UTF-8, so invalid bytes would silently change a name. Arguments of localOnly commands
 // are exempt.
-func checkText(args, environ []string) error {
+func checkUTF8(args, environ []string) error {
 	for i, arg := range args {
 		if utf8.ValidString(arg) || slices.Contains(localOnly, args[0]) {
 			continue
@@ -63,10 +63,10 @@ func checkText(args, environ []string) error {
 }
 
 // enumValue is the value of a case-insensitive enum flag.
-type word string
+type enumValue string
 
 // UnmarshalText stores text in lower case.
-func (w *word) UnmarshalText(text []byte) error {
-	*w = word(strings.ToLower(string(text)))
+func (w *enumValue) UnmarshalText(text []byte) error {
+	*w = enumValue(strings.ToLower(string(text)))
 	return nil
 }

@@ -46,7 +46,7 @@ func (c *tokenNewCmd) Run(a *app) error {
 	}
 	return c.show(a, map[string]any{"path": c.Output, "made": made}, func() error {
 		if !made {
-			a.tell("%s holds a token already, which stays.\n", c.Output)
+			a.messagef("%s holds a token already, which stays.\n", c.Output)
 		}
 		return nil
 	})

@@ -18,7 +18,7 @@ type unregisterCmd struct {
 // Run implements "lsnode unregister".
 func (c *unregisterCmd) Run(a *app) error {
 	var st api.Status
-	err := a.changed(&c.localFlags, c.Timeout, func(ctx context.Context, client *api.Client) (err error) {
+	err := a.adminRequest(&c.localFlags, c.Timeout, func(ctx context.Context, client *api.Client) (err error) {
 		if st, err = client.Status(ctx); err != nil {
 			return err
 		}
@@ -27,11 +27,11 @@ func (c *unregisterCmd) Run(a *app) error {
 	if err != nil {
 		return fmt.Errorf("unregister %s: %w", c.DB, err)
 	}
-	left := copiesOf(st, c.DB)
+	left := replicaFilesOf(st, c.DB)
 	return c.show(a, map[string]any{"database": c.DB, "copies": left}, func() error {
-		a.tell("%s is replicated no more. Its copies stay read-only, on all nodes; to make one an ordinary database again:\n",
+		a.messagef("%s is replicated no more. Its copies stay read-only, on all nodes; to make one an ordinary database again:\n",
 			c.DB)
-		left.release(a)
+		left.printReleaseCommands(a)
 		return nil
 	})
 }

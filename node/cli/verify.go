@@ -26,13 +26,13 @@ var errDiffers = errors.New("not all nodes have what the primary has, undamaged"
 
 // Run implements "lsnode verify". It fails if damage was found, even if the damage has been repaired.
 func (c *verifyCmd) Run(a *app) error {
-	client, err := c.changer()
+	client, err := c.adminClient()
 	if err != nil {
 		return err
 	}
 	names := []string{c.DB}
 	if c.DB == "" {
-		st, err := answerTo(a, &c.localFlags, 5*time.Second, client.Status)
+		st, err := requestValue(a, &c.localFlags, 5*time.Second, client.Status)
 		if err != nil {
 			return err
 		}
@@ -44,7 +44,7 @@ func (c *verifyCmd) Run(a *app) error {
 	all := []api.Verified{}
 	var errs []error
 	for _, name := range names {
-		v, err := answerTo(a, &c.localFlags, c.Timeout, func(ctx context.Context) (api.Verified, error) {
+		v, err := requestValue(a, &c.localFlags, c.Timeout, func(ctx context.Context) (api.Verified, error) {
 			return client.Verify(ctx, name, c.Deep, c.Timeout)
 		})
 		if err == nil {
@@ -64,7 +64,7 @@ func writeVerified(w io.Writer, p palette, all []api.Verified) error {
 	table := newTable(p, "DATABASE", "NODE", "RESULT", "TXID", "CHECKSUM", "PAGES READ", "DAMAGED")
 	for _, v := range all {
 		for _, n := range v.Nodes {
-			table.row(v.Database, n.Node, resultOf(n), decimal(n.TXID), n.Checksum, strconv.FormatUint(uint64(n.PagesRead), 10),
+			table.row(v.Database, n.Node, describeResult(n), decimal(n.TXID), n.Checksum, strconv.FormatUint(uint64(n.PagesRead), 10),
 				strconv.Itoa(n.Damaged))
 		}
 	}
@@ -86,7 +86,7 @@ func writeVerified(w io.Writer, p palette, all []api.Verified) error {
 }
 
 // describeResult returns the RESULT column for a node.
-func resultOf(n api.VerifiedNode) string {
+func describeResult(n api.VerifiedNode) string {
 	switch {
 	case n.Equal:
 		return "equal"

@@ -22,11 +22,11 @@ func (c *waitCmd) Run(a *app) error {
 	if _, err := walstream.ParseBookmark(c.Bookmark); err != nil {
 		return usageError{err}
 	}
-	client, err := c.reader()
+	client, err := c.readClient()
 	if err != nil {
 		return err
 	}
-	reached, err := answerTo(a, &c.localFlags, c.Timeout, func(ctx context.Context) (api.Reached, error) {
+	reached, err := requestValue(a, &c.localFlags, c.Timeout, func(ctx context.Context) (api.Reached, error) {
 		return client.Wait(ctx, c.DB, c.Bookmark, c.Timeout)
 	})
 	if err != nil {

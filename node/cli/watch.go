@@ -48,7 +48,7 @@ func (i *interval) Decode(ctx *kong.DecodeContext) error {
 // watch polls get and shows each status on v until the command is interrupted. It returns an error if the
 // first call of get fails. Later failures are shown and retried.
 func (a *app) watch(every time.Duration, v view, get func() (api.Status, error)) (err error) {
-	defer func() { err = errors.Join(err, v.end()) }()
+	defer func() { err = errors.Join(err, v.finish()) }()
 	for reached := false; ; {
 		st, err := get()
 		switch {
@@ -58,7 +58,7 @@ func (a *app) watch(every time.Duration, v view, get func() (api.Status, error))
 			reached = true
 			err = v.show(st)
 		case reached:
-			err = v.lost(err)
+			err = v.showUnreachable(err)
 		}
 		if err != nil {
 			return err
@@ -73,32 +73,32 @@ func (a *app) watch(every time.Duration, v view, get func() (api.Status, error))
 
 // view displays the output of "status --watch". It is used by one goroutine only.
 type view interface {
-	show(st api.Status) error // displays the latest status
-	lost(cause error) error   // reports that the node is currently unreachable
-	end() error
+	show(st api.Status) error          // displays the latest status
+	showUnreachable(cause error) error // reports that the node is currently unreachable
+	finish() error
 }
 
 // newView returns a screenView for text output to a terminal, and an appendView otherwise.
 func (c *statusCmd) newView(a *app) view {
 	if f, ok := a.out.(*os.File); ok && isTerminal(f) && !c.JSON {
-		return &screen{
+		return &screenView{
 			w: f, palette: a.palette(f), every: time.Duration(c.Watch),
 			height: func() int { _, rows, _ := term.GetSize(int(f.Fd())); return cmp.Or(rows, 24) },
 		}
 	}
-	return &changes{w: a.out, err: a.err, json: c.JSON}
+	return &appendView{w: a.out, err: a.err, json: c.JSON}
 }
 
 // appendView prints each status that differs from the previous one.
-type changes struct {
-	w, err io.Writer
-	json   bool
-	last   []byte // JSON of the last status printed, after withoutClocks
-	gone   bool   // the current outage has already been reported
+type appendView struct {
+	w, err         io.Writer
+	json           bool
+	last           []byte // JSON of the last status printed, after withoutClocks
+	outageReported bool   // the current outage has already been reported
 }
 
-func (v *changes) show(st api.Status) error {
-	v.gone = false
+func (v *appendView) show(st api.Status) error {
+	v.outageReported = false
 	key, err := json.Marshal(withoutClocks(st))
 	if err != nil {
 		return fmt.Errorf("write status: %w", err)
@@ -124,15 +124,15 @@ func (v *changes) show(st api.Status) error {
 	return nil
 }
 
-func (v *changes) lost(cause error) error {
-	if !v.gone {
+func (v *appendView) showUnreachable(cause error) error {
+	if !v.outageReported {
 		fmt.Fprintf(v.err, "lsnode: %v: asking again\n", cause)
 	}
-	v.gone = true
+	v.outageReported = true
 	return nil
 }
 
-func (v *changes) end() error { return nil }
+func (v *appendView) finish() error { return nil }
 
 // withoutClocks returns st with the fields zeroed that change merely because time passes.
 func withoutClocks(st api.Status) api.Status {
@@ -140,16 +140,16 @@ func withoutClocks(st api.Status) api.Status {
 	for i := range st.Databases {
 		st.Databases[i].LagMS = 0
 	}
-	st.Archive.Databases = withoutWaiting(st.Archive.Databases)
+	st.Archive.Databases = withoutBacklogAge(st.Archive.Databases)
 	st.Archive.Places = slices.Clone(st.Archive.Places)
 	for i, p := range st.Archive.Places {
-		st.Archive.Places[i].Databases = withoutWaiting(p.Databases)
+		st.Archive.Places[i].Databases = withoutBacklogAge(p.Databases)
 	}
 	return st
 }
 
 // withoutBacklogAge returns a copy of databases with BacklogSeconds zeroed.
-func withoutWaiting(databases []api.ArchiveDatabase) []api.ArchiveDatabase {
+func withoutBacklogAge(databases []api.ArchiveDatabase) []api.ArchiveDatabase {
 	databases = slices.Clone(databases)
 	for i := range databases {
 		databases[i].BacklogSeconds = 0
@@ -159,7 +159,7 @@ func withoutWaiting(databases []api.ArchiveDatabase) []api.ArchiveDatabase {
 
 // screenView redraws a terminal in place, without flicker. Long lines are clipped at the right edge, and
 // lines that do not fit below are replaced by their count.
-type screen struct {
+type screenView struct {
 	w       io.Writer
 	palette palette
 	every   time.Duration
@@ -168,7 +168,7 @@ type screen struct {
 	drawn   bool
 }
 
-func (v *screen) show(st api.Status) error {
+func (v *screenView) show(st api.Status) error {
 	var b strings.Builder
 	if err := writeStatus(&b, v.palette, st); err != nil {
 		return err
@@ -177,7 +177,9 @@ func (v *screen) show(st api.Status) error {
 	return v.draw("")
 }
 
-func (v *screen) lost(cause error) error { return v.draw(printable(cause.Error()) + ": asking again") }
+func (v *screenView) showUnreachable(cause error) error {
+	return v.draw(printable(cause.Error()) + ": asking again")
+}
 
 // screenBegin hides the cursor, disables line wrapping and clears the screen. screenEnd restores wrapping
 // and the cursor.
@@ -186,7 +188,7 @@ const (
 	screenEnd   = "\x1b[?7h\x1b[?25h"
 )
 
-func (v *screen) draw(problem string) error {
+func (v *screenView) draw(problem string) error {
 	text := fmt.Sprintf("%s, every %s; ends with Ctrl-C\n", time.Now().Format("15:04:05"), v.every)
 	if problem != "" {
 		text += v.palette.paint(red, problem) + "\n"
@@ -206,7 +208,7 @@ func (v *screen) draw(problem string) error {
 	return nil
 }
 
-func (v *screen) end() error {
+func (v *screenView) finish() error {
 	if !v.drawn {
 		return nil
 	}

@@ -80,7 +80,7 @@ func TestWatchWritesChanges(t *testing.T) {
 func TestWatchIgnoresClocks(t *testing.T) {
 	for _, asJSON := range []bool{false, true} {
 		var b bytes.Buffer
-		v := &changes{w: &b, json: asJSON}
+		v := &appendView{w: &b, json: asJSON}
 		st := tableStatus()
 		st.Archive.Databases = []api.ArchiveDatabase{{Name: "app", Backlog: 1}}
 		frames := func(step string, want int) {
@@ -130,9 +130,9 @@ func TestWatchRedrawsTerminal(t *testing.T) {
 		}
 	}
 	await(t, "the first status", shows(screenBegin+"\x1b[H"))
-	await(t, "its colours", shows(green+"primary"+unpaint))
+	await(t, "its colours", shows(green+"primary"+resetColor))
 	n.become(func(st *api.Status) { st.Role = api.RoleFenced })
-	await(t, "the change", shows("this node n1 ("+red+"fenced"+unpaint+")"))
+	await(t, "the change", shows("this node n1 ("+red+"fenced"+resetColor+")"))
 	interrupt(t, cmd)
 	_ = end.Close()
 	<-read
@@ -145,11 +145,11 @@ func TestWatchRedrawsTerminal(t *testing.T) {
 // over the status of before, and waited for.
 func TestWatchScreen(t *testing.T) {
 	var b bytes.Buffer
-	v := &screen{w: &b, every: time.Second, height: func() int { return 6 }}
+	v := &screenView{w: &b, every: time.Second, height: func() int { return 6 }}
 	if err := v.show(tableStatus()); err != nil {
 		t.Fatal(err)
 	}
-	if err := v.lost(errors.New("connection\nrefused")); err != nil {
+	if err := v.showUnreachable(errors.New("connection\nrefused")); err != nil {
 		t.Fatal(err)
 	}
 	frames := strings.Split(b.String(), "\x1b[H")
@@ -166,12 +166,12 @@ func TestWatchNodeAway(t *testing.T) {
 	var out, errOut bytes.Buffer
 	a := &app{ctx: ctx, out: &out, err: &errOut}
 	away := errors.New("away")
-	err := a.watch(time.Millisecond, &changes{w: &out, err: &errOut}, func() (api.Status, error) { return api.Status{}, away })
+	err := a.watch(time.Millisecond, &appendView{w: &out, err: &errOut}, func() (api.Status, error) { return api.Status{}, away })
 	if !errors.Is(err, away) {
 		t.Errorf("never there: %v", err)
 	}
 	asked := 0
-	err = a.watch(time.Millisecond, &changes{w: &out, err: &errOut}, func() (api.Status, error) {
+	err = a.watch(time.Millisecond, &appendView{w: &out, err: &errOut}, func() (api.Status, error) {
 		switch asked++; asked {
 		case 1, 4:
 			return api.Status{Cluster: "c1", Epoch: uint64(asked)}, nil

@@ -13,19 +13,19 @@ import (
 
 // archiveLocation is a resolved archive URL. It refers to an entire archive, one database in an archive, or
 // a Litestream replica.
-type place struct {
-	url       string
-	store     store.Store // root of the archive or of the Litestream replica
-	name      string      // name of the database, if the URL names one
-	replica   bool
-	databases []string // the archive's databases, if the URL names none
+type archiveLocation struct {
+	url        string
+	store      store.Store // root of the archive or of the Litestream replica
+	name       string      // name of the database, if the URL names one
+	litestream bool
+	databases  []string // the archive's databases, if the URL names none
 
 	point *restore.Point // restore point already chosen among the --archive destinations, or nil
 }
 
 // plan returns the restore point for target, or the point already chosen. The location must refer to a
 // single database.
-func (p *place) plan(ctx context.Context, target restore.Target) (*restore.Point, error) {
+func (p *archiveLocation) plan(ctx context.Context, target restore.Target) (*restore.Point, error) {
 	if p.point != nil {
 		return p.point, nil
 	}
@@ -39,12 +39,12 @@ func (p *place) plan(ctx context.Context, target restore.Target) (*restore.Point
 
 // resolveLocation determines what the URL raw refers to. It tries, in order, a database named by the last
 // path element, a Litestream replica, and an entire archive.
-func findPlace(ctx context.Context, raw string, options open.Options) (*place, error) {
+func resolveLocation(ctx context.Context, raw string, options open.Options) (*archiveLocation, error) {
 	at, err := open.Parse(raw)
 	if err != nil {
 		return nil, usagef("read URL %s: %w", raw, err)
 	}
-	p := &place{url: at.String()}
+	p := &archiveLocation{url: at.String()}
 	if above, name := at.Split(); walstream.ValidName(name) {
 		if p.store, err = above.Open(ctx, options); err != nil {
 			return nil, fmt.Errorf("open archive: %w", err)
@@ -67,7 +67,7 @@ func findPlace(ctx context.Context, raw string, options open.Options) (*place, e
 	if p.store, err = at.Open(ctx, options); err != nil {
 		return nil, fmt.Errorf("open archive: %w", err)
 	}
-	if p.replica, err = restore.IsReplica(ctx, p.store); err != nil || p.replica {
+	if p.litestream, err = restore.IsReplica(ctx, p.store); err != nil || p.litestream {
 		return p, err
 	}
 	if p.databases, err = restore.Databases(ctx, p.store); err != nil {
@@ -81,9 +81,9 @@ func findPlace(ctx context.Context, raw string, options open.Options) (*place, e
 }
 
 // source returns the database that p refers to, or a usage error if p is an entire archive.
-func (p *place) source() (*restore.Source, error) {
+func (p *archiveLocation) source() (*restore.Source, error) {
 	switch {
-	case p.replica:
+	case p.litestream:
 		return restore.NewReplica(p.store), nil
 	case p.name == "":
 		return nil, usagef("%s holds several databases or may do so: name one as the last part of the URL's path: %s", p.url,
@@ -93,10 +93,10 @@ func (p *place) source() (*restore.Source, error) {
 }
 
 // sourcesOf returns the names and sources of all databases at the given locations.
-func sourcesOf(places []*place) (names []string, sources []*restore.Source) {
-	for _, p := range places {
+func sourcesOf(locations []*archiveLocation) (names []string, sources []*restore.Source) {
+	for _, p := range locations {
 		switch {
-		case p.replica:
+		case p.litestream:
 			names, sources = append(names, p.url), append(sources, restore.NewReplica(p.store))
 		case p.name != "":
 			names, sources = append(names, p.name), append(sources, restore.NewSource(p.store, p.name))

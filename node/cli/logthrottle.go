@@ -10,83 +10,83 @@ import (
 
 const (
 	// throttleAfter is how many times a record is logged before its repetitions are suppressed.
-	calmAfter = 3
+	throttleAfter = 3
 	// minSuppression is the first suppression period. It doubles each time, up to maxSuppression.
-	calmFirst = time.Minute
-	calmMost  = time.Hour
+	minSuppression = time.Minute
+	maxSuppression = time.Hour
 	// maxTrackedRecords limits the number of distinct records tracked. At the limit, all are forgotten.
-	calmKept = 1000
+	maxTrackedRecords = 1000
 )
 
 // throttleHandler is a [slog.Handler] that suppresses identical records, so that an operation that fails
 // every two seconds does not flood the log. The next record that passes has the number suppressed in its
 // "repeated" attribute. Debug records are never suppressed.
-type calm struct {
+type throttleHandler struct {
 	slog.Handler
-	within string // the handler's attributes and groups, part of each record's key
-	seen   *seen
+	keyPrefix string // the handler's attributes and groups, part of each record's key
+	state     *throttleState
 }
 
 // throttleState is shared by a handler and the handlers derived from it.
-type seen struct {
+type throttleState struct {
 	mu    sync.Mutex
-	lines map[string]*repeated // guarded by mu
+	lines map[string]*repeatState // guarded by mu
 }
 
 // repeatState tracks the repetitions of one record.
-type repeated struct {
+type repeatState struct {
 	count int           // occurrences since the current suppression period began, or in total before the first
 	until time.Time     // end of the suppression period; zero before the first
 	next  time.Duration // length of the next suppression period
 	last  time.Time
 }
 
-func calmly(to slog.Handler) slog.Handler {
-	return &calm{Handler: to, seen: &seen{lines: map[string]*repeated{}}}
+func newThrottleHandler(to slog.Handler) slog.Handler {
+	return &throttleHandler{Handler: to, state: &throttleState{lines: map[string]*repeatState{}}}
 }
 
 // WithAttrs implements [slog.Handler].
-func (c *calm) WithAttrs(attrs []slog.Attr) slog.Handler {
+func (c *throttleHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
 	next := *c
 	next.Handler = c.Handler.WithAttrs(attrs)
 	for _, a := range attrs {
-		next.within += textOf(a)
+		next.keyPrefix += attrKey(a)
 	}
 	return &next
 }
 
 // WithGroup implements [slog.Handler].
-func (c *calm) WithGroup(name string) slog.Handler {
+func (c *throttleHandler) WithGroup(name string) slog.Handler {
 	next := *c
-	next.Handler, next.within = c.Handler.WithGroup(name), c.within+name+"."
+	next.Handler, next.keyPrefix = c.Handler.WithGroup(name), c.keyPrefix+name+"."
 	return &next
 }
 
 // Handle implements [slog.Handler].
-func (c *calm) Handle(ctx context.Context, r slog.Record) error {
+func (c *throttleHandler) Handle(ctx context.Context, r slog.Record) error {
 	if r.Level < slog.LevelInfo {
 		return c.Handler.Handle(ctx, r)
 	}
 	var key strings.Builder
-	key.WriteString(c.within + r.Message)
+	key.WriteString(c.keyPrefix + r.Message)
 	r.Attrs(func(a slog.Attr) bool {
-		key.WriteString(textOf(a))
+		key.WriteString(attrKey(a))
 		return true
 	})
-	held, pass := c.seen.pass(key.String(), r.Time)
+	suppressed, pass := c.state.allow(key.String(), r.Time)
 	if !pass {
 		return nil
 	}
-	if held > 0 {
+	if suppressed > 0 {
 		r = r.Clone()
-		r.AddAttrs(slog.Int("repeated", held))
+		r.AddAttrs(slog.Int("repeated", suppressed))
 	}
 	return c.Handler.Handle(ctx, r)
 }
 
 // attrKey returns the part of a record's key for attribute a. Durations are left out, so records that
 // differ only in an elapsed time or a retry delay count as identical.
-func textOf(a slog.Attr) string {
+func attrKey(a slog.Attr) string {
 	if a.Value.Resolve().Kind() == slog.KindDuration {
 		return ""
 	}
@@ -95,28 +95,28 @@ func textOf(a slog.Attr) string {
 
 // allow reports whether the record with key line should be logged, and how many repetitions were suppressed
 // since it was last logged.
-func (s *seen) pass(line string, now time.Time) (held int, ok bool) {
+func (s *throttleState) allow(line string, now time.Time) (suppressed int, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	l := s.lines[line]
-	if l == nil || now.Sub(l.last) > calmMost {
-		if len(s.lines) >= calmKept {
+	if l == nil || now.Sub(l.last) > maxSuppression {
+		if len(s.lines) >= maxTrackedRecords {
 			clear(s.lines)
 		}
-		l = &repeated{next: calmFirst}
+		l = &repeatState{next: minSuppression}
 		s.lines[line] = l
 	}
 	l.last = now
 	l.count++
 	switch {
-	case l.until.IsZero() && l.count < calmAfter:
+	case l.until.IsZero() && l.count < throttleAfter:
 		return 0, true
 	case l.until.IsZero(): // the last occurrence before suppression starts
 	case now.Before(l.until):
 		return 0, false
 	default:
-		held = l.count - 1
+		suppressed = l.count - 1
 	}
-	l.count, l.until, l.next = 0, now.Add(l.next), min(2*l.next, calmMost)
-	return held, true
+	l.count, l.until, l.next = 0, now.Add(l.next), min(2*l.next, maxSuppression)
+	return suppressed, true
 }

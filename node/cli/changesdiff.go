@@ -19,7 +19,7 @@ import (
 
 // diffArchive implements "lsnode changes --to". It restores the database at two points in time into
 // temporary files and prints the rows that differ. It needs no running node.
-func (c *changesCmd) between(a *app) (err error) {
+func (c *changesCmd) diffArchive(a *app) (err error) {
 	now := time.Now()
 	from, err := parseTime(c.From, now)
 	if err != nil {
@@ -37,31 +37,31 @@ func (c *changesCmd) between(a *app) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	before, was, err := c.restored(a, restore.Target{Time: from, Before: true}, filepath.Join(dir, "from"))
+	before, was, err := c.restoreAndOpen(a, restore.Target{Time: from, Before: true}, filepath.Join(dir, "from"))
 	if err != nil {
 		return err
 	}
 	defer before.Close() // opened read-only, so the error is irrelevant
-	after, is, err := c.restored(a, target, filepath.Join(dir, "to"))
+	after, is, err := c.restoreAndOpen(a, target, filepath.Join(dir, "to"))
 	if err != nil {
 		return err
 	}
 	defer after.Close()
-	a.tell("Between transaction %d, of %s, and %d, of %s:\n", was.Position.TXID, was.Time.Local().Format(time.DateTime),
+	a.messagef("Between transaction %d, of %s, and %d, of %s:\n", was.Position.TXID, was.Time.Local().Format(time.DateTime),
 		is.Position.TXID, is.Time.Local().Format(time.DateTime))
 	if was.PageSize != is.PageSize {
 		return fmt.Errorf("compare the two states: the database had pages of %d bytes, and of %d later: choose two moments on one side of that",
 			was.PageSize, is.PageSize)
 	}
-	count, err := c.differences(a, pagesOf(before, was), pagesOf(after, is), uint64(is.Position.TXID))
+	count, err := c.printDiff(a, pagesOf(before, was), pagesOf(after, is), uint64(is.Position.TXID))
 	if err == nil && count == 0 {
-		a.tell("no row has changed\n")
+		a.messagef("no row has changed\n")
 	}
 	return err
 }
 
 // restoreAndOpen restores the database at target to path and opens the file for reading.
-func (c *changesCmd) restored(a *app, target restore.Target, path string) (*os.File, restore.Result, error) {
+func (c *changesCmd) restoreAndOpen(a *app, target restore.Target, path string) (*os.File, restore.Result, error) {
 	_, _, r, err := c.restoreTo(a, path, c.Database, target, restore.FileOptions{Force: true})
 	if err != nil {
 		return nil, r, err
@@ -72,8 +72,8 @@ func (c *changesCmd) restored(a *app, target restore.Target, path string) (*os.F
 
 // printDiff prints an event for each row or table definition that differs between before and after, and
 // returns the number of events.
-func (c *changesCmd) differences(a *app, before, after filePages, txid uint64) (count int, err error) {
-	changed, err := before.differ(after)
+func (c *changesCmd) printDiff(a *app, before, after filePages, txid uint64) (count int, err error) {
+	changed, err := before.changedPages(after)
 	if err != nil {
 		return 0, err
 	}
@@ -84,7 +84,7 @@ func (c *changesCmd) differences(a *app, before, after filePages, txid uint64) (
 	// The time of each change is unknown. A zero Unix time omits it from the text output.
 	source := debezium.Source{Database: c.Database, TXID: txid, Time: time.UnixMilli(0)}
 	keyed := rows.Keyed{Emit: func(e rows.Event) error {
-		if e.Table.Internal || !c.wants(e.Table.Name) && (e.Was == nil || !c.wants(e.Was.Name)) {
+		if e.Table.Internal || !c.includesTable(e.Table.Name) && (e.Was == nil || !c.includesTable(e.Was.Name)) {
 			return nil
 		}
 		count++
@@ -102,7 +102,7 @@ func (c *changesCmd) differences(a *app, before, after filePages, txid uint64) (
 	return count, keyed.Flush()
 }
 
-func (c *changesCmd) wants(table string) bool {
+func (c *changesCmd) includesTable(table string) bool {
 	return len(c.Table) == 0 || slices.ContainsFunc(c.Table, func(t string) bool { return strings.EqualFold(t, table) })
 }
 
@@ -128,7 +128,7 @@ func (p filePages) Page(no uint32) ([]byte, error) {
 }
 
 // changedPages returns the numbers of the pages of q that differ from p or lie beyond the end of p.
-func (p filePages) differ(q filePages) (numbers []uint32, err error) {
+func (p filePages) changedPages(q filePages) (numbers []uint32, err error) {
 	a, b := make([]byte, p.size), make([]byte, p.size)
 	for no := uint32(1); no <= q.count; no++ {
 		if _, err := q.file.ReadAt(b, int64(no-1)*int64(p.size)); err != nil {
@@ -149,6 +149,6 @@ func (p filePages) differ(q filePages) (numbers []uint32, err error) {
 
 // isChangeCursor reports whether from looks like a position in the change log (empty, "start", a bookmark
 // or a change ID) rather than a time.
-func isPlace(from string) bool {
+func isChangeCursor(from string) bool {
 	return from == "" || from == "start" || strings.HasPrefix(strings.ToLower(from), "lsb1-")
 }
