@@ -14,28 +14,28 @@ import (
 	"sync/atomic"
 )
 
-// need is what a request has to carry to be answered. The zero value is the
-// strictest: an endpoint is open only where that was written down.
+// authLevel is the kind of token that an endpoint requires. The zero value is the strictest, so an endpoint
+// is public only if its route says so.
 type need int
 
 const (
-	// needCluster wants the cluster's token: the node's own ones were not given out for what is in the databases.
+	// needCluster requires the cluster token. A node's admin and read tokens do not satisfy it, because they
+	// were not issued for access to database contents.
 	needCluster need = iota
-	needAdmin        // that, or an admin token
-	needRead         // one of those or a read token, if there are any read tokens
+	needAdmin        // the cluster token or an admin token
+	needRead         // like needAdmin, or a read token; no token if no read tokens are set
 	needNothing      // for load balancers and supervisors, which have no token
 )
 
-// Tokens are what opens a node's endpoints beside the cluster's token. Several of a
-// kind are all good, so that they can be replaced one after the other.
+// Tokens are the tokens that a node accepts in addition to the cluster token. Several of each kind can be
+// valid at the same time, so that they can be replaced gradually.
 type Tokens struct {
-	Admin []string // may do everything
-	Read  []string // may read; none: whoever reaches the address may
+	Admin []string // may read status and change the cluster
+	Read  []string // may read status; if empty, reading needs no token
 	SQL   SQLTokens
 }
 
-// Access is which tokens hold at present. The zero value has none. It is safe for
-// concurrent use.
+// Access holds the currently valid tokens. The zero value holds none. It is safe for concurrent use.
 type Access struct {
 	grants atomic.Pointer[grants]
 	active sync.Map // set of *authorization
@@ -43,8 +43,8 @@ type Access struct {
 
 type digest [sha256.Size]byte
 
-// grants are tokens by their digests, so that a comparison takes the same time
-// whatever is wrong, their length included. Immutable.
+// grants is an immutable set of tokens. It stores digests, so that comparison time reveals neither the
+// content nor the length of a token.
 type grants struct {
 	admin, read []digest
 	sql         SQLTokens
@@ -56,7 +56,7 @@ func (a *Access) Set(t Tokens) {
 	a.Recheck()
 }
 
-// current returns what holds now.
+// current returns the currently valid tokens. It accepts a nil receiver.
 func (a *Access) current() grants {
 	if a == nil {
 		return grants{}
@@ -74,7 +74,7 @@ func digests(tokens []string) (all []digest) {
 	return all
 }
 
-// among tells whether a digest is one of several. It looks at all of them.
+// in reports whether all contains d. It always compares every element, to run in constant time.
 func (d digest) among(all []digest) bool {
 	same := 0
 	for _, other := range all {
@@ -92,8 +92,8 @@ func (s *Server) authorized(needed need, sum digest, given bool) bool {
 	return cluster || needed != needCluster && admin || needed == needRead && (read || len(g.read) == 0)
 }
 
-// guarded passes authorized requests to h, and cancels their context if they cease to be authorized. It responds
-// to other requests with 401, or with 403 if the token is valid but may only read.
+// requireAuth passes authorized requests to h, and cancels their context if they cease to be authorized. It
+// responds to other requests with 401, or with 403 if a read token was sent to an admin endpoint.
 func (s *Server) guarded(needed need, h http.Handler) http.Handler {
 	if needed == needNothing {
 		return h
@@ -128,22 +128,22 @@ func (s *Server) guarded(needed need, h http.Handler) http.Handler {
 	})
 }
 
-// bearer returns the digest of the token that a request carries, if one is given.
+// bearer returns the digest of the request's bearer token, and whether the request has one.
 func bearer(r *http.Request) (sum digest, given bool) {
 	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	token = strings.TrimSpace(token)
 	return sha256.Sum256([]byte(token)), token != "" && strings.EqualFold(scheme, "Bearer")
 }
 
-// Bounds on files of tokens. A shorter one could be guessed.
+// Limits on tokens and token files, in bytes. A token shorter than minToken could be guessed.
 const (
 	minToken     = 16
 	maxToken     = 512
 	maxTokenFile = 64 << 10
 )
 
-// ReadTokens returns the tokens of a file, which has one in each line. Empty lines
-// and those that begin with # are skipped. None at all is an error.
+// ReadTokens reads a file with one token per line. It skips empty lines and lines that start with #. A file
+// without any token is an error.
 func ReadTokens(path string) (tokens []string, err error) {
 	err = eachToken(path, "--for-http", func(line string) error {
 		tokens = append(tokens, line)
@@ -155,8 +155,8 @@ func ReadTokens(path string) (tokens []string, err error) {
 	return tokens, nil
 }
 
-// eachToken calls add for each line of a file of tokens. made is the flag of "lsnode token new" that
-// makes such a token.
+// eachToken calls add for each line of a token file that is neither empty nor a comment. createFlag is the
+// flag of "lsnode token new" that creates such a token; error messages mention it.
 func eachToken(path, made string, add func(line string) error) (err error) {
 	defer func() {
 		if err != nil {
@@ -167,7 +167,7 @@ func eachToken(path, made string, add func(line string) error) (err error) {
 	if err != nil {
 		return err
 	}
-	defer f.Close() // only read from: nothing is lost
+	defer f.Close()
 	body, err := io.ReadAll(io.LimitReader(f, maxTokenFile+1))
 	if err != nil {
 		return err
@@ -181,7 +181,7 @@ func eachToken(path, made string, add func(line string) error) (err error) {
 		if line == "" || strings.HasPrefix(line, "#") {
 			continue
 		}
-		if err := add(line); err != nil { // which says nothing of the token itself
+		if err := add(line); err != nil { // the error must not reveal the token
 			return fmt.Errorf("%s:%d: %w: lsnode token new %s makes one", path, i+1, err, made)
 		}
 		some = true
@@ -192,7 +192,7 @@ func eachToken(path, made string, add func(line string) error) (err error) {
 	return nil
 }
 
-// checkToken refuses what can be guessed, or doesn't fit into a header.
+// checkToken rejects a token that is short enough to guess or unsuitable for an HTTP header.
 func checkToken(token string) error {
 	if len(token) < minToken || len(token) > maxToken {
 		return fmt.Errorf("a token of %d characters: want %d to %d", len(token), minToken, maxToken)
@@ -205,8 +205,8 @@ func checkToken(token string) error {
 	return nil
 }
 
-// LoadTokens reads the files of admin and read tokens; an empty path stands for
-// none. No token may be of both kinds.
+// LoadTokens reads the admin and read token files. An empty path means no tokens of that kind. It is an
+// error if a token appears in both files.
 func LoadTokens(adminFile, readFile string) (t Tokens, err error) {
 	if adminFile != "" {
 		if t.Admin, err = ReadTokens(adminFile); err != nil {

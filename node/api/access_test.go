@@ -19,7 +19,8 @@ const (
 	readToken  = "lsh1-a-token-for-reading"
 )
 
-// guardedServer is one of which every endpoint answers, with these tokens.
+// guardedServer returns a server with the given tokens, and with the page, metrics and events endpoints
+// enabled.
 func guardedServer(t *testing.T, b *fakeBackend, tokens Tokens) *Server {
 	t.Helper()
 	log, err := events.Open(events.Options{Node: "n1"})
@@ -32,7 +33,8 @@ func guardedServer(t *testing.T, b *fakeBackend, tokens Tokens) *Server {
 	return New(Config{Backend: b, Page: ok, Metrics: ok, Tokens: ofCluster(testToken), Access: access, Events: log, Logger: slog.New(slog.DiscardHandler)})
 }
 
-// target makes a path of an endpoint's pattern, with a query that it takes.
+// target returns a concrete path for the route's pattern, with the query parameters that the endpoints
+// require.
 func (e route) target() string {
 	path := strings.NewReplacer("{$}", "", "{name}", "app", "{file}", "page.js").Replace(e.path)
 	return path + "?kind=kill&node=n3&txid=0000000000000007&path=/srv/app.db&to=n2&bookmark=x&id=v1&digest=d&attempt=1&status=0"
@@ -48,16 +50,15 @@ func try(s *Server, method, target, authorization string) *httptest.ResponseReco
 	return w
 }
 
-// open are the endpoints that need no token at any time; their list is for people
-// in docs/http.md. Whoever adds one here makes it public.
+// publicPaths are the endpoints that never need a token. docs/http.md lists them for users. Adding a path
+// here declares it public.
 var open = []string{"/livez", "/readyz", "/primary", "/replica", "/{$}", "/web/{file}"}
 
-// readers are the endpoints for which a read token is enough, or none where there
-// are no read tokens.
+// readPaths are the endpoints that accept a read token, and need no token if no read tokens are set.
 var readers = []string{"/metrics", "/v1/status", "/v1/events", "/v1/history", "/v1/overview", "/v1/databases/{name}/wait", "/v1/databases/{name}/sync"}
 
-// Every endpoint that there is, without a token and with each kind: what is not
-// known to be open, or for reading, changes nothing without a token that may.
+// Every route is called without a token and with each kind of token. A route that is not listed in
+// publicPaths or readPaths must change nothing unless it gets an admin token or the cluster token.
 func TestEveryEndpointIsGuarded(t *testing.T) {
 	b := &fakeBackend{}
 	closed := guardedServer(t, b, Tokens{Admin: []string{adminToken, oldAdmin}, Read: []string{readToken}})
@@ -72,7 +73,7 @@ func TestEveryEndpointIsGuarded(t *testing.T) {
 		isOpen, isReader := slices.Contains(open, e.path), slices.Contains(readers, e.path)
 		method := e.methods[0]
 		if method == http.MethodGet && e.path == "/v1/events" {
-			method = http.MethodHead // the stream has no end
+			method = http.MethodHead // a GET would stream forever
 		}
 		if isOpen {
 			if w := try(closed, method, e.target(), ""); w.Code == 401 || w.Code == 403 {
@@ -125,9 +126,8 @@ func TestEveryEndpointIsGuarded(t *testing.T) {
 	}
 }
 
-// A page of somebody else can make a browser send a form, with cookies or with
-// what the browser knows of passwords, but no header of its choice: it changes
-// nothing. What would ask whether it may send more is refused as well.
+// A cross-site page can make a browser submit a form with cookies or saved passwords, but cannot set
+// arbitrary headers. Such requests must change nothing, and CORS preflight requests must be rejected.
 func TestForeignForm(t *testing.T) {
 	b := &fakeBackend{}
 	s := guardedServer(t, b, Tokens{Admin: []string{adminToken}, Read: []string{readToken}})
@@ -171,7 +171,7 @@ func TestForeignForm(t *testing.T) {
 	}
 }
 
-// Tokens are replaced while a server runs.
+// Replacing the tokens takes effect on a running server.
 func TestAccessIsReplaced(t *testing.T) {
 	b := &fakeBackend{}
 	s := guardedServer(t, b, Tokens{Read: []string{readToken}})

@@ -13,36 +13,36 @@ import (
 	"strings"
 )
 
-// addressFile is where, in its data dir, a running node says on which address
-// its endpoints are; TokenFile is where it keeps the cluster's token.
+// Files in the data directory: addressFile records the running node's HTTP address, and TokenFile holds the
+// cluster token.
 const (
 	addressFile = "http.json"
 	TokenFile   = "cluster.token"
 )
 
-// ErrNoAddress: no node has left its address in that data dir.
+// ErrNoAddress means that no node has recorded its address in the data directory.
 var ErrNoAddress = errors.New("no node has left its address there")
 
-// addressVersion is the version of the file.
+// addressVersion is the format version of addressFile.
 const addressVersion = 1
 
-// Endpoint is where a running node's endpoints are, as it leaves it in its data dir.
+// Endpoint describes how to reach a running node's HTTP API. The node stores it in its data directory.
 type Endpoint struct {
-	Version int    `json:"version,omitempty"` // of the file; one without is of the first
-	Address string `json:"address"`           // HOST:PORT; that it listens on, or, once read, one to dial on this host
-	Pin     string `json:"pin,omitempty"`     // the certificate's key has this digest; empty: plain HTTP
-	Closed  bool   `json:"closed,omitempty"`  // reading needs a token too
+	Version int `json:"version,omitempty"` // file format version; absent means 1
+	// Address is the listen address, HOST:PORT. [ReadEndpoint] converts it to an address that can be dialed on
+	// this host.
+	Address string `json:"address"`
+	Pin     string `json:"pin,omitempty"`    // digest of the certificate's public key; empty for plain HTTP
+	Closed  bool   `json:"closed,omitempty"` // reading status also requires a token
 }
 
-// WriteAddress leaves the address of endpoints without TLS in a data dir, as
-// [WriteEndpoint] does.
+// WriteAddress calls [WriteEndpoint] for an endpoint without TLS.
 func WriteAddress(dataDir string, address net.Addr) error {
 	return WriteEndpoint(dataDir, Endpoint{Address: address.String()})
 }
 
-// WriteEndpoint leaves in its data dir where a node's endpoints are. The file is
-// replaced as a whole. It need not survive a power loss: the next start writes it
-// anew.
+// WriteEndpoint atomically records e in the data directory. The file need not survive a power loss, because
+// the node rewrites it at every start.
 func WriteEndpoint(dataDir string, e Endpoint) error {
 	e.Version = addressVersion
 	body, err := json.Marshal(e)
@@ -55,7 +55,7 @@ func WriteEndpoint(dataDir string, e Endpoint) error {
 	return nil
 }
 
-// replaceFile gives a file new content at once; never is a part of it there.
+// replaceFile atomically replaces a file's content by renaming a temporary file. It does not fsync.
 func replaceFile(path string, body []byte, mode fs.FileMode) (err error) {
 	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*")
 	if err != nil {
@@ -73,14 +73,14 @@ func replaceFile(path string, body []byte, mode fs.FileMode) (err error) {
 	return os.Rename(f.Name(), path)
 }
 
-// ReadAddress returns the address of [ReadEndpoint].
+// ReadAddress is like [ReadEndpoint] but returns only the address.
 func ReadAddress(dataDir string) (string, error) {
 	e, err := ReadEndpoint(dataDir)
 	return e.Address, err
 }
 
-// ReadEndpoint returns what the node of a data dir left there. The node may have
-// stopped since. It wraps [ErrNoAddress] if there is none.
+// ReadEndpoint returns the endpoint recorded in a data directory. The node may have stopped since recording
+// it. If there is no record, the error wraps [ErrNoAddress].
 func ReadEndpoint(dataDir string) (Endpoint, error) {
 	body, err := os.ReadFile(filepath.Join(dataDir, addressFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -104,9 +104,8 @@ func ReadEndpoint(dataDir string) (Endpoint, error) {
 	return e, nil
 }
 
-// ParseURL reads HOST:PORT, http://HOST:PORT or https://HOST:PORT into what
-// [DialAddress] makes of it, and whether it is the last. With a scheme the port may
-// be left out.
+// ParseURL parses HOST:PORT, http://HOST:PORT or https://HOST:PORT. It returns the address as converted by
+// [DialAddress], and whether the scheme is https. The port is optional if there is a scheme.
 func ParseURL(text string) (address string, secure bool, err error) {
 	rest, secure := strings.CutPrefix(text, "https://")
 	if secure || strings.HasPrefix(text, "http://") {
@@ -123,22 +122,21 @@ func ParseURL(text string) (address string, secure bool, err error) {
 	return address, secure, err
 }
 
-// DialAddress turns the address that a server listens on into one to dial on
-// the same host: an unspecified host becomes loopback.
+// DialAddress converts a listen address to an address that can be dialed on the same host: an unspecified
+// host becomes 127.0.0.1.
 func DialAddress(address string) (string, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
 		return "", fmt.Errorf("read address %q: want HOST:PORT", address)
 	}
-	// A listener on [::] takes IPv4 as well, also where IPv6 has no loopback.
+	// A listener on [::] also accepts IPv4, which works even on hosts without an IPv6 loopback address.
 	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
 		host = "127.0.0.1"
 	}
 	return net.JoinHostPort(host, port), nil
 }
 
-// ReadToken returns the cluster's token from a file, without the white space
-// around it.
+// ReadToken reads the cluster token from a file and trims surrounding white space.
 func ReadToken(path string) (string, error) {
 	body, err := os.ReadFile(path)
 	if err != nil {

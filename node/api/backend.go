@@ -10,168 +10,160 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// What a [Backend] wraps so that the answer's code, and the exit status and
-// advice of the command line, fit the cause.
+// Errors that a [Backend] wraps. They determine the HTTP status code, and the command line's exit status
+// and advice.
 var (
-	// ErrNoPrimary: the cluster has no primary at present. 503; it may be tried
-	// again.
+	// ErrNoPrimary means that the cluster currently has no primary. The request can be retried. Status 503.
 	ErrNoPrimary = errors.New("no node is primary at present")
-	// ErrLineLost: the awaited commit was on a line that the cluster's history
-	// has left. It will never be reached. 410.
+	// ErrLineLost means that the awaited commit is on a timeline that the cluster has abandoned, so it will
+	// never become visible. Status 410.
 	ErrLineLost = errors.New("the cluster's history has left the line of that commit")
-	// ErrUnknownDatabase: this node replicates no database of that name. 404.
+	// ErrUnknownDatabase means that this node replicates no database of that name. Status 404.
 	ErrUnknownDatabase = errors.New("no such database")
-	// ErrNotPrimary: only the primary can do it, and this node is another. 421.
+	// ErrNotPrimary means that the operation requires the primary and this node is not the primary. Status 421.
 	ErrNotPrimary = errors.New("this node is not the primary")
-	// ErrNotServed: the database is not captured at the moment. 503.
+	// ErrNotServed means that the database's commits are not currently being captured. Status 503.
 	ErrNotServed = errors.New("the database is not captured at the moment")
-	// ErrUnconfirmed: this node can't find out any more whether it was reached.
+	// ErrUnconfirmed means that this node stopped being primary before it could confirm the outcome. Status
 	// 504.
 	ErrUnconfirmed = errors.New("this node is not primary any more")
-	// ErrUnknownNode: the cluster has no member of that name. 404.
+	// ErrUnknownNode means that the cluster has no member of that name. Status 404.
 	ErrUnknownNode = errors.New("no such node")
-	// ErrFewCopies: too few of the nodes that keep databases answer for a majority to
-	// have a copy, though with a witness there is one to elect a primary. 503.
+	// ErrFewCopies means that too few nodes with replicas respond to make a commit durable on a quorum,
+	// although a witness lets the cluster still elect a primary. Status 503.
 	ErrFewCopies = errors.New("too few nodes that keep databases answer")
-	// ErrRefused: it can't be done as things stand (the target is behind, the
-	// node to be removed is alive …); the text says what to do. 409.
+	// ErrRefused means that the cluster's current state does not allow the operation, for example because the
+	// target is behind or the node to remove is alive. The wrapping error says what to do. Status 409.
 	ErrRefused = errors.New("refused")
 )
 
-// Backend is the node behind a [Server]. Any number of requests may call any of
-// its methods at once.
+// Backend is the node behind a [Server]. Its methods must be safe for concurrent use.
 type Backend interface {
-	// Status returns what the node knows now. It is called for each probe of a
-	// load balancer, so it must neither block nor do I/O. Role is primary only
-	// while applications may write here.
+	// Status returns the node's current status. It is called for every load balancer probe, so it must neither
+	// block nor do I/O. Role is primary only while applications can write on this node.
 	Status(ctx context.Context) Status
 
-	// Ready returns nil when every database is served (primary or streaming),
-	// otherwise what is missing: an [*Error] with Unmade if that is for an application to
-	// make. It neither blocks nor does I/O.
+	// Ready returns nil if every database is served (primary or streaming), and otherwise an error that says
+	// what is missing. If only databases that an application has yet to create are missing, the error is an
+	// [*Error] with Unmade set. Ready neither blocks nor does I/O.
 	Ready() error
 
-	// Wait returns nil once the database here shows the commit of pos to
-	// readers. Errors: ErrUnknownDatabase, ErrLineLost, or ctx's error when its
-	// deadline comes first.
+	// Wait blocks until the commit at pos is visible to readers of the local database. Errors:
+	// ErrUnknownDatabase, ErrLineLost, or ctx.Err() if the deadline passes first.
 	Wait(ctx context.Context, db string, pos walstream.Position) error
 
-	// Sync returns once everything that was committed to the database before the
-	// call is durable on a majority of the voters. Errors: ErrNotPrimary,
-	// ErrUnknownDatabase, ErrNotServed, or a [*NotSynced] that wraps ctx's error
-	// when its deadline comes first, ErrUnconfirmed when the term ends first, ErrFewCopies
-	// at once when it can't be reached.
+	// Sync blocks until everything committed to the database before the call is durable on a quorum of the
+	// voters. Errors: ErrNotPrimary, ErrUnknownDatabase, ErrNotServed, or a [*NotSynced]. The latter wraps
+	// ctx.Err() if the deadline passes first, ErrUnconfirmed if the term ends first, or, without waiting,
+	// ErrFewCopies if too few replicas are reachable.
 	Sync(ctx context.Context, db string) (Synced, error)
 
-	// Verify compares what all nodes have of a database at one position. deep:
-	// each reads every page from disk, and has repaired what is damaged. Only the
-	// primary can do it. Errors: ErrNotPrimary, ErrUnknownDatabase, ErrNotServed,
-	// ctx's; what is wrong with a node is in its part of the answer.
+	// Verify compares a database across all nodes at one position. If deep is set, each node reads every page
+	// from disk and repairs damaged pages. Verify requires the primary. Errors: ErrNotPrimary,
+	// ErrUnknownDatabase, ErrNotServed, ctx.Err(). Problems with a single node are reported in its
+	// [VerifiedNode].
 	Verify(ctx context.Context, db string, deep bool) (Verified, error)
 
-	// Rollback gives a database the content of an earlier point, read from the
-	// archive, as a new transaction on top: it ships like any commit, and the state
-	// that it leaves is in the archive before. It is durable on a majority on return.
-	// preview: only what would be done is found out. Only the primary can do it.
-	// Errors: ErrNotPrimary, ErrUnknownDatabase, ErrNotServed, ErrRefused, ctx's;
-	// before the transaction is committed they leave everything as it was, and a
-	// later one says that it has happened.
+	// Rollback restores a database's content to an earlier point, read from the archive. It commits the change
+	// as a new transaction, which is replicated like any other and is durable on a quorum when Rollback
+	// returns. The state being replaced is archived first. If preview is set, Rollback only reports what it
+	// would do. It requires the primary.
+	//
+	// Errors: ErrNotPrimary, ErrUnknownDatabase, ErrNotServed, ErrRefused, ctx.Err(). An error before the
+	// commit leaves the database unchanged. An error after the commit states that the rollback has happened.
 	Rollback(ctx context.Context, db string, to Point, preview bool) (RolledBack, error)
 
-	// Snapshot writes a database whole to the archive, with everything that was
-	// committed before the call, and returns once it is there. Only the primary can
-	// do it. Errors: ErrNotPrimary, ErrUnknownDatabase, ErrNotServed, ErrRefused
-	// (there is no archive), the archive's, ctx's.
+	// Snapshot writes a full snapshot of a database to the archive, including everything committed before the
+	// call, and blocks until it is stored. It requires the primary. Errors: ErrNotPrimary, ErrUnknownDatabase,
+	// ErrNotServed, ErrRefused (no archive is configured), an archive error, ctx.Err().
 	Snapshot(ctx context.Context, db string) (Snapshotted, error)
 
-	// Switchover hands the primary's role to the named node, or, if to is
-	// empty, to the one that is best placed. It returns once the new primary is
-	// open for writing. It may be called on any node. Errors: ErrNoPrimary,
-	// ErrUnknownNode, ErrRefused, ctx's. After an error the primary is what it
-	// was, unless the error says otherwise.
+	// Switchover transfers the primary role to the named node, or to the best candidate if to is empty. It
+	// returns once the new primary accepts writes. It may be called on any node. Errors: ErrNoPrimary,
+	// ErrUnknownNode, ErrRefused, ctx.Err(). After an error the primary is unchanged, unless the error says
+	// otherwise.
 	Switchover(ctx context.Context, to string) error
 
-	// Overview returns what this node and the others say of themselves. It asks
-	// those, for a second at most, and less often than it is called.
+	// Overview returns this node's status and the status that the other nodes report. It waits at most a second
+	// for them, and does not query them on every call.
 	Overview(ctx context.Context) Overview
 
-	// History returns the changes of primary that the cluster has kept. It neither
-	// blocks nor does I/O.
+	// History returns the cluster's recorded changes of primary. It neither blocks nor does I/O.
 	History(ctx context.Context) History
 
-	// Drill kills the primary's lsnode, as a crash would, if the others can elect
-	// another one. It may be called on any node; on the primary the answer may be
-	// lost. Errors: ErrNoPrimary, ErrRefused, ctx's.
+	// Drill kills the primary's lsnode process to simulate a crash, provided that the other nodes can elect a
+	// new primary. It may be called on any node, but on the primary the response may be lost. Errors:
+	// ErrNoPrimary, ErrRefused, ctx.Err().
 	Drill(ctx context.Context) (Killed, error)
 
-	// Leave takes this node out of its cluster and makes it stop: the primary
-	// hands over first. Its copies stay, fenced. Errors: ErrRefused, ctx's.
+	// Leave removes this node from its cluster and stops it. A primary transfers its role first. The node's
+	// replicas remain on disk, fenced. Errors: ErrRefused, ctx.Err().
 	Leave(ctx context.Context) error
 
-	// Remove takes another node, which is not alive, out of the cluster, by
-	// name or ID. It may be called on any node; the change is committed on
-	// return. Errors: ErrNoPrimary, ErrUnknownNode, ErrRefused, ctx's.
+	// Remove removes another, dead node from the cluster, by name or ID. It may be called on any node, and
+	// returns once the change is committed. Errors: ErrNoPrimary, ErrUnknownNode, ErrRefused, ctx.Err().
 	Remove(ctx context.Context, node string) error
 
 	Maintenance
 }
 
-// Synced is the answer to a sync: up to where the database is durable on a
-// majority, and on which nodes that was known to be so.
+// Synced is the response to a sync: the position up to which the database is durable on a quorum, and the
+// nodes known to have that position.
 type Synced struct {
 	Bookmark string   `json:"bookmark"`
 	TXID     string   `json:"txid"`
 	Nodes    []string `json:"nodes"`
-	Archived bool     `json:"archived,omitempty"` // that was asked for, and the archive has it too
-	// OpenMS is for how long applications have been able to write here, in milliseconds: what was
-	// committed before may have been taken back. 0: since the node's start.
+	// Archived is true if the request asked to wait for the archive, and the archive has the position too.
+	Archived bool `json:"archived,omitempty"`
+	// OpenMS is how many milliseconds ago this node last became writable. Commits made before then may have
+	// been lost in a failover. 0 means writable since the node started.
 	OpenMS int64 `json:"open_ms,omitempty"`
 }
 
 // ArchiveSyncer is a [Backend] that has an archive.
 type ArchiveSyncer interface {
-	// Archived returns once everything that was committed to the database before the
-	// call is in the archive. Errors: ErrNotPrimary, ErrUnknownDatabase, ErrNotServed,
-	// ErrRefused (there is no archive), the archive's, ctx's.
+	// Archived blocks until everything committed to the database before the call is in the archive. Errors:
+	// ErrNotPrimary, ErrUnknownDatabase, ErrNotServed, ErrRefused (no archive is configured), an archive error,
+	// ctx.Err().
 	Archived(ctx context.Context, db string) error
 }
 
-// Verified is the answer to a verification.
+// Verified is the result of [Backend.Verify].
 type Verified struct {
 	Database string         `json:"database"`
-	TXID     string         `json:"txid"`     // at which all nodes were compared
-	Checksum string         `json:"checksum"` // of the primary at it
+	TXID     string         `json:"txid"`     // the position at which all nodes were compared
+	Checksum string         `json:"checksum"` // the primary's checksum at TXID
 	Nodes    []VerifiedNode `json:"nodes"`
 }
 
-// Equal tells whether all nodes have what the primary has, undamaged.
+// Equal reports whether every node has an undamaged database identical to the primary's.
 func (v Verified) Equal() bool {
 	return !slices.ContainsFunc(v.Nodes, func(n VerifiedNode) bool { return !n.Equal })
 }
 
-// VerifiedNode is what one node has.
+// VerifiedNode is the verification result for one node.
 type VerifiedNode struct {
 	Node      string            `json:"node"`
 	Equal     bool              `json:"equal"`
 	TXID      string            `json:"txid"`
 	Checksum  string            `json:"checksum"`
-	PagesRead uint32            `json:"pages_read"`      // from disk; 0 unless deep
-	Damaged   int               `json:"damaged"`         // pages that were not what was written
-	Pages     map[uint32]string `json:"pages,omitempty"` // some of them, and what was wrong
-	Repaired  bool              `json:"repaired"`        // they are what they should be now
-	Error     string            `json:"error,omitempty"` // why it could not be compared
+	PagesRead uint32            `json:"pages_read"`      // pages read from disk; 0 unless the check was deep
+	Damaged   int               `json:"damaged"`         // number of pages that differed from what was written
+	Pages     map[uint32]string `json:"pages,omitempty"` // a sample of the damaged pages, each with its problem
+	Repaired  bool              `json:"repaired"`        // the damaged pages have been repaired
+	Error     string            `json:"error,omitempty"` // why the node could not be compared
 }
 
-// NotSynced says that a position is not known to be on a majority.
+// NotSynced is the error for a position that is not known to be durable on a quorum.
 type NotSynced struct {
 	Database string
-	Position walstream.Position // that was to be reached
-	Nodes    []string           // that have it
-	Reached  walstream.TXID     // that a majority has; 0: none of this term is known to be there
+	Position walstream.Position // the position that the sync waited for
+	Nodes    []string           // the nodes that have Position
+	Reached  walstream.TXID     // highest TXID durable on a quorum; 0 if none is known in this term
 	Err      error
 }
 
-// Error says which nodes have what.
+// Error describes which nodes have the position and how far the quorum has got.
 func (e *NotSynced) Error() string {
 	have := "no node"
 	if len(e.Nodes) > 0 {
@@ -185,5 +177,5 @@ func (e *NotSynced) Error() string {
 		have, e.Err)
 }
 
-// Unwrap returns what kept it from a majority.
+// Unwrap returns the reason why the sync failed.
 func (e *NotSynced) Unwrap() error { return e.Err }

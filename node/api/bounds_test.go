@@ -20,10 +20,10 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// rubbish is a body of n bytes whose length nobody says.
+// countingBody is a request body of n bytes with an undeclared length. It counts the bytes read.
 type rubbish struct {
 	n    int64
-	read atomic.Int64 // the transport may go on to read after its answer
+	read atomic.Int64 // atomic because the transport may keep reading after the response
 }
 
 func (r *rubbish) Read(p []byte) (int, error) {
@@ -35,12 +35,13 @@ func (r *rubbish) Read(p []byte) (int, error) {
 	return int(n), nil
 }
 
-// Whatever is sent as a body, the server neither keeps it nor reads it to its end.
+// The server neither buffers an oversized body nor reads it to the end.
 func TestBodiesAreBounded(t *testing.T) {
 	const size = 1 << 30
 	b := &fakeBackend{wait: func(context.Context, string, walstream.Position) error { return nil }}
 	read := make(chan int64, 1)
-	reader := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { // the only one that reads a body
+	// the only handler in this test that reads the body
+	reader := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		n, _ := io.Copy(io.Discard, r.Body)
 		read <- n
 	})
@@ -66,7 +67,7 @@ func TestBodiesAreBounded(t *testing.T) {
 			_ = resp.Body.Close()
 		}
 		transport.CloseIdleConnections()
-		if taken := body.read.Load(); taken > size/16 { // sockets hold some megabytes
+		if taken := body.read.Load(); taken > size/16 { // allow for socket buffers, which hold a few megabytes
 			t.Errorf("%s %s: %d bytes of the body were taken", tt.method, tt.path, taken)
 		}
 	}
@@ -85,10 +86,10 @@ func TestBodiesAreBounded(t *testing.T) {
 	}
 }
 
-// Who sends a request bit by bit, or none at all, is cut off after the time that a
-// request may take, and meanwhile holds up nobody.
+// A client that sends its request slowly, or sends nothing, is disconnected after the read timeout and does
+// not block other clients meanwhile.
 func TestSlowRequestsAreCutOff(t *testing.T) {
-	t.Parallel() // it takes that time
+	t.Parallel() // the test has to wait for the timeout
 	s := New(Config{Backend: &fakeBackend{}, Tokens: ofCluster(testToken), Logger: slog.New(slog.DiscardHandler)})
 	s.readTimeout = 3 * time.Second
 	c, stop := startServer(t, s)
@@ -105,7 +106,7 @@ func TestSlowRequestsAreCutOff(t *testing.T) {
 		_ = conn.SetDeadline(time.Now().Add(time.Minute))
 		_, _ = io.WriteString(conn, begin)
 		dripping, end := context.WithCancel(t.Context())
-		go func() { // ends with the connection
+		go func() { // exits when the connection closes
 			for dripping.Err() == nil {
 				if _, err := io.WriteString(conn, drip); err != nil {
 					return
@@ -119,7 +120,7 @@ func TestSlowRequestsAreCutOff(t *testing.T) {
 		go func() {
 			_, err := io.Copy(io.Discard, conn)
 			if e := net.Error(nil); !errors.As(err, &e) || !e.Timeout() {
-				err = nil // it was closed, or reset
+				err = nil // the server closed or reset the connection
 			}
 			end()
 			_ = conn.Close()
@@ -142,8 +143,7 @@ func TestSlowRequestsAreCutOff(t *testing.T) {
 	}
 }
 
-// Connections that clients leave lying are as many as is allowed, and nobody new is
-// turned away.
+// Idle connections are limited to MaxConns, and new clients are still served.
 func TestConnectionsAreBounded(t *testing.T) {
 	c, stop := start(t, Config{Backend: &fakeBackend{}, MaxConns: 3})
 	listenertest.CheckLimit(t, c.Address, "/livez", 3)
@@ -152,8 +152,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 	}
 }
 
-// Bytes that are no request, and requests that mean to be another one for who reads
-// them otherwise, get an answer that is no success, or none.
+// Garbage and ambiguous requests of the kind used for request smuggling get an error response or none.
 func TestMalformedRequests(t *testing.T) {
 	b := &fakeBackend{}
 	c, stop := start(t, Config{Backend: b})
@@ -164,7 +163,7 @@ func TestMalformedRequests(t *testing.T) {
 		"POST /v1/pause HTTP/1.1\r\nHost: x\r\n" + auth + auth[:20] + "\x00\r\n\r\n",
 		"POST /v1/pause HTTP/1.1\r\nHost: x\r\n" + auth + "Content-Length: 5\r\nContent-Length: 6\r\n\r\nhello",
 		"POST /v1/pause HTTP/1.1\r\nHost: x\r\n" + auth + "Transfer-Encoding: xchunked\r\n\r\n",
-		"POST /v1/pause HTTP/1.1\r\n" + auth + "\r\n", // without a host
+		"POST /v1/pause HTTP/1.1\r\n" + auth + "\r\n", // no Host header
 		"POST /v1/pau\x00se HTTP/1.1\r\nHost: x\r\n" + auth + "\r\n",
 		"POST /v1/" + strings.Repeat("x", 64<<10) + " HTTP/1.1\r\nHost: x\r\n" + auth + "\r\n",
 		"POST /v1/pause HTTP/1.1\r\nHost: x\r\n" + strings.Repeat("A: b\r\n", 8<<10) + auth + "\r\n",
@@ -176,7 +175,7 @@ func TestMalformedRequests(t *testing.T) {
 		_ = conn.SetDeadline(time.Now().Add(2 * readTimeout))
 		_, _ = io.WriteString(conn, request)
 		_ = conn.(*net.TCPConn).CloseWrite()
-		answer, _ := io.ReadAll(conn) // it may be reset
+		answer, _ := io.ReadAll(conn) // the connection may be reset
 		_ = conn.Close()
 		if bytes.HasPrefix(answer, []byte("HTTP/1.1 2")) || len(answer) > 4<<10 {
 			t.Errorf("%.80q: %.300q", request, answer)
@@ -193,8 +192,8 @@ func TestMalformedRequests(t *testing.T) {
 	}
 }
 
-// Names in a path reach the backend as they are written there, and can't become
-// another endpoint, nor a header of the answer.
+// A database name in a path reaches the backend as sent, apart from URL decoding. It can neither select
+// another endpoint nor inject a response header.
 func TestNamesInPaths(t *testing.T) {
 	var asked string
 	b := &fakeBackend{change: func(_ context.Context, what string) error {
@@ -221,7 +220,7 @@ func TestNamesInPaths(t *testing.T) {
 	}
 }
 
-// Where the process may have few files open, clients who leave connections lying use up a small part.
+// If the open file limit is low, MaxConns defaults to an eighth of it.
 func TestConnectionsLeaveFiles(t *testing.T) {
 	var before syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &before); err != nil {

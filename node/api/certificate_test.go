@@ -23,13 +23,13 @@ import (
 	"github.com/lsnode/lsnode/node/api/certificate"
 )
 
-// authority signs certificates.
+// authority is a certificate authority for tests.
 type authority struct {
 	t    *testing.T
 	dir  string
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
-	file string // its certificate
+	file string // path of the CA certificate
 }
 
 func newAuthority(t *testing.T, name string) *authority {
@@ -39,7 +39,7 @@ func newAuthority(t *testing.T, name string) *authority {
 	return a
 }
 
-// make makes a key and its certificate, and the files of both.
+// issue creates a key and a certificate, writes both to files, and returns them with their paths.
 func (a *authority) make(name string, c *x509.Certificate) (*x509.Certificate, *ecdsa.PrivateKey, string, string) {
 	a.t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -89,7 +89,7 @@ func get(t *testing.T, path string) []byte {
 	return body
 }
 
-// server makes the files of a server's certificate, by which names it is known.
+// server issues a server certificate for the given host names or IP addresses.
 func (a *authority) server(name string, hosts ...string) Files {
 	a.t.Helper()
 	c := &x509.Certificate{ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}
@@ -104,7 +104,7 @@ func (a *authority) server(name string, hosts ...string) Files {
 	return Files{Cert: cert, Key: key}
 }
 
-// secured is a server over TLS with a data dir, as a node has it.
+// tlsServer is a TLS server that records its endpoint in a data directory, as a node does.
 type secured struct {
 	dataDir string
 	address string
@@ -165,8 +165,8 @@ func wants(t *testing.T, what string, err error, text string) {
 	}
 }
 
-// Whoever trusts the authority gets in by name; clients of the host by the key,
-// whatever the name is, and by no other key.
+// Remote clients verify the server by CA and host name. Local clients accept only the pinned key,
+// regardless of the name.
 func TestTLS(t *testing.T) {
 	ca, other := newAuthority(t, "ca"), newAuthority(t, "other")
 	s := startSecured(t, ca.server("here", "127.0.0.1"), nil, t.TempDir())
@@ -180,7 +180,7 @@ func TestTLS(t *testing.T) {
 	wants(t, "another name", elsewhere.remote(t, ca.file, "", ""), "cannot validate certificate for 127.0.0.1")
 	wants(t, "local, another name", elsewhere.local(t), "")
 
-	// Something else has taken the port: with a certificate of the same authority.
+	// Simulate another server on the recorded port, with a certificate from the same CA.
 	if err := WriteEndpoint(elsewhere.dataDir, Endpoint{Address: s.address, Pin: elsewhere.cert.Pin()}); err != nil {
 		t.Fatal(err)
 	}
@@ -204,8 +204,8 @@ func TestTLS(t *testing.T) {
 	}
 }
 
-// A renewed certificate is shown without a restart; while its files don't fit
-// together the old one goes on, and the log says so once.
+// A renewed certificate is served without a restart. While the certificate and key files do not match, the
+// old certificate stays in use and the error is logged once.
 func TestCertificateIsRenewed(t *testing.T) {
 	first, second := newAuthority(t, "first"), newAuthority(t, "second")
 	files := first.server("here", "127.0.0.1")
@@ -236,13 +236,13 @@ func TestCertificateIsRenewed(t *testing.T) {
 	}
 	look()
 	wants(t, "without files", s.remote(t, second.file, "", ""), "")
-	next = first.server("here", "127.0.0.1") // the same names, at once by a reload
+	next = first.server("here", "127.0.0.1") // Reload applies new files at the same paths immediately
 	wants(t, "reload", s.cert.Reload(), "")
 	wants(t, "reloaded", s.remote(t, first.file, "", ""), "")
 }
 
-// With authorities for clients nobody gets in without a certificate of theirs, but
-// who may read the data dir.
+// If client CAs are configured, a client needs either a certificate signed by one of them or the local
+// certificate from the data directory.
 func TestClientCertificates(t *testing.T) {
 	ca, clients, other := newAuthority(t, "ca"), newAuthority(t, "clients"), newAuthority(t, "other")
 	dir := t.TempDir()
@@ -265,7 +265,7 @@ func TestClientCertificates(t *testing.T) {
 	wants(t, "another authority's", client(other, "bad", x509.ExtKeyUsageClientAuth, soon), refused)
 	wants(t, "a server's", client(clients, "server", x509.ExtKeyUsageServerAuth, soon), refused)
 	wants(t, "expired", client(clients, "old", x509.ExtKeyUsageClientAuth, time.Now().Add(-time.Minute)), refused)
-	// One of the same name, that this host's node has not made.
+	// A local certificate with the same name is rejected if the running node did not create it.
 	if _, err := MakeLocalCertificate(dir); err != nil {
 		t.Fatal(err)
 	}
@@ -328,8 +328,8 @@ func TestParseURL(t *testing.T) {
 	}
 }
 
-// Reading is done without the cluster's token until the node's data dir says that
-// it needs one.
+// A local client sends the cluster token for reads only if the data directory says that reading requires a
+// token.
 func TestLocalClientKeepsTheToken(t *testing.T) {
 	dir := t.TempDir()
 	put(t, filepath.Join(dir, TokenFile), []byte(testToken))

@@ -14,47 +14,51 @@ import (
 	"time"
 )
 
-// Change is an event of rows that have changed.
+// Change is one event in a stream of row changes.
 type Change struct {
-	ID   string // by which any node goes on after it
-	Type string // "change", "schema", "transaction", …; "": nothing has happened, and the ID is newer
-	Data []byte // JSON, in Debezium's form; valid until the next one
+	ID   string // pass to any node to resume after this event
+	Type string // "change", "schema", "transaction", …; empty if the event only advances the ID
+	Data []byte // JSON in Debezium's format; valid only until the next event
 }
 
-// Changes is what tells of rows that have changed.
+// Changes is a source of row changes.
 type Changes interface {
-	// Changes calls send with what has changed in some tables of a database, or all, after an event, until ctx ends or
-	// send fails. The first call comes as soon as it is clear that there will be some, and then one at least every ten
-	// seconds. Errors before that: [ErrUnknownDatabase], [ErrRefused], [ErrNotServed], [ErrInvalid].
+	// Changes calls send for each change after the event since, until ctx is done or send fails. It reports the
+	// given tables of db, or all tables if none are given. It calls send as soon as the request is accepted,
+	// and then at least every ten seconds. Errors before the first call: [ErrUnknownDatabase], [ErrRefused],
+	// [ErrNotServed], [ErrInvalid].
 	Changes(ctx context.Context, db, since string, tables []string, send func(Change) error) error
 }
 
-// ErrInvalid says that a request makes no sense.
+// ErrInvalid means that a request is malformed. Status 400.
 var ErrInvalid = errors.New("invalid request")
 
-// ChangesList is the list of changes that a node keeps of a database.
+// ChangesList is the status of a database's change log on one node.
 type ChangesList struct {
-	Bookmark string    `json:"bookmark"` // up to which it goes; empty: there is none yet
-	TXID     string    `json:"txid"`     // of that, 16 hex digits
+	Bookmark string    `json:"bookmark"` // end of the change log; empty if there is none yet
+	TXID     string    `json:"txid"`     // TXID of Bookmark, 16 hex digits
 	Bytes    int64     `json:"bytes"`
-	Since    time.Time `json:"since"` // how far back it goes, roughly
+	Since    time.Time `json:"since"` // approximate time of the oldest retained change
 	Error    string    `json:"error,omitempty"`
-	// Receivers are those to which the changes are sent; left out if there is none.
+	// Receivers lists the sinks to which the changes are sent. It is omitted if there are none.
 	Receivers []ChangesReceiver `json:"receivers,omitempty"`
 }
 
-// ChangesReceiver is one to which the primary sends the changes of a database.
+// ChangesReceiver is the status of a sink to which the primary sends a database's changes.
 type ChangesReceiver struct {
 	Name string `json:"name"`
-	URL  string `json:"url"`  // without what may be secret
-	ID   string `json:"id"`   // of the last change that it has taken; empty: none yet; start: it is about to get all rows
-	TXID string `json:"txid"` // of that, 16 hex digits
-	// Error says why nothing is sent to it, as the primary knows, and Since from when on.
+	URL  string `json:"url"` // with possible secrets removed
+	// ID identifies the last change that the sink acknowledged. It is empty if there is none yet, and "start"
+	// if the sink is about to receive all existing rows.
+	ID   string `json:"id"`
+	TXID string `json:"txid"` // TXID of that change, 16 hex digits
+	// Error is the primary's reason why delivery is failing, and Since is when the failure began.
 	Error string `json:"error,omitempty"`
 	Since string `json:"since,omitempty"` // RFC 3339
 }
 
-// changes streams the rows that change in a database. They are data: only the cluster's token opens them.
+// changes streams a database's row changes. They reveal table contents, so the caller must have checked for
+// the cluster token.
 func (s *Server) changes(w http.ResponseWriter, r *http.Request) {
 	if s.cfg.Changes == nil {
 		notFound(w, r)
@@ -66,9 +70,9 @@ func (s *Server) changes(w http.ResponseWriter, r *http.Request) {
 	}
 	defer leave()
 	query := r.URL.Query()
-	since := cmp.Or(r.Header.Get("Last-Event-ID"), query.Get("since")) // a browser that connects again has both
+	since := cmp.Or(r.Header.Get("Last-Event-ID"), query.Get("since")) // a reconnecting browser sends both
 
-	var out *eventStream // nil: it isn't clear yet that there will be changes
+	var out *eventStream // nil until the first change arrives, so that errors can still set the status code
 	err := s.cfg.Changes.Changes(r.Context(), query.Get("changes"), since, listOf(r, "tables"), func(c Change) error {
 		if revoked(r.Context()) { // a reader that is catching up may never wait, and so never notice
 			return ErrRevoked
@@ -90,18 +94,19 @@ func (o *eventStream) change(c Change) error {
 		o.buf = append(append(append(o.buf, "data: "...), c.Data...), '\n')
 	}
 	o.buf = append(o.buf, '\n')
-	if c.Type == "change" && len(o.buf) < eventBuffer { // its transaction's end follows, or more rows
+	if c.Type == "change" && len(o.buf) < eventBuffer { // more rows or the end of the transaction will follow
 		return nil
 	}
 	return o.flush()
 }
 
-// maxChange bounds one event that a client reads.
+// maxChange is the size limit for one line of a change stream that a client reads.
 const maxChange = 128 << 20
 
-// Changes calls each with what changes in some tables of a database, or all, after the event of an ID or a bookmark;
-// "start": with all rows first, "": with what comes next. It needs the cluster's token. It ends as [Client.Events]
-// does.
+// Changes calls each for every change to the given tables of db, or to all tables if none are given. It
+// starts after since, which is an event ID or a bookmark. If since is "start", all existing rows come
+// first; if it is empty, the stream starts with the next change. Changes requires the cluster token. It
+// returns under the same conditions as [Client.Events].
 func (c *Client) Changes(ctx context.Context, db, since string, tables []string, each func(Change) error) error {
 	return c.acrossRotations(func() (lost bool, err error) {
 		var stopped error
@@ -126,11 +131,11 @@ func (c *Client) streamChanges(ctx context.Context, db, since string, tables []s
 	if err != nil {
 		return err
 	}
-	defer stream.Close() // only read from: nothing is lost
+	defer stream.Close()
 	return readChanges(stream, each)
 }
 
-// readChanges reads a stream of server-sent events as a node writes it.
+// readChanges parses the server-sent events written by a node and calls each for every change.
 func readChanges(r io.Reader, each func(Change) error) error {
 	in := bufio.NewReaderSize(r, eventBuffer)
 	var now Change
@@ -158,7 +163,7 @@ func readChanges(r io.Reader, each func(Change) error) error {
 	}
 }
 
-// readLine returns a line without its end.
+// readLine returns the next line without its newline.
 func readLine(in *bufio.Reader) ([]byte, error) {
 	var line []byte
 	for {

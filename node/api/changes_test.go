@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// fakeChanges tells what it was asked, and then two events.
+// fakeChanges sends an ID-only event, a change that echoes its arguments, and a large transaction event.
 type fakeChanges struct{}
 
 func (fakeChanges) Changes(_ context.Context, db, since string, tables []string, send func(Change) error) error {
@@ -43,7 +43,7 @@ func TestChanges(t *testing.T) {
 	}
 }
 
-// What is in the tables takes the cluster's token, where reading everything else is open too.
+// Row changes require the cluster token, even if reading status needs no token.
 func TestChangesTakeTheClustersToken(t *testing.T) {
 	for _, tokens := range []Tokens{{}, {Admin: []string{adminToken}, Read: []string{readToken}}} {
 		s := guardedServer(t, &fakeBackend{}, tokens)

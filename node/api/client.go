@@ -14,38 +14,37 @@ import (
 	"time"
 )
 
-// maxAnswer bounds what a client reads of one answer.
+// maxResponse is the maximum number of bytes that a client reads from one response.
 const maxAnswer = 64 << 20
 
-// Client asks one node. It is safe for concurrent use.
+// Client sends requests to one node. It is safe for concurrent use.
 type Client struct {
-	Address string       // of the node's endpoints, HOST:PORT
-	Token   string       // the cluster's, or one of the node's; needed by what changes the cluster
+	Address string       // the node's HTTP address, HOST:PORT
+	Token   string       // the cluster token or one of the node's tokens; required to change the cluster
 	TLS     *tls.Config  // default: plain HTTP
-	HTTP    *http.Client // default: one without proxy, over TLS as above; time is bounded by ctx
-	// Reserve returns a token to ask again with where one is needed and Token is empty,
-	// or none; default: there is none.
+	HTTP    *http.Client // default: no proxy, uses the TLS field, and has no timeout other than ctx
+	// Reserve, if set, returns a fallback token, or "" if there is none. If a request without a token is
+	// rejected, the client retries it with this token.
 	Reserve func() string
 	// TokenFile is read for every request, and its token replaces Token. The client therefore follows a
 	// rotation: it repeats rejected requests and resumes streams. Token is used if the file cannot be read.
 	TokenFile string
 }
 
-// Error is a node's answer that was not 200. With [errors.Is] it is the
-// sentinel that its code stands for ([ErrLineLost], [ErrRefused]), and
-// [context.DeadlineExceeded] for 504.
+// Error is a node's response with a status other than 200. With [errors.Is], status 410 matches
+// [ErrLineLost], 409 matches [ErrRefused], and 504 matches [context.DeadlineExceeded].
 type Error struct {
 	Code    int    // HTTP status
-	Message string // what the node says
-	// Unmade are the databases that no application has made yet, if the node is not ready for
-	// want of them only.
+	Message string // the node's error message
+	// Unmade lists the databases that no application has created yet. It is set only if they are the sole
+	// reason why the node is not ready.
 	Unmade []string
 }
 
-// Error returns what the node says.
+// Error returns the node's error message.
 func (e *Error) Error() string { return e.Message }
 
-// Is tells which sentinel the code stands for.
+// Is reports whether target is the sentinel error for the status code.
 func (e *Error) Is(target error) bool {
 	switch e.Code {
 	case http.StatusGone:
@@ -58,7 +57,7 @@ func (e *Error) Is(target error) bool {
 	return false
 }
 
-// Status returns what the node knows.
+// Status returns the node's status.
 func (c *Client) Status(ctx context.Context) (Status, error) {
 	return getAs[Status](ctx, c, "/v1/status", nil)
 }
@@ -69,23 +68,22 @@ func (c *Client) Ready(ctx context.Context) error {
 	return c.do(ctx, http.MethodGet, "/readyz", nil)
 }
 
-// Wait returns once the database shows the bookmark's commit on that node.
-// Errors: an [*Error] that is [ErrLineLost], or [context.DeadlineExceeded] when
-// the timeout comes first.
+// Wait blocks until the bookmark's commit is visible in the node's database. The returned [*Error] matches
+// [ErrLineLost] if the commit was lost in a failover, and [context.DeadlineExceeded] if the timeout expires
+// first.
 func (c *Client) Wait(ctx context.Context, db, bookmark string, timeout time.Duration) (Reached, error) {
 	query := url.Values{"bookmark": {bookmark}, "timeout": {timeout.String()}}
 	return getAs[Reached](ctx, c, pathOf(db, "wait"), query)
 }
 
-// Sync returns once everything that was committed to the database before the
-// call is durable on a majority. The node must be the primary. Errors: an
-// [*Error], with code 504 when the timeout comes first.
+// Sync blocks until everything committed to the database before the call is durable on a quorum. The node
+// must be the primary. If the timeout expires first, Sync returns an [*Error] with code 504.
 func (c *Client) Sync(ctx context.Context, db string, timeout time.Duration) (Synced, error) {
 	return postAs[Synced](ctx, c, pathOf(db, "sync"), within(timeout))
 }
 
-// SyncArchived is Sync that also waits until the archive has all of it. Errors: also one if the
-// node is of a version that does not know this.
+// SyncArchived is like [Client.Sync] but also waits until the commits are in the archive. It returns an
+// error if the node's version is too old to support this.
 func (c *Client) SyncArchived(ctx context.Context, db string, timeout time.Duration) (Synced, error) {
 	query := url.Values{"timeout": {timeout.String()}, "archived": {"true"}}
 	synced, err := postAs[Synced](ctx, c, pathOf(db, "sync"), query)
@@ -96,8 +94,8 @@ func (c *Client) SyncArchived(ctx context.Context, db string, timeout time.Durat
 	return synced, err
 }
 
-// Verify compares what all nodes have of a database, on the primary. deep: each
-// node reads every page from disk, and has repaired what is damaged.
+// Verify compares a database across all nodes. The node must be the primary. If deep is set, each node
+// reads every page from disk and repairs damaged pages.
 func (c *Client) Verify(ctx context.Context, db string, deep bool, timeout time.Duration) (Verified, error) {
 	query := within(timeout)
 	if deep {
@@ -106,8 +104,9 @@ func (c *Client) Verify(ctx context.Context, db string, deep bool, timeout time.
 	return postAs[Verified](ctx, c, pathOf(db, "verify"), query)
 }
 
-// SQL runs a pipeline of libSQL's protocol, as JSON, and returns the answer to it. waits is what commits
-// wait for: majority, archive or no. A transaction may take so long; 0: as the node has it.
+// SQL runs a JSON-encoded pipeline of libSQL's Hrana protocol and returns the response. waits selects what
+// commits wait for: "majority", "archive" or "no". transaction is the time limit for a transaction; 0
+// selects the node's default.
 func (c *Client) SQL(ctx context.Context, db string, pipeline []byte, waits string,
 	transaction time.Duration) ([]byte, error) {
 	h := http.Header{headerCommit: {waits}}
@@ -118,8 +117,8 @@ func (c *Client) SQL(ctx context.Context, db string, pipeline []byte, waits stri
 		request{method: http.MethodPost, path: "/db/" + url.PathEscape(db) + "/v3/pipeline", body: pipeline, header: h})
 }
 
-// Switchover hands the primary's role to the named node, or to the best placed
-// one, and returns once that is open for writing.
+// Switchover transfers the primary role to the named node, or to the best candidate if to is empty. It
+// returns once the new primary accepts writes.
 func (c *Client) Switchover(ctx context.Context, to string, timeout time.Duration) (Switched, error) {
 	query := within(timeout)
 	if to != "" {
@@ -128,37 +127,37 @@ func (c *Client) Switchover(ctx context.Context, to string, timeout time.Duratio
 	return postAs[Switched](ctx, c, "/v1/switchover", query)
 }
 
-// Leave takes the node out of its cluster and stops it.
+// Leave removes the node from its cluster and stops it.
 func (c *Client) Leave(ctx context.Context, timeout time.Duration) error {
 	return c.do(ctx, http.MethodPost, "/v1/leave", within(timeout))
 }
 
-// Remove takes another, dead node out of the cluster.
+// Remove removes another, dead node from the cluster.
 func (c *Client) Remove(ctx context.Context, node string, timeout time.Duration) error {
 	return c.do(ctx, http.MethodPost, "/v1/remove", url.Values{"node": {node}, "timeout": {timeout.String()}})
 }
 
-// ForceRemove is Remove also of a node that is alive and votes.
+// ForceRemove is like [Client.Remove] but also removes a voter that is alive.
 func (c *Client) ForceRemove(ctx context.Context, node string, timeout time.Duration) error {
 	query := url.Values{"node": {node}, "timeout": {timeout.String()}, "force": {"true"}}
 	return c.do(ctx, http.MethodPost, "/v1/remove", query)
 }
 
-// request is what a node is asked.
+// request describes an HTTP request to a node.
 type request struct {
 	method, path string
 	query        url.Values
 	body         []byte
-	upgrade      string // to which protocol; empty: none
+	upgrade      string // protocol to upgrade the connection to, if any
 	header       http.Header
 }
 
-// pathOf returns the path of an endpoint of a database.
+// databasePath returns the URL path of a per-database endpoint.
 func pathOf(db, endpoint string) string {
 	return "/v1/databases/" + url.PathEscape(db) + "/" + endpoint
 }
 
-// within returns the query of a request that may take so long.
+// timeoutQuery returns a query that contains only the timeout parameter.
 func within(timeout time.Duration) url.Values { return url.Values{"timeout": {timeout.String()}} }
 
 func (c *Client) sendWith(ctx context.Context, token string, q request) (*http.Response, error) {
@@ -186,13 +185,13 @@ func (c *Client) sendWith(ctx context.Context, token string, q request) (*http.R
 	if client == nil {
 		client = &http.Client{
 			Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: c.TLS},
-			// No node redirects: who does wants to know the token.
+			// Nodes never redirect, and following a redirect could leak the token.
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		}
 	}
 	resp, err := client.Do(r)
 	if err != nil {
-		if u, ok := errors.AsType[*url.Error](err); ok { // its text repeats the whole address with the query
+		if u, ok := errors.AsType[*url.Error](err); ok { // unwrap it, because its message repeats the full URL
 			err = u.Err
 		}
 		return nil, fmt.Errorf("ask node at %s: %w", c.Address, err)
@@ -200,7 +199,7 @@ func (c *Client) sendWith(ctx context.Context, token string, q request) (*http.R
 	return resp, nil
 }
 
-// open is sendRequest to which every answer but 200 is an error.
+// open is like sendRequest but turns any status other than 200 into an error.
 func (c *Client) open(ctx context.Context, q request) (*http.Response, error) {
 	resp, err := c.sendRequest(ctx, q)
 	if err == nil && resp.StatusCode != http.StatusOK {
@@ -209,7 +208,7 @@ func (c *Client) open(ctx context.Context, q request) (*http.Response, error) {
 	return resp, err
 }
 
-// do sends a request of whose answer only the code matters.
+// do sends a request and discards the body of a successful response.
 func (c *Client) do(ctx context.Context, method, path string, query url.Values) error {
 	resp, err := c.sendRequest(ctx, request{method: method, path: path, query: query})
 	if err != nil {
@@ -218,7 +217,7 @@ func (c *Client) do(ctx context.Context, method, path string, query url.Values) 
 	return c.answer(resp, nil)
 }
 
-// call sends a request and decodes its answer.
+// call sends a request and decodes the JSON response.
 func call[T any](ctx context.Context, c *Client, q request) (result T, err error) {
 	resp, err := c.sendRequest(ctx, q)
 	if err == nil {
@@ -235,9 +234,9 @@ func postAs[T any](ctx context.Context, c *Client, path string, query url.Values
 	return call[T](ctx, c, request{method: http.MethodPost, path: path, query: query})
 }
 
-// answer decodes an answer into result, if that is not nil.
+// readResponse reads and closes the response body, and passes it to decodeResponse.
 func (c *Client) answer(resp *http.Response, result any) error {
-	defer resp.Body.Close() // only read from: nothing is lost
+	defer resp.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
 	if err != nil {
 		return fmt.Errorf("read answer of node at %s: %w", c.Address, err)
@@ -245,7 +244,8 @@ func (c *Client) answer(resp *http.Response, result any) error {
 	return c.result(resp.StatusCode, body, result)
 }
 
-// result decodes what a node has answered into result, if that is not nil.
+// decodeResponse returns an error if code is not 200. Otherwise it decodes body into result, unless result
+// is nil.
 func (c *Client) result(code int, body []byte, result any) error {
 	if code != http.StatusOK {
 		return answerError(c.Address, code, body)
@@ -259,12 +259,12 @@ func (c *Client) result(code int, body []byte, result any) error {
 	return nil
 }
 
-// answerError reads an answer that is not 200. Something else than a node may
-// have answered: then its words mean nothing to us.
+// responseError converts a response other than 200 to an error. If the body is not in lsnode's error
+// format, another server may have responded, so the body is not quoted.
 func answerError(address string, code int, body []byte) error {
 	var e errorBody
 	if code == http.StatusBadRequest && bytes.Contains(body,
-		[]byte("HTTP request to an HTTPS server")) { // says net/http itself
+		[]byte("HTTP request to an HTTPS server")) { // this text comes from net/http's server
 		return fmt.Errorf("ask node at %s: it speaks TLS only: name it as https://%s", address, address)
 	}
 	if json.Unmarshal(body, &e) != nil || e.Error == "" {

@@ -139,8 +139,8 @@ func TestReadToken(t *testing.T) {
 	}
 }
 
-// TestAddressOfLaterVersion: a command that does not understand what a later node
-// has left says so. One without a version is read.
+// An address file with a newer format version causes an explanatory error. A file without a version is
+// accepted.
 func TestAddressOfLaterVersion(t *testing.T) {
 	dir := t.TempDir()
 	for text, want := range map[string]string{

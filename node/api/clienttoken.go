@@ -41,7 +41,7 @@ func (c *Client) sendRequest(ctx context.Context, q request) (*http.Response, er
 		if next == "" || next == token {
 			return resp, nil
 		}
-		_ = resp.Body.Close() // only read from: nothing is lost
+		_ = resp.Body.Close()
 		token = next
 	}
 }

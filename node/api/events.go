@@ -16,17 +16,18 @@ import (
 )
 
 const (
-	// heartbeat is how often an idle event stream shows that it lives.
+	// heartbeat is the interval between keepalive comments on an event stream.
 	heartbeat = 10 * time.Second
-	// eventRetry is how long a browser waits before it connects again.
+	// eventRetry is how long a browser waits before it reconnects.
 	eventRetry = time.Second
-	// eventBuffer is about how much is written to a stream at once.
+	// eventBuffer is the number of buffered bytes at which a stream is flushed.
 	eventBuffer = 64 << 10
 )
 
-// events streams what happens on this node as server-sent events. It begins after
-// the event that the header Last-Event-ID or ?since= names, else with what comes
-// next. ?types= lists the types that are wanted, ?tables= leaves out commits that touched none of these.
+// events streams this node's events as server-sent events. The stream starts after the event given by the
+// Last-Event-ID header or ?since=, and otherwise with the next event. ?types= selects event types, and
+// ?tables= omits commits that touched none of the listed tables. With ?changes=, it streams row changes
+// instead.
 func (s *Server) events(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Query().Has("changes") {
 		s.guarded(needCluster, http.HandlerFunc(s.changes)).ServeHTTP(w, r)
@@ -56,8 +57,8 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request) {
 	out.follow(r.Context(), s.cfg.Events, since)
 }
 
-// sinceOf returns the event that the reader had last. A browser that connects
-// again sends the header beside the query that it began with.
+// lastEventID returns the ID after which the stream starts, by default that of the newest event. The header
+// takes precedence, because a reconnecting browser sends it along with its original query.
 func sinceOf(r *http.Request, log *events.Log) (uint64, error) {
 	for _, from := range []struct{ what, text string }{
 		{"header Last-Event-ID", r.Header.Get("Last-Event-ID")}, {"since", r.URL.Query().Get("since")},
@@ -74,7 +75,7 @@ func sinceOf(r *http.Request, log *events.Log) (uint64, error) {
 	return log.Newest(), nil
 }
 
-// listOf returns what a parameter lists with commas; nil if it is empty.
+// listParam splits a comma-separated query parameter. It returns nil if the parameter is empty.
 func listOf(r *http.Request, name string) []string {
 	if list := r.URL.Query().Get(name); list != "" {
 		return strings.Split(list, ",")
@@ -82,18 +83,18 @@ func listOf(r *http.Request, name string) []string {
 	return nil
 }
 
-// eventWriter writes what happens on a node.
+// eventWriter filters a node's events and writes them to a stream.
 type eventWriter struct {
 	*eventStream
-	types, tables []string // nil: all
+	types, tables []string // filters; nil selects everything
 }
 
-// wants tells whether events of a type are written. A gap always is.
+// wants reports whether events of type t pass the filter. Gap events always do.
 func (o *eventWriter) wants(t events.Type) bool {
 	return o.types == nil || t == events.Gap || slices.Contains(o.types, string(t))
 }
 
-// follow writes events until ctx ends or the reader takes nothing any more.
+// follow writes the events after since until ctx is done or a write fails.
 func (o *eventWriter) follow(ctx context.Context, log *events.Log, since uint64) {
 	tick := time.NewTicker(heartbeat)
 	defer tick.Stop()
@@ -109,14 +110,14 @@ func (o *eventWriter) follow(ctx context.Context, log *events.Log, since uint64)
 		for _, e := range all {
 			since = max(since, e.ID)
 			if gap && e.ID != 0 {
-				since, gap = e.ID, false // what was asked for may be far beyond
+				since, gap = e.ID, false // the requested ID may be higher than any in this log
 			}
 			if o.write(e) != nil {
 				return
 			}
 		}
 		if gap {
-			since = log.Newest() // there is nothing at all
+			since = log.Newest() // the log is empty
 		}
 		if o.flush() != nil {
 			return
@@ -141,21 +142,22 @@ func (o *eventWriter) write(e events.Event) (err error) {
 	return o.flush()
 }
 
-// eventStream is an answer of server-sent events. Those that come together are sent together.
+// eventStream is a response of server-sent events. It buffers events, so that a burst is sent in one write.
 type eventStream struct {
 	sender
 	buf []byte
 }
 
-// beginEvents begins one with when a browser that is cut off connects again.
+// newEventStream sets the response headers and returns a stream whose first field is the browser's
+// reconnect delay.
 func beginEvents(w http.ResponseWriter) *eventStream {
 	w.Header().Set("Content-Type", "text/event-stream")
-	w.Header().Set("X-Accel-Buffering", "no") // nginx would collect them
+	w.Header().Set("X-Accel-Buffering", "no") // stop nginx from buffering the stream
 	return &eventStream{sender: newSender(w), buf: fmt.Appendf(nil, "retry: %d\n\n", eventRetry.Milliseconds())}
 }
 
-// flush sends what was written. A reader that takes nothing for a while is cut
-// off: it finds its place again by the ID that it had last.
+// flush sends the buffered events. It fails if the client does not accept them within writeTimeout. The
+// client can then reconnect and resume from its last event ID.
 func (o *eventStream) flush() error {
 	if len(o.buf) == 0 {
 		return nil
@@ -165,7 +167,7 @@ func (o *eventStream) flush() error {
 	return err
 }
 
-// sender sends an answer in parts, each at once.
+// flushWriter writes a response in parts and flushes after each part.
 type sender struct {
 	w       http.ResponseWriter
 	control *http.ResponseController
@@ -174,15 +176,15 @@ type sender struct {
 func newSender(w http.ResponseWriter) sender { return sender{w, http.NewResponseController(w)} }
 
 func (o sender) send(part []byte) error {
-	_ = o.control.SetWriteDeadline(time.Now().Add(writeTimeout)) // a test's recorder has none
+	_ = o.control.SetWriteDeadline(time.Now().Add(writeTimeout)) // fails for httptest's recorder, which has no deadlines
 	_, err := o.w.Write(part)
 	return errors.Join(err, o.control.Flush())
 }
 
-// Events calls each with every event that comes after the one of an ID, until ctx
-// ends, each returns an error, or the node ends the stream: then it returns
-// io.EOF or the connection's error. A negative since begins with what comes next.
-// If the stream ends because the token was rotated and the client has the new one, it resumes automatically.
+// Events calls each for every event after the one with ID since. If since is negative, it starts with the
+// next event. It returns when ctx is done, each returns an error, or the node closes the stream; in the
+// last case the error is io.EOF or the connection's error. If the stream ends because the token was rotated
+// and the client has the new one, it resumes automatically.
 func (c *Client) Events(ctx context.Context, since int64, each func(events.Event) error) error {
 	return c.acrossRotations(func() (lost bool, err error) {
 		var stopped error
@@ -207,7 +209,7 @@ func (c *Client) streamEvents(ctx context.Context, since int64, each func(events
 	if err != nil {
 		return err
 	}
-	defer stream.Close() // only read from: nothing is lost
+	defer stream.Close()
 	in := events.NewReader(stream)
 	for {
 		e, err := in.Next()
@@ -220,7 +222,7 @@ func (c *Client) streamEvents(ctx context.Context, since int64, each func(events
 	}
 }
 
-// openEvents has the node begin a stream of events.
+// openEvents requests an event stream and returns the response body.
 func (c *Client) openEvents(ctx context.Context, query url.Values) (io.ReadCloser, error) {
 	resp, err := c.open(ctx, request{method: http.MethodGet, path: "/v1/events", query: query})
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/lsnode/lsnode/node/events"
 )
 
-// eventLog returns a small log with some events.
+// eventLog returns a log that retains 8 events, after adding n events to it.
 func eventLog(t *testing.T, n int) *events.Log {
 	t.Helper()
 	log, err := events.Open(events.Options{Node: "n1", Notable: 8})
@@ -28,7 +28,7 @@ func eventLog(t *testing.T, n int) *events.Log {
 	return log
 }
 
-// heard follows events until there were so many, and returns them in short.
+// collectEvents reads n events after since and returns a one-line summary of them.
 func heard(t *testing.T, c *Client, since int64, n int) string {
 	t.Helper()
 	var got []string
@@ -57,19 +57,18 @@ func TestEvents(t *testing.T) {
 		{0, 2, "3 roler3, 4 roler4"},
 		{8, 2, "9 roler9, 10 roler10"},
 		{1, 2, "0 gap, 3 roler3"},
-		{99, 2, "0 gap, 3 roler3"}, // of an earlier data dir
+		{99, 2, "0 gap, 3 roler3"}, // an ID from a previous data directory
 	} {
 		if got := heard(t, c, tt.since, tt.n); got != tt.want {
 			t.Errorf("since %d: %s, want %s", tt.since, got, tt.want)
 		}
 	}
-	// Live ones come, whoever asks for nothing gets no old ones, and an idle stream
-	// ends with the server.
+	// A client without a starting ID gets only new events, and an idle stream ends when the server stops.
 	first, ended := make(chan events.Event), make(chan error, 1)
 	go func() {
 		ended <- c.Events(t.Context(), -1, func(e events.Event) error { first <- e; return nil })
 	}()
-	tick := time.NewTicker(5 * time.Millisecond) // it is not known when the stream begins
+	tick := time.NewTicker(5 * time.Millisecond) // keep adding events, because the stream's start time is unknown
 	defer tick.Stop()
 	for done := false; !done; {
 		select {
@@ -83,7 +82,7 @@ func TestEvents(t *testing.T) {
 		}
 	}
 	go func() {
-		for range first { // what was added meanwhile
+		for range first { // drain the remaining events
 		}
 	}()
 	if err := stop(); err != nil {
@@ -107,11 +106,11 @@ func TestEventsAsked(t *testing.T) {
 		code                 int
 	}{
 		{"/v1/events?since=1", "", "id: 2", 200},
-		{"/v1/events?since=1", "2", "id: 3", 200}, // a browser that connects again
+		{"/v1/events?since=1", "2", "id: 3", 200}, // a reconnecting browser
 		{"/v1/events?since=0&types=archive,guard", "", "id: 4", 200},
-		{"/v1/events?since=4&tables=notes", "", "id: 7", 200}, // any table
+		{"/v1/events?since=4&tables=notes", "", "id: 7", 200}, // AnyTable matches every filter
 		{"/v1/events?since=4&tables=notes,ORDERS", "", "id: 5", 200},
-		{"/v1/events?since=3&tables=notes", "", "id: 4", 200}, // of another type
+		{"/v1/events?since=3&tables=notes", "", "id: 4", 200}, // the table filter applies only to commits
 		{"/v1/events?since=x", "", `{"error":"since=x: want the ID of an event, or 0 for all that are kept"}`, 400},
 		{"/v1/events", "-1", `{"error":"header Last-Event-ID=-1: want the ID of an event, or 0 for all that are kept"}`, 400},
 	} {
@@ -149,7 +148,7 @@ func TestEventsAsked(t *testing.T) {
 	}
 }
 
-// Who reads nothing holds nobody up, and holds a bounded part of memory.
+// A client that does not read its stream blocks neither the log nor other clients.
 func TestEventsUnread(t *testing.T) {
 	log := eventLog(t, 0)
 	c, stop := start(t, Config{Backend: &fakeBackend{}, Events: log})
@@ -161,13 +160,13 @@ func TestEventsUnread(t *testing.T) {
 	if _, err := io.WriteString(conn, "GET /v1/events?since=0 HTTP/1.1\r\nHost: x\r\n\r\n"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := bufio.NewReaderSize(conn, 16).ReadString('\n'); err != nil { // it has begun
+	if _, err := bufio.NewReaderSize(conn, 16).ReadString('\n'); err != nil { // wait for the response to start
 		t.Fatal(err)
 	}
 	added := make(chan struct{})
 	go func() {
 		defer close(added)
-		for range 20_000 { // 20 MB, more than sockets hold
+		for range 20_000 { // 20 MB, more than the socket buffers hold
 			log.Add(events.Event{Type: events.Role, Reason: strings.Repeat("x", 1000)})
 		}
 	}()

@@ -10,14 +10,14 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Bounds on how long a request may wait.
+// Defaults and the maximum for a request's timeout parameter.
 const (
 	defaultTimeout = 5 * time.Second
 	maxTimeout     = time.Hour
-	changeTimeout  = 30 * time.Second // of what changes the cluster, unless it says otherwise
+	changeTimeout  = 30 * time.Second // default for requests that change the cluster
 )
 
-// livez answers as long as the process answers at all.
+// livez is the liveness probe. It always responds with 200.
 func (s *Server) livez(w http.ResponseWriter, _ *http.Request) {
 	writeJSON(w, http.StatusOK, map[string]string{"status": "ok"})
 }
@@ -38,7 +38,7 @@ func (s *Server) status(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, http.StatusOK, s.cfg.Backend.Status(r.Context()).normalised())
 }
 
-// primary is for load balancers that look for the node to write on.
+// primary is the probe with which load balancers find the node that accepts writes.
 func (s *Server) primary(w http.ResponseWriter, r *http.Request) {
 	st := s.cfg.Backend.Status(r.Context())
 	if st.Role != RolePrimary {
@@ -55,7 +55,7 @@ func primaryIs(st Status) string {
 	return "the primary is " + st.Primary
 }
 
-// replica is for load balancers that look for nodes to read on.
+// replica is the probe with which load balancers find followers to read from.
 func (s *Server) replica(w http.ResponseWriter, r *http.Request) {
 	maxLag, err := durationParam(r, "max_lag", -1)
 	if err != nil {
@@ -70,8 +70,8 @@ func (s *Server) replica(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, http.StatusOK, map[string]any{"node": st.Node, "lag_ms": worstLag(st)})
 }
 
-// notReplica says why the node is not a follower that streams all of its
-// databases within maxLag; a negative one is no bound.
+// replicaProblem returns "" if the node is a follower that streams all of its databases with a lag of at
+// most maxLag, and otherwise the reason why not. A negative maxLag means no limit.
 func notReplica(st Status, maxLag time.Duration) string {
 	if st.Role != RoleFollower {
 		return fmt.Sprintf("%s is %s, no follower", st.Node, st.Role)
@@ -101,7 +101,7 @@ func worstLag(st Status) float64 {
 	return worst
 }
 
-// Reached is the answer to a wait: the commit that is visible now.
+// Reached is the response to a wait request. It identifies the awaited commit, which is now visible.
 type Reached struct {
 	Bookmark string `json:"bookmark"`
 	TXID     string `json:"txid"`
@@ -138,7 +138,8 @@ func (s *Server) wait(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// enterWait lets a request wait, unless too many do. leave ends it.
+// acquireWaitSlot reserves one of the MaxWaits slots for long-running requests, and returns a function that
+// releases it. If no slot is free, it responds with 503 and returns false.
 func (s *Server) enterWait(w http.ResponseWriter, what string) (leave func(), ok bool) {
 	if s.waiting.Add(1) <= int64(s.cfg.MaxWaits) {
 		return func() { s.waiting.Add(-1) }, true
@@ -149,7 +150,7 @@ func (s *Server) enterWait(w http.ResponseWriter, what string) (leave func(), ok
 	return nil, false
 }
 
-// Switched is the answer to a switchover.
+// Switched is the response to a switchover.
 type Switched struct {
 	Primary string `json:"primary"`
 	Epoch   uint64 `json:"epoch"`
@@ -189,16 +190,17 @@ func (s *Server) remove(w http.ResponseWriter, r *http.Request) {
 	s.change(w, r, func(ctx context.Context) (any, error) { return struct{}{}, s.cfg.Backend.Remove(ctx, node) })
 }
 
-// change does what changes the cluster, within the request's timeout. It goes
-// on when the client hangs up: half a switchover is worse than one that nobody
-// waits for. For the same reason a change that has started outlives its token.
+// runChange runs an operation that changes the cluster, limited by the request's timeout, and writes the
+// response. The operation continues if the client disconnects, because an interrupted switchover is worse
+// than an unobserved one. For the same reason, revoking the token does not cancel an operation that has
+// started.
 func (s *Server) change(w http.ResponseWriter, r *http.Request, do func(context.Context) (answer any, err error)) {
 	timeout, err := durationParam(r, "timeout", changeTimeout)
 	if err != nil {
 		writeError(w, http.StatusBadRequest, err.Error())
 		return
 	}
-	if rejectRevoked(w, r) { // while its body was read
+	if rejectRevoked(w, r) { // the token may have been revoked while the body was being read
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), timeout)
@@ -211,7 +213,7 @@ func (s *Server) change(w http.ResponseWriter, r *http.Request, do func(context.
 	writeJSON(w, http.StatusOK, answer)
 }
 
-// durationParam reads a duration such as "1.5s" from the query, up to an hour.
+// durationParam parses a query parameter such as "1.5s" as a duration between 0 and maxTimeout.
 func durationParam(r *http.Request, name string, byDefault time.Duration) (time.Duration, error) {
 	text := r.URL.Query().Get(name)
 	if text == "" {

@@ -7,27 +7,26 @@ import (
 	"time"
 )
 
-// History is the changes of primary that the cluster has kept, oldest first.
+// History lists the cluster's recorded changes of primary, oldest first.
 type History struct {
 	Failovers []Failover `json:"failovers"`
 	// Timing is the newest changes of the timing level, oldest first. It is left out if there were none.
 	Timing []TimingChange `json:"timing,omitempty"`
 }
 
-// Failover is how one primary came after another. All times are by the new
-// primary's clock.
+// Failover describes one change of primary. All times are by the new primary's clock.
 type Failover struct {
 	Epoch   uint64 `json:"epoch"`
-	Primary string `json:"primary"` // name
-	Was     string `json:"was"`     // name of the one before; empty: there was none
-	// Cause is "start", "restart" (the same node again), "switchover", "guard" (the
-	// old one's guard has closed its databases), "fenced" (it has done so itself) or
-	// "lost" (nothing was heard of it).
+	Primary string `json:"primary"` // name of the new primary
+	Was     string `json:"was"`     // name of the previous primary; empty if there was none
+	// Cause is "start", "restart" (the same node became primary again), "switchover", "guard" (the old
+	// primary's guard fenced its databases), "fenced" (the old primary fenced them itself) or "lost" (the old
+	// primary stopped responding).
 	Cause string    `json:"cause"`
-	At    time.Time `json:"at"` // of the promotion
-	// OutageMS is for how long nobody could write: from the last sign of life of the
-	// old primary, or from when it kept writers out for a switchover, until the new
-	// one was open for writing. 0: not known, or not open yet.
+	At    time.Time `json:"at"` // time of the promotion
+	// OutageMS is how long the cluster accepted no writes, in milliseconds. It runs from the last contact with
+	// the old primary, or from when that node blocked writers for a switchover, until the new primary became
+	// writable. It is 0 if unknown, or if the new primary is not writable yet.
 	OutageMS           float64       `json:"outage_ms"`
 	Timeline           []Step        `json:"timeline"`
 	Candidates         []Candidate   `json:"candidates"`
@@ -35,15 +34,15 @@ type Failover struct {
 	Quarantined        []Quarantined `json:"quarantined"`
 }
 
-// Step is one moment of a change of primary: contact, stopped, fenced, elected,
-// candidacy, answered, advanced, promoted, opened, wrote.
+// Step is one stage of a failover: contact, stopped, fenced, elected, candidacy, answered, advanced,
+// promoted, opened or wrote.
 type Step struct {
 	At   time.Time `json:"at"`
 	Step string    `json:"step"`
-	Text string    `json:"text"` // for people
+	Text string    `json:"text"` // human-readable description
 }
 
-// Find returns when a step was, and whether it was.
+// Find returns the time of the named step, and whether the failover has that step.
 func (f Failover) Find(step string) (time.Time, bool) {
 	for _, s := range f.Timeline {
 		if s.Step == step {
@@ -53,21 +52,20 @@ func (f Failover) Find(step string) (time.Time, bool) {
 	return time.Time{}, false
 }
 
-// Candidate is where a voter stood that was asked.
+// Candidate holds the positions that one voter reported during a promotion.
 type Candidate struct {
 	Node      string            `json:"node"`
 	Positions map[string]string `json:"positions"` // by database, EPOCH/TXID
-	More      int               `json:"more"`      // databases that are left out
+	More      int               `json:"more"`      // number of databases omitted from Positions
 }
 
-// Quarantined is commits that a node had and the cluster has not, since that
-// change.
+// Quarantined describes commits that a node had but the cluster lost in a failover.
 type Quarantined struct {
 	Node     string    `json:"node"`
 	Database string    `json:"database"`
-	ID       string    `json:"id"` // of the entry there
+	ID       string    `json:"id"` // ID of the quarantine entry on that node
 	Commits  uint64    `json:"commits"`
-	Exact    bool      `json:"exact"` // otherwise at least so many
+	Exact    bool      `json:"exact"` // if false, Commits is a lower bound
 	Found    time.Time `json:"found"`
 }
 
@@ -80,9 +78,9 @@ func (c *Client) History(ctx context.Context) (History, error) {
 	return getAs[History](ctx, c, "/v1/history", nil)
 }
 
-// Killed is the answer to a drill that ends the primary.
+// Killed is the response to a drill that kills the primary.
 type Killed struct {
-	Node  string `json:"node"` // name
+	Node  string `json:"node"` // name of the killed node
 	Epoch uint64 `json:"epoch"`
 }
 
@@ -94,8 +92,8 @@ func (s *Server) drill(w http.ResponseWriter, r *http.Request) {
 	s.change(w, r, func(ctx context.Context) (any, error) { return s.cfg.Backend.Drill(ctx) })
 }
 
-// Drill ends the primary's lsnode as if it had crashed. The node that is asked
-// must be another one to answer for sure.
+// Drill kills the primary's lsnode process to simulate a crash. If the request is sent to the primary
+// itself, the response may be lost.
 func (c *Client) Drill(ctx context.Context, timeout time.Duration) (Killed, error) {
 	return postAs[Killed](ctx, c, "/v1/drill", url.Values{"kind": {"kill"}, "timeout": {timeout.String()}})
 }

@@ -18,14 +18,14 @@ import (
 	"github.com/lsnode/lsnode/node/api/certificate"
 )
 
-// clientFile is where, in its data dir, a node that wants certificates of its
-// clients keeps one for those on its host who may read the data dir.
+// clientFile is the file in the data directory that holds a client certificate and key for local clients. A
+// node that requires client certificates creates it.
 const clientFile = "http-client.pem"
 
-// LocalClient returns a client of the node that runs on a data dir of this host. It
-// has no token for what changes the cluster. Whatever name its certificate is made
-// out to, the node is known by its key: the data dir says which that is, also after
-// the certificate was replaced. Errors are those of [ReadEndpoint].
+// LocalClient returns a client for the node that uses dataDir on this host. The client's Token is empty;
+// set it to change the cluster. With TLS, the client ignores the names in the node's certificate and checks
+// its public key against the digest in the data directory, so it keeps working after the certificate is
+// replaced. LocalClient returns the errors of [ReadEndpoint].
 func LocalClient(dataDir string) (*Client, error) {
 	e, err := ReadEndpoint(dataDir)
 	if err != nil {
@@ -38,8 +38,9 @@ func LocalClient(dataDir string) (*Client, error) {
 	return c, nil
 }
 
-// readingToken returns the cluster's token if the data dir says that reading needs
-// one: to whoever else may have taken a dead node's port it is not told.
+// tokenForReads returns the cluster token if the data directory says that reading requires a token, and
+// otherwise "". This avoids sending the token needlessly to a process that has taken over a dead node's
+// port.
 func readingToken(dataDir string) string {
 	e, err := ReadEndpoint(dataDir)
 	if err != nil || !e.Closed {
@@ -47,21 +48,21 @@ func readingToken(dataDir string) string {
 	}
 	token, err := ReadToken(filepath.Join(dataDir, TokenFile))
 	if err != nil {
-		return "" // the node's refusal says what is missing
+		return "" // the node's 401 response explains what is missing
 	}
 	return token
 }
 
-// errPin says that a server is not the node of a data dir.
+// errPin means that the server's public key does not match the digest in the data directory.
 var errPin = errors.New("its certificate has another key than the node of the data dir: something else listens there")
 
-// pinnedTLS accepts the one key that the data dir names, and presents the
-// certificate that the node has made for its host, if it is there.
+// pinnedTLS returns a client configuration that accepts only the public key recorded in the data directory.
+// It presents the certificate in clientFile if that file exists.
 func pinnedTLS(dataDir string) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12,
-		// Names and authorities say nothing of a key that is known: VerifyConnection,
-		// which is called in any case, compares that one.
+		// Host name and CA checks add nothing for a pinned key. VerifyConnection, which runs despite
+		// InsecureSkipVerify, compares the key.
 		InsecureSkipVerify: true,
 		VerifyConnection: func(s tls.ConnectionState) error {
 			e, err := ReadEndpoint(dataDir)
@@ -77,7 +78,7 @@ func pinnedTLS(dataDir string) *tls.Config {
 			path := filepath.Join(dataDir, clientFile)
 			pair, err := tls.LoadX509KeyPair(path, path)
 			if errors.Is(err, fs.ErrNotExist) {
-				return &tls.Certificate{}, nil // then it may do without
+				return &tls.Certificate{}, nil // the node may not require a certificate
 			}
 			if err != nil {
 				return nil, fmt.Errorf("read this host's client certificate: %w", err)
@@ -87,9 +88,9 @@ func pinnedTLS(dataDir string) *tls.Config {
 	}
 }
 
-// MakeLocalCertificate makes a key and a certificate with which clients of this
-// host show that they may read the data dir, and leaves both there for them. A node
-// accepts it beside those of its clients' authority, for as long as it runs.
+// MakeLocalCertificate creates a key and a self-signed certificate and stores them in the data directory. A
+// local client presents them to prove that it can read that directory. Until it stops, the node accepts
+// this certificate in addition to those signed by its client CAs.
 func MakeLocalCertificate(dataDir string) (*x509.Certificate, error) {
 	cert, body, err := selfSigned("lsnode on this host", time.Now())
 	if err == nil {
@@ -101,14 +102,14 @@ func MakeLocalCertificate(dataDir string) (*x509.Certificate, error) {
 	return cert, nil
 }
 
-// selfSigned returns a client's certificate, and as PEM with its key.
+// selfSigned creates a client certificate. It also returns the certificate and its private key as PEM.
 func selfSigned(name string, now time.Time) (*x509.Certificate, []byte, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, nil, err
 	}
 	template := &x509.Certificate{
-		Subject:   pkix.Name{CommonName: name}, // no serial number: a random one is made
+		Subject:   pkix.Name{CommonName: name}, // x509 generates a random serial number
 		NotBefore: now.Add(-time.Hour), NotAfter: now.AddDate(100, 0, 0),
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	}

@@ -7,47 +7,48 @@ import (
 	"time"
 )
 
-// Maintenance is what an operator does to a running cluster. Its methods are safe
-// for concurrent use.
+// Maintenance is the set of maintenance operations on a running cluster. Its methods are safe for
+// concurrent use.
 type Maintenance interface {
-	// Pause lets no failover happen by itself from now on: only the node that was
-	// primary last is promoted, until Resume. A switchover is possible. It may be
-	// called on any node. Errors: ErrNoPrimary (no majority answers), ctx's.
+	// Pause disables automatic failover: until Resume is called, only the most recent primary can be promoted.
+	// A switchover is still possible. Pause may be called on any node. Errors: ErrNoPrimary (no quorum
+	// responds), ctx.Err().
 	Pause(ctx context.Context) error
 
-	// Resume lets failovers happen by themselves again. As Pause.
+	// Resume re-enables automatic failover. It may be called on any node and returns the same errors as Pause.
 	Resume(ctx context.Context) error
 
-	// Register takes the database in that is at path, and returns once it is captured.
-	// One that was unregistered goes on where it was. Only the primary can do it.
-	// Errors: ErrNotPrimary, ErrRefused (the name or the path is in use, or the file
-	// can't be captured), ctx's; after one the database is not registered.
+	// Register starts replicating the database at path, and returns once its commits are being captured. A
+	// database that was unregistered earlier resumes from its previous position. Register requires the primary.
+	// Errors: ErrNotPrimary, ErrRefused (the name or path is in use, or the file cannot be captured),
+	// ctx.Err(). After an error the database is not registered.
 	Register(ctx context.Context, db, path string) error
 
-	// Unregister lets all nodes leave a database alone, and returns once this one
-	// does. The copies stay where they are, closed to writers, the primary's too. Only
-	// the primary can do it. Errors: ErrNotPrimary, ErrUnknownDatabase, ctx's.
+	// Unregister stops replication of a database on all nodes, and returns once this node has stopped. The
+	// files remain in place and are fenced, including the primary's. Unregister requires the primary. Errors:
+	// ErrNotPrimary, ErrUnknownDatabase, ctx.Err().
 	Unregister(ctx context.Context, db string) error
 
-	// Reseed lets a follower, by name or ID, compare every page of its copies with
-	// the primary's, take those that differ, and fetch whole the copies that can't be
-	// opened. It returns once all are current again. It may be called on any node.
-	// Errors: ErrUnknownNode, ErrRefused (it is no follower), ctx's.
+	// Reseed makes a follower, given by name or ID, compare every page of its replicas with the primary's and
+	// fetch the pages that differ. Replicas that cannot be opened are fetched in full. Reseed returns once all
+	// replicas are up to date, and may be called on any node. Errors: ErrUnknownNode, ErrRefused (the node is
+	// not a follower), ctx.Err().
 	Reseed(ctx context.Context, node string) error
 
-	// RotateToken changes the cluster's token and returns once every node goes by the
-	// new one alone. It may be called on any node. Errors: ErrRefused, ErrNoPrimary,
-	// ctx's: the change goes on then.
+	// RotateToken replaces the cluster token and returns once every node accepts only the new one. It may be
+	// called on any node. Errors: ErrRefused, ErrNoPrimary, ctx.Err(). The rotation continues in the background
+	// if ctx ends first.
 	RotateToken(ctx context.Context, r Rotate) (Rotated, error)
 }
 
-// Pause says since when no failover happens by itself.
+// Pause records when and where automatic failover was paused.
 type Pause struct {
 	Since string `json:"since"` // RFC 3339
-	By    string `json:"by"`    // name of the node on which it was asked for
+	By    string `json:"by"`    // name of the node that received the request
 }
 
-// maintain sets the endpoints that change something and have nothing to answer.
+// addMaintenanceRoutes calls add for each endpoint that changes the cluster and responds with an empty
+// object.
 func (s *Server) maintain(change func(path string, h http.HandlerFunc)) {
 	act := func(path string, do func(ctx context.Context, r *http.Request) error) {
 		change(path, func(w http.ResponseWriter, r *http.Request) {
@@ -67,27 +68,28 @@ func (s *Server) maintain(change func(path string, h http.HandlerFunc)) {
 	})
 }
 
-// Pause lets no failover happen by itself; Resume lets them again.
+// Pause disables automatic failover until [Client.Resume] is called.
 func (c *Client) Pause(ctx context.Context, timeout time.Duration) error {
 	return c.do(ctx, http.MethodPost, "/v1/pause", within(timeout))
 }
 
-// Resume lets failovers happen by themselves again.
+// Resume re-enables automatic failover.
 func (c *Client) Resume(ctx context.Context, timeout time.Duration) error {
 	return c.do(ctx, http.MethodPost, "/v1/resume", within(timeout))
 }
 
-// Reseed lets a follower compare its copies with the primary's and take what differs.
+// Reseed makes a follower compare its replicas with the primary's databases and fetch the pages that
+// differ.
 func (c *Client) Reseed(ctx context.Context, node string, timeout time.Duration) error {
 	return c.do(ctx, http.MethodPost, "/v1/reseed", url.Values{"node": {node}, "timeout": {timeout.String()}})
 }
 
-// Register takes a database of the primary's host in.
+// Register starts replicating the database at path on the primary's host.
 func (c *Client) Register(ctx context.Context, db, path string, timeout time.Duration) error {
 	return c.do(ctx, http.MethodPost, pathOf(db, "register"), url.Values{"path": {path}, "timeout": {timeout.String()}})
 }
 
-// Unregister lets all nodes leave a database alone.
+// Unregister stops replication of a database on all nodes.
 func (c *Client) Unregister(ctx context.Context, db string, timeout time.Duration) error {
 	return c.do(ctx, http.MethodPost, pathOf(db, "unregister"), within(timeout))
 }

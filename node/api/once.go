@@ -14,64 +14,66 @@ import (
 	"time"
 )
 
-// Once is a command that is to run once in the cluster.
+// Once describes a command, such as a migration, that must run only once in the cluster.
 type Once struct {
-	ID        string   // tells one release from another
-	Command   string   // for people
-	Digest    string   // of the whole command: an ID stands for one
-	Databases []string // that it changes; none: all
-	Retry     bool     // also if an earlier attempt has left something
+	ID        string   // identifies the release
+	Command   string   // the command, for display
+	Digest    string   // digest of the full command; an ID is tied to one command
+	Databases []string // databases that the command changes; empty means all
+	Retry     bool     // run even if an earlier attempt left changes behind
 }
 
-// What a host is told that has asked for it.
+// Values of OnceStep.Step: the node's instructions to a client that has asked to run a command.
 const (
-	OnceWaiting = "waiting" // Text says for what
-	OnceRun     = "run"     // run it now, and say how it has ended with [Client.EndOnce]
-	OnceStop    = "stop"    // end it: it can't write any more
-	OnceDone    = "done"    // it has run, and this node has what it did
-	OnceFailed  = "failed"  // it has failed or was cut off, here or elsewhere
+	OnceWaiting = "waiting" // keep waiting; Text gives the reason
+	OnceRun     = "run"     // run the command now and report the result with [Client.EndOnce]
+	OnceStop    = "stop"    // stop the command, because it can no longer write
+	OnceDone    = "done"    // the command has run, and this node has its commits
+	OnceFailed  = "failed"  // the command failed or was interrupted, on this or another host
 )
 
-// OnceStep is one of these. All but waiting and run are the last one.
+// OnceStep is one message in the response stream of a once request. Any step other than OnceWaiting and
+// OnceRun ends the stream.
 type OnceStep struct {
 	Step      string            `json:"step"`
-	Text      string            `json:"text,omitempty"`      // for people
-	Attempt   uint64            `json:"attempt,omitempty"`   // of run
-	Points    map[string]string `json:"points,omitempty"`    // by database: the TXID before it, to roll back to
-	Bookmarks map[string]string `json:"bookmarks,omitempty"` // by database: what it has left
-	// Since is when it began, to roll back to, where it has too many databases for Points.
+	Text      string            `json:"text,omitempty"`      // human-readable description
+	Attempt   uint64            `json:"attempt,omitempty"`   // attempt number, set for OnceRun
+	Points    map[string]string `json:"points,omitempty"`    // by database: the TXID before the command, for a rollback
+	Bookmarks map[string]string `json:"bookmarks,omitempty"` // by database: the position after the command
+	// Since is the command's start time. It is the rollback target if there are too many databases to list in
+	// Points.
 	Since time.Time `json:"since,omitzero"`
 }
 
-// OnceEnd says how the command has ended.
+// OnceEnd reports the result of a command.
 type OnceEnd struct {
 	ID        string
 	Attempt   uint64
-	Status    int      // 0: well
-	Databases []string // as they were asked for
+	Status    int      // exit status; 0 means success
+	Databases []string // the same as in the Once request
 }
 
-// OnceRunner is a [Backend] that has commands run once. Both methods may be called at any
-// time, on any node.
+// OnceRunner is a [Backend] that coordinates run-once commands. Both methods may be called at any time, on
+// any node.
 type OnceRunner interface {
-	// Once calls tell with each step until the last one; while the command runs here it does
-	// not return, and ctx's end means that whoever runs it is gone. Errors: ErrRefused, ctx's.
+	// Once calls send with each step, up to the final one. It blocks while the command runs on this host, and
+	// treats the end of ctx as the loss of the client that runs the command. Errors: ErrRefused, ctx.Err().
 	Once(ctx context.Context, ask Once, tell func(OnceStep) error) error
 
-	// EndOnce says how a command has ended that Once has told to run here, and returns the
-	// bookmarks of what it did, by database. Errors: ErrRefused, ErrNotPrimary, ErrNotServed,
-	// ctx's: then the attempt has not succeeded.
+	// EndOnce records the result of a command that Once told this host to run, and returns the bookmarks of its
+	// commits by database. Errors: ErrRefused, ErrNotPrimary, ErrNotServed, ctx.Err(). After an error the
+	// attempt does not count as successful.
 	EndOnce(ctx context.Context, e OnceEnd) (map[string]string, error)
 }
 
 const (
-	// onceBeat is how often a host is shown that the node lives.
+	// onceHeartbeat is the interval between keepalive lines on a once stream.
 	onceBeat = 5 * time.Second
-	// onceSilence is after how long without that it is taken for dead.
+	// onceIdleTimeout is how long the client waits for a line before it considers the node dead.
 	onceSilence = 30 * time.Second
 )
 
-// once streams steps as lines of JSON; empty ones show that the node lives.
+// once streams the steps of a run-once command as lines of JSON. Empty lines are keepalives.
 func (s *Server) once(w http.ResponseWriter, r *http.Request) {
 	runner, ok := s.cfg.Backend.(OnceRunner)
 	query := r.URL.Query()
@@ -89,7 +91,7 @@ func (s *Server) once(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	steps, ended := make(chan OnceStep), make(chan error, 1)
-	go func() { // waited for below
+	go func() { // the loop below waits for this goroutine
 		ended <- runner.Once(ctx, ask, func(step OnceStep) error {
 			// From here on the stream only shows that the command is running. Ending it would abort a migration
 			// halfway, so it outlives its token. Reporting the result needs a valid token again.
@@ -117,7 +119,8 @@ func (s *Server) once(w http.ResponseWriter, r *http.Request) {
 			err = out.send([]byte{'\n'})
 		case why := <-ended:
 			if why != nil && ctx.Err() == nil && !errors.Is(why, ErrRevoked) {
-				_ = out.writeLine(OnceStep{Step: OnceFailed, Text: why.Error()}) // nobody is left to tell if that fails
+				// a write error cannot be reported to the client
+				_ = out.writeLine(OnceStep{Step: OnceFailed, Text: why.Error()})
 			}
 			return
 		}
@@ -138,7 +141,7 @@ func (o sender) writeLine(v any) error {
 	return o.send(append(b, '\n'))
 }
 
-// OnceEnded is the answer to who says how a command has ended.
+// OnceEnded is the response to an [OnceEnd] request.
 type OnceEnded struct {
 	Bookmarks map[string]string `json:"bookmarks"` // by database
 }
@@ -159,9 +162,9 @@ func (s *Server) endOnce(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// Once asks for a command to be run once in the cluster, and calls each with every step
-// until the last one, ctx ends, or each returns an error. A node that goes away meanwhile is
-// io.EOF or the connection's error.
+// Once asks the node to coordinate running a command once in the cluster. It calls each for every step,
+// until the final step arrives, ctx is done, or each returns an error. If the node disconnects first, Once
+// returns io.EOF or the connection's error.
 func (c *Client) Once(ctx context.Context, ask Once, each func(OnceStep) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -173,7 +176,7 @@ func (c *Client) Once(ctx context.Context, ask Once, each func(OnceStep) error) 
 	if err != nil {
 		return err
 	}
-	defer resp.Body.Close() // only read from: nothing is lost
+	defer resp.Body.Close()
 	in := bufio.NewReader(io.LimitReader(resp.Body, maxAnswer))
 	for {
 		line, err := in.ReadBytes('\n')
@@ -197,8 +200,7 @@ func (c *Client) Once(ctx context.Context, ask Once, each func(OnceStep) error) 
 	}
 }
 
-// EndOnce says how a command has ended that was run once, and returns the bookmarks of what
-// it did, by database.
+// EndOnce reports the result of a run-once command, and returns the bookmarks of its commits by database.
 func (c *Client) EndOnce(ctx context.Context, e OnceEnd, timeout time.Duration) (map[string]string, error) {
 	query := url.Values{
 		"id": {e.ID}, "attempt": {strconv.FormatUint(e.Attempt, 10)}, "status": {strconv.Itoa(e.Status)}, "db": e.Databases,

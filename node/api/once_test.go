@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// Once waits once, has the command run, and then for the caller's end; for release "done" it
-// is over at once.
+// Once sends OnceWaiting and OnceRun for the ID "run", and then blocks until the caller disconnects. For
+// any other ID it sends OnceDone immediately.
 func (b *fakeBackend) Once(ctx context.Context, ask Once, tell func(OnceStep) error) error {
 	if err := b.do(ctx, "once "+ask.ID); err != nil {
 		return err
@@ -58,7 +58,7 @@ func TestOnce(t *testing.T) {
 	}
 	<-done
 
-	// The node learns that whoever runs the command is gone.
+	// The node notices when the client that runs the command disconnects.
 	ctx, leave := context.WithCancel(t.Context())
 	steps = nil
 	err := client.Once(ctx, Once{ID: "run", Digest: "d"}, func(s OnceStep) error {

@@ -7,15 +7,15 @@ import (
 	"time"
 )
 
-// Overview is what the page shows: the answering node's status, and what the
-// other nodes have said of themselves just now.
+// Overview is the data shown on the web page: the responding node's status, and the status recently
+// reported by the other nodes.
 type Overview struct {
 	Status     Status         `json:"status"`
-	Nodes      []NodeOverview `json:"nodes"` // those that have answered, this one first
+	Nodes      []NodeOverview `json:"nodes"` // the nodes that responded, this node first
 	Restorable []Restorable   `json:"restorable"`
 }
 
-// NodeOverview is what a node says of itself.
+// NodeOverview is the status that one node reports about itself.
 type NodeOverview struct {
 	Name      string     `json:"name"`
 	Role      Role       `json:"role"`
@@ -23,19 +23,19 @@ type NodeOverview struct {
 	Lag       Lag        `json:"lag"`
 }
 
-// Lag is a node's lag over the last minutes, the longest of its databases.
+// Lag is a time series of a node's replication lag over the last few minutes. Each sample is the maximum
+// over the node's databases.
 type Lag struct {
-	StepMS int       `json:"step_ms"` // between two values
-	MS     []float64 `json:"ms"`      // milliseconds, the newest last; -1: none, such as on the primary
+	StepMS int       `json:"step_ms"` // interval between samples
+	MS     []float64 `json:"ms"`      // samples in milliseconds, newest last; -1 if there is none, as on the primary
 }
 
-// Restorable is what the archive can bring back of a database, as it was some
-// while ago at most.
+// Restorable is the time range to which the archive can restore a database. It may be slightly out of date.
 type Restorable struct {
 	Database string    `json:"database"`
-	From     time.Time `json:"from,omitzero"` // of the newest stretch without a gap
+	From     time.Time `json:"from,omitzero"` // start of the newest range without a gap
 	To       time.Time `json:"to,omitzero"`
-	Error    string    `json:"error,omitempty"` // why it could not be looked at
+	Error    string    `json:"error,omitempty"` // why the archive could not be inspected
 }
 
 func (s *Server) overview(w http.ResponseWriter, r *http.Request) {
@@ -48,7 +48,7 @@ func (s *Server) overview(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, http.StatusOK, o)
 }
 
-// Overview returns what the node knows, and what the others say.
+// Overview returns the node's status and the status reported by the other nodes.
 func (c *Client) Overview(ctx context.Context) (Overview, error) {
 	return getAs[Overview](ctx, c, "/v1/overview", nil)
 }

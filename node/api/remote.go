@@ -9,10 +9,10 @@ import (
 	"github.com/lsnode/lsnode/node/api/certificate"
 )
 
-// Certificate is that with which endpoints are served over TLS: see [certificate.Certificate].
+// Certificate is the TLS certificate of a node's HTTP API. See [certificate.Certificate].
 type Certificate = certificate.Certificate
 
-// Files are those of a certificate.
+// Files names the PEM files of a [Certificate].
 type Files = certificate.Files
 
 // OpenCertificate reads a certificate's files: see [certificate.Open].
@@ -21,9 +21,8 @@ func OpenCertificate(files Files, local *x509.Certificate, changed func(pin stri
 	return certificate.Open(files, local, changed, log)
 }
 
-// RemoteTLS returns a client's configuration for a node at an address. It trusts
-// the authorities in caFile, by default the host's, and presents the certificate in
-// certFile, if that is given.
+// RemoteTLS returns a TLS configuration for a client of a remote node. It trusts the CAs in caFile, or the
+// system's CAs if caFile is empty. If certFile is set, it presents that client certificate.
 func RemoteTLS(caFile, certFile, keyFile string) (*tls.Config, error) {
 	pool, err := certificate.ReadPool(caFile, "--http-ca")
 	if err != nil {

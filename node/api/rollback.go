@@ -10,15 +10,15 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Point names a point in the past of a database: by exactly one of TXID and Time.
+// Point identifies a past state of a database. Exactly one of TXID and Time must be set.
 type Point struct {
-	TXID walstream.TXID // the commit of that number was the last one
-	Time time.Time      // the last commit was the newest one not after it
-	// Before takes the nearest point before where the archive has not got that very one.
+	TXID walstream.TXID // the state right after this commit
+	Time time.Time      // the state after the newest commit at or before this time
+	// Before selects the nearest earlier point if the archive cannot restore the exact one.
 	Before bool
 }
 
-// values returns the point as a query has it.
+// values encodes the point as query parameters.
 func (p Point) values() url.Values {
 	query := url.Values{}
 	if p.Before {
@@ -32,7 +32,7 @@ func (p Point) values() url.Values {
 	return query
 }
 
-// pointOf is the inverse of values.
+// parsePoint is the inverse of Point.values.
 func pointOf(query url.Values) (p Point, err error) {
 	p.Before = query.Get("or_before") == "true"
 	txid, at := query.Get("txid"), query.Get("timestamp")
@@ -52,15 +52,15 @@ func pointOf(query url.Values) (p Point, err error) {
 	return p, nil
 }
 
-// RolledBack is the answer to a rollback.
+// RolledBack is the response to a rollback.
 type RolledBack struct {
 	Database string `json:"database"`
-	From     string `json:"from"`     // TXID of the state that was left; of a preview: of the present one
-	To       string `json:"to"`       // TXID of the state whose content is there again
-	Time     string `json:"time"`     // of that state's last commit, RFC 3339
-	TXID     string `json:"txid"`     // of the transaction that did it; empty in a preview
-	Bookmark string `json:"bookmark"` // of a position that has it; empty in a preview
-	Pages    int    `json:"pages"`    // that it changed
+	From     string `json:"from"`     // TXID before the rollback; in a preview, the current TXID
+	To       string `json:"to"`       // TXID whose content was restored
+	Time     string `json:"time"`     // commit time of To, RFC 3339
+	TXID     string `json:"txid"`     // TXID of the rollback transaction; empty in a preview
+	Bookmark string `json:"bookmark"` // a position that includes the rollback; empty in a preview
+	Pages    int    `json:"pages"`    // number of pages that the rollback changed
 }
 
 func (s *Server) rollback(w http.ResponseWriter, r *http.Request) {
@@ -75,9 +75,8 @@ func (s *Server) rollback(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// Rollback puts a database back to an earlier point, on the primary, as a new
-// transaction on top of what there is. preview: nothing is done, and the answer
-// says what would be.
+// Rollback restores a database's content to an earlier point by committing a new transaction. The node must
+// be the primary. If preview is set, Rollback changes nothing and reports what it would do.
 func (c *Client) Rollback(ctx context.Context, db string, to Point, preview bool,
 	timeout time.Duration) (RolledBack, error) {
 	query := to.values()

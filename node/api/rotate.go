@@ -10,44 +10,45 @@ import (
 	"time"
 )
 
-// Rotate says how to change the cluster's token.
+// Rotate holds the options for rotating the cluster token.
 type Rotate struct {
-	Token  string // the new one; empty: a random one is made, or the change that is under way goes on
-	Force  bool   // go on without members that don't answer: they need the new token by hand
-	Cancel bool   // instead: take the change back that is under way, if no node uses the new token yet
+	// Token is the new token. If it is empty, a rotation in progress continues, or else a random token is
+	// generated.
+	Token  string
+	Force  bool // proceed without unresponsive members, which must be given the new token manually
+	Cancel bool // cancel the rotation in progress instead; possible until a node uses the new token
 }
 
-// Rotated is the answer: every node goes by the token of that key ID, and by no
-// other.
+// Rotated is the response to a rotation. Every node now accepts only the token with this key ID.
 type Rotated struct {
 	KeyID string `json:"key_id"`
-	// Left are the names of the members that the change went on without.
+	// Left names the members that the rotation skipped.
 	Left      []string `json:"left,omitempty"`
-	Cancelled bool     `json:"cancelled,omitempty"` // the token is the one that it was
+	Cancelled bool     `json:"cancelled,omitempty"` // the rotation was cancelled and the token is unchanged
 }
 
-// Token is what a node tells of the cluster's token: no secret.
+// Token is the status of the cluster token on one node. It contains no secret.
 type Token struct {
-	KeyID    string    `json:"key_id"`          // of the one that this node uses, 16 hex digits
-	Error    string    `json:"error,omitempty"` // the other nodes refuse it
+	KeyID    string    `json:"key_id"`          // key ID of the token that this node uses, 16 hex digits
+	Error    string    `json:"error,omitempty"` // set if the other nodes reject the token
 	Rotation *Rotation `json:"rotation,omitempty"`
 }
 
-// Rotation is a change of the token that is under way.
+// Rotation describes a token rotation in progress.
 type Rotation struct {
 	Phase string `json:"phase"` // accept, use or retire
-	From  string `json:"from"`  // key ID of the old one
-	To    string `json:"to"`    // key ID of the new one
+	From  string `json:"from"`  // key ID of the old token
+	To    string `json:"to"`    // key ID of the new token
 	Since string `json:"since"` // RFC 3339
-	By    string `json:"by"`    // name of the node on which it was asked for
-	// Waiting are the names of the members that have not done the phase yet; Archive
-	// says that the archive's proof is not renewed yet.
+	By    string `json:"by"`    // name of the node that received the request
+	// Waiting names the members that have not completed the phase. Archive is true while the archive's proof of
+	// ownership has not been renewed for the new token.
 	Waiting      []string `json:"waiting"`
 	Archive      bool     `json:"archive,omitempty"`
-	ArchiveError string   `json:"archive_error,omitempty"` // on the primary: why not
+	ArchiveError string   `json:"archive_error,omitempty"` // why that renewal fails; set on the primary only
 }
 
-// rotateBody is what may be in a request: a secret has no place in a URL.
+// rotateBody is the optional body of a rotation request. It keeps the new token out of the URL.
 type rotateBody struct {
 	Token string `json:"token"`
 }
@@ -55,7 +56,7 @@ type rotateBody struct {
 func (s *Server) rotate(w http.ResponseWriter, r *http.Request) {
 	var body rotateBody
 	if err := json.NewDecoder(r.Body).Decode(&body); err != nil && !errors.Is(err, io.EOF) {
-		// the cause may show the secret
+		// Do not include the decoder's error, which may quote the token.
 		writeError(w, http.StatusBadRequest, `token: the body is to be JSON: {"token":"lsn1-…"}, or nothing`)
 		return
 	}
@@ -64,8 +65,7 @@ func (s *Server) rotate(w http.ResponseWriter, r *http.Request) {
 	s.change(w, r, func(ctx context.Context) (any, error) { return s.cfg.Backend.RotateToken(ctx, want) })
 }
 
-// RotateToken changes the cluster's token, and returns once every node goes by the new
-// one alone.
+// RotateToken replaces the cluster token and returns once every node accepts only the new one.
 func (c *Client) RotateToken(ctx context.Context, r Rotate, timeout time.Duration) (Rotated, error) {
 	query := within(timeout)
 	if r.Force {

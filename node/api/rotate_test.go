@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// A new token travels in the body, never in the address.
+// The rotation options, including a new token, reach the backend, and a refusal becomes status 409.
 func TestRotateToken(t *testing.T) {
 	var did []string
 	b := &fakeBackend{change: func(_ context.Context, what string) error { did = append(did, what); return nil }}
@@ -38,7 +38,7 @@ func TestRotateToken(t *testing.T) {
 	}
 }
 
-// What is no such body changes nothing, and is not repeated.
+// A malformed body changes nothing and is not echoed in the error.
 func TestRotateTokenBody(t *testing.T) {
 	for _, body := range []string{"lsn1-secret", `{"token":1}`, `["lsn1-secret"]`, `{"token":"lsn1-secret"`} {
 		b := &fakeBackend{}
@@ -52,7 +52,7 @@ func TestRotateTokenBody(t *testing.T) {
 	}
 }
 
-// Which tokens open what changes the cluster can be another at each request.
+// The server looks up the valid cluster tokens for every request.
 func TestAuthorised(t *testing.T) {
 	opens := "lsn1-a"
 	s := New(Config{Backend: &fakeBackend{}, Tokens: func() []string { return []string{opens} }, Logger: slog.New(slog.DiscardHandler)})

@@ -20,21 +20,21 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/listener"
 )
 
-// Config is what a [Server] is made of.
+// Config configures a [Server].
 type Config struct {
 	Backend Backend      // required
-	Page    http.Handler // answers GET / and GET /web/…; default: 404
-	Metrics http.Handler // answers GET /metrics; default: 404
-	// Tokens returns the cluster's tokens, each of which opens everything. It is asked
-	// at every request, concurrently. After a change, call [Access.Recheck]. Default: there are none.
+	Page    http.Handler // serves GET / and GET /web/…; default: 404
+	Metrics http.Handler // serves GET /metrics; default: 404
+	// Tokens returns the valid cluster tokens, each of which grants full access. It is called concurrently, for
+	// every request that is checked. After its result changes, call [Access.Recheck]. Default: no tokens.
 	Tokens   func() []string
-	Access   *Access      // what opens endpoints beside it; default: nothing, and reading is open
-	SQL      SQL          // answers libSQL's protocol; default: 404
-	TLS      *tls.Config  // with a way to its certificate; default: plain HTTP
-	MaxWaits int          // requests that may wait at once, event streams included; default 1024
-	MaxConns int          // connections at once; default 2048, or an eighth of the files that the process may have open
-	Events   *events.Log  // answers GET /v1/events; default: 404
-	Changes  Changes      // answers GET /v1/events?changes=DATABASE; default: 404
+	Access   *Access      // additional tokens; default: none, and reading status needs no token
+	SQL      SQL          // serves libSQL's Hrana protocol; default: 404
+	TLS      *tls.Config  // must provide the server certificate; default: plain HTTP
+	MaxWaits int          // limit on concurrent waiting requests, including event streams; default 1024
+	MaxConns int          // connection limit; default 2048 or an eighth of the open file limit, whichever is less
+	Events   *events.Log  // serves GET /v1/events; default: 404
+	Changes  Changes      // serves GET /v1/events?changes=DATABASE; default: 404
 	Logger   *slog.Logger // default slog.Default()
 }
 
@@ -54,35 +54,34 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Bounds on what one client can hold.
+// Limits on the resources that one client can hold.
 const (
 	maxHeader       = 16 << 10
-	maxBody         = 64 << 10 // no request needs a body; more than this closes the connection
+	maxBody         = 64 << 10 // default body limit; a route can set its own
 	readTimeout     = 10 * time.Second
-	writeTimeout    = 30 * time.Second // of an answer, once there is one
+	writeTimeout    = 30 * time.Second // starts when the response is ready to be written
 	idleTimeout     = 2 * time.Minute
 	shutdownTimeout = 3 * time.Second
 )
 
-// Server answers the endpoints of one node. It is safe for concurrent use.
+// Server serves the HTTP API of one node. It is safe for concurrent use.
 type Server struct {
 	cfg         Config
-	readTimeout time.Duration // within which a request must have come
-	waiting     atomic.Int64  // requests that wait now
+	readTimeout time.Duration // time limit for reading a request
+	waiting     atomic.Int64  // number of wait slots in use
 
-	statementGrace, transactionGrace time.Duration // see the constants
+	statementGrace, transactionGrace time.Duration // the constants of the same names; tests override them
 	transactions                     sync.Map      // by baton, the func() that ends the watch of an open transaction
 }
 
-// New returns a server; it holds nothing until [Server.Run].
+// New returns a server. It acquires no resources until [Server.Run] is called.
 func New(cfg Config) *Server {
 	return &Server{cfg: cfg.withDefaults(), readTimeout: readTimeout,
 		statementGrace: statementGrace, transactionGrace: transactionGrace}
 }
 
-// Run answers requests that come in on ln until ctx ends, then lets those that
-// are being answered finish for a few seconds, and closes ln. It returns nil
-// after such an end.
+// Run serves requests on ln until ctx is done. It then closes ln, gives requests in flight a few seconds to
+// finish, and returns nil. If serving fails earlier, it returns the error.
 func (s *Server) Run(ctx context.Context, ln net.Listener) error {
 	requests, endRequests := context.WithCancel(context.WithoutCancel(ctx))
 	defer endRequests()
@@ -98,7 +97,7 @@ func (s *Server) Run(ctx context.Context, ln net.Listener) error {
 	}
 	listener.LimitConns(srv, s.cfg.MaxConns)
 	ended := make(chan error, 1)
-	go func() { // waited for below, on both ways out
+	go func() { // Run waits for this goroutine on both return paths
 		if s.cfg.TLS != nil {
 			ended <- srv.ServeTLS(ln, "", "")
 			return
@@ -110,13 +109,13 @@ func (s *Server) Run(ctx context.Context, ln net.Listener) error {
 		return fmt.Errorf("serve http on %s: %w", ln.Addr(), err)
 	case <-ctx.Done():
 	}
-	// Those that wait for a commit would wait on: they end now. The others get
-	// the time they need, within reason.
+	// Cancel the request contexts, because streams and requests that wait for a commit would block the
+	// shutdown. Other requests get shutdownTimeout to finish.
 	endRequests()
 	grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
 	defer cancel()
 	if srv.Shutdown(grace) != nil {
-		_ = srv.Close() // cuts off what is not answered in time
+		_ = srv.Close() // abort the requests that did not finish in time
 	}
 	<-ended
 	return nil
@@ -128,10 +127,10 @@ type route struct {
 	methods []string
 	need    need
 	do      http.HandlerFunc
-	body    int64 // bytes that a request may have; default maxBody
+	body    int64 // request body limit in bytes; default maxBody
 }
 
-// routes are all endpoints that there are: [Server.Handler] knows no others.
+// routes returns the complete list of endpoints that [Server.Handler] serves.
 func (s *Server) routes() []route {
 	read, change := []string{http.MethodGet, http.MethodHead}, []string{http.MethodPost}
 	all := []route{
@@ -145,7 +144,8 @@ func (s *Server) routes() []route {
 		{path: "/v1/history", methods: read, need: needRead, do: s.history},
 		{path: "/v1/overview", methods: read, need: needRead, do: s.overview},
 		{path: "/v1/databases/{name}/wait", methods: read, need: needRead, do: s.wait},
-		{path: "/v1/databases/{name}/sync", methods: change, need: needRead, do: s.sync}, // counts as reading
+		// a POST, but a read token is enough
+		{path: "/v1/databases/{name}/sync", methods: change, need: needRead, do: s.sync},
 		{path: "/v1/databases/{name}/verify", methods: change, need: needAdmin, do: s.verify},
 		{path: "/v1/databases/{name}/rollback", methods: change, need: needAdmin, do: s.rollback},
 		{path: "/v1/databases/{name}/snapshot", methods: change, need: needAdmin, do: s.snapshot},
@@ -157,7 +157,7 @@ func (s *Server) routes() []route {
 		{path: "/v1/token/rotate", methods: change, need: needAdmin, do: s.rotate},
 		{path: "/v1/remove", methods: change, need: needAdmin, do: s.remove},
 	}
-	if s.cfg.Page != nil { // it holds nothing of the cluster's, and asks for a token itself
+	if s.cfg.Page != nil { // the page's static files contain no cluster data, and the page prompts for a token itself
 		all = append(all, route{path: "/{$}", methods: read, need: needNothing, do: s.cfg.Page.ServeHTTP},
 			route{path: "/web/{file}", methods: read, need: needNothing, do: s.cfg.Page.ServeHTTP})
 	}
@@ -167,8 +167,7 @@ func (s *Server) routes() []route {
 	return append(all, s.sqlRoutes()...)
 }
 
-// Handler returns the endpoints without the bounds on connections that
-// [Server.Run] adds.
+// Handler returns the HTTP handler for all endpoints, without the connection limits that [Server.Run] adds.
 func (s *Server) Handler() http.Handler {
 	mux := http.NewServeMux()
 	for _, e := range s.routes() {
@@ -182,7 +181,7 @@ func (s *Server) Handler() http.Handler {
 	})
 }
 
-// bounded lets a request have so many bytes.
+// limitBody limits request bodies to limit bytes.
 func bounded(h http.Handler, most int64) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.Body = http.MaxBytesReader(w, r.Body, most)
@@ -190,7 +189,7 @@ func bounded(h http.Handler, most int64) http.Handler {
 	})
 }
 
-// only answers 405 to any other method.
+// allowMethods passes requests with one of the given methods to h, and responds to all others with 405.
 func only(h http.Handler, methods ...string) http.Handler {
 	allow := strings.Join(methods, ", ")
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -207,8 +206,8 @@ func notFound(w http.ResponseWriter, r *http.Request) {
 	writeError(w, http.StatusNotFound, fmt.Sprintf("%s: no such path", r.URL.Path))
 }
 
-// writeJSON answers with v. The client's end of the connection may be gone:
-// there is nobody left to tell.
+// writeJSON responds with v encoded as JSON. It ignores write errors, which cannot be reported to the
+// client.
 func writeJSON(w http.ResponseWriter, code int, v any) {
 	body, err := json.Marshal(v)
 	if err != nil {
@@ -222,9 +221,9 @@ func writeJSON(w http.ResponseWriter, code int, v any) {
 
 type errorBody struct {
 	Error      string `json:"error"`
-	SyncedTXID string `json:"synced_txid,omitempty"` // of a sync: up to where a majority has the database
-	// Unmade are the databases that no application has made yet, if /readyz says 503 for want
-	// of them only.
+	SyncedTXID string `json:"synced_txid,omitempty"` // for a failed sync, the highest TXID durable on a quorum
+	// Unmade lists the databases that no application has created yet. It is set only if they are the sole
+	// reason why /readyz responds with 503.
 	Unmade []string `json:"unmade,omitempty"`
 }
 
@@ -232,7 +231,7 @@ func writeError(w http.ResponseWriter, code int, text string) {
 	writeJSON(w, code, errorBody{Error: text})
 }
 
-// codeOf sorts a backend's error.
+// statusCodeOf returns the HTTP status code for a backend error.
 func codeOf(err error) int {
 	switch {
 	case errors.Is(err, ErrNoPrimary), errors.Is(err, ErrNotServed), errors.Is(err, ErrFewCopies):
@@ -250,7 +249,7 @@ func codeOf(err error) int {
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, ErrUnconfirmed):
 		return http.StatusGatewayTimeout
 	case errors.Is(err, context.Canceled):
-		return http.StatusServiceUnavailable // the node is stopping, or nobody listens any more
+		return http.StatusServiceUnavailable // the node is stopping or the client has disconnected
 	default:
 		return http.StatusInternalServerError
 	}

@@ -19,15 +19,15 @@ import (
 
 const testToken = "lsn1-test"
 
-// fakeBackend answers from fields; each test sets what it needs.
+// fakeBackend is a Backend whose behavior is set by its fields. Each test sets the fields that it needs.
 type fakeBackend struct {
 	status  Status
 	history History
 	ready   error
 	wait    func(ctx context.Context, db string, pos walstream.Position) error
 	change  func(ctx context.Context, what string) error
-	changes atomic.Int64 // calls of what changes the cluster
-	open    atomic.Int64 // milliseconds since applications can write
+	changes atomic.Int64 // number of calls to do
+	open    atomic.Int64 // returned as Synced.OpenMS
 }
 
 func (b *fakeBackend) Status(context.Context) Status { return b.status }
@@ -157,7 +157,7 @@ func TestReading(t *testing.T) {
 	}
 }
 
-// The contract, field by field: programs read these names.
+// The status JSON is a stable interface, so this test pins its field names.
 func TestStatusJSON(t *testing.T) {
 	b := &fakeBackend{status: Status{
 		Cluster: "c1", Node: "n1", ID: "id1", Role: RolePrimary, Epoch: 3, Primary: "n1",
@@ -306,7 +306,7 @@ func TestChangingNeedsTheToken(t *testing.T) {
 			t.Errorf("GET %s: %d", target, w.Code)
 		}
 	}
-	// A server that was given no token must not be opened by an empty one.
+	// A server without tokens must not accept an empty token.
 	b := &fakeBackend{}
 	r := httptest.NewRequest("POST", "/v1/leave", nil)
 	r.Header.Set("Authorization", "Bearer ")
@@ -317,17 +317,18 @@ func TestChangingNeedsTheToken(t *testing.T) {
 	}
 }
 
-// ofCluster are the cluster's tokens in a [Config].
+// clusterTokens returns a Config.Tokens function for a fixed list of tokens.
 func ofCluster(of ...string) func() []string { return func() []string { return of } }
 
-// start runs a server and returns a client of it, and how to stop it.
+// start runs a server with the given configuration. It returns a client and a function that stops the
+// server.
 func start(t *testing.T, cfg Config) (*Client, func() error) {
 	t.Helper()
 	cfg.Tokens, cfg.Logger = ofCluster(testToken), slog.New(slog.DiscardHandler)
 	return startServer(t, New(cfg))
 }
 
-// startServer is start of a server that was made.
+// startServer is like start for an existing Server.
 func startServer(t *testing.T, s *Server) (*Client, func() error) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -349,8 +350,8 @@ func startServer(t *testing.T, s *Server) (*Client, func() error) {
 	return &Client{Address: ln.Addr().String(), Token: testToken}, stop
 }
 
-// A node that stops must not wait for those who wait for a commit, but answer
-// the request that made it stop.
+// A stopping server cancels requests that wait for a commit, but completes the leave request that made it
+// stop.
 func TestStopping(t *testing.T) {
 	waiting, stopping := make(chan struct{}), make(chan struct{})
 	b := &fakeBackend{
@@ -422,11 +423,10 @@ func TestWaitsAreBounded(t *testing.T) {
 	<-first
 }
 
-// The bound on the time in which a request must have been read must not end
-// one that waits.
+// The timeout for reading a request must not cancel a request that is waiting for a commit.
 func TestWaitOutlastsTheReadTimeout(t *testing.T) {
 	t.Parallel()
-	const timeout = 2 * time.Second // in which a request comes in on a busy machine
+	const timeout = 2 * time.Second // long enough to read a request on a busy machine
 	b := &fakeBackend{wait: func(ctx context.Context, _ string, _ walstream.Position) error {
 		select {
 		case <-time.After(timeout + timeout/10):

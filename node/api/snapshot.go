@@ -6,12 +6,11 @@ import (
 	"time"
 )
 
-// Snapshotted is the answer to a wish for a snapshot: which boundary of a database
-// the archive holds whole.
+// Snapshotted is the response to a snapshot request. It identifies the snapshot that the archive now holds.
 type Snapshotted struct {
 	Database string `json:"database"`
 	TXID     string `json:"txid"`     // 16 hex digits
-	Checksum string `json:"checksum"` // of the database at TXID, 16 hex digits
+	Checksum string `json:"checksum"` // database checksum at TXID, 16 hex digits
 	Archive  string `json:"archive"`  // URL
 }
 
@@ -19,8 +18,8 @@ func (s *Server) snapshot(w http.ResponseWriter, r *http.Request) {
 	s.change(w, r, func(ctx context.Context) (any, error) { return s.cfg.Backend.Snapshot(ctx, r.PathValue("name")) })
 }
 
-// Snapshot writes a database whole to the archive, on the primary, with
-// everything that was committed before the call.
+// Snapshot writes a full snapshot of a database to the archive, including everything committed before the
+// call. The node must be the primary.
 func (c *Client) Snapshot(ctx context.Context, db string, timeout time.Duration) (Snapshotted, error) {
 	return postAs[Snapshotted](ctx, c, pathOf(db, "snapshot"), within(timeout))
 }

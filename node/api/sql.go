@@ -13,67 +13,69 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// SQL runs statements for clients, wherever in the cluster they belong.
+// SQL runs clients' statements on the local replica or on the primary.
 type SQL interface {
-	// Do runs a pipeline of libSQL's protocol and returns what answers it. What it has committed is on
-	// a majority by then, and readers here see it. An error says that nothing was done: a [*SQLError],
-	// or one of [Backend]'s. Where it isn't known what was done the answer says so.
+	// Do runs a pipeline of libSQL's Hrana protocol and returns the response. Unless q.NoWait is set, the
+	// pipeline's commits are durable on a quorum and visible to local readers when Do returns. An error, either
+	// a [*SQLError] or one of the [Backend] errors, means that nothing was executed. If the outcome is unknown,
+	// the response says so.
 	Do(ctx context.Context, q SQLRequest) (SQLAnswer, error)
 }
 
-// SQLRequest is a pipeline of a client.
+// SQLRequest is a client's pipeline and its options.
 type SQLRequest struct {
 	Database string
 	Write    bool               // the client may write
-	Pipeline []byte             // JSON, in that form
-	Form     hrana.Form         // of what is asked, and of the answer
-	Archived bool               // what is committed is to be in the archive as well
-	NoWait   bool               // what is committed is on the primary's disk at least; nothing is waited for
-	Seen     walstream.Position // that the client has seen; zero: it doesn't say
-	Time     time.Duration      // that a transaction may take; 0: as usual
-	Visible  time.Duration      // for how long the copy here may be waited for; default 1 s
+	Pipeline []byte             // JSON in the format given by Form
+	Form     hrana.Form         // wire format of the request and the response
+	Archived bool               // also wait until commits are in the archive
+	NoWait   bool               // do not wait for a quorum; commits are on at least the primary's disk
+	Seen     walstream.Position // newest position that the client has seen; zero if not given
+	Time     time.Duration      // time limit for a transaction; 0 selects the default
+	Visible  time.Duration      // how long to wait for the local replica to catch up; default 1 s
 }
 
-// SQLAnswer is what a pipeline has come to.
+// SQLAnswer is the result of a pipeline.
 type SQLAnswer struct {
-	Body []byte             // JSON, or lines of it
-	Rows io.ReadCloser      // in place of Body, of a cursor whose rows are passed on as they come; the caller closes it
-	At   walstream.Position // that the client has seen with it
+	Body []byte             // JSON or newline-delimited JSON
+	Rows io.ReadCloser      // replaces Body for a cursor whose rows are streamed; the caller must close it
+	At   walstream.Position // position that the client has seen after this response
 
 	Continued string        // the baton that the request has used up, if any
 	Open      string        // the baton of the transaction that the request has left open, if any
 	OpenFor   time.Duration // how long that transaction can stay open at most without another request
 }
 
-// SQLError says that a pipeline was not begun, with a code for programs.
+// SQLError means that a pipeline was rejected before it started. Code is a machine-readable reason.
 type SQLError struct {
-	Status        int // of HTTP
+	Status        int // HTTP status code
 	Code, Message string
 }
 
 // Error returns the message.
 func (e *SQLError) Error() string { return e.Message }
 
-// Headers of requests and answers.
+// Headers of SQL requests and responses.
 const (
 	headerBookmark = "Lsnode-Bookmark"
 	headerCommit   = "Lsnode-Commit"
 	headerTime     = "Lsnode-Time"
-	headerReadOnly = "Lsnode-Read-Only" // whatever the token may do
+	headerReadOnly = "Lsnode-Read-Only" // forbids writes even if the token allows them
 )
 
 const (
-	maxSQL     = 16 << 20         // of a request's body
-	sqlTimeout = 30 * time.Second // in which it has to come, and the answer to go
+	maxSQL     = 16 << 20         // request body limit in bytes
+	sqlTimeout = 30 * time.Second // time limit for reading a request and for each write of the response
 )
 
-// sqlRoutes are those of libSQL's protocol. A client gives the address up to the version.
+// sqlRoutes returns the routes of libSQL's Hrana protocol. A client is configured with the part of the URL
+// before the protocol version.
 func (s *Server) sqlRoutes() (all []route) {
 	if s.cfg.SQL == nil {
 		return nil
 	}
 	read, change := []string{http.MethodGet}, []string{http.MethodPost}
-	spoken := func(http.ResponseWriter, *http.Request) {} // a client asks whether the version is
+	spoken := func(http.ResponseWriter, *http.Request) {} // a 200 response means that the protocol version is supported
 	for _, at := range []string{"/v2", "/v3", "/db/{name}/v2", "/db/{name}/v3"} {
 		all = append(all, route{path: at, methods: read, need: needNothing, do: spoken},
 			route{path: at + "/pipeline", methods: change, need: needNothing, do: s.pipeline, body: maxSQL})
@@ -86,12 +88,13 @@ func (s *Server) sqlRoutes() (all []route) {
 	return append(all, route{path: "/db/{name}/version", methods: read, need: needNothing, do: version})
 }
 
-// pipeline answers POST …/pipeline. It asks for a token itself, since that may be for some databases only.
+// pipeline serves POST …/pipeline. The SQL handlers check the token themselves, because a token may be
+// limited to some databases.
 func (s *Server) pipeline(w http.ResponseWriter, r *http.Request) {
 	s.answerSQL(w, r, hrana.FormPipeline)
 }
 
-// version tells DBeaver which SQL is spoken here. It has no token then.
+// serveSQLVersion reports the SQL dialect to DBeaver, which requests it without a token.
 func version(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "SQLite\n") }
 
 func (s *Server) answerSQL(w http.ResponseWriter, r *http.Request, form hrana.Form) {
@@ -118,13 +121,13 @@ func (s *Server) answerSQL(w http.ResponseWriter, r *http.Request, form hrana.Fo
 		passOn(w, answer.Rows)
 		return
 	}
-	_, _ = w.Write(answer.Body) // the client may have gone
+	_, _ = w.Write(answer.Body) // the client may have disconnected
 }
 
-// passOn gives a client rows as they come, and no more than it takes. One that takes none for a while is
-// given up.
+// streamRows copies rows to the client as they arrive, at the rate at which the client reads. It aborts the
+// response if the client stalls for sqlTimeout.
 func passOn(w http.ResponseWriter, rows io.ReadCloser) {
-	defer rows.Close() // only read from: nothing is lost
+	defer rows.Close()
 	out, part := http.NewResponseController(w), make([]byte, 32<<10)
 	for {
 		n, err := rows.Read(part)
@@ -134,7 +137,7 @@ func passOn(w http.ResponseWriter, rows io.ReadCloser) {
 			return
 		}
 		if err != nil || failed != nil || out.Flush() != nil {
-			panic(http.ErrAbortHandler) // so that it doesn't look like all there is
+			panic(http.ErrAbortHandler) // so that the client cannot mistake a truncated response for a complete one
 		}
 	}
 }
@@ -160,7 +163,7 @@ func (s *Server) readSQL(w http.ResponseWriter, r *http.Request,
 		}
 		return q, nil, &SQLError{status, "BAD_REQUEST", err.Error()}
 	}
-	_ = reading.SetReadDeadline(time.Time{}) // else the request's context ends with it
+	_ = reading.SetReadDeadline(time.Time{}) // otherwise the deadline would cancel the request's context
 
 	if !valid() { // the body can take long to arrive
 		w.Header().Set("WWW-Authenticate", `Bearer realm="lsnode"`)
@@ -169,7 +172,7 @@ func (s *Server) readSQL(w http.ResponseWriter, r *http.Request,
 	return q, valid, nil
 }
 
-// read takes from the headers what they say.
+// parseHeaders sets the request's options from the Lsnode-* headers.
 func (q *SQLRequest) read(h http.Header) (err error) {
 	switch waits := h.Get(headerCommit); waits {
 	case "", "majority":
@@ -193,7 +196,8 @@ func (q *SQLRequest) read(h http.Header) (err error) {
 	return nil
 }
 
-// failSQL says that nothing was done, so that each client shows it: some look for "error", some for "message".
+// writeSQLError responds that the pipeline was not executed. It puts the text in both "error" and
+// "message", because clients differ in which field they display.
 func failSQL(w http.ResponseWriter, err error) {
 	e := new(SQLError)
 	if !errors.As(err, &e) {

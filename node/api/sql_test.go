@@ -15,7 +15,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// sqlNode is a node with some databases that keeps what it is asked.
+// sqlNode is a fake node with the named databases. It records the last SQL request.
 type sqlNode struct {
 	Backend
 	names []string
@@ -37,7 +37,8 @@ func (n *sqlNode) Do(_ context.Context, q SQLRequest) (SQLAnswer, error) {
 
 const sqlClusterToken = "lsn1-the-token-of-the-cluster"
 
-// sqlServer returns one with a file of tokens, and how it answers a pipeline.
+// sqlServer creates a server with the given SQL token file content, and returns a function that posts an
+// empty pipeline to it.
 func sqlServer(t *testing.T, n *sqlNode, tokens string) func(path, token string, header ...string) *httptest.ResponseRecorder {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "sql")
@@ -66,21 +67,23 @@ func sqlServer(t *testing.T, n *sqlNode, tokens string) func(path, token string,
 	}
 }
 
-// A token opens what its line says, and nothing else does.
+// An SQL token grants exactly the access listed on its line. Admin tokens and unknown tokens grant none.
 func TestSQLTokens(t *testing.T) {
 	n := &sqlNode{names: []string{"app", "shop--a", "shop--b"}}
 	post := sqlServer(t, n, "# for the shop\nwriter-of-the-application app:write\nreader-of-the-whole-shop shop--*:read shop--b:write\n")
 	for _, tt := range []struct {
 		path, token string
-		want        string // database and whether it may write, or the status
+		want        string // the database and the write permission, or the status code
 	}{
 		{"/db/app/v2/pipeline", "writer-of-the-application", "app true"},
 		{"/v2/pipeline", "writer-of-the-application", "app true"},
 		{"/db/shop--a/v2/pipeline", "writer-of-the-application", "403"},
 		{"/db/shop--a/v3/pipeline", "reader-of-the-whole-shop", "shop--a false"},
 		{"/db/shop--b/v3/pipeline", "reader-of-the-whole-shop", "shop--b true"},
-		{"/v3/pipeline", "reader-of-the-whole-shop", "404"},                      // which one?
-		{"/db/shop--c/v3/pipeline", "reader-of-the-whole-shop", "shop--c false"}, // the primary may have it
+		// ambiguous: the token matches several databases
+		{"/v3/pipeline", "reader-of-the-whole-shop", "404"},
+		// unknown on this node, but the primary may have it
+		{"/db/shop--c/v3/pipeline", "reader-of-the-whole-shop", "shop--c false"},
 		{"/db/app/v3/pipeline", sqlClusterToken, "app true"},
 		{"/db/app/v3/pipeline", "an-admin-token-of-the-node", "403"},
 		{"/db/app/v3/pipeline", "no-such-token-anywhere", "403"},
@@ -121,7 +124,8 @@ func TestSQLTokenFiles(t *testing.T) {
 	}
 }
 
-// Headers say what a commit waits for; an error tells each client in the field where it looks.
+// Headers and paths set the request's options, and an error appears in both the "error" and "message"
+// fields.
 func TestSQLRequests(t *testing.T) {
 	n := &sqlNode{names: []string{"app"}}
 	post := sqlServer(t, n, "writer-of-the-application app:write\n")

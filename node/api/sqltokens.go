@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// SQLTokens say which databases a token opens for SQL. It is for nothing else, and neither are admin and
-// read tokens for SQL: they were given out for what they do.
+// SQLTokens lists the SQL tokens and the databases that each may access. An SQL token authorizes only SQL.
+// Conversely, admin and read tokens do not authorize SQL, because they were not issued for access to data.
 type SQLTokens []sqlToken
 
 type sqlToken struct {
@@ -18,9 +18,9 @@ type sqlToken struct {
 	rules []sqlRule
 }
 
-// sqlRule opens the databases whose names fit a pattern.
+// sqlRule grants access to the databases whose names match a pattern.
 type sqlRule struct {
-	pattern string // * stands for any text
+	pattern string // in path.Match syntax, such as shop--*
 	write   bool
 }
 
@@ -28,7 +28,7 @@ type sqlRule struct {
 //
 //	TOKEN app:write shop--*:read
 //
-// An empty path stands for none.
+// If file is empty, it returns no tokens.
 func ReadSQLTokens(file string) (all SQLTokens, err error) {
 	if file == "" {
 		return nil, nil
@@ -60,7 +60,7 @@ func parseSQLRule(text string) (sqlRule, error) {
 	return sqlRule{pattern: pattern, write: may == "write"}, nil
 }
 
-// CheckSQLRules says what is wrong with what a token is to open.
+// CheckSQLRules returns an error for the first rule that is not a valid DATABASE:read or DATABASE:write.
 func CheckSQLRules(rules []string) error {
 	for _, text := range rules {
 		if _, err := parseSQLRule(text); err != nil {
@@ -70,7 +70,7 @@ func CheckSQLRules(rules []string) error {
 	return nil
 }
 
-// may tells what a token may do with a database.
+// permissions reports whether a token may read and write a database.
 func (t SQLTokens) may(token digest, database string) (read, write bool) {
 	for _, one := range t {
 		if !token.among([]digest{one.token}) {
@@ -85,9 +85,9 @@ func (t SQLTokens) may(token digest, database string) (read, write bool) {
 	return read, write
 }
 
-// allow sets which database a request is for, and whether it may write there. The cluster's token may do
-// everything. Where the address names no database it is the only one that the token opens.
-// valid repeats the check with the tokens of the time at which it is called.
+// authorizeSQL checks the request's token and sets q.Database and q.Write. The cluster token has full
+// access. If the URL names no database, the token must grant access to exactly one, which is then used.
+// valid repeats the check against the tokens that are current when it is called.
 func (s *Server) allow(r *http.Request, q *SQLRequest) (valid func() bool, err error) {
 	refuse := func(status int, code, text string) (func() bool, error) { return nil, &SQLError{status, code, text} }
 	sum, given := bearer(r)

@@ -2,7 +2,7 @@ package api
 
 import "cmp"
 
-// Role says what a node is in its cluster.
+// Role is a node's role in its cluster.
 type Role string
 
 // The roles. RolePrimary means that applications may write on the node at this
@@ -10,116 +10,113 @@ type Role string
 const (
 	RolePrimary   Role = "primary"
 	RoleFollower  Role = "follower"
-	RoleCandidate Role = "candidate" // has been elected and is not open for writing yet
+	RoleCandidate Role = "candidate" // elected, but not yet writable
 	RoleFenced    Role = "fenced"    // knows no primary; its databases are read-only
-	RoleWitness   Role = "witness"   // votes and keeps no databases
+	RoleWitness   Role = "witness"   // votes but stores no databases
 )
 
-// State says what a node does with one database.
+// State is the replication state of one database on a node.
 type State string
 
 // The states of a database on a node.
 const (
-	StatePrimary    State = "primary"     // captured here, open for writing
-	StateStreaming  State = "streaming"   // applies what the primary ships
-	StateCatchingUp State = "catching-up" // pulls what it lacks from a log
-	StateSeeding    State = "seeding"     // receives its first copy
-	StateRepairing  State = "repairing"   // receives the pages that differ
+	StatePrimary    State = "primary"     // writable, and its commits are captured on this node
+	StateStreaming  State = "streaming"   // applying the primary's live transactions
+	StateCatchingUp State = "catching-up" // fetching missed transactions from a log
+	StateSeeding    State = "seeding"     // receiving its initial content
+	StateRepairing  State = "repairing"   // receiving the pages that differ
 	StateFenced     State = "fenced"      // read-only, and no primary is known
 	StateRefused    State = "refused"     // not replicated; Error says why
-	StateUnmade     State = "unmade"      // no application has made it yet
+	StateUnmade     State = "unmade"      // no application has created it yet
 )
 
-// Replicated tells whether the database is replicated, or can be without anybody's help.
+// Replicated reports whether the database is being replicated, or can be without manual intervention.
 func (s State) Replicated() bool { return s != StateRefused && s != StateUnmade }
 
-// Served tells whether applications can rely on the database here: written on
-// the primary, or kept up to date on a follower.
+// Served reports whether applications can rely on the local database: it is writable on the primary, or
+// kept up to date on a follower.
 func (s State) Served() bool { return s == StatePrimary || s == StateStreaming }
 
-// Status is what one node knows at one instant: the answer of GET /v1/status
-// and of "lsnode status --json". The field names are a contract.
+// Status is one node's view of the cluster at one instant, as returned by GET /v1/status and "lsnode status
+// --json". The JSON field names are a stable interface.
 type Status struct {
 	Cluster   string     `json:"cluster"` // the cluster's ID
 	Node      string     `json:"node"`    // this node's name
-	ID        string     `json:"id"`      // this node's ID, made with its data dir
+	ID        string     `json:"id"`      // this node's ID, created with its data directory
 	Role      Role       `json:"role"`
-	Epoch     uint64     `json:"epoch"`   // the highest one this node knows of
+	Epoch     uint64     `json:"epoch"`   // the highest epoch known to this node
 	Primary   string     `json:"primary"` // name of the primary; empty: none known
 	Nodes     []Node     `json:"nodes"`
 	Voters    Voters     `json:"voters"`
 	Databases []Database `json:"databases"`
 	Archive   Archive    `json:"archive"`
 	Guard     Guard      `json:"guard"`
-	Disks     []Disk     `json:"disks"` // that the node writes to, each once
+	Disks     []Disk     `json:"disks"` // file systems that the node writes to, without duplicates
 	// Timing is the timing level and the reason for it; left out by older versions.
 	Timing *Timing `json:"timing,omitempty"`
-	// NATS is the external NATS server; left out where the embedded one ships.
+	// NATS is the status of the external NATS server. It is omitted if the embedded server is used.
 	NATS *NATS `json:"nats,omitempty"`
-	// Paused says that no failover happens by itself; left out when they do.
+	// Paused is set while automatic failover is paused.
 	Paused *Pause `json:"paused,omitempty"`
-	// Awaits names the node that was primary last, if the answering one could be primary and waits
-	// for it: it alone may have its newest commits. Left out otherwise.
+	// Awaits names the previous primary if this node could become primary but is waiting for that node, which
+	// may hold the only copy of the newest commits. It is omitted otherwise.
 	Awaits string `json:"awaits,omitempty"`
-	// Token is about the cluster's token; nothing of the token itself can be learned
-	// from it.
+	// Token is the status of the cluster token. It does not reveal the token.
 	Token Token `json:"token"`
-	// Newer names the nodes that are alive and run a newer version than the answering
-	// one; left out if none does.
+	// Newer names the live nodes that run a newer version than this node. It is omitted if there are none.
 	Newer []string `json:"newer,omitempty"`
-	// Clock says that this host's clock and others disagree; left out when they don't.
+	// Clock describes a disagreement between this host's clock and other clocks. It is omitted if they agree.
 	Clock string `json:"clock,omitempty"`
 }
 
-// Node is one member of the cluster as the answering node sees it.
+// Node is one cluster member as seen by the responding node.
 type Node struct {
 	Name    string `json:"name"`
 	ID      string `json:"id"`
 	Address string `json:"address"` // node-to-node, HOST:PORT
-	HTTP    string `json:"http"`    // where its endpoints are, HOST:PORT
+	HTTP    string `json:"http"`    // address of its HTTP API, HOST:PORT
 	Role    Role   `json:"role"`
 	Voter   bool   `json:"voter"`
 	Alive   bool   `json:"alive"`
-	Version string `json:"version"` // of its lsnode, as it has last said; empty: not known
+	Version string `json:"version"` // the lsnode version that it last reported; empty if unknown
 }
 
-// Database is one database on the answering node.
+// Database is the status of one database on the responding node.
 type Database struct {
 	Name     string `json:"name"`
 	Path     string `json:"path"`
-	Epoch    uint64 `json:"epoch"`    // of its position
-	TXID     string `json:"txid"`     // of its position, 16 hex digits
-	Checksum string `json:"checksum"` // of the whole database at TXID, 16 hex digits
+	Epoch    uint64 `json:"epoch"`    // epoch of the current position
+	TXID     string `json:"txid"`     // TXID of the current position, 16 hex digits
+	Checksum string `json:"checksum"` // database checksum at TXID, 16 hex digits
 	Bookmark string `json:"bookmark"` // its position as opaque text
 	State    State  `json:"state"`
 	Error    string `json:"error"` // why it is not served; empty: no error
-	// LagMS is the time in milliseconds since this node last knew itself to be
-	// at the primary's position. It needs no clock in common. 0 on the primary.
+	// LagMS is the replication lag: the milliseconds since this node last knew that it was at the primary's
+	// position. It does not depend on synchronized clocks, and is 0 on the primary.
 	LagMS float64 `json:"lag_ms"`
 	// LagUnknown means that this node has not been at the primary's position since it started. LagMS is 0 then.
 	LagUnknown bool `json:"lag_unknown,omitempty"`
-	// LagTXIDs is how many commits of the primary are known here and not applied.
+	// LagTXIDs is the number of the primary's commits that this node knows of but has not applied.
 	LagTXIDs   uint64 `json:"lag_txids"`
-	SyncedTXID string `json:"synced_txid"` // durable on a majority; empty: not known here
+	SyncedTXID string `json:"synced_txid"` // highest TXID durable on a quorum; empty if unknown to this node
 	WALBytes   int64  `json:"wal_bytes"`
-	SizeBytes  int64  `json:"size_bytes"` // of the database as of the log's end
+	SizeBytes  int64  `json:"size_bytes"` // database size as of the last logged transaction
 	// Quarantined is how many commits of this database are kept in quarantine
 	// on this node.
 	Quarantined int `json:"quarantined"`
-	// DamagedPages is how many pages here were found to be otherwise than they
-	// were written, and are not repaired yet.
+	// DamagedPages is the number of local pages that were found corrupted and are not yet repaired.
 	DamagedPages int `json:"damaged_pages,omitempty"`
-	// Progress is how far a seed or a repair is, once that is known; left out
-	// otherwise.
+	// Progress is the progress of a running seed or repair. It is omitted if there is none or its progress is
+	// not yet known.
 	Progress *Progress `json:"progress,omitempty"`
-	// Changes is the list of changed rows that this node keeps; left out if it keeps none.
+	// Changes is the status of the database's change log on this node. It is omitted if the node has none.
 	Changes *ChangesList `json:"changes,omitempty"`
 }
 
-// Progress is how far a copy is on its way to being whole.
+// Progress is the progress of seeding or repairing a replica.
 type Progress struct {
 	Done  int64 `json:"done"`
-	Total int64 `json:"total"` // more than 0
+	Total int64 `json:"total"` // always positive
 	// Unit is what is counted: "pages" of the database that were compared and
 	// received from another node, or "bytes" of the archive that were read.
 	Unit string `json:"unit"`
@@ -133,64 +130,64 @@ func (p Progress) Percent() int {
 	return int(100 * float64(min(max(p.Done, 0), p.Total)) / float64(p.Total))
 }
 
-// GuardState says whether a node is guarded.
+// GuardState is the state of a node's guard process.
 type GuardState string
 
 // The states of a guard.
 const (
 	GuardAlive  GuardState = "alive"
-	GuardAbsent GuardState = "absent" // it could not be started, or has died and is started again
+	GuardAbsent GuardState = "absent" // failed to start, or died and is being restarted
 	GuardOff    GuardState = "off"    // none is configured
 )
 
-// Guard is the process that closes the answering node's databases to writers if
-// the node can't.
+// Guard is the status of the guard, the process that fences the node's databases if the node cannot.
 type Guard struct {
 	State    GuardState `json:"state"`
-	PID      int        `json:"pid"`      // 0: there is none
-	Restarts int        `json:"restarts"` // times that it has died and was started again
+	PID      int        `json:"pid"`      // 0 if no guard is running
+	Restarts int        `json:"restarts"` // number of restarts after the guard died
 	Error    string     `json:"error"`    // why it is absent
-	// Late is how often a guard of this node has closed databases so late that
-	// another node may have opened its copies before, in all lives of the data dir;
-	// LateMS by how much at worst, in milliseconds, and LateAt when last, RFC 3339.
+	// Late counts the times that this node's guard fenced so late that another node may already have been
+	// writable. It covers the lifetime of the data directory. LateMS is the worst delay in milliseconds, and
+	// LateAt the time of the last occurrence (RFC 3339).
 	Late   int     `json:"late,omitempty"`
 	LateMS float64 `json:"late_ms,omitempty"`
 	LateAt string  `json:"late_at,omitempty"`
 }
 
-// Disk is a file system that holds the answering node's data dir or databases.
+// Disk is a file system that holds the responding node's data directory or databases.
 type Disk struct {
-	Path      string `json:"path"` // a directory on it
+	Path      string `json:"path"` // a directory on the file system
 	SizeBytes int64  `json:"size_bytes"`
-	FreeBytes int64  `json:"free_bytes"` // for the node's user
-	// Error says why nothing can be written to it: it is read-only, fails or doesn't answer. Left out
-	// where it can, also if it is full.
+	FreeBytes int64  `json:"free_bytes"` // space available to the node's user
+	// Error explains why the file system is not writable: it is read-only, failing or unresponsive. A file
+	// system that is merely full has no Error.
 	Error string `json:"error,omitempty"`
 }
 
-// NATS is a server that is not lsnode's and carries what the primary ships.
+// NATS is the status of an external NATS server that carries the primary's transactions.
 type NATS struct {
-	URL string `json:"url"` // without a password
-	// Error says what of it does not work for the answering node, why, and what to do;
-	// empty: all works. Followers pull commits meanwhile.
+	URL string `json:"url"` // with the password removed
+	// Error describes what is failing for the responding node, why, and how to fix it. It is empty if
+	// everything works. During a failure, followers pull commits instead.
 	Error string `json:"error"`
 }
 
 const (
-	fewBytes = 1 << 20 // less than this: nothing of size can be written
-	lowShare = 20      // less than this part of the whole
-	lowBytes = 1 << 30 // and less than this
+	fewBytes = 1 << 20 // a disk with less free space is full
+	lowShare = 20      // a disk is low if less than 1/lowShare of it is free
+	lowBytes = 1 << 30 // a disk with at least this much free space is never low
 )
 
-// Full tells whether hardly anything can be written any more.
+// Full reports whether less than 1 MiB is free.
 func (d Disk) Full() bool { return d.FreeBytes < fewBytes }
 
-// Low tells whether somebody should make room.
+// Low reports whether an operator should free up space: the disk is full, or its free space is below both
+// 5% and 1 GiB.
 func (d Disk) Low() bool {
 	return d.Full() || d.FreeBytes < lowBytes && d.FreeBytes < d.SizeBytes/lowShare
 }
 
-// ArchiveState says how the archive does.
+// ArchiveState is the health of the archive.
 type ArchiveState string
 
 // The states of an archive.
@@ -199,11 +196,12 @@ const (
 	ArchiveLagging ArchiveState = "lagging"
 	ArchiveFailing ArchiveState = "failing"
 	ArchiveOff     ArchiveState = "off" // none is configured
-	// ArchiveUnknown means that the answering node has no evidence that archiving works, and none that it fails.
+	// ArchiveUnknown means that the responding node has no evidence that archiving works, and none that it
+	// fails.
 	ArchiveUnknown ArchiveState = "unknown"
 )
 
-// Archive is the state of the archive as the answering node knows it.
+// Archive is the status of the archive as known to the responding node.
 type Archive struct {
 	URL       string            `json:"url"`
 	State     ArchiveState      `json:"state"`
@@ -212,37 +210,37 @@ type Archive struct {
 	// Reason says why State is unknown, or why the destination fails as a whole. With several destinations, each
 	// of Places has its own.
 	Reason string `json:"reason,omitempty"`
-	// Places are the places of an archive that has several; left out of one that has not. URL is the
-	// first one's then, State that of the place which does worst, and a database is archived as far as
-	// the place has it that has most.
+	// Places lists the destinations if the archive has more than one. In that case URL is the first
+	// destination's, State is the worst state among them, and each database's progress is that of the
+	// destination that is furthest ahead.
 	Places []ArchivePlace `json:"places,omitempty"`
-	// Vote is about the archive as the third voter of two hosts; left out where it is neither
-	// wanted nor of use.
+	// Vote is the status of the archive as the third voter of a two-host cluster. It is omitted if that is
+	// neither configured nor useful.
 	Vote *ArchiveVote `json:"vote,omitempty"`
 }
 
-// VoteState says what the archive does as a voter.
+// VoteState is the state of the archive voter.
 type VoteState string
 
-// The states of its vote.
+// The states of the archive voter.
 const (
-	VotePossible    VoteState = "possible"    // it could: nobody has asked for it
-	VoteWaiting     VoteState = "waiting"     // it is to, and does not yet; Error says why
-	VoteUnneeded    VoteState = "unneeded"    // it is to, and enough hosts vote
-	VoteReady       VoteState = "ready"       // it votes, and is asked nothing while both hosts are there
-	VoteNeeded      VoteState = "needed"      // the lease and syncs rest on it and one host
-	VoteUnreachable VoteState = "unreachable" // it votes, and can't be reached
+	VotePossible    VoteState = "possible"    // could vote, but is not configured to
+	VoteWaiting     VoteState = "waiting"     // configured, but not voting yet; Error says why
+	VoteUnneeded    VoteState = "unneeded"    // configured, but enough hosts vote without it
+	VoteReady       VoteState = "ready"       // a voter, but gets no requests while both hosts are up
+	VoteNeeded      VoteState = "needed"      // the lease and syncs depend on the archive and one host
+	VoteUnreachable VoteState = "unreachable" // a voter, but unreachable
 )
 
-// ArchiveVote is the archive as a voter.
+// ArchiveVote is the status of the archive voter.
 type ArchiveVote struct {
 	State VoteState `json:"state"`
-	// MayFail is how many hosts may fail now without an end of writes.
+	// MayFail is how many more hosts can fail before the cluster stops accepting writes.
 	MayFail int    `json:"may_fail"`
 	Error   string `json:"error,omitempty"`
 }
 
-// ArchivePlace is one of several places of an archive, with its own state.
+// ArchivePlace is the status of one destination of an archive that has several.
 type ArchivePlace struct {
 	URL       string            `json:"url"`
 	State     ArchiveState      `json:"state"`
@@ -250,34 +248,34 @@ type ArchivePlace struct {
 	Reason    string            `json:"reason,omitempty"` // see [Archive]
 }
 
-// ArchiveDatabase is how far one database has been archived.
+// ArchiveDatabase is the archiving progress of one database.
 type ArchiveDatabase struct {
 	Name  string `json:"name"`
 	TXID  string `json:"txid"`
-	At    string `json:"at"` // of the newest commit there, RFC 3339
+	At    string `json:"at"` // time of the newest archived commit, RFC 3339
 	Error string `json:"error"`
-	// Backlog is how many commits are known and not archived, BacklogBytes how many
-	// bytes they took in the log (on the primary only), and BacklogSeconds for how
-	// long the oldest of them has been waiting (on the primary only).
+	// Backlog is the number of known commits that are not yet archived. BacklogBytes is their size in the log,
+	// and BacklogSeconds the age of the oldest; these two are set on the primary only.
 	Backlog        uint64  `json:"backlog"`
 	BacklogBytes   int64   `json:"backlog_bytes"`
 	BacklogSeconds float64 `json:"backlog_seconds"`
-	// ProvenTXID is up to where the archive could be restored when that was looked at last, by what
-	// its store has, and ProvenAt when that was, RFC 3339. TestedTXID and TestedAt are the same of the
-	// last real restore, which reads and compares everything. Empty: never, or not known here.
+	// ProvenTXID is the TXID up to which the archive was restorable at the last check of the objects in its
+	// store, and ProvenAt the time of that check (RFC 3339). TestedTXID and TestedAt are the same for the last
+	// test restore, which reads and verifies all data. They are empty if there was no such check or this node
+	// does not know of one.
 	ProvenTXID string `json:"proven_txid,omitempty"`
 	ProvenAt   string `json:"proven_at,omitempty"`
 	TestedTXID string `json:"tested_txid,omitempty"`
 	TestedAt   string `json:"tested_at,omitempty"`
 }
 
-// normalised returns the status with empty lists in place of nil ones, so that
-// none is written as null, and with an archive that is off if none was set.
+// normalised returns the status with nil lists replaced by empty ones, so that they are not encoded as
+// null. An unset archive or guard state becomes "off".
 func (s Status) normalised() Status {
 	s.Disks, s.Nodes, s.Databases = orEmpty(s.Disks), orEmpty(s.Nodes), orEmpty(s.Databases)
 	s.Archive.Databases = orEmpty(s.Archive.Databases)
 	for i, p := range s.Archive.Places {
-		if p.Databases == nil { // the backend may share its places
+		if p.Databases == nil { // write only if necessary, because the backend may share this slice
 			s.Archive.Places[i].Databases = []ArchiveDatabase{}
 		}
 	}
@@ -286,7 +284,7 @@ func (s Status) normalised() Status {
 	return s
 }
 
-// orEmpty returns a list that is not written as null.
+// orEmpty replaces a nil slice with an empty one, which JSON encodes as [] instead of null.
 func orEmpty[T any](list []T) []T {
 	if list == nil {
 		return []T{}

@@ -13,30 +13,30 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/batch"
 )
 
-// Syncer syncs a database again and again, for an application that does so after its
-// transactions. It keeps a connection for it, and callers at the same time share syncs:
-// each takes a fraction of what [Client.Sync] does. It is safe for concurrent use.
+// Syncer syncs one database repeatedly, for applications that sync after their transactions. It keeps a
+// connection open and batches concurrent calls into one request, so a sync costs a fraction of
+// [Client.Sync]. It is safe for concurrent use.
 type Syncer struct {
 	client  *Client
 	path    string
 	timeout time.Duration
 	shared  batch.Group[Synced]
-	line    *line // nil: not connected; belongs to the round under way
+	line    *line // nil if not connected; used only by the batch that is running
 }
 
-// line is a connection that was upgraded to [syncLine].
+// syncConn is a connection that was upgraded to [syncProtocol].
 type line struct {
 	conn io.ReadWriteCloser
 	in   *bufio.Reader
 }
 
-// Syncer returns a syncer for a database, whose syncs take so long at most. It connects
-// when it is first used, and anew where that is needed. Close it.
+// Syncer returns a Syncer for db with the given timeout per sync. The Syncer connects on first use and
+// reconnects when necessary. The caller must close it.
 func (c *Client) Syncer(db string, timeout time.Duration) *Syncer {
 	return &Syncer{client: c, path: pathOf(db, "sync"), timeout: timeout, shared: batch.Group[Synced]{Gather: true}}
 }
 
-// Close ends the connection. No call is under way, and none follows.
+// Close closes the connection. Sync must not be running, and must not be called afterwards.
 func (s *Syncer) Close() error {
 	if s.line == nil {
 		return nil
@@ -44,10 +44,9 @@ func (s *Syncer) Close() error {
 	return s.line.conn.Close()
 }
 
-// Sync returns once everything that was committed to the database before the call is
-// durable on a majority. The errors are those of [Client.Sync], or ctx's. One of code 504 also
-// says that the node has lost its role since the call, and has it again: it can't tell then what
-// became of a commit before.
+// Sync blocks until everything committed to the database before the call is durable on a quorum. It returns
+// the errors of [Client.Sync], or ctx.Err(). It also returns an [*Error] with code 504 if the node lost and
+// regained the primary role during the call, because earlier commits may then have been lost.
 func (s *Syncer) Sync(ctx context.Context) (Synced, error) {
 	begun := time.Now()
 	for range openedTries {
@@ -58,19 +57,19 @@ func (s *Syncer) Sync(ctx context.Context) (Synced, error) {
 			return synced, err
 		}
 		if asked.Add(-open - time.Millisecond).After(begun) {
-			break // it was opened later for sure
+			break // the node definitely became writable after this call began
 		}
 	}
 	return Synced{}, &Error{Code: http.StatusGatewayTimeout,
 		Message: "the database was closed to writers since, and what was committed before may be lost"}
 }
 
-// openedTries is how often is asked for how long a database has been open that was opened just when a
-// commit was made: an answer that is late doesn't tell which came first.
+// maxSyncAttempts limits how often Sync repeats its request when it cannot tell whether the node became
+// writable before or after the call began. A delayed response leaves that order ambiguous.
 const openedTries = 10
 
-// sync does one for all who wait. A connection that was kept may have ended meanwhile:
-// then another one is made.
+// sync performs one sync for all callers in a batch. If the existing connection turns out to be broken, it
+// reconnects.
 func (s *Syncer) sync() (synced Synced, err error) {
 	if s.line != nil {
 		if synced, err := s.ask(); s.line != nil {
@@ -94,7 +93,8 @@ func (s *Syncer) connect() (Synced, error) {
 		return Synced{}, err
 	}
 	conn, ok := resp.Body.(io.ReadWriteCloser)
-	if resp.StatusCode != http.StatusSwitchingProtocols || !ok { // an earlier version of the program has synced at once
+	// an error, or an older node that ignored the upgrade and synced directly
+	if resp.StatusCode != http.StatusSwitchingProtocols || !ok {
 		var synced Synced
 		err := s.client.answer(resp, &synced)
 		return synced, err
@@ -104,13 +104,14 @@ func (s *Syncer) connect() (Synced, error) {
 }
 
 const (
-	// answerGrace is what an answer may take beyond the time that the node has for it.
+	// responseGrace is how long the client waits for a response beyond the timeout that it gave the node.
 	answerGrace = 2 * time.Second
-	// maxSyncAnswer bounds one line.
+	// maxSyncResponse is the size limit for one response line.
 	maxSyncAnswer = 64 << 10
 )
 
-// ask asks for a sync over the line. When that fails there is none any more.
+// roundTrip requests one sync over the open connection. If the connection fails, roundTrip closes it and
+// sets s.conn to nil.
 func (s *Syncer) ask() (Synced, error) {
 	conn := s.line.conn
 	defer time.AfterFunc(s.timeout+answerGrace, func() { _ = conn.Close() }).Stop()

@@ -16,10 +16,10 @@ import (
 	"time"
 )
 
-// lineOutlasts is long enough for a request to come in on a busy machine.
+// testReadTimeout is long enough to read a request on a busy machine.
 const lineOutlasts = 2 * time.Second
 
-// counting is a server whose connections are counted.
+// startCountingServer starts a server that counts its connections.
 func counting(t *testing.T, h http.Handler) (c *Client, srv *httptest.Server, conns *atomic.Int64) {
 	t.Helper()
 	srv, conns = httptest.NewUnstartedServer(h), new(atomic.Int64)
@@ -28,17 +28,16 @@ func counting(t *testing.T, h http.Handler) (c *Client, srv *httptest.Server, co
 			conns.Add(1)
 		}
 	}
-	srv.Config.ReadTimeout = lineOutlasts // of a request
+	srv.Config.ReadTimeout = lineOutlasts // must not apply to an upgraded connection
 	srv.Start()
 	t.Cleanup(srv.Close)
 	return &Client{Address: srv.Listener.Addr().String()}, srv, conns
 }
 
-// One connection serves all syncs of a Syncer, also after one that failed, and callers
-// at the same time share them.
+// A Syncer uses one connection for all syncs, even after a failed sync, and batches concurrent callers.
 func TestSyncer(t *testing.T) {
 	t.Parallel()
-	var fail error // of the next sync; nobody else runs then
+	var fail error // result of the next sync; set only while no sync is running
 	hold := make(chan struct{})
 	b := &fakeBackend{change: func(_ context.Context, what string) error {
 		if what != "sync app" {
@@ -80,8 +79,7 @@ func TestSyncer(t *testing.T) {
 	}
 }
 
-// A kept connection that has ended is no reason for a sync to fail; a node that is gone
-// is one, and so is a refusal.
+// A Syncer reconnects if its connection was closed. It fails if the node is down or rejects the request.
 func TestSyncerConnectsAnew(t *testing.T) {
 	c, srv, conns := counting(t, New(Config{Backend: &fakeBackend{}}).Handler())
 	s := c.Syncer("app", 10*time.Second)
@@ -104,10 +102,10 @@ func TestSyncerConnectsAnew(t *testing.T) {
 	}
 }
 
-// What was committed before the node lost its role isn't confirmed once it has it again.
+// Sync does not confirm earlier commits if the node lost and regained the primary role during the call.
 func TestSyncerAfterLapse(t *testing.T) {
 	b := &fakeBackend{change: func(context.Context, string) error {
-		time.Sleep(2 * time.Millisecond) // this is how long the sync takes
+		time.Sleep(2 * time.Millisecond) // make the sync take longer than the reported OpenMS
 		return nil
 	}}
 	c, _, _ := counting(t, New(Config{Backend: b}).Handler())
@@ -123,7 +121,7 @@ func TestSyncerAfterLapse(t *testing.T) {
 	}
 }
 
-// Versions that know nothing of lines answer the request.
+// A Syncer works with older nodes, which ignore the upgrade and send an ordinary response.
 func TestSyncerWithEarlierVersion(t *testing.T) {
 	h := New(Config{Backend: &fakeBackend{}}).Handler()
 	c, _, _ := counting(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -138,7 +136,7 @@ func TestSyncerWithEarlierVersion(t *testing.T) {
 	}
 }
 
-// A node that has agreed to answer and then hangs keeps nobody for longer than was asked for.
+// Sync times out if the node accepts the upgrade and then hangs.
 func TestSyncerOfHungNode(t *testing.T) {
 	c, _, _ := counting(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		conn, _, err := http.NewResponseController(w).Hijack()
@@ -165,7 +163,8 @@ func TestSyncerOfHungNode(t *testing.T) {
 	}
 }
 
-// What any program can say, byte by byte; and a node that stops ends it.
+// This test pins the wire format of the sync protocol, and checks that a stopping node closes the
+// connection.
 func TestSyncLines(t *testing.T) {
 	c, stop := start(t, Config{Backend: &fakeBackend{}})
 	conn, err := net.Dial("tcp", c.Address)
@@ -192,7 +191,7 @@ func TestSyncLines(t *testing.T) {
 	}
 }
 
-// A line without an end is not kept.
+// The server closes the connection instead of buffering an overlong line.
 func TestSyncLineIsBounded(t *testing.T) {
 	c, stop := start(t, Config{Backend: &fakeBackend{}})
 	defer stop() //nolint:errcheck // what it returns is tested elsewhere
@@ -217,7 +216,8 @@ func TestSyncLineIsBounded(t *testing.T) {
 	}
 }
 
-// An answer that is late right after the database was opened does not make a commit since then one from before.
+// A delayed response shortly after the node became writable must not be mistaken for a loss of the primary
+// role.
 func TestSyncerAnsweredLate(t *testing.T) {
 	b, late := new(fakeBackend), true
 	opened := time.Now()

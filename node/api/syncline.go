@@ -12,9 +12,9 @@ import (
 	"time"
 )
 
-// syncLine is what a connection is upgraded to for one sync after the other: each line
-// that comes asks for one, and is answered by a line with the status code and the JSON
-// that a request would get. That takes a fraction of a request's processor time.
+// syncProtocol names the protocol to which a connection is upgraded for repeated syncs. Each line from the
+// client requests one sync. The node responds with a line that holds the status code and JSON body of the
+// equivalent HTTP response. This takes a fraction of the CPU time of an HTTP request.
 const syncLine = "lsnode-sync"
 
 func (s *Server) sync(w http.ResponseWriter, r *http.Request) {
@@ -59,7 +59,7 @@ func (s *Server) syncOnce(ctx context.Context, name string, timeout time.Duratio
 	return codeOf(err), failed
 }
 
-// archived has the archive get all that was committed.
+// waitArchived blocks until everything committed to the database so far is in the archive.
 func (s *Server) archived(ctx context.Context, name string) error {
 	b, ok := s.cfg.Backend.(ArchiveSyncer)
 	if !ok {
@@ -68,16 +68,17 @@ func (s *Server) archived(ctx context.Context, name string) error {
 	return b.Archived(ctx, name)
 }
 
-// syncLines answers lines until the client disconnects, its token is revoked, or the node stops.
+// serveSyncProtocol upgrades the connection and serves sync requests until the client disconnects, its
+// token is revoked, or the node stops.
 func (s *Server) syncLines(w http.ResponseWriter, r *http.Request, name string, timeout time.Duration, archived bool) {
 	conn, both, err := http.NewResponseController(w).Hijack()
 	if err != nil {
 		writeError(w, http.StatusInternalServerError, "upgrade connection: "+err.Error())
 		return
 	}
-	defer conn.Close() // nothing is under way
+	defer conn.Close()
 	defer context.AfterFunc(r.Context(), func() { _ = conn.Close() })()
-	if err := conn.SetDeadline(time.Time{}); err != nil { // those of a request
+	if err := conn.SetDeadline(time.Time{}); err != nil { // clear the HTTP server's deadlines
 		return
 	}
 	line := []byte("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " + syncLine + "\r\n\r\n")
@@ -102,8 +103,7 @@ func sendLine(conn net.Conn, line []byte) error {
 	return err
 }
 
-// skipLine reads a line, of which only the end matters. One that is longer than the
-// reader's buffer is an error.
+// skipLine reads and discards one line. A line longer than the reader's buffer is an error.
 func skipLine(r *bufio.Reader) error {
 	_, err := r.ReadSlice('\n')
 	return err

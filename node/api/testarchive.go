@@ -6,20 +6,19 @@ import (
 	"time"
 )
 
-// ArchiveTester is a [Backend] that can try its archive out.
+// ArchiveTester is a [Backend] that can run a test restore of its archive.
 type ArchiveTester interface {
-	// TestArchive restores the newest archived state of a database for real, into
-	// nothing, and returns up to where that went well. Where ctx ends first it goes on all
-	// the same. Only the primary can have it done. Errors: ErrNotPrimary,
-	// ErrUnknownDatabase, ErrNotServed, ErrRefused (there is no archive), the archive's,
-	// ctx's.
+	// TestArchive restores the newest archived state of a database, discards the output, and returns the TXID
+	// that it reached. The restore continues even if ctx ends first. It requires the primary. Errors:
+	// ErrNotPrimary, ErrUnknownDatabase, ErrNotServed, ErrRefused (no archive is configured), an archive error,
+	// ctx.Err().
 	TestArchive(ctx context.Context, db string) (ArchiveTested, error)
 }
 
-// ArchiveTested is the answer to a wish to try the archive out.
+// ArchiveTested is the result of a test restore.
 type ArchiveTested struct {
 	Database string `json:"database"`
-	TXID     string `json:"txid"`    // up to which it was restored, 16 hex digits
+	TXID     string `json:"txid"`    // the TXID that the restore reached, 16 hex digits
 	Archive  string `json:"archive"` // URL
 }
 
@@ -32,8 +31,8 @@ func (s *Server) testArchive(w http.ResponseWriter, r *http.Request) {
 	s.change(w, r, func(ctx context.Context) (any, error) { return b.TestArchive(ctx, r.PathValue("name")) })
 }
 
-// TestArchive restores the newest archived state of a database for real, into nothing.
-// The node must be the primary.
+// TestArchive runs a test restore of a database's newest archived state and discards the output. The node
+// must be the primary.
 func (c *Client) TestArchive(ctx context.Context, db string, timeout time.Duration) (ArchiveTested, error) {
 	return postAs[ArchiveTested](ctx, c, pathOf(db, "test-archive"), within(timeout))
 }

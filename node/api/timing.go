@@ -24,5 +24,5 @@ type TimingChange struct {
 	// Cause is "stall" (a deposed primary returned without having restarted), "slow" (lease renewals were slow),
 	// "quiet" (neither happened for a long time) or "setting" (a voter's --timing changed).
 	Cause  string `json:"cause"`
-	Reason string `json:"reason"` // for people
+	Reason string `json:"reason"` // human-readable explanation
 }

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// Versions returns the versions that nodes which are alive run, sorted, each once:
-// the older before the newer as far as that can be told.
+// Versions returns the distinct versions that live nodes run, oldest first. Versions that [CompareVersions]
+// cannot order are compared as strings.
 func (s Status) Versions() []string {
 	var all []string
 	for _, n := range s.Nodes {
@@ -31,9 +31,9 @@ func (s Status) NewerThan(version string) (names []string) {
 	return names
 }
 
-// CompareVersions compares two versions of lsnode as semantic versioning does, and
-// so those that Go makes of a commit: negative, a is older. Zero also means that it
-// can't be told, as of two programs built from nobody knows what.
+// CompareVersions compares two lsnode versions, including Go pseudo-versions, by the rules of semantic
+// versioning. The result is negative if a is older and positive if a is newer. It is zero if they are equal
+// or if either cannot be parsed, as for a development build.
 func CompareVersions(a, b string) int {
 	va, okA := parseVersion(a)
 	vb, okB := parseVersion(b)
@@ -54,7 +54,7 @@ func CompareVersions(a, b string) int {
 	return slices.CompareFunc(strings.Split(va.pre, "."), strings.Split(vb.pre, "."), comparePart)
 }
 
-// semantic is v1.2.3-pre, without what follows a plus sign.
+// semver is a parsed version such as v1.2.3-pre, without build metadata.
 type semantic struct {
 	numbers [3]uint64
 	pre     string
@@ -81,8 +81,8 @@ func parseVersion(text string) (v semantic, ok bool) {
 	return v, true
 }
 
-// comparePart compares two parts of what follows the hyphen: numbers as such, and
-// before what is none.
+// comparePrerelease compares two dot-separated pre-release identifiers. Numbers compare numerically and
+// sort before other identifiers.
 func comparePart(a, b string) int {
 	na, errA := strconv.ParseUint(a, 10, 64)
 	nb, errB := strconv.ParseUint(b, 10, 64)

@@ -5,18 +5,18 @@ import (
 	"strings"
 )
 
-// Voters says how far the cluster is from the loss of its majority, as the answering node sees it.
+// Voters describes how close the cluster is to losing its quorum, as seen by the responding node.
 type Voters struct {
-	// MayFail is how many more hosts may fail now without an end of writes.
+	// MayFail is how many more hosts can fail before the cluster stops accepting writes.
 	MayFail int `json:"may_fail"`
-	// Dead are the names of the voters that are not alive. They count in the majority until they
-	// are removed; left out if there are none.
+	// Dead names the voters that are not alive. They count toward the quorum size until they are removed.
 	Dead []string `json:"dead,omitempty"`
-	// Note says what that means and what to do, for people; left out where nothing is to be done.
+	// Note is human-readable advice about the dead voters. It is omitted if there are none.
 	Note string `json:"note,omitempty"`
 }
 
-// CountVoters counts the members that vote, and the archive where that does.
+// CountVoters computes the cluster's failure tolerance from its voting members, including the archive if it
+// votes.
 func CountVoters(nodes []Node, vote *ArchiveVote) (v Voters) {
 	all, alive := 0, 0
 	count := func(lives bool) {
@@ -44,7 +44,8 @@ func CountVoters(nodes []Node, vote *ArchiveVote) (v Voters) {
 	return v
 }
 
-// deadNote is Note where voters are dead and so many more may die.
+// deadNote returns the text of Voters.Note. spare is how many more voters can fail; it is negative if the
+// quorum is lost.
 func deadNote(dead []string, spare int) string {
 	who, they, removes := dead[0]+" votes and is not alive", "it", "lsnode remove "+dead[0]+" takes it out"
 	if len(dead) > 1 {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// cast makes a node of each letter.
+// makeNodes returns one node per letter: v is a live voter, x a dead voter, and r a nonvoter.
 func cast(word string) (nodes []Node) {
 	for i, c := range word {
 		nodes = append(nodes, Node{Name: "n" + string(rune('1'+i)), Voter: c != 'r', Alive: c != 'x'})
@@ -16,7 +16,7 @@ func cast(word string) (nodes []Node) {
 
 func TestCountVoters(t *testing.T) {
 	for _, tt := range []struct {
-		nodes   string // v votes, x votes and is dead, r is a read replica
+		nodes   string // see makeNodes
 		archive VoteState
 		may     int
 		dead    []string

@@ -1,5 +1,5 @@
-// Package certificate serves the certificate of a node's endpoints, read again when its files change,
-// and says whose certificates clients may show.
+// Package certificate provides the TLS configuration for a node's HTTP API. It reloads the server
+// certificate when its files change, and verifies client certificates.
 package certificate
 
 import (
@@ -16,34 +16,33 @@ import (
 	"time"
 )
 
-// Files name what a server needs for TLS.
+// Files names the PEM files that a server needs for TLS.
 type Files struct {
-	Cert     string // certificate, with those between it and its authority, PEM
-	Key      string // its private key, PEM
-	ClientCA string // authorities of which clients need a certificate, PEM; empty: they need none
+	Cert     string // server certificate, followed by any intermediates
+	Key      string // private key
+	ClientCA string // CAs that sign client certificates; if empty, clients need no certificate
 }
 
-// certificateLook is how often, at most, it is looked whether a file has changed.
+// checkInterval is the minimum time between checks for changed files.
 const certificateLook = time.Second
 
-// Certificate is what a server shows, as its files are by now: it looks at them
-// when somebody connects, so that a renewal takes no restart. While they don't fit
-// together, as in the middle of a renewal, what was read before goes on. It is safe
-// for concurrent use.
+// Certificate is a server certificate that reloads itself. It checks its files for changes when a client
+// connects, so renewal needs no restart. While the files are invalid or do not match, as in the middle of a
+// renewal, the previous certificate stays in use. It is safe for concurrent use.
 type Certificate struct {
 	files   Files
-	local   *x509.Certificate // of this host's clients; nil: there is none
+	local   *x509.Certificate // the client certificate of local clients, or nil
 	changed func(pin string) error
 	log     *slog.Logger
 
 	mu     sync.Mutex
-	pair   *tls.Certificate // guarded by mu, as all below
+	pair   *tls.Certificate // guarded by mu, like the fields below
 	pool   *x509.CertPool
-	stamps [3]stamp // of the files when they were read last, or tried to
+	stamps [3]stamp // file metadata at the last attempt to read the files
 	looked time.Time
 }
 
-// stamp is by what a file's change is noticed.
+// stamp is the metadata used to detect that a file has changed.
 type stamp struct {
 	at   time.Time
 	size int64
@@ -55,9 +54,9 @@ func (s stamp) same(t stamp) bool {
 		(s.file == nil || os.SameFile(s.file, t.file))
 }
 
-// Open reads the files. changed is called with the digest of the key,
-// from here on and before each other one is shown; local is accepted of clients
-// beside what their authorities have signed.
+// Open loads the files. It calls changed with the digest of the public key on every load, including the
+// first, before the certificate is served. If local is not nil, clients may present it instead of a
+// certificate signed by a client CA.
 func Open(files Files, local *x509.Certificate, changed func(pin string) error,
 	log *slog.Logger) (*Certificate, error) {
 	c := &Certificate{files: files, local: local, changed: changed, log: log}
@@ -67,7 +66,7 @@ func Open(files Files, local *x509.Certificate, changed func(pin string) error,
 	return c, nil
 }
 
-// Reload reads the files now. After an error what was read before goes on.
+// Reload reads the files immediately. After an error the previous certificate stays in use.
 func (c *Certificate) Reload() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -75,7 +74,7 @@ func (c *Certificate) Reload() error {
 	return c.readLocked()
 }
 
-// Pin returns the digest of the key that is shown now.
+// Pin returns the digest of the current certificate's public key.
 func (c *Certificate) Pin() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -90,7 +89,8 @@ func (c *Certificate) TLS() *tls.Config {
 	}
 }
 
-// config is what holds for one connection.
+// config returns the TLS configuration for a new connection, after reloading any changed files if a check
+// is due.
 func (c *Certificate) config() *tls.Config {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -101,15 +101,16 @@ func (c *Certificate) config() *tls.Config {
 	cfg := &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1"},
 		Certificates: []tls.Certificate{*c.pair}}
 	if pool, local := c.pool, c.local; pool != nil {
-		// the authorities are named to clients, and compared below
+		// ClientCAs is only advertised to clients. VerifyConnection does the verification, so that it can also
+		// accept the local certificate.
 		cfg.ClientCAs, cfg.ClientAuth = pool, tls.RequireAnyClientCert
 		cfg.VerifyConnection = func(s tls.ConnectionState) error { return verifyClient(s.PeerCertificates, pool, local) }
 	}
 	return cfg
 }
 
-// verifyClient accepts a certificate that is local, or that an authority has signed
-// for a client.
+// verifyClient accepts the local certificate, or a certificate for client authentication that chains to a
+// CA in pool.
 func verifyClient(chain []*x509.Certificate, pool *x509.CertPool, local *x509.Certificate) error {
 	if len(chain) == 0 {
 		return errors.New("verify client: it has no certificate")
@@ -129,8 +130,8 @@ func verifyClient(chain []*x509.Certificate, pool *x509.CertPool, local *x509.Ce
 	return nil
 }
 
-// lookLocked reads the files if one of them has changed, and says once what is
-// wrong with them.
+// reloadIfChangedLocked reloads the files if any has changed. It logs a failure once, and does not retry
+// until a file changes again.
 func (c *Certificate) lookLocked() {
 	now := c.stampsLocked()
 	if slices.EqualFunc(now[:], c.stamps[:], stamp.same) {
@@ -149,14 +150,14 @@ func (c *Certificate) stampsLocked() (all [3]stamp) {
 		if path == "" {
 			continue
 		}
-		if info, err := os.Stat(path); err == nil { // a missing one is said when it is read
+		if info, err := os.Stat(path); err == nil { // readLocked reports a missing file
 			all[i] = stamp{info.ModTime(), info.Size(), info}
 		}
 	}
 	return all
 }
 
-// readLocked reads all files, and takes them if all are right.
+// readLocked reads all files and, if they are valid, starts using them.
 func (c *Certificate) readLocked() error {
 	pair, err := readPair(c.files)
 	if err != nil {
@@ -177,8 +178,7 @@ func (c *Certificate) readLocked() error {
 	return nil
 }
 
-// readPair reads a certificate and its key. Its errors name the file, and say what
-// to do.
+// readPair reads a certificate and its key. Its errors name the file and suggest a fix.
 func readPair(files Files) (*tls.Certificate, error) {
 	cert, err := os.ReadFile(files.Cert)
 	if err != nil {
@@ -197,7 +197,8 @@ func readPair(files Files) (*tls.Certificate, error) {
 	return &pair, nil
 }
 
-// ReadPool reads authorities' certificates; none if path is empty.
+// ReadPool reads CA certificates from a PEM file. It returns nil if path is empty. flag is the command-line
+// flag to mention in errors.
 func ReadPool(path, flag string) (*x509.CertPool, error) {
 	if path == "" {
 		return nil, nil
@@ -219,7 +220,7 @@ func PinOf(c *x509.Certificate) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// Expire has the files looked at again for the next connection.
+// Expire makes the next connection check the files for changes, regardless of when they were last checked.
 func (c *Certificate) Expire() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
