@@ -16,15 +16,15 @@ import (
 
 // authLevel is the kind of token that an endpoint requires. The zero value is the strictest, so an endpoint
 // is public only if its route says so.
-type need int
+type authLevel int
 
 const (
 	// needCluster requires the cluster token. A node's admin and read tokens do not satisfy it, because they
 	// were not issued for access to database contents.
-	needCluster need = iota
-	needAdmin        // the cluster token or an admin token
-	needRead         // like needAdmin, or a read token; no token if no read tokens are set
-	needNothing      // for load balancers and supervisors, which have no token
+	needCluster authLevel = iota
+	needAdmin             // the cluster token or an admin token
+	needRead              // like needAdmin, or a read token; no token if no read tokens are set
+	needNothing           // for load balancers and supervisors, which have no token
 )
 
 // Tokens are the tokens that a node accepts in addition to the cluster token. Several of each kind can be
@@ -75,7 +75,7 @@ func digests(tokens []string) (all []digest) {
 }
 
 // in reports whether all contains d. It always compares every element, to run in constant time.
-func (d digest) among(all []digest) bool {
+func (d digest) in(all []digest) bool {
 	same := 0
 	for _, other := range all {
 		same |= subtle.ConstantTimeCompare(d[:], other[:])
@@ -84,17 +84,17 @@ func (d digest) among(all []digest) bool {
 }
 
 // authorized reports whether a token meets an endpoint's requirement now.
-func (s *Server) authorized(needed need, sum digest, given bool) bool {
+func (s *Server) authorized(needed authLevel, sum digest, given bool) bool {
 	g := s.cfg.Access.current()
-	cluster := sum.among(digests(s.cfg.Tokens())) && given
-	admin := sum.among(g.admin) && given
-	read := sum.among(g.read) && given
+	cluster := sum.in(digests(s.cfg.Tokens())) && given
+	admin := sum.in(g.admin) && given
+	read := sum.in(g.read) && given
 	return cluster || needed != needCluster && admin || needed == needRead && (read || len(g.read) == 0)
 }
 
 // requireAuth passes authorized requests to h, and cancels their context if they cease to be authorized. It
 // responds to other requests with 401, or with 403 if a read token was sent to an admin endpoint.
-func (s *Server) guarded(needed need, h http.Handler) http.Handler {
+func (s *Server) requireAuth(needed authLevel, h http.Handler) http.Handler {
 	if needed == needNothing {
 		return h
 	}
@@ -111,7 +111,7 @@ func (s *Server) guarded(needed need, h http.Handler) http.Handler {
 			writeError(w, http.StatusUnauthorized,
 				fmt.Sprintf("%s: what is in the databases needs the header Authorization: Bearer TOKEN with the cluster's token, on this host too",
 					r.URL.Path))
-		case given && sum.among(s.cfg.Access.current().read):
+		case given && sum.in(s.cfg.Access.current().read):
 			w.Header().Set("WWW-Authenticate", `Bearer realm="lsnode", error="insufficient_scope"`)
 			writeError(w, http.StatusForbidden,
 				fmt.Sprintf("%s: this changes the cluster, and the given token may only read: give the cluster's token or an admin token",
@@ -157,7 +157,7 @@ func ReadTokens(path string) (tokens []string, err error) {
 
 // eachToken calls add for each line of a token file that is neither empty nor a comment. createFlag is the
 // flag of "lsnode token new" that creates such a token; error messages mention it.
-func eachToken(path, made string, add func(line string) error) (err error) {
+func eachToken(path, createFlag string, add func(line string) error) (err error) {
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("read tokens: %w", err)
@@ -175,19 +175,19 @@ func eachToken(path, made string, add func(line string) error) (err error) {
 	if len(body) > maxTokenFile {
 		return fmt.Errorf("%s is larger than %d bytes: is it another file?", path, maxTokenFile)
 	}
-	some := false
+	found := false
 	for i, text := range bytes.Split(body, []byte("\n")) {
 		line := strings.TrimSpace(string(text))
 		if line == "" || strings.HasPrefix(line, "#") {
 			continue
 		}
 		if err := add(line); err != nil { // the error must not reveal the token
-			return fmt.Errorf("%s:%d: %w: lsnode token new %s makes one", path, i+1, err, made)
+			return fmt.Errorf("%s:%d: %w: lsnode token new %s makes one", path, i+1, err, createFlag)
 		}
-		some = true
+		found = true
 	}
-	if !some {
-		return fmt.Errorf("%s has no token: lsnode token new %s makes one", path, made)
+	if !found {
+		return fmt.Errorf("%s has no token: lsnode token new %s makes one", path, createFlag)
 	}
 	return nil
 }
@@ -220,7 +220,7 @@ func LoadTokens(adminFile, readFile string) (t Tokens, err error) {
 	}
 	admin := digests(t.Admin)
 	for _, d := range digests(t.Read) {
-		if d.among(admin) {
+		if d.in(admin) {
 			return Tokens{}, fmt.Errorf("read tokens: %s and %s have a token in common: who may only read would be an admin",
 				adminFile, readFile)
 		}

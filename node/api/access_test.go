@@ -30,7 +30,7 @@ func guardedServer(t *testing.T, b *fakeBackend, tokens Tokens) *Server {
 	ok := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("ok")) })
 	access := new(Access)
 	access.Set(tokens)
-	return New(Config{Backend: b, Page: ok, Metrics: ok, Tokens: ofCluster(testToken), Access: access, Events: log, Logger: slog.New(slog.DiscardHandler)})
+	return New(Config{Backend: b, Page: ok, Metrics: ok, Tokens: clusterTokens(testToken), Access: access, Events: log, Logger: slog.New(slog.DiscardHandler)})
 }
 
 // target returns a concrete path for the route's pattern, with the query parameters that the endpoints
@@ -40,7 +40,7 @@ func (e route) target() string {
 	return path + "?kind=kill&node=n3&txid=0000000000000007&path=/srv/app.db&to=n2&bookmark=x&id=v1&digest=d&attempt=1&status=0"
 }
 
-func try(s *Server, method, target, authorization string) *httptest.ResponseRecorder {
+func serveWithAuth(s *Server, method, target, authorization string) *httptest.ResponseRecorder {
 	r := httptest.NewRequest(method, target, nil)
 	if authorization != "" {
 		r.Header.Set("Authorization", authorization)
@@ -52,10 +52,10 @@ func try(s *Server, method, target, authorization string) *httptest.ResponseReco
 
 // publicPaths are the endpoints that never need a token. docs/http.md lists them for users. Adding a path
 // here declares it public.
-var open = []string{"/livez", "/readyz", "/primary", "/replica", "/{$}", "/web/{file}"}
+var publicPaths = []string{"/livez", "/readyz", "/primary", "/replica", "/{$}", "/web/{file}"}
 
 // readPaths are the endpoints that accept a read token, and need no token if no read tokens are set.
-var readers = []string{"/metrics", "/v1/status", "/v1/events", "/v1/history", "/v1/overview", "/v1/databases/{name}/wait", "/v1/databases/{name}/sync"}
+var readPaths = []string{"/metrics", "/v1/status", "/v1/events", "/v1/history", "/v1/overview", "/v1/databases/{name}/wait", "/v1/databases/{name}/sync"}
 
 // Every route is called without a token and with each kind of token. A route that is not listed in
 // publicPaths or readPaths must change nothing unless it gets an admin token or the cluster token.
@@ -70,28 +70,28 @@ func TestEveryEndpointIsGuarded(t *testing.T) {
 	changing, seen := 0, map[string]bool{}
 	for _, e := range closed.routes() {
 		seen[e.path] = true
-		isOpen, isReader := slices.Contains(open, e.path), slices.Contains(readers, e.path)
+		isOpen, isReader := slices.Contains(publicPaths, e.path), slices.Contains(readPaths, e.path)
 		method := e.methods[0]
 		if method == http.MethodGet && e.path == "/v1/events" {
 			method = http.MethodHead // a GET would stream forever
 		}
 		if isOpen {
-			if w := try(closed, method, e.target(), ""); w.Code == 401 || w.Code == 403 {
+			if w := serveWithAuth(closed, method, e.target(), ""); w.Code == 401 || w.Code == 403 {
 				t.Errorf("%s: %d without a token, though it is for who has none", e.path, w.Code)
 			}
 			continue
 		}
 		for _, header := range wrong {
 			before := b.changes.Load()
-			if w := try(closed, method, e.target(), header); w.Code != 401 || w.Header().Get("WWW-Authenticate") == "" || b.changes.Load() != before {
+			if w := serveWithAuth(closed, method, e.target(), header); w.Code != 401 || w.Header().Get("WWW-Authenticate") == "" || b.changes.Load() != before {
 				t.Errorf("%s %s with %q: %d %s, %d changes", method, e.path, header, w.Code, w.Body, b.changes.Load()-before)
 			}
-			if w := try(openRead, method, e.target(), header); (w.Code == 401) == isReader {
+			if w := serveWithAuth(openRead, method, e.target(), header); (w.Code == 401) == isReader {
 				t.Errorf("%s %s with %q, where reading is open: %d", method, e.path, header, w.Code)
 			}
 		}
 		before := b.changes.Load()
-		w := try(closed, method, e.target(), "Bearer "+readToken)
+		w := serveWithAuth(closed, method, e.target(), "Bearer "+readToken)
 		switch {
 		case isReader && (w.Code == 401 || w.Code == 403):
 			t.Errorf("%s with a read token: %d", e.path, w.Code)
@@ -100,7 +100,7 @@ func TestEveryEndpointIsGuarded(t *testing.T) {
 		}
 		for _, token := range []string{testToken, adminToken, oldAdmin} {
 			before := b.changes.Load()
-			w := try(closed, method, e.target(), "Bearer "+token)
+			w := serveWithAuth(closed, method, e.target(), "Bearer "+token)
 			if w.Code == 401 || w.Code == 403 || !isReader && b.changes.Load() != before+1 {
 				t.Errorf("%s with a token that may: %d %s, %d changes", e.path, w.Code, w.Body, b.changes.Load()-before)
 			}
@@ -111,7 +111,7 @@ func TestEveryEndpointIsGuarded(t *testing.T) {
 		changing++
 		for _, method := range []string{"GET", "HEAD", "PUT", "DELETE", "PATCH", "OPTIONS", "TRACE", "CONNECT"} {
 			before := b.changes.Load()
-			if w := try(closed, method, e.target(), "Bearer "+testToken); w.Code != 405 || b.changes.Load() != before {
+			if w := serveWithAuth(closed, method, e.target(), "Bearer "+testToken); w.Code != 405 || b.changes.Load() != before {
 				t.Errorf("%s %s: %d", method, e.path, w.Code)
 			}
 		}
@@ -119,7 +119,7 @@ func TestEveryEndpointIsGuarded(t *testing.T) {
 	if changing < 12 {
 		t.Errorf("only %d endpoints that change something", changing)
 	}
-	for _, path := range append(slices.Clone(open), readers...) {
+	for _, path := range append(slices.Clone(publicPaths), readPaths...) {
 		if !seen[path] {
 			t.Errorf("%s is in no route any more", path)
 		}
@@ -132,7 +132,7 @@ func TestForeignForm(t *testing.T) {
 	b := &fakeBackend{}
 	s := guardedServer(t, b, Tokens{Admin: []string{adminToken}, Read: []string{readToken}})
 	for _, e := range s.routes() {
-		if slices.Contains(open, e.path) {
+		if slices.Contains(publicPaths, e.path) {
 			continue
 		}
 		for _, kind := range []string{"application/x-www-form-urlencoded", "multipart/form-data; boundary=x", "text/plain"} {
@@ -150,7 +150,7 @@ func TestForeignForm(t *testing.T) {
 		}
 		for _, query := range []string{"&token=", "&access_token=", "&authorization=Bearer "} {
 			target := strings.ReplaceAll(e.target()+query+adminToken, " ", "%20")
-			if w := try(s, e.methods[0], target, ""); w.Code != 401 {
+			if w := serveWithAuth(s, e.methods[0], target, ""); w.Code != 401 {
 				t.Errorf("%s: %d: a token in the address is taken", target, w.Code)
 			}
 		}
@@ -175,7 +175,7 @@ func TestForeignForm(t *testing.T) {
 func TestAccessIsReplaced(t *testing.T) {
 	b := &fakeBackend{}
 	s := guardedServer(t, b, Tokens{Read: []string{readToken}})
-	code := func(method, target, token string) int { return try(s, method, target, "Bearer "+token).Code }
+	code := func(method, target, token string) int { return serveWithAuth(s, method, target, "Bearer "+token).Code }
 	if got := code("POST", "/v1/pause", adminToken); got != 401 {
 		t.Errorf("an admin token before it holds: %d", got)
 	}

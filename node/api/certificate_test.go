@@ -35,12 +35,12 @@ type authority struct {
 func newAuthority(t *testing.T, name string) *authority {
 	t.Helper()
 	a := &authority{t: t, dir: t.TempDir()}
-	a.cert, a.key, a.file, _ = a.make(name, &x509.Certificate{IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign})
+	a.cert, a.key, a.file, _ = a.issue(name, &x509.Certificate{IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign})
 	return a
 }
 
 // issue creates a key and a certificate, writes both to files, and returns them with their paths.
-func (a *authority) make(name string, c *x509.Certificate) (*x509.Certificate, *ecdsa.PrivateKey, string, string) {
+func (a *authority) issue(name string, c *x509.Certificate) (*x509.Certificate, *ecdsa.PrivateKey, string, string) {
 	a.t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -68,19 +68,19 @@ func (a *authority) make(name string, c *x509.Certificate) (*x509.Certificate, *
 		a.t.Fatal(err)
 	}
 	certFile, keyFile := filepath.Join(a.dir, name+".crt"), filepath.Join(a.dir, name+".key")
-	put(a.t, certFile, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
-	put(a.t, keyFile, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: secret}))
+	mustWriteFile(a.t, certFile, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
+	mustWriteFile(a.t, keyFile, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: secret}))
 	return cert, key, certFile, keyFile
 }
 
-func put(t *testing.T, path string, body []byte) {
+func mustWriteFile(t *testing.T, path string, body []byte) {
 	t.Helper()
 	if err := replaceFile(path, body, 0o600); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func get(t *testing.T, path string) []byte {
+func mustReadFile(t *testing.T, path string) []byte {
 	t.Helper()
 	body, err := os.ReadFile(path)
 	if err != nil {
@@ -100,26 +100,26 @@ func (a *authority) server(name string, hosts ...string) Files {
 			c.DNSNames = append(c.DNSNames, h)
 		}
 	}
-	_, _, cert, key := a.make(name, c)
+	_, _, cert, key := a.issue(name, c)
 	return Files{Cert: cert, Key: key}
 }
 
 // tlsServer is a TLS server that records its endpoint in a data directory, as a node does.
-type secured struct {
+type tlsServer struct {
 	dataDir string
 	address string
 	cert    *Certificate
 	log     *bytes.Buffer
 }
 
-func startSecured(t *testing.T, files Files, local *x509.Certificate, dataDir string) *secured {
+func startTLSServer(t *testing.T, files Files, local *x509.Certificate, dataDir string) *tlsServer {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &secured{dataDir: dataDir, address: ln.Addr().String(), log: new(bytes.Buffer)}
-	put(t, filepath.Join(dataDir, TokenFile), []byte(testToken))
+	s := &tlsServer{dataDir: dataDir, address: ln.Addr().String(), log: new(bytes.Buffer)}
+	mustWriteFile(t, filepath.Join(dataDir, TokenFile), []byte(testToken))
 	log := slog.New(slog.NewTextHandler(s.log, nil))
 	s.cert, err = OpenCertificate(files, local, func(pin string) error {
 		return WriteEndpoint(dataDir, Endpoint{Address: s.address, Pin: pin})
@@ -129,7 +129,7 @@ func startSecured(t *testing.T, files Files, local *x509.Certificate, dataDir st
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
-	server := New(Config{Backend: &fakeBackend{}, Tokens: ofCluster(testToken), TLS: s.cert.TLS(), Logger: slog.New(slog.DiscardHandler)})
+	server := New(Config{Backend: &fakeBackend{}, Tokens: clusterTokens(testToken), TLS: s.cert.TLS(), Logger: slog.New(slog.DiscardHandler)})
 	go func() { done <- server.Run(ctx, ln) }()
 	t.Cleanup(func() {
 		cancel()
@@ -140,7 +140,7 @@ func startSecured(t *testing.T, files Files, local *x509.Certificate, dataDir st
 	return s
 }
 
-func (s *secured) remote(t *testing.T, ca, cert, key string) error {
+func (s *tlsServer) remote(t *testing.T, ca, cert, key string) error {
 	t.Helper()
 	cfg, err := RemoteTLS(ca, cert, key)
 	if err != nil {
@@ -149,7 +149,7 @@ func (s *secured) remote(t *testing.T, ca, cert, key string) error {
 	return (&Client{Address: s.address, TLS: cfg}).Ready(t.Context())
 }
 
-func (s *secured) local(t *testing.T) error {
+func (s *tlsServer) local(t *testing.T) error {
 	t.Helper()
 	c, err := LocalClient(s.dataDir)
 	if err != nil {
@@ -158,7 +158,7 @@ func (s *secured) local(t *testing.T) error {
 	return c.Ready(t.Context())
 }
 
-func wants(t *testing.T, what string, err error, text string) {
+func checkError(t *testing.T, what string, err error, text string) {
 	t.Helper()
 	if (err == nil) != (text == "") || err != nil && !strings.Contains(err.Error(), text) {
 		t.Errorf("%s: %v, want %q", what, err, text)
@@ -169,25 +169,25 @@ func wants(t *testing.T, what string, err error, text string) {
 // regardless of the name.
 func TestTLS(t *testing.T) {
 	ca, other := newAuthority(t, "ca"), newAuthority(t, "other")
-	s := startSecured(t, ca.server("here", "127.0.0.1"), nil, t.TempDir())
-	wants(t, "trusted", s.remote(t, ca.file, "", ""), "")
-	wants(t, "another authority", s.remote(t, other.file, "", ""), "certificate signed by unknown authority")
-	wants(t, "this host's authorities", s.remote(t, "", "", ""), "certificate signed by unknown authority")
-	wants(t, "local", s.local(t), "")
-	wants(t, "without TLS", (&Client{Address: s.address}).Ready(t.Context()), "it speaks TLS only: name it as https://")
+	s := startTLSServer(t, ca.server("here", "127.0.0.1"), nil, t.TempDir())
+	checkError(t, "trusted", s.remote(t, ca.file, "", ""), "")
+	checkError(t, "another authority", s.remote(t, other.file, "", ""), "certificate signed by unknown authority")
+	checkError(t, "this host's authorities", s.remote(t, "", "", ""), "certificate signed by unknown authority")
+	checkError(t, "local", s.local(t), "")
+	checkError(t, "without TLS", (&Client{Address: s.address}).Ready(t.Context()), "it speaks TLS only: name it as https://")
 
-	elsewhere := startSecured(t, ca.server("elsewhere", "lsnode.example.com"), nil, t.TempDir())
-	wants(t, "another name", elsewhere.remote(t, ca.file, "", ""), "cannot validate certificate for 127.0.0.1")
-	wants(t, "local, another name", elsewhere.local(t), "")
+	elsewhere := startTLSServer(t, ca.server("elsewhere", "lsnode.example.com"), nil, t.TempDir())
+	checkError(t, "another name", elsewhere.remote(t, ca.file, "", ""), "cannot validate certificate for 127.0.0.1")
+	checkError(t, "local, another name", elsewhere.local(t), "")
 
 	// Simulate another server on the recorded port, with a certificate from the same CA.
 	if err := WriteEndpoint(elsewhere.dataDir, Endpoint{Address: s.address, Pin: elsewhere.cert.Pin()}); err != nil {
 		t.Fatal(err)
 	}
-	wants(t, "another key", elsewhere.local(t), "something else listens there")
+	checkError(t, "another key", elsewhere.local(t), "something else listens there")
 
 	old := &tls.Config{InsecureSkipVerify: true, MaxVersion: tls.VersionTLS11, MinVersion: tls.VersionTLS10}
-	wants(t, "TLS 1.1", (&Client{Address: s.address, TLS: old}).Ready(t.Context()), "protocol version")
+	checkError(t, "TLS 1.1", (&Client{Address: s.address, TLS: old}).Ready(t.Context()), "protocol version")
 	pool, err := certificate.ReadPool(ca.file, "")
 	if err != nil {
 		t.Fatal(err)
@@ -209,36 +209,36 @@ func TestTLS(t *testing.T) {
 func TestCertificateIsRenewed(t *testing.T) {
 	first, second := newAuthority(t, "first"), newAuthority(t, "second")
 	files := first.server("here", "127.0.0.1")
-	s := startSecured(t, files, nil, t.TempDir())
-	wants(t, "at first", s.remote(t, first.file, "", ""), "")
+	s := startTLSServer(t, files, nil, t.TempDir())
+	checkError(t, "at first", s.remote(t, first.file, "", ""), "")
 	next := second.server("here", "127.0.0.1")
-	look := s.cert.Expire // as if a second had passed
+	expire := s.cert.Expire // as if a second had passed
 	old := s.cert.Pin()
-	put(t, files.Cert, get(t, next.Cert))
+	mustWriteFile(t, files.Cert, mustReadFile(t, next.Cert))
 	for range 3 {
-		look()
-		wants(t, "half renewed", s.remote(t, first.file, "", ""), "")
+		expire()
+		checkError(t, "half renewed", s.remote(t, first.file, "", ""), "")
 	}
 	if n := strings.Count(s.log.String(), "private key does not match public key"); n != 1 || !strings.Contains(s.log.String(), files.Key) {
 		t.Errorf("said %d times: %s", n, s.log)
 	}
-	wants(t, "a reload of half", s.cert.Reload(), "give a certificate and the key that it was made for")
-	put(t, files.Key, get(t, next.Key))
-	look()
-	wants(t, "renewed", s.remote(t, second.file, "", ""), "")
-	wants(t, "the old one", s.remote(t, first.file, "", ""), "unknown authority")
-	wants(t, "local", s.local(t), "")
+	checkError(t, "a reload of half", s.cert.Reload(), "give a certificate and the key that it was made for")
+	mustWriteFile(t, files.Key, mustReadFile(t, next.Key))
+	expire()
+	checkError(t, "renewed", s.remote(t, second.file, "", ""), "")
+	checkError(t, "the old one", s.remote(t, first.file, "", ""), "unknown authority")
+	checkError(t, "local", s.local(t), "")
 	if s.cert.Pin() == old {
 		t.Error("the key is the same")
 	}
 	if err := os.Remove(files.Key); err != nil {
 		t.Fatal(err)
 	}
-	look()
-	wants(t, "without files", s.remote(t, second.file, "", ""), "")
+	expire()
+	checkError(t, "without files", s.remote(t, second.file, "", ""), "")
 	next = first.server("here", "127.0.0.1") // Reload applies new files at the same paths immediately
-	wants(t, "reload", s.cert.Reload(), "")
-	wants(t, "reloaded", s.remote(t, first.file, "", ""), "")
+	checkError(t, "reload", s.cert.Reload(), "")
+	checkError(t, "reloaded", s.remote(t, first.file, "", ""), "")
 }
 
 // If client CAs are configured, a client needs either a certificate signed by one of them or the local
@@ -252,24 +252,24 @@ func TestClientCertificates(t *testing.T) {
 	}
 	files := ca.server("here", "127.0.0.1")
 	files.ClientCA = clients.file
-	s := startSecured(t, files, local, dir)
+	s := startTLSServer(t, files, local, dir)
 	client := func(a *authority, name string, use x509.ExtKeyUsage, until time.Time) error {
-		_, _, cert, key := a.make(name, &x509.Certificate{ExtKeyUsage: []x509.ExtKeyUsage{use}, NotAfter: until})
+		_, _, cert, key := a.issue(name, &x509.Certificate{ExtKeyUsage: []x509.ExtKeyUsage{use}, NotAfter: until})
 		return s.remote(t, ca.file, cert, key)
 	}
 	soon := time.Now().Add(time.Hour)
-	wants(t, "signed", client(clients, "good", x509.ExtKeyUsageClientAuth, soon), "")
-	wants(t, "local", s.local(t), "")
+	checkError(t, "signed", client(clients, "good", x509.ExtKeyUsageClientAuth, soon), "")
+	checkError(t, "local", s.local(t), "")
 	const refused = "tls: "
-	wants(t, "none", s.remote(t, ca.file, "", ""), refused)
-	wants(t, "another authority's", client(other, "bad", x509.ExtKeyUsageClientAuth, soon), refused)
-	wants(t, "a server's", client(clients, "server", x509.ExtKeyUsageServerAuth, soon), refused)
-	wants(t, "expired", client(clients, "old", x509.ExtKeyUsageClientAuth, time.Now().Add(-time.Minute)), refused)
+	checkError(t, "none", s.remote(t, ca.file, "", ""), refused)
+	checkError(t, "another authority's", client(other, "bad", x509.ExtKeyUsageClientAuth, soon), refused)
+	checkError(t, "a server's", client(clients, "server", x509.ExtKeyUsageServerAuth, soon), refused)
+	checkError(t, "expired", client(clients, "old", x509.ExtKeyUsageClientAuth, time.Now().Add(-time.Minute)), refused)
 	// A local certificate with the same name is rejected if the running node did not create it.
 	if _, err := MakeLocalCertificate(dir); err != nil {
 		t.Fatal(err)
 	}
-	wants(t, "one of another start", s.local(t), refused)
+	checkError(t, "one of another start", s.local(t), refused)
 	info, err := os.Stat(filepath.Join(dir, clientFile))
 	if err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("%v, %v", info, err)
@@ -281,7 +281,7 @@ func TestWrongCertificateFiles(t *testing.T) {
 	good, other := ca.server("good", "127.0.0.1"), ca.server("other", "127.0.0.1")
 	none := filepath.Join(t.TempDir(), "none")
 	text := filepath.Join(t.TempDir(), "text")
-	put(t, text, []byte("nothing"))
+	mustWriteFile(t, text, []byte("nothing"))
 	for _, tt := range []struct {
 		name  string
 		files Files
@@ -297,7 +297,7 @@ func TestWrongCertificateFiles(t *testing.T) {
 	} {
 		_, err := OpenCertificate(tt.files, nil, func(string) error { return nil }, slog.New(slog.DiscardHandler))
 		for _, want := range tt.want {
-			wants(t, tt.name, err, want)
+			checkError(t, tt.name, err, want)
 		}
 	}
 }
@@ -321,7 +321,7 @@ func TestParseURL(t *testing.T) {
 		{"n1", "", false, "want HOST:PORT"},
 	} {
 		address, secure, err := ParseURL(tt.text)
-		wants(t, tt.text, err, tt.err)
+		checkError(t, tt.text, err, tt.err)
 		if err == nil && (address != tt.address || secure != tt.secure) {
 			t.Errorf("%s: %s, %t", tt.text, address, secure)
 		}
@@ -332,14 +332,14 @@ func TestParseURL(t *testing.T) {
 // token.
 func TestLocalClientKeepsTheToken(t *testing.T) {
 	dir := t.TempDir()
-	put(t, filepath.Join(dir, TokenFile), []byte(testToken))
+	mustWriteFile(t, filepath.Join(dir, TokenFile), []byte(testToken))
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	heard := make(chan string, 10)
+	received := make(chan string, 10)
 	srv := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		heard <- r.Header.Get("Authorization")
+		received <- r.Header.Get("Authorization")
 		if r.Header.Get("Authorization") == "" {
 			writeError(w, 401, "a token")
 			return
@@ -361,7 +361,7 @@ func TestLocalClientKeepsTheToken(t *testing.T) {
 			t.Errorf("closed %t: %v", closed, err)
 		}
 	}
-	if a, b, c := <-heard, <-heard, <-heard; a != "" || b != "" || c != "Bearer "+testToken || len(heard) > 0 {
+	if a, b, c := <-received, <-received, <-received; a != "" || b != "" || c != "Bearer "+testToken || len(received) > 0 {
 		t.Errorf("it was told %q, %q, %q", a, b, c)
 	}
 }

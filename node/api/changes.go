@@ -64,26 +64,26 @@ func (s *Server) changes(w http.ResponseWriter, r *http.Request) {
 		notFound(w, r)
 		return
 	}
-	leave, ok := s.enterWait(w, "follow changes")
+	release, ok := s.acquireWaitSlot(w, "follow changes")
 	if !ok {
 		return
 	}
-	defer leave()
+	defer release()
 	query := r.URL.Query()
 	since := cmp.Or(r.Header.Get("Last-Event-ID"), query.Get("since")) // a reconnecting browser sends both
 
 	var out *eventStream // nil until the first change arrives, so that errors can still set the status code
-	err := s.cfg.Changes.Changes(r.Context(), query.Get("changes"), since, listOf(r, "tables"), func(c Change) error {
+	err := s.cfg.Changes.Changes(r.Context(), query.Get("changes"), since, listParam(r, "tables"), func(c Change) error {
 		if revoked(r.Context()) { // a reader that is catching up may never wait, and so never notice
 			return ErrRevoked
 		}
 		if out == nil {
-			out = beginEvents(w)
+			out = newEventStream(w)
 		}
 		return out.change(c)
 	})
 	if out == nil && err != nil && !rejectRevoked(w, r) {
-		writeError(w, codeOf(err), err.Error())
+		writeError(w, statusCodeOf(err), err.Error())
 	}
 }
 
@@ -138,7 +138,7 @@ func (c *Client) streamChanges(ctx context.Context, db, since string, tables []s
 // readChanges parses the server-sent events written by a node and calls each for every change.
 func readChanges(r io.Reader, each func(Change) error) error {
 	in := bufio.NewReaderSize(r, eventBuffer)
-	var now Change
+	var change Change
 	for {
 		line, err := readLine(in)
 		if err != nil {
@@ -147,18 +147,18 @@ func readChanges(r io.Reader, each func(Change) error) error {
 		field, value, _ := bytes.Cut(line, []byte(": "))
 		switch string(field) {
 		case "id":
-			now.ID = string(value)
+			change.ID = string(value)
 		case "event":
-			now.Type = string(value)
+			change.Type = string(value)
 		case "data":
-			now.Data = value
+			change.Data = value
 		case "":
-			if now.ID != "" {
-				if err := each(now); err != nil {
+			if change.ID != "" {
+				if err := each(change); err != nil {
 					return err
 				}
 			}
-			now = Change{}
+			change = Change{}
 		}
 	}
 }

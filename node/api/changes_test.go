@@ -23,7 +23,7 @@ func (fakeChanges) Changes(_ context.Context, db, since string, tables []string,
 }
 
 func TestChanges(t *testing.T) {
-	c, stop := start(t, Config{Backend: &fakeBackend{}, Events: eventLog(t, 1), Changes: fakeChanges{}, Tokens: ofCluster(testToken)})
+	c, stop := start(t, Config{Backend: &fakeBackend{}, Events: eventLog(t, 1), Changes: fakeChanges{}, Tokens: clusterTokens(testToken)})
 	c.Token = testToken
 	var got []string
 	err := c.Changes(t.Context(), "app", "x-5", []string{"orders", "notes"}, func(c Change) error {
@@ -34,8 +34,8 @@ func TestChanges(t *testing.T) {
 	if err != io.EOF || fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Errorf("%v\n%q\nwant %q", err, got, want)
 	}
-	answer := new(Error)
-	if err := c.Changes(t.Context(), "nosuch", "", nil, nil); !errors.As(err, &answer) || answer.Code != 404 {
+	resp := new(Error)
+	if err := c.Changes(t.Context(), "nosuch", "", nil, nil); !errors.As(err, &resp) || resp.Code != 404 {
 		t.Errorf("of no database: %v", err)
 	}
 	if err := stop(); err != nil {
@@ -49,7 +49,7 @@ func TestChangesTakeTheClustersToken(t *testing.T) {
 		s := guardedServer(t, &fakeBackend{}, tokens)
 		s.cfg.Changes = fakeChanges{}
 		for header, want := range map[string]int{"": 401, "Bearer " + adminToken: 401, "Bearer " + readToken: 401, "Bearer " + testToken: 200} {
-			if w := try(s, http.MethodGet, "/v1/events?changes=app", header); w.Code != want || (w.Code != 200) != (!strings.Contains(w.Body.String(), "event: change")) {
+			if w := serveWithAuth(s, http.MethodGet, "/v1/events?changes=app", header); w.Code != want || (w.Code != 200) != (!strings.Contains(w.Body.String(), "event: change")) {
 				t.Errorf("with %q: %d %.200s", header, w.Code, w.Body)
 			}
 		}

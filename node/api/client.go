@@ -15,7 +15,7 @@ import (
 )
 
 // maxResponse is the maximum number of bytes that a client reads from one response.
-const maxAnswer = 64 << 20
+const maxResponse = 64 << 20
 
 // Client sends requests to one node. It is safe for concurrent use.
 type Client struct {
@@ -73,20 +73,20 @@ func (c *Client) Ready(ctx context.Context) error {
 // first.
 func (c *Client) Wait(ctx context.Context, db, bookmark string, timeout time.Duration) (Reached, error) {
 	query := url.Values{"bookmark": {bookmark}, "timeout": {timeout.String()}}
-	return getAs[Reached](ctx, c, pathOf(db, "wait"), query)
+	return getAs[Reached](ctx, c, databasePath(db, "wait"), query)
 }
 
 // Sync blocks until everything committed to the database before the call is durable on a quorum. The node
 // must be the primary. If the timeout expires first, Sync returns an [*Error] with code 504.
 func (c *Client) Sync(ctx context.Context, db string, timeout time.Duration) (Synced, error) {
-	return postAs[Synced](ctx, c, pathOf(db, "sync"), within(timeout))
+	return postAs[Synced](ctx, c, databasePath(db, "sync"), timeoutQuery(timeout))
 }
 
 // SyncArchived is like [Client.Sync] but also waits until the commits are in the archive. It returns an
 // error if the node's version is too old to support this.
 func (c *Client) SyncArchived(ctx context.Context, db string, timeout time.Duration) (Synced, error) {
 	query := url.Values{"timeout": {timeout.String()}, "archived": {"true"}}
-	synced, err := postAs[Synced](ctx, c, pathOf(db, "sync"), query)
+	synced, err := postAs[Synced](ctx, c, databasePath(db, "sync"), query)
 	if err == nil && !synced.Archived {
 		err = fmt.Errorf("sync %s: a majority has it, and the node at %s can't tell whether the archive has: it runs an earlier version of lsnode",
 			db, c.Address)
@@ -97,11 +97,11 @@ func (c *Client) SyncArchived(ctx context.Context, db string, timeout time.Durat
 // Verify compares a database across all nodes. The node must be the primary. If deep is set, each node
 // reads every page from disk and repairs damaged pages.
 func (c *Client) Verify(ctx context.Context, db string, deep bool, timeout time.Duration) (Verified, error) {
-	query := within(timeout)
+	query := timeoutQuery(timeout)
 	if deep {
 		query.Set("deep", "true")
 	}
-	return postAs[Verified](ctx, c, pathOf(db, "verify"), query)
+	return postAs[Verified](ctx, c, databasePath(db, "verify"), query)
 }
 
 // SQL runs a JSON-encoded pipeline of libSQL's Hrana protocol and returns the response. waits selects what
@@ -120,7 +120,7 @@ func (c *Client) SQL(ctx context.Context, db string, pipeline []byte, waits stri
 // Switchover transfers the primary role to the named node, or to the best candidate if to is empty. It
 // returns once the new primary accepts writes.
 func (c *Client) Switchover(ctx context.Context, to string, timeout time.Duration) (Switched, error) {
-	query := within(timeout)
+	query := timeoutQuery(timeout)
 	if to != "" {
 		query.Set("to", to)
 	}
@@ -129,7 +129,7 @@ func (c *Client) Switchover(ctx context.Context, to string, timeout time.Duratio
 
 // Leave removes the node from its cluster and stops it.
 func (c *Client) Leave(ctx context.Context, timeout time.Duration) error {
-	return c.do(ctx, http.MethodPost, "/v1/leave", within(timeout))
+	return c.do(ctx, http.MethodPost, "/v1/leave", timeoutQuery(timeout))
 }
 
 // Remove removes another, dead node from the cluster.
@@ -153,12 +153,12 @@ type request struct {
 }
 
 // databasePath returns the URL path of a per-database endpoint.
-func pathOf(db, endpoint string) string {
+func databasePath(db, endpoint string) string {
 	return "/v1/databases/" + url.PathEscape(db) + "/" + endpoint
 }
 
 // timeoutQuery returns a query that contains only the timeout parameter.
-func within(timeout time.Duration) url.Values { return url.Values{"timeout": {timeout.String()}} }
+func timeoutQuery(timeout time.Duration) url.Values { return url.Values{"timeout": {timeout.String()}} }
 
 func (c *Client) sendWith(ctx context.Context, token string, q request) (*http.Response, error) {
 	u := url.URL{Scheme: "http", Host: c.Address}
@@ -203,7 +203,7 @@ func (c *Client) sendWith(ctx context.Context, token string, q request) (*http.R
 func (c *Client) open(ctx context.Context, q request) (*http.Response, error) {
 	resp, err := c.sendRequest(ctx, q)
 	if err == nil && resp.StatusCode != http.StatusOK {
-		return nil, c.answer(resp, nil)
+		return nil, c.readResponse(resp, nil)
 	}
 	return resp, err
 }
@@ -214,14 +214,14 @@ func (c *Client) do(ctx context.Context, method, path string, query url.Values) 
 	if err != nil {
 		return err
 	}
-	return c.answer(resp, nil)
+	return c.readResponse(resp, nil)
 }
 
 // call sends a request and decodes the JSON response.
 func call[T any](ctx context.Context, c *Client, q request) (result T, err error) {
 	resp, err := c.sendRequest(ctx, q)
 	if err == nil {
-		err = c.answer(resp, &result)
+		err = c.readResponse(resp, &result)
 	}
 	return result, err
 }
@@ -235,20 +235,20 @@ func postAs[T any](ctx context.Context, c *Client, path string, query url.Values
 }
 
 // readResponse reads and closes the response body, and passes it to decodeResponse.
-func (c *Client) answer(resp *http.Response, result any) error {
+func (c *Client) readResponse(resp *http.Response, result any) error {
 	defer resp.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxResponse))
 	if err != nil {
 		return fmt.Errorf("read answer of node at %s: %w", c.Address, err)
 	}
-	return c.result(resp.StatusCode, body, result)
+	return c.decodeResponse(resp.StatusCode, body, result)
 }
 
 // decodeResponse returns an error if code is not 200. Otherwise it decodes body into result, unless result
 // is nil.
-func (c *Client) result(code int, body []byte, result any) error {
+func (c *Client) decodeResponse(code int, body []byte, result any) error {
 	if code != http.StatusOK {
-		return answerError(c.Address, code, body)
+		return responseError(c.Address, code, body)
 	}
 	if result == nil {
 		return nil
@@ -261,7 +261,7 @@ func (c *Client) result(code int, body []byte, result any) error {
 
 // responseError converts a response other than 200 to an error. If the body is not in lsnode's error
 // format, another server may have responded, so the body is not quoted.
-func answerError(address string, code int, body []byte) error {
+func responseError(address string, code int, body []byte) error {
 	var e errorBody
 	if code == http.StatusBadRequest && bytes.Contains(body,
 		[]byte("HTTP request to an HTTPS server")) { // this text comes from net/http's server

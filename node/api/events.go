@@ -30,24 +30,24 @@ const (
 // instead.
 func (s *Server) events(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Query().Has("changes") {
-		s.guarded(needCluster, http.HandlerFunc(s.changes)).ServeHTTP(w, r)
+		s.requireAuth(needCluster, http.HandlerFunc(s.changes)).ServeHTTP(w, r)
 		return
 	}
 	if s.cfg.Events == nil {
 		notFound(w, r)
 		return
 	}
-	since, err := sinceOf(r, s.cfg.Events)
+	since, err := lastEventID(r, s.cfg.Events)
 	if err != nil {
 		writeError(w, http.StatusBadRequest, err.Error())
 		return
 	}
-	leave, ok := s.enterWait(w, "follow events")
+	release, ok := s.acquireWaitSlot(w, "follow events")
 	if !ok {
 		return
 	}
-	defer leave()
-	out := &eventWriter{eventStream: beginEvents(w), types: listOf(r, "types"), tables: listOf(r, "tables")}
+	defer release()
+	out := &eventWriter{eventStream: newEventStream(w), types: listParam(r, "types"), tables: listParam(r, "tables")}
 	if out.wants(events.Commit) {
 		defer s.cfg.Events.Attend()()
 	}
@@ -59,7 +59,7 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request) {
 
 // lastEventID returns the ID after which the stream starts, by default that of the newest event. The header
 // takes precedence, because a reconnecting browser sends it along with its original query.
-func sinceOf(r *http.Request, log *events.Log) (uint64, error) {
+func lastEventID(r *http.Request, log *events.Log) (uint64, error) {
 	for _, from := range []struct{ what, text string }{
 		{"header Last-Event-ID", r.Header.Get("Last-Event-ID")}, {"since", r.URL.Query().Get("since")},
 	} {
@@ -76,7 +76,7 @@ func sinceOf(r *http.Request, log *events.Log) (uint64, error) {
 }
 
 // listParam splits a comma-separated query parameter. It returns nil if the parameter is empty.
-func listOf(r *http.Request, name string) []string {
+func listParam(r *http.Request, name string) []string {
 	if list := r.URL.Query().Get(name); list != "" {
 		return strings.Split(list, ",")
 	}
@@ -144,16 +144,16 @@ func (o *eventWriter) write(e events.Event) (err error) {
 
 // eventStream is a response of server-sent events. It buffers events, so that a burst is sent in one write.
 type eventStream struct {
-	sender
+	flushWriter
 	buf []byte
 }
 
 // newEventStream sets the response headers and returns a stream whose first field is the browser's
 // reconnect delay.
-func beginEvents(w http.ResponseWriter) *eventStream {
+func newEventStream(w http.ResponseWriter) *eventStream {
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("X-Accel-Buffering", "no") // stop nginx from buffering the stream
-	return &eventStream{sender: newSender(w), buf: fmt.Appendf(nil, "retry: %d\n\n", eventRetry.Milliseconds())}
+	return &eventStream{flushWriter: newFlushWriter(w), buf: fmt.Appendf(nil, "retry: %d\n\n", eventRetry.Milliseconds())}
 }
 
 // flush sends the buffered events. It fails if the client does not accept them within writeTimeout. The
@@ -168,14 +168,16 @@ func (o *eventStream) flush() error {
 }
 
 // flushWriter writes a response in parts and flushes after each part.
-type sender struct {
+type flushWriter struct {
 	w       http.ResponseWriter
 	control *http.ResponseController
 }
 
-func newSender(w http.ResponseWriter) sender { return sender{w, http.NewResponseController(w)} }
+func newFlushWriter(w http.ResponseWriter) flushWriter {
+	return flushWriter{w, http.NewResponseController(w)}
+}
 
-func (o sender) send(part []byte) error {
+func (o flushWriter) send(part []byte) error {
 	_ = o.control.SetWriteDeadline(time.Now().Add(writeTimeout)) // fails for httptest's recorder, which has no deadlines
 	_, err := o.w.Write(part)
 	return errors.Join(err, o.control.Flush())

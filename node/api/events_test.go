@@ -29,7 +29,7 @@ func eventLog(t *testing.T, n int) *events.Log {
 }
 
 // collectEvents reads n events after since and returns a one-line summary of them.
-func heard(t *testing.T, c *Client, since int64, n int) string {
+func collectEvents(t *testing.T, c *Client, since int64, n int) string {
 	t.Helper()
 	var got []string
 	enough := errors.New("enough")
@@ -59,7 +59,7 @@ func TestEvents(t *testing.T) {
 		{1, 2, "0 gap, 3 roler3"},
 		{99, 2, "0 gap, 3 roler3"}, // an ID from a previous data directory
 	} {
-		if got := heard(t, c, tt.since, tt.n); got != tt.want {
+		if got := collectEvents(t, c, tt.since, tt.n); got != tt.want {
 			t.Errorf("since %d: %s, want %s", tt.since, got, tt.want)
 		}
 	}
@@ -143,7 +143,7 @@ func TestEventsAsked(t *testing.T) {
 	if err := stop(); err != nil {
 		t.Error(err)
 	}
-	if w := ask(t, &fakeBackend{}, "GET", "/v1/events", ""); w.Code != 404 {
+	if w := serveRequest(t, &fakeBackend{}, "GET", "/v1/events", ""); w.Code != 404 {
 		t.Errorf("without a log: %d", w.Code)
 	}
 }
@@ -175,7 +175,7 @@ func TestEventsUnread(t *testing.T) {
 	case <-time.After(time.Minute):
 		t.Fatal("adding waits for who reads nothing")
 	}
-	if got := heard(t, c, 19_999, 1); got != "20000 role" {
+	if got := collectEvents(t, c, 19_999, 1); got != "20000 role" {
 		t.Errorf("another reader got %s", got)
 	}
 	if err := stop(); err != nil {

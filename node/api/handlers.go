@@ -42,13 +42,13 @@ func (s *Server) status(w http.ResponseWriter, r *http.Request) {
 func (s *Server) primary(w http.ResponseWriter, r *http.Request) {
 	st := s.cfg.Backend.Status(r.Context())
 	if st.Role != RolePrimary {
-		writeError(w, http.StatusServiceUnavailable, fmt.Sprintf("%s is %s, %s", st.Node, st.Role, primaryIs(st)))
+		writeError(w, http.StatusServiceUnavailable, fmt.Sprintf("%s is %s, %s", st.Node, st.Role, describePrimary(st)))
 		return
 	}
 	writeJSON(w, http.StatusOK, map[string]any{"node": st.Node, "epoch": st.Epoch})
 }
 
-func primaryIs(st Status) string {
+func describePrimary(st Status) string {
 	if st.Primary == "" {
 		return "no primary is known"
 	}
@@ -63,7 +63,7 @@ func (s *Server) replica(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	st := s.cfg.Backend.Status(r.Context())
-	if why := notReplica(st, maxLag); why != "" {
+	if why := replicaProblem(st, maxLag); why != "" {
 		writeError(w, http.StatusServiceUnavailable, why)
 		return
 	}
@@ -72,7 +72,7 @@ func (s *Server) replica(w http.ResponseWriter, r *http.Request) {
 
 // replicaProblem returns "" if the node is a follower that streams all of its databases with a lag of at
 // most maxLag, and otherwise the reason why not. A negative maxLag means no limit.
-func notReplica(st Status, maxLag time.Duration) string {
+func replicaProblem(st Status, maxLag time.Duration) string {
 	if st.Role != RoleFollower {
 		return fmt.Sprintf("%s is %s, no follower", st.Node, st.Role)
 	}
@@ -119,11 +119,11 @@ func (s *Server) wait(w http.ResponseWriter, r *http.Request) {
 		writeError(w, http.StatusBadRequest, err.Error())
 		return
 	}
-	leave, ok := s.enterWait(w, "wait for "+name)
+	release, ok := s.acquireWaitSlot(w, "wait for "+name)
 	if !ok {
 		return
 	}
-	defer leave()
+	defer release()
 	ctx, cancel := context.WithTimeout(r.Context(), timeout)
 	defer cancel()
 	switch err := s.cfg.Backend.Wait(ctx, name, pos); {
@@ -134,13 +134,13 @@ func (s *Server) wait(w http.ResponseWriter, r *http.Request) {
 		writeError(w, http.StatusGatewayTimeout, fmt.Sprintf("transaction %s of %s is not visible within %s", pos.TXID, name,
 			timeout))
 	default:
-		writeError(w, codeOf(err), err.Error())
+		writeError(w, statusCodeOf(err), err.Error())
 	}
 }
 
 // acquireWaitSlot reserves one of the MaxWaits slots for long-running requests, and returns a function that
 // releases it. If no slot is free, it responds with 503 and returns false.
-func (s *Server) enterWait(w http.ResponseWriter, what string) (leave func(), ok bool) {
+func (s *Server) acquireWaitSlot(w http.ResponseWriter, what string) (release func(), ok bool) {
 	if s.waiting.Add(1) <= int64(s.cfg.MaxWaits) {
 		return func() { s.waiting.Add(-1) }, true
 	}
@@ -157,7 +157,7 @@ type Switched struct {
 }
 
 func (s *Server) switchover(w http.ResponseWriter, r *http.Request) {
-	s.change(w, r, func(ctx context.Context) (any, error) {
+	s.runChange(w, r, func(ctx context.Context) (any, error) {
 		if err := s.cfg.Backend.Switchover(ctx, r.URL.Query().Get("to")); err != nil {
 			return nil, err
 		}
@@ -167,7 +167,7 @@ func (s *Server) switchover(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Server) verify(w http.ResponseWriter, r *http.Request) {
-	s.change(w, r, func(ctx context.Context) (any, error) {
+	s.runChange(w, r, func(ctx context.Context) (any, error) {
 		return s.cfg.Backend.Verify(ctx, r.PathValue("name"), r.URL.Query().Get("deep") == "true")
 	})
 }
@@ -187,14 +187,14 @@ func (s *Server) remove(w http.ResponseWriter, r *http.Request) {
 			}
 		}
 	}
-	s.change(w, r, func(ctx context.Context) (any, error) { return struct{}{}, s.cfg.Backend.Remove(ctx, node) })
+	s.runChange(w, r, func(ctx context.Context) (any, error) { return struct{}{}, s.cfg.Backend.Remove(ctx, node) })
 }
 
 // runChange runs an operation that changes the cluster, limited by the request's timeout, and writes the
 // response. The operation continues if the client disconnects, because an interrupted switchover is worse
 // than an unobserved one. For the same reason, revoking the token does not cancel an operation that has
 // started.
-func (s *Server) change(w http.ResponseWriter, r *http.Request, do func(context.Context) (answer any, err error)) {
+func (s *Server) runChange(w http.ResponseWriter, r *http.Request, do func(context.Context) (resp any, err error)) {
 	timeout, err := durationParam(r, "timeout", changeTimeout)
 	if err != nil {
 		writeError(w, http.StatusBadRequest, err.Error())
@@ -205,19 +205,19 @@ func (s *Server) change(w http.ResponseWriter, r *http.Request, do func(context.
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), timeout)
 	defer cancel()
-	answer, err := do(ctx)
+	resp, err := do(ctx)
 	if err != nil {
-		writeError(w, codeOf(err), err.Error())
+		writeError(w, statusCodeOf(err), err.Error())
 		return
 	}
-	writeJSON(w, http.StatusOK, answer)
+	writeJSON(w, http.StatusOK, resp)
 }
 
 // durationParam parses a query parameter such as "1.5s" as a duration between 0 and maxTimeout.
-func durationParam(r *http.Request, name string, byDefault time.Duration) (time.Duration, error) {
+func durationParam(r *http.Request, name string, defaultValue time.Duration) (time.Duration, error) {
 	text := r.URL.Query().Get(name)
 	if text == "" {
-		return byDefault, nil
+		return defaultValue, nil
 	}
 	d, err := time.ParseDuration(text)
 	if err != nil || d < 0 || d > maxTimeout {

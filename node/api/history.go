@@ -89,7 +89,7 @@ func (s *Server) drill(w http.ResponseWriter, r *http.Request) {
 		writeError(w, http.StatusBadRequest, "drill: name it with ?kind=kill; a switchover is POST /v1/switchover")
 		return
 	}
-	s.change(w, r, func(ctx context.Context) (any, error) { return s.cfg.Backend.Drill(ctx) })
+	s.runChange(w, r, func(ctx context.Context) (any, error) { return s.cfg.Backend.Drill(ctx) })
 }
 
 // Drill kills the primary's lsnode process to simulate a crash. If the request is sent to the primary

@@ -31,7 +31,7 @@ func LocalClient(dataDir string) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Client{Address: e.Address, Reserve: func() string { return readingToken(dataDir) }}
+	c := &Client{Address: e.Address, Reserve: func() string { return tokenForReads(dataDir) }}
 	if e.Pin != "" {
 		c.TLS = pinnedTLS(dataDir)
 	}
@@ -41,7 +41,7 @@ func LocalClient(dataDir string) (*Client, error) {
 // tokenForReads returns the cluster token if the data directory says that reading requires a token, and
 // otherwise "". This avoids sending the token needlessly to a process that has taken over a dead node's
 // port.
-func readingToken(dataDir string) string {
+func tokenForReads(dataDir string) string {
 	e, err := ReadEndpoint(dataDir)
 	if err != nil || !e.Closed {
 		return ""

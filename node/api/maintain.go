@@ -49,10 +49,10 @@ type Pause struct {
 
 // addMaintenanceRoutes calls add for each endpoint that changes the cluster and responds with an empty
 // object.
-func (s *Server) maintain(change func(path string, h http.HandlerFunc)) {
+func (s *Server) addMaintenanceRoutes(add func(path string, h http.HandlerFunc)) {
 	act := func(path string, do func(ctx context.Context, r *http.Request) error) {
-		change(path, func(w http.ResponseWriter, r *http.Request) {
-			s.change(w, r, func(ctx context.Context) (any, error) { return struct{}{}, do(ctx, r) })
+		add(path, func(w http.ResponseWriter, r *http.Request) {
+			s.runChange(w, r, func(ctx context.Context) (any, error) { return struct{}{}, do(ctx, r) })
 		})
 	}
 	b := s.cfg.Backend
@@ -70,12 +70,12 @@ func (s *Server) maintain(change func(path string, h http.HandlerFunc)) {
 
 // Pause disables automatic failover until [Client.Resume] is called.
 func (c *Client) Pause(ctx context.Context, timeout time.Duration) error {
-	return c.do(ctx, http.MethodPost, "/v1/pause", within(timeout))
+	return c.do(ctx, http.MethodPost, "/v1/pause", timeoutQuery(timeout))
 }
 
 // Resume re-enables automatic failover.
 func (c *Client) Resume(ctx context.Context, timeout time.Duration) error {
-	return c.do(ctx, http.MethodPost, "/v1/resume", within(timeout))
+	return c.do(ctx, http.MethodPost, "/v1/resume", timeoutQuery(timeout))
 }
 
 // Reseed makes a follower compare its replicas with the primary's databases and fetch the pages that
@@ -86,10 +86,10 @@ func (c *Client) Reseed(ctx context.Context, node string, timeout time.Duration)
 
 // Register starts replicating the database at path on the primary's host.
 func (c *Client) Register(ctx context.Context, db, path string, timeout time.Duration) error {
-	return c.do(ctx, http.MethodPost, pathOf(db, "register"), url.Values{"path": {path}, "timeout": {timeout.String()}})
+	return c.do(ctx, http.MethodPost, databasePath(db, "register"), url.Values{"path": {path}, "timeout": {timeout.String()}})
 }
 
 // Unregister stops replication of a database on all nodes.
 func (c *Client) Unregister(ctx context.Context, db string, timeout time.Duration) error {
-	return c.do(ctx, http.MethodPost, pathOf(db, "unregister"), within(timeout))
+	return c.do(ctx, http.MethodPost, databasePath(db, "unregister"), timeoutQuery(timeout))
 }

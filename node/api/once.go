@@ -68,31 +68,31 @@ type OnceRunner interface {
 
 const (
 	// onceHeartbeat is the interval between keepalive lines on a once stream.
-	onceBeat = 5 * time.Second
+	onceHeartbeat = 5 * time.Second
 	// onceIdleTimeout is how long the client waits for a line before it considers the node dead.
-	onceSilence = 30 * time.Second
+	onceIdleTimeout = 30 * time.Second
 )
 
 // once streams the steps of a run-once command as lines of JSON. Empty lines are keepalives.
 func (s *Server) once(w http.ResponseWriter, r *http.Request) {
 	runner, ok := s.cfg.Backend.(OnceRunner)
 	query := r.URL.Query()
-	ask := Once{ID: query.Get("id"), Command: query.Get("command"), Digest: query.Get("digest"), Databases: query["db"],
+	req := Once{ID: query.Get("id"), Command: query.Get("command"), Digest: query.Get("digest"), Databases: query["db"],
 		Retry: query.Get("retry") == "true"}
-	if !ok || ask.ID == "" || ask.Digest == "" {
+	if !ok || req.ID == "" || req.Digest == "" {
 		writeError(w, http.StatusBadRequest, "once: name the release with ?id= and its command with ?command= and ?digest=")
 		return
 	}
-	leave, ok := s.enterWait(w, "run once")
+	release, ok := s.acquireWaitSlot(w, "run once")
 	if !ok {
 		return
 	}
-	defer leave()
+	defer release()
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	steps, ended := make(chan OnceStep), make(chan error, 1)
 	go func() { // the loop below waits for this goroutine
-		ended <- runner.Once(ctx, ask, func(step OnceStep) error {
+		ended <- runner.Once(ctx, req, func(step OnceStep) error {
 			// From here on the stream only shows that the command is running. Ending it would abort a migration
 			// halfway, so it outlives its token. Reporting the result needs a valid token again.
 			if step.Step == OnceRun && !exempt(ctx) {
@@ -107,8 +107,8 @@ func (s *Server) once(w http.ResponseWriter, r *http.Request) {
 		})
 	}()
 	w.Header().Set("Content-Type", "application/x-ndjson")
-	out := newSender(w)
-	tick := time.NewTicker(onceBeat)
+	out := newFlushWriter(w)
+	tick := time.NewTicker(onceHeartbeat)
 	defer tick.Stop()
 	for {
 		var err error
@@ -117,10 +117,10 @@ func (s *Server) once(w http.ResponseWriter, r *http.Request) {
 			err = out.writeLine(step)
 		case <-tick.C:
 			err = out.send([]byte{'\n'})
-		case why := <-ended:
-			if why != nil && ctx.Err() == nil && !errors.Is(why, ErrRevoked) {
+		case runErr := <-ended:
+			if runErr != nil && ctx.Err() == nil && !errors.Is(runErr, ErrRevoked) {
 				// a write error cannot be reported to the client
-				_ = out.writeLine(OnceStep{Step: OnceFailed, Text: why.Error()})
+				_ = out.writeLine(OnceStep{Step: OnceFailed, Text: runErr.Error()})
 			}
 			return
 		}
@@ -133,7 +133,7 @@ func (s *Server) once(w http.ResponseWriter, r *http.Request) {
 }
 
 // writeLine sends a value as a line of JSON.
-func (o sender) writeLine(v any) error {
+func (o flushWriter) writeLine(v any) error {
 	b, err := json.Marshal(v)
 	if err != nil {
 		return err
@@ -150,13 +150,13 @@ func (s *Server) endOnce(w http.ResponseWriter, r *http.Request) {
 	runner, ok := s.cfg.Backend.(OnceRunner)
 	query := r.URL.Query()
 	attempt, err := strconv.ParseUint(query.Get("attempt"), 10, 64)
-	status, bad := strconv.Atoi(query.Get("status"))
-	if !ok || err != nil || bad != nil {
+	status, statusErr := strconv.Atoi(query.Get("status"))
+	if !ok || err != nil || statusErr != nil {
 		writeError(w, http.StatusBadRequest, "once: say which one has ended, and how, with ?id=, ?attempt= and ?status=")
 		return
 	}
 	end := OnceEnd{ID: query.Get("id"), Attempt: attempt, Status: status, Databases: query["db"]}
-	s.change(w, r, func(ctx context.Context) (any, error) {
+	s.runChange(w, r, func(ctx context.Context) (any, error) {
 		bookmarks, err := runner.EndOnce(ctx, end)
 		return OnceEnded{Bookmarks: bookmarks}, err
 	})
@@ -165,25 +165,25 @@ func (s *Server) endOnce(w http.ResponseWriter, r *http.Request) {
 // Once asks the node to coordinate running a command once in the cluster. It calls each for every step,
 // until the final step arrives, ctx is done, or each returns an error. If the node disconnects first, Once
 // returns io.EOF or the connection's error.
-func (c *Client) Once(ctx context.Context, ask Once, each func(OnceStep) error) error {
+func (c *Client) Once(ctx context.Context, req Once, each func(OnceStep) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	silence := time.AfterFunc(onceSilence, cancel)
-	defer silence.Stop()
-	query := url.Values{"id": {ask.ID}, "command": {ask.Command}, "digest": {ask.Digest}, "db": ask.Databases,
-		"retry": {strconv.FormatBool(ask.Retry)}}
+	idle := time.AfterFunc(onceIdleTimeout, cancel)
+	defer idle.Stop()
+	query := url.Values{"id": {req.ID}, "command": {req.Command}, "digest": {req.Digest}, "db": req.Databases,
+		"retry": {strconv.FormatBool(req.Retry)}}
 	resp, err := c.open(ctx, request{method: http.MethodPost, path: "/v1/once", query: query})
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close()
-	in := bufio.NewReader(io.LimitReader(resp.Body, maxAnswer))
+	in := bufio.NewReader(io.LimitReader(resp.Body, maxResponse))
 	for {
 		line, err := in.ReadBytes('\n')
 		if err != nil {
 			return err
 		}
-		silence.Reset(onceSilence)
+		idle.Reset(onceIdleTimeout)
 		if len(bytes.TrimSpace(line)) == 0 {
 			continue
 		}

@@ -13,14 +13,14 @@ import (
 
 // Once sends OnceWaiting and OnceRun for the ID "run", and then blocks until the caller disconnects. For
 // any other ID it sends OnceDone immediately.
-func (b *fakeBackend) Once(ctx context.Context, ask Once, tell func(OnceStep) error) error {
-	if err := b.do(ctx, "once "+ask.ID); err != nil {
+func (b *fakeBackend) Once(ctx context.Context, req Once, send func(OnceStep) error) error {
+	if err := b.do(ctx, "once "+req.ID); err != nil {
 		return err
 	}
-	if ask.ID != "run" {
-		return tell(OnceStep{Step: OnceDone, Text: ask.Command, Bookmarks: map[string]string{"app": strings.Join(ask.Databases, "+")}})
+	if req.ID != "run" {
+		return send(OnceStep{Step: OnceDone, Text: req.Command, Bookmarks: map[string]string{"app": strings.Join(req.Databases, "+")}})
 	}
-	err := errors.Join(tell(OnceStep{Step: OnceWaiting, Text: "a primary"}), tell(OnceStep{Step: OnceRun, Attempt: 3}))
+	err := errors.Join(send(OnceStep{Step: OnceWaiting, Text: "a primary"}), send(OnceStep{Step: OnceRun, Attempt: 3}))
 	<-ctx.Done()
 	return errors.Join(err, b.do(context.WithoutCancel(ctx), "gone"))
 }

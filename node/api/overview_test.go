@@ -18,7 +18,7 @@ func TestHistoryJSON(t *testing.T) {
 		`"timeline":[{"at":"2026-01-02T03:04:05Z","step":"promoted","text":"n2 is promoted"}],` +
 		`"candidates":[{"node":"n2","positions":{"app":"1/0000000000000010"},"more":0}],"quarantined_commits":2,` +
 		`"quarantined":[{"node":"n1","database":"app","id":"x","commits":2,"exact":true,"found":"2026-01-02T03:04:05Z"}]}]}` + "\n"
-	if w := ask(t, b, "GET", "/v1/history"); w.Code != 200 || w.Body.String() != want {
+	if w := serveRequest(t, b, "GET", "/v1/history"); w.Code != 200 || w.Body.String() != want {
 		t.Errorf("%d\n%swant\n%s", w.Code, w.Body, want)
 	}
 }
@@ -27,7 +27,7 @@ func TestHistoryJSON(t *testing.T) {
 func TestOverviewHasNoNulls(t *testing.T) {
 	const want = `{"status":{"cluster":"","node":"n1","id":"","role":"","epoch":0,"primary":"","nodes":[],"voters":{"may_fail":0},"databases":[],` +
 		`"archive":{"url":"","state":"off","databases":[]},"guard":{"state":"off","pid":0,"restarts":0,"error":""},"disks":[],"token":{"key_id":""}},"nodes":[],"restorable":[]}` + "\n"
-	if w := ask(t, &fakeBackend{status: Status{Node: "n1"}}, "GET", "/v1/overview"); w.Code != 200 || w.Body.String() != want {
+	if w := serveRequest(t, &fakeBackend{status: Status{Node: "n1"}}, "GET", "/v1/overview"); w.Code != 200 || w.Body.String() != want {
 		t.Errorf("%d\n%swant\n%s", w.Code, w.Body, want)
 	}
 }

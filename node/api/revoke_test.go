@@ -145,7 +145,7 @@ func TestRevokedTokenEndsRequests(t *testing.T) {
 			return err
 		},
 		"sync connection": func(n *rotatingNode, c *Client) error {
-			resp, err := c.sendRequest(n.ctx, request{method: http.MethodPost, path: pathOf("app", "sync"), upgrade: syncLine})
+			resp, err := c.sendRequest(n.ctx, request{method: http.MethodPost, path: databasePath("app", "sync"), upgrade: syncProtocol})
 			if err != nil {
 				return err
 			}

@@ -33,7 +33,7 @@ func (p Point) values() url.Values {
 }
 
 // parsePoint is the inverse of Point.values.
-func pointOf(query url.Values) (p Point, err error) {
+func parsePoint(query url.Values) (p Point, err error) {
 	p.Before = query.Get("or_before") == "true"
 	txid, at := query.Get("txid"), query.Get("timestamp")
 	switch {
@@ -65,12 +65,12 @@ type RolledBack struct {
 
 func (s *Server) rollback(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
-	to, err := pointOf(query)
+	to, err := parsePoint(query)
 	if err != nil {
 		writeError(w, http.StatusBadRequest, "rollback: "+err.Error())
 		return
 	}
-	s.change(w, r, func(ctx context.Context) (any, error) {
+	s.runChange(w, r, func(ctx context.Context) (any, error) {
 		return s.cfg.Backend.Rollback(ctx, r.PathValue("name"), to, query.Get("preview") == "true")
 	})
 }
@@ -84,5 +84,5 @@ func (c *Client) Rollback(ctx context.Context, db string, to Point, preview bool
 	if preview {
 		query.Set("preview", "true")
 	}
-	return postAs[RolledBack](ctx, c, pathOf(db, "rollback"), query)
+	return postAs[RolledBack](ctx, c, databasePath(db, "rollback"), query)
 }

@@ -62,12 +62,12 @@ func (s *Server) rotate(w http.ResponseWriter, r *http.Request) {
 	}
 	query := r.URL.Query()
 	want := Rotate{Token: body.Token, Force: query.Get("force") == "true", Cancel: query.Get("cancel") == "true"}
-	s.change(w, r, func(ctx context.Context) (any, error) { return s.cfg.Backend.RotateToken(ctx, want) })
+	s.runChange(w, r, func(ctx context.Context) (any, error) { return s.cfg.Backend.RotateToken(ctx, want) })
 }
 
 // RotateToken replaces the cluster token and returns once every node accepts only the new one.
 func (c *Client) RotateToken(ctx context.Context, r Rotate, timeout time.Duration) (Rotated, error) {
-	query := within(timeout)
+	query := timeoutQuery(timeout)
 	if r.Force {
 		query.Set("force", "true")
 	}

@@ -45,7 +45,7 @@ func TestRotateTokenBody(t *testing.T) {
 		r := httptest.NewRequest("POST", "/v1/token/rotate", strings.NewReader(body))
 		r.Header.Set("Authorization", "Bearer "+testToken)
 		w := httptest.NewRecorder()
-		New(Config{Backend: b, Tokens: ofCluster(testToken), Logger: slog.New(slog.DiscardHandler)}).Handler().ServeHTTP(w, r)
+		New(Config{Backend: b, Tokens: clusterTokens(testToken), Logger: slog.New(slog.DiscardHandler)}).Handler().ServeHTTP(w, r)
 		if w.Code != 400 || b.changes.Load() != 0 || strings.Contains(w.Body.String(), "secret") {
 			t.Errorf("%s: %d %s", body, w.Code, w.Body)
 		}

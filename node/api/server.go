@@ -83,8 +83,8 @@ func New(cfg Config) *Server {
 // Run serves requests on ln until ctx is done. It then closes ln, gives requests in flight a few seconds to
 // finish, and returns nil. If serving fails earlier, it returns the error.
 func (s *Server) Run(ctx context.Context, ln net.Listener) error {
-	requests, endRequests := context.WithCancel(context.WithoutCancel(ctx))
-	defer endRequests()
+	requests, cancelRequests := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancelRequests()
 	srv := &http.Server{
 		Handler:           s.Handler(),
 		ReadHeaderTimeout: s.readTimeout,
@@ -111,7 +111,7 @@ func (s *Server) Run(ctx context.Context, ln net.Listener) error {
 	}
 	// Cancel the request contexts, because streams and requests that wait for a commit would block the
 	// shutdown. Other requests get shutdownTimeout to finish.
-	endRequests()
+	cancelRequests()
 	grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
 	defer cancel()
 	if srv.Shutdown(grace) != nil {
@@ -123,46 +123,46 @@ func (s *Server) Run(ctx context.Context, ln net.Listener) error {
 
 // route is one endpoint.
 type route struct {
-	path    string
-	methods []string
-	need    need
-	do      http.HandlerFunc
-	body    int64 // request body limit in bytes; default maxBody
+	path      string
+	methods   []string
+	auth      authLevel
+	handler   http.HandlerFunc
+	bodyLimit int64 // request body limit in bytes; default maxBody
 }
 
 // routes returns the complete list of endpoints that [Server.Handler] serves.
 func (s *Server) routes() []route {
 	read, change := []string{http.MethodGet, http.MethodHead}, []string{http.MethodPost}
 	all := []route{
-		{path: "/livez", methods: read, need: needNothing, do: s.livez},
-		{path: "/readyz", methods: read, need: needNothing, do: s.readyz},
-		{path: "/primary", methods: read, need: needNothing, do: s.primary},
-		{path: "/replica", methods: read, need: needNothing, do: s.replica},
-		{path: "/metrics", methods: read, need: needRead, do: s.cfg.Metrics.ServeHTTP},
-		{path: "/v1/status", methods: read, need: needRead, do: s.status},
-		{path: "/v1/events", methods: read, need: needRead, do: s.events},
-		{path: "/v1/history", methods: read, need: needRead, do: s.history},
-		{path: "/v1/overview", methods: read, need: needRead, do: s.overview},
-		{path: "/v1/databases/{name}/wait", methods: read, need: needRead, do: s.wait},
+		{path: "/livez", methods: read, auth: needNothing, handler: s.livez},
+		{path: "/readyz", methods: read, auth: needNothing, handler: s.readyz},
+		{path: "/primary", methods: read, auth: needNothing, handler: s.primary},
+		{path: "/replica", methods: read, auth: needNothing, handler: s.replica},
+		{path: "/metrics", methods: read, auth: needRead, handler: s.cfg.Metrics.ServeHTTP},
+		{path: "/v1/status", methods: read, auth: needRead, handler: s.status},
+		{path: "/v1/events", methods: read, auth: needRead, handler: s.events},
+		{path: "/v1/history", methods: read, auth: needRead, handler: s.history},
+		{path: "/v1/overview", methods: read, auth: needRead, handler: s.overview},
+		{path: "/v1/databases/{name}/wait", methods: read, auth: needRead, handler: s.wait},
 		// a POST, but a read token is enough
-		{path: "/v1/databases/{name}/sync", methods: change, need: needRead, do: s.sync},
-		{path: "/v1/databases/{name}/verify", methods: change, need: needAdmin, do: s.verify},
-		{path: "/v1/databases/{name}/rollback", methods: change, need: needAdmin, do: s.rollback},
-		{path: "/v1/databases/{name}/snapshot", methods: change, need: needAdmin, do: s.snapshot},
-		{path: "/v1/databases/{name}/test-archive", methods: change, need: needAdmin, do: s.testArchive},
-		{path: "/v1/once", methods: change, need: needAdmin, do: s.once},
-		{path: "/v1/once/end", methods: change, need: needAdmin, do: s.endOnce},
-		{path: "/v1/switchover", methods: change, need: needAdmin, do: s.switchover},
-		{path: "/v1/drill", methods: change, need: needAdmin, do: s.drill},
-		{path: "/v1/token/rotate", methods: change, need: needAdmin, do: s.rotate},
-		{path: "/v1/remove", methods: change, need: needAdmin, do: s.remove},
+		{path: "/v1/databases/{name}/sync", methods: change, auth: needRead, handler: s.sync},
+		{path: "/v1/databases/{name}/verify", methods: change, auth: needAdmin, handler: s.verify},
+		{path: "/v1/databases/{name}/rollback", methods: change, auth: needAdmin, handler: s.rollback},
+		{path: "/v1/databases/{name}/snapshot", methods: change, auth: needAdmin, handler: s.snapshot},
+		{path: "/v1/databases/{name}/test-archive", methods: change, auth: needAdmin, handler: s.testArchive},
+		{path: "/v1/once", methods: change, auth: needAdmin, handler: s.once},
+		{path: "/v1/once/end", methods: change, auth: needAdmin, handler: s.endOnce},
+		{path: "/v1/switchover", methods: change, auth: needAdmin, handler: s.switchover},
+		{path: "/v1/drill", methods: change, auth: needAdmin, handler: s.drill},
+		{path: "/v1/token/rotate", methods: change, auth: needAdmin, handler: s.rotate},
+		{path: "/v1/remove", methods: change, auth: needAdmin, handler: s.remove},
 	}
 	if s.cfg.Page != nil { // the page's static files contain no cluster data, and the page prompts for a token itself
-		all = append(all, route{path: "/{$}", methods: read, need: needNothing, do: s.cfg.Page.ServeHTTP},
-			route{path: "/web/{file}", methods: read, need: needNothing, do: s.cfg.Page.ServeHTTP})
+		all = append(all, route{path: "/{$}", methods: read, auth: needNothing, handler: s.cfg.Page.ServeHTTP},
+			route{path: "/web/{file}", methods: read, auth: needNothing, handler: s.cfg.Page.ServeHTTP})
 	}
-	s.maintain(func(path string, h http.HandlerFunc) {
-		all = append(all, route{path: path, methods: change, need: needAdmin, do: h})
+	s.addMaintenanceRoutes(func(path string, h http.HandlerFunc) {
+		all = append(all, route{path: path, methods: change, auth: needAdmin, handler: h})
 	})
 	return append(all, s.sqlRoutes()...)
 }
@@ -171,9 +171,9 @@ func (s *Server) routes() []route {
 func (s *Server) Handler() http.Handler {
 	mux := http.NewServeMux()
 	for _, e := range s.routes() {
-		mux.Handle(e.path, bounded(only(s.guarded(e.need, e.do), e.methods...), cmp.Or(e.body, maxBody)))
+		mux.Handle(e.path, limitBody(allowMethods(s.requireAuth(e.auth, e.handler), e.methods...), cmp.Or(e.bodyLimit, maxBody)))
 	}
-	mux.Handle("/", bounded(http.HandlerFunc(notFound), maxBody))
+	mux.Handle("/", limitBody(http.HandlerFunc(notFound), maxBody))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
 		w.Header().Set("X-Content-Type-Options", "nosniff")
@@ -182,15 +182,15 @@ func (s *Server) Handler() http.Handler {
 }
 
 // limitBody limits request bodies to limit bytes.
-func bounded(h http.Handler, most int64) http.Handler {
+func limitBody(h http.Handler, limit int64) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		r.Body = http.MaxBytesReader(w, r.Body, most)
+		r.Body = http.MaxBytesReader(w, r.Body, limit)
 		h.ServeHTTP(w, r)
 	})
 }
 
 // allowMethods passes requests with one of the given methods to h, and responds to all others with 405.
-func only(h http.Handler, methods ...string) http.Handler {
+func allowMethods(h http.Handler, methods ...string) http.Handler {
 	allow := strings.Join(methods, ", ")
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if slices.Contains(methods, r.Method) {
@@ -232,7 +232,7 @@ func writeError(w http.ResponseWriter, code int, text string) {
 }
 
 // statusCodeOf returns the HTTP status code for a backend error.
-func codeOf(err error) int {
+func statusCodeOf(err error) int {
 	switch {
 	case errors.Is(err, ErrNoPrimary), errors.Is(err, ErrNotServed), errors.Is(err, ErrFewCopies):
 		return http.StatusServiceUnavailable

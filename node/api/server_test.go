@@ -97,9 +97,9 @@ func streaming(lagMS float64) Database {
 	return Database{Name: "app", Path: "/data/app.db", Epoch: 3, TXID: "0000000000000123", State: StateStreaming, LagMS: lagMS}
 }
 
-func ask(t *testing.T, b *fakeBackend, method, target string, header ...string) *httptest.ResponseRecorder {
+func serveRequest(t *testing.T, b *fakeBackend, method, target string, header ...string) *httptest.ResponseRecorder {
 	t.Helper()
-	s := New(Config{Backend: b, Tokens: ofCluster(testToken), Logger: slog.New(slog.DiscardHandler)})
+	s := New(Config{Backend: b, Tokens: clusterTokens(testToken), Logger: slog.New(slog.DiscardHandler)})
 	r := httptest.NewRequest(method, target, nil)
 	for _, h := range header {
 		name, value, _ := strings.Cut(h, ": ")
@@ -146,7 +146,7 @@ func TestReading(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			w := ask(t, tt.b, tt.method, tt.target)
+			w := serveRequest(t, tt.b, tt.method, tt.target)
 			if w.Code != tt.code || w.Body.String() != tt.body+"\n" {
 				t.Errorf("%s %s: %d %s\nwant %d %s", tt.method, tt.target, w.Code, w.Body, tt.code, tt.body)
 			}
@@ -173,11 +173,11 @@ func TestStatusJSON(t *testing.T) {
 		`"state":"primary","error":"","lag_ms":0.4,"lag_txids":0,` +
 		`"synced_txid":"0000000000000120","wal_bytes":4152,"size_bytes":8192,"quarantined":2}],` +
 		`"archive":{"url":"","state":"off","databases":[]},"guard":{"state":"off","pid":0,"restarts":0,"error":""},"disks":[],"token":{"key_id":""}}` + "\n"
-	if got := ask(t, b, "GET", "/v1/status").Body.String(); got != want {
+	if got := serveRequest(t, b, "GET", "/v1/status").Body.String(); got != want {
 		t.Errorf("got  %swant %s", got, want)
 	}
 	const empty = `{"cluster":"","node":"","id":"","role":"fenced","epoch":0,"primary":"","nodes":[],"voters":{"may_fail":0},"databases":[],"archive":{"url":"","state":"off","databases":[]},"guard":{"state":"off","pid":0,"restarts":0,"error":""},"disks":[],"token":{"key_id":""}}` + "\n"
-	if got := ask(t, &fakeBackend{status: Status{Role: RoleFenced}}, "GET", "/v1/status").Body.String(); got != empty {
+	if got := serveRequest(t, &fakeBackend{status: Status{Role: RoleFenced}}, "GET", "/v1/status").Body.String(); got != empty {
 		t.Errorf("got  %swant %s", got, empty)
 	}
 }
@@ -211,7 +211,7 @@ func TestWait(t *testing.T) {
 		{"/v1/databases/app/wait?timeout=2h&bookmark=" + bookmark, 400, `{"error":"timeout=2h: want a duration from 0s to 1h0m0s, such as 500ms or 5s"}`},
 	}
 	for _, tt := range tests {
-		if w := ask(t, b, "GET", tt.target); w.Code != tt.code || w.Body.String() != tt.body+"\n" {
+		if w := serveRequest(t, b, "GET", tt.target); w.Code != tt.code || w.Body.String() != tt.body+"\n" {
 			t.Errorf("GET %s: %d %s\nwant %d %s", tt.target, w.Code, w.Body, tt.code, tt.body)
 		}
 	}
@@ -281,7 +281,7 @@ func TestChanging(t *testing.T) {
 		{"POST", "/v1/switchover", "Authorization: bearer  " + testToken, 200, `{"primary":"n2","epoch":4}`},
 	}
 	for _, tt := range tests {
-		if w := ask(t, b, tt.method, tt.target, tt.header); w.Code != tt.code || w.Body.String() != tt.body+"\n" {
+		if w := serveRequest(t, b, tt.method, tt.target, tt.header); w.Code != tt.code || w.Body.String() != tt.body+"\n" {
 			t.Errorf("%s %s: %d %s\nwant %d %s", tt.method, tt.target, w.Code, w.Body, tt.code, tt.body)
 		}
 	}
@@ -296,13 +296,13 @@ func TestChangingNeedsTheToken(t *testing.T) {
 			"Authorization: " + testToken, "Authorization: Basic " + testToken, "Authorization: Bearer " + testToken + "x",
 		} {
 			b := &fakeBackend{}
-			w := ask(t, b, "POST", target, header)
+			w := serveRequest(t, b, "POST", target, header)
 			if w.Code != 401 || b.changes.Load() != 0 || !strings.HasPrefix(w.Body.String(), `{"error":"`) {
 				t.Errorf("POST %s with %q: %d %s, %d changes", target, header, w.Code, w.Body, b.changes.Load())
 			}
 		}
 		b := &fakeBackend{}
-		if w := ask(t, b, "GET", target, "Authorization: Bearer "+testToken); w.Code != 405 || w.Header().Get("Allow") != "POST" || b.changes.Load() != 0 {
+		if w := serveRequest(t, b, "GET", target, "Authorization: Bearer "+testToken); w.Code != 405 || w.Header().Get("Allow") != "POST" || b.changes.Load() != 0 {
 			t.Errorf("GET %s: %d", target, w.Code)
 		}
 	}
@@ -318,13 +318,13 @@ func TestChangingNeedsTheToken(t *testing.T) {
 }
 
 // clusterTokens returns a Config.Tokens function for a fixed list of tokens.
-func ofCluster(of ...string) func() []string { return func() []string { return of } }
+func clusterTokens(of ...string) func() []string { return func() []string { return of } }
 
 // start runs a server with the given configuration. It returns a client and a function that stops the
 // server.
 func start(t *testing.T, cfg Config) (*Client, func() error) {
 	t.Helper()
-	cfg.Tokens, cfg.Logger = ofCluster(testToken), slog.New(slog.DiscardHandler)
+	cfg.Tokens, cfg.Logger = clusterTokens(testToken), slog.New(slog.DiscardHandler)
 	return startServer(t, New(cfg))
 }
 

@@ -15,11 +15,11 @@ type Snapshotted struct {
 }
 
 func (s *Server) snapshot(w http.ResponseWriter, r *http.Request) {
-	s.change(w, r, func(ctx context.Context) (any, error) { return s.cfg.Backend.Snapshot(ctx, r.PathValue("name")) })
+	s.runChange(w, r, func(ctx context.Context) (any, error) { return s.cfg.Backend.Snapshot(ctx, r.PathValue("name")) })
 }
 
 // Snapshot writes a full snapshot of a database to the archive, including everything committed before the
 // call. The node must be the primary.
 func (c *Client) Snapshot(ctx context.Context, db string, timeout time.Duration) (Snapshotted, error) {
-	return postAs[Snapshotted](ctx, c, pathOf(db, "snapshot"), within(timeout))
+	return postAs[Snapshotted](ctx, c, databasePath(db, "snapshot"), timeoutQuery(timeout))
 }

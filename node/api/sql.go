@@ -64,7 +64,7 @@ const (
 )
 
 const (
-	maxSQL     = 16 << 20         // request body limit in bytes
+	maxSQLBody = 16 << 20         // request body limit in bytes
 	sqlTimeout = 30 * time.Second // time limit for reading a request and for each write of the response
 )
 
@@ -75,38 +75,38 @@ func (s *Server) sqlRoutes() (all []route) {
 		return nil
 	}
 	read, change := []string{http.MethodGet}, []string{http.MethodPost}
-	spoken := func(http.ResponseWriter, *http.Request) {} // a 200 response means that the protocol version is supported
+	supported := func(http.ResponseWriter, *http.Request) {} // a 200 response means that the protocol version is supported
 	for _, at := range []string{"/v2", "/v3", "/db/{name}/v2", "/db/{name}/v3"} {
-		all = append(all, route{path: at, methods: read, need: needNothing, do: spoken},
-			route{path: at + "/pipeline", methods: change, need: needNothing, do: s.pipeline, body: maxSQL})
+		all = append(all, route{path: at, methods: read, auth: needNothing, handler: supported},
+			route{path: at + "/pipeline", methods: change, auth: needNothing, handler: s.pipeline, bodyLimit: maxSQLBody})
 	}
 	for at, form := range map[string]hrana.Form{"/v3/cursor": hrana.FormCursor, "/db/{name}/v3/cursor": hrana.FormCursor,
 		"/db/{name}": hrana.FormStatements} {
-		do := func(w http.ResponseWriter, r *http.Request) { s.answerSQL(w, r, form) }
-		all = append(all, route{path: at, methods: change, need: needNothing, do: do, body: maxSQL})
+		do := func(w http.ResponseWriter, r *http.Request) { s.serveSQL(w, r, form) }
+		all = append(all, route{path: at, methods: change, auth: needNothing, handler: do, bodyLimit: maxSQLBody})
 	}
-	return append(all, route{path: "/db/{name}/version", methods: read, need: needNothing, do: version})
+	return append(all, route{path: "/db/{name}/version", methods: read, auth: needNothing, handler: serveSQLVersion})
 }
 
 // pipeline serves POST …/pipeline. The SQL handlers check the token themselves, because a token may be
 // limited to some databases.
 func (s *Server) pipeline(w http.ResponseWriter, r *http.Request) {
-	s.answerSQL(w, r, hrana.FormPipeline)
+	s.serveSQL(w, r, hrana.FormPipeline)
 }
 
 // serveSQLVersion reports the SQL dialect to DBeaver, which requests it without a token.
-func version(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "SQLite\n") }
+func serveSQLVersion(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "SQLite\n") }
 
-func (s *Server) answerSQL(w http.ResponseWriter, r *http.Request, form hrana.Form) {
+func (s *Server) serveSQL(w http.ResponseWriter, r *http.Request, form hrana.Form) {
 	q, valid, err := s.readSQL(w, r, form)
 	if err != nil {
-		failSQL(w, err)
+		writeSQLError(w, err)
 		return
 	}
-	answer, done, err := s.doSQL(r.Context(), q, valid)
+	resp, done, err := s.doSQL(r.Context(), q, valid)
 	defer done()
 	if err != nil {
-		failSQL(w, err)
+		writeSQLError(w, err)
 		return
 	}
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(sqlTimeout))
@@ -114,29 +114,29 @@ func (s *Server) answerSQL(w http.ResponseWriter, r *http.Request, form hrana.Fo
 	if form == hrana.FormCursor {
 		w.Header().Set("Content-Type", "application/x-ndjson")
 	}
-	if !answer.At.IsZero() {
-		w.Header().Set(headerBookmark, answer.At.Bookmark())
+	if !resp.At.IsZero() {
+		w.Header().Set(headerBookmark, resp.At.Bookmark())
 	}
-	if answer.Rows != nil {
-		passOn(w, answer.Rows)
+	if resp.Rows != nil {
+		streamRows(w, resp.Rows)
 		return
 	}
-	_, _ = w.Write(answer.Body) // the client may have disconnected
+	_, _ = w.Write(resp.Body) // the client may have disconnected
 }
 
 // streamRows copies rows to the client as they arrive, at the rate at which the client reads. It aborts the
 // response if the client stalls for sqlTimeout.
-func passOn(w http.ResponseWriter, rows io.ReadCloser) {
+func streamRows(w http.ResponseWriter, rows io.ReadCloser) {
 	defer rows.Close()
 	out, part := http.NewResponseController(w), make([]byte, 32<<10)
 	for {
 		n, err := rows.Read(part)
 		_ = out.SetWriteDeadline(time.Now().Add(sqlTimeout))
-		_, failed := w.Write(part[:n])
+		_, writeErr := w.Write(part[:n])
 		if err == io.EOF {
 			return
 		}
-		if err != nil || failed != nil || out.Flush() != nil {
+		if err != nil || writeErr != nil || out.Flush() != nil {
 			panic(http.ErrAbortHandler) // so that the client cannot mistake a truncated response for a complete one
 		}
 	}
@@ -146,10 +146,10 @@ func passOn(w http.ResponseWriter, rows io.ReadCloser) {
 func (s *Server) readSQL(w http.ResponseWriter, r *http.Request,
 	form hrana.Form) (q SQLRequest, valid func() bool, err error) {
 	q.Form = form
-	if err := q.read(r.Header); err != nil {
+	if err := q.parseHeaders(r.Header); err != nil {
 		return q, nil, &SQLError{http.StatusBadRequest, "BAD_REQUEST", err.Error()}
 	}
-	if valid, err = s.allow(r, &q); err != nil {
+	if valid, err = s.authorizeSQL(r, &q); err != nil {
 		w.Header().Set("WWW-Authenticate", `Bearer realm="lsnode"`)
 		return q, nil, err
 	}
@@ -173,7 +173,7 @@ func (s *Server) readSQL(w http.ResponseWriter, r *http.Request,
 }
 
 // parseHeaders sets the request's options from the Lsnode-* headers.
-func (q *SQLRequest) read(h http.Header) (err error) {
+func (q *SQLRequest) parseHeaders(h http.Header) (err error) {
 	switch waits := h.Get(headerCommit); waits {
 	case "", "majority":
 	case "archive":
@@ -198,10 +198,10 @@ func (q *SQLRequest) read(h http.Header) (err error) {
 
 // writeSQLError responds that the pipeline was not executed. It puts the text in both "error" and
 // "message", because clients differ in which field they display.
-func failSQL(w http.ResponseWriter, err error) {
+func writeSQLError(w http.ResponseWriter, err error) {
 	e := new(SQLError)
 	if !errors.As(err, &e) {
-		status := codeOf(err)
+		status := statusCodeOf(err)
 		e = &SQLError{status, strings.ToUpper(strings.ReplaceAll(http.StatusText(status), " ", "_")), err.Error()}
 	}
 	if e.Status == http.StatusServiceUnavailable {

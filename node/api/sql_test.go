@@ -18,9 +18,9 @@ import (
 // sqlNode is a fake node with the named databases. It records the last SQL request.
 type sqlNode struct {
 	Backend
-	names []string
-	asked *SQLRequest
-	err   error
+	names       []string
+	lastRequest *SQLRequest
+	err         error
 }
 
 func (n *sqlNode) Status(context.Context) (s Status) {
@@ -31,7 +31,7 @@ func (n *sqlNode) Status(context.Context) (s Status) {
 }
 
 func (n *sqlNode) Do(_ context.Context, q SQLRequest) (SQLAnswer, error) {
-	n.asked = &q
+	n.lastRequest = &q
 	return SQLAnswer{Body: []byte(`{"results":[]}`), At: walstream.Position{Epoch: 1, TXID: 7}}, n.err
 }
 
@@ -53,7 +53,7 @@ func sqlServer(t *testing.T, n *sqlNode, tokens string) func(path, token string,
 	access.Set(Tokens{Admin: []string{"an-admin-token-of-the-node"}, SQL: read})
 	handler := New(Config{Backend: n, SQL: n, Access: access, Tokens: func() []string { return []string{sqlClusterToken} }}).Handler()
 	return func(path, token string, header ...string) *httptest.ResponseRecorder {
-		n.asked = nil
+		n.lastRequest = nil
 		r := httptest.NewRequest(http.MethodPost, path, strings.NewReader(`{"requests":[]}`))
 		if token != "" {
 			r.Header.Set("Authorization", "Bearer "+token)
@@ -91,14 +91,14 @@ func TestSQLTokens(t *testing.T) {
 	} {
 		w := post(tt.path, tt.token)
 		got := fmt.Sprint(w.Code)
-		if n.asked != nil {
-			got = fmt.Sprint(n.asked.Database, " ", n.asked.Write)
+		if n.lastRequest != nil {
+			got = fmt.Sprint(n.lastRequest.Database, " ", n.lastRequest.Write)
 		}
 		if got != tt.want {
 			t.Errorf("%s with %q: %s, want %s: %s", tt.path, tt.token, got, tt.want, w.Body)
 		}
 	}
-	if post("/db/app/v3/pipeline", sqlClusterToken, headerReadOnly, "1"); n.asked.Write {
+	if post("/db/app/v3/pipeline", sqlClusterToken, headerReadOnly, "1"); n.lastRequest.Write {
 		t.Error("who asks to read only may write")
 	}
 }
@@ -131,12 +131,12 @@ func TestSQLRequests(t *testing.T) {
 	post := sqlServer(t, n, "writer-of-the-application app:write\n")
 	at := walstream.Position{Epoch: 1, TXID: 7}
 	w := post("/db/app/v3/pipeline", sqlClusterToken, headerCommit, "archive", headerBookmark, at.Bookmark(), headerTime, "1m")
-	if w.Code != http.StatusOK || w.Header().Get(headerBookmark) != at.Bookmark() || !n.asked.Archived || n.asked.Seen != at || n.asked.Time != time.Minute {
-		t.Errorf("%d %v: asked %+v", w.Code, w.Header(), n.asked)
+	if w.Code != http.StatusOK || w.Header().Get(headerBookmark) != at.Bookmark() || !n.lastRequest.Archived || n.lastRequest.Seen != at || n.lastRequest.Time != time.Minute {
+		t.Errorf("%d %v: asked %+v", w.Code, w.Header(), n.lastRequest)
 	}
 	for path, form := range map[string]hrana.Form{"/v2/pipeline": hrana.FormPipeline, "/v3/cursor": hrana.FormCursor, "/db/app/v3/cursor": hrana.FormCursor, "/db/app": hrana.FormStatements} {
-		if w := post(path, "writer-of-the-application"); w.Code != http.StatusOK || n.asked.Form != form || n.asked.Database != "app" {
-			t.Errorf("%s: %d, asked %+v", path, w.Code, n.asked)
+		if w := post(path, "writer-of-the-application"); w.Code != http.StatusOK || n.lastRequest.Form != form || n.lastRequest.Database != "app" {
+			t.Errorf("%s: %d, asked %+v", path, w.Code, n.lastRequest)
 		}
 		if w := post(path, ""); w.Code != http.StatusUnauthorized {
 			t.Errorf("%s without a token: %d", path, w.Code)

@@ -26,19 +26,19 @@ const rollbackTimeout = 30 * time.Second
 func (s *Server) doSQL(ctx context.Context, q SQLRequest, valid func() bool) (_ SQLAnswer, done func(), _ error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	release := s.cfg.Access.watch(valid, func() { time.AfterFunc(s.statementGrace, func() { cancel(ErrRevoked) }) })
-	answer, err := s.cfg.SQL.Do(ctx, q)
+	resp, err := s.cfg.SQL.Do(ctx, q)
 	release()
-	s.forgetTransaction(answer.Continued)
-	if answer.Open != "" {
-		s.watchTransaction(q, answer, valid)
+	s.forgetTransaction(resp.Continued)
+	if resp.Open != "" {
+		s.watchTransaction(q, resp, valid)
 	}
-	if answer.Rows == nil {
-		return answer, func() { cancel(nil) }, err
+	if resp.Rows == nil {
+		return resp, func() { cancel(nil) }, err
 	}
 	// A cursor commits nothing, so it needs no grace period.
 	release = s.cfg.Access.watch(valid, func() { cancel(ErrRevoked) })
-	answer.Rows = cancellableRows{answer.Rows, ctx}
-	return answer, func() {
+	resp.Rows = cancellableRows{resp.Rows, ctx}
+	return resp, func() {
 		release()
 		cancel(nil)
 	}, err
@@ -48,13 +48,13 @@ func (s *Server) doSQL(ctx context.Context, q SQLRequest, valid func() bool) (_ 
 //
 // Every request replaces the baton of its transaction. If the client has continued with a valid token, through
 // this node or another, the baton recorded here is therefore stale and the rollback has no effect.
-func (s *Server) watchTransaction(q SQLRequest, answer SQLAnswer, valid func() bool) {
-	baton := answer.Open
+func (s *Server) watchTransaction(q SQLRequest, resp SQLAnswer, valid func() bool) {
+	baton := resp.Open
 	q = SQLRequest{Database: q.Database, Write: q.Write} // the worker accepts a baton only with the same values
 	release := s.cfg.Access.watch(valid, func() {
 		time.AfterFunc(s.transactionGrace, func() { s.rollBack(q, baton) })
 	})
-	expiry := time.AfterFunc(answer.OpenFor, func() {
+	expiry := time.AfterFunc(resp.OpenFor, func() {
 		s.transactions.Delete(baton)
 		release()
 	})

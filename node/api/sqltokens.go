@@ -53,11 +53,11 @@ func ReadSQLTokens(file string) (all SQLTokens, err error) {
 }
 
 func parseSQLRule(text string) (sqlRule, error) {
-	pattern, may, _ := strings.Cut(text, ":")
-	if _, err := path.Match(pattern, ""); err != nil || pattern == "" || may != "read" && may != "write" {
+	pattern, mode, _ := strings.Cut(text, ":")
+	if _, err := path.Match(pattern, ""); err != nil || pattern == "" || mode != "read" && mode != "write" {
 		return sqlRule{}, fmt.Errorf("%q: want DATABASE:read or DATABASE:write, where * stands for any text", text)
 	}
-	return sqlRule{pattern: pattern, write: may == "write"}, nil
+	return sqlRule{pattern: pattern, write: mode == "write"}, nil
 }
 
 // CheckSQLRules returns an error for the first rule that is not a valid DATABASE:read or DATABASE:write.
@@ -71,9 +71,9 @@ func CheckSQLRules(rules []string) error {
 }
 
 // permissions reports whether a token may read and write a database.
-func (t SQLTokens) may(token digest, database string) (read, write bool) {
+func (t SQLTokens) permissions(token digest, database string) (read, write bool) {
 	for _, one := range t {
-		if !token.among([]digest{one.token}) {
+		if !token.in([]digest{one.token}) {
 			continue
 		}
 		for _, rule := range one.rules {
@@ -88,41 +88,41 @@ func (t SQLTokens) may(token digest, database string) (read, write bool) {
 // authorizeSQL checks the request's token and sets q.Database and q.Write. The cluster token has full
 // access. If the URL names no database, the token must grant access to exactly one, which is then used.
 // valid repeats the check against the tokens that are current when it is called.
-func (s *Server) allow(r *http.Request, q *SQLRequest) (valid func() bool, err error) {
+func (s *Server) authorizeSQL(r *http.Request, q *SQLRequest) (valid func() bool, err error) {
 	refuse := func(status int, code, text string) (func() bool, error) { return nil, &SQLError{status, code, text} }
 	sum, given := bearer(r)
-	all := func() bool { return given && sum.among(digests(s.cfg.Tokens())) }
-	may := func(name string) (read, write bool) {
-		if all() {
+	isClusterToken := func() bool { return given && sum.in(digests(s.cfg.Tokens())) }
+	permissions := func(name string) (read, write bool) {
+		if isClusterToken() {
 			return true, true
 		}
-		return s.cfg.Access.current().sql.may(sum, name)
+		return s.cfg.Access.current().sql.permissions(sum, name)
 	}
 	if !given {
 		return refuse(http.StatusUnauthorized, "UNAUTHORIZED",
 			"SQL needs the header Authorization: Bearer TOKEN, with a token of --http-sql-token-file or the cluster's")
 	}
-	if q.Time > 0 && !all() {
+	if q.Time > 0 && !isClusterToken() {
 		return refuse(http.StatusForbidden, "FORBIDDEN",
 			headerTime+": only the cluster's token may keep a transaction open for longer")
 	}
 	database := r.PathValue("name")
 	if database == "" {
-		var open []string
+		var accessible []string
 		for _, db := range s.cfg.Backend.Status(r.Context()).Databases {
-			if read, _ := may(db.Name); read {
-				open = append(open, db.Name)
+			if read, _ := permissions(db.Name); read {
+				accessible = append(accessible, db.Name)
 			}
 		}
-		if len(open) > 1 {
+		if len(accessible) > 1 {
 			return refuse(http.StatusNotFound, "NO_DATABASE",
-				"the token opens several databases: name one in the address, as in /db/"+open[0])
+				"the token opens several databases: name one in the address, as in /db/"+accessible[0])
 		}
-		if len(open) == 1 {
-			database = open[0]
+		if len(accessible) == 1 {
+			database = accessible[0]
 		}
 	}
-	read, write := may(database)
+	read, write := permissions(database)
 	if !read || database == "" {
 		return refuse(http.StatusForbidden, "FORBIDDEN",
 			"the token opens no such database here for SQL: see --http-sql-token-file")
@@ -130,7 +130,7 @@ func (s *Server) allow(r *http.Request, q *SQLRequest) (valid func() bool, err e
 	q.Database, q.Write = database, write && r.Header.Get(headerReadOnly) == ""
 	writes := q.Write
 	return func() bool {
-		read, write := may(database)
+		read, write := permissions(database)
 		return read && (write || !writes)
 	}, nil
 }

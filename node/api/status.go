@@ -173,13 +173,13 @@ type NATS struct {
 }
 
 const (
-	fewBytes = 1 << 20 // a disk with less free space is full
-	lowShare = 20      // a disk is low if less than 1/lowShare of it is free
-	lowBytes = 1 << 30 // a disk with at least this much free space is never low
+	fullBytes = 1 << 20 // a disk with less free space is full
+	lowShare  = 20      // a disk is low if less than 1/lowShare of it is free
+	lowBytes  = 1 << 30 // a disk with at least this much free space is never low
 )
 
 // Full reports whether less than 1 MiB is free.
-func (d Disk) Full() bool { return d.FreeBytes < fewBytes }
+func (d Disk) Full() bool { return d.FreeBytes < fullBytes }
 
 // Low reports whether an operator should free up space: the disk is full, or its free space is below both
 // 5% and 1 GiB.

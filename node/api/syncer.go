@@ -21,42 +21,42 @@ type Syncer struct {
 	path    string
 	timeout time.Duration
 	shared  batch.Group[Synced]
-	line    *line // nil if not connected; used only by the batch that is running
+	conn    *syncConn // nil if not connected; used only by the batch that is running
 }
 
 // syncConn is a connection that was upgraded to [syncProtocol].
-type line struct {
-	conn io.ReadWriteCloser
-	in   *bufio.Reader
+type syncConn struct {
+	rwc io.ReadWriteCloser
+	in  *bufio.Reader
 }
 
 // Syncer returns a Syncer for db with the given timeout per sync. The Syncer connects on first use and
 // reconnects when necessary. The caller must close it.
 func (c *Client) Syncer(db string, timeout time.Duration) *Syncer {
-	return &Syncer{client: c, path: pathOf(db, "sync"), timeout: timeout, shared: batch.Group[Synced]{Gather: true}}
+	return &Syncer{client: c, path: databasePath(db, "sync"), timeout: timeout, shared: batch.Group[Synced]{Gather: true}}
 }
 
 // Close closes the connection. Sync must not be running, and must not be called afterwards.
 func (s *Syncer) Close() error {
-	if s.line == nil {
+	if s.conn == nil {
 		return nil
 	}
-	return s.line.conn.Close()
+	return s.conn.rwc.Close()
 }
 
 // Sync blocks until everything committed to the database before the call is durable on a quorum. It returns
 // the errors of [Client.Sync], or ctx.Err(). It also returns an [*Error] with code 504 if the node lost and
 // regained the primary role during the call, because earlier commits may then have been lost.
 func (s *Syncer) Sync(ctx context.Context) (Synced, error) {
-	begun := time.Now()
-	for range openedTries {
-		asked := time.Now()
+	start := time.Now()
+	for range maxSyncAttempts {
+		attemptStart := time.Now()
 		synced, err := s.shared.Do(ctx, s.sync)
-		open := time.Duration(synced.OpenMS) * time.Millisecond
-		if err != nil || open == 0 || time.Since(begun) < open {
+		writableFor := time.Duration(synced.OpenMS) * time.Millisecond
+		if err != nil || writableFor == 0 || time.Since(start) < writableFor {
 			return synced, err
 		}
-		if asked.Add(-open - time.Millisecond).After(begun) {
+		if attemptStart.Add(-writableFor - time.Millisecond).After(start) {
 			break // the node definitely became writable after this call began
 		}
 	}
@@ -66,29 +66,29 @@ func (s *Syncer) Sync(ctx context.Context) (Synced, error) {
 
 // maxSyncAttempts limits how often Sync repeats its request when it cannot tell whether the node became
 // writable before or after the call began. A delayed response leaves that order ambiguous.
-const openedTries = 10
+const maxSyncAttempts = 10
 
 // sync performs one sync for all callers in a batch. If the existing connection turns out to be broken, it
 // reconnects.
 func (s *Syncer) sync() (synced Synced, err error) {
-	if s.line != nil {
-		if synced, err := s.ask(); s.line != nil {
+	if s.conn != nil {
+		if synced, err := s.roundTrip(); s.conn != nil {
 			return synced, err
 		}
 	}
 	err = s.client.acrossRotations(func() (lost bool, err error) {
 		synced, err = s.connect()
-		return err != nil && s.line == nil, err
+		return err != nil && s.conn == nil, err
 	})
 	return synced, err
 }
 
 // connect opens a connection and syncs once.
 func (s *Syncer) connect() (Synced, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), s.timeout+answerGrace)
+	ctx, cancel := context.WithTimeout(context.Background(), s.timeout+responseGrace)
 	defer cancel()
 	resp, err := s.client.sendRequest(ctx,
-		request{method: http.MethodPost, path: s.path, query: within(s.timeout), upgrade: syncLine})
+		request{method: http.MethodPost, path: s.path, query: timeoutQuery(s.timeout), upgrade: syncProtocol})
 	if err != nil {
 		return Synced{}, err
 	}
@@ -96,29 +96,29 @@ func (s *Syncer) connect() (Synced, error) {
 	// an error, or an older node that ignored the upgrade and synced directly
 	if resp.StatusCode != http.StatusSwitchingProtocols || !ok {
 		var synced Synced
-		err := s.client.answer(resp, &synced)
+		err := s.client.readResponse(resp, &synced)
 		return synced, err
 	}
-	s.line = &line{conn: conn, in: bufio.NewReaderSize(conn, maxSyncAnswer)}
-	return s.ask()
+	s.conn = &syncConn{rwc: conn, in: bufio.NewReaderSize(conn, maxSyncResponse)}
+	return s.roundTrip()
 }
 
 const (
 	// responseGrace is how long the client waits for a response beyond the timeout that it gave the node.
-	answerGrace = 2 * time.Second
+	responseGrace = 2 * time.Second
 	// maxSyncResponse is the size limit for one response line.
-	maxSyncAnswer = 64 << 10
+	maxSyncResponse = 64 << 10
 )
 
 // roundTrip requests one sync over the open connection. If the connection fails, roundTrip closes it and
 // sets s.conn to nil.
-func (s *Syncer) ask() (Synced, error) {
-	conn := s.line.conn
-	defer time.AfterFunc(s.timeout+answerGrace, func() { _ = conn.Close() }).Stop()
+func (s *Syncer) roundTrip() (Synced, error) {
+	conn := s.conn.rwc
+	defer time.AfterFunc(s.timeout+responseGrace, func() { _ = conn.Close() }).Stop()
 	_, err := conn.Write([]byte("\n"))
 	var text []byte
 	if err == nil {
-		text, err = s.line.in.ReadSlice('\n')
+		text, err = s.conn.in.ReadSlice('\n')
 	}
 	code, body, _ := bytes.Cut(text, []byte(" "))
 	status := 0
@@ -127,9 +127,9 @@ func (s *Syncer) ask() (Synced, error) {
 	}
 	if err != nil {
 		_ = conn.Close()
-		s.line = nil
+		s.conn = nil
 		return Synced{}, fmt.Errorf("ask node at %s: connection for syncs: %w", s.client.Address, err)
 	}
 	var synced Synced
-	return synced, s.client.result(status, body, &synced)
+	return synced, s.client.decodeResponse(status, body, &synced)
 }

@@ -17,10 +17,10 @@ import (
 )
 
 // testReadTimeout is long enough to read a request on a busy machine.
-const lineOutlasts = 2 * time.Second
+const testReadTimeout = 2 * time.Second
 
 // startCountingServer starts a server that counts its connections.
-func counting(t *testing.T, h http.Handler) (c *Client, srv *httptest.Server, conns *atomic.Int64) {
+func startCountingServer(t *testing.T, h http.Handler) (c *Client, srv *httptest.Server, conns *atomic.Int64) {
 	t.Helper()
 	srv, conns = httptest.NewUnstartedServer(h), new(atomic.Int64)
 	srv.Config.ConnState = func(_ net.Conn, state http.ConnState) {
@@ -28,7 +28,7 @@ func counting(t *testing.T, h http.Handler) (c *Client, srv *httptest.Server, co
 			conns.Add(1)
 		}
 	}
-	srv.Config.ReadTimeout = lineOutlasts // must not apply to an upgraded connection
+	srv.Config.ReadTimeout = testReadTimeout // must not apply to an upgraded connection
 	srv.Start()
 	t.Cleanup(srv.Close)
 	return &Client{Address: srv.Listener.Addr().String()}, srv, conns
@@ -46,7 +46,7 @@ func TestSyncer(t *testing.T) {
 		<-hold
 		return fail
 	}}
-	c, _, conns := counting(t, New(Config{Backend: b}).Handler())
+	c, _, conns := startCountingServer(t, New(Config{Backend: b}).Handler())
 	s := c.Syncer("app", 10*time.Second)
 	var all sync.WaitGroup
 	for range 20 {
@@ -56,7 +56,7 @@ func TestSyncer(t *testing.T) {
 			}
 		})
 	}
-	time.AfterFunc(lineOutlasts+100*time.Millisecond, func() { close(hold) })
+	time.AfterFunc(testReadTimeout+100*time.Millisecond, func() { close(hold) })
 	all.Wait()
 	if n := b.changes.Load(); n > 10 {
 		t.Errorf("%d syncs for 20 callers at once", n)
@@ -81,13 +81,13 @@ func TestSyncer(t *testing.T) {
 
 // A Syncer reconnects if its connection was closed. It fails if the node is down or rejects the request.
 func TestSyncerConnectsAnew(t *testing.T) {
-	c, srv, conns := counting(t, New(Config{Backend: &fakeBackend{}}).Handler())
+	c, srv, conns := startCountingServer(t, New(Config{Backend: &fakeBackend{}}).Handler())
 	s := c.Syncer("app", 10*time.Second)
 	for want := range int64(3) {
 		if _, err := s.Sync(t.Context()); err != nil || conns.Load() != want+1 {
 			t.Fatalf("%v, connections: %d, want %d", err, conns.Load(), want+1)
 		}
-		_ = s.line.conn.Close()
+		_ = s.conn.rwc.Close()
 	}
 	srv.Close()
 	if got, err := s.Sync(t.Context()); err == nil {
@@ -95,7 +95,7 @@ func TestSyncerConnectsAnew(t *testing.T) {
 	}
 	access := new(Access)
 	access.Set(Tokens{Read: []string{"0123456789abcdef"}})
-	c, _, _ = counting(t, New(Config{Backend: &fakeBackend{}, Access: access}).Handler())
+	c, _, _ = startCountingServer(t, New(Config{Backend: &fakeBackend{}, Access: access}).Handler())
 	var e *Error
 	if _, err := c.Syncer("app", time.Second).Sync(t.Context()); !errors.As(err, &e) || e.Code != 401 {
 		t.Errorf("without a token: %v", err)
@@ -108,7 +108,7 @@ func TestSyncerAfterLapse(t *testing.T) {
 		time.Sleep(2 * time.Millisecond) // make the sync take longer than the reported OpenMS
 		return nil
 	}}
-	c, _, _ := counting(t, New(Config{Backend: b}).Handler())
+	c, _, _ := startCountingServer(t, New(Config{Backend: b}).Handler())
 	s := c.Syncer("app", 10*time.Second)
 	b.open.Store(1)
 	var e *Error
@@ -124,7 +124,7 @@ func TestSyncerAfterLapse(t *testing.T) {
 // A Syncer works with older nodes, which ignore the upgrade and send an ordinary response.
 func TestSyncerWithEarlierVersion(t *testing.T) {
 	h := New(Config{Backend: &fakeBackend{}}).Handler()
-	c, _, _ := counting(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	c, _, _ := startCountingServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.Header.Del("Upgrade")
 		h.ServeHTTP(w, r)
 	}))
@@ -138,7 +138,7 @@ func TestSyncerWithEarlierVersion(t *testing.T) {
 
 // Sync times out if the node accepts the upgrade and then hangs.
 func TestSyncerOfHungNode(t *testing.T) {
-	c, _, _ := counting(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	c, _, _ := startCountingServer(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		conn, _, err := http.NewResponseController(w).Hijack()
 		if err != nil {
 			t.Error(err)
@@ -229,7 +229,7 @@ func TestSyncerAnsweredLate(t *testing.T) {
 		late = false
 		return nil
 	}
-	c, _, _ := counting(t, New(Config{Backend: b}).Handler())
+	c, _, _ := startCountingServer(t, New(Config{Backend: b}).Handler())
 	s := c.Syncer("app", 10*time.Second)
 	defer s.Close()
 	time.Sleep(10 * time.Millisecond)

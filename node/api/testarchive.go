@@ -28,11 +28,11 @@ func (s *Server) testArchive(w http.ResponseWriter, r *http.Request) {
 		writeError(w, http.StatusConflict, "there is no archive here to try out")
 		return
 	}
-	s.change(w, r, func(ctx context.Context) (any, error) { return b.TestArchive(ctx, r.PathValue("name")) })
+	s.runChange(w, r, func(ctx context.Context) (any, error) { return b.TestArchive(ctx, r.PathValue("name")) })
 }
 
 // TestArchive runs a test restore of a database's newest archived state and discards the output. The node
 // must be the primary.
 func (c *Client) TestArchive(ctx context.Context, db string, timeout time.Duration) (ArchiveTested, error) {
-	return postAs[ArchiveTested](ctx, c, pathOf(db, "test-archive"), within(timeout))
+	return postAs[ArchiveTested](ctx, c, databasePath(db, "test-archive"), timeoutQuery(timeout))
 }

@@ -51,16 +51,16 @@ func CompareVersions(a, b string) int {
 	case vb.pre == "":
 		return -1
 	}
-	return slices.CompareFunc(strings.Split(va.pre, "."), strings.Split(vb.pre, "."), comparePart)
+	return slices.CompareFunc(strings.Split(va.pre, "."), strings.Split(vb.pre, "."), comparePrerelease)
 }
 
 // semver is a parsed version such as v1.2.3-pre, without build metadata.
-type semantic struct {
+type semver struct {
 	numbers [3]uint64
 	pre     string
 }
 
-func parseVersion(text string) (v semantic, ok bool) {
+func parseVersion(text string) (v semver, ok bool) {
 	text, ok = strings.CutPrefix(text, "v")
 	if !ok {
 		return v, false
@@ -83,7 +83,7 @@ func parseVersion(text string) (v semantic, ok bool) {
 
 // comparePrerelease compares two dot-separated pre-release identifiers. Numbers compare numerically and
 // sort before other identifiers.
-func comparePart(a, b string) int {
+func comparePrerelease(a, b string) int {
 	na, errA := strconv.ParseUint(a, 10, 64)
 	nb, errB := strconv.ParseUint(b, 10, 64)
 	switch {

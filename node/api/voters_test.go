@@ -7,7 +7,7 @@ import (
 )
 
 // makeNodes returns one node per letter: v is a live voter, x a dead voter, and r a nonvoter.
-func cast(word string) (nodes []Node) {
+func makeNodes(word string) (nodes []Node) {
 	for i, c := range word {
 		nodes = append(nodes, Node{Name: "n" + string(rune('1'+i)), Voter: c != 'r', Alive: c != 'x'})
 	}
@@ -41,7 +41,7 @@ func TestCountVoters(t *testing.T) {
 		if tt.archive != "" {
 			vote = &ArchiveVote{State: tt.archive}
 		}
-		got := CountVoters(cast(tt.nodes), vote)
+		got := CountVoters(makeNodes(tt.nodes), vote)
 		if got.MayFail != tt.may || !reflect.DeepEqual(got.Dead, tt.dead) || !strings.Contains(got.Note, tt.note) || (got.Note == "") != (tt.note == "") {
 			t.Errorf("%s, archive %q: %+v", tt.nodes, tt.archive, got)
 		}

@@ -24,7 +24,7 @@ type Files struct {
 }
 
 // checkInterval is the minimum time between checks for changed files.
-const certificateLook = time.Second
+const checkInterval = time.Second
 
 // Certificate is a server certificate that reloads itself. It checks its files for changes when a client
 // connects, so renewal needs no restart. While the files are invalid or do not match, as in the middle of a
@@ -35,22 +35,22 @@ type Certificate struct {
 	changed func(pin string) error
 	log     *slog.Logger
 
-	mu     sync.Mutex
-	pair   *tls.Certificate // guarded by mu, like the fields below
-	pool   *x509.CertPool
-	stamps [3]stamp // file metadata at the last attempt to read the files
-	looked time.Time
+	mu        sync.Mutex
+	pair      *tls.Certificate // guarded by mu, like the fields below
+	pool      *x509.CertPool
+	stamps    [3]stamp // file metadata at the last attempt to read the files
+	lastCheck time.Time
 }
 
 // stamp is the metadata used to detect that a file has changed.
 type stamp struct {
-	at   time.Time
-	size int64
-	file os.FileInfo
+	modTime time.Time
+	size    int64
+	file    os.FileInfo
 }
 
 func (s stamp) same(t stamp) bool {
-	return s.at.Equal(t.at) && s.size == t.size && (s.file == nil) == (t.file == nil) &&
+	return s.modTime.Equal(t.modTime) && s.size == t.size && (s.file == nil) == (t.file == nil) &&
 		(s.file == nil || os.SameFile(s.file, t.file))
 }
 
@@ -70,7 +70,7 @@ func Open(files Files, local *x509.Certificate, changed func(pin string) error,
 func (c *Certificate) Reload() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.stamps, c.looked = c.stampsLocked(), time.Now()
+	c.stamps, c.lastCheck = c.stampsLocked(), time.Now()
 	return c.readLocked()
 }
 
@@ -94,9 +94,9 @@ func (c *Certificate) TLS() *tls.Config {
 func (c *Certificate) config() *tls.Config {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if now := time.Now(); now.Sub(c.looked) >= certificateLook {
-		c.looked = now
-		c.lookLocked()
+	if now := time.Now(); now.Sub(c.lastCheck) >= checkInterval {
+		c.lastCheck = now
+		c.reloadIfChangedLocked()
 	}
 	cfg := &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1"},
 		Certificates: []tls.Certificate{*c.pair}}
@@ -118,11 +118,11 @@ func verifyClient(chain []*x509.Certificate, pool *x509.CertPool, local *x509.Ce
 	if local != nil && chain[0].Equal(local) {
 		return nil
 	}
-	between := x509.NewCertPool()
+	intermediates := x509.NewCertPool()
 	for _, c := range chain[1:] {
-		between.AddCert(c)
+		intermediates.AddCert(c)
 	}
-	_, err := chain[0].Verify(x509.VerifyOptions{Roots: pool, Intermediates: between,
+	_, err := chain[0].Verify(x509.VerifyOptions{Roots: pool, Intermediates: intermediates,
 		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}})
 	if err != nil {
 		return fmt.Errorf("verify client: %w", err)
@@ -132,7 +132,7 @@ func verifyClient(chain []*x509.Certificate, pool *x509.CertPool, local *x509.Ce
 
 // reloadIfChangedLocked reloads the files if any has changed. It logs a failure once, and does not retry
 // until a file changes again.
-func (c *Certificate) lookLocked() {
+func (c *Certificate) reloadIfChangedLocked() {
 	now := c.stampsLocked()
 	if slices.EqualFunc(now[:], c.stamps[:], stamp.same) {
 		return
@@ -224,5 +224,5 @@ func PinOf(c *x509.Certificate) string {
 func (c *Certificate) Expire() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.looked = time.Time{}
+	c.lastCheck = time.Time{}
 }

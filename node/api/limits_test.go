@@ -21,12 +21,12 @@ import (
 )
 
 // countingBody is a request body of n bytes with an undeclared length. It counts the bytes read.
-type rubbish struct {
+type countingBody struct {
 	n    int64
 	read atomic.Int64 // atomic because the transport may keep reading after the response
 }
 
-func (r *rubbish) Read(p []byte) (int, error) {
+func (r *countingBody) Read(p []byte) (int, error) {
 	n := min(int64(len(p)), r.n-r.read.Load())
 	if n <= 0 {
 		return 0, io.EOF
@@ -53,7 +53,7 @@ func TestBodiesAreBounded(t *testing.T) {
 		{"POST", "/v1/pause", ""}, {"POST", "/v1/pause", testToken}, {"POST", "/v1/databases/app/sync", ""},
 		{"GET", "/v1/status", ""}, {"GET", "/", ""}, {"PUT", "/v1/status", ""}, {"POST", "/nowhere", ""},
 	} {
-		body := &rubbish{n: size}
+		body := &countingBody{n: size}
 		r, err := http.NewRequestWithContext(t.Context(), tt.method, "http://"+c.Address+tt.path, body)
 		if err != nil {
 			t.Fatal(err)
@@ -90,7 +90,7 @@ func TestBodiesAreBounded(t *testing.T) {
 // not block other clients meanwhile.
 func TestSlowRequestsAreCutOff(t *testing.T) {
 	t.Parallel() // the test has to wait for the timeout
-	s := New(Config{Backend: &fakeBackend{}, Tokens: ofCluster(testToken), Logger: slog.New(slog.DiscardHandler)})
+	s := New(Config{Backend: &fakeBackend{}, Tokens: clusterTokens(testToken), Logger: slog.New(slog.DiscardHandler)})
 	s.readTimeout = 3 * time.Second
 	c, stop := startServer(t, s)
 	type result struct {
@@ -175,10 +175,10 @@ func TestMalformedRequests(t *testing.T) {
 		_ = conn.SetDeadline(time.Now().Add(2 * readTimeout))
 		_, _ = io.WriteString(conn, request)
 		_ = conn.(*net.TCPConn).CloseWrite()
-		answer, _ := io.ReadAll(conn) // the connection may be reset
+		resp, _ := io.ReadAll(conn) // the connection may be reset
 		_ = conn.Close()
-		if bytes.HasPrefix(answer, []byte("HTTP/1.1 2")) || len(answer) > 4<<10 {
-			t.Errorf("%.80q: %.300q", request, answer)
+		if bytes.HasPrefix(resp, []byte("HTTP/1.1 2")) || len(resp) > 4<<10 {
+			t.Errorf("%.80q: %.300q", request, resp)
 		}
 	}
 	if n := b.changes.Load(); n != 0 {
@@ -213,7 +213,7 @@ func TestNamesInPaths(t *testing.T) {
 		"//v1//leave":                                                "",
 	} {
 		asked = ""
-		w := ask(t, b, "POST", path, "Authorization: Bearer "+testToken)
+		w := serveRequest(t, b, "POST", path, "Authorization: Bearer "+testToken)
 		if asked != want || w.Code == 200 || len(w.Header()["X-Evil"]) > 0 || w.Body.Len() > 16<<10 {
 			t.Errorf("%.80s: asked for %.80q, want %.80q: %d %.200s", path, asked, want, w.Code, w.Body)
 		}

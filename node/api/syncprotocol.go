@@ -15,7 +15,7 @@ import (
 // syncProtocol names the protocol to which a connection is upgraded for repeated syncs. Each line from the
 // client requests one sync. The node responds with a line that holds the status code and JSON body of the
 // equivalent HTTP response. This takes a fraction of the CPU time of an HTTP request.
-const syncLine = "lsnode-sync"
+const syncProtocol = "lsnode-sync"
 
 func (s *Server) sync(w http.ResponseWriter, r *http.Request) {
 	name := r.PathValue("name")
@@ -25,42 +25,42 @@ func (s *Server) sync(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	archived := r.URL.Query().Get("archived") == "true"
-	leave, ok := s.enterWait(w, "sync "+name)
+	release, ok := s.acquireWaitSlot(w, "sync "+name)
 	if !ok {
 		return
 	}
-	defer leave()
-	if r.ProtoMajor == 1 && strings.EqualFold(r.Header.Get("Upgrade"), syncLine) {
-		s.syncLines(w, r, name, timeout, archived)
+	defer release()
+	if r.ProtoMajor == 1 && strings.EqualFold(r.Header.Get("Upgrade"), syncProtocol) {
+		s.serveSyncProtocol(w, r, name, timeout, archived)
 		return
 	}
-	code, answer := s.syncOnce(r.Context(), name, timeout, archived)
+	code, resp := s.syncOnce(r.Context(), name, timeout, archived)
 	if code == http.StatusOK || !rejectRevoked(w, r) {
-		writeJSON(w, code, answer)
+		writeJSON(w, code, resp)
 	}
 }
 
 func (s *Server) syncOnce(ctx context.Context, name string, timeout time.Duration,
-	archived bool) (code int, answer any) {
+	archived bool) (code int, resp any) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	synced, err := s.cfg.Backend.Sync(ctx, name)
 	if err == nil && archived {
-		err = s.archived(ctx, name)
+		err = s.waitArchived(ctx, name)
 		synced.Archived = true
 	}
 	if err == nil {
 		return http.StatusOK, synced
 	}
 	failed := errorBody{Error: err.Error()}
-	if not, ok := errors.AsType[*NotSynced](err); ok && not.Reached != 0 {
-		failed.SyncedTXID = not.Reached.String()
+	if notSynced, ok := errors.AsType[*NotSynced](err); ok && notSynced.Reached != 0 {
+		failed.SyncedTXID = notSynced.Reached.String()
 	}
-	return codeOf(err), failed
+	return statusCodeOf(err), failed
 }
 
 // waitArchived blocks until everything committed to the database so far is in the archive.
-func (s *Server) archived(ctx context.Context, name string) error {
+func (s *Server) waitArchived(ctx context.Context, name string) error {
 	b, ok := s.cfg.Backend.(ArchiveSyncer)
 	if !ok {
 		return fmt.Errorf("archive %s: %w: this node has no archive", name, ErrRefused)
@@ -70,8 +70,8 @@ func (s *Server) archived(ctx context.Context, name string) error {
 
 // serveSyncProtocol upgrades the connection and serves sync requests until the client disconnects, its
 // token is revoked, or the node stops.
-func (s *Server) syncLines(w http.ResponseWriter, r *http.Request, name string, timeout time.Duration, archived bool) {
-	conn, both, err := http.NewResponseController(w).Hijack()
+func (s *Server) serveSyncProtocol(w http.ResponseWriter, r *http.Request, name string, timeout time.Duration, archived bool) {
+	conn, rw, err := http.NewResponseController(w).Hijack()
 	if err != nil {
 		writeError(w, http.StatusInternalServerError, "upgrade connection: "+err.Error())
 		return
@@ -81,13 +81,13 @@ func (s *Server) syncLines(w http.ResponseWriter, r *http.Request, name string, 
 	if err := conn.SetDeadline(time.Time{}); err != nil { // clear the HTTP server's deadlines
 		return
 	}
-	line := []byte("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " + syncLine + "\r\n\r\n")
-	for sendLine(conn, line) == nil && skipLine(both.Reader) == nil {
-		code, answer := s.syncOnce(r.Context(), name, timeout, archived)
+	line := []byte("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " + syncProtocol + "\r\n\r\n")
+	for sendLine(conn, line) == nil && skipLine(rw.Reader) == nil {
+		code, resp := s.syncOnce(r.Context(), name, timeout, archived)
 		if revoked(r.Context()) {
 			return // a client reconnects and repeats the sync after a closed connection, but not after an error
 		}
-		body, err := json.Marshal(answer)
+		body, err := json.Marshal(resp)
 		if err != nil {
 			return
 		}
