@@ -5,7 +5,6 @@ package main
 
 import (
 	"os"
-	_ "time/tzdata" // container images may have no time zone database
 
 	"github.com/lsnode/lsnode/node/cli"
 )

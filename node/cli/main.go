@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+	_ "time/tzdata" // container images may have no time zone database
 )
 
 // Program holds what only the main package can provide.
