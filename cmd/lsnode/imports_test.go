@@ -14,18 +14,20 @@ import (
 
 const module = "github.com/lsnode/lsnode/"
 
-// clusterBase is what all packages below cluster may import: protocols, pure logic and files.
+// clusterBase lists the imports allowed in every subpackage of cluster: protocols, pure logic and file
+// handling.
 var clusterBase = []string{
 	"cluster/aligned", "cluster/archivevoter", "cluster/consensus", "cluster/discover", "cluster/gossip", "cluster/identity", "cluster/internal",
 	"cluster/lease", "cluster/mux", "cluster/promote", "cluster/rpc", "cluster/secure", "cluster/state", "walstream itself", "walstream/durable", "walstream/notify",
 }
 
-// above returns what a package below cluster may import that rests on others there.
+// clusterBaseAnd returns packages plus clusterBase, for a subpackage of cluster that builds on other
+// subpackages.
 func above(packages ...string) []string { return append(packages, clusterBase...) }
 
-// allowed says, for each part of the module, which parts it may import: cmd on
-// top, then node, then cluster, archive and walstream, which is the bottom.
-// Longer names come first; a part is all below it, but for "itself".
+// allowed lists, for each part of the module, the parts that it may import. cmd is the top layer, then
+// node, then cluster and archive, with walstream at the bottom. The first matching rule applies, so longer
+// paths come first. A path includes its subpackages unless it ends in " itself".
 var allowed = []struct {
 	part string
 	may  []string
@@ -33,7 +35,8 @@ var allowed = []struct {
 	{"cmd/lsnode", []string{"node/cli", "testcluster/demo"}},
 	{"node/cli", []string{"node", "archive", "walstream"}},
 	{"node/internal/database/dbfile", []string{"node", "cluster/aligned", "cluster/state", "walstream"}}, // makes no RPCs
-	{"node/extension/native", nil},                                                                       // the program is built with what these make
+	// generate imports native to build the extension, so native must stand alone
+	{"node/extension/native", nil},
 	{"node/extension/generate", []string{"node/extension/native"}},
 	{"node", []string{"node", "cluster", "archive", "walstream"}},
 	{"cluster/promise", clusterBase},
@@ -44,7 +47,8 @@ var allowed = []struct {
 	{"cluster/succession", above("cluster/member", "cluster/founding")},
 	{"cluster/reconfig", above("cluster/member", "cluster/promise")},
 	{"cluster/joining", above("cluster/member", "cluster/founding", "cluster/reconfig", "cluster/rotation", "cluster/recovery")},
-	{"cluster", []string{"cluster", "walstream itself", "walstream/durable", "walstream/notify"}}, // positions, and files that last
+	// for positions, durable file writes and notifications
+	{"cluster", []string{"cluster", "walstream itself", "walstream/durable", "walstream/notify"}},
 	{"archive", []string{"archive", "walstream"}},
 	{"walstream/sqlitefile", nil},
 	{"walstream/txlog/format", []string{"walstream itself"}},
@@ -99,14 +103,13 @@ func layerViolation(dir, target string) string {
 	return ""
 }
 
-// sole names what a part keeps to itself. What tests a whole cluster may run a
-// counterpart of its own.
+// soleImporters maps third-party import prefixes to the only part of the module that may import them.
+// testcluster is exempt, because tests may run their own servers and clients.
 var sole = map[string]string{"github.com/aws/": "archive/store/s3", "github.com/alecthomas/kong": "node/cli", "github.com/hashicorp/raft": "cluster", "github.com/nats-io/": "walstream"}
 
 func below(path, part string) bool { return path == part || strings.HasPrefix(path, part+"/") }
 
-// misplaced says what is wrong with a file of directory dir importing path, or
-// nothing.
+// importViolation returns why a file in dir may not import path, or "" if it may.
 func misplaced(dir, path string) string {
 	for prefix, part := range sole {
 		if strings.HasPrefix(path, prefix) && !below(dir, part) && !below(dir, "testcluster") {
@@ -187,7 +190,8 @@ func TestMisplaced(t *testing.T) {
 	}
 }
 
-// Tests may reach across, and use what the whole cluster's tests are made of.
+// Every import in the module follows the rules above. Test files are exempt, so that they can use any
+// package, including testcluster.
 func TestImportDirection(t *testing.T) {
 	root, err := filepath.Abs(filepath.Join("..", ".."))
 	if err != nil {

@@ -11,23 +11,26 @@ import (
 	"testing"
 )
 
-// opens says which packages may open, make or release a database's file, or write to it past
-// SQLite. In a node only node/internal/database/dbfile does, which knows whether the file is the copy, may
-// be written to, and was kept, and node/internal/database makes copies; walstream has what that is made of.
-// archive/livecopy keeps its copies where no node does.
+// allowedCallers lists the packages that may call each function that opens, creates or releases a database
+// file, or writes to it without SQLite. Within a node that is mainly dbfile, which knows whether the file
+// is a replica, may be written, and has been quarantined; package database creates replicas.
+// archive/livecopy maintains replicas outside any node. walstream implements these functions and is exempt.
 var opens = map[string][]string{
-	"sqlitedb.Open":        {"node/internal/database/dbfile", "archive/livecopy", "node/internal/archiving"}, // node/internal/archiving: to refuse a fenced file that a cluster is to begin with
+	// archiving opens a file to reject a fenced one as a new cluster's initial state
+	"sqlitedb.Open":        {"node/internal/database/dbfile", "archive/livecopy", "node/internal/archiving"},
 	"sqlitefile.NewWriter": {"node/internal/database/dbfile"},
 	"apply.Open":           {"node/internal/database/dbfile", "archive/livecopy"},
 	"apply.Create":         {"node/internal/database"},
 	"apply.CreateWith":     {"node/internal/database", "archive/livecopy"},
 	"apply.Hold":           {"node/internal/database/dbfile"},
 	"apply.HoldLike":       {"node/internal/database/dbfile", "archive/livecopy"},
-	"apply.GiveBack":       {"node/internal/database/dbfile", "node/internal/database/catalog"}, // node/internal/database/catalog: when it has not become a member
-	"apply.Release":        {"node/cli", "archive/livecopy"},
+	// catalog does so if the node has not become a member
+	"apply.GiveBack": {"node/internal/database/dbfile", "node/internal/database/catalog"},
+	"apply.Release":  {"node/cli", "archive/livecopy"},
 }
 
-// opened returns the calls in a file that its directory may not make.
+// forbiddenCalls returns the restricted functions that file uses although its directory, dir, is not
+// allowed to.
 func opened(dir string, file *ast.File) (wrong []string) {
 	ast.Inspect(file, func(n ast.Node) bool {
 		call, ok := n.(*ast.SelectorExpr)

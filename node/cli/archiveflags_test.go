@@ -11,7 +11,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store/dir"
 )
 
-// Without a URL the archive's places are looked at: which has the newest state serves, or which can be read.
+// Without a URL, commands use the --archive destinations and choose the readable one with the newest state.
 func TestArchiveWithoutURL(t *testing.T) {
 	newer, w := archiveIn(t)
 	older := t.TempDir()
@@ -20,7 +20,8 @@ func TestArchiveWithoutURL(t *testing.T) {
 		t.Fatal(err)
 	}
 	archivetest.Build(t, st, "app", "epoch 1\nsnapshot 1\nraw 2-3")
-	gone := filepath.Join(t.TempDir(), "file") // where a directory should be
+	// a regular file in place of a directory, so this destination is unreadable
+	gone := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(gone, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}

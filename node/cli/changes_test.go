@@ -32,7 +32,8 @@ func TestDescribeChange(t *testing.T) {
 	}
 }
 
-// A node that was told to keeps a list; the archive alone says what has changed between two times.
+// "lsnode changes" streams the change log of a node started with --changes. With --to it compares two
+// points in time using only the archive.
 func TestChangedRows(t *testing.T) {
 	t.Parallel()
 	h := host{dir: t.TempDir()}
@@ -85,7 +86,7 @@ func TestChangedRows(t *testing.T) {
 	run(`lsnode changes app --archive file:///mnt/backup/lsnode --from "$(date -u -d @$(cat before) +%Y-%m-%dT%H:%M:%S.%NZ)" --to now 2>&1`,
 		"orders 7: status open → paid", "orders 8 deleted: id=8, status=open", "notes 1 added: v=hi")
 
-	// Who follows a database that is taken out is not left waiting.
+	// Unregistering a database ends its change streams, so that consumers do not hang.
 	client.Token, err = api.ReadToken(filepath.Join(h.here("/var/lib/lsnode"), api.TokenFile))
 	if err != nil {
 		t.Fatal(err)
@@ -93,7 +94,7 @@ func TestChangedRows(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	begun, ended := make(chan struct{}, 1), make(chan error, 1)
-	go func() { // received below
+	go func() {
 		ended <- client.Changes(ctx, "app", "", nil, func(api.Change) error {
 			select {
 			case begun <- struct{}{}:
@@ -113,7 +114,8 @@ func TestChangedRows(t *testing.T) {
 	}
 }
 
-// follows runs a command that has no end until it has said everything that is wanted, in that order.
+// expectStream runs a streaming command until it has printed each string of want, in order, and then kills
+// it.
 func follows(t *testing.T, h host, line string, want ...string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -135,13 +137,14 @@ func follows(t *testing.T, h host, line string, want ...string) {
 		}
 	}
 	cancel()
-	_ = cmd.Wait() // it was killed
+	_ = cmd.Wait() // cancel killed the process, so an error is expected
 	if len(want) > 0 {
 		t.Errorf("%s: no %q in\n%s", line, want, summary.String())
 	}
 }
 
-// A stream that a connection's error ends goes on, if anything has come before, and one that never began is an error.
+// followStream reconnects after a connection error if it has received an event, but fails if the first
+// connection never delivered one.
 func TestFollowConnectsAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, interrupt := context.WithCancel(t.Context())
@@ -164,7 +167,7 @@ func TestFollowConnectsAgain(t *testing.T) {
 	})
 }
 
-// What Litestream has archived tells which rows have changed, too.
+// "lsnode changes --to" also works on a Litestream replica.
 func TestChangedRowsInLitestream(t *testing.T) {
 	t.Parallel()
 	if os.Getenv("LSNODE_LONG") != "1" {

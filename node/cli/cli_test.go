@@ -12,21 +12,21 @@ import (
 	"github.com/lsnode/lsnode/node"
 )
 
-// outcome is what a call of the program leaves.
+// outcome is the exit status and output of an in-process run of lsnode.
 type outcome struct {
 	code     int
 	out, err string
-	config   *node.Config // with which a node was run; nil: none was
+	config   *node.Config // the configuration passed to runNode; nil if no node was run
 }
 
-// call runs the program in process, with the environment given as "KEY=value".
-// A node that it runs ends at once, with runErr.
+// call runs lsnode in process, with environ as its "KEY=value" environment. It starts no real node: runNode
+// is a stub that returns runErr immediately.
 func call(t *testing.T, environ []string, runErr error, args ...string) outcome {
 	t.Helper()
 	return callWith(t, "", environ, runErr, args...)
 }
 
-// callWith is call by somebody who answers questions.
+// callWithInput is like call, but provides answers as standard input.
 func callWith(t *testing.T, answers string, environ []string, runErr error, args ...string) outcome {
 	t.Helper()
 	var o outcome
@@ -49,7 +49,7 @@ func writeFile(t *testing.T, path, content string) string {
 	return path
 }
 
-// A node without a name of its own is called by the host's, also in what goes wrong.
+// Without --name a node is named after the host, and errors use that name.
 func TestNameInError(t *testing.T) {
 	host, err := os.Hostname()
 	if err != nil {
@@ -67,11 +67,11 @@ func TestExitStatus(t *testing.T) {
 	tests := []struct {
 		args string
 		code int
-		err  string // part of standard error
+		err  string // expected substring of standard error
 	}{
 		{"--help", 0, ""},
 		{"run --help", 0, ""},
-		{"wait --help", 0, ""}, // its arguments are missing, and nobody minds
+		{"wait --help", 0, ""}, // --help works although required arguments are missing
 		{"version", 0, ""},
 		{"run --data-dir d --name n1", 0, `"msg":"stopped"`},
 		{"join --data-dir d --name n1 --peers n2:7400", 0, `"msg":"stopped"`},

@@ -23,7 +23,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// fakeNode stands in for a running node behind real HTTP.
+// fakeNode is a fake backend for a real API server.
 type fakeNode struct {
 	address string
 	dataDir string
@@ -102,14 +102,14 @@ func (n *fakeNode) Snapshot(_ context.Context, db string) (api.Snapshotted, erro
 func (n *fakeNode) Leave(context.Context) error                 { return n.do("leave") }
 func (n *fakeNode) Remove(_ context.Context, node string) error { return n.do("remove " + node) }
 
-// startNode starts a node of the given token that leaves its data dir as a real
-// one does.
+// startNode starts a fakeNode that accepts token. Like a real node, it writes its address and token to its
+// data directory.
 func startNode(t *testing.T, token string, status api.Status) *fakeNode {
 	t.Helper()
 	return startNodeOver(t, nil, token, status)
 }
 
-// startNodeOver is startNode over TLS, if that is not nil.
+// startNodeTLS is like startNode, but serves TLS if tlsConfig is not nil.
 func startNodeOver(t *testing.T, over *tls.Config, token string, status api.Status) *fakeNode {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -139,7 +139,7 @@ func startNodeOver(t *testing.T, over *tls.Config, token string, status api.Stat
 	return n
 }
 
-// tableStatus has one of everything that the table shows.
+// tableStatus returns a status that exercises most parts of the text output.
 func tableStatus() api.Status {
 	return api.Status{
 		Cluster: "c1", Node: "n1", ID: "id1", Role: api.RolePrimary, Epoch: 3, Primary: "n1",
@@ -161,8 +161,7 @@ func tableStatus() api.Status {
 	}
 }
 
-// TestStatusVersions: status says that nodes run different versions, and to whom it
-// is that this matters.
+// Status warns if the nodes run different versions, and asks to upgrade this node if another one is newer.
 func TestStatusVersions(t *testing.T) {
 	st := tableStatus()
 	differ, loud := "The nodes run different versions: v1.2.3, v1.10.0", "UPGRADE THIS NODE: n3 has a newer one"
@@ -191,7 +190,7 @@ func TestStatusVersions(t *testing.T) {
 	}
 }
 
-// LSNODE_GOLDEN=1 writes the files anew.
+// Run with LSNODE_GOLDEN=1 to regenerate the golden files in testdata.
 func TestStatusTable(t *testing.T) {
 	lagging := tableStatus()
 	lagging.Archive = api.Archive{URL: "file:///a", State: api.ArchiveFailing, Databases: []api.ArchiveDatabase{
@@ -265,7 +264,7 @@ func TestStatusShowsNATS(t *testing.T) {
 	}
 }
 
-// Where a copy is on its way, the table says how far it is.
+// The status table shows a percentage for a replica that is being seeded or repaired.
 func TestStatusShowsProgress(t *testing.T) {
 	n := startNode(t, "lsn1-a", api.Status{Databases: []api.Database{
 		{Name: "app", State: api.StateSeeding, Progress: &api.Progress{Done: 299, Total: 600, Unit: "pages"}},
@@ -280,7 +279,7 @@ func TestStatusShowsProgress(t *testing.T) {
 	}
 }
 
-// However the node is named, JSON is what the node said.
+// "status --json" prints the node's response, whether the node is selected by flags or by the environment.
 func TestStatusJSON(t *testing.T) {
 	n := startNode(t, "lsn1-a", tableStatus())
 	for _, args := range [][]string{{"--data-dir", n.dataDir}, {"--http", n.address}, {"--http", "127.0.0.1:1", "--data-dir", n.dataDir}} {
@@ -359,7 +358,7 @@ func TestChanges(t *testing.T) {
 	}
 }
 
-// A rollback says what it would do and does that, once it is confirmed.
+// Rollback shows a preview and, once the user confirms, rolls back to exactly the previewed commit.
 func TestRollback(t *testing.T) {
 	n := startNode(t, "lsn1-a", api.Status{})
 	const preview, really = "rollback app 0000000000000000 2026-05-06T07:10:00Z true", "rollback app 0000000000000010 0001-01-01T00:00:00Z false"
@@ -394,14 +393,16 @@ func TestHealth(t *testing.T) {
 	if got := call(t, nil, nil, "health", "--http", n.address); got.code != 1 || got.out != "" || got.err != "lsnode: check health: database app is seeding\n" {
 		t.Errorf("not ready: %+v", got)
 	}
-	// An orchestrator that waits for a healthy node before it starts the application gets one.
+	// A node that is waiting for its database to be created is healthy. Otherwise an orchestrator that waits
+	// for a healthy node would never start the application.
 	n.unready = &api.Error{Message: "waiting for the application to make app", Unmade: []string{"app"}}
 	if got := call(t, nil, nil, "health", "--http", n.address); got.code != 0 || got.out != "ready, waiting for the application to make app\n" {
 		t.Errorf("nobody has made the database yet: %+v", got)
 	}
 }
 
-// What makes a token is as good as what a cluster makes, and tells nobody else.
+// "token new" generates a valid cluster token. With -o it does not print the token, and keeps an existing
+// one.
 func TestTokenNew(t *testing.T) {
 	shown := call(t, nil, nil, "token", "new")
 	if _, err := secure.ParseToken(shown.out); err != nil || shown.code != 0 {
@@ -419,7 +420,7 @@ func TestTokenNew(t *testing.T) {
 	}
 }
 
-// One for the endpoints is of another kind, that no cluster takes for its own.
+// "token new --for-http" generates an HTTP token, which is not valid as a cluster token.
 func TestTokenNewForHTTP(t *testing.T) {
 	dir := t.TempDir()
 	admins, readers := filepath.Join(dir, "admins"), filepath.Join(dir, "readers")
@@ -459,7 +460,7 @@ func TestNodeIsNotRunning(t *testing.T) {
 	}
 }
 
-// Damage is an error, also once it is repaired.
+// Verify fails if it finds damage, even damage that has been repaired.
 func TestVerify(t *testing.T) {
 	n := startNode(t, "lsn1-a", api.Status{Node: "n1", Databases: []api.Database{{Name: "app"}}})
 	got := call(t, nil, nil, "verify", "--data-dir", n.dataDir)

@@ -13,13 +13,13 @@ import (
 func TestComplete(t *testing.T) {
 	m := model(t)
 	for _, tt := range []struct {
-		line string // words, the last of which is being written
-		want string // candidates
+		line string // command line, with the cursor at the end
+		want string // expected candidates, separated by spaces
 	}{
 		{"sta", "status"},
 		{"quarantine ", "list show export drop"},
 		{"quarantine e", "export"},
-		{"gua", ""}, // hidden
+		{"gua", ""}, // guard is a hidden command
 		{"run --timing ", "auto lan wan"},
 		{"run --timing w", "wan"},
 		{"run --timing=", "--timing=auto --timing=lan --timing=wan"},
@@ -29,17 +29,17 @@ func TestComplete(t *testing.T) {
 		{"run --data-dir ", ":directory"},
 		{"run --data-dir d --db ", ":file"},
 		{"run --db a --d", "--data-dir --db --db-dir --db-dir-nested"},
-		{"run --data-dir d --data-", ""}, // it is there
+		{"run --data-dir d --data-", ""}, // a flag that was already given is not offered again
 		{"run --config=", ":file"},
-		{"run --name ", ""}, // nobody can know
+		{"run --name ", ""}, // free-form value
 		{"events --types role,pri", "role,primary"},
 		{"release ", ":file"},
-		{"release a ", ":file"}, // and more of them
+		{"release a ", ":file"}, // release accepts several paths
 		{"restore URL -o ", ":file"},
 		{"config check ", ":file"},
 		{"completion ", "bash zsh fish"},
 		{"completion zsh --", "--help --config --log-level"},
-		{"drill --kill --sw", "--switchover"}, // a flag without a value is followed by anything
+		{"drill --kill --sw", "--switchover"}, // a boolean flag does not consume the next word
 		{"status -- --js", ""},
 		{"nonsense --js", ""},
 		{"status --nonsense --js", "--json"},
@@ -54,7 +54,8 @@ func TestComplete(t *testing.T) {
 	}
 }
 
-// At no cursor is there a panic, and what is offered begins as what was written.
+// Completion never panics on odd combinations of words, and every candidate starts with the word being
+// typed.
 func TestCompleteAnything(t *testing.T) {
 	m := model(t)
 	offered := 0
@@ -78,7 +79,7 @@ func TestCompleteAnything(t *testing.T) {
 	}
 }
 
-// programDir returns a directory in which lsnode is this very program.
+// programDir returns a directory with an executable "lsnode" that runs the test binary as lsnode.
 func programDir(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -93,7 +94,7 @@ func programDir(t *testing.T) string {
 	return dir
 }
 
-// Bash itself completes with the script.
+// The bash completion script works in a real bash.
 func TestCompletionInBash(t *testing.T) {
 	t.Parallel()
 	bash, err := exec.LookPath("bash")
@@ -138,7 +139,7 @@ func TestCompletionInBash(t *testing.T) {
 	}
 }
 
-// So does fish, where it is.
+// The fish completion script works in a real fish, if one is installed.
 func TestCompletionInFish(t *testing.T) {
 	fish, err := exec.LookPath("fish")
 	if err != nil {
@@ -167,7 +168,7 @@ func TestCompletionInFish(t *testing.T) {
 	}
 }
 
-// And zsh can read its script.
+// The zsh completion script passes zsh's syntax check.
 func TestCompletionForZsh(t *testing.T) {
 	zsh, err := exec.LookPath("zsh")
 	if err != nil {

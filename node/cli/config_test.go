@@ -21,7 +21,7 @@ func TestExpand(t *testing.T) {
 		{"plain", "plain", ""},
 		{"s3://${BUCKET}/x?${EMPTY}&y", "s3://b1/x?&y", ""},
 		{"${BUCKET}${BUCKET}", "b1b1", ""},
-		{"${A_2}", "${BUCKET}", ""}, // what comes from the environment is not read again
+		{"${A_2}", "${BUCKET}", ""}, // expansion is not recursive
 		{"echo $HOME $(date) $$ $", "echo $HOME $(date) $$ $", ""},
 		{"a $${BUCKET} b", "a ${BUCKET} b", ""},
 		{"${MISSING}", "", "${MISSING}: no such variable is set in the environment"},
@@ -51,7 +51,8 @@ func TestExpandedConfig(t *testing.T) {
 }
 
 func TestConfigCheck(t *testing.T) {
-	for _, tt := range []struct{ name, file, want string }{ // "" in front: it is right, and that is printed
+	// if want starts with " is right", the file is valid; otherwise want is part of the error
+	for _, tt := range []struct{ name, file, want string }{
 		{"right", "name: n1\ndata-dir: /d\narchive: s3://${BUCKET}/x\n", " is right. It sets: archive, data-dir, name.\n"},
 		{"right, to join", "peers: [n2:7400]\nlisten: :7400\n", " is right. It sets: listen, peers.\n\"lsnode join\" also needs --data-dir, --token-file.\n"},
 		{"empty", "", " is right. It sets: .\n\"lsnode run\" also needs --data-dir, --db.\n"},
@@ -63,7 +64,7 @@ func TestConfigCheck(t *testing.T) {
 		{"address", "listen: somewhere\n", `listen address "somewhere": want HOST:PORT`},
 		{"peer", "peers: [7400]\n", `peer "7400": want HOST:PORT`},
 		{"token twice", "token: x\ntoken-file: y\n", "--token and --token-file are both given"},
-		// What a start finds out only when it looks at the host.
+		// Errors that a node would otherwise report only at startup, most of them specific to the host.
 		{"token", "token: x\n", "token"},
 		{"address of another host", "listen: 203.0.113.9:7400\n", "--listen 203.0.113.9:7400"},
 		{"data dir", "data-dir: /proc/version/x\n", "/proc/version is no directory"},
@@ -80,7 +81,7 @@ func TestConfigCheck(t *testing.T) {
 		{"key of the archive", "archive: file:///x\narchive-recipient: [age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj]\narchive-identity: [/nowhere/key]\n", "/nowhere/key"},
 	} {
 		path := writeFile(t, filepath.Join(t.TempDir(), "lsnode.yml"), tt.file)
-		// What the environment sets otherwise is not the file's.
+		// LSNODE_ variables must not affect the check, even invalid ones.
 		got := call(t, []string{"BUCKET=b", "LSNODE_TIMING=wrong", "LSNODE_NAME=n 9"}, nil, "config", "check", path)
 		right := strings.HasPrefix(tt.want, " is right")
 		if right && (got.code != 0 || got.out != path+tt.want || got.err != "") || !right && (got.code != 1 || got.out != "" || !strings.Contains(got.err, tt.want)) {
@@ -92,8 +93,8 @@ func TestConfigCheck(t *testing.T) {
 	}
 }
 
-// A node under a real signal: it takes what is new in its file, its application
-// gets the signal too, and a wrong file changes nothing.
+// On a real SIGHUP, a node applies the changes in its configuration file and forwards the signal to its
+// application. An invalid file changes nothing.
 func TestReloadBySignal(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -130,14 +131,14 @@ func TestReloadBySignal(t *testing.T) {
 			return err
 		})
 	}
-	applicationHeard() // of none, which it writes once it listens
+	applicationHeard() // the application creates the file after installing its trap
 	hup := func() {
 		t.Helper()
 		if err := cmd.Process.Signal(syscall.SIGHUP); err != nil {
 			t.Fatal(err)
 		}
 		hups++
-		applicationHeard() // two that come at once are one
+		applicationHeard() // wait for delivery, because pending signals coalesce
 	}
 	says := func(want string) {
 		t.Helper()
@@ -178,7 +179,7 @@ func TestReloadBySignal(t *testing.T) {
 	}
 }
 
-// The example of the page about the configuration is right.
+// The example in docs/configuration.md passes "config check".
 func TestPagesConfig(t *testing.T) {
 	page, err := os.ReadFile(filepath.Join(root, "docs", "configuration.md"))
 	if err != nil {

@@ -11,7 +11,8 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// usesExamples uses what the page's examples define, as an application would. Another process writes.
+// examplesDriver is Python code that exercises the functions defined by the examples in docs/changes.md,
+// while another process writes to the database.
 const usesExamples = `
 import sqlite3, subprocess, sys, time
 from wsgiref.simple_server import make_server
@@ -56,7 +57,7 @@ assert told() == (b"data: orders\n", b"\n")
 print("good")
 `
 
-// The examples of the page about changes do what they say.
+// The Python examples in docs/changes.md work as described.
 func TestPageOfChanges(t *testing.T) {
 	t.Parallel()
 	python, err := exec.LookPath("python3")

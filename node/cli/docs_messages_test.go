@@ -11,11 +11,11 @@ import (
 	"github.com/mattn/go-sqlite3"
 )
 
-// messageHeading is a heading under which people look for what they see.
+// messageHeading matches a heading of docs/troubleshooting.md that quotes an error message.
 var messageHeading = regexp.MustCompile(`(?m)^### (.+)$`)
 
-// The page for people in a hurry has the messages as its headings: each is in the words of the
-// program or of SQLite.
+// Each message that docs/troubleshooting.md uses as a heading occurs verbatim in lsnode's source or is a
+// SQLite error.
 func TestPagesMessages(t *testing.T) {
 	page, err := os.ReadFile(filepath.Join(root, "docs", "troubleshooting.md"))
 	if err != nil {
@@ -33,7 +33,7 @@ func TestPagesMessages(t *testing.T) {
 	}
 }
 
-// sourceText returns the source of the program without its tests.
+// sourceText returns lsnode's Go and C source files, concatenated, without tests.
 func sourceText(t *testing.T) string {
 	t.Helper()
 	var all strings.Builder

@@ -14,10 +14,10 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// host is a place for what the pages' commands work on: their paths lead below dir.
+// host is a sandbox for running the manual's commands. Their absolute paths are mapped into dir.
 type host struct{ dir string }
 
-// here makes a page's text one of this host.
+// mapPaths replaces the manual's standard paths in text with paths under h.dir.
 func (h host) here(text string) string {
 	return strings.NewReplacer(
 		"/var/lib/lsnode", filepath.Join(h.dir, "data"),
@@ -26,8 +26,8 @@ func (h host) here(text string) string {
 	).Replace(text)
 }
 
-// run runs the lines of a block in a shell in which lsnode is this program. The first
-// command that fails ends it.
+// run executes a code block in bash, where "lsnode" runs the test binary. It stops at the first command
+// that fails.
 func (h host) run(t *testing.T, b block) (string, error) {
 	t.Helper()
 	const prelude = "set -euo pipefail\nlsnode() { " + asProgram + "=1 \"$TEST_PROGRAM\" \"$@\"; }\n"
@@ -45,8 +45,7 @@ func (h host) run(t *testing.T, b block) (string, error) {
 	return string(out), err
 }
 
-// The commands of the pages' blocks that are marked "sh" do what they should on a
-// node that has an archive.
+// The manual's "sh" code blocks succeed against a running node that has an archive.
 func TestPagesRun(t *testing.T) {
 	t.Parallel()
 	h := host{dir: t.TempDir()}
@@ -76,7 +75,8 @@ func TestPagesRun(t *testing.T) {
 			}
 			ran++
 			out, err := h.run(t, b)
-			if strings.Contains(strings.Join(b.lines, ""), "copy.db") && err == nil { // so every night
+			// this block is a nightly job, so it must work twice
+			if strings.Contains(strings.Join(b.lines, ""), "copy.db") && err == nil {
 				out, err = h.run(t, b)
 			}
 			if err != nil {
@@ -94,7 +94,7 @@ func TestPagesRun(t *testing.T) {
 			t.Errorf("%s.db holds %q, %v", file, got, err)
 		}
 	}
-	// Released, it can be written.
+	// The manual's commands released more.db, so it must be writable.
 	if got, err := sqlite(t, h.here("/srv/app/more.db"), "INSERT INTO t VALUES(1)"); err != nil {
 		t.Errorf("write to more.db: %s, %v", got, err)
 	}
@@ -106,8 +106,8 @@ func TestPagesRun(t *testing.T) {
 
 var endpoint = regexp.MustCompile(`^(?:(?:GET|POST) )?((?:/livez|/readyz|/primary|/replica|/metrics|/v1/)\S*)$`)
 
-// checkPaths asks a node for every endpoint that the pages name. What is asked so
-// changes nothing: an endpoint that does refuses the method.
+// checkPaths verifies that every HTTP endpoint named in the manual exists. It sends only GET requests,
+// which endpoints that change state reject.
 func checkPaths(t *testing.T, address string) {
 	t.Helper()
 	status := func(path string) int {
@@ -115,7 +115,7 @@ func checkPaths(t *testing.T, address string) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		_ = resp.Body.Close() // events have no end
+		_ = resp.Body.Close() // do not read the body: event streams never end
 		return resp.StatusCode
 	}
 	asked := map[string]bool{}

@@ -21,25 +21,25 @@ import (
 	"github.com/lsnode/lsnode/node/internal/metrics"
 )
 
-// root is the module's directory.
+// root is the module's root directory, relative to this package.
 const root = "../.."
 
-// page is a page for people: README.md, or one of docs.
+// page is a page of the manual: README.md or a file in docs.
 type page struct {
-	path   string // from root
+	path   string // relative to root
 	text   string
 	blocks []block
-	prose  string // the text without its blocks
+	prose  string // the text without its code blocks
 }
 
-// block is what stands between two fences.
+// block is a fenced code block.
 type block struct {
 	lang  string
-	line  int // of its first line, from 1
+	line  int // 1-based line number of the first line of code
 	lines []string
 }
 
-// pages reads all pages.
+// pages reads and parses all pages of the manual.
 func pages(t *testing.T) (all []page) {
 	t.Helper()
 	paths, err := filepath.Glob(root + "/docs/*.md")
@@ -56,7 +56,7 @@ func pages(t *testing.T) (all []page) {
 	return all
 }
 
-// parsePage finds a page's blocks.
+// parsePage splits a page into code blocks and prose.
 func parsePage(path, text string) page {
 	p := page{path: path, text: text}
 	var open *block
@@ -88,7 +88,7 @@ var (
 	alertRule  = regexp.MustCompile(`(?m)^ *- alert: (\w+)$`)
 )
 
-// spans are a page's pieces of code outside of blocks.
+// spans returns the page's inline code spans.
 func (p page) spans() (all []string) {
 	for _, m := range codeSpan.FindAllStringSubmatch(p.prose, -1) {
 		all = append(all, strings.Join(strings.Fields(m[1]), " "))
@@ -96,8 +96,8 @@ func (p page) spans() (all []string) {
 	return all
 }
 
-// commands are the calls of lsnode in a page's blocks. A line that begins with
-// space and a flag goes on the one before.
+// commands returns the lsnode command lines in the page's code blocks. A line that starts with a flag
+// continues the previous line.
 func (p page) commands() (all []string) {
 	for _, b := range p.blocks {
 		for i, line := range b.lines {
@@ -116,8 +116,8 @@ func (p page) commands() (all []string) {
 	return all
 }
 
-// words splits a command line as a shell does, up to a comment or a file for the
-// output. Brackets around what may be left out are dropped.
+// shellWords splits a command line into words as a shell does, stopping at a comment or an output
+// redirection. It drops the brackets that mark optional parts.
 func words(line string) (all []string) {
 	var word strings.Builder
 	quote, begun := rune(0), false
@@ -150,7 +150,7 @@ func words(line string) (all []string) {
 	return all
 }
 
-// model returns the command line's parser, without anything that is set elsewhere.
+// parserOf returns a command-line parser that ignores the environment and configuration files.
 func parserOf(t *testing.T) *kong.Kong {
 	t.Helper()
 	parser, err := kong.New(new(cli), kong.Name("lsnode"), kong.NoDefaultHelp())
@@ -160,8 +160,8 @@ func parserOf(t *testing.T) *kong.Kong {
 	return parser
 }
 
-// checkCall says what is wrong with a call: an unknown command or flag, and, where
-// nothing of it is left out, whatever the parser minds.
+// checkCall returns an error if a command line has an unknown command or flag. If complete is true and the
+// line has no "…" or --help, it must also parse without error.
 func checkCall(t *testing.T, call string, whole bool) error {
 	args := words(call)[1:]
 	if slices.Contains(args, "…") || slices.Contains(args, "--help") {
@@ -193,11 +193,11 @@ func checkCall(t *testing.T, call string, whole bool) error {
 	return checkFlags(args, known)
 }
 
-// checkFlags says which of the words is a flag that is not known.
+// checkFlags returns an error for the first flag in words that is not in known.
 func checkFlags(words, known []string) error {
 	for _, w := range words {
 		if w == "--" {
-			break // what follows is another command
+			break // the remaining words belong to another program
 		}
 		name, flag := strings.CutPrefix(w, "--")
 		if name, _, _ = strings.Cut(name, "="); flag && !slices.Contains(known, name) {
@@ -214,7 +214,7 @@ func ownFlags(n *kong.Node) (names []string) {
 	return names
 }
 
-// allFlags returns the flags of a command and of all below it.
+// allFlags returns the flag names of a command and of all its subcommands.
 func allFlags(n *kong.Node) []string {
 	names := ownFlags(n)
 	for _, c := range n.Children {
@@ -223,8 +223,7 @@ func allFlags(n *kong.Node) []string {
 	return names
 }
 
-// Every call of lsnode in the pages is one that lsnode takes, and every flag that
-// they name is one of its.
+// Every lsnode command line in the manual is valid, and every flag that the manual mentions exists.
 func TestPagesCommands(t *testing.T) {
 	calls, flags := 0, allFlags(parserOf(t).Model.Node)
 	for _, p := range pages(t) {
@@ -253,7 +252,7 @@ func TestPagesCommands(t *testing.T) {
 	}
 }
 
-// What is wrong in a page is found.
+// The checks of TestPagesCommands detect mistakes in a deliberately wrong page.
 func TestPagesCommandsCanFail(t *testing.T) {
 	p := parsePage("x.md", strings.Join([]string{
 		"Try `lsnode statsu` or `lsnode status --josn`, `lsnode archive cehck`, `lsnode", "config", "check`, `lsnode run --help`.",
@@ -284,8 +283,8 @@ func TestPagesCommandsCanFail(t *testing.T) {
 	}
 }
 
-// Every link within the project leads to a file, and files that the page about the
-// code names after a link are in that package.
+// Every relative link in the manual points to an existing file and heading. A Go file named after a link
+// must exist in the linked directory.
 func TestPagesLinks(t *testing.T) {
 	links := 0
 	for _, p := range pages(t) {
@@ -296,7 +295,7 @@ func TestPagesLinks(t *testing.T) {
 			case strings.Contains(target, "://"):
 				continue
 			case target == "" && dir == "":
-				continue // a file's name, and no link to go by
+				continue // no preceding link specifies the file's directory
 			case target == "":
 				target = filepath.Join(dir, m[2])
 			default:
@@ -321,10 +320,10 @@ func TestPagesLinks(t *testing.T) {
 	}
 }
 
-// notInAnchor is what a heading has and a link to it has not.
+// notInAnchor matches the characters that are dropped when a heading becomes an anchor.
 var notInAnchor = regexp.MustCompile(`[^\p{L}\p{N} _-]`)
 
-// hasHeading tells whether a page has a heading to which a link leads.
+// hasHeading reports whether page has a heading with the given anchor.
 func hasHeading(page, anchor string) bool {
 	for line := range strings.Lines(page) {
 		if title, ok := strings.CutPrefix(strings.TrimLeft(line, "#"), " "); ok && line[0] == '#' &&
@@ -335,7 +334,7 @@ func hasHeading(page, anchor string) bool {
 	return false
 }
 
-// A link to a heading leaves out what the heading has beside words.
+// Anchors omit the punctuation of their headings.
 func TestPagesHeadings(t *testing.T) {
 	const page = "# A page\n\n## HTTP: what it's for, lsnode.so\n"
 	for anchor, want := range map[string]bool{"a-page": true, "http-what-its-for-lsnodeso": true, "http:-what-it's-for,-lsnode.so": false, "page": false} {
@@ -345,8 +344,8 @@ func TestPagesHeadings(t *testing.T) {
 	}
 }
 
-// Every metric that the pages name is one, every alert is in the rules, and the page
-// for who runs it says of each alert what to do.
+// Every metric, SQL function and alert that the manual names exists, and the manual mentions every SQL
+// function of lsnode.so and every alert in deploy/alerts.yml.
 func TestPagesMetricsAndAlerts(t *testing.T) {
 	rules, err := os.ReadFile(root + "/deploy/alerts.yml")
 	if err != nil {
@@ -360,7 +359,7 @@ func TestPagesMetricsAndAlerts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	functions := map[string]bool{} // of lsnode.so; true: a page names it
+	functions := map[string]bool{} // SQL functions of lsnode.so; true once a page mentions it
 	for _, m := range functionIn.FindAllStringSubmatch(string(source), -1) {
 		functions[m[1]] = false
 	}
@@ -395,8 +394,8 @@ func TestPagesMetricsAndAlerts(t *testing.T) {
 	}
 }
 
-// metricNames returns the names of all metrics of a node, with and without the
-// suffixes of a histogram.
+// metricNames returns the metric names that a node or "restore --follow" exports. Histograms appear with
+// and without their suffixes.
 func metricNames(t *testing.T) map[string]bool {
 	t.Helper()
 	m := metrics.New(metrics.Sources{

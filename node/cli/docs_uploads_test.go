@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// farShell is an ssh for which each host is a folder.
+// fakeSSH is a replacement for ssh that runs the command locally, with one directory per host.
 const farShell = `#!/bin/sh
 host=$1
 shift
@@ -17,8 +17,8 @@ shift
 exec sh -c "$(echo "$*" | sed "s|/srv/app|$ROOT/$host|g")"
 `
 
-// uploads are the folders of three hosts on which the script runs that docs/applications.md has for
-// uploaded files.
+// uploads simulates three hosts, as directories, that run the upload-syncing script from
+// docs/applications.md.
 type uploads struct {
 	t            *testing.T
 	root, script string
@@ -28,7 +28,7 @@ func (u uploads) file(host, name string) string {
 	return filepath.Join(u.root, host, "uploads", name)
 }
 
-// upload writes a file on a host, so many minutes ago.
+// upload writes a file on a host, with a modification time the given number of minutes ago.
 func (u uploads) upload(host, name, text string, minutes int) {
 	u.t.Helper()
 	at := time.Now().Add(-time.Duration(minutes) * time.Minute)
@@ -40,14 +40,14 @@ func (u uploads) upload(host, name, text string, minutes int) {
 	}
 }
 
-// fetch runs the script on hosts, one after the other.
+// fetch runs the script on each of hosts in turn.
 func (u uploads) fetch(hosts ...string) {
 	u.t.Helper()
 	for _, host := range hosts {
 		here := strings.ReplaceAll(u.script, `" /srv/app/`, `" `+filepath.Join(u.root, host)+"/")
 		cmd := exec.CommandContext(u.t.Context(), "sh", "-c", here)
 		cmd.Env = append(os.Environ(), "ROOT="+u.root, "RSYNC_RSH="+filepath.Join(u.root, "ssh"))
-		out, _ := cmd.CombinedOutput() // it fails where a host is dead
+		out, _ := cmd.CombinedOutput() // the script is expected to fail while a host is down
 		u.t.Logf("%s: %s", host, out)
 	}
 }
@@ -61,7 +61,7 @@ func (u uploads) want(name, text string, hosts ...string) {
 	}
 }
 
-// The script of the page for uploaded files copies them between hosts, also while one is dead.
+// The script in docs/applications.md copies uploaded files between hosts, even while one host is down.
 func TestPagesUploads(t *testing.T) {
 	if _, err := exec.LookPath("rsync"); err != nil {
 		t.Skip(err)

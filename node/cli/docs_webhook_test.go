@@ -9,8 +9,9 @@ import (
 	"testing"
 )
 
-// startsReceiver runs the page's receiver, as an application would, on a port that it prints. It refuses who signs with another secret,
-// and writes what it takes, a kind and a row in each line.
+// receiverDriver is Python code that serves the manual's webhook receiver. It checks that a forged
+// signature is rejected and prints the URL. Then it prints one line, with the event type and the row, for
+// each accepted event.
 const startsReceiver = `
 import sys, urllib.error, urllib.request
 from threading import Thread
@@ -34,7 +35,7 @@ print(url, flush=True)
 sys.stdin.read()
 `
 
-// The receiver in the page about changes takes what lsnode sends, and nothing else.
+// The manual's webhook receiver accepts lsnode's deliveries and rejects forged ones.
 func TestPageOfWebhooks(t *testing.T) {
 	t.Parallel()
 	python, err := exec.LookPath("python3")
@@ -64,7 +65,7 @@ func TestPageOfWebhooks(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		_ = in.Close() // it ends then
+		_ = in.Close() // the receiver exits at end of input
 		_ = receiver.Wait()
 	})
 	lines := bufio.NewScanner(out)
@@ -76,7 +77,7 @@ func TestPageOfWebhooks(t *testing.T) {
 	if out, err := sqlite(t, db, "CREATE TABLE orders(id INTEGER PRIMARY KEY, status); INSERT INTO orders VALUES(7,'open')"); err != nil {
 		t.Fatal(out, err)
 	}
-	other := "whsec_AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA" // which is being replaced
+	other := "whsec_AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA" // a second secret, as during a rotation
 	if err := os.WriteFile(file, []byte(other+"\n"+secret+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/lsnode/lsnode/node/events"
 )
 
-// enough ends a command once it has printed so many lines.
+// lineLimitWriter cancels a command once it has printed the given number of lines.
 type enough struct {
 	bytes.Buffer
 	lines int
@@ -26,7 +26,7 @@ func (e *enough) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// follow runs "lsnode events" until it has printed so many lines.
+// runEvents runs "lsnode events" until it has printed the given number of lines, and returns the output.
 func follow(t *testing.T, lines int, args ...string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)

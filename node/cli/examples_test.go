@@ -7,9 +7,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Every command has examples, every example is of a command that there is, and
-// each can be read as a command line of its own: commands, flags, values and
-// arguments.
+// Every visible command shows examples in its help, and every example parses as a valid invocation of its
+// command.
 func TestExamples(t *testing.T) {
 	paths := map[string]bool{}
 	for _, leaf := range model(t).Leaves(true) {
@@ -44,7 +43,7 @@ func TestExamples(t *testing.T) {
 	}
 }
 
-// splitLine splits a command line at blanks outside of single quotes.
+// splitLine splits a command line at spaces outside single quotes.
 func splitLine(line string) (args []string) {
 	for i, part := range strings.Split(line, "'") {
 		if i%2 == 1 {

@@ -5,8 +5,7 @@ import (
 	"testing"
 )
 
-// A node starts its guard with its own data dir and log level, from the program
-// file that it runs itself.
+// A node starts its guard from its own running binary, with its data directory and log level.
 func TestNodeIsGuarded(t *testing.T) {
 	got := call(t, nil, nil, "run", "--name", "n1", "--data-dir", "d", "--log-level", "warn")
 	if got.config == nil {

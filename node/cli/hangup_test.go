@@ -12,7 +12,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store/dir"
 )
 
-// A restore whose terminal is closed leaves nothing half done, and under nohup comes to its end.
+// A restore that receives SIGHUP leaves no temporary files. Under nohup it runs to completion.
 func TestRestoreHangsUp(t *testing.T) {
 	t.Parallel()
 	top := t.TempDir()
@@ -39,10 +39,11 @@ func TestRestoreHangsUp(t *testing.T) {
 	}
 }
 
-// hangUpWithin runs a restore into a directory, and sends it SIGHUP while the database is being built there.
+// hangUpDuringRestore runs a restore into directory out, sends it SIGHUP while its temporary file exists,
+// and waits for it to exit.
 func hangUpWithin(t *testing.T, out string, args []string) *exec.Cmd {
 	t.Helper()
-	for range 100 { // each may come to its end before it is seen
+	for range 100 { // retry, because a restore may finish before it is caught
 		cmd := exec.CommandContext(t.Context(), args[0], args[1:]...)
 		cmd.Env = append(os.Environ(), asProgram+"=1")
 		if err := cmd.Start(); err != nil {

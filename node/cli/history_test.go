@@ -9,7 +9,7 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// lived has a start and a failover with everything in it.
+// sampleHistory returns a history with a cluster start and a failover that has all details set.
 func lived() api.History {
 	at := func(ms int) time.Time {
 		return time.Date(2026, 5, 6, 7, 8, 9, 0, time.Local).Add(time.Duration(ms) * time.Millisecond)
@@ -78,7 +78,7 @@ func TestDrill(t *testing.T) {
 		name, answers string
 		args          []string
 		code          int
-		out, err      string // part of the latter
+		out, err      string // out must match exactly; err is a substring
 		done          string
 	}{
 		{"asked and not confirmed", "no\n", []string{"--kill"}, 1, "", "Kill lsnode on n1? ", ""},
@@ -94,13 +94,13 @@ func TestDrill(t *testing.T) {
 			t.Errorf("%s: %d\n%s\n%s\ndone %v; want %d, %q", tt.name, o.code, o.out, o.err, n.done(), tt.code, tt.err)
 		}
 	}
-	// The primary can't tell of its own death.
+	// The primary cannot report the outcome of its own death, so the drill needs another node.
 	n.status.Node = "n1"
 	o := call(t, nil, nil, "drill", "--kill", "--yes", "--data-dir", n.dataDir)
 	if o.code != 1 || !strings.Contains(o.err, "run this on a follower") {
 		t.Errorf("%+v", o)
 	}
-	// Nothing comes of it.
+	// The drill times out if no new primary appears.
 	n.status.Node, n.status.Epoch = "n2", 3
 	o = call(t, nil, nil, "drill", "--kill", "--yes", "--timeout", "300ms", "--data-dir", n.dataDir)
 	if o.code != 1 || !strings.Contains(o.err, "wait for another primary to be open for writing") {

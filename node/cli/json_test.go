@@ -16,8 +16,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Every command has its result as JSON, except those that run until they are told
-// to stop, write a script or a story for people, or have another command's result.
+// Every visible command has --json, except those that run a node, print a script or a progress report, or
+// pass through another program's output.
 func TestEveryResultHasJSON(t *testing.T) {
 	none := map[string]bool{"run": true, "join": true, "once": true, "demo": true, "completion": true, "setup": true}
 	for _, leaf := range model(t).Leaves(true) {
@@ -31,7 +31,7 @@ func TestEveryResultHasJSON(t *testing.T) {
 	}
 }
 
-// model returns the command line's model.
+// model returns the kong model of the command line.
 func model(t *testing.T) *kong.Application {
 	t.Helper()
 	parser, err := (&app{settings: new(settings)}).parser(new(cli))
@@ -41,7 +41,7 @@ func model(t *testing.T) *kong.Application {
 	return parser.Model
 }
 
-// What is asked for as JSON is one value and nothing else.
+// With --json, a command prints exactly one JSON value and nothing else.
 func TestResultsAsJSON(t *testing.T) {
 	n := startNode(t, "lsn1-a", tableStatus())
 	n.wait = func(context.Context, string) error { return nil }
@@ -92,8 +92,7 @@ func TestResultsAsJSON(t *testing.T) {
 	}
 }
 
-// A file that can't be released is told among those that were, and by the exit
-// status.
+// A file that cannot be released is reported in the JSON output and by the exit status.
 func TestReleaseAsJSON(t *testing.T) {
 	missing := filepath.Join(t.TempDir(), "missing")
 	got := call(t, nil, nil, "release", "--json", missing)
@@ -122,8 +121,8 @@ func TestQuarantineAsJSON(t *testing.T) {
 	}
 }
 
-// Who goes on alone is told with what the members had, whether they answered or
-// not.
+// The JSON of "recover" names the surviving node and lists every member, including those that did not
+// respond.
 func TestRecoveredAsJSON(t *testing.T) {
 	has := node.Standing{TXID: 7, Epoch: 2, At: time.Unix(1_800_000_000, 0).UTC()}
 	more := node.Standing{TXID: 9, Epoch: 2, At: has.At}

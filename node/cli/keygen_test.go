@@ -12,7 +12,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store/sealed"
 )
 
-// An archive that has an unencrypted epoch and then an encrypted one is read by who has a key.
+// Reading an encrypted database from an archive requires a matching key. Restoring an unencrypted one with
+// a key succeeds with a warning.
 func TestEncryptedArchiveCommands(t *testing.T) {
 	top := t.TempDir()
 	key, other, path := filepath.Join(top, "key"), filepath.Join(top, "other"), filepath.Join(top, "out.db")

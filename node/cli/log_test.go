@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// What fails all the time is told less and less often, and how often it was not.
+// A repeated record is logged at growing intervals, with the number of suppressed repetitions.
 func TestCalmLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
@@ -22,7 +22,8 @@ func TestCalmLog(t *testing.T) {
 		}
 		log.Warn("store refuses", "error", errors.New("another"))
 		lines := strings.Split(strings.TrimSpace(out.String()), "\n")
-		// Three at first, then after 1, 2, 4 and 8 minutes, and the other one.
+		// Expect three records at first, four more at intervals of 1, 2, 4 and 8 minutes, and the record with the
+		// different error.
 		if len(lines) != 8 || !strings.Contains(lines[3], `"repeated":29`) || !strings.Contains(lines[7], "another") {
 			t.Errorf("%d lines:\n%s", len(lines), out.String())
 		}

@@ -9,8 +9,8 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// Each command has a page that names all its flags, and none has a line that troff takes
-// for a request by mistake.
+// Each command has a man page that lists all its flags, and help text that starts with a period is not
+// interpreted as a troff request.
 func TestManPages(t *testing.T) {
 	dir := t.TempDir()
 	if got := call(t, nil, nil, "man", dir); got.code != 0 {
@@ -46,7 +46,7 @@ func TestManPages(t *testing.T) {
 	}
 }
 
-// What most programs understand is understood too, with any command.
+// --version is equivalent to "lsnode version", with or without a command.
 func TestVersionFlag(t *testing.T) {
 	want := call(t, nil, nil, "version").out
 	for _, args := range [][]string{{"--version"}, {"status", "--version"}} {

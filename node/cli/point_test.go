@@ -45,8 +45,8 @@ func TestParseTime(t *testing.T) {
 	}
 }
 
-// A local time is one of the zone that TZ names, also where the system knows no zones, and
-// refused if nobody knows that zone: Go would take UTC.
+// A local --timestamp is interpreted in the zone named by TZ. An unknown zone is an error, rather than Go's
+// silent fallback to UTC.
 func TestTimeZones(t *testing.T) {
 	t.Parallel()
 	url, _ := archiveIn(t)
@@ -66,7 +66,8 @@ func TestTimeZones(t *testing.T) {
 	}
 }
 
-// The program knows time zones also where the system has none, as in its image.
+// The binary embeds the time zone database, so that zones work on systems without one, such as lsnode's
+// container image.
 func TestTimeZonesAreBuiltIn(t *testing.T) {
 	t.Parallel()
 	const hide = `for d in /usr/share/zoneinfo /usr/share/lib/zoneinfo /usr/lib/locale/TZ /etc/zoneinfo; do

@@ -20,18 +20,18 @@ import (
 	"github.com/lsnode/lsnode/node/proxy"
 )
 
-// asProgram makes the test binary be the program itself.
+// asProgram is the environment variable that makes the test binary run as lsnode.
 const asProgram = "LSNODE_TEST_AS_PROGRAM"
 
 func TestMain(m *testing.M) {
-	// What a node starts beside itself has no environment.
+	// A node starts its guard and SQL worker without the environment, so recognize them by their command.
 	if os.Getenv(asProgram) == "1" || len(os.Args) > 1 && (os.Args[1] == "guard" || os.Args[1] == "sql-worker") {
 		os.Exit(Main(Program{}))
 	}
 	os.Exit(m.Run())
 }
 
-// output is what a process has printed so far.
+// output collects a process's output. It is safe for concurrent use.
 type output struct {
 	mu   sync.Mutex
 	text bytes.Buffer // guarded by mu
@@ -44,15 +44,15 @@ func (o *output) Write(b []byte) (int, error) {
 	return o.text.Write(b)
 }
 
-// String returns it.
+// String returns the output so far.
 func (o *output) String() string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.text.String()
 }
 
-// program starts lsnode as a process of its own, which is killed at the test's
-// end at the latest.
+// startProgram starts lsnode as a separate process and captures its standard error. The process is killed
+// when the test ends.
 func program(t *testing.T, args ...string) (cmd *exec.Cmd, log *output) {
 	t.Helper()
 	log = new(output)
@@ -72,7 +72,7 @@ func program(t *testing.T, args ...string) (cmd *exec.Cmd, log *output) {
 	return cmd, log
 }
 
-// await calls try until it returns nil.
+// await calls try until it returns nil, and fails the test after a minute.
 func await(t *testing.T, what string, try func(context.Context) error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -90,7 +90,7 @@ func await(t *testing.T, what string, try func(context.Context) error) {
 	}
 }
 
-// sqlite runs the sqlite3 shell: in a process of its own, as an application is.
+// sqlite runs sql in the sqlite3 shell, which is a separate process like a real application.
 func sqlite(t *testing.T, path, sql string) (string, error) {
 	t.Helper()
 	if _, err := exec.LookPath("sqlite3"); err != nil {
@@ -100,8 +100,7 @@ func sqlite(t *testing.T, path, sql string) (string, error) {
 	return strings.TrimSpace(string(out)), err
 }
 
-// A file that carries the mark of a follower's copy can be written after
-// "release", and a file that is no database doesn't keep it from that.
+// "release" makes a fenced replica writable, even if an earlier argument is not a database.
 func TestRelease(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -133,7 +132,7 @@ func TestRelease(t *testing.T) {
 	}
 }
 
-// One node from its first start to its end, as a person would run it.
+// TestOneNode runs a single node as an operator would, from its first start to its shutdown.
 func TestOneNode(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -172,7 +171,7 @@ func TestOneNode(t *testing.T) {
 		t.Errorf("switchover with nobody to hand over to: %+v", got)
 	}
 
-	// The application behind the proxy uses one of the two databases.
+	// proxy-db names only "app", so the proxy's bookmark must omit the other database.
 	_, rest, _ := strings.Cut(log.String(), `"msg":"proxy","listen":"`)
 	front, _, _ := strings.Cut(rest, `"`)
 	answer, err := http.Get("http://" + front)
@@ -184,7 +183,7 @@ func TestOneNode(t *testing.T) {
 		t.Errorf("the proxy answers %s with bookmark %q, want that of app only: %+v", answer.Status, mark, st.Databases)
 	}
 
-	// The data dir belongs to one process at a time.
+	// Only one process at a time may use a data directory.
 	second, secondLog := program(t, "run", "--config", config)
 	var exit *exec.ExitError
 	if err := second.Wait(); !errors.As(err, &exit) || exit.ExitCode() != 1 || !strings.Contains(secondLog.String(), data) {
@@ -202,8 +201,8 @@ func TestOneNode(t *testing.T) {
 	}
 }
 
-// A node goes on without whoever has read its log, also when it is told to read a configuration
-// again and has none, and ends well.
+// A node survives losing the reader of its log, and a SIGHUP when it has no configuration file, and still
+// exits cleanly.
 func TestGoesOnAlone(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

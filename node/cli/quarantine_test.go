@@ -15,8 +15,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// keptEntry makes a data dir whose quarantine has one entry: row 2 is in the
-// copy, row 3 in the database.
+// newQuarantineEntry creates a data directory with one quarantine entry. Row 2 exists only in the
+// quarantined file, and row 3 only in the live database.
 func keptEntry(t *testing.T) (data string, entry node.Kept) {
 	t.Helper()
 	data = t.TempDir()
@@ -67,8 +67,8 @@ func TestQuarantineCommands(t *testing.T) {
 	}
 }
 
-// Where the entry has what the database was before its commits, those are done again and
-// what came later stays.
+// If the entry records the database's state before its commits, the generated SQL reapplies those commits
+// and preserves later changes.
 func TestQuarantineShowsWhatWasLost(t *testing.T) {
 	data, entry := keptEntry(t)
 	branch := filepath.Join(data, "branch.db")
@@ -107,14 +107,14 @@ func TestQuarantineShowsWhatWasLost(t *testing.T) {
 	if out, err := sqlite(t, entry.Path, "\n"+differ.SQL+"SELECT group_concat(id||v,' ') FROM t"); err != nil || out != "1both 2kept 3now" {
 		t.Errorf("%s, %v after\n%s", out, err, differ.SQL)
 	}
-	// A damaged one is as good as none.
+	// A damaged branch file is treated like a missing one.
 	writeFile(t, filepath.Join(data, "quarantine", entry.ID, "branch"), "{}\n")
 	if got := call(t, nil, nil, "quarantine", "show", entry.ID, "--data-dir", data); got.code != 0 || !strings.Contains(got.out, "rows are only added") {
 		t.Errorf("%+v", got)
 	}
 }
 
-// Another file can be compared than the node's database, and less can be shown of it.
+// --with compares the entry with another file, and --limit restricts the number of rows shown.
 func TestQuarantineShowWith(t *testing.T) {
 	data, entry := keptEntry(t)
 	other := filepath.Join(data, "other.db")
@@ -188,7 +188,7 @@ func TestQuarantineDrop(t *testing.T) {
 	}
 }
 
-// What is given as an entry picks one of those that are listed, and is no path.
+// An entry ID only selects among the listed entries. It is never used as a path.
 func TestQuarantineIsNotLeft(t *testing.T) {
 	data, entry := keptEntry(t)
 	outside := filepath.Join(data, "outside")
@@ -217,7 +217,7 @@ func TestQuarantineIsNotLeft(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(data, "out.db")); err == nil {
 		t.Error("something was exported")
 	}
-	// An entry whose description leads elsewhere is not read.
+	// An entry whose entry.json points outside its directory is rejected.
 	bent := strings.Replace(string(copied), `"file":"app.db"`, `"file":"../../outside/app.db"`, 1)
 	if bent == string(copied) {
 		t.Fatalf("the description is another: %s", copied)

@@ -10,7 +10,7 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// While a follower is reseeded its own progress is shown, whichever node is asked.
+// Reseed shows the follower's progress even if the command connects to another node.
 func TestReseedShowsProgress(t *testing.T) {
 	follower := startNode(t, "lsn1-a", api.Status{Cluster: "c1", Node: "n2", Databases: []api.Database{
 		{Name: "app", State: api.StateStreaming},
@@ -39,7 +39,7 @@ func TestReseedShowsProgress(t *testing.T) {
 			t.Errorf("%s: %v", node, err)
 		}
 	}
-	var none bytes.Buffer // no terminal
+	var none bytes.Buffer // not a terminal, so no bar is drawn
 	(&reseedCmd{Node: "n2"}).showProgress(t.Context(), client, newBar(&none))()
 	if none.Len() > 0 {
 		t.Errorf("%q", none.String())

@@ -12,8 +12,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster/sshserver"
 )
 
-// What was archived over SFTP is restored from there, and on the server itself from the
-// directory.
+// An archive written over SFTP can be restored over SFTP, and directly from the server's directory.
 func TestRestoreOverSFTP(t *testing.T) {
 	server, err := sshserver.Start(t.TempDir(), "internal-sftp")
 	if errors.Is(err, sshserver.ErrMissing) {

@@ -21,7 +21,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// archiveIn makes an archive of databases "app" and "b" in a directory.
+// buildArchive creates an archive of the databases "app" and "b" in a temporary directory. It returns the
+// URL and the expected states of "app".
 func archiveIn(t *testing.T) (url string, w *archivetest.World) {
 	t.Helper()
 	path := t.TempDir()
@@ -39,7 +40,7 @@ func TestRestoreCommand(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		args []string
-		txid walstream.TXID // 0: an error
+		txid walstream.TXID // 0 if the restore must fail
 		says string
 	}{
 		{"latest", []string{url + "/app", "-o", path}, 9, "is the database after transaction 9 of 2026-01-02T03:04:14Z"},
@@ -82,7 +83,7 @@ func TestRestoreCommandPrintsJSON(t *testing.T) {
 	}
 }
 
-// A Litestream replica is listed, checked and restored by its own URL.
+// A Litestream replica can be listed, checked and restored by its URL.
 func TestCommandsReadLitestream(t *testing.T) {
 	top := t.TempDir()
 	st, err := dir.New(top, nil)
@@ -93,7 +94,7 @@ func TestCommandsReadLitestream(t *testing.T) {
 	url, path := "file://"+top, filepath.Join(t.TempDir(), "out.db")
 	for _, tt := range []struct {
 		args []string
-		txid walstream.TXID // 0: no database is made
+		txid walstream.TXID // 0 if the command creates no database
 		says string
 	}{
 		{[]string{"restore", url, "-o", path}, 7, "is the database after transaction 7 of 2026-01-02T03:04:12Z"},
@@ -143,7 +144,7 @@ func TestArchiveCommands(t *testing.T) {
 	}
 }
 
-// Who copies a time from the list gets the commit that it is of.
+// The times that "archive list" prints are precise enough to select the same commit with --timestamp.
 func TestListedTimesAreExact(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 678e6, time.UTC)
 	var text strings.Builder
@@ -162,7 +163,8 @@ func TestListedTimesAreExact(t *testing.T) {
 	}
 }
 
-// The list names a line that a restore leaves out, and how to get it; a plain failover is none.
+// "archive list" points out a timeline that a restore skips, and how to restore it. An ordinary failover is
+// not reported as a fork.
 func TestListedForks(t *testing.T) {
 	l := &restore.Listing{Database: "app", Epochs: []restore.ListedEpoch{
 		{Epoch: 1, OnChain: true, Last: 10}, {Epoch: 2, Parent: 1, Branch: 10, OnChain: true, Last: 20, Beyond: 1}, {Epoch: 3, Parent: 2, Branch: 15, OnChain: true, Last: 30},
@@ -191,7 +193,7 @@ func TestBarLine(t *testing.T) {
 	}
 }
 
-// A terminal is shown how far a restore is, and nothing else is.
+// A restore draws a progress bar on a terminal, and none otherwise.
 func TestRestoreShowsProgressOnTerminal(t *testing.T) {
 	t.Parallel()
 	url, _ := archiveIn(t)
@@ -203,7 +205,7 @@ func TestRestoreShowsProgressOnTerminal(t *testing.T) {
 	if err := errors.Join(cmd.Run(), end.Close()); err != nil {
 		t.Fatal(err)
 	}
-	shown, _ := io.ReadAll(screen) // ends with an error, as nobody has the terminal open
+	shown, _ := io.ReadAll(screen) // the read ends with an error once the other side is closed
 	if !strings.Contains(string(shown), "\r[##############################] 100%") || !strings.Contains(string(shown), "4 of 4 objects") {
 		t.Errorf("the terminal shows %q", shown)
 	}
@@ -212,8 +214,8 @@ func TestRestoreShowsProgressOnTerminal(t *testing.T) {
 	}
 }
 
-// Killed at any instant, a restore leaves nothing under the target's name, or all;
-// the next one removes what the dead one left.
+// A restore that is killed at any point leaves either no file or the complete database at the output path.
+// The next restore removes the leftover temporary files.
 func TestKilledRestoreLeavesNoHalfDatabase(t *testing.T) {
 	t.Parallel()
 	path := t.TempDir()
@@ -232,7 +234,7 @@ func TestKilledRestoreLeavesNoHalfDatabase(t *testing.T) {
 		rounds = 100
 	}
 	began := time.Now()
-	whole := time.Duration(0) // how long the last one took that was left alone
+	whole := time.Duration(0) // duration of the last restore that was not killed
 	for i := range rounds {
 		cmd, _ := program(t, "restore", "file://"+path+"/app", "-o", out)
 		started := time.Now()
@@ -270,8 +272,8 @@ func TestKilledRestoreLeavesNoHalfDatabase(t *testing.T) {
 	}
 }
 
-// What a node archives is restored beside it, but not over the database that it
-// has open.
+// A running node's archive can be restored to another path, but not over the database that the node has
+// open.
 func TestRestoreBesideARunningNode(t *testing.T) {
 	t.Parallel()
 	top := t.TempDir()
@@ -309,7 +311,7 @@ func TestRestoreBesideARunningNode(t *testing.T) {
 	if err := cmd.Wait(); err != nil {
 		t.Fatal(err)
 	}
-	await(t, "restore over a stopped node's database", func(context.Context) error { // once its guard is gone
+	await(t, "restore over a stopped node's database", func(context.Context) error { // succeeds once the guard has exited
 		if o := call(t, nil, nil, "restore", url+"/app", "-o", db, "--force"); o.code != 0 {
 			return errors.New(o.err)
 		}

@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// A token of one's own comes from a file or from standard input, goes in no URL, and
-// is not shown.
+// "token rotate" reads a user-supplied token from a file or standard input, passes it to the node, and
+// never prints it.
 func TestTokenRotate(t *testing.T) {
 	n := startNode(t, "lsn1-a", tableStatus())
 	file := writeFile(t, filepath.Join(t.TempDir(), "new.token"), "lsn1-mine\n")
@@ -33,7 +33,7 @@ func TestTokenRotate(t *testing.T) {
 	}
 }
 
-// The table says what a change of the token waits for.
+// Status shows which nodes a token rotation is waiting for, and whether it is waiting for the archive.
 func TestStatusShowsRotation(t *testing.T) {
 	st := tableStatus()
 	st.Token = api.Token{KeyID: "a", Error: "refused", Rotation: &api.Rotation{

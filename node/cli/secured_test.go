@@ -28,7 +28,7 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// certify writes a certificate for a host, which is its own authority, and its key.
+// writeSelfSignedCert writes a self-signed certificate for host, and its key.
 func certify(t *testing.T, certFile, keyFile, host string) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -60,8 +60,8 @@ const (
 	another   = "lsh1-the-next-token-of-the-readers"
 )
 
-// A real node over TLS, with tokens: what people and programs on its host and on
-// others do, before and after its certificate and its tokens were replaced.
+// TestTokensAndTLS runs local and remote commands against a real node that requires TLS and tokens, before
+// and after its certificate and tokens are replaced.
 func TestTokensAndTLS(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -100,9 +100,10 @@ func TestTokensAndTLS(t *testing.T) {
 		return args
 	}
 
-	// The certificate has another name: on this host that doesn't matter.
+	// The certificate is for another host name. That does not affect commands that use --data-dir.
 	check(0, "this node n1 (primary)", "status", "--data-dir", data)
-	check(0, "https://127.0.0.1:", "status", "--data-dir", data) // the real port
+	// status shows the HTTPS address that the node listens on
+	check(0, "https://127.0.0.1:", "status", "--data-dir", data)
 	check(0, "", "pause", "--data-dir", data)
 	check(0, "", "resume", "--data-dir", data)
 	check(1, "certificate", remotely(theReader, "status")...)
@@ -127,7 +128,7 @@ func TestTokensAndTLS(t *testing.T) {
 	check(0, "this node n1 (primary)", "status", "--data-dir", data)
 	check(1, "give the authority that has signed it with --http-ca", "status", "--http", "https://"+address)
 
-	check(0, "ready", remotely("", "health")...) // open to those without a token
+	check(0, "ready", remotely("", "health")...) // health checks need no token
 	check(1, "or --http-token-file with a token of the node", remotely("", "status")...)
 	check(1, "is none of this node's", remotely(another, "status")...)
 	check(0, "this node n1", remotely(theReader, "status")...)
@@ -139,7 +140,7 @@ func TestTokensAndTLS(t *testing.T) {
 	check(0, "", remotely(theAdmin, "pause")...)
 	check(0, "", remotely(theAdmin, "resume")...)
 
-	// Tokens are replaced in two steps, so that nobody is locked out between.
+	// Rotate the read token in two steps, so that no client is locked out in between.
 	writeFile(t, at("readers"), theReader+"\n"+another+"\n")
 	hup(taken)
 	check(0, "this node n1", remotely(theReader, "status")...)
@@ -154,8 +155,8 @@ func TestTokensAndTLS(t *testing.T) {
 	check(0, "this node n1", "status", "--data-dir", data)
 }
 
-// Commands show their certificate to a node that wants one, and say what to do where
-// they have none.
+// Commands present a client certificate to a node that requires one, and give advice if theirs is missing
+// or rejected.
 func TestClientCertificate(t *testing.T) {
 	dir := t.TempDir()
 	at := func(name string) string { return filepath.Join(dir, name) }
@@ -187,8 +188,8 @@ func TestClientCertificate(t *testing.T) {
 	}
 }
 
-// What a node and the commands write, answer and show of themselves: no secret is in
-// it that is not in a file made for it.
+// No secret appears in logs, command output, HTTP responses, process arguments, or any file other than
+// those meant to hold it.
 func TestSecretsStaySecret(t *testing.T) {
 	dir := t.TempDir()
 	at := func(name string) string { return filepath.Join(dir, name) }
@@ -249,11 +250,11 @@ func TestSecretsStaySecret(t *testing.T) {
 			if err := cmd.Process.Signal(syscall.SIGTERM); err != nil {
 				t.Fatal(err)
 			}
-			_ = cmd.Wait() // how it ended is not the question
+			_ = cmd.Wait() // the exit status is irrelevant here
 			clean("the log", log.String())
 		}
 	}
-	run()() // founds the cluster, without a store or broker that isn't there
+	run()() // bootstrap the cluster before configuring the unreachable store and NATS server
 
 	t.Setenv("AWS_ACCESS_KEY_ID", "somebody")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", s3Secret)
@@ -287,7 +288,7 @@ func TestSecretsStaySecret(t *testing.T) {
 	}
 	stop()
 
-	// Nothing is left in a file that is not made for it.
+	// Files meant for secrets must be private, and no other file may contain a secret.
 	own := map[string]bool{at("token"): true, at("admins"): true, at("readers"): true, key: true, config: true, broken: true, filepath.Join(data, "cluster.token"): true}
 	looked := 0
 	err = filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
@@ -313,8 +314,7 @@ func TestSecretsStaySecret(t *testing.T) {
 	}
 }
 
-// A secret on the command line can be read by everybody: the log says so, and
-// doesn't repeat it.
+// Each secret on the command line causes a warning, which does not repeat the secret.
 func TestSecretsOnTheCommandLine(t *testing.T) {
 	var log bytes.Buffer
 	a := &app{ctx: t.Context(), out: &log, err: &log, settings: &settings{}}
@@ -351,8 +351,8 @@ func mustDecode(t *testing.T, text string, into any) {
 	}
 }
 
-// fetch returns what a node answers, headers included; of events, which have no end,
-// what comes at first.
+// fetch returns the status, headers and body of a node's response. It reads an event stream for 200 ms
+// only.
 func fetch(t *testing.T, c *api.Client, path, authorization string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -15,10 +15,10 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// update has tests write the pages that are made from the program.
+// update makes TestSettingsPage regenerate docs/settings.md.
 var update = flag.Bool("update", false, "write docs/settings.md anew")
 
-// settingsHead begins the page.
+// settingsHead is the introduction of docs/settings.md.
 const settingsHead = `# Settings
 
 All settings of a node, with their defaults. Each is a flag of ` + "`lsnode run` and `lsnode join`" + `, a key of the configuration file,
@@ -28,7 +28,7 @@ change without a restart: [configuration.md](configuration.md).
 This page is made from the program: ` + "`go test ./node/cli -run TestSettingsPage -update`" + `.
 `
 
-// The page of all settings is what the program says of itself.
+// docs/settings.md matches the page generated from the flag definitions.
 func TestSettingsPage(t *testing.T) {
 	path := filepath.Join(root, "docs", "settings.md")
 	want := settingsPage(t)
@@ -46,7 +46,7 @@ func TestSettingsPage(t *testing.T) {
 	}
 }
 
-// settingsPage makes the page, with a table for each group of flags in the order of the help.
+// settingsPage generates docs/settings.md, with one table per flag group, in the order of the help.
 func settingsPage(t *testing.T) string {
 	t.Helper()
 	model := parserOf(t).Model
@@ -101,7 +101,8 @@ func commandNamed(t *testing.T, model *kong.Application, name string) *kong.Node
 	return nil
 }
 
-// settingsRow is a flag's line in the table. only names the command that alone has it.
+// settingsRow returns the table row for a flag. If only is not empty, it names the only command that has
+// the flag.
 func settingsRow(f *kong.Flag, only string) string {
 	form := "--" + f.Name
 	standard, help := "", f.Help
@@ -127,13 +128,14 @@ func settingsRow(f *kong.Flag, only string) string {
 	return fmt.Sprintf("| `%s` | %s | %s |\n", form, standard, asCode(help))
 }
 
-// codeWord is a word of a help text that is no prose: a flag, a path, a pattern, a variable.
+// codeWord matches a word of a help text that should be formatted as code: a flag, path, pattern or
+// variable.
 var codeWord = regexp.MustCompile("(^|[ (])'?([^ `'(]*(?:--[a-z]|[*=/_<{]|\\.[a-z]{2,4}\\b|[a-z]:[A-Z])[^ `']*?)'?([,.;:)]*)( |$)")
 
-// asCode sets what is no prose in a help text as code, so that nothing of it is taken for
-// Markdown.
+// asCode wraps each code word of a help text in backticks and escapes "|", so that Markdown does not
+// interpret them.
 func asCode(text string) string {
-	for range 2 { // neighbours share a blank
+	for range 2 { // two passes, because adjacent matches share a space
 		text = codeWord.ReplaceAllString(text, "$1`$2`$3$4")
 	}
 	return strings.ReplaceAll(text, "|", "\\|")

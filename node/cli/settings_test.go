@@ -13,13 +13,13 @@ import (
 	"github.com/lsnode/lsnode/node/proxy"
 )
 
-// plain is a configuration without what differs from run to run.
+// comparableConfig clears the fields of cfg that vary between runs or cannot be compared.
 func plain(cfg node.Config) node.Config {
 	cfg.Logger, cfg.Version, cfg.Guard, cfg.Worker, cfg.Reload = nil, "", nil, nil, nil
 	return cfg
 }
 
-// byDefault is what "run --name n1 --data-dir d" gives.
+// defaultConfig returns the configuration expected from "run --name n1 --data-dir d".
 func byDefault() node.Config {
 	return node.Config{Name: "n1", DataDir: "d", Listen: "0.0.0.0:7400", HTTP: "127.0.0.1:7480", Timing: "auto", ExecOn: "always", ExecRestart: "never", Hooks: node.Hooks{Timeout: 30 * time.Second, Failure: "ignore"}, LogBytes: 1 << 30, ChangesKeep: 168 * time.Hour, ChangesBytes: 1 << 30, SQLIdle: 2 * time.Second, SQLTime: 10 * time.Second, SQLMemory: 256 << 20, AuditInterval: 24 * time.Hour, FileMode: 0o644, ProxyRules: proxy.Rules{Wait: 250 * time.Millisecond, Hold: 10 * time.Second},
 		ArchivePolicy: node.ArchivePolicy{
@@ -36,7 +36,7 @@ func TestConfig(t *testing.T) {
 		args    string
 		environ []string
 		file    string
-		want    func(*node.Config) // changes byDefault
+		want    func(*node.Config) // turns defaultConfig into the expected configuration
 	}{
 		{"defaults", "run --name n1 --data-dir d", nil, "", func(*node.Config) {}},
 		{"flags", "run --name n1 --data-dir d --db app.db --db main=/srv/a,b.db --db-dir /srv --listen :7 --advertise n1:7 --http :8 --nats nats://n:4222 --nats-nkey /seed --token lsn1-t --nonvoter --timing wan --file-mode 0660 --file-group www", nil, "", func(c *node.Config) {
@@ -151,7 +151,7 @@ func TestConfigFileErrors(t *testing.T) {
 			}
 		})
 	}
-	// Named in the environment, and with an equals sign, it is the same file.
+	// LSNODE_CONFIG and --config=FILE load the file in the same way.
 	path := writeFile(t, filepath.Join(t.TempDir(), "lsnode.yml"), "nmae: n1\n")
 	for _, got := range []outcome{call(t, []string{"LSNODE_CONFIG=" + path}, nil, "run"), call(t, nil, nil, "run", "--config="+path)} {
 		if !strings.Contains(got.err, path+`:1: unknown key "nmae"; did you mean "name"?`) {
@@ -160,7 +160,7 @@ func TestConfigFileErrors(t *testing.T) {
 	}
 }
 
-// Whatever is in the file: an error or values, in time and without a panic.
+// For any input, parseFile returns well-formed values or an error that names the file, and never panics.
 func FuzzParseFile(f *testing.F) {
 	for _, seed := range []string{"name: n1\n", "db: [a, b]\n", "db:\n- a\n", "&a name: *a\n", "name: !!binary x\n", "? [x]\n: y\n", "name: ${HOME}\n", "db: ['${', '$${', '${}', '${X}']\n", "a: &a [*a]", "---\n", "name: |\n x\n"} {
 		f.Add(seed)
@@ -204,8 +204,7 @@ func TestDistance(t *testing.T) {
 	}
 }
 
-// The log goes to standard error, as JSON where that is no terminal, from the
-// level on that was asked for.
+// The log goes to standard error, as JSON if that is not a terminal, and respects --log-level.
 func TestLog(t *testing.T) {
 	if got := call(t, nil, nil, "run", "--name", "n1", "--data-dir", "d"); !strings.HasPrefix(got.err, `{"time":`) || got.out != "" {
 		t.Errorf("%+v", got)
@@ -215,7 +214,7 @@ func TestLog(t *testing.T) {
 	}
 }
 
-// Nothing here makes a data dir: that is the node's.
+// Package cli does not create the data directory; the node does.
 func TestNothingIsMade(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "d")
 	call(t, nil, nil, "run", "--name", "n1", "--data-dir", dir)

@@ -14,7 +14,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
 )
 
-// What is to be replicated is added to what is; a database that is somewhere else is not moved.
+// Setup adds new databases to the existing ones, and refuses to change the path of an existing one.
 func TestSetupDatabases(t *testing.T) {
 	have := []string{"app=/srv/app/app.db", "/srv/log.db"}
 	for _, tt := range []struct {
@@ -41,14 +41,15 @@ func TestSetupPorts(t *testing.T) {
 	}
 }
 
-// A port that isn't for everybody is refused before a node is started, but for who may have it.
+// "config check" rejects a privileged proxy port unless the process is allowed to bind it.
 func TestPortNotForAll(t *testing.T) {
 	first, err := os.ReadFile("/proc/sys/net/ipv4/ip_unprivileged_port_start")
 	if err != nil || os.Getuid() != 0 || strings.TrimSpace(string(first)) != "1024" {
 		t.Skipf("it takes root, and ports that are root's: they begin at %s, %v", first, err)
 	}
 	file := writeFile(t, filepath.Join(t.TempDir(), "lsnode.yml"), "data-dir: /tmp/lsnode-none\ndb: [/tmp/lsnode-none.db]\nproxy: [\":80=127.0.0.1:3000\"]\n")
-	for _, as := range [][]string{{"env"}, {"unshare", "--user"}} { // there nobody has a capability
+	// the new user namespace lacks the capability to bind port 80
+	for _, as := range [][]string{{"env"}, {"unshare", "--user"}} {
 		cmd := exec.Command(as[0], append(as[1:], os.Args[0], "config", "check", file)...)
 		cmd.Env = append(os.Environ(), asProgram+"=1")
 		out, err := cmd.CombinedOutput()
@@ -82,7 +83,7 @@ func TestSetupDropsNoFlag(t *testing.T) {
 		}
 		c, k := parse(arg)
 		if k == nil {
-			c, k = parse(arg + "s") // a duration
+			c, k = parse(arg + "s") // retry with a unit, in case the flag is a duration
 		}
 		if k == nil {
 			t.Errorf("%s: the test has no valid value", arg)

@@ -9,7 +9,7 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// A statement that a person types has ended where SQLite's has.
+// The shell detects the end of a statement as SQLite does, allowing for quotes, comments and triggers.
 func TestStatementIsComplete(t *testing.T) {
 	for text, want := range map[string]bool{
 		"SELECT 1;":                  true,
@@ -46,7 +46,8 @@ func TestDotCommands(t *testing.T) {
 	}
 }
 
-// Rows come out for people, for programs and for spreadsheets, and no value moves the terminal's cursor.
+// Rows print correctly as a table, CSV and JSON. Only the table replaces control characters with question
+// marks.
 func TestRows(t *testing.T) {
 	r := &hrana.StmtResult{Cols: []hrana.Col{{Name: "id"}, {Name: "STATE"}, {Name: "x"}}, Rows: [][]hrana.Value{
 		{hrana.ValueOf(int64(9007199254740993)), hrana.ValueOf("ok\x1b[2J"), hrana.ValueOf(nil)},

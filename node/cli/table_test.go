@@ -14,7 +14,7 @@ import (
 
 var escapes = regexp.MustCompile(`\x1b\[[0-9;]*m`)
 
-// Colours change no column, and are nowhere but in columns of states.
+// Colors do not affect column alignment, and only cells in state columns are colored.
 func TestTable(t *testing.T) {
 	var lines [2]string
 	for i, p := range []palette{false, true} {
@@ -46,8 +46,7 @@ func TestTable(t *testing.T) {
 	}
 }
 
-// terminal opens a pseudo terminal: what is written to its end can be read from
-// screen.
+// openPTY opens a pseudoterminal. Output written to end can be read from screen.
 func terminal(t *testing.T) (screen, end *os.File) {
 	t.Helper()
 	screen, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
@@ -72,7 +71,7 @@ func terminal(t *testing.T) (screen, end *os.File) {
 	return screen, end
 }
 
-// There are colours on a terminal, unless somebody wants none.
+// Colors are enabled on a terminal, unless NO_COLOR or TERM=dumb disables them.
 func TestColoursOnTerminal(t *testing.T) {
 	_, end := terminal(t)
 	for _, tt := range []struct {

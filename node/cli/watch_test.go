@@ -15,15 +15,15 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// become changes what a node says of itself.
+// updateStatus modifies the status that the node reports.
 func (n *fakeNode) become(change func(st *api.Status)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	change(&n.status)
 }
 
-// watching starts "lsnode status --watch" as a process of its own, with its
-// output going to out, or to what is returned.
+// startWatch starts "lsnode status --watch" as a separate process. Its output goes to out or, if out is
+// nil, to shown.
 func watching(t *testing.T, out *os.File, args ...string) (cmd *exec.Cmd, shown *output) {
 	t.Helper()
 	shown = new(output)
@@ -40,7 +40,7 @@ func watching(t *testing.T, out *os.File, args ...string) (cmd *exec.Cmd, shown 
 	return cmd, shown
 }
 
-// interrupt sends SIGINT and wants exit status 0.
+// interrupt sends SIGINT and expects exit status 0.
 func interrupt(t *testing.T, cmd *exec.Cmd) {
 	t.Helper()
 	if err := cmd.Process.Signal(syscall.SIGINT); err != nil {
@@ -51,7 +51,7 @@ func interrupt(t *testing.T, cmd *exec.Cmd) {
 	}
 }
 
-// Where no terminal is, each change is written once.
+// If the output is not a terminal, each change of status is printed once.
 func TestWatchWritesChanges(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, "lsn1-a", tableStatus())
@@ -75,8 +75,8 @@ func TestWatchWritesChanges(t *testing.T) {
 	}
 }
 
-// What only shows that time goes by is no change; every commit is one. The status
-// itself is shown as it is.
+// A change in lag or backlog age alone does not print a new status, but a commit does. The comparison does
+// not modify the status.
 func TestWatchIgnoresClocks(t *testing.T) {
 	for _, asJSON := range []bool{false, true} {
 		var b bytes.Buffer
@@ -103,14 +103,15 @@ func TestWatchIgnoresClocks(t *testing.T) {
 	}
 }
 
-// A terminal is redrawn in place, in colour, and left as it was.
+// On a terminal, the status is redrawn in place and in color, and the terminal's modes are restored on
+// exit.
 func TestWatchRedrawsTerminal(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, "lsn1-a", tableStatus())
 	pty, end := terminal(t)
 	cmd, _ := watching(t, end, "--data-dir", n.dataDir)
 	shown, read := new(output), make(chan struct{})
-	go func() { // ends with the last one who has the terminal open
+	go func() { // ends when the last writer closes the terminal
 		defer close(read)
 		buf := make([]byte, 4096)
 		for {
@@ -141,8 +142,8 @@ func TestWatchRedrawsTerminal(t *testing.T) {
 	}
 }
 
-// What a terminal has no room for is counted; a node that goes away is told of,
-// over the status of before, and waited for.
+// Lines that do not fit on the terminal are counted. If the node becomes unreachable, the error is shown
+// above the last status.
 func TestWatchScreen(t *testing.T) {
 	var b bytes.Buffer
 	v := &screenView{w: &b, every: time.Second, height: func() int { return 6 }}
@@ -159,7 +160,7 @@ func TestWatchScreen(t *testing.T) {
 	}
 }
 
-// A node that was never there is an error; one that is away for a while is not.
+// watch fails if the node is unreachable at the start, but retries if it becomes unreachable later.
 func TestWatchNodeAway(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
