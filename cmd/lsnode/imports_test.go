@@ -23,7 +23,7 @@ var clusterBase = []string{
 
 // clusterBaseAnd returns packages plus clusterBase, for a subpackage of cluster that builds on other
 // subpackages.
-func above(packages ...string) []string { return append(packages, clusterBase...) }
+func clusterBaseAnd(packages ...string) []string { return append(packages, clusterBase...) }
 
 // allowed lists, for each part of the module, the parts that it may import. cmd is the top layer, then
 // node, then cluster and archive, with walstream at the bottom. The first matching rule applies, so longer
@@ -40,13 +40,13 @@ var allowed = []struct {
 	{"node/extension/generate", []string{"node/extension/native"}},
 	{"node", []string{"node", "cluster", "archive", "walstream"}},
 	{"cluster/promise", clusterBase},
-	{"cluster/member", above("cluster/promise")},
-	{"cluster/recovery", above("cluster/member", "cluster/promise")},
-	{"cluster/rotation", above("cluster/member")},
-	{"cluster/founding", above("cluster/member")},
-	{"cluster/succession", above("cluster/member", "cluster/founding")},
-	{"cluster/reconfig", above("cluster/member", "cluster/promise")},
-	{"cluster/joining", above("cluster/member", "cluster/founding", "cluster/reconfig", "cluster/rotation", "cluster/recovery")},
+	{"cluster/member", clusterBaseAnd("cluster/promise")},
+	{"cluster/recovery", clusterBaseAnd("cluster/member", "cluster/promise")},
+	{"cluster/rotation", clusterBaseAnd("cluster/member")},
+	{"cluster/founding", clusterBaseAnd("cluster/member")},
+	{"cluster/succession", clusterBaseAnd("cluster/member", "cluster/founding")},
+	{"cluster/reconfig", clusterBaseAnd("cluster/member", "cluster/promise")},
+	{"cluster/joining", clusterBaseAnd("cluster/member", "cluster/founding", "cluster/reconfig", "cluster/rotation", "cluster/recovery")},
 	// for positions, durable file writes and notifications
 	{"cluster", []string{"cluster", "walstream itself", "walstream/durable", "walstream/notify"}},
 	{"archive", []string{"archive", "walstream"}},
@@ -82,7 +82,7 @@ func nodePart(dir string) (part string, layer int) {
 	layer = -1
 	for i, parts := range nodeLayers {
 		for _, p := range parts {
-			if p == "" && dir == "node" || below(dir, "node/"+p) && len(p) > len(part) {
+			if p == "" && dir == "node" || within(dir, "node/"+p) && len(p) > len(part) {
 				part, layer = p, i
 			}
 		}
@@ -105,14 +105,14 @@ func layerViolation(dir, target string) string {
 
 // soleImporters maps third-party import prefixes to the only part of the module that may import them.
 // testcluster is exempt, because tests may run their own servers and clients.
-var sole = map[string]string{"github.com/aws/": "archive/store/s3", "github.com/alecthomas/kong": "node/cli", "github.com/hashicorp/raft": "cluster", "github.com/nats-io/": "walstream"}
+var soleImporters = map[string]string{"github.com/aws/": "archive/store/s3", "github.com/alecthomas/kong": "node/cli", "github.com/hashicorp/raft": "cluster", "github.com/nats-io/": "walstream"}
 
-func below(path, part string) bool { return path == part || strings.HasPrefix(path, part+"/") }
+func within(path, part string) bool { return path == part || strings.HasPrefix(path, part+"/") }
 
 // importViolation returns why a file in dir may not import path, or "" if it may.
-func misplaced(dir, path string) string {
-	for prefix, part := range sole {
-		if strings.HasPrefix(path, prefix) && !below(dir, part) && !below(dir, "testcluster") {
+func importViolation(dir, path string) string {
+	for prefix, part := range soleImporters {
+		if strings.HasPrefix(path, prefix) && !within(dir, part) && !within(dir, "testcluster") {
 			return "only " + part + " may import it"
 		}
 	}
@@ -123,16 +123,16 @@ func misplaced(dir, path string) string {
 	if target == "node/internal/sql/engine" && dir != "node/cli" && dir != "node" {
 		return "it is for the main function of the process that runs SQL"
 	}
-	if below(dir, "node") && below(target, "node") {
+	if within(dir, "node") && within(target, "node") {
 		if why := layerViolation(dir, target); why != "" {
 			return why
 		}
 	}
 	for _, rule := range allowed {
-		if !below(dir, rule.part) {
+		if !within(dir, rule.part) {
 			continue
 		}
-		if slices.ContainsFunc(rule.may, func(part string) bool { return target+" itself" == part || below(target, part) }) {
+		if slices.ContainsFunc(rule.may, func(part string) bool { return target+" itself" == part || within(target, part) }) {
 			return ""
 		}
 		return rule.part + " may import of ours: " + strings.Join(rule.may, ", ")
@@ -140,7 +140,7 @@ func misplaced(dir, path string) string {
 	return "no rule says what " + dir + " may import"
 }
 
-func TestMisplaced(t *testing.T) {
+func TestImportViolation(t *testing.T) {
 	for _, tt := range []struct {
 		dir, path string
 		wrong     bool
@@ -184,7 +184,7 @@ func TestMisplaced(t *testing.T) {
 		{"node/sql", module + "node/internal/sql/engine", true},
 		{"node", "net/http", false},
 	} {
-		if got := misplaced(tt.dir, tt.path); (got != "") != tt.wrong {
+		if got := importViolation(tt.dir, tt.path); (got != "") != tt.wrong {
 			t.Errorf("%s imports %s: %q", tt.dir, tt.path, got)
 		}
 	}
@@ -222,7 +222,7 @@ func TestImportDirection(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			if why := misplaced(filepath.ToSlash(dir), imported); why != "" {
+			if why := importViolation(filepath.ToSlash(dir), imported); why != "" {
 				t.Errorf("%s imports %s: %s", filepath.Join(dir, filepath.Base(path)), imported, why)
 			}
 		}

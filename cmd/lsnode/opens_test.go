@@ -15,7 +15,7 @@ import (
 // file, or writes to it without SQLite. Within a node that is mainly dbfile, which knows whether the file
 // is a replica, may be written, and has been quarantined; package database creates replicas.
 // archive/livecopy maintains replicas outside any node. walstream implements these functions and is exempt.
-var opens = map[string][]string{
+var allowedCallers = map[string][]string{
 	// archiving opens a file to reject a fenced one as a new cluster's initial state
 	"sqlitedb.Open":        {"node/internal/database/dbfile", "archive/livecopy", "node/internal/archiving"},
 	"sqlitefile.NewWriter": {"node/internal/database/dbfile"},
@@ -31,7 +31,7 @@ var opens = map[string][]string{
 
 // forbiddenCalls returns the restricted functions that file uses although its directory, dir, is not
 // allowed to.
-func opened(dir string, file *ast.File) (wrong []string) {
+func forbiddenCalls(dir string, file *ast.File) (wrong []string) {
 	ast.Inspect(file, func(n ast.Node) bool {
 		call, ok := n.(*ast.SelectorExpr)
 		if !ok {
@@ -39,7 +39,7 @@ func opened(dir string, file *ast.File) (wrong []string) {
 		}
 		if pkg, ok := call.X.(*ast.Ident); ok {
 			name := pkg.Name + "." + call.Sel.Name
-			if may, known := opens[name]; known && !slices.Contains(may, dir) && !below(dir, "walstream") {
+			if may, known := allowedCallers[name]; known && !slices.Contains(may, dir) && !within(dir, "walstream") {
 				wrong = append(wrong, name)
 			}
 		}
@@ -62,7 +62,7 @@ func TestOnePackageOpensDatabases(t *testing.T) {
 		return file
 	}
 	const bad = "package node\nfunc f() { sqlitefile.NewWriter(x) }"
-	if got := opened("node", parse("bad.go", bad)); len(got) != 1 || len(opened("node/internal/database/dbfile", parse("bad.go", bad))) != 0 {
+	if got := forbiddenCalls("node", parse("bad.go", bad)); len(got) != 1 || len(forbiddenCalls("node/internal/database/dbfile", parse("bad.go", bad))) != 0 {
 		t.Errorf("a write past SQLite in package node: %v", got)
 	}
 	for _, part := range []string{"cmd", "node", "cluster", "archive"} {
@@ -71,7 +71,7 @@ func TestOnePackageOpensDatabases(t *testing.T) {
 				return err
 			}
 			dir, err := filepath.Rel(root, filepath.Dir(path))
-			for _, name := range opened(filepath.ToSlash(dir), parse(path, nil)) {
+			for _, name := range forbiddenCalls(filepath.ToSlash(dir), parse(path, nil)) {
 				t.Errorf("%s calls %s: have node/internal/database do it", path, name)
 			}
 			return err

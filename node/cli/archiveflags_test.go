@@ -13,7 +13,7 @@ import (
 
 // Without a URL, commands use the --archive destinations and choose the readable one with the newest state.
 func TestArchiveWithoutURL(t *testing.T) {
-	newer, w := archiveIn(t)
+	newer, w := buildArchive(t)
 	older := t.TempDir()
 	st, err := dir.New(older, nil)
 	if err != nil {

@@ -40,7 +40,7 @@ func TestChangedRows(t *testing.T) {
 	if err := os.MkdirAll(filepath.Join(h.dir, "srv"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	db := h.here("/srv/app/app.db")
+	db := h.mapPaths("/srv/app/app.db")
 	write := func(sql string) {
 		t.Helper()
 		if out, err := sqlite(t, db, "PRAGMA busy_timeout=10000;"+sql); err != nil {
@@ -48,11 +48,11 @@ func TestChangedRows(t *testing.T) {
 		}
 	}
 	write("CREATE TABLE orders(id INTEGER PRIMARY KEY, status); CREATE TABLE notes(v); INSERT INTO orders VALUES(7,'open'),(8,'open')")
-	program(t, words(h.here("run --name n1 --data-dir /var/lib/lsnode --db app=/srv/app/app.db --archive file:///mnt/backup/lsnode --changes app"+
+	startProgram(t, shellWords(h.mapPaths("run --name n1 --data-dir /var/lib/lsnode --db app=/srv/app/app.db --archive file:///mnt/backup/lsnode --changes app"+
 		" --listen 127.0.0.1:0 --http 127.0.0.1:0"))...)
 	client := new(api.Client)
 	await(t, "become ready", func(ctx context.Context) (err error) {
-		if client.Address, err = api.ReadAddress(h.here("/var/lib/lsnode")); err != nil {
+		if client.Address, err = api.ReadAddress(h.mapPaths("/var/lib/lsnode")); err != nil {
 			return err
 		}
 		return client.Ready(ctx)
@@ -81,13 +81,13 @@ func TestChangedRows(t *testing.T) {
 	run("date +%s.%N > before; sleep 0.01")
 	write("BEGIN; UPDATE orders SET status='paid' WHERE id=7; INSERT INTO notes VALUES('hi'); DELETE FROM orders WHERE id=8; COMMIT")
 	run("lsnode sync app --data-dir /var/lib/lsnode --archived")
-	follows(t, h, "changes app --data-dir /var/lib/lsnode --table orders --from "+before, "orders 8 deleted: id=8, status=open", "orders 7: status open → paid")
-	follows(t, h, "changes app --data-dir /var/lib/lsnode --from start --json", `"type":"begin"`, `"type":"schema"`, `"after":{"v":"hi"},"op":"r","key":{"rowid":1}`, `"type":"complete"`)
+	expectStream(t, h, "changes app --data-dir /var/lib/lsnode --table orders --from "+before, "orders 8 deleted: id=8, status=open", "orders 7: status open → paid")
+	expectStream(t, h, "changes app --data-dir /var/lib/lsnode --from start --json", `"type":"begin"`, `"type":"schema"`, `"after":{"v":"hi"},"op":"r","key":{"rowid":1}`, `"type":"complete"`)
 	run(`lsnode changes app --archive file:///mnt/backup/lsnode --from "$(date -u -d @$(cat before) +%Y-%m-%dT%H:%M:%S.%NZ)" --to now 2>&1`,
 		"orders 7: status open → paid", "orders 8 deleted: id=8, status=open", "notes 1 added: v=hi")
 
 	// Unregistering a database ends its change streams, so that consumers do not hang.
-	client.Token, err = api.ReadToken(filepath.Join(h.here("/var/lib/lsnode"), api.TokenFile))
+	client.Token, err = api.ReadToken(filepath.Join(h.mapPaths("/var/lib/lsnode"), api.TokenFile))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -116,11 +116,11 @@ func TestChangedRows(t *testing.T) {
 
 // expectStream runs a streaming command until it has printed each string of want, in order, and then kills
 // it.
-func follows(t *testing.T, h host, line string, want ...string) {
+func expectStream(t *testing.T, h host, line string, want ...string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, os.Args[0], words(h.here(line))...)
+	cmd := exec.CommandContext(ctx, os.Args[0], shellWords(h.mapPaths(line))...)
 	cmd.Env = append(os.Environ(), asProgram+"=1")
 	out, err := cmd.StdoutPipe()
 	if err == nil {

@@ -23,11 +23,11 @@ type outcome struct {
 // is a stub that returns runErr immediately.
 func call(t *testing.T, environ []string, runErr error, args ...string) outcome {
 	t.Helper()
-	return callWith(t, "", environ, runErr, args...)
+	return callWithInput(t, "", environ, runErr, args...)
 }
 
 // callWithInput is like call, but provides answers as standard input.
-func callWith(t *testing.T, answers string, environ []string, runErr error, args ...string) outcome {
+func callWithInput(t *testing.T, answers string, environ []string, runErr error, args ...string) outcome {
 	t.Helper()
 	var o outcome
 	var out, errOut bytes.Buffer

@@ -25,20 +25,20 @@ import (
 
 // fakeNode is a fake backend for a real API server.
 type fakeNode struct {
-	address string
-	dataDir string
-	events  *events.Log
-	wait    func(ctx context.Context, db string) error
-	change  func(what string) error
-	unready error
+	address     string
+	dataDir     string
+	events      *events.Log
+	wait        func(ctx context.Context, db string) error
+	onOperation func(what string) error
+	readyErr    error
 
-	mu      sync.Mutex
-	status  api.Status // guarded by mu
-	history api.History
-	changes []string // guarded by mu
+	mu         sync.Mutex
+	status     api.Status // guarded by mu
+	history    api.History
+	operations []string // guarded by mu
 }
 
-func (n *fakeNode) Ready() error { return n.unready }
+func (n *fakeNode) Ready() error { return n.readyErr }
 
 func (n *fakeNode) Status(context.Context) api.Status {
 	n.mu.Lock()
@@ -50,67 +50,71 @@ func (n *fakeNode) Wait(ctx context.Context, db string, _ walstream.Position) er
 	return n.wait(ctx, db)
 }
 
-func (n *fakeNode) do(what string) error {
+func (n *fakeNode) record(what string) error {
 	n.mu.Lock()
-	n.changes = append(n.changes, what)
+	n.operations = append(n.operations, what)
 	n.mu.Unlock()
-	if n.change == nil {
+	if n.onOperation == nil {
 		return nil
 	}
-	return n.change(what)
+	return n.onOperation(what)
 }
 
-func (n *fakeNode) Pause(context.Context) error  { return n.do("pause") }
-func (n *fakeNode) Resume(context.Context) error { return n.do("resume") }
+func (n *fakeNode) Pause(context.Context) error  { return n.record("pause") }
+func (n *fakeNode) Resume(context.Context) error { return n.record("resume") }
 func (n *fakeNode) Register(_ context.Context, db, path string) error {
-	return n.do("register " + db + " " + path)
+	return n.record("register " + db + " " + path)
 }
-func (n *fakeNode) Unregister(_ context.Context, db string) error { return n.do("unregister " + db) }
-func (n *fakeNode) Reseed(_ context.Context, node string) error   { return n.do("reseed " + node) }
+func (n *fakeNode) Unregister(_ context.Context, db string) error {
+	return n.record("unregister " + db)
+}
+func (n *fakeNode) Reseed(_ context.Context, node string) error { return n.record("reseed " + node) }
 
 func (n *fakeNode) RotateToken(_ context.Context, r api.Rotate) (api.Rotated, error) {
-	return api.Rotated{KeyID: "0123456789abcdef", Cancelled: r.Cancel}, n.do(fmt.Sprintf("rotate %s %t %t", r.Token, r.Force, r.Cancel))
+	return api.Rotated{KeyID: "0123456789abcdef", Cancelled: r.Cancel}, n.record(fmt.Sprintf("rotate %s %t %t", r.Token, r.Force, r.Cancel))
 }
 
-func (n *fakeNode) done() []string {
+func (n *fakeNode) recorded() []string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.changes
+	return n.operations
 }
 
-func (n *fakeNode) Switchover(_ context.Context, to string) error { return n.do("switchover " + to) }
+func (n *fakeNode) Switchover(_ context.Context, to string) error {
+	return n.record("switchover " + to)
+}
 func (n *fakeNode) Sync(_ context.Context, db string) (api.Synced, error) {
-	return api.Synced{Bookmark: "lsb1-x", TXID: "0000000000000007", Nodes: []string{"n1", "n2"}}, n.do("sync " + db)
+	return api.Synced{Bookmark: "lsb1-x", TXID: "0000000000000007", Nodes: []string{"n1", "n2"}}, n.record("sync " + db)
 }
 func (n *fakeNode) Verify(_ context.Context, db string, deep bool) (api.Verified, error) {
 	v := api.Verified{Database: db, TXID: "0000000000000007", Nodes: []api.VerifiedNode{{Node: "n1", Equal: true, TXID: "0000000000000007"}}}
 	if deep {
 		v.Nodes = append(v.Nodes, api.VerifiedNode{Node: "n2", TXID: "0000000000000007", Damaged: 1, Pages: map[uint32]string{3: "torn"}, Repaired: true})
 	}
-	return v, n.do(fmt.Sprintf("verify %s %t", db, deep))
+	return v, n.record(fmt.Sprintf("verify %s %t", db, deep))
 }
 func (n *fakeNode) Rollback(_ context.Context, db string, to api.Point, preview bool) (api.RolledBack, error) {
 	back := api.RolledBack{Database: db, From: "0000000000000012", To: "0000000000000010", Time: "2026-05-06T07:08:09Z"}
 	if !preview {
 		back.TXID, back.Bookmark, back.Pages = "0000000000000013", "lsb1-x", 4
 	}
-	return back, n.do(fmt.Sprintf("rollback %s %s %s %t", db, to.TXID, to.Time.UTC().Format(time.RFC3339), preview))
+	return back, n.record(fmt.Sprintf("rollback %s %s %s %t", db, to.TXID, to.Time.UTC().Format(time.RFC3339), preview))
 }
 func (n *fakeNode) Snapshot(_ context.Context, db string) (api.Snapshotted, error) {
-	return api.Snapshotted{Database: db, TXID: "0000000000000012", Checksum: "8000000000000001", Archive: "file:///a"}, n.do("snapshot " + db)
+	return api.Snapshotted{Database: db, TXID: "0000000000000012", Checksum: "8000000000000001", Archive: "file:///a"}, n.record("snapshot " + db)
 }
-func (n *fakeNode) Leave(context.Context) error                 { return n.do("leave") }
-func (n *fakeNode) Remove(_ context.Context, node string) error { return n.do("remove " + node) }
+func (n *fakeNode) Leave(context.Context) error                 { return n.record("leave") }
+func (n *fakeNode) Remove(_ context.Context, node string) error { return n.record("remove " + node) }
 
 // startNode starts a fakeNode that accepts token. Like a real node, it writes its address and token to its
 // data directory.
 func startNode(t *testing.T, token string, status api.Status) *fakeNode {
 	t.Helper()
-	return startNodeOver(t, nil, token, status)
+	return startNodeTLS(t, nil, token, status)
 }
 
 // startNodeTLS is like startNode, but serves TLS if tlsConfig is not nil.
-func startNodeOver(t *testing.T, over *tls.Config, token string, status api.Status) *fakeNode {
+func startNodeTLS(t *testing.T, tlsConfig *tls.Config, token string, status api.Status) *fakeNode {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -128,7 +132,7 @@ func startNodeOver(t *testing.T, over *tls.Config, token string, status api.Stat
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() {
-		done <- api.New(api.Config{Backend: n, Tokens: func() []string { return []string{token} }, Events: log, TLS: over, Logger: slog.New(slog.DiscardHandler)}).Run(ctx, ln)
+		done <- api.New(api.Config{Backend: n, Tokens: func() []string { return []string{token} }, Events: log, TLS: tlsConfig, Logger: slog.New(slog.DiscardHandler)}).Run(ctx, ln)
 	}()
 	t.Cleanup(func() {
 		cancel()
@@ -340,19 +344,19 @@ func TestChanges(t *testing.T) {
 		{"leave", "leave", "", "n1 has left the cluster. Its copies stay read-only; to make one an ordinary database again:\n" +
 			"  lsnode release /srv/app.db\n  lsnode release /srv/b.db\n  lsnode release /srv/c.db\n  lsnode release /srv/d.db\n"},
 	} {
-		before := len(n.done())
+		before := len(n.recorded())
 		got := call(t, nil, nil, append(strings.Fields(tt.args), "--data-dir", n.dataDir)...)
-		if got.code != 0 || got.out != tt.out || got.err != tt.err || !reflect.DeepEqual(n.done()[before:], []string{tt.done}) {
-			t.Errorf("%s: %+v, node did %q", tt.args, got, n.done()[before:])
+		if got.code != 0 || got.out != tt.out || got.err != tt.err || !reflect.DeepEqual(n.recorded()[before:], []string{tt.done}) {
+			t.Errorf("%s: %+v, node did %q", tt.args, got, n.recorded()[before:])
 		}
 	}
 	wrong := writeFile(t, filepath.Join(t.TempDir(), "token"), "lsn1-b")
-	before := len(n.done())
+	before := len(n.recorded())
 	got := call(t, nil, nil, "leave", "--http", n.address, "--token-file", wrong)
-	if got.code != 1 || !strings.HasSuffix(got.err, "the token is another cluster's\n") || len(n.done()) != before {
+	if got.code != 1 || !strings.HasSuffix(got.err, "the token is another cluster's\n") || len(n.recorded()) != before {
 		t.Errorf("with another token: %+v", got)
 	}
-	n.change = func(what string) error { return fmt.Errorf("%s: %w: n2 is behind", what, api.ErrRefused) }
+	n.onOperation = func(what string) error { return fmt.Errorf("%s: %w: n2 is behind", what, api.ErrRefused) }
 	if got := call(t, nil, nil, "switchover", "--to", "n2", "--data-dir", n.dataDir); got.code != 1 || got.err != "lsnode: switch over: switchover n2: refused: n2 is behind\n" {
 		t.Errorf("refused: %+v", got)
 	}
@@ -376,9 +380,9 @@ func TestRollback(t *testing.T) {
 		{"--yes --txid 1 --timestamp 1h", "", nil, 2, "", "both given"},
 		{"--yes --txid x", "", nil, 2, "", "commit \"x\": want 16 hex digits or a decimal number"},
 	} {
-		before := len(n.done())
-		got := callWith(t, tt.in, nil, nil, append(strings.Fields("rollback app "+tt.args), "--data-dir", n.dataDir)...)
-		if done := n.done()[before:]; got.code != tt.code || got.out != tt.out || !strings.Contains(got.err, tt.err) || !slices.Equal(done, tt.done) {
+		before := len(n.recorded())
+		got := callWithInput(t, tt.in, nil, nil, append(strings.Fields("rollback app "+tt.args), "--data-dir", n.dataDir)...)
+		if done := n.recorded()[before:]; got.code != tt.code || got.out != tt.out || !strings.Contains(got.err, tt.err) || !slices.Equal(done, tt.done) {
 			t.Errorf("%s: %+v, node did %q", tt.args, got, done)
 		}
 	}
@@ -389,13 +393,13 @@ func TestHealth(t *testing.T) {
 	if got := call(t, nil, nil, "health", "--data-dir", n.dataDir); got.code != 0 || got.out != "ready\n" {
 		t.Errorf("%+v", got)
 	}
-	n.unready = errors.New("database app is seeding")
+	n.readyErr = errors.New("database app is seeding")
 	if got := call(t, nil, nil, "health", "--http", n.address); got.code != 1 || got.out != "" || got.err != "lsnode: check health: database app is seeding\n" {
 		t.Errorf("not ready: %+v", got)
 	}
 	// A node that is waiting for its database to be created is healthy. Otherwise an orchestrator that waits
 	// for a healthy node would never start the application.
-	n.unready = &api.Error{Message: "waiting for the application to make app", Unmade: []string{"app"}}
+	n.readyErr = &api.Error{Message: "waiting for the application to make app", Unmade: []string{"app"}}
 	if got := call(t, nil, nil, "health", "--http", n.address); got.code != 0 || got.out != "ready, waiting for the application to make app\n" {
 		t.Errorf("nobody has made the database yet: %+v", got)
 	}
@@ -474,7 +478,7 @@ func TestVerify(t *testing.T) {
 }
 
 func (n *fakeNode) Drill(ctx context.Context) (api.Killed, error) {
-	return api.Killed{Node: "n1", Epoch: 3}, n.do("drill")
+	return api.Killed{Node: "n1", Epoch: 3}, n.record("drill")
 }
 
 func (n *fakeNode) History(context.Context) api.History { return n.history }

@@ -98,7 +98,7 @@ func TestConfigCheck(t *testing.T) {
 func TestReloadBySignal(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	data, first, second, heard := filepath.Join(dir, "data"), filepath.Join(dir, "app.db"), filepath.Join(dir, "more.db"), filepath.Join(dir, "heard")
+	data, first, second, signalLog := filepath.Join(dir, "data"), filepath.Join(dir, "app.db"), filepath.Join(dir, "more.db"), filepath.Join(dir, "heard")
 	for _, path := range []string{first, second} {
 		if out, err := sqlite(t, path, "CREATE TABLE t(x)"); err != nil {
 			t.Fatal(out, err)
@@ -108,11 +108,11 @@ func TestReloadBySignal(t *testing.T) {
 	configure := func(lines ...string) {
 		writeFile(t, path, strings.Join(append([]string{
 			"name: n1", "data-dir: " + data, "listen: 127.0.0.1:0", "http: 127.0.0.1:0",
-			"exec: trap 'echo hup >>" + heard + "' HUP; touch " + heard + "; while :; do sleep 0.05; done", "",
+			"exec: trap 'echo hup >>" + signalLog + "' HUP; touch " + signalLog + "; while :; do sleep 0.05; done", "",
 		}, lines...), "\n")+"\n")
 	}
 	configure("db: [" + first + "]")
-	cmd, log := program(t, "run", "--config", path)
+	cmd, log := startProgram(t, "run", "--config", path)
 	client := new(api.Client)
 	await(t, "become ready", func(ctx context.Context) (err error) {
 		if client.Address, err = api.ReadAddress(data); err != nil {
@@ -121,26 +121,26 @@ func TestReloadBySignal(t *testing.T) {
 		return client.Ready(ctx)
 	})
 	hups := 0
-	applicationHeard := func() {
+	awaitAppSignals := func() {
 		t.Helper()
 		await(t, fmt.Sprintf("the application to have had %d signals", hups), func(context.Context) error {
-			text, err := os.ReadFile(heard)
+			text, err := os.ReadFile(signalLog)
 			if err == nil && strings.Count(string(text), "hup") != hups {
 				err = os.ErrNotExist
 			}
 			return err
 		})
 	}
-	applicationHeard() // the application creates the file after installing its trap
+	awaitAppSignals() // the application creates the file after installing its trap
 	hup := func() {
 		t.Helper()
 		if err := cmd.Process.Signal(syscall.SIGHUP); err != nil {
 			t.Fatal(err)
 		}
 		hups++
-		applicationHeard() // wait for delivery, because pending signals coalesce
+		awaitAppSignals() // wait for delivery, because pending signals coalesce
 	}
-	says := func(want string) {
+	awaitLog := func(want string) {
 		t.Helper()
 		await(t, want+" in the log", func(context.Context) error {
 			if !strings.Contains(log.String(), want) {
@@ -151,12 +151,12 @@ func TestReloadBySignal(t *testing.T) {
 	}
 	configure("db: ["+first+"]", "lsten: :1")
 	hup()
-	says(`unknown key \"lsten\"; did you mean \"listen\"?`)
+	awaitLog(`unknown key \"lsten\"; did you mean \"listen\"?`)
 	configure("db: ["+first+", "+second+"]", "timing: wan", "proxy: 127.0.0.1:0=127.0.0.1:1")
 	hup()
-	says(`"setting":"timing"`)
+	awaitLog(`"setting":"timing"`)
 	const taken = `"msg":"read the configuration again"`
-	says(taken)
+	awaitLog(taken)
 	if got := log.String(); !strings.Contains(got, `"setting":"proxy"`) || strings.Contains(got, "proxy-hold") {
 		t.Errorf("a proxy was added, and it says:\n%s", got)
 	}
@@ -170,10 +170,10 @@ func TestReloadBySignal(t *testing.T) {
 	})
 	configure("db: ["+first+", "+second+"]", "log-level: error")
 	hup()
-	says(`"msg":"log level changed","from":"info","to":"error"`)
+	awaitLog(`"msg":"log level changed","from":"info","to":"error"`)
 	configure("audit-intervall: 1h")
 	hup()
-	says(`unknown key \"audit-intervall\"`)
+	awaitLog(`unknown key \"audit-intervall\"`)
 	if n := strings.Count(log.String(), taken); n != 1 {
 		t.Errorf("%d times that a configuration was taken in the log, though only errors go there since", n)
 	}

@@ -13,7 +13,7 @@ import (
 
 // examplesDriver is Python code that exercises the functions defined by the examples in docs/changes.md,
 // while another process writes to the database.
-const usesExamples = `
+const examplesDriver = `
 import sqlite3, subprocess, sys, time
 from wsgiref.simple_server import make_server
 
@@ -68,15 +68,15 @@ func TestPageOfChanges(t *testing.T) {
 	if err := os.MkdirAll(filepath.Join(h.dir, "srv"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	db := h.here("/srv/app/app.db")
+	db := h.mapPaths("/srv/app/app.db")
 	if out, err := sqlite(t, db, "CREATE TABLE orders(id INTEGER PRIMARY KEY, customer, status); CREATE TABLE customers(id, name); CREATE TABLE notes(text);"+
 		"CREATE TABLE jobs(id INTEGER PRIMARY KEY, task, taken DEFAULT 0)"); err != nil {
 		t.Fatal(out, err)
 	}
-	program(t, words(h.here("run --name n1 --data-dir /var/lib/lsnode --db app=/srv/app/app.db --listen 127.0.0.1:0 --http 127.0.0.1:0"))...)
+	startProgram(t, shellWords(h.mapPaths("run --name n1 --data-dir /var/lib/lsnode --db app=/srv/app/app.db --listen 127.0.0.1:0 --http 127.0.0.1:0"))...)
 	client := new(api.Client)
 	await(t, "become ready", func(ctx context.Context) (err error) {
-		if client.Address, err = api.ReadAddress(h.here("/var/lib/lsnode")); err != nil {
+		if client.Address, err = api.ReadAddress(h.mapPaths("/var/lib/lsnode")); err != nil {
 			return err
 		}
 		return client.Ready(ctx)
@@ -89,7 +89,7 @@ func TestPageOfChanges(t *testing.T) {
 			}
 		}
 	}
-	out, err := exec.CommandContext(t.Context(), python, "-c", script.String()+usesExamples, db).CombinedOutput()
+	out, err := exec.CommandContext(t.Context(), python, "-c", script.String()+examplesDriver, db).CombinedOutput()
 	if err != nil || !strings.HasSuffix(string(out), "good\n") {
 		t.Errorf("%v\n%s", err, out)
 	}

@@ -18,7 +18,7 @@ import (
 type host struct{ dir string }
 
 // mapPaths replaces the manual's standard paths in text with paths under h.dir.
-func (h host) here(text string) string {
+func (h host) mapPaths(text string) string {
 	return strings.NewReplacer(
 		"/var/lib/lsnode", filepath.Join(h.dir, "data"),
 		"/srv/app", filepath.Join(h.dir, "srv"),
@@ -31,7 +31,7 @@ func (h host) here(text string) string {
 func (h host) run(t *testing.T, b block) (string, error) {
 	t.Helper()
 	const prelude = "set -euo pipefail\nlsnode() { " + asProgram + "=1 \"$TEST_PROGRAM\" \"$@\"; }\n"
-	cmd := exec.CommandContext(t.Context(), "bash", "-c", prelude+h.here(strings.Join(b.lines, "\n")))
+	cmd := exec.CommandContext(t.Context(), "bash", "-c", prelude+h.mapPaths(strings.Join(b.lines, "\n")))
 	cmd.Dir = h.dir
 	self, err := os.Executable()
 	if err != nil {
@@ -53,15 +53,15 @@ func TestPagesRun(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, name := range []string{"app", "more"} {
-		if out, err := sqlite(t, h.here("/srv/app/"+name+".db"), "CREATE TABLE t(x); INSERT INTO t VALUES('"+name+"')"); err != nil {
+		if out, err := sqlite(t, h.mapPaths("/srv/app/"+name+".db"), "CREATE TABLE t(x); INSERT INTO t VALUES('"+name+"')"); err != nil {
 			t.Fatal(out, err)
 		}
 	}
-	program(t, words(h.here("run --name n1 --data-dir /var/lib/lsnode --db app=/srv/app/app.db --archive file:///mnt/backup/lsnode"+
+	startProgram(t, shellWords(h.mapPaths("run --name n1 --data-dir /var/lib/lsnode --db app=/srv/app/app.db --archive file:///mnt/backup/lsnode"+
 		" --listen 127.0.0.1:0 --http 127.0.0.1:0"))...)
 	client := new(api.Client)
 	await(t, "become ready", func(ctx context.Context) (err error) {
-		if client.Address, err = api.ReadAddress(h.here("/var/lib/lsnode")); err != nil {
+		if client.Address, err = api.ReadAddress(h.mapPaths("/var/lib/lsnode")); err != nil {
 			return err
 		}
 		return client.Ready(ctx)
@@ -90,12 +90,12 @@ func TestPagesRun(t *testing.T) {
 		t.Errorf("only %d blocks were run", ran)
 	}
 	for _, file := range []string{"restored", "copy"} {
-		if got, err := sqlite(t, h.here("/srv/app/"+file+".db"), "SELECT x FROM t"); err != nil || got != "app" {
+		if got, err := sqlite(t, h.mapPaths("/srv/app/"+file+".db"), "SELECT x FROM t"); err != nil || got != "app" {
 			t.Errorf("%s.db holds %q, %v", file, got, err)
 		}
 	}
 	// The manual's commands released more.db, so it must be writable.
-	if got, err := sqlite(t, h.here("/srv/app/more.db"), "INSERT INTO t VALUES(1)"); err != nil {
+	if got, err := sqlite(t, h.mapPaths("/srv/app/more.db"), "INSERT INTO t VALUES(1)"); err != nil {
 		t.Errorf("write to more.db: %s, %v", got, err)
 	}
 	checkPaths(t, client.Address)
@@ -118,20 +118,20 @@ func checkPaths(t *testing.T, address string) {
 		_ = resp.Body.Close() // do not read the body: event streams never end
 		return resp.StatusCode
 	}
-	asked := map[string]bool{}
+	requested := map[string]bool{}
 	for _, p := range pages(t) {
 		for _, span := range p.spans() {
 			m := endpoint.FindStringSubmatch(span)
-			if m == nil || asked[m[1]] {
+			if m == nil || requested[m[1]] {
 				continue
 			}
-			asked[m[1]] = true
+			requested[m[1]] = true
 			if status(m[1]) == http.StatusNotFound {
 				t.Errorf("%s: a node has no %s", p.path, span)
 			}
 		}
 	}
-	if len(asked) < 8 || status("/v1/nosuch") != http.StatusNotFound {
-		t.Errorf("only these were asked for: %v", asked)
+	if len(requested) < 8 || status("/v1/nosuch") != http.StatusNotFound {
+		t.Errorf("only these were asked for: %v", requested)
 	}
 }

@@ -118,7 +118,7 @@ func (p page) commands() (all []string) {
 
 // shellWords splits a command line into words as a shell does, stopping at a comment or an output
 // redirection. It drops the brackets that mark optional parts.
-func words(line string) (all []string) {
+func shellWords(line string) (all []string) {
 	var word strings.Builder
 	quote, begun := rune(0), false
 	end := func() {
@@ -162,13 +162,13 @@ func parserOf(t *testing.T) *kong.Kong {
 
 // checkCall returns an error if a command line has an unknown command or flag. If complete is true and the
 // line has no "…" or --help, it must also parse without error.
-func checkCall(t *testing.T, call string, whole bool) error {
-	args := words(call)[1:]
+func checkCall(t *testing.T, call string, complete bool) error {
+	args := shellWords(call)[1:]
 	if slices.Contains(args, "…") || slices.Contains(args, "--help") {
-		whole = false
+		complete = false
 	}
 	parser := parserOf(t)
-	if whole {
+	if complete {
 		_, err := parser.Parse(args)
 		return err
 	}
@@ -240,7 +240,7 @@ func TestPagesCommands(t *testing.T) {
 				calls++
 				err = checkCall(t, span, false)
 			case strings.HasPrefix(span, "--"):
-				err = checkFlags(words(span), flags)
+				err = checkFlags(shellWords(span), flags)
 			}
 			if err != nil {
 				t.Errorf("%s: `%s`: %v", p.path, span, err)

@@ -10,7 +10,7 @@ import (
 )
 
 // fakeSSH is a replacement for ssh that runs the command locally, with one directory per host.
-const farShell = `#!/bin/sh
+const fakeSSH = `#!/bin/sh
 host=$1
 shift
 [ -d "$ROOT/$host" ] || exit 255
@@ -82,7 +82,7 @@ func TestPagesUploads(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := os.WriteFile(filepath.Join(u.root, "ssh"), []byte(farShell), 0o755); err != nil {
+	if err := os.WriteFile(filepath.Join(u.root, "ssh"), []byte(fakeSSH), 0o755); err != nil {
 		t.Fatal(err)
 	}
 

@@ -12,7 +12,7 @@ import (
 // receiverDriver is Python code that serves the manual's webhook receiver. It checks that a forged
 // signature is rejected and prints the URL. Then it prints one line, with the event type and the row, for
 // each accepted event.
-const startsReceiver = `
+const receiverDriver = `
 import sys, urllib.error, urllib.request
 from threading import Thread
 
@@ -51,7 +51,7 @@ func TestPageOfWebhooks(t *testing.T) {
 		}
 	}
 	const secret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
-	receiver := exec.CommandContext(t.Context(), python, "-c", script.String()+startsReceiver, secret)
+	receiver := exec.CommandContext(t.Context(), python, "-c", script.String()+receiverDriver, secret)
 	receiver.Stderr = t.Output()
 	in, err := receiver.StdinPipe()
 	if err != nil {
@@ -81,7 +81,7 @@ func TestPageOfWebhooks(t *testing.T) {
 	if err := os.WriteFile(file, []byte(other+"\n"+secret+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	program(t, "run", "--name", "n1", "--data-dir", filepath.Join(dir, "data"), "--db", "app="+db, "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0",
+	startProgram(t, "run", "--name", "n1", "--data-dir", filepath.Join(dir, "data"), "--db", "app="+db, "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0",
 		"--changes", "app", "--changes-to", "crm="+lines.Text()+"#from=start&secret="+file)
 	for _, want := range []string{"begin null", "schema null", `change {"id": 7, "status": "open"}`, "complete null"} {
 		if !lines.Scan() || lines.Text() != want {

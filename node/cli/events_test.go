@@ -12,26 +12,26 @@ import (
 )
 
 // lineLimitWriter cancels a command once it has printed the given number of lines.
-type enough struct {
+type lineLimitWriter struct {
 	bytes.Buffer
-	lines int
-	end   context.CancelFunc
+	lines  int
+	cancel context.CancelFunc
 }
 
-func (e *enough) Write(b []byte) (int, error) {
+func (e *lineLimitWriter) Write(b []byte) (int, error) {
 	n, err := e.Buffer.Write(b)
 	if bytes.Count(e.Bytes(), []byte("\n")) >= e.lines {
-		e.end()
+		e.cancel()
 	}
 	return n, err
 }
 
 // runEvents runs "lsnode events" until it has printed the given number of lines, and returns the output.
-func follow(t *testing.T, lines int, args ...string) string {
+func runEvents(t *testing.T, lines int, args ...string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
-	out := &enough{lines: lines, end: cancel}
+	out := &lineLimitWriter{lines: lines, cancel: cancel}
 	a := &app{ctx: ctx, out: out, err: t.Output(), settings: &settings{}}
 	if code := a.main(append([]string{"events"}, args...)); code != 0 {
 		t.Fatalf("exit status %d", code)
@@ -54,7 +54,7 @@ func TestEvents(t *testing.T) {
 		e.Time = at
 		n.events.Add(e)
 	}
-	text := follow(t, 7, "--data-dir", n.dataDir, "--since", "0")
+	text := runEvents(t, 7, "--data-dir", n.dataDir, "--since", "0")
 	stamp := at.Local().Format("2006-01-02 15:04:05.000")
 	want := strings.ReplaceAll(`1      AT  role        n1 is primary, was candidate (epoch 4): promoted
 2      AT  commit      app stands at commit 10, 3 more
@@ -67,13 +67,13 @@ func TestEvents(t *testing.T) {
 	if text != want {
 		t.Errorf("got\n%s\nwant\n%s", text, want)
 	}
-	text = follow(t, 1, "--http", n.address, "--since", "1", "--types", "guard", "--json")
+	text = runEvents(t, 1, "--http", n.address, "--since", "1", "--types", "guard", "--json")
 	if want := `{"id":7,"time":"2026-05-06T07:08:09Z","type":"guard","node":"n1","change":"alive"}` + "\n"; text != want {
 		t.Errorf("got %swant %s", text, want)
 	}
 }
 
-func TestEventsOfNobody(t *testing.T) {
+func TestEventsNodeUnreachable(t *testing.T) {
 	o := call(t, nil, nil, "events", "--http", "127.0.0.1:1")
 	if o.code != 1 || !strings.Contains(o.err, "no node listens there") {
 		t.Errorf("%d %s", o.code, o.err)

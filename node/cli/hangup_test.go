@@ -28,7 +28,7 @@ func TestRestoreHangsUp(t *testing.T) {
 		if nohup {
 			args = append([]string{"nohup"}, args...)
 		}
-		cmd := hangUpWithin(t, out, args)
+		cmd := hangUpDuringRestore(t, out, args)
 		left, err := filepath.Glob(filepath.Join(out, ".lsnode-restore-*"))
 		if err != nil || len(left) > 0 {
 			t.Errorf("nohup %v: it has left %v, %v", nohup, left, err)
@@ -41,7 +41,7 @@ func TestRestoreHangsUp(t *testing.T) {
 
 // hangUpDuringRestore runs a restore into directory out, sends it SIGHUP while its temporary file exists,
 // and waits for it to exit.
-func hangUpWithin(t *testing.T, out string, args []string) *exec.Cmd {
+func hangUpDuringRestore(t *testing.T, out string, args []string) *exec.Cmd {
 	t.Helper()
 	for range 100 { // retry, because a restore may finish before it is caught
 		cmd := exec.CommandContext(t.Context(), args[0], args[1:]...)

@@ -10,7 +10,7 @@ import (
 )
 
 // sampleHistory returns a history with a cluster start and a failover that has all details set.
-func lived() api.History {
+func sampleHistory() api.History {
 	at := func(ms int) time.Time {
 		return time.Date(2026, 5, 6, 7, 8, 9, 0, time.Local).Add(time.Duration(ms) * time.Millisecond)
 	}
@@ -28,13 +28,13 @@ func lived() api.History {
 	}}
 }
 
-const livedTable = `EPOCH  WHEN                 PRIMARY  BEFORE  CAUSE  OUTAGE  QUARANTINED
+const sampleHistoryTable = `EPOCH  WHEN                 PRIMARY  BEFORE  CAUSE  OUTAGE  QUARANTINED
 1      2026-05-06 07:08:08  n1       -       start  -       -
 3      2026-05-06 07:08:09  n2       n1      guard  712 ms  4
 
 `
 
-const livedSteps = `epoch 3: n2 after n1: lsnode had died or hung, and its guard closed the databases
+const sampleHistorySteps = `epoch 3: n2 after n1: lsnode had died or hung, and its guard closed the databases
   07:08:09.000  +0 ms    last sign of life of n1
   07:08:09.700  +700 ms  n2 is promoted
   07:08:09.712  +712 ms  its databases are open for writing?
@@ -50,10 +50,10 @@ func TestHistory(t *testing.T) {
 	if o := call(t, nil, nil, "history", "--http", n.address); o.out != "no change of primary is kept\n" || o.code != 0 {
 		t.Errorf("%+v", o)
 	}
-	n.history = lived()
+	n.history = sampleHistory()
 	for _, tt := range []struct{ args, want string }{
-		{"", livedTable + livedSteps},
-		{"3", livedSteps},
+		{"", sampleHistoryTable + sampleHistorySteps},
+		{"3", sampleHistorySteps},
 		{"1", "epoch 1: n1: the first primary\n"},
 	} {
 		o := call(t, nil, nil, append([]string{"history", "--http", n.address}, strings.Fields(tt.args)...)...)
@@ -73,7 +73,7 @@ func TestHistory(t *testing.T) {
 func TestDrill(t *testing.T) {
 	status := api.Status{Cluster: "c", Node: "n2", Primary: "n1", Epoch: 2}
 	n := startNode(t, "t", status)
-	n.history = lived()
+	n.history = sampleHistory()
 	for _, tt := range []struct {
 		name, answers string
 		args          []string
@@ -82,16 +82,16 @@ func TestDrill(t *testing.T) {
 		done          string
 	}{
 		{"asked and not confirmed", "no\n", []string{"--kill"}, 1, "", "Kill lsnode on n1? ", ""},
-		{"kill", "yes\n", []string{"--kill"}, 0, livedSteps, "", "drill"},
-		{"switchover", "", []string{"--switchover", "--to", "n2", "--yes"}, 0, livedSteps, "", "switchover n2"},
+		{"kill", "yes\n", []string{"--kill"}, 0, sampleHistorySteps, "", "drill"},
+		{"switchover", "", []string{"--switchover", "--to", "n2", "--yes"}, 0, sampleHistorySteps, "", "switchover n2"},
 		{"kill whom", "", []string{"--kill", "--to", "n2"}, 2, "", "--to goes with --switchover", ""},
 		{"what", "", nil, 2, "", "--kill", ""},
 		{"both", "", []string{"--kill", "--switchover"}, 2, "", "--kill", ""},
 	} {
-		n.changes = nil
-		o := callWith(t, tt.answers, nil, nil, append([]string{"drill", "--data-dir", n.dataDir}, tt.args...)...)
-		if o.code != tt.code || o.out != tt.out || !strings.Contains(o.err, tt.err) || strings.Join(n.done(), ",") != tt.done {
-			t.Errorf("%s: %d\n%s\n%s\ndone %v; want %d, %q", tt.name, o.code, o.out, o.err, n.done(), tt.code, tt.err)
+		n.operations = nil
+		o := callWithInput(t, tt.answers, nil, nil, append([]string{"drill", "--data-dir", n.dataDir}, tt.args...)...)
+		if o.code != tt.code || o.out != tt.out || !strings.Contains(o.err, tt.err) || strings.Join(n.recorded(), ",") != tt.done {
+			t.Errorf("%s: %d\n%s\n%s\ndone %v; want %d, %q", tt.name, o.code, o.out, o.err, n.recorded(), tt.code, tt.err)
 		}
 	}
 	// The primary cannot report the outcome of its own death, so the drill needs another node.

@@ -103,7 +103,7 @@ func TestReleaseAsJSON(t *testing.T) {
 }
 
 func TestQuarantineAsJSON(t *testing.T) {
-	data, entry := keptEntry(t)
+	data, entry := newQuarantineEntry(t)
 	got := call(t, nil, nil, "quarantine", "show", entry.ID, "--data-dir", data, "--json")
 	var shown quarantineDiff
 	if err := json.Unmarshal([]byte(got.out), &shown); err != nil || got.code != 0 {

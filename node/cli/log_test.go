@@ -11,7 +11,7 @@ import (
 )
 
 // A repeated record is logged at growing intervals, with the number of suppressed repetitions.
-func TestCalmLog(t *testing.T) {
+func TestLogThrottlesRepeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
 		a := &app{err: &out}
@@ -33,7 +33,7 @@ func TestCalmLog(t *testing.T) {
 	})
 }
 
-func TestCalmLogKeepsWhatDiffers(t *testing.T) {
+func TestLogThrottleKeepsDistinctRecords(t *testing.T) {
 	var out bytes.Buffer
 	a := &app{err: &out}
 	a.logLevel.Set(slog.LevelDebug)

@@ -49,7 +49,7 @@ func TestParseTime(t *testing.T) {
 // silent fallback to UTC.
 func TestTimeZones(t *testing.T) {
 	t.Parallel()
-	url, _ := archiveIn(t)
+	url, _ := buildArchive(t)
 	for _, tt := range []struct{ zone, at, says string }{
 		{"Asia/Tokyo", "2026-01-02 12:04:09", "after transaction 3"}, // 03:04:09 in UTC
 		{"Nowhere/Nothing", "2026-01-02 12:04:09", "time zone TZ=Nowhere/Nothing is not known"},
@@ -75,7 +75,7 @@ func TestTimeZonesAreBuiltIn(t *testing.T) {
 	if err := exec.Command("unshare", "-rm", "sh", "-c", hide, "sh", "true").Run(); err != nil {
 		t.Skipf("needs namespaces: %v", err)
 	}
-	url, _ := archiveIn(t)
+	url, _ := buildArchive(t)
 	cmd := exec.Command("unshare", "-rm", "sh", "-c", hide, "sh", os.Args[0], "restore", url+"/app", "-o", t.TempDir()+"/out.db", "--timestamp", "2026-01-02 12:04:09")
 	cmd.Env = append(os.Environ(), asProgram+"=1", "TZ=Asia/Tokyo", "GOROOT=/none")
 	if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "after transaction 3") {

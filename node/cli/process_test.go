@@ -53,7 +53,7 @@ func (o *output) String() string {
 
 // startProgram starts lsnode as a separate process and captures its standard error. The process is killed
 // when the test ends.
-func program(t *testing.T, args ...string) (cmd *exec.Cmd, log *output) {
+func startProgram(t *testing.T, args ...string) (cmd *exec.Cmd, log *output) {
 	t.Helper()
 	log = new(output)
 	cmd = exec.Command(os.Args[0], args...)
@@ -148,7 +148,7 @@ func TestOneNode(t *testing.T) {
 			t.Fatal(out, err)
 		}
 	}
-	cmd, log := program(t, "run", "--config", config)
+	cmd, log := startProgram(t, "run", "--config", config)
 	client := new(api.Client)
 	await(t, "become ready", func(ctx context.Context) (err error) {
 		if client.Address, err = api.ReadAddress(data); err != nil {
@@ -184,7 +184,7 @@ func TestOneNode(t *testing.T) {
 	}
 
 	// Only one process at a time may use a data directory.
-	second, secondLog := program(t, "run", "--config", config)
+	second, secondLog := startProgram(t, "run", "--config", config)
 	var exit *exec.ExitError
 	if err := second.Wait(); !errors.As(err, &exit) || exit.ExitCode() != 1 || !strings.Contains(secondLog.String(), data) {
 		t.Errorf("second process on the data dir: %v, log %s", err, secondLog)
@@ -203,7 +203,7 @@ func TestOneNode(t *testing.T) {
 
 // A node survives losing the reader of its log, and a SIGHUP when it has no configuration file, and still
 // exits cleanly.
-func TestGoesOnAlone(t *testing.T) {
+func TestNodeSurvivesClosedLog(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	data := filepath.Join(dir, "data")

@@ -17,7 +17,7 @@ import (
 
 // newQuarantineEntry creates a data directory with one quarantine entry. Row 2 exists only in the
 // quarantined file, and row 3 only in the live database.
-func keptEntry(t *testing.T) (data string, entry node.Kept) {
+func newQuarantineEntry(t *testing.T) (data string, entry node.Kept) {
 	t.Helper()
 	data = t.TempDir()
 	entry = node.Kept{
@@ -44,7 +44,7 @@ func keptEntry(t *testing.T) (data string, entry node.Kept) {
 }
 
 func TestQuarantineCommands(t *testing.T) {
-	data, entry := keptEntry(t)
+	data, entry := newQuarantineEntry(t)
 	got := call(t, nil, nil, "quarantine", "list", "--data-dir", data)
 	for _, want := range []string{entry.ID, "n1", "at least 3 (2 not captured)", "before 2027-01-15T08:00:00Z"} {
 		if got.code != 0 || !strings.Contains(got.out, want) {
@@ -70,7 +70,7 @@ func TestQuarantineCommands(t *testing.T) {
 // If the entry records the database's state before its commits, the generated SQL reapplies those commits
 // and preserves later changes.
 func TestQuarantineShowsWhatWasLost(t *testing.T) {
-	data, entry := keptEntry(t)
+	data, entry := newQuarantineEntry(t)
 	branch := filepath.Join(data, "branch.db")
 	if out, err := sqlite(t, branch, "PRAGMA journal_mode=WAL; CREATE TABLE t(id INTEGER PRIMARY KEY, v); INSERT INTO t VALUES(1,'both')"); err != nil {
 		t.Fatal(out, err)
@@ -116,7 +116,7 @@ func TestQuarantineShowsWhatWasLost(t *testing.T) {
 
 // --with compares the entry with another file, and --limit restricts the number of rows shown.
 func TestQuarantineShowWith(t *testing.T) {
-	data, entry := keptEntry(t)
+	data, entry := newQuarantineEntry(t)
 	other := filepath.Join(data, "other.db")
 	if out, err := sqlite(t, other, "CREATE TABLE t(id INTEGER PRIMARY KEY, v); INSERT INTO t VALUES(1,'both'),(2,'kept'),(4,'of the other'),(5,'of the other')"); err != nil {
 		t.Fatal(out, err)
@@ -138,7 +138,7 @@ func TestQuarantineShowWith(t *testing.T) {
 }
 
 func TestQuarantineExport(t *testing.T) {
-	data, entry := keptEntry(t)
+	data, entry := newQuarantineEntry(t)
 	out := filepath.Join(t.TempDir(), "out.db")
 	export := []string{"quarantine", "export", entry.ID, "-o", out, "--data-dir", data}
 	if got := call(t, nil, nil, export...); got.code != 0 {
@@ -172,7 +172,7 @@ func TestQuarantineExport(t *testing.T) {
 }
 
 func TestQuarantineDrop(t *testing.T) {
-	data, entry := keptEntry(t)
+	data, entry := newQuarantineEntry(t)
 	drop := []string{"quarantine", "drop", entry.ID, "--data-dir", data}
 	if got := call(t, nil, nil, drop...); got.code != 1 || !strings.Contains(got.err, "3 (2 not captured) commits of app") {
 		t.Errorf("without an answer: %+v", got)
@@ -189,8 +189,8 @@ func TestQuarantineDrop(t *testing.T) {
 }
 
 // An entry ID only selects among the listed entries. It is never used as a path.
-func TestQuarantineIsNotLeft(t *testing.T) {
-	data, entry := keptEntry(t)
+func TestQuarantineRejectsPathTraversal(t *testing.T) {
+	data, entry := newQuarantineEntry(t)
 	outside := filepath.Join(data, "outside")
 	if err := os.MkdirAll(outside, 0o755); err != nil {
 		t.Fatal(err)

@@ -23,7 +23,7 @@ import (
 
 // buildArchive creates an archive of the databases "app" and "b" in a temporary directory. It returns the
 // URL and the expected states of "app".
-func archiveIn(t *testing.T) (url string, w *archivetest.World) {
+func buildArchive(t *testing.T) (url string, w *archivetest.World) {
 	t.Helper()
 	path := t.TempDir()
 	st, err := dir.New(path, nil)
@@ -35,7 +35,7 @@ func archiveIn(t *testing.T) (url string, w *archivetest.World) {
 }
 
 func TestRestoreCommand(t *testing.T) {
-	url, w := archiveIn(t)
+	url, w := buildArchive(t)
 	path := filepath.Join(t.TempDir(), "out.db")
 	for _, tt := range []struct {
 		name string
@@ -71,7 +71,7 @@ func TestRestoreCommand(t *testing.T) {
 }
 
 func TestRestoreCommandPrintsJSON(t *testing.T) {
-	url, w := archiveIn(t)
+	url, w := buildArchive(t)
 	path := filepath.Join(t.TempDir(), "out.db")
 	o := call(t, nil, nil, "restore", url+"/app", "-o", path, "--json")
 	var got restoreResult
@@ -113,7 +113,7 @@ func TestCommandsReadLitestream(t *testing.T) {
 }
 
 func TestArchiveCommands(t *testing.T) {
-	url, _ := archiveIn(t)
+	url, _ := buildArchive(t)
 	o := call(t, nil, nil, "archive", "list", url)
 	for _, want := range []string{
 		"app: 5 objects, ",
@@ -196,9 +196,9 @@ func TestBarLine(t *testing.T) {
 // A restore draws a progress bar on a terminal, and none otherwise.
 func TestRestoreShowsProgressOnTerminal(t *testing.T) {
 	t.Parallel()
-	url, _ := archiveIn(t)
+	url, _ := buildArchive(t)
 	out := filepath.Join(t.TempDir(), "out.db")
-	screen, end := terminal(t)
+	screen, end := openPTY(t)
 	cmd := exec.Command(os.Args[0], "restore", url+"/app", "-o", out)
 	cmd.Env = append(os.Environ(), asProgram+"=1")
 	cmd.Stderr = end
@@ -234,22 +234,22 @@ func TestKilledRestoreLeavesNoHalfDatabase(t *testing.T) {
 		rounds = 100
 	}
 	began := time.Now()
-	whole := time.Duration(0) // duration of the last restore that was not killed
+	fullDuration := time.Duration(0) // duration of the last restore that was not killed
 	for i := range rounds {
-		cmd, _ := program(t, "restore", "file://"+path+"/app", "-o", out)
+		cmd, _ := startProgram(t, "restore", "file://"+path+"/app", "-o", out)
 		started := time.Now()
 		done := make(chan error, 1)
 		go func() { done <- cmd.Wait() }()
 		var end <-chan time.Time
 		if i > 0 {
-			end = time.After(time.Duration(rng.Int64N(int64(whole))))
+			end = time.After(time.Duration(rng.Int64N(int64(fullDuration))))
 		}
 		select {
 		case err := <-done:
 			if err != nil {
 				t.Fatalf("round %d: %v", i, err)
 			}
-			whole = time.Since(started)
+			fullDuration = time.Since(started)
 		case <-end:
 			killed++
 			_ = cmd.Process.Kill()
@@ -281,7 +281,7 @@ func TestRestoreBesideARunningNode(t *testing.T) {
 	if out, err := sqlite(t, db, "CREATE TABLE t(x); INSERT INTO t VALUES(1)"); err != nil {
 		t.Fatal(out, err)
 	}
-	cmd, _ := program(t, "run", "--data-dir", data, "--db", db, "--archive", url, "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0")
+	cmd, _ := startProgram(t, "run", "--data-dir", data, "--db", db, "--archive", url, "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0")
 	client := new(api.Client)
 	await(t, "become ready", func(ctx context.Context) (err error) {
 		if client.Address, err = api.ReadAddress(data); err != nil {

@@ -22,9 +22,9 @@ func TestTokenRotate(t *testing.T) {
 		"--new-token-file " + file + "x": "",
 		"--cancel --force":               "",
 	} {
-		n.changes = nil
-		got := callWith(t, "lsn1-typed\n", nil, nil, append([]string{"token", "rotate", "--data-dir", n.dataDir}, strings.Fields(args)...)...)
-		if did := strings.Join(n.done(), ","); did != want || (want != "") != (got.code == 0) || strings.Contains(got.out+got.err, "lsn1-") {
+		n.operations = nil
+		got := callWithInput(t, "lsn1-typed\n", nil, nil, append([]string{"token", "rotate", "--data-dir", n.dataDir}, strings.Fields(args)...)...)
+		if did := strings.Join(n.recorded(), ","); did != want || (want != "") != (got.code == 0) || strings.Contains(got.out+got.err, "lsn1-") {
 			t.Errorf("%s: did %q, want %q; %+v", args, did, want, got)
 		}
 	}

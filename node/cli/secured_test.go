@@ -29,7 +29,7 @@ import (
 )
 
 // writeSelfSignedCert writes a self-signed certificate for host, and its key.
-func certify(t *testing.T, certFile, keyFile, host string) {
+func writeSelfSignedCert(t *testing.T, certFile, keyFile, host string) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -55,9 +55,9 @@ func certify(t *testing.T, certFile, keyFile, host string) {
 }
 
 const (
-	theAdmin  = "lsh1-the-first-token-of-the-admins"
-	theReader = "lsh1-the-first-token-of-the-readers"
-	another   = "lsh1-the-next-token-of-the-readers"
+	adminToken    = "lsh1-the-first-token-of-the-admins"
+	readToken     = "lsh1-the-first-token-of-the-readers"
+	nextReadToken = "lsh1-the-next-token-of-the-readers"
 )
 
 // TestTokensAndTLS runs local and remote commands against a real node that requires TLS and tokens, before
@@ -67,13 +67,13 @@ func TestTokensAndTLS(t *testing.T) {
 	dir := t.TempDir()
 	at := func(name string) string { return filepath.Join(dir, name) }
 	data, cert, key := at("data"), at("http.crt"), at("http.key")
-	certify(t, cert, key, "elsewhere.example.com")
-	writeFile(t, at("admins"), theAdmin+"\n")
-	writeFile(t, at("readers"), "# the dashboard's\n"+theReader+"\n")
+	writeSelfSignedCert(t, cert, key, "elsewhere.example.com")
+	writeFile(t, at("admins"), adminToken+"\n")
+	writeFile(t, at("readers"), "# the dashboard's\n"+readToken+"\n")
 	if out, err := sqlite(t, at("app.db"), "CREATE TABLE t(x)"); err != nil {
 		t.Fatal(out, err)
 	}
-	cmd, log := program(t, "run", "--name", "n1", "--data-dir", data, "--db", at("app.db"), "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0",
+	cmd, log := startProgram(t, "run", "--name", "n1", "--data-dir", data, "--db", at("app.db"), "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0",
 		"--http-cert", cert, "--http-key", key, "--http-admin-token-file", at("admins"), "--http-read-token-file", at("readers"))
 	await(t, "become ready", func(context.Context) error {
 		if got := call(t, nil, nil, "health", "--data-dir", data); got.code != 0 {
@@ -106,7 +106,7 @@ func TestTokensAndTLS(t *testing.T) {
 	check(0, "https://127.0.0.1:", "status", "--data-dir", data)
 	check(0, "", "pause", "--data-dir", data)
 	check(0, "", "resume", "--data-dir", data)
-	check(1, "certificate", remotely(theReader, "status")...)
+	check(1, "certificate", remotely(readToken, "status")...)
 	check(1, "it speaks TLS only: name it as https://", "status", "--http", address)
 
 	hup := func(want string) {
@@ -123,35 +123,35 @@ func TestTokensAndTLS(t *testing.T) {
 		})
 	}
 	const taken = `"msg":"read the configuration again"`
-	certify(t, cert, key, "127.0.0.1")
+	writeSelfSignedCert(t, cert, key, "127.0.0.1")
 	hup(taken)
 	check(0, "this node n1 (primary)", "status", "--data-dir", data)
 	check(1, "give the authority that has signed it with --http-ca", "status", "--http", "https://"+address)
 
 	check(0, "ready", remotely("", "health")...) // health checks need no token
 	check(1, "or --http-token-file with a token of the node", remotely("", "status")...)
-	check(1, "is none of this node's", remotely(another, "status")...)
-	check(0, "this node n1", remotely(theReader, "status")...)
-	check(0, "this node n1", remotely(theAdmin, "status")...)
-	check(0, "the first primary", remotely(theReader, "history")...)
-	check(0, "", remotely(theReader, "sync", "app")...)
-	check(1, "the given token may only read", remotely(theReader, "pause")...)
+	check(1, "is none of this node's", remotely(nextReadToken, "status")...)
+	check(0, "this node n1", remotely(readToken, "status")...)
+	check(0, "this node n1", remotely(adminToken, "status")...)
+	check(0, "the first primary", remotely(readToken, "history")...)
+	check(0, "", remotely(readToken, "sync", "app")...)
+	check(1, "the given token may only read", remotely(readToken, "pause")...)
 	check(2, "--http-token-file with an admin token", remotely("", "pause")...)
-	check(0, "", remotely(theAdmin, "pause")...)
-	check(0, "", remotely(theAdmin, "resume")...)
+	check(0, "", remotely(adminToken, "pause")...)
+	check(0, "", remotely(adminToken, "resume")...)
 
 	// Rotate the read token in two steps, so that no client is locked out in between.
-	writeFile(t, at("readers"), theReader+"\n"+another+"\n")
+	writeFile(t, at("readers"), readToken+"\n"+nextReadToken+"\n")
 	hup(taken)
-	check(0, "this node n1", remotely(theReader, "status")...)
-	check(0, "this node n1", remotely(another, "status")...)
-	writeFile(t, at("readers"), another+"\n")
+	check(0, "this node n1", remotely(readToken, "status")...)
+	check(0, "this node n1", remotely(nextReadToken, "status")...)
+	writeFile(t, at("readers"), nextReadToken+"\n")
 	hup(taken)
-	check(1, "is none of this node's", remotely(theReader, "status")...)
-	check(0, "this node n1", remotely(another, "status")...)
+	check(1, "is none of this node's", remotely(readToken, "status")...)
+	check(0, "this node n1", remotely(nextReadToken, "status")...)
 	writeFile(t, at("readers"), "short\n")
 	hup("goes on with the one that it has")
-	check(0, "this node n1", remotely(another, "status")...)
+	check(0, "this node n1", remotely(nextReadToken, "status")...)
 	check(0, "this node n1", "status", "--data-dir", data)
 }
 
@@ -160,14 +160,14 @@ func TestTokensAndTLS(t *testing.T) {
 func TestClientCertificate(t *testing.T) {
 	dir := t.TempDir()
 	at := func(name string) string { return filepath.Join(dir, name) }
-	certify(t, at("node.crt"), at("node.key"), "127.0.0.1")
-	certify(t, at("mine.crt"), at("mine.key"), "somebody")
-	certify(t, at("other.crt"), at("other.key"), "somebody")
+	writeSelfSignedCert(t, at("node.crt"), at("node.key"), "127.0.0.1")
+	writeSelfSignedCert(t, at("mine.crt"), at("mine.key"), "somebody")
+	writeSelfSignedCert(t, at("other.crt"), at("other.key"), "somebody")
 	served, err := api.OpenCertificate(api.Files{Cert: at("node.crt"), Key: at("node.key"), ClientCA: at("mine.crt")}, nil, func(string) error { return nil }, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := startNodeOver(t, served.TLS(), "lsn1-a", tableStatus())
+	n := startNodeTLS(t, served.TLS(), "lsn1-a", tableStatus())
 	const advice = "give --http-client-cert and --http-client-key"
 	for _, tt := range []struct {
 		args []string
@@ -194,9 +194,9 @@ func TestSecretsStaySecret(t *testing.T) {
 	dir := t.TempDir()
 	at := func(name string) string { return filepath.Join(dir, name) }
 	data, cert, key := at("data"), at("http.crt"), at("http.key")
-	certify(t, cert, key, "127.0.0.1")
-	writeFile(t, at("admins"), theAdmin+"\n")
-	writeFile(t, at("readers"), theReader+"\n")
+	writeSelfSignedCert(t, cert, key, "127.0.0.1")
+	writeFile(t, at("admins"), adminToken+"\n")
+	writeFile(t, at("readers"), readToken+"\n")
 	if got := call(t, nil, nil, "token", "new", "-o", at("token")); got.code != 0 {
 		t.Fatalf("%+v", got)
 	}
@@ -210,10 +210,10 @@ func TestSecretsStaySecret(t *testing.T) {
 	const s3Secret, natsPassword = "a-secret-of-the-object-store", "a-password-of-the-broker"
 	block, _ := pem.Decode([]byte(readFile(t, key)))
 	secrets := map[string]string{
-		"the cluster's token": token, "its end": token[len(token)-20:], "the admin token": theAdmin, "the read token": theReader,
+		"the cluster's token": token, "its end": token[len(token)-20:], "the admin token": adminToken, "the read token": readToken,
 		"the store's secret": s3Secret, "the broker's password": natsPassword, "the key": strings.Split(readFile(t, key), "\n")[1], "the key's bytes": string(block.Bytes),
 	}
-	clean := func(where, text string) {
+	assertNoSecrets := func(where, text string) {
 		t.Helper()
 		for what, secret := range secrets {
 			if strings.Contains(text, secret) {
@@ -227,7 +227,7 @@ func TestSecretsStaySecret(t *testing.T) {
 		"token-file: " + at("token"), "http-cert: " + cert, "http-key: " + key, "http-admin-token-file: " + at("admins"), "http-read-token-file: " + at("readers"),
 	}, "\n")+"\n")
 	run := func() (stop func()) {
-		cmd, log := program(t, "run", "--config", config)
+		cmd, log := startProgram(t, "run", "--config", config)
 		await(t, "become ready", func(context.Context) error {
 			if got := call(t, nil, nil, "health", "--data-dir", data); got.code != 0 {
 				return errors.New(got.err)
@@ -238,20 +238,20 @@ func TestSecretsStaySecret(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		clean("the command line", string(line))
+		assertNoSecrets("the command line", string(line))
 		got := call(t, nil, nil, "status", "--json", "--data-dir", data)
-		clean("status", got.out)
+		assertNoSecrets("status", got.out)
 		var st api.Status
 		mustDecode(t, got.out, &st)
 		if guard, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", st.Guard.PID)); err == nil {
-			clean("the guard's command line", string(guard))
+			assertNoSecrets("the guard's command line", string(guard))
 		}
 		return func() {
 			if err := cmd.Process.Signal(syscall.SIGTERM); err != nil {
 				t.Fatal(err)
 			}
 			_ = cmd.Wait() // the exit status is irrelevant here
-			clean("the log", log.String())
+			assertNoSecrets("the log", log.String())
 		}
 	}
 	run()() // bootstrap the cluster before configuring the unreachable store and NATS server
@@ -268,29 +268,29 @@ func TestSecretsStaySecret(t *testing.T) {
 		{"rollback", "app", "--timestamp", "1s", "--yes", "--timeout", "2s"}, {"quarantine", "list"}, {"drill", "--kill", "--yes"},
 	} {
 		got := call(t, nil, nil, append(args, "--data-dir", data)...)
-		clean(args[0], got.out+got.err)
+		assertNoSecrets(args[0], got.out+got.err)
 		wrong := call(t, nil, nil, append(args, "--data-dir", data, "--http-token-file", at("readers"))...)
-		clean(args[0]+" with a read token", wrong.out+wrong.err)
+		assertNoSecrets(args[0]+" with a read token", wrong.out+wrong.err)
 	}
-	clean("config check", fmt.Sprint(call(t, nil, nil, "config", "check", config)))
+	assertNoSecrets("config check", fmt.Sprint(call(t, nil, nil, "config", "check", config)))
 	broken := writeFile(t, at("broken.yml"), strings.ReplaceAll(readFile(t, config), "nats://", ""))
-	clean("config check of a broken file", fmt.Sprint(call(t, nil, nil, "config", "check", broken)))
-	clean("archive list", fmt.Sprint(call(t, nil, nil, "archive", "list", "s3://bucket/x?endpoint=http://127.0.0.1:1&region=x")))
+	assertNoSecrets("config check of a broken file", fmt.Sprint(call(t, nil, nil, "config", "check", broken)))
+	assertNoSecrets("archive list", fmt.Sprint(call(t, nil, nil, "archive", "list", "s3://bucket/x?endpoint=http://127.0.0.1:1&region=x")))
 
 	client, err := api.LocalClient(data)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, path := range []string{"/", "/livez", "/readyz", "/primary", "/replica", "/metrics", "/v1/status", "/v1/history", "/v1/overview", "/v1/events?since=0", "/nowhere"} {
-		for _, auth := range []string{"", "Bearer " + token, "Bearer " + theReader} {
-			clean(path, fetch(t, client, path, auth))
+		for _, auth := range []string{"", "Bearer " + token, "Bearer " + readToken} {
+			assertNoSecrets(path, fetch(t, client, path, auth))
 		}
 	}
 	stop()
 
 	// Files meant for secrets must be private, and no other file may contain a secret.
 	own := map[string]bool{at("token"): true, at("admins"): true, at("readers"): true, key: true, config: true, broken: true, filepath.Join(data, "cluster.token"): true}
-	looked := 0
+	checked := 0
 	err = filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || !e.Type().IsRegular() {
 			return err
@@ -305,12 +305,12 @@ func TestSecretsStaySecret(t *testing.T) {
 			}
 			return nil
 		}
-		looked++
-		clean(path, readFile(t, path))
+		checked++
+		assertNoSecrets(path, readFile(t, path))
 		return nil
 	})
-	if err != nil || looked < 5 {
-		t.Errorf("looked at %d files, %v", looked, err)
+	if err != nil || checked < 5 {
+		t.Errorf("looked at %d files, %v", checked, err)
 	}
 }
 

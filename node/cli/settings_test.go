@@ -14,13 +14,13 @@ import (
 )
 
 // comparableConfig clears the fields of cfg that vary between runs or cannot be compared.
-func plain(cfg node.Config) node.Config {
+func comparableConfig(cfg node.Config) node.Config {
 	cfg.Logger, cfg.Version, cfg.Guard, cfg.Worker, cfg.Reload = nil, "", nil, nil, nil
 	return cfg
 }
 
 // defaultConfig returns the configuration expected from "run --name n1 --data-dir d".
-func byDefault() node.Config {
+func defaultConfig() node.Config {
 	return node.Config{Name: "n1", DataDir: "d", Listen: "0.0.0.0:7400", HTTP: "127.0.0.1:7480", Timing: "auto", ExecOn: "always", ExecRestart: "never", Hooks: node.Hooks{Timeout: 30 * time.Second, Failure: "ignore"}, LogBytes: 1 << 30, ChangesKeep: 168 * time.Hour, ChangesBytes: 1 << 30, SQLIdle: 2 * time.Second, SQLTime: 10 * time.Second, SQLMemory: 256 << 20, AuditInterval: 24 * time.Hour, FileMode: 0o644, ProxyRules: proxy.Rules{Wait: 250 * time.Millisecond, Hold: 10 * time.Second},
 		ArchivePolicy: node.ArchivePolicy{
 			Segment: time.Second, Compaction: []time.Duration{30 * time.Second, 5 * time.Minute, time.Hour}, Snapshot: 24 * time.Hour,
@@ -110,9 +110,9 @@ func TestConfig(t *testing.T) {
 			if got.code != 0 || got.config == nil {
 				t.Fatalf("exit status %d: %s", got.code, got.err)
 			}
-			want := byDefault()
+			want := defaultConfig()
 			tt.want(&want)
-			if have := plain(*got.config); !reflect.DeepEqual(have, want) {
+			if have := comparableConfig(*got.config); !reflect.DeepEqual(have, want) {
 				t.Errorf("got  %+v\nwant %+v", have, want)
 			}
 			if strings.Contains(got.err, "means nothing") {
@@ -215,7 +215,7 @@ func TestLog(t *testing.T) {
 }
 
 // Package cli does not create the data directory; the node does.
-func TestNothingIsMade(t *testing.T) {
+func TestDataDirIsNotCreated(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "d")
 	call(t, nil, nil, "run", "--name", "n1", "--data-dir", dir)
 	if _, err := os.Stat(dir); !os.IsNotExist(err) {

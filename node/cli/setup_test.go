@@ -42,7 +42,7 @@ func TestSetupPorts(t *testing.T) {
 }
 
 // "config check" rejects a privileged proxy port unless the process is allowed to bind it.
-func TestPortNotForAll(t *testing.T) {
+func TestPrivilegedPort(t *testing.T) {
 	first, err := os.ReadFile("/proc/sys/net/ipv4/ip_unprivileged_port_start")
 	if err != nil || os.Getuid() != 0 || strings.TrimSpace(string(first)) != "1024" {
 		t.Skipf("it takes root, and ports that are root's: they begin at %s, %v", first, err)

@@ -47,7 +47,7 @@ func TestTable(t *testing.T) {
 }
 
 // openPTY opens a pseudoterminal. Output written to end can be read from screen.
-func terminal(t *testing.T) (screen, end *os.File) {
+func openPTY(t *testing.T) (screen, end *os.File) {
 	t.Helper()
 	screen, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
 	if err != nil {
@@ -73,7 +73,7 @@ func terminal(t *testing.T) (screen, end *os.File) {
 
 // Colors are enabled on a terminal, unless NO_COLOR or TERM=dumb disables them.
 func TestColoursOnTerminal(t *testing.T) {
-	_, end := terminal(t)
+	_, end := openPTY(t)
 	for _, tt := range []struct {
 		environ string
 		w       io.Writer
@@ -92,7 +92,7 @@ func TestColoursOnTerminal(t *testing.T) {
 	}
 }
 
-func TestCounted(t *testing.T) {
+func TestPluralize(t *testing.T) {
 	for n, want := range []string{"0 points", "1 point", "2 points"} {
 		if got := pluralize(n, "point"); got != want {
 			t.Errorf("%d: %q", n, got)

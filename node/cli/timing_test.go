@@ -11,7 +11,7 @@ import (
 func TestStatusAndHistoryShowTiming(t *testing.T) {
 	at := time.Date(2026, 5, 6, 7, 8, 9, 0, time.Local)
 	n := startNode(t, "t", api.Status{Timing: &api.Timing{Level: "medium", LeaseMS: 2000, Since: at, Reason: "n1 stalled"}})
-	n.history = lived()
+	n.history = sampleHistory()
 	n.history.Timing = []api.TimingChange{{At: at, Epoch: 3, Level: "medium", Was: "lan", Cause: "stall", Reason: "n1 stalled"}}
 	for command, want := range map[string]string{
 		"status":  "\ntiming medium (auto)   lease 2s   since 2026-05-06 07:08:09   n1 stalled\n",

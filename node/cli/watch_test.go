@@ -16,7 +16,7 @@ import (
 )
 
 // updateStatus modifies the status that the node reports.
-func (n *fakeNode) become(change func(st *api.Status)) {
+func (n *fakeNode) updateStatus(change func(st *api.Status)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	change(&n.status)
@@ -24,7 +24,7 @@ func (n *fakeNode) become(change func(st *api.Status)) {
 
 // startWatch starts "lsnode status --watch" as a separate process. Its output goes to out or, if out is
 // nil, to shown.
-func watching(t *testing.T, out *os.File, args ...string) (cmd *exec.Cmd, shown *output) {
+func startWatch(t *testing.T, out *os.File, args ...string) (cmd *exec.Cmd, shown *output) {
 	t.Helper()
 	shown = new(output)
 	cmd = exec.Command(os.Args[0], append([]string{"status", "--watch=100ms"}, args...)...)
@@ -55,7 +55,7 @@ func interrupt(t *testing.T, cmd *exec.Cmd) {
 func TestWatchWritesChanges(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, "lsn1-a", tableStatus())
-	cmd, shown := watching(t, nil, "--json", "--data-dir", n.dataDir)
+	cmd, shown := startWatch(t, nil, "--json", "--data-dir", n.dataDir)
 	count := func(want int) func(context.Context) error {
 		return func(context.Context) error {
 			if got := strings.Count(shown.String(), "\n"); got != want {
@@ -65,7 +65,7 @@ func TestWatchWritesChanges(t *testing.T) {
 		}
 	}
 	await(t, "the first status", count(1))
-	n.become(func(st *api.Status) { st.Role = api.RoleFenced })
+	n.updateStatus(func(st *api.Status) { st.Role = api.RoleFenced })
 	await(t, "a change", count(2))
 	interrupt(t, cmd)
 	var last api.Status
@@ -108,8 +108,8 @@ func TestWatchIgnoresClocks(t *testing.T) {
 func TestWatchRedrawsTerminal(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, "lsn1-a", tableStatus())
-	pty, end := terminal(t)
-	cmd, _ := watching(t, end, "--data-dir", n.dataDir)
+	pty, end := openPTY(t)
+	cmd, _ := startWatch(t, end, "--data-dir", n.dataDir)
 	shown, read := new(output), make(chan struct{})
 	go func() { // ends when the last writer closes the terminal
 		defer close(read)
@@ -132,7 +132,7 @@ func TestWatchRedrawsTerminal(t *testing.T) {
 	}
 	await(t, "the first status", shows(screenBegin+"\x1b[H"))
 	await(t, "its colours", shows(green+"primary"+resetColor))
-	n.become(func(st *api.Status) { st.Role = api.RoleFenced })
+	n.updateStatus(func(st *api.Status) { st.Role = api.RoleFenced })
 	await(t, "the change", shows("this node n1 ("+red+"fenced"+resetColor+")"))
 	interrupt(t, cmd)
 	_ = end.Close()
@@ -171,11 +171,11 @@ func TestWatchNodeAway(t *testing.T) {
 	if !errors.Is(err, away) {
 		t.Errorf("never there: %v", err)
 	}
-	asked := 0
+	calls := 0
 	err = a.watch(time.Millisecond, &appendView{w: &out, err: &errOut}, func() (api.Status, error) {
-		switch asked++; asked {
+		switch calls++; calls {
 		case 1, 4:
-			return api.Status{Cluster: "c1", Epoch: uint64(asked)}, nil
+			return api.Status{Cluster: "c1", Epoch: uint64(calls)}, nil
 		case 5:
 			cancel()
 		}
