@@ -129,9 +129,9 @@ func expectStream(t *testing.T, h host, line string, want ...string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var summary strings.Builder
+	var printed strings.Builder
 	for lines := bufio.NewScanner(out); len(want) > 0 && lines.Scan(); {
-		summary.WriteString(lines.Text() + "\n")
+		printed.WriteString(lines.Text() + "\n")
 		if strings.Contains(lines.Text(), want[0]) {
 			want = want[1:]
 		}
@@ -139,7 +139,7 @@ func expectStream(t *testing.T, h host, line string, want ...string) {
 	cancel()
 	_ = cmd.Wait() // cancel killed the process, so an error is expected
 	if len(want) > 0 {
-		t.Errorf("%s: no %q in\n%s", line, want, summary.String())
+		t.Errorf("%s: no %q in\n%s", line, want, printed.String())
 	}
 }
 

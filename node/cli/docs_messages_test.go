@@ -21,14 +21,14 @@ func TestPagesMessages(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	summary := sqlite3.ErrReadonly.Error() + "\n" + sqlite3.ErrFull.Error() + "\n" + sourceText(t)
+	source := sqlite3.ErrReadonly.Error() + "\n" + sqlite3.ErrFull.Error() + "\n" + sourceText(t)
 	headings := messageHeading.FindAllStringSubmatch(string(page), -1)
 	for _, m := range headings {
-		if !strings.Contains(summary, m[1]) {
+		if !strings.Contains(source, m[1]) {
 			t.Errorf("nothing says %q", m[1])
 		}
 	}
-	if len(headings) < 20 || strings.Contains(summary, "no such "+"message") {
+	if len(headings) < 20 || strings.Contains(source, "no such "+"message") {
 		t.Errorf("%d messages", len(headings))
 	}
 }

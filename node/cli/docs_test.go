@@ -379,13 +379,13 @@ func TestPagesMetricsAndAlerts(t *testing.T) {
 			alerts[name] = true
 		}
 	}
-	for name, summary := range functions {
-		if !summary {
+	for name, mentioned := range functions {
+		if !mentioned {
 			t.Errorf("no page says what %s() does", name)
 		}
 	}
-	for name, summary := range alerts {
-		if !summary {
+	for name, mentioned := range alerts {
+		if !mentioned {
 			t.Errorf("no page says what the alert %s means", name)
 		}
 	}

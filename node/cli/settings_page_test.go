@@ -116,8 +116,8 @@ func settingsRow(f *kong.Flag, only string) string {
 	default:
 		form += " " + cmp.Or(f.PlaceHolder, strings.ToUpper(f.Value.Name))
 	}
-	if before, summary, ok := strings.Cut(help, " Default: "); ok {
-		help, standard = before, asCode(strings.TrimSuffix(summary, "."))
+	if before, defaultText, ok := strings.Cut(help, " Default: "); ok {
+		help, standard = before, asCode(strings.TrimSuffix(defaultText, "."))
 	}
 	if f.HasDefault && f.Default != "" {
 		standard = "`" + f.Default + "`"
