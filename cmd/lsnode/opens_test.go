@@ -24,7 +24,7 @@ var allowedCallers = map[string][]string{
 	"apply.CreateWith":     {"node/internal/database", "archive/livecopy"},
 	"apply.Hold":           {"node/internal/database/dbfile"},
 	"apply.HoldLike":       {"node/internal/database/dbfile", "archive/livecopy"},
-	// catalog does so if the node has not become a member
+	// catalog removes its placeholders if the node has not become a member
 	"apply.GiveBack": {"node/internal/database/dbfile", "node/internal/database/catalog"},
 	"apply.Release":  {"node/cli", "archive/livecopy"},
 }

@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// Terminal escape sequences in a server's response, a file name or an argument never reach the output.
+// TestErrorsMoveNoCursor checks that terminal escape sequences in a server's response, a file name or an
+// argument never reach the output.
 func TestErrorsMoveNoCursor(t *testing.T) {
 	const evil = "\x1b]0;title\x07\x1b[2J\u009b2Jgone\u202e\r"
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -33,7 +34,8 @@ func TestErrorsMoveNoCursor(t *testing.T) {
 	}
 }
 
-// Paths that are not UTF-8 are rejected if they would be sent to a node, but accepted by local commands.
+// TestSettingsAreUTF8 checks that paths that are not UTF-8 are rejected if they would be sent to a node,
+// but accepted by local commands.
 func TestSettingsAreUTF8(t *testing.T) {
 	const path = "/srv/b\xfccher.db"
 	for _, c := range []struct {
