@@ -12,9 +12,10 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// GoesOnHere returns nil if this node, which is primary in an epoch, may go on with what it has of a
-// database that was unregistered: no other node has commits of it that this one lacks. What was
-// captured in this very epoch is whole here. Else every node has to say what it has.
+// CheckCanReregister returns nil if this node, the primary in epoch, may register a previously unregistered
+// database again from its own data. No other node may have commits that this one lacks. If this node's log
+// of the database ends in the current epoch it is known to be complete; otherwise every node that stores
+// databases must respond.
 func (o *Others) GoesOnHere(ctx context.Context, name string, epoch walstream.Epoch) error {
 	silent, all := []string{}, o.standings(ctx)
 	for id, n := range o.Cluster.State().Nodes {
@@ -33,12 +34,14 @@ func (o *Others) GoesOnHere(ctx context.Context, name string, epoch walstream.Ep
 	return nil
 }
 
-// NobodyIsAhead returns an error if a node that answers has commits of a database that this one lacks.
+// CheckNoneAhead returns an error if a responding node has commits of the database that this node lacks, or
+// an ordinary file of it that applications may have changed.
 func (o *Others) NobodyIsAhead(ctx context.Context, name string) error {
 	return newer(o.Cluster.State().Nodes, name, standingOf(o.Shared.TXLog)[name], o.standings(ctx))
 }
 
-// NobodyHasFile tells whether all other nodes answer and none has a copy of a database, or another file.
+// NoneHasFile reports whether all other nodes are alive and none of them reports a replica or an ordinary
+// file of the database.
 func (o *Others) NobodyHasFile(ctx context.Context, name string) bool {
 	all := o.standings(ctx)
 	for _, has := range all {
@@ -49,7 +52,8 @@ func (o *Others) NobodyHasFile(ctx context.Context, name string) bool {
 	return o.AllAlive()
 }
 
-// newer says which node has more of a database than this one, which stands at own, and what to do.
+// checkNoNewerData returns an error if a node in all may have newer data of the database than this node,
+// whose log ends at own. The error names that node and the operator's next step.
 func newer(nodes map[string]state.Node, name string, own quorum.Standing, all map[string]quorum.Inventory) error {
 	for _, id := range slices.Sorted(maps.Keys(all)) {
 		has, node := all[id], nodes[id].Name

@@ -11,7 +11,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// A database that was unregistered goes on where most of it is, and nowhere else.
+// An unregistered database can be registered again only on a node that has its newest data.
 func TestWhoHasANewerCopy(t *testing.T) {
 	nodes := map[string]state.Node{"b": {Name: "n2"}, "c": {Name: "n3"}}
 	at := func(epoch, txid int) quorum.Inventory {
@@ -21,7 +21,7 @@ func TestWhoHasANewerCopy(t *testing.T) {
 	lacking.Lacks, used.Used = []string{"app"}, []string{"app"}
 	for what, c := range map[string]struct {
 		all  map[string]quorum.Inventory
-		want string // in the error; "": none
+		want string // substring of the error, or "" for no error
 	}{
 		"nobody else has any":      {map[string]quorum.Inventory{"b": {}, "c": {}}, ""},
 		"as much, or less":         {map[string]quorum.Inventory{"b": at(2, 5), "c": at(1, 7)}, ""},

@@ -1,4 +1,3 @@
-// Package replication says what a majority of the voters has on disk: no failover takes that back.
 package replication
 
 import (
@@ -14,21 +13,22 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Confirmer answers for a node. Its methods may be called at once.
+// Syncer makes commits durable on a quorum of the voters, so that no failover can lose them, and tracks how
+// far that has happened. It is safe for concurrent use.
 type Confirmer struct {
 	*role.Roles
 	heartbeats *Heartbeats
 	following  *Follower
 }
 
-// New returns a node's confirmer.
+// NewSyncer returns a Syncer for this node.
 func NewConfirmer(r *role.Roles, h *Heartbeats, f *Follower) *Confirmer {
 	return &Confirmer{Roles: r, heartbeats: h, following: f}
 }
 
-// Sync returns once everything that was committed
-// to the database before the call is durable on a majority of the voters, this
-// node among them. From then on no node can be promoted without it.
+// Sync blocks until all commits made to the database before the call are durable on a quorum of the voters
+// that includes this node. After that, no node can be promoted without them. Concurrent calls for one
+// database share the work.
 func (c *Confirmer) Sync(ctx context.Context, name string) (api.Synced, error) {
 	r, err := c.Serving(ctx)
 	if err != nil {
@@ -60,11 +60,11 @@ func (c *Confirmer) Sync(ctx context.Context, name string) (api.Synced, error) {
 			pos := d.TXLog.Last(name)
 			return answer, c.notSynced(r, name, pos, r.Barrier.Holders(name, pos), ctx.Err())
 		}
-		// Whoever did it for all waits no longer, and we do.
+		// The caller that ran the shared sync gave up, but this caller's context is still live. Retry.
 	}
 }
 
-// syncOnce does one sync of a database for all who have asked for it by now.
+// syncOnce performs one sync of a database on behalf of all callers that are waiting for it.
 func (c *Confirmer) syncOnce(ctx context.Context, r *role.Session, d *database.Database) (api.Synced, error) {
 	pos, err := d.Flush(ctx)
 	if err == nil && pos.Epoch != r.Epoch {
@@ -78,7 +78,7 @@ func (c *Confirmer) syncOnce(ctx context.Context, r *role.Session, d *database.D
 	}
 	nodes, err := c.reachMajority(ctx, r, d, pos)
 	if errors.Is(err, dbfile.ErrDeposed) {
-		// Not "ask the primary": another one may have gone on without this commit.
+		// The client must not simply retry on the new primary, which may lack this commit.
 		err = fmt.Errorf("%w: %w", api.ErrUnconfirmed, err)
 	}
 	if err != nil {
@@ -88,14 +88,15 @@ func (c *Confirmer) syncOnce(ctx context.Context, r *role.Session, d *database.D
 	return api.Synced{Bookmark: pos.Bookmark(), TXID: pos.TXID.String(), Nodes: c.NodeNames(nodes)}, nil
 }
 
-// notSynced says how far a sync has come that some nodes have answered.
+// notSynced returns the error for an incomplete sync. nodes are the IDs of the voters that have pos on
+// disk.
 func (c *Confirmer) notSynced(r *role.Session, name string, pos walstream.Position, nodes []string, err error) error {
 	return &api.NotSynced{Database: name, Position: pos, Nodes: c.NodeNames(nodes),
 		Reached: r.Barrier.Majority().TXIDs[name], Err: err}
 }
 
-// reachMajority makes a position durable here and on a majority. The others are
-// asked first, and work meanwhile.
+// awaitQuorum makes pos durable on this node and on a quorum, and returns the voters that have it. It sends
+// the requests first, so that the other voters' fsyncs overlap with the local one.
 func (c *Confirmer) reachMajority(ctx context.Context, r *role.Session, d *database.Database,
 	pos walstream.Position) ([]string, error) {
 	defer r.Barrier.Want(r.Ctx, d.Name, pos)()
@@ -113,9 +114,9 @@ func (c *Confirmer) reachMajority(ctx context.Context, r *role.Session, d *datab
 	return nodes, nil
 }
 
-// syncOwn counts this node in once its log is on disk. Where it is the only
-// voter, its database's file decides at the next start, so that has to be on
-// disk as well; where there are two, it may be the only one soon.
+// syncLocal flushes this node's log and reports pos to the barrier. With at most two voting hosts it also
+// flushes the database's files: a sole voter's file wins over its log at the next start, and one of two may
+// soon be the sole voter.
 func (c *Confirmer) syncOwn(ctx context.Context, r *role.Session, d *database.Database, pos walstream.Position) error {
 	if err := c.Shared.TXLog.Sync(ctx); err != nil {
 		return err
@@ -129,8 +130,8 @@ func (c *Confirmer) syncOwn(ctx context.Context, r *role.Session, d *database.Da
 	return nil
 }
 
-// MayBeSole makes everything that was acknowledged durable in the databases'
-// files too, as it has to be on a node that becomes the only voter.
+// MayBeSole flushes the files of all databases, as a node must before it becomes the sole voter, and
+// reports whether that succeeded.
 func (c *Confirmer) MayBeSole() bool {
 	for _, d := range c.Databases.All() {
 		if err := d.SyncFiles(context.Background()); err != nil && !errors.Is(err, dbfile.ErrAbsent) {

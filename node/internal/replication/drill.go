@@ -1,4 +1,3 @@
-// Package replication ends a primary as a crash would, to show that another node takes over.
 package replication
 
 import (
@@ -16,31 +15,31 @@ import (
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 )
 
-// MethodDrill has the primary end itself as if it had crashed.
+// MethodDrill is the RPC that asks the primary to kill its own process, simulating a crash.
 const MethodDrill = "node.drill"
 
 const (
-	// drillDelay is how long the answer has to reach whoever asked.
+	// drillDelay gives the response time to reach the caller before the process dies.
 	drillDelay = 50 * time.Millisecond
-	// drillPatience is how long a drill waits until the others could go on alone.
+	// drillReadyTimeout is how long a drill waits for the other voters to be able to take over.
 	drillPatience = 2 * time.Second
 )
 
-// drillRequest names the term that is meant: a later one is left alone.
+// drillRequest names the epoch to end, so that a later term is not affected.
 type drillRequest struct {
 	Epoch uint64 `json:"epoch"`
 }
 
-// Driller is a node's side of it.
+// Driller runs failover drills, which kill the primary to show that another node takes over.
 type Driller struct {
 	*role.Roles
-	caughtUp func(id string) bool // tells whether a voter keeps up
+	caughtUp func(id string) bool // reports whether a voter keeps up with the primary
 }
 
-// New returns a node's.
+// NewDriller returns a Driller for this node.
 func NewDriller(r *role.Roles, caughtUp func(id string) bool) *Driller { return &Driller{r, caughtUp} }
 
-// Run has the primary end itself.
+// Run asks the current primary to kill itself.
 func (d *Driller) Run(ctx context.Context) (api.Killed, error) {
 	primary := d.Primary()
 	if primary == "" {
@@ -54,7 +53,8 @@ func (d *Driller) Run(ctx context.Context) (api.Killed, error) {
 	return killed, nil
 }
 
-// Answer implements [MethodDrill]. It refuses where nobody could take over.
+// HandleDrill serves [MethodDrill]. It rejects the request if the other voters could not elect a new
+// primary.
 func (d *Driller) Answer(ctx context.Context, from string, body []byte) (any, error) {
 	var r drillRequest
 	if err := json.Unmarshal(body, &r); err != nil {
@@ -75,8 +75,8 @@ func (d *Driller) Answer(ctx context.Context, from string, body []byte) (any, er
 	return struct{}{}, nil
 }
 
-// awaitExpendable waits a little for the others: while syncs are answered all the time,
-// each of them lacks something at most moments.
+// awaitCanFailOver polls checkCanFailOver for up to drillReadyTimeout. One check is not enough: under a
+// steady stream of syncs, each follower is slightly behind most of the time.
 func (d *Driller) awaitExpendable(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, drillPatience)
 	defer cancel()
@@ -87,8 +87,8 @@ func (d *Driller) awaitExpendable(ctx context.Context) error {
 	}
 }
 
-// expendable returns nil if the other voters can elect a primary without this
-// one: enough of them answer, and keep up.
+// checkCanFailOver returns nil if enough other voters are reachable and caught up to elect a primary
+// without this node.
 func (d *Driller) expendable() error {
 	voters, left := d.Cluster.Voters(), 0
 	for _, id := range voters {
@@ -104,5 +104,5 @@ func (d *Driller) expendable() error {
 	return nil
 }
 
-// killSelf ends this process at once, with nothing tidied up.
+// killSelf terminates this process immediately, without any cleanup.
 func killSelf() { _ = syscall.Kill(syscall.Getpid(), syscall.SIGKILL) }

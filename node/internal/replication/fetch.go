@@ -14,10 +14,12 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// FetchFirst gets a database of which this primary has nothing: one that was begun on a node
-// that failed before another one had a copy, or one whose file an operator or an application
-// has put on another node before there was a cluster. That one is made primary, since only a
-// primary takes a file in.
+// FetchMissing obtains a database of which this primary has no data.
+//
+// If the database is registered, an earlier primary created it and failed before this node had a replica,
+// and FetchMissing fetches it from another node. Otherwise another node may have a file that was placed
+// there before the cluster existed. FetchMissing then hands the primary role to that node, because only a
+// primary adopts a file. It returns [database.ErrNoSource] if no responding node has the database.
 func (o *Others) FetchFirst(ctx context.Context, d *database.Database, r cluster.PrimaryTerm) error {
 	if len(o.Cluster.State().Nodes) < 2 {
 		return database.ErrNoSource
@@ -28,7 +30,7 @@ func (o *Others) FetchFirst(ctx context.Context, d *database.Database, r cluster
 	}
 	var with []string
 	for id, s := range all {
-		// One that has it in its log has died, or lost its lease, before the cluster knew of it.
+		// A node that has it in its log crashed or lost its lease before it could register the database.
 		if _, begun := s.Databases[d.Name]; begun || slices.Contains(s.Files, d.Name) {
 			with = append(with, id)
 		}
@@ -48,9 +50,9 @@ func (o *Others) FetchFirst(ctx context.Context, d *database.Database, r cluster
 		strings.Join(names, " and "), d.Name, names[0])
 }
 
-// LeaveToHolder switches over to the node that has the file of a new database, since only a primary adopts a file. It
-// always returns an error, because this node cannot proceed with the database. A sole voter that already serves
-// databases keeps its role, unless the operator has chosen the holder.
+// HandOverToHolder switches over to the node that has the file of a new database, since only a primary
+// adopts a file. It always returns an error, because this node cannot proceed with the database. A sole
+// voter that already serves databases keeps its role, unless the operator has chosen the holder.
 func (o *Others) LeaveToHolder(ctx context.Context, d *database.Database, holder string, chosen bool) error {
 	name := o.Cluster.State().Nodes[holder].Name
 	if own := o.takingIn(ctx); own != "" {
@@ -66,13 +68,13 @@ func (o *Others) LeaveToHolder(ctx context.Context, d *database.Database, holder
 		failed)
 }
 
-// NobodyHas tells whether this node and all others that answer lack a copy of a database, which its log
-// alone can't make.
+// NoneHasReplica reports whether this node and all responding nodes lack a replica of the database. A log
+// alone is not enough to rebuild one.
 func (o *Others) NobodyHas(ctx context.Context, d *database.Database) bool {
 	return d.LacksReplica() && !o.HaveCopy(ctx, d.Name)
 }
 
-// HaveCopy tells whether another node that answers has a copy of a database that it could go on from.
+// AnyHasReplica reports whether another responding node has a usable replica of the database.
 func (o *Others) HaveCopy(ctx context.Context, name string) bool {
 	for _, s := range o.standings(ctx) {
 		if _, logged := s.Databases[name]; logged && !slices.Contains(s.Lacks, name) {
@@ -82,7 +84,7 @@ func (o *Others) HaveCopy(ctx context.Context, name string) bool {
 	return false
 }
 
-// AllAlive tells whether no member is silent that may have databases.
+// AllAlive reports whether all other members except witnesses appear to be alive.
 func (o *Others) AllAlive() bool {
 	for id, n := range o.Cluster.State().Nodes {
 		if id != o.Cluster.Self() && !n.Witness && !o.Cluster.Alive(id) {
@@ -92,8 +94,8 @@ func (o *Others) AllAlive() bool {
 	return true
 }
 
-// takingIn names a database that this primary is about to take in. To leave before that is done
-// would undo it, and the other node would leave in its turn.
+// pendingAdoption returns the name of a database that this primary is about to adopt, or "". Handing over
+// before then would abort the adoption, and the other node would hand the role straight back.
 func (o *Others) takingIn(ctx context.Context) string {
 	s := o.Cluster.State()
 	for name := range o.Databases.Registry.Local() {
@@ -109,7 +111,7 @@ func (o *Others) takingIn(ctx context.Context) string {
 	return ""
 }
 
-// fetchBegun gets a database that the cluster knows from the node that has most of it.
+// fetchRegistered fetches a registered database from the other nodes, trying the most advanced one first.
 func (o *Others) fetchBegun(ctx context.Context, d *database.Database, r cluster.PrimaryTerm,
 	all map[string]quorum.Inventory) error {
 	var ids []string
@@ -133,16 +135,16 @@ func (o *Others) fetchBegun(ctx context.Context, d *database.Database, r cluster
 	return err
 }
 
-// LeaveTo has another node made primary, or with "" whichever is best. It returns nil once this
-// node's term has ended, with ctx, or why the other one can't take over. The switchover waits for
-// the end of whoever calls this, so it is not waited for.
+// HandOverTo starts a switchover to node, or to the best candidate if node is "". It returns nil when ctx
+// is done, which happens when this node's term ends, or an error if the switchover fails. It does not wait
+// for the switchover to complete, because the switchover waits for the caller to return.
 func (o *Others) LeaveTo(ctx context.Context, node string) error {
 	return leave(ctx, node, o.Cluster.Switchover)
 }
 
 func leave(ctx context.Context, node string, switchover func(context.Context, string) error) error {
 	failed := make(chan error, 1)
-	go func() { // ends by itself within the time of a switchover
+	go func() { // exits at the latest when the switchover times out
 		if err := switchover(context.WithoutCancel(ctx), node); err != nil {
 			failed <- err
 		}

@@ -14,8 +14,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// MethodFinal has the primary say up to where a majority has a database on disk, as soon as that is so and as often as
-// it grows. Heartbeats say it too, later: earlier versions know no more.
+// MethodCommitted is the RPC through which the primary streams the highest TXID of a database that is
+// durable on a quorum, each time it advances. Heartbeats carry the same information with more delay, and
+// are the only source in earlier versions.
 const MethodFinal = "node.final"
 
 type finalRequest struct {
@@ -24,15 +25,17 @@ type finalRequest struct {
 }
 
 const (
-	// finalEvery is how often a majority is asked at most: it costs the others an fsync.
+	// committedInterval is the minimum time between two quorum rounds, each of which costs the other voters an
+	// fsync.
 	finalEvery = 40 * time.Millisecond
-	// finalAlone is the same for a node that is alone, where it may cost the application's disk one.
+	// committedIntervalSole replaces committedInterval on a sole voter, where each round may fsync the
+	// application's disk.
 	finalAlone = 100 * time.Millisecond
-	// finalCall bounds one call.
+	// committedCallTimeout limits the duration of one [MethodCommitted] stream.
 	finalCall = 30 * time.Second
 )
 
-// AnswerFinal implements [MethodFinal].
+// HandleCommitted serves [MethodCommitted].
 func (c *Confirmer) AnswerFinal(_ context.Context, _ string, body []byte) (any, error) {
 	var request finalRequest
 	if err := rpc.Decode(body, &request); err != nil {
@@ -52,8 +55,8 @@ func (c *Confirmer) AnswerFinal(_ context.Context, _ string, body []byte) (any, 
 	}), nil
 }
 
-// sayFinal calls say with the newest transaction that a majority has on disk, whenever there is a newer one, until ctx
-// ends or say returns false.
+// streamCommitted repeatedly makes the end of d's log durable on a quorum and calls emit with its TXID. It
+// runs until ctx is done, emit returns false, or a sync fails.
 func (c *Confirmer) sayFinal(ctx context.Context, t *role.Session, d *database.Database,
 	say func(walstream.TXID) bool) error {
 	told := walstream.Position{}
@@ -80,14 +83,15 @@ func (c *Confirmer) sayFinal(ctx context.Context, t *role.Session, d *database.D
 			return nil
 		}
 		told = pos
-		if !backoff.SleepAligned(ctx, every) { // with those of other databases, which share the fsyncs
+		if !backoff.SleepAligned(ctx, every) { // aligned with other databases, so that they share fsyncs
 			return nil
 		}
 	}
 }
 
-// Hear learns what is final of a database as soon as it is, until ctx ends. On the primary that is only hurried while
-// somebody reads.
+// WatchCommitted keeps the database's progress up to date with the TXID that is durable on a quorum, until
+// ctx is done. A follower subscribes to the primary. A primary with live followers runs the extra quorum
+// rounds only while hasReaders returns true.
 func (c *Confirmer) Hear(ctx context.Context, name string, read func() bool) {
 	wait := backoff.MinDelay
 	for ctx.Err() == nil {
@@ -101,7 +105,8 @@ func (c *Confirmer) Hear(ctx context.Context, name string, read func() bool) {
 	}
 }
 
-// errNobodyKnows says that this node knows of no primary, or has nothing of a database yet.
+// errNothingToWatch makes WatchCommitted retry later: there is no primary, the database is unknown, or it
+// has no readers on the primary.
 var errNobodyKnows = errors.New("there is no primary, or no database yet")
 
 func (c *Confirmer) hearOnce(ctx context.Context, name string, read func() bool) error {

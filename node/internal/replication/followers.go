@@ -10,32 +10,32 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// followerForgotten is how long a follower's last answer is shown.
+// followerExpiry is how long a follower's last reported positions remain visible.
 const followerForgotten = time.Minute
 
-// followers is the primary's knowledge of where its followers stand. It is safe for
+// followerTracker records, on the primary, each follower's last heartbeat response. It is safe for
 // concurrent use.
 type followers struct {
 	mu    sync.Mutex
 	nodes map[string]*follower // by node ID; guarded by mu
 
-	shown   atomic.Pointer[quorum.Majority] // in the databases' progress
-	shownAt atomic.Pointer[time.Time]       // when that was; nil: not in this term
+	shown   atomic.Pointer[quorum.Majority] // last copied to the databases' progress
+	shownAt atomic.Pointer[time.Time]       // time of the last publishing attempt; nil if none in this term
 }
 
-// follower is one follower as its last answer showed it.
+// followerState is the state of one follower as of its last heartbeat response.
 type follower struct {
 	at        time.Time
-	caughtUp  bool // it had everything that the heartbeat before the last said
-	behind    bool // its last answer was not "equal": it gets positions next time
+	caughtUp  bool // it had all positions of the heartbeat before the last
+	behind    bool // its digest differed, so the next heartbeat includes the positions
 	sent      map[string]walstream.Position
 	positions map[string]walstream.Position
-	synced    map[string]walstream.TXID // that it was told
+	synced    map[string]walstream.TXID // the quorum TXIDs that it has been sent
 }
 
 func newFollowers() *followers { return &followers{nodes: map[string]*follower{}} }
 
-// caughtUp tells whether a node has answered lately and keeps up.
+// caughtUp reports whether a node has responded recently and keeps up with the primary.
 func (t *followers) caughtUp(id string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -43,7 +43,7 @@ func (t *followers) caughtUp(id string) bool {
 	return f != nil && f.caughtUp && time.Since(f.at) < 5*interval
 }
 
-// news returns what of synced a follower was not told yet.
+// changedSynced returns the entries of synced that the follower has not received yet.
 func (t *followers) news(id string, synced map[string]walstream.TXID) map[string]walstream.TXID {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -60,8 +60,8 @@ func (t *followers) news(id string, synced map[string]walstream.TXID) map[string
 	return fresh
 }
 
-// wantsPositions tells whether a follower's last answer was that it stands
-// elsewhere.
+// wantsPositions reports whether the next heartbeat to a follower must list all positions, because the
+// follower has not responded yet or its positions differed.
 func (t *followers) wantsPositions(id string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -69,8 +69,8 @@ func (t *followers) wantsPositions(id string) bool {
 	return f == nil || f.behind
 }
 
-// answered takes a follower's answer to a heartbeat that said the given positions,
-// and returns where the follower has each database on disk.
+// recordResponse records a follower's response to a heartbeat that carried sent and synced. It returns the
+// follower's durable position of each database.
 func (t *followers) answered(id string, sent map[string]walstream.Position, synced map[string]walstream.TXID,
 	a quorum.Answer, now time.Time) map[string]walstream.Position {
 	t.mu.Lock()
@@ -92,8 +92,8 @@ func (t *followers) answered(id string, sent map[string]walstream.Position, sync
 	return f.positions
 }
 
-// standings returns where each follower that has answered lately has each
-// database on disk.
+// durablePositions returns the durable positions, by node ID and database, of the followers that responded
+// within followerExpiry.
 func (t *followers) standings() map[string]map[string]walstream.Position {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -106,7 +106,7 @@ func (t *followers) standings() map[string]map[string]walstream.Position {
 	return all
 }
 
-// reset forgets what earlier terms knew.
+// reset discards the state of earlier terms.
 func (t *followers) reset() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -17,11 +17,11 @@ type standings = map[string]walstream.Position
 
 type answer = quorum.Answer
 
-// stands is the answer of a follower that stands there.
+// responseAt returns the heartbeat response of a follower at the given positions.
 func stands(at standings) answer { return answer{Positions: at} }
 
-// A node counts as caught up if it has what the tip before the last said: what
-// the last one said may be on its way.
+// A follower is caught up if it has the positions of the heartbeat before the last. The transactions of the
+// last one may still be in flight.
 func TestCaughtUp(t *testing.T) {
 	tips := newFollowers()
 	now := time.Now()
@@ -79,7 +79,7 @@ func TestCaughtUpEnds(t *testing.T) {
 	}
 }
 
-// What an answer says of a follower is what its caller may count on.
+// recordResponse returns only positions that the follower has confirmed as durable.
 func TestAnswerSaysWhatIsOnDisk(t *testing.T) {
 	tips := newFollowers()
 	sent := standings{"app": dbtest.At(3, 9)}
@@ -94,7 +94,7 @@ func TestAnswerSaysWhatIsOnDisk(t *testing.T) {
 	}
 }
 
-// A follower is told of a majority's position only what it was not told before.
+// A heartbeat carries only the quorum TXIDs that the follower has not received yet.
 func TestNewsOfSynced(t *testing.T) {
 	tips := newFollowers()
 	all := map[string]walstream.TXID{"a": 1, "b": 2}
@@ -107,7 +107,7 @@ func TestNewsOfSynced(t *testing.T) {
 	}
 }
 
-// What a follower was last heard to have is shown for a while, and no longer.
+// A follower's last reported positions remain visible until followerExpiry has passed.
 func TestStandings(t *testing.T) {
 	tips := newFollowers()
 	tips.answered("n2", standings{"app": dbtest.At(1, 5)}, nil, stands(standings{"app": dbtest.At(1, 3)}), time.Now())
@@ -119,8 +119,8 @@ func TestStandings(t *testing.T) {
 	}
 }
 
-// All who may vote are told each time, and each read replica often enough to know how old
-// its copy is, however many there are.
+// Voters get a heartbeat in every round. Each read replica gets one at least every maxReplicaRounds rounds,
+// however many replicas there are.
 func TestListeners(t *testing.T) {
 	for replicas, turns := range map[int]int{0: 1, 1: 1, 8: 1, 9: 2, 16: 2, 17: 3, 50: 3, 500: 3} {
 		nodes := map[string]state.Node{"self": {}, "voter": {}, "other": {}}

@@ -9,23 +9,25 @@ import (
 	"github.com/lsnode/lsnode/walstream/pull"
 )
 
-// heads says where the logs of a primary end, asked once for all databases: most followers of
-// hundreds have nothing to pull when a term begins, and each would need a connection to learn that.
+// headCache caches the end of the primary's log for all databases, fetched in one request. When a term
+// begins, most databases have nothing to pull, and each would otherwise need a connection of its own to
+// find that out.
 type heads struct {
 	client *pull.Client
 
 	mu    sync.Mutex
 	asked bool                          // guarded by mu
-	last  map[string]walstream.Position // guarded by mu; nil: it did not answer
+	last  map[string]walstream.Position // nil if the request failed; guarded by mu
 }
 
-// headsWait bounds how long the followers wait for that: without an answer each pulls by itself,
-// from whom it can.
+// headsTimeout limits the request. Without a response, each database's worker pulls from any node it can
+// reach.
 const headsWait = time.Second
 
-// of returns where the log of a database ended when that was asked last.
+// get returns the end of the primary's log of a database as of the last request. It sends the first request
+// if necessary.
 func (h *heads) of(ctx context.Context, name string) (walstream.Position, bool) {
-	h.mu.Lock() // also while somebody asks: the others want to know the same
+	h.mu.Lock() // held during the request, so that concurrent callers share its result
 	defer h.mu.Unlock()
 	if !h.asked {
 		h.askLocked(ctx)
@@ -34,7 +36,7 @@ func (h *heads) of(ctx context.Context, name string) (walstream.Position, bool) 
 	return last, ok
 }
 
-// refresh asks the primary again where its logs end.
+// refresh fetches the primary's log ends again.
 func (h *heads) refresh(ctx context.Context) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

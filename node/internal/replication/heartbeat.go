@@ -13,49 +13,50 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Heartbeats has a primary tell its followers where it stands, several times a second, and hear where
-// they do: so a lost last message is found, lag is known while nothing is written, and the primary
-// knows who keeps up. It is both sides of that. It is safe for concurrent use.
+// Heartbeats implements both sides of the heartbeat exchange. Several times a second the primary sends its
+// log positions to the followers, which respond with theirs. This detects a lost last message, measures lag
+// while nothing is written, and shows the primary which followers keep up. It is safe for concurrent use.
 type Heartbeats struct {
 	*role.Roles
-	Ends func() *quorum.Ends // of this node
+	Ends func() *quorum.Ends // returns this node's durable log positions
 
 	stream    *Link
 	following *Follower
 	followers *followers
 }
 
-// NewHeartbeats returns the heartbeats of a node.
+// NewHeartbeats returns a Heartbeats for this node.
 func NewHeartbeats(r *role.Roles, stream *Link, following *Follower) *Heartbeats {
 	return &Heartbeats{Roles: r, stream: stream, following: following, followers: newFollowers(),
 		Ends: quorum.EndsOf(r.Shared.TXLog, r.Cluster.State)}
 }
 
-// CaughtUp tells whether a node has answered lately and keeps up.
+// CaughtUp reports whether a node has responded recently and keeps up with the primary.
 func (h *Heartbeats) CaughtUp(id string) bool { return h.followers.caughtUp(id) }
 
-// Followers returns where each follower that has answered lately has each database on disk.
+// Followers returns the durable positions, by node ID and database, of the followers that have responded
+// recently.
 func (h *Heartbeats) Followers() map[string]map[string]walstream.Position {
 	return h.followers.standings()
 }
 
-// interval is how often the primary tells where it stands.
+// heartbeatInterval is how often the primary sends heartbeats.
 const interval = 200 * time.Millisecond
 
-// Many read replicas are told in turn, some replicasAtOnce at a time: each syncs its log to
-// answer, and on nobody's decision but theirs does that depend. More than replicaTurns none
-// of them waits, however many they are: by what it hears a replica knows how old its copy is.
+// Read replicas receive heartbeats in rotation, about replicasPerRound at a time, because each response
+// costs an fsync and no quorum depends on it. However many replicas there are, each gets a heartbeat at
+// least every maxReplicaRounds rounds, which it needs to measure its lag.
 const (
 	replicasAtOnce = 8
 	replicaTurns   = 3
 )
 
-// Send tells all other nodes where this primary stands, until ctx ends.
+// Send sends heartbeats to the other nodes until ctx is done.
 func (h *Heartbeats) Send(ctx context.Context, r *role.Session) {
 	h.followers.reset()
 	var calls sync.WaitGroup
 	defer calls.Wait()
-	var busy sync.Map // node IDs with a call under way
+	var busy sync.Map // IDs of the nodes with a request in flight
 	var last *quorum.Ends
 	for turn := 0; ; turn++ {
 		if err := h.Shared.TXLog.Sync(ctx); err != nil && ctx.Err() == nil {
@@ -83,8 +84,8 @@ func (h *Heartbeats) Send(ctx context.Context, r *role.Session) {
 	}
 }
 
-// listeners returns whom to tell in a turn: all who vote or may come to, and some of the
-// read replicas.
+// heartbeatTargets returns the nodes that get a heartbeat in the given round: all other members that are or
+// may become voters, except witnesses, and a share of the read replicas.
 func listeners(nodes map[string]state.Node, self string, turn int) []string {
 	var now, replicas []string
 	for id, node := range nodes {
@@ -125,14 +126,16 @@ func (h *Heartbeats) send(ctx context.Context, r *role.Session, id string, own *
 	h.ShowSynced(r)
 }
 
-// showEvery is how often that is shown at most: there may be thousands of databases.
+// publishInterval limits how often PublishSynced does its work, because there may be thousands of
+// databases.
 const showEvery = 20 * time.Millisecond
 
-// ShowSynced tells how far a majority of the voters has each database on disk.
+// PublishSynced updates each database's progress with the TXID that is durable on a quorum. It does nothing
+// if it ran within the last publishInterval.
 func (h *Heartbeats) ShowSynced(r *role.Session) {
 	now := time.Now()
 	if last := h.followers.shownAt.Load(); last != nil && now.Sub(*last) < showEvery {
-		return // the next heartbeat is soon
+		return // the next heartbeat publishes it
 	}
 	h.followers.shownAt.Store(&now)
 	m := r.Barrier.Majority()

@@ -7,7 +7,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/replication/quorum"
 )
 
-// Hear is the follower's side of a heartbeat: see [positions.Answerer].
+// Receive handles a heartbeat on a follower. It is used as [quorum.Responder.OnHeartbeat].
 func (h *Heartbeats) Hear(from string, q quorum.Question) (compare func(own *quorum.Ends)) {
 	now := time.Now()
 	live := h.following.Replication()

@@ -1,5 +1,3 @@
-// Package replication is the way of live messages between the nodes: a NATS server in the primary's
-// process, or an external one, over which they are sealed.
 package replication
 
 import (
@@ -15,24 +13,25 @@ import (
 	"github.com/lsnode/lsnode/walstream/stream"
 )
 
-// Link is how a node publishes live messages, or gets them.
+// Link carries the live stream of transactions from the primary to its followers. It uses either a NATS
+// server embedded in the primary's process, or an external one, in which case the messages are encrypted.
 type Link struct {
 	config  *config.Config
 	cluster *cluster.Cluster
 	logger  *slog.Logger
 
-	sealer   *stream.Sealer                  // with an external NATS only
-	troubles atomic.Pointer[stream.Troubles] // with an external NATS, while there is something to publish or to get
-	broker   atomic.Pointer[stream.Broker]   // while this node is primary
+	sealer   *stream.Sealer                  // set only with an external NATS server
+	troubles atomic.Pointer[stream.Troubles] // problems with the external NATS server, while publishing or subscribed
+	broker   atomic.Pointer[stream.Broker]   // set while this node is primary
 }
 
-// New returns the way of live messages for a node.
+// NewLink returns a Link for this node.
 func NewLink(config *config.Config, cluster *cluster.Cluster, logger *slog.Logger) *Link {
 	return &Link{config: config, cluster: cluster, logger: logger}
 }
 
-// Publisher opens what live messages are published on: a broker of this
-// process, or the NATS that was configured.
+// Publisher returns a publisher for the live stream, connected to the configured NATS server or to a new
+// embedded one. The caller must call done to close it.
 func (l *Link) Publisher() (_ *stream.Publisher, done func() error, err error) {
 	if l.config.NATS != "" {
 		troubles, end := l.Listen()
@@ -61,15 +60,15 @@ func (l *Link) Publisher() (_ *stream.Publisher, done func() error, err error) {
 	}, nil
 }
 
-// Listen returns what takes the troubles with the external NATS server from now on. end
-// forgets them: what comes next uses the server in another way.
+// TrackErrors starts a new record of problems with the external NATS server. Calling end discards the
+// record, because the node's next role uses the server differently.
 func (l *Link) Listen() (troubles *stream.Troubles, end func()) {
 	troubles = stream.NewTroubles(l.config.NATS, l.logger)
 	l.troubles.Store(troubles)
 	return troubles, func() { l.troubles.CompareAndSwap(troubles, nil) }
 }
 
-// Status describes the external NATS server; nil: there is none.
+// Status describes the external NATS server. It returns nil if none is configured.
 func (l *Link) Status() *api.NATS {
 	if l.config.NATS == "" {
 		return nil
@@ -81,13 +80,13 @@ func (l *Link) Status() *api.NATS {
 	return status
 }
 
-// Silent tells whether live messages do not get through at the moment.
+// Silent reports whether the external NATS server currently fails to deliver live messages.
 func (l *Link) Silent() bool { return l.troubles.Load().Silent() }
 
-// Serve gives another node the messages of this one's term, until the connection ends.
+// Serve connects another node to the embedded NATS server and blocks until the connection closes.
 func (l *Link) Serve(conn net.Conn, from string) {
 	broker := l.broker.Load()
-	if broker == nil { // this node is not primary: the other finds out who is
+	if broker == nil { // not the primary; the peer will discover which node is
 		conn.Close()
 		return
 	}
@@ -96,8 +95,8 @@ func (l *Link) Serve(conn net.Conn, from string) {
 	}
 }
 
-// Subscriber returns what gets the messages of a primary, to which dial connects. troubles are from
-// [Link.Listen].
+// Subscriber returns a subscriber to the primary's live stream. dial connects to the primary and is not
+// used with an external NATS server. troubles comes from [Link.TrackErrors].
 func (l *Link) Subscriber(c stream.SubscriberConfig, dial func(context.Context) (net.Conn, error),
 	troubles *stream.Troubles) (*stream.Subscriber, error) {
 	c.Cluster, c.Logger = l.cluster.State().ClusterID, l.logger

@@ -12,11 +12,12 @@ import (
 // MethodOverview is the RPC that returns a node's [api.NodeOverview].
 const MethodOverview = "node.overview"
 
-// namesWait bounds how long a primary is asked how its files are called.
+// fileNamesTimeout limits the request for the primary's file names.
 const namesWait = time.Second
 
-// learnNames has copies that get their places here called as the primary's files are, where the
-// cluster doesn't know that: a node of an earlier version has registered those.
+// fetchFileNames asks the primary for its file names and gives new local replicas the same names. It does
+// so only for databases whose file name the cluster has not recorded, because an earlier version registered
+// them.
 func (r *Follower) learnNames(ctx context.Context, primary string, names []string) {
 	unknown := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 		_, placed := r.Databases.Registry.Lookup(name)

@@ -9,8 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// ReachBoth returns once this node and another have on disk what this one's log holds
-// now.
+// SyncWith blocks until the current end of this node's log is durable both here and on the node other.
 func (o *Others) ReachBoth(ctx context.Context, other string) error {
 	ends := map[string]walstream.Position{}
 	for _, name := range o.Cluster.State().Databases {

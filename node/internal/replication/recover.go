@@ -16,27 +16,27 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// ErrMajority is wrapped when a recovery is asked for and not needed.
+// ErrMajority is wrapped by [Recover] if a quorum of the voters is reachable, so no recovery is needed.
 var ErrMajority = errors.New("a majority of the voters is there: nothing has to be recovered")
 
-// Surveyed is one member as a recovery finds it.
+// SurveyedNode describes one member as found by a recovery.
 type Surveyed struct {
 	ID, Name, Address string
 	Voter             bool
-	Self              bool                       // the node that is to go on alone
-	Err               error                      // why it did not answer
-	Databases         map[string]quorum.Standing // if it did
+	Self              bool                       // the node being recovered
+	Err               error                      // set if the node did not respond
+	Databases         map[string]quorum.Standing // set if the node responded
 	epoch             uint64
 }
 
-// Survey is what there is to know before a node goes on alone.
+// Survey describes the members of a cluster before a recovery.
 type Survey struct {
 	Cluster   string
 	Databases []string
 	Nodes     []Surveyed // this node first, then by name
 }
 
-// Ahead returns who has more of some database than this node.
+// Ahead returns the names of the nodes that are ahead of this node in at least one database.
 func (s Survey) Ahead() []string {
 	var names []string
 	for _, other := range s.Nodes[1:] {
@@ -49,7 +49,7 @@ func (s Survey) Ahead() []string {
 	return names
 }
 
-// majority tells whether the voters that answer could elect a primary.
+// hasQuorum reports whether the responding voters could elect a primary.
 func (s Survey) majority() bool {
 	voters, there := 0, 0
 	for _, n := range s.Nodes {
@@ -63,12 +63,13 @@ func (s Survey) majority() bool {
 	return voters > 0 && there > voters/2
 }
 
-// Recover lets the node of a data dir, which must not be running, go on as the
-// only member of a cluster that has lost the majority of its voters for good.
-// confirm gets what was found and returns nil to go on, as nothing that the others
-// had and this node has not will count any more. On return all is durable, and the
-// node may be started. Members that come back join anew, by themselves, with what
-// they have more kept in quarantine. [ErrMajority]: the node need only be started.
+// Recover makes the node in dataDir, which must not be running, the only member of a cluster that has
+// permanently lost its quorum. Commits that only other nodes have are lost from the cluster, so Recover
+// first passes a survey of the members to confirm, and proceeds only if that returns nil.
+//
+// When Recover returns nil, the change is durable and the node can be started. Members that come back
+// rejoin automatically and quarantine their extra commits. An error that wraps [ErrMajority] means that the
+// node only needs to be started.
 func Recover(ctx context.Context, dataDir string, logger *slog.Logger, confirm func(Survey) error) (err error) {
 	r, err := cluster.OpenRecovery(ctx, dataDir, logger)
 	if err != nil {
@@ -97,7 +98,7 @@ func Recover(ctx context.Context, dataDir string, logger *slog.Logger, confirm f
 
 func closeJoining(c io.Closer, err *error) { *err = errors.Join(*err, c.Close()) }
 
-// look finds out what each member has.
+// surveyMembers collects the log positions and the highest known epoch of each member.
 func look(ctx context.Context, r *cluster.Recovery, dataDir string, logger *slog.Logger) (s Survey, err error) {
 	log, err := txlog.Open(filepath.Join(dataDir, "log"), txlog.Options{Logger: logger})
 	if err != nil {

@@ -13,11 +13,12 @@ import (
 	"github.com/lsnode/lsnode/walstream/stream"
 )
 
-// replaying is how long after a start this node may still take a database for registered that was
-// unregistered since: Raft replays its log. The file may be in use by itself.
+// raftReplayGrace is how long a follower session waits before it takes back a database that was released
+// and appears registered again. After a start, Raft replays its log, so a database may briefly appear
+// registered although it was unregistered later and applications now use its file directly.
 const replaying = 300 * time.Millisecond
 
-// run follows until ctx ends.
+// run receives the live stream and maintains one worker per replicated database until ctx is done.
 func (l *Replication) run(ctx context.Context) error {
 	var workers sync.WaitGroup
 	defer workers.Wait()
@@ -37,7 +38,7 @@ func (l *Replication) run(ctx context.Context) error {
 		l.role.learnNames(ctx, l.upstream.Primary, names)
 		for _, name := range names {
 			f, err := l.begin(name)
-			if err != nil { // the others go on: this returns only when they have ended
+			if err != nil { // do not return: that would block until the other workers have stopped
 				l.role.Shared.Logger.Error("a database can't be followed yet", "database", name, "error", err)
 				again = time.After(backoff.MaxDelay)
 				continue
@@ -62,7 +63,8 @@ func (l *Replication) run(ctx context.Context) error {
 	}
 }
 
-// begin returns a worker for a database that has none yet.
+// addWorker creates the worker for a database, without starting it. It returns nil if the database already
+// has one.
 func (l *Replication) begin(name string) (*database.Follower, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -78,7 +80,7 @@ func (l *Replication) begin(name string) (*database.Follower, error) {
 	return f, nil
 }
 
-// end forgets the worker of a database that is replicated no more.
+// removeWorker removes the worker of a database that is no longer replicated.
 func (l *Replication) end(name string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -94,8 +96,8 @@ func (l *Replication) Each(do func(*database.Follower)) {
 	}
 }
 
-// receive keeps a subscription to the live stream. While there is none, tips
-// make the workers pull.
+// receive stays subscribed to the live stream, reconnecting with backoff. While there is no subscription,
+// heartbeats make the workers pull.
 func (l *Replication) receive(ctx context.Context) {
 	troubles, end := l.role.stream.Listen()
 	defer end()
@@ -143,7 +145,7 @@ func (l *Replication) deliver(m *stream.Message) {
 	}
 }
 
-// subscribed has pulled what came before there was a live stream.
+// onSubscribed makes the workers pull any transactions published before the subscription started.
 func (l *Replication) subscribed(ctx context.Context) {
 	l.heads.refresh(ctx)
 	l.Each(func(f *database.Follower) {
@@ -153,8 +155,8 @@ func (l *Replication) subscribed(ctx context.Context) {
 	})
 }
 
-// Primary returns the ID of the node that is followed.
+// Primary returns the ID of the primary that this session follows.
 func (l *Replication) Primary() string { return l.upstream.Primary }
 
-// Epoch returns the epoch in which it is primary.
+// Epoch returns that primary's epoch.
 func (l *Replication) Epoch() walstream.Epoch { return l.upstream.Epoch }

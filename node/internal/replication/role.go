@@ -1,6 +1,3 @@
-// Package replication is a node's role as follower of a primary: it gets the live stream, has a worker
-// for each database, and holds the places of copies that are to come. [Heartbeats] are what primary and
-// followers tell each other beside that.
 package replication
 
 import (
@@ -21,16 +18,16 @@ import (
 	"github.com/lsnode/lsnode/walstream/pull"
 )
 
-// Role is what a node does as follower.
+// Follower implements a node's follower role.
 type Follower struct {
 	*role.Roles
 	findSeed SeedFinder
 	stream   *Link
 
-	replication atomic.Pointer[Replication] // while this node follows
+	replication atomic.Pointer[Replication] // set while this node follows a primary
 }
 
-// New returns what a node does as follower: it gets live messages over stream.
+// NewFollower returns a Follower that receives the live stream through link.
 func NewFollower(r *role.Roles, findSeed SeedFinder, stream *Link) *Follower {
 	return &Follower{Roles: r, findSeed: findSeed, stream: stream}
 }
@@ -38,12 +35,12 @@ func NewFollower(r *role.Roles, findSeed SeedFinder, stream *Link) *Follower {
 // SeedFinder returns the newest archived point of a database, from which a new replica is restored.
 type SeedFinder func(ctx context.Context, name string) (*restore.Point, error)
 
-// pullsAtOnce is how many databases pull at a time: enough for a long round trip, and few enough for the handshakes not
-// to keep the primary from renewing its lease.
+// maxConcurrentPulls limits how many databases pull at a time. It is high enough to hide a long round trip,
+// and low enough that the handshakes do not keep the primary from renewing its lease.
 const pullsAtOnce = 16
 
-// Replication is this node's work as follower of one primary: the live stream, and a
-// worker for each database.
+// FollowerSession is the state of following one primary in one epoch: the subscription to the live stream
+// and one worker per database.
 type Replication struct {
 	role     *Follower
 	upstream *database.Upstream
@@ -53,7 +50,8 @@ type Replication struct {
 	followings map[string]*database.Follower // by database; guarded by mu
 }
 
-// Follow implements [cluster.Data]. examine looks at a copy that somebody has written to.
+// Follow follows the primary of term t until ctx is done. If there is no other primary, it keeps the
+// databases fenced instead. examine is called to check a replica that another process has written to.
 func (r *Follower) Follow(ctx context.Context, t cluster.FollowerTerm,
 	examine func(context.Context, *database.Database)) error {
 	if t.Primary == "" || t.Primary == r.Cluster.Self() {
@@ -62,7 +60,7 @@ func (r *Follower) Follow(ctx context.Context, t cluster.FollowerTerm,
 	r.Databases.Metrics.Took(cluster.RoleFollower)
 	r.learnNames(ctx, t.Primary, r.Config.Taken(r.Cluster.State().Databases))
 	r.Databases.CreatePlaceholders()
-	r.Shared.Gate.Promise(walstream.Epoch(t.Epoch)) // nothing of an earlier primary any more
+	r.Shared.Gate.Promise(walstream.Epoch(t.Epoch)) // reject all further data from earlier primaries
 	l := &Replication{role: r, followings: map[string]*database.Follower{}, upstream: &database.Upstream{
 		Epoch: walstream.Epoch(t.Epoch), Line: t.Line, Primary: t.Primary,
 		Now:  func() state.Line { return r.Cluster.State().Line() },
@@ -79,8 +77,7 @@ func (r *Follower) Follow(ctx context.Context, t cluster.FollowerTerm,
 	return l.run(ctx)
 }
 
-// stayFenced keeps all databases readable and closed to writers while there is
-// no primary.
+// stayFenced keeps all databases readable and fenced while there is no primary.
 func (r *Follower) stayFenced(ctx context.Context) error {
 	r.Databases.Metrics.Took(cluster.RoleFenced)
 	if err := r.Databases.Fence(ctx); err != nil && ctx.Err() == nil {
@@ -90,17 +87,16 @@ func (r *Follower) stayFenced(ctx context.Context) error {
 	return nil
 }
 
-// seedSources returns the nodes to seed from, followers first, so that the
-// primary reads as little as possible for it.
+// seedSources returns the nodes to seed a replica from. The primary comes last, to spare it the reads.
 func (r *Follower) seedSources(primary string) []string {
 	ids := slices.DeleteFunc(r.Roles.Copying(), func(id string) bool { return id == primary })
 	return append(ids, primary)
 }
 
-// MethodReseed asks a follower to reseed its copies.
+// MethodReseed is the RPC that asks a follower to reseed its replicas.
 const MethodReseed = "node.reseed"
 
-// AnswerReseed is the follower's side.
+// HandleReseed serves [MethodReseed]. It blocks until all replicas have been repaired.
 func (r *Follower) AnswerReseed(ctx context.Context, _ string, _ []byte) (any, error) {
 	l := r.replication.Load()
 	if l == nil {
@@ -118,8 +114,9 @@ func (r *Follower) AnswerReseed(ctx context.Context, _ string, _ []byte) (any, e
 	return nil, nil
 }
 
-// Distrust has the worker of a database repair damaged pages, and returns what is closed once that is
-// done; nil: it has none. follows is false if this node does not follow.
+// RepairPages asks a database's worker to repair the damaged pages in found. done is closed when the repair
+// is finished, and is nil if the database has no worker. follows is false if this node is not following a
+// primary.
 func (r *Follower) Distrust(d *database.Database, found *dbfile.Report) (done <-chan struct{}, follows bool) {
 	l := r.replication.Load()
 	if l == nil {
@@ -133,5 +130,5 @@ func (r *Follower) Distrust(d *database.Database, found *dbfile.Report) (done <-
 	return done, true
 }
 
-// Replication returns this node's work as follower of the present primary; nil: it follows none.
+// FollowerSession returns the current session, or nil if this node is not following a primary.
 func (r *Follower) Replication() *Replication { return r.replication.Load() }

@@ -9,8 +9,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/stream"
 )
 
-// OpenSealer makes the keys with which messages on somebody else's NATS are
-// sealed.
+// OpenSealer derives the keys that encrypt messages on an external NATS server.
 func (l *Link) OpenSealer() (err error) {
 	keys, err := sealKeys(l.cluster.Tokens())
 	if err != nil {
@@ -20,7 +19,8 @@ func (l *Link) OpenSealer() (err error) {
 	return err
 }
 
-// Rekeyed has the live stream go by other tokens.
+// SetTokens switches the live stream's encryption to keys derived from tokens. It does nothing if there is
+// no sealer.
 func (l *Link) Rekeyed(tokens []secure.Token) {
 	if l.sealer == nil {
 		return
@@ -34,7 +34,7 @@ func (l *Link) Rekeyed(tokens []secure.Token) {
 	}
 }
 
-// sealKeys returns the keys of tokens for messages on somebody else's NATS.
+// sealKeys derives one message encryption key from each token.
 func sealKeys(tokens []secure.Token) (keys []stream.Key, err error) {
 	for _, t := range tokens {
 		id, err := hex.DecodeString(t.KeyID()[:8])

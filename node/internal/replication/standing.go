@@ -1,5 +1,3 @@
-// Package replication finds out what the nodes of a cluster have: for a primary that lacks a database, and
-// for a recovery by hand, when most of them are gone for good.
 package replication
 
 import (
@@ -12,15 +10,16 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// Others asks the other nodes of a cluster.
+// Peers queries the other nodes of the cluster for the databases they have, and fetches from them or hands
+// over to them.
 type Others struct{ *role.Roles }
 
-// ahead tells whether a node has more than another.
+// ahead reports whether s is later than other, comparing epochs first and then TXIDs.
 func ahead(s, of quorum.Standing) bool {
 	return s.Epoch > of.Epoch || s.Epoch == of.Epoch && s.TXID > of.TXID
 }
 
-// Inventory returns what this node has.
+// Inventory describes the databases that this node has.
 func (o *Others) Inventory(ctx context.Context) quorum.Inventory {
 	return quorum.Inventory{
 		Epoch: max(o.Cluster.Promised(), o.Cluster.State().Epoch), Databases: standingOf(o.Shared.TXLog),
@@ -38,10 +37,11 @@ func standingOf(log *txlog.Log) map[string]quorum.Standing {
 	return all
 }
 
-// surveyTime bounds how long an answer of another node is waited for.
+// surveyTimeout limits how long to wait for the other nodes' inventories.
 const surveyTime = 5 * time.Second
 
-// standings asks all other nodes that answer what they have.
+// inventories requests the inventory of every other live node. It returns the responses by node ID and
+// omits nodes that did not respond.
 func (o *Others) standings(ctx context.Context) map[string]quorum.Inventory {
 	ctx, cancel := context.WithTimeout(ctx, surveyTime)
 	defer cancel()

@@ -8,7 +8,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// MethodStood asks a node where its log had a database with a checksum. Earlier versions don't know it.
+// MethodLookupChecksum is the RPC that asks a node at which position in its log a database had a given
+// checksum. Earlier versions do not implement it.
 const MethodStood = "node.stood"
 
 type stoodRequest struct {
@@ -17,23 +18,23 @@ type stoodRequest struct {
 }
 
 type stoodAnswer struct {
-	At walstream.Position `json:"at"` // zero: nowhere
+	At walstream.Position `json:"at"` // zero if the checksum is not in the log
 }
 
-// AnswerStood implements MethodStood.
+// HandleLookupChecksum serves [MethodLookupChecksum].
 func (r *Follower) AnswerStood(_ context.Context, _ string, body []byte) (any, error) {
 	var request stoodRequest
 	if err := rpc.Decode(body, &request); err != nil {
 		return nil, err
 	}
-	if r.Shared.TXLog.Last(request.Database).IsZero() { // "nowhere" would make the caller discard an equal file
+	if r.Shared.TXLog.Last(request.Database).IsZero() { // "not found" would make the caller discard an identical file
 		return nil, fmt.Errorf("look up a checksum of %s: this node has not received the database yet", request.Database)
 	}
 	at, err := r.Shared.TXLog.Stood(request.Database, request.Checksum)
 	return stoodAnswer{At: at}, err
 }
 
-// stood asks the primary.
+// checksumLookup returns a function that looks up a checksum in the primary's log.
 func (r *Follower) stood(primary string) func(context.Context, string, walstream.Checksum) (walstream.Position, error) {
 	return func(ctx context.Context, db string, sum walstream.Checksum) (walstream.Position, error) {
 		var answer stoodAnswer

@@ -27,7 +27,8 @@ func (f *Files) Choose(ctx context.Context, node string) error {
 		return f.chooseOwn(ctx)
 	case !f.Cluster.Alive(m.ID): // the switchover reports that
 		return nil
-	case !f.Config.Witness && !slices.ContainsFunc(f.Databases.All(), comparing): // a witness has no records
+	// a witness has no comparison records, so it always forwards the choice
+	case !f.Config.Witness && !slices.ContainsFunc(f.Databases.All(), comparing):
 		return nil
 	}
 	return f.call(ctx, m.ID, methodChoose, member.Empty{}, nil)

@@ -21,7 +21,7 @@ type host struct {
 // Holder is another host that must become primary, because its file is the database. The zero value means none.
 type Holder struct {
 	ID     string
-	Chosen bool // by the operator
+	Chosen bool // the operator chose this host
 }
 
 // verdict is the outcome of a comparison. The zero value lets the primary proceed with its own path.
@@ -42,7 +42,8 @@ func decide(hosts []host, pending *dbfile.Comparison) verdict {
 		return verdict{source: Holder{ID: holders[i].id, Chosen: true}}
 	}
 	own := slices.ContainsFunc(holders, func(h host) bool { return h.self })
-	chosen := slices.ContainsFunc(hosts, func(h host) bool { return h.Chosen }) // a host without a file: stop waiting
+	// choosing a host without a file ends the wait for absent hosts
+	chosen := slices.ContainsFunc(hosts, func(h host) bool { return h.Chosen })
 	var files []host
 	for _, h := range holders {
 		if h.File != nil {

@@ -40,7 +40,7 @@ const (
 // Files compares the hosts' files as primary, and responds to the primary otherwise. It is safe for concurrent use.
 type Files struct {
 	*role.Roles
-	life    context.Context // ends with Close
+	life    context.Context // canceled by Close
 	cancel  context.CancelFunc
 	reading sync.Map // names of the databases whose file is being read for a request
 
@@ -48,7 +48,7 @@ type Files struct {
 	chosen map[string]int // running commands that choose this host's file, by database; guarded by mu
 }
 
-// New returns the comparisons of a node.
+// New returns a Files for this node.
 func New(r *role.Roles) *Files {
 	life, cancel := context.WithCancel(context.Background())
 	return &Files{Roles: r, life: life, cancel: cancel, chosen: map[string]int{}}
@@ -61,8 +61,8 @@ func (f *Files) Close() {
 	}
 }
 
-// Expect records that the named databases must wait for the files of so many hosts. The node that bootstraps a
-// cluster calls it first.
+// Expect records that each locally configured database must wait for the files of the given number of
+// hosts. The node that bootstraps a cluster calls it first.
 func (f *Files) Expect(hosts int) error {
 	for name := range f.Databases.Registry.Local() {
 		if d := f.Databases.Peek(name); d != nil && hosts > 1 {
@@ -98,7 +98,7 @@ func (f *Files) Compare(ctx context.Context, d *database.Database) (source Holde
 	if pending == nil || ctx.Err() != nil {
 		return v.source, ctx.Err()
 	}
-	// A later database must not take the cluster's other databases out of service.
+	// A database that is added later must not take the cluster's other databases out of service.
 	o := outcome{Database: d.Name, Pending: pending, Wait: v.wait, Conflict: v.conflict,
 		Blocking: pending.Bootstrap || len(f.Cluster.State().Databases) == 0}
 	if v.source.ID != "" {
@@ -141,7 +141,8 @@ func (f *Files) hosts() (all []host) {
 // eligible reports whether a member can become primary.
 func eligible(m state.Node) bool { return !m.Witness && !m.Nonvoter && !m.NoPromote }
 
-// ask sends a request to the selected hosts concurrently, and stores each response or error in hosts.
+// requestReports sends a request to the selected hosts concurrently, and stores each response or error in
+// hosts.
 func (f *Files) ask(ctx context.Context, hosts []host, r request, selected func(host) bool) {
 	timeout := callTimeout
 	if r.Freeze {
@@ -196,7 +197,8 @@ func (f *Files) call(ctx context.Context, id, method string, in, out any) error 
 	if err := f.Cluster.Call(ctx, id, method, in, out); rpc.Code(err) != rpc.CodeUnknownMethod {
 		return err
 	}
-	// A node that is still starting knows no method either. Every version responds to this request once it has started.
+	// A node that is still starting also reports an unknown method. Tell the two cases apart with a request
+	// that every version serves once it has started.
 	if _, err := quorum.Ask(ctx, f.Cluster, id, quorum.Question{}, nil); err != nil {
 		return errUnreachable
 	}

@@ -21,13 +21,13 @@ const (
 // request asks a host for its file of a database.
 type request struct {
 	Database string `json:"database"`
-	Freeze   bool   `json:"freeze,omitempty"` // lock a file with rows and describe it
+	Freeze   bool   `json:"freeze,omitempty"` // lock the file, if it has rows, and describe it in the response
 }
 
 // report is the response to a request.
 type report struct {
 	Logged  bool                `json:"logged,omitempty"` // the host has a log of the database
-	Rows    bool                `json:"rows,omitempty"`   // it has no log, and a file with rows
+	Rows    bool                `json:"rows,omitempty"`   // the host has no log, but a file with rows
 	Chosen  bool                `json:"chosen,omitempty"` // an operator's command that chooses this host is running
 	File    *dbfile.InitialFile `json:"file,omitempty"`   // set if the file is frozen
 	Pending *dbfile.Comparison  `json:"pending,omitempty"`
@@ -42,8 +42,8 @@ type outcome struct {
 	Blocking bool               `json:"blocking,omitempty"`
 }
 
-// Handle registers the methods. It must be called before those of package positions are registered: a node that knows
-// only those is taken for an earlier version.
+// Handle registers the RPC methods. It must be called before [quorum.Responder.Handle], because a node that
+// serves only the latter's methods is assumed to run an earlier version.
 func (f *Files) Handle() {
 	server := f.Cluster.Server
 	server.Handle(methodReport, member.Method(func(_ context.Context, _ string, r request) (report, error) {
@@ -57,7 +57,8 @@ func (f *Files) Handle() {
 	}))
 }
 
-// named returns a database that this host's operator has named, or nil.
+// configured returns the named database if it is configured on this host and has not been unregistered, or
+// nil.
 func (f *Files) named(name string) (*database.Database, error) {
 	if _, ok := f.Databases.Registry.Local()[name]; !ok || f.Cluster.State().IsUnregistered(name) {
 		return nil, nil
@@ -89,7 +90,7 @@ func (f *Files) report(ctx context.Context, r request) (own report, err error) {
 		}
 		own.File = &file
 	}
-	return own, ctx.Err() // a cancelled check finds no rows
+	return own, ctx.Err() // a canceled check would wrongly report no rows
 }
 
 // accept records the primary's outcome on a follower. Once the database is registered, its worker owns the status.

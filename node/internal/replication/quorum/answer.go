@@ -12,20 +12,20 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Answerer answers for a node. It is safe for concurrent use.
+// Responder serves other nodes' requests for this node's log positions. It is safe for concurrent use.
 type Answerer struct {
 	Shared *dbfile.Shared
-	Ends   func() *Ends // of all databases of the cluster
-	// Hear takes a heartbeat at once, and returns what compares it with this node's ends when they are durable; nil: this
-	// node does not follow that primary.
+	Ends   func() *Ends // returns the durable positions of all registered databases
+	// OnHeartbeat is called as soon as a heartbeat arrives. It returns a function that is called with this
+	// node's positions once they are durable, or nil if this node does not follow the sender in that epoch.
 	Hear      func(from string, q Question) (compare func(own *Ends))
 	Inventory func(context.Context) Inventory
 }
 
-// goingOn is for how long a node says more.
+// streamTimeout limits how long a node keeps sending the further responses requested by [Request.More].
 const goingOn = time.Second
 
-// Handle has a server take the question.
+// Handle registers the RPC methods with server, including those of released versions.
 func (a *Answerer) Handle(server *rpc.Server) {
 	server.Handle(Method, a.handle)
 	a.handleReleased(server)
@@ -39,7 +39,8 @@ func (a *Answerer) handle(ctx context.Context, from string, body []byte) (any, e
 	return a.answers(ctx, from, q, func(a Answer) any { return a })
 }
 
-// answers returns the answer, or as many as were asked for, each in the form that the caller reads.
+// respond returns the response to q, or a stream of responses if q.More is positive. form converts each
+// response to the caller's wire format.
 func (a *Answerer) answers(ctx context.Context, from string, q Question, form func(Answer) any) (any, error) {
 	if q.More <= 0 {
 		answer, err := a.answer(ctx, from, q)
@@ -54,7 +55,7 @@ func (a *Answerer) answers(ctx context.Context, from string, q Question, form fu
 		for more := q.More; yield(form(answer), err) && more > 0; more-- {
 			var names []string
 			if names, err = tail.Next(ctx); ctx.Err() != nil {
-				return // the primary asks again if it wants more
+				return // the primary sends a new request if it needs more
 			}
 			if err == nil {
 				answer, err = a.acknowledge(q, names, nil)
@@ -63,7 +64,8 @@ func (a *Answerer) answers(ctx context.Context, from string, q Question, form fu
 	}), nil
 }
 
-// answer returns the first answer to a question.
+// firstResponse returns the first response to q. Except for a survey, it waits for the awaited positions
+// and flushes the log first.
 func (a *Answerer) answer(ctx context.Context, from string, q Question) (Answer, error) {
 	if q.Survey {
 		return Answer{Inventory: a.Inventory(ctx)}, nil
@@ -96,9 +98,9 @@ func (a *Answerer) answer(ctx context.Context, from string, q Question) (Answer,
 	return answer, err
 }
 
-// acknowledge says where logs are on disk: those that are named, or all for a heartbeat. A node that has promised a
-// higher epoch never acknowledges a lower one again: the promise is looked at after the fsync, and can't be given
-// between that and the look at the log.
+// acknowledge returns the durable positions of the named databases, or of all databases for a heartbeat. A
+// node that has promised a higher epoch must never acknowledge a lower one. The gate is therefore entered
+// after the fsync and held while the positions are read, so that no promise can be made in between.
 func (a *Answerer) acknowledge(q Question, names []string, compare func(*Ends)) (Answer, error) {
 	if q.Epoch != 0 {
 		release, err := a.Shared.Gate.Enter(walstream.Epoch(q.Epoch))

@@ -14,55 +14,61 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Barrier is the sync barrier of one term: it finds out from which position on
-// a majority of the voters has a database on disk. Waiters of all databases
-// share what is asked of each voter: one call a voter is under way, and what was
-// wanted meanwhile goes into the next. Whoever has wanted something is likely to
-// want the next transactions as well, so a voter is asked to go on: then it says what it
-// has as soon as it has it, without a question on its way. Only as many voters are asked
-// as make a majority, until they keep somebody waiting: the fsyncs of the others take time
-// and don't count. It is safe for concurrent use.
+// Barrier tracks, for one term, which positions each voter has on disk, and lets callers wait until a
+// position is durable on a quorum. It is safe for concurrent use.
+//
+// Requests are batched across databases. At most one request per voter is in flight, and positions wanted
+// in the meantime go into the next one. Because one sync is usually followed by more, a request also asks
+// the voter to stream further acknowledgements as its log grows, which saves a round trip for each.
+//
+// Only as many voters are asked as a quorum needs, since extra fsyncs cost time and add nothing. If a
+// waiter is delayed by more than lateAfter, the other voters are asked too.
 type Barrier struct {
 	epoch  walstream.Epoch
 	self   string
-	voters func() ([]string, bool) // of the newest configuration; false: none counts any more
+	voters func() ([]string, bool) // latest configuration; false once it may belong to a later leader
 	ask    Asker
-	// Keepers returns those of the voters that keep databases; the others are not asked.
+	// DataVoters returns those of voters that store databases. The others are never asked.
 	Keepers func(voters []string) []string
-	// Replicated tells whether a database is the cluster's now: what syncs of another one have
-	// answered, before it was unregistered, is asked of nobody.
+	// Replicated reports whether a database is currently registered. Positions of unregistered databases are
+	// not requested from any node, even if earlier syncs acknowledged them.
 	Replicated func(db string) bool
-	// Await returns once a voter can be asked; what is wanted until then goes into one call. Nil: each
-	// can be at once.
+	// Await blocks until a voter can accept a request. Positions wanted in the meantime go into that one
+	// request. If Await is nil, every voter is always ready.
 	Await func(ctx context.Context, voter string) error
-	// Hopeless says why no majority will have what some have, if that is known.
+	// CheckReachable returns an error if it is known that a position, which the nodes in have hold, cannot
+	// reach a quorum of voters. It is called only after a waiter has been delayed.
 	Hopeless func(have, voters []string) error
 
 	mu     sync.Mutex
-	wanted map[string]walstream.Position // by database; guarded by mu
-	wants  uint64                        // how often wanted has grown; guarded by mu
-	// extra has the nodes without which nothing is answered, and how often so; guarded by mu
+	wanted map[string]walstream.Position // highest requested position, by database; guarded by mu
+	wants  uint64                        // number of times wanted has advanced; guarded by mu
+	// required holds, with reference counts, the nodes that must have a position in addition to the quorum. See
+	// [Barrier.Expect]. It is guarded by mu.
 	extra   map[string]int
 	durable map[string]map[string]walstream.Position // by node and database; guarded by mu
-	acked   map[string]walstream.Position            // what some sync has answered; guarded by mu
-	asking  map[string]bool                          // nodes with a call under way; guarded by mu
-	// late says when others were there before a voter last, though it took long; guarded by mu
+	// highest position that Wait has confirmed, by database; guarded by mu
+	acked  map[string]walstream.Position
+	asking map[string]bool // nodes with a running requestLoop; guarded by mu
+	// late records, by voter, when a delayed sync last completed without that voter. It is guarded by mu.
 	late    map[string]time.Time
-	askAll  time.Time     // until then all voters are asked; guarded by mu
-	moved   chan struct{} // guarded by mu; closed and replaced when durable grows
-	known   *Majority     // guarded by mu; what majority found last
-	waiting int           // guarded by mu
-	closed  bool          // guarded by mu; nobody is asked any more
+	askAll  time.Time     // all voters are asked until this time; guarded by mu
+	moved   chan struct{} // closed and replaced to wake the waiters; guarded by mu
+	known   *Majority     // last result of Majority; guarded by mu
+	waiting int           // number of unreleased Want calls; guarded by mu
+	closed  bool          // no new requestLoop is started; guarded by mu
 	calls   sync.WaitGroup
 }
 
-// Asker has a voter tell has where its log is on disk, unless it has promised a higher
-// epoch: once it has all positions there, and after that as often as more says, whenever
-// it has more, but not for long. It returns when the voter has told for the last time.
+// RequestFunc asks a voter to make positions durable, and calls onDurable with the durable positions that
+// it reports. The voter first responds once it has all of positions. It then responds up to more further
+// times, for a limited period, whenever its log grows. A voter that has promised a higher epoch refuses.
+// The function returns after the last response.
 type Asker func(ctx context.Context, voter string, positions map[string]walstream.Position, more int,
 	has func(map[string]walstream.Position)) error
 
-// AskHosts returns what asks voters that are hosts, for the primary of an epoch.
+// HostRequester returns a [RequestFunc] with which the primary of epoch asks voters that are hosts, as
+// opposed to the archive.
 func AskHosts(c Caller, epoch walstream.Epoch) Asker {
 	return func(ctx context.Context, voter string, await map[string]walstream.Position, more int,
 		has func(map[string]walstream.Position)) error {
@@ -72,7 +78,7 @@ func AskHosts(c Caller, epoch walstream.Epoch) Asker {
 	}
 }
 
-// New returns the barrier of a term.
+// NewBarrier returns the barrier for the term of primary self in epoch.
 func NewBarrier(epoch walstream.Epoch, self string, voters func() ([]string, bool), ask Asker) *Barrier {
 	return &Barrier{
 		epoch: epoch, self: self, voters: voters, ask: ask,
@@ -85,8 +91,8 @@ func NewBarrier(epoch walstream.Epoch, self string, voters func() ([]string, boo
 	}
 }
 
-// Has notes that a node has positions on disk. Those of other epochs say nothing:
-// what an earlier primary has shipped may still be lost. It tells whether that is news.
+// MarkDurable records that a node has positions on disk, and reports whether any of them advanced. It
+// ignores positions of other epochs, because transactions shipped by an earlier primary may still be lost.
 func (b *Barrier) Has(node string, positions map[string]walstream.Position) (grown bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -125,8 +131,8 @@ func (b *Barrier) Holders(db string, pos walstream.Position) []string {
 	return b.holdersLocked(db, pos, voters)
 }
 
-// Want has the voters asked for pos until release is called. term bounds the
-// calls.
+// Want starts requesting pos from the voters, without blocking, and retries until release is called.
+// Canceling term stops the requests.
 func (b *Barrier) Want(term context.Context, db string, pos walstream.Position) (release func()) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -145,8 +151,9 @@ func (b *Barrier) Want(term context.Context, db string, pos walstream.Position) 
 	}
 }
 
-// Wait returns the voters that have pos on disk once these are a majority. term
-// bounds the calls, ctx the wait.
+// Wait blocks until pos is durable on a quorum that includes this node, and on all nodes passed to
+// [Barrier.Expect]. It returns the voters that have pos. Canceling ctx ends only the wait; canceling term
+// also stops the requests.
 func (b *Barrier) Wait(ctx, term context.Context, db string, pos walstream.Position) ([]string, error) {
 	defer b.Want(term, db, pos)()
 	patience := time.NewTicker(lateAfter)
@@ -199,9 +206,8 @@ func (b *Barrier) Wait(ctx, term context.Context, db string, pos walstream.Posit
 	}
 }
 
-// Expect has nothing answered any more until some nodes have it too, voters or
-// not, and asks them for what was answered before. term bounds the calls. The
-// returned function ends that.
+// Expect makes every Wait also require the given nodes, whether or not they are voters, until release is
+// called. It immediately requests the positions wanted so far from them. Canceling term stops the requests.
 func (b *Barrier) Expect(term context.Context, nodes []string) (release func()) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -217,17 +223,17 @@ func (b *Barrier) Expect(term context.Context, nodes []string) (release func()) 
 				delete(b.extra, id)
 			}
 		}
-		b.movedLocked() // who waits need not wait for these
+		b.movedLocked() // waiters no longer need these nodes
 	})
 }
 
-// movedLocked has those who wait look again.
+// notifyLocked wakes all waiters so that they check their condition again.
 func (b *Barrier) movedLocked() {
 	close(b.moved)
 	b.moved = make(chan struct{})
 }
 
-// Close returns once no call is under way, after the term's context has ended.
+// Close prevents new requests and waits for those in flight. The term's context must already be done.
 func (b *Barrier) Close() {
 	b.mu.Lock()
 	b.closed = true
@@ -236,14 +242,15 @@ func (b *Barrier) Close() {
 }
 
 const (
-	// lateAfter is how long a sync waits for the chosen voters before it asks the others
-	// too: longer than a disk and a network that are near take.
+	// lateAfter is how long a sync waits for the chosen voters before it also asks the others. It exceeds the
+	// usual time for an fsync and a round trip on a local network.
 	lateAfter = 5 * time.Millisecond
-	// heldWithin is for how long all are asked when one is to hold everything.
+	// catchUpWindow is how long all voters are asked after [Barrier.Holds] has found a node behind.
 	heldWithin = time.Second
 )
 
-// chosenLocked returns the voters to ask: those that were late last come last.
+// chosenLocked returns the voters to ask. These are normally just enough hosts for a quorum, preferring
+// those that were late least recently.
 func (b *Barrier) chosenLocked(voters []string) []string {
 	keepers := b.Keepers(voters)
 	if time.Now().Before(b.askAll) {
@@ -257,15 +264,15 @@ func (b *Barrier) chosenLocked(voters []string) []string {
 	return others[:min(len(others), len(voters)/2)]
 }
 
-// askAllLocked has all voters chosen for so long.
+// askAllLocked makes chosenLocked return all data voters for at least the given duration.
 func (b *Barrier) askAllLocked(within time.Duration) {
 	if until := time.Now().Add(within); until.After(b.askAll) {
 		b.askAll = until
 	}
 }
 
-// askLocked asks nodes other than this one for what is wanted, unless they are asked
-// already.
+// requestLocked starts a requestLoop for each other node in nodes that lacks a wanted position and has no
+// loop running.
 func (b *Barrier) askLocked(ctx context.Context, nodes []string) {
 	if b.closed {
 		return
@@ -279,7 +286,7 @@ func (b *Barrier) askLocked(ctx context.Context, nodes []string) {
 	}
 }
 
-// lackingLocked returns what is wanted and not known to be on a node.
+// missingLocked returns the wanted positions of registered databases that a node is not known to have.
 func (b *Barrier) lackingLocked(id string) map[string]walstream.Position {
 	lacking := map[string]walstream.Position{}
 	for db, pos := range b.wanted {
@@ -290,8 +297,8 @@ func (b *Barrier) lackingLocked(id string) map[string]walstream.Position {
 	return lacking
 }
 
-// neededLocked tells whether to ask a node again, which lacks something or not, and of
-// which something was wanted lately or not.
+// neededLocked reports whether to send another request to a node. lacks says whether the node is missing a
+// wanted position, and recent whether new positions were wanted during the previous request.
 func (b *Barrier) neededLocked(id string, lacks, recent bool) bool {
 	if b.extra[id] > 0 {
 		return lacks || recent
@@ -300,8 +307,9 @@ func (b *Barrier) neededLocked(id string, lacks, recent bool) bool {
 	return (lacks && b.waiting > 0 || recent) && slices.Contains(b.chosenLocked(voters), id)
 }
 
-// askOne asks a node, again and again while somebody waits for what it lacks, or has
-// wanted something since the last time. The more that was, the longer it is to go on.
+// requestLoop sends requests to a node as long as a waiter needs a position that the node lacks, or new
+// positions were wanted during the previous request. The more positions were wanted, the more streamed
+// acknowledgements it asks for.
 func (b *Barrier) askOne(ctx context.Context, id string) {
 	wait, recent := backoff.MinDelay, uint64(1)
 	for {
@@ -334,7 +342,7 @@ func (b *Barrier) askOne(ctx context.Context, id string) {
 		case err == nil:
 			wait = backoff.MinDelay
 			b.Has(id, lacking)
-		case grown.Load(): // not all: some databases don't wait for others
+		case grown.Load(): // partial progress: do not delay the other databases with a backoff
 			wait = backoff.MinDelay
 		case call.Err() == nil:
 			if wait = backoff.Wait(ctx, wait); archivevoter.Is(id) {
@@ -348,20 +356,20 @@ func (b *Barrier) askOne(ctx context.Context, id string) {
 	}
 }
 
-// archiveAgain is how long the archive's vote is left alone at most: it may lack one database for
-// long, and is asked for others meanwhile.
+// maxArchiveBackoff caps the backoff for the archive voter. One database may fail there for a long time
+// while others still need it.
 const archiveAgain = 200 * time.Millisecond
 
-// mostMore bounds how often a voter goes on to say what it has: for nobody, if no more
-// syncs are wanted.
+// maxStreamedAcks limits the further acknowledgements per request, which are wasted if no more syncs
+// follow.
 const mostMore = 64
 
-// askPatience bounds one call: a voter that is behind is asked anew for what is
-// wanted by then.
+// requestTimeout limits one request. A lagging voter then gets a new request with the latest wanted
+// positions.
 const askPatience = 2 * time.Second
 
-// Holds tells whether a node has everything on disk that some sync has answered. A voter
-// that has not is asked from now on, so that it soon will. term bounds the calls.
+// Holds reports whether a node has on disk every position of a registered database that Wait has confirmed.
+// If not, it starts requesting them from the node so that it catches up. Canceling term stops the requests.
 func (b *Barrier) Holds(term context.Context, node string) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -375,23 +383,23 @@ func (b *Barrier) Holds(term context.Context, node string) bool {
 	return true
 }
 
-// StandsAt returns where a node has a database on disk, as far as this term knows.
+// DurablePosition returns the durable position of a database on a node, as far as it is known in this term.
 func (b *Barrier) StandsAt(node, db string) walstream.Position {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.durable[node][db]
 }
 
-// Majority is up to which TXID a majority of some voters has each database on
-// disk. It does not change.
+// Majority holds, for each database, the highest TXID that is durable on a quorum of a given set of voters.
+// It is immutable.
 type Majority struct {
 	TXIDs  map[string]walstream.TXID
 	voters []string
-	moved  chan struct{} // the barrier's, when it was found
+	moved  chan struct{} // the barrier's channel at the time of computation; detects staleness
 }
 
-// Majority returns what is known of a majority of the voters: the same one as
-// before while nothing moves, since there may be thousands of databases.
+// Majority returns the TXIDs that are known to be durable on a quorum. Because there may be thousands of
+// databases, it returns the same pointer until a position or the set of voters changes.
 func (b *Barrier) Majority() *Majority {
 	voters, ok := b.voters()
 	if !ok || len(voters) == 0 {

@@ -15,14 +15,14 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// voters is what a barrier asks: voters whose disks a test decides about.
+// fakeVoters simulates a barrier's voters. They acknowledge every request unless they are marked dead.
 type voters struct {
 	mu    sync.Mutex
 	ids   []string
 	dead  map[string]bool
 	calls []map[string]walstream.Position
-	gate  chan struct{} // if set, calls wait for it
-	past  bool          // they may be a later leader's
+	gate  chan struct{} // if set, requests block until it is closed
+	past  bool          // the configuration may belong to a later leader
 }
 
 func (v *voters) list() ([]string, bool) {
@@ -93,7 +93,7 @@ func TestBarrierNeedsMajority(t *testing.T) {
 	}
 }
 
-// What an earlier epoch had on a majority may still be lost: it does not count.
+// Positions from an earlier epoch do not count toward a quorum, because they may still be lost.
 func TestBarrierCountsOwnEpochOnly(t *testing.T) {
 	v := &voters{ids: []string{"n1", "n2", "n3"}, dead: map[string]bool{"n2": true, "n3": true}}
 	b := NewBarrier(7, "n1", v.list, v.ask)
@@ -106,8 +106,7 @@ func TestBarrierCountsOwnEpochOnly(t *testing.T) {
 	}
 }
 
-// A member that is added counts from then on: a majority of the old ones is
-// none of the new.
+// An added voter counts immediately: two of three voters are a quorum, but two of four are not.
 func TestBarrierFollowsConfiguration(t *testing.T) {
 	v := &voters{ids: []string{"n1", "n2", "n3"}, gate: make(chan struct{})}
 	b := NewBarrier(7, "n1", v.list, v.ask)
@@ -131,7 +130,8 @@ func TestBarrierFollowsConfiguration(t *testing.T) {
 	}
 }
 
-// What is wanted until a voter can be asked is asked for at once: the archive may take one write a second.
+// Positions wanted while Await blocks are batched into one request. The archive may accept only one write
+// per second.
 func TestBarrierAsksForAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := &voters{ids: []string{"n1", "n2"}}
@@ -156,7 +156,7 @@ func TestBarrierAsksForAll(t *testing.T) {
 	})
 }
 
-// What is wanted while a call is under way shares the next one.
+// Positions wanted while a request is in flight share the next request.
 func TestBarrierSharesCalls(t *testing.T) {
 	v := &voters{ids: []string{"n1", "n2", "n3"}, dead: map[string]bool{"n3": true}, gate: make(chan struct{})}
 	b := NewBarrier(7, "n1", v.list, v.ask)
@@ -169,7 +169,7 @@ func TestBarrierSharesCalls(t *testing.T) {
 			}
 		})
 	}
-	for { // until all sixteen wait
+	for { // poll until all sixteen goroutines are waiting
 		b.mu.Lock()
 		n := b.waiting
 		b.mu.Unlock()
@@ -187,7 +187,7 @@ func TestBarrierSharesCalls(t *testing.T) {
 	}
 }
 
-// A later leader's voters acknowledge nothing here, even if all had it before.
+// Once the configuration may belong to a later leader, Wait fails even for a position that all voters have.
 func TestBarrierEndsWithItsTerm(t *testing.T) {
 	v := &voters{ids: []string{"n1", "n2", "n3"}}
 	b := NewBarrier(7, "n1", v.list, v.ask)
@@ -207,8 +207,8 @@ func TestBarrierEndsWithItsTerm(t *testing.T) {
 	}
 }
 
-// While a node is expected nothing is answered without it, though it is no voter,
-// and it is asked; once it is not, those who wait go on.
+// An expected node is asked and must acknowledge even if it is not a voter. Releasing it unblocks the
+// waiters.
 func TestBarrierExpects(t *testing.T) {
 	v := &voters{ids: []string{"n1"}, gate: make(chan struct{})}
 	b := NewBarrier(7, "n1", v.list, v.ask)
@@ -220,7 +220,7 @@ func TestBarrierExpects(t *testing.T) {
 	if nodes, err := waitBriefly(b, dbtest.At(7, 5), 100*time.Millisecond); err == nil {
 		t.Errorf("answered without n2: %v", nodes)
 	}
-	close(v.gate) // n2 answers
+	close(v.gate) // let n2 respond
 	if nodes, err := waitBriefly(b, dbtest.At(7, 5), 10*time.Second); err != nil || !b.Holds(t.Context(), "n2") {
 		t.Errorf("%v, %v, and n2 holds all: %v", nodes, err, b.Holds(t.Context(), "n2"))
 	}
@@ -240,8 +240,8 @@ func TestBarrierExpects(t *testing.T) {
 	}
 }
 
-// A voter that is asked goes on to say what it has, so that what is wanted next needs no
-// question; the longer, the more was wanted. Once nothing is, it is asked no more.
+// A voter streams further acknowledgements, so later syncs need no new request. The number requested grows
+// with the demand, and requests stop when the demand does.
 func TestBarrierLetsVotersGoOn(t *testing.T) {
 	type call struct {
 		positions map[string]walstream.Position
@@ -269,7 +269,7 @@ func TestBarrierLetsVotersGoOn(t *testing.T) {
 		if got := c.positions["app"]; c.more != more || got.TXID != txid && len(c.positions) > 0 {
 			t.Fatalf("asked for %v and %d more after %d, want %d", c.positions, c.more, txid, more)
 		}
-		first := 1 // what it was asked for counts as no more
+		first := 1 // the acknowledgement of the requested positions does not count toward more
 		if len(c.positions) > 0 {
 			first = 0
 		}
@@ -286,7 +286,7 @@ func TestBarrierLetsVotersGoOn(t *testing.T) {
 		c.end <- nil
 	}
 	c := <-calls
-	c.end <- nil // without a word
+	c.end <- nil // end the request without an acknowledgement
 	select {
 	case c := <-calls:
 		t.Errorf("asked for %v and %d more, though nobody wants any", c.positions, c.more)
@@ -294,8 +294,8 @@ func TestBarrierLetsVotersGoOn(t *testing.T) {
 	}
 }
 
-// Only as many voters are asked as it takes; the others once these are late, and from then
-// on first. One of whom it is asked whether it holds everything soon does.
+// Only as many voters are asked as a quorum needs. If one is late, another is asked and is preferred from
+// then on. Holds makes a lagging voter catch up.
 func TestBarrierChoosesVoters(t *testing.T) { synctest.Test(t, testBarrierChoosesVoters) }
 
 func testBarrierChoosesVoters(t *testing.T) {
@@ -343,7 +343,7 @@ func testBarrierChoosesVoters(t *testing.T) {
 		t.Errorf("the other one was asked after %v, want %v", took, lateAfter)
 	}
 	for range 5 {
-		time.Sleep(4 * lateAfter) // both are asked for a while after one was late
+		time.Sleep(4 * lateAfter) // let the period pass in which all voters are asked
 		if took, _ := syncs(1); took != 0 {
 			t.Errorf("a sync took %v: it waited for the late one first", took)
 		}
@@ -358,8 +358,8 @@ func testBarrierChoosesVoters(t *testing.T) {
 	}
 }
 
-// What was answered of a database that is unregistered now keeps nobody from its vote; if it is
-// registered again, it does.
+// Holds ignores the confirmed positions of an unregistered database, so they cannot keep a node from
+// becoming a voter. They count again if the database is registered again.
 func TestBarrierLeavesUnregistered(t *testing.T) {
 	v := &voters{ids: []string{"n1", "n2", "n3"}, dead: map[string]bool{"n3": true}}
 	b := NewBarrier(7, "n1", v.list, v.ask)

@@ -11,7 +11,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// digest condenses where all databases stand into one number.
+// digest hashes the positions of all databases into one number, independent of iteration order.
 func digest(positions map[string]walstream.Position) uint64 {
 	var sum uint64
 	h := fnv.New64a()
@@ -29,17 +29,18 @@ func digest(positions map[string]walstream.Position) uint64 {
 	return sum
 }
 
-// Ends is where the log of every database is durable. It does not change.
+// Ends holds the durable end of each database's log. It is immutable.
 type Ends struct {
 	Positions map[string]walstream.Position
-	Digest    func() uint64 // of Positions; made once it is wanted
+	Digest    func() uint64 // digest of Positions, computed on first use
 
-	state *state.State // of which it is
-	moves uint64       // of the log
+	state *state.State // cluster state from which it was computed
+	moves uint64       // the log's change counter at that time
 }
 
-// EndsOf returns what finds the ends of a log, for the databases of a cluster. It returns the same ones as before while
-// nothing moves, since there may be thousands of databases.
+// EndsOf returns a function that returns the durable ends of log for all registered databases. Because
+// there may be thousands of them, the function returns the same pointer until the log or the cluster state
+// changes.
 func EndsOf(log *txlog.Log, current func() *state.State) func() *Ends {
 	var last atomic.Pointer[Ends]
 	return func() *Ends {

@@ -21,7 +21,7 @@ import (
 // end is where the log of the database "app" ends in these tests.
 var end = dbtest.At(3, 7)
 
-// connect returns a client of a server.
+// connect returns a client connected to server through an in-memory pipe.
 func connect(t *testing.T, server *rpc.Server) *rpc.Client {
 	client := rpc.NewClient(func(context.Context, string) (net.Conn, error) {
 		here, there := net.Pipe()
@@ -32,7 +32,7 @@ func connect(t *testing.T, server *rpc.Server) *rpc.Client {
 	return client
 }
 
-// follower returns a client of a node that follows in epoch 3, and the node's gate.
+// follower starts a node that follows the primary of epoch 3, and returns a client for it and its gate.
 func follower(t *testing.T) (*rpc.Client, *dbfile.Gate) {
 	log, err := txlog.Open(t.TempDir(), txlog.Options{})
 	dbtest.Must(t, err)
@@ -86,7 +86,7 @@ func TestAnswers(t *testing.T) {
 	}
 }
 
-// released is what nodes of released versions say to each other, to the letter.
+// released lists the exact messages that released versions exchange.
 var released = []struct {
 	method, request, answer string
 	q                       Question
@@ -117,7 +117,7 @@ func TestReleasedNodeIsAsked(t *testing.T) {
 	}
 }
 
-// An answer with a position that can't be read counts for nothing.
+// A response with a malformed position is an error and yields no positions.
 func TestRubbishIsNoAnswer(t *testing.T) {
 	server := rpc.NewServer(slog.New(slog.DiscardHandler))
 	server.Handle(Method, func(context.Context, string, []byte) (any, error) {
@@ -134,7 +134,7 @@ func TestReleasedNodeIsAnswered(t *testing.T) {
 	for _, c := range released {
 		var got json.RawMessage
 		err := client.Call(t.Context(), "n", c.method, json.RawMessage(strings.ReplaceAll(c.request, "END", end.String())), &got)
-		want := strings.TrimSuffix(strings.ReplaceAll(c.answer, "END", end.String()), "}") // a clock may follow
+		want := strings.TrimSuffix(strings.ReplaceAll(c.answer, "END", end.String()), "}") // a clock field may follow
 		if err != nil || want != "null" && !strings.HasPrefix(string(got), want) {
 			t.Errorf("%s: %s, %v; want %s", c.method, got, err, want)
 		}

@@ -1,15 +1,3 @@
-// Package quorum has the one question that nodes ask each other about their logs: where do they end?
-//
-//	who asks                          with                   and learns
-//	a primary, five times a second    Epoch, Heartbeat       whether a follower keeps up
-//	a sync                            Epoch, Await, More     that a voter has a commit on disk
-//	a switchover                      Await                  that its target has everything on disk
-//	a recovery, a registration        Survey                 what a node has, also outside its log
-//
-// An [Answerer] waits for what is awaited, makes its log durable, and looks at its promise, in this order. Released
-// versions know the question under four other names; released.go translates, in both directions.
-//
-// A candidate asks package cluster instead, because that answer is a promise.
 package quorum
 
 import (
@@ -21,60 +9,68 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Method is the name of the question.
+// Method is the name of the RPC that carries a [Request].
 const Method = "node.positions"
 
-// Question asks a node where its logs end on disk.
+// Request asks a node for the durable ends of its logs.
 type Question struct {
-	// Epoch is that of the primary that counts on the answer. A node that has promised a higher one refuses. 0: none.
+	// Epoch is the epoch of the primary that relies on the response, or 0 if none does. A node that has
+	// promised a higher epoch rejects the request.
 	Epoch uint64 `json:"epoch"`
-	// Await holds the answer back until the logs have these positions. The answer names these databases only.
+	// Await delays the response until the logs have reached these positions. The response lists only these
+	// databases.
 	Await map[string]walstream.Position `json:"await,omitempty"`
-	// More asks for so many further answers, one whenever a log has grown, for a second at most.
+	// More requests up to this many further responses, one each time a log grows, for at most one second.
 	More int `json:"more,omitempty"`
-	// Survey asks for the [Inventory] instead, which needs no disk that can be written.
+	// Survey requests the node's [Inventory] instead. This works even if the node's disk is not writable.
 	Survey bool `json:"survey,omitempty"`
 	*Heartbeat
 }
 
-// Heartbeat says where the logs of the primary that asks end: by a digest, and at length if the follower's differed.
+// Heartbeat describes the ends of the primary's logs. It always has a digest, and has the full positions
+// when the follower may need them.
 type Heartbeat struct {
 	Digest    uint64                        `json:"digest"`
 	Positions map[string]walstream.Position `json:"positions,omitempty"`
-	// Synced says up to which TXID a majority has each database on disk, where that is news to the follower.
+	// Synced holds the TXID that is durable on a quorum, for each database where it changed since the
+	// follower's last response.
 	Synced map[string]walstream.TXID `json:"synced,omitempty"`
-	// Silent says that live messages do not get through: what is missing is to be pulled at once.
+	// Silent is set if live messages are not being delivered, so the follower should pull missing transactions
+	// immediately.
 	Silent bool `json:"silent,omitempty"`
-	// Clock is the time that the primary gives to commits, in milliseconds; 0: an earlier version.
+	// Clock is the time that the primary uses for commits, in Unix milliseconds. Earlier versions send 0.
 	Clock int64 `json:"clock,omitempty"`
 }
 
-// Answer says where a node's logs end on disk.
+// Response reports the durable ends of a node's logs.
 type Answer struct {
-	Equal     bool                          `json:"equal,omitempty"` // where the heartbeat's do; Positions is empty then
+	// they match the heartbeat's digest, and Positions is empty
+	Equal     bool                          `json:"equal,omitempty"`
 	Positions map[string]walstream.Position `json:"positions,omitempty"`
-	Clock     int64                         `json:"clock,omitempty"` // the node's, in milliseconds, for a heartbeat
+	// the node's time in Unix milliseconds; set only for a heartbeat
+	Clock int64 `json:"clock,omitempty"`
 	Inventory
 }
 
-// Inventory is all that a node has of databases.
+// Inventory describes the logs and database files that a node has.
 type Inventory struct {
-	Epoch     uint64              `json:"epoch,omitempty"` // the highest that it knows of
+	Epoch     uint64              `json:"epoch,omitempty"` // highest epoch that the node knows of
 	Databases map[string]Standing `json:"databases,omitempty"`
-	// Files are databases of which it has a file with rows that no cluster has taken in.
+	// Files lists the databases for which the node has a file with rows that no cluster has adopted.
 	Files []string `json:"files,omitempty"`
-	// Lacks are databases of whose log it has something, and no copy to go on from. Earlier versions don't say it.
+	// Lacks lists the databases for which the node has log entries but no usable replica. Earlier versions omit
+	// it.
 	Lacks []string `json:"lacks,omitempty"`
-	// Used are unregistered databases of which it has an ordinary file, to which applications may have written since.
-	// Earlier versions don't say it.
+	// Used lists the unregistered databases for which the node has an ordinary file that applications may have
+	// written to since. Earlier versions omit it.
 	Used []string `json:"used,omitempty"`
 }
 
-// Standing is the last transaction in a node's log of a database.
+// LastTxn identifies the last transaction in a node's log of a database.
 type Standing struct {
 	TXID  walstream.TXID  `json:"txid"`
 	Epoch walstream.Epoch `json:"epoch"`
-	At    time.Time       `json:"at"` // when that transaction was made
+	At    time.Time       `json:"at"` // time of the transaction
 }
 
 // Caller calls methods of other nodes, as [rpc.Client.CallParts] does.
@@ -82,8 +78,9 @@ type Caller interface {
 	CallParts(ctx context.Context, node, method string, in any, part func(body []byte), out any) error
 }
 
-// Ask asks a node, and returns its answer. If the question wants more than one, each gets them instead, as they come;
-// it must not wait.
+// Query sends q to a node and returns its response, falling back to the RPCs of released versions if
+// necessary. If q.More is positive, the responses are instead passed to each as they arrive. each must not
+// block.
 func Ask(ctx context.Context, c Caller, node string, q Question, each func(Answer)) (Answer, error) {
 	answer, err := call(ctx, c, node, Method, q, each, func(a Answer) Answer { return a })
 	if rpc.Code(err) == rpc.CodeUnknownMethod {
@@ -92,7 +89,8 @@ func Ask(ctx context.Context, c Caller, node string, q Question, each func(Answe
 	return answer, err
 }
 
-// call calls a method whose answers are of type T. It leaves a part out that can't be read: the next one says more.
+// call calls a method whose responses have type T. It skips a streamed response that cannot be decoded,
+// since later acknowledgements supersede it.
 func call[T any](ctx context.Context, c Caller, node, method string, request any, each func(Answer),
 	read func(T) Answer) (Answer, error) {
 	var last *T
@@ -105,7 +103,7 @@ func call[T any](ctx context.Context, c Caller, node, method string, request any
 	if err != nil || last == nil {
 		return Answer{}, err
 	}
-	if each != nil { // earlier versions answer once, and not in parts
+	if each != nil { // earlier versions send a single response instead of a stream
 		each(read(*last))
 	}
 	return read(*last), nil

@@ -7,23 +7,23 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// The names under which released versions ask and answer. They stay as long as such a cluster may be upgraded node by
-// node.
+// The RPC names that released versions use. They must stay as long as a rolling upgrade from those versions
+// is supported.
 const (
 	methodTip      = "node.tip"      // a heartbeat
 	methodStanding = "node.standing" // a survey
-	methodDurable  = "node.durable"  // positions are awaited for a primary; the answer is the positions alone
-	methodReach    = "node.reach"    // positions are awaited for nobody
+	methodDurable  = "node.durable"  // awaits positions for a primary; the response is a plain map of positions
+	methodReach    = "node.reach"    // awaits positions without an epoch check
 )
 
-// awaiting is the request of methodDurable and methodReach.
+// awaitRequest is the request of methodDurable and methodReach.
 type awaiting struct {
 	Epoch     uint64                        `json:"epoch"`
 	Positions map[string]walstream.Position `json:"positions"`
 	More      int                           `json:"more,omitempty"`
 }
 
-// askReleased is [Ask] for a node of a released version.
+// queryReleased is [Query] for a node that runs a released version.
 func askReleased(ctx context.Context, c Caller, node string, q Question, each func(Answer)) (Answer, error) {
 	same := func(a Answer) Answer { return a }
 	switch {
@@ -38,7 +38,7 @@ func askReleased(ctx context.Context, c Caller, node string, q Question, each fu
 		func(have map[string]walstream.Position) Answer { return Answer{Positions: have} })
 }
 
-// handleReleased answers nodes of released versions.
+// handleReleased registers the RPCs that released versions call.
 func (a *Answerer) handleReleased(server *rpc.Server) {
 	await := func(ctx context.Context, from string, body []byte) (any, error) {
 		var r awaiting

@@ -12,8 +12,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// A database that the archive's vote can't hold keeps no other waiting, however long somebody waits
-// for it already.
+// A database that keeps failing at the archive voter delays the syncs of other databases by little more
+// than maxArchiveBackoff, however long it has been failing.
 func TestOneStuck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())

@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// TestBarrierBesideWitness: a witness is asked for no copy, and counts among the voters
-// of which a majority has to have one; when that can't be, who waits is told why.
+// A witness is never asked to acknowledge data, but it counts toward the size of the quorum. If the quorum
+// cannot be reached, Wait returns the reason.
 func TestBarrierBesideWitness(t *testing.T) {
 	copies := []string{"n1", "n2"}
 	for _, away := range []bool{false, true} {

@@ -1,4 +1,3 @@
-// Package role knows which role a node has in its cluster at the moment, what people are told
-// of it, and its present [Session] if it is primary. All parts of a node that do something on the
-// primary only ask here.
+// Package role tracks a node's current role in the cluster, the role that it reports to clients, and its
+// [Session] while it is primary. Components that act only on the primary get the session from here.
 package role

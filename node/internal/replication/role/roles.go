@@ -21,10 +21,10 @@ import (
 	"github.com/lsnode/lsnode/walstream/pull"
 )
 
-// look is how often it is looked whether a term has begun, or is over.
+// pollInterval is how often Serving checks whether a term has started or ended.
 const look = 10 * time.Millisecond
 
-// Roles knows which role this node has at the moment, and has what all parts of it work with. It is
+// Roles tracks this node's current role and holds the dependencies that the node's components share. It is
 // safe for concurrent use.
 type Roles struct {
 	Config    *config.Config
@@ -34,35 +34,36 @@ type Roles struct {
 	Metrics   *metrics.Metrics
 	Disks     *disk.Disks
 
-	lease   atomic.Pointer[cluster.Lease] // while this node is primary
-	session atomic.Pointer[Session]       // while this node is primary, and can write
+	lease   atomic.Pointer[cluster.Lease] // set while this node is primary
+	session atomic.Pointer[Session]       // set while this node is primary and can write
 }
 
-// New returns the roles of a node with databases.
+// New returns the Roles of the node that owns the databases in d.
 func New(d *catalog.Set, disks *disk.Disks) *Roles {
 	return &Roles{Config: d.Config, Cluster: d.Cluster, Databases: d, Shared: d.Shared, Metrics: d.Metrics, Disks: disks}
 }
 
-// Elected says that this node is primary from now on, until over is called.
+// SetLease records that this node is primary under lease, until unset is called.
 func (r *Roles) Elected(lease *cluster.Lease) (over func()) {
 	r.lease.Store(lease)
 	return func() { r.lease.Store(nil) }
 }
 
-// Lease returns the lease by which this node is primary; nil: it is not.
+// Lease returns the primary's lease, or nil if this node is not primary.
 func (r *Roles) Lease() *cluster.Lease { return r.lease.Load() }
 
-// Begin says that a term of this node's as primary has begun, until over is called.
+// SetSession makes t the current session, until unset is called.
 func (r *Roles) Begin(t *Session) (over func()) {
 	r.session.Store(t)
 	return func() { r.session.Store(nil) }
 }
 
-// Session returns this node's work as primary; nil: it is not primary at the moment.
+// Session returns the current session, or nil if this node is not serving as primary.
 func (r *Roles) Session() *Session { return r.session.Load() }
 
-// Now is what this node is now; primary only while it may write, and its disks can be written to: a
-// process that was stopped may look at its role before it finds out that its lease has ended.
+// Current returns this node's role. A primary whose lease has expired or whose disks are not writable is
+// reported as fenced: a process that was suspended may check its role before the cluster layer notices the
+// expiry.
 func (r *Roles) Now() cluster.Role {
 	role := r.Cluster.Role()
 	if lease := r.lease.Load(); role == cluster.RolePrimary && lease != nil && (!lease.Valid() || r.Disks.Err() != nil) {
@@ -71,8 +72,8 @@ func (r *Roles) Now() cluster.Role {
 	return role
 }
 
-// Shown is role as people and load balancers are told: a primary is a candidate until its
-// databases are open, since SQLite keeps a connection read-only that is opened before.
+// Reported returns the role to show to users and load balancers. A primary is reported as a candidate until
+// its databases are unfenced, because SQLite keeps a connection read-only if it was opened before that.
 func (r *Roles) Shown() api.Role {
 	if r.Config.Witness {
 		return api.RoleWitness
@@ -84,12 +85,12 @@ func (r *Roles) Shown() api.Role {
 	return api.Role(role)
 }
 
-// silence is for how long nothing may be heard of a primary that is still named as one: no
-// failover takes as long.
+// primaryTimeout returns how long the recorded primary may be silent before this node stops reporting it.
+// No failover takes that long.
 func (r *Roles) silence() time.Duration { return max(5*time.Second, 3*r.Cluster.Timing().Lease) }
 
-// Primary returns the ID of the primary that this node knows, or "". One that has not been
-// heard of for a while is none.
+// Primary returns the ID of the primary, or "" if none is known or it has been silent for longer than
+// primaryTimeout.
 func (r *Roles) Primary() string {
 	switch r.Now() {
 	case cluster.RolePrimary:
@@ -102,7 +103,7 @@ func (r *Roles) Primary() string {
 	return ""
 }
 
-// Of is another member's role as far as this node can tell.
+// MemberRole returns the role of member id as this node sees it. primary is the result of [Roles.Primary].
 func (r *Roles) Of(id, primary string) api.Role {
 	switch {
 	case id == r.Cluster.Self():
@@ -117,8 +118,8 @@ func (r *Roles) Of(id, primary string) api.Role {
 	return api.RoleFollower
 }
 
-// Opened tells whether every database that can be was open for writing in this term. One that
-// comes later doesn't take that back.
+// Opened reports whether all databases that can be unfenced have been writable in this term. Once true, it
+// stays true for the term, even if a database is added.
 func (r *Roles) Opened() bool {
 	t := r.session.Load()
 	if t == nil {
@@ -130,8 +131,9 @@ func (r *Roles) Opened() bool {
 	return t.opened.Load()
 }
 
-// Serving returns this node's term. One that is elected and hasn't opened its
-// databases yet, or not closed them, is waited for.
+// Serving returns the current session. If this node is primary but has no session, because its term is
+// starting or ending, Serving waits. It returns an error that wraps [api.ErrNotPrimary] if the node is not
+// primary or ctx is done first.
 func (r *Roles) Serving(ctx context.Context) (*Session, error) {
 	for r.Now() == cluster.RolePrimary {
 		if t := r.session.Load(); t != nil {
@@ -144,13 +146,13 @@ func (r *Roles) Serving(ctx context.Context) (*Session, error) {
 	return nil, r.NotPrimary()
 }
 
-// NotPrimary says who is primary instead of this node.
+// NotPrimary returns an error that wraps [api.ErrNotPrimary] and names the current primary.
 func (r *Roles) NotPrimary() error {
 	primary := cmp.Or(r.Cluster.State().Nodes[r.Primary()].Name, "not known at the moment")
 	return fmt.Errorf("%w: that is %s", api.ErrNotPrimary, primary)
 }
 
-// NodeNames returns the names of nodes, sorted.
+// NodeNames returns the sorted names of the nodes with the given IDs. The archive voter is named "archive".
 func (r *Roles) NodeNames(ids []string) []string {
 	names := []string{}
 	for _, id := range ids {
@@ -164,7 +166,7 @@ func (r *Roles) NodeNames(ids []string) []string {
 	return names
 }
 
-// Copying returns the other members that keep databases and seem to be alive.
+// LiveDataPeers returns the IDs of the other members that store databases and appear to be alive.
 func (r *Roles) Copying() (ids []string) {
 	for _, m := range r.Cluster.State().Members() {
 		if !m.Witness && m.ID != r.Cluster.Self() && r.Cluster.Alive(m.ID) {
@@ -174,16 +176,16 @@ func (r *Roles) Copying() (ids []string) {
 	return ids
 }
 
-// The protocols that the data path speaks on the node-to-node port.
+// The data protocols on the node-to-node port.
 const (
 	ProtocolNATS = "lsnode-nats/1"
 	ProtocolPull = "lsnode-pull/1"
 )
 
-// Pull returns what connects to a node to pull from it.
+// PullDialer returns a dialer for pulling from a node.
 func (r *Roles) Pull(node string) pull.Dialer { return r.dialer(node, ProtocolPull) }
 
-// Messages returns what connects to a node for its live messages.
+// StreamDialer returns a dialer for a node's live stream.
 func (r *Roles) Messages(node string) pull.Dialer { return r.dialer(node, ProtocolNATS) }
 
 func (r *Roles) dialer(node, protocol string) pull.Dialer {

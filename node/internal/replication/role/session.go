@@ -9,29 +9,29 @@ import (
 	"github.com/lsnode/lsnode/node/internal/replication/quorum"
 )
 
-// Session is this node's work as primary in one term.
+// Session is the state of one of this node's terms as primary.
 type Session struct {
 	*database.Session
-	Ctx     context.Context // ends with the term
-	End     func(why error) // has it end by itself, so that another node takes over
-	Barrier *quorum.Barrier // what a majority has on disk
-	Leaving atomic.Bool     // a switchover is under way: no write is to begin
+	Ctx     context.Context // canceled when the term ends
+	End     func(why error) // ends the term early, so that another node can take over
+	Barrier *quorum.Barrier // tracks which positions are durable on a quorum
+	Leaving atomic.Bool     // a switchover is in progress, so no new write may start
 	First   *FirstWrite
 
-	opened atomic.Bool // all databases were open for writing
+	opened atomic.Bool // see [Roles.Opened]
 }
 
-// FirstWrite is when an application's first commit of a term was captured.
+// FirstWrite records when the first application commit of a term was captured.
 type FirstWrite struct {
 	done atomic.Bool
-	At   time.Time     // valid once Came is closed
-	Came chan struct{} // closed then
+	At   time.Time     // valid once Captured is closed
+	Came chan struct{} // closed at the first commit
 }
 
-// NewFirstWrite returns that of a term that begins.
+// NewFirstWrite returns a FirstWrite for a new term.
 func NewFirstWrite() *FirstWrite { return &FirstWrite{Came: make(chan struct{})} }
 
-// Wrote is called for each captured transaction.
+// Record is called for each captured transaction. Only the first call has an effect.
 func (f *FirstWrite) Wrote() {
 	if f.done.Load() || !f.done.CompareAndSwap(false, true) {
 		return

@@ -14,12 +14,12 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/backoff"
 )
 
-// repairTries bounds how often a repair is tried before the damage is left to the
-// next look: about half a minute.
+// repairAttempts limits how often a repair is tried before the damage is left to the next check. With
+// backoff, the attempts take about half a minute.
 const repairTries = 20
 
-// Check examines the database and has what is damaged repaired. It returns what
-// was found, and whether that is what it should be now.
+// Check examines a database's file and repairs any damaged pages. It returns the damage found and whether
+// all of it was repaired. throttle is called between chunks to limit the read rate.
 func (v *Verifier) Check(ctx context.Context, d *database.Database,
 	rest func(context.Context, time.Duration)) (found *dbfile.Report, repaired bool, err error) {
 	if found, err = d.Examine(ctx, rest); err != nil {
@@ -70,11 +70,11 @@ func reasonOf(err error) string {
 	return err.Error()
 }
 
-// auditIdle is how long the audit waits when there is nothing to read.
+// minAuditPause is the minimum pause between two audit rounds.
 const auditIdle = time.Second
 
-// Audit reads all databases from disk, again and again, a round in the
-// configured time, and has repaired what is damaged. It returns when ctx ends.
+// Audit repeatedly checks all databases on disk and repairs any damage, until ctx is done. One round takes
+// about the configured audit interval.
 func (v *Verifier) Audit(ctx context.Context) error {
 	for ctx.Err() == nil {
 		began := time.Now()
@@ -84,15 +84,15 @@ func (v *Verifier) Audit(ctx context.Context) error {
 				v.Shared.Logger.Debug("audit", "database", d.Name, "error", err)
 			}
 		}
-		// Small databases are read at once; the round takes its time all the same.
+		// Small databases are read without pauses, so wait for the rest of the interval.
 		wait := max(auditIdle, v.Config.AuditInterval-time.Since(began))
 		backoff.Sleep(ctx, min(wait, v.Config.AuditInterval+auditIdle))
 	}
 	return nil
 }
 
-// slowly rests after a part so long that a round of all databases takes the
-// configured time.
+// auditThrottle sleeps after each chunk for long enough that reading all databases takes the audit
+// interval.
 func (v *Verifier) slowly(ctx context.Context, _ time.Duration) {
 	var bytes int64
 	for _, d := range v.Databases.All() {
@@ -106,7 +106,7 @@ func (v *Verifier) slowly(ctx context.Context, _ time.Duration) {
 	backoff.Sleep(ctx, time.Duration(float64(v.Config.AuditInterval)*dbfile.ExamineBytes/float64(bytes)))
 }
 
-// ExamineWritten looks at a file that somebody has written to, and has it repaired.
+// ExamineWritten checks and repairs a replica that another process has written to.
 func (v *Verifier) ExamineWritten(ctx context.Context, d *database.Database) {
 	if _, _, err := v.Check(ctx, d, dbfile.AtHalfSpeed); err != nil && ctx.Err() == nil {
 		v.Shared.Logger.Warn("examine a file that somebody has written to", "database", d.Name, "error", err)

@@ -10,10 +10,11 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// MethodPages asks a node for pages of its copy. Only primaries of earlier versions do.
+// MethodPages is the RPC that requests pages of a node's replica. Only primaries of earlier versions call
+// it.
 const MethodPages = "node.pages"
 
-// pagesBytes bounds the pages of one answer.
+// maxPagesBytes limits the page data in one response.
 const pagesBytes = 1 << 20
 
 type pagesRequest struct {
@@ -22,14 +23,15 @@ type pagesRequest struct {
 }
 
 type pagesAnswer struct {
-	Pages map[uint32][]byte `json:"pages"` // those that it has
+	Pages map[uint32][]byte `json:"pages"` // omits pages that do not exist or exceed the limit
 }
 
-// errSole says why nothing is repaired.
+// errSole reports that a primary's file cannot be repaired because no other node can take over.
 var errSole = errors.New("no other node can take over, and repair this one's file: lsnode rollback puts the database back as the archive has it")
 
-// repair has damaged pages repaired. A primary lets another node take over first: a file is repaired only while
-// nobody writes to it. On a follower whoever follows does it; if that takes long, it returns before.
+// repair starts the repair of damaged pages. A file is repaired only while no application writes to it, so
+// a primary only hands its role to another node. A follower passes the request to the database's worker,
+// and may return before a slow repair has finished.
 func (v *Verifier) repair(ctx context.Context, d *database.Database, found *dbfile.Report) error {
 	if r := v.Roles.Session(); r != nil {
 		if r.Sole() {
@@ -42,7 +44,7 @@ func (v *Verifier) repair(ctx context.Context, d *database.Database, found *dbfi
 	}
 	if done, follows := v.following.Distrust(d, found); follows {
 		if done != nil {
-			bounded, cancel := context.WithTimeout(ctx, dbfile.SettleWait) // the role may end meanwhile
+			bounded, cancel := context.WithTimeout(ctx, dbfile.SettleWait) // the worker may stop before it closes done
 			defer cancel()
 			select {
 			case <-done:
@@ -54,8 +56,8 @@ func (v *Verifier) repair(ctx context.Context, d *database.Database, found *dbfi
 	return errors.New("no primary is known")
 }
 
-// AnswerPages gives another node pages as they are here. That node knows what
-// they have to be.
+// HandlePages serves [MethodPages]. It returns the pages without verifying them, because the caller knows
+// their checksums.
 func (v *Verifier) AnswerPages(ctx context.Context, _ string, body []byte) (_ any, err error) {
 	var request pagesRequest
 	if err := rpc.Decode(body, &request); err != nil {

@@ -1,5 +1,5 @@
-// Package verify compares what the nodes have of a database, reads files from disk page by page, and
-// has what is damaged repaired from other nodes or the log.
+// Package verify compares the nodes' replicas of a database, checks files on disk page by page, and
+// initiates the repair of damaged pages.
 package verify
 
 import (
@@ -21,39 +21,39 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Verifier looks after what the databases' files hold.
+// Verifier checks the contents of a node's database files.
 type Verifier struct {
 	*role.Roles
 	following *replication.Follower
 
-	life context.Context // of deep looks: it ends when the node stops
+	life context.Context // parent context of deep checks; canceled by Close
 	end  context.CancelFunc
 	work sync.WaitGroup
 
 	mu    sync.Mutex
-	looks map[string]*deepLook // one a database at a time; guarded by mu
+	looks map[string]*deepLook // the latest deep check of each database; guarded by mu
 }
 
-// New returns what looks after the files of a node.
+// New returns a Verifier for this node.
 func New(r *role.Roles, following *replication.Follower) *Verifier {
 	life, end := context.WithCancel(context.Background())
 	return &Verifier{Roles: r, following: following, life: life, end: end, looks: map[string]*deepLook{}}
 }
 
-// Close ends the examinations that are under way. Nothing begins any more.
+// Close cancels the running deep checks and waits for them to stop.
 func (v *Verifier) Close() {
 	v.end()
 	v.work.Wait()
 }
 
-// MethodVerify asks a node what it has of a database at a position. A deep look
-// takes long: the same request is sent again until the answer is done.
+// MethodVerify is the RPC that asks a node for its state of a database at a position. A deep check takes
+// long, so the caller repeats the same request until the response has Done set.
 const MethodVerify = "node.verify"
 
 const (
-	// verifyStep bounds how long one request is worked on.
+	// requestTimeout limits how long a node works on one request.
 	verifyStep = 5 * time.Second
-	// verifyLife bounds a deep look, and how long its outcome is kept.
+	// deepCheckTimeout limits the duration of a deep check.
 	verifyLife = time.Hour
 )
 
@@ -61,28 +61,28 @@ type verifyRequest struct {
 	Database string `json:"database"`
 	Position string `json:"position"`
 	Deep     bool   `json:"deep"`
-	Run      string `json:"run"` // names the deep look
+	Run      string `json:"run"` // identifies the deep check across repeated requests
 }
 
-// verifyAnswer is what one node has.
+// verifyResponse is one node's state of a database.
 type verifyAnswer struct {
 	Done     bool              `json:"done"`
-	Position string            `json:"position"` // what its log has at that TXID
-	Sums     string            `json:"sums"`     // all page checksums together, at At
-	At       string            `json:"at"`       // where it stood when they were read
-	Pages    uint32            `json:"pages"`    // read from disk
+	Position string            `json:"position"` // the position in the node's log at the requested TXID
+	Sums     string            `json:"sums"`     // combined checksum of all pages, as of At
+	At       string            `json:"at"`       // the node's position when Sums was read
+	Pages    uint32            `json:"pages"`    // number of pages read from disk
 	Damaged  int               `json:"damaged"`
-	Named    map[uint32]string `json:"named,omitempty"` // some of the damaged pages
+	Named    map[uint32]string `json:"named,omitempty"` // up to maxListedPages damaged pages, with descriptions
 	Repaired bool              `json:"repaired"`
 	Error    string            `json:"error,omitempty"`
-	Untaken  bool              `json:"untaken,omitempty"` // it is a read replica that leaves this database out
+	// the node is a read replica that does not replicate this database
+	Untaken bool `json:"untaken,omitempty"`
 }
 
-// namedPages bounds the damaged pages that an answer names.
+// maxListedPages limits how many damaged pages a response lists.
 const namedPages = 20
 
-// deepLook is an examination that somebody asked for. It goes on when nobody
-// asks any more.
+// deepCheck is a requested check of all pages of a database. It continues even if the caller stops polling.
 type deepLook struct {
 	run    string
 	done   chan struct{}
@@ -128,8 +128,8 @@ func (v *Verifier) Verify(ctx context.Context, name string, deep bool) (api.Veri
 	return verified, nil
 }
 
-// verifyOn asks one node, this one too, until it is done, and judges the answer. It reports false
-// for a read replica that does not take the database.
+// verifyOn polls one node, which may be this one, until it is done, and compares its response with pos.
+// replicates is false for a read replica that does not replicate the database.
 func (v *Verifier) verifyOn(ctx context.Context, id string, request verifyRequest,
 	pos walstream.Position) (found api.VerifiedNode, takes bool) {
 	var answer verifyAnswer
@@ -163,7 +163,7 @@ func (v *Verifier) verifyOn(ctx context.Context, id string, request verifyReques
 	return found, true
 }
 
-// AnswerVerify is the side of the node that is asked.
+// HandleVerify serves [MethodVerify].
 func (v *Verifier) AnswerVerify(ctx context.Context, _ string, body []byte) (any, error) {
 	var request verifyRequest
 	if err := rpc.Decode(body, &request); err != nil {
@@ -172,8 +172,8 @@ func (v *Verifier) AnswerVerify(ctx context.Context, _ string, body []byte) (any
 	return v.verifyHere(ctx, request), nil
 }
 
-// verifyHere waits until this node stands at the position and says what it has
-// then. It answers within a bounded time, done or not.
+// verifyLocal waits until this node has reached the requested position and returns its state. If that or a
+// deep check takes longer than requestTimeout, it returns a response without Done.
 func (v *Verifier) verifyHere(ctx context.Context, request verifyRequest) verifyAnswer {
 	ctx, cancel := context.WithTimeout(ctx, verifyStep)
 	defer cancel()
@@ -220,16 +220,15 @@ func (v *Verifier) verified(ctx context.Context, request verifyRequest) (verifyA
 	}
 	at, _ := v.Shared.TXLog.Floor(d.Name, goal)
 	if first := v.Shared.TXLog.First(d.Name); at.IsZero() && !first.IsZero() {
-		// A repair has begun the log anew beyond the position: there is nothing to
-		// compare at it, and what the file holds now is compared by its checksum.
+		// A repair has restarted the log after the requested position, so the log has nothing to compare there. The
+		// file is still verified by its current checksum.
 		at = goal
 	}
 	answer.Position = at.String()
 	return answer, nil
 }
 
-// begin starts an examination of a database, or returns the one of that name
-// that was started before.
+// startDeepCheck starts a deep check of a database, or returns the existing one with the same run ID.
 func (v *Verifier) begin(d *database.Database, run string) *deepLook {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -247,8 +246,7 @@ func (v *Verifier) begin(d *database.Database, run string) *deepLook {
 	return look
 }
 
-// lookDeep reads all pages of a database from disk and repairs those that are
-// damaged.
+// runDeepCheck reads all pages of a database from disk and repairs the damaged ones.
 func (v *Verifier) lookDeep(ctx context.Context, d *database.Database) verifyAnswer {
 	found, repaired, err := v.Check(ctx, d, dbfile.AtHalfSpeed)
 	answer := verifyAnswer{Done: true, Repaired: repaired}
