@@ -24,14 +24,14 @@ func (n *Node) Status(context.Context) api.Status {
 	s := n.cluster.State()
 	report := api.Status{
 		Cluster: n.cluster.ID(), Node: n.cfg.Name, ID: n.cluster.Self(),
-		Role: n.roles.Shown(), Epoch: s.Epoch, Guard: n.guardStatus(), Paused: n.pauseStatus(), Token: n.tokenStatus(),
+		Role: n.roles.Reported(), Epoch: s.Epoch, Guard: n.guardStatus(), Paused: n.pauseStatus(), Token: n.tokenStatus(),
 	}
 	primary := n.roles.Primary()
 	report.Primary, report.Awaits = s.Nodes[primary].Name, s.Nodes[n.cluster.Awaits()].Name
 	voters := n.cluster.Voters()
 	for _, m := range s.Members() {
 		report.Nodes = append(report.Nodes, api.Node{
-			Name: m.Name, ID: m.ID, Address: m.Address, HTTP: m.HTTP, Role: n.roles.Of(m.ID, primary),
+			Name: m.Name, ID: m.ID, Address: m.Address, HTTP: m.HTTP, Role: n.roles.MemberRole(m.ID, primary),
 			Voter: slices.Contains(voters, m.ID), Alive: m.ID == n.cluster.Self() || n.cluster.Alive(m.ID),
 			Version: n.cluster.Version(m.ID),
 		})
@@ -90,7 +90,7 @@ func (n *Node) Ready() error {
 		return errors.Join(errs...)
 	}
 	message := "waiting for the application to make " + strings.Join(unmade, ", ")
-	if n.roles.Now() != cluster.RolePrimary {
+	if n.roles.Current() != cluster.RolePrimary {
 		message += " on the primary"
 	}
 	if len(errs) > 0 {
@@ -102,10 +102,10 @@ func (n *Node) Ready() error {
 // unmade tells whether no application has made a database yet, as far as this node knows: on a
 // follower, that the cluster's primary has none of that name.
 func (n *Node) unmade(d *database.Database) bool {
-	if n.roles.Now() == cluster.RolePrimary {
+	if n.roles.Current() == cluster.RolePrimary {
 		return d.Progress.NotCreated()
 	}
-	return n.roles.Now() == cluster.RoleFollower && n.roles.Primary() != "" && n.shared.TXLog.Last(d.Name).IsZero() &&
+	return n.roles.Current() == cluster.RoleFollower && n.roles.Primary() != "" && n.shared.TXLog.Last(d.Name).IsZero() &&
 		!slices.Contains(n.cluster.State().Databases, d.Name)
 }
 
@@ -117,7 +117,7 @@ func (n *Node) owed() map[string]bool {
 	for _, d := range n.databases.All() {
 		owed[d.Name] = true
 	}
-	if n.roles.Now() == cluster.RolePrimary {
+	if n.roles.Current() == cluster.RolePrimary {
 		for name := range n.registry.Local() {
 			owed[name] = owed[name] || !n.cluster.State().IsUnregistered(name)
 		}

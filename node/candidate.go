@@ -104,7 +104,7 @@ func (n *Node) advance(ctx context.Context, d *database.Database, epoch walstrea
 	// another node is let lead instead.
 	var nobodyElse func(context.Context) bool
 	if own {
-		nobodyElse = func(ctx context.Context) bool { return !n.others.HaveCopy(ctx, d.Name) }
+		nobodyElse = func(ctx context.Context) bool { return !n.others.AnyHasReplica(ctx, d.Name) }
 	}
 	repair, err := d.SettleCandidate(ctx, line, catalog.FenceWait, nobodyElse)
 	if errors.Is(err, dbfile.ErrAbsent) && alone {
@@ -117,7 +117,7 @@ func (n *Node) advance(ctx context.Context, d *database.Database, epoch walstrea
 		return err
 	}
 	err = n.fetchTarget(ctx, d, epoch, line, target, repair)
-	if err != nil && own && n.others.NobodyHas(ctx, d) {
+	if err != nil && own && n.others.NoneHasReplica(ctx, d) {
 		d.Progress.SetState(api.StateRefused, database.ErrLost)
 		return database.ErrLost
 	}
@@ -163,7 +163,7 @@ func (n *Node) fetchTarget(ctx context.Context, d *database.Database, epoch wals
 
 func (n *Node) fetchFrom(ctx context.Context, d *database.Database, epoch walstream.Epoch, line state.Line,
 	target promote.Target, from string, repair *bool) error {
-	dial := n.roles.Pull(from)
+	dial := n.roles.PullDialer(from)
 	if *repair {
 		if err := d.RestoreReplica(ctx, epoch, dial, line); err != nil {
 			return err

@@ -171,7 +171,7 @@ func (r *Running) watch() {
 // change says what the node is now.
 func (n *Node) change() Change {
 	s := n.cluster.State()
-	return Change{Role: n.roles.Shown(), Epoch: s.Epoch, Primary: s.Nodes[n.roles.Primary()].Name}
+	return Change{Role: n.roles.Reported(), Epoch: s.Epoch, Primary: s.Nodes[n.roles.Primary()].Name}
 }
 
 // Status returns what the node knows, as GET /v1/status does.

@@ -25,7 +25,7 @@ func (n *Node) openMetrics() *metrics.Metrics {
 
 // followers returns where the followers stand, on the primary.
 func (n *Node) followers() (all []metrics.Follower) {
-	if n.roles.Now() != cluster.RolePrimary {
+	if n.roles.Current() != cluster.RolePrimary {
 		return nil
 	}
 	own, s := n.heartbeats.Ends().Positions, n.cluster.State()

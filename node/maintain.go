@@ -50,7 +50,7 @@ func (n *Node) Register(ctx context.Context, name, path string) (err error) {
 		return fmt.Errorf("register %s: %w: a database of this name is registered already", name, api.ErrRefused)
 	}
 	if again {
-		if err := n.others.GoesOnHere(ctx, name, r.Epoch); err != nil {
+		if err := n.others.CheckCanReregister(ctx, name, r.Epoch); err != nil {
 			return fmt.Errorf("register %s: %w", name, err)
 		}
 	}

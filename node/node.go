@@ -33,7 +33,7 @@ type Node struct {
 	disks      *disk.Disks
 	metrics    *metrics.Metrics
 	heartbeats *replication.Heartbeats
-	confirmer  *replication.Confirmer
+	confirmer  *replication.Syncer
 	guardErr   error // why this node can't have a guard
 	app        *app.Supervisor
 	hooks      *hook.Runner // nil: none are configured
@@ -56,7 +56,7 @@ type Node struct {
 
 	verifier *verify.Verifier
 	archives *archiving.Archives
-	others   *replication.Others
+	others   *replication.Peers
 	initial  *initial.Files
 	vote     *voter.Archive // what the archive does where it votes
 

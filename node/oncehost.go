@@ -54,7 +54,7 @@ func (h onceHost) Names() (self, primary string) {
 // Term returns this node's term once its databases are open.
 func (h onceHost) Term() (epoch uint64, over <-chan struct{}, ok bool) {
 	r := h.roles.Session()
-	if r == nil || h.roles.Now() != cluster.RolePrimary || !h.roles.Opened() {
+	if r == nil || h.roles.Current() != cluster.RolePrimary || !h.roles.Opened() {
 		return 0, nil, false
 	}
 	return uint64(r.Epoch), r.Ctx.Done(), true
@@ -123,7 +123,7 @@ func (h onceHost) CatchUp(ctx context.Context) error {
 	if primary == "" {
 		return api.ErrNoPrimary
 	}
-	heads, err := pull.NewClient(pull.ClientConfig{Dial: h.roles.Pull(primary), Logger: h.shared.Logger}).Heads(ctx)
+	heads, err := pull.NewClient(pull.ClientConfig{Dial: h.roles.PullDialer(primary), Logger: h.shared.Logger}).Heads(ctx)
 	if err != nil {
 		return err
 	}

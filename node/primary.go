@@ -42,10 +42,10 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 	}
 	defer func() { err = errors.Join(err, done()) }()
 	n.metrics.Took(cluster.RolePrimary)
-	defer n.roles.Elected(&r.Lease)()
+	defer n.roles.SetLease(&r.Lease)()
 	first := role.NewFirstWrite()
 	current := &role.Session{First: first, Session: &database.Session{
-		Epoch: walstream.Epoch(r.Epoch), AfterSwitchover: r.Chosen, Publisher: publisher, OnWrite: first.Wrote,
+		Epoch: walstream.Epoch(r.Epoch), AfterSwitchover: r.Chosen, Publisher: publisher, OnWrite: first.Record,
 		Valid: func() bool { return r.Lease.Valid() && !n.shared.Guard.Fenced(r.Epoch) },
 		Register: func(ctx context.Context, db string) error {
 			return n.cluster.BeginDatabase(ctx, db, n.databases.FileName(db), r.Epoch)
@@ -58,25 +58,25 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 			if _, promoted := r.Start[db]; promoted || n.shared.TXLog.Last(db).Epoch == walstream.Epoch(r.Epoch) {
 				return nil
 			}
-			if err := n.others.NobodyIsAhead(ctx, db); err != nil {
+			if err := n.others.CheckNoneAhead(ctx, db); err != nil {
 				return err
 			}
 			return n.cluster.ResumeDatabase(ctx, db, r.Epoch, n.shared.TXLog.Last(db))
 		},
 		Sole:     n.cluster.SoleVoter,
 		Compare:  n.compareFiles,
-		HandOver: func(ctx context.Context) error { return n.others.LeaveTo(ctx, "") },
-		Fetch:    func(ctx context.Context, d *database.Database) error { return n.others.FetchFirst(ctx, d, r) },
+		HandOver: func(ctx context.Context) error { return n.others.HandOverTo(ctx, "") },
+		Fetch:    func(ctx context.Context, d *database.Database) error { return n.others.FetchMissing(ctx, d, r) },
 	}}
 	ask, await := n.vote.BeginTerm(current)
 	current.Barrier = quorum.NewBarrier(current.Epoch, n.cluster.Self(), r.Voters, ask)
 	current.Barrier.Await = await
-	current.Barrier.Keepers = func(voters []string) []string { return n.cluster.State().Keepers(voters) }
+	current.Barrier.DataVoters = func(voters []string) []string { return n.cluster.State().Keepers(voters) }
 	current.Barrier.Replicated = func(db string) bool {
 		_, is := slices.BinarySearch(n.cluster.State().Databases, db)
 		return is
 	}
-	current.Barrier.Hopeless = func(have, voters []string) error { return n.errFewCopies(r.Silent, have, voters) }
+	current.Barrier.CheckReachable = func(have, voters []string) error { return n.errFewCopies(r.Silent, have, voters) }
 	if current.Archiver, err = n.archives.NewArchiver(current); err != nil {
 		n.log.Error("this node archives nothing in this term", "epoch", r.Epoch, "error", err)
 	}
@@ -90,7 +90,7 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 	group, ctx := errgroup.WithContext(ctx)
 	current.Ctx = ctx
 	n.handed.Store(false)
-	over := n.roles.Begin(current)
+	over := n.roles.SetSession(current)
 	defer n.vote.EndTerm()
 	defer current.Barrier.Close()
 	defer over()
@@ -118,7 +118,7 @@ func (n *Node) compareFiles(ctx context.Context, d *database.Database) error {
 	if err != nil || holder.ID == "" {
 		return err
 	}
-	return &dbfile.Undecided{Reason: n.others.LeaveToHolder(ctx, d, holder.ID, holder.Chosen).Error(),
+	return &dbfile.Undecided{Reason: n.others.HandOverToHolder(ctx, d, holder.ID, holder.Chosen).Error(),
 		Blocking: len(n.cluster.State().Databases) == 0}
 }
 
@@ -184,7 +184,7 @@ func (n *Node) registerAnew(ctx context.Context, vacant map[string]bool) {
 			continue
 		}
 		err := errOldCopies
-		if n.others.NobodyHasFile(ctx, name) {
+		if n.others.NoneHasFile(ctx, name) {
 			err = n.goOn(ctx, name)
 		}
 		if err != nil {
@@ -253,7 +253,7 @@ func (n *Node) Handover(ctx context.Context, target string) (err error) {
 	if err := h.Drain(ctx, n.databases.All()); err != nil {
 		return err
 	}
-	if err := n.others.ReachBoth(ctx, target); err != nil {
+	if err := n.others.SyncWith(ctx, target); err != nil {
 		return err
 	}
 	r.HandingOver.Store(true)

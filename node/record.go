@@ -31,7 +31,7 @@ func (n *Node) tellTerm(ctx context.Context, r *role.Session, stopped time.Time)
 	}
 	n.record(ctx, o)
 	select {
-	case <-r.First.Came:
+	case <-r.First.Captured:
 		n.record(ctx, state.Opened{Epoch: uint64(r.Epoch), Wrote: r.First.At})
 	case <-ctx.Done():
 	}

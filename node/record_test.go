@@ -9,14 +9,14 @@ import (
 func TestFirstWrite(t *testing.T) {
 	f := role.NewFirstWrite()
 	select {
-	case <-f.Came:
+	case <-f.Captured:
 		t.Fatal("nothing was written yet")
 	default:
 	}
-	f.Wrote()
+	f.Record()
 	first := f.At
-	f.Wrote()
-	<-f.Came
+	f.Record()
+	<-f.Captured
 	if f.At != first {
 		t.Error("the second write is taken for the first")
 	}

@@ -13,8 +13,8 @@ var ErrMajority = replication.ErrMajority
 
 // What a recovery finds: see package survey.
 type (
-	Standing = quorum.Standing
-	Surveyed = replication.Surveyed
+	Standing = quorum.LastTxn
+	Surveyed = replication.SurveyedNode
 	Survey   = replication.Survey
 )
 

@@ -71,7 +71,7 @@ func (n *Node) tokenStatus() api.Token {
 
 // tokensChanged rekeys the live stream and ends the HTTP requests whose token is no longer accepted.
 func (n *Node) tokensChanged(tokens []secure.Token) {
-	n.stream.Rekeyed(tokens)
+	n.stream.SetTokens(tokens)
 	n.http.Access.Recheck()
 }
 

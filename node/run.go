@@ -196,9 +196,9 @@ func (n *Node) assemble(seals *sealed.Keys) {
 	n.verifier = verify.New(n.roles, n.following)
 	n.overviews = status.NewOverviews(n.roles, n.archives)
 	n.heartbeats = replication.NewHeartbeats(n.roles, n.stream, n.following)
-	n.confirmer = replication.NewConfirmer(n.roles, n.heartbeats, n.following)
+	n.confirmer = replication.NewSyncer(n.roles, n.heartbeats, n.following)
 	n.feeds = cdc.New(n.roles, n.confirmer)
-	n.others = &replication.Others{Roles: n.roles}
+	n.others = &replication.Peers{Roles: n.roles}
 	n.initial = initial.New(n.roles)
 }
 
@@ -264,16 +264,16 @@ func (n *Node) handle() error {
 		return err
 	}
 	n.initial.Handle()
-	ends := &quorum.Answerer{Shared: n.shared, Ends: n.heartbeats.Ends, Hear: n.heartbeats.Hear,
+	ends := &quorum.Responder{Shared: n.shared, Ends: n.heartbeats.Ends, OnHeartbeat: n.heartbeats.Receive,
 		Inventory: n.others.Inventory}
 	ends.Handle(n.cluster.Server)
-	n.cluster.Server.Handle(verify.MethodPages, n.verifier.AnswerPages)
-	n.cluster.Server.Handle(verify.MethodVerify, n.verifier.AnswerVerify)
-	n.cluster.Server.Handle(replication.MethodDrill, replication.NewDriller(n.roles, n.CaughtUp).Answer)
-	n.cluster.Server.Handle(replication.MethodFinal, n.confirmer.AnswerFinal)
+	n.cluster.Server.Handle(verify.MethodPages, n.verifier.HandlePages)
+	n.cluster.Server.Handle(verify.MethodVerify, n.verifier.HandleVerify)
+	n.cluster.Server.Handle(replication.MethodDrill, replication.NewDriller(n.roles, n.CaughtUp).HandleDrill)
+	n.cluster.Server.Handle(replication.MethodCommitted, n.confirmer.HandleCommitted)
 	n.cluster.Server.Handle(replication.MethodOverview, n.overviews.Answer)
-	n.cluster.Server.Handle(replication.MethodReseed, n.following.AnswerReseed)
-	n.cluster.Server.Handle(replication.MethodStood, n.following.AnswerStood)
+	n.cluster.Server.Handle(replication.MethodReseed, n.following.HandleReseed)
+	n.cluster.Server.Handle(replication.MethodLookupChecksum, n.following.HandleLookupChecksum)
 	n.cluster.Server.Handle(archiving.MethodTestRestore, n.archives.HandleTestRestore)
 	n.cluster.Server.Handle(archiving.MethodVerdict, n.archives.HandleVerdict)
 	n.cluster.Handle(role.ProtocolPull, func(conn net.Conn, from string) {

@@ -135,7 +135,7 @@ func (n *Node) replicateTail(ctx context.Context, r *role.Session) (behind []str
 	ctx, cancel := context.WithTimeout(ctx, tailWait)
 	defer cancel()
 	for name, pos := range n.heartbeats.Ends().Positions {
-		r.Barrier.Has(n.cluster.Self(), map[string]walstream.Position{name: pos})
+		r.Barrier.MarkDurable(n.cluster.Self(), map[string]walstream.Position{name: pos})
 		if _, err := r.Barrier.Wait(ctx, r.Ctx, name, pos); err != nil {
 			behind = append(behind, name)
 		}

@@ -35,7 +35,7 @@ func (n *Node) tellReady(ctx context.Context) error {
 	if n.cfg.HTTPCert != "" {
 		scheme = "https://"
 	}
-	n.log.Info("ready", "node", n.cfg.Name, "role", n.roles.Shown(), "databases", len(n.databases.ClusterDatabases()),
+	n.log.Info("ready", "node", n.cfg.Name, "role", n.roles.Reported(), "databases", len(n.databases.ClusterDatabases()),
 		"page", scheme+page+"/")
 	s := n.cluster.State()
 	if len(s.Nodes) != 1 || n.cfg.Embedded || ctx.Err() != nil {
@@ -51,7 +51,7 @@ func (n *Node) tellReady(ctx context.Context) error {
 // settled tells whether this node has come into its role, as far as it can without an
 // application.
 func (n *Node) settled() bool {
-	switch n.roles.Shown() {
+	switch n.roles.Reported() {
 	case api.Role(cluster.RolePrimary):
 		return true
 	case api.Role(cluster.RoleFollower), api.RoleWitness:

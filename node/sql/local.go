@@ -20,7 +20,7 @@ import (
 // handover only requests in an open transaction, as indicated by open, may write.
 func (s *Service) writable(open bool) *role.Session {
 	t := s.Session()
-	if t == nil || s.Now() != cluster.RolePrimary || !s.termActive(t) || t.Leaving.Load() && !open {
+	if t == nil || s.Current() != cluster.RolePrimary || !s.termActive(t) || t.Leaving.Load() && !open {
 		return nil
 	}
 	return t

@@ -123,7 +123,7 @@ func (r *router) Dial(ctx context.Context, node string) (net.Conn, error) {
 func (r *router) View() proxy.View {
 	v := proxy.View{Changed: r.Cluster.Changed(), Primary: r.Roles.Primary()}
 	term := r.Roles.Session()
-	if term != nil && r.Roles.Now() == cluster.RolePrimary && !term.Leaving.Load() && term.Valid() && r.Roles.Opened() &&
+	if term != nil && r.Roles.Current() == cluster.RolePrimary && !term.Leaving.Load() && term.Valid() && r.Roles.Opened() &&
 		!r.ending.Load() && r.Writes(uint64(term.Epoch)) {
 		v.Writable = uint64(term.Epoch)
 	}

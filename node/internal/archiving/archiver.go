@@ -118,7 +118,7 @@ func (a *archiverNode) Majority(ctx context.Context, db string) (walstream.Posit
 	if err := a.archives.Shared.TXLog.Sync(ctx); err != nil {
 		return pos, err
 	}
-	r.Barrier.Has(a.archives.Cluster.Self(), map[string]walstream.Position{db: pos})
+	r.Barrier.MarkDurable(a.archives.Cluster.Self(), map[string]walstream.Position{db: pos})
 	if _, err := r.Barrier.Wait(ctx, r.Ctx, db, pos); err != nil {
 		return pos, err
 	}

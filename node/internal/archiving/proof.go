@@ -62,7 +62,7 @@ var errSuperseded = errors.New("this node is not primary any more, or the change
 // confirms the renewal to the cluster.
 func (a *Archives) renewProofsOnce(ctx context.Context) error {
 	r := a.Cluster.State().Rotation()
-	if r == nil || !r.WaitsForArchive() || a.Roles.Now() != cluster.RolePrimary {
+	if r == nil || !r.WaitsForArchive() || a.Roles.Current() != cluster.RolePrimary {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, proofTimeout)
@@ -100,7 +100,7 @@ func (a *Archives) renewProof(ctx context.Context, r *state.Rotation, url string
 	}
 	checkCurrent := func() error {
 		now := a.Cluster.State().Rotation()
-		if now == nil || now.To != r.To || now.Phase != r.Phase || a.Roles.Now() != cluster.RolePrimary {
+		if now == nil || now.To != r.To || now.Phase != r.Phase || a.Roles.Current() != cluster.RolePrimary {
 			return errSuperseded
 		}
 		return nil

@@ -24,14 +24,14 @@ import (
 type Feeds struct {
 	*role.Roles
 	*senders
-	confirmer *replication.Confirmer
+	confirmer *replication.Syncer
 
 	mu  sync.Mutex
 	all map[string]*runningFeed // guarded by mu
 }
 
 // New returns the Feeds of a node. Call Run to maintain the change logs and Send to deliver them.
-func New(r *role.Roles, c *replication.Confirmer) *Feeds {
+func New(r *role.Roles, c *replication.Syncer) *Feeds {
 	f := &Feeds{Roles: r, confirmer: c, all: map[string]*runningFeed{}}
 	f.senders = &senders{feeds: f}
 	f.SetReceivers(r.Config.ChangesTo)
@@ -117,7 +117,7 @@ func (f *Feeds) startFeed(ctx context.Context, name string) {
 		KeepFor: f.Config.ChangesKeep, KeepBytes: f.Config.ChangesBytes,
 	})}
 	k.done.Go(func() { k.Run(ctx) })
-	k.done.Go(func() { f.confirmer.Hear(ctx, name, k.HasReaders) })
+	k.done.Go(func() { f.confirmer.WatchCommitted(ctx, name, k.HasReaders) })
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.all[name] = k
@@ -207,7 +207,7 @@ func (f feedSource) Final() (walstream.Position, <-chan struct{}) {
 // follower, or the transaction log has grown by a quarter of its size limit.
 func (f feedSource) CanPause(at walstream.Position) bool {
 	n := f.feeds
-	return n.Session() != nil && len(n.Copying()) > 0 && n.Shared.TXLog.Grown(f.name, at) < n.Config.LogBytes/4
+	return n.Session() != nil && len(n.LiveDataPeers()) > 0 && n.Shared.TXLog.Grown(f.name, at) < n.Config.LogBytes/4
 }
 
 // Snapshot implements [changelog.Database].

@@ -22,7 +22,7 @@ const (
 	// drillDelay gives the response time to reach the caller before the process dies.
 	drillDelay = 50 * time.Millisecond
 	// drillReadyTimeout is how long a drill waits for the other voters to be able to take over.
-	drillPatience = 2 * time.Second
+	drillReadyTimeout = 2 * time.Second
 )
 
 // drillRequest names the epoch to end, so that a later term is not affected.
@@ -55,7 +55,7 @@ func (d *Driller) Run(ctx context.Context) (api.Killed, error) {
 
 // HandleDrill serves [MethodDrill]. It rejects the request if the other voters could not elect a new
 // primary.
-func (d *Driller) Answer(ctx context.Context, from string, body []byte) (any, error) {
+func (d *Driller) HandleDrill(ctx context.Context, from string, body []byte) (any, error) {
 	var r drillRequest
 	if err := json.Unmarshal(body, &r); err != nil {
 		return nil, fmt.Errorf("decode request: %w", err)
@@ -67,7 +67,7 @@ func (d *Driller) Answer(ctx context.Context, from string, body []byte) (any, er
 	if term == nil || uint64(term.Epoch) != r.Epoch || d.Cluster.Role() != cluster.RolePrimary {
 		return nil, fmt.Errorf("node %s is not primary in epoch %d", d.Config.Name, r.Epoch)
 	}
-	if err := d.awaitExpendable(ctx); err != nil {
+	if err := d.awaitCanFailOver(ctx); err != nil {
 		return nil, err
 	}
 	d.Shared.Logger.Warn("a drill was asked for: this process kills itself now, as a crash would", "epoch", r.Epoch, "by", from)
@@ -77,11 +77,11 @@ func (d *Driller) Answer(ctx context.Context, from string, body []byte) (any, er
 
 // awaitCanFailOver polls checkCanFailOver for up to drillReadyTimeout. One check is not enough: under a
 // steady stream of syncs, each follower is slightly behind most of the time.
-func (d *Driller) awaitExpendable(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, drillPatience)
+func (d *Driller) awaitCanFailOver(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, drillReadyTimeout)
 	defer cancel()
 	for {
-		if err := d.expendable(); err == nil || !backoff.Sleep(ctx, time.Millisecond) {
+		if err := d.checkCanFailOver(); err == nil || !backoff.Sleep(ctx, time.Millisecond) {
 			return err
 		}
 	}
@@ -89,16 +89,16 @@ func (d *Driller) awaitExpendable(ctx context.Context) error {
 
 // checkCanFailOver returns nil if enough other voters are reachable and caught up to elect a primary
 // without this node.
-func (d *Driller) expendable() error {
-	voters, left := d.Cluster.Voters(), 0
+func (d *Driller) checkCanFailOver() error {
+	voters, available := d.Cluster.Voters(), 0
 	for _, id := range voters {
 		if id != d.Cluster.Self() && (d.caughtUp(id) || d.Cluster.State().IsWitness(id) && d.Cluster.Alive(id) ||
 			archivevoter.Is(id) && d.Cluster.ArchiveVote().Err == nil) {
-			left++
+			available++
 		}
 	}
-	if left <= len(voters)/2 {
-		return fmt.Errorf("too few others answer and have caught up, %d of %d voters: they could elect nobody", left,
+	if available <= len(voters)/2 {
+		return fmt.Errorf("too few others answer and have caught up, %d of %d voters: they could elect nobody", available,
 			len(voters))
 	}
 	return nil

@@ -20,29 +20,29 @@ import (
 // and FetchMissing fetches it from another node. Otherwise another node may have a file that was placed
 // there before the cluster existed. FetchMissing then hands the primary role to that node, because only a
 // primary adopts a file. It returns [database.ErrNoSource] if no responding node has the database.
-func (o *Others) FetchFirst(ctx context.Context, d *database.Database, r cluster.PrimaryTerm) error {
+func (o *Peers) FetchMissing(ctx context.Context, d *database.Database, r cluster.PrimaryTerm) error {
 	if len(o.Cluster.State().Nodes) < 2 {
 		return database.ErrNoSource
 	}
-	all := o.standings(ctx)
+	all := o.inventories(ctx)
 	if slices.Contains(o.Cluster.State().Databases, d.Name) {
-		return o.fetchBegun(ctx, d, r, all)
+		return o.fetchRegistered(ctx, d, r, all)
 	}
-	var with []string
+	var holders []string
 	for id, s := range all {
 		// A node that has it in its log crashed or lost its lease before it could register the database.
-		if _, begun := s.Databases[d.Name]; begun || slices.Contains(s.Files, d.Name) {
-			with = append(with, id)
+		if _, logged := s.Databases[d.Name]; logged || slices.Contains(s.Files, d.Name) {
+			holders = append(holders, id)
 		}
 	}
-	switch len(with) {
+	switch len(holders) {
 	case 0:
 		return database.ErrNoSource
 	case 1:
-		return o.LeaveToHolder(ctx, d, with[0], false)
+		return o.HandOverToHolder(ctx, d, holders[0], false)
 	}
 	var names []string
-	for _, id := range with {
+	for _, id := range holders {
 		names = append(names, o.Cluster.State().Nodes[id].Name)
 	}
 	slices.Sort(names)
@@ -53,9 +53,9 @@ func (o *Others) FetchFirst(ctx context.Context, d *database.Database, r cluster
 // HandOverToHolder switches over to the node that has the file of a new database, since only a primary
 // adopts a file. It always returns an error, because this node cannot proceed with the database. A sole
 // voter that already serves databases keeps its role, unless the operator has chosen the holder.
-func (o *Others) LeaveToHolder(ctx context.Context, d *database.Database, holder string, chosen bool) error {
+func (o *Peers) HandOverToHolder(ctx context.Context, d *database.Database, holder string, chosen bool) error {
 	name := o.Cluster.State().Nodes[holder].Name
-	if own := o.takingIn(ctx); own != "" {
+	if own := o.pendingAdoption(ctx); own != "" {
 		return fmt.Errorf("node %s has a file of %s with rows: it becomes primary once this node has adopted %s",
 			name, d.Name, own)
 	}
@@ -63,20 +63,20 @@ func (o *Others) LeaveToHolder(ctx context.Context, d *database.Database, holder
 	if chosen || len(o.Cluster.State().Databases) == 0 {
 		switchover = o.Cluster.TransferPrimary
 	}
-	failed := cmp.Or(leave(ctx, holder, switchover), ctx.Err())
+	failed := cmp.Or(handOver(ctx, holder, switchover), ctx.Err())
 	return fmt.Errorf("node %s has a file of %s with rows and must become primary: %w", name, d.Name,
 		failed)
 }
 
 // NoneHasReplica reports whether this node and all responding nodes lack a replica of the database. A log
 // alone is not enough to rebuild one.
-func (o *Others) NobodyHas(ctx context.Context, d *database.Database) bool {
-	return d.LacksReplica() && !o.HaveCopy(ctx, d.Name)
+func (o *Peers) NoneHasReplica(ctx context.Context, d *database.Database) bool {
+	return d.LacksReplica() && !o.AnyHasReplica(ctx, d.Name)
 }
 
 // AnyHasReplica reports whether another responding node has a usable replica of the database.
-func (o *Others) HaveCopy(ctx context.Context, name string) bool {
-	for _, s := range o.standings(ctx) {
+func (o *Peers) AnyHasReplica(ctx context.Context, name string) bool {
+	for _, s := range o.inventories(ctx) {
 		if _, logged := s.Databases[name]; logged && !slices.Contains(s.Lacks, name) {
 			return true
 		}
@@ -85,7 +85,7 @@ func (o *Others) HaveCopy(ctx context.Context, name string) bool {
 }
 
 // AllAlive reports whether all other members except witnesses appear to be alive.
-func (o *Others) AllAlive() bool {
+func (o *Peers) AllAlive() bool {
 	for id, n := range o.Cluster.State().Nodes {
 		if id != o.Cluster.Self() && !n.Witness && !o.Cluster.Alive(id) {
 			return false
@@ -96,7 +96,7 @@ func (o *Others) AllAlive() bool {
 
 // pendingAdoption returns the name of a database that this primary is about to adopt, or "". Handing over
 // before then would abort the adoption, and the other node would hand the role straight back.
-func (o *Others) takingIn(ctx context.Context) string {
+func (o *Peers) pendingAdoption(ctx context.Context) string {
 	s := o.Cluster.State()
 	for name := range o.Databases.Registry.Local() {
 		d := o.Databases.Known(name)
@@ -112,7 +112,7 @@ func (o *Others) takingIn(ctx context.Context) string {
 }
 
 // fetchRegistered fetches a registered database from the other nodes, trying the most advanced one first.
-func (o *Others) fetchBegun(ctx context.Context, d *database.Database, r cluster.PrimaryTerm,
+func (o *Peers) fetchRegistered(ctx context.Context, d *database.Database, r cluster.PrimaryTerm,
 	all map[string]quorum.Inventory) error {
 	var ids []string
 	for id, s := range all {
@@ -126,7 +126,7 @@ func (o *Others) fetchBegun(ctx context.Context, d *database.Database, r cluster
 	})
 	err := database.ErrNoSource
 	for _, from := range ids {
-		if err = d.RestoreReplica(ctx, walstream.Epoch(r.Epoch), o.Pull(from), o.Cluster.State().Line()); err == nil {
+		if err = d.RestoreReplica(ctx, walstream.Epoch(r.Epoch), o.PullDialer(from), o.Cluster.State().Line()); err == nil {
 			d.Logger.Info("got a database from the only node that had it", "database", d.Name,
 				"node", o.Cluster.State().Nodes[from].Name)
 			return nil
@@ -138,11 +138,11 @@ func (o *Others) fetchBegun(ctx context.Context, d *database.Database, r cluster
 // HandOverTo starts a switchover to node, or to the best candidate if node is "". It returns nil when ctx
 // is done, which happens when this node's term ends, or an error if the switchover fails. It does not wait
 // for the switchover to complete, because the switchover waits for the caller to return.
-func (o *Others) LeaveTo(ctx context.Context, node string) error {
-	return leave(ctx, node, o.Cluster.Switchover)
+func (o *Peers) HandOverTo(ctx context.Context, node string) error {
+	return handOver(ctx, node, o.Cluster.Switchover)
 }
 
-func leave(ctx context.Context, node string, switchover func(context.Context, string) error) error {
+func handOver(ctx context.Context, node string, switchover func(context.Context, string) error) error {
 	failed := make(chan error, 1)
 	go func() { // exits at the latest when the switchover times out
 		if err := switchover(context.WithoutCancel(ctx), node); err != nil {

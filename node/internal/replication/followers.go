@@ -11,20 +11,20 @@ import (
 )
 
 // followerExpiry is how long a follower's last reported positions remain visible.
-const followerForgotten = time.Minute
+const followerExpiry = time.Minute
 
 // followerTracker records, on the primary, each follower's last heartbeat response. It is safe for
 // concurrent use.
-type followers struct {
+type followerTracker struct {
 	mu    sync.Mutex
-	nodes map[string]*follower // by node ID; guarded by mu
+	nodes map[string]*followerState // by node ID; guarded by mu
 
-	shown   atomic.Pointer[quorum.Majority] // last copied to the databases' progress
-	shownAt atomic.Pointer[time.Time]       // time of the last publishing attempt; nil if none in this term
+	published   atomic.Pointer[quorum.Majority] // last copied to the databases' progress
+	publishedAt atomic.Pointer[time.Time]       // time of the last publishing attempt; nil if none in this term
 }
 
 // followerState is the state of one follower as of its last heartbeat response.
-type follower struct {
+type followerState struct {
 	at        time.Time
 	caughtUp  bool // it had all positions of the heartbeat before the last
 	behind    bool // its digest differed, so the next heartbeat includes the positions
@@ -33,18 +33,20 @@ type follower struct {
 	synced    map[string]walstream.TXID // the quorum TXIDs that it has been sent
 }
 
-func newFollowers() *followers { return &followers{nodes: map[string]*follower{}} }
+func newFollowerTracker() *followerTracker {
+	return &followerTracker{nodes: map[string]*followerState{}}
+}
 
 // caughtUp reports whether a node has responded recently and keeps up with the primary.
-func (t *followers) caughtUp(id string) bool {
+func (t *followerTracker) caughtUp(id string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	f := t.nodes[id]
-	return f != nil && f.caughtUp && time.Since(f.at) < 5*interval
+	return f != nil && f.caughtUp && time.Since(f.at) < 5*heartbeatInterval
 }
 
 // changedSynced returns the entries of synced that the follower has not received yet.
-func (t *followers) news(id string, synced map[string]walstream.TXID) map[string]walstream.TXID {
+func (t *followerTracker) changedSynced(id string, synced map[string]walstream.TXID) map[string]walstream.TXID {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	f := t.nodes[id]
@@ -62,7 +64,7 @@ func (t *followers) news(id string, synced map[string]walstream.TXID) map[string
 
 // wantsPositions reports whether the next heartbeat to a follower must list all positions, because the
 // follower has not responded yet or its positions differed.
-func (t *followers) wantsPositions(id string) bool {
+func (t *followerTracker) wantsPositions(id string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	f := t.nodes[id]
@@ -71,13 +73,13 @@ func (t *followers) wantsPositions(id string) bool {
 
 // recordResponse records a follower's response to a heartbeat that carried sent and synced. It returns the
 // follower's durable position of each database.
-func (t *followers) answered(id string, sent map[string]walstream.Position, synced map[string]walstream.TXID,
-	a quorum.Answer, now time.Time) map[string]walstream.Position {
+func (t *followerTracker) recordResponse(id string, sent map[string]walstream.Position, synced map[string]walstream.TXID,
+	a quorum.Response, now time.Time) map[string]walstream.Position {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	f := t.nodes[id]
 	if f == nil {
-		f = &follower{}
+		f = &followerState{}
 		t.nodes[id] = f
 	}
 	f.positions = a.Positions
@@ -94,12 +96,12 @@ func (t *followers) answered(id string, sent map[string]walstream.Position, sync
 
 // durablePositions returns the durable positions, by node ID and database, of the followers that responded
 // within followerExpiry.
-func (t *followers) standings() map[string]map[string]walstream.Position {
+func (t *followerTracker) durablePositions() map[string]map[string]walstream.Position {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	all := map[string]map[string]walstream.Position{}
 	for id, f := range t.nodes {
-		if time.Since(f.at) < followerForgotten {
+		if time.Since(f.at) < followerExpiry {
 			all[id] = maps.Clone(f.positions)
 		}
 	}
@@ -107,10 +109,10 @@ func (t *followers) standings() map[string]map[string]walstream.Position {
 }
 
 // reset discards the state of earlier terms.
-func (t *followers) reset() {
+func (t *followerTracker) reset() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	clear(t.nodes)
-	t.shown.Store(nil)
-	t.shownAt.Store(nil)
+	t.published.Store(nil)
+	t.publishedAt.Store(nil)
 }

@@ -12,42 +12,42 @@ import (
 // headCache caches the end of the primary's log for all databases, fetched in one request. When a term
 // begins, most databases have nothing to pull, and each would otherwise need a connection of its own to
 // find that out.
-type heads struct {
+type headCache struct {
 	client *pull.Client
 
-	mu    sync.Mutex
-	asked bool                          // guarded by mu
-	last  map[string]walstream.Position // nil if the request failed; guarded by mu
+	mu      sync.Mutex
+	fetched bool                          // guarded by mu
+	last    map[string]walstream.Position // nil if the request failed; guarded by mu
 }
 
 // headsTimeout limits the request. Without a response, each database's worker pulls from any node it can
 // reach.
-const headsWait = time.Second
+const headsTimeout = time.Second
 
 // get returns the end of the primary's log of a database as of the last request. It sends the first request
 // if necessary.
-func (h *heads) of(ctx context.Context, name string) (walstream.Position, bool) {
+func (h *headCache) get(ctx context.Context, name string) (walstream.Position, bool) {
 	h.mu.Lock() // held during the request, so that concurrent callers share its result
 	defer h.mu.Unlock()
-	if !h.asked {
-		h.askLocked(ctx)
+	if !h.fetched {
+		h.fetchLocked(ctx)
 	}
 	last, ok := h.last[name]
 	return last, ok
 }
 
 // refresh fetches the primary's log ends again.
-func (h *heads) refresh(ctx context.Context) {
+func (h *headCache) refresh(ctx context.Context) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.askLocked(ctx)
+	h.fetchLocked(ctx)
 }
 
-func (h *heads) askLocked(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, headsWait)
+func (h *headCache) fetchLocked(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, headsTimeout)
 	defer cancel()
 	all, err := h.client.Heads(ctx)
-	h.asked, h.last = true, nil
+	h.fetched, h.last = true, nil
 	if err != nil {
 		return
 	}

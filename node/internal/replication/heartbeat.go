@@ -20,14 +20,14 @@ type Heartbeats struct {
 	*role.Roles
 	Ends func() *quorum.Ends // returns this node's durable log positions
 
-	stream    *Link
-	following *Follower
-	followers *followers
+	link      *Link
+	follower  *Follower
+	followers *followerTracker
 }
 
 // NewHeartbeats returns a Heartbeats for this node.
-func NewHeartbeats(r *role.Roles, stream *Link, following *Follower) *Heartbeats {
-	return &Heartbeats{Roles: r, stream: stream, following: following, followers: newFollowers(),
+func NewHeartbeats(r *role.Roles, link *Link, follower *Follower) *Heartbeats {
+	return &Heartbeats{Roles: r, link: link, follower: follower, followers: newFollowerTracker(),
 		Ends: quorum.EndsOf(r.Shared.TXLog, r.Cluster.State)}
 }
 
@@ -37,18 +37,18 @@ func (h *Heartbeats) CaughtUp(id string) bool { return h.followers.caughtUp(id) 
 // Followers returns the durable positions, by node ID and database, of the followers that have responded
 // recently.
 func (h *Heartbeats) Followers() map[string]map[string]walstream.Position {
-	return h.followers.standings()
+	return h.followers.durablePositions()
 }
 
 // heartbeatInterval is how often the primary sends heartbeats.
-const interval = 200 * time.Millisecond
+const heartbeatInterval = 200 * time.Millisecond
 
 // Read replicas receive heartbeats in rotation, about replicasPerRound at a time, because each response
 // costs an fsync and no quorum depends on it. However many replicas there are, each gets a heartbeat at
 // least every maxReplicaRounds rounds, which it needs to measure its lag.
 const (
-	replicasAtOnce = 8
-	replicaTurns   = 3
+	replicasPerRound = 8
+	maxReplicaRounds = 3
 )
 
 // Send sends heartbeats to the other nodes until ctx is done.
@@ -58,19 +58,19 @@ func (h *Heartbeats) Send(ctx context.Context, r *role.Session) {
 	defer calls.Wait()
 	var busy sync.Map // IDs of the nodes with a request in flight
 	var last *quorum.Ends
-	for turn := 0; ; turn++ {
+	for round := 0; ; round++ {
 		if err := h.Shared.TXLog.Sync(ctx); err != nil && ctx.Err() == nil {
 			h.Shared.Logger.Error("the log can't be made durable", "error", err)
 		}
 		own := h.Ends()
 		if own != last {
-			r.Barrier.Has(h.Cluster.Self(), own.Positions)
+			r.Barrier.MarkDurable(h.Cluster.Self(), own.Positions)
 			last = own
 		}
-		h.ShowSynced(r)
+		h.PublishSynced(r)
 		nodes := h.Cluster.State().Nodes
-		for _, id := range listeners(nodes, h.Cluster.Self(), turn) {
-			if _, underWay := busy.LoadOrStore(id, true); underWay {
+		for _, id := range heartbeatTargets(nodes, h.Cluster.Self(), round) {
+			if _, inFlight := busy.LoadOrStore(id, true); inFlight {
 				continue
 			}
 			calls.Go(func() {
@@ -78,7 +78,7 @@ func (h *Heartbeats) Send(ctx context.Context, r *role.Session) {
 				h.send(ctx, r, id, own)
 			})
 		}
-		if !backoff.SleepAligned(ctx, interval) {
+		if !backoff.SleepAligned(ctx, heartbeatInterval) {
 			return
 		}
 	}
@@ -86,60 +86,60 @@ func (h *Heartbeats) Send(ctx context.Context, r *role.Session) {
 
 // heartbeatTargets returns the nodes that get a heartbeat in the given round: all other members that are or
 // may become voters, except witnesses, and a share of the read replicas.
-func listeners(nodes map[string]state.Node, self string, turn int) []string {
-	var now, replicas []string
+func heartbeatTargets(nodes map[string]state.Node, self string, round int) []string {
+	var targets, replicas []string
 	for id, node := range nodes {
 		switch {
 		case id == self, node.Witness:
 		case node.Nonvoter:
 			replicas = append(replicas, id)
 		default:
-			now = append(now, id)
+			targets = append(targets, id)
 		}
 	}
 	slices.Sort(replicas)
-	turns := min(replicaTurns, 1+(len(replicas)-1)/replicasAtOnce)
-	for i := turn % turns; i < len(replicas); i += turns {
-		now = append(now, replicas[i])
+	rounds := min(maxReplicaRounds, 1+(len(replicas)-1)/replicasPerRound)
+	for i := round % rounds; i < len(replicas); i += rounds {
+		targets = append(targets, replicas[i])
 	}
-	return now
+	return targets
 }
 
 func (h *Heartbeats) send(ctx context.Context, r *role.Session, id string, own *quorum.Ends) {
-	ctx, cancel := context.WithTimeout(ctx, 10*interval)
+	ctx, cancel := context.WithTimeout(ctx, 10*heartbeatInterval)
 	defer cancel()
 	synced := r.Barrier.Majority().TXIDs
-	beat := &quorum.Heartbeat{Digest: own.Digest(), Synced: h.followers.news(id, synced), Silent: h.stream.Silent(),
+	beat := &quorum.Heartbeat{Digest: own.Digest(), Synced: h.followers.changedSynced(id, synced), Silent: h.link.Silent(),
 		Clock: h.Shared.Clock.Now().UnixMilli()}
 	if beat.Silent || h.followers.wantsPositions(id) {
 		beat.Positions = own.Positions
 	}
-	answer, err := quorum.Ask(ctx, h.Cluster, id, quorum.Question{Epoch: uint64(r.Epoch), Heartbeat: beat}, nil)
+	resp, err := quorum.Query(ctx, h.Cluster, id, quorum.Request{Epoch: uint64(r.Epoch), Heartbeat: beat}, nil)
 	if err != nil {
 		h.Shared.Logger.Debug("tell where the primary stands", "node", id, "error", err)
 		return
 	}
-	if answer.Clock != 0 {
-		h.Shared.Clock.Observe(h.Cluster.State().Nodes[id].Name, time.UnixMilli(answer.Clock))
+	if resp.Clock != 0 {
+		h.Shared.Clock.Observe(h.Cluster.State().Nodes[id].Name, time.UnixMilli(resp.Clock))
 	}
-	r.Barrier.Has(id, h.followers.answered(id, own.Positions, synced, answer, time.Now()))
-	h.ShowSynced(r)
+	r.Barrier.MarkDurable(id, h.followers.recordResponse(id, own.Positions, synced, resp, time.Now()))
+	h.PublishSynced(r)
 }
 
 // publishInterval limits how often PublishSynced does its work, because there may be thousands of
 // databases.
-const showEvery = 20 * time.Millisecond
+const publishInterval = 20 * time.Millisecond
 
 // PublishSynced updates each database's progress with the TXID that is durable on a quorum. It does nothing
 // if it ran within the last publishInterval.
-func (h *Heartbeats) ShowSynced(r *role.Session) {
+func (h *Heartbeats) PublishSynced(r *role.Session) {
 	now := time.Now()
-	if last := h.followers.shownAt.Load(); last != nil && now.Sub(*last) < showEvery {
+	if last := h.followers.publishedAt.Load(); last != nil && now.Sub(*last) < publishInterval {
 		return // the next heartbeat publishes it
 	}
-	h.followers.shownAt.Store(&now)
+	h.followers.publishedAt.Store(&now)
 	m := r.Barrier.Majority()
-	if h.followers.shown.Swap(m) == m {
+	if h.followers.published.Swap(m) == m {
 		return
 	}
 	for name, txid := range m.TXIDs {

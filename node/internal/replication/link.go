@@ -34,7 +34,7 @@ func NewLink(config *config.Config, cluster *cluster.Cluster, logger *slog.Logge
 // embedded one. The caller must call done to close it.
 func (l *Link) Publisher() (_ *stream.Publisher, done func() error, err error) {
 	if l.config.NATS != "" {
-		troubles, end := l.Listen()
+		troubles, end := l.TrackErrors()
 		p, err := stream.ConnectPublisher(stream.ExternalConfig{
 			URL: l.config.NATS, Login: l.config.NATSLogin(), Cluster: l.cluster.ID(), Sealer: l.sealer, Logger: l.logger,
 			Troubles: troubles,
@@ -62,7 +62,7 @@ func (l *Link) Publisher() (_ *stream.Publisher, done func() error, err error) {
 
 // TrackErrors starts a new record of problems with the external NATS server. Calling end discards the
 // record, because the node's next role uses the server differently.
-func (l *Link) Listen() (troubles *stream.Troubles, end func()) {
+func (l *Link) TrackErrors() (troubles *stream.Troubles, end func()) {
 	troubles = stream.NewTroubles(l.config.NATS, l.logger)
 	l.troubles.Store(troubles)
 	return troubles, func() { l.troubles.CompareAndSwap(troubles, nil) }

@@ -20,12 +20,12 @@ import (
 var ErrMajority = errors.New("a majority of the voters is there: nothing has to be recovered")
 
 // SurveyedNode describes one member as found by a recovery.
-type Surveyed struct {
+type SurveyedNode struct {
 	ID, Name, Address string
 	Voter             bool
-	Self              bool                       // the node being recovered
-	Err               error                      // set if the node did not respond
-	Databases         map[string]quorum.Standing // set if the node responded
+	Self              bool                      // the node being recovered
+	Err               error                     // set if the node did not respond
+	Databases         map[string]quorum.LastTxn // set if the node responded
 	epoch             uint64
 }
 
@@ -33,7 +33,7 @@ type Surveyed struct {
 type Survey struct {
 	Cluster   string
 	Databases []string
-	Nodes     []Surveyed // this node first, then by name
+	Nodes     []SurveyedNode // this node first, then by name
 }
 
 // Ahead returns the names of the nodes that are ahead of this node in at least one database.
@@ -50,17 +50,17 @@ func (s Survey) Ahead() []string {
 }
 
 // hasQuorum reports whether the responding voters could elect a primary.
-func (s Survey) majority() bool {
-	voters, there := 0, 0
+func (s Survey) hasQuorum() bool {
+	voters, responding := 0, 0
 	for _, n := range s.Nodes {
 		if n.Voter {
 			voters++
 			if n.Err == nil {
-				there++
+				responding++
 			}
 		}
 	}
-	return voters > 0 && there > voters/2
+	return voters > 0 && responding > voters/2
 }
 
 // Recover makes the node in dataDir, which must not be running, the only member of a cluster that has
@@ -75,12 +75,12 @@ func Recover(ctx context.Context, dataDir string, logger *slog.Logger, confirm f
 	if err != nil {
 		return err
 	}
-	defer closeJoining(r, &err)
-	survey, err := look(ctx, r, dataDir, logger)
+	defer closeAndJoinError(r, &err)
+	survey, err := surveyMembers(ctx, r, dataDir, logger)
 	if err != nil {
 		return err
 	}
-	if survey.majority() {
+	if survey.hasQuorum() {
 		return fmt.Errorf("go on alone: %w: start this node instead", ErrMajority)
 	}
 	if err := confirm(survey); err != nil {
@@ -96,24 +96,24 @@ func Recover(ctx context.Context, dataDir string, logger *slog.Logger, confirm f
 	return r.GoOnAlone(floor)
 }
 
-func closeJoining(c io.Closer, err *error) { *err = errors.Join(*err, c.Close()) }
+func closeAndJoinError(c io.Closer, err *error) { *err = errors.Join(*err, c.Close()) }
 
 // surveyMembers collects the log positions and the highest known epoch of each member.
-func look(ctx context.Context, r *cluster.Recovery, dataDir string, logger *slog.Logger) (s Survey, err error) {
+func surveyMembers(ctx context.Context, r *cluster.Recovery, dataDir string, logger *slog.Logger) (s Survey, err error) {
 	log, err := txlog.Open(filepath.Join(dataDir, "log"), txlog.Options{Logger: logger})
 	if err != nil {
 		return s, err
 	}
-	defer closeJoining(log, &err)
+	defer closeAndJoinError(log, &err)
 	state := r.State()
 	s.Cluster, s.Databases = state.ClusterID, state.Databases
 	voters := r.Voters()
 	for _, m := range state.Members() {
-		s.Nodes = append(s.Nodes, Surveyed{
+		s.Nodes = append(s.Nodes, SurveyedNode{
 			ID: m.ID, Name: m.Name, Address: m.Address, Voter: slices.Contains(voters, m.ID), Self: m.ID == r.Self(),
 		})
 	}
-	slices.SortStableFunc(s.Nodes, func(a, b Surveyed) int {
+	slices.SortStableFunc(s.Nodes, func(a, b SurveyedNode) int {
 		if a.Self != b.Self {
 			if a.Self {
 				return -1
@@ -122,17 +122,17 @@ func look(ctx context.Context, r *cluster.Recovery, dataDir string, logger *slog
 		}
 		return strings.Compare(a.Name, b.Name)
 	})
-	s.Nodes[0].Databases, s.Nodes[0].epoch = standingOf(log), r.Promised()
-	ctx, cancel := context.WithTimeout(ctx, surveyTime)
+	s.Nodes[0].Databases, s.Nodes[0].epoch = lastTxns(log), r.Promised()
+	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
-	var asking sync.WaitGroup
+	var requests sync.WaitGroup
 	for i := range s.Nodes[1:] {
 		n := &s.Nodes[i+1]
-		asking.Go(func() {
-			answer, err := quorum.Ask(ctx, r, n.ID, quorum.Question{Survey: true}, nil)
+		requests.Go(func() {
+			answer, err := quorum.Query(ctx, r, n.ID, quorum.Request{Survey: true}, nil)
 			n.Databases, n.epoch, n.Err = answer.Databases, answer.Epoch, err
 		})
 	}
-	asking.Wait()
+	requests.Wait()
 	return s, nil
 }

@@ -21,7 +21,7 @@ func (l *Link) OpenSealer() (err error) {
 
 // SetTokens switches the live stream's encryption to keys derived from tokens. It does nothing if there is
 // no sealer.
-func (l *Link) Rekeyed(tokens []secure.Token) {
+func (l *Link) SetTokens(tokens []secure.Token) {
 	if l.sealer == nil {
 		return
 	}

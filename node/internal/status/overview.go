@@ -75,7 +75,7 @@ func (o *Overviews) KeepLag(ctx context.Context) error {
 // own is what this node says of itself.
 func (o *Overviews) own() api.NodeOverview {
 	return api.NodeOverview{
-		Name: o.Config.Name, Role: o.Roles.Shown(), Databases: o.Databases.Status(time.Now()),
+		Name: o.Config.Name, Role: o.Roles.Reported(), Databases: o.Databases.Status(time.Now()),
 		Lag: api.Lag{StepMS: int(lagStep.Milliseconds()), MS: o.lags.all()},
 	}
 }

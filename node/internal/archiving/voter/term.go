@@ -44,7 +44,7 @@ func (v *Archive) tailStart(r *role.Session, name string) walstream.Position {
 		at = before
 	}
 	for id := range v.Cluster.State().Nodes {
-		if peerPos := r.Barrier.StandsAt(id, name); id != v.Cluster.Self() && !peerPos.IsZero() && peerPos.Compare(at) < 0 {
+		if peerPos := r.Barrier.DurablePosition(id, name); id != v.Cluster.Self() && !peerPos.IsZero() && peerPos.Compare(at) < 0 {
 			if there, ok := log.Floor(name, peerPos); ok && there == peerPos {
 				at = peerPos
 			}
@@ -267,8 +267,8 @@ const slowDiskTimeout = time.Second
 // BeginTerm sets up the state for a new term and returns two functions for its [quorum.Barrier]. request
 // sends a request to any voter, whether a host or the archive. await blocks until that voter can accept a
 // request.
-func (v *Archive) BeginTerm(r *role.Session) (request quorum.Asker, await func(context.Context, string) error) {
-	hosts, h := quorum.AskHosts(v.Cluster, r.Epoch), &termState{Archive: v, term: r}
+func (v *Archive) BeginTerm(r *role.Session) (request quorum.RequestFunc, await func(context.Context, string) error) {
+	hosts, h := quorum.HostRequester(v.Cluster, r.Epoch), &termState{Archive: v, term: r}
 	v.current.Store(h)
 	request = func(ctx context.Context, voter string, positions map[string]walstream.Position, more int,
 		onDurable func(map[string]walstream.Position)) error {

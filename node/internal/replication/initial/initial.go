@@ -40,7 +40,7 @@ const (
 // Files compares the hosts' files as primary, and responds to the primary otherwise. It is safe for concurrent use.
 type Files struct {
 	*role.Roles
-	life    context.Context // canceled by Close
+	ctx     context.Context // canceled by Close
 	cancel  context.CancelFunc
 	reading sync.Map // names of the databases whose file is being read for a request
 
@@ -51,7 +51,7 @@ type Files struct {
 // New returns a Files for this node.
 func New(r *role.Roles) *Files {
 	life, cancel := context.WithCancel(context.Background())
-	return &Files{Roles: r, life: life, cancel: cancel, chosen: map[string]int{}}
+	return &Files{Roles: r, ctx: life, cancel: cancel, chosen: map[string]int{}}
 }
 
 // Close stops reading files. f may be nil.
@@ -86,13 +86,13 @@ func (f *Files) Compare(ctx context.Context, d *database.Database) (source Holde
 		return Holder{}, nil
 	}
 	hosts := f.hosts()
-	f.ask(ctx, hosts, request{Database: d.Name}, func(host) bool { return true })
+	f.requestReports(ctx, hosts, request{Database: d.Name}, func(host) bool { return true })
 	pending := merge(hosts)
 	if i := slices.IndexFunc(hosts, func(h host) bool { return h.Logged }); i >= 0 {
 		return f.adoptedElsewhere(ctx, d, hosts[i].id, pending != nil, registered)
 	}
 	if pending != nil && pending.Several {
-		f.ask(ctx, hosts, request{Database: d.Name, Freeze: true}, func(h host) bool { return h.Rows })
+		f.requestReports(ctx, hosts, request{Database: d.Name, Freeze: true}, func(h host) bool { return h.Rows })
 	}
 	v := decide(hosts, pending)
 	if pending == nil || ctx.Err() != nil {
@@ -143,7 +143,7 @@ func eligible(m state.Node) bool { return !m.Witness && !m.Nonvoter && !m.NoProm
 
 // requestReports sends a request to the selected hosts concurrently, and stores each response or error in
 // hosts.
-func (f *Files) ask(ctx context.Context, hosts []host, r request, selected func(host) bool) {
+func (f *Files) requestReports(ctx context.Context, hosts []host, r request, selected func(host) bool) {
 	timeout := callTimeout
 	if r.Freeze {
 		timeout = readTimeout
@@ -199,7 +199,7 @@ func (f *Files) call(ctx context.Context, id, method string, in, out any) error 
 	}
 	// A node that is still starting also reports an unknown method. Tell the two cases apart with a request
 	// that every version serves once it has started.
-	if _, err := quorum.Ask(ctx, f.Cluster, id, quorum.Question{}, nil); err != nil {
+	if _, err := quorum.Query(ctx, f.Cluster, id, quorum.Request{}, nil); err != nil {
 		return errUnreachable
 	}
 	if err := f.Cluster.Call(ctx, id, method, in, out); rpc.Code(err) != rpc.CodeUnknownMethod {

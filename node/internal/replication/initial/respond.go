@@ -47,7 +47,7 @@ type outcome struct {
 func (f *Files) Handle() {
 	server := f.Cluster.Server
 	server.Handle(methodReport, member.Method(func(_ context.Context, _ string, r request) (report, error) {
-		return f.report(f.life, r) // reading a large file outlasts the request, and a later request gets the result
+		return f.report(f.ctx, r) // reading a large file outlasts the request, and a later request gets the result
 	}))
 	server.Handle(methodOutcome, member.Method(func(_ context.Context, _ string, o outcome) (member.Empty, error) {
 		return member.Empty{}, f.accept(o)
@@ -59,7 +59,7 @@ func (f *Files) Handle() {
 
 // configured returns the named database if it is configured on this host and has not been unregistered, or
 // nil.
-func (f *Files) named(name string) (*database.Database, error) {
+func (f *Files) configured(name string) (*database.Database, error) {
 	if _, ok := f.Databases.Registry.Local()[name]; !ok || f.Cluster.State().IsUnregistered(name) {
 		return nil, nil
 	}
@@ -71,7 +71,7 @@ func (f *Files) report(ctx context.Context, r request) (own report, err error) {
 	if !f.Shared.TXLog.Last(r.Database).IsZero() {
 		return report{Logged: true}, nil
 	}
-	d, err := f.named(r.Database)
+	d, err := f.configured(r.Database)
 	if d == nil {
 		return own, err
 	}
@@ -95,7 +95,7 @@ func (f *Files) report(ctx context.Context, r request) (own report, err error) {
 
 // accept records the primary's outcome on a follower. Once the database is registered, its worker owns the status.
 func (f *Files) accept(o outcome) error {
-	d, err := f.named(o.Database)
+	d, err := f.configured(o.Database)
 	if d == nil {
 		return err
 	}

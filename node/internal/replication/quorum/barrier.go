@@ -24,12 +24,12 @@ import (
 // Only as many voters are asked as a quorum needs, since extra fsyncs cost time and add nothing. If a
 // waiter is delayed by more than lateAfter, the other voters are asked too.
 type Barrier struct {
-	epoch  walstream.Epoch
-	self   string
-	voters func() ([]string, bool) // latest configuration; false once it may belong to a later leader
-	ask    Asker
+	epoch   walstream.Epoch
+	self    string
+	voters  func() ([]string, bool) // latest configuration; false once it may belong to a later leader
+	request RequestFunc
 	// DataVoters returns those of voters that store databases. The others are never asked.
-	Keepers func(voters []string) []string
+	DataVoters func(voters []string) []string
 	// Replicated reports whether a database is currently registered. Positions of unregistered databases are
 	// not requested from any node, even if earlier syncs acknowledged them.
 	Replicated func(db string) bool
@@ -38,62 +38,62 @@ type Barrier struct {
 	Await func(ctx context.Context, voter string) error
 	// CheckReachable returns an error if it is known that a position, which the nodes in have hold, cannot
 	// reach a quorum of voters. It is called only after a waiter has been delayed.
-	Hopeless func(have, voters []string) error
+	CheckReachable func(have, voters []string) error
 
 	mu     sync.Mutex
 	wanted map[string]walstream.Position // highest requested position, by database; guarded by mu
 	wants  uint64                        // number of times wanted has advanced; guarded by mu
 	// required holds, with reference counts, the nodes that must have a position in addition to the quorum. See
 	// [Barrier.Expect]. It is guarded by mu.
-	extra   map[string]int
-	durable map[string]map[string]walstream.Position // by node and database; guarded by mu
+	required map[string]int
+	durable  map[string]map[string]walstream.Position // by node and database; guarded by mu
 	// highest position that Wait has confirmed, by database; guarded by mu
-	acked  map[string]walstream.Position
-	asking map[string]bool // nodes with a running requestLoop; guarded by mu
+	acked    map[string]walstream.Position
+	inFlight map[string]bool // nodes with a running requestLoop; guarded by mu
 	// late records, by voter, when a delayed sync last completed without that voter. It is guarded by mu.
-	late    map[string]time.Time
-	askAll  time.Time     // all voters are asked until this time; guarded by mu
-	moved   chan struct{} // closed and replaced to wake the waiters; guarded by mu
-	known   *Majority     // last result of Majority; guarded by mu
-	waiting int           // number of unreleased Want calls; guarded by mu
-	closed  bool          // no new requestLoop is started; guarded by mu
-	calls   sync.WaitGroup
+	late        map[string]time.Time
+	askAllUntil time.Time     // all voters are asked until this time; guarded by mu
+	changed     chan struct{} // closed and replaced to wake the waiters; guarded by mu
+	cached      *Majority     // last result of Majority; guarded by mu
+	waiting     int           // number of unreleased Want calls; guarded by mu
+	closed      bool          // no new requestLoop is started; guarded by mu
+	calls       sync.WaitGroup
 }
 
 // RequestFunc asks a voter to make positions durable, and calls onDurable with the durable positions that
 // it reports. The voter first responds once it has all of positions. It then responds up to more further
 // times, for a limited period, whenever its log grows. A voter that has promised a higher epoch refuses.
 // The function returns after the last response.
-type Asker func(ctx context.Context, voter string, positions map[string]walstream.Position, more int,
+type RequestFunc func(ctx context.Context, voter string, positions map[string]walstream.Position, more int,
 	has func(map[string]walstream.Position)) error
 
 // HostRequester returns a [RequestFunc] with which the primary of epoch asks voters that are hosts, as
 // opposed to the archive.
-func AskHosts(c Caller, epoch walstream.Epoch) Asker {
+func HostRequester(c Caller, epoch walstream.Epoch) RequestFunc {
 	return func(ctx context.Context, voter string, await map[string]walstream.Position, more int,
-		has func(map[string]walstream.Position)) error {
-		_, err := Ask(ctx, c, voter, Question{Epoch: uint64(epoch), Await: await, More: more},
-			func(a Answer) { has(a.Positions) })
+		onDurable func(map[string]walstream.Position)) error {
+		_, err := Query(ctx, c, voter, Request{Epoch: uint64(epoch), Await: await, More: more},
+			func(a Response) { onDurable(a.Positions) })
 		return err
 	}
 }
 
 // NewBarrier returns the barrier for the term of primary self in epoch.
-func NewBarrier(epoch walstream.Epoch, self string, voters func() ([]string, bool), ask Asker) *Barrier {
+func NewBarrier(epoch walstream.Epoch, self string, voters func() ([]string, bool), request RequestFunc) *Barrier {
 	return &Barrier{
-		epoch: epoch, self: self, voters: voters, ask: ask,
-		Keepers: func(voters []string) []string { return voters }, Replicated: func(string) bool { return true },
-		Hopeless: func([]string, []string) error { return nil },
-		wanted:   map[string]walstream.Position{}, extra: map[string]int{},
+		epoch: epoch, self: self, voters: voters, request: request,
+		DataVoters: func(voters []string) []string { return voters }, Replicated: func(string) bool { return true },
+		CheckReachable: func([]string, []string) error { return nil },
+		wanted:         map[string]walstream.Position{}, required: map[string]int{},
 		durable: map[string]map[string]walstream.Position{},
-		acked:   map[string]walstream.Position{}, asking: map[string]bool{}, late: map[string]time.Time{},
-		moved: make(chan struct{}), known: &Majority{},
+		acked:   map[string]walstream.Position{}, inFlight: map[string]bool{}, late: map[string]time.Time{},
+		changed: make(chan struct{}), cached: &Majority{},
 	}
 }
 
 // MarkDurable records that a node has positions on disk, and reports whether any of them advanced. It
 // ignores positions of other epochs, because transactions shipped by an earlier primary may still be lost.
-func (b *Barrier) Has(node string, positions map[string]walstream.Position) (grown bool) {
+func (b *Barrier) MarkDurable(node string, positions map[string]walstream.Position) (grown bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	have := b.durable[node]
@@ -107,7 +107,7 @@ func (b *Barrier) Has(node string, positions map[string]walstream.Position) (gro
 		}
 	}
 	if grown {
-		b.movedLocked()
+		b.notifyLocked()
 	}
 	return grown
 }
@@ -142,7 +142,7 @@ func (b *Barrier) Want(term context.Context, db string, pos walstream.Position) 
 	}
 	b.waiting++
 	if voters, ok := b.voters(); ok {
-		b.askLocked(term, b.chosenLocked(voters))
+		b.requestLocked(term, b.chosenLocked(voters))
 	}
 	return func() {
 		b.mu.Lock()
@@ -156,8 +156,8 @@ func (b *Barrier) Want(term context.Context, db string, pos walstream.Position) 
 // also stops the requests.
 func (b *Barrier) Wait(ctx, term context.Context, db string, pos walstream.Position) ([]string, error) {
 	defer b.Want(term, db, pos)()
-	patience := time.NewTicker(lateAfter)
-	defer patience.Stop()
+	lateTicker := time.NewTicker(lateAfter)
+	defer lateTicker.Stop()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	late := false
@@ -167,9 +167,9 @@ func (b *Barrier) Wait(ctx, term context.Context, db string, pos walstream.Posit
 			return nil, dbfile.ErrDeposed
 		}
 		nodes := b.holdersLocked(db, pos, voters)
-		extra := slices.Collect(maps.Keys(b.extra))
+		required := slices.Collect(maps.Keys(b.required))
 		if len(nodes) > len(voters)/2 && slices.Contains(nodes, b.self) &&
-			len(b.holdersLocked(db, pos, extra)) == len(extra) {
+			len(b.holdersLocked(db, pos, required)) == len(required) {
 			if pos.Compare(b.acked[db]) > 0 {
 				b.acked[db] = pos
 			}
@@ -181,18 +181,18 @@ func (b *Barrier) Wait(ctx, term context.Context, db string, pos walstream.Posit
 			return nodes, nil
 		}
 		if late {
-			if err := b.Hopeless(nodes, voters); err != nil {
+			if err := b.CheckReachable(nodes, voters); err != nil {
 				return nodes, err
 			}
 			b.askAllLocked(2 * lateAfter)
 		}
-		b.askLocked(term, append(extra, b.chosenLocked(voters)...))
-		moved := b.moved
+		b.requestLocked(term, append(required, b.chosenLocked(voters)...))
+		changed := b.changed
 		b.mu.Unlock()
 		var err error
 		select {
-		case <-moved:
-		case <-patience.C:
+		case <-changed:
+		case <-lateTicker.C:
 			late = true
 		case <-ctx.Done():
 			err = ctx.Err()
@@ -212,25 +212,25 @@ func (b *Barrier) Expect(term context.Context, nodes []string) (release func()) 
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, id := range nodes {
-		b.extra[id]++
+		b.required[id]++
 	}
-	b.askLocked(term, nodes)
+	b.requestLocked(term, nodes)
 	return sync.OnceFunc(func() {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		for _, id := range nodes {
-			if b.extra[id]--; b.extra[id] == 0 {
-				delete(b.extra, id)
+			if b.required[id]--; b.required[id] == 0 {
+				delete(b.required, id)
 			}
 		}
-		b.movedLocked() // waiters no longer need these nodes
+		b.notifyLocked() // waiters no longer need these nodes
 	})
 }
 
 // notifyLocked wakes all waiters so that they check their condition again.
-func (b *Barrier) movedLocked() {
-	close(b.moved)
-	b.moved = make(chan struct{})
+func (b *Barrier) notifyLocked() {
+	close(b.changed)
+	b.changed = make(chan struct{})
 }
 
 // Close prevents new requests and waits for those in flight. The term's context must already be done.
@@ -246,19 +246,19 @@ const (
 	// usual time for an fsync and a round trip on a local network.
 	lateAfter = 5 * time.Millisecond
 	// catchUpWindow is how long all voters are asked after [Barrier.Holds] has found a node behind.
-	heldWithin = time.Second
+	catchUpWindow = time.Second
 )
 
 // chosenLocked returns the voters to ask. These are normally just enough hosts for a quorum, preferring
 // those that were late least recently.
 func (b *Barrier) chosenLocked(voters []string) []string {
-	keepers := b.Keepers(voters)
-	if time.Now().Before(b.askAll) {
-		return keepers
+	dataVoters := b.DataVoters(voters)
+	if time.Now().Before(b.askAllUntil) {
+		return dataVoters
 	}
-	others := slices.DeleteFunc(slices.Clone(keepers), func(id string) bool { return id == b.self || archivevoter.Is(id) })
+	others := slices.DeleteFunc(slices.Clone(dataVoters), func(id string) bool { return id == b.self || archivevoter.Is(id) })
 	if len(others) == 0 {
-		return keepers
+		return dataVoters
 	}
 	slices.SortStableFunc(others, func(x, y string) int { return b.late[x].Compare(b.late[y]) })
 	return others[:min(len(others), len(voters)/2)]
@@ -266,41 +266,41 @@ func (b *Barrier) chosenLocked(voters []string) []string {
 
 // askAllLocked makes chosenLocked return all data voters for at least the given duration.
 func (b *Barrier) askAllLocked(within time.Duration) {
-	if until := time.Now().Add(within); until.After(b.askAll) {
-		b.askAll = until
+	if until := time.Now().Add(within); until.After(b.askAllUntil) {
+		b.askAllUntil = until
 	}
 }
 
 // requestLocked starts a requestLoop for each other node in nodes that lacks a wanted position and has no
 // loop running.
-func (b *Barrier) askLocked(ctx context.Context, nodes []string) {
+func (b *Barrier) requestLocked(ctx context.Context, nodes []string) {
 	if b.closed {
 		return
 	}
 	for _, id := range nodes {
-		if id == b.self || b.asking[id] || len(b.lackingLocked(id)) == 0 {
+		if id == b.self || b.inFlight[id] || len(b.missingLocked(id)) == 0 {
 			continue
 		}
-		b.asking[id] = true
-		b.calls.Go(func() { b.askOne(ctx, id) })
+		b.inFlight[id] = true
+		b.calls.Go(func() { b.requestLoop(ctx, id) })
 	}
 }
 
 // missingLocked returns the wanted positions of registered databases that a node is not known to have.
-func (b *Barrier) lackingLocked(id string) map[string]walstream.Position {
-	lacking := map[string]walstream.Position{}
+func (b *Barrier) missingLocked(id string) map[string]walstream.Position {
+	missing := map[string]walstream.Position{}
 	for db, pos := range b.wanted {
 		if pos.Compare(b.durable[id][db]) > 0 && b.Replicated(db) {
-			lacking[db] = pos
+			missing[db] = pos
 		}
 	}
-	return lacking
+	return missing
 }
 
 // neededLocked reports whether to send another request to a node. lacks says whether the node is missing a
 // wanted position, and recent whether new positions were wanted during the previous request.
 func (b *Barrier) neededLocked(id string, lacks, recent bool) bool {
-	if b.extra[id] > 0 {
+	if b.required[id] > 0 {
 		return lacks || recent
 	}
 	voters, _ := b.voters()
@@ -310,30 +310,30 @@ func (b *Barrier) neededLocked(id string, lacks, recent bool) bool {
 // requestLoop sends requests to a node as long as a waiter needs a position that the node lacks, or new
 // positions were wanted during the previous request. The more positions were wanted, the more streamed
 // acknowledgements it asks for.
-func (b *Barrier) askOne(ctx context.Context, id string) {
+func (b *Barrier) requestLoop(ctx context.Context, id string) {
 	wait, recent := backoff.MinDelay, uint64(1)
 	for {
 		b.mu.Lock()
-		if !b.neededLocked(id, len(b.lackingLocked(id)) > 0, recent > 0) || ctx.Err() != nil {
-			b.asking[id] = false
+		if !b.neededLocked(id, len(b.missingLocked(id)) > 0, recent > 0) || ctx.Err() != nil {
+			b.inFlight[id] = false
 			b.mu.Unlock()
 			return
 		}
 		b.mu.Unlock()
 		var err error
 		if b.Await != nil {
-			waiting, cancel := context.WithTimeout(ctx, askPatience)
+			waiting, cancel := context.WithTimeout(ctx, requestTimeout)
 			err = b.Await(waiting, id)
 			cancel()
 		}
 		b.mu.Lock()
-		lacking, wants := b.lackingLocked(id), b.wants
+		missing, wants := b.missingLocked(id), b.wants
 		b.mu.Unlock()
-		call, cancel := context.WithTimeout(ctx, askPatience)
+		call, cancel := context.WithTimeout(ctx, requestTimeout)
 		var grown atomic.Bool
 		if err == nil {
-			err = b.ask(call, id, lacking, int(min(2*recent, mostMore)), func(have map[string]walstream.Position) {
-				if b.Has(id, have) {
+			err = b.request(call, id, missing, int(min(2*recent, maxStreamedAcks)), func(have map[string]walstream.Position) {
+				if b.MarkDurable(id, have) {
 					grown.Store(true)
 				}
 			})
@@ -341,12 +341,12 @@ func (b *Barrier) askOne(ctx context.Context, id string) {
 		switch {
 		case err == nil:
 			wait = backoff.MinDelay
-			b.Has(id, lacking)
+			b.MarkDurable(id, missing)
 		case grown.Load(): // partial progress: do not delay the other databases with a backoff
 			wait = backoff.MinDelay
 		case call.Err() == nil:
 			if wait = backoff.Wait(ctx, wait); archivevoter.Is(id) {
-				wait = min(wait, archiveAgain)
+				wait = min(wait, maxArchiveBackoff)
 			}
 		}
 		cancel()
@@ -358,15 +358,15 @@ func (b *Barrier) askOne(ctx context.Context, id string) {
 
 // maxArchiveBackoff caps the backoff for the archive voter. One database may fail there for a long time
 // while others still need it.
-const archiveAgain = 200 * time.Millisecond
+const maxArchiveBackoff = 200 * time.Millisecond
 
 // maxStreamedAcks limits the further acknowledgements per request, which are wasted if no more syncs
 // follow.
-const mostMore = 64
+const maxStreamedAcks = 64
 
 // requestTimeout limits one request. A lagging voter then gets a new request with the latest wanted
 // positions.
-const askPatience = 2 * time.Second
+const requestTimeout = 2 * time.Second
 
 // Holds reports whether a node has on disk every position of a registered database that Wait has confirmed.
 // If not, it starts requesting them from the node so that it catches up. Canceling term stops the requests.
@@ -375,8 +375,8 @@ func (b *Barrier) Holds(term context.Context, node string) bool {
 	defer b.mu.Unlock()
 	for db, pos := range b.acked {
 		if have := b.durable[node][db]; (have.Epoch != pos.Epoch || have.TXID < pos.TXID) && b.Replicated(db) {
-			b.askAllLocked(heldWithin)
-			b.askLocked(term, []string{node})
+			b.askAllLocked(catchUpWindow)
+			b.requestLocked(term, []string{node})
 			return false
 		}
 	}
@@ -384,7 +384,7 @@ func (b *Barrier) Holds(term context.Context, node string) bool {
 }
 
 // DurablePosition returns the durable position of a database on a node, as far as it is known in this term.
-func (b *Barrier) StandsAt(node, db string) walstream.Position {
+func (b *Barrier) DurablePosition(node, db string) walstream.Position {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.durable[node][db]
@@ -393,9 +393,9 @@ func (b *Barrier) StandsAt(node, db string) walstream.Position {
 // Majority holds, for each database, the highest TXID that is durable on a quorum of a given set of voters.
 // It is immutable.
 type Majority struct {
-	TXIDs  map[string]walstream.TXID
-	voters []string
-	moved  chan struct{} // the barrier's channel at the time of computation; detects staleness
+	TXIDs   map[string]walstream.TXID
+	voters  []string
+	changed chan struct{} // the barrier's channel at the time of computation; detects staleness
 }
 
 // Majority returns the TXIDs that are known to be durable on a quorum. Because there may be thousands of
@@ -407,17 +407,17 @@ func (b *Barrier) Majority() *Majority {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.known.moved == b.moved && slices.Equal(b.known.voters, voters) {
-		return b.known
+	if b.cached.changed == b.changed && slices.Equal(b.cached.voters, voters) {
+		return b.cached
 	}
-	b.known = &Majority{TXIDs: map[string]walstream.TXID{}, voters: voters, moved: b.moved}
+	b.cached = &Majority{TXIDs: map[string]walstream.TXID{}, voters: voters, changed: b.changed}
 	have := make([]walstream.TXID, len(voters))
 	for db := range b.durable[b.self] {
 		for i, id := range voters {
 			have[i] = b.durable[id][db].TXID
 		}
 		slices.Sort(have)
-		b.known.TXIDs[db] = have[(len(have)-1)/2]
+		b.cached.TXIDs[db] = have[(len(have)-1)/2]
 	}
-	return b.known
+	return b.cached
 }

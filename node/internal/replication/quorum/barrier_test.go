@@ -16,22 +16,22 @@ import (
 )
 
 // fakeVoters simulates a barrier's voters. They acknowledge every request unless they are marked dead.
-type voters struct {
-	mu    sync.Mutex
-	ids   []string
-	dead  map[string]bool
-	calls []map[string]walstream.Position
-	gate  chan struct{} // if set, requests block until it is closed
-	past  bool          // the configuration may belong to a later leader
+type fakeVoters struct {
+	mu      sync.Mutex
+	ids     []string
+	dead    map[string]bool
+	calls   []map[string]walstream.Position
+	gate    chan struct{} // if set, requests block until it is closed
+	deposed bool          // the configuration may belong to a later leader
 }
 
-func (v *voters) list() ([]string, bool) {
+func (v *fakeVoters) list() ([]string, bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return slices.Clone(v.ids), !v.past
+	return slices.Clone(v.ids), !v.deposed
 }
 
-func (v *voters) ask(ctx context.Context, id string, positions map[string]walstream.Position, _ int, _ func(map[string]walstream.Position)) error {
+func (v *fakeVoters) request(ctx context.Context, id string, positions map[string]walstream.Position, _ int, _ func(map[string]walstream.Position)) error {
 	v.mu.Lock()
 	v.calls = append(v.calls, positions)
 	dead, gate := v.dead[id], v.gate
@@ -73,10 +73,10 @@ func TestBarrierNeedsMajority(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			v := &voters{ids: tt.ids, dead: tt.dead}
-			b := NewBarrier(7, "n1", v.list, v.ask)
+			v := &fakeVoters{ids: tt.ids, dead: tt.dead}
+			b := NewBarrier(7, "n1", v.list, v.request)
 			if tt.own {
-				b.Has("n1", map[string]walstream.Position{"app": dbtest.At(7, 5)})
+				b.MarkDurable("n1", map[string]walstream.Position{"app": dbtest.At(7, 5)})
 			}
 			wait := 10 * time.Second
 			if !tt.ok {
@@ -95,12 +95,12 @@ func TestBarrierNeedsMajority(t *testing.T) {
 
 // Positions from an earlier epoch do not count toward a quorum, because they may still be lost.
 func TestBarrierCountsOwnEpochOnly(t *testing.T) {
-	v := &voters{ids: []string{"n1", "n2", "n3"}, dead: map[string]bool{"n2": true, "n3": true}}
-	b := NewBarrier(7, "n1", v.list, v.ask)
+	v := &fakeVoters{ids: []string{"n1", "n2", "n3"}, dead: map[string]bool{"n2": true, "n3": true}}
+	b := NewBarrier(7, "n1", v.list, v.request)
 	for _, id := range v.ids {
-		b.Has(id, map[string]walstream.Position{"app": dbtest.At(6, 99)})
+		b.MarkDurable(id, map[string]walstream.Position{"app": dbtest.At(6, 99)})
 	}
-	b.Has("n1", map[string]walstream.Position{"app": dbtest.At(7, 5)})
+	b.MarkDurable("n1", map[string]walstream.Position{"app": dbtest.At(7, 5)})
 	if nodes, err := waitBriefly(b, dbtest.At(7, 5), 100*time.Millisecond); err == nil {
 		t.Errorf("positions of epoch 6 were counted: %v", nodes)
 	}
@@ -108,10 +108,10 @@ func TestBarrierCountsOwnEpochOnly(t *testing.T) {
 
 // An added voter counts immediately: two of three voters are a quorum, but two of four are not.
 func TestBarrierFollowsConfiguration(t *testing.T) {
-	v := &voters{ids: []string{"n1", "n2", "n3"}, gate: make(chan struct{})}
-	b := NewBarrier(7, "n1", v.list, v.ask)
-	b.Has("n1", map[string]walstream.Position{"app": dbtest.At(7, 5)})
-	b.Has("n2", map[string]walstream.Position{"app": dbtest.At(7, 5)})
+	v := &fakeVoters{ids: []string{"n1", "n2", "n3"}, gate: make(chan struct{})}
+	b := NewBarrier(7, "n1", v.list, v.request)
+	b.MarkDurable("n1", map[string]walstream.Position{"app": dbtest.At(7, 5)})
+	b.MarkDurable("n2", map[string]walstream.Position{"app": dbtest.At(7, 5)})
 	v.mu.Lock()
 	v.ids = append(v.ids, "n4")
 	v.mu.Unlock()
@@ -121,7 +121,7 @@ func TestBarrierFollowsConfiguration(t *testing.T) {
 	if b.Holds(t.Context(), "n3") != true {
 		t.Error("nothing was answered, so n3 lacks nothing")
 	}
-	b.Has("n3", map[string]walstream.Position{"app": dbtest.At(7, 5)})
+	b.MarkDurable("n3", map[string]walstream.Position{"app": dbtest.At(7, 5)})
 	if _, err := waitBriefly(b, dbtest.At(7, 5), 10*time.Second); err != nil {
 		t.Error(err)
 	}
@@ -134,13 +134,13 @@ func TestBarrierFollowsConfiguration(t *testing.T) {
 // per second.
 func TestBarrierAsksForAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		v := &voters{ids: []string{"n1", "n2"}}
-		b := NewBarrier(7, "n1", v.list, v.ask)
+		v := &fakeVoters{ids: []string{"n1", "n2"}}
+		b := NewBarrier(7, "n1", v.list, v.request)
 		b.Await = func(context.Context, string) error { time.Sleep(time.Second); return nil }
 		var all sync.WaitGroup
 		for i := range 10 {
 			db := string(rune('a' + i))
-			b.Has("n1", map[string]walstream.Position{db: dbtest.At(7, 5)})
+			b.MarkDurable("n1", map[string]walstream.Position{db: dbtest.At(7, 5)})
 			all.Go(func() {
 				time.Sleep(time.Duration(i) * 10 * time.Millisecond)
 				if _, err := b.Wait(t.Context(), t.Context(), db, dbtest.At(7, 5)); err != nil {
@@ -158,9 +158,9 @@ func TestBarrierAsksForAll(t *testing.T) {
 
 // Positions wanted while a request is in flight share the next request.
 func TestBarrierSharesCalls(t *testing.T) {
-	v := &voters{ids: []string{"n1", "n2", "n3"}, dead: map[string]bool{"n3": true}, gate: make(chan struct{})}
-	b := NewBarrier(7, "n1", v.list, v.ask)
-	b.Has("n1", map[string]walstream.Position{"app": dbtest.At(7, 100)})
+	v := &fakeVoters{ids: []string{"n1", "n2", "n3"}, dead: map[string]bool{"n3": true}, gate: make(chan struct{})}
+	b := NewBarrier(7, "n1", v.list, v.request)
+	b.MarkDurable("n1", map[string]walstream.Position{"app": dbtest.At(7, 100)})
 	var wg sync.WaitGroup
 	for i := range 16 {
 		wg.Go(func() {
@@ -189,16 +189,16 @@ func TestBarrierSharesCalls(t *testing.T) {
 
 // Once the configuration may belong to a later leader, Wait fails even for a position that all voters have.
 func TestBarrierEndsWithItsTerm(t *testing.T) {
-	v := &voters{ids: []string{"n1", "n2", "n3"}}
-	b := NewBarrier(7, "n1", v.list, v.ask)
+	v := &fakeVoters{ids: []string{"n1", "n2", "n3"}}
+	b := NewBarrier(7, "n1", v.list, v.request)
 	pos := walstream.Position{Epoch: 7, TXID: 3}
 	for _, id := range v.ids {
-		b.Has(id, map[string]walstream.Position{"app": pos})
+		b.MarkDurable(id, map[string]walstream.Position{"app": pos})
 	}
 	if _, err := waitBriefly(b, pos, time.Second); err != nil {
 		t.Fatal(err)
 	}
-	v.past = true
+	v.deposed = true
 	if nodes, err := waitBriefly(b, pos, time.Second); !errors.Is(err, dbfile.ErrDeposed) || nodes != nil {
 		t.Errorf("got %v, %v", nodes, err)
 	}
@@ -210,9 +210,9 @@ func TestBarrierEndsWithItsTerm(t *testing.T) {
 // An expected node is asked and must acknowledge even if it is not a voter. Releasing it unblocks the
 // waiters.
 func TestBarrierExpects(t *testing.T) {
-	v := &voters{ids: []string{"n1"}, gate: make(chan struct{})}
-	b := NewBarrier(7, "n1", v.list, v.ask)
-	b.Has("n1", map[string]walstream.Position{"app": dbtest.At(7, 5)})
+	v := &fakeVoters{ids: []string{"n1"}, gate: make(chan struct{})}
+	b := NewBarrier(7, "n1", v.list, v.request)
+	b.MarkDurable("n1", map[string]walstream.Position{"app": dbtest.At(7, 5)})
 	if _, err := waitBriefly(b, dbtest.At(7, 4), 10*time.Second); err != nil {
 		t.Fatal(err)
 	}
@@ -224,7 +224,7 @@ func TestBarrierExpects(t *testing.T) {
 	if nodes, err := waitBriefly(b, dbtest.At(7, 5), 10*time.Second); err != nil || !b.Holds(t.Context(), "n2") {
 		t.Errorf("%v, %v, and n2 holds all: %v", nodes, err, b.Holds(t.Context(), "n2"))
 	}
-	b.Has("n1", map[string]walstream.Position{"app": dbtest.At(7, 6)})
+	b.MarkDurable("n1", map[string]walstream.Position{"app": dbtest.At(7, 6)})
 	v.mu.Lock()
 	v.dead = map[string]bool{"n2": true}
 	v.mu.Unlock()
@@ -242,7 +242,7 @@ func TestBarrierExpects(t *testing.T) {
 
 // A voter streams further acknowledgements, so later syncs need no new request. The number requested grows
 // with the demand, and requests stop when the demand does.
-func TestBarrierLetsVotersGoOn(t *testing.T) {
+func TestBarrierStreamsAcks(t *testing.T) {
 	type call struct {
 		positions map[string]walstream.Position
 		more      int
@@ -256,7 +256,7 @@ func TestBarrierLetsVotersGoOn(t *testing.T) {
 		return <-c.end
 	}
 	b := NewBarrier(7, "n1", func() ([]string, bool) { return []string{"n1", "n2"}, true }, ask)
-	b.Has("n1", map[string]walstream.Position{"app": dbtest.At(7, 99)})
+	b.MarkDurable("n1", map[string]walstream.Position{"app": dbtest.At(7, 99)})
 	served := make(chan error)
 	wait := func(txid walstream.TXID) {
 		_, err := waitBriefly(b, dbtest.At(7, txid), 10*time.Second)
@@ -314,7 +314,7 @@ func testBarrierChoosesVoters(t *testing.T) {
 	}
 	b := NewBarrier(7, "n1", func() ([]string, bool) { return []string{"n1", "n2", "n3"}, true }, ask)
 	defer b.Close()
-	b.Has("n1", map[string]walstream.Position{"app": dbtest.At(7, 1e6)})
+	b.MarkDurable("n1", map[string]walstream.Position{"app": dbtest.At(7, 1e6)})
 	txid := walstream.TXID(0)
 	syncs := func(n int) (took time.Duration, others []string) {
 		mu.Lock()
@@ -361,11 +361,11 @@ func testBarrierChoosesVoters(t *testing.T) {
 // Holds ignores the confirmed positions of an unregistered database, so they cannot keep a node from
 // becoming a voter. They count again if the database is registered again.
 func TestBarrierLeavesUnregistered(t *testing.T) {
-	v := &voters{ids: []string{"n1", "n2", "n3"}, dead: map[string]bool{"n3": true}}
-	b := NewBarrier(7, "n1", v.list, v.ask)
+	v := &fakeVoters{ids: []string{"n1", "n2", "n3"}, dead: map[string]bool{"n3": true}}
+	b := NewBarrier(7, "n1", v.list, v.request)
 	registered := true
 	b.Replicated = func(string) bool { return registered }
-	b.Has("n1", map[string]walstream.Position{"app": dbtest.At(7, 5)})
+	b.MarkDurable("n1", map[string]walstream.Position{"app": dbtest.At(7, 5)})
 	if _, err := waitBriefly(b, dbtest.At(7, 5), 10*time.Second); err != nil {
 		t.Fatal(err)
 	}

@@ -7,15 +7,15 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-type standings = map[string]walstream.Position
+type positionMap = map[string]walstream.Position
 
 func TestDigest(t *testing.T) {
-	base := standings{"a": dbtest.At(1, 1), "b": dbtest.At(1, 2)}
-	same := standings{"b": dbtest.At(1, 2), "a": dbtest.At(1, 1)}
+	base := positionMap{"a": dbtest.At(1, 1), "b": dbtest.At(1, 2)}
+	same := positionMap{"b": dbtest.At(1, 2), "a": dbtest.At(1, 1)}
 	if digest(base) != digest(same) {
 		t.Error("two digests of the same")
 	}
-	for what, other := range map[string]standings{
+	for what, other := range map[string]positionMap{
 		"one is missing":   {"a": dbtest.At(1, 1)},
 		"swapped":          {"a": dbtest.At(1, 2), "b": dbtest.At(1, 1)},
 		"another epoch":    {"a": dbtest.At(2, 1), "b": dbtest.At(1, 2)},

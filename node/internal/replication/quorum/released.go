@@ -17,41 +17,41 @@ const (
 )
 
 // awaitRequest is the request of methodDurable and methodReach.
-type awaiting struct {
+type awaitRequest struct {
 	Epoch     uint64                        `json:"epoch"`
 	Positions map[string]walstream.Position `json:"positions"`
 	More      int                           `json:"more,omitempty"`
 }
 
 // queryReleased is [Query] for a node that runs a released version.
-func askReleased(ctx context.Context, c Caller, node string, q Question, each func(Answer)) (Answer, error) {
-	same := func(a Answer) Answer { return a }
+func queryReleased(ctx context.Context, c Caller, node string, q Request, each func(Response)) (Response, error) {
+	same := func(a Response) Response { return a }
 	switch {
 	case q.Survey:
 		return call(ctx, c, node, methodStanding, q, each, same)
 	case q.Heartbeat != nil:
 		return call(ctx, c, node, methodTip, q, each, same)
 	case q.Epoch == 0:
-		return call(ctx, c, node, methodReach, awaiting{Positions: q.Await}, each, same)
+		return call(ctx, c, node, methodReach, awaitRequest{Positions: q.Await}, each, same)
 	}
-	return call(ctx, c, node, methodDurable, awaiting{q.Epoch, q.Await, q.More}, each,
-		func(have map[string]walstream.Position) Answer { return Answer{Positions: have} })
+	return call(ctx, c, node, methodDurable, awaitRequest{q.Epoch, q.Await, q.More}, each,
+		func(have map[string]walstream.Position) Response { return Response{Positions: have} })
 }
 
 // handleReleased registers the RPCs that released versions call.
-func (a *Answerer) handleReleased(server *rpc.Server) {
+func (a *Responder) handleReleased(server *rpc.Server) {
 	await := func(ctx context.Context, from string, body []byte) (any, error) {
-		var r awaiting
+		var r awaitRequest
 		if err := rpc.Decode(body, &r); err != nil {
 			return nil, err
 		}
-		return a.answers(ctx, from, Question{Epoch: r.Epoch, Await: r.Positions, More: r.More},
-			func(a Answer) any { return a.Positions })
+		return a.respond(ctx, from, Request{Epoch: r.Epoch, Await: r.Positions, More: r.More},
+			func(a Response) any { return a.Positions })
 	}
 	server.Handle(methodDurable, await)
 	server.Handle(methodReach, await)
 	server.Handle(methodTip, a.handle)
 	server.Handle(methodStanding, func(ctx context.Context, from string, _ []byte) (any, error) {
-		return a.answer(ctx, from, Question{Survey: true})
+		return a.firstResponse(ctx, from, Request{Survey: true})
 	})
 }

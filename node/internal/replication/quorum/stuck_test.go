@@ -39,9 +39,9 @@ func TestOneStuck(t *testing.T) {
 		for txid := walstream.TXID(1); txid < 10; txid++ {
 			time.Sleep(10 * time.Second)
 			pos := dbtest.At(7, txid)
-			b.Has("n1", map[string]walstream.Position{"app": pos})
+			b.MarkDurable("n1", map[string]walstream.Position{"app": pos})
 			begun := time.Now()
-			if _, err := b.Wait(ctx, ctx, "app", pos); err != nil || time.Since(begun) > archiveAgain+100*time.Millisecond {
+			if _, err := b.Wait(ctx, ctx, "app", pos); err != nil || time.Since(begun) > maxArchiveBackoff+100*time.Millisecond {
 				t.Errorf("after %v: %v", time.Since(begun), err)
 			}
 		}

@@ -22,7 +22,7 @@ import (
 )
 
 // pollInterval is how often Serving checks whether a term has started or ended.
-const look = 10 * time.Millisecond
+const pollInterval = 10 * time.Millisecond
 
 // Roles tracks this node's current role and holds the dependencies that the node's components share. It is
 // safe for concurrent use.
@@ -44,7 +44,7 @@ func New(d *catalog.Set, disks *disk.Disks) *Roles {
 }
 
 // SetLease records that this node is primary under lease, until unset is called.
-func (r *Roles) Elected(lease *cluster.Lease) (over func()) {
+func (r *Roles) SetLease(lease *cluster.Lease) (unset func()) {
 	r.lease.Store(lease)
 	return func() { r.lease.Store(nil) }
 }
@@ -53,7 +53,7 @@ func (r *Roles) Elected(lease *cluster.Lease) (over func()) {
 func (r *Roles) Lease() *cluster.Lease { return r.lease.Load() }
 
 // SetSession makes t the current session, until unset is called.
-func (r *Roles) Begin(t *Session) (over func()) {
+func (r *Roles) SetSession(t *Session) (unset func()) {
 	r.session.Store(t)
 	return func() { r.session.Store(nil) }
 }
@@ -64,7 +64,7 @@ func (r *Roles) Session() *Session { return r.session.Load() }
 // Current returns this node's role. A primary whose lease has expired or whose disks are not writable is
 // reported as fenced: a process that was suspended may check its role before the cluster layer notices the
 // expiry.
-func (r *Roles) Now() cluster.Role {
+func (r *Roles) Current() cluster.Role {
 	role := r.Cluster.Role()
 	if lease := r.lease.Load(); role == cluster.RolePrimary && lease != nil && (!lease.Valid() || r.Disks.Err() != nil) {
 		return cluster.RoleFenced
@@ -74,11 +74,11 @@ func (r *Roles) Now() cluster.Role {
 
 // Reported returns the role to show to users and load balancers. A primary is reported as a candidate until
 // its databases are unfenced, because SQLite keeps a connection read-only if it was opened before that.
-func (r *Roles) Shown() api.Role {
+func (r *Roles) Reported() api.Role {
 	if r.Config.Witness {
 		return api.RoleWitness
 	}
-	role := r.Now()
+	role := r.Current()
 	if role == cluster.RolePrimary && !r.Opened() {
 		return api.RoleCandidate
 	}
@@ -87,16 +87,16 @@ func (r *Roles) Shown() api.Role {
 
 // primaryTimeout returns how long the recorded primary may be silent before this node stops reporting it.
 // No failover takes that long.
-func (r *Roles) silence() time.Duration { return max(5*time.Second, 3*r.Cluster.Timing().Lease) }
+func (r *Roles) primaryTimeout() time.Duration { return max(5*time.Second, 3*r.Cluster.Timing().Lease) }
 
 // Primary returns the ID of the primary, or "" if none is known or it has been silent for longer than
 // primaryTimeout.
 func (r *Roles) Primary() string {
-	switch r.Now() {
+	switch r.Current() {
 	case cluster.RolePrimary:
 		return r.Cluster.Self()
 	case cluster.RoleFollower:
-		if p := r.Cluster.State().Primary.Node; r.Cluster.Hears(p, r.silence()) {
+		if p := r.Cluster.State().Primary.Node; r.Cluster.Hears(p, r.primaryTimeout()) {
 			return p
 		}
 	}
@@ -104,10 +104,10 @@ func (r *Roles) Primary() string {
 }
 
 // MemberRole returns the role of member id as this node sees it. primary is the result of [Roles.Primary].
-func (r *Roles) Of(id, primary string) api.Role {
+func (r *Roles) MemberRole(id, primary string) api.Role {
 	switch {
 	case id == r.Cluster.Self():
-		return r.Shown()
+		return r.Reported()
 	case r.Cluster.State().IsWitness(id):
 		return api.RoleWitness
 	case id == primary:
@@ -135,11 +135,11 @@ func (r *Roles) Opened() bool {
 // starting or ending, Serving waits. It returns an error that wraps [api.ErrNotPrimary] if the node is not
 // primary or ctx is done first.
 func (r *Roles) Serving(ctx context.Context) (*Session, error) {
-	for r.Now() == cluster.RolePrimary {
+	for r.Current() == cluster.RolePrimary {
 		if t := r.session.Load(); t != nil {
 			return t, nil
 		}
-		if !backoff.Sleep(ctx, look) {
+		if !backoff.Sleep(ctx, pollInterval) {
 			return nil, fmt.Errorf("%w: this node is about to be, or has just been: %w", api.ErrNotPrimary, ctx.Err())
 		}
 	}
@@ -167,7 +167,7 @@ func (r *Roles) NodeNames(ids []string) []string {
 }
 
 // LiveDataPeers returns the IDs of the other members that store databases and appear to be alive.
-func (r *Roles) Copying() (ids []string) {
+func (r *Roles) LiveDataPeers() (ids []string) {
 	for _, m := range r.Cluster.State().Members() {
 		if !m.Witness && m.ID != r.Cluster.Self() && r.Cluster.Alive(m.ID) {
 			ids = append(ids, m.ID)
@@ -183,10 +183,10 @@ const (
 )
 
 // PullDialer returns a dialer for pulling from a node.
-func (r *Roles) Pull(node string) pull.Dialer { return r.dialer(node, ProtocolPull) }
+func (r *Roles) PullDialer(node string) pull.Dialer { return r.dialer(node, ProtocolPull) }
 
 // StreamDialer returns a dialer for a node's live stream.
-func (r *Roles) Messages(node string) pull.Dialer { return r.dialer(node, ProtocolNATS) }
+func (r *Roles) StreamDialer(node string) pull.Dialer { return r.dialer(node, ProtocolNATS) }
 
 func (r *Roles) dialer(node, protocol string) pull.Dialer {
 	return func(ctx context.Context) (net.Conn, error) { return r.Cluster.Dial(ctx, node, protocol) }

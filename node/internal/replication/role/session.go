@@ -23,19 +23,19 @@ type Session struct {
 
 // FirstWrite records when the first application commit of a term was captured.
 type FirstWrite struct {
-	done atomic.Bool
-	At   time.Time     // valid once Captured is closed
-	Came chan struct{} // closed at the first commit
+	done     atomic.Bool
+	At       time.Time     // valid once Captured is closed
+	Captured chan struct{} // closed at the first commit
 }
 
 // NewFirstWrite returns a FirstWrite for a new term.
-func NewFirstWrite() *FirstWrite { return &FirstWrite{Came: make(chan struct{})} }
+func NewFirstWrite() *FirstWrite { return &FirstWrite{Captured: make(chan struct{})} }
 
 // Record is called for each captured transaction. Only the first call has an effect.
-func (f *FirstWrite) Wrote() {
+func (f *FirstWrite) Record() {
 	if f.done.Load() || !f.done.CompareAndSwap(false, true) {
 		return
 	}
 	f.At = time.Now()
-	close(f.Came)
+	close(f.Captured)
 }

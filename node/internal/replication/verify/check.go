@@ -16,13 +16,13 @@ import (
 
 // repairAttempts limits how often a repair is tried before the damage is left to the next check. With
 // backoff, the attempts take about half a minute.
-const repairTries = 20
+const repairAttempts = 20
 
 // Check examines a database's file and repairs any damaged pages. It returns the damage found and whether
 // all of it was repaired. throttle is called between chunks to limit the read rate.
 func (v *Verifier) Check(ctx context.Context, d *database.Database,
-	rest func(context.Context, time.Duration)) (found *dbfile.Report, repaired bool, err error) {
-	if found, err = d.Examine(ctx, rest); err != nil {
+	throttle func(context.Context, time.Duration)) (found *dbfile.Report, repaired bool, err error) {
+	if found, err = d.Examine(ctx, throttle); err != nil {
 		return found, false, err
 	}
 	d.Progress.SetDamaged(found.Count())
@@ -37,15 +37,15 @@ func (v *Verifier) Check(ctx context.Context, d *database.Database,
 		Type: events.Repair, Change: events.ChangeDamaged, Database: d.Name, Pages: found.Count(),
 		Reason: found.Damaged[first],
 	})
-	left, wait := found, backoff.MinDelay
-	for range repairTries {
-		err = v.repair(ctx, d, left)
-		now, lerr := d.Recheck(ctx, left)
+	remaining, wait := found, backoff.MinDelay
+	for range repairAttempts {
+		err = v.repair(ctx, d, remaining)
+		now, lerr := d.Recheck(ctx, remaining)
 		if lerr == nil {
-			left = now
-			d.Progress.SetDamaged(left.Count())
+			remaining = now
+			d.Progress.SetDamaged(remaining.Count())
 		}
-		if left.Count() == 0 {
+		if remaining.Count() == 0 {
 			d.Logger.Warn("damage is repaired", "database", d.Name, "path", d.Path, "pages", found.Count())
 			d.Events.Add(events.Event{Type: events.Repair, Change: events.ChangeDone, Database: d.Name, Pages: found.Count()})
 			return found, true, nil
@@ -56,9 +56,9 @@ func (v *Verifier) Check(ctx context.Context, d *database.Database,
 		}
 	}
 	d.Logger.Error("DAMAGE IS NOT REPAIRED: it is tried again at the next look",
-		"database", d.Name, "path", d.Path, "pages", left.Count(), "error", err)
+		"database", d.Name, "path", d.Path, "pages", remaining.Count(), "error", err)
 	d.Events.Add(events.Event{
-		Type: events.Repair, Change: events.ChangeFailed, Database: d.Name, Pages: left.Count(), Reason: reasonOf(err),
+		Type: events.Repair, Change: events.ChangeFailed, Database: d.Name, Pages: remaining.Count(), Reason: reasonOf(err),
 	})
 	return found, false, err
 }
@@ -71,7 +71,7 @@ func reasonOf(err error) string {
 }
 
 // minAuditPause is the minimum pause between two audit rounds.
-const auditIdle = time.Second
+const minAuditPause = time.Second
 
 // Audit repeatedly checks all databases on disk and repairs any damage, until ctx is done. One round takes
 // about the configured audit interval.
@@ -79,21 +79,21 @@ func (v *Verifier) Audit(ctx context.Context) error {
 	for ctx.Err() == nil {
 		began := time.Now()
 		for _, d := range v.Databases.All() {
-			_, _, err := v.Check(ctx, d, v.slowly)
+			_, _, err := v.Check(ctx, d, v.auditThrottle)
 			if err != nil && ctx.Err() == nil && !errors.Is(err, dbfile.ErrAbsent) {
 				v.Shared.Logger.Debug("audit", "database", d.Name, "error", err)
 			}
 		}
 		// Small databases are read without pauses, so wait for the rest of the interval.
-		wait := max(auditIdle, v.Config.AuditInterval-time.Since(began))
-		backoff.Sleep(ctx, min(wait, v.Config.AuditInterval+auditIdle))
+		wait := max(minAuditPause, v.Config.AuditInterval-time.Since(began))
+		backoff.Sleep(ctx, min(wait, v.Config.AuditInterval+minAuditPause))
 	}
 	return nil
 }
 
 // auditThrottle sleeps after each chunk for long enough that reading all databases takes the audit
 // interval.
-func (v *Verifier) slowly(ctx context.Context, _ time.Duration) {
+func (v *Verifier) auditThrottle(ctx context.Context, _ time.Duration) {
 	var bytes int64
 	for _, d := range v.Databases.All() {
 		if info, err := os.Stat(d.Path); err == nil {

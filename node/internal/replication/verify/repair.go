@@ -15,14 +15,14 @@ import (
 const MethodPages = "node.pages"
 
 // maxPagesBytes limits the page data in one response.
-const pagesBytes = 1 << 20
+const maxPagesBytes = 1 << 20
 
 type pagesRequest struct {
 	Database string   `json:"database"`
 	Pages    []uint32 `json:"pages"`
 }
 
-type pagesAnswer struct {
+type pagesResponse struct {
 	Pages map[uint32][]byte `json:"pages"` // omits pages that do not exist or exceed the limit
 }
 
@@ -42,7 +42,7 @@ func (v *Verifier) repair(ctx context.Context, d *database.Database, found *dbfi
 		defer context.AfterFunc(r.Ctx, cancel)()
 		return r.HandOver(term)
 	}
-	if done, follows := v.following.Distrust(d, found); follows {
+	if done, follows := v.follower.RepairPages(d, found); follows {
 		if done != nil {
 			bounded, cancel := context.WithTimeout(ctx, dbfile.SettleWait) // the worker may stop before it closes done
 			defer cancel()
@@ -58,7 +58,7 @@ func (v *Verifier) repair(ctx context.Context, d *database.Database, found *dbfi
 
 // HandlePages serves [MethodPages]. It returns the pages without verifying them, because the caller knows
 // their checksums.
-func (v *Verifier) AnswerPages(ctx context.Context, _ string, body []byte) (_ any, err error) {
+func (v *Verifier) HandlePages(ctx context.Context, _ string, body []byte) (_ any, err error) {
 	var request pagesRequest
 	if err := rpc.Decode(body, &request); err != nil {
 		return nil, err
@@ -72,9 +72,9 @@ func (v *Verifier) AnswerPages(ctx context.Context, _ string, body []byte) (_ an
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
-	answer := pagesAnswer{Pages: map[uint32][]byte{}}
+	resp := pagesResponse{Pages: map[uint32][]byte{}}
 	for i, no := range request.Pages {
-		if no == 0 || no > s.PageCount || i*int(s.PageSize) >= pagesBytes {
+		if no == 0 || no > s.PageCount || i*int(s.PageSize) >= maxPagesBytes {
 			continue
 		}
 		buf := make([]byte, s.PageSize)
@@ -84,8 +84,8 @@ func (v *Verifier) AnswerPages(ctx context.Context, _ string, body []byte) (_ an
 		if no == 1 {
 			sqlitefile.Normalise(buf)
 		}
-		answer.Pages[no] = buf
+		resp.Pages[no] = buf
 	}
-	d.Counts.ServedPages.Add(float64(len(answer.Pages)))
-	return answer, nil
+	d.Counts.ServedPages.Add(float64(len(resp.Pages)))
+	return resp, nil
 }

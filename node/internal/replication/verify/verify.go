@@ -24,25 +24,25 @@ import (
 // Verifier checks the contents of a node's database files.
 type Verifier struct {
 	*role.Roles
-	following *replication.Follower
+	follower *replication.Follower
 
-	life context.Context // parent context of deep checks; canceled by Close
-	end  context.CancelFunc
-	work sync.WaitGroup
+	ctx    context.Context // parent context of deep checks; canceled by Close
+	cancel context.CancelFunc
+	work   sync.WaitGroup
 
-	mu    sync.Mutex
-	looks map[string]*deepLook // the latest deep check of each database; guarded by mu
+	mu     sync.Mutex
+	checks map[string]*deepCheck // the latest deep check of each database; guarded by mu
 }
 
 // New returns a Verifier for this node.
-func New(r *role.Roles, following *replication.Follower) *Verifier {
+func New(r *role.Roles, follower *replication.Follower) *Verifier {
 	life, end := context.WithCancel(context.Background())
-	return &Verifier{Roles: r, following: following, life: life, end: end, looks: map[string]*deepLook{}}
+	return &Verifier{Roles: r, follower: follower, ctx: life, cancel: end, checks: map[string]*deepCheck{}}
 }
 
 // Close cancels the running deep checks and waits for them to stop.
 func (v *Verifier) Close() {
-	v.end()
+	v.cancel()
 	v.work.Wait()
 }
 
@@ -52,9 +52,9 @@ const MethodVerify = "node.verify"
 
 const (
 	// requestTimeout limits how long a node works on one request.
-	verifyStep = 5 * time.Second
+	requestTimeout = 5 * time.Second
 	// deepCheckTimeout limits the duration of a deep check.
-	verifyLife = time.Hour
+	deepCheckTimeout = time.Hour
 )
 
 type verifyRequest struct {
@@ -65,7 +65,7 @@ type verifyRequest struct {
 }
 
 // verifyResponse is one node's state of a database.
-type verifyAnswer struct {
+type verifyResponse struct {
 	Done     bool              `json:"done"`
 	Position string            `json:"position"` // the position in the node's log at the requested TXID
 	Sums     string            `json:"sums"`     // combined checksum of all pages, as of At
@@ -80,13 +80,13 @@ type verifyAnswer struct {
 }
 
 // maxListedPages limits how many damaged pages a response lists.
-const namedPages = 20
+const maxListedPages = 20
 
 // deepCheck is a requested check of all pages of a database. It continues even if the caller stops polling.
-type deepLook struct {
-	run    string
-	done   chan struct{}
-	answer verifyAnswer // valid once done is closed
+type deepCheck struct {
+	run      string
+	done     chan struct{}
+	response verifyResponse // valid once done is closed
 }
 
 // Verify implements [api.Backend].
@@ -113,8 +113,8 @@ func (v *Verifier) Verify(ctx context.Context, name string, deep bool) (api.Veri
 			continue
 		}
 		wg.Go(func() {
-			found, takes := v.verifyOn(ctx, m.ID, request, pos)
-			if !takes {
+			found, replicates := v.verifyOn(ctx, m.ID, request, pos)
+			if !replicates {
 				return
 			}
 			found.Node = m.Name
@@ -131,16 +131,16 @@ func (v *Verifier) Verify(ctx context.Context, name string, deep bool) (api.Veri
 // verifyOn polls one node, which may be this one, until it is done, and compares its response with pos.
 // replicates is false for a read replica that does not replicate the database.
 func (v *Verifier) verifyOn(ctx context.Context, id string, request verifyRequest,
-	pos walstream.Position) (found api.VerifiedNode, takes bool) {
-	var answer verifyAnswer
-	for !answer.Done {
-		answer = verifyAnswer{}
+	pos walstream.Position) (found api.VerifiedNode, replicates bool) {
+	var resp verifyResponse
+	for !resp.Done {
+		resp = verifyResponse{}
 		var err error
 		if id == v.Cluster.Self() {
-			answer = v.verifyHere(ctx, request)
+			resp = v.verifyLocal(ctx, request)
 		} else {
-			step, cancel := context.WithTimeout(ctx, 2*verifyStep)
-			err = v.Cluster.Call(step, id, MethodVerify, request, &answer)
+			step, cancel := context.WithTimeout(ctx, 2*requestTimeout)
+			err = v.Cluster.Call(step, id, MethodVerify, request, &resp)
 			cancel()
 		}
 		if ctx.Err() != nil {
@@ -151,72 +151,72 @@ func (v *Verifier) verifyOn(ctx context.Context, id string, request verifyReques
 		}
 	}
 	found = api.VerifiedNode{
-		PagesRead: answer.Pages, Damaged: answer.Damaged, Pages: answer.Named, Repaired: answer.Repaired, Error: answer.Error,
+		PagesRead: resp.Pages, Damaged: resp.Damaged, Pages: resp.Named, Repaired: resp.Repaired, Error: resp.Error,
 	}
-	at, err := walstream.ParsePosition(answer.Position)
+	at, err := walstream.ParsePosition(resp.Position)
 	if err != nil {
-		return found, !answer.Untaken
+		return found, !resp.Untaken
 	}
 	found.TXID, found.Checksum = at.TXID.String(), at.Checksum.String()
-	stood, err := walstream.ParsePosition(answer.At)
-	found.Equal = err == nil && at == pos && answer.Sums == stood.Checksum.String() && found.Damaged == 0
+	sumsAt, err := walstream.ParsePosition(resp.At)
+	found.Equal = err == nil && at == pos && resp.Sums == sumsAt.Checksum.String() && found.Damaged == 0
 	return found, true
 }
 
 // HandleVerify serves [MethodVerify].
-func (v *Verifier) AnswerVerify(ctx context.Context, _ string, body []byte) (any, error) {
+func (v *Verifier) HandleVerify(ctx context.Context, _ string, body []byte) (any, error) {
 	var request verifyRequest
 	if err := rpc.Decode(body, &request); err != nil {
 		return nil, err
 	}
-	return v.verifyHere(ctx, request), nil
+	return v.verifyLocal(ctx, request), nil
 }
 
 // verifyLocal waits until this node has reached the requested position and returns its state. If that or a
 // deep check takes longer than requestTimeout, it returns a response without Done.
-func (v *Verifier) verifyHere(ctx context.Context, request verifyRequest) verifyAnswer {
-	ctx, cancel := context.WithTimeout(ctx, verifyStep)
+func (v *Verifier) verifyLocal(ctx context.Context, request verifyRequest) verifyResponse {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	answer, err := v.verified(ctx, request)
+	resp, err := v.collectState(ctx, request)
 	switch {
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, dbfile.ErrUnsettled):
 		backoff.Wait(ctx, backoff.MinDelay)
-		return verifyAnswer{}
+		return verifyResponse{}
 	case err != nil:
-		return verifyAnswer{Done: true, Error: err.Error()}
+		return verifyResponse{Done: true, Error: err.Error()}
 	}
-	return answer
+	return resp
 }
 
-func (v *Verifier) verified(ctx context.Context, request verifyRequest) (verifyAnswer, error) {
+func (v *Verifier) collectState(ctx context.Context, request verifyRequest) (verifyResponse, error) {
 	goal, err := walstream.ParsePosition(request.Position)
 	if err != nil {
-		return verifyAnswer{}, err
+		return verifyResponse{}, err
 	}
 	if !v.Config.Takes(request.Database) {
-		return verifyAnswer{Done: true, Untaken: true, Error: "this read replica does not take it"}, nil
+		return verifyResponse{Done: true, Untaken: true, Error: "this read replica does not take it"}, nil
 	}
 	d := v.Databases.Known(request.Database)
 	if d == nil {
-		return verifyAnswer{}, fmt.Errorf("this node has no %s", request.Database)
+		return verifyResponse{}, fmt.Errorf("this node has no %s", request.Database)
 	}
 	if err := v.Shared.Await(ctx, d.Name, goal); err != nil {
-		return verifyAnswer{}, err
+		return verifyResponse{}, err
 	}
-	answer := verifyAnswer{Done: true}
+	resp := verifyResponse{Done: true}
 	if request.Deep {
-		look := v.begin(d, request.Run)
+		check := v.startDeepCheck(d, request.Run)
 		select {
-		case <-look.done:
+		case <-check.done:
 		case <-ctx.Done():
-			return verifyAnswer{}, ctx.Err()
+			return verifyResponse{}, ctx.Err()
 		}
-		if answer = look.answer; answer.Error != "" {
-			return answer, nil
+		if resp = check.response; resp.Error != "" {
+			return resp, nil
 		}
 	}
-	if answer.At, answer.Sums, err = d.Sums(ctx); err != nil {
-		return answer, err
+	if resp.At, resp.Sums, err = d.Sums(ctx); err != nil {
+		return resp, err
 	}
 	at, _ := v.Shared.TXLog.Floor(d.Name, goal)
 	if first := v.Shared.TXLog.First(d.Name); at.IsZero() && !first.IsZero() {
@@ -224,43 +224,43 @@ func (v *Verifier) verified(ctx context.Context, request verifyRequest) (verifyA
 		// file is still verified by its current checksum.
 		at = goal
 	}
-	answer.Position = at.String()
-	return answer, nil
+	resp.Position = at.String()
+	return resp, nil
 }
 
 // startDeepCheck starts a deep check of a database, or returns the existing one with the same run ID.
-func (v *Verifier) begin(d *database.Database, run string) *deepLook {
+func (v *Verifier) startDeepCheck(d *database.Database, run string) *deepCheck {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if look := v.looks[d.Name]; look != nil && look.run == run {
-		return look
+	if check := v.checks[d.Name]; check != nil && check.run == run {
+		return check
 	}
-	look := &deepLook{run: run, done: make(chan struct{})}
-	v.looks[d.Name] = look
+	check := &deepCheck{run: run, done: make(chan struct{})}
+	v.checks[d.Name] = check
 	v.work.Go(func() {
-		defer close(look.done)
-		ctx, cancel := context.WithTimeout(v.life, verifyLife)
+		defer close(check.done)
+		ctx, cancel := context.WithTimeout(v.ctx, deepCheckTimeout)
 		defer cancel()
-		look.answer = v.lookDeep(ctx, d)
+		check.response = v.runDeepCheck(ctx, d)
 	})
-	return look
+	return check
 }
 
 // runDeepCheck reads all pages of a database from disk and repairs the damaged ones.
-func (v *Verifier) lookDeep(ctx context.Context, d *database.Database) verifyAnswer {
+func (v *Verifier) runDeepCheck(ctx context.Context, d *database.Database) verifyResponse {
 	found, repaired, err := v.Check(ctx, d, dbfile.AtHalfSpeed)
-	answer := verifyAnswer{Done: true, Repaired: repaired}
+	resp := verifyResponse{Done: true, Repaired: repaired}
 	if err != nil {
-		answer.Error = err.Error()
+		resp.Error = err.Error()
 	}
 	if found == nil {
-		return answer
+		return resp
 	}
-	answer.Pages, answer.Damaged, answer.Named = found.Read, found.Count(), map[uint32]string{}
+	resp.Pages, resp.Damaged, resp.Named = found.Read, found.Count(), map[uint32]string{}
 	for no, what := range found.Damaged {
-		if len(answer.Named) < namedPages {
-			answer.Named[no] = what
+		if len(resp.Named) < maxListedPages {
+			resp.Named[no] = what
 		}
 	}
-	return answer
+	return resp
 }

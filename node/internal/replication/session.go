@@ -16,90 +16,90 @@ import (
 // raftReplayGrace is how long a follower session waits before it takes back a database that was released
 // and appears registered again. After a start, Raft replays its log, so a database may briefly appear
 // registered although it was unregistered later and applications now use its file directly.
-const replaying = 300 * time.Millisecond
+const raftReplayGrace = 300 * time.Millisecond
 
 // run receives the live stream and maintains one worker per replicated database until ctx is done.
-func (l *Replication) run(ctx context.Context) error {
+func (l *FollowerSession) run(ctx context.Context) error {
 	var workers sync.WaitGroup
 	defer workers.Wait()
 	workers.Go(func() { l.receive(ctx) })
-	begun := map[string]*catalog.Worker{}
-	known := time.Now()
+	running := map[string]*catalog.Worker{}
+	started := time.Now()
 	for {
-		changed, looked := l.role.Cluster.Changed(), time.Now()
-		names := l.role.Config.Taken(l.role.Cluster.State().Databases)
-		var again <-chan time.Time
-		if back := l.role.Databases.Reregistered(); len(back) > 0 && time.Since(known) < replaying {
-			names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(back, name) })
-			again = time.After(replaying)
+		changed, passStart := l.follower.Cluster.Changed(), time.Now()
+		names := l.follower.Config.Taken(l.follower.Cluster.State().Databases)
+		var retry <-chan time.Time
+		if reregistered := l.follower.Databases.Reregistered(); len(reregistered) > 0 && time.Since(started) < raftReplayGrace {
+			names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(reregistered, name) })
+			retry = time.After(raftReplayGrace)
 		} else {
-			l.role.Databases.Reclaim()
+			l.follower.Databases.Reclaim()
 		}
-		l.role.learnNames(ctx, l.upstream.Primary, names)
+		l.follower.fetchFileNames(ctx, l.upstream.Primary, names)
 		for _, name := range names {
-			f, err := l.begin(name)
+			f, err := l.addWorker(name)
 			if err != nil { // do not return: that would block until the other workers have stopped
-				l.role.Shared.Logger.Error("a database can't be followed yet", "database", name, "error", err)
-				again = time.After(backoff.MaxDelay)
+				l.follower.Shared.Logger.Error("a database can't be followed yet", "database", name, "error", err)
+				retry = time.After(backoff.MaxDelay)
 				continue
 			}
 			if f != nil {
 				w, ctx := catalog.NewWorker(ctx, f.Database)
-				begun[name] = w
+				running[name] = w
 				workers.Go(func() {
 					defer close(w.Done)
 					f.Run(ctx)
 				})
 			}
 		}
-		l.role.Databases.KeepOnly(ctx, names, begun, l.end)
-		backoff.Throttle(ctx, time.Since(looked))
+		l.follower.Databases.KeepOnly(ctx, names, running, l.removeWorker)
+		backoff.Throttle(ctx, time.Since(passStart))
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
-		case <-again:
+		case <-retry:
 		}
 	}
 }
 
 // addWorker creates the worker for a database, without starting it. It returns nil if the database already
 // has one.
-func (l *Replication) begin(name string) (*database.Follower, error) {
+func (l *FollowerSession) addWorker(name string) (*database.Follower, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.followings[name] != nil {
+	if l.workers[name] != nil {
 		return nil, nil
 	}
-	d, err := l.role.Databases.Get(name)
+	d, err := l.follower.Databases.Get(name)
 	if err != nil {
 		return nil, err
 	}
 	f := database.NewFollower(d, l.upstream)
-	l.followings[name] = f
+	l.workers[name] = f
 	return f, nil
 }
 
 // removeWorker removes the worker of a database that is no longer replicated.
-func (l *Replication) end(name string) {
+func (l *FollowerSession) removeWorker(name string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	delete(l.followings, name)
+	delete(l.workers, name)
 }
 
 // Each calls do for every database's worker.
-func (l *Replication) Each(do func(*database.Follower)) {
+func (l *FollowerSession) Each(do func(*database.Follower)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, f := range l.followings {
+	for _, f := range l.workers {
 		do(f)
 	}
 }
 
 // receive stays subscribed to the live stream, reconnecting with backoff. While there is no subscription,
 // heartbeats make the workers pull.
-func (l *Replication) receive(ctx context.Context) {
-	troubles, end := l.role.stream.Listen()
+func (l *FollowerSession) receive(ctx context.Context) {
+	troubles, end := l.follower.link.TrackErrors()
 	defer end()
 	wait := backoff.MinDelay
 	for ctx.Err() == nil {
@@ -111,21 +111,21 @@ func (l *Replication) receive(ctx context.Context) {
 		if time.Since(started) > backoff.MaxDelay {
 			wait = backoff.MinDelay
 		}
-		l.role.Shared.Logger.Debug("live stream ended", "primary", l.upstream.Primary, "error", err, "retry_in", wait)
+		l.follower.Shared.Logger.Debug("live stream ended", "primary", l.upstream.Primary, "error", err, "retry_in", wait)
 		wait = backoff.Wait(ctx, wait)
 	}
 }
 
-func (l *Replication) subscribe(ctx context.Context, troubles *stream.Troubles) error {
+func (l *FollowerSession) subscribe(ctx context.Context, troubles *stream.Troubles) error {
 	ctx, cancel := context.WithCancel(ctx)
-	var asking sync.WaitGroup
-	defer asking.Wait()
+	var requests sync.WaitGroup
+	defer requests.Wait()
 	defer cancel()
 	config := stream.SubscriberConfig{
 		Handle: func(_ context.Context, m *stream.Message) error { l.deliver(m); return nil },
-		Ready:  func() { asking.Go(func() { l.subscribed(ctx) }) },
+		Ready:  func() { requests.Go(func() { l.onSubscribed(ctx) }) },
 	}
-	s, err := l.role.stream.Subscriber(config, l.role.Messages(l.upstream.Primary), troubles)
+	s, err := l.follower.link.Subscriber(config, l.follower.StreamDialer(l.upstream.Primary), troubles)
 	if err != nil {
 		return err
 	}
@@ -133,12 +133,12 @@ func (l *Replication) subscribe(ctx context.Context, troubles *stream.Troubles) 
 }
 
 // deliver hands a message to its database's worker.
-func (l *Replication) deliver(m *stream.Message) {
+func (l *FollowerSession) deliver(m *stream.Message) {
 	l.mu.Lock()
-	f := l.followings[m.Header.Database]
+	f := l.workers[m.Header.Database]
 	l.mu.Unlock()
 	if m.Header.Post.Epoch == l.upstream.Epoch {
-		l.role.Cluster.Heard(l.upstream.Primary)
+		l.follower.Cluster.Heard(l.upstream.Primary)
 	}
 	if f != nil {
 		f.Offer(m)
@@ -146,17 +146,17 @@ func (l *Replication) deliver(m *stream.Message) {
 }
 
 // onSubscribed makes the workers pull any transactions published before the subscription started.
-func (l *Replication) subscribed(ctx context.Context) {
+func (l *FollowerSession) onSubscribed(ctx context.Context) {
 	l.heads.refresh(ctx)
 	l.Each(func(f *database.Follower) {
-		if last, ok := l.heads.of(ctx, f.Database.Name); !ok || last != l.role.Shared.TXLog.Last(f.Database.Name) {
+		if last, ok := l.heads.get(ctx, f.Database.Name); !ok || last != l.follower.Shared.TXLog.Last(f.Database.Name) {
 			f.Nudge()
 		}
 	})
 }
 
 // Primary returns the ID of the primary that this session follows.
-func (l *Replication) Primary() string { return l.upstream.Primary }
+func (l *FollowerSession) Primary() string { return l.upstream.Primary }
 
 // Epoch returns that primary's epoch.
-func (l *Replication) Epoch() walstream.Epoch { return l.upstream.Epoch }
+func (l *FollowerSession) Epoch() walstream.Epoch { return l.upstream.Epoch }

@@ -39,10 +39,10 @@ func follower(t *testing.T) (*rpc.Client, *dbfile.Gate) {
 	t.Cleanup(func() { dbtest.Must(t, log.Close()) })
 	dbtest.Must(t, log.Base(&walstream.Header{Database: "app", Kind: walstream.KindBase, Post: end}))
 	cluster := &state.State{Databases: []string{"app"}}
-	a := &Answerer{
+	a := &Responder{
 		Shared: &dbfile.Shared{TXLog: log, Gate: dbfile.NewGate()},
 		Ends:   EndsOf(log, func() *state.State { return cluster }),
-		Hear: func(_ string, q Question) func(*Ends) {
+		OnHeartbeat: func(_ string, q Request) func(*Ends) {
 			if q.Epoch != 3 {
 				return nil
 			}
@@ -57,30 +57,30 @@ func follower(t *testing.T) (*rpc.Client, *dbfile.Gate) {
 
 func TestAnswers(t *testing.T) {
 	client, gate := follower(t)
-	ends := standings{"app": end}
+	ends := positionMap{"app": end}
 	for what, c := range map[string]struct {
-		q    Question
-		want Answer
+		q    Request
+		want Response
 	}{
-		"a sync":              {Question{Epoch: 3, Await: standings{"app": dbtest.At(3, 5)}}, Answer{Positions: ends}},
-		"a switchover":        {Question{Await: standings{"app": dbtest.At(2, 9)}}, Answer{Positions: ends}},
-		"a survey":            {Question{Survey: true}, Answer{Inventory: Inventory{Epoch: 3, Lacks: []string{"app"}}}},
-		"an equal heartbeat":  {Question{Epoch: 3, Heartbeat: &Heartbeat{Digest: digest(ends)}}, Answer{Equal: true}},
-		"another heartbeat":   {Question{Epoch: 3, Heartbeat: &Heartbeat{}}, Answer{Positions: ends}},
-		"of another primary ": {Question{Epoch: 4, Heartbeat: &Heartbeat{Digest: digest(ends)}}, Answer{}},
+		"a sync":              {Request{Epoch: 3, Await: positionMap{"app": dbtest.At(3, 5)}}, Response{Positions: ends}},
+		"a switchover":        {Request{Await: positionMap{"app": dbtest.At(2, 9)}}, Response{Positions: ends}},
+		"a survey":            {Request{Survey: true}, Response{Inventory: Inventory{Epoch: 3, Lacks: []string{"app"}}}},
+		"an equal heartbeat":  {Request{Epoch: 3, Heartbeat: &Heartbeat{Digest: digest(ends)}}, Response{Equal: true}},
+		"another heartbeat":   {Request{Epoch: 3, Heartbeat: &Heartbeat{}}, Response{Positions: ends}},
+		"of another primary ": {Request{Epoch: 4, Heartbeat: &Heartbeat{Digest: digest(ends)}}, Response{}},
 	} {
-		got, err := Ask(t.Context(), client, "n", c.q, nil)
+		got, err := Query(t.Context(), client, "n", c.q, nil)
 		if got.Clock = 0; err != nil || !reflect.DeepEqual(got, c.want) {
 			t.Errorf("%s: %+v, %v; want %+v", what, got, err, c.want)
 		}
 	}
-	_, err := Ask(t.Context(), client, "n", Question{Epoch: 3, Await: standings{"app": dbtest.At(2, 9)}}, nil)
+	_, err := Query(t.Context(), client, "n", Request{Epoch: 3, Await: positionMap{"app": dbtest.At(2, 9)}}, nil)
 	if rpc.Code(err) != rpc.CodeBadRequest {
 		t.Errorf("a position of an earlier epoch is acknowledged: %v", err)
 	}
 	gate.Promise(4)
-	for _, q := range []Question{{Epoch: 3, Await: ends}, {Epoch: 3, Await: ends, More: 2}, {Epoch: 3, Heartbeat: &Heartbeat{}}} {
-		if got, err := Ask(t.Context(), client, "n", q, nil); err == nil || !strings.Contains(err.Error(), "promised") {
+	for _, q := range []Request{{Epoch: 3, Await: ends}, {Epoch: 3, Await: ends, More: 2}, {Epoch: 3, Heartbeat: &Heartbeat{}}} {
+		if got, err := Query(t.Context(), client, "n", q, nil); err == nil || !strings.Contains(err.Error(), "promised") {
 			t.Errorf("after a promise to epoch 4, %+v is answered by %+v, %v", q, got, err)
 		}
 	}
@@ -89,17 +89,17 @@ func TestAnswers(t *testing.T) {
 // released lists the exact messages that released versions exchange.
 var released = []struct {
 	method, request, answer string
-	q                       Question
-	want                    Answer
+	q                       Request
+	want                    Response
 }{
 	{"node.durable", `{"epoch":3,"positions":{"app":"END"}}`, `{"app":"END"}`,
-		Question{Epoch: 3, Await: standings{"app": end}}, Answer{Positions: standings{"app": end}}},
-	{"node.reach", `{"epoch":0,"positions":{"app":"END"}}`, `null`, Question{Await: standings{"app": end}}, Answer{}},
+		Request{Epoch: 3, Await: positionMap{"app": end}}, Response{Positions: positionMap{"app": end}}},
+	{"node.reach", `{"epoch":0,"positions":{"app":"END"}}`, `null`, Request{Await: positionMap{"app": end}}, Response{}},
 	{"node.tip", `{"epoch":3,"digest":5,"positions":{"app":"END"}}`, `{"positions":{"app":"END"}}`,
-		Question{Epoch: 3, Heartbeat: &Heartbeat{Digest: 5, Positions: standings{"app": end}}},
-		Answer{Positions: standings{"app": end}}},
+		Request{Epoch: 3, Heartbeat: &Heartbeat{Digest: 5, Positions: positionMap{"app": end}}},
+		Response{Positions: positionMap{"app": end}}},
 	{"node.standing", `{"epoch":0,"survey":true}`, `{"epoch":3,"lacks":["app"]}`,
-		Question{Survey: true}, Answer{Inventory: Inventory{Epoch: 3, Lacks: []string{"app"}}}},
+		Request{Survey: true}, Response{Inventory: Inventory{Epoch: 3, Lacks: []string{"app"}}}},
 }
 
 func TestReleasedNodeIsAsked(t *testing.T) {
@@ -111,7 +111,7 @@ func TestReleasedNodeIsAsked(t *testing.T) {
 			}
 			return json.RawMessage(strings.ReplaceAll(c.answer, "END", end.String())), nil
 		})
-		if got, err := Ask(t.Context(), connect(t, server), "n", c.q, nil); err != nil || !reflect.DeepEqual(got, c.want) {
+		if got, err := Query(t.Context(), connect(t, server), "n", c.q, nil); err != nil || !reflect.DeepEqual(got, c.want) {
 			t.Errorf("%s: %+v, %v; want %+v", c.method, got, err, c.want)
 		}
 	}
@@ -123,7 +123,7 @@ func TestRubbishIsNoAnswer(t *testing.T) {
 	server.Handle(Method, func(context.Context, string, []byte) (any, error) {
 		return json.RawMessage(`{"positions":{"app":"rubbish"}}`), nil
 	})
-	got, err := Ask(t.Context(), connect(t, server), "n", Question{Epoch: 3, Heartbeat: &Heartbeat{}}, nil)
+	got, err := Query(t.Context(), connect(t, server), "n", Request{Epoch: 3, Heartbeat: &Heartbeat{}}, nil)
 	if err == nil || len(got.Positions) != 0 {
 		t.Errorf("got %+v, %v; want an error", got, err)
 	}

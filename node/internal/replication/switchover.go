@@ -10,7 +10,7 @@ import (
 )
 
 // SyncWith blocks until the current end of this node's log is durable both here and on the node other.
-func (o *Others) ReachBoth(ctx context.Context, other string) error {
+func (o *Peers) SyncWith(ctx context.Context, other string) error {
 	ends := map[string]walstream.Position{}
 	for _, name := range o.Cluster.State().Databases {
 		if pos := o.Shared.TXLog.Last(name); !pos.IsZero() {
@@ -20,7 +20,7 @@ func (o *Others) ReachBoth(ctx context.Context, other string) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return o.Shared.TXLog.Sync(ctx) })
 	group.Go(func() error {
-		if _, err := quorum.Ask(ctx, o.Cluster, other, quorum.Question{Await: ends}, nil); err != nil {
+		if _, err := quorum.Query(ctx, o.Cluster, other, quorum.Request{Await: ends}, nil); err != nil {
 			return fmt.Errorf("wait until the target has everything: %w", err)
 		}
 		return nil

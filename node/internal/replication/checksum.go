@@ -10,20 +10,20 @@ import (
 
 // MethodLookupChecksum is the RPC that asks a node at which position in its log a database had a given
 // checksum. Earlier versions do not implement it.
-const MethodStood = "node.stood"
+const MethodLookupChecksum = "node.stood"
 
-type stoodRequest struct {
+type lookupChecksumRequest struct {
 	Database string             `json:"database"`
 	Checksum walstream.Checksum `json:"checksum"`
 }
 
-type stoodAnswer struct {
+type lookupChecksumResponse struct {
 	At walstream.Position `json:"at"` // zero if the checksum is not in the log
 }
 
 // HandleLookupChecksum serves [MethodLookupChecksum].
-func (r *Follower) AnswerStood(_ context.Context, _ string, body []byte) (any, error) {
-	var request stoodRequest
+func (r *Follower) HandleLookupChecksum(_ context.Context, _ string, body []byte) (any, error) {
+	var request lookupChecksumRequest
 	if err := rpc.Decode(body, &request); err != nil {
 		return nil, err
 	}
@@ -31,14 +31,14 @@ func (r *Follower) AnswerStood(_ context.Context, _ string, body []byte) (any, e
 		return nil, fmt.Errorf("look up a checksum of %s: this node has not received the database yet", request.Database)
 	}
 	at, err := r.Shared.TXLog.Stood(request.Database, request.Checksum)
-	return stoodAnswer{At: at}, err
+	return lookupChecksumResponse{At: at}, err
 }
 
 // checksumLookup returns a function that looks up a checksum in the primary's log.
-func (r *Follower) stood(primary string) func(context.Context, string, walstream.Checksum) (walstream.Position, error) {
+func (r *Follower) checksumLookup(primary string) func(context.Context, string, walstream.Checksum) (walstream.Position, error) {
 	return func(ctx context.Context, db string, sum walstream.Checksum) (walstream.Position, error) {
-		var answer stoodAnswer
-		err := r.Cluster.Call(ctx, primary, MethodStood, stoodRequest{Database: db, Checksum: sum}, &answer)
+		var answer lookupChecksumResponse
+		err := r.Cluster.Call(ctx, primary, MethodLookupChecksum, lookupChecksumRequest{Database: db, Checksum: sum}, &answer)
 		return answer.At, err
 	}
 }

@@ -13,12 +13,12 @@ import (
 const MethodOverview = "node.overview"
 
 // fileNamesTimeout limits the request for the primary's file names.
-const namesWait = time.Second
+const fileNamesTimeout = time.Second
 
 // fetchFileNames asks the primary for its file names and gives new local replicas the same names. It does
 // so only for databases whose file name the cluster has not recorded, because an earlier version registered
 // them.
-func (r *Follower) learnNames(ctx context.Context, primary string, names []string) {
+func (r *Follower) fetchFileNames(ctx context.Context, primary string, names []string) {
 	unknown := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 		_, placed := r.Databases.Registry.Lookup(name)
 		return placed || r.Databases.Registry.File(name) != ""
@@ -26,14 +26,14 @@ func (r *Follower) learnNames(ctx context.Context, primary string, names []strin
 	if len(unknown) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, namesWait)
+	ctx, cancel := context.WithTimeout(ctx, fileNamesTimeout)
 	defer cancel()
-	var has api.NodeOverview
-	if err := r.Cluster.Call(ctx, primary, MethodOverview, struct{}{}, &has); err != nil {
+	var overview api.NodeOverview
+	if err := r.Cluster.Call(ctx, primary, MethodOverview, struct{}{}, &overview); err != nil {
 		r.Shared.Logger.Debug("ask the primary how its files are called", "error", err)
 		return
 	}
-	for _, d := range has.Databases {
+	for _, d := range overview.Databases {
 		if d.Path == "" || !slices.Contains(unknown, d.Name) {
 			continue
 		}

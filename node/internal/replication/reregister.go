@@ -16,15 +16,15 @@ import (
 // database again from its own data. No other node may have commits that this one lacks. If this node's log
 // of the database ends in the current epoch it is known to be complete; otherwise every node that stores
 // databases must respond.
-func (o *Others) GoesOnHere(ctx context.Context, name string, epoch walstream.Epoch) error {
-	silent, all := []string{}, o.standings(ctx)
+func (o *Peers) CheckCanReregister(ctx context.Context, name string, epoch walstream.Epoch) error {
+	silent, all := []string{}, o.inventories(ctx)
 	for id, n := range o.Cluster.State().Nodes {
 		if _, answered := all[id]; !answered && id != o.Cluster.Self() && !n.Witness {
 			silent = append(silent, n.Name)
 		}
 	}
-	own := standingOf(o.Shared.TXLog)[name]
-	if err := newer(o.Cluster.State().Nodes, name, own, all); err != nil {
+	own := lastTxns(o.Shared.TXLog)[name]
+	if err := checkNoNewerData(o.Cluster.State().Nodes, name, own, all); err != nil {
 		return err
 	}
 	if slices.Sort(silent); len(silent) > 0 && own.Epoch != epoch {
@@ -36,14 +36,14 @@ func (o *Others) GoesOnHere(ctx context.Context, name string, epoch walstream.Ep
 
 // CheckNoneAhead returns an error if a responding node has commits of the database that this node lacks, or
 // an ordinary file of it that applications may have changed.
-func (o *Others) NobodyIsAhead(ctx context.Context, name string) error {
-	return newer(o.Cluster.State().Nodes, name, standingOf(o.Shared.TXLog)[name], o.standings(ctx))
+func (o *Peers) CheckNoneAhead(ctx context.Context, name string) error {
+	return checkNoNewerData(o.Cluster.State().Nodes, name, lastTxns(o.Shared.TXLog)[name], o.inventories(ctx))
 }
 
 // NoneHasFile reports whether all other nodes are alive and none of them reports a replica or an ordinary
 // file of the database.
-func (o *Others) NobodyHasFile(ctx context.Context, name string) bool {
-	all := o.standings(ctx)
+func (o *Peers) NoneHasFile(ctx context.Context, name string) bool {
+	all := o.inventories(ctx)
 	for _, has := range all {
 		if _, logged := has.Databases[name]; logged && !slices.Contains(has.Lacks, name) || slices.Contains(has.Used, name) {
 			return false
@@ -54,17 +54,17 @@ func (o *Others) NobodyHasFile(ctx context.Context, name string) bool {
 
 // checkNoNewerData returns an error if a node in all may have newer data of the database than this node,
 // whose log ends at own. The error names that node and the operator's next step.
-func newer(nodes map[string]state.Node, name string, own quorum.Standing, all map[string]quorum.Inventory) error {
+func checkNoNewerData(nodes map[string]state.Node, name string, own quorum.LastTxn, all map[string]quorum.Inventory) error {
 	for _, id := range slices.Sorted(maps.Keys(all)) {
-		has, node := all[id], nodes[id].Name
-		there := fmt.Sprintf("lsnode switchover --to %s, and register it there", node)
+		inventory, node := all[id], nodes[id].Name
+		advice := fmt.Sprintf("lsnode switchover --to %s, and register it there", node)
 		switch {
-		case slices.Contains(has.Used, name):
+		case slices.Contains(inventory.Used, name):
 			return fmt.Errorf("%w: node %s has an ordinary file of it, to which applications may have written since it was released: "+
-				"to go on with that, %s; to go on with the one here, move that file away first", api.ErrRefused, node, there)
-		case ahead(has.Databases[name], own) && !slices.Contains(has.Lacks, name):
+				"to go on with that, %s; to go on with the one here, move that file away first", api.ErrRefused, node, advice)
+		case ahead(inventory.Databases[name], own) && !slices.Contains(inventory.Lacks, name):
 			return fmt.Errorf("%w: node %s has a newer copy (commit %d of epoch %d, here %d of epoch %d): %s",
-				api.ErrRefused, node, has.Databases[name].TXID, has.Databases[name].Epoch, own.TXID, own.Epoch, there)
+				api.ErrRefused, node, inventory.Databases[name].TXID, inventory.Databases[name].Epoch, own.TXID, own.Epoch, advice)
 		}
 	}
 	return nil

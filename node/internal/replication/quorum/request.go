@@ -13,7 +13,7 @@ import (
 const Method = "node.positions"
 
 // Request asks a node for the durable ends of its logs.
-type Question struct {
+type Request struct {
 	// Epoch is the epoch of the primary that relies on the response, or 0 if none does. A node that has
 	// promised a higher epoch rejects the request.
 	Epoch uint64 `json:"epoch"`
@@ -43,7 +43,7 @@ type Heartbeat struct {
 }
 
 // Response reports the durable ends of a node's logs.
-type Answer struct {
+type Response struct {
 	// they match the heartbeat's digest, and Positions is empty
 	Equal     bool                          `json:"equal,omitempty"`
 	Positions map[string]walstream.Position `json:"positions,omitempty"`
@@ -54,8 +54,8 @@ type Answer struct {
 
 // Inventory describes the logs and database files that a node has.
 type Inventory struct {
-	Epoch     uint64              `json:"epoch,omitempty"` // highest epoch that the node knows of
-	Databases map[string]Standing `json:"databases,omitempty"`
+	Epoch     uint64             `json:"epoch,omitempty"` // highest epoch that the node knows of
+	Databases map[string]LastTxn `json:"databases,omitempty"`
 	// Files lists the databases for which the node has a file with rows that no cluster has adopted.
 	Files []string `json:"files,omitempty"`
 	// Lacks lists the databases for which the node has log entries but no usable replica. Earlier versions omit
@@ -67,7 +67,7 @@ type Inventory struct {
 }
 
 // LastTxn identifies the last transaction in a node's log of a database.
-type Standing struct {
+type LastTxn struct {
 	TXID  walstream.TXID  `json:"txid"`
 	Epoch walstream.Epoch `json:"epoch"`
 	At    time.Time       `json:"at"` // time of the transaction
@@ -81,18 +81,18 @@ type Caller interface {
 // Query sends q to a node and returns its response, falling back to the RPCs of released versions if
 // necessary. If q.More is positive, the responses are instead passed to each as they arrive. each must not
 // block.
-func Ask(ctx context.Context, c Caller, node string, q Question, each func(Answer)) (Answer, error) {
-	answer, err := call(ctx, c, node, Method, q, each, func(a Answer) Answer { return a })
+func Query(ctx context.Context, c Caller, node string, q Request, each func(Response)) (Response, error) {
+	resp, err := call(ctx, c, node, Method, q, each, func(a Response) Response { return a })
 	if rpc.Code(err) == rpc.CodeUnknownMethod {
-		return askReleased(ctx, c, node, q, each)
+		return queryReleased(ctx, c, node, q, each)
 	}
-	return answer, err
+	return resp, err
 }
 
 // call calls a method whose responses have type T. It skips a streamed response that cannot be decoded,
 // since later acknowledgements supersede it.
-func call[T any](ctx context.Context, c Caller, node, method string, request any, each func(Answer),
-	read func(T) Answer) (Answer, error) {
+func call[T any](ctx context.Context, c Caller, node, method string, request any, each func(Response),
+	read func(T) Response) (Response, error) {
 	var last *T
 	err := c.CallParts(ctx, node, method, request, func(body []byte) {
 		var part T
@@ -101,7 +101,7 @@ func call[T any](ctx context.Context, c Caller, node, method string, request any
 		}
 	}, &last)
 	if err != nil || last == nil {
-		return Answer{}, err
+		return Response{}, err
 	}
 	if each != nil { // earlier versions send a single response instead of a stream
 		each(read(*last))

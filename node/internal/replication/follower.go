@@ -22,14 +22,14 @@ import (
 type Follower struct {
 	*role.Roles
 	findSeed SeedFinder
-	stream   *Link
+	link     *Link
 
-	replication atomic.Pointer[Replication] // set while this node follows a primary
+	current atomic.Pointer[FollowerSession] // set while this node follows a primary
 }
 
 // NewFollower returns a Follower that receives the live stream through link.
-func NewFollower(r *role.Roles, findSeed SeedFinder, stream *Link) *Follower {
-	return &Follower{Roles: r, findSeed: findSeed, stream: stream}
+func NewFollower(r *role.Roles, findSeed SeedFinder, link *Link) *Follower {
+	return &Follower{Roles: r, findSeed: findSeed, link: link}
 }
 
 // SeedFinder returns the newest archived point of a database, from which a new replica is restored.
@@ -37,17 +37,17 @@ type SeedFinder func(ctx context.Context, name string) (*restore.Point, error)
 
 // maxConcurrentPulls limits how many databases pull at a time. It is high enough to hide a long round trip,
 // and low enough that the handshakes do not keep the primary from renewing its lease.
-const pullsAtOnce = 16
+const maxConcurrentPulls = 16
 
 // FollowerSession is the state of following one primary in one epoch: the subscription to the live stream
 // and one worker per database.
-type Replication struct {
-	role     *Follower
+type FollowerSession struct {
+	follower *Follower
 	upstream *database.Upstream
-	heads    heads
+	heads    headCache
 
-	mu         sync.Mutex
-	followings map[string]*database.Follower // by database; guarded by mu
+	mu      sync.Mutex
+	workers map[string]*database.Follower // by database; guarded by mu
 }
 
 // Follow follows the primary of term t until ctx is done. If there is no other primary, it keeps the
@@ -58,22 +58,22 @@ func (r *Follower) Follow(ctx context.Context, t cluster.FollowerTerm,
 		return r.stayFenced(ctx)
 	}
 	r.Databases.Metrics.Took(cluster.RoleFollower)
-	r.learnNames(ctx, t.Primary, r.Config.Taken(r.Cluster.State().Databases))
+	r.fetchFileNames(ctx, t.Primary, r.Config.Taken(r.Cluster.State().Databases))
 	r.Databases.CreatePlaceholders()
 	r.Shared.Gate.Promise(walstream.Epoch(t.Epoch)) // reject all further data from earlier primaries
-	l := &Replication{role: r, followings: map[string]*database.Follower{}, upstream: &database.Upstream{
+	l := &FollowerSession{follower: r, workers: map[string]*database.Follower{}, upstream: &database.Upstream{
 		Epoch: walstream.Epoch(t.Epoch), Line: t.Line, Primary: t.Primary,
 		Now:  func() state.Line { return r.Cluster.State().Line() },
-		Dial: r.Pull, Sources: func() []string { return r.seedSources(t.Primary) },
-		Examine: examine, LookupChecksum: r.stood(t.Primary), Pulls: make(dbfile.Limiter, pullsAtOnce),
+		Dial: r.PullDialer, Sources: func() []string { return r.seedSources(t.Primary) },
+		Examine: examine, LookupChecksum: r.checksumLookup(t.Primary), Pulls: make(dbfile.Limiter, maxConcurrentPulls),
 	}}
 	if r.Config.Archive != "" {
 		l.upstream.Archive = r.findSeed
 	}
-	l.heads.client = pull.NewClient(pull.ClientConfig{Dial: r.Pull(t.Primary), Logger: r.Shared.Logger})
-	l.upstream.Last = l.heads.of
-	r.replication.Store(l)
-	defer r.replication.CompareAndSwap(l, nil)
+	l.heads.client = pull.NewClient(pull.ClientConfig{Dial: r.PullDialer(t.Primary), Logger: r.Shared.Logger})
+	l.upstream.Last = l.heads.get
+	r.current.Store(l)
+	defer r.current.CompareAndSwap(l, nil)
 	return l.run(ctx)
 }
 
@@ -89,7 +89,7 @@ func (r *Follower) stayFenced(ctx context.Context) error {
 
 // seedSources returns the nodes to seed a replica from. The primary comes last, to spare it the reads.
 func (r *Follower) seedSources(primary string) []string {
-	ids := slices.DeleteFunc(r.Roles.Copying(), func(id string) bool { return id == primary })
+	ids := slices.DeleteFunc(r.Roles.LiveDataPeers(), func(id string) bool { return id == primary })
 	return append(ids, primary)
 }
 
@@ -97,8 +97,8 @@ func (r *Follower) seedSources(primary string) []string {
 const MethodReseed = "node.reseed"
 
 // HandleReseed serves [MethodReseed]. It blocks until all replicas have been repaired.
-func (r *Follower) AnswerReseed(ctx context.Context, _ string, _ []byte) (any, error) {
-	l := r.replication.Load()
+func (r *Follower) HandleReseed(ctx context.Context, _ string, _ []byte) (any, error) {
+	l := r.current.Load()
 	if l == nil {
 		return nil, errors.New("the node is no follower at present: only a follower's copies are fetched anew")
 	}
@@ -117,8 +117,8 @@ func (r *Follower) AnswerReseed(ctx context.Context, _ string, _ []byte) (any, e
 // RepairPages asks a database's worker to repair the damaged pages in found. done is closed when the repair
 // is finished, and is nil if the database has no worker. follows is false if this node is not following a
 // primary.
-func (r *Follower) Distrust(d *database.Database, found *dbfile.Report) (done <-chan struct{}, follows bool) {
-	l := r.replication.Load()
+func (r *Follower) RepairPages(d *database.Database, found *dbfile.Report) (done <-chan struct{}, follows bool) {
+	l := r.current.Load()
 	if l == nil {
 		return nil, false
 	}
@@ -131,4 +131,4 @@ func (r *Follower) Distrust(d *database.Database, found *dbfile.Report) (done <-
 }
 
 // FollowerSession returns the current session, or nil if this node is not following a primary.
-func (r *Follower) Replication() *Replication { return r.replication.Load() }
+func (r *Follower) FollowerSession() *FollowerSession { return r.current.Load() }

@@ -17,9 +17,9 @@ import (
 // MethodCommitted is the RPC through which the primary streams the highest TXID of a database that is
 // durable on a quorum, each time it advances. Heartbeats carry the same information with more delay, and
 // are the only source in earlier versions.
-const MethodFinal = "node.final"
+const MethodCommitted = "node.final"
 
-type finalRequest struct {
+type committedRequest struct {
 	Epoch    uint64 `json:"epoch"`
 	Database string `json:"database"`
 }
@@ -27,17 +27,17 @@ type finalRequest struct {
 const (
 	// committedInterval is the minimum time between two quorum rounds, each of which costs the other voters an
 	// fsync.
-	finalEvery = 40 * time.Millisecond
+	committedInterval = 40 * time.Millisecond
 	// committedIntervalSole replaces committedInterval on a sole voter, where each round may fsync the
 	// application's disk.
-	finalAlone = 100 * time.Millisecond
+	committedIntervalSole = 100 * time.Millisecond
 	// committedCallTimeout limits the duration of one [MethodCommitted] stream.
-	finalCall = 30 * time.Second
+	committedCallTimeout = 30 * time.Second
 )
 
 // HandleCommitted serves [MethodCommitted].
-func (c *Confirmer) AnswerFinal(_ context.Context, _ string, body []byte) (any, error) {
-	var request finalRequest
+func (c *Syncer) HandleCommitted(_ context.Context, _ string, body []byte) (any, error) {
+	var request committedRequest
 	if err := rpc.Decode(body, &request); err != nil {
 		return nil, err
 	}
@@ -46,9 +46,9 @@ func (c *Confirmer) AnswerFinal(_ context.Context, _ string, body []byte) (any, 
 		return nil, dbfile.ErrDeposed
 	}
 	return rpc.Parts(func(yield func(any, error) bool) {
-		ctx, cancel := context.WithTimeout(t.Ctx, finalCall)
+		ctx, cancel := context.WithTimeout(t.Ctx, committedCallTimeout)
 		defer cancel()
-		if err := c.sayFinal(ctx, t, d, func(txid walstream.TXID) bool { return yield(txid, nil) }); err != nil &&
+		if err := c.streamCommitted(ctx, t, d, func(txid walstream.TXID) bool { return yield(txid, nil) }); err != nil &&
 			ctx.Err() == nil {
 			yield(nil, err)
 		}
@@ -57,13 +57,13 @@ func (c *Confirmer) AnswerFinal(_ context.Context, _ string, body []byte) (any, 
 
 // streamCommitted repeatedly makes the end of d's log durable on a quorum and calls emit with its TXID. It
 // runs until ctx is done, emit returns false, or a sync fails.
-func (c *Confirmer) sayFinal(ctx context.Context, t *role.Session, d *database.Database,
-	say func(walstream.TXID) bool) error {
-	told := walstream.Position{}
+func (c *Syncer) streamCommitted(ctx context.Context, t *role.Session, d *database.Database,
+	emit func(walstream.TXID) bool) error {
+	emitted := walstream.Position{}
 	for {
 		appended := c.Shared.TXLog.Notify(d.Name)
 		pos := c.Shared.TXLog.Last(d.Name)
-		if pos == told || pos.Epoch != t.Epoch {
+		if pos == emitted || pos.Epoch != t.Epoch {
 			select {
 			case <-ctx.Done():
 				return nil
@@ -71,18 +71,18 @@ func (c *Confirmer) sayFinal(ctx context.Context, t *role.Session, d *database.D
 			}
 			continue
 		}
-		every := finalEvery
+		every := committedInterval
 		if c.Cluster.SoleVoter() {
-			every = finalAlone
+			every = committedIntervalSole
 		}
-		if _, err := c.reachMajority(ctx, t, d, pos); err != nil {
+		if _, err := c.awaitQuorum(ctx, t, d, pos); err != nil {
 			return err
 		}
 		d.Progress.SetSynced(t.Epoch, pos.TXID)
-		if !say(pos.TXID) {
+		if !emit(pos.TXID) {
 			return nil
 		}
-		told = pos
+		emitted = pos
 		if !backoff.SleepAligned(ctx, every) { // aligned with other databases, so that they share fsyncs
 			return nil
 		}
@@ -92,11 +92,11 @@ func (c *Confirmer) sayFinal(ctx context.Context, t *role.Session, d *database.D
 // WatchCommitted keeps the database's progress up to date with the TXID that is durable on a quorum, until
 // ctx is done. A follower subscribes to the primary. A primary with live followers runs the extra quorum
 // rounds only while hasReaders returns true.
-func (c *Confirmer) Hear(ctx context.Context, name string, read func() bool) {
+func (c *Syncer) WatchCommitted(ctx context.Context, name string, hasReaders func() bool) {
 	wait := backoff.MinDelay
 	for ctx.Err() == nil {
 		began := time.Now()
-		err := c.hearOnce(ctx, name, read)
+		err := c.watchCommittedOnce(ctx, name, hasReaders)
 		if time.Since(began) > time.Second && err == nil {
 			wait = backoff.MinDelay
 			continue
@@ -107,30 +107,30 @@ func (c *Confirmer) Hear(ctx context.Context, name string, read func() bool) {
 
 // errNothingToWatch makes WatchCommitted retry later: there is no primary, the database is unknown, or it
 // has no readers on the primary.
-var errNobodyKnows = errors.New("there is no primary, or no database yet")
+var errNothingToWatch = errors.New("there is no primary, or no database yet")
 
-func (c *Confirmer) hearOnce(ctx context.Context, name string, read func() bool) error {
-	d, follows, leads := c.Databases.Known(name), c.following.Replication(), c.Session()
+func (c *Syncer) watchCommittedOnce(ctx context.Context, name string, hasReaders func() bool) error {
+	d, followerSession, primarySession := c.Databases.Known(name), c.follower.FollowerSession(), c.Session()
 	switch {
 	case d == nil:
-		return errNobodyKnows
-	case leads != nil && len(c.Copying()) > 0 && !read():
-		return errNobodyKnows
-	case leads != nil:
+		return errNothingToWatch
+	case primarySession != nil && len(c.LiveDataPeers()) > 0 && !hasReaders():
+		return errNothingToWatch
+	case primarySession != nil:
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
-		defer context.AfterFunc(leads.Ctx, cancel)()
-		return c.sayFinal(ctx, leads, d, func(walstream.TXID) bool { return len(c.Copying()) == 0 || read() })
-	case follows == nil:
-		return errNobodyKnows
+		defer context.AfterFunc(primarySession.Ctx, cancel)()
+		return c.streamCommitted(ctx, primarySession, d, func(walstream.TXID) bool { return len(c.LiveDataPeers()) == 0 || hasReaders() })
+	case followerSession == nil:
+		return errNothingToWatch
 	}
-	ctx, cancel := context.WithTimeout(ctx, finalCall+time.Second)
+	ctx, cancel := context.WithTimeout(ctx, committedCallTimeout+time.Second)
 	defer cancel()
-	return c.Cluster.Subscribe(ctx, follows.Primary(), MethodFinal, finalRequest{uint64(follows.Epoch()), name},
+	return c.Cluster.Subscribe(ctx, followerSession.Primary(), MethodCommitted, committedRequest{uint64(followerSession.Epoch()), name},
 		func(body []byte) {
 			var txid walstream.TXID
 			if json.Unmarshal(body, &txid) == nil {
-				d.Progress.SetSynced(follows.Epoch(), txid)
+				d.Progress.SetSynced(followerSession.Epoch(), txid)
 			}
 		})
 }

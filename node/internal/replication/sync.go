@@ -15,21 +15,21 @@ import (
 
 // Syncer makes commits durable on a quorum of the voters, so that no failover can lose them, and tracks how
 // far that has happened. It is safe for concurrent use.
-type Confirmer struct {
+type Syncer struct {
 	*role.Roles
 	heartbeats *Heartbeats
-	following  *Follower
+	follower   *Follower
 }
 
 // NewSyncer returns a Syncer for this node.
-func NewConfirmer(r *role.Roles, h *Heartbeats, f *Follower) *Confirmer {
-	return &Confirmer{Roles: r, heartbeats: h, following: f}
+func NewSyncer(r *role.Roles, h *Heartbeats, f *Follower) *Syncer {
+	return &Syncer{Roles: r, heartbeats: h, follower: f}
 }
 
 // Sync blocks until all commits made to the database before the call are durable on a quorum of the voters
 // that includes this node. After that, no node can be promoted without them. Concurrent calls for one
 // database share the work.
-func (c *Confirmer) Sync(ctx context.Context, name string) (api.Synced, error) {
+func (c *Syncer) Sync(ctx context.Context, name string) (api.Synced, error) {
 	r, err := c.Serving(ctx)
 	if err != nil {
 		return api.Synced{}, fmt.Errorf("sync %s: %w", name, err)
@@ -40,32 +40,32 @@ func (c *Confirmer) Sync(ctx context.Context, name string) (api.Synced, error) {
 	}
 	start := time.Now()
 	for {
-		own := false
-		answer, err := d.Syncs.Do(ctx, func() (api.Synced, error) {
-			own = true
+		ranSync := false
+		synced, err := d.Syncs.Do(ctx, func() (api.Synced, error) {
+			ranSync = true
 			return c.syncOnce(ctx, r, d)
 		})
-		late := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
+		canceled := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
 		switch {
 		case err == nil:
 			d.Counts.SyncTime.Observe(time.Since(start).Seconds())
 			if closed := d.ClosedAt.Load(); closed != 0 {
-				answer.OpenMS = max(time.Duration(dbfile.Clock()-closed).Milliseconds(), 1)
+				synced.OpenMS = max(time.Duration(dbfile.Clock()-closed).Milliseconds(), 1)
 			}
-			return answer, nil
-		case own || !late:
-			return answer, err
+			return synced, nil
+		case ranSync || !canceled:
+			return synced, err
 		case ctx.Err() != nil:
 			d.Counts.SyncErrors.Inc()
 			pos := d.TXLog.Last(name)
-			return answer, c.notSynced(r, name, pos, r.Barrier.Holders(name, pos), ctx.Err())
+			return synced, c.notSynced(r, name, pos, r.Barrier.Holders(name, pos), ctx.Err())
 		}
 		// The caller that ran the shared sync gave up, but this caller's context is still live. Retry.
 	}
 }
 
 // syncOnce performs one sync of a database on behalf of all callers that are waiting for it.
-func (c *Confirmer) syncOnce(ctx context.Context, r *role.Session, d *database.Database) (api.Synced, error) {
+func (c *Syncer) syncOnce(ctx context.Context, r *role.Session, d *database.Database) (api.Synced, error) {
 	pos, err := d.Flush(ctx)
 	if err == nil && pos.Epoch != r.Epoch {
 		err = fmt.Errorf("%w: it stands at %s", dbfile.ErrDeposed, pos)
@@ -76,7 +76,7 @@ func (c *Confirmer) syncOnce(ctx context.Context, r *role.Session, d *database.D
 	if err != nil {
 		return api.Synced{}, fmt.Errorf("sync %s: %w", d.Name, err)
 	}
-	nodes, err := c.reachMajority(ctx, r, d, pos)
+	nodes, err := c.awaitQuorum(ctx, r, d, pos)
 	if errors.Is(err, dbfile.ErrDeposed) {
 		// The client must not simply retry on the new primary, which may lack this commit.
 		err = fmt.Errorf("%w: %w", api.ErrUnconfirmed, err)
@@ -90,17 +90,17 @@ func (c *Confirmer) syncOnce(ctx context.Context, r *role.Session, d *database.D
 
 // notSynced returns the error for an incomplete sync. nodes are the IDs of the voters that have pos on
 // disk.
-func (c *Confirmer) notSynced(r *role.Session, name string, pos walstream.Position, nodes []string, err error) error {
+func (c *Syncer) notSynced(r *role.Session, name string, pos walstream.Position, nodes []string, err error) error {
 	return &api.NotSynced{Database: name, Position: pos, Nodes: c.NodeNames(nodes),
 		Reached: r.Barrier.Majority().TXIDs[name], Err: err}
 }
 
 // awaitQuorum makes pos durable on this node and on a quorum, and returns the voters that have it. It sends
 // the requests first, so that the other voters' fsyncs overlap with the local one.
-func (c *Confirmer) reachMajority(ctx context.Context, r *role.Session, d *database.Database,
+func (c *Syncer) awaitQuorum(ctx context.Context, r *role.Session, d *database.Database,
 	pos walstream.Position) ([]string, error) {
 	defer r.Barrier.Want(r.Ctx, d.Name, pos)()
-	if err := c.syncOwn(ctx, r, d, pos); err != nil {
+	if err := c.syncLocal(ctx, r, d, pos); err != nil {
 		return nil, err
 	}
 	nodes, err := r.Barrier.Wait(ctx, r.Ctx, d.Name, pos)
@@ -110,14 +110,14 @@ func (c *Confirmer) reachMajority(ctx context.Context, r *role.Session, d *datab
 	if !r.Valid() || c.Session() != r {
 		return nodes, dbfile.ErrDeposed
 	}
-	c.heartbeats.ShowSynced(r)
+	c.heartbeats.PublishSynced(r)
 	return nodes, nil
 }
 
 // syncLocal flushes this node's log and reports pos to the barrier. With at most two voting hosts it also
 // flushes the database's files: a sole voter's file wins over its log at the next start, and one of two may
 // soon be the sole voter.
-func (c *Confirmer) syncOwn(ctx context.Context, r *role.Session, d *database.Database, pos walstream.Position) error {
+func (c *Syncer) syncLocal(ctx context.Context, r *role.Session, d *database.Database, pos walstream.Position) error {
 	if err := c.Shared.TXLog.Sync(ctx); err != nil {
 		return err
 	}
@@ -126,13 +126,13 @@ func (c *Confirmer) syncOwn(ctx context.Context, r *role.Session, d *database.Da
 			return err
 		}
 	}
-	r.Barrier.Has(c.Cluster.Self(), map[string]walstream.Position{d.Name: pos})
+	r.Barrier.MarkDurable(c.Cluster.Self(), map[string]walstream.Position{d.Name: pos})
 	return nil
 }
 
 // MayBeSole flushes the files of all databases, as a node must before it becomes the sole voter, and
 // reports whether that succeeded.
-func (c *Confirmer) MayBeSole() bool {
+func (c *Syncer) MayBeSole() bool {
 	for _, d := range c.Databases.All() {
 		if err := d.SyncFiles(context.Background()); err != nil && !errors.Is(err, dbfile.ErrAbsent) {
 			c.Shared.Logger.Warn("a database's file can't be made durable: this node may not be the only voter", "error", err)

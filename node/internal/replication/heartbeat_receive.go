@@ -8,10 +8,10 @@ import (
 )
 
 // Receive handles a heartbeat on a follower. It is used as [quorum.Responder.OnHeartbeat].
-func (h *Heartbeats) Hear(from string, q quorum.Question) (compare func(own *quorum.Ends)) {
+func (h *Heartbeats) Receive(from string, q quorum.Request) (compare func(own *quorum.Ends)) {
 	now := time.Now()
-	live := h.following.Replication()
-	if live == nil || live.Primary() != from || uint64(live.Epoch()) != q.Epoch {
+	session := h.follower.FollowerSession()
+	if session == nil || session.Primary() != from || uint64(session.Epoch()) != q.Epoch {
 		return nil
 	}
 	h.Cluster.Heard(from)
@@ -19,15 +19,15 @@ func (h *Heartbeats) Hear(from string, q quorum.Question) (compare func(own *quo
 		h.Shared.Clock.Follow(h.Cluster.State().Nodes[from].Name, time.UnixMilli(q.Clock))
 	}
 	return func(own *quorum.Ends) {
-		equal, silent := own.Digest() == q.Digest, q.Silent || h.stream.Silent()
-		live.Each(func(f *database.Follower) {
+		equal, silent := own.Digest() == q.Digest, q.Silent || h.link.Silent()
+		session.Each(func(f *database.Follower) {
 			name := f.Database.Name
 			if txid, ok := q.Synced[name]; ok {
-				f.Database.Progress.SetSynced(live.Epoch(), txid)
+				f.Database.Progress.SetSynced(session.Epoch(), txid)
 			}
 			if equal {
 				f.ObserveTip(own.Positions[name], now)
-			} else if pos, told := q.Positions[name]; told {
+			} else if pos, listed := q.Positions[name]; listed {
 				f.ObserveTip(pos, now)
 				if silent && own.Positions[name].Compare(pos) < 0 {
 					f.Nudge()

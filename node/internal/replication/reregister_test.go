@@ -15,7 +15,7 @@ import (
 func TestWhoHasANewerCopy(t *testing.T) {
 	nodes := map[string]state.Node{"b": {Name: "n2"}, "c": {Name: "n3"}}
 	at := func(epoch, txid int) quorum.Inventory {
-		return quorum.Inventory{Databases: map[string]quorum.Standing{"app": {Epoch: walstream.Epoch(epoch), TXID: walstream.TXID(txid)}}}
+		return quorum.Inventory{Databases: map[string]quorum.LastTxn{"app": {Epoch: walstream.Epoch(epoch), TXID: walstream.TXID(txid)}}}
 	}
 	lacking, used := at(2, 9), at(1, 1)
 	lacking.Lacks, used.Used = []string{"app"}, []string{"app"}
@@ -30,7 +30,7 @@ func TestWhoHasANewerCopy(t *testing.T) {
 		"more in its log, no copy": {map[string]quorum.Inventory{"b": lacking}, ""},
 		"a file that was released": {map[string]quorum.Inventory{"b": used}, "node n2 has an ordinary file of it"},
 	} {
-		err := newer(nodes, "app", at(2, 5).Databases["app"], c.all)
+		err := checkNoNewerData(nodes, "app", at(2, 5).Databases["app"], c.all)
 		if (err == nil) != (c.want == "") || err != nil && (!errors.Is(err, api.ErrRefused) || !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s: %v, want %q", what, err, c.want)
 		}

@@ -12,50 +12,50 @@ import (
 
 // Peers queries the other nodes of the cluster for the databases they have, and fetches from them or hands
 // over to them.
-type Others struct{ *role.Roles }
+type Peers struct{ *role.Roles }
 
 // ahead reports whether s is later than other, comparing epochs first and then TXIDs.
-func ahead(s, of quorum.Standing) bool {
-	return s.Epoch > of.Epoch || s.Epoch == of.Epoch && s.TXID > of.TXID
+func ahead(s, other quorum.LastTxn) bool {
+	return s.Epoch > other.Epoch || s.Epoch == other.Epoch && s.TXID > other.TXID
 }
 
 // Inventory describes the databases that this node has.
-func (o *Others) Inventory(ctx context.Context) quorum.Inventory {
+func (o *Peers) Inventory(ctx context.Context) quorum.Inventory {
 	return quorum.Inventory{
-		Epoch: max(o.Cluster.Promised(), o.Cluster.State().Epoch), Databases: standingOf(o.Shared.TXLog),
+		Epoch: max(o.Cluster.Promised(), o.Cluster.State().Epoch), Databases: lastTxns(o.Shared.TXLog),
 		Files: o.Databases.Unadopted(ctx), Lacks: o.Databases.WithoutReplica(), Used: o.Databases.UnregisteredWritable(ctx),
 	}
 }
 
-func standingOf(log *txlog.Log) map[string]quorum.Standing {
-	all := map[string]quorum.Standing{}
+func lastTxns(log *txlog.Log) map[string]quorum.LastTxn {
+	all := map[string]quorum.LastTxn{}
 	for _, name := range log.Databases() {
 		if h, ok := log.LastHeader(name); ok {
-			all[name] = quorum.Standing{TXID: h.Post.TXID, Epoch: h.Post.Epoch, At: h.Time}
+			all[name] = quorum.LastTxn{TXID: h.Post.TXID, Epoch: h.Post.Epoch, At: h.Time}
 		}
 	}
 	return all
 }
 
 // surveyTimeout limits how long to wait for the other nodes' inventories.
-const surveyTime = 5 * time.Second
+const surveyTimeout = 5 * time.Second
 
 // inventories requests the inventory of every other live node. It returns the responses by node ID and
 // omits nodes that did not respond.
-func (o *Others) standings(ctx context.Context) map[string]quorum.Inventory {
-	ctx, cancel := context.WithTimeout(ctx, surveyTime)
+func (o *Peers) inventories(ctx context.Context) map[string]quorum.Inventory {
+	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
 	var (
-		mu     sync.Mutex
-		all    = map[string]quorum.Inventory{}
-		asking sync.WaitGroup
+		mu       sync.Mutex
+		all      = map[string]quorum.Inventory{}
+		requests sync.WaitGroup
 	)
 	for id := range o.Cluster.State().Nodes {
 		if id == o.Cluster.Self() || !o.Cluster.Alive(id) {
 			continue
 		}
-		asking.Go(func() {
-			answer, err := quorum.Ask(ctx, o.Cluster, id, quorum.Question{Survey: true}, nil)
+		requests.Go(func() {
+			answer, err := quorum.Query(ctx, o.Cluster, id, quorum.Request{Survey: true}, nil)
 			if err != nil {
 				o.Shared.Logger.Debug("ask a node for its databases", "node", id, "error", err)
 				return
@@ -65,6 +65,6 @@ func (o *Others) standings(ctx context.Context) map[string]quorum.Inventory {
 			all[id] = answer.Inventory
 		})
 	}
-	asking.Wait()
+	requests.Wait()
 	return all
 }
