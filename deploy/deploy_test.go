@@ -216,7 +216,7 @@ func TestAlertsAndDashboard(t *testing.T) {
 	if _, err := deploycheck(); err != nil { // whose sources its tests are among
 		t.Fatal(err)
 	}
-	for _, file := range []string{"alerts.yml", "grafana.json", filepath.Join("..", "node", "metrics", "testdata", "scrape.txt")} {
+	for _, file := range []string{"alerts.yml", "grafana.json", filepath.Join("..", "node", "internal", "metrics", "testdata", "scrape.txt")} {
 		read(t, file)
 	}
 	tool(t, filepath.Join("..", "tools", "deploycheck"), "", "go", "test", "./...")
