@@ -11,9 +11,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Confirm implements [extension.Node]. What an application has committed in an earlier time
-// of this node as primary may have been taken back since, so that a sync of what is there
-// now says nothing of it.
+// Confirm implements [extension.Node]. It fails if the database was fenced after begun: a commit from an
+// earlier term of this node may have been lost since, so syncing the current content proves nothing about
+// it. The exception is a handover that left every commit durable on a quorum.
 func (n *Node) Confirm(ctx context.Context, name string, begun int64) (string, error) {
 	tick := time.NewTicker(maintainLook)
 	defer tick.Stop()

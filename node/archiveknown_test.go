@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// A node that finds its archive empty, as before a disk is mounted, writes nothing there and says so.
-// When the archive is back it goes on.
+// If a node finds its archive directory empty, as when a disk is not mounted, it writes nothing there and
+// reports the problem. It resumes archiving when the archive is back.
 func TestArchiveNotMounted(t *testing.T) {
 	t.Parallel()
 	k := newKept(t)

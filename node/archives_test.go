@@ -12,14 +12,15 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// beside returns another place of the same archive.
+// newDestination returns another, empty destination for the same cluster and token.
 func (k *kept) beside() *kept {
 	other := newKept(k.t)
 	other.cluster, other.token = k.cluster, k.token
 	return other
 }
 
-// away puts a file where the place is, and back what was there.
+// makeUnavailable replaces the archive directory with a regular file. The returned function restores the
+// directory.
 func (k *kept) away() (back func()) {
 	k.t.Helper()
 	dbtest.Must(k.t, os.Rename(k.dir, k.dir+"-disk"))
@@ -31,8 +32,9 @@ func (k *kept) away() (back func()) {
 	}
 }
 
-// A second place is given to a cluster that runs, and gets all; while one is away the other goes on, and
-// the one gets what it has missed when it is back. Each can bring back every row that was committed.
+// A second destination that is added to an existing cluster receives all data. While one destination is
+// unavailable the other continues, and the first catches up when it returns. Each can restore every
+// committed row.
 func TestTwoPlaces(t *testing.T) {
 	t.Parallel()
 	a := newKept(t)
@@ -94,8 +96,8 @@ func TestTwoPlaces(t *testing.T) {
 	a.wantArchived(strings.Join(committed[:len(committed)-1], " "))
 }
 
-// A change of the cluster's token waits for a place that is away: with the old proof it would be shut
-// to the cluster.
+// A token rotation waits for an unavailable destination. Otherwise that destination would keep the old
+// token's ownership proof and reject the cluster.
 func TestRotationWaitsForAllPlaces(t *testing.T) {
 	t.Parallel()
 	a := newKept(t)
@@ -129,15 +131,16 @@ func TestRotationWaitsForAllPlaces(t *testing.T) {
 	}
 }
 
-// A cluster begins anew from the place that has the newest state of each database, and from any if the
-// others can't be read. It shuts its former life out of all.
+// A cluster bootstraps each database from the destination with the newest state, or from any readable one
+// if the others are unavailable. It raises the epoch floor in all destinations to lock out the previous
+// cluster.
 func TestBootstrapFromPlaces(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name string
 		a, b func(*kept)
-		away bool   // the first one
-		rows string // "": it must not begin
+		away bool   // the first destination is unavailable
+		rows string // expected rows; "" if the bootstrap must fail
 		says string
 	}{
 		{name: "the second is newer", a: older, b: newer, rows: "1 2"},

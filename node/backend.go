@@ -99,8 +99,9 @@ func (n *Node) Ready() error {
 	return &api.Error{Code: http.StatusServiceUnavailable, Message: message, Unmade: unmade}
 }
 
-// unmade tells whether no application has made a database yet, as far as this node knows: on a
-// follower, that the cluster's primary has none of that name.
+// notCreated reports whether, as far as this node knows, no application has created the database yet. A
+// follower concludes this if it knows a primary and neither its log nor the cluster state contains the
+// database.
 func (n *Node) unmade(d *database.Database) bool {
 	if n.roles.Current() == cluster.RolePrimary {
 		return d.Progress.NotCreated()
@@ -109,9 +110,9 @@ func (n *Node) unmade(d *database.Database) bool {
 		!slices.Contains(n.cluster.State().Databases, d.Name)
 }
 
-// owed returns the databases that this node has to serve: those of the cluster,
-// what it has begun with besides and, on the primary, those that its operator
-// named, also while they are not opened yet.
+// requiredDatabases returns the names of the databases that this node must serve to be ready: the cluster's
+// databases that it replicates, any others that it has opened and, on the primary, those configured
+// locally, even if they are not open yet.
 func (n *Node) owed() map[string]bool {
 	owed := n.databases.ClusterDatabases()
 	for _, d := range n.databases.All() {
@@ -134,8 +135,8 @@ func (n *Node) Switchover(ctx context.Context, to string) error {
 	if err := n.cluster.Switchover(ctx, to); err != nil {
 		return translate(err)
 	}
-	// The state names the new primary already. A moment later this node follows it,
-	// and its status says so.
+	// The cluster state already names the new primary. Wait until this node recognizes it too, so that a status
+	// request right after the switchover shows it.
 	ctx, cancel := context.WithTimeout(ctx, followWait)
 	defer cancel()
 	for {
@@ -151,8 +152,7 @@ func (n *Node) Switchover(ctx context.Context, to string) error {
 	}
 }
 
-// followWait bounds how long a switchover that has succeeded waits until this node
-// follows the new primary.
+// followTimeout limits how long a successful switchover waits for this node to follow the new primary.
 const followWait = 2 * time.Second
 
 // Leave implements [api.Backend].
@@ -163,7 +163,8 @@ func (n *Node) Remove(ctx context.Context, node string) error {
 	return translate(n.cluster.Remove(ctx, node))
 }
 
-// translate gives the cluster's errors the meaning that the endpoints know.
+// toAPIError wraps an error of package cluster in the corresponding error of package api. It returns other
+// errors unchanged.
 func translate(err error) error {
 	for from, to := range map[error]error{
 		cluster.ErrNoPrimary: api.ErrNoPrimary, cluster.ErrUnknownNode: api.ErrUnknownNode,

@@ -24,7 +24,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// kept is an archive in a directory, of a cluster that is no more.
+// testArchive is a directory archive, together with the ID and token of a cluster that is not running.
 type kept struct {
 	t       *testing.T
 	dir     string
@@ -33,7 +33,7 @@ type kept struct {
 	token   secure.Token
 }
 
-// newKept makes an archive that is nobody's.
+// newTestArchive creates an empty archive without an owner.
 func newKept(t *testing.T) *kept {
 	t.Helper()
 	k := &kept{t: t, dir: filepath.Join(t.TempDir(), "archive"), cluster: identity.NewID(), token: secure.NewToken()}
@@ -44,13 +44,13 @@ func newKept(t *testing.T) *kept {
 	return k
 }
 
-// claim makes it the cluster's.
+// claim makes k.cluster the owner of the archive.
 func (k *kept) claim() {
 	k.t.Helper()
 	dbtest.Must(k.t, owner.Claim(k.t.Context(), k.store, k.cluster, k.token.ArchiveKey()))
 }
 
-// epoch begins an epoch without a parent.
+// addEpoch writes the manifest of an epoch that has no parent.
 func (k *kept) epoch(name string, epoch walstream.Epoch) layout.Folder {
 	k.t.Helper()
 	f := layout.EpochFolder(name, epoch, true)
@@ -60,7 +60,8 @@ func (k *kept) epoch(name string, epoch walstream.Epoch) layout.Folder {
 	return f
 }
 
-// holds archives a database of the given rows as it was at a position.
+// addSnapshot archives a snapshot, at the given epoch and TXID, of a test database on which sql has been
+// run.
 func (k *kept) holds(name string, epoch walstream.Epoch, txid walstream.TXID, sql string) walstream.Position {
 	k.t.Helper()
 	path := filepath.Join(k.t.TempDir(), "content.db")
@@ -85,7 +86,7 @@ func (k *kept) holds(name string, epoch walstream.Epoch, txid walstream.TXID, sq
 	return at
 }
 
-// config is that of a new node beside the archive.
+// config returns the configuration of a new node that uses the archive.
 func (k *kept) config() Config {
 	home := k.t.TempDir()
 	return Config{
@@ -94,8 +95,8 @@ func (k *kept) config() Config {
 	}
 }
 
-// begin opens a node and finds out what its cluster goes on from, as far as it
-// gets.
+// tryBootstrap opens a node, runs only the bootstrap step that checks the archive and restores from it, and
+// closes the node.
 func begin(t *testing.T, cfg Config) error {
 	t.Helper()
 	cfg.Listen, cfg.HTTP, cfg.Logger = "127.0.0.1:0", "127.0.0.1:0", slog.New(slog.NewTextHandler(io.Discard, nil))
@@ -108,8 +109,8 @@ func begin(t *testing.T, cfg Config) error {
 	return err
 }
 
-// wantPrimary waits until a node is primary with these rows in a database that can be
-// written to.
+// wantPrimary starts a node, waits until it is primary, and checks that the database has the given rows and
+// is writable.
 func (k *kept) wantPrimary(cfg Config, name, path, rows string) *running {
 	k.t.Helper()
 	n := start(k.t, cfg)
@@ -119,16 +120,15 @@ func (k *kept) wantPrimary(cfg Config, name, path, rows string) *running {
 	return n
 }
 
-// A node with nothing but the archive and the token is the cluster again: with its
-// ID, its databases where they are wanted, higher epochs, and the log going on where
-// the archive ends.
+// A node that has only the archive and the token restores the cluster: it has the same cluster ID, the
+// databases at the configured paths, higher epochs, and a log that continues where the archive ends.
 func TestBootstrapFromArchive(t *testing.T) {
 	t.Parallel()
 	k := newKept(t)
 	k.claim()
 	k.holds("app", 7, 9, "INSERT INTO t VALUES(1),(2)")
 	k.holds("other", 3, 4, "INSERT INTO t VALUES(5)")
-	k.epoch("begun", 12) // its primary had no time for more
+	k.epoch("begun", 12) // an epoch whose primary died before archiving any data
 	cfg := k.config()
 	n := k.wantPrimary(cfg, "app", cfg.Databases[0].Path, "1 2")
 	n.until("other", func() bool { return n.metric(`lsnode_database_state{database="other",state="primary"}`) == 1 })
@@ -148,7 +148,7 @@ func TestBootstrapFromArchive(t *testing.T) {
 	k.wantPrimary(cfg, "app", cfg.Databases[0].Path, "1 2").stop()
 }
 
-// A start that was cut off anywhere is gone on with by the next one.
+// The next start resumes a bootstrap that was interrupted at any step.
 func TestBootstrapGoesOn(t *testing.T) {
 	t.Parallel()
 	for name, cut := range map[string]func(t *testing.T, cfg Config){
@@ -184,7 +184,8 @@ func TestBootstrapGoesOn(t *testing.T) {
 	}
 }
 
-// What is to be restored where a file is leaves it alone, or puts it aside.
+// If a file exists at the restore path, the bootstrap fails without touching it. With Replace, the file is
+// renamed.
 func TestBootstrapFileInTheWay(t *testing.T) {
 	t.Parallel()
 	for name, make := range map[string]func(t *testing.T, path string){
@@ -223,8 +224,8 @@ func TestBootstrapFileInTheWay(t *testing.T) {
 	}
 }
 
-// An archive that is not known to be the cluster's is neither read nor written,
-// unless it is to be adopted.
+// An archive that the token does not prove to be this cluster's is neither restored nor modified, unless
+// Adopt is set.
 func TestBootstrapForeignArchive(t *testing.T) {
 	t.Parallel()
 	k := newKept(t)
@@ -253,8 +254,8 @@ func TestBootstrapForeignArchive(t *testing.T) {
 	}
 }
 
-// An archive that is adopted and then lost sight of by a crash is the new cluster's
-// at the next start, without saying so again.
+// If a node crashes right after adopting an archive, the archive belongs to the new cluster at the next
+// start, even without Adopt.
 func TestBootstrapAdoptedThenCrashed(t *testing.T) {
 	t.Parallel()
 	k := newKept(t)
@@ -273,8 +274,8 @@ func TestBootstrapAdoptedThenCrashed(t *testing.T) {
 	_ = at
 }
 
-// An empty archive is taken at once; one that holds databases and does not say
-// whose it is is not.
+// An empty archive is claimed immediately. An archive that has databases but no owner record requires
+// Adopt.
 func TestBootstrapNobodysArchive(t *testing.T) {
 	t.Parallel()
 	k := newKept(t)
@@ -301,8 +302,8 @@ func TestBootstrapNobodysArchive(t *testing.T) {
 	k.wantPrimary(cfg, "app", cfg.Databases[0].Path, "1 2")
 }
 
-// A damaged archive is an error that names the object, and neither file nor cluster
-// is made.
+// A damaged archive causes an error that names the damaged object. Neither the database file nor the
+// cluster is created.
 func TestBootstrapDamagedArchive(t *testing.T) {
 	t.Parallel()
 	k := newKept(t)

@@ -20,11 +20,12 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// advanceAtOnce is how many databases are brought to their targets at a time.
+// advanceConcurrency is the maximum number of databases that Advance processes concurrently.
 const advanceAtOnce = 4
 
-// Positions implements [cluster.Data]: from its beginning nothing is accepted
-// in the name of a lower epoch.
+// Positions implements [cluster.Data]. It first promises the epoch, so that the node accepts nothing from a
+// lower epoch afterwards. It then syncs the log and returns each database's last durable position on the
+// given timeline.
 func (n *Node) Positions(ctx context.Context, epoch uint64, line state.Line) (map[string]state.Position, error) {
 	n.shared.Gate.Promise(walstream.Epoch(epoch))
 	if err := n.shared.TXLog.Sync(ctx); err != nil {
@@ -41,18 +42,18 @@ func (n *Node) Positions(ctx context.Context, epoch uint64, line state.Line) (ma
 	return positions, nil
 }
 
-// Prepare does nothing any more. It stays for programs that call it.
+// Prepare does nothing. It remains for compatibility with programs that call it.
 func (n *Node) Prepare() {}
 
-// Advance implements [cluster.Data]: logs and files stand at the targets on
-// return, the files fenced still.
+// Advance implements [cluster.Data]. It brings the logs and database files to their target positions
+// without unfencing the files.
 func (n *Node) Advance(ctx context.Context, epoch uint64, line state.Line,
 	targets map[string]promote.Target) (map[string]state.Position, error) {
 	maxprocs.Boost()
 	n.databases.Reclaim()
 	var mu sync.Mutex
 	starts, lost := map[string]state.Position{}, 0
-	group, advancing := errgroup.WithContext(ctx) // which ends before the log is synced
+	group, advancing := errgroup.WithContext(ctx) // canceled by Wait, so the log sync below uses ctx
 	group.SetLimit(advanceAtOnce)
 	for name, target := range targets {
 		if target.Position.IsZero() {
@@ -79,36 +80,37 @@ func (n *Node) Advance(ctx context.Context, epoch uint64, line state.Line,
 	if err := group.Wait(); err != nil {
 		return nil, err
 	}
-	// The others go on without those that nobody has. With nothing else to serve, whoever is away is
-	// waited for: it may have what no log here has.
+	// If only some databases are lost, the promotion continues without them. If all are lost and a node is
+	// down, wait for that node: it may have data that no reachable node has.
 	if lost > 0 && lost == len(starts) && !n.others.AllAlive() {
 		return nil, database.ErrLost
 	}
 	return starts, n.shared.TXLog.Sync(ctx)
 }
 
-// advance brings one database to its target.
+// advance brings one database to its target position, repairing the file and fetching missing transactions
+// as needed.
 func (n *Node) advance(ctx context.Context, d *database.Database, epoch walstream.Epoch, line state.Line,
 	target promote.Target) error {
 	goal := target.Position
 	own := n.shared.TXLog.Last(d.Name) == goal
 	alone := n.cluster.SoleVoter()
 	if alone && own && line.Newest() >= n.cluster.State().Recovered {
-		// Nobody else can have been primary: what the application wrote meanwhile
-		// goes on top. The file stays open for writing. (Not after a recovery, by
-		// which a node that had been one of several, and perhaps a follower, is alone.)
-		// Without a file its database is refused until there is one.
+		// No other node can have been primary, so whatever the application wrote in the meantime is captured on top
+		// of the log, and the file stays writable. This does not apply right after a recovery, when the sole voter
+		// used to be one of several and may have been a follower. If the file is missing, the database is refused
+		// until it exists.
 		return d.OpenIfExists(ctx)
 	}
-	// An open transaction keeps this node from being primary, not the cluster from having one:
-	// another node is let lead instead.
+	// An open write transaction may keep this node from becoming primary, but must not leave the cluster
+	// without one. If another node has a replica, that node is allowed to lead instead.
 	var nobodyElse func(context.Context) bool
 	if own {
 		nobodyElse = func(ctx context.Context) bool { return !n.others.AnyHasReplica(ctx, d.Name) }
 	}
 	repair, err := d.SettleCandidate(ctx, line, catalog.FenceWait, nobodyElse)
 	if errors.Is(err, dbfile.ErrAbsent) && alone {
-		return nil // refused until there is a file
+		return nil // the database is refused until its file exists
 	}
 	if errors.Is(err, dbfile.ErrAbsent) {
 		repair, err = true, nil
@@ -130,12 +132,12 @@ func (n *Node) advance(ctx context.Context, d *database.Database, epoch walstrea
 	return nil
 }
 
-// errBeyondRepair says that a candidate can't make its file fit its log.
+// errBeyondRepair means that a candidate cannot make its database file match its log.
 var errBeyondRepair = errors.New("its file differs from its log, and no other node that has answered can repair it")
 
-// fetchTarget gets what a database lacks from whoever reaches its target, the
-// first that succeeds, and mends its file first if it needs that: from this
-// node's own log where that is the one.
+// fetchTarget fetches the transactions that a database lacks, trying each source that has the target
+// position until one succeeds. If repair is set, it repairs the file first, using this node's own log if
+// this node is the source.
 func (n *Node) fetchTarget(ctx context.Context, d *database.Database, epoch walstream.Epoch, line state.Line,
 	target promote.Target, repair bool) error {
 	err := errBeyondRepair
@@ -145,7 +147,8 @@ func (n *Node) fetchTarget(ctx context.Context, d *database.Database, epoch wals
 			err = n.vote.Fetch(ctx, d, epoch, line, target, &repair)
 		case from != n.cluster.Self():
 			err = n.fetchFrom(ctx, d, epoch, line, target, from, &repair)
-			if refused := new(pull.RemoteError); errors.As(err, &refused) && !errors.Is(err, pull.ErrBusy) { // it is alive
+			// the node is alive but refused the request
+			if refused := new(pull.RemoteError); errors.As(err, &refused) && !errors.Is(err, pull.ErrBusy) {
 				err = &cluster.SourceError{Node: from, Err: err}
 			}
 		case repair:
@@ -161,6 +164,8 @@ func (n *Node) fetchTarget(ctx context.Context, d *database.Database, epoch wals
 	return err
 }
 
+// fetchFrom pulls a database's missing transactions from another node. If *repair is set, it first repairs
+// the file from that node and clears *repair on success.
 func (n *Node) fetchFrom(ctx context.Context, d *database.Database, epoch walstream.Epoch, line state.Line,
 	target promote.Target, from string, repair *bool) error {
 	dial := n.roles.PullDialer(from)
@@ -181,7 +186,7 @@ func (n *Node) CaughtUp(id string) bool {
 		return false
 	}
 	if id == n.cluster.Self() {
-		// With two voters the question may be whether this one can do alone.
+		// With two voting hosts, the caller may be asking whether this node can continue as the sole voter.
 		return len(n.cluster.VotingHosts()) > 2 || n.confirmer.MayBeSole()
 	}
 	return n.heartbeats.CaughtUp(id)
@@ -202,7 +207,8 @@ func (n *Node) Expect(nodes []string) (release func()) {
 	return r.Barrier.Expect(r.Ctx, near)
 }
 
-// NoPromote implements [cluster.Data]: who can't write to a disk leaves it to others, if there are any.
+// NoPromote implements [cluster.Data]. A node that cannot write to one of its disks does not campaign,
+// unless it is the sole voter.
 func (n *Node) NoPromote() bool {
 	return n.cfg.NoPromote || !n.cluster.SoleVoter() && n.disks.Err() != nil
 }
@@ -217,6 +223,6 @@ var (
 
 // Follow implements [cluster.Data].
 func (n *Node) Follow(ctx context.Context, t cluster.Term) error {
-	maxprocs.Boost() // all databases begin at once
+	maxprocs.Boost() // all databases start at the same time
 	return n.following.Follow(ctx, t, n.verifier.ExamineWritten)
 }

@@ -6,13 +6,13 @@ import (
 	"github.com/lsnode/lsnode/node/internal/status"
 )
 
-// changedRole makes an event of a change of this node's role.
+// onRoleChange emits an event for a change of this node's role.
 func (n *Node) changedRole(c cluster.RoleChange) {
 	n.shared.Events.Add(events.Event{Type: events.Role, Role: n.roleEvent(c.Role), Was: n.roleEvent(c.Was), Epoch: c.Epoch,
 		Reason: c.Reason})
 }
 
-// watcher makes events of what changes in the cluster.
+// newWatcher returns a watcher that emits events for changes in the cluster.
 func (n *Node) watcher() *status.Watcher {
 	return &status.Watcher{Cluster: n.cluster, Archives: n.archives, Events: n.shared.Events, Guard: n.guardStatus,
 		Primary: n.tellPrimary}

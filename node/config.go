@@ -7,24 +7,23 @@ import (
 	"github.com/lsnode/lsnode/node/internal/archiving"
 )
 
-// Config is all that a node is told. [Run] takes it as it is, fills in the defaults and
-// validates it once.
+// Config is the configuration of a node. [Run] fills in the defaults and validates it once.
 type Config = config.Config
 
 // Database is one SQLite file to replicate.
 type Database = config.Database
 
-// ArchivePolicy says how often what is archived, and how long it is kept.
+// ArchivePolicy specifies how often data is archived and how long it is retained.
 type ArchivePolicy = policy.Policy
 
 // Hooks are shell commands that are run when this node's role changes.
 type Hooks = config.Hooks
 
-// LivingError says that the cluster which an archive belongs to is alive, so that it must not
-// be begun anew from it.
+// LivingError means that the cluster that owns an archive is still running, so a new cluster must not be
+// bootstrapped from that archive.
 type LivingError = archiving.ClusterAliveError
 
-// What a configuration's texts may say.
+// Values for Config.ExecOn, Config.ExecRestart and Hooks.Failure.
 const (
 	ExecAlways     = config.ExecAlways
 	ExecPrimary    = config.ExecPrimary
@@ -34,29 +33,29 @@ const (
 	HookStepDown   = config.HookStepDown
 )
 
-// ErrConfig is wrapped by everything that [Config.Validate] returns: the configuration
-// can't work on any machine at any time.
+// ErrConfig is wrapped by every error that [Config.Validate] returns. It means that the configuration is
+// invalid on any host.
 var ErrConfig = config.ErrConfig
 
-// DatabaseName is the name that a database has by default: its file name without extension.
+// DatabaseName returns the default name of the database at path: its file name without the extension.
 func DatabaseName(path string) string { return config.DatabaseName(path) }
 
-// ParseDatabase reads "[NAME=]PATH". What stands before the first "=" is a name only if it
-// can be one, so that a path may contain the sign.
+// ParseDatabase parses "[NAME=]PATH". The text before the first "=" counts as NAME only if it is a valid
+// database name, so a path may contain "=".
 func ParseDatabase(s string) (Database, error) { return config.ParseDatabase(s) }
 
 // NewToken returns the text of a new cluster token.
 func NewToken() string { return config.NewToken() }
 
-// EnsureToken writes a new cluster token to a file, unless there is one: see [config.EnsureToken].
+// EnsureToken writes a new cluster token to path unless the file already exists. See [config.EnsureToken].
 func EnsureToken(path string) (made bool, err error) { return config.EnsureToken(path) }
 
-// NewHTTPToken returns the text of a new token for a node's endpoints.
+// NewHTTPToken returns the text of a new token for a node's HTTP API.
 func NewHTTPToken() string { return config.NewHTTPToken() }
 
-// EnsureHTTPToken writes such a token to a file as [EnsureToken] does a cluster's.
+// EnsureHTTPToken is like [EnsureToken] for an HTTP API token.
 func EnsureHTTPToken(path string) (made bool, err error) { return config.EnsureHTTPToken(path) }
 
-// ClusterOf returns the ID of the cluster that a data dir belongs to, or "" for one that is fresh or
-// not there. Nothing is changed.
+// ClusterOf returns the ID of the cluster that a data directory belongs to, or "" if the directory is new
+// or does not exist. It modifies nothing.
 func ClusterOf(dataDir string) (string, error) { return identity.ClusterOf(dataDir) }

@@ -12,8 +12,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// displacements are what people do to the primary's file past SQLite. Row 900 is in what they
-// put there and nowhere else; they tell whether it is there.
+// displacements are ways to remove or replace the primary's file without going through SQLite. Only the
+// replacement file contains row 900. Each function reports whether it put such a file in place.
 var displacements = []struct {
 	name string
 	do   func(t *testing.T, path, other string) bool
@@ -21,12 +21,12 @@ var displacements = []struct {
 	{"removed", func(t *testing.T, path, _ string) bool { removeDatabase(t, path); return false }},
 	{"made anew", func(t *testing.T, path, _ string) bool {
 		removeDatabase(t, path)
-		// The copy may be back before, which is as good.
+		// lsnode may restore the replica first, which is also acceptable.
 		return dbtest.TrySQLite(path, "CREATE TABLE t(a); INSERT INTO t VALUES(900)") == ""
 	}},
 	{"moved over", func(t *testing.T, path, other string) bool { dbtest.Must(t, os.Rename(other, path)); return true }},
 	{"copied over", func(t *testing.T, path, other string) bool {
-		dbtest.SQLite(t, path, "PRAGMA wal_checkpoint(TRUNCATE)") // as when the application has ended
+		dbtest.SQLite(t, path, "PRAGMA wal_checkpoint(TRUNCATE)") // as if the application had exited
 		dbtest.Run(t, "cp", other, path)
 		return true
 	}},
@@ -37,14 +37,14 @@ func removeDatabase(t *testing.T, path string) {
 	dbtest.Run(t, "rm", "-f", path, path+"-wal", path+"-shm")
 }
 
-// An application's tests that delete the database before each run find it as they do without lsnode,
-// and another host gets what the last one made.
+// An application's test suite that deletes its database before each run behaves as it does without lsnode,
+// and another host receives the database from the last run.
 func TestMadeAnewAgainAndAgain(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	n1, path := startPrimary(t, dir)
 	for i := range 20 {
-		dbtest.Must(t, os.Remove(path)) // without lsnode SQLite has removed the WAL by then
+		dbtest.Must(t, os.Remove(path)) // without lsnode, SQLite would have removed the WAL by now
 		mode := []string{"delete", "wal"}[i%2]
 		made := dbtest.TrySQLite(path, fmt.Sprintf("PRAGMA journal_mode=%s; CREATE TABLE u(a); INSERT INTO u VALUES(%d)", mode, i))
 		if made != mode {
@@ -53,15 +53,15 @@ func TestMadeAnewAgainAndAgain(t *testing.T) {
 		if got, want := dbtest.TrySQLite(path, "INSERT INTO u VALUES(-1); SELECT group_concat(a) FROM u"), fmt.Sprintf("%d,-1", i); got != want {
 			t.Fatalf("run %d has %q, not %q", i, got, want)
 		}
-		time.Sleep(time.Duration(i%4) * 100 * time.Millisecond) // lsnode is at another step of its own each time
+		time.Sleep(time.Duration(i%4) * 100 * time.Millisecond) // vary which step lsnode has reached at the next deletion
 	}
 	n2 := startNonvoter(t, dir, n1)
 	copied := filepath.Join(dir, "n2", "db", "app.db")
 	n2.until("the last run's rows", func() bool { return dbtest.TrySQLite(copied, "SELECT group_concat(a) FROM u") == "19,-1" })
 }
 
-// A file that is put in the place of the primary's never becomes the cluster's database: the
-// rows stay on all nodes, and what the file has that they have not is in quarantine.
+// A file that replaces the primary's file never becomes the cluster's database. All nodes keep the original
+// rows, and the replacement is quarantined.
 func fileDisplaced(t *testing.T, w *trio) {
 	for i, how := range displacements {
 		primary := w.primary()
@@ -92,15 +92,17 @@ func fileDisplaced(t *testing.T, w *trio) {
 	}
 }
 
-// change writes over some text in a file past SQLite. Another process does it: this one has locks on the file.
+// overwriteScript replaces text in a file, bypassing SQLite. It runs in another process because closing the
+// file in this one would release the node's locks.
 const change = `import sys
 with open(sys.argv[1], 'r+b') as f:
     at = f.read().index(sys.argv[2].encode())
     f.seek(at)
     f.write(sys.argv[3].encode())`
 
-// A page of the primary's file that somebody changes past SQLite is put right without an audit, before anybody builds
-// on it, also where readers still find it in the WAL: another node takes over, and the file is repaired.
+// If a page of the primary's file is changed outside SQLite, the node detects it without an audit and
+// before any commit builds on it, even if readers still get the page from the WAL. Another node takes over
+// and the file is repaired.
 func pageChanged(t *testing.T, w *trio) {
 	const read, copied = "BEGIN; SELECT count(*) FROM d;", "; PRAGMA wal_checkpoint(TRUNCATE)"
 	dbtest.SQLite(t, w.primary().path, "CREATE TABLE d(a)")
@@ -115,9 +117,9 @@ func pageChanged(t *testing.T, w *trio) {
 			one.Insert(0)
 		}},
 		{"below the WAL", func(path, update string, one, two *dbtest.Application) {
-			one.Run(read) // nothing is copied
+			one.Run(read) // this reader prevents any checkpoint
 			dbtest.SQLite(t, path, update)
-			two.Run(read) // no more than that is copied
+			two.Run(read) // this reader limits checkpoints to the update
 			one.Run("COMMIT;")
 			one.Insert(0)
 			dbtest.SQLite(t, path, "PRAGMA wal_checkpoint")
@@ -140,7 +142,7 @@ func pageChanged(t *testing.T, w *trio) {
 	}
 }
 
-// The only voter finds no database in its file when it starts, and its status says so.
+// If the sole voter's file is not a SQLite database at startup, the status reports the error.
 func TestNoDatabaseAtTheStart(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

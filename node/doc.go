@@ -1,56 +1,64 @@
-// Package node is one node's life: it opens what the data dir holds, takes part
-// in the cluster, and moves its databases through the roles that elections give
-// it.
+// Package node runs one lsnode instance. It opens the data directory, takes part in the cluster, and moves
+// its databases through the roles that elections assign to it.
 //
-//	            primary                                            followers
+//	            primary                                  followers
 //	SQLite -wal ── capture ──▶ Txn ─┬▶ log ─▶ NATS ─────▶ Txn ──▶ log ──▶ apply ──▶ SQLite -wal
-//	                                └▶ pull ◀──────────── gaps, large ones, repair
+//	                                └▶ pull ◀──────────── gaps, large transactions, repair
 //
-// Here is how a node starts and stops, its roles, and what its endpoints ask of it. Each of its parts
-// is a package below, which gets what it needs from its constructor (assemble in run.go).
-// docs/how-it-works.md lists them, with the way of a commit, of a failover and of a repair through them.
+// This package contains startup and shutdown, the roles, and the backend of the HTTP API. Each component is
+// a package under this directory and receives its dependencies through its constructor (see assemble in
+// run.go). docs/how-it-works.md lists the components and traces a commit, a failover and a repair through
+// them.
 //
-// A role is a function on the stack: [cluster.Cluster.Run] calls RunPrimary or Follow of
-// [Node], which return when the role ends, with everything undone that the role had set
-// up. One role at a time touches a database.
+// Each role is a function call: [cluster.Cluster.Run] calls [Node.RunPrimary] or [Node.Follow], which
+// returns when the role ends, after undoing everything that the role set up. Only one role at a time
+// touches a database.
 //
-// What a node knows of a database is durable in this order:
+// # Durability order
 //
-//   - its log (DATA-DIR/log) says where the node stands: its position;
-//   - the copy's WAL is ahead of nothing that the log lacks: on a follower a
-//     transaction is logged before it is applied, on the primary the
-//     application's file may hold commits that were not captured yet;
-//   - the table of page checksums and the applied position (DATA-DIR/state/NAME)
-//     trail the log and are brought up to it when the database is opened;
-//   - the record beside the applied position says whether applications can have written
-//     to the file: it is made before they can, and undone after file and log were made equal.
+//   - The log (DATA-DIR/log) defines the node's position in each database.
+//   - A follower logs a transaction before applying it, so a replica's WAL is never ahead of the log. On
+//     the primary, the application's file may hold commits that have not been captured yet.
+//   - The checksum table and the applied position (DATA-DIR/state/NAME) lag behind the log and catch up
+//     when the database is opened.
+//   - A record next to the applied position states whether applications may have written to the file. It is
+//     set before they can write, and cleared after the file and the log agree.
 //
-// Commits that this node has and the cluster has not are kept under
-// DATA-DIR/quarantine as a plain copy of the database before it is repaired.
+// If this node has commits that the cluster lacks, a plain copy of the database is saved under
+// DATA-DIR/quarantine before the database is repaired.
 //
-// A cluster begins from nothing or from its archive: whose that is is settled
-// first (package owner), then its databases are restored as fenced copies from
-// which the log begins, and only then there is a cluster, with epochs far above all
-// that are known of. A database counts as restored once the log has it, so that a
-// start that was cut off goes on. A copy of a node that joins comes the same way. A
-// rollback writes an earlier content on top of the present one, as one transaction
-// in the WAL, after the archive has the state that is left.
+// # Bootstrap and rollback
 //
-// A guard (package guard) runs beside the node. A database is put on its list
-// before the fence is lifted, and taken off it once that is up again; after the
-// guard has begun to fence in an epoch this node lifts no fence in it any more.
-// An application may run under the node (package child), or have the node in its own
-// process ([Start]). Proxies in front of applications (package proxy) are told by
-// the node where the primary is and what readers here see.
+// A cluster starts either empty or from its archive. In the second case the node first establishes who owns
+// the archive (package owner), then restores the databases as fenced replicas from which the log starts,
+// and only then creates the cluster, with epochs far above all known ones. A database counts as restored
+// once it is in the log, so an interrupted bootstrap resumes. A joining node can seed its replicas from the
+// archive in the same way.
 //
-// A database that is unregistered is left alone by every node, closed to writers,
-// as long as the cluster's state says so, whatever its log or its operator's flags
-// name; its log is what it goes on from when it is registered again.
+// A rollback first archives the current state, then writes the earlier content on top of it as one
+// transaction in the WAL.
 //
-// What happens becomes events (package events): each is added where it happens,
-// and what is seen by looking at the cluster again is added by package changes. Commands
-// of the operator's (package hook) run beside all of this. How a change of primary
-// went is put together by the new one and kept in the Raft state.
+// # The guard and applications
 //
-// A database file, its -wal and its -shm are opened by [sqlitedb.DB] only.
+// A guard process (package guard) runs alongside the node. A database is added to the guard's list before
+// it is unfenced, and removed after it is fenced again. Once the guard has started fencing in an epoch, the
+// node unfences nothing more in that epoch.
+//
+// An application can run as a child process of the node (package child) or embed the node in its own
+// process ([Start]). Proxies in front of applications (package proxy) learn from the node where the primary
+// is and which commits are visible locally.
+//
+// # Unregistered databases
+//
+// While the cluster state lists a database as unregistered, every node leaves it fenced and untouched, even
+// if the node's log or flags name it. If the database is registered again, it continues from its log.
+//
+// # Events
+//
+// Components add events (package events) as they occur. Package status derives further events by comparing
+// successive views of the cluster. The operator's hooks (package hook) run concurrently with everything
+// else. After a change of primary, the new primary assembles a record of the change and stores it in the
+// Raft state.
+//
+// Only [sqlitedb.DB] opens a database file, its -wal and its -shm.
 package node

@@ -21,20 +21,19 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// guardArgument is the first argument of a program that is to be its own guard.
+// guardArgument is the first command-line argument when a program re-executes itself as the guard.
 const guardArgument = "lsnode-guard"
 
-// workerArgument is the same for the process that runs clients' SQL.
+// workerArgument is the first command-line argument when a program re-executes itself as the SQL worker.
 const workerArgument = "lsnode-sql"
 
-// ErrStopped says that a node has ended.
+// ErrStopped means that the node has stopped.
 var ErrStopped = errors.New("the node has ended")
 
-// Guard makes this process the guard of a node, and does not return, if it was
-// started for that by [Start] in another process of the same program, or the process that
-// runs clients' SQL. Every program
-// that calls Start calls it first, at the beginning of main: what has happened in
-// the process before, happens in the guard too.
+// Guard runs the guard or the SQL worker, and never returns, if a node started by [Start] launched this
+// process for that purpose. Otherwise it returns immediately. Every program that calls Start must call
+// Guard at the beginning of main, because any code that runs before Guard also runs in these helper
+// processes.
 func Guard() {
 	if len(os.Args) == 2 && os.Args[1] == workerArgument {
 		if err := engine.Main(); err != nil {
@@ -45,8 +44,8 @@ func Guard() {
 	if len(os.Args) != 3 || os.Args[1] != guardArgument {
 		return
 	}
-	// It ends when its node has, and nothing is left to be done: a signal that is
-	// meant for all processes of a service, or of a terminal, is not for it.
+	// The guard exits once its node has exited and its own work is done. It must survive signals that are sent
+	// to all processes of a service or terminal.
 	signal.Ignore(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGPIPE)
 	out := logwriter.New(os.Stderr, nil)
 	log := slog.New(slog.NewTextHandler(out, nil)).With(slog.Int("guard_pid", os.Getpid()))
@@ -59,38 +58,39 @@ func Guard() {
 	os.Exit(0)
 }
 
-// Change is what a node has become.
+// Change describes a node's role, epoch and primary after one of them has changed.
 type Change struct {
-	// Role is [api.RolePrimary] only once every database is open for writing: from
-	// then on connections that are opened can write. Those that were opened before
-	// stay read-only: SQLite remembers.
+	// Role is [api.RolePrimary] only once every database is writable. Connections opened from then on can
+	// write. Connections opened earlier stay read-only, because SQLite caches that state.
 	Role    api.Role
-	Epoch   uint64 // the highest one that the node knows of
-	Primary string // name of the primary; empty: none known
+	Epoch   uint64 // highest epoch known to the node
+	Primary string // name of the primary; empty if unknown
 }
 
-// Running is a node in an application's own process. Its methods are safe for
-// concurrent use.
+// Running is a node embedded in an application's process. It is safe for concurrent use.
 //
-// The application opens its databases through github.com/mattn/go-sqlite3, the
-// SQLite library that the node has: with two of them in one process the locks of
-// one end when the other closes a file. It opens no database file, -wal or -shm by
-// any other means, not even to copy it. A write transaction that is open when the
-// node's lease ends is the process's end if it goes on for long, since the guard
-// has to see to it that nobody writes any more.
+// The application must open its databases through github.com/mattn/go-sqlite3, the SQLite library that the
+// node uses. With two copies of SQLite in one process, closing a file in one releases the other's locks.
+// For the same reason the application must not open a database file, its -wal or its -shm by any other
+// means, not even to copy it.
+//
+// If a write transaction stays open for long after the node's lease expires, the guard kills the process to
+// ensure that it writes no more.
 type Running struct {
 	stop    context.CancelFunc
-	done    chan struct{} // closed when the node has ended
-	err     error         // how; valid once done is closed
-	changes chan Change   // the newest that was not received
+	done    chan struct{} // closed when the node has stopped
+	err     error         // the node's exit error; valid once done is closed
+	changes chan Change   // holds the latest change not yet received
 
-	node atomic.Pointer[Node] // of its present life; nil: none serves
+	node atomic.Pointer[Node] // the node that is serving; nil if none
 }
 
-// Start begins a node in this process, as [Run] does, with a guard that is this
-// program started anew ([Guard]), and returns once it serves; it may follow or be
-// primary some time later ([Running.Changes]). ctx bounds the start only. The node
-// ends with [Running.Stop], or by itself, as Run does.
+// Start runs a node in this process, like [Run], and returns once the node is serving. The node may become
+// a follower or the primary later; see [Running.Changes]. By default, the guard is a second process of this
+// program; see [Guard].
+//
+// ctx applies only to startup. The node runs until [Running.Stop] is called or until it stops on its own,
+// as described for Run.
 func Start(ctx context.Context, cfg Config) (*Running, error) {
 	cfg.Embedded = true
 	if cfg.Guard == nil {
@@ -103,14 +103,14 @@ func Start(ctx context.Context, cfg Config) (*Running, error) {
 	r := &Running{stop: stop, done: make(chan struct{}), changes: make(chan Change, 1)}
 	began := make(chan struct{})
 	var once sync.Once
-	go func() { // Stop waits for it
+	go func() { // Stop waits for this goroutine
 		defer close(r.done)
 		r.err = runTelling(life, cfg, func(n *Node) {
 			r.node.Store(n)
 			once.Do(func() { close(began) })
 		})
 	}()
-	go r.watch() // ends with done
+	go r.watch() // exits when done is closed
 	var err error
 	select {
 	case <-began:
@@ -123,28 +123,28 @@ func Start(ctx context.Context, cfg Config) (*Running, error) {
 	return nil, fmt.Errorf("start node %s: %w", cfg.Name, err)
 }
 
-// Stop ends the node: a primary hands over first, so that nothing is lost, and
-// every database is closed to writers on return, unless the node is the only
-// voter. It returns how the node has ended.
+// Stop stops the node and returns its exit error. A primary first hands over so that no commit is lost. On
+// return every database is fenced, unless the node is the only voter.
 func (r *Running) Stop() error {
 	r.stop()
 	<-r.done
 	return r.err
 }
 
-// Done is closed when the node has ended; [Running.Stop] says how.
+// Done returns a channel that is closed when the node has stopped. [Running.Stop] then returns the exit
+// error.
 func (r *Running) Done() <-chan struct{} { return r.done }
 
-// Changes returns a channel that tells what the node has become: first what it is,
-// then each change. One that is not received is replaced by the next. It is closed
-// when the node has ended. There is one for all who receive.
+// Changes returns a channel that delivers the node's initial state and then each change. A value that has
+// not been received is replaced by the next one. The channel is closed when the node has stopped. All
+// callers share the same channel.
 func (r *Running) Changes() <-chan Change { return r.changes }
 
-// watch tells of changes until the node has ended.
+// watch sends state changes to r.changes until the node has stopped.
 func (r *Running) watch() {
 	defer close(r.changes)
 	var last *Change
-	tick := time.NewTicker(catalog.WritablePollInterval) // whether databases are open, nobody is told
+	tick := time.NewTicker(catalog.WritablePollInterval) // poll: nothing signals when the databases become writable
 	defer tick.Stop()
 	for {
 		var changed <-chan struct{}
@@ -153,10 +153,10 @@ func (r *Running) watch() {
 			if now := n.change(); last == nil || *last != now {
 				last = &now
 				select {
-				case <-r.changes: // was not received
+				case <-r.changes: // drop the previous value, which was not received
 				default:
 				}
-				r.changes <- now // nobody else sends
+				r.changes <- now // cannot block: this is the only sender
 			}
 		}
 		select {
@@ -168,13 +168,13 @@ func (r *Running) watch() {
 	}
 }
 
-// change says what the node is now.
+// currentState returns the node's current role, epoch and primary.
 func (n *Node) change() Change {
 	s := n.cluster.State()
 	return Change{Role: n.roles.Reported(), Epoch: s.Epoch, Primary: s.Nodes[n.roles.Primary()].Name}
 }
 
-// Status returns what the node knows, as GET /v1/status does.
+// Status returns the node's status, like GET /v1/status.
 func (r *Running) Status(ctx context.Context) api.Status {
 	if n := r.node.Load(); n != nil {
 		return n.Status(ctx)
@@ -182,9 +182,9 @@ func (r *Running) Status(ctx context.Context) api.Status {
 	return api.Status{}
 }
 
-// Sync returns once everything that was committed to the database before the call
-// is durable on a majority of the voters, with a bookmark of it: no failover loses
-// it then. Only the primary can do it. Errors are those of [api.Backend].
+// Sync waits until everything committed to the database before the call is durable on a quorum, so that no
+// failover can lose it, and returns its bookmark. It works only on the primary. Errors are those of
+// [api.Backend].
 func (r *Running) Sync(ctx context.Context, database string) (bookmark string, err error) {
 	n := r.node.Load()
 	if n == nil {
@@ -194,8 +194,8 @@ func (r *Running) Sync(ctx context.Context, database string) (bookmark string, e
 	return synced.Bookmark, err
 }
 
-// Wait returns once the database shows the commit of a bookmark here. Errors are
-// those of [api.Backend], and [walstream.ErrBookmark].
+// Wait blocks until the commit that bookmark identifies is visible in the local database. Errors are those
+// of [api.Backend], and [walstream.ErrBookmark].
 func (r *Running) Wait(ctx context.Context, database, bookmark string) error {
 	pos, err := walstream.ParseBookmark(bookmark)
 	if err != nil {
@@ -208,9 +208,9 @@ func (r *Running) Wait(ctx context.Context, database, bookmark string) error {
 	return n.Wait(ctx, database, pos)
 }
 
-// RotateToken changes the cluster's token, to the one given or, if that is empty, to a
-// random one, and returns its key ID once every node goes by it alone. It is then in
-// the data dir of each. After ctx's error the change goes on.
+// RotateToken replaces the cluster token with token, or with a random one if token is empty. It returns the
+// new key ID once every node uses only the new token and has stored it in its data directory. If ctx is
+// done first, the rotation continues in the background.
 func (r *Running) RotateToken(ctx context.Context, token string) (keyID string, err error) {
 	n := r.node.Load()
 	if n == nil {

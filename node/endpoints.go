@@ -1,4 +1,3 @@
-// Package node is where a node listens for HTTP, who may ask there, and by which certificate.
 package node
 
 import (
@@ -14,23 +13,22 @@ import (
 	"github.com/lsnode/lsnode/node/config"
 )
 
-// Endpoints is what this node's HTTP endpoints need beside the node: who may ask,
-// the certificate, and where on this host they are found. It is safe for concurrent
-// use.
+// httpEndpoints manages the listener, access tokens and TLS certificate of the node's HTTP API, and
+// publishes the API's address in the data directory. It is safe for concurrent use.
 type httpEndpoints struct {
 	Config *config.Config // set before use
 	Logger *slog.Logger   // set before use
 	Access api.Access
 
-	anyPort net.Listener     // until it is served; nil: a port was asked for
-	cert    *api.Certificate // nil: plain HTTP
+	anyPort net.Listener     // opened early for port 0 and held until serving starts; otherwise nil
+	cert    *api.Certificate // nil for plain HTTP
 
 	mu         sync.Mutex
-	said       api.Endpoint   // what the data dir says; no address: nothing yet; guarded by mu
-	tokenFiles httpTokenFiles // that hold now; guarded by mu
+	said       api.Endpoint   // written to the data directory once it has an address; guarded by mu
+	tokenFiles httpTokenFiles // the token files in effect; guarded by mu
 }
 
-// Open reads the files that the endpoints need. The data dir is there by then.
+// open loads the token files and the certificate. The data directory must exist.
 func (h *httpEndpoints) Open() error {
 	if err := h.allow(filesOf(*h.Config)); err != nil {
 		return err
@@ -54,8 +52,8 @@ func (h *httpEndpoints) Open() error {
 	return err
 }
 
-// Serve listens for HTTP, and says in the data dir where. The configuration is
-// nil without TLS.
+// startListening returns the HTTP listener and publishes its address in the data directory. The TLS
+// configuration is nil for plain HTTP.
 func (h *httpEndpoints) Serve() (net.Listener, *tls.Config, error) {
 	listener, err := h.listen()
 	if err != nil {
@@ -70,14 +68,14 @@ func (h *httpEndpoints) Serve() (net.Listener, *tls.Config, error) {
 	return listener, h.cert.TLS(), nil
 }
 
-// TokenFiles are those of a node's tokens; an empty path stands for none.
+// httpTokenFiles holds the paths of the HTTP token files. An empty path means no file.
 type httpTokenFiles struct{ Admin, Read, SQL string }
 
 func filesOf(c config.Config) httpTokenFiles {
 	return httpTokenFiles{Admin: c.HTTPAdminTokenFile, Read: c.HTTPReadTokenFile, SQL: c.HTTPSQLTokenFile}
 }
 
-// allow lets the tokens of these files hold, and no others. After an error all is as it was.
+// loadTokens replaces the accepted tokens with those in files. On error nothing changes.
 func (h *httpEndpoints) allow(files httpTokenFiles) error {
 	tokens, err := api.LoadTokens(files.Admin, files.Read)
 	if err != nil {
@@ -96,7 +94,8 @@ func (h *httpEndpoints) allow(files httpTokenFiles) error {
 	return nil
 }
 
-// say changes what the data dir says of the endpoints, once they have an address.
+// publish applies change to the endpoint description and, once that has an address, writes it to the data
+// directory.
 func (h *httpEndpoints) say(change func(*api.Endpoint)) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -111,8 +110,8 @@ func (h *httpEndpoints) say(change func(*api.Endpoint)) error {
 	return nil
 }
 
-// Reload reads the files again: tokens by the names that they have in the new
-// configuration. After an error all is as it was.
+// reload reloads the certificate and loads the token files that next names. On error the accepted tokens
+// are unchanged.
 func (h *httpEndpoints) Reload(next config.Config) error {
 	if h.cert != nil {
 		if err := h.cert.Reload(); err != nil {
@@ -122,14 +121,14 @@ func (h *httpEndpoints) Reload(next config.Config) error {
 	return h.allow(filesOf(next))
 }
 
-// TokenFiles returns the files of tokens that hold now.
+// currentTokenFiles returns the token files in effect.
 func (h *httpEndpoints) TokenFiles() httpTokenFiles {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.tokenFiles
 }
 
-// URL is where other nodes' people find the endpoints.
+// advertisedURL returns the HTTP address that is advertised to other nodes. It has a scheme only with TLS.
 func (h *httpEndpoints) URL() string {
 	if h.Config.HTTPCert != "" {
 		return "https://" + h.address()
@@ -137,9 +136,9 @@ func (h *httpEndpoints) URL() string {
 	return h.address()
 }
 
-// ListenAnyPort takes a port for the endpoints if any free one will do: the others
-// are told which, so it has to be known before this node talks to them. One that was
-// asked for is taken only when there is something to answer.
+// listenAnyPort opens the listener early if the configured port is 0, because the actual port must be known
+// before this node advertises it to others. A fixed port is opened only when the node is ready to serve
+// requests.
 func (h *httpEndpoints) ListenAnyPort() (err error) {
 	if _, port, err := net.SplitHostPort(h.Config.HTTP); err != nil || port != "0" {
 		return nil
@@ -148,7 +147,8 @@ func (h *httpEndpoints) ListenAnyPort() (err error) {
 	return err
 }
 
-// address is where the endpoints are, as the other nodes are told.
+// address returns the configured HTTP address, with port 0 replaced by the port that listenAnyPort
+// obtained.
 func (h *httpEndpoints) address() string {
 	if h.anyPort == nil {
 		return h.Config.HTTP
@@ -158,7 +158,7 @@ func (h *httpEndpoints) address() string {
 	return net.JoinHostPort(host, port)
 }
 
-// listen returns the endpoints' listener, which is the caller's from then on.
+// listen returns the HTTP listener, which the caller then owns.
 func (h *httpEndpoints) listen() (net.Listener, error) {
 	if l := h.anyPort; l != nil {
 		h.anyPort = nil
@@ -167,8 +167,8 @@ func (h *httpEndpoints) listen() (net.Listener, error) {
 	return listenOn(h.Config.HTTP)
 }
 
-// PortsFree returns an error if something has a port that this node will need. It is asked before
-// a join, since a node that ends afterwards would stay a member.
+// checkPortsFree returns an error if the node cannot listen on its HTTP address or a proxy address. It runs
+// before joining, because a node that exits after joining would remain a member.
 func (h *httpEndpoints) PortsFree() error {
 	var errs []error
 	look := func(address string) {
@@ -187,7 +187,7 @@ func (h *httpEndpoints) PortsFree() error {
 	return errors.Join(errs...)
 }
 
-// Free tells whether a node could listen on an address of this host.
+// portFree reports whether this process can listen on address.
 func portFree(address string) bool {
 	l, err := listenOn(address)
 	return err == nil && l.Close() == nil
@@ -201,8 +201,8 @@ func listenOn(address string) (net.Listener, error) {
 	return l, nil
 }
 
-// Reachable returns an address of the endpoints that a browser takes: with the port that they
-// have got, and this host's address where they listen on all.
+// browserAddress returns an address at which a browser can reach the HTTP API. It uses the actual port and,
+// if the API listens on all interfaces, the host of advertised.
 func (h *httpEndpoints) Reachable(advertised string) string {
 	host, port, _ := net.SplitHostPort(h.Config.HTTP)
 	h.mu.Lock()
@@ -217,7 +217,7 @@ func (h *httpEndpoints) Reachable(advertised string) string {
 	return net.JoinHostPort(host, port)
 }
 
-// Close closes a port that was never served.
+// close closes the early listener if it was never used for serving.
 func (h *httpEndpoints) Close() error {
 	if h.anyPort == nil {
 		return nil

@@ -10,7 +10,8 @@ import (
 	"github.com/lsnode/lsnode/node/proxy"
 )
 
-// Who can't serve does not join: it would stay a member.
+// The port check detects a port that is in use. A node that cannot serve must not join, because it would
+// remain a member.
 func TestPortInUse(t *testing.T) {
 	t.Parallel()
 	other, err := net.Listen("tcp", "127.0.0.1:0")

@@ -17,15 +17,15 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// A program with a node in it calls node.Guard first. This is what a test has for
-// main.
+// A program that embeds a node must call node.Guard first in main. In a test binary, TestMain takes the
+// place of main.
 func TestMain(m *testing.M) {
 	node.Guard()
 	os.Exit(m.Run())
 }
 
-// An application runs its node itself: it writes while it is primary, and hands out
-// bookmarks of what no failover can lose.
+// This example embeds a node in an application. The application writes once the node is primary, and
+// obtains a bookmark for a commit that no failover can lose.
 func Example() {
 	dir, err := os.MkdirTemp("", "lsnode-example-")
 	if err != nil {
@@ -51,7 +51,7 @@ func Example() {
 			break
 		}
 	}
-	// Opened now: a connection from before would have stayed read-only.
+	// Open the database only now: an earlier connection would stay read-only.
 	db, err := sql.Open("sqlite3", path+"?_busy_timeout=1000")
 	if err != nil {
 		log.Fatal(err)
@@ -63,7 +63,7 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	if err := running.Wait(ctx, "app", bookmark); err != nil { // on whichever node reads
+	if err := running.Wait(ctx, "app", bookmark); err != nil { // call Wait on the node that will read
 		log.Fatal(err)
 	}
 	var text string

@@ -12,7 +12,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/metrics"
 )
 
-// openMetrics makes this node's metrics.
+// newMetrics creates this node's metrics.
 func (n *Node) openMetrics() *metrics.Metrics {
 	return metrics.New(metrics.Sources{
 		Version:   n.cfg.Version,
@@ -23,7 +23,8 @@ func (n *Node) openMetrics() *metrics.Metrics {
 	})
 }
 
-// followers returns where the followers stand, on the primary.
+// followerPositions returns each follower's position and lag in each database. It returns nil unless this
+// node is the primary.
 func (n *Node) followers() (all []metrics.Follower) {
 	if n.roles.Current() != cluster.RolePrimary {
 		return nil
@@ -31,7 +32,7 @@ func (n *Node) followers() (all []metrics.Follower) {
 	own, s := n.heartbeats.Ends().Positions, n.cluster.State()
 	for id, positions := range n.heartbeats.Followers() {
 		name := s.Nodes[id].Name
-		if name == "" { // removed meanwhile
+		if name == "" { // the node has been removed
 			continue
 		}
 		for db, pos := range positions {
@@ -43,7 +44,8 @@ func (n *Node) followers() (all []metrics.Follower) {
 	return all
 }
 
-// remaining returns for how many seconds a node with this lease may write.
+// leaseRemaining returns the number of seconds for which the lease still allows writes. A sole voter's
+// valid lease never expires.
 func remaining(lease *cluster.Lease, sole func() bool) float64 {
 	switch {
 	case lease == nil || !lease.Valid():
@@ -54,7 +56,7 @@ func remaining(lease *cluster.Lease, sole func() bool) float64 {
 	return max(0, time.Until(lease.Until()).Seconds())
 }
 
-// directoryBytes returns the size of all files in a directory.
+// directoryBytes returns the total size of the regular files directly in dir.
 func directoryBytes(dir string) int64 {
 	entries, err := os.ReadDir(dir)
 	if err != nil {

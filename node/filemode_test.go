@@ -9,7 +9,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// A database that others must not read stays so, unless a mode is asked for.
+// A database that only its owner can read keeps that mode, unless FileMode is set.
 func TestPrivateFileStaysPrivate(t *testing.T) {
 	t.Parallel()
 	for _, asked := range []os.FileMode{0, 0o660} {

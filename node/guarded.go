@@ -13,14 +13,14 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/backoff"
 )
 
-// errGuardFenced ends a term: the guard took this node for dead or hung.
+// errGuardFenced ends a term after the guard considered this node dead or hung and fenced its databases.
 var errGuardFenced = errors.New("the guard has closed the databases to writers: this node had not renewed its lease in time")
 
-// guardLook is how often a primary looks whether its guard has fenced.
+// guardPollInterval is how often a primary checks whether its guard has fenced the databases.
 const guardLook = 200 * time.Millisecond
 
-// openGuard prepares what this node shares with its guard. A node that can't
-// have one goes on without.
+// openGuard sets up the state that this node shares with its guard. If that fails, the node runs without a
+// guard.
 func (n *Node) openGuard() {
 	if len(n.cfg.Guard) == 0 {
 		return
@@ -42,8 +42,8 @@ func (n *Node) openGuard() {
 	}
 }
 
-// guarded runs the guard until the returned function is called, which is after
-// the databases were closed to writers.
+// startGuard runs the guard until the returned function is called. Call that function only after the
+// databases are fenced.
 func (n *Node) guarded() (end func()) {
 	if n.shared.Guard == nil {
 		return func() {}
@@ -51,7 +51,8 @@ func (n *Node) guarded() (end func()) {
 	return background(func(ctx context.Context) { _ = n.shared.Guard.Run(ctx) }, n.tellGuard)
 }
 
-// background runs loops until the returned function is called, which waits for their ends.
+// background runs each loop in its own goroutine. The returned function cancels the loops and waits for
+// them to return.
 func background(loops ...func(context.Context)) (end func()) {
 	ctx, stop := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -64,7 +65,8 @@ func background(loops ...func(context.Context)) (end func()) {
 	}
 }
 
-// tellGuard keeps the guard informed of whom it would have to tell.
+// updateGuardVoters keeps the guard's list of voters up to date, so that the guard can notify them after
+// fencing.
 func (n *Node) tellGuard(ctx context.Context) {
 	for {
 		changed := n.cluster.Changed()
@@ -79,8 +81,8 @@ func (n *Node) tellGuard(ctx context.Context) {
 	}
 }
 
-// heedGuard returns errGuardFenced once the guard has fenced in this epoch, and
-// nil when ctx ends.
+// watchGuard blocks until the guard has fenced in this epoch and returns errGuardFenced. It returns nil if
+// ctx is done first.
 func (n *Node) heedGuard(ctx context.Context, epoch uint64) error {
 	for !n.shared.Guard.Fenced(epoch) {
 		if !backoff.SleepAligned(ctx, guardLook) {
@@ -93,7 +95,7 @@ func (n *Node) heedGuard(ctx context.Context, epoch uint64) error {
 	return errGuardFenced
 }
 
-// guardStatus says how the guard does.
+// guardStatus returns the guard's status.
 func (n *Node) guardStatus() api.Guard {
 	s := n.shared.Guard.Status()
 	g := api.Guard{PID: s.PID, Restarts: s.Restarts, Late: s.Late.Count,

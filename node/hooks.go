@@ -12,10 +12,10 @@ import (
 	"github.com/lsnode/lsnode/walstream/nudge"
 )
 
-// stepDownWait bounds an attempt to hand over after a hook has failed.
+// stepDownTimeout limits an attempt to hand over after the promote hook has failed.
 const stepDownWait = 30 * time.Second
 
-// openHooks prepares the commands that are configured.
+// openHooks creates the runner for the configured hooks.
 func (n *Node) openHooks() (err error) {
 	n.promoteFailed = make(chan struct{}, 1)
 	h := n.cfg.Hooks
@@ -28,8 +28,7 @@ func (n *Node) openHooks() (err error) {
 	return err
 }
 
-// hookEvent returns an event with all that a command may want to know. primary is
-// an ID.
+// hookEvent returns a hook event with the LSNODE_* environment variables set. primary is a node ID.
 func (n *Node) hookEvent(kind hook.Kind, primary string, epoch uint64) hook.Event {
 	role := cluster.RoleFollower
 	if kind == hook.Promote || primary == n.cluster.Self() {
@@ -43,7 +42,8 @@ func (n *Node) hookEvent(kind hook.Kind, primary string, epoch uint64) hook.Even
 	}}
 }
 
-// hookFailed notes a command that has failed.
+// hookFailed emits an event for a failed hook. If the promote hook failed and the policy is HookStepDown,
+// it also requests a step-down.
 func (n *Node) hookFailed(kind hook.Kind, err error) {
 	n.shared.Events.Add(events.Event{Type: events.Hook, Change: events.ChangeFailed, Reason: err.Error()})
 	if kind == hook.Promote && n.cfg.Hooks.Failure == HookStepDown {
@@ -51,15 +51,15 @@ func (n *Node) hookFailed(kind hook.Kind, err error) {
 	}
 }
 
-// runHooks runs commands until the returned function is called, and then those
-// that are still to be run.
+// startHooks runs hooks in the background. The returned function runs the hooks that are still queued and
+// then stops the runner.
 func (n *Node) runHooks() (end func()) { return background(n.hooks.Run, n.heedHooks) }
 
-// stepDownAgain is how long a node that handed over since its command for a promotion failed does not do
-// so again: where it fails on every node they would pass the role round without an end.
+// stepDownCooldown is the minimum time between two step-downs caused by a failed promote hook. Without it,
+// a hook that fails on every node would pass the primary role around forever.
 const stepDownAgain = 10 * time.Minute
 
-// heedHooks hands over when the command for a promotion has failed, until ctx ends.
+// stepDownOnHookFailure hands over the primary role when the promote hook fails. It runs until ctx is done.
 func (n *Node) heedHooks(ctx context.Context) {
 	var handed time.Time
 	for {
@@ -88,15 +88,15 @@ func (n *Node) heedHooks(ctx context.Context) {
 	}
 }
 
-// tellPromoted has the command for a promotion run.
+// queuePromoteHook queues the promote hook.
 func (n *Node) tellPromoted(epoch uint64) {
 	n.hooks.Tell(n.hookEvent(hook.Promote, n.cluster.Self(), epoch))
 }
 
-// tellDemoted has the command for a demotion run, if there was a promotion.
+// queueDemoteHook queues the demote hook if a promotion preceded it.
 func (n *Node) tellDemoted(epoch uint64) { n.hooks.Tell(n.hookEvent(hook.Demote, "", epoch)) }
 
-// tellPrimary has the command for another primary run.
+// queuePrimaryChangeHook queues the primary-change hook.
 func (n *Node) tellPrimary(id string, epoch uint64) {
 	n.hooks.Tell(n.hookEvent(hook.PrimaryChange, id, epoch))
 }

@@ -24,7 +24,8 @@ type founders struct {
 	nodes   []*Running
 }
 
-// startFounders starts one host for each row. Each has a copy of the same file, to which a row other than 1 is added.
+// startFounders starts one host per element of rows. Each host has a copy of the same file, to which its
+// row is added unless the row is 1.
 func startFounders(t *testing.T, rows ...int) *founders {
 	f, dir := &founders{t: t, nodes: make([]*Running, len(rows))}, t.TempDir()
 	original := filepath.Join(dir, "app.db")
@@ -92,7 +93,8 @@ func (f *founders) await(what string, is func(api.Database) bool) {
 	}
 }
 
-// awaitConflict waits until every host offers the choice, and checks that none accepts writes.
+// awaitConflict waits until every host asks the operator to choose a file, and checks that none accepts
+// writes.
 func (f *founders) awaitConflict() {
 	f.t.Helper()
 	f.await("the choice", func(d api.Database) bool {
@@ -150,7 +152,7 @@ func TestBootstrapWithDifferentFiles(t *testing.T) {
 	f.choose(2, "1 2", 2)
 }
 
-// The choice works for the host that is primary already, and for the other one of two.
+// The operator can choose the file of either of two hosts, whether or not that host is already the primary.
 func TestBootstrapChoiceOfTwo(t *testing.T) {
 	t.Parallel()
 	for _, primary := range []bool{true, false} {

@@ -1,4 +1,3 @@
-// Package node makes the command by which another host joins a node's cluster.
 package node
 
 import (
@@ -13,17 +12,18 @@ import (
 	"github.com/lsnode/lsnode/walstream/stream"
 )
 
-// Command is the command by which the next host joins: with all that is to be the same there.
+// joinCommandLine builds the command with which another host can join this node's cluster, including the
+// settings that must match on all nodes.
 type joinCommandLine struct {
-	Address   string // of this node, for the others
-	HTTP      string // and of its endpoints
+	Address   string // this node's node-to-node address
+	HTTP      string // this node's HTTP address
 	Databases []config.Database
-	Config    *config.Config            // of this node
-	Free      func(address string) bool // tells whether a node could listen there
+	Config    *config.Config            // this node's configuration
+	Free      func(address string) bool // reports whether an address is free to listen on
 }
 
-// String returns it as a shell takes it. Where this node listens for its own host only the next
-// one can be there only, and needs places of its own.
+// String returns the command, quoted for a shell. If this node's address is a loopback address, the new
+// node must run on the same host, so it gets its own data directory and ports.
 func (j joinCommandLine) String() string {
 	name, dataDir := "n2", j.Config.DataDir
 	if j.Config.Name == name {
@@ -47,7 +47,7 @@ func (j joinCommandLine) String() string {
 	return strings.Join(words, " ")
 }
 
-// places are the flags that say where things are on a host of its own.
+// hostFlags returns the database and proxy flags for a node that runs on another host.
 func (j joinCommandLine) places() (words []string) {
 	for _, db := range j.Databases[:min(len(j.Databases), maxShownDatabases)] {
 		words = append(words, "--db", db.Name+"="+db.Path)
@@ -64,7 +64,7 @@ func (j joinCommandLine) places() (words []string) {
 	return words
 }
 
-// shared are the flags that all nodes have to have alike.
+// clusterFlags returns the flags that must be the same on all nodes.
 func (j joinCommandLine) shared() (words []string) {
 	c := j.Config
 	for _, url := range c.Archives() {
@@ -81,7 +81,7 @@ func (j joinCommandLine) shared() (words []string) {
 		timing = ""
 	}
 	for _, f := range []struct{ flag, value string }{
-		{"--timing", timing}, {"--nats", stream.PublicURL(c.NATS)}, // a log is no place for a password
+		{"--timing", timing}, {"--nats", stream.PublicURL(c.NATS)}, // the command is logged, so omit the password
 		{"--nats-credentials", c.NATSCredentials}, {"--nats-nkey", c.NATSNkey}, {"--nats-ca", c.NATSCA},
 	} {
 		if f.value != "" {
@@ -91,10 +91,12 @@ func (j joinCommandLine) shared() (words []string) {
 	return words
 }
 
-// maxShownDatabases bounds how long the command gets. Copies of others go where copies go.
+// maxShownDatabases limits the number of --db flags in the command. Replicas of the remaining databases get
+// their default paths.
 const maxShownDatabases = 8
 
-// beside returns the next address after another that is free, and not given away.
+// nextFreeAddress returns the first free address among the 100 ports after address, skipping reserved. If
+// none is free, it uses port 0.
 func (j joinCommandLine) beside(address, given string) string {
 	host, port, _ := net.SplitHostPort(address)
 	first, err := strconv.Atoi(port)
@@ -108,7 +110,7 @@ func (j joinCommandLine) beside(address, given string) string {
 
 var plainWord = regexp.MustCompile(`^[A-Za-z0-9_@%+=:,./-]+$`)
 
-// shellWord quotes what a shell would take apart.
+// shellQuote quotes s if it contains characters that are special to a shell.
 func shellWord(s string) string {
 	if plainWord.MatchString(s) {
 		return s

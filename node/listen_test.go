@@ -12,8 +12,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// TestAnyPort: a node whose endpoints take any free port tells which one that is.
-// The archive tells its name, beside the ID.
+// A node that listens on port 0 reports the actual HTTP port in its status. The archive's manifest records
+// both the node's name and its ID.
 func TestAnyPort(t *testing.T) {
 	t.Parallel()
 	data, archive := t.TempDir(), t.TempDir()

@@ -12,8 +12,9 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// Who starts with the archive and the token of a cluster that lives does not begin it anew: it is
-// told whom to join, or joins. Its former life, where that goes on unheard, writes nothing more.
+// A node that starts with the archive and token of a running cluster does not bootstrap it again: it fails
+// with the address to join or, with OrJoin, joins. After a real bootstrap from the archive, the previous
+// cluster can no longer write to it.
 func TestClusterLivesOnce(t *testing.T) {
 	t.Parallel()
 	k := newKept(t)
@@ -50,8 +51,8 @@ func TestClusterLivesOnce(t *testing.T) {
 	}
 }
 
-// A token alone names nobody who could be asked: a node that begins a cluster with it says so. One
-// that makes its own token has nothing to doubt.
+// With only a token, a node has no way to check whether the cluster is already running, so it logs this
+// when it bootstraps. A node that generates its own token logs nothing of the kind.
 func TestUncheckedBeginningIsTold(t *testing.T) {
 	t.Parallel()
 	for _, token := range []string{"", secure.NewToken().Reveal()} {

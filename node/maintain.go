@@ -17,7 +17,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 )
 
-// maintainLook is how often it is looked whether a database has come, or gone.
+// databasePollInterval is how often a waiting request checks whether a database has been opened or closed.
 const maintainLook = 10 * time.Millisecond
 
 // Pause implements [api.Maintenance].
@@ -26,7 +26,7 @@ func (n *Node) Pause(ctx context.Context) error { return translate(n.cluster.Pau
 // Resume implements [api.Maintenance].
 func (n *Node) Resume(ctx context.Context) error { return translate(n.cluster.Resume(ctx)) }
 
-// pauseStatus says whether failover is paused.
+// pauseStatus returns who paused failover and when, or nil if failover is not paused.
 func (n *Node) pauseStatus() *api.Pause {
 	p := n.cluster.State().Paused
 	if p == nil {
@@ -54,7 +54,7 @@ func (n *Node) Register(ctx context.Context, name, path string) (err error) {
 			return fmt.Errorf("register %s: %w", name, err)
 		}
 	}
-	defer n.initial.Prefer(name)() // the operator has named the file
+	defer n.initial.Prefer(name)() // the operator chose this file explicitly
 	if err := n.registry.Register(name, path); err != nil {
 		return fmt.Errorf("register %s: %w", name, err)
 	}
@@ -78,9 +78,9 @@ func (n *Node) Register(ctx context.Context, name, path string) (err error) {
 	return n.awaitCaptured(ctx, r, name, path)
 }
 
-// goOn registers a database again, which goes on from its log: with what lies in its place now, if
-// applications could write there. It is not begun in this term, or a next primary would find what
-// all others have of it off the line.
+// reregister registers a previously unregistered database. The database continues from its log, and adopts
+// the current file if applications could have written to it. It is deliberately not recorded as starting in
+// this term: the next primary would then consider every existing replica to be off the timeline.
 func (n *Node) goOn(ctx context.Context, name string) error {
 	if d := n.databases.Peek(name); d != nil {
 		if err := d.AcceptCurrentFile(ctx); err != nil {
@@ -93,7 +93,8 @@ func (n *Node) goOn(ctx context.Context, name string) error {
 	return n.cluster.AddDatabase(ctx, name, 0)
 }
 
-// awaitCaptured returns once a database is captured, or is known not to be.
+// awaitCaptured blocks until a database is being captured. It returns an error if the database is refused
+// or has not been created, or if the term or ctx ends.
 func (n *Node) awaitCaptured(ctx context.Context, r *role.Session, name, path string) error {
 	tick := time.NewTicker(maintainLook)
 	defer tick.Stop()

@@ -17,8 +17,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/apply"
 )
 
-// While failover is paused no node takes over from a primary that has stopped, and
-// all say so.
+// While failover is paused, no node takes over from a stopped primary, and every node reports the pause.
 func pauseShows(t *testing.T, w *trio) {
 	old := w.primary()
 	others := w.others(old)
@@ -41,7 +40,7 @@ func pauseShows(t *testing.T, w *trio) {
 	}
 }
 
-// readonly tells whether a write to a file is refused.
+// readonly tries to insert a row and reports whether SQLite rejected it because the database is read-only.
 func readonly(t *testing.T, path string) bool {
 	t.Helper()
 	db, err := sql.Open("sqlite3", "file:"+path+"?mode=rw&_busy_timeout=5000")
@@ -61,7 +60,7 @@ func (w *trio) everywhere(what, name string, is func(api.Database) bool) {
 	}
 }
 
-// A database is registered, unregistered and registered again while all run.
+// A database is registered, unregistered and registered again while all nodes are running.
 func registerWhileRunning(t *testing.T, w *trio) {
 	primary := w.primary()
 	file := filepath.Join(w.dir, "more.db")
@@ -115,8 +114,8 @@ func registerWhileRunning(t *testing.T, w *trio) {
 	w.everywhere("the next row", "more", func(db api.Database) bool { return db.TXID > before })
 	w.equal(paths)
 
-	// It is registered again in another term, on another node, but not while an application goes on
-	// with what was released.
+	// The database can be registered again in a later term on another node, but not while an application still
+	// uses the released file.
 	dbtest.Must(t, c.Unregister(ctx, "more", wait))
 	dbtest.Must(t, apply.Release(ctx, file))
 	_, err := c.Switchover(ctx, "", wait)
@@ -143,7 +142,7 @@ func registerWhileRunning(t *testing.T, w *trio) {
 	w.equal(paths)
 }
 
-// equal compares a database's copies, row by row.
+// wantEqualRows checks that all replicas of a database have the same rows.
 func (w *trio) equal(paths map[*trioNode]string) {
 	w.t.Helper()
 	want := ""
@@ -156,16 +155,17 @@ func (w *trio) equal(paths map[*trioNode]string) {
 	}
 }
 
-// A reseeded copy is the primary's, page by page.
+// After a reseed, a replica matches the primary page by page.
 func reseedFollower(t *testing.T, w *trio) {
 	primary := w.primary()
 	follower := w.others(primary)[0]
 	c := w.client(primary)
-	// By another process: here it would end SQLite's locks.
+	// Damage the file from another process: closing it in this one would release SQLite's locks.
 	dbtest.SQLite(t, follower.path, "PRAGMA wal_checkpoint(PASSIVE)")
 	dbtest.Run(t, "python3", "-c", "import sys\nf=open(sys.argv[1],'r+b');f.seek(4096+4000);b=f.read(1);f.seek(4096+4000);f.write(bytes([b[0]^0x40]))", follower.path)
-	for range 2 { // also where nothing is damaged
-		before := follower.metric(`lsnode_repairs_total{database="app"}`) // the node may have noticed and done one itself
+	for range 2 { // the second reseed runs on an undamaged replica
+		// the node may already have repaired the damage itself
+		before := follower.metric(`lsnode_repairs_total{database="app"}`)
 		dbtest.Must(t, c.Reseed(t.Context(), follower.cfg.Name, 30*time.Second))
 		if got := follower.metric(`lsnode_repairs_total{database="app"}`); got <= before {
 			t.Errorf("%v repairs, %v before", got, before)
@@ -182,7 +182,7 @@ func reseedFollower(t *testing.T, w *trio) {
 	}
 }
 
-// A database that a flag names stays unregistered, also through a restart.
+// An unregistered database stays unregistered across restarts, even though the configuration names it.
 func TestUnregisteredInSpiteOfFlags(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -212,8 +212,8 @@ func TestUnregisteredInSpiteOfFlags(t *testing.T) {
 	}
 }
 
-// Nodes that are started alike begin one cluster, by themselves, whose database is the one that
-// a node has already, whichever that is.
+// Nodes that start with equivalent configurations bootstrap a single cluster automatically. It adopts the
+// existing database file, whichever node has it.
 func TestStartedAlike(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

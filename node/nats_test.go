@@ -14,7 +14,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// natsError returns what a node says of its NATS server.
+// natsError returns the NATS error in the node's status.
 func (r *running) natsError() string {
 	r.t.Helper()
 	var st api.Status
@@ -24,8 +24,8 @@ func (r *running) natsError() string {
 	return st.NATS.Error
 }
 
-// A NATS server that denies its subjects keeps no commit from a follower, and both nodes
-// say so for as long as it lasts.
+// If the NATS server denies access to lsnode's subjects, the follower still receives every commit, and both
+// nodes report the error until access is granted.
 func TestNATSDenies(t *testing.T) {
 	t.Parallel()
 	allow := func(subjects string) *server.Options {

@@ -23,7 +23,7 @@ import (
 	"github.com/lsnode/lsnode/node/sql"
 )
 
-// Node is one node's life. It implements [cluster.Data] and [api.Backend].
+// Node is a running lsnode instance. It implements [cluster.Data] and [api.Backend].
 type Node struct {
 	cfg        Config
 	log        *slog.Logger
@@ -34,21 +34,21 @@ type Node struct {
 	metrics    *metrics.Metrics
 	heartbeats *replication.Heartbeats
 	confirmer  *replication.Syncer
-	guardErr   error // why this node can't have a guard
+	guardErr   error // why the guard could not be set up
 	app        *app.Supervisor
-	hooks      *hook.Runner // nil: none are configured
+	hooks      *hook.Runner // nil if no hooks are configured
 	proxies    *app.Proxies
 	sql        *sql.Service
 	http       *httpEndpoints
 	shared     *dbfile.Shared
 
-	stopping      atomic.Pointer[time.Time] // since when; nil: it is not
-	promoteFailed chan struct{}             // holds a token when the command for a promotion has failed
+	stopping      atomic.Pointer[time.Time] // when shutdown started; nil before that
+	promoteFailed chan struct{}             // signaled when the promote hook has failed
 
 	stream    *replication.Link
 	following *replication.Follower
-	roles     *role.Roles // what this node is at the moment
-	handed    atomic.Bool // this node has handed over since it was primary last, with everything on a majority
+	roles     *role.Roles // the node's current role
+	handed    atomic.Bool // the last term ended in a handover with every commit on a quorum
 
 	movers    *status.Movers
 	feeds     *cdc.Feeds
@@ -58,6 +58,6 @@ type Node struct {
 	archives *archiving.Archives
 	others   *replication.Peers
 	initial  *initial.Files
-	vote     *voter.Archive // what the archive does where it votes
+	vote     *voter.Archive // the archive in its role as a voter
 
 }

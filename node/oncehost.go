@@ -18,10 +18,10 @@ import (
 	"github.com/lsnode/lsnode/walstream/pull"
 )
 
-// takeWait is how long a database that was just made may take until it is captured.
+// captureTimeout limits the wait for a newly created database to be captured.
 const takeWait = 30 * time.Second
 
-// onceHost is what package once sees of the node.
+// onceHost adapts a Node to [once.Host].
 type onceHost struct{ *Node }
 
 var (
@@ -43,7 +43,7 @@ func (n *Node) EndOnce(ctx context.Context, e api.OnceEnd) (map[string]string, e
 // State returns the cluster's state.
 func (h onceHost) State() *state.State { return h.cluster.State() }
 
-// Changed returns what is closed at the cluster's next change.
+// Changed returns a channel that is closed at the next change in the cluster.
 func (h onceHost) Changed() <-chan struct{} { return h.cluster.Changed() }
 
 // Names returns the names of this node and of the primary.
@@ -51,7 +51,7 @@ func (h onceHost) Names() (self, primary string) {
 	return h.cfg.Name, h.cluster.State().Nodes[h.roles.Primary()].Name
 }
 
-// Term returns this node's term once its databases are open.
+// Term returns the current term if this node is primary and its databases are writable.
 func (h onceHost) Term() (epoch uint64, over <-chan struct{}, ok bool) {
 	r := h.roles.Session()
 	if r == nil || h.roles.Current() != cluster.RolePrimary || !h.roles.Opened() {
@@ -60,14 +60,14 @@ func (h onceHost) Term() (epoch uint64, over <-chan struct{}, ok bool) {
 	return uint64(r.Epoch), r.Ctx.Done(), true
 }
 
-// Databases returns those that there are, and those that are waited for. Files that are no
-// databases to replicate are left out.
+// Databases returns the names of the databases that exist or are expected. It omits files that cannot be
+// replicated.
 func (h onceHost) Databases() []string {
-	_ = h.registry.Scan() // what was just made; who watches the directory says what is wrong with it
+	_ = h.registry.Scan() // pick up new files; the directory watcher reports scan errors
 	return slices.DeleteFunc(h.databases.Names(), func(db string) bool { return h.refused(db) != "" })
 }
 
-// refused says why a database is not replicated; "": it is, or is to be.
+// refusalReason returns why a database is not replicated, or "" if it is or will be.
 func (h onceHost) refused(db string) string {
 	d := h.databases.Known(db)
 	if d == nil {
@@ -79,7 +79,8 @@ func (h onceHost) refused(db string) string {
 	return ""
 }
 
-// Mark syncs a database. One that was just made is waited for.
+// SyncBookmark syncs a database and returns its bookmark, or "" if the database does not exist. It waits
+// for a newly created database to be captured.
 func (h onceHost) Mark(ctx context.Context, db string) (string, error) {
 	wait, cancel := context.WithTimeout(ctx, takeWait)
 	defer cancel()
@@ -97,7 +98,7 @@ func (h onceHost) Mark(ctx context.Context, db string) (string, error) {
 		if path, named := h.registry.Lookup(db); !named {
 			return "", nil
 		} else if st, there := os.Stat(path); errors.Is(there, os.ErrNotExist) || there == nil && st.Size() == 0 {
-			return "", nil // a reader makes an empty one
+			return "", nil // opening a missing database only to read it creates an empty file
 		}
 		if !backoff.Sleep(wait, catalog.WritablePollInterval) {
 			return "", err
@@ -105,7 +106,8 @@ func (h onceHost) Mark(ctx context.Context, db string) (string, error) {
 	}
 }
 
-// Wait waits for the copy here. A witness has none.
+// Wait blocks until the local replica has reached pos. It returns immediately if this node does not
+// replicate the database.
 func (h onceHost) Wait(ctx context.Context, db string, pos walstream.Position) error {
 	if h.cfg.Witness || !h.cfg.Takes(db) {
 		return nil
@@ -113,7 +115,7 @@ func (h onceHost) Wait(ctx context.Context, db string, pos walstream.Position) e
 	return h.Node.Wait(ctx, db, pos)
 }
 
-// CatchUp waits for the copies here.
+// CatchUp blocks until the local replicas have reached the positions that the primary reports now.
 func (h onceHost) CatchUp(ctx context.Context) error {
 	names := h.cfg.Taken(h.cluster.State().Databases)
 	primary := h.roles.Primary()
@@ -138,7 +140,7 @@ func (h onceHost) CatchUp(ctx context.Context) error {
 	return nil
 }
 
-// Archive has all places of the archive get what was committed.
+// Archive waits until the database's commits are archived. It returns false if no archive is configured.
 func (h onceHost) Archive(ctx context.Context, db string) (archived bool, err error) {
 	if h.cfg.Archive == "" {
 		return false, nil
@@ -146,12 +148,12 @@ func (h onceHost) Archive(ctx context.Context, db string) (archived bool, err er
 	return true, h.Archived(ctx, db)
 }
 
-// BeginTask begins an attempt.
+// BeginTask records the start of an attempt in the cluster state.
 func (h onceHost) BeginTask(ctx context.Context, t state.Task) error {
 	return translate(h.cluster.BeginTask(ctx, t))
 }
 
-// EndTask ends one.
+// EndTask records the end of an attempt in the cluster state.
 func (h onceHost) EndTask(ctx context.Context, e state.EndTask) error {
 	return h.cluster.EndTask(ctx, e)
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// A command runs once for more databases than bookmarks are kept of, beside a file that is none.
-// Another host goes on with what it did in its copies.
+// A command runs once even if there are more databases than a task can store bookmarks for, and one file is
+// not a database. Another host proceeds only after its replicas have the command's changes.
 func TestOnceForManyTenants(t *testing.T) {
 	dir := t.TempDir()
 	cfg := Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), DBDir: filepath.Join(dir, "db1"), AuditInterval: -1, Timing: "wan"}
@@ -63,11 +63,11 @@ func TestOnceForManyTenants(t *testing.T) {
 		_, err := at(first).EndOnce(t.Context(), api.OnceEnd{ID: ask.ID, Attempt: step.Attempt}, dbtest.Soon)
 		return err
 	})
-	if !errors.Is(err, io.EOF) { // no more is told to who has said the end
+	if !errors.Is(err, io.EOF) { // the stream closes once the caller has reported the result
 		t.Fatal(err)
 	}
 	dbtest.Must(t, at(replica).Once(t.Context(), ask, func(step api.OnceStep) error {
-		if step.Step != api.OnceWaiting { // until it knows that it has run
+		if step.Step != api.OnceWaiting { // the replica waits until it learns that the command has run
 			told = append(told, step.Step)
 		}
 		return nil

@@ -22,20 +22,20 @@ import (
 )
 
 const (
-	// handoverWait bounds how long writers are kept out for a switchover.
+	// handoverTimeout limits how long writers are blocked for a switchover.
 	handoverWait = 5 * time.Second
-	// flushInterval is how often a primary makes its tables of page checksums
-	// durable, so that a start has little of the log to replay.
+	// flushInterval is how often a primary flushes its checksum tables to disk, so that a restart has little of
+	// the log to replay.
 	flushInterval = 30 * time.Second
 )
 
-// Reign is RunPrimary, for programs that call it so.
+// Reign is the former name of [Node.RunPrimary]. It remains for compatibility.
 func (n *Node) Reign(ctx context.Context, r cluster.Reign) error { return n.RunPrimary(ctx, r) }
 
 // RunPrimary implements [cluster.Data].
 func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error) {
-	defer n.tellDemoted(r.Epoch) // after the fence
-	maxprocs.Boost()             // all databases begin at once
+	defer n.tellDemoted(r.Epoch) // runs after the databases are fenced
+	maxprocs.Boost()             // all databases start at the same time
 	publisher, done, err := n.stream.Publisher()
 	if err != nil {
 		return errors.Join(err, n.endTerm())
@@ -80,7 +80,7 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 	if current.Archiver, err = n.archives.NewArchiver(current); err != nil {
 		n.log.Error("this node archives nothing in this term", "epoch", r.Epoch, "error", err)
 	}
-	n.shared.Guard.Await(ctx) // before anything can be written
+	n.shared.Guard.Await(ctx) // wait for the guard before any database becomes writable
 	ctx, end := context.WithCancel(ctx)
 	defer end()
 	current.End = func(why error) {
@@ -97,7 +97,7 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 	group.Go(func() error { n.heartbeats.Send(ctx, current); return nil })
 	group.Go(func() error { n.flushTables(ctx); return nil })
 	if current.Archiver != nil {
-		n.archives.SetPolicy(n.archives.Policy()) // it may have changed since the archiver was made
+		n.archives.SetPolicy(n.archives.Policy()) // the policy may have been reloaded since the archiver was created
 		group.Go(func() error { return current.Archiver.Run(ctx) })
 		group.Go(func() error { return n.archives.MaintainOwnerRecords(ctx) })
 	}
@@ -122,7 +122,8 @@ func (n *Node) compareFiles(ctx context.Context, d *database.Database) error {
 		Blocking: len(n.cluster.State().Databases) == 0}
 }
 
-// heedDisks ends the term while this node can't write to one of its disks and another one can take over.
+// watchDisks ends the term, by returning the disk error, if this node cannot write to one of its disks and
+// another node can take over.
 func (n *Node) heedDisks(ctx context.Context, abandon func(context.Context) bool) error {
 	for {
 		if err := n.disks.Err(); err != nil && abandon != nil && abandon(ctx) {
@@ -134,7 +135,8 @@ func (n *Node) heedDisks(ctx context.Context, abandon func(context.Context) bool
 	}
 }
 
-// keepPrimary has a worker for each database, also for those that appear later.
+// runPrimaryWorkers runs one worker per database until ctx is done. It starts and stops workers as
+// databases are added and removed.
 func (n *Node) keepPrimary(ctx context.Context, group *errgroup.Group, current *role.Session) error {
 	begun, vacant := map[string]*catalog.Worker{}, map[string]bool{}
 	for {
@@ -166,9 +168,9 @@ func (n *Node) keepPrimary(ctx context.Context, group *errgroup.Group, current *
 	}
 }
 
-// registerAnew takes databases in again that were unregistered, whose files were deleted, and of which
-// an application has made another file in the watched directory since: they are new ones. vacant are
-// those of which this term has seen that there was no file.
+// registerRecreated registers unregistered databases again if their file was deleted and an application has
+// since created a new one in the watched directory. vacant holds the names whose file was seen to be
+// missing during this term.
 func (n *Node) registerAnew(ctx context.Context, vacant map[string]bool) {
 	for _, name := range n.cluster.State().Unregistered {
 		if n.registry.Vacant(name) {
@@ -180,7 +182,8 @@ func (n *Node) registerAnew(ctx context.Context, vacant map[string]bool) {
 		}
 		delete(vacant, name)
 		path, _ := n.registry.Lookup(name)
-		if _, released := apply.Ordinary(ctx, path, n.cfg.Embedded); released { // the same is back
+		// the old file is back; it is not a new database
+		if _, released := apply.Ordinary(ctx, path, n.cfg.Embedded); released {
 			continue
 		}
 		err := errOldCopies
@@ -194,10 +197,10 @@ func (n *Node) registerAnew(ctx context.Context, vacant map[string]bool) {
 	}
 }
 
-// errOldCopies says why a file is not taken for a new database by itself.
+// errOldReplicas explains why a recreated file is not registered automatically.
 var errOldCopies = errors.New("other nodes have copies of that one, or don't answer")
 
-// endTerm closes all databases to writers, unless nobody else can be primary.
+// endTerm fences all databases, unless this node is the sole voter and so no other node can become primary.
 func (n *Node) endTerm() error {
 	if n.cluster.SoleVoter() {
 		return nil
@@ -209,8 +212,7 @@ func (n *Node) endTerm() error {
 	return n.databases.Fence(ctx)
 }
 
-// flushTables makes the tables of page checksums durable now and then, and at
-// the end.
+// flushTables flushes the checksum tables to disk every flushInterval until ctx is done.
 func (n *Node) flushTables(ctx context.Context) {
 	for backoff.SleepAligned(ctx, flushInterval) {
 		for _, d := range n.databases.All() {
@@ -221,8 +223,8 @@ func (n *Node) flushTables(ctx context.Context) {
 	}
 }
 
-// Handover implements [cluster.Data]: writers are kept out of all databases,
-// the tail is shipped, the target has it durable, and then all are fenced.
+// Handover implements [cluster.Data]. It blocks writers on all databases, ships the remaining commits,
+// waits until they are durable on the target, and then fences the databases.
 func (n *Node) Handover(ctx context.Context, target string) (err error) {
 	resumeProxies := n.proxies.Halt(ctx)
 	n.app.Halt(ctx)
@@ -241,7 +243,7 @@ func (n *Node) Handover(ctx context.Context, target string) (err error) {
 	n.sql.Drain(ctx)
 	h := database.NewHandover()
 	defer func() {
-		if err != nil { // the term goes on
+		if err != nil { // the handover failed, so the term continues
 			undone := h.Undo(r.Valid)
 			r.HandingOver.Store(false)
 			if undone != nil {
@@ -260,12 +262,11 @@ func (n *Node) Handover(ctx context.Context, target string) (err error) {
 	if err := h.Fence(ctx, true); err != nil {
 		return err
 	}
-	n.handed.Store(len(n.cluster.Voters()) <= 3) // of more, this node and the target are no majority
+	n.handed.Store(len(n.cluster.Voters()) <= 3) // with more voters, this node and the target are not a quorum
 	return nil
 }
 
-// leftOpen returns an error for databases that could not be closed to writers before this node
-// ended.
+// checkFenced returns an error that names each database that could not be fenced before this node stopped.
 func (n *Node) leftOpen() error {
 	if n.cluster.SoleVoter() {
 		return nil

@@ -5,9 +5,9 @@ import "github.com/lsnode/lsnode/node/quarantine"
 // Kept describes one entry of a [Quarantine].
 type Kept = quarantine.Entry
 
-// Quarantine is a node's directory of diverged content: commits that it had and the
-// cluster has not.
+// Quarantine is the directory in which a node saves diverged content: commits that the node had and the
+// cluster lacks.
 type Quarantine = quarantine.Dir
 
-// QuarantineOf returns the quarantine of the node that has a data dir.
+// QuarantineOf returns the quarantine of the node that uses dataDir.
 func QuarantineOf(dataDir string) Quarantine { return quarantine.Of(dataDir) }

@@ -11,9 +11,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/status"
 )
 
-// tellTerm waits until the databases are open for writing and has the command for
-// a promotion run. It adds to the record of this term's beginning when that was,
-// and when the first commit came.
+// announceTerm waits until the databases are writable and queues the promote hook. It then adds to the
+// term's failover record when the databases became writable and when the first commit occurred.
 func (n *Node) tellTerm(ctx context.Context, r *role.Session, stopped time.Time) {
 	began := time.Now()
 	if !n.databases.AwaitWritable(ctx) {
@@ -43,13 +42,13 @@ func (n *Node) record(ctx context.Context, o state.Opened) {
 	}
 }
 
-// recordKept keeps telling the cluster of what is in quarantine here until it has
-// heard of each entry: it belongs to the record of the change of primary that has
-// left it behind.
+// reportQuarantined reports each local quarantine entry to the cluster, retrying until it succeeds. The
+// cluster adds the entry to the record of the failover that left those commits behind. It runs until ctx is
+// done.
 func (n *Node) recordKept(ctx context.Context) error {
 	told := map[string]bool{}
 	for {
-		entries, _ := n.shared.Quarantine.List() // what can't be read is said elsewhere
+		entries, _ := n.shared.Quarantine.List() // read errors are reported elsewhere
 		for _, e := range entries {
 			if told[e.ID] || n.roles.Primary() == "" {
 				continue
@@ -72,7 +71,7 @@ func (n *Node) recordKept(ctx context.Context) error {
 	}
 }
 
-// recordWait bounds an attempt to tell the cluster something that can wait.
+// reportTimeout limits one attempt to report a quarantine entry to the cluster.
 const recordWait = 5 * time.Second
 
 // History implements [api.Backend].

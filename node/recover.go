@@ -8,18 +8,19 @@ import (
 	"github.com/lsnode/lsnode/node/internal/replication/quorum"
 )
 
-// ErrMajority is wrapped when a recovery is asked for and not needed.
+// ErrMajority is wrapped by the error of [Recover] if a majority of the voters is available, so that no
+// recovery is needed.
 var ErrMajority = replication.ErrMajority
 
-// What a recovery finds: see package survey.
+// These types describe the state of the cluster that [Recover] finds and passes to its confirm function.
 type (
 	Standing = quorum.LastTxn
 	Surveyed = replication.SurveyedNode
 	Survey   = replication.Survey
 )
 
-// Recover lets the node of a data dir, which must not be running, go on as the only member of a
-// cluster that has lost the majority of its voters for good: see [survey.Recover].
+// Recover makes the node in dataDir the only member of a cluster that has permanently lost a majority of
+// its voters. The node must not be running. See [replication.Recover].
 func Recover(ctx context.Context, dataDir string, logger *slog.Logger, confirm func(Survey) error) error {
 	return replication.Recover(ctx, dataDir, logger, confirm)
 }

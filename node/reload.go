@@ -8,7 +8,7 @@ import (
 	"github.com/lsnode/lsnode/node/config"
 )
 
-// reloads applies configurations that come while the node runs, until ctx ends.
+// reloadLoop applies each configuration received on Config.Reload until ctx is done.
 func (n *Node) reloads(ctx context.Context) error {
 	for {
 		select {
@@ -20,8 +20,8 @@ func (n *Node) reloads(ctx context.Context) error {
 	}
 }
 
-// reload applies of a configuration what can change while the node runs. A wrong
-// one changes nothing.
+// reload applies the settings in next that can change at run time. An invalid configuration changes
+// nothing.
 func (n *Node) reload(next Config) {
 	next, err := next.WithDefaults()
 	if err == nil {
@@ -59,7 +59,8 @@ func (n *Node) reload(next Config) {
 	n.log.Info("read the configuration again", "databases_added", added, "archive_policy_changed", archive)
 }
 
-// reloaded puts into the configuration what was applied to this node since.
+// copyReloaded copies the current values of the reloadable settings into cfg, so that they survive a
+// rejoin.
 func (n *Node) reloaded(cfg *Config) {
 	cfg.ChangesTo = n.feeds.Receivers()
 	cfg.ArchivePolicy, cfg.Databases = n.archives.Policy(), n.registry.Configured()

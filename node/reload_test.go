@@ -14,7 +14,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// logText is a log that a test reads while it is written.
+// logBuffer collects log output. A test can read it while the node writes to it.
 type logText struct {
 	mu   sync.Mutex
 	text bytes.Buffer // guarded by mu
@@ -32,8 +32,8 @@ func (l *logText) String() string {
 	return l.text.String()
 }
 
-// A node takes databases and archive intervals while it runs, says what it can't
-// take, and goes on as before with a configuration that is wrong.
+// A running node applies new databases and archive intervals, logs the settings that it cannot change, and
+// ignores an invalid configuration.
 func TestReload(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

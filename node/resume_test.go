@@ -12,8 +12,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// A database that is registered again in a later term continues its line, so that a replica which still ends in the
-// first term has not diverged once a third term has started.
+// A database that is registered again in a later term continues its timeline. A replica whose last position
+// is in the first term therefore does not count as diverged in a third term.
 func TestRegisteredAgainContinuesLine(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -16,8 +16,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// patient is a store that takes an object only after the application has committed twice
-// meanwhile: it takes none as long as writers are kept out.
+// slowStore delays each Put until the application has committed twice more. A Put therefore never finishes
+// while writers are blocked.
 type patient struct {
 	store.Store
 	commits *atomic.Int64
@@ -35,8 +35,8 @@ func (s patient) Put(ctx context.Context, key string, body store.Body, meta stor
 	return s.Store.Put(ctx, key, body, meta)
 }
 
-// A rollback keeps no writer out until the store has taken something. What it leaves is a
-// point of the archive all the same.
+// A rollback does not block writers while it waits for the store. The state before the rollback can still
+// be restored from the archive.
 func TestRollbackWithASlowStore(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -58,7 +58,7 @@ func TestRollbackWithASlowStore(t *testing.T) {
 	n := <-told
 	app := dbtest.NewApplication(t, path)
 	app.Insert(0)
-	for end := time.Now().Add(dbtest.Soon); ; time.Sleep(20 * time.Millisecond) { // until it is primary
+	for end := time.Now().Add(dbtest.Soon); ; time.Sleep(20 * time.Millisecond) { // retry until the node is primary
 		_, err := n.Snapshot(ctx, "app")
 		if err == nil {
 			break
@@ -92,7 +92,7 @@ func TestRollbackWithASlowStore(t *testing.T) {
 	close(stop)
 	<-stopped
 	undo()
-	commits.Add(2) // for what is under way
+	commits.Add(2) // unblock any Put in progress
 	dbtest.Must(t, err)
 	left, err := walstream.ParseTXID(back.From)
 	dbtest.Must(t, err)

@@ -31,8 +31,8 @@ func (n *Node) RotateToken(ctx context.Context, r api.Rotate) (api.Rotated, erro
 	return api.Rotated{KeyID: keyID, Left: n.leftBehind(keyID)}, nil
 }
 
-// leftBehind returns the names of the members that have to be given the token by
-// hand.
+// leftBehind returns the names of the members that missed the rotation to keyID. The operator must give
+// them the new token manually.
 func (n *Node) leftBehind(keyID string) (names []string) {
 	s := n.cluster.State()
 	if s.Tokens == nil || s.Tokens.KeyID != keyID {
@@ -46,7 +46,7 @@ func (n *Node) leftBehind(keyID string) (names []string) {
 	return names
 }
 
-// tokenStatus says which token this node goes by, and how far a change of it is.
+// tokenStatus returns the key ID of this node's token and the progress of any rotation.
 func (n *Node) tokenStatus() api.Token {
 	t := api.Token{KeyID: n.cluster.Token().KeyID()}
 	if n.cluster.Refused() {
@@ -75,7 +75,7 @@ func (n *Node) tokensChanged(tokens []secure.Token) {
 	n.http.Access.Recheck()
 }
 
-// tokens returns those that open what changes the cluster.
+// tokens returns the cluster tokens, which authorize HTTP requests that change the cluster.
 func (n *Node) tokens() (all []string) {
 	for _, t := range n.cluster.Tokens() {
 		all = append(all, t.Reveal())

@@ -42,21 +42,22 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Run is a node's life: it resumes what the data dir holds, or begins a cluster
-// of one, or joins the cluster of its peers, and serves until ctx ends. Then a
-// primary hands over first, so that nothing is lost, and Run returns nil with
-// every database closed to writers, unless this node is the only voter.
-// It also returns nil once this node has left the cluster or was removed from it.
-// With an application ([Config.Exec]) that has ended by itself, or failed to end
-// well, it wraps a [*child.Ended].
-// One process may run several nodes, but not two on one data dir or one database
-// file.
+// Run runs a node until ctx is done. It resumes from the data directory, bootstraps a new cluster, or joins
+// the cluster of its peers.
+//
+// On shutdown a primary first hands over so that no commit is lost. Run then returns nil with every
+// database fenced, unless this node is the only voter. It also returns nil after this node has left or been
+// removed from the cluster. If the application ([Config.Exec]) exits with a non-zero status, on its own or
+// when it is stopped, the error wraps a [*child.Ended].
+//
+// One process may run several nodes, but they must not share a data directory or a database file.
 func Run(ctx context.Context, cfg Config) error {
 	return runTelling(ctx, cfg, func(*Node) {})
 }
 
-// runTelling is Run that tells of each life's node once it serves, and of its end,
-// by nil.
+// run implements [Run]. It calls onServing with the node when the node starts serving, and with nil when it
+// stops. If the cluster has dropped the node, run rejoins with a new Node, so onServing may be called
+// repeatedly.
 func runTelling(ctx context.Context, cfg Config, tell func(*Node)) (err error) {
 	if cfg, err = cfg.WithDefaults(); err != nil {
 		return err
@@ -79,8 +80,8 @@ func runTelling(ctx context.Context, cfg Config, tell func(*Node)) (err error) {
 	}
 }
 
-// oneLife is the part of a node's life within which it is the same member. What
-// it is told meanwhile, the next one is told from the beginning.
+// runMember runs the node for as long as it remains the same cluster member. It copies reloaded settings
+// back into cfg for the next call.
 func oneLife(ctx context.Context, cfg *Config, tell func(*Node)) (err error) {
 	n, err := open(ctx, *cfg)
 	if err != nil {
@@ -97,7 +98,8 @@ func oneLife(ctx context.Context, cfg *Config, tell func(*Node)) (err error) {
 	return n.serve(ctx, func() { tell(n) })
 }
 
-// open opens what the data dir holds. Nothing of a database is touched yet.
+// open opens the state in the data directory and creates the node's components. It does not touch any
+// database yet.
 func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	n := &Node{cfg: cfg, log: cfg.Logger, movers: status.NewMovers()}
 	n.http = &httpEndpoints{Config: &n.cfg, Logger: n.log}
@@ -105,7 +107,7 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 		Quarantined: make(chan struct{}, 1), Logger: cfg.Logger, Clock: clock.New(), Gate: dbfile.NewGate(),
 		NodeName: cfg.Name, Embedded: cfg.Embedded, Replace: cfg.Replace, OpenLimiter: dbfile.NewLimiter(), FetchLimiter: dbfile.NewLimiter(),
 	}
-	if cfg.FileMode != config.DefaultFileMode { // else an application's own file stays as private as it is
+	if cfg.FileMode != config.DefaultFileMode { // by default, leave the mode of an application's own file unchanged
 		n.shared.FileMode = cfg.FileMode
 	}
 	ready, err := cfg.Prepare()
@@ -133,14 +135,14 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	n.cluster, err = cluster.Open(ctx, cluster.Config{
 		Archive: voting,
 		ArchivedRecovery: func(ctx context.Context) (cluster.ArchivedRecovery, error) {
-			return n.archives.ArchivedRecovery(ctx) // within Run only: archives is set by then
+			return n.archives.ArchivedRecovery(ctx) // called only during cluster.Run, after n.archives is set
 		},
 		DataDir: cfg.DataDir, Name: cfg.Name, Listen: cfg.Listen, Advertise: cfg.Advertise, HTTPAddr: n.http.URL(),
 		Token: ready.Token, Peers: cfg.Peers, Timing: ready.Timing, Nonvoter: cfg.Nonvoter, Witness: cfg.Witness,
 		Priority: cfg.Priority, NoPromote: cfg.NoPromote, Version: cfg.Version, Logger: cfg.Logger,
 		LeaseTiming: func(epoch uint64, deadline time.Duration, timing lease.Timing) {
 			n.shared.Guard.LeaseTiming(epoch, deadline, timing)
-		}, // within Run only: guard is set by then
+		}, // called only during cluster.Run, after the guard is set
 		Observe: n.changedRole, Rekeyed: n.tokensChanged,
 		CloseIdle: func() { n.proxies.CloseIdle(); n.sql.CloseIdle() }, Restartable: []string{role.ProtocolNATS},
 	})
@@ -159,7 +161,7 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	if n.registry, err = catalog.Open(cfg); err != nil {
 		return nil, err
 	}
-	if err := n.registry.Scan(); err != nil { // a file that was renamed is not looked for where it was
+	if err := n.registry.Scan(); err != nil { // scan first, so that a renamed file is not expected at its old path
 		return nil, err
 	}
 	n.metrics = n.openMetrics()
@@ -180,7 +182,7 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	return n, n.openHooks()
 }
 
-// assemble makes the parts of a node that have nothing to open, each of those before it.
+// assemble creates, in dependency order, the components that have no resources to open.
 func (n *Node) assemble(seals *sealed.Keys) {
 	n.databases = catalog.NewDatabases(&n.cfg, n.cluster, n.registry, n.shared, n.metrics, n.movers.Add)
 	n.registry.File = func(name string) string { return n.cluster.State().Files[name] }
@@ -202,7 +204,8 @@ func (n *Node) assemble(seals *sealed.Keys) {
 	n.initial = initial.New(n.roles)
 }
 
-// enter makes this node a member, if it is none yet.
+// enterCluster joins or bootstraps a cluster if this node is not a member yet, and then registers the
+// node's RPC handlers.
 func (n *Node) enter(ctx context.Context) (err error) {
 	n.tellBeginning()
 	if n.cluster.Fresh() {
@@ -218,7 +221,7 @@ func (n *Node) enter(ctx context.Context) (err error) {
 			}()
 		}
 		peers, begin := n.cluster.RejoinPeers(), false
-		if peers != nil { // it may have been primary alone, which leaves its databases open
+		if peers != nil { // a rejoining node may have been a sole voter, which leaves its databases unfenced
 			closing, cancel := context.WithTimeout(ctx, catalog.FenceWait)
 			if err := n.databases.Fence(closing); err != nil {
 				n.log.Warn("close databases to writers before joining anew", "error", err)
@@ -253,11 +256,11 @@ func (n *Node) enter(ctx context.Context) (err error) {
 	if err := n.databases.CountQuarantined(); err != nil {
 		return err
 	}
-	n.shared.Gate.Promise(walstream.Epoch(n.cluster.Promised())) // what was promised before a restart still is
+	n.shared.Gate.Promise(walstream.Epoch(n.cluster.Promised())) // a promise made before a restart still holds
 	return n.handle()
 }
 
-// handle answers what other nodes ask on the data path.
+// registerHandlers registers the handlers for data-path requests from other nodes.
 func (n *Node) handle() error {
 	pulls, err := pull.NewServer(pull.ServerConfig{Log: n.shared.TXLog, Snapshot: n.pullSnapshot, Logger: n.log})
 	if err != nil {
@@ -285,8 +288,8 @@ func (n *Node) handle() error {
 	return nil
 }
 
-// serve lives the node's roles beside its endpoints until ctx ends.
-// began is called when it has begun to.
+// serve runs the node's roles, HTTP API and background tasks until ctx is done, and then shuts them down in
+// order. It calls onServing once the listeners are open.
 func (n *Node) serve(ctx context.Context, began func()) error {
 	listener, secure, err := n.http.Serve()
 	if err != nil {
@@ -306,7 +309,8 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 	defer end()
 	group, life := errgroup.WithContext(life)
 	group.Go(func() error { return server.Run(life, listener) })
-	// A stop answers the clients of proxies while the cluster can still tell who is primary.
+	// The proxies have their own context so that, on shutdown, they finish their requests while the node still
+	// knows which member is primary.
 	clients, closeDoors := context.WithCancel(life)
 	defer closeDoors()
 	var doors sync.WaitGroup
@@ -345,7 +349,7 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 		if n.cfg.Exec != "" {
 			n.proxies.Spare(life)
 		}
-		_ = endApp() // said below
+		_ = endApp() // the second call below returns the error
 		left <- n.handOver()
 		closeDoors()
 		doors.Wait()
@@ -358,10 +362,10 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 	return errors.Join(err, n.leftOpen(), endApp())
 }
 
-// keepDatabases begins what a node with databases does for them in any role.
+// startDatabaseTasks starts the background tasks that every node except a witness runs, in any role.
 func (n *Node) keepDatabases(life context.Context, group *errgroup.Group) {
 	if applications := extension.NewSockets(n, n.databases, n.log); n.cfg.Extension {
-		applications.Reconcile(life) // before an application runs here
+		applications.Reconcile(life) // open the sockets before the application starts
 		group.Go(func() error { return applications.Run(life) })
 	} else {
 		applications.RemoveAll()
@@ -386,12 +390,12 @@ func (n *Node) keepDatabases(life context.Context, group *errgroup.Group) {
 	}
 }
 
-// close closes everything that is open, also when opening was cut off.
+// close releases everything that is open. It also works on a node that open initialized only partly.
 func (n *Node) close() error {
 	var errs []error
 	ctx, cancel := context.WithTimeout(context.Background(), catalog.FenceWait)
 	defer cancel()
-	n.initial.Close() // first: closing the cluster waits for requests
+	n.initial.Close() // must come first: closing the cluster waits for pending requests
 	if n.cluster != nil {
 		errs = append(errs, n.cluster.Close())
 	}

@@ -22,15 +22,15 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// running is a whole node in this process.
+// testNode is a complete node that runs in the test process.
 type running struct {
 	t    *testing.T
 	url  string
 	stop func()
-	node atomic.Pointer[Node] // nil while it doesn't serve
+	node atomic.Pointer[Node] // nil while the node is not serving
 }
 
-// start runs a node until stop, or the end of the test.
+// start runs a node until its stop function is called or the test ends.
 func start(t *testing.T, cfg Config) *running {
 	t.Helper()
 	cfg.Listen, cfg.HTTP = "127.0.0.1:0", "127.0.0.1:0"
@@ -38,10 +38,10 @@ func start(t *testing.T, cfg Config) *running {
 	return startWith(t, cfg)
 }
 
-// startWith is start with the addresses and the log that cfg says.
+// startWith is like start but uses the addresses and logger in cfg.
 func startWith(t *testing.T, cfg Config) *running {
 	t.Helper()
-	dbtest.Must(t, durable.Remove(filepath.Join(cfg.DataDir, "http.json"))) // of an earlier life
+	dbtest.Must(t, durable.Remove(filepath.Join(cfg.DataDir, "http.json"))) // left by an earlier run
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	r := &running{t: t}
@@ -78,7 +78,7 @@ func startWith(t *testing.T, cfg Config) *running {
 	return r
 }
 
-// startPrimary has n1 begin a cluster with a database, app, in dir.
+// startPrimary bootstraps a cluster in dir with the node n1 and the database app.
 func startPrimary(t *testing.T, dir string) (n1 *running, path string) {
 	t.Helper()
 	path = filepath.Join(dir, "app.db")
@@ -88,7 +88,7 @@ func startPrimary(t *testing.T, dir string) (n1 *running, path string) {
 	return n1, path
 }
 
-// startNonvoter has n2 join n1, each with its data dir of that name in dir.
+// startNonvoter starts the nonvoter n2 and joins it to n1. The data directories are dir/n1 and dir/n2.
 func startNonvoter(t *testing.T, dir string, n1 *running) *running {
 	t.Helper()
 	token, err := os.ReadFile(filepath.Join(dir, "n1", "cluster.token"))
@@ -107,7 +107,8 @@ func (r *running) until(what string, is func() bool) {
 	}
 }
 
-// get returns the body of an answer, whatever its status.
+// get returns the response body for path regardless of the status code, or the error text if the request
+// fails.
 func (r *running) get(path string) string {
 	r.t.Helper()
 	response, err := http.Get(r.url + path)
@@ -120,7 +121,7 @@ func (r *running) get(path string) string {
 	return string(body)
 }
 
-// metric returns a sample's value, -1 if there is none.
+// metric returns the value of a sample, or -1 if the sample is absent.
 func (r *running) metric(sample string) float64 {
 	r.t.Helper()
 	for line := range strings.Lines(r.get("/metrics")) {
@@ -133,7 +134,7 @@ func (r *running) metric(sample string) float64 {
 	return -1
 }
 
-// What a primary and a follower do is to be seen in their metrics.
+// The metrics of a primary and a follower reflect their activity.
 func TestMetricsAreCounted(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -145,7 +146,7 @@ func TestMetricsAreCounted(t *testing.T) {
 		app.Insert(row)
 	}
 	n2.until("rows", func() bool { return n2.metric(`lsnode_database_txid{database="app"}`) == 21 })
-	for _, n := range []*running{n1, n2} { // a follower is asked in vain, which is no failure of a sync
+	for _, n := range []*running{n1, n2} { // the follower rejects the request, which does not count as a failed sync
 		response, err := http.Post(n.url+"/v1/databases/app/sync?timeout=5s", "", nil)
 		dbtest.Must(t, err)
 		dbtest.Must(t, response.Body.Close())
@@ -181,7 +182,7 @@ func TestMetricsAreCounted(t *testing.T) {
 		{n2, `lsnode_sync_seconds_count{database="app"}`, 0, 0},
 		{n2, `lsnode_wal_checkpoints_total{database="app"}`, 1, 100},
 		{n2, `lsnode_wal_checkpoint_seconds_total{database="app"}`, 1e-6, 60},
-		{n2, `lsnode_follower_txid{database="app",follower="n2"}`, -1, -1}, // only a primary knows
+		{n2, `lsnode_follower_txid{database="app",follower="n2"}`, -1, -1}, // only the primary exports this
 	} {
 		var got float64
 		want.n.until(want.sample, func() bool {
@@ -194,7 +195,7 @@ func TestMetricsAreCounted(t *testing.T) {
 	}
 }
 
-// peer returns the node's address for others.
+// peer returns the node's node-to-node address.
 func (r *running) peer() string {
 	r.t.Helper()
 	_, rest, _ := strings.Cut(r.get("/v1/status"), `"address":"`)
@@ -202,8 +203,8 @@ func (r *running) peer() string {
 	return address
 }
 
-// Files that appear in a watched directory are taken, one that is no database is
-// refused with its reason, and the others are not disturbed.
+// New files in a watched directory are replicated. A file that is not a database is refused with a reason
+// and does not affect the others.
 func TestFilesAppear(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -250,7 +251,8 @@ func TestRunRefusesAtOnce(t *testing.T) {
 	}
 }
 
-// Only --extension puts a socket beside a database; a start without it takes the old one away.
+// A socket is created next to a database only with --extension. Starting without the flag removes the old
+// socket.
 func TestSocketsAreAskedFor(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -14,7 +14,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// inbox is a webhook that keeps what it is sent.
+// testWebhook is a webhook that records the request bodies that it receives.
 type inbox struct {
 	mu     sync.Mutex
 	bodies []string // guarded by mu
@@ -29,7 +29,7 @@ func (i *inbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(i.status)
 }
 
-// with returns how many requests had a text.
+// count returns the number of requests whose body contains text.
 func (i *inbox) with(text string) (n int) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -47,8 +47,8 @@ func (i *inbox) answer(status int) {
 	i.status = status
 }
 
-// A node sends what changes, says how far it is, and goes on there after a restart. A receiver that is gone is asked again when the configuration is
-// read again.
+// A node sends row changes to a sink, reports its progress, and resumes from there after a restart. A sink
+// that responded with 410 Gone is retried after a configuration reload.
 func TestChangesAreSent(t *testing.T) {
 	t.Parallel()
 	in := &inbox{status: 200}

@@ -9,14 +9,14 @@ import (
 	"github.com/lsnode/lsnode/node/sql"
 )
 
-// While a cluster is upgraded, a write on a newer node says that the primary is older, and doesn't wait for
-// another one.
+// During a rolling upgrade, a write sent to a newer node fails with an error saying that the primary is too
+// old. It does not wait for another primary.
 func TestSQLAtOlderPrimary(t *testing.T) {
 	dir := t.TempDir()
 	n1, _ := startPrimary(t, dir)
 	n2 := startNonvoter(t, dir, n1)
 	n2.until("a copy", func() bool { return n2.state("app") == api.StateStreaming })
-	n1.node.Load().cluster.Mux.Handle(sql.Protocol, nil) // as a version that has never heard of it
+	n1.node.Load().cluster.Mux.Handle(sql.Protocol, nil) // simulate a version without the SQL protocol
 	_, err := n2.node.Load().SQL(t.Context(), api.SQLRequest{
 		Database: "app", Write: true, Pipeline: []byte(`{"requests":[{"type":"execute","stmt":{"sql":"INSERT INTO t VALUES(1)"}}]}`),
 	})

@@ -16,17 +16,19 @@ import (
 )
 
 const (
-	// stopWait bounds how long a graceful stop tries to hand over first.
+	// stepDownBudget limits how long a graceful shutdown tries to hand over.
 	stopWait = 8 * time.Second
-	// stopAlone is how long it is tried if no other voter answers: all may be stopped at once.
+	// unreachableTimeout is how long a shutdown tries to hand over if no other voter responds. It is short
+	// because all nodes may be stopping together.
 	stopAlone = 1500 * time.Millisecond
-	// tailWait bounds how long the others are waited for who are to have the last commits.
+	// tailTimeout limits the wait for the last commits to reach a quorum.
 	tailWait = time.Second
-	// stopWithin is how long a stop may take in all. Service managers are told to wait for 30 s.
+	// shutdownBudget limits the whole shutdown. Service managers are configured to wait 30 s.
 	stopWithin = 24 * time.Second
 )
 
-// stopLeft returns how much of that is left for the operator's commands, which come last.
+// hookTimeLeft returns the time available to the hooks, which run last during shutdown: the rest of
+// shutdownBudget, but at least one second and at most stepDownBudget.
 func (n *Node) stopLeft() time.Duration {
 	left := stopWithin
 	if began := n.stopping.Load(); began != nil {
@@ -35,7 +37,7 @@ func (n *Node) stopLeft() time.Duration {
 	return min(max(left, time.Second), stopWait)
 }
 
-// handLeft returns how much is left of the time in which a stop hands over.
+// handoverTimeLeft returns the rest of stepDownBudget, or zero if the node is not shutting down.
 func (n *Node) handLeft() time.Duration {
 	if began := n.stopping.Load(); began != nil {
 		return stopWait - time.Since(*began)
@@ -43,8 +45,8 @@ func (n *Node) handLeft() time.Duration {
 	return 0
 }
 
-// closeLeft returns how long write transactions are waited for at the end of a term: less where
-// a stop has used up most of its time, and what follows needs some.
+// fenceTimeout returns how long to wait for open write transactions at the end of a term. It shrinks when a
+// shutdown has used most of its budget, to leave time for the remaining steps.
 func (n *Node) closeLeft() time.Duration {
 	began := n.stopping.Load()
 	if began == nil {
@@ -53,9 +55,9 @@ func (n *Node) closeLeft() time.Duration {
 	return min(max(stopWithin-4*time.Second-time.Since(*began), time.Second), catalog.FenceWait)
 }
 
-// handOver makes another node primary before this one stops, if it can. Else it closes the
-// databases with all that was committed in the log and in the archive, and returns an error if a
-// majority, or the archive, lacks some of that.
+// handOverBeforeStop tries to make another node primary before this one stops. If that fails, it logs and
+// archives the remaining commits and fences the databases; a sole voter only archives them. It returns an
+// error if some commits did not reach a quorum or the archive.
 func (n *Node) handOver() error {
 	if n.cluster.Role() != cluster.RolePrimary {
 		return nil
@@ -72,7 +74,7 @@ func (n *Node) handOver() error {
 	n.log.Warn("stopping without having handed over: the others elect a primary when the lease has ended", "error", why)
 	left, err := n.closeAlone()
 	if err != nil {
-		n.log.Warn("close the databases before the end", "error", err) // it is tried again
+		n.log.Warn("close the databases before the end", "error", err) // fencing is retried when the term ends
 		if left == nil && n.cluster.Role() == cluster.RolePrimary {
 			left = fmt.Errorf("it is not known whether the others have the last commits: %w", err)
 		}
@@ -83,8 +85,8 @@ func (n *Node) handOver() error {
 	return nil
 }
 
-// handOverToAny tries it until another node is primary: the one that is chosen first may be
-// stopping as well.
+// handOverToAny retries the step-down until another node is primary or the time is up. The first node
+// chosen may be stopping as well.
 func (n *Node) handOverToAny() error {
 	ctx, cancel := context.WithTimeout(context.Background(), stopWait)
 	defer cancel()
@@ -99,8 +101,8 @@ func (n *Node) handOverToAny() error {
 	}
 }
 
-// closeAlone captures what was committed last, has the others get it that answer, and the archive,
-// and closes all databases to writers. left names what was left behind.
+// fenceWithoutHandover captures the last commits, sends them to the reachable nodes and the archive, and
+// fences all databases. tailErr describes commits that did not reach a quorum or the archive.
 func (n *Node) closeAlone() (left, err error) {
 	r := n.roles.Session()
 	if r == nil {
@@ -124,13 +126,14 @@ func (n *Node) closeAlone() (left, err error) {
 		left = n.archives.FlushOnShutdown(n.handLeft())
 	}
 	r.HandingOver.Store(true)
-	closing, stop := context.WithTimeout(context.Background(), handoverWait) // the others have used that one up, perhaps
+	// a new timeout, since the steps above may have used up ctx
+	closing, stop := context.WithTimeout(context.Background(), handoverWait)
 	defer stop()
 	return left, h.Fence(closing, left == nil)
 }
 
-// replicateTail waits until a majority has all that is logged, for a moment, and returns the
-// databases of which it lacks something.
+// replicateTail waits up to tailTimeout for a quorum to have every logged commit. It returns the databases
+// for which that did not happen.
 func (n *Node) replicateTail(ctx context.Context, r *role.Session) (behind []string) {
 	ctx, cancel := context.WithTimeout(ctx, tailWait)
 	defer cancel()

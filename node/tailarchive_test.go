@@ -11,7 +11,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// wantArchived restores the newest state of the archive.
+// wantArchived restores the newest state from the archive and checks its rows.
 func (k *kept) wantArchived(rows string) {
 	k.t.Helper()
 	plan, err := restore.NewSource(k.store, "app").Plan(k.t.Context(), restore.Target{})
@@ -26,11 +26,11 @@ func (k *kept) client(n *running) *api.Client {
 	return &api.Client{Address: strings.TrimPrefix(n.url, "http://"), Token: k.token.Reveal()}
 }
 
-// rarely is archiving that does not get to anything by itself within a test.
+// slowPolicy has intervals so long that no scheduled archiving happens during a test.
 var rarely = ArchivePolicy{Segment: 20 * time.Minute, Compaction: []time.Duration{time.Hour}}
 
-// A host's disk may go with its container: a primary that nobody follows archives what was
-// committed last before it ends, whatever the interval.
+// A host's disk may be deleted with its container. A primary that stops without a successor therefore
+// archives its last commits first, regardless of the archive interval.
 func TestStopArchivesTail(t *testing.T) {
 	t.Parallel()
 	t.Run("of a lone node", func(t *testing.T) {

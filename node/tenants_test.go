@@ -10,7 +10,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// A read replica has only the databases that it is to take, each in its tenant's folder.
+// A read replica stores only the databases that match Config.Take, each in its tenant's directory.
 func TestReplicaTakesSome(t *testing.T) {
 	dir := t.TempDir()
 	cfg := Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), DBDir: filepath.Join(dir, "db1"), DBDirNested: true, AuditInterval: -1, Timing: "wan"}
@@ -45,7 +45,7 @@ func TestReplicaTakesSome(t *testing.T) {
 	}
 }
 
-// openBelow counts the files below a directory that this process has open, by their names there.
+// openFilesUnder counts this process's open descriptors for each file under dir, keyed by relative path.
 func openBelow(t *testing.T, dir string) map[string]int {
 	t.Helper()
 	links, err := filepath.Glob("/proc/self/fd/*")
@@ -59,7 +59,7 @@ func openBelow(t *testing.T, dir string) map[string]int {
 	return all
 }
 
-// A database at rest takes three open files: itself, its -wal and its -shm.
+// An idle database uses three file descriptors: the database file, its -wal and its -shm.
 func TestOpenFilesAtRest(t *testing.T) {
 	dir := t.TempDir()
 	cfg := Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), DBDir: filepath.Join(dir, "db"), AuditInterval: -1}

@@ -11,8 +11,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// What a node is and does can be seen from another one, and its operator's
-// commands are run, from its start to its end.
+// A node's state and history are visible from another node, and its hooks run at promotion and at shutdown.
 func TestTold(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -24,7 +23,7 @@ func TestTold(t *testing.T) {
 		Hooks: Hooks{OnPromote: note, OnDemote: note, OnPrimaryChange: "echo but $LSNODE_EVENT >&2; exit 1"},
 	})
 	ran := func() string {
-		text, _ := os.ReadFile(notes) // it may not be there yet
+		text, _ := os.ReadFile(notes) // the file may not exist yet
 		return string(text)
 	}
 	n1.until("promotion", func() bool { return ran() == "promote n1 primary 1 n1\n" })

@@ -21,10 +21,9 @@ import (
 	"github.com/lsnode/lsnode/node/proxy"
 )
 
-// trio is three voters in this process, with the same application on each behind
-// its proxy.
+// trio is a cluster of three voters in the test process. Each runs the same application behind its proxy.
 type trio struct {
-	t     *testing.T // the part that goes on
+	t     *testing.T // the current subtest
 	whole *testing.T
 	dir   string
 	token string
@@ -34,12 +33,12 @@ type trio struct {
 type trioNode struct {
 	*running
 	cfg   Config
-	path  string // of the database
-	front string // of the proxy
+	path  string // database file
+	front string // proxy address
 }
 
-// newTrio starts them. No short stall of a busy machine costs one its role: they have
-// the timing for hosts that are far apart.
+// newTrio starts the three nodes. They use WAN timing so that a short stall on a busy machine does not
+// cause a failover.
 func newTrio(t *testing.T) *trio {
 	t.Helper()
 	w := &trio{t: t, whole: t, dir: t.TempDir()}
@@ -72,7 +71,7 @@ func newTrio(t *testing.T) *trio {
 	return w
 }
 
-// part tests something of the cluster while all of it runs, and leaves it so.
+// subtest runs test once the cluster is stable. The test must leave all nodes running.
 func (w *trio) part(name string, test func(t *testing.T, w *trio)) {
 	w.whole.Run(name, func(t *testing.T) {
 		w.setT(t)
@@ -104,7 +103,8 @@ func freeAddress(t *testing.T) string {
 	return l.Addr().String()
 }
 
-// serve is the application: POST adds a row, GET tells how many there are.
+// serve is the test application. POST inserts a row, and every response contains the node's name and the
+// row count.
 func (n *trioNode) serve(w http.ResponseWriter, r *http.Request) {
 	db, err := sql.Open("sqlite3", "file:"+n.path+"?mode=rw&_busy_timeout=5000")
 	if err == nil {
@@ -126,7 +126,7 @@ func (n *trioNode) serve(w http.ResponseWriter, r *http.Request) {
 
 func (r *running) status() (st api.Status) {
 	r.t.Helper()
-	_ = json.Unmarshal([]byte(r.get("/v1/status")), &st) // nothing, while it does not answer
+	_ = json.Unmarshal([]byte(r.get("/v1/status")), &st) // st stays empty if the node does not respond
 	return st
 }
 
@@ -141,7 +141,7 @@ func (r *running) database(name string) api.Database {
 
 func (r *running) state(name string) api.State { return r.database(name).State }
 
-// settled waits until one is primary, the others stream, and all vote.
+// waitStable waits until every node sees three voters and a primary, and serves the database.
 func (w *trio) settled() {
 	w.t.Helper()
 	for _, n := range w.nodes {
@@ -158,7 +158,7 @@ func (w *trio) settled() {
 	}
 }
 
-// primary waits for a primary, none of those excepted, and returns it.
+// primary waits for a primary other than except[0], if given, and returns it.
 func (w *trio) primary(except ...*trioNode) (found *trioNode) {
 	w.t.Helper()
 	w.nodes[0].until("a primary", func() bool {
@@ -185,12 +185,12 @@ func (w *trio) others(n *trioNode) (others []*trioNode) {
 	return others
 }
 
-// client returns a client of a node's endpoints that may change the cluster.
+// client returns an API client for a node, authorized to change the cluster.
 func (w *trio) client(n *trioNode) *api.Client {
 	return &api.Client{Address: strings.TrimPrefix(n.url, "http://"), Token: w.token}
 }
 
-// What three nodes do together, part by part on one cluster.
+// TestTrio runs a sequence of subtests on one three-node cluster.
 func TestTrio(t *testing.T) {
 	t.Parallel()
 	w := newTrio(t)
@@ -203,14 +203,14 @@ func TestTrio(t *testing.T) {
 	w.part("file of the primary displaced", fileDisplaced)
 }
 
-// browser visits any node's proxy, and checks that nothing it saw is gone.
+// browser sends requests to the nodes' proxies in turn, and checks that the row count never decreases.
 type browser struct {
 	w      *trio
 	http   *http.Client
 	seen   int
-	down   *atomic.Pointer[trioNode] // not visited
+	down   *atomic.Pointer[trioNode] // a stopped node to skip
 	failed []string
-	local  int // reads that were answered where they were asked
+	local  int // reads served by the node that received them
 }
 
 func (b *browser) visit(turn int) {
@@ -249,8 +249,8 @@ func (b *browser) visit(turn int) {
 	}
 }
 
-// Browsers that go to any node see what they wrote, and nothing go, through
-// switchovers and the stop of a primary: they wait, and no request fails.
+// Clients of any node's proxy see their own writes and never see rows disappear, across switchovers and a
+// primary's shutdown. Requests may wait, but none fails.
 func proxiesThroughSwitchover(t *testing.T, w *trio) {
 	var (
 		wg   sync.WaitGroup
@@ -258,7 +258,7 @@ func proxiesThroughSwitchover(t *testing.T, w *trio) {
 		down atomic.Pointer[trioNode]
 		all  []*browser
 	)
-	defer func() { over.Store(true); wg.Wait() }() // also when it is cut off
+	defer func() { over.Store(true); wg.Wait() }() // also stop the browsers if the test fails early
 	for range 6 {
 		jar, err := cookiejar.New(nil)
 		dbtest.Must(t, err)
@@ -289,8 +289,8 @@ func proxiesThroughSwitchover(t *testing.T, w *trio) {
 	over.Store(true)
 	wg.Wait()
 	w.restart(old)
-	// On a host that is too busy a primary loses its lease, and then nobody can say of some writes
-	// what became of them: they are told that.
+	// On an overloaded host a primary may lose its lease. The outcome of some writes is then unknown, and their
+	// clients get status 502.
 	lapsed := w.primary().status().Epoch > epoch+3
 	reads, local := 0, 0
 	for _, b := range all {
@@ -307,7 +307,7 @@ func proxiesThroughSwitchover(t *testing.T, w *trio) {
 	}
 }
 
-// A follower's proxy holds a write while there is no primary at all.
+// A follower's proxy holds a write request while there is no primary.
 func proxyHoldsWithoutPrimary(t *testing.T, w *trio) {
 	old := w.primary()
 	follower, other := w.others(old)[0], w.others(old)[1]

@@ -12,8 +12,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// A follower restores the archive to try it out, and all nodes say when that was. A wrong byte in the
-// middle of the snapshot is found and made good, and told.
+// A follower performs a test restore, and all nodes report when it happened. A corrupt byte in the middle
+// of the snapshot is detected, repaired with a new snapshot, and reported as an event.
 func TestArchiveTriedOut(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -64,7 +64,7 @@ func TestArchiveTriedOut(t *testing.T) {
 	}
 }
 
-// archived is what a node says of the archive of its database.
+// archived returns the archive status of the node's first database.
 func (r *running) archived() api.ArchiveDatabase {
 	if all := r.status().Archive.Databases; len(all) > 0 {
 		return all[0]
@@ -72,7 +72,7 @@ func (r *running) archived() api.ArchiveDatabase {
 	return api.ArchiveDatabase{}
 }
 
-// flipLargest changes a byte in the middle of the largest file.
+// flipLargest flips one bit in the middle of the largest file under dir.
 func flipLargest(t *testing.T, dir string) {
 	t.Helper()
 	var largest string
@@ -90,5 +90,5 @@ func flipLargest(t *testing.T, dir string) {
 	b, err := os.ReadFile(largest)
 	dbtest.Must(t, err)
 	b[size/2] ^= 1
-	dbtest.Must(t, os.WriteFile(largest, b, 0o644)) // in place: times and attributes stay as they can
+	dbtest.Must(t, os.WriteFile(largest, b, 0o644)) // overwrite in place to preserve the file's attributes
 }

@@ -12,15 +12,15 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// upkeepInterval is how often figures are read and the log is trimmed; those of a
-// database in which nothing happens are read once in restingFigures times.
+// housekeepingInterval is how often database statistics are refreshed and the log is trimmed. The
+// statistics of an idle database are refreshed only once every idleStatsRounds intervals.
 const (
 	upkeepInterval = time.Second
 	restingFigures = 30
 )
 
-// upkeep keeps the log within its bound and the figures of WALs fresh, until
-// ctx ends.
+// housekeeping periodically refreshes the WAL statistics, syncs the log and trims it to its size limit,
+// until ctx is done.
 func (n *Node) upkeep(ctx context.Context) error {
 	var moves uint64
 	var movedAt time.Time
@@ -34,9 +34,9 @@ func (n *Node) upkeep(ctx context.Context) error {
 				d.RefreshStats()
 			}
 		}
-		// A log that could not be fsynced says nothing any more about what is on
-		// disk until it is opened anew: the node has to be started again. While the disk fails it could
-		// not start, and says here why it does nothing.
+		// After a failed fsync, the log cannot know what is on disk until it is reopened, so the node must restart.
+		// While the disk is still failing a restart would fail too, so the node stays up to report the problem and
+		// exits once the disk works again.
 		if err := n.shared.TXLog.Sync(ctx); errors.Is(err, txlog.ErrFailed) && n.disks.Probe() == nil {
 			return fmt.Errorf("stop: %w: start the node again once the disk is well", err)
 		}
@@ -45,12 +45,15 @@ func (n *Node) upkeep(ctx context.Context) error {
 	return nil
 }
 
-// trimLog drops what the log's bound on bytes does not leave room for, the oldest
-// first. Older transactions serve nodes that were away: those that come back later
-// are repaired by their pages. What goes before it was archived makes a gap in
-// the archive, which then goes on from a snapshot. After a power loss the copies are brought up from
-// the log, so what goes has to be durable in them: with all hosts down nobody else could help. Where
-// that fails the bound counts nonetheless, as the disk may be full.
+// trimLog drops the oldest transactions until the log fits its size limit.
+//
+// Old transactions let a node catch up after an absence; a node that returns after they were dropped is
+// repaired page by page. Dropping transactions that are not archived yet leaves a gap in the archive, which
+// then continues from a snapshot.
+//
+// After a power loss, replicas are recovered from the log, and if all hosts lost power no other node can
+// help. The replicas are therefore synced to disk before trimming. If that sync fails, the limit is
+// enforced anyway, because the disk may be full.
 func (n *Node) trimLog(ctx context.Context) {
 	if n.shared.TXLog.Exceeds(n.cfg.LogBytes) {
 		n.databases.SyncReplicas(ctx)

@@ -10,7 +10,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/backoff"
 )
 
-// tellBeginning says what this start is.
+// logStartup logs whether this node resumes, joins a cluster or bootstraps one.
 func (n *Node) tellBeginning() {
 	switch {
 	case !n.cluster.Fresh():
@@ -22,8 +22,8 @@ func (n *Node) tellBeginning() {
 	}
 }
 
-// tellReady says once when this node does what it is there for, where its page is and, while it
-// is alone, how another host joins it.
+// logWhenReady waits until the node has settled into its role and logs the URL of its status page. If the
+// node is the only member and is not embedded, it also logs the command with which another host can join.
 func (n *Node) tellReady(ctx context.Context) error {
 	for wait := backoff.MinDelay; !n.settled(); {
 		if wait = backoff.Wait(ctx, wait); ctx.Err() != nil {
@@ -48,8 +48,8 @@ func (n *Node) tellReady(ctx context.Context) error {
 	return nil
 }
 
-// settled tells whether this node has come into its role, as far as it can without an
-// application.
+// settled reports whether this node is the primary, or a follower or witness that is ready. A primary
+// counts even if the application has not created its databases yet.
 func (n *Node) settled() bool {
 	switch n.roles.Reported() {
 	case api.Role(cluster.RolePrimary):

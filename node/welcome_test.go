@@ -12,7 +12,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// lines is a log that can be read while it is written.
+// syncBuffer is a buffer that is safe for concurrent use.
 type lines struct {
 	mu  sync.Mutex
 	buf bytes.Buffer
@@ -30,8 +30,8 @@ func (l *lines) String() string {
 	return l.buf.String()
 }
 
-// A first start without a database says what it does, that it waits, and how to go on, each once
-// and without a warning.
+// On a first start without a database, the node logs that it bootstraps, that it waits for the application,
+// and how to add a host. It logs no warning and does not repeat the waiting message.
 func TestFirstStartExplainsItself(t *testing.T) {
 	var log lines
 	dir := t.TempDir()

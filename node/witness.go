@@ -14,12 +14,12 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// witness is a node that votes and keeps no databases, as the cluster sees it.
+// witness implements [cluster.Data] for a node that votes but stores no databases.
 type witness struct{ *Node }
 
 var _ cluster.Data = witness{}
 
-// data returns what the cluster asks of this node.
+// clusterData returns the [cluster.Data] implementation for this node.
 func (n *Node) data() cluster.Data {
 	if n.cfg.Witness {
 		return witness{n}
@@ -27,13 +27,14 @@ func (n *Node) data() cluster.Data {
 	return n
 }
 
-// Positions implements [cluster.Data]: it has none, and is counted for its promise.
+// Positions implements [cluster.Data]. A witness has no positions, but its promise counts toward the
+// quorum.
 func (w witness) Positions(_ context.Context, epoch uint64, _ state.Line) (map[string]state.Position, error) {
 	w.shared.Gate.Promise(walstream.Epoch(epoch))
 	return nil, nil
 }
 
-// Advance implements [cluster.Data]. A witness is no candidate.
+// Advance implements [cluster.Data]. It always fails, because a witness never campaigns.
 func (witness) Advance(context.Context, uint64, state.Line,
 	map[string]promote.Target) (map[string]state.Position, error) {
 	return nil, catalog.ErrWitness
@@ -54,7 +55,7 @@ func (witness) Follow(ctx context.Context, _ cluster.FollowerTerm) error {
 // NoPromote implements [cluster.Data].
 func (witness) NoPromote() bool { return true }
 
-// roleEvent returns a role as events tell it: a witness's is one, whoever is primary.
+// eventRole returns the role name to use in events. A witness always reports the witness role.
 func (n *Node) roleEvent(r cluster.Role) string {
 	if n.cfg.Witness {
 		return string(api.RoleWitness)
@@ -62,14 +63,14 @@ func (n *Node) roleEvent(r cluster.Role) string {
 	return string(r)
 }
 
-// errFewCopies returns why a sync can't be answered that some voters have, or nil if it
-// may still be: so many of those that keep databases are away that no majority of the
-// voters can have a copy.
+// checkEnoughReplicas returns an error if a sync cannot succeed because too few of the voters that store
+// databases are responding to form a quorum. have lists the voters that already have the commit. It returns
+// nil if the sync may still succeed.
 func (n *Node) errFewCopies(silent func(id string) bool, have, voters []string) error {
 	s := n.cluster.State()
 	keepers := s.Keepers(voters)
 	if len(keepers) == len(voters) {
-		return nil // without a majority of them there is soon no primary
+		return nil // all voters store databases, so losing a quorum soon ends the term anyway
 	}
 	var away []string
 	for _, id := range keepers {
