@@ -13,15 +13,15 @@ import (
 )
 
 // newDestination returns another, empty destination for the same cluster and token.
-func (k *kept) beside() *kept {
-	other := newKept(k.t)
+func (k *testArchive) newDestination() *testArchive {
+	other := newTestArchive(k.t)
 	other.cluster, other.token = k.cluster, k.token
 	return other
 }
 
 // makeUnavailable replaces the archive directory with a regular file. The returned function restores the
 // directory.
-func (k *kept) away() (back func()) {
+func (k *testArchive) makeUnavailable() (back func()) {
 	k.t.Helper()
 	dbtest.Must(k.t, os.Rename(k.dir, k.dir+"-disk"))
 	dbtest.Must(k.t, os.WriteFile(k.dir, nil, 0o600))
@@ -35,10 +35,10 @@ func (k *kept) away() (back func()) {
 // A second destination that is added to an existing cluster receives all data. While one destination is
 // unavailable the other continues, and the first catches up when it returns. Each can restore every
 // committed row.
-func TestTwoPlaces(t *testing.T) {
+func TestTwoDestinations(t *testing.T) {
 	t.Parallel()
-	a := newKept(t)
-	b := a.beside()
+	a := newTestArchive(t)
+	b := a.newDestination()
 	cfg := a.config()
 	dbtest.CreateTable(t, cfg.Databases[0].Path)
 	var committed []string
@@ -48,10 +48,10 @@ func TestTwoPlaces(t *testing.T) {
 		dbtest.SQLite(t, cfg.Databases[0].Path, "INSERT INTO t VALUES("+id+")")
 		committed = append(committed, id)
 	}
-	begin := func() *running {
+	begin := func() *testNode {
 		t.Helper()
 		n := start(t, cfg)
-		n.until("a term as primary", func() bool { return n.state("app") == api.StatePrimary })
+		n.waitFor("a term as primary", func() bool { return n.state("app") == api.StatePrimary })
 		return n
 	}
 	n := begin()
@@ -61,10 +61,10 @@ func TestTwoPlaces(t *testing.T) {
 
 	cfg.ArchiveAlso = []string{"file://" + b.dir}
 	n = begin()
-	n.until("the second place has all", func() bool {
+	n.waitFor("the second place has all", func() bool {
 		return n.metric(`lsnode_archive_place_backlog_transactions{database="app",place="file://`+b.dir+`"}`) == 0
 	})
-	back := a.away()
+	back := a.makeUnavailable()
 	for range 3 {
 		commit()
 		if _, err := a.client(n).SyncArchived(t.Context(), "app", dbtest.Soon); err != nil {
@@ -72,19 +72,19 @@ func TestTwoPlaces(t *testing.T) {
 		}
 	}
 	b.wantArchived(strings.Join(committed, " "))
-	n.until("word of the one that is away", func() bool {
+	n.waitFor("word of the one that is away", func() bool {
 		s := n.status().Archive
 		return s.State == api.ArchiveFailing && len(s.Places) == 2 && s.Places[0].State == api.ArchiveFailing && s.Places[1].State == api.ArchiveOK &&
 			s.Databases[0].TXID == s.Places[1].Databases[0].TXID && s.Databases[0].Backlog == 0
 	})
 	back()
 	commit()
-	n.until("both have all", func() bool {
+	n.waitFor("both have all", func() bool {
 		s := n.status().Archive
 		return s.State == api.ArchiveOK && s.Places[0].Databases[0].Backlog == 0 && s.Places[1].Databases[0].Backlog == 0
 	})
 	n.stop()
-	for _, place := range []*kept{a, b} {
+	for _, place := range []*testArchive{a, b} {
 		place.wantArchived(strings.Join(committed, " "))
 	}
 
@@ -98,33 +98,33 @@ func TestTwoPlaces(t *testing.T) {
 
 // A token rotation waits for an unavailable destination. Otherwise that destination would keep the old
 // token's ownership proof and reject the cluster.
-func TestRotationWaitsForAllPlaces(t *testing.T) {
+func TestRotationWaitsForAllDestinations(t *testing.T) {
 	t.Parallel()
-	a := newKept(t)
-	b := a.beside()
+	a := newTestArchive(t)
+	b := a.newDestination()
 	cfg := a.config()
 	cfg.ArchiveAlso = []string{"file://" + b.dir}
 	dbtest.CreateTable(t, cfg.Databases[0].Path)
 	n := start(t, cfg)
 	for i := range 2 {
-		n.until("both places are the cluster's", func() bool {
+		n.waitFor("both places are the cluster's", func() bool {
 			s := n.status().Archive
 			return len(s.Places) == 2 && len(s.Places[i].Databases) == 1 && s.Places[i].Databases[0].TXID != ""
 		})
 	}
-	back := b.away()
+	back := b.makeUnavailable()
 	next, done := secure.NewToken(), make(chan error, 1)
 	go func() {
 		_, err := a.client(n).RotateToken(t.Context(), api.Rotate{Token: next.Reveal()}, dbtest.Soon)
 		done <- err
 	}()
-	n.until("word of what is waited for", func() bool {
+	n.waitFor("word of what is waited for", func() bool {
 		r := n.status().Token.Rotation
 		return r != nil && r.Archive && strings.Contains(r.ArchiveError, b.dir)
 	})
 	back()
 	dbtest.Must(t, <-done)
-	for _, k := range []*kept{a, b} {
+	for _, k := range []*testArchive{a, b} {
 		if own, err := owner.Read(t.Context(), k.store); err != nil || !own.ProvedBy(next.ArchiveKey()) || own.ProvedBy(k.token.ArchiveKey()) {
 			t.Errorf("%s is proved by other tokens: %v", k.dir, err)
 		}
@@ -134,39 +134,39 @@ func TestRotationWaitsForAllPlaces(t *testing.T) {
 // A cluster bootstraps each database from the destination with the newest state, or from any readable one
 // if the others are unavailable. It raises the epoch floor in all destinations to lock out the previous
 // cluster.
-func TestBootstrapFromPlaces(t *testing.T) {
+func TestBootstrapFromDestinations(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name string
-		a, b func(*kept)
+		a, b func(*testArchive)
 		away bool   // the first destination is unavailable
 		rows string // expected rows; "" if the bootstrap must fail
 		says string
 	}{
-		{name: "the second is newer", a: older, b: newer, rows: "1 2"},
-		{name: "the first is newer", a: newer, b: older, rows: "1 2"},
-		{name: "the newer one is away", a: newer, b: older, away: true, rows: "1"},
-		{name: "the second is new", a: older, b: func(*kept) {}, rows: "1"},
-		{name: "one is away, the other says nothing", a: older, b: func(*kept) {}, away: true, says: "is not known"},
-		{name: "the second is another cluster's", a: older, b: func(k *kept) {
+		{name: "the second is newer", a: fillOlder, b: fillNewer, rows: "1 2"},
+		{name: "the first is newer", a: fillNewer, b: fillOlder, rows: "1 2"},
+		{name: "the newer one is away", a: fillNewer, b: fillOlder, away: true, rows: "1"},
+		{name: "the second is new", a: fillOlder, b: func(*testArchive) {}, rows: "1"},
+		{name: "one is away, the other says nothing", a: fillOlder, b: func(*testArchive) {}, away: true, says: "is not known"},
+		{name: "the second is another cluster's", a: fillOlder, b: func(k *testArchive) {
 			k.token = secure.NewToken()
-			older(k)
+			fillOlder(k)
 		}, says: owner.ErrForeign.Error()},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			a := newKept(t)
-			b := a.beside()
+			a := newTestArchive(t)
+			b := a.newDestination()
 			tt.a(a)
 			tt.b(b)
 			cfg := a.config()
 			cfg.ArchiveAlso = []string{"file://" + b.dir}
 			back := func() {}
 			if tt.away {
-				back = a.away()
+				back = a.makeUnavailable()
 			}
 			if tt.rows == "" {
-				if err := begin(t, cfg); err == nil || !strings.Contains(err.Error(), tt.says) {
+				if err := tryBootstrap(t, cfg); err == nil || !strings.Contains(err.Error(), tt.says) {
 					t.Errorf("begun with %v, want %q", err, tt.says)
 				}
 				return
@@ -174,8 +174,8 @@ func TestBootstrapFromPlaces(t *testing.T) {
 			n := a.wantPrimary(cfg, "app", cfg.Databases[0].Path, tt.rows)
 			back()
 			var floors [2]uint64
-			n.until("one floor", func() bool {
-				for i, k := range []*kept{a, b} {
+			n.waitFor("one floor", func() bool {
+				for i, k := range []*testArchive{a, b} {
 					own, err := owner.Read(t.Context(), k.store)
 					if err != nil {
 						return false
@@ -191,12 +191,12 @@ func TestBootstrapFromPlaces(t *testing.T) {
 	}
 }
 
-func older(k *kept) {
+func fillOlder(k *testArchive) {
 	k.claim()
-	k.holds("app", 7, 9, "INSERT INTO t VALUES(1)")
+	k.addSnapshot("app", 7, 9, "INSERT INTO t VALUES(1)")
 }
 
-func newer(k *kept) {
+func fillNewer(k *testArchive) {
 	k.claim()
-	k.holds("app", 7, 12, "INSERT INTO t VALUES(1),(2)")
+	k.addSnapshot("app", 7, 12, "INSERT INTO t VALUES(1),(2)")
 }

@@ -12,15 +12,15 @@ import (
 // A follower's status and metrics follow the primary's view of the archive, also while nothing is written.
 func TestFollowerReportsArchiveState(t *testing.T) {
 	t.Parallel()
-	k := newKept(t)
+	k := newTestArchive(t)
 	cfg := k.config()
 	cfg.Listen, cfg.HTTP = freeAddress(t), "127.0.0.1:0" // the follower finds the primary again after its restart
 	dbtest.CreateTable(t, cfg.Databases[0].Path)
 	n1 := startWith(t, cfg)
-	reports := func(n *running, want api.ArchiveState) api.Archive {
+	reports := func(n *testNode, want api.ArchiveState) api.Archive {
 		t.Helper()
 		var got api.Archive
-		n.until("an archive that is "+string(want), func() bool {
+		n.waitFor("an archive that is "+string(want), func() bool {
 			got = n.status().Archive
 			return got.State == want && len(got.Databases) == 1 && n.metric(`lsnode_archive_state{state="`+string(want)+`"}`) == 1
 		})
@@ -32,7 +32,7 @@ func TestFollowerReportsArchiveState(t *testing.T) {
 	reports(n2, api.ArchiveOK)
 
 	n1.stop()
-	back := k.away()
+	back := k.makeUnavailable()
 	n1 = startWith(t, cfg)
 	if got := reports(n2, api.ArchiveFailing); !strings.Contains(got.Reason+got.Databases[0].Error, k.dir) {
 		t.Errorf("the follower does not show the primary's error: %+v", got)

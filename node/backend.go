@@ -58,14 +58,14 @@ func (n *Node) Status(context.Context) api.Status {
 // Ready implements [api.Backend].
 func (n *Node) Ready() error {
 	var (
-		errs   []error
-		unmade []string
+		errs       []error
+		notCreated []string
 	)
 	if err := n.disks.Err(); err != nil {
 		errs = append(errs, err)
 	}
 	now := time.Now()
-	for _, name := range slices.Sorted(maps.Keys(n.owed())) {
+	for _, name := range slices.Sorted(maps.Keys(n.requiredDatabases())) {
 		d := n.databases.Known(name)
 		if d == nil {
 			errs = append(errs, fmt.Errorf("%s is not opened yet", name))
@@ -75,8 +75,8 @@ func (n *Node) Ready() error {
 			errs = append(errs, fmt.Errorf("%s: %w", d.Name, u))
 			continue
 		}
-		if n.unmade(d) {
-			unmade = append(unmade, d.Name)
+		if n.notCreated(d) {
+			notCreated = append(notCreated, d.Name)
 			continue
 		}
 		if s := d.Progress.Status(d.Name, d.Path, now); !s.State.Served() {
@@ -86,23 +86,23 @@ func (n *Node) Ready() error {
 	if len(errs) == 0 && n.roles.Primary() == "" {
 		errs = append(errs, errors.New("no primary answers"))
 	}
-	if len(unmade) == 0 {
+	if len(notCreated) == 0 {
 		return errors.Join(errs...)
 	}
-	message := "waiting for the application to make " + strings.Join(unmade, ", ")
+	message := "waiting for the application to make " + strings.Join(notCreated, ", ")
 	if n.roles.Current() != cluster.RolePrimary {
 		message += " on the primary"
 	}
 	if len(errs) > 0 {
 		return errors.Join(append(errs, errors.New(message))...)
 	}
-	return &api.Error{Code: http.StatusServiceUnavailable, Message: message, Unmade: unmade}
+	return &api.Error{Code: http.StatusServiceUnavailable, Message: message, Unmade: notCreated}
 }
 
 // notCreated reports whether, as far as this node knows, no application has created the database yet. A
 // follower concludes this if it knows a primary and neither its log nor the cluster state contains the
 // database.
-func (n *Node) unmade(d *database.Database) bool {
+func (n *Node) notCreated(d *database.Database) bool {
 	if n.roles.Current() == cluster.RolePrimary {
 		return d.Progress.NotCreated()
 	}
@@ -113,18 +113,18 @@ func (n *Node) unmade(d *database.Database) bool {
 // requiredDatabases returns the names of the databases that this node must serve to be ready: the cluster's
 // databases that it replicates, any others that it has opened and, on the primary, those configured
 // locally, even if they are not open yet.
-func (n *Node) owed() map[string]bool {
-	owed := n.databases.ClusterDatabases()
+func (n *Node) requiredDatabases() map[string]bool {
+	required := n.databases.ClusterDatabases()
 	for _, d := range n.databases.All() {
-		owed[d.Name] = true
+		required[d.Name] = true
 	}
 	if n.roles.Current() == cluster.RolePrimary {
 		for name := range n.registry.Local() {
-			owed[name] = owed[name] || !n.cluster.State().IsUnregistered(name)
+			required[name] = required[name] || !n.cluster.State().IsUnregistered(name)
 		}
-		maps.DeleteFunc(owed, func(_ string, owed bool) bool { return !owed })
+		maps.DeleteFunc(required, func(_ string, required bool) bool { return !required })
 	}
-	return owed
+	return required
 }
 
 // Switchover implements [api.Backend].
@@ -133,11 +133,11 @@ func (n *Node) Switchover(ctx context.Context, to string) error {
 		return fmt.Errorf("choose the files of node %s: %w", to, err)
 	}
 	if err := n.cluster.Switchover(ctx, to); err != nil {
-		return translate(err)
+		return toAPIError(err)
 	}
 	// The cluster state already names the new primary. Wait until this node recognizes it too, so that a status
 	// request right after the switchover shows it.
-	ctx, cancel := context.WithTimeout(ctx, followWait)
+	ctx, cancel := context.WithTimeout(ctx, followTimeout)
 	defer cancel()
 	for {
 		changed := n.cluster.Changed()
@@ -153,19 +153,19 @@ func (n *Node) Switchover(ctx context.Context, to string) error {
 }
 
 // followTimeout limits how long a successful switchover waits for this node to follow the new primary.
-const followWait = 2 * time.Second
+const followTimeout = 2 * time.Second
 
 // Leave implements [api.Backend].
-func (n *Node) Leave(ctx context.Context) error { return translate(n.cluster.Leave(ctx)) }
+func (n *Node) Leave(ctx context.Context) error { return toAPIError(n.cluster.Leave(ctx)) }
 
 // Remove implements [api.Backend].
 func (n *Node) Remove(ctx context.Context, node string) error {
-	return translate(n.cluster.Remove(ctx, node))
+	return toAPIError(n.cluster.Remove(ctx, node))
 }
 
 // toAPIError wraps an error of package cluster in the corresponding error of package api. It returns other
 // errors unchanged.
-func translate(err error) error {
+func toAPIError(err error) error {
 	for from, to := range map[error]error{
 		cluster.ErrNoPrimary: api.ErrNoPrimary, cluster.ErrUnknownNode: api.ErrUnknownNode,
 		cluster.ErrNotVoter: api.ErrRefused, cluster.ErrNotCaughtUp: api.ErrRefused, cluster.ErrSoleVoter: api.ErrRefused,

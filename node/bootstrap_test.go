@@ -25,7 +25,7 @@ import (
 )
 
 // testArchive is a directory archive, together with the ID and token of a cluster that is not running.
-type kept struct {
+type testArchive struct {
 	t       *testing.T
 	dir     string
 	store   store.Store
@@ -34,9 +34,9 @@ type kept struct {
 }
 
 // newTestArchive creates an empty archive without an owner.
-func newKept(t *testing.T) *kept {
+func newTestArchive(t *testing.T) *testArchive {
 	t.Helper()
-	k := &kept{t: t, dir: filepath.Join(t.TempDir(), "archive"), cluster: identity.NewID(), token: secure.NewToken()}
+	k := &testArchive{t: t, dir: filepath.Join(t.TempDir(), "archive"), cluster: identity.NewID(), token: secure.NewToken()}
 	dbtest.Must(t, os.Mkdir(k.dir, 0o755))
 	var err error
 	k.store, err = dir.New(k.dir, nil)
@@ -45,13 +45,13 @@ func newKept(t *testing.T) *kept {
 }
 
 // claim makes k.cluster the owner of the archive.
-func (k *kept) claim() {
+func (k *testArchive) claim() {
 	k.t.Helper()
 	dbtest.Must(k.t, owner.Claim(k.t.Context(), k.store, k.cluster, k.token.ArchiveKey()))
 }
 
 // addEpoch writes the manifest of an epoch that has no parent.
-func (k *kept) epoch(name string, epoch walstream.Epoch) layout.Folder {
+func (k *testArchive) addEpoch(name string, epoch walstream.Epoch) layout.Folder {
 	k.t.Helper()
 	f := layout.EpochFolder(name, epoch, true)
 	text, err := layout.Epoch{Version: layout.Version, Cluster: k.cluster, Database: name, Epoch: epoch, Created: time.Now(), PageSize: 4096}.Encode()
@@ -62,7 +62,7 @@ func (k *kept) epoch(name string, epoch walstream.Epoch) layout.Folder {
 
 // addSnapshot archives a snapshot, at the given epoch and TXID, of a test database on which sql has been
 // run.
-func (k *kept) holds(name string, epoch walstream.Epoch, txid walstream.TXID, sql string) walstream.Position {
+func (k *testArchive) addSnapshot(name string, epoch walstream.Epoch, txid walstream.TXID, sql string) walstream.Position {
 	k.t.Helper()
 	path := filepath.Join(k.t.TempDir(), "content.db")
 	dbtest.CreateTable(k.t, path)
@@ -81,13 +81,13 @@ func (k *kept) holds(name string, epoch walstream.Epoch, txid walstream.TXID, sq
 	dbtest.Must(k.t, err)
 	defer file.Close() //nolint:errcheck // a temporary file
 	meta := layout.Contents{Epoch: epoch, Post: at.Checksum, Time: time.UnixMilli(1e12), Sum: file.Sum}.Meta()
-	key := k.epoch(name, epoch).Key(layout.Segment{Level: layout.LevelSnapshot, Min: 1, Max: txid})
+	key := k.addEpoch(name, epoch).Key(layout.Segment{Level: layout.LevelSnapshot, Min: 1, Max: txid})
 	dbtest.Must(k.t, k.store.Put(k.t.Context(), key, file, meta))
 	return at
 }
 
 // config returns the configuration of a new node that uses the archive.
-func (k *kept) config() Config {
+func (k *testArchive) config() Config {
 	home := k.t.TempDir()
 	return Config{
 		Name: "n1", DataDir: filepath.Join(home, "data"), Archive: "file://" + k.dir, Token: k.token.Reveal(),
@@ -97,7 +97,7 @@ func (k *kept) config() Config {
 
 // tryBootstrap opens a node, runs only the bootstrap step that checks the archive and restores from it, and
 // closes the node.
-func begin(t *testing.T, cfg Config) error {
+func tryBootstrap(t *testing.T, cfg Config) error {
 	t.Helper()
 	cfg.Listen, cfg.HTTP, cfg.Logger = "127.0.0.1:0", "127.0.0.1:0", slog.New(slog.NewTextHandler(io.Discard, nil))
 	cfg, err := cfg.WithDefaults()
@@ -111,10 +111,10 @@ func begin(t *testing.T, cfg Config) error {
 
 // wantPrimary starts a node, waits until it is primary, and checks that the database has the given rows and
 // is writable.
-func (k *kept) wantPrimary(cfg Config, name, path, rows string) *running {
+func (k *testArchive) wantPrimary(cfg Config, name, path, rows string) *testNode {
 	k.t.Helper()
 	n := start(k.t, cfg)
-	n.until("a term as primary", func() bool { return n.metric(`lsnode_database_state{database="`+name+`",state="primary"}`) == 1 })
+	n.waitFor("a term as primary", func() bool { return n.metric(`lsnode_database_state{database="`+name+`",state="primary"}`) == 1 })
 	dbtest.WantRows(k.t, path, rows)
 	dbtest.WantOutput(k.t, dbtest.SQLite(k.t, path, "INSERT INTO t VALUES(99); DELETE FROM t WHERE a=99; SELECT changes()"), "1")
 	return n
@@ -124,20 +124,20 @@ func (k *kept) wantPrimary(cfg Config, name, path, rows string) *running {
 // databases at the configured paths, higher epochs, and a log that continues where the archive ends.
 func TestBootstrapFromArchive(t *testing.T) {
 	t.Parallel()
-	k := newKept(t)
+	k := newTestArchive(t)
 	k.claim()
-	k.holds("app", 7, 9, "INSERT INTO t VALUES(1),(2)")
-	k.holds("other", 3, 4, "INSERT INTO t VALUES(5)")
-	k.epoch("begun", 12) // an epoch whose primary died before archiving any data
+	k.addSnapshot("app", 7, 9, "INSERT INTO t VALUES(1),(2)")
+	k.addSnapshot("other", 3, 4, "INSERT INTO t VALUES(5)")
+	k.addEpoch("begun", 12) // an epoch whose primary died before archiving any data
 	cfg := k.config()
 	n := k.wantPrimary(cfg, "app", cfg.Databases[0].Path, "1 2")
-	n.until("other", func() bool { return n.metric(`lsnode_database_state{database="other",state="primary"}`) == 1 })
+	n.waitFor("other", func() bool { return n.metric(`lsnode_database_state{database="other",state="primary"}`) == 1 })
 	dbtest.WantRows(t, cfg.CopyPlace("other", "other.sqlite3"), "5")
 	status := n.get("/v1/status")
 	if !strings.Contains(status, `"cluster":"`+k.cluster+`"`) {
 		t.Errorf("it is not cluster %s: %s", k.cluster, status)
 	}
-	n.until("commits after the 9th", func() bool { return n.metric(`lsnode_database_txid{database="app"}`) == 11 })
+	n.waitFor("commits after the 9th", func() bool { return n.metric(`lsnode_database_txid{database="app"}`) == 11 })
 	if epoch := n.metric("lsnode_epoch"); epoch <= 1_000_000 {
 		t.Errorf("epoch %v", epoch)
 	}
@@ -149,7 +149,7 @@ func TestBootstrapFromArchive(t *testing.T) {
 }
 
 // The next start resumes a bootstrap that was interrupted at any step.
-func TestBootstrapGoesOn(t *testing.T) {
+func TestBootstrapResumes(t *testing.T) {
 	t.Parallel()
 	for name, cut := range map[string]func(t *testing.T, cfg Config){
 		"when all was restored": func(*testing.T, Config) {},
@@ -167,11 +167,11 @@ func TestBootstrapGoesOn(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			k := newKept(t)
+			k := newTestArchive(t)
 			k.claim()
-			k.holds("app", 7, 9, "INSERT INTO t VALUES(1),(2)")
+			k.addSnapshot("app", 7, 9, "INSERT INTO t VALUES(1),(2)")
 			cfg := k.config()
-			dbtest.Must(t, begin(t, cfg))
+			dbtest.Must(t, tryBootstrap(t, cfg))
 			cut(t, cfg)
 			k.wantPrimary(cfg, "app", cfg.Databases[0].Path, "1 2")
 			if left, _ := filepath.Glob(filepath.Join(filepath.Dir(cfg.Databases[0].Path), ".lsnode-*")); len(left) > 0 {
@@ -196,15 +196,15 @@ func TestBootstrapFileInTheWay(t *testing.T) {
 		"letter": func(t *testing.T, path string) { dbtest.Must(t, os.WriteFile(path, []byte("Dear Sir"), 0o600)) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			k := newKept(t)
+			k := newTestArchive(t)
 			k.claim()
-			k.holds("app", 7, 9, "INSERT INTO t VALUES(1),(2)")
+			k.addSnapshot("app", 7, 9, "INSERT INTO t VALUES(1),(2)")
 			cfg := k.config()
 			path := cfg.Databases[0].Path
 			make(t, path)
 			before, err := os.ReadFile(path)
 			dbtest.Must(t, err)
-			if err := begin(t, cfg); err == nil || !strings.Contains(err.Error(), "up to commit 9") || !strings.Contains(err.Error(), "--replace") {
+			if err := tryBootstrap(t, cfg); err == nil || !strings.Contains(err.Error(), "up to commit 9") || !strings.Contains(err.Error(), "--replace") {
 				t.Errorf("begun with %v", err)
 			}
 			if after, err := os.ReadFile(path); err != nil || string(after) != string(before) {
@@ -228,14 +228,14 @@ func TestBootstrapFileInTheWay(t *testing.T) {
 // Adopt is set.
 func TestBootstrapForeignArchive(t *testing.T) {
 	t.Parallel()
-	k := newKept(t)
+	k := newTestArchive(t)
 	k.claim()
-	k.holds("app", 7, 9, "INSERT INTO t VALUES(1),(2)")
+	k.addSnapshot("app", 7, 9, "INSERT INTO t VALUES(1),(2)")
 	cfg := k.config()
 	for _, token := range []string{"", secure.NewToken().Reveal()} {
 		cfg.Token = token
 		var foreign *owner.ForeignError
-		if err := begin(t, cfg); !errors.As(err, &foreign) || foreign.Cluster != k.cluster {
+		if err := tryBootstrap(t, cfg); !errors.As(err, &foreign) || foreign.Cluster != k.cluster {
 			t.Errorf("with token %q: %v", token, err)
 		}
 		if _, err := os.Stat(cfg.Databases[0].Path); !errors.Is(err, os.ErrNotExist) {
@@ -258,12 +258,12 @@ func TestBootstrapForeignArchive(t *testing.T) {
 // start, even without Adopt.
 func TestBootstrapAdoptedThenCrashed(t *testing.T) {
 	t.Parallel()
-	k := newKept(t)
+	k := newTestArchive(t)
 	k.claim()
-	at := k.holds("app", 7, 9, "INSERT INTO t VALUES(1),(2)")
+	at := k.addSnapshot("app", 7, 9, "INSERT INTO t VALUES(1),(2)")
 	cfg := k.config()
 	cfg.Token, cfg.Adopt = "", true
-	dbtest.Must(t, begin(t, cfg))
+	dbtest.Must(t, tryBootstrap(t, cfg))
 	adopted, err := owner.Read(t.Context(), k.store)
 	dbtest.Must(t, err)
 	cfg.Adopt = false
@@ -276,9 +276,9 @@ func TestBootstrapAdoptedThenCrashed(t *testing.T) {
 
 // An empty archive is claimed immediately. An archive that has databases but no owner record requires
 // Adopt.
-func TestBootstrapNobodysArchive(t *testing.T) {
+func TestBootstrapUnownedArchive(t *testing.T) {
 	t.Parallel()
-	k := newKept(t)
+	k := newTestArchive(t)
 	cfg := k.config()
 	dbtest.CreateTable(t, cfg.Databases[0].Path)
 	n := k.wantPrimary(cfg, "app", cfg.Databases[0].Path, "")
@@ -289,10 +289,10 @@ func TestBootstrapNobodysArchive(t *testing.T) {
 	}
 	n.stop()
 
-	k = newKept(t)
-	k.holds("app", 7, 9, "INSERT INTO t VALUES(1),(2)")
+	k = newTestArchive(t)
+	k.addSnapshot("app", 7, 9, "INSERT INTO t VALUES(1),(2)")
 	cfg = k.config()
-	if err := begin(t, cfg); err == nil || !strings.Contains(err.Error(), "--adopt-archive") {
+	if err := tryBootstrap(t, cfg); err == nil || !strings.Contains(err.Error(), "--adopt-archive") {
 		t.Errorf("begun with %v", err)
 	}
 	if _, err := owner.Read(t.Context(), k.store); !errors.Is(err, owner.ErrNone) {
@@ -306,9 +306,9 @@ func TestBootstrapNobodysArchive(t *testing.T) {
 // cluster is created.
 func TestBootstrapDamagedArchive(t *testing.T) {
 	t.Parallel()
-	k := newKept(t)
+	k := newTestArchive(t)
 	k.claim()
-	k.holds("app", 7, 9, "INSERT INTO t VALUES(1),(2)")
+	k.addSnapshot("app", 7, 9, "INSERT INTO t VALUES(1),(2)")
 	segments, err := filepath.Glob(filepath.Join(k.dir, "app", "*", "ltx", "9", "*.ltx"))
 	dbtest.Must(t, err)
 	if len(segments) != 1 {

@@ -21,7 +21,7 @@ import (
 )
 
 // advanceConcurrency is the maximum number of databases that Advance processes concurrently.
-const advanceAtOnce = 4
+const advanceConcurrency = 4
 
 // Positions implements [cluster.Data]. It first promises the epoch, so that the node accepts nothing from a
 // lower epoch afterwards. It then syncs the log and returns each database's last durable position on the
@@ -54,7 +54,7 @@ func (n *Node) Advance(ctx context.Context, epoch uint64, line state.Line,
 	var mu sync.Mutex
 	starts, lost := map[string]state.Position{}, 0
 	group, advancing := errgroup.WithContext(ctx) // canceled by Wait, so the log sync below uses ctx
-	group.SetLimit(advanceAtOnce)
+	group.SetLimit(advanceConcurrency)
 	for name, target := range targets {
 		if target.Position.IsZero() {
 			continue
@@ -93,9 +93,9 @@ func (n *Node) Advance(ctx context.Context, epoch uint64, line state.Line,
 func (n *Node) advance(ctx context.Context, d *database.Database, epoch walstream.Epoch, line state.Line,
 	target promote.Target) error {
 	goal := target.Position
-	own := n.shared.TXLog.Last(d.Name) == goal
-	alone := n.cluster.SoleVoter()
-	if alone && own && line.Newest() >= n.cluster.State().Recovered {
+	haveTarget := n.shared.TXLog.Last(d.Name) == goal
+	soleVoter := n.cluster.SoleVoter()
+	if soleVoter && haveTarget && line.Newest() >= n.cluster.State().Recovered {
 		// No other node can have been primary, so whatever the application wrote in the meantime is captured on top
 		// of the log, and the file stays writable. This does not apply right after a recovery, when the sole voter
 		// used to be one of several and may have been a follower. If the file is missing, the database is refused
@@ -104,12 +104,12 @@ func (n *Node) advance(ctx context.Context, d *database.Database, epoch walstrea
 	}
 	// An open write transaction may keep this node from becoming primary, but must not leave the cluster
 	// without one. If another node has a replica, that node is allowed to lead instead.
-	var nobodyElse func(context.Context) bool
-	if own {
-		nobodyElse = func(ctx context.Context) bool { return !n.others.AnyHasReplica(ctx, d.Name) }
+	var noOtherReplica func(context.Context) bool
+	if haveTarget {
+		noOtherReplica = func(ctx context.Context) bool { return !n.others.AnyHasReplica(ctx, d.Name) }
 	}
-	repair, err := d.SettleCandidate(ctx, line, catalog.FenceWait, nobodyElse)
-	if errors.Is(err, dbfile.ErrAbsent) && alone {
+	repair, err := d.SettleCandidate(ctx, line, catalog.FenceWait, noOtherReplica)
+	if errors.Is(err, dbfile.ErrAbsent) && soleVoter {
 		return nil // the database is refused until its file exists
 	}
 	if errors.Is(err, dbfile.ErrAbsent) {
@@ -119,7 +119,7 @@ func (n *Node) advance(ctx context.Context, d *database.Database, epoch walstrea
 		return err
 	}
 	err = n.fetchTarget(ctx, d, epoch, line, target, repair)
-	if err != nil && own && n.others.NoneHasReplica(ctx, d) {
+	if err != nil && haveTarget && n.others.NoneHasReplica(ctx, d) {
 		d.Progress.SetState(api.StateRefused, database.ErrLost)
 		return database.ErrLost
 	}
@@ -198,13 +198,13 @@ func (n *Node) Expect(nodes []string) (release func()) {
 	if r == nil {
 		return func() {}
 	}
-	var near []string
+	var caughtUp []string
 	for _, id := range nodes {
 		if id != n.cluster.Self() && n.heartbeats.CaughtUp(id) {
-			near = append(near, id)
+			caughtUp = append(caughtUp, id)
 		}
 	}
-	return r.Barrier.Expect(r.Ctx, near)
+	return r.Barrier.Expect(r.Ctx, caughtUp)
 }
 
 // NoPromote implements [cluster.Data]. A node that cannot write to one of its disks does not campaign,
@@ -224,5 +224,5 @@ var (
 // Follow implements [cluster.Data].
 func (n *Node) Follow(ctx context.Context, t cluster.Term) error {
 	maxprocs.Boost() // all databases start at the same time
-	return n.following.Follow(ctx, t, n.verifier.ExamineWritten)
+	return n.follower.Follow(ctx, t, n.verifier.ExamineWritten)
 }

@@ -39,7 +39,7 @@ func removeDatabase(t *testing.T, path string) {
 
 // An application's test suite that deletes its database before each run behaves as it does without lsnode,
 // and another host receives the database from the last run.
-func TestMadeAnewAgainAndAgain(t *testing.T) {
+func TestDatabaseRecreatedRepeatedly(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	n1, path := startPrimary(t, dir)
@@ -57,7 +57,7 @@ func TestMadeAnewAgainAndAgain(t *testing.T) {
 	}
 	n2 := startNonvoter(t, dir, n1)
 	copied := filepath.Join(dir, "n2", "db", "app.db")
-	n2.until("the last run's rows", func() bool { return dbtest.TrySQLite(copied, "SELECT group_concat(a) FROM u") == "19,-1" })
+	n2.waitFor("the last run's rows", func() bool { return dbtest.TrySQLite(copied, "SELECT group_concat(a) FROM u") == "19,-1" })
 }
 
 // A file that replaces the primary's file never becomes the cluster's database. All nodes keep the original
@@ -80,21 +80,21 @@ func fileDisplaced(t *testing.T, w *trio) {
 					t.Logf("%s: %s has %q, want %q", how.name, n.cfg.Name, has, want)
 				}
 			})
-			n.until(how.name+": the rows on "+n.cfg.Name, func() bool {
+			n.waitFor(how.name+": the rows on "+n.cfg.Name, func() bool {
 				has = dbtest.TrySQLite(n.path, rows)
 				return n.state("app").Served() && has == want
 			})
 		}
 		if kept {
-			primary.until(how.name+": what was there in quarantine", func() bool { return primary.database("app").Quarantined > quarantined })
+			primary.waitFor(how.name+": what was there in quarantine", func() bool { return primary.database("app").Quarantined > quarantined })
 		}
-		w.settled()
+		w.waitStable()
 	}
 }
 
 // overwriteScript replaces text in a file, bypassing SQLite. It runs in another process because closing the
 // file in this one would release the node's locks.
-const change = `import sys
+const overwriteScript = `import sys
 with open(sys.argv[1], 'r+b') as f:
     at = f.read().index(sys.argv[2].encode())
     f.seek(at)
@@ -129,16 +129,16 @@ func pageChanged(t *testing.T, w *trio) {
 		one, two := dbtest.NewApplication(t, primary.path), dbtest.NewApplication(t, primary.path)
 		dbtest.SQLite(t, primary.path, "DELETE FROM d; INSERT INTO d VALUES('before')"+copied)
 		how.do(primary.path, "UPDATE d SET a='"+right+"'", one, two)
-		dbtest.Run(t, "python3", "-c", change, primary.path, right, wrong)
-		primary.until(how.name+": another primary", func() bool { return primary.status().Role != api.RolePrimary })
+		dbtest.Run(t, "python3", "-c", overwriteScript, primary.path, right, wrong)
+		primary.waitFor(how.name+": another primary", func() bool { return primary.status().Role != api.RolePrimary })
 		one.Quit()
 		two.Quit()
 		for _, n := range w.nodes {
-			n.until(how.name+": the page on "+n.cfg.Name, func() bool {
+			n.waitFor(how.name+": the page on "+n.cfg.Name, func() bool {
 				return n.state("app").Served() && strings.HasSuffix(dbtest.TrySQLite(n.path, copied[1:]+"; SELECT a FROM d"), right)
 			})
 		}
-		w.settled()
+		w.waitStable()
 	}
 }
 
@@ -151,5 +151,5 @@ func TestNoDatabaseAtTheStart(t *testing.T) {
 	dbtest.Must(t, os.RemoveAll(path+"-wal"))
 	dbtest.Must(t, os.WriteFile(path, []byte(strings.Repeat("no database ", 1000)), 0o600))
 	n1 = start(t, Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Path: path}}})
-	n1.until("the reason", func() bool { return strings.Contains(n1.get("/v1/status"), `"error":"open `) })
+	n1.waitFor("the reason", func() bool { return strings.Contains(n1.get("/v1/status"), `"error":"open `) })
 }

@@ -99,21 +99,21 @@ func Start(ctx context.Context, cfg Config) (*Running, error) {
 	if cfg.Worker == nil {
 		cfg.Worker = []string{"/proc/self/exe", workerArgument}
 	}
-	life, stop := context.WithCancel(context.WithoutCancel(ctx))
+	runCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	r := &Running{stop: stop, done: make(chan struct{}), changes: make(chan Change, 1)}
-	began := make(chan struct{})
+	serving := make(chan struct{})
 	var once sync.Once
 	go func() { // Stop waits for this goroutine
 		defer close(r.done)
-		r.err = runTelling(life, cfg, func(n *Node) {
+		r.err = run(runCtx, cfg, func(n *Node) {
 			r.node.Store(n)
-			once.Do(func() { close(began) })
+			once.Do(func() { close(serving) })
 		})
 	}()
 	go r.watch() // exits when done is closed
 	var err error
 	select {
-	case <-began:
+	case <-serving:
 		return r, nil
 	case <-r.done:
 		err = cmp.Or(r.err, ErrStopped)
@@ -150,7 +150,7 @@ func (r *Running) watch() {
 		var changed <-chan struct{}
 		if n := r.node.Load(); n != nil {
 			changed = n.cluster.Changed()
-			if now := n.change(); last == nil || *last != now {
+			if now := n.currentState(); last == nil || *last != now {
 				last = &now
 				select {
 				case <-r.changes: // drop the previous value, which was not received
@@ -169,7 +169,7 @@ func (r *Running) watch() {
 }
 
 // currentState returns the node's current role, epoch and primary.
-func (n *Node) change() Change {
+func (n *Node) currentState() Change {
 	s := n.cluster.State()
 	return Change{Role: n.roles.Reported(), Epoch: s.Epoch, Primary: s.Nodes[n.roles.Primary()].Name}
 }

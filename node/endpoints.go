@@ -24,13 +24,13 @@ type httpEndpoints struct {
 	cert    *api.Certificate // nil for plain HTTP
 
 	mu         sync.Mutex
-	said       api.Endpoint   // written to the data directory once it has an address; guarded by mu
+	published  api.Endpoint   // written to the data directory once it has an address; guarded by mu
 	tokenFiles httpTokenFiles // the token files in effect; guarded by mu
 }
 
 // open loads the token files and the certificate. The data directory must exist.
-func (h *httpEndpoints) Open() error {
-	if err := h.allow(filesOf(*h.Config)); err != nil {
+func (h *httpEndpoints) open() error {
+	if err := h.loadTokens(tokenFilesOf(*h.Config)); err != nil {
 		return err
 	}
 	if h.Config.HTTPCert == "" {
@@ -47,19 +47,19 @@ func (h *httpEndpoints) Open() error {
 	}
 	files := api.Files{Cert: h.Config.HTTPCert, Key: h.Config.HTTPKey, ClientCA: h.Config.HTTPClientCA}
 	h.cert, err = api.OpenCertificate(files, local, func(pin string) error {
-		return h.say(func(e *api.Endpoint) { e.Pin = pin })
+		return h.publish(func(e *api.Endpoint) { e.Pin = pin })
 	}, h.Logger)
 	return err
 }
 
 // startListening returns the HTTP listener and publishes its address in the data directory. The TLS
 // configuration is nil for plain HTTP.
-func (h *httpEndpoints) Serve() (net.Listener, *tls.Config, error) {
+func (h *httpEndpoints) startListening() (net.Listener, *tls.Config, error) {
 	listener, err := h.listen()
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := h.say(func(e *api.Endpoint) { e.Address = listener.Addr().String() }); err != nil {
+	if err := h.publish(func(e *api.Endpoint) { e.Address = listener.Addr().String() }); err != nil {
 		return nil, nil, errors.Join(err, listener.Close())
 	}
 	if h.cert == nil {
@@ -71,12 +71,12 @@ func (h *httpEndpoints) Serve() (net.Listener, *tls.Config, error) {
 // httpTokenFiles holds the paths of the HTTP token files. An empty path means no file.
 type httpTokenFiles struct{ Admin, Read, SQL string }
 
-func filesOf(c config.Config) httpTokenFiles {
+func tokenFilesOf(c config.Config) httpTokenFiles {
 	return httpTokenFiles{Admin: c.HTTPAdminTokenFile, Read: c.HTTPReadTokenFile, SQL: c.HTTPSQLTokenFile}
 }
 
 // loadTokens replaces the accepted tokens with those in files. On error nothing changes.
-func (h *httpEndpoints) allow(files httpTokenFiles) error {
+func (h *httpEndpoints) loadTokens(files httpTokenFiles) error {
 	tokens, err := api.LoadTokens(files.Admin, files.Read)
 	if err != nil {
 		return err
@@ -84,7 +84,7 @@ func (h *httpEndpoints) allow(files httpTokenFiles) error {
 	if tokens.SQL, err = api.ReadSQLTokens(files.SQL); err != nil {
 		return err
 	}
-	if err := h.say(func(e *api.Endpoint) { e.Closed = len(tokens.Read) > 0 }); err != nil {
+	if err := h.publish(func(e *api.Endpoint) { e.Closed = len(tokens.Read) > 0 }); err != nil {
 		return err
 	}
 	h.Access.Set(tokens)
@@ -96,40 +96,40 @@ func (h *httpEndpoints) allow(files httpTokenFiles) error {
 
 // publish applies change to the endpoint description and, once that has an address, writes it to the data
 // directory.
-func (h *httpEndpoints) say(change func(*api.Endpoint)) error {
+func (h *httpEndpoints) publish(change func(*api.Endpoint)) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	next := h.said
+	next := h.published
 	change(&next)
-	if next.Address != "" && next != h.said {
+	if next.Address != "" && next != h.published {
 		if err := api.WriteEndpoint(h.Config.DataDir, next); err != nil {
 			return err
 		}
 	}
-	h.said = next
+	h.published = next
 	return nil
 }
 
 // reload reloads the certificate and loads the token files that next names. On error the accepted tokens
 // are unchanged.
-func (h *httpEndpoints) Reload(next config.Config) error {
+func (h *httpEndpoints) reload(next config.Config) error {
 	if h.cert != nil {
 		if err := h.cert.Reload(); err != nil {
 			return err
 		}
 	}
-	return h.allow(filesOf(next))
+	return h.loadTokens(tokenFilesOf(next))
 }
 
 // currentTokenFiles returns the token files in effect.
-func (h *httpEndpoints) TokenFiles() httpTokenFiles {
+func (h *httpEndpoints) currentTokenFiles() httpTokenFiles {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.tokenFiles
 }
 
 // advertisedURL returns the HTTP address that is advertised to other nodes. It has a scheme only with TLS.
-func (h *httpEndpoints) URL() string {
+func (h *httpEndpoints) advertisedURL() string {
 	if h.Config.HTTPCert != "" {
 		return "https://" + h.address()
 	}
@@ -139,7 +139,7 @@ func (h *httpEndpoints) URL() string {
 // listenAnyPort opens the listener early if the configured port is 0, because the actual port must be known
 // before this node advertises it to others. A fixed port is opened only when the node is ready to serve
 // requests.
-func (h *httpEndpoints) ListenAnyPort() (err error) {
+func (h *httpEndpoints) listenAnyPort() (err error) {
 	if _, port, err := net.SplitHostPort(h.Config.HTTP); err != nil || port != "0" {
 		return nil
 	}
@@ -169,9 +169,9 @@ func (h *httpEndpoints) listen() (net.Listener, error) {
 
 // checkPortsFree returns an error if the node cannot listen on its HTTP address or a proxy address. It runs
 // before joining, because a node that exits after joining would remain a member.
-func (h *httpEndpoints) PortsFree() error {
+func (h *httpEndpoints) checkPortsFree() error {
 	var errs []error
-	look := func(address string) {
+	check := func(address string) {
 		l, err := listenOn(address)
 		if err == nil {
 			err = l.Close()
@@ -179,10 +179,10 @@ func (h *httpEndpoints) PortsFree() error {
 		errs = append(errs, err)
 	}
 	if h.anyPort == nil {
-		look(h.Config.HTTP)
+		check(h.Config.HTTP)
 	}
 	for _, route := range h.Config.Proxies {
-		look(route.Listen)
+		check(route.Listen)
 	}
 	return errors.Join(errs...)
 }
@@ -203,10 +203,10 @@ func listenOn(address string) (net.Listener, error) {
 
 // browserAddress returns an address at which a browser can reach the HTTP API. It uses the actual port and,
 // if the API listens on all interfaces, the host of advertised.
-func (h *httpEndpoints) Reachable(advertised string) string {
+func (h *httpEndpoints) browserAddress(advertised string) string {
 	host, port, _ := net.SplitHostPort(h.Config.HTTP)
 	h.mu.Lock()
-	_, got, err := net.SplitHostPort(h.said.Address)
+	_, got, err := net.SplitHostPort(h.published.Address)
 	h.mu.Unlock()
 	if err == nil {
 		port = got

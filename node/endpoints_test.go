@@ -23,7 +23,7 @@ func TestPortInUse(t *testing.T) {
 		{HTTP: "127.0.0.1:0", Proxies: []proxy.Route{{Listen: taken, Target: "127.0.0.1:1"}}},
 	} {
 		n := &httpEndpoints{Config: &cfg}
-		if err := n.PortsFree(); err == nil || !strings.Contains(err.Error(), taken) {
+		if err := n.checkPortsFree(); err == nil || !strings.Contains(err.Error(), taken) {
 			t.Errorf("%+v: %v", cfg, err)
 		}
 	}

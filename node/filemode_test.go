@@ -21,7 +21,7 @@ func TestPrivateFileStaysPrivate(t *testing.T) {
 		dbtest.CreateTable(t, path)
 		dbtest.Must(t, os.Chmod(path, 0o600))
 		r := start(t, Config{Name: "n1", DataDir: filepath.Join(t.TempDir(), "data"), FileMode: asked, Databases: []Database{{Name: "app", Path: path}}})
-		r.until("capture", func() bool { return r.state("app") == api.StatePrimary })
+		r.waitFor("capture", func() bool { return r.state("app") == api.StatePrimary })
 		for _, suffix := range []string{"", "-wal", "-shm"} {
 			info, err := os.Stat(path + suffix)
 			dbtest.Must(t, err)

@@ -13,7 +13,7 @@ import (
 )
 
 // stepDownTimeout limits an attempt to hand over after the promote hook has failed.
-const stepDownWait = 30 * time.Second
+const stepDownTimeout = 30 * time.Second
 
 // openHooks creates the runner for the configured hooks.
 func (n *Node) openHooks() (err error) {
@@ -22,7 +22,7 @@ func (n *Node) openHooks() (err error) {
 	n.hooks, err = hook.New(hook.Config{
 		Commands: map[hook.Kind]string{hook.Promote: h.OnPromote, hook.Demote: h.OnDemote,
 			hook.PrimaryChange: h.OnPrimaryChange},
-		Timeout: h.Timeout, Left: n.stopLeft, Marker: filepath.Join(n.cfg.DataDir, "promoted"), Failed: n.hookFailed,
+		Timeout: h.Timeout, Left: n.hookTimeLeft, Marker: filepath.Join(n.cfg.DataDir, "promoted"), Failed: n.hookFailed,
 		Logger: n.log,
 	}, n.hookEvent(hook.Demote, "", 0))
 	return err
@@ -53,15 +53,15 @@ func (n *Node) hookFailed(kind hook.Kind, err error) {
 
 // startHooks runs hooks in the background. The returned function runs the hooks that are still queued and
 // then stops the runner.
-func (n *Node) runHooks() (end func()) { return background(n.hooks.Run, n.heedHooks) }
+func (n *Node) startHooks() (end func()) { return background(n.hooks.Run, n.stepDownOnHookFailure) }
 
 // stepDownCooldown is the minimum time between two step-downs caused by a failed promote hook. Without it,
 // a hook that fails on every node would pass the primary role around forever.
-const stepDownAgain = 10 * time.Minute
+const stepDownCooldown = 10 * time.Minute
 
 // stepDownOnHookFailure hands over the primary role when the promote hook fails. It runs until ctx is done.
-func (n *Node) heedHooks(ctx context.Context) {
-	var handed time.Time
+func (n *Node) stepDownOnHookFailure(ctx context.Context) {
+	var lastStepDown time.Time
 	for {
 		select {
 		case <-ctx.Done():
@@ -71,32 +71,32 @@ func (n *Node) heedHooks(ctx context.Context) {
 		if n.cluster.Role() != cluster.RolePrimary {
 			continue
 		}
-		if since := time.Since(handed); since < stepDownAgain {
+		if since := time.Since(lastStepDown); since < stepDownCooldown {
 			n.log.Error("this node stays primary though its command for that has failed: it handed over for the same reason, and the others have handed back",
 				"before", since.Round(time.Second))
 			continue
 		}
-		handing, cancel := context.WithTimeout(ctx, stepDownWait)
-		err := n.cluster.Switchover(handing, "")
+		switchCtx, cancel := context.WithTimeout(ctx, stepDownTimeout)
+		err := n.cluster.Switchover(switchCtx, "")
 		cancel()
 		if err != nil {
 			n.log.Error("this node stays primary though its command for that has failed: nobody can take over", "error", err)
 		} else {
-			handed = time.Now()
+			lastStepDown = time.Now()
 			n.log.Warn("handed over because the command for the promotion has failed")
 		}
 	}
 }
 
 // queuePromoteHook queues the promote hook.
-func (n *Node) tellPromoted(epoch uint64) {
+func (n *Node) queuePromoteHook(epoch uint64) {
 	n.hooks.Tell(n.hookEvent(hook.Promote, n.cluster.Self(), epoch))
 }
 
 // queueDemoteHook queues the demote hook if a promotion preceded it.
-func (n *Node) tellDemoted(epoch uint64) { n.hooks.Tell(n.hookEvent(hook.Demote, "", epoch)) }
+func (n *Node) queueDemoteHook(epoch uint64) { n.hooks.Tell(n.hookEvent(hook.Demote, "", epoch)) }
 
 // queuePrimaryChangeHook queues the primary-change hook.
-func (n *Node) tellPrimary(id string, epoch uint64) {
+func (n *Node) queuePrimaryChangeHook(id string, epoch uint64) {
 	n.hooks.Tell(n.hookEvent(hook.PrimaryChange, id, epoch))
 }

@@ -32,23 +32,23 @@ func (j joinCommandLine) String() string {
 	words := []string{"lsnode", "join", "--name", name}
 	host, _, _ := net.SplitHostPort(j.Address)
 	if ip := net.ParseIP(host); ip != nil && ip.IsLoopback() {
-		listen := j.beside(j.Address, "")
+		listen := j.nextFreeAddress(j.Address, "")
 		words = append(words, "--data-dir", dataDir+"-"+name, "--token-file", filepath.Join(dataDir, secure.TokenFile),
 			"--peers", j.Address,
-			"--listen", listen, "--http", j.beside(j.HTTP, listen))
+			"--listen", listen, "--http", j.nextFreeAddress(j.HTTP, listen))
 	} else {
 		words = append(words, "--data-dir", dataDir, "--token-file", secure.TokenFile, "--peers", j.Address)
-		words = append(words, j.places()...)
+		words = append(words, j.hostFlags()...)
 	}
-	words = append(words, j.shared()...)
+	words = append(words, j.clusterFlags()...)
 	for i, word := range words {
-		words[i] = shellWord(word)
+		words[i] = shellQuote(word)
 	}
 	return strings.Join(words, " ")
 }
 
 // hostFlags returns the database and proxy flags for a node that runs on another host.
-func (j joinCommandLine) places() (words []string) {
+func (j joinCommandLine) hostFlags() (words []string) {
 	for _, db := range j.Databases[:min(len(j.Databases), maxShownDatabases)] {
 		words = append(words, "--db", db.Name+"="+db.Path)
 	}
@@ -65,7 +65,7 @@ func (j joinCommandLine) places() (words []string) {
 }
 
 // clusterFlags returns the flags that must be the same on all nodes.
-func (j joinCommandLine) shared() (words []string) {
+func (j joinCommandLine) clusterFlags() (words []string) {
 	c := j.Config
 	for _, url := range c.Archives() {
 		words = append(words, "--archive", url)
@@ -97,11 +97,11 @@ const maxShownDatabases = 8
 
 // nextFreeAddress returns the first free address among the 100 ports after address, skipping reserved. If
 // none is free, it uses port 0.
-func (j joinCommandLine) beside(address, given string) string {
+func (j joinCommandLine) nextFreeAddress(address, reserved string) string {
 	host, port, _ := net.SplitHostPort(address)
 	first, err := strconv.Atoi(port)
 	for n := first + 1; err == nil && n <= min(first+100, 65535); n++ {
-		if next := net.JoinHostPort(host, strconv.Itoa(n)); next != given && j.Free(next) {
+		if next := net.JoinHostPort(host, strconv.Itoa(n)); next != reserved && j.Free(next) {
 			return next
 		}
 	}
@@ -111,7 +111,7 @@ func (j joinCommandLine) beside(address, given string) string {
 var plainWord = regexp.MustCompile(`^[A-Za-z0-9_@%+=:,./-]+$`)
 
 // shellQuote quotes s if it contains characters that are special to a shell.
-func shellWord(s string) string {
+func shellQuote(s string) string {
 	if plainWord.MatchString(s) {
 		return s
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/lsnode/lsnode/node/proxy"
 )
 
-func TestCommand(t *testing.T) {
+func TestJoinCommand(t *testing.T) {
 	db := []config.Database{{Name: "app", Path: "/srv/my app/app.db"}}
 	archived := &config.Config{
 		Name: "n2", DataDir: "/d", DBDir: "/srv/tenants", DBDirNested: true, Timing: "wan", Archive: "s3://b/x?region=r", ArchiveAlso: []string{"file:///mnt/x"},

@@ -21,7 +21,7 @@ func TestAnyPort(t *testing.T) {
 	dbtest.CreateTable(t, path)
 	r := start(t, Config{Name: "n1", DataDir: data, Archive: "file://" + archive, Databases: []Database{{Name: "app", Path: path}}})
 	var st api.Status
-	r.until("the port", func() bool {
+	r.waitFor("the port", func() bool {
 		dbtest.Must(t, json.Unmarshal([]byte(r.get("/v1/status")), &st))
 		return len(st.Nodes) == 1
 	})
@@ -30,7 +30,7 @@ func TestAnyPort(t *testing.T) {
 	}
 	s, err := dir.New(archive, nil)
 	dbtest.Must(t, err)
-	r.until("the archive's manifest", func() bool {
+	r.waitFor("the archive's manifest", func() bool {
 		l, err := restore.NewSource(s, "app").List(t.Context())
 		if err != nil {
 			return false

@@ -15,7 +15,7 @@ import (
 )
 
 // natsError returns the NATS error in the node's status.
-func (r *running) natsError() string {
+func (r *testNode) natsError() string {
 	r.t.Helper()
 	var st api.Status
 	if err := json.Unmarshal([]byte(r.get("/v1/status")), &st); err != nil || st.NATS == nil {
@@ -46,23 +46,23 @@ func TestNATSDenies(t *testing.T) {
 	path := filepath.Join(dir, "app.db")
 	dbtest.CreateTable(t, path)
 	n1 := start(t, Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Path: path}}, NATS: url})
-	n1.until("a term as primary", func() bool { return n1.metric(`lsnode_database_state{database="app",state="primary"}`) == 1 })
+	n1.waitFor("a term as primary", func() bool { return n1.metric(`lsnode_database_state{database="app",state="primary"}`) == 1 })
 	token, err := os.ReadFile(filepath.Join(dir, "n1", "cluster.token"))
 	dbtest.Must(t, err)
 	n2 := start(t, Config{
 		Name: "n2", DataDir: filepath.Join(dir, "n2"), Nonvoter: true, Token: strings.TrimSpace(string(token)), Peers: []string{n1.peer()}, NATS: url,
 	})
-	n2.until("stream", func() bool { return n2.metric(`lsnode_database_state{database="app",state="streaming"}`) == 1 })
+	n2.waitFor("stream", func() bool { return n2.metric(`lsnode_database_state{database="app",state="streaming"}`) == 1 })
 	dbtest.SQLite(t, path, "INSERT INTO t VALUES(1)")
 	began := time.Now()
-	n2.until("a commit is pulled", func() bool { return n2.metric(`lsnode_database_txid{database="app"}`) == 2 })
+	n2.waitFor("a commit is pulled", func() bool { return n2.metric(`lsnode_database_txid{database="app"}`) == 2 })
 	t.Logf("a commit was pulled within %s", time.Since(began))
-	n1.until("the primary tells", func() bool { return strings.HasPrefix(n1.natsError(), "publish on nats://…@127.0.0.1:") })
-	n2.until("the follower tells", func() bool { return strings.HasPrefix(n2.natsError(), "subscribe on nats://…@127.0.0.1:") })
+	n1.waitFor("the primary tells", func() bool { return strings.HasPrefix(n1.natsError(), "publish on nats://…@127.0.0.1:") })
+	n2.waitFor("the follower tells", func() bool { return strings.HasPrefix(n2.natsError(), "subscribe on nats://…@127.0.0.1:") })
 
 	dbtest.Must(t, s.ReloadOptions(allow("lsnode.>")))
-	n1.until("nothing is wrong on the primary", func() bool { return n1.natsError() == "" })
-	n2.until("nothing is wrong on the follower", func() bool { return n2.natsError() == "" })
+	n1.waitFor("nothing is wrong on the primary", func() bool { return n1.natsError() == "" })
+	n2.waitFor("nothing is wrong on the follower", func() bool { return n2.natsError() == "" })
 }
 
 func TestNATSFilesAreCheckedAtStart(t *testing.T) {

@@ -42,15 +42,15 @@ type Node struct {
 	http       *httpEndpoints
 	shared     *dbfile.Shared
 
-	stopping      atomic.Pointer[time.Time] // when shutdown started; nil before that
+	stopStarted   atomic.Pointer[time.Time] // when shutdown started; nil before that
 	promoteFailed chan struct{}             // signaled when the promote hook has failed
 
-	stream    *replication.Link
-	following *replication.Follower
-	roles     *role.Roles // the node's current role
-	handed    atomic.Bool // the last term ended in a handover with every commit on a quorum
+	stream     *replication.Link
+	follower   *replication.Follower
+	roles      *role.Roles // the node's current role
+	handedOver atomic.Bool // the last term ended in a handover with every commit on a quorum
 
-	movers    *status.Movers
+	dirty     *status.Movers
 	feeds     *cdc.Feeds
 	overviews *status.Overviews
 

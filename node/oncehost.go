@@ -19,7 +19,7 @@ import (
 )
 
 // captureTimeout limits the wait for a newly created database to be captured.
-const takeWait = 30 * time.Second
+const captureTimeout = 30 * time.Second
 
 // onceHost adapts a Node to [once.Host].
 type onceHost struct{ *Node }
@@ -30,14 +30,14 @@ var (
 )
 
 // Once implements [api.OnceRunner].
-func (n *Node) Once(ctx context.Context, ask api.Once, tell func(api.OnceStep) error) error {
-	return once.Run(ctx, onceHost{n}, ask, tell)
+func (n *Node) Once(ctx context.Context, req api.Once, report func(api.OnceStep) error) error {
+	return once.Run(ctx, onceHost{n}, req, report)
 }
 
 // EndOnce implements [api.OnceRunner].
 func (n *Node) EndOnce(ctx context.Context, e api.OnceEnd) (map[string]string, error) {
 	bookmarks, err := once.End(ctx, onceHost{n}, e)
-	return bookmarks, translate(err)
+	return bookmarks, toAPIError(err)
 }
 
 // State returns the cluster's state.
@@ -64,11 +64,11 @@ func (h onceHost) Term() (epoch uint64, over <-chan struct{}, ok bool) {
 // replicated.
 func (h onceHost) Databases() []string {
 	_ = h.registry.Scan() // pick up new files; the directory watcher reports scan errors
-	return slices.DeleteFunc(h.databases.Names(), func(db string) bool { return h.refused(db) != "" })
+	return slices.DeleteFunc(h.databases.Names(), func(db string) bool { return h.refusalReason(db) != "" })
 }
 
 // refusalReason returns why a database is not replicated, or "" if it is or will be.
-func (h onceHost) refused(db string) string {
+func (h onceHost) refusalReason(db string) string {
 	d := h.databases.Known(db)
 	if d == nil {
 		return ""
@@ -82,7 +82,7 @@ func (h onceHost) refused(db string) string {
 // SyncBookmark syncs a database and returns its bookmark, or "" if the database does not exist. It waits
 // for a newly created database to be captured.
 func (h onceHost) Mark(ctx context.Context, db string) (string, error) {
-	wait, cancel := context.WithTimeout(ctx, takeWait)
+	wait, cancel := context.WithTimeout(ctx, captureTimeout)
 	defer cancel()
 	for {
 		synced, err := h.Sync(ctx, db)
@@ -92,12 +92,12 @@ func (h onceHost) Mark(ctx context.Context, db string) (string, error) {
 		if !errors.Is(err, api.ErrUnknownDatabase) && !errors.Is(err, api.ErrNotServed) {
 			return "", err
 		}
-		if why := h.refused(db); why != "" {
+		if why := h.refusalReason(db); why != "" {
 			return "", fmt.Errorf("%w: %s is not replicated: %s", api.ErrRefused, db, why)
 		}
 		if path, named := h.registry.Lookup(db); !named {
 			return "", nil
-		} else if st, there := os.Stat(path); errors.Is(there, os.ErrNotExist) || there == nil && st.Size() == 0 {
+		} else if st, statErr := os.Stat(path); errors.Is(statErr, os.ErrNotExist) || statErr == nil && st.Size() == 0 {
 			return "", nil // opening a missing database only to read it creates an empty file
 		}
 		if !backoff.Sleep(wait, catalog.WritablePollInterval) {
@@ -150,7 +150,7 @@ func (h onceHost) Archive(ctx context.Context, db string) (archived bool, err er
 
 // BeginTask records the start of an attempt in the cluster state.
 func (h onceHost) BeginTask(ctx context.Context, t state.Task) error {
-	return translate(h.cluster.BeginTask(ctx, t))
+	return toAPIError(h.cluster.BeginTask(ctx, t))
 }
 
 // EndTask records the end of an attempt in the cluster state.

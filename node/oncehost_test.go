@@ -29,7 +29,7 @@ func TestOnceForManyTenants(t *testing.T) {
 	}
 	dbtest.Must(t, os.WriteFile(filepath.Join(cfg.DBDir, "junk.db"), make([]byte, 8192), 0o644))
 	first := start(t, cfg)
-	serving := func(r *running, state api.State) func() bool {
+	serving := func(r *testNode, state api.State) func() bool {
 		return func() bool {
 			n := 0
 			for _, db := range r.status().Databases {
@@ -40,17 +40,17 @@ func TestOnceForManyTenants(t *testing.T) {
 			return n == tenants
 		}
 	}
-	first.until("all databases", serving(first, api.StatePrimary))
+	first.waitFor("all databases", serving(first, api.StatePrimary))
 	token, err := os.ReadFile(filepath.Join(cfg.DataDir, "cluster.token"))
 	dbtest.Must(t, err)
-	at := func(r *running) *api.Client {
+	at := func(r *testNode) *api.Client {
 		return &api.Client{Address: strings.TrimPrefix(r.url, "http://"), Token: strings.TrimSpace(string(token))}
 	}
 	cfg.Name, cfg.DataDir, cfg.DBDir = "n2", filepath.Join(dir, "n2"), filepath.Join(dir, "db2")
 	cfg.Nonvoter, cfg.Token, cfg.Peers = true, at(first).Token, []string{first.peer()}
 	dbtest.Must(t, os.Mkdir(cfg.DBDir, 0o755))
 	replica := start(t, cfg)
-	replica.until("all copies", serving(replica, api.StateStreaming))
+	replica.waitFor("all copies", serving(replica, api.StateStreaming))
 
 	ask := api.Once{ID: "v1", Digest: "d", Command: "migrate"}
 	var told []string

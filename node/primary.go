@@ -23,7 +23,7 @@ import (
 
 const (
 	// handoverTimeout limits how long writers are blocked for a switchover.
-	handoverWait = 5 * time.Second
+	handoverTimeout = 5 * time.Second
 	// flushInterval is how often a primary flushes its checksum tables to disk, so that a restart has little of
 	// the log to replay.
 	flushInterval = 30 * time.Second
@@ -34,8 +34,8 @@ func (n *Node) Reign(ctx context.Context, r cluster.Reign) error { return n.RunP
 
 // RunPrimary implements [cluster.Data].
 func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error) {
-	defer n.tellDemoted(r.Epoch) // runs after the databases are fenced
-	maxprocs.Boost()             // all databases start at the same time
+	defer n.queueDemoteHook(r.Epoch) // runs after the databases are fenced
+	maxprocs.Boost()                 // all databases start at the same time
 	publisher, done, err := n.stream.Publisher()
 	if err != nil {
 		return errors.Join(err, n.endTerm())
@@ -76,7 +76,7 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 		_, is := slices.BinarySearch(n.cluster.State().Databases, db)
 		return is
 	}
-	current.Barrier.CheckReachable = func(have, voters []string) error { return n.errFewCopies(r.Silent, have, voters) }
+	current.Barrier.CheckReachable = func(have, voters []string) error { return n.checkEnoughReplicas(r.Silent, have, voters) }
 	if current.Archiver, err = n.archives.NewArchiver(current); err != nil {
 		n.log.Error("this node archives nothing in this term", "epoch", r.Epoch, "error", err)
 	}
@@ -89,11 +89,11 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 	}
 	group, ctx := errgroup.WithContext(ctx)
 	current.Ctx = ctx
-	n.handed.Store(false)
-	over := n.roles.SetSession(current)
+	n.handedOver.Store(false)
+	endSession := n.roles.SetSession(current)
 	defer n.vote.EndTerm()
 	defer current.Barrier.Close()
-	defer over()
+	defer endSession()
 	group.Go(func() error { n.heartbeats.Send(ctx, current); return nil })
 	group.Go(func() error { n.flushTables(ctx); return nil })
 	if current.Archiver != nil {
@@ -101,11 +101,11 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 		group.Go(func() error { return current.Archiver.Run(ctx) })
 		group.Go(func() error { return n.archives.MaintainOwnerRecords(ctx) })
 	}
-	group.Go(func() error { return n.heedGuard(ctx, r.Epoch) })
-	group.Go(func() error { return n.heedDisks(ctx, r.Abandon) })
+	group.Go(func() error { return n.watchGuard(ctx, r.Epoch) })
+	group.Go(func() error { return n.watchDisks(ctx, r.Abandon) })
 	group.Go(func() error { n.app.Primary(ctx); return nil })
-	group.Go(func() error { n.tellTerm(ctx, current, r.Stopped); return nil })
-	group.Go(func() error { return n.keepPrimary(ctx, group, current) })
+	group.Go(func() error { n.announceTerm(ctx, current, r.Stopped); return nil })
+	group.Go(func() error { return n.runPrimaryWorkers(ctx, group, current) })
 	if err := group.Wait(); err != nil {
 		current.End(err)
 	}
@@ -124,7 +124,7 @@ func (n *Node) compareFiles(ctx context.Context, d *database.Database) error {
 
 // watchDisks ends the term, by returning the disk error, if this node cannot write to one of its disks and
 // another node can take over.
-func (n *Node) heedDisks(ctx context.Context, abandon func(context.Context) bool) error {
+func (n *Node) watchDisks(ctx context.Context, abandon func(context.Context) bool) error {
 	for {
 		if err := n.disks.Err(); err != nil && abandon != nil && abandon(ctx) {
 			return err
@@ -137,28 +137,28 @@ func (n *Node) heedDisks(ctx context.Context, abandon func(context.Context) bool
 
 // runPrimaryWorkers runs one worker per database until ctx is done. It starts and stops workers as
 // databases are added and removed.
-func (n *Node) keepPrimary(ctx context.Context, group *errgroup.Group, current *role.Session) error {
-	begun, vacant := map[string]*catalog.Worker{}, map[string]bool{}
+func (n *Node) runPrimaryWorkers(ctx context.Context, group *errgroup.Group, current *role.Session) error {
+	workers, vacant := map[string]*catalog.Worker{}, map[string]bool{}
 	for {
-		changed, found, looked := n.cluster.Changed(), n.registry.Changed(), time.Now()
-		n.registerAnew(ctx, vacant)
+		changed, found, roundStart := n.cluster.Changed(), n.registry.Changed(), time.Now()
+		n.registerRecreated(ctx, vacant)
 		n.databases.Reclaim()
 		names := n.databases.Names()
-		waiting := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return begun[name] != nil })
+		waiting := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return workers[name] != nil })
 		for _, name := range catalog.InUseFirst(waiting, n.shared.TXLog.LastHeader, n.shared.Clock.Now()) {
 			d, err := n.databases.Get(name)
 			if err != nil {
 				return err
 			}
 			w, ctx := catalog.NewWorker(ctx, d)
-			begun[name] = w
+			workers[name] = w
 			group.Go(func() error {
 				defer close(w.Done)
 				return database.NewPrimary(d, current.Session).Run(ctx)
 			})
 		}
-		n.databases.KeepOnly(ctx, names, begun, current.Archiver.Forget)
-		backoff.Throttle(ctx, time.Since(looked))
+		n.databases.KeepOnly(ctx, names, workers, current.Archiver.Forget)
+		backoff.Throttle(ctx, time.Since(roundStart))
 		select {
 		case <-ctx.Done():
 			return nil
@@ -171,7 +171,7 @@ func (n *Node) keepPrimary(ctx context.Context, group *errgroup.Group, current *
 // registerRecreated registers unregistered databases again if their file was deleted and an application has
 // since created a new one in the watched directory. vacant holds the names whose file was seen to be
 // missing during this term.
-func (n *Node) registerAnew(ctx context.Context, vacant map[string]bool) {
+func (n *Node) registerRecreated(ctx context.Context, vacant map[string]bool) {
 	for _, name := range n.cluster.State().Unregistered {
 		if n.registry.Vacant(name) {
 			vacant[name] = true
@@ -186,9 +186,9 @@ func (n *Node) registerAnew(ctx context.Context, vacant map[string]bool) {
 		if _, released := apply.Ordinary(ctx, path, n.cfg.Embedded); released {
 			continue
 		}
-		err := errOldCopies
+		err := errOldReplicas
 		if n.others.NoneHasFile(ctx, name) {
-			err = n.goOn(ctx, name)
+			err = n.reregister(ctx, name)
 		}
 		if err != nil {
 			n.log.Warn("a file was made that is called as a database which was unregistered, and is not replicated: lsnode register does that",
@@ -198,7 +198,7 @@ func (n *Node) registerAnew(ctx context.Context, vacant map[string]bool) {
 }
 
 // errOldReplicas explains why a recreated file is not registered automatically.
-var errOldCopies = errors.New("other nodes have copies of that one, or don't answer")
+var errOldReplicas = errors.New("other nodes have copies of that one, or don't answer")
 
 // endTerm fences all databases, unless this node is the sole voter and so no other node can become primary.
 func (n *Node) endTerm() error {
@@ -207,7 +207,7 @@ func (n *Node) endTerm() error {
 	}
 	n.sql.Kill()
 	maxprocs.Boost()
-	ctx, cancel := context.WithTimeout(context.Background(), n.closeLeft())
+	ctx, cancel := context.WithTimeout(context.Background(), n.fenceTimeout())
 	defer cancel()
 	return n.databases.Fence(ctx)
 }
@@ -234,7 +234,7 @@ func (n *Node) Handover(ctx context.Context, target string) (err error) {
 			resumeProxies()
 		}
 	}()
-	ctx, cancel := context.WithTimeout(ctx, handoverWait)
+	ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
 	defer cancel()
 	r, err := n.roles.Serving(ctx)
 	if err != nil {
@@ -244,12 +244,12 @@ func (n *Node) Handover(ctx context.Context, target string) (err error) {
 	h := database.NewHandover()
 	defer func() {
 		if err != nil { // the handover failed, so the term continues
-			undone := h.Undo(r.Valid)
+			undoErr := h.Undo(r.Valid)
 			r.HandingOver.Store(false)
-			if undone != nil {
-				r.End(undone)
+			if undoErr != nil {
+				r.End(undoErr)
 			}
-			err = errors.Join(err, undone)
+			err = errors.Join(err, undoErr)
 		}
 	}()
 	if err := h.Drain(ctx, n.databases.All()); err != nil {
@@ -262,12 +262,12 @@ func (n *Node) Handover(ctx context.Context, target string) (err error) {
 	if err := h.Fence(ctx, true); err != nil {
 		return err
 	}
-	n.handed.Store(len(n.cluster.Voters()) <= 3) // with more voters, this node and the target are not a quorum
+	n.handedOver.Store(len(n.cluster.Voters()) <= 3) // with more voters, this node and the target are not a quorum
 	return nil
 }
 
 // checkFenced returns an error that names each database that could not be fenced before this node stopped.
-func (n *Node) leftOpen() error {
+func (n *Node) checkFenced() error {
 	if n.cluster.SoleVoter() {
 		return nil
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // reloadLoop applies each configuration received on Config.Reload until ctx is done.
-func (n *Node) reloads(ctx context.Context) error {
+func (n *Node) reloadLoop(ctx context.Context) error {
 	for {
 		select {
 		case next := <-n.cfg.Reload:
@@ -31,7 +31,7 @@ func (n *Node) reload(next Config) {
 		err = errors.Join(next.Validate(), next.CheckFolders())
 	}
 	if err == nil {
-		err = n.http.Reload(next)
+		err = n.http.reload(next)
 	}
 	if err != nil {
 		n.log.Error("the new configuration can't work: this node goes on with the one that it has", "error", err)
@@ -61,9 +61,9 @@ func (n *Node) reload(next Config) {
 
 // copyReloaded copies the current values of the reloadable settings into cfg, so that they survive a
 // rejoin.
-func (n *Node) reloaded(cfg *Config) {
+func (n *Node) copyReloaded(cfg *Config) {
 	cfg.ChangesTo = n.feeds.Receivers()
 	cfg.ArchivePolicy, cfg.Databases = n.archives.Policy(), n.registry.Configured()
-	files := n.http.TokenFiles()
+	files := n.http.currentTokenFiles()
 	cfg.HTTPAdminTokenFile, cfg.HTTPReadTokenFile, cfg.HTTPSQLTokenFile = files.Admin, files.Read, files.SQL
 }

@@ -15,18 +15,18 @@ import (
 )
 
 // logBuffer collects log output. A test can read it while the node writes to it.
-type logText struct {
+type logBuffer struct {
 	mu   sync.Mutex
 	text bytes.Buffer // guarded by mu
 }
 
-func (l *logText) Write(b []byte) (int, error) {
+func (l *logBuffer) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.Write(b)
 }
 
-func (l *logText) String() string {
+func (l *logBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.String()
@@ -46,7 +46,7 @@ func TestReload(t *testing.T) {
 		Archive: "file://" + filepath.Join(dir, "archive"), ArchivePolicy: ArchivePolicy{Segment: 20 * time.Minute, Compaction: []time.Duration{time.Hour}},
 		Listen: "127.0.0.1:0", HTTP: "127.0.0.1:0",
 	}
-	log := new(logText)
+	log := new(logBuffer)
 	cfg.Logger = slog.New(slog.NewTextHandler(log, nil))
 	n := startWith(t, cfg)
 	states := func() map[string]api.State {
@@ -60,12 +60,12 @@ func TestReload(t *testing.T) {
 		}
 		return all
 	}
-	n.until("a term as primary", func() bool { return states()["app"] == api.StatePrimary })
+	n.waitFor("a term as primary", func() bool { return states()["app"] == api.StatePrimary })
 
 	wrong := cfg
 	wrong.Databases, wrong.LogBytes = append(wrong.Databases, Database{Path: second}), 1
 	reload <- wrong
-	n.until("refusal", func() bool { return strings.Contains(log.String(), "goes on with the one that it has") })
+	n.waitFor("refusal", func() bool { return strings.Contains(log.String(), "goes on with the one that it has") })
 	if _, ok := states()["more"]; ok {
 		t.Error("a part of a wrong configuration was applied")
 	}
@@ -76,11 +76,11 @@ func TestReload(t *testing.T) {
 	next := cfg
 	next.Databases, next.ArchivePolicy.Segment, next.Exec = append(next.Databases, Database{Path: second}), 10*time.Millisecond, "true"
 	reload <- next
-	n.until("second database", func() bool { return states()["more"] == api.StatePrimary })
-	n.until("an archive within the new interval", func() bool {
+	n.waitFor("second database", func() bool { return states()["more"] == api.StatePrimary })
+	n.waitFor("an archive within the new interval", func() bool {
 		return n.metric(`lsnode_archive_backlog_transactions{database="app"}`) == 0 && n.metric(`lsnode_archive_txid{database="app"}`) > 0
 	})
-	n.until("word of what can't change", func() bool {
+	n.waitFor("word of what can't change", func() bool {
 		return strings.Contains(log.String(), "can't change while the node runs") && strings.Contains(log.String(), "setting=exec\n")
 	})
 	if strings.Contains(log.String(), "setting=log-bytes") {

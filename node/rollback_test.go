@@ -18,13 +18,13 @@ import (
 
 // slowStore delays each Put until the application has committed twice more. A Put therefore never finishes
 // while writers are blocked.
-type patient struct {
+type slowStore struct {
 	store.Store
 	commits *atomic.Int64
 }
 
 // Put implements [store.Store].
-func (s patient) Put(ctx context.Context, key string, body store.Body, meta store.Meta) error {
+func (s slowStore) Put(ctx context.Context, key string, body store.Body, meta store.Meta) error {
 	for begun := s.commits.Load(); s.commits.Load() < begun+2; {
 		select {
 		case <-ctx.Done():
@@ -48,7 +48,7 @@ func TestRollbackWithASlowStore(t *testing.T) {
 		Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Path: path}}, Archive: "file://" + filepath.Join(dir, "archive"),
 		Listen: "127.0.0.1:0", HTTP: "127.0.0.1:0", Logger: slog.New(slog.NewTextHandler(t.Output(), nil)),
 	}
-	go func() { done <- runTelling(ctx, cfg, func(n *Node) { told <- n }) }()
+	go func() { done <- run(ctx, cfg, func(n *Node) { told <- n }) }()
 	defer func() {
 		cancel()
 		if err := <-done; err != nil {
@@ -71,7 +71,7 @@ func TestRollbackWithASlowStore(t *testing.T) {
 	app.Insert(1)
 
 	var commits atomic.Int64
-	undo, err := n.archives.WrapStore(ctx, func(quick store.Store) store.Store { return patient{quick, &commits} })
+	undo, err := n.archives.WrapStore(ctx, func(quick store.Store) store.Store { return slowStore{quick, &commits} })
 	dbtest.Must(t, err)
 	stop, stopped := make(chan struct{}), make(chan struct{})
 	go func() {

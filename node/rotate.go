@@ -13,7 +13,7 @@ import (
 func (n *Node) RotateToken(ctx context.Context, r api.Rotate) (api.Rotated, error) {
 	if r.Cancel {
 		if err := n.cluster.Keys.CancelRotation(ctx); err != nil {
-			return api.Rotated{}, translate(err)
+			return api.Rotated{}, toAPIError(err)
 		}
 		return api.Rotated{KeyID: n.cluster.Token().KeyID(), Cancelled: true}, nil
 	}
@@ -26,7 +26,7 @@ func (n *Node) RotateToken(ctx context.Context, r api.Rotate) (api.Rotated, erro
 	}
 	keyID, err := n.cluster.Keys.RotateToken(ctx, next, r.Force)
 	if err != nil {
-		return api.Rotated{}, translate(err)
+		return api.Rotated{}, toAPIError(err)
 	}
 	return api.Rotated{KeyID: keyID, Left: n.leftBehind(keyID)}, nil
 }

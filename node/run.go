@@ -52,13 +52,13 @@ import (
 //
 // One process may run several nodes, but they must not share a data directory or a database file.
 func Run(ctx context.Context, cfg Config) error {
-	return runTelling(ctx, cfg, func(*Node) {})
+	return run(ctx, cfg, func(*Node) {})
 }
 
 // run implements [Run]. It calls onServing with the node when the node starts serving, and with nil when it
 // stops. If the cluster has dropped the node, run rejoins with a new Node, so onServing may be called
 // repeatedly.
-func runTelling(ctx context.Context, cfg Config, tell func(*Node)) (err error) {
+func run(ctx context.Context, cfg Config, onServing func(*Node)) (err error) {
 	if cfg, err = cfg.WithDefaults(); err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func runTelling(ctx context.Context, cfg Config, tell func(*Node)) (err error) {
 		return err
 	}
 	for {
-		err := oneLife(ctx, &cfg, tell)
+		err := runMember(ctx, &cfg, onServing)
 		if !errors.Is(err, cluster.ErrDropped) || ctx.Err() != nil {
 			return err
 		}
@@ -82,26 +82,26 @@ func runTelling(ctx context.Context, cfg Config, tell func(*Node)) (err error) {
 
 // runMember runs the node for as long as it remains the same cluster member. It copies reloaded settings
 // back into cfg for the next call.
-func oneLife(ctx context.Context, cfg *Config, tell func(*Node)) (err error) {
+func runMember(ctx context.Context, cfg *Config, onServing func(*Node)) (err error) {
 	n, err := open(ctx, *cfg)
 	if err != nil {
 		return err
 	}
 	defer func() {
-		n.reloaded(cfg)
+		n.copyReloaded(cfg)
 		err = errors.Join(err, n.close())
 	}()
-	if err := n.enter(ctx); err != nil {
+	if err := n.enterCluster(ctx); err != nil {
 		return err
 	}
-	defer tell(nil)
-	return n.serve(ctx, func() { tell(n) })
+	defer onServing(nil)
+	return n.serve(ctx, func() { onServing(n) })
 }
 
 // open opens the state in the data directory and creates the node's components. It does not touch any
 // database yet.
 func open(ctx context.Context, cfg Config) (_ *Node, err error) {
-	n := &Node{cfg: cfg, log: cfg.Logger, movers: status.NewMovers()}
+	n := &Node{cfg: cfg, log: cfg.Logger, dirty: status.NewMovers()}
 	n.http = &httpEndpoints{Config: &n.cfg, Logger: n.log}
 	n.shared = &dbfile.Shared{
 		Quarantined: make(chan struct{}, 1), Logger: cfg.Logger, Clock: clock.New(), Gate: dbfile.NewGate(),
@@ -124,7 +124,7 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 			err = errors.Join(err, n.close())
 		}
 	}()
-	if err := n.http.ListenAnyPort(); err != nil {
+	if err := n.http.listenAnyPort(); err != nil {
 		return nil, err
 	}
 	n.vote = voter.New(&n.cfg)
@@ -137,19 +137,19 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 		ArchivedRecovery: func(ctx context.Context) (cluster.ArchivedRecovery, error) {
 			return n.archives.ArchivedRecovery(ctx) // called only during cluster.Run, after n.archives is set
 		},
-		DataDir: cfg.DataDir, Name: cfg.Name, Listen: cfg.Listen, Advertise: cfg.Advertise, HTTPAddr: n.http.URL(),
+		DataDir: cfg.DataDir, Name: cfg.Name, Listen: cfg.Listen, Advertise: cfg.Advertise, HTTPAddr: n.http.advertisedURL(),
 		Token: ready.Token, Peers: cfg.Peers, Timing: ready.Timing, Nonvoter: cfg.Nonvoter, Witness: cfg.Witness,
 		Priority: cfg.Priority, NoPromote: cfg.NoPromote, Version: cfg.Version, Logger: cfg.Logger,
 		LeaseTiming: func(epoch uint64, deadline time.Duration, timing lease.Timing) {
 			n.shared.Guard.LeaseTiming(epoch, deadline, timing)
 		}, // called only during cluster.Run, after the guard is set
-		Observe: n.changedRole, Rekeyed: n.tokensChanged,
+		Observe: n.onRoleChange, Rekeyed: n.tokensChanged,
 		CloseIdle: func() { n.proxies.CloseIdle(); n.sql.CloseIdle() }, Restartable: []string{role.ProtocolNATS},
 	})
 	if err != nil {
 		return nil, err
 	}
-	if err := n.http.Open(); err != nil {
+	if err := n.http.open(); err != nil {
 		return nil, err
 	}
 	if n.shared.Events, err = events.Open(events.Options{Path: filepath.Join(cfg.DataDir, "events.jsonl"), Node: cfg.Name,
@@ -164,7 +164,7 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	if err := n.registry.Scan(); err != nil { // scan first, so that a renamed file is not expected at its old path
 		return nil, err
 	}
-	n.metrics = n.openMetrics()
+	n.metrics = n.newMetrics()
 	if n.shared.TXLog, err = txlog.Open(filepath.Join(cfg.DataDir, "log"), txlog.Options{
 		Logger: cfg.Logger, SegmentSize: cfg.LogBytes / 16,
 		Synced: func(took time.Duration) { n.metrics.LogSync.Observe(took.Seconds()) },
@@ -184,7 +184,7 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 
 // assemble creates, in dependency order, the components that have no resources to open.
 func (n *Node) assemble(seals *sealed.Keys) {
-	n.databases = catalog.NewDatabases(&n.cfg, n.cluster, n.registry, n.shared, n.metrics, n.movers.Add)
+	n.databases = catalog.NewDatabases(&n.cfg, n.cluster, n.registry, n.shared, n.metrics, n.dirty.Add)
 	n.registry.File = func(name string) string { return n.cluster.State().Files[name] }
 	n.disks = disk.New(n.databases.Dirs)
 	n.roles = role.New(n.databases, n.disks)
@@ -194,11 +194,11 @@ func (n *Node) assemble(seals *sealed.Keys) {
 	n.proxies = app.NewProxies(n.roles, n.Sync, n.app.Writes)
 	n.sql = sql.New(n.roles, n, n.cfg.Worker)
 	n.stream = replication.NewLink(&n.cfg, n.cluster, n.log)
-	n.following = replication.NewFollower(n.roles, n.archives.FindSeed, n.stream)
-	n.verifier = verify.New(n.roles, n.following)
+	n.follower = replication.NewFollower(n.roles, n.archives.FindSeed, n.stream)
+	n.verifier = verify.New(n.roles, n.follower)
 	n.overviews = status.NewOverviews(n.roles, n.archives)
-	n.heartbeats = replication.NewHeartbeats(n.roles, n.stream, n.following)
-	n.confirmer = replication.NewSyncer(n.roles, n.heartbeats, n.following)
+	n.heartbeats = replication.NewHeartbeats(n.roles, n.stream, n.follower)
+	n.confirmer = replication.NewSyncer(n.roles, n.heartbeats, n.follower)
 	n.feeds = cdc.New(n.roles, n.confirmer)
 	n.others = &replication.Peers{Roles: n.roles}
 	n.initial = initial.New(n.roles)
@@ -206,10 +206,10 @@ func (n *Node) assemble(seals *sealed.Keys) {
 
 // enterCluster joins or bootstraps a cluster if this node is not a member yet, and then registers the
 // node's RPC handlers.
-func (n *Node) enter(ctx context.Context) (err error) {
-	n.tellBeginning()
+func (n *Node) enterCluster(ctx context.Context) (err error) {
+	n.logStartup()
 	if n.cluster.Fresh() {
-		if err := n.http.PortsFree(); err != nil {
+		if err := n.http.checkPortsFree(); err != nil {
 			return err
 		}
 		if len(n.cfg.Peers) > 0 {
@@ -220,7 +220,7 @@ func (n *Node) enter(ctx context.Context) (err error) {
 				}
 			}()
 		}
-		peers, begin := n.cluster.RejoinPeers(), false
+		peers, bootstrap := n.cluster.RejoinPeers(), false
 		if peers != nil { // a rejoining node may have been a sole voter, which leaves its databases unfenced
 			closing, cancel := context.WithTimeout(ctx, catalog.FenceWait)
 			if err := n.databases.Fence(closing); err != nil {
@@ -232,7 +232,7 @@ func (n *Node) enter(ctx context.Context) (err error) {
 			peers = n.cfg.Peers
 			if n.cfg.Expect > 0 {
 				var err error
-				if begin, err = n.cluster.Found(ctx, peers, n.cfg.Expect); err == nil && begin {
+				if bootstrap, err = n.cluster.Found(ctx, peers, n.cfg.Expect); err == nil && bootstrap {
 					err = n.initial.Expect(n.cfg.Expect)
 				}
 				if err != nil {
@@ -240,7 +240,7 @@ func (n *Node) enter(ctx context.Context) (err error) {
 				}
 			}
 		}
-		if len(peers) > 0 && !begin {
+		if len(peers) > 0 && !bootstrap {
 			if err := n.cluster.Join(ctx, peers); err != nil {
 				return err
 			}
@@ -257,11 +257,11 @@ func (n *Node) enter(ctx context.Context) (err error) {
 		return err
 	}
 	n.shared.Gate.Promise(walstream.Epoch(n.cluster.Promised())) // a promise made before a restart still holds
-	return n.handle()
+	return n.registerHandlers()
 }
 
 // registerHandlers registers the handlers for data-path requests from other nodes.
-func (n *Node) handle() error {
+func (n *Node) registerHandlers() error {
 	pulls, err := pull.NewServer(pull.ServerConfig{Log: n.shared.TXLog, Snapshot: n.pullSnapshot, Logger: n.log})
 	if err != nil {
 		return err
@@ -275,8 +275,8 @@ func (n *Node) handle() error {
 	n.cluster.Server.Handle(replication.MethodDrill, replication.NewDriller(n.roles, n.CaughtUp).HandleDrill)
 	n.cluster.Server.Handle(replication.MethodCommitted, n.confirmer.HandleCommitted)
 	n.cluster.Server.Handle(replication.MethodOverview, n.overviews.Answer)
-	n.cluster.Server.Handle(replication.MethodReseed, n.following.HandleReseed)
-	n.cluster.Server.Handle(replication.MethodLookupChecksum, n.following.HandleLookupChecksum)
+	n.cluster.Server.Handle(replication.MethodReseed, n.follower.HandleReseed)
+	n.cluster.Server.Handle(replication.MethodLookupChecksum, n.follower.HandleLookupChecksum)
 	n.cluster.Server.Handle(archiving.MethodTestRestore, n.archives.HandleTestRestore)
 	n.cluster.Server.Handle(archiving.MethodVerdict, n.archives.HandleVerdict)
 	n.cluster.Handle(role.ProtocolPull, func(conn net.Conn, from string) {
@@ -291,48 +291,48 @@ func (n *Node) handle() error {
 // serve runs the node's roles, HTTP API and background tasks until ctx is done, and then shuts them down in
 // order. It calls onServing once the listeners are open.
 func (n *Node) serve(ctx context.Context, began func()) error {
-	listener, secure, err := n.http.Serve()
+	listener, secure, err := n.http.startListening()
 	if err != nil {
 		return err
 	}
-	fronts, err := n.proxies.Open(ctx)
+	proxyServers, err := n.proxies.Open(ctx)
 	if err != nil {
 		return errors.Join(err, listener.Close())
 	}
 	server := api.New(api.Config{Backend: n, Metrics: n.metrics.Handler(), Tokens: n.tokens, Events: n.shared.Events,
 		Changes: n, Page: web.Handler(), Logger: n.log,
 		Access: &n.http.Access, SQL: n.sql, TLS: secure})
-	defer n.guarded()()
-	defer n.runHooks()()
+	defer n.startGuard()()
+	defer n.startHooks()()
 	began()
-	life, end := context.WithCancel(context.WithoutCancel(ctx))
+	runCtx, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
-	group, life := errgroup.WithContext(life)
-	group.Go(func() error { return server.Run(life, listener) })
+	group, runCtx := errgroup.WithContext(runCtx)
+	group.Go(func() error { return server.Run(runCtx, listener) })
 	// The proxies have their own context so that, on shutdown, they finish their requests while the node still
 	// knows which member is primary.
-	clients, closeDoors := context.WithCancel(life)
-	defer closeDoors()
-	var doors sync.WaitGroup
-	for _, front := range fronts {
-		doors.Add(1)
+	proxyCtx, stopProxies := context.WithCancel(runCtx)
+	defer stopProxies()
+	var proxiesDone sync.WaitGroup
+	for _, serveProxy := range proxyServers {
+		proxiesDone.Add(1)
 		group.Go(func() error {
-			defer doors.Done()
-			return front(clients)
+			defer proxiesDone.Done()
+			return serveProxy(proxyCtx)
 		})
 	}
-	group.Go(func() error { return n.sql.Run(life) })
-	group.Go(func() error { return n.reloads(life) })
-	group.Go(func() error { return n.watcher().Run(life) })
-	group.Go(func() error { return n.tellReady(life) })
-	group.Go(func() error { return n.disks.Run(life) })
-	group.Go(func() error { return n.archives.WatchPrimary(life) })
+	group.Go(func() error { return n.sql.Run(runCtx) })
+	group.Go(func() error { return n.reloadLoop(runCtx) })
+	group.Go(func() error { return n.newWatcher().Run(runCtx) })
+	group.Go(func() error { return n.logWhenReady(runCtx) })
+	group.Go(func() error { return n.disks.Run(runCtx) })
+	group.Go(func() error { return n.archives.WatchPrimary(runCtx) })
 	if !n.cfg.Witness {
-		n.keepDatabases(life, group)
+		n.startDatabaseTasks(runCtx, group)
 	}
 	group.Go(func() error {
 		defer end()
-		err := n.cluster.Run(life, n.data())
+		err := n.cluster.Run(runCtx, n.clusterData())
 		if errors.Is(err, cluster.ErrRemoved) {
 			n.log.Info("this node is no member any more and stops: its copies stay read-only until they are released with lsnode release PATH; to join again, begin with an empty data dir")
 			return nil
@@ -341,52 +341,52 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 	})
 	ctx, leave := context.WithCancel(ctx)
 	defer leave()
-	endApp := n.app.Run(leave)
-	left := make(chan error, 1)
+	stopApp := n.app.Run(leave)
+	handoverErr := make(chan error, 1)
 	stop := context.AfterFunc(ctx, func() {
 		began := time.Now()
-		n.stopping.Store(&began)
+		n.stopStarted.Store(&began)
 		if n.cfg.Exec != "" {
-			n.proxies.Spare(life)
+			n.proxies.Spare(runCtx)
 		}
-		_ = endApp() // the second call below returns the error
-		left <- n.handOver()
-		closeDoors()
-		doors.Wait()
+		_ = stopApp() // the second call below returns the error
+		handoverErr <- n.handOverBeforeStop()
+		stopProxies()
+		proxiesDone.Wait()
 		end()
 	})
 	err = group.Wait()
 	if !stop() {
-		err = errors.Join(err, <-left)
+		err = errors.Join(err, <-handoverErr)
 	}
-	return errors.Join(err, n.leftOpen(), endApp())
+	return errors.Join(err, n.checkFenced(), stopApp())
 }
 
 // startDatabaseTasks starts the background tasks that every node except a witness runs, in any role.
-func (n *Node) keepDatabases(life context.Context, group *errgroup.Group) {
-	if applications := extension.NewSockets(n, n.databases, n.log); n.cfg.Extension {
-		applications.Reconcile(life) // open the sockets before the application starts
-		group.Go(func() error { return applications.Run(life) })
+func (n *Node) startDatabaseTasks(ctx context.Context, group *errgroup.Group) {
+	if sockets := extension.NewSockets(n, n.databases, n.log); n.cfg.Extension {
+		sockets.Reconcile(ctx) // open the sockets before the application starts
+		group.Go(func() error { return sockets.Run(ctx) })
 	} else {
-		applications.RemoveAll()
+		sockets.RemoveAll()
 	}
-	group.Go(func() error { return n.shared.Watcher.Run(life) })
-	group.Go(func() error { return n.upkeep(life) })
-	group.Go(func() error { return n.databases.WatchQuarantine(life) })
-	group.Go(func() error { return n.databases.NameFiles(life) })
-	group.Go(func() error { return n.movers.Run(life, n.shared.Events) })
-	group.Go(func() error { return n.feeds.Run(life) })
-	group.Go(func() error { return n.feeds.Send(life) })
-	group.Go(func() error { return n.recordKept(life) })
-	group.Go(func() error { return n.overviews.KeepLag(life) })
-	group.Go(func() error { return n.overviews.KeepRestorable(life) })
-	group.Go(func() error { return n.archives.RenewProofs(life) })
-	group.Go(func() error { n.vote.ApplyConfig(life); return nil })
+	group.Go(func() error { return n.shared.Watcher.Run(ctx) })
+	group.Go(func() error { return n.housekeeping(ctx) })
+	group.Go(func() error { return n.databases.WatchQuarantine(ctx) })
+	group.Go(func() error { return n.databases.NameFiles(ctx) })
+	group.Go(func() error { return n.dirty.Run(ctx, n.shared.Events) })
+	group.Go(func() error { return n.feeds.Run(ctx) })
+	group.Go(func() error { return n.feeds.Send(ctx) })
+	group.Go(func() error { return n.reportQuarantined(ctx) })
+	group.Go(func() error { return n.overviews.KeepLag(ctx) })
+	group.Go(func() error { return n.overviews.KeepRestorable(ctx) })
+	group.Go(func() error { return n.archives.RenewProofs(ctx) })
+	group.Go(func() error { n.vote.ApplyConfig(ctx); return nil })
 	if n.cfg.AuditInterval > 0 {
-		group.Go(func() error { return n.verifier.Audit(life) })
+		group.Go(func() error { return n.verifier.Audit(ctx) })
 	}
 	if n.cfg.DBDir != "" {
-		group.Go(func() error { return n.registry.Watch(life, n.log) })
+		group.Go(func() error { return n.registry.Watch(ctx, n.log) })
 	}
 }
 

@@ -23,7 +23,7 @@ import (
 )
 
 // testNode is a complete node that runs in the test process.
-type running struct {
+type testNode struct {
 	t    *testing.T
 	url  string
 	stop func()
@@ -31,7 +31,7 @@ type running struct {
 }
 
 // start runs a node until its stop function is called or the test ends.
-func start(t *testing.T, cfg Config) *running {
+func start(t *testing.T, cfg Config) *testNode {
 	t.Helper()
 	cfg.Listen, cfg.HTTP = "127.0.0.1:0", "127.0.0.1:0"
 	cfg.Logger = slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelError}))
@@ -39,13 +39,13 @@ func start(t *testing.T, cfg Config) *running {
 }
 
 // startWith is like start but uses the addresses and logger in cfg.
-func startWith(t *testing.T, cfg Config) *running {
+func startWith(t *testing.T, cfg Config) *testNode {
 	t.Helper()
 	dbtest.Must(t, durable.Remove(filepath.Join(cfg.DataDir, "http.json"))) // left by an earlier run
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
-	r := &running{t: t}
-	go func() { done <- runTelling(ctx, cfg, r.node.Store) }()
+	r := &testNode{t: t}
+	go func() { done <- run(ctx, cfg, r.node.Store) }()
 	stopped := false
 	r.stop = func() {
 		if stopped {
@@ -64,7 +64,7 @@ func startWith(t *testing.T, cfg Config) *running {
 		}
 	}
 	t.Cleanup(r.stop)
-	r.until("address", func() bool {
+	r.waitFor("address", func() bool {
 		select {
 		case err := <-done:
 			stopped = true
@@ -79,17 +79,17 @@ func startWith(t *testing.T, cfg Config) *running {
 }
 
 // startPrimary bootstraps a cluster in dir with the node n1 and the database app.
-func startPrimary(t *testing.T, dir string) (n1 *running, path string) {
+func startPrimary(t *testing.T, dir string) (n1 *testNode, path string) {
 	t.Helper()
 	path = filepath.Join(dir, "app.db")
 	dbtest.CreateTable(t, path)
 	n1 = start(t, Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Path: path}}})
-	n1.until("a term as primary", func() bool { return n1.metric(`lsnode_database_state{database="app",state="primary"}`) == 1 })
+	n1.waitFor("a term as primary", func() bool { return n1.metric(`lsnode_database_state{database="app",state="primary"}`) == 1 })
 	return n1, path
 }
 
 // startNonvoter starts the nonvoter n2 and joins it to n1. The data directories are dir/n1 and dir/n2.
-func startNonvoter(t *testing.T, dir string, n1 *running) *running {
+func startNonvoter(t *testing.T, dir string, n1 *testNode) *testNode {
 	t.Helper()
 	token, err := os.ReadFile(filepath.Join(dir, "n1", "cluster.token"))
 	dbtest.Must(t, err)
@@ -98,7 +98,7 @@ func startNonvoter(t *testing.T, dir string, n1 *running) *running {
 	})
 }
 
-func (r *running) until(what string, is func() bool) {
+func (r *testNode) waitFor(what string, is func() bool) {
 	r.t.Helper()
 	for end := time.Now().Add(dbtest.Soon); !is(); time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(end) {
@@ -109,7 +109,7 @@ func (r *running) until(what string, is func() bool) {
 
 // get returns the response body for path regardless of the status code, or the error text if the request
 // fails.
-func (r *running) get(path string) string {
+func (r *testNode) get(path string) string {
 	r.t.Helper()
 	response, err := http.Get(r.url + path)
 	if err != nil {
@@ -122,7 +122,7 @@ func (r *running) get(path string) string {
 }
 
 // metric returns the value of a sample, or -1 if the sample is absent.
-func (r *running) metric(sample string) float64 {
+func (r *testNode) metric(sample string) float64 {
 	r.t.Helper()
 	for line := range strings.Lines(r.get("/metrics")) {
 		if name, text, ok := strings.Cut(strings.TrimSpace(line), " "); ok && name == sample {
@@ -140,19 +140,19 @@ func TestMetricsAreCounted(t *testing.T) {
 	dir := t.TempDir()
 	n1, path := startPrimary(t, dir)
 	n2 := startNonvoter(t, dir, n1)
-	n2.until("stream", func() bool { return n2.metric(`lsnode_database_state{database="app",state="streaming"}`) == 1 })
+	n2.waitFor("stream", func() bool { return n2.metric(`lsnode_database_state{database="app",state="streaming"}`) == 1 })
 	app := dbtest.NewApplication(t, path)
 	for row := range 20 {
 		app.Insert(row)
 	}
-	n2.until("rows", func() bool { return n2.metric(`lsnode_database_txid{database="app"}`) == 21 })
-	for _, n := range []*running{n1, n2} { // the follower rejects the request, which does not count as a failed sync
+	n2.waitFor("rows", func() bool { return n2.metric(`lsnode_database_txid{database="app"}`) == 21 })
+	for _, n := range []*testNode{n1, n2} { // the follower rejects the request, which does not count as a failed sync
 		response, err := http.Post(n.url+"/v1/databases/app/sync?timeout=5s", "", nil)
 		dbtest.Must(t, err)
 		dbtest.Must(t, response.Body.Close())
 	}
 	for _, want := range []struct {
-		n        *running
+		n        *testNode
 		sample   string
 		min, max float64
 	}{
@@ -185,7 +185,7 @@ func TestMetricsAreCounted(t *testing.T) {
 		{n2, `lsnode_follower_txid{database="app",follower="n2"}`, -1, -1}, // only the primary exports this
 	} {
 		var got float64
-		want.n.until(want.sample, func() bool {
+		want.n.waitFor(want.sample, func() bool {
 			got = want.n.metric(want.sample)
 			return got >= want.min || got > want.max
 		})
@@ -196,7 +196,7 @@ func TestMetricsAreCounted(t *testing.T) {
 }
 
 // peer returns the node's node-to-node address.
-func (r *running) peer() string {
+func (r *testNode) peer() string {
 	r.t.Helper()
 	_, rest, _ := strings.Cut(r.get("/v1/status"), `"address":"`)
 	address, _, _ := strings.Cut(rest, `"`)
@@ -215,16 +215,16 @@ func TestFilesAppear(t *testing.T) {
 		return n.metric(`lsnode_database_state{database="`+name+`",state="`+state+`"}`) == 1
 	}
 	dbtest.CreateTable(t, filepath.Join(watched, "first.db"))
-	n.until("first", func() bool { return state("first", "primary") })
+	n.waitFor("first", func() bool { return state("first", "primary") })
 	dbtest.Must(t, os.WriteFile(filepath.Join(watched, "letter.db"), []byte(strings.Repeat("Dear Sir or Madam, ", 500)), 0o644))
-	n.until("letter", func() bool { return state("letter", "refused") })
+	n.waitFor("letter", func() bool { return state("letter", "refused") })
 	dbtest.CreateTable(t, filepath.Join(watched, "second.sqlite"))
-	n.until("second", func() bool { return state("second", "primary") })
+	n.waitFor("second", func() bool { return state("second", "primary") })
 	if !state("first", "primary") {
 		t.Error("the first database was disturbed")
 	}
 	dbtest.SQLite(t, filepath.Join(watched, "first.db"), "INSERT INTO t VALUES(1)")
-	n.until("commit", func() bool { return n.metric(`lsnode_database_txid{database="first"}`) == 2 })
+	n.waitFor("commit", func() bool { return n.metric(`lsnode_database_txid{database="first"}`) == 2 })
 	if status := n.get("/v1/status"); !strings.Contains(status, "it is not a SQLite database") {
 		t.Errorf("no reason in %s", status)
 	}
@@ -253,7 +253,7 @@ func TestRunRefusesAtOnce(t *testing.T) {
 
 // A socket is created next to a database only with --extension. Starting without the flag removes the old
 // socket.
-func TestSocketsAreAskedFor(t *testing.T) {
+func TestSocketsRequireExtension(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	path := filepath.Join(dir, "app.db")
@@ -262,7 +262,7 @@ func TestSocketsAreAskedFor(t *testing.T) {
 	for _, wanted := range []bool{false, true, false} {
 		cfg.Extension = wanted
 		r := start(t, cfg)
-		r.until("a socket or none", func() bool {
+		r.waitFor("a socket or none", func() bool {
 			_, err := os.Lstat(extension.SocketPath(path))
 			return r.state("app") == api.StatePrimary && (err == nil) == wanted
 		})

@@ -15,7 +15,7 @@ func TestSQLAtOlderPrimary(t *testing.T) {
 	dir := t.TempDir()
 	n1, _ := startPrimary(t, dir)
 	n2 := startNonvoter(t, dir, n1)
-	n2.until("a copy", func() bool { return n2.state("app") == api.StateStreaming })
+	n2.waitFor("a copy", func() bool { return n2.state("app") == api.StateStreaming })
 	n1.node.Load().cluster.Mux.Handle(sql.Protocol, nil) // simulate a version without the SQL protocol
 	_, err := n2.node.Load().SQL(t.Context(), api.SQLRequest{
 		Database: "app", Write: true, Pipeline: []byte(`{"requests":[{"type":"execute","stmt":{"sql":"INSERT INTO t VALUES(1)"}}]}`),

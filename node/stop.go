@@ -17,70 +17,70 @@ import (
 
 const (
 	// stepDownBudget limits how long a graceful shutdown tries to hand over.
-	stopWait = 8 * time.Second
+	stepDownBudget = 8 * time.Second
 	// unreachableTimeout is how long a shutdown tries to hand over if no other voter responds. It is short
 	// because all nodes may be stopping together.
-	stopAlone = 1500 * time.Millisecond
+	unreachableTimeout = 1500 * time.Millisecond
 	// tailTimeout limits the wait for the last commits to reach a quorum.
-	tailWait = time.Second
+	tailTimeout = time.Second
 	// shutdownBudget limits the whole shutdown. Service managers are configured to wait 30 s.
-	stopWithin = 24 * time.Second
+	shutdownBudget = 24 * time.Second
 )
 
 // hookTimeLeft returns the time available to the hooks, which run last during shutdown: the rest of
 // shutdownBudget, but at least one second and at most stepDownBudget.
-func (n *Node) stopLeft() time.Duration {
-	left := stopWithin
-	if began := n.stopping.Load(); began != nil {
+func (n *Node) hookTimeLeft() time.Duration {
+	left := shutdownBudget
+	if began := n.stopStarted.Load(); began != nil {
 		left -= time.Since(*began)
 	}
-	return min(max(left, time.Second), stopWait)
+	return min(max(left, time.Second), stepDownBudget)
 }
 
 // handoverTimeLeft returns the rest of stepDownBudget, or zero if the node is not shutting down.
-func (n *Node) handLeft() time.Duration {
-	if began := n.stopping.Load(); began != nil {
-		return stopWait - time.Since(*began)
+func (n *Node) handoverTimeLeft() time.Duration {
+	if began := n.stopStarted.Load(); began != nil {
+		return stepDownBudget - time.Since(*began)
 	}
 	return 0
 }
 
 // fenceTimeout returns how long to wait for open write transactions at the end of a term. It shrinks when a
 // shutdown has used most of its budget, to leave time for the remaining steps.
-func (n *Node) closeLeft() time.Duration {
-	began := n.stopping.Load()
+func (n *Node) fenceTimeout() time.Duration {
+	began := n.stopStarted.Load()
 	if began == nil {
 		return catalog.FenceWait
 	}
-	return min(max(stopWithin-4*time.Second-time.Since(*began), time.Second), catalog.FenceWait)
+	return min(max(shutdownBudget-4*time.Second-time.Since(*began), time.Second), catalog.FenceWait)
 }
 
 // handOverBeforeStop tries to make another node primary before this one stops. If that fails, it logs and
 // archives the remaining commits and fences the databases; a sole voter only archives them. It returns an
 // error if some commits did not reach a quorum or the archive.
-func (n *Node) handOver() error {
+func (n *Node) handOverBeforeStop() error {
 	if n.cluster.Role() != cluster.RolePrimary {
 		return nil
 	}
 	if n.cluster.SoleVoter() {
-		return n.archives.FlushOnShutdown(n.handLeft())
+		return n.archives.FlushOnShutdown(n.handoverTimeLeft())
 	}
-	why := errors.New("failover is paused: no node is primary until this one is back, or lsnode resume")
+	cause := errors.New("failover is paused: no node is primary until this one is back, or lsnode resume")
 	if n.cluster.State().Paused == nil {
-		if why = n.handOverToAny(); why == nil {
+		if cause = n.handOverToAny(); cause == nil {
 			return nil
 		}
 	}
-	n.log.Warn("stopping without having handed over: the others elect a primary when the lease has ended", "error", why)
-	left, err := n.closeAlone()
+	n.log.Warn("stopping without having handed over: the others elect a primary when the lease has ended", "error", cause)
+	tailErr, err := n.fenceWithoutHandover()
 	if err != nil {
 		n.log.Warn("close the databases before the end", "error", err) // fencing is retried when the term ends
-		if left == nil && n.cluster.Role() == cluster.RolePrimary {
-			left = fmt.Errorf("it is not known whether the others have the last commits: %w", err)
+		if tailErr == nil && n.cluster.Role() == cluster.RolePrimary {
+			tailErr = fmt.Errorf("it is not known whether the others have the last commits: %w", err)
 		}
 	}
-	if left != nil {
-		return fmt.Errorf("hand over before the end: %w; %w", why, left)
+	if tailErr != nil {
+		return fmt.Errorf("hand over before the end: %w; %w", cause, tailErr)
 	}
 	return nil
 }
@@ -88,13 +88,13 @@ func (n *Node) handOver() error {
 // handOverToAny retries the step-down until another node is primary or the time is up. The first node
 // chosen may be stopping as well.
 func (n *Node) handOverToAny() error {
-	ctx, cancel := context.WithTimeout(context.Background(), stopWait)
+	ctx, cancel := context.WithTimeout(context.Background(), stepDownBudget)
 	defer cancel()
 	wait := backoff.MinDelay
 	for began := time.Now(); ; wait = backoff.Wait(ctx, wait) {
 		err := n.cluster.StepDown(ctx)
 		alone := errors.Is(err, cluster.ErrUnreachable) && !errors.Is(err, cluster.ErrNotCaughtUp) &&
-			time.Since(began) > stopAlone
+			time.Since(began) > unreachableTimeout
 		if err == nil || alone || ctx.Err() != nil || n.cluster.Role() != cluster.RolePrimary {
 			return err
 		}
@@ -103,12 +103,12 @@ func (n *Node) handOverToAny() error {
 
 // fenceWithoutHandover captures the last commits, sends them to the reachable nodes and the archive, and
 // fences all databases. tailErr describes commits that did not reach a quorum or the archive.
-func (n *Node) closeAlone() (left, err error) {
+func (n *Node) fenceWithoutHandover() (tailErr, err error) {
 	r := n.roles.Session()
 	if r == nil {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), handoverWait)
+	ctx, cancel := context.WithTimeout(context.Background(), handoverTimeout)
 	defer cancel()
 	r.Leaving.Store(true)
 	n.sql.Drain(ctx)
@@ -120,22 +120,22 @@ func (n *Node) closeAlone() (left, err error) {
 		return nil, errors.Join(err, h.Undo(r.Valid))
 	}
 	if behind := n.replicateTail(ctx, r); len(behind) > 0 {
-		left = fmt.Errorf("the last commits of %s are on this node alone: start it again before the others go on without them",
+		tailErr = fmt.Errorf("the last commits of %s are on this node alone: start it again before the others go on without them",
 			strings.Join(behind, ", "))
 	} else {
-		left = n.archives.FlushOnShutdown(n.handLeft())
+		tailErr = n.archives.FlushOnShutdown(n.handoverTimeLeft())
 	}
 	r.HandingOver.Store(true)
 	// a new timeout, since the steps above may have used up ctx
-	closing, stop := context.WithTimeout(context.Background(), handoverWait)
+	closing, stop := context.WithTimeout(context.Background(), handoverTimeout)
 	defer stop()
-	return left, h.Fence(closing, left == nil)
+	return tailErr, h.Fence(closing, tailErr == nil)
 }
 
 // replicateTail waits up to tailTimeout for a quorum to have every logged commit. It returns the databases
 // for which that did not happen.
 func (n *Node) replicateTail(ctx context.Context, r *role.Session) (behind []string) {
-	ctx, cancel := context.WithTimeout(ctx, tailWait)
+	ctx, cancel := context.WithTimeout(ctx, tailTimeout)
 	defer cancel()
 	for name, pos := range n.heartbeats.Ends().Positions {
 		r.Barrier.MarkDurable(n.cluster.Self(), map[string]walstream.Position{name: pos})

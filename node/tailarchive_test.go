@@ -12,7 +12,7 @@ import (
 )
 
 // wantArchived restores the newest state from the archive and checks its rows.
-func (k *kept) wantArchived(rows string) {
+func (k *testArchive) wantArchived(rows string) {
 	k.t.Helper()
 	plan, err := restore.NewSource(k.store, "app").Plan(k.t.Context(), restore.Target{})
 	dbtest.Must(k.t, err)
@@ -22,12 +22,12 @@ func (k *kept) wantArchived(rows string) {
 	dbtest.WantRows(k.t, path, rows)
 }
 
-func (k *kept) client(n *running) *api.Client {
+func (k *testArchive) client(n *testNode) *api.Client {
 	return &api.Client{Address: strings.TrimPrefix(n.url, "http://"), Token: k.token.Reveal()}
 }
 
 // slowPolicy has intervals so long that no scheduled archiving happens during a test.
-var rarely = ArchivePolicy{Segment: 20 * time.Minute, Compaction: []time.Duration{time.Hour}}
+var slowPolicy = ArchivePolicy{Segment: 20 * time.Minute, Compaction: []time.Duration{time.Hour}}
 
 // A host's disk may be deleted with its container. A primary that stops without a successor therefore
 // archives its last commits first, regardless of the archive interval.
@@ -35,12 +35,12 @@ func TestStopArchivesTail(t *testing.T) {
 	t.Parallel()
 	t.Run("of a lone node", func(t *testing.T) {
 		t.Parallel()
-		k := newKept(t)
+		k := newTestArchive(t)
 		cfg := k.config()
-		cfg.ArchivePolicy = rarely
+		cfg.ArchivePolicy = slowPolicy
 		dbtest.CreateTable(t, cfg.Databases[0].Path)
 		n := start(t, cfg)
-		n.until("a term as primary", func() bool { return n.state("app") == api.StatePrimary })
+		n.waitFor("a term as primary", func() bool { return n.state("app") == api.StatePrimary })
 		dbtest.SQLite(t, cfg.Databases[0].Path, "INSERT INTO t VALUES(1)")
 		if synced, err := k.client(n).SyncArchived(t.Context(), "app", dbtest.Soon); err != nil || !synced.Archived {
 			t.Fatalf("sync to the archive: %+v, %v", synced, err)
@@ -52,12 +52,12 @@ func TestStopArchivesTail(t *testing.T) {
 	})
 	t.Run("while failover is paused", func(t *testing.T) {
 		t.Parallel()
-		k := newKept(t)
-		var nodes []*running
+		k := newTestArchive(t)
+		var nodes []*testNode
 		var first Config
 		for _, name := range []string{"n1", "n2", "n3"} {
 			cfg := k.config()
-			cfg.Name, cfg.ArchivePolicy, cfg.Timing = name, rarely, "wan"
+			cfg.Name, cfg.ArchivePolicy, cfg.Timing = name, slowPolicy, "wan"
 			if len(nodes) == 0 {
 				first = cfg
 				dbtest.CreateTable(t, first.Databases[0].Path)
@@ -65,10 +65,10 @@ func TestStopArchivesTail(t *testing.T) {
 				cfg.Peers = []string{nodes[0].peer()}
 			}
 			nodes = append(nodes, start(t, cfg))
-			nodes[0].until("a term as primary", func() bool { return nodes[0].state("app") == api.StatePrimary })
+			nodes[0].waitFor("a term as primary", func() bool { return nodes[0].state("app") == api.StatePrimary })
 		}
 		for _, n := range nodes[1:] {
-			n.until("a copy", func() bool { return n.state("app") == api.StateStreaming })
+			n.waitFor("a copy", func() bool { return n.state("app") == api.StateStreaming })
 		}
 		dbtest.Must(t, k.client(nodes[0]).Pause(t.Context(), dbtest.Soon))
 		dbtest.SQLite(t, first.Databases[0].Path, "INSERT INTO t VALUES(1)")

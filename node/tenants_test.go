@@ -19,7 +19,7 @@ func TestReplicaTakesSome(t *testing.T) {
 		dbtest.CreateTable(t, filepath.Join(cfg.DBDir, tenant, "app.db"))
 	}
 	first := start(t, cfg)
-	first.until("a term as primary", func() bool {
+	first.waitFor("a term as primary", func() bool {
 		return first.state("eu--app") == api.StatePrimary && first.state("us--app") == api.StatePrimary
 	})
 	token, err := os.ReadFile(filepath.Join(cfg.DataDir, "cluster.token"))
@@ -28,8 +28,8 @@ func TestReplicaTakesSome(t *testing.T) {
 	cfg.Nonvoter, cfg.Take, cfg.Token, cfg.Peers = true, []string{"eu--*"}, strings.TrimSpace(string(token)), []string{first.peer()}
 	dbtest.Must(t, os.Mkdir(cfg.DBDir, 0o755))
 	replica := start(t, cfg)
-	replica.until("copy", func() bool { return replica.state("eu--app") == api.StateStreaming })
-	replica.until("ready", func() bool { return strings.Contains(replica.get("/readyz"), "ready") })
+	replica.waitFor("copy", func() bool { return replica.state("eu--app") == api.StateStreaming })
+	replica.waitFor("ready", func() bool { return strings.Contains(replica.get("/readyz"), "ready") })
 	if got, want := dbtest.Rows(t, filepath.Join(cfg.DBDir, "eu", "app.db")), dbtest.Rows(t, filepath.Join(dir, "db1", "eu", "app.db")); got != want {
 		t.Errorf("the copy has %q, want %q", got, want)
 	}
@@ -46,7 +46,7 @@ func TestReplicaTakesSome(t *testing.T) {
 }
 
 // openFilesUnder counts this process's open descriptors for each file under dir, keyed by relative path.
-func openBelow(t *testing.T, dir string) map[string]int {
+func openFilesUnder(t *testing.T, dir string) map[string]int {
 	t.Helper()
 	links, err := filepath.Glob("/proc/self/fd/*")
 	dbtest.Must(t, err)
@@ -70,13 +70,13 @@ func TestOpenFilesAtRest(t *testing.T) {
 	}
 	n := start(t, cfg)
 	for _, name := range names {
-		n.until(name, func() bool { return n.state(name) == api.StatePrimary })
+		n.waitFor(name, func() bool { return n.state(name) == api.StatePrimary })
 	}
-	n.until("three open files for each", func() bool {
+	n.waitFor("three open files for each", func() bool {
 		open := 0
-		for _, count := range openBelow(t, cfg.DBDir) {
+		for _, count := range openFilesUnder(t, cfg.DBDir) {
 			open += count
 		}
-		return open == 3*len(names) && len(openBelow(t, filepath.Join(cfg.DataDir, "state"))) == 0
+		return open == 3*len(names) && len(openFilesUnder(t, filepath.Join(cfg.DataDir, "state"))) == 0
 	})
 }

@@ -23,34 +23,34 @@ import (
 
 // trio is a cluster of three voters in the test process. Each runs the same application behind its proxy.
 type trio struct {
-	t     *testing.T // the current subtest
-	whole *testing.T
-	dir   string
-	token string
-	nodes []*trioNode
+	t      *testing.T // the current subtest
+	parent *testing.T
+	dir    string
+	token  string
+	nodes  []*trioNode
 }
 
 type trioNode struct {
-	*running
-	cfg   Config
-	path  string // database file
-	front string // proxy address
+	*testNode
+	cfg       Config
+	path      string // database file
+	proxyAddr string // proxy address
 }
 
 // newTrio starts the three nodes. They use WAN timing so that a short stall on a busy machine does not
 // cause a failover.
 func newTrio(t *testing.T) *trio {
 	t.Helper()
-	w := &trio{t: t, whole: t, dir: t.TempDir()}
+	w := &trio{t: t, parent: t, dir: t.TempDir()}
 	for i := range 3 {
 		n := &trioNode{path: filepath.Join(w.dir, fmt.Sprintf("app%d", i+1), "app.db")}
 		dbtest.Must(t, os.MkdirAll(filepath.Dir(n.path), 0o755))
 		app := httptest.NewServer(http.HandlerFunc(n.serve))
 		t.Cleanup(app.Close)
-		n.front = freeAddress(t)
+		n.proxyAddr = freeAddress(t)
 		n.cfg = Config{
 			Name: fmt.Sprintf("n%d", i+1), DataDir: filepath.Join(w.dir, fmt.Sprintf("n%d", i+1)),
-			Databases: []Database{{Name: "app", Path: n.path}}, Proxies: []proxy.Route{{Listen: n.front, Target: strings.TrimPrefix(app.URL, "http://")}},
+			Databases: []Database{{Name: "app", Path: n.path}}, Proxies: []proxy.Route{{Listen: n.proxyAddr, Target: strings.TrimPrefix(app.URL, "http://")}},
 			AuditInterval: -1, Embedded: true, Token: w.token, Timing: "wan", ProxyRules: proxy.Rules{Hold: dbtest.Soon},
 		}
 		if i == 0 {
@@ -58,25 +58,25 @@ func newTrio(t *testing.T) *trio {
 		} else {
 			n.cfg.Peers = []string{w.nodes[0].peer()}
 		}
-		n.running = start(t, n.cfg)
+		n.testNode = start(t, n.cfg)
 		w.nodes = append(w.nodes, n)
 		if i == 0 {
-			n.until("a term as primary", func() bool { return n.state("app") == api.StatePrimary })
+			n.waitFor("a term as primary", func() bool { return n.state("app") == api.StatePrimary })
 			token, err := os.ReadFile(filepath.Join(n.cfg.DataDir, "cluster.token"))
 			dbtest.Must(t, err)
 			w.token = strings.TrimSpace(string(token))
 		}
 	}
-	w.settled()
+	w.waitStable()
 	return w
 }
 
 // subtest runs test once the cluster is stable. The test must leave all nodes running.
-func (w *trio) part(name string, test func(t *testing.T, w *trio)) {
-	w.whole.Run(name, func(t *testing.T) {
+func (w *trio) subtest(name string, test func(t *testing.T, w *trio)) {
+	w.parent.Run(name, func(t *testing.T) {
 		w.setT(t)
-		defer w.setT(w.whole)
-		w.settled()
+		defer w.setT(w.parent)
+		w.waitStable()
 		test(t, w)
 	})
 }
@@ -91,7 +91,7 @@ func (w *trio) setT(t *testing.T) {
 // restart starts a node that was stopped.
 func (w *trio) restart(n *trioNode) {
 	w.t.Helper()
-	n.running = start(w.whole, n.cfg)
+	n.testNode = start(w.parent, n.cfg)
 	n.t = w.t
 }
 
@@ -124,13 +124,13 @@ func (n *trioNode) serve(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintln(w, n.cfg.Name, rows)
 }
 
-func (r *running) status() (st api.Status) {
+func (r *testNode) status() (st api.Status) {
 	r.t.Helper()
 	_ = json.Unmarshal([]byte(r.get("/v1/status")), &st) // st stays empty if the node does not respond
 	return st
 }
 
-func (r *running) database(name string) api.Database {
+func (r *testNode) database(name string) api.Database {
 	for _, db := range r.status().Databases {
 		if db.Name == name {
 			return db
@@ -139,13 +139,13 @@ func (r *running) database(name string) api.Database {
 	return api.Database{}
 }
 
-func (r *running) state(name string) api.State { return r.database(name).State }
+func (r *testNode) state(name string) api.State { return r.database(name).State }
 
 // waitStable waits until every node sees three voters and a primary, and serves the database.
-func (w *trio) settled() {
+func (w *trio) waitStable() {
 	w.t.Helper()
 	for _, n := range w.nodes {
-		n.until("a voter that serves", func() bool {
+		n.waitFor("a voter that serves", func() bool {
 			st := n.status()
 			voters := 0
 			for _, m := range st.Nodes {
@@ -161,7 +161,7 @@ func (w *trio) settled() {
 // primary waits for a primary other than except[0], if given, and returns it.
 func (w *trio) primary(except ...*trioNode) (found *trioNode) {
 	w.t.Helper()
-	w.nodes[0].until("a primary", func() bool {
+	w.nodes[0].waitFor("a primary", func() bool {
 		for _, n := range w.nodes {
 			if len(except) > 0 && n == except[0] {
 				continue
@@ -194,13 +194,13 @@ func (w *trio) client(n *trioNode) *api.Client {
 func TestTrio(t *testing.T) {
 	t.Parallel()
 	w := newTrio(t)
-	w.part("proxies through switchover", proxiesThroughSwitchover)
-	w.part("proxy holds without primary", proxyHoldsWithoutPrimary)
-	w.part("pause shows", pauseShows)
-	w.part("register while running", registerWhileRunning)
-	w.part("reseed follower", reseedFollower)
-	w.part("page of the primary's file changed", pageChanged)
-	w.part("file of the primary displaced", fileDisplaced)
+	w.subtest("proxies through switchover", proxiesThroughSwitchover)
+	w.subtest("proxy holds without primary", proxyHoldsWithoutPrimary)
+	w.subtest("pause shows", pauseIsReported)
+	w.subtest("register while running", registerWhileRunning)
+	w.subtest("reseed follower", reseedFollower)
+	w.subtest("page of the primary's file changed", pageChanged)
+	w.subtest("file of the primary displaced", fileDisplaced)
 }
 
 // browser sends requests to the nodes' proxies in turn, and checks that the row count never decreases.
@@ -222,7 +222,7 @@ func (b *browser) visit(turn int) {
 	if turn%4 == 0 {
 		method = http.MethodPost
 	}
-	r, err := http.NewRequest(method, "http://"+n.front, nil)
+	r, err := http.NewRequest(method, "http://"+n.proxyAddr, nil)
 	if err != nil {
 		b.failed = append(b.failed, err.Error())
 		return
@@ -277,15 +277,15 @@ func proxiesThroughSwitchover(t *testing.T, w *trio) {
 		before := old.metric(fences)
 		_, err := w.client(old).Switchover(t.Context(), "", 20*time.Second)
 		dbtest.Must(t, err)
-		old.until("a count of the fence", func() bool { return old.metric(fences) == before+1 })
-		w.settled()
+		old.waitFor("a count of the fence", func() bool { return old.metric(fences) == before+1 })
+		w.waitStable()
 	}
 	old := w.primary()
 	down.Store(old)
 	old.stop()
 	next := w.primary(old)
 	rows := next.database("app").TXID
-	next.until("writes", func() bool { return next.database("app").TXID > rows })
+	next.waitFor("writes", func() bool { return next.database("app").TXID > rows })
 	over.Store(true)
 	wg.Wait()
 	w.restart(old)
@@ -313,12 +313,12 @@ func proxyHoldsWithoutPrimary(t *testing.T, w *trio) {
 	follower, other := w.others(old)[0], w.others(old)[1]
 	dbtest.Must(t, w.client(follower).Pause(t.Context(), 20*time.Second))
 	old.stop()
-	follower.until("no primary", func() bool {
+	follower.waitFor("no primary", func() bool {
 		return follower.status().Role != api.RolePrimary && other.status().Role != api.RolePrimary
 	})
 	done := make(chan string, 1)
 	go func() {
-		answer, err := http.Post("http://"+follower.front, "", nil)
+		answer, err := http.Post("http://"+follower.proxyAddr, "", nil)
 		if err != nil {
 			done <- err.Error()
 			return

@@ -20,7 +20,7 @@ type witness struct{ *Node }
 var _ cluster.Data = witness{}
 
 // clusterData returns the [cluster.Data] implementation for this node.
-func (n *Node) data() cluster.Data {
+func (n *Node) clusterData() cluster.Data {
 	if n.cfg.Witness {
 		return witness{n}
 	}
@@ -56,7 +56,7 @@ func (witness) Follow(ctx context.Context, _ cluster.FollowerTerm) error {
 func (witness) NoPromote() bool { return true }
 
 // eventRole returns the role name to use in events. A witness always reports the witness role.
-func (n *Node) roleEvent(r cluster.Role) string {
+func (n *Node) eventRole(r cluster.Role) string {
 	if n.cfg.Witness {
 		return string(api.RoleWitness)
 	}
@@ -66,23 +66,23 @@ func (n *Node) roleEvent(r cluster.Role) string {
 // checkEnoughReplicas returns an error if a sync cannot succeed because too few of the voters that store
 // databases are responding to form a quorum. have lists the voters that already have the commit. It returns
 // nil if the sync may still succeed.
-func (n *Node) errFewCopies(silent func(id string) bool, have, voters []string) error {
+func (n *Node) checkEnoughReplicas(silent func(id string) bool, have, voters []string) error {
 	s := n.cluster.State()
 	keepers := s.Keepers(voters)
 	if len(keepers) == len(voters) {
 		return nil // all voters store databases, so losing a quorum soon ends the term anyway
 	}
-	var away []string
+	var unreachable []string
 	for _, id := range keepers {
 		if id != n.cluster.Self() && !slices.Contains(have, id) && silent(id) {
-			away = append(away, s.Nodes[id].Name)
+			unreachable = append(unreachable, s.Nodes[id].Name)
 		}
 	}
-	if len(keepers)-len(away) > len(voters)/2 || len(away) == 0 {
+	if len(keepers)-len(unreachable) > len(voters)/2 || len(unreachable) == 0 {
 		return nil
 	}
-	slices.Sort(away)
-	names := strings.Join(away, " and ")
+	slices.Sort(unreachable)
+	names := strings.Join(unreachable, " and ")
 	return fmt.Errorf("%w: %s does not answer, and the witness keeps none; what was committed is on this host and goes to %s when that is back: "+
-		"start it, or, if it is gone for good, take it out with lsnode remove %s", api.ErrFewCopies, names, names, away[0])
+		"start it, or, if it is gone for good, take it out with lsnode remove %s", api.ErrFewCopies, names, names, unreachable[0])
 }

@@ -18,13 +18,13 @@ import (
 )
 
 // databasePollInterval is how often a waiting request checks whether a database has been opened or closed.
-const maintainLook = 10 * time.Millisecond
+const databasePollInterval = 10 * time.Millisecond
 
 // Pause implements [api.Maintenance].
-func (n *Node) Pause(ctx context.Context) error { return translate(n.cluster.Pause(ctx)) }
+func (n *Node) Pause(ctx context.Context) error { return toAPIError(n.cluster.Pause(ctx)) }
 
 // Resume implements [api.Maintenance].
-func (n *Node) Resume(ctx context.Context) error { return translate(n.cluster.Resume(ctx)) }
+func (n *Node) Resume(ctx context.Context) error { return toAPIError(n.cluster.Resume(ctx)) }
 
 // pauseStatus returns who paused failover and when, or nil if failover is not paused.
 func (n *Node) pauseStatus() *api.Pause {
@@ -45,11 +45,11 @@ func (n *Node) Register(ctx context.Context, name, path string) (err error) {
 		return fmt.Errorf("register %s: %w: %q is no file on this node's host: give its whole path", name, api.ErrRefused,
 			path)
 	}
-	again := n.cluster.State().IsUnregistered(name)
-	if n.databases.Known(name) != nil && !again {
+	wasUnregistered := n.cluster.State().IsUnregistered(name)
+	if n.databases.Known(name) != nil && !wasUnregistered {
 		return fmt.Errorf("register %s: %w: a database of this name is registered already", name, api.ErrRefused)
 	}
-	if again {
+	if wasUnregistered {
 		if err := n.others.CheckCanReregister(ctx, name, r.Epoch); err != nil {
 			return fmt.Errorf("register %s: %w", name, err)
 		}
@@ -63,9 +63,9 @@ func (n *Node) Register(ctx context.Context, name, path string) (err error) {
 			err = errors.Join(err, n.registry.Forget(name))
 		}
 	}()
-	if again {
-		if err := n.goOn(ctx, name); err != nil {
-			return fmt.Errorf("register %s: %w", name, translate(err))
+	if wasUnregistered {
+		if err := n.reregister(ctx, name); err != nil {
+			return fmt.Errorf("register %s: %w", name, toAPIError(err))
 		}
 		defer func() {
 			if err != nil {
@@ -81,7 +81,7 @@ func (n *Node) Register(ctx context.Context, name, path string) (err error) {
 // reregister registers a previously unregistered database. The database continues from its log, and adopts
 // the current file if applications could have written to it. It is deliberately not recorded as starting in
 // this term: the next primary would then consider every existing replica to be off the timeline.
-func (n *Node) goOn(ctx context.Context, name string) error {
+func (n *Node) reregister(ctx context.Context, name string) error {
 	if d := n.databases.Peek(name); d != nil {
 		if err := d.AcceptCurrentFile(ctx); err != nil {
 			return err
@@ -96,7 +96,7 @@ func (n *Node) goOn(ctx context.Context, name string) error {
 // awaitCaptured blocks until a database is being captured. It returns an error if the database is refused
 // or has not been created, or if the term or ctx ends.
 func (n *Node) awaitCaptured(ctx context.Context, r *role.Session, name, path string) error {
-	tick := time.NewTicker(maintainLook)
+	tick := time.NewTicker(databasePollInterval)
 	defer tick.Stop()
 	for {
 		if d := n.databases.Known(name); d != nil {
@@ -129,10 +129,10 @@ func (n *Node) Unregister(ctx context.Context, name string) error {
 		return fmt.Errorf("unregister %s: %w", name, err)
 	}
 	if err := n.cluster.RemoveDatabase(ctx, name); err != nil {
-		return fmt.Errorf("unregister %s: %w", name, translate(err))
+		return fmt.Errorf("unregister %s: %w", name, toAPIError(err))
 	}
 	for n.databases.Known(name) != nil {
-		if !backoff.Sleep(ctx, maintainLook) {
+		if !backoff.Sleep(ctx, databasePollInterval) {
 			return fmt.Errorf("unregister %s: it is, and wait until it is closed here: %w", name, ctx.Err())
 		}
 	}
@@ -146,8 +146,8 @@ func (n *Node) Reseed(ctx context.Context, node string) error {
 		return fmt.Errorf("%w: %s", api.ErrUnknownNode, node)
 	}
 	if err := n.cluster.Call(ctx, m.ID, replication.MethodReseed, struct{}{}, nil); err != nil {
-		if answer, ok := errors.AsType[*rpc.Error](err); ok {
-			return fmt.Errorf("%s: %w: %s", m.Name, api.ErrRefused, answer.Message)
+		if rpcErr, ok := errors.AsType[*rpc.Error](err); ok {
+			return fmt.Errorf("%s: %w: %s", m.Name, api.ErrRefused, rpcErr.Message)
 		}
 		return fmt.Errorf("ask %s: %w", m.Name, err)
 	}

@@ -18,13 +18,13 @@ import (
 )
 
 // While failover is paused, no node takes over from a stopped primary, and every node reports the pause.
-func pauseShows(t *testing.T, w *trio) {
+func pauseIsReported(t *testing.T, w *trio) {
 	old := w.primary()
 	others := w.others(old)
 	dbtest.Must(t, w.client(others[0]).Pause(t.Context(), 10*time.Second))
 	epoch := others[0].status().Epoch
 	old.stop()
-	others[0].until("an election that makes no primary", func() bool { return max(others[0].status().Epoch, others[1].status().Epoch) > epoch })
+	others[0].waitFor("an election that makes no primary", func() bool { return max(others[0].status().Epoch, others[1].status().Epoch) > epoch })
 	for _, n := range others {
 		if st := n.status(); st.Paused == nil || st.Paused.By != others[0].cfg.Name || st.Role == api.RolePrimary || n.metric("lsnode_paused") != 1 {
 			t.Errorf("%s: %+v", n.cfg.Name, st)
@@ -53,10 +53,10 @@ func readonly(t *testing.T, path string) bool {
 	return err != nil
 }
 
-func (w *trio) everywhere(what, name string, is func(api.Database) bool) {
+func (w *trio) awaitOnAll(what, name string, is func(api.Database) bool) {
 	w.t.Helper()
 	for _, n := range w.nodes {
-		n.until(what, func() bool { return is(n.database(name)) })
+		n.waitFor(what, func() bool { return is(n.database(name)) })
 	}
 }
 
@@ -78,19 +78,19 @@ func registerWhileRunning(t *testing.T, w *trio) {
 		t.Error("a follower has registered it")
 	}
 	dbtest.Must(t, c.Register(ctx, "more", file, wait))
-	w.everywhere("the new database", "more", served)
+	w.awaitOnAll("the new database", "more", served)
 	if readonly(t, file) {
 		t.Error("it can't be written")
 	}
 	paths := map[*trioNode]string{}
 	for _, n := range w.nodes {
-		n.until("the row", func() bool {
+		n.waitFor("the row", func() bool {
 			return n.database("more").TXID == primary.database("more").TXID && n.database("more").LagTXIDs == 0
 		})
 		paths[n] = n.database("more").Path
 	}
 	dbtest.Must(t, c.Unregister(ctx, "more", wait))
-	w.everywhere("its end", "more", gone)
+	w.awaitOnAll("its end", "more", gone)
 	for n, path := range paths {
 		if !readonly(t, path) {
 			t.Errorf("%s: what is replicated no more can be written", n.cfg.Name)
@@ -102,17 +102,17 @@ func registerWhileRunning(t *testing.T, w *trio) {
 	follower := w.others(primary)[0]
 	follower.stop()
 	w.restart(follower)
-	w.settled()
-	w.everywhere("its end", "more", gone)
+	w.waitStable()
+	w.awaitOnAll("its end", "more", gone)
 
 	dbtest.Must(t, c.Register(ctx, "more", file, wait))
-	w.everywhere("it again", "more", served)
+	w.awaitOnAll("it again", "more", served)
 	before := primary.database("more").TXID
 	if readonly(t, file) {
 		t.Error("it can't be written again")
 	}
-	w.everywhere("the next row", "more", func(db api.Database) bool { return db.TXID > before })
-	w.equal(paths)
+	w.awaitOnAll("the next row", "more", func(db api.Database) bool { return db.TXID > before })
+	w.wantEqualRows(paths)
 
 	// The database can be registered again in a later term on another node, but not while an application still
 	// uses the released file.
@@ -121,8 +121,8 @@ func registerWhileRunning(t *testing.T, w *trio) {
 	_, err := c.Switchover(ctx, "", wait)
 	dbtest.Must(t, err)
 	heir := w.primary(primary)
-	w.settled()
-	w.everywhere("its end", "more", gone)
+	w.waitStable()
+	w.awaitOnAll("its end", "more", gone)
 	if readonly(t, file) {
 		t.Error("what was released can't be written after a switchover")
 	}
@@ -133,17 +133,17 @@ func registerWhileRunning(t *testing.T, w *trio) {
 		_ = os.Remove(file + suffix)
 	}
 	dbtest.Must(t, w.client(heir).Register(ctx, "more", paths[heir], wait))
-	w.everywhere("it on another primary", "more", served)
+	w.awaitOnAll("it on another primary", "more", served)
 	before = heir.database("more").TXID
 	if readonly(t, paths[heir]) || !readonly(t, file) {
 		t.Error("the primary's can't be written, or another can")
 	}
-	w.everywhere("the row of another primary", "more", func(db api.Database) bool { return db.TXID > before })
-	w.equal(paths)
+	w.awaitOnAll("the row of another primary", "more", func(db api.Database) bool { return db.TXID > before })
+	w.wantEqualRows(paths)
 }
 
 // wantEqualRows checks that all replicas of a database have the same rows.
-func (w *trio) equal(paths map[*trioNode]string) {
+func (w *trio) wantEqualRows(paths map[*trioNode]string) {
 	w.t.Helper()
 	want := ""
 	for n, path := range paths {
@@ -190,7 +190,7 @@ func TestUnregisteredInSpiteOfFlags(t *testing.T) {
 	dbtest.CreateTable(t, path)
 	cfg := Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Path: path}}, AuditInterval: -1, Embedded: true}
 	n := start(t, cfg)
-	n.until("a term as primary", func() bool { return n.state("app") == api.StatePrimary })
+	n.waitFor("a term as primary", func() bool { return n.state("app") == api.StatePrimary })
 	token, err := os.ReadFile(filepath.Join(cfg.DataDir, "cluster.token"))
 	dbtest.Must(t, err)
 	client := func() *api.Client {
@@ -198,14 +198,14 @@ func TestUnregisteredInSpiteOfFlags(t *testing.T) {
 	}
 	dbtest.Must(t, client().Unregister(t.Context(), "app", 10*time.Second))
 	for range 2 {
-		n.until("a term as primary", func() bool { return n.status().Role == api.RolePrimary })
+		n.waitFor("a term as primary", func() bool { return n.status().Role == api.RolePrimary })
 		if db := n.database("app"); db.State != "" || !readonly(t, path) {
 			t.Errorf("%+v", db)
 		}
 		n.stop()
 		n = start(t, cfg)
 	}
-	n.until("a term as primary", func() bool { return n.status().Role == api.RolePrimary })
+	n.waitFor("a term as primary", func() bool { return n.status().Role == api.RolePrimary })
 	dbtest.Must(t, client().Register(t.Context(), "app", path, 10*time.Second))
 	if readonly(t, path) {
 		t.Error("it can't be written again")

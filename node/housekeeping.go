@@ -15,22 +15,22 @@ import (
 // housekeepingInterval is how often database statistics are refreshed and the log is trimmed. The
 // statistics of an idle database are refreshed only once every idleStatsRounds intervals.
 const (
-	upkeepInterval = time.Second
-	restingFigures = 30
+	housekeepingInterval = time.Second
+	idleStatsRounds      = 30
 )
 
 // housekeeping periodically refreshes the WAL statistics, syncs the log and trims it to its size limit,
 // until ctx is done.
-func (n *Node) upkeep(ctx context.Context) error {
+func (n *Node) housekeeping(ctx context.Context) error {
 	var moves uint64
 	var movedAt time.Time
-	for round := 0; backoff.SleepAligned(ctx, upkeepInterval); round++ {
+	for round := 0; backoff.SleepAligned(ctx, housekeepingInterval); round++ {
 		if now := n.shared.TXLog.Moves(); now != moves {
 			moves, movedAt = now, time.Now()
 		}
 		busy := time.Since(movedAt) < dbfile.ActivityWindow
 		for i, d := range n.databases.All() {
-			if busy && d.RecentlyActive() || (i+round)%restingFigures == 0 {
+			if busy && d.RecentlyActive() || (i+round)%idleStatsRounds == 0 {
 				d.RefreshStats()
 			}
 		}

@@ -17,7 +17,7 @@ import (
 var errGuardFenced = errors.New("the guard has closed the databases to writers: this node had not renewed its lease in time")
 
 // guardPollInterval is how often a primary checks whether its guard has fenced the databases.
-const guardLook = 200 * time.Millisecond
+const guardPollInterval = 200 * time.Millisecond
 
 // openGuard sets up the state that this node shares with its guard. If that fails, the node runs without a
 // guard.
@@ -44,11 +44,11 @@ func (n *Node) openGuard() {
 
 // startGuard runs the guard until the returned function is called. Call that function only after the
 // databases are fenced.
-func (n *Node) guarded() (end func()) {
+func (n *Node) startGuard() (end func()) {
 	if n.shared.Guard == nil {
 		return func() {}
 	}
-	return background(func(ctx context.Context) { _ = n.shared.Guard.Run(ctx) }, n.tellGuard)
+	return background(func(ctx context.Context) { _ = n.shared.Guard.Run(ctx) }, n.updateGuardVoters)
 }
 
 // background runs each loop in its own goroutine. The returned function cancels the loops and waits for
@@ -67,7 +67,7 @@ func background(loops ...func(context.Context)) (end func()) {
 
 // updateGuardVoters keeps the guard's list of voters up to date, so that the guard can notify them after
 // fencing.
-func (n *Node) tellGuard(ctx context.Context) {
+func (n *Node) updateGuardVoters(ctx context.Context) {
 	for {
 		changed := n.cluster.Changed()
 		if err := n.shared.Guard.Voters(n.cluster.Peers()); err != nil {
@@ -83,9 +83,9 @@ func (n *Node) tellGuard(ctx context.Context) {
 
 // watchGuard blocks until the guard has fenced in this epoch and returns errGuardFenced. It returns nil if
 // ctx is done first.
-func (n *Node) heedGuard(ctx context.Context, epoch uint64) error {
+func (n *Node) watchGuard(ctx context.Context, epoch uint64) error {
 	for !n.shared.Guard.Fenced(epoch) {
-		if !backoff.SleepAligned(ctx, guardLook) {
+		if !backoff.SleepAligned(ctx, guardPollInterval) {
 			return nil
 		}
 	}

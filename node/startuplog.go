@@ -11,7 +11,7 @@ import (
 )
 
 // logStartup logs whether this node resumes, joins a cluster or bootstraps one.
-func (n *Node) tellBeginning() {
+func (n *Node) logStartup() {
 	switch {
 	case !n.cluster.Fresh():
 		n.log.Info("starting: this node goes on as a member of its cluster", "node", n.cfg.Name, "data_dir", n.cfg.DataDir)
@@ -24,13 +24,13 @@ func (n *Node) tellBeginning() {
 
 // logWhenReady waits until the node has settled into its role and logs the URL of its status page. If the
 // node is the only member and is not embedded, it also logs the command with which another host can join.
-func (n *Node) tellReady(ctx context.Context) error {
+func (n *Node) logWhenReady(ctx context.Context) error {
 	for wait := backoff.MinDelay; !n.settled(); {
 		if wait = backoff.Wait(ctx, wait); ctx.Err() != nil {
 			return nil
 		}
 	}
-	page := n.http.Reachable(n.cluster.Address())
+	page := n.http.browserAddress(n.cluster.Address())
 	scheme := "http://"
 	if n.cfg.HTTPCert != "" {
 		scheme = "https://"

@@ -13,19 +13,19 @@ import (
 )
 
 // newMetrics creates this node's metrics.
-func (n *Node) openMetrics() *metrics.Metrics {
+func (n *Node) newMetrics() *metrics.Metrics {
 	return metrics.New(metrics.Sources{
 		Version:   n.cfg.Version,
 		Status:    func() api.Status { return n.Status(context.Background()) },
-		Lease:     func() float64 { return remaining(n.roles.Lease(), n.cluster.SoleVoter) },
-		Followers: n.followers,
+		Lease:     func() float64 { return leaseRemaining(n.roles.Lease(), n.cluster.SoleVoter) },
+		Followers: n.followerPositions,
 		LogBytes:  func() int64 { return directoryBytes(filepath.Join(n.cfg.DataDir, "log")) },
 	})
 }
 
 // followerPositions returns each follower's position and lag in each database. It returns nil unless this
 // node is the primary.
-func (n *Node) followers() (all []metrics.Follower) {
+func (n *Node) followerPositions() (all []metrics.Follower) {
 	if n.roles.Current() != cluster.RolePrimary {
 		return nil
 	}
@@ -46,7 +46,7 @@ func (n *Node) followers() (all []metrics.Follower) {
 
 // leaseRemaining returns the number of seconds for which the lease still allows writes. A sole voter's
 // valid lease never expires.
-func remaining(lease *cluster.Lease, sole func() bool) float64 {
+func leaseRemaining(lease *cluster.Lease, sole func() bool) float64 {
 	switch {
 	case lease == nil || !lease.Valid():
 		return 0

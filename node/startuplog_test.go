@@ -13,18 +13,18 @@ import (
 )
 
 // syncBuffer is a buffer that is safe for concurrent use.
-type lines struct {
+type syncBuffer struct {
 	mu  sync.Mutex
 	buf bytes.Buffer
 }
 
-func (l *lines) Write(b []byte) (int, error) {
+func (l *syncBuffer) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.buf.Write(b)
 }
 
-func (l *lines) String() string {
+func (l *syncBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.buf.String()
@@ -33,7 +33,7 @@ func (l *lines) String() string {
 // On a first start without a database, the node logs that it bootstraps, that it waits for the application,
 // and how to add a host. It logs no warning and does not repeat the waiting message.
 func TestFirstStartExplainsItself(t *testing.T) {
-	var log lines
+	var log syncBuffer
 	dir := t.TempDir()
 	path := filepath.Join(dir, "app.db")
 	r := startWith(t, Config{
@@ -41,7 +41,7 @@ func TestFirstStartExplainsItself(t *testing.T) {
 		Logger: slog.New(slog.NewTextHandler(&log, nil)),
 	})
 	for _, want := range []string{"begins a cluster", "waiting for the application to make its database", "msg=ready", "page=" + r.url + "/", "lsnode join --name n2"} {
-		r.until(want, func() bool { return strings.Contains(log.String(), want) })
+		r.waitFor(want, func() bool { return strings.Contains(log.String(), want) })
 	}
 	if got := log.String(); strings.Contains(got, "level=WARN") {
 		t.Errorf("it warns:\n%s", got)
@@ -53,7 +53,7 @@ func TestFirstStartExplainsItself(t *testing.T) {
 		t.Errorf("the database is %q", got)
 	}
 	dbtest.CreateTable(t, path)
-	r.until("database", func() bool { return strings.Contains(r.get("/readyz"), "ready") })
+	r.waitFor("database", func() bool { return strings.Contains(r.get("/readyz"), "ready") })
 	if got := log.String(); strings.Count(got, "waiting for the application") != 1 {
 		t.Errorf("it says again and again that it waits:\n%s", got)
 	}

@@ -13,12 +13,12 @@ import (
 
 // announceTerm waits until the databases are writable and queues the promote hook. It then adds to the
 // term's failover record when the databases became writable and when the first commit occurred.
-func (n *Node) tellTerm(ctx context.Context, r *role.Session, stopped time.Time) {
+func (n *Node) announceTerm(ctx context.Context, r *role.Session, stopped time.Time) {
 	began := time.Now()
 	if !n.databases.AwaitWritable(ctx) {
 		return
 	}
-	n.tellPromoted(uint64(r.Epoch))
+	n.queuePromoteHook(uint64(r.Epoch))
 	o := state.Opened{Epoch: uint64(r.Epoch), Opened: began}
 	for _, d := range n.databases.All() {
 		if at := d.OpenedAt.Load(); at != nil && at.After(o.Opened) {
@@ -28,15 +28,15 @@ func (n *Node) tellTerm(ctx context.Context, r *role.Session, stopped time.Time)
 	if !stopped.IsZero() {
 		o.OutageMS = float64(o.Opened.Sub(stopped).Microseconds()) / 1000
 	}
-	n.record(ctx, o)
+	n.recordOpened(ctx, o)
 	select {
 	case <-r.First.Captured:
-		n.record(ctx, state.Opened{Epoch: uint64(r.Epoch), Wrote: r.First.At})
+		n.recordOpened(ctx, state.Opened{Epoch: uint64(r.Epoch), Wrote: r.First.At})
 	case <-ctx.Done():
 	}
 }
 
-func (n *Node) record(ctx context.Context, o state.Opened) {
+func (n *Node) recordOpened(ctx context.Context, o state.Opened) {
 	if err := n.cluster.RecordOpened(ctx, o); err != nil && ctx.Err() == nil {
 		n.log.Warn("record how this node became primary", "epoch", o.Epoch, "error", err)
 	}
@@ -45,20 +45,20 @@ func (n *Node) record(ctx context.Context, o state.Opened) {
 // reportQuarantined reports each local quarantine entry to the cluster, retrying until it succeeds. The
 // cluster adds the entry to the record of the failover that left those commits behind. It runs until ctx is
 // done.
-func (n *Node) recordKept(ctx context.Context) error {
-	told := map[string]bool{}
+func (n *Node) reportQuarantined(ctx context.Context) error {
+	reported := map[string]bool{}
 	for {
 		entries, _ := n.shared.Quarantine.List() // read errors are reported elsewhere
 		for _, e := range entries {
-			if told[e.ID] || n.roles.Primary() == "" {
+			if reported[e.ID] || n.roles.Primary() == "" {
 				continue
 			}
-			trying, cancel := context.WithTimeout(ctx, recordWait)
-			err := n.cluster.RecordQuarantined(trying, state.Quarantined{
+			attemptCtx, cancel := context.WithTimeout(ctx, reportTimeout)
+			err := n.cluster.RecordQuarantined(attemptCtx, state.Quarantined{
 				ID: e.ID, Database: e.Database, Epoch: e.Epoch, Commits: e.Commits(), Exact: e.Exact, Found: e.Found,
 			})
 			cancel()
-			if told[e.ID] = err == nil; err != nil && ctx.Err() == nil {
+			if reported[e.ID] = err == nil; err != nil && ctx.Err() == nil {
 				n.log.Debug("tell the cluster of commits in quarantine", "id", e.ID, "error", err)
 			}
 		}
@@ -66,13 +66,13 @@ func (n *Node) recordKept(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-n.shared.Quarantined:
-		case <-aligned.After(upkeepInterval):
+		case <-aligned.After(housekeepingInterval):
 		}
 	}
 }
 
 // reportTimeout limits one attempt to report a quarantine entry to the cluster.
-const recordWait = 5 * time.Second
+const reportTimeout = 5 * time.Second
 
 // History implements [api.Backend].
 func (n *Node) History(context.Context) api.History {

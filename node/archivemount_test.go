@@ -13,22 +13,22 @@ import (
 // reports the problem. It resumes archiving when the archive is back.
 func TestArchiveNotMounted(t *testing.T) {
 	t.Parallel()
-	k := newKept(t)
+	k := newTestArchive(t)
 	cfg := k.config()
 	path := cfg.Databases[0].Path
 	dbtest.CreateTable(t, path)
 	dbtest.SQLite(t, path, "INSERT INTO t VALUES(1)")
 	n := start(t, cfg)
-	n.until("a term as primary", func() bool { return n.state("app") == api.StatePrimary })
+	n.waitFor("a term as primary", func() bool { return n.state("app") == api.StatePrimary })
 	n.stop()
 	k.wantArchived("1")
 
 	dbtest.Must(t, os.Rename(k.dir, k.dir+"-disk"))
 	dbtest.Must(t, os.Mkdir(k.dir, 0o755))
 	n = start(t, cfg)
-	n.until("a term as primary", func() bool { return n.state("app") == api.StatePrimary })
+	n.waitFor("a term as primary", func() bool { return n.state("app") == api.StatePrimary })
 	dbtest.SQLite(t, path, "INSERT INTO t VALUES(2)")
-	n.until("word of it", func() bool { return strings.Contains(n.get("/v1/status"), "is its disk mounted?") })
+	n.waitFor("word of it", func() bool { return strings.Contains(n.get("/v1/status"), "is its disk mounted?") })
 	if left, err := os.ReadDir(k.dir); err != nil || len(left) > 0 {
 		t.Errorf("in the empty directory there is now %v, %v", left, err)
 	}

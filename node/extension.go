@@ -15,7 +15,7 @@ import (
 // earlier term of this node may have been lost since, so syncing the current content proves nothing about
 // it. The exception is a handover that left every commit durable on a quorum.
 func (n *Node) Confirm(ctx context.Context, name string, begun int64) (string, error) {
-	tick := time.NewTicker(maintainLook)
+	tick := time.NewTicker(databasePollInterval)
 	defer tick.Stop()
 	for {
 		synced, err := n.Sync(ctx, name)
@@ -25,15 +25,15 @@ func (n *Node) Confirm(ctx context.Context, name string, begun int64) (string, e
 		if err == nil {
 			return synced.Bookmark, nil
 		}
-		if d := n.databases.Known(name); d != nil && n.handed.Load() {
+		if d := n.databases.Known(name); d != nil && n.handedOver.Load() {
 			if end, ok := d.HandedSince(begun); ok {
 				return end.Bookmark(), nil
 			}
 		}
-		switch elsewhere := errors.Is(err, api.ErrNotPrimary); {
-		case elsewhere && n.roles.Primary() != "":
+		switch notPrimary := errors.Is(err, api.ErrNotPrimary); {
+		case notPrimary && n.roles.Primary() != "":
 			return "", fmt.Errorf("%w: %w", err, extension.ErrUnknowable)
-		case !elsewhere && !errors.Is(err, api.ErrNotServed):
+		case !notPrimary && !errors.Is(err, api.ErrNotServed):
 			return "", err
 		}
 		select {

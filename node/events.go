@@ -7,13 +7,13 @@ import (
 )
 
 // onRoleChange emits an event for a change of this node's role.
-func (n *Node) changedRole(c cluster.RoleChange) {
-	n.shared.Events.Add(events.Event{Type: events.Role, Role: n.roleEvent(c.Role), Was: n.roleEvent(c.Was), Epoch: c.Epoch,
+func (n *Node) onRoleChange(c cluster.RoleChange) {
+	n.shared.Events.Add(events.Event{Type: events.Role, Role: n.eventRole(c.Role), Was: n.eventRole(c.Was), Epoch: c.Epoch,
 		Reason: c.Reason})
 }
 
 // newWatcher returns a watcher that emits events for changes in the cluster.
-func (n *Node) watcher() *status.Watcher {
+func (n *Node) newWatcher() *status.Watcher {
 	return &status.Watcher{Cluster: n.cluster, Archives: n.archives, Events: n.shared.Events, Guard: n.guardStatus,
-		Primary: n.tellPrimary}
+		Primary: n.queuePrimaryChangeHook}
 }

@@ -15,13 +15,13 @@ import (
 )
 
 // testWebhook is a webhook that records the request bodies that it receives.
-type inbox struct {
+type testWebhook struct {
 	mu     sync.Mutex
 	bodies []string // guarded by mu
 	status int      // guarded by mu
 }
 
-func (i *inbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (i *testWebhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, _ := io.ReadAll(r.Body)
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -30,7 +30,7 @@ func (i *inbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // count returns the number of requests whose body contains text.
-func (i *inbox) with(text string) (n int) {
+func (i *testWebhook) count(text string) (n int) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	for _, body := range i.bodies {
@@ -41,7 +41,7 @@ func (i *inbox) with(text string) (n int) {
 	return n
 }
 
-func (i *inbox) answer(status int) {
+func (i *testWebhook) setStatus(status int) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.status = status
@@ -51,7 +51,7 @@ func (i *inbox) answer(status int) {
 // that responded with 410 Gone is retried after a configuration reload.
 func TestChangesAreSent(t *testing.T) {
 	t.Parallel()
-	in := &inbox{status: 200}
+	in := &testWebhook{status: 200}
 	server := httptest.NewServer(in)
 	t.Cleanup(server.Close)
 	dir, reload := t.TempDir(), make(chan Config)
@@ -61,7 +61,7 @@ func TestChangesAreSent(t *testing.T) {
 		Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Path: path}}, Changes: []string{"*"}, Reload: reload,
 		ChangesTo: []string{"crm=" + server.URL + "/hidden#secret=whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"},
 	}
-	receiver := func(r *running) api.ChangesReceiver {
+	receiver := func(r *testNode) api.ChangesReceiver {
 		var st api.Status
 		dbtest.Must(t, json.Unmarshal([]byte(r.get("/v1/status")), &st))
 		if len(st.Databases) != 1 || st.Databases[0].Changes == nil || len(st.Databases[0].Changes.Receivers) != 1 {
@@ -70,10 +70,10 @@ func TestChangesAreSent(t *testing.T) {
 		return st.Databases[0].Changes.Receivers[0]
 	}
 	n1 := start(t, cfg)
-	n1.until("a place", func() bool { return receiver(n1).ID != "" })
+	n1.waitFor("a place", func() bool { return receiver(n1).ID != "" })
 	dbtest.SQLite(t, path, "INSERT INTO t VALUES(4711)")
-	n1.until("a change", func() bool { return in.with(`"after":{"a":4711},"op":"c"`) == 1 })
-	n1.until("word of it", func() bool {
+	n1.waitFor("a change", func() bool { return in.count(`"after":{"a":4711},"op":"c"`) == 1 })
+	n1.waitFor("word of it", func() bool {
 		return n1.metric(`lsnode_changes_sent_txid{database="app",receiver="crm"}`) == n1.metric(`lsnode_database_txid{database="app"}`)
 	})
 	if r := receiver(n1); r.Name != "crm" || r.URL != server.URL || r.Error != "" || strings.Contains(n1.get("/v1/status"), "hidden") {
@@ -82,14 +82,14 @@ func TestChangesAreSent(t *testing.T) {
 	n1.stop()
 	dbtest.SQLite(t, path, "INSERT INTO t VALUES(4712)")
 	n1 = start(t, cfg)
-	n1.until("the next change", func() bool { return in.with(`"after":{"a":4712},"op":"c"`) == 1 })
-	if n := in.with(`"after":{"a":4711}`); n != 1 {
+	n1.waitFor("the next change", func() bool { return in.count(`"after":{"a":4712},"op":"c"`) == 1 })
+	if n := in.count(`"after":{"a":4711}`); n != 1 {
 		t.Errorf("the first one was sent %d times", n)
 	}
-	in.answer(410)
+	in.setStatus(410)
 	dbtest.SQLite(t, path, "INSERT INTO t VALUES(4713)")
-	n1.until("the end", func() bool { r := receiver(n1); return strings.Contains(r.Error, "410 Gone") && r.Since != "" })
-	in.answer(200)
+	n1.waitFor("the end", func() bool { r := receiver(n1); return strings.Contains(r.Error, "410 Gone") && r.Since != "" })
+	in.setStatus(200)
 	reload <- cfg
-	n1.until("a new beginning", func() bool { return in.with(`"after":{"a":4713}`) == 2 && receiver(n1).Error == "" })
+	n1.waitFor("a new beginning", func() bool { return in.count(`"after":{"a":4713}`) == 2 && receiver(n1).Error == "" })
 }

@@ -15,29 +15,29 @@ import (
 // A node that starts with the archive and token of a running cluster does not bootstrap it again: it fails
 // with the address to join or, with OrJoin, joins. After a real bootstrap from the archive, the previous
 // cluster can no longer write to it.
-func TestClusterLivesOnce(t *testing.T) {
+func TestRunningClusterIsNotBootstrappedAgain(t *testing.T) {
 	t.Parallel()
-	k := newKept(t)
+	k := newTestArchive(t)
 	first := k.config()
 	dbtest.CreateTable(t, first.Databases[0].Path)
 	dbtest.SQLite(t, first.Databases[0].Path, "INSERT INTO t VALUES(1)")
 	r := start(t, first)
-	r.until("its address in the archive", func() bool {
+	r.waitFor("its address in the archive", func() bool {
 		o, err := owner.Read(t.Context(), k.store)
 		return err == nil && len(o.Members) == 1 && o.Members[0].Address == r.peer()
 	})
-	r.until("an archived database", func() bool {
+	r.waitFor("an archived database", func() bool {
 		return r.metric(`lsnode_archive_segments_total{database="app"}`)+r.metric(`lsnode_archive_snapshots_total{database="app"}`) > 0
 	})
 	second := k.config()
 	second.Name = "n2"
 	var living *LivingError
-	if err := begin(t, second); !errors.As(err, &living) || !strings.Contains(err.Error(), "--peers "+r.peer()) {
+	if err := tryBootstrap(t, second); !errors.As(err, &living) || !strings.Contains(err.Error(), "--peers "+r.peer()) {
 		t.Fatalf("a second one begins: %v", err)
 	}
 	second.OrJoin, second.DataDir = true, t.TempDir()
 	other := start(t, second)
-	other.until("a copy", func() bool { return other.metric(`lsnode_database_state{database="app",state="streaming"}`) == 1 })
+	other.waitFor("a copy", func() bool { return other.metric(`lsnode_database_state{database="app",state="streaming"}`) == 1 })
 	dbtest.WantRows(t, second.Databases[0].Path, "1")
 	other.stop()
 	r.stop()
@@ -53,13 +53,13 @@ func TestClusterLivesOnce(t *testing.T) {
 
 // With only a token, a node has no way to check whether the cluster is already running, so it logs this
 // when it bootstraps. A node that generates its own token logs nothing of the kind.
-func TestUncheckedBeginningIsTold(t *testing.T) {
+func TestUncheckedBootstrapIsLogged(t *testing.T) {
 	t.Parallel()
 	for _, token := range []string{"", secure.NewToken().Reveal()} {
-		log := new(logText)
+		log := new(logBuffer)
 		n := startWith(t, Config{Name: "n1", DataDir: t.TempDir(), DBDir: t.TempDir(), Token: token, Listen: "127.0.0.1:0", HTTP: "127.0.0.1:0",
 			Logger: slog.New(slog.NewTextHandler(log, nil))})
-		n.until("a term as primary", func() bool { return strings.Contains(n.get("/v1/status"), `"role":"primary"`) })
+		n.waitFor("a term as primary", func() bool { return strings.Contains(n.get("/v1/status"), `"role":"primary"`) })
 		if told := strings.Contains(log.String(), "could not be asked"); told != (token != "") {
 			t.Errorf("with a token %v: told %v\n%s", token != "", told, log)
 		}

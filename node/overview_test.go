@@ -12,7 +12,7 @@ import (
 )
 
 // A node's state and history are visible from another node, and its hooks run at promotion and at shutdown.
-func TestTold(t *testing.T) {
+func TestOverviewHistoryAndHooks(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	path, notes := filepath.Join(dir, "app.db"), filepath.Join(dir, "notes")
@@ -26,7 +26,7 @@ func TestTold(t *testing.T) {
 		text, _ := os.ReadFile(notes) // the file may not exist yet
 		return string(text)
 	}
-	n1.until("promotion", func() bool { return ran() == "promote n1 primary 1 n1\n" })
+	n1.waitFor("promotion", func() bool { return ran() == "promote n1 primary 1 n1\n" })
 	token, err := os.ReadFile(filepath.Join(dir, "n1", "cluster.token"))
 	dbtest.Must(t, err)
 	n2 := start(t, Config{
@@ -37,7 +37,7 @@ func TestTold(t *testing.T) {
 	app.Insert(1)
 
 	var o api.Overview
-	n2.until("overview", func() bool {
+	n2.waitFor("overview", func() bool {
 		o = api.Overview{}
 		dbtest.Must(t, json.Unmarshal([]byte(n2.get("/v1/overview")), &o))
 		return len(o.Nodes) == 2 && len(o.Nodes[0].Databases) == 1 && len(o.Nodes[1].Databases) == 1 && o.Nodes[0].Databases[0].State == api.StateStreaming &&
@@ -48,7 +48,7 @@ func TestTold(t *testing.T) {
 		t.Errorf("overview: %+v", o)
 	}
 	var h api.History
-	n2.until("history", func() bool {
+	n2.waitFor("history", func() bool {
 		dbtest.Must(t, json.Unmarshal([]byte(n2.get("/v1/history")), &h))
 		if len(h.Failovers) == 0 {
 			return false

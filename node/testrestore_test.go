@@ -14,7 +14,7 @@ import (
 
 // A follower performs a test restore, and all nodes report when it happened. A corrupt byte in the middle
 // of the snapshot is detected, repaired with a new snapshot, and reported as an event.
-func TestArchiveTriedOut(t *testing.T) {
+func TestArchiveTestRestore(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	archive := filepath.Join(dir, "archive")
@@ -27,14 +27,14 @@ func TestArchiveTriedOut(t *testing.T) {
 		AuditInterval: -1, Embedded: true, Timing: "wan", ArchivePolicy: ArchivePolicy{Test: -1},
 	}
 	n1 := start(t, cfg)
-	n1.until("a term as primary", func() bool { return n1.state("app") == api.StatePrimary })
+	n1.waitFor("a term as primary", func() bool { return n1.state("app") == api.StatePrimary })
 	token, err := os.ReadFile(filepath.Join(cfg.DataDir, "cluster.token"))
 	dbtest.Must(t, err)
 	client := &api.Client{Address: strings.TrimPrefix(n1.url, "http://"), Token: strings.TrimSpace(string(token))}
 	cfg.Name, cfg.DataDir, cfg.Databases = "n2", filepath.Join(dir, "n2"), []Database{{Name: "app", Path: filepath.Join(dir, "copy.db")}}
 	cfg.Peers, cfg.Token = []string{n1.peer()}, client.Token
 	n2 := start(t, cfg)
-	n2.until("copy", func() bool { return n2.state("app") == api.StateStreaming })
+	n2.waitFor("copy", func() bool { return n2.state("app") == api.StateStreaming })
 	_, err = client.SyncArchived(t.Context(), "app", dbtest.Soon)
 	dbtest.Must(t, err)
 
@@ -45,8 +45,8 @@ func TestArchiveTriedOut(t *testing.T) {
 	if read := n2.metric(received) - before; read < 50_000 {
 		t.Errorf("the follower has read %v bytes", read)
 	}
-	for _, n := range []*running{n1, n2} {
-		n.until("when that was", func() bool { return n.archived().TestedTXID == tested.TXID && n.archived().ProvenAt != "" })
+	for _, n := range []*testNode{n1, n2} {
+		n.waitFor("when that was", func() bool { return n.archived().TestedTXID == tested.TXID && n.archived().ProvenAt != "" })
 		if age := float64(time.Now().Unix()) - n.metric(`lsnode_archive_tested_timestamp_seconds{database="app"}`); age < 0 || age > 600 {
 			t.Errorf("it was tested %v s ago", age)
 		}
@@ -56,7 +56,7 @@ func TestArchiveTriedOut(t *testing.T) {
 	if _, err := client.TestArchive(t.Context(), "app", dbtest.Soon); err == nil || !strings.Contains(err.Error(), "damaged") {
 		t.Errorf("with a wrong byte: %v", err)
 	}
-	n1.until("a new snapshot", func() bool { return n1.status().Archive.State == api.ArchiveOK })
+	n1.waitFor("a new snapshot", func() bool { return n1.status().Archive.State == api.ArchiveOK })
 	_, err = client.TestArchive(t.Context(), "app", dbtest.Soon)
 	dbtest.Must(t, err)
 	if told, err := os.ReadFile(filepath.Join(dir, "n1", "events.jsonl")); err != nil || !strings.Contains(string(told), `"type":"archive","node":"n1","change":"damaged","database":"app"`) {
@@ -65,7 +65,7 @@ func TestArchiveTriedOut(t *testing.T) {
 }
 
 // archived returns the archive status of the node's first database.
-func (r *running) archived() api.ArchiveDatabase {
+func (r *testNode) archived() api.ArchiveDatabase {
 	if all := r.status().Archive.Databases; len(all) > 0 {
 		return all[0]
 	}
