@@ -1,5 +1,3 @@
-// Package app runs the application that lives under a node: always, or while the node is
-// primary.
 package app
 
 import (
@@ -16,22 +14,23 @@ import (
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 )
 
-// Application is the process that lives under a node.
+// Supervisor starts and stops the application process (Config.Exec) according to the node's role.
 type Supervisor struct {
 	*role.Roles
 
-	child *child.Child  // nil: none was configured
-	begun chan struct{} // closed once one that always runs was started for the first time
+	child *child.Child  // nil if no application is configured
+	begun chan struct{} // in ExecAlways mode, closed once the first start has been requested
 }
 
 const (
-	// execGrace is how long an application may take to end once it was asked to.
+	// execGrace is how long the application may take to exit before it is killed.
 	execGrace = 5 * time.Second
-	// partWait is how long an application's start waits for an election at most.
+	// roleTimeout limits how long the application's first start waits for an election.
 	partWait = 10 * time.Second
 )
 
-// New prepares it, if there is one.
+// NewSupervisor returns a supervisor for the configured application, if any. It does not start the
+// application.
 func NewSupervisor(r *role.Roles) *Supervisor {
 	a := &Supervisor{Roles: r}
 	if a.Config.Exec != "" {
@@ -42,13 +41,14 @@ func NewSupervisor(r *role.Roles) *Supervisor {
 	return a
 }
 
-// perTerm tells whether each term of this node's as primary begins with a new life of the
-// application.
+// perTerm reports whether the application is started or restarted at the beginning of each of this node's
+// terms as primary.
 func (a *Supervisor) perTerm() bool {
 	return a.child != nil && (a.Config.ExecOn == config.ExecPrimary || a.Config.ExecRestart == config.RestartPromote)
 }
 
-// born returns the life of an application that is started now, beside the databases as they are.
+// initialLife returns the life for the application's first start. It belongs to the current term if the
+// application restarts per term and the databases are already writable.
 func (a *Supervisor) born() child.Life {
 	if a.perTerm() && a.Roles.Opened() {
 		return in(a.Roles.Session())
@@ -56,7 +56,7 @@ func (a *Supervisor) born() child.Life {
 	return child.Life{Runs: true}
 }
 
-// in returns a life that begins with a term, once the databases are open; none without a term.
+// lifeForTerm returns the life that belongs to term t, or the zero Life if t is nil or has ended.
 func in(t *role.Session) child.Life {
 	if t == nil || t.Ctx.Err() != nil {
 		return child.Life{}
@@ -64,15 +64,15 @@ func in(t *role.Session) child.Life {
 	return child.Life{Runs: true, Epoch: uint64(t.Epoch)}
 }
 
-// Writes tells whether the application here can write in this node's term of an epoch, as far as
-// that is for lsnode to say: one that is to be started for the term was, and was not asked to end.
+// CanWrite reports whether, as far as lsnode knows, the local application can write in the given epoch. An
+// application that restarts per term must have been started for that epoch and must not be stopping.
 func (a *Supervisor) Writes(epoch uint64) bool {
 	return !a.perTerm() || a.child.Lives() == child.Life{Runs: true, Epoch: epoch}
 }
 
-// Run runs the application until the returned function is called, which stops
-// it, waits for its end, and says how it was. leave is called when the
-// application has ended by itself: then this node is to end as well.
+// Run supervises the application in the background. The returned function stops the application, waits for
+// it, and returns an error if it failed. onExit is called when supervision ends, in particular when the
+// application exits on its own; the node must then stop too.
 func (a *Supervisor) Run(leave func()) (end func() error) {
 	if a.child == nil {
 		return func() error { return nil }
@@ -82,7 +82,7 @@ func (a *Supervisor) Run(leave func()) (end func() error) {
 		go a.startOnceThere(ctx)
 	}
 	done := make(chan error, 1)
-	go func() { // end waits for it
+	go func() { // the returned function waits for this goroutine
 		err := a.child.Run(ctx)
 		leave()
 		done <- err
@@ -97,9 +97,10 @@ func (a *Supervisor) Run(leave func()) (end func() error) {
 	})
 }
 
-// startOnceThere starts the application at once on a primary, where it may be the one that
-// makes the databases, and elsewhere once their copies are there: it would make its own. Where
-// a directory is for whatever databases there are, the cluster has one by then.
+// startWhenReady starts the application in ExecAlways mode. A primary starts it immediately, because the
+// application may have to create the databases. Other nodes wait until their replicas exist, or the
+// application would create its own files. With Config.DBDir, they also wait until the cluster has at least
+// one database.
 func (a *Supervisor) startOnceThere(ctx context.Context) {
 	if a.Config.ExecRestart == config.RestartPromote && !a.awaitPart(ctx) {
 		return
@@ -134,9 +135,9 @@ func (a *Supervisor) awaitsComparison() bool {
 	})
 }
 
-// awaitPart waits for a moment until this node is a follower, or primary with its databases
-// open, so that an application that is to be restarted at a promotion isn't right after its
-// start. It returns false when ctx ends.
+// awaitRole waits up to roleTimeout until this node is a follower, or a primary with writable databases.
+// This avoids restarting the application for a promotion right after its first start. It returns false if
+// ctx is done.
 func (a *Supervisor) awaitPart(ctx context.Context) bool {
 	wait, cancel := context.WithTimeout(ctx, partWait)
 	defer cancel()
@@ -148,9 +149,9 @@ func (a *Supervisor) awaitPart(ctx context.Context) bool {
 	return true
 }
 
-// Primary gives the application that has a life for each term this one's, once the databases are
-// open. Where it lives with the primary's role it is asked to end when ctx ends, which is not
-// waited for: the fence must not be late, and waits for its transaction anyway.
+// Primary starts or restarts a per-term application once the databases are writable, and blocks until ctx
+// is done. In ExecPrimary mode it then asks the application to stop but does not wait: fencing must not be
+// delayed, and it waits for the application's open transaction anyway.
 func (a *Supervisor) Primary(ctx context.Context) {
 	if !a.perTerm() {
 		return
@@ -170,9 +171,8 @@ func (a *Supervisor) Primary(ctx context.Context) {
 	<-ctx.Done()
 }
 
-// Halt stops the application that lives with the primary's role and waits for
-// its end, so that a handover finds no writers; Resume starts it again if nothing
-// came of that.
+// Halt stops an application in ExecPrimary mode and waits for it to exit, so that a handover finds no
+// writers. If the handover fails, call Resume.
 func (a *Supervisor) Halt(ctx context.Context) {
 	if a.child == nil || a.Config.ExecOn != config.ExecPrimary {
 		return
@@ -182,14 +182,14 @@ func (a *Supervisor) Halt(ctx context.Context) {
 	}
 }
 
-// Resume starts it again in the term that goes on.
+// Resume restarts the application after Halt if the term is still active.
 func (a *Supervisor) Resume() {
 	if a.child == nil || a.Config.ExecOn != config.ExecPrimary {
 		return
 	}
 	t := a.Roles.Session()
 	life := in(t)
-	if a.child.Want(life); in(t) != life { // it has ended meanwhile, and said so already
+	if a.child.Want(life); in(t) != life { // the term ended concurrently, and Want may have overwritten its stop request
 		a.child.Want(child.Life{})
 	}
 }

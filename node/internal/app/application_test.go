@@ -17,8 +17,8 @@ func term(ctx context.Context, epoch walstream.Epoch) *role.Session {
 	return &role.Session{Ctx: ctx, Session: &database.Session{Epoch: epoch}}
 }
 
-// An application that has a life for each term is given no write before that has begun, and none of
-// another term.
+// An application that restarts per term receives write requests only after it has been started for the
+// term, and only for that term.
 func TestWrites(t *testing.T) {
 	for _, c := range []struct {
 		on, restart string

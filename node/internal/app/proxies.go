@@ -1,5 +1,3 @@
-// Package app has the proxies in front of a node's applications, and tells them where the primary
-// is and what readers here see.
 package app
 
 import (
@@ -19,31 +17,32 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Protocol is what proxies of applications speak on the node-to-node port.
+// Protocol is the name of the protocol with which proxies forward requests over the node-to-node port.
 const Protocol = "lsnode-http/1"
 
-// Proxies is those of one node.
+// Proxies manages the proxies of one node.
 type Proxies struct {
 	*role.Roles
 	Sync   func(ctx context.Context, database string) (api.Synced, error)
-	Writes func(epoch uint64) bool // the application here can write in this node's term of an epoch
+	Writes func(epoch uint64) bool // reports whether the local application can write in the epoch
 
 	all    []*proxy.Proxy
-	ending atomic.Bool // the application here is about to be ended, and gets no more writes
+	ending atomic.Bool // the local application is about to stop and gets no more writes
 }
 
-// writesWait bounds how long a switchover waits for the writes that proxies have
-// handed to the application here.
+// drainTimeout limits how long a switchover or shutdown waits for write requests that the proxies have
+// passed to the local application.
 const writesWait = 2 * time.Second
 
-// New returns the proxies of a node, none of which listens yet. sync makes a database's commits safe;
-// writes tells whether the application here can write in this node's term of an epoch.
+// NewProxies returns the proxies of a node. They do not listen until Open is called. sync makes a
+// database's commits durable on a quorum, and canWrite reports whether the local application can write in
+// an epoch.
 func NewProxies(r *role.Roles, sync func(context.Context, string) (api.Synced, error), writes func(uint64) bool) *Proxies {
 	return &Proxies{Roles: r, Sync: sync, Writes: writes}
 }
 
-// Open listens in front of the applications here and for the proxies of
-// other nodes, and returns what serves each until its context ends.
+// Open opens a listener for each configured proxy and registers the handler for requests forwarded by other
+// nodes. Each returned function serves one of these until its context is done.
 func (p *Proxies) Open(ctx context.Context) (serve []func(context.Context) error, err error) {
 	var listeners []net.Listener
 	defer func() {
@@ -66,17 +65,17 @@ func (p *Proxies) Open(ctx context.Context) (serve []func(context.Context) error
 		serve = append(serve, func(ctx context.Context) error { return one.Run(ctx, listener) })
 		p.Shared.Logger.Info("proxy", "listen", listener.Addr().String(), "target", route.Target)
 	}
-	for _, o := range proxy.Outcomes() { // present before the first request, so that a rate sees it
+	for _, o := range proxy.Outcomes() { // export zero values so that rate() counts the first request
 		p.Databases.Metrics.ProxyRequests.WithLabelValues(string(o))
 	}
-	// Without proxies of its own this node says so to those of others.
+	// Register the handler even without local proxies, so that other nodes' proxies get an explicit error.
 	peers := proxy.NewPeers(p.all, p.Shared.Logger)
 	p.Cluster.Handle(Protocol, func(conn net.Conn, _ string) { peers.Offer(conn) })
 	return append(serve, peers.Run), nil
 }
 
-// Halt lets no write to an application here begin any more and waits,
-// within bounds, for those that are under way, so that a handover breaks none off.
+// Halt stops passing write requests to the local application and waits up to drainTimeout for those in
+// progress, so that a handover does not interrupt them. Calling resume undoes it.
 func (p *Proxies) Halt(ctx context.Context) (resume func()) {
 	r := p.Roles.Session()
 	if r == nil {
@@ -87,14 +86,14 @@ func (p *Proxies) Halt(ctx context.Context) (resume func()) {
 	return func() { r.Leaving.Store(false) }
 }
 
-// Spare is Halt for good, before the application here is ended. It holds back only what comes
-// through the proxies: the application may want to write while it ends.
+// StopWrites is like Halt but permanent, for use before the local application is stopped. It holds back
+// only proxied requests, because the application may need to write while it shuts down.
 func (p *Proxies) Spare(ctx context.Context) {
 	p.ending.Store(true)
 	p.settle(ctx)
 }
 
-// settle waits, within bounds, until no write is under way at an application here.
+// drain waits up to drainTimeout until no proxied write request is in progress at the local application.
 func (p *Proxies) settle(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, writesWait)
 	defer cancel()
@@ -103,7 +102,7 @@ func (p *Proxies) settle(ctx context.Context) {
 	}
 }
 
-// router tells proxies what they ask of this node.
+// router implements [proxy.Cluster] for this node.
 type router struct{ *Proxies }
 
 var _ proxy.Cluster = (*router)(nil)
@@ -131,7 +130,7 @@ func (r *router) View() proxy.View {
 	return v
 }
 
-// names returns the databases behind the proxies.
+// names returns the names of the databases that the proxied applications use.
 func (r *router) names() []string {
 	all := r.Cluster.State().Databases
 	if len(r.Config.ProxyDatabases) == 0 {
@@ -146,7 +145,7 @@ func (r *router) names() []string {
 	return names
 }
 
-// readable tells whether every database has a copy here that readers can use.
+// readable reports whether every proxied database has a local replica that readers can use.
 func (r *router) readable() bool {
 	now := time.Now()
 	return !slices.ContainsFunc(r.names(), func(name string) bool {
@@ -167,7 +166,7 @@ func (r *router) Reach(ctx context.Context, marks proxy.Marks) error {
 		}
 		err := r.Databases.Wait(ctx, name, pos)
 		if errors.Is(err, api.ErrLineLost) || errors.Is(err, api.ErrUnknownDatabase) {
-			// One that is not known here may be new, or gone: the primary knows.
+			// A database that is unknown here may be new or removed. Only the primary knows.
 			err = fmt.Errorf("%w: %w", proxy.ErrLost, err)
 		}
 		if err != nil {
@@ -179,7 +178,7 @@ func (r *router) Reach(ctx context.Context, marks proxy.Marks) error {
 
 // Seen implements [proxy.Cluster].
 func (r *router) Seen() proxy.Marks {
-	// What applications commit here is seen before it has a position.
+	// On the primary, readers can see a commit before it is captured and assigned a position.
 	marks := proxy.Marks{At: map[string]walstream.Position{}, Unknown: r.Roles.Session() != nil}
 	for _, name := range r.names() {
 		if d := r.Databases.Known(name); d != nil {
@@ -224,7 +223,7 @@ func (r *router) Sync(ctx context.Context, database string) error {
 	return err
 }
 
-// CloseIdle closes proxies' connections to other nodes that have nothing to do.
+// CloseIdle closes the proxies' idle connections to other nodes.
 func (p *Proxies) CloseIdle() {
 	for _, one := range p.all {
 		one.CloseIdle()

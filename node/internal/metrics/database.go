@@ -8,46 +8,46 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Database counts what happens to one database on this node. There may be
-// thousands of them in which nothing happens: it is some hundred bytes.
+// Database holds the metrics of one database on this node. It takes only a few hundred bytes, because a
+// node may have thousands of idle databases.
 type Database struct {
 	began time.Time // when counting began
 
-	CapturedCommits    Counter // of the application, read from the WAL
+	CapturedCommits    Counter // application commits read from the WAL
 	CapturedTxns       Counter // transactions shipped: coalesced commits count once
 	CapturedPages      Counter // page images shipped
-	CapturedBytes      Counter // of these pages
-	AppliedCommits     Counter // made visible on this copy
+	CapturedBytes      Counter // bytes of the shipped page images
+	AppliedCommits     Counter // commits made visible on this replica
 	AppliedTxns        Counter
 	ApplyDelay         Histogram // seconds from receiving a live transaction to readers seeing it
-	SyncTime           Histogram // seconds from asking for a sync to a majority having the commits on disk
-	SyncErrors         Counter   // syncs that were not answered for
-	Fences             Counter   // times that the database was closed to writers
+	SyncTime           Histogram // seconds from a sync request until the commits are durable on a quorum
+	SyncErrors         Counter   // syncs that failed or timed out
+	Fences             Counter   // times the database was fenced
 	Gaps               Counter   // breaks in the live stream, each filled by a pull
 	Scans              Counter   // comparisons of the whole file with the page checksum table
-	Repairs            Counter   // copies repaired by the pages that differ
+	Repairs            Counter   // times the replica was repaired by fetching differing pages
 	RepairedPages      Counter
-	Mismatches         Counter // times that content was not what its checksum says
+	Mismatches         Counter // times the content did not match its checksum
 	Quarantined        Counter // commits put in quarantine
-	AuditedPages       Counter // pages read from disk to see whether they are what was written
-	DamagedPages       Counter // those that were not, each time that it was seen
+	AuditedPages       Counter // pages read from disk to verify their checksums
+	DamagedPages       Counter // audited pages found damaged, counted at each detection
 	ServedPages        Counter // pages read from the file for other nodes' seeds and repairs
-	ArchiveSegments    Counter // written to the archive
-	ArchiveCompactions Counter // segments of the archive merged into one
-	ArchiveSnapshots   Counter // written to the archive
+	ArchiveSegments    Counter // segments written to the archive
+	ArchiveCompactions Counter // times archive segments were merged
+	ArchiveSnapshots   Counter // snapshots written to the archive
 	ArchiveDeletes     Counter // objects deleted from the archive
-	ArchiveErrors      Counter // times that something could not be done to the archive, and was tried again
+	ArchiveErrors      Counter // archive operations that failed and will be retried
 	ArchivePages       Counter // pages read from the database for the archive
-	ArchivedAt         Gauge   // Unix time of the last success
-	Checkpoints        Counter // run by this node
-	CheckpointTime     Counter // seconds that these took
-	HoldTime           Counter // seconds that writers were held so that the WAL could restart
-	PauseTime          Counter // seconds that applying stood still so that the WAL could restart
-	Restarts           Counter // of the WAL
-	ForcedRestarts     Counter // restarts for which writers were held
-	KeptRestarts       Counter // restarts that readers put off
-	LongestHold        Gauge   // seconds that writers were held at most
-	KeptFor            Gauge   // seconds since readers keep the WAL from restarting; 0 when they don't
+	ArchivedAt         Gauge   // Unix time of the last successful write to the archive
+	Checkpoints        Counter // checkpoints run by this node
+	CheckpointTime     Counter // seconds spent in those checkpoints
+	HoldTime           Counter // seconds that writers were blocked so that the WAL could restart
+	PauseTime          Counter // seconds that applying was paused so that the WAL could restart
+	Restarts           Counter // WAL restarts
+	ForcedRestarts     Counter // WAL restarts that required blocking writers
+	KeptRestarts       Counter // WAL restarts postponed by readers
+	LongestHold        Gauge   // longest time that writers were blocked, in seconds
+	KeptFor            Gauge   // seconds for which readers have been preventing a WAL restart, or 0
 }
 
 // databaseMetrics maps each field of [Database] to its metric family. The type of the field, *Counter, *Gauge or
@@ -137,8 +137,8 @@ func databaseDesc(name, help string) *prometheus.Desc {
 	return prometheus.NewDesc("lsnode_"+name, help, []string{"database"}, nil)
 }
 
-// databases are the metrics of all databases. It makes what a scrape shows when
-// it is scraped, and keeps nothing of it.
+// databaseCollector collects the metrics of all databases. It builds the Prometheus values at each scrape
+// and does not retain them.
 type databases struct {
 	mu  sync.Mutex
 	all map[string]*Database // guarded by mu

@@ -1,13 +1,12 @@
-// Package metrics is what a node tells Prometheus.
+// Package metrics exports a node's Prometheus metrics.
 //
-// Two sources meet here. What a node *is* (role, positions, lag, states) is read
-// from its status at each scrape, so that nobody has to keep a gauge true. What
-// *happened* (commits captured, gaps, repairs, role changes) is counted where it
-// happens, through the fields of [Metrics] and [Database].
+// The metrics have two sources. Current state (role, positions, lag, database states) is read from the
+// node's status at each scrape, so no code has to keep gauges up to date. Events (captured commits, gaps,
+// repairs, role changes) are counted where they occur, through the fields of [Metrics] and [Database].
 //
-//	api.Status ── at each scrape ──▶ gauges   ─┐
+//	api.Status ── at each scrape ──▶ gauges ───┐
 //	capture, apply, roles ── Inc ──▶ counters ─┴▶ Handler ─▶ GET /metrics
 //
-// Names begin with lsnode_; times are in seconds, sizes in bytes. There is no
-// global registry: each node has its own. All of it is safe for concurrent use.
+// Metric names start with lsnode_. Times are in seconds and sizes in bytes. Each node has its own registry;
+// the global one is not used. All types are safe for concurrent use.
 package metrics

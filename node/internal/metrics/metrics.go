@@ -11,46 +11,44 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// Metrics is one node's metrics. The fields are counted by whoever does what
-// they count.
+// Metrics holds one node's metrics. Each exported field is updated by the component that it measures.
 type Metrics struct {
-	RoleChanges     *prometheus.CounterVec // by "role": the one that began
+	RoleChanges     *prometheus.CounterVec // labeled by the new "role"
 	ArchiveRequests *Requests
-	EarlyDrops      prometheus.Counter  // commits dropped from the log because of its bound on bytes, before they were old
-	LogSync         prometheus.Observer // seconds that an fsync of the log took
-	GuardFences     prometheus.Counter  // times that the guard closed the databases to writers in this node's stead
+	EarlyDrops      prometheus.Counter  // commits dropped from the log early because of its size limit
+	LogSync         prometheus.Observer // duration of each fsync of the log, in seconds
+	GuardFences     prometheus.Counter  // times the guard fenced the databases on the node's behalf
 
 	ProxyRequests *prometheus.CounterVec // by "result": the proxy.Outcome
 	SQLRequests   *prometheus.CounterVec // by "result"
-	SQLWorkers    prometheus.Counter     // processes that were started to run clients' SQL
+	SQLWorkers    prometheus.Counter     // SQL worker processes started
 
 	registry  *prometheus.Registry
 	databases *databases
 }
 
-// Sources are what is read at each scrape, so that nobody has to keep it true.
-// They may be called from several goroutines at once and must not block.
+// Sources supplies the values that are read at each scrape. The functions may be called concurrently and
+// must not block.
 type Sources struct {
-	Version string            // of the program
+	Version string            // version of the binary
 	Status  func() api.Status // required
-	// Lease returns for how many seconds this node may write still: 0 when it is
-	// not primary, infinity when nobody else could be. Required.
+	// Lease returns the number of seconds for which this node may still write: 0 if it is not primary, infinity
+	// if it is the sole voter. Required.
 	Lease func() float64
-	// Followers returns where the followers stand, on the primary; elsewhere nothing.
-	// Required.
+	// Followers returns the followers' positions on the primary, and nil on other nodes. Required.
 	Followers func() []Follower
 	// LogBytes returns the size of the node's log on disk. Required.
 	LogBytes func() int64
 }
 
-// Follower is how far one follower has one database on its disk.
+// Follower is one follower's durable position in one database.
 type Follower struct {
 	Node, Database string
 	TXID           uint64
-	Lag            uint64 // commits that the primary has on disk and it has not
+	Lag            uint64 // commits that are durable on the primary but not on the follower
 }
 
-// buckets suit what takes from a fraction of a millisecond to tens of seconds.
+// buckets returns the histogram bucket bounds, which range from 0.1 ms to about 15 s.
 func buckets() []float64 { return prometheus.ExponentialBuckets(0.000_1, 2.5, numBuckets) }
 
 const numBuckets = 14
@@ -73,7 +71,7 @@ func New(sources Sources) *Metrics {
 		registry:   prometheus.NewRegistry(),
 		databases:  newDatabases(),
 	}
-	for _, role := range lived { // present before the first event, so that a rate sees it
+	for _, role := range lived { // export zero values so that rate() counts the first change
 		m.RoleChanges.WithLabelValues(string(role))
 	}
 	m.registry.MustRegister(m.RoleChanges, m.EarlyDrops, m.ArchiveRequests, m.ProxyRequests, m.SQLRequests, m.SQLWorkers,
@@ -86,17 +84,17 @@ func New(sources Sources) *Metrics {
 	return m
 }
 
-// Handler answers GET /metrics.
+// Handler returns the handler for GET /metrics.
 func (m *Metrics) Handler() http.Handler {
 	return promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{MaxRequestsInFlight: 4})
 }
 
-// Database returns the metrics of a database; the same ones each time it is
-// called with that name, until it is forgotten.
+// Database returns the metrics of a database, creating them if needed. It returns the same value for a name
+// until Forget is called.
 func (m *Metrics) Database(name string) *Database { return m.databases.of(name) }
 
-// Forget drops the metrics of a database that is replicated no more. What is
-// still counted on the old ones goes nowhere.
+// Forget drops the metrics of a database that is no longer replicated. Later updates to the old value are
+// not exported.
 func (m *Metrics) Forget(name string) { m.databases.forget(name) }
 
 func counter(name, help string) prometheus.Counter {
@@ -111,5 +109,5 @@ func counterVec(name, help string, labels ...string) *prometheus.CounterVec {
 	return prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "lsnode", Name: name, Help: help}, labels)
 }
 
-// Took counts a role that this node takes up.
+// CountRoleChange counts a transition of this node to role.
 func (m *Metrics) Took(role cluster.Role) { m.RoleChanges.WithLabelValues(string(role)).Inc() }

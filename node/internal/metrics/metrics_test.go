@@ -44,12 +44,13 @@ func sources() Sources {
 		Version: "v1.2.3", Status: status,
 		Lease: func() float64 { return 0.5 }, LogBytes: func() int64 { return 4096 },
 		Followers: func() []Follower {
-			return []Follower{{"n1", "app", 10, 2}, {"n3", "app", 12, 0}, {"n3", "app", 1, 1}} // the last: two nodes of one name
+			// the last entry duplicates a node name
+			return []Follower{{"n1", "app", 10, 2}, {"n3", "app", 12, 0}, {"n3", "app", 1, 1}}
 		},
 	}
 }
 
-// scrape returns the lines of ours, without comments.
+// scrape returns the lsnode_ samples of a scrape, without comment lines.
 func scrape(t *testing.T, m *Metrics) string {
 	t.Helper()
 	w := httptest.NewRecorder()
@@ -66,8 +67,8 @@ func scrape(t *testing.T, m *Metrics) string {
 	return ours.String()
 }
 
-// The names are a contract: dashboards and alerts are written against them.
-// LSNODE_GOLDEN=1 writes the file anew.
+// Metric names are a stable interface, because dashboards and alerts depend on them. Set LSNODE_GOLDEN=1 to
+// regenerate the golden file.
 func TestScrape(t *testing.T) {
 	m := New(sources())
 	m.RoleChanges.WithLabelValues(string(api.RoleFollower)).Inc()
@@ -132,9 +133,8 @@ func TestDatabaseIsForgotten(t *testing.T) {
 	}
 }
 
-// What is exposed keeps Prometheus' conventions: units, suffixes, help. A gauge
-// must not have a counter's name without _total either: OpenMetrics, which takes
-// that suffix off, would have one family twice.
+// The metrics follow Prometheus conventions for units, suffixes and help. No gauge may be named like a
+// counter without its _total suffix: OpenMetrics strips that suffix, so the two families would collide.
 func TestConventions(t *testing.T) {
 	m := New(sources())
 	m.Database("app")
@@ -164,8 +164,8 @@ func TestConventions(t *testing.T) {
 	}
 }
 
-// A bucket has what is at most its bound, and the one without bound the rest:
-// the same as in a histogram of the library.
+// Histogram assigns values to buckets exactly as the Prometheus client library does, including values on a
+// bound and above the last bound.
 func TestHistogramCountsAsTheLibraryDoes(t *testing.T) {
 	var ours Histogram
 	theirs := prometheus.NewHistogram(prometheus.HistogramOpts{Name: "x", Buckets: buckets()})
@@ -193,7 +193,7 @@ func TestHistogramCountsAsTheLibraryDoes(t *testing.T) {
 	}
 }
 
-// Counting is lossless from many goroutines, also while it is scraped.
+// Concurrent updates are not lost, even during a scrape.
 func TestCountingAtOnce(t *testing.T) {
 	m := New(sources())
 	db := m.Database("app")
@@ -220,9 +220,9 @@ func TestCountingAtOnce(t *testing.T) {
 	}
 }
 
-// A node may have thousands of databases in which nothing happens.
+// The metrics of an idle database must be small, because a node may have thousands of them.
 func TestRestingDatabaseIsSmall(t *testing.T) {
-	const most, many = 1024, 1000 // bytes, databases
+	const most, many = 1024, 1000 // byte limit per database, number of databases
 	m := New(sources())
 	heap := func() uint64 {
 		var s runtime.MemStats

@@ -6,14 +6,14 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// Requests counts requests to an archive's store. It is a collector.
+// Requests counts requests to an archive's store. It implements [prometheus.Collector].
 type Requests struct {
 	done     *prometheus.CounterVec // by "kind" and "result" (ok or error)
-	sent     *prometheus.CounterVec // bytes of content, by "kind"
-	received *prometheus.CounterVec // likewise
+	sent     *prometheus.CounterVec // payload bytes sent, by "kind"
+	received *prometheus.CounterVec // payload bytes received, by "kind"
 }
 
-// NewRequests returns a count that begins with none.
+// NewRequests returns request counters that start at zero.
 func NewRequests() *Requests {
 	return &Requests{
 		done:     counterVec("archive_requests_total", "Requests to the archive's store.", "kind", "result"),
@@ -22,7 +22,7 @@ func NewRequests() *Requests {
 	}
 }
 
-// Count counts one request: it is a [store.Observer].
+// Count records one request. It can be used as a [store.Observer].
 func (r *Requests) Count(q store.Request) {
 	result := "ok"
 	if q.Err != nil {

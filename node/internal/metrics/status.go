@@ -13,7 +13,7 @@ import (
 
 var (
 	roles = [...]api.Role{api.RolePrimary, api.RoleFollower, api.RoleCandidate, api.RoleFenced, api.RoleWitness}
-	// lived are the roles in which a node lives for a while; a candidacy is a step.
+	// countedRoles are the roles whose transitions are counted. Candidate is omitted because it is transient.
 	lived  = [...]api.Role{api.RolePrimary, api.RoleFollower, api.RoleFenced}
 	states = [...]api.State{
 		api.StatePrimary, api.StateStreaming, api.StateCatchingUp, api.StateSeeding,
@@ -25,12 +25,12 @@ var (
 		api.ArchiveUnknown}
 )
 
-// statusCollector makes gauges of a node's status, and of what it knows of its followers, at each scrape.
+// statusCollector derives gauges from the node's status and its followers' positions at each scrape.
 type statusCollector struct {
 	version   string
 	status    func() api.Status
 	followers func() []Follower
-	all       []*prometheus.Desc // of the fields below
+	all       []*prometheus.Desc // all descriptors below, for Describe
 
 	paused, rotating, timing, timingLease                *prometheus.Desc
 	info, role, epoch, hasPrimary, nodes                 *prometheus.Desc
@@ -123,8 +123,8 @@ func newStatusCollector(sources Sources) *statusCollector {
 	return c
 }
 
-// describePlaces makes the gauges about each place of an archive that has several. The others are about all of them
-// together.
+// describeDestinations creates the per-destination gauges of an archive with several destinations. The
+// other archive gauges describe all destinations together.
 func (c *statusCollector) describePlaces(d func(name, help string, labels ...string) *prometheus.Desc) {
 	c.placeState = d("archive_place_state",
 		"1 for the state that one of several places of the archive has, 0 for the others.", "place", "state")
@@ -136,17 +136,17 @@ func (c *statusCollector) describePlaces(d func(name, help string, labels ...str
 		"Time for which the oldest commit has been waiting to get there; on the primary.", "database", "place")
 }
 
-// gauges takes the values of one scrape.
+// gauges emits one gauge value during a scrape.
 type gauges func(d *prometheus.Desc, value float64, labels ...string)
 
-// txid sets a gauge to a TXID of the status, if there is one.
+// txid emits a hexadecimal TXID as a gauge. It emits nothing if txid is empty or invalid.
 func (set gauges) txid(d *prometheus.Desc, txid string, labels ...string) {
 	if n, err := strconv.ParseUint(txid, 16, 64); err == nil {
 		set(d, float64(n), labels...)
 	}
 }
 
-// time sets a gauge to a time of the status, if there is one.
+// time emits an RFC 3339 time as a gauge in Unix seconds. It emits nothing if text is empty or invalid.
 func (set gauges) time(d *prometheus.Desc, text string, labels ...string) {
 	if at, err := time.Parse(time.RFC3339Nano, text); err == nil {
 		set(d, float64(at.UnixMilli())/1000, labels...)
@@ -200,7 +200,7 @@ func (c *statusCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 	set(c.mayFail, float64(st.Voters.MayFail))
 	c.collectFollowers(set)
-	var count [2][2]int // by voter, by alive
+	var count [2][2]int // indexed by [voter][alive]
 	for _, n := range st.Nodes {
 		count[int(truth(n.Voter))][int(truth(n.Alive))]++
 	}
@@ -209,7 +209,7 @@ func (c *statusCollector) Collect(ch chan<- prometheus.Metric) {
 			set(c.nodes, float64(count[voter][alive]), strconv.FormatBool(voter == 1), strconv.FormatBool(alive == 1))
 		}
 	}
-	seen := map[string]bool{} // two rows of one name would void the whole scrape
+	seen := map[string]bool{} // duplicate labels would fail the whole scrape
 	for _, db := range st.Databases {
 		if !seen[db.Name] {
 			seen[db.Name] = true
@@ -281,7 +281,7 @@ func (c *statusCollector) collectPlace(p api.ArchivePlace, set gauges) {
 }
 
 func (c *statusCollector) collectFollowers(set gauges) {
-	seen := map[[2]string]bool{} // two rows of one name would void the whole scrape
+	seen := map[[2]string]bool{} // duplicate labels would fail the whole scrape
 	for _, f := range c.followers() {
 		if key := [2]string{f.Database, f.Node}; !seen[key] {
 			seen[key] = true

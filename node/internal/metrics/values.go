@@ -7,30 +7,28 @@ import (
 	"sync/atomic"
 )
 
-// Counter is a number that only grows. The zero value is a counter of nothing
-// yet. It is safe for concurrent use.
+// Counter is a value that only increases. The zero value is ready to use. It is safe for concurrent use.
 type Counter struct{ n number }
 
-// Inc counts one.
+// Inc adds 1 to the counter.
 func (c *Counter) Inc() { c.n.add(1) }
 
-// Add counts so much, which is not negative.
+// Add adds v, which must not be negative.
 func (c *Counter) Add(v float64) { c.n.add(v) }
 
-// Value returns what was counted.
+// Value returns the current count.
 func (c *Counter) Value() float64 { return c.n.value() }
 
-// Gauge is a number that is set. The zero value is 0. It is safe for concurrent
-// use.
+// Gauge is a value that can be set arbitrarily. The zero value is 0. It is safe for concurrent use.
 type Gauge struct{ n number }
 
-// Set sets it.
+// Set sets the gauge to v.
 func (g *Gauge) Set(v float64) { g.n.bits.Store(math.Float64bits(v)) }
 
-// Value returns what was set last.
+// Value returns the current value.
 func (g *Gauge) Value() float64 { return g.n.value() }
 
-// number is a float that is read and changed at once by many.
+// atomicFloat is a float64 that is read and updated atomically.
 type number struct{ bits atomic.Uint64 }
 
 func (n *number) value() float64 { return math.Float64frombits(n.bits.Load()) }
@@ -44,25 +42,24 @@ func (n *number) add(v float64) {
 	}
 }
 
-// Histogram counts observations by their size, in the buckets of all histograms
-// here. The zero value has seen nothing and takes next to no room. It is safe for
-// concurrent use.
+// Histogram counts observations in the buckets that all histograms of this package share. The zero value is
+// empty and allocates its buckets on first use. It is safe for concurrent use.
 type Histogram struct {
 	mu   sync.Mutex
-	seen *observations // guarded by mu; nil: nothing was observed
+	seen *observations // nil until the first observation; guarded by mu
 }
 
 type observations struct {
 	sum    float64
-	within [numBuckets + 1]uint64 // by bucket; the last one has what is larger than all
+	within [numBuckets + 1]uint64 // count per bucket; the last element is the +Inf bucket
 }
 
-// bounds are the upper bounds of the buckets. Nobody changes them.
+// bounds are the upper bounds of the buckets. The slice must not be modified.
 var bounds = buckets()
 
-// Observe takes a value in.
+// Observe records a value.
 func (h *Histogram) Observe(v float64) {
-	i, _ := slices.BinarySearch(bounds, v) // a bound is part of its bucket
+	i, _ := slices.BinarySearch(bounds, v) // upper bounds are inclusive
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.seen == nil {
@@ -72,8 +69,8 @@ func (h *Histogram) Observe(v float64) {
 	h.seen.within[i]++
 }
 
-// Values returns how many values were observed, their sum, and how many were no
-// larger than the bound of each bucket.
+// Values returns the number of observations, their sum, and the cumulative count for each bucket's upper
+// bound.
 func (h *Histogram) Values() (count uint64, sum float64, below map[float64]uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -15,7 +15,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// seen is a cluster of two as a literal starting point.
+// baseView returns the view of a two-node cluster that the tests modify.
 func seen() view {
 	return view{
 		terms: []termView{{1, "a"}}, databases: []string{"app"}, archive: api.ArchiveOK, guard: api.Guard{State: api.GuardAlive},
@@ -70,8 +70,7 @@ func TestViewSince(t *testing.T) {
 	}
 }
 
-// TestLateGuardIsToldOnce: a guard that was late after its node's death is told of by
-// the next life, and by no later one.
+// If the guard fenced late after its node died, the next run of the node reports it, and later runs do not.
 func TestLateGuardIsToldOnce(t *testing.T) {
 	at := func(s int) time.Time { return time.Date(2026, 1, 2, 3, 4, s, 0, time.UTC) }
 	v := view{guard: api.Guard{Late: 1, LateAt: at(5).Format(time.RFC3339Nano)}}
@@ -97,7 +96,7 @@ func TestLateGuardIsToldOnce(t *testing.T) {
 	}
 }
 
-// short writes events as their fields that are not empty.
+// formatEvents formats events compactly, omitting empty fields.
 func short(all []events.Event) string {
 	var texts []string
 	for _, e := range all {
@@ -114,7 +113,8 @@ func short(all []events.Event) string {
 	return strings.Join(texts, ", ")
 }
 
-// Many commits make few events, the first at once and the last not lost.
+// A burst of commits produces few events. The first commit is reported immediately, and the last is not
+// lost.
 func TestCommitsCoalesce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log, err := events.Open(events.Options{})
@@ -124,7 +124,7 @@ func TestCommitsCoalesce(t *testing.T) {
 		movers := NewMovers()
 		d := &database.Database{Database: &dbfile.Database{Shared: &dbfile.Shared{Events: log}, Name: "app", Progress: dbfile.NewProgress()}}
 		d.Progress.OnAdvance = func() { movers.Add(d) }
-		go func() { _ = movers.Run(t.Context(), log) }() // the bubble waits for it
+		go func() { _ = movers.Run(t.Context(), log) }() // synctest waits for this goroutine
 		synctest.Wait()
 		show := func(txid walstream.TXID) {
 			d.Progress.SetVisible(walstream.Position{Epoch: 2, TXID: txid})

@@ -12,19 +12,19 @@ import (
 	"github.com/lsnode/lsnode/walstream/nudge"
 )
 
-// Movers are the databases that have moved since that was last told. It is safe
-// for concurrent use.
+// DirtySet is the set of databases whose position has changed since their last commit event. It is safe for
+// concurrent use.
 type Movers struct {
-	wake chan struct{} // holds a token when there are some; buffered
+	wake chan struct{} // signaled when a database is added; buffered
 
 	mu  sync.Mutex
 	all []*database.Database // guarded by mu
 }
 
-// NewMovers returns none.
+// NewDirtySet returns an empty set.
 func NewMovers() *Movers { return &Movers{wake: make(chan struct{}, 1)} }
 
-// Add is called for each commit.
+// Add marks a database as changed. It is called for each commit.
 func (m *Movers) Add(d *database.Database) {
 	if d.InDirtySet.Swap(true) {
 		return
@@ -35,7 +35,7 @@ func (m *Movers) Add(d *database.Database) {
 	nudge.Send(m.wake)
 }
 
-// take returns those that have moved; whoever moves from now on is told anew.
+// drain empties the set and returns its databases. A later commit adds its database again.
 func (m *Movers) take() []*database.Database {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -47,8 +47,8 @@ func (m *Movers) take() []*database.Database {
 	return all
 }
 
-// Run makes events of where databases stand, each time that they have
-// moved but not more often than every commitInterval, until ctx ends.
+// Run emits a commit event with the new position of each changed database, at most once per commitInterval,
+// until ctx is done. It determines which tables were modified only while the event log has subscribers.
 func (m *Movers) Run(ctx context.Context, log *events.Log) error {
 	told := map[*database.Database]walstream.Position{}
 	tables := newTables()

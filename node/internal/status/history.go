@@ -11,7 +11,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Failover turns a record into what is told of it.
+// Failover converts a failover record to its API form.
 func Failover(f state.Failover) api.Failover {
 	out := api.Failover{
 		Epoch: f.Epoch, Primary: f.Name, Was: f.WasName, Cause: string(f.Cause), At: f.Promoted, OutageMS: f.OutageMS,
@@ -39,7 +39,7 @@ func Failover(f state.Failover) api.Failover {
 	step(f.Promoted, "promoted", f.Name+" is promoted")
 	step(f.Opened, "opened", "its databases are open for writing")
 	step(f.Wrote, "wrote", "first commit")
-	// One of several databases may be written to before the last is open.
+	// One database may receive a write before the last database is unfenced, so sort the steps by time.
 	slices.SortStableFunc(out.Timeline, func(a, b api.Step) int { return a.At.Compare(b.At) })
 	for _, c := range f.Candidates {
 		candidate := api.Candidate{Node: c.Name, Positions: map[string]string{}, More: c.More}

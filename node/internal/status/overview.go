@@ -1,4 +1,3 @@
-// Package status gathers what the nodes of a cluster say of themselves, for the page that shows all.
 package status
 
 import (
@@ -16,26 +15,26 @@ import (
 	"github.com/lsnode/lsnode/walstream/nudge"
 )
 
-// New returns overviews of which nothing was gathered yet.
+// NewOverviews returns an Overviews with an empty cache.
 func NewOverviews(r *role.Roles, a *archiving.Archives) *Overviews {
 	return &Overviews{Roles: r, archives: a, wanted: make(chan struct{}, 1)}
 }
 
 const (
-	// overviewWait bounds how long a node is waited for that does not answer.
+	// overviewTimeout limits the wait for other nodes' responses.
 	overviewWait = time.Second
-	// overviewFresh is for how long an answer serves everybody who asks.
+	// overviewTTL is how long the gathered responses are cached.
 	overviewFresh = 400 * time.Millisecond
-	// restorableFresh is how long it takes until the archive is listed again, while
-	// somebody looks, restorableSoon if nothing was there.
+	// restorableTTL is the minimum time between two listings of the archive. restorableRetry applies instead if
+	// some database had nothing to restore.
 	restorableFresh = time.Minute
 	restorableSoon  = 5 * time.Second
-	// lagStep is between two values of a node's lag, lagKept how many are kept.
+	// lagStep is the interval between lag samples, and maxLagSamples is the number of samples retained.
 	lagStep = time.Second
 	lagKept = 300
 )
 
-// lags is a node's lag over the last minutes. It is safe for concurrent use.
+// lagHistory holds a node's most recent replication lag samples. It is safe for concurrent use.
 type lags struct {
 	mu     sync.Mutex
 	values []float64 // milliseconds, the newest last; guarded by mu
@@ -54,8 +53,8 @@ func (l *lags) all() []float64 {
 	return slices.Clone(l.values)
 }
 
-// worstLag returns the longest lag of databases in milliseconds, negative if none
-// of them follows.
+// worstLag returns the largest lag among databases in milliseconds, or a negative value if none of them is
+// following a primary.
 func worstLag(databases []*database.Database, now time.Time) float64 {
 	worst := -1.0
 	for _, d := range databases {
@@ -64,7 +63,7 @@ func worstLag(databases []*database.Database, now time.Time) float64 {
 	return worst
 }
 
-// KeepLag notes this node's lag every lagStep, until ctx ends.
+// SampleLag records this node's lag every lagStep until ctx is done.
 func (o *Overviews) KeepLag(ctx context.Context) error {
 	for backoff.SleepAligned(ctx, lagStep) {
 		o.lags.add(worstLag(o.Databases.All(), time.Now()))
@@ -72,7 +71,7 @@ func (o *Overviews) KeepLag(ctx context.Context) error {
 	return nil
 }
 
-// own is what this node says of itself.
+// local returns this node's part of the overview.
 func (o *Overviews) own() api.NodeOverview {
 	return api.NodeOverview{
 		Name: o.Config.Name, Role: o.Roles.Reported(), Databases: o.Databases.Status(time.Now()),
@@ -80,28 +79,30 @@ func (o *Overviews) own() api.NodeOverview {
 	}
 }
 
-// Answer implements [replication.MethodOverview].
+// HandleOverview handles the RPC [replication.MethodOverview].
 func (o *Overviews) Answer(context.Context, string, []byte) (any, error) {
 	return o.own(), nil
 }
 
-// Overviews is what was gathered last. It is safe for concurrent use.
+// Overviews gathers and caches the state of all nodes for the cluster overview. It is safe for concurrent
+// use.
 type Overviews struct {
 	*role.Roles
 	archives *archiving.Archives
 
 	lags lags
 
-	gathering sync.Mutex // held while it is gathered, so that many who look ask once
-	at        time.Time  // guarded by gathering
+	gathering sync.Mutex // held while gathering, so that concurrent callers share one round of requests
+	at        time.Time  // when nodes was gathered; both are guarded by gathering
 	nodes     []api.NodeOverview
 
 	mu         sync.Mutex
 	restorable []api.Restorable // guarded by mu
-	wanted     chan struct{}    // holds a token when somebody has looked
+	wanted     chan struct{}    // signaled by each call of Overview
 }
 
-// Overview returns what all nodes say, beside what this one knows.
+// Overview returns this node's status, the state that each node reports, and the cached restorable ranges
+// of the archive.
 func (o *Overviews) Overview(ctx context.Context, status func(context.Context) api.Status) api.Overview {
 	nudge.Send(o.wanted)
 	o.gathering.Lock()
@@ -115,8 +116,7 @@ func (o *Overviews) Overview(ctx context.Context, status func(context.Context) a
 	return api.Overview{Status: status(ctx), Nodes: nodes, Restorable: slices.Clone(o.restorable)}
 }
 
-// gather asks all nodes that seem to be alive. Those that don't answer
-// are left out.
+// gather queries all nodes that appear to be alive, concurrently. It omits those that do not respond.
 func (o *Overviews) gather(ctx context.Context) []api.NodeOverview {
 	ctx, cancel := context.WithTimeout(ctx, overviewWait)
 	defer cancel()
@@ -133,7 +133,7 @@ func (o *Overviews) gather(ctx context.Context) []api.NodeOverview {
 				o.Shared.Logger.Debug("ask a node what it says of itself", "node", m.Name, "error", err)
 				return
 			}
-			answer.Name = m.Name // whatever it says
+			answer.Name = m.Name // use the name from the cluster state, not from the response
 			answers[i] = &answer
 		})
 	}
@@ -147,8 +147,8 @@ func (o *Overviews) gather(ctx context.Context) []api.NodeOverview {
 	return all
 }
 
-// KeepRestorable lists the archive now and then while somebody looks at what can
-// be restored, until ctx ends.
+// RefreshRestorable updates the cached restorable ranges by listing the archive, but only while overviews
+// are being requested. It runs until ctx is done, or returns immediately if there is no archive.
 func (o *Overviews) KeepRestorable(ctx context.Context) error {
 	for o.Config.Archive != "" {
 		select {

@@ -9,8 +9,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// pages are a database as its readers see it, for package rows. Where all are read that takes a while: then
-// they are of several moments, so that no WAL grows for it, and the disk is left to others half of the time.
+// pageReader gives package rows the pages of a database as local readers see them. During a full scan it
+// replaces its snapshot periodically, so that the WAL can restart, and pauses to leave the disk idle half
+// of the time. The pages of a full scan may therefore come from different snapshots.
 type pages struct {
 	ctx      context.Context
 	database *database.Database
@@ -19,16 +20,16 @@ type pages struct {
 	snapshot *sqlitedb.Snapshot
 	close    func() error
 	began    time.Time
-	ahead    []byte // pages that were read at once
-	first    uint32 // the first of them
+	ahead    []byte // read-ahead buffer
+	first    uint32 // number of the first page in ahead
 }
 
 const (
-	slice     = 100 * time.Millisecond // how long one moment lasts
+	slice     = 100 * time.Millisecond // how long a full scan holds one snapshot
 	readAhead = 64                     // pages
 )
 
-// openPages returns the pages as they are now. long says that all are to be read.
+// openPages opens a snapshot of a database. fullScan indicates that the caller will read all pages.
 func openPages(ctx context.Context, d *database.Database, long bool) (*pages, error) {
 	p := &pages{ctx: ctx, database: d, long: long}
 	if err := p.look(); err != nil {
@@ -70,7 +71,7 @@ func (p *pages) Page(no uint32) ([]byte, error) {
 	}
 	count := min(p.snapshot.PageCount(), no+readAhead-1)
 	if no > count {
-		return make([]byte, size), nil // it was cut off meanwhile
+		return make([]byte, size), nil // the database has shrunk since the scan started
 	}
 	p.first, p.ahead = no, make([]byte, int(count-no+1)*size)
 	if err := p.snapshot.ReadPages(no, p.ahead); err != nil {

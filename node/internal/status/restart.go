@@ -18,9 +18,10 @@ func lastReported(stored []events.Event) uint64 {
 
 // next returns the events between the previous view, which is nil after a start, and this one.
 //
-// After a start, Raft rebuilds the replicated state by replaying its log. Differences between views of that time are
-// history, so they produce no events. The first view after the replay reports only the changes of primary after the
-// epoch reported, which the node missed while it was down, or the current primary if that epoch is unknown.
+// After a start, Raft rebuilds the replicated state by replaying its log. Changes during the replay are
+// old, so they produce no events. The first view after the replay yields only the changes of primary that
+// the node missed while it was down, that is, those after the epoch in reported. If that epoch is unknown,
+// it yields the current primary.
 func (v view) next(was *view, reported uint64) (all []events.Event) {
 	if was != nil && !was.replaying {
 		return v.since(was)
@@ -38,7 +39,8 @@ func (v view) next(was *view, reported uint64) (all []events.Event) {
 	return append(all, v.primaryChanges(view{terms: v.terms[:i+1], members: v.members})...)
 }
 
-// withLocalState returns v with the values that this node observes itself, and Raft does not replay, taken from was.
+// withLocalState returns a copy of v in which the locally observed values, which Raft does not replay, come
+// from was.
 func (v view) withLocalState(was view) *view {
 	v.archive, v.guard = was.archive, was.guard
 	members := make(map[string]memberView, len(v.members))

@@ -12,36 +12,39 @@ import (
 	"github.com/lsnode/lsnode/walstream/rows"
 )
 
-// tables says which tables commits have touched. One goroutine uses it; others learn for it.
+// tableTracker determines which tables commits have modified. It combines the numbers of the written pages,
+// taken from the log, with a per-database map from pages to tables. While the map is not available, it
+// reports events.AnyTable.
 //
-// What it says of commits rests on the log, which has the numbers of the pages that were written, and on the
-// database as readers here see it. It is any table until that is known, and where it can't be.
+// A single goroutine uses the tracker. The maps are built in background goroutines.
 type tables struct {
 	of       map[*database.Database]*learned
 	learners sync.WaitGroup
-	turn     chan struct{} // holds a token while somebody learns; buffered
+	turn     chan struct{} // semaphore that allows one build at a time
 }
 
-// learned is what is known of one database.
+// tableMap maps the pages of one database to its tables.
 type learned struct {
-	done  chan struct{} // closed once what follows is known
-	names *rows.Names   // nil: it could not be learned
+	done  chan struct{} // closed when the build has finished and set the fields below
+	names *rows.Names   // nil if the build failed
 	at    walstream.Position
-	since walstream.Position // of commits before it nothing is said
+	since walstream.Position // position at the end of the build; earlier commits are reported as AnyTable
 	began time.Time
 	took  time.Duration
 
-	unread bool // a page was of no table that is known
+	unread bool // the last lookup found a page that belongs to no known table
 }
 
 func newTables() *tables {
 	return &tables{of: map[*database.Database]*learned{}, turn: make(chan struct{}, 1)}
 }
 
-// relearn is how many times as long as it takes nothing is learned anew.
+// rebuildFactor throttles rebuilds after a failed build or an unknown page: the next build starts no
+// earlier than this multiple of the last build's duration.
 const relearn = 10
 
-// learn begins to learn to which tables a database's pages belong: what interior pages say, or all of them.
+// startBuild starts building a database's table map in the background. If known is nil, it reads only the
+// interior b-tree pages; otherwise it completes known by reading all pages.
 func (t *tables) learn(ctx context.Context, d *database.Database, known *rows.Names) {
 	l := &learned{done: make(chan struct{}), began: time.Now()}
 	t.of[d] = l
@@ -65,7 +68,7 @@ func (t *tables) learn(ctx context.Context, d *database.Database, known *rows.Na
 	})
 }
 
-// read reads the pages that names has to know; those of all tables if there is one already.
+// readNames creates a page-to-table map or, if names is not nil, completes names with a full scan.
 func read(ctx context.Context, d *database.Database, names *rows.Names) (_ *rows.Names, err error) {
 	p, err := openPages(ctx, d, names != nil)
 	if err != nil {
@@ -78,7 +81,7 @@ func read(ctx context.Context, d *database.Database, names *rows.Names) (_ *rows
 	return rows.NewNames(p, int(p.snapshot.PageSize()))
 }
 
-// touched returns the tables that the commits between two positions may have touched.
+// touched returns the tables that the commits between two positions may have modified.
 func (t *tables) touched(ctx context.Context, d *database.Database, last, now walstream.Position) events.Tables {
 	l := t.of[d]
 	if l == nil {
@@ -99,7 +102,7 @@ func (t *tables) touched(ctx context.Context, d *database.Database, last, now wa
 	names, err := l.next(ctx, d, now)
 	switch {
 	case errors.Is(err, rows.ErrUnread) && !l.unread:
-		l.unread = true // the database may be ahead of the log: then it is known next time
+		l.unread = true // the database may be ahead of the log, in which case the next call succeeds
 		return events.AnyTable
 	case errors.Is(err, rows.ErrUnread) && time.Since(l.began) > relearn*l.took:
 		t.learn(ctx, d, l.names)
@@ -117,13 +120,13 @@ func (t *tables) touched(ctx context.Context, d *database.Database, last, now wa
 	return events.TablesOf(names)
 }
 
-// next returns what was touched since it was asked last.
+// next returns the tables that were modified between l.at and now.
 func (l *learned) next(ctx context.Context, d *database.Database, now walstream.Position) (names []string, err error) {
 	written, err := d.TXLog.Written(d.Name, l.at, now)
 	if err != nil || len(written) == 0 {
 		return nil, err
 	}
-	p, err := openPages(ctx, d, false) // after the log, so that it has all of that
+	p, err := openPages(ctx, d, false) // open after reading the log, so that the snapshot includes those commits
 	if err != nil {
 		return nil, err
 	}

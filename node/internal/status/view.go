@@ -1,5 +1,3 @@
-// Package status makes events of what changes in a cluster, as one node sees it: it compares two
-// views. What databases commit becomes events a few times a second at most.
 package status
 
 import (
@@ -13,7 +11,7 @@ import (
 	"github.com/lsnode/lsnode/node/events"
 )
 
-// view is what a node sees of its cluster at one instant.
+// view is a snapshot of the cluster as this node sees it.
 type view struct {
 	replaying bool // Raft may still be replaying its log after a start
 
@@ -21,21 +19,21 @@ type view struct {
 	members   map[string]memberView
 	databases []string
 	archive   api.ArchiveState
-	archiveAt time.Time // when that was
-	votes     bool      // the archive does
+	archiveAt time.Time // when the archive state was read
+	votes     bool      // the archive is a voter
 	guard     api.Guard
 	token     tokenView
 	timing    []state.TimingChange // oldest first
 }
 
 type tokenView struct {
-	to, phase string // of a change that is under way
-	keyID     string // that the cluster has agreed on; "" before the first change
+	to, phase string // target key ID and phase of a rotation in progress
+	keyID     string // the agreed key ID; "" before the first rotation
 }
 
 type termView struct {
 	epoch uint64
-	node  string // ID
+	node  string // node ID
 }
 
 type memberView struct {
@@ -43,7 +41,7 @@ type memberView struct {
 	alive, voter bool
 }
 
-// name returns what people call a node.
+// name returns the name of the member with the given ID, or the ID if the member is unknown.
 func (v view) name(id string) string {
 	if m, ok := v.members[id]; ok {
 		return m.name
@@ -51,7 +49,7 @@ func (v view) name(id string) string {
 	return id
 }
 
-// newest returns the newest term; the zero value if there was none.
+// newest returns the newest term, or the zero value if there is none.
 func (v view) newest() termView {
 	if len(v.terms) == 0 {
 		return termView{}
@@ -59,8 +57,8 @@ func (v view) newest() termView {
 	return v.terms[len(v.terms)-1]
 }
 
-// since returns what has happened between two views, in an order that makes
-// sense. A first view tells of the present primary only.
+// since returns the events that lead from was to v, with membership changes first. If was is nil, it
+// returns only an event for the current primary.
 func (v view) since(was *view) []events.Event {
 	if was == nil {
 		last := v.newest()
@@ -97,7 +95,7 @@ func (v view) since(was *view) []events.Event {
 	return append(all, v.tokenChanges(*was)...)
 }
 
-// tokenChanges names tokens by their key IDs.
+// tokenChanges returns the event for a change in token rotation, if any. Events identify tokens by key ID.
 func (v view) tokenChanges(was view) []events.Event {
 	now, before := v.token, was.token
 	e := events.Event{Type: events.Token, State: now.phase, Was: before.phase}
@@ -116,16 +114,18 @@ func (v view) tokenChanges(was view) []events.Event {
 	return []events.Event{e}
 }
 
-// lateGuard is the event of a guard that was late.
+// lateGuard returns the event that reports that the guard fenced too late.
 func (v view) lateGuard() events.Event {
-	at, _ := time.Parse(time.RFC3339Nano, v.guard.LateAt) // else it is now
+	// on error the time is zero, and the event gets the current time
+	at, _ := time.Parse(time.RFC3339Nano, v.guard.LateAt)
 	return events.Event{Type: events.Guard, Change: events.ChangeLate, Time: at, Reason: fmt.Sprintf(
 		"another node may have opened its copies before the guard had closed these (%d in all, by %.1f ms at worst): what was committed here meanwhile is in quarantine once this node follows",
 		v.guard.Late, v.guard.LateMS)}
 }
 
-// untold tells whether a guard was late in a former life and no event says so yet.
-// That is not known any more once all events that are kept are newer.
+// lateGuardUnreported reports whether the guard fenced late during a previous run of the node and no stored
+// event reports it yet. If all stored events are newer than the incident, its event may have expired, and
+// the result is false.
 func (v view) untold(kept []events.Event) bool {
 	late := v.lateGuard()
 	if v.guard.Late == 0 || late.Time.IsZero() {
@@ -153,7 +153,7 @@ func (v view) databaseChanges(was view) (all []events.Event) {
 		return nil
 	}
 	add := func(change string, names, others []string) {
-		known := map[string]bool{} // there may be thousands
+		known := map[string]bool{} // use a set: there may be thousands of databases
 		for _, name := range others {
 			known[name] = true
 		}

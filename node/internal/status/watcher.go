@@ -13,29 +13,29 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/backoff"
 )
 
-// Watcher looks at a cluster again and again. Its fields are set before use.
+// Watcher observes the cluster and emits an event for each change. Set all fields before calling Run.
 type Watcher struct {
 	Cluster  *cluster.Cluster
 	Archives *archiving.Archives
 	Events   *events.Log
-	Guard    func() api.Guard              // how this node's guard does
-	Primary  func(id string, epoch uint64) // is told of each new primary
+	Guard    func() api.Guard              // returns the status of this node's guard
+	Primary  func(id string, epoch uint64) // called when a new primary is observed
 }
 
 const (
-	// changesLook is how often it is looked at what tells of no change by
-	// itself.
+	// pollInterval is how often to check state whose changes the cluster does not signal.
 	changesLook = time.Second
-	// archiveLook is how often it is looked how the archive does.
+	// archivePollInterval is how often to check the state of the archive.
 	archiveLook = 5 * time.Second
-	// commitInterval is how far apart the events of one database's commits are.
+	// commitInterval is the minimum time between two commit events of a database.
 	commitInterval = 250 * time.Millisecond
-	// tablesShare bounds what it may cost to say which tables were touched: a tenth of one processor.
+	// commitSleepFactor limits the cost of finding modified tables to about a tenth of one CPU: after each
+	// round, DirtySet.Run sleeps at least this many times as long as the round took.
 	tablesShare = 10
 )
 
-// look returns what this node sees now. The archive's state costs a look at each
-// database: it is not taken anew for a while.
+// observe returns the current view. Computing the archive state inspects every database, so that state is
+// reused from was for archivePollInterval.
 func (w *Watcher) look(now time.Time, was *view) view {
 	replaying := (was == nil || was.replaying) && !w.caughtUp() // checked before the state is read
 	s := w.Cluster.State()
@@ -69,11 +69,11 @@ func (w *Watcher) caughtUp() bool {
 	return current && w.Cluster.Raft.CaughtUp()
 }
 
-// Run makes events of what changes in the cluster, until ctx ends.
+// Run emits events for changes in the cluster until ctx is done.
 func (w *Watcher) Run(ctx context.Context) error {
 	var (
 		was   *view
-		known uint64 // epoch of the newest primary that was told of
+		known uint64 // epoch of the last primary passed to OnPrimary
 	)
 	stored, _, _ := w.Events.Since(0)
 	reported := lastReported(stored)

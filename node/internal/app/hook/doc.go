@@ -1,14 +1,12 @@
-// Package hook runs commands of the operator's when a node's role changes.
+// Package hook runs the operator's commands when a node's role changes.
 //
-//	the node ──Tell──▶ queue ──Run──▶ one command at a time, in the order told
+//	the node ──Enqueue──▶ queue ──Run──▶ one command at a time, in order
 //
-// Telling never waits: neither the fence nor a promotion is held up by a command,
-// however long that takes. A command that takes longer than its timeout is killed
-// with all that it has started. What it prints goes to the node's log, line by
-// line. Once the node stops the commands have what is left of the time that a stop may take.
+// Enqueue never blocks, so a slow command delays neither fencing nor a promotion. A command that exceeds
+// its timeout is killed together with its process group. Its output goes to the node's log line by line.
+// During shutdown, commands are limited to the rest of the node's shutdown time.
 //
-// A node that is killed can run no command any more. So that whatever a promotion
-// has set up is taken down all the same, a file says while a node is promoted as
-// far as its commands know; a node that finds it when it starts tells of the
-// demotion first.
+// A killed node cannot run its demote hook. So that the effects of the promote hook are still undone, a
+// marker file exists from the start of the promote hook to the end of the demote hook. A node that finds
+// the marker at startup runs the demote hook first.
 package hook

@@ -14,53 +14,52 @@ import (
 	"github.com/lsnode/lsnode/walstream/nudge"
 )
 
-// Kind is what has happened.
+// Kind is the type of event that triggers a hook.
 type Kind string
 
-// The kinds, as LSNODE_EVENT has them.
+// The event kinds. The command receives the value in LSNODE_EVENT.
 const (
-	Promote       Kind = "promote"        // this node is primary, its databases are open for writing
-	Demote        Kind = "demote"         // it is primary no longer
-	PrimaryChange Kind = "primary-change" // the cluster has another primary
+	Promote       Kind = "promote"        // this node is primary and its databases are writable
+	Demote        Kind = "demote"         // this node is no longer primary
+	PrimaryChange Kind = "primary-change" // the cluster has a new primary
 )
 
-// Event is something to run a command for.
+// Event is an occurrence that triggers a hook.
 type Event struct {
 	Kind Kind
-	Env  []string // "NAME=value", beside the process's own environment
+	Env  []string // "NAME=value" entries added to the process's environment
 }
 
-// Config says what is run.
+// Config configures a Runner.
 type Config struct {
-	Commands map[Kind]string // for /bin/sh -c; a kind without one: nothing is run
-	Timeout  time.Duration   // after which a command is killed; default 30 s
-	Marker   string          // path of the file that says that Promote was told last; default none
-	// Failed is told of each command that fails, with why. It must not block.
-	// Default: nobody.
+	Commands map[Kind]string // passed to /bin/sh -c; kinds without a command run nothing
+	Timeout  time.Duration   // a command is killed after this time; default 30 s
+	Marker   string          // path of the file that exists between Promote and Demote; optional
+	// Failed, if set, is called with the error of each failed command. It must not block.
 	Failed func(Kind, error)
-	// Left returns for how long commands may go on once Run's ctx has ended; it is asked then.
-	// Default: each for its timeout.
+	// TimeLeft is called when Run's context is done and returns how long the remaining commands may run in
+	// total. If it is nil, only Timeout applies.
 	Left   func() time.Duration
-	Logger *slog.Logger // default none
+	Logger *slog.Logger // optional
 }
 
-// queueSize bounds what waits for a command that takes long. More than this is
-// only told by somebody whose role changes all the time.
+// queueSize limits the events waiting behind a slow command. It is reached only if the role changes
+// constantly; the oldest events are then dropped.
 const queueSize = 64
 
-// Runner runs commands. A nil *Runner runs none. Its methods are safe for
-// concurrent use, but Run is called once.
+// Runner runs hooks. A nil *Runner does nothing. It is safe for concurrent use, but Run must be called only
+// once.
 type Runner struct {
 	config Config
 
 	mu    sync.Mutex
 	queue []Event       // guarded by mu
-	more  chan struct{} // holds a token when the queue has grown; buffered
-	last  Kind          // Promote or Demote, whichever was told last; guarded by mu
+	more  chan struct{} // signaled when the queue grows; buffered
+	last  Kind          // Promote or Demote, whichever was queued last; guarded by mu
 }
 
-// New returns a runner, or nil if no command is configured. demote is told first
-// if an earlier life of this node was promoted when it was killed.
+// New returns a runner, or nil if no command is configured. If the marker file shows that the previous run
+// ended while promoted, New queues the event demote.
 func New(config Config, demote Event) (*Runner, error) {
 	some := false
 	for _, command := range config.Commands {
@@ -89,8 +88,7 @@ func New(config Config, demote Event) (*Runner, error) {
 	return r, nil
 }
 
-// Tell puts an event into the queue and does not wait. A demotion without a
-// promotion before it is none.
+// Enqueue queues an event without blocking. It ignores a Demote that does not follow a Promote.
 func (r *Runner) Tell(e Event) {
 	if r == nil {
 		return
@@ -111,7 +109,7 @@ func (r *Runner) Tell(e Event) {
 	nudge.Send(r.more)
 }
 
-// next takes an event from the queue.
+// next removes and returns the oldest queued event, if any.
 func (r *Runner) next() (Event, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -123,9 +121,9 @@ func (r *Runner) next() (Event, bool) {
 	return e, true
 }
 
-// Run runs commands until ctx ends and what was told before that was run as well:
-// a node that stops in order still has its demotion told. What [Config.Left] doesn't leave
-// time for is killed or not run; a demotion is then told at the next start.
+// Run runs hooks until ctx is done and the queue is empty, so a graceful shutdown still runs the demote
+// hook. When [Config.TimeLeft] expires, the running command is killed and the rest are skipped. An
+// unfinished demote hook then runs at the next start.
 func (r *Runner) Run(ctx context.Context) {
 	if r == nil {
 		return
@@ -152,13 +150,13 @@ func (r *Runner) Run(ctx context.Context) {
 	}
 }
 
-// errStopping says that a command was cut off, or left out, since the node ends.
+// errStopping means that a command was killed or skipped because the node is shutting down.
 var errStopping = errors.New("the node stops, and there is no more time")
 
-// one runs the command of one event, to its end or that of ctx.
+// runHook runs the command for one event until it exits or ctx is done, and updates the marker file.
 func (r *Runner) one(ctx context.Context, e Event) {
 	if e.Kind == Promote {
-		r.mark(true) // before: the command may have done half of it when we are killed
+		r.mark(true) // set first: the node may be killed halfway through the command
 	}
 	if command := r.config.Commands[e.Kind]; command != "" {
 		began := time.Now()
@@ -174,12 +172,12 @@ func (r *Runner) one(ctx context.Context, e Event) {
 		}
 	}
 	if e.Kind == Demote && ctx.Err() == nil {
-		r.mark(false) // after: else what it could not do is forgotten
+		r.mark(false) // clear last, so that an interrupted demote hook runs again
 	}
 }
 
-// mark makes or removes the file. Without it, a demotion after a kill would not be
-// told; nothing else depends on it.
+// setMarker creates or removes the marker file. Errors are only logged, since the marker serves only to run
+// the demote hook after a crash.
 func (r *Runner) mark(promoted bool) {
 	if r.config.Marker == "" {
 		return

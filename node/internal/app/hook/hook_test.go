@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// bed is a runner under test, and the file that its commands write to.
+// fixture holds a Runner under test and the file that its commands write to.
 type bed struct {
 	t      *testing.T
 	r      *Runner
@@ -24,7 +24,7 @@ type bed struct {
 	failed []string // guarded by mu
 }
 
-// newBed starts a runner whose commands are given by kind.
+// newFixture starts a runner with the given commands, in which OUT stands for the output file.
 func newBed(t *testing.T, dir string, timeout time.Duration, commands map[Kind]string) *bed {
 	t.Helper()
 	b := &bed{t: t, out: filepath.Join(dir, "out"), marker: filepath.Join(dir, "marker")}
@@ -48,7 +48,7 @@ func newBed(t *testing.T, dir string, timeout time.Duration, commands map[Kind]s
 	return b
 }
 
-// ran stops the runner and returns what the commands have written.
+// output stops the runner and returns what the commands have written.
 func (b *bed) ran() string {
 	b.t.Helper()
 	b.stop()
@@ -76,7 +76,8 @@ func TestOrder(t *testing.T) {
 	for i, kind := range []Kind{Demote, Promote, PrimaryChange, Demote, Demote} {
 		b.r.Tell(Event{Kind: kind, Env: []string{fmt.Sprint("N=", i)}})
 	}
-	if err := os.WriteFile(told, nil, 0o600); err != nil { // the first command ends only now: telling waits for none
+	// the first command exits only now, which shows that Enqueue did not block
+	if err := os.WriteFile(told, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if got, want := b.ran(), "promote-1 primary-change-2 demote-3"; got != want {
@@ -87,8 +88,7 @@ func TestOrder(t *testing.T) {
 	}
 }
 
-// A node that was killed while it was promoted tells of the demotion when it
-// starts again.
+// A node that was killed while promoted runs the demote hook at its next start.
 func TestDemoteAfterKill(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -110,7 +110,7 @@ func TestDemoteAfterKill(t *testing.T) {
 
 func TestTimeout(t *testing.T) {
 	t.Parallel()
-	const timeout = 3 * time.Second // in which a command begins, however busy the machine is
+	const timeout = 3 * time.Second // long enough for a command to start on a busy machine
 	b := newBed(t, t.TempDir(), timeout, map[Kind]string{
 		Promote: "(sleep 60; echo late >> OUT) & echo $! >> OUT; wait",
 		Demote:  "echo next >> OUT",
@@ -121,7 +121,7 @@ func TestTimeout(t *testing.T) {
 	if len(got) != 2 || got[1] != "next" {
 		t.Fatalf("ran %q", got)
 	}
-	// Nothing of it is left: what it has started was killed with it.
+	// The command's child process was killed too.
 	end := time.Now().Add(5 * time.Second)
 	for alive(got[0]) && time.Now().Before(end) {
 		time.Sleep(time.Millisecond)
@@ -134,8 +134,8 @@ func TestTimeout(t *testing.T) {
 	}
 }
 
-// A node that stops waits no longer for commands than it has time; the demotion that it leaves out
-// is told at the next start.
+// During shutdown, the runner gives up on commands when its time is up. The skipped demote hook is queued
+// at the next start.
 func TestStopInTime(t *testing.T) {
 	t.Parallel()
 	marker := filepath.Join(t.TempDir(), "marker")
@@ -154,7 +154,7 @@ func TestStopInTime(t *testing.T) {
 	}
 }
 
-// alive tells whether there is a process that is no zombie.
+// alive reports whether a process exists and is not a zombie.
 func alive(pid string) bool {
 	text, err := os.ReadFile("/proc/" + pid + "/stat")
 	if err != nil {
@@ -168,7 +168,7 @@ func TestFailure(t *testing.T) {
 	t.Parallel()
 	b := newBed(t, t.TempDir(), time.Minute, map[Kind]string{Promote: "echo no way >&2; exit 3", Demote: "sleep 60 & exit 0"})
 	b.r.Tell(Event{Kind: Promote})
-	b.r.Tell(Event{Kind: Demote}) // leaves something running, and has ended well
+	b.r.Tell(Event{Kind: Demote}) // succeeds but leaves a background process
 	b.ran()
 	if want := []string{"run the command for promote: exit status 3"}; !slices.Equal(b.failed, want) {
 		t.Errorf("failed %q, want %q", b.failed, want)

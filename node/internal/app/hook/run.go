@@ -14,22 +14,22 @@ import (
 )
 
 const (
-	// maxLine bounds what is logged of one line.
+	// maxLine is the maximum length, in bytes, of a logged output line.
 	maxLine = 1000
-	// leftBehind is how long what a command has started may keep its output open.
+	// outputWaitDelay is how long to wait, after a command exits, for its child processes to close its output.
 	leftBehind = time.Second
 )
 
-// run runs a command for at most so long and passes on each line that it prints.
-// Its whole process group is killed when its time is over, or ctx ends, and when this
-// process dies its first process is.
+// run runs a shell command and calls onLine for each line of its output. It kills the command's process
+// group when the timeout expires or ctx is done. If this process dies, the kernel kills only the command's
+// first process.
 func run(ctx context.Context, command string, env []string, timeout time.Duration, say func(line string)) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("it was not run: %w", context.Cause(ctx))
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	// The kernel kills the child when the thread ends that has started it.
+	// Pdeathsig fires when the thread that started the child exits, so keep that thread alive.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", command)
@@ -47,19 +47,19 @@ func run(ctx context.Context, command string, env []string, timeout time.Duratio
 	case ctx.Err() != nil:
 		return fmt.Errorf("it was killed after %s: it has to be faster, or --hook-timeout longer", timeout)
 	case errors.Is(err, exec.ErrWaitDelay):
-		return nil // it has ended well, and left something running that holds its output
+		return nil // the command succeeded but left a process that holds its output open
 	}
 	return err
 }
 
-// lines passes on what is written to it line by line. As both outputs of a command it is written to by one
-// goroutine, for which [exec.Cmd.Run] waits.
+// lineWriter calls onLine for each line written to it. It needs no lock: when it is both stdout and stderr
+// of a command, one goroutine writes to it, and [exec.Cmd.Run] waits for that goroutine.
 type lines struct {
 	say  func(string)
 	rest []byte
 }
 
-// Write implements io.Writer; it takes everything.
+// Write implements io.Writer. It never fails.
 func (l *lines) Write(b []byte) (int, error) {
 	l.rest = append(l.rest, b...)
 	for {

@@ -8,28 +8,28 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// view is all that a decision depends on.
+// view holds all inputs of decide.
 type view struct {
 	state   *state.State
 	ask     api.Once
-	seen    uint64 // attempts that there were when the host began to ask
-	open    bool   // this node is primary, with its databases open
-	primary string // name of the primary that this node knows, or ""
+	seen    uint64 // number of attempts that were over when the request arrived
+	open    bool   // this node is primary and its databases are writable
+	primary string // name of the primary; "" if unknown
 	self    string // name of this node
 }
 
-// action is what comes next.
+// action is the next step for a request.
 type action int
 
 const (
-	wait     action = iota // until something changes
-	begin                  // an attempt, here
-	begunBad               // an attempt, here, if the databases are as they were before the last one
+	wait     action = iota // wait for a change
+	begin                  // start an attempt on this node
+	begunBad               // like begin, but only if the last attempt left the databases unchanged
 	done
 	fail
 )
 
-// decide returns what to do, and why, for people.
+// decide returns the next action and a human-readable reason for it.
 func decide(v view) (action, string) {
 	t, tried := v.state.Task(v.ask.ID)
 	if tried && t.Digest != v.ask.Digest {
@@ -53,7 +53,7 @@ func decide(v view) (action, string) {
 			v.primary, v.self)
 }
 
-// here decides on the primary, where the task does not run.
+// decideOnPrimary returns the next action when this node is primary and the task is not running.
 func here(v view, t state.Task, tried bool) (action, string) {
 	if rival, ok := v.state.TaskRival(v.ask.ID, names(v.ask.Databases)); ok {
 		return wait, fmt.Sprintf("%s runs %q first, since %s", rival.Name, rival.Command, clock(rival.Began))
@@ -64,7 +64,7 @@ func here(v view, t state.Task, tried bool) (action, string) {
 	return begin, ""
 }
 
-// ended says how an attempt has ended that did not end well.
+// describeFailure describes an attempt that failed or was interrupted.
 func ended(t state.Task) string {
 	if t.End == state.TaskFailed {
 		return fmt.Sprintf("%q has failed on %s with status %d (%s)", t.Command, t.Name, t.Status, clock(t.Ended))

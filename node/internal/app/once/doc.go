@@ -1,18 +1,18 @@
-// Package once has a command run once in the cluster, however many hosts ask for it: a
-// migration of the databases before a release's application starts.
+// Package once coordinates a command so that it runs once in the cluster, no matter how many hosts request
+// it. The typical use is a database migration before a new release of an application starts.
 //
-//	lsnode once ─▶ Run ─▶ decide ─┬▶ wait     no primary, another task, another host's run
-//	 (each host)      ▲           ├▶ begin ─▶ bookmarks, state.BeginTask ─▶ the command, on the primary's host
-//	                  └─ changes ─┼▶ done ──▶ wait until the copies here have what it did
-//	                              └▶ fail     it has failed, or was cut off
+//	lsnode once ─▶ Run ─▶ decide ─┬▶ wait     no primary, another task, or running on another host
+//	 (each host)     ▲            ├▶ begin ─▶ bookmarks, state.BeginTask ─▶ the command, on the primary's host
+//	                 └─ changes ──┼▶ done ──▶ wait until the local replicas have its changes
+//	                              └▶ fail     it failed or was interrupted
 //
-// What has run is kept in the cluster's state ([state.Task]), so that it is known wherever a
-// majority is. An attempt belongs to a term: once that is over it counts as cut off, and its
-// end can't be recorded any more. It is recorded as done only after a majority has what it did.
+// Tasks are recorded in the cluster state ([state.Task]), so any quorum knows what has run. An attempt
+// belongs to one term. When the term ends, the attempt counts as interrupted and its result can no longer
+// be recorded. An attempt is recorded as done only after its changes are durable on a quorum.
 //
-// An attempt that was cut off or has failed begins again by itself only if the databases
-// hold what they held before it. Otherwise part of it may be there, and whether it may be
-// repeated only its author knows: then all hosts are told, and how to go back.
+// An interrupted or failed attempt is retried automatically only if the databases have the same content as
+// before it. Otherwise it may have been applied in part, and only its author knows whether it is safe to
+// repeat. All hosts are then informed of the failure and of the point to roll back to.
 //
-// What it does not do: run the command. That is the caller's, on the host that has asked.
+// This package does not run the command. The caller does, on the host that made the request.
 package once

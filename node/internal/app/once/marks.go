@@ -12,14 +12,14 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// marks says what databases hold: by a bookmark of each or, where they are more than the
-// cluster's state takes, by a checksum of all.
+// fingerprint identifies the content of a set of databases. It holds one bookmark per database or, if there
+// are more databases than the cluster state can store, a single checksum over all of them.
 type marks struct {
 	each map[string]string
 	all  string
 }
 
-// marksOf returns what bookmarks of databases say.
+// fingerprintOf returns the fingerprint for bookmarks, which are keyed by database name.
 func marksOf(bookmarks map[string]string) marks {
 	if len(bookmarks) <= state.MaxTaskDatabases {
 		return marks{each: bookmarks}
@@ -31,23 +31,23 @@ func marksOf(bookmarks map[string]string) marks {
 	return marks{all: hex.EncodeToString(sum.Sum(nil)[:16])}
 }
 
-// marksBefore returns what a task's databases held before it.
+// fingerprintBefore returns the fingerprint of a task's databases from before the task started.
 func marksBefore(t state.Task) marks { return marks{each: t.Before, all: t.Contents} }
 
-// contentOf is what a bookmark says of a database's content. A term more changes the bookmark,
-// not this.
+// contentOf returns the database checksum in a bookmark. Unlike the bookmark, the checksum does not change
+// with a new term.
 func contentOf(bookmark string) walstream.Checksum {
-	pos, _ := walstream.ParseBookmark(bookmark) // zero: it is not there
+	pos, _ := walstream.ParseBookmark(bookmark) // zero if the database does not exist
 	return pos.Checksum
 }
 
-// same tells whether databases hold what they held.
+// equal reports whether both fingerprints describe the same content.
 func (m marks) same(now marks) bool {
 	return m.all == now.all && maps.EqualFunc(m.each, now.each,
 		func(was, is string) bool { return contentOf(was) == contentOf(is) })
 }
 
-// bookmarks returns those of databases as they are now, of all if none are named.
+// bookmarks syncs the given databases, or all if none are given, and returns their bookmarks.
 func (r *run) bookmarks(ctx context.Context, databases []string) (map[string]string, error) {
 	if len(databases) == 0 {
 		databases = r.h.Databases()

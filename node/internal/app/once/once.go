@@ -15,53 +15,52 @@ import (
 )
 
 const (
-	// look is how often it is looked again for what makes no change of the cluster:
-	// databases that are opened, say.
+	// pollInterval is how often to recheck conditions that Host.Changed does not signal, such as databases
+	// becoming writable.
 	look = 200 * time.Millisecond
-	// archiveWait bounds how long a task waits until the archive has the point before it.
+	// archiveTimeout limits the wait for the state before a task to be archived.
 	archiveWait = 15 * time.Second
-	// endWait bounds how long it is tried to say that a task was cut off.
+	// endTimeout limits the attempt to record that a task was interrupted.
 	endWait = 5 * time.Second
 )
 
-// Host is the node that a host's call has come to. Its methods are safe for concurrent
-// use.
+// Host is the node that received the request. It must be safe for concurrent use.
 type Host interface {
 	State() *state.State
-	// Changed returns a channel that is closed at the next change of the cluster. Get it
-	// before looking.
+	// Changed returns a channel that is closed at the next change in the cluster. Call it before reading the
+	// state, so that no change is missed.
 	Changed() <-chan struct{}
-	// Names returns the names of this node and of the primary that it knows, or "".
+	// Names returns the names of this node and of the primary. primary is "" if unknown.
 	Names() (self, primary string)
-	// Term returns the epoch in which this node is primary with its databases open, and
-	// what ends with that, or false.
+	// Term returns the current epoch and a channel that is closed when the term ends. ok is false unless this
+	// node is primary and its databases are writable.
 	Term() (epoch uint64, over <-chan struct{}, ok bool)
-	// Databases returns the names of those that are replicated, or are to be.
+	// Databases returns the names of the databases that are or will be replicated.
 	Databases() []string
-	// Mark returns a bookmark that has all that was committed to a database, durable on a
-	// majority; "" if there is no such database yet. Only a primary can.
+	// SyncBookmark waits until all commits to a database are durable on a quorum and returns their bookmark, or
+	// "" if the database does not exist yet. It works only on the primary.
 	Mark(ctx context.Context, db string) (bookmark string, err error)
-	// Archive has the archive get what was committed. It reports false if there is none.
+	// Archive waits until the database's commits are archived. It returns false if there is no archive.
 	Archive(ctx context.Context, db string) (archived bool, err error)
-	// Wait returns once readers here see the commit of a bookmark.
+	// Wait blocks until the commit at pos is visible to local readers.
 	Wait(ctx context.Context, db string, pos walstream.Position) error
-	// CatchUp returns once readers here see all that the primary had when it was called. An
-	// error may pass.
+	// CatchUp blocks until local readers see everything that the primary had at the time of the call. An error
+	// may be transient.
 	CatchUp(ctx context.Context) error
-	// BeginTask and EndTask are those of the cluster.
+	// BeginTask and EndTask record the start and end of an attempt in the cluster state.
 	BeginTask(ctx context.Context, t state.Task) error
 	EndTask(ctx context.Context, e state.EndTask) error
 }
 
-// Run lives with the call of one host, until it is over for that one or ctx ends. tell is
-// called with each step; after one that is to run the command here it holds on while that
-// runs, and ctx's end means that the caller is gone. Errors: what keeps a task from being
-// tried at all (api.ErrRefused), ctx's.
+// Run handles one host's request until it has an outcome or ctx is done, calling report for each step.
+// After the step that instructs the caller to run the command, Run blocks until the attempt ends; if ctx is
+// done before then, the attempt counts as interrupted. Run returns an error if the task cannot be attempted
+// at all (api.ErrRefused), or if ctx is done while it waits.
 func Run(ctx context.Context, h Host, ask api.Once, tell func(api.OnceStep) error) error {
 	first, _ := h.State().Task(ask.ID)
 	seen, last := first.Attempt, ""
 	if h.State().TaskRuns(first) {
-		seen-- // how that one ends concerns this host too
+		seen-- // the outcome of the running attempt applies to this request too
 	}
 	tick := time.NewTicker(look)
 	defer tick.Stop()
@@ -81,7 +80,7 @@ func Run(ctx context.Context, h Host, ask api.Once, tell func(api.OnceStep) erro
 			if begun || err != nil {
 				return err
 			}
-			why = last // what was in the way is seen at the next look
+			why = last // the next iteration reports what blocked the attempt
 		}
 		if why != last {
 			if err := tell(api.OnceStep{Step: api.OnceWaiting, Text: why}); err != nil {
@@ -98,10 +97,10 @@ func Run(ctx context.Context, h Host, ask api.Once, tell func(api.OnceStep) erro
 	}
 }
 
-// follow waits until the copies here have what a task has done.
+// awaitReplicas waits until the local replicas have a finished task's changes, and reports the outcome.
 func follow(ctx context.Context, h Host, ask api.Once, tell func(api.OnceStep) error, why string) error {
 	t, _ := h.State().Task(ask.ID)
-	for len(t.After) == 0 { // it has changed more databases than are kept
+	for len(t.After) == 0 { // no bookmarks were stored, as happens with too many databases
 		err := h.CatchUp(ctx)
 		if err == nil {
 			break
@@ -124,7 +123,7 @@ func follow(ctx context.Context, h Host, ask api.Once, tell func(api.OnceStep) e
 			if err == nil {
 				break
 			}
-			if !backoff.Sleep(ctx, look) { // this node does not know the database yet
+			if !backoff.Sleep(ctx, look) { // this node may not know the database yet
 				return err
 			}
 		}
@@ -132,13 +131,14 @@ func follow(ctx context.Context, h Host, ask api.Once, tell func(api.OnceStep) e
 	return tell(api.OnceStep{Step: api.OnceDone, Text: why, Bookmarks: t.After})
 }
 
-// failed is the step that says that a task has not ended well, and to where to go back.
+// failedStep returns the step that reports a task's failure and its rollback point.
 func failed(h Host, ask api.Once, why string) api.OnceStep {
 	t, _ := h.State().Task(ask.ID)
 	return back(api.OnceStep{Step: api.OnceFailed, Text: why}, t)
 }
 
-// back adds to a step what to go back to from a task.
+// withRollbackPoint adds to step the point to which t can be rolled back: a TXID per database, or the start
+// time if the task stores no individual bookmarks.
 func back(step api.OnceStep, t state.Task) api.OnceStep {
 	if t.Contents != "" {
 		step.Since = t.Began
@@ -153,18 +153,18 @@ func back(step api.OnceStep, t state.Task) api.OnceStep {
 	return step
 }
 
-// run is one attempt, on the primary.
+// attempt is one attempt to run a task on the primary.
 type run struct {
 	h     Host
 	ask   api.Once
 	tell  func(api.OnceStep) error
 	epoch uint64
-	over  <-chan struct{} // closed when the term is
+	over  <-chan struct{} // closed when the term ends
 }
 
-// try begins an attempt and holds on until it has ended. begun is false if something is in
-// the way that may pass. unless: only if the last attempt has left nothing; why says how it
-// has ended.
+// try starts the attempt and blocks until it ends. begun is false if a possibly transient condition
+// prevented the start. If onlyIfUnchanged is set and the databases have changed since the previous attempt
+// began, try reports a failure instead; why describes how that attempt ended.
 func (r *run) try(ctx context.Context, unless bool, why string) (begun bool, err error) {
 	bookmarks, err := r.bookmarks(ctx, r.ask.Databases)
 	if err != nil {
@@ -173,7 +173,7 @@ func (r *run) try(ctx context.Context, unless bool, why string) (begun bool, err
 	before := marksOf(bookmarks)
 	old, _ := r.h.State().Task(r.ask.ID)
 	if unless && !marksBefore(old).same(before) {
-		// The others are told by that, too.
+		// Recording the interruption also makes the other hosts report the failure.
 		if err := r.h.EndTask(ctx, state.EndTask{ID: old.ID, Attempt: old.Attempt, End: state.TaskCutOff}); err != nil {
 			return false, passing(ctx, err)
 		}
@@ -199,15 +199,15 @@ func (r *run) try(ctx context.Context, unless bool, why string) (begun bool, err
 	return true, r.hold(ctx, task)
 }
 
-// hold waits until the attempt has ended, its caller is gone, or the term is over.
+// awaitEnd blocks until the attempt has ended, the caller has disconnected, or the term is over.
 func (r *run) hold(ctx context.Context, task state.Task) error {
 	for {
 		changed := r.h.Changed()
 		switch t, _ := r.h.State().Task(task.ID); {
-		case t.Attempt != task.Attempt, t.End == state.TaskCutOff: // by the next primary
+		case t.Attempt != task.Attempt, t.End == state.TaskCutOff: // the next primary has ended or replaced the attempt
 			return r.stopped()
 		case t.End != "":
-			return nil // that was told to who has said it
+			return nil // the caller reported this result itself, through End
 		}
 		select {
 		case <-changed:
@@ -219,22 +219,22 @@ func (r *run) hold(ctx context.Context, task state.Task) error {
 	}
 }
 
-// stopped tells who runs the command that it can't go on.
+// reportStop instructs the caller to stop the command.
 func (r *run) stopped() error {
 	return r.tell(api.OnceStep{Step: api.OnceStop,
 		Text: "this node is primary no more, and its databases are closed to writers"})
 }
 
-// cutOff says that an attempt has no caller any more. If that can't be said it is known
-// once the term is over.
+// recordInterrupted records that the attempt has lost its caller. If that fails, the attempt counts as
+// interrupted once the term ends.
 func (r *run) cutOff(ctx context.Context, task state.Task) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endWait)
 	defer cancel()
 	return r.h.EndTask(ctx, state.EndTask{ID: task.ID, Attempt: task.Attempt, End: state.TaskCutOff})
 }
 
-// keep has the archive get the point before the task, so that a rollback finds it. note
-// says what is wrong with that, for people.
+// archiveBefore archives the state before the task, so that a rollback can restore it. note is a warning
+// for the user if that failed or there is no archive.
 func (r *run) keep(ctx context.Context, before map[string]string) (note string, archived bool) {
 	ctx, cancel := context.WithTimeout(ctx, archiveWait)
 	defer cancel()
@@ -254,7 +254,7 @@ func (r *run) keep(ctx context.Context, before map[string]string) (note string, 
 	return "", archived
 }
 
-// passing returns an error only if waiting does not help.
+// permanentError returns err if retrying cannot help, and nil otherwise.
 func passing(ctx context.Context, err error) error {
 	if errors.Is(err, api.ErrRefused) || ctx.Err() != nil {
 		return err
@@ -262,9 +262,9 @@ func passing(ctx context.Context, err error) error {
 	return nil
 }
 
-// End records how the command of an attempt has ended, on the node that has told to run it.
-// One that has succeeded is done once a majority has what it did; then the bookmarks of that
-// are returned.
+// End records the exit status of an attempt's command. It must be called on the node that started the
+// attempt. If the command succeeded, End first waits until its changes are durable on a quorum, and returns
+// their bookmarks.
 func End(ctx context.Context, h Host, e api.OnceEnd) (map[string]string, error) {
 	t, ok := h.State().Task(e.ID)
 	if !ok || t.Attempt != e.Attempt || !h.State().TaskRuns(t) {
@@ -276,7 +276,8 @@ func End(ctx context.Context, h Host, e api.OnceEnd) (map[string]string, error) 
 	if e.Status == 0 {
 		r, databases := run{h: h}, e.Databases
 		if len(databases) == 0 {
-			databases = append(slices.Collect(maps.Keys(t.Before)), h.Databases()...) // also what the command has made
+			// include databases that the command created
+			databases = append(slices.Collect(maps.Keys(t.Before)), h.Databases()...)
 			slices.Sort(databases)
 			databases = slices.Compact(databases)
 		}

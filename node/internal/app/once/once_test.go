@@ -16,19 +16,19 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// world is a cluster whose state is real, and whose databases are numbers.
+// fakeCluster uses the real cluster state machine, but represents each database by a counter.
 type world struct {
 	mu      sync.Mutex
 	state   *state.State
 	changed chan struct{}
-	over    chan struct{} // closed when the present term is
+	over    chan struct{} // closed when the current term ends
 	content map[string]walstream.TXID
-	old     bool // a member doesn't know tasks
+	old     bool // simulates a member too old to support tasks
 
-	caughtUp int // how many hosts have waited for all that the primary had; guarded by mu
+	caughtUp int // number of CatchUp calls; guarded by mu
 }
 
-// node is one of its hosts.
+// node is one Host of a fakeCluster.
 type node struct {
 	*world
 	name string
@@ -141,7 +141,7 @@ func (n node) BeginTask(_ context.Context, t state.Task) error {
 	return n.apply(state.Command{BeginTask: &state.BeginTask{Task: t}})
 }
 
-// call is one host's lsnode once.
+// call is one invocation of "lsnode once" on a host.
 type call struct {
 	t      *testing.T
 	node   node
@@ -182,7 +182,7 @@ func (c *call) last() api.OnceStep {
 	return c.steps[len(c.steps)-1]
 }
 
-// want checks what the host was told last.
+// want checks the last step that was reported to the caller.
 func (c *call) want(step, text string) {
 	c.t.Helper()
 	synctest.Wait()
@@ -191,7 +191,7 @@ func (c *call) want(step, text string) {
 	}
 }
 
-// ends says how the command has ended that runs here.
+// finish reports that the command has exited with status.
 func (c *call) ends(status int) {
 	c.t.Helper()
 	if _, err := End(c.t.Context(), c.node, api.OnceEnd{ID: c.ask.ID, Attempt: c.last().Attempt, Status: status, Databases: c.ask.Databases}); err != nil {
@@ -200,7 +200,7 @@ func (c *call) ends(status int) {
 	synctest.Wait()
 }
 
-// in runs a test in virtual time, on three nodes of which n1 is primary, with a database.
+// runCase runs a subtest in virtual time, with three nodes, n1 as the primary, and one database.
 func in(t *testing.T, name string, test func(t *testing.T, w *world)) {
 	t.Run(name, func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
@@ -314,7 +314,7 @@ func TestOnce(t *testing.T) {
 		if began.IsZero() || len(n1.last().Points) > 0 {
 			t.Errorf("the way back is %+v", n1.last())
 		}
-		n1.ends(3) // and has left nothing
+		n1.ends(3) // fails without changing any database
 		n2.want(api.OnceFailed, "status 3")
 		again := w.call(t, "n1", api.Once{})
 		again.want(api.OnceRun, "")

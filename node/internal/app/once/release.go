@@ -15,29 +15,31 @@ import (
 	"strings"
 )
 
-// What is read at most to tell one release from another.
+// Limits on the files that are read to compute a release ID.
 const (
 	maxFiles = 20_000
 	maxBytes = 512 << 20
 )
 
-// migrationDirs are what frameworks call the directories of their migrations: Rails and
-// Phoenix; Django, Laravel, Prisma, Knex and others; Alembic.
+// migrationDirs are the names that frameworks use for their migration directories: "migrate" in Rails;
+// "migrations" in Django, Laravel, Prisma, Knex and others; and "alembic".
 var migrationDirs = []string{"migrate", "migrations", "alembic"}
 
-// skippedDirs hold other programs' files, or what differs from host to host.
+// skippedDirs hold third-party code or files that differ between hosts.
 var skippedDirs = []string{"node_modules", "vendor", "tmp", "log", "__pycache__", "site-packages", "target"}
 
-// sqliteMagic begins every database, which is what the command changes.
+// sqliteMagic is the header of every SQLite database. Databases are not hashed, because the command
+// modifies them.
 var sqliteMagic = []byte("SQLite format 3\x00")
 
-// Release is what tells a new release from a restart where nobody has named it.
+// Release identifies a release of the application when the user gives no ID. It distinguishes a new release
+// from a restart.
 type Release struct {
 	ID    string
-	Files int // that were read for it
+	Files int // number of files hashed into ID
 }
 
-// Digest returns a command's own checksum.
+// Digest returns a checksum of the command's arguments.
 func Digest(command []string) string {
 	sum := sha256.New()
 	for _, word := range command {
@@ -46,8 +48,8 @@ func Digest(command []string) string {
 	return hex.EncodeToString(sum.Sum(nil)[:16])
 }
 
-// ReleaseOf makes one of a command, the files and directories that it names, those of more,
-// and the directories of migrations below dir. Databases are left out.
+// ReleaseOf computes a release ID from the command, the files and directories that its arguments name, the
+// paths in more, and the migration directories under dir. It ignores databases.
 func ReleaseOf(dir string, command, more []string) (Release, error) {
 	r := reader{sum: sha256.New()}
 	fmt.Fprintln(r.sum, Digest(command))
@@ -81,7 +83,7 @@ func within(dir, path string) string {
 	return filepath.Join(dir, path)
 }
 
-// findMigrations returns the directories of migrations below dir.
+// findMigrations returns the migration directories under dir.
 func findMigrations(dir string) (found []string, err error) {
 	seen := 0
 	err = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
@@ -89,7 +91,7 @@ func findMigrations(dir string) (found []string, err error) {
 			return errors.New("there are too many files")
 		}
 		if err != nil || !d.IsDir() || path == dir {
-			return nil // what can't be read has no migrations that the command could read
+			return nil // skip unreadable entries: the command cannot read them either
 		}
 		switch name := d.Name(); {
 		case strings.HasPrefix(name, "."), slices.Contains(skippedDirs, name):
@@ -103,15 +105,15 @@ func findMigrations(dir string) (found []string, err error) {
 	return found, err
 }
 
-// reader adds files to a checksum.
+// hasher adds files to a checksum and enforces maxFiles and maxBytes.
 type reader struct {
 	sum   hash.Hash
 	files int
 	bytes int64
 }
 
-// add adds a file, or all below a directory, in the order of their names. A path that is not
-// there is a word of the command.
+// add hashes a file, or all files under a directory in lexical order. It ignores a path that does not
+// exist, since most command arguments are not paths.
 func (r *reader) add(path string) error {
 	return filepath.WalkDir(path, func(file string, d fs.DirEntry, err error) error {
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrInvalid) || err != nil && file == path {
@@ -135,7 +137,7 @@ func (r *reader) add(path string) error {
 }
 
 func (r *reader) addFile(path, name string) (err error) {
-	st, err := os.Stat(path) // also what a link leads to
+	st, err := os.Stat(path) // follows symbolic links
 	if err != nil || !st.Mode().IsRegular() || strings.HasSuffix(path, "-wal") || strings.HasSuffix(path, "-shm") ||
 		strings.HasSuffix(path, "-journal") {
 		return nil
