@@ -22,7 +22,7 @@ func (n *Node) openHooks() (err error) {
 	n.hooks, err = hook.New(hook.Config{
 		Commands: map[hook.Kind]string{hook.Promote: h.OnPromote, hook.Demote: h.OnDemote,
 			hook.PrimaryChange: h.OnPrimaryChange},
-		Timeout: h.Timeout, Left: n.hookTimeLeft, Marker: filepath.Join(n.cfg.DataDir, "promoted"), Failed: n.hookFailed,
+		Timeout: h.Timeout, TimeLeft: n.hookTimeLeft, Marker: filepath.Join(n.cfg.DataDir, "promoted"), Failed: n.hookFailed,
 		Logger: n.log,
 	}, n.hookEvent(hook.Demote, "", 0))
 	return err
@@ -90,13 +90,13 @@ func (n *Node) stepDownOnHookFailure(ctx context.Context) {
 
 // queuePromoteHook queues the promote hook.
 func (n *Node) queuePromoteHook(epoch uint64) {
-	n.hooks.Tell(n.hookEvent(hook.Promote, n.cluster.Self(), epoch))
+	n.hooks.Enqueue(n.hookEvent(hook.Promote, n.cluster.Self(), epoch))
 }
 
 // queueDemoteHook queues the demote hook if a promotion preceded it.
-func (n *Node) queueDemoteHook(epoch uint64) { n.hooks.Tell(n.hookEvent(hook.Demote, "", epoch)) }
+func (n *Node) queueDemoteHook(epoch uint64) { n.hooks.Enqueue(n.hookEvent(hook.Demote, "", epoch)) }
 
 // queuePrimaryChangeHook queues the primary-change hook.
 func (n *Node) queuePrimaryChangeHook(id string, epoch uint64) {
-	n.hooks.Tell(n.hookEvent(hook.PrimaryChange, id, epoch))
+	n.hooks.Enqueue(n.hookEvent(hook.PrimaryChange, id, epoch))
 }

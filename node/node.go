@@ -50,7 +50,7 @@ type Node struct {
 	roles      *role.Roles // the node's current role
 	handedOver atomic.Bool // the last term ended in a handover with every commit on a quorum
 
-	dirty     *status.Movers
+	dirty     *status.DirtySet
 	feeds     *cdc.Feeds
 	overviews *status.Overviews
 

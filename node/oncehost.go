@@ -81,7 +81,7 @@ func (h onceHost) refusalReason(db string) string {
 
 // SyncBookmark syncs a database and returns its bookmark, or "" if the database does not exist. It waits
 // for a newly created database to be captured.
-func (h onceHost) Mark(ctx context.Context, db string) (string, error) {
+func (h onceHost) SyncBookmark(ctx context.Context, db string) (string, error) {
 	wait, cancel := context.WithTimeout(ctx, captureTimeout)
 	defer cancel()
 	for {

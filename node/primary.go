@@ -41,7 +41,7 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 		return errors.Join(err, n.endTerm())
 	}
 	defer func() { err = errors.Join(err, done()) }()
-	n.metrics.Took(cluster.RolePrimary)
+	n.metrics.CountRoleChange(cluster.RolePrimary)
 	defer n.roles.SetLease(&r.Lease)()
 	first := role.NewFirstWrite()
 	current := &role.Session{First: first, Session: &database.Session{

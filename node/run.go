@@ -101,7 +101,7 @@ func runMember(ctx context.Context, cfg *Config, onServing func(*Node)) (err err
 // open opens the state in the data directory and creates the node's components. It does not touch any
 // database yet.
 func open(ctx context.Context, cfg Config) (_ *Node, err error) {
-	n := &Node{cfg: cfg, log: cfg.Logger, dirty: status.NewMovers()}
+	n := &Node{cfg: cfg, log: cfg.Logger, dirty: status.NewDirtySet()}
 	n.http = &httpEndpoints{Config: &n.cfg, Logger: n.log}
 	n.shared = &dbfile.Shared{
 		Quarantined: make(chan struct{}, 1), Logger: cfg.Logger, Clock: clock.New(), Gate: dbfile.NewGate(),
@@ -191,7 +191,7 @@ func (n *Node) assemble(seals *sealed.Keys) {
 	n.archives = archiving.NewArchives(n.roles, seals)
 	n.vote.Start(n.roles, n.archives)
 	n.app = app.NewSupervisor(n.roles)
-	n.proxies = app.NewProxies(n.roles, n.Sync, n.app.Writes)
+	n.proxies = app.NewProxies(n.roles, n.Sync, n.app.CanWrite)
 	n.sql = sql.New(n.roles, n, n.cfg.Worker)
 	n.stream = replication.NewLink(&n.cfg, n.cluster, n.log)
 	n.follower = replication.NewFollower(n.roles, n.archives.FindSeed, n.stream)
@@ -274,7 +274,7 @@ func (n *Node) registerHandlers() error {
 	n.cluster.Server.Handle(verify.MethodVerify, n.verifier.HandleVerify)
 	n.cluster.Server.Handle(replication.MethodDrill, replication.NewDriller(n.roles, n.CaughtUp).HandleDrill)
 	n.cluster.Server.Handle(replication.MethodCommitted, n.confirmer.HandleCommitted)
-	n.cluster.Server.Handle(replication.MethodOverview, n.overviews.Answer)
+	n.cluster.Server.Handle(replication.MethodOverview, n.overviews.HandleOverview)
 	n.cluster.Server.Handle(replication.MethodReseed, n.follower.HandleReseed)
 	n.cluster.Server.Handle(replication.MethodLookupChecksum, n.follower.HandleLookupChecksum)
 	n.cluster.Server.Handle(archiving.MethodTestRestore, n.archives.HandleTestRestore)
@@ -347,7 +347,7 @@ func (n *Node) serve(ctx context.Context, began func()) error {
 		began := time.Now()
 		n.stopStarted.Store(&began)
 		if n.cfg.Exec != "" {
-			n.proxies.Spare(runCtx)
+			n.proxies.StopWrites(runCtx)
 		}
 		_ = stopApp() // the second call below returns the error
 		handoverErr <- n.handOverBeforeStop()
@@ -378,8 +378,8 @@ func (n *Node) startDatabaseTasks(ctx context.Context, group *errgroup.Group) {
 	group.Go(func() error { return n.feeds.Run(ctx) })
 	group.Go(func() error { return n.feeds.Send(ctx) })
 	group.Go(func() error { return n.reportQuarantined(ctx) })
-	group.Go(func() error { return n.overviews.KeepLag(ctx) })
-	group.Go(func() error { return n.overviews.KeepRestorable(ctx) })
+	group.Go(func() error { return n.overviews.SampleLag(ctx) })
+	group.Go(func() error { return n.overviews.RefreshRestorable(ctx) })
 	group.Go(func() error { return n.archives.RenewProofs(ctx) })
 	group.Go(func() error { n.vote.ApplyConfig(ctx); return nil })
 	if n.cfg.AuditInterval > 0 {

@@ -23,22 +23,22 @@ const Protocol = "lsnode-http/1"
 // Proxies manages the proxies of one node.
 type Proxies struct {
 	*role.Roles
-	Sync   func(ctx context.Context, database string) (api.Synced, error)
-	Writes func(epoch uint64) bool // reports whether the local application can write in the epoch
+	Sync     func(ctx context.Context, database string) (api.Synced, error)
+	CanWrite func(epoch uint64) bool // reports whether the local application can write in the epoch
 
-	all    []*proxy.Proxy
-	ending atomic.Bool // the local application is about to stop and gets no more writes
+	all      []*proxy.Proxy
+	stopping atomic.Bool // the local application is about to stop and gets no more writes
 }
 
 // drainTimeout limits how long a switchover or shutdown waits for write requests that the proxies have
 // passed to the local application.
-const writesWait = 2 * time.Second
+const drainTimeout = 2 * time.Second
 
 // NewProxies returns the proxies of a node. They do not listen until Open is called. sync makes a
 // database's commits durable on a quorum, and canWrite reports whether the local application can write in
 // an epoch.
-func NewProxies(r *role.Roles, sync func(context.Context, string) (api.Synced, error), writes func(uint64) bool) *Proxies {
-	return &Proxies{Roles: r, Sync: sync, Writes: writes}
+func NewProxies(r *role.Roles, sync func(context.Context, string) (api.Synced, error), canWrite func(uint64) bool) *Proxies {
+	return &Proxies{Roles: r, Sync: sync, CanWrite: canWrite}
 }
 
 // Open opens a listener for each configured proxy and registers the handler for requests forwarded by other
@@ -82,20 +82,20 @@ func (p *Proxies) Halt(ctx context.Context) (resume func()) {
 		return func() {}
 	}
 	r.Leaving.Store(true)
-	p.settle(ctx)
+	p.drain(ctx)
 	return func() { r.Leaving.Store(false) }
 }
 
 // StopWrites is like Halt but permanent, for use before the local application is stopped. It holds back
 // only proxied requests, because the application may need to write while it shuts down.
-func (p *Proxies) Spare(ctx context.Context) {
-	p.ending.Store(true)
-	p.settle(ctx)
+func (p *Proxies) StopWrites(ctx context.Context) {
+	p.stopping.Store(true)
+	p.drain(ctx)
 }
 
 // drain waits up to drainTimeout until no proxied write request is in progress at the local application.
-func (p *Proxies) settle(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, writesWait)
+func (p *Proxies) drain(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
 	for _, one := range p.all {
 		one.Settle(ctx)
@@ -123,7 +123,7 @@ func (r *router) View() proxy.View {
 	v := proxy.View{Changed: r.Cluster.Changed(), Primary: r.Roles.Primary()}
 	term := r.Roles.Session()
 	if term != nil && r.Roles.Current() == cluster.RolePrimary && !term.Leaving.Load() && term.Valid() && r.Roles.Opened() &&
-		!r.ending.Load() && r.Writes(uint64(term.Epoch)) {
+		!r.stopping.Load() && r.CanWrite(uint64(term.Epoch)) {
 		v.Writable = uint64(term.Epoch)
 	}
 	v.Readable = r.readable()

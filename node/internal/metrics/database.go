@@ -13,41 +13,41 @@ import (
 type Database struct {
 	began time.Time // when counting began
 
-	CapturedCommits    Counter // application commits read from the WAL
-	CapturedTxns       Counter // transactions shipped: coalesced commits count once
-	CapturedPages      Counter // page images shipped
-	CapturedBytes      Counter // bytes of the shipped page images
-	AppliedCommits     Counter // commits made visible on this replica
-	AppliedTxns        Counter
-	ApplyDelay         Histogram // seconds from receiving a live transaction to readers seeing it
-	SyncTime           Histogram // seconds from a sync request until the commits are durable on a quorum
-	SyncErrors         Counter   // syncs that failed or timed out
-	Fences             Counter   // times the database was fenced
-	Gaps               Counter   // breaks in the live stream, each filled by a pull
-	Scans              Counter   // comparisons of the whole file with the page checksum table
-	Repairs            Counter   // times the replica was repaired by fetching differing pages
-	RepairedPages      Counter
-	Mismatches         Counter // times the content did not match its checksum
-	Quarantined        Counter // commits put in quarantine
-	AuditedPages       Counter // pages read from disk to verify their checksums
-	DamagedPages       Counter // audited pages found damaged, counted at each detection
-	ServedPages        Counter // pages read from the file for other nodes' seeds and repairs
-	ArchiveSegments    Counter // segments written to the archive
-	ArchiveCompactions Counter // times archive segments were merged
-	ArchiveSnapshots   Counter // snapshots written to the archive
-	ArchiveDeletes     Counter // objects deleted from the archive
-	ArchiveErrors      Counter // archive operations that failed and will be retried
-	ArchivePages       Counter // pages read from the database for the archive
-	ArchivedAt         Gauge   // Unix time of the last successful write to the archive
-	Checkpoints        Counter // checkpoints run by this node
-	CheckpointTime     Counter // seconds spent in those checkpoints
-	HoldTime           Counter // seconds that writers were blocked so that the WAL could restart
-	PauseTime          Counter // seconds that applying was paused so that the WAL could restart
-	Restarts           Counter // WAL restarts
-	ForcedRestarts     Counter // WAL restarts that required blocking writers
-	KeptRestarts       Counter // WAL restarts postponed by readers
-	LongestHold        Gauge   // longest time that writers were blocked, in seconds
-	KeptFor            Gauge   // seconds for which readers have been preventing a WAL restart, or 0
+	CapturedCommits     Counter // application commits read from the WAL
+	CapturedTxns        Counter // transactions shipped: coalesced commits count once
+	CapturedPages       Counter // page images shipped
+	CapturedBytes       Counter // bytes of the shipped page images
+	AppliedCommits      Counter // commits made visible on this replica
+	AppliedTxns         Counter
+	ApplyDelay          Histogram // seconds from receiving a live transaction to readers seeing it
+	SyncTime            Histogram // seconds from a sync request until the commits are durable on a quorum
+	SyncErrors          Counter   // syncs that failed or timed out
+	Fences              Counter   // times the database was fenced
+	Gaps                Counter   // breaks in the live stream, each filled by a pull
+	Scans               Counter   // comparisons of the whole file with the page checksum table
+	Repairs             Counter   // times the replica was repaired by fetching differing pages
+	RepairedPages       Counter
+	Mismatches          Counter // times the content did not match its checksum
+	Quarantined         Counter // commits put in quarantine
+	AuditedPages        Counter // pages read from disk to verify their checksums
+	DamagedPages        Counter // audited pages found damaged, counted at each detection
+	ServedPages         Counter // pages read from the file for other nodes' seeds and repairs
+	ArchiveSegments     Counter // segments written to the archive
+	ArchiveCompactions  Counter // times archive segments were merged
+	ArchiveSnapshots    Counter // snapshots written to the archive
+	ArchiveDeletes      Counter // objects deleted from the archive
+	ArchiveErrors       Counter // archive operations that failed and will be retried
+	ArchivePages        Counter // pages read from the database for the archive
+	ArchivedAt          Gauge   // Unix time of the last successful write to the archive
+	Checkpoints         Counter // checkpoints run by this node
+	CheckpointTime      Counter // seconds spent in those checkpoints
+	HoldTime            Counter // seconds that writers were blocked so that the WAL could restart
+	PauseTime           Counter // seconds that applying was paused so that the WAL could restart
+	Restarts            Counter // WAL restarts
+	ForcedRestarts      Counter // WAL restarts that required blocking writers
+	PostponedRestarts   Counter // WAL restarts postponed by readers
+	LongestHold         Gauge   // longest time that writers were blocked, in seconds
+	RestartPostponedFor Gauge   // seconds for which readers have been preventing a WAL restart, or 0
 }
 
 // databaseMetrics maps each field of [Database] to its metric family. The type of the field, *Counter, *Gauge or
@@ -86,7 +86,7 @@ var databaseMetrics = []struct {
 	{databaseDesc("wal_forced_restarts_total", "Times that writers were held so that the WAL could restart."),
 		func(db *Database) any { return &db.ForcedRestarts }},
 	{databaseDesc("wal_kept_restarts_total", "Restarts of the WAL that readers have put off."),
-		func(db *Database) any { return &db.KeptRestarts }},
+		func(db *Database) any { return &db.PostponedRestarts }},
 	{databaseDesc("audited_pages_total", "Pages read from disk to see whether they are what was written."),
 		func(db *Database) any { return &db.AuditedPages }},
 	{databaseDesc("damaged_pages_total",
@@ -122,7 +122,7 @@ var databaseMetrics = []struct {
 	{databaseDesc("wal_longest_hold_seconds", "Longest time that writers were held so that the WAL could restart."),
 		func(db *Database) any { return &db.LongestHold }},
 	{databaseDesc("wal_kept_seconds", "Time since which readers keep the WAL from restarting; 0 when they don't."),
-		func(db *Database) any { return &db.KeptFor }},
+		func(db *Database) any { return &db.RestartPostponedFor }},
 	{databaseDesc("archive_last_success_timestamp_seconds",
 		"Unix time at which this node last wrote to the archive; 0 if it has not."),
 		func(db *Database) any { return &db.ArchivedAt }},
@@ -139,16 +139,16 @@ func databaseDesc(name, help string) *prometheus.Desc {
 
 // databaseCollector collects the metrics of all databases. It builds the Prometheus values at each scrape
 // and does not retain them.
-type databases struct {
+type databaseCollector struct {
 	mu  sync.Mutex
 	all map[string]*Database // guarded by mu
 }
 
-func newDatabases() *databases {
-	return &databases{all: map[string]*Database{}}
+func newDatabaseCollector() *databaseCollector {
+	return &databaseCollector{all: map[string]*Database{}}
 }
 
-func (d *databases) of(name string) *Database {
+func (d *databaseCollector) get(name string) *Database {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	db, ok := d.all[name]
@@ -159,21 +159,21 @@ func (d *databases) of(name string) *Database {
 	return db
 }
 
-func (d *databases) forget(name string) {
+func (d *databaseCollector) forget(name string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	delete(d.all, name)
 }
 
 // Describe implements [prometheus.Collector].
-func (d *databases) Describe(ch chan<- *prometheus.Desc) {
+func (d *databaseCollector) Describe(ch chan<- *prometheus.Desc) {
 	for _, m := range databaseMetrics {
 		ch <- m.desc
 	}
 }
 
 // Collect implements [prometheus.Collector].
-func (d *databases) Collect(ch chan<- prometheus.Metric) {
+func (d *databaseCollector) Collect(ch chan<- prometheus.Metric) {
 	d.mu.Lock()
 	all := maps.Clone(d.all)
 	d.mu.Unlock()
@@ -186,11 +186,11 @@ func (d *databases) Collect(ch chan<- prometheus.Metric) {
 			case *Gauge:
 				ch <- prometheus.MustNewConstMetric(m.desc, prometheus.GaugeValue, field.Value(), name)
 			case *Histogram:
-				count, sum, below := field.Values()
-				ch <- prometheus.MustNewConstHistogramWithCreatedTimestamp(m.desc, count, sum, below, db.began, name)
+				count, sum, cumulative := field.Values()
+				ch <- prometheus.MustNewConstHistogramWithCreatedTimestamp(m.desc, count, sum, cumulative, db.began, name)
 			}
 		}
 	}
 }
 
-var _ prometheus.Collector = (*databases)(nil)
+var _ prometheus.Collector = (*databaseCollector)(nil)

@@ -24,7 +24,7 @@ type Metrics struct {
 	SQLWorkers    prometheus.Counter     // SQL worker processes started
 
 	registry  *prometheus.Registry
-	databases *databases
+	databases *databaseCollector
 }
 
 // Sources supplies the values that are read at each scrape. The functions may be called concurrently and
@@ -69,9 +69,9 @@ func New(sources Sources) *Metrics {
 			"result"),
 		SQLWorkers: counter("sql_workers_started_total", "Processes that this node has started to run clients' SQL."),
 		registry:   prometheus.NewRegistry(),
-		databases:  newDatabases(),
+		databases:  newDatabaseCollector(),
 	}
-	for _, role := range lived { // export zero values so that rate() counts the first change
+	for _, role := range countedRoles { // export zero values so that rate() counts the first change
 		m.RoleChanges.WithLabelValues(string(role))
 	}
 	m.registry.MustRegister(m.RoleChanges, m.EarlyDrops, m.ArchiveRequests, m.ProxyRequests, m.SQLRequests, m.SQLWorkers,
@@ -91,7 +91,7 @@ func (m *Metrics) Handler() http.Handler {
 
 // Database returns the metrics of a database, creating them if needed. It returns the same value for a name
 // until Forget is called.
-func (m *Metrics) Database(name string) *Database { return m.databases.of(name) }
+func (m *Metrics) Database(name string) *Database { return m.databases.get(name) }
 
 // Forget drops the metrics of a database that is no longer replicated. Later updates to the old value are
 // not exported.
@@ -110,4 +110,6 @@ func counterVec(name, help string, labels ...string) *prometheus.CounterVec {
 }
 
 // CountRoleChange counts a transition of this node to role.
-func (m *Metrics) Took(role cluster.Role) { m.RoleChanges.WithLabelValues(string(role)).Inc() }
+func (m *Metrics) CountRoleChange(role cluster.Role) {
+	m.RoleChanges.WithLabelValues(string(role)).Inc()
+}

@@ -194,7 +194,7 @@ func TestHistogramCountsAsTheLibraryDoes(t *testing.T) {
 }
 
 // Concurrent updates are not lost, even during a scrape.
-func TestCountingAtOnce(t *testing.T) {
+func TestConcurrentCounting(t *testing.T) {
 	m := New(sources())
 	db := m.Database("app")
 	var wg sync.WaitGroup
@@ -221,7 +221,7 @@ func TestCountingAtOnce(t *testing.T) {
 }
 
 // The metrics of an idle database must be small, because a node may have thousands of them.
-func TestRestingDatabaseIsSmall(t *testing.T) {
+func TestIdleDatabaseIsSmall(t *testing.T) {
 	const most, many = 1024, 1000 // byte limit per database, number of databases
 	m := New(sources())
 	heap := func() uint64 {

@@ -14,8 +14,8 @@ import (
 var (
 	roles = [...]api.Role{api.RolePrimary, api.RoleFollower, api.RoleCandidate, api.RoleFenced, api.RoleWitness}
 	// countedRoles are the roles whose transitions are counted. Candidate is omitted because it is transient.
-	lived  = [...]api.Role{api.RolePrimary, api.RoleFollower, api.RoleFenced}
-	states = [...]api.State{
+	countedRoles = [...]api.Role{api.RolePrimary, api.RoleFollower, api.RoleFenced}
+	states       = [...]api.State{
 		api.StatePrimary, api.StateStreaming, api.StateCatchingUp, api.StateSeeding,
 		api.StateRepairing, api.StateFenced, api.StateRefused, api.StateUnmade,
 	}
@@ -41,7 +41,7 @@ type statusCollector struct {
 	archiveState, archived, archivedAt                   *prometheus.Desc
 	backlog, backlogBytes, backlogAge                    *prometheus.Desc
 	proven, tested                                       *prometheus.Desc
-	placeState, placeTXID, placeBacklog, placeBacklogAge *prometheus.Desc
+	destState, destTXID, destBacklog, destBacklogAge     *prometheus.Desc
 	vote, mayFail, followerTXID, followerLag             *prometheus.Desc
 	changesTXID, changesBytes, changesSent, changesWait  *prometheus.Desc
 }
@@ -118,21 +118,21 @@ func newStatusCollector(sources Sources) *statusCollector {
 	}
 	c.timing = d("timing_level", "1 for the timing level in force on this node, 0 for the others.", "level")
 	c.timingLease = d("timing_lease_seconds", "Length of the lease at this node's timing level.")
-	c.describePlaces(d)
+	c.describeDestinations(d)
 	c.all = all
 	return c
 }
 
 // describeDestinations creates the per-destination gauges of an archive with several destinations. The
 // other archive gauges describe all destinations together.
-func (c *statusCollector) describePlaces(d func(name, help string, labels ...string) *prometheus.Desc) {
-	c.placeState = d("archive_place_state",
+func (c *statusCollector) describeDestinations(d func(name, help string, labels ...string) *prometheus.Desc) {
+	c.destState = d("archive_place_state",
 		"1 for the state that one of several places of the archive has, 0 for the others.", "place", "state")
-	c.placeTXID = d("archive_place_txid", "TXID up to which the database is in that place, as far as known here.",
+	c.destTXID = d("archive_place_txid", "TXID up to which the database is in that place, as far as known here.",
 		"database", "place")
-	c.placeBacklog = d("archive_place_backlog_transactions", "Commits that are not in that place, as far as known here.",
+	c.destBacklog = d("archive_place_backlog_transactions", "Commits that are not in that place, as far as known here.",
 		"database", "place")
-	c.placeBacklogAge = d("archive_place_backlog_seconds",
+	c.destBacklogAge = d("archive_place_backlog_seconds",
 		"Time for which the oldest commit has been waiting to get there; on the primary.", "database", "place")
 }
 
@@ -168,41 +168,41 @@ func (c *statusCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 	set(c.info, 1, st.Cluster, st.Node, st.ID, c.version)
 	for _, role := range roles {
-		set(c.role, truth(st.Role == role), string(role))
+		set(c.role, boolToFloat(st.Role == role), string(role))
 	}
 	set(c.epoch, float64(st.Epoch))
-	set(c.hasPrimary, truth(st.Primary != ""))
-	set(c.paused, truth(st.Paused != nil))
+	set(c.hasPrimary, boolToFloat(st.Primary != ""))
+	set(c.paused, boolToFloat(st.Paused != nil))
 	c.collectTiming(st.Timing, set)
-	set(c.rotating, truth(st.Token.Rotation != nil))
-	set(c.guard, truth(st.Guard.State == api.GuardAlive))
+	set(c.rotating, boolToFloat(st.Token.Rotation != nil))
+	set(c.guard, boolToFloat(st.Guard.State == api.GuardAlive))
 	set(c.guardLate, float64(st.Guard.Late))
 	set(c.guardLateWorst, st.Guard.LateMS/1000)
 	for _, disk := range st.Disks {
 		set(c.diskFree, float64(disk.FreeBytes), disk.Path)
 		set(c.diskSize, float64(disk.SizeBytes), disk.Path)
-		set(c.diskFailing, truth(disk.Error != ""), disk.Path)
+		set(c.diskFailing, boolToFloat(disk.Error != ""), disk.Path)
 	}
 	ch <- prometheus.MustNewConstMetric(c.restarts, prometheus.CounterValue, float64(st.Guard.Restarts))
 	for _, state := range archiveStates {
-		set(c.archiveState, truth(st.Archive.State == state), string(state))
+		set(c.archiveState, boolToFloat(st.Archive.State == state), string(state))
 	}
 	for _, db := range st.Archive.Databases {
 		c.collectArchive(db, set)
 	}
 	for _, p := range st.Archive.Places {
-		c.collectPlace(p, set)
+		c.collectDestination(p, set)
 	}
 	if vote := st.Archive.Vote; vote != nil {
 		for _, state := range voteStates {
-			set(c.vote, truth(vote.State == state), string(state))
+			set(c.vote, boolToFloat(vote.State == state), string(state))
 		}
 	}
 	set(c.mayFail, float64(st.Voters.MayFail))
 	c.collectFollowers(set)
 	var count [2][2]int // indexed by [voter][alive]
 	for _, n := range st.Nodes {
-		count[int(truth(n.Voter))][int(truth(n.Alive))]++
+		count[int(boolToFloat(n.Voter))][int(boolToFloat(n.Alive))]++
 	}
 	for voter := range count {
 		for alive := range count[voter] {
@@ -223,16 +223,16 @@ func (c *statusCollector) collectTiming(t *api.Timing, set gauges) {
 		return
 	}
 	for level := lease.LevelLAN; level <= lease.LevelWAN; level++ {
-		set(c.timing, truth(t.Level == level.String()), level.String())
+		set(c.timing, boolToFloat(t.Level == level.String()), level.String())
 	}
 	set(c.timingLease, t.LeaseMS/1000)
 }
 
 func (c *statusCollector) collectDatabase(db api.Database, set gauges) {
 	for _, state := range states {
-		set(c.state, truth(db.State == state), db.Name, string(state))
+		set(c.state, boolToFloat(db.State == state), db.Name, string(state))
 	}
-	set(c.failing, truth(db.Error != ""), db.Name)
+	set(c.failing, boolToFloat(db.Error != ""), db.Name)
 	set(c.dbEpoch, float64(db.Epoch), db.Name)
 	set.txid(c.txid, db.TXID, db.Name)
 	set.txid(c.synced, db.SyncedTXID, db.Name)
@@ -269,14 +269,14 @@ func (c *statusCollector) collectArchive(db api.ArchiveDatabase, set gauges) {
 	set(c.backlogAge, db.BacklogSeconds, db.Name)
 }
 
-func (c *statusCollector) collectPlace(p api.ArchivePlace, set gauges) {
+func (c *statusCollector) collectDestination(p api.ArchivePlace, set gauges) {
 	for _, state := range archiveStates {
-		set(c.placeState, truth(p.State == state), p.URL, string(state))
+		set(c.destState, boolToFloat(p.State == state), p.URL, string(state))
 	}
 	for _, db := range p.Databases {
-		set.txid(c.placeTXID, db.TXID, db.Name, p.URL)
-		set(c.placeBacklog, float64(db.Backlog), db.Name, p.URL)
-		set(c.placeBacklogAge, db.BacklogSeconds, db.Name, p.URL)
+		set.txid(c.destTXID, db.TXID, db.Name, p.URL)
+		set(c.destBacklog, float64(db.Backlog), db.Name, p.URL)
+		set(c.destBacklogAge, db.BacklogSeconds, db.Name, p.URL)
 	}
 }
 
@@ -291,7 +291,7 @@ func (c *statusCollector) collectFollowers(set gauges) {
 	}
 }
 
-func truth(b bool) float64 {
+func boolToFloat(b bool) float64 {
 	if b {
 		return 1
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 // Counter is a value that only increases. The zero value is ready to use. It is safe for concurrent use.
-type Counter struct{ n number }
+type Counter struct{ n atomicFloat }
 
 // Inc adds 1 to the counter.
 func (c *Counter) Inc() { c.n.add(1) }
@@ -20,7 +20,7 @@ func (c *Counter) Add(v float64) { c.n.add(v) }
 func (c *Counter) Value() float64 { return c.n.value() }
 
 // Gauge is a value that can be set arbitrarily. The zero value is 0. It is safe for concurrent use.
-type Gauge struct{ n number }
+type Gauge struct{ n atomicFloat }
 
 // Set sets the gauge to v.
 func (g *Gauge) Set(v float64) { g.n.bits.Store(math.Float64bits(v)) }
@@ -29,11 +29,11 @@ func (g *Gauge) Set(v float64) { g.n.bits.Store(math.Float64bits(v)) }
 func (g *Gauge) Value() float64 { return g.n.value() }
 
 // atomicFloat is a float64 that is read and updated atomically.
-type number struct{ bits atomic.Uint64 }
+type atomicFloat struct{ bits atomic.Uint64 }
 
-func (n *number) value() float64 { return math.Float64frombits(n.bits.Load()) }
+func (n *atomicFloat) value() float64 { return math.Float64frombits(n.bits.Load()) }
 
-func (n *number) add(v float64) {
+func (n *atomicFloat) add(v float64) {
 	for {
 		was := n.bits.Load()
 		if n.bits.CompareAndSwap(was, math.Float64bits(math.Float64frombits(was)+v)) {
@@ -51,7 +51,7 @@ type Histogram struct {
 
 type observations struct {
 	sum    float64
-	within [numBuckets + 1]uint64 // count per bucket; the last element is the +Inf bucket
+	counts [numBuckets + 1]uint64 // count per bucket; the last element is the +Inf bucket
 }
 
 // bounds are the upper bounds of the buckets. The slice must not be modified.
@@ -66,22 +66,22 @@ func (h *Histogram) Observe(v float64) {
 		h.seen = new(observations)
 	}
 	h.seen.sum += v
-	h.seen.within[i]++
+	h.seen.counts[i]++
 }
 
 // Values returns the number of observations, their sum, and the cumulative count for each bucket's upper
 // bound.
-func (h *Histogram) Values() (count uint64, sum float64, below map[float64]uint64) {
+func (h *Histogram) Values() (count uint64, sum float64, cumulative map[float64]uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	seen := h.seen
 	if seen == nil {
 		seen = new(observations)
 	}
-	below = make(map[float64]uint64, len(bounds))
+	cumulative = make(map[float64]uint64, len(bounds))
 	for i, bound := range bounds {
-		count += seen.within[i]
-		below[bound] = count
+		count += seen.counts[i]
+		cumulative[bound] = count
 	}
-	return count + seen.within[len(bounds)], seen.sum, below
+	return count + seen.counts[len(bounds)], seen.sum, cumulative
 }

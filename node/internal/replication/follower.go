@@ -57,7 +57,7 @@ func (r *Follower) Follow(ctx context.Context, t cluster.FollowerTerm,
 	if t.Primary == "" || t.Primary == r.Cluster.Self() {
 		return r.stayFenced(ctx)
 	}
-	r.Databases.Metrics.Took(cluster.RoleFollower)
+	r.Databases.Metrics.CountRoleChange(cluster.RoleFollower)
 	r.fetchFileNames(ctx, t.Primary, r.Config.Taken(r.Cluster.State().Databases))
 	r.Databases.CreatePlaceholders()
 	r.Shared.Gate.Promise(walstream.Epoch(t.Epoch)) // reject all further data from earlier primaries
@@ -79,7 +79,7 @@ func (r *Follower) Follow(ctx context.Context, t cluster.FollowerTerm,
 
 // stayFenced keeps all databases readable and fenced while there is no primary.
 func (r *Follower) stayFenced(ctx context.Context) error {
-	r.Databases.Metrics.Took(cluster.RoleFenced)
+	r.Databases.Metrics.CountRoleChange(cluster.RoleFenced)
 	if err := r.Databases.Fence(ctx); err != nil && ctx.Err() == nil {
 		return err
 	}

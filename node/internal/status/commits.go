@@ -14,7 +14,7 @@ import (
 
 // DirtySet is the set of databases whose position has changed since their last commit event. It is safe for
 // concurrent use.
-type Movers struct {
+type DirtySet struct {
 	wake chan struct{} // signaled when a database is added; buffered
 
 	mu  sync.Mutex
@@ -22,10 +22,10 @@ type Movers struct {
 }
 
 // NewDirtySet returns an empty set.
-func NewMovers() *Movers { return &Movers{wake: make(chan struct{}, 1)} }
+func NewDirtySet() *DirtySet { return &DirtySet{wake: make(chan struct{}, 1)} }
 
 // Add marks a database as changed. It is called for each commit.
-func (m *Movers) Add(d *database.Database) {
+func (m *DirtySet) Add(d *database.Database) {
 	if d.InDirtySet.Swap(true) {
 		return
 	}
@@ -36,7 +36,7 @@ func (m *Movers) Add(d *database.Database) {
 }
 
 // drain empties the set and returns its databases. A later commit adds its database again.
-func (m *Movers) take() []*database.Database {
+func (m *DirtySet) drain() []*database.Database {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	all := m.all
@@ -49,34 +49,34 @@ func (m *Movers) take() []*database.Database {
 
 // Run emits a commit event with the new position of each changed database, at most once per commitInterval,
 // until ctx is done. It determines which tables were modified only while the event log has subscribers.
-func (m *Movers) Run(ctx context.Context, log *events.Log) error {
-	told := map[*database.Database]walstream.Position{}
-	tables := newTables()
-	defer tables.learners.Wait()
+func (m *DirtySet) Run(ctx context.Context, log *events.Log) error {
+	reported := map[*database.Database]walstream.Position{}
+	tables := newTableTracker()
+	defer tables.builders.Wait()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-log.Came():
-			for d := range told {
-				if tables.of[d] == nil {
-					tables.learn(ctx, d, nil)
+			for d := range reported {
+				if tables.byDatabase[d] == nil {
+					tables.startBuild(ctx, d, nil)
 				}
 			}
 			continue
 		case <-m.wake:
 		}
 		if !log.Attended() {
-			clear(tables.of)
+			clear(tables.byDatabase)
 		}
 		begun := time.Now()
-		for _, d := range m.take() {
-			last := told[d]
+		for _, d := range m.drain() {
+			last := reported[d]
 			now, _ := d.Progress.Position()
 			if now == last {
 				continue
 			}
-			told[d] = now
+			reported[d] = now
 			e := events.Event{
 				Type: events.Commit, Database: d.Name, Epoch: uint64(now.Epoch), TXID: now.TXID.String(), Bookmark: now.Bookmark(),
 				Tables: events.AnyTable,
@@ -89,7 +89,7 @@ func (m *Movers) Run(ctx context.Context, log *events.Log) error {
 			}
 			log.Add(e)
 		}
-		if !backoff.Sleep(ctx, max(commitInterval, tablesShare*time.Since(begun))) {
+		if !backoff.Sleep(ctx, max(commitInterval, commitSleepFactor*time.Since(begun))) {
 			return nil
 		}
 	}

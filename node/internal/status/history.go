@@ -34,7 +34,7 @@ func Failover(f state.Failover) api.Failover {
 	step(f.Fenced, "fenced", fenced)
 	step(f.Elected, "elected", f.Name+" is elected by Raft")
 	step(f.Candidacy, "candidacy", fmt.Sprintf("its candidacy is committed: epoch %d", f.Epoch))
-	step(f.Answered, "answered", promised(len(f.Candidates)))
+	step(f.Answered, "answered", describePromises(len(f.Candidates)))
 	step(f.Advanced, "advanced", f.Name+" has everything that these had")
 	step(f.Promoted, "promoted", f.Name+" is promoted")
 	step(f.Opened, "opened", "its databases are open for writing")
@@ -56,7 +56,7 @@ func Failover(f state.Failover) api.Failover {
 	return out
 }
 
-func promised(voters int) string {
+func describePromises(voters int) string {
 	if voters == 1 {
 		return "1 voter has promised and said where it stands"
 	}

@@ -53,7 +53,7 @@ func TestFailoverOf(t *testing.T) {
 // The text uses the singular for one voter.
 func TestPromised(t *testing.T) {
 	for voters, want := range map[int]string{1: "1 voter has promised and said where it stands", 2: "2 voters have promised and said where they stand"} {
-		if got := promised(voters); got != want {
+		if got := describePromises(voters); got != want {
 			t.Errorf("%d: %q", voters, got)
 		}
 	}

@@ -22,32 +22,32 @@ func NewOverviews(r *role.Roles, a *archiving.Archives) *Overviews {
 
 const (
 	// overviewTimeout limits the wait for other nodes' responses.
-	overviewWait = time.Second
+	overviewTimeout = time.Second
 	// overviewTTL is how long the gathered responses are cached.
-	overviewFresh = 400 * time.Millisecond
+	overviewTTL = 400 * time.Millisecond
 	// restorableTTL is the minimum time between two listings of the archive. restorableRetry applies instead if
 	// some database had nothing to restore.
-	restorableFresh = time.Minute
-	restorableSoon  = 5 * time.Second
+	restorableTTL   = time.Minute
+	restorableRetry = 5 * time.Second
 	// lagStep is the interval between lag samples, and maxLagSamples is the number of samples retained.
-	lagStep = time.Second
-	lagKept = 300
+	lagStep       = time.Second
+	maxLagSamples = 300
 )
 
 // lagHistory holds a node's most recent replication lag samples. It is safe for concurrent use.
-type lags struct {
+type lagHistory struct {
 	mu     sync.Mutex
 	values []float64 // milliseconds, the newest last; guarded by mu
 }
 
-func (l *lags) add(ms float64) {
+func (l *lagHistory) add(ms float64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.values = append(l.values, ms)
-	l.values = l.values[max(0, len(l.values)-lagKept):]
+	l.values = l.values[max(0, len(l.values)-maxLagSamples):]
 }
 
-func (l *lags) all() []float64 {
+func (l *lagHistory) all() []float64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clone(l.values)
@@ -64,7 +64,7 @@ func worstLag(databases []*database.Database, now time.Time) float64 {
 }
 
 // SampleLag records this node's lag every lagStep until ctx is done.
-func (o *Overviews) KeepLag(ctx context.Context) error {
+func (o *Overviews) SampleLag(ctx context.Context) error {
 	for backoff.SleepAligned(ctx, lagStep) {
 		o.lags.add(worstLag(o.Databases.All(), time.Now()))
 	}
@@ -72,7 +72,7 @@ func (o *Overviews) KeepLag(ctx context.Context) error {
 }
 
 // local returns this node's part of the overview.
-func (o *Overviews) own() api.NodeOverview {
+func (o *Overviews) local() api.NodeOverview {
 	return api.NodeOverview{
 		Name: o.Config.Name, Role: o.Roles.Reported(), Databases: o.Databases.Status(time.Now()),
 		Lag: api.Lag{StepMS: int(lagStep.Milliseconds()), MS: o.lags.all()},
@@ -80,8 +80,8 @@ func (o *Overviews) own() api.NodeOverview {
 }
 
 // HandleOverview handles the RPC [replication.MethodOverview].
-func (o *Overviews) Answer(context.Context, string, []byte) (any, error) {
-	return o.own(), nil
+func (o *Overviews) HandleOverview(context.Context, string, []byte) (any, error) {
+	return o.local(), nil
 }
 
 // Overviews gathers and caches the state of all nodes for the cluster overview. It is safe for concurrent
@@ -90,11 +90,11 @@ type Overviews struct {
 	*role.Roles
 	archives *archiving.Archives
 
-	lags lags
+	lags lagHistory
 
-	gathering sync.Mutex // held while gathering, so that concurrent callers share one round of requests
-	at        time.Time  // when nodes was gathered; both are guarded by gathering
-	nodes     []api.NodeOverview
+	gathering  sync.Mutex // held while gathering, so that concurrent callers share one round of requests
+	gatheredAt time.Time  // when nodes was gathered; both are guarded by gathering
+	nodes      []api.NodeOverview
 
 	mu         sync.Mutex
 	restorable []api.Restorable // guarded by mu
@@ -106,8 +106,8 @@ type Overviews struct {
 func (o *Overviews) Overview(ctx context.Context, status func(context.Context) api.Status) api.Overview {
 	nudge.Send(o.wanted)
 	o.gathering.Lock()
-	if time.Since(o.at) > overviewFresh {
-		o.nodes, o.at = o.gather(context.WithoutCancel(ctx)), time.Now()
+	if time.Since(o.gatheredAt) > overviewTTL {
+		o.nodes, o.gatheredAt = o.gather(context.WithoutCancel(ctx)), time.Now()
 	}
 	nodes := slices.Clone(o.nodes)
 	o.gathering.Unlock()
@@ -118,28 +118,28 @@ func (o *Overviews) Overview(ctx context.Context, status func(context.Context) a
 
 // gather queries all nodes that appear to be alive, concurrently. It omits those that do not respond.
 func (o *Overviews) gather(ctx context.Context) []api.NodeOverview {
-	ctx, cancel := context.WithTimeout(ctx, overviewWait)
+	ctx, cancel := context.WithTimeout(ctx, overviewTimeout)
 	defer cancel()
 	members := o.Cluster.State().Members()
-	answers := make([]*api.NodeOverview, len(members))
+	responses := make([]*api.NodeOverview, len(members))
 	var calls sync.WaitGroup
 	for i, m := range members {
 		if m.ID == o.Cluster.Self() || !o.Cluster.Alive(m.ID) {
 			continue
 		}
 		calls.Go(func() {
-			var answer api.NodeOverview
-			if err := o.Cluster.Call(ctx, m.ID, replication.MethodOverview, struct{}{}, &answer); err != nil {
+			var response api.NodeOverview
+			if err := o.Cluster.Call(ctx, m.ID, replication.MethodOverview, struct{}{}, &response); err != nil {
 				o.Shared.Logger.Debug("ask a node what it says of itself", "node", m.Name, "error", err)
 				return
 			}
-			answer.Name = m.Name // use the name from the cluster state, not from the response
-			answers[i] = &answer
+			response.Name = m.Name // use the name from the cluster state, not from the response
+			responses[i] = &response
 		})
 	}
 	calls.Wait()
-	all := []api.NodeOverview{o.own()}
-	for _, a := range answers {
+	all := []api.NodeOverview{o.local()}
+	for _, a := range responses {
 		if a != nil {
 			all = append(all, *a)
 		}
@@ -149,7 +149,7 @@ func (o *Overviews) gather(ctx context.Context) []api.NodeOverview {
 
 // RefreshRestorable updates the cached restorable ranges by listing the archive, but only while overviews
 // are being requested. It runs until ctx is done, or returns immediately if there is no archive.
-func (o *Overviews) KeepRestorable(ctx context.Context) error {
+func (o *Overviews) RefreshRestorable(ctx context.Context) error {
 	for o.Config.Archive != "" {
 		select {
 		case <-ctx.Done():
@@ -160,9 +160,9 @@ func (o *Overviews) KeepRestorable(ctx context.Context) error {
 		o.mu.Lock()
 		o.restorable = now
 		o.mu.Unlock()
-		again := restorableFresh
+		again := restorableTTL
 		if slices.ContainsFunc(now, func(r api.Restorable) bool { return r.To.IsZero() }) {
-			again = restorableSoon
+			again = restorableRetry
 		}
 		if !backoff.Sleep(ctx, again) {
 			return nil

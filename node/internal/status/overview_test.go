@@ -10,11 +10,11 @@ import (
 )
 
 func TestLags(t *testing.T) {
-	var l lags
-	for i := range 2 * lagKept {
+	var l lagHistory
+	for i := range 2 * maxLagSamples {
 		l.add(float64(i))
 	}
-	if all := l.all(); len(all) != lagKept || all[0] != lagKept || all[lagKept-1] != 2*lagKept-1 {
+	if all := l.all(); len(all) != maxLagSamples || all[0] != maxLagSamples || all[maxLagSamples-1] != 2*maxLagSamples-1 {
 		t.Errorf("%d values, from %v to %v", len(all), all[0], all[len(all)-1])
 	}
 	now := time.Now()

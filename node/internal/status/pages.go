@@ -12,10 +12,10 @@ import (
 // pageReader gives package rows the pages of a database as local readers see them. During a full scan it
 // replaces its snapshot periodically, so that the WAL can restart, and pauses to leave the disk idle half
 // of the time. The pages of a full scan may therefore come from different snapshots.
-type pages struct {
+type pageReader struct {
 	ctx      context.Context
 	database *database.Database
-	long     bool
+	fullScan bool
 	count    uint32
 	snapshot *sqlitedb.Snapshot
 	close    func() error
@@ -25,46 +25,46 @@ type pages struct {
 }
 
 const (
-	slice     = 100 * time.Millisecond // how long a full scan holds one snapshot
-	readAhead = 64                     // pages
+	maxSnapshotAge = 100 * time.Millisecond // how long a full scan holds one snapshot
+	readAhead      = 64                     // pages
 )
 
 // openPages opens a snapshot of a database. fullScan indicates that the caller will read all pages.
-func openPages(ctx context.Context, d *database.Database, long bool) (*pages, error) {
-	p := &pages{ctx: ctx, database: d, long: long}
-	if err := p.look(); err != nil {
+func openPages(ctx context.Context, d *database.Database, fullScan bool) (*pageReader, error) {
+	p := &pageReader{ctx: ctx, database: d, fullScan: fullScan}
+	if err := p.openSnapshot(); err != nil {
 		return nil, err
 	}
 	p.count = p.snapshot.PageCount()
 	return p, nil
 }
 
-func (p *pages) look() (err error) {
+func (p *pageReader) openSnapshot() (err error) {
 	p.snapshot, p.close, err = p.database.View(p.ctx)
 	p.began = time.Now()
 	return err
 }
 
 // PageCount implements [rows.Pages].
-func (p *pages) PageCount() uint32 { return p.count }
+func (p *pageReader) PageCount() uint32 { return p.count }
 
 // Page implements [rows.Pages].
-func (p *pages) Page(no uint32) ([]byte, error) {
+func (p *pageReader) Page(no uint32) ([]byte, error) {
 	size := int(p.snapshot.PageSize())
-	if !p.long {
+	if !p.fullScan {
 		b := make([]byte, size)
 		return b, p.snapshot.ReadPage(no, b)
 	}
 	if i := int(no) - int(p.first); p.ahead != nil && i >= 0 && (i+1)*size <= len(p.ahead) {
 		return p.ahead[i*size : (i+1)*size], nil
 	}
-	if took := time.Since(p.began); took > slice {
+	if took := time.Since(p.began); took > maxSnapshotAge {
 		if err := p.close(); err != nil {
 			return nil, err
 		}
 		p.close = func() error { return nil }
 		dbfile.AtHalfSpeed(p.ctx, took)
-		if err := p.look(); err != nil {
+		if err := p.openSnapshot(); err != nil {
 			p.close = func() error { return nil }
 			return nil, err
 		}

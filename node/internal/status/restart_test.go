@@ -10,9 +10,9 @@ import (
 // Replaying the Raft log after a restart produces no events, but local observations and later changes do.
 func TestRestartReplaysNoEvents(t *testing.T) {
 	empty := view{replaying: true, archive: api.ArchiveOK, guard: api.Guard{State: api.GuardAlive}}
-	early := seen()
+	early := baseView()
 	early.replaying, early.guard.Restarts = true, 1
-	current := seen()
+	current := baseView()
 	current.guard.Restarts = 1
 	current.terms = []termView{{1, "a"}, {2, "b"}, {3, "a"}}
 	current.databases, current.token.keyID = []string{"app", "log"}, "B"
@@ -34,7 +34,7 @@ func TestRestartReplaysNoEvents(t *testing.T) {
 			all = append(all, v.next(was, lastReported(stored))...)
 			was = &v
 		}
-		if got := short(all); got != want {
+		if got := formatEvents(all); got != want {
 			t.Errorf("epoch %d was reported before the restart: %q, want %q", reported, got, want)
 		}
 	}

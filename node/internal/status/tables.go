@@ -17,14 +17,14 @@ import (
 // reports events.AnyTable.
 //
 // A single goroutine uses the tracker. The maps are built in background goroutines.
-type tables struct {
-	of       map[*database.Database]*learned
-	learners sync.WaitGroup
-	turn     chan struct{} // semaphore that allows one build at a time
+type tableTracker struct {
+	byDatabase map[*database.Database]*tableMap
+	builders   sync.WaitGroup
+	buildSlot  chan struct{} // semaphore that allows one build at a time
 }
 
 // tableMap maps the pages of one database to its tables.
-type learned struct {
+type tableMap struct {
 	done  chan struct{} // closed when the build has finished and set the fields below
 	names *rows.Names   // nil if the build failed
 	at    walstream.Position
@@ -32,33 +32,33 @@ type learned struct {
 	began time.Time
 	took  time.Duration
 
-	unread bool // the last lookup found a page that belongs to no known table
+	unknownPage bool // the last lookup found a page that belongs to no known table
 }
 
-func newTables() *tables {
-	return &tables{of: map[*database.Database]*learned{}, turn: make(chan struct{}, 1)}
+func newTableTracker() *tableTracker {
+	return &tableTracker{byDatabase: map[*database.Database]*tableMap{}, buildSlot: make(chan struct{}, 1)}
 }
 
 // rebuildFactor throttles rebuilds after a failed build or an unknown page: the next build starts no
 // earlier than this multiple of the last build's duration.
-const relearn = 10
+const rebuildFactor = 10
 
 // startBuild starts building a database's table map in the background. If known is nil, it reads only the
 // interior b-tree pages; otherwise it completes known by reading all pages.
-func (t *tables) learn(ctx context.Context, d *database.Database, known *rows.Names) {
-	l := &learned{done: make(chan struct{}), began: time.Now()}
-	t.of[d] = l
-	t.learners.Go(func() {
+func (t *tableTracker) startBuild(ctx context.Context, d *database.Database, known *rows.Names) {
+	l := &tableMap{done: make(chan struct{}), began: time.Now()}
+	t.byDatabase[d] = l
+	t.builders.Go(func() {
 		defer close(l.done)
 		select {
-		case t.turn <- struct{}{}:
-			defer func() { <-t.turn }()
+		case t.buildSlot <- struct{}{}:
+			defer func() { <-t.buildSlot }()
 		case <-ctx.Done():
 			return
 		}
 		begun := time.Now()
 		l.at, _ = d.Progress.Position()
-		if names, err := read(ctx, d, known); err == nil {
+		if names, err := readNames(ctx, d, known); err == nil {
 			l.names = names
 		} else {
 			d.Logger.Debug("which tables commits touch is not known", "database", d.Name, "error", err)
@@ -69,7 +69,7 @@ func (t *tables) learn(ctx context.Context, d *database.Database, known *rows.Na
 }
 
 // readNames creates a page-to-table map or, if names is not nil, completes names with a full scan.
-func read(ctx context.Context, d *database.Database, names *rows.Names) (_ *rows.Names, err error) {
+func readNames(ctx context.Context, d *database.Database, names *rows.Names) (_ *rows.Names, err error) {
 	p, err := openPages(ctx, d, names != nil)
 	if err != nil {
 		return nil, err
@@ -82,10 +82,10 @@ func read(ctx context.Context, d *database.Database, names *rows.Names) (_ *rows
 }
 
 // touched returns the tables that the commits between two positions may have modified.
-func (t *tables) touched(ctx context.Context, d *database.Database, last, now walstream.Position) events.Tables {
-	l := t.of[d]
+func (t *tableTracker) touched(ctx context.Context, d *database.Database, last, now walstream.Position) events.Tables {
+	l := t.byDatabase[d]
 	if l == nil {
-		t.learn(ctx, d, nil)
+		t.startBuild(ctx, d, nil)
 		return events.AnyTable
 	}
 	select {
@@ -94,26 +94,26 @@ func (t *tables) touched(ctx context.Context, d *database.Database, last, now wa
 		return events.AnyTable
 	}
 	if l.names == nil {
-		if time.Since(l.began) > relearn*l.took+time.Second {
-			t.learn(ctx, d, nil)
+		if time.Since(l.began) > rebuildFactor*l.took+time.Second {
+			t.startBuild(ctx, d, nil)
 		}
 		return events.AnyTable
 	}
 	names, err := l.next(ctx, d, now)
 	switch {
-	case errors.Is(err, rows.ErrUnread) && !l.unread:
-		l.unread = true // the database may be ahead of the log, in which case the next call succeeds
+	case errors.Is(err, rows.ErrUnread) && !l.unknownPage:
+		l.unknownPage = true // the database may be ahead of the log, in which case the next call succeeds
 		return events.AnyTable
-	case errors.Is(err, rows.ErrUnread) && time.Since(l.began) > relearn*l.took:
-		t.learn(ctx, d, l.names)
+	case errors.Is(err, rows.ErrUnread) && time.Since(l.began) > rebuildFactor*l.took:
+		t.startBuild(ctx, d, l.names)
 		return events.AnyTable
 	case errors.Is(err, rows.ErrUnread):
 		return events.AnyTable
 	case err != nil:
-		t.learn(ctx, d, nil)
+		t.startBuild(ctx, d, nil)
 		return events.AnyTable
 	}
-	l.at, l.unread = now, false
+	l.at, l.unknownPage = now, false
 	if last.IsZero() || last.Compare(l.since) < 0 {
 		return events.AnyTable
 	}
@@ -121,7 +121,7 @@ func (t *tables) touched(ctx context.Context, d *database.Database, last, now wa
 }
 
 // next returns the tables that were modified between l.at and now.
-func (l *learned) next(ctx context.Context, d *database.Database, now walstream.Position) (names []string, err error) {
+func (l *tableMap) next(ctx context.Context, d *database.Database, now walstream.Position) (names []string, err error) {
 	written, err := d.TXLog.Written(d.Name, l.at, now)
 	if err != nil || len(written) == 0 {
 		return nil, err

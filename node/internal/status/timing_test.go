@@ -39,7 +39,7 @@ func TestTiming(t *testing.T) {
 
 // Each change is reported once, also when several happen between two views.
 func TestTimingEvents(t *testing.T) {
-	was, now := seen(), seen()
+	was, now := baseView(), baseView()
 	now.timing = []state.TimingChange{
 		{Seq: 1, Level: lease.LevelMedium, Cause: state.TimingSlow},
 		{Seq: 2, Level: lease.LevelWAN, Was: lease.LevelMedium, Cause: state.TimingStall, Reason: "n1 stalled", Epoch: 3},

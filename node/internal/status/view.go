@@ -15,15 +15,15 @@ import (
 type view struct {
 	replaying bool // Raft may still be replaying its log after a start
 
-	terms     []termView // oldest first
-	members   map[string]memberView
-	databases []string
-	archive   api.ArchiveState
-	archiveAt time.Time // when the archive state was read
-	votes     bool      // the archive is a voter
-	guard     api.Guard
-	token     tokenView
-	timing    []state.TimingChange // oldest first
+	terms        []termView // oldest first
+	members      map[string]memberView
+	databases    []string
+	archive      api.ArchiveState
+	archiveAt    time.Time // when the archive state was read
+	archiveVotes bool      // the archive is a voter
+	guard        api.Guard
+	token        tokenView
+	timing       []state.TimingChange // oldest first
 }
 
 type tokenView struct {
@@ -68,9 +68,9 @@ func (v view) since(was *view) []events.Event {
 		return []events.Event{{Type: events.Primary, Primary: v.name(last.node), Epoch: last.epoch}}
 	}
 	all := v.memberChanges(*was)
-	if v.votes != was.votes {
+	if v.archiveVotes != was.archiveVotes {
 		change := events.ChangeVoter
-		if !v.votes {
+		if !v.archiveVotes {
 			change = events.ChangeNonvoter
 		}
 		all = append(all, events.Event{Type: events.Member, Member: "archive", Change: change})
@@ -126,13 +126,13 @@ func (v view) lateGuard() events.Event {
 // lateGuardUnreported reports whether the guard fenced late during a previous run of the node and no stored
 // event reports it yet. If all stored events are newer than the incident, its event may have expired, and
 // the result is false.
-func (v view) untold(kept []events.Event) bool {
+func (v view) lateGuardUnreported(stored []events.Event) bool {
 	late := v.lateGuard()
 	if v.guard.Late == 0 || late.Time.IsZero() {
 		return false
 	}
-	return slices.ContainsFunc(kept, func(e events.Event) bool { return e.Time.Before(late.Time) }) &&
-		!slices.ContainsFunc(kept, func(e events.Event) bool {
+	return slices.ContainsFunc(stored, func(e events.Event) bool { return e.Time.Before(late.Time) }) &&
+		!slices.ContainsFunc(stored, func(e events.Event) bool {
 			return e.Type == events.Guard && e.Change == events.ChangeLate && !e.Time.Before(late.Time)
 		})
 }

@@ -15,34 +15,34 @@ import (
 
 // Watcher observes the cluster and emits an event for each change. Set all fields before calling Run.
 type Watcher struct {
-	Cluster  *cluster.Cluster
-	Archives *archiving.Archives
-	Events   *events.Log
-	Guard    func() api.Guard              // returns the status of this node's guard
-	Primary  func(id string, epoch uint64) // called when a new primary is observed
+	Cluster   *cluster.Cluster
+	Archives  *archiving.Archives
+	Events    *events.Log
+	Guard     func() api.Guard              // returns the status of this node's guard
+	OnPrimary func(id string, epoch uint64) // called when a new primary is observed
 }
 
 const (
 	// pollInterval is how often to check state whose changes the cluster does not signal.
-	changesLook = time.Second
+	pollInterval = time.Second
 	// archivePollInterval is how often to check the state of the archive.
-	archiveLook = 5 * time.Second
+	archivePollInterval = 5 * time.Second
 	// commitInterval is the minimum time between two commit events of a database.
 	commitInterval = 250 * time.Millisecond
 	// commitSleepFactor limits the cost of finding modified tables to about a tenth of one CPU: after each
 	// round, DirtySet.Run sleeps at least this many times as long as the round took.
-	tablesShare = 10
+	commitSleepFactor = 10
 )
 
 // observe returns the current view. Computing the archive state inspects every database, so that state is
 // reused from was for archivePollInterval.
-func (w *Watcher) look(now time.Time, was *view) view {
+func (w *Watcher) observe(now time.Time, was *view) view {
 	replaying := (was == nil || was.replaying) && !w.caughtUp() // checked before the state is read
 	s := w.Cluster.State()
-	v := view{members: map[string]memberView{}, databases: s.Databases, votes: w.Cluster.ArchiveVote().Votes,
+	v := view{members: map[string]memberView{}, databases: s.Databases, archiveVotes: w.Cluster.ArchiveVote().Votes,
 		guard: w.Guard(), timing: s.TimingChanges}
 	v.replaying = replaying
-	if was != nil && now.Sub(was.archiveAt) < archiveLook {
+	if was != nil && now.Sub(was.archiveAt) < archivePollInterval {
 		v.archive, v.archiveAt = was.archive, was.archiveAt
 	} else {
 		v.archive, v.archiveAt = w.Archives.Status(now).State, now
@@ -79,9 +79,9 @@ func (w *Watcher) Run(ctx context.Context) error {
 	reported := lastReported(stored)
 	for {
 		changed, begun := w.Cluster.Changed(), time.Now()
-		now := w.look(begun, was)
+		now := w.observe(begun, was)
 		if was == nil {
-			if kept, _, _ := w.Events.Since(0); now.untold(kept) {
+			if kept, _, _ := w.Events.Since(0); now.lateGuardUnreported(kept) {
 				w.Events.Add(now.lateGuard())
 			}
 		}
@@ -89,7 +89,7 @@ func (w *Watcher) Run(ctx context.Context) error {
 			w.Events.Add(e)
 		}
 		if newest := now.newest(); !now.replaying && newest.epoch > known {
-			w.Primary(newest.node, newest.epoch)
+			w.OnPrimary(newest.node, newest.epoch)
 			known = newest.epoch
 		}
 		was = &now
@@ -98,7 +98,7 @@ func (w *Watcher) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
-		case <-aligned.After(changesLook):
+		case <-aligned.After(pollInterval):
 		}
 	}
 }

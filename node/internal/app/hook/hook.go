@@ -39,8 +39,8 @@ type Config struct {
 	Failed func(Kind, error)
 	// TimeLeft is called when Run's context is done and returns how long the remaining commands may run in
 	// total. If it is nil, only Timeout applies.
-	Left   func() time.Duration
-	Logger *slog.Logger // optional
+	TimeLeft func() time.Duration
+	Logger   *slog.Logger // optional
 }
 
 // queueSize limits the events waiting behind a slow command. It is reached only if the role changes
@@ -54,7 +54,7 @@ type Runner struct {
 
 	mu    sync.Mutex
 	queue []Event       // guarded by mu
-	more  chan struct{} // signaled when the queue grows; buffered
+	wake  chan struct{} // signaled when the queue grows; buffered
 	last  Kind          // Promote or Demote, whichever was queued last; guarded by mu
 }
 
@@ -73,7 +73,7 @@ func New(config Config, demote Event) (*Runner, error) {
 	if config.Failed == nil {
 		config.Failed = func(Kind, error) {}
 	}
-	r := &Runner{config: config, more: make(chan struct{}, 1), last: Demote}
+	r := &Runner{config: config, wake: make(chan struct{}, 1), last: Demote}
 	if config.Marker == "" {
 		return r, nil
 	}
@@ -81,7 +81,7 @@ func New(config Config, demote Event) (*Runner, error) {
 	switch {
 	case err == nil:
 		r.last = Promote
-		r.Tell(demote)
+		r.Enqueue(demote)
 	case !errors.Is(err, fs.ErrNotExist):
 		return nil, fmt.Errorf("prepare hooks: %w", err)
 	}
@@ -89,7 +89,7 @@ func New(config Config, demote Event) (*Runner, error) {
 }
 
 // Enqueue queues an event without blocking. It ignores a Demote that does not follow a Promote.
-func (r *Runner) Tell(e Event) {
+func (r *Runner) Enqueue(e Event) {
 	if r == nil {
 		return
 	}
@@ -106,7 +106,7 @@ func (r *Runner) Tell(e Event) {
 		r.config.Logger.Warn("commands take too long: some are not run", "event", r.queue[0].Kind)
 		r.queue = r.queue[excess:]
 	}
-	nudge.Send(r.more)
+	nudge.Send(r.wake)
 }
 
 // next removes and returns the oldest queued event, if any.
@@ -130,22 +130,22 @@ func (r *Runner) Run(ctx context.Context) {
 	}
 	working, end := context.WithCancelCause(context.Background())
 	defer end(nil)
-	if r.config.Left != nil {
-		defer context.AfterFunc(ctx, func() { time.AfterFunc(r.config.Left(), func() { end(errStopping) }) })()
+	if r.config.TimeLeft != nil {
+		defer context.AfterFunc(ctx, func() { time.AfterFunc(r.config.TimeLeft(), func() { end(errStopping) }) })()
 	}
 	for {
 		e, ok := r.next()
 		if ok {
-			r.one(working, e)
+			r.runHook(working, e)
 			continue
 		}
 		select {
-		case <-r.more:
+		case <-r.wake:
 		case <-ctx.Done():
 			if e, ok = r.next(); !ok {
 				return
 			}
-			r.one(working, e)
+			r.runHook(working, e)
 		}
 	}
 }
@@ -154,9 +154,9 @@ func (r *Runner) Run(ctx context.Context) {
 var errStopping = errors.New("the node stops, and there is no more time")
 
 // runHook runs the command for one event until it exits or ctx is done, and updates the marker file.
-func (r *Runner) one(ctx context.Context, e Event) {
+func (r *Runner) runHook(ctx context.Context, e Event) {
 	if e.Kind == Promote {
-		r.mark(true) // set first: the node may be killed halfway through the command
+		r.setMarker(true) // set first: the node may be killed halfway through the command
 	}
 	if command := r.config.Commands[e.Kind]; command != "" {
 		began := time.Now()
@@ -172,13 +172,13 @@ func (r *Runner) one(ctx context.Context, e Event) {
 		}
 	}
 	if e.Kind == Demote && ctx.Err() == nil {
-		r.mark(false) // clear last, so that an interrupted demote hook runs again
+		r.setMarker(false) // clear last, so that an interrupted demote hook runs again
 	}
 }
 
 // setMarker creates or removes the marker file. Errors are only logged, since the marker serves only to run
 // the demote hook after a crash.
-func (r *Runner) mark(promoted bool) {
+func (r *Runner) setMarker(promoted bool) {
 	if r.config.Marker == "" {
 		return
 	}

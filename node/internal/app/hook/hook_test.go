@@ -13,7 +13,7 @@ import (
 )
 
 // fixture holds a Runner under test and the file that its commands write to.
-type bed struct {
+type fixture struct {
 	t      *testing.T
 	r      *Runner
 	out    string
@@ -25,9 +25,9 @@ type bed struct {
 }
 
 // newFixture starts a runner with the given commands, in which OUT stands for the output file.
-func newBed(t *testing.T, dir string, timeout time.Duration, commands map[Kind]string) *bed {
+func newFixture(t *testing.T, dir string, timeout time.Duration, commands map[Kind]string) *fixture {
 	t.Helper()
-	b := &bed{t: t, out: filepath.Join(dir, "out"), marker: filepath.Join(dir, "marker")}
+	b := &fixture{t: t, out: filepath.Join(dir, "out"), marker: filepath.Join(dir, "marker")}
 	for kind, command := range commands {
 		commands[kind] = strings.ReplaceAll(command, "OUT", b.out)
 	}
@@ -49,7 +49,7 @@ func newBed(t *testing.T, dir string, timeout time.Duration, commands map[Kind]s
 }
 
 // output stops the runner and returns what the commands have written.
-func (b *bed) ran() string {
+func (b *fixture) output() string {
 	b.t.Helper()
 	b.stop()
 	text, err := os.ReadFile(b.out)
@@ -59,7 +59,7 @@ func (b *bed) ran() string {
 	return strings.Join(strings.Fields(string(text)), " ")
 }
 
-func (b *bed) marked() bool {
+func (b *fixture) marked() bool {
 	_, err := os.Stat(b.marker)
 	return err == nil
 }
@@ -68,19 +68,19 @@ func TestOrder(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	told := filepath.Join(dir, "told")
-	b := newBed(t, dir, time.Minute, map[Kind]string{
+	b := newFixture(t, dir, time.Minute, map[Kind]string{
 		Promote:       "while ! test -e " + told + "; do sleep 0.01; done; echo $LSNODE_EVENT-$N >> OUT",
 		Demote:        "echo $LSNODE_EVENT-$N >> OUT",
 		PrimaryChange: "echo $LSNODE_EVENT-$N >> OUT",
 	})
 	for i, kind := range []Kind{Demote, Promote, PrimaryChange, Demote, Demote} {
-		b.r.Tell(Event{Kind: kind, Env: []string{fmt.Sprint("N=", i)}})
+		b.r.Enqueue(Event{Kind: kind, Env: []string{fmt.Sprint("N=", i)}})
 	}
 	// the first command exits only now, which shows that Enqueue did not block
 	if err := os.WriteFile(told, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got, want := b.ran(), "promote-1 primary-change-2 demote-3"; got != want {
+	if got, want := b.output(), "promote-1 primary-change-2 demote-3"; got != want {
 		t.Errorf("ran %q, want %q", got, want)
 	}
 	if b.marked() || b.failed != nil {
@@ -93,17 +93,17 @@ func TestDemoteAfterKill(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	commands := func() map[Kind]string { return map[Kind]string{Demote: "echo demoted $WHY >> OUT"} }
-	b := newBed(t, dir, time.Minute, commands())
-	b.r.Tell(Event{Kind: Promote})
-	if b.ran(); !b.marked() {
+	b := newFixture(t, dir, time.Minute, commands())
+	b.r.Enqueue(Event{Kind: Promote})
+	if b.output(); !b.marked() {
 		t.Fatal("no marker after a promotion")
 	}
-	b = newBed(t, dir, time.Minute, commands())
-	if got := b.ran(); got != "demoted start" || b.marked() {
+	b = newFixture(t, dir, time.Minute, commands())
+	if got := b.output(); got != "demoted start" || b.marked() {
 		t.Errorf("ran %q, marked %v", got, b.marked())
 	}
-	b = newBed(t, dir, time.Minute, commands())
-	if got := b.ran(); got != "demoted start" {
+	b = newFixture(t, dir, time.Minute, commands())
+	if got := b.output(); got != "demoted start" {
 		t.Errorf("told of it twice: %q", got)
 	}
 }
@@ -111,13 +111,13 @@ func TestDemoteAfterKill(t *testing.T) {
 func TestTimeout(t *testing.T) {
 	t.Parallel()
 	const timeout = 3 * time.Second // long enough for a command to start on a busy machine
-	b := newBed(t, t.TempDir(), timeout, map[Kind]string{
+	b := newFixture(t, t.TempDir(), timeout, map[Kind]string{
 		Promote: "(sleep 60; echo late >> OUT) & echo $! >> OUT; wait",
 		Demote:  "echo next >> OUT",
 	})
-	b.r.Tell(Event{Kind: Promote})
-	b.r.Tell(Event{Kind: Demote})
-	got := strings.Fields(b.ran())
+	b.r.Enqueue(Event{Kind: Promote})
+	b.r.Enqueue(Event{Kind: Demote})
+	got := strings.Fields(b.output())
 	if len(got) != 2 || got[1] != "next" {
 		t.Fatalf("ran %q", got)
 	}
@@ -139,13 +139,13 @@ func TestTimeout(t *testing.T) {
 func TestStopInTime(t *testing.T) {
 	t.Parallel()
 	marker := filepath.Join(t.TempDir(), "marker")
-	config := Config{Commands: map[Kind]string{Promote: "exec sleep 600", Demote: "true"}, Timeout: time.Hour, Marker: marker, Left: func() time.Duration { return time.Millisecond }}
+	config := Config{Commands: map[Kind]string{Promote: "exec sleep 600", Demote: "true"}, Timeout: time.Hour, Marker: marker, TimeLeft: func() time.Duration { return time.Millisecond }}
 	r, err := New(config, Event{Kind: Demote})
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.Tell(Event{Kind: Promote})
-	r.Tell(Event{Kind: Demote})
+	r.Enqueue(Event{Kind: Promote})
+	r.Enqueue(Event{Kind: Demote})
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	r.Run(ctx)
@@ -166,10 +166,10 @@ func alive(pid string) bool {
 
 func TestFailure(t *testing.T) {
 	t.Parallel()
-	b := newBed(t, t.TempDir(), time.Minute, map[Kind]string{Promote: "echo no way >&2; exit 3", Demote: "sleep 60 & exit 0"})
-	b.r.Tell(Event{Kind: Promote})
-	b.r.Tell(Event{Kind: Demote}) // succeeds but leaves a background process
-	b.ran()
+	b := newFixture(t, t.TempDir(), time.Minute, map[Kind]string{Promote: "echo no way >&2; exit 3", Demote: "sleep 60 & exit 0"})
+	b.r.Enqueue(Event{Kind: Promote})
+	b.r.Enqueue(Event{Kind: Demote}) // succeeds but leaves a background process
+	b.output()
 	if want := []string{"run the command for promote: exit status 3"}; !slices.Equal(b.failed, want) {
 		t.Errorf("failed %q, want %q", b.failed, want)
 	}
@@ -177,7 +177,7 @@ func TestFailure(t *testing.T) {
 
 func TestLines(t *testing.T) {
 	var got []string
-	l := &lines{say: func(s string) { got = append(got, s) }}
+	l := &lineWriter{onLine: func(s string) { got = append(got, s) }}
 	long := strings.Repeat("x", 1500)
 	for _, part := range []string{"a\nb", "c\r\n\n", long + "\n", "end"} {
 		if n, err := l.Write([]byte(part)); n != len(part) || err != nil {
@@ -195,6 +195,6 @@ func TestNone(t *testing.T) {
 	if r != nil || err != nil {
 		t.Fatal(r, err)
 	}
-	r.Tell(Event{Kind: Promote})
+	r.Enqueue(Event{Kind: Promote})
 	r.Run(t.Context())
 }

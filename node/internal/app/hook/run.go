@@ -17,13 +17,13 @@ const (
 	// maxLine is the maximum length, in bytes, of a logged output line.
 	maxLine = 1000
 	// outputWaitDelay is how long to wait, after a command exits, for its child processes to close its output.
-	leftBehind = time.Second
+	outputWaitDelay = time.Second
 )
 
 // run runs a shell command and calls onLine for each line of its output. It kills the command's process
 // group when the timeout expires or ctx is done. If this process dies, the kernel kills only the command's
 // first process.
-func run(ctx context.Context, command string, env []string, timeout time.Duration, say func(line string)) error {
+func run(ctx context.Context, command string, env []string, timeout time.Duration, onLine func(line string)) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("it was not run: %w", context.Cause(ctx))
 	}
@@ -36,8 +36,8 @@ func run(ctx context.Context, command string, env []string, timeout time.Duratio
 	cmd.Env = append(os.Environ(), env...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	cmd.WaitDelay = leftBehind
-	out := &lines{say: say}
+	cmd.WaitDelay = outputWaitDelay
+	out := &lineWriter{onLine: onLine}
 	cmd.Stdout, cmd.Stderr = out, out
 	err := cmd.Run()
 	out.flush()
@@ -54,13 +54,13 @@ func run(ctx context.Context, command string, env []string, timeout time.Duratio
 
 // lineWriter calls onLine for each line written to it. It needs no lock: when it is both stdout and stderr
 // of a command, one goroutine writes to it, and [exec.Cmd.Run] waits for that goroutine.
-type lines struct {
-	say  func(string)
-	rest []byte
+type lineWriter struct {
+	onLine func(string)
+	rest   []byte
 }
 
 // Write implements io.Writer. It never fails.
-func (l *lines) Write(b []byte) (int, error) {
+func (l *lineWriter) Write(b []byte) (int, error) {
 	l.rest = append(l.rest, b...)
 	for {
 		advance, line, _ := bufio.ScanLines(l.rest, false)
@@ -70,14 +70,14 @@ func (l *lines) Write(b []byte) (int, error) {
 		if advance == 0 {
 			return len(b), nil
 		}
-		l.say(string(line[:min(len(line), maxLine)]))
+		l.onLine(string(line[:min(len(line), maxLine)]))
 		l.rest = l.rest[advance:]
 	}
 }
 
-func (l *lines) flush() {
+func (l *lineWriter) flush() {
 	if len(bytes.TrimSpace(l.rest)) > 0 {
-		l.say(string(l.rest))
+		l.onLine(string(l.rest))
 	}
 	l.rest = nil
 }

@@ -10,41 +10,41 @@ import (
 
 // view holds all inputs of decide.
 type view struct {
-	state   *state.State
-	ask     api.Once
-	seen    uint64 // number of attempts that were over when the request arrived
-	open    bool   // this node is primary and its databases are writable
-	primary string // name of the primary; "" if unknown
-	self    string // name of this node
+	state    *state.State
+	req      api.Once
+	seen     uint64 // number of attempts that were over when the request arrived
+	writable bool   // this node is primary and its databases are writable
+	primary  string // name of the primary; "" if unknown
+	self     string // name of this node
 }
 
 // action is the next step for a request.
 type action int
 
 const (
-	wait     action = iota // wait for a change
-	begin                  // start an attempt on this node
-	begunBad               // like begin, but only if the last attempt left the databases unchanged
+	wait             action = iota // wait for a change
+	begin                          // start an attempt on this node
+	beginIfUnchanged               // like begin, but only if the last attempt left the databases unchanged
 	done
 	fail
 )
 
 // decide returns the next action and a human-readable reason for it.
 func decide(v view) (action, string) {
-	t, tried := v.state.Task(v.ask.ID)
-	if tried && t.Digest != v.ask.Digest {
+	t, tried := v.state.Task(v.req.ID)
+	if tried && t.Digest != v.req.Digest {
 		return fail, fmt.Sprintf("release %s stands for another command already, %q of %s: give this one another --id", t.ID,
 			t.Command, t.Name)
 	}
 	switch {
 	case t.End == state.TaskDone:
-		return done, fmt.Sprintf("%s has run it (%s)", t.Name, clock(t.Ended))
+		return done, fmt.Sprintf("%s has run it (%s)", t.Name, formatTime(t.Ended))
 	case v.state.TaskRuns(t):
-		return wait, fmt.Sprintf("%s runs it since %s", t.Name, clock(t.Began))
-	case t.End == state.TaskFailed && t.Attempt > v.seen, t.End != "" && !v.open && !v.ask.Retry:
-		return fail, ended(t)
-	case v.open:
-		return here(v, t, tried)
+		return wait, fmt.Sprintf("%s runs it since %s", t.Name, formatTime(t.Began))
+	case t.End == state.TaskFailed && t.Attempt > v.seen, t.End != "" && !v.writable && !v.req.Retry:
+		return fail, describeFailure(t)
+	case v.writable:
+		return decideOnPrimary(v, t, tried)
 	case v.primary == "":
 		return wait, "no node is primary at present: a majority of the voters has to run"
 	}
@@ -54,27 +54,27 @@ func decide(v view) (action, string) {
 }
 
 // decideOnPrimary returns the next action when this node is primary and the task is not running.
-func here(v view, t state.Task, tried bool) (action, string) {
-	if rival, ok := v.state.TaskRival(v.ask.ID, names(v.ask.Databases)); ok {
-		return wait, fmt.Sprintf("%s runs %q first, since %s", rival.Name, rival.Command, clock(rival.Began))
+func decideOnPrimary(v view, t state.Task, tried bool) (action, string) {
+	if rival, ok := v.state.TaskRival(v.req.ID, nameSet(v.req.Databases)); ok {
+		return wait, fmt.Sprintf("%s runs %q first, since %s", rival.Name, rival.Command, formatTime(rival.Began))
 	}
-	if tried && !v.ask.Retry {
-		return begunBad, ended(t)
+	if tried && !v.req.Retry {
+		return beginIfUnchanged, describeFailure(t)
 	}
 	return begin, ""
 }
 
 // describeFailure describes an attempt that failed or was interrupted.
-func ended(t state.Task) string {
+func describeFailure(t state.Task) string {
 	if t.End == state.TaskFailed {
-		return fmt.Sprintf("%q has failed on %s with status %d (%s)", t.Command, t.Name, t.Status, clock(t.Ended))
+		return fmt.Sprintf("%q has failed on %s with status %d (%s)", t.Command, t.Name, t.Status, formatTime(t.Ended))
 	}
-	return fmt.Sprintf("%q was cut off on %s, where it began %s", t.Command, t.Name, clock(t.Began))
+	return fmt.Sprintf("%q was cut off on %s, where it began %s", t.Command, t.Name, formatTime(t.Began))
 }
 
-func clock(at time.Time) string { return at.Local().Format("2006-01-02 15:04:05") }
+func formatTime(at time.Time) string { return at.Local().Format("2006-01-02 15:04:05") }
 
-func names(databases []string) map[string]string {
+func nameSet(databases []string) map[string]string {
 	all := map[string]string{}
 	for _, db := range databases {
 		all[db] = ""

@@ -17,11 +17,11 @@ import (
 const (
 	// pollInterval is how often to recheck conditions that Host.Changed does not signal, such as databases
 	// becoming writable.
-	look = 200 * time.Millisecond
+	pollInterval = 200 * time.Millisecond
 	// archiveTimeout limits the wait for the state before a task to be archived.
-	archiveWait = 15 * time.Second
+	archiveTimeout = 15 * time.Second
 	// endTimeout limits the attempt to record that a task was interrupted.
-	endWait = 5 * time.Second
+	endTimeout = 5 * time.Second
 )
 
 // Host is the node that received the request. It must be safe for concurrent use.
@@ -39,7 +39,7 @@ type Host interface {
 	Databases() []string
 	// SyncBookmark waits until all commits to a database are durable on a quorum and returns their bookmark, or
 	// "" if the database does not exist yet. It works only on the primary.
-	Mark(ctx context.Context, db string) (bookmark string, err error)
+	SyncBookmark(ctx context.Context, db string) (bookmark string, err error)
 	// Archive waits until the database's commits are archived. It returns false if there is no archive.
 	Archive(ctx context.Context, db string) (archived bool, err error)
 	// Wait blocks until the commit at pos is visible to local readers.
@@ -56,34 +56,34 @@ type Host interface {
 // After the step that instructs the caller to run the command, Run blocks until the attempt ends; if ctx is
 // done before then, the attempt counts as interrupted. Run returns an error if the task cannot be attempted
 // at all (api.ErrRefused), or if ctx is done while it waits.
-func Run(ctx context.Context, h Host, ask api.Once, tell func(api.OnceStep) error) error {
-	first, _ := h.State().Task(ask.ID)
+func Run(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) error) error {
+	first, _ := h.State().Task(req.ID)
 	seen, last := first.Attempt, ""
 	if h.State().TaskRuns(first) {
 		seen-- // the outcome of the running attempt applies to this request too
 	}
-	tick := time.NewTicker(look)
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
 		changed := h.Changed()
 		epoch, over, open := h.Term()
 		self, primary := h.Names()
-		do, why := decide(view{state: h.State(), ask: ask, seen: seen, open: open, primary: primary, self: self})
+		do, why := decide(view{state: h.State(), req: req, seen: seen, writable: open, primary: primary, self: self})
 		switch do {
 		case done:
-			return follow(ctx, h, ask, tell, why)
+			return awaitReplicas(ctx, h, req, report, why)
 		case fail:
-			return tell(failed(h, ask, why))
-		case begin, begunBad:
-			r := run{h: h, ask: ask, tell: tell, epoch: epoch, over: over}
-			begun, err := r.try(ctx, do == begunBad, why)
+			return report(failedStep(h, req, why))
+		case begin, beginIfUnchanged:
+			r := attempt{h: h, req: req, report: report, epoch: epoch, termDone: over}
+			begun, err := r.try(ctx, do == beginIfUnchanged, why)
 			if begun || err != nil {
 				return err
 			}
 			why = last // the next iteration reports what blocked the attempt
 		}
 		if why != last {
-			if err := tell(api.OnceStep{Step: api.OnceWaiting, Text: why}); err != nil {
+			if err := report(api.OnceStep{Step: api.OnceWaiting, Text: why}); err != nil {
 				return err
 			}
 			last = why
@@ -98,14 +98,14 @@ func Run(ctx context.Context, h Host, ask api.Once, tell func(api.OnceStep) erro
 }
 
 // awaitReplicas waits until the local replicas have a finished task's changes, and reports the outcome.
-func follow(ctx context.Context, h Host, ask api.Once, tell func(api.OnceStep) error, why string) error {
-	t, _ := h.State().Task(ask.ID)
+func awaitReplicas(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) error, why string) error {
+	t, _ := h.State().Task(req.ID)
 	for len(t.After) == 0 { // no bookmarks were stored, as happens with too many databases
 		err := h.CatchUp(ctx)
 		if err == nil {
 			break
 		}
-		if !backoff.Sleep(ctx, look) {
+		if !backoff.Sleep(ctx, pollInterval) {
 			return err
 		}
 	}
@@ -117,29 +117,29 @@ func follow(ctx context.Context, h Host, ask api.Once, tell func(api.OnceStep) e
 		for {
 			err := h.Wait(ctx, db, pos)
 			if errors.Is(err, api.ErrLineLost) {
-				return tell(api.OnceStep{Step: api.OnceFailed,
+				return report(api.OnceStep{Step: api.OnceFailed,
 					Text: why + ", but what it did to " + db + " was lost when the cluster was recovered: to run it again give it another --id"})
 			}
 			if err == nil {
 				break
 			}
-			if !backoff.Sleep(ctx, look) { // this node may not know the database yet
+			if !backoff.Sleep(ctx, pollInterval) { // this node may not know the database yet
 				return err
 			}
 		}
 	}
-	return tell(api.OnceStep{Step: api.OnceDone, Text: why, Bookmarks: t.After})
+	return report(api.OnceStep{Step: api.OnceDone, Text: why, Bookmarks: t.After})
 }
 
 // failedStep returns the step that reports a task's failure and its rollback point.
-func failed(h Host, ask api.Once, why string) api.OnceStep {
-	t, _ := h.State().Task(ask.ID)
-	return back(api.OnceStep{Step: api.OnceFailed, Text: why}, t)
+func failedStep(h Host, req api.Once, why string) api.OnceStep {
+	t, _ := h.State().Task(req.ID)
+	return withRollbackPoint(api.OnceStep{Step: api.OnceFailed, Text: why}, t)
 }
 
 // withRollbackPoint adds to step the point to which t can be rolled back: a TXID per database, or the start
 // time if the task stores no individual bookmarks.
-func back(step api.OnceStep, t state.Task) api.OnceStep {
+func withRollbackPoint(step api.OnceStep, t state.Task) api.OnceStep {
 	if t.Contents != "" {
 		step.Since = t.Began
 		return step
@@ -154,34 +154,34 @@ func back(step api.OnceStep, t state.Task) api.OnceStep {
 }
 
 // attempt is one attempt to run a task on the primary.
-type run struct {
-	h     Host
-	ask   api.Once
-	tell  func(api.OnceStep) error
-	epoch uint64
-	over  <-chan struct{} // closed when the term ends
+type attempt struct {
+	h        Host
+	req      api.Once
+	report   func(api.OnceStep) error
+	epoch    uint64
+	termDone <-chan struct{} // closed when the term ends
 }
 
 // try starts the attempt and blocks until it ends. begun is false if a possibly transient condition
 // prevented the start. If onlyIfUnchanged is set and the databases have changed since the previous attempt
 // began, try reports a failure instead; why describes how that attempt ended.
-func (r *run) try(ctx context.Context, unless bool, why string) (begun bool, err error) {
-	bookmarks, err := r.bookmarks(ctx, r.ask.Databases)
+func (r *attempt) try(ctx context.Context, onlyIfUnchanged bool, why string) (begun bool, err error) {
+	bookmarks, err := r.bookmarks(ctx, r.req.Databases)
 	if err != nil {
-		return false, passing(ctx, err)
+		return false, permanentError(ctx, err)
 	}
-	before := marksOf(bookmarks)
-	old, _ := r.h.State().Task(r.ask.ID)
-	if unless && !marksBefore(old).same(before) {
+	before := fingerprintOf(bookmarks)
+	old, _ := r.h.State().Task(r.req.ID)
+	if onlyIfUnchanged && !fingerprintBefore(old).equal(before) {
 		// Recording the interruption also makes the other hosts report the failure.
 		if err := r.h.EndTask(ctx, state.EndTask{ID: old.ID, Attempt: old.Attempt, End: state.TaskCutOff}); err != nil {
-			return false, passing(ctx, err)
+			return false, permanentError(ctx, err)
 		}
-		return true, r.tell(failed(r.h, r.ask, why+", and the databases have changed since it began"))
+		return true, r.report(failedStep(r.h, r.req, why+", and the databases have changed since it began"))
 	}
-	note, archived := r.keep(ctx, bookmarks)
-	task := state.Task{ID: r.ask.ID, Command: r.ask.Command, Digest: r.ask.Digest, Attempt: old.Attempt + 1,
-		Epoch: r.epoch, Before: before.each, Contents: before.all}
+	note, archived := r.archiveBefore(ctx, bookmarks)
+	task := state.Task{ID: r.req.ID, Command: r.req.Command, Digest: r.req.Digest, Attempt: old.Attempt + 1,
+		Epoch: r.epoch, Before: before.bookmarks, Contents: before.checksum}
 	switch err := r.h.BeginTask(ctx, task); {
 	case errors.Is(err, state.ErrTaskBusy), errors.Is(err, state.ErrStaleEpoch):
 		return false, nil
@@ -191,62 +191,62 @@ func (r *run) try(ctx context.Context, unless bool, why string) (begun bool, err
 	step := api.OnceStep{Step: api.OnceRun, Attempt: task.Attempt, Text: note}
 	if archived {
 		begun, _ := r.h.State().Task(task.ID)
-		step = back(step, begun)
+		step = withRollbackPoint(step, begun)
 	}
-	if err := r.tell(step); err != nil {
-		return true, errors.Join(err, r.cutOff(ctx, task))
+	if err := r.report(step); err != nil {
+		return true, errors.Join(err, r.recordInterrupted(ctx, task))
 	}
-	return true, r.hold(ctx, task)
+	return true, r.awaitEnd(ctx, task)
 }
 
 // awaitEnd blocks until the attempt has ended, the caller has disconnected, or the term is over.
-func (r *run) hold(ctx context.Context, task state.Task) error {
+func (r *attempt) awaitEnd(ctx context.Context, task state.Task) error {
 	for {
 		changed := r.h.Changed()
 		switch t, _ := r.h.State().Task(task.ID); {
 		case t.Attempt != task.Attempt, t.End == state.TaskCutOff: // the next primary has ended or replaced the attempt
-			return r.stopped()
+			return r.reportStop()
 		case t.End != "":
 			return nil // the caller reported this result itself, through End
 		}
 		select {
 		case <-changed:
-		case <-r.over:
-			return r.stopped()
+		case <-r.termDone:
+			return r.reportStop()
 		case <-ctx.Done():
-			return r.cutOff(ctx, task)
+			return r.recordInterrupted(ctx, task)
 		}
 	}
 }
 
 // reportStop instructs the caller to stop the command.
-func (r *run) stopped() error {
-	return r.tell(api.OnceStep{Step: api.OnceStop,
+func (r *attempt) reportStop() error {
+	return r.report(api.OnceStep{Step: api.OnceStop,
 		Text: "this node is primary no more, and its databases are closed to writers"})
 }
 
 // recordInterrupted records that the attempt has lost its caller. If that fails, the attempt counts as
 // interrupted once the term ends.
-func (r *run) cutOff(ctx context.Context, task state.Task) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endWait)
+func (r *attempt) recordInterrupted(ctx context.Context, task state.Task) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endTimeout)
 	defer cancel()
 	return r.h.EndTask(ctx, state.EndTask{ID: task.ID, Attempt: task.Attempt, End: state.TaskCutOff})
 }
 
 // archiveBefore archives the state before the task, so that a rollback can restore it. note is a warning
 // for the user if that failed or there is no archive.
-func (r *run) keep(ctx context.Context, before map[string]string) (note string, archived bool) {
-	ctx, cancel := context.WithTimeout(ctx, archiveWait)
+func (r *attempt) archiveBefore(ctx context.Context, before map[string]string) (note string, archived bool) {
+	ctx, cancel := context.WithTimeout(ctx, archiveTimeout)
 	defer cancel()
 	for db, bookmark := range before {
 		if bookmark == "" {
 			continue
 		}
-		there, err := r.h.Archive(ctx, db)
+		hasArchive, err := r.h.Archive(ctx, db)
 		if err != nil {
 			return fmt.Sprintf("the archive has not got yet what %s holds now: %v", db, err), true
 		}
-		if !there {
+		if !hasArchive {
 			return "there is no archive, so that the databases can't be put back to what they hold now: see --archive", false
 		}
 		archived = true
@@ -255,7 +255,7 @@ func (r *run) keep(ctx context.Context, before map[string]string) (note string, 
 }
 
 // permanentError returns err if retrying cannot help, and nil otherwise.
-func passing(ctx context.Context, err error) error {
+func permanentError(ctx context.Context, err error) error {
 	if errors.Is(err, api.ErrRefused) || ctx.Err() != nil {
 		return err
 	}
@@ -274,7 +274,7 @@ func End(ctx context.Context, h Host, e api.OnceEnd) (map[string]string, error) 
 	}
 	end := state.EndTask{ID: e.ID, Attempt: e.Attempt, End: state.TaskFailed, Status: e.Status}
 	if e.Status == 0 {
-		r, databases := run{h: h}, e.Databases
+		r, databases := attempt{h: h}, e.Databases
 		if len(databases) == 0 {
 			// include databases that the command created
 			databases = append(slices.Collect(maps.Keys(t.Before)), h.Databases()...)
@@ -295,7 +295,7 @@ func End(ctx context.Context, h Host, e api.OnceEnd) (map[string]string, error) 
 						e.ID, api.ErrRefused, db)
 			}
 		}
-		end.End, end.After = state.TaskDone, marksOf(after).each
+		end.End, end.After = state.TaskDone, fingerprintOf(after).bookmarks
 	}
 	if err := h.EndTask(ctx, end); err != nil {
 		return nil, fmt.Errorf("end task %s: %w", e.ID, err)

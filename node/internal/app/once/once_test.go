@@ -17,7 +17,7 @@ import (
 )
 
 // fakeCluster uses the real cluster state machine, but represents each database by a counter.
-type world struct {
+type fakeCluster struct {
 	mu      sync.Mutex
 	state   *state.State
 	changed chan struct{}
@@ -30,12 +30,12 @@ type world struct {
 
 // node is one Host of a fakeCluster.
 type node struct {
-	*world
+	*fakeCluster
 	name string
 }
 
-func newWorld(t *testing.T, nodes ...string) *world {
-	w := &world{state: state.New(), changed: make(chan struct{}), over: make(chan struct{}), content: map[string]walstream.TXID{}}
+func newFakeCluster(t *testing.T, nodes ...string) *fakeCluster {
+	w := &fakeCluster{state: state.New(), changed: make(chan struct{}), over: make(chan struct{}), content: map[string]walstream.TXID{}}
 	w.must(t, state.Command{Init: &state.Init{ClusterID: "c"}})
 	for _, n := range nodes {
 		w.must(t, state.Command{PutNode: &state.Node{ID: n, Name: n, Address: n}})
@@ -43,7 +43,7 @@ func newWorld(t *testing.T, nodes ...string) *world {
 	return w
 }
 
-func (w *world) apply(c state.Command) error {
+func (w *fakeCluster) apply(c state.Command) error {
 	b, err := c.Encode()
 	if err != nil {
 		return err
@@ -57,7 +57,7 @@ func (w *world) apply(c state.Command) error {
 	return err
 }
 
-func (w *world) must(t *testing.T, c state.Command) {
+func (w *fakeCluster) must(t *testing.T, c state.Command) {
 	t.Helper()
 	if err := w.apply(c); err != nil {
 		t.Fatal(err)
@@ -65,7 +65,7 @@ func (w *world) must(t *testing.T, c state.Command) {
 }
 
 // promote makes a node primary.
-func (w *world) promote(t *testing.T, name string) {
+func (w *fakeCluster) promote(t *testing.T, name string) {
 	t.Helper()
 	w.must(t, state.Command{Candidacy: &state.Candidacy{Node: name}})
 	w.mu.Lock()
@@ -76,19 +76,19 @@ func (w *world) promote(t *testing.T, name string) {
 	w.must(t, state.Command{Promote: &state.Promote{Epoch: epoch, Node: name}})
 }
 
-func (w *world) write(db string) {
+func (w *fakeCluster) write(db string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.content[db]++
 }
 
-func (w *world) State() *state.State {
+func (w *fakeCluster) State() *state.State {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.state
 }
 
-func (w *world) Changed() <-chan struct{} {
+func (w *fakeCluster) Changed() <-chan struct{} {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.changed
@@ -103,7 +103,7 @@ func (n node) Term() (uint64, <-chan struct{}, bool) {
 	return p.Epoch, n.over, p.Node == n.name
 }
 
-func (w *world) Databases() (all []string) {
+func (w *fakeCluster) Databases() (all []string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for db := range w.content {
@@ -113,7 +113,7 @@ func (w *world) Databases() (all []string) {
 	return all
 }
 
-func (w *world) Mark(_ context.Context, db string) (string, error) {
+func (w *fakeCluster) SyncBookmark(_ context.Context, db string) (string, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.content[db] == 0 {
@@ -122,15 +122,15 @@ func (w *world) Mark(_ context.Context, db string) (string, error) {
 	return walstream.Position{Epoch: walstream.Epoch(w.state.Primary.Epoch), TXID: w.content[db], Checksum: walstream.Checksum(w.content[db])}.Bookmark(), nil
 }
 
-func (w *world) Archive(context.Context, string) (bool, error)          { return true, nil }
-func (w *world) Wait(context.Context, string, walstream.Position) error { return nil }
-func (w *world) CatchUp(context.Context) error {
+func (w *fakeCluster) Archive(context.Context, string) (bool, error)          { return true, nil }
+func (w *fakeCluster) Wait(context.Context, string, walstream.Position) error { return nil }
+func (w *fakeCluster) CatchUp(context.Context) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.caughtUp++
 	return nil
 }
-func (w *world) EndTask(_ context.Context, e state.EndTask) error {
+func (w *fakeCluster) EndTask(_ context.Context, e state.EndTask) error {
 	return w.apply(state.Command{EndTask: &e})
 }
 func (n node) BeginTask(_ context.Context, t state.Task) error {
@@ -145,21 +145,21 @@ func (n node) BeginTask(_ context.Context, t state.Task) error {
 type call struct {
 	t      *testing.T
 	node   node
-	ask    api.Once
-	leave  context.CancelFunc
+	req    api.Once
+	cancel context.CancelFunc
 	mu     sync.Mutex
 	steps  []api.OnceStep
 	result error
 }
 
-func (w *world) call(t *testing.T, name string, ask api.Once) *call {
+func (w *fakeCluster) call(t *testing.T, name string, req api.Once) *call {
 	ctx, leave := context.WithCancel(t.Context())
-	if ask.ID == "" {
-		ask.ID = "v1"
+	if req.ID == "" {
+		req.ID = "v1"
 	}
-	c := &call{t: t, node: node{w, name}, ask: ask, leave: leave}
+	c := &call{t: t, node: node{w, name}, req: req, cancel: leave}
 	go func() {
-		err := Run(ctx, c.node, ask, func(s api.OnceStep) error {
+		err := Run(ctx, c.node, req, func(s api.OnceStep) error {
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			c.steps = append(c.steps, s)
@@ -192,19 +192,19 @@ func (c *call) want(step, text string) {
 }
 
 // finish reports that the command has exited with status.
-func (c *call) ends(status int) {
+func (c *call) finish(status int) {
 	c.t.Helper()
-	if _, err := End(c.t.Context(), c.node, api.OnceEnd{ID: c.ask.ID, Attempt: c.last().Attempt, Status: status, Databases: c.ask.Databases}); err != nil {
+	if _, err := End(c.t.Context(), c.node, api.OnceEnd{ID: c.req.ID, Attempt: c.last().Attempt, Status: status, Databases: c.req.Databases}); err != nil {
 		c.t.Error(err)
 	}
 	synctest.Wait()
 }
 
 // runCase runs a subtest in virtual time, with three nodes, n1 as the primary, and one database.
-func in(t *testing.T, name string, test func(t *testing.T, w *world)) {
+func runCase(t *testing.T, name string, test func(t *testing.T, w *fakeCluster)) {
 	t.Run(name, func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			w := newWorld(t, "n1", "n2", "n3")
+			w := newFakeCluster(t, "n1", "n2", "n3")
 			w.promote(t, "n1")
 			w.write("app")
 			test(t, w)
@@ -213,7 +213,7 @@ func in(t *testing.T, name string, test func(t *testing.T, w *world)) {
 }
 
 func TestOnce(t *testing.T) {
-	in(t, "all at once", func(t *testing.T, w *world) {
+	runCase(t, "all at once", func(t *testing.T, w *fakeCluster) {
 		n2, n1, n3, twin := w.call(t, "n2", api.Once{}), w.call(t, "n1", api.Once{}), w.call(t, "n3", api.Once{}), w.call(t, "n1", api.Once{})
 		n1.want(api.OnceRun, "")
 		for _, c := range []*call{n2, n3, twin} {
@@ -224,7 +224,7 @@ func TestOnce(t *testing.T) {
 		}
 		w.write("app")
 		w.write("new")
-		n1.ends(0)
+		n1.finish(0)
 		for _, c := range []*call{n2, n3, twin, w.call(t, "n1", api.Once{})} {
 			c.want(api.OnceDone, "n1 has run it")
 			if got := c.last().Bookmarks; len(got) != 2 {
@@ -232,28 +232,28 @@ func TestOnce(t *testing.T) {
 			}
 		}
 	})
-	in(t, "no primary yet", func(t *testing.T, w *world) {
+	runCase(t, "no primary yet", func(t *testing.T, w *fakeCluster) {
 		w.state = state.New()
 		n1 := w.call(t, "n1", api.Once{})
 		n1.want(api.OnceWaiting, "no node is primary")
 	})
-	in(t, "only followers", func(t *testing.T, w *world) {
+	runCase(t, "only followers", func(t *testing.T, w *fakeCluster) {
 		w.call(t, "n2", api.Once{}).want(api.OnceWaiting, "lsnode switchover --to n2")
 	})
-	in(t, "it fails", func(t *testing.T, w *world) {
+	runCase(t, "it fails", func(t *testing.T, w *fakeCluster) {
 		n1, n2 := w.call(t, "n1", api.Once{Command: "make it"}), w.call(t, "n2", api.Once{Retry: true})
 		w.write("app")
-		n1.ends(3)
+		n1.finish(3)
 		n2.want(api.OnceFailed, `"make it" has failed on n1 with status 3`)
 		w.call(t, "n3", api.Once{}).want(api.OnceFailed, "status 3")
 		w.call(t, "n1", api.Once{}).want(api.OnceFailed, "the databases have changed")
 		w.call(t, "n1", api.Once{Retry: true}).want(api.OnceRun, "")
 	})
-	in(t, "it fails and leaves nothing", func(t *testing.T, w *world) {
-		w.call(t, "n1", api.Once{}).ends(3)
+	runCase(t, "it fails and leaves nothing", func(t *testing.T, w *fakeCluster) {
+		w.call(t, "n1", api.Once{}).finish(3)
 		w.call(t, "n1", api.Once{}).want(api.OnceRun, "")
 	})
-	in(t, "its host is gone halfway", func(t *testing.T, w *world) {
+	runCase(t, "its host is gone halfway", func(t *testing.T, w *fakeCluster) {
 		n1, n2, n3 := w.call(t, "n1", api.Once{}), w.call(t, "n2", api.Once{}), w.call(t, "n3", api.Once{})
 		w.write("app")
 		w.promote(t, "n2")
@@ -268,40 +268,40 @@ func TestOnce(t *testing.T) {
 			t.Errorf("what was cut off ends with %v", err)
 		}
 	})
-	in(t, "its host is gone before it wrote", func(t *testing.T, w *world) {
+	runCase(t, "its host is gone before it wrote", func(t *testing.T, w *fakeCluster) {
 		w.call(t, "n1", api.Once{})
 		n2 := w.call(t, "n2", api.Once{})
 		w.promote(t, "n2")
 		n2.want(api.OnceRun, "")
 	})
-	in(t, "its caller is gone", func(t *testing.T, w *world) {
+	runCase(t, "its caller is gone", func(t *testing.T, w *fakeCluster) {
 		n1, n2 := w.call(t, "n1", api.Once{}), w.call(t, "n2", api.Once{})
 		w.write("app")
-		n1.leave()
+		n1.cancel()
 		n2.want(api.OnceFailed, "was cut off on n1")
 	})
-	in(t, "two releases", func(t *testing.T, w *world) {
+	runCase(t, "two releases", func(t *testing.T, w *fakeCluster) {
 		first, second := w.call(t, "n1", api.Once{Command: "one"}), w.call(t, "n1", api.Once{ID: "v2"})
 		second.want(api.OnceWaiting, `n1 runs "one" first`)
-		first.ends(0)
+		first.finish(0)
 		second.want(api.OnceRun, "")
 	})
-	in(t, "one name for two commands", func(t *testing.T, w *world) {
-		w.call(t, "n1", api.Once{Digest: "a", Command: "one"}).ends(0)
+	runCase(t, "one name for two commands", func(t *testing.T, w *fakeCluster) {
+		w.call(t, "n1", api.Once{Digest: "a", Command: "one"}).finish(0)
 		w.call(t, "n1", api.Once{Digest: "b"}).want(api.OnceFailed, `stands for another command already, "one" of n1`)
 	})
-	in(t, "a database that is not there", func(t *testing.T, w *world) {
+	runCase(t, "a database that is not there", func(t *testing.T, w *fakeCluster) {
 		c := w.call(t, "n1", api.Once{Databases: []string{"shop"}})
 		c.want(api.OnceRun, "")
-		_, err := End(t.Context(), c.node, api.OnceEnd{ID: "v1", Attempt: 1, Databases: c.ask.Databases})
+		_, err := End(t.Context(), c.node, api.OnceEnd{ID: "v1", Attempt: 1, Databases: c.req.Databases})
 		if !errors.Is(err, api.ErrRefused) || !strings.Contains(err.Error(), "there is no database shop") {
 			t.Errorf("ends with %v", err)
 		}
 		w.write("shop")
-		c.ends(0)
+		c.finish(0)
 		w.call(t, "n2", api.Once{}).want(api.OnceDone, "")
 	})
-	in(t, "of more databases than are kept one by one", func(t *testing.T, w *world) {
+	runCase(t, "of more databases than are kept one by one", func(t *testing.T, w *fakeCluster) {
 		for i := range 2 * state.MaxTaskDatabases {
 			w.write(fmt.Sprint("tenant", i))
 		}
@@ -309,28 +309,28 @@ func TestOnce(t *testing.T) {
 		n1.want(api.OnceRun, "")
 		rival := w.call(t, "n1", api.Once{ID: "v2", Databases: []string{"app"}})
 		rival.want(api.OnceWaiting, "first")
-		rival.leave()
+		rival.cancel()
 		began := n1.last().Since
 		if began.IsZero() || len(n1.last().Points) > 0 {
 			t.Errorf("the way back is %+v", n1.last())
 		}
-		n1.ends(3) // fails without changing any database
+		n1.finish(3) // fails without changing any database
 		n2.want(api.OnceFailed, "status 3")
 		again := w.call(t, "n1", api.Once{})
 		again.want(api.OnceRun, "")
 		w.write("tenant7")
-		again.ends(3)
+		again.finish(3)
 		last := w.call(t, "n1", api.Once{})
 		last.want(api.OnceFailed, "the databases have changed")
 		if last.last().Since.IsZero() {
 			t.Errorf("the way back is %+v", last.last())
 		}
-		w.call(t, "n1", api.Once{Retry: true}).ends(0)
+		w.call(t, "n1", api.Once{Retry: true}).finish(0)
 		if w.call(t, "n3", api.Once{}).want(api.OnceDone, ""); w.caughtUp != 1 {
 			t.Errorf("%d hosts have waited for what it did", w.caughtUp)
 		}
 	})
-	in(t, "a member is too old", func(t *testing.T, w *world) {
+	runCase(t, "a member is too old", func(t *testing.T, w *fakeCluster) {
 		w.old = true
 		if c := w.call(t, "n1", api.Once{}); !errors.Is(c.result, api.ErrRefused) {
 			t.Errorf("ends with %v, was told %+v", c.result, c.last())

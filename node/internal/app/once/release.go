@@ -51,10 +51,10 @@ func Digest(command []string) string {
 // ReleaseOf computes a release ID from the command, the files and directories that its arguments name, the
 // paths in more, and the migration directories under dir. It ignores databases.
 func ReleaseOf(dir string, command, more []string) (Release, error) {
-	r := reader{sum: sha256.New()}
+	r := hasher{sum: sha256.New()}
 	fmt.Fprintln(r.sum, Digest(command))
 	for _, path := range more {
-		if _, err := os.Stat(within(dir, path)); err != nil {
+		if _, err := os.Stat(resolvePath(dir, path)); err != nil {
 			return Release{}, fmt.Errorf("read what the release is made of: %w", err)
 		}
 	}
@@ -65,7 +65,7 @@ func ReleaseOf(dir string, command, more []string) (Release, error) {
 	}
 	seen := map[string]bool{}
 	for _, path := range append(paths, found...) {
-		if path = within(dir, path); seen[path] || path == filepath.Clean(dir) || path == "/" {
+		if path = resolvePath(dir, path); seen[path] || path == filepath.Clean(dir) || path == "/" {
 			continue
 		}
 		seen[path] = true
@@ -76,7 +76,7 @@ func ReleaseOf(dir string, command, more []string) (Release, error) {
 	return Release{ID: hex.EncodeToString(r.sum.Sum(nil)[:8]), Files: r.files}, nil
 }
 
-func within(dir, path string) string {
+func resolvePath(dir, path string) string {
 	if filepath.IsAbs(path) {
 		return filepath.Clean(path)
 	}
@@ -106,7 +106,7 @@ func findMigrations(dir string) (found []string, err error) {
 }
 
 // hasher adds files to a checksum and enforces maxFiles and maxBytes.
-type reader struct {
+type hasher struct {
 	sum   hash.Hash
 	files int
 	bytes int64
@@ -114,7 +114,7 @@ type reader struct {
 
 // add hashes a file, or all files under a directory in lexical order. It ignores a path that does not
 // exist, since most command arguments are not paths.
-func (r *reader) add(path string) error {
+func (r *hasher) add(path string) error {
 	return filepath.WalkDir(path, func(file string, d fs.DirEntry, err error) error {
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrInvalid) || err != nil && file == path {
 			return nil
@@ -136,7 +136,7 @@ func (r *reader) add(path string) error {
 	})
 }
 
-func (r *reader) addFile(path, name string) (err error) {
+func (r *hasher) addFile(path, name string) (err error) {
 	st, err := os.Stat(path) // follows symbolic links
 	if err != nil || !st.Mode().IsRegular() || strings.HasSuffix(path, "-wal") || strings.HasSuffix(path, "-shm") ||
 		strings.HasSuffix(path, "-journal") {

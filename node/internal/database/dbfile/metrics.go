@@ -72,10 +72,10 @@ func (d *Database) updateMetricsLocked() {
 		d.Counts.CheckpointTime.Add((now.Copying - was.Copying).Seconds())
 		d.Counts.PauseTime.Add((now.Paused - was.Paused).Seconds())
 		d.Counts.Restarts.Add(float64(now.Restarts - was.Restarts))
-		d.Counts.KeptRestarts.Add(float64(now.Kept - was.Kept))
-		d.Counts.KeptFor.Set(0)
+		d.Counts.PostponedRestarts.Add(float64(now.Kept - was.Kept))
+		d.Counts.RestartPostponedFor.Set(0)
 		if !now.KeptSince.IsZero() {
-			d.Counts.KeptFor.Set(time.Since(now.KeptSince).Seconds())
+			d.Counts.RestartPostponedFor.Set(time.Since(now.KeptSince).Seconds())
 		}
 		d.reportedStats.replica = now
 	}

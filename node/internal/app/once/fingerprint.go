@@ -14,25 +14,27 @@ import (
 
 // fingerprint identifies the content of a set of databases. It holds one bookmark per database or, if there
 // are more databases than the cluster state can store, a single checksum over all of them.
-type marks struct {
-	each map[string]string
-	all  string
+type fingerprint struct {
+	bookmarks map[string]string
+	checksum  string
 }
 
 // fingerprintOf returns the fingerprint for bookmarks, which are keyed by database name.
-func marksOf(bookmarks map[string]string) marks {
+func fingerprintOf(bookmarks map[string]string) fingerprint {
 	if len(bookmarks) <= state.MaxTaskDatabases {
-		return marks{each: bookmarks}
+		return fingerprint{bookmarks: bookmarks}
 	}
 	sum := sha256.New()
 	for _, db := range slices.Sorted(maps.Keys(bookmarks)) {
 		fmt.Fprintf(sum, "%s %s\n", db, contentOf(bookmarks[db]))
 	}
-	return marks{all: hex.EncodeToString(sum.Sum(nil)[:16])}
+	return fingerprint{checksum: hex.EncodeToString(sum.Sum(nil)[:16])}
 }
 
 // fingerprintBefore returns the fingerprint of a task's databases from before the task started.
-func marksBefore(t state.Task) marks { return marks{each: t.Before, all: t.Contents} }
+func fingerprintBefore(t state.Task) fingerprint {
+	return fingerprint{bookmarks: t.Before, checksum: t.Contents}
+}
 
 // contentOf returns the database checksum in a bookmark. Unlike the bookmark, the checksum does not change
 // with a new term.
@@ -42,19 +44,19 @@ func contentOf(bookmark string) walstream.Checksum {
 }
 
 // equal reports whether both fingerprints describe the same content.
-func (m marks) same(now marks) bool {
-	return m.all == now.all && maps.EqualFunc(m.each, now.each,
+func (m fingerprint) equal(now fingerprint) bool {
+	return m.checksum == now.checksum && maps.EqualFunc(m.bookmarks, now.bookmarks,
 		func(was, is string) bool { return contentOf(was) == contentOf(is) })
 }
 
 // bookmarks syncs the given databases, or all if none are given, and returns their bookmarks.
-func (r *run) bookmarks(ctx context.Context, databases []string) (map[string]string, error) {
+func (r *attempt) bookmarks(ctx context.Context, databases []string) (map[string]string, error) {
 	if len(databases) == 0 {
 		databases = r.h.Databases()
 	}
 	all := map[string]string{}
 	for _, db := range databases {
-		bookmark, err := r.h.Mark(ctx, db)
+		bookmark, err := r.h.SyncBookmark(ctx, db)
 		if err != nil {
 			return nil, err
 		}

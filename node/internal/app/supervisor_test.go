@@ -32,9 +32,9 @@ func TestWrites(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
 		go func() { ended <- a.child.Run(ctx) }()
-		for _, life := range []child.Life{{Runs: true}, in(term(t.Context(), 5)), in(term(t.Context(), 8))} {
+		for _, life := range []child.Life{{Runs: true}, lifeForTerm(term(t.Context(), 5)), lifeForTerm(term(t.Context(), 8))} {
 			a.child.Want(life)
-			if a.child.Lives() != life && a.Writes(life.Epoch) != c.always {
+			if a.child.Lives() != life && a.CanWrite(life.Epoch) != c.always {
 				t.Errorf("%+v: it has writes before it lives %+v", c, life)
 			}
 			for began := time.Now(); a.child.Lives() != life; time.Sleep(time.Millisecond) {
@@ -43,7 +43,7 @@ func TestWrites(t *testing.T) {
 				}
 			}
 			for _, epoch := range []uint64{5, 8} {
-				if got := a.Writes(epoch); got != (c.always || epoch == life.Epoch) {
+				if got := a.CanWrite(epoch); got != (c.always || epoch == life.Epoch) {
 					t.Errorf("%+v: it lives %+v, and has the writes of term %d: %v", c, life, epoch, got)
 				}
 			}
@@ -55,7 +55,7 @@ func TestWrites(t *testing.T) {
 	}
 	over, end := context.WithCancel(t.Context())
 	end()
-	if got := in(term(over, 5)); got != (child.Life{}) {
+	if got := lifeForTerm(term(over, 5)); got != (child.Life{}) {
 		t.Errorf("a life for a term that has ended: %+v", got)
 	}
 }

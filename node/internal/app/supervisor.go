@@ -18,15 +18,15 @@ import (
 type Supervisor struct {
 	*role.Roles
 
-	child *child.Child  // nil if no application is configured
-	begun chan struct{} // in ExecAlways mode, closed once the first start has been requested
+	child   *child.Child  // nil if no application is configured
+	started chan struct{} // in ExecAlways mode, closed once the first start has been requested
 }
 
 const (
 	// execGrace is how long the application may take to exit before it is killed.
 	execGrace = 5 * time.Second
 	// roleTimeout limits how long the application's first start waits for an election.
-	partWait = 10 * time.Second
+	roleTimeout = 10 * time.Second
 )
 
 // NewSupervisor returns a supervisor for the configured application, if any. It does not start the
@@ -36,7 +36,7 @@ func NewSupervisor(r *role.Roles) *Supervisor {
 	if a.Config.Exec != "" {
 		a.child = child.New(child.Config{Command: a.Config.Exec, Grace: execGrace, Group: a.Shared.Guard.Group,
 			Logger: a.Shared.Logger})
-		a.begun = make(chan struct{})
+		a.started = make(chan struct{})
 	}
 	return a
 }
@@ -49,15 +49,15 @@ func (a *Supervisor) perTerm() bool {
 
 // initialLife returns the life for the application's first start. It belongs to the current term if the
 // application restarts per term and the databases are already writable.
-func (a *Supervisor) born() child.Life {
+func (a *Supervisor) initialLife() child.Life {
 	if a.perTerm() && a.Roles.Opened() {
-		return in(a.Roles.Session())
+		return lifeForTerm(a.Roles.Session())
 	}
 	return child.Life{Runs: true}
 }
 
 // lifeForTerm returns the life that belongs to term t, or the zero Life if t is nil or has ended.
-func in(t *role.Session) child.Life {
+func lifeForTerm(t *role.Session) child.Life {
 	if t == nil || t.Ctx.Err() != nil {
 		return child.Life{}
 	}
@@ -66,25 +66,25 @@ func in(t *role.Session) child.Life {
 
 // CanWrite reports whether, as far as lsnode knows, the local application can write in the given epoch. An
 // application that restarts per term must have been started for that epoch and must not be stopping.
-func (a *Supervisor) Writes(epoch uint64) bool {
+func (a *Supervisor) CanWrite(epoch uint64) bool {
 	return !a.perTerm() || a.child.Lives() == child.Life{Runs: true, Epoch: epoch}
 }
 
 // Run supervises the application in the background. The returned function stops the application, waits for
 // it, and returns an error if it failed. onExit is called when supervision ends, in particular when the
 // application exits on its own; the node must then stop too.
-func (a *Supervisor) Run(leave func()) (end func() error) {
+func (a *Supervisor) Run(onExit func()) (end func() error) {
 	if a.child == nil {
 		return func() error { return nil }
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	if a.Config.ExecOn == config.ExecAlways {
-		go a.startOnceThere(ctx)
+		go a.startWhenReady(ctx)
 	}
 	done := make(chan error, 1)
 	go func() { // the returned function waits for this goroutine
 		err := a.child.Run(ctx)
-		leave()
+		onExit()
 		done <- err
 	}()
 	return sync.OnceValue(func() error {
@@ -101,24 +101,24 @@ func (a *Supervisor) Run(leave func()) (end func() error) {
 // application may have to create the databases. Other nodes wait until their replicas exist, or the
 // application would create its own files. With Config.DBDir, they also wait until the cluster has at least
 // one database.
-func (a *Supervisor) startOnceThere(ctx context.Context) {
-	if a.Config.ExecRestart == config.RestartPromote && !a.awaitPart(ctx) {
+func (a *Supervisor) startWhenReady(ctx context.Context) {
+	if a.Config.ExecRestart == config.RestartPromote && !a.awaitRole(ctx) {
 		return
 	}
-	for told := false; !a.mayCreate(); told = true {
+	for logged := false; !a.mayCreate(); logged = true {
 		missing := a.Databases.Missing()
 		if len(missing) == 0 && !a.awaitsComparison() && (a.Config.DBDir == "" || len(a.Databases.Names()) > 0) {
 			break
 		}
-		if !told {
+		if !logged {
 			a.Shared.Logger.Info("the application is started once its databases' copies are there", "databases", missing)
 		}
 		if !backoff.Sleep(ctx, catalog.WritablePollInterval) {
 			return
 		}
 	}
-	a.child.Want(a.born())
-	close(a.begun)
+	a.child.Want(a.initialLife())
+	close(a.started)
 }
 
 // mayCreate reports whether this node is the primary and the application may create databases. When hosts bootstrap
@@ -138,8 +138,8 @@ func (a *Supervisor) awaitsComparison() bool {
 // awaitRole waits up to roleTimeout until this node is a follower, or a primary with writable databases.
 // This avoids restarting the application for a promotion right after its first start. It returns false if
 // ctx is done.
-func (a *Supervisor) awaitPart(ctx context.Context) bool {
-	wait, cancel := context.WithTimeout(ctx, partWait)
+func (a *Supervisor) awaitRole(ctx context.Context) bool {
+	wait, cancel := context.WithTimeout(ctx, roleTimeout)
 	defer cancel()
 	for a.Cluster.Role() != cluster.RoleFollower && !a.Roles.Opened() {
 		if !backoff.Sleep(wait, catalog.WritablePollInterval) {
@@ -160,13 +160,13 @@ func (a *Supervisor) Primary(ctx context.Context) {
 		defer a.child.Want(child.Life{})
 	} else {
 		select {
-		case <-a.begun:
+		case <-a.started:
 		case <-ctx.Done():
 			return
 		}
 	}
 	if a.Databases.AwaitWritable(ctx) {
-		a.child.Want(in(a.Roles.Session()))
+		a.child.Want(lifeForTerm(a.Roles.Session()))
 	}
 	<-ctx.Done()
 }
@@ -188,8 +188,8 @@ func (a *Supervisor) Resume() {
 		return
 	}
 	t := a.Roles.Session()
-	life := in(t)
-	if a.child.Want(life); in(t) != life { // the term ended concurrently, and Want may have overwritten its stop request
+	life := lifeForTerm(t)
+	if a.child.Want(life); lifeForTerm(t) != life { // the term ended concurrently, and Want may have overwritten its stop request
 		a.child.Want(child.Life{})
 	}
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // baseView returns the view of a two-node cluster that the tests modify.
-func seen() view {
+func baseView() view {
 	return view{
 		terms: []termView{{1, "a"}}, databases: []string{"app"}, archive: api.ArchiveOK, guard: api.Guard{State: api.GuardAlive},
 		members: map[string]memberView{"a": {"n1", true, true}, "b": {"n2", true, false}},
@@ -46,32 +46,32 @@ func TestViewSince(t *testing.T) {
 		{"token is changed", func(v *view) { v.token = tokenView{to: "B", phase: "accept", keyID: "A"} }, "token begun accept the cluster's token is changed to B"},
 		{"token was changed between looks", func(v *view) { v.token.keyID = "B" }, "token done the cluster's token is B"},
 	} {
-		before, now := seen(), seen()
+		before, now := baseView(), baseView()
 		tt.change(&now)
-		if got := short(now.since(&before)); got != tt.want {
+		if got := formatEvents(now.since(&before)); got != tt.want {
 			t.Errorf("%s: %q, want %q", tt.name, got, tt.want)
 		}
 	}
-	changing := seen()
+	changing := baseView()
 	changing.token = tokenView{to: "B", phase: "accept", keyID: "A"}
 	for to, want := range map[tokenView]string{
 		{to: "B", phase: "use", keyID: "A"}: "token state accept>use",
 		{keyID: "B"}:                        "token done accept> the cluster's token is B",
 		{keyID: "A"}:                        "token failed accept> the change was cancelled: the cluster's token is A",
 	} {
-		now := seen()
+		now := baseView()
 		now.token = to
-		if got := short(now.since(&changing)); got != want {
+		if got := formatEvents(now.since(&changing)); got != want {
 			t.Errorf("token %+v: %q, want %q", to, got, want)
 		}
 	}
-	if got, want := short(seen().since(nil)), "primary n1 1"; got != want {
+	if got, want := formatEvents(baseView().since(nil)), "primary n1 1"; got != want {
 		t.Errorf("at first: %q, want %q", got, want)
 	}
 }
 
 // If the guard fenced late after its node died, the next run of the node reports it, and later runs do not.
-func TestLateGuardIsToldOnce(t *testing.T) {
+func TestLateGuardIsReportedOnce(t *testing.T) {
 	at := func(s int) time.Time { return time.Date(2026, 1, 2, 3, 4, s, 0, time.UTC) }
 	v := view{guard: api.Guard{Late: 1, LateAt: at(5).Format(time.RFC3339Nano)}}
 	told := v.lateGuard()
@@ -90,14 +90,14 @@ func TestLateGuardIsToldOnce(t *testing.T) {
 		"was never":     {view{}, []events.Event{{Type: events.Started, Time: at(1)}}, false},
 		"unknown since": {view{guard: api.Guard{Late: 1}}, []events.Event{{Type: events.Started, Time: at(1)}}, false},
 	} {
-		if got := tt.v.untold(tt.kept); got != tt.want {
+		if got := tt.v.lateGuardUnreported(tt.kept); got != tt.want {
 			t.Errorf("%s: %v", name, got)
 		}
 	}
 }
 
 // formatEvents formats events compactly, omitting empty fields.
-func short(all []events.Event) string {
+func formatEvents(all []events.Event) string {
 	var texts []string
 	for _, e := range all {
 		now := e.Member + e.Primary + e.State + e.Database
@@ -121,7 +121,7 @@ func TestCommitsCoalesce(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		movers := NewMovers()
+		movers := NewDirtySet()
 		d := &database.Database{Database: &dbfile.Database{Shared: &dbfile.Shared{Events: log}, Name: "app", Progress: dbfile.NewProgress()}}
 		d.Progress.OnAdvance = func() { movers.Add(d) }
 		go func() { _ = movers.Run(t.Context(), log) }() // synctest waits for this goroutine
