@@ -21,45 +21,45 @@ import (
 	"github.com/lsnode/lsnode/walstream/notify"
 )
 
-// Config says what is run.
+// Config configures a Child.
 type Config struct {
-	Command string        // for /bin/sh -c; required
-	Grace   time.Duration // from SIGTERM to SIGKILL; default 5 s
-	Group   func(int)     // is told the process group while there is one, 0 afterwards; default nobody
-	Logger  *slog.Logger  // default none
+	Command string        // passed to /bin/sh -c; required
+	Grace   time.Duration // time between SIGTERM and SIGKILL; default 5 s
+	Group   func(int)     // called with the process group ID at each start, and with 0 after the exit; optional
+	Logger  *slog.Logger  // optional
 }
 
-// Ended says that the application has ended by itself, or how it has when it was
-// asked to.
+// Ended is the error that reports the application's exit status, whether it exited on its own or was
+// stopped.
 type Ended struct {
-	Status int // as a shell gives it: 128 and the signal's number if it was killed by one
+	Status int // as in a shell: 128 plus the signal number if killed by a signal
 }
 
-// Error says so.
+// Error implements the error interface.
 func (e *Ended) Error() string {
 	return fmt.Sprintf("the application has ended with status %d", e.Status)
 }
 
-// Life is what one life of the application is for. One that is wanted for another
-// life is restarted. The zero value is none.
+// Life identifies one run of the application. Requesting a different Life restarts the application. The
+// zero value means that the application does not run.
 type Life struct {
 	Runs  bool
-	Epoch uint64 // of the term in which it can write from its beginning; 0: of none
+	Epoch uint64 // the term in which this run can write from its start; 0 if none
 }
 
-// Child is an application. Want and Halt may be called at once with Run, which is
-// called once.
+// Child supervises an application. Want and Halt may be called concurrently with Run, which must be called
+// only once.
 type Child struct {
 	config Config
 
 	mu     sync.Mutex
 	wanted Life            // guarded by mu
-	lives  Life            // what runs and was not asked to end; guarded by mu
-	up     bool            // it runs, or something of it does; guarded by mu
-	change notify.Notifier // notified when wanted, lives or up changes
+	lives  Life            // the life that is running; guarded by mu
+	up     bool            // some process of the application is running; guarded by mu
+	change notify.Notifier // notified when wanted, current or up changes
 }
 
-// New returns an application that is not running.
+// New returns a Child whose application is not running.
 func New(config Config) *Child {
 	config.Grace = cmp.Or(config.Grace, 5*time.Second)
 	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
@@ -69,10 +69,11 @@ func New(config Config) *Child {
 	return &Child{config: config}
 }
 
-// Want says which life the application is to have. It does not wait.
+// Want sets the life that the application should have. It does not block.
 func (c *Child) Want(life Life) { c.set(func() { c.wanted = life }) }
 
-// Lives returns the life that the application has. One that is about to end has none.
+// Lives returns the application's current life, or the zero Life if the application is not running or is
+// about to be stopped.
 func (c *Child) Lives() Life {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -82,8 +83,8 @@ func (c *Child) Lives() Life {
 	return c.lives
 }
 
-// Halt wants no life and waits until nothing of the application is left, or ctx
-// ends: then it returns ctx's error.
+// Halt stops the application and waits until all its processes have exited. If ctx is done first, it
+// returns an error that wraps ctx's cause.
 func (c *Child) Halt(ctx context.Context) error {
 	c.Want(Life{})
 	for {
@@ -112,12 +113,11 @@ func (c *Child) get() (wanted Life, up bool, change <-chan struct{}) {
 	return c.wanted, c.up, c.change.Next()
 }
 
-// Run starts and stops the application as it is wanted, and passes on the
-// signals that this process gets: SIGHUP, SIGUSR1 and SIGUSR2, which then do
-// nothing else here. It returns an [*Ended] when the application has ended by
-// itself. When ctx ends it stops the application, with the signal that has ended
-// this process if that was another than SIGTERM, and returns nil, or an [*Ended]
-// if the application took that as a failure.
+// Run starts and stops the application as requested by Want. It intercepts SIGHUP, SIGUSR1 and SIGUSR2 and
+// forwards them to the application. If the application exits on its own, Run returns an [*Ended].
+//
+// When ctx is done, Run stops the application with SIGTERM, or with SIGINT if this process received SIGINT.
+// It then returns nil, or an [*Ended] if the application exited with a failure status.
 func (c *Child) Run(ctx context.Context) error {
 	signals := make(chan os.Signal, 16)
 	signal.Notify(signals, syscall.SIGHUP, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGINT)
@@ -144,20 +144,21 @@ func (c *Child) Run(ctx context.Context) error {
 		}
 		select {
 		case <-change:
-		case <-signals: // nobody is there to get it
+		case <-signals: // no application is running, so drop the signal
 		case <-ctx.Done():
 		}
 	}
 }
 
-// live is one life of the application. asked tells that it was to end.
+// runLife runs the application once. asked reports whether it was asked to stop, as opposed to exiting on
+// its own.
 func (c *Child) live(ctx context.Context, life Life, signals <-chan os.Signal) (end *Ended, asked bool, err error) {
 	p, err := start(c.config.Command, c.config.Logger)
 	if err != nil {
 		return nil, false, err
 	}
 	defer func() {
-		if !asked || ctx.Err() != nil { // it was the last one
+		if !asked || ctx.Err() != nil { // no restart follows, so wait for the remaining output
 			p.out.close()
 		}
 	}()
@@ -179,7 +180,7 @@ func (c *Child) live(ctx context.Context, life Life, signals <-chan os.Signal) (
 			c.config.Logger.Warn("application has ended by itself: this node ends as well", "status", p.status)
 			return &Ended{Status: p.status}, false, nil
 		case s := <-signals:
-			if s == syscall.SIGINT { // it ends this process, too
+			if s == syscall.SIGINT { // SIGINT also stops this process; use it to stop the application then
 				stop = syscall.SIGINT
 				continue
 			}
@@ -189,7 +190,7 @@ func (c *Child) live(ctx context.Context, life Life, signals <-chan os.Signal) (
 		}
 	}
 	select {
-	case s := <-signals: // came at the same instant as the end
+	case s := <-signals: // a signal may have arrived together with the stop request
 		if s == syscall.SIGINT {
 			stop = syscall.SIGINT
 		}
@@ -199,29 +200,29 @@ func (c *Child) live(ctx context.Context, life Life, signals <-chan os.Signal) (
 	p.clear(c.config.Grace)
 	end = &Ended{Status: p.status}
 	if p.status == 128+int(stop) {
-		end.Status = 0 // it did as it was told
+		end.Status = 0 // dying of the stop signal counts as success
 	}
 	c.config.Logger.Info("application stopped", "status", p.status)
 	return end, true, nil
 }
 
-// process is one life of the application.
+// process is the process group of one run of the application.
 type process struct {
-	pid    int      // of the first one, and of the group
-	gate   *os.File // what lets it begin
+	pid    int      // ID of the first process and of the group
+	gate   *os.File // writing a line to this pipe lets the command start
 	out    outputs
-	ended  chan struct{} // closed when the first one has ended
-	status int           // valid then
+	ended  chan struct{} // closed when the first process has exited
+	status int           // exit status; valid once ended is closed
 }
 
-// script is what the first process does: it begins with the command only once
-// that is allowed, and not at all if this process dies before. Until then nobody
-// but the kernel knows of its group.
+// gateScript runs the command after reading a line from descriptor 3, and exits without running it if this
+// process dies first. The command therefore never runs before Config.Group has received its process group
+// ID.
 const script = `read -r _ <&3 && exec 3<&- && exec /bin/sh -c "$1"`
 
-// start starts it, held at its gate. A thread of its own waits for it: the kernel kills the child
-// when the thread that has started it ends, which it then does with this process
-// alone.
+// start starts the first process, which blocks until release is called. A goroutine locked to its thread
+// starts the process and waits for it: Pdeathsig fires when the starting thread exits, and the lock keeps
+// that thread alive as long as this process.
 func start(command string, log *slog.Logger) (*process, error) {
 	hold, gate, err := os.Pipe()
 	if err != nil {
@@ -237,7 +238,7 @@ func start(command string, log *slog.Logger) (*process, error) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	p := &process{gate: gate, out: out, ended: make(chan struct{})}
 	started := make(chan error)
-	go func() { // clear waits for ended
+	go func() { // awaitExit waits for this goroutine through p.ended
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		err := cmd.Start()
@@ -249,7 +250,7 @@ func start(command string, log *slog.Logger) (*process, error) {
 			return
 		}
 		defer close(p.ended)
-		_ = cmd.Wait() // how it has ended is in the state
+		_ = cmd.Wait() // the exit status is in ProcessState
 		p.status = statusOf(cmd.ProcessState)
 	}()
 	if err := errors.Join(<-started, hold.Close(), out.given()); err != nil {
@@ -258,13 +259,13 @@ func start(command string, log *slog.Logger) (*process, error) {
 	return p, nil
 }
 
-// release lets it begin. An error would mean that it has died: its end tells.
+// release lets the command start. A write error means that the process has died, which p.ended reports.
 func (p *process) release() {
 	_, _ = p.gate.WriteString("\n")
 	_ = p.gate.Close()
 }
 
-// statusOf returns what a shell calls the status.
+// statusOf returns the exit status as a shell would report it.
 func statusOf(state *os.ProcessState) int {
 	w, ok := state.Sys().(syscall.WaitStatus)
 	switch {
@@ -276,12 +277,12 @@ func statusOf(state *os.ProcessState) int {
 	return w.ExitStatus()
 }
 
-// signal reaches the whole group.
+// signal sends s to the whole process group.
 func (p *process) signal(s syscall.Signal) {
-	_ = syscall.Kill(-p.pid, s) // it may have ended
+	_ = syscall.Kill(-p.pid, s) // the group may have exited
 }
 
-// alive tells whether the first one runs, or anything else of its group.
+// alive reports whether any process of the group is still running.
 func (p *process) alive() bool {
 	select {
 	case <-p.ended:
@@ -291,8 +292,8 @@ func (p *process) alive() bool {
 	}
 }
 
-// populated tells whether a process group has a process that is more than a
-// zombie: in a container without an init nobody takes those away.
+// groupHasLiveProcess reports whether a process group contains a process that is not a zombie. In a
+// container without an init process, zombies are never reaped.
 func populated(group int) bool {
 	paths, err := filepath.Glob("/proc/[0-9]*/stat")
 	if err != nil {
@@ -301,9 +302,9 @@ func populated(group int) bool {
 	for _, path := range paths {
 		text, err := os.ReadFile(path)
 		if err != nil {
-			continue // it has ended
+			continue // the process has exited
 		}
-		// After the name in parentheses, which may hold any: state, parent, group.
+		// The name in parentheses may contain any character. It is followed by the state, parent ID and group ID.
 		fields := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
 		if len(fields) > 2 && fields[2] == strconv.Itoa(group) && fields[0] != "Z" && fields[0] != "X" {
 			return true
@@ -312,11 +313,11 @@ func populated(group int) bool {
 	return false
 }
 
-// reap bounds how long what was killed may take to be gone.
+// killTimeout limits the wait for the group to disappear after SIGKILL.
 const reap = time.Second
 
-// clear waits for the end of the whole group, and after a while makes it. Those
-// whose first process has ended are asked to end as well.
+// awaitExit waits for the whole group to exit. It sends SIGTERM to the remaining processes once the first
+// has exited, and SIGKILL after grace.
 func (p *process) clear(grace time.Duration) {
 	kill := time.NewTimer(grace)
 	defer kill.Stop()

@@ -14,12 +14,12 @@ import (
 	"time"
 )
 
-// bench runs a command and keeps what it writes to $notes.
+// fixture runs a command and gives access to what the command writes to the file $notes.
 type bench struct {
 	t     *testing.T
 	path  string
 	c     *Child
-	group atomic.Int64 // as the guard would know it
+	group atomic.Int64 // process group ID, as reported to the guard
 	stop  context.CancelFunc
 	ended chan error
 }
@@ -54,7 +54,7 @@ func (b *bench) says(line string) {
 	b.eventually("it says "+line, func() bool { return strings.Contains("\n"+b.notes(), "\n"+line+"\n") })
 }
 
-// end returns how Run has ended.
+// wait waits for Run to return and returns its error.
 func (b *bench) end() error {
 	b.t.Helper()
 	select {
@@ -79,7 +79,7 @@ const loop = "echo up >> $notes; while :; do sleep 0.01; done"
 
 func TestRunsWhileWanted(t *testing.T) {
 	b := newBench(t, 0, "trap 'echo down >> $notes; exit 0' TERM; "+loop)
-	time.Sleep(20 * time.Millisecond) // nothing tells that something does not happen
+	time.Sleep(20 * time.Millisecond) // there is no event to wait for when checking that nothing starts
 	if got := b.notes(); got != "" {
 		t.Errorf("unwanted it runs: %q", got)
 	}
@@ -100,8 +100,8 @@ func TestRunsWhileWanted(t *testing.T) {
 	}
 }
 
-// One that is wanted for another life is restarted, however soon that is said, and has no life
-// between.
+// Requesting another life restarts the application, even right after a request to stop. Lives returns the
+// zero value in between.
 func TestRestartsForAnotherLife(t *testing.T) {
 	b := newBench(t, 0, "trap 'sleep 0.2; echo down >> $notes; exit 0' TERM; "+loop)
 	first, second := Life{Runs: true}, Life{Runs: true, Epoch: 7}
@@ -154,7 +154,7 @@ func TestEndsWhenAsked(t *testing.T) {
 	}
 }
 
-// Who does not end is killed after a while, with all it has started.
+// An application that ignores SIGTERM is killed after the grace period, together with its child processes.
 func TestIsKilledAfterGrace(t *testing.T) {
 	b := newBench(t, 50*time.Millisecond, "trap '' TERM; sleep 1000 & echo $! >> $notes; "+loop)
 	b.c.Want(Life{Runs: true})
@@ -171,7 +171,7 @@ func TestIsKilledAfterGrace(t *testing.T) {
 	}
 }
 
-// What the first process leaves behind ends too before the application is gone.
+// Processes that outlive the first process are terminated before Run returns.
 func TestLeavesNothingBehind(t *testing.T) {
 	b := newBench(t, 0, "sh -c 'trap \"sleep 0.1; echo late >> $1; exit 0\" TERM; echo up >> $1; while :; do sleep 0.01; done' sh $notes & while ! test -s $notes; do sleep 0.01; done; exit 5")
 	b.c.Want(Life{Runs: true})
@@ -197,7 +197,8 @@ func TestSignalsArePassedOn(t *testing.T) {
 	b.says("hup")
 }
 
-// The command begins only once its group is known to whoever ends it.
+// The command does not run if this process dies before release, when the guard may not know the process
+// group yet.
 func TestBeginsOnceItsGroupIsKnown(t *testing.T) {
 	p, err := start("echo begun >> "+filepath.Join(t.TempDir(), "notes"), slog.New(slog.DiscardHandler))
 	if err != nil {

@@ -1,17 +1,15 @@
-// Package child runs the operator's application under a node, with the node's
-// life or with that of its role.
+// Package child runs the operator's application as a child process of a node, for as long as the node runs
+// or holds a role. One run of the application is called a life.
 //
-//	Want(life) ──▶ start ──▶ running ──▶ another life or none, the node's end: SIGTERM, a bounded while, SIGKILL
-//	     ▲                      │
-//	     └──────────────────────┴──▶ it ends by itself: so does Run, with its status
+//	Want(life) ──▶ start ──▶ running ──▶ another life or none is wanted, or the node stops:
+//	     ▲                      │        SIGTERM, grace period, SIGKILL
+//	     └──────────────────────┴──▶ the application exits on its own: Run returns its status
 //
-// The command is a shell's, in a process group of its own; signals go to the
-// whole group. When the application's first process has ended, what is left of
-// its group is ended too before it counts as gone, so that two lives of an
-// application never overlap. If the node is killed, the kernel kills the first
-// process, and the node's guard the rest of the group.
+// The command runs in a shell with its own process group, and signals go to the whole group. When the
+// group's first process exits, the rest of the group is terminated before the application counts as
+// stopped, so two lives never overlap. If the node is killed, the kernel kills the first process and the
+// node's guard kills the rest of the group.
 //
-// What it does not do: start an application again that has ended by itself. The
-// node ends as well then, in an orderly way: a primary hands over, and the
-// application starts where the role is now.
+// This package does not restart an application that exits on its own. The node then shuts down gracefully:
+// a primary hands over, and the application starts on the new primary.
 package child

@@ -11,25 +11,26 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/logwriter"
 )
 
-// lastWords bounds how long what an application has written last is waited for: something that has
-// left its group may hold its output open.
+// flushTimeout limits the wait for the application's remaining output, because a process that left the
+// group may hold the pipe open.
 const lastWords = time.Second
 
-// outputs are where one life of the application writes to. Who reads a pipe, or a socket, may hang
-// or be gone. An application that waits for that, or dies of it, would take the node with it: so it
-// is copied. A file and a terminal the application gets themselves.
+// outputs holds the stdout and stderr of one run of the application. The reader of a pipe or socket may
+// hang or exit, which would block or kill the application and stop the node with it. Such output is
+// therefore copied through a non-blocking writer. Files and terminals are passed to the application
+// directly.
 type outputs struct {
-	stdout, stderr *os.File // for the application
+	stdout, stderr *os.File // passed to the application
 	copies         []outputCopy
 }
 
-// outputCopy is the way from an application to one output of this process.
+// outputCopy is a pipe whose content is copied to one output of this process.
 type outputCopy struct {
-	from *os.File      // the application's end of it
-	done chan struct{} // closed when all was copied
+	from *os.File      // the write end, passed to the application
+	done chan struct{} // closed when copying has finished
 }
 
-// openOutputs returns an application's ways to the outputs of this process.
+// openOutputs returns the files through which the application writes to stdout and stderr.
 func openOutputs(stdout, stderr *os.File, log *slog.Logger) (outputs, error) {
 	o := outputs{stdout: stdout, stderr: stderr}
 	first, err1 := stdout.Stat()
@@ -41,7 +42,7 @@ func openOutputs(stdout, stderr *os.File, log *slog.Logger) (outputs, error) {
 	}
 	switch {
 	case err2 != nil || !isPipe(second):
-	case err1 == nil && os.SameFile(first, second): // the lines of both stay in their order
+	case err1 == nil && os.SameFile(first, second): // share one pipe to preserve the order of lines
 		o.stderr = o.stdout
 	default:
 		if err := o.open(&o.stderr, log); err != nil {
@@ -53,7 +54,7 @@ func openOutputs(stdout, stderr *os.File, log *slog.Logger) (outputs, error) {
 
 func isPipe(info os.FileInfo) bool { return info.Mode()&(os.ModeNamedPipe|os.ModeSocket) != 0 }
 
-// open puts a pipe in the place of one output, and copies from there to it.
+// open replaces *at with a new pipe and starts copying from the pipe to the original file.
 func (o *outputs) open(at **os.File, log *slog.Logger) error {
 	r, w, err := os.Pipe()
 	if err != nil {
@@ -64,17 +65,18 @@ func (o *outputs) open(at **os.File, log *slog.Logger) error {
 		log.Warn("lines that the application has written are missing: nobody has read them, or they could not be written",
 			"output", to.Name(), "lines", lines)
 	})
-	go func() { // close waits for it, for a moment
+	go func() { // close waits up to flushTimeout for this goroutine
 		defer close(done)
 		defer r.Close()
-		_, _ = io.Copy(out, r) // it ends when the last one has that writes there
-		_ = out.Close()        // it never fails
+		_, _ = io.Copy(out, r) // returns when the last writer has closed the pipe
+		_ = out.Close()        // never fails
 	}()
 	*at, o.copies = w, append(o.copies, outputCopy{from: w, done: done})
 	return nil
 }
 
-// given is called once the application has them, or is to have none.
+// closeWriteEnds closes this process's write ends of the pipes. Call it once the application has started or
+// failed to start.
 func (o *outputs) given() (err error) {
 	for _, c := range o.copies {
 		err = errors.Join(err, c.from.Close())
@@ -82,7 +84,7 @@ func (o *outputs) given() (err error) {
 	return err
 }
 
-// close waits a moment until all that the application has written is passed on.
+// close waits up to flushTimeout for the application's remaining output to be copied.
 func (o *outputs) close() {
 	late := time.After(lastWords)
 	for _, c := range o.copies {

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// speaks runs a script that writes to the outputs, and fails if it doesn't end.
+// runScript runs a shell script with the given outputs, and fails the test if the script fails or hangs.
 func speaks(t *testing.T, o outputs, script string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "/bin/sh", "-c", script)
@@ -37,7 +37,7 @@ func speaks(t *testing.T, o outputs, script string) {
 	o.close()
 }
 
-// An application goes on whose output nobody reads, also where the reader is gone.
+// The application keeps running if its output is not read, or if the reader has exited.
 func TestOutputWithoutReader(t *testing.T) {
 	logger := slog.New(slog.DiscardHandler)
 	r, w, err := os.Pipe()
@@ -62,7 +62,8 @@ func TestOutputWithoutReader(t *testing.T) {
 	speaks(t, o, "echo one; echo two >&2")
 }
 
-// What is read comes whole and in order, and a file is not copied to.
+// Output to a pipe that is being read arrives in full, and a regular file is passed to the application
+// directly.
 func TestOutputIsRead(t *testing.T) {
 	r, w, err := os.Pipe()
 	if err != nil {

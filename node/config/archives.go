@@ -1,6 +1,6 @@
 package config
 
-// Archives returns the URLs of all places of the archive.
+// Archives returns the URLs of all archive destinations.
 func (c Config) Archives() []string {
 	if c.Archive == "" {
 		return nil

@@ -14,18 +14,19 @@ import (
 	"github.com/lsnode/lsnode/node/internal/cdc/sink"
 )
 
-// Prepared is what a configuration stands for on this host.
+// Prepared holds the values that [Config.Prepare] resolves on this host.
 type Prepared struct {
-	Group  int          // of copies; 0: the process's
-	Seals  *sealed.Keys // nil: the archive is not encrypted
+	Group  int          // group ID of replica files; 0 for the process's group
+	Seals  *sealed.Keys // nil if the archive is not encrypted
 	Timing cluster.Timing
-	Token  secure.Token // zero: none was given
-	// Doubled says of databases that they are one file, and were before that was refused.
+	Token  secure.Token // zero if no token is configured
+	// Doubled has a warning for each file that is replicated as two databases. This is tolerated only if the
+	// data directory already contains both.
 	Doubled []string
 }
 
-// Prepare reads the files and names of the host that a configuration refers to, and says
-// all that is wrong with them at once. Nothing is changed.
+// Prepare reads the files and resolves the names that the configuration refers to, and returns all problems
+// in one error. It modifies nothing.
 func (c Config) Prepare() (p Prepared, err error) {
 	errs := make([]error, 5, 9)
 	p.Doubled, errs[4] = c.distinct()
@@ -39,7 +40,7 @@ func (c Config) Prepare() (p Prepared, err error) {
 	_, err = api.LoadTokens(c.HTTPAdminTokenFile, c.HTTPReadTokenFile)
 	_, sqlErr := api.ReadSQLTokens(c.HTTPSQLTokenFile)
 	errs = append(errs, err, sqlErr)
-	receivers, _ := sink.ParseReceivers(c.ChangesTo) // Validate says what is wrong
+	receivers, _ := sink.ParseReceivers(c.ChangesTo) // Validate reports parse errors
 	for i := range receivers {
 		errs = append(errs, receivers[i].Check())
 	}
@@ -58,15 +59,15 @@ func (c Config) Prepare() (p Prepared, err error) {
 	return p, errors.Join(errs...)
 }
 
-// Check says what is wrong with the configuration on this host, all at once: what
-// [Config.Validate] finds, and what [Run] would refuse for the files that it names. It starts
-// and changes nothing.
+// Check reports problems with the configuration on this host: those that [Config.Validate] finds, and
+// unusable files, directories and addresses that would keep the node from starting. It does not start a
+// node or modify any file.
 func (c Config) Check() error {
 	c, err := c.WithDefaults()
 	if err != nil {
 		return err
 	}
-	if c.DataDir != "" { // else Validate says so
+	if c.DataDir != "" { // Validate reports an empty DataDir
 		if err := makeable(c.DataDir); err != nil {
 			return fmt.Errorf("data dir %w", err)
 		}
@@ -88,7 +89,8 @@ func (c Config) Check() error {
 	return c.Begins(c.Archive != "")
 }
 
-// Begins refuses to begin a cluster that is for no database. restored: the archive has some.
+// Begins returns an error if bootstrapping would create a cluster with no databases and no watched
+// directory. restored indicates that the archive provides databases.
 func (c Config) Begins(restored bool) error {
 	if len(c.Databases) > 0 || c.DBDir != "" || restored {
 		return nil

@@ -23,137 +23,148 @@ import (
 
 // Database is one SQLite file to replicate.
 type Database struct {
-	Name string // known in the whole cluster by it; default the file name without extension
-	Path string // of the file; on a node that joins, where the copy is to be; required
+	Name string // cluster-wide name; default: the file name without extension
+	Path string // path of the file, or of the replica on a joining node; required
 }
 
-// When an application runs that lives under its node.
+// Values for Config.ExecOn, which selects when the application runs.
 const (
 	ExecAlways  = "always"
 	ExecPrimary = "primary"
 )
 
-// When such an application is restarted.
+// Values for Config.ExecRestart, which selects when the application is restarted.
 const (
 	RestartNever   = "never"
 	RestartPromote = "promote"
 )
 
-// DefaultFileMode is that of copies.
+// DefaultFileMode is the default mode of replica files.
 const DefaultFileMode = 0o644
 
-// Config is all that a node is told. [Run] takes it as it is, fills in the
-// defaults and validates it once.
+// Config is the configuration of a node. node.Run fills in the defaults and validates it once.
 type Config struct {
-	Name      string     // label for people, unique among live nodes; default the host's name
-	DataDir   string     // this node's state: ID, token, Raft, log; made if absent; required
+	Name      string     // display name, unique among live nodes; default: the host name
+	DataDir   string     // holds the node's ID, token, Raft state and log; created if missing; required
 	Databases []Database // files to replicate; default none
-	// DBDir is watched for databases, and is the home of new copies; default none watched, copies in DataDir/db
+	// DBDir is a directory that is watched for databases and in which new replicas are created. By default
+	// nothing is watched, and replicas go to DataDir/db.
 	DBDir  string
-	Listen string // node-to-node, HOST:PORT, TCP and UDP; default 0.0.0.0:7400
-	// Advertise is the HOST:PORT by which other nodes reach Listen; default Listen, or this host's address if that is
-	// unspecified
+	Listen string // HOST:PORT for node-to-node TCP and UDP; default 0.0.0.0:7400
+	// Advertise is the HOST:PORT at which other nodes reach Listen. It defaults to Listen, with this host's
+	// address in place of an unspecified one.
 	Advertise string
-	HTTP      string // HOST:PORT of the endpoints for people and probes; default 127.0.0.1:7480
-	// HTTPCert is the file of the certificate with which HTTP is served over TLS; read again when it changes; default
-	// none: plain HTTP
+	HTTP      string // HOST:PORT of the HTTP API and status page; default 127.0.0.1:7480
+	// HTTPCert is the certificate file for serving HTTPS. It is reloaded when it changes. The default is plain
+	// HTTP.
 	HTTPCert     string
-	HTTPKey      string   // file of its key; required with it
-	HTTPClientCA string   // file of authorities of which clients need a certificate; default none: they need none
+	HTTPKey      string   // private key file; required with HTTPCert
+	HTTPClientCA string   // CA file for client certificates; by default clients need none
 	Archive      string   // URL of the archive; default none
-	ArchiveAlso  []string // URLs of further places that get all that Archive gets, each by itself; default none
-	// ArchiveVotes has Archive vote where two hosts do, or not any more; one node that says so is enough; default as
-	// the cluster has it
+	ArchiveAlso  []string // URLs of additional archive destinations, each written independently; default none
+	// ArchiveVotes enables or disables Archive as the third voter beside two hosts. Setting it on one node is
+	// enough. If it is nil, the cluster keeps its current setting.
 	ArchiveVotes  *bool
-	ArchivePolicy policy.Policy // default each field's
-	// Adopt has a new cluster take an archive over that is another's, with the databases in it; default false
+	ArchivePolicy policy.Policy // zero fields take their defaults
+	// Adopt lets a new cluster take over another cluster's archive, including its databases. Default false.
 	Adopt     bool
 	NATS      string // URL of an external NATS server; default embedded
-	Token     string // the cluster's secret; default the one in DataDir, or a new one for a new cluster
-	Nonvoter  bool   // stay a read replica that is never primary; default false
-	NoPromote bool   // vote, and never be primary; default false
-	// Witness has the node vote, keep no databases and never be primary; what joined as a witness stays one; default false
+	Token     string // the cluster's secret; default: the token in DataDir, or a new one for a new cluster
+	Nonvoter  bool   // run as a read replica that never becomes primary; default false
+	NoPromote bool   // vote but never become primary; default false
+	// Witness makes the node a voter that stores no databases and never becomes primary. A node that joined as
+	// a witness remains one. Default false.
 	Witness  bool
-	Priority int // of nodes that have everything the one with the highest becomes primary; default 0
-	// Peers are HOST:PORT of members to join through, dns:NAME:PORT or srv:NAME; default none: a new cluster of one, or
-	// resume
+	Priority int // among up-to-date nodes, the highest priority becomes primary; default 0
+	// Peers lists members to join through, each as HOST:PORT, dns:NAME:PORT or srv:NAME. Without peers, the
+	// node resumes from its data directory or bootstraps a single-node cluster.
 	Peers  []string
-	OrJoin bool // where the cluster of the archive lives a new node joins it; default false: it ends
-	// Expect is how many nodes begin a cluster together, if their peers know none; default 0: none begins one
+	OrJoin bool // if the archive's cluster is still running, join it instead of failing; default false
+	// Expect is the number of nodes that bootstrap a cluster together if none of their peers belongs to one.
+	// With the default, 0, a node that has peers only joins.
 	Expect    int
-	Timing    string      // lease and election times that adapt ("auto") or are fixed ("lan", "wan"); default auto
-	FileMode  os.FileMode // permission bits of copies, their -wal and -shm; default 0644
-	FileGroup string      // group of copies, name or number; default the process's
-	LogBytes  int64       // bytes that the log of transactions may take on disk; default 1 GiB
-	// Replace puts aside an existing file where a copy is to be, or a database to be restored; default false
+	Timing    string      // lease and election timing: adaptive ("auto") or fixed ("lan", "wan"); default auto
+	FileMode  os.FileMode // permission bits of replicas and their -wal and -shm; default 0644
+	FileGroup string      // group of replicas, by name or number; default: the process's group
+	LogBytes  int64       // size limit of the transaction log; default 1 GiB
+	// Replace allows renaming an existing file that is in the way of a replica or a restored database. Default
+	// false.
 	Replace bool
 	Exec    string // shell command of an application to run; default none
-	// ExecOn says when it runs: "always" the node does, or while it is "primary" with its databases open; default always
+	// ExecOn selects when the application runs: "always" (the default), or only while the node is "primary"
+	// with writable databases.
 	ExecOn string
-	// ExecRestart says when it is restarted: "never", or at a "promote", once the databases are open; default never
+	// ExecRestart selects when the application is restarted: "never" (the default), or on "promote", once the
+	// databases are writable.
 	ExecRestart string
-	// Changes names the databases, with * for any text, of which a list of changed rows is kept; default none
+	// Changes lists the databases that have a change log (change data capture). In a name, * matches any text.
+	// Default none.
 	Changes      []string
-	ChangesKeep  time.Duration // how far back each of these lists goes; default 7 days
-	ChangesBytes int64         // how many bytes each may have on disk; default 1 GiB
-	// ChangesTo are the receivers of these lists, each NAME=URL#OPTIONS as [send.ParseReceiver] reads it; default
-	// none
+	ChangesKeep  time.Duration // retention period of each change log; default 7 days
+	ChangesBytes int64         // size limit of each change log; default 1 GiB
+	// ChangesTo lists the sinks to which the change logs are sent, each as NAME=URL#OPTIONS. Package sink
+	// defines the syntax. Default none.
 	ChangesTo []string
-	Extension bool  // listen beside each database for applications that load lsnode.so; default false
+	Extension bool  // create a socket next to each database for applications that load lsnode.so; default false
 	Hooks     Hooks // commands to run when roles change; default none
-	// Guard is the program and arguments of the guard, which calls guard.Watch; default none: this node is not guarded
+	// Guard is the command line of the guard process, which must call guard.Watch. By default the node has no
+	// guard.
 	Guard []string
-	// Worker is the program and arguments of the process that runs clients' SQL, which calls engine.Main; default none:
-	// only other nodes run it
+	// Worker is the command line of the process that runs client SQL, which must call engine.Main. By default
+	// this node runs no client SQL itself and relies on other nodes.
 	Worker []string
-	// Reload brings whole configurations: new databases, ArchivePolicy and the files that HTTP needs hold from then on,
-	// other changes are said in the log; default none
+	// Reload, if set, delivers complete new configurations. The node applies new databases, ArchivePolicy,
+	// ChangesTo and the HTTP token files, and reloads its certificate. It only logs changes to settings that
+	// need a restart.
 	Reload <-chan Config
-	// AuditInterval is how long a round takes in which every page of all databases
-	// is read from disk and compared with its checksum; negative: never; default 24h.
+	// AuditInterval is the duration of one audit round, which reads every page of every database from disk and
+	// verifies its checksum. A negative value disables audits. Default 24h.
 	AuditInterval time.Duration
-	// NATSCredentials, NATSNkey and NATSCA are files for the external NATS server: a user's credentials
-	// (.creds) or the seed of its nkey, and the authorities of the server's certificate.
-	// They are read again for each connection. Default none, and the system's authorities.
+	// NATSCredentials, NATSNkey and NATSCA are files for the external NATS server: the user's credentials
+	// (.creds), the user's nkey seed, and the CAs for the server's certificate. They are read again for each
+	// connection. By default there are no credentials and the system's CAs are used.
 	NATSCredentials, NATSNkey, NATSCA string
-	// ArchiveRecipients are for whom the archive is encrypted: public keys of age or SSH. ArchiveIdentities
-	// are files of private keys that read it; one of them has to belong to a recipient. Default none, and not
+	// ArchiveRecipients are the age or SSH public keys to which the archive is encrypted. ArchiveIdentities are
+	// private key files for decrypting it; one of them must match a recipient. By default the archive is not
 	// encrypted.
 	ArchiveRecipients, ArchiveIdentities []string
-	// HTTPAdminTokenFile and HTTPReadTokenFile hold tokens, one in each line, that open
-	// the endpoints beside the cluster's token: for everything, or for reading. With a
-	// file of the latter nobody else may read. Default none: reading is open.
+	// HTTPAdminTokenFile and HTTPReadTokenFile contain tokens, one per line, that the HTTP API accepts in
+	// addition to the cluster token. They grant full and read-only access, respectively. If HTTPReadTokenFile
+	// is set, reading requires a token; by default it does not.
 	HTTPAdminTokenFile, HTTPReadTokenFile string
-	// HTTPSQLTokenFile holds tokens that open databases for SQL, each with what it opens: a line is TOKEN
-	// DATABASE:read or TOKEN DATABASE:write, where * stands for any text. Default none: only the cluster's token does.
+	// HTTPSQLTokenFile contains tokens that grant SQL access to databases. Each line is "TOKEN DATABASE:read"
+	// or "TOKEN DATABASE:write", where * in DATABASE matches any text. By default there are no such tokens, and
+	// SQL requires the cluster token.
 	HTTPSQLTokenFile string
-	// SQLIdle is how long a transaction of an SQL client may be silent once it has written, and SQLTime how long it, or a
-	// single write, may take: the application on the primary waits meanwhile. SQLMemory is how many bytes
-	// SQLite may take for all these clients. Default 2s, 10s, 256 MiB.
+	// SQLIdle limits how long an SQL client's transaction may be idle after it has written. SQLTime limits the
+	// total duration of such a transaction or of a single write. Both matter because the application on the
+	// primary cannot write in the meantime. SQLMemory limits the bytes that SQLite may allocate for all SQL
+	// clients together. The defaults are 2s, 10s and 256 MiB.
 	SQLIdle, SQLTime time.Duration
 	SQLMemory        int64
-	// Proxies are listened on in front of this node's applications; their order is the
-	// same on all nodes. ProxyRules are those of all of them.
+	// Proxies are the HTTP proxies in front of this node's applications. Their order must be the same on all
+	// nodes. ProxyRules applies to all of them.
 	Proxies        []proxy.Route // default none
-	ProxyRules     proxy.Rules   // default each field's
-	ProxyDatabases []string      // names of the databases behind them; default all
+	ProxyRules     proxy.Rules   // zero fields take their defaults
+	ProxyDatabases []string      // databases that the proxied applications use; default all
 	Logger         *slog.Logger  // default slog.Default()
-	Version        string        // shown to people and other nodes; default: that of this module
+	Version        string        // reported to users and other nodes; default: this module's version
 
-	// DBDirNested has databases taken from the folders below DBDir too, one folder a tenant, say.
-	// TENANT/app.db is called TENANT--app, and is at the same place on every node that says so. Default false.
+	// DBDirNested also watches the subdirectories of DBDir, for example one per tenant. The database
+	// TENANT/app.db is named TENANT--app and has the same relative path on every node that sets this option.
+	// Default false.
 	DBDirNested bool
-	// Take says which databases a read replica takes: those of which the name fits a pattern, in which
-	// * stands for any text. Default all.
+	// Take restricts a read replica to the databases whose names match one of these patterns, in which *
+	// matches any text. By default it replicates all databases.
 	Take []string
 
-	// Embedded says that the application is in this process, and opens its databases through the
-	// same SQLite library. node.Start sets it. Default false.
+	// Embedded indicates that the application runs in this process and opens its databases through the same
+	// SQLite library. node.Start sets it. Default false.
 	Embedded bool
 }
 
-// WithDefaults returns the configuration with each field that is zero set to
-// its default, and paths made absolute.
+// WithDefaults returns a copy of the configuration with zero fields set to their defaults, and with
+// DataDir, DBDir and the database paths made absolute.
 func (c Config) WithDefaults() (Config, error) {
 	if c.Name == "" {
 		host, err := os.Hostname()
@@ -199,14 +210,14 @@ func (c Config) WithDefaults() (Config, error) {
 	return c, nil
 }
 
-// ErrConfig is wrapped by everything that [Config.Validate] returns: the
-// configuration can't work on any machine at any time.
+// ErrConfig is wrapped by every error that [Config.Validate] returns. It means that the configuration is
+// invalid on any host.
 var ErrConfig = errors.New("configuration")
 
 var nodeName = regexp.MustCompile(`^[A-Za-z0-9._-]{1,64}$`)
 
-// Validate says what is wrong with the configuration, all at once, without
-// looking at any file. It wraps [ErrConfig].
+// Validate checks the configuration without accessing any file. It returns all problems in one error that
+// wraps [ErrConfig].
 func (c Config) Validate() error {
 	c, err := c.WithDefaults()
 	errs := []error{err}
@@ -262,7 +273,7 @@ func (c Config) Validate() error {
 	return nil
 }
 
-// oneOf rejects a setting that is none of two or more words.
+// oneOf returns an error if value is not among words, which must have at least two elements.
 func oneOf(what, value string, words ...string) error {
 	if last := len(words) - 1; !slices.Contains(words, value) {
 		return fmt.Errorf("%s %q: want %s or %s", what, value, strings.Join(words[:last], ", "), words[last])
@@ -291,8 +302,8 @@ func (c Config) validateAddresses() (errs []error) {
 	return errs
 }
 
-// checkAddress refuses what is not HOST:PORT; what others dial needs a host and
-// a port that say where.
+// checkAddress returns an error if address is not HOST:PORT. An address that other nodes dial also needs a
+// specific host and a non-zero port.
 func checkAddress(address string, dialled bool) error {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
@@ -339,12 +350,12 @@ func (c Config) validateDatabases() (errs []error) {
 	return errs
 }
 
-// CopyPath is where a copy of a database goes that this node was given no path
-// for.
+// CopyPath returns the default path of the replica of a database, used if none is configured.
 func (c Config) CopyPath(name string) string { return c.CopyPlace(name, "") }
 
-// CopyPlace is [Config.CopyPath] of a database whose file is called so where it was registered. By
-// what is no such name, or none, it is NAME.db.
+// CopyPlace is like [Config.CopyPath] but keeps the extension of file, the file name under which the
+// database was registered. If file is empty or is not a name that [FileName] could return for the database,
+// the extension is ".db".
 func (c Config) CopyPlace(name, file string) string {
 	extension, fits := strings.CutPrefix(file, name)
 	if !fits || FileName(name, file) != file {
@@ -359,8 +370,9 @@ func (c Config) CopyPlace(name, file string) string {
 	return filepath.Join(c.DataDir, "db", name+extension)
 }
 
-// FileName returns how copies of a database are called whose file is at a path: NAME with the
-// extension of that. One that has another sign than letters and digits is replaced.
+// FileName returns the file name for replicas of the database at path: name plus the extension of path. It
+// uses ".db" if the extension is not 1 to 16 letters and digits, or if there is no extension and name
+// contains a dot.
 func FileName(name, path string) string {
 	switch extension := filepath.Ext(path); {
 	case fileExtension.MatchString(extension), extension == "" && !strings.Contains(name, "."):
@@ -371,15 +383,14 @@ func FileName(name, path string) string {
 
 var fileExtension = regexp.MustCompile(`^\.[A-Za-z0-9]{1,16}$`)
 
-// DatabaseName is the name that a database has by default: its file name
-// without extension.
+// DatabaseName returns the default name of the database at path: its file name without the extension.
 func DatabaseName(path string) string {
 	base := filepath.Base(path)
 	return cmp.Or(strings.TrimSuffix(base, filepath.Ext(base)), base)
 }
 
-// ParseDatabase reads "[NAME=]PATH". What stands before the first "=" is a name
-// only if it can be one, so that a path may contain the sign.
+// ParseDatabase parses "[NAME=]PATH". The text before the first "=" counts as NAME only if it is a valid
+// database name, so a path may contain "=".
 func ParseDatabase(s string) (Database, error) {
 	if name, path, ok := strings.Cut(s, "="); ok && walstream.ValidName(name) {
 		if path == "" {

@@ -43,7 +43,7 @@ func TestValidate(t *testing.T) {
 	tests := []struct {
 		name   string
 		change func(*Config)
-		err    string // empty: none
+		err    string // empty if no error is expected
 	}{
 		{"as it is", func(*Config) {}, ""},
 		{"all set", func(c *Config) {
@@ -150,7 +150,7 @@ func TestDefaults(t *testing.T) {
 	}
 }
 
-// Filling in defaults must not change the caller's list.
+// WithDefaults must not modify the caller's Databases slice.
 func TestDefaultsCopy(t *testing.T) {
 	given := []Database{{Path: "app.db"}}
 	if _, err := (Config{Name: "n", DataDir: "x", Databases: given}).WithDefaults(); err != nil || given[0] != (Database{Path: "app.db"}) {
@@ -158,7 +158,8 @@ func TestDefaultsCopy(t *testing.T) {
 	}
 }
 
-// A copy is called as the database's file is, if that can be told from no other file by it.
+// A replica keeps the extension of the original file, unless the extension is unusual or the result could
+// collide with another database's file.
 func TestFileNames(t *testing.T) {
 	c := Config{DBDir: "/srv"}
 	for _, test := range []struct{ name, path, want string }{
@@ -166,7 +167,7 @@ func TestFileNames(t *testing.T) {
 		{"production", "/app/production.dat", "production.dat"},
 		{"production", "/app/production", "production"},
 		{"app", "/app/other.sqlite", "app.sqlite"}, // --db app=…
-		{"v1.app", "/app/v1.app", "v1.app.app"},    // "v1.app" would be the file of v1
+		{"v1.app", "/app/v1.app", "v1.app.app"},    // "v1.app" could be the file of a database named v1
 		{"v1.app", "/app/x", "v1.app.db"},
 		{"t1--app", "/app/t1/app.sqlite3", "t1--app.sqlite3"},
 		{"app", "/app/app.db-old", "app.db"},

@@ -1,3 +1,3 @@
-// Package config is what a node is told by its operator: its fields and their defaults, what can't
-// go together, and what it stands for on this host. Nothing is started here.
+// Package config defines a node's configuration: its fields and defaults, their validation, and the checks
+// and file lookups that depend on the host. It does not start a node.
 package config

@@ -6,8 +6,7 @@ import (
 	"strconv"
 )
 
-// groupID returns the number of a group that is given by name or number; zero
-// for none.
+// groupID returns the ID of a group given by name or number, or zero if group is empty.
 func groupID(group string) (int, error) {
 	if group == "" {
 		return 0, nil

@@ -2,24 +2,22 @@ package config
 
 import "time"
 
-// What follows when the command for a promotion fails.
+// Values for Hooks.Failure, which selects what happens if the promote hook fails.
 const (
 	HookIgnore   = "ignore"
 	HookStepDown = "stepdown"
 )
 
-// Hooks are shell commands that are run when this node's role changes, one at a
-// time, in order, beside everything else: no fence and no promotion waits for
-// them. They get LSNODE_EVENT (promote, demote, primary-change), LSNODE_NODE,
-// LSNODE_ROLE, LSNODE_EPOCH, LSNODE_CLUSTER, LSNODE_DATA_DIR, LSNODE_PRIMARY,
-// LSNODE_PRIMARY_ADDRESS and LSNODE_PRIMARY_HTTP beside the node's own
-// environment.
+// Hooks are shell commands that run when this node's role changes. They run in the background, one at a
+// time and in order; neither fencing nor a promotion waits for them. In addition to the node's environment
+// they receive LSNODE_EVENT (promote, demote or primary-change), LSNODE_NODE, LSNODE_ROLE, LSNODE_EPOCH,
+// LSNODE_CLUSTER, LSNODE_DATA_DIR, LSNODE_PRIMARY, LSNODE_PRIMARY_ADDRESS and LSNODE_PRIMARY_HTTP.
 type Hooks struct {
-	OnPromote       string        // once all databases are open for writing; default none
-	OnDemote        string        // once they are closed to it; at the next start, if the node was killed; default none
-	OnPrimaryChange string        // on every node, as soon as it knows of a new primary; default none
-	Timeout         time.Duration // after which a command is killed; default 30 s
-	// Failure says what follows when OnPromote fails: "ignore", or "stepdown": this
-	// node hands over, if another can take over. Default ignore.
+	OnPromote       string        // runs once all databases are writable; default none
+	OnDemote        string        // runs after fencing, or at the next start if the node was killed; default none
+	OnPrimaryChange string        // runs on every node when it learns of a new primary; default none
+	Timeout         time.Duration // a command is killed after this time; default 30 s
+	// Failure selects what happens if OnPromote fails: "ignore" (the default), or "stepdown", which hands over
+	// if another node can take over.
 	Failure string
 }

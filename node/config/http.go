@@ -2,7 +2,7 @@ package config
 
 import "fmt"
 
-// validateHTTP says what files of the endpoints can't go together, and which limits of SQL clients can't be.
+// validateHTTP checks the combination of TLS files and the limits for SQL clients.
 func (c Config) validateHTTP() (errs []error) {
 	switch {
 	case c.HTTPCert != "" && c.HTTPKey == "":
@@ -23,5 +23,5 @@ func (c Config) validateHTTP() (errs []error) {
 	return errs
 }
 
-// minSQLMemory lets a value be as large as clients may have it.
+// minSQLMemory leaves room for the largest value that an SQL client may use.
 const minSQLMemory = 32 << 20

@@ -8,12 +8,12 @@ import (
 	"github.com/lsnode/lsnode/walstream/stream"
 )
 
-// NATSLogin is what an external NATS server wants beside its URL.
+// NATSLogin returns the credential and CA files for an external NATS server.
 func (c Config) NATSLogin() stream.Login {
 	return stream.Login{Credentials: c.NATSCredentials, Nkey: c.NATSNkey, CA: c.NATSCA}
 }
 
-// validateNATS says what can't go together of what is said of an external NATS server.
+// validateNATS checks the settings for an external NATS server.
 func (c Config) validateNATS() (errs []error) {
 	if c.NATS == "" {
 		if c.NATSLogin() != (stream.Login{}) {

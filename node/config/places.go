@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// listening is an address on which a node listens, and the flag that names it.
+// listenAddress is an address that a node listens on, and the flag that sets it.
 type listening struct{ flag, address string }
 
 func (c Config) listening() []listening {
@@ -23,7 +23,7 @@ func (c Config) listening() []listening {
 	return all
 }
 
-// validatePorts refuses to listen twice on one port.
+// validatePorts rejects listen addresses that conflict with each other.
 func (c Config) validatePorts() (errs []error) {
 	all := c.listening()
 	for i, one := range all {
@@ -37,7 +37,8 @@ func (c Config) validatePorts() (errs []error) {
 	return errs
 }
 
-// overlap tells whether a host can't listen on both addresses.
+// overlap reports whether two listen addresses conflict: they have the same non-zero port, and the same
+// host or a wildcard host.
 func overlap(a, b string) bool {
 	hostA, portA, errA := net.SplitHostPort(a)
 	hostB, portB, errB := net.SplitHostPort(b)
@@ -48,8 +49,8 @@ func overlap(a, b string) bool {
 	return hostA == hostB || every(hostA) || every(hostB)
 }
 
-// lacking says which addresses and databases the configuration names that this host can't
-// have. A port that is taken is none of them: the node may be running.
+// checkHost returns an error for each listen address, database path and archive destination that is
+// unusable on this host. A port that is in use is not an error, because the node may be running.
 func (c Config) lacking() (errs []error) {
 	for _, l := range c.listening() {
 		listener, err := net.Listen("tcp", l.address)
@@ -79,7 +80,8 @@ func (c Config) lacking() (errs []error) {
 	return errs
 }
 
-// Denied adds to an error of listening what a port takes that is not for everybody.
+// Denied adds a hint about privileged ports to a permission error from listening. It returns other errors
+// unchanged.
 func Denied(err error) error {
 	if errors.Is(err, fs.ErrPermission) {
 		return fmt.Errorf("%w: a port below 1024 takes root or the capability CAP_NET_BIND_SERVICE, which the unit lsnode.service has",
@@ -88,7 +90,8 @@ func Denied(err error) error {
 	return err
 }
 
-// reachable looks at what an archive takes on this host. The archive itself is not asked.
+// checkArchiveFiles checks the local directory or key files that an archive URL refers to. It does not
+// contact a remote archive.
 func reachable(url string) error {
 	l, err := open.Parse(url)
 	if err != nil {
@@ -98,7 +101,7 @@ func reachable(url string) error {
 		return makeable(l.Path)
 	}
 	for _, file := range []string{l.Key, l.KnownHosts} {
-		if !filepath.IsAbs(file) { // none, or one in the home of the node's user
+		if !filepath.IsAbs(file) { // not set, or in the home directory of the node's user
 			continue
 		}
 		if _, err := os.Stat(file); err != nil && !errors.Is(err, fs.ErrPermission) {
@@ -108,8 +111,8 @@ func reachable(url string) error {
 	return nil
 }
 
-// makeable says why nobody can make or write a directory, without trying it. Whether this user may
-// is not asked: the node has one of its own.
+// checkDirCreatable returns an error if no user could create or write to dir. It creates nothing. It
+// ignores permission errors, because the node may run as a different user.
 func makeable(dir string) error {
 	for at := dir; ; at = filepath.Dir(at) {
 		st, err := os.Stat(at)
@@ -131,8 +134,8 @@ func makeable(dir string) error {
 	}
 }
 
-// FileIdentity tells a file from all others, however it is named: by links to it, or to folders
-// above it. The file need not be there yet.
+// FileIdentity returns a string that is the same for all paths to a file, including hard links and symbolic
+// links to the file or its parent directories. The file need not exist.
 func FileIdentity(path string) string {
 	var st unix.Stat_t
 	if err := unix.Stat(path, &st); err == nil {
@@ -141,10 +144,11 @@ func FileIdentity(path string) string {
 	return realPath(path, maxLinks)
 }
 
-// maxLinks bounds how many links and folders are followed: links may go in circles.
+// maxLinks limits the recursion through links and directories in realPath, because links may form a cycle.
 const maxLinks = 64
 
-// realPath returns a path that no link is part of, as far as there is something.
+// realPath resolves the symbolic links in path, even if the path or a link's target does not exist. left is
+// the remaining recursion depth.
 func realPath(path string, left int) string {
 	if real, err := filepath.EvalSymlinks(path); err == nil {
 		return real
@@ -164,9 +168,9 @@ func realPath(path string, left int) string {
 	return realPath(to, left-1)
 }
 
-// distinct refuses databases that are one file, by links or since the watched directory has it
-// too. One path that is given twice [Config.Validate] has refused. What the data dir has as two already
-// goes on so, and is returned as doubled.
+// checkDistinct rejects two databases that are the same file, either through links or because the watched
+// directory also contains the file under another name. [Config.Validate] handles identical paths. If the
+// data directory already has state for both databases, they are tolerated and described in doubled.
 func (c Config) distinct() (doubled []string, err error) {
 	var errs []error
 	refuse := func(one, other, why string) {
@@ -193,9 +197,10 @@ func (c Config) distinct() (doubled []string, err error) {
 	return doubled, errors.Join(errs...)
 }
 
-// CheckFolders returns an error for each database that is to be replicated from here and whose folder
-// there is not: its path is wrong, and nobody would ever make it. Copies get their folders. A
-// configuration may be checked where there is none yet, so [Config.Check] doesn't ask.
+// CheckFolders returns an error for each new database whose parent directory does not exist, since its path
+// is probably wrong and no application could create it. It skips joining nodes and known databases, because
+// the directories of replicas are created automatically. [Config.Check] does not call it, so that a
+// configuration can be checked before the directories exist.
 func (c Config) CheckFolders() error {
 	var errs []error
 	for _, db := range c.Databases {
@@ -210,7 +215,7 @@ func (c Config) CheckFolders() error {
 	return errors.Join(errs...)
 }
 
-// replicated tells whether the data dir knows a database.
+// hasState reports whether the data directory has state for a database.
 func (c Config) replicated(name string) bool {
 	if c.DataDir == "" {
 		return false
@@ -219,5 +224,5 @@ func (c Config) replicated(name string) bool {
 	return err == nil
 }
 
-// StateDir returns where the data dir has what is to be known of a database.
+// StateDir returns the subdirectory of the data directory that holds a database's state.
 func (c Config) StateDir(name string) string { return filepath.Join(c.DataDir, "state", name) }

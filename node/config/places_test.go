@@ -9,7 +9,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// A file that has several names is refused as several databases, whether it is there yet or not.
+// Two databases whose paths lead to the same file are rejected, whether or not the file exists yet.
 func TestOneFileTwice(t *testing.T) {
 	dir := t.TempDir()
 	in := func(name string) string { return filepath.Join(dir, name) }
@@ -43,7 +43,7 @@ func TestOneFileTwice(t *testing.T) {
 	}
 }
 
-// What was replicated as two databases before that was refused goes on.
+// A file that an earlier version already replicated as two databases is still accepted.
 func TestOneFileTwiceAsBefore(t *testing.T) {
 	dir := t.TempDir()
 	cfg := Config{DataDir: dir, DBDir: dir, Databases: []Database{{"main", filepath.Join(dir, "app.db")}}}
@@ -57,7 +57,8 @@ func TestOneFileTwiceAsBefore(t *testing.T) {
 	}
 }
 
-// A path in a folder that is not there is wrong, but for a copy, which gets its folder.
+// A database path in a missing directory is an error, except for a replica, whose directory is created
+// automatically.
 func TestMissingFolders(t *testing.T) {
 	dir := t.TempDir()
 	dbtest.Must(t, os.WriteFile(filepath.Join(dir, "file"), nil, 0o600))

@@ -8,7 +8,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// validateProxies says what is wrong with the proxies.
+// validateProxies checks the proxy routes, databases and rules.
 func (c Config) validateProxies() (errs []error) {
 	for i, route := range c.Proxies {
 		if err := route.Validate(); err != nil {

@@ -7,13 +7,12 @@ import (
 	"unicode"
 )
 
-// changeable are the fields of a configuration that a reload applies, or that mean
-// nothing once a node runs.
+// changeable lists the Config fields that a reload applies or that are irrelevant once the node is running.
 var changeable = []string{"Databases", "ArchivePolicy", "Peers", "Adopt", "OrJoin", "Replace", "Guard", "Worker",
 	"Logger", "Version", "Reload", "HTTPAdminTokenFile", "HTTPReadTokenFile", "HTTPSQLTokenFile", "Embedded", "ChangesTo"}
 
-// Fixed returns the settings in which two configurations with their defaults
-// differ and that can't change while a node runs, by the names of their flags.
+// Fixed returns the flag names of the settings that differ between two configurations and cannot change
+// without a restart. Both configurations must have their defaults applied.
 func Fixed(have, next Config) (names []string) {
 	a, b := reflect.ValueOf(have), reflect.ValueOf(next)
 	for i := range a.NumField() {
@@ -25,10 +24,10 @@ func Fixed(have, next Config) (names []string) {
 			names = append(names, flagOf(field.Name))
 		}
 	}
-	return slices.Compact(names) // one flag may be several fields
+	return slices.Compact(names) // adjacent fields may share a flag
 }
 
-// flags are those of the fields of which the name does not tell.
+// flagNames maps a field to its flags where flagOf cannot derive them from the field's name.
 var flags = map[string]string{
 	"Hooks":             "on-promote, on-demote, on-primary-change, hook-timeout or hook-failure",
 	"Proxies":           "proxy",
@@ -41,7 +40,7 @@ var flags = map[string]string{
 	"ArchiveIdentities": "archive-identity",
 }
 
-// flagOf turns the name of a field into that of its flag: DBDir into db-dir.
+// flagOf returns the flag name for a Config field, for example "db-dir" for DBDir.
 func flagOf(field string) string {
 	if names, ok := flags[field]; ok {
 		return names

@@ -6,8 +6,7 @@ import (
 	"testing"
 )
 
-// Each field of a configuration is applied by a reload, means nothing once a node
-// runs, or is told to be fixed, by its flag's name.
+// Each Config field is either listed in changeable or reported by Fixed under its flag name.
 func TestFixed(t *testing.T) {
 	var have Config
 	for i := range reflect.TypeFor[Config]().NumField() {

@@ -7,8 +7,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store/sealed"
 )
 
-// validateSeals says what can't go together of what is said of the archive's encryption. No file
-// is looked at.
+// validateEncryption checks the archive encryption settings without reading any file.
 func (c Config) validateSeals() (errs []error) {
 	switch {
 	case len(c.ArchiveRecipients) == 0 && len(c.ArchiveIdentities) == 0:
@@ -30,8 +29,8 @@ func (c Config) validateSeals() (errs []error) {
 	return errs
 }
 
-// loadSeals reads the private keys of the archive, and makes sure that this node can read what
-// it writes there; nil: it is not encrypted.
+// loadArchiveKeys loads the archive's encryption keys and verifies that this node can decrypt what it
+// encrypts. It returns nil if the archive is not encrypted.
 func (c Config) loadSeals() (*sealed.Keys, error) {
 	if len(c.ArchiveRecipients) == 0 {
 		return nil, nil

@@ -13,15 +13,15 @@ import (
 )
 
 const (
-	// FolderMark stands between folders in a database's name, where "/" can't be: names are in
-	// URLs, in the archive's paths, and in file names.
+	// FolderMark separates directories in a database name. A name cannot contain "/" because it appears in
+	// URLs, archive paths and file names.
 	FolderMark = "--"
-	// MaxNesting bounds how deep folders are looked through: a name has no room for more.
+	// MaxNesting limits how deep subdirectories are scanned. A database name has no room for more levels.
 	MaxNesting = 8
 )
 
-// UnfitPart says why a folder's name, or that of a file in one, can't be part of a database's
-// name from which the path is found again; "": it can.
+// UnfitPart returns why a directory or file name cannot be part of a nested database name, or "" if it can.
+// A part is unfit if the path could not be reconstructed from the database name.
 func UnfitPart(name string) string {
 	if strings.Contains(name, FolderMark) || strings.HasPrefix(name, "-") || strings.HasSuffix(name, "-") {
 		return fmt.Sprintf("%q has %q in it, or - at an end, which separates folders in databases' names: rename it", name,
@@ -30,8 +30,8 @@ func UnfitPart(name string) string {
 	return ""
 }
 
-// tenantPath returns where a database of a name is in a directory with folders, without
-// extension. A name that no file in a folder can have is one path element.
+// tenantPath returns the path, relative to DBDir and without extension, of a nested database. A name that
+// could not have come from a nested file is returned as a single path element.
 func tenantPath(name string) string {
 	parts := strings.Split(name, FolderMark)
 	unfit := func(part string) bool { return part == "" || strings.HasPrefix(part, ".") || UnfitPart(part) != "" }
@@ -41,12 +41,13 @@ func tenantPath(name string) string {
 	return filepath.Join(parts...)
 }
 
-// DatabaseFile tells whether a file of the watched directory is taken for a database by its name.
+// DatabaseFile reports whether a file in the watched directory counts as a database, judging by its name.
 func DatabaseFile(name string) bool {
 	return slices.Contains([]string{".db", ".sqlite", ".sqlite3"}, filepath.Ext(name)) && !strings.HasPrefix(name, ".")
 }
 
-// foundAs returns the name that a file has as one of the watched directory, or none if it isn't.
+// watchedName returns the database name that file gets from the watched directory, or "" if it would not be
+// found there.
 func (c Config) foundAs(file string) string {
 	if c.DBDir == "" || !DatabaseFile(filepath.Base(file)) {
 		return ""
@@ -62,12 +63,12 @@ func (c Config) foundAs(file string) string {
 	return strings.Join(parts, FolderMark)
 }
 
-// Takes tells whether this node replicates a database of the cluster.
+// Takes reports whether this node replicates the named database.
 func (c Config) Takes(name string) bool {
 	return len(c.Take) == 0 || walstream.NameFits(name, c.Take)
 }
 
-// Taken returns those of some databases that it replicates.
+// Taken returns the subset of names that this node replicates.
 func (c Config) Taken(names []string) []string {
 	if len(c.Take) == 0 {
 		return names
@@ -75,7 +76,7 @@ func (c Config) Taken(names []string) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !c.Takes(name) })
 }
 
-// validateTenants says what is wrong with which databases are taken.
+// validateTenants checks the settings that select databases for replication and for change data capture.
 func (c Config) validateTenants() (errs []error) {
 	if c.DBDirNested && c.DBDir == "" {
 		errs = append(errs,

@@ -7,7 +7,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// On another host a copy is where the application looks for it, and never outside the directory.
+// A replica of a nested database has the same relative path as the original, and never lies outside DBDir.
 func TestTenantPaths(t *testing.T) {
 	cfg := Config{DBDir: "/srv", DBDirNested: true}
 	for name, want := range map[string]string{

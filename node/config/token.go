@@ -16,9 +16,9 @@ import (
 // NewToken returns the text of a new cluster token.
 func NewToken() string { return secure.NewToken().Reveal() }
 
-// EnsureToken writes a new cluster token to a file that only its owner can read,
-// durable on return. A token that is there already stays; made says which it was.
-// What is no token is an error and stays as well.
+// EnsureToken writes a new cluster token to a file that only its owner can read, and syncs the file. made
+// reports whether it created the file. An existing file is never modified; it is an error if that file does
+// not contain a valid token.
 func EnsureToken(path string) (made bool, err error) {
 	return ensure(path, NewToken(), func() error {
 		_, err := secure.LoadToken(path)
@@ -26,15 +26,15 @@ func EnsureToken(path string) (made bool, err error) {
 	})
 }
 
-// NewHTTPToken returns the text of a new token for a node's endpoints. It can't be
-// taken for a cluster's.
+// NewHTTPToken returns the text of a new token for a node's HTTP API. Its prefix distinguishes it from a
+// cluster token.
 func NewHTTPToken() string {
 	secret := make([]byte, 32)
 	_, _ = rand.Read(secret) // never fails
 	return "lsh1-" + strings.ToLower(base32.StdEncoding.WithPadding(base32.NoPadding).EncodeToString(secret))
 }
 
-// EnsureHTTPToken writes such a token to a file as [EnsureToken] does a cluster's.
+// EnsureHTTPToken is like [EnsureToken] for an HTTP API token.
 func EnsureHTTPToken(path string) (made bool, err error) {
 	return ensure(path, NewHTTPToken(), func() error {
 		_, err := api.ReadTokens(path)
@@ -42,8 +42,8 @@ func EnsureHTTPToken(path string) (made bool, err error) {
 	})
 }
 
-// AddSQLToken adds a line to a file of --http-sql-token-file, with a new token and what it opens, and returns the
-// token. The file is made if there is none; only its owner can read it.
+// AddSQLToken generates a token, appends it with the access rules in opens to an --http-sql-token-file, and
+// returns it. If the file does not exist, it is created readable only by its owner.
 func AddSQLToken(path string, opens []string) (token string, err error) {
 	if err := api.CheckSQLRules(opens); err != nil {
 		return "", err
@@ -60,7 +60,8 @@ func AddSQLToken(path string, opens []string) (token string, err error) {
 	return token, nil
 }
 
-// ensure writes a token to a file that only its owner can read, or checks the one there.
+// ensureTokenFile writes token to a new file that only its owner can read. If the file exists, it calls
+// check instead.
 func ensure(path, token string, check func() error) (made bool, err error) {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, fs.ErrExist) {
@@ -71,7 +72,7 @@ func ensure(path, token string, check func() error) (made bool, err error) {
 	}
 	_, writeErr := f.WriteString(token + "\n")
 	if err := errors.Join(writeErr, f.Sync(), f.Close()); err != nil {
-		// Half a token in its place would stop every later attempt.
+		// Remove the file, because a partial token would make every later attempt fail.
 		return false, fmt.Errorf("write token: %w", errors.Join(err, os.Remove(path)))
 	}
 	return true, nil

@@ -17,7 +17,7 @@ func TestEnsureToken(t *testing.T) {
 	if made, err := node.EnsureToken(path); err != nil || !made {
 		t.Fatalf("first: %t, %v", made, err)
 	}
-	first, err := secure.LoadToken(path) // which refuses a mode that is too open
+	first, err := secure.LoadToken(path) // LoadToken rejects a file mode that is too permissive
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -2,8 +2,8 @@ package config
 
 import "runtime/debug"
 
-// moduleVersion is which version of this module the program was built with, "devel" if
-// that is none of a release's.
+// moduleVersion returns the version of this module in the running binary, or "devel" if the build has no
+// module version or replaces the module.
 func moduleVersion() string {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {

@@ -7,10 +7,10 @@ import (
 	opener "github.com/lsnode/lsnode/archive/store/open"
 )
 
-// ErrCannotVote says that a store has no compare-and-swap that two hosts can rest on.
+// ErrCannotVote means that a store lacks the reliable compare-and-swap that an archive voter needs.
 var ErrCannotVote = errors.New("this archive can't vote")
 
-// MayVote returns why an archive can never vote; nil: it may.
+// MayVote returns an error if url is invalid or names a kind of store that can never vote.
 func MayVote(url string) error {
 	at, err := opener.Parse(url)
 	if err != nil {
@@ -23,7 +23,7 @@ func MayVote(url string) error {
 	return nil
 }
 
-// validateVote says why the archive can't vote as it is wanted to.
+// validateVote checks that an archive is configured and is able to vote.
 func (c Config) validateVote() error {
 	if c.Archive == "" {
 		return errors.New("the archive is to vote and none is named: name it with --archive")
@@ -31,5 +31,5 @@ func (c Config) validateVote() error {
 	if err := MayVote(c.Archive); errors.Is(err, ErrCannotVote) {
 		return err
 	}
-	return nil // a URL that is wrong is told of already
+	return nil // Validate reports an invalid URL separately
 }

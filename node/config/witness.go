@@ -7,8 +7,8 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 )
 
-// SettleWitness makes the configuration one of a witness if the data dir is that of one,
-// and takes out of a witness's what others need and it does not: hosts may share a file.
+// SettleWitness sets Witness if the data directory belongs to a witness. For a witness it also clears the
+// archive, NATS, guard and audit settings, so that all hosts can share one configuration file.
 func (c Config) SettleWitness() (Config, error) {
 	is, err := cluster.IsWitness(c.DataDir)
 	if err != nil {
@@ -26,7 +26,7 @@ func (c Config) SettleWitness() (Config, error) {
 	return c, nil
 }
 
-// validateWitness refuses what a witness can't do.
+// validateWitness rejects settings that a witness does not support.
 func (c Config) validateWitness() (errs []error) {
 	if !c.Witness {
 		return nil

@@ -8,7 +8,7 @@ import (
 	"github.com/lsnode/lsnode/node/proxy"
 )
 
-// TestWitnessTakesNoDatabases: whatever would need some is refused, by the flag's name.
+// A witness rejects each unsupported setting with an error that names the flag.
 func TestWitnessTakesNoDatabases(t *testing.T) {
 	plain := Config{Name: "w", DataDir: "/data/w", Peers: []string{"n1:7400"}, Witness: true}
 	if err := plain.Validate(); err != nil {
