@@ -52,11 +52,11 @@ type Life struct {
 type Child struct {
 	config Config
 
-	mu     sync.Mutex
-	wanted Life            // guarded by mu
-	lives  Life            // the life that is running; guarded by mu
-	up     bool            // some process of the application is running; guarded by mu
-	change notify.Notifier // notified when wanted, current or up changes
+	mu      sync.Mutex
+	wanted  Life            // guarded by mu
+	current Life            // the life that is running; guarded by mu
+	up      bool            // some process of the application is running; guarded by mu
+	change  notify.Notifier // notified when wanted, current or up changes
 }
 
 // New returns a Child whose application is not running.
@@ -77,10 +77,10 @@ func (c *Child) Want(life Life) { c.set(func() { c.wanted = life }) }
 func (c *Child) Lives() Life {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.lives != c.wanted {
+	if c.current != c.wanted {
 		return Life{}
 	}
-	return c.lives
+	return c.current
 }
 
 // Halt stops the application and waits until all its processes have exited. If ctx is done first, it
@@ -133,7 +133,7 @@ func (c *Child) Run(ctx context.Context) error {
 			}
 			return nil
 		case wanted.Runs:
-			end, asked, err := c.live(ctx, wanted, signals)
+			end, asked, err := c.runLife(ctx, wanted, signals)
 			if err != nil {
 				return err
 			}
@@ -152,7 +152,7 @@ func (c *Child) Run(ctx context.Context) error {
 
 // runLife runs the application once. asked reports whether it was asked to stop, as opposed to exiting on
 // its own.
-func (c *Child) live(ctx context.Context, life Life, signals <-chan os.Signal) (end *Ended, asked bool, err error) {
+func (c *Child) runLife(ctx context.Context, life Life, signals <-chan os.Signal) (end *Ended, asked bool, err error) {
 	p, err := start(c.config.Command, c.config.Logger)
 	if err != nil {
 		return nil, false, err
@@ -162,8 +162,8 @@ func (c *Child) live(ctx context.Context, life Life, signals <-chan os.Signal) (
 			p.out.close()
 		}
 	}()
-	c.set(func() { c.up, c.lives = true, life })
-	defer c.set(func() { c.up, c.lives = false, Life{} })
+	c.set(func() { c.up, c.current = true, life })
+	defer c.set(func() { c.up, c.current = false, Life{} })
 	c.config.Group(p.pid)
 	defer c.config.Group(0)
 	p.release()
@@ -176,7 +176,7 @@ func (c *Child) live(ctx context.Context, life Life, signals <-chan os.Signal) (
 		}
 		select {
 		case <-p.ended:
-			p.clear(c.config.Grace)
+			p.awaitExit(c.config.Grace)
 			c.config.Logger.Warn("application has ended by itself: this node ends as well", "status", p.status)
 			return &Ended{Status: p.status}, false, nil
 		case s := <-signals:
@@ -197,7 +197,7 @@ func (c *Child) live(ctx context.Context, life Life, signals <-chan os.Signal) (
 	default:
 	}
 	p.signal(stop)
-	p.clear(c.config.Grace)
+	p.awaitExit(c.config.Grace)
 	end = &Ended{Status: p.status}
 	if p.status == 128+int(stop) {
 		end.Status = 0 // dying of the stop signal counts as success
@@ -218,7 +218,7 @@ type process struct {
 // gateScript runs the command after reading a line from descriptor 3, and exits without running it if this
 // process dies first. The command therefore never runs before Config.Group has received its process group
 // ID.
-const script = `read -r _ <&3 && exec 3<&- && exec /bin/sh -c "$1"`
+const gateScript = `read -r _ <&3 && exec 3<&- && exec /bin/sh -c "$1"`
 
 // start starts the first process, which blocks until release is called. A goroutine locked to its thread
 // starts the process and waits for it: Pdeathsig fires when the starting thread exits, and the lock keeps
@@ -232,7 +232,7 @@ func start(command string, log *slog.Logger) (*process, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("start application: %w", err), hold.Close(), gate.Close())
 	}
-	cmd := exec.Command("/bin/sh", "-c", script, "sh", command)
+	cmd := exec.Command("/bin/sh", "-c", gateScript, "sh", command)
 	cmd.ExtraFiles = []*os.File{hold}
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, out.stdout, out.stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
@@ -253,7 +253,7 @@ func start(command string, log *slog.Logger) (*process, error) {
 		_ = cmd.Wait() // the exit status is in ProcessState
 		p.status = statusOf(cmd.ProcessState)
 	}()
-	if err := errors.Join(<-started, hold.Close(), out.given()); err != nil {
+	if err := errors.Join(<-started, hold.Close(), out.closeWriteEnds()); err != nil {
 		return nil, errors.Join(fmt.Errorf("start application: %w", err), gate.Close())
 	}
 	return p, nil
@@ -286,7 +286,7 @@ func (p *process) signal(s syscall.Signal) {
 func (p *process) alive() bool {
 	select {
 	case <-p.ended:
-		return syscall.Kill(-p.pid, 0) == nil && populated(p.pid)
+		return syscall.Kill(-p.pid, 0) == nil && groupHasLiveProcess(p.pid)
 	default:
 		return true
 	}
@@ -294,7 +294,7 @@ func (p *process) alive() bool {
 
 // groupHasLiveProcess reports whether a process group contains a process that is not a zombie. In a
 // container without an init process, zombies are never reaped.
-func populated(group int) bool {
+func groupHasLiveProcess(group int) bool {
 	paths, err := filepath.Glob("/proc/[0-9]*/stat")
 	if err != nil {
 		return true
@@ -314,15 +314,15 @@ func populated(group int) bool {
 }
 
 // killTimeout limits the wait for the group to disappear after SIGKILL.
-const reap = time.Second
+const killTimeout = time.Second
 
 // awaitExit waits for the whole group to exit. It sends SIGTERM to the remaining processes once the first
 // has exited, and SIGKILL after grace.
-func (p *process) clear(grace time.Duration) {
+func (p *process) awaitExit(grace time.Duration) {
 	kill := time.NewTimer(grace)
 	defer kill.Stop()
-	look := time.NewTicker(10 * time.Millisecond)
-	defer look.Stop()
+	poll := time.NewTicker(10 * time.Millisecond)
+	defer poll.Stop()
 	ended := p.ended
 	var giveUp <-chan time.Time
 	for p.alive() {
@@ -330,10 +330,10 @@ func (p *process) clear(grace time.Duration) {
 		case <-ended:
 			ended = nil
 			p.signal(syscall.SIGTERM)
-		case <-look.C:
+		case <-poll.C:
 		case <-kill.C:
 			p.signal(syscall.SIGKILL)
-			giveUp = time.After(reap)
+			giveUp = time.After(killTimeout)
 		case <-giveUp:
 			<-p.ended
 			return

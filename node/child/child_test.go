@@ -15,7 +15,7 @@ import (
 )
 
 // fixture runs a command and gives access to what the command writes to the file $notes.
-type bench struct {
+type fixture struct {
 	t     *testing.T
 	path  string
 	c     *Child
@@ -24,9 +24,9 @@ type bench struct {
 	ended chan error
 }
 
-func newBench(t *testing.T, grace time.Duration, command string) *bench {
+func newFixture(t *testing.T, grace time.Duration, command string) *fixture {
 	t.Helper()
-	b := &bench{t: t, path: filepath.Join(t.TempDir(), "notes"), ended: make(chan error, 1)}
+	b := &fixture{t: t, path: filepath.Join(t.TempDir(), "notes"), ended: make(chan error, 1)}
 	b.c = New(Config{Command: "notes=" + b.path + "\n" + command, Grace: grace, Group: func(pgid int) { b.group.Store(int64(pgid)) }})
 	ctx, stop := context.WithCancel(t.Context())
 	b.stop = stop
@@ -35,7 +35,7 @@ func newBench(t *testing.T, grace time.Duration, command string) *bench {
 	return b
 }
 
-func (b *bench) eventually(what string, ok func() bool) {
+func (b *fixture) eventually(what string, ok func() bool) {
 	b.t.Helper()
 	for end := time.Now().Add(30 * time.Second); !ok(); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(end) {
@@ -44,18 +44,18 @@ func (b *bench) eventually(what string, ok func() bool) {
 	}
 }
 
-func (b *bench) notes() string {
+func (b *fixture) notes() string {
 	text, _ := os.ReadFile(b.path)
 	return string(text)
 }
 
-func (b *bench) says(line string) {
+func (b *fixture) awaitLine(line string) {
 	b.t.Helper()
 	b.eventually("it says "+line, func() bool { return strings.Contains("\n"+b.notes(), "\n"+line+"\n") })
 }
 
 // wait waits for Run to return and returns its error.
-func (b *bench) end() error {
+func (b *fixture) wait() error {
 	b.t.Helper()
 	select {
 	case err := <-b.ended:
@@ -66,7 +66,7 @@ func (b *bench) end() error {
 	return nil
 }
 
-func (b *bench) halt() {
+func (b *fixture) halt() {
 	b.t.Helper()
 	ctx, cancel := context.WithTimeout(b.t.Context(), 30*time.Second)
 	defer cancel()
@@ -78,7 +78,7 @@ func (b *bench) halt() {
 const loop = "echo up >> $notes; while :; do sleep 0.01; done"
 
 func TestRunsWhileWanted(t *testing.T) {
-	b := newBench(t, 0, "trap 'echo down >> $notes; exit 0' TERM; "+loop)
+	b := newFixture(t, 0, "trap 'echo down >> $notes; exit 0' TERM; "+loop)
 	time.Sleep(20 * time.Millisecond) // there is no event to wait for when checking that nothing starts
 	if got := b.notes(); got != "" {
 		t.Errorf("unwanted it runs: %q", got)
@@ -95,7 +95,7 @@ func TestRunsWhileWanted(t *testing.T) {
 		}
 	}
 	b.stop()
-	if err := b.end(); err != nil {
+	if err := b.wait(); err != nil {
 		t.Error(err)
 	}
 }
@@ -103,10 +103,10 @@ func TestRunsWhileWanted(t *testing.T) {
 // Requesting another life restarts the application, even right after a request to stop. Lives returns the
 // zero value in between.
 func TestRestartsForAnotherLife(t *testing.T) {
-	b := newBench(t, 0, "trap 'sleep 0.2; echo down >> $notes; exit 0' TERM; "+loop)
+	b := newFixture(t, 0, "trap 'sleep 0.2; echo down >> $notes; exit 0' TERM; "+loop)
 	first, second := Life{Runs: true}, Life{Runs: true, Epoch: 7}
 	b.c.Want(first)
-	b.says("up")
+	b.awaitLine("up")
 	if got := b.c.Lives(); got != first {
 		t.Errorf("it lives %+v, want %+v", got, first)
 	}
@@ -124,17 +124,17 @@ func TestRestartsForAnotherLife(t *testing.T) {
 		t.Errorf("wanted as it is it lives %+v", got)
 	}
 	b.stop()
-	if err := b.end(); err != nil {
+	if err := b.wait(); err != nil {
 		t.Error(err)
 	}
 }
 
 func TestEndsByItself(t *testing.T) {
 	for command, want := range map[string]int{"exit 0": 0, "exit 3": 3, "kill -KILL $$": 137} {
-		b := newBench(t, 0, command)
+		b := newFixture(t, 0, command)
 		b.c.Want(Life{Runs: true})
 		var ended *Ended
-		if err := b.end(); !errors.As(err, &ended) || ended.Status != want {
+		if err := b.wait(); !errors.As(err, &ended) || ended.Status != want {
 			t.Errorf("%s: %v, want status %d", command, err, want)
 		}
 	}
@@ -142,11 +142,11 @@ func TestEndsByItself(t *testing.T) {
 
 func TestEndsWhenAsked(t *testing.T) {
 	for trap, want := range map[string]int{"trap 'exit 0' TERM;": 0, "trap 'exit 4' TERM;": 4, "": 0} {
-		b := newBench(t, 0, trap+loop)
+		b := newFixture(t, 0, trap+loop)
 		b.c.Want(Life{Runs: true})
-		b.says("up")
+		b.awaitLine("up")
 		b.stop()
-		err := b.end()
+		err := b.wait()
 		var ended *Ended
 		if errors.As(err, &ended); (want == 0) != (err == nil) || want != 0 && ended.Status != want {
 			t.Errorf("%q: %v, want status %d", trap, err, want)
@@ -156,27 +156,27 @@ func TestEndsWhenAsked(t *testing.T) {
 
 // An application that ignores SIGTERM is killed after the grace period, together with its child processes.
 func TestIsKilledAfterGrace(t *testing.T) {
-	b := newBench(t, 50*time.Millisecond, "trap '' TERM; sleep 1000 & echo $! >> $notes; "+loop)
+	b := newFixture(t, 50*time.Millisecond, "trap '' TERM; sleep 1000 & echo $! >> $notes; "+loop)
 	b.c.Want(Life{Runs: true})
-	b.says("up")
+	b.awaitLine("up")
 	group := int(b.group.Load())
 	b.halt()
-	if populated(group) {
+	if groupHasLiveProcess(group) {
 		t.Error("something of the group is there still")
 	}
 	b.stop()
 	var ended *Ended
-	if err := b.end(); !errors.As(err, &ended) || ended.Status != 137 {
+	if err := b.wait(); !errors.As(err, &ended) || ended.Status != 137 {
 		t.Errorf("%v, want status 137", err)
 	}
 }
 
 // Processes that outlive the first process are terminated before Run returns.
 func TestLeavesNothingBehind(t *testing.T) {
-	b := newBench(t, 0, "sh -c 'trap \"sleep 0.1; echo late >> $1; exit 0\" TERM; echo up >> $1; while :; do sleep 0.01; done' sh $notes & while ! test -s $notes; do sleep 0.01; done; exit 5")
+	b := newFixture(t, 0, "sh -c 'trap \"sleep 0.1; echo late >> $1; exit 0\" TERM; echo up >> $1; while :; do sleep 0.01; done' sh $notes & while ! test -s $notes; do sleep 0.01; done; exit 5")
 	b.c.Want(Life{Runs: true})
 	var ended *Ended
-	if err := b.end(); !errors.As(err, &ended) || ended.Status != 5 {
+	if err := b.wait(); !errors.As(err, &ended) || ended.Status != 5 {
 		t.Errorf("%v, want status 5", err)
 	}
 	if got := b.notes(); got != "up\nlate\n" {
@@ -185,16 +185,16 @@ func TestLeavesNothingBehind(t *testing.T) {
 }
 
 func TestSignalsArePassedOn(t *testing.T) {
-	b := newBench(t, 0, "trap 'echo usr1 >> $notes' USR1; trap 'echo hup >> $notes' HUP; "+loop)
+	b := newFixture(t, 0, "trap 'echo usr1 >> $notes' USR1; trap 'echo hup >> $notes' HUP; "+loop)
 	b.c.Want(Life{Runs: true})
-	b.says("up")
+	b.awaitLine("up")
 	for _, s := range []syscall.Signal{syscall.SIGUSR1, syscall.SIGHUP} {
 		if err := syscall.Kill(os.Getpid(), s); err != nil {
 			t.Fatal(err)
 		}
 	}
-	b.says("usr1")
-	b.says("hup")
+	b.awaitLine("usr1")
+	b.awaitLine("hup")
 }
 
 // The command does not run if this process dies before release, when the guard may not know the process

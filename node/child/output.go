@@ -13,7 +13,7 @@ import (
 
 // flushTimeout limits the wait for the application's remaining output, because a process that left the
 // group may hold the pipe open.
-const lastWords = time.Second
+const flushTimeout = time.Second
 
 // outputs holds the stdout and stderr of one run of the application. The reader of a pipe or socket may
 // hang or exit, which would block or kill the application and stop the node with it. Such output is
@@ -26,8 +26,8 @@ type outputs struct {
 
 // outputCopy is a pipe whose content is copied to one output of this process.
 type outputCopy struct {
-	from *os.File      // the write end, passed to the application
-	done chan struct{} // closed when copying has finished
+	writeEnd *os.File      // the write end, passed to the application
+	done     chan struct{} // closed when copying has finished
 }
 
 // openOutputs returns the files through which the application writes to stdout and stderr.
@@ -46,7 +46,7 @@ func openOutputs(stdout, stderr *os.File, log *slog.Logger) (outputs, error) {
 		o.stderr = o.stdout
 	default:
 		if err := o.open(&o.stderr, log); err != nil {
-			return o, errors.Join(err, o.given())
+			return o, errors.Join(err, o.closeWriteEnds())
 		}
 	}
 	return o, nil
@@ -71,22 +71,22 @@ func (o *outputs) open(at **os.File, log *slog.Logger) error {
 		_, _ = io.Copy(out, r) // returns when the last writer has closed the pipe
 		_ = out.Close()        // never fails
 	}()
-	*at, o.copies = w, append(o.copies, outputCopy{from: w, done: done})
+	*at, o.copies = w, append(o.copies, outputCopy{writeEnd: w, done: done})
 	return nil
 }
 
 // closeWriteEnds closes this process's write ends of the pipes. Call it once the application has started or
 // failed to start.
-func (o *outputs) given() (err error) {
+func (o *outputs) closeWriteEnds() (err error) {
 	for _, c := range o.copies {
-		err = errors.Join(err, c.from.Close())
+		err = errors.Join(err, c.writeEnd.Close())
 	}
 	return err
 }
 
 // close waits up to flushTimeout for the application's remaining output to be copied.
 func (o *outputs) close() {
-	late := time.After(lastWords)
+	late := time.After(flushTimeout)
 	for _, c := range o.copies {
 		select {
 		case <-c.done:

@@ -13,14 +13,14 @@ import (
 )
 
 // runScript runs a shell script with the given outputs, and fails the test if the script fails or hangs.
-func speaks(t *testing.T, o outputs, script string) {
+func runScript(t *testing.T, o outputs, script string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "/bin/sh", "-c", script)
 	cmd.Stdout, cmd.Stderr = o.stdout, o.stderr
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	if err := o.given(); err != nil {
+	if err := o.closeWriteEnds(); err != nil {
 		t.Fatal(err)
 	}
 	ended := make(chan error, 1)
@@ -52,14 +52,14 @@ func TestOutputWithoutReader(t *testing.T) {
 	if o.stdout != o.stderr {
 		t.Error("what goes to one pipe comes by two")
 	}
-	speaks(t, o, "head -c 10000000 /dev/zero | tr '\\0' '\\n'")
+	runScript(t, o, "head -c 10000000 /dev/zero | tr '\\0' '\\n'")
 	if err := r.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if o, err = openOutputs(w, w, logger); err != nil {
 		t.Fatal(err)
 	}
-	speaks(t, o, "echo one; echo two >&2")
+	runScript(t, o, "echo one; echo two >&2")
 }
 
 // Output to a pipe that is being read arrives in full, and a regular file is passed to the application
@@ -87,7 +87,7 @@ func TestOutputIsRead(t *testing.T) {
 		all, _ := io.ReadAll(bufio.NewReader(r))
 		text <- string(all)
 	}()
-	speaks(t, o, "seq 100000; echo error >&2")
+	runScript(t, o, "seq 100000; echo error >&2")
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}

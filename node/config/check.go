@@ -29,9 +29,9 @@ type Prepared struct {
 // in one error. It modifies nothing.
 func (c Config) Prepare() (p Prepared, err error) {
 	errs := make([]error, 5, 9)
-	p.Doubled, errs[4] = c.distinct()
+	p.Doubled, errs[4] = c.checkDistinct()
 	p.Group, errs[0] = groupID(c.FileGroup)
-	p.Seals, errs[1] = c.loadSeals()
+	p.Seals, errs[1] = c.loadArchiveKeys()
 	p.Timing, errs[2] = cluster.ParseTiming(c.Timing)
 	if c.Token != "" {
 		p.Token, errs[3] = secure.ParseToken(c.Token)
@@ -68,7 +68,7 @@ func (c Config) Check() error {
 		return err
 	}
 	if c.DataDir != "" { // Validate reports an empty DataDir
-		if err := makeable(c.DataDir); err != nil {
+		if err := checkDirCreatable(c.DataDir); err != nil {
 			return fmt.Errorf("data dir %w", err)
 		}
 	}
@@ -79,7 +79,7 @@ func (c Config) Check() error {
 		return err
 	}
 	_, err = c.Prepare()
-	if err := errors.Join(append(c.lacking(), err)...); err != nil {
+	if err := errors.Join(append(c.checkHost(), err)...); err != nil {
 		return err
 	}
 	cluster, err := identity.ClusterOf(c.DataDir)

@@ -258,7 +258,7 @@ func (c Config) Validate() error {
 	errs = append(errs, c.validateProxies()...)
 	errs = append(errs, c.validateHTTP()...)
 	errs = append(errs, c.validateNATS()...)
-	errs = append(errs, c.validateSeals()...)
+	errs = append(errs, c.validateEncryption()...)
 	if c.LogBytes < 1<<20 {
 		errs = append(errs, fmt.Errorf("log bytes %d: want at least 1048576", c.LogBytes))
 	}

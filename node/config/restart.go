@@ -28,7 +28,7 @@ func Fixed(have, next Config) (names []string) {
 }
 
 // flagNames maps a field to its flags where flagOf cannot derive them from the field's name.
-var flags = map[string]string{
+var flagNames = map[string]string{
 	"Hooks":             "on-promote, on-demote, on-primary-change, hook-timeout or hook-failure",
 	"Proxies":           "proxy",
 	"ProxyRules":        "proxy-always-primary, proxy-passthrough, proxy-wait, proxy-hold or proxy-sync",
@@ -42,7 +42,7 @@ var flags = map[string]string{
 
 // flagOf returns the flag name for a Config field, for example "db-dir" for DBDir.
 func flagOf(field string) string {
-	if names, ok := flags[field]; ok {
+	if names, ok := flagNames[field]; ok {
 		return names
 	}
 	var flag strings.Builder

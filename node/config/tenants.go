@@ -48,7 +48,7 @@ func DatabaseFile(name string) bool {
 
 // watchedName returns the database name that file gets from the watched directory, or "" if it would not be
 // found there.
-func (c Config) foundAs(file string) string {
+func (c Config) watchedName(file string) string {
 	if c.DBDir == "" || !DatabaseFile(filepath.Base(file)) {
 		return ""
 	}

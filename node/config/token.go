@@ -20,7 +20,7 @@ func NewToken() string { return secure.NewToken().Reveal() }
 // reports whether it created the file. An existing file is never modified; it is an error if that file does
 // not contain a valid token.
 func EnsureToken(path string) (made bool, err error) {
-	return ensure(path, NewToken(), func() error {
+	return ensureTokenFile(path, NewToken(), func() error {
 		_, err := secure.LoadToken(path)
 		return err
 	})
@@ -36,7 +36,7 @@ func NewHTTPToken() string {
 
 // EnsureHTTPToken is like [EnsureToken] for an HTTP API token.
 func EnsureHTTPToken(path string) (made bool, err error) {
-	return ensure(path, NewHTTPToken(), func() error {
+	return ensureTokenFile(path, NewHTTPToken(), func() error {
 		_, err := api.ReadTokens(path)
 		return err
 	})
@@ -62,7 +62,7 @@ func AddSQLToken(path string, opens []string) (token string, err error) {
 
 // ensureTokenFile writes token to a new file that only its owner can read. If the file exists, it calls
 // check instead.
-func ensure(path, token string, check func() error) (made bool, err error) {
+func ensureTokenFile(path, token string, check func() error) (made bool, err error) {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, fs.ErrExist) {
 		return false, check()

@@ -37,7 +37,7 @@ func TestOneFileTwice(t *testing.T) {
 		if tt.watched != "" {
 			cfg.DBDir = in(tt.watched)
 		}
-		if _, err := cfg.distinct(); (err == nil) != (tt.err == "") || err != nil && !strings.Contains(err.Error(), tt.err) {
+		if _, err := cfg.checkDistinct(); (err == nil) != (tt.err == "") || err != nil && !strings.Contains(err.Error(), tt.err) {
 			t.Errorf("%s and %s: %v, want %q", tt.one, tt.other, err, tt.err)
 		}
 	}
@@ -48,11 +48,11 @@ func TestOneFileTwiceAsBefore(t *testing.T) {
 	dir := t.TempDir()
 	cfg := Config{DataDir: dir, DBDir: dir, Databases: []Database{{"main", filepath.Join(dir, "app.db")}}}
 	dbtest.Must(t, os.MkdirAll(cfg.StateDir("main"), 0o700))
-	if doubled, err := cfg.distinct(); err == nil || len(doubled) > 0 {
+	if doubled, err := cfg.checkDistinct(); err == nil || len(doubled) > 0 {
 		t.Errorf("a new one: %q, %v", doubled, err)
 	}
 	dbtest.Must(t, os.MkdirAll(cfg.StateDir("app"), 0o700))
-	if doubled, err := cfg.distinct(); err != nil || len(doubled) != 1 {
+	if doubled, err := cfg.checkDistinct(); err != nil || len(doubled) != 1 {
 		t.Errorf("both are known: %q, %v", doubled, err)
 	}
 }

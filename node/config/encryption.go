@@ -8,7 +8,7 @@ import (
 )
 
 // validateEncryption checks the archive encryption settings without reading any file.
-func (c Config) validateSeals() (errs []error) {
+func (c Config) validateEncryption() (errs []error) {
 	switch {
 	case len(c.ArchiveRecipients) == 0 && len(c.ArchiveIdentities) == 0:
 		return nil
@@ -31,7 +31,7 @@ func (c Config) validateSeals() (errs []error) {
 
 // loadArchiveKeys loads the archive's encryption keys and verifies that this node can decrypt what it
 // encrypts. It returns nil if the archive is not encrypted.
-func (c Config) loadSeals() (*sealed.Keys, error) {
+func (c Config) loadArchiveKeys() (*sealed.Keys, error) {
 	if len(c.ArchiveRecipients) == 0 {
 		return nil, nil
 	}

@@ -13,19 +13,19 @@ import (
 )
 
 // listenAddress is an address that a node listens on, and the flag that sets it.
-type listening struct{ flag, address string }
+type listenAddress struct{ flag, address string }
 
-func (c Config) listening() []listening {
-	all := []listening{{"--listen", c.Listen}, {"--http", c.HTTP}}
+func (c Config) listenAddresses() []listenAddress {
+	all := []listenAddress{{"--listen", c.Listen}, {"--http", c.HTTP}}
 	for _, route := range c.Proxies {
-		all = append(all, listening{"--proxy", route.Listen})
+		all = append(all, listenAddress{"--proxy", route.Listen})
 	}
 	return all
 }
 
 // validatePorts rejects listen addresses that conflict with each other.
 func (c Config) validatePorts() (errs []error) {
-	all := c.listening()
+	all := c.listenAddresses()
 	for i, one := range all {
 		for _, other := range all[:i] {
 			if overlap(one.address, other.address) {
@@ -45,14 +45,14 @@ func overlap(a, b string) bool {
 	if errA != nil || errB != nil || portA != portB || portA == "0" {
 		return false
 	}
-	every := func(host string) bool { ip := net.ParseIP(host); return host == "" || ip != nil && ip.IsUnspecified() }
-	return hostA == hostB || every(hostA) || every(hostB)
+	isWildcard := func(host string) bool { ip := net.ParseIP(host); return host == "" || ip != nil && ip.IsUnspecified() }
+	return hostA == hostB || isWildcard(hostA) || isWildcard(hostB)
 }
 
 // checkHost returns an error for each listen address, database path and archive destination that is
 // unusable on this host. A port that is in use is not an error, because the node may be running.
-func (c Config) lacking() (errs []error) {
-	for _, l := range c.listening() {
+func (c Config) checkHost() (errs []error) {
+	for _, l := range c.listenAddresses() {
 		listener, err := net.Listen("tcp", l.address)
 		switch {
 		case err == nil:
@@ -73,7 +73,7 @@ func (c Config) lacking() (errs []error) {
 		}
 	}
 	for _, text := range c.Archives() {
-		if err := reachable(text); err != nil {
+		if err := checkArchiveFiles(text); err != nil {
 			errs = append(errs, fmt.Errorf("archive %s: %w", text, err))
 		}
 	}
@@ -92,13 +92,13 @@ func Denied(err error) error {
 
 // checkArchiveFiles checks the local directory or key files that an archive URL refers to. It does not
 // contact a remote archive.
-func reachable(url string) error {
+func checkArchiveFiles(url string) error {
 	l, err := open.Parse(url)
 	if err != nil {
 		return err
 	}
 	if l.Scheme == "file" {
-		return makeable(l.Path)
+		return checkDirCreatable(l.Path)
 	}
 	for _, file := range []string{l.Key, l.KnownHosts} {
 		if !filepath.IsAbs(file) { // not set, or in the home directory of the node's user
@@ -113,7 +113,7 @@ func reachable(url string) error {
 
 // checkDirCreatable returns an error if no user could create or write to dir. It creates nothing. It
 // ignores permission errors, because the node may run as a different user.
-func makeable(dir string) error {
+func checkDirCreatable(dir string) error {
 	for at := dir; ; at = filepath.Dir(at) {
 		st, err := os.Stat(at)
 		if (errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENOTDIR)) && at != filepath.Dir(at) {
@@ -171,10 +171,10 @@ func realPath(path string, left int) string {
 // checkDistinct rejects two databases that are the same file, either through links or because the watched
 // directory also contains the file under another name. [Config.Validate] handles identical paths. If the
 // data directory already has state for both databases, they are tolerated and described in doubled.
-func (c Config) distinct() (doubled []string, err error) {
+func (c Config) checkDistinct() (doubled []string, err error) {
 	var errs []error
 	refuse := func(one, other, why string) {
-		if c.replicated(one) && c.replicated(other) {
+		if c.hasState(one) && c.hasState(other) {
 			doubled = append(doubled, why)
 		} else {
 			errs = append(errs, errors.New(why))
@@ -188,7 +188,7 @@ func (c Config) distinct() (doubled []string, err error) {
 				db.Path))
 		}
 		known[id] = db
-		if found := c.foundAs(db.Path); found != "" && found != db.Name {
+		if found := c.watchedName(db.Path); found != "" && found != db.Name {
 			refuse(found, db.Name,
 				fmt.Sprintf("database %s is in --db-dir %s, by which it is called %q, not %q: leave its --db out", db.Path, c.DBDir,
 					found, db.Name))
@@ -205,7 +205,7 @@ func (c Config) CheckFolders() error {
 	var errs []error
 	for _, db := range c.Databases {
 		dir := filepath.Dir(db.Path)
-		if st, err := os.Stat(dir); len(c.Peers) > 0 || c.replicated(db.Name) || err == nil && st.IsDir() ||
+		if st, err := os.Stat(dir); len(c.Peers) > 0 || c.hasState(db.Name) || err == nil && st.IsDir() ||
 			errors.Is(err, fs.ErrPermission) {
 			continue
 		}
@@ -216,7 +216,7 @@ func (c Config) CheckFolders() error {
 }
 
 // hasState reports whether the data directory has state for a database.
-func (c Config) replicated(name string) bool {
+func (c Config) hasState(name string) bool {
 	if c.DataDir == "" {
 		return false
 	}
