@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// At returns the address of one node: "ID@host:port". With an empty ID any node
-// of the cluster may answer.
+// At returns the address of a specific node, "ID@host:port". If nodeID is empty it returns hostport, at
+// which any node of the cluster may respond.
 func At(nodeID, hostport string) string {
 	if nodeID == "" {
 		return hostport

@@ -10,18 +10,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Conn is a connection whose handshake is done: the peer is a node of the
-// cluster. It is closed with its [Mux].
+// Conn is an authenticated connection to another node of the cluster. Closing its [Mux] closes it too.
 type Conn struct {
 	*tls.Conn
 	peer     string
 	protocol string
 	keyID    string
-	dialled  bool // by this node
+	dialled  bool // this node initiated the connection
 	tcp      *net.TCPConn
-	forget   func(*Conn) // takes it off the mux's list
+	forget   func(*Conn) // removes the connection from Mux.conns
 	once     sync.Once
-	closeErr error // set within once
+	closeErr error // set inside once
 }
 
 var _ net.Conn = (*Conn)(nil)
@@ -32,10 +31,10 @@ func (c *Conn) Peer() string { return c.peer }
 // Protocol returns the ALPN that both ends agreed on.
 func (c *Conn) Protocol() string { return c.protocol }
 
-// KeyID returns the public name of the token that both ends have proved.
+// KeyID returns the public identifier of the token that both ends authenticated with.
 func (c *Conn) KeyID() string { return c.keyID }
 
-// Write sends all of b, or returns an error, after which the connection is of no use.
+// Write sends all of b or returns an error, after which the connection is unusable.
 func (c *Conn) Write(b []byte) (int, error) {
 	if len(b) <= tlsRecord {
 		return c.Conn.Write(b)
@@ -43,23 +42,20 @@ func (c *Conn) Write(b []byte) (int, error) {
 	return c.NetConn().(*wire).gather(func() (int, error) { return c.Conn.Write(b) })
 }
 
-// Close ends the connection; reads and writes that wait return. Closing again
-// returns the same error.
+// Close closes the connection and unblocks pending reads and writes. Further calls return the same result.
 func (c *Conn) Close() error {
 	c.once.Do(func() {
 		c.forget(c)
-		// TLS's own Close waits up to five seconds to say goodbye to a peer that
-		// does not read; nobody here needs the goodbye, since every protocol
-		// has framing of its own.
+		// Close the TCP connection directly. tls.Conn.Close waits up to five seconds to send close_notify to a peer
+		// that is not reading, and the alert is unnecessary because every protocol has its own framing.
 		c.closeErr = c.tcp.Close()
 	})
 	return c.closeErr
 }
 
-// SetPeerTimeout makes the kernel end the connection once data that was written
-// has not been acknowledged for so long: the peer's host, or the way to it, is
-// gone. It also counts the time in which a peer leaves its buffer full, so it is
-// not for streams that rely on backpressure.
+// SetPeerTimeout makes the kernel drop the connection when written data stays unacknowledged for d
+// (TCP_USER_TIMEOUT), which means that the peer's host or the route to it is down. The timeout also runs
+// while the peer's receive buffer is full, so it is unsuitable for streams that rely on backpressure.
 func (c *Conn) SetPeerTimeout(d time.Duration) error {
 	raw, err := c.tcp.SyscallConn()
 	if err != nil {

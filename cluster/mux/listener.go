@@ -5,8 +5,8 @@ import (
 	"sync"
 )
 
-// Listener is the accepted connections of one protocol, for code that wants to
-// accept them itself.
+// Listener is a [net.Listener] for the incoming connections of one protocol, for code that runs its own
+// accept loop.
 type Listener struct {
 	mux   *Mux
 	alpn  string
@@ -17,8 +17,8 @@ type Listener struct {
 
 var _ net.Listener = (*Listener)(nil)
 
-// Listener makes a listener the handler of a protocol. Until its connections
-// are accepted they wait.
+// Listener registers and returns a listener as the handler for a protocol. Incoming connections wait until
+// they are accepted.
 func (m *Mux) Listener(alpn string) *Listener {
 	l := &Listener{mux: m, alpn: alpn, conns: make(chan *Conn), done: make(chan struct{})}
 	m.Handle(alpn, l.offer)
@@ -35,8 +35,8 @@ func (l *Listener) offer(conn *Conn) {
 	}
 }
 
-// Accept returns the next connection, a *[Conn], or an error that wraps
-// [net.ErrClosed] after Close, also that of the mux.
+// Accept returns the next connection, which is a *[Conn]. After the listener or its mux is closed, it
+// returns an error that wraps [net.ErrClosed].
 func (l *Listener) Accept() (net.Conn, error) {
 	select {
 	case conn := <-l.conns:
@@ -47,7 +47,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 	return nil, ErrClosed
 }
 
-// Close ends Accept and takes the handler away. Accepted connections stay open.
+// Close unblocks Accept and unregisters the handler. Accepted connections stay open.
 func (l *Listener) Close() error {
 	l.once.Do(func() {
 		l.mux.Handle(l.alpn, nil)

@@ -19,35 +19,33 @@ import (
 )
 
 var (
-	// ErrWrongNode is wrapped when another node than the one meant answers at an
-	// address.
+	// ErrWrongNode is wrapped when the node at an address is not the expected one.
 	ErrWrongNode = errors.New("another node answers at this address")
-	// ErrProtocol is wrapped when the node at an address does not speak the
-	// protocol that was asked for.
+	// ErrProtocol is wrapped when the node at an address does not support the requested protocol.
 	ErrProtocol = errors.New("no protocol in common")
 	// ErrClosed is wrapped by calls after [Mux.Close].
 	ErrClosed = fmt.Errorf("the node's port is closed: %w", net.ErrClosed)
 )
 
-// Config says where and how nodes are talked to.
+// Config configures a [Mux].
 type Config struct {
-	// Listen is the address to listen on, TCP and UDP; port 0 means a free one.
-	// Default "0.0.0.0:7400".
+	// Listen is the TCP and UDP address to listen on. Port 0 selects a free port. The default is
+	// "0.0.0.0:7400".
 	Listen string
-	// Keyring has the tokens to go by, at each moment. Default: that of Credentials.
+	// Keyring holds the current tokens, which may change at run time. The default is a keyring that contains
+	// only Credentials.
 	Keyring *secure.Keyring
-	// Credentials prove the token, where it never changes. No default.
+	// Credentials authenticates a node whose token never changes. It is required if Keyring is nil.
 	Credentials *secure.Credentials
-	// HandshakeTimeout bounds the time from accepting or dialling a connection
-	// to the end of its handshake. Default 5 s.
+	// HandshakeTimeout limits the time from accepting or dialing a connection to the end of its handshake. The
+	// default is 5 s.
 	HandshakeTimeout time.Duration
-	// MaxHandshakes bounds how many accepted connections may be without a
-	// finished handshake. Default 256.
+	// MaxHandshakes limits the number of accepted connections with an unfinished handshake. The default is 256.
 	MaxHandshakes int
-	// Places is the path of a file that keeps where the others were found, for a start without a
-	// name server. Default none.
+	// Places is the path of a file that caches the last known addresses of other nodes, so that a node can find
+	// them after a restart without DNS. If it is empty, the cache is not persisted.
 	Places string
-	// Logger gets what happens. Default none.
+	// Logger receives log messages. By default they are discarded.
 	Logger *slog.Logger
 }
 
@@ -62,11 +60,11 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Handler talks to a peer. It owns the connection and closes it, or gives it to
-// someone who does. [Mux.Close] closes it as well, and waits for the handler.
+// Handler serves one incoming connection. It owns the connection and must close it or pass ownership on.
+// [Mux.Close] also closes the connection, and waits for the handler to return.
 type Handler func(conn *Conn)
 
-// Mux is a node's port. Its methods are safe for concurrent use.
+// Mux accepts and dials a node's connections to other nodes. It is safe for concurrent use.
 type Mux struct {
 	config  Config
 	tcp     net.Listener
@@ -80,12 +78,12 @@ type Mux struct {
 
 	mu       sync.Mutex
 	handlers map[string]Handler // by ALPN; guarded by mu
-	conns    map[*Conn]struct{} // accepted and dialled, open; guarded by mu
+	conns    map[*Conn]struct{} // all open connections, accepted or dialed; guarded by mu
 	closed   bool               // guarded by mu
 }
 
-// Listen binds the port, TCP and UDP, and accepts connections until Close. What
-// has no handler yet is refused.
+// Listen binds the TCP and UDP port and accepts connections until Close. Connections for a protocol without
+// a handler are rejected.
 func Listen(ctx context.Context, config Config) (*Mux, error) {
 	config = config.withDefaults()
 	if config.Keyring == nil {
@@ -108,22 +106,21 @@ func Listen(ctx context.Context, config Config) (*Mux, error) {
 	return m, nil
 }
 
-// Addr returns the TCP address that is listened on.
+// Addr returns the TCP address that the mux listens on.
 func (m *Mux) Addr() *net.TCPAddr { return m.tcp.Addr().(*net.TCPAddr) }
 
 // NodeID returns this node's ID.
 func (m *Mux) NodeID() string { return m.config.Keyring.NodeID() }
 
-// KeyID returns the public name of the token that this node uses now.
+// KeyID returns the public identifier of the token that this node currently uses.
 func (m *Mux) KeyID() string { return m.config.Keyring.KeyID() }
 
-// PacketConn returns the UDP socket of the same port number. Nothing here
-// protects it: whoever uses it encrypts. It is closed by Close.
+// PacketConn returns the UDP socket with the same port number. The mux neither authenticates nor encrypts
+// its packets; the caller must. Close closes the socket.
 func (m *Mux) PacketConn() net.PacketConn { return m.udp }
 
-// Handle sets the handler for a protocol from now on. Each connection gets a
-// goroutine of its own. A nil handler takes it away; connections that are open
-// stay.
+// Handle registers h for new connections of a protocol. Each connection is handled in its own goroutine. A
+// nil h unregisters the protocol, but leaves existing connections open.
 func (m *Mux) Handle(alpn string, h Handler) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -146,24 +143,24 @@ func (m *Mux) Close() error {
 	err := errors.Join(m.tcp.Close(), m.udp.Close())
 	m.pending.closeAll()
 	for _, c := range conns {
-		_ = c.Close() // it is given up; what was said on it is its protocol's matter
+		_ = c.Close() // each protocol deals with its own lost data
 	}
 	m.wg.Wait()
 	if errors.Is(err, net.ErrClosed) {
-		err = nil // closed before
+		err = nil // already closed
 	}
 	return err
 }
 
-// protocols returns what is spoken here right now.
+// protocols returns the protocols that currently have a handler.
 func (m *Mux) protocols() []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return slices.Collect(maps.Keys(m.handlers))
 }
 
-// acceptLoop accepts until the listener is closed. Other errors (no more file
-// descriptors, say) pass: it tries again after a moment.
+// acceptLoop accepts connections until the listener is closed. It treats other errors, such as running out
+// of file descriptors, as temporary and retries with backoff.
 func (m *Mux) acceptLoop() {
 	var delay time.Duration
 	for {
@@ -186,36 +183,38 @@ func (m *Mux) acceptLoop() {
 	}
 }
 
-// welcome does the handshake of an accepted connection and runs its handler.
+// serveConn performs the handshake of an accepted connection and runs its handler.
 func (m *Mux) welcome(tcp *net.TCPConn, done func()) {
 	conn, err := m.handshake(m.ctx, tcp, tls.Server(&wire{Conn: tcp}, m.server), false)
 	done()
 	if err != nil {
-		// Anyone who can reach the port can cause this line: not above debug.
+		// Log at debug level, because anyone who can reach the port can trigger this message.
 		m.config.Logger.Debug("refuse connection", "from", tcp.RemoteAddr().String(), "error", err)
 		return
 	}
 	m.mu.Lock()
 	handler := m.handlers[conn.Protocol()]
 	m.mu.Unlock()
-	if handler == nil { // taken away during the handshake
+	if handler == nil { // unregistered during the handshake
 		_ = conn.Close()
 		return
 	}
 	handler(conn)
 }
 
-// noProtocol tells whether a handshake ended since the other side does not know the
-// protocol. The alert's type is not exported: what it says has to do.
+// isNoProtocolAlert reports whether a handshake failed because the peer does not support the protocol. It
+// compares error text because crypto/tls does not export the type of received alerts.
 func noProtocol(err error) bool {
 	var remote *net.OpError
 	return errors.As(err, &remote) && remote.Op == "remote error" && remote.Err.Error() == tls.AlertError(120).Error()
 }
 
-// Dial connects to a node ("host:port", or "ID@host:port" for that node alone, which
-// may also be where it was last) and returns when the handshake is done. The connection does not depend on ctx
-// afterwards. A node that refuses the token that is used, is tried with the others
-// that are accepted; [secure.ErrKeyID] is wrapped if it refuses them all.
+// Dial connects to a node and returns after the handshake. From then on the connection is independent of
+// ctx. The address is "host:port", or "ID@host:port" to require a specific node; in that case Dial also
+// tries the node's last known addresses.
+//
+// If the peer rejects the current token, Dial tries the other accepted tokens. The error wraps
+// [secure.ErrKeyID] if the peer rejects them all.
 func (m *Mux) Dial(ctx context.Context, address, alpn string) (*Conn, error) {
 	nodeID, hostport, err := SplitAddress(address)
 	if err != nil {
@@ -242,7 +241,7 @@ func (m *Mux) Dial(ctx context.Context, address, alpn string) (*Conn, error) {
 	return conn, nil
 }
 
-// dial is one attempt with one token.
+// dial makes one connection attempt with one token.
 func (m *Mux) dial(ctx context.Context, hostport string, config *tls.Config) (*Conn, error) {
 	dialer := net.Dialer{KeepAliveConfig: keepAlive()}
 	raw, err := dialer.DialContext(ctx, "tcp", hostport)
@@ -253,15 +252,15 @@ func (m *Mux) dial(ctx context.Context, hostport string, config *tls.Config) (*C
 	return m.handshake(ctx, tcp, tls.Client(&wire{Conn: tcp}, config), true)
 }
 
-// handshake makes a Conn of either end of a TCP connection, which it closes on
-// an error.
+// handshake authenticates either end of a TCP connection and returns it as a Conn. It closes the connection
+// on error.
 func (m *Mux) handshake(ctx context.Context, tcp *net.TCPConn, conn *tls.Conn, dialled bool) (*Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, m.config.HandshakeTimeout)
 	defer cancel()
-	// TCP_NODELAY is what Go sets by itself.
+	// Go enables TCP_NODELAY by default.
 	c, err := m.identify(ctx, tcp, conn, dialled)
 	if err != nil {
-		_ = tcp.Close() // the handshake's error is the one that counts
+		_ = tcp.Close() // report the handshake error instead
 		return nil, err
 	}
 	return c, nil
@@ -285,7 +284,7 @@ func (m *Mux) identify(ctx context.Context, tcp *net.TCPConn, conn *tls.Conn, di
 	if m.closed {
 		return nil, ErrClosed
 	}
-	if !m.config.Keyring.Accepts(c.keyID) { // any more, since the handshake began
+	if !m.config.Keyring.Accepts(c.keyID) { // the token may have been retired during the handshake
 		return nil, fmt.Errorf("accept connection: %w", secure.ErrKeyID)
 	}
 	m.conns[c] = struct{}{}
@@ -299,8 +298,8 @@ func (m *Mux) forget(c *Conn) {
 	delete(m.conns, c)
 }
 
-// bind takes a port for TCP and UDP both. If any free one will do, the one that
-// TCP got may be taken for UDP: then another is tried.
+// bind binds the same port for TCP and UDP. With port 0, the port chosen for TCP may already be in use for
+// UDP, in which case bind retries up to ten times.
 func bind(ctx context.Context, address string) (net.Listener, net.PacketConn, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
@@ -322,8 +321,8 @@ func bind(ctx context.Context, address string) (net.Listener, net.PacketConn, er
 	}
 }
 
-// keepAlive finds out within about six seconds that the host at the other end
-// of an idle connection is gone.
+// keepAlive returns TCP keep-alive settings that detect a dead host on an idle connection within about six
+// seconds.
 func keepAlive() net.KeepAliveConfig {
 	return net.KeepAliveConfig{Enable: true, Idle: 3 * time.Second, Interval: time.Second, Count: 3}
 }

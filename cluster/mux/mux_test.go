@@ -42,7 +42,7 @@ func listen(t *testing.T, token secure.Token, id string, change func(*mux.Config
 	return m
 }
 
-// serveEcho answers each connection with the ID of the node at its other end.
+// serveEcho registers a handler that greets each peer with the peer's node ID.
 func serveEcho(m *mux.Mux) {
 	m.Handle(echo, func(conn *mux.Conn) {
 		defer conn.Close()
@@ -83,8 +83,8 @@ func TestPeersKnowEachOther(t *testing.T) {
 	}
 }
 
-// TestStrangers: whoever lacks the token, or speaks no known protocol, gets
-// nothing, and disturbs nothing.
+// TestStrangers checks that a client without the token or without a known protocol receives no data and
+// does not affect other clients.
 func TestStrangers(t *testing.T) {
 	token := secure.NewToken()
 	server, friend := listen(t, token, "server", nil), listen(t, token, "friend", nil)
@@ -141,7 +141,7 @@ func TestStrangers(t *testing.T) {
 		_, _ = io.WriteString(conn, "GET / HTTP/1.1\r\nHost: lsnode\r\n\r\n")
 		_ = conn.SetReadDeadline(time.Now().Add(20 * time.Second))
 		text, _ := io.ReadAll(conn)
-		if len(text) > 16 { // a TLS alert record has 7
+		if len(text) > 16 { // a TLS alert record is 7 bytes long
 			t.Errorf("got %q", text)
 		}
 		if got, want := greet(t, friend, address), "hello friend, says server"; got != want {
@@ -150,7 +150,7 @@ func TestStrangers(t *testing.T) {
 	})
 }
 
-// knock connects with a TLS configuration and returns what the server says.
+// dialAndRead connects with a TLS configuration and returns the data that the server sends.
 func knock(t *testing.T, address string, config *tls.Config) string {
 	t.Helper()
 	conn, err := tls.Dial("tcp", address, config)
@@ -167,8 +167,8 @@ func knock(t *testing.T, address string, config *tls.Config) string {
 	return string(text)
 }
 
-// TestIdleStrangersDoNotBlock: connections that never begin the handshake are
-// dropped in favour of new ones.
+// TestIdleStrangersDoNotBlock checks that connections that never start the handshake are dropped to make
+// room for new ones.
 func TestIdleStrangersDoNotBlock(t *testing.T) {
 	token := secure.NewToken()
 	server := listen(t, token, "server", func(c *mux.Config) { c.MaxHandshakes = 4; c.HandshakeTimeout = time.Hour })
@@ -184,8 +184,8 @@ func TestIdleStrangersDoNotBlock(t *testing.T) {
 	expectClosed(t, oldest)
 }
 
-// TestIdleStrangersAreDropped: also when nobody else comes, and after the time that is set:
-// one that came earlier, where that is longer, is still there.
+// TestIdleStrangersAreDropped checks that an idle connection is dropped after HandshakeTimeout even if no
+// other client connects. An older connection to a server with a longer timeout stays open.
 func TestIdleStrangersAreDropped(t *testing.T) {
 	after := func(d time.Duration) net.Conn {
 		return idle(t, listen(t, secure.NewToken(), "server", func(c *mux.Config) { c.HandshakeTimeout = d }))
@@ -198,7 +198,7 @@ func TestIdleStrangersAreDropped(t *testing.T) {
 	}
 }
 
-// idle connects and says nothing.
+// idle opens a TCP connection and sends nothing.
 func idle(t *testing.T, server *mux.Mux) net.Conn {
 	t.Helper()
 	conn, err := net.Dial("tcp", server.Addr().String())
@@ -259,7 +259,8 @@ func TestListener(t *testing.T) {
 	}
 }
 
-// TestCloseEndsEverything: both directions, and it waits for handlers.
+// TestCloseEndsEverything checks that Close closes open connections, waits for handlers and prevents
+// further dialing.
 func TestCloseEndsEverything(t *testing.T) {
 	token := secure.NewToken()
 	server, client := listen(t, token, "server", nil), listen(t, token, "client", nil)
@@ -312,8 +313,8 @@ func TestAddress(t *testing.T) {
 	}
 }
 
-// TestRandomBytes: whatever comes from those without the token, as plain bytes or
-// as records of TLS however long, ends with their connection, and nothing is kept.
+// TestRandomBytes checks that the server disconnects clients that send garbage, whether as raw bytes or as
+// oversized TLS records, and allocates little memory for it.
 func TestRandomBytes(t *testing.T) {
 	token := secure.NewToken()
 	server, friend := listen(t, token, "server", nil), listen(t, token, "friend", nil)
@@ -337,7 +338,7 @@ func TestRandomBytes(t *testing.T) {
 		if err == nil {
 			t.Errorf("%d: all of it was taken", i)
 		}
-		if answer, _ := io.ReadAll(conn); len(answer) > 16 { // a TLS alert record has 7
+		if answer, _ := io.ReadAll(conn); len(answer) > 16 { // a TLS alert record is 7 bytes long
 			t.Errorf("%d: after %d bytes it was answered with %q", i, sent, answer)
 		}
 		_ = conn.Close()
@@ -351,14 +352,14 @@ func TestRandomBytes(t *testing.T) {
 	}
 }
 
-// TestUnknownProtocol: who asks for a version of a protocol that the other node
-// lacks learns that this is why.
+// TestUnknownProtocol checks that requesting a protocol version that the peer lacks returns an error that
+// explains the cause.
 func TestUnknownProtocol(t *testing.T) {
 	token := secure.NewToken()
 	server, client := listen(t, token, "server", nil), listen(t, token, "client", nil)
 	serveEcho(server)
 	conn, err := client.Dial(t.Context(), server.Addr().String(), "lsnode-echo/2")
-	if err == nil { // TLS 1.3: the client may be done before the server has refused
+	if err == nil { // in TLS 1.3 the client may finish its handshake before the server rejects it
 		_, err = conn.Read(make([]byte, 1))
 		t.Logf("refused after the handshake: %v", err)
 	}

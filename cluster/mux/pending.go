@@ -6,8 +6,7 @@ import (
 	"sync"
 )
 
-// pending are the accepted connections whose handshake is not done, oldest
-// first, bounded in number.
+// pending is a size-limited list of accepted connections with an unfinished handshake, oldest first.
 type pending struct {
 	limit int
 
@@ -19,15 +18,15 @@ func newPending(limit int) *pending {
 	return &pending{limit: limit, conns: list.New()}
 }
 
-// add puts a connection on the list. If there are too many the oldest is
-// dropped. done takes it off again.
+// add appends conn to the list, closing the oldest connection if the list is full. The returned function
+// removes conn again.
 func (p *pending) add(conn net.Conn) (done func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.conns.Len() >= p.limit {
 		oldest := p.conns.Front()
 		p.conns.Remove(oldest)
-		_ = oldest.Value.(net.Conn).Close() // its handshake ends with an error
+		_ = oldest.Value.(net.Conn).Close() // makes its handshake fail
 	}
 	element := p.conns.PushBack(conn)
 	return func() {
@@ -37,7 +36,7 @@ func (p *pending) add(conn net.Conn) (done func()) {
 	}
 }
 
-// closeAll drops all of them.
+// closeAll closes every pending connection.
 func (p *pending) closeAll() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -2,9 +2,8 @@ package mux
 
 import "slices"
 
-// Outdated returns how many connections there are, by protocol, that this node has
-// dialled with another token than the one that it uses now. Who has them replaces
-// them; nobody is hurried.
+// Outdated counts, by protocol, the open connections that this node dialed with a token other than its
+// current one. It does not close them; their owners are expected to replace them.
 func (m *Mux) Outdated() map[string]int {
 	counts := map[string]int{}
 	for _, c := range m.outdated() {
@@ -13,21 +12,21 @@ func (m *Mux) Outdated() map[string]int {
 	return counts
 }
 
-// CloseOutdated closes those of some protocols.
+// CloseOutdated closes the outdated connections (see [Mux.Outdated]) of the given protocols.
 func (m *Mux) CloseOutdated(protocols ...string) {
 	for _, c := range m.outdated() {
 		if slices.Contains(protocols, c.protocol) {
-			_ = c.Close() // who has it dials again
+			_ = c.Close() // its owner redials
 		}
 	}
 }
 
-// CloseUnaccepted closes every connection, accepted or dialled, whose token is not
-// accepted any more. None like it comes later.
+// CloseUnaccepted closes every connection, accepted or dialed, whose token is no longer accepted, and
+// returns their number. Handshakes in progress with such a token fail.
 func (m *Mux) CloseUnaccepted() (closed int) {
 	all := m.which(func(c *Conn) bool { return !m.config.Keyring.Accepts(c.keyID) })
 	for _, c := range all {
-		_ = c.Close() // what was said on it is its protocol's matter
+		_ = c.Close() // each protocol deals with its own lost data
 	}
 	return len(all)
 }
@@ -37,7 +36,7 @@ func (m *Mux) outdated() []*Conn {
 	return m.which(func(c *Conn) bool { return c.dialled && c.keyID != used })
 }
 
-// which returns the open connections of a kind.
+// filterConns returns the open connections for which match returns true.
 func (m *Mux) which(is func(*Conn) bool) (all []*Conn) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

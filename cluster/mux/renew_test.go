@@ -9,7 +9,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/secure"
 )
 
-// ringed listens with a keyring that the test changes.
+// listenWithKeyring starts an echo server and returns its keyring for the test to modify.
 func ringed(t *testing.T, id string, token secure.Token) (*mux.Mux, *secure.Keyring) {
 	t.Helper()
 	ring, err := secure.NewKeyring(id, token)
@@ -17,14 +17,14 @@ func ringed(t *testing.T, id string, token secure.Token) (*mux.Mux, *secure.Keyr
 		t.Fatal(err)
 	}
 	m := listen(t, token, id, func(c *mux.Config) { c.Keyring = ring })
-	m.Handle(echo, func(conn *mux.Conn) { // says back what it hears
+	m.Handle(echo, func(conn *mux.Conn) {
 		defer conn.Close()
 		_, _ = io.Copy(conn, conn)
 	})
 	return m, ring
 }
 
-// talks tells whether something is heard back over a connection.
+// echoes reports whether the peer echoes a byte sent over conn.
 func talks(conn *mux.Conn) bool {
 	if _, err := io.WriteString(conn, "x"); err != nil {
 		return false
@@ -33,8 +33,7 @@ func talks(conn *mux.Conn) bool {
 	return err == nil
 }
 
-// A connection goes on while the token is changed, and ends when the token that it
-// was made with is not accepted any more.
+// A connection survives a token rotation until the token that it was opened with is no longer accepted.
 func TestConnectionsOutliveTheChange(t *testing.T) {
 	old, next := secure.NewToken(), secure.NewToken()
 	a, ringA := ringed(t, "a", old)
@@ -85,8 +84,8 @@ func TestConnectionsOutliveTheChange(t *testing.T) {
 	}
 }
 
-// Who is refused with the token that it uses tries the others that it accepts, and
-// says why if none is right.
+// If the peer rejects the current token, Dial tries the other accepted tokens, and returns ErrKeyID if none
+// works.
 func TestDialTriesAcceptedTokens(t *testing.T) {
 	old, next := secure.NewToken(), secure.NewToken()
 	a, ring := ringed(t, "a", old)

@@ -15,32 +15,32 @@ import (
 	"github.com/lsnode/lsnode/cluster/secure"
 )
 
-// headStart is how long the address that a node is called by is tried before the others at which it
-// was: a name server that is dead may take many seconds to say nothing.
+// headStart is how long a node's given address is tried before its cached addresses are tried in parallel.
+// A lookup at a dead DNS server can take many seconds to fail.
 const headStart = 300 * time.Millisecond
 
-// whereabouts are the places at which nodes have answered, or from which they have called. A name
-// may not resolve any more, and nodes may have got each other's addresses. It is safe for
-// concurrent use.
+// addressCache records the addresses at which nodes were reached and from which they connected. It helps
+// when a host name no longer resolves or nodes have swapped addresses. It is safe for concurrent use.
 type whereabouts struct {
-	path string // of the file that keeps them over a restart; empty: none does
+	path string // file that persists the cache; empty for none
 
 	mu    sync.Mutex
-	calls map[string]string // by ID: IP:PORT at which it has answered last; guarded by mu
-	hosts map[string]string // by ID: IP from which it has called last; guarded by mu
+	calls map[string]string // by node ID: the IP:port last dialed successfully; guarded by mu
+	hosts map[string]string // by node ID: the IP it last connected from; guarded by mu
 }
 
-// placesVersion is that of the file.
+// addressFileVersion is the version of the cache file's format.
 const placesVersion = 1
 
-// placesFile is what the file holds, as JSON.
+// addressFile is the JSON content of the cache file.
 type placesFile struct {
 	Version int               `json:"version"`
 	Calls   map[string]string `json:"calls"`
 	Hosts   map[string]string `json:"hosts"`
 }
 
-// recall reads the file. It holds hints only, so that one that can't be read is as good as none.
+// loadAddressCache reads the cache file. The file only holds hints, so an unreadable one is treated as
+// empty.
 func recall(path string) *whereabouts {
 	w := &whereabouts{path: path, calls: map[string]string{}, hosts: map[string]string{}}
 	var f placesFile
@@ -51,7 +51,8 @@ func recall(path string) *whereabouts {
 	return w
 }
 
-// keepLocked writes the file. It need not be durable, and a full disk costs no connection.
+// saveLocked writes the cache file. It does not fsync and ignores errors, so that a full disk does not fail
+// a connection.
 func (w *whereabouts) keepLocked() {
 	if w.path == "" {
 		return
@@ -62,13 +63,13 @@ func (w *whereabouts) keepLocked() {
 	}
 }
 
-// note takes a connection in whose other end is known.
+// record caches the remote address of an authenticated connection.
 func (w *whereabouts) note(c *Conn) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	at, known := c.tcp.RemoteAddr().String(), w.calls
 	if !c.dialled {
-		at, _, _ = net.SplitHostPort(at) // it has one
+		at, _, _ = net.SplitHostPort(at) // a TCP address always has a port
 		known = w.hosts
 	}
 	if known[c.peer] != at {
@@ -77,7 +78,7 @@ func (w *whereabouts) note(c *Conn) {
 	}
 }
 
-// of returns where else than at an address a node may be.
+// alternatives returns the cached addresses of a node, other than hostport.
 func (w *whereabouts) of(id, hostport string) (places []string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -96,11 +97,11 @@ func (w *whereabouts) of(id, hostport string) (places []string) {
 	return places
 }
 
-// elsewhereWait bounds how long a node is waited for at a place where it was.
+// fallbackTimeout limits the connection attempt to each cached address.
 const elsewhereWait = 2 * time.Second
 
-// reach connects to a node at its address, or wherever else it was. The error is that of the
-// address.
+// dialWithFallback connects to a node at hostport or at one of its cached addresses. If all attempts fail,
+// it returns the error for hostport.
 func (m *Mux) reach(ctx context.Context, id, hostport, alpn string) (*Conn, error) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
@@ -115,7 +116,7 @@ func (m *Mux) reach(ctx context.Context, id, hostport, alpn string) (*Conn, erro
 		found <- conn
 	})
 	conn, err := m.call(calling, id, hostport, alpn)
-	if late.Stop() { // nobody looks elsewhere yet
+	if late.Stop() { // the fallback has not started yet
 		if err != nil {
 			conn = m.elsewhere(ctx, id, hostport, alpn)
 		}
@@ -133,7 +134,7 @@ func (m *Mux) reach(ctx context.Context, id, hostport, alpn string) (*Conn, erro
 	return nil, err
 }
 
-// elsewhere connects to a node at another place than its address; nil: it is at none.
+// dialCached tries a node's cached addresses other than hostport in turn. It returns nil if all fail.
 func (m *Mux) elsewhere(ctx context.Context, id, hostport, alpn string) *Conn {
 	for _, at := range m.places.of(id, hostport) {
 		within, cancel := context.WithTimeout(ctx, elsewhereWait)
@@ -146,7 +147,8 @@ func (m *Mux) elsewhere(ctx context.Context, id, hostport, alpn string) *Conn {
 	return nil
 }
 
-// call connects to a node at one address, with each token that is accepted until one is taken.
+// dialNode connects to a node at one address, trying each accepted token until the peer accepts one. If id
+// is not empty, the peer must have that ID.
 func (m *Mux) call(ctx context.Context, id, hostport, alpn string) (conn *Conn, err error) {
 	for _, credentials := range m.config.Keyring.Credentials() {
 		if conn, err = m.dial(ctx, hostport, credentials.ClientConfig(alpn)); !errors.Is(err, secure.ErrKeyID) {

@@ -12,8 +12,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/secure"
 )
 
-// A node is found where it was last if its address leads nowhere, also by whom it has called
-// itself, and where it was met if nodes have got each other's addresses.
+// Dial falls back to a node's cached addresses if the given address is dead or belongs to another node. The
+// cache also learns from incoming connections.
 func TestFoundWhereItWas(t *testing.T) {
 	token := secure.NewToken()
 	nodes := map[string]*mux.Mux{}
@@ -34,14 +34,14 @@ func TestFoundWhereItWas(t *testing.T) {
 			t.Errorf("%s: %q, want %q", address, got, want)
 		}
 	}
-	// What has called from a host is looked for there, at its port.
+	// A node that has connected to us is tried at its source IP, with the port of the given address.
 	if got := greet(t, nodes["b"], mux.At("a", net.JoinHostPort("127.0.0.2", strconv.Itoa(a.Addr().Port)))); got != "hello b, says a" {
 		t.Errorf("a at another address of its host: %q", got)
 	}
 }
 
-// A node that starts anew while no name resolves finds the others where they were, and starts as
-// well with a file that was cut off.
+// A restarted node finds its peers through the cache file when their addresses do not work. A truncated
+// cache file does not prevent it from starting.
 func TestFoundAfterRestart(t *testing.T) {
 	token, path := secure.NewToken(), filepath.Join(t.TempDir(), "places.json")
 	b := listen(t, token, "b", nil)

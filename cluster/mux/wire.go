@@ -6,29 +6,29 @@ import (
 )
 
 const (
-	// tlsRecord is the most that TLS puts into one record, and hands to the connection
-	// at once.
+	// tlsRecord is the maximum payload of a TLS record. crypto/tls writes each record to the connection
+	// separately.
 	tlsRecord = 16 << 10
-	// wireBytes is how much of a long write is sent at once.
+	// batchSize is the maximum number of bytes that are buffered into one write.
 	wireBytes = 128 << 10
 )
 
-// wire is the connection below TLS. While something long is written it gathers records:
-// the kernel takes eight of them for little more than one.
+// batchConn is the connection underneath TLS. During a large write it batches TLS records, because one
+// system call for several records costs little more than one for a single record.
 type wire struct {
 	net.Conn
 
 	mu        sync.Mutex
-	gathering int              // long writes under way
-	buf       *[wireBytes]byte // from gathered, while there is something to hold
+	gathering int              // number of large writes in progress
+	buf       *[wireBytes]byte // from batchBuffers; nil outside large writes
 	held      int              // bytes in buf
-	err       error            // of a write for which Write had said yes: nothing can follow on it
+	err       error            // error from flushing buffered data; fails all later writes
 }
 
-// gathered keeps buffers: most connections are idle most of the time.
+// batchBuffers pools the buffers, because most connections are idle most of the time.
 var gathered = sync.Pool{New: func() any { return new([wireBytes]byte) }}
 
-// Write implements net.Conn. What is gathered counts as written.
+// Write implements net.Conn. It reports buffered bytes as written.
 func (w *wire) Write(b []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -61,7 +61,7 @@ func (w *wire) flushLocked() error {
 	return w.err
 }
 
-// gather does a long write, and sends all of it before it returns.
+// batch calls write with buffering enabled, and flushes the buffer before it returns.
 func (w *wire) gather(write func() (int, error)) (int, error) {
 	w.mu.Lock()
 	w.gathering++

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// counted notes what is written at once.
+// recordingConn records the data of each Write call.
 type counted struct {
 	net.Conn
 	written [][]byte
@@ -19,8 +19,7 @@ func (c *counted) Write(b []byte) (int, error) {
 	return len(b), c.err
 }
 
-// What is written while a long write lasts is sent in large pieces, in order, and all of
-// it before the end.
+// Data written during a batch is sent in order, in large chunks, and completely before the batch returns.
 func TestWireGathers(t *testing.T) {
 	under := new(counted)
 	w := &wire{Conn: under}
@@ -49,7 +48,7 @@ func TestWireGathers(t *testing.T) {
 	}
 }
 
-// A write that had been said to have succeeded, and then fails, is the last one.
+// If flushing buffered data fails, all later writes fail too.
 func TestWireFails(t *testing.T) {
 	under := &counted{err: errors.New("cut")}
 	w := &wire{Conn: under}

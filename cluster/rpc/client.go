@@ -12,8 +12,7 @@ import (
 	"time"
 )
 
-// Dialer makes connections to peers: a mux's Dial for [Protocol], say. The
-// address is what was given to [Client.Call].
+// Dialer opens a connection to a peer; see [MuxDialer]. The address is the one passed to [Client.Call].
 type Dialer func(ctx context.Context, address string) (net.Conn, error)
 
 // Client calls methods of other nodes. Its methods are safe for concurrent use.
@@ -30,19 +29,19 @@ func NewClient(dial Dialer) *Client {
 	return &Client{dial: dial, peers: make(map[string]*peer)}
 }
 
-// Call sends a request to the node at address, with the JSON of in as its body,
-// and unmarshals the response into out, unless that is nil. It returns when ctx
-// ends at the latest; ctx should have a deadline, since a method may hold its
-// answer back. The errors are told apart in the package's comment; an error that
-// wraps ctx's leaves open whether the peer has got the request.
+// Call sends in as a JSON request to the node at address, and unmarshals the response into out unless out
+// is nil. It returns at the latest when ctx is done. ctx should have a deadline, because a method may
+// block.
+//
+// The package comment describes the errors. If the error only wraps ctx's error, the peer may or may not
+// have received the request.
 func (c *Client) Call(ctx context.Context, address, method string, in, out any) error {
 	return c.CallParts(ctx, address, method, in, nil, out)
 }
 
-// CallParts is Call for a method whose answer may come in [Parts]: part gets the JSON
-// of each as soon as it has arrived, one after the other, and must not wait, since
-// nothing else comes over the connection meanwhile. It may still be running, for the last
-// time, when CallParts returns because ctx has ended.
+// CallParts is like Call for a method that may stream its response as [Parts]. It calls part with the JSON
+// of each part as it arrives, in order. part must not block, because it runs on the connection's read loop.
+// If CallParts returns because ctx is done, one last call of part may still be running.
 func (c *Client) CallParts(ctx context.Context, address, method string, in any, part func(body []byte), out any) error {
 	body, err := json.Marshal(in)
 	if err != nil {
@@ -105,8 +104,8 @@ func (c *Client) roundTrip(ctx context.Context, address, method string, body []b
 	return response.body, nil
 }
 
-// Renew replaces the connections that are outdated: calls go over new ones from now
-// on, and the old ones end once their calls are answered.
+// Renew replaces the connections for which outdated returns true. New calls use new connections, and each
+// old connection is closed once its pending calls complete.
 func (c *Client) Renew(outdated func(net.Conn) bool) {
 	c.mu.Lock()
 	peers := slices.Collect(maps.Values(c.peers))
@@ -116,7 +115,7 @@ func (c *Client) Renew(outdated func(net.Conn) bool) {
 	}
 }
 
-// Close ends all calls and waits for the client's goroutines.
+// Close aborts all calls and waits for the client's goroutines to exit.
 func (c *Client) Close() error {
 	c.mu.Lock()
 	c.closed = true

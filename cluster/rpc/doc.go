@@ -1,32 +1,29 @@
-// Package rpc carries small requests and responses between nodes, over one
-// persistent connection for each peer that is called.
+// Package rpc carries small requests and responses between nodes, over one persistent connection per peer.
 //
-//	Client.Call ──▶ peer (one per address) ──▶ writer ──▶ TLS ──▶ Server ──▶ method ──▶ goroutine
-//	     ▲                                                                      │
-//	     └────────── by call number ◀── reader ◀────────────────────────────────┘
+//	Client.Call ──▶ peer (one per address) ──▶ writer ──▶ TLS ──▶ Server ──▶ method goroutine
+//	     ▲                                                                     │
+//	     └────────── by call number ◀── reader ◀───────────────────────────────┘
 //
-// A frame (all numbers big endian):
+// A frame has this layout (offset, size, content), with big-endian integers:
 //
-//	 0  4  length of what follows, at most 4 MiB
+//	 0  4  length of the rest of the frame, at most 4 MiB
 //	 4  1  version, 1
-//	 5  1  kind: 1 request, 2 response, 3 error, 4 part of an answer
+//	 5  1  kind: 1 request, 2 response, 3 error, 4 part of a streamed response
 //	 6  8  call number, chosen by the caller
-//	14  4  request: milliseconds that the caller still waits; otherwise 0
-//	18  1  length n of a name
-//	19  n  request: the method's name; error: its code; otherwise empty
-//	    …  error: its text; otherwise the body, JSON
+//	14  4  request: the caller's remaining timeout in milliseconds; otherwise 0
+//	18  1  length n of the name
+//	19  n  request: the method name; error: the error code; otherwise empty
+//	    …  error: the message; otherwise the JSON body
 //
-// Any number of calls may be under way on a connection, and are answered in any
-// order; so a request that is held back delays no other. A deadline travels as
-// the time that is left, since clocks differ. One request may have an answer in
-// [Parts], each of which is sent as soon as it is there: what would otherwise take
-// one request after the other. Earlier versions of the program know none, so a method
-// sends them only if the request asks for that.
+// Calls are multiplexed on a connection and may complete in any order, so a slow request does not delay
+// others. A deadline is sent as the remaining time, because clocks differ. A method can stream its response
+// as [Parts], which saves a round trip per part. Older versions of lsnode do not understand parts, so a
+// method must send them only if the request asks for them.
 //
-// Except for [Client.Subscribe], a call is sent at most once: only the caller knows
-// whether it is safe to repeat. The errors tell what is known: [ErrUnreachable] means that
-// the peer has not got the request; [ErrLost] that it may have; an [Error] is
-// the peer's own answer. The next call after a lost connection dials anew.
+// Except for [Client.Subscribe], a call is sent at most once, because only the caller knows whether a retry
+// is safe. The error indicates how far the call got: [ErrUnreachable] means that the peer did not receive
+// the request, [ErrLost] means that it may have, and an [Error] is the peer's own response. After a
+// connection is lost, the next call redials.
 //
-// It is not for bulk data.
+// The package is not intended for bulk data.
 package rpc

@@ -7,38 +7,37 @@ import (
 )
 
 var (
-	// ErrUnreachable is wrapped when the peer has not got the request: there was
-	// no connection to it.
+	// ErrUnreachable is wrapped when there was no connection to the peer, so it did not receive the request.
 	ErrUnreachable = errors.New("node is unreachable")
-	// ErrLost is wrapped when the connection ended before the response came: the
-	// peer may have got the request or not.
+	// ErrLost is wrapped when the connection closed before the response arrived. The peer may or may not have
+	// received the request.
 	ErrLost = errors.New("connection was lost before the answer")
 	// ErrClosed is wrapped by calls after [Client.Close].
 	ErrClosed = errors.New("client is closed")
 )
 
-// Codes that this package itself gives to errors.
+// Error codes that this package assigns.
 const (
-	// CodeInternal is the code of an error that was none of type [Error].
+	// CodeInternal is the code for a method's panic, or for an error that is not an [Error].
 	CodeInternal = "internal"
-	// CodeUnknownMethod says that the peer knows no such method: it runs another
-	// version of the program, or is not that far yet.
+	// CodeUnknownMethod means that the peer has no such method, because it runs another version of lsnode or
+	// has not registered the method yet.
 	CodeUnknownMethod = "unknown-method"
-	// CodeBadRequest says that the peer could not read the request.
+	// CodeBadRequest means that the peer could not decode the request.
 	CodeBadRequest = "bad-request"
 )
 
-// Error is an error that the peer has answered. A method returns one to choose
-// the code by which the caller can branch.
+// Error is an error response from the peer. A method returns an Error to set a code that the caller can
+// test for.
 type Error struct {
 	Code    string // at most 255 bytes
 	Message string
 }
 
-// Error returns the message.
+// Error returns the message, or the code if the message is empty.
 func (e *Error) Error() string { return cmp.Or(e.Message, e.Code) }
 
-// Errorf makes an [Error].
+// Errorf returns an [Error] with the given code and a formatted message.
 func Errorf(code, format string, args ...any) *Error {
 	return &Error{Code: code, Message: fmt.Sprintf(format, args...)}
 }

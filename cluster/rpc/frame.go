@@ -12,21 +12,21 @@ import (
 // Protocol is the ALPN of this package's connections.
 const Protocol = "lsnode-rpc/1"
 
-// MaxFrame bounds a frame, and so a request or response, in bytes.
+// MaxFrame is the maximum size of a frame in bytes, and therefore limits requests and responses.
 const MaxFrame = 4 << 20
 
 // ErrTooLarge is wrapped when a request or response does not fit in a frame.
 var ErrTooLarge = errors.New("message is larger than 4 MiB")
 
-// ErrFrame is wrapped when a peer sends what is no frame of this version.
+// ErrFrame is wrapped when a peer sends a malformed frame or one of another protocol version.
 var ErrFrame = errors.New("malformed frame")
 
 const (
 	version    = 1
 	lengthSize = 4
-	headSize   = 15 // after the length: version, kind, call, timeout, length of the name
+	headSize   = 15 // header after the length: version, kind, call, timeout, name length
 	maxName    = math.MaxUint8
-	// firstRead is how much is allocated on the word of a length alone.
+	// firstRead limits the initial allocation for a frame, before its data has arrived.
 	firstRead = 64 << 10
 )
 
@@ -43,7 +43,7 @@ const (
 type frame struct {
 	kind    kind
 	call    uint64
-	timeout time.Duration // of a request; to the millisecond
+	timeout time.Duration // requests only; sent with millisecond precision
 	name    string        // method or error code
 	body    []byte
 }
@@ -57,7 +57,7 @@ func appendFrame(b []byte, f frame) ([]byte, error) {
 	if len(f.name) > maxName {
 		return b, fmt.Errorf("encode %.32q…: name has more than %d bytes", f.name, maxName)
 	}
-	// Rounded up: a caller with a little time left is not one without.
+	// Round up, because a timeout of zero means that the caller has no deadline.
 	ms := (f.timeout + time.Millisecond - 1).Milliseconds()
 	b = binary.BigEndian.AppendUint32(b, uint32(length))
 	b = append(b, version, byte(f.kind))
@@ -86,7 +86,8 @@ func readFrame(r io.Reader) (frame, error) {
 	return parseFrame(data)
 }
 
-// readBody reads n bytes, and allocates in proportion to what has arrived.
+// readBody reads n bytes. It grows the buffer as data arrives, so a bogus length cannot cause a large
+// allocation.
 func readBody(r io.Reader, n int) ([]byte, error) {
 	data := make([]byte, min(n, firstRead))
 	for read := 0; ; {
@@ -104,7 +105,7 @@ func readBody(r io.Reader, n int) ([]byte, error) {
 	}
 }
 
-// parseFrame decodes what follows the length.
+// parseFrame decodes a frame without its length prefix.
 func parseFrame(b []byte) (frame, error) {
 	if len(b) < headSize {
 		return frame{}, fmt.Errorf("%w: %d bytes", ErrFrame, len(b))

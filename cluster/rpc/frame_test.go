@@ -14,7 +14,7 @@ import (
 
 var sampleFrame = frame{kind: kindRequest, call: 7, timeout: 1500 * time.Millisecond, name: "greet", body: []byte(`{"a":1}`)}
 
-// sampleBytes is sampleFrame: the format, byte by byte.
+// sampleBytes is the wire encoding of sampleFrame.
 const sampleBytes = "\x00\x00\x00\x1b" + // length 27
 	"\x01\x01" + // version, request
 	"\x00\x00\x00\x00\x00\x00\x00\x07" + // call
@@ -52,7 +52,8 @@ func TestFrameTimeout(t *testing.T) {
 	}
 }
 
-// TestFrameEndings: each way in which a stream can end is told apart.
+// TestFrameEndings checks that a clean EOF, a truncated frame, an I/O error and a malformed frame return
+// distinct errors.
 func TestFrameEndings(t *testing.T) {
 	for n := range len(sampleBytes) {
 		_, err := readFrame(strings.NewReader(sampleBytes[:n]))
@@ -102,8 +103,8 @@ func TestFrameLimits(t *testing.T) {
 	}
 }
 
-// TestLengthAloneAllocatesLittle: a peer that promises four megabytes and sends
-// none does not make us hold four megabytes.
+// TestLengthAloneAllocatesLittle checks that a peer that announces a 4 MiB frame without sending it causes
+// only a small allocation.
 func TestLengthAloneAllocatesLittle(t *testing.T) {
 	const tries = 1000
 	var before, after runtime.MemStats

@@ -10,35 +10,33 @@ import (
 	"time"
 )
 
-// link is the caller's end of one connection. Once lost it is never used again.
+// link is the client side of one connection. A link that has failed is never reused.
 type link struct {
 	conn  net.Conn
 	queue chan []byte // frames to be written
 	ctx   context.Context
-	lose  context.CancelCauseFunc // ends ctx, and with it everything
+	lose  context.CancelCauseFunc // cancels ctx, which shuts the link down
 
-	current context.Context // ends when the link is retired
+	current context.Context // canceled when the link is retired
 	outdate context.CancelFunc
 
 	mu    sync.Mutex
-	last  uint64             // the newest call's number; guarded by mu
+	last  uint64             // number of the most recent call; guarded by mu
 	calls map[uint64]waiting // guarded by mu
-	// retired says that no more calls begin, and that the link ends with the last of
-	// those there are; guarded by mu.
+	// retired means that the link accepts no new calls and closes after the last pending one. Guarded by mu.
 	retired bool
 }
 
-// waiting is a call whose response has not come.
+// pendingCall is a call that is waiting for its response.
 type waiting struct {
-	response chan frame        // takes one without waiting
-	part     func(body []byte) // gets each part before it; nil: there are none
+	response chan frame        // buffered, so that the read loop never blocks on it
+	part     func(body []byte) // receives streamed parts; if nil, they are discarded
 }
 
 // errRetired says that a call was not started, or was given up, because its link was retired.
 var errRetired = errors.New("the connection was replaced")
 
-// newLink uses conn until ctx ends. Its reader, writer and closer are counted in
-// wg.
+// newLink returns a link that uses conn until ctx is done. Its goroutines are added to wg.
 func newLink(ctx context.Context, wg *sync.WaitGroup, conn net.Conn) *link {
 	l := &link{conn: conn, queue: make(chan []byte, 64), calls: make(map[uint64]waiting)}
 	l.ctx, l.lose = context.WithCancelCause(ctx)
@@ -47,15 +45,15 @@ func newLink(ctx context.Context, wg *sync.WaitGroup, conn net.Conn) *link {
 	wg.Go(func() { l.lose(l.writeLoop()) })
 	wg.Go(func() {
 		<-l.ctx.Done()
-		_ = conn.Close() // ends both loops
+		_ = conn.Close() // unblocks both loops
 	})
 	return l
 }
 
-// isLost tells whether the connection has ended.
+// isLost reports whether the connection has failed or was closed.
 func (l *link) isLost() bool { return l.ctx.Err() != nil }
 
-// call sends a request and waits for the response; part gets what comes before it.
+// call sends a request and waits for the response. Streamed parts are passed to part.
 func (l *link) call(ctx context.Context, request frame, part func(body []byte)) (frame, error) {
 	answer := make(chan frame, 1)
 	l.mu.Lock()
@@ -92,7 +90,7 @@ func (l *link) call(ctx context.Context, request frame, part func(body []byte)) 
 		return frame{}, ctx.Err()
 	case <-l.ctx.Done():
 	}
-	// The response may have come just before the end.
+	// The response may have arrived just before the connection closed.
 	select {
 	case response := <-answer:
 		return response, nil
@@ -113,7 +111,7 @@ func (l *link) callUntilRetired(ctx context.Context, request frame, part func(bo
 	return response, err
 }
 
-// retire lets the calls that are under way be answered, and then ends.
+// retire rejects new calls and closes the link once the pending calls have completed.
 func (l *link) retire() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -145,7 +143,7 @@ func (l *link) readLoop() error {
 		}
 		l.mu.Unlock()
 		switch {
-		case !known: // its caller waits no longer
+		case !known: // the caller has stopped waiting
 		case f.kind != kindPart:
 			call.response <- f
 		case call.part != nil:

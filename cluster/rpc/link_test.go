@@ -11,8 +11,7 @@ import (
 	"time"
 )
 
-// pipes is a dialer whose connections are pipes; the other ends come out of
-// accept.
+// pipes is a dialer that creates in-memory pipes and sends their server ends to accept.
 type pipes struct {
 	accept chan net.Conn
 }
@@ -27,14 +26,14 @@ func (p *pipes) dial(ctx context.Context, _ string) (net.Conn, error) {
 	}
 }
 
-// TestPeerThatReadsNothing: each call ends when its time is up.
+// TestPeerThatReadsNothing checks that every call returns at its deadline even if the peer never reads.
 func TestPeerThatReadsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &pipes{accept: make(chan net.Conn, 1)}
 		client := NewClient(p.dial)
 		defer client.Close()
 		var wg sync.WaitGroup
-		for range 200 { // more than may wait to be written
+		for range 200 { // more than the write queue holds
 			wg.Go(func() {
 				ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 				defer cancel()
@@ -50,7 +49,7 @@ func TestPeerThatReadsNothing(t *testing.T) {
 	})
 }
 
-// TestDeadlineTravels: the method's context ends when the caller gives up.
+// TestDeadlineTravels checks that the method's context expires at the caller's deadline.
 func TestDeadlineTravels(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &pipes{accept: make(chan net.Conn, 1)}
@@ -77,7 +76,7 @@ func TestDeadlineTravels(t *testing.T) {
 	})
 }
 
-// Connections that are replaced all the time fail no call.
+// No call fails while connections are replaced continuously.
 func TestRenewUnderLoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &pipes{accept: make(chan net.Conn)}
@@ -124,8 +123,8 @@ func TestRenewUnderLoad(t *testing.T) {
 	})
 }
 
-// TestStrangeAnswers: to calls that nobody waits for, and requests, sent to a
-// client.
+// TestStrangeAnswers checks how a client handles responses to unknown calls, duplicate responses, invalid
+// JSON and request frames.
 func TestStrangeAnswers(t *testing.T) {
 	p := &pipes{accept: make(chan net.Conn)}
 	client := NewClient(p.dial)
@@ -177,7 +176,8 @@ func TestStrangeAnswers(t *testing.T) {
 	}
 }
 
-// TestServeEndsWithItsContext: and cancels what it has called.
+// TestServeEndsWithItsContext checks that canceling Serve's context cancels the running methods and makes
+// Serve return.
 func TestServeEndsWithItsContext(t *testing.T) {
 	here, there := net.Pipe()
 	server := NewServer(slog.New(slog.DiscardHandler))

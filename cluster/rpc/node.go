@@ -8,18 +8,15 @@ import (
 	"github.com/lsnode/lsnode/cluster/mux"
 )
 
-// PeerTimeout is how long a peer's host may leave a request or a response
-// unacknowledged before the connection is given up. It is the kernel at the
-// other end that acknowledges, so this says nothing about how busy the process
-// is. After a cut network heals, the next call then dials afresh instead of
-// waiting for TCP's next repetition, which comes later and later.
+// PeerTimeout is how long TCP data may stay unacknowledged before the connection is dropped. The peer's
+// kernel sends the acknowledgements, so a busy process does not trigger it. After a partition heals, the
+// next call can then redial instead of waiting for TCP's exponentially delayed retransmission.
 const PeerTimeout = 2 * time.Second
 
-// NewMuxClient returns a client that dials through a node's port. Addresses are
-// "host:port" or "ID@host:port".
+// NewMuxClient returns a client that dials through m. Addresses are "host:port" or "ID@host:port".
 func NewMuxClient(m *mux.Mux) *Client { return NewClient(MuxDialer(m)) }
 
-// MuxDialer dials through a node's port.
+// MuxDialer returns a Dialer that connects through m and sets [PeerTimeout].
 func MuxDialer(m *mux.Mux) Dialer {
 	return func(ctx context.Context, address string) (net.Conn, error) {
 		conn, err := m.Dial(ctx, address, Protocol)
@@ -34,8 +31,8 @@ func MuxDialer(m *mux.Mux) Dialer {
 	}
 }
 
-// ServeMux makes the server answer what comes to a node's port for [Protocol],
-// until ctx ends or the port is closed.
+// ServeMux registers the server as m's handler for [Protocol]. Connections are served until ctx is done or
+// m is closed.
 func (s *Server) ServeMux(ctx context.Context, m *mux.Mux) {
 	m.Handle(Protocol, func(conn *mux.Conn) {
 		if err := conn.SetPeerTimeout(PeerTimeout); err != nil {

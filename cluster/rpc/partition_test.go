@@ -36,7 +36,7 @@ func run(t *testing.T, command string) {
 	}
 }
 
-// twoHosts returns two hosts with a cable between them.
+// twoHosts returns two hosts connected by a veth pair.
 func twoHosts(t *testing.T) (a, b host) {
 	if _, err := exec.LookPath("ip"); err != nil || os.Geteuid() != 0 {
 		t.Skip("network namespaces need root and iproute2")
@@ -55,14 +55,13 @@ func twoHosts(t *testing.T) (a, b host) {
 	return a, b
 }
 
-// connect gives the host its address.
+// connect assigns the host's address.
 func (h host) connect() { run(h.t, "ip -n "+h.name+" addr add "+h.ip+"/24 dev eth0") }
 
-// cut takes the host's address away. Nobody is told: what is sent to it is lost,
-// and what it sends is too.
+// cut removes the host's address, so that packets to and from it are lost without the peer being notified.
 func (h host) cut() { run(h.t, "ip -n "+h.name+" addr del "+h.ip+"/24 dev eth0") }
 
-// do runs f, which opens sockets, on the host.
+// do runs f in the host's network namespace, so that sockets opened by f belong to the host.
 func (h host) do(f func() error) error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -100,9 +99,8 @@ func (h host) listen(token secure.Token, id string) *mux.Mux {
 	return m
 }
 
-// TestCutNetworkHeals: calls end while the network is cut, and work again once it heals,
-// however long that took: there are new attempts to connect all the time. Left to TCP
-// alone the next try would come later and later.
+// TestCutNetworkHeals checks that calls fail during a partition and succeed after it heals. The client must
+// keep redialing instead of relying on TCP retransmission, whose delay grows exponentially.
 func TestCutNetworkHeals(t *testing.T) {
 	t.Parallel()
 	a, b := twoHosts(t)
@@ -122,7 +120,7 @@ func TestCutNetworkHeals(t *testing.T) {
 		return conn, err
 	})
 	defer client.Close()
-	// call repeats a call until its result is the one that is waited for.
+	// call retries an RPC until its result satisfies until.
 	call := func(what string, until func(error) bool) {
 		t.Helper()
 		for begin := time.Now(); ; {

@@ -8,26 +8,26 @@ import (
 	"time"
 )
 
-// dialTimeout bounds one attempt to connect. Callers may wait less; who comes
-// later shares the attempt. It is short because an attempt that was begun while
-// the network was cut would otherwise outlive the cut: TCP repeats a lost SYN
-// after one second, then two, then four.
+// dialTimeout limits one connection attempt, which concurrent callers share. It is short so that an attempt
+// started during a partition does not linger after the partition heals: TCP retransmits a lost SYN after
+// one second, then two, then four.
 const dialTimeout = time.Second
 
-// peer is a node that is called: at most one connection, made when needed.
+// peer is the client's state for one address. It has at most one current connection, which is dialed on
+// demand.
 type peer struct {
 	address string
 	dial    Dialer
-	ctx     context.Context // ends with close
+	ctx     context.Context // canceled by close
 	cancel  context.CancelFunc
-	wg      sync.WaitGroup // the attempts and the links
+	wg      sync.WaitGroup // goroutines of dial attempts and links
 
 	mu      sync.Mutex
-	link    *link    // the connection, possibly lost meanwhile; guarded by mu
-	attempt *attempt // under way; guarded by mu
+	link    *link    // current connection, which may have failed; guarded by mu
+	attempt *attempt // dial in progress, or nil; guarded by mu
 }
 
-// attempt is one try to connect, shared by all calls that wait for it.
+// attempt is one dial, shared by all calls that wait for it.
 type attempt struct {
 	done chan struct{} // closed when the fields below are set
 	link *link
@@ -40,7 +40,7 @@ func newPeer(address string, dial Dialer) *peer {
 	return p
 }
 
-// connected returns the connection, made if there is none.
+// getLink returns the current connection, dialing a new one if necessary.
 func (p *peer) connected(ctx context.Context) (*link, error) {
 	p.mu.Lock()
 	if p.link != nil && !p.link.isLost() {
@@ -82,7 +82,7 @@ func (p *peer) connect(a *attempt) {
 	close(a.done)
 }
 
-// renew lets the next call connect anew, if the present connection is outdated.
+// renew retires the current connection if it is outdated, so that the next call redials.
 func (p *peer) renew(outdated func(net.Conn) bool) {
 	p.mu.Lock()
 	l := p.link
@@ -95,7 +95,7 @@ func (p *peer) renew(outdated func(net.Conn) bool) {
 	l.retire()
 }
 
-// close ends the connection and the attempt, and waits for their goroutines.
+// close closes the connections, cancels any dial, and waits for their goroutines.
 func (p *peer) close() {
 	p.cancel()
 	p.wg.Wait()

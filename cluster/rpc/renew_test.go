@@ -11,15 +11,15 @@ import (
 	"github.com/lsnode/lsnode/cluster/secure"
 )
 
-// A call that is under way when its connection is replaced is answered, later ones
-// go over the new connection, and then the old one is closed.
+// When a connection is replaced, its pending call completes, later calls use the new connection, and the
+// old one is then closed.
 func TestRenew(t *testing.T) {
 	token := secure.NewToken()
 	a, b := newNode(t, token, "a", "127.0.0.1:0"), newNode(t, token, "b", "127.0.0.1:0")
 	var dialled []net.Conn
 	client := rpc.NewClient(func(ctx context.Context, address string) (net.Conn, error) {
 		conn, err := rpc.MuxDialer(a.Mux)(ctx, address)
-		dialled = append(dialled, conn) // one attempt at a time
+		dialled = append(dialled, conn) // no lock needed: dials never overlap
 		return conn, err
 	})
 	defer client.Close()
@@ -46,7 +46,7 @@ func TestRenew(t *testing.T) {
 	if err := <-slow; err != nil {
 		t.Errorf("the call that was under way: %v", err)
 	}
-	for dialled[0].(*mux.Conn).SetPeerTimeout(time.Second) == nil { // it is open
+	for dialled[0].(*mux.Conn).SetPeerTimeout(time.Second) == nil { // succeeds while the connection is open
 		if ctx.Err() != nil {
 			t.Fatal("the old connection stays open")
 		}

@@ -19,7 +19,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/secure"
 )
 
-// node is a port with both ends of the protocol.
+// node is a mux with an RPC server and client.
 type node struct {
 	*mux.Mux
 	server *rpc.Server
@@ -37,7 +37,7 @@ func newNode(t *testing.T, token secure.Token, id, address string) *node {
 		t.Fatal(err)
 	}
 	n := &node{m, rpc.NewServer(slog.New(slog.DiscardHandler)), rpc.NewClient(func(ctx context.Context, address string) (net.Conn, error) {
-		// On a busy machine a handshake may take longer than the second that it is given.
+		// Ignore dialTimeout: on a busy machine a handshake can take more than a second.
 		return rpc.MuxDialer(m)(context.WithoutCancel(ctx), address)
 	})}
 	n.server.ServeMux(t.Context(), m)
@@ -98,7 +98,7 @@ func TestCall(t *testing.T) {
 	}
 }
 
-// TestCallsOverlap: a request that is held back delays no other.
+// TestCallsOverlap checks that a blocked request does not delay others.
 func TestCallsOverlap(t *testing.T) {
 	token := secure.NewToken()
 	a, b := newNode(t, token, "a", "127.0.0.1:0"), newNode(t, token, "b", "127.0.0.1:0")
@@ -135,11 +135,11 @@ func TestCallsOverlap(t *testing.T) {
 	}
 }
 
-// TestPeerGoesAndComesBack: what is known is told apart, and the next call
-// connects by itself, also to a peer that has restarted.
+// TestPeerGoesAndComesBack checks that ErrLost and ErrUnreachable are distinguished, and that the next call
+// reconnects to a restarted peer.
 func TestPeerGoesAndComesBack(t *testing.T) {
 	token := secure.NewToken()
-	// At an address of its own: nobody else is to get the port before the next one does.
+	// Use a loopback address derived from the PID, so that no other test takes the port during the restart.
 	own := fmt.Sprintf("127.%d.%d.1:0", 1+os.Getpid()>>8%250, os.Getpid()%256)
 	a, b := newNode(t, token, "a", "127.0.0.1:0"), newNode(t, token, "b", own)
 	address := b.address()
@@ -169,7 +169,7 @@ func TestPeerGoesAndComesBack(t *testing.T) {
 	}
 	again.stop()
 
-	// Another node at the same address is not the one that was meant.
+	// A different node at the same address must not receive the request.
 	other := newNode(t, token, "other", hostport)
 	var asked atomic.Bool
 	other.server.Handle("greet", func(context.Context, string, []byte) (any, error) {
@@ -177,7 +177,7 @@ func TestPeerGoesAndComesBack(t *testing.T) {
 		return nil, nil
 	})
 	err = rpc.ErrLost
-	for errors.Is(err, rpc.ErrLost) { // until the end of the old connection was noticed
+	for errors.Is(err, rpc.ErrLost) { // until the client notices that the old connection is closed
 		err = a.client.Call(within(t, 60*time.Second), address, "greet", greeting{"hello"}, nil)
 	}
 	if !errors.Is(err, rpc.ErrUnreachable) || !errors.Is(err, mux.ErrWrongNode) || asked.Load() {
@@ -208,8 +208,8 @@ func TestTooLarge(t *testing.T) {
 	}
 }
 
-// TestGarbageEndsTheConnectionOnly: a peer with the token that speaks nonsense
-// loses its connection, and nobody else does.
+// TestGarbageEndsTheConnectionOnly checks that a malformed frame from an authenticated peer closes only
+// that connection.
 func TestGarbageEndsTheConnectionOnly(t *testing.T) {
 	token := secure.NewToken()
 	a, b := newNode(t, token, "a", "127.0.0.1:0"), newNode(t, token, "b", "127.0.0.1:0")
@@ -276,7 +276,8 @@ func BenchmarkCall(b *testing.B) {
 	}
 }
 
-// TestParts: each arrives while the method goes on, in order; an error ends them.
+// TestParts checks that parts arrive in order while the method is still running, and that an error ends the
+// stream.
 func TestParts(t *testing.T) {
 	token := secure.NewToken()
 	a, b := newNode(t, token, "a", "127.0.0.1:0"), newNode(t, token, "b", "127.0.0.1:0")
@@ -302,7 +303,7 @@ func TestParts(t *testing.T) {
 		var got []string
 		part := func(body []byte) {
 			got = append(got, string(body))
-			goOn <- struct{}{} // so the method had not ended
+			goOn <- struct{}{} // the method must still be running to receive this
 		}
 		var last any
 		err := a.client.CallParts(within(t, 60*time.Second), b.address(), "count", end, part, &last)
@@ -314,7 +315,7 @@ func TestParts(t *testing.T) {
 	if err := a.client.CallParts(within(t, 60*time.Second), b.address(), "greet", greeting{"hello"}, func([]byte) { t.Error("a part") }, &out); err != nil || out.Text == "" {
 		t.Errorf("a method that answers at once: %v, %v", out, err)
 	}
-	go func() { // to one that takes none
+	go func() { // drives the method for a plain Call, which discards the parts
 		for range 3 {
 			goOn <- struct{}{}
 		}

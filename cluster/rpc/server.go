@@ -16,27 +16,26 @@ import (
 )
 
 const (
-	// maxUnderWay bounds the requests of one connection that are being worked
-	// on. Beyond it the connection is not read.
+	// maxInFlight limits the concurrent requests per connection. At the limit, the server stops reading from
+	// the connection.
 	maxUnderWay = 256
-	// maxTimeout bounds how long a request is worked on.
+	// maxTimeout caps the timeout of a request.
 	maxTimeout = time.Minute
-	// writeTimeout bounds a write; the connection is given up after it.
+	// writeTimeout limits each write. The connection is closed if it expires.
 	writeTimeout = 5 * time.Second
 )
 
-// Method answers a request. from is the ID of the node that asks, proved by its
-// certificate. ctx ends when the caller waits no longer, its connection is lost,
-// or the server's ctx ends. The result is marshalled as JSON. It is called
-// concurrently.
+// Method handles a request and returns a result to be marshaled as JSON. from is the caller's node ID,
+// authenticated by its certificate. ctx is canceled when the request's timeout expires, the connection is
+// lost, or the server's context is done. A Method is called concurrently.
 type Method func(ctx context.Context, from string, body []byte) (any, error)
 
-// Parts is what a method returns to answer in parts: each is sent when the sequence has
-// it, and the response, which is empty, at the end. An error is the last. Whoever asks
-// gets them by [Client.CallParts].
+// Parts is the result type of a method that streams its response. Each value is sent as soon as it is
+// yielded, and an empty response follows the last one. An error ends the stream. Clients receive the parts
+// with [Client.CallParts].
 type Parts iter.Seq2[any, error]
 
-// Server answers requests. Its methods are safe for concurrent use.
+// Server dispatches requests to registered methods. It is safe for concurrent use.
 type Server struct {
 	logger *slog.Logger
 
@@ -49,7 +48,7 @@ func NewServer(logger *slog.Logger) *Server {
 	return &Server{logger: logger, methods: make(map[string]Method)}
 }
 
-// Handle sets the method of a name from now on; nil takes it away.
+// Handle registers m under name. A nil m unregisters the method.
 func (s *Server) Handle(name string, m Method) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -60,9 +59,8 @@ func (s *Server) Handle(name string, m Method) {
 	s.methods[name] = m
 }
 
-// Serve answers the requests that come over conn, whose other end is the node
-// from, until the connection ends or ctx does. It closes conn, and returns when
-// all methods that it has called have returned.
+// Serve handles requests on conn until the connection closes or ctx is done. from is the peer's node ID.
+// Serve closes conn and waits for all running methods before it returns.
 func (s *Server) Serve(ctx context.Context, conn net.Conn, from string) {
 	ctx, cancel := context.WithCancel(ctx)
 	c := &served{server: s, conn: conn, from: from, slots: make(chan struct{}, maxUnderWay)}
@@ -78,12 +76,12 @@ func (s *Server) Serve(ctx context.Context, conn net.Conn, from string) {
 	}
 }
 
-// served is one accepted connection.
+// serverConn is the server side of one connection.
 type served struct {
 	server *Server
 	conn   net.Conn
 	from   string
-	slots  chan struct{} // one for each request being worked on
+	slots  chan struct{} // semaphore for in-flight requests
 	wg     sync.WaitGroup
 
 	writeMu sync.Mutex // held during a write
@@ -111,7 +109,7 @@ func (c *served) readLoop(ctx context.Context) error {
 	}
 }
 
-// answer works on one request and sends the response.
+// handle runs one request and sends the response.
 func (c *served) answer(ctx context.Context, request frame) {
 	timeout := request.timeout
 	if timeout <= 0 || timeout > maxTimeout {
@@ -131,12 +129,11 @@ func (c *served) answer(ctx context.Context, request frame) {
 	}
 	response.body = body
 	if err := c.send(response); err != nil {
-		_ = c.conn.Close() // a response is missing: let the caller know at once
+		_ = c.conn.Close() // so that the caller does not wait for the lost response
 	}
 }
 
-// call runs the method. One that panics must not take the whole node down with
-// it: the primary's data path runs in the same process.
+// call runs the method. It recovers from panics, because the primary's data path runs in the same process.
 func (c *served) call(ctx context.Context, request frame) (body []byte, err error) {
 	c.server.mu.RLock()
 	method := c.server.methods[request.name]
@@ -187,7 +184,7 @@ func (c *served) send(f frame) error {
 	return err
 }
 
-// errorText returns the code and the text with which an error travels.
+// errorText returns the code and message with which err is sent to the caller.
 func errorText(err error) (code string, text []byte) {
 	if code = Code(err); code == "" || len(code) > maxName {
 		code = CodeInternal
@@ -196,8 +193,7 @@ func errorText(err error) (code string, text []byte) {
 	return code, text[:min(len(text), 64<<10)]
 }
 
-// Decode is the first line of most methods: it unmarshals a request, and its
-// error has the code [CodeBadRequest].
+// Decode unmarshals a request body into v. On failure it returns an [Error] with [CodeBadRequest].
 func Decode(body []byte, v any) error {
 	if err := json.Unmarshal(body, v); err != nil {
 		return Errorf(CodeBadRequest, "decode request: %v", err)

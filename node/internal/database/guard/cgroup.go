@@ -9,18 +9,18 @@ import (
 	"strings"
 )
 
-// cgroup is the guard's own, beside that of the node, so that what kills,
-// freezes or starves the node's leaves the guard alone. It takes a right that
-// mostly only root has.
+// cgroup is a separate cgroup for the guard, so that killing, freezing or throttling the node's cgroup does
+// not affect it. Creating one usually requires root.
 type cgroup struct {
-	dir string // "" if there is none
-	err error  // why
+	dir string // empty if the cgroup could not be created
+	err error  // the reason dir is empty
 }
 
-// cgroupPrefix begins the names of guards' cgroups.
+// cgroupPrefix is the name prefix of guard cgroups.
 const cgroupPrefix = "lsnode-guard-"
 
-// newCgroup makes one, and removes those that nodes have left that were killed.
+// newCgroup creates the guard's cgroup next to the node's, and removes empty ones left behind by killed
+// nodes.
 func newCgroup() *cgroup {
 	own, root, err := ownCgroup()
 	if err != nil {
@@ -32,7 +32,7 @@ func newCgroup() *cgroup {
 	}
 	if old, err := filepath.Glob(filepath.Join(parent, cgroupPrefix+"*")); err == nil {
 		for _, dir := range old {
-			_ = os.Remove(dir) // those that are in use stay
+			_ = os.Remove(dir) // fails for cgroups that are in use
 		}
 	}
 	dir := filepath.Join(parent, cgroupPrefix+strconv.Itoa(os.Getpid()))
@@ -42,7 +42,7 @@ func newCgroup() *cgroup {
 	return &cgroup{dir: dir}
 }
 
-// ownCgroup returns this process's cgroup of version 2, and the root of all.
+// ownCgroup returns the directories of this process's cgroup v2 and of the hierarchy's root.
 func ownCgroup() (own, root string, err error) {
 	text, err := os.ReadFile("/proc/self/mountinfo")
 	if err != nil {
@@ -69,7 +69,7 @@ func ownCgroup() (own, root string, err error) {
 	return "", "", errors.New("this process has no cgroup of version 2")
 }
 
-// add puts a process into it.
+// add moves a process into the cgroup.
 func (g *cgroup) add(pid int) error {
 	if g.dir == "" {
 		return g.err
@@ -80,12 +80,12 @@ func (g *cgroup) add(pid int) error {
 	return nil
 }
 
-// remove takes it away once nobody is in it.
+// remove deletes the cgroup if it is empty.
 func (g *cgroup) remove() {
 	if g.dir != "" {
-		_ = os.Remove(g.dir) // a guard that stays keeps it; the next node's start removes it
+		_ = os.Remove(g.dir) // fails if the guard is still running; a later newCgroup cleans up
 	}
 }
 
-// splitLines returns the lines of a small file of the kernel.
+// splitLines splits the content of a /proc file into lines.
 func splitLines(text []byte) []string { return strings.Split(string(text), "\n") }

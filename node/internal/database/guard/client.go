@@ -24,40 +24,39 @@ import (
 )
 
 const (
-	// firstRestart and lastRestart bound the pause before a guard that has died
-	// is replaced.
+	// minRestartDelay and maxRestartDelay limit the backoff before a dead guard is restarted.
 	firstRestart = 50 * time.Millisecond
 	lastRestart  = 5 * time.Second
-	// startWait bounds how long a guard that was started is waited for.
+	// startTimeout limits how long Await waits for a guard to start.
 	startWait = time.Second
-	// deaf is for how long a guard may show no life before it is replaced.
+	// heartbeatTimeout is how long a guard may go without a heartbeat before it is replaced.
 	deaf = 3 * time.Second
-	// goodbye bounds how long an orderly end waits for the guard's.
+	// exitTimeout is how long a clean shutdown waits for the guard to exit before killing it.
 	goodbye = 2 * time.Second
 )
 
-// Config says how a node is guarded.
+// Config configures a [Client].
 type Config struct {
 	Command []string       // the program and arguments that call [Watch]; required
 	Node    string         // the node's ID
-	DataDir string         // the node's, where guards leave word; required
-	Timing  cluster.Timing // the node's, as configured
-	Output  io.Writer      // of the guard's standard error; default none
+	DataDir string         // the node's data directory; required
+	Timing  cluster.Timing // the node's configured timing
+	Output  io.Writer      // receives the guard's standard error; discarded by default
 	Logger  *slog.Logger   // default none
 }
 
-// Status says whether a node is guarded.
+// Status describes the state of a node's guard.
 type Status struct {
-	PID      int    // of the guard; 0 while there is none
-	Alive    bool   // it has shown life lately
-	Restarts int    // guards that have died
-	Err      string // why there is none
-	Late     Late   // how often one was, also in former lives of the node
+	PID      int    // 0 if no guard is running
+	Alive    bool   // the guard has a recent heartbeat
+	Restarts int    // number of guards that died or failed to start
+	Err      string // why no guard is running
+	Late     Late   // late fences, including those of earlier runs of the node
 }
 
-// Client is a node's end: it says what its guard has to know, and keeps one
-// alive. Its methods are safe for concurrent use; a nil *Client does nothing,
-// and has fenced nothing.
+// Client is the node's side of the guard. It publishes the lease and the writable databases, and keeps a
+// guard process running. It is safe for concurrent use. A nil *Client does nothing and reports no epoch as
+// fenced.
 type Client struct {
 	config Config
 	page   *page
@@ -66,12 +65,12 @@ type Client struct {
 	mu     sync.Mutex
 	slot   slot     // guarded by mu
 	tables tables   // guarded by mu
-	table  table    // as written last; guarded by mu
+	table  table    // the last table written; guarded by mu
 	status Status   // guarded by mu
-	alarm  *os.File // what is written there has the guard look; nil: there is none; guarded by mu
+	alarm  *os.File // pipe that wakes the guard, or nil; guarded by mu
 }
 
-// Open prepares what node and guard share. No guard is there until Run.
+// Open creates the shared page. The guard process is not started until Run.
 func Open(config Config) (_ *Client, err error) {
 	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
 	fd, err := unix.PidfdOpen(os.Getpid(), 0)
@@ -91,8 +90,8 @@ func (c *Client) Lease(epoch uint64, deadline time.Duration) {
 	c.LeaseTiming(epoch, deadline, lease.Timing{})
 }
 
-// LeaseTiming says until when the node may write in an epoch, and with which lease and margin:
-// [cluster.Config.LeaseTiming].
+// LeaseTiming publishes the deadline until which the node may write in an epoch, with the lease duration
+// and margin that apply to it. See [cluster.Config.LeaseTiming].
 func (c *Client) LeaseTiming(epoch uint64, deadline time.Duration, timing lease.Timing) {
 	if c == nil {
 		return
@@ -103,13 +102,13 @@ func (c *Client) LeaseTiming(epoch uint64, deadline time.Duration, timing lease.
 	c.slot.epoch, c.slot.deadline = epoch, deadline
 	c.slot.lease, c.slot.margin = timing.Lease, timing.Margin
 	c.page.put(c.slot)
-	if begins { // nothing could end before, and the guard hardly looked
+	if begins { // the guard polls slowly while the lease is unlimited
 		c.callLocked()
 	}
 }
 
-// Opening says that a database may be open to writers from now on. It comes
-// before its fence is lifted; on return the guard knows.
+// Opening registers a database as writable. The node must call it before it unfences the database. The
+// change is visible to the guard when Opening returns.
 func (c *Client) Opening(db Database) error {
 	return c.change(func(t *table) { t.Databases = t.with(db) })
 }
@@ -121,12 +120,12 @@ func (c *Client) Locked(db Database) error {
 	return c.change(func(t *table) { t.Databases = t.with(db) })
 }
 
-// Closed says that a database is fenced, durable.
+// Closed unregisters a database after it has been durably fenced.
 func (c *Client) Closed(name string) error {
 	return c.change(func(t *table) { t.Databases = t.without(name) })
 }
 
-// Databases returns those that the guard would close.
+// Databases returns the databases that the guard would fence.
 func (c *Client) Databases() []Database {
 	if c == nil {
 		return nil
@@ -136,7 +135,7 @@ func (c *Client) Databases() []Database {
 	return slices.Clone(c.table.Databases)
 }
 
-// Voters says whom to tell.
+// Voters sets the voters that the guard notifies after fencing.
 func (c *Client) Voters(voters []cluster.Peer) error {
 	return c.change(func(t *table) { t.Voters = voters })
 }
@@ -161,19 +160,19 @@ func (c *Client) change(do func(*table)) error {
 	return nil
 }
 
-// callLocked has the guard look at the page now, if there is one. One that does
-// not listen has enough calls to answer.
+// wakeLocked makes the guard, if any, read the page now. It never blocks: if the pipe is full, a wake-up is
+// already pending.
 func (c *Client) callLocked() {
 	if c.alarm == nil {
 		return
 	}
 	conn, err := c.alarm.SyscallConn()
 	if err != nil {
-		return // it was closed
+		return // the pipe is closed
 	}
 	_ = conn.Write(func(fd uintptr) bool {
 		_, _ = unix.Write(int(fd), []byte{0})
-		return true // it never waits
+		return true // do not wait for the pipe to become writable
 	})
 }
 
@@ -183,8 +182,7 @@ func (c *Client) setAlarm(alarm *os.File) {
 	c.alarm = alarm
 }
 
-// Group says which process group ends with the node, however the node ends; 0
-// for none.
+// Group sets the process group that the guard kills if the node dies, or 0 for none.
 func (c *Client) Group(pgid int) {
 	if c == nil {
 		return
@@ -195,19 +193,19 @@ func (c *Client) Group(pgid int) {
 	c.page.put(c.slot)
 }
 
-// Worker says which process group runs clients' SQL; 0 for none. It has to end before databases are closed
-// to writers, and can be killed at any instant.
+// Worker sets the process group that runs client SQL, or 0 for none. The guard kills it before locking the
+// databases, so it must tolerate being killed at any time.
 func (c *Client) Worker(pgid int) {
 	if c != nil {
 		c.page.setWorker(pgid)
 	}
 }
 
-// Fenced tells whether a guard has begun to fence in an epoch or above: no fence
-// is lifted in that epoch any more, nothing is shipped.
+// Fenced reports whether a guard has started fencing in this epoch or a later one. If so, the node must
+// neither unfence nor ship transactions in the epoch.
 func (c *Client) Fenced(epoch uint64) bool { return c != nil && c.page.fenced() >= epoch }
 
-// Status returns how the guard does.
+// Status returns the guard's current status.
 func (c *Client) Status() Status {
 	if c == nil {
 		return Status{}
@@ -221,7 +219,7 @@ func (c *Client) Status() Status {
 	return s
 }
 
-// now is the status without what a file holds.
+// processStatus returns the status without Late, which requires reading a file.
 func (c *Client) now() Status {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -230,8 +228,7 @@ func (c *Client) now() Status {
 	return s
 }
 
-// Await returns once a guard watches, or there is none that is being started, or
-// one takes long, which the node can't wait for.
+// Await blocks until a guard is alive, a guard has failed, startTimeout has passed or ctx is done.
 func (c *Client) Await(ctx context.Context) {
 	if c == nil {
 		return
@@ -242,15 +239,14 @@ func (c *Client) Await(ctx context.Context) {
 		if s := c.now(); s.Alive || s.Err != "" {
 			return
 		}
-		if !backoff.Sleep(ctx, 2*time.Millisecond) { // a page of memory notifies nobody
+		if !backoff.Sleep(ctx, 2*time.Millisecond) { // shared memory has to be polled
 			return
 		}
 	}
 }
 
-// Run keeps a guard alive until ctx ends, and then lets it go. If databases are
-// open to writers still, and others might open theirs, the guard stays to close
-// them once this process is gone. It returns nil.
+// Run keeps a guard running until ctx is done, and then stops it. If databases are still writable and the
+// node is not the sole voter, the guard keeps running to fence them. Run always returns nil.
 func (c *Client) Run(ctx context.Context) error {
 	if c == nil {
 		<-ctx.Done()
@@ -283,7 +279,8 @@ func (c *Client) setStatus(do func(*Status)) {
 	do(&c.status)
 }
 
-// live is the life of one guard. The error says how it ended.
+// runGuard starts one guard process and supervises it. It returns the reason why the guard exited, or nil
+// if ctx is done.
 func (c *Client) live(ctx context.Context, box *cgroup) error {
 	cmd, alarm, err := c.start(box)
 	if err != nil {
@@ -305,7 +302,7 @@ func (c *Client) live(ctx context.Context, box *cgroup) error {
 		case <-aligned.After(deaf):
 			if silent := bootTime() - max(c.page.beat(), started); silent > deaf {
 				c.config.Logger.Warn("the guard shows no life and is replaced", "pid", cmd.Process.Pid, "silent", silent)
-				_ = cmd.Process.Kill() // it may have ended
+				_ = cmd.Process.Kill() // it may have exited already
 			}
 		case <-ctx.Done():
 			c.leave(cmd, alarm, ended)
@@ -314,19 +311,19 @@ func (c *Client) live(ctx context.Context, box *cgroup) error {
 	}
 }
 
-// start starts a guard.
+// start starts a guard process and returns it with the write end of its wake-up pipe.
 func (c *Client) start(box *cgroup) (*exec.Cmd, *os.File, error) {
 	wake, alarm, err := os.Pipe()
 	if err != nil {
 		return nil, nil, fmt.Errorf("start guard: %w", err)
 	}
 	cmd := exec.Command(c.config.Command[0], c.config.Command[1:]...)
-	cmd.Env = []string{}                    // it needs nothing of it, and may not depend on it
-	cmd.Args[0] = filepath.Base(os.Args[0]) // for lists of processes
+	cmd.Env = []string{}                    // the guard must not depend on the environment
+	cmd.Args[0] = filepath.Base(os.Args[0]) // the name shown by ps
 	cmd.Stderr = c.config.Output
 	cmd.ExtraFiles = []*os.File{c.page.file, c.self, wake} // fdPage, fdNode, fdAlarm
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	c.page.setBeat(0) // that was another's
+	c.page.setBeat(0) // clear the previous guard's heartbeat
 	if err := errors.Join(cmd.Start(), wake.Close()); err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("start guard: %w", err), alarm.Close())
 	}
@@ -336,7 +333,7 @@ func (c *Client) start(box *cgroup) (*exec.Cmd, *os.File, error) {
 	return cmd, alarm, nil
 }
 
-// leave ends the guard, or leaves it to its work.
+// shutdown stops the guard, unless there are databases that it still has to fence.
 func (c *Client) leave(cmd *exec.Cmd, alarm *os.File, ended <-chan error) {
 	c.mu.Lock()
 	open := len(c.table.Databases) > 0 && c.slot.deadline != forever
@@ -345,11 +342,11 @@ func (c *Client) leave(cmd *exec.Cmd, alarm *os.File, ended <-chan error) {
 		c.page.put(c.slot)
 	}
 	c.mu.Unlock()
-	_ = alarm.Close() // it looks now
+	_ = alarm.Close() // wakes the guard
 	if open {
 		c.config.Logger.Warn("not all databases are closed to writers: the guard stays until they are",
 			"pid", cmd.Process.Pid)
-		return // it is waited for by whoever inherits it
+		return // the process that inherits the guard will reap it
 	}
 	select {
 	case <-ended:
@@ -360,7 +357,7 @@ func (c *Client) leave(cmd *exec.Cmd, alarm *os.File, ended <-chan error) {
 	c.setStatus(func(s *Status) { s.PID = 0 })
 }
 
-// Close gives up what was shared; Run has returned.
+// Close releases the shared page. It must be called after Run has returned.
 func (c *Client) Close() error {
 	if c == nil {
 		return nil

@@ -2,24 +2,24 @@ package guard
 
 import "time"
 
-// What a guard does next.
+// step is the guard's next action.
 type step int
 
 const (
-	stepWait  step = iota // let writers in, look again after decision.wait, or when anything happens
-	stepHold              // keep writers out, for the time being; look again after decision.wait
-	stepFence             // fence all that is open and tell the voters
-	stepLeave             // nothing is left to do
+	stepWait  step = iota // release any locks, and sleep for decision.wait or until woken
+	stepHold              // block writers with the write lock, and check again after decision.wait
+	stepFence             // fence all writable databases and notify the voters
+	stepLeave             // exit
 )
 
 const (
-	// lookEvery bounds how long a guard does not look at the page: a lease may
-	// get shorter when voters are added, which happens after each has promised.
+	// pollInterval is the longest time between two reads of the page while there is something to guard. The
+	// deadline can move earlier when voters are added, which happens only after each of them has promised.
 	lookEvery = 100 * time.Millisecond
-	// holdLook is the same while writers are kept out, who wait for the renewal.
+	// holdPollInterval applies while writers are blocked. It is short so that they resume soon after a renewal.
 	holdLook = 2 * time.Millisecond
-	// idleEvery is the same while no database is open, or the lease never ends: it is
-	// called when that changes.
+	// idlePollInterval applies while no database is writable or the lease is unlimited. The node wakes the
+	// guard when that changes.
 	idleEvery = time.Second
 )
 
@@ -28,16 +28,14 @@ type decision struct {
 	wait time.Duration
 }
 
-// decide says what to do at a time, with the databases in v that were not dealt
-// with yet. stopped tells that the node stands still; it may be false as long as
-// the lease goes on for longer than [stoppedEarly]. held tells that writers are
-// kept out of all.
+// decide returns the guard's next step. v lists only the databases not yet handled in its epoch. dead means
+// that the node has exited. stopped means that it is suspended, and only needs to be accurate within
+// [stoppedEarly] of the deadline. held means that the guard holds the write locks of all databases.
 //
-// What may have to be done at the lease's end, at once, on a machine that may be
-// too busy, begins before it: writers are kept out by the lock that every writer
-// takes. That is undone when the node renews its lease after all, and costs no
-// more than another writer would. Only after the lease's end comes what can't be
-// undone, the fence, and no writer can get in between.
+// The machine may be too busy to act exactly at the deadline, so the guard takes SQLite's write locks
+// shortly before it. That is reversible: if the node renews its lease, applications have only waited as for
+// any other writer. While the node is alive, the irreversible fence is written only after the deadline, and
+// under the same locks, so no writer can slip in between.
 func decide(now time.Duration, dead, stopped, held bool, v view) decision {
 	switch {
 	case v.leaving, dead && !v.busy():
@@ -58,32 +56,30 @@ func decide(now time.Duration, dead, stopped, held bool, v view) decision {
 	return decision{wait: min(due-now, lookEvery)}
 }
 
-// busy tells whether there is anything that may have to be fenced.
+// needsGuard reports whether any database may have to be fenced.
 func (v view) busy() bool { return len(v.table.Databases) > 0 && v.deadline != forever }
 
-// grace is how long after the lease's end a node whose writers are kept out may
-// still say that it was renewed in time.
+// grace returns how long after the deadline the guard still waits for a renewal, provided that it holds all
+// write locks.
 func grace(t table) time.Duration { return t.Margin / 4 }
 
-// holdEarly is how long before the lease's end writers are kept out: most of the
-// renewals were missed by then.
+// holdEarly returns how long before the deadline writers are blocked. By then the node has missed most of
+// its renewals.
 func holdEarly(t table) time.Duration { return t.Margin }
 
-// stoppedEarly is the same where the node stands still, and renews nothing before
-// somebody has it go on.
+// stoppedEarly is like holdEarly for a suspended node, which cannot renew until it is resumed.
 func stoppedEarly(t table) time.Duration { return max((t.Lease-t.Margin)/2, t.Margin) }
 
-// patience is how long after its lease's end, or after the guard has begun if
-// that is later, a node that is not stopped may keep a write lock before it is
-// killed. While it does nobody writes, so this is not urgent; a busy machine is
-// the likelier reason.
+// killTimeout returns how long a running node may hold a write lock before it is killed, counted from the
+// deadline or the start of fencing, whichever is later. Killing is not urgent: the lock blocks all writers,
+// and the likely cause is a busy machine.
 func (v view) patience() time.Duration { return v.table.Lease }
 
-// lastLease remembers how long a lease has lasted: a node that gives it up says
-// that it ends at once, and what it was promised before goes on.
+// lastLease tracks the latest deadline seen in an epoch. A node that gives up its lease publishes an
+// expired deadline, but the voters' promises last until the original one.
 type lastLease struct {
 	epoch    uint64
-	deadline time.Duration // the latest that was seen in the epoch
+	deadline time.Duration
 }
 
 func (l *lastLease) note(s slot) {
@@ -95,8 +91,8 @@ func (l *lastLease) note(s slot) {
 	}
 }
 
-// left returns how much time was left at a moment; negative if it was too late,
-// zero if nothing is known of the lease.
+// remaining returns the time from at until the deadline. It is negative after the deadline, and zero if no
+// deadline is known for the epoch.
 func (l *lastLease) left(epoch uint64, at time.Duration) time.Duration {
 	if epoch != l.epoch || l.deadline == 0 {
 		return 0
@@ -104,14 +100,14 @@ func (l *lastLease) left(epoch uint64, at time.Duration) time.Duration {
 	return l.deadline - at
 }
 
-// dealt is all that was dealt with in one epoch, in however many turns: a node that
-// opens many databases is fenced with a part of them on its list, and then with more.
+// handledSet accumulates the databases that the guard has handled in one epoch. That can take several
+// rounds, because a node may still be registering databases when fencing starts.
 type dealt struct {
 	epoch uint64
 	names map[string]bool
 }
 
-// add notes one turn.
+// add records the databases of v, and resets the set if the epoch has changed.
 func (d *dealt) add(v view) {
 	if v.epoch != d.epoch || d.names == nil {
 		*d = dealt{epoch: v.epoch, names: map[string]bool{}}

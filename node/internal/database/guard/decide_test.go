@@ -7,8 +7,7 @@ import (
 	"time"
 )
 
-// Each database is dealt with once in an epoch, whatever lists the node has given, and
-// anew in the next one.
+// Each database is handled once per epoch, however the node's list changes, and again in the next epoch.
 func TestEachIsDealtWithOnce(t *testing.T) {
 	g := &guard{}
 	says := func(epoch uint64, names ...string) (left []string) {
@@ -42,8 +41,8 @@ func TestEachIsDealtWithOnce(t *testing.T) {
 	}
 }
 
-// What a node has opened after its guard looked, and before the epoch was over, is closed
-// with the rest.
+// A database that the node registers between the guard's last read and the sealing of the epoch is fenced
+// with the others.
 func TestOpenedWhileTheEpochEnds(t *testing.T) {
 	node, shared := newTestPage(t)
 	var places tables

@@ -1,59 +1,55 @@
-// Package guard is the small process that outlives its node: it closes the
-// databases to writers when the node can't do it any more.
+// Package guard implements a small watchdog process that outlives its node and fences the databases when
+// the node no longer can.
 //
-//	node ── Client ──▶ page (memfd): lease's end, epoch, databases open to writers
-//	  │                  │   ▲
-//	  │ pidfd: death     ▼   │ "fenced by the guard: epoch"
-//	  └──────────────▶ guard ── mark, fsync ──▶ databases
-//	                     └───── "fenced" ─────▶ voters, who then need not wait
+//	node ── Client ──▶ page (memfd): lease deadline, epoch, writable databases
+//	  │                  │    ▲
+//	  │ pidfd: death     ▼    │ epoch fenced by the guard
+//	  └──────────────▶ guard ── fence mark, fsync ──▶ databases
+//	                     └───── "fenced" ─────▶ voters, which then need not wait
 //
-// The node dies, or its lease runs out while a database is still open: then the
-// guard fences what is open and tells the voters. While all is well it does
-// nothing; the node itself opens and fences its databases.
+// If the node dies, or its lease expires while a database is still writable, the guard fences the writable
+// databases and notifies the voters. In normal operation the node fences and unfences its databases itself.
 //
-// It must not be late: the margin later another node may open its copies. So as
-// little as possible is left for that moment, and little of it waits for others:
+// The guard must be on time, because another node may start accepting writes one margin after the lease
+// deadline. It therefore does as much as possible in advance:
 //
-//	a database opens     the guard opens its files
-//	half of the lease    writers are kept out, by the write lock, if the node
-//	                     stands still; behind a writer the guard queues
-//	margin before        the same if it does not
-//	lease's end          whatever is not locked yet is; nobody can write now
-//	and a moment later   the mark, which can't be undone; fsync; the voters
+//	database is registered     open its files
+//	about half the lease left  if the node is stopped, take the write lock,
+//	                           queuing behind any active writer
+//	one margin left            take the write lock in any case
+//	deadline                   fence now if any database is not yet locked
+//	a quarter margin later     write the fence mark (irreversible), fsync,
+//	                           and notify the voters
 //
-// One thread does all of this up to the lock, with real-time priority and locked
-// memory where that is permitted. Until the mark the node may renew its lease, and
-// writers are let in again: they have waited as for any other writer. A guard that
-// is late all the same, mostly since an application's transaction did not end, says so in its
-// log, and in DATA-DIR/guard-late.json for the node's status and metrics.
+// One thread makes these decisions and takes the uncontended locks, with real-time priority and locked
+// memory where permitted. Until fencing starts, the node can still renew its lease. The guard then releases
+// the locks, and applications have merely waited as they would for any other writer. If the guard is late
+// anyway, usually because an application's transaction did not finish, it logs the fact and records it in
+// DATA-DIR/guard-late.json for the node's status and metrics.
 //
 // Invariants:
-//   - A database is in the page before its fence is lifted, and until it is up
-//     again, durable. What is not in the page the guard never touches.
-//   - The databases of an only voter, whose lease ends never, are never fenced.
-//   - Before the guard puts a mark it writes the epoch into the page, where it stays.
-//     The node looks there while it holds a database's write lock and is about
-//     to lift the fence, and lifts none in that epoch or below. So the guard's
-//     word stands, whatever a node does that was stopped between any two
-//     instructions and goes on.
-//   - A node that holds a write lock past its lease's end is killed by the guard
-//     if it is stopped, or if it does not come to its senses within another lease's
-//     length: not before it was seen that it is this node that holds the lock.
-//     A node that has reported the database as locked for lack of disk space is spared.
-//   - Writers are kept out whatever state the files are in. If the mark cannot be
-//     committed, the guard holds the write lock or revokes the wal-index, does not
-//     report to the voters, and stays until the mark is written or the node takes over.
+//   - A database is listed in the page from before it is unfenced until it is durably fenced again. The
+//     guard never touches an unlisted database.
+//   - The databases of a sole voter, whose lease never expires, are never fenced.
+//   - Before the guard writes a fence mark, it permanently records the epoch in the page. The node checks
+//     that value under the database's write lock before it unfences, and never unfences in that epoch or a
+//     lower one. A node that is paused between any two instructions and then resumes therefore cannot undo
+//     the guard's fence.
+//   - The guard kills a node that holds a write lock past its deadline if the node is stopped, or if it
+//     still holds the lock one lease duration later. It first verifies that the node is the lock holder. A
+//     node that has reported the database as locked for lack of disk space is spared.
+//   - Writers are blocked whatever state the files are in. If the mark cannot be committed, the guard holds
+//     the write lock or revokes the wal-index, does not report to the voters, and stays until the mark is
+//     written or the node takes over.
 //
-// The page is memory that both processes share; a description of the databases
-// lies beside it in the same file. The node alone writes both, in two slots that
-// take turns, so that its death at any instant leaves a whole one. The guard has
-// three words of its own. They are the same program file, so that the layout
-// needs a version only to turn a mistake into an error.
+// The page is memory shared by both processes. A table that lists the databases follows it in the same
+// file. The node writes its state and the table to alternating slots, so that a consistent version remains
+// if it dies at any instant. The guard writes only two words: the fenced epoch and its heartbeat. Both
+// processes run the same binary, so the layout version exists only to detect mistakes.
 //
-// The guard has a session of its own and, where the system lets it, a cgroup of
-// its own. Where both processes are killed together (a container), the voters'
-// wait for the end of their promises is what protects. It never waits for
-// whoever reads its log.
+// The guard runs in its own session and, where permitted, its own cgroup. If both processes are killed
+// together, as in a container, safety rests on the voters waiting for their promises to expire. The guard
+// never blocks on the reader of its log.
 //
-// What it does not do: decide who is primary; open a database; keep a node alive.
+// The guard does not choose the primary, unfence databases or restart the node.
 package guard

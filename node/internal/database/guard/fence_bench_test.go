@@ -111,7 +111,7 @@ func startWriter(b *testing.B, path string) *app.Child {
 	return writer
 }
 
-// startRenewingNode starts [beRenewingNode] as the scene's node and waits until its guard is alive.
+// startRenewingNode starts [beRenewingNode] as the fixture's node and waits until its guard is alive.
 func (s *scene) startRenewingNode(paths []string) {
 	if err := os.WriteFile(filepath.Join(s.dir, "lock"), nil, 0o600); err != nil {
 		s.t.Fatal(err)
@@ -129,7 +129,7 @@ func (s *scene) startRenewingNode(paths []string) {
 		s.t.Fatalf("start node: got %q, %v", line, err)
 	}
 	s.openPage()
-	go func() { // end waits for ended
+	go func() { // fixture.cleanup waits for this goroutine
 		_ = s.node.Wait()
 		close(s.ended)
 	}()

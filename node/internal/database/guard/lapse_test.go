@@ -9,9 +9,8 @@ import (
 	"time"
 )
 
-// A node that stands still and goes on before its lease's end, or a moment later, costs its
-// applications no connection: they wait for the lock, and the mark is never put. For the long
-// selection only, since it measures times.
+// TestLapses suspends a node for various fractions of its lease and logs how often the guard fences. The
+// shortest pause must never cause a fence. The test is timing-sensitive, so it needs LSNODE_LONG=1.
 func TestLapses(t *testing.T) {
 	if os.Getenv("LSNODE_LONG") != "1" {
 		t.Skip("it measures times")
@@ -25,7 +24,7 @@ func TestLapses(t *testing.T) {
 			for i := range rounds {
 				t.Run(fmt.Sprintf("%d%%", percent), func(t *testing.T) {
 					t.Parallel()
-					// Stopped anywhere between two renewals.
+					// Spread the pauses over the renewal interval.
 					if lapse(t, testTiming.Renewal*time.Duration(i)/rounds, testTiming.Lease*time.Duration(percent)/100) {
 						kept[percent].Add(1)
 					}
@@ -41,7 +40,7 @@ func TestLapses(t *testing.T) {
 	}
 }
 
-// lapse has a node stand still for a while, and tells whether applications can go on.
+// lapse suspends a node for a while and reports whether its database is still writable afterwards.
 func lapse(t *testing.T, after, long time.Duration) bool {
 	s := newScene(t, "")
 	s.eventually("the guard has the database open", s.prepared)

@@ -8,15 +8,15 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// lateFile is DATA-DIR/guard-late.json: how often guards of this node were late.
-// A guard writes it, mostly after its node's death; every later life reads it.
+// lateFile is the file in the data directory that records late fences. The guard writes it, usually after
+// its node has died, and later runs of the node read it.
 const (
 	lateFile    = "guard-late.json"
 	lateVersion = 1
 )
 
-// Late is how often guards have closed databases to writers after another node
-// may have opened its copies: at the lease's end and the margin.
+// Late summarizes the occasions on which a guard blocked writers later than the lease deadline plus the
+// margin, when another node may already have been writable.
 type Late struct {
 	Count int           `json:"count"`
 	Worst time.Duration `json:"worst_ns"`
@@ -29,7 +29,7 @@ type lateRecord struct {
 	Late
 }
 
-// readLate reads the file; one that is not there says never.
+// readLate reads lateFile. A missing file yields the zero Late.
 func readLate(dataDir string) (Late, error) {
 	path := filepath.Join(dataDir, lateFile)
 	var r lateRecord
@@ -42,7 +42,7 @@ func readLate(dataDir string) (Late, error) {
 	return r.Late, nil
 }
 
-// addLate counts one more, durable on return. What can't be read is begun anew.
+// addLate durably records one late fence. If the file is unreadable, the count restarts from zero.
 func addLate(dataDir string, late time.Duration, at time.Time) error {
 	was, _ := readLate(dataDir)
 	r := lateRecord{Version: lateVersion, Late: Late{Count: was.Count + 1, Worst: max(was.Worst, late), Last: at.Round(0)}}

@@ -14,17 +14,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The page, in words of 8 bytes of this machine's order:
+// Layout of the page, in 8-byte words of native byte order:
 //
 //	 0  magic
 //	 1  version
-//	 2  turn: slot turn%2 holds
-//	 8  slot 0: epoch, deadline, leaving, group, and the table's offset, length, CRC32, number, lease, margin
+//	 2  turn: slot turn%2 is current
+//	 8  slot 0: epoch, deadline, leaving, group, table offset, length, CRC32 and number, lease, margin
 //	18  slot 1
-//	28  the guard's: the epoch it has fenced, its last sign of life
-//	30  the node's again: the process group that runs clients' SQL; 0: none
+//	28  written by the guard: the fenced epoch, then its heartbeat
+//	30  written by the node: the process group that runs client SQL, or 0
 //
-// Tables lie behind the page in the same file, at places that take turns too.
+// Tables follow the page in the same file, in two regions that also alternate.
 const (
 	pageMagic   = 0x4452_4155_474e_534c // "LSNGUARD"
 	pageVersion = 3
@@ -38,43 +38,43 @@ const (
 	wordBeat   = 29
 	wordWorker = 30
 
-	// maxTable bounds a table, in bytes.
+	// maxTable is the maximum size of an encoded table in bytes.
 	maxTable = 64 << 20
 )
 
 // forever is the deadline of a node that is the only voter.
 const forever = time.Duration(math.MaxInt64)
 
-// errPage is wrapped when what was handed over is no page of this version.
+// errPage is wrapped when the shared memory is corrupt or has another version.
 var errPage = errors.New("not a page that this program knows")
 
 // slot holds the fields of the page that change often.
 type slot struct {
 	epoch    uint64
-	deadline time.Duration // on CLOCK_BOOTTIME; forever: an only voter
-	leaving  bool          // an orderly end: nothing is left to be done
-	group    int           // process group of the application that lives with the node; 0: none
-	offset   int64         // of the table in the file
+	deadline time.Duration // on CLOCK_BOOTTIME; forever for a sole voter
+	leaving  bool          // the node is shutting down cleanly, so the guard can exit
+	group    int           // process group to kill when the node dies, or 0
+	offset   int64         // position of the table in the file
 	length   int
 	sum      uint32
-	number   uint64 // of tables written
+	number   uint64 // sequence number of the table
 	// lease and margin belong to the deadline, and replace those of the table unless lease is zero.
 	lease, margin time.Duration
 }
 
-// page is the shared memory. Its words are read and written whole.
+// page is the memory shared by the node and the guard. Its words are accessed atomically.
 type page struct {
 	file  *os.File
 	data  []byte
-	words *[pageWords]uint64 // data
+	words *[pageWords]uint64 // aliases data
 
-	// The table that was read last, and its number; of the guard, which looks again
-	// and again at what seldom changes.
+	// cached is the table that was read last, and number is its sequence number. They save the guard from
+	// decoding the table on every poll.
 	known  table
 	number uint64
 }
 
-// newPage makes one in memory that has no name.
+// newPage creates a page in an anonymous memory file.
 func newPage() (*page, error) {
 	fd, err := unix.MemfdCreate("lsnode-guard", unix.MFD_CLOEXEC)
 	if err != nil {
@@ -93,7 +93,7 @@ func newPage() (*page, error) {
 	return p, nil
 }
 
-// openPage takes one that was handed over.
+// openPage maps and validates a page inherited from the node.
 func openPage(f *os.File) (*page, error) {
 	st, err := f.Stat()
 	if err != nil {
@@ -123,7 +123,7 @@ func mapPage(f *os.File) (*page, error) {
 	return &page{file: f, data: data, words: (*[pageWords]uint64)(unsafe.Pointer(&data[0]))}, nil
 }
 
-// close takes the memory away: nobody uses the page any more.
+// close unmaps the page, which must no longer be in use.
 func (p *page) close() error {
 	p.words = nil
 	return errors.Join(unix.Munmap(p.data), p.file.Close())
@@ -132,7 +132,8 @@ func (p *page) close() error {
 func (p *page) load(i int) uint64     { return atomic.LoadUint64(&p.words[i]) }
 func (p *page) store(i int, v uint64) { atomic.StoreUint64(&p.words[i], v) }
 
-// put makes s the slot that holds. Only one goroutine of the node does.
+// put writes s to the inactive slot and then makes that slot current. Only the node calls it, and never
+// concurrently.
 func (p *page) put(s slot) {
 	turn := p.load(wordTurn) + 1
 	at := wordSlots + slotWords*int(turn%2)
@@ -147,7 +148,7 @@ func (p *page) put(s slot) {
 	p.store(wordTurn, turn)
 }
 
-// get returns the slot that holds.
+// get returns a consistent copy of the current slot.
 func (p *page) get() slot {
 	for {
 		turn := p.load(wordTurn)
@@ -157,13 +158,13 @@ func (p *page) get() slot {
 			offset: int64(p.load(at + 4)), length: int(p.load(at + 5)), sum: uint32(p.load(at + 6)), number: p.load(at + 7),
 			lease: time.Duration(p.load(at + 8)), margin: time.Duration(p.load(at + 9)),
 		}
-		if p.load(wordTurn) == turn { // the next one to be written is the other
+		if p.load(wordTurn) == turn { // the writer only modifies the other slot until turn changes
 			return s
 		}
 	}
 }
 
-// fenced returns the epoch that a guard has fenced, or 0; it never goes back.
+// fenced returns the highest epoch in which a guard has started fencing, or 0.
 func (p *page) fenced() uint64 { return p.load(wordFenced) }
 
 func (p *page) setFenced(epoch uint64) {
@@ -172,7 +173,7 @@ func (p *page) setFenced(epoch uint64) {
 	}
 }
 
-// beat returns when a guard has last shown life, on CLOCK_BOOTTIME.
+// beat returns the time of the guard's last heartbeat, on CLOCK_BOOTTIME.
 func (p *page) beat() time.Duration      { return time.Duration(p.load(wordBeat)) }
 func (p *page) setBeat(at time.Duration) { p.store(wordBeat, uint64(at)) }
 
@@ -194,7 +195,7 @@ func (p *page) readTable(s slot) ([]byte, error) {
 	return b, nil
 }
 
-// view is all that the page says at one moment.
+// view is a consistent snapshot of the current slot and its table.
 type view struct {
 	slot
 	table table
@@ -208,15 +209,15 @@ func newView(s slot, t table) view {
 	return view{slot: s, table: t}
 }
 
-// read returns what the node has said last. Tables of two views may be the same
-// memory: nobody changes it.
+// read returns the state that the node published last. Views may share a table's memory, so callers must
+// not modify it.
 func (p *page) read() (view, error) {
 	for {
 		turn := p.load(wordTurn)
 		s := p.get()
 		v := view{slot: s}
 		if s.length == 0 {
-			return v, nil // nothing was said yet
+			return v, nil // no table has been published yet
 		}
 		if s.number == p.number {
 			return newView(s, p.known), nil
@@ -229,21 +230,21 @@ func (p *page) read() (view, error) {
 			p.known, p.number = v.table, s.number
 			return newView(s, v.table), nil
 		}
-		if p.load(wordTurn) == turn { // it was not written over meanwhile
+		if p.load(wordTurn) == turn { // a real error, not a concurrent update
 			return view{slot: s}, err
 		}
 	}
 }
 
-// tables writes tables to places that take turns.
+// tableWriter writes tables to two alternating regions of the file.
 type tables struct {
 	places [2]struct{ offset, size int64 }
-	end    int64 // of the file
+	end    int64 // end of the allocated regions
 	turn   int
 	number uint64
 }
 
-// write puts a table where the one that holds is not, and says in s where.
+// write stores v in the region that does not hold the current table, and points s at it.
 func (t *tables) write(p *page, s *slot, v table) error {
 	b, err := json.Marshal(v)
 	if err != nil {
@@ -262,13 +263,13 @@ func (t *tables) write(p *page, s *slot, v table) error {
 	if _, err := p.file.WriteAt(b, place.offset); err != nil {
 		return fmt.Errorf("write table of databases: %w", err)
 	}
-	t.turn = turn // only now: after an error the other place still has the table that holds
+	t.turn = turn // switch only on success, so that a retry does not overwrite the current table
 	t.number++
 	s.offset, s.length, s.sum, s.number = place.offset, len(b), crc32.ChecksumIEEE(b), t.number
 	return nil
 }
 
-// bootTime reads the clock of leases.
+// bootTime reads CLOCK_BOOTTIME, the clock that leases use.
 func bootTime() time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {

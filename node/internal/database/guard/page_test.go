@@ -64,7 +64,7 @@ func TestPage(t *testing.T) {
 	}
 }
 
-// A node that dies while it writes leaves what it had said before.
+// If the node dies during an update, the previous state remains readable.
 func TestPageOfDeadWriter(t *testing.T) {
 	node, guard := newTestPage(t)
 	var places tables
@@ -77,7 +77,7 @@ func TestPageOfDeadWriter(t *testing.T) {
 	if err := places.write(node, &next, table{Node: "second"}); err != nil {
 		t.Fatal(err)
 	}
-	// The words of the other slot, but for the turn.
+	// Start writing the inactive slot, but do not advance the turn.
 	at := wordSlots + slotWords*int((node.load(wordTurn)+1)%2)
 	node.store(at, 2)
 	if v, err := guard.read(); err != nil || v.epoch != 1 || v.table.Node != "first" {
@@ -85,10 +85,10 @@ func TestPageOfDeadWriter(t *testing.T) {
 	}
 }
 
-// A reader sees no mixture of two states, however fast they follow.
+// A reader never sees a mixture of two states, however fast they change.
 func TestPageIsReadWhole(t *testing.T) {
 	node, guard := newTestPage(t)
-	const each = 100 // states have one table, so that they follow as fast as can be
+	const each = 100 // states per table; most updates then touch only the slot, and are fast
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -114,7 +114,7 @@ func TestPageIsReadWhole(t *testing.T) {
 	})
 	last, states := uint64(0), 0
 	end := time.Now().Add(30 * time.Second)
-	for reads := 0; reads < 500_000 || states < 20; reads++ { // with one processor the two take turns
+	for reads := 0; reads < 500_000 || states < 20; reads++ { // on one CPU, the reader and the writer alternate
 		if reads%1000 == 0 && time.Now().After(end) {
 			t.Fatalf("%d reads have seen %d states", reads, states)
 		}
@@ -132,7 +132,7 @@ func TestPageIsReadWhole(t *testing.T) {
 }
 
 func TestOpenPageRefuses(t *testing.T) {
-	later := make([]byte, pageSize) // of a guard's node of a later version
+	later := make([]byte, pageSize) // a page written by a newer version
 	binary.NativeEndian.PutUint64(later, pageMagic)
 	binary.NativeEndian.PutUint64(later[8:], pageVersion+1)
 	for name, content := range map[string][]byte{"short": make([]byte, 100), "of somebody else": make([]byte, pageSize), "later": later} {
@@ -193,8 +193,7 @@ func TestDecide(t *testing.T) {
 	}
 }
 
-// A lease that was given up lasts for others as long as it was promised.
-// The guard acts on the margin of the current deadline, not on the configured one.
+// The guard uses the margin published with the current deadline, not the configured one.
 func TestMarginFollowsDeadline(t *testing.T) {
 	c, err := Open(Config{Timing: cluster.TimingLAN()})
 	if err != nil {
@@ -289,7 +288,7 @@ func FuzzLockCovers(f *testing.F) {
 	f.Fuzz(func(_ *testing.T, line string) { lockCovers(line, sqlitefile.LockWrite) })
 }
 
-// A nil client is a node without guard.
+// A nil Client, which a node without a guard uses, does nothing.
 func TestNilClient(t *testing.T) {
 	var c *Client
 	c.Lease(1, 1)
@@ -299,8 +298,8 @@ func TestNilClient(t *testing.T) {
 	}
 }
 
-// A guard hardly looks while the lease never ends, so it is called when one begins that
-// does; renewals don't call it.
+// The guard polls slowly while the lease is unlimited, so the client wakes it when the lease gets a
+// deadline. Renewals do not wake it.
 func TestCalledWhenTheLeaseBeginsToEnd(t *testing.T) {
 	c, err := Open(Config{Node: "a", DataDir: t.TempDir(), Timing: testTiming})
 	if err != nil {
@@ -323,7 +322,7 @@ func TestCalledWhenTheLeaseBeginsToEnd(t *testing.T) {
 	}
 }
 
-// A table that can't be written leaves the one that holds alone, and so does the next try.
+// Neither a failed table write nor its retry overwrites the current table.
 func TestTableThatHoldsOutlivesAFailedWrite(t *testing.T) {
 	node, guard := newTestPage(t)
 	var places tables

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// The lease goes on for a minute: it is its node's death that a guard acts on.
+// The guard fences as soon as the node dies, although the lease is valid for another minute.
 func TestNodeDies(t *testing.T) {
 	t.Parallel()
 	for _, what := range []string{"", "locked"} {
@@ -31,11 +31,11 @@ func TestNodeIsStopped(t *testing.T) {
 	s.signal(syscall.SIGSTOP)
 	s.eventually("it is fenced", s.fenced)
 	s.signal(syscall.SIGCONT)
-	s.wantAlive() // it was in nobody's way
+	s.wantAlive() // the node held no lock, so it is not killed
 }
 
-// A node that hangs while it holds the write lock is killed: one that is stopped
-// at once, another when it has had its time.
+// A node that hangs while holding the write lock is killed: immediately if it is suspended, otherwise after
+// killTimeout.
 func TestNodeHangsWithLock(t *testing.T) {
 	t.Parallel()
 	for what, hang := range map[string]func(*scene){
@@ -49,7 +49,8 @@ func TestNodeHangsWithLock(t *testing.T) {
 	}
 }
 
-// What takes time is done ahead, and given up when the node closes the database.
+// The guard opens the database in advance without blocking writers, and reopens it when the file is
+// replaced.
 func TestGuardIsPrepared(t *testing.T) {
 	t.Parallel()
 	s := newScene(t, "")
@@ -70,15 +71,15 @@ func TestGuardIsPrepared(t *testing.T) {
 	s.eventually("the guard has the new database open", s.prepared)
 }
 
-// Writers are kept out before the lease ends, and let in again when the node
-// renews it after all; a node that stands still is seen before.
+// The guard blocks writers before the deadline and releases them if the node renews in time. It blocks them
+// earlier if the node is suspended.
 func TestHoldIsUndone(t *testing.T) {
 	t.Parallel()
 	s := newScene(t, "slow")
 	s.eventually("the guard has the database open", s.prepared)
 	s.tell("renew 8s")
 	s.eventually("writers are kept out", s.locked)
-	s.tell("renew 50s") // sooner than a node is seen to stand still, and too late for the lease to be near its end
+	s.tell("renew 50s") // within stoppedEarly of the deadline, but not within holdEarly
 	s.eventually("writers are let in again", func() bool { return !s.locked() })
 	s.wantOpen("the lease was renewed")
 	s.signal(syscall.SIGSTOP)
@@ -88,13 +89,13 @@ func TestHoldIsUndone(t *testing.T) {
 	s.wantOpen("the node went on in time")
 }
 
-// A guard that could not be in time says so to all lives of its node.
+// A late fence is persisted and appears in the status of the node's next run.
 func TestLateIsKept(t *testing.T) {
 	t.Parallel()
 	s := newScene(t, "sole")
 	app := s.writes("")
 	s.tell("lose")
-	time.Sleep(2*testTiming.Margin + testTiming.Lease/2) // for time to be over
+	time.Sleep(2*testTiming.Margin + testTiming.Lease/2) // wait until the deadline and the margin have passed
 	if late, err := readLate(s.dir); err != nil || late.Count != 0 {
 		t.Errorf("before it is closed: %+v, %v", late, err)
 	}
@@ -111,8 +112,7 @@ func TestLateIsKept(t *testing.T) {
 	}
 }
 
-// An application in the middle of a write is waited for, and the node is not
-// taken for the one that hangs.
+// The guard waits for an application's write transaction, and does not kill the node because of it.
 func TestApplicationWrites(t *testing.T) {
 	t.Parallel()
 	s := newScene(t, "")
@@ -121,7 +121,7 @@ func TestApplicationWrites(t *testing.T) {
 	s.eventually("the guard wants to fence", func() bool { return s.page.fenced() == 3 })
 	patient := bootTime() + testTiming.Lease
 	s.eventually("the guard's patience ends", func() bool { return s.page.beat() > patient+10*superviseEvery })
-	s.wantAlive() // it is an application that is in the way
+	s.wantAlive() // the lock holder is an application, not the node
 	if got := s.write(); got != busy {
 		t.Errorf("another writer's write is %s", got)
 	}
@@ -159,8 +159,8 @@ func TestOrderlyEnd(t *testing.T) {
 	s.wantOpen("the node has closed it by itself")
 }
 
-// The guard keeps what it has fenced open until the node's next life: the last
-// one to close a database deletes the WAL otherwise.
+// The guard keeps a fenced database open until the node restarts. Otherwise the last connection to close it
+// would delete the WAL.
 func TestWALIsKeptForNextLife(t *testing.T) {
 	t.Parallel()
 	s := newScene(t, "")
@@ -179,8 +179,8 @@ func TestWALIsKeptForNextLife(t *testing.T) {
 	}
 }
 
-// A backup is put back in two steps. The guard, which notices the first, makes no WAL of its own in
-// between: with its index SQLite would not see what the backup's WAL has.
+// A backup is restored in two steps: first the database, then its WAL. The guard must not create a WAL in
+// between, because its wal-index would hide the commits in the backup's WAL.
 func TestReplacedInSteps(t *testing.T) {
 	t.Parallel()
 	s := newScene(t, "")
@@ -199,7 +199,8 @@ func TestReplacedInSteps(t *testing.T) {
 	for range 3 {
 		before := s.page.beat()
 		s.eventually("the guard looks", func() bool {
-			if err := os.Chtimes(s.path, time.Time{}, time.Now()); err != nil { // it goes on
+			// simulates a copy that is still in progress
+			if err := os.Chtimes(s.path, time.Time{}, time.Now()); err != nil {
 				t.Error(err)
 			}
 			return s.page.beat() != before

@@ -25,7 +25,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// roleName tells this program to be a node or its guard instead of running tests.
+// roleName is the environment variable that makes the test binary act as a node. Its value lists the
+// options for beNode.
 const roleName = "LSNODE_GUARD_TEST"
 
 func TestMain(m *testing.M) {
@@ -47,16 +48,16 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// testTiming has a node that hangs killed soon after its lease's end.
+// testTiming is short, so that a hung node is killed soon after its deadline.
 var testTiming = cluster.Timing{Timing: lease.Timing{Renewal: 50 * time.Millisecond, Lease: 600 * time.Millisecond, Margin: 100 * time.Millisecond}}
 
-// slowTiming has a guard keep writers out long before the lease's end, and leaves
-// a node that hangs alone for longer than a test goes on.
+// slowTiming makes the guard block writers long before the deadline, and puts killTimeout beyond the
+// duration of any test.
 var slowTiming = cluster.Timing{Timing: lease.Timing{Renewal: 50 * time.Millisecond, Lease: 2 * time.Minute, Margin: 10 * time.Second}}
 
-// beNode is a node that opens a database for writing and is primary until its
-// input says otherwise. Words of what tell it how to misbehave. Its lease ends in a
-// minute, unless it is told otherwise: however busy the machine is, it renews it.
+// beNode runs a fake primary that registers one writable database and then executes commands from standard
+// input. options may contain "slow", "locked", "sole" and "disk full". By default each renewal lasts a
+// minute, so that a busy machine does not let the lease expire.
 func beNode(what, dir, path string) error {
 	timing := testTiming
 	if strings.Contains(what, "slow") {
@@ -103,12 +104,12 @@ func beNode(what, dir, path string) error {
 	return <-done
 }
 
-// testNode is the lease of a node that a test commands.
+// testNode renews a lease under the control of a test.
 type testNode struct {
 	client *Client
-	ahead  time.Duration // each renewal says that the lease ends so far from then
-	sole   bool          // it never ends
-	lost   bool          // it is not renewed any more
+	ahead  time.Duration // duration of each renewal
+	sole   bool          // the lease never expires
+	lost   bool          // renewals have stopped
 }
 
 func (n *testNode) renew() {
@@ -121,10 +122,11 @@ func (n *testNode) renew() {
 	}
 }
 
-// obey renews the lease and does what each line says, until one says to end.
+// serveCommands renews the lease and executes one command per line: "renew DURATION", "lose" or "end".
+// Other lines are only acknowledged.
 func (n *testNode) obey(in io.Reader) error {
 	lines := make(chan string)
-	go func() { // ends with the process
+	go func() { // exits with the process
 		defer close(lines)
 		for s := bufio.NewScanner(in); s.Scan(); {
 			lines <- s.Text()
@@ -161,7 +163,7 @@ func (n *testNode) obey(in io.Reader) error {
 	}
 }
 
-// scene is a database, a node and its guard, all real processes.
+// fixture is a database with a node and its guard, both running as real processes.
 type scene struct {
 	t     testing.TB
 	dir   string
@@ -169,7 +171,7 @@ type scene struct {
 	node  *exec.Cmd
 	input io.WriteCloser
 	out   *bufio.Reader
-	page  *page // that the node shares with its guard
+	page  *page // shared by the node and its guard
 	ended chan struct{}
 }
 
@@ -201,8 +203,8 @@ func newScene(t *testing.T, what string) *scene {
 		t.Fatalf("node says %q, %v", line, err)
 	}
 	s.openPage()
-	go func() { // end waits for ended
-		_, _ = s.node.Process.Wait() // which leaves the pipes alone
+	go func() { // fixture.cleanup waits for this goroutine
+		_, _ = s.node.Process.Wait() // unlike Cmd.Wait, this does not close the pipes
 		close(s.ended)
 	}()
 	return s
@@ -231,10 +233,10 @@ func (s *scene) openPage() {
 	s.t.Fatal("the node shares no memory")
 }
 
-// end ends everything: a new life of the data dir lets the guard go.
+// cleanup kills the node and rewrites the lock file, which looks like a restart and makes the guard exit.
 func (s *scene) end() {
 	_ = s.node.Process.Kill()
-	if s.page == nil { // it never was ready, and nobody waits for it
+	if s.page == nil { // the node never became ready, so no goroutine reaps it
 		_, _ = s.node.Process.Wait()
 	} else {
 		<-s.ended
@@ -248,7 +250,7 @@ func (s *scene) end() {
 	s.eventually("the guard leaves", func() bool { return len(s.guards()) == 0 })
 }
 
-// guards returns the processes that guard this node.
+// guards returns the PIDs of this node's guard processes.
 func (s *scene) guards() (pids []string) {
 	paths, err := filepath.Glob("/proc/[0-9]*/cmdline")
 	if err != nil || len(paths) == 0 {
@@ -269,7 +271,7 @@ func (s *scene) signal(sig syscall.Signal) {
 	}
 }
 
-// tell has the node do something, see [testNode.obey], and returns once it has.
+// command sends a command to the node and waits until it has been executed. See [testNode.serveCommands].
 func (s *scene) tell(line string) {
 	s.t.Helper()
 	if _, err := fmt.Fprintln(s.input, line); err != nil {
@@ -280,26 +282,25 @@ func (s *scene) tell(line string) {
 	}
 }
 
-// wantAlive fails unless the node still does what it is told: it was not killed,
-// also not a moment ago.
+// wantAlive fails the test unless the node still responds, which proves that it has not been killed.
 func (s *scene) wantAlive() {
 	s.t.Helper()
 	s.tell("answer")
 }
 
-// looks waits until the guard has looked at its node once more from now on.
+// awaitPoll waits until the guard has run a poll that started after this call.
 func (s *scene) looks() {
 	s.t.Helper()
-	for range 2 { // the first may have begun before
+	for range 2 { // the first poll may have started earlier
 		before := s.page.beat()
 		s.eventually("the guard looks", func() bool { return s.page.beat() != before })
 	}
 }
 
-// prepared tells whether a guard has the database open.
+// prepared reports whether a guard has the database open.
 func (s *scene) prepared() bool { return s.holdsOpen(s.path + "-shm") }
 
-// holdsOpen tells whether a guard has a file open.
+// holdsOpen reports whether a guard has the file at path open.
 func (s *scene) holdsOpen(path string) bool {
 	for _, pid := range s.guards() {
 		links, _ := filepath.Glob("/proc/" + pid + "/fd/*")
@@ -312,7 +313,7 @@ func (s *scene) holdsOpen(path string) bool {
 	return false
 }
 
-// realTimeThreads counts the guards' threads that run before all ordinary ones.
+// realTimeThreads counts the guard threads that have real-time priority.
 func (s *scene) realTimeThreads() (n int) {
 	for _, pid := range s.guards() {
 		tasks, _ := filepath.Glob("/proc/" + pid + "/task/*")
@@ -331,7 +332,7 @@ func (s *scene) realTimeThreads() (n int) {
 func permitted() int {
 	got := make(chan int)
 	go func() {
-		runtime.LockOSThread() // the thread ends with this
+		runtime.LockOSThread() // never unlocked, so the thread exits with the goroutine
 		if realTime(0) != nil {
 			got <- 0
 			return
@@ -341,7 +342,7 @@ func permitted() int {
 	return <-got
 }
 
-// locked tells whether writers are kept out by somebody who is not SQLite.
+// locked reports whether the write lock is held as an OFD lock, which lsnode uses and SQLite does not.
 func (s *scene) locked() bool {
 	s.t.Helper()
 	shm, err := os.Open(s.path + "-shm")
@@ -374,14 +375,13 @@ func (s *scene) eventually(what string, ok func() bool) {
 	}
 }
 
-// sql runs statements in a process of their own, for which the guard's and the
-// node's locks count.
+// sql runs statements in a separate sqlite3 process, which is subject to the guard's and the node's locks.
 func (s *scene) sql(statements string) (string, error) {
 	out, err := exec.Command("sqlite3", "-cmd", ".timeout 20", s.path, statements).CombinedOutput()
 	return strings.TrimSpace(string(out)), err
 }
 
-// create makes the database of an application.
+// create creates the test database in WAL mode.
 func (s *scene) create() {
 	s.t.Helper()
 	if out, err := s.sql("PRAGMA journal_mode=WAL; CREATE TABLE item(n)"); err != nil || out != "wal" {
@@ -389,11 +389,11 @@ func (s *scene) create() {
 	}
 }
 
-// What comes of a write.
+// Results of a write attempt.
 const (
 	written  = "written"
 	readonly = "readonly" // the database is fenced
-	busy     = "locked"   // somebody keeps writers out, for the time being
+	busy     = "locked"   // another process holds the write lock
 )
 
 // write tries to write once.
@@ -414,7 +414,7 @@ func (s *scene) write() string {
 
 func (s *scene) fenced() bool { s.t.Helper(); return s.write() == readonly }
 
-// wantOpen fails unless applications can write.
+// wantWritable fails the test unless applications can write.
 func (s *scene) wantOpen(when string) {
 	s.t.Helper()
 	got := busy
@@ -424,7 +424,7 @@ func (s *scene) wantOpen(when string) {
 	}
 }
 
-// application is a sqlite3 shell in the middle of a transaction that writes.
+// application is a sqlite3 shell with an open write transaction.
 type application struct {
 	cmd *exec.Cmd
 	in  io.WriteCloser
@@ -432,7 +432,8 @@ type application struct {
 
 func (s *scene) writes(statement string) *application {
 	s.t.Helper()
-	a := &application{cmd: exec.Command("sqlite3", "-bail", "-cmd", ".timeout 20000", s.path)} // the checks also lock
+	// wait for the lock, which the test's own checks also take
+	a := &application{cmd: exec.Command("sqlite3", "-bail", "-cmd", ".timeout 20000", s.path)}
 	var err error
 	if a.in, err = a.cmd.StdinPipe(); err != nil {
 		s.t.Fatal(err)
@@ -444,7 +445,7 @@ func (s *scene) writes(statement string) *application {
 	if err := a.cmd.Start(); err != nil {
 		s.t.Fatal(err)
 	}
-	s.t.Cleanup(func() { _ = a.cmd.Process.Kill() }) // it may have ended
+	s.t.Cleanup(func() { _ = a.cmd.Process.Kill() }) // it may have exited already
 	fmt.Fprintf(a.in, "BEGIN IMMEDIATE; %s\n.print begun\n", statement)
 	if line, err := bufio.NewReader(out).ReadString('\n'); line != "begun\n" {
 		s.t.Fatalf("the application says %q, %v", line, err)
@@ -452,7 +453,7 @@ func (s *scene) writes(statement string) *application {
 	return a
 }
 
-// commit ends the transaction, and the application.
+// commit commits the transaction and waits for the shell to exit.
 func (a *application) commit(t *testing.T) {
 	t.Helper()
 	fmt.Fprintln(a.in, "COMMIT;")

@@ -12,19 +12,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// gcPercent has a guard's small heap collected once in a long while.
+// gcPercent is the guard's GC target. Its heap is small and grows slowly, so collections are rare.
 const gcPercent = 100
 
-// realTimeLimit is for how long a thread with real-time priority may run without
-// waiting for anything, in microseconds: by a mistake of ours, that is. The
-// guard then ends, and is replaced.
+// realTimeLimit is the CPU time in microseconds that a real-time thread may use without blocking
+// (RLIMIT_RTTIME). Only a bug can exceed it. The kernel then kills the guard, and the node restarts it.
 const realTimeLimit = 1_000_000
 
-// steady does what this process is permitted to do so that its watching thread,
-// which calls this and stays what it is, comes to its turn whatever else the
-// machine does, and says what that was. The other threads, which open databases ahead
-// of time, have no hurry: they must not take the processor from the very node that is
-// watched. See hurry.
+// prioritize locks the process's memory and raises the calling thread's priority as far as permitted, so
+// that the thread runs promptly on a busy machine. It returns a summary for the log. The caller must be
+// locked to its thread.
+//
+// Other threads, which open databases in advance, are left alone so that they do not take CPU time from the
+// node. See boostThreads.
 func steady() string {
 	debug.SetGCPercent(gcPercent)
 	var done []string
@@ -51,9 +51,8 @@ func steady() string {
 	return strings.Join(done, ", ")
 }
 
-// hurry gives every thread the watching one's priority, as far as that is
-// permitted, until the returned function is called: those too that wait for a
-// lock, or are made meanwhile.
+// boostThreads gives all threads real-time priority, if permitted, including those that wait for a lock or
+// start later. The returned function restores normal priority for all but the calling thread.
 func hurry() (leisure func()) {
 	_ = everyThread(realTime)
 	self := unix.Gettid()
@@ -67,8 +66,8 @@ func hurry() (leisure func()) {
 	}
 }
 
-// lockMemory keeps what was once used in memory. It is left alone where only some
-// may be locked: what is used beyond that would be refused then.
+// lockMemory locks pages into memory as they are touched. It locks nothing if the memory lock limit cannot
+// be lifted, because allocations beyond the limit would then fail.
 func lockMemory() error {
 	if !mayLockAll() {
 		all := unix.Rlimit{Cur: math.MaxUint64, Max: math.MaxUint64}
@@ -79,15 +78,15 @@ func lockMemory() error {
 	return unix.Mlockall(unix.MCL_CURRENT | unix.MCL_FUTURE | unix.MCL_ONFAULT)
 }
 
-// mayLockAll tells whether no limit holds for this process.
+// mayLockAll reports whether the process has CAP_IPC_LOCK, which exempts it from the memory lock limit.
 func mayLockAll() bool {
 	header := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
 	var data [2]unix.CapUserData
 	return unix.Capget(&header, &data[0]) == nil && data[0].Effective&(1<<unix.CAP_IPC_LOCK) != 0
 }
 
-// everyThread does something to each thread of this process; those that are made
-// later take after the one that makes them.
+// everyThread calls do for each thread of this process. Threads created later inherit their creator's
+// scheduling attributes.
 func everyThread(do func(tid int) error) error {
 	seen := map[int]bool{}
 	for again := true; again; {
@@ -104,13 +103,13 @@ func everyThread(do func(tid int) error) error {
 			if err := do(tid); err != nil && !errors.Is(err, unix.ESRCH) {
 				return err
 			}
-			seen[tid], again = true, true // it may have made another one before
+			seen[tid], again = true, true // the thread may have created another one before do ran
 		}
 	}
 	return nil
 }
 
-// realTime has a thread run before all ordinary ones; 0 is the caller.
+// setRealTime gives a thread real-time priority. A tid of 0 means the calling thread.
 func realTime(tid int) error {
 	attr := unix.SchedAttr{Size: unix.SizeofSchedAttr, Policy: unix.SCHED_RR, Priority: 1}
 	return unix.SchedSetAttr(tid, &attr, 0)

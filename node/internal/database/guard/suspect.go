@@ -14,20 +14,20 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// process is the node, as its guard sees it.
+// process is the guard's handle on the node's process.
 type process struct {
 	pid   int
-	pidfd int // so that a signal never reaches another process of that number
+	pidfd int // keeps signals safe from PID reuse
 }
 
-// dead tells whether the process has ended, without waiting.
+// dead reports whether the process has exited. It does not block.
 func (p process) dead() bool {
 	fds := []unix.PollFd{{Fd: int32(p.pidfd), Events: unix.POLLIN}}
 	n, err := unix.Poll(fds, 0)
 	return err == nil && n > 0 && fds[0].Revents != 0
 }
 
-// kill ends the process at once.
+// kill sends SIGKILL to the process.
 func (p process) kill() error {
 	if err := unix.PidfdSendSignal(p.pidfd, unix.SIGKILL, nil, 0); err != nil && !errors.Is(err, unix.ESRCH) {
 		return fmt.Errorf("kill process %d: %w", p.pid, err)
@@ -35,22 +35,21 @@ func (p process) kill() error {
 	return nil
 }
 
-// stopped tells whether the process was stopped by a signal or a debugger.
+// stopped reports whether the process is suspended by a signal or a debugger.
 func (p process) stopped() bool {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.pid))
 	if err != nil {
 		return false
 	}
-	// The second field is the program's name in parentheses, and may hold any.
+	// The second field is the command name in parentheses, which may itself contain parentheses.
 	rest := text[bytes.LastIndexByte(text, ')')+1:]
 	fields := bytes.Fields(rest)
 	return len(fields) > 0 && (fields[0][0] == 'T' || fields[0][0] == 't')
 }
 
-// holdsWriters tells whether the process keeps writers out of a database: it
-// has the write lock, or that for recovery, through any of its descriptors. The
-// kernel names no process for an OFD lock, so its descriptors are looked at one by
-// one. This process need not have opened anything, and opens nothing here.
+// blocksWriters reports whether the process holds a database's write lock or recovery lock. The kernel
+// reports no owner for an OFD lock, so blocksWriters inspects each of the process's descriptors in /proc.
+// It does not open any of the database's files.
 func (p process) holdsWriters(database string) bool {
 	shm, err := shmOf(database)
 	if err != nil {
@@ -62,7 +61,7 @@ func (p process) holdsWriters(database string) bool {
 		return false
 	}
 	for _, e := range entries {
-		st, err := os.Stat(filepath.Join(dir, "fd", e.Name())) // follows to the open file
+		st, err := os.Stat(filepath.Join(dir, "fd", e.Name())) // follows the link to the open file
 		if err != nil || !os.SameFile(st, shm) {
 			continue
 		}
@@ -79,7 +78,7 @@ func (p process) holdsWriters(database string) bool {
 	return false
 }
 
-// shmOf looks at the -shm file of a database, where SQLite puts it.
+// statShm stats a database's -shm file, resolving symbolic links as SQLite does.
 func shmOf(database string) (os.FileInfo, error) {
 	real, err := filepath.EvalSymlinks(database)
 	if err != nil {
@@ -88,11 +87,10 @@ func shmOf(database string) (os.FileInfo, error) {
 	return os.Stat(real + "-shm")
 }
 
-// lockCovers reads a line of /proc/PID/fdinfo/FD such as
+// lockCovers reports whether a line of /proc/PID/fdinfo/FD describes an exclusive lock on the byte at the
+// given offset. Such a line looks like this:
 //
 //	lock:	1: OFDLCK ADVISORY  WRITE -1 fe:00:1234 120 120
-//
-// and tells whether it is an exclusive lock on the byte.
 func lockCovers(line string, at int64) bool {
 	text, ok := strings.CutPrefix(line, "lock:")
 	if !ok {

@@ -8,7 +8,7 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 )
 
-// Database is one that applications may write to.
+// Database identifies a database that applications may write to.
 type Database struct {
 	Name string `json:"name"`
 	Path string `json:"path"`
@@ -16,13 +16,13 @@ type Database struct {
 	Locked bool `json:"locked,omitempty"`
 }
 
-// table is what changes seldom.
+// table holds the part of the node's state that rarely changes. It is stored as JSON after the page.
 type table struct {
-	Node   string         `json:"node"` // ID
+	Node   string         `json:"node"` // node ID
 	Margin time.Duration  `json:"margin"`
 	Lease  time.Duration  `json:"lease"`
-	Voters []cluster.Peer `json:"voters"` // but the node
-	// Databases are those whose fence is, or may be, lifted.
+	Voters []cluster.Peer `json:"voters"` // excluding this node
+	// Databases lists the databases that are, or may be, unfenced.
 	Databases []Database `json:"databases"`
 }
 
@@ -35,7 +35,7 @@ func (t table) locked(name string) bool {
 	return slices.ContainsFunc(t.Databases, func(d Database) bool { return d.Name == name && d.Locked })
 }
 
-// with returns the table's databases with one more, or another path for it.
+// with returns a sorted copy of t.Databases in which db is added or replaces the entry of the same name.
 func (t table) with(db Database) []Database {
 	all := append(t.without(db.Name), db)
 	slices.SortFunc(all, func(a, b Database) int { return strings.Compare(a.Name, b.Name) })

@@ -9,63 +9,63 @@ import (
 )
 
 const (
-	// reopenEvery is the pause before a database that could not be made ready is
-	// tried again.
+	// reopenInterval is the minimum time between attempts to open a database in advance.
 	reopenEvery = time.Second
-	// openAtOnce bounds how many are made ready at a time: each takes a thread.
+	// maxPrepares limits how many databases are opened in advance concurrently, because each occupies a thread.
 	openAtOnce = 2
-	// replacing bounds the wait for a replaced file to be whole: an application may write to it already.
+	// replaceTimeout limits the wait for a file replacement to finish, because an application may already be
+	// writing to the new file.
 	replacing = 3 * time.Second
 )
 
-// target is a database that is open to writers, made ready to be closed. The
-// guard's own goroutine uses it, and lends the fence to one other at a time: to
-// one that opens, one that queues for the write lock, or one that fences.
+// target is a writable database that the guard has prepared for fencing. It belongs to the guard's main
+// goroutine, which lends the fence to at most one other goroutine at a time: to open the files, to wait for
+// the write lock, or to write the mark.
 type target struct {
 	Database
 	fence  *apply.EmergencyFence
-	lent   *loan         // nil: the fence is here
-	tokens chan struct{} // one is held while the database is opened ahead of time
-	opened bool          // the fence was made ready
-	// placing follows the steps in which the file is being replaced; nil: it is not.
+	lent   *loan         // non-nil while a background operation uses the fence
+	tokens chan struct{} // semaphore that limits concurrent opens
+	opened bool          // the database's files are open
+	// placing tracks a replacement of the file that is in progress, or is nil.
 	placing *sqlitedb.Placing
-	tried   time.Duration // when that was tried last
-	wanted  time.Duration // since when writers are to be kept out; 0: they are not
-	held    time.Duration // since when they are; 0: they are not
-	closed  chan struct{} // closed when nothing of it is open any more
+	tried   time.Duration // time of the last attempt to open the files
+	wanted  time.Duration // when the guard first wanted the write lock, or 0
+	held    time.Duration // when the guard acquired the write lock, or 0
+	closed  chan struct{} // closed once close has closed the files
 }
 
-// loan is work that goes on with a target's fence.
+// asyncOp is a background operation that has exclusive use of a target's fence.
 type loan struct {
 	stop context.CancelFunc
-	done chan struct{} // closed when the fence is back
-	at   time.Duration // when it was done; valid once done is closed, as err is
+	done chan struct{} // closed when the operation has finished
+	at   time.Duration // completion time; like err, valid once done is closed
 	err  error
-	hold bool // it queues for the write lock
+	hold bool // the operation acquires the write lock
 }
 
-// newTarget returns one that becomes ready by itself. before is closed when
-// whatever this process had open of the file is not any more: SQLite's locks
-// suffer no two owners in one process.
+// newTarget returns a target and starts opening its files in the background once before is closed. before
+// signals that any previous target for the file has been closed, because SQLite's locks do not allow two
+// owners in one process.
 func newTarget(db Database, before <-chan struct{}, tokens chan struct{}) *target {
 	t := &target{Database: db, fence: apply.NewEmergencyFence(db.Path), tokens: tokens, closed: make(chan struct{})}
 	t.prepare(before)
 	return t
 }
 
-// lend lets do have the fence.
+// startOp runs do in the background with exclusive use of the fence.
 func (t *target) lend(hold bool, do func(context.Context) error) {
 	ctx, stop := context.WithCancel(context.Background())
 	l := &loan{stop: stop, done: make(chan struct{}), hold: hold}
 	t.lent = l
-	go func() { // ends when l.stop is called at the latest; back or close waits for it
+	go func() { // l.stop cancels it; idle, await or close collects it
 		defer close(l.done)
 		l.err = do(ctx)
 		l.at = bootTime()
 	}()
 }
 
-// prepare opens the database ahead of time.
+// prepare starts opening the database in the background.
 func (t *target) prepare(before <-chan struct{}) {
 	t.tried = bootTime()
 	t.lend(false, func(ctx context.Context) error {
@@ -84,8 +84,8 @@ func (t *target) prepare(before <-chan struct{}) {
 	})
 }
 
-// here tells whether the fence is here, without waiting, and takes note of what
-// came of a loan.
+// idle reports whether no background operation is running. If one has just finished, idle records its
+// result. It does not block.
 func (t *target) here() bool {
 	if t.lent == nil {
 		return true
@@ -99,7 +99,7 @@ func (t *target) here() bool {
 	t.lent = nil
 	l.stop()
 	switch {
-	case l.err != nil: // said when it has to be closed, if it lasts
+	case l.err != nil: // a persistent error is logged when the database is fenced
 		t.opened = false
 	case l.hold:
 		t.opened, t.held = true, l.at
@@ -109,9 +109,8 @@ func (t *target) here() bool {
 	return true
 }
 
-// seize keeps writers out from now on, if it is ready for that: at once if nobody
-// writes just now, or else as soon as it gets the lock from the kernel's queue. It
-// never waits.
+// hold acquires the write lock without blocking: immediately if it is free, and otherwise by waiting for it
+// in the background. If the target is not open yet, hold only records when the lock was first wanted.
 func (t *target) seize() {
 	if t.wanted == 0 {
 		t.wanted = bootTime()
@@ -126,13 +125,12 @@ func (t *target) seize() {
 	t.lend(true, t.fence.Hold)
 }
 
-// letGo lets writers in again, if they were kept out, and waits for nobody in the
-// queue any more.
+// release releases the write lock if it is held, and cancels any wait for it.
 func (t *target) letGo() error {
 	t.wanted = 0
 	if t.lent != nil && t.lent.hold {
 		t.lent.stop()
-		<-t.lent.done // told by a signal: it takes a moment
+		<-t.lent.done // brief: a signal interrupts the wait
 	}
 	if !t.here() || t.held == 0 {
 		return nil
@@ -141,7 +139,8 @@ func (t *target) letGo() error {
 	return t.fence.Release()
 }
 
-// upkeep tries again what could not be made ready.
+// retryOpen reopens a target that failed to open or was replaced, once reopenInterval has passed and any
+// replacement has finished.
 func (t *target) upkeep(now time.Duration) {
 	if t.here() && !t.opened && now >= t.tried+reopenEvery && (t.placing == nil || t.placing.Ended()) {
 		t.placing = nil
@@ -149,20 +148,21 @@ func (t *target) upkeep(now time.Duration) {
 	}
 }
 
-// recheck has upkeep open a file anew that was replaced, once it is in its place.
+// checkReplaced detects that the file was replaced, so that retryOpen reopens it when the replacement has
+// finished.
 func (t *target) recheck() {
 	if t.here() && t.opened && t.held == 0 && t.fence.Stale() {
 		t.opened, t.placing = false, sqlitedb.NewPlacing(replacing, t.Path, t.Path+"-wal")
 	}
 }
 
-// close closes the database without waiting for it; closed is closed then.
+// close closes the database's files in the background, and then closes t.closed.
 func (t *target) close() {
 	if t.lent != nil {
 		t.lent.stop()
 	}
 	lent := t.lent
-	go func() { // newTarget waits for it, or nobody: it ends with the process
+	go func() { // only a later target for the same path waits for this
 		defer close(t.closed)
 		if lent != nil {
 			<-lent.done
@@ -171,7 +171,7 @@ func (t *target) close() {
 	}()
 }
 
-// gone returns a channel that is closed: there is nothing to wait for.
+// closedChan returns a closed channel, for callers that have nothing to wait for.
 func gone() <-chan struct{} {
 	c := make(chan struct{})
 	close(c)

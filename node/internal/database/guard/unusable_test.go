@@ -41,7 +41,7 @@ func TestFenceUnusableFiles(t *testing.T) {
 				_, err := s.sql("PRAGMA user_version=1")
 				return err != nil
 			})
-			if name == "index emptied" { // until then the application itself would die of SIGBUS
+			if name == "index emptied" { // until the index is rebuilt, the application would die of SIGBUS
 				s.eventually("the index is rebuilt", s.fenced)
 			}
 			s.eventually("the open connection cannot commit", func() bool {

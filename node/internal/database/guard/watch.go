@@ -18,62 +18,60 @@ import (
 	"github.com/lsnode/lsnode/cluster/secure"
 )
 
-// The descriptors that a node hands to its guard.
+// File descriptors that the guard inherits from its node.
 const (
-	fdPage  = 3 // the page
+	fdPage  = 3 // the shared page
 	fdNode  = 4 // a pidfd of the node
-	fdAlarm = 5 // a pipe whose other end is closed when the node wants the guard to look
+	fdAlarm = 5 // a pipe that the node writes to or closes to wake the guard
 )
 
-// ErrNotStarted is wrapped by [Watch] in a process that no node has started as
-// its guard.
+// ErrNotStarted is wrapped by [Watch] if the process was not started by a node as its guard.
 var ErrNotStarted = errors.New("a guard is started by its node, not by hand")
 
-// lingerTime bounds how long a guard waits for its node's next life.
+// lingerTime limits how long a guard waits for its node to restart.
 const lingerTime = time.Minute
 
-// callPause is how long a guard that was called waits for more calls.
+// wakeDelay is how long the guard waits after a wake-up, to batch further ones.
 const callPause = 20 * time.Millisecond
 
-// tellTime bounds how long the voters are told.
+// notifyTimeout limits the time spent notifying the voters.
 const tellTime = 2 * time.Second
 
-// guard is the guard process.
+// guard holds the state of the guard process.
 type guard struct {
 	page    *page
 	node    process
-	alarm   int // descriptor
+	alarm   int // read end of the wake-up pipe; -1 after EOF or an error
 	dataDir string
-	table   table                    // as read last
-	targets map[string]*target       // what is open to writers, by name
-	closing map[string]chan struct{} // of targets that were given up, by path
-	opening chan struct{}            // one token for each that is being made ready
-	leisure func()                   // ends the hurry; nil: there is none
-	follows followed                 // what targets are made for
-	dealt   dealt                    // what act was called with
+	table   table                    // the last table read
+	targets map[string]*target       // writable databases, by name
+	closing map[string]chan struct{} // closed channels of dropped targets, by path
+	opening chan struct{}            // semaphore that limits concurrent opens
+	leisure func()                   // undoes boostThreads; nil if not boosted
+	follows followed                 // the state that targets was built for
+	dealt   dealt                    // databases already passed to fenceAll
 	lease   lastLease
-	telling sync.WaitGroup // reports under way
-	linger  []*work        // whose databases are open still
-	life    string         // of the data dir's lock when the guard began: another one is another life of the node
+	telling sync.WaitGroup // voter notifications in progress
+	linger  []*work        // finished rounds whose files stay open until the node restarts
+	life    string         // result of currentRunID when the guard started
 	log     *slog.Logger
 }
 
-// Watch is the whole of a guard's life: it returns when its node has ended, by
-// itself or not, and nothing is left to be done. It reads the descriptors that
-// [Client] hands over.
+// Watch is the main function of the guard process. It uses the descriptors that [Client] passes, and
+// returns when the node has shut down or died and nothing remains to be done.
 func Watch(dataDir string, log *slog.Logger) error {
 	g, err := inherit(dataDir, log)
 	if err != nil {
 		return fmt.Errorf("guard node of %s: %w", dataDir, err)
 	}
-	// One thread, which does all that is urgent itself: to be woken by another one
-	// costs a turn of the processor each time, and a busy machine has it wait for it.
-	runtime.LockOSThread() // for good: it has another priority from now on
+	// Do the urgent work on one thread. Each handoff between threads needs the scheduler, which is slow on a
+	// busy machine.
+	runtime.LockOSThread() // never unlocked, because the thread's priority changes
 	g.log.Debug("guard watches", "node_pid", g.node.pid, "prepared", steady())
 	return g.watch()
 }
 
-// inherit takes what the node has handed over.
+// inherit builds a guard from the descriptors passed by the node.
 func inherit(dataDir string, log *slog.Logger) (*guard, error) {
 	for fd := fdPage; fd <= fdAlarm; fd++ {
 		if _, err := unix.FcntlInt(uintptr(fd), unix.F_GETFD, 0); err != nil {
@@ -95,7 +93,7 @@ func inherit(dataDir string, log *slog.Logger) (*guard, error) {
 	return g, nil
 }
 
-// pidOf returns the process of a pidfd; -1 if it is gone.
+// pidOf returns the PID that a pidfd refers to, or -1 if the process is gone.
 func pidOf(fd int) (int, error) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/self/fdinfo/%d", fd))
 	if err != nil {
@@ -110,14 +108,14 @@ func pidOf(fd int) (int, error) {
 	return 0, errors.New("not a process's descriptor")
 }
 
-// watch looks at the page until nothing is left to do.
+// watch is the guard's main loop. It polls the page and acts on it until nothing remains to be done.
 func (g *guard) watch() error {
 	var warned string
 	for {
 		dead := g.node.dead()
 		v, err := g.page.read()
 		if err != nil {
-			v.table = g.table // better than to know of nothing
+			v.table = g.table // fall back to the last readable table
 			if text := err.Error(); text != warned {
 				warned = text
 				g.log.Error("guard can't read what its node says", "error", err)
@@ -127,7 +125,7 @@ func (g *guard) watch() error {
 		now := bootTime()
 		g.page.setBeat(now)
 		if dead && v.group != 0 {
-			// What lives with the node does not outlive it.
+			// The application that the node started must not outlive it.
 			_ = unix.Kill(-v.group, unix.SIGKILL)
 		}
 		v.table.Databases = g.left(v)
@@ -164,13 +162,13 @@ func (g *guard) watch() error {
 	}
 }
 
-// stopped tells whether the node stands still, which is looked at only once it
-// matters.
+// stopped reports whether the node is suspended. It returns false without checking until the deadline is
+// near enough to matter.
 func (g *guard) stopped(now time.Duration, v view) bool {
 	return v.busy() && now >= v.deadline-stoppedEarly(v.table) && g.node.stopped()
 }
 
-// held tells whether writers are kept out of all that is open to them.
+// held reports whether there are targets and the guard holds the write lock of each.
 func (g *guard) held() bool {
 	for _, t := range g.targets {
 		if !t.here() || t.held == 0 {
@@ -180,14 +178,14 @@ func (g *guard) held() bool {
 	return len(g.targets) > 0
 }
 
-// followed tells one set of targets from another.
+// targetsKey changes whenever the set of targets may need to change.
 type followed struct {
-	table uint64 // its number
+	table uint64 // sequence number of the table
 	busy  bool
-	dealt uint64 // in which epoch others were dealt with
+	dealt uint64 // last epoch in which databases were handled
 }
 
-// follow has exactly the databases ready to be closed that may have to be.
+// maintainTargets keeps exactly those databases prepared that may have to be fenced.
 func (g *guard) follow(now time.Duration, v view) {
 	if f := (followed{table: v.number, busy: v.busy(), dealt: g.dealt.epoch}); f != g.follows {
 		g.follows = f
@@ -197,12 +195,12 @@ func (g *guard) follow(now time.Duration, v view) {
 		t.upkeep(now)
 	}
 	for _, t := range g.targets {
-		t.recheck() // one at a look, whichever comes first: each has its turn in the long run
+		t.recheck() // one per poll; random map order covers all targets over time
 		break
 	}
 }
 
-// aim makes the targets anew that are not these.
+// syncTargets closes and creates targets to match the databases in v.
 func (g *guard) aim(v view) {
 	open := map[string]Database{}
 	if v.busy() {
@@ -228,7 +226,7 @@ func (g *guard) aim(v view) {
 	}
 }
 
-// letGo lets writers in again: the node has renewed its lease after all.
+// release releases all write locks after the node has renewed its lease.
 func (g *guard) letGo() {
 	defer g.relax()
 	for _, t := range g.targets {
@@ -238,8 +236,8 @@ func (g *guard) letGo() {
 	}
 }
 
-// left returns the databases that were not dealt with in this epoch. One that
-// was can't be opened again in it.
+// unhandled returns the databases in v that have not been handled in its epoch. A handled database cannot
+// be unfenced again in the same epoch.
 func (g *guard) left(v view) []Database {
 	if v.epoch != g.dealt.epoch {
 		return v.table.Databases
@@ -247,9 +245,9 @@ func (g *guard) left(v view) []Database {
 	return slices.DeleteFunc(slices.Clone(v.table.Databases), func(db Database) bool { return g.dealt.names[db.Name] })
 }
 
-// lingerOn keeps the databases that were fenced open for a while: an application
-// that closes one as its last user deletes the WAL, and with it the proof of how
-// many commits were never shipped. The next life of the node wants to see it.
+// awaitRestart keeps the fenced databases open until the node restarts or lingerTime passes. Otherwise the
+// last application to close a database would delete its WAL, which the restarted node needs to determine
+// how many commits were never shipped.
 func (g *guard) lingerOn() {
 	for end := bootTime() + lingerTime; len(g.linger) > 0 && bootTime() < end && g.lifeNow() == g.life; {
 		time.Sleep(lookEvery)
@@ -259,25 +257,24 @@ func (g *guard) lingerOn() {
 	}
 }
 
-// sleep waits until the node dies, wants something, or the time is over.
+// sleep blocks until the node dies, the node wakes the guard, or wait has passed.
 func (g *guard) sleep(wait time.Duration) {
 	fds := []unix.PollFd{{Fd: int32(g.node.pidfd), Events: unix.POLLIN}, {Fd: int32(g.alarm), Events: unix.POLLIN}}
 	ts := unix.NsecToTimespec(int64(wait))
-	_, _ = unix.Ppoll(fds, &ts, nil) // whatever it was, the page is looked at
+	_, _ = unix.Ppoll(fds, &ts, nil) // the caller rereads the page whatever the result
 	if fds[1].Revents == 0 {
 		return
 	}
-	// A node that opens a thousand databases calls for each of them: they are looked
-	// at together.
+	// Batch the wake-ups: a node that registers a thousand databases sends one for each.
 	ts = unix.NsecToTimespec(int64(min(callPause, wait)))
 	_, _ = unix.Ppoll(fds[:1], &ts, nil)
 	var calls [1024]byte
 	if n, err := unix.Read(g.alarm, calls[:]); n <= 0 && !errors.Is(err, unix.EINTR) && !errors.Is(err, unix.EAGAIN) {
-		g.alarm = -1 // it was closed, or is of no use; Ppoll passes over it
+		g.alarm = -1 // closed or broken; Ppoll ignores negative descriptors
 	}
 }
 
-// relax ends the hurry.
+// unboost undoes boostThreads, if it is in effect.
 func (g *guard) relax() {
 	if g.leisure != nil {
 		g.leisure()
@@ -285,9 +282,9 @@ func (g *guard) relax() {
 	}
 }
 
-// seal says that this epoch is over: from here on the node lifts no fence in it, whatever
-// it believes of its lease. It returns the view with the databases that the node has
-// opened since that was read: a node names a database, then asks whether the epoch is over.
+// seal records v's epoch as fenced, so that the node no longer unfences in it even if it considers its
+// lease valid. It then rereads the page and returns a view that includes databases registered in the
+// meantime. No database is missed, because the node registers a database before it checks the fenced epoch.
 func (g *guard) seal(v view) view {
 	g.page.setFenced(v.epoch)
 	now, err := g.page.read()
@@ -300,12 +297,12 @@ func (g *guard) seal(v view) view {
 	return v
 }
 
-// act fences what is open and, if it was the guard that has, tells the voters.
+// fenceAll fences all targets. It notifies the voters only if the guard itself fenced every one.
 func (g *guard) act(v view) {
 	began := time.Now()
 	dead := g.node.dead()
 	for _, t := range g.targets {
-		t.seize() // what may wait comes after
+		t.seize() // take the free locks before doing anything that may block
 	}
 	if g.leisure == nil {
 		g.leisure = hurry()
@@ -325,7 +322,7 @@ func (g *guard) act(v view) {
 		g.log.Warn("guard has closed the databases to writers", "reason", reason(dead), "epoch", v.epoch,
 			"databases", len(v.table.Databases), "took", time.Since(began).Round(time.Microsecond), "before_lease_end",
 			g.lease.left(v.epoch, closed).Round(time.Microsecond))
-		// Those who can't be reached must not keep the guard from its next work.
+		// Notify in the background, so that unreachable voters do not stall the guard.
 		g.telling.Go(func() { g.report(v, began) })
 		g.noteLate(v, g.lease.left(v.epoch, closed), waited)
 	case fencedByNode:
@@ -337,9 +334,9 @@ func (g *guard) act(v view) {
 	}
 }
 
-// noteLate says, and keeps for the node's status, that others may have opened
-// their copies before these were closed. left is how much time there was until
-// the lease's end, waited how long a transaction under way was waited for.
+// recordIfLate logs and persists a late fence, meaning that another node may have become writable before
+// writers were blocked here. left is the time that remained until the deadline, and waited is the time
+// spent waiting for an application's transaction.
 func (g *guard) noteLate(v view, left, waited time.Duration) {
 	late := -left - v.table.Margin
 	if late <= 0 {
@@ -361,7 +358,7 @@ func reason(dead bool) string {
 	return "the lease has run out"
 }
 
-// report tells the voters, and the log of it.
+// report notifies the voters and logs the result.
 func (g *guard) report(v view, began time.Time) {
 	heard, err := g.tell(v)
 	g.log.Info("guard has told the voters", "epoch", v.epoch, "heard", heard, "of", len(v.table.Voters),
@@ -371,7 +368,8 @@ func (g *guard) report(v view, began time.Time) {
 	}
 }
 
-// tell speaks for the node.
+// notifyVoters reports the epoch as fenced on the node's behalf, and returns how many voters acknowledged
+// it.
 func (g *guard) tell(v view) (heard int, err error) {
 	token, err := secure.LoadToken(filepath.Join(g.dataDir, secure.TokenFile))
 	if err != nil {
@@ -387,8 +385,8 @@ func (g *guard) tell(v view) (heard int, err error) {
 	return s.TellFenced(ctx, v.epoch, v.table.Voters)
 }
 
-// lifeNow tells one life of the data dir's node from another: whoever takes the
-// lock writes the file anew.
+// currentRunID identifies the current run of the node by the modification time of the data directory's lock
+// file, which each run rewrites.
 func (g *guard) lifeNow() string {
 	st, err := os.Stat(filepath.Join(g.dataDir, "lock"))
 	if err != nil {

@@ -11,44 +11,45 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// How a guard's work has ended.
+// outcome is the result of fencing one database or all of them. A round's outcome is the highest of its
+// jobs' outcomes.
 type outcome int
 
 const (
-	fencedAll    outcome = iota // every database is fenced, durable
-	fencedByNode                // the node has done it, of some or all, and says so itself
+	fencedAll    outcome = iota // the guard has durably fenced every database
+	fencedByNode                // the node fenced some or all of them, and notifies the voters itself
 	unable                      // the path is not a regular file: SQLite cannot write to it either
-	superseded                  // the data dir has another life, which fences
+	superseded                  // the node has restarted and fences the databases itself
 )
 
 const (
-	// superviseEvery is how often it is looked what keeps a fence from being put up.
+	// superviseInterval is how often the guard checks whether the node is obstructing a fence.
 	superviseEvery = 5 * time.Millisecond
-	// retryEvery is the pause after a fence could not be written.
+	// retryInterval is the delay after a failed attempt to fence.
 	retryEvery = 200 * time.Millisecond
-	// workAtOnce bounds how many are opened, and how many are marked, at a time: each
-	// takes a thread. Nobody writes to those that wait to be marked.
+	// maxFenceOps limits concurrent opens and, separately, concurrent mark writes, because each occupies a
+	// thread. A database that waits for its mark is already write-locked.
 	workAtOnce = 32
 )
 
-// work is the fencing of all databases that were open at one moment, at the
-// same time: one that is busy is queued for while the others go on.
+// fenceRound fences all databases that were writable at one moment. It handles them concurrently, so that a
+// busy database does not delay the others.
 type work struct {
 	g     *guard
 	v     view
 	began time.Duration
 	jobs  []*job
-	// One token for each that is being opened, or being marked.
+	// Semaphores that limit concurrent opens and mark writes.
 	opening, marking chan struct{}
 }
 
-// job is one database.
+// job is the fencing of one database.
 type job struct {
 	*target
 	stop   context.CancelFunc
-	done   chan struct{} // closed when it has ended
+	done   chan struct{} // closed when the job has finished
 	end    outcome       // valid once done is closed
-	closed time.Duration // since when nobody writes; valid once done is closed, if end is fencedAll
+	closed time.Duration // when writers were blocked; valid once done is closed, if end is fencedAll
 }
 
 func newWork(g *guard, v view) *work {
@@ -60,7 +61,7 @@ func newWork(g *guard, v view) *work {
 	return w
 }
 
-// run returns when all are fenced, or somebody else does it.
+// run blocks until every job has finished or a restarted node has taken over.
 func (w *work) run() outcome {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -98,10 +99,9 @@ func (w *work) run() outcome {
 	return end
 }
 
-// fence fences one database, however long that takes, until ctx ends. If writers
-// are kept out already it is done whatever ctx says. Without the mark, writers stay
-// out only while this process has the files open, so the job continues until the
-// mark is durable or the node takes over.
+// fence fences one database, retrying until ctx is done. If the write lock is already held, it makes an
+// attempt even if ctx is done. Without the mark, writers stay out only while this process has the files
+// open, so the job continues until the mark is durable or the node takes over.
 func (w *work) fence(ctx context.Context, j *job) outcome {
 	j.await(ctx)
 	warned := ""
@@ -114,7 +114,7 @@ func (w *work) fence(ctx context.Context, j *job) outcome {
 			return fencedByNode
 		}
 		switch sqlitedb.Refused(err) {
-		case sqlitedb.NotFound: // no file, no writer
+		case sqlitedb.NotFound: // a missing file has no writers
 			j.closed = bootTime()
 			return fencedAll
 		case sqlitedb.NotRegular:
@@ -135,8 +135,8 @@ func (w *work) fence(ctx context.Context, j *job) outcome {
 	return fencedByNode
 }
 
-// await returns when the fence is back from what was begun ahead of time. An
-// opening goes on; when ctx ends nobody queues any more.
+// await waits for the target's background operation, if any, and records its result. It cancels the
+// operation when ctx is done.
 func (j *job) await(ctx context.Context) {
 	if lent := j.lent; lent != nil {
 		select {
@@ -149,11 +149,11 @@ func (j *job) await(ctx context.Context) {
 	j.here()
 }
 
-// putUp puts the fence up.
+// tryFence makes one attempt to open the database, take its write lock and write the mark.
 func (w *work) putUp(ctx context.Context, j *job) error {
 	if j.held == 0 {
 		if err := within(w.opening, func() error { return j.fence.Open(ctx) }); err != nil {
-			return j.fence.Fence(ctx) // which also handles files that cannot be opened
+			return j.fence.Fence(ctx) // Fence also handles files that cannot be opened
 		}
 		if err := j.fence.Hold(ctx); err != nil {
 			return err
@@ -161,19 +161,19 @@ func (w *work) putUp(ctx context.Context, j *job) error {
 		j.held = bootTime()
 	}
 	j.closed, j.held = j.held, 0
-	return within(w.marking, func() error { return j.fence.Fence(ctx) }) // which waits for nobody, held
+	// the write lock is held, so this waits for no writer
+	return within(w.marking, func() error { return j.fence.Fence(ctx) })
 }
 
-// within does something while it has a token.
+// withToken runs do while holding a slot of the semaphore tokens.
 func within(tokens chan struct{}, do func() error) error {
 	tokens <- struct{}{}
 	defer func() { <-tokens }()
 	return do()
 }
 
-// supervise drops the jobs that the node has done by itself, and kills a node
-// that keeps a database from being fenced. It tells whether another life of the
-// node has begun.
+// supervise cancels the jobs for databases that the node has fenced itself, and kills a hung node that
+// holds a write lock. It reports whether the node has restarted.
 func (w *work) supervise() (superseded bool) {
 	g, now := w.g, bootTime()
 	g.page.setBeat(now)
@@ -182,7 +182,7 @@ func (w *work) supervise() (superseded bool) {
 	}
 	current, err := g.page.read()
 	if err != nil {
-		return false // it was said already
+		return false // the main loop logs read errors
 	}
 	for _, j := range w.jobs {
 		select {
@@ -210,8 +210,8 @@ func (w *work) supervise() (superseded bool) {
 	return false
 }
 
-// close closes the databases; whatever is open to writers from now on is made
-// ready anew.
+// close closes the files of the round's databases. A database that becomes writable again gets a new
+// target.
 func (w *work) close() {
 	for _, j := range w.jobs {
 		if err := j.fence.Close(); err != nil {
@@ -220,8 +220,8 @@ func (w *work) close() {
 	}
 }
 
-// closed returns since when nobody has been able to write to any of them, and
-// for how long the last one's writers were waited for.
+// blockedAt returns when writers were blocked on the last database, and how long the guard waited for that
+// database's write lock.
 func (w *work) closed() (at, waited time.Duration) {
 	for _, j := range w.jobs {
 		if j.closed > at {
@@ -231,7 +231,8 @@ func (w *work) closed() (at, waited time.Duration) {
 	return at, waited
 }
 
-// hangs tells whether the node is not going to fence by itself.
+// nodeHung reports whether the node is suspended or has exceeded killTimeout, and so cannot be expected to
+// fence by itself.
 func (w *work) hangs(now time.Duration) bool {
 	return w.g.node.stopped() || now >= max(w.v.deadline, w.began)+w.v.patience()
 }
