@@ -13,14 +13,14 @@ import (
 // Conn is an authenticated connection to another node of the cluster. Closing its [Mux] closes it too.
 type Conn struct {
 	*tls.Conn
-	peer     string
-	protocol string
-	keyID    string
-	dialled  bool // this node initiated the connection
-	tcp      *net.TCPConn
-	forget   func(*Conn) // removes the connection from Mux.conns
-	once     sync.Once
-	closeErr error // set inside once
+	peer       string
+	protocol   string
+	keyID      string
+	dialled    bool // this node initiated the connection
+	tcp        *net.TCPConn
+	unregister func(*Conn) // removes the connection from Mux.conns
+	once       sync.Once
+	closeErr   error // set inside once
 }
 
 var _ net.Conn = (*Conn)(nil)
@@ -39,13 +39,13 @@ func (c *Conn) Write(b []byte) (int, error) {
 	if len(b) <= tlsRecord {
 		return c.Conn.Write(b)
 	}
-	return c.NetConn().(*wire).gather(func() (int, error) { return c.Conn.Write(b) })
+	return c.NetConn().(*batchConn).batch(func() (int, error) { return c.Conn.Write(b) })
 }
 
 // Close closes the connection and unblocks pending reads and writes. Further calls return the same result.
 func (c *Conn) Close() error {
 	c.once.Do(func() {
-		c.forget(c)
+		c.unregister(c)
 		// Close the TCP connection directly. tls.Conn.Close waits up to five seconds to send close_notify to a peer
 		// that is not reading, and the alert is unnecessary because every protocol has its own framing.
 		c.closeErr = c.tcp.Close()

@@ -66,15 +66,15 @@ type Handler func(conn *Conn)
 
 // Mux accepts and dials a node's connections to other nodes. It is safe for concurrent use.
 type Mux struct {
-	config  Config
-	tcp     net.Listener
-	udp     net.PacketConn
-	server  *tls.Config
-	pending *pending
-	places  *whereabouts
-	wg      sync.WaitGroup // the accept loop, handshakes and handlers
-	ctx     context.Context
-	cancel  context.CancelFunc
+	config    Config
+	tcp       net.Listener
+	udp       net.PacketConn
+	server    *tls.Config
+	pending   *pending
+	addresses *addressCache
+	wg        sync.WaitGroup // the accept loop, handshakes and handlers
+	ctx       context.Context
+	cancel    context.CancelFunc
 
 	mu       sync.Mutex
 	handlers map[string]Handler // by ALPN; guarded by mu
@@ -95,10 +95,10 @@ func Listen(ctx context.Context, config Config) (*Mux, error) {
 	}
 	m := &Mux{
 		config: config, tcp: tcp, udp: udp,
-		pending:  newPending(config.MaxHandshakes),
-		places:   recall(config.Places),
-		handlers: make(map[string]Handler),
-		conns:    make(map[*Conn]struct{}),
+		pending:   newPending(config.MaxHandshakes),
+		addresses: loadAddressCache(config.Places),
+		handlers:  make(map[string]Handler),
+		conns:     make(map[*Conn]struct{}),
 	}
 	m.server = config.Keyring.ServerConfig(m.protocols)
 	m.ctx, m.cancel = context.WithCancel(context.Background())
@@ -168,7 +168,7 @@ func (m *Mux) acceptLoop() {
 		if err == nil {
 			delay = 0
 			done := m.pending.add(conn)
-			m.wg.Go(func() { m.welcome(conn.(*net.TCPConn), done) })
+			m.wg.Go(func() { m.serveConn(conn.(*net.TCPConn), done) })
 			continue
 		}
 		if m.ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
@@ -184,8 +184,8 @@ func (m *Mux) acceptLoop() {
 }
 
 // serveConn performs the handshake of an accepted connection and runs its handler.
-func (m *Mux) welcome(tcp *net.TCPConn, done func()) {
-	conn, err := m.handshake(m.ctx, tcp, tls.Server(&wire{Conn: tcp}, m.server), false)
+func (m *Mux) serveConn(tcp *net.TCPConn, done func()) {
+	conn, err := m.handshake(m.ctx, tcp, tls.Server(&batchConn{Conn: tcp}, m.server), false)
 	done()
 	if err != nil {
 		// Log at debug level, because anyone who can reach the port can trigger this message.
@@ -204,7 +204,7 @@ func (m *Mux) welcome(tcp *net.TCPConn, done func()) {
 
 // isNoProtocolAlert reports whether a handshake failed because the peer does not support the protocol. It
 // compares error text because crypto/tls does not export the type of received alerts.
-func noProtocol(err error) bool {
+func isNoProtocolAlert(err error) bool {
 	var remote *net.OpError
 	return errors.As(err, &remote) && remote.Op == "remote error" && remote.Err.Error() == tls.AlertError(120).Error()
 }
@@ -226,11 +226,11 @@ func (m *Mux) Dial(ctx context.Context, address, alpn string) (*Conn, error) {
 
 	var conn *Conn
 	if nodeID == "" {
-		conn, err = m.call(ctx, "", hostport, alpn)
+		conn, err = m.dialNode(ctx, "", hostport, alpn)
 	} else {
-		conn, err = m.reach(ctx, nodeID, hostport, alpn)
+		conn, err = m.dialWithFallback(ctx, nodeID, hostport, alpn)
 	}
-	if noProtocol(err) {
+	if isNoProtocolAlert(err) {
 		return nil,
 			fmt.Errorf("dial node %s: %w: it speaks no %s: its lsnode is of another version, or not that far yet (%w)", address,
 				ErrProtocol, alpn, err)
@@ -249,7 +249,7 @@ func (m *Mux) dial(ctx context.Context, hostport string, config *tls.Config) (*C
 		return nil, err
 	}
 	tcp := raw.(*net.TCPConn)
-	return m.handshake(ctx, tcp, tls.Client(&wire{Conn: tcp}, config), true)
+	return m.handshake(ctx, tcp, tls.Client(&batchConn{Conn: tcp}, config), true)
 }
 
 // handshake authenticates either end of a TCP connection and returns it as a Conn. It closes the connection
@@ -258,7 +258,7 @@ func (m *Mux) handshake(ctx context.Context, tcp *net.TCPConn, conn *tls.Conn, d
 	ctx, cancel := context.WithTimeout(ctx, m.config.HandshakeTimeout)
 	defer cancel()
 	// Go enables TCP_NODELAY by default.
-	c, err := m.identify(ctx, tcp, conn, dialled)
+	c, err := m.authenticate(ctx, tcp, conn, dialled)
 	if err != nil {
 		_ = tcp.Close() // report the handshake error instead
 		return nil, err
@@ -266,7 +266,7 @@ func (m *Mux) handshake(ctx context.Context, tcp *net.TCPConn, conn *tls.Conn, d
 	return c, nil
 }
 
-func (m *Mux) identify(ctx context.Context, tcp *net.TCPConn, conn *tls.Conn, dialled bool) (*Conn, error) {
+func (m *Mux) authenticate(ctx context.Context, tcp *net.TCPConn, conn *tls.Conn, dialled bool) (*Conn, error) {
 	if err := conn.HandshakeContext(ctx); err != nil {
 		return nil, secure.Explain(err)
 	}
@@ -277,7 +277,7 @@ func (m *Mux) identify(ctx context.Context, tcp *net.TCPConn, conn *tls.Conn, di
 	}
 	c := &Conn{
 		Conn: conn, tcp: tcp, peer: peer, protocol: state.NegotiatedProtocol, keyID: secure.ConnectionKeyID(state),
-		dialled: dialled, forget: m.forget,
+		dialled: dialled, unregister: m.unregister,
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -288,11 +288,11 @@ func (m *Mux) identify(ctx context.Context, tcp *net.TCPConn, conn *tls.Conn, di
 		return nil, fmt.Errorf("accept connection: %w", secure.ErrKeyID)
 	}
 	m.conns[c] = struct{}{}
-	m.places.note(c)
+	m.addresses.record(c)
 	return c, nil
 }
 
-func (m *Mux) forget(c *Conn) {
+func (m *Mux) unregister(c *Conn) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.conns, c)

@@ -124,7 +124,7 @@ func TestStrangers(t *testing.T) {
 		}(),
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := knock(t, address, config); got != "" {
+			if got := dialAndRead(t, address, config); got != "" {
 				t.Errorf("got %q", got)
 			}
 			if got, want := greet(t, friend, address), "hello friend, says server"; got != want {
@@ -151,7 +151,7 @@ func TestStrangers(t *testing.T) {
 }
 
 // dialAndRead connects with a TLS configuration and returns the data that the server sends.
-func knock(t *testing.T, address string, config *tls.Config) string {
+func dialAndRead(t *testing.T, address string, config *tls.Config) string {
 	t.Helper()
 	conn, err := tls.Dial("tcp", address, config)
 	if err != nil {

@@ -24,7 +24,7 @@ func (m *Mux) CloseOutdated(protocols ...string) {
 // CloseUnaccepted closes every connection, accepted or dialed, whose token is no longer accepted, and
 // returns their number. Handshakes in progress with such a token fail.
 func (m *Mux) CloseUnaccepted() (closed int) {
-	all := m.which(func(c *Conn) bool { return !m.config.Keyring.Accepts(c.keyID) })
+	all := m.filterConns(func(c *Conn) bool { return !m.config.Keyring.Accepts(c.keyID) })
 	for _, c := range all {
 		_ = c.Close() // each protocol deals with its own lost data
 	}
@@ -33,15 +33,15 @@ func (m *Mux) CloseUnaccepted() (closed int) {
 
 func (m *Mux) outdated() []*Conn {
 	used := m.config.Keyring.KeyID()
-	return m.which(func(c *Conn) bool { return c.dialled && c.keyID != used })
+	return m.filterConns(func(c *Conn) bool { return c.dialled && c.keyID != used })
 }
 
 // filterConns returns the open connections for which match returns true.
-func (m *Mux) which(is func(*Conn) bool) (all []*Conn) {
+func (m *Mux) filterConns(match func(*Conn) bool) (all []*Conn) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for c := range m.conns {
-		if is(c) {
+		if match(c) {
 			all = append(all, c)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 // listenWithKeyring starts an echo server and returns its keyring for the test to modify.
-func ringed(t *testing.T, id string, token secure.Token) (*mux.Mux, *secure.Keyring) {
+func listenWithKeyring(t *testing.T, id string, token secure.Token) (*mux.Mux, *secure.Keyring) {
 	t.Helper()
 	ring, err := secure.NewKeyring(id, token)
 	if err != nil {
@@ -25,7 +25,7 @@ func ringed(t *testing.T, id string, token secure.Token) (*mux.Mux, *secure.Keyr
 }
 
 // echoes reports whether the peer echoes a byte sent over conn.
-func talks(conn *mux.Conn) bool {
+func echoes(conn *mux.Conn) bool {
 	if _, err := io.WriteString(conn, "x"); err != nil {
 		return false
 	}
@@ -36,8 +36,8 @@ func talks(conn *mux.Conn) bool {
 // A connection survives a token rotation until the token that it was opened with is no longer accepted.
 func TestConnectionsOutliveTheChange(t *testing.T) {
 	old, next := secure.NewToken(), secure.NewToken()
-	a, ringA := ringed(t, "a", old)
-	b, ringB := ringed(t, "b", old)
+	a, ringA := listenWithKeyring(t, "a", old)
+	b, ringB := listenWithKeyring(t, "b", old)
 	dial := func() *mux.Conn {
 		t.Helper()
 		conn, err := a.Dial(t.Context(), b.Addr().String(), echo)
@@ -58,7 +58,7 @@ func TestConnectionsOutliveTheChange(t *testing.T) {
 	}
 	set(ringA, next, old)
 	second := dial()
-	if first.KeyID() != old.KeyID() || second.KeyID() != next.KeyID() || !talks(first) || !talks(second) {
+	if first.KeyID() != old.KeyID() || second.KeyID() != next.KeyID() || !echoes(first) || !echoes(second) {
 		t.Fatalf("connections of %s and %s, of which both have to go on", first.KeyID(), second.KeyID())
 	}
 	if n := a.Outdated()[echo]; n != 1 {
@@ -68,14 +68,14 @@ func TestConnectionsOutliveTheChange(t *testing.T) {
 		t.Errorf("%d outdated connections of who has dialled none", n)
 	}
 	a.CloseOutdated("another/1")
-	if !talks(first) {
+	if !echoes(first) {
 		t.Error("the connection of another protocol was closed")
 	}
 	set(ringB, next)
 	if n := b.CloseUnaccepted(); n != 1 {
 		t.Errorf("%d connections closed, want the first", n)
 	}
-	if talks(first) || !talks(second) {
+	if echoes(first) || !echoes(second) {
 		t.Error("what was made with the old token goes on, or what was made with the new one does not")
 	}
 	a.CloseOutdated(echo)
@@ -88,8 +88,8 @@ func TestConnectionsOutliveTheChange(t *testing.T) {
 // works.
 func TestDialTriesAcceptedTokens(t *testing.T) {
 	old, next := secure.NewToken(), secure.NewToken()
-	a, ring := ringed(t, "a", old)
-	b, _ := ringed(t, "b", next)
+	a, ring := listenWithKeyring(t, "a", old)
+	b, _ := listenWithKeyring(t, "b", next)
 	if _, err := a.Dial(t.Context(), b.Addr().String(), echo); !errors.Is(err, secure.ErrKeyID) {
 		t.Errorf("with the wrong token: %v", err)
 	}

@@ -82,7 +82,7 @@ func (c *Client) roundTrip(ctx context.Context, address, method string, body []b
 	}
 	var response frame
 	for retry := true; retry; retry = errors.Is(err, errRetired) { // nothing was sent, or the call is restartable
-		link, cerr := peer.connected(ctx)
+		link, cerr := peer.getLink(ctx)
 		if cerr != nil {
 			return nil, cerr
 		}

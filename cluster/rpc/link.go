@@ -15,20 +15,20 @@ type link struct {
 	conn  net.Conn
 	queue chan []byte // frames to be written
 	ctx   context.Context
-	lose  context.CancelCauseFunc // cancels ctx, which shuts the link down
+	fail  context.CancelCauseFunc // cancels ctx, which shuts the link down
 
-	current context.Context // canceled when the link is retired
-	outdate context.CancelFunc
+	active     context.Context // canceled when the link is retired
+	deactivate context.CancelFunc
 
-	mu    sync.Mutex
-	last  uint64             // number of the most recent call; guarded by mu
-	calls map[uint64]waiting // guarded by mu
+	mu       sync.Mutex
+	lastCall uint64                 // number of the most recent call; guarded by mu
+	calls    map[uint64]pendingCall // guarded by mu
 	// retired means that the link accepts no new calls and closes after the last pending one. Guarded by mu.
 	retired bool
 }
 
 // pendingCall is a call that is waiting for its response.
-type waiting struct {
+type pendingCall struct {
 	response chan frame        // buffered, so that the read loop never blocks on it
 	part     func(body []byte) // receives streamed parts; if nil, they are discarded
 }
@@ -38,11 +38,11 @@ var errRetired = errors.New("the connection was replaced")
 
 // newLink returns a link that uses conn until ctx is done. Its goroutines are added to wg.
 func newLink(ctx context.Context, wg *sync.WaitGroup, conn net.Conn) *link {
-	l := &link{conn: conn, queue: make(chan []byte, 64), calls: make(map[uint64]waiting)}
-	l.ctx, l.lose = context.WithCancelCause(ctx)
-	l.current, l.outdate = context.WithCancel(context.Background())
-	wg.Go(func() { l.lose(l.readLoop()) })
-	wg.Go(func() { l.lose(l.writeLoop()) })
+	l := &link{conn: conn, queue: make(chan []byte, 64), calls: make(map[uint64]pendingCall)}
+	l.ctx, l.fail = context.WithCancelCause(ctx)
+	l.active, l.deactivate = context.WithCancel(context.Background())
+	wg.Go(func() { l.fail(l.readLoop()) })
+	wg.Go(func() { l.fail(l.writeLoop()) })
 	wg.Go(func() {
 		<-l.ctx.Done()
 		_ = conn.Close() // unblocks both loops
@@ -61,14 +61,14 @@ func (l *link) call(ctx context.Context, request frame, part func(body []byte)) 
 		l.mu.Unlock()
 		return frame{}, errRetired
 	}
-	l.last++
-	request.call = l.last
-	l.calls[request.call] = waiting{answer, part}
+	l.lastCall++
+	request.call = l.lastCall
+	l.calls[request.call] = pendingCall{answer, part}
 	l.mu.Unlock()
 	defer func() {
 		l.mu.Lock()
 		delete(l.calls, request.call)
-		l.endRetiredLocked()
+		l.closeIfDrainedLocked()
 		l.mu.Unlock()
 	}()
 
@@ -103,7 +103,7 @@ func (l *link) call(ctx context.Context, request frame, part func(body []byte)) 
 func (l *link) callUntilRetired(ctx context.Context, request frame, part func(body []byte)) (frame, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer context.AfterFunc(l.current, func() { cancel(errRetired) })()
+	defer context.AfterFunc(l.active, func() { cancel(errRetired) })()
 	response, err := l.call(ctx, request, part)
 	if err != nil && errors.Is(context.Cause(ctx), errRetired) {
 		return frame{}, errRetired
@@ -116,13 +116,13 @@ func (l *link) retire() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.retired = true
-	l.outdate()
-	l.endRetiredLocked()
+	l.deactivate()
+	l.closeIfDrainedLocked()
 }
 
-func (l *link) endRetiredLocked() {
+func (l *link) closeIfDrainedLocked() {
 	if l.retired && len(l.calls) == 0 {
-		l.lose(errRetired)
+		l.fail(errRetired)
 	}
 }
 

@@ -41,7 +41,7 @@ func newPeer(address string, dial Dialer) *peer {
 }
 
 // getLink returns the current connection, dialing a new one if necessary.
-func (p *peer) connected(ctx context.Context) (*link, error) {
+func (p *peer) getLink(ctx context.Context) (*link, error) {
 	p.mu.Lock()
 	if p.link != nil && !p.link.isLost() {
 		defer p.mu.Unlock()

@@ -18,7 +18,7 @@ import (
 const (
 	// maxInFlight limits the concurrent requests per connection. At the limit, the server stops reading from
 	// the connection.
-	maxUnderWay = 256
+	maxInFlight = 256
 	// maxTimeout caps the timeout of a request.
 	maxTimeout = time.Minute
 	// writeTimeout limits each write. The connection is closed if it expires.
@@ -63,7 +63,7 @@ func (s *Server) Handle(name string, m Method) {
 // Serve closes conn and waits for all running methods before it returns.
 func (s *Server) Serve(ctx context.Context, conn net.Conn, from string) {
 	ctx, cancel := context.WithCancel(ctx)
-	c := &served{server: s, conn: conn, from: from, slots: make(chan struct{}, maxUnderWay)}
+	c := &serverConn{server: s, conn: conn, from: from, slots: make(chan struct{}, maxInFlight)}
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 
 	err := c.readLoop(ctx)
@@ -77,7 +77,7 @@ func (s *Server) Serve(ctx context.Context, conn net.Conn, from string) {
 }
 
 // serverConn is the server side of one connection.
-type served struct {
+type serverConn struct {
 	server *Server
 	conn   net.Conn
 	from   string
@@ -87,7 +87,7 @@ type served struct {
 	writeMu sync.Mutex // held during a write
 }
 
-func (c *served) readLoop(ctx context.Context) error {
+func (c *serverConn) readLoop(ctx context.Context) error {
 	r := bufio.NewReader(c.conn)
 	for {
 		f, err := readFrame(r)
@@ -104,13 +104,13 @@ func (c *served) readLoop(ctx context.Context) error {
 		}
 		c.wg.Go(func() {
 			defer func() { <-c.slots }()
-			c.answer(ctx, f)
+			c.handle(ctx, f)
 		})
 	}
 }
 
 // handle runs one request and sends the response.
-func (c *served) answer(ctx context.Context, request frame) {
+func (c *serverConn) handle(ctx context.Context, request frame) {
 	timeout := request.timeout
 	if timeout <= 0 || timeout > maxTimeout {
 		timeout = maxTimeout
@@ -134,7 +134,7 @@ func (c *served) answer(ctx context.Context, request frame) {
 }
 
 // call runs the method. It recovers from panics, because the primary's data path runs in the same process.
-func (c *served) call(ctx context.Context, request frame) (body []byte, err error) {
+func (c *serverConn) call(ctx context.Context, request frame) (body []byte, err error) {
 	c.server.mu.RLock()
 	method := c.server.methods[request.name]
 	c.server.mu.RUnlock()
@@ -170,7 +170,7 @@ func (c *served) call(ctx context.Context, request frame) (body []byte, err erro
 }
 
 // send writes one frame.
-func (c *served) send(f frame) error {
+func (c *serverConn) send(f frame) error {
 	data, err := appendFrame(nil, f)
 	if err != nil {
 		return err

@@ -50,8 +50,8 @@ func ownCgroup() (own, root string, err error) {
 	}
 	for _, line := range splitLines(text) {
 		fields, after, ok := strings.Cut(line, " - ")
-		if place := strings.Fields(fields); ok && strings.HasPrefix(after, "cgroup2 ") && len(place) > 4 {
-			root = place[4]
+		if mount := strings.Fields(fields); ok && strings.HasPrefix(after, "cgroup2 ") && len(mount) > 4 {
+			root = mount[4]
 			break
 		}
 	}

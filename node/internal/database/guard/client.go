@@ -25,14 +25,14 @@ import (
 
 const (
 	// minRestartDelay and maxRestartDelay limit the backoff before a dead guard is restarted.
-	firstRestart = 50 * time.Millisecond
-	lastRestart  = 5 * time.Second
+	minRestartDelay = 50 * time.Millisecond
+	maxRestartDelay = 5 * time.Second
 	// startTimeout limits how long Await waits for a guard to start.
-	startWait = time.Second
+	startTimeout = time.Second
 	// heartbeatTimeout is how long a guard may go without a heartbeat before it is replaced.
-	deaf = 3 * time.Second
+	heartbeatTimeout = 3 * time.Second
 	// exitTimeout is how long a clean shutdown waits for the guard to exit before killing it.
-	goodbye = 2 * time.Second
+	exitTimeout = 2 * time.Second
 )
 
 // Config configures a [Client].
@@ -63,11 +63,11 @@ type Client struct {
 	self   *os.File // a pidfd of this process
 
 	mu     sync.Mutex
-	slot   slot     // guarded by mu
-	tables tables   // guarded by mu
-	table  table    // the last table written; guarded by mu
-	status Status   // guarded by mu
-	alarm  *os.File // pipe that wakes the guard, or nil; guarded by mu
+	slot   slot        // guarded by mu
+	tables tableWriter // guarded by mu
+	table  table       // the last table written; guarded by mu
+	status Status      // guarded by mu
+	alarm  *os.File    // pipe that wakes the guard, or nil; guarded by mu
 }
 
 // Open creates the shared page. The guard process is not started until Run.
@@ -103,26 +103,26 @@ func (c *Client) LeaseTiming(epoch uint64, deadline time.Duration, timing lease.
 	c.slot.lease, c.slot.margin = timing.Lease, timing.Margin
 	c.page.put(c.slot)
 	if begins { // the guard polls slowly while the lease is unlimited
-		c.callLocked()
+		c.wakeLocked()
 	}
 }
 
 // Opening registers a database as writable. The node must call it before it unfences the database. The
 // change is visible to the guard when Opening returns.
 func (c *Client) Opening(db Database) error {
-	return c.change(func(t *table) { t.Databases = t.with(db) })
+	return c.updateTable(func(t *table) { t.Databases = t.with(db) })
 }
 
 // Locked reports that the node keeps writers out of a database by its write lock, because the disk has no room for the
 // mark. The guard does not kill the node for that, and takes the lock over if the node dies.
 func (c *Client) Locked(db Database) error {
 	db.Locked = true
-	return c.change(func(t *table) { t.Databases = t.with(db) })
+	return c.updateTable(func(t *table) { t.Databases = t.with(db) })
 }
 
 // Closed unregisters a database after it has been durably fenced.
 func (c *Client) Closed(name string) error {
-	return c.change(func(t *table) { t.Databases = t.without(name) })
+	return c.updateTable(func(t *table) { t.Databases = t.without(name) })
 }
 
 // Databases returns the databases that the guard would fence.
@@ -137,10 +137,10 @@ func (c *Client) Databases() []Database {
 
 // Voters sets the voters that the guard notifies after fencing.
 func (c *Client) Voters(voters []cluster.Peer) error {
-	return c.change(func(t *table) { t.Voters = voters })
+	return c.updateTable(func(t *table) { t.Voters = voters })
 }
 
-func (c *Client) change(do func(*table)) error {
+func (c *Client) updateTable(do func(*table)) error {
 	if c == nil {
 		return nil
 	}
@@ -156,13 +156,13 @@ func (c *Client) change(do func(*table)) error {
 	}
 	c.table = next
 	c.page.put(c.slot)
-	c.callLocked()
+	c.wakeLocked()
 	return nil
 }
 
 // wakeLocked makes the guard, if any, read the page now. It never blocks: if the pipe is full, a wake-up is
 // already pending.
-func (c *Client) callLocked() {
+func (c *Client) wakeLocked() {
 	if c.alarm == nil {
 		return
 	}
@@ -210,7 +210,7 @@ func (c *Client) Status() Status {
 	if c == nil {
 		return Status{}
 	}
-	s := c.now()
+	s := c.processStatus()
 	late, err := readLate(c.config.DataDir)
 	if err != nil {
 		c.config.Logger.Debug("read whether guards were late", "error", err)
@@ -220,11 +220,11 @@ func (c *Client) Status() Status {
 }
 
 // processStatus returns the status without Late, which requires reading a file.
-func (c *Client) now() Status {
+func (c *Client) processStatus() Status {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := c.status
-	s.Alive = s.PID != 0 && bootTime()-c.page.beat() < deaf
+	s.Alive = s.PID != 0 && bootTime()-c.page.beat() < heartbeatTimeout
 	return s
 }
 
@@ -233,10 +233,10 @@ func (c *Client) Await(ctx context.Context) {
 	if c == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, startWait)
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	for {
-		if s := c.now(); s.Alive || s.Err != "" {
+		if s := c.processStatus(); s.Alive || s.Err != "" {
 			return
 		}
 		if !backoff.Sleep(ctx, 2*time.Millisecond) { // shared memory has to be polled
@@ -252,23 +252,23 @@ func (c *Client) Run(ctx context.Context) error {
 		<-ctx.Done()
 		return nil
 	}
-	box := newCgroup()
-	defer box.remove()
-	pause := firstRestart
+	group := newCgroup()
+	defer group.remove()
+	pause := minRestartDelay
 	for ctx.Err() == nil {
 		began := time.Now()
-		err := c.live(ctx, box)
+		err := c.runGuard(ctx, group)
 		if ctx.Err() != nil {
 			return nil
 		}
-		if time.Since(began) > lastRestart {
-			pause = firstRestart
+		if time.Since(began) > maxRestartDelay {
+			pause = minRestartDelay
 		}
 		c.config.Logger.Warn("the guard is gone; another one is started: until then, should this node die, the others wait until its lease ends",
 			"error", err, "retry_in", pause)
 		c.setStatus(func(s *Status) { s.PID, s.Err = 0, err.Error(); s.Restarts++ })
 		backoff.Sleep(ctx, pause)
-		pause = min(2*pause, lastRestart)
+		pause = min(2*pause, maxRestartDelay)
 	}
 	return nil
 }
@@ -281,8 +281,8 @@ func (c *Client) setStatus(do func(*Status)) {
 
 // runGuard starts one guard process and supervises it. It returns the reason why the guard exited, or nil
 // if ctx is done.
-func (c *Client) live(ctx context.Context, box *cgroup) error {
-	cmd, alarm, err := c.start(box)
+func (c *Client) runGuard(ctx context.Context, group *cgroup) error {
+	cmd, alarm, err := c.start(group)
 	if err != nil {
 		return err
 	}
@@ -299,20 +299,20 @@ func (c *Client) live(ctx context.Context, box *cgroup) error {
 				err = errors.New("it has ended by itself")
 			}
 			return errors.Join(err, alarm.Close())
-		case <-aligned.After(deaf):
-			if silent := bootTime() - max(c.page.beat(), started); silent > deaf {
+		case <-aligned.After(heartbeatTimeout):
+			if silent := bootTime() - max(c.page.beat(), started); silent > heartbeatTimeout {
 				c.config.Logger.Warn("the guard shows no life and is replaced", "pid", cmd.Process.Pid, "silent", silent)
 				_ = cmd.Process.Kill() // it may have exited already
 			}
 		case <-ctx.Done():
-			c.leave(cmd, alarm, ended)
+			c.shutdown(cmd, alarm, ended)
 			return nil
 		}
 	}
 }
 
 // start starts a guard process and returns it with the write end of its wake-up pipe.
-func (c *Client) start(box *cgroup) (*exec.Cmd, *os.File, error) {
+func (c *Client) start(group *cgroup) (*exec.Cmd, *os.File, error) {
 	wake, alarm, err := os.Pipe()
 	if err != nil {
 		return nil, nil, fmt.Errorf("start guard: %w", err)
@@ -327,14 +327,14 @@ func (c *Client) start(box *cgroup) (*exec.Cmd, *os.File, error) {
 	if err := errors.Join(cmd.Start(), wake.Close()); err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("start guard: %w", err), alarm.Close())
 	}
-	if err := box.add(cmd.Process.Pid); err != nil {
+	if err := group.add(cmd.Process.Pid); err != nil {
 		c.config.Logger.Debug("the guard has no cgroup of its own: what kills this node's cgroup kills both", "reason", err)
 	}
 	return cmd, alarm, nil
 }
 
 // shutdown stops the guard, unless there are databases that it still has to fence.
-func (c *Client) leave(cmd *exec.Cmd, alarm *os.File, ended <-chan error) {
+func (c *Client) shutdown(cmd *exec.Cmd, alarm *os.File, ended <-chan error) {
 	c.mu.Lock()
 	open := len(c.table.Databases) > 0 && c.slot.deadline != forever
 	if !open {
@@ -350,7 +350,7 @@ func (c *Client) leave(cmd *exec.Cmd, alarm *os.File, ended <-chan error) {
 	}
 	select {
 	case <-ended:
-	case <-time.After(goodbye):
+	case <-time.After(exitTimeout):
 		_ = cmd.Process.Kill()
 		<-ended
 	}

@@ -9,18 +9,18 @@ const (
 	stepWait  step = iota // release any locks, and sleep for decision.wait or until woken
 	stepHold              // block writers with the write lock, and check again after decision.wait
 	stepFence             // fence all writable databases and notify the voters
-	stepLeave             // exit
+	stepExit              // exit
 )
 
 const (
 	// pollInterval is the longest time between two reads of the page while there is something to guard. The
 	// deadline can move earlier when voters are added, which happens only after each of them has promised.
-	lookEvery = 100 * time.Millisecond
+	pollInterval = 100 * time.Millisecond
 	// holdPollInterval applies while writers are blocked. It is short so that they resume soon after a renewal.
-	holdLook = 2 * time.Millisecond
+	holdPollInterval = 2 * time.Millisecond
 	// idlePollInterval applies while no database is writable or the lease is unlimited. The node wakes the
 	// guard when that changes.
-	idleEvery = time.Second
+	idlePollInterval = time.Second
 )
 
 type decision struct {
@@ -38,26 +38,26 @@ type decision struct {
 // under the same locks, so no writer can slip in between.
 func decide(now time.Duration, dead, stopped, held bool, v view) decision {
 	switch {
-	case v.leaving, dead && !v.busy():
-		return decision{step: stepLeave}
+	case v.leaving, dead && !v.needsGuard():
+		return decision{step: stepExit}
 	case dead:
 		return decision{step: stepFence}
-	case !v.busy():
-		return decision{wait: idleEvery}
+	case !v.needsGuard():
+		return decision{wait: idlePollInterval}
 	case now >= v.deadline+grace(v.table), now >= v.deadline && !held:
 		return decision{step: stepFence}
 	case now >= v.deadline-holdEarly(v.table), stopped:
-		return decision{step: stepHold, wait: holdLook}
+		return decision{step: stepHold, wait: holdPollInterval}
 	}
 	due := v.deadline - holdEarly(v.table)
-	if look := v.deadline - stoppedEarly(v.table); now < look {
-		due = look
+	if check := v.deadline - stoppedEarly(v.table); now < check {
+		due = check
 	}
-	return decision{wait: min(due-now, lookEvery)}
+	return decision{wait: min(due-now, pollInterval)}
 }
 
 // needsGuard reports whether any database may have to be fenced.
-func (v view) busy() bool { return len(v.table.Databases) > 0 && v.deadline != forever }
+func (v view) needsGuard() bool { return len(v.table.Databases) > 0 && v.deadline != forever }
 
 // grace returns how long after the deadline the guard still waits for a renewal, provided that it holds all
 // write locks.
@@ -73,7 +73,7 @@ func stoppedEarly(t table) time.Duration { return max((t.Lease-t.Margin)/2, t.Ma
 // killTimeout returns how long a running node may hold a write lock before it is killed, counted from the
 // deadline or the start of fencing, whichever is later. Killing is not urgent: the lock blocks all writers,
 // and the likely cause is a busy machine.
-func (v view) patience() time.Duration { return v.table.Lease }
+func (v view) killTimeout() time.Duration { return v.table.Lease }
 
 // lastLease tracks the latest deadline seen in an epoch. A node that gives up its lease publishes an
 // expired deadline, but the voters' promises last until the original one.
@@ -82,7 +82,7 @@ type lastLease struct {
 	deadline time.Duration
 }
 
-func (l *lastLease) note(s slot) {
+func (l *lastLease) observe(s slot) {
 	if s.epoch != l.epoch {
 		*l = lastLease{epoch: s.epoch}
 	}
@@ -93,7 +93,7 @@ func (l *lastLease) note(s slot) {
 
 // remaining returns the time from at until the deadline. It is negative after the deadline, and zero if no
 // deadline is known for the epoch.
-func (l *lastLease) left(epoch uint64, at time.Duration) time.Duration {
+func (l *lastLease) remaining(epoch uint64, at time.Duration) time.Duration {
 	if epoch != l.epoch || l.deadline == 0 {
 		return 0
 	}
@@ -102,15 +102,15 @@ func (l *lastLease) left(epoch uint64, at time.Duration) time.Duration {
 
 // handledSet accumulates the databases that the guard has handled in one epoch. That can take several
 // rounds, because a node may still be registering databases when fencing starts.
-type dealt struct {
+type handledSet struct {
 	epoch uint64
 	names map[string]bool
 }
 
 // add records the databases of v, and resets the set if the epoch has changed.
-func (d *dealt) add(v view) {
+func (d *handledSet) add(v view) {
 	if v.epoch != d.epoch || d.names == nil {
-		*d = dealt{epoch: v.epoch, names: map[string]bool{}}
+		*d = handledSet{epoch: v.epoch, names: map[string]bool{}}
 	}
 	for _, db := range v.table.Databases {
 		d.names[db.Name] = true

@@ -10,17 +10,17 @@ import (
 // Each database is handled once per epoch, however the node's list changes, and again in the next epoch.
 func TestEachIsDealtWithOnce(t *testing.T) {
 	g := &guard{}
-	says := func(epoch uint64, names ...string) (left []string) {
+	publish := func(epoch uint64, names ...string) (left []string) {
 		t.Helper()
 		v := view{slot: slot{epoch: epoch}}
 		for _, name := range names {
 			v.table.Databases = append(v.table.Databases, Database{Name: name, Path: "/" + name})
 		}
-		v.table.Databases = g.left(v)
+		v.table.Databases = g.unhandled(v)
 		for _, db := range v.table.Databases {
 			left = append(left, db.Name)
 		}
-		g.dealt.add(v)
+		g.handled.add(v)
 		return left
 	}
 	for _, turn := range []struct {
@@ -35,7 +35,7 @@ func TestEachIsDealtWithOnce(t *testing.T) {
 		{2, []string{"a", "c"}, []string{"a", "c"}},
 		{2, []string{"a", "c"}, nil},
 	} {
-		if left := says(turn.epoch, turn.lists...); !slices.Equal(left, turn.left) {
+		if left := publish(turn.epoch, turn.lists...); !slices.Equal(left, turn.left) {
 			t.Errorf("epoch %d, list %v: %v is left, want %v", turn.epoch, turn.lists, left, turn.left)
 		}
 	}
@@ -45,27 +45,27 @@ func TestEachIsDealtWithOnce(t *testing.T) {
 // with the others.
 func TestOpenedWhileTheEpochEnds(t *testing.T) {
 	node, shared := newTestPage(t)
-	var places tables
-	says := func(epoch uint64, names ...string) {
+	var writer tableWriter
+	publish := func(epoch uint64, names ...string) {
 		t.Helper()
 		s := slot{epoch: epoch, deadline: time.Second}
 		var open table
 		for _, name := range names {
 			open.Databases = append(open.Databases, Database{Name: name, Path: filepath.Join(t.TempDir(), name)})
 		}
-		if err := places.write(node, &s, open); err != nil {
+		if err := writer.write(node, &s, open); err != nil {
 			t.Fatal(err)
 		}
 		node.put(s)
 	}
-	g := &guard{page: shared, targets: map[string]*target{}, closing: map[string]chan struct{}{}, opening: make(chan struct{}, openAtOnce)}
-	says(3, "a")
+	g := &guard{page: shared, targets: map[string]*target{}, closing: map[string]chan struct{}{}, opening: make(chan struct{}, maxPrepares)}
+	publish(3, "a")
 	v, err := shared.read()
 	if err != nil {
 		t.Fatal(err)
 	}
-	g.aim(v)
-	says(3, "a", "b")
+	g.syncTargets(v)
+	publish(3, "a", "b")
 	v = g.seal(v)
 	if node.fenced() != 3 || len(v.table.Databases) != 2 || g.targets["a"] == nil || g.targets["b"] == nil {
 		t.Errorf("epoch %d is over; with %+v", node.fenced(), v.table.Databases)

@@ -64,7 +64,7 @@ func BenchmarkFence(b *testing.B) {
 // fenceOnce starts a node with its guard and writers, sends sig to the node, and returns the delay that
 // BenchmarkFence describes.
 func fenceOnce(b *testing.B, sig syscall.Signal, rng *rand.Rand) time.Duration {
-	s := &scene{t: b, dir: b.TempDir(), ended: make(chan struct{})}
+	s := &fixture{t: b, dir: b.TempDir(), ended: make(chan struct{})}
 	var paths []string
 	var writers []*app.Child
 	for i := range fencedDatabases {
@@ -74,7 +74,7 @@ func fenceOnce(b *testing.B, sig syscall.Signal, rng *rand.Rand) time.Duration {
 		paths, writers = append(paths, path), append(writers, writer)
 	}
 	s.startRenewingNode(paths)
-	defer s.end()
+	defer s.cleanup()
 
 	ctx, cancel := context.WithTimeout(b.Context(), time.Minute)
 	defer cancel()
@@ -112,7 +112,7 @@ func startWriter(b *testing.B, path string) *app.Child {
 }
 
 // startRenewingNode starts [beRenewingNode] as the fixture's node and waits until its guard is alive.
-func (s *scene) startRenewingNode(paths []string) {
+func (s *fixture) startRenewingNode(paths []string) {
 	if err := os.WriteFile(filepath.Join(s.dir, "lock"), nil, 0o600); err != nil {
 		s.t.Fatal(err)
 	}
@@ -125,7 +125,7 @@ func (s *scene) startRenewingNode(paths []string) {
 		s.t.Fatal(err)
 	}
 	if line, err := bufio.NewReader(out).ReadString('\n'); line != "ready\n" {
-		s.end()
+		s.cleanup()
 		s.t.Fatalf("start node: got %q, %v", line, err)
 	}
 	s.openPage()
@@ -138,7 +138,7 @@ func (s *scene) startRenewingNode(paths []string) {
 // signalAndAwaitLocks sends sig to the node and polls until the guard has held the write lock of each database. It
 // returns both instants on CLOCK_BOOTTIME. It polls with real-time priority if that is permitted, because its own
 // scheduling delay would count against the guard.
-func (s *scene) signalAndAwaitLocks(ctx context.Context, sig syscall.Signal, paths []string) (signaled, locked time.Duration) {
+func (s *fixture) signalAndAwaitLocks(ctx context.Context, sig syscall.Signal, paths []string) (signaled, locked time.Duration) {
 	runtime.LockOSThread()
 	_ = unix.SchedSetAttr(0, &unix.SchedAttr{Size: unix.SizeofSchedAttr, Policy: unix.SCHED_RR, Priority: 2}, 0)
 	defer func() {

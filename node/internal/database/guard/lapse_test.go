@@ -42,18 +42,18 @@ func TestLapses(t *testing.T) {
 
 // lapse suspends a node for a while and reports whether its database is still writable afterwards.
 func lapse(t *testing.T, after, long time.Duration) bool {
-	s := newScene(t, "")
+	s := newFixture(t, "")
 	s.eventually("the guard has the database open", s.prepared)
-	s.tell("renew " + (testTiming.Lease - testTiming.Margin).String())
+	s.command("renew " + (testTiming.Lease - testTiming.Margin).String())
 	time.Sleep(after)
 	s.signal(syscall.SIGSTOP)
 	time.Sleep(long)
 	s.signal(syscall.SIGCONT)
 	s.wantAlive()
-	s.looks()
+	s.awaitPoll()
 	if s.page.fenced() != 0 {
 		return false
 	}
-	s.wantOpen("after a lapse")
+	s.wantWritable("after a lapse")
 	return true
 }

@@ -70,7 +70,7 @@ type page struct {
 
 	// cached is the table that was read last, and number is its sequence number. They save the guard from
 	// decoding the table on every poll.
-	known  table
+	cached table
 	number uint64
 }
 
@@ -220,14 +220,14 @@ func (p *page) read() (view, error) {
 			return v, nil // no table has been published yet
 		}
 		if s.number == p.number {
-			return newView(s, p.known), nil
+			return newView(s, p.cached), nil
 		}
 		b, err := p.readTable(s)
 		if err == nil {
 			err = json.Unmarshal(b, &v.table)
 		}
 		if err == nil {
-			p.known, p.number = v.table, s.number
+			p.cached, p.number = v.table, s.number
 			return newView(s, v.table), nil
 		}
 		if p.load(wordTurn) == turn { // a real error, not a concurrent update
@@ -237,15 +237,15 @@ func (p *page) read() (view, error) {
 }
 
 // tableWriter writes tables to two alternating regions of the file.
-type tables struct {
-	places [2]struct{ offset, size int64 }
-	end    int64 // end of the allocated regions
-	turn   int
-	number uint64
+type tableWriter struct {
+	regions [2]struct{ offset, size int64 }
+	end     int64 // end of the allocated regions
+	turn    int
+	number  uint64
 }
 
 // write stores v in the region that does not hold the current table, and points s at it.
-func (t *tables) write(p *page, s *slot, v table) error {
+func (t *tableWriter) write(p *page, s *slot, v table) error {
 	b, err := json.Marshal(v)
 	if err != nil {
 		return fmt.Errorf("write table of databases: %w", err)
@@ -254,18 +254,18 @@ func (t *tables) write(p *page, s *slot, v table) error {
 		return fmt.Errorf("write table of databases: %d bytes are too many", len(b))
 	}
 	turn := 1 - t.turn
-	place := &t.places[turn]
-	if int64(len(b)) > place.size {
+	region := &t.regions[turn]
+	if int64(len(b)) > region.size {
 		t.end = max(t.end, pageSize)
-		place.offset, place.size = t.end, int64(2*len(b))
-		t.end += place.size
+		region.offset, region.size = t.end, int64(2*len(b))
+		t.end += region.size
 	}
-	if _, err := p.file.WriteAt(b, place.offset); err != nil {
+	if _, err := p.file.WriteAt(b, region.offset); err != nil {
 		return fmt.Errorf("write table of databases: %w", err)
 	}
 	t.turn = turn // switch only on success, so that a retry does not overwrite the current table
 	t.number++
-	s.offset, s.length, s.sum, s.number = place.offset, len(b), crc32.ChecksumIEEE(b), t.number
+	s.offset, s.length, s.sum, s.number = region.offset, len(b), crc32.ChecksumIEEE(b), t.number
 	return nil
 }
 

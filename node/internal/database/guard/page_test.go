@@ -43,12 +43,12 @@ func TestPage(t *testing.T) {
 	if v, err := guard.read(); err != nil || !reflect.DeepEqual(v, view{}) {
 		t.Errorf("before anything was said: %+v, %v", v, err)
 	}
-	var places tables
+	var writer tableWriter
 	for i := range 20 { // tables that grow and shrink
 		want := view{slot: slot{epoch: uint64(i), deadline: time.Duration(i) * time.Second, group: i, leaving: i%2 == 1}}
 		want.table = table{Node: "a", Margin: 1, Lease: 2, Voters: []cluster.Peer{{ID: "b", Address: "h:1"}}}
 		want.table.Databases = []Database{{Name: "app", Path: "/" + strings.Repeat("x", (i*7919)%5000)}}
-		if err := places.write(node, &want.slot, want.table); err != nil {
+		if err := writer.write(node, &want.slot, want.table); err != nil {
 			t.Fatal(err)
 		}
 		node.put(want.slot)
@@ -67,14 +67,14 @@ func TestPage(t *testing.T) {
 // If the node dies during an update, the previous state remains readable.
 func TestPageOfDeadWriter(t *testing.T) {
 	node, guard := newTestPage(t)
-	var places tables
+	var writer tableWriter
 	s := slot{epoch: 1}
-	if err := places.write(node, &s, table{Node: "first"}); err != nil {
+	if err := writer.write(node, &s, table{Node: "first"}); err != nil {
 		t.Fatal(err)
 	}
 	node.put(s)
 	next := slot{epoch: 2}
-	if err := places.write(node, &next, table{Node: "second"}); err != nil {
+	if err := writer.write(node, &next, table{Node: "second"}); err != nil {
 		t.Fatal(err)
 	}
 	// Start writing the inactive slot, but do not advance the turn.
@@ -94,12 +94,12 @@ func TestPageIsReadWhole(t *testing.T) {
 	defer wg.Wait()
 	defer close(stop)
 	wg.Go(func() {
-		var places tables
+		var writer tableWriter
 		var s slot
 		for i := uint64(1); ; i++ {
 			s.epoch, s.deadline = i, time.Duration(i)
 			if i%each == 1 {
-				if err := places.write(node, &s, table{Node: fmt.Sprint((i - 1) / each)}); err != nil {
+				if err := writer.write(node, &s, table{Node: fmt.Sprint((i - 1) / each)}); err != nil {
 					t.Error(err)
 					return
 				}
@@ -162,16 +162,16 @@ func TestDecide(t *testing.T) {
 		return view{slot: slot{epoch: 3, deadline: deadline}, table: t}
 	}
 	const dead, stopped, held = 1, 2, 4
-	hold, fence := decision{step: stepHold, wait: holdLook}, decision{step: stepFence}
+	hold, fence := decision{step: stepHold, wait: holdPollInterval}, decision{step: stepFence}
 	for name, c := range map[string]struct {
 		node int
 		v    view
 		want decision // at 1000 ms
 	}{
-		"nothing is open":                     {0, at(0, table{}), decision{wait: idleEvery}},
-		"the lease goes on for long":          {0, at(9000*ms, open), decision{wait: lookEvery}},
+		"nothing is open":                     {0, at(0, table{}), decision{wait: idlePollInterval}},
+		"the lease goes on for long":          {0, at(9000*ms, open), decision{wait: pollInterval}},
 		"a look whether it stands still":      {0, at(1260*ms, open), decision{wait: 10 * ms}},
-		"it does not":                         {0, at(1240*ms, open), decision{wait: lookEvery}},
+		"it does not":                         {0, at(1240*ms, open), decision{wait: pollInterval}},
 		"nor near the lease's end":            {0, at(1110*ms, open), decision{wait: 10 * ms}},
 		"it stands still":                     {stopped, at(1240*ms, open), hold},
 		"the lease's end is near":             {0, at(1100*ms, open), hold},
@@ -181,10 +181,10 @@ func TestDecide(t *testing.T) {
 		"the end, held":                       {held, at(1000*ms, open), hold},
 		"the end of its grace, held":          {held, at(975*ms, open), fence},
 		"it died within its lease":            {dead, at(9000*ms, open), fence},
-		"it died with nothing open":           {dead, at(9000*ms, table{}), decision{step: stepLeave}},
-		"an only voter":                       {stopped, at(forever, open), decision{wait: idleEvery}},
-		"an only voter died":                  {dead, at(forever, open), decision{step: stepLeave}},
-		"the node leaves":                     {0, view{slot: slot{leaving: true}, table: open}, decision{step: stepLeave}},
+		"it died with nothing open":           {dead, at(9000*ms, table{}), decision{step: stepExit}},
+		"an only voter":                       {stopped, at(forever, open), decision{wait: idlePollInterval}},
+		"an only voter died":                  {dead, at(forever, open), decision{step: stepExit}},
+		"the node leaves":                     {0, view{slot: slot{leaving: true}, table: open}, decision{step: stepExit}},
 		"opened before there was any lease":   {0, at(0, open), fence},
 	} {
 		if got := decide(1000*ms, c.node&dead != 0, c.node&stopped != 0, c.node&held != 0, c.v); got != c.want {
@@ -219,12 +219,12 @@ func TestMarginFollowsDeadline(t *testing.T) {
 func TestLastLease(t *testing.T) {
 	var l lastLease
 	for _, s := range []slot{{epoch: 1, deadline: 50}, {epoch: 2, deadline: 10}, {epoch: 2, deadline: 30}, {epoch: 2, deadline: forever}, {epoch: 2}} {
-		l.note(s)
+		l.observe(s)
 	}
-	if got := l.left(2, 25); got != 5 {
+	if got := l.remaining(2, 25); got != 5 {
 		t.Errorf("%d left, want 5", got)
 	}
-	if got := l.left(1, 25); got != 0 {
+	if got := l.remaining(1, 25); got != 0 {
 		t.Errorf("of another epoch %d are left", got)
 	}
 }
@@ -325,9 +325,9 @@ func TestCalledWhenTheLeaseBeginsToEnd(t *testing.T) {
 // Neither a failed table write nor its retry overwrites the current table.
 func TestTableThatHoldsOutlivesAFailedWrite(t *testing.T) {
 	node, guard := newTestPage(t)
-	var places tables
+	var writer tableWriter
 	s := slot{epoch: 1}
-	if err := places.write(node, &s, table{Node: "holds"}); err != nil {
+	if err := writer.write(node, &s, table{Node: "holds"}); err != nil {
 		t.Fatal(err)
 	}
 	node.put(s)
@@ -338,11 +338,11 @@ func TestTableThatHoldsOutlivesAFailedWrite(t *testing.T) {
 	}
 	defer readOnly.Close()
 	node.file = readOnly
-	if err := places.write(node, &s, table{Node: "fails"}); err == nil {
+	if err := writer.write(node, &s, table{Node: "fails"}); err == nil {
 		t.Fatal("written to a file that can't be")
 	}
 	node.file = memory
-	if err := places.write(node, &s, table{Node: "later"}); err != nil {
+	if err := writer.write(node, &s, table{Node: "later"}); err != nil {
 		t.Fatal(err)
 	}
 	if v, err := guard.read(); err != nil || v.table.Node != "holds" {

@@ -15,9 +15,9 @@ import (
 func TestNodeDies(t *testing.T) {
 	t.Parallel()
 	for _, what := range []string{"", "locked"} {
-		s := newScene(t, what)
+		s := newFixture(t, what)
 		if what == "" {
-			s.wantOpen("before its time")
+			s.wantWritable("before its time")
 		}
 		s.signal(syscall.SIGKILL)
 		s.eventually("it is fenced", s.fenced)
@@ -26,8 +26,8 @@ func TestNodeDies(t *testing.T) {
 
 func TestNodeIsStopped(t *testing.T) {
 	t.Parallel()
-	s := newScene(t, "")
-	s.tell("renew 500ms")
+	s := newFixture(t, "")
+	s.command("renew 500ms")
 	s.signal(syscall.SIGSTOP)
 	s.eventually("it is fenced", s.fenced)
 	s.signal(syscall.SIGCONT)
@@ -38,11 +38,11 @@ func TestNodeIsStopped(t *testing.T) {
 // killTimeout.
 func TestNodeHangsWithLock(t *testing.T) {
 	t.Parallel()
-	for what, hang := range map[string]func(*scene){
-		"locked and stopped, slow": func(s *scene) { s.tell("renew 500ms"); s.signal(syscall.SIGSTOP) },
-		"locked":                   func(s *scene) { s.tell("lose") },
+	for what, hang := range map[string]func(*fixture){
+		"locked and stopped, slow": func(s *fixture) { s.command("renew 500ms"); s.signal(syscall.SIGSTOP) },
+		"locked":                   func(s *fixture) { s.command("lose") },
 	} {
-		s := newScene(t, what)
+		s := newFixture(t, what)
 		hang(s)
 		s.eventually(what+": it is killed", s.dead)
 		s.eventually(what+": it is fenced", s.fenced)
@@ -53,12 +53,12 @@ func TestNodeHangsWithLock(t *testing.T) {
 // replaced.
 func TestGuardIsPrepared(t *testing.T) {
 	t.Parallel()
-	s := newScene(t, "")
+	s := newFixture(t, "")
 	s.eventually("the guard has the database open", s.prepared)
 	if s.locked() {
 		t.Error("ready only, it keeps writers out")
 	}
-	s.wantOpen("the guard is ready")
+	s.wantWritable("the guard is ready")
 	if got, want := s.realTimeThreads(), permitted(); got != want {
 		t.Errorf("%d threads have real-time priority, want %d", got, want)
 	}
@@ -75,26 +75,26 @@ func TestGuardIsPrepared(t *testing.T) {
 // earlier if the node is suspended.
 func TestHoldIsUndone(t *testing.T) {
 	t.Parallel()
-	s := newScene(t, "slow")
+	s := newFixture(t, "slow")
 	s.eventually("the guard has the database open", s.prepared)
-	s.tell("renew 8s")
+	s.command("renew 8s")
 	s.eventually("writers are kept out", s.locked)
-	s.tell("renew 50s") // within stoppedEarly of the deadline, but not within holdEarly
+	s.command("renew 50s") // within stoppedEarly of the deadline, but not within holdEarly
 	s.eventually("writers are let in again", func() bool { return !s.locked() })
-	s.wantOpen("the lease was renewed")
+	s.wantWritable("the lease was renewed")
 	s.signal(syscall.SIGSTOP)
 	s.eventually("writers are kept out again", s.locked)
 	s.signal(syscall.SIGCONT)
 	s.eventually("writers are let in again", func() bool { return !s.locked() })
-	s.wantOpen("the node went on in time")
+	s.wantWritable("the node went on in time")
 }
 
 // A late fence is persisted and appears in the status of the node's next run.
 func TestLateIsKept(t *testing.T) {
 	t.Parallel()
-	s := newScene(t, "sole")
-	app := s.writes("")
-	s.tell("lose")
+	s := newFixture(t, "sole")
+	app := s.beginWrite("")
+	s.command("lose")
 	time.Sleep(2*testTiming.Margin + testTiming.Lease/2) // wait until the deadline and the margin have passed
 	if late, err := readLate(s.dir); err != nil || late.Count != 0 {
 		t.Errorf("before it is closed: %+v, %v", late, err)
@@ -115,12 +115,12 @@ func TestLateIsKept(t *testing.T) {
 // The guard waits for an application's write transaction, and does not kill the node because of it.
 func TestApplicationWrites(t *testing.T) {
 	t.Parallel()
-	s := newScene(t, "")
-	app := s.writes("INSERT INTO item VALUES(7);")
-	s.tell("lose")
+	s := newFixture(t, "")
+	app := s.beginWrite("INSERT INTO item VALUES(7);")
+	s.command("lose")
 	s.eventually("the guard wants to fence", func() bool { return s.page.fenced() == 3 })
 	patient := bootTime() + testTiming.Lease
-	s.eventually("the guard's patience ends", func() bool { return s.page.beat() > patient+10*superviseEvery })
+	s.eventually("the guard's patience ends", func() bool { return s.page.beat() > patient+10*superviseInterval })
 	s.wantAlive() // the lock holder is an application, not the node
 	if got := s.write(); got != busy {
 		t.Errorf("another writer's write is %s", got)
@@ -134,21 +134,21 @@ func TestApplicationWrites(t *testing.T) {
 
 func TestOnlyVoterIsLeftAlone(t *testing.T) {
 	t.Parallel()
-	s := newScene(t, "sole")
+	s := newFixture(t, "sole")
 	s.signal(syscall.SIGSTOP)
-	s.looks()
+	s.awaitPoll()
 	if s.prepared() {
 		t.Error("the guard has open what it is never to close")
 	}
-	s.wantOpen("stopped")
+	s.wantWritable("stopped")
 	s.signal(syscall.SIGKILL)
 	s.eventually("the guard leaves", func() bool { return len(s.guards()) == 0 })
-	s.wantOpen("killed")
+	s.wantWritable("killed")
 }
 
 func TestOrderlyEnd(t *testing.T) {
 	t.Parallel()
-	s := newScene(t, "")
+	s := newFixture(t, "")
 	if _, err := fmt.Fprintln(s.input, "end"); err != nil {
 		t.Fatal(err)
 	}
@@ -156,14 +156,14 @@ func TestOrderlyEnd(t *testing.T) {
 	if got := s.guards(); len(got) != 0 {
 		t.Errorf("guards %v stay", got)
 	}
-	s.wantOpen("the node has closed it by itself")
+	s.wantWritable("the node has closed it by itself")
 }
 
 // The guard keeps a fenced database open until the node restarts. Otherwise the last connection to close it
 // would delete the WAL.
 func TestWALIsKeptForNextLife(t *testing.T) {
 	t.Parallel()
-	s := newScene(t, "")
+	s := newFixture(t, "")
 	s.signal(syscall.SIGKILL)
 	s.eventually("it is fenced", s.fenced)
 	for range 5 {
@@ -183,7 +183,7 @@ func TestWALIsKeptForNextLife(t *testing.T) {
 // between, because its wal-index would hide the commits in the backup's WAL.
 func TestReplacedInSteps(t *testing.T) {
 	t.Parallel()
-	s := newScene(t, "")
+	s := newFixture(t, "")
 	s.eventually("the guard has the database open", s.prepared)
 	backup := filepath.Join(s.dir, "backup.db")
 	hot := fmt.Sprintf(".shell cp '%s' '%s-hot' && cp '%s-wal' '%s-hot-wal'", backup, backup, backup, backup)

@@ -10,12 +10,12 @@ import (
 
 const (
 	// reopenInterval is the minimum time between attempts to open a database in advance.
-	reopenEvery = time.Second
+	reopenInterval = time.Second
 	// maxPrepares limits how many databases are opened in advance concurrently, because each occupies a thread.
-	openAtOnce = 2
+	maxPrepares = 2
 	// replaceTimeout limits the wait for a file replacement to finish, because an application may already be
 	// writing to the new file.
-	replacing = 3 * time.Second
+	replaceTimeout = 3 * time.Second
 )
 
 // target is a writable database that the guard has prepared for fencing. It belongs to the guard's main
@@ -24,19 +24,19 @@ const (
 type target struct {
 	Database
 	fence  *apply.EmergencyFence
-	lent   *loan         // non-nil while a background operation uses the fence
+	op     *asyncOp      // non-nil while a background operation uses the fence
 	tokens chan struct{} // semaphore that limits concurrent opens
 	opened bool          // the database's files are open
 	// placing tracks a replacement of the file that is in progress, or is nil.
-	placing *sqlitedb.Placing
-	tried   time.Duration // time of the last attempt to open the files
-	wanted  time.Duration // when the guard first wanted the write lock, or 0
-	held    time.Duration // when the guard acquired the write lock, or 0
-	closed  chan struct{} // closed once close has closed the files
+	placing  *sqlitedb.Placing
+	triedAt  time.Duration // time of the last attempt to open the files
+	wantedAt time.Duration // when the guard first wanted the write lock, or 0
+	heldAt   time.Duration // when the guard acquired the write lock, or 0
+	closed   chan struct{} // closed once close has closed the files
 }
 
 // asyncOp is a background operation that has exclusive use of a target's fence.
-type loan struct {
+type asyncOp struct {
 	stop context.CancelFunc
 	done chan struct{} // closed when the operation has finished
 	at   time.Duration // completion time; like err, valid once done is closed
@@ -54,10 +54,10 @@ func newTarget(db Database, before <-chan struct{}, tokens chan struct{}) *targe
 }
 
 // startOp runs do in the background with exclusive use of the fence.
-func (t *target) lend(hold bool, do func(context.Context) error) {
+func (t *target) startOp(hold bool, do func(context.Context) error) {
 	ctx, stop := context.WithCancel(context.Background())
-	l := &loan{stop: stop, done: make(chan struct{}), hold: hold}
-	t.lent = l
+	l := &asyncOp{stop: stop, done: make(chan struct{}), hold: hold}
+	t.op = l
 	go func() { // l.stop cancels it; idle, await or close collects it
 		defer close(l.done)
 		l.err = do(ctx)
@@ -67,8 +67,8 @@ func (t *target) lend(hold bool, do func(context.Context) error) {
 
 // prepare starts opening the database in the background.
 func (t *target) prepare(before <-chan struct{}) {
-	t.tried = bootTime()
-	t.lend(false, func(ctx context.Context) error {
+	t.triedAt = bootTime()
+	t.startOp(false, func(ctx context.Context) error {
 		select {
 		case <-before:
 		case <-ctx.Done():
@@ -86,23 +86,23 @@ func (t *target) prepare(before <-chan struct{}) {
 
 // idle reports whether no background operation is running. If one has just finished, idle records its
 // result. It does not block.
-func (t *target) here() bool {
-	if t.lent == nil {
+func (t *target) idle() bool {
+	if t.op == nil {
 		return true
 	}
 	select {
-	case <-t.lent.done:
+	case <-t.op.done:
 	default:
 		return false
 	}
-	l := t.lent
-	t.lent = nil
+	l := t.op
+	t.op = nil
 	l.stop()
 	switch {
 	case l.err != nil: // a persistent error is logged when the database is fenced
 		t.opened = false
 	case l.hold:
-		t.opened, t.held = true, l.at
+		t.opened, t.heldAt = true, l.at
 	default:
 		t.opened = true
 	}
@@ -111,68 +111,68 @@ func (t *target) here() bool {
 
 // hold acquires the write lock without blocking: immediately if it is free, and otherwise by waiting for it
 // in the background. If the target is not open yet, hold only records when the lock was first wanted.
-func (t *target) seize() {
-	if t.wanted == 0 {
-		t.wanted = bootTime()
+func (t *target) hold() {
+	if t.wantedAt == 0 {
+		t.wantedAt = bootTime()
 	}
-	if !t.here() || t.held != 0 || !t.opened {
+	if !t.idle() || t.heldAt != 0 || !t.opened {
 		return
 	}
 	if ok, err := t.fence.TryHold(); ok && err == nil {
-		t.held = bootTime()
+		t.heldAt = bootTime()
 		return
 	}
-	t.lend(true, t.fence.Hold)
+	t.startOp(true, t.fence.Hold)
 }
 
 // release releases the write lock if it is held, and cancels any wait for it.
-func (t *target) letGo() error {
-	t.wanted = 0
-	if t.lent != nil && t.lent.hold {
-		t.lent.stop()
-		<-t.lent.done // brief: a signal interrupts the wait
+func (t *target) release() error {
+	t.wantedAt = 0
+	if t.op != nil && t.op.hold {
+		t.op.stop()
+		<-t.op.done // brief: a signal interrupts the wait
 	}
-	if !t.here() || t.held == 0 {
+	if !t.idle() || t.heldAt == 0 {
 		return nil
 	}
-	t.held = 0
+	t.heldAt = 0
 	return t.fence.Release()
 }
 
 // retryOpen reopens a target that failed to open or was replaced, once reopenInterval has passed and any
 // replacement has finished.
-func (t *target) upkeep(now time.Duration) {
-	if t.here() && !t.opened && now >= t.tried+reopenEvery && (t.placing == nil || t.placing.Ended()) {
+func (t *target) retryOpen(now time.Duration) {
+	if t.idle() && !t.opened && now >= t.triedAt+reopenInterval && (t.placing == nil || t.placing.Ended()) {
 		t.placing = nil
-		t.prepare(gone())
+		t.prepare(closedChan())
 	}
 }
 
 // checkReplaced detects that the file was replaced, so that retryOpen reopens it when the replacement has
 // finished.
-func (t *target) recheck() {
-	if t.here() && t.opened && t.held == 0 && t.fence.Stale() {
-		t.opened, t.placing = false, sqlitedb.NewPlacing(replacing, t.Path, t.Path+"-wal")
+func (t *target) checkReplaced() {
+	if t.idle() && t.opened && t.heldAt == 0 && t.fence.Stale() {
+		t.opened, t.placing = false, sqlitedb.NewPlacing(replaceTimeout, t.Path, t.Path+"-wal")
 	}
 }
 
 // close closes the database's files in the background, and then closes t.closed.
 func (t *target) close() {
-	if t.lent != nil {
-		t.lent.stop()
+	if t.op != nil {
+		t.op.stop()
 	}
-	lent := t.lent
+	op := t.op
 	go func() { // only a later target for the same path waits for this
 		defer close(t.closed)
-		if lent != nil {
-			<-lent.done
+		if op != nil {
+			<-op.done
 		}
 		_ = t.fence.Close() // nothing was written
 	}()
 }
 
 // closedChan returns a closed channel, for callers that have nothing to wait for.
-func gone() <-chan struct{} {
+func closedChan() <-chan struct{} {
 	c := make(chan struct{})
 	close(c)
 	return c

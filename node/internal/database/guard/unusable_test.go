@@ -27,7 +27,7 @@ func TestFenceUnusableFiles(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := newScene(t, "")
+			s := newFixture(t, "")
 			s.eventually("the guard has the database open", s.prepared)
 			app := dbtest.NewApplication(t, s.path)
 			if said := app.Run("INSERT INTO item VALUES(1);\n.timeout 1"); said != "" {
@@ -59,11 +59,11 @@ func TestFenceUnusableFiles(t *testing.T) {
 // A node that holds the write lock because its disk is full is not killed. If it dies, the guard takes over.
 func TestNodeHoldsLockOnFullDisk(t *testing.T) {
 	t.Parallel()
-	s := newScene(t, "locked, disk full")
-	s.tell("lose")
+	s := newFixture(t, "locked, disk full")
+	s.command("lose")
 	s.eventually("the guard wants to fence", func() bool { return s.page.fenced() == 3 })
 	patient := bootTime() + testTiming.Lease
-	s.eventually("the guard's patience ends", func() bool { return s.page.beat() > patient+10*superviseEvery || s.dead() })
+	s.eventually("the guard's patience ends", func() bool { return s.page.beat() > patient+10*superviseInterval || s.dead() })
 	s.wantAlive()
 	s.signal(syscall.SIGKILL)
 	s.eventually("it is fenced", s.fenced)

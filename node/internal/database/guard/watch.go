@@ -32,29 +32,29 @@ var ErrNotStarted = errors.New("a guard is started by its node, not by hand")
 const lingerTime = time.Minute
 
 // wakeDelay is how long the guard waits after a wake-up, to batch further ones.
-const callPause = 20 * time.Millisecond
+const wakeDelay = 20 * time.Millisecond
 
 // notifyTimeout limits the time spent notifying the voters.
-const tellTime = 2 * time.Second
+const notifyTimeout = 2 * time.Second
 
 // guard holds the state of the guard process.
 type guard struct {
-	page    *page
-	node    process
-	alarm   int // read end of the wake-up pipe; -1 after EOF or an error
-	dataDir string
-	table   table                    // the last table read
-	targets map[string]*target       // writable databases, by name
-	closing map[string]chan struct{} // closed channels of dropped targets, by path
-	opening chan struct{}            // semaphore that limits concurrent opens
-	leisure func()                   // undoes boostThreads; nil if not boosted
-	follows followed                 // the state that targets was built for
-	dealt   dealt                    // databases already passed to fenceAll
-	lease   lastLease
-	telling sync.WaitGroup // voter notifications in progress
-	linger  []*work        // finished rounds whose files stay open until the node restarts
-	life    string         // result of currentRunID when the guard started
-	log     *slog.Logger
+	page            *page
+	node            process
+	alarm           int // read end of the wake-up pipe; -1 after EOF or an error
+	dataDir         string
+	table           table                    // the last table read
+	targets         map[string]*target       // writable databases, by name
+	closing         map[string]chan struct{} // closed channels of dropped targets, by path
+	opening         chan struct{}            // semaphore that limits concurrent opens
+	restorePriority func()                   // undoes boostThreads; nil if not boosted
+	targetsKey      targetsKey               // the state that targets was built for
+	handled         handledSet               // databases already passed to fenceAll
+	lease           lastLease
+	notifications   sync.WaitGroup // voter notifications in progress
+	linger          []*fenceRound  // finished rounds whose files stay open until the node restarts
+	runID           string         // result of currentRunID when the guard started
+	log             *slog.Logger
 }
 
 // Watch is the main function of the guard process. It uses the descriptors that [Client] passes, and
@@ -67,7 +67,7 @@ func Watch(dataDir string, log *slog.Logger) error {
 	// Do the urgent work on one thread. Each handoff between threads needs the scheduler, which is slow on a
 	// busy machine.
 	runtime.LockOSThread() // never unlocked, because the thread's priority changes
-	g.log.Debug("guard watches", "node_pid", g.node.pid, "prepared", steady())
+	g.log.Debug("guard watches", "node_pid", g.node.pid, "prepared", prioritize())
 	return g.watch()
 }
 
@@ -88,8 +88,8 @@ func inherit(dataDir string, log *slog.Logger) (*guard, error) {
 		return nil, fmt.Errorf("%w: %w", ErrNotStarted, err)
 	}
 	g := &guard{page: p, node: process{pid: pid, pidfd: fdNode}, alarm: fdAlarm, dataDir: dataDir, log: log,
-		targets: map[string]*target{}, closing: map[string]chan struct{}{}, opening: make(chan struct{}, openAtOnce)}
-	g.life = g.lifeNow()
+		targets: map[string]*target{}, closing: map[string]chan struct{}{}, opening: make(chan struct{}, maxPrepares)}
+	g.runID = g.currentRunID()
 	return g, nil
 }
 
@@ -128,34 +128,34 @@ func (g *guard) watch() error {
 			// The application that the node started must not outlive it.
 			_ = unix.Kill(-v.group, unix.SIGKILL)
 		}
-		v.table.Databases = g.left(v)
-		g.lease.note(v.slot)
-		g.follow(now, v)
+		v.table.Databases = g.unhandled(v)
+		g.lease.observe(v.slot)
+		g.maintainTargets(now, v)
 		d := decide(now, dead, g.stopped(now, v), g.held(), v)
 		if group := g.page.worker(); group != 0 && (dead || d.step != stepWait) {
 			_ = unix.Kill(-group, unix.SIGKILL) // a transaction that a client has left open would keep the fence waiting
 		}
 		switch d.step {
-		case stepLeave:
-			g.telling.Wait()
-			g.lingerOn()
+		case stepExit:
+			g.notifications.Wait()
+			g.awaitRestart()
 			return nil
 		case stepFence:
 			v = g.seal(v)
-			g.act(v)
-			g.dealt.add(v)
-			g.relax()
+			g.fenceAll(v)
+			g.handled.add(v)
+			g.unboost()
 		case stepHold:
-			if g.leisure == nil {
-				g.leisure = hurry()
+			if g.restorePriority == nil {
+				g.restorePriority = boostThreads()
 			}
 			for _, t := range g.targets {
-				t.seize()
+				t.hold()
 			}
 			g.sleep(d.wait)
 		default:
-			if g.leisure != nil {
-				g.letGo()
+			if g.restorePriority != nil {
+				g.release()
 			}
 			g.sleep(d.wait)
 		}
@@ -165,13 +165,13 @@ func (g *guard) watch() error {
 // stopped reports whether the node is suspended. It returns false without checking until the deadline is
 // near enough to matter.
 func (g *guard) stopped(now time.Duration, v view) bool {
-	return v.busy() && now >= v.deadline-stoppedEarly(v.table) && g.node.stopped()
+	return v.needsGuard() && now >= v.deadline-stoppedEarly(v.table) && g.node.stopped()
 }
 
 // held reports whether there are targets and the guard holds the write lock of each.
 func (g *guard) held() bool {
 	for _, t := range g.targets {
-		if !t.here() || t.held == 0 {
+		if !t.idle() || t.heldAt == 0 {
 			return false
 		}
 	}
@@ -179,31 +179,31 @@ func (g *guard) held() bool {
 }
 
 // targetsKey changes whenever the set of targets may need to change.
-type followed struct {
-	table uint64 // sequence number of the table
-	busy  bool
-	dealt uint64 // last epoch in which databases were handled
+type targetsKey struct {
+	table        uint64 // sequence number of the table
+	needsGuard   bool
+	handledEpoch uint64 // last epoch in which databases were handled
 }
 
 // maintainTargets keeps exactly those databases prepared that may have to be fenced.
-func (g *guard) follow(now time.Duration, v view) {
-	if f := (followed{table: v.number, busy: v.busy(), dealt: g.dealt.epoch}); f != g.follows {
-		g.follows = f
-		g.aim(v)
+func (g *guard) maintainTargets(now time.Duration, v view) {
+	if f := (targetsKey{table: v.number, needsGuard: v.needsGuard(), handledEpoch: g.handled.epoch}); f != g.targetsKey {
+		g.targetsKey = f
+		g.syncTargets(v)
 	}
 	for _, t := range g.targets {
-		t.upkeep(now)
+		t.retryOpen(now)
 	}
 	for _, t := range g.targets {
-		t.recheck() // one per poll; random map order covers all targets over time
+		t.checkReplaced() // one per poll; random map order covers all targets over time
 		break
 	}
 }
 
 // syncTargets closes and creates targets to match the databases in v.
-func (g *guard) aim(v view) {
+func (g *guard) syncTargets(v view) {
 	open := map[string]Database{}
-	if v.busy() {
+	if v.needsGuard() {
 		for _, db := range v.table.Databases {
 			open[db.Name] = db
 		}
@@ -218,7 +218,7 @@ func (g *guard) aim(v view) {
 		delete(open, name)
 	}
 	for name, db := range open {
-		before := gone()
+		before := closedChan()
 		if closing := g.closing[db.Path]; closing != nil {
 			before = closing
 		}
@@ -227,10 +227,10 @@ func (g *guard) aim(v view) {
 }
 
 // release releases all write locks after the node has renewed its lease.
-func (g *guard) letGo() {
-	defer g.relax()
+func (g *guard) release() {
+	defer g.unboost()
 	for _, t := range g.targets {
-		if err := t.letGo(); err != nil {
+		if err := t.release(); err != nil {
 			g.log.Error("guard can't let writers in again", "database", t.Name, "error", err)
 		}
 	}
@@ -238,19 +238,19 @@ func (g *guard) letGo() {
 
 // unhandled returns the databases in v that have not been handled in its epoch. A handled database cannot
 // be unfenced again in the same epoch.
-func (g *guard) left(v view) []Database {
-	if v.epoch != g.dealt.epoch {
+func (g *guard) unhandled(v view) []Database {
+	if v.epoch != g.handled.epoch {
 		return v.table.Databases
 	}
-	return slices.DeleteFunc(slices.Clone(v.table.Databases), func(db Database) bool { return g.dealt.names[db.Name] })
+	return slices.DeleteFunc(slices.Clone(v.table.Databases), func(db Database) bool { return g.handled.names[db.Name] })
 }
 
 // awaitRestart keeps the fenced databases open until the node restarts or lingerTime passes. Otherwise the
 // last application to close a database would delete its WAL, which the restarted node needs to determine
 // how many commits were never shipped.
-func (g *guard) lingerOn() {
-	for end := bootTime() + lingerTime; len(g.linger) > 0 && bootTime() < end && g.lifeNow() == g.life; {
-		time.Sleep(lookEvery)
+func (g *guard) awaitRestart() {
+	for end := bootTime() + lingerTime; len(g.linger) > 0 && bootTime() < end && g.currentRunID() == g.runID; {
+		time.Sleep(pollInterval)
 	}
 	for _, w := range g.linger {
 		w.close()
@@ -266,7 +266,7 @@ func (g *guard) sleep(wait time.Duration) {
 		return
 	}
 	// Batch the wake-ups: a node that registers a thousand databases sends one for each.
-	ts = unix.NsecToTimespec(int64(min(callPause, wait)))
+	ts = unix.NsecToTimespec(int64(min(wakeDelay, wait)))
 	_, _ = unix.Ppoll(fds[:1], &ts, nil)
 	var calls [1024]byte
 	if n, err := unix.Read(g.alarm, calls[:]); n <= 0 && !errors.Is(err, unix.EINTR) && !errors.Is(err, unix.EAGAIN) {
@@ -275,10 +275,10 @@ func (g *guard) sleep(wait time.Duration) {
 }
 
 // unboost undoes boostThreads, if it is in effect.
-func (g *guard) relax() {
-	if g.leisure != nil {
-		g.leisure()
-		g.leisure = nil
+func (g *guard) unboost() {
+	if g.restorePriority != nil {
+		g.restorePriority()
+		g.restorePriority = nil
 	}
 }
 
@@ -292,22 +292,22 @@ func (g *guard) seal(v view) view {
 		return v
 	}
 	v.number, v.table = now.number, now.table
-	v.table.Databases = g.left(v)
-	g.aim(v)
+	v.table.Databases = g.unhandled(v)
+	g.syncTargets(v)
 	return v
 }
 
 // fenceAll fences all targets. It notifies the voters only if the guard itself fenced every one.
-func (g *guard) act(v view) {
+func (g *guard) fenceAll(v view) {
 	began := time.Now()
 	dead := g.node.dead()
 	for _, t := range g.targets {
-		t.seize() // take the free locks before doing anything that may block
+		t.hold() // take the free locks before doing anything that may block
 	}
-	if g.leisure == nil {
-		g.leisure = hurry()
+	if g.restorePriority == nil {
+		g.restorePriority = boostThreads()
 	}
-	w := newWork(g, v)
+	w := newFenceRound(g, v)
 	clear(g.targets)
 	defer func() {
 		if !g.node.dead() {
@@ -318,16 +318,16 @@ func (g *guard) act(v view) {
 	}()
 	switch w.run() {
 	case fencedAll:
-		closed, waited := w.closed()
+		closed, waited := w.blockedAt()
 		g.log.Warn("guard has closed the databases to writers", "reason", reason(dead), "epoch", v.epoch,
 			"databases", len(v.table.Databases), "took", time.Since(began).Round(time.Microsecond), "before_lease_end",
-			g.lease.left(v.epoch, closed).Round(time.Microsecond))
+			g.lease.remaining(v.epoch, closed).Round(time.Microsecond))
 		// Notify in the background, so that unreachable voters do not stall the guard.
-		g.telling.Go(func() { g.report(v, began) })
-		g.noteLate(v, g.lease.left(v.epoch, closed), waited)
+		g.notifications.Go(func() { g.report(v, began) })
+		g.recordIfLate(v, g.lease.remaining(v.epoch, closed), waited)
 	case fencedByNode:
 		g.log.Info("node has closed its databases by itself", "epoch", v.epoch)
-	case unable:
+	case unfenceable:
 		g.log.Error("guard can't close all databases to writers: the voters wait until their promises end", "epoch", v.epoch)
 	case superseded:
 		g.log.Info("the node runs again and closes its databases by itself", "epoch", v.epoch)
@@ -337,7 +337,7 @@ func (g *guard) act(v view) {
 // recordIfLate logs and persists a late fence, meaning that another node may have become writable before
 // writers were blocked here. left is the time that remained until the deadline, and waited is the time
 // spent waiting for an application's transaction.
-func (g *guard) noteLate(v view, left, waited time.Duration) {
+func (g *guard) recordIfLate(v view, left, waited time.Duration) {
 	late := -left - v.table.Margin
 	if late <= 0 {
 		return
@@ -360,7 +360,7 @@ func reason(dead bool) string {
 
 // report notifies the voters and logs the result.
 func (g *guard) report(v view, began time.Time) {
-	heard, err := g.tell(v)
+	heard, err := g.notifyVoters(v)
 	g.log.Info("guard has told the voters", "epoch", v.epoch, "heard", heard, "of", len(v.table.Voters),
 		"after", time.Since(began).Round(time.Microsecond))
 	if err != nil {
@@ -370,7 +370,7 @@ func (g *guard) report(v view, began time.Time) {
 
 // notifyVoters reports the epoch as fenced on the node's behalf, and returns how many voters acknowledged
 // it.
-func (g *guard) tell(v view) (heard int, err error) {
+func (g *guard) notifyVoters(v view) (heard int, err error) {
 	token, err := secure.LoadToken(filepath.Join(g.dataDir, secure.TokenFile))
 	if err != nil {
 		return 0, err
@@ -380,14 +380,14 @@ func (g *guard) tell(v view) (heard int, err error) {
 		return 0, err
 	}
 	defer s.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), tellTime)
+	ctx, cancel := context.WithTimeout(context.Background(), notifyTimeout)
 	defer cancel()
 	return s.TellFenced(ctx, v.epoch, v.table.Voters)
 }
 
 // currentRunID identifies the current run of the node by the modification time of the data directory's lock
 // file, which each run rewrites.
-func (g *guard) lifeNow() string {
+func (g *guard) currentRunID() string {
 	st, err := os.Stat(filepath.Join(g.dataDir, "lock"))
 	if err != nil {
 		return ""

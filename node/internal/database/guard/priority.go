@@ -25,7 +25,7 @@ const realTimeLimit = 1_000_000
 //
 // Other threads, which open databases in advance, are left alone so that they do not take CPU time from the
 // node. See boostThreads.
-func steady() string {
+func prioritize() string {
 	debug.SetGCPercent(gcPercent)
 	var done []string
 	for _, one := range []struct {
@@ -38,7 +38,7 @@ func steady() string {
 			if err := unix.Setrlimit(unix.RLIMIT_RTTIME, &limit); err != nil {
 				return err
 			}
-			return realTime(0)
+			return setRealTime(0)
 		}},
 		{"priority", func() error { return unix.Setpriority(unix.PRIO_PROCESS, 0, -20) }},
 	} {
@@ -53,8 +53,8 @@ func steady() string {
 
 // boostThreads gives all threads real-time priority, if permitted, including those that wait for a lock or
 // start later. The returned function restores normal priority for all but the calling thread.
-func hurry() (leisure func()) {
-	_ = everyThread(realTime)
+func boostThreads() (restore func()) {
+	_ = everyThread(setRealTime)
 	self := unix.Gettid()
 	return func() {
 		_ = everyThread(func(tid int) error {
@@ -110,7 +110,7 @@ func everyThread(do func(tid int) error) error {
 }
 
 // setRealTime gives a thread real-time priority. A tid of 0 means the calling thread.
-func realTime(tid int) error {
+func setRealTime(tid int) error {
 	attr := unix.SchedAttr{Size: unix.SizeofSchedAttr, Policy: unix.SCHED_RR, Priority: 1}
 	return unix.SchedSetAttr(tid, &attr, 0)
 }

@@ -21,19 +21,19 @@ const headStart = 300 * time.Millisecond
 
 // addressCache records the addresses at which nodes were reached and from which they connected. It helps
 // when a host name no longer resolves or nodes have swapped addresses. It is safe for concurrent use.
-type whereabouts struct {
+type addressCache struct {
 	path string // file that persists the cache; empty for none
 
-	mu    sync.Mutex
-	calls map[string]string // by node ID: the IP:port last dialed successfully; guarded by mu
-	hosts map[string]string // by node ID: the IP it last connected from; guarded by mu
+	mu       sync.Mutex
+	outbound map[string]string // by node ID: the IP:port last dialed successfully; guarded by mu
+	inbound  map[string]string // by node ID: the IP it last connected from; guarded by mu
 }
 
 // addressFileVersion is the version of the cache file's format.
-const placesVersion = 1
+const addressFileVersion = 1
 
 // addressFile is the JSON content of the cache file.
-type placesFile struct {
+type addressFile struct {
 	Version int               `json:"version"`
 	Calls   map[string]string `json:"calls"`
 	Hosts   map[string]string `json:"hosts"`
@@ -41,84 +41,84 @@ type placesFile struct {
 
 // loadAddressCache reads the cache file. The file only holds hints, so an unreadable one is treated as
 // empty.
-func recall(path string) *whereabouts {
-	w := &whereabouts{path: path, calls: map[string]string{}, hosts: map[string]string{}}
-	var f placesFile
-	if text, err := os.ReadFile(path); err == nil && json.Unmarshal(text, &f) == nil && f.Version == placesVersion {
-		maps.Copy(w.calls, f.Calls)
-		maps.Copy(w.hosts, f.Hosts)
+func loadAddressCache(path string) *addressCache {
+	w := &addressCache{path: path, outbound: map[string]string{}, inbound: map[string]string{}}
+	var f addressFile
+	if text, err := os.ReadFile(path); err == nil && json.Unmarshal(text, &f) == nil && f.Version == addressFileVersion {
+		maps.Copy(w.outbound, f.Calls)
+		maps.Copy(w.inbound, f.Hosts)
 	}
 	return w
 }
 
 // saveLocked writes the cache file. It does not fsync and ignores errors, so that a full disk does not fail
 // a connection.
-func (w *whereabouts) keepLocked() {
+func (w *addressCache) saveLocked() {
 	if w.path == "" {
 		return
 	}
-	text, err := json.Marshal(placesFile{Version: placesVersion, Calls: w.calls, Hosts: w.hosts})
+	text, err := json.Marshal(addressFile{Version: addressFileVersion, Calls: w.outbound, Hosts: w.inbound})
 	if err == nil && os.WriteFile(w.path+".tmp", text, 0o600) == nil {
 		_ = os.Rename(w.path+".tmp", w.path)
 	}
 }
 
 // record caches the remote address of an authenticated connection.
-func (w *whereabouts) note(c *Conn) {
+func (w *addressCache) record(c *Conn) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	at, known := c.tcp.RemoteAddr().String(), w.calls
+	at, known := c.tcp.RemoteAddr().String(), w.outbound
 	if !c.dialled {
 		at, _, _ = net.SplitHostPort(at) // a TCP address always has a port
-		known = w.hosts
+		known = w.inbound
 	}
 	if known[c.peer] != at {
 		known[c.peer] = at
-		w.keepLocked()
+		w.saveLocked()
 	}
 }
 
 // alternatives returns the cached addresses of a node, other than hostport.
-func (w *whereabouts) of(id, hostport string) (places []string) {
+func (w *addressCache) alternatives(id, hostport string) (addresses []string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	add := func(place string) {
-		if place != hostport && !slices.Contains(places, place) {
-			places = append(places, place)
+	add := func(address string) {
+		if address != hostport && !slices.Contains(addresses, address) {
+			addresses = append(addresses, address)
 		}
 	}
-	if place, ok := w.calls[id]; ok {
-		add(place)
+	if address, ok := w.outbound[id]; ok {
+		add(address)
 	}
-	if host, ok := w.hosts[id]; ok {
+	if host, ok := w.inbound[id]; ok {
 		_, port, _ := net.SplitHostPort(hostport)
 		add(net.JoinHostPort(host, port))
 	}
-	return places
+	return addresses
 }
 
 // fallbackTimeout limits the connection attempt to each cached address.
-const elsewhereWait = 2 * time.Second
+const fallbackTimeout = 2 * time.Second
 
 // dialWithFallback connects to a node at hostport or at one of its cached addresses. If all attempts fail,
 // it returns the error for hostport.
-func (m *Mux) reach(ctx context.Context, id, hostport, alpn string) (*Conn, error) {
+func (m *Mux) dialWithFallback(ctx context.Context, id, hostport, alpn string) (*Conn, error) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	calling, enough := context.WithCancel(ctx)
-	defer enough()
+	directCtx, cancelDirect := context.WithCancel(ctx)
+	defer cancelDirect()
 	found := make(chan *Conn, 1)
-	late := time.AfterFunc(headStart, func() {
-		conn := m.elsewhere(ctx, id, hostport, alpn)
+	fallback := time.AfterFunc(headStart, func() {
+		conn := m.dialCached(ctx, id, hostport, alpn)
 		if conn != nil {
-			enough()
+			cancelDirect()
 		}
 		found <- conn
 	})
-	conn, err := m.call(calling, id, hostport, alpn)
-	if late.Stop() { // the fallback has not started yet
+	conn, err := m.dialNode(directCtx, id, hostport, alpn)
+	if fallback.Stop() { // the fallback has not started yet
 		if err != nil {
-			conn = m.elsewhere(ctx, id, hostport, alpn)
+			conn = m.dialCached(ctx, id, hostport, alpn)
 		}
 	} else if err != nil {
 		conn = <-found
@@ -135,10 +135,10 @@ func (m *Mux) reach(ctx context.Context, id, hostport, alpn string) (*Conn, erro
 }
 
 // dialCached tries a node's cached addresses other than hostport in turn. It returns nil if all fail.
-func (m *Mux) elsewhere(ctx context.Context, id, hostport, alpn string) *Conn {
-	for _, at := range m.places.of(id, hostport) {
-		within, cancel := context.WithTimeout(ctx, elsewhereWait)
-		conn, err := m.call(within, id, at, alpn)
+func (m *Mux) dialCached(ctx context.Context, id, hostport, alpn string) *Conn {
+	for _, at := range m.addresses.alternatives(id, hostport) {
+		within, cancel := context.WithTimeout(ctx, fallbackTimeout)
+		conn, err := m.dialNode(within, id, at, alpn)
 		cancel()
 		if err == nil {
 			return conn
@@ -149,7 +149,7 @@ func (m *Mux) elsewhere(ctx context.Context, id, hostport, alpn string) *Conn {
 
 // dialNode connects to a node at one address, trying each accepted token until the peer accepts one. If id
 // is not empty, the peer must have that ID.
-func (m *Mux) call(ctx context.Context, id, hostport, alpn string) (conn *Conn, err error) {
+func (m *Mux) dialNode(ctx context.Context, id, hostport, alpn string) (conn *Conn, err error) {
 	for _, credentials := range m.config.Keyring.Credentials() {
 		if conn, err = m.dial(ctx, hostport, credentials.ClientConfig(alpn)); !errors.Is(err, secure.ErrKeyID) {
 			break

@@ -10,71 +10,71 @@ const (
 	// separately.
 	tlsRecord = 16 << 10
 	// batchSize is the maximum number of bytes that are buffered into one write.
-	wireBytes = 128 << 10
+	batchSize = 128 << 10
 )
 
 // batchConn is the connection underneath TLS. During a large write it batches TLS records, because one
 // system call for several records costs little more than one for a single record.
-type wire struct {
+type batchConn struct {
 	net.Conn
 
-	mu        sync.Mutex
-	gathering int              // number of large writes in progress
-	buf       *[wireBytes]byte // from batchBuffers; nil outside large writes
-	held      int              // bytes in buf
-	err       error            // error from flushing buffered data; fails all later writes
+	mu       sync.Mutex
+	batching int              // number of large writes in progress
+	buf      *[batchSize]byte // from batchBuffers; nil outside large writes
+	buffered int              // bytes in buf
+	err      error            // error from flushing buffered data; fails all later writes
 }
 
 // batchBuffers pools the buffers, because most connections are idle most of the time.
-var gathered = sync.Pool{New: func() any { return new([wireBytes]byte) }}
+var batchBuffers = sync.Pool{New: func() any { return new([batchSize]byte) }}
 
 // Write implements net.Conn. It reports buffered bytes as written.
-func (w *wire) Write(b []byte) (int, error) {
+func (w *batchConn) Write(b []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.err != nil {
 		return 0, w.err
 	}
-	if w.gathering == 0 {
+	if w.batching == 0 {
 		return w.Conn.Write(b)
 	}
-	if w.held+len(b) > wireBytes {
+	if w.buffered+len(b) > batchSize {
 		if err := w.flushLocked(); err != nil {
 			return 0, err
 		}
 	}
-	if len(b) > wireBytes {
+	if len(b) > batchSize {
 		return w.Conn.Write(b)
 	}
 	if w.buf == nil {
-		w.buf = gathered.Get().(*[wireBytes]byte)
+		w.buf = batchBuffers.Get().(*[batchSize]byte)
 	}
-	w.held += copy(w.buf[w.held:], b)
+	w.buffered += copy(w.buf[w.buffered:], b)
 	return len(b), nil
 }
 
-func (w *wire) flushLocked() error {
-	if w.held > 0 && w.err == nil {
-		_, w.err = w.Conn.Write(w.buf[:w.held])
+func (w *batchConn) flushLocked() error {
+	if w.buffered > 0 && w.err == nil {
+		_, w.err = w.Conn.Write(w.buf[:w.buffered])
 	}
-	w.held = 0
+	w.buffered = 0
 	return w.err
 }
 
 // batch calls write with buffering enabled, and flushes the buffer before it returns.
-func (w *wire) gather(write func() (int, error)) (int, error) {
+func (w *batchConn) batch(write func() (int, error)) (int, error) {
 	w.mu.Lock()
-	w.gathering++
+	w.batching++
 	w.mu.Unlock()
 	n, err := write()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.gathering--
+	w.batching--
 	if ferr := w.flushLocked(); err == nil && ferr != nil {
 		n, err = 0, ferr
 	}
-	if w.gathering == 0 && w.buf != nil {
-		gathered.Put(w.buf)
+	if w.batching == 0 && w.buf != nil {
+		batchBuffers.Put(w.buf)
 		w.buf = nil
 	}
 	return n, err

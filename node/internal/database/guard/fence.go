@@ -18,23 +18,23 @@ type outcome int
 const (
 	fencedAll    outcome = iota // the guard has durably fenced every database
 	fencedByNode                // the node fenced some or all of them, and notifies the voters itself
-	unable                      // the path is not a regular file: SQLite cannot write to it either
+	unfenceable                 // the path is not a regular file: SQLite cannot write to it either
 	superseded                  // the node has restarted and fences the databases itself
 )
 
 const (
 	// superviseInterval is how often the guard checks whether the node is obstructing a fence.
-	superviseEvery = 5 * time.Millisecond
+	superviseInterval = 5 * time.Millisecond
 	// retryInterval is the delay after a failed attempt to fence.
-	retryEvery = 200 * time.Millisecond
+	retryInterval = 200 * time.Millisecond
 	// maxFenceOps limits concurrent opens and, separately, concurrent mark writes, because each occupies a
 	// thread. A database that waits for its mark is already write-locked.
-	workAtOnce = 32
+	maxFenceOps = 32
 )
 
 // fenceRound fences all databases that were writable at one moment. It handles them concurrently, so that a
 // busy database does not delay the others.
-type work struct {
+type fenceRound struct {
 	g     *guard
 	v     view
 	began time.Duration
@@ -46,15 +46,15 @@ type work struct {
 // job is the fencing of one database.
 type job struct {
 	*target
-	stop   context.CancelFunc
-	done   chan struct{} // closed when the job has finished
-	end    outcome       // valid once done is closed
-	closed time.Duration // when writers were blocked; valid once done is closed, if end is fencedAll
+	stop      context.CancelFunc
+	done      chan struct{} // closed when the job has finished
+	end       outcome       // valid once done is closed
+	blockedAt time.Duration // when writers were blocked; valid once done is closed, if end is fencedAll
 }
 
-func newWork(g *guard, v view) *work {
-	w := &work{g: g, v: v, began: bootTime(), opening: make(chan struct{}, workAtOnce),
-		marking: make(chan struct{}, workAtOnce)}
+func newFenceRound(g *guard, v view) *fenceRound {
+	w := &fenceRound{g: g, v: v, began: bootTime(), opening: make(chan struct{}, maxFenceOps),
+		marking: make(chan struct{}, maxFenceOps)}
 	for _, t := range g.targets {
 		w.jobs = append(w.jobs, &job{target: t, done: make(chan struct{})})
 	}
@@ -62,7 +62,7 @@ func newWork(g *guard, v view) *work {
 }
 
 // run blocks until every job has finished or a restarted node has taken over.
-func (w *work) run() outcome {
+func (w *fenceRound) run() outcome {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for _, j := range w.jobs {
@@ -78,7 +78,7 @@ func (w *work) run() outcome {
 			j.stop()
 		}
 	}()
-	tick := time.NewTicker(superviseEvery)
+	tick := time.NewTicker(superviseInterval)
 	defer tick.Stop()
 	for _, j := range w.jobs {
 		for waiting := true; waiting; {
@@ -102,11 +102,11 @@ func (w *work) run() outcome {
 // fence fences one database, retrying until ctx is done. If the write lock is already held, it makes an
 // attempt even if ctx is done. Without the mark, writers stay out only while this process has the files
 // open, so the job continues until the mark is durable or the node takes over.
-func (w *work) fence(ctx context.Context, j *job) outcome {
+func (w *fenceRound) fence(ctx context.Context, j *job) outcome {
 	j.await(ctx)
 	warned := ""
-	for j.held != 0 || ctx.Err() == nil {
-		err := w.putUp(ctx, j)
+	for j.heldAt != 0 || ctx.Err() == nil {
+		err := w.tryFence(ctx, j)
 		switch {
 		case err == nil:
 			return fencedAll
@@ -115,12 +115,12 @@ func (w *work) fence(ctx context.Context, j *job) outcome {
 		}
 		switch sqlitedb.Refused(err) {
 		case sqlitedb.NotFound: // a missing file has no writers
-			j.closed = bootTime()
+			j.blockedAt = bootTime()
 			return fencedAll
 		case sqlitedb.NotRegular:
 			w.g.log.Error("guard can't close a file to writers that is no such database any more", "database", j.Name,
 				"error", err)
-			return unable
+			return unfenceable
 		}
 		if text := err.Error(); text != warned {
 			warned = text
@@ -130,7 +130,7 @@ func (w *work) fence(ctx context.Context, j *job) outcome {
 			}
 			w.g.log.Error(message, "database", j.Name, "error", err)
 		}
-		backoff.Sleep(ctx, retryEvery)
+		backoff.Sleep(ctx, retryInterval)
 	}
 	return fencedByNode
 }
@@ -138,35 +138,35 @@ func (w *work) fence(ctx context.Context, j *job) outcome {
 // await waits for the target's background operation, if any, and records its result. It cancels the
 // operation when ctx is done.
 func (j *job) await(ctx context.Context) {
-	if lent := j.lent; lent != nil {
+	if op := j.op; op != nil {
 		select {
-		case <-lent.done:
+		case <-op.done:
 		case <-ctx.Done():
-			lent.stop()
-			<-lent.done
+			op.stop()
+			<-op.done
 		}
 	}
-	j.here()
+	j.idle()
 }
 
 // tryFence makes one attempt to open the database, take its write lock and write the mark.
-func (w *work) putUp(ctx context.Context, j *job) error {
-	if j.held == 0 {
-		if err := within(w.opening, func() error { return j.fence.Open(ctx) }); err != nil {
+func (w *fenceRound) tryFence(ctx context.Context, j *job) error {
+	if j.heldAt == 0 {
+		if err := withToken(w.opening, func() error { return j.fence.Open(ctx) }); err != nil {
 			return j.fence.Fence(ctx) // Fence also handles files that cannot be opened
 		}
 		if err := j.fence.Hold(ctx); err != nil {
 			return err
 		}
-		j.held = bootTime()
+		j.heldAt = bootTime()
 	}
-	j.closed, j.held = j.held, 0
+	j.blockedAt, j.heldAt = j.heldAt, 0
 	// the write lock is held, so this waits for no writer
-	return within(w.marking, func() error { return j.fence.Fence(ctx) })
+	return withToken(w.marking, func() error { return j.fence.Fence(ctx) })
 }
 
 // withToken runs do while holding a slot of the semaphore tokens.
-func within(tokens chan struct{}, do func() error) error {
+func withToken(tokens chan struct{}, do func() error) error {
 	tokens <- struct{}{}
 	defer func() { <-tokens }()
 	return do()
@@ -174,11 +174,11 @@ func within(tokens chan struct{}, do func() error) error {
 
 // supervise cancels the jobs for databases that the node has fenced itself, and kills a hung node that
 // holds a write lock. It reports whether the node has restarted.
-func (w *work) supervise() (superseded bool) {
+func (w *fenceRound) supervise() (superseded bool) {
 	g, now := w.g, bootTime()
 	g.page.setBeat(now)
 	if g.node.dead() {
-		return g.lifeNow() != g.life
+		return g.currentRunID() != g.runID
 	}
 	current, err := g.page.read()
 	if err != nil {
@@ -197,7 +197,7 @@ func (w *work) supervise() (superseded bool) {
 		if current.table.locked(j.Name) {
 			continue
 		}
-		if now < w.began+superviseEvery || !w.hangs(now) || !g.node.holdsWriters(j.Path) {
+		if now < w.began+superviseInterval || !w.nodeHung(now) || !g.node.blocksWriters(j.Path) {
 			continue
 		}
 		g.log.Error("node hangs while it keeps a database from being closed to writers: it is killed",
@@ -212,7 +212,7 @@ func (w *work) supervise() (superseded bool) {
 
 // close closes the files of the round's databases. A database that becomes writable again gets a new
 // target.
-func (w *work) close() {
+func (w *fenceRound) close() {
 	for _, j := range w.jobs {
 		if err := j.fence.Close(); err != nil {
 			w.g.log.Warn("close database", "database", j.Name, "error", err)
@@ -222,10 +222,10 @@ func (w *work) close() {
 
 // blockedAt returns when writers were blocked on the last database, and how long the guard waited for that
 // database's write lock.
-func (w *work) closed() (at, waited time.Duration) {
+func (w *fenceRound) blockedAt() (at, waited time.Duration) {
 	for _, j := range w.jobs {
-		if j.closed > at {
-			at, waited = j.closed, j.closed-j.wanted
+		if j.blockedAt > at {
+			at, waited = j.blockedAt, j.blockedAt-j.wantedAt
 		}
 	}
 	return at, waited
@@ -233,6 +233,6 @@ func (w *work) closed() (at, waited time.Duration) {
 
 // nodeHung reports whether the node is suspended or has exceeded killTimeout, and so cannot be expected to
 // fence by itself.
-func (w *work) hangs(now time.Duration) bool {
-	return w.g.node.stopped() || now >= max(w.v.deadline, w.began)+w.v.patience()
+func (w *fenceRound) nodeHung(now time.Duration) bool {
+	return w.g.node.stopped() || now >= max(w.v.deadline, w.began)+w.v.killTimeout()
 }

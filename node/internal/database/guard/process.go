@@ -50,8 +50,8 @@ func (p process) stopped() bool {
 // blocksWriters reports whether the process holds a database's write lock or recovery lock. The kernel
 // reports no owner for an OFD lock, so blocksWriters inspects each of the process's descriptors in /proc.
 // It does not open any of the database's files.
-func (p process) holdsWriters(database string) bool {
-	shm, err := shmOf(database)
+func (p process) blocksWriters(database string) bool {
+	shm, err := statShm(database)
 	if err != nil {
 		return false
 	}
@@ -79,7 +79,7 @@ func (p process) holdsWriters(database string) bool {
 }
 
 // statShm stats a database's -shm file, resolving symbolic links as SQLite does.
-func shmOf(database string) (os.FileInfo, error) {
+func statShm(database string) (os.FileInfo, error) {
 	real, err := filepath.EvalSymlinks(database)
 	if err != nil {
 		return nil, err

@@ -8,21 +8,21 @@ import (
 )
 
 // recordingConn records the data of each Write call.
-type counted struct {
+type recordingConn struct {
 	net.Conn
 	written [][]byte
 	err     error
 }
 
-func (c *counted) Write(b []byte) (int, error) {
+func (c *recordingConn) Write(b []byte) (int, error) {
 	c.written = append(c.written, bytes.Clone(b))
 	return len(b), c.err
 }
 
 // Data written during a batch is sent in order, in large chunks, and completely before the batch returns.
 func TestWireGathers(t *testing.T) {
-	under := new(counted)
-	w := &wire{Conn: under}
+	under := new(recordingConn)
+	w := &batchConn{Conn: under}
 	var want []byte
 	write := func(size int) (int, error) {
 		b := bytes.Repeat([]byte{byte(len(want))}, size)
@@ -32,7 +32,7 @@ func TestWireGathers(t *testing.T) {
 	if _, err := write(100); err != nil || len(under.written) != 1 {
 		t.Fatalf("a short write: %v, sent in %d pieces", err, len(under.written))
 	}
-	n, err := w.gather(func() (int, error) {
+	n, err := w.batch(func() (int, error) {
 		for range 20 {
 			if _, err := write(tlsRecord + 22); err != nil {
 				return 0, err
@@ -50,9 +50,9 @@ func TestWireGathers(t *testing.T) {
 
 // If flushing buffered data fails, all later writes fail too.
 func TestWireFails(t *testing.T) {
-	under := &counted{err: errors.New("cut")}
-	w := &wire{Conn: under}
-	if n, err := w.gather(func() (int, error) { return w.Write([]byte("lost")) }); n != 0 || !errors.Is(err, under.err) {
+	under := &recordingConn{err: errors.New("cut")}
+	w := &batchConn{Conn: under}
+	if n, err := w.batch(func() (int, error) { return w.Write([]byte("lost")) }); n != 0 || !errors.Is(err, under.err) {
 		t.Errorf("the long write: %d, %v", n, err)
 	}
 	if _, err := w.Write([]byte("more")); !errors.Is(err, under.err) || len(under.written) != 1 {

@@ -58,9 +58,9 @@ var slowTiming = cluster.Timing{Timing: lease.Timing{Renewal: 50 * time.Millisec
 // beNode runs a fake primary that registers one writable database and then executes commands from standard
 // input. options may contain "slow", "locked", "sole" and "disk full". By default each renewal lasts a
 // minute, so that a busy machine does not let the lease expire.
-func beNode(what, dir, path string) error {
+func beNode(options, dir, path string) error {
 	timing := testTiming
-	if strings.Contains(what, "slow") {
+	if strings.Contains(options, "slow") {
 		timing = slowTiming
 	}
 	c, err := Open(Config{Command: []string{"/proc/self/exe", "be-guard", dir}, Node: "a", DataDir: dir, Timing: timing, Output: os.Stderr})
@@ -71,7 +71,7 @@ func beNode(what, dir, path string) error {
 	defer stop()
 	done := make(chan error, 1)
 	go func() { done <- c.Run(ctx) }()
-	if strings.Contains(what, "locked") {
+	if strings.Contains(options, "locked") {
 		db, err := sqlitedb.Open(ctx, path, sqlitedb.Options{})
 		if err != nil {
 			return err
@@ -83,18 +83,18 @@ func beNode(what, dir, path string) error {
 	for !c.Status().Alive {
 		time.Sleep(time.Millisecond)
 	}
-	n := &testNode{client: c, ahead: time.Minute, sole: strings.Contains(what, "sole")}
+	n := &testNode{client: c, ahead: time.Minute, sole: strings.Contains(options, "sole")}
 	n.renew()
 	if err := c.Opening(Database{Name: "app", Path: path}); err != nil {
 		return err
 	}
-	if strings.Contains(what, "disk full") {
+	if strings.Contains(options, "disk full") {
 		if err := c.Locked(Database{Name: "app", Path: path}); err != nil {
 			return err
 		}
 	}
 	fmt.Println("ready")
-	if err := n.obey(os.Stdin); err != nil {
+	if err := n.serveCommands(os.Stdin); err != nil {
 		return err
 	}
 	if err := c.Closed("app"); err != nil {
@@ -124,7 +124,7 @@ func (n *testNode) renew() {
 
 // serveCommands renews the lease and executes one command per line: "renew DURATION", "lose" or "end".
 // Other lines are only acknowledged.
-func (n *testNode) obey(in io.Reader) error {
+func (n *testNode) serveCommands(in io.Reader) error {
 	lines := make(chan string)
 	go func() { // exits with the process
 		defer close(lines)
@@ -164,7 +164,7 @@ func (n *testNode) obey(in io.Reader) error {
 }
 
 // fixture is a database with a node and its guard, both running as real processes.
-type scene struct {
+type fixture struct {
 	t     testing.TB
 	dir   string
 	path  string
@@ -175,16 +175,16 @@ type scene struct {
 	ended chan struct{}
 }
 
-func newScene(t *testing.T, what string) *scene {
+func newFixture(t *testing.T, options string) *fixture {
 	t.Helper()
-	s := &scene{t: t, dir: t.TempDir(), ended: make(chan struct{})}
+	s := &fixture{t: t, dir: t.TempDir(), ended: make(chan struct{})}
 	s.path = filepath.Join(s.dir, "app.db")
 	s.create()
 	if err := os.WriteFile(filepath.Join(s.dir, "lock"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	s.node = exec.Command("/proc/self/exe", s.dir, s.path)
-	s.node.Env = append(os.Environ(), roleName+"="+what+" node")
+	s.node.Env = append(os.Environ(), roleName+"="+options+" node")
 	s.node.Stderr = os.Stderr
 	var err error
 	if s.input, err = s.node.StdinPipe(); err != nil {
@@ -198,7 +198,7 @@ func newScene(t *testing.T, what string) *scene {
 	if err := s.node.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(s.end)
+	t.Cleanup(s.cleanup)
 	if line, err := s.out.ReadString('\n'); line != "ready\n" {
 		t.Fatalf("node says %q, %v", line, err)
 	}
@@ -211,7 +211,7 @@ func newScene(t *testing.T, what string) *scene {
 }
 
 // openPage opens the memory that the node shares with its guard.
-func (s *scene) openPage() {
+func (s *fixture) openPage() {
 	s.t.Helper()
 	links, err := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", s.node.Process.Pid))
 	if err != nil {
@@ -234,7 +234,7 @@ func (s *scene) openPage() {
 }
 
 // cleanup kills the node and rewrites the lock file, which looks like a restart and makes the guard exit.
-func (s *scene) end() {
+func (s *fixture) cleanup() {
 	_ = s.node.Process.Kill()
 	if s.page == nil { // the node never became ready, so no goroutine reaps it
 		_, _ = s.node.Process.Wait()
@@ -251,7 +251,7 @@ func (s *scene) end() {
 }
 
 // guards returns the PIDs of this node's guard processes.
-func (s *scene) guards() (pids []string) {
+func (s *fixture) guards() (pids []string) {
 	paths, err := filepath.Glob("/proc/[0-9]*/cmdline")
 	if err != nil || len(paths) == 0 {
 		s.t.Fatalf("no processes are seen: %v", err)
@@ -264,7 +264,7 @@ func (s *scene) guards() (pids []string) {
 	return pids
 }
 
-func (s *scene) signal(sig syscall.Signal) {
+func (s *fixture) signal(sig syscall.Signal) {
 	s.t.Helper()
 	if err := s.node.Process.Signal(sig); err != nil {
 		s.t.Fatal(err)
@@ -272,7 +272,7 @@ func (s *scene) signal(sig syscall.Signal) {
 }
 
 // command sends a command to the node and waits until it has been executed. See [testNode.serveCommands].
-func (s *scene) tell(line string) {
+func (s *fixture) command(line string) {
 	s.t.Helper()
 	if _, err := fmt.Fprintln(s.input, line); err != nil {
 		s.t.Fatalf("tell the node to %s: %v", line, err)
@@ -283,13 +283,13 @@ func (s *scene) tell(line string) {
 }
 
 // wantAlive fails the test unless the node still responds, which proves that it has not been killed.
-func (s *scene) wantAlive() {
+func (s *fixture) wantAlive() {
 	s.t.Helper()
-	s.tell("answer")
+	s.command("answer")
 }
 
 // awaitPoll waits until the guard has run a poll that started after this call.
-func (s *scene) looks() {
+func (s *fixture) awaitPoll() {
 	s.t.Helper()
 	for range 2 { // the first poll may have started earlier
 		before := s.page.beat()
@@ -298,10 +298,10 @@ func (s *scene) looks() {
 }
 
 // prepared reports whether a guard has the database open.
-func (s *scene) prepared() bool { return s.holdsOpen(s.path + "-shm") }
+func (s *fixture) prepared() bool { return s.holdsOpen(s.path + "-shm") }
 
 // holdsOpen reports whether a guard has the file at path open.
-func (s *scene) holdsOpen(path string) bool {
+func (s *fixture) holdsOpen(path string) bool {
 	for _, pid := range s.guards() {
 		links, _ := filepath.Glob("/proc/" + pid + "/fd/*")
 		for _, link := range links {
@@ -314,7 +314,7 @@ func (s *scene) holdsOpen(path string) bool {
 }
 
 // realTimeThreads counts the guard threads that have real-time priority.
-func (s *scene) realTimeThreads() (n int) {
+func (s *fixture) realTimeThreads() (n int) {
 	for _, pid := range s.guards() {
 		tasks, _ := filepath.Glob("/proc/" + pid + "/task/*")
 		for _, task := range tasks {
@@ -333,7 +333,7 @@ func permitted() int {
 	got := make(chan int)
 	go func() {
 		runtime.LockOSThread() // never unlocked, so the thread exits with the goroutine
-		if realTime(0) != nil {
+		if setRealTime(0) != nil {
 			got <- 0
 			return
 		}
@@ -343,7 +343,7 @@ func permitted() int {
 }
 
 // locked reports whether the write lock is held as an OFD lock, which lsnode uses and SQLite does not.
-func (s *scene) locked() bool {
+func (s *fixture) locked() bool {
 	s.t.Helper()
 	shm, err := os.Open(s.path + "-shm")
 	if err != nil {
@@ -357,7 +357,7 @@ func (s *scene) locked() bool {
 	return held && pid == -1
 }
 
-func (s *scene) dead() bool {
+func (s *fixture) dead() bool {
 	select {
 	case <-s.ended:
 		return true
@@ -366,7 +366,7 @@ func (s *scene) dead() bool {
 	}
 }
 
-func (s *scene) eventually(what string, ok func() bool) {
+func (s *fixture) eventually(what string, ok func() bool) {
 	s.t.Helper()
 	for end := time.Now().Add(30 * time.Second); !ok(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(end) {
@@ -376,13 +376,13 @@ func (s *scene) eventually(what string, ok func() bool) {
 }
 
 // sql runs statements in a separate sqlite3 process, which is subject to the guard's and the node's locks.
-func (s *scene) sql(statements string) (string, error) {
+func (s *fixture) sql(statements string) (string, error) {
 	out, err := exec.Command("sqlite3", "-cmd", ".timeout 20", s.path, statements).CombinedOutput()
 	return strings.TrimSpace(string(out)), err
 }
 
 // create creates the test database in WAL mode.
-func (s *scene) create() {
+func (s *fixture) create() {
 	s.t.Helper()
 	if out, err := s.sql("PRAGMA journal_mode=WAL; CREATE TABLE item(n)"); err != nil || out != "wal" {
 		s.t.Fatalf("make a database: %s, %v", out, err)
@@ -397,7 +397,7 @@ const (
 )
 
 // write tries to write once.
-func (s *scene) write() string {
+func (s *fixture) write() string {
 	s.t.Helper()
 	out, err := s.sql("INSERT INTO item VALUES(1)")
 	if err == nil && out == "" {
@@ -412,10 +412,10 @@ func (s *scene) write() string {
 	return ""
 }
 
-func (s *scene) fenced() bool { s.t.Helper(); return s.write() == readonly }
+func (s *fixture) fenced() bool { s.t.Helper(); return s.write() == readonly }
 
 // wantWritable fails the test unless applications can write.
-func (s *scene) wantOpen(when string) {
+func (s *fixture) wantWritable(when string) {
 	s.t.Helper()
 	got := busy
 	s.eventually(when+": a write ends", func() bool { got = s.write(); return got != busy })
@@ -430,7 +430,7 @@ type application struct {
 	in  io.WriteCloser
 }
 
-func (s *scene) writes(statement string) *application {
+func (s *fixture) beginWrite(statement string) *application {
 	s.t.Helper()
 	// wait for the lock, which the test's own checks also take
 	a := &application{cmd: exec.Command("sqlite3", "-bail", "-cmd", ".timeout 20000", s.path)}
