@@ -1,0 +1,9 @@
+// Package status reports the state of a cluster, and changes to it, as one node sees them.
+//
+//   - [Overviews] gathers the state that each node reports, for the status page.
+//   - [Watcher] compares successive views of the cluster and emits an event for each difference.
+//   - [DirtySet] emits commit events, at most a few times per second for each database.
+//   - [Failover], [Timing] and [TimingChange] convert replicated state to its API form.
+//
+// The package only observes. It changes neither the cluster state nor any database.
+package status
