@@ -15,40 +15,42 @@ import (
 	"github.com/lsnode/lsnode/testcluster/ports"
 )
 
-// DatabaseName is the name of the database that a cluster is made with.
+// DatabaseName is the name of a cluster's default database.
 const DatabaseName = "app"
 
-// Options say what cluster to make.
+// Options configures a cluster.
 type Options struct {
-	Binary    string       // the lsnode program
-	Dir       string       // where everything goes; must be there
-	Apps      app.Launcher // how applications are started
-	Size      int          // number of nodes; 3
-	Namespace bool         // each node in a network namespace of its own; false: all on loopback
-	Spare     int          // hosts in the network beside those of the nodes; 0
-	Nonvoters bool         // all but the first node only follow; false
-	Disks     bool         // each node on a host whose power can fail; false
-	Small     int64        // bytes of the data dir's and of the database's file system, on each node; 0: as large as the machine's
-	Accounts  int64        // of the bank in each database; 200
-	Databases []string     // names; DatabaseName alone
-	Disk      int64        // bytes of a disk of its own for each node's data dir and databases, in memory; 0: they are in Dir
-	Args      []string     // more flags for every node
-	Nice      int          // added to every node's niceness, if that is allowed; 0
-	Env       []string     // more environment for every node
+	Binary    string       // path of the lsnode binary
+	Dir       string       // existing directory for all of the cluster's files
+	Apps      app.Launcher // starts the applications
+	Size      int          // number of nodes; default 3
+	Namespace bool         // give each node a network namespace instead of using loopback
+	Spare     int          // number of extra hosts in the network, without a node
+	Nonvoters bool         // make all nodes except the first nonvoters
+	Disks     bool         // run each node on a Host that can lose power
+	// if not 0, the size in bytes of two SmallDisks per node: one for the data directory, one for the databases
+	Small     int64
+	Accounts  int64    // number of bank accounts in each database; default 200
+	Databases []string // database names; default DatabaseName only
+	// if not 0, the size in bytes of one tmpfs per node that holds its data directory and databases
+	Disk int64
+	Args []string // extra flags for every node
+	Nice int      // added to every node's niceness, if permitted
+	Env  []string // extra environment variables for every node
 }
 
-// Cluster is a few nodes that replicate one bank's database. One goroutine uses
-// it; its nodes may be used by others.
+// Cluster is a set of nodes that replicate the databases of the bank test application. It is not safe for
+// concurrent use, but other goroutines may use its nodes.
 type Cluster struct {
 	Options
 	Nodes   []*Node
-	Hosts   []*Host               // of the nodes; none without Disks
-	Network *Network              // nil on loopback
-	small   map[string]*SmallDisk // by directory
+	Hosts   []*Host               // one per node; nil unless Disks is set
+	Network *Network              // nil unless Namespace is set
+	small   map[string]*SmallDisk // keyed by mount point
 }
 
-// New makes a cluster without starting it: addresses, directories, and the
-// bank's database in place on the first node.
+// New creates a cluster without starting it. It assigns addresses, creates directories, and initializes the
+// bank databases on the first node.
 func New(o Options) (*Cluster, error) {
 	if o.Size == 0 {
 		o.Size = 3
@@ -91,7 +93,7 @@ func New(o Options) (*Cluster, error) {
 	return c, nil
 }
 
-// mount makes the file systems of a node's own that were asked for.
+// mount creates the per-node file systems that the options Disks and Small request.
 func (c *Cluster) mount(n *Node) error {
 	if c.Disks {
 		h, err := newHost(n, hostDir(filepath.Join(c.Dir, n.Name)))
@@ -113,15 +115,14 @@ func (c *Cluster) mount(n *Node) error {
 	return nil
 }
 
-// DataDisk returns the file system of a node's data dir, of a cluster with small
-// ones; DatabaseDisk that of its database.
+// DataDisk returns the file system that holds n's data directory, or nil if Options.Small is not set.
 func (c *Cluster) DataDisk(n *Node) *SmallDisk { return c.small[n.DataDir] }
 
-// DatabaseDisk returns the file system that a node's database is on.
+// DatabaseDisk returns the file system that holds n's databases, or nil if Options.Small is not set.
 func (c *Cluster) DatabaseDisk(n *Node) *SmallDisk { return c.small[filepath.Dir(n.DB(DatabaseName))] }
 
-// config is the configuration of node i of the cluster, counted from 0. The
-// first one has the application's file; the others get copies at their place.
+// config returns the configuration of node i, counted from 0. The first node bootstraps the cluster, and
+// the others join it.
 func (c *Cluster) config(i int, ports []int) NodeConfig {
 	name := fmt.Sprintf("n%d", i+1)
 	dir := filepath.Join(c.Dir, name)
@@ -154,9 +155,9 @@ func (c *Cluster) config(i int, ports []int) NodeConfig {
 	return n
 }
 
-// Start starts the first node, waits until it is primary, starts the others,
-// and waits until all follow and, unless they are to follow only, vote. A node that ends
-// by itself meanwhile is an error at once.
+// Start starts the first node and waits until it is primary. It then starts the other nodes and waits as
+// [Cluster.WaitSettled] does. If a node exits in the meantime, Start fails immediately with an excerpt of
+// that node's log.
 func (c *Cluster) Start(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -171,7 +172,7 @@ func (c *Cluster) Start(ctx context.Context) error {
 	return err
 }
 
-// start is Start with what is to be done beside each node that has been started.
+// start implements Start. It runs watch in a new goroutine for each node that it starts.
 func (c *Cluster) start(ctx context.Context, watch func(*Node)) error {
 	if err := c.Nodes[0].Start(); err != nil {
 		return err
@@ -189,8 +190,8 @@ func (c *Cluster) start(ctx context.Context, watch func(*Node)) error {
 	return c.WaitSettled(ctx)
 }
 
-// StartNode starts a node, as a fresh one that joins or one that was there
-// before: every other node is a peer it may ask.
+// StartNode creates n's database directory if necessary and starts n. The node may be new or may have run
+// before.
 func (c *Cluster) StartNode(n *Node) error {
 	if err := os.MkdirAll(filepath.Dir(n.DB(DatabaseName)), 0o755); err != nil {
 		return fmt.Errorf("start node %s: %w", n.Name, err)
@@ -198,10 +199,10 @@ func (c *Cluster) StartNode(n *Node) error {
 	return n.Start()
 }
 
-// primary tells whether the node that was asked takes writes to all databases.
+// isPrimary reports whether s is the status of a primary that accepts writes to all databases.
 func (c *Cluster) primary(s Status) bool { return s.Role == "primary" && c.all(s, "primary") }
 
-// following tells whether the node that was asked streams all databases.
+// isFollowing reports whether s is the status of a follower that streams all databases.
 func (c *Cluster) following(s Status) bool { return s.Role == "follower" && c.all(s, "streaming") }
 
 func (c *Cluster) all(s Status, state string) bool {
@@ -213,18 +214,19 @@ func (c *Cluster) all(s Status, state string) bool {
 	return true
 }
 
-// IsPrimary tells whether the node that was asked takes writes.
+// IsPrimary reports whether s is the status of a primary that accepts writes to the default database.
 func IsPrimary(s Status) bool {
 	return s.Role == "primary" && s.Database(DatabaseName).State == "primary"
 }
 
-// IsFollowing tells whether the node that was asked streams from a primary.
+// IsFollowing reports whether s is the status of a follower that streams the default database.
 func IsFollowing(s Status) bool {
 	return s.Role == "follower" && s.Database(DatabaseName).State == "streaming"
 }
 
-// WaitSettled waits until one running node is primary, all others that run
-// stream, and every node votes that is to: with two nodes only the first does.
+// WaitSettled waits until one running node is primary and all other running nodes stream from it. With
+// three or more members, it also waits until the followers that are meant to vote are voters. With two
+// members, only the first votes.
 func (c *Cluster) WaitSettled(ctx context.Context) error {
 	for {
 		primary, err := c.WaitPrimary(ctx)
@@ -237,8 +239,8 @@ func (c *Cluster) WaitSettled(ctx context.Context) error {
 	}
 }
 
-// allFollow waits until all nodes that run follow the primary, or one of them has taken
-// over from it: then it returns false.
+// allFollow waits until all other running nodes follow primary. It returns false if one of them becomes
+// primary instead.
 func (c *Cluster) allFollow(ctx context.Context, primary *Node) (bool, error) {
 	for _, n := range c.Nodes {
 		if n == primary || !n.Running() {
@@ -254,8 +256,7 @@ func (c *Cluster) allFollow(ctx context.Context, primary *Node) (bool, error) {
 	return true, nil
 }
 
-// WaitPrimary waits until a running node, and none of those excepted, is
-// primary.
+// WaitPrimary waits until a running node that is not in except is primary, and returns it.
 func (c *Cluster) WaitPrimary(ctx context.Context, except ...*Node) (*Node, error) {
 	for {
 		n, seen := c.PrimaryNow(ctx, except...)
@@ -270,8 +271,8 @@ func (c *Cluster) WaitPrimary(ctx context.Context, except ...*Node) (*Node, erro
 	}
 }
 
-// PrimaryNow returns the running node, none of those excepted, that says it is
-// primary; if none does, nil and what they say.
+// PrimaryNow returns a running node, not in except, that reports being primary. If there is none, it
+// returns nil and a summary of the nodes' states.
 func (c *Cluster) PrimaryNow(ctx context.Context, except ...*Node) (*Node, string) {
 	var seen []string
 	for _, n := range c.Nodes {
@@ -287,9 +288,8 @@ func (c *Cluster) PrimaryNow(ctx context.Context, except ...*Node) (*Node, strin
 	return nil, strings.Join(seen, "; ")
 }
 
-// Heir waits until the application of another node than old, which may be nil,
-// has committed since the given moment of [app.Clock], and returns the node and the moment of its
-// first commit there.
+// Heir waits until the writer on a node other than old commits after since, a reading of [app.Clock]. It
+// returns that node and the time of the writer's first commit there. old may be nil.
 func Heir(ctx context.Context, writers map[*Node]*app.Child, old *Node, since int64) (*Node, int64, error) {
 	for {
 		for n, c := range writers {
@@ -305,8 +305,8 @@ func Heir(ctx context.Context, writers map[*Node]*app.Child, old *Node, since in
 	}
 }
 
-// WaitEqual waits until all nodes that run stand at the same transaction with
-// the same checksum, by their own word. It can only end if nobody writes.
+// WaitEqual waits until all running nodes report the same TXID and checksum for the named database. The
+// caller must stop all writers first, or it may never succeed.
 func (c *Cluster) WaitEqual(ctx context.Context, name string) (DatabaseStatus, error) {
 	for {
 		var all []DatabaseStatus
@@ -332,7 +332,7 @@ func (c *Cluster) WaitEqual(ctx context.Context, name string) (DatabaseStatus, e
 	}
 }
 
-// Logs returns the end of every node's log.
+// Logs returns an excerpt of at most size bytes from every node's log.
 func (c *Cluster) Logs(size int64) string {
 	var b strings.Builder
 	for _, n := range c.Nodes {
@@ -341,11 +341,12 @@ func (c *Cluster) Logs(size int64) string {
 	return b.String()
 }
 
-// crash matches how Go begins to say why a process crashed, which it follows with
-// more than fits a tail.
+// crashHeader matches the first line of a Go crash report. The goroutine dump that follows is usually too
+// long for that line to appear in the tail of the log.
 var crash = regexp.MustCompile(`(?m)^(fatal error|panic|SIG[A-Z]+|unexpected fault address|runtime): `)
 
-// lastWords returns the end of a log, but for a crash its beginning.
+// logExcerpt returns at most size bytes of log: the start of the first crash report if there is one, and
+// otherwise the end of the log.
 func lastWords(log string, size int) string {
 	if at := crash.FindStringIndex(log); at != nil {
 		from := max(0, at[0]-size/4)
@@ -354,8 +355,8 @@ func lastWords(log string, size int) string {
 	return log[max(0, len(log)-size):]
 }
 
-// Close kills all nodes, with their guards, and removes the network and what
-// hosts have mounted. Other files stay. Applications have ended.
+// Close kills all nodes and their guards, removes the network, and unmounts the nodes' file systems. It
+// leaves other files in place. The caller must stop the applications first.
 func (c *Cluster) Close() error {
 	var errs []error
 	for _, n := range c.Nodes {
@@ -376,7 +377,8 @@ func (c *Cluster) Close() error {
 	return errors.Join(errs...)
 }
 
-// cutName returns the path of "NAME=PATH" if it is for that name.
+// cutName returns the path in a spec of the form [NAME=]PATH, and reports whether the spec is for the named
+// database.
 func cutName(spec, name string) (string, bool) {
 	got, path, ok := strings.Cut(spec, "=")
 	if !ok {

@@ -10,13 +10,13 @@ import (
 	"github.com/lsnode/lsnode/testcluster/oracle"
 )
 
-// compareLimit is how long copies may differ from what their nodes say: a node
-// says where it stands, which for a moment may be behind the file's last commit.
+// compareLimit is how long CompareDatabase retries after a mismatch. The position that a node reports can
+// briefly lag behind the last commit in its file.
 const compareLimit = 10 * time.Second
 
-// Compare waits until all running nodes say that they are equal, then reads
-// every copy in a process of its own and compares raw pages and content. It
-// returns what they all hold. Nobody may be writing.
+// Compare waits until all running nodes report the same position for the default database. It then reads
+// each node's file in a separate process, compares raw pages and rows, and returns the common digest. No
+// application may be writing.
 func (c *Cluster) Compare(ctx context.Context) (app.Digest, error) {
 	found, err := c.CompareDatabase(ctx, DatabaseName)
 	if err != nil {
@@ -25,8 +25,8 @@ func (c *Cluster) Compare(ctx context.Context) (app.Digest, error) {
 	return found[c.running()[0]], nil
 }
 
-// CompareDatabase is [Cluster.Compare] of one of several databases. It returns
-// what each node's copy holds, also if they differ.
+// CompareDatabase is like [Cluster.Compare] for the named database. It returns the digest of each node's
+// file, even if they differ.
 func (c *Cluster) CompareDatabase(ctx context.Context, name string) (map[*Node]app.Digest, error) {
 	for limit := time.Now().Add(compareLimit); ; {
 		said, err := c.WaitEqual(ctx, name)
@@ -73,16 +73,15 @@ func (c *Cluster) running() (nodes []*Node) {
 	return nodes
 }
 
-// Verdict is what became of all commits that applications saw succeed.
+// Verdict summarizes the outcome of the commits that the applications recorded.
 type Verdict struct {
-	Committed   int // that the applications saw succeed
-	Doubtful    int // of which they never learned
-	Quarantined int // not in the cluster, and found in a node's quarantine
+	Committed   int // commits that the applications saw succeed
+	Doubtful    int // commits whose outcome the applications never learned
+	Quarantined int // commits missing from the cluster but found in quarantine
 }
 
-// Verify compares every running node's copy with the record, row by row. What
-// is missing must be in the quarantine of some node, each single commit.
-// Nobody may be writing.
+// Verify compares the default database on every running node with record, row by row. Each missing commit
+// must be in some node's quarantine. No application may be writing.
 func (c *Cluster) Verify(ctx context.Context, record *oracle.Record) (Verdict, error) {
 	v := Verdict{Committed: record.Committed(), Doubtful: record.Doubtful()}
 	var copies []string
@@ -121,8 +120,8 @@ func (c *Cluster) Verify(ctx context.Context, record *oracle.Record) (Verdict, e
 	return v, nil
 }
 
-// Settle does what the end of most runs is: it waits until the cluster is
-// whole, compares all copies, and looks for every recorded commit.
+// Settle performs the checks that end most runs. Within limit, it waits for the cluster to settle, compares
+// all replicas, and verifies them against the given record files.
 func (c *Cluster) Settle(ctx context.Context, limit time.Duration, records ...string) (Verdict, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

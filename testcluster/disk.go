@@ -14,16 +14,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Disk is a file system of a host's own, an ext4 in a file, that can lose power:
-// it then holds what was made durable, and of the rest what the kernel happened
-// to have written. Root only. One goroutine uses it.
+// Disk is an ext4 file system in an image file that can simulate a power failure. After a failure it holds
+// all data that was made durable and an arbitrary part of the rest. It requires root and is not safe for
+// concurrent use.
 type Disk struct {
 	image, dir string
-	device     string // the loop device while it is mounted
+	device     string // the most recently attached loop device
 	mounted    bool
 }
 
-// DiskMissing says why a Disk can't be made here; empty if it can.
+// DiskMissing returns the reason why a Disk cannot be created on this machine, or "" if it can.
 func DiskMissing() string {
 	if os.Geteuid() != 0 {
 		return "file systems of their own need root"
@@ -39,8 +39,8 @@ func DiskMissing() string {
 	return ""
 }
 
-// NewDisk makes an empty file system of so many bytes in the file image and
-// mounts it at dir, which is made.
+// NewDisk creates an empty file system of size bytes in the file image and mounts it at dir, creating dir
+// if necessary.
 func NewDisk(image, dir string, size int64) (*Disk, error) {
 	d := &Disk{image: image, dir: dir}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -59,8 +59,8 @@ func NewDisk(image, dir string, size int64) (*Disk, error) {
 	return d, d.PowerOn()
 }
 
-// PowerOn attaches and mounts the disk, which replays its journal. It has another number than the last time, as
-// disks of a host can have after each boot.
+// PowerOn attaches and mounts the disk, which replays its journal. The disk gets a different device number
+// than last time, as real disks may after a reboot.
 func (d *Disk) PowerOn() error {
 	last := d.device
 	if err := d.attach(); err != nil {
@@ -71,7 +71,7 @@ func (d *Disk) PowerOn() error {
 			return err
 		}
 	}
-	// The journal is committed by fsync alone, as far as a test lasts.
+	// With a commit interval of 300 seconds, only fsync commits the journal during a test.
 	if err := tool("mount", "-t", "ext4", "-o", "commit=300", d.device, d.dir); err != nil {
 		return errors.Join(err, tool("losetup", "--detach", d.device))
 	}
@@ -79,7 +79,7 @@ func (d *Disk) PowerOn() error {
 	return nil
 }
 
-// attach gives the disk a free loop device.
+// attach attaches the image to a free loop device.
 func (d *Disk) attach() error {
 	out, err := exec.Command("losetup", "--find", "--show", d.image).CombinedOutput()
 	if err != nil {
@@ -89,17 +89,15 @@ func (d *Disk) attach() error {
 	return nil
 }
 
-// ext4Shutdown is EXT4_IOC_SHUTDOWN of the kernel's fs/ext4/ext4.h, and
-// shutdownNow its flag that leaves the journal as it is on the device.
+// ext4Shutdown is EXT4_IOC_SHUTDOWN from the kernel's fs/ext4/ext4.h. shutdownNow is its flag for shutting
+// down without flushing the journal.
 const (
 	ext4Shutdown = 0x8004587d
 	shutdownNow  = 2
 )
 
-// Fail takes the power away: from now on nothing is written to the disk, and
-// whoever has a file open there gets I/O errors. Just before, parts of what was
-// not made durable are written, as the kernel may at any time: any ranges of any
-// files, in no order.
+// Fail cuts the power: nothing more is written to the disk, and processes with open files on it get I/O
+// errors. Just before that, it writes back random ranges of random files, as the kernel may do at any time.
 func (d *Disk) Fail(rng *rand.Rand) error {
 	if err := d.writeSome(rng); err != nil {
 		return fmt.Errorf("write a part of disk %s: %w", d.image, err)
@@ -115,11 +113,11 @@ func (d *Disk) Fail(rng *rand.Rand) error {
 	return nil
 }
 
-// writeSome writes random ranges of files to the disk, and one time in two
-// commits the file system's journal, so that the ranges count.
+// writeSome writes back random ranges of random files. Half of the time it then commits the file system's
+// journal, so that the metadata for those ranges is durable too.
 func (d *Disk) writeSome(rng *rand.Rand) error {
 	if rng.IntN(4) == 0 {
-		return nil // nothing beyond what was fsynced
+		return nil // keep only what was fsynced
 	}
 	var files []string
 	err := filepath.WalkDir(d.dir, func(path string, e fs.DirEntry, err error) error {
@@ -139,7 +137,7 @@ func (d *Disk) writeSome(rng *rand.Rand) error {
 	if rng.IntN(2) == 0 {
 		return nil
 	}
-	// The fsync of any file commits what all have done: their lengths as well.
+	// Syncing a new file commits the journal, including the size changes of all other files.
 	f, err := os.CreateTemp(d.dir, "commit-")
 	if err != nil {
 		return err
@@ -165,14 +163,14 @@ func writeRange(path string, rng *rand.Rand) error {
 	return unix.SyncFileRange(int(f.Fd()), from, 1+rng.Int64N(info.Size()-from), whole)
 }
 
-// PowerOff unmounts the disk. Nobody may have a file open on it. What is on it
-// then goes on in another image: the old file system may stay in memory, since
-// every process with mounts of its own has this one as well.
+// PowerOff unmounts the disk, on which no file may be open. It then replaces the image with a copy, because
+// the old file system may stay alive in memory: every mount namespace created in the meantime still has it
+// mounted.
 func (d *Disk) PowerOff() error {
 	if !d.mounted {
 		return nil
 	}
-	// What this process starts at that moment has its open files too, until it is another program.
+	// Retry while the mount is busy: a child that this process has just forked holds its open files until exec.
 	err := tool("umount", d.dir)
 	for end := time.Now().Add(time.Minute); err != nil && strings.Contains(err.Error(), "busy") && time.Now().Before(end); err = tool("umount",
 		d.dir) {

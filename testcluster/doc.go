@@ -1,34 +1,31 @@
-// Package testcluster runs real lsnode processes together with real
-// applications, and does to them what the world does: kills them, stops them,
-// cuts the network between them. It knows lsnode only by its command line and
-// its HTTP status, as a user does.
+// Package testcluster runs real lsnode processes together with real applications and injects faults: it
+// kills and suspends processes, partitions the network, fills disks and cuts power. Like a user, it
+// interacts with lsnode only through the command line and the HTTP status.
 //
-//	Cluster ── Start, Kill, Stop ──▶ Node: one lsnode process, its data dir, its log
-//	   │                               │
-//	   ├─ Network: a namespace a node,  ├─ Status: GET /v1/status
-//	   │  a bridge between them, cuts   │
-//	   ├─ Service: what nodes use       ▼
+//	Cluster ── Start, Kill, Stop ──▶ Node: one lsnode process, its data directory, its log
+//	   │                                │
+//	   ├─ Network: one namespace per    ├─ Status: GET /v1/status
+//	   │  node, a bridge, partitions    │
+//	   ├─ Service: external servers     ▼
 //	   └─ Compare, Verify ◀── databases ◀── app: writers, readers, probers (processes)
 //	                               ▲
-//	                            oracle: what was committed, noted outside
+//	                            oracle: an external record of the commits
 //
-// Nothing is believed that lsnode says of itself: equal content is shown by the
-// raw pages and the rows as another process reads them, and by the record of
-// every commit that an application saw succeed. integrity_check alone proves
-// nothing, and what was lost at a failover has to be found in quarantine, commit
-// by commit.
+// The checks do not trust what lsnode reports about itself. A separate process reads the raw pages and the
+// rows of every replica, and the rows are checked against the record of every commit that an application
+// saw succeed. Passing integrity_check is not enough, and every commit lost in a failover must be found in
+// quarantine.
 //
-// Archives are on a real S3 server, package s3server, or in a directory; what is
-// restored from one is compared with the record and the copies in the same way.
+// Archives are stored on a real S3 server (package s3server) or in a directory. A restored database is
+// compared with the record and the replicas in the same way.
 //
-// Package chaos does all of that at random and keeps a record of it. Package life below it has
-// a cluster live through what its operators do.
+// Package chaos injects these faults at random and records the run. Its subpackage life runs a cluster
+// through scenarios of operator actions.
 //
-// The package works without the testing package, since the demonstration, the
-// benchmark and the chaos runs use it too. Every process it starts dies with its
-// own; every wait has an end; networks and files are its own and are removed.
+// The package does not depend on package testing, because the demo, the benchmark and the chaos runs use it
+// too. The processes that it starts die with the calling process, every wait has a timeout or a context,
+// and it creates its own networks and mounts and removes them afterwards.
 //
-// Tests run a short selection; LSNODE_LONG=1 in the environment runs the long
-// one of the same tests. LSNODE_BIN names a binary to test instead of one built
-// from this tree.
+// By default the tests run in a short form; set LSNODE_LONG=1 for more rounds and the slow tests. Set
+// LSNODE_BIN to test an existing binary instead of one built from this tree.
 package testcluster

@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// Guards returns the processes that guard this node: one while it runs, and for
-// a while one for each life that was ended by force.
+// Guards returns the PIDs of the node's guard processes. A running node has one guard, and the guards of
+// earlier processes that were killed may linger briefly.
 func (n *Node) Guards() []int {
 	var pids []int
 	entries, err := filepath.Glob("/proc/[0-9]*/cmdline")
@@ -22,7 +22,7 @@ func (n *Node) Guards() []int {
 		return nil
 	}
 	for _, path := range entries {
-		text, err := os.ReadFile(path) // of a process that may be gone
+		text, err := os.ReadFile(path) // fails if the process has exited
 		if err != nil {
 			continue
 		}
@@ -38,7 +38,7 @@ func (n *Node) Guards() []int {
 	return pids
 }
 
-// Signal sends a signal to the process, as its supervisor would.
+// Signal sends s to the node's process group, as a supervisor would.
 func (n *Node) Signal(s syscall.Signal) error { return n.signal(s) }
 
 // SignalGuards sends a signal to the node's guards.
@@ -52,8 +52,8 @@ func (n *Node) SignalGuards(s syscall.Signal) error {
 	return errors.Join(errs...)
 }
 
-// AwaitGuard returns the process ID of the node's guard once it has one that lives, other
-// than those: of one that was just killed the node may not know yet.
+// AwaitGuard waits until the node reports a live guard whose PID is not in not, and returns that PID. Pass
+// the PID of a guard that was just killed, because the node may not have noticed yet.
 func (n *Node) AwaitGuard(ctx context.Context, not ...int) (int, error) {
 	s, err := n.WaitFor(ctx, "a guard", func(s Status) bool {
 		return s.Guard.State == "alive" && !slices.Contains(not, s.Guard.PID)
@@ -61,8 +61,8 @@ func (n *Node) AwaitGuard(ctx context.Context, not ...int) (int, error) {
 	return s.Guard.PID, err
 }
 
-// KillGuards ends the node's guards (SIGKILL) and returns when they are gone.
-// One that runs starts another.
+// KillGuards sends SIGKILL to the node's guards and waits for them to exit. A running node then starts a
+// new guard.
 func (n *Node) KillGuards() error {
 	pids := n.Guards()
 	if err := n.SignalGuards(syscall.SIGKILL); err != nil {

@@ -13,18 +13,18 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// Host is the machine of one node, in so far as it can lose power: its disk, and
-// everything that runs on it. Applications there are the caller's.
+// Host simulates the machine of one node for power-failure tests. It consists of the node and its disk. The
+// caller manages the applications that run on it.
 type Host struct {
 	*Node
 	disk *Disk
-	boot string // path of the boot ID that the node is shown
+	boot string // file with the boot ID that the node sees
 }
 
-// diskBytes is how large a host's disk is; most of the file stays a hole.
+// diskBytes is the size of a host's disk. The image file is sparse.
 const diskBytes = 512 << 20
 
-// newHost makes the disk that a node's data dir and databases are on.
+// newHost creates a host for n. Its disk, mounted at dir, holds n's data directory and databases.
 func newHost(n *Node, dir string) (*Host, error) {
 	h := &Host{Node: n, boot: dir + ".boot"}
 	var err error
@@ -35,7 +35,7 @@ func newHost(n *Node, dir string) (*Host, error) {
 	return h, h.newBoot()
 }
 
-// newBoot makes what runs from now on see another boot of the machine.
+// newBoot generates a new boot ID, so that the node's next process sees a rebooted machine.
 func (h *Host) newBoot() error {
 	b := make([]byte, 16)
 	rand.Read(b) //nolint:errcheck // it never fails
@@ -46,11 +46,11 @@ func (h *Host) newBoot() error {
 	return nil
 }
 
-// PowerOff takes the power away from the node, its guard, the applications and
-// the disk, all at one moment: whatever was under way stays half done. The node
-// may have been killed by its guard before.
+// PowerOff simulates a power failure. It suspends the node, its guards and apps, fails the disk, and then
+// kills the processes, so that work in progress stays half done. It tolerates a node that its guard has
+// already killed.
 func (h *Host) PowerOff(rng *mathrand.Rand, apps ...*app.Child) error {
-	// What can't be stopped at one instant is stopped in any order.
+	// The processes cannot be suspended atomically, so suspend them in random order.
 	halt := func() error {
 		if err := h.Stop(); h.Running() {
 			return err
@@ -75,16 +75,15 @@ func (h *Host) PowerOff(rng *mathrand.Rand, apps ...*app.Child) error {
 	return errors.Join(append(errs, h.disk.PowerOff())...)
 }
 
-// PowerOn boots the host. Nothing runs on it yet.
+// PowerOn boots the host. It does not start the node.
 func (h *Host) PowerOn() error { return errors.Join(h.newBoot(), h.disk.PowerOn()) }
 
-// shown returns the command line that runs argv where the boot ID is that of the
-// file boot.
+// withBootID returns a command line that runs argv in a mount namespace where the kernel's boot ID is read
+// from the file boot.
 func shown(boot string, argv []string) []string {
 	const script = `mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"`
 	return append([]string{"unshare", "--mount", "sh", "-c", script, boot}, argv...)
 }
 
-// hostDir is where all files of node i's host are; the log of the node's output
-// lies outside.
+// hostDir returns the mount point of a host's disk. The node's log file is outside it.
 func hostDir(nodeDir string) string { return filepath.Join(nodeDir, "host") }

@@ -17,8 +17,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// Namespace is a network namespace by name; the zero value is the one that
-// this process is in.
+// Namespace is a named network namespace. The zero value is the namespace of the current process.
 type Namespace struct {
 	name string
 }
@@ -37,8 +36,7 @@ func (s Namespace) Launcher(l app.Launcher) app.Launcher {
 	return app.Launcher{Path: argv[0], Args: argv[1:], Env: l.Env}
 }
 
-// dial connects to an IP address from inside the namespace. The connection
-// stays usable everywhere.
+// dial connects to an IP address from inside the namespace. Any goroutine can use the connection.
 func (s Namespace) dial(ctx context.Context, network, address string) (conn net.Conn, err error) {
 	var d net.Dialer
 	if s.name == "" {
@@ -51,8 +49,7 @@ func (s Namespace) dial(ctx context.Context, network, address string) (conn net.
 	return conn, err
 }
 
-// Listen listens on an address in the namespace. The listener stays usable
-// everywhere.
+// Listen listens on an address in the namespace. Any goroutine can use the listener.
 func (s Namespace) Listen(network, address string) (l net.Listener, err error) {
 	if s.name == "" {
 		return net.Listen(network, address)
@@ -64,11 +61,11 @@ func (s Namespace) Listen(network, address string) (l net.Listener, err error) {
 	return l, err
 }
 
-// inside runs f on a thread that is in the namespace. What f starts elsewhere
-// is not.
+// inside runs f on a thread that has entered the namespace. Goroutines that f starts are not in the
+// namespace.
 func (s Namespace) inside(f func() error) error {
 	done := make(chan error)
-	go func() { // waited for below
+	go func() {
 		runtime.LockOSThread()
 		home, err := os.Open(fmt.Sprintf("/proc/self/task/%d/ns/net", unix.Gettid()))
 		if err != nil {
@@ -87,26 +84,26 @@ func (s Namespace) inside(f func() error) error {
 		}
 		err = f()
 		if unix.Setns(int(home.Fd()), unix.CLONE_NEWNET) == nil {
-			runtime.UnlockOSThread() // else the thread ends with this goroutine
+			runtime.UnlockOSThread() // otherwise the thread exits with this goroutine
 		}
 		done <- err
 	}()
 	return <-done
 }
 
-// Network is a small network of its own: a namespace for each host, and one
-// with a bridge that joins them. Nothing of it is visible outside. Root only.
+// Network is an isolated virtual network. It has one namespace per host, and a hub namespace with a bridge
+// that connects them. It is not reachable from outside, and requires root.
 //
-//	host 1            hub              host 2
-//	eth0 10.77.0.1 ── p1 ┐ br0 ┌ p2 ── eth0 10.77.0.2
+//	host 1                  hub                host 2
+//	eth0 10.77.0.1 ── p1 ┐  br0  ┌ p2 ── eth0 10.77.0.2
 type Network struct {
 	prefix string
 	hosts  int
-	spaces []string // namespaces that were made, so that they can be removed
-	relay  *relay   // that stands in for the bridge; nil: none
+	spaces []string // namespaces for Close to remove
+	relay  *relay   // replaces the bridge after Slow; otherwise nil
 }
 
-// NetworkMissing says why a Network can't be made here; empty if it can.
+// NetworkMissing returns the reason why a Network cannot be created on this machine, or "" if it can.
 func NetworkMissing() string {
 	if os.Geteuid() != 0 {
 		return "network namespaces need root"
@@ -126,7 +123,7 @@ func NetworkMissing() string {
 	return ""
 }
 
-// NewNetwork makes a network of so many hosts, numbered from 1.
+// NewNetwork creates a network with the given number of hosts, numbered from 1.
 func NewNetwork(hosts int) (*Network, error) {
 	n := &Network{prefix: "lsn" + randomHex(3), hosts: hosts}
 	if err := n.build(); err != nil {
@@ -179,11 +176,10 @@ func (n *Network) add(suffix string) (string, error) {
 	return name, nil
 }
 
-// HubAddress is the IP address of the host that all are joined at, where
-// something that they all use can run.
+// HubAddress is the IP address of the hub, where services shared by all hosts can run.
 const HubAddress = "10.77.0.254"
 
-// Hub returns the namespace of the host that all are joined at.
+// Hub returns the namespace of the hub, to which all hosts are connected.
 func (n *Network) Hub() Namespace { return Namespace{n.prefix + "-hub"} }
 
 // Space returns the namespace of a host.
@@ -194,20 +190,20 @@ func (n *Network) Space(host int) Namespace {
 // Address returns the IP address of a host.
 func (n *Network) Address(host int) string { return fmt.Sprintf("10.77.0.%d", host) }
 
-// Drop throws away every packet that one host sends to another, from now on.
+// Drop discards all packets from host from to host to until [Network.Heal] is called.
 func (n *Network) Drop(from, to int) error {
 	return tool("ip", "netns", "exec", n.Space(to).name, "nft", "add rule inet cut in ip saddr "+n.Address(from)+" drop")
 }
 
-// Lose throws away so many of a hundred packets, from 1 to 100, that one host sends to another,
-// each by chance, from now on.
+// Lose randomly discards the given percentage (1 to 100) of the packets from host from to host to until
+// [Network.Heal] is called.
 func (n *Network) Lose(from, to, percent int) error {
 	return tool("ip", "netns", "exec", n.Space(to).name, "nft",
 		fmt.Sprintf("add rule inet cut in ip saddr %s numgen random mod 100 <= %d drop", n.Address(from), percent-1))
 }
 
-// Cut separates one host from all others, in both directions. To its processes
-// the others simply fall silent.
+// Cut partitions a host from all other hosts, in both directions. Packets are dropped silently, and the hub
+// stays reachable.
 func (n *Network) Cut(host int) error {
 	var errs []error
 	for other := 1; other <= n.hosts; other++ {
@@ -218,17 +214,17 @@ func (n *Network) Cut(host int) error {
 	return errors.Join(errs...)
 }
 
-// Unplug takes a host's link down, which its kernel notices; Plug takes it up.
+// Unplug takes a host's link down. Unlike with Cut, the host's kernel notices.
 func (n *Network) Unplug(host int) error {
 	return tool("ip", "-n", n.prefix+"-hub", "link", "set", fmt.Sprintf("p%d", host), "down")
 }
 
-// Plug takes a host's link up.
+// Plug brings a host's link back up.
 func (n *Network) Plug(host int) error {
 	return tool("ip", "-n", n.prefix+"-hub", "link", "set", fmt.Sprintf("p%d", host), "up")
 }
 
-// Heal ends what Drop, Lose and Cut began.
+// Heal undoes Drop, Lose and Cut.
 func (n *Network) Heal() error {
 	var errs []error
 	for host := 1; host <= n.hosts; host++ {
@@ -237,7 +233,7 @@ func (n *Network) Heal() error {
 	return errors.Join(errs...)
 }
 
-// Close removes the network. Processes in it go on without one.
+// Close removes the network. It does not stop the processes that run in it.
 func (n *Network) Close() error {
 	errs := []error{n.Quicken()}
 	for _, name := range n.spaces {

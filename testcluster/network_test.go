@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// The network must do what the tests of partitions rely on, and leave nothing.
+// TestNetwork checks the faults that the partition tests rely on, and that Close removes all namespaces.
 func TestNetwork(t *testing.T) {
 	t.Parallel()
 	if why := NetworkMissing(); why != "" {
@@ -31,7 +31,7 @@ func TestNetwork(t *testing.T) {
 	if err := reach(n, 1, 2); err != nil {
 		t.Error(err)
 	}
-	// One direction is enough to stop TCP, whichever it is.
+	// Dropping packets in either direction is enough to block TCP.
 	for _, cut := range []func() error{
 		func() error { return n.Drop(1, 2) },
 		func() error { return n.Drop(2, 1) },
@@ -60,7 +60,7 @@ func TestNetwork(t *testing.T) {
 	if err := reach(n, 2, 1); err != nil {
 		t.Errorf("over a slow network: %v", err)
 	}
-	if took := time.Since(begun); took < 200*time.Millisecond { // there, back, and there
+	if took := time.Since(begun); took < 200*time.Millisecond { // at least one round trip
 		t.Errorf("over a slow network it took %v", took)
 	}
 	if err := n.Quicken(); err != nil {
@@ -73,7 +73,7 @@ func TestNetwork(t *testing.T) {
 		}
 		return time.Since(begun) < 200*time.Millisecond
 	}
-	for try := 1; !quick(); try++ { // a busy machine is slow now and then
+	for try := 1; !quick(); try++ { // retry, because a busy machine adds delays of its own
 		if try == 50 {
 			t.Fatal("the network stays slow")
 		}
@@ -112,7 +112,7 @@ func TestNetwork(t *testing.T) {
 	}
 }
 
-// serve answers every connection to a host with its number.
+// serve listens on a host and replies to every connection with the host's IP address.
 func serve(t *testing.T, n *Network, host int) {
 	t.Helper()
 	var l net.Listener
@@ -124,7 +124,7 @@ func serve(t *testing.T, n *Network, host int) {
 		t.Fatal(err)
 	}
 	done := make(chan struct{})
-	go func() { // waited for in the cleanup
+	go func() {
 		defer close(done)
 		for {
 			conn, err := l.Accept()
@@ -141,11 +141,12 @@ func serve(t *testing.T, n *Network, host int) {
 	})
 }
 
-// reach connects from one host to another. It waits for a link that was just plugged in,
-// and for a busy machine.
+// reach connects from one host to another. Its long timeout allows for a link that was just plugged in and
+// for a busy machine.
 func reach(n *Network, from, to int) error { return connect(n, from, to, 30*time.Second) }
 
-// attempt is reach where it must not succeed: several times as long as it takes.
+// attempt is like reach for connections that are expected to fail. Its timeout is short, but still several
+// times what a successful connection takes.
 func attempt(n *Network, from, to int) error { return connect(n, from, to, 500*time.Millisecond) }
 
 func connect(n *Network, from, to int, limit time.Duration) error {
@@ -154,7 +155,8 @@ func connect(n *Network, from, to int, limit time.Duration) error {
 	return answered(n.Space(from).dial(ctx, "tcp", n.Address(to)+":7000"))(n.Address(to))
 }
 
-// answered checks that a connection was made, and to whom.
+// checkReply takes the results of a dial and returns a function that checks that the dial succeeded and
+// that the peer sent want.
 func answered(conn net.Conn, err error) func(want string) error {
 	return func(want string) error {
 		if err != nil {

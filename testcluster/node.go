@@ -17,43 +17,42 @@ import (
 	"time"
 )
 
-// NodeConfig says how one lsnode is run.
+// NodeConfig configures one lsnode process.
 type NodeConfig struct {
 	Name      string
-	Binary    string    // the lsnode program
-	DataDir   string    // made if missing
-	Listen    string    // HOST:PORT for the other nodes
-	HTTP      string    // HOST:PORT for status
-	Databases []string  // each [NAME=]PATH; none: copies go below the data dir
-	Peers     []string  // nodes to join; none: run
-	TokenFile string    // the cluster's token; none: the data dir's own
-	Nonvoter  bool      // false
-	Args      []string  // more flags
-	Env       []string  // more environment
-	LogFile   string    // where its output goes, appended
-	Space     Namespace // where it runs; the zero value: here
-	Boot      string    // file with the boot ID that it is shown; none: the machine's own
-	Nice      int       // added to its niceness, if that is allowed; 0
+	Binary    string    // path of the lsnode binary
+	DataDir   string    // created if missing
+	Listen    string    // HOST:PORT for node-to-node traffic
+	HTTP      string    // HOST:PORT of the HTTP API
+	Databases []string  // each [NAME=]PATH; if empty, replicas go in the data directory
+	Peers     []string  // nodes to join; if empty, the command is "run" instead of "join"
+	TokenFile string    // cluster token file; if empty, the one in the data directory
+	Nonvoter  bool      // pass --nonvoter
+	Args      []string  // extra flags
+	Env       []string  // extra environment variables
+	LogFile   string    // stdout and stderr are appended to this file
+	Space     Namespace // network namespace; the zero value is the caller's
+	Boot      string    // file with the boot ID that the node sees; if empty, the real ID
+	Nice      int       // added to the process's niceness, if permitted
 }
 
-// Node is one lsnode: a process that comes and goes, and a data dir that stays.
-// Its methods may be called at once, but only one of those that start and end
-// the process at a time.
+// Node is one lsnode instance: a data directory and a process that can be stopped and restarted. It is safe
+// for concurrent use, except that calls that start or end the process must not overlap.
 type Node struct {
 	NodeConfig
 
 	mu      sync.Mutex
-	process *process // nil while it is not running; guarded by mu
+	process *process // latest process, nil before the first Start; guarded by mu
 
-	// asking keeps its connection: a wait asks a hundred times.
+	// statusClient reuses its connection, because a single wait may poll the status hundreds of times.
 	asking *http.Client
 }
 
-// process is one life of a node.
+// process is one run of a node or service.
 type process struct {
 	cmd    *exec.Cmd
-	exited chan struct{} // closed when it is gone
-	err    error         // how it ended; valid once exited is closed
+	exited chan struct{} // closed when the process has exited
+	err    error         // result of cmd.Wait; valid once exited is closed
 }
 
 // NewNode returns a node that is not running yet.
@@ -63,7 +62,7 @@ func NewNode(c NodeConfig) *Node {
 	return n
 }
 
-// String returns the node's name; "none" of nil.
+// String returns the node's name, or "none" if n is nil.
 func (n *Node) String() string {
 	if n == nil {
 		return "none"
@@ -93,7 +92,7 @@ func (n *Node) args() []string {
 	return append(args, n.Args...)
 }
 
-// Start starts the process. It does not wait until it serves anything.
+// Start starts the node's process. It does not wait for the node to become ready.
 func (n *Node) Start() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -120,8 +119,8 @@ func (n *Node) Start() error {
 	return nil
 }
 
-// startProcess starts a process whose output is appended to a log. It dies with
-// this one.
+// startProcess starts argv in its own process group and appends its output to logFile. The child is killed
+// when the current process exits.
 func startProcess(argv, env []string, logFile string) (*process, error) {
 	if err := os.MkdirAll(filepath.Dir(logFile), 0o755); err != nil {
 		return nil, err
@@ -130,7 +129,7 @@ func startProcess(argv, env []string, logFile string) (*process, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer log.Close() // the process has its own descriptor
+	defer log.Close() // the child has its own descriptor
 	fmt.Fprintf(log, "=== %s start %q\n", time.Now().Format(time.RFC3339Nano), argv)
 	p := &process{cmd: exec.Command(argv[0], argv[1:]...), exited: make(chan struct{})}
 	p.cmd.Stdout, p.cmd.Stderr = log, log
@@ -139,7 +138,7 @@ func startProcess(argv, env []string, logFile string) (*process, error) {
 	if err := p.cmd.Start(); err != nil {
 		return nil, err
 	}
-	go func() { // whoever ends the process waits for exited
+	go func() {
 		p.err = p.cmd.Wait()
 		close(p.exited)
 	}()
@@ -152,7 +151,8 @@ func (n *Node) current() *process {
 	return n.process
 }
 
-// Running tells whether the process is there, stopped or not.
+// Running reports whether the node's process has started and not yet exited. A suspended process counts as
+// running.
 func (n *Node) Running() bool {
 	p := n.current()
 	if p == nil {
@@ -166,8 +166,8 @@ func (n *Node) Running() bool {
 	}
 }
 
-// PID returns the process's number, also of one that has ended; 0 if there was
-// none yet.
+// PID returns the ID of the node's latest process, even if it has exited, or 0 if the node was never
+// started.
 func (n *Node) PID() int {
 	if p := n.current(); p != nil {
 		return p.cmd.Process.Pid
@@ -175,7 +175,8 @@ func (n *Node) PID() int {
 	return 0
 }
 
-// signal reaches the whole process group, so what lsnode has started too.
+// signal sends s to the node's process group, which includes children of lsnode that have not left the
+// group.
 func (n *Node) signal(s syscall.Signal) error {
 	if !n.Running() {
 		return fmt.Errorf("signal node %s: it is not running", n.Name)
@@ -186,8 +187,7 @@ func (n *Node) signal(s syscall.Signal) error {
 	return nil
 }
 
-// Kill ends the process at once (SIGKILL) and returns when it is gone. It does
-// nothing if it is not running.
+// Kill sends SIGKILL to the node and waits for it to exit. It does nothing if the node is not running.
 func (n *Node) Kill() {
 	p := n.current()
 	if p == nil {
@@ -199,14 +199,14 @@ func (n *Node) Kill() {
 	<-p.exited
 }
 
-// Crash ends the process and all that it has started, in sessions of their own
-// too, as when the host loses power. It returns when the process is gone.
+// Crash kills the node and all its descendants, including those in other sessions, as a host failure would.
+// It returns once the node's process has exited.
 func (n *Node) Crash() {
 	p := n.current()
 	if p == nil || !n.Running() {
 		return
 	}
-	// Halted first, so that it starts nothing anew meanwhile.
+	// Suspend the node first, so that it cannot restart the children that are killed.
 	if err := n.Stop(); err == nil {
 		for _, pid := range descendants(p.cmd.Process.Pid) {
 			syscall.Kill(pid, syscall.SIGKILL) //nolint:errcheck // it may just have ended
@@ -215,7 +215,7 @@ func (n *Node) Crash() {
 	n.Kill()
 }
 
-// descendants lists the processes that a process has started, and they in turn.
+// descendants returns the PIDs of a process's children, recursively.
 func descendants(pid int) (all []int) {
 	lists, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid))
 	if err != nil {
@@ -224,7 +224,7 @@ func descendants(pid int) (all []int) {
 	for _, list := range lists {
 		text, err := os.ReadFile(list)
 		if err != nil {
-			continue // the thread is gone
+			continue // the thread has exited
 		}
 		for _, word := range strings.Fields(string(text)) {
 			if child, err := strconv.Atoi(word); err == nil {
@@ -235,8 +235,8 @@ func descendants(pid int) (all []int) {
 	return all
 }
 
-// Stop halts the process (SIGSTOP): it is alive to the kernel and dead to
-// everybody else. It returns when every thread stands still.
+// Stop suspends the node with SIGSTOP, so that its process still exists but does not respond. It returns
+// once every thread has stopped.
 func (n *Node) Stop() error {
 	if err := n.signal(syscall.SIGSTOP); err != nil {
 		return err
@@ -250,7 +250,7 @@ func (n *Node) Stop() error {
 	return nil
 }
 
-// halted tells whether all threads of a process are stopped, or gone.
+// halted reports whether every thread of a process is stopped or has exited.
 func halted(pid int) bool {
 	stats, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
 	if err != nil {
@@ -259,7 +259,7 @@ func halted(pid int) bool {
 	for _, path := range stats {
 		text, err := os.ReadFile(path)
 		if err != nil {
-			continue // the thread is gone
+			continue // the thread has exited
 		}
 		// The state comes after the name, which is in parentheses.
 		_, rest, _ := strings.Cut(string(text[bytes.LastIndexByte(text, ')')+1:]), " ")
@@ -270,14 +270,14 @@ func halted(pid int) bool {
 	return true
 }
 
-// Cont lets a stopped process go on.
+// Cont resumes a node that Stop has suspended.
 func (n *Node) Cont() error { return n.signal(syscall.SIGCONT) }
 
-// ErrKilled is wrapped when a process had to be killed.
+// ErrKilled is wrapped by the error that Terminate returns when it had to kill the process.
 var ErrKilled = errors.New("did not end in time and was killed")
 
-// Terminate asks the process to end (SIGTERM) and waits for it; after timeout
-// it is killed, which is an error, as is any exit status but 0.
+// Terminate sends SIGTERM to the node and waits for it to exit, killing it after timeout. It returns an
+// error if the node had to be killed or exited with a nonzero status.
 func (n *Node) Terminate(timeout time.Duration) error {
 	p := n.current()
 	if p == nil || !n.Running() {
@@ -298,7 +298,7 @@ func (n *Node) Terminate(timeout time.Duration) error {
 	}
 }
 
-// WaitExit waits until the process has ended by itself and returns how.
+// WaitExit waits for the node's process to exit and returns its exit error.
 func (n *Node) WaitExit(ctx context.Context) error {
 	p := n.current()
 	if p == nil {
@@ -312,25 +312,24 @@ func (n *Node) WaitExit(ctx context.Context) error {
 	}
 }
 
-// Status asks the node for its status. It works also while the node is cut off
-// from the others.
+// Status fetches the node's status. It works even while the node is partitioned from the others.
 func (n *Node) Status(ctx context.Context) (Status, error) {
 	return getStatus(ctx, n.asking, n.HTTP)
 }
 
-// Dial connects to an address as a process beside the node would.
+// Dial connects to an address from the node's network namespace.
 func (n *Node) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	return n.Space.dial(ctx, network, address)
 }
 
-// statusPoll is how often a waiting test asks: not all that is waited for makes an
-// event.
+// statusPoll is the interval at which waits poll the status. Polling is needed because not every awaited
+// change produces an event.
 const statusPoll = 25 * time.Millisecond
 
-// WaitFor asks for the status until cond holds for it, or the context ends, or
-// the process does. The error says what was waited for and what there was.
+// WaitFor polls the node's status until cond returns true, ctx is done, or the process exits. what
+// describes the condition in error messages. On error, WaitFor returns the last status that it received.
 func (n *Node) WaitFor(ctx context.Context, what string, cond func(Status) bool) (Status, error) {
-	var last Status // that was got
+	var last Status // most recent successful response
 	for {
 		s, err := n.Status(ctx)
 		if err == nil {
@@ -349,8 +348,8 @@ func (n *Node) WaitFor(ctx context.Context, what string, cond func(Status) bool)
 	}
 }
 
-// DB returns the path of a database on this node: the one it was given, else
-// the copy's default place.
+// DB returns the path of the named database on this node: the configured path if there is one, and
+// otherwise the default replica path.
 func (n *Node) DB(name string) string {
 	for _, db := range n.Databases {
 		if path, ok := cutName(db, name); ok {
@@ -360,14 +359,14 @@ func (n *Node) DB(name string) string {
 	return filepath.Join(n.DataDir, "db", name+".db")
 }
 
-// Run runs the program with a client command such as "status" or "switchover"
-// against this node and returns what it printed to stdout.
+// Run runs an lsnode client command, such as "status" or "switchover", against this node and returns its
+// stdout.
 func (n *Node) Run(ctx context.Context, command string, args ...string) (string, error) {
 	return n.Exec(ctx, append([]string{command, "--data-dir", n.DataDir}, args...)...)
 }
 
-// Exec runs the program with any arguments where the node is and returns what
-// it printed to stdout. The error holds what it printed to stderr.
+// Exec runs the lsnode binary with args in the node's network namespace and returns its stdout. If the
+// command fails, the error includes its stderr.
 func (n *Node) Exec(ctx context.Context, args ...string) (string, error) {
 	argv := n.Space.command(append([]string{n.Binary}, args...))
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
@@ -383,7 +382,7 @@ func (n *Node) Exec(ctx context.Context, args ...string) (string, error) {
 	return string(out), nil
 }
 
-// LogTail returns the last bytes of the node's log.
+// LogTail returns the last size bytes of the node's log, or the error text if it cannot open the log.
 func (n *Node) LogTail(size int64) string {
 	f, err := os.Open(n.LogFile)
 	if err != nil {

@@ -9,10 +9,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// disk is where a node's disk of its own is mounted.
+// disk returns the mount point of the named node's tmpfs.
 func (c *Cluster) disk(node string) string { return filepath.Join(c.Dir, node, "disk") }
 
-// mountDisks gives each node a small disk if that is wanted. Root only.
+// mountDisks mounts a tmpfs for each node if Options.Disk is set. It requires root.
 func (c *Cluster) mountDisks() error {
 	for i := range c.Size {
 		if c.Disk == 0 {
@@ -29,7 +29,7 @@ func (c *Cluster) mountDisks() error {
 	return nil
 }
 
-// unmountDisks takes the disks away, with all that is on them.
+// unmountDisks unmounts the nodes' tmpfs disks, discarding their contents.
 func (c *Cluster) unmountDisks() error {
 	var errs []error
 	for i := range c.Size {
@@ -38,14 +38,15 @@ func (c *Cluster) unmountDisks() error {
 		}
 		dir := c.disk(fmt.Sprintf("n%d", i+1))
 		err := unix.Unmount(dir, unix.MNT_DETACH)
-		if err != nil && !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.ENOENT) { // not mounted
+		// EINVAL and ENOENT mean that it was not mounted.
+		if err != nil && !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.ENOENT) {
 			errs = append(errs, fmt.Errorf("unmount disk on %s: %w", dir, err))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// FillDisk takes all room on the disk of a node, until [Cluster.FreeDisk].
+// FillDisk uses up all free space on n's disk (see Options.Disk) until [Cluster.FreeDisk] is called.
 func (c *Cluster) FillDisk(n *Node) error {
 	f, err := os.OpenFile(c.ballast(n), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
@@ -65,8 +66,7 @@ func (c *Cluster) FillDisk(n *Node) error {
 	return nil
 }
 
-// FreeDisk gives the room back that FillDisk took. It does nothing if that took
-// none.
+// FreeDisk releases the space that FillDisk used, if any.
 func (c *Cluster) FreeDisk(n *Node) error {
 	if err := os.Remove(c.ballast(n)); err != nil && !os.IsNotExist(err) {
 		return fmt.Errorf("free disk of %s: %w", n.Name, err)

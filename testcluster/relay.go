@@ -12,12 +12,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// relay carries Ethernet frames between the ports of the hub, each a while after
-// it came in. It stands where the bridge did, so that all that the hosts say to
-// each other, TCP, UDP or ARP, takes that long.
+// relay forwards Ethernet frames between the hub's ports after a delay. It replaces the bridge, so the
+// delay applies to all traffic between hosts, whether TCP, UDP or ARP.
 //
 //	p1 ─▶ queue ─┬▶ p2
-//	             └▶ p3        and so from each port to all others
+//	             └▶ p3    and likewise from each port to all others
 type relay struct {
 	ports []*os.File // packet sockets, one for each port
 	delay time.Duration
@@ -25,20 +24,21 @@ type relay struct {
 }
 
 const (
-	// frameLimit holds any frame with its virtio header: veth passes segments of
-	// up to 64 KiB that no wire would.
+	// frameLimit is large enough for any frame and its virtio header. Unlike a physical link, veth passes
+	// segments of up to 64 KiB.
 	frameLimit = 1<<16 + 64
-	// queued frames of a port beyond so many are lost, as on a wire.
+	// queueLength is the number of frames that each port buffers. Further frames are dropped, as on a congested
+	// link.
 	queued = 4096
 )
 
-// heldFrame is a frame on its way.
+// delayedFrame is a frame that is waiting to be forwarded.
 type heldFrame struct {
 	due  time.Time
 	data []byte
 }
 
-// openRelay begins to relay between so many ports of the hub.
+// openRelay starts relaying frames between the hub's ports p1 to pN, where N is ports.
 func openRelay(hub Namespace, ports int, delay time.Duration) (*relay, error) {
 	r := &relay{delay: delay}
 	err := hub.inside(func() error {
@@ -62,14 +62,14 @@ func openRelay(hub Namespace, ports int, delay time.Duration) (*relay, error) {
 	return r, nil
 }
 
-// openPort opens a packet socket on an interface (packet(7)). Frames come and go
-// with the header that says what of their checksum is to be computed yet.
+// openPort opens a packet socket on the named interface (see packet(7)). Frames are read and written with a
+// virtio header, which describes the checksum that is still to be computed.
 func openPort(name string) (*os.File, error) {
 	link, err := net.InterfaceByName(name)
 	if err != nil {
 		return nil, fmt.Errorf("open port: %w", err)
 	}
-	const all = unix.ETH_P_ALL>>8 | unix.ETH_P_ALL&0xff<<8 // in network order
+	const all = unix.ETH_P_ALL>>8 | unix.ETH_P_ALL&0xff<<8 // in network byte order
 	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, all)
 	if err != nil {
 		return nil, fmt.Errorf("open port %s: %w", name, err)
@@ -86,7 +86,7 @@ func openPort(name string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), name), nil
 }
 
-// receive takes frames from a port until it is closed.
+// receive queues the frames that arrive on port until the port is closed.
 func (r *relay) receive(port *os.File, queue chan<- heldFrame) {
 	defer close(queue)
 	buf := make([]byte, frameLimit)
@@ -103,8 +103,8 @@ func (r *relay) receive(port *os.File, queue chan<- heldFrame) {
 	}
 }
 
-// send gives the frames of port i to all other ports, when they are due and in
-// order. A host drops what is not for it.
+// send forwards the frames from port i to all other ports, in order, as they become due. Hosts discard
+// frames that are not addressed to them.
 func (r *relay) send(i int, queue <-chan heldFrame) {
 	for f := range queue {
 		time.Sleep(time.Until(f.due))
@@ -116,7 +116,7 @@ func (r *relay) send(i int, queue <-chan heldFrame) {
 	}
 }
 
-// close ends the relay; frames on their way are lost.
+// close stops the relay. Queued frames are lost.
 func (r *relay) close() error {
 	var errs []error
 	for _, port := range r.ports {
@@ -126,8 +126,8 @@ func (r *relay) close() error {
 	return errors.Join(errs...)
 }
 
-// Slow makes each packet take so long from any host to any other, and up to a
-// quarter longer, until [Network.Quicken].
+// Slow delays every packet between hosts by delay, plus up to 25% of jitter, until [Network.Quicken] is
+// called.
 func (n *Network) Slow(delay time.Duration) error {
 	if n.relay != nil {
 		return errors.New("slow network: it is slow already")
@@ -145,7 +145,7 @@ func (n *Network) Slow(delay time.Duration) error {
 	return nil
 }
 
-// Quicken ends what Slow began. It does nothing on a network that is not slow.
+// Quicken undoes Slow. It does nothing if the network is not slowed.
 func (n *Network) Quicken() error {
 	if n.relay == nil {
 		return nil

@@ -7,20 +7,19 @@ import (
 	"time"
 )
 
-// Service is something that a cluster uses and that is not lsnode, such as a
-// message broker: a process that can be killed and started again. One goroutine
-// uses it.
+// Service is an external process that a cluster depends on, such as a message broker. It can be killed and
+// restarted. It is not safe for concurrent use.
 type Service struct {
 	Name    string
 	Argv    []string  // program and arguments
-	Env     []string  // more environment
-	Space   Namespace // where it runs; the zero value: here
-	LogFile string    // where its output goes, appended
+	Env     []string  // extra environment variables
+	Space   Namespace // network namespace; the zero value is the caller's
+	LogFile string    // stdout and stderr are appended to this file
 
-	process *process // nil before the first start
+	process *process // nil before Start and after Kill
 }
 
-// Start starts the process. It does not wait until it serves anything.
+// Start starts the service. It does not wait for it to become ready.
 func (s *Service) Start() error {
 	p, err := startProcess(s.Space.command(s.Argv), s.Env, s.LogFile)
 	if err != nil {
@@ -30,8 +29,8 @@ func (s *Service) Start() error {
 	return nil
 }
 
-// Kill ends the process at once (SIGKILL) and returns when it is gone. It does
-// nothing if it is not running.
+// Kill sends SIGKILL to the service and waits for it to exit. It does nothing if the service is not
+// running.
 func (s *Service) Kill() {
 	if s.process == nil {
 		return
@@ -41,11 +40,11 @@ func (s *Service) Kill() {
 	s.process = nil
 }
 
-// Pause stops the process (SIGSTOP): it takes connections still, and answers
-// nothing. Resume lets it go on. Nothing happens if it is not running.
+// Pause suspends the service with SIGSTOP. The kernel still accepts connections for it, but it does not
+// respond. Pause does nothing if the service is not running.
 func (s *Service) Pause() { s.signal(syscall.SIGSTOP) }
 
-// Resume lets a paused process go on.
+// Resume continues a paused service.
 func (s *Service) Resume() { s.signal(syscall.SIGCONT) }
 
 func (s *Service) signal(sig syscall.Signal) {
@@ -54,7 +53,7 @@ func (s *Service) signal(sig syscall.Signal) {
 	}
 }
 
-// Await waits until something listens at an address of where it runs.
+// Await waits until a TCP connection to address succeeds from the service's namespace.
 func (s *Service) Await(ctx context.Context, address string) error {
 	for {
 		conn, err := s.Space.dial(ctx, "tcp", address)

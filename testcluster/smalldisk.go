@@ -10,12 +10,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// SmallDisk is a file system of its own, in memory, that can be filled. Root
-// only. Processes that use it go on when it is full.
+// SmallDisk is a size-limited tmpfs for disk-full tests. Filling it does not stop the processes that use
+// it. It requires root.
 type SmallDisk struct{ dir string }
 
-// NewSmallDisk mounts an empty file system of so many bytes at dir, which is
-// made.
+// NewSmallDisk mounts an empty tmpfs of size bytes at dir, creating dir if necessary.
 func NewSmallDisk(dir string, size int64) (*SmallDisk, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, fmt.Errorf("make small disk: %w", err)
@@ -25,7 +24,7 @@ func NewSmallDisk(dir string, size int64) (*SmallDisk, error) {
 
 func (d *SmallDisk) ballast() string { return filepath.Join(d.dir, "ballast") }
 
-// Fill takes all the room that there is but for so many bytes.
+// Fill uses up all free space except for leave bytes.
 func (d *SmallDisk) Fill(leave int64) (err error) {
 	f, err := os.OpenFile(d.ballast(), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
@@ -46,7 +45,7 @@ func (d *SmallDisk) Fill(leave int64) (err error) {
 	return f.Truncate(max(0, info.Size()-leave))
 }
 
-// Free gives the room back.
+// Free releases the space that Fill used.
 func (d *SmallDisk) Free() error {
 	if err := os.Remove(d.ballast()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("free %s: %w", d.dir, err)
@@ -54,5 +53,5 @@ func (d *SmallDisk) Free() error {
 	return nil
 }
 
-// Close unmounts it, with all that is on it.
+// Close unmounts the disk, discarding its contents.
 func (d *SmallDisk) Close() error { return tool("umount", "--lazy", d.dir) }

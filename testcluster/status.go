@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Status is what `GET /v1/status` answers, as far as it is looked at here.
+// Status holds the fields of the GET /v1/status response that tests use.
 type Status struct {
 	Cluster   string           `json:"cluster"`
 	Node      string           `json:"node"`
@@ -29,7 +29,7 @@ type Status struct {
 	Token TokenStatus `json:"token"`
 }
 
-// TokenStatus is which token the node goes by, and how far a change of it is.
+// TokenStatus identifies the cluster token that the node uses and describes any rotation in progress.
 type TokenStatus struct {
 	KeyID    string `json:"key_id"`
 	Error    string `json:"error"`
@@ -40,7 +40,7 @@ type TokenStatus struct {
 	} `json:"rotation"`
 }
 
-// ArchiveStatus is how the archive does, as far as the node knows.
+// ArchiveStatus is the state of the archive as the node sees it.
 type ArchiveStatus struct {
 	Encrypted bool             `json:"encrypted"`
 	URL       string           `json:"url"`
@@ -53,32 +53,32 @@ type ArchiveStatus struct {
 	} `json:"vote"`
 }
 
-// ArchivedStatus is how far a database is archived.
+// ArchivedStatus is the archiving progress of one database.
 type ArchivedStatus struct {
 	Name  string `json:"name"`
 	TXID  string `json:"txid"`
 	At    string `json:"at"`
 	Error string `json:"error"`
 
-	Backlog        uint64  `json:"backlog"` // commits
+	Backlog        uint64  `json:"backlog"` // in commits
 	BacklogBytes   int64   `json:"backlog_bytes"`
 	BacklogSeconds float64 `json:"backlog_seconds"`
 }
 
-// DiskStatus is a file system that the node writes to.
+// DiskStatus describes a file system that the node writes to.
 type DiskStatus struct {
 	Path      string `json:"path"`
 	FreeBytes int64  `json:"free_bytes"`
 }
 
-// GuardStatus is how the node's guard does.
+// GuardStatus is the state of the node's guard process.
 type GuardStatus struct {
 	State    string `json:"state"`
 	PID      int    `json:"pid"`
 	Restarts int    `json:"restarts"`
 }
 
-// NodeStatus is one node as another sees it.
+// NodeStatus describes a cluster member as the reporting node sees it.
 type NodeStatus struct {
 	Name    string `json:"name"`
 	ID      string `json:"id"`
@@ -89,7 +89,7 @@ type NodeStatus struct {
 	Version string `json:"version"`
 }
 
-// DatabaseStatus is one database on the node that was asked.
+// DatabaseStatus is the state of one database on the reporting node.
 type DatabaseStatus struct {
 	Name        string  `json:"name"`
 	Path        string  `json:"path"`
@@ -106,7 +106,7 @@ type DatabaseStatus struct {
 	Quarantined int64   `json:"quarantined"`
 }
 
-// Database returns the database called name; the zero value if there is none.
+// Database returns the status of the named database, or the zero value if there is none.
 func (s Status) Database(name string) DatabaseStatus {
 	for _, d := range s.Databases {
 		if d.Name == name {
@@ -116,8 +116,7 @@ func (s Status) Database(name string) DatabaseStatus {
 	return DatabaseStatus{}
 }
 
-// Archived returns how far the database called name is archived; the zero value if
-// that is not known.
+// Archived returns the archiving progress of the named database, or the zero value if it is unknown.
 func (s Status) Archived(name string) ArchivedStatus {
 	for _, d := range s.Archive.Databases {
 		if d.Name == name {
@@ -127,7 +126,7 @@ func (s Status) Archived(name string) ArchivedStatus {
 	return ArchivedStatus{}
 }
 
-// Peer returns what the node knows of the node called name.
+// Peer returns the status of the named member, or the zero value if there is none.
 func (s Status) Peer(name string) NodeStatus {
 	for _, n := range s.Nodes {
 		if n.Name == name {
@@ -137,7 +136,7 @@ func (s Status) Peer(name string) NodeStatus {
 	return NodeStatus{}
 }
 
-// Voters counts the nodes that vote.
+// Voters returns the number of voters.
 func (s Status) Voters() (n int) {
 	for _, p := range s.Nodes {
 		if p.Voter {
@@ -149,7 +148,7 @@ func (s Status) Voters() (n int) {
 
 const statusLimit = 4 << 20
 
-// getStatus asks the node at address with a client that reaches it.
+// getStatus fetches the status of the node at address using client.
 func getStatus(ctx context.Context, client *http.Client, address string) (Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
