@@ -49,7 +49,7 @@ const jars = "/usr/share/java/sqlite-jdbc.jar:/usr/share/java/HikariCP.jar:/usr/
 var snippetLine = regexp.MustCompile(`(?m)^\s*(?:#|//) SNIPPET (?:(\w+\.md) )?(\w+) (\d+)$`)
 
 // shown returns a program with what the page shows put in.
-func shown(t *testing.T, program string) string {
+func withBootID(t *testing.T, program string) string {
 	t.Helper()
 	return snippetLine.ReplaceAllStringFunc(program, func(line string) string {
 		m := snippetLine.FindStringSubmatch(line)
@@ -120,7 +120,7 @@ func (w *world) stacks(n *testcluster.Node, stacks ...stack) (programs []*progra
 		file := filepath.Join(dir, s.file)
 		text, err := os.ReadFile(file)
 		w.must(err)
-		w.must(os.WriteFile(file, []byte(here.Replace(shown(w.t, string(text)))), 0o644))
+		w.must(os.WriteFile(file, []byte(here.Replace(withBootID(w.t, string(text)))), 0o644))
 		var argv []string
 		for _, arg := range s.run {
 			argv = append(argv, here.Replace(strings.ReplaceAll(arg, "FILE", file)))

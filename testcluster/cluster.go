@@ -163,7 +163,7 @@ func (c *Cluster) Start(ctx context.Context) error {
 	defer cancel(nil)
 	err := c.start(ctx, func(n *Node) {
 		if err := n.WaitExit(ctx); ctx.Err() == nil {
-			cancel(fmt.Errorf("node %s ended by itself: %v\n%s", n.Name, err, lastWords(n.LogTail(1<<30), 4<<10)))
+			cancel(fmt.Errorf("node %s ended by itself: %v\n%s", n.Name, err, logExcerpt(n.LogTail(1<<30), 4<<10)))
 		}
 	})
 	if cause := context.Cause(ctx); err != nil && cause != nil {
@@ -178,7 +178,7 @@ func (c *Cluster) start(ctx context.Context, watch func(*Node)) error {
 		return err
 	}
 	go watch(c.Nodes[0])
-	if _, err := c.Nodes[0].WaitFor(ctx, "a primary", c.primary); err != nil {
+	if _, err := c.Nodes[0].WaitFor(ctx, "a primary", c.isPrimary); err != nil {
 		return err
 	}
 	for _, n := range c.Nodes[1:] {
@@ -200,12 +200,14 @@ func (c *Cluster) StartNode(n *Node) error {
 }
 
 // isPrimary reports whether s is the status of a primary that accepts writes to all databases.
-func (c *Cluster) primary(s Status) bool { return s.Role == "primary" && c.all(s, "primary") }
+func (c *Cluster) isPrimary(s Status) bool { return s.Role == "primary" && c.allInState(s, "primary") }
 
 // isFollowing reports whether s is the status of a follower that streams all databases.
-func (c *Cluster) following(s Status) bool { return s.Role == "follower" && c.all(s, "streaming") }
+func (c *Cluster) isFollowing(s Status) bool {
+	return s.Role == "follower" && c.allInState(s, "streaming")
+}
 
-func (c *Cluster) all(s Status, state string) bool {
+func (c *Cluster) allInState(s Status, state string) bool {
 	for _, name := range c.Databases {
 		if s.Database(name).State != state {
 			return false
@@ -247,7 +249,7 @@ func (c *Cluster) allFollow(ctx context.Context, primary *Node) (bool, error) {
 			continue
 		}
 		s, err := n.WaitFor(ctx, "following", func(s Status) bool {
-			return s.Role == "primary" || c.following(s) && (n.Nonvoter || len(s.Nodes) < 3 || s.Peer(n.Name).Voter)
+			return s.Role == "primary" || c.isFollowing(s) && (n.Nonvoter || len(s.Nodes) < 3 || s.Peer(n.Name).Voter)
 		})
 		if s.Role == "primary" || err != nil {
 			return false, err
@@ -280,7 +282,7 @@ func (c *Cluster) PrimaryNow(ctx context.Context, except ...*Node) (*Node, strin
 			continue
 		}
 		s, err := n.Status(ctx)
-		if err == nil && c.primary(s) {
+		if err == nil && c.isPrimary(s) {
 			return n, ""
 		}
 		seen = append(seen, fmt.Sprintf("%s: %s, %s, %v", n.Name, s.Role, s.Database(DatabaseName).State, err))
@@ -336,19 +338,19 @@ func (c *Cluster) WaitEqual(ctx context.Context, name string) (DatabaseStatus, e
 func (c *Cluster) Logs(size int64) string {
 	var b strings.Builder
 	for _, n := range c.Nodes {
-		fmt.Fprintf(&b, "---- log of %s (running: %v)\n%s\n", n.Name, n.Running(), lastWords(n.LogTail(1<<30), int(size)))
+		fmt.Fprintf(&b, "---- log of %s (running: %v)\n%s\n", n.Name, n.Running(), logExcerpt(n.LogTail(1<<30), int(size)))
 	}
 	return b.String()
 }
 
 // crashHeader matches the first line of a Go crash report. The goroutine dump that follows is usually too
 // long for that line to appear in the tail of the log.
-var crash = regexp.MustCompile(`(?m)^(fatal error|panic|SIG[A-Z]+|unexpected fault address|runtime): `)
+var crashHeader = regexp.MustCompile(`(?m)^(fatal error|panic|SIG[A-Z]+|unexpected fault address|runtime): `)
 
 // logExcerpt returns at most size bytes of log: the start of the first crash report if there is one, and
 // otherwise the end of the log.
-func lastWords(log string, size int) string {
-	if at := crash.FindStringIndex(log); at != nil {
+func logExcerpt(log string, size int) string {
+	if at := crashHeader.FindStringIndex(log); at != nil {
 		from := max(0, at[0]-size/4)
 		return log[from:min(len(log), from+size)]
 	}
@@ -361,7 +363,7 @@ func (c *Cluster) Close() error {
 	var errs []error
 	for _, n := range c.Nodes {
 		n.Kill()
-		n.asking.CloseIdleConnections()
+		n.statusClient.CloseIdleConnections()
 		errs = append(errs, n.KillGuards())
 	}
 	for _, h := range c.Hosts {

@@ -29,18 +29,18 @@ func (c *Cluster) Compare(ctx context.Context) (app.Digest, error) {
 // file, even if they differ.
 func (c *Cluster) CompareDatabase(ctx context.Context, name string) (map[*Node]app.Digest, error) {
 	for limit := time.Now().Add(compareLimit); ; {
-		said, err := c.WaitEqual(ctx, name)
+		reported, err := c.WaitEqual(ctx, name)
 		if err != nil {
 			return nil, err
 		}
-		found, err := c.compare(ctx, name, said)
+		found, err := c.compare(ctx, name, reported)
 		if err == nil || ctx.Err() != nil || time.Now().After(limit) {
 			return found, err
 		}
 	}
 }
 
-func (c *Cluster) compare(ctx context.Context, name string, said DatabaseStatus) (map[*Node]app.Digest, error) {
+func (c *Cluster) compare(ctx context.Context, name string, reported DatabaseStatus) (map[*Node]app.Digest, error) {
 	found := map[*Node]app.Digest{}
 	var errs []error
 	nodes := c.running()
@@ -53,8 +53,8 @@ func (c *Cluster) compare(ctx context.Context, name string, said DatabaseStatus)
 		if d.Integrity != "ok" {
 			errs = append(errs, fmt.Errorf("copy of node %s: integrity_check: %s", n.Name, d.Integrity))
 		}
-		if d.Checksum != said.Checksum {
-			errs = append(errs, fmt.Errorf("node %s says its checksum is %s; its pages have %s", n.Name, said.Checksum,
+		if d.Checksum != reported.Checksum {
+			errs = append(errs, fmt.Errorf("node %s says its checksum is %s; its pages have %s", n.Name, reported.Checksum,
 				d.Checksum))
 		}
 		if first := found[nodes[0]]; d.Content != first.Content {

@@ -53,7 +53,7 @@ func NewDisk(image, dir string, size int64) (*Disk, error) {
 	if err != nil {
 		return nil, fmt.Errorf("make disk: %w", err)
 	}
-	if err := tool("mkfs.ext4", "-q", "-F", image); err != nil {
+	if err := runTool("mkfs.ext4", "-q", "-F", image); err != nil {
 		return nil, err
 	}
 	return d, d.PowerOn()
@@ -67,13 +67,13 @@ func (d *Disk) PowerOn() error {
 		return err
 	}
 	if d.device == last {
-		if err := errors.Join(d.attach(), tool("losetup", "--detach", last)); err != nil {
+		if err := errors.Join(d.attach(), runTool("losetup", "--detach", last)); err != nil {
 			return err
 		}
 	}
 	// With a commit interval of 300 seconds, only fsync commits the journal during a test.
-	if err := tool("mount", "-t", "ext4", "-o", "commit=300", d.device, d.dir); err != nil {
-		return errors.Join(err, tool("losetup", "--detach", d.device))
+	if err := runTool("mount", "-t", "ext4", "-o", "commit=300", d.device, d.dir); err != nil {
+		return errors.Join(err, runTool("losetup", "--detach", d.device))
 	}
 	d.mounted = true
 	return nil
@@ -155,12 +155,12 @@ func writeRange(path string, rng *rand.Rand) error {
 	if err != nil || info.Size() == 0 {
 		return err
 	}
-	const whole = unix.SYNC_FILE_RANGE_WAIT_BEFORE | unix.SYNC_FILE_RANGE_WRITE | unix.SYNC_FILE_RANGE_WAIT_AFTER
+	const flags = unix.SYNC_FILE_RANGE_WAIT_BEFORE | unix.SYNC_FILE_RANGE_WRITE | unix.SYNC_FILE_RANGE_WAIT_AFTER
 	from := rng.Int64N(info.Size()) &^ 4095
 	if rng.IntN(2) == 0 {
 		from = 0
 	}
-	return unix.SyncFileRange(int(f.Fd()), from, 1+rng.Int64N(info.Size()-from), whole)
+	return unix.SyncFileRange(int(f.Fd()), from, 1+rng.Int64N(info.Size()-from), flags)
 }
 
 // PowerOff unmounts the disk, on which no file may be open. It then replaces the image with a copy, because
@@ -171,8 +171,8 @@ func (d *Disk) PowerOff() error {
 		return nil
 	}
 	// Retry while the mount is busy: a child that this process has just forked holds its open files until exec.
-	err := tool("umount", d.dir)
-	for end := time.Now().Add(time.Minute); err != nil && strings.Contains(err.Error(), "busy") && time.Now().Before(end); err = tool("umount",
+	err := runTool("umount", d.dir)
+	for end := time.Now().Add(time.Minute); err != nil && strings.Contains(err.Error(), "busy") && time.Now().Before(end); err = runTool("umount",
 		d.dir) {
 		time.Sleep(10 * time.Millisecond)
 	}
@@ -181,6 +181,6 @@ func (d *Disk) PowerOff() error {
 	}
 	d.mounted = false
 	next := d.image + ".next"
-	err = tool("cp", "--sparse=always", d.image, next)
-	return errors.Join(err, tool("losetup", "--detach", d.device), os.Rename(next, d.image))
+	err = runTool("cp", "--sparse=always", d.image, next)
+	return errors.Join(err, runTool("losetup", "--detach", d.device), os.Rename(next, d.image))
 }

@@ -73,10 +73,10 @@ func (s Namespace) inside(f func() error) error {
 			return
 		}
 		defer home.Close()
-		there, err := os.Open("/var/run/netns/" + s.name)
+		target, err := os.Open("/var/run/netns/" + s.name)
 		if err == nil {
-			err = unix.Setns(int(there.Fd()), unix.CLONE_NEWNET)
-			there.Close()
+			err = unix.Setns(int(target.Fd()), unix.CLONE_NEWNET)
+			target.Close()
 		}
 		if err != nil {
 			done <- fmt.Errorf("enter namespace %s: %w", s.name, err)
@@ -114,10 +114,10 @@ func NetworkMissing() string {
 		}
 	}
 	name := "lsn" + randomHex(3) + "probe"
-	if err := tool("ip", "netns", "add", name); err != nil {
+	if err := runTool("ip", "netns", "add", name); err != nil {
 		return err.Error()
 	}
-	if err := tool("ip", "netns", "del", name); err != nil {
+	if err := runTool("ip", "netns", "del", name); err != nil {
 		return err.Error()
 	}
 	return ""
@@ -160,7 +160,7 @@ func (n *Network) build() error {
 		}...)
 	}
 	for _, argv := range steps {
-		if err := tool(argv...); err != nil {
+		if err := runTool(argv...); err != nil {
 			return err
 		}
 	}
@@ -169,7 +169,7 @@ func (n *Network) build() error {
 
 func (n *Network) add(suffix string) (string, error) {
 	name := n.prefix + "-" + suffix
-	if err := tool("ip", "netns", "add", name); err != nil {
+	if err := runTool("ip", "netns", "add", name); err != nil {
 		return "", err
 	}
 	n.spaces = append(n.spaces, name)
@@ -192,13 +192,13 @@ func (n *Network) Address(host int) string { return fmt.Sprintf("10.77.0.%d", ho
 
 // Drop discards all packets from host from to host to until [Network.Heal] is called.
 func (n *Network) Drop(from, to int) error {
-	return tool("ip", "netns", "exec", n.Space(to).name, "nft", "add rule inet cut in ip saddr "+n.Address(from)+" drop")
+	return runTool("ip", "netns", "exec", n.Space(to).name, "nft", "add rule inet cut in ip saddr "+n.Address(from)+" drop")
 }
 
 // Lose randomly discards the given percentage (1 to 100) of the packets from host from to host to until
 // [Network.Heal] is called.
 func (n *Network) Lose(from, to, percent int) error {
-	return tool("ip", "netns", "exec", n.Space(to).name, "nft",
+	return runTool("ip", "netns", "exec", n.Space(to).name, "nft",
 		fmt.Sprintf("add rule inet cut in ip saddr %s numgen random mod 100 <= %d drop", n.Address(from), percent-1))
 }
 
@@ -216,19 +216,19 @@ func (n *Network) Cut(host int) error {
 
 // Unplug takes a host's link down. Unlike with Cut, the host's kernel notices.
 func (n *Network) Unplug(host int) error {
-	return tool("ip", "-n", n.prefix+"-hub", "link", "set", fmt.Sprintf("p%d", host), "down")
+	return runTool("ip", "-n", n.prefix+"-hub", "link", "set", fmt.Sprintf("p%d", host), "down")
 }
 
 // Plug brings a host's link back up.
 func (n *Network) Plug(host int) error {
-	return tool("ip", "-n", n.prefix+"-hub", "link", "set", fmt.Sprintf("p%d", host), "up")
+	return runTool("ip", "-n", n.prefix+"-hub", "link", "set", fmt.Sprintf("p%d", host), "up")
 }
 
 // Heal undoes Drop, Lose and Cut.
 func (n *Network) Heal() error {
 	var errs []error
 	for host := 1; host <= n.hosts; host++ {
-		errs = append(errs, tool("ip", "netns", "exec", n.Space(host).name, "nft", "flush chain inet cut in"))
+		errs = append(errs, runTool("ip", "netns", "exec", n.Space(host).name, "nft", "flush chain inet cut in"))
 	}
 	return errors.Join(errs...)
 }
@@ -237,13 +237,13 @@ func (n *Network) Heal() error {
 func (n *Network) Close() error {
 	errs := []error{n.Quicken()}
 	for _, name := range n.spaces {
-		errs = append(errs, tool("ip", "netns", "del", name))
+		errs = append(errs, runTool("ip", "netns", "del", name))
 	}
 	n.spaces = nil
 	return errors.Join(errs...)
 }
 
-func tool(argv ...string) error {
+func runTool(argv ...string) error {
 	if out, err := exec.Command(argv[0], argv[1:]...).CombinedOutput(); err != nil {
 		return fmt.Errorf("run %s: %w: %s", strings.Join(argv, " "), err, out)
 	}

@@ -99,7 +99,7 @@ func TestNetwork(t *testing.T) {
 	if err := reach(n, 2, 1); err != nil {
 		t.Errorf("after plugging in: %v", err)
 	}
-	if err := answered(net.DialTimeout("tcp", n.Address(1)+":7000", 200*time.Millisecond))(n.Address(1)); err == nil {
+	if err := checkReply(net.DialTimeout("tcp", n.Address(1)+":7000", 200*time.Millisecond))(n.Address(1)); err == nil {
 		t.Error("the network is visible from outside")
 	}
 
@@ -152,12 +152,12 @@ func attempt(n *Network, from, to int) error { return connect(n, from, to, 500*t
 func connect(n *Network, from, to int, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
-	return answered(n.Space(from).dial(ctx, "tcp", n.Address(to)+":7000"))(n.Address(to))
+	return checkReply(n.Space(from).dial(ctx, "tcp", n.Address(to)+":7000"))(n.Address(to))
 }
 
 // checkReply takes the results of a dial and returns a function that checks that the dial succeeded and
 // that the peer sent want.
-func answered(conn net.Conn, err error) func(want string) error {
+func checkReply(conn net.Conn, err error) func(want string) error {
 	return func(want string) error {
 		if err != nil {
 			return err

@@ -45,7 +45,7 @@ type Node struct {
 	process *process // latest process, nil before the first Start; guarded by mu
 
 	// statusClient reuses its connection, because a single wait may poll the status hundreds of times.
-	asking *http.Client
+	statusClient *http.Client
 }
 
 // process is one run of a node or service.
@@ -58,7 +58,7 @@ type process struct {
 // NewNode returns a node that is not running yet.
 func NewNode(c NodeConfig) *Node {
 	n := &Node{NodeConfig: c}
-	n.asking = &http.Client{Transport: &http.Transport{DialContext: n.Dial, IdleConnTimeout: 10 * time.Second}}
+	n.statusClient = &http.Client{Transport: &http.Transport{DialContext: n.Dial, IdleConnTimeout: 10 * time.Second}}
 	return n
 }
 
@@ -105,7 +105,7 @@ func (n *Node) Start() error {
 	}
 	argv := append([]string{n.Binary}, n.args()...)
 	if n.Boot != "" {
-		argv = shown(n.Boot, argv)
+		argv = withBootID(n.Boot, argv)
 	}
 	argv = n.Space.command(argv)
 	if n.Nice != 0 {
@@ -314,7 +314,7 @@ func (n *Node) WaitExit(ctx context.Context) error {
 
 // Status fetches the node's status. It works even while the node is partitioned from the others.
 func (n *Node) Status(ctx context.Context) (Status, error) {
-	return getStatus(ctx, n.asking, n.HTTP)
+	return getStatus(ctx, n.statusClient, n.HTTP)
 }
 
 // Dial connects to an address from the node's network namespace.

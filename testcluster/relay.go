@@ -29,11 +29,11 @@ const (
 	frameLimit = 1<<16 + 64
 	// queueLength is the number of frames that each port buffers. Further frames are dropped, as on a congested
 	// link.
-	queued = 4096
+	queueLength = 4096
 )
 
 // delayedFrame is a frame that is waiting to be forwarded.
-type heldFrame struct {
+type delayedFrame struct {
 	due  time.Time
 	data []byte
 }
@@ -55,7 +55,7 @@ func openRelay(hub Namespace, ports int, delay time.Duration) (*relay, error) {
 		return nil, errors.Join(err, r.close())
 	}
 	for i, port := range r.ports {
-		queue := make(chan heldFrame, queued)
+		queue := make(chan delayedFrame, queueLength)
 		r.wg.Go(func() { r.receive(port, queue) })
 		r.wg.Go(func() { r.send(i, queue) })
 	}
@@ -87,7 +87,7 @@ func openPort(name string) (*os.File, error) {
 }
 
 // receive queues the frames that arrive on port until the port is closed.
-func (r *relay) receive(port *os.File, queue chan<- heldFrame) {
+func (r *relay) receive(port *os.File, queue chan<- delayedFrame) {
 	defer close(queue)
 	buf := make([]byte, frameLimit)
 	for {
@@ -97,7 +97,7 @@ func (r *relay) receive(port *os.File, queue chan<- heldFrame) {
 		}
 		late := r.delay + time.Duration(rand.Int64N(int64(r.delay/4+1)))
 		select {
-		case queue <- heldFrame{time.Now().Add(late), append([]byte(nil), buf[:n]...)}:
+		case queue <- delayedFrame{time.Now().Add(late), append([]byte(nil), buf[:n]...)}:
 		default:
 		}
 	}
@@ -105,7 +105,7 @@ func (r *relay) receive(port *os.File, queue chan<- heldFrame) {
 
 // send forwards the frames from port i to all other ports, in order, as they become due. Hosts discard
 // frames that are not addressed to them.
-func (r *relay) send(i int, queue <-chan heldFrame) {
+func (r *relay) send(i int, queue <-chan delayedFrame) {
 	for f := range queue {
 		time.Sleep(time.Until(f.due))
 		for j, port := range r.ports {
@@ -133,7 +133,7 @@ func (n *Network) Slow(delay time.Duration) error {
 		return errors.New("slow network: it is slow already")
 	}
 	for host := 1; host <= n.hosts; host++ {
-		if err := tool("ip", "-n", n.Hub().name, "link", "set", fmt.Sprintf("p%d", host), "nomaster"); err != nil {
+		if err := runTool("ip", "-n", n.Hub().name, "link", "set", fmt.Sprintf("p%d", host), "nomaster"); err != nil {
 			return err
 		}
 	}
@@ -153,7 +153,7 @@ func (n *Network) Quicken() error {
 	errs := []error{n.relay.close()}
 	n.relay = nil
 	for host := 1; host <= n.hosts; host++ {
-		errs = append(errs, tool("ip", "-n", n.Hub().name, "link", "set", fmt.Sprintf("p%d", host), "master", "br0"))
+		errs = append(errs, runTool("ip", "-n", n.Hub().name, "link", "set", fmt.Sprintf("p%d", host), "master", "br0"))
 	}
 	return errors.Join(errs...)
 }

@@ -19,7 +19,7 @@ func NewSmallDisk(dir string, size int64) (*SmallDisk, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, fmt.Errorf("make small disk: %w", err)
 	}
-	return &SmallDisk{dir}, tool("mount", "-t", "tmpfs", "-o", fmt.Sprintf("size=%d,mode=0755", size), "tmpfs", dir)
+	return &SmallDisk{dir}, runTool("mount", "-t", "tmpfs", "-o", fmt.Sprintf("size=%d,mode=0755", size), "tmpfs", dir)
 }
 
 func (d *SmallDisk) ballast() string { return filepath.Join(d.dir, "ballast") }
@@ -54,4 +54,4 @@ func (d *SmallDisk) Free() error {
 }
 
 // Close unmounts the disk, discarding its contents.
-func (d *SmallDisk) Close() error { return tool("umount", "--lazy", d.dir) }
+func (d *SmallDisk) Close() error { return runTool("umount", "--lazy", d.dir) }
