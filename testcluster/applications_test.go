@@ -17,14 +17,14 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// stack is one way to use SQLite, as docs/applications.md shows it. Its program in
-// testdata/stacks has lines "SNIPPET LANGUAGE NUMBER" where the page's come, counted from 0; those of
-// another page name that first.
+// stack is a language or framework whose use of SQLite is shown in the documentation. Its program in
+// testdata/stacks contains comments of the form "SNIPPET [PAGE] LANGUAGE NUMBER", which are replaced by
+// that code block of the page. Blocks are counted from 0, and the default page is docs/applications.md.
 type stack struct {
 	name  string
 	file  string
-	run   []string // the command that runs FILE
-	check []string // one that fails where the libraries are not installed
+	run   []string // command that runs the program; FILE stands for its path
+	check []string // command that fails if the libraries are not installed
 }
 
 var stacks = []stack{
@@ -39,16 +39,18 @@ var stacks = []stack{
 	{"Go, mattn", "main.go", []string{"go", "run", "FILE"}, []string{"go", "version"}},
 }
 
-// withoutExtension opens a connection for each request.
+// withoutExtension is a stack that does not load lsnode.so and instead opens a new connection for each
+// request.
 var withoutExtension = stack{"PDO", "pdo.php", []string{"php", "FILE"}, []string{"php", "-r", "exit(class_exists('PDO') ? 0 : 1);"}}
 
-// jars are Debian's of the driver and of the pool.
+// jars is the class path of Debian's SQLite JDBC driver and HikariCP packages.
 const jars = "/usr/share/java/sqlite-jdbc.jar:/usr/share/java/HikariCP.jar:/usr/share/java/slf4j-api.jar:/usr/share/java/slf4j-nop.jar"
 
-// snippetLine is where a program wants one of the page's.
+// snippetLine matches a SNIPPET comment in a stack's program.
 var snippetLine = regexp.MustCompile(`(?m)^\s*(?:#|//) SNIPPET (?:(\w+\.md) )?(\w+) (\d+)$`)
 
-// shown returns a program with what the page shows put in.
+// insertSnippets returns program with each SNIPPET comment replaced by the code block from the
+// documentation.
 func withBootID(t *testing.T, program string) string {
 	t.Helper()
 	return snippetLine.ReplaceAllStringFunc(program, func(line string) string {
@@ -67,8 +69,8 @@ func withBootID(t *testing.T, program string) string {
 	})
 }
 
-// program is one that reads a copy, says "ready", waits for a line, writes, and says
-// "written".
+// program is a child process that prints "ready" once it has started, and then prints a reply for each line
+// on its stdin.
 type program struct {
 	w    *world
 	name string
@@ -90,7 +92,8 @@ func (p *program) says(want string) {
 	}
 }
 
-// writeAfter has programs that were started on a follower write once it is primary.
+// writeAfterPromotion makes n the primary and checks that programs, which were started while n was a
+// follower, can then write.
 func (w *world) writeAfter(n *testcluster.Node, programs []*program) {
 	w.t.Helper()
 	for _, p := range programs {
@@ -103,7 +106,8 @@ func (w *world) writeAfter(n *testcluster.Node, programs []*program) {
 	}
 }
 
-// stacks starts the programs of those that are installed, on a node's database.
+// startStacks starts the program of each installed stack on n's database. It skips stacks that are not
+// installed.
 func (w *world) stacks(n *testcluster.Node, stacks ...stack) (programs []*program) {
 	w.t.Helper()
 	so, err := library()
@@ -131,7 +135,7 @@ func (w *world) stacks(n *testcluster.Node, stacks ...stack) (programs []*progra
 	return programs
 }
 
-// replies has every program run a line and say what became of it.
+// expectReplies sends line to every program and checks that each replies with want.
 func replies(programs []*program, want, line string) {
 	for _, p := range programs {
 		p.w.t.Helper()
@@ -144,12 +148,13 @@ func replies(programs []*program, want, line string) {
 
 const insert = "INSERT INTO item(n) VALUES(1)"
 
-// reopenPause is how far apart a connection looks whether it can write, where transactions begin by
-// reading: the last look was before the kill, which may be less long ago.
+// reopenPause is the minimum interval at which a connection whose transactions begin with a read checks
+// whether it has become writable. Tests wait longer than this after a failover, because the previous check
+// may have been just before the kill.
 const reopenPause = 100 * time.Millisecond
 
-// survive takes programs with open connections to n through a switchover and a kill, after each
-// of which n is primary.
+// checkSurvivesFailover checks that programs with open connections to n can write exactly when n is
+// primary. It switches over from old to n and back, and then kills old.
 func (w *world) survive(old, n *testcluster.Node, programs []*program) {
 	w.t.Helper()
 	for _, p := range programs {
@@ -166,7 +171,7 @@ func (w *world) survive(old, n *testcluster.Node, programs []*program) {
 	_, err := w.WaitEqual(w.ctx, testcluster.DatabaseName)
 	w.must(err)
 	old.Kill()
-	if got := w.primary(old); got != n { // it has the highest priority
+	if got := w.primary(old); got != n { // n has the highest priority
 		w.t.Fatalf("%s has taken over, not %s", got, n)
 	}
 	time.Sleep(2 * reopenPause)
@@ -174,8 +179,8 @@ func (w *world) survive(old, n *testcluster.Node, programs []*program) {
 	replies(programs, "ok", insert)
 }
 
-// What the page shows for each stack has connections write again after a switchover and after a
-// kill, and lets the application tell a commit that was not confirmed.
+// TestStacks checks that, with the documented setup for each stack, open connections can write after a
+// switchover and after a failover, and that the application can recognize an unconfirmed commit.
 func TestStacks(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 2*time.Minute, testcluster.Options{Size: 3, Args: append([]string{"--extension"}, calm...)})
@@ -185,13 +190,13 @@ func TestStacks(t *testing.T) {
 	w.lead(old)
 	programs := w.stacks(n, stacks...)
 	w.survive(old, n, append(w.stacks(n, withoutExtension), programs...))
-	replies(programs, "ok", "SELECT lsnode_commit_waits('archive')") // there is none
+	replies(programs, "ok", "SELECT lsnode_commit_waits('archive')") // the cluster has no archive
 	replies(programs, "unconfirmed", insert)
 	replies(programs, "unconfirmed", "transaction "+insert)
 }
 
-// SQLite's own assertions hold while a connection is let write again, without its mutexes
-// too, and the same library does it with another C library.
+// TestPoolWithAssertions checks that SQLite's internal assertions hold when the extension makes a
+// connection writable again, also without connection mutexes, and that the same lsnode.so works with musl.
 func TestPoolWithAssertions(t *testing.T) {
 	if !long() {
 		t.Skip("SQLite is compiled for it: LSNODE_LONG=1")

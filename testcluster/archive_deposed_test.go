@@ -19,7 +19,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// listing is what "lsnode archive list --json" says of a database.
+// listing is one database's entry in the output of "lsnode archive list --json".
 type listing struct {
 	Epochs   []listedFolder
 	Problems []string
@@ -32,7 +32,7 @@ type listedFolder struct {
 	Beyond        int
 }
 
-// list lists the archive.
+// list returns the listing of the only database in the archive.
 func (a *onS3) list() listing {
 	a.t.Helper()
 	out, err := a.Nodes[0].Exec(a.ctx, "archive", "list", "--json", a.direct())
@@ -45,7 +45,7 @@ func (a *onS3) list() listing {
 	return all[0]
 }
 
-// child returns the folder that goes on from an epoch's.
+// child returns the folder whose parent is the given epoch, or the zero value if there is none.
 func (l listing) child(of walstream.Epoch) listedFolder {
 	for _, f := range l.Epochs {
 		if f.Parent == of {
@@ -55,7 +55,7 @@ func (l listing) child(of walstream.Epoch) listedFolder {
 	return listedFolder{}
 }
 
-// folder returns what the list has of an epoch.
+// folder returns the folder of the given epoch, or the zero value if there is none.
 func (l listing) folder(epoch walstream.Epoch) listedFolder {
 	for _, f := range l.Epochs {
 		if f.Epoch == epoch {
@@ -65,9 +65,9 @@ func (l listing) folder(epoch walstream.Epoch) listedFolder {
 	return listedFolder{}
 }
 
-// A primary is cut off from the other nodes, and not from the archive. What it has
-// sent arrives when the next one archives already, and somebody writes into its
-// folder even later: none of that is in a restore.
+// TestDeposedPrimaryAndArchive partitions the primary from the other nodes but not from the archive. One of
+// its uploads arrives after the new primary has started archiving, and the test then plants more objects in
+// its folder. A restore must use none of them.
 func TestDeposedPrimaryAndArchive(t *testing.T) {
 	t.Parallel()
 	a, through := newOnHub(t, time.Duration(pick(3, 9))*time.Minute, testcluster.Options{Args: calm})
@@ -75,7 +75,7 @@ func TestDeposedPrimaryAndArchive(t *testing.T) {
 	for range pick(1, 5) {
 		a.deposeOnce(through)
 	}
-	// A check reads what nobody restores from as well, and says so of it.
+	// "archive check" also examines objects that no restore reads, and marks their problems as Unread.
 	out, _ := a.Nodes[0].Exec(a.ctx, "archive", "check", a.direct(), "--json")
 	var checked []struct {
 		Problems []struct {
@@ -91,8 +91,8 @@ func TestDeposedPrimaryAndArchive(t *testing.T) {
 	}
 }
 
-// A primary whose followers are dead is one for some seconds more, and comes to the
-// archive. What is committed in that time is not archived: no majority has it.
+// TestArchiveWaitsForMajority kills all followers. The primary keeps its lease for a few seconds and can
+// still reach the archive, but it must not archive the commits of that period, because no quorum has them.
 func TestArchiveWaitsForMajority(t *testing.T) {
 	t.Parallel()
 	a := newOnS3(t, 2*time.Minute, testcluster.Options{Args: calm})
@@ -136,8 +136,8 @@ func TestArchiveWaitsForMajority(t *testing.T) {
 	t.Logf("%+v", a.verify())
 }
 
-// newOnHub makes a cluster whose nodes come to the archive by a proxy each, at the
-// host that all are joined at.
+// newOnHub creates a cluster in network namespaces. Each node reaches the S3 server through its own proxy
+// on the hub, and newOnHub returns those proxies too.
 func newOnHub(t *testing.T, limit time.Duration, o testcluster.Options) (*onS3, map[*testcluster.Node]*s3server.Proxy) {
 	t.Helper()
 	o.Namespace = true
@@ -165,17 +165,17 @@ func newOnHub(t *testing.T, limit time.Duration, o testcluster.Options) (*onS3, 
 	return a, through
 }
 
-// deposeOnce cuts the primary off, once.
+// deposeOnce runs one round of TestDeposedPrimaryAndArchive.
 func (a *onS3) deposeOnce(through map[*testcluster.Node]*s3server.Proxy) {
 	a.t.Helper()
 	banks := a.everywhere(50)
 	old := a.ready(banks)
 	epoch := walstream.Epoch(a.status(old).Epoch)
 
-	a.covered(old) // its folder has begun
+	a.covered(old) // ensures that the epoch's folder exists
 
-	// Its next segment is under way when the cut comes, and arrives when its heir
-	// archives already.
+	// Hold the primary's next segment in the proxy, so that it is in flight during the partition and arrives
+	// only after the new primary has started archiving.
 	arrive := make(chan struct{})
 	through[old].Set(s3server.Faults{Until: arrive})
 	through[old].Reset()
@@ -213,8 +213,8 @@ func (a *onS3) deposeOnce(through map[*testcluster.Node]*s3server.Proxy) {
 	a.t.Logf("%+v", a.verify())
 }
 
-// moreElsewhere waits until so much more is committed on other nodes than one: on a
-// busy machine not all of it on the next primary.
+// waitCommitsElsewhere waits for n more commits in total on the nodes other than except. On a busy machine
+// the primary may change again, so they need not all be on one node.
 func (a *onS3) moreElsewhere(banks map[*testcluster.Node]*app.Child, but *testcluster.Node, n int64) {
 	a.t.Helper()
 	count := func() (all int64) {
@@ -229,7 +229,7 @@ func (a *onS3) moreElsewhere(banks map[*testcluster.Node]*app.Child, but *testcl
 	a.eventually("commits on other nodes", func() bool { return count() >= from+n }, from)
 }
 
-// eventually waits until something holds, and else says what there was last.
+// eventually polls ok until it returns true. On timeout it fails the test and prints what and last.
 func (w *world) eventually(what string, ok func() bool, last any) {
 	w.t.Helper()
 	for !ok() {
@@ -241,21 +241,21 @@ func (w *world) eventually(what string, ok func() bool, last any) {
 	}
 }
 
-// listed lists the archive until something holds for the list.
+// waitListing lists the archive into l repeatedly until ok returns true.
 func (a *onS3) listed(what string, l *listing, ok func() bool) {
 	a.t.Helper()
 	for *l = a.list(); !ok(); *l = a.list() {
 		select {
 		case <-a.ctx.Done():
 			a.t.Fatalf("wait for %s: the archive has %+v", what, *l)
-		case <-time.After(300 * time.Millisecond): // each is a process
+		case <-time.After(300 * time.Millisecond): // poll slowly: each listing starts a process
 		}
 	}
 }
 
-// plant writes a segment and a snapshot into the folder of an epoch that is over,
-// after the branch: each is whole, and would be the best choice of a restore if it
-// counted.
+// plantObjects writes a segment and a snapshot into the folder of a finished epoch, extending past its
+// branch point. They are copies of intact objects, with TXID ranges that a restore would prefer if it did
+// not ignore them.
 func (a *onS3) plant(epoch walstream.Epoch) {
 	a.t.Helper()
 	l := a.list()
@@ -276,7 +276,7 @@ func (a *onS3) plant(epoch walstream.Epoch) {
 	}
 }
 
-// newestOf returns the last key that begins with a prefix.
+// lastKey returns the last key in st that starts with prefix.
 func (a *onS3) newestOf(st store.Store, prefix string) (key string) {
 	a.t.Helper()
 	for o, err := range st.List(a.ctx, prefix, "", false) {

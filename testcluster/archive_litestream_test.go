@@ -16,9 +16,9 @@ import (
 	"github.com/lsnode/lsnode/testcluster/s3server"
 )
 
-// What a node archives on S3 the stock program restores, from the folder of any
-// epoch that has a snapshot, to the same bytes as lsnode, and those that the node's
-// own file has.
+// TestLitestreamRestoresNode checks that unmodified Litestream can restore from an epoch's S3 folder that
+// contains a snapshot. The result must be byte for byte the same as lsnode's restore and the node's own
+// file.
 func TestLitestreamRestoresNode(t *testing.T) {
 	t.Parallel()
 	if !long() {
@@ -33,7 +33,7 @@ func TestLitestreamRestoresNode(t *testing.T) {
 	litestream := strings.TrimSpace(string(out))
 	a := newOnS3(t, 5*time.Minute, testcluster.Options{Size: 1, Args: []string{"--archive-compaction", "2s,10s"}})
 	n := a.begin()
-	for range 2 { // terms, so epochs
+	for range 2 { // each restart begins a new epoch
 		mixed := a.writer(n, "mixed", "--rate", "50", "--blob", fmt.Sprint(1<<20))
 		a.more(mixed, 100)
 		_, err := n.Run(a.ctx, "snapshot", testcluster.DatabaseName)
@@ -66,8 +66,8 @@ func TestLitestreamRestoresNode(t *testing.T) {
 	}
 }
 
-// checkpointed returns the bytes of the database of a node that has ended, with all
-// commits in the file, as one that no lsnode holds closed.
+// checkpointed returns the bytes of a stopped node's database, with the WAL checkpointed into it and the
+// fence mark removed. It works on a copy of the files.
 func checkpointed(w *world, n *testcluster.Node) []byte {
 	w.t.Helper()
 	path := filepath.Join(w.t.TempDir(), "own.db")

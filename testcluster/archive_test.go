@@ -11,9 +11,9 @@ import (
 	"github.com/lsnode/lsnode/testcluster/s3server"
 )
 
-// The primary is killed under load again and again. After each failover the archive
-// alone restores to exactly what the new primary has; what a failover has lost is
-// in no restore, and in quarantine.
+// TestArchiveOverFailovers repeatedly kills the primary under load. After each failover, a restore from the
+// archive must match the new primary exactly. Commits lost in the failover must be in quarantine and not in
+// the restore.
 func TestArchiveOverFailovers(t *testing.T) {
 	t.Parallel()
 	a := newOnS3(t, time.Duration(pick(4, 12))*time.Minute, testcluster.Options{Args: calm})
@@ -21,7 +21,7 @@ func TestArchiveOverFailovers(t *testing.T) {
 	for i := range pick(2, 10) {
 		banks := a.everywhere(100)
 		old := a.ready(banks)
-		a.pause(500 * time.Millisecond) // anywhere between two segments, and in one
+		a.pause(500 * time.Millisecond) // kill at a random point in the archive interval
 		since := app.Clock()
 		if hostDies := i%2 == 1; hostDies {
 			old.Crash()
@@ -44,9 +44,9 @@ func TestArchiveOverFailovers(t *testing.T) {
 	}
 }
 
-// A restore to any transaction and to any time is what the application had
-// committed by then, at the boundary that it prints: the newest one before, with
-// merged segments, a snapshot and a switchover between.
+// TestRestoreToAnyPoint checks point-in-time recovery by TXID and by timestamp, across compacted segments,
+// a snapshot and a switchover. Each restore must report a transaction at or before the target, and contain
+// exactly the application's state at that transaction.
 func TestRestoreToAnyPoint(t *testing.T) {
 	t.Parallel()
 	a := newOnS3(t, time.Duration(pick(4, 9))*time.Minute, testcluster.Options{Args: append([]string{"--archive-interval", "200ms", "--archive-compaction", "500ms,2s"}, calm...)})
@@ -54,11 +54,11 @@ func TestRestoreToAnyPoint(t *testing.T) {
 	primary := a.primary()
 	s := newSteps(a.world, primary)
 	length := pick(200, 2500)
-	a.covered(primary) // so that there is something to begin with
+	a.covered(primary) // archive a starting point
 	a.steps(s, primary, length)
 	_, err := primary.Run(a.ctx, "snapshot", testcluster.DatabaseName)
 	a.must(err)
-	sure := []int{s.count()} // commits that can be restored whatever is merged
+	sure := []int{s.count()} // commits that stay restorable after compaction
 	a.steps(s, primary, length/2)
 	_, err = primary.Run(a.ctx, "switchover")
 	a.must(err)
@@ -82,7 +82,7 @@ func TestRestoreToAnyPoint(t *testing.T) {
 	t.Logf("%d commits; a boundary was up to %d commits before the point", all, worst)
 }
 
-// steps makes so many commits on a primary.
+// runSteps has s make at least the given number of commits on primary.
 func (a *onS3) steps(s *steps, primary *testcluster.Node, commits int) {
 	a.t.Helper()
 	end := s.count() + commits
@@ -91,8 +91,8 @@ func (a *onS3) steps(s *steps, primary *testcluster.Node, commits int) {
 	})
 }
 
-// restoreToPoint restores to a point behind which no commit may be, compares the
-// result, and returns of which commit it is: none before one that is sure to be there.
+// restoreToPoint restores with args, verifies the rows, and returns the number of the restored commit. That
+// commit must not be later than most, or earlier than any commit in sure that precedes most.
 func (a *onS3) restoreToPoint(s *steps, sure []int, most int, args ...string) int {
 	a.t.Helper()
 	r, err := a.restore(a.direct(), args...)
@@ -109,14 +109,14 @@ func (a *onS3) restoreToPoint(s *steps, sure []int, most int, args ...string) in
 	return got
 }
 
-// The archive deletes what it need not keep while databases are restored from it. A
-// restore that takes no longer than the grace is whole; one that takes longer is,
-// or names what it misses.
+// TestRetentionWhileRestoring runs restores while retention deletes old objects. A restore of the latest
+// state that finishes within the grace period must succeed. Any other restore must either succeed or report
+// what is missing.
 func TestRetentionWhileRestoring(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		grace, delay time.Duration
-		points       bool // not only the latest state, and answers after up to so long
+		points       bool // restore to random past commits, with a random delay of up to delay
 	}{
 		{2 * time.Second, 50 * time.Millisecond, false},
 		{200 * time.Millisecond, 400 * time.Millisecond, true},
@@ -127,7 +127,7 @@ func TestRetentionWhileRestoring(t *testing.T) {
 				"--archive-retention", "2s", "--archive-detail", "200ms,500ms", "--archive-grace", tt.grace.String(),
 			}, calm...)})
 			n := a.begin()
-			a.covered(n) // there is something to restore
+			a.covered(n) // ensures that there is something to restore
 			s := newSteps(a.world, n)
 			slow := a.front(a.world)
 			slow.Set(s3server.Faults{Delay: tt.delay})
@@ -162,7 +162,8 @@ func TestRetentionWhileRestoring(t *testing.T) {
 				}
 			})
 			t.Logf("%d restores are right, %d named what they miss; %v objects were deleted meanwhile", right, named, deleted())
-			for before := -1.0; before != deleted(); { // until then a restore has to be as quick as the grace
+			// Wait for deletions to stop, so that the last restore need not beat the grace period.
+			for before := -1.0; before != deleted(); {
 				before = deleted()
 				time.Sleep(tt.grace + time.Second)
 			}
@@ -171,8 +172,8 @@ func TestRetentionWhileRestoring(t *testing.T) {
 	}
 }
 
-// namesObject tells whether the error of a restore names what is missing, or where the
-// archive ends.
+// namesObject reports whether a restore error names a missing object or says that the target is outside the
+// archived range.
 func namesObject(err error) bool {
 	return strings.Contains(err.Error(), "missing in the archive: "+testcluster.DatabaseName+"/") ||
 		strings.Contains(err.Error(), "the archive does not go back so far") || strings.Contains(err.Error(), "the archive does not go so far")

@@ -15,9 +15,9 @@ import (
 	"github.com/lsnode/lsnode/testcluster/s3server"
 )
 
-// Whatever the S3 server answers, and however late: commits go on and reach the
-// followers, the status says what is wrong, and once it is well again the archive
-// catches up.
+// TestArchiveServerInTrouble injects errors and delays into S3 requests. Commits must continue and reach
+// the followers, the status must report the problem, and the archive must catch up once the server
+// recovers.
 func TestArchiveServerInTrouble(t *testing.T) {
 	t.Parallel()
 	a := newOnS3(t, time.Duration(pick(5, 9))*time.Minute, testcluster.Options{Args: calm})
@@ -27,7 +27,7 @@ func TestArchiveServerInTrouble(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		faults s3server.Faults
-		says   string // in the status; empty: the archive goes on all the same
+		says   string // error expected in the status; empty if archiving should not fail
 		long   bool
 	}{
 		{"slow", s3server.Faults{Delay: 2 * time.Second}, "", true},
@@ -56,13 +56,13 @@ func TestArchiveServerInTrouble(t *testing.T) {
 				a.archiveState(primary, "failing", tt.says)
 			case tt.faults.Hang:
 				a.archiveState(primary, "lagging", "")
-			default: // it goes on, while it is ill
+			default: // archiving continues despite the faults
 				_, err := primary.WaitFor(a.ctx, "more in the archive than "+archived, func(s testcluster.Status) bool {
 					return s.Archived(testcluster.DatabaseName).TXID > archived
 				})
 				a.must(err)
 			}
-			// None of them can have waited for the archive, which has none.
+			// The commits must all be in the backlog, which shows that none of them waited for the archive.
 			if s := a.status(primary).Archived(testcluster.DatabaseName); tt.says != "" && (s.Backlog < commits || s.BacklogBytes == 0 || s.BacklogSeconds == 0) {
 				t.Errorf("the backlog does not show: %+v", s)
 			}
@@ -74,17 +74,17 @@ func TestArchiveServerInTrouble(t *testing.T) {
 	}
 }
 
-// in is the same in a subtest.
+// forSubtest returns a copy of a that reports failures to t.
 func (a *onS3) in(t *testing.T) *onS3 {
 	sub, archived, world := *a, *a.archived, *a.world
 	world.t = t
 	archived.world, sub.archived = &world, &archived
-	// What subtests record and number goes on from each other.
+	// Pass the records and the worker counter on to later subtests.
 	t.Cleanup(func() { a.records, a.workers = world.records, world.workers })
 	return &sub
 }
 
-// streams waits until the followers show all that is committed on the primary now.
+// waitReplicated waits until all followers have every commit made on primary before the call.
 func (w *world) streams(primary *testcluster.Node) {
 	w.t.Helper()
 	synced := w.mustSync(primary, 10*time.Second, 200)
@@ -99,7 +99,7 @@ func (w *world) streams(primary *testcluster.Node) {
 	}
 }
 
-// archiveState waits until a node says this of its archive.
+// waitArchiveState waits until n reports the given archive state with an error that contains wantErr.
 func (a *onS3) archiveState(n *testcluster.Node, state, says string) {
 	a.t.Helper()
 	_, err := n.WaitFor(a.ctx, "an archive that is "+state+" "+says, func(s testcluster.Status) bool {
@@ -108,8 +108,8 @@ func (a *onS3) archiveState(n *testcluster.Node, state, says string) {
 	a.must(err)
 }
 
-// The S3 server is gone, the primary is killed while it is, and the next one
-// archives what neither could, once the server is back.
+// TestFailoverWithoutArchiveServer kills the primary while the S3 server is down. Once the server is back,
+// the new primary must archive the backlog of both primaries.
 func TestFailoverWithoutArchiveServer(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 4*time.Minute, testcluster.Options{Args: calm})
@@ -133,9 +133,9 @@ func TestFailoverWithoutArchiveServer(t *testing.T) {
 	t.Logf("%+v", a.verify())
 }
 
-// The S3 server is away for longer than the log lasts, which keeps to its bound. The
-// archive goes on from a snapshot: what was before can be restored as well, and a
-// restore to what is between gives what was before.
+// TestArchiveServerAwayLongerThanTheLog keeps the S3 server down until the size limit forces the log to
+// drop unarchived commits. Archiving must resume from a new snapshot, and a restore to a commit in the gap
+// must return the last state before the gap.
 func TestArchiveServerAwayLongerThanTheLog(t *testing.T) {
 	t.Parallel()
 	const bound = 4 << 20
@@ -161,15 +161,15 @@ func TestArchiveServerAwayLongerThanTheLog(t *testing.T) {
 	after := a.archiveHolds(n)
 	first, err := strconv.ParseUint(before.TXID, 16, 64)
 	a.must(err)
-	again, err := a.restore(a.direct(), "--or-before", "--txid", fmt.Sprint(first+1)) // the first that was lost
+	again, err := a.restore(a.direct(), "--or-before", "--txid", fmt.Sprint(first+1)) // the first commit in the gap
 	if err != nil || again.TXID != before.TXID || again.Checksum != before.Checksum {
 		t.Errorf("restored to %d: %+v, %v; what was archived before is %+v, then %+v", first+1, again, err, before, after)
 	}
 }
 
-// A server that takes conditional writes and ignores the conditions is found out when
-// a node starts, and gets nothing: be it for a new archive, or in the place of a
-// server on which there is one.
+// TestArchiveServerIgnoresConditions uses a server that accepts conditional writes but ignores the
+// conditions. The node must detect that at startup and archive nothing, whether the archive is new or
+// already exists.
 func TestArchiveServerIgnoresConditions(t *testing.T) {
 	t.Parallel()
 	a := newOnS3(t, 90*time.Second, testcluster.Options{Size: 1, Args: calm})
@@ -207,8 +207,9 @@ func TestArchiveServerIgnoresConditions(t *testing.T) {
 	a.archiveHolds(a.primary())
 }
 
-// Of two clusters that are pointed at one archive, one after the other or at once,
-// one gets it. The other says what it could do, and has written nothing.
+// TestTwoClustersOneArchive points two clusters at one archive, first concurrently and then one after the
+// other. Exactly one must get it. The other must exit and list the operator's options, and must write
+// nothing to an archive that already has an owner.
 func TestTwoClustersOneArchive(t *testing.T) {
 	t.Parallel()
 	a := newOnS3(t, 90*time.Second, testcluster.Options{Args: calm})
@@ -218,7 +219,7 @@ func TestTwoClustersOneArchive(t *testing.T) {
 	at := slices.Index(second.Args, a.url)
 	second.Args[at] = s3server.URL(own.Endpoint(), prefix)
 
-	// At once, at an archive that is nobody's yet.
+	// Start both concurrently, while the archive has no owner.
 	a.must(a.StartNode(first))
 	a.must(a.StartNode(second))
 	a.must(app.Prepare(second.DB(testcluster.DatabaseName), 200))
@@ -236,10 +237,10 @@ func TestTwoClustersOneArchive(t *testing.T) {
 	t.Logf("%s was first", winner)
 	a.saysWhoseItIs(loser, winner)
 
-	// One after the other, beside a cluster that uses it.
+	// Start the loser again while the winner is using the archive.
 	bank := a.writer(winner, "bank", "--rate", "100")
 	a.more(bank, 100)
-	a.lose(loser) // so that nothing of its own is in the way
+	a.lose(loser) // start it without local state
 	a.must(os.Remove(loser.LogFile))
 	through := map[*testcluster.Node]*s3server.Proxy{first: a.proxy, second: own}[loser]
 	through.Reset()
@@ -260,8 +261,8 @@ func TestTwoClustersOneArchive(t *testing.T) {
 	a.archiveHolds(winner)
 }
 
-// saysWhoseItIs fails the test unless a node that has ended says whose the archive
-// is, and what can be done.
+// checkNamesOwner checks that the log of n, which has exited, names the cluster that owns the archive and
+// the flags that resolve the conflict.
 func (a *onS3) saysWhoseItIs(n, owner *testcluster.Node) {
 	a.t.Helper()
 	said := n.LogTail(4 << 10)

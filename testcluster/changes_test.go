@@ -16,8 +16,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Two programs that read which rows change, each from another node, see the same, and all of it, over the death of the primary and of the
-// nodes that they read from. Nothing that a failover takes back reaches them.
+// TestRowChanges runs two change stream consumers on different nodes while the primary and the nodes they
+// read from are killed. Both must receive the same, complete changes, and none that a failover discards.
 func TestRowChanges(t *testing.T) {
 	t.Parallel()
 	w := started(t, 3*time.Minute, testcluster.Options{Args: append([]string{"--changes", "*"}, calm...)})
@@ -44,7 +44,7 @@ func TestRowChanges(t *testing.T) {
 	heir := w.primary(old)
 	w.must(w.StartNode(old))
 	w.more(banks[heir], 100)
-	for _, n := range w.Nodes { // whoever reads there moves on
+	for _, n := range w.Nodes { // force consumers on these nodes to reconnect
 		if n != heir {
 			n.Kill()
 			w.must(w.StartNode(n))
@@ -78,14 +78,16 @@ func TestRowChanges(t *testing.T) {
 	}
 }
 
-// Whoever reads rows at a follower is told of a rollback row by row. After another page size all rows follow, which is said.
+// TestRowChangesOfRollback checks that a consumer on a follower receives a rollback as row changes. After
+// the page size changes, it must receive all rows again, along with the reason.
 func TestRowChangesOfRollback(t *testing.T) {
 	t.Parallel()
 	a := newArchived(t, 3*time.Minute, testcluster.Options{Size: 2, Args: append([]string{"--changes", "*"}, calm...)})
 	a.beginAll()
 	primary := a.primary()
 	reader := mirror.New(testcluster.DatabaseName)
-	// caughtUp has the reader go on until it has all that the primary has now, and compares.
+	// caughtUp runs the reader up to the primary's current position, compares their rows, and checks how often
+	// the reader has had to read all rows.
 	caughtUp := func(begins int) {
 		t.Helper()
 		status, err := a.primary().Status(a.ctx)
@@ -123,7 +125,7 @@ func TestRowChangesOfRollback(t *testing.T) {
 	}
 }
 
-// The names of touched tables reach whoever listens on a follower.
+// TestTouchedTables checks that commit events on every node, including followers, name the modified tables.
 func TestTouchedTables(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Minute, testcluster.Options{Args: calm})

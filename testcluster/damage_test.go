@@ -15,8 +15,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// damages are what happens to a file under a running node. Each is done by
-// another process.
+// damages lists ways to corrupt a database file under a running node. do returns the command line of a
+// process that does the damage.
 var damages = []struct {
 	name string
 	do   func(path string) []string
@@ -35,8 +35,8 @@ var damages = []struct {
 	}},
 }
 
-// copied brings all of a node's WAL into its database file, so that what is in
-// the file counts.
+// checkpoint copies all of n's WAL into its database file, so that WAL frames cannot mask damage to the
+// file.
 func (w *world) copied(n *testcluster.Node) {
 	w.t.Helper()
 	db := n.DB(testcluster.DatabaseName)
@@ -54,8 +54,8 @@ func (w *world) copied(n *testcluster.Node) {
 	}
 }
 
-// verifies runs "lsnode verify" on the primary, and again if that gives way meanwhile: then it says of a copy that
-// it is unknown whether it is whole, or nothing.
+// runVerify runs "lsnode verify" on the primary. It retries if the output suggests that the primary changed
+// during the command, which leaves the result missing or unknown.
 func (w *world) verifies(args ...string) (string, error) {
 	w.t.Helper()
 	for {
@@ -70,15 +70,16 @@ func (w *world) verifies(args ...string) (string, error) {
 	}
 }
 
-// looker reads on one node what no damage touches: the accounts, on page 2.
+// accountReader continuously reads the account table on one node. The table is on page 2, which none of the
+// damages touch.
 type looker struct {
 	w    *world
-	read chan struct{} // one for each read that somebody waits for
+	read chan struct{} // unbuffered; signals a completed read to waitReads
 	end  func()
 }
 
-// looks has somebody read on a node all the time, with connections old and new.
-// An error, or another sum than there is, fails the test.
+// startAccountReader reads on n continuously, reconnecting periodically. A read error or a wrong sum of
+// balances fails the test.
 func (w *world) looks(n *testcluster.Node) *looker {
 	w.t.Helper()
 	ctx, stop := context.WithCancel(w.ctx)
@@ -97,7 +98,7 @@ func (w *world) looks(n *testcluster.Node) *looker {
 	return l
 }
 
-// some reads a few times with one connection.
+// readBatch opens a connection and checks the sum of balances 100 times.
 func (l *looker) some(ctx context.Context, n *testcluster.Node) (err error) {
 	c, err := app.Open(n.DB(testcluster.DatabaseName), app.Settings{})
 	if err != nil {
@@ -124,7 +125,7 @@ func (l *looker) some(ctx context.Context, n *testcluster.Node) (err error) {
 	return nil
 }
 
-// on waits until a few more reads have had their answer.
+// waitReads waits for five more reads to complete.
 func (l *looker) on() {
 	l.w.t.Helper()
 	for range 5 {
@@ -136,8 +137,8 @@ func (l *looker) on() {
 	}
 }
 
-// Damage of a file, the primary's or a follower's, is found by rereading it and
-// repaired from another node, while readers read.
+// TestDamageIsRepaired checks that damage to the primary's or a follower's file is detected and repaired
+// from another node, without disturbing readers.
 func TestDamageIsRepaired(t *testing.T) {
 	t.Parallel()
 	w := started(t, 3*time.Minute, testcluster.Options{Args: append([]string{"--audit-interval", "0"}, calm...)})
@@ -153,10 +154,10 @@ func TestDamageIsRepaired(t *testing.T) {
 		reader := w.looks(n)
 		for i, damage := range damages {
 			if n == w.primary() && i == 3 {
-				continue // a primary's file has no mark
+				continue // the primary's file has no fence mark
 			}
 			w.copied(n)
-			// A node sees by itself within seconds that somebody has written to its file, and may be first.
+			// The node detects outside writes to its file within seconds, and may do so before verify does.
 			seen := func() (count int) {
 				log := n.LogTail(1 << 30)
 				for _, said := range []string{"damage is repaired", "it was written over", "changed by something that is not SQLite", "written to outside SQLite"} {
@@ -205,7 +206,8 @@ func (w *world) follower() *testcluster.Node {
 	return w.Nodes[1]
 }
 
-// reseeds sees that a reseeded copy has no page any more that is not the primary's.
+// checkReseed damages a follower's file and checks that "lsnode reseed" repairs it. It also checks that
+// reseeding the primary is refused.
 func (w *world) reseeds(follower *testcluster.Node) {
 	w.t.Helper()
 	w.copied(follower)
@@ -221,7 +223,7 @@ func (w *world) reseeds(follower *testcluster.Node) {
 	}
 }
 
-// The audit finds the same without being asked.
+// TestAuditRepairs checks that the periodic audit finds and repairs damage automatically.
 func TestAuditRepairs(t *testing.T) {
 	t.Parallel()
 	w := started(t, 2*time.Minute, testcluster.Options{Args: append([]string{"--audit-interval", "1s"}, calm...)})

@@ -12,9 +12,9 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// A directory is watched: databases that appear later are adopted and copied,
-// files that can't be replicated are refused with a reason, and none of that
-// disturbs the others.
+// TestDatabasesThatAppearLater checks that new databases in a watched directory are adopted and replicated,
+// that files that cannot be replicated are refused with a reason, and that neither affects the other
+// databases.
 func TestDatabasesThatAppearLater(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "dbs")
@@ -81,8 +81,8 @@ func noise(w *world, n int) []byte {
 	return b
 }
 
-// holdExclusive makes a database and keeps it open in EXCLUSIVE locking mode in
-// another process until the test ends.
+// holdExclusive creates a database and keeps it open in EXCLUSIVE locking mode in another process until the
+// test ends.
 func holdExclusive(w *world, path string) {
 	w.t.Helper()
 	made := path + ".making"

@@ -20,17 +20,17 @@ import (
 	"github.com/lsnode/lsnode/testcluster/oracle"
 )
 
-// archived is a cluster with an archive in a directory, whose token is kept
-// elsewhere than on the nodes.
+// archived is a cluster with an archive. A copy of its token is stored outside the nodes, so that it
+// survives their loss.
 type archived struct {
 	*world
 	url, dir string
-	token    string   // file
-	base     []string // what is sure of the records before the last disaster
-	before   int      // how many these are
+	token    string   // path of the saved token
+	base     []string // records of the commits known to be archived before the last disaster
+	before   int      // len(records) at the last disaster
 }
 
-// newArchived makes a cluster with an archive.
+// newArchived creates a cluster that archives to a local directory.
 func newArchived(t *testing.T, limit time.Duration, o testcluster.Options) *archived {
 	t.Helper()
 	w := newWorld(t, limit, o)
@@ -39,13 +39,12 @@ func newArchived(t *testing.T, limit time.Duration, o testcluster.Options) *arch
 	return w.archiveTo("file://"+dir, dir)
 }
 
-// archivingTo are the flags of a node that archives to a URL, so soon that no test waits
-// long for it.
+// archivingTo returns the flags for archiving to url, with a short interval so that tests do not wait long.
 func archivingTo(url string) []string {
 	return []string{"--archive-interval", "250ms", "--archive", url}
 }
 
-// archiveTo has all nodes archive to a URL, whose objects are files of a directory.
+// archiveTo configures all nodes to archive to url. dir is the directory that holds the archive's objects.
 func (w *world) archiveTo(url, dir string) *archived {
 	for _, n := range w.Nodes {
 		n.Args = slices.Concat(archivingTo(url), n.Args)
@@ -53,7 +52,7 @@ func (w *world) archiveTo(url, dir string) *archived {
 	return &archived{world: w, url: url, dir: dir, token: filepath.Join(w.Dir, "token")}
 }
 
-// begin starts the first node and keeps the token.
+// startFirst starts the first node, waits until it is primary, and saves the token.
 func (a *archived) begin() *testcluster.Node {
 	a.t.Helper()
 	first := a.Nodes[0]
@@ -64,7 +63,7 @@ func (a *archived) begin() *testcluster.Node {
 	return first
 }
 
-// keepToken keeps a node's token where nothing is lost.
+// saveToken copies n's token to a.token, outside the data directory.
 func (a *archived) keepToken(n *testcluster.Node) {
 	a.t.Helper()
 	text, err := os.ReadFile(filepath.Join(n.DataDir, "cluster.token"))
@@ -72,7 +71,7 @@ func (a *archived) keepToken(n *testcluster.Node) {
 	a.must(os.WriteFile(a.token, text, 0o600))
 }
 
-// beginAll starts all nodes.
+// startAll starts all nodes and waits for the cluster to settle.
 func (a *archived) beginAll() {
 	a.t.Helper()
 	a.begin()
@@ -82,7 +81,7 @@ func (a *archived) beginAll() {
 	a.must(a.WaitSettled(a.ctx))
 }
 
-// lose ends a node at once, and all that it has on disk is gone.
+// destroy kills the nodes and their guards, and deletes their data directories and databases.
 func (a *archived) lose(nodes ...*testcluster.Node) {
 	a.t.Helper()
 	for _, n := range nodes {
@@ -95,8 +94,8 @@ func (a *archived) lose(nodes ...*testcluster.Node) {
 	}
 }
 
-// again starts all nodes with nothing but the archive and the token, the given one
-// first.
+// startFromArchive bootstraps first from the archive and the saved token, and then has the other nodes join
+// it.
 func (a *archived) again(first *testcluster.Node) {
 	a.t.Helper()
 	first.Peers, first.TokenFile = nil, a.token
@@ -112,8 +111,8 @@ func (a *archived) again(first *testcluster.Node) {
 	a.must(a.WaitSettled(a.ctx))
 }
 
-// covered waits until the archive has everything that was committed before the
-// call, and returns the commit up to which it then can be restored.
+// waitArchived waits until the archive has every commit made before the call, and returns the last archived
+// TXID.
 func (a *archived) covered(n *testcluster.Node) string {
 	a.t.Helper()
 	synced := a.mustSync(n, 10*time.Second, http.StatusOK)
@@ -124,8 +123,8 @@ func (a *archived) covered(n *testcluster.Node) string {
 	return s.Archived(testcluster.DatabaseName).TXID
 }
 
-// sure returns copies of the records of all writers, of whose commits the archive
-// has every one.
+// archivedRecords copies the writers' records as they are now, waits until the archive has all of those
+// commits, and returns the paths of the copies.
 func (a *archived) sure(n *testcluster.Node) (copies []string) {
 	a.t.Helper()
 	copies = slices.Clone(a.base)
@@ -140,8 +139,8 @@ func (a *archived) sure(n *testcluster.Node) (copies []string) {
 	return copies
 }
 
-// holds fails the test unless a database has every commit of the sure records, and
-// none that is in no record.
+// checkCommits checks that the database at path contains every commit in the records sure, and no commit
+// that no writer recorded.
 func (a *archived) holds(path string, sure []string) {
 	a.t.Helper()
 	for _, check := range []struct {
@@ -162,7 +161,7 @@ func (a *archived) holds(path string, sure []string) {
 	}
 }
 
-// digest reads a node's database.
+// digest returns the digest of n's database, and fails the test if integrity_check fails.
 func (a *archived) digest(n *testcluster.Node) app.Digest {
 	a.t.Helper()
 	d, err := a.Apps.Digest(a.ctx, n.DB(testcluster.DatabaseName))
@@ -173,7 +172,7 @@ func (a *archived) digest(n *testcluster.Node) app.Digest {
 	return d
 }
 
-// objects hashes all that is in the archive.
+// hashObjects returns a hash of the names and contents of all objects in the archive.
 func (a *archived) objects() string {
 	a.t.Helper()
 	h := sha256.New()
@@ -188,7 +187,7 @@ func (a *archived) objects() string {
 	return fmt.Sprintf("%x", h.Sum(nil))
 }
 
-// metric returns a sample of a node's metrics, -1 if there is none.
+// metric returns the value of the named sample in n's metrics, or -1 if there is no such sample.
 func metric(ctx context.Context, n *testcluster.Node, sample string) (float64, error) {
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: n.Dial}}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.HTTP+"/metrics", nil)
@@ -214,7 +213,7 @@ func metric(ctx context.Context, n *testcluster.Node, sample string) (float64, e
 
 const servedPages = `lsnode_served_pages_total{database="` + testcluster.DatabaseName + `"}`
 
-// refusedStart starts a node that is to end by itself, and returns what it said.
+// refusedStart starts a node that is expected to exit with an error, and returns the end of its log.
 func (a *archived) refusedStart(n *testcluster.Node) string {
 	a.t.Helper()
 	a.must(a.StartNode(n))
@@ -224,9 +223,9 @@ func (a *archived) refusedStart(n *testcluster.Node) string {
 	return n.LogTail(4 << 10)
 }
 
-// Every node loses everything at once, in the middle of work, twice. Started again
-// with the archive and the token alone, on another host each time, the cluster is
-// the same, has all that was archived and goes on archiving.
+// TestDisaster destroys all nodes under load, twice. Each time it bootstraps a different node from only the
+// archive and the token. The cluster must keep its ID, contain all archived commits, and continue
+// archiving.
 func TestDisaster(t *testing.T) {
 	t.Parallel()
 	a := newArchived(t, 4*time.Minute, testcluster.Options{Args: calm})
@@ -267,8 +266,8 @@ func TestDisaster(t *testing.T) {
 	}
 }
 
-// An archive is not written to by who can't show that it is theirs, and can be
-// taken over when that is said; then its old cluster is shut out.
+// TestForeignArchive checks that a node without the right token does not write to an archive, that
+// --adopt-archive takes the archive over, and that the previous owner is then locked out.
 func TestForeignArchive(t *testing.T) {
 	t.Parallel()
 	a := newArchived(t, 2*time.Minute, testcluster.Options{Args: calm})
@@ -318,7 +317,7 @@ func TestForeignArchive(t *testing.T) {
 	a.must(err)
 	sure := a.sure(other)
 
-	// The old cluster goes on for its applications; the archive is not its any more.
+	// The old cluster still serves its applications, but can no longer archive.
 	a.must(a.StartNode(owner))
 	_, err = owner.WaitFor(a.ctx, "a primary", testcluster.IsPrimary)
 	a.must(err)
@@ -332,7 +331,7 @@ func TestForeignArchive(t *testing.T) {
 	a.must(err)
 	owner.Kill()
 
-	// Once adopted it is the new cluster's, without saying so again.
+	// The adoption is permanent: the new cluster does not need --adopt-archive again.
 	a.keepToken(other)
 	a.lose(other)
 	other.TokenFile, other.Args = a.token, args
@@ -342,9 +341,9 @@ func TestForeignArchive(t *testing.T) {
 	a.holds(other.DB(testcluster.DatabaseName), sure)
 }
 
-// A node is killed again and again while it restores, every other time as soon as it
-// fetches, else at random instants. At each of them there is no database under its name
-// or a closed, whole one, and in the end all is there.
+// TestRestoreIsCutOff repeatedly kills a node that is restoring from the archive, alternately as soon as
+// the download starts and at a random time. After each kill the database must be either absent or complete,
+// and the restore must eventually finish.
 func TestRestoreIsCutOff(t *testing.T) {
 	t.Parallel()
 	a := newArchived(t, 4*time.Minute, testcluster.Options{Size: 1, Args: calm})
@@ -384,7 +383,7 @@ func TestRestoreIsCutOff(t *testing.T) {
 			t.Fatalf("after a kill it has %v, want %v", got.Rows, want.Rows)
 		}
 		if i%2 == 1 || a.rng.IntN(2) == 0 {
-			a.lose(n) // else it goes on with what there is
+			a.lose(n) // otherwise the next start reuses the existing files
 		}
 	}
 	t.Logf("the database was there after %d kills, %d cut a restore off, and it takes %s", restored, cut, whole)
@@ -402,8 +401,8 @@ func TestRestoreIsCutOff(t *testing.T) {
 	}
 }
 
-// fetching tells whether a node has begun to fetch its database from the archive, and
-// has not made it yet.
+// fetching reports whether n has started downloading its database from the archive and has not yet finished
+// restoring it.
 func (a *archived) fetching(n *testcluster.Node) bool {
 	return there(filepath.Join(n.DataDir, "state", testcluster.DatabaseName, "archive"))
 }
@@ -413,8 +412,9 @@ func there(path string) bool {
 	return err == nil
 }
 
-// A node that joins takes the database from the archive and the rest from a log:
-// no node reads its database for it. Without its archive it takes it from a node.
+// TestJoinFromArchive checks that a joining node gets the database from the archive and the newer commits
+// from a log, without reading pages from the primary's database. If its archive is empty, it must get the
+// database from a node instead.
 func TestJoinFromArchive(t *testing.T) {
 	t.Parallel()
 	a := newArchived(t, 3*time.Minute, testcluster.Options{Nonvoters: true, Args: calm})
@@ -432,7 +432,7 @@ func TestJoinFromArchive(t *testing.T) {
 		a.must(err)
 		return v
 	}
-	for range 2 { // also while it is killed and goes on
+	for range 2 { // interrupt the download twice
 		a.must(a.StartNode(second))
 		a.eventually("what is fetched", func() bool { return a.fetching(second) || there(second.DB(testcluster.DatabaseName)) }, nil)
 		second.Kill()

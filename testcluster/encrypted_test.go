@@ -9,9 +9,9 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// TestEncryptedArchive: an archive that began unencrypted is encrypted from a restart on. Its host and
-// all that was there is lost; who has the key, and nobody else, restores all that was archived, and another node
-// begins from it.
+// TestEncryptedArchive enables encryption on an existing archive and then destroys the node. A restore must
+// fail without the key and return all archived commits with it, and another node must be able to bootstrap
+// from the archive.
 func TestEncryptedArchive(t *testing.T) {
 	t.Parallel()
 	a := newArchived(t, 2*time.Minute, testcluster.Options{Args: calm})

@@ -16,14 +16,15 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// follower collects the events of a node, over its restarts, as a program would
-// that goes on after the last one it has handled.
+// eventCollector collects a node's events across restarts, like a client that resumes after the last event
+// it handled.
 type follower struct {
 	t   *testing.T
 	all []events.Event
 }
 
-// until follows from after the last event until one is found.
+// until reads events, starting after the last one collected, and returns the first for which found returns
+// true.
 func (f *follower) until(ctx context.Context, n *testcluster.Node, what string, found func(events.Event) bool) events.Event {
 	f.t.Helper()
 	client := &api.Client{Address: n.HTTP}
@@ -49,11 +50,11 @@ func (f *follower) until(ctx context.Context, n *testcluster.Node, what string, 
 		if ctx.Err() != nil {
 			f.t.Fatalf("wait for %s: %v; there was:\n%s", what, err, f)
 		}
-		time.Sleep(20 * time.Millisecond) // the node is away
+		time.Sleep(20 * time.Millisecond) // the node is down; retry
 	}
 }
 
-// String lists all but commits.
+// String lists the collected events other than commits, one per line.
 func (f *follower) String() string {
 	var b strings.Builder
 	for _, e := range f.all {
@@ -65,7 +66,7 @@ func (f *follower) String() string {
 	return b.String()
 }
 
-// count counts the events that are as wanted.
+// count returns the number of collected events for which ok returns true.
 func (f *follower) count(ok func(events.Event) bool) (n int) {
 	for _, e := range f.all {
 		if ok(e) {
@@ -75,8 +76,8 @@ func (f *follower) count(ok func(events.Event) bool) (n int) {
 	return n
 }
 
-// What happens is told: commits, a switchover, the death of a primary and its
-// return, on one stream that goes on over a restart of its node.
+// TestEventStream checks that a node's event stream reports commits, a switchover, and the death and return
+// of a primary, and that it resumes without a gap after the node restarts.
 func TestEventStream(t *testing.T) {
 	t.Parallel()
 	w := started(t, 3*time.Minute, testcluster.Options{Args: calm})
@@ -95,7 +96,7 @@ func TestEventStream(t *testing.T) {
 	heir := w.primary(old)
 	told.until(w.ctx, old, "a new primary", func(e events.Event) bool { return e.Type == events.Primary && e.Primary == heir.Name })
 	follows := func(e events.Event) bool { return e.Type == events.Role && e.Role == "follower" }
-	if told.count(follows) == 0 { // either may come first
+	if told.count(follows) == 0 { // the role and primary events may come in either order
 		told.until(w.ctx, old, "to follow it", follows)
 	}
 	if n := told.count(func(e events.Event) bool { return e.Type == events.Fence && e.Change == events.ChangeClosed }); n != 1 {
@@ -110,7 +111,7 @@ func TestEventStream(t *testing.T) {
 	told.until(w.ctx, old, "the return", func(e events.Event) bool { return e.Member == heir.Name && e.Change == events.ChangeAlive })
 	w.ready(banks)
 
-	// The node itself is killed: what it has told of is known, and it goes on.
+	// Kill the node whose events are being read. Its event IDs must continue after the restart.
 	old.Kill()
 	w.must(w.StartNode(old))
 	told.until(w.ctx, old, "its start", func(e events.Event) bool { return e.Type == events.Started && e.ID > last })
@@ -127,13 +128,13 @@ func TestEventStream(t *testing.T) {
 	perSecond(t, told.all)
 }
 
-// perSecond fails if commits were told of more often than a few times a second.
+// checkCommitEventRate checks that a database's consecutive commit events are at least 200 ms apart.
 func perSecond(t *testing.T, all []events.Event) {
 	t.Helper()
 	last, pairs := map[string]time.Time{}, 0
 	for _, e := range all {
 		if e.Type == events.Started {
-			clear(last) // another life
+			clear(last) // a restart resets the rate limit
 		}
 		if e.Type != events.Commit {
 			continue
@@ -151,7 +152,8 @@ func perSecond(t *testing.T, all []events.Event) {
 	}
 }
 
-// A browser's way: plain HTTP, the ID in a header.
+// TestEventStreamResumes checks that a client can resume the stream with the Last-Event-ID header, as a
+// browser does.
 func TestEventStreamResumes(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Minute, testcluster.Options{Size: 1, Args: calm})

@@ -16,7 +16,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// notes is a file in which applications under test write what happens to them.
+// notes is a file to which applications and hooks under test append lines about what they do.
 type notes struct {
 	w    *world
 	path string
@@ -32,10 +32,10 @@ func (n notes) read() string {
 	return string(text)
 }
 
-// await waits until a line is there.
+// await waits until the file contains line as a complete line.
 func (n notes) await(line string) { n.w.t.Helper(); n.awaitPart("\n" + line + "\n") }
 
-// awaitPart waits until a part of some line is there.
+// awaitPart waits until the file contains the substring part.
 func (n notes) awaitPart(part string) {
 	n.w.t.Helper()
 	for !strings.Contains("\n"+n.read(), part) {
@@ -46,7 +46,7 @@ func (n notes) awaitPart(part string) {
 	}
 }
 
-// exitStatus returns with which status a node has ended.
+// exitStatus waits for n to exit and returns its exit status.
 func (w *world) exitStatus(n *testcluster.Node) int {
 	w.t.Helper()
 	err := n.WaitExit(w.ctx)
@@ -61,7 +61,8 @@ func (w *world) exitStatus(n *testcluster.Node) int {
 	return -1
 }
 
-// An application under lsnode gets its signals, and gives it its exit status.
+// TestExecStatusAndSignals checks that lsnode forwards signals to the --exec application and exits with the
+// application's status.
 func TestExecStatusAndSignals(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 2*time.Minute, testcluster.Options{Size: 1})
@@ -98,7 +99,7 @@ func TestExecStatusAndSignals(t *testing.T) {
 	}
 }
 
-// running tells whether a process is there and not a zombie.
+// running reports whether the process exists and is not a zombie.
 func running(pid int) bool {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
@@ -108,7 +109,7 @@ func running(pid int) bool {
 	return !strings.HasPrefix(rest, "Z")
 }
 
-// Nothing of the application outlives an lsnode that is killed.
+// TestExecDiesWithNode checks that the application and its children die when lsnode is killed.
 func TestExecDiesWithNode(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, time.Minute, testcluster.Options{Size: 1})
@@ -130,7 +131,8 @@ func TestExecDiesWithNode(t *testing.T) {
 	}
 }
 
-// With the role's life the application runs where it may write, and only there.
+// TestExecOnPrimary checks that with "--exec-on primary" the application follows the primary role: it
+// starts on promotion and stops on demotion.
 func TestExecOnPrimary(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 3*time.Minute, testcluster.Options{})
@@ -153,7 +155,7 @@ func TestExecOnPrimary(t *testing.T) {
 	}
 	w.must(w.WaitSettled(w.ctx))
 	w.must(os.Truncate(told.path, 0))
-	w.must(second.Stop()) // its application goes on, until it is found out
+	w.must(second.Stop()) // its application may keep running for now
 	third := w.primary(second)
 	told.await("wrote " + third.Name)
 	refuses(t, second)
@@ -167,7 +169,8 @@ func TestExecOnPrimary(t *testing.T) {
 	t.Logf("on %s, %s, %s, %s", old.Name, second.Name, third.Name, fourth.Name)
 }
 
-// An application that runs on every node is started anew where the primary is from then on.
+// TestExecRestart checks that with "--exec-restart promote" the application is restarted on the newly
+// promoted node only.
 func TestExecRestart(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, time.Minute, testcluster.Options{})
@@ -203,12 +206,13 @@ func TestExecRestart(t *testing.T) {
 	}
 }
 
-// Applications that make their databases themselves have those of the primary's, also where the
-// followers are there before it has made any: theirs aren't started until then.
+// TestExecMakesDatabases covers applications that create their own databases. Followers must not start
+// their application until the primary's has created a database, so that they use a replica instead of
+// creating a separate file.
 func TestExecMakesDatabases(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, time.Minute, testcluster.Options{Size: 3, Databases: []string{}})
-	told, begin := w.notes(), filepath.Join(w.Dir, "begin") // the first node's application waits for it
+	told, begin := w.notes(), filepath.Join(w.Dir, "begin") // the first node's application waits for this file
 	for i, n := range w.Nodes {
 		dir := filepath.Join(w.Dir, "made-by-"+n.Name)
 		w.must(os.Mkdir(dir, 0o755))
@@ -238,7 +242,8 @@ func TestExecMakesDatabases(t *testing.T) {
 	}
 }
 
-// slowApplication answers a write after a moment, and knows nothing of signals, as small applications do.
+// slowApplication is a web server that takes 0.7 seconds to answer a POST. Like many small applications, it
+// does not handle signals.
 const slowApplication = `
 import http.server, sys, time
 class Page(http.server.BaseHTTPRequestHandler):
@@ -252,7 +257,8 @@ class Page(http.server.BaseHTTPRequestHandler):
 http.server.ThreadingHTTPServer(("127.0.0.1", int(sys.argv[1].split(":")[1])), Page).serve_forever()
 `
 
-// A primary that stops ends its application only when that has answered the writes that it has got.
+// TestExecAnswersBeforeStop checks that a primary that is shutting down lets its application finish
+// in-flight write requests before stopping it.
 func TestExecAnswersBeforeStop(t *testing.T) {
 	t.Parallel()
 	w := plannedWebs(t, 2*time.Minute)
@@ -264,7 +270,7 @@ func TestExecAnswersBeforeStop(t *testing.T) {
 	w.must(w.Start(w.ctx))
 	old := w.primary()
 	answer := make(chan error, 1)
-	go func() { // waited for below
+	go func() {
 		_, err := w.ask(&http.Client{Timeout: 30 * time.Second}, http.MethodPost, w.fronts[old], 1)
 		answer <- err
 	}()

@@ -16,17 +16,18 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// shell is SQLite's own, which reads statements from a pipe.
+// shell is a sqlite3 command-line shell that reads statements from a pipe.
 type shell struct {
 	w    *world
 	name string
 	cmd  *exec.Cmd
 	in   *os.File
 	out  *bufio.Reader
-	said *os.File // on stderr
+	said *os.File // receives the shell's stderr
 }
 
-// shell starts one with lsnode.so, under a program that watches it or with more environment.
+// shell starts a sqlite3 shell on path and loads the extension so. env holds extra environment variables,
+// and under is an optional wrapper command such as valgrind.
 func (w *world) shell(name, path, so string, env []string, under ...string) *shell {
 	w.t.Helper()
 	argv := append(under, installed(w.t, "sqlite3"), "-batch", path)
@@ -48,7 +49,7 @@ func (w *world) shell(name, path, so string, env []string, under ...string) *she
 	return s
 }
 
-// errors returns what was said on stderr up to now.
+// errors returns everything that the shell has written to stderr so far.
 func (s *shell) errors() string {
 	s.w.t.Helper()
 	text, err := os.ReadFile(s.said.Name())
@@ -56,7 +57,7 @@ func (s *shell) errors() string {
 	return string(text)
 }
 
-// run runs a statement, and returns what was printed.
+// run executes sql and returns the shell's output.
 func (s *shell) run(sql string) string {
 	s.w.t.Helper()
 	_, err := fmt.Fprintf(s.in, "%s\nSELECT 'end';\n", sql)
@@ -74,8 +75,8 @@ func (s *shell) run(sql string) string {
 	}
 }
 
-// The extension uses no memory that isn't its own, and leaves none behind, also where it lets
-// a connection write again and where the application misuses it.
+// TestExtensionMemory checks the extension for invalid memory accesses and leaks, including when it makes a
+// connection writable again and when the application passes bad arguments.
 func TestExtensionMemory(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Minute, testcluster.Options{Size: 3, Args: append([]string{"--extension"}, calm...)})
@@ -107,17 +108,19 @@ func TestExtensionMemory(t *testing.T) {
 			t.Errorf("%s: after the switchover: %q, %s", s.name, got, s.errors())
 		}
 		s.run("SELECT lsnode_wait(zeroblob(5000)); SELECT lsnode_wait(NULL, 'x'); SELECT lsnode_wait(printf('%.*c', 100000, 'x')); SELECT lsnode_commit_waits(NULL); SELECT lsnode_commit_waits('no', 1e300);")
-		s.run(".load " + map[bool]string{true: sanitized, false: so}[s == shells[0]]) // a second time
+		s.run(".load " + map[bool]string{true: sanitized, false: so}[s == shells[0]]) // load the extension a second time
 		s.run("ATTACH ':memory:' AS m; CREATE TABLE m.t(x); INSERT INTO m.t VALUES(lsnode_error()); DETACH m;")
 		w.must(s.in.Close())
-		if err := s.cmd.Wait(); s.cmd.ProcessState.ExitCode() != 1 { // as it ends after errors in statements
+		// the shell exits with 1 after failed statements; 9 means a memory error
+		if err := s.cmd.Wait(); s.cmd.ProcessState.ExitCode() != 1 {
 			t.Errorf("%s: %v: %s", s.name, err, s.errors())
 		}
 	}
 }
 
-// Threads and connections of one process share a node, each commit is waited for, and what an
-// application does with a connection is noticed, with nothing that the sanitizers find.
+// TestExtensionThreads runs testdata/many.c under the address, undefined-behavior and thread sanitizers.
+// That program commits from several threads and connections, leaves a statement unfinished, and replaces
+// the WAL hook.
 func TestExtensionThreads(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Minute, testcluster.Options{Size: 1, Args: append([]string{"--extension"}, calm...)})
@@ -137,7 +140,7 @@ func TestExtensionThreads(t *testing.T) {
 		if said, err := compile.CombinedOutput(); err != nil {
 			t.Skipf("this machine has no shared SQLite, or no sanitizer: %v: %s", err, said)
 		}
-		// The thread sanitizer wants its memory where it always is.
+		// The thread sanitizer needs a fixed memory layout, so disable address randomization.
 		programs = append(programs, w.program(sanitizer, "setarch", "-R", path, n.DB(testcluster.DatabaseName), so))
 	}
 	for _, p := range programs {

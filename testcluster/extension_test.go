@@ -18,14 +18,14 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// SQLite's codes of a write to a closed copy, and of a commit that has happened and was not
-// confirmed.
+// SQLite result codes for a write to a fenced replica (SQLITE_READONLY) and for a commit that succeeded
+// locally but was not confirmed (SQLITE_WARNING).
 const (
 	readonly    = 8
 	unconfirmed = 28
 )
 
-// library is lsnode.so, as the program writes it.
+// library extracts lsnode.so with "lsnode extension", once for all tests, and returns its path.
 var library = sync.OnceValues(func() (string, error) {
 	program, err := build()
 	if err != nil {
@@ -38,7 +38,8 @@ var library = sync.OnceValues(func() (string, error) {
 	return path, nil
 })
 
-// python returns one whose SQLite takes extensions, or skips the test.
+// python returns a Python interpreter whose sqlite3 module can load extensions, or skips the test if there
+// is none.
 func python(t *testing.T) string {
 	t.Helper()
 	for _, path := range []string{"python3", "/usr/bin/python3"} {
@@ -50,7 +51,7 @@ func python(t *testing.T) string {
 	return ""
 }
 
-// connections are those of an application in Python that has them open all the time.
+// connections is a pool of long-lived SQLite connections in a Python process, testdata/connections.py.
 type connections struct {
 	w   *world
 	in  *os.File
@@ -58,7 +59,7 @@ type connections struct {
 	cmd *exec.Cmd
 }
 
-// result is what a statement has come to: code 0 is success.
+// result is the outcome of a statement. Code 0 means success.
 type result struct {
 	Rows  [][]any
 	Code  int
@@ -72,7 +73,7 @@ func (r result) String() string {
 	return strings.Trim(fmt.Sprint(r.Rows), "[]")
 }
 
-// connect opens connections to a file, all with lsnode.so.
+// connect opens count connections to path, each with lsnode.so loaded.
 func (w *world) connect(path string, count int) *connections {
 	w.t.Helper()
 	so, err := library()
@@ -81,7 +82,8 @@ func (w *world) connect(path string, count int) *connections {
 	return &connections{w: w, in: in, out: out, cmd: cmd}
 }
 
-// talking starts a program that reads lines and answers, until the test ends.
+// startPiped starts a process with pipes for its stdin and stdout. The process is killed when the test
+// ends.
 func (w *world) talking(argv ...string) (cmd *exec.Cmd, in *os.File, out *bufio.Reader) {
 	w.t.Helper()
 	cmd = exec.CommandContext(w.ctx, argv[0], argv[1:]...)
@@ -119,7 +121,8 @@ func (c *connections) run(number int, sql string) (r result) {
 	return r
 }
 
-// want fails the test unless statements, run one after the other, come to this.
+// want runs statements in order on the given connection. It checks that the last one yields want and that
+// the others succeed.
 func (c *connections) want(number int, want string, statements ...string) {
 	c.w.t.Helper()
 	for i, sql := range statements {
@@ -130,8 +133,9 @@ func (c *connections) want(number int, want string, statements ...string) {
 	}
 }
 
-// A pool that was open on a follower writes when the node is primary, whatever the first
-// statement is, and so does the one that was the primary's, when that is primary again.
+// TestPoolSurvivesSwitchover checks that connections opened on a follower can write once the node is
+// primary, whatever their first statement is. The original primary's connections must likewise work after a
+// switchover back.
 func TestPoolSurvivesSwitchover(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Minute, testcluster.Options{
@@ -174,13 +178,13 @@ func TestPoolSurvivesSwitchover(t *testing.T) {
 		}
 	}
 	w.lead(a)
-	for i := range firsts { // nothing gets past the mark
+	for i := range firsts { // b is fenced again
 		pools[b].want(i, "error 8: attempt to write a readonly database", "INSERT INTO pool VALUES(2)")
 	}
 }
 
-// lead makes a node the primary. On a busy machine another one may have taken over, and no
-// switchover be possible at the moment.
+// makePrimary switches over to n. It retries, because on a busy machine the primary may change unexpectedly
+// and a switchover may be temporarily impossible.
 func (w *world) lead(n *testcluster.Node) {
 	w.t.Helper()
 	var last error
@@ -193,7 +197,8 @@ func (w *world) lead(n *testcluster.Node) {
 	}, &last)
 }
 
-// asPrimary is want on a node that is primary all the time.
+// asPrimary is like connections.want, but first makes n the primary, and retries if a statement gives the
+// wrong result because n lost that role.
 func (w *world) asPrimary(n *testcluster.Node, c *connections, number int, want string, statements ...string) {
 	w.t.Helper()
 	for {
@@ -212,12 +217,12 @@ func (w *world) asPrimary(n *testcluster.Node, c *connections, number int, want 
 			w.t.Errorf("connection %d: %s: %s, want %q", number, statements, r, want)
 			return
 		}
-		c.run(number, "ROLLBACK") // if a transaction is open
+		c.run(number, "ROLLBACK") // in case a transaction is still open
 	}
 }
 
-// What was committed when its node dies is on the next primary, and a pool that was open
-// there writes.
+// TestCommitSurvivesKill kills the primary. Every commit that the extension confirmed must be on the new
+// primary, and a connection that was already open there must be able to write.
 func TestCommitSurvivesKill(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Minute, testcluster.Options{Size: 3, Args: []string{"--extension"}})
@@ -226,7 +231,7 @@ func TestCommitSurvivesKill(t *testing.T) {
 		pools[n] = w.connect(n.DB(testcluster.DatabaseName), 1)
 	}
 	old := w.primary()
-	w.eventually("a table is made", func() bool { // on a busy machine the primary may change
+	w.eventually("a table is made", func() bool { // retry, because the primary may change on a busy machine
 		old = w.primary()
 		return pools[old].run(0, "CREATE TABLE IF NOT EXISTS filled(x)").Code == 0
 	}, nil)
@@ -246,7 +251,7 @@ func TestCommitSurvivesKill(t *testing.T) {
 			old.Kill()
 		}
 	}
-	old.Kill() // if it had given up before
+	old.Kill() // in case a commit failed before the kill above
 	n := w.primary(old)
 	r := pools[n].run(0, fmt.Sprintf("SELECT count(*) FROM filled WHERE x <= %d", committed))
 	if r.String() != fmt.Sprint(committed) {
@@ -255,14 +260,15 @@ func TestCommitSurvivesKill(t *testing.T) {
 	last := result{}
 	w.eventually("a confirmed commit there", func() bool {
 		last = pools[n].run(0, "INSERT INTO filled VALUES(0)")
-		return last.Code != unconfirmed // with one of three gone, on a busy machine
+		return last.Code != unconfirmed // with one node down, confirmation can time out on a busy machine
 	}, &last)
 	if last.Code != 0 {
 		t.Errorf("the pool of the new primary: %s", last)
 	}
 }
 
-// Where no majority is left a commit says so, and has happened.
+// TestCommitWithoutMajority checks that without a quorum a commit is reported as unconfirmed but still
+// takes effect locally.
 func TestCommitWithoutMajority(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Minute, testcluster.Options{Size: 3, Args: append([]string{"--extension"}, calm...)})
@@ -278,13 +284,14 @@ func TestCommitWithoutMajority(t *testing.T) {
 	r := c.run(1, "INSERT INTO lone VALUES(1)")
 	if r.Code == unconfirmed {
 		c.want(1, "1", "SELECT count(*) FROM lone")
-	} else if r.Code != readonly { // this machine is so busy that the node has given up already
+	} else if r.Code != readonly { // On a very busy machine the lease may already have expired, so a read-only error is acceptable.
 		t.Errorf("a commit that is on one of three nodes: %s", r)
 	}
 }
 
-// On a single host a commit can wait for the archive, also the first one of a database that the
-// application makes: wherever lsnode looks for it, it has what was committed.
+// TestCommitWaitsForArchive checks that on a single node a commit can wait for the archive, even the first
+// commit of a database that the application creates. It covers databases registered with --db and found
+// with --db-dir.
 func TestCommitWaitsForArchive(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, time.Minute, testcluster.Options{Size: 1, Databases: []string{}})
@@ -307,7 +314,8 @@ func TestCommitWaitsForArchive(t *testing.T) {
 	}
 }
 
-// One node: what is special about connections.
+// TestExtensionConnections checks the extension's per-connection behavior on a single node: forks, wait
+// settings, attached databases and node restarts.
 func TestExtensionConnections(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Minute, testcluster.Options{
@@ -319,7 +327,7 @@ func TestExtensionConnections(t *testing.T) {
 	c.want(0, "", "CREATE TABLE t(x)")
 	c.want(0, "primary "+n.Name, "SELECT lsnode_role(), lsnode_primary()")
 
-	var forked []result // on a connection of the child's, and on the one that it has inherited
+	var forked []result // results on the child's own connection and on the inherited one
 	c.begin(0, "fork INSERT INTO t VALUES(1)")
 	c.answer(&forked)
 	if len(forked) != 2 || forked[0].Code != 0 || forked[1].Code != 0 {
@@ -327,45 +335,48 @@ func TestExtensionConnections(t *testing.T) {
 	}
 	c.want(0, "3", "INSERT INTO t VALUES(1)", "SELECT count(*) FROM t")
 
-	// There is no archive, so that a commit that waits for it always fails to be confirmed.
+	// There is no archive, so a commit that waits for it is never confirmed.
 	const fails = "error 28: warning message"
 	c.want(1, fails, "SELECT lsnode_commit_waits('archive')", "INSERT INTO t VALUES(1)")
 	c.want(1, fails, "BEGIN", "INSERT INTO t VALUES(2)", "COMMIT")
 	if r := c.run(1, "SELECT lsnode_error()"); !strings.Contains(r.String(), "committed here, but not confirmed: ") || !strings.Contains(r.String(), "no archive") {
 		t.Errorf("it says %s", r)
 	}
-	c.want(1, "1", "SELECT lsnode_error() IS NOT NULL") // that changes nothing
+	c.want(1, "1", "SELECT lsnode_error() IS NOT NULL") // reading the error does not clear it
 	c.want(1, "error 1: no such table: none", "INSERT INTO none VALUES(1)")
 	c.want(1, "error 1: no such savepoint: none", "BEGIN", "RELEASE none")
-	c.want(1, "<nil>", "ROLLBACK", "SELECT lsnode_error()") // and nothing was committed since
+	c.want(1, "<nil>", "ROLLBACK", "SELECT lsnode_error()") // the earlier error has been cleared
 	c.want(1, "", "BEGIN", "SELECT lsnode_transaction_waits('no')", "INSERT INTO t VALUES(3)", "COMMIT")
 	c.want(1, "", "BEGIN", "SELECT lsnode_transaction_waits('no')", "INSERT INTO t VALUES(4)", "ROLLBACK")
-	c.want(1, fails, "INSERT INTO t VALUES(5)") // the setting went with its transaction
+	c.want(1, fails, "INSERT INTO t VALUES(5)") // the override ended with its transaction
 	c.want(1, fails, "PRAGMA wal_autocheckpoint = 0", "INSERT INTO t VALUES(6)")
 	c.want(1, fails, "PRAGMA wal_autocheckpoint = 1000", "INSERT INTO t VALUES(7)")
 	c.want(1, "1,1,1,1,2,3,5,6,7", "SELECT group_concat(x) FROM t")
 
-	c.want(1, fails, "ATTACH '"+n.DB("second")+"' AS second", "INSERT INTO second.item(n) VALUES(1)") // by itself
+	// attached databases wait too
+	c.want(1, fails, "ATTACH '"+n.DB("second")+"' AS second", "INSERT INTO second.item(n) VALUES(1)")
 	c.want(1, "", "DETACH second")
 
-	other := filepath.Join(w.Dir, "other.db") // which is nobody's
+	other := filepath.Join(w.Dir, "other.db") // not managed by lsnode
 	c.want(1, "", "ATTACH '"+other+"' AS other", "PRAGMA other.journal_mode = WAL", "CREATE TABLE other.t(x)")
 	c.want(1, "majority", "SELECT lsnode_commit_waits('majority', 0.2)")
 	c.want(1, "", "BEGIN", "INSERT INTO t VALUES(4)", "INSERT INTO other.t VALUES(4)", "COMMIT")
 	w.must(os.Remove(extension.SocketPath(path)))
 	c.want(1, "", "INSERT INTO other.t VALUES(5)")
-	c.want(1, "", "INSERT INTO t VALUES(5)") // over the connection that it has
+	c.want(1, "", "INSERT INTO t VALUES(5)") // uses the socket that is already connected
 	n.Kill()
 	c.want(1, "error 28: warning message", "INSERT INTO t VALUES(6)")
 	w.must(n.Start())
 	c.want(1, "majority", "SELECT lsnode_commit_waits('majority', 60)")
-	c.want(1, "", "INSERT INTO t VALUES(7)")                                            // once the node is there again
-	if r := c.run(1, "SELECT lsnode_sync()"); !strings.HasPrefix(r.String(), "lsb1-") { // the one before, too
+	c.want(1, "", "INSERT INTO t VALUES(7)") // waits until the node is back
+	// also confirms the earlier commit
+	if r := c.run(1, "SELECT lsnode_sync()"); !strings.HasPrefix(r.String(), "lsb1-") {
 		t.Errorf("sync: %s", r)
 	}
 }
 
-// The file that "lsnode extension" makes under a name of its own is loaded under that.
+// TestExtensionPath checks that SQLite can load the extension from the path that "lsnode extension" chooses
+// by default.
 func TestExtensionPath(t *testing.T) {
 	t.Parallel()
 	program, err := build()

@@ -13,8 +13,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// takeover waits for the first commit on another node than the old primary and
-// returns its node and how long after the given moment it came.
+// takeover waits for the first commit on a node other than old. It returns that node and the time from
+// since to the commit.
 func (w *world) takeover(banks map[*testcluster.Node]*app.Child, old *testcluster.Node, since int64) (*testcluster.Node, time.Duration) {
 	w.t.Helper()
 	n, first, err := testcluster.Heir(w.ctx, banks, old, since)
@@ -22,7 +22,7 @@ func (w *world) takeover(banks map[*testcluster.Node]*app.Child, old *testcluste
 	return n, max(0, time.Duration(first-since))
 }
 
-// watched starts a reader on every node.
+// startReaders starts a reader on every node.
 func (w *world) watched() map[*testcluster.Node]*app.Child {
 	w.t.Helper()
 	readers := map[*testcluster.Node]*app.Child{}
@@ -32,15 +32,15 @@ func (w *world) watched() map[*testcluster.Node]*app.Child {
 	return readers
 }
 
-// watcher starts a reader. At a failover it may see commits go that no majority
-// had, and never half of one, nor an error.
+// startReader starts a reader on n. The reader tolerates commits that disappear in a failover, but fails on
+// a partial commit or an error.
 func (w *world) watcher(n *testcluster.Node) *app.Child {
 	w.t.Helper()
 	return w.app(n, "reader", "--forward=false")
 }
 
-// ready waits until the cluster is whole, and the primary's bank writes and so does its
-// prober, if there is one.
+// ready waits until the cluster has settled and the primary's bank, and its prober if there is one, are
+// committing. It returns the primary.
 func (w *world) ready(banks map[*testcluster.Node]*app.Child) *testcluster.Node {
 	w.t.Helper()
 	for {
@@ -61,8 +61,8 @@ func (w *world) ready(banks map[*testcluster.Node]*app.Child) *testcluster.Node 
 	}
 }
 
-// goesOn waits until an application has written so much more. It is false if that was
-// refused before: a busy machine may make another node primary at any time.
+// keepsWriting waits until c has made n more commits or a write is refused, and reports whether it made the
+// commits. A refusal is always possible, because the primary can change at any time on a busy machine.
 func (w *world) goesOn(c *app.Child, n int64) bool {
 	w.t.Helper()
 	from := c.Last()
@@ -72,14 +72,13 @@ func (w *world) goesOn(c *app.Child, n int64) bool {
 	return r.Count >= from.Count+n
 }
 
-// deaths are how a primary is lost.
+// deaths lists the ways in which TestPrimaryLost makes the primary fail.
 var deaths = []string{"its host dies", "lsnode is killed", "lsnode is stopped, and resumed"}
 
-// The primary is lost again and again under load. Each time another takes writes, never
-// both in one instant, as somebody sees who tries to write everywhere all the time: where
-// the application of the old one lives on and goes on trying, its guard has closed the
-// database before, and has told the voters if its node is dead. The old one comes back
-// as a follower; what had not been shipped is in quarantine, commit by commit.
+// TestPrimaryLost repeatedly makes the primary fail under load. Another node must take over each time, and
+// probers that keep trying to write on every node must never see two writable nodes at once. If the old
+// primary's application survives, the guard must fence the database first, and notify the voters if the
+// node is dead. The old primary must rejoin as a follower with all its unreplicated commits in quarantine.
 func TestPrimaryLost(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Duration(pick(3, 30))*time.Minute, testcluster.Options{})
@@ -134,15 +133,15 @@ func TestPrimaryLost(t *testing.T) {
 	t.Logf("%+v; by the nodes' own count %d, exact: %v", v, told, exact)
 	low, high := int64(v.Quarantined), int64(v.Quarantined+v.Doubtful)
 	if !exact {
-		low = min(low, 1) // "at least so many", where the WAL that held them is gone
+		low = min(low, 1) // the count is only a lower bound if the WAL with those commits is gone
 	}
 	if told < low || told > high {
 		t.Errorf("the nodes report %d commits in quarantine; there are %d, and %d more that may be there", told, v.Quarantined, v.Doubtful)
 	}
 }
 
-// quarantined returns how many commits all nodes report in quarantine, and
-// whether they claim that the number is exact.
+// quarantined returns the total number of commits that the nodes report in quarantine, and whether they
+// report that number as exact.
 func (w *world) quarantined() (commits int64, exact bool) {
 	w.t.Helper()
 	exact = true
@@ -161,8 +160,8 @@ func (w *world) quarantined() (commits int64, exact bool) {
 	return commits, exact
 }
 
-// A primary cut off from the others is fenced before another opens for writing,
-// as seen by somebody who tries to write everywhere all the time.
+// TestPrimaryPartitioned checks that a partitioned primary is fenced before another node becomes writable,
+// as observed by probers that keep trying to write on every node.
 func TestPrimaryPartitioned(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Duration(pick(3, 15))*time.Minute, testcluster.Options{Namespace: true})
@@ -204,7 +203,8 @@ func TestPrimaryPartitioned(t *testing.T) {
 	t.Logf("%+v", w.verify())
 }
 
-// A follower cut off falls behind, serves what it has, and catches up.
+// TestFollowerPartitioned checks that a partitioned follower keeps serving reads and catches up once the
+// partition heals.
 func TestFollowerPartitioned(t *testing.T) {
 	t.Parallel()
 	w := started(t, 2*time.Minute, testcluster.Options{Namespace: true, Args: calm})
@@ -234,8 +234,8 @@ func TestFollowerPartitioned(t *testing.T) {
 	}
 }
 
-// A switchover under load loses nothing, and there is never more than one node
-// that takes writes. Stopping the primary in an orderly way is a switchover too.
+// TestSwitchoverUnderLoad checks that a switchover loses no commits and never leaves two nodes writable at
+// once. A graceful shutdown of the primary must behave the same way.
 func TestSwitchoverUnderLoad(t *testing.T) {
 	t.Parallel()
 	w := started(t, 3*time.Minute, testcluster.Options{Args: calm})
@@ -246,8 +246,8 @@ func TestSwitchoverUnderLoad(t *testing.T) {
 		old := w.ready(banks)
 		since := app.Clock()
 		if _, err := old.Run(w.ctx, "switchover"); err != nil {
-			// It may be refused, or fail where a machine is too busy. Then somebody is
-			// primary as before, and nothing is lost.
+			// A switchover may be refused or fail on a busy machine. The cluster must then still have a primary and
+			// lose nothing.
 			t.Log(err)
 			failed++
 			continue

@@ -13,8 +13,8 @@ import (
 
 const readonlyText = "attempt to write a readonly database"
 
-// A follower's copy refuses every write with SQLite's own words, whether lsnode
-// runs there, was stopped, or was killed.
+// TestFollowerIsReadOnly checks that a replica rejects every write with SQLite's standard read-only error,
+// whether lsnode is running, was shut down, or was killed.
 func TestFollowerIsReadOnly(t *testing.T) {
 	t.Parallel()
 	w := started(t, 2*time.Minute, testcluster.Options{Args: calm})
@@ -31,7 +31,7 @@ func TestFollowerIsReadOnly(t *testing.T) {
 	w.must(w.StartNode(stopped))
 	w.must(w.StartNode(killed))
 	w.must(w.WaitSettled(w.ctx))
-	heir := w.primary() // any of them: without the others the primary was none
+	heir := w.primary() // may be any node: the old primary lost its quorum
 	followers := without(w.Nodes, heir)
 	for _, n := range followers {
 		refuses(t, n)
@@ -42,7 +42,7 @@ func TestFollowerIsReadOnly(t *testing.T) {
 	w.demotes(heir, followers[0])
 }
 
-// refuses fails the test unless a node's copy refuses every write.
+// checkReadOnly checks that n's replica rejects every kind of write.
 func refuses(t *testing.T, n *testcluster.Node) {
 	t.Helper()
 	if wrong := written(t, n); len(wrong) > 0 {
@@ -50,8 +50,8 @@ func refuses(t *testing.T, n *testcluster.Node) {
 	}
 }
 
-// deposed is refuses for a node of a cluster that elects quickly: on a busy machine it
-// may be made primary again at any time, and then may write.
+// checkDeposed is like checkReadOnly, but tolerates writes if n has become primary again. With fast
+// elections, that can happen at any time on a busy machine.
 func (w *world) deposed(n *testcluster.Node) {
 	w.t.Helper()
 	wrong := written(w.t, n)
@@ -65,7 +65,8 @@ func (w *world) deposed(n *testcluster.Node) {
 	w.t.Errorf("node %s: %s", n.Name, strings.Join(wrong, "; "))
 }
 
-// written tells what of the writes of several kinds was not refused as it should be.
+// tryWrites attempts several kinds of writes on n's database, followed by a read. It returns a message for
+// each write that was not rejected as read-only, and for a wrong read.
 func written(t *testing.T, n *testcluster.Node) (wrong []string) {
 	t.Helper()
 	db := n.DB(testcluster.DatabaseName)
@@ -85,7 +86,7 @@ func written(t *testing.T, n *testcluster.Node) (wrong []string) {
 		if !app.IsReadonly(err) || !strings.Contains(err.Error(), readonlyText) {
 			wrong = append(wrong, fmt.Sprintf("%s: got %v, want %q", statement, err, readonlyText))
 		}
-		c.Exec("ROLLBACK") // after the one that had begun
+		c.Exec("ROLLBACK") // in case BEGIN succeeded
 	}
 	out, err := exec.Command("sqlite3", db, ".timeout 1000", "DELETE FROM account WHERE id<0").CombinedOutput()
 	if err == nil || !strings.Contains(string(out), readonlyText) {
@@ -98,8 +99,8 @@ func written(t *testing.T, n *testcluster.Node) (wrong []string) {
 	return wrong
 }
 
-// demotes hands over from one node to another: a connection that could write a moment ago
-// can't any more, and what it wrote before is everywhere.
+// checkDemotion switches over from first to second. Open connections on first must become read-only, and
+// all their earlier writes must be on every node.
 func (w *world) demotes(first, second *testcluster.Node) {
 	w.t.Helper()
 	c, err := app.Open(first.DB(testcluster.DatabaseName), app.Settings{Busy: 5 * time.Second})
@@ -111,7 +112,7 @@ func (w *world) demotes(first, second *testcluster.Node) {
 	w.must(idle.Exec("INSERT INTO item(n) VALUES(0)"))
 
 	handed := make(chan error, 1)
-	go func() { // received below
+	go func() {
 		_, err := first.Run(w.ctx, "switchover", "--to", second.Name)
 		handed <- err
 	}()

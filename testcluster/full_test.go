@@ -13,14 +13,13 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// smallBytes is room for a node's files and for what a test writes.
+// smallBytes is the size of each small disk: enough for a node's files and the test's writes.
 const smallBytes = 96 << 20
 
-// noRoom is how the system says that a disk is full.
+// noSpace is the error text of ENOSPC.
 const noRoom = "no space left on device"
 
-// withoutRoom waits until a node says that it has no room: in its status, in its
-// metrics, and in its log.
+// waitDiskFull waits until n reports a full disk in its status, its metrics and its log.
 func (w *world) withoutRoom(n *testcluster.Node) {
 	w.t.Helper()
 	_, err := n.WaitFor(w.ctx, "word of a full disk", func(s testcluster.Status) bool {
@@ -42,7 +41,7 @@ func (w *world) withoutRoom(n *testcluster.Node) {
 	}
 }
 
-// metric returns the lines of a node's metrics that begin so.
+// metric returns the lines of n's metrics that start with name.
 func (w *world) metric(n *testcluster.Node, name string) string {
 	w.t.Helper()
 	res, err := (&http.Client{Transport: &http.Transport{DialContext: n.Dial, DisableKeepAlives: true}}).Get("http://" + n.HTTP + "/metrics")
@@ -59,18 +58,18 @@ func (w *world) metric(n *testcluster.Node, name string) string {
 	return strings.Join(lines, "\n")
 }
 
-// full is a cluster on small disks with an application at work.
+// smallDiskCluster is a cluster on small disks, with writers on the primary and readers on a follower.
 type full struct {
 	*world
 	primary, follower *testcluster.Node
-	bank              *app.Child // registers each commit; bears a full disk
-	large             *app.Child // needs much room, so that a WAL and a log grow
+	bank              *app.Child // records each commit and tolerates a full disk
+	large             *app.Child // writes large blobs, so that the WAL and the log grow
 	readers           []*app.Child
 }
 
 func newFull(t *testing.T) *full {
 	t.Helper()
-	// Voters only in the long selection: on a busy machine they elect another.
+	// Followers vote only in long mode, because on a busy machine voters may elect another primary.
 	w := started(t, 4*time.Minute, testcluster.Options{
 		Small: smallBytes, Nonvoters: !long(), Args: append([]string{"--log-bytes", fmt.Sprint(64 << 20)}, calm...),
 	})
@@ -88,7 +87,7 @@ func newFull(t *testing.T) *full {
 	return f
 }
 
-// reads waits until every reader has read on.
+// waitReads waits until every reader has made progress.
 func (f *full) reads() {
 	f.t.Helper()
 	for _, r := range f.readers {
@@ -96,7 +95,7 @@ func (f *full) reads() {
 	}
 }
 
-// recovers gives the room back and sees that all goes on by itself.
+// checkRecovery frees the space on d and checks that the cluster recovers automatically.
 func (f *full) recovers(d *testcluster.SmallDisk) {
 	f.t.Helper()
 	f.must(d.Free())
@@ -109,8 +108,8 @@ func (f *full) recovers(d *testcluster.SmallDisk) {
 	f.reads()
 }
 
-// One disk after the other has no room: that is said, readers notice nothing, nobody
-// else is held up, and with room again all goes on by itself.
+// TestDiskFull fills each disk of a follower and of the primary in turn. The node must report it, readers
+// and other nodes must keep working, and the node must recover automatically once there is space.
 func TestDiskFull(t *testing.T) {
 	t.Parallel()
 	f := newFull(t)
@@ -127,7 +126,7 @@ func TestDiskFull(t *testing.T) {
 	}
 }
 
-// followerLogFull: a follower's log can't grow.
+// followerLogFull fills the disk that holds a follower's log.
 func (f *full) followerLogFull() {
 	f.t.Helper()
 	disk := f.DataDisk(f.follower)
@@ -139,27 +138,27 @@ func (f *full) followerLogFull() {
 	f.recovers(disk)
 }
 
-// followerDatabaseFull: a follower's copy can't grow, its WAL as it applies, its file as
-// it checkpoints.
+// followerDatabaseFull fills the disk that holds a follower's replica, so that neither applying to the WAL
+// nor checkpointing can grow the files.
 func (f *full) followerDatabaseFull() {
 	f.t.Helper()
 	disk := f.DatabaseDisk(f.follower)
 	f.must(disk.Fill(f.rng.Int64N(64 << 10)))
 	f.withoutRoom(f.follower)
 	f.more(f.bank, 100)
-	f.mustSync(f.primary, 20*time.Second, http.StatusOK) // the log has room
+	f.mustSync(f.primary, 20*time.Second, http.StatusOK) // the follower's log is on another disk
 	f.reads()
 	f.recovers(disk)
 }
 
-// primaryLogFull: a primary's log can't grow. What the application commits is shipped
-// when there is room, and no sync answers before.
+// primaryLogFull fills the disk that holds the primary's log. Commits are replicated only once there is
+// space again, and no sync may succeed before then.
 func (f *full) primaryLogFull() {
 	f.t.Helper()
 	disk := f.DataDisk(f.primary)
 	f.must(disk.Fill(f.rng.Int64N(64 << 10)))
 	f.withoutRoom(f.primary)
-	f.more(f.bank, 50) // the application's own disk has room
+	f.more(f.bank, 50) // the database is on another disk
 	if a, err := f.sync(f.primary, time.Second); err != nil || a.Code == http.StatusOK || a.Bookmark != "" || !strings.Contains(a.Error, noRoom) {
 		f.t.Errorf("a sync without a log: %+v, %v", a, err)
 	}
@@ -167,9 +166,8 @@ func (f *full) primaryLogFull() {
 	f.recovers(disk)
 }
 
-// primaryDatabaseFull: a primary's database can't grow. Its application is told by
-// SQLite, in the middle of commits and of checkpoints; what it could commit is
-// everywhere.
+// primaryDatabaseFull fills the disk that holds the primary's database, so that the application gets SQLite
+// errors during commits and checkpoints. The commits that succeed must still be replicated.
 func (f *full) primaryDatabaseFull() {
 	f.t.Helper()
 	failed := f.large.Last().Failed

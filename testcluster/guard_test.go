@@ -12,15 +12,15 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// refusedBy waits until an application has been refused after the given moment
-// and returns how long after it that was noticed.
+// waitRefused waits until c's count of refused writes exceeds before, and returns the time elapsed from
+// since.
 func (w *world) refusedBy(c *app.Child, before, since int64) time.Duration {
 	w.t.Helper()
 	w.reported(c, "a refusal", func(r app.Report) bool { return r.Refused > before })
 	return time.Duration(app.Clock() - since)
 }
 
-// guarded waits until a node has a guard that lives, other than one of those.
+// waitGuard waits until n has a live guard whose PID is not in not, and returns that PID.
 func (w *world) guarded(n *testcluster.Node, not ...int) int {
 	w.t.Helper()
 	pid, err := n.AwaitGuard(w.ctx, not...)
@@ -28,15 +28,15 @@ func (w *world) guarded(n *testcluster.Node, not ...int) int {
 	return pid
 }
 
-// spoken matches what a guard says once voters have heard of it that its node's
-// databases are closed.
+// guardNoticeLine matches the line that a guard logs when at least one voter has received its notice that
+// the node's databases are fenced.
 var spoken = regexp.MustCompile(`"guard has told the voters".*"heard":[1-9]`)
 
-// spoke returns how often a node's guards have been heard by voters.
+// guardNotices returns how many times n's guards have successfully notified the voters.
 func spoke(n *testcluster.Node) int { return len(spoken.FindAllString(n.LogTail(1<<30), -1)) }
 
-// Another node takes over sooner when the guard has told the voters: for the long
-// selection only, since times mean something on a quiet machine only.
+// TestGuardMakesTakeoverQuick checks that failover is faster when the guard notifies the voters. It runs
+// only in long mode, because timings are meaningful only on an idle machine.
 func TestGuardMakesTakeoverQuick(t *testing.T) {
 	if !long() {
 		t.Skip("it compares times")
@@ -50,7 +50,7 @@ func TestGuardMakesTakeoverQuick(t *testing.T) {
 		before := spoke(old)
 		since := app.Clock()
 		if i%2 == 1 {
-			w.must(old.SignalGuards(syscall.SIGSTOP)) // one that is killed would be replaced
+			w.must(old.SignalGuards(syscall.SIGSTOP)) // a killed guard would be replaced
 		}
 		old.Kill()
 		banks[old].Kill()
@@ -79,20 +79,20 @@ func TestGuardMakesTakeoverQuick(t *testing.T) {
 	t.Logf("%+v", w.verify())
 }
 
-// A guard that dies is replaced, and that is said; one that is gone together
-// with its node leaves the voters to wait. An orderly end takes the guard along.
+// TestGuardIsReplaced checks that a node replaces a guard that dies or hangs and logs the loss, that a
+// graceful shutdown also stops the guard, and that a guard cannot be started by hand.
 func TestGuardIsReplaced(t *testing.T) {
 	t.Parallel()
 	w := started(t, 2*time.Minute, testcluster.Options{})
 	n := w.primary()
 	first := w.guarded(n)
-	w.must(syscall.Kill(first, syscall.SIGTERM)) // as a service manager does to all of a service
+	w.must(syscall.Kill(first, syscall.SIGTERM)) // as a service manager sends to all of a service's processes
 	w.must(syscall.Kill(first, syscall.SIGKILL))
 	second := w.guarded(n, first)
 	if s := w.status(n); s.Guard.Restarts != 1 {
 		t.Errorf("%d restarts", s.Guard.Restarts)
 	}
-	w.must(syscall.Kill(second, syscall.SIGSTOP)) // neither dead nor of any use
+	w.must(syscall.Kill(second, syscall.SIGSTOP)) // simulate a hung guard
 	w.guarded(n, first, second)
 	if got := n.Guards(); len(got) != 1 {
 		t.Errorf("there are guards %v", got)
@@ -109,8 +109,8 @@ func TestGuardIsReplaced(t *testing.T) {
 	}
 }
 
-// The database of an only voter stays open for writing, whatever happens to
-// lsnode.
+// TestGuardLeavesSoleVoterOpen checks that a sole voter's database stays writable when lsnode is suspended
+// or killed.
 func TestGuardLeavesSoleVoterOpen(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 2*time.Minute, testcluster.Options{Size: 1})
@@ -120,7 +120,7 @@ func TestGuardLeavesSoleVoterOpen(t *testing.T) {
 	bank := w.writer(n, "bank", "--rate", "200")
 	w.more(bank, 20)
 	w.must(n.Stop())
-	w.more(bank, 300) // more than a lease
+	w.more(bank, 300) // takes longer than a lease
 	w.must(n.Cont())
 	n.Kill()
 	w.more(bank, 300)

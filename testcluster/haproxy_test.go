@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// haproxy runs HAProxy as the documentation has it, with this machine's addresses,
-// and returns the one that it listens on.
+// haproxy starts HAProxy with the documented configuration, adapted to local addresses, and returns its
+// listen address.
 func (w *world) haproxy(targets map[*testcluster.Node]string) string {
 	w.t.Helper()
 	path := installed(w.t, "haproxy")
@@ -21,11 +21,11 @@ func (w *world) haproxy(targets map[*testcluster.Node]string) string {
 	for i, n := range w.Nodes {
 		config.put(fmt.Sprintf("10.0.0.%d:3000 port 7480", i+1), targets[n]+" port "+httpPort(n), 2)
 	}
-	w.server(path, "-db", "-f", config.write("haproxy.cfg")) // in the foreground
+	w.server(path, "-db", "-f", config.write("haproxy.cfg")) // -db keeps it in the foreground
 	return address
 }
 
-// ask sends one request of client 1 and returns who has answered, if anybody did.
+// request sends one request to address as client 1 and returns the application's page.
 func (w *world) ask(client *http.Client, method, address string, seq int64) (app.Page, error) {
 	request, err := http.NewRequestWithContext(w.ctx, method, fmt.Sprintf("http://%s/?client=1&seq=%d", address, seq), nil)
 	if err != nil {
@@ -34,9 +34,8 @@ func (w *world) ask(client *http.Client, method, address string, seq int64) (app
 	return pageOf(client, request)
 }
 
-// until asks until so many answers, one after the other, are as wanted: while a
-// load balancer hasn't asked for health yet, or for as long as it doesn't know of a
-// change, some are so by chance.
+// requestUntil sends requests until 12 consecutive responses satisfy ok. One response is not enough: until
+// the load balancer's health checks catch up, some requests reach the right node by chance.
 func (w *world) until(client *http.Client, method, address, what string, seq *int64, ok func(app.Page) bool) app.Page {
 	w.t.Helper()
 	for hits := 0; ; {
@@ -55,8 +54,8 @@ func (w *world) until(client *http.Client, method, address, what string, seq *in
 	}
 }
 
-// Behind HAProxy, as documented, writes find the primary and reads a follower,
-// also after the primary's host has died, and after it is back.
+// TestHAProxy checks that the documented HAProxy configuration routes writes to the primary and reads to
+// followers, also after the primary's host dies and after it returns.
 func TestHAProxy(t *testing.T) {
 	t.Parallel()
 	w := newWebs(t, 3*time.Minute)

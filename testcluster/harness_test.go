@@ -26,7 +26,7 @@ func TestMain(m *testing.M) {
 	os.Exit(runTests(m))
 }
 
-// builds is for what tests make of the program, once for all of them.
+// buildDir is a temporary directory for build artifacts that all tests share.
 var builds string
 
 func runTests(m *testing.M) int {
@@ -43,8 +43,8 @@ func runTests(m *testing.M) int {
 	return m.Run()
 }
 
-// manyAtOnce has more tests run at a time than there are processors, unless -parallel
-// says how many: they mostly wait, for elections and for the archive.
+// raiseParallelism runs twice as many tests in parallel as there are processors, unless -parallel was
+// changed from its default. The tests mostly wait for elections and for the archive.
 func manyAtOnce() error {
 	flag.Parse()
 	f := flag.Lookup("test.parallel")
@@ -58,10 +58,10 @@ var build = sync.OnceValues(func() (string, error) {
 	return testcluster.Build(context.Background(), "..")
 })
 
-// long tells whether the long selection is wanted.
+// long reports whether the tests run in long mode (LSNODE_LONG=1).
 func long() bool { return os.Getenv("LSNODE_LONG") == "1" }
 
-// pick returns a number for the short or the long selection.
+// pick returns inLong in long mode, and short otherwise.
 func pick(short, inLong int) int {
 	if long() {
 		return inLong
@@ -69,11 +69,11 @@ func pick(short, inLong int) int {
 	return short
 }
 
-// calm is for tests of voters that are not about elections: a busy machine then
-// doesn't make one happen.
+// calm holds flags that select long timeouts, so that a busy machine does not trigger elections in tests
+// that are not about them.
 var calm = []string{"--timing", "wan"}
 
-// world is a cluster under test, its applications, and what they recorded.
+// world is the test fixture: a cluster, its applications, and their commit records.
 type world struct {
 	*testcluster.Cluster
 	t         *testing.T
@@ -81,16 +81,16 @@ type world struct {
 	rng       *rand.Rand
 	records   []string
 	workers   int
-	probing   map[*testcluster.Node]*app.Child // who tries to write on each node; nil: nobody
-	primaries []*testcluster.Node              // that were primary one after the other and took a prober's writes
+	probing   map[*testcluster.Node]*app.Child // the prober on each node; nil if there are none
+	primaries []*testcluster.Node              // successive primaries that accepted a prober's writes
 }
 
-// crowded is how many times slower a test may be where compilers and other tests are
-// at work beside it: no limit here is to measure anything.
+// timeoutFactor multiplies test timeouts to allow for compilers and other tests on the same machine. The
+// timeouts are not meant to measure performance.
 const crowded = 3
 
-// newWorld makes a cluster that is gone when the test ends. limit bounds all
-// waiting in the test, on a machine that has nothing else to do.
+// newWorld creates a cluster, without starting it, that is closed when the test ends. limit is the test's
+// timeout on an idle machine; it is multiplied by timeoutFactor.
 func newWorld(t *testing.T, limit time.Duration, o testcluster.Options) *world {
 	t.Helper()
 	if testing.Short() {
@@ -113,10 +113,10 @@ func newWorld(t *testing.T, limit time.Duration, o testcluster.Options) *world {
 	if o.Apps, err = app.Self(); err != nil {
 		t.Fatal(err)
 	}
-	// An application does one thing at a time: more processors only look for work.
+	// The applications are sequential, so extra threads would only spin looking for work.
 	o.Apps.Env = append(o.Apps.Env, "GOMAXPROCS=1")
-	// Nodes come before compilers and other tests: what a machine does that leaves them no
-	// time for their heartbeats is for the chaos runs.
+	// Give nodes priority over compilers and other tests. Starving their heartbeats of CPU is left to the chaos
+	// runs.
 	o.Nice = -10
 	o.Dir = t.TempDir()
 	c, err := testcluster.New(o)
@@ -138,7 +138,7 @@ func newWorld(t *testing.T, limit time.Duration, o testcluster.Options) *world {
 	return &world{Cluster: c, t: t, ctx: ctx, rng: rand.New(rand.NewPCG(seed, 1))}
 }
 
-// started is newWorld with all nodes running.
+// started is like newWorld, but also starts all nodes.
 func started(t *testing.T, limit time.Duration, o testcluster.Options) *world {
 	t.Helper()
 	w := newWorld(t, limit, o)
@@ -153,8 +153,8 @@ func (w *world) must(err error) {
 	}
 }
 
-// paces are how often applications read or try to write where a test doesn't say: as
-// fast as they can they would take the processors from the nodes.
+// defaultRates holds the default rate flags of readers and probers. Unthrottled, they would starve the
+// nodes of CPU.
 var paces = map[string][]string{
 	"reader": {"--rate", "100", "--every", "25ms"},
 	"prober": {"--rate", "100", "--every", "25ms"},
@@ -169,7 +169,7 @@ func (w *world) app(n *testcluster.Node, name string, args ...string) *app.Child
 	return c
 }
 
-// writer starts an application that writes on a node, with a record of its own.
+// writer starts a writing application on n, with its own worker ID and commit record.
 func (w *world) writer(n *testcluster.Node, name string, args ...string) *app.Child {
 	w.t.Helper()
 	w.workers++
@@ -179,7 +179,7 @@ func (w *world) writer(n *testcluster.Node, name string, args ...string) *app.Ch
 		"--oracle", record, "--every", "25ms", "--retry", "50ms"}, args...)...)
 }
 
-// everywhere starts the bank on every node; only where it may write it does.
+// startBanks starts a bank writer on every node. Only the primary's can commit; the others keep retrying.
 func (w *world) everywhere(rate int) map[*testcluster.Node]*app.Child {
 	w.t.Helper()
 	banks := map[*testcluster.Node]*app.Child{}
@@ -189,7 +189,7 @@ func (w *world) everywhere(rate int) map[*testcluster.Node]*app.Child {
 	return banks
 }
 
-// reported waits until an application's newest report is as wanted.
+// waitReport waits until c's latest report satisfies ok, and returns that report.
 func (w *world) reported(c *app.Child, what string, ok func(app.Report) bool) app.Report {
 	w.t.Helper()
 	last, err := c.WaitFor(w.ctx, what, ok)
@@ -197,14 +197,14 @@ func (w *world) reported(c *app.Child, what string, ok func(app.Report) bool) ap
 	return last
 }
 
-// more waits until an application has done so much more.
+// waitMore waits until c has completed n more operations.
 func (w *world) more(c *app.Child, n int64) {
 	w.t.Helper()
 	from := c.Last().Count
 	w.reported(c, fmt.Sprintf("%d more", n), func(r app.Report) bool { return r.Count >= from+n })
 }
 
-// finish ends applications and fails the test if what they check did not hold.
+// finish stops the applications and fails the test if any of their checks failed.
 func (w *world) finish(apps ...*app.Child) {
 	w.t.Helper()
 	for _, c := range apps {
@@ -214,8 +214,7 @@ func (w *world) finish(apps ...*app.Child) {
 	}
 }
 
-// verify compares all copies with each other and with the record. Applications
-// have ended.
+// verify compares all replicas with each other and with the commit records. The writers must have stopped.
 func (w *world) verify() testcluster.Verdict {
 	w.t.Helper()
 	limit := time.Minute
@@ -227,7 +226,7 @@ func (w *world) verify() testcluster.Verdict {
 	return v
 }
 
-// primary waits for a primary.
+// primary waits until a node that is not in except is primary, and returns it.
 func (w *world) primary(except ...*testcluster.Node) *testcluster.Node {
 	w.t.Helper()
 	n, err := w.WaitPrimary(w.ctx, except...)
@@ -235,14 +234,13 @@ func (w *world) primary(except ...*testcluster.Node) *testcluster.Node {
 	return n
 }
 
-// pause lets things happen for a random time, so that what comes next comes at
-// a random instant.
+// pause sleeps for a random duration of up to most, so that the next step happens at a random time.
 func (w *world) pause(most time.Duration) {
 	time.Sleep(time.Duration(w.rng.Int64N(int64(most))))
 }
 
-// apart fails the test if two nodes took writes in the same instant, or if the probers
-// have not seen each term that there was.
+// checkSingleWriter fails the test if two nodes were writable at the same time, if no takeover happened, or
+// if the probers saw fewer writable intervals than there were primaries.
 func (w *world) apart(notes map[*testcluster.Node]string) {
 	w.t.Helper()
 	if len(w.primaries) < 2 {
@@ -270,7 +268,8 @@ func (w *world) apart(notes map[*testcluster.Node]string) {
 	}
 }
 
-// probers starts a prober on every node; notes says where each takes notes.
+// probers starts a prober on every node. notes holds the file in which each prober records the intervals
+// when it could write.
 func (w *world) probers() (notes map[*testcluster.Node]string, probers map[*testcluster.Node]*app.Child) {
 	w.t.Helper()
 	notes, probers = map[*testcluster.Node]string{}, map[*testcluster.Node]*app.Child{}

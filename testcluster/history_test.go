@@ -10,8 +10,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// newest returns the newest change of primary that a node knows of, once it is
-// as wanted.
+// waitFailover waits until the latest entry in n's failover history satisfies ok, and returns it.
 func (w *world) newest(n *testcluster.Node, what string, ok func(api.Failover) bool) (f api.Failover) {
 	w.t.Helper()
 	client := &api.Client{Address: n.HTTP}
@@ -31,7 +30,7 @@ func (w *world) newest(n *testcluster.Node, what string, ok func(api.Failover) b
 
 func wrote(f api.Failover) bool { _, ok := f.Find("wrote"); return ok }
 
-// ordered fails the test if a timeline lacks a step, or has one too early.
+// checkStepOrder checks that f's timeline contains the given steps in order.
 func ordered(t *testing.T, f api.Failover, steps ...string) {
 	t.Helper()
 	last := time.Time{}
@@ -46,8 +45,8 @@ func ordered(t *testing.T, f api.Failover, steps ...string) {
 	t.Logf("%s", text)
 }
 
-// outage fails the test unless the time without a primary is the one that the timeline
-// shows: both are by the new primary's clocks, of which one may have been set a little.
+// checkOutage checks that f's reported outage matches its timeline within 10 ms. Both come from the new
+// primary's clocks, but the wall clock may have been adjusted slightly.
 func outage(t *testing.T, f api.Failover) {
 	t.Helper()
 	from, ok := f.Find("stopped")
@@ -61,8 +60,8 @@ func outage(t *testing.T, f api.Failover) {
 	}
 }
 
-// Every change of primary is recorded on all nodes: a switchover, and a death with what
-// was left behind, over restarts of whoever recorded it; and so is a drill.
+// TestHistory checks that the failover history records a switchover, a failover with its quarantined
+// commits, and drills. Every node must know about the failover, including the restarted old primary.
 func TestHistory(t *testing.T) {
 	t.Parallel()
 	w := started(t, 4*time.Minute, testcluster.Options{Args: calm})
@@ -77,7 +76,7 @@ func TestHistory(t *testing.T) {
 	_, err := first.Run(w.ctx, "switchover", "--to", second.Name)
 	w.must(err)
 	_, took := w.takeover(banks, first, since)
-	f := w.newest(first, "the switchover", wrote) // the old one knows
+	f := w.newest(first, "the switchover", wrote) // the old primary must know it too
 	ordered(t, f, "stopped", "elected", "candidacy", "answered", "advanced", "promoted", "opened", "wrote")
 	if f.Cause != "switchover" || f.Was != first.Name || f.Primary != second.Name || len(f.Candidates) < 2 {
 		t.Errorf("switchover: %+v", f)
@@ -99,13 +98,13 @@ func TestHistory(t *testing.T) {
 	if f.Cause != "guard" && f.Cause != "lost" || f.Was != second.Name || f.Primary != heir.Name {
 		t.Errorf("failover: %+v", f)
 	}
-	// The others may have read what it had sent a moment after it was killed: ordered has seen that
-	// this was before the election.
+	// The last contact can be slightly after the kill, because the other nodes may read buffered messages late.
+	// checkStepOrder has verified that it precedes the election.
 	if contact.Before(switched) {
 		t.Errorf("the last contact was at %v; it was primary from %v on", contact, switched)
 	}
 	outage(t, f)
-	// It comes back with commits that it had not shipped, if it has any.
+	// The old primary rejoins and quarantines any commits that it had not replicated.
 	w.must(w.StartNode(second))
 	_, err = second.WaitFor(w.ctx, "following", testcluster.IsFollowing)
 	w.must(err)
@@ -123,8 +122,8 @@ func TestHistory(t *testing.T) {
 	}
 }
 
-// drill kills the primary and switches over by command: a drill is the real thing, and
-// tells how it went.
+// drill checks that "lsnode drill" really kills the primary or switches over, and reports the resulting
+// failover.
 func (w *world) drill(banks map[*testcluster.Node]*app.Child) {
 	t := w.t
 	t.Helper()
@@ -151,7 +150,7 @@ func (w *world) drill(banks map[*testcluster.Node]*app.Child) {
 	if f.Was != old.Name || f.Primary == old.Name {
 		t.Errorf("%+v", f)
 	}
-	// Two of three are left: none of them is to be killed.
+	// Only two of three nodes are left, so a drill must refuse to kill another.
 	if _, err := asked.Run(w.ctx, "drill", "--kill", "--yes"); err == nil {
 		t.Error("a drill that leaves no majority was done")
 	}

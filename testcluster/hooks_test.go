@@ -11,10 +11,10 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// hooked gives every node commands that take notes of what they are told.
+// addHooks configures every node with hooks that append their LSNODE_* variables to out.
 func (w *world) hooked(told notes) {
 	for _, n := range w.Nodes {
-		// Whoever is promoted can write, and who is demoted can't.
+		// The promote and demote hooks also try a write, which must succeed on promotion and fail on demotion.
 		write := fmt.Sprintf(`sqlite3 %s ".timeout 2000" "INSERT INTO item(n) VALUES(1)" 2>/dev/null && echo wrote || echo refused`, n.DB(testcluster.DatabaseName))
 		note := func(fields string) string {
 			return fmt.Sprintf(`echo "$LSNODE_EVENT $LSNODE_NODE $LSNODE_ROLE %s" >> %s`, fields, told.path)
@@ -24,14 +24,14 @@ func (w *world) hooked(told notes) {
 	}
 }
 
-// epoch returns in which epoch a node is primary.
+// epoch returns the epoch that n reports.
 func (w *world) epoch(n *testcluster.Node) uint64 {
 	w.t.Helper()
 	return w.status(n).Epoch
 }
 
-// Commands are run through a switchover and the death of a primary: in order on
-// each node, with what is promised open or closed by then.
+// TestHooks checks that the hooks run during a switchover, a failover and a shutdown, and that the database
+// is already writable or fenced, as appropriate, when they do.
 func TestHooks(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 3*time.Minute, testcluster.Options{Args: calm})
@@ -61,7 +61,7 @@ func TestHooks(t *testing.T) {
 	wasPrimary(second)
 	w.must(w.WaitSettled(w.ctx))
 
-	second.Kill() // runs nothing any more: its next start does
+	second.Kill() // its demote hook runs only at its next start
 	third := w.primary(second)
 	wasPrimary(third)
 	demoted := fmt.Sprintf("demote %s follower", second.Name)
@@ -72,15 +72,15 @@ func TestHooks(t *testing.T) {
 	told.await(demoted + " 0 refused")
 	w.must(w.WaitSettled(w.ctx))
 	e = w.epoch(third)
-	w.must(third.Terminate(30 * time.Second)) // stops in order: demoted before it is gone
+	w.must(third.Terminate(30 * time.Second)) // a graceful shutdown runs the demote hook before exiting
 	if line := fmt.Sprintf("demote %s follower %d refused\n", third.Name, e); !strings.Contains(told.read(), line) {
 		t.Errorf("no %q in\n%s", line, told.read())
 	}
 	t.Logf("told of:\n%s", told.read())
 }
 
-// A command that hangs or fails holds nothing up: neither the fence nor a
-// promotion. If that is wished, its node hands over.
+// TestHooksThatFail checks that a hook that hangs or fails delays neither fencing nor promotion, and that
+// with "--hook-failure stepdown" a failed promote hook makes the node hand over.
 func TestHooksThatFail(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 3*time.Minute, testcluster.Options{})
@@ -88,15 +88,15 @@ func TestHooksThatFail(t *testing.T) {
 	for _, n := range w.Nodes {
 		n.Args = append([]string{"--on-demote", "exec sleep 1000", "--hook-timeout", "1000s", "--on-promote", "sleep 0.1"}, calm...)
 	}
-	// The second one can't be primary as far as its operator is concerned, who says so when
-	// the first was looked at.
+	// The second node's promote hook fails, but only after the test has checked the first node and created a
+	// marker file.
 	bad, looked := w.Nodes[1], filepath.Join(w.Dir, "looked")
 	bad.Args = append([]string{"--hook-failure", "stepdown", "--hook-timeout", "1000s", "--on-promote",
 		fmt.Sprintf("until [ -e %s ]; do sleep 0.1; done; echo tried >> %s; echo no address left; exit 4", looked, told.path)}, calm...)
 	w.must(w.Start(w.ctx))
 	first := w.primary()
 	_, err := first.Run(w.ctx, "switchover", "--to", bad.Name)
-	w.must(err) // so it did not wait for the command
+	w.must(err) // the switchover did not wait for the hooks
 	refuses(t, first)
 	w.must(os.WriteFile(looked, nil, 0o600))
 	told.await("tried")

@@ -13,7 +13,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// Nodes join while several writers are at work, and both sides get every commit.
+// TestJoinUnderLoad checks that nodes that join while several writers are active end up with every commit.
 func TestJoinUnderLoad(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 3*time.Minute, testcluster.Options{Args: calm})
@@ -40,8 +40,8 @@ func TestJoinUnderLoad(t *testing.T) {
 	t.Logf("%+v", w.verify())
 }
 
-// A follower that was away comes back to what was written meanwhile, also if
-// that is more than the others' logs still hold.
+// TestAwayLongerThanTheLog checks that a restarted follower catches up even if it missed more commits than
+// the other nodes' logs retain.
 func TestAwayLongerThanTheLog(t *testing.T) {
 	t.Parallel()
 	binary, err := build()
@@ -72,7 +72,8 @@ func TestAwayLongerThanTheLog(t *testing.T) {
 	t.Logf("%+v", w.verify())
 }
 
-// A node whose disk was emptied joins as a new one under its old name.
+// TestEmptiedNodeJoinsAnew checks that a node whose disk was wiped rejoins under its old name with a new
+// ID.
 func TestEmptiedNodeJoinsAnew(t *testing.T) {
 	t.Parallel()
 	w := started(t, 3*time.Minute, testcluster.Options{Args: calm})
@@ -99,8 +100,8 @@ func TestEmptiedNodeJoinsAnew(t *testing.T) {
 	t.Logf("%+v", w.verify())
 }
 
-// An application that opened the database on a new node too early, and by that
-// made an empty file, is not in the way of the copy.
+// TestJoinOverEmptyFile checks that a node can join even if an application opened the database path too
+// early and created an empty file there.
 func TestJoinOverEmptyFile(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 2*time.Minute, testcluster.Options{Nonvoters: true, Size: 2})
@@ -128,8 +129,8 @@ func TestJoinOverEmptyFile(t *testing.T) {
 	t.Logf("%+v", w.verify())
 }
 
-// A follower that lost its data dir and kept its copy must not begin a second
-// cluster around it: run refuses the file and says what to do.
+// TestFencedCopyStartsNoCluster checks that a follower that lost its data directory but kept its replica
+// does not bootstrap a second cluster. "lsnode run" must refuse the file and suggest join and release.
 func TestFencedCopyStartsNoCluster(t *testing.T) {
 	t.Parallel()
 	w := started(t, 2*time.Minute, testcluster.Options{Args: calm})
@@ -138,7 +139,7 @@ func TestFencedCopyStartsNoCluster(t *testing.T) {
 	peers, token := n.Peers, n.TokenFile
 	n.Kill()
 	w.must(os.RemoveAll(n.DataDir))
-	n.Peers, n.TokenFile = nil, "" // run, not join
+	n.Peers, n.TokenFile = nil, "" // start with "run" instead of "join"
 	w.must(n.Start())
 	for said := ""; !strings.Contains(said, "join") || !strings.Contains(said, "release"); time.Sleep(10 * time.Millisecond) {
 		said = n.LogTail(4 << 10)
@@ -154,8 +155,8 @@ func TestFencedCopyStartsNoCluster(t *testing.T) {
 	}
 	refuses(t, n)
 
-	// It has made no cluster of its own on the way, so that it can join. The copy is
-	// in the way of a new one until that is said to be right.
+	// The failed attempt did not bootstrap a cluster, so the node can still join. It needs --replace to
+	// overwrite the old replica.
 	n.Kill()
 	n.Peers, n.TokenFile = peers, token
 	n.Args = append(n.Args, "--replace")
@@ -164,8 +165,8 @@ func TestFencedCopyStartsNoCluster(t *testing.T) {
 	t.Logf("%+v", w.verify())
 }
 
-// A follower is killed at random instants while it applies. Its readers notice
-// nothing, and it always gets back to where the others are.
+// TestFollowerKilledWhileApplying kills a follower at random times while it applies commits. Its readers
+// must be unaffected, and it must always catch up.
 func TestFollowerKilledWhileApplying(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Duration(pick(3, 20))*time.Minute, testcluster.Options{Nonvoters: true})
@@ -183,7 +184,7 @@ func TestFollowerKilledWhileApplying(t *testing.T) {
 			w.more(r, 3)
 		}
 		w.must(w.StartNode(follower))
-		if w.rng.IntN(3) > 0 { // else killed again while it starts
+		if w.rng.IntN(3) > 0 { // otherwise the next kill may hit it during startup
 			_, err := follower.WaitFor(w.ctx, "following", testcluster.IsFollowing)
 			w.must(err)
 		}

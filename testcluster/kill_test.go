@@ -12,17 +12,17 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// activity is something that a node is killed in the middle of, again and again.
+// activity describes an operation during which TestKilledAnywhere repeatedly kills a node.
 type activity struct {
-	follow   bool // all but the first node only follow
-	unbegun  bool // nothing was started yet
+	follow   bool // make all nodes except the first nonvoters
+	unbegun  bool // do not start the cluster before calling begin
 	rounds   int
-	database int // bytes that it has at least
-	// begin gets a node into the activity and returns it.
+	database int // minimum size of the database in bytes
+	// begin starts the activity and returns the node to kill.
 	begin func(w *world, banks map[*testcluster.Node]*app.Child) *testcluster.Node
-	// within is the longest time until it is killed.
+	// within is the maximum delay before each kill.
 	within time.Duration
-	// again is how often it is started, and killed as quickly, after that.
+	// again is the number of times the node is restarted and killed again after the first kill.
 	again int
 }
 
@@ -72,7 +72,7 @@ var activities = map[string]activity{
 			}
 			verify := exec.CommandContext(w.ctx, w.Binary, "verify", testcluster.DatabaseName, "--deep", "--timeout", "10s", "--data-dir", w.Nodes[0].DataDir)
 			w.must(verify.Start())
-			w.t.Cleanup(func() { _ = verify.Wait() }) // its result is that a node went away
+			w.t.Cleanup(func() { _ = verify.Wait() }) // may fail, because a node is killed
 			return n
 		}},
 	"checkpoints of the application": {rounds: 2, within: 500 * time.Millisecond,
@@ -85,8 +85,8 @@ var activities = map[string]activity{
 		}},
 }
 
-// uncaptured waits while an application commits what nobody captures: a few commits, or
-// fewer where the stopped node's guard ends it first.
+// waitUncaptured waits until bank has made five commits that its suspended node cannot capture, or until
+// the node's guard fences the database.
 func (w *world) uncaptured(bank *app.Child) {
 	w.t.Helper()
 	from := bank.Last()
@@ -104,7 +104,7 @@ func without(nodes []*testcluster.Node, n *testcluster.Node) (rest []*testcluste
 	return rest
 }
 
-// load starts the bank wherever the primary may be.
+// load starts a bank writer on every node, or only on the first if onlyFirst is set.
 func (w *world) load(onlyFirst bool) map[*testcluster.Node]*app.Child {
 	w.t.Helper()
 	if !onlyFirst {
@@ -114,7 +114,7 @@ func (w *world) load(onlyFirst bool) map[*testcluster.Node]*app.Child {
 	return map[*testcluster.Node]*app.Child{first: w.writer(first, "bank", "--rate", "100")}
 }
 
-// alive starts a node unless it runs.
+// ensureRunning starts n if it is not running.
 func (w *world) alive(n *testcluster.Node) error {
 	if n.Running() {
 		return nil
@@ -122,8 +122,8 @@ func (w *world) alive(n *testcluster.Node) error {
 	return w.StartNode(n)
 }
 
-// A node that is killed at any instant of whatever it does starts again, and in
-// the end all have the same and every commit is there or in quarantine.
+// TestKilledAnywhere kills a node at random times during each activity. The node must be able to restart,
+// all replicas must converge, and every commit must be in the database or in quarantine.
 func TestKilledAnywhere(t *testing.T) {
 	t.Parallel()
 	for name, a := range activities {
@@ -144,7 +144,7 @@ func TestKilledAnywhere(t *testing.T) {
 					w.must(w.alive(n))
 					w.pause(a.within)
 					if w.rng.IntN(2) == 0 {
-						n.Crash() // with its guard
+						n.Crash() // kills its guard too
 					} else {
 						n.Kill()
 					}

@@ -11,9 +11,9 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// The files of one database are removed on the two hosts that start again. The other database has a
-// primary at once; the lost one is the third host's, as soon as that is back. The log is too short to
-// make it anew.
+// TestOnlyCopyIsAway kills all three nodes and restarts two of them with one database's files deleted. The
+// log is too short to rebuild that database. The other database must become writable without the third
+// node, and the deleted one must be recovered from the third node when it returns.
 func TestOnlyCopyIsAway(t *testing.T) {
 	if !long() {
 		t.Skip("package node/internal/database shows it without a cluster; LSNODE_LONG=1 runs it with one")

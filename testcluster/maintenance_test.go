@@ -11,10 +11,10 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// extra is a database that is registered while the cluster runs.
+// extra is the name of a database that is registered while the cluster runs.
 const extra = "extra"
 
-// items counts the items in a file.
+// items returns the number of rows in the item table of the database at path.
 func (w *world) items(path string) (n int64) {
 	w.t.Helper()
 	c, err := app.Open(path, app.Settings{Busy: 5 * time.Second})
@@ -24,7 +24,7 @@ func (w *world) items(path string) (n int64) {
 	return n
 }
 
-// commit adds an item on a node, and returns when its log has it.
+// commit inserts an item into the database at path and syncs the database extra on n.
 func (w *world) commit(n *testcluster.Node, path string) {
 	w.t.Helper()
 	w.must(w.put(path))
@@ -32,7 +32,7 @@ func (w *world) commit(n *testcluster.Node, path string) {
 	w.must(err)
 }
 
-// put adds an item to a file.
+// insertItem inserts one item into the database at path.
 func (w *world) put(path string) error {
 	c, err := app.Open(path, app.Settings{Busy: 5 * time.Second})
 	w.must(err)
@@ -40,7 +40,7 @@ func (w *world) put(path string) error {
 	return c.Exec("INSERT INTO item(n) VALUES(1)")
 }
 
-// pathOf returns where a node has a database.
+// pathOf returns the path that n reports for the named database.
 func (w *world) pathOf(n *testcluster.Node, name string) string {
 	w.t.Helper()
 	s, err := n.Status(w.ctx)
@@ -48,9 +48,9 @@ func (w *world) pathOf(n *testcluster.Node, name string) string {
 	return s.Database(name).Path
 }
 
-// A database is registered, unregistered, and registered again while the cluster
-// runs. Unregistered, it is closed to writers everywhere, and stays so through a
-// restart and a switchover; registered again it goes on.
+// TestRegisterAndUnregister registers, unregisters and re-registers a database in a running cluster. While
+// unregistered, it must stay fenced on every node across a restart and a switchover. Registering it again
+// must resume replication.
 func TestRegisterAndUnregister(t *testing.T) {
 	t.Parallel()
 	w := started(t, 3*time.Minute, testcluster.Options{Args: calm})
@@ -124,13 +124,13 @@ func TestRegisterAndUnregister(t *testing.T) {
 	heir := w.primary(primary)
 	w.must(w.WaitSettled(w.ctx))
 	gone()
-	register(heir) // in another term, of another node
+	register(heir) // on a different primary, in a later term
 	w.commit(heir, paths[heir])
 	equal(3)
 }
 
-// While failover is paused nobody takes over from a primary that was stopped, which
-// goes on when it is back; after resume somebody does.
+// TestPausedFailover checks that while failover is paused no node replaces a stopped or crashed primary,
+// which resumes its role when it returns. After "lsnode resume", another node must take over.
 func TestPausedFailover(t *testing.T) {
 	t.Parallel()
 	w := started(t, 3*time.Minute, testcluster.Options{})
@@ -169,8 +169,9 @@ func TestPausedFailover(t *testing.T) {
 	w.verify()
 }
 
-// epochs returns the highest epoch that the running nodes but one know of: a node
-// that Raft has elected, and that stands back, has raised it.
+// highestEpoch returns the highest epoch reported by the nodes other than except, and checks that they
+// report failover as paused. A node that wins a Raft election raises the epoch even if it then declines to
+// become primary.
 func (w *world) epochs(except *testcluster.Node) (highest uint64) {
 	w.t.Helper()
 	for _, n := range w.Nodes {
@@ -187,7 +188,7 @@ func (w *world) epochs(except *testcluster.Node) (highest uint64) {
 	return highest
 }
 
-// soon waits for a condition.
+// waitUntil polls cond until it returns true, and fails the test on timeout.
 func (w *world) soon(what string, cond func() bool) {
 	w.t.Helper()
 	for !cond() {

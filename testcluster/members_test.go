@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// Nodes leave and are removed, their copies stay fenced until they are
-// released; the rest goes on.
+// TestLeaveRemoveRelease has one node leave and removes another. Their replicas must stay fenced until they
+// are released, and the remaining nodes must keep working.
 func TestLeaveRemoveRelease(t *testing.T) {
 	t.Parallel()
 	w := started(t, 2*time.Minute, testcluster.Options{Size: 4, Args: calm})
@@ -46,7 +46,7 @@ func TestLeaveRemoveRelease(t *testing.T) {
 	t.Logf("%+v", w.verify())
 }
 
-// eventually tries until there is no error.
+// eventually retries f until it succeeds or the test times out, and returns f's last result.
 func eventually(w *world, f func() error) error {
 	for {
 		err := f()
@@ -60,8 +60,8 @@ func eventually(w *world, f func() error) error {
 	}
 }
 
-// A second process on the same data dir ends with an error; the first one
-// notices nothing.
+// TestDataDirIsLocked checks that a second process on the same data directory exits with an error and does
+// not affect the first.
 func TestDataDirIsLocked(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Minute, testcluster.Options{Size: 1})
@@ -78,7 +78,8 @@ func TestDataDirIsLocked(t *testing.T) {
 	t.Logf("%+v", w.verify())
 }
 
-// A node that comes back under another address is found there.
+// TestAddressChanges checks that all members learn the new address of a node that restarts with a different
+// one.
 func TestAddressChanges(t *testing.T) {
 	t.Parallel()
 	w := started(t, 2*time.Minute, testcluster.Options{Args: calm})
@@ -100,7 +101,8 @@ func TestAddressChanges(t *testing.T) {
 	t.Logf("%+v", w.verify())
 }
 
-// An application reads its own write on another node by the bookmark.
+// TestWaitForBookmark checks that "lsnode wait" on a follower succeeds for a bookmark from the primary and
+// rejects a malformed one.
 func TestWaitForBookmark(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Minute, testcluster.Options{Nonvoters: true})

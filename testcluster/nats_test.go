@@ -13,9 +13,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// An external NATS server carries the live stream; while it is away, followers
-// pull what they lack. When the cluster's token is changed its messages go by the new
-// one.
+// TestExternalNATS replicates through an external NATS server. While the server is down, followers must
+// pull the commits they miss. After a token rotation, messages must be sealed with the new token.
 func TestExternalNATS(t *testing.T) {
 	t.Parallel()
 	port := 0
@@ -57,8 +56,8 @@ func TestExternalNATS(t *testing.T) {
 	t.Logf("%+v", w.verify())
 }
 
-// rotateOnNATS changes the token, and fails the test if a message was refused meanwhile
-// or is not sealed with the new one afterwards.
+// rotateOnNATS rotates the token. It fails the test if a node refused a live message, or if messages are
+// not sealed with the new token afterwards.
 func (w *world) rotateOnNATS(url string, bank *app.Child) {
 	w.t.Helper()
 	old := w.tokenOf(w.Nodes[0])
@@ -73,7 +72,8 @@ func (w *world) rotateOnNATS(url string, bank *app.Child) {
 	w.more(bank, 20)
 	msg, err := heard.NextMsg(10 * time.Second)
 	w.must(err)
-	if want := w.tokenOf(w.Nodes[0]).KeyID()[:8]; len(msg.Data) < 6 || fmt.Sprintf("%x", msg.Data[2:6]) != want { // sealed message: the key's ID
+	// bytes 2 to 5 of a sealed message are the key ID
+	if want := w.tokenOf(w.Nodes[0]).KeyID()[:8]; len(msg.Data) < 6 || fmt.Sprintf("%x", msg.Data[2:6]) != want {
 		w.t.Errorf("a message begins with %x, want one sealed with key %s", msg.Data[:min(6, len(msg.Data))], want)
 	}
 	for _, n := range w.Nodes {
@@ -83,7 +83,8 @@ func (w *world) rotateOnNATS(url string, bank *app.Child) {
 	}
 }
 
-// grow commits so many megabytes at once on a node: more than a message can carry.
+// grow commits the given number of megabytes on n in a single transaction, which is too large for one live
+// message.
 func (w *world) grow(n *testcluster.Node, megabytes int) {
 	w.t.Helper()
 	c := w.rowsFrom(n)

@@ -13,8 +13,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// No commit is missed although lsnode on the only voter is killed at random
-// instants while the application goes on writing, also while its WAL restarts.
+// TestNoCommitMissedOverKills kills lsnode on the sole voter at random times while the application keeps
+// writing. No commit may be missed, even if the WAL restarts in the meantime.
 func TestNoCommitMissedOverKills(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Duration(pick(3, 20))*time.Minute, testcluster.Options{Nonvoters: true})
@@ -29,7 +29,7 @@ func TestNoCommitMissedOverKills(t *testing.T) {
 		w.pause(300 * time.Millisecond)
 		first.Kill()
 		if i%3 == 2 {
-			// The WAL restarts again and again while nobody is watching.
+			// Restart the WAL several times while lsnode is down.
 			for range 3 {
 				w.more(bank, 10)
 				_, err := w.app(first, "checkpoint", "--mode", "restart,truncate", "--count", "2").Wait()
@@ -49,8 +49,8 @@ func TestNoCommitMissedOverKills(t *testing.T) {
 	t.Logf("%+v", w.verify())
 }
 
-// Several writers at full speed at once, one of them with a checkpoint after
-// every commit.
+// TestNoCommitMissedOfManyWriters runs several unthrottled writers concurrently, one of which checkpoints
+// after every commit.
 func TestNoCommitMissedOfManyWriters(t *testing.T) {
 	t.Parallel()
 	w := started(t, 3*time.Minute, testcluster.Options{Nonvoters: true})
@@ -67,9 +67,9 @@ func TestNoCommitMissedOfManyWriters(t *testing.T) {
 	t.Logf("%+v", w.verify())
 }
 
-// The application's own checkpoints of all kinds succeed at once, and don't
-// hold its writers up. The same work without lsnode is measured beside it,
-// since a busy machine is slow by itself.
+// TestApplicationCheckpoints checks that the application's FULL, RESTART and TRUNCATE checkpoints finish
+// quickly and do not block its writers. It measures the same workload without lsnode as a baseline, because
+// a busy machine is slow anyway.
 func TestApplicationCheckpoints(t *testing.T) {
 	if !long() {
 		t.Skip("it compares times")
@@ -115,8 +115,8 @@ func TestApplicationCheckpoints(t *testing.T) {
 	w.must(err)
 }
 
-// A database that is restored over while lsnode is down is new content, for all
-// nodes.
+// TestRestoredOverWhileDown restores a backup over the sole voter's database while lsnode is down, and
+// checks that all nodes adopt the restored content.
 func TestRestoredOverWhileDown(t *testing.T) {
 	t.Parallel()
 	w := started(t, 3*time.Minute, testcluster.Options{Nonvoters: true})

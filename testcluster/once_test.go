@@ -12,16 +12,16 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// migration may run only once: a second time its table is there.
+// migration is a script that fails if it runs twice, because its table then exists.
 const migration = `echo "ran on $HOST" >> "$NOTES"; sqlite3 -bail "$APP" ".timeout 5000" "CREATE TABLE release(host TEXT)" "INSERT INTO release VALUES('$HOST')"`
 
-// onceEnd is how lsnode once has ended on a host.
+// onceResult is the exit status and stderr of "lsnode once" on one node.
 type onceEnd struct {
 	status int
 	said   string
 }
 
-// once calls lsnode once on nodes at the same time and returns what comes of that.
+// once runs script with "lsnode once" on all the given nodes concurrently and returns each node's result.
 func (w *world) once(ctx context.Context, nodes []*testcluster.Node, script string, flags ...string) map[*testcluster.Node]onceEnd {
 	w.t.Helper()
 	var (
@@ -57,15 +57,16 @@ func (w *world) forOnce() notes {
 	return told
 }
 
-// All hosts call it at once, the command runs on one of them, and each finds what it did in
-// its own copy. Then the host dies on which the next one runs.
+// TestOnce runs "lsnode once" on all nodes concurrently. The command must run only once, and its effect
+// must be visible on each node afterwards. The test then crashes the primary during a second command, which
+// must not be rerun automatically.
 func TestOnce(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 2*time.Minute, testcluster.Options{})
 	told := w.forOnce()
 	w.must(w.Start(w.ctx))
 	first := w.primary()
-	for range 2 { // the second time is a restart
+	for range 2 { // the second round simulates an application restart
 		for n, end := range w.once(w.ctx, w.Nodes, migration, "--id", "v1") {
 			if end.status != 0 {
 				t.Errorf("%s: status %d: %s", n.Name, end.status, end.said)
@@ -92,7 +93,8 @@ func TestOnce(t *testing.T) {
 	ends := make(chan map[*testcluster.Node]onceEnd, 1)
 	go func() { ends <- w.once(w.ctx, others, half, "--id", "v2") }()
 	told.await("half on " + first.Name)
-	synced, err := first.Run(w.ctx, "sync", testcluster.DatabaseName) // so that the next primary has the half of it
+	// ensures that the next primary has the partial work
+	synced, err := first.Run(w.ctx, "sync", testcluster.DatabaseName)
 	w.must(err)
 	t.Logf("the half is at %s", strings.TrimSpace(synced))
 	first.Crash()
@@ -109,8 +111,8 @@ func TestOnce(t *testing.T) {
 	}
 }
 
-// A command that fails gives its status to the host that runs it, and fails on the others. One
-// that has left nothing may run again.
+// TestOnceFails checks that "lsnode once" exits with a failed command's status, and that a failed command
+// that changed nothing can run again.
 func TestOnceFails(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, time.Minute, testcluster.Options{Size: 1})
