@@ -23,7 +23,7 @@ type Restorer struct {
 	Warn func(error)
 }
 
-// Wrap returns the destinations wrapped by [Restorer.Open], so that each includes its voter's tail of db.
+// Places returns the destinations wrapped by [Restorer.Open], so that each includes its voter's tail of db.
 func (r Restorer) Places(places []restore.Place, db string) []restore.Place {
 	places = slices.Clone(places)
 	for i, p := range places {
