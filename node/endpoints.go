@@ -217,7 +217,7 @@ func (h *httpEndpoints) browserAddress(advertised string) string {
 	return net.JoinHostPort(host, port)
 }
 
-// close closes the early listener if it was never used for serving.
+// Close closes the early listener if it was never used for serving.
 func (h *httpEndpoints) Close() error {
 	if h.anyPort == nil {
 		return nil

@@ -48,7 +48,8 @@ func (m *DirtySet) drain() []*database.Database {
 }
 
 // Run emits a commit event with the new position of each changed database, at most once per commitInterval,
-// until ctx is done. It determines which tables were modified only while the event log has subscribers.
+// until ctx is done. It determines which tables were modified only while a client is following commit
+// events, or recently was.
 func (m *DirtySet) Run(ctx context.Context, log *events.Log) error {
 	reported := map[*database.Database]walstream.Position{}
 	tables := newTableTracker()
