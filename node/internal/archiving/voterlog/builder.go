@@ -46,11 +46,13 @@ type Config struct {
 
 // Size limits for the voter's record and its objects.
 const (
-	maxInline        = 32 << 10 // largest part stored inline
-	alwaysInline     = 1 << 10  // parts up to this size are always inline, since an object would cost more
+	maxInline    = 32 << 10 // largest part stored inline
+	alwaysInline = 1 << 10  // parts up to this size are always inline, since an object would cost more
+	// maxTotalInline limits the inline bytes of all tails, except for parts up to alwaysInline.
 	maxTotalInline   = 256 << 10
 	maxPart          = 4 << 20 // uncompressed size at which an object is cut
 	maxRetainedParts = 100     // per database; beyond this, parts that are already archived are dropped
+	// maxRetainedBytes is like maxRetainedParts, for the total size of a tail's objects.
 	maxRetainedBytes = 64 << 20
 )
 
@@ -58,8 +60,9 @@ const (
 type Builder struct {
 	cfg Config
 
-	mu            sync.Mutex
-	tails         map[string]archivevoter.Tail // guarded by mu; contains only completely uploaded parts
+	mu    sync.Mutex
+	tails map[string]archivevoter.Tail // guarded by mu; contains only completely uploaded parts
+	// locks holds one lock per database; see lockDatabase. The map is guarded by mu.
 	locks         map[string]chan struct{}
 	snapshotSlots chan struct{} // semaphore that limits concurrent uploads of full databases
 
