@@ -1,12 +1,12 @@
-// What the page asks the node, with the token that a person has given, which is
-// kept in memory only and goes into no address.
+// Requests from the page to the node. The token that the user enters is held in memory only and never appears in a
+// URL.
 "use strict";
 
 const access = { token: "", wanted: false, change: null };
 
 const headers = (more) => access.token ? { Authorization: "Bearer " + access.token, ...more } : { ...more };
 
-// Refused says that the node wants a token, or another one.
+// Refused means that the node requires a token or has rejected the current one.
 class Refused extends Error {}
 
 async function get(path) {
@@ -17,8 +17,8 @@ async function get(path) {
   return body;
 }
 
-// listen takes a stream of server-sent events until it ends: EventSource can't
-// carry a token. An idle stream shows every ten seconds that it lives.
+// listen reads a stream of server-sent events until it ends. It uses fetch because EventSource cannot send a token.
+// The node sends a heartbeat every ten seconds, so listen aborts after 30 seconds of silence.
 async function listen(path, last, opened, each) {
   const abort = new AbortController();
   let quiet = null;

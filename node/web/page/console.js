@@ -1,5 +1,5 @@
-// The console: a database's tables, and the rows of one query. The node lets it
-// only read, whatever the token may do.
+// The SQL console shows a database's tables or the rows of one query. Its requests are read-only even if the token
+// allows writes.
 "use strict";
 
 const shownRows = 100;
@@ -15,7 +15,7 @@ async function query(sql) {
   return body.results[0].response.result;
 }
 
-// valueText writes a value as SQL does, but for text.
+// valueText formats an SQL value for display. Text is not quoted, and a blob is shown as its size.
 function valueText(v) {
   if (v.type === "null") return "NULL";
   return v.type === "blob" ? `blob, ${plural(Math.floor(v.base64.length * 3 / 4), "byte")}` : String(v.value);
@@ -44,7 +44,7 @@ async function showRows(sql) {
   }
 }
 
-// showNames offers the databases that the node has.
+// showNames offers the node's databases for selection.
 function showNames(st) {
   const names = (st.databases || []).map((d) => d.name);
   if (names.join("\n") === [...$("rows-db").options].map((o) => o.value).join("\n")) return;

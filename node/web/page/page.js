@@ -1,11 +1,11 @@
-// The page: asks the node, follows its events, and shows both. Whatever comes
-// from a node goes into the page as text, never as markup.
+// The status page polls the node, follows its events, and renders both. All data from a node is inserted as text,
+// never as markup.
 "use strict";
 
 const $ = (id) => document.getElementById(id);
 const state = { overview: null, history: [], events: [], colors: new Map(), asked: 0, asking: false, again: false, failed: "" };
 
-// make makes an element with text or children, and attributes.
+// make creates an element with the given text or children and attributes.
 function make(tag, content, attributes) {
   const e = document.createElement(tag);
   for (const [name, value] of Object.entries(attributes || {})) if (value !== undefined) e.setAttribute(name, value);
@@ -14,10 +14,10 @@ function make(tag, content, attributes) {
   return e;
 }
 
-// cell makes a table's cell that names its column where there is no room for heads.
+// cell creates a table cell with a label, which is shown if the screen is too narrow for column headers.
 const cell = (label, content, attributes) => make("td", content, { "data-label": label, ...attributes });
 
-// set changes text only if it is another, so that nothing is announced twice.
+// set updates an element's text only if it differs, so that screen readers do not announce it twice.
 function set(e, text, mark) {
   if (e.textContent !== text) e.textContent = text;
   if (mark !== undefined) e.dataset.state = mark;
@@ -36,8 +36,7 @@ function size(bytes) {
   return (bytes / 1e12).toFixed(1) + " TB";
 }
 
-// refresh asks for everything, once at a time, and once more if it was called
-// meanwhile.
+// refresh reloads the page's data. Calls during a refresh are coalesced into one more refresh.
 async function refresh() {
   if (state.asking) { state.again = true; return; }
   state.asking = true;
@@ -75,7 +74,7 @@ function show() {
   showNames(st);
 }
 
-// summarise says in one sentence how things are.
+// summarise describes the cluster's health in one sentence.
 function summarise() {
   const o = state.overview;
   if (access.wanted) { set($("summary"), "This node answers only with a token.", "warn"); return; }
@@ -108,7 +107,7 @@ function summarise() {
 // fullBelow is the free space below which a disk counts as full, as in "lsnode status".
 const fullBelow = 1 << 20;
 
-// concerns lists further reasons why the headline is not green: whatever is wrong, or not known to be right.
+// concerns lists further reasons why the headline is not green: anything that is failing or not known to be healthy.
 function concerns(o) {
   const st = o.status, all = [];
   if (st.archive.state === "unknown") all.push("the state of the archive is unknown");
@@ -126,7 +125,7 @@ function concerns(o) {
   return all;
 }
 
-// problemOf says why a live node is not known to serve all its databases; "" if it does.
+// problemOf returns the reason why a live node is not known to serve all its databases, or "" if it serves them.
 function problemOf(n) {
   const o = state.overview;
   const seen = n.name === o.status.node ? o.status : o.nodes.find((s) => s.name === n.name);
@@ -174,7 +173,7 @@ function timingText(t) {
   return level + (t.since ? `, since ${stamp(t.since)}` : "") + (t.reason ? `: ${t.reason}` : "") + ".";
 }
 
-// votes says what the archive does as the third voter of two hosts, for each state that "lsnode status" knows.
+// votes describes each state of the archive voter that "lsnode status" can report.
 const votes = {
   possible: "could be the third voter, so that one of the two hosts may fail: start a node with --archive-votes",
   waiting: "is not yet the third voter",
@@ -203,14 +202,14 @@ function voteRow(archive) {
   ])];
 }
 
-// colorOf gives each node a look of its own that stays.
+// colorOf assigns each node a stable color class.
 function colorOf(name) {
   if (!state.colors.has(name)) state.colors.set(name, "s" + (state.colors.size % 6 + 1));
   return state.colors.get(name);
 }
 
 function showLag(st) {
-  for (const n of st.nodes) colorOf(n.name); // in the order of names
+  for (const n of st.nodes) colorOf(n.name); // assign colors in name order
   const series = state.overview.nodes.filter((n) => n.lag.ms.some((v) => v >= 0))
     .map((n) => ({ name: n.name, color: colorOf(n.name), step: n.lag.step_ms, values: n.lag.ms }));
   const marks = state.history.map((f) => (Date.now() - new Date(f.at)) / 1000);
@@ -261,7 +260,7 @@ function showDatabases(st) {
   set($("archive"), st.archive.state === "off" ? "No archive is configured on this node." : places.map((p) => `Archive ${p.url}: ${p.state}${p.reason ? ` (${p.reason})` : ""}.`).join(" "));
 }
 
-// progress says how far a copy is: pages compared and received, or bytes read.
+// progress renders the progress of a seed or repair, in pages compared and received or in bytes read.
 function progress(p) {
   const percent = Math.floor(100 * Math.min(Math.max(p.done, 0), p.total) / p.total);
   const of = p.unit === "bytes" ? `${size(p.done)} of ${size(p.total)} from the archive` : `${p.done.toLocaleString()} of ${plural(p.total, "page")}`;
@@ -281,7 +280,7 @@ function restorable(archive, r) {
   return r.error || (r.from ? `${stamp(r.from)} to ${stamp(r.to)}` : "nothing yet");
 }
 
-// proofs says when it was last seen that the archive is whole, and when it was restored to try it out.
+// proofs shows when the archive was last checked for completeness, and when the last test restore ran.
 function proofs(a) {
   const of = (what, txid, at) => at ? [make("span", `${what} ${stamp(at)}, up to ${number(txid)}`, { class: "note" })] : [];
   return a ? [...of("looked through", a.proven_txid, a.proven_at), ...of("restored to try it", a.tested_txid, a.tested_at)] : [];
@@ -293,7 +292,7 @@ const causes = {
   lost: "nothing was heard of the old primary",
 };
 
-// showFailovers adds what is new and leaves open what is open.
+// showFailovers updates the list of recent failovers, preserving which entries are expanded.
 function showFailovers() {
   const list = $("failovers");
   const newest = state.history.slice(-12).reverse();
@@ -317,7 +316,7 @@ function showFailovers() {
   if (items.some((d, i) => list.children[i] !== d) || list.children.length !== items.length) list.replaceChildren(...items);
 }
 
-// since writes milliseconds of a timeline: to the millisecond while that matters.
+// since formats an offset in a failover's timeline, with millisecond precision below ten seconds.
 const since = (ms) => ms < 10000 ? Math.round(ms) + " ms" : duration(ms);
 
 function failover(f) {
@@ -346,7 +345,7 @@ function showTargets(st) {
   if (names.includes(chosen)) select.value = chosen;
 }
 
-// describe says an event in words, and how good or bad it is.
+// describe returns an event's description and severity.
 function describe(e) {
   const reason = e.reason ? ": " + e.reason : "";
   switch (e.type) {
@@ -374,8 +373,7 @@ function addEvent(e) {
   while (list.children.length > shownEvents) list.lastChild.remove();
 }
 
-// follow takes the node's events, and connects again when the stream ends: it goes
-// on after the last one that it had.
+// follow streams the node's events. When the stream ends, it reconnects and resumes after the last event received.
 async function follow() {
   let waiting = null, last = "";
   const soon = () => {
@@ -396,7 +394,7 @@ async function follow() {
   }
 }
 
-// askToken shows where a token is given, and ends when one was.
+// askToken shows the sign-in form and returns a promise that resolves when the user submits a token.
 function askToken(why) {
   if (!access.wanted) {
     access.wanted = new Promise((done) => { access.change = done; });
@@ -414,7 +412,7 @@ $("signin").addEventListener("submit", (e) => {
   $("signin-card").hidden = true;
   set($("signin-outcome"), "");
   $("token").required = false;
-  $("links").hidden = true; // a link can't carry the token
+  $("links").hidden = true; // plain links cannot send the token
   access.wanted = null;
   access.change();
   refresh();

@@ -1,10 +1,10 @@
-// The two drawings of the page: the nodes with who follows whom, and the lag of
-// the followers. Both take data and an SVG element, and keep nothing.
+// The page's two diagrams: the cluster topology and the followers' lag. Each draws its data into an SVG element and
+// keeps no state.
 "use strict";
 
 const SVG = "http://www.w3.org/2000/svg";
 
-// draw makes an SVG element with attributes, and text if there is any.
+// draw creates an SVG element with the given attributes and optional text.
 function draw(parent, tag, attributes, text) {
   const e = document.createElementNS(SVG, tag);
   for (const [name, value] of Object.entries(attributes)) e.setAttribute(name, value);
@@ -13,12 +13,12 @@ function draw(parent, tag, attributes, text) {
   return e;
 }
 
-// clip shortens a name so that it fits.
+// clip truncates text to length characters, ending it with an ellipsis if it was longer.
 function clip(text, length) {
   return text.length > length ? text.slice(0, length - 1) + "…" : text;
 }
 
-// duration writes milliseconds for people.
+// duration formats milliseconds for display.
 function duration(ms) {
   if (ms < 0) return "–";
   if (ms < 9.95) return ms.toFixed(1) + " ms";
@@ -29,8 +29,8 @@ function duration(ms) {
   return Math.floor(ms / 86400000) + " d " + Math.round(ms % 86400000 / 3600000) + " h";
 }
 
-// drawNodes draws the primary above, the others below it, and a line to each that
-// follows. nodes: {name, role, alive, voter, note, state}.
+// drawNodes draws the primary at the top, the other nodes below it, and a line to each follower. Each element of
+// nodes is {name, role, alive, voter, note, state}.
 function drawNodes(svg, nodes, primary) {
   svg.replaceChildren();
   const width = Math.max(280, svg.clientWidth || 480);
@@ -78,16 +78,15 @@ function box(svg, n, x, y, w, h, primary) {
   draw(g, "text", { class: "soft", x, y: y + 44, "text-anchor": "middle" }, clip(role, Math.floor(w / 6.5)));
 }
 
-// nice returns a round number that is not below n.
+// nice rounds n up to 1, 2 or 5 times a power of ten.
 function nice(n) {
   const power = Math.pow(10, Math.floor(Math.log10(n)));
   for (const step of [1, 2, 5, 10]) if (n <= step * power) return step * power;
   return 10 * power;
 }
 
-// drawLag draws a line for each follower. series: {name, color, step, values},
-// the newest value last, negative where there is none. marks: seconds ago at which
-// the primary changed.
+// drawLag plots one line per follower. Each element of series is {name, color, step, values}; the newest value is
+// last, and a negative value means no sample. marks lists how many seconds ago each change of primary happened.
 function drawLag(svg, series, marks) {
   svg.replaceChildren();
   const width = Math.max(280, svg.clientWidth || 480), height = 250;
