@@ -7,20 +7,21 @@ import (
 	"github.com/lsnode/lsnode/walstream/nudge"
 )
 
-// audience is who follows commits. What they touch takes some work to find out, which nobody does for
-// nobody. It is safe for concurrent use.
+// subscribers tracks the readers that follow commit events. Finding the tables that a commit touched takes
+// work, which the node skips while there are no subscribers. It is safe for concurrent use.
 type audience struct {
-	came chan struct{} // holds a token when somebody has come where nobody was; buffered
+	came chan struct{} // signaled when count goes from 0 to 1; buffered
 
 	mu      sync.Mutex
 	present int       // guarded by mu
-	left    time.Time // when the last one left; guarded by mu
+	left    time.Time // when a subscriber last left; guarded by mu
 }
 
-// returning is how long who has left counts as present: a reader whose connection was cut comes back.
+// reconnectGrace is how long a subscriber still counts after leaving, because a disconnected reader usually
+// reconnects.
 const returning = time.Minute
 
-// Attend says that somebody follows commits until leave is called.
+// Attend registers a subscriber to commit events. The caller calls leave to unsubscribe.
 func (l *Log) Attend() (leave func()) {
 	a := &l.audience
 	a.mu.Lock()
@@ -36,7 +37,7 @@ func (l *Log) Attend() (leave func()) {
 	})
 }
 
-// Attended tells whether somebody follows commits, or did a moment ago.
+// Attended reports whether commit events have a subscriber, or had one within the last minute.
 func (l *Log) Attended() bool {
 	a := &l.audience
 	a.mu.Lock()
@@ -44,5 +45,6 @@ func (l *Log) Attended() bool {
 	return a.present > 0 || !a.left.IsZero() && time.Since(a.left) < returning
 }
 
-// Came returns a channel that gets a value when somebody begins to follow commits whom nobody else does.
+// Came returns a channel that receives a value when the number of subscribers to commit events goes from
+// zero to one.
 func (l *Log) Came() <-chan struct{} { return l.audience.came }

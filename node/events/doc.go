@@ -1,22 +1,21 @@
-// Package events keeps what happens on a node, numbered, for whoever wants to
-// follow: programs, the web page, a person at a terminal.
+// Package events records a node's events in a numbered log that programs, the web page and the command line
+// can follow.
 //
-//	node ──Add──▶ Log ─┬─ notable events: a ring, and in a while DATA-DIR/events.jsonl
-//	                   └─ commits: a ring of their own, in memory only
-//	                            │ Since(id): what is newer, oldest first
+//	node ──Add──▶ Log ─┬─ notable events: a ring buffer, written asynchronously to DATA-DIR/events.jsonl
+//	                   └─ commits: a separate ring buffer, in memory only
+//	                            │ Since(id): newer events, oldest first
 //	                            ▼
-//	                 any number of readers, each with its own place
+//	                 any number of readers, each with its own cursor
 //
-// Nobody who reads is waited for: a reader asks for what is newer than the event
-// that it had last, and one that is too slow finds a gap and is told so. Nor does
-// who adds an event wait for a disk: fencing must not be late because of it.
+// The log never waits for readers. A reader requests the events after the last one it received, and gets a
+// gap indication if it has fallen too far behind. Adding an event never waits for the disk either, because
+// that could delay fencing.
 //
-// IDs grow for the life of the data dir, also over crashes of the node and of its
-// host: they are reserved on disk, with an fsync, some thousands at a time and well
-// before they are needed. They
-// are a node's own: another node numbers the same happening otherwise.
+// IDs increase for the lifetime of the data directory, even across crashes of the node or its host. To
+// ensure this, they are reserved on disk with an fsync, a few thousand at a time and well before they are
+// needed. IDs are local to a node: another node gives the same occurrence a different ID.
 //
-// A commit says where readers of a database on this node stand now; each one
-// makes those before it unimportant. So commits are coalesced to a few a second,
-// never push other events out, and are not kept over a restart.
+// A commit event reports the position that local readers of a database now see, so it supersedes the
+// earlier ones. Commit events are therefore coalesced to a few per second before they are added, never
+// evict other events, and do not survive a restart. All other events are called notable.
 package events

@@ -6,53 +6,52 @@ import (
 	"time"
 )
 
-// Type is what kind of thing has happened. The texts are a contract.
+// Type is the kind of an event. Its string values are a stable interface.
 type Type string
 
 // The types of events.
 const (
-	// Started: the node's process has begun. Stopped: it ends in order.
+	// Started means that the node's process has started, and Stopped that it is shutting down cleanly.
 	Started Type = "started"
 	Stopped Type = "stopped"
-	// Role: this node has another role now; Role and Was say which, Reason why.
+	// Role means that this node's role changed from Was to Role. Reason explains why.
 	Role Type = "role"
-	// Primary: the cluster has another primary; Primary and Was are names.
+	// Primary means that the cluster's primary changed from the node named Was to the node named Primary.
 	Primary Type = "primary"
-	// Member: a member has come, gone, died, come back, or begun or ceased to
-	// vote; Member names it, Change says which.
+	// Member means that the node named Member joined, left, died, came back, or gained or lost its vote. Change
+	// says which.
 	Member Type = "member"
-	// Database: the cluster has a database more or less; Change says which.
+	// Database means that a database was added to or removed from the cluster. Change says which.
 	Database Type = "database"
-	// Commit: readers here see a database's commits up to TXID; Commits says how
-	// many more than at the Commit before, if this life of the node had one, and Tables
-	// what they may have touched.
+	// Commit means that local readers now see a database's commits up to TXID. Commits counts the commits since
+	// the previous Commit event, if there was one since the node started. Tables lists the tables that they may
+	// have touched.
 	Commit Type = "commit"
-	// Fence: a database here was opened for writing or closed to it; Change says
-	// which.
+	// Fence means that a local database was fenced or unfenced. Change says which.
 	Fence Type = "fence"
-	// Guard: the guard has fenced in this node's place, has died, is back, or was late,
-	// which mostly comes to light when the node starts anew: Time is when it was.
+	// Guard means that the guard fenced on this node's behalf, died, was restarted, or fenced late. Late
+	// fencing is usually discovered only when the node restarts; Time is when it happened.
 	Guard Type = "guard"
-	// Archive: its state has changed, a snapshot was made, or a restore to try it out
-	// went well or has found damage.
+	// Archive means that the archive's state changed, a snapshot was written, or a test restore succeeded or
+	// found damage.
 	Archive Type = "archive"
-	// Quarantine: Commits that the cluster has not were put into quarantine.
+	// Quarantine means that commits the cluster lacks were quarantined. Commits is their number.
 	Quarantine Type = "quarantine"
-	// Repair: a copy is repaired page by page, or is whole again, or was found
+	// Repair means that a page-by-page repair of a replica started or finished, or that a replica was found
 	// damaged.
 	Repair Type = "repair"
-	// Hook: a command that was configured has failed.
+	// Hook means that a configured hook command failed.
 	Hook Type = "hook"
-	// Token: the cluster's token is changed; Change and State say how far that is.
+	// Token reports the progress of a cluster token rotation in Change and State.
 	Token Type = "token"
-	// Timing: the cluster's timing level changed from Was to State. Change is the cause ("stall", "slow", "quiet" or
-	// "setting"), and Reason explains it.
+	// Timing means that the cluster's timing level changed from Was to State. Change is the cause ("stall",
+	// "slow", "quiet" or "setting"), and Reason explains it.
 	Timing Type = "timing"
-	// Gap: events before this one are lost to this reader. It has no ID.
+	// Gap means that the reader has missed events that are no longer retained. A Gap event has no ID.
 	Gap Type = "gap"
 )
 
-// What has changed, for the types that say so.
+// Values of Event.Change.
 const (
 	ChangeJoined   = "joined"
 	ChangeLeft     = "left"
@@ -62,48 +61,47 @@ const (
 	ChangeNonvoter = "nonvoter"
 	ChangeAdded    = "added"
 	ChangeRemoved  = "removed"
-	ChangeOpened   = "opened" // for writing
-	ChangeClosed   = "closed" // to writing
-	ChangeFenced   = "fenced" // by the guard
-	ChangeLate     = "late"   // the guard: others may have opened their copies before
+	ChangeOpened   = "opened" // a database was unfenced
+	ChangeClosed   = "closed" // a database was fenced
+	ChangeFenced   = "fenced" // the guard fenced the databases
+	ChangeLate     = "late"   // the guard fenced late: another node may already have been writable
 	ChangeState    = "state"
 	ChangeSnapshot = "snapshot"
 	ChangeBegun    = "begun"
 	ChangeDone     = "done"
 	ChangeDamaged  = "damaged"
 	ChangeFailed   = "failed"
-	ChangeTested   = "tested" // the archive, by a restore into nothing
+	ChangeTested   = "tested" // a test restore of the archive succeeded
 )
 
-// Event is one thing that has happened, as it goes over the wire and to disk.
-// Fields that mean nothing for its type are empty and left out. The names are a
-// contract.
+// Event is one event, in the form in which it is sent and stored. Fields that do not apply to its type are
+// empty and omitted. The JSON field names are a stable interface.
 type Event struct {
-	ID   uint64    `json:"id,omitempty"` // grows by at least one; zero of a Gap
+	ID   uint64    `json:"id,omitempty"` // strictly increasing; zero for a Gap
 	Time time.Time `json:"time"`         // by this node's clock
 	Type Type      `json:"type"`
-	Node string    `json:"node"` // name of the node that says so
+	Node string    `json:"node"` // name of the node that recorded the event
 
 	Change   string `json:"change,omitempty"`
 	Database string `json:"database,omitempty"`
-	Member   string `json:"member,omitempty"`  // name
-	Primary  string `json:"primary,omitempty"` // name
+	Member   string `json:"member,omitempty"`  // node name
+	Primary  string `json:"primary,omitempty"` // node name
 	Role     string `json:"role,omitempty"`
-	Was      string `json:"was,omitempty"` // the role, primary or state before
+	Was      string `json:"was,omitempty"` // the previous role, primary or state
 	State    string `json:"state,omitempty"`
 	Epoch    uint64 `json:"epoch,omitempty"`
 	TXID     string `json:"txid,omitempty"`     // 16 hex digits
-	Bookmark string `json:"bookmark,omitempty"` // of that position
+	Bookmark string `json:"bookmark,omitempty"` // bookmark for TXID
 	Commits  uint64 `json:"commits,omitempty"`
-	Tables   Tables `json:"tables,omitempty"` // that these commits may have touched
+	Tables   Tables `json:"tables,omitempty"` // tables that the commits may have touched
 	Pages    int    `json:"pages,omitempty"`
-	Reason   string `json:"reason,omitempty"` // for people
+	Reason   string `json:"reason,omitempty"` // human-readable explanation
 }
 
-// maxEvent bounds the encoded form of an event that is read.
+// maxEvent is the size limit for an encoded event that is being read.
 const maxEvent = 64 << 10
 
-// encode returns the event as one line without its end.
+// encode returns the event as one line of JSON, without a newline.
 func (e Event) encode() ([]byte, error) {
 	b, err := json.Marshal(e)
 	if err != nil {
@@ -112,8 +110,8 @@ func (e Event) encode() ([]byte, error) {
 	return b, nil
 }
 
-// Decode reads what a node has sent or kept as an event. Unknown types and fields
-// of later versions are no error.
+// Decode parses an event that a node has sent or stored. It accepts unknown types and fields, which newer
+// versions may add.
 func Decode(b []byte) (Event, error) {
 	var e Event
 	if len(b) > maxEvent {

@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// open returns a log of a file that closes with the test.
+// open opens a log and closes it when the test ends.
 func open(t *testing.T, o Options) *Log {
 	t.Helper()
 	l, err := Open(o)
@@ -29,7 +29,7 @@ func open(t *testing.T, o Options) *Log {
 	return l
 }
 
-// told writes events as "ID type database" lines.
+// formatEvents formats events as "ID type database" lines.
 func told(events []Event) string {
 	var b strings.Builder
 	for _, e := range events {
@@ -50,11 +50,11 @@ func TestSince(t *testing.T) {
 		gap   bool
 	}{
 		{0, "4 role r1\n5 commit c2\n6 role r2\n7 commit c3\n8 role r3\n", false},
-		{1, "4 role r1\n5 commit c2\n6 role r2\n7 commit c3\n8 role r3\n", true},  // role 2 is lost
-		{2, "4 role r1\n5 commit c2\n6 role r2\n7 commit c3\n8 role r3\n", false}, // commit 3 is superseded
+		{1, "4 role r1\n5 commit c2\n6 role r2\n7 commit c3\n8 role r3\n", true},  // role event 2 was evicted
+		{2, "4 role r1\n5 commit c2\n6 role r2\n7 commit c3\n8 role r3\n", false}, // evicting commit event 3 is not a gap
 		{6, "7 commit c3\n8 role r3\n", false},
 		{8, "", false},
-		{9, "4 role r1\n5 commit c2\n6 role r2\n7 commit c3\n8 role r3\n", true}, // of another life
+		{9, "4 role r1\n5 commit c2\n6 role r2\n7 commit c3\n8 role r3\n", true}, // an ID that this log has not assigned
 	} {
 		got, gap, _ := l.Since(tt.since)
 		if told(got) != tt.want || gap != tt.gap {
@@ -90,7 +90,7 @@ func TestRestart(t *testing.T) {
 	l.Add(Event{Type: Member, Member: "n2", Change: ChangeDead})
 	before, _, _ := l.Since(0)
 	written(t, path, `"id":3`)
-	// The process is killed here: nothing is closed.
+	// Simulate a crash by reopening the file without closing the log.
 	again := open(t, Options{Path: path, Node: "n1"})
 	kept, gap, _ := again.Since(0)
 	want := []Event{before[0], before[2]}
@@ -104,7 +104,7 @@ func TestRestart(t *testing.T) {
 	}
 }
 
-// A power loss takes what was not fsynced; IDs still never come twice.
+// IDs are not reused after a power loss that discards unsynced writes.
 func TestPowerLoss(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "events.jsonl")
 	l := open(t, Options{Path: path})
@@ -117,7 +117,7 @@ func TestPowerLoss(t *testing.T) {
 	if bytes.Count(all, []byte(`"reserved"`)) < 2 {
 		t.Fatalf("no second reservation:\n%s", all)
 	}
-	if err := os.WriteFile(path, all[:bytes.Index(all, []byte(`"type"`))], 0o600); err != nil { // the last line is torn
+	if err := os.WriteFile(path, all[:bytes.Index(all, []byte(`"type"`))], 0o600); err != nil { // tear the last line
 		t.Fatal(err)
 	}
 	again := open(t, Options{Path: path})
@@ -144,7 +144,7 @@ func TestFileStaysSmall(t *testing.T) {
 	}
 }
 
-// disk is a keeper that hangs, and fails once it is let go.
+// failingStorage blocks in reserve until hangs is closed, and then fails.
 type disk struct {
 	keeper
 	hangs chan struct{}
@@ -155,14 +155,13 @@ func (d *disk) reserve(uint64) error {
 	return errors.New("disk full")
 }
 
-// A disk that hangs holds nobody up, and a full one ends what is kept there, not
-// the events.
+// A hung disk does not block Add. A full disk stops persistence, but the log keeps working in memory.
 func TestDiskFails(t *testing.T) {
 	l := open(t, Options{Path: filepath.Join(t.TempDir(), "events.jsonl"), Notable: 10})
 	d := &disk{keeper: l.writer.keeper, hangs: make(chan struct{})}
-	l.writer.keeper = d // before it is used
+	l.writer.keeper = d // safe because the writer has not used its storage yet
 	for range 100 {
-		l.Add(Event{Type: Role}) // would hang for ever
+		l.Add(Event{Type: Role}) // would block forever if Add waited for the disk
 	}
 	if got, _, _ := l.Since(90); len(got) != 10 {
 		t.Errorf("%+v", got)
@@ -177,7 +176,7 @@ func TestDiskFails(t *testing.T) {
 	}
 }
 
-// written waits until a file has a text, and returns the file.
+// waitForContent waits until the file contains part and ends with a newline, and returns its content.
 func written(t *testing.T, path, part string) []byte {
 	t.Helper()
 	for end := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) {
@@ -288,8 +287,8 @@ func FuzzFile(f *testing.F) {
 	})
 }
 
-// TestFileOfLaterVersion: its IDs can't be known, so it is refused rather than begun
-// anew; a file from before there was a version is read.
+// A file with a newer version is rejected and left unchanged, because its reserved IDs are unknown. A file
+// without a version is accepted.
 func TestFileOfLaterVersion(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "events.jsonl")
 	later := `{"version":2,"spans":[[1,4096]]}` + "\n"

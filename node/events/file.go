@@ -13,32 +13,31 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// block is how many IDs are reserved at a time.
+// idBlock is the number of IDs reserved at a time.
 const block = 4096
 
-// fileVersion is the version of the file. Within it events may get types and
-// fields; a file whose reservations can't be read would let IDs be given twice.
+// fileVersion is the format version of the events file. New event types and fields do not change it. A file
+// with a newer version is rejected, because misreading its reservations could reuse IDs.
 const fileVersion = 1
 
-// reservation is a line of the file that is no event: all IDs up to it may have
-// been given. The first line is one, and has the version of the file; one without
-// is of the first.
+// reservation is a line in the events file which records that all IDs up to Reserved may have been
+// assigned. The first line is always a reservation and carries the file version; a missing version means 1.
 type reservation struct {
 	Version  int    `json:"version,omitempty"`
 	Reserved uint64 `json:"reserved"`
 }
 
-// file is DATA-DIR/events.jsonl: a line of JSON for each event, and for each
-// reservation of IDs, which is durable long before the first of them is given.
+// file is DATA-DIR/events.jsonl. It has one line of JSON for each event and for each ID reservation. A
+// reservation is made durable well before its first ID is assigned.
 type file struct {
 	path     string
 	f        *os.File
-	reserved uint64 // IDs up to it may be given
-	lines    int    // in the file
+	reserved uint64 // highest ID that may be assigned
+	lines    int    // number of lines in the file
 }
 
-// load reads the events of a file and the highest ID that may have been given.
-// Lines that are no such thing, such as a torn last one, are left out.
+// load returns the events in a file and the highest ID that may have been assigned. It skips invalid lines,
+// such as a torn last line.
 func load(path string) (events []Event, reserved uint64, err error) {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -47,21 +46,21 @@ func load(path string) (events []Event, reserved uint64, err error) {
 	if err != nil {
 		return nil, 0, err
 	}
-	defer f.Close() // only read from
+	defer f.Close()
 	return parse(f)
 }
 
-// parse is load of an open file. IDs that do not grow are damage as well.
+// parse implements load for an open file. It also skips events whose IDs do not increase.
 func parse(in io.Reader) (events []Event, reserved uint64, err error) {
 	lines := bufio.NewReaderSize(in, maxEvent)
 	last := uint64(0)
 	for {
 		line, err := lines.ReadSlice('\n')
 		if err == io.EOF {
-			return events, max(reserved, last), nil // what has no end was torn
+			return events, max(reserved, last), nil // ignore an unterminated last line, which is a torn write
 		}
 		if errors.Is(err, bufio.ErrBufferFull) {
-			continue // no line of ours is so long
+			continue // too long to be a valid line
 		}
 		if err != nil {
 			return nil, 0, err
@@ -75,7 +74,7 @@ func parse(in io.Reader) (events []Event, reserved uint64, err error) {
 		}
 		var r reservation
 		if json.Unmarshal(line, &r) == nil && r.Reserved != 0 {
-			if r.Reserved < 1<<62 { // else it is damage, and would use up all IDs
+			if r.Reserved < 1<<62 { // a larger value is corrupt and would exhaust the IDs
 				reserved = max(reserved, r.Reserved)
 			}
 			continue
@@ -86,7 +85,8 @@ func parse(in io.Reader) (events []Event, reserved uint64, err error) {
 	}
 }
 
-// rewrite puts a file with the given events in place of this one, durably.
+// rewrite atomically and durably replaces the file with one that holds the current reservation and the
+// given events.
 func (f *file) rewrite(events []Event) (err error) {
 	tmp, err := os.CreateTemp(filepath.Dir(f.path), filepath.Base(f.path)+".*")
 	if err != nil {
@@ -122,7 +122,7 @@ func (f *file) rewrite(events []Event) (err error) {
 	return durable.SyncDir(filepath.Dir(f.path))
 }
 
-// reserve makes sure that an ID may be given.
+// reserve ensures that id is covered by a durable reservation.
 func (f *file) reserve(id uint64) error {
 	if id <= f.reserved {
 		return nil
@@ -134,7 +134,7 @@ func (f *file) reserve(id uint64) error {
 	return f.f.Sync()
 }
 
-// append writes an event. It is durable when the kernel likes.
+// append writes an event without an fsync.
 func (f *file) append(e Event) error { return f.write(e) }
 
 func (f *file) write(v any) error {

@@ -10,20 +10,19 @@ import (
 	"github.com/lsnode/lsnode/walstream/notify"
 )
 
-// Options say how much a [Log] keeps.
+// Options configures a [Log].
 type Options struct {
-	Path    string       // of the file; default: nothing is kept on disk
+	Path    string       // events file; if empty, events are held in memory only
 	Node    string       // name of this node, put into each event
-	Notable int          // events other than commits that are kept; default 2048
-	Commits int          // commits that are kept; default 1024
-	Logger  *slog.Logger // gets what goes wrong with the file; default none
+	Notable int          // number of non-commit events to retain; default 2048
+	Commits int          // number of commit events to retain; default 1024
+	Logger  *slog.Logger // receives errors from writing the file; default: discard them
 }
 
-// Log is the events of one node. A nil *Log takes events and keeps none. It is
-// safe for concurrent use.
+// Log holds the recent events of one node. A nil *Log discards all events. It is safe for concurrent use.
 type Log struct {
 	options  Options
-	writer   *writer // nil: nothing is kept on disk
+	writer   *writer // nil if there is no file
 	audience audience
 
 	mu      sync.Mutex
@@ -33,9 +32,9 @@ type Log struct {
 	more    notify.Notifier // notified when an event is added
 }
 
-// Open returns a log with the notable events that its file has. A file that is
-// damaged costs events, never the start; only one that can't be written to, or
-// that a later version has written, is an error.
+// Open returns a log that contains the notable events stored in o.Path. It skips corrupt lines, so that a
+// damaged file does not prevent the node from starting. It fails if the file cannot be read or rewritten,
+// or was written by a newer version.
 func Open(o Options) (*Log, error) {
 	o.Notable = cmp.Or(o.Notable, 2048)
 	o.Commits = cmp.Or(o.Commits, 1024)
@@ -61,8 +60,8 @@ func Open(o Options) (*Log, error) {
 	return l, nil
 }
 
-// Add gives an event its ID, its time unless it has one, and this node's name. It
-// waits for no disk.
+// Add records an event. It sets the event's ID and node name, and its time if that is zero. It never waits
+// for the disk.
 func (l *Log) Add(e Event) {
 	if l == nil {
 		return
@@ -84,18 +83,17 @@ func (l *Log) Add(e Event) {
 	l.more.Notify()
 }
 
-// kept returns the notable events.
+// notableEvents returns the retained notable events.
 func (l *Log) kept() []Event {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.notable.events
 }
 
-// Since returns the events that came after the one of an ID, oldest first, and a
-// channel that is closed when there are more. gap tells that notable events after
-// it are not kept any more, or that this log never had that ID; then the answer
-// begins with the oldest that is kept. Zero means from the beginning, without a
-// gap.
+// Since returns the events after id, oldest first, and a channel that is closed when another event is
+// added. gap is true if notable events after id have been evicted, or if id is higher than any that this
+// log has assigned; in the second case Since returns all retained events. An id of zero returns all
+// retained events and never reports a gap.
 func (l *Log) Since(id uint64) (events []Event, gap bool, more <-chan struct{}) {
 	if l == nil {
 		return nil, false, nil
@@ -110,7 +108,8 @@ func (l *Log) Since(id uint64) (events []Event, gap bool, more <-chan struct{}) 
 	return merge(l.notable.since(id), l.commits.since(id)), gap, l.more.Next()
 }
 
-// Newest returns the ID of the newest event; zero if there was none.
+// Newest returns an ID that is at least that of the newest event and less than that of the next. It is zero
+// for a new log.
 func (l *Log) Newest() uint64 {
 	if l == nil {
 		return 0
@@ -120,8 +119,7 @@ func (l *Log) Newest() uint64 {
 	return l.next - 1
 }
 
-// Close writes what is still to be written. What is added afterwards is kept in
-// memory only.
+// Close writes the pending events and closes the file. Events added afterwards are held in memory only.
 func (l *Log) Close() error {
 	if l == nil {
 		return nil

@@ -5,12 +5,11 @@ import (
 	"slices"
 )
 
-// ring keeps the newest events of a kind, oldest first. It is not safe for
-// concurrent use.
+// ring holds the newest size events, oldest first. It is not safe for concurrent use.
 type ring struct {
 	size    int
 	events  []Event
-	dropped uint64 // highest ID that it had and has no more
+	dropped uint64 // ID of the most recently evicted event
 }
 
 func (r *ring) add(e Event) {
@@ -19,18 +18,18 @@ func (r *ring) add(e Event) {
 		r.dropped = r.events[excess-1].ID
 		r.events = r.events[excess:]
 	}
-	if cap(r.events) > 2*r.size { // what was cut off in front is let go
+	if cap(r.events) > 2*r.size { // release excess capacity
 		r.events = slices.Clone(r.events)
 	}
 }
 
-// since returns the events with a higher ID. They are never changed.
+// since returns the events with an ID greater than id. The ring never modifies the returned elements.
 func (r *ring) since(id uint64) []Event {
 	i, _ := slices.BinarySearchFunc(r.events, id+1, func(e Event, id uint64) int { return cmp.Compare(e.ID, id) })
 	return r.events[i:]
 }
 
-// merge returns both, in the order of their IDs.
+// merge merges two lists that are sorted by ID.
 func merge(a, b []Event) []Event {
 	all := make([]Event, 0, len(a)+len(b))
 	for len(a) > 0 && len(b) > 0 {

@@ -9,10 +9,10 @@ import (
 	"strconv"
 )
 
-// AppendSSE appends an event as a server-sent one: its ID, its type as the
-// event's name, and itself as the data.
+// AppendSSE appends e to b in server-sent event format, with its ID, its type as the event name, and its
+// JSON encoding as the data.
 func AppendSSE(b []byte, e Event) ([]byte, error) {
-	data, err := e.encode() // JSON has no line ends
+	data, err := e.encode() // contains no newlines, so it fits in one data field
 	if err != nil {
 		return b, err
 	}
@@ -23,11 +23,10 @@ func AppendSSE(b []byte, e Event) ([]byte, error) {
 	return append(append(append(b, "data: "...), data...), "\n\n"...), nil
 }
 
-// Heartbeat is a comment that shows a reader, and what is between, that the
-// stream lives.
+// Heartbeat is a server-sent event comment that shows readers and intermediaries that the stream is alive.
 const Heartbeat = ": alive\n\n"
 
-// ErrTooLong is returned for a stream that is none of ours.
+// ErrTooLong is returned if a line or event in a stream exceeds the size limit.
 var ErrTooLong = errors.New("a line of the event stream is too long")
 
 // Reader reads a stream of server-sent events.
@@ -35,11 +34,11 @@ type Reader struct {
 	in *bufio.Reader
 }
 
-// NewReader returns a reader of a stream.
+// NewReader returns a Reader that reads from r.
 func NewReader(r io.Reader) *Reader { return &Reader{in: bufio.NewReaderSize(r, maxEvent+64)} }
 
-// Next returns the next event, or io.EOF at the stream's end. Comments, and
-// fields that this program does not know, are skipped.
+// Next returns the next event, or io.EOF at the end of the stream. It ignores comments and all fields other
+// than "data".
 func (r *Reader) Next() (Event, error) {
 	var data []byte
 	for {
@@ -48,7 +47,7 @@ func (r *Reader) Next() (Event, error) {
 			return Event{}, fmt.Errorf("read events: %w", ErrTooLong)
 		}
 		if err != nil {
-			return Event{}, err // an event without its end counts for nothing
+			return Event{}, err // discard an incomplete event
 		}
 		line = bytes.TrimRight(line, "\r\n")
 		if len(line) == 0 {

@@ -7,19 +7,19 @@ import (
 	"strings"
 )
 
-// Tables are names of tables: as a JSON array, so that events can be compared. The zero value
-// is of an event that says nothing of tables.
+// Tables is a list of table names. It is stored as a JSON array in a string, so that [Event] stays
+// comparable. The zero value means that the event has no table information.
 type Tables string
 
-// AnyTable says that every table may have been touched.
+// AnyTable means that any table may have been touched.
 const AnyTable Tables = `["*"]`
 
-// maxTables bounds the names in one event, in bytes: more are any.
+// maxTables is the size limit in bytes for an encoded list. A longer list is replaced by AnyTable.
 const maxTables = 8 << 10
 
-// TablesOf returns names as an event has them.
+// TablesOf encodes names as Tables. It returns AnyTable if the list is too long.
 func TablesOf(names []string) Tables {
-	b, err := json.Marshal(append([]string{}, names...)) // none are an empty array
+	b, err := json.Marshal(append([]string{}, names...)) // encode nil as [], not null
 	if err != nil || len(b) > maxTables {
 		return AnyTable
 	}
@@ -29,11 +29,12 @@ func TablesOf(names []string) Tables {
 // Names returns the names; "*" stands for every table.
 func (t Tables) Names() []string {
 	var names []string
-	_ = json.Unmarshal([]byte(t), &names) // there are none in what is no array
+	_ = json.Unmarshal([]byte(t), &names) // the zero value yields no names
 	return names
 }
 
-// Touch tells whether one of these tables may have been touched.
+// Touch reports whether any of the given tables may have been touched. Names are compared
+// case-insensitively. The zero value and AnyTable always match.
 func (t Tables) Touch(tables []string) bool {
 	return t == "" || t == AnyTable || slices.ContainsFunc(t.Names(), func(name string) bool {
 		return slices.ContainsFunc(tables, func(table string) bool { return strings.EqualFold(name, table) })

@@ -7,45 +7,45 @@ import (
 	"github.com/lsnode/lsnode/walstream/nudge"
 )
 
-// keeper is where events are kept over a restart. One goroutine uses it.
+// storage persists events across restarts. Only the writer's goroutine uses it.
 type keeper interface {
-	// reserve makes sure, durably, that an ID is given only once.
+	// reserve durably records that IDs up to id may be assigned, so that they are not reused after a restart.
 	reserve(id uint64) error
-	// append adds an event; durable when the kernel likes.
+	// append adds an event without an fsync.
 	append(e Event) error
-	// rewrite replaces everything by the given events, durably.
+	// rewrite durably replaces all stored events with the given ones.
 	rewrite(events []Event) error
-	// length returns how many lines there are, of events and reservations.
+	// length returns the number of stored events and reservations.
 	length() int
 	close() error
 }
 
-// writer writes events to a keeper from a goroutine of its own, so that nobody
-// who adds one waits for a disk. A nil *writer writes nothing. It is safe for
-// concurrent use.
+// writer writes events to storage from a background goroutine, so that adding an event never waits for the
+// disk. A nil *writer writes nothing. It is safe for concurrent use.
 type writer struct {
 	keeper keeper
-	kept   func() []Event // what a rewrite keeps
-	most   int            // length of the keeper's at which it is rewritten
+	kept   func() []Event // returns the events to retain in a rewrite
+	most   int            // storage length above which it is rewritten; also limits pending
 	logger *slog.Logger
-	done   chan struct{} // closed when the goroutine has ended
-	err    error         // of closing; valid then
+	done   chan struct{} // closed when the goroutine exits
+	err    error         // error from closing the storage; valid once done is closed
 
 	mu      sync.Mutex
 	pending []Event       // guarded by mu
-	newest  uint64        // ID; guarded by mu
+	newest  uint64        // newest ID assigned; guarded by mu
 	closed  bool          // guarded by mu
-	wake    chan struct{} // holds a token when there is something to do; buffered
+	wake    chan struct{} // signaled when there is work; buffered
 }
 
 func startWriter(k keeper, kept func() []Event, most int, logger *slog.Logger) *writer {
 	w := &writer{keeper: k, kept: kept, most: most, logger: logger, done: make(chan struct{}),
 		wake: make(chan struct{}, 1)}
-	go w.run() // close waits for it
+	go w.run() // writer.close waits for this goroutine
 	return w
 }
 
-// take hands over an event. Its caller holds the log's lock, so they come in order.
+// enqueue queues a notable event for writing; for a commit event it only records the ID. The caller holds
+// the log's lock, so events arrive in ID order.
 func (w *writer) take(e Event) {
 	if w == nil {
 		return
@@ -55,7 +55,7 @@ func (w *writer) take(e Event) {
 	w.newest = e.ID
 	if e.Type != Commit && !w.closed {
 		w.pending = append(w.pending, e)
-		// A disk that takes so long has lost the older ones: they are not kept then.
+		// If the disk has fallen this far behind, drop the oldest pending events.
 		w.pending = w.pending[max(0, len(w.pending)-w.most):]
 	}
 	nudge.Send(w.wake)
@@ -68,8 +68,8 @@ func (w *writer) next() (events []Event, newest uint64, closed bool) {
 	return events, w.newest, w.closed
 }
 
-// run writes until close. A keeper that fails is given up: events are not worth
-// more than the node.
+// run writes events until the writer is closed. After a storage error it logs a warning and stops writing,
+// because losing events is better than stopping the node.
 func (w *writer) run() {
 	defer close(w.done)
 	failed := false
@@ -83,21 +83,23 @@ func (w *writer) run() {
 		}
 		if closed {
 			if w.err = w.keeper.close(); failed {
-				w.err = nil // it was said
+				w.err = nil // the failure was already logged
 			}
 			return
 		}
 	}
 }
 
-// write writes events. IDs are reserved long before they are given, so that
-// nobody has to wait for it.
+// write stores events. It first extends the ID reservation to at least half a block beyond newest, so that
+// Add never has to wait for a reservation.
 func (w *writer) write(events []Event, newest uint64) error {
 	if err := w.keeper.reserve(newest + block/2); err != nil {
 		return err
 	}
 	if w.keeper.length()+len(events) > w.most {
-		return w.keeper.rewrite(w.kept()) // these among them; later ones come again, which a reader leaves out
+		// The rewrite includes these events. It may also include newer ones that are appended again later; parse
+		// skips such duplicates.
+		return w.keeper.rewrite(w.kept())
 	}
 	for _, e := range events {
 		if err := w.keeper.append(e); err != nil {
@@ -107,7 +109,7 @@ func (w *writer) write(events []Event, newest uint64) error {
 	return nil
 }
 
-// close writes what was taken before and closes the keeper.
+// close writes the queued events and closes the storage.
 func (w *writer) close() error {
 	if w == nil {
 		return nil

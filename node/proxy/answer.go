@@ -9,15 +9,15 @@ import (
 	"strings"
 )
 
-// withHost returns a URL with a host to send its request to.
+// withHost returns a copy of u that points to host over plain HTTP.
 func withHost(u *url.URL, host string) *url.URL {
 	to := *u
 	to.Scheme, to.Host = "http", host
 	return &to
 }
 
-// answered looks at an answer before the client gets it. An error means that the
-// client is not to get it.
+// processResponse checks a response and adds its bookmark before it is passed on. If it returns an error,
+// the response is discarded.
 func (t *trip) answered(answer *http.Response) error {
 	local := answer.Request.URL.Host == applicationHost
 	var marks Marks
@@ -33,7 +33,9 @@ func (t *trip) answered(answer *http.Response) error {
 		if err != nil && answer.StatusCode < http.StatusInternalServerError {
 			return err
 		}
-		if err != nil { // it says that it has failed: what may be lost it has promised to nobody
+		// The application reports a failure, so it has not acknowledged any commit that could be lost. Pass its
+		// response on.
+		if err != nil {
 			marks = Marks{Unknown: true}
 		}
 		_, name := t.p.cfg.Cluster.Self()
@@ -55,7 +57,7 @@ func (t *trip) answered(answer *http.Response) error {
 	return nil
 }
 
-// mark gives the client what its answer may have seen.
+// setBookmark adds marks to the response's bookmark header and, where needed, its cookies.
 func (t *trip) mark(answer *http.Response, marks Marks) {
 	text := marks.String()
 	if text == "" {
@@ -63,11 +65,11 @@ func (t *trip) mark(answer *http.Response, marks Marks) {
 		return
 	}
 	answer.Header.Set(HeaderBookmark, text)
-	renew := t.lost || t.marks.Unknown // what the client has is of no use any more
+	renew := t.lost || t.marks.Unknown // the client's cookies are unusable and must be replaced
 	if t.class == write || renew {
 		answer.Header.Add("Set-Cookie", cookie(CookieBookmark, marks).String())
 	}
-	// What everybody may keep, nobody's cookie is to be kept with.
+	// Do not set the Lsnode-Seen cookie on a response that shared caches may store.
 	shared := strings.Contains(answer.Header.Get("Cache-Control"), "public") ||
 		strings.Contains(answer.Header.Get("Cache-Control"), "s-maxage")
 	if t.class != write && (renew || marks.beyond(t.marks)) && !shared {
@@ -75,8 +77,8 @@ func (t *trip) mark(answer *http.Response, marks Marks) {
 	}
 }
 
-// seen returns what an answer of the application here may have seen, once that is
-// as durable as is wanted.
+// responseMarks returns the positions that a response from the local application may reflect. For a write
+// with Rules.Sync set, it also waits until they are durable on a quorum.
 func (t *trip) seen(ctx context.Context) (Marks, error) {
 	if t.writable == 0 {
 		return t.p.cfg.Cluster.Seen(), nil
@@ -90,7 +92,7 @@ func (t *trip) seen(ctx context.Context) (Marks, error) {
 	case errors.Is(err, ErrDeposed):
 		return Marks{}, err
 	case err != nil:
-		// They are committed here, and will be captured. Only nobody can say yet where.
+		// The write is committed locally and will be captured, but its position is not known yet.
 		t.p.cfg.Logger.Warn("the answer of a write has no bookmark: its client reads on the primary until it has one",
 			"error", err)
 		marks = Marks{Unknown: true}
@@ -101,7 +103,7 @@ func (t *trip) seen(ctx context.Context) (Marks, error) {
 	return marks, nil
 }
 
-// sync waits until a majority has what was committed since the request came.
+// sync waits until every database that has advanced since the request was delivered is durable on a quorum.
 func (t *trip) sync(ctx context.Context, marks Marks) error {
 	if marks.Unknown {
 		return fmt.Errorf("%w: they can't be captured at the moment", errUnconfirmed)
@@ -117,14 +119,14 @@ func (t *trip) sync(ctx context.Context, marks Marks) error {
 	return nil
 }
 
-// The ways in which Peers fail to answer with the application's answer.
+// Kinds of failure that Peers reports in the Lsnode-Failed header.
 const (
-	failedRefused   = "refused"   // no application has got the request
-	failedBroken    = "broken"    // it may have
-	failedUncertain = "uncertain" // it has answered, but its commits may be lost
+	failedRefused   = "refused"   // the application did not receive the request
+	failedBroken    = "broken"    // the application may have received the request
+	failedUncertain = "uncertain" // the application responded, but its commits may be lost
 )
 
-// failure returns the error that an answer of Peers stands for, or nil.
+// peerError returns the error reported in the header of a response from Peers, or nil.
 func failure(h http.Header) error {
 	kind, why, _ := strings.Cut(h.Get(headerFailed), ": ")
 	switch kind {

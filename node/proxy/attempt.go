@@ -16,18 +16,18 @@ import (
 	"time"
 )
 
-// Headers between proxies, and from a proxy to its application.
+// Headers that the proxy adds to requests and responses.
 const (
-	headerNumber = "Lsnode-Proxy"  // request to Peers: which of its proxies is meant
-	headerFailed = "Lsnode-Failed" // answer of Peers: it is not the application's, and what is known
-	headerVia    = "Lsnode-Via"    // request to an application: which proxies it has come through
-	headerNode   = "Lsnode-Node"   // answer to a client: name of the node whose application has answered
+	headerNumber = "Lsnode-Proxy"  // in requests to Peers: the Config.Number of the target proxy
+	headerFailed = "Lsnode-Failed" // in responses from Peers: the kind and cause of a failure
+	headerVia    = "Lsnode-Via"    // in requests to an application: the proxies passed through
+	headerNode   = "Lsnode-Node"   // in responses to a client: the node whose application responded
 )
 
-// markTimeout bounds how long an answer is held up to find out its marks.
+// markTimeout limits how long a response is delayed to determine its marks and to sync them.
 const markTimeout = 5 * time.Second
 
-// applicationHost stands for the application here in the URL of a request to it.
+// applicationHost is the host name that denotes the local application in outgoing URLs.
 const applicationHost = "application"
 
 var (
@@ -36,12 +36,12 @@ var (
 	errGone    = errors.New("the node that was primary is primary no longer")
 )
 
-// attempt is one try to hand a request to an application.
+// attempt is one attempt to deliver a request to an application.
 type attempt struct {
 	trip *trip
-	err  error // why it has failed; set by the reverse proxy before it returns
+	err  error // set by the reverse proxy's error handler before ServeHTTP returns
 	sent atomic.Bool
-	// headed is called when the answer's header has come.
+	// onHeader is called when the response header arrives.
 	headed func()
 }
 
@@ -49,14 +49,15 @@ type attemptKey struct{}
 
 func attemptOf(ctx context.Context) *attempt { return ctx.Value(attemptKey{}).(*attempt) }
 
-// attempt hands the request on through a reverse proxy, to a node or, if that is
-// empty, to the application here. Nil means that an answer was given. start bounds
-// the time until the request is on its way.
+// attempt sends the request through a reverse proxy to the given node, or to the local application if node
+// is empty. It returns nil if a response was passed on. If start ends before the request headers are
+// written, the attempt is cancelled.
 func (t *trip) attempt(start context.Context, r *http.Request, through *httputil.ReverseProxy, node string) error {
 	if t.class == write && t.writable != 0 && node == "" {
 		t.p.writes.enter()
 		defer t.p.writes.leave()
-		if t.p.cfg.Cluster.View().Writable != t.writable { // looked at anew now that it is counted
+		// recheck after counting the write, so that Settle cannot miss it
+		if t.p.cfg.Cluster.View().Writable != t.writable {
 			return errNoPrimary
 		}
 	}
@@ -90,15 +91,14 @@ func (t *trip) attempt(start context.Context, r *http.Request, through *httputil
 	return a.err
 }
 
-// watch ends an attempt at another node that has not begun to answer once that
-// can't be hoped for: a safe request when another node is primary, any when the
-// node is dead besides. A connection to a host that is gone says nothing for long.
-// The returned function ends it.
+// watchPrimary cancels a forwarded attempt that is unlikely to get a response, because a connection to a
+// dead host can hang for a long time. It cancels a read as soon as another node is primary, and a write
+// only if the target node is also dead. Watching stops when the response header arrives or end is called.
 func (t *trip) watch(ctx context.Context, a *attempt, node string, cancel context.CancelCauseFunc) (end func()) {
 	ctx, stop := context.WithCancel(ctx)
 	a.headed = stop
 	done := make(chan struct{})
-	go func() { // end waits for it
+	go func() { // end waits for this goroutine
 		defer close(done)
 		for {
 			view := t.p.cfg.Cluster.View()
@@ -120,14 +120,15 @@ func (t *trip) watch(ctx context.Context, a *attempt, node string, cancel contex
 	}
 }
 
-// reverse returns a reverse proxy whose attempts fail without an answer.
+// newReverseProxy returns a reverse proxy that records errors in the request's attempt instead of writing
+// an error response, so that the caller can retry.
 func (p *Proxy) reverse(transport http.RoundTripper, rewrite func(*httputil.ProxyRequest)) *httputil.ReverseProxy {
 	return &httputil.ReverseProxy{
 		Transport: transport,
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.Out.Host = hostOf(r.In)
-			r.Out.Trailer = r.In.Trailer           // has its values once the body was read
-			r.Out.URL.RawQuery = r.In.URL.RawQuery // as it is, also what Go can't parse
+			r.Out.Trailer = r.In.Trailer           // share the map, which is filled in after the body is read
+			r.Out.URL.RawQuery = r.In.URL.RawQuery // preserve the query, including parameters that Go cannot parse
 			if r.Out.Body != nil && r.Out.Body != http.NoBody {
 				body := &attemptOf(r.In.Context()).trip.body
 				r.Out.GetBody = func() (io.ReadCloser, error) {
@@ -148,26 +149,26 @@ func (p *Proxy) reverse(transport http.RoundTripper, rewrite func(*httputil.Prox
 	}
 }
 
-// toApplication makes a request one to the application here.
+// toApplication rewrites a request for the local application.
 func (p *Proxy) toApplication(r *httputil.ProxyRequest) {
 	p.forwardedFor(r)
 	p.via(r)
 }
 
-// via notes that a request has come through this proxy, so that it is known again
-// if its application sends it there.
+// addVia removes internal headers and adds this proxy to Lsnode-Via, so that the proxy detects a loop if
+// the request comes back.
 func (p *Proxy) via(r *httputil.ProxyRequest) {
 	stripOwn(r.Out.Header)
 	r.Out.Header[headerVia] = slices.Concat(r.In.Header.Values(headerVia), []string{p.mark()})
 }
 
-// mark is how this proxy knows requests that have come through it.
+// viaID returns the value that identifies this proxy in the Lsnode-Via header.
 func (p *Proxy) mark() string {
 	id, _ := p.cfg.Cluster.Self()
 	return id + "/" + strconv.Itoa(p.cfg.Number)
 }
 
-// toPrimary makes a request one to the primary's Peers.
+// toPrimary rewrites a request for the primary's Peers.
 func (p *Proxy) toPrimary(r *httputil.ProxyRequest) {
 	p.forwardedFor(r)
 	stripOwn(r.Out.Header)
@@ -175,7 +176,7 @@ func (p *Proxy) toPrimary(r *httputil.ProxyRequest) {
 	r.Out.Header.Set(headerNumber, strconv.Itoa(p.cfg.Number))
 }
 
-// keepForwarded passes on the headers that say for whom a request is made.
+// copyForwarded copies the Forwarded and X-Forwarded-* headers to the outgoing request.
 func keepForwarded(r *httputil.ProxyRequest) {
 	for _, name := range []string{"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto"} {
 		if v, ok := r.In.Header[name]; ok {
@@ -184,8 +185,8 @@ func keepForwarded(r *httputil.ProxyRequest) {
 	}
 }
 
-// forwardedFor says for whom the request is made. What stands in front of this
-// proxy, and may have ended TLS, has said it better.
+// setForwarded sets the X-Forwarded-* headers. It preserves an existing host and protocol, because an
+// upstream proxy, which may have terminated TLS, knows the original values.
 func (p *Proxy) forwardedFor(r *httputil.ProxyRequest) {
 	keepForwarded(r)
 	host, proto := r.Out.Header["X-Forwarded-Host"], r.Out.Header["X-Forwarded-Proto"]
@@ -198,7 +199,7 @@ func (p *Proxy) forwardedFor(r *httputil.ProxyRequest) {
 	}
 }
 
-// stripOwn takes away what only proxies say to each other.
+// stripInternalHeaders removes all Lsnode-* headers except the bookmark.
 func stripOwn(h http.Header) {
 	for name := range h {
 		if strings.HasPrefix(name, "Lsnode-") && name != HeaderBookmark {

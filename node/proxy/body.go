@@ -7,33 +7,33 @@ import (
 	"sync/atomic"
 )
 
-// maxReplay bounds what of a request's body is kept to be sent again.
+// maxReplay is how many bytes of a request body are buffered for retries.
 const maxReplay = 1 << 20
 
-// errBodyGone says that a request can't be sent again.
+// errBodyGone means that a request cannot be retried because its body exceeded maxReplay.
 var errBodyGone = errors.New("the request's body is too large to be sent again")
 
-// replay is a request's body that can be read again from its beginning, unless
-// more than maxReplay bytes of it have been read. It is safe for concurrent use:
-// a transport may still read for an attempt that has failed already.
+// replay is a request body that can be reread from the start, unless more than maxReplay bytes have been
+// read. It is safe for concurrent use, because a transport may still be reading for an attempt that has
+// already failed.
 type replay struct {
 	mu   sync.Mutex
 	src  io.Reader
-	kept []byte // what was read of src, while it is all; guarded by mu
-	err  error  // how src ended, io.EOF included; guarded by mu
+	kept []byte // all bytes read from src, or nil after an overflow; guarded by mu
+	err  error  // the error that ended src, including io.EOF; guarded by mu
 
-	gone atomic.Bool // kept is not all of it
+	gone atomic.Bool // more than maxReplay bytes were read
 }
 
-// reader returns the body from its beginning.
+// reader returns a new reader positioned at the start of the body.
 func (r *replay) reader() io.ReadCloser { return &replayReader{body: r} }
 
-// again tells whether the body can be read from its beginning.
+// replayable reports whether the body can still be read from the start.
 func (r *replay) again() bool { return !r.gone.Load() }
 
 type replayReader struct {
 	body   *replay
-	off    int // of the next byte in kept; one goroutine reads
+	off    int // offset of the next byte in body.buf
 	closed atomic.Bool
 }
 
@@ -63,7 +63,7 @@ func (r *replayReader) Read(p []byte) (int, error) {
 		b.kept = nil
 	}
 	if b.gone.Load() {
-		r.off = maxReplay // it goes on alone
+		r.off = maxReplay // this reader continues directly from src
 	} else {
 		b.kept = append(b.kept, p[:n]...)
 		r.off += n
@@ -71,7 +71,7 @@ func (r *replayReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Close lets later reads fail. The client's body stays open.
+// Close makes later reads fail. It does not close the client's request body.
 func (r *replayReader) Close() error {
 	r.closed.Store(true)
 	return nil

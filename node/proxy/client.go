@@ -7,18 +7,19 @@ import (
 	"time"
 )
 
-// halfClosed is for how long a request goes on whose client has closed its sending side: it may
-// wait for the answer, as some do, or be gone.
+// halfCloseGrace is how long a request continues after the client has closed its sending side. Such a
+// client may be gone, or may still be waiting for the response.
 const halfClosed = 30 * time.Second
 
-// servingKey is that of the context in which a server lives, in those of its requests.
+// serverContextKey is the context key under which a request's context holds the server's context.
 type servingKey struct{}
 
-// serving returns a context for requests that tells when their server ends.
+// withServerContext returns a base context for requests from which the server's context ctx can be
+// retrieved.
 func serving(ctx context.Context) context.Context { return context.WithValue(ctx, servingKey{}, ctx) }
 
-// patient returns the request with a context that outlives its client's sending side. end releases
-// it.
+// tolerateHalfClose returns r with a context that is cancelled only halfCloseGrace after the original one,
+// or immediately when the server's context ends. The caller calls end to release it.
 func patient(r *http.Request) (_ *http.Request, end func()) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(r.Context()))
 	late := time.AfterFunc(time.Hour, cancel)
@@ -35,8 +36,8 @@ func patient(r *http.Request) (_ *http.Request, end func()) {
 	}
 }
 
-// hostOf returns the host that a request is for: one of HTTP/1.0 may name none, and is for the
-// address that its client has called.
+// hostOf returns the request's host. An HTTP/1.0 request may have none; hostOf then returns the address to
+// which the client connected.
 func hostOf(r *http.Request) string {
 	if at, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr); ok && r.Host == "" {
 		return at.String()

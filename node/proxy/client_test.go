@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// raw sends a request as it is, closes the sending side, and returns the answer; nil: there is none.
+// sendRaw sends a raw request, half-closes the connection, and returns the response, or nil if there is
+// none.
 func raw(t *testing.T, n *fakeNode, request string) *http.Response {
 	t.Helper()
 	conn, err := net.Dial("tcp", strings.TrimPrefix(n.front.URL, "http://"))
@@ -31,13 +32,13 @@ func raw(t *testing.T, n *fakeNode, request string) *http.Response {
 	return answer
 }
 
-// A client that closes its sending side gets the application's answer, from here and from the
-// primary.
+// A client that half-closes its connection still gets the application's response, whether the request is
+// handled locally or forwarded.
 func TestHalfClosedClient(t *testing.T) {
 	w := newWorld(t, Rules{}, func(n *fakeNode) http.HandlerFunc {
 		return func(rw http.ResponseWriter, r *http.Request) {
 			_, _ = io.ReadAll(r.Body)
-			select { // what an application that is cut off does
+			select { // give the proxy time to cancel the request by mistake
 			case <-r.Context().Done():
 			case <-time.After(50 * time.Millisecond):
 			}
@@ -56,8 +57,8 @@ func TestHalfClosedClient(t *testing.T) {
 	}
 }
 
-// A request that was cut off as its node stops is not answered with 200: neither its client nor
-// the proxy of another node is told that all is well.
+// If the application aborts a request, the client gets 502 and never an empty 200, whether the request is
+// handled locally or forwarded.
 func TestNobodyAnswersForTheApplication(t *testing.T) {
 	w := newWorld(t, Rules{Hold: 50 * time.Millisecond}, func(*fakeNode) http.HandlerFunc {
 		return func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
@@ -65,16 +66,17 @@ func TestNobodyAnswersForTheApplication(t *testing.T) {
 	for _, name := range []string{"n1", "n2"} {
 		w.client().do(name, "POST", "/", "x").want(t, http.StatusBadGateway, "It may have done")
 	}
-	// Three applications have broken over it: that is enough.
+	// A safe request is retried only until it has been delivered maxDeliveries times.
 	before := w.node("n1").requests()
 	w.node("n1").proxy.cfg.Rules.Hold = 10 * time.Second
 	w.client().do("n1", "GET", "/", "").want(t, http.StatusBadGateway, "It may have done")
-	if got := w.node("n1").requests() - before; got > 2*mostBroken { // the transport may try once more by itself
+	if got := w.node("n1").requests() - before; got > 2*mostBroken { // net/http's transport may retry each attempt once
 		t.Errorf("a request that breaks the application was sent %d times", got)
 	}
 }
 
-// Requests of HTTP/1.0 are for the host that was called, and trailers come along.
+// An HTTP/1.0 request without a Host header gets the address that the client dialed, and trailers are
+// forwarded.
 func TestHostAndTrailers(t *testing.T) {
 	got := make(chan *http.Request, 1)
 	w := newWorld(t, Rules{}, func(*fakeNode) http.HandlerFunc {

@@ -43,7 +43,7 @@ func ParseRoute(s string) (Route, error) {
 	return r, nil
 }
 
-// Validate says what is wrong with the route.
+// Validate returns an error if either address is invalid.
 func (r Route) Validate() error {
 	_, port, err := net.SplitHostPort(r.Listen)
 	if _, e := net.LookupPort("tcp", port); err != nil || e != nil {
@@ -56,22 +56,21 @@ func (r Route) Validate() error {
 	return nil
 }
 
-// Rules say which requests go where, and how long they may take to get there.
+// Rules control how requests are routed and how long they may wait.
 type Rules struct {
-	// AlwaysPrimary are patterns of paths whose requests go to the primary whatever
-	// their method; "*" in a pattern stands for any text. Default none.
+	// AlwaysPrimary lists path patterns whose requests go to the primary regardless of method. "*" in a pattern
+	// matches any text. Default none.
 	AlwaysPrimary []string
-	// Passthrough are patterns of paths that have nothing to do with a database: they
-	// are answered here at once, whatever the method, without a bookmark. Default none.
+	// Passthrough lists path patterns that do not use a database. Their requests go straight to the local
+	// application regardless of method, and get no bookmark. Default none.
 	Passthrough []string
-	// Wait bounds how long a read waits until the copy here has what its client has
-	// seen, before it goes to the primary. Default 250ms; negative: not at all.
+	// Wait is how long a read waits for the local replica to reach the client's bookmark before it is forwarded
+	// to the primary. Default 250ms; negative disables waiting.
 	Wait time.Duration
-	// Hold bounds how long a request is held that nobody can answer yet. Default 10s;
-	// negative: not at all.
+	// Hold is how long a request is held and retried while no application can handle it. Default 10s; negative
+	// disables holding.
 	Hold time.Duration
-	// Sync lets the answer of a write wait until a majority has its commits on disk.
-	// Default false.
+	// Sync delays the response to a write until its commits are durable on a quorum. Default false.
 	Sync bool
 }
 
@@ -81,7 +80,7 @@ func (r Rules) withDefaults() Rules {
 	return r
 }
 
-// Validate says what is wrong with the rules.
+// Validate returns an error if a path pattern starts with neither "/" nor "*".
 func (r Rules) Validate() error {
 	for _, pattern := range slices.Concat(r.AlwaysPrimary, r.Passthrough) {
 		if !strings.HasPrefix(pattern, "/") && !strings.HasPrefix(pattern, "*") {
@@ -91,8 +90,7 @@ func (r Rules) Validate() error {
 	return nil
 }
 
-// matches tells whether a pattern describes the whole of a path. "*" stands for
-// any text, slashes included.
+// matches reports whether pattern matches the entire path. "*" matches any text, including slashes.
 func matches(pattern, path string) bool {
 	parts := strings.Split(pattern, "*")
 	rest, ok := strings.CutPrefix(path, parts[0])
@@ -109,19 +107,18 @@ func matches(pattern, path string) bool {
 	return strings.HasSuffix(rest, parts[len(parts)-1])
 }
 
-// Config is what a [Proxy] is made of.
+// Config configures a [Proxy].
 type Config struct {
 	Cluster Cluster // required
 	Route   Route   // required
-	// Number tells this proxy from others of the same node; it is the same on every
-	// node for the same application.
+	// Number distinguishes the proxies of one node. An application must have the same number on every node.
 	Number  int
-	Rules   Rules // default each field's
-	MaxHeld int   // requests that may be held at once; default 1024
-	// MaxConns bounds the connections of clients. Each may take another one to the
-	// application. Default a quarter of the files that the process may have open.
+	Rules   Rules // zero fields take their defaults
+	MaxHeld int   // limit on concurrently held requests; default 1024
+	// MaxConns limits client connections, each of which may need a second connection to the application. The
+	// default is a quarter of the open file limit.
 	MaxConns int
-	Count    func(result Outcome) // is told how each request ended; default none
+	Count    func(result Outcome) // called with the outcome of each request; optional
 	Logger   *slog.Logger         // default slog.Default()
 }
 
@@ -136,15 +133,15 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Outcome says how a request ended.
+// Outcome describes how a request was handled.
 type Outcome string
 
 // The outcomes.
 const (
-	Local     Outcome = "local"     // answered by the application here
-	Forwarded Outcome = "forwarded" // answered by the primary's
-	Failed    Outcome = "failed"    // answered by the proxy, with an error
+	Local     Outcome = "local"     // the local application responded
+	Forwarded Outcome = "forwarded" // the primary's application responded
+	Failed    Outcome = "failed"    // the proxy responded with an error
 )
 
-// Outcomes are all of them.
+// Outcomes returns all possible outcomes.
 func Outcomes() []Outcome { return []Outcome{Local, Forwarded, Failed} }

@@ -1,40 +1,38 @@
-// Package proxy is a reverse proxy in front of the application on every node: it
-// brings each request to a node where the application can answer it.
+// Package proxy implements a reverse proxy that runs in front of the application on every node. It routes
+// each request to a node whose application can handle it.
 //
-//	client ──▶ Proxy ─┬─ read, and the copy here has what the client saw ─▶ application here
-//	                  └─ write, or the copy here is too old ─▶ node-to-node port ─▶ Peers
-//	                                                              on the primary ──▶ application there
+//	client ──▶ Proxy ─┬─ read, and the local replica has what the client saw ─▶ local application
+//	                  └─ write, or the local replica is behind ─▶ node-to-node port ─▶ Peers
+//	                                                                  on the primary ──▶ its application
 //
-// A request writes unless its method is GET, HEAD or OPTIONS; paths can be named
-// that always go to the primary, or that have nothing to do with the database.
-// What an answer may have seen goes with it as a bookmark ([Marks]), in the header
-// Lsnode-Bookmark and in a cookie, and the client brings it with its next request
-// to whichever node:
+// A request counts as a write unless its method is GET, HEAD or OPTIONS. [Rules] can name paths that always
+// go to the primary, and paths that do not use a database. Each response carries the database positions
+// that it may reflect ([Marks]) in the Lsnode-Bookmark header and in a cookie. The client sends them with
+// its next request, to any node:
 //
-//   - the cookie Lsnode-Bookmark is set by writes: so a client reads its own writes;
-//   - the cookie Lsnode-Seen is set by reads: so what it has read doesn't go back
-//     when another node answers. It is a cookie of its own so that the answer of a
-//     slow read doesn't overwrite the bookmark of a write that was faster.
+//   - Writes set the Lsnode-Bookmark cookie, so that a client reads its own writes.
+//   - Reads set the Lsnode-Seen cookie, so that reads are monotonic across nodes. It is a separate cookie
+//     so that a slow read's response cannot overwrite the bookmark of a faster write.
 //
 // Invariants:
-//   - A request is handed to an application at most once, unless its method is
-//     safe: what may have reached one and got no answer ends in 502.
-//   - What comes from another node's proxy is answered here or refused, never
-//     forwarded again. What comes to a proxy out of an application that a proxy
-//     has called is a loop if it carries that call's mark, and ends in 508.
-//   - The answer of a write is given only if this node was primary, in one term,
-//     from before the application got the request until its commits were captured.
 //
-// While there is no primary, or the application isn't up yet, requests that no
-// application has got are held for a while instead of failing; safe ones also if
-// the connection to the application broke. To be sent again a request's body is
-// kept up to a bound; one that is larger is sent once.
+//   - A request is delivered to an application at most once, unless its method is safe. If it may have been
+//     delivered but got no response, the client receives 502.
+//   - A request from another node's proxy is handled locally or refused, never forwarded again. A request
+//     that already carries this proxy's Lsnode-Via value is a loop and receives 508.
+//   - The response to a write is passed on only if this node was primary in a single term, from before the
+//     application received the request until its commits were captured. The application's own 5xx responses
+//     are always passed on.
 //
-// What an application commits after it has begun to answer is not in that answer's
-// bookmark. A WebSocket is a GET: it is answered here, and one over which is
-// written needs a path that always goes to the primary.
+// While there is no primary, or the application is not up yet, requests that have not been delivered are
+// held for a limited time instead of failing. Safe requests are also retried if the connection to the
+// application breaks. Request bodies are buffered for retries up to a limit; a larger body is sent only
+// once.
 //
-// The package knows the cluster only as a [Cluster]. It speaks HTTP/1.1 in clear:
-// TLS for clients is for what stands in front of it; between nodes it is the
-// node-to-node port's.
+// Commits that an application makes after it has started to respond are not in that response's bookmark. A
+// WebSocket starts as a GET and is therefore handled locally; one that is used for writes needs a path that
+// always goes to the primary.
+//
+// The package accesses the cluster only through [Cluster]. It speaks unencrypted HTTP/1.1. TLS for clients
+// must be terminated in front of it, and the node-to-node port provides TLS between nodes.
 package proxy

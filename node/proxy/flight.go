@@ -5,12 +5,12 @@ import (
 	"sync"
 )
 
-// flight counts the writes that the application here has not answered yet. The
-// zero value is ready. It is safe for concurrent use.
+// inFlight counts the writes that the local application is handling. The zero value is ready to use. It is
+// safe for concurrent use.
 type flight struct {
 	mu    sync.Mutex
 	count int           // guarded by mu
-	none  chan struct{} // guarded by mu; nil: nobody waits; else closed when there is none
+	none  chan struct{} // closed when count drops to zero; nil if there is no waiter; guarded by mu
 }
 
 func (f *flight) enter() {
@@ -28,7 +28,7 @@ func (f *flight) leave() {
 	}
 }
 
-// wait returns when there was none for a moment, or ctx ends.
+// wait blocks until the count reaches zero or ctx is done.
 func (f *flight) wait(ctx context.Context) {
 	f.mu.Lock()
 	if f.count == 0 {
@@ -46,6 +46,6 @@ func (f *flight) wait(ctx context.Context) {
 	}
 }
 
-// Settle returns when no write is under way at the application here, or ctx ends.
-// If [View.Writable] is zero by then, none begins.
+// Settle blocks until no write is in flight at the local application, or ctx is done. If [View.Writable] is
+// already zero, no new write can start.
 func (p *Proxy) Settle(ctx context.Context) { p.writes.wait(ctx) }

@@ -10,28 +10,28 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// The header that carries marks, in requests and answers, and the cookies.
+// The header and cookies that carry marks in requests and responses.
 const (
 	HeaderBookmark = "Lsnode-Bookmark"
-	CookieBookmark = "Lsnode-Bookmark" // of the client's newest write
-	CookieSeen     = "Lsnode-Seen"     // of what it has read
+	CookieBookmark = "Lsnode-Bookmark" // positions after the client's latest write
+	CookieSeen     = "Lsnode-Seen"     // positions that the client has read
 )
 
-// maxMarks bounds marks as text: browsers refuse cookies above 4 KiB.
+// maxMarks is the size limit for encoded marks, because browsers reject cookies larger than 4 KiB.
 const maxMarks = 3500
 
-// unknownText stands for marks that are not known: only the primary has them.
+// unknownText encodes unknown marks. Only the primary can serve a client that sends it.
 const unknownText = "*"
 
-// Marks say for each database how much of it a client has seen. Nil means
-// nothing.
+// Marks holds, for each database, the newest position that a client has seen. The zero value means that the
+// client has seen nothing.
 type Marks struct {
-	At      map[string]walstream.Position // by database; none is zero
-	Unknown bool                          // more was seen than At says
+	At      map[string]walstream.Position // by database name; never contains a zero position
+	Unknown bool                          // the client may have seen commits beyond At
 }
 
-// String returns the marks as "NAME=BOOKMARK&…", sorted, which needs no quotes
-// in a header or a cookie, or "*" if they are not known or too many.
+// String encodes the marks as "NAME=BOOKMARK&…", sorted by name, which needs no quoting in a header or
+// cookie. It returns "*" if the marks are unknown or the text would be too long.
 func (m Marks) String() string {
 	if m.Unknown {
 		return unknownText
@@ -46,8 +46,8 @@ func (m Marks) String() string {
 	return unknownText
 }
 
-// ParseMarks is the inverse of [Marks.String]. A bookmark without a name, as sync
-// gives it, counts for the database that is named sole, if there is one.
+// ParseMarks is the inverse of [Marks.String]. A bookmark without a database name, as returned by a sync,
+// applies to the database sole, and is an error if sole is empty.
 func ParseMarks(text, sole string) (Marks, error) {
 	switch {
 	case text == "":
@@ -77,7 +77,7 @@ func ParseMarks(text, sole string) (Marks, error) {
 	return m, nil
 }
 
-// with returns what both have seen together.
+// merge returns the newer position of m and o for each database.
 func (m Marks) with(o Marks) Marks {
 	all := Marks{At: map[string]walstream.Position{}, Unknown: m.Unknown || o.Unknown}
 	for _, from := range []Marks{m, o} {
@@ -90,7 +90,7 @@ func (m Marks) with(o Marks) Marks {
 	return all
 }
 
-// beyond tells whether something is in m that is not in o.
+// aheadOf reports whether m has a newer position than o for any database.
 func (m Marks) beyond(o Marks) bool {
 	for name, pos := range m.At {
 		if pos.Compare(o.At[name]) > 0 {
@@ -100,9 +100,8 @@ func (m Marks) beyond(o Marks) bool {
 	return false
 }
 
-// carried returns what a request brings: in the header, and in the cookies. What
-// is no marks in a cookie is passed over, since the client can't help it; in the
-// header it is an error.
+// requestMarks merges the marks in a request's header and cookies. An invalid header is an error. An
+// invalid cookie is ignored, because the client has no control over it.
 func carried(r *http.Request, sole string) (Marks, error) {
 	var all Marks
 	for _, text := range r.Header.Values(HeaderBookmark) {
@@ -122,7 +121,7 @@ func carried(r *http.Request, sole string) (Marks, error) {
 	return all, nil
 }
 
-// cookie returns a cookie that carries marks until the client ends its session.
+// cookie returns a session cookie that carries m.
 func cookie(name string, m Marks) *http.Cookie {
 	return &http.Cookie{Name: name, Value: m.String(), Path: "/", HttpOnly: true, SameSite: http.SameSiteLaxMode}
 }

@@ -15,41 +15,40 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/listener"
 )
 
-// Peers answers other nodes' proxies, with the applications of this node while it
-// is primary. It forwards nothing. It is safe for concurrent use.
+// Peers serves requests forwarded by other nodes' proxies. It passes them to the local applications while
+// this node is primary, and never forwards them again. It is safe for concurrent use.
 type Peers struct {
 	proxies []*Proxy
-	through []*httputil.ReverseProxy // to the application of each
+	through []*httputil.ReverseProxy // for each proxy, the reverse proxy to its application
 	logger  *slog.Logger
-	last    atomic.Pointer[time.Time] // when a request came last
+	last    atomic.Pointer[time.Time] // time of the latest request
 	conns   *listener.Inbox
 	linger  time.Duration
 }
 
-// NewPeers returns the other nodes' way to the applications behind proxies, each
-// at the place of its number.
+// NewPeers returns a Peers for the applications behind proxies. Each proxy's index must equal its
+// Config.Number.
 func NewPeers(proxies []*Proxy, logger *slog.Logger) *Peers {
 	s := &Peers{proxies: proxies, logger: logger, linger: lingerTime, conns: listener.NewInbox()}
 	for _, p := range proxies {
 		s.through = append(s.through, p.reverse(p.here, func(r *httputil.ProxyRequest) {
-			keepForwarded(r) // the other node's proxy has said it
+			keepForwarded(r) // the forwarding proxy has already set these headers
 			p.via(r)
 		}))
 	}
 	return s
 }
 
-// Offer takes a connection that another node's proxy has made.
+// Offer accepts a connection from another node's proxy.
 func (s *Peers) Offer(conn net.Conn) { s.conns.Offer(conn) }
 
-// lingerTime is for how long other nodes' proxies are refused before their idle
-// connections are closed: one that doesn't know yet that this node is primary no
-// longer would send a write on a connection that is being closed, and never learn
-// whether it has arrived.
+// lingerTime is how long Peers keeps refusing requests before it closes idle connections. Otherwise a proxy
+// that does not yet know of the change of primary could send a write on a closing connection, and never
+// learn whether it arrived.
 const lingerTime = 500 * time.Millisecond
 
-// Run answers on the connections that are offered until ctx ends, lingers if it
-// has answered any lately, and then returns nil.
+// Run serves the offered connections until ctx is done, and then returns nil. If it has served a request
+// recently, it first keeps the connections open for half a second.
 func (s *Peers) Run(ctx context.Context) error {
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
@@ -98,13 +97,13 @@ func (s *Peers) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// failPeer tells the other node's proxy what became of a request.
+// failPeer reports a failure of the given kind to the forwarding proxy.
 func failPeer(w http.ResponseWriter, kind string, err error) {
 	w.Header().Set(headerFailed, kind+": "+oneLine(err))
 	w.WriteHeader(http.StatusServiceUnavailable)
 }
 
-// oneLine returns an error's text as a header can carry it.
+// oneLine returns an error's text as a valid header value: printable ASCII, at most 1000 bytes.
 func oneLine(err error) string {
 	text := []byte(err.Error())
 	for i, c := range text {

@@ -15,7 +15,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/listener"
 )
 
-// Bounds on what one client can hold.
+// Limits on the resources that one client can hold.
 const (
 	maxHeader       = 64 << 10
 	headerTimeout   = 10 * time.Second
@@ -24,19 +24,19 @@ const (
 	dialTimeout     = 3 * time.Second
 )
 
-// Proxy answers the clients of one application. It is safe for concurrent use.
+// Proxy serves the clients of one application. It is safe for concurrent use.
 type Proxy struct {
 	cfg    Config
-	here   *http.Transport // to the application on this node
-	there  *http.Transport // to other nodes' Peers; the host of a URL is a node's ID
+	here   *http.Transport // connects to the local application
+	there  *http.Transport // connects to other nodes' Peers; a URL's host is a node ID
 	local  *httputil.ReverseProxy
 	remote *httputil.ReverseProxy
-	held   atomic.Int64 // requests that are held now
-	writes flight       // at the application here while this node is primary
+	held   atomic.Int64 // number of requests being held for a retry
+	writes flight       // writes in flight at the local application
 }
 
-// New returns a proxy. It holds nothing until [Proxy.Run] but the connections of
-// requests that it answers.
+// New returns a proxy. Until [Proxy.Run] is called, it holds no resources except the connections opened for
+// requests passed to ServeHTTP.
 func New(cfg Config) *Proxy {
 	p := &Proxy{cfg: cfg.withDefaults()}
 	p.here = newTransport(keptHere, func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -53,15 +53,14 @@ func New(cfg Config) *Proxy {
 	return p
 }
 
-// How long connections without a request are kept. Applications close theirs after two seconds and
-// more, and a write that comes at that moment is lost.
+// Idle timeouts for outgoing connections. Application servers close idle connections after as little as two
+// seconds, and a write sent at that moment would fail, so the proxy closes them first.
 const (
 	keptHere  = time.Second
 	keptThere = time.Minute
 )
 
-// newTransport returns a transport that keeps connections for the requests that
-// come next, and passes on what it gets as it is.
+// newTransport returns a transport that reuses connections and does not request or decode compression.
 func newTransport(kept time.Duration, dial func(ctx context.Context, network,
 	address string) (net.Conn, error)) *http.Transport {
 	return &http.Transport{
@@ -70,9 +69,8 @@ func newTransport(kept time.Duration, dial func(ctx context.Context, network,
 	}
 }
 
-// Run answers clients that come in on ln until ctx ends, lets what is being
-// answered finish for a few seconds, and closes ln. It returns nil after such an
-// end.
+// Run serves clients on ln until ctx is done. It then closes ln, gives requests in flight a few seconds to
+// finish, and returns nil. While requests are being held, it waits up to about Rules.Hold.
 func (p *Proxy) Run(ctx context.Context, ln net.Listener) error {
 	defer p.here.CloseIdleConnections()
 	defer p.there.CloseIdleConnections()
@@ -81,12 +79,12 @@ func (p *Proxy) Run(ctx context.Context, ln net.Listener) error {
 	})
 }
 
-// CloseIdle closes connections to other nodes on which no request is under way: the
-// next ones make new ones.
+// CloseIdle closes idle connections to other nodes. Later requests open new ones.
 func (p *Proxy) CloseIdle() { p.there.CloseIdleConnections() }
 
-// run serves HTTP on ln until ctx ends, on so many connections at most; 0: on all. patient tells whether
-// more than a moment is to be waited then for what is not answered.
+// run serves HTTP on ln until ctx is done, with at most maxConns connections, or without a limit if that is
+// 0. During shutdown it calls keepWaiting after every shutdownTimeout, and aborts the remaining requests
+// once that returns false.
 func run(ctx context.Context, ln net.Listener, h http.Handler, most int, logger *slog.Logger,
 	patient func(since time.Duration) bool) error {
 	requests, endRequests := context.WithCancel(context.WithoutCancel(ctx))
@@ -100,7 +98,7 @@ func run(ctx context.Context, ln net.Listener, h http.Handler, most int, logger 
 		listener.LimitConns(srv, most)
 	}
 	ended := make(chan error, 1)
-	go func() { ended <- srv.Serve(ln) }() // waited for below, on both ways out
+	go func() { ended <- srv.Serve(ln) }() // run waits for this goroutine on both return paths
 	select {
 	case err := <-ended:
 		return fmt.Errorf("serve the proxy on %s: %w", ln.Addr(), err)
@@ -115,7 +113,7 @@ func run(ctx context.Context, ln net.Listener, h http.Handler, most int, logger 
 		}
 		if !patient(time.Since(began)) {
 			endRequests()
-			_ = srv.Close() // cuts off what is not answered in time
+			_ = srv.Close() // abort the requests that did not finish in time
 			break
 		}
 	}
@@ -123,17 +121,17 @@ func run(ctx context.Context, ln net.Listener, h http.Handler, most int, logger 
 	return nil
 }
 
-// class is what a request is to the proxy.
+// class determines how a request is routed.
 type class int
 
 const (
-	read   class = iota // answered where its client's marks are
-	strong              // a read that the primary has to answer
-	write               // the primary has to answer it
-	pass                // has nothing to do with a database
+	read   class = iota // a read for any node that has reached the client's marks
+	strong              // a read that must go to the primary
+	write               // may write, so it must go to the primary
+	pass                // uses no database, so it is handled locally
 )
 
-// classify sorts a request.
+// classify returns the class of a request, based on its path and method.
 func (p *Proxy) classify(r *http.Request) class {
 	under := func(patterns []string) bool {
 		return slices.ContainsFunc(patterns, func(pattern string) bool { return matches(pattern, r.URL.Path) })
@@ -149,7 +147,7 @@ func (p *Proxy) classify(r *http.Request) class {
 	return read
 }
 
-// safe tells whether a request of a method changes nothing.
+// safe reports whether the HTTP method is GET, HEAD or OPTIONS, which do not modify data.
 func safe(method string) bool {
 	return method == http.MethodGet || method == http.MethodHead || method == http.MethodOptions
 }
@@ -184,7 +182,7 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// sole returns the name of the only database, or "".
+// soleDatabase returns the name of the node's database if it has exactly one, and otherwise "".
 func (p *Proxy) sole() string {
 	seen := p.cfg.Cluster.Seen().At
 	for name := range seen {
@@ -195,15 +193,16 @@ func (p *Proxy) sole() string {
 	return ""
 }
 
-// refuse answers what no application is to see.
+// refuse rejects a request without passing it to an application.
 func (p *Proxy) refuse(w http.ResponseWriter, code int, text string) {
 	p.cfg.Count(Failed)
 	http.Error(w, "lsnode: "+text, code)
 }
 
-// fail answers a request that no application has answered.
+// fail writes the error response for a request that got no usable response from an application.
 func (p *Proxy) fail(w http.ResponseWriter, r *http.Request, t *trip, err error) {
-	if r.Context().Err() != nil { // nobody listens; to return would say that all is well
+	// The client is gone or the server is stopping. Returning normally would send status 200.
+	if r.Context().Err() != nil {
 		panic(http.ErrAbortHandler)
 	}
 	p.cfg.Logger.Warn("a request was not answered by the application", "method", r.Method, "path", r.URL.Path,
@@ -212,7 +211,7 @@ func (p *Proxy) fail(w http.ResponseWriter, r *http.Request, t *trip, err error)
 	case errors.Is(err, ErrDeposed), errors.Is(err, errUnconfirmed):
 		http.Error(w,
 			fmt.Sprintf("lsnode: %s %s: the application has answered, but its commits may be lost: %v. Look before you try again.",
-				r.Method, r.URL.Path, err), http.StatusBadGateway) // not 503, after which many clients try again
+				r.Method, r.URL.Path, err), http.StatusBadGateway) // not 503, which many clients retry automatically
 	case t.sent:
 		http.Error(w,
 			fmt.Sprintf("lsnode: %s %s: the application has not answered: %v. It may have done what was asked: look before you try again.",

@@ -44,14 +44,14 @@ func TestReadsAfterWrites(t *testing.T) {
 	w := newWorld(t, Rules{Wait: 20 * time.Millisecond}, counter)
 	c := w.client()
 	c.do("n2", "POST", "/", "").want(t, 200, "n1 wrote 2")
-	c.do("n2", "GET", "/", "").want(t, 200, "n1 reads 2") // the copy on n2 is behind
+	c.do("n2", "GET", "/", "").want(t, 200, "n1 reads 2") // n2's replica is behind
 	w.client().do("n2", "GET", "/", "").want(t, 200, "n2 reads 1")
 	w.node("n2").set(2)
 	c.do("n2", "GET", "/", "").want(t, 200, "n2 reads 2")
 	c.do("n3", "GET", "/", "").want(t, 200, "n1 reads 2")
 }
 
-// What was read somewhere is not older elsewhere, without any write.
+// Reads are monotonic across nodes, even for a client that never writes.
 func TestReadsDoNotGoBack(t *testing.T) {
 	w := newWorld(t, Rules{Wait: time.Millisecond}, counter)
 	w.node("n1").set(3)
@@ -63,8 +63,8 @@ func TestReadsDoNotGoBack(t *testing.T) {
 	c.do("n3", "GET", "/", "").want(t, 200, "n3 reads 3")
 }
 
-// What a follower's application reads while its node becomes primary may be a commit
-// that has no position yet: only the primary surely has it.
+// If a follower becomes primary during a read, the application may see a commit that has no position yet,
+// so the bookmark must be unknown.
 func TestReadWhileNodeBecomesPrimary(t *testing.T) {
 	w := newWorld(t, Rules{}, func(n *fakeNode) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {
@@ -93,7 +93,7 @@ func TestReadWaitsForCopy(t *testing.T) {
 	(<-done).want(t, 200, "n2 reads 2")
 }
 
-// Without cookies a client can pass the header on.
+// A client without cookies can send the bookmark header instead.
 func TestBookmarkHeader(t *testing.T) {
 	w := newWorld(t, Rules{Wait: time.Millisecond}, counter)
 	mark := w.client().do("n1", "POST", "/", "").header.Get(HeaderBookmark)
@@ -108,7 +108,7 @@ func TestBookmarkHeader(t *testing.T) {
 	w.client().send(r).want(t, 400, "not a bookmark")
 }
 
-// A bookmark whose line is gone is replaced by the primary's.
+// A bookmark on an abandoned timeline is replaced by the primary's.
 func TestLostBookmark(t *testing.T) {
 	w := newWorld(t, Rules{}, counter)
 	c := w.client()
@@ -164,8 +164,7 @@ func TestHoldEnds(t *testing.T) {
 	w.client().do("n2", "POST", "/", "x").want(t, 503, "too many")
 }
 
-// A node that is dead is not waited for, and what was not sent to it is sent to
-// the next.
+// A write that could not be sent to a dead primary is held and sent to the next primary.
 func TestDeadPrimary(t *testing.T) {
 	w := newWorld(t, Rules{Hold: 20 * time.Second}, counter)
 	w.mu.Lock()
@@ -177,9 +176,10 @@ func TestDeadPrimary(t *testing.T) {
 	(<-done).want(t, 200, "n3 wrote 2 body")
 }
 
-// An application that dies over a request may have done it.
+// If the application drops the connection during a write, the write is not retried, because it may have
+// been executed.
 func TestBrokenOff(t *testing.T) {
-	for _, node := range []string{"n1", "n2"} { // here, and over there
+	for _, node := range []string{"n1", "n2"} { // handled locally, then forwarded
 		w := newWorld(t, Rules{Hold: 20 * time.Second}, func(n *fakeNode) http.HandlerFunc {
 			return func(rw http.ResponseWriter, r *http.Request) {
 				if n.requests() == 1 {
@@ -199,11 +199,12 @@ func TestBrokenOff(t *testing.T) {
 		}
 		w.node("n1").got = nil
 		w.node(node).proxy.cfg.Rules.AlwaysPrimary = []string{"/*"}
-		w.client().do(node, "GET", "/", "").want(t, 200, "n1 reads 1") // safe: tried again
+		w.client().do(node, "GET", "/", "").want(t, 200, "n1 reads 1") // a safe request is retried
 	}
 }
 
-// An application that is not up yet gets the request when it is.
+// If the local application is down, reads go to the primary. If the primary's application is down too,
+// requests fail with 503.
 func TestApplicationNotUp(t *testing.T) {
 	w := newWorld(t, Rules{Hold: 100 * time.Millisecond, Wait: time.Millisecond}, counter)
 	w.node("n2").app.Close()
@@ -215,8 +216,7 @@ func TestApplicationNotUp(t *testing.T) {
 	w.client().do("n2", "GET", "/", "").want(t, 503, "It can be tried again")
 }
 
-// The term in which an application has committed is over before its commits are
-// captured.
+// A write fails with 502 and is not retried if the primary's term ends before the commits are captured.
 func TestDeposedMeanwhile(t *testing.T) {
 	for _, node := range []string{"n1", "n2"} {
 		var w *world
@@ -237,8 +237,8 @@ func TestDeposedMeanwhile(t *testing.T) {
 	}
 }
 
-// An application that answers that it has failed is passed on, whatever has become of the term: also
-// where it does so before it has read all that is uploaded.
+// An application's 5xx response is passed on even if the term has ended, and even if the application has
+// not read the entire request body.
 func TestFailureIsPassedOn(t *testing.T) {
 	for _, node := range []string{"n1", "n2"} {
 		for _, size := range []int{1, 20 << 20} {
@@ -258,8 +258,7 @@ func TestFailureIsPassedOn(t *testing.T) {
 	}
 }
 
-// Where nobody can say yet what a write's position is, its client reads on the
-// primary until that is known.
+// If a write's position is unknown, the client reads from the primary until it receives a known position.
 func TestUnknownBookmark(t *testing.T) {
 	w := newWorld(t, Rules{Wait: time.Millisecond}, counter)
 	w.failing = errors.New("the disk is full")
@@ -282,8 +281,7 @@ func TestSync(t *testing.T) {
 	}
 }
 
-// Writes that are under way are waited for, and none begins once the node has
-// ceased to be primary.
+// Settle waits for writes in flight, and no write starts after the node has stopped being primary.
 func TestSettle(t *testing.T) {
 	began, end := make(chan struct{}), make(chan struct{})
 	w := newWorld(t, Rules{Hold: -1}, func(n *fakeNode) http.HandlerFunc {

@@ -7,56 +7,52 @@ import (
 )
 
 var (
-	// ErrLost is wrapped by [Cluster.Reach]: the cluster's history has left the line
-	// of what the client saw.
+	// ErrLost is wrapped by [Cluster.Reach] if the client's bookmark is on a timeline that the cluster has
+	// abandoned.
 	ErrLost = errors.New("the cluster's history has left the line of the client's bookmark")
-	// ErrDeposed is wrapped by [Cluster.Committed]: this node is not primary in that
-	// epoch any more.
+	// ErrDeposed is wrapped by [Cluster.Committed] if this node is no longer primary in the given epoch.
 	ErrDeposed = errors.New("this node is not primary any more")
 )
 
-// View is where requests can go at one instant.
+// View is a snapshot of the cluster state that routing depends on.
 type View struct {
-	Primary  string // ID of the node that is primary as far as is known; empty: none
-	Writable uint64 // the epoch in which this node is primary with its databases open; 0: it is not
-	Readable bool   // every database has a copy here
-	// Changed is closed when this may have changed. What it doesn't tell is found
-	// out by looking again.
+	Primary  string // ID of the last known primary; empty if there is none
+	Writable uint64 // this node's epoch while it is the writable primary, otherwise 0
+	Readable bool   // this node has a replica of every database
+	// Changed is closed when the view may have changed. Not every change is signaled, so callers must also
+	// poll.
 	Changed <-chan struct{}
 }
 
-// Cluster is what a proxy asks of its node. Its methods are safe for concurrent
-// use.
+// Cluster is the proxy's interface to its node. Its methods are safe for concurrent use.
 type Cluster interface {
 	// Self returns this node's ID and its name.
 	Self() (id, name string)
 
-	// View returns where requests can go now. It doesn't block.
+	// View returns the current routing state. It does not block.
 	View() View
 
-	// Alive tells whether a node seems to be alive. Nothing that must be right may
-	// rest on it.
+	// Alive reports whether a node appears to be alive. It is only a hint; correctness must not depend on it.
 	Alive(node string) bool
 
 	// Dial connects to the [Peers] of a node.
 	Dial(ctx context.Context, node string) (net.Conn, error)
 
-	// Reach returns nil once the copies here have all of marks, an error that wraps
-	// ErrLost if they never will, and another error when ctx ends or a database is
-	// not here.
+	// Reach blocks until the local replicas have reached all positions in marks. It returns an error if ctx is
+	// done or a database is unavailable on this node. The error wraps ErrLost if the replicas will never reach
+	// the positions.
 	Reach(ctx context.Context, marks Marks) error
 
-	// Seen returns what somebody who has read each database here may have seen. It is
-	// unknown as well while applications here may write.
+	// Seen returns the newest position of each database that a local reader may have seen. While applications
+	// can write on this node, Unknown is also set, because their commits are visible before they have a
+	// position.
 	Seen() Marks
 
-	// Committed returns where each database stands with all that was committed
-	// before the call, on the primary of that epoch. A database that can't be
-	// captured at the moment is an error; ErrDeposed is wrapped if the term was
-	// over before all was captured.
+	// Committed returns, for each database, a position that includes everything committed before the call. This
+	// node must be primary in the given epoch. It fails if a database cannot currently be captured, and the
+	// error wraps ErrDeposed if the term ended before everything was captured.
 	Committed(ctx context.Context, epoch uint64) (Marks, error)
 
-	// Sync returns once everything that was committed before the call to a database
-	// is durable on a majority.
+	// Sync blocks until everything committed to the database before the call is durable on a quorum.
 	Sync(ctx context.Context, database string) error
 }

@@ -16,32 +16,33 @@ var (
 	errUnconfirmed   = errors.New("a majority has not confirmed the commits")
 )
 
-// A request that is held looks again at least so often.
+// A held request is retried with exponential backoff between these intervals, or sooner if the view
+// changes.
 const (
 	lookFirst   = 5 * time.Millisecond
 	lookLongest = 25 * time.Millisecond
 )
 
-// trip is one request's way to an application. One goroutine uses it.
+// delivery is the state of one request across all attempts to deliver it to an application. It is used by a
+// single goroutine.
 type trip struct {
 	p     *Proxy
 	w     http.ResponseWriter
 	class class
-	inner bool  // it comes from another node's proxy, which knows the client
-	marks Marks // that the client brought
+	inner bool  // forwarded by another node's proxy, which sets the client's cookies
+	marks Marks // sent by the client
 	body  replay
 	began time.Time
 
-	lost     bool   // the marks are on a line that is gone: the answer's replace them
-	absent   bool   // the application here was not up at the last try
-	sent     bool   // an application may have got the request
-	broken   int    // how often one has got it and not answered
-	writable uint64 // the epoch in which it was handed to the application here; 0: as to a follower's
-	before   Marks  // what readers here saw then
+	lost     bool   // marks are on an abandoned timeline; the response's marks replace them
+	absent   bool   // the last attempt could not reach the local application
+	sent     bool   // an application may have received the request
+	broken   int    // number of attempts that may have reached an application
+	writable uint64 // this node's epoch as primary at local delivery; 0 on a follower
+	before   Marks  // positions visible locally just before delivery
 }
 
-// run brings the request to an application that answers it, again and again where
-// that is harmless, until it is held for too long.
+// run delivers the request to an application. It retries as long as that is safe, until Rules.Hold expires.
 func (t *trip) run(r *http.Request) (Outcome, error) {
 	t.began = time.Now()
 	hold, cancel := context.WithTimeout(r.Context(), max(t.p.cfg.Rules.Hold, 0))
@@ -75,17 +76,18 @@ func (t *trip) run(r *http.Request) (Outcome, error) {
 	}
 }
 
-// mostBroken is how many applications may break over a request: it may be what breaks them.
+// maxDeliveries limits how often a request is delivered without a response, because the request itself may
+// be crashing the application.
 const mostBroken = 3
 
-// final tells whether a request that failed can't be tried again.
+// isPermanent reports whether the request must not be retried after err.
 func (t *trip) final(err error) bool {
 	return errors.Is(err, ErrDeposed) || errors.Is(err, errUnconfirmed) ||
 		t.sent && t.class == write || t.broken >= mostBroken || t.class == pass || !t.body.again()
 }
 
-// try hands the request on once, if somebody can answer it now. start bounds what
-// is before that.
+// try makes one delivery attempt, or returns an error if no node can handle the request now. start limits
+// the time until the request is sent.
 func (t *trip) try(start context.Context, r *http.Request, view View) (Outcome, error) {
 	self, _ := t.p.cfg.Cluster.Self()
 	elsewhere := view.Primary != "" && view.Primary != self
@@ -96,7 +98,7 @@ func (t *trip) try(start context.Context, r *http.Request, view View) (Outcome, 
 	case t.class == read && view.Readable && !t.absent && t.reached(start, elsewhere):
 		t.writable = 0
 		err := t.attempt(start, r, t.p.local, "")
-		// Where the application runs on the primary only, that is who answers.
+		// If the application is not running on this node, try the primary next.
 		t.absent = err != nil && !t.sent
 		return Local, err
 	case elsewhere:
@@ -111,8 +113,9 @@ func (t *trip) try(start context.Context, r *http.Request, view View) (Outcome, 
 	return Failed, errNoPrimary
 }
 
-// reached tells whether the copies here have what the client has seen, for which
-// it waits: briefly if the primary can answer, else as long as it is held.
+// waitForReplica reports whether the local replicas have reached the client's marks. It waits up to
+// Rules.Wait if another node is primary. Otherwise it waits one retry interval, and run calls it again
+// while the request is held.
 func (t *trip) reached(start context.Context, elsewhere bool) bool {
 	if t.marks.Unknown || t.lost {
 		return false

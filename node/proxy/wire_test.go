@@ -19,7 +19,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// What applications get of a client's headers, here and over there.
+// Client headers reach the application correctly, and internal and hop-by-hop headers are removed, for both
+// local and forwarded requests.
 func TestHeaders(t *testing.T) {
 	got := make(chan *http.Request, 1)
 	w := newWorld(t, Rules{}, func(*fakeNode) http.HandlerFunc {
@@ -30,7 +31,7 @@ func TestHeaders(t *testing.T) {
 			got <- r
 		}
 	})
-	for _, method := range []string{"GET", "POST"} { // n2 answers, n1 answers
+	for _, method := range []string{"GET", "POST"} { // n2 handles the GET, and n1 the POST
 		r, _ := http.NewRequest(method, w.node("n2").front.URL+"/a%2Fb?q=%zz;x", strings.NewReader(""))
 		r.Host = "shop.example"
 		for name, value := range map[string]string{
@@ -58,8 +59,7 @@ func TestHeaders(t *testing.T) {
 	}
 }
 
-// Connections that clients leave lying are as many as is allowed, and nobody new is
-// turned away.
+// Idle connections are limited to MaxConns, and new clients are still served.
 func TestConnectionsAreBounded(t *testing.T) {
 	w := newWorld(t, Rules{}, counter)
 	p := New(Config{Cluster: w.node("n1"), Route: w.node("n1").proxy.cfg.Route, MaxConns: 3, Logger: slog.New(slog.DiscardHandler)})
@@ -77,7 +77,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 	}
 }
 
-// A target that leads back to the proxy ends at once, and Peers forward nothing.
+// A target that leads back to the proxy fails with 508, and Peers never forwards a request.
 func TestNoLoops(t *testing.T) {
 	w := newWorld(t, Rules{Hold: 50 * time.Millisecond}, counter)
 	n2 := w.node("n2")
@@ -106,7 +106,7 @@ func TestUnknownNumber(t *testing.T) {
 	w.client().do("n2", "POST", "/", "").want(t, 503, "in the same order")
 }
 
-// A WebSocket's bytes pass both ways, to this node's application and to another's.
+// An upgraded connection carries data in both directions, to the local application and to the primary's.
 func TestUpgrade(t *testing.T) {
 	w := newWorld(t, Rules{AlwaysPrimary: []string{"/write"}}, func(n *fakeNode) http.HandlerFunc {
 		return func(rw http.ResponseWriter, r *http.Request) {
@@ -146,7 +146,7 @@ func TestUpgrade(t *testing.T) {
 	}
 }
 
-// Each part of a streamed answer comes when it was written.
+// Each part of a streamed response reaches the client as soon as it is flushed.
 func TestStreaming(t *testing.T) {
 	next := make(chan struct{})
 	w := newWorld(t, Rules{AlwaysPrimary: []string{"/far"}}, func(n *fakeNode) http.HandlerFunc {
@@ -175,7 +175,7 @@ func TestStreaming(t *testing.T) {
 	}
 }
 
-// A body that is too large to be kept passes once.
+// A body that is too large to buffer is still delivered in full.
 func TestLargeBody(t *testing.T) {
 	w := newWorld(t, Rules{}, func(n *fakeNode) http.HandlerFunc {
 		return func(rw http.ResponseWriter, r *http.Request) {

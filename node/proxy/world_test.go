@@ -18,8 +18,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// world is a cluster of nodes whose database is a number: each write adds one at
-// the primary, and a follower has it once it was shipped there.
+// fakeCluster is a three-node cluster whose database is a counter. Each write increments it on the primary,
+// and tests simulate replication by calling fakeNode.set.
 type world struct {
 	t *testing.T
 
@@ -29,7 +29,7 @@ type world struct {
 	epoch   uint64
 	changed chan struct{}
 	dead    map[string]bool
-	lost    bool // every bookmark is on a line that is gone
+	lost    bool // Reach fails with ErrLost for every bookmark
 	failing error
 }
 
@@ -41,9 +41,9 @@ type fakeNode struct {
 	front *httptest.Server
 	proxy *Proxy
 	peers *Peers
-	txid  walstream.TXID // what readers here see; guarded by w.mu
-	moved chan struct{}  // guarded by w.mu
-	got   []string       // requests that the application got; guarded by w.mu
+	txid  walstream.TXID // the counter as seen by local readers; guarded by w.mu
+	moved chan struct{}  // closed and replaced when txid is set; guarded by w.mu
+	got   []string       // requests that the application received; guarded by w.mu
 	syncs int            // guarded by w.mu
 }
 
@@ -79,7 +79,8 @@ func newWorld(t *testing.T, rules Rules, app func(n *fakeNode) http.HandlerFunc)
 	return w
 }
 
-// counter is an application that adds to and tells its number.
+// counter is an application that increments its node's counter on POST, and reports the value on every
+// request.
 func counter(n *fakeNode) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPost {
@@ -121,7 +122,7 @@ func (n *fakeNode) set(txid walstream.TXID) {
 	n.moved = make(chan struct{})
 }
 
-// elect makes a node primary; "" none.
+// elect makes the named node primary in a new epoch. An empty name leaves the cluster without a primary.
 func (w *world) elect(name string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -211,7 +212,7 @@ func (n *fakeNode) Sync(context.Context, string) error {
 	return nil
 }
 
-// client is a browser: it keeps cookies, for all nodes alike.
+// client simulates a browser, with one cookie jar for all nodes.
 type client struct {
 	w   *world
 	jar http.CookieJar
@@ -222,7 +223,7 @@ func (w *world) client() *client {
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	return &client{w: w, jar: jar} // all nodes are on 127.0.0.1, and cookies know no ports
+	return &client{w: w, jar: jar} // all nodes are on 127.0.0.1, and cookies ignore the port
 }
 
 type answer struct {

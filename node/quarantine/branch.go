@@ -20,27 +20,25 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// branchVersion is the version of the file "branch".
+// branchVersion is the format version of an entry's "branch" file.
 const branchVersion = 1
 
-// Branch is what a node still knows of a database at [Entry].From, the point
-// at which its commits left the cluster's history. Stored beside the copy as the
-// file "branch", a line of JSON and the records of Images, it tells later what
-// those commits did and what came after them elsewhere. Entries of earlier
-// versions have none.
+// Branch is what a node knows about a database at the branch point, [Entry].From, where its commits
+// diverged from the cluster's history. It is used later to work out what the quarantined commits changed,
+// and what the cluster changed since. It is stored in the entry's "branch" file as a line of JSON followed
+// by the records of Images. Entries written by older versions have no such file.
 type Branch struct {
 	Version int `json:"version"`
-	// PageCount is the size of the database then, in pages; 0 if not known.
+	// PageCount is the database size in pages at the branch point, or 0 if unknown.
 	PageCount uint32 `json:"page_count,omitempty"`
-	// Changed are the pages that the commits changed, as far as known.
+	// Changed lists the pages that the quarantined commits are known to have changed.
 	Changed []uint32 `json:"changed,omitempty"`
-	// Images has pages as they were then: those of Changed that the log had. It may
-	// have others too. Nil if there are none.
+	// Images holds the content at the branch point of those Changed pages that were still in the log, and
+	// possibly of other pages. It is nil if there are none.
 	Images *walstream.Txn `json:"-"`
 }
 
-// KeepBranch adds to the entry in a directory what is known of its branch point.
-// It is durable on return, and not there after an error.
+// KeepBranch atomically and durably writes the branch file of the entry with the given ID.
 func (q Dir) KeepBranch(entry string, b Branch) (err error) {
 	dir := filepath.Join(q.Path, entry)
 	defer func() {
@@ -80,15 +78,14 @@ func (q Dir) KeepBranch(entry string, b Branch) (err error) {
 	return errors.Join(f.Close(), durable.SyncDir(dir))
 }
 
-// BranchPoint writes the database as it was at entry.From to a new file at path,
-// an ordinary one. Pages that the entry does not have are taken from the file now,
-// a plain copy of the cluster's database: few of them have changed since. Whether
-// it is the right database is proven by its checksum; otherwise it returns false
-// and leaves no file.
+// BranchPoint reconstructs the database as of entry.From in a new, ordinary SQLite file at path. now is the
+// path of a plain copy of the cluster's current database. It supplies the pages whose old content the entry
+// lacks, on the assumption that they have not changed since. BranchPoint verifies the result against the
+// checksum in entry.From. If it cannot reconstruct the exact state, it returns false and leaves no file.
 func (q Dir) BranchPoint(ctx context.Context, entry Entry, now, path string) (exact bool, err error) {
 	defer func() {
 		if !exact || err != nil {
-			_ = os.Remove(path) // it may not have come to that
+			_ = os.Remove(path) // the file may not have been created
 		}
 		if err != nil {
 			err = fmt.Errorf("make the database of the branch point: %w", err)
@@ -116,7 +113,7 @@ func (q Dir) BranchPoint(ctx context.Context, entry Entry, now, path string) (ex
 		return false, err
 	}
 	if b.Version != branchVersion {
-		return false, nil // a later one: what it says is not known here
+		return false, nil // written by a newer version, in an unknown format
 	}
 	p := patch{Branch: b, ctx: ctx}
 	if err := p.open(q.Copy(entry), now, path); err != nil {
@@ -130,7 +127,7 @@ func (q Dir) BranchPoint(ctx context.Context, entry Entry, now, path string) (ex
 	return sum == from.Checksum, err
 }
 
-// records reads the records of a branch.
+// records iterates over the records that follow the JSON line in a branch file.
 func records(r io.Reader) iter.Seq2[*walstream.Record, error] {
 	return func(yield func(*walstream.Record, error) bool) {
 		for {
@@ -159,7 +156,8 @@ func records(r io.Reader) iter.Seq2[*walstream.Record, error] {
 	}
 }
 
-// patch makes the database of a branch point out of others.
+// patch reconstructs the database at a branch point from the quarantined copy, the cluster's current
+// database and the saved page images.
 type patch struct {
 	Branch
 	ctx            context.Context
@@ -196,8 +194,9 @@ func (p *patch) close() (err error) {
 	return err
 }
 
-// run puts the pages together: the copy's, then those of now where the lost
-// commits have changed them or the copy has become shorter, then the images.
+// run assembles the output in three layers. It starts with the quarantined copy. It then takes from the
+// current database every page that the quarantined commits changed or truncated away. Finally it writes the
+// saved images, which are authoritative.
 func (p *patch) run(images iter.Seq2[*walstream.Record, error]) error {
 	size := int64(0)
 	for {
@@ -230,7 +229,8 @@ func (p *patch) run(images iter.Seq2[*walstream.Record, error]) error {
 	return nil
 }
 
-// fromNow takes a page as it is now. One that there is no more is left as it is.
+// copyCurrentPage copies a page from the current database to the output. It does nothing if the current
+// database has no such page.
 func (p *patch) fromNow(no uint32) error {
 	buf := make([]byte, p.pageSize)
 	at := int64(no-1) * p.pageSize
@@ -243,7 +243,7 @@ func (p *patch) fromNow(no uint32) error {
 	return err
 }
 
-// finish gives the file its length and returns its checksum.
+// finish sets the output's size, makes it an ordinary unfenced database, and returns its checksum.
 func (p *patch) finish() (sum walstream.Checksum, err error) {
 	page1 := make([]byte, p.pageSize)
 	if _, err := p.out.ReadAt(page1, 0); err != nil {
@@ -275,6 +275,7 @@ func (p *patch) finish() (sum walstream.Checksum, err error) {
 	return sum, nil
 }
 
-// asFenced takes back what [asPlainFile] did, for a checksum: to that the mark
-// makes no difference, and one that page 1 ends in is right again.
+// asFenced marks page 1 as fenced and in WAL mode, reversing [asPlainFile] for the checksum calculation.
+// The database checksum ignores the fence mark, and a checksum stored at the end of page 1 becomes valid
+// again.
 func asFenced(page1 []byte) { page1[18], page1[19] = sqlitefile.MarkFenced, sqlitefile.MarkWAL }

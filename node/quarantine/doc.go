@@ -1,5 +1,4 @@
-// Package quarantine keeps what a node had and its cluster has not: each entry is a plain
-// copy of a database with a description beside it, and what is known of the database
-// before those commits. People list, show, export and drop entries whether the node runs
-// or not.
+// Package quarantine stores commits that a node had but its cluster lacks. Each entry is a plain copy of
+// the database, a description, and whatever is known about the database's state before those commits.
+// Entries can be listed, inspected, exported and dropped whether or not the node is running.
 package quarantine

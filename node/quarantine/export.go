@@ -12,8 +12,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// Find returns the entry of an ID, or of the beginning of one that no other
-// entry has.
+// Find returns the entry with the given ID or unique ID prefix.
 func (q Dir) Find(id string) (Entry, error) {
 	entries, err := q.List()
 	var found []Entry
@@ -34,17 +33,16 @@ func (q Dir) Find(id string) (Entry, error) {
 	return Entry{}, fmt.Errorf("find quarantine entry %q: %d entries begin so: give more of it", id, len(found))
 }
 
-// Copy returns the path of the database that an entry keeps: a plain SQLite
-// file, in rollback mode, that nothing else has open.
+// Copy returns the path of an entry's database copy, which is a plain SQLite file in rollback journal mode
+// that the node does not keep open.
 func (q Dir) Copy(entry Entry) string { return filepath.Join(q.Path, entry.ID, entry.File) }
 
-// errExists says that an export would overwrite something.
+// errExists means that an export would overwrite an existing file.
 var errExists = errors.New("there is a file already: give --force to put the export in its place")
 
-// Export writes an entry's database to a path, as an ordinary SQLite file. What
-// is there is replaced only with force; the old file or the new one is there at
-// any instant, and the new one is durable on return. A file that has a WAL or a
-// journal beside it is never replaced: SQLite would take that for the new file's.
+// Export atomically and durably writes an entry's database to path as an ordinary SQLite file. It replaces
+// an existing file only if force is set. It always fails if path has a WAL or journal file next to it,
+// because SQLite would apply that file to the new database.
 func (q Dir) Export(entry Entry, path string, force bool) (err error) {
 	for _, suffix := range []string{"-wal", "-journal"} {
 		if _, err := os.Lstat(path + suffix); !errors.Is(err, fs.ErrNotExist) {
@@ -77,8 +75,9 @@ func (q Dir) Export(entry Entry, path string, force bool) (err error) {
 	return durable.SyncDir(filepath.Dir(path))
 }
 
-// copyBeside copies a file that no SQLite connection of this process has open
-// into a new one in the directory of path. It is durable, but for its name.
+// copyToTemp copies from to a temporary file in path's directory, and fsyncs the file but not the
+// directory. No SQLite connection in this process may have from open, because closing the file would
+// release that connection's locks.
 func copyBeside(from, path string) (tmp string, err error) {
 	in, err := os.Open(from)
 	if err != nil {
@@ -97,7 +96,7 @@ func copyBeside(from, path string) (tmp string, err error) {
 	if _, err := io.Copy(out, in); err != nil {
 		return "", err
 	}
-	if old, err := os.Stat(path); err == nil { // it is about to be replaced
+	if old, err := os.Stat(path); err == nil { // preserve the owner and mode of the file being replaced
 		if err := durable.TakeOver(out, old); err != nil {
 			return "", err
 		}
@@ -105,7 +104,7 @@ func copyBeside(from, path string) (tmp string, err error) {
 	return out.Name(), out.Sync()
 }
 
-// Drop removes an entry for good. After a crash it is there, whole, or gone.
+// Drop permanently removes an entry. After a crash, the entry is either intact or gone.
 func (q Dir) Drop(entry Entry) error {
 	aside := filepath.Join(q.Path, ".dropped-"+entry.ID)
 	if err := os.Rename(filepath.Join(q.Path, entry.ID), aside); err != nil {
@@ -120,8 +119,8 @@ func (q Dir) Drop(entry Entry) error {
 	return nil
 }
 
-// Sweep removes what crashes have left of entries that were never whole, or
-// were dropped. Nobody may be keeping anything meanwhile.
+// Sweep removes partially written and partially dropped entries left behind by crashes. It must not run
+// concurrently with [Dir.Keep].
 func (q Dir) Sweep() error {
 	dirs, err := os.ReadDir(q.Path)
 	if errors.Is(err, fs.ErrNotExist) {

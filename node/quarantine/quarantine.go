@@ -12,27 +12,26 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// quarantineVersion is the version of the entries' description.
+// quarantineVersion is the format version of entry.json.
 const quarantineVersion = 1
 
-// Entry describes one entry of a [Quarantine]: commits that a node had and the
-// cluster has not, kept as a plain copy of the database that holds them. It is
-// stored as entry.json beside the copy.
+// Entry describes one entry in a [Dir]: commits that a node had but the cluster lacks, preserved in a plain
+// copy of the database. It is stored as entry.json next to the copy.
 type Entry struct {
 	Version  int    `json:"version"`
-	ID       string `json:"id"` // the entry's own name
+	ID       string `json:"id"` // name of the entry's directory
 	Database string `json:"database"`
-	Node     string `json:"node"`           // name of the node that had them
-	Path     string `json:"path,omitempty"` // where that node has the database
-	// Epoch is the last one of which the node had logged anything.
+	Node     string `json:"node"`           // name of the node that had the commits
+	Path     string `json:"path,omitempty"` // path of the database on that node
+	// Epoch is the last epoch in which the node had logged anything.
 	Epoch uint64 `json:"epoch,omitempty"`
-	// From is the last position that the cluster shares, To the last that this
-	// node had logged.
+	// From is the last position that the node shares with the cluster. To is the last position that the node
+	// had logged.
 	From string `json:"from"`
 	To   string `json:"to"`
-	// Logged counts commits that were captured and logged, Uncaptured those that
-	// were only in the file. Exact tells whether all were counted in the WAL; otherwise
-	// some were found when that was gone, and the numbers are lower bounds.
+	// Logged counts the commits that were captured and logged, and Uncaptured those that were only in the
+	// database file or its WAL. Exact is true if all of them could be counted in the WAL. Otherwise some were
+	// detected after the WAL was gone, and the counts are lower bounds.
 	Logged     uint64 `json:"logged_commits"`
 	Uncaptured int    `json:"uncaptured_commits"`
 	Exact      bool   `json:"exact"`
@@ -40,14 +39,14 @@ type Entry struct {
 	// captured, by this node's clock; zero if none was logged.
 	Begun time.Time `json:"logged_from,omitzero"`
 	Ended time.Time `json:"logged_to,omitzero"`
-	// Written is when the database's WAL was written last, which is when the last
-	// commit that was not captured was made at the latest; zero if there is none.
+	// Written is the last modification time of the database's WAL, and so the latest possible time of an
+	// uncaptured commit. It is zero if there is none.
 	Written time.Time `json:"written,omitzero"`
 	Found   time.Time `json:"found"`
 	File    string    `json:"file"` // name of the copy in the entry's directory
 }
 
-// Commits counts all commits of the entry: at least so many, unless it is exact.
+// Commits returns the number of commits in the entry. It is a lower bound unless Exact is set.
 func (k Entry) Commits() uint64 { return k.Logged + uint64(k.Uncaptured) }
 
 // pageSource is the content of a database at one instant.
@@ -58,20 +57,19 @@ type pageSource interface {
 	ReadPage(no uint32, buf []byte) error
 }
 
-// Dir is a node's directory of diverged content. It may be read and
-// changed by several processes at once, whether the node runs or not: each entry
-// appears whole and at once, and goes so.
+// Dir is a node's quarantine directory. Several processes may read and modify it concurrently, whether or
+// not the node is running, because entries are added and removed atomically.
 type Dir struct {
 	Path string
 }
 
-// Of returns the quarantine of the node that has a data dir.
+// Of returns the quarantine directory within a node's data directory.
 func Of(dataDir string) Dir {
 	return Dir{Path: filepath.Join(dataDir, "quarantine")}
 }
 
-// Keep stores the content of a database with its description. The entry is
-// durable on return; one that was cut off by a crash is never listed.
+// Keep creates an entry from a database's pages and a description, and returns the entry's directory. The
+// entry is durable on return. An entry left incomplete by a crash is never listed.
 func (q Dir) Keep(entry Entry, pages pageSource, pageSize uint32) (path string, err error) {
 	entry.Version = quarantineVersion
 	entry.File = entry.Database + ".db"
@@ -105,8 +103,8 @@ func (q Dir) Keep(entry Entry, pages pageSource, pageSize uint32) (path string, 
 	return final, durable.SyncDir(q.Path)
 }
 
-// List returns the whole entries, oldest first. Entries that can't be read are
-// left out and named by the error, beside those that can.
+// List returns the complete entries, oldest first. If some entries cannot be read, it returns the others
+// along with an error that names the unreadable ones.
 func (q Dir) List() ([]Entry, error) {
 	dirs, err := os.ReadDir(q.Path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -135,7 +133,7 @@ func (q Dir) List() ([]Entry, error) {
 	return entries, errors.Join(errs...)
 }
 
-// read returns one entry.
+// read loads and validates an entry's entry.json.
 func (q Dir) read(id string) (entry Entry, err error) {
 	text, err := os.ReadFile(filepath.Join(q.Path, id, "entry.json"))
 	if err != nil {
@@ -144,7 +142,8 @@ func (q Dir) read(id string) (entry Entry, err error) {
 	var head struct {
 		Version int `json:"version"`
 	}
-	if err := json.Unmarshal(text, &head); err != nil { // before what a later version may have changed
+	// decode only the version first, because a newer format may change other fields
+	if err := json.Unmarshal(text, &head); err != nil {
 		return entry, fmt.Errorf("read quarantine entry %s: %w", id, err)
 	}
 	if head.Version != quarantineVersion {
@@ -162,7 +161,7 @@ func (q Dir) read(id string) (entry Entry, err error) {
 	return entry, nil
 }
 
-// Commits counts the commits that are kept, by database.
+// Commits returns the number of quarantined commits for each database.
 func (q Dir) Commits() (map[string]int, error) {
 	entries, err := q.List()
 	sums := map[string]int{}
@@ -172,7 +171,7 @@ func (q Dir) Commits() (map[string]int, error) {
 	return sums, err
 }
 
-// writePages writes a database file as an ordinary, unfenced one.
+// writePages writes pages to a new file as an ordinary, unfenced database, and fsyncs it.
 func writePages(path string, pages pageSource, pageSize uint32) (err error) {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
@@ -194,6 +193,6 @@ func writePages(path string, pages pageSource, pageSize uint32) (err error) {
 	return f.Sync()
 }
 
-// asPlainFile turns page 1 into that of an ordinary database in rollback mode:
-// such a copy opens without a WAL beside it, also from a read-only directory.
+// asPlainFile sets the file format versions in page 1 to rollback journal mode. That removes the fence, and
+// lets the copy be opened without a WAL, even in a read-only directory.
 func asPlainFile(page1 []byte) { page1[18], page1[19] = 1, 1 }

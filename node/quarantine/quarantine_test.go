@@ -12,10 +12,10 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// pagesOf is a database in memory.
+// memoryPages is an in-memory pageSource.
 type pagesOf struct {
 	pages [][]byte
-	err   error // of reading the last one
+	err   error // if set, returned when the last page is read
 }
 
 func (p pagesOf) PageCount() uint32 { return uint32(len(p.pages)) }
@@ -28,13 +28,13 @@ func (p pagesOf) ReadPage(no uint32, buf []byte) error {
 	return nil
 }
 
-// database4K is a real one, with a fenced page 1.
+// database4K returns a real database with 4 KiB pages and a fenced page 1.
 func database4K(t *testing.T) pagesOf {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "app.db")
 	dbtest.CreateTable(t, path)
 	dbtest.SQLite(t, path, "INSERT INTO t VALUES(1),(2); PRAGMA wal_checkpoint(TRUNCATE)")
-	content, err := os.ReadFile(path) // nothing in this process has it open
+	content, err := os.ReadFile(path) // safe because no SQLite connection in this process has it open
 	dbtest.Must(t, err)
 	var p pagesOf
 	for ; len(content) > 0; content = content[4096:] {
@@ -69,7 +69,7 @@ func TestQuarantineKeeps(t *testing.T) {
 	if e := entries[0]; e.Commits() != 3 || !e.Exact || e.From != "a" || e.To != "b" || e.Node != "n1" || !e.Found.Equal(now) {
 		t.Errorf("entry %+v", e)
 	}
-	// The copy is an ordinary database, readable where nothing can be written.
+	// The copy is an ordinary database that can be read in a read-only directory.
 	copied := filepath.Join(path, entries[0].File)
 	dbtest.Must(t, os.Chmod(path, 0o500))
 	defer os.Chmod(path, 0o700)
@@ -79,8 +79,7 @@ func TestQuarantineKeeps(t *testing.T) {
 	}
 }
 
-// What a crash, or a full disk, has cut off is never listed, and stands in the
-// way of nothing.
+// An entry left incomplete by a crash or an I/O error is never listed and does not block later entries.
 func TestPartialEntryIsNotListed(t *testing.T) {
 	t.Parallel()
 	q := Dir{Path: filepath.Join(t.TempDir(), "quarantine")}
@@ -93,7 +92,7 @@ func TestPartialEntryIsNotListed(t *testing.T) {
 	if left, _ := os.ReadDir(q.Path); len(left) != 0 {
 		t.Errorf("left behind: %v", left)
 	}
-	// A crash in the middle leaves the partial directory, with or without its parts.
+	// Simulate a crash before the rename, which leaves the partial directory behind.
 	partial := filepath.Join(q.Path, ".partial-20260101T000000.000000000-app")
 	dbtest.Must(t, os.MkdirAll(partial, 0o700))
 	dbtest.Must(t, durable.Write(filepath.Join(partial, "app.db"), []byte("half")))

@@ -1,12 +1,12 @@
-// Package web is the page that a node shows at / of its HTTP address: what an
-// operator has to see at a glance, from any node.
+// Package web serves the status page at / of a node's HTTP address. It gives an operator an overview of the
+// cluster from any node.
 //
-// It is a few files, embedded, without a build step and without anything from
-// elsewhere, so that it works on a host that reaches nobody. The page asks
-// /v1/overview and /v1/history, and follows /v1/events. The headers let it load,
-// and talk to, its own origin only, and run nothing that is not in its files; the
-// script puts everything that comes from a node into the page as text.
+// The page consists of a few embedded files, with no build step and no external resources, so it works on a
+// host without internet access. It polls /v1/overview and /v1/history and follows /v1/events. Its
+// Content-Security-Policy restricts loads and connections to its own origin and forbids inline scripts. The
+// script inserts all data from a node as text, never as markup.
 //
-// A token, which a switchover needs, and reading where the node has read tokens, stays
-// in the page's memory and goes into a header. Events are therefore taken with fetch.
+// A switchover needs a token, and so does reading if the node has read tokens. The page holds the token in
+// memory only and sends it in a header. It therefore reads events with fetch, because EventSource cannot
+// set headers.
 package web

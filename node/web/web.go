@@ -12,7 +12,7 @@ import (
 //go:embed page
 var files embed.FS
 
-// types are the files that there are, by name, and what they are.
+// contentTypes maps the name of each served file to its content type.
 var types = map[string]string{
 	"index.html": "text/html; charset=utf-8",
 	"page.css":   "text/css; charset=utf-8",
@@ -22,11 +22,11 @@ var types = map[string]string{
 	"plot.js":    "text/javascript; charset=utf-8",
 }
 
-// policy allows what the page needs and nothing else.
+// policy is the Content-Security-Policy. It allows only what the page needs.
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
-// asset is one file as it is sent.
+// asset is an embedded file with its ETag and content type.
 type asset struct {
 	body []byte
 	tag  string
@@ -40,7 +40,7 @@ func Handler() http.Handler {
 	for name, kind := range types {
 		body, err := fs.ReadFile(files, "page/"+name)
 		if err != nil {
-			panic("web: " + err.Error()) // it was embedded
+			panic("web: " + err.Error()) // unreachable: the file is embedded
 		}
 		sum := sha256.Sum256(body)
 		assets[name] = asset{body: body, tag: `"` + hex.EncodeToString(sum[:8]) + `"`, kind: kind}
@@ -60,12 +60,12 @@ func Handler() http.Handler {
 		h.Set("Content-Security-Policy", policy)
 		h.Set("X-Content-Type-Options", "nosniff")
 		h.Set("Referrer-Policy", "no-referrer")
-		h.Set("Cache-Control", "no-cache") // another version of lsnode may answer next
+		h.Set("Cache-Control", "no-cache") // always revalidate, because lsnode may have been upgraded
 		h.Set("ETag", a.tag)
 		if r.Header.Get("If-None-Match") == a.tag {
 			w.WriteHeader(http.StatusNotModified)
 			return
 		}
-		_, _ = w.Write(a.body) // the browser may be gone
+		_, _ = w.Write(a.body) // the browser may have disconnected
 	})
 }

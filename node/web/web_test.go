@@ -32,7 +32,8 @@ func TestHandler(t *testing.T) {
 		{"/web/console.js", "text/javascript; charset=utf-8", "Lsnode-Read-Only", 200},
 		{"/web/plot.js", "text/javascript; charset=utf-8", "drawLag", 200},
 		{"/web/page.css", "text/css; charset=utf-8", "prefers-color-scheme: dark", 200},
-		{"/web/page.css", "text/css; charset=utf-8", "[hidden] { display: none !important; }", 200}, // else marks of what isn't shown are
+		// otherwise hidden elements would still show their status marks
+		{"/web/page.css", "text/css; charset=utf-8", "[hidden] { display: none !important; }", 200},
 		{"/web/page", "text/plain; charset=utf-8", "", 404},
 		{"/web/..", "text/plain; charset=utf-8", "", 404},
 		{"/web/", "text/plain; charset=utf-8", "", 404},
@@ -51,8 +52,8 @@ func TestHandler(t *testing.T) {
 	}
 }
 
-// Every file is served; none of them loads anything from elsewhere, or needs what
-// the policy forbids.
+// Every embedded file is served, and none loads external resources or uses a feature that is unsafe or
+// forbidden by the Content-Security-Policy.
 func TestFiles(t *testing.T) {
 	forbidden := regexp.MustCompile(`https?://|@import|url\(|innerHTML|outerHTML|insertAdjacentHTML|document\.write|eval\(|new Function|\son[a-z]+=|style="|<style|localStorage|sessionStorage|document\.cookie`)
 	entries, err := fs.ReadDir(files, "page")
@@ -67,14 +68,15 @@ func TestFiles(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		text := strings.ReplaceAll(string(body), `"http://www.w3.org/2000/svg"`, "") // a name
+		// an XML namespace, which is never fetched
+		text := strings.ReplaceAll(string(body), `"http://www.w3.org/2000/svg"`, "")
 		if found := forbidden.FindString(text); found != "" {
 			t.Errorf("%s has %q", e.Name(), found)
 		}
 	}
 }
 
-// The page has words for everything that the archive does as a voter.
+// The page has a description for every state of the archive voter.
 func TestVoteStates(t *testing.T) {
 	script := get(t, "/web/page.js").Body.String()
 	for _, state := range []api.VoteState{api.VotePossible, api.VoteWaiting, api.VoteUnneeded, api.VoteReady, api.VoteNeeded, api.VoteUnreachable} {
