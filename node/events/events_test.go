@@ -30,7 +30,7 @@ func open(t *testing.T, o Options) *Log {
 }
 
 // formatEvents formats events as "ID type database" lines.
-func told(events []Event) string {
+func formatEvents(events []Event) string {
 	var b strings.Builder
 	for _, e := range events {
 		fmt.Fprintf(&b, "%d %s %s\n", e.ID, e.Type, e.Database)
@@ -57,8 +57,8 @@ func TestSince(t *testing.T) {
 		{9, "4 role r1\n5 commit c2\n6 role r2\n7 commit c3\n8 role r3\n", true}, // an ID that this log has not assigned
 	} {
 		got, gap, _ := l.Since(tt.since)
-		if told(got) != tt.want || gap != tt.gap {
-			t.Errorf("since %d: %v\n%s\nwant %v\n%s", tt.since, gap, told(got), tt.gap, tt.want)
+		if formatEvents(got) != tt.want || gap != tt.gap {
+			t.Errorf("since %d: %v\n%s\nwant %v\n%s", tt.since, gap, formatEvents(got), tt.gap, tt.want)
 		}
 	}
 	if got := l.Newest(); got != 8 {
@@ -89,7 +89,7 @@ func TestRestart(t *testing.T) {
 	l.Add(Event{Type: Commit, Database: "app"})
 	l.Add(Event{Type: Member, Member: "n2", Change: ChangeDead})
 	before, _, _ := l.Since(0)
-	written(t, path, `"id":3`)
+	waitForContent(t, path, `"id":3`)
 	// Simulate a crash by reopening the file without closing the log.
 	again := open(t, Options{Path: path, Node: "n1"})
 	kept, gap, _ := again.Since(0)
@@ -108,12 +108,12 @@ func TestRestart(t *testing.T) {
 func TestPowerLoss(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "events.jsonl")
 	l := open(t, Options{Path: path})
-	for i := range 3 * block / 2 {
+	for i := range 3 * idBlock / 2 {
 		l.Add(Event{Type: Commit, Database: fmt.Sprint(i)})
 	}
 	l.Add(Event{Type: Role})
 	newest := l.Newest()
-	all := written(t, path, `"type"`)
+	all := waitForContent(t, path, `"type"`)
 	if bytes.Count(all, []byte(`"reserved"`)) < 2 {
 		t.Fatalf("no second reservation:\n%s", all)
 	}
@@ -133,24 +133,24 @@ func TestFileStaysSmall(t *testing.T) {
 	for range 1000 {
 		l.Add(Event{Type: Role, Reason: strings.Repeat("x", 100)})
 	}
-	text := written(t, path, `"id":1000`)
+	text := waitForContent(t, path, `"id":1000`)
 	if lines := bytes.Count(text, []byte("\n")); lines > 21+1 {
 		t.Errorf("%d lines for 10 events", lines)
 	}
 	again := open(t, Options{Path: path, Notable: 10})
 	kept, _, _ := again.Since(0)
 	if len(kept) != 10 || kept[9].ID != 1000 {
-		t.Errorf("kept %s", told(kept))
+		t.Errorf("kept %s", formatEvents(kept))
 	}
 }
 
 // failingStorage blocks in reserve until hangs is closed, and then fails.
-type disk struct {
-	keeper
+type failingStorage struct {
+	storage
 	hangs chan struct{}
 }
 
-func (d *disk) reserve(uint64) error {
+func (d *failingStorage) reserve(uint64) error {
 	<-d.hangs
 	return errors.New("disk full")
 }
@@ -158,8 +158,8 @@ func (d *disk) reserve(uint64) error {
 // A hung disk does not block Add. A full disk stops persistence, but the log keeps working in memory.
 func TestDiskFails(t *testing.T) {
 	l := open(t, Options{Path: filepath.Join(t.TempDir(), "events.jsonl"), Notable: 10})
-	d := &disk{keeper: l.writer.keeper, hangs: make(chan struct{})}
-	l.writer.keeper = d // safe because the writer has not used its storage yet
+	d := &failingStorage{storage: l.writer.storage, hangs: make(chan struct{})}
+	l.writer.storage = d // safe because the writer has not used its storage yet
 	for range 100 {
 		l.Add(Event{Type: Role}) // would block forever if Add waited for the disk
 	}
@@ -177,7 +177,7 @@ func TestDiskFails(t *testing.T) {
 }
 
 // waitForContent waits until the file contains part and ends with a newline, and returns its content.
-func written(t *testing.T, path, part string) []byte {
+func waitForContent(t *testing.T, path, part string) []byte {
 	t.Helper()
 	for end := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) {
 		text, err := os.ReadFile(path)
@@ -310,5 +310,5 @@ func TestFileOfLaterVersion(t *testing.T) {
 	if got, _, _ := l.Since(0); len(got) != 1 || got[0].ID != 4097 {
 		t.Errorf("after a file without a version: %+v", got)
 	}
-	written(t, path, `"version":1`)
+	waitForContent(t, path, `"version":1`)
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // idBlock is the number of IDs reserved at a time.
-const block = 4096
+const idBlock = 4096
 
 // fileVersion is the format version of the events file. New event types and fields do not change it. A file
 // with a newer version is rejected, because misreading its reservations could reuse IDs.
@@ -127,7 +127,7 @@ func (f *file) reserve(id uint64) error {
 	if id <= f.reserved {
 		return nil
 	}
-	f.reserved = id + block
+	f.reserved = id + idBlock
 	if err := f.write(reservation{Reserved: f.reserved}); err != nil {
 		return err
 	}
@@ -151,4 +151,4 @@ func (f *file) length() int { return f.lines }
 
 func (f *file) close() error { return f.f.Close() }
 
-var _ keeper = (*file)(nil)
+var _ storage = (*file)(nil)

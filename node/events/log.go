@@ -21,9 +21,9 @@ type Options struct {
 
 // Log holds the recent events of one node. A nil *Log discards all events. It is safe for concurrent use.
 type Log struct {
-	options  Options
-	writer   *writer // nil if there is no file
-	audience audience
+	options     Options
+	writer      *writer // nil if there is no file
+	subscribers subscribers
 
 	mu      sync.Mutex
 	next    uint64          // ID of the next event; guarded by mu
@@ -39,24 +39,24 @@ func Open(o Options) (*Log, error) {
 	o.Notable = cmp.Or(o.Notable, 2048)
 	o.Commits = cmp.Or(o.Commits, 1024)
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
-	l := &Log{options: o, next: 1, audience: audience{came: make(chan struct{}, 1)}}
+	l := &Log{options: o, next: 1, subscribers: subscribers{firstJoined: make(chan struct{}, 1)}}
 	l.notable.size, l.commits.size = o.Notable, o.Commits
 	if o.Path == "" {
 		return l, nil
 	}
-	kept, reserved, err := load(o.Path)
+	stored, reserved, err := load(o.Path)
 	if err != nil {
 		return nil, fmt.Errorf("open events in %s: %w", o.Path, err)
 	}
-	for _, e := range kept {
+	for _, e := range stored {
 		l.notable.add(e)
 	}
 	l.next = reserved + 1
-	f := &file{path: o.Path, reserved: reserved + block}
+	f := &file{path: o.Path, reserved: reserved + idBlock}
 	if err := f.rewrite(l.notable.events); err != nil {
 		return nil, fmt.Errorf("open events: %w", err)
 	}
-	l.writer = startWriter(f, l.kept, 2*o.Notable, o.Logger)
+	l.writer = startWriter(f, l.notableEvents, 2*o.Notable, o.Logger)
 	return l, nil
 }
 
@@ -79,12 +79,12 @@ func (l *Log) Add(e Event) {
 	} else {
 		l.notable.add(e)
 	}
-	l.writer.take(e)
+	l.writer.enqueue(e)
 	l.more.Notify()
 }
 
 // notableEvents returns the retained notable events.
-func (l *Log) kept() []Event {
+func (l *Log) notableEvents() []Event {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.notable.events

@@ -8,7 +8,7 @@ import (
 )
 
 // storage persists events across restarts. Only the writer's goroutine uses it.
-type keeper interface {
+type storage interface {
 	// reserve durably records that IDs up to id may be assigned, so that they are not reused after a restart.
 	reserve(id uint64) error
 	// append adds an event without an fsync.
@@ -23,12 +23,12 @@ type keeper interface {
 // writer writes events to storage from a background goroutine, so that adding an event never waits for the
 // disk. A nil *writer writes nothing. It is safe for concurrent use.
 type writer struct {
-	keeper keeper
-	kept   func() []Event // returns the events to retain in a rewrite
-	most   int            // storage length above which it is rewritten; also limits pending
-	logger *slog.Logger
-	done   chan struct{} // closed when the goroutine exits
-	err    error         // error from closing the storage; valid once done is closed
+	storage  storage
+	retained func() []Event // returns the events to retain in a rewrite
+	maxLines int            // storage length above which it is rewritten; also limits pending
+	logger   *slog.Logger
+	done     chan struct{} // closed when the goroutine exits
+	err      error         // error from closing the storage; valid once done is closed
 
 	mu      sync.Mutex
 	pending []Event       // guarded by mu
@@ -37,8 +37,8 @@ type writer struct {
 	wake    chan struct{} // signaled when there is work; buffered
 }
 
-func startWriter(k keeper, kept func() []Event, most int, logger *slog.Logger) *writer {
-	w := &writer{keeper: k, kept: kept, most: most, logger: logger, done: make(chan struct{}),
+func startWriter(s storage, retained func() []Event, maxLines int, logger *slog.Logger) *writer {
+	w := &writer{storage: s, retained: retained, maxLines: maxLines, logger: logger, done: make(chan struct{}),
 		wake: make(chan struct{}, 1)}
 	go w.run() // writer.close waits for this goroutine
 	return w
@@ -46,7 +46,7 @@ func startWriter(k keeper, kept func() []Event, most int, logger *slog.Logger) *
 
 // enqueue queues a notable event for writing; for a commit event it only records the ID. The caller holds
 // the log's lock, so events arrive in ID order.
-func (w *writer) take(e Event) {
+func (w *writer) enqueue(e Event) {
 	if w == nil {
 		return
 	}
@@ -56,12 +56,12 @@ func (w *writer) take(e Event) {
 	if e.Type != Commit && !w.closed {
 		w.pending = append(w.pending, e)
 		// If the disk has fallen this far behind, drop the oldest pending events.
-		w.pending = w.pending[max(0, len(w.pending)-w.most):]
+		w.pending = w.pending[max(0, len(w.pending)-w.maxLines):]
 	}
 	nudge.Send(w.wake)
 }
 
-func (w *writer) next() (events []Event, newest uint64, closed bool) {
+func (w *writer) drain() (events []Event, newest uint64, closed bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	events, w.pending = w.pending, nil
@@ -74,7 +74,7 @@ func (w *writer) run() {
 	defer close(w.done)
 	failed := false
 	for range w.wake {
-		events, newest, closed := w.next()
+		events, newest, closed := w.drain()
 		if !failed {
 			if err := w.write(events, newest); err != nil {
 				w.logger.Warn("events are not kept over a restart any more", "error", err)
@@ -82,7 +82,7 @@ func (w *writer) run() {
 			}
 		}
 		if closed {
-			if w.err = w.keeper.close(); failed {
+			if w.err = w.storage.close(); failed {
 				w.err = nil // the failure was already logged
 			}
 			return
@@ -93,16 +93,16 @@ func (w *writer) run() {
 // write stores events. It first extends the ID reservation to at least half a block beyond newest, so that
 // Add never has to wait for a reservation.
 func (w *writer) write(events []Event, newest uint64) error {
-	if err := w.keeper.reserve(newest + block/2); err != nil {
+	if err := w.storage.reserve(newest + idBlock/2); err != nil {
 		return err
 	}
-	if w.keeper.length()+len(events) > w.most {
+	if w.storage.length()+len(events) > w.maxLines {
 		// The rewrite includes these events. It may also include newer ones that are appended again later; parse
 		// skips such duplicates.
-		return w.keeper.rewrite(w.kept())
+		return w.storage.rewrite(w.retained())
 	}
 	for _, e := range events {
-		if err := w.keeper.append(e); err != nil {
+		if err := w.storage.append(e); err != nil {
 			return err
 		}
 	}

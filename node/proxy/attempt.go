@@ -31,18 +31,18 @@ const markTimeout = 5 * time.Second
 const applicationHost = "application"
 
 var (
-	errRefused = errors.New("the primary's proxy has not handed it on")
-	errBroken  = errors.New("the primary's application has not answered")
-	errGone    = errors.New("the node that was primary is primary no longer")
+	errRefused        = errors.New("the primary's proxy has not handed it on")
+	errBroken         = errors.New("the primary's application has not answered")
+	errPrimaryChanged = errors.New("the node that was primary is primary no longer")
 )
 
 // attempt is one attempt to deliver a request to an application.
 type attempt struct {
-	trip *trip
-	err  error // set by the reverse proxy's error handler before ServeHTTP returns
-	sent atomic.Bool
+	delivery *delivery
+	err      error // set by the reverse proxy's error handler before ServeHTTP returns
+	sent     atomic.Bool
 	// onHeader is called when the response header arrives.
-	headed func()
+	onHeader func()
 }
 
 type attemptKey struct{}
@@ -52,7 +52,7 @@ func attemptOf(ctx context.Context) *attempt { return ctx.Value(attemptKey{}).(*
 // attempt sends the request through a reverse proxy to the given node, or to the local application if node
 // is empty. It returns nil if a response was passed on. If start ends before the request headers are
 // written, the attempt is cancelled.
-func (t *trip) attempt(start context.Context, r *http.Request, through *httputil.ReverseProxy, node string) error {
+func (t *delivery) attempt(start context.Context, r *http.Request, through *httputil.ReverseProxy, node string) error {
 	if t.class == write && t.writable != 0 && node == "" {
 		t.p.writes.enter()
 		defer t.p.writes.leave()
@@ -63,7 +63,7 @@ func (t *trip) attempt(start context.Context, r *http.Request, through *httputil
 	}
 	ctx, cancel := context.WithCancelCause(r.Context())
 	defer cancel(nil)
-	a := &attempt{trip: t, headed: func() {}}
+	a := &attempt{delivery: t, onHeader: func() {}}
 	ctx = context.WithValue(ctx, attemptKey{}, a)
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { a.sent.Store(true) }})
 	stop := context.AfterFunc(start, func() {
@@ -73,7 +73,7 @@ func (t *trip) attempt(start context.Context, r *http.Request, through *httputil
 	})
 	defer stop()
 	if node != "" {
-		defer t.watch(ctx, a, node, cancel)()
+		defer t.watchPrimary(ctx, a, node, cancel)()
 	}
 	out := r.WithContext(ctx)
 	if r.ContentLength != 0 && r.Body != nil {
@@ -83,7 +83,7 @@ func (t *trip) attempt(start context.Context, r *http.Request, through *httputil
 	through.ServeHTTP(t.w, out)
 	if a.sent.Load() && !errors.Is(a.err, errRefused) {
 		t.sent = true
-		t.broken++
+		t.deliveries++
 	}
 	if a.err != nil && context.Cause(ctx) != nil && r.Context().Err() == nil {
 		return fmt.Errorf("%w: %w", context.Cause(ctx), a.err)
@@ -94,16 +94,16 @@ func (t *trip) attempt(start context.Context, r *http.Request, through *httputil
 // watchPrimary cancels a forwarded attempt that is unlikely to get a response, because a connection to a
 // dead host can hang for a long time. It cancels a read as soon as another node is primary, and a write
 // only if the target node is also dead. Watching stops when the response header arrives or end is called.
-func (t *trip) watch(ctx context.Context, a *attempt, node string, cancel context.CancelCauseFunc) (end func()) {
+func (t *delivery) watchPrimary(ctx context.Context, a *attempt, node string, cancel context.CancelCauseFunc) (end func()) {
 	ctx, stop := context.WithCancel(ctx)
-	a.headed = stop
+	a.onHeader = stop
 	done := make(chan struct{})
 	go func() { // end waits for this goroutine
 		defer close(done)
 		for {
 			view := t.p.cfg.Cluster.View()
 			if view.Primary != node && view.Primary != "" && (t.class != write || !t.p.cfg.Cluster.Alive(node)) {
-				cancel(errGone)
+				cancel(errPrimaryChanged)
 				return
 			}
 			select {
@@ -122,7 +122,7 @@ func (t *trip) watch(ctx context.Context, a *attempt, node string, cancel contex
 
 // newReverseProxy returns a reverse proxy that records errors in the request's attempt instead of writing
 // an error response, so that the caller can retry.
-func (p *Proxy) reverse(transport http.RoundTripper, rewrite func(*httputil.ProxyRequest)) *httputil.ReverseProxy {
+func (p *Proxy) newReverseProxy(transport http.RoundTripper, rewrite func(*httputil.ProxyRequest)) *httputil.ReverseProxy {
 	return &httputil.ReverseProxy{
 		Transport: transport,
 		Rewrite: func(r *httputil.ProxyRequest) {
@@ -130,9 +130,9 @@ func (p *Proxy) reverse(transport http.RoundTripper, rewrite func(*httputil.Prox
 			r.Out.Trailer = r.In.Trailer           // share the map, which is filled in after the body is read
 			r.Out.URL.RawQuery = r.In.URL.RawQuery // preserve the query, including parameters that Go cannot parse
 			if r.Out.Body != nil && r.Out.Body != http.NoBody {
-				body := &attemptOf(r.In.Context()).trip.body
+				body := &attemptOf(r.In.Context()).delivery.body
 				r.Out.GetBody = func() (io.ReadCloser, error) {
-					if !body.again() {
+					if !body.replayable() {
 						return nil, errBodyGone
 					}
 					return body.reader(), nil
@@ -140,10 +140,10 @@ func (p *Proxy) reverse(transport http.RoundTripper, rewrite func(*httputil.Prox
 			}
 			rewrite(r)
 		},
-		ModifyResponse: func(answer *http.Response) error {
-			a := attemptOf(answer.Request.Context())
-			a.headed()
-			return a.trip.answered(answer)
+		ModifyResponse: func(resp *http.Response) error {
+			a := attemptOf(resp.Request.Context())
+			a.onHeader()
+			return a.delivery.processResponse(resp)
 		},
 		ErrorHandler: func(_ http.ResponseWriter, r *http.Request, err error) { attemptOf(r.Context()).err = err },
 	}
@@ -151,33 +151,33 @@ func (p *Proxy) reverse(transport http.RoundTripper, rewrite func(*httputil.Prox
 
 // toApplication rewrites a request for the local application.
 func (p *Proxy) toApplication(r *httputil.ProxyRequest) {
-	p.forwardedFor(r)
-	p.via(r)
+	p.setForwarded(r)
+	p.addVia(r)
 }
 
 // addVia removes internal headers and adds this proxy to Lsnode-Via, so that the proxy detects a loop if
 // the request comes back.
-func (p *Proxy) via(r *httputil.ProxyRequest) {
-	stripOwn(r.Out.Header)
-	r.Out.Header[headerVia] = slices.Concat(r.In.Header.Values(headerVia), []string{p.mark()})
+func (p *Proxy) addVia(r *httputil.ProxyRequest) {
+	stripInternalHeaders(r.Out.Header)
+	r.Out.Header[headerVia] = slices.Concat(r.In.Header.Values(headerVia), []string{p.viaID()})
 }
 
 // viaID returns the value that identifies this proxy in the Lsnode-Via header.
-func (p *Proxy) mark() string {
+func (p *Proxy) viaID() string {
 	id, _ := p.cfg.Cluster.Self()
 	return id + "/" + strconv.Itoa(p.cfg.Number)
 }
 
 // toPrimary rewrites a request for the primary's Peers.
 func (p *Proxy) toPrimary(r *httputil.ProxyRequest) {
-	p.forwardedFor(r)
-	stripOwn(r.Out.Header)
+	p.setForwarded(r)
+	stripInternalHeaders(r.Out.Header)
 	r.Out.Header[headerVia] = r.In.Header.Values(headerVia)
 	r.Out.Header.Set(headerNumber, strconv.Itoa(p.cfg.Number))
 }
 
 // copyForwarded copies the Forwarded and X-Forwarded-* headers to the outgoing request.
-func keepForwarded(r *httputil.ProxyRequest) {
+func copyForwarded(r *httputil.ProxyRequest) {
 	for _, name := range []string{"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto"} {
 		if v, ok := r.In.Header[name]; ok {
 			r.Out.Header[name] = v
@@ -187,8 +187,8 @@ func keepForwarded(r *httputil.ProxyRequest) {
 
 // setForwarded sets the X-Forwarded-* headers. It preserves an existing host and protocol, because an
 // upstream proxy, which may have terminated TLS, knows the original values.
-func (p *Proxy) forwardedFor(r *httputil.ProxyRequest) {
-	keepForwarded(r)
+func (p *Proxy) setForwarded(r *httputil.ProxyRequest) {
+	copyForwarded(r)
 	host, proto := r.Out.Header["X-Forwarded-Host"], r.Out.Header["X-Forwarded-Proto"]
 	r.SetXForwarded()
 	if host != nil {
@@ -200,7 +200,7 @@ func (p *Proxy) forwardedFor(r *httputil.ProxyRequest) {
 }
 
 // stripInternalHeaders removes all Lsnode-* headers except the bookmark.
-func stripOwn(h http.Header) {
+func stripInternalHeaders(h http.Header) {
 	for name := range h {
 		if strings.HasPrefix(name, "Lsnode-") && name != HeaderBookmark {
 			h.Del(name)

@@ -17,19 +17,19 @@ var errBodyGone = errors.New("the request's body is too large to be sent again")
 // read. It is safe for concurrent use, because a transport may still be reading for an attempt that has
 // already failed.
 type replay struct {
-	mu   sync.Mutex
-	src  io.Reader
-	kept []byte // all bytes read from src, or nil after an overflow; guarded by mu
-	err  error  // the error that ended src, including io.EOF; guarded by mu
+	mu  sync.Mutex
+	src io.Reader
+	buf []byte // all bytes read from src, or nil after an overflow; guarded by mu
+	err error  // the error that ended src, including io.EOF; guarded by mu
 
-	gone atomic.Bool // more than maxReplay bytes were read
+	overflowed atomic.Bool // more than maxReplay bytes were read
 }
 
 // reader returns a new reader positioned at the start of the body.
 func (r *replay) reader() io.ReadCloser { return &replayReader{body: r} }
 
 // replayable reports whether the body can still be read from the start.
-func (r *replay) again() bool { return !r.gone.Load() }
+func (r *replay) replayable() bool { return !r.overflowed.Load() }
 
 type replayReader struct {
 	body   *replay
@@ -45,12 +45,12 @@ func (r *replayReader) Read(p []byte) (int, error) {
 	if r.closed.Load() {
 		return 0, io.ErrClosedPipe
 	}
-	if r.off < len(b.kept) {
-		n := copy(p, b.kept[r.off:])
+	if r.off < len(b.buf) {
+		n := copy(p, b.buf[r.off:])
 		r.off += n
 		return n, nil
 	}
-	if b.gone.Load() && r.off < maxReplay {
+	if b.overflowed.Load() && r.off < maxReplay {
 		return 0, errBodyGone
 	}
 	if b.err != nil {
@@ -58,14 +58,14 @@ func (r *replayReader) Read(p []byte) (int, error) {
 	}
 	n, err := b.src.Read(p)
 	b.err = err
-	if len(b.kept)+n > maxReplay {
-		b.gone.Store(true)
-		b.kept = nil
+	if len(b.buf)+n > maxReplay {
+		b.overflowed.Store(true)
+		b.buf = nil
 	}
-	if b.gone.Load() {
+	if b.overflowed.Load() {
 		r.off = maxReplay // this reader continues directly from src
 	} else {
-		b.kept = append(b.kept, p[:n]...)
+		b.buf = append(b.buf, p[:n]...)
 		r.off += n
 	}
 	return n, err

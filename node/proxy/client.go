@@ -9,23 +9,25 @@ import (
 
 // halfCloseGrace is how long a request continues after the client has closed its sending side. Such a
 // client may be gone, or may still be waiting for the response.
-const halfClosed = 30 * time.Second
+const halfCloseGrace = 30 * time.Second
 
 // serverContextKey is the context key under which a request's context holds the server's context.
-type servingKey struct{}
+type serverContextKey struct{}
 
 // withServerContext returns a base context for requests from which the server's context ctx can be
 // retrieved.
-func serving(ctx context.Context) context.Context { return context.WithValue(ctx, servingKey{}, ctx) }
+func withServerContext(ctx context.Context) context.Context {
+	return context.WithValue(ctx, serverContextKey{}, ctx)
+}
 
 // tolerateHalfClose returns r with a context that is cancelled only halfCloseGrace after the original one,
 // or immediately when the server's context ends. The caller calls end to release it.
-func patient(r *http.Request) (_ *http.Request, end func()) {
+func tolerateHalfClose(r *http.Request) (_ *http.Request, end func()) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(r.Context()))
 	late := time.AfterFunc(time.Hour, cancel)
 	late.Stop()
-	stops := []func() bool{late.Stop, context.AfterFunc(r.Context(), func() { late.Reset(halfClosed) })}
-	if server, ok := r.Context().Value(servingKey{}).(context.Context); ok {
+	stops := []func() bool{late.Stop, context.AfterFunc(r.Context(), func() { late.Reset(halfCloseGrace) })}
+	if server, ok := r.Context().Value(serverContextKey{}).(context.Context); ok {
 		stops = append(stops, context.AfterFunc(server, cancel))
 	}
 	return r.WithContext(ctx), func() {

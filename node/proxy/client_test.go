@@ -12,7 +12,7 @@ import (
 
 // sendRaw sends a raw request, half-closes the connection, and returns the response, or nil if there is
 // none.
-func raw(t *testing.T, n *fakeNode, request string) *http.Response {
+func sendRaw(t *testing.T, n *fakeNode, request string) *http.Response {
 	t.Helper()
 	conn, err := net.Dial("tcp", strings.TrimPrefix(n.front.URL, "http://"))
 	if err != nil {
@@ -25,17 +25,17 @@ func raw(t *testing.T, n *fakeNode, request string) *http.Response {
 	if err := conn.(*net.TCPConn).CloseWrite(); err != nil {
 		t.Fatal(err)
 	}
-	answer, err := http.ReadResponse(bufio.NewReader(conn), nil)
+	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
 	if err != nil {
 		return nil
 	}
-	return answer
+	return resp
 }
 
 // A client that half-closes its connection still gets the application's response, whether the request is
 // handled locally or forwarded.
 func TestHalfClosedClient(t *testing.T) {
-	w := newWorld(t, Rules{}, func(n *fakeNode) http.HandlerFunc {
+	w := newFakeCluster(t, Rules{}, func(n *fakeNode) http.HandlerFunc {
 		return func(rw http.ResponseWriter, r *http.Request) {
 			_, _ = io.ReadAll(r.Body)
 			select { // give the proxy time to cancel the request by mistake
@@ -47,11 +47,11 @@ func TestHalfClosedClient(t *testing.T) {
 		}
 	})
 	for _, name := range []string{"n1", "n2"} {
-		answer := raw(t, w.node(name), "POST / HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: 1\r\n\r\nx")
-		if answer == nil || answer.StatusCode != http.StatusCreated {
-			t.Fatalf("%s: %+v", name, answer)
+		resp := sendRaw(t, w.node(name), "POST / HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: 1\r\n\r\nx")
+		if resp == nil || resp.StatusCode != http.StatusCreated {
+			t.Fatalf("%s: %+v", name, resp)
 		}
-		if body, err := io.ReadAll(answer.Body); err != nil || string(body) != "n1" {
+		if body, err := io.ReadAll(resp.Body); err != nil || string(body) != "n1" {
 			t.Errorf("%s: %q, %v", name, body, err)
 		}
 	}
@@ -60,7 +60,7 @@ func TestHalfClosedClient(t *testing.T) {
 // If the application aborts a request, the client gets 502 and never an empty 200, whether the request is
 // handled locally or forwarded.
 func TestNobodyAnswersForTheApplication(t *testing.T) {
-	w := newWorld(t, Rules{Hold: 50 * time.Millisecond}, func(*fakeNode) http.HandlerFunc {
+	w := newFakeCluster(t, Rules{Hold: 50 * time.Millisecond}, func(*fakeNode) http.HandlerFunc {
 		return func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
 	})
 	for _, name := range []string{"n1", "n2"} {
@@ -70,7 +70,7 @@ func TestNobodyAnswersForTheApplication(t *testing.T) {
 	before := w.node("n1").requests()
 	w.node("n1").proxy.cfg.Rules.Hold = 10 * time.Second
 	w.client().do("n1", "GET", "/", "").want(t, http.StatusBadGateway, "It may have done")
-	if got := w.node("n1").requests() - before; got > 2*mostBroken { // net/http's transport may retry each attempt once
+	if got := w.node("n1").requests() - before; got > 2*maxDeliveries { // net/http's transport may retry each attempt once
 		t.Errorf("a request that breaks the application was sent %d times", got)
 	}
 }
@@ -79,18 +79,18 @@ func TestNobodyAnswersForTheApplication(t *testing.T) {
 // forwarded.
 func TestHostAndTrailers(t *testing.T) {
 	got := make(chan *http.Request, 1)
-	w := newWorld(t, Rules{}, func(*fakeNode) http.HandlerFunc {
+	w := newFakeCluster(t, Rules{}, func(*fakeNode) http.HandlerFunc {
 		return func(_ http.ResponseWriter, r *http.Request) {
 			_, _ = io.ReadAll(r.Body)
 			got <- r
 		}
 	})
 	for _, name := range []string{"n1", "n2"} {
-		raw(t, w.node(name), "POST / HTTP/1.0\r\nContent-Length: 0\r\n\r\n")
+		sendRaw(t, w.node(name), "POST / HTTP/1.0\r\nContent-Length: 0\r\n\r\n")
 		if host, want := (<-got).Host, strings.TrimPrefix(w.node(name).front.URL, "http://"); host != want {
 			t.Errorf("%s: the host is %q, want %q", name, host, want)
 		}
-		raw(t, w.node(name), "POST / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\nTrailer: Sum\r\n\r\n1\r\nx\r\n0\r\nSum: 42\r\n\r\n")
+		sendRaw(t, w.node(name), "POST / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\nTrailer: Sum\r\n\r\n1\r\nx\r\n0\r\nSum: 42\r\n\r\n")
 		if sum := (<-got).Trailer.Get("Sum"); sum != "42" {
 			t.Errorf("%s: the trailer is %q", name, sum)
 		}

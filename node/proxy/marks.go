@@ -78,7 +78,7 @@ func ParseMarks(text, sole string) (Marks, error) {
 }
 
 // merge returns the newer position of m and o for each database.
-func (m Marks) with(o Marks) Marks {
+func (m Marks) merge(o Marks) Marks {
 	all := Marks{At: map[string]walstream.Position{}, Unknown: m.Unknown || o.Unknown}
 	for _, from := range []Marks{m, o} {
 		for name, pos := range from.At {
@@ -91,7 +91,7 @@ func (m Marks) with(o Marks) Marks {
 }
 
 // aheadOf reports whether m has a newer position than o for any database.
-func (m Marks) beyond(o Marks) bool {
+func (m Marks) aheadOf(o Marks) bool {
 	for name, pos := range m.At {
 		if pos.Compare(o.At[name]) > 0 {
 			return true
@@ -102,19 +102,19 @@ func (m Marks) beyond(o Marks) bool {
 
 // requestMarks merges the marks in a request's header and cookies. An invalid header is an error. An
 // invalid cookie is ignored, because the client has no control over it.
-func carried(r *http.Request, sole string) (Marks, error) {
+func requestMarks(r *http.Request, sole string) (Marks, error) {
 	var all Marks
 	for _, text := range r.Header.Values(HeaderBookmark) {
 		m, err := ParseMarks(strings.TrimSpace(text), sole)
 		if err != nil {
 			return Marks{}, fmt.Errorf("header %s: %w", HeaderBookmark, err)
 		}
-		all = all.with(m)
+		all = all.merge(m)
 	}
 	for _, name := range []string{CookieBookmark, CookieSeen} {
 		for _, c := range r.CookiesNamed(name) {
 			if m, err := ParseMarks(c.Value, sole); err == nil {
-				all = all.with(m)
+				all = all.merge(m)
 			}
 		}
 	}

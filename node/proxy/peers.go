@@ -18,12 +18,12 @@ import (
 // Peers serves requests forwarded by other nodes' proxies. It passes them to the local applications while
 // this node is primary, and never forwards them again. It is safe for concurrent use.
 type Peers struct {
-	proxies []*Proxy
-	through []*httputil.ReverseProxy // for each proxy, the reverse proxy to its application
-	logger  *slog.Logger
-	last    atomic.Pointer[time.Time] // time of the latest request
-	conns   *listener.Inbox
-	linger  time.Duration
+	proxies     []*Proxy
+	toApp       []*httputil.ReverseProxy // for each proxy, the reverse proxy to its application
+	logger      *slog.Logger
+	lastRequest atomic.Pointer[time.Time] // time of the latest request
+	conns       *listener.Inbox
+	linger      time.Duration
 }
 
 // NewPeers returns a Peers for the applications behind proxies. Each proxy's index must equal its
@@ -31,9 +31,9 @@ type Peers struct {
 func NewPeers(proxies []*Proxy, logger *slog.Logger) *Peers {
 	s := &Peers{proxies: proxies, logger: logger, linger: lingerTime, conns: listener.NewInbox()}
 	for _, p := range proxies {
-		s.through = append(s.through, p.reverse(p.here, func(r *httputil.ProxyRequest) {
-			keepForwarded(r) // the forwarding proxy has already set these headers
-			p.via(r)
+		s.toApp = append(s.toApp, p.newReverseProxy(p.appTransport, func(r *httputil.ProxyRequest) {
+			copyForwarded(r) // the forwarding proxy has already set these headers
+			p.addVia(r)
 		}))
 	}
 	return s
@@ -50,22 +50,22 @@ const lingerTime = 500 * time.Millisecond
 // Run serves the offered connections until ctx is done, and then returns nil. If it has served a request
 // recently, it first keeps the connections open for half a second.
 func (s *Peers) Run(ctx context.Context) error {
-	life, end := context.WithCancel(context.WithoutCancel(ctx))
+	serveCtx, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
 	defer context.AfterFunc(ctx, func() {
-		if last := s.last.Load(); last != nil && time.Since(*last) < idleTimeout {
+		if last := s.lastRequest.Load(); last != nil && time.Since(*last) < idleTimeout {
 			time.AfterFunc(s.linger, end)
 			return
 		}
 		end()
 	})()
-	return run(life, s.conns, s, 0, s.logger, func(time.Duration) bool { return false })
+	return run(serveCtx, s.conns, s, 0, s.logger, func(time.Duration) bool { return false })
 }
 
 // ServeHTTP implements [http.Handler].
 func (s *Peers) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	now := time.Now()
-	s.last.Store(&now)
+	s.lastRequest.Store(&now)
 	number, err := strconv.Atoi(r.Header.Get(headerNumber))
 	if err != nil || number < 0 || number >= len(s.proxies) {
 		failPeer(w, failedRefused,
@@ -79,14 +79,14 @@ func (s *Peers) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		failPeer(w, failedRefused, errNoPrimary)
 		return
 	}
-	t := &trip{p: p, w: w, class: strong, inner: true, writable: view.Writable, before: p.cfg.Cluster.Seen()}
+	t := &delivery{p: p, w: w, class: primaryRead, fromPeer: true, writable: view.Writable, before: p.cfg.Cluster.Seen()}
 	if !safe(r.Method) {
 		t.class = write
 	}
 	t.body.src = r.Body
 	start, cancel := context.WithTimeout(r.Context(), dialTimeout)
 	defer cancel()
-	switch err := t.attempt(start, r, s.through[number], ""); {
+	switch err := t.attempt(start, r, s.toApp[number], ""); {
 	case err == nil:
 	case errors.Is(err, ErrDeposed), errors.Is(err, errUnconfirmed):
 		failPeer(w, failedUncertain, err)

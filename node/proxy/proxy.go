@@ -26,76 +26,76 @@ const (
 
 // Proxy serves the clients of one application. It is safe for concurrent use.
 type Proxy struct {
-	cfg    Config
-	here   *http.Transport // connects to the local application
-	there  *http.Transport // connects to other nodes' Peers; a URL's host is a node ID
-	local  *httputil.ReverseProxy
-	remote *httputil.ReverseProxy
-	held   atomic.Int64 // number of requests being held for a retry
-	writes flight       // writes in flight at the local application
+	cfg           Config
+	appTransport  *http.Transport // connects to the local application
+	peerTransport *http.Transport // connects to other nodes' Peers; a URL's host is a node ID
+	local         *httputil.ReverseProxy
+	remote        *httputil.ReverseProxy
+	held          atomic.Int64 // number of requests being held for a retry
+	writes        inFlight     // writes in flight at the local application
 }
 
 // New returns a proxy. Until [Proxy.Run] is called, it holds no resources except the connections opened for
 // requests passed to ServeHTTP.
 func New(cfg Config) *Proxy {
 	p := &Proxy{cfg: cfg.withDefaults()}
-	p.here = newTransport(keptHere, func(ctx context.Context, _, _ string) (net.Conn, error) {
+	p.appTransport = newTransport(appIdleTimeout, func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", p.cfg.Route.Target)
 	})
-	p.there = newTransport(keptThere, func(ctx context.Context, _, address string) (net.Conn, error) {
+	p.peerTransport = newTransport(peerIdleTimeout, func(ctx context.Context, _, address string) (net.Conn, error) {
 		node, _, err := net.SplitHostPort(address)
 		if err != nil {
 			return nil, err
 		}
 		return p.cfg.Cluster.Dial(ctx, node)
 	})
-	p.local, p.remote = p.reverse(p.here, p.toApplication), p.reverse(p.there, p.toPrimary)
+	p.local, p.remote = p.newReverseProxy(p.appTransport, p.toApplication), p.newReverseProxy(p.peerTransport, p.toPrimary)
 	return p
 }
 
 // Idle timeouts for outgoing connections. Application servers close idle connections after as little as two
 // seconds, and a write sent at that moment would fail, so the proxy closes them first.
 const (
-	keptHere  = time.Second
-	keptThere = time.Minute
+	appIdleTimeout  = time.Second
+	peerIdleTimeout = time.Minute
 )
 
 // newTransport returns a transport that reuses connections and does not request or decode compression.
-func newTransport(kept time.Duration, dial func(ctx context.Context, network,
+func newTransport(maxIdle time.Duration, dial func(ctx context.Context, network,
 	address string) (net.Conn, error)) *http.Transport {
 	return &http.Transport{
 		DialContext: dial, DisableCompression: true,
-		MaxIdleConnsPerHost: 64, IdleConnTimeout: kept, MaxResponseHeaderBytes: maxHeader * 4,
+		MaxIdleConnsPerHost: 64, IdleConnTimeout: maxIdle, MaxResponseHeaderBytes: maxHeader * 4,
 	}
 }
 
 // Run serves clients on ln until ctx is done. It then closes ln, gives requests in flight a few seconds to
 // finish, and returns nil. While requests are being held, it waits up to about Rules.Hold.
 func (p *Proxy) Run(ctx context.Context, ln net.Listener) error {
-	defer p.here.CloseIdleConnections()
-	defer p.there.CloseIdleConnections()
+	defer p.appTransport.CloseIdleConnections()
+	defer p.peerTransport.CloseIdleConnections()
 	return run(ctx, ln, p, p.cfg.MaxConns, p.cfg.Logger, func(since time.Duration) bool {
 		return p.held.Load() > 0 && since < p.cfg.Rules.Hold
 	})
 }
 
 // CloseIdle closes idle connections to other nodes. Later requests open new ones.
-func (p *Proxy) CloseIdle() { p.there.CloseIdleConnections() }
+func (p *Proxy) CloseIdle() { p.peerTransport.CloseIdleConnections() }
 
 // run serves HTTP on ln until ctx is done, with at most maxConns connections, or without a limit if that is
 // 0. During shutdown it calls keepWaiting after every shutdownTimeout, and aborts the remaining requests
 // once that returns false.
-func run(ctx context.Context, ln net.Listener, h http.Handler, most int, logger *slog.Logger,
-	patient func(since time.Duration) bool) error {
+func run(ctx context.Context, ln net.Listener, h http.Handler, maxConns int, logger *slog.Logger,
+	keepWaiting func(since time.Duration) bool) error {
 	requests, endRequests := context.WithCancel(context.WithoutCancel(ctx))
 	defer endRequests()
 	srv := &http.Server{
 		Handler: h, ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeader,
-		BaseContext: func(net.Listener) context.Context { return serving(requests) },
+		BaseContext: func(net.Listener) context.Context { return withServerContext(requests) },
 		ErrorLog:    slog.NewLogLogger(logger.Handler(), slog.LevelDebug),
 	}
-	if most > 0 {
-		listener.LimitConns(srv, most)
+	if maxConns > 0 {
+		listener.LimitConns(srv, maxConns)
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- srv.Serve(ln) }() // run waits for this goroutine on both return paths
@@ -111,7 +111,7 @@ func run(ctx context.Context, ln net.Listener, h http.Handler, most int, logger 
 		if err == nil {
 			break
 		}
-		if !patient(time.Since(began)) {
+		if !keepWaiting(time.Since(began)) {
 			endRequests()
 			_ = srv.Close() // abort the requests that did not finish in time
 			break
@@ -125,24 +125,24 @@ func run(ctx context.Context, ln net.Listener, h http.Handler, most int, logger 
 type class int
 
 const (
-	read   class = iota // a read for any node that has reached the client's marks
-	strong              // a read that must go to the primary
-	write               // may write, so it must go to the primary
-	pass                // uses no database, so it is handled locally
+	read        class = iota // a read for any node that has reached the client's marks
+	primaryRead              // a read that must go to the primary
+	write                    // may write, so it must go to the primary
+	passthrough              // uses no database, so it is handled locally
 )
 
 // classify returns the class of a request, based on its path and method.
 func (p *Proxy) classify(r *http.Request) class {
-	under := func(patterns []string) bool {
+	matchesAny := func(patterns []string) bool {
 		return slices.ContainsFunc(patterns, func(pattern string) bool { return matches(pattern, r.URL.Path) })
 	}
 	switch {
-	case under(p.cfg.Rules.Passthrough):
-		return pass
+	case matchesAny(p.cfg.Rules.Passthrough):
+		return passthrough
 	case !safe(r.Method):
 		return write
-	case under(p.cfg.Rules.AlwaysPrimary):
-		return strong
+	case matchesAny(p.cfg.Rules.AlwaysPrimary):
+		return primaryRead
 	}
 	return read
 }
@@ -154,23 +154,23 @@ func safe(method string) bool {
 
 // ServeHTTP implements [http.Handler].
 func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	r, end := patient(r)
+	r, end := tolerateHalfClose(r)
 	defer end()
 	if r.Method == http.MethodConnect {
 		p.refuse(w, http.StatusMethodNotAllowed, "CONNECT: this is no proxy for other hosts")
 		return
 	}
-	if slices.Contains(r.Header.Values(headerVia), p.mark()) {
+	if slices.Contains(r.Header.Values(headerVia), p.viaID()) {
 		p.refuse(w, http.StatusLoopDetected,
 			"the request has come through this application's proxy already: the target of --proxy, or what the application calls, leads back to it")
 		return
 	}
-	marks, err := carried(r, p.sole())
+	marks, err := requestMarks(r, p.soleDatabase())
 	if err != nil {
 		p.refuse(w, http.StatusBadRequest, err.Error())
 		return
 	}
-	t := &trip{p: p, w: w, class: p.classify(r), marks: marks}
+	t := &delivery{p: p, w: w, class: p.classify(r), marks: marks}
 	t.body.src = r.Body
 	outcome, err := t.run(r)
 	if err != nil {
@@ -183,7 +183,7 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // soleDatabase returns the name of the node's database if it has exactly one, and otherwise "".
-func (p *Proxy) sole() string {
+func (p *Proxy) soleDatabase() string {
 	seen := p.cfg.Cluster.Seen().At
 	for name := range seen {
 		if len(seen) == 1 {
@@ -200,7 +200,7 @@ func (p *Proxy) refuse(w http.ResponseWriter, code int, text string) {
 }
 
 // fail writes the error response for a request that got no usable response from an application.
-func (p *Proxy) fail(w http.ResponseWriter, r *http.Request, t *trip, err error) {
+func (p *Proxy) fail(w http.ResponseWriter, r *http.Request, t *delivery, err error) {
 	// The client is gone or the server is stopping. Returning normally would send status 200.
 	if r.Context().Err() != nil {
 		panic(http.ErrAbortHandler)

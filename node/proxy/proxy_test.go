@@ -11,7 +11,7 @@ import (
 )
 
 func TestRouting(t *testing.T) {
-	w := newWorld(t, Rules{AlwaysPrimary: []string{"/admin/*"}, Passthrough: []string{"*.css"}}, counter)
+	w := newFakeCluster(t, Rules{AlwaysPrimary: []string{"/admin/*"}, Passthrough: []string{"*.css"}}, counter)
 	for _, tt := range []struct{ node, method, path, body, want string }{
 		{"n1", "GET", "/", "", "n1 reads 1"},
 		{"n2", "GET", "/", "", "n2 reads 1"},
@@ -41,7 +41,7 @@ func TestRouting(t *testing.T) {
 }
 
 func TestReadsAfterWrites(t *testing.T) {
-	w := newWorld(t, Rules{Wait: 20 * time.Millisecond}, counter)
+	w := newFakeCluster(t, Rules{Wait: 20 * time.Millisecond}, counter)
 	c := w.client()
 	c.do("n2", "POST", "/", "").want(t, 200, "n1 wrote 2")
 	c.do("n2", "GET", "/", "").want(t, 200, "n1 reads 2") // n2's replica is behind
@@ -53,7 +53,7 @@ func TestReadsAfterWrites(t *testing.T) {
 
 // Reads are monotonic across nodes, even for a client that never writes.
 func TestReadsDoNotGoBack(t *testing.T) {
-	w := newWorld(t, Rules{Wait: time.Millisecond}, counter)
+	w := newFakeCluster(t, Rules{Wait: time.Millisecond}, counter)
 	w.node("n1").set(3)
 	w.node("n2").set(3)
 	c := w.client()
@@ -66,7 +66,7 @@ func TestReadsDoNotGoBack(t *testing.T) {
 // If a follower becomes primary during a read, the application may see a commit that has no position yet,
 // so the bookmark must be unknown.
 func TestReadWhileNodeBecomesPrimary(t *testing.T) {
-	w := newWorld(t, Rules{}, func(n *fakeNode) http.HandlerFunc {
+	w := newFakeCluster(t, Rules{}, func(n *fakeNode) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {
 			n.w.elect(n.name)
 			counter(n)(w, r)
@@ -79,10 +79,10 @@ func TestReadWhileNodeBecomesPrimary(t *testing.T) {
 }
 
 func TestReadWaitsForCopy(t *testing.T) {
-	w := newWorld(t, Rules{Wait: 10 * time.Second}, counter)
+	w := newFakeCluster(t, Rules{Wait: 10 * time.Second}, counter)
 	c := w.client()
 	c.do("n2", "POST", "/", "").want(t, 200, "n1 wrote 2")
-	done := make(chan answer, 1)
+	done := make(chan testResponse, 1)
 	go func() { done <- c.do("n2", "GET", "/", "") }()
 	select {
 	case a := <-done:
@@ -95,7 +95,7 @@ func TestReadWaitsForCopy(t *testing.T) {
 
 // A client without cookies can send the bookmark header instead.
 func TestBookmarkHeader(t *testing.T) {
-	w := newWorld(t, Rules{Wait: time.Millisecond}, counter)
+	w := newFakeCluster(t, Rules{Wait: time.Millisecond}, counter)
 	mark := w.client().do("n1", "POST", "/", "").header.Get(HeaderBookmark)
 	_, bare, _ := strings.Cut(mark, "=")
 	for header, want := range map[string]string{"": "n3 reads 1", mark: "n1 reads 2", bare: "n1 reads 2", "*": "n1 reads 2"} {
@@ -110,7 +110,7 @@ func TestBookmarkHeader(t *testing.T) {
 
 // A bookmark on an abandoned timeline is replaced by the primary's.
 func TestLostBookmark(t *testing.T) {
-	w := newWorld(t, Rules{}, counter)
+	w := newFakeCluster(t, Rules{}, counter)
 	c := w.client()
 	c.do("n1", "POST", "/", "").want(t, 200, "n1 wrote 2")
 	w.mu.Lock()
@@ -124,11 +124,11 @@ func TestLostBookmark(t *testing.T) {
 }
 
 func TestHeldWhileThereIsNoPrimary(t *testing.T) {
-	w := newWorld(t, Rules{Hold: 20 * time.Second}, counter)
+	w := newFakeCluster(t, Rules{Hold: 20 * time.Second}, counter)
 	c := w.client()
 	c.do("n1", "POST", "/", "").want(t, 200, "n1 wrote 2")
 	w.elect("")
-	answers := make(chan answer, 2)
+	answers := make(chan testResponse, 2)
 	go func() { answers <- c.do("n2", "POST", "/", "held") }()
 	go func() { answers <- c.do("n3", "GET", "/", "") }()
 	select {
@@ -150,7 +150,7 @@ func TestHeldWhileThereIsNoPrimary(t *testing.T) {
 }
 
 func TestHoldEnds(t *testing.T) {
-	w := newWorld(t, Rules{Hold: 30 * time.Millisecond}, counter)
+	w := newFakeCluster(t, Rules{Hold: 30 * time.Millisecond}, counter)
 	w.elect("")
 	a := w.client().do("n2", "POST", "/", "x")
 	a.want(t, 503, "It can be tried again")
@@ -166,11 +166,11 @@ func TestHoldEnds(t *testing.T) {
 
 // A write that could not be sent to a dead primary is held and sent to the next primary.
 func TestDeadPrimary(t *testing.T) {
-	w := newWorld(t, Rules{Hold: 20 * time.Second}, counter)
+	w := newFakeCluster(t, Rules{Hold: 20 * time.Second}, counter)
 	w.mu.Lock()
 	w.dead["n1"] = true
 	w.mu.Unlock()
-	done := make(chan answer, 1)
+	done := make(chan testResponse, 1)
 	go func() { done <- w.client().do("n2", "POST", "/", "body") }()
 	time.AfterFunc(30*time.Millisecond, func() { w.elect("n3") })
 	(<-done).want(t, 200, "n3 wrote 2 body")
@@ -180,7 +180,7 @@ func TestDeadPrimary(t *testing.T) {
 // been executed.
 func TestBrokenOff(t *testing.T) {
 	for _, node := range []string{"n1", "n2"} { // handled locally, then forwarded
-		w := newWorld(t, Rules{Hold: 20 * time.Second}, func(n *fakeNode) http.HandlerFunc {
+		w := newFakeCluster(t, Rules{Hold: 20 * time.Second}, func(n *fakeNode) http.HandlerFunc {
 			return func(rw http.ResponseWriter, r *http.Request) {
 				if n.requests() == 1 {
 					conn, _, err := http.NewResponseController(rw).Hijack()
@@ -206,7 +206,7 @@ func TestBrokenOff(t *testing.T) {
 // If the local application is down, reads go to the primary. If the primary's application is down too,
 // requests fail with 503.
 func TestApplicationNotUp(t *testing.T) {
-	w := newWorld(t, Rules{Hold: 100 * time.Millisecond, Wait: time.Millisecond}, counter)
+	w := newFakeCluster(t, Rules{Hold: 100 * time.Millisecond, Wait: time.Millisecond}, counter)
 	w.node("n2").app.Close()
 	w.client().do("n2", "GET", "/", "").want(t, 200, "n1 reads 1")
 	w.node("n1").app.Close()
@@ -219,8 +219,8 @@ func TestApplicationNotUp(t *testing.T) {
 // A write fails with 502 and is not retried if the primary's term ends before the commits are captured.
 func TestDeposedMeanwhile(t *testing.T) {
 	for _, node := range []string{"n1", "n2"} {
-		var w *world
-		w = newWorld(t, Rules{Hold: time.Second}, func(n *fakeNode) http.HandlerFunc {
+		var w *fakeCluster
+		w = newFakeCluster(t, Rules{Hold: time.Second}, func(n *fakeNode) http.HandlerFunc {
 			return func(rw http.ResponseWriter, r *http.Request) {
 				counter(n)(rw, r)
 				w.elect("n3")
@@ -242,8 +242,8 @@ func TestDeposedMeanwhile(t *testing.T) {
 func TestFailureIsPassedOn(t *testing.T) {
 	for _, node := range []string{"n1", "n2"} {
 		for _, size := range []int{1, 20 << 20} {
-			var w *world
-			w = newWorld(t, Rules{Hold: time.Second}, func(*fakeNode) http.HandlerFunc {
+			var w *fakeCluster
+			w = newFakeCluster(t, Rules{Hold: time.Second}, func(*fakeNode) http.HandlerFunc {
 				return func(rw http.ResponseWriter, _ *http.Request) {
 					w.elect("n3")
 					http.Error(rw, "attempt to write a readonly database", http.StatusInternalServerError)
@@ -260,7 +260,7 @@ func TestFailureIsPassedOn(t *testing.T) {
 
 // If a write's position is unknown, the client reads from the primary until it receives a known position.
 func TestUnknownBookmark(t *testing.T) {
-	w := newWorld(t, Rules{Wait: time.Millisecond}, counter)
+	w := newFakeCluster(t, Rules{Wait: time.Millisecond}, counter)
 	w.failing = errors.New("the disk is full")
 	c := w.client()
 	c.do("n2", "POST", "/", "").want(t, 200, "n1 wrote 2")
@@ -272,7 +272,7 @@ func TestUnknownBookmark(t *testing.T) {
 }
 
 func TestSync(t *testing.T) {
-	w := newWorld(t, Rules{Sync: true}, counter)
+	w := newFakeCluster(t, Rules{Sync: true}, counter)
 	c := w.client()
 	c.do("n2", "POST", "/", "").want(t, 200, "n1 wrote 2")
 	c.do("n2", "DELETE", "/", "").want(t, 200, "n1 reads 2") // commits nothing
@@ -284,7 +284,7 @@ func TestSync(t *testing.T) {
 // Settle waits for writes in flight, and no write starts after the node has stopped being primary.
 func TestSettle(t *testing.T) {
 	began, end := make(chan struct{}), make(chan struct{})
-	w := newWorld(t, Rules{Hold: -1}, func(n *fakeNode) http.HandlerFunc {
+	w := newFakeCluster(t, Rules{Hold: -1}, func(n *fakeNode) http.HandlerFunc {
 		return func(rw http.ResponseWriter, r *http.Request) {
 			if n.name == "n1" {
 				began <- struct{}{}
@@ -295,7 +295,7 @@ func TestSettle(t *testing.T) {
 	})
 	n1 := w.node("n1")
 	n1.proxy.Settle(t.Context())
-	done := make(chan answer, 1)
+	done := make(chan testResponse, 1)
 	go func() { done <- w.client().do("n2", "POST", "/", "") }()
 	<-began
 	settled := make(chan struct{})

@@ -23,7 +23,7 @@ import (
 // local and forwarded requests.
 func TestHeaders(t *testing.T) {
 	got := make(chan *http.Request, 1)
-	w := newWorld(t, Rules{}, func(*fakeNode) http.HandlerFunc {
+	w := newFakeCluster(t, Rules{}, func(*fakeNode) http.HandlerFunc {
 		return func(rw http.ResponseWriter, r *http.Request) {
 			rw.Header().Set("Lsnode-Failed", "refused: by the application")
 			rw.Header().Set("Connection", "X-Hop")
@@ -61,7 +61,7 @@ func TestHeaders(t *testing.T) {
 
 // Idle connections are limited to MaxConns, and new clients are still served.
 func TestConnectionsAreBounded(t *testing.T) {
-	w := newWorld(t, Rules{}, counter)
+	w := newFakeCluster(t, Rules{}, counter)
 	p := New(Config{Cluster: w.node("n1"), Route: w.node("n1").proxy.cfg.Route, MaxConns: 3, Logger: slog.New(slog.DiscardHandler)})
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -79,7 +79,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 
 // A target that leads back to the proxy fails with 508, and Peers never forwards a request.
 func TestNoLoops(t *testing.T) {
-	w := newWorld(t, Rules{Hold: 50 * time.Millisecond}, counter)
+	w := newFakeCluster(t, Rules{Hold: 50 * time.Millisecond}, counter)
 	n2 := w.node("n2")
 	n2.proxy.cfg.Route.Target = strings.TrimPrefix(n2.front.URL, "http://")
 	w.client().do("n2", "GET", "/", "").want(t, http.StatusLoopDetected, "come through")
@@ -91,9 +91,9 @@ func TestNoLoops(t *testing.T) {
 	go n2.peers.Offer(far)
 	defer near.Close()
 	go io.WriteString(near, "POST / HTTP/1.1\r\nHost: x\r\nLsnode-Proxy: 0\r\nContent-Length: 0\r\n\r\n")
-	answer, err := http.ReadResponse(bufio.NewReader(near), nil)
-	if err != nil || answer.StatusCode != 503 || !strings.HasPrefix(answer.Header.Get(headerFailed), "refused: no node is primary") {
-		t.Errorf("%+v, %v", answer, err)
+	resp, err := http.ReadResponse(bufio.NewReader(near), nil)
+	if err != nil || resp.StatusCode != 503 || !strings.HasPrefix(resp.Header.Get(headerFailed), "refused: no node is primary") {
+		t.Errorf("%+v, %v", resp, err)
 	}
 	if got := w.node("n1").requests(); got != 0 {
 		t.Errorf("n1 got %d requests", got)
@@ -101,14 +101,14 @@ func TestNoLoops(t *testing.T) {
 }
 
 func TestUnknownNumber(t *testing.T) {
-	w := newWorld(t, Rules{Hold: 30 * time.Millisecond}, counter)
+	w := newFakeCluster(t, Rules{Hold: 30 * time.Millisecond}, counter)
 	w.node("n2").proxy.cfg.Number = 1
 	w.client().do("n2", "POST", "/", "").want(t, 503, "in the same order")
 }
 
 // An upgraded connection carries data in both directions, to the local application and to the primary's.
 func TestUpgrade(t *testing.T) {
-	w := newWorld(t, Rules{AlwaysPrimary: []string{"/write"}}, func(n *fakeNode) http.HandlerFunc {
+	w := newFakeCluster(t, Rules{AlwaysPrimary: []string{"/write"}}, func(n *fakeNode) http.HandlerFunc {
 		return func(rw http.ResponseWriter, r *http.Request) {
 			if r.Header.Get("Upgrade") != "websocket" {
 				t.Errorf("header %v", r.Header)
@@ -135,9 +135,9 @@ func TestUpgrade(t *testing.T) {
 		_ = conn.SetDeadline(time.Now().Add(20 * time.Second))
 		fmt.Fprintf(conn, "GET %s HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n", path)
 		in := bufio.NewReader(conn)
-		answer, err := http.ReadResponse(in, nil)
-		if err != nil || answer.StatusCode != http.StatusSwitchingProtocols {
-			t.Fatalf("%s: %+v, %v", path, answer, err)
+		resp, err := http.ReadResponse(in, nil)
+		if err != nil || resp.StatusCode != http.StatusSwitchingProtocols {
+			t.Fatalf("%s: %+v, %v", path, resp, err)
 		}
 		fmt.Fprint(conn, "hi\n")
 		if got, err := in.ReadString('\n'); err != nil || got != want {
@@ -149,7 +149,7 @@ func TestUpgrade(t *testing.T) {
 // Each part of a streamed response reaches the client as soon as it is flushed.
 func TestStreaming(t *testing.T) {
 	next := make(chan struct{})
-	w := newWorld(t, Rules{AlwaysPrimary: []string{"/far"}}, func(n *fakeNode) http.HandlerFunc {
+	w := newFakeCluster(t, Rules{AlwaysPrimary: []string{"/far"}}, func(n *fakeNode) http.HandlerFunc {
 		return func(rw http.ResponseWriter, r *http.Request) {
 			rw.Header().Set("Content-Type", "text/event-stream")
 			for i := range 3 {
@@ -160,24 +160,24 @@ func TestStreaming(t *testing.T) {
 		}
 	})
 	for path, node := range map[string]string{"/near": "n2", "/far": "n1"} {
-		answer, err := http.Get(w.node("n2").front.URL + path)
+		resp, err := http.Get(w.node("n2").front.URL + path)
 		if err != nil {
 			t.Fatal(err)
 		}
-		lines := bufio.NewScanner(answer.Body)
+		lines := bufio.NewScanner(resp.Body)
 		for i := range 3 {
 			if want := fmt.Sprintf("%s %d", node, i); !lines.Scan() || lines.Text() != want {
 				t.Errorf("got %q, want %q", lines.Text(), want)
 			}
 			next <- struct{}{}
 		}
-		answer.Body.Close()
+		resp.Body.Close()
 	}
 }
 
 // A body that is too large to buffer is still delivered in full.
 func TestLargeBody(t *testing.T) {
-	w := newWorld(t, Rules{}, func(n *fakeNode) http.HandlerFunc {
+	w := newFakeCluster(t, Rules{}, func(n *fakeNode) http.HandlerFunc {
 		return func(rw http.ResponseWriter, r *http.Request) {
 			size, err := io.Copy(io.Discard, r.Body)
 			fmt.Fprintf(rw, "%s got %d, %v", n.name, size, err)
@@ -210,7 +210,7 @@ func TestReplay(t *testing.T) {
 	if got, err := io.ReadAll(large.reader()); err != nil || len(got) != len(text)+1 {
 		t.Errorf("got %d bytes, %v", len(got), err)
 	}
-	if large.again() {
+	if large.replayable() {
 		t.Error("a body that is too large can be read again")
 	}
 	if _, err := io.ReadAll(large.reader()); err == nil {
@@ -225,7 +225,7 @@ func TestMarks(t *testing.T) {
 	if err != nil || !maps.Equal(got.At, m.At) {
 		t.Errorf("%+v, %v", got, err)
 	}
-	if got := m.with(Marks{At: map[string]walstream.Position{"app": b}}); got.At["app"] != b || !got.beyond(m) || m.beyond(got) {
+	if got := m.merge(Marks{At: map[string]walstream.Position{"app": b}}); got.At["app"] != b || !got.aheadOf(m) || m.aheadOf(got) {
 		t.Errorf("%+v", got)
 	}
 	for _, bad := range []string{"app", "=" + a.Bookmark(), a.Bookmark(), "../x=" + a.Bookmark(), m.String() + "&", strings.Repeat("x", 1<<20)} {

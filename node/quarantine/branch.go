@@ -160,20 +160,20 @@ func records(r io.Reader) iter.Seq2[*walstream.Record, error] {
 // database and the saved page images.
 type patch struct {
 	Branch
-	ctx            context.Context
-	kept, now, out *os.File
-	pageSize       int64
+	ctx                       context.Context
+	quarantined, current, out *os.File
+	pageSize                  int64
 }
 
-func (p *patch) open(kept, now, path string) (err error) {
-	if p.kept, err = os.Open(kept); err != nil {
+func (p *patch) open(quarantined, current, path string) (err error) {
+	if p.quarantined, err = os.Open(quarantined); err != nil {
 		return err
 	}
-	if p.now, err = os.Open(now); err != nil {
+	if p.current, err = os.Open(current); err != nil {
 		return err
 	}
 	head := make([]byte, sqlitefile.DBHeaderSize)
-	if _, err := io.ReadFull(io.NewSectionReader(p.kept, 0, int64(len(head))), head); err != nil {
+	if _, err := io.ReadFull(io.NewSectionReader(p.quarantined, 0, int64(len(head))), head); err != nil {
 		return err
 	}
 	header, err := sqlitefile.ParseDBHeader(head)
@@ -186,7 +186,7 @@ func (p *patch) open(kept, now, path string) (err error) {
 }
 
 func (p *patch) close() (err error) {
-	for _, f := range []*os.File{p.kept, p.now, p.out} {
+	for _, f := range []*os.File{p.quarantined, p.current, p.out} {
 		if f != nil {
 			err = errors.Join(err, f.Close())
 		}
@@ -200,7 +200,7 @@ func (p *patch) close() (err error) {
 func (p *patch) run(images iter.Seq2[*walstream.Record, error]) error {
 	size := int64(0)
 	for {
-		n, err := io.CopyN(p.out, p.kept, 64<<20)
+		n, err := io.CopyN(p.out, p.quarantined, 64<<20)
 		if size += n; errors.Is(err, io.EOF) {
 			break
 		}
@@ -209,12 +209,12 @@ func (p *patch) run(images iter.Seq2[*walstream.Record, error]) error {
 		}
 	}
 	for _, no := range p.Changed {
-		if err := p.fromNow(no); err != nil {
+		if err := p.copyCurrentPage(no); err != nil {
 			return err
 		}
 	}
 	for no := uint32(size/p.pageSize) + 1; no <= p.PageCount; no++ {
-		if err := p.fromNow(no); err != nil {
+		if err := p.copyCurrentPage(no); err != nil {
 			return err
 		}
 	}
@@ -231,10 +231,10 @@ func (p *patch) run(images iter.Seq2[*walstream.Record, error]) error {
 
 // copyCurrentPage copies a page from the current database to the output. It does nothing if the current
 // database has no such page.
-func (p *patch) fromNow(no uint32) error {
+func (p *patch) copyCurrentPage(no uint32) error {
 	buf := make([]byte, p.pageSize)
 	at := int64(no-1) * p.pageSize
-	if _, err := p.now.ReadAt(buf, at); errors.Is(err, io.EOF) {
+	if _, err := p.current.ReadAt(buf, at); errors.Is(err, io.EOF) {
 		return nil
 	} else if err != nil {
 		return err

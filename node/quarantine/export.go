@@ -58,7 +58,7 @@ func (q Dir) Export(entry Entry, path string, force bool) (err error) {
 			err = fmt.Errorf("export %s to %s: %w", entry.ID, path, err)
 		}
 	}()
-	tmp, err := copyBeside(q.Copy(entry), path)
+	tmp, err := copyToTemp(q.Copy(entry), path)
 	if err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ func (q Dir) Export(entry Entry, path string, force bool) (err error) {
 // copyToTemp copies from to a temporary file in path's directory, and fsyncs the file but not the
 // directory. No SQLite connection in this process may have from open, because closing the file would
 // release that connection's locks.
-func copyBeside(from, path string) (tmp string, err error) {
+func copyToTemp(from, path string) (tmp string, err error) {
 	in, err := os.Open(from)
 	if err != nil {
 		return "", err
@@ -106,14 +106,14 @@ func copyBeside(from, path string) (tmp string, err error) {
 
 // Drop permanently removes an entry. After a crash, the entry is either intact or gone.
 func (q Dir) Drop(entry Entry) error {
-	aside := filepath.Join(q.Path, ".dropped-"+entry.ID)
-	if err := os.Rename(filepath.Join(q.Path, entry.ID), aside); err != nil {
+	dropped := filepath.Join(q.Path, ".dropped-"+entry.ID)
+	if err := os.Rename(filepath.Join(q.Path, entry.ID), dropped); err != nil {
 		return fmt.Errorf("drop quarantine entry %s: %w", entry.ID, err)
 	}
 	if err := durable.SyncDir(q.Path); err != nil {
 		return err
 	}
-	if err := os.RemoveAll(aside); err != nil {
+	if err := os.RemoveAll(dropped); err != nil {
 		return fmt.Errorf("drop quarantine entry %s: %w", entry.ID, err)
 	}
 	return nil

@@ -13,14 +13,14 @@ import (
 )
 
 // memoryPages is an in-memory pageSource.
-type pagesOf struct {
+type memoryPages struct {
 	pages [][]byte
 	err   error // if set, returned when the last page is read
 }
 
-func (p pagesOf) PageCount() uint32 { return uint32(len(p.pages)) }
+func (p memoryPages) PageCount() uint32 { return uint32(len(p.pages)) }
 
-func (p pagesOf) ReadPage(no uint32, buf []byte) error {
+func (p memoryPages) ReadPage(no uint32, buf []byte) error {
 	if p.err != nil && int(no) == len(p.pages) {
 		return p.err
 	}
@@ -29,14 +29,14 @@ func (p pagesOf) ReadPage(no uint32, buf []byte) error {
 }
 
 // database4K returns a real database with 4 KiB pages and a fenced page 1.
-func database4K(t *testing.T) pagesOf {
+func database4K(t *testing.T) memoryPages {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "app.db")
 	dbtest.CreateTable(t, path)
 	dbtest.SQLite(t, path, "INSERT INTO t VALUES(1),(2); PRAGMA wal_checkpoint(TRUNCATE)")
 	content, err := os.ReadFile(path) // safe because no SQLite connection in this process has it open
 	dbtest.Must(t, err)
-	var p pagesOf
+	var p memoryPages
 	for ; len(content) > 0; content = content[4096:] {
 		p.pages = append(p.pages, content[:4096])
 	}

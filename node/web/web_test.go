@@ -61,7 +61,7 @@ func TestFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, e := range entries {
-		if types[e.Name()] == "" {
+		if contentTypes[e.Name()] == "" {
 			t.Errorf("%s is not served", e.Name())
 		}
 		body, err := fs.ReadFile(files, "page/"+e.Name())

@@ -18,19 +18,19 @@ func withHost(u *url.URL, host string) *url.URL {
 
 // processResponse checks a response and adds its bookmark before it is passed on. If it returns an error,
 // the response is discarded.
-func (t *trip) answered(answer *http.Response) error {
-	local := answer.Request.URL.Host == applicationHost
+func (t *delivery) processResponse(resp *http.Response) error {
+	local := resp.Request.URL.Host == applicationHost
 	var marks Marks
 	switch {
-	case t.class == pass:
-		stripOwn(answer.Header)
-		answer.Header.Del(HeaderBookmark)
+	case t.class == passthrough:
+		stripInternalHeaders(resp.Header)
+		resp.Header.Del(HeaderBookmark)
 		return nil
 	case local:
-		stripOwn(answer.Header)
+		stripInternalHeaders(resp.Header)
 		var err error
-		marks, err = t.seen(answer.Request.Context())
-		if err != nil && answer.StatusCode < http.StatusInternalServerError {
+		marks, err = t.responseMarks(resp.Request.Context())
+		if err != nil && resp.StatusCode < http.StatusInternalServerError {
 			return err
 		}
 		// The application reports a failure, so it has not acknowledged any commit that could be lost. Pass its
@@ -39,47 +39,47 @@ func (t *trip) answered(answer *http.Response) error {
 			marks = Marks{Unknown: true}
 		}
 		_, name := t.p.cfg.Cluster.Self()
-		answer.Header.Set(headerNode, name)
+		resp.Header.Set(headerNode, name)
 	default:
-		err := failure(answer.Header)
+		err := peerError(resp.Header)
 		if err != nil {
 			return err
 		}
-		if marks, err = ParseMarks(answer.Header.Get(HeaderBookmark), ""); err != nil {
+		if marks, err = ParseMarks(resp.Header.Get(HeaderBookmark), ""); err != nil {
 			return fmt.Errorf("read the primary's bookmark: %w", err)
 		}
 	}
-	if t.inner {
-		answer.Header.Set(HeaderBookmark, marks.String())
+	if t.fromPeer {
+		resp.Header.Set(HeaderBookmark, marks.String())
 		return nil
 	}
-	t.mark(answer, marks)
+	t.setBookmark(resp, marks)
 	return nil
 }
 
 // setBookmark adds marks to the response's bookmark header and, where needed, its cookies.
-func (t *trip) mark(answer *http.Response, marks Marks) {
+func (t *delivery) setBookmark(resp *http.Response, marks Marks) {
 	text := marks.String()
 	if text == "" {
-		answer.Header.Del(HeaderBookmark)
+		resp.Header.Del(HeaderBookmark)
 		return
 	}
-	answer.Header.Set(HeaderBookmark, text)
-	renew := t.lost || t.marks.Unknown // the client's cookies are unusable and must be replaced
+	resp.Header.Set(HeaderBookmark, text)
+	renew := t.marksLost || t.marks.Unknown // the client's cookies are unusable and must be replaced
 	if t.class == write || renew {
-		answer.Header.Add("Set-Cookie", cookie(CookieBookmark, marks).String())
+		resp.Header.Add("Set-Cookie", cookie(CookieBookmark, marks).String())
 	}
 	// Do not set the Lsnode-Seen cookie on a response that shared caches may store.
-	shared := strings.Contains(answer.Header.Get("Cache-Control"), "public") ||
-		strings.Contains(answer.Header.Get("Cache-Control"), "s-maxage")
-	if t.class != write && (renew || marks.beyond(t.marks)) && !shared {
-		answer.Header.Add("Set-Cookie", cookie(CookieSeen, marks).String())
+	shared := strings.Contains(resp.Header.Get("Cache-Control"), "public") ||
+		strings.Contains(resp.Header.Get("Cache-Control"), "s-maxage")
+	if t.class != write && (renew || marks.aheadOf(t.marks)) && !shared {
+		resp.Header.Add("Set-Cookie", cookie(CookieSeen, marks).String())
 	}
 }
 
 // responseMarks returns the positions that a response from the local application may reflect. For a write
 // with Rules.Sync set, it also waits until they are durable on a quorum.
-func (t *trip) seen(ctx context.Context) (Marks, error) {
+func (t *delivery) responseMarks(ctx context.Context) (Marks, error) {
 	if t.writable == 0 {
 		return t.p.cfg.Cluster.Seen(), nil
 	}
@@ -104,7 +104,7 @@ func (t *trip) seen(ctx context.Context) (Marks, error) {
 }
 
 // sync waits until every database that has advanced since the request was delivered is durable on a quorum.
-func (t *trip) sync(ctx context.Context, marks Marks) error {
+func (t *delivery) sync(ctx context.Context, marks Marks) error {
 	if marks.Unknown {
 		return fmt.Errorf("%w: they can't be captured at the moment", errUnconfirmed)
 	}
@@ -127,7 +127,7 @@ const (
 )
 
 // peerError returns the error reported in the header of a response from Peers, or nil.
-func failure(h http.Header) error {
+func peerError(h http.Header) error {
 	kind, why, _ := strings.Cut(h.Get(headerFailed), ": ")
 	switch kind {
 	case "":

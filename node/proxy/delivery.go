@@ -19,31 +19,31 @@ var (
 // A held request is retried with exponential backoff between these intervals, or sooner if the view
 // changes.
 const (
-	lookFirst   = 5 * time.Millisecond
-	lookLongest = 25 * time.Millisecond
+	minRetryInterval = 5 * time.Millisecond
+	maxRetryInterval = 25 * time.Millisecond
 )
 
 // delivery is the state of one request across all attempts to deliver it to an application. It is used by a
 // single goroutine.
-type trip struct {
-	p     *Proxy
-	w     http.ResponseWriter
-	class class
-	inner bool  // forwarded by another node's proxy, which sets the client's cookies
-	marks Marks // sent by the client
-	body  replay
-	began time.Time
+type delivery struct {
+	p        *Proxy
+	w        http.ResponseWriter
+	class    class
+	fromPeer bool  // forwarded by another node's proxy, which sets the client's cookies
+	marks    Marks // sent by the client
+	body     replay
+	began    time.Time
 
-	lost     bool   // marks are on an abandoned timeline; the response's marks replace them
-	absent   bool   // the last attempt could not reach the local application
-	sent     bool   // an application may have received the request
-	broken   int    // number of attempts that may have reached an application
-	writable uint64 // this node's epoch as primary at local delivery; 0 on a follower
-	before   Marks  // positions visible locally just before delivery
+	marksLost  bool   // marks are on an abandoned timeline; the response's marks replace them
+	appDown    bool   // the last attempt could not reach the local application
+	sent       bool   // an application may have received the request
+	deliveries int    // number of attempts that may have reached an application
+	writable   uint64 // this node's epoch as primary at local delivery; 0 on a follower
+	before     Marks  // positions visible locally just before delivery
 }
 
 // run delivers the request to an application. It retries as long as that is safe, until Rules.Hold expires.
-func (t *trip) run(r *http.Request) (Outcome, error) {
+func (t *delivery) run(r *http.Request) (Outcome, error) {
 	t.began = time.Now()
 	hold, cancel := context.WithTimeout(r.Context(), max(t.p.cfg.Rules.Hold, 0))
 	defer cancel()
@@ -51,14 +51,14 @@ func (t *trip) run(r *http.Request) (Outcome, error) {
 	defer cancelStart()
 	release := func() {}
 	defer func() { release() }()
-	for look := time.Duration(0); ; {
+	for interval := time.Duration(0); ; {
 		view := t.p.cfg.Cluster.View()
 		outcome, err := t.try(start, r, view)
-		if err == nil || t.final(err) {
+		if err == nil || t.isPermanent(err) {
 			return outcome, err
 		}
-		if look == 0 {
-			if look = lookFirst; t.p.held.Add(1) > int64(t.p.cfg.MaxHeld) {
+		if interval == 0 {
+			if interval = minRetryInterval; t.p.held.Add(1) > int64(t.p.cfg.MaxHeld) {
 				t.p.held.Add(-1)
 				return Failed, fmt.Errorf("%w: %w", errTooMany, err)
 			}
@@ -66,8 +66,8 @@ func (t *trip) run(r *http.Request) (Outcome, error) {
 		}
 		select {
 		case <-view.Changed:
-		case <-time.After(look):
-			look = min(2*look, lookLongest)
+		case <-time.After(interval):
+			interval = min(2*interval, maxRetryInterval)
 		case <-hold.Done():
 		}
 		if hold.Err() != nil {
@@ -78,34 +78,34 @@ func (t *trip) run(r *http.Request) (Outcome, error) {
 
 // maxDeliveries limits how often a request is delivered without a response, because the request itself may
 // be crashing the application.
-const mostBroken = 3
+const maxDeliveries = 3
 
 // isPermanent reports whether the request must not be retried after err.
-func (t *trip) final(err error) bool {
+func (t *delivery) isPermanent(err error) bool {
 	return errors.Is(err, ErrDeposed) || errors.Is(err, errUnconfirmed) ||
-		t.sent && t.class == write || t.broken >= mostBroken || t.class == pass || !t.body.again()
+		t.sent && t.class == write || t.deliveries >= maxDeliveries || t.class == passthrough || !t.body.replayable()
 }
 
 // try makes one delivery attempt, or returns an error if no node can handle the request now. start limits
 // the time until the request is sent.
-func (t *trip) try(start context.Context, r *http.Request, view View) (Outcome, error) {
+func (t *delivery) try(start context.Context, r *http.Request, view View) (Outcome, error) {
 	self, _ := t.p.cfg.Cluster.Self()
-	elsewhere := view.Primary != "" && view.Primary != self
+	remotePrimary := view.Primary != "" && view.Primary != self
 	switch {
-	case t.class == pass, view.Writable != 0:
+	case t.class == passthrough, view.Writable != 0:
 		t.writable, t.before = view.Writable, t.p.cfg.Cluster.Seen()
 		return Local, t.attempt(start, r, t.p.local, "")
-	case t.class == read && view.Readable && !t.absent && t.reached(start, elsewhere):
+	case t.class == read && view.Readable && !t.appDown && t.waitForReplica(start, remotePrimary):
 		t.writable = 0
 		err := t.attempt(start, r, t.p.local, "")
 		// If the application is not running on this node, try the primary next.
-		t.absent = err != nil && !t.sent
+		t.appDown = err != nil && !t.sent
 		return Local, err
-	case elsewhere:
-		t.absent = false
+	case remotePrimary:
+		t.appDown = false
 		return Forwarded, t.attempt(start, r, t.p.remote, view.Primary)
-	case t.absent:
-		t.absent = false
+	case t.appDown:
+		t.appDown = false
 		return Failed, errNoApplication
 	case t.class == read && view.Readable:
 		return Failed, errBehind
@@ -116,17 +116,17 @@ func (t *trip) try(start context.Context, r *http.Request, view View) (Outcome, 
 // waitForReplica reports whether the local replicas have reached the client's marks. It waits up to
 // Rules.Wait if another node is primary. Otherwise it waits one retry interval, and run calls it again
 // while the request is held.
-func (t *trip) reached(start context.Context, elsewhere bool) bool {
-	if t.marks.Unknown || t.lost {
+func (t *delivery) waitForReplica(start context.Context, remotePrimary bool) bool {
+	if t.marks.Unknown || t.marksLost {
 		return false
 	}
-	wait := lookLongest
-	if elsewhere {
+	wait := maxRetryInterval
+	if remotePrimary {
 		wait = max(t.p.cfg.Rules.Wait, 0)
 	}
 	ctx, cancel := context.WithTimeout(start, wait)
 	defer cancel()
 	err := t.p.cfg.Cluster.Reach(ctx, t.marks)
-	t.lost = errors.Is(err, ErrLost)
+	t.marksLost = errors.Is(err, ErrLost)
 	return err == nil
 }

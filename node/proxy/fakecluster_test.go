@@ -20,7 +20,7 @@ import (
 
 // fakeCluster is a three-node cluster whose database is a counter. Each write increments it on the primary,
 // and tests simulate replication by calling fakeNode.set.
-type world struct {
+type fakeCluster struct {
 	t *testing.T
 
 	mu      sync.Mutex
@@ -35,7 +35,7 @@ type world struct {
 
 // fakeNode is one node with its application. It implements [Cluster].
 type fakeNode struct {
-	w     *world
+	w     *fakeCluster
 	name  string
 	app   *httptest.Server
 	front *httptest.Server
@@ -47,14 +47,14 @@ type fakeNode struct {
 	syncs int            // guarded by w.mu
 }
 
-func newWorld(t *testing.T, rules Rules, app func(n *fakeNode) http.HandlerFunc) *world {
+func newFakeCluster(t *testing.T, rules Rules, app func(n *fakeNode) http.HandlerFunc) *fakeCluster {
 	t.Helper()
-	w := &world{t: t, primary: "n1", epoch: 1, changed: make(chan struct{}), dead: map[string]bool{}}
+	w := &fakeCluster{t: t, primary: "n1", epoch: 1, changed: make(chan struct{}), dead: map[string]bool{}}
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	for _, name := range []string{"n1", "n2", "n3"} {
 		n := &fakeNode{w: w, name: name, txid: 1, moved: make(chan struct{})}
-		n.app = httptest.NewServer(n.note(app(n)))
+		n.app = httptest.NewServer(n.recordRequests(app(n)))
 		n.proxy = New(Config{
 			Cluster: n, Rules: rules, Route: Route{Target: strings.TrimPrefix(n.app.URL, "http://")},
 			Logger: slog.New(slog.DiscardHandler),
@@ -69,7 +69,7 @@ func newWorld(t *testing.T, rules Rules, app func(n *fakeNode) http.HandlerFunc)
 		for _, n := range w.nodes {
 			n.front.CloseClientConnections()
 			n.front.Close()
-			n.proxy.here.CloseIdleConnections()
+			n.proxy.appTransport.CloseIdleConnections()
 			n.app.CloseClientConnections()
 			n.app.Close()
 		}
@@ -93,7 +93,7 @@ func counter(n *fakeNode) http.HandlerFunc {
 	}
 }
 
-func (n *fakeNode) note(h http.Handler) http.Handler {
+func (n *fakeNode) recordRequests(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		n.w.mu.Lock()
 		n.got = append(n.got, r.Method+" "+r.URL.Path)
@@ -123,7 +123,7 @@ func (n *fakeNode) set(txid walstream.TXID) {
 }
 
 // elect makes the named node primary in a new epoch. An empty name leaves the cluster without a primary.
-func (w *world) elect(name string) {
+func (w *fakeCluster) elect(name string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.primary = name
@@ -132,7 +132,7 @@ func (w *world) elect(name string) {
 	w.changed = make(chan struct{})
 }
 
-func (w *world) node(name string) *fakeNode {
+func (w *fakeCluster) node(name string) *fakeNode {
 	for _, n := range w.nodes {
 		if n.name == name {
 			return n
@@ -214,11 +214,11 @@ func (n *fakeNode) Sync(context.Context, string) error {
 
 // client simulates a browser, with one cookie jar for all nodes.
 type client struct {
-	w   *world
+	w   *fakeCluster
 	jar http.CookieJar
 }
 
-func (w *world) client() *client {
+func (w *fakeCluster) client() *client {
 	jar, err := cookiejar.New(nil)
 	if err != nil {
 		w.t.Fatal(err)
@@ -226,13 +226,13 @@ func (w *world) client() *client {
 	return &client{w: w, jar: jar} // all nodes are on 127.0.0.1, and cookies ignore the port
 }
 
-type answer struct {
+type testResponse struct {
 	code   int
 	text   string
 	header http.Header
 }
 
-func (c *client) do(node, method, path, body string) answer {
+func (c *client) do(node, method, path, body string) testResponse {
 	c.w.t.Helper()
 	r, err := http.NewRequest(method, c.w.node(node).front.URL+path, strings.NewReader(body))
 	if err != nil {
@@ -241,7 +241,7 @@ func (c *client) do(node, method, path, body string) answer {
 	return c.send(r)
 }
 
-func (c *client) send(r *http.Request) answer {
+func (c *client) send(r *http.Request) testResponse {
 	c.w.t.Helper()
 	hc := &http.Client{Jar: c.jar, Timeout: 20 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
 	response, err := hc.Do(r)
@@ -253,10 +253,10 @@ func (c *client) send(r *http.Request) answer {
 	if err != nil {
 		c.w.t.Fatal(err)
 	}
-	return answer{response.StatusCode, string(text), response.Header}
+	return testResponse{response.StatusCode, string(text), response.Header}
 }
 
-func (a answer) want(t *testing.T, code int, text string) {
+func (a testResponse) want(t *testing.T, code int, text string) {
 	t.Helper()
 	if a.code != code || !strings.Contains(a.text, text) {
 		t.Errorf("got %d %q, want %d %q", a.code, a.text, code, text)

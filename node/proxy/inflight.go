@@ -7,41 +7,41 @@ import (
 
 // inFlight counts the writes that the local application is handling. The zero value is ready to use. It is
 // safe for concurrent use.
-type flight struct {
+type inFlight struct {
 	mu    sync.Mutex
 	count int           // guarded by mu
-	none  chan struct{} // closed when count drops to zero; nil if there is no waiter; guarded by mu
+	idle  chan struct{} // closed when count drops to zero; nil if there is no waiter; guarded by mu
 }
 
-func (f *flight) enter() {
+func (f *inFlight) enter() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.count++
 }
 
-func (f *flight) leave() {
+func (f *inFlight) leave() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.count--; f.count == 0 && f.none != nil {
-		close(f.none)
-		f.none = nil
+	if f.count--; f.count == 0 && f.idle != nil {
+		close(f.idle)
+		f.idle = nil
 	}
 }
 
 // wait blocks until the count reaches zero or ctx is done.
-func (f *flight) wait(ctx context.Context) {
+func (f *inFlight) wait(ctx context.Context) {
 	f.mu.Lock()
 	if f.count == 0 {
 		f.mu.Unlock()
 		return
 	}
-	if f.none == nil {
-		f.none = make(chan struct{})
+	if f.idle == nil {
+		f.idle = make(chan struct{})
 	}
-	none := f.none
+	idle := f.idle
 	f.mu.Unlock()
 	select {
-	case <-none:
+	case <-idle:
 	case <-ctx.Done():
 	}
 }
