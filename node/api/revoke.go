@@ -58,7 +58,8 @@ func (a *Access) whileValid(ctx context.Context, valid func() bool) (_ context.C
 	}
 }
 
-// exempt lets a guarded request outlive its token. It returns false if the token is revoked already.
+// exempt lets a request admitted by requireAuth outlive its token. It returns false if the token is already
+// revoked.
 func exempt(ctx context.Context) bool {
 	release, watched := ctx.Value(releaseKey{}).(func() bool)
 	return !watched || release()

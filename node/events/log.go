@@ -91,9 +91,9 @@ func (l *Log) notableEvents() []Event {
 }
 
 // Since returns the events after id, oldest first, and a channel that is closed when another event is
-// added. gap is true if notable events after id have been evicted, or if id is higher than any that this
-// log has assigned; in the second case Since returns all retained events. An id of zero returns all
-// retained events and never reports a gap.
+// added. gap is true if notable events after id have been evicted since the log was opened, or if id is
+// greater than [Log.Newest]; in the second case Since returns all retained events. An id of zero returns
+// all retained events and never reports a gap.
 func (l *Log) Since(id uint64) (events []Event, gap bool, more <-chan struct{}) {
 	if l == nil {
 		return nil, false, nil
