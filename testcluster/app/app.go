@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// Main runs the application that args[0] names with the flags after it and
-// returns the exit status of the process.
+// Main runs the application named by args[0] with the remaining arguments as its flags, and returns the
+// process's exit status.
 func Main(args []string, out, errs io.Writer) int {
 	apps := map[string]func(context.Context, *run) error{
 		"bank": runBank, "register": runRegister, "mixed": runMixed, "reader": runReader, "hold": runHold,
@@ -27,14 +27,15 @@ func Main(args []string, out, errs io.Writer) int {
 		fmt.Fprintln(errs, "name one of the test applications")
 		return 2
 	}
-	// Until the process has ended: one that is told to stop when it has just done so ends well too.
+	// The signal handler is never removed, so a SIGTERM that arrives just after the application has finished
+	// does not kill the process.
 	ctx, _ := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	r := &run{out: json.NewEncoder(out), report: Report{App: args[0]}}
 	r.flags(args[0])
 	if err := r.set.Parse(args[1:]); err != nil {
 		return 2
 	}
-	// The first report says that signals are heard from now on.
+	// The first report signals to the launcher that the signal handler is installed.
 	err := r.out.Encode(r.report)
 	if err == nil {
 		err = r.again(ctx, apps[args[0]])
@@ -50,8 +51,8 @@ func Main(args []string, out, errs io.Writer) int {
 	return 0
 }
 
-// again runs the application, and, if it is supervised, once more whenever it has ended with an
-// error, as long as it is to run.
+// supervise runs the application. With --supervised, it restarts the application after every error until
+// ctx is canceled or the --for duration has elapsed.
 func (r *run) again(ctx context.Context, app func(context.Context, *run) error) error {
 	begun := time.Now()
 	for {
@@ -71,16 +72,15 @@ func (r *run) again(ctx context.Context, app func(context.Context, *run) error) 
 	}
 }
 
-// restartPause is how long a supervisor waits.
+// restartPause is the delay before a supervised application is restarted.
 const restartPause = 50 * time.Millisecond
 
-// run is one application's run: its flags and its report. Only the
-// application's own goroutine uses it.
+// run holds the flags and the current report of one application. It is not safe for concurrent use.
 type run struct {
 	set    *flag.FlagSet
 	out    *json.Encoder
 	report Report
-	told   time.Time // of the last report
+	told   time.Time // when the last report was printed
 
 	db         string
 	worker     int64
@@ -164,7 +164,7 @@ func (r *run) flags(name string) {
 	r.set = s
 }
 
-// tell prints the report if it is time to.
+// maybeReport prints the report if the reporting interval has elapsed since the last one.
 func (r *run) tell() error {
 	if time.Since(r.told) < r.every {
 		return nil
@@ -173,7 +173,7 @@ func (r *run) tell() error {
 	return r.out.Encode(r.report)
 }
 
-// pace waits until the n-th step of a run at the wanted rate is due.
+// pace blocks until step n is due at the configured rate. Without a rate it returns immediately.
 func (r *run) pace(ctx context.Context, start time.Time, n int64) {
 	if r.rate <= 0 {
 		return

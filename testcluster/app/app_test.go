@@ -52,7 +52,7 @@ func bank(t *testing.T) (db, record string) {
 	return db, filepath.Join(dir, "commits")
 }
 
-// waitFor waits until the newest report is as wanted.
+// waitFor blocks until c's latest report satisfies ok. It fails the test if c exits or 30 seconds pass.
 func waitFor(t *testing.T, c *Child, ok func(Report) bool) {
 	t.Helper()
 	limit := time.After(30 * time.Second)
@@ -125,7 +125,7 @@ func TestKilledWriterGoesOn(t *testing.T) {
 	}
 }
 
-// Readers and record must notice what they are there to notice.
+// The reader and the oracle detect each kind of corruption that they are meant to catch.
 func TestDamageIsSeen(t *testing.T) {
 	for name, damage := range map[string]string{
 		"money":   "UPDATE account SET balance=balance+1 WHERE id=1",
@@ -199,7 +199,7 @@ func TestReadonlyIsToldApart(t *testing.T) {
 	}
 }
 
-// fence sets the write version of a database that nobody has open.
+// fence sets the write version (header byte 18) of a database that no process has open.
 func fence(t *testing.T, db string, mark byte) {
 	t.Helper()
 	f, err := os.OpenFile(db, os.O_RDWR, 0)
@@ -236,8 +236,8 @@ func TestProber(t *testing.T) {
 	}
 }
 
-// mark sets the write version through SQLite, as a transaction, while others
-// have the database open.
+// setWriteVersion sets the write version of a database that other processes have open. It checkpoints the
+// WAL and then overwrites the header byte, from a separate process.
 func mark(t *testing.T, db string, version byte) {
 	t.Helper()
 	out, err := exec.Command("python3", "-c", `
@@ -251,8 +251,7 @@ import os; os._exit(0)`, db, fmt.Sprint(version)).CombinedOutput()
 	}
 }
 
-// What a prober noted at a time of which nothing is known counts for nothing,
-// and a window does not reach over it.
+// Probes within an excluded interval are ignored, and no window extends across such an interval.
 func TestWindowsExcept(t *testing.T) {
 	notes := filepath.Join(t.TempDir(), "windows")
 	text := "S\nW 10 11\nW 20 21\nR 30 31\nW 40 41\nW 50 51\nW 60 61\nS\nW 70 71\nW 8"
@@ -275,7 +274,7 @@ func TestWindowsExcept(t *testing.T) {
 	}
 }
 
-// A reader waits for a file that is missing, if it is told to, and notes that.
+// With --reopen, a reader records that its file is missing and waits for it to return.
 func TestReaderOfMissingFile(t *testing.T) {
 	db, record := bank(t)
 	seen := filepath.Join(t.TempDir(), "looks")
@@ -312,7 +311,7 @@ func TestReaderOfMissingFile(t *testing.T) {
 	}
 }
 
-// After each commit the bank asks for a sync, and notes what was answered.
+// With --ack, the bank requests a sync after each commit and records only the syncs that succeed.
 func TestBankSyncs(t *testing.T) {
 	asked := 0
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -358,7 +357,7 @@ func TestWindowsOverlap(t *testing.T) {
 	}
 }
 
-// The digest must be that of LTX, whether pages are in the file or in the WAL.
+// The digest's checksum matches the LTX checksum, whether the pages are in the database file or in the WAL.
 func TestDigest(t *testing.T) {
 	db, _ := bank(t)
 	c, err := Open(db, Settings{Busy: time.Second, AutoCheckpoint: -1})
@@ -385,7 +384,7 @@ func TestDigest(t *testing.T) {
 	if inWAL.Checksum != inFile.Checksum || inWAL.Content != inFile.Content || inWAL.PageCount != inFile.PageCount {
 		t.Errorf("in the WAL %+v, in the file %+v", inWAL, inFile)
 	}
-	raw, err := exec.Command("cat", db).Output() // not opened in this process, which holds SQLite's locks
+	raw, err := exec.Command("cat", db).Output() // closing the file in this process would release SQLite's locks
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -432,7 +431,8 @@ func TestStampAndWatch(t *testing.T) {
 
 func TestCheckpoints(t *testing.T) {
 	db, record := bank(t)
-	b := start(t, "bank", "--db", db, "--oracle", record, "--rate", "500") // between two commits there is room for a checkpoint
+	// the rate limit leaves time for checkpoints between commits
+	b := start(t, "bank", "--db", db, "--oracle", record, "--rate", "500")
 	app := start(t, "checkpoint", "--db", db)
 	waitFor(t, app, func(r Report) bool { return r.Count > 0 })
 	ck, err := app.Finish()

@@ -11,7 +11,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster/oracle"
 )
 
-// Opening is what each account holds at first; the sum over all never changes.
+// Opening is the initial balance of each account. The sum of all balances never changes.
 const Opening = 1000
 
 const bankSchema = `
@@ -21,8 +21,8 @@ CREATE TABLE IF NOT EXISTS last(worker INTEGER PRIMARY KEY, seq INTEGER NOT NULL
 CREATE TABLE IF NOT EXISTS meta(name TEXT PRIMARY KEY, value INTEGER);
 CREATE TABLE IF NOT EXISTS item(id INTEGER PRIMARY KEY, n INTEGER, body TEXT);`
 
-// Prepare makes the bank's database at path, in WAL mode, with accounts and
-// nothing else. It does nothing to one that is there already.
+// Prepare creates the bank database at path in WAL mode, with the given number of accounts and no commits
+// in the register. Existing tables and rows are left unchanged.
 func Prepare(path string, accounts int64) error {
 	c, err := Open(path, Settings{Create: true, Busy: 5 * time.Second})
 	if err != nil {
@@ -39,8 +39,8 @@ func Prepare(path string, accounts int64) error {
 	return nil
 }
 
-// writer makes registered transactions on a database. It holds the connection
-// and opens it anew where an application would.
+// writer commits transactions that each add a row to the register table. It owns the connection and reopens
+// it after errors, as a real application would.
 type writer struct {
 	*run
 	rng      *rand.Rand
@@ -49,8 +49,8 @@ type writer struct {
 	accounts int64
 	vacuumed bool
 	stmts    map[string]*sql.Stmt
-	far      *stream      // where transactions are sent; nil: they are made on conn
-	ack      func() error // returns nil once commits are synced; nil: they are not
+	far      *stream      // if set, statements go to the cluster instead of conn
+	ack      func() error // waits for a sync after each commit; nil disables syncing
 }
 
 func (r *run) newWriter() (*writer, error) {
@@ -66,7 +66,7 @@ func (r *run) newWriter() (*writer, error) {
 		w.far = far
 	}
 	if r.url != "" || r.extension != "" {
-		w.ack = func() error { return nil } // a majority had it before it was answered
+		w.ack = func() error { return nil } // these commits return only once they are durable on a quorum
 	}
 	if r.oracle != "" {
 		log, err := oracle.OpenLog(r.oracle, r.worker)
@@ -74,14 +74,14 @@ func (r *run) newWriter() (*writer, error) {
 			return nil, err
 		}
 		w.log = log
-		// After a restart other rows than the first time.
+		// Mix in the log position so that a restarted writer generates different rows.
 		w.rng = rand.New(rand.NewPCG(r.seed, uint64(r.worker)<<32+uint64(log.Next())))
 	}
 	return w, nil
 }
 
 func (w *writer) close() error {
-	for _, stmt := range w.stmts { // or SQLite keeps the connection
+	for _, stmt := range w.stmts { // SQLite does not close a connection with open statements
 		stmt.Close()
 	}
 	err := w.conn.Close()
@@ -115,14 +115,14 @@ func (w *writer) reset() {
 	if w.conn == nil {
 		return
 	}
-	for _, stmt := range w.stmts { // or SQLite keeps the connection
+	for _, stmt := range w.stmts { // SQLite does not close a connection with open statements
 		stmt.Close()
 	}
 	w.conn.Close()
 	w.conn = nil
 }
 
-// exec runs a statement, on the current connection unless all are sent.
+// exec runs a statement on the remote stream if there is one, and otherwise on the local connection.
 func (w *writer) exec(query string, args ...any) error {
 	if w.far != nil {
 		return w.far.exec(query, args...)
@@ -144,7 +144,7 @@ func (w *writer) row(query string, dest any, args ...any) error {
 	return stmt.QueryRow(args...).Scan(dest)
 }
 
-// prepared returns a statement of the current connection.
+// prepared returns the cached statement for query, preparing it on the current connection if necessary.
 func (w *writer) prepared(query string) (_ *sql.Stmt, err error) {
 	if w.stmts[query] == nil {
 		if w.stmts[query], err = w.conn.Prepare(query); err != nil {
@@ -154,16 +154,15 @@ func (w *writer) prepared(query string) (_ *sql.Stmt, err error) {
 	return w.stmts[query], err
 }
 
-// commit makes one registered transaction: change, then the row of the
-// register, both noted. The error says why it did not happen; what can be tried
-// again is told apart by [IsReadonly], [IsBusy].
+// commit runs one transaction that calls change and inserts register row seq. It records the intent and the
+// outcome in the oracle log. Use [IsReadonly] and [IsBusy] to recognize retryable errors.
 func (w *writer) commit(seq int64, payload []byte, change func() error) error {
 	crc := oracle.Sum(payload)
 	if err := w.exec("BEGIN IMMEDIATE"); err != nil {
 		return err
 	}
-	// BEGIN IMMEDIATE succeeds, as a read, on a connection that already knows the
-	// database to be read-only. So a change first, and the intent only then.
+	// On a connection that has already seen the database as read-only, BEGIN IMMEDIATE succeeds as a read
+	// transaction. So attempt a write before logging the intent.
 	if err := change(); err != nil {
 		return errors.Join(err, w.exec("ROLLBACK"))
 	}
@@ -183,12 +182,13 @@ func (w *writer) commit(seq int64, payload []byte, change func() error) error {
 		if IsBusy(err) || IsReadonly(err) || isUndone(err) {
 			return errors.Join(err, w.abort(seq))
 		}
-		return err // in doubt
+		return err // the outcome is unknown
 	}
 	return w.committed(seq)
 }
 
-// committed notes that a transaction was made, and syncs it if that is wanted.
+// committed records a successful commit in the oracle log and, if syncing is enabled, syncs it and records
+// that too. Without a log it does nothing.
 func (w *writer) committed(seq int64) error {
 	if w.log == nil {
 		return nil
@@ -197,13 +197,13 @@ func (w *writer) committed(seq int64) error {
 		return err
 	}
 	if w.ack == nil || w.ack() != nil {
-		return nil // without an answer the commit is one like any other
+		return nil // if the sync fails, the commit is simply not marked as synced
 	}
 	w.report.Synced++
 	return w.log.Synced(seq, Clock())
 }
 
-// abort rolls back and, only if that is certain, notes it.
+// abort rolls back the transaction and records the abort only if the rollback succeeded.
 func (w *writer) abort(seq int64) error {
 	if err := w.exec("ROLLBACK"); err != nil {
 		return fmt.Errorf("roll back: %w", err)
@@ -239,15 +239,14 @@ func (w *writer) payload(n int) []byte {
 	return b
 }
 
-// runBank transfers money until it is told to end.
+// runBank commits money transfers until it is stopped.
 func runBank(ctx context.Context, r *run) error {
 	return r.write(ctx, func(w *writer, seq int64) error {
 		return w.commit(seq, w.payload(20+w.rng.IntN(200)), w.transfer)
 	})
 }
 
-// runRegister appends rows, from small ones to a megabyte, and changes nothing
-// else.
+// runRegister appends register rows of 20 bytes to 1 MiB and changes nothing else.
 func runRegister(ctx context.Context, r *run) error {
 	return r.write(ctx, func(w *writer, seq int64) error {
 		size := 20 + w.rng.IntN(1000)
@@ -263,10 +262,8 @@ func runRegister(ctx context.Context, r *run) error {
 	})
 }
 
-// write runs step for each sequence number, and again for the next one after
-// what an application survives: a busy database, and, if it was told to open
-// again, a read-only or missing one; and, if it was told to bear it, a disk that is
-// full or fails.
+// write calls step with successive sequence numbers until the run ends. It continues after the errors that
+// handleError tolerates and returns any other error.
 func (r *run) write(ctx context.Context, step func(w *writer, seq int64) error) (err error) {
 	w, err := r.newWriter()
 	if err != nil {
@@ -280,7 +277,7 @@ func (r *run) write(ctx context.Context, step func(w *writer, seq int64) error) 
 	start, tries, refused := time.Now(), int64(0), int64(0)
 	end := start.Add(r.stopAfter)
 	for ctx.Err() == nil && (r.count == 0 || r.report.Count < r.count) && (r.stopAfter == 0 || time.Now().Before(end)) {
-		if r.report.Refused > refused { // what was refused is not made up for
+		if r.report.Refused > refused { // restart pacing so that rejected writes cause no catch-up burst
 			start, tries, refused = time.Now(), 0, r.report.Refused
 		}
 		r.pace(ctx, start, tries)
@@ -306,8 +303,11 @@ func (r *run) write(ctx context.Context, step func(w *writer, seq int64) error) 
 	return nil
 }
 
-// survive does what an application does about an error before it tries again,
-// and returns the error if it would not.
+// handleError counts a tolerable error, prepares for the next attempt and returns nil. It returns any other
+// error unchanged.
+//
+// Busy errors and errors from the cluster are always tolerated. A read-only or missing database is
+// tolerated with --reopen, and a full or failing disk with --reopen or --full.
 func (w *writer) survive(ctx context.Context, err error) error {
 	switch sent := new(sentError); {
 	case IsBusy(err):

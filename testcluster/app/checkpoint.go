@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// runCheckpoint runs the application's own checkpoints, one kind after the
-// other, and times them. Values holds the time each took that succeeded.
+// runCheckpoint runs checkpoints as an application would, cycling through the configured modes. The
+// report's Values holds the duration of each successful checkpoint.
 func runCheckpoint(ctx context.Context, r *run) (err error) {
 	modes := []string{"passive", "full", "restart", "truncate"}
 	if r.mode != "all" {

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// busyTimeout is what a careful application sets.
+// busyTimeout is the readers' busy timeout, a value that a typical application would set.
 const busyTimeout = time.Second
 
 func newClient(kind, db string) (client, error) {
@@ -32,7 +32,7 @@ func newClient(kind, db string) (client, error) {
 	return nil, fmt.Errorf("client %q: want go, shell or python", kind)
 }
 
-// goClient reads through this module's own SQLite.
+// goClient reads with the SQLite library that is linked into this binary.
 type goClient struct {
 	db   string
 	conn *Conn
@@ -55,19 +55,18 @@ func (c *goClient) reopen() (err error) {
 
 func (c *goClient) close() error { return c.conn.Close() }
 
-// shellQuery is one line, since the shell answers when it has read one.
+// shellQuery is stateQuery on a single line, because the sqlite3 shell processes its input line by line.
 var shellQuery = strings.ReplaceAll(lookQuery, "\n", " ") + ";\n"
 
 //go:embed reader.py
 var pythonReader string
 
-// lineClient is another program that answers a line on its input with a line on
-// its output: the sqlite3 shell, or Python's module. They come with a SQLite of
-// their own, of another version than ours.
+// lineClient reads through a subprocess, the sqlite3 shell or Python, that responds to each query line with
+// one line of output. These programs use their own SQLite library, typically a different version from ours.
 type lineClient struct {
 	argv  []string
-	ask   string // what is sent to have it look
-	again string // what is sent to have it open again; none: a new process
+	ask   string // input that runs the query
+	again string // input that reopens the connection; if empty, the process is restarted
 
 	cmd *exec.Cmd
 	in  io.WriteCloser

@@ -14,19 +14,18 @@ import (
 	"github.com/mattn/go-sqlite3"
 )
 
-// Conn is one SQLite connection, as an ordinary Go program has it. One
-// goroutine uses it at a time.
+// Conn is a single SQLite connection through database/sql. It is not safe for concurrent use.
 type Conn struct {
 	db   *sql.DB
 	conn *sql.Conn
 }
 
-// Settings are what an application sets on its connection.
+// Settings configures a connection.
 type Settings struct {
-	Create         bool          // make the file if there is none; false
-	Busy           time.Duration // busy timeout; 0
-	Synchronous    string        // PRAGMA synchronous; SQLite's own
-	AutoCheckpoint int           // PRAGMA wal_autocheckpoint, if not zero; SQLite's own
+	Create         bool          // create the file if it does not exist
+	Busy           time.Duration // busy timeout; zero means no waiting
+	Synchronous    string        // PRAGMA synchronous; empty uses the default
+	AutoCheckpoint int           // PRAGMA wal_autocheckpoint; zero uses the default
 }
 
 // Open opens the database at path with one connection.
@@ -58,7 +57,7 @@ func Open(path string, s Settings) (*Conn, error) {
 	return c, nil
 }
 
-// Load loads an extension of SQLite.
+// Load loads the lsnode SQLite extension from path.
 func (c *Conn) Load(path string) error {
 	return c.conn.Raw(func(conn any) error {
 		return conn.(*sqlite3.SQLiteConn).LoadExtension(path, "sqlite3_lsnode_init")
@@ -94,22 +93,21 @@ func (c *Conn) Close() error {
 	return errors.Join(c.conn.Close(), c.db.Close())
 }
 
-// IsReadonly tells whether SQLite refused a write because the database is
-// read-only.
+// IsReadonly reports whether err is SQLite's error for a write to a read-only database.
 func IsReadonly(err error) bool { return isCode(err, sqlite3.ErrReadonly) }
 
-// IsBusy tells whether another connection holds the lock, also in the forms in
-// which only a new transaction can go on.
+// IsBusy reports whether err is SQLITE_BUSY or SQLITE_LOCKED, including the extended codes that require
+// restarting the transaction.
 func IsBusy(err error) bool {
 	return isCode(err, sqlite3.ErrBusy) || isCode(err, sqlite3.ErrLocked)
 }
 
-// isDisk tells whether the disk is full or fails.
+// isDisk reports whether err indicates a full disk or an I/O error.
 func isDisk(err error) bool { return isCode(err, sqlite3.ErrFull) || isCode(err, sqlite3.ErrIoErr) }
 
-// isMissing tells whether there is no database yet: nothing, or the empty one with which
-// lsnode holds the place of a copy that is still to come, and which is no database any more for
-// those who have it open once that is there.
+// isMissing reports whether err means that the database does not exist yet: the file is absent, or it is
+// lsnode's empty placeholder for a replica. A connection that is still open on the placeholder gets
+// SQLITE_NOTADB once the replica is installed.
 func isMissing(err error) bool {
 	return errors.Is(err, os.ErrNotExist) || isCode(err, sqlite3.ErrCantOpen) || isCode(err, sqlite3.ErrNotADB) ||
 		isCode(err, sqlite3.ErrError) && strings.Contains(err.Error(), "no such table")

@@ -19,19 +19,18 @@ import (
 	"time"
 )
 
-// Digest is what a database is: its pages as this package reads them by itself,
-// and its content as SQLite reads it. It is meant for a database that nobody
-// writes just now.
+// Digest summarizes a database in two ways: its raw pages, read without SQLite, and its content, read
+// through SQLite. It is only meaningful if the database is not being written.
 type Digest struct {
 	PageSize  int              `json:"page_size"`
 	PageCount uint32           `json:"page_count"`
-	Checksum  string           `json:"checksum"` // of all pages, as LTX defines it; 16 hex digits
+	Checksum  string           `json:"checksum"` // LTX checksum of all pages, as 16 hex digits
 	Content   string           `json:"content"`  // SHA-256 of schema and all rows
-	Rows      map[string]int64 `json:"rows"`     // by table
+	Rows      map[string]int64 `json:"rows"`     // row count per table
 	Integrity string           `json:"integrity"`
 }
 
-// Digest reads the database at path in a process of its own.
+// Digest computes the digest of the database at path in a separate process.
 func (l Launcher) Digest(ctx context.Context, path string) (Digest, error) {
 	argv := append(append([]string{}, l.Args...), "digest", "--db", path)
 	cmd := exec.CommandContext(ctx, l.Path, argv...)
@@ -54,8 +53,8 @@ func (l Launcher) Digest(ctx context.Context, path string) (Digest, error) {
 
 func runDigest(ctx context.Context, r *run) error {
 	var d Digest
-	// The raw files first, and closed again: closing any descriptor of them later
-	// would drop the locks of this process's SQLite.
+	// Read and close the raw files first. Closing any descriptor for them later would release the POSIX locks
+	// that SQLite holds in this process.
 	if r.raw {
 		if err := d.readPages(r.db); err != nil {
 			return err
@@ -69,8 +68,9 @@ func runDigest(ctx context.Context, r *run) error {
 
 const walHeaderSize, frameHeaderSize = 32, 24
 
-// readPages reads the pages as "WAL-mode File Format" says: the newest committed
-// frame of each page, else the database file.
+// readPages sets the page size, page count and checksum from the raw files. As specified in SQLite's
+// "WAL-mode File Format", each page comes from its newest committed WAL frame, or else from the database
+// file.
 func (d *Digest) readPages(path string) (err error) {
 	main, err := os.Open(path)
 	if err != nil {
@@ -102,7 +102,8 @@ func (d *Digest) readPages(path string) (err error) {
 	return d.sumPages(main, wal, frames)
 }
 
-// readFrames notes where the newest committed image of each page is.
+// readFrames stores in frames the WAL offset of the newest committed image of each page, and updates
+// d.PageCount from the last commit.
 func (d *Digest) readFrames(wal *os.File, frames map[uint32]int64) error {
 	var head [walHeaderSize]byte
 	if n, err := io.ReadFull(wal, head[:]); n < walHeaderSize {
@@ -158,7 +159,7 @@ func (d *Digest) sumPages(main, wal *os.File, frames map[uint32]int64) error {
 	page := make([]byte, 4+d.PageSize)
 	for no := uint32(1); no <= d.PageCount; no++ {
 		if int64(no-1)*int64(d.PageSize) == 1<<30 {
-			continue // the page of the lock bytes
+			continue // skip the lock-byte page
 		}
 		binary.BigEndian.PutUint32(page, no)
 		from, at := main, int64(no-1)*int64(d.PageSize)
@@ -169,7 +170,7 @@ func (d *Digest) sumPages(main, wal *os.File, frames map[uint32]int64) error {
 			return fmt.Errorf("read page %d: %w", no, err)
 		}
 		if no == 1 {
-			page[4+18] = 2 // a fenced copy is the same database
+			page[4+18] = 2 // ignore the fence mark, so that a replica matches the primary
 		}
 		sum ^= 1<<63 | crc64.Checksum(page, table)
 	}

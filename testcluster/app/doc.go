@@ -1,32 +1,36 @@
-// Package app holds the applications that lsnode is tested with: ordinary users
-// of an ordinary SQLite file that know nothing of lsnode. Each one runs as a
-// process of its own, since what is to be shown is shown only there: locks,
-// mapped memory and SQLite's caches behave differently inside one process.
+// Package app provides the workloads that lsnode is tested with. Most are ordinary applications that use a
+// SQLite file and are unaware of lsnode. Each runs in its own process, because file locks, mapped memory
+// and SQLite's caches behave differently within a single process.
 //
 //	test, demo, bench ── Launcher.Start ──▶ the same binary, calling Main
-//	      ▲                                        │
-//	      └───── one JSON [Report] a line ◀────────┘  stdout
+//	      ▲                                    │
+//	      └───── one JSON [Report] per line ◀──┘ stdout
 //
-// The binary that starts them is the one that they run in: a test binary (its
-// TestMain looks at [EnvName]), `lsnode demo-app`, or the benchmark.
+// An application runs in the same binary as its launcher: a test binary (whose TestMain checks [EnvName]),
+// `lsnode demo-app`, or the benchmark. Writers record each commit in the table "register" and, optionally,
+// in an [oracle.Log].
 //
-//	bank      transfers money; the sum never changes; registers each commit
-//	register  appends rows of all sizes; registers each commit
-//	exec      appends rows by lsnode_exec, also where it may not write itself
-//	mixed     as the bank, mixed with updates, deletes, schema changes, VACUUM, large blobs
-//	proof     changes rows of all kinds of tables, and keeps their checksums in one more
-//	reader    checks the sum and that nothing goes back, through one of four clients
-//	hold      holds one read transaction open and checks that it sees the same for ever
-//	prober    tries to write, all the time, and notes when a node took it
-//	checkpoint runs the application's own checkpoints and times them
-//	digest    reads a database raw and by content, and prints what it is
-//	stamp     writes rows with the machine's clock at a rate; watch reads them
-//	insert    commits row after row and notes how long each took; load many at a time
-//	lookup    reads single rows as fast as it goes
-//	requests  commits and has that made durable on a majority, through a server
-//	web       answers clients over HTTP: adds their notes and counts them
-//	spread    commits in turn to all databases of a directory
+//	bank        transfers money between accounts, keeping the total constant
+//	register    appends rows of various sizes
+//	exec        appends rows through lsnode_exec, which also works on a replica
+//	mixed       mixes transfers with updates, deletes, schema changes, VACUUM and large blobs
+//	proof       changes tables with every kind of key and stores their checksums in another table
+//	reader      checks the total and that reads are monotonic, using Go, the sqlite3 shell or Python
+//	hold        holds a read transaction open and checks that its snapshot never changes
+//	prober      continuously attempts writes and records when the database was writable
+//	checkpoint  runs and times application checkpoints
+//	digest      prints checksums of a database's raw pages and of its content
+//	stamp       inserts rows at a fixed rate and records the commit times
+//	watch       records when the rows from stamp become visible
+//	insert      commits one row at a time and records each latency
+//	load        inserts rows in large batches
+//	lookup      reads single rows at full speed
+//	requests    measures writes that are durable on a quorum
+//	web         serves HTTP requests that add and count notes
+//	spread      commits round-robin to the databases in a directory
+//	claim       commits once to each database in a directory as soon as it is writable
+//	mark, carry, land, spot  measure the lowest possible lag, without lsnode
 //
-// All run until SIGTERM, or until their work is done, print a last report, and
-// exit with 0, or with 1 if what they check did not hold.
+// Every application runs until SIGTERM or until its work is done, and then prints a final report. It exits
+// with status 0, or with 1 if it failed or a check was violated.
 package app

@@ -11,10 +11,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// loadSchema is the table of the applications that only measure.
+// loadSchema creates the table that the benchmark workloads use.
 const loadSchema = `CREATE TABLE IF NOT EXISTS load(id INTEGER PRIMARY KEY, payload BLOB)`
 
-// loadTable opens the database with that table in it.
+// loadTable opens the database and creates the load table if necessary.
 func (r *run) loadTable() (*Conn, error) {
 	c, err := Open(r.db, Settings{Busy: 5 * time.Second, Synchronous: r.sync, AutoCheckpoint: r.autockpt})
 	if err != nil {
@@ -26,8 +26,8 @@ func (r *run) loadTable() (*Conn, error) {
 	return c, nil
 }
 
-// exact keeps this goroutine on its thread and lets that thread sleep exactly:
-// the runtime's timers may be a millisecond late.
+// enablePreciseSleep locks the goroutine to its thread and lowers the thread's timer slack to 1 µs, for use
+// with sleepUntil. The runtime's timers can be a millisecond late.
 func exact() error {
 	runtime.LockOSThread()
 	if err := unix.Prctl(unix.PR_SET_TIMERSLACK, 1000, 0, 0, 0); err != nil {
@@ -36,10 +36,10 @@ func exact() error {
 	return nil
 }
 
-// runInsert commits one row after the other, at a rate or as fast as it goes.
-// Values holds how long each commit took, with BEGIN; one that was due while the
-// one before had not ended counts from when it was due. What SQLite says is
-// locked in spite of a busy timeout of 5 s is counted as busy.
+// runInsert commits one row per transaction, at the configured rate or at full speed. The report's Values
+// holds the latency of each transaction. If a commit was due before the previous one finished, its latency
+// is measured from the time it was due. Attempts that fail despite the 5 s busy timeout are counted in
+// Busy.
 func runInsert(ctx context.Context, r *run) (err error) {
 	c, err := r.loadTable()
 	if err != nil {
@@ -80,9 +80,8 @@ func runInsert(ctx context.Context, r *run) (err error) {
 	return nil
 }
 
-// begin waits until the n-th step of a run is due and returns since when it
-// counts: one that comes late since the one before it was slow, from when it was
-// due.
+// waitUntilDue blocks until step n is due and returns the [Clock] time from which to measure its latency.
+// For a step that is already overdue, that is the time it was due.
 func (r *run) begin(start, n int64) int64 {
 	if r.rate <= 0 {
 		return Clock()
@@ -95,15 +94,14 @@ func (r *run) begin(start, n int64) int64 {
 	return Clock()
 }
 
-// goesOn tells whether the n-th step of a run that began at start is to be done.
+// shouldContinue reports whether step n should run, given ctx, --count and the --for duration since start.
 func (r *run) goesOn(ctx context.Context, start, n int64) bool {
 	return ctx.Err() == nil && (r.count == 0 || n <= r.count) &&
 		(r.stopAfter == 0 || time.Duration(Clock()-start) < r.stopAfter)
 }
 
-// runLoad inserts rows until they take so many bytes, many in one transaction.
-// Seq is the number of rows that the table has then; Values holds the [Clock] at
-// the beginning and at the end.
+// runLoad inserts --grow-to bytes of payload in batches of --batch rows. The report's Seq is the highest
+// row ID afterwards, and Values holds the start and end times on [Clock].
 func runLoad(ctx context.Context, r *run) (err error) {
 	c, err := r.loadTable()
 	if err != nil {
@@ -141,8 +139,8 @@ func runLoad(ctx context.Context, r *run) (err error) {
 	return nil
 }
 
-// runLookup reads single rows by number, each in a transaction of its own, as
-// fast as it goes. First and Last tell when it began and ended.
+// runLookup reads random rows by ID at full speed, each in its own transaction. The report's First and Last
+// are the start and end times.
 func runLookup(ctx context.Context, r *run) (err error) {
 	c, err := Open(r.db, Settings{Busy: time.Second})
 	if err != nil {

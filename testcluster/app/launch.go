@@ -15,42 +15,40 @@ import (
 	"time"
 )
 
-// EnvName is the environment variable that tells a test binary to be an
-// application instead of running tests.
+// EnvName is the environment variable that makes a test binary run an application instead of its tests.
 const EnvName = "LSNODE_TESTCLUSTER_APP"
 
-// Report is what an application says of itself: one JSON object a line, now and
-// then, and once at its end.
+// Report describes an application's progress. The application prints it as one line of JSON at startup,
+// periodically, and when it exits.
 type Report struct {
 	App      string `json:"app"`
-	Done     bool   `json:"done,omitempty"`     // the last one of this process
+	Done     bool   `json:"done,omitempty"`     // set in the final report
 	Count    int64  `json:"count"`              // commits, reads, probes or checkpoints that succeeded
-	Seq      int64  `json:"seq,omitempty"`      // highest sequence number written, or sum of those seen
-	First    int64  `json:"first,omitempty"`    // [Clock] of the first success after the last refusal
-	Last     int64  `json:"last,omitempty"`     // [Clock] of the last success
-	Refused  int64  `json:"refused,omitempty"`  // attempts answered with "readonly"
-	Failed   int64  `json:"failed,omitempty"`   // attempts at which the disk was full or failed
-	Restarts int64  `json:"restarts,omitempty"` // after an error, of one that is supervised
-	Synced   int64  `json:"synced,omitempty"`   // commits of which a sync was answered
-	Busy     int64  `json:"busy,omitempty"`     // attempts answered with "busy" or "locked"
-	Unseen   int64  `json:"unseen,omitempty"`   // commits that were sent, and could not be seen here once they were done
-	Slowest  int64  `json:"slowest,omitempty"`  // of the attempts that succeeded, in nanoseconds
-	Slow     int64  `json:"slow,omitempty"`     // attempts over the limit that was set
-	Error    string `json:"error,omitempty"`    // what did not hold
-	// Values are what the applications for measuring measured, in nanoseconds
-	// unless said otherwise there.
+	Seq      int64  `json:"seq,omitempty"`      // highest sequence number written; for readers, the sum over all writers
+	First    int64  `json:"first,omitempty"`    // [Clock] time of the first success since the last rejection
+	Last     int64  `json:"last,omitempty"`     // [Clock] time of the latest success
+	Refused  int64  `json:"refused,omitempty"`  // attempts rejected, usually as read-only
+	Failed   int64  `json:"failed,omitempty"`   // attempts that failed, usually with a disk error
+	Restarts int64  `json:"restarts,omitempty"` // restarts of a supervised application
+	Synced   int64  `json:"synced,omitempty"`   // commits whose sync was acknowledged
+	Busy     int64  `json:"busy,omitempty"`     // attempts that failed with "busy" or "locked"
+	Unseen   int64  `json:"unseen,omitempty"`   // lsnode_exec commits that were not visible locally on return
+	Slowest  int64  `json:"slowest,omitempty"`  // duration of the slowest success, in nanoseconds
+	Slow     int64  `json:"slow,omitempty"`     // successes that took longer than --limit
+	Error    string `json:"error,omitempty"`    // the error or failed check that ended the run
+	// Values holds the samples of a benchmark workload, in nanoseconds. Each workload documents their meaning.
 	Values []int64 `json:"values,omitempty"`
 }
 
-// Launcher says how to start applications: by which program, arguments before
-// the application's own, and environment beside this process's own.
+// Launcher starts applications. Path is the binary, Args precede the application's own arguments, and Env
+// is added to this process's environment.
 type Launcher struct {
 	Path string
 	Args []string
 	Env  []string
 }
 
-// Self returns a Launcher for a program that calls [Main] when [EnvName] is set.
+// Self returns a Launcher for the current binary, which must call [Main] when [EnvName] is set.
 func Self() (Launcher, error) {
 	path, err := os.Executable()
 	if err != nil {
@@ -59,21 +57,21 @@ func Self() (Launcher, error) {
 	return Launcher{Path: path, Env: []string{EnvName + "=1"}}, nil
 }
 
-// Child is a running application. Its methods may be called at once.
+// Child is a running application. It is safe for concurrent use.
 type Child struct {
 	cmd    *exec.Cmd
 	stderr *tail
-	begun  chan struct{} // closed when it has said something, or is gone
-	exited chan struct{} // closed when the process is gone and all it said was read
+	begun  chan struct{} // closed after the first report or on exit
+	exited chan struct{} // closed once the process has exited and its output is read
 
 	mu   sync.Mutex
 	last Report        // guarded by mu
 	news chan struct{} // closed and replaced with each report; guarded by mu
-	err  error         // how it ended; guarded by mu until exited is closed
+	err  error         // exit error; guarded by mu until exited is closed
 }
 
-// Start starts the application name with its flags and returns when it has
-// begun. It dies with this process.
+// Start starts the named application and returns once it has printed its first report or exited. The
+// application is killed if this process dies.
 func (l Launcher) Start(name string, args ...string) (*Child, error) {
 	argv := append(append(append([]string{}, l.Args...), name), args...)
 	c := &Child{cmd: exec.Command(l.Path, argv...), stderr: &tail{},
@@ -89,7 +87,7 @@ func (l Launcher) Start(name string, args ...string) (*Child, error) {
 		return nil, fmt.Errorf("start application %s: %w", name, err)
 	}
 	c.last.App = name
-	go c.follow(out) // closes exited, on which Wait and Kill wait
+	go c.follow(out) // closes c.exited, which unblocks Wait and Kill
 	<-c.begun
 	return c, nil
 }
@@ -132,7 +130,7 @@ func (c *Child) Last() Report {
 	return last
 }
 
-// newest returns the newest report and what is closed when there is a newer one.
+// newest returns the latest report and a channel that is closed when the next one arrives.
 func (c *Child) newest() (Report, <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -142,11 +140,11 @@ func (c *Child) newest() (Report, <-chan struct{}) {
 // PID returns the process's ID.
 func (c *Child) PID() int { return c.cmd.Process.Pid }
 
-// Exited is closed when the process is gone.
+// Exited returns a channel that is closed when the process has exited.
 func (c *Child) Exited() <-chan struct{} { return c.exited }
 
-// Wait waits until the application has ended by itself. The error says what it
-// found broken, or how it died.
+// Wait blocks until the application exits and returns its last report. The error describes a failed check
+// or an abnormal exit.
 func (c *Child) Wait() (Report, error) {
 	<-c.exited
 	c.mu.Lock()
@@ -154,8 +152,9 @@ func (c *Child) Wait() (Report, error) {
 	return c.last, c.err
 }
 
-// WaitFor waits until the newest report is as wanted. If the application ends
-// before that, by itself, it is an error, unless its last report is as wanted.
+// WaitFor blocks until the latest report satisfies ok. It returns an error if ctx is done first, or if the
+// application exits with an error or without satisfying ok. The string what describes the condition in
+// errors.
 func (c *Child) WaitFor(ctx context.Context, what string, ok func(Report) bool) (Report, error) {
 	for {
 		last, newer := c.newest()
@@ -176,13 +175,13 @@ func (c *Child) WaitFor(ctx context.Context, what string, ok func(Report) bool) 
 	}
 }
 
-// ErrEnded is wrapped when an application has ended that was to go on.
+// ErrEnded is wrapped by the error from [Child.WaitFor] when the application exits prematurely.
 var ErrEnded = errors.New("it was to go on")
 
-// Finish asks the application to end and waits for its last report; after
-// twenty seconds it is killed, which is an error.
+// Finish sends SIGTERM to the application and waits for its final report. If it has not exited after 20
+// seconds, Finish kills it and returns an error.
 func (c *Child) Finish() (Report, error) {
-	// Not to its group: its helpers end when it closes their input.
+	// Signal only the process, not its group. Its subprocesses exit when it closes their stdin.
 	if err := c.cmd.Process.Signal(syscall.SIGTERM); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return Report{}, fmt.Errorf("end application: %w", err)
 	}
@@ -196,19 +195,19 @@ func (c *Child) Finish() (Report, error) {
 	}
 }
 
-// Kill ends the process at once (SIGKILL) and waits until it is gone.
+// Kill sends SIGKILL and waits for the process to exit.
 func (c *Child) Kill() {
 	c.signal(syscall.SIGKILL)
 	<-c.exited
 }
 
-// Pause stops the process (SIGSTOP); Resume lets it go on.
+// Pause suspends the process with SIGSTOP until [Child.Resume] is called.
 func (c *Child) Pause() { c.signal(syscall.SIGSTOP) }
 
-// Resume lets a paused process go on.
+// Resume continues a paused process.
 func (c *Child) Resume() { c.signal(syscall.SIGCONT) }
 
-// signal reaches what the application itself has started as well.
+// signal sends s to the application's process group, which includes its subprocesses.
 func (c *Child) signal(s syscall.Signal) {
 	select {
 	case <-c.exited:
@@ -219,7 +218,7 @@ func (c *Child) signal(s syscall.Signal) {
 	}
 }
 
-// tail keeps the last few kilobytes written to it.
+// tail is an io.Writer that retains only the last tailBytes bytes.
 type tail struct {
 	mu  sync.Mutex
 	buf []byte // guarded by mu
@@ -238,7 +237,7 @@ func (t *tail) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// String returns what is kept.
+// String returns the retained output without surrounding white space.
 func (t *tail) String() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -6,13 +6,12 @@ import (
 	"os"
 )
 
-// growStep is the largest payload of one transaction that only makes the database
-// larger.
+// growStep is the maximum payload of a transaction that grows the database to its initial size.
 const growStep = 32 << 20
 
-// runMixed makes transactions of all kinds: transfers, inserts, updates of the
-// same rows, deletes, schema changes, large payloads, once a very large one,
-// and VACUUM between them. Each but VACUUM is registered.
+// runMixed commits a mix of transfers, inserts, repeated updates, deletes, schema changes and large
+// payloads, with an occasional VACUUM and, with --blob, a very large blob. Every transaction except VACUUM
+// adds a register row. With --grow-to, it first grows the database to that size.
 func runMixed(ctx context.Context, r *run) error {
 	grown := false
 	return r.write(ctx, func(w *writer, seq int64) error {
@@ -30,11 +29,10 @@ func runMixed(ctx context.Context, r *run) error {
 	})
 }
 
-// mixed makes one transaction, of a kind that depends on its number and the
-// seed only.
+// mixed commits one transaction, whose kind is chosen from seq and the seeded random generator.
 func (w *writer) mixed(seq int64) error {
-	// Of a database of a gigabyte and more once is enough: each time is as much
-	// to write, ship and apply as the whole database.
+	// With --grow-to the database may exceed a gigabyte, so vacuum it only once: each VACUUM writes, ships and
+	// applies the whole database.
 	if seq%700 == 350 && (w.maxSize == 0 || !w.vacuumed) {
 		w.vacuumed = true
 		if err := w.exec("VACUUM"); err != nil {
@@ -79,8 +77,8 @@ func (w *writer) remove() error {
 	return w.exec("DELETE FROM item WHERE id IN (SELECT id FROM item WHERE n%7=? LIMIT 60)", w.rng.IntN(7))
 }
 
-// schema changes the schema and moves money, so that both must be seen
-// together. Statements that depend on it are prepared anew by SQLite.
+// schema changes the schema and transfers money in the same transaction, so readers must see both together.
+// SQLite re-prepares the affected statements automatically.
 func (w *writer) schema(n int) error {
 	var err error
 	switch n % 5 {

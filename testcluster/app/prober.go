@@ -12,25 +12,25 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Clock is the machine's monotonic clock in nanoseconds: the same for all
-// processes on it.
+// Clock returns the machine's monotonic time in nanoseconds. Its values are comparable across processes.
 func Clock() int64 {
 	var t unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &t); err != nil {
-		return 0 // it can't fail on Linux
+		return 0 // cannot happen on Linux
 	}
 	return t.Nano()
 }
 
-// probeBusy is short: who waits for another writer learns nothing about lsnode.
+// probeBusy is the prober's busy timeout. It is short because waiting for another writer reveals nothing
+// about lsnode.
 const probeBusy = 20 * time.Millisecond
 
-// runProber tries to write, changing nothing, all the time, on a connection
-// that stays open and on a fresh one, and notes every answer:
+// runProber continuously attempts a write that changes nothing, on both a long-lived and a fresh
+// connection. It appends the results to the --intervals file:
 //
-//	W from until   the lock was held for writing all this time
-//	R from until   refused as read-only, at some instant between
-//	S              a prober began: of the time before nothing is known
+//	W from until   the write lock was held for this entire interval
+//	R from until   the write was rejected as read-only within this interval
+//	S              a prober started; there is a gap in the observations before it
 func runProber(ctx context.Context, r *run) (err error) {
 	out, err := os.OpenFile(r.intervals, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
 	if err != nil {
@@ -62,13 +62,13 @@ func runProber(ctx context.Context, r *run) (err error) {
 	return nil
 }
 
-// prober is a run with the connection that stays open; nil before the first.
+// prober extends run with the long-lived connection, which is nil until it is opened.
 type prober struct {
 	*run
 	long *Conn
 }
 
-// round probes once on a fresh connection and once on the long one.
+// round probes once on a fresh connection and once on the long-lived one, and returns the lines to record.
 func (p *prober) round() (note string, err error) {
 	fresh, err := Open(p.db, Settings{Busy: probeBusy})
 	if err != nil {
@@ -87,7 +87,7 @@ func (p *prober) round() (note string, err error) {
 		return note, err
 	}
 	if strings.HasPrefix(note, "W") && !strings.HasPrefix(second, "W") {
-		// SQLite remembers the mark for as long as a connection is open.
+		// A connection that has seen the fence stays read-only, so replace it.
 		err = p.long.Close()
 		p.long = nil
 		return note, err
@@ -95,13 +95,13 @@ func (p *prober) round() (note string, err error) {
 	return note + second, nil
 }
 
-// probe returns what to note; nothing if the answer says nothing.
+// probe attempts one write and returns the line to record, or "" if the result is inconclusive.
 func (r *run) probe(c *Conn) (note string, err error) {
 	from := Clock()
 	err = c.Exec("BEGIN IMMEDIATE")
 	if err == nil {
-		// On a connection that knows the database to be read-only it begins a mere
-		// read; only a statement that writes, even nothing, tells.
+		// On a connection that has seen the database as read-only, BEGIN IMMEDIATE only starts a read transaction.
+		// It takes a write statement, even one that matches no rows, to get the error.
 		if err = c.Exec("UPDATE meta SET value=value WHERE name IS NULL"); err != nil {
 			err = errors.Join(err, c.Exec("ROLLBACK"))
 		}
@@ -127,14 +127,14 @@ func (r *run) probe(c *Conn) (note string, err error) {
 	return "", fmt.Errorf("probe: %w", err)
 }
 
-// Window is a stretch of time, on [Clock], in which a node took writes: from
-// the first to the last probe that it took without one refused between.
+// Window is an interval on [Clock] in which a node accepted writes. It spans a series of successful probes
+// with no rejected probe in between.
 type Window struct {
 	From, Until int64
 }
 
-// Windows reads what a prober noted. Of the time in the given exceptions nothing
-// is known: a window that reaches into one ends there.
+// Windows parses a prober's output file. Probes that overlap an interval in except are ignored, and no
+// window extends across such an interval.
 func Windows(path string, except ...Window) ([]Window, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -152,7 +152,7 @@ func Windows(path string, except ...Window) ([]Window, error) {
 			continue
 		}
 		if n, _ := fmt.Sscanf(rest, "%d %d", &from, &until); n != 2 {
-			break // cut off by the prober's death
+			break // the prober was killed in the middle of this line
 		}
 		if overlaps(except, Window{from, until}) {
 			open = false
@@ -175,8 +175,7 @@ func overlaps(all []Window, w Window) bool {
 	return yes
 }
 
-// Overlap returns the first two windows, one of each list, that share an
-// instant.
+// Overlap returns the first pair of windows, one from a and one from b, that overlap.
 func Overlap(a, b []Window) (x, y Window, overlap bool) {
 	for _, x := range a {
 		for _, y := range b {

@@ -17,8 +17,8 @@ CREATE TABLE IF NOT EXISTS pair(a INTEGER, b TEXT, v, PRIMARY KEY(b, a)) WITHOUT
 CREATE TABLE IF NOT EXISTS trail(v);
 CREATE TRIGGER IF NOT EXISTS parent_trail AFTER UPDATE ON parent BEGIN INSERT INTO trail(v) VALUES(old.id); END`
 
-// runProof changes rows in all the ways that a list of changed rows has to tell apart. Each transaction is registered,
-// and has the checksums of those tables in [oracle.ProofTable].
+// runProof changes rows in all the ways that the change log must distinguish. Each transaction adds a
+// register row and stores the checksums of the test tables in [oracle.ProofTable].
 func runProof(ctx context.Context, r *run) error {
 	return r.write(ctx, func(w *writer, seq int64) error {
 		if err := w.exec("PRAGMA foreign_keys=ON"); err != nil {
@@ -37,7 +37,7 @@ func runProof(ctx context.Context, r *run) error {
 	})
 }
 
-// rowChange returns a random statement.
+// rowChange returns random SQL that changes the rows or the schema of a test table.
 func (w *writer) rowChange(seq int64) string {
 	n := w.rng.IntN
 	value := []string{"NULL", fmt.Sprint(n(100)), fmt.Sprint(w.rng.Int64()), `'it''s é"\'`,
@@ -66,7 +66,7 @@ func (w *writer) rowChange(seq int64) string {
 	return fmt.Sprintf("ALTER TABLE trail ADD COLUMN %[1]s; UPDATE trail SET %[1]s = %[2]s WHERE v %% 2", column, value)
 }
 
-// prove writes the checksums of tables as they are in the open transaction.
+// writeChecksums stores the checksums of tables, as seen by the open transaction, in [oracle.ProofTable].
 func (w *writer) prove(tables ...string) error {
 	for _, table := range tables {
 		sum, err := w.tableSum(table)

@@ -13,15 +13,14 @@ import (
 	"github.com/mattn/go-sqlite3"
 )
 
-// lookQuery asks in one statement, so of one snapshot: the sum of all money and
-// what it must be, the sum of the writers' last numbers, for how many writers
-// the register and the last number differ, and the largest number of rows that
-// a writer has.
+// stateQuery reads four values in one statement, and thus from one snapshot: the sum of all balances, the
+// expected sum, the sum of the writers' last sequence numbers, and the number of writers for which the
+// tables "register" and "last" disagree.
 const lookQuery = `SELECT (SELECT sum(balance) FROM account) || '|' || (SELECT value FROM meta WHERE name='total')
  || '|' || (SELECT coalesce(sum(seq),0) FROM last)
  || '|' || (SELECT count(*) FROM last l WHERE l.seq<>(SELECT max(seq) FROM register r WHERE r.worker=l.worker))`
 
-// look is what a reader saw in one snapshot.
+// bankState is the parsed result of stateQuery.
 type look struct {
 	sum, total, seq, torn int64
 }
@@ -33,7 +32,7 @@ func parseLook(line string) (l look, err error) {
 	return l, nil
 }
 
-// check tells what did not hold in one snapshot.
+// check returns an error if the snapshot violates one of the bank's invariants.
 func (l look) check() error {
 	switch {
 	case l.sum != l.total:
@@ -44,9 +43,10 @@ func (l look) check() error {
 	return nil
 }
 
-// client is one way to use SQLite from another process. An error is final.
+// client is a way to read the database: in this process or through a subprocess. A client must not be
+// reused after an error.
 type client interface {
-	// look answers lookQuery.
+	// queryState runs stateQuery and returns its result.
 	look() (string, error)
 	// reopen closes the connection and opens a new one.
 	reopen() error
@@ -54,14 +54,13 @@ type client interface {
 	close() error
 }
 
-// runReader looks at the database again and again. Any error, a sum that does
-// not hold, and anything that goes back is a failure. A file that is missing is
-// waited for if the reader was told to open again.
+// runReader queries the database repeatedly. It fails on any error, on a violated invariant and, with
+// --forward, if it sees an older state than before. With --reopen it waits for a missing file.
 //
-// Of what it saw it notes, if it was given a file:
+// With --looks, it appends its observations to that file:
 //
-//	L at seq   the sum of the writers' last numbers at this time
-//	M at       the file was missing; it waits for it
+//	L at seq   the sum of the writers' last sequence numbers at that time
+//	M at       the file was missing, and the reader is waiting for it
 func runReader(ctx context.Context, r *run) (err error) {
 	if err := r.waitForTables(ctx); err != nil {
 		return err
@@ -91,15 +90,15 @@ func runReader(ctx context.Context, r *run) (err error) {
 	return nil
 }
 
-// missing tells whether an error is to blame on a file that is not there, also
-// if it went while it was being opened.
+// missing reports whether err was caused by a missing database file, including one that disappeared while
+// it was being opened.
 func (r *run) missing(err error) bool {
 	_, gone := os.Stat(r.db)
 	return err != nil && (isMissing(err) || os.IsNotExist(gone))
 }
 
-// readFrom looks with one client from the n-th read on, and returns how far it
-// got.
+// readFrom creates a client and reads with it, starting at read number n. It returns the number at which to
+// resume.
 func (r *run) readFrom(ctx context.Context, start time.Time, n int64, notes io.Writer) (at int64, err error) {
 	c, err := newClient(r.client, r.db)
 	if err != nil {
@@ -123,7 +122,7 @@ func (r *run) readFrom(ctx context.Context, start time.Time, n int64, notes io.W
 	return n, nil
 }
 
-// look looks once and checks what was seen.
+// readOnce runs one query, checks the result and appends it to notes.
 func (r *run) look(c client, n int64, notes io.Writer) error {
 	begun := time.Now()
 	line, err := c.look()
@@ -147,13 +146,13 @@ func (r *run) look(c client, n int64, notes io.Writer) error {
 	return nil
 }
 
-// Look is what a reader saw at an instant of [Clock]: the sum of the writers'
-// last numbers, or, negative, that there was no file.
+// Look is one observation by a reader. At is the time on [Clock]. Seq is the sum of the writers' last
+// sequence numbers, or negative if the file was missing.
 type Look struct {
 	At, Seq int64
 }
 
-// Looks reads what a reader noted.
+// Looks parses the observations that a reader wrote to its --looks file.
 func Looks(path string) (looks []Look, err error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -164,14 +163,15 @@ func Looks(path string) (looks []Look, err error) {
 		l := Look{Seq: -1}
 		kind, rest, _ := strings.Cut(lines.Text(), " ")
 		if n, _ := fmt.Sscanf(rest, "%d %d", &l.At, &l.Seq); n < 1 || kind == "L" && n < 2 {
-			break // cut off by the reader's death
+			break // the reader was killed in the middle of this line
 		}
 		looks = append(looks, l)
 	}
 	return looks, nil
 }
 
-// waitForTables waits until the copy is there, if the reader is told to.
+// waitForTables blocks until the database and its tables exist or ctx is done. Without --reopen it returns
+// immediately.
 func (r *run) waitForTables(ctx context.Context) error {
 	for r.reopen && ctx.Err() == nil {
 		c, err := Open(r.db, Settings{Busy: time.Second})
@@ -182,7 +182,7 @@ func (r *run) waitForTables(ctx context.Context) error {
 		if err == nil {
 			return nil
 		}
-		// Whoever has looked at a place that is held for the copy is told that it is no database.
+		// A connection to a placeholder gets SQLITE_NOTADB once the replica is installed.
 		if !isMissing(err) && !isCode(err, sqlite3.ErrNotADB) && !strings.Contains(err.Error(), "no such table") {
 			return fmt.Errorf("wait for tables: %w", err)
 		}
@@ -191,8 +191,8 @@ func (r *run) waitForTables(ctx context.Context) error {
 	return nil
 }
 
-// runHold holds one read transaction open until it is told to end. What it
-// sees must not change; afterwards the same connection must see the present.
+// runHold holds one read transaction open until it is stopped, and checks that its snapshot never changes.
+// After the transaction, the same connection must see a consistent state that is no older.
 func runHold(ctx context.Context, r *run) (err error) {
 	if err := r.waitForTables(ctx); err != nil {
 		return err

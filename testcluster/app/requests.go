@@ -19,13 +19,14 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// runRequests has many clients each make one row durable on a majority after the
-// other. Values holds how long each took.
+// runRequests runs concurrent clients that each repeatedly insert a row and wait until it is durable on a
+// quorum. The report's Values holds the latencies.
 //
-// Against lsnode a client commits to the database and then syncs it; all share one
-// connection to each, as the threads of an application do; or each has a connection to the
-// database that has loaded lsnode.so, and just commits. Against rqlite a client
-// sends the insert.
+// The --client flag selects how:
+//   - By default, clients commit locally and then request a sync from lsnode. Like the threads of an
+//     application, they share one database connection and one connection to the node.
+//   - With "extension", each client has its own connection with lsnode.so loaded, and only commits.
+//   - With "rqlite", each client sends the insert to rqlite.
 func runRequests(ctx context.Context, r *run) error {
 	switch r.client {
 	case "rqlite":
@@ -101,7 +102,8 @@ func (r *run) commitSafely(ctx context.Context) (err error) {
 	})
 }
 
-// concurrently has each client take step after step until the time is over.
+// concurrently calls step in a loop from one goroutine per client until the run ends, and records the
+// latencies. A client stops at its first error.
 func (r *run) concurrently(ctx context.Context, step func(client int) error) error {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
@@ -134,11 +136,11 @@ func (r *run) concurrently(ctx context.Context, step func(client int) error) err
 	return errors.Join(errs...)
 }
 
-// answerLimit bounds a request and its answer.
+// requestTimeout is the timeout for a request, including its response.
 const answerLimit = 30 * time.Second
 
-// poster sends requests over one connection, one after the other, without a goroutine
-// of its own: what a client costs is not what is measured.
+// poster sends HTTP requests sequentially over one connection. It uses no background goroutines, to keep
+// client overhead out of the measurement.
 type poster struct {
 	base   *url.URL
 	conn   net.Conn
@@ -157,10 +159,10 @@ func newPoster(ctx context.Context, base string) (*poster, error) {
 	return &poster{base: u, conn: conn, answer: bufio.NewReader(conn)}, nil
 }
 
-func (p *poster) close() { _ = p.conn.Close() } // nothing is under way
+func (p *poster) close() { _ = p.conn.Close() } // no request is in flight
 
-// send posts body as JSON to a path below the base. Any answer but
-// 200 is an error, and so is an error of SQLite inside of it.
+// send posts body as JSON to path, relative to the base URL. It returns an error if the status is not 200
+// or the response contains an error.
 func (p *poster) send(path string, body any) error {
 	text, err := json.Marshal(body)
 	if err != nil {

@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 )
 
-// runSpread commits one row after the other at a rate, each to the next of the
-// databases (*.db) in the directory that it is given as database.
+// runSpread commits single rows at the configured rate, round-robin over the *.db files in the --db
+// directory.
 func runSpread(ctx context.Context, r *run) (err error) {
 	paths, err := filepath.Glob(filepath.Join(r.db, "*.db"))
 	if err != nil || len(paths) == 0 {

@@ -17,27 +17,27 @@ import (
 	"github.com/lsnode/lsnode/testcluster/oracle"
 )
 
-// sentError says why the cluster has not done what was sent to it, as far as the writer knows.
+// remoteError is the failure of a statement that was sent to the cluster.
 type sentError struct {
 	why   string
-	doubt bool // it may have been done
+	doubt bool // the statement may have been executed
 }
 
 func (e *sentError) Error() string { return e.why }
 
-// isUndone tells whether the cluster has said that nothing was done.
+// isNotApplied reports whether err is a remoteError for a statement that is known not to have taken effect.
 func isUndone(err error) bool {
 	var e *sentError
 	return errors.As(err, &e) && !e.doubt
 }
 
-// sqlTimes are how long a node may take to be reached, and to answer.
+// Timeouts for connecting to a node and for a whole SQL request.
 const (
 	reachLimit = time.Second
 	sqlLimit   = 10 * time.Second
 )
 
-// stream is a connection of libSQL's protocol, of which each statement goes to the next of several nodes.
+// stream is a stream in libSQL's Hrana protocol that sends its statements to several nodes round-robin.
 type stream struct {
 	nodes    []*api.Client
 	next     int
@@ -45,7 +45,8 @@ type stream struct {
 	baton    string
 }
 
-// newStream returns one for the nodes at some addresses, with the token in a file.
+// newStream returns a stream for the comma-separated node addresses that authenticates with the token in
+// tokenFile.
 func newStream(addresses, tokenFile, db string) (*stream, error) {
 	token, err := api.ReadToken(tokenFile)
 	if err != nil {
@@ -59,11 +60,11 @@ func newStream(addresses, tokenFile, db string) (*stream, error) {
 	return s, nil
 }
 
-// exec runs a statement; its error is a [*sentError]. After any error a transaction is as good as rolled
-// back, since nobody sends its COMMIT.
+// exec runs a statement and returns a [*remoteError] if it fails. ROLLBACK always reports success: a
+// transaction whose COMMIT is never sent is as good as rolled back.
 func (s *stream) exec(query string, args ...any) error {
 	if strings.HasPrefix(query, "BEGIN") {
-		s.baton = "" // of a transaction that may be open still
+		s.baton = "" // abandon any transaction that is still open
 	}
 	statement := &hrana.Stmt{SQL: &query}
 	for _, arg := range args {
@@ -98,7 +99,7 @@ func (s *stream) exec(query string, args ...any) error {
 	return nil
 }
 
-// send sends a pipeline to the next node that can be reached.
+// send sends a pipeline to the next node, skipping nodes that it cannot connect to.
 func (s *stream) send(pipeline []byte) (body []byte, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), sqlLimit)
 	defer cancel()
@@ -112,15 +113,18 @@ func (s *stream) send(pipeline []byte) (body []byte, err error) {
 	return nil, &api.Error{Message: err.Error()}
 }
 
-// runExec adds rows to the register by lsnode_exec, whatever the node beside it is.
+// runExec adds register rows through lsnode_exec, which works whether the local node is the primary or a
+// follower.
 func runExec(ctx context.Context, r *run) error {
 	return r.write(ctx, func(w *writer, seq int64) error { return w.execute(seq, w.payload(20+w.rng.IntN(200))) })
 }
 
-// addRow adds a row to the register. If it is run twice the row has other content than was noted.
+// addRow inserts a register row. A second execution corrupts the row on purpose, so that the oracle detects
+// it.
 const addRow = `INSERT INTO register(worker, seq, payload, crc) VALUES(?, ?, ?, ?) ON CONFLICT DO UPDATE SET payload=x'', crc=0`
 
-// execute adds one row, and counts it if it is not to be seen here then.
+// execute adds one row through lsnode_exec, and increments Unseen if the row is not visible locally
+// afterwards.
 func (w *writer) execute(seq int64, payload []byte) error {
 	crc := oracle.Sum(payload)
 	if err := w.log.Intend(seq, crc, Clock()); err != nil {

@@ -11,9 +11,8 @@ import (
 
 const stampSchema = `CREATE TABLE IF NOT EXISTS stamp(seq INTEGER PRIMARY KEY, payload BLOB)`
 
-// runStamp commits one numbered row after the other at the wanted rate, going
-// on from those that are there. Values holds the [Clock] at which each COMMIT
-// had returned; the last one is that of row Seq.
+// runStamp commits numbered rows at the configured rate, continuing after the highest existing number. The
+// report's Values holds the [Clock] time at which each commit returned; the last value belongs to row Seq.
 func runStamp(ctx context.Context, r *run) (err error) {
 	c, err := Open(r.db, Settings{Busy: 5 * time.Second, Synchronous: r.sync, AutoCheckpoint: r.autockpt})
 	if err != nil {
@@ -53,11 +52,9 @@ func runStamp(ctx context.Context, r *run) (err error) {
 	return nil
 }
 
-// runWatch looks for new numbers whenever the WAL has changed, as an application
-// does that is told by the file system: one that asked all the time would take from
-// a small machine the time in which a commit gets here. Values holds the [Clock] at
-// which each number was first seen that came after it had begun; the last one is
-// that of row Seq.
+// runWatch queries for new stamp rows whenever inotify reports a write to the WAL. Constant polling would
+// compete with replication for the CPU on a small machine. The report's Values holds the [Clock] time at
+// which each row was first seen, for rows added after the first query; the last value belongs to row Seq.
 func runWatch(ctx context.Context, r *run) (err error) {
 	c, err := Open(r.db, Settings{Busy: time.Second})
 	if err != nil {
@@ -92,8 +89,8 @@ func runWatch(ctx context.Context, r *run) (err error) {
 		if err := r.tell(); err != nil {
 			return err
 		}
-		// A commit shows a moment after the last write to the file, and now and then it
-		// is kept from that moment.
+		// A commit becomes visible shortly after the last write to the WAL, and occasionally that step is delayed.
+		// So keep polling for --linger after each wakeup.
 		if now-changed < int64(r.linger) {
 			sleepUntil(now + int64(r.pause))
 			continue
@@ -107,7 +104,7 @@ func runWatch(ctx context.Context, r *run) (err error) {
 	return nil
 }
 
-// watchFile returns a descriptor that tells of writes to a file.
+// watchFile returns an inotify descriptor that reports writes to path.
 func watchFile(path string) (int, error) {
 	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
 	if err != nil {
@@ -119,8 +116,8 @@ func watchFile(path string) (int, error) {
 	return fd, nil
 }
 
-// waitFile returns when there was a write since the last call, or after a while:
-// whoever asks looks for itself what is new.
+// waitFile blocks until the file has been written since the last call, or until the timeout expires. The
+// caller must check whether anything changed.
 func waitFile(fd int, longest time.Duration) error {
 	_, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, int(max(longest.Milliseconds(), 1)))
 	if err != nil && !errors.Is(err, unix.EINTR) {
@@ -129,13 +126,13 @@ func waitFile(fd int, longest time.Duration) error {
 	var events [4096]byte
 	for {
 		if n, err := unix.Read(fd, events[:]); n <= 0 || err != nil {
-			return nil // all are read
+			return nil // all events are drained
 		}
 	}
 }
 
-// sleepUntil sleeps on this thread, exactly: the runtime's timers may be a
-// millisecond late.
+// sleepUntil blocks the thread in nanosleep until the [Clock] time at. It avoids the runtime's timers,
+// which can be a millisecond late.
 func sleepUntil(at int64) {
 	if d := at - Clock(); d > 0 {
 		t := unix.NsecToTimespec(d)

@@ -7,11 +7,10 @@ import (
 	"time"
 )
 
-// syncLimit bounds one request for a sync: a node that hangs must not hang its
-// application.
+// syncTimeout is the timeout for a sync request, so that a hung node does not hang the application.
 const syncLimit = 2 * time.Second
 
-// syncer asks the node beside the application to sync its database.
+// syncer requests syncs from the application's local node over HTTP.
 type syncer struct {
 	url    string
 	client http.Client
@@ -21,8 +20,7 @@ func newSyncer(url string) *syncer {
 	return &syncer{url: url, client: http.Client{Timeout: syncLimit, Transport: &http.Transport{MaxIdleConnsPerHost: 1}}}
 }
 
-// sync returns nil once everything committed before the call was said to be
-// safe.
+// sync returns nil once the node has acknowledged that all earlier commits are durable on a quorum.
 func (s *syncer) sync() error {
 	res, err := s.client.Post(s.url, "", nil)
 	if err != nil {

@@ -11,16 +11,15 @@ import (
 	"time"
 )
 
-// Page is what the web application tells of its database.
+// Page is the JSON response of the web application.
 type Page struct {
-	Node string `json:"node"` // where the application runs
-	Seq  int64  `json:"seq"`  // the newest of the client's own writes
-	All  int64  `json:"all"`  // the writes of all clients
+	Node string `json:"node"` // the application's --name
+	Seq  int64  `json:"seq"`  // highest sequence number that this client wrote
+	All  int64  `json:"all"`  // number of notes from all clients
 }
 
-// runWeb serves a database of notes over HTTP, as a small web application does:
-// POST adds the note ?seq= of ?client=, GET tells how far that client and all of
-// them are. It knows nothing of other nodes.
+// runWeb serves a database of notes over HTTP, like a small web application that is unaware of other nodes.
+// POST adds note ?seq= for ?client=. Both POST and GET respond with a [Page].
 func runWeb(ctx context.Context, r *run) error {
 	listener, err := net.Listen("tcp", r.listen)
 	if err != nil {
@@ -34,7 +33,7 @@ func runWeb(ctx context.Context, r *run) error {
 	return nil
 }
 
-// web answers one request on a connection of its own.
+// serveNotes handles one request, using a new database connection.
 func (r *run) web(w http.ResponseWriter, request *http.Request) {
 	query := request.URL.Query()
 	client, err := strconv.ParseInt(query.Get("client"), 10, 64)
@@ -66,5 +65,5 @@ func (r *run) web(w http.ResponseWriter, request *http.Request) {
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(page) // the client's end may be gone
+	_ = json.NewEncoder(w).Encode(page) // the client may have disconnected
 }

@@ -12,15 +12,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// What a machine needs to carry a change from one process to another's file without
-// any of lsnode's work: mark writes a numbered page into a file, carry sends it over
-// TCP when the file system tells of it, land writes it into another file, and spot
-// looks there when the file system tells of that. All four are processes.
+// wirePage is the page size of the four applications in this file, which measure the minimum time to move a
+// change between two files without lsnode. Each is a separate process: mark writes a numbered page to a
+// file, carry is woken by inotify and sends the page over TCP, land writes it to a second file, and spot is
+// woken by inotify and reads it.
 
 const wirePage = 4096
 
-// runMark writes one numbered page after the other at the wanted rate. Its report is
-// as that of stamp.
+// runMark overwrites a page with increasing numbers at the configured rate. Its report has the same form as
+// runStamp's.
 func runMark(ctx context.Context, r *run) error {
 	f, err := os.OpenFile(r.db, os.O_WRONLY, 0)
 	if err != nil {
@@ -44,7 +44,7 @@ func runMark(ctx context.Context, r *run) error {
 	return nil
 }
 
-// runSpot is to mark what watch is to stamp.
+// runSpot records when each number written by runMark becomes visible, as runWatch does for runStamp.
 func runSpot(ctx context.Context, r *run) error {
 	return r.eachMark(ctx, func(page []byte) error {
 		now, seq := Clock(), int64(binary.LittleEndian.Uint64(page))
@@ -55,7 +55,7 @@ func runSpot(ctx context.Context, r *run) error {
 	})
 }
 
-// runCarry sends each page that mark writes to where land listens.
+// runCarry sends each page that runMark writes to runLand over TCP.
 func runCarry(ctx context.Context, r *run) (err error) {
 	conn, err := net.Dial("tcp", r.url)
 	if err != nil {
@@ -68,7 +68,7 @@ func runCarry(ctx context.Context, r *run) (err error) {
 	})
 }
 
-// runLand writes each page that comes into its file.
+// runLand accepts one connection and writes each page it receives to its file.
 func runLand(ctx context.Context, r *run) error {
 	f, err := os.OpenFile(r.db, os.O_WRONLY, 0)
 	if err != nil {
@@ -91,7 +91,7 @@ func runLand(ctx context.Context, r *run) error {
 	page := make([]byte, wirePage)
 	for {
 		if _, err := io.ReadFull(conn, page); err != nil {
-			return nil // carry has ended
+			return nil // the sender has exited
 		}
 		if _, err := f.WriteAt(page, 0); err != nil {
 			return err
@@ -99,13 +99,13 @@ func runLand(ctx context.Context, r *run) error {
 	}
 }
 
-// ready reports a count of one: whoever waits for that may begin.
+// ready prints a report with Count 1, which signals to the launcher that setup is complete.
 func (r *run) ready() error {
 	r.report.Count = 1
 	return r.out.Encode(r.report)
 }
 
-// eachMark calls do with the page whenever it has changed.
+// eachMark calls do with the page whenever the number in it has changed.
 func (r *run) eachMark(ctx context.Context, do func(page []byte) error) error {
 	f, err := os.Open(r.db)
 	if err != nil {

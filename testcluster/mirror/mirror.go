@@ -1,9 +1,10 @@
-// Package mirror is a program that reads which rows change in a bank's database, and believes nothing: it builds the
-// rows of events alone, whichever node it reads them from.
+// Package mirror is a test consumer of the change stream of a bank database. It rebuilds the rows from
+// events alone, whichever nodes they come from, and verifies the stream as it goes.
 //
-// The stream proves itself. What was there before a change must be what the mirror has, the money must add up at the
-// end of each transaction, and so must the checksums of tables where a writer keeps them. In the end there must be just
-// the rows that the copies have: so none was missed, and none was told that a failover took back.
+// The "before" image of each change must match the mirror's row. At the end of each transaction the
+// balances must add up, and so must any table checksums that the writer maintains. Finally, [Mirror.Check]
+// requires the same register rows as a replica has, which shows that no change was missed and none was
+// emitted and then lost in a failover.
 package mirror
 
 import (
@@ -27,27 +28,27 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Mirror is one reader of one database. One goroutine uses it.
+// Mirror consumes the change stream of one database. It is not safe for concurrent use.
 type Mirror struct {
 	Database string
-	Moves    int               // from one node to another
-	Begins   int               // times that it was told to read all rows
-	Why      []string          // reasons for that
-	Events   map[string]uint32 // check sums of changes, by ID
-	Proved   int               // times that a table had the checksum that its writer keeps
+	Moves    int               // switches from one node to the next
+	Begins   int               // "begin" events, each of which starts a full snapshot
+	Why      []string          // the reason given in each "begin" event
+	Events   map[string]uint32 // CRC-32 of each change event, by event ID
+	Proved   int               // successful comparisons with a writer's table checksum
 
-	last    string // ID
+	last    string // ID of the last event, from which to resume
 	at      walstream.Position
-	reading bool                             // all rows are read
+	reading bool                             // a snapshot is being received
 	rows    map[string]map[string]oracle.Row // by table and key
-	proofs  map[string]uint32                // what the writer says of tables
-	money   map[string]int64                 // of the accounts
+	proofs  map[string]uint32                // table checksums stored by the writer
+	money   map[string]int64                 // balance per account
 	sum     int64
 	total   int64
 	told    map[oracle.Key]uint32
 }
 
-// New returns a mirror that has nothing yet.
+// New returns an empty mirror of the named database.
 func New(database string) *Mirror {
 	m := &Mirror{Database: database, Events: map[string]uint32{}}
 	m.forget()
@@ -59,19 +60,20 @@ func (m *Mirror) forget() {
 	m.money, m.told, m.sum, m.total = map[string]int64{}, map[oracle.Key]uint32{}, 0, 0
 }
 
-// ErrWrong says that the stream is not what it promises.
+// ErrWrong indicates that the change stream violated one of its guarantees.
 var ErrWrong = errors.New("the changes don't add up")
 
-// errReached ends a stream.
+// errReached stops the stream once the target position is reached.
 var errReached = errors.New("reached")
 
-// Follow reads from one node after the other, from a given one on, until ctx ends, or it has all up to a commit that
-// until says, if that is not nil. Errors are [ErrWrong] only.
+// Follow streams changes from nodes[first] and moves to the next node whenever the stream ends. It returns
+// nil when ctx is done or, if until is not nil, when the mirror has reached the position that until
+// returns. Any error wraps [ErrWrong].
 func (m *Mirror) Follow(ctx context.Context, nodes []*testcluster.Node, first int,
 	until func() walstream.Position) error {
 	for i := first; ctx.Err() == nil; i++ {
 		n := nodes[i%len(nodes)]
-		token, _ := os.ReadFile(filepath.Join(n.DataDir, api.TokenFile)) // without one the node says no
+		token, _ := os.ReadFile(filepath.Join(n.DataDir, api.TokenFile)) // without a token the node rejects the request
 		client := &api.Client{Address: n.HTTP, Token: strings.TrimSpace(string(token)),
 			HTTP: &http.Client{Transport: &http.Transport{DialContext: n.Dial, DisableKeepAlives: true}}}
 		since := m.last
@@ -93,7 +95,8 @@ func (m *Mirror) Follow(ctx context.Context, nodes []*testcluster.Node, first in
 		if errors.Is(err, errReached) {
 			return nil
 		}
-		if m.Moves++; strings.Contains(m.last, "-0.") { // in the middle of what that node had merged: others tell it in steps
+		// other nodes cannot resume inside this node's merged changes, so start over
+		if m.Moves++; strings.Contains(m.last, "-0.") {
 			m.last = ""
 		}
 		select {
@@ -104,7 +107,7 @@ func (m *Mirror) Follow(ctx context.Context, nodes []*testcluster.Node, first in
 	return nil
 }
 
-// event is what the mirror reads of one.
+// event holds the fields of a stream event that the mirror uses.
 type event struct {
 	Op            string
 	Key           json.RawMessage
@@ -114,14 +117,14 @@ type event struct {
 	TableChanges  []tableChange
 }
 
-// tableChange is what it reads of what has happened to a table.
+// tableChange describes the change to one table in a schema event.
 type tableChange struct {
 	Type, ID string
 	Table    struct{ Columns []struct{ Name string } }
-	From     struct{ Columns []string } // which column each one was; empty: none
+	From     struct{ Columns []string } // previous name of each column; empty for a new column
 }
 
-// row is what it reads of rows that it knows.
+// row holds the columns that the mirror decodes from the account, meta, proof and register tables.
 type row struct {
 	Balance     int64
 	Name        string
@@ -131,10 +134,11 @@ type row struct {
 	CRC         uint32
 }
 
-// At returns up to which commit the mirror has everything.
+// At returns the position up to which the mirror has applied all changes.
 func (m *Mirror) At() walstream.Position { return m.at }
 
-// Take takes the next event. An error says that it can't be.
+// Apply applies the next event. It returns an error if the event is malformed or inconsistent with the
+// mirror's state.
 func (m *Mirror) Take(c api.Change) error {
 	m.last = c.ID
 	if at, err := walstream.ParseBookmark(strings.Join(strings.SplitN(c.ID, "-", 3)[:2], "-")); err == nil &&
@@ -163,7 +167,7 @@ func (m *Mirror) Take(c api.Change) error {
 	case "transaction":
 		return m.addsUp()
 	case "change":
-		if !m.reading && !strings.Contains(c.ID, "-0.") { // of what a node has merged it has IDs of its own
+		if !m.reading && !strings.Contains(c.ID, "-0.") { // the IDs of merged changes are specific to one node
 			m.Events[c.ID] = crc32.ChecksumIEEE(c.Data)
 		}
 		return m.change(e)
@@ -213,7 +217,8 @@ func (m *Mirror) change(e event) error {
 	return nil
 }
 
-// alter does to the rows of a table what has happened to it. It keeps its name, and no column gets a default.
+// alter applies a schema change to the mirrored rows of a table. It assumes that tables are not renamed and
+// that new columns have no default.
 func (m *Mirror) alter(change tableChange) {
 	if change.Type != "ALTER" {
 		delete(m.rows, change.ID)
@@ -229,16 +234,17 @@ func (m *Mirror) alter(change tableChange) {
 	}
 }
 
-// rowOf returns the checksums of a row in an event.
+// rowOf returns the per-column checksums of a JSON row from an event.
 func rowOf(text json.RawMessage) oracle.Row {
 	var row map[string]any
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.UseNumber()
-	_ = decoder.Decode(&row) // what is no row has the sum of none
+	_ = decoder.Decode(&row) // invalid JSON yields an empty row
 	return oracle.RowOf(row)
 }
 
-// addsUp checks the money, and the tables of which a writer keeps checksums.
+// checkInvariants checks the sum of the balances and the writer's table checksums. It does nothing during a
+// snapshot.
 func (m *Mirror) addsUp() error {
 	if m.reading {
 		return nil
@@ -260,7 +266,7 @@ func (m *Mirror) addsUp() error {
 	return nil
 }
 
-// Check compares what the mirror was told with what a copy has.
+// Check compares the register rows received from the stream with those in the database at path.
 func (m *Mirror) Check(ctx context.Context, path string) error {
 	have, err := oracle.Rows(ctx, path)
 	if err != nil {
@@ -285,7 +291,8 @@ func (m *Mirror) Check(ctx context.Context, path string) error {
 		len(missing), len(have), missing[:min(3, len(missing))], len(extra), extra[:min(3, len(extra))])
 }
 
-// Same says if another mirror was told something else under the same ID.
+// Same returns the number of event IDs that both mirrors received. It returns an error if the events for
+// one ID differ.
 func (m *Mirror) Same(other *Mirror) (both int, err error) {
 	for _, id := range slices.Sorted(maps.Keys(m.Events)) {
 		if sum, ok := other.Events[id]; ok {

@@ -14,17 +14,17 @@ import (
 	_ "github.com/mattn/go-sqlite3" // the driver
 )
 
-// Found is how one database compares with the record.
+// Found is the result of comparing a database with a [Record].
 type Found struct {
-	Rows    int   // rows of the register
-	Missing []Key // committed, and not there
-	Phantom []Key // there, and never committed: unknown or rolled back
-	Wrong   []Key // there with other content
-	Doubted []Key // there, and the writer never learned it
-	Lost    []Key // not there, and the writer never learned it
+	Rows    int   // number of rows in the register table
+	Missing []Key // committed but absent
+	Phantom []Key // present but unknown or rolled back
+	Wrong   []Key // present with different content
+	Doubted []Key // outcome unknown to the writer, and present
+	Lost    []Key // outcome unknown to the writer, and absent
 }
 
-// Err is nil if every commit is there and nothing else.
+// Err returns an error if any row is missing, phantom or wrong. Rows in doubt may be present or absent.
 func (f Found) Err() error {
 	if len(f.Missing)+len(f.Phantom)+len(f.Wrong) == 0 {
 		return nil
@@ -71,8 +71,8 @@ func (r *Record) Check(ctx context.Context, path string) (Found, error) {
 	return f, nil
 }
 
-// FindIn looks for rows with the recorded content in copies of the database,
-// and returns those that are in none.
+// FindIn searches the database files in copies for the rows in want, and returns the keys that no file
+// contains with the recorded content.
 func (r *Record) FindIn(ctx context.Context, want []Key, copies []string) ([]Key, error) {
 	left := slices.Clone(want)
 	for _, path := range copies {
@@ -91,7 +91,7 @@ func (r *Record) FindIn(ctx context.Context, want []Key, copies []string) ([]Key
 	return left, nil
 }
 
-// Quarantined lists the copies of databases below dataDir/quarantine.
+// Quarantined returns the paths of the database files under dataDir/quarantine.
 func Quarantined(dataDir string) ([]string, error) {
 	var paths []string
 	root := filepath.Join(dataDir, "quarantine")
@@ -110,9 +110,9 @@ func Quarantined(dataDir string) ([]string, error) {
 	return paths, nil
 }
 
-// Rows returns the CRC-32 of the payload of each row of the register, computed
-// anew from what the database at path holds, not taken from its column. It opens
-// the file as an ordinary reader and changes nothing.
+// Rows returns the CRC-32 of the payload of each register row in the database at path. It recomputes each
+// CRC and returns an error if the row's crc column differs. It opens the file as an ordinary reader and
+// changes nothing.
 func Rows(ctx context.Context, path string) (rows map[Key]uint32, err error) {
 	if _, err := os.Stat(path); err != nil {
 		return nil, fmt.Errorf("read register: %w", err)
@@ -147,5 +147,5 @@ func Rows(ctx context.Context, path string) (rows map[Key]uint32, err error) {
 	return rows, nil
 }
 
-// Sum is the CRC that record and register hold of a payload.
+// Sum returns the CRC-32 of a payload, as stored in the log and in the register table.
 func Sum(payload []byte) uint32 { return crc32.ChecksumIEEE(payload) }

@@ -1,17 +1,18 @@
-// Package oracle remembers outside the database what was committed to it.
+// Package oracle records, outside the database, which transactions were committed to it.
 //
-// A writer notes its intent before a transaction, and after COMMIT has returned
-// that it holds. A note is one write to a file opened for appending, so it
-// survives the writer's death by SIGKILL at any instant:
+// A writer logs its intent before COMMIT and the outcome afterwards. Each entry is a single write to an
+// append-only file, so the log stays usable if the writer is killed at any moment:
 //
-//	I seq crc at    about to commit the row (worker, seq) whose payload has this CRC-32
-//	C seq at        COMMIT has returned without error
-//	A seq           it did not happen: rolled back
-//	S seq at        a sync asked for after COMMIT was answered: it must never be lost
+//	W worker       the following entries belong to this writer
+//	I seq crc at   about to commit row (worker, seq), whose payload has this CRC-32
+//	C seq at       COMMIT returned without error
+//	A seq          the transaction was rolled back
+//	S seq at       a sync after COMMIT was acknowledged; the row must never be lost
 //
-// "at" is the time on the writer's clock, and may be missing.
-// An intent without an end is in doubt: the row may be there or not. Afterwards
-// every database is compared with the record row by row. What a check like
-// integrity_check can't see is found here: a commit that is missing, one that
-// nobody made, one with other content.
+// The optional "at" is the time on the writer's clock. An intent without an outcome is in doubt: the row
+// may or may not exist.
+//
+// After a test, each database's "register" table is compared with the logs row by row. This detects what
+// PRAGMA integrity_check cannot: missing commits, rows that were never committed, and rows with the wrong
+// content.
 package oracle

@@ -9,15 +9,16 @@ import (
 	"strings"
 )
 
-// Log is one writer's record. One goroutine uses it; several processes may have
-// a log each, never share one.
+// Log is the commit log of one writer. It is not safe for concurrent use, and processes must not share a
+// log file.
 type Log struct {
 	file *os.File
 	next int64
 	line []byte
 }
 
-// OpenLog opens a writer's record for appending and finds where it stopped.
+// OpenLog opens or creates a writer's log for appending. Sequence numbers continue after the highest one in
+// the file.
 func OpenLog(path string, worker int64) (*Log, error) {
 	notes := &Record{rows: map[Key]entry{}}
 	if _, err := os.Stat(path); err == nil {
@@ -39,24 +40,22 @@ func OpenLog(path string, worker int64) (*Log, error) {
 	return l, err
 }
 
-// Next is the first sequence number that the record does not know. None is ever
-// used twice.
+// Next returns the next unused sequence number. Numbers are never reused.
 func (l *Log) Next() int64 { return l.next }
 
-// Intend notes that row seq is about to be committed, now, on a clock of the
-// caller's.
+// Intend records that row seq is about to be committed. The argument now is the time on the caller's clock.
 func (l *Log) Intend(seq int64, crc uint32, now int64) error {
 	l.next = max(l.next, seq+1)
 	return l.note("I %d %08x %d\n", seq, crc, now)
 }
 
-// Committed notes that COMMIT has returned.
+// Committed records that COMMIT returned successfully.
 func (l *Log) Committed(seq, now int64) error { return l.note("C %d %d\n", seq, now) }
 
-// Synced notes that a sync asked for after the commit was answered.
+// Synced records that a sync requested after the commit was acknowledged.
 func (l *Log) Synced(seq, now int64) error { return l.note("S %d %d\n", seq, now) }
 
-// Aborted notes that the transaction was rolled back.
+// Aborted records that the transaction was rolled back.
 func (l *Log) Aborted(seq int64) error { return l.note("A %d\n", seq) }
 
 // Close closes the file.
@@ -70,12 +69,12 @@ func (l *Log) note(format string, args ...any) error {
 	return nil
 }
 
-// Key names one row of the register.
+// Key identifies a row of the register table.
 type Key struct {
 	Worker, Seq int64
 }
 
-// Compare orders keys by worker and number.
+// Compare orders keys by worker and then by sequence number.
 func (k Key) Compare(other Key) int {
 	return cmp.Or(cmp.Compare(k.Worker, other.Worker), cmp.Compare(k.Seq, other.Seq))
 }
@@ -91,26 +90,26 @@ const (
 type entry struct {
 	crc                    uint32
 	state                  state
-	intended, done, synced int64 // when, on the writers' clock; 0: not, or not noted
+	intended, done, synced int64 // times on the writer's clock; 0 if not recorded
 }
 
-// Note is what is known of one row that a writer meant to commit.
+// Note is the logged history of one row that a writer intended to commit.
 type Note struct {
 	Key
 	CRC       uint32
-	Committed bool  // COMMIT has returned
-	Aborted   bool  // it was rolled back; neither: in doubt
-	Intended  int64 // when it was about to commit, on the writer's clock
-	Done      int64 // when COMMIT or ROLLBACK had returned
-	Synced    int64 // when a sync asked for afterwards was answered; 0: never
+	Committed bool  // COMMIT returned successfully
+	Aborted   bool  // rolled back; if neither is set, the outcome is unknown
+	Intended  int64 // time of the intent, on the writer's clock
+	Done      int64 // time at which COMMIT returned; 0 if not recorded
+	Synced    int64 // time at which a later sync was acknowledged; 0 if none
 }
 
-// Record is what all writers together noted.
+// Record is the combined content of the logs of several writers.
 type Record struct {
 	rows map[Key]entry
 }
 
-// Read reads the records of several writers.
+// Read parses the logs at paths into one Record.
 func Read(paths ...string) (*Record, error) {
 	r := &Record{rows: map[Key]entry{}}
 	for _, path := range paths {
@@ -121,10 +120,10 @@ func Read(paths ...string) (*Record, error) {
 	return r, nil
 }
 
-// Committed counts the commits that held.
+// Committed returns the number of transactions whose COMMIT succeeded.
 func (r *Record) Committed() int { return r.count(committed) }
 
-// Held returns the commits that held.
+// Held returns the keys of the transactions whose COMMIT succeeded, in no particular order.
 func (r *Record) Held() (keys []Key) {
 	for k, e := range r.rows {
 		if e.state == committed {
@@ -134,10 +133,10 @@ func (r *Record) Held() (keys []Key) {
 	return keys
 }
 
-// Doubtful counts those of which the writer never learned the outcome.
+// Doubtful returns the number of transactions whose outcome the writer never learned.
 func (r *Record) Doubtful() int { return r.count(doubtful) }
 
-// Notes lists all that is known, in the order of the keys.
+// Notes returns the history of every row, sorted by key.
 func (r *Record) Notes() []Note {
 	notes := make([]Note, 0, len(r.rows))
 	for k, e := range r.rows {
@@ -159,8 +158,7 @@ func (r *Record) count(s state) (n int) {
 	return n
 }
 
-// read reads one writer's record. A last line that was cut off by the writer's
-// death is as if it had not been begun.
+// read adds one writer's log to r. It ignores an incomplete last line, which a killed writer may leave.
 func (r *Record) read(path string) error {
 	f, err := os.Open(path)
 	if err != nil {
@@ -172,7 +170,7 @@ func (r *Record) read(path string) error {
 	for {
 		line, err := in.ReadString('\n')
 		if err != nil {
-			return nil // the end, perhaps in the middle of a line
+			return nil // end of file, possibly in the middle of a line
 		}
 		if err := r.line(&worker, strings.TrimSuffix(line, "\n")); err != nil {
 			return fmt.Errorf("read record of commits %s: %w", path, err)

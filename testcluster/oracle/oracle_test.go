@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// world is a database with rows and a record with notes.
+// newFixture returns the record parsed from notes and the path of a new database that contains rows.
 func world(t *testing.T, notes string, rows map[Key]string) (*Record, string) {
 	t.Helper()
 	dir := t.TempDir()

@@ -6,14 +6,17 @@ import (
 	"hash/crc32"
 )
 
-// ProofTable is the table in which a writer keeps, for other tables by their names, the sum of [Row.Sum] over all rows.
-// It changes in the same transactions as they do, so who is only told of changes can check that it has them all.
+// ProofTable names the table in which a writer stores, for each test table, the sum of [Row.Sum] over its
+// rows. The writer updates it in the same transaction as those tables, so a consumer of the change stream
+// can verify that it has received every change.
 const ProofTable = "proof"
 
-// Row has the checksums of a row's values, by column. NULL counts as no column, so that adding one changes no row.
+// Row maps column names to checksums of their values. NULL values are omitted, so adding a column does not
+// change existing rows.
 type Row map[string]uint32
 
-// RowOf returns the same for values as SQLite's driver gives them and as events have them in JSON.
+// RowOf returns the checksums of values. The result is the same whether the values come from the SQLite
+// driver or from a JSON change event.
 func RowOf(values map[string]any) Row {
 	row := Row{}
 	for column, value := range values {
@@ -32,5 +35,5 @@ func (r Row) Sum() (sum uint32) {
 	for column, value := range r {
 		sum += crc32.ChecksumIEEE(fmt.Append(nil, column, "=", value))
 	}
-	return crc32.ChecksumIEEE(fmt.Append(nil, sum)) // else two rows could swap values unseen
+	return crc32.ChecksumIEEE(fmt.Append(nil, sum)) // hash again, or swapping values between rows would go undetected
 }

@@ -1,4 +1,4 @@
-// Package ports finds ports that servers of tests can be given.
+// Package ports allocates free local ports for test servers.
 package ports
 
 import (
@@ -13,24 +13,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Ports are looked for below those that Linux gives to whoever asks for none, from
-// 32768 on: there a port that is free now may belong to any outgoing connection
-// when a server wants it, at first or again after it was killed.
+// Ports are chosen below Linux's ephemeral range, which starts at 32768. In that range, an outgoing
+// connection could take a port before the server first binds it or while the server is restarting.
 const first, last = 10_000, 32_767
 
-// tries bounds the search: so many of all may be in use.
+// tries is the maximum number of random ports that Free tests.
 const tries = 1000
 
-// reserved are the ports that this process was given. Other processes learn of them by
-// locks on a file, one byte for each port, which end with the process: a port is often
-// given long before its server listens, and again after that was killed.
+// reserved holds the ports allocated to this process. A port is often unbound for a long time, before its
+// server starts or after it is killed. To exclude other processes, each port is reserved by locking one
+// byte of a shared file. The locks are released when the process exits.
 var reserved struct {
 	sync.Mutex
-	file  *os.File // nil until the first is wanted
+	file  *os.File // opened on first use
 	ports map[int]bool
 }
 
-// reserve tells whether a port is this process's alone from now on.
+// reserve tries to reserve port for the lifetime of this process. It returns false if this or another
+// process has already reserved it.
 func reserve(port int) (bool, error) {
 	reserved.Lock()
 	defer reserved.Unlock()
@@ -57,8 +57,8 @@ func reserve(port int) (bool, error) {
 	return true, nil
 }
 
-// Free returns n ports of 127.0.0.1 that nobody uses just now, neither for TCP nor
-// for UDP, and that no other caller is given while this process lives.
+// Free returns n ports on 127.0.0.1 that are currently unused for both TCP and UDP. No other caller
+// receives them while this process is running.
 func Free(n int) (ports []int, err error) {
 	for range tries {
 		if len(ports) == n {
@@ -79,7 +79,7 @@ func Free(n int) (ports []int, err error) {
 	return nil, fmt.Errorf("find %d free ports: %w", n, err)
 }
 
-// unused returns an error if somebody listens at a port.
+// checkUnused returns an error if port cannot be bound for both TCP and UDP.
 func unused(port int) error {
 	at := fmt.Sprintf("127.0.0.1:%d", port)
 	tcp, err := net.Listen("tcp", at)

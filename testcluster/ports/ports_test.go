@@ -8,11 +8,11 @@ import (
 	"testing"
 )
 
-// A port that one process was given is given to nobody else, though nobody listens
-// there yet.
+// A reserved port is not allocated again, in this process or another, even though nothing listens on it
+// yet.
 func TestReservedForOneProcess(t *testing.T) {
 	const taken = "LSNODE_TEST_TAKEN_PORT"
-	if text := os.Getenv(taken); text != "" { // the other process
+	if text := os.Getenv(taken); text != "" { // running as the child process
 		var port int
 		if _, err := fmt.Sscan(text, &port); err != nil {
 			t.Fatal(err)

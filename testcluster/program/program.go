@@ -1,6 +1,5 @@
-// Package program builds the programs that tests start, each once for all packages
-// that need it: the Go command keeps what it has linked, under a name made of all
-// that went into it.
+// Package program builds the binaries that tests run. Each binary is built once for all test packages,
+// because the go command caches linked executables under a hash of their inputs.
 package program
 
 import (
@@ -17,9 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Build builds the main package pkg as the module in directory module sees it, with
-// further flags of "go build", and returns the program's path. The file is in the Go
-// command's cache: leave it as it is.
+// Build builds the main package pkg from the module directory, with extra "go build" flags, and returns the
+// binary's path. The file is in the Go build cache and must not be modified.
 func Build(ctx context.Context, module, pkg string, flags ...string) (string, error) {
 	path, err := build(ctx, module, pkg, flags)
 	if err != nil {
@@ -37,8 +35,8 @@ func build(ctx context.Context, module, pkg string, flags []string) (string, err
 	if err := depend(ctx, module, pkg); err != nil {
 		return "", err
 	}
-	// "go run" starts echo with the program's path. The one that has linked the program
-	// names a temporary file, which is gone then; the next one finds the program kept.
+	// With "-exec echo", "go run" prints the binary's path instead of running it. A run that has to link prints
+	// a temporary path that is deleted on exit; the next run prints the cached path.
 	argv := append(append([]string{"run", "-exec", "echo"}, flags...), pkg)
 	for range 2 {
 		out, err := goCommand(ctx, module, argv...)
@@ -53,11 +51,10 @@ func build(ctx context.Context, module, pkg string, flags []string) (string, err
 	return "", errors.New("the Go command doesn't keep what it has linked")
 }
 
-// lock keeps others from building programs of the same module at the same time: they
-// would compile and link the same things once more.
+// lock serializes builds in one module directory across processes, so that they do not compile and link the
+// same code twice.
 func lock(ctx context.Context, module string) (unlock func(), err error) {
-	// Not by package os: "go test" would take the whole directory for something that the
-	// test reads.
+	// Bypass package os, or "go test" would treat the whole directory as an input for its result cache.
 	dir, err := unix.Open(module, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", module, err)
@@ -65,7 +62,7 @@ func lock(ctx context.Context, module string) (unlock func(), err error) {
 	for {
 		err := unix.Flock(dir, unix.LOCK_EX|unix.LOCK_NB)
 		if !errors.Is(err, unix.EWOULDBLOCK) && !errors.Is(err, unix.EINTR) {
-			// Where directories can't be locked, things are done twice.
+			// If the directory cannot be locked, proceed anyway; work may be duplicated.
 			return func() { unix.Close(dir) }, nil
 		}
 		select {
@@ -77,14 +74,14 @@ func lock(ctx context.Context, module string) (unlock func(), err error) {
 	}
 }
 
-// sources is a template of "go list" for what a package of the module itself is made
-// of: its directory, and what is embedded, which may be in others.
+// sources is a "go list" template that prints the inputs of each package in the main module: its directory
+// and its embedded files, which may be in subdirectories.
 const sources = `{{with .Module}}{{if .Main}}
 {{$.Dir}}{{range $.EmbedFiles}}
 {{$.Dir}}/{{.}}{{end}}{{end}}{{end}}`
 
-// depend opens all that the program is made of: "go test" takes note of that, and
-// doesn't take a test's result from before a change there.
+// trackInputs opens every input of the binary. "go test" records opened files, and so invalidates its
+// cached results when one of them changes.
 func depend(ctx context.Context, module, pkg string) error {
 	paths, err := inputs(ctx, module, pkg)
 	if err != nil {
@@ -102,13 +99,13 @@ func depend(ctx context.Context, module, pkg string) error {
 	return nil
 }
 
-// inputs returns the files and directories of the module that a program is made of.
+// inputs returns the files and directories in module that pkg is built from.
 func inputs(ctx context.Context, module, pkg string) ([]string, error) {
 	out, err := goCommand(ctx, module, "list", "-deps", "-f", sources, pkg)
 	if err != nil {
 		return nil, err
 	}
-	// A program of another module has nothing of this one but the versions.
+	// For a binary from another module, go.mod is the only input, since it pins the versions.
 	paths := []string{filepath.Join(module, "go.mod")}
 	for line := range strings.Lines(out) {
 		if path := strings.TrimSuffix(line, "\n"); path != "" {
@@ -118,7 +115,7 @@ func inputs(ctx context.Context, module, pkg string) ([]string, error) {
 	return paths, nil
 }
 
-// goCommand returns what a Go command prints.
+// goCommand runs the go command in dir and returns its standard output.
 func goCommand(ctx context.Context, dir string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, "go", args...)
 	cmd.Dir = dir

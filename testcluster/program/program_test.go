@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// module makes a module with one program, which says a word.
+// module creates a module with one command, ./say, that prints word.
 func module(t *testing.T, word string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -40,7 +40,8 @@ func write(t *testing.T, path, text string) {
 	}
 }
 
-// says fails the test unless the program of a module, as it is now, says this.
+// checkOutput builds and runs the module's command, fails the test unless it prints want, and returns the
+// binary's path.
 func says(t *testing.T, module, want string, flags ...string) (path string) {
 	t.Helper()
 	path, err := Build(t.Context(), module, "./say", flags...)
@@ -54,7 +55,8 @@ func says(t *testing.T, module, want string, flags ...string) (path string) {
 	return path
 }
 
-// A program is the one of its tree and of what is in it now, and what was built stays.
+// Build reflects the module's current sources and flags, reuses cached binaries, and leaves earlier
+// binaries intact.
 func TestBuild(t *testing.T) {
 	a, b := module(t, "a"), module(t, "b")
 	first := says(t, a, "a")
@@ -70,7 +72,7 @@ func TestBuild(t *testing.T) {
 	}
 }
 
-// Whoever builds at the same time gets the same program.
+// Concurrent builds return the same binary.
 func TestBuildAtOnce(t *testing.T) {
 	dir := module(t, "once")
 	var all sync.WaitGroup
@@ -91,8 +93,7 @@ func TestBuildAtOnce(t *testing.T) {
 	}
 }
 
-// What a program is made of is known, embedded files as well: a test's result is kept
-// only as long as these are.
+// The inputs of a binary include its embedded files, so that changing one invalidates cached test results.
 func TestInputs(t *testing.T) {
 	dir := module(t, "")
 	write(t, filepath.Join(dir, "unused", "unused.go"), "package unused\n")

@@ -1,10 +1,8 @@
-// Package s3server runs a real S3 server, versitygw, and a proxy before it that
-// does to requests what networks and servers do.
+// Package s3server runs a real S3 server, versitygw, and a proxy in front of it that counts requests and
+// injects network and server faults.
 //
-//	lsnode, litestream ──▶ Proxy: counts, delays, refuses, cuts, strips ──▶ Server: a process
-//	                                                                       └─ Dir: what it stores
+//	lsnode, litestream ──▶ Proxy ──▶ Server (a process) ──▶ data directory
 //
-// The server is built from its own module in tools/versitygw, and Go keeps the
-// program in its build cache. It is started and killed like a node; what it has
-// stored stays.
+// The server is built from the module in tools/versitygw and cached in the Go build cache. It can be killed
+// and restarted without losing stored objects.
 package s3server

@@ -21,13 +21,13 @@ import (
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 )
 
-// Answer is an error of S3.
+// Answer is an S3 error response that a [Proxy] can inject.
 type Answer struct {
 	Status int
 	Code   string
 }
 
-// The answers of servers in trouble.
+// Typical S3 error responses.
 var (
 	InternalError = Answer{http.StatusInternalServerError, "InternalError"}
 	SlowDown      = Answer{http.StatusServiceUnavailable, "SlowDown"}
@@ -36,56 +36,53 @@ var (
 	ExpiredToken  = Answer{http.StatusForbidden, "ExpiredToken"}
 )
 
-// Faults say what a [Proxy] does to requests. The zero value forwards them as
-// they are.
+// Faults specifies the faults that a [Proxy] injects. The zero value forwards requests unchanged.
 type Faults struct {
-	Delay time.Duration // before each answer
+	Delay time.Duration // added before each request is handled
 
-	// Until holds requests up until it is closed. They reach the server then also if
-	// whoever sent them has given them up, as a network does. Nil: none is held up.
+	// Until, if not nil, holds requests until it is closed. They then reach the server even if the client has
+	// given up, as can happen on a real network.
 	Until <-chan struct{}
 
-	// Answers are given at random in place of the server's, in so many of all
-	// cases: 1 is always. OnlyWrites spares reading.
+	// Answers lists errors to return, chosen at random, instead of forwarding a request. Rate is the
+	// probability of that, from 0 to 1. OnlyWrites exempts GET and HEAD requests.
 	Answers    []Answer
 	Rate       float64
 	OnlyWrites bool
 
-	Lost float64 // so many answers to what was done are lost with their connection
+	Lost float64 // probability of dropping the connection after the server has handled a request
 
-	// CutAfter is after how many bytes of an answer's body the connection is cut,
-	// in so many of all answers that are longer.
+	// With probability CutRate, a response body is cut off after CutAfter bytes by closing the connection.
 	CutAfter int64
 	CutRate  float64
 
-	Hang bool // requests are taken and never answered
+	Hang bool // accept requests but never respond
 
-	Unconditional bool // If-Match and If-None-Match never reach the server
+	Unconditional bool // remove If-Match and If-None-Match headers
 }
 
-// Count is what went through a [Proxy].
+// Count is the traffic that has passed through a [Proxy].
 type Count struct {
 	Requests int64
-	In, Out  int64 // bytes of bodies, to and from the server
+	In, Out  int64 // request and response body bytes
 }
 
-// Proxy stands before an S3 server on a port of its own. All methods may be
-// called at once.
+// Proxy is a fault-injecting reverse proxy for an S3 server. It is safe for concurrent use.
 type Proxy struct {
 	target   *url.URL
 	listener net.Listener
 	server   *http.Server
 	scheme   string
-	done     chan struct{} // closed when nothing is served any more
+	done     chan struct{} // closed when the HTTP server has stopped
 
 	mu     sync.Mutex
 	faults Faults
 	random *rand.Rand
-	counts map[string]Count // by method, and "LIST" for lists
+	counts map[string]Count // by HTTP method, with "LIST" for listings
 }
 
-// StartProxy starts a proxy on 127.0.0.1 before the server at endpoint, over TLS
-// if there is a certificate. What is random comes from seed.
+// StartProxy starts a proxy on 127.0.0.1 for the server at endpoint. It serves TLS if certificate is not
+// nil. The seed determines the random faults.
 func StartProxy(endpoint string, seed uint64, certificate *tls.Certificate) (*Proxy, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -94,7 +91,7 @@ func StartProxy(endpoint string, seed uint64, certificate *tls.Certificate) (*Pr
 	return StartProxyAt(l, endpoint, seed, certificate)
 }
 
-// StartProxyAt is [StartProxy] at a listener, which the proxy closes.
+// StartProxyAt is like [StartProxy] but serves on l, and takes ownership of it.
 func StartProxyAt(l net.Listener, endpoint string, seed uint64, certificate *tls.Certificate) (*Proxy, error) {
 	target, err := url.Parse(endpoint)
 	if err != nil {
@@ -110,31 +107,31 @@ func StartProxyAt(l net.Listener, endpoint string, seed uint64, certificate *tls
 	}
 	p.server = &http.Server{Handler: p.handler(), ErrorLog: log.New(io.Discard, "", 0)}
 	go func() {
-		_ = p.server.Serve(l) // until Close
+		_ = p.server.Serve(l) // returns on Close
 		close(p.done)
 	}()
 	return p, nil
 }
 
-// Endpoint is the URL of the proxy.
+// Endpoint returns the proxy's URL.
 func (p *Proxy) Endpoint() string { return p.scheme + "://" + p.listener.Addr().String() }
 
-// Close ends the proxy and cuts its connections.
+// Close stops the proxy and closes its connections.
 func (p *Proxy) Close() error {
 	err := p.server.Close()
 	<-p.done
 	return err
 }
 
-// Set sets what happens to requests that come from now on.
+// Set replaces the faults that apply to subsequent requests.
 func (p *Proxy) Set(f Faults) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.faults = f
 }
 
-// Counts returns what went through, by method; "LIST" counts lists, which "GET"
-// does not. Requests that were answered in place of the server count too.
+// Counts returns the traffic by HTTP method. Listings count as "LIST" rather than "GET". Requests that
+// received an injected error are included.
 func (p *Proxy) Counts() map[string]Count {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -145,7 +142,7 @@ func (p *Proxy) Counts() map[string]Count {
 	return counts
 }
 
-// Reset begins to count anew.
+// Reset clears the counts.
 func (p *Proxy) Reset() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -163,7 +160,7 @@ func (p *Proxy) count(r *http.Request, c Count) {
 	p.counts[kind] = Count{old.Requests + c.Requests, old.In + c.In, old.Out + c.Out}
 }
 
-// fate is what happens to one request.
+// faultPlan holds the faults chosen for one request.
 type fate struct {
 	Faults
 	answer *Answer
@@ -191,7 +188,7 @@ func (p *Proxy) handler() http.Handler {
 		Rewrite: func(r *httputil.ProxyRequest) {
 			host := r.In.Host
 			r.SetURL(p.target)
-			r.Out.Host = host // it is signed
+			r.Out.Host = host // the signature covers the Host header
 			if f, _ := r.In.Context().Value(fateKey{}).(fate); f.Unconditional {
 				strip(r.Out)
 			}
@@ -235,21 +232,22 @@ func (p *Proxy) handler() http.Handler {
 	})
 }
 
-// detached is a request that goes on, until done, when its sender is gone; nil if it
-// did not come whole.
+// detached buffers r's body and returns a request that is canceled only by done, not by the client
+// disconnecting. It returns nil if the body is incomplete.
 func detached(r *http.Request) (late *http.Request, done context.CancelFunc) {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
 		return nil, nil
 	}
-	// One that could not end would be ended with its connection after all.
+	// The context must be cancelable. Otherwise ReverseProxy falls back to watching the client's connection and
+	// cancels the request when it closes.
 	ctx, done := context.WithCancel(context.WithoutCancel(r.Context()))
 	r = r.WithContext(ctx)
 	r.Body = io.NopCloser(bytes.NewReader(body))
 	return r, done
 }
 
-// answered has the server's answer on its way back.
+// modifyResponse injects the planned response faults and counts the response bytes.
 func (p *Proxy) answered(resp *http.Response) error {
 	f, _ := resp.Request.Context().Value(fateKey{}).(fate)
 	if f.lost {
@@ -264,9 +262,9 @@ func (p *Proxy) answered(resp *http.Response) error {
 	return nil
 }
 
-// refuse answers in place of the server, after it has taken the body as one does.
+// writeError drains the request body, as a real server would, and responds with the error a.
 func refuse(w http.ResponseWriter, r *http.Request, a Answer) {
-	_, _ = io.Copy(io.Discard, r.Body) // the client may be gone
+	_, _ = io.Copy(io.Discard, r.Body) // the client may have disconnected
 	text := fmt.Sprintf(`<?xml version="1.0" encoding="UTF-8"?><Error><Code>%s</Code><Message>injected</Message></Error>`,
 		a.Code)
 	w.Header().Set("Content-Type", "application/xml")
@@ -275,7 +273,7 @@ func refuse(w http.ResponseWriter, r *http.Request, a Answer) {
 	_, _ = io.WriteString(w, text)
 }
 
-// strip takes the conditions away, and signs what is left.
+// stripConditions removes the conditional headers from r and signs it again.
 func strip(r *http.Request) {
 	if r.Header.Get("If-Match") == "" && r.Header.Get("If-None-Match") == "" {
 		return
@@ -286,7 +284,7 @@ func strip(r *http.Request) {
 	keys := aws.Credentials{AccessKeyID: AccessKey, SecretAccessKey: SecretKey}
 	at, err := time.Parse("20060102T150405Z", r.Header.Get("X-Amz-Date"))
 	if err != nil {
-		return // not signed: the server will say so
+		return // the server will reject the unsigned request
 	}
 	signed := r.Clone(r.Context())
 	signed.URL.Host = r.Host
@@ -300,11 +298,11 @@ func strip(r *http.Request) {
 
 var errCut = errors.New("connection is cut")
 
-// countedBody counts, and breaks off when nothing is left.
+// countedBody counts the bytes read from a body, and returns errCut once an optional limit is reached.
 type countedBody struct {
 	io.ReadCloser
 	add  func(n int64)
-	left *int64 // nil: all
+	left *int64 // bytes remaining before the cut; nil means no limit
 }
 
 func (b *countedBody) Read(p []byte) (int, error) {

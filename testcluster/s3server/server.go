@@ -20,7 +20,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster/program"
 )
 
-// What every server of this package takes.
+// The credentials, region and bucket of every test server.
 const (
 	AccessKey = "lsnodetest"
 	SecretKey = "lsnodetestsecret"
@@ -28,29 +28,28 @@ const (
 	Bucket    = "archive"
 )
 
-// Build builds the server of the module in directory module and returns the path
-// of the program. The first time takes minutes, later ones a moment.
+// Build builds versitygw from tools/versitygw under the repository root module, and returns the binary's
+// path. The first build takes minutes; later ones are cached.
 func Build(ctx context.Context, module string) (string, error) {
 	return program.Build(ctx, filepath.Join(module, "tools", "versitygw"), "github.com/versity/versitygw/cmd/versitygw")
 }
 
-// Server is one S3 server: a process that comes and goes, and a directory that
-// stays. One goroutine at a time may start and end it.
+// Server is an S3 server process whose data directory persists across restarts. It must not be started or
+// stopped concurrently.
 type Server struct {
 	binary, dir, address string
 
 	mu      sync.Mutex
-	process *process // nil while it does not run; guarded by mu
+	process *process // nil while stopped; guarded by mu
 }
 
 type process struct {
 	cmd    *exec.Cmd
-	exited chan struct{} // closed when it is gone
+	exited chan struct{} // closed when the process has exited
 }
 
-// Start starts a server of program binary on a free port of 127.0.0.1, with its
-// data and its output below dir and with one empty bucket, and waits until it
-// answers. It ends with this process at the latest.
+// Start runs binary on a free port of 127.0.0.1 with one bucket, and waits until it is ready. Data and logs
+// go under dir. The server is killed if this process dies.
 func Start(ctx context.Context, binary, dir string) (*Server, error) {
 	free, err := ports.Free(1)
 	if err != nil {
@@ -63,7 +62,7 @@ func Start(ctx context.Context, binary, dir string) (*Server, error) {
 	return s, s.Restart(ctx)
 }
 
-// MakeBucket makes the directories of one empty bucket below dir.
+// MakeBucket creates the directories for an empty bucket under dir.
 func MakeBucket(dir string) error {
 	for _, d := range []string{dataDir(dir), sidecar(dir)} {
 		if err := os.MkdirAll(d, 0o700); err != nil {
@@ -73,8 +72,8 @@ func MakeBucket(dir string) error {
 	return nil
 }
 
-// Argv is the command line of a server of program binary at an address, with the
-// data of [MakeBucket], for whoever starts it himself.
+// Argv returns the command line that serves the bucket created by [MakeBucket] at address, for callers that
+// start the process themselves.
 func Argv(binary, address, dir string) []string {
 	argv := []string{binary, "--port", address, "--access", AccessKey, "--secret", SecretKey, "--region", Region,
 		"--health", healthPath, "posix"}
@@ -84,23 +83,23 @@ func Argv(binary, address, dir string) []string {
 	return append(argv, filepath.Dir(dataDir(dir)))
 }
 
-// healthPath is answered by a server that is ready.
+// healthPath is the server's readiness endpoint.
 const healthPath = "/health"
 
-// DataDir is the directory of the bucket, in which every object is a file.
+// DataDir returns the bucket's directory, which contains one file per object.
 func (s *Server) DataDir() string { return dataDir(s.dir) }
 
 func dataDir(dir string) string { return filepath.Join(dir, "data", Bucket) }
 
 func sidecar(dir string) string { return filepath.Join(dir, "meta") }
 
-// LogFile is where the server's output goes.
+// LogFile returns the path of the server's log.
 func (s *Server) LogFile() string { return filepath.Join(s.dir, "versitygw.log") }
 
-// Endpoint is the URL of the server.
+// Endpoint returns the server's URL.
 func (s *Server) Endpoint() string { return "http://" + s.address }
 
-// Env is the environment that makes a client of the AWS SDK welcome.
+// Env returns the environment variables with which an AWS SDK client authenticates to the server.
 func Env() []string {
 	return []string{
 		"AWS_ACCESS_KEY_ID=" + AccessKey, "AWS_SECRET_ACCESS_KEY=" + SecretKey, "AWS_REGION=" + Region,
@@ -108,15 +107,13 @@ func Env() []string {
 	}
 }
 
-// URL is the archive's URL of a prefix of the bucket at an endpoint, which is a
-// server's or a proxy's.
+// URL returns the archive URL for prefix in the test bucket. The endpoint is that of a server or a proxy.
 func URL(endpoint, prefix string) string {
 	q := url.Values{"endpoint": {endpoint}, "region": {Region}, "path-style": {"true"}}
 	return (&url.URL{Scheme: "s3", Host: Bucket, Path: "/" + prefix, RawQuery: q.Encode()}).String()
 }
 
-// Restart starts the server again with what it has stored, and waits until it
-// answers. If it runs it is stopped first.
+// Restart stops the server if it is running, starts it with its existing data, and waits until it is ready.
 func (s *Server) Restart(ctx context.Context) error {
 	if err := s.Stop(); err != nil {
 		return err
@@ -125,7 +122,7 @@ func (s *Server) Restart(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("start S3 server: %w", err)
 	}
-	defer log.Close() // the process has its own
+	defer log.Close() // the child process has its own descriptor
 	argv := Argv(s.binary, s.address, s.dir)
 	cmd := exec.Command(argv[0], argv[1:]...)
 	cmd.Stdout, cmd.Stderr = log, log
@@ -136,7 +133,7 @@ func (s *Server) Restart(ctx context.Context) error {
 	}
 	p := &process{cmd: cmd, exited: make(chan struct{})}
 	go func() {
-		_ = cmd.Wait() // how it ended is in its log
+		_ = cmd.Wait() // any failure shows in the server's log
 		close(p.exited)
 	}()
 	s.mu.Lock()
@@ -148,7 +145,7 @@ func (s *Server) Restart(ctx context.Context) error {
 	return nil
 }
 
-// wait waits until the server answers.
+// waitReady polls the health endpoint until it responds with 200, for at most 30 seconds.
 func (s *Server) wait(ctx context.Context, p *process) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
@@ -175,10 +172,10 @@ func (s *Server) wait(ctx context.Context, p *process) error {
 	}
 }
 
-// Stop asks the server to end, and kills it if it has not within 5 s.
+// Stop sends SIGTERM to the server, and kills it if it has not exited within 5 seconds.
 func (s *Server) Stop() error { return s.end(syscall.SIGTERM) }
 
-// Kill ends the server at once.
+// Kill sends SIGKILL to the server and waits for it to exit.
 func (s *Server) Kill() error { return s.end(syscall.SIGKILL) }
 
 func (s *Server) end(signal syscall.Signal) error {
@@ -204,8 +201,8 @@ func (s *Server) end(signal syscall.Signal) error {
 	return nil
 }
 
-// attributes tells whether files in dir can have the attributes in which the
-// server keeps metadata; else it needs a directory for that.
+// supportsXattr reports whether dir supports extended attributes, in which the server stores metadata.
+// Without them it needs a sidecar directory.
 func attributes(dir string) bool {
 	return unix.Setxattr(dir, "user.lsnode", []byte("1"), 0) == nil
 }

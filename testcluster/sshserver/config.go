@@ -15,15 +15,13 @@ import (
 	"golang.org/x/crypto/ssh/knownhosts"
 )
 
-// The files of a server. The first three are its client's.
-
-// KeyFile has the private key that is let in.
+// KeyFile returns the path of the private key that clients authenticate with.
 func (s *Server) KeyFile() string { return filepath.Join(s.dir, "id_ed25519") }
 
-// KnownHostsFile has the server's key.
+// KnownHostsFile returns the path of a known_hosts file that contains the server's host key.
 func (s *Server) KnownHostsFile() string { return filepath.Join(s.dir, "known_hosts") }
 
-// LogFile is where the server's output goes.
+// LogFile returns the path of the server's log.
 func (s *Server) LogFile() string { return filepath.Join(s.dir, "sshd.log") }
 
 func (s *Server) hostKeyFile() string    { return filepath.Join(s.dir, "host_key") }
@@ -31,10 +29,10 @@ func (s *Server) secondKeyFile() string  { return filepath.Join(s.dir, "host_key
 func (s *Server) authorizedFile() string { return filepath.Join(s.dir, "authorized_keys") }
 func (s *Server) configFile() string     { return filepath.Join(s.dir, "sshd_config") }
 
-// privileged is where sshd locks up what has not logged in yet, when root runs it.
+// privsepDir is the privilege separation directory, which sshd requires when it runs as root.
 const privileged = "/run/sshd"
 
-// configure writes all files.
+// configure writes the keys, known_hosts, authorized_keys and sshd_config.
 func (s *Server) configure(command string) error {
 	if os.Getuid() == 0 {
 		if err := os.MkdirAll(privileged, 0o755); err != nil {
@@ -45,7 +43,7 @@ func (s *Server) configure(command string) error {
 	if err != nil {
 		return err
 	}
-	// Servers have keys of several kinds, of which a client knows one.
+	// Like a real server, offer a second type of host key that the client does not know.
 	second, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return err
@@ -80,7 +78,7 @@ ForceCommand %s
 	return nil
 }
 
-// NewKey writes a new private key to a file, and returns its public one.
+// NewKey writes a new Ed25519 private key to file and returns the public key.
 func NewKey(file string) (ssh.PublicKey, error) {
 	public, private, err := ed25519.GenerateKey(nil)
 	if err != nil {

@@ -1,6 +1,6 @@
-// Package sshserver runs OpenSSH's server on 127.0.0.1 for tests: with keys and a
-// configuration of its own, for the user that runs the test, and with nothing but SFTP.
+// Package sshserver runs an SFTP-only OpenSSH server on 127.0.0.1 for tests. It generates its own keys and
+// configuration, and admits the user who runs the test.
 //
-// Each connection has an sshd of its own, started as inetd would. So the port is one that
-// the kernel gives and that stays, and the server can vanish, come back, or fall silent.
+// The package owns the listener and starts one sshd per connection, as inetd does. The kernel-assigned port
+// therefore stays the same while a test stops, resumes or freezes the server.
 package sshserver

@@ -13,7 +13,7 @@ import (
 	"syscall"
 )
 
-// ErrMissing: there is no sshd on this machine.
+// ErrMissing is returned by [Start] if sshd is not installed.
 var ErrMissing = errors.New("no sshd here: install openssh-server")
 
 // Server is an SSH server.
@@ -23,13 +23,13 @@ type Server struct {
 	connections       sync.WaitGroup
 
 	mu       sync.Mutex
-	stopped  bool         // new connections are closed at once
+	stopped  bool         // if set, new connections are closed immediately
 	serving  map[int]bool // process groups, one for each connection
 	accepted int          // connections so far
 }
 
-// Start starts a server with its files in dir, which exists. command is what each
-// session runs: "internal-sftp", maybe with its options. Close ends it.
+// Start starts a server with its files in the existing directory dir. Every session runs command, normally
+// "internal-sftp" with optional flags. Call [Server.Close] to shut it down.
 func Start(dir, command string) (*Server, error) {
 	binary, err := find()
 	if err != nil {
@@ -50,7 +50,7 @@ func Start(dir, command string) (*Server, error) {
 	return s, nil
 }
 
-// find returns the path of sshd, which insists on a whole one.
+// findSSHD returns the absolute path of sshd, which refuses to be run by a relative one.
 func find() (string, error) {
 	for _, name := range []string{"sshd", "/usr/sbin/sshd", "/usr/local/sbin/sshd"} {
 		if path, err := exec.LookPath(name); err == nil {
@@ -60,24 +60,24 @@ func find() (string, error) {
 	return "", ErrMissing
 }
 
-// Address is the server's, HOST:PORT.
+// Address returns the server's address as HOST:PORT.
 func (s *Server) Address() string { return s.listener.Addr().String() }
 
-// User is who may log in.
+// User returns the name of the user who may log in.
 func (s *Server) User() string { return s.user }
 
-// URL is the archive's URL of a directory of this machine.
+// URL returns the SFTP archive URL for the local directory dir.
 func (s *Server) URL(dir string) string {
 	q := url.Values{"key": {s.KeyFile()}, "known-hosts": {s.KnownHostsFile()}}
 	return (&url.URL{Scheme: "sftp", User: url.User(s.user), Host: s.Address(), Path: dir, RawQuery: q.Encode()}).String()
 }
 
-// accept gives each connection a process.
+// accept starts an sshd process for each incoming connection until the listener is closed.
 func (s *Server) accept() {
 	for {
 		conn, err := s.listener.AcceptTCP()
 		if err != nil {
-			return // closed
+			return // the listener was closed
 		}
 		s.connections.Go(func() { s.serve(conn) })
 	}
@@ -88,14 +88,14 @@ func (s *Server) serve(conn *net.TCPConn) {
 	if err != nil {
 		return // the client sees its connection closed
 	}
-	_ = cmd.Wait() // how it ended is in the log
+	_ = cmd.Wait() // any failure shows in the server's log
 	s.mu.Lock()
 	delete(s.serving, cmd.Process.Pid)
 	s.mu.Unlock()
 }
 
 func (s *Server) start(conn *net.TCPConn) (*exec.Cmd, error) {
-	defer conn.Close() // the process has its own
+	defer conn.Close() // the child process has its own descriptor
 	socket, err := conn.File()
 	if err != nil {
 		return nil, err
@@ -122,7 +122,7 @@ func (s *Server) start(conn *net.TCPConn) (*exec.Cmd, error) {
 	return cmd, nil
 }
 
-// Accepted returns how many connections there were.
+// Accepted returns the number of connections served so far.
 func (s *Server) Accepted() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -132,14 +132,15 @@ func (s *Server) Accepted() int {
 // Kill kills the processes of all connections.
 func (s *Server) Kill() { s.signal(syscall.SIGKILL) }
 
-// Freeze has all connections fall silent; they still are killed.
+// Freeze suspends the processes of all current connections with SIGSTOP, so that they stop responding. They
+// can still be killed.
 func (s *Server) Freeze() { s.signal(syscall.SIGSTOP) }
 
 func (s *Server) signal(sig syscall.Signal) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for group := range s.serving {
-		_ = syscall.Kill(-group, sig) // it may have ended
+		_ = syscall.Kill(-group, sig) // the process may have exited
 	}
 }
 
@@ -149,7 +150,7 @@ func (s *Server) Stop() {
 	s.Kill()
 }
 
-// Resume serves again.
+// Resume accepts connections again after [Server.Stop].
 func (s *Server) Resume() { s.refuse(false) }
 
 func (s *Server) refuse(stopped bool) {
@@ -158,7 +159,7 @@ func (s *Server) refuse(stopped bool) {
 	s.stopped = stopped
 }
 
-// Close ends the server, and waits until all its processes are gone.
+// Close shuts down the server and waits for its processes to exit.
 func (s *Server) Close() error {
 	s.Stop()
 	err := s.listener.Close()
