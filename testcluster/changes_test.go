@@ -66,9 +66,9 @@ func TestRowChanges(t *testing.T) {
 	for i, m := range mirrors {
 		w.must(m.Follow(ctx, w.Nodes, i, func() walstream.Position { return end }))
 		w.must(m.Check(w.ctx, heir.DB(testcluster.DatabaseName)))
-		t.Logf("%d changes, from %d nodes, %d times all rows: %q", len(m.Events), m.Moves, m.Begins, m.Why)
+		t.Logf("%d changes, from %d nodes, %d times all rows: %q", len(m.Events), m.Moves, m.Begins, m.BeginReasons)
 		if m.Begins != 1 || m.Proved == 0 {
-			t.Errorf("reader %d has compared %d checksums, and had to read all rows %d times: %q", i, m.Proved, m.Begins, m.Why)
+			t.Errorf("reader %d has compared %d checksums, and had to read all rows %d times: %q", i, m.Proved, m.Begins, m.BeginReasons)
 		}
 	}
 	both, err := mirrors[0].Same(mirrors[1])
@@ -97,7 +97,7 @@ func TestRowChangesOfRollback(t *testing.T) {
 		a.must(reader.Follow(a.ctx, a.Nodes[1:], 0, func() walstream.Position { return end }))
 		a.must(reader.Check(a.ctx, primary.DB(testcluster.DatabaseName)))
 		if reader.Begins != begins {
-			t.Fatalf("it had to read all rows %d times, want %d: %q", reader.Begins, begins, reader.Why)
+			t.Fatalf("it had to read all rows %d times, want %d: %q", reader.Begins, begins, reader.BeginReasons)
 		}
 	}
 	written := func() {
@@ -120,7 +120,7 @@ func TestRowChangesOfRollback(t *testing.T) {
 	a.changePageSize(primary)
 	written()
 	caughtUp(2)
-	if why := reader.Why[1]; !strings.Contains(why, "pages of another size") {
+	if why := reader.BeginReasons[1]; !strings.Contains(why, "pages of another size") {
 		t.Errorf("it is told %q", why)
 	}
 }

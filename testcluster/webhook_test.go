@@ -46,7 +46,7 @@ func (s *shop) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	s.had[id] = true
 	for _, e := range body.Data.Events {
-		if err := s.mirror.Take(api.Change{ID: e.ID, Type: e.Event, Data: e.Data}); err != nil {
+		if err := s.mirror.Apply(api.Change{ID: e.ID, Type: e.Event, Data: e.Data}); err != nil {
 			s.t.Errorf("%s: %v", e.ID, err)
 		}
 	}
@@ -85,7 +85,7 @@ func TestWebhookOverFailover(t *testing.T) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	w.must(s.mirror.Check(w.ctx, heir.DB(testcluster.DatabaseName)))
-	t.Logf("%d changes in %d requests, %d of them came twice; all rows %d times: %q", len(s.mirror.Events), len(s.had), s.repeated, s.mirror.Begins, s.mirror.Why)
+	t.Logf("%d changes in %d requests, %d of them came twice; all rows %d times: %q", len(s.mirror.Events), len(s.had), s.repeated, s.mirror.Begins, s.mirror.BeginReasons)
 	if s.mirror.Begins != 1 {
 		t.Errorf("it had to begin %d times", s.mirror.Begins)
 	}

@@ -31,14 +31,14 @@ func Main(args []string, out, errs io.Writer) int {
 	// does not kill the process.
 	ctx, _ := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	r := &run{out: json.NewEncoder(out), report: Report{App: args[0]}}
-	r.flags(args[0])
-	if err := r.set.Parse(args[1:]); err != nil {
+	r.defineFlags(args[0])
+	if err := r.flagSet.Parse(args[1:]); err != nil {
 		return 2
 	}
 	// The first report signals to the launcher that the signal handler is installed.
 	err := r.out.Encode(r.report)
 	if err == nil {
-		err = r.again(ctx, apps[args[0]])
+		err = r.supervise(ctx, apps[args[0]])
 	}
 	if err != nil {
 		r.report.Error = err.Error()
@@ -53,22 +53,22 @@ func Main(args []string, out, errs io.Writer) int {
 
 // supervise runs the application. With --supervised, it restarts the application after every error until
 // ctx is canceled or the --for duration has elapsed.
-func (r *run) again(ctx context.Context, app func(context.Context, *run) error) error {
-	begun := time.Now()
+func (r *run) supervise(ctx context.Context, app func(context.Context, *run) error) error {
+	startedAt := time.Now()
 	for {
 		err := app(ctx, r)
 		if err == nil || !r.supervised {
 			return err
 		}
-		if ctx.Err() != nil || r.stopAfter > 0 && time.Since(begun) > r.stopAfter {
+		if ctx.Err() != nil || r.stopAfter > 0 && time.Since(startedAt) > r.stopAfter {
 			return nil
 		}
 		r.report.Restarts++
 		r.report.First = 0
-		if err := r.tell(); err != nil {
+		if err := r.maybeReport(); err != nil {
 			return err
 		}
-		wait(ctx, restartPause)
+		sleep(ctx, restartPause)
 	}
 }
 
@@ -77,50 +77,50 @@ const restartPause = 50 * time.Millisecond
 
 // run holds the flags and the current report of one application. It is not safe for concurrent use.
 type run struct {
-	set    *flag.FlagSet
-	out    *json.Encoder
-	report Report
-	told   time.Time // when the last report was printed
+	flagSet    *flag.FlagSet
+	out        *json.Encoder
+	report     Report
+	reportedAt time.Time // when the last report was printed
 
-	db         string
-	worker     int64
-	seed       uint64
-	oracle     string
-	rate       float64
-	count      int64
-	sync       string
-	autockpt   int
-	reopen     bool
-	supervised bool
-	full       bool
-	blob       int64
-	client     string
-	extension  string
-	forward    bool
-	fresh      int64
-	limit      time.Duration
-	mode       string
-	intervals  string
-	every      time.Duration
-	maxSize    int64
-	stopAfter  time.Duration
-	raw        bool
-	payload    int64
-	batch      int64
-	among      int
-	pause      time.Duration
-	linger     time.Duration
-	url        string
-	tokenFile  string
-	clients    int
-	ack        string
-	retry      time.Duration
-	looks      string
-	listen     string
-	name       string
+	db               string
+	worker           int64
+	seed             uint64
+	oracle           string
+	rate             float64
+	count            int64
+	sync             string
+	autockpt         int
+	reopen           bool
+	supervised       bool
+	retryDiskErrors  bool
+	blob             int64
+	client           string
+	extension        string
+	monotonic        bool
+	reopenEvery      int64
+	slowThreshold    time.Duration
+	mode             string
+	intervals        string
+	reportInterval   time.Duration
+	maxSize          int64
+	stopAfter        time.Duration
+	raw              bool
+	payload          int64
+	batch            int64
+	maxDatabases     int
+	pause            time.Duration
+	linger           time.Duration
+	url              string
+	tokenFile        string
+	clients          int
+	ack              string
+	retry            time.Duration
+	observationsPath string
+	listen           string
+	name             string
 }
 
-func (r *run) flags(name string) {
+func (r *run) defineFlags(name string) {
 	s := flag.NewFlagSet(name, flag.ContinueOnError)
 	s.SetOutput(os.Stderr)
 	s.StringVar(&r.db, "db", "", "the database file")
@@ -133,19 +133,19 @@ func (r *run) flags(name string) {
 	s.IntVar(&r.autockpt, "autocheckpoint", 1000, "PRAGMA wal_autocheckpoint")
 	s.BoolVar(&r.reopen, "reopen", false, "where the database is read-only or missing: open again until it is not")
 	s.BoolVar(&r.supervised, "supervised", false, "after any error: begin anew, as a supervisor has it")
-	s.BoolVar(&r.full, "full", false, "where the disk is full: try again until it is not")
+	s.BoolVar(&r.retryDiskErrors, "full", false, "where the disk is full: try again until it is not")
 	s.Int64Var(&r.blob, "blob", 0, "mixed: bytes of the large blob")
 	s.StringVar(&r.client, "client", "go", "reader: go, shell, python; requests: lsnode, extension, rqlite")
-	s.BoolVar(&r.forward, "forward", true, "reader: what was seen must never go back")
-	s.Int64Var(&r.fresh, "fresh", 50, "reader: a new connection after so many reads; 0: never")
-	s.DurationVar(&r.limit, "limit", 100*time.Millisecond, "count what took longer")
+	s.BoolVar(&r.monotonic, "forward", true, "reader: what was seen must never go back")
+	s.Int64Var(&r.reopenEvery, "fresh", 50, "reader: a new connection after so many reads; 0: never")
+	s.DurationVar(&r.slowThreshold, "limit", 100*time.Millisecond, "count what took longer")
 	s.StringVar(&r.mode, "mode", "all", "checkpoint: passive, full, restart, truncate, all")
 	s.StringVar(&r.intervals, "intervals", "", "prober: file for the times at which it could write")
-	s.DurationVar(&r.every, "every", 100*time.Millisecond, "time between reports")
+	s.DurationVar(&r.reportInterval, "every", 100*time.Millisecond, "time between reports")
 	s.Int64Var(&r.maxSize, "grow-to", 0, "mixed: grow the database to so many bytes first; load: insert so many")
 	s.Int64Var(&r.payload, "payload", 200, "stamp, insert, load: bytes in each row")
 	s.Int64Var(&r.batch, "batch", 1000, "load: rows in one transaction")
-	s.IntVar(&r.among, "among", 0, "spread: commit to so many of the databases only; 0: to all")
+	s.IntVar(&r.maxDatabases, "among", 0, "spread: commit to so many of the databases only; 0: to all")
 	s.DurationVar(&r.pause, "pause", 20*time.Microsecond, "watch: time between two looks")
 	s.DurationVar(&r.linger, "linger", 200*time.Microsecond, "watch: how long to look after the file has changed")
 	s.StringVar(&r.url, "url", "",
@@ -157,19 +157,19 @@ func (r *run) flags(name string) {
 	s.DurationVar(&r.retry, "retry", time.Millisecond,
 		"bank, mixed, register, claim: time until one that was refused tries again")
 	s.StringVar(&r.ack, "ack", "", "bank: after each commit POST to this URL, which syncs")
-	s.StringVar(&r.looks, "looks", "", "reader: file for what it saw and when")
+	s.StringVar(&r.observationsPath, "looks", "", "reader: file for what it saw and when")
 	s.StringVar(&r.listen, "listen", "", "web: address to listen on")
 	s.StringVar(&r.name, "name", "", "web: what it tells its clients of where it runs")
 	s.DurationVar(&r.stopAfter, "for", 0, "end after this time; 0: at SIGTERM")
-	r.set = s
+	r.flagSet = s
 }
 
 // maybeReport prints the report if the reporting interval has elapsed since the last one.
-func (r *run) tell() error {
-	if time.Since(r.told) < r.every {
+func (r *run) maybeReport() error {
+	if time.Since(r.reportedAt) < r.reportInterval {
 		return nil
 	}
-	r.told = time.Now()
+	r.reportedAt = time.Now()
 	return r.out.Encode(r.report)
 }
 
@@ -178,10 +178,10 @@ func (r *run) pace(ctx context.Context, start time.Time, n int64) {
 	if r.rate <= 0 {
 		return
 	}
-	wait(ctx, time.Until(start.Add(time.Duration(float64(n)/r.rate*float64(time.Second)))))
+	sleep(ctx, time.Until(start.Add(time.Duration(float64(n)/r.rate*float64(time.Second)))))
 }
 
-func wait(ctx context.Context, d time.Duration) {
+func sleep(ctx context.Context, d time.Duration) {
 	if d <= 0 {
 		return
 	}

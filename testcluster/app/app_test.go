@@ -68,7 +68,7 @@ func waitFor(t *testing.T, c *Child, ok func(Report) bool) {
 	}
 }
 
-func verdict(t *testing.T, db, record string) oracle.Found {
+func checkRecord(t *testing.T, db, record string) oracle.Found {
 	t.Helper()
 	r, err := oracle.Read(record)
 	if err != nil {
@@ -106,7 +106,7 @@ func TestWritersAndReaders(t *testing.T) {
 	if r, err := hold.Finish(); err != nil || r.Seq != done.Seq {
 		t.Errorf("held transaction: %+v, %v", r, err)
 	}
-	if f := verdict(t, db, record); f.Err() != nil || f.Rows != 800 {
+	if f := checkRecord(t, db, record); f.Err() != nil || f.Rows != 800 {
 		t.Errorf("%d rows, %v", f.Rows, f.Err())
 	}
 }
@@ -119,7 +119,7 @@ func TestKilledWriterGoesOn(t *testing.T) {
 		waitFor(t, c, func(r Report) bool { return r.Count > was+20 })
 		c.Kill()
 	}
-	f := verdict(t, db, record)
+	f := checkRecord(t, db, record)
 	if f.Err() != nil || f.Rows < 80 {
 		t.Errorf("%d rows, %v", f.Rows, f.Err())
 	}
@@ -160,7 +160,7 @@ func TestDamageIsSeen(t *testing.T) {
 					t.Log(err)
 				}
 			default:
-				if err := verdict(t, db, record).Err(); err == nil {
+				if err := checkRecord(t, db, record).Err(); err == nil {
 					t.Error("the record saw nothing")
 				} else {
 					t.Log(err)
@@ -194,7 +194,7 @@ func TestReadonlyIsToldApart(t *testing.T) {
 	if _, err := start(t, "bank", "--db", db, "--oracle", record, "--count", "5").Wait(); err != nil {
 		t.Error(err)
 	}
-	if f := verdict(t, db, record); f.Err() != nil || f.Rows != 10 {
+	if f := checkRecord(t, db, record); f.Err() != nil || f.Rows != 10 {
 		t.Errorf("%d rows, %v", f.Rows, f.Err())
 	}
 }
@@ -218,10 +218,10 @@ func TestProber(t *testing.T) {
 	p := start(t, "prober", "--db", db, "--intervals", notes, "--every", "1ms")
 	waitFor(t, p, func(r Report) bool { return r.Count > 20 })
 	before := Clock()
-	mark(t, db, 76)
+	setWriteVersion(t, db, 76)
 	after := Clock()
 	waitFor(t, p, func(r Report) bool { return r.Refused > 20 })
-	mark(t, db, 2)
+	setWriteVersion(t, db, 2)
 	count := p.Last().Count
 	waitFor(t, p, func(r Report) bool { return r.Count > count+20 })
 	if _, err := p.Finish(); err != nil {
@@ -238,7 +238,7 @@ func TestProber(t *testing.T) {
 
 // setWriteVersion sets the write version of a database that other processes have open. It checkpoints the
 // WAL and then overwrites the header byte, from a separate process.
-func mark(t *testing.T, db string, version byte) {
+func setWriteVersion(t *testing.T, db string, version byte) {
 	t.Helper()
 	out, err := exec.Command("python3", "-c", `
 import sqlite3, sys

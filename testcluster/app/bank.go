@@ -49,7 +49,7 @@ type writer struct {
 	accounts int64
 	vacuumed bool
 	stmts    map[string]*sql.Stmt
-	far      *stream      // if set, statements go to the cluster instead of conn
+	remote   *stream      // if set, statements go to the cluster instead of conn
 	ack      func() error // waits for a sync after each commit; nil disables syncing
 }
 
@@ -63,7 +63,7 @@ func (r *run) newWriter() (*writer, error) {
 		if err != nil {
 			return nil, err
 		}
-		w.far = far
+		w.remote = far
 	}
 	if r.url != "" || r.extension != "" {
 		w.ack = func() error { return nil } // these commits return only once they are durable on a quorum
@@ -124,8 +124,8 @@ func (w *writer) reset() {
 
 // exec runs a statement on the remote stream if there is one, and otherwise on the local connection.
 func (w *writer) exec(query string, args ...any) error {
-	if w.far != nil {
-		return w.far.exec(query, args...)
+	if w.remote != nil {
+		return w.remote.exec(query, args...)
 	}
 	stmt, err := w.prepared(query)
 	if err != nil {
@@ -179,7 +179,7 @@ func (w *writer) commit(seq int64, payload []byte, change func() error) error {
 		return errors.Join(err, w.abort(seq))
 	}
 	if err := w.exec("COMMIT"); err != nil {
-		if IsBusy(err) || IsReadonly(err) || isUndone(err) {
+		if IsBusy(err) || IsReadonly(err) || isNotApplied(err) {
 			return errors.Join(err, w.abort(seq))
 		}
 		return err // the outcome is unknown
@@ -282,21 +282,21 @@ func (r *run) write(ctx context.Context, step func(w *writer, seq int64) error) 
 		}
 		r.pace(ctx, start, tries)
 		tries++
-		begun := time.Now()
+		startedAt := time.Now()
 		err := w.open()
 		if err == nil {
 			err = step(w, seq)
 		}
 		if err == nil {
-			r.succeeded(time.Since(begun), seq)
-		} else if err = w.survive(ctx, err); err != nil {
+			r.recordSuccess(time.Since(startedAt), seq)
+		} else if err = w.handleError(ctx, err); err != nil {
 			return fmt.Errorf("commit %d: %w", seq, err)
 		}
 		seq++
 		if w.log != nil {
 			seq = w.log.Next()
 		}
-		if err := r.tell(); err != nil {
+		if err := r.maybeReport(); err != nil {
 			return err
 		}
 	}
@@ -308,26 +308,26 @@ func (r *run) write(ctx context.Context, step func(w *writer, seq int64) error) 
 //
 // Busy errors and errors from the cluster are always tolerated. A read-only or missing database is
 // tolerated with --reopen, and a full or failing disk with --reopen or --full.
-func (w *writer) survive(ctx context.Context, err error) error {
-	switch sent := new(sentError); {
+func (w *writer) handleError(ctx context.Context, err error) error {
+	switch sent := new(remoteError); {
 	case IsBusy(err):
 		w.report.Busy++
 	case errors.As(err, &sent), w.reopen && (IsReadonly(err) || isMissing(err)):
 		w.report.Refused++
 		w.report.First = 0
 		w.reset()
-		wait(ctx, w.retry)
-	case (w.reopen || w.full) && isDisk(err):
+		sleep(ctx, w.retry)
+	case (w.reopen || w.retryDiskErrors) && isDisk(err):
 		w.report.Failed++
 		w.reset()
-		wait(ctx, 10*time.Millisecond)
+		sleep(ctx, 10*time.Millisecond)
 	default:
 		return err
 	}
 	return nil
 }
 
-func (r *run) succeeded(took time.Duration, seq int64) {
+func (r *run) recordSuccess(took time.Duration, seq int64) {
 	r.report.Count++
 	r.report.Last = Clock()
 	if r.report.First == 0 {
@@ -335,7 +335,7 @@ func (r *run) succeeded(took time.Duration, seq int64) {
 	}
 	r.report.Seq = max(r.report.Seq, seq)
 	r.report.Slowest = max(r.report.Slowest, int64(took))
-	if took > r.limit {
+	if took > r.slowThreshold {
 		r.report.Slow++
 	}
 }

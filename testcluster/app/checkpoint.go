@@ -28,9 +28,9 @@ func runCheckpoint(ctx context.Context, r *run) (err error) {
 		r.pace(ctx, start, n)
 		var busy, frames, copied int64
 		mode := modes[n%int64(len(modes))]
-		begun := time.Now()
+		startedAt := time.Now()
 		err := c.Row("PRAGMA wal_checkpoint("+mode+")", &busy, &frames, &copied)
-		took := time.Since(begun)
+		took := time.Since(startedAt)
 		switch {
 		case IsBusy(err) || err == nil && busy != 0:
 			r.report.Busy++
@@ -39,10 +39,10 @@ func runCheckpoint(ctx context.Context, r *run) (err error) {
 		case err != nil:
 			return fmt.Errorf("checkpoint %s: %w", mode, err)
 		default:
-			r.succeeded(took, 0)
+			r.recordSuccess(took, 0)
 			r.report.Values = append(r.report.Values, int64(took))
 		}
-		if err := r.tell(); err != nil {
+		if err := r.maybeReport(); err != nil {
 			return err
 		}
 	}

@@ -24,7 +24,7 @@ func runClaim(ctx context.Context, r *run) error {
 			if !IsReadonly(err) && !IsBusy(err) && !isMissing(err) {
 				return fmt.Errorf("claim %s: %w", path, err)
 			}
-			if wait(ctx, r.retry); ctx.Err() != nil {
+			if sleep(ctx, r.retry); ctx.Err() != nil {
 				return nil
 			}
 		}
@@ -32,7 +32,7 @@ func runClaim(ctx context.Context, r *run) error {
 			r.report.First = r.report.Last
 		}
 		r.report.Count++
-		if err := r.tell(); err != nil {
+		if err := r.maybeReport(); err != nil {
 			return err
 		}
 	}

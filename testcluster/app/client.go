@@ -21,12 +21,12 @@ func newClient(kind, db string) (client, error) {
 		c := &goClient{db: db}
 		return c, c.reopen()
 	case "shell":
-		c := &lineClient{ask: shellQuery, argv: []string{"sqlite3", "-batch", "-bail", "-cmd",
+		c := &lineClient{queryInput: shellQuery, argv: []string{"sqlite3", "-batch", "-bail", "-cmd",
 			fmt.Sprintf(".timeout %d", busyTimeout.Milliseconds()), db}}
 		return c, c.reopen()
 	case "python":
-		c := &lineClient{ask: "look\n", again: "open\n", argv: []string{"python3", "-u", "-c", pythonReader, db,
-			fmt.Sprint(busyTimeout.Seconds()), lookQuery}}
+		c := &lineClient{queryInput: "look\n", reopenInput: "open\n", argv: []string{"python3", "-u", "-c", pythonReader, db,
+			fmt.Sprint(busyTimeout.Seconds()), stateQuery}}
 		return c, c.reopen()
 	}
 	return nil, fmt.Errorf("client %q: want go, shell or python", kind)
@@ -38,8 +38,8 @@ type goClient struct {
 	conn *Conn
 }
 
-func (c *goClient) look() (line string, err error) {
-	err = c.conn.Row(lookQuery, &line)
+func (c *goClient) queryState() (line string, err error) {
+	err = c.conn.Row(stateQuery, &line)
 	return line, err
 }
 
@@ -56,7 +56,7 @@ func (c *goClient) reopen() (err error) {
 func (c *goClient) close() error { return c.conn.Close() }
 
 // shellQuery is stateQuery on a single line, because the sqlite3 shell processes its input line by line.
-var shellQuery = strings.ReplaceAll(lookQuery, "\n", " ") + ";\n"
+var shellQuery = strings.ReplaceAll(stateQuery, "\n", " ") + ";\n"
 
 //go:embed reader.py
 var pythonReader string
@@ -64,44 +64,44 @@ var pythonReader string
 // lineClient reads through a subprocess, the sqlite3 shell or Python, that responds to each query line with
 // one line of output. These programs use their own SQLite library, typically a different version from ours.
 type lineClient struct {
-	argv  []string
-	ask   string // input that runs the query
-	again string // input that reopens the connection; if empty, the process is restarted
+	argv        []string
+	queryInput  string // input that runs the query
+	reopenInput string // input that reopens the connection; if empty, the process is restarted
 
-	cmd *exec.Cmd
-	in  io.WriteCloser
-	out *bufio.Reader
-	say *tail
+	cmd    *exec.Cmd
+	in     io.WriteCloser
+	out    *bufio.Reader
+	stderr *tail
 }
 
-func (c *lineClient) look() (string, error) {
-	if _, err := io.WriteString(c.in, c.ask); err != nil {
-		return "", c.died(err)
+func (c *lineClient) queryState() (string, error) {
+	if _, err := io.WriteString(c.in, c.queryInput); err != nil {
+		return "", c.exitError(err)
 	}
 	line, err := c.out.ReadString('\n')
 	if err != nil {
-		return "", c.died(err)
+		return "", c.exitError(err)
 	}
 	return strings.TrimSpace(line), nil
 }
 
-func (c *lineClient) died(err error) error {
+func (c *lineClient) exitError(err error) error {
 	c.cmd.Wait()
-	return fmt.Errorf("%s: %w: %s", c.argv[0], err, c.say)
+	return fmt.Errorf("%s: %w: %s", c.argv[0], err, c.stderr)
 }
 
 func (c *lineClient) reopen() (err error) {
-	if c.cmd != nil && c.again != "" {
-		if _, err := io.WriteString(c.in, c.again); err != nil {
-			return c.died(err)
+	if c.cmd != nil && c.reopenInput != "" {
+		if _, err := io.WriteString(c.in, c.reopenInput); err != nil {
+			return c.exitError(err)
 		}
 		return nil
 	}
 	if err := c.close(); err != nil {
 		return err
 	}
-	c.cmd, c.say = exec.Command(c.argv[0], c.argv[1:]...), &tail{}
-	c.cmd.Stderr = c.say
+	c.cmd, c.stderr = exec.Command(c.argv[0], c.argv[1:]...), &tail{}
+	c.cmd.Stderr = c.stderr
 	c.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	out, outErr := c.cmd.StdoutPipe()
 	in, inErr := c.cmd.StdinPipe()

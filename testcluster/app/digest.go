@@ -121,7 +121,7 @@ func (d *Digest) readFrames(wal *os.File, frames map[uint32]int64) error {
 		return nil // not a valid WAL: SQLite ignores it too
 	}
 	frame := make([]byte, frameHeaderSize+d.PageSize)
-	open := map[uint32]int64{}
+	uncommitted := map[uint32]int64{}
 	for at := int64(walHeaderSize); ; at += int64(len(frame)) {
 		if n, err := wal.ReadAt(frame, at); n < len(frame) {
 			if errors.Is(err, io.EOF) {
@@ -134,13 +134,13 @@ func (d *Digest) readFrames(wal *os.File, frames map[uint32]int64) error {
 			sum[1] != binary.BigEndian.Uint32(frame[20:]) {
 			return nil
 		}
-		open[binary.BigEndian.Uint32(frame)] = at + frameHeaderSize
+		uncommitted[binary.BigEndian.Uint32(frame)] = at + frameHeaderSize
 		if size := binary.BigEndian.Uint32(frame[4:]); size != 0 {
 			d.PageCount = size
-			for no, at := range open {
+			for no, at := range uncommitted {
 				frames[no] = at
 			}
-			clear(open)
+			clear(uncommitted)
 		}
 	}
 }

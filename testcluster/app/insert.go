@@ -28,7 +28,7 @@ func (r *run) loadTable() (*Conn, error) {
 
 // enablePreciseSleep locks the goroutine to its thread and lowers the thread's timer slack to 1 µs, for use
 // with sleepUntil. The runtime's timers can be a millisecond late.
-func exact() error {
+func enablePreciseSleep() error {
 	runtime.LockOSThread()
 	if err := unix.Prctl(unix.PR_SET_TIMERSLACK, 1000, 0, 0, 0); err != nil {
 		return fmt.Errorf("set timer slack: %w", err)
@@ -50,14 +50,14 @@ func runInsert(ctx context.Context, r *run) (err error) {
 	if err != nil {
 		return fmt.Errorf("prepare insert: %w", err)
 	}
-	if err := exact(); err != nil {
+	if err := enablePreciseSleep(); err != nil {
 		return err
 	}
 	var took []int64
 	start := Clock()
 	r.report.First = start
-	for n := int64(1); r.goesOn(ctx, start, n); n++ {
-		begun := r.begin(start, n)
+	for n := int64(1); r.shouldContinue(ctx, start, n); n++ {
+		startedAt := r.waitUntilDue(start, n)
 		_, err := insert.Exec(r.payload)
 		switch {
 		case IsBusy(err):
@@ -67,11 +67,11 @@ func runInsert(ctx context.Context, r *run) (err error) {
 			return fmt.Errorf("commit %d: %w", n, err)
 		}
 		r.report.Last = Clock()
-		took = append(took, r.report.Last-begun)
+		took = append(took, r.report.Last-startedAt)
 		r.report.Count++
-		r.report.Slowest = max(r.report.Slowest, r.report.Last-begun)
+		r.report.Slowest = max(r.report.Slowest, r.report.Last-startedAt)
 		if n%64 == 0 {
-			if err := r.tell(); err != nil {
+			if err := r.maybeReport(); err != nil {
 				return err
 			}
 		}
@@ -82,7 +82,7 @@ func runInsert(ctx context.Context, r *run) (err error) {
 
 // waitUntilDue blocks until step n is due and returns the [Clock] time from which to measure its latency.
 // For a step that is already overdue, that is the time it was due.
-func (r *run) begin(start, n int64) int64 {
+func (r *run) waitUntilDue(start, n int64) int64 {
 	if r.rate <= 0 {
 		return Clock()
 	}
@@ -95,7 +95,7 @@ func (r *run) begin(start, n int64) int64 {
 }
 
 // shouldContinue reports whether step n should run, given ctx, --count and the --for duration since start.
-func (r *run) goesOn(ctx context.Context, start, n int64) bool {
+func (r *run) shouldContinue(ctx context.Context, start, n int64) bool {
 	return ctx.Err() == nil && (r.count == 0 || n <= r.count) &&
 		(r.stopAfter == 0 || time.Duration(Clock()-start) < r.stopAfter)
 }
@@ -127,7 +127,7 @@ func runLoad(ctx context.Context, r *run) (err error) {
 		if err := c.Exec("COMMIT"); err != nil {
 			return fmt.Errorf("commit after %d rows: %w", r.report.Count, err)
 		}
-		if err := r.tell(); err != nil {
+		if err := r.maybeReport(); err != nil {
 			return err
 		}
 	}
@@ -158,7 +158,7 @@ func runLookup(ctx context.Context, r *run) (err error) {
 	rng := rand.New(rand.NewPCG(r.seed, 1))
 	start := Clock()
 	r.report.First = start
-	for n := int64(1); r.goesOn(ctx, start, n); n++ {
+	for n := int64(1); r.shouldContinue(ctx, start, n); n++ {
 		var size int64
 		if err := query.QueryRow(1 + rng.Int64N(rows)).Scan(&size); err != nil {
 			return fmt.Errorf("look up row: %w", err)
@@ -166,7 +166,7 @@ func runLookup(ctx context.Context, r *run) (err error) {
 		r.report.Count++
 		r.report.Last = Clock()
 		if n%64 == 0 {
-			if err := r.tell(); err != nil {
+			if err := r.maybeReport(); err != nil {
 				return err
 			}
 		}

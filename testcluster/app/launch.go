@@ -59,15 +59,15 @@ func Self() (Launcher, error) {
 
 // Child is a running application. It is safe for concurrent use.
 type Child struct {
-	cmd    *exec.Cmd
-	stderr *tail
-	begun  chan struct{} // closed after the first report or on exit
-	exited chan struct{} // closed once the process has exited and its output is read
+	cmd     *exec.Cmd
+	stderr  *tail
+	started chan struct{} // closed after the first report or on exit
+	exited  chan struct{} // closed once the process has exited and its output is read
 
-	mu   sync.Mutex
-	last Report        // guarded by mu
-	news chan struct{} // closed and replaced with each report; guarded by mu
-	err  error         // exit error; guarded by mu until exited is closed
+	mu      sync.Mutex
+	last    Report        // guarded by mu
+	updated chan struct{} // closed and replaced with each report; guarded by mu
+	err     error         // exit error; guarded by mu until exited is closed
 }
 
 // Start starts the named application and returns once it has printed its first report or exited. The
@@ -75,7 +75,7 @@ type Child struct {
 func (l Launcher) Start(name string, args ...string) (*Child, error) {
 	argv := append(append(append([]string{}, l.Args...), name), args...)
 	c := &Child{cmd: exec.Command(l.Path, argv...), stderr: &tail{},
-		begun: make(chan struct{}), exited: make(chan struct{}), news: make(chan struct{})}
+		started: make(chan struct{}), exited: make(chan struct{}), updated: make(chan struct{})}
 	c.cmd.Env = append(os.Environ(), l.Env...)
 	c.cmd.Stderr = c.stderr
 	c.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
@@ -87,16 +87,16 @@ func (l Launcher) Start(name string, args ...string) (*Child, error) {
 		return nil, fmt.Errorf("start application %s: %w", name, err)
 	}
 	c.last.App = name
-	go c.follow(out) // closes c.exited, which unblocks Wait and Kill
-	<-c.begun
+	go c.readReports(out) // closes c.exited, which unblocks Wait and Kill
+	<-c.started
 	return c, nil
 }
 
-func (c *Child) follow(out io.Reader) {
+func (c *Child) readReports(out io.Reader) {
 	defer close(c.exited)
 	var once sync.Once
-	begun := func() { once.Do(func() { close(c.begun) }) }
-	defer begun()
+	startedAt := func() { once.Do(func() { close(c.started) }) }
+	defer startedAt()
 	lines := bufio.NewScanner(out)
 	lines.Buffer(nil, 64<<20)
 	for lines.Scan() {
@@ -106,10 +106,10 @@ func (c *Child) follow(out io.Reader) {
 		}
 		c.mu.Lock()
 		c.last = r
-		close(c.news)
-		c.news = make(chan struct{})
+		close(c.updated)
+		c.updated = make(chan struct{})
 		c.mu.Unlock()
-		begun()
+		startedAt()
 	}
 	err := c.cmd.Wait()
 	c.mu.Lock()
@@ -134,7 +134,7 @@ func (c *Child) Last() Report {
 func (c *Child) newest() (Report, <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.last, c.news
+	return c.last, c.updated
 }
 
 // PID returns the process's ID.

@@ -41,7 +41,7 @@ func runProber(ctx context.Context, r *run) (err error) {
 		return fmt.Errorf("note start: %w", err)
 	}
 	p := &prober{run: r}
-	defer func() { err = errors.Join(err, p.long.Close()) }()
+	defer func() { err = errors.Join(err, p.longLived.Close()) }()
 	start := time.Now()
 	for n := int64(0); ctx.Err() == nil; n++ {
 		r.pace(ctx, start, n)
@@ -54,10 +54,10 @@ func runProber(ctx context.Context, r *run) (err error) {
 				return fmt.Errorf("note interval: %w", err)
 			}
 		}
-		if err := r.tell(); err != nil {
+		if err := r.maybeReport(); err != nil {
 			return err
 		}
-		wait(ctx, 2*time.Millisecond)
+		sleep(ctx, 2*time.Millisecond)
 	}
 	return nil
 }
@@ -65,7 +65,7 @@ func runProber(ctx context.Context, r *run) (err error) {
 // prober extends run with the long-lived connection, which is nil until it is opened.
 type prober struct {
 	*run
-	long *Conn
+	longLived *Conn
 }
 
 // round probes once on a fresh connection and once on the long-lived one, and returns the lines to record.
@@ -78,18 +78,18 @@ func (p *prober) round() (note string, err error) {
 	if err = errors.Join(err, fresh.Close()); err != nil {
 		return "", err
 	}
-	if p.long == nil {
-		p.long, err = Open(p.db, Settings{Busy: probeBusy})
+	if p.longLived == nil {
+		p.longLived, err = Open(p.db, Settings{Busy: probeBusy})
 		return note, err
 	}
-	second, err := p.probe(p.long)
+	second, err := p.probe(p.longLived)
 	if err != nil {
 		return note, err
 	}
 	if strings.HasPrefix(note, "W") && !strings.HasPrefix(second, "W") {
 		// A connection that has seen the fence stays read-only, so replace it.
-		err = p.long.Close()
-		p.long = nil
+		err = p.longLived.Close()
+		p.longLived = nil
 		return note, err
 	}
 	return note + second, nil

@@ -32,7 +32,7 @@ func runProof(ctx context.Context, r *run) error {
 			if err := w.conn.Exec(script); err != nil {
 				return err
 			}
-			return w.prove("parent", "child", "pair", "trail")
+			return w.writeChecksums("parent", "child", "pair", "trail")
 		})
 	})
 }
@@ -67,7 +67,7 @@ func (w *writer) rowChange(seq int64) string {
 }
 
 // writeChecksums stores the checksums of tables, as seen by the open transaction, in [oracle.ProofTable].
-func (w *writer) prove(tables ...string) error {
+func (w *writer) writeChecksums(tables ...string) error {
 	for _, table := range tables {
 		sum, err := w.tableSum(table)
 		if err == nil {

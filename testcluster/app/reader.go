@@ -16,16 +16,16 @@ import (
 // stateQuery reads four values in one statement, and thus from one snapshot: the sum of all balances, the
 // expected sum, the sum of the writers' last sequence numbers, and the number of writers for which the
 // tables "register" and "last" disagree.
-const lookQuery = `SELECT (SELECT sum(balance) FROM account) || '|' || (SELECT value FROM meta WHERE name='total')
+const stateQuery = `SELECT (SELECT sum(balance) FROM account) || '|' || (SELECT value FROM meta WHERE name='total')
  || '|' || (SELECT coalesce(sum(seq),0) FROM last)
  || '|' || (SELECT count(*) FROM last l WHERE l.seq<>(SELECT max(seq) FROM register r WHERE r.worker=l.worker))`
 
 // bankState is the parsed result of stateQuery.
-type look struct {
+type bankState struct {
 	sum, total, seq, torn int64
 }
 
-func parseLook(line string) (l look, err error) {
+func parseBankState(line string) (l bankState, err error) {
 	if _, err := fmt.Sscanf(line, "%d|%d|%d|%d", &l.sum, &l.total, &l.seq, &l.torn); err != nil {
 		return l, fmt.Errorf("read answer %q: %w", line, err)
 	}
@@ -33,7 +33,7 @@ func parseLook(line string) (l look, err error) {
 }
 
 // check returns an error if the snapshot violates one of the bank's invariants.
-func (l look) check() error {
+func (l bankState) check() error {
 	switch {
 	case l.sum != l.total:
 		return fmt.Errorf("the accounts hold %d together, not %d", l.sum, l.total)
@@ -47,7 +47,7 @@ func (l look) check() error {
 // reused after an error.
 type client interface {
 	// queryState runs stateQuery and returns its result.
-	look() (string, error)
+	queryState() (string, error)
 	// reopen closes the connection and opens a new one.
 	reopen() error
 	// close closes the connection and waits until it is closed.
@@ -66,8 +66,8 @@ func runReader(ctx context.Context, r *run) (err error) {
 		return err
 	}
 	notes := io.Discard
-	if r.looks != "" {
-		f, ferr := os.OpenFile(r.looks, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
+	if r.observationsPath != "" {
+		f, ferr := os.OpenFile(r.observationsPath, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
 		if ferr != nil {
 			return fmt.Errorf("open file of looks: %w", ferr)
 		}
@@ -107,15 +107,15 @@ func (r *run) readFrom(ctx context.Context, start time.Time, n int64, notes io.W
 	defer func() { err = errors.Join(err, c.close()) }()
 	for ; ctx.Err() == nil && (r.count == 0 || n < r.count); n++ {
 		r.pace(ctx, start, n)
-		if r.fresh > 0 && n%r.fresh == r.fresh-1 {
+		if r.reopenEvery > 0 && n%r.reopenEvery == r.reopenEvery-1 {
 			if err := c.reopen(); err != nil {
 				return n + 1, fmt.Errorf("open again after %d reads: %w", n, err)
 			}
 		}
-		if err := r.look(c, n, notes); err != nil {
+		if err := r.readOnce(c, n, notes); err != nil {
 			return n, fmt.Errorf("read %d: %w", n, err)
 		}
-		if err := r.tell(); err != nil {
+		if err := r.maybeReport(); err != nil {
 			return n, err
 		}
 	}
@@ -123,23 +123,23 @@ func (r *run) readFrom(ctx context.Context, start time.Time, n int64, notes io.W
 }
 
 // readOnce runs one query, checks the result and appends it to notes.
-func (r *run) look(c client, n int64, notes io.Writer) error {
-	begun := time.Now()
-	line, err := c.look()
+func (r *run) readOnce(c client, n int64, notes io.Writer) error {
+	startedAt := time.Now()
+	line, err := c.queryState()
 	if err != nil {
 		return err
 	}
-	l, err := parseLook(line)
+	l, err := parseBankState(line)
 	if err == nil {
 		err = l.check()
 	}
 	if err != nil {
 		return err
 	}
-	if r.forward && l.seq < r.report.Seq {
+	if r.monotonic && l.seq < r.report.Seq {
 		return fmt.Errorf("went back from %d to %d", r.report.Seq, l.seq)
 	}
-	r.succeeded(time.Since(begun), l.seq)
+	r.recordSuccess(time.Since(startedAt), l.seq)
 	if _, err := fmt.Fprintf(notes, "L %d %d\n", r.report.Last, l.seq); err != nil {
 		return fmt.Errorf("note look: %w", err)
 	}
@@ -186,7 +186,7 @@ func (r *run) waitForTables(ctx context.Context) error {
 		if !isMissing(err) && !isCode(err, sqlite3.ErrNotADB) && !strings.Contains(err.Error(), "no such table") {
 			return fmt.Errorf("wait for tables: %w", err)
 		}
-		wait(ctx, 10*time.Millisecond)
+		sleep(ctx, 10*time.Millisecond)
 	}
 	return nil
 }
@@ -204,31 +204,31 @@ func runHold(ctx context.Context, r *run) (err error) {
 	defer func() { err = errors.Join(err, c.Close()) }()
 	const content = "SELECT count(*) || '|' || total(crc) || '|' || total(length(payload)) FROM register"
 	var first, now, held, rows string
-	if err := errors.Join(c.Exec("BEGIN"), c.Row(lookQuery, &first), c.Row(content, &held)); err != nil {
+	if err := errors.Join(c.Exec("BEGIN"), c.Row(stateQuery, &first), c.Row(content, &held)); err != nil {
 		return fmt.Errorf("begin: %w", err)
 	}
 	for ended := false; !ended; {
-		wait(ctx, 50*time.Millisecond)
+		sleep(ctx, 50*time.Millisecond)
 		ended = ctx.Err() != nil
-		if err := errors.Join(c.Row(lookQuery, &now), c.Row(content, &rows)); err != nil {
+		if err := errors.Join(c.Row(stateQuery, &now), c.Row(content, &rows)); err != nil {
 			return fmt.Errorf("read in the transaction: %w", err)
 		}
 		if now != first || rows != held {
 			return fmt.Errorf("one transaction saw %s (%s) and then %s (%s)", first, held, now, rows)
 		}
 		r.report.Count++
-		if err := r.tell(); err != nil {
+		if err := r.maybeReport(); err != nil {
 			return err
 		}
 	}
-	if err := errors.Join(c.Exec("COMMIT"), c.Row(lookQuery, &now)); err != nil {
+	if err := errors.Join(c.Exec("COMMIT"), c.Row(stateQuery, &now)); err != nil {
 		return fmt.Errorf("read after the transaction: %w", err)
 	}
-	was, err := parseLook(first)
+	was, err := parseBankState(first)
 	if err != nil {
 		return err
 	}
-	is, err := parseLook(now)
+	is, err := parseBankState(now)
 	if err == nil {
 		err = is.check()
 	}

@@ -32,7 +32,7 @@ func runRequests(ctx context.Context, r *run) error {
 	case "rqlite":
 		return r.sendInserts(ctx)
 	case "extension":
-		return r.commitSafely(ctx)
+		return r.commitWithExtension(ctx)
 	}
 	return r.commitAndSync(ctx)
 }
@@ -57,7 +57,7 @@ func (r *run) commitAndSync(ctx context.Context) (err error) {
 	if err != nil {
 		return fmt.Errorf("find node: %w", err)
 	}
-	syncer := (&api.Client{Address: node.Host}).Syncer(path.Base(node.Path), answerLimit)
+	syncer := (&api.Client{Address: node.Host}).Syncer(path.Base(node.Path), requestTimeout)
 	defer func() { err = errors.Join(err, syncer.Close()) }()
 	c, err := r.loadTable()
 	if err != nil {
@@ -68,11 +68,11 @@ func (r *run) commitAndSync(ctx context.Context) (err error) {
 	if err != nil {
 		return fmt.Errorf("prepare insert: %w", err)
 	}
-	var one sync.Mutex
+	var connMu sync.Mutex
 	return r.concurrently(ctx, func(int) error {
-		one.Lock()
+		connMu.Lock()
 		_, err := insert.Exec(r.payload)
-		one.Unlock()
+		connMu.Unlock()
 		if err != nil {
 			return fmt.Errorf("commit: %w", err)
 		}
@@ -81,7 +81,7 @@ func (r *run) commitAndSync(ctx context.Context) (err error) {
 	})
 }
 
-func (r *run) commitSafely(ctx context.Context) (err error) {
+func (r *run) commitWithExtension(ctx context.Context) (err error) {
 	inserts := make([]*sql.Stmt, r.clients)
 	for i := range inserts {
 		c, err := r.loadTable()
@@ -112,8 +112,8 @@ func (r *run) concurrently(ctx context.Context, step func(client int) error) err
 	r.report.First = start
 	for client := range r.clients {
 		wg.Go(func() {
-			for n := int64(1); r.goesOn(ctx, start, n); n++ {
-				begun := Clock()
+			for n := int64(1); r.shouldContinue(ctx, start, n); n++ {
+				startedAt := Clock()
 				err := step(client)
 				ended := Clock()
 				mu.Lock()
@@ -123,7 +123,7 @@ func (r *run) concurrently(ctx context.Context, step func(client int) error) err
 				if err == nil {
 					r.report.Count++
 					r.report.Last = max(r.report.Last, ended)
-					r.report.Values = append(r.report.Values, ended-begun)
+					r.report.Values = append(r.report.Values, ended-startedAt)
 				}
 				mu.Unlock()
 				if err != nil {
@@ -137,14 +137,14 @@ func (r *run) concurrently(ctx context.Context, step func(client int) error) err
 }
 
 // requestTimeout is the timeout for a request, including its response.
-const answerLimit = 30 * time.Second
+const requestTimeout = 30 * time.Second
 
 // poster sends HTTP requests sequentially over one connection. It uses no background goroutines, to keep
 // client overhead out of the measurement.
 type poster struct {
 	base   *url.URL
 	conn   net.Conn
-	answer *bufio.Reader
+	reader *bufio.Reader
 }
 
 func newPoster(ctx context.Context, base string) (*poster, error) {
@@ -156,7 +156,7 @@ func newPoster(ctx context.Context, base string) (*poster, error) {
 	if err != nil {
 		return nil, fmt.Errorf("connect to server: %w", err)
 	}
-	return &poster{base: u, conn: conn, answer: bufio.NewReader(conn)}, nil
+	return &poster{base: u, conn: conn, reader: bufio.NewReader(conn)}, nil
 }
 
 func (p *poster) close() { _ = p.conn.Close() } // no request is in flight
@@ -175,20 +175,20 @@ func (p *poster) send(path string, body any) error {
 		return fmt.Errorf("make request: %w", err)
 	}
 	req.Header.Set("Content-Type", "application/json")
-	if err := errors.Join(p.conn.SetDeadline(time.Now().Add(answerLimit)), req.Write(p.conn)); err != nil {
+	if err := errors.Join(p.conn.SetDeadline(time.Now().Add(requestTimeout)), req.Write(p.conn)); err != nil {
 		return fmt.Errorf("send request: %w", err)
 	}
-	res, err := http.ReadResponse(p.answer, req)
+	res, err := http.ReadResponse(p.reader, req)
 	if err != nil {
 		return fmt.Errorf("read answer: %w", err)
 	}
 	defer res.Body.Close()
-	answer, err := io.ReadAll(io.LimitReader(res.Body, 1<<20))
+	response, err := io.ReadAll(io.LimitReader(res.Body, 1<<20))
 	if err != nil {
 		return fmt.Errorf("read answer: %w", err)
 	}
 	if res.StatusCode != http.StatusOK {
-		return fmt.Errorf("post to %s: %s: %s", to.Path, res.Status, answer)
+		return fmt.Errorf("post to %s: %s: %s", to.Path, res.Status, response)
 	}
 	var parsed struct {
 		Error   string `json:"error"`
@@ -196,8 +196,8 @@ func (p *poster) send(path string, body any) error {
 			Error string `json:"error"`
 		} `json:"results"`
 	}
-	if err := json.Unmarshal(answer, &parsed); err != nil {
-		return fmt.Errorf("read answer %q: %w", answer, err)
+	if err := json.Unmarshal(response, &parsed); err != nil {
+		return fmt.Errorf("read answer %q: %w", response, err)
 	}
 	if parsed.Error != "" {
 		return errors.New(parsed.Error)

@@ -15,8 +15,8 @@ func runSpread(ctx context.Context, r *run) (err error) {
 	if err != nil || len(paths) == 0 {
 		return errors.Join(err, fmt.Errorf("spread over %s: there is no database", r.db))
 	}
-	if r.among > 0 {
-		paths = paths[:min(r.among, len(paths))]
+	if r.maxDatabases > 0 {
+		paths = paths[:min(r.maxDatabases, len(paths))]
 	}
 	inserts := make([]*sql.Stmt, len(paths))
 	for i, path := range paths {
@@ -31,19 +31,19 @@ func runSpread(ctx context.Context, r *run) (err error) {
 			return fmt.Errorf("prepare insert into %s: %w", path, err)
 		}
 	}
-	if err := exact(); err != nil {
+	if err := enablePreciseSleep(); err != nil {
 		return err
 	}
 	start := Clock()
 	r.report.First = start
-	for n := int64(1); r.goesOn(ctx, start, n); n++ {
-		r.begin(start, n)
+	for n := int64(1); r.shouldContinue(ctx, start, n); n++ {
+		r.waitUntilDue(start, n)
 		if _, err := inserts[n%int64(len(inserts))].Exec(r.payload); err != nil {
 			return fmt.Errorf("commit %d: %w", n, err)
 		}
 		r.report.Count++
 		r.report.Last = Clock()
-		if err := r.tell(); err != nil {
+		if err := r.maybeReport(); err != nil {
 			return err
 		}
 	}

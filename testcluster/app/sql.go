@@ -18,23 +18,23 @@ import (
 )
 
 // remoteError is the failure of a statement that was sent to the cluster.
-type sentError struct {
-	why   string
-	doubt bool // the statement may have been executed
+type remoteError struct {
+	message        string
+	outcomeUnknown bool // the statement may have been executed
 }
 
-func (e *sentError) Error() string { return e.why }
+func (e *remoteError) Error() string { return e.message }
 
 // isNotApplied reports whether err is a remoteError for a statement that is known not to have taken effect.
-func isUndone(err error) bool {
-	var e *sentError
-	return errors.As(err, &e) && !e.doubt
+func isNotApplied(err error) bool {
+	var e *remoteError
+	return errors.As(err, &e) && !e.outcomeUnknown
 }
 
 // Timeouts for connecting to a node and for a whole SQL request.
 const (
-	reachLimit = time.Second
-	sqlLimit   = 10 * time.Second
+	dialTimeout = time.Second
+	sqlTimeout  = 10 * time.Second
 )
 
 // stream is a stream in libSQL's Hrana protocol that sends its statements to several nodes round-robin.
@@ -52,7 +52,7 @@ func newStream(addresses, tokenFile, db string) (*stream, error) {
 	if err != nil {
 		return nil, err
 	}
-	client := &http.Client{Transport: &http.Transport{DialContext: (&net.Dialer{Timeout: reachLimit}).DialContext}}
+	client := &http.Client{Transport: &http.Transport{DialContext: (&net.Dialer{Timeout: dialTimeout}).DialContext}}
 	s := &stream{database: strings.TrimSuffix(filepath.Base(db), ".db")}
 	for address := range strings.SplitSeq(addresses, ",") {
 		s.nodes = append(s.nodes, &api.Client{Address: address, Token: token, HTTP: client})
@@ -75,33 +75,33 @@ func (s *stream) exec(query string, args ...any) error {
 	if err != nil {
 		return err
 	}
-	var answer struct {
+	var response struct {
 		Baton   string
 		Results []struct{ Error *hrana.Error }
 	}
 	body, err := s.send(pipeline)
 	if err == nil {
-		err = json.Unmarshal(body, &answer)
+		err = json.Unmarshal(body, &response)
 	}
 	refused := new(api.Error)
 	switch {
 	case query == "ROLLBACK":
 		return nil
 	case errors.As(err, &refused):
-		return &sentError{why: refused.Message}
-	case err != nil || len(answer.Results) != 1:
-		return &sentError{why: "no answer has come", doubt: true}
+		return &remoteError{message: refused.Message}
+	case err != nil || len(response.Results) != 1:
+		return &remoteError{message: "no answer has come", outcomeUnknown: true}
 	}
-	s.baton = answer.Baton
-	if e := answer.Results[0].Error; e != nil {
-		return &sentError{why: e.Message, doubt: e.Code == hrana.OutcomeUnknown}
+	s.baton = response.Baton
+	if e := response.Results[0].Error; e != nil {
+		return &remoteError{message: e.Message, outcomeUnknown: e.Code == hrana.OutcomeUnknown}
 	}
 	return nil
 }
 
 // send sends a pipeline to the next node, skipping nodes that it cannot connect to.
 func (s *stream) send(pipeline []byte) (body []byte, err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), sqlLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), sqlTimeout)
 	defer cancel()
 	for range s.nodes {
 		s.next++
@@ -132,8 +132,8 @@ func (w *writer) execute(seq int64, payload []byte) error {
 	}
 	result, there := 0, 0
 	if err := w.row("SELECT lsnode_exec(?, ?, ?, ?, ?)", &result, addRow, w.worker, seq, payload, int64(crc)); err != nil {
-		e := &sentError{err.Error(), isCode(err, sqlite3.ErrWarning)}
-		if e.doubt {
+		e := &remoteError{err.Error(), isCode(err, sqlite3.ErrWarning)}
+		if e.outcomeUnknown {
 			return e
 		}
 		return errors.Join(e, w.log.Aborted(seq))

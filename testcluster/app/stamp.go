@@ -27,12 +27,12 @@ func runStamp(ctx context.Context, r *run) (err error) {
 	if err != nil {
 		return fmt.Errorf("prepare stamps: %w", err)
 	}
-	if err := exact(); err != nil {
+	if err := enablePreciseSleep(); err != nil {
 		return err
 	}
 	var at []int64
 	start := Clock()
-	for n := int64(1); r.goesOn(ctx, start, n); n++ {
+	for n := int64(1); r.shouldContinue(ctx, start, n); n++ {
 		if r.rate > 0 {
 			sleepUntil(start + int64(float64(n)/r.rate*1e9))
 		}
@@ -43,7 +43,7 @@ func runStamp(ctx context.Context, r *run) (err error) {
 		r.report.Count++
 		r.report.Seq = base + n
 		if n%64 == 0 {
-			if err := r.tell(); err != nil {
+			if err := r.maybeReport(); err != nil {
 				return err
 			}
 		}
@@ -65,7 +65,7 @@ func runWatch(ctx context.Context, r *run) (err error) {
 	if err != nil {
 		return fmt.Errorf("prepare watch: %w", err)
 	}
-	if err := exact(); err != nil {
+	if err := enablePreciseSleep(); err != nil {
 		return err
 	}
 	wal, err := watchFile(r.db + "-wal")
@@ -86,7 +86,7 @@ func runWatch(ctx context.Context, r *run) (err error) {
 		}
 		r.report.Count++
 		r.report.Seq = seq
-		if err := r.tell(); err != nil {
+		if err := r.maybeReport(); err != nil {
 			return err
 		}
 		// A commit becomes visible shortly after the last write to the WAL, and occasionally that step is delayed.
@@ -118,8 +118,8 @@ func watchFile(path string) (int, error) {
 
 // waitFile blocks until the file has been written since the last call, or until the timeout expires. The
 // caller must check whether anything changed.
-func waitFile(fd int, longest time.Duration) error {
-	_, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, int(max(longest.Milliseconds(), 1)))
+func waitFile(fd int, timeout time.Duration) error {
+	_, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, int(max(timeout.Milliseconds(), 1)))
 	if err != nil && !errors.Is(err, unix.EINTR) {
 		return fmt.Errorf("wait for a write: %w", err)
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 // syncTimeout is the timeout for a sync request, so that a hung node does not hang the application.
-const syncLimit = 2 * time.Second
+const syncTimeout = 2 * time.Second
 
 // syncer requests syncs from the application's local node over HTTP.
 type syncer struct {
@@ -17,7 +17,7 @@ type syncer struct {
 }
 
 func newSyncer(url string) *syncer {
-	return &syncer{url: url, client: http.Client{Timeout: syncLimit, Transport: &http.Transport{MaxIdleConnsPerHost: 1}}}
+	return &syncer{url: url, client: http.Client{Timeout: syncTimeout, Transport: &http.Transport{MaxIdleConnsPerHost: 1}}}
 }
 
 // sync returns nil once the node has acknowledged that all earlier commits are durable on a quorum.

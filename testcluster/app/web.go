@@ -25,7 +25,7 @@ func runWeb(ctx context.Context, r *run) error {
 	if err != nil {
 		return fmt.Errorf("listen for clients: %w", err)
 	}
-	srv := &http.Server{Handler: http.HandlerFunc(r.web), ReadHeaderTimeout: 10 * time.Second}
+	srv := &http.Server{Handler: http.HandlerFunc(r.serveNotes), ReadHeaderTimeout: 10 * time.Second}
 	defer context.AfterFunc(ctx, func() { _ = srv.Close() })()
 	if err := srv.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
 		return err
@@ -34,7 +34,7 @@ func runWeb(ctx context.Context, r *run) error {
 }
 
 // serveNotes handles one request, using a new database connection.
-func (r *run) web(w http.ResponseWriter, request *http.Request) {
+func (r *run) serveNotes(w http.ResponseWriter, request *http.Request) {
 	query := request.URL.Query()
 	client, err := strconv.ParseInt(query.Get("client"), 10, 64)
 	if err != nil {

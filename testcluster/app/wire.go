@@ -27,12 +27,12 @@ func runMark(ctx context.Context, r *run) error {
 		return err
 	}
 	defer f.Close()
-	if err := exact(); err != nil {
+	if err := enablePreciseSleep(); err != nil {
 		return err
 	}
 	page := make([]byte, wirePage)
 	start := Clock()
-	for n := int64(1); r.goesOn(ctx, start, n); n++ {
+	for n := int64(1); r.shouldContinue(ctx, start, n); n++ {
 		sleepUntil(start + int64(float64(n)/r.rate*1e9))
 		binary.LittleEndian.PutUint64(page, uint64(n))
 		if _, err := f.WriteAt(page, 0); err != nil {
@@ -122,7 +122,7 @@ func (r *run) eachMark(ctx context.Context, do func(page []byte) error) error {
 	}
 	page, last := make([]byte, wirePage), uint64(0)
 	for ctx.Err() == nil {
-		if err := waitFile(watch, r.every); err != nil {
+		if err := waitFile(watch, r.reportInterval); err != nil {
 			return err
 		}
 		if _, err := f.ReadAt(page, 0); err != nil {
@@ -134,7 +134,7 @@ func (r *run) eachMark(ctx context.Context, do func(page []byte) error) error {
 				return err
 			}
 		}
-		if err := r.tell(); err != nil {
+		if err := r.maybeReport(); err != nil {
 			return err
 		}
 	}

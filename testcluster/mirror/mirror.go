@@ -30,34 +30,34 @@ import (
 
 // Mirror consumes the change stream of one database. It is not safe for concurrent use.
 type Mirror struct {
-	Database string
-	Moves    int               // switches from one node to the next
-	Begins   int               // "begin" events, each of which starts a full snapshot
-	Why      []string          // the reason given in each "begin" event
-	Events   map[string]uint32 // CRC-32 of each change event, by event ID
-	Proved   int               // successful comparisons with a writer's table checksum
+	Database     string
+	Moves        int               // switches from one node to the next
+	Begins       int               // "begin" events, each of which starts a full snapshot
+	BeginReasons []string          // the reason given in each "begin" event
+	Events       map[string]uint32 // CRC-32 of each change event, by event ID
+	Proved       int               // successful comparisons with a writer's table checksum
 
-	last    string // ID of the last event, from which to resume
-	at      walstream.Position
-	reading bool                             // a snapshot is being received
-	rows    map[string]map[string]oracle.Row // by table and key
-	proofs  map[string]uint32                // table checksums stored by the writer
-	money   map[string]int64                 // balance per account
-	sum     int64
-	total   int64
-	told    map[oracle.Key]uint32
+	lastID     string // ID of the last event, from which to resume
+	at         walstream.Position
+	inSnapshot bool                             // a snapshot is being received
+	rows       map[string]map[string]oracle.Row // by table and key
+	proofs     map[string]uint32                // table checksums stored by the writer
+	balances   map[string]int64                 // balance per account
+	sum        int64
+	total      int64
+	register   map[oracle.Key]uint32
 }
 
 // New returns an empty mirror of the named database.
 func New(database string) *Mirror {
 	m := &Mirror{Database: database, Events: map[string]uint32{}}
-	m.forget()
+	m.reset()
 	return m
 }
 
-func (m *Mirror) forget() {
+func (m *Mirror) reset() {
 	m.rows, m.proofs = map[string]map[string]oracle.Row{}, map[string]uint32{}
-	m.money, m.told, m.sum, m.total = map[string]int64{}, map[oracle.Key]uint32{}, 0, 0
+	m.balances, m.register, m.sum, m.total = map[string]int64{}, map[oracle.Key]uint32{}, 0, 0
 }
 
 // ErrWrong indicates that the change stream violated one of its guarantees.
@@ -76,15 +76,15 @@ func (m *Mirror) Follow(ctx context.Context, nodes []*testcluster.Node, first in
 		token, _ := os.ReadFile(filepath.Join(n.DataDir, api.TokenFile)) // without a token the node rejects the request
 		client := &api.Client{Address: n.HTTP, Token: strings.TrimSpace(string(token)),
 			HTTP: &http.Client{Transport: &http.Transport{DialContext: n.Dial, DisableKeepAlives: true}}}
-		since := m.last
+		since := m.lastID
 		if since == "" {
 			since = "start"
 		}
 		err := client.Changes(ctx, m.Database, since, nil, func(c api.Change) error {
-			if err := m.Take(c); err != nil {
+			if err := m.Apply(c); err != nil {
 				return fmt.Errorf("%w: %s from %s: %w", ErrWrong, c.ID, n.Name, err)
 			}
-			if until != nil && !m.reading && m.at.Compare(until()) >= 0 {
+			if until != nil && !m.inSnapshot && m.at.Compare(until()) >= 0 {
 				return errReached
 			}
 			return nil
@@ -96,8 +96,8 @@ func (m *Mirror) Follow(ctx context.Context, nodes []*testcluster.Node, first in
 			return nil
 		}
 		// other nodes cannot resume inside this node's merged changes, so start over
-		if m.Moves++; strings.Contains(m.last, "-0.") {
-			m.last = ""
+		if m.Moves++; strings.Contains(m.lastID, "-0.") {
+			m.lastID = ""
 		}
 		select {
 		case <-ctx.Done():
@@ -139,8 +139,8 @@ func (m *Mirror) At() walstream.Position { return m.at }
 
 // Apply applies the next event. It returns an error if the event is malformed or inconsistent with the
 // mirror's state.
-func (m *Mirror) Take(c api.Change) error {
-	m.last = c.ID
+func (m *Mirror) Apply(c api.Change) error {
+	m.lastID = c.ID
 	if at, err := walstream.ParseBookmark(strings.Join(strings.SplitN(c.ID, "-", 3)[:2], "-")); err == nil &&
 		(strings.Count(c.ID, "-") == 1) {
 		m.at = at
@@ -154,20 +154,20 @@ func (m *Mirror) Take(c api.Change) error {
 	switch c.Type {
 	case "begin":
 		m.Begins++
-		m.Why = append(m.Why, e.Reason)
-		m.reading = true
-		m.forget()
+		m.BeginReasons = append(m.BeginReasons, e.Reason)
+		m.inSnapshot = true
+		m.reset()
 	case "complete":
-		m.reading = false
-		return m.addsUp()
+		m.inSnapshot = false
+		return m.checkInvariants()
 	case "schema":
 		for _, change := range e.TableChanges {
 			m.alter(change)
 		}
 	case "transaction":
-		return m.addsUp()
+		return m.checkInvariants()
 	case "change":
-		if !m.reading && !strings.Contains(c.ID, "-0.") { // the IDs of merged changes are specific to one node
+		if !m.inSnapshot && !strings.Contains(c.ID, "-0.") { // the IDs of merged changes are specific to one node
 			m.Events[c.ID] = crc32.ChecksumIEEE(c.Data)
 		}
 		return m.change(e)
@@ -182,11 +182,11 @@ func (m *Mirror) change(e event) error {
 	}
 	rows := m.rows[e.Source.Table]
 	was, there := rows[key]
-	if !m.reading && (there != (e.Op != "c") || there && !maps.Equal(was, rowOf(e.Before))) {
+	if !m.inSnapshot && (there != (e.Op != "c") || there && !maps.Equal(was, rowOf(e.Before))) {
 		return fmt.Errorf("%s of %s, which it has: %t, before: %.300s", e.Op, key, there, e.Before)
 	}
-	m.sum -= m.money[key]
-	delete(m.money, key)
+	m.sum -= m.balances[key]
+	delete(m.balances, key)
 	delete(rows, key)
 	known := e.After
 	if e.Op == "d" {
@@ -197,7 +197,7 @@ func (m *Mirror) change(e event) error {
 		return err
 	}
 	if e.Source.Table == "register" {
-		delete(m.told, oracle.Key{Worker: r.Worker, Seq: r.Seq})
+		delete(m.register, oracle.Key{Worker: r.Worker, Seq: r.Seq})
 	}
 	if e.Op == "d" {
 		return nil
@@ -205,14 +205,14 @@ func (m *Mirror) change(e event) error {
 	rows[key] = rowOf(e.After)
 	switch e.Source.Table {
 	case "account":
-		m.money[key] = r.Balance
+		m.balances[key] = r.Balance
 		m.sum += r.Balance
 	case oracle.ProofTable:
 		m.proofs[r.Name] = r.Sum
 	case "meta":
 		m.total = r.Value
 	case "register":
-		m.told[oracle.Key{Worker: r.Worker, Seq: r.Seq}] = r.CRC
+		m.register[oracle.Key{Worker: r.Worker, Seq: r.Seq}] = r.CRC
 	}
 	return nil
 }
@@ -245,8 +245,8 @@ func rowOf(text json.RawMessage) oracle.Row {
 
 // checkInvariants checks the sum of the balances and the writer's table checksums. It does nothing during a
 // snapshot.
-func (m *Mirror) addsUp() error {
-	if m.reading {
+func (m *Mirror) checkInvariants() error {
+	if m.inSnapshot {
 		return nil
 	}
 	if m.sum != m.total {
@@ -272,16 +272,16 @@ func (m *Mirror) Check(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
-	if maps.Equal(have, m.told) {
+	if maps.Equal(have, m.register) {
 		return nil
 	}
 	var missing, extra []oracle.Key
 	for k := range have {
-		if _, ok := m.told[k]; !ok {
+		if _, ok := m.register[k]; !ok {
 			missing = append(missing, k)
 		}
 	}
-	for k := range m.told {
+	for k := range m.register {
 		if _, ok := have[k]; !ok {
 			extra = append(extra, k)
 		}

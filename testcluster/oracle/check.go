@@ -30,10 +30,10 @@ func (f Found) Err() error {
 		return nil
 	}
 	return fmt.Errorf("%d commits missing %v, %d rows that nobody committed %v, %d with other content %v",
-		len(f.Missing), some(f.Missing), len(f.Phantom), some(f.Phantom), len(f.Wrong), some(f.Wrong))
+		len(f.Missing), firstFew(f.Missing), len(f.Phantom), firstFew(f.Phantom), len(f.Wrong), firstFew(f.Wrong))
 }
 
-func some(keys []Key) []Key { return keys[:min(5, len(keys))] }
+func firstFew(keys []Key) []Key { return keys[:min(5, len(keys))] }
 
 // Check compares the database at path with the record, row by row. It opens the
 // file as an ordinary reader and changes nothing.

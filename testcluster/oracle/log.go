@@ -46,22 +46,22 @@ func (l *Log) Next() int64 { return l.next }
 // Intend records that row seq is about to be committed. The argument now is the time on the caller's clock.
 func (l *Log) Intend(seq int64, crc uint32, now int64) error {
 	l.next = max(l.next, seq+1)
-	return l.note("I %d %08x %d\n", seq, crc, now)
+	return l.writeEntry("I %d %08x %d\n", seq, crc, now)
 }
 
 // Committed records that COMMIT returned successfully.
-func (l *Log) Committed(seq, now int64) error { return l.note("C %d %d\n", seq, now) }
+func (l *Log) Committed(seq, now int64) error { return l.writeEntry("C %d %d\n", seq, now) }
 
 // Synced records that a sync requested after the commit was acknowledged.
-func (l *Log) Synced(seq, now int64) error { return l.note("S %d %d\n", seq, now) }
+func (l *Log) Synced(seq, now int64) error { return l.writeEntry("S %d %d\n", seq, now) }
 
 // Aborted records that the transaction was rolled back.
-func (l *Log) Aborted(seq int64) error { return l.note("A %d\n", seq) }
+func (l *Log) Aborted(seq int64) error { return l.writeEntry("A %d\n", seq) }
 
 // Close closes the file.
 func (l *Log) Close() error { return l.file.Close() }
 
-func (l *Log) note(format string, args ...any) error {
+func (l *Log) writeEntry(format string, args ...any) error {
 	l.line = fmt.Appendf(l.line[:0], format, args...)
 	if _, err := l.file.Write(l.line); err != nil {
 		return fmt.Errorf("note commit: %w", err)
@@ -172,13 +172,13 @@ func (r *Record) read(path string) error {
 		if err != nil {
 			return nil // end of file, possibly in the middle of a line
 		}
-		if err := r.line(&worker, strings.TrimSuffix(line, "\n")); err != nil {
+		if err := r.parseLine(&worker, strings.TrimSuffix(line, "\n")); err != nil {
 			return fmt.Errorf("read record of commits %s: %w", path, err)
 		}
 	}
 }
 
-func (r *Record) line(worker *int64, line string) error {
+func (r *Record) parseLine(worker *int64, line string) error {
 	var seq, now int64
 	var crc uint32
 	kind, rest, _ := strings.Cut(line, " ")

@@ -10,7 +10,7 @@ import (
 )
 
 // newFixture returns the record parsed from notes and the path of a new database that contains rows.
-func world(t *testing.T, notes string, rows map[Key]string) (*Record, string) {
+func newFixture(t *testing.T, notes string, rows map[Key]string) (*Record, string) {
 	t.Helper()
 	dir := t.TempDir()
 	path := filepath.Join(dir, "commits")
@@ -63,7 +63,7 @@ func TestCheck(t *testing.T) {
 		{"other content", map[Key]string{{7, 1}: "z", {7, 4}: "d", {7, 5}: "e"}, Found{Rows: 3, Wrong: []Key{{7, 1}}, Lost: []Key{{7, 3}}}, false},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			r, path := world(t, notes, test.rows)
+			r, path := newFixture(t, notes, test.rows)
 			got, err := r.Check(t.Context(), path)
 			if err != nil {
 				t.Fatal(err)
@@ -79,7 +79,7 @@ func TestCheck(t *testing.T) {
 }
 
 func TestFindIn(t *testing.T) {
-	r, _ := world(t, "W 1\n"+intent(1, "a")+"C 1\n"+intent(2, "b")+"C 2\n"+intent(3, "c")+"C 3\n", nil)
+	r, _ := newFixture(t, "W 1\n"+intent(1, "a")+"C 1\n"+intent(2, "b")+"C 2\n"+intent(3, "c")+"C 3\n", nil)
 	want := []Key{{1, 1}, {1, 2}, {1, 3}}
 	copies := []string{database(t, map[Key]string{{1, 1}: "a", {1, 3}: "other"}), database(t, map[Key]string{{1, 2}: "b"})}
 	left, err := r.FindIn(t.Context(), want, copies)

@@ -65,14 +65,14 @@ func Free(n int) (ports []int, err error) {
 			return ports, nil
 		}
 		port := first + rand.IntN(last-first+1)
-		mine, reserveErr := reserve(port)
+		acquired, reserveErr := reserve(port)
 		if reserveErr != nil {
 			return nil, fmt.Errorf("find %d free ports: %w", n, reserveErr)
 		}
-		if !mine {
+		if !acquired {
 			continue
 		}
-		if err = unused(port); err == nil {
+		if err = checkUnused(port); err == nil {
 			ports = append(ports, port)
 		}
 	}
@@ -80,7 +80,7 @@ func Free(n int) (ports []int, err error) {
 }
 
 // checkUnused returns an error if port cannot be bound for both TCP and UDP.
-func unused(port int) error {
+func checkUnused(port int) error {
 	at := fmt.Sprintf("127.0.0.1:%d", port)
 	tcp, err := net.Listen("tcp", at)
 	if err != nil {

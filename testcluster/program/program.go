@@ -32,7 +32,7 @@ func build(ctx context.Context, module, pkg string, flags []string) (string, err
 		return "", err
 	}
 	defer unlock()
-	if err := depend(ctx, module, pkg); err != nil {
+	if err := trackInputs(ctx, module, pkg); err != nil {
 		return "", err
 	}
 	// With "-exec echo", "go run" prints the binary's path instead of running it. A run that has to link prints
@@ -82,7 +82,7 @@ const sources = `{{with .Module}}{{if .Main}}
 
 // trackInputs opens every input of the binary. "go test" records opened files, and so invalidates its
 // cached results when one of them changes.
-func depend(ctx context.Context, module, pkg string) error {
+func trackInputs(ctx context.Context, module, pkg string) error {
 	paths, err := inputs(ctx, module, pkg)
 	if err != nil {
 		return err

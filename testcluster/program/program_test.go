@@ -42,7 +42,7 @@ func write(t *testing.T, path, text string) {
 
 // checkOutput builds and runs the module's command, fails the test unless it prints want, and returns the
 // binary's path.
-func says(t *testing.T, module, want string, flags ...string) (path string) {
+func checkOutput(t *testing.T, module, want string, flags ...string) (path string) {
 	t.Helper()
 	path, err := Build(t.Context(), module, "./say", flags...)
 	if err != nil {
@@ -59,14 +59,14 @@ func says(t *testing.T, module, want string, flags ...string) (path string) {
 // binaries intact.
 func TestBuild(t *testing.T) {
 	a, b := module(t, "a"), module(t, "b")
-	first := says(t, a, "a")
-	says(t, b, "b")
-	says(t, a, "a, v2", "-ldflags", "-X 'main.more=, v2'")
-	if again := says(t, a, "a"); again != first {
+	first := checkOutput(t, a, "a")
+	checkOutput(t, b, "b")
+	checkOutput(t, a, "a, v2", "-ldflags", "-X 'main.more=, v2'")
+	if again := checkOutput(t, a, "a"); again != first {
 		t.Errorf("built once more: %s, then %s", first, again)
 	}
 	write(t, filepath.Join(a, "say", "word.txt"), "changed")
-	says(t, a, "changed")
+	checkOutput(t, a, "changed")
 	if out, err := exec.CommandContext(t.Context(), first).CombinedOutput(); err != nil || string(out) != "a" {
 		t.Errorf("what was built first says %q, %v", out, err)
 	}

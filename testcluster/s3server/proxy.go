@@ -161,17 +161,17 @@ func (p *Proxy) count(r *http.Request, c Count) {
 }
 
 // faultPlan holds the faults chosen for one request.
-type fate struct {
+type faultPlan struct {
 	Faults
 	answer *Answer
 	lost   bool
 	cut    bool
 }
 
-func (p *Proxy) decide(r *http.Request) fate {
+func (p *Proxy) planFaults(r *http.Request) faultPlan {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	f := fate{Faults: p.faults}
+	f := faultPlan{Faults: p.faults}
 	reading := r.Method == http.MethodGet || r.Method == http.MethodHead
 	if len(f.Answers) > 0 && p.random.Float64() < f.Rate && (!f.OnlyWrites || !reading) {
 		f.answer = &f.Answers[p.random.IntN(len(f.Answers))]
@@ -181,7 +181,7 @@ func (p *Proxy) decide(r *http.Request) fate {
 	return f
 }
 
-type fateKey struct{}
+type faultPlanKey struct{}
 
 func (p *Proxy) handler() http.Handler {
 	forward := &httputil.ReverseProxy{
@@ -189,16 +189,16 @@ func (p *Proxy) handler() http.Handler {
 			host := r.In.Host
 			r.SetURL(p.target)
 			r.Out.Host = host // the signature covers the Host header
-			if f, _ := r.In.Context().Value(fateKey{}).(fate); f.Unconditional {
-				strip(r.Out)
+			if f, _ := r.In.Context().Value(faultPlanKey{}).(faultPlan); f.Unconditional {
+				stripConditions(r.Out)
 			}
 		},
-		ModifyResponse: p.answered,
+		ModifyResponse: p.modifyResponse,
 		ErrorLog:       log.New(io.Discard, "", 0),
 		FlushInterval:  -1,
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		f := p.decide(r)
+		f := p.planFaults(r)
 		r.Body = &countedBody{ReadCloser: r.Body, add: func(n int64) { p.count(r, Count{In: n}) }}
 		p.count(r, Count{Requests: 1})
 		if f.Hang {
@@ -225,10 +225,10 @@ func (p *Proxy) handler() http.Handler {
 			}
 		}
 		if f.answer != nil {
-			refuse(w, r, *f.answer)
+			writeError(w, r, *f.answer)
 			return
 		}
-		forward.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), fateKey{}, f)))
+		forward.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), faultPlanKey{}, f)))
 	})
 }
 
@@ -248,8 +248,8 @@ func detached(r *http.Request) (late *http.Request, done context.CancelFunc) {
 }
 
 // modifyResponse injects the planned response faults and counts the response bytes.
-func (p *Proxy) answered(resp *http.Response) error {
-	f, _ := resp.Request.Context().Value(fateKey{}).(fate)
+func (p *Proxy) modifyResponse(resp *http.Response) error {
+	f, _ := resp.Request.Context().Value(faultPlanKey{}).(faultPlan)
 	if f.lost {
 		panic(http.ErrAbortHandler)
 	}
@@ -263,7 +263,7 @@ func (p *Proxy) answered(resp *http.Response) error {
 }
 
 // writeError drains the request body, as a real server would, and responds with the error a.
-func refuse(w http.ResponseWriter, r *http.Request, a Answer) {
+func writeError(w http.ResponseWriter, r *http.Request, a Answer) {
 	_, _ = io.Copy(io.Discard, r.Body) // the client may have disconnected
 	text := fmt.Sprintf(`<?xml version="1.0" encoding="UTF-8"?><Error><Code>%s</Code><Message>injected</Message></Error>`,
 		a.Code)
@@ -274,7 +274,7 @@ func refuse(w http.ResponseWriter, r *http.Request, a Answer) {
 }
 
 // stripConditions removes the conditional headers from r and signs it again.
-func strip(r *http.Request) {
+func stripConditions(r *http.Request) {
 	if r.Header.Get("If-Match") == "" && r.Header.Get("If-None-Match") == "" {
 		return
 	}

@@ -77,7 +77,7 @@ func MakeBucket(dir string) error {
 func Argv(binary, address, dir string) []string {
 	argv := []string{binary, "--port", address, "--access", AccessKey, "--secret", SecretKey, "--region", Region,
 		"--health", healthPath, "posix"}
-	if !attributes(dataDir(dir)) {
+	if !supportsXattr(dataDir(dir)) {
 		argv = append(argv, "--sidecar", sidecar(dir))
 	}
 	return append(argv, filepath.Dir(dataDir(dir)))
@@ -139,14 +139,14 @@ func (s *Server) Restart(ctx context.Context) error {
 	s.mu.Lock()
 	s.process = p
 	s.mu.Unlock()
-	if err := s.wait(ctx, p); err != nil {
+	if err := s.waitReady(ctx, p); err != nil {
 		return errors.Join(err, s.Kill())
 	}
 	return nil
 }
 
 // waitReady polls the health endpoint until it responds with 200, for at most 30 seconds.
-func (s *Server) wait(ctx context.Context, p *process) error {
+func (s *Server) waitReady(ctx context.Context, p *process) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	for {
@@ -173,12 +173,12 @@ func (s *Server) wait(ctx context.Context, p *process) error {
 }
 
 // Stop sends SIGTERM to the server, and kills it if it has not exited within 5 seconds.
-func (s *Server) Stop() error { return s.end(syscall.SIGTERM) }
+func (s *Server) Stop() error { return s.terminate(syscall.SIGTERM) }
 
 // Kill sends SIGKILL to the server and waits for it to exit.
-func (s *Server) Kill() error { return s.end(syscall.SIGKILL) }
+func (s *Server) Kill() error { return s.terminate(syscall.SIGKILL) }
 
-func (s *Server) end(signal syscall.Signal) error {
+func (s *Server) terminate(signal syscall.Signal) error {
 	s.mu.Lock()
 	p := s.process
 	s.process = nil
@@ -203,6 +203,6 @@ func (s *Server) end(signal syscall.Signal) error {
 
 // supportsXattr reports whether dir supports extended attributes, in which the server stores metadata.
 // Without them it needs a sidecar directory.
-func attributes(dir string) bool {
+func supportsXattr(dir string) bool {
 	return unix.Setxattr(dir, "user.lsnode", []byte("1"), 0) == nil
 }

@@ -30,12 +30,12 @@ func (s *Server) authorizedFile() string { return filepath.Join(s.dir, "authoriz
 func (s *Server) configFile() string     { return filepath.Join(s.dir, "sshd_config") }
 
 // privsepDir is the privilege separation directory, which sshd requires when it runs as root.
-const privileged = "/run/sshd"
+const privsepDir = "/run/sshd"
 
 // configure writes the keys, known_hosts, authorized_keys and sshd_config.
 func (s *Server) configure(command string) error {
 	if os.Getuid() == 0 {
-		if err := os.MkdirAll(privileged, 0o755); err != nil {
+		if err := os.MkdirAll(privsepDir, 0o755); err != nil {
 			return err
 		}
 	}
@@ -48,7 +48,7 @@ func (s *Server) configure(command string) error {
 	if err != nil {
 		return err
 	}
-	if err := write(s.secondKeyFile(), second); err != nil {
+	if err := writePrivateKey(s.secondKeyFile(), second); err != nil {
 		return err
 	}
 	client, err := NewKey(s.KeyFile())
@@ -84,13 +84,13 @@ func NewKey(file string) (ssh.PublicKey, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := write(file, private); err != nil {
+	if err := writePrivateKey(file, private); err != nil {
 		return nil, err
 	}
 	return ssh.NewPublicKey(public)
 }
 
-func write(file string, key crypto.PrivateKey) error {
+func writePrivateKey(file string, key crypto.PrivateKey) error {
 	block, err := ssh.MarshalPrivateKey(key, "")
 	if err != nil {
 		return err

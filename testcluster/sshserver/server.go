@@ -31,7 +31,7 @@ type Server struct {
 // Start starts a server with its files in the existing directory dir. Every session runs command, normally
 // "internal-sftp" with optional flags. Call [Server.Close] to shut it down.
 func Start(dir, command string) (*Server, error) {
-	binary, err := find()
+	binary, err := findSSHD()
 	if err != nil {
 		return nil, err
 	}
@@ -51,7 +51,7 @@ func Start(dir, command string) (*Server, error) {
 }
 
 // findSSHD returns the absolute path of sshd, which refuses to be run by a relative one.
-func find() (string, error) {
+func findSSHD() (string, error) {
 	for _, name := range []string{"sshd", "/usr/sbin/sshd", "/usr/local/sbin/sshd"} {
 		if path, err := exec.LookPath(name); err == nil {
 			return filepath.Abs(path)
@@ -146,14 +146,14 @@ func (s *Server) signal(sig syscall.Signal) {
 
 // Stop kills all connections, and closes new ones until Resume.
 func (s *Server) Stop() {
-	s.refuse(true)
+	s.setStopped(true)
 	s.Kill()
 }
 
 // Resume accepts connections again after [Server.Stop].
-func (s *Server) Resume() { s.refuse(false) }
+func (s *Server) Resume() { s.setStopped(false) }
 
-func (s *Server) refuse(stopped bool) {
+func (s *Server) setStopped(stopped bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.stopped = stopped
